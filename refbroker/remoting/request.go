@@ -95,6 +95,14 @@ func (r *Request) Error(code protocol.ResponseCode, remark string) {
 	r.Reply(resp)
 }
 
+// FailOn responds with SYSTEM_ERROR and the text of err, unless err is nil. It reports whether it did.
+func (r *Request) FailOn(err error) bool {
+	if err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
+	}
+	return err != nil
+}
+
 // Ignore ends r without an answer, for the few requests that want one but get none.
 func (r *Request) Ignore() {
 	if r.claim() {

@@ -34,3 +34,14 @@ func TestManyTopics(t *testing.T) {
 		return len(many) == 0
 	})
 }
+
+// TestPageTotal: only a request for a page gets the size of the table.
+func TestPageTotal(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	for want, request := range map[string]protocol.Fields{"": nil, number(p.b.tables.Topics.Count()): fields("topicSeq", "1")} {
+		if total, _ := p.ok(protocol.CodeGetAllTopicConfig, request, nil).Fields.Get("totalTopicNum"); total != want {
+			t.Errorf("%v: total %q, want %q", request, total, want)
+		}
+	}
+}

@@ -282,7 +282,7 @@ func TestLongRegistration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if flag, _ := cmd.Fields.Get("compressed"); flag != "true" || len(cmd.Body) > protocol.MaxFrame || len(got.TopicConfigs.TopicConfigTable) != len(all) {
+	if flag, _ := protocol.HeaderFields(cmd.Header).Get("compressed"); flag != "true" || len(cmd.Body) > protocol.MaxFrame || len(got.TopicConfigs.TopicConfigTable) != len(all) {
 		t.Errorf("compressed=%s, %d bytes with %d topics, want %d", flag, len(cmd.Body), len(got.TopicConfigs.TopicConfigTable), len(all))
 	}
 }

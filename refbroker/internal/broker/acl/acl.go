@@ -185,14 +185,14 @@ func (a *Manager) updateUser(r *remoting.Request) {
 // decodeUser reads the user in a request. If there is none, or if the sender must not make it a
 // superuser, userGiven answers with an error, and ok is false.
 func (a *Manager) decodeUser(r *remoting.Request, notSuper string) (info protocol.UserInfo, ok bool) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	name := strings.Clone(f.StringOr("username", ""))
+	var h protocol.UserRequestHeader
+	_ = h.Decode(r.Fields)
+	name := strings.Clone(h.Username)
 	if name == "" {
 		r.Error(protocol.RespInvalidParameter, "The username is blank")
 		return info, false
 	}
-	if err := protocol.UnmarshalRequest(r.Body, &info); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &info)) {
 		return info, false
 	}
 	info.Username = name
@@ -205,13 +205,13 @@ func (a *Manager) decodeUser(r *remoting.Request, notSuper string) (info protoco
 
 // deleteUser handles AUTH_DELETE_USER.
 func (a *Manager) deleteUser(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	name := f.StringOr("username", "")
-	if old := a.users.Find(name); old != nil && old.IsSuper() && !a.isFromSuperuser(r) {
+	var h protocol.UserRequestHeader
+	_ = h.Decode(r.Fields)
+	if old := a.users.Find(h.Username); old != nil && old.IsSuper() && !a.isFromSuperuser(r) {
 		a.respond(r, superOnly)
 		return
 	}
-	a.respond(r, a.users.Delete(name))
+	a.respond(r, a.users.Delete(h.Username))
 }
 
 // respond answers a request that changes users or their rights.
@@ -243,8 +243,7 @@ func (a *Manager) replyUsers(r *remoting.Request, users []protocol.UserInfo, bod
 	resp := r.Response()
 	resp.Body = protocol.Marshal(body)
 	if _, bound := r.BoundAt(); bound && reader != nil {
-		if err := resp.Seal(reader.Password); err != nil {
-			r.Error(protocol.RespSystemError, err.Error())
+		if r.FailOn(resp.Seal(reader.Password)) {
 			return
 		}
 	}
@@ -253,11 +252,11 @@ func (a *Manager) replyUsers(r *remoting.Request, users []protocol.UserInfo, bod
 
 // getUser handles AUTH_GET_USER. The answer for a user who does not exist is empty.
 func (a *Manager) getUser(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	name := f.StringOr("username", "")
-	user := a.users.Find(name)
+	var h protocol.UserRequestHeader
+	_ = h.Decode(r.Fields)
+	user := a.users.Find(h.Username)
 	switch {
-	case protocol.IsBlank(name):
+	case protocol.IsBlank(h.Username):
 		r.Error(protocol.RespInvalidParameter, "The username is blank")
 	case user == nil:
 		r.Reply(r.Response())
@@ -269,9 +268,10 @@ func (a *Manager) getUser(r *remoting.Request) {
 
 // listUsers handles AUTH_LIST_USER.
 func (a *Manager) listUsers(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
+	var h protocol.ListUsersRequestHeader
+	_ = h.Decode(r.Fields)
 	var all []protocol.UserInfo
-	for _, user := range a.users.List(f.StringOr("filter", "")) {
+	for _, user := range a.users.List(h.Filter.Or("")) {
 		all = append(all, user.UserInfo)
 	}
 	if len(all) == 0 {
@@ -281,39 +281,33 @@ func (a *Manager) listUsers(r *remoting.Request) {
 	a.replyUsers(r, all, all)
 }
 
-// replyList answers with a list, and with nothing instead of an empty one, as Java does.
-func replyList[T any](r *remoting.Request, all []T) {
-	if len(all) == 0 {
-		r.Reply(r.Response())
-		return
-	}
-	r.ReplyJSON(all)
-}
-
 // grant handles AUTH_CREATE_ACL and AUTH_UPDATE_ACL, which do the same.
 func (a *Manager) grant(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
+	var h protocol.ACLRequestHeader
+	_ = h.Decode(r.Fields)
 	var list protocol.ACLInfo
 	if err := protocol.UnmarshalRequest(r.Body, &list); err != nil || len(list.Policies) == 0 {
 		r.Error(protocol.RespSystemError, "The body of acl is null")
 		return
 	}
 	if list.Subject == "" {
-		list.Subject = strings.Clone(f.StringOr("subject", ""))
+		list.Subject = strings.Clone(h.Subject)
 	}
 	a.respond(r, a.users.Grant(list.Subject, list.Policies))
 }
 
 // revoke handles AUTH_DELETE_ACL.
 func (a *Manager) revoke(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	a.respond(r, a.users.Revoke(f.StringOr("subject", ""), f.StringOr("policyType", ""), f.StringOr("resource", "")))
+	var h protocol.DeleteACLRequestHeader
+	_ = h.Decode(r.Fields)
+	a.respond(r, a.users.Revoke(h.Subject, h.PolicyType, h.Resource))
 }
 
 // getACL handles AUTH_GET_ACL.
 func (a *Manager) getACL(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	list, err := a.users.ACL(f.StringOr("subject", ""))
+	var h protocol.ACLRequestHeader
+	_ = h.Decode(r.Fields)
+	list, err := a.users.ACL(h.Subject)
 	if err != nil || list == nil {
 		a.respond(r, err)
 		return
@@ -323,6 +317,11 @@ func (a *Manager) getACL(r *remoting.Request) {
 
 // listACLs handles AUTH_LIST_ACL.
 func (a *Manager) listACLs(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	replyList(r, a.users.ACLs(f.StringOr("subjectFilter", ""), f.StringOr("resourceFilter", "")))
+	var h protocol.ListACLsRequestHeader
+	_ = h.Decode(r.Fields)
+	if all := a.users.ACLs(h.SubjectFilter.Or(""), h.ResourceFilter.Or("")); len(all) > 0 {
+		r.ReplyJSON(all)
+		return
+	}
+	r.Reply(r.Response()) // as in Java, no body instead of an empty list
 }

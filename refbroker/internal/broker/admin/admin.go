@@ -61,13 +61,6 @@ type Processor struct {
 // New returns a Processor.
 func New(d Deps) *Processor { return &Processor{Deps: d} }
 
-// replyPage answers with a page of a table.
-func replyPage(r *remoting.Request, fields protocol.Fields, page any) {
-	resp := r.Response()
-	resp.Fields, resp.Body = fields, protocol.Marshal(page)
-	r.Reply(resp)
-}
-
 // allRequestModes handles GET_ALL_MESSAGE_REQUEST_MODE.
 func (p *Processor) allRequestModes(r *remoting.Request) {
 	resp := r.Response()
@@ -145,8 +138,7 @@ func (p *Processor) cleanUnusedTopics(r *remoting.Request) {
 		if !p.Topics.IsOrphan(name) {
 			continue
 		}
-		if err := p.Store.DeleteTopic(name); err != nil {
-			r.Error(protocol.RespSystemError, err.Error())
+		if r.FailOn(p.Store.DeleteTopic(name)) {
 			return
 		}
 		p.Log.Info("queues of an unknown topic deleted", "topic", name)
@@ -157,8 +149,7 @@ func (p *Processor) cleanUnusedTopics(r *remoting.Request) {
 // cleanExpiredQueues handles CLEAN_EXPIRED_CONSUMEQUEUE, which deletes queues whose records have
 // all expired.
 func (p *Processor) cleanExpiredQueues(r *remoting.Request) {
-	if err := p.Store.DeleteExpiredQueues(p.Topics.IsSystem, p.restartQueue); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(p.Store.DeleteExpiredQueues(p.Topics.IsSystem, p.restartQueue)) {
 		return
 	}
 	r.Reply(r.Response())

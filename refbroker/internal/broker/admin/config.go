@@ -55,7 +55,7 @@ func (p *Processor) updateConfig(r *remoting.Request) {
 func (p *Processor) getConfig(r *remoting.Request) {
 	version := protocol.DataVersion{Counter: p.configVersion.Load(), Timestamp: p.Started.UnixMilli()}
 	resp := r.Response()
-	resp.Fields = protocol.Fields{{Key: "version", Value: string(protocol.Marshal(&version))}}
+	resp.Header = &protocol.GetBrokerConfigResponseHeader{Version: string(protocol.Marshal(&version))}
 	resp.Body = []byte(p.Config.Lines() + toolSettings(p.Config.Get()))
 	r.Reply(resp)
 }

@@ -14,11 +14,11 @@ import (
 
 // consumerConnections handles GET_CONSUMER_CONNECTION_LIST.
 func (p *Processor) consumerConnections(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	group := f.String("consumerGroup")
-	body, ok := p.Clients.ConsumerConnection(group)
+	var h protocol.GetConsumerConnectionListRequestHeader
+	_ = h.Decode(r.Fields)
+	body, ok := p.Clients.ConsumerConnection(h.ConsumerGroup)
 	if !ok {
-		r.Error(protocol.RespConsumerNotOnline, "the consumer group["+group+"] not online")
+		r.Error(protocol.RespConsumerNotOnline, "the consumer group["+h.ConsumerGroup+"] not online")
 		return
 	}
 	r.ReplyJSON(&body)
@@ -26,11 +26,11 @@ func (p *Processor) consumerConnections(r *remoting.Request) {
 
 // producerConnections handles GET_PRODUCER_CONNECTION_LIST.
 func (p *Processor) producerConnections(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	group := f.String("producerGroup")
-	members := p.Clients.ProducerConnections(group)
+	var h protocol.GetProducerConnectionListRequestHeader
+	_ = h.Decode(r.Fields)
+	members := p.Clients.ProducerConnections(h.ProducerGroup)
 	if len(members) == 0 {
-		r.Error(protocol.RespSystemError, "the producer group["+group+"] not exist")
+		r.Error(protocol.RespSystemError, "the producer group["+h.ProducerGroup+"] not exist")
 		return
 	}
 	r.ReplyJSON(&protocol.ProducerConnection{ConnectionSet: members})
@@ -55,21 +55,17 @@ func (p *Processor) consumerRunningInfo(r *remoting.Request) {
 // consumeDirectly handles CONSUME_MESSAGE_DIRECTLY: a consumer gets one message, and
 // reports the result.
 func (p *Processor) consumeDirectly(r *remoting.Request) {
-	fields := slices.Clone(r.Fields)
+	var h protocol.ConsumeMessageDirectlyResultRequestHeader
+	_ = h.Decode(r.Fields)
+	fields := slices.Clone(r.Fields) // the consumer also gets fields that this broker does not know
 	fields.Set("brokerName", p.Config.Get().BrokerName)
-	if topic, _ := fields.Get("topic"); topic != "" {
-		if t := p.Topics.Get(topic); t != nil {
-			fields.Set("topicSysFlag", number(t.TopicSysFlag))
-		}
+	if t := p.Topics.Get(h.Topic); t != nil {
+		fields.Set("topicSysFlag", number(t.TopicSysFlag))
 	}
-	if group, _ := fields.Get("consumerGroup"); group != "" {
-		if g := p.Groups.GetOrCreate(group); g != nil {
-			fields.Set("groupSysFlag", number(g.GroupSysFlag))
-		}
+	if g := p.Groups.GetOrCreate(h.ConsumerGroup); g != nil {
+		fields.Set("groupSysFlag", number(g.GroupSysFlag))
 	}
-	id, _ := fields.Get("msgId")
-	group, _ := fields.Get("consumerGroup")
-	record, _, err := p.ACL.ResolveMsgID(p.Store, r, id, acl.ReadBy(group))
+	record, _, err := p.ACL.ResolveMsgID(p.Store, r, h.MsgID, acl.ReadBy(h.ConsumerGroup))
 	switch {
 	case acl.RejectIfDenied(r, err):
 	case err != nil:
@@ -81,8 +77,9 @@ func (p *Processor) consumeDirectly(r *remoting.Request) {
 
 // relay passes a request to a consumer, and the consumer's answer back.
 func (p *Processor) relay(r *remoting.Request, fields protocol.Fields, body []byte) {
-	group, _ := fields.Get("consumerGroup")
-	id, _ := fields.Get("clientId")
+	var h protocol.GetConsumerRunningInfoRequestHeader
+	_ = h.Decode(fields)
+	group, id := h.ConsumerGroup, h.ClientID
 	c, ok, _ := p.Clients.FindConsumer(group, id)
 	switch {
 	case !ok:
@@ -112,8 +109,9 @@ func (p *Processor) relay(r *remoting.Request, fields protocol.Fields, body []by
 // consumerStatus handles INVOKE_BROKER_TO_GET_CONSUMER_STATUS. It asks one consumer of a
 // group, or all, for their offsets. It leaves out those that do not answer.
 func (p *Processor) consumerStatus(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	topic, group, only := f.String("topic"), f.String("group"), f.StringOr("clientAddr", "")
+	var h protocol.GetConsumerStatusRequestHeader
+	_ = h.Decode(r.Fields)
+	topic, group, only := h.Topic, h.Group, h.ClientAddr
 	members := p.Clients.Consumers(group)
 	if len(members) == 0 {
 		r.Error(protocol.RespSystemError, "No Any Consumer online in the consumer group: ["+group+"]")
@@ -137,10 +135,8 @@ func (p *Processor) consumerStatus(r *remoting.Request) {
 func fetchConsumerStatus(conn *remoting.Conn, topic, group string) (map[protocol.MessageQueue]int64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
-	answer, err := conn.Invoke(ctx, &protocol.Command{
-		Code:   protocol.CodeGetConsumerStatusFromClient,
-		Fields: protocol.Fields{{Key: "topic", Value: topic}, {Key: "group", Value: group}},
-	})
+	answer, err := conn.Invoke(ctx, protocol.NewRequest(protocol.CodeGetConsumerStatusFromClient,
+		&protocol.GetConsumerStatusRequestHeader{Topic: topic, Group: group}))
 	if err != nil {
 		return nil, err
 	}

@@ -16,8 +16,9 @@ import (
 
 // topicStats handles GET_TOPIC_STATS_INFO.
 func (p *Processor) topicStats(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	t := p.topicOrError(r, f.String("topic"))
+	var h protocol.TopicRequestHeader
+	_ = h.Decode(r.Fields)
+	t := p.topicOrError(r, h.Topic)
 	if t == nil {
 		return
 	}
@@ -51,16 +52,14 @@ func (p *Processor) messageQueue(t *meta.Topic, id int32) protocol.MessageQueue 
 // consumeStats handles GET_CONSUME_STATS: the progress of a group on one topic, on a list
 // of topics, or on all topics for which it has offsets.
 func (p *Processor) consumeStats(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	group := f.String("consumerGroup")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.GetConsumeStatsRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
 	stats := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
-	for _, name := range p.statsTopics(group, f.StringOr("topic", ""), f.StringOr("topicList", "")) {
+	for _, name := range p.statsTopics(h.ConsumerGroup, h.Topic, h.TopicList) {
 		if t := p.Topics.Get(name); t != nil {
-			p.addConsumeStats(&stats, group, t, t.ReadQueueNums)
+			p.addConsumeStats(&stats, h.ConsumerGroup, t, t.ReadQueueNums)
 		}
 	}
 	r.ReplyJSON(&stats)
@@ -98,14 +97,14 @@ func (p *Processor) addConsumeStats(stats *protocol.ConsumeStats, group string, 
 
 // brokerConsumeStats handles GET_BROKER_CONSUME_STATS: every group on every topic.
 func (p *Processor) brokerConsumeStats(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	ordered := f.Bool("isOrder")
+	var h protocol.GetConsumeStatsInBrokerHeader
+	_ = h.Decode(r.Fields)
 	list := protocol.ConsumeStatsList{BrokerAddr: p.Addr, ConsumeStatsList: []map[string][]protocol.ConsumeStats{}}
 	for _, group := range slices.Sorted(slices.Values(p.Groups.Names())) {
 		all := []protocol.ConsumeStats{}
 		for _, name := range p.statsTopics(group, "", "") {
 			t := p.Topics.Get(name)
-			if t == nil || ordered && !t.Order {
+			if t == nil || h.IsOrder && !t.Order {
 				continue
 			}
 			stats := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
@@ -123,13 +122,13 @@ func (p *Processor) brokerConsumeStats(r *remoting.Request) {
 
 // consumeTimeSpan handles QUERY_CONSUME_TIME_SPAN.
 func (p *Processor) consumeTimeSpan(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	group := f.String("group")
-	t := p.topicOrError(r, f.String("topic"))
+	var h protocol.QueryConsumeTimeSpanRequestHeader
+	_ = h.Decode(r.Fields)
+	t := p.topicOrError(r, h.Topic)
 	if t == nil {
 		return
 	}
-	k := protocol.TopicGroup{Topic: t.TopicName, Group: group}
+	k := protocol.TopicGroup{Topic: t.TopicName, Group: h.Group}
 	body := protocol.ConsumeTimeSpanBody{ConsumeTimeSpanSet: []protocol.QueueTimeSpan{}}
 	for id := range t.WriteQueueNums {
 		q := p.messageQueue(t, id)
@@ -152,24 +151,26 @@ func (p *Processor) consumeTimeSpan(r *remoting.Request) {
 
 // groupsOfTopic handles QUERY_TOPIC_CONSUME_BY_WHO: groups that are online or have offsets.
 func (p *Processor) groupsOfTopic(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	topic := f.String("topic")
-	groups := append(p.Clients.GroupsOf(topic), p.Offsets.GroupsOf(topic)...)
+	var h protocol.TopicRequestHeader
+	_ = h.Decode(r.Fields)
+	groups := append(p.Clients.GroupsOf(h.Topic), p.Offsets.GroupsOf(h.Topic)...)
 	slices.Sort(groups)
 	r.ReplyJSON(&protocol.GroupList{GroupList: slices.Compact(groups)})
 }
 
 // topicsOfGroup handles QUERY_TOPICS_BY_CONSUMER.
 func (p *Processor) topicsOfGroup(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	topics := slices.Sorted(maps.Keys(p.Offsets.OfGroup(f.String("group"))))
+	var h protocol.QueryTopicsByConsumerRequestHeader
+	_ = h.Decode(r.Fields)
+	topics := slices.Sorted(maps.Keys(p.Offsets.OfGroup(h.Group)))
 	r.ReplyJSON(&protocol.TopicList{TopicList: topics, BrokerAddr: p.Addr})
 }
 
 // subscriptionOfGroup handles QUERY_SUBSCRIPTION_BY_CONSUMER.
 func (p *Processor) subscriptionOfGroup(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	body := protocol.SubscriptionBody{Group: f.String("group"), Topic: f.String("topic")}
+	var h protocol.QuerySubscriptionByConsumerRequestHeader
+	_ = h.Decode(r.Fields)
+	body := protocol.SubscriptionBody{Group: h.Group, Topic: h.Topic}
 	if s, _, _ := p.Clients.Subscription(body.Group, body.Topic); s != nil {
 		body.SubscriptionData = &s.SubscriptionData
 	}
@@ -180,13 +181,12 @@ func (p *Processor) subscriptionOfGroup(r *remoting.Request) {
 // offset of all groups, without those that the request excludes. As in Java it is the largest
 // number if the group to compare with is behind that: there is nothing to correct.
 func (p *Processor) correctionOffsets(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	topic, compare := f.String("topic"), f.String("compareGroup")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.QueryCorrectionOffsetHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
-	without := strings.Split(f.StringOr("filterGroups", ""), ",")
+	topic, compare := h.Topic, h.CompareGroup
+	without := strings.Split(h.FilterGroups, ",")
 	least := map[int32]int64{}
 	for _, group := range p.Offsets.GroupsOf(topic) {
 		if slices.Contains(without, group) {
@@ -211,13 +211,11 @@ const maxUnits = 10_000
 
 // consumeQueue handles QUERY_CONSUME_QUEUE. A queue exists from its first message on.
 func (p *Processor) consumeQueue(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	topic, queue := f.String("topic"), f.Int32("queueId")
-	index, count := f.Int64("index"), f.Int32("count")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.QueryConsumeQueueRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
+	topic, queue := h.Topic, h.QueueID
 	end := p.Store.MaxOffset(topic, queue)
 	if end == 0 {
 		r.Error(protocol.RespSystemError, fmt.Sprintf("%d@%s is not exist!", queue, topic))
@@ -227,7 +225,7 @@ func (p *Processor) consumeQueue(r *remoting.Request) {
 		MaxQueueIndex: end, MinQueueIndex: p.Store.MinOffset(topic, queue), QueueData: []protocol.ConsumeQueueData{},
 	}
 	var filter store.Filter
-	if group := f.StringOr("consumerGroup", ""); group != "" {
+	if group := h.ConsumerGroup; group != "" {
 		if s, _, _ := p.Clients.Subscription(group, topic); s != nil {
 			data := p.Filters.Get(topic, group)
 			filter = p.Filters.StoreFilter(s, data)
@@ -236,8 +234,8 @@ func (p *Processor) consumeQueue(r *remoting.Request) {
 			body.FilterData = group + "@" + topic + " is not online!"
 		}
 	}
-	stop := index + int64(min(count, maxUnits))
-	err := p.Store.EachUnit(topic, queue, index, func(u *store.Unit) bool {
+	stop := h.Index + int64(min(h.Count, maxUnits))
+	err := p.Store.EachUnit(topic, queue, h.Index, func(u *store.Unit) bool {
 		if u.Offset >= stop {
 			return false
 		}
@@ -246,8 +244,7 @@ func (p *Processor) consumeQueue(r *remoting.Request) {
 		body.QueueData = append(body.QueueData, d)
 		return true
 	})
-	if err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(err) {
 		return
 	}
 	r.ReplyJSON(&body)

@@ -16,8 +16,7 @@ import (
 // updateGroup handles UPDATE_AND_CREATE_SUBSCRIPTIONGROUP.
 func (p *Processor) updateGroup(r *remoting.Request) {
 	var c protocol.SubscriptionGroupConfig
-	if err := protocol.UnmarshalRequest(r.Body, &c); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &c)) {
 		return
 	}
 	p.storeGroups(r, c)
@@ -26,8 +25,7 @@ func (p *Processor) updateGroup(r *remoting.Request) {
 // updateGroupList handles UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST.
 func (p *Processor) updateGroupList(r *remoting.Request) {
 	var list protocol.SubscriptionGroupList
-	if err := protocol.UnmarshalRequest(r.Body, &list); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &list)) {
 		return
 	}
 	p.storeGroups(r, list.GroupConfigList...)
@@ -45,8 +43,7 @@ func (p *Processor) storeGroups(r *remoting.Request, all ...protocol.Subscriptio
 			return
 		}
 	}
-	if err := p.Groups.Admit(0, all...); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(p.Groups.Admit(0, all...)) {
 		return
 	}
 	p.Groups.Update(all...)
@@ -72,19 +69,24 @@ func checkGroup(c *protocol.SubscriptionGroupConfig) string {
 
 // allGroups handles GET_ALL_SUBSCRIPTIONGROUP_CONFIG.
 func (p *Processor) allGroups(r *remoting.Request) {
-	table := p.Groups.Snapshot()
-	page, fields := meta.Page(meta.GroupPaging, r.Fields, table.DataVersion, table.SubscriptionGroupTable)
-	table.SubscriptionGroupTable = page
-	replyPage(r, fields, &table)
+	var h protocol.GetAllSubscriptionGroupRequestHeader
+	_ = h.Decode(r.Fields)
+	table, resp := p.Groups.Snapshot(), r.Response()
+	all := table.SubscriptionGroupTable
+	if h.Seq.Set {
+		resp.Header = &protocol.GetAllSubscriptionGroupResponseHeader{TotalNum: int32(len(all))}
+	}
+	table.SubscriptionGroupTable = meta.Page(protocol.GetAllTopicConfigRequestHeader(h), table.DataVersion, all)
+	r.Reply(resp.WithJSON(&table))
 }
 
 // groupConfig handles GET_SUBSCRIPTIONGROUP_CONFIG.
 func (p *Processor) groupConfig(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	name := f.String("group")
-	g := p.Groups.GetOrCreate(name)
+	var h protocol.GetSubscriptionGroupConfigRequestHeader
+	_ = h.Decode(r.Fields)
+	g := p.Groups.GetOrCreate(h.Group)
 	if g == nil {
-		r.Error(protocol.RespSubscriptionGroupNotExist, p.Groups.MissingRemark(name, "No group in this broker. group: "+name))
+		r.Error(protocol.RespSubscriptionGroupNotExist, p.Groups.MissingRemark(h.Group, "No group in this broker. group: "+h.Group))
 		return
 	}
 	r.ReplyJSON(g)
@@ -92,16 +94,15 @@ func (p *Processor) groupConfig(r *remoting.Request) {
 
 // deleteGroup handles DELETE_SUBSCRIPTIONGROUP.
 func (p *Processor) deleteGroup(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	name := f.String("groupName")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.DeleteSubscriptionGroupRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
+	name := h.GroupName
 	p.Groups.Remove(name)
 	p.Locks.DropGroup(name)
 	p.Pop.DropQueues(func(k protocol.TopicGroup) bool { return k.Group == name })
-	if f.BoolOr("cleanOffset", false) {
+	if h.CleanOffset {
 		p.Offsets.Drop(func(k protocol.TopicGroup) bool { return k.Group == name })
 		p.Pop.DropOrderInfo(func(k protocol.TopicGroup) bool { return k.Group == name })
 	}
@@ -114,20 +115,18 @@ func (p *Processor) deleteGroup(r *remoting.Request) {
 
 // forbidGroup handles UPDATE_AND_GET_GROUP_FORBIDDEN.
 func (p *Processor) forbidGroup(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	group, topic := f.String("group"), f.String("topic")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.UpdateGroupForbiddenRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
-	if _, ok := f.Fields.Get("readable"); ok {
-		if !f.Bool("readable") && p.Groups.MayRead(group, topic) {
-			if err := p.Groups.Admit(config.PairSize(topic, group)); err != nil {
-				r.Error(protocol.RespSystemError, err.Error())
+	group, topic := h.Group, h.Topic
+	if h.Readable.Set {
+		if !h.Readable.Value && p.Groups.MayRead(group, topic) {
+			if r.FailOn(p.Groups.Admit(config.PairSize(topic, group))) {
 				return
 			}
 		}
-		p.Groups.SetReadable(strings.Clone(group), strings.Clone(topic), f.Bool("readable"))
+		p.Groups.SetReadable(strings.Clone(group), strings.Clone(topic), h.Readable.Value)
 	}
 	readable := p.Groups.MayRead(group, topic)
 	r.ReplyJSON(&protocol.GroupForbidden{Topic: topic, Group: group, Readable: &readable})

@@ -12,37 +12,26 @@ import (
 // maxQueryBytes limits the answer to a query, which has to fit into a frame.
 const maxQueryBytes = protocol.MaxFrame - 64<<10
 
-// queryHeader is the header of the answer to QUERY_MESSAGE.
-type queryHeader struct{ time, phys int64 }
-
-func (h *queryHeader) AppendTo(e *protocol.FieldEncoder) {
-	e.Int("indexLastUpdateTimestamp", h.time)
-	e.Int("indexLastUpdatePhyoffset", h.phys)
-}
-
 // queryMessage handles QUERY_MESSAGE: the messages of a topic with a key, by the index.
 func (p *Processor) queryMessage(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	topic, key := f.String("topic"), f.String("key")
-	limit := int(f.Int32("maxNum"))
-	begin, end := f.Int64("beginTimestamp"), f.Int64("endTimestamp")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.QueryMessageRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
-	if v, _ := f.Fields.Get(protocol.FieldUniqueKeyQuery); v == "true" {
+	limit := int(h.MaxNum)
+	if h.UniqueKeyQuery == "true" {
 		limit = p.Config.Get().DefaultQueryMaxNum
 	}
 	var records []byte
 	resp := r.Response()
-	last, phys := p.Store.QueryKeys(topic, key, limit, begin, end, func(record []byte) {
+	last, phys := p.Store.QueryKeys(h.Topic, h.Key, limit, h.BeginTimestamp, h.EndTimestamp, func(record []byte) {
 		var m protocol.Message
 		_, err := protocol.DecodeMessage(record, &m)
 		if err == nil && len(records)+len(record) <= maxQueryBytes && p.ACL.Authorize(r, auth.ReadMessage(&m, "")) == nil {
 			records = append(records, record...)
 		}
 	})
-	resp.Header = &queryHeader{last, phys}
+	resp.Header = &protocol.QueryMessageResponseHeader{IndexLastUpdateTimestamp: last, IndexLastUpdatePhyOffset: phys}
 	if len(records) == 0 {
 		resp.Status, resp.Remark = protocol.RespQueryNotFound, "can not find message, maybe time range not correct"
 	}
@@ -52,17 +41,15 @@ func (p *Processor) queryMessage(r *remoting.Request) {
 
 // viewMessage handles VIEW_MESSAGE_BY_ID: the message at an offset of the log.
 func (p *Processor) viewMessage(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	at := f.Int64("offset")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.ViewMessageRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
-	record, _, err := p.ACL.ResolveOffset(p.Store, r, at, acl.ReadBy(""))
+	record, _, err := p.ACL.ResolveOffset(p.Store, r, h.Offset, acl.ReadBy(""))
 	switch {
 	case acl.RejectIfDenied(r, err):
 	case err != nil:
-		r.Error(protocol.RespSystemError, fmt.Sprintf("can not find message by the offset, %d", at))
+		r.Error(protocol.RespSystemError, fmt.Sprintf("can not find message by the offset, %d", h.Offset))
 	default:
 		resp := r.Response()
 		resp.Body = record

@@ -12,14 +12,13 @@ import (
 // new offsets, and waiting pulls are answered at once. With useServerSideResetOffset=false,
 // the broker instead tells the new offsets to the consumers that are online.
 func (p *Processor) resetOffset(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	q := resetQuery{
-		k: protocol.TopicGroup{Topic: f.String("topic"), Group: f.String("group")}, time: f.Int64("timestamp"),
-		queue: f.Int32Or("queueId", -1), offset: f.Int64Or("offset", -1),
-	}
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.ResetOffsetRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
+	}
+	q := resetQuery{
+		k: protocol.TopicGroup{Topic: h.Topic, Group: h.Group}, time: h.Timestamp,
+		queue: h.QueueID.Or(-1), offset: h.Offset.Or(-1),
 	}
 	server := p.Config.Get().UseServerSideResetOffset
 	if !server {
@@ -30,7 +29,7 @@ func (p *Processor) resetOffset(r *remoting.Request) {
 		r.Error(code, remark)
 		return
 	}
-	if !server && !f.BoolOr("isForce", false) {
+	if !server && !h.IsForce {
 		p.limitToRewind(q.k, table)
 	}
 	body := protocol.ResetOffsetBody{OffsetTable: map[protocol.MessageQueue]int64{}}
@@ -39,8 +38,7 @@ func (p *Processor) resetOffset(r *remoting.Request) {
 	}
 	if server {
 		for queue := range table {
-			if err := p.Offsets.Admit(q.k, queue); err != nil {
-				r.Error(protocol.RespSystemError, err.Error())
+			if r.FailOn(p.Offsets.Admit(q.k, queue)) {
 				return
 			}
 		}
@@ -122,14 +120,8 @@ func (p *Processor) offsetAt(topic string, queue int32, ms int64) int64 {
 func (p *Processor) notifyReset(q *resetQuery, body *protocol.ResetOffsetBody) bool {
 	members := p.Clients.Consumers(q.k.Group)
 	for _, c := range members {
-		cmd := &protocol.Command{
-			Code: protocol.CodeResetConsumerClientOffset,
-			Fields: protocol.Fields{
-				{Key: "topic", Value: q.k.Topic}, {Key: "group", Value: q.k.Group}, {Key: "timestamp", Value: number(q.time)},
-				{Key: "isForce", Value: "false"}, // has no meaning here, but clients require it
-			},
-			Body: protocol.Marshal(body),
-		}
+		cmd := protocol.NewRequest(protocol.CodeResetConsumerClientOffset,
+			&protocol.ResetOffsetRequestHeader{Topic: q.k.Topic, Group: q.k.Group, Timestamp: q.time}).WithJSON(body)
 		if c.Language == protocol.LanguageCPP {
 			cmd.Body = protocol.Marshal(resetForC(body))
 		}
@@ -153,13 +145,11 @@ func resetForC(body *protocol.ResetOffsetBody) *protocol.ResetOffsetBodyForC {
 // cloneOffset handles CLONE_GROUP_OFFSET. It skips topics that an online group no longer
 // subscribes to, unless the administrator says that the group is offline.
 func (p *Processor) cloneOffset(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	from, to, only := f.String("srcGroup"), f.String("destGroup"), f.StringOr("topic", "")
-	offline := f.BoolOr("offline", false)
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.CloneGroupOffsetRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
+	from, to, only := h.SrcGroup, h.DestGroup, h.Topic
 	topics := []string{only}
 	if only == "" {
 		topics = nil
@@ -169,10 +159,9 @@ func (p *Processor) cloneOffset(r *remoting.Request) {
 	}
 	copied := false
 	for _, name := range topics {
-		if p.Topics.Get(name) != nil && (offline || p.Clients.MayConsume(protocol.TopicGroup{Topic: name, Group: from})) {
+		if p.Topics.Get(name) != nil && (h.Offline || p.Clients.MayConsume(protocol.TopicGroup{Topic: name, Group: from})) {
 			for queue := range p.Offsets.Committed(protocol.TopicGroup{Topic: name, Group: from}) {
-				if err := p.Offsets.Admit(protocol.TopicGroup{Topic: name, Group: to}, queue); err != nil {
-					r.Error(protocol.RespSystemError, err.Error())
+				if r.FailOn(p.Offsets.Admit(protocol.TopicGroup{Topic: name, Group: to}, queue)) {
 					return
 				}
 			}

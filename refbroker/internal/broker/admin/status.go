@@ -16,15 +16,15 @@ import (
 
 // brokerStats handles VIEW_BROKER_STATS_DATA.
 func (p *Processor) brokerStats(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	name, key := f.String("statsName"), f.String("statsKey")
+	var h protocol.ViewBrokerStatsDataRequestHeader
+	_ = h.Decode(r.Fields)
 	var topic *stats.Topic
-	if t := p.Topics.Get(key); t != nil {
+	if t := p.Topics.Get(h.StatsKey); t != nil {
 		topic = t.Stats
 	}
-	data := p.Stats.Lookup(name, key, topic)
+	data := p.Stats.Lookup(h.StatsName, h.StatsKey, topic)
 	if data == nil {
-		r.Error(protocol.RespSystemError, fmt.Sprintf("The stats <%s> <%s> not exist", name, key))
+		r.Error(protocol.RespSystemError, fmt.Sprintf("The stats <%s> <%s> not exist", h.StatsName, h.StatsKey))
 		return
 	}
 	r.ReplyJSON(data)

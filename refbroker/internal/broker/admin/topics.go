@@ -17,12 +17,11 @@ import (
 // updateTopic handles UPDATE_AND_CREATE_TOPIC. It answers when the name servers know the
 // topic, unless they cannot be reached.
 func (p *Processor) updateTopic(r *remoting.Request) {
-	c, ok := p.decodeTopic(r)
+	c, ok := p.decodeTopic(r, new(protocol.CreateTopicRequestHeader))
 	if !ok {
 		return
 	}
-	if err := p.Topics.Admit(nil, c); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(p.Topics.Admit(nil, c)) {
 		return
 	}
 	p.Topics.Update(c)
@@ -33,18 +32,16 @@ func (p *Processor) updateTopic(r *remoting.Request) {
 
 // decodeTopic returns the topic in the fields of a request. If it cannot be created or
 // changed like that, topicInRequest answers with an error, and ok is false.
-func (p *Processor) decodeTopic(r *remoting.Request) (c protocol.TopicConfig, ok bool) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	c = protocol.NewTopicConfig(f.String("topic"))
-	c.ReadQueueNums, c.WriteQueueNums = f.Int32("readQueueNums"), f.Int32("writeQueueNums")
-	c.Perm, c.TopicSysFlag = f.Int32("perm"), f.Int32Or("topicSysFlag", 0)
-	c.TopicFilterType = f.StringOr("topicFilterType", protocol.SingleTag)
-	c.Order = f.BoolOr("order", false)
-	c.Attributes = attributeChanges(f.StringOr("attributes", ""))
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+func (p *Processor) decodeTopic(r *remoting.Request, h *protocol.CreateTopicRequestHeader) (c protocol.TopicConfig, ok bool) {
+	if r.FailOn(h.Decode(r.Fields)) {
 		return c, false
 	}
+	c = protocol.NewTopicConfig(h.Topic)
+	c.ReadQueueNums, c.WriteQueueNums = h.ReadQueueNums, h.WriteQueueNums
+	c.Perm, c.TopicSysFlag = h.Perm, h.TopicSysFlag
+	c.TopicFilterType = h.TopicFilterType
+	c.Order = h.Order
+	c.Attributes = attributeChanges(h.Attributes.Or(""))
 	if c.TopicFilterType != protocol.SingleTag && c.TopicFilterType != protocol.MultiTag { // Java's name servers cannot read other types
 		r.Error(protocol.RespSystemError, "topicFilterType = ["+c.TopicFilterType+"] value invalid")
 		return c, false
@@ -53,8 +50,7 @@ func (p *Processor) decodeTopic(r *remoting.Request) (c protocol.TopicConfig, ok
 		r.Error(code, remark)
 		return c, false
 	}
-	if err := p.alterAttributes(&c); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(p.alterAttributes(&c)) {
 		return c, false
 	}
 	return c, true
@@ -158,8 +154,7 @@ func (p *Processor) alterAttributes(c *protocol.TopicConfig) error {
 // is already as requested.
 func (p *Processor) updateTopicList(r *remoting.Request) {
 	var body protocol.TopicConfigList
-	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
 		return
 	}
 	for i := range body.TopicConfigList {
@@ -169,13 +164,11 @@ func (p *Processor) updateTopicList(r *remoting.Request) {
 		}
 	}
 	for i := range body.TopicConfigList {
-		if err := p.alterAttributes(&body.TopicConfigList[i]); err != nil {
-			r.Error(protocol.RespSystemError, err.Error())
+		if r.FailOn(p.alterAttributes(&body.TopicConfigList[i])) {
 			return
 		}
 	}
-	if err := p.Topics.Admit(nil, body.TopicConfigList...); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(p.Topics.Admit(nil, body.TopicConfigList...)) {
 		return
 	}
 	p.Topics.Update(body.TopicConfigList...)
@@ -186,8 +179,9 @@ func (p *Processor) updateTopicList(r *remoting.Request) {
 // deleteTopic handles DELETE_TOPIC_IN_BROKER. It succeeds if there is no such topic, because Java's
 // mqadmin sends it to all masters of a cluster and stops at the first error. So does deleteGroup.
 func (p *Processor) deleteTopic(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	name := f.StringOr("topic", "")
+	var h protocol.TopicRequestHeader
+	_ = h.Decode(r.Fields)
+	name := h.Topic
 	switch {
 	case protocol.IsBlank(name):
 		r.Error(protocol.RespInvalidParameter, "The specified topic is blank.")
@@ -242,24 +236,30 @@ func (p *Processor) dropTopic(name string) error {
 func (p *Processor) allTopics(r *remoting.Request) {
 	mappings, mappingVersion := p.Topics.Mappings() // first: a slave looks at this version only once, and has to know the topics by then
 	all, version := p.Topics.Snapshot()
-	page, fields := meta.Page(meta.TopicPaging, r.Fields, version, all)
+	var h protocol.GetAllTopicConfigRequestHeader
+	_ = h.Decode(r.Fields)
+	page := meta.Page(h, version, all)
 	maps.DeleteFunc(mappings, func(name string, _ protocol.TopicQueueMappingDetail) bool { _, has := page[name]; return !has })
-	replyPage(r, fields, &protocol.TopicConfigTable{
+	resp := r.Response()
+	if h.Seq.Set {
+		resp.Header = &protocol.GetAllTopicConfigResponseHeader{TotalNum: int32(len(all))}
+	}
+	r.Reply(resp.WithJSON(&protocol.TopicConfigTable{
 		DataVersion: version, TopicConfigTable: page, MappingDataVersion: &mappingVersion, TopicQueueMappingDetailMap: mappings,
-	})
+	}))
 }
 
 // topicConfig handles GET_TOPIC_CONFIG.
 func (p *Processor) topicConfig(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	name := f.String("topic")
-	t := p.Topics.Get(name)
+	var h protocol.GetTopicConfigRequestHeader
+	_ = h.Decode(r.Fields)
+	t := p.Topics.Get(h.Topic)
 	if t == nil {
-		r.Error(protocol.RespTopicNotExist, "No topic in this broker. topic: "+name)
+		r.Error(protocol.RespTopicNotExist, "No topic in this broker. topic: "+h.Topic)
 		return
 	}
 	answer := protocol.TopicConfigAndMapping{TopicConfig: t.TopicConfig}
-	if t.Mapping != nil && f.BoolOr("lo", false) {
+	if t.Mapping != nil && h.Logical {
 		answer.MappingDetail = &t.Mapping.Mapping
 	}
 	r.ReplyJSON(&answer)
@@ -274,7 +274,8 @@ func (p *Processor) systemTopicList(r *remoting.Request) {
 // were sent by the old mapping are in their queues. So a consumer that has come to the end of a
 // part has all of it.
 func (p *Processor) updateStaticTopic(r *remoting.Request) {
-	c, ok := p.decodeTopic(r)
+	var h protocol.CreateTopicRequestHeader
+	c, ok := p.decodeTopic(r, &h)
 	if !ok {
 		return
 	}
@@ -288,11 +289,9 @@ func (p *Processor) updateStaticTopic(r *remoting.Request) {
 	}
 	var old *meta.Mapping
 	if err == nil {
-		f := protocol.FieldReader{Fields: r.Fields}
-		old, err = p.Topics.SetMapping(c, &next, f.BoolOr("force", false))
+		old, err = p.Topics.SetMapping(c, &next, h.Force.Value)
 	}
-	if err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(err) {
 		return
 	}
 	p.Log.Info("static topic updated", "topic", meta.DescribeTopic(&c), "epoch", next.Epoch, "by", r.Conn.Remote())

@@ -14,8 +14,7 @@ import (
 // setRequestMode handles SET_MESSAGE_REQUEST_MODE.
 func (m *Manager) setRequestMode(r *remoting.Request) {
 	var mode protocol.MessageRequestMode
-	if err := protocol.UnmarshalRequest(r.Body, &mode); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &mode)) {
 		return
 	}
 	if meta.IsRetryTopic(mode.Topic) {
@@ -34,8 +33,7 @@ func (m *Manager) setRequestMode(r *remoting.Request) {
 		r.Error(protocol.RespSubscriptionGroupNotExist, m.Groups.MissingRemark(mode.ConsumerGroup, "subscription group does not exist"))
 		return
 	}
-	if err := m.Modes.Set(mode); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(m.Modes.Set(mode)) {
 		return
 	}
 	r.Reply(r.Response())
@@ -46,8 +44,7 @@ func (m *Manager) setRequestMode(r *remoting.Request) {
 // queues yet, the request waits for the name servers, without blocking a worker.
 func (m *Manager) queryAssignment(r *remoting.Request) {
 	var q protocol.QueryAssignmentBody
-	if err := protocol.UnmarshalRequest(r.Body, &q); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &q)) {
 		return
 	}
 	asked := m.Routes.Refresh(q.Topic)

@@ -149,8 +149,7 @@ func (l *QueueLocks) DropGroup(group string) {
 // lockQueues handles LOCK_BATCH_MQ: it answers with the queues that the client holds now.
 func (m *Manager) lockQueues(r *remoting.Request) {
 	var body protocol.LockBatchBody
-	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
 		return
 	}
 	got, err := m.Locks.lock(body.ConsumerGroup, body.ClientID, queueKeys(body.MQSet))
@@ -212,8 +211,7 @@ func (m *Manager) lockAt(ctx context.Context, addr string, body *protocol.LockBa
 // unlockQueues handles UNLOCK_BATCH_MQ.
 func (m *Manager) unlockQueues(r *remoting.Request) {
 	var body protocol.LockBatchBody
-	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
 		return
 	}
 	m.Locks.unlock(body.ConsumerGroup, body.ClientID, queueKeys(body.MQSet))

@@ -65,8 +65,7 @@ func (m *Manager) Handlers() map[protocol.RequestCode]remoting.Handler {
 // the name servers know them. Other heartbeats do not wait for that.
 func (m *Manager) heartbeat(r *remoting.Request) {
 	var data protocol.HeartbeatData
-	if err := protocol.UnmarshalRequest(r.Body, &data); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &data)) {
 		return
 	}
 	if max(len(data.ConsumerDataSet)+len(data.ProducerDataSet), m.Registry.groupCount(r.Conn)) > MaxGroupsPerConn {
@@ -91,10 +90,7 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 	if refusal != "" {
 		resp.Status, resp.Remark = protocol.RespSystemError, refusal
 	}
-	resp.Fields = protocol.Fields{
-		{Key: "IS_SUPPORT_HEART_BEAT_V2", Value: "true"},
-		{Key: "IS_SUB_CHANGE", Value: strconv.FormatBool(changed)},
-	}
+	resp.Header = &protocol.HeartbeatResponseHeader{SupportsV2: true, SubscriptionChanged: changed}
 	if !created {
 		r.Reply(resp)
 		return
@@ -139,11 +135,12 @@ func (m *Manager) joinConsumers(member Member, data *protocol.HeartbeatData, c *
 
 // unregisterClient handles UNREGISTER_CLIENT.
 func (m *Manager) unregisterClient(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	if group := f.StringOr("producerGroup", ""); group != "" {
+	var h protocol.UnregisterClientRequestHeader
+	_ = h.Decode(r.Fields)
+	if group := h.ProducerGroup; group != "" {
 		m.Registry.unregisterProducer(group, r.Conn)
 	}
-	if group := f.StringOr("consumerGroup", ""); group != "" {
+	if group := h.ConsumerGroup; group != "" {
 		notify := true
 		if g := m.Groups.GetOrCreate(group); g != nil {
 			notify = g.NotifyConsumerIDsChangedEnable
@@ -157,8 +154,7 @@ func (m *Manager) unregisterClient(r *remoting.Request) {
 func (m *Manager) checkClientConfig(r *remoting.Request) {
 	var body protocol.CheckClientBody
 	if len(r.Body) > 0 {
-		if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
-			r.Error(protocol.RespSystemError, err.Error())
+		if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
 			return
 		}
 	}
@@ -206,10 +202,8 @@ func (m *Manager) FlushNotifications() {
 }
 
 func (m *Manager) sendNotifications(group string, conns []*remoting.Conn) {
-	cmd := &protocol.Command{
-		Code:   protocol.CodeNotifyConsumerIDsChanged,
-		Fields: protocol.Fields{{Key: "consumerGroup", Value: group}},
-	}
+	cmd := protocol.NewRequest(protocol.CodeNotifyConsumerIDsChanged,
+		&protocol.NotifyConsumerIDsChangedRequestHeader{ConsumerGroup: group})
 	for _, conn := range conns {
 		if err := conn.Oneway(cmd); err != nil {
 			m.Log.Debug("consumer not told about its group", "group", group, "err", err)
@@ -219,11 +213,11 @@ func (m *Manager) sendNotifications(group string, conns []*remoting.Conn) {
 
 // consumerList handles GET_CONSUMER_LIST_BY_GROUP.
 func (m *Manager) consumerList(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	group := f.String("consumerGroup")
-	ids := m.Registry.ConsumerIDs(group)
+	var h protocol.GetConsumerListByGroupRequestHeader
+	_ = h.Decode(r.Fields)
+	ids := m.Registry.ConsumerIDs(h.ConsumerGroup)
 	if len(ids) == 0 {
-		r.Error(protocol.RespSystemError, "no consumer for this group, "+group)
+		r.Error(protocol.RespSystemError, "no consumer for this group, "+h.ConsumerGroup)
 		return
 	}
 	r.ReplyJSON(&protocol.ConsumerList{ConsumerIDList: ids})

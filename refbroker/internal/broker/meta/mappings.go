@@ -143,8 +143,9 @@ func (t *Topics) replaceMappings(all map[string]statictopic.Mapping, version pro
 
 // PhysicalOnly reports whether a request names a physical queue of a static topic.
 func PhysicalOnly(fields protocol.Fields) bool {
-	f := protocol.FieldReader{Fields: fields}
-	return !f.BoolOr("lo", true)
+	var h protocol.TopicQueueRequestHeader
+	_ = h.Decode(fields) // sends and pulls have the same field
+	return !h.Logical.Or(true)
 }
 
 // NotLeader returns the answer to a request about a queue that another broker leads.

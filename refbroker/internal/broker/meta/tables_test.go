@@ -164,24 +164,23 @@ func TestPage(t *testing.T) {
 		name     string
 		request  protocol.Fields
 		from, to int
-		total    string
 	}{
-		{"an old slave", nil, 0, 7, ""},
-		{"an old slave that signs", fields("AccessKey", "a"), 0, 7, ""},
-		{"the first page", fields("topicSeq", "0", "maxTopicNum", "3", "dataVersion", ""), 0, 3, "7"},
-		{"the next one", fields("topicSeq", "3", "maxTopicNum", "2", "dataVersion", same), 3, 5, "7"},
-		{"one topic would be left", fields("topicSeq", "3", "maxTopicNum", "3", "dataVersion", same), 3, 7, "7"},
-		{"the table has changed", fields("topicSeq", "3", "maxTopicNum", "2", "dataVersion", other), 0, 2, "7"},
-		{"any number", fields("topicSeq", "0"), 0, 7, "7"},
-		{"after the end", fields("topicSeq", "9", "maxTopicNum", "3", "dataVersion", same), 7, 7, "7"},
-		{"nonsense", fields("topicSeq", "-9", "maxTopicNum", "-3", "dataVersion", same), 0, 1, "7"},
+		{"an old slave", nil, 0, 7},
+		{"an old slave that signs", fields("AccessKey", "a"), 0, 7},
+		{"the first page", fields("topicSeq", "0", "maxTopicNum", "3", "dataVersion", ""), 0, 3},
+		{"the next one", fields("topicSeq", "3", "maxTopicNum", "2", "dataVersion", same), 3, 5},
+		{"one topic would be left", fields("topicSeq", "3", "maxTopicNum", "3", "dataVersion", same), 3, 7},
+		{"the table has changed", fields("topicSeq", "3", "maxTopicNum", "2", "dataVersion", other), 0, 2},
+		{"any number", fields("topicSeq", "0"), 0, 7},
+		{"after the end", fields("topicSeq", "9", "maxTopicNum", "3", "dataVersion", same), 7, 7},
+		{"nonsense", fields("topicSeq", "-9", "maxTopicNum", "-3", "dataVersion", same), 0, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			page, answer := Page(TopicPaging, tc.request, version, numberedTopics(0, 7))
-			total, _ := answer.Get("totalTopicNum")
-			if diff := cmp.Diff(numberedTopics(tc.from, tc.to), page); diff != "" || total != tc.total {
-				t.Errorf("total %q\n%s", total, diff)
+			var h protocol.GetAllTopicConfigRequestHeader
+			_ = h.Decode(tc.request)
+			if diff := cmp.Diff(numberedTopics(tc.from, tc.to), Page(h, version, numberedTopics(0, 7))); diff != "" {
+				t.Error(diff)
 			}
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -15,9 +16,9 @@ type Client struct{ *remoting.Client }
 const Timeout = 3 * time.Second
 
 // Query sends a request and decodes the body of the answer into body, unless that is nil.
-func (c Client) Query(ctx context.Context, addr string, code protocol.RequestCode, fields protocol.Fields, body any) error {
-	resp, err := c.Call(ctx, addr, &protocol.Command{Code: code, Fields: fields})
-	if err != nil || body == nil {
+func (c Client) Query(ctx context.Context, addr string, code protocol.RequestCode, header protocol.Header, body any) error {
+	resp, err := c.Call(ctx, addr, protocol.NewRequest(code, header))
+	if err != nil {
 		return err
 	}
 	if err := protocol.Unmarshal(resp.Body, body); err != nil {
@@ -51,4 +52,11 @@ func (w *ConnWatcher) Watch(conn *remoting.Conn, lost func()) {
 		w.conn = conn
 		conn.OnClose(lost)
 	}
+}
+
+// Admin returns a typed client for the node at addr, whose requests go through Call.
+func (c Client) Admin(addr string) admin.Client {
+	return admin.New(func(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
+		return c.Call(ctx, addr, cmd)
+	})
 }

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -409,33 +408,23 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 	if !compressed && len(body) > maxUncompressedBody {
 		body, compressed = table.Encode(true), true
 	}
-	cmd := n.NewCommand(protocol.CodeRegisterBroker)
-	cmd.Body = body
-	cmd.Fields.Set("haServerAddr", n.Role.HAAddr())
-	cmd.Fields.Set("enableActingMaster", strconv.FormatBool(cfg.EnableSlaveActingMaster))
+	h := &protocol.RegisterBrokerRequestHeader{
+		ClusterName: cfg.BrokerClusterName, BrokerAddr: n.Addr, BrokerName: cfg.BrokerName, BrokerID: n.Role.BrokerID(),
+		HAServerAddr: n.Role.HAAddr(), EnableActingMaster: protocol.Some(cfg.EnableSlaveActingMaster), ZoneName: cfg.Zone,
+		Compressed: compressed, BodyCRC32: int32(crc32.ChecksumIEEE(body) & 0x7fffffff),
+	}
 	if cfg.EnableSlaveActingMaster {
-		cmd.Fields.Set("heartbeatTimeoutMillis", fmt.Sprint(cfg.BrokerNotActiveTimeout))
+		h.HeartbeatTimeoutMillis = protocol.Some(cfg.BrokerNotActiveTimeout)
 	}
-	if cfg.Zone != "" {
-		cmd.Fields.Set("__ZONE_NAME", cfg.Zone)
-	}
-	cmd.Fields.Set("compressed", strconv.FormatBool(compressed))
-	cmd.Fields.Set("bodyCrc32", strconv.FormatInt(int64(crc32.ChecksumIEEE(body)&0x7fffffff), 10))
-	return cmd
+	return &protocol.Command{Code: protocol.CodeRegisterBroker, Header: h, Body: body}
 }
 
 // NewCommand makes a command with the fields that identify this broker.
 func (n *Registrar) NewCommand(code protocol.RequestCode) *protocol.Command {
 	cfg := n.Config.Get()
-	return &protocol.Command{
-		Code: code,
-		Fields: protocol.Fields{
-			{Key: "brokerName", Value: cfg.BrokerName},
-			{Key: "brokerAddr", Value: n.Addr},
-			{Key: "clusterName", Value: cfg.BrokerClusterName},
-			{Key: "brokerId", Value: strconv.FormatInt(n.Role.BrokerID(), 10)},
-		},
-	}
+	return protocol.NewRequest(code, &protocol.NamesrvHeartbeatRequestHeader{
+		ClusterName: cfg.BrokerClusterName, BrokerAddr: n.Addr, BrokerName: cfg.BrokerName, BrokerID: n.Role.BrokerID(),
+	})
 }
 
 // handleResponse handles the answer to a registration. On a master it lists the ordered topics.
@@ -506,8 +495,8 @@ func (n *Registrar) SendHeartbeats() {
 func (n *Registrar) MemberGroup(ctx context.Context, nameServer string) (*protocol.BrokerMemberGroup, error) {
 	cfg := n.Config.Get()
 	var body protocol.BrokerMemberGroupBody
-	err := n.Client.Query(ctx, nameServer, protocol.CodeGetBrokerMemberGroup, protocol.Fields{
-		{Key: "clusterName", Value: cfg.BrokerClusterName}, {Key: "brokerName", Value: cfg.BrokerName},
+	err := n.Client.Query(ctx, nameServer, protocol.CodeGetBrokerMemberGroup, &protocol.GetBrokerMemberGroupRequestHeader{
+		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName,
 	}, &body)
 	if err == nil && body.BrokerMemberGroup == nil {
 		err = errors.New("no group")

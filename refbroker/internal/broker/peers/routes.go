@@ -122,10 +122,7 @@ func (t *Routes) Fetch(ctx context.Context, topic string) (*protocol.TopicRouteD
 	err := errNoNameServer
 	for _, addr := range t.registrar.Addresses() {
 		var resp *protocol.Command
-		cmd := &protocol.Command{
-			Code:   protocol.CodeGetRouteInfoByTopic,
-			Fields: protocol.Fields{{Key: "topic", Value: topic}},
-		}
+		cmd := protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, &protocol.GetRouteInfoRequestHeader{Topic: topic})
 		ctx, cancel := context.WithTimeout(ctx, Timeout)
 		resp, err = t.registrar.Client.Invoke(ctx, addr, cmd)
 		cancel()

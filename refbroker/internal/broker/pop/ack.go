@@ -34,7 +34,7 @@ type ackState struct {
 	r        *remoting.Request
 	detached bool         // runs outside the connection's reader; does not change with the role
 	status   store.Status // the first error
-	out      protocol.Fields
+	out      protocol.Header
 }
 
 // checkpointLead is how long before the messages become visible again their checkpoint
@@ -123,15 +123,14 @@ func (c *ackCall) Stored(store.Status) {
 		c.r.Error(protocol.RespServiceNotAvailable, c.p.Role.FenceReason())
 	default:
 		resp := c.r.Response()
-		resp.Fields = c.out
+		resp.Header = c.out
 		c.r.Reply(resp)
 	}
 }
 
 // ackMessage handles ACK_MESSAGE.
 func (c *ackCall) ackMessage() (protocol.ResponseCode, string) {
-	f := protocol.FieldReader{Fields: c.r.Fields}
-	if code, remark := c.decodeTarget(&f); code != protocol.RespSuccess {
+	if code, remark := c.decodeTarget(); code != protocol.RespSuccess {
 		return code, remark
 	}
 	c.p.Stats.CountAcks(c.key.TopicGroup, 1)
@@ -153,12 +152,12 @@ func (c *ackCall) ackOne() {
 
 // decodeTarget reads which message a request is about, and finds its queue. The topic in the
 // request is the one that holds the message, which may be a retry topic.
-func (c *ackCall) decodeTarget(f *protocol.FieldReader) (code protocol.ResponseCode, remark string) {
-	topic, group, queue, offset := f.String("topic"), f.String("consumerGroup"), f.Int32("queueId"), f.Int64("offset")
-	text := f.String("extraInfo")
-	err := f.Err()
+func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
+	var h protocol.AckMessageRequestHeader
+	err := h.Decode(c.r.Fields)
+	topic, group, queue, offset := h.Topic, h.ConsumerGroup, h.QueueID, h.Offset
 	if err == nil {
-		c.info, err = protocol.ParsePopInfo(text)
+		c.info, err = protocol.ParsePopInfo(h.ExtraInfo)
 	}
 	if err != nil {
 		return protocol.RespSystemError, err.Error()
@@ -166,8 +165,8 @@ func (c *ackCall) decodeTarget(f *protocol.FieldReader) (code protocol.ResponseC
 	if code, remark = c.resolveQueue(topic, group, queue, c.info.ReviveQueueID); code != protocol.RespSuccess {
 		return code, remark
 	}
-	if least, most := c.p.Store.MinOffset(c.key.Topic, queue), c.p.Store.MaxOffset(c.key.Topic, queue); offset < least || offset >= most {
-		return protocol.RespNoMessage, fmt.Sprintf("offset is illegal, key:%s@%d, commit:%d, store:%d~%d", topic, queue, offset, least, most)
+	if first, end := c.p.Store.MinOffset(c.key.Topic, queue), c.p.Store.MaxOffset(c.key.Topic, queue); offset < first || offset >= end {
+		return protocol.RespNoMessage, fmt.Sprintf("offset is illegal, key:%s@%d, commit:%d, store:%d~%d", topic, queue, offset, first, end)
 	}
 	c.info.QueueID, c.info.QueueOffset = queue, offset
 	c.ack = protocol.PopAck{
@@ -313,9 +312,12 @@ func batchOffsets(a *protocol.BatchAck, least, most int64) (offsets []int64, ok 
 // changeInvisible handles CHANGE_MESSAGE_INVISIBLETIME. The message gets a checkpoint of
 // its own, and is acknowledged in the old one.
 func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
-	f := protocol.FieldReader{Fields: c.r.Fields}
-	invisible := protocol.ClampMillis(f.Int64("invisibleTime"))
-	if code, remark := c.decodeTarget(&f); code != protocol.RespSuccess {
+	var h protocol.ChangeInvisibleTimeRequestHeader
+	if err := h.Decode(c.r.Fields); err != nil {
+		return protocol.RespSystemError, err.Error()
+	}
+	invisible := protocol.ClampMillis(h.InvisibleTime)
+	if code, remark := c.decodeTarget(); code != protocol.RespSuccess {
 		return code, remark
 	}
 	now, info := time.Now().UnixMilli(), &c.info
@@ -341,9 +343,8 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 // setChangeResponse puts the message's new times into the answer. The client has to acknowledge
 // it with them.
 func (c *ackCall) setChangeResponse(popTime, invisible int64) {
-	c.out = protocol.Fields{
-		{Key: "popTime", Value: fmt.Sprint(popTime)}, {Key: "invisibleTime", Value: fmt.Sprint(invisible)},
-		{Key: "reviveQid", Value: fmt.Sprint(c.info.ReviveQueueID)},
+	c.out = &protocol.ChangeInvisibleTimeResponseHeader{
+		PopTime: popTime, InvisibleTime: invisible, ReviveQueueID: c.info.ReviveQueueID,
 	}
 }
 

@@ -1,9 +1,8 @@
 package pop
 
 import (
-	"fmt"
+	"cmp"
 	"math/rand/v2"
-	"strconv"
 	"time"
 
 	"rmqbench/refbroker/internal/broker/meta"
@@ -12,34 +11,31 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// decodeTarget finds the topic and the group of a request. If that fails, or f lacks a field,
+// targetOrError finds the topic and the group of a request. If that fails, or f lacks a field,
 // it answers with an error.
-func (p *Processor) decodeTarget(r *remoting.Request, f *protocol.FieldReader) (t *meta.Topic, g *protocol.SubscriptionGroupConfig, queue int32, ok bool) {
-	topic, group := f.String("topic"), f.String("consumerGroup")
-	queue = f.Int32("queueId")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
-		return nil, nil, 0, false
+func (p *Processor) targetOrError(r *remoting.Request, err error, topic, group string, queue int32) (*meta.Topic, *protocol.SubscriptionGroupConfig, bool) {
+	if r.FailOn(err) {
+		return nil, nil, false
 	}
 	t, g, code, remark := p.resolveTarget(r, topic, group, queue)
 	if code != protocol.RespSuccess {
 		r.Error(code, remark)
 	}
-	return t, g, queue, code == protocol.RespSuccess
+	return t, g, code == protocol.RespSuccess
 }
 
 // peek handles PEEK_MESSAGE: it answers with the messages that a pop would return, without
 // popping them.
 func (p *Processor) peek(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	most := f.Int32("maxMsgNums")
-	t, g, queue, ok := p.decodeTarget(r, &f)
+	var h protocol.PeekMessageRequestHeader
+	err := h.Decode(r.Fields)
+	t, g, ok := p.targetOrError(r, err, h.Topic, h.ConsumerGroup, h.QueueID)
 	if !ok {
 		return
 	}
-	c := peekCall{p: p, group: g.GroupName, limit: min(int(most), protocol.MaxPopMessages), body: newPopBody()}
-	if queue >= 0 {
-		c.peekQueue(t, queue)
+	c := peekCall{p: p, group: g.GroupName, limit: min(int(h.MaxMsgNums), protocol.MaxPopMessages), body: newPopBody()}
+	if h.QueueID >= 0 {
+		c.peekQueue(t, h.QueueID)
 	} else {
 		c.peekTopic(t)
 	}
@@ -106,17 +102,16 @@ type notificationCall struct {
 
 // notification handles NOTIFICATION.
 func (p *Processor) notification(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	now, wait, born := time.Now(), f.Int64("pollTime"), f.Int64Or("bornTime", 0)
-	t, g, queue, ok := p.decodeTarget(r, &f)
+	var h protocol.NotificationRequestHeader
+	err := h.Decode(r.Fields)
+	t, g, ok := p.targetOrError(r, err, h.Topic, h.ConsumerGroup, h.QueueID)
 	if !ok {
 		return
 	}
-	if born == 0 {
-		born = now.UnixMilli()
-	}
-	c := &notificationCall{r: r, deadline: pollDeadline(now, born, wait), probe: messageProbe{
-		p: p, k: protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName}, queue: max(queue, -1), order: f.BoolOr("order", false), attempt: f.StringOr("attemptId", ""),
+	now := time.Now()
+	c := &notificationCall{r: r, deadline: pollDeadline(now, cmp.Or(h.BornTime, now.UnixMilli()), h.PollTime), probe: messageProbe{
+		p: p, k: protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName},
+		queue: max(h.QueueID, -1), order: h.Order, attempt: h.AttemptID,
 	}}
 	c.Wake()
 }
@@ -133,9 +128,7 @@ func (c *notificationCall) Wake() {
 		}
 		full = code == protocol.RespPollingFull
 	}
-	resp := c.r.Response()
-	resp.Fields = protocol.Fields{{Key: "hasMsg", Value: strconv.FormatBool(has)}, {Key: "pollingFull", Value: strconv.FormatBool(full)}}
-	c.r.Reply(resp)
+	c.r.Reply(protocol.NewResponse(&protocol.NotificationResponseHeader{HasMsg: has, PollingFull: full}))
 }
 
 func (c *notificationCall) filter() any { return nil }
@@ -147,12 +140,12 @@ func (c *notificationCall) matches(*store.Arrival) bool { return true }
 
 // pollingInfo handles POLLING_INFO: how many pops of a group wait for a queue.
 func (p *Processor) pollingInfo(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	t, g, queue, ok := p.decodeTarget(r, &f)
+	var h protocol.PollingInfoRequestHeader
+	err := h.Decode(r.Fields)
+	t, g, ok := p.targetOrError(r, err, h.Topic, h.ConsumerGroup, h.QueueID)
 	if !ok {
 		return
 	}
-	resp := r.Response()
-	resp.Fields = protocol.Fields{{Key: "pollingNum", Value: fmt.Sprint(p.heldPops.waiting(QueueKey{protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName}, max(queue, -1)}))}}
-	r.Reply(resp)
+	held := p.heldPops.waiting(QueueKey{protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName}, max(h.QueueID, -1)})
+	r.Reply(protocol.NewResponse(&protocol.PollingInfoResponseHeader{PollingNum: int32(held)}))
 }

@@ -167,8 +167,7 @@ func (p *Processor) pop(r *remoting.Request) {
 	c := remoting.Scratch[popCall](r)
 	now := time.Now()
 	c.popState = popState{p: p, r: r}
-	if err := decodeHeader(&c.h, r.Fields, now.UnixMilli()); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(decodeHeader(&c.h, r.Fields, now.UnixMilli())) {
 		return
 	}
 	if code, remark := c.validate(now.UnixMilli()); code != protocol.RespSuccess {

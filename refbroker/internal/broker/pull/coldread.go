@@ -263,7 +263,8 @@ func (c *coldReads) getInfo(r *remoting.Request) {
 // setReadAhead handles SET_COMMITLOG_READ_MODE. Only mode 0 exists, in which the operating system
 // decides how far it reads ahead. Mode 1, no reading ahead, is not supported.
 func setReadAhead(r *remoting.Request) {
-	switch mode, _ := r.Fields.Get("READ_AHEAD_MODE"); mode {
+	var h protocol.SetCommitLogReadModeRequestHeader
+	switch _ = h.Decode(r.Fields); h.Mode {
 	case "0":
 		resp := r.Response()
 		resp.Remark = "set commitlog readahead mode success, mode: 0"

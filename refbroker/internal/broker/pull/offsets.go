@@ -11,14 +11,15 @@ import (
 
 // updateConsumerOffset handles UPDATE_CONSUMER_OFFSET.
 func (p *Processor) updateConsumerOffset(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	k := protocol.TopicGroup{Topic: f.String("topic"), Group: f.String("consumerGroup")}
-	queue, offset := f.Int32("queueId"), f.Int64("commitOffset")
+	var h protocol.UpdateConsumerOffsetRequestHeader
+	err := h.Decode(r.Fields)
+	k := protocol.TopicGroup{Topic: h.Topic, Group: h.ConsumerGroup}
+	queue, offset := h.QueueID, h.CommitOffset
 	history, ok := p.resolveHistory(r, k.Topic, queue)
 	if !ok {
 		return
 	}
-	if history != nil && f.Err() == nil {
+	if history != nil && err == nil {
 		part := history.At(offset)
 		if part.BrokerName != p.Config.Get().BrokerName {
 			go p.commitRemote(r, k, part, statictopic.Physical(part, offset)) // the reader of the connection must not wait for it
@@ -32,8 +33,8 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 		r.Error(protocol.RespSubscriptionGroupNotExist, "Group "+k.Group+" not exist!")
 	case t == nil:
 		r.Error(protocol.RespTopicNotExist, "Topic "+k.Topic+" not exist!")
-	case f.Err() != nil:
-		r.Error(protocol.RespInvalidParameter, f.Err().Error()+", topic is "+k.Topic)
+	case err != nil:
+		r.Error(protocol.RespInvalidParameter, err.Error()+", topic is "+k.Topic)
 	case queue < 0 || queue >= max(t.ReadQueueNums, t.WriteQueueNums) && p.Offsets.Query(k, queue) < 0 && p.Store.MaxOffset(k.Topic, queue) <= 0:
 		r.Error(protocol.RespInvalidParameter, meta.IllegalQueueRemark(t, queue, r.Conn.Remote())) // a queue that the topic once had is accepted
 	case p.Config.Get().UseServerSideResetOffset && p.Offsets.HasReset(k, queue):
@@ -41,8 +42,7 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 		resp.Remark = "Offset has been previously reset"
 		r.Reply(resp)
 	default:
-		if err := p.Offsets.Admit(k, queue); err != nil {
-			r.Error(protocol.RespSystemError, err.Error())
+		if r.FailOn(p.Offsets.Admit(k, queue)) {
 			return
 		}
 		p.Offsets.Commit(k, queue, offset)
@@ -53,13 +53,12 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 // queryConsumerOffset handles QUERY_CONSUMER_OFFSET. A group without an offset starts at 0
 // if the first message of the queue is still there, see fromTheStart.
 func (p *Processor) queryConsumerOffset(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	k := protocol.TopicGroup{Topic: f.String("topic"), Group: f.String("consumerGroup")}
-	queue := f.Int32("queueId")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.QueryConsumerOffsetRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
+	k := protocol.TopicGroup{Topic: h.Topic, Group: h.ConsumerGroup}
+	queue := h.QueueID
 	history, ok := p.resolveHistory(r, k.Topic, queue)
 	switch {
 	case !ok:
@@ -73,7 +72,7 @@ func (p *Processor) queryConsumerOffset(r *remoting.Request) {
 	at := p.Offsets.Query(k, queue)
 	if at < 0 {
 		switch {
-		case !f.BoolOr("setZeroIfNotFound", true):
+		case !h.SetZeroIfNotFound:
 			r.Error(protocol.RespQueryNotFound, "Not found, do not set to zero, maybe this group boot first")
 			return
 		case !meta.CanStartAtZero(p.Store, k.Topic, queue):
@@ -85,20 +84,8 @@ func (p *Processor) queryConsumerOffset(r *remoting.Request) {
 	replyOffset(r, at)
 }
 
-// offsetHeader is the header of answers with one offset.
-type offsetHeader struct {
-	key   string
-	value int64
-}
-
-func (h *offsetHeader) AppendTo(e *protocol.FieldEncoder) { e.Int(h.key, h.value) }
-
-func replyOffset(r *remoting.Request, offset int64) { replyNumber(r, "offset", offset) }
-
-func replyNumber(r *remoting.Request, key string, n int64) {
-	resp := r.Response()
-	resp.Header = &offsetHeader{key, n}
-	r.Reply(resp)
+func replyOffset(r *remoting.Request, offset int64) {
+	r.Reply(protocol.NewResponse(&protocol.OffsetResponseHeader{Offset: offset}))
 }
 
 // offsetQuery is a number about a queue that clients ask for.
@@ -108,12 +95,13 @@ type offsetQuery struct {
 	upper bool                 // … and whether it is the upper boundary
 }
 
-// responseField returns the name of the field with the answer.
-func (q *offsetQuery) responseField() string {
+// reply responds with the result of the query.
+func (q *offsetQuery) reply(r *remoting.Request, result int64) {
 	if q.code == protocol.CodeGetEarliestMsgStoreTime {
-		return "timestamp"
+		r.Reply(protocol.NewResponse(&protocol.GetEarliestMsgStoretimeResponseHeader{Timestamp: result}))
+		return
 	}
-	return "offset"
+	replyOffset(r, result)
 }
 
 // queryLocal returns a figure of a queue on this broker.
@@ -132,22 +120,22 @@ func (p *Processor) queryLocal(f *offsetQuery, topic string, queue int32) int64 
 // queryQueueOffset handles GET_MAX_OFFSET, GET_MIN_OFFSET, GET_EARLIEST_MSG_STORETIME and
 // SEARCH_OFFSET_BY_TIMESTAMP.
 func (p *Processor) queryQueueOffset(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	topic, queue := f.String("topic"), f.Int32("queueId")
-	asked := offsetQuery{code: r.Code}
-	if r.Code == protocol.CodeSearchOffsetByTimestamp {
-		asked.ms, asked.upper = f.Int64("timestamp"), strings.EqualFold(f.StringOr("boundaryType", "LOWER"), "UPPER")
+	var h protocol.SearchOffsetRequestHeader // the others lack only its time
+	err := h.Decode(r.Fields)
+	if r.Code != protocol.CodeSearchOffsetByTimestamp {
+		err = new(protocol.TopicQueueRequestHeader).Decode(r.Fields)
 	}
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(err) {
 		return
 	}
+	topic, queue := h.Topic, h.QueueID
+	q := offsetQuery{r.Code, h.Timestamp, strings.EqualFold(h.BoundaryType, "UPPER")}
 	history, ok := p.resolveHistory(r, topic, queue)
 	switch {
 	case !ok:
 	case history != nil:
-		go p.queryLogicalQueue(r, asked, topic, history) // see queryConsumerOffset
+		go p.queryLogicalQueue(r, q, topic, history) // see queryConsumerOffset
 	default:
-		replyNumber(r, asked.responseField(), p.queryLocal(&asked, topic, queue))
+		q.reply(r, p.queryLocal(&q, topic, queue))
 	}
 }

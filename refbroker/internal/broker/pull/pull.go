@@ -82,8 +82,7 @@ func (p *Processor) pull(r *remoting.Request) {
 		r.Error(protocol.RespSystemBusy, "[REJECTREQUEST]system busy, start flow control for a while")
 		return
 	}
-	if err := c.h.Decode(r.Fields); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(c.h.Decode(r.Fields)) {
 		return
 	}
 	c.run()

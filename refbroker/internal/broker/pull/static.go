@@ -133,14 +133,13 @@ func (p *Processor) queryLogicalQueue(r *remoting.Request, f offsetQuery, topic 
 	if err == nil {
 		n, err = p.queryPart(&f, topic, part)
 	}
-	if err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(err) {
 		return
 	}
 	if f.code != protocol.CodeGetEarliestMsgStoreTime {
 		n = statictopic.Logical(part, n)
 	}
-	replyNumber(r, f.responseField(), n)
+	f.reply(r, n)
 }
 
 // partAt returns the part in which a message of a time would be: the last one with a message
@@ -164,27 +163,34 @@ func (p *Processor) queryPart(f *offsetQuery, topic string, part *statictopic.Pa
 	if part.BrokerName == p.Config.Get().BrokerName {
 		return p.queryLocal(f, topic, part.QueueID), nil
 	}
-	cmd := &protocol.Command{Code: f.code, Fields: protocol.Fields{{Key: "topic", Value: topic}, {Key: "queueId", Value: fmt.Sprint(part.QueueID)}}}
+	cmd := protocol.NewRequest(f.code, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: part.QueueID})
 	if f.code == protocol.CodeSearchOffsetByTimestamp {
-		boundary := "LOWER"
-		if f.upper {
-			boundary = "UPPER"
+		h := &protocol.SearchOffsetRequestHeader{Topic: topic, QueueID: part.QueueID, Timestamp: f.ms, BoundaryType: "LOWER"}
+		if cmd.Header = h; f.upper {
+			h.BoundaryType = "UPPER"
 		}
-		cmd.Fields = append(cmd.Fields, protocol.Field{Key: "timestamp", Value: fmt.Sprint(f.ms)}, protocol.Field{Key: "boundaryType", Value: boundary})
 	}
 	resp, err := p.Routes.CallPartOwner(topic, part, cmd)
-	if err != nil {
-		return 0, err
+	if err == nil && f.code == protocol.CodeGetEarliestMsgStoreTime {
+		var h protocol.GetEarliestMsgStoretimeResponseHeader
+		err = h.Decode(resp.Fields)
+		return h.Timestamp, err
 	}
-	answer := protocol.FieldReader{Fields: resp.Fields}
-	n := answer.Int64(f.responseField())
-	return n, answer.Err()
+	return offsetIn(resp, err)
+}
+
+// offsetIn returns the offset in a response, unless the request has failed with err.
+func offsetIn(resp *protocol.Command, err error) (int64, error) {
+	var h protocol.OffsetResponseHeader
+	if err == nil {
+		err = h.Decode(resp.Fields)
+	}
+	return h.Offset, err
 }
 
 // commitRemote answers a commit in a part that another broker has.
 func (p *Processor) commitRemote(r *remoting.Request, k protocol.TopicGroup, part *statictopic.Part, offset int64) {
-	if err := p.commitIn(k, part, offset); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(p.commitIn(k, part, offset)) {
 		return
 	}
 	r.Reply(r.Response())
@@ -196,10 +202,8 @@ func (p *Processor) commitIn(k protocol.TopicGroup, part *statictopic.Part, offs
 		p.Offsets.Commit(k, part.QueueID, offset)
 		return nil
 	}
-	_, err := p.Routes.CallPartOwner(k.Topic, part, &protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: protocol.Fields{
-		{Key: "consumerGroup", Value: k.Group}, {Key: "topic", Value: k.Topic}, {Key: "queueId", Value: fmt.Sprint(part.QueueID)},
-		{Key: "commitOffset", Value: fmt.Sprint(offset)},
-	}})
+	_, err := p.Routes.CallPartOwner(k.Topic, part, protocol.NewRequest(protocol.CodeUpdateConsumerOffset,
+		&protocol.UpdateConsumerOffsetRequestHeader{ConsumerGroup: k.Group, Topic: k.Topic, QueueID: part.QueueID, CommitOffset: offset}))
 	return err
 }
 
@@ -234,19 +238,12 @@ func (p *Processor) committedIn(k protocol.TopicGroup, part *statictopic.Part) (
 	if part.BrokerName == p.Config.Get().BrokerName {
 		return p.Offsets.Query(k, part.QueueID), nil
 	}
-	resp, err := p.Routes.CallPartOwner(k.Topic, part, &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: protocol.Fields{
-		{Key: "consumerGroup", Value: k.Group}, {Key: "topic", Value: k.Topic}, {Key: "queueId", Value: fmt.Sprint(part.QueueID)},
-		{Key: "setZeroIfNotFound", Value: "false"},
-	}})
+	resp, err := p.Routes.CallPartOwner(k.Topic, part, protocol.NewRequest(protocol.CodeQueryConsumerOffset,
+		&protocol.QueryConsumerOffsetRequestHeader{ConsumerGroup: k.Group, Topic: k.Topic, QueueID: part.QueueID}))
 	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return -1, nil
 	}
-	if err != nil {
-		return 0, err
-	}
-	answer := protocol.FieldReader{Fields: resp.Fields}
-	at := answer.Int64("offset")
-	return at, answer.Err()
+	return offsetIn(resp, err)
 }
 
 // CleanMappings forgets what is no longer needed of the history of static topics (Java's
@@ -326,7 +323,8 @@ func (p *Processor) groupsIn(topic string, part *statictopic.Part) ([]string, er
 	if part.BrokerName == p.Config.Get().BrokerName {
 		return p.Offsets.GroupsOf(topic), nil
 	}
-	resp, err := p.Routes.CallPartOwner(topic, part, &protocol.Command{Code: protocol.CodeQueryTopicConsumeByWho, Fields: protocol.Fields{{Key: "topic", Value: topic}}})
+	resp, err := p.Routes.CallPartOwner(topic, part,
+		protocol.NewRequest(protocol.CodeQueryTopicConsumeByWho, &protocol.TopicRequestHeader{Topic: topic}))
 	var list protocol.GroupList
 	if err == nil {
 		err = protocol.Unmarshal(resp.Body, &list)

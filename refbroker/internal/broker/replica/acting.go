@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -147,14 +146,12 @@ func (a *actingMaster) eachSlave(ask func(ctx context.Context, addr string)) {
 // syncProgressFrom tells a slave the address of its master, and copies offsets from it that are newer
 // than the master's own.
 func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string) error {
-	_, err := a.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeExchangeBrokerHAInfo, Fields: protocol.Fields{
-		{Key: "masterHaAddress", Value: a.Role.HAAddr()}, {Key: "masterFlushOffset", Value: fmt.Sprint(a.Store.MaxPhysical())}, {Key: "masterAddress", Value: a.Addr},
-	}})
+	_, err := a.Client.Call(ctx, addr, protocol.NewRequest(protocol.CodeExchangeBrokerHAInfo, a.haInfo(a.Store.MaxPhysical())))
 	if err != nil {
 		return err
 	}
-	var offsets protocol.ConsumerOffsetTable
-	if err := a.Client.Query(ctx, addr, protocol.CodeGetAllConsumerOffset, nil, &offsets); err != nil {
+	offsets, err := a.Client.Admin(addr).ConsumerOffsets(ctx)
+	if err != nil {
 		return err
 	}
 	if own := a.Offsets.Version(); offsets.DataVersion != nil {

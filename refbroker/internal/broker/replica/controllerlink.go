@@ -182,17 +182,17 @@ func (l *controllerLink) poll(ctx context.Context) error {
 // heartbeat sends a heartbeat, and returns until when it keeps the broker alive for the controller.
 // As long as the broker has no id, or is muted, it sends nothing and returns the zero time.
 func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (time.Time, error) {
-	b, id := l.r, l.r.Identity.ID()
-	if id == 0 || l.r.muted.Load() {
+	r, id := l.r, l.r.Identity.ID()
+	if id == 0 || r.muted.Load() {
 		return time.Time{}, nil
 	}
-	cfg := b.Config.Get()
-	until := l.r.lease.BeforeHeartbeat(protocol.Millis(cfg.ControllerHeartbeatTimeout))
-	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&protocol.BrokerHeartbeatRequestHeader{
-		ClusterName: cfg.BrokerClusterName, BrokerAddr: b.Addr, BrokerName: cfg.BrokerName, BrokerID: id,
-		Epoch: b.lastEpoch(), MaxOffset: b.Store.MaxPhysical(), ConfirmOffset: b.ha.ConfirmOffset(),
+	cfg := r.Config.Get()
+	until := r.lease.BeforeHeartbeat(protocol.Millis(cfg.ControllerHeartbeatTimeout))
+	resp, err := conn.Invoke(ctx, protocol.NewRequest(protocol.CodeBrokerHeartbeat, &protocol.BrokerHeartbeatRequestHeader{
+		ClusterName: cfg.BrokerClusterName, BrokerAddr: r.Addr, BrokerName: cfg.BrokerName, BrokerID: id,
+		Epoch: r.lastEpoch(), MaxOffset: r.Store.MaxPhysical(), ConfirmOffset: r.ha.ConfirmOffset(),
 		TimeoutMillis: cfg.ControllerHeartbeatTimeout, ElectionPriority: cfg.BrokerElectionPriority,
-	})})
+	}))
 	if err == nil {
 		err = resp.Err()
 	}

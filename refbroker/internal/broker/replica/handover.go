@@ -125,8 +125,7 @@ func (r *replicasManager) electSuccessor(ctx context.Context, complete []int64) 
 // has to answer its requests.
 func (r *replicasManager) awaitSuccessor(ctx context.Context, addr string) error {
 	for {
-		var s protocol.HARuntimeInfo
-		err := r.Client.Query(ctx, addr, protocol.CodeGetBrokerHAStatus, nil, &s)
+		s, err := r.Client.Admin(addr).HAStatus(ctx)
 		if err != nil || s.Master {
 			return err
 		}
@@ -155,8 +154,7 @@ func (s *slaveSync) syncFromOldMaster() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), oldMasterProbeTimeout)
 	defer cancel()
-	var log protocol.EpochEntryCache
-	err := s.Client.Query(ctx, addr, protocol.CodeGetBrokerEpochCache, nil, &log)
+	log, err := s.Client.Admin(addr).Epochs(ctx)
 	if err == nil && log.MaxOffset < end {
 		err = fmt.Errorf("its log ends at %d, and this broker's at %d", log.MaxOffset, end)
 	}

@@ -279,8 +279,8 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 }
 
 func (r *replicasManager) fetchEpochs(ctx context.Context, addr string) (*protocol.EpochEntryCache, error) {
-	var log protocol.EpochEntryCache
-	if err := r.Client.Query(ctx, addr, protocol.CodeGetBrokerEpochCache, nil, &log); err != nil {
+	log, err := r.Client.Admin(addr).Epochs(ctx)
+	if err != nil {
 		return nil, err
 	}
 	if log.BrokerName != r.Config.Get().BrokerName {

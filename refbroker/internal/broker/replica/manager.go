@@ -153,7 +153,7 @@ func (r *replicasManager) callLeader(ctx context.Context, code protocol.RequestC
 	if addr == "" {
 		return nil, errNoController
 	}
-	resp, err := r.Client.Call(ctx, addr, &protocol.Command{Code: code, Fields: protocol.HeaderFields(header), Body: body})
+	resp, err := r.Client.Call(ctx, addr, &protocol.Command{Code: code, Header: header, Body: body})
 	if err != nil && !protocol.IsResponseError(err) || protocol.IsResponseError(err, protocol.RespControllerNotLeader) {
 		r.setLeader("", addr)
 	}
@@ -321,8 +321,8 @@ func (r *replicasManager) followOrElect(ctx context.Context) error {
 
 // isServingMaster reports whether the broker at addr responds and has the master's role.
 func (r *replicasManager) isServingMaster(ctx context.Context, addr string) bool {
-	var s protocol.HARuntimeInfo
-	return r.Client.Query(ctx, addr, protocol.CodeGetBrokerHAStatus, nil, &s) == nil && s.Master
+	status, err := r.Client.Admin(addr).HAStatus(ctx)
+	return err == nil && status.Master
 }
 
 // poll asks who is master, and proposes the broker if there is none.

@@ -3,11 +3,9 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -279,19 +277,20 @@ func (s *Service) haStatus(r *remoting.Request) {
 // its HA address. A master sends it to tell its slaves that it is back.
 func (s *Service) exchangeHAInfo(r *remoting.Request) {
 	resp := r.Response()
-	f := protocol.FieldReader{Fields: r.Fields}
-	if haAddr := f.StringOr("masterHaAddress", ""); haAddr != "" && !s.Role.IsMaster() {
-		s.Role.Master().SetFlushOffset(f.Int64Or("masterFlushOffset", 0))
-		s.Role.Master().Report(strings.Clone(f.StringOr("masterAddress", "")), strings.Clone(haAddr), s.manager != nil)
-	}
+	var h protocol.ExchangeHAInfoRequestHeader
+	_ = protocol.DecodeHeader(r.Fields, &h)
 	if s.Role.IsMaster() {
-		resp.Fields = protocol.Fields{
-			{Key: "masterHaAddress", Value: s.Role.HAAddr()},
-			{Key: "masterFlushOffset", Value: fmt.Sprint(s.Store.Stats().Flushed)},
-			{Key: "masterAddress", Value: s.Addr},
-		}
+		resp.Header = s.haInfo(s.Store.Stats().Flushed)
+	} else if h.MasterHAAddress != "" {
+		s.Role.Master().SetFlushOffset(h.MasterFlushOffset)
+		s.Role.Master().Report(h.MasterAddress, h.MasterHAAddress, s.manager != nil)
 	}
 	r.Reply(resp)
+}
+
+// haInfo returns the header with which a master describes itself, in requests and responses alike.
+func (n *node) haInfo(flushOffset int64) *protocol.ExchangeHAInfoRequestHeader {
+	return &protocol.ExchangeHAInfoRequestHeader{MasterHAAddress: n.Role.HAAddr(), MasterFlushOffset: flushOffset, MasterAddress: n.Addr}
 }
 
 // roleChanged handles NOTIFY_BROKER_ROLE_CHANGED.
@@ -330,17 +329,15 @@ func (s *Service) epochCache(q *remoting.Request) {
 
 // resetMasterFlushOffset handles RESET_MASTER_FLUSH_OFFSET of mqadmin.
 func (s *slaveSync) resetMasterFlushOffset(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	at := f.Int64("masterFlushOffset")
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.ResetMasterFlushOffsetHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
 	if s.Role.IsMaster() {
 		r.Error(protocol.RespSystemError, "this broker is a master; only slaves keep a master flush offset")
 		return
 	}
-	s.Role.Master().SetFlushOffset(at)
+	s.Role.Master().SetFlushOffset(h.MasterFlushOffset)
 	r.Reply(r.Response())
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"strconv"
-	"strings"
 	"time"
 
 	"rmqbench/refbroker/internal/broker/peers"
@@ -176,8 +175,9 @@ func (s *slaveSync) fetchHAAddress(ctx context.Context, addr string) (string, er
 	if err != nil {
 		return "", err
 	}
-	haAddr, _ := resp.Fields.Get("masterHaAddress")
-	return strings.Clone(haAddr), nil
+	var h protocol.ExchangeHAInfoResponseHeader
+	_ = protocol.DecodeHeader(resp.Fields, &h) // only the address matters
+	return h.MasterHAAddress, nil
 }
 
 // checkMasterCluster returns an error if the master with this broker's name belongs to another
@@ -224,8 +224,10 @@ func (s *slaveSync) findOtherMaster(ctx context.Context, nameServer string) stri
 		return ""
 	}
 	addr := g.BrokerAddrs[protocol.MasterID]
-	var status protocol.HARuntimeInfo
-	if addr == "" || addr == s.Addr || s.Client.Query(ctx, addr, protocol.CodeGetBrokerHAStatus, nil, &status) != nil || !status.Master {
+	if addr == "" || addr == s.Addr {
+		return ""
+	}
+	if status, err := s.Client.Admin(addr).HAStatus(ctx); err != nil || !status.Master {
 		return ""
 	}
 	return addr

@@ -26,12 +26,12 @@ type progressTable struct {
 // in known and queues of topics in stored are deleted if the other broker does not have the topic.
 func (s *slaveSync) syncConfigs(ctx context.Context, addr string, stored []string, known map[string]bool) error {
 	topics := pagedTable[protocol.TopicConfigTable]{
-		Paging: meta.TopicPaging, code: protocol.CodeGetAllTopicConfig, hasVersion: s.Topics.HasVersion,
+		code: protocol.CodeGetAllTopicConfig, hasVersion: s.Topics.HasVersion,
 		len:   func(f *protocol.TopicConfigTable) int { return len(f.TopicConfigTable) },
 		apply: func(f *protocol.TopicConfigTable) { s.applyTopics(f, known) },
 	}
 	groups := pagedTable[protocol.SubscriptionGroupTable]{
-		Paging: meta.GroupPaging, code: protocol.CodeGetAllSubscriptionGroupConfig, hasVersion: s.Groups.HasVersion,
+		code: protocol.CodeGetAllSubscriptionGroupConfig, hasVersion: s.Groups.HasVersion,
 		len:   func(f *protocol.SubscriptionGroupTable) int { return len(f.SubscriptionGroupTable) },
 		apply: s.Groups.SyncFromMaster,
 	}
@@ -143,8 +143,8 @@ const logCatchUpTimeout = 5 * time.Second
 
 // awaitLog waits until the slave has everything that is now in the master's log.
 func (s *slaveSync) awaitLog(ctx context.Context, addr string) error {
-	var master protocol.HARuntimeInfo
-	if err := s.Client.Query(ctx, addr, protocol.CodeGetBrokerHAStatus, nil, &master); err != nil {
+	master, err := s.Client.Admin(addr).HAStatus(ctx)
+	if err != nil {
 		return err
 	}
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -217,7 +217,6 @@ func (s *slaveSync) advanceTimer(body []byte) error {
 
 // pagedTable is a table that a slave copies in pages.
 type pagedTable[T any] struct {
-	meta.Paging
 	code       protocol.RequestCode
 	hasVersion func(meta.Versions) bool // whether this broker has that version
 	len        func(*T) int
@@ -252,8 +251,7 @@ func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr str
 		if err := protocol.Unmarshal(resp.Body, &now); err != nil {
 			return err
 		}
-		f := protocol.FieldReader{Fields: resp.Fields}
-		total := int(f.Int32Or(t.TotalField, 0)) // 0: an old broker has sent everything
+		total := t.total(resp) // 0: an old broker has sent everything
 		switch {
 		case have == 0 && t.hasVersion(now):
 			return nil
@@ -278,13 +276,22 @@ func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr str
 
 // request asks for the page after the first entries, which had the version begun.
 func (t *pagedTable[T]) request(have int, begun meta.Versions) *protocol.Command {
-	version := ""
+	h := protocol.GetAllTopicConfigRequestHeader{Seq: protocol.Some(int32(have)), MaxNum: protocol.Some[int32](meta.PageSize)}
 	if have > 0 {
-		version = string(protocol.Marshal(&begun.Data))
+		h.DataVersion = string(protocol.Marshal(&begun.Data))
 	}
-	return &protocol.Command{Code: t.code, Fields: protocol.Fields{
-		{Key: t.SeqField, Value: fmt.Sprint(have)}, {Key: t.LimitField, Value: fmt.Sprint(meta.PageSize)}, {Key: meta.FieldPageVersion, Value: version},
-	}}
+	if t.code == protocol.CodeGetAllTopicConfig {
+		return protocol.NewRequest(t.code, &h)
+	}
+	return protocol.NewRequest(t.code, (*protocol.GetAllSubscriptionGroupRequestHeader)(&h))
+}
+
+// total returns the number of entries in the whole table, from the response with a page.
+func (t *pagedTable[T]) total(resp *protocol.Command) int {
+	var topics protocol.GetAllTopicConfigResponseHeader
+	var groups protocol.GetAllSubscriptionGroupResponseHeader
+	_, _ = topics.Decode(resp.Fields), groups.Decode(resp.Fields) // at most one of them is there
+	return int(max(topics.TotalNum, groups.TotalNum))
 }
 
 // A slave gets the first messages of a new topic before it copies the master's tables
@@ -316,8 +323,7 @@ func (s *slaveSync) fetchTopicConfig(topic string) {
 		if addr == "" {
 			return
 		}
-		var c protocol.TopicConfigAndMapping
-		err := s.Client.Query(ctx, addr, protocol.CodeGetTopicConfig, protocol.Fields{{Key: "topic", Value: topic}, {Key: "lo", Value: "true"}}, &c)
+		c, err := s.Client.Admin(addr).TopicMapping(ctx, topic)
 		if err == nil {
 			c.TopicName = topic
 			s.Topics.AddFromMaster(&c)

@@ -121,7 +121,7 @@ func TestCopyPages(t *testing.T) {
 			client := peers.Client{Client: remoting.NewClient(remoting.ClientOptions{})}
 			defer client.Close()
 			table := pagedTable[protocol.TopicConfigTable]{
-				Paging: meta.TopicPaging, code: protocol.CodeGetAllTopicConfig,
+				code:       protocol.CodeGetAllTopicConfig,
 				hasVersion: func(v meta.Versions) bool { return v.Data.Counter == 7 },
 				len:        func(f *protocol.TopicConfigTable) int { return len(f.TopicConfigTable) },
 				apply:      func(f *protocol.TopicConfigTable) { got = len(f.TopicConfigTable) },

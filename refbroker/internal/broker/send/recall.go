@@ -29,13 +29,11 @@ func (p *Processor) recallHandle(topic, uniqKey string, out int64) string {
 // recall handles RECALL_MESSAGE. It puts another message into the slot of the timer that
 // holds the message to be recalled. When their time comes, the timer removes both.
 func (p *Processor) recall(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	group, _ := f.Fields.Get("producerGroup")
-	c := recallCall{p: p, r: r, topic: f.String("topic"), group: group, rawHandle: f.String("recallHandle")}
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.RecallMessageRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
+	c := recallCall{p: p, r: r, topic: h.Topic, group: h.ProducerGroup, rawHandle: h.RecallHandle}
 	if code, remark := c.validate(); code != protocol.RespSuccess {
 		c.respond(code, remark)
 		return
@@ -55,17 +53,18 @@ func (c *recallCall) Stored(s store.Status) {
 		c.fail()
 		return
 	}
-	c.respond(protocol.RespSuccess, "", protocol.Field{Key: "msgId", Value: c.handle.MessageID})
+	c.respond(protocol.RespSuccess, "")
 }
 
 func (c *recallCall) fail() { c.respond(protocol.RespSystemError, "recall failed, execute error") }
 
 // respond names the region too: without it, clients write no trace of the recall.
-func (c *recallCall) respond(code protocol.ResponseCode, remark string, more ...protocol.Field) {
-	resp := c.r.Response()
-	resp.Status, resp.Remark = code, remark
-	resp.Fields = append(more, protocol.Field{Key: protocol.PropMsgRegion, Value: c.p.Config.Get().RegionID})
-	c.r.Reply(resp)
+func (c *recallCall) respond(code protocol.ResponseCode, remark string) {
+	h := &protocol.RecallMessageResponseHeader{Region: c.p.Config.Get().RegionID}
+	if code == protocol.RespSuccess {
+		h.MsgID = c.handle.MessageID
+	}
+	c.r.Reply(&protocol.Command{Status: code, Remark: remark, Header: h})
 }
 
 type recallCall struct {

@@ -3,7 +3,6 @@ package send
 import (
 	"fmt"
 	"math/rand/v2"
-	"strconv"
 	"strings"
 	"time"
 
@@ -358,10 +357,7 @@ func (c *sendCall) reject(code protocol.ResponseCode, remark string) {
 	cfg := c.p.Config.Get()
 	resp := c.r.Response()
 	resp.Status, resp.Remark = code, remark
-	resp.Fields = protocol.Fields{
-		{Key: protocol.PropMsgRegion, Value: cfg.RegionID},
-		{Key: protocol.PropTraceOn, Value: strconv.FormatBool(cfg.TraceOn)},
-	}
+	resp.Header = &protocol.SendMessageErrorResponseHeader{Region: cfg.RegionID, TraceOn: cfg.TraceOn}
 	c.r.Reply(resp)
 }
 

@@ -21,17 +21,16 @@ import (
 // The message is stored once more for its group and delivered later. After enough attempts
 // it goes to the group's dead letter queue.
 func (p *Processor) sendBack(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	call := sendBackCall{
-		p: p, r: r, group: f.String("group"), offset: f.Int64("offset"), level: int(f.Int32("delayLevel")),
-		unit: f.BoolOr("unitMode", false),
-	}
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.ConsumerSendMsgBackRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
 	}
-	if _, ok := f.Fields.Get("maxReconsumeTimes"); ok && r.Version >= versionMaxReconsume {
-		call.limit, call.hasLimit = f.Int32("maxReconsumeTimes"), true
+	call := sendBackCall{
+		p: p, r: r, group: h.Group, offset: h.Offset, level: int(h.DelayLevel),
+		unit: h.UnitMode,
+	}
+	if h.MaxReconsumeTimes.Set && r.Version >= versionMaxReconsume {
+		call.limit, call.hasLimit = h.MaxReconsumeTimes.Value, true
 	}
 	if remark := p.Role.FenceReason(); remark != "" {
 		r.Error(protocol.RespServiceNotAvailable, remark)

@@ -455,14 +455,10 @@ func (s *Service) CheckProducer(half *protocol.Message) {
 	protocol.PatchMessage(record, m.QueueOffset, m.PhysicalOffset, m.StoreTimestamp)
 	err := conn.Oneway(&protocol.Command{
 		Code: protocol.CodeCheckTransactionState, Body: record,
-		Fields: protocol.Fields{
-			{Key: "topic", Value: m.Topic}, // producers copy it into END_TRANSACTION, where it is authorized
-			{Key: "tranStateTableOffset", Value: fmt.Sprint(half.QueueOffset)},
-			{Key: "commitLogOffset", Value: fmt.Sprint(half.PhysicalOffset)},
-			{Key: "msgId", Value: uniq},
-			{Key: "transactionId", Value: uniq},
-			{Key: "offsetMsgId", Value: protocol.OffsetMsgID(half.StoreHost, half.PhysicalOffset)},
-			{Key: "bname", Value: s.Config.Get().BrokerName},
+		Header: &protocol.CheckTransactionStateRequestHeader{
+			Topic:                m.Topic, // producers copy it into END_TRANSACTION, where it is authorized
+			TranStateTableOffset: half.QueueOffset, CommitLogOffset: half.PhysicalOffset, MsgID: uniq, TransactionID: uniq,
+			OffsetMsgID: protocol.OffsetMsgID(half.StoreHost, half.PhysicalOffset), BrokerName: s.Config.Get().BrokerName,
 		},
 	})
 	if err != nil {
@@ -491,8 +487,9 @@ func (c *checkRun) discard(m *protocol.Message) error {
 // resumeCheck handles RESUME_CHECK_HALF_MESSAGE: it puts back a half message that was given
 // up, with no checks counted.
 func (s *Service) resumeCheck(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	_, m, err := s.ACL.ResolveMsgID(s.Store, r, f.String("msgId"), auth.ResumeCheck)
+	var h protocol.ResumeCheckHalfMessageRequestHeader
+	_ = h.Decode(r.Fields)
+	_, m, err := s.ACL.ResolveMsgID(s.Store, r, h.MsgID, auth.ResumeCheck)
 	if acl.RejectIfDenied(r, err) {
 		return
 	}

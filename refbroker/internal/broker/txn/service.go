@@ -165,14 +165,13 @@ type endCall struct {
 // endTransaction handles END_TRANSACTION. As in Java, a request that says neither commit
 // nor rollback gets no answer.
 func (s *Service) endTransaction(r *remoting.Request) {
-	f := protocol.FieldReader{Fields: r.Fields}
-	c := endCall{
-		s: s, r: r, group: f.String("producerGroup"), offset: f.Int64("tranStateTableOffset"),
-		phys: f.Int64("commitLogOffset"), decision: f.Int32("commitOrRollback"), fromCheck: f.BoolOr("fromTransactionCheck", false),
-	}
-	if err := f.Err(); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	var h protocol.EndTransactionRequestHeader
+	if r.FailOn(h.Decode(r.Fields)) {
 		return
+	}
+	c := endCall{
+		s: s, r: r, group: h.ProducerGroup, offset: h.TranStateTableOffset,
+		phys: h.CommitLogOffset, decision: h.CommitOrRollback, fromCheck: h.FromTransactionCheck,
 	}
 	if !s.Role.IsMaster() {
 		r.Error(protocol.RespSlaveNotAvailable, "")
