@@ -279,7 +279,7 @@ func TestCopiedFolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Start(); !errors.Is(err, ErrTopology) || !strings.Contains(err.Error(), "broker id 1 lives at "+master.b.Addr()) {
+	if err := b.Start(); !errors.Is(err, ErrTopology) || !strings.Contains(err.Error(), "broker id 1 is alive at "+master.b.Addr()) {
 		t.Errorf("started: %v", err)
 	}
 	if !master.leads() {
