@@ -16,8 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// ArchiveSuffix ends the name of an archive: a tar file compressed with Zstandard,
-// which `tar --zstd -xf` unpacks, with the folder of one run in it.
+// ArchiveSuffix is the extension of an archive: a Zstandard-compressed tar file with the directory of one run.
 const ArchiveSuffix = ".tar.zst"
 
 // ErrArchive reports a file that is not an archive of a run, or is incomplete.
@@ -27,13 +26,13 @@ var ErrArchive = errors.New("not an archive of a run that can be read")
 const (
 	maxArchived      = 16 << 30
 	maxArchivedFiles = 10_000
-	maxArchivedDepth = 10   // folders within folders
+	maxArchivedDepth = 10   // levels of directories
 	maxArchivedRatio = 1000 // times the size of the archive, beyond archiveAllowance
 	archiveAllowance = 64 << 20
 )
 
-// Archive writes the folder of a run to w. Links and hidden files are left out,
-// and so are the secrets in the nodes' settings.
+// Archive writes the run in dir to w. It omits links and hidden files, and conceals the secrets in the nodes'
+// configuration files.
 func Archive(w io.Writer, dir string) error {
 	z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1))
 	if err != nil {
@@ -42,7 +41,7 @@ func Archive(w io.Writer, dir string) error {
 	t := tar.NewWriter(z)
 	root, err := filepath.Abs(dir)
 	if err == nil {
-		root, err = filepath.EvalSymlinks(root) // a walk does not enter a link, not even at its root
+		root, err = filepath.EvalSymlinks(root) // WalkDir does not follow a link, even at its root
 	}
 	if err != nil {
 		return fmt.Errorf("archive %s: %w", dir, err)
@@ -69,7 +68,7 @@ func Archive(w io.Writer, dir string) error {
 		}
 		return archiveFile(t, at, filepath.ToSlash(name))
 	})
-	if err := cmp.Or(err, t.Close(), z.Close()); err != nil { // the others follow from the first
+	if err := cmp.Or(err, t.Close(), z.Close()); err != nil { // later errors follow from the first
 		return fmt.Errorf("archive %s: %w", dir, err)
 	}
 	return nil
@@ -87,7 +86,7 @@ func archiveFile(t *tar.Writer, from, name string) error {
 	}
 	var body io.Reader = f
 	size := info.Size()
-	if path.Ext(name) == ".conf" { // of a node, as it was written
+	if path.Ext(name) == ".conf" { // a node's configuration file
 		text, err := io.ReadAll(f)
 		if err != nil {
 			return err
@@ -103,16 +102,15 @@ func archiveFile(t *tar.Writer, from, name string) error {
 	return err
 }
 
-// concealLine is ConcealSet for a line with its end.
+// concealLine is ConcealSet for a line with its terminator.
 func concealLine(line string) string {
 	text := strings.TrimRight(line, "\r\n")
 	return ConcealSet(text) + line[len(text):]
 }
 
-// OpenArchive unpacks an archive into the empty folder into, and reads the run. It
-// writes nothing outside of that folder, whatever the archive says. It returns
-// ErrArchive if the file is not an archive, is incomplete, or has content that no run
-// has.
+// OpenArchive unpacks an archive into the empty directory into, and reads the run. It writes nothing outside
+// that directory, whatever the archive contains. It returns ErrArchive if the file is not an archive, is
+// truncated, or has content that no run has.
 func OpenArchive(file, into string) (*Record, error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -142,12 +140,11 @@ func OpenArchive(file, into string) (*Record, error) {
 	return r, nil
 }
 
-// unpacker unpacks an archive into a folder, and writes nothing outside of it.
 type unpacker struct {
 	root   *os.Root
-	budget int64 // bytes that may still come
+	budget int64 // bytes that may still be unpacked
 	files  int
-	runs   []string // folders with a run
+	runs   []string // directories with a run
 }
 
 func (u *unpacker) unpack(from io.Reader) error {
@@ -159,7 +156,7 @@ func (u *unpacker) unpack(from io.Reader) error {
 	t := tar.NewReader(z)
 	for {
 		h, err := t.Next()
-		if errors.Is(err, io.EOF) { // the checksum of it all comes after the end of the tar file
+		if errors.Is(err, io.EOF) { // the checksum comes after the end of the tar stream
 			if _, err := io.Copy(io.Discard, io.LimitReader(z, u.budget)); err != nil {
 				return archiveError(err)
 			}
@@ -174,7 +171,7 @@ func (u *unpacker) unpack(from io.Reader) error {
 	}
 }
 
-// archiveError distinguishes a file of another kind from an archive that was cut off.
+// archiveError distinguishes a file of another format from a damaged archive.
 func archiveError(err error) error {
 	if errors.Is(err, zstd.ErrMagicMismatch) {
 		return fmt.Errorf("%w: it is not compressed with Zstandard", ErrArchive)
@@ -230,7 +227,7 @@ func (u *unpacker) write(f *os.File, t *tar.Reader) error {
 	return nil
 }
 
-// errorRecorder remembers the error of a reader.
+// errorRecorder remembers the last error of a reader, other than io.EOF.
 type errorRecorder struct {
 	io.Reader
 	err error

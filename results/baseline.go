@@ -20,16 +20,15 @@ const BaselineSchema = "rmqbench.baseline/v3"
 // Run.RatesByDueTime), percentiles have another rank, and counts that were not checked are 0.
 const olderBaselineSchema = "rmqbench.baseline/v2"
 
-// Baseline is what later runs are compared with: the values of several runs, one
-// for each metric and run, in a file that people read, edit and review. To exclude
-// a metric from the judgement, delete its line.
+// Baseline holds the values of several runs, one per metric and run, that later runs are compared with. Its
+// file is meant to be read, edited and reviewed: deleting the line of a metric excludes it from the gate.
 type Baseline struct {
 	Schema   string           `json:"schema"`
 	Workload BaselineWorkload `json:"workload"`
 	Target   BaselineTarget   `json:"target"`
 	Machine  BaselineMachine  `json:"machine"`
-	// System has what can be changed about a machine: kernel, filesystem and governor. Older
-	// baselines have none.
+	// System holds the changeable properties of the machine: kernel, filesystem and governor. It may be
+	// missing.
 	System  map[string]string `json:"system,omitempty"`
 	Runs    []BaselineRun     `json:"runs"`
 	Metrics []BaselineMetric  `json:"metrics"`
@@ -39,12 +38,11 @@ type Baseline struct {
 type BaselineWorkload struct {
 	Name        string   `json:"name"`
 	SHA256      string   `json:"sha256"`                // of its text, after --set
-	FilesSHA256 string   `json:"filesSha256,omitempty"` // of what the text takes from other files; an older baseline does not say
+	FilesSHA256 string   `json:"filesSha256,omitempty"` // of the files that the text includes; may be missing
 	Seed        uint64   `json:"seed"`
-	LeftOut     []string `json:"leftOut,omitempty"` // actions of faults that were not possible there
+	LeftOut     []string `json:"leftOut,omitempty"` // fault actions that the machine did not support
 }
 
-// diff names the differences between two workloads, with both values.
 func (w BaselineWorkload) diff(other BaselineWorkload) (what, own, others string) {
 	switch {
 	case w.SHA256 != other.SHA256:
@@ -62,13 +60,11 @@ type BaselineTarget struct {
 	Profile  string   `json:"profile"`
 	Driver   string   `json:"driver"`
 	Settings []string `json:"settings,omitempty"` // given with --set: "flushDiskType=SYNC_FLUSH", "replicas=3"
-	// InForce are the settings that the nodes got by file or flag, except those that
-	// say where the nodes are. Older baselines have none.
+	// InForce holds Run.EffectiveSettings. It may be missing.
 	InForce map[string]string `json:"inForce,omitempty"`
 }
 
-// BaselineMachine describes a machine. Figures are comparable only between machines
-// with equal descriptions.
+// BaselineMachine describes a machine. Metrics are comparable only between machines with equal descriptions.
 type BaselineMachine struct {
 	CPU       string  `json:"cpu"`
 	Cores     int     `json:"cores"`
@@ -88,7 +84,7 @@ type BaselineMetric struct {
 	Name      string     `json:"name"`
 	Unit      string     `json:"unit,omitempty"`
 	Better    string     `json:"better"`              // lower or higher
-	MinEffect float64    `json:"minEffect,omitempty"` // smallest change that counts, as a share, where it is not the gate's own
+	MinEffect float64    `json:"minEffect,omitempty"` // smallest relative change that counts; 0: the gate's default
 	Values    []*float64 `json:"values"`
 }
 
@@ -108,7 +104,7 @@ func NewBaseline(recs []*Record) *Baseline {
 	for i, r := range recs {
 		b.Runs = append(b.Runs, BaselineRun{ID: r.Run.ID, Started: r.Run.Started.UTC().Truncate(time.Second), Commit: r.Run.Tool.Commit})
 		for _, m := range r.Metrics() {
-			if !isGated(m) || !r.Run.isInformative(m) || math.IsInf(m.Value, 1) { // JSON has no number for that
+			if !isGated(m) || !r.Run.isInformative(m) || math.IsInf(m.Value, 1) { // JSON cannot represent infinity
 				continue
 			}
 			n, ok := at[m.Name]
@@ -153,9 +149,9 @@ func isGated(m Metric) bool {
 	return m.Better != Neither && !tail && !strings.Contains(m.Name, ".serviceTime.") && !strings.HasPrefix(m.Name, "generator.")
 }
 
-// isInformative reports whether a metric of a phase adds information. The figures of groups are
-// part of their sum. Throughput is kept for closed loops and for the phase with the highest
-// offered rate: in a calmer phase it falls when a faster target carries less backlog into it.
+// isInformative reports whether a metric of a phase adds information. The metrics of a group are covered by the
+// total. Throughput is kept only for closed loops and for the phase with the highest offered rate: in a calmer
+// phase it falls when a faster target carries less backlog into it.
 func (r *Run) isInformative(m Metric) bool {
 	i := slices.IndexFunc(r.Phases, func(p Phase) bool { return p.Name == m.Phase })
 	if i < 0 {
@@ -187,17 +183,16 @@ func (r *Run) highestOffered() (name string) {
 	return name
 }
 
-// isRate reports whether the metric is the throughput of an operation.
 func (m BaselineMetric) isRate() bool { return strings.HasSuffix(m.Name, ".rate") }
 
-// roundSignificant rounds to five digits: no run is repeated better than that.
+// roundSignificant rounds to five digits, which is more than any run reproduces.
 func roundSignificant(v float64) float64 {
 	short, _ := strconv.ParseFloat(strconv.FormatFloat(v, 'g', 5, 64), 64)
 	return short
 }
 
-// Diff names the differences that make the figures of two baselines incomparable,
-// such as another workload or machine. Each is a phrase with both values.
+// Diff lists the differences that make two baselines incomparable, such as another workload or machine. Each is
+// a phrase with both values.
 func (b *Baseline) Diff(other *Baseline) []string {
 	var all []string
 	add := func(what, own, others string) {
@@ -217,9 +212,9 @@ func (b *Baseline) Diff(other *Baseline) []string {
 	return all
 }
 
-// SettingsDiff returns the settings in force that differ between two baselines of one
-// target, and those of their systems, with both values, "" where a setting is missing. The figures stay comparable:
-// such a setting may be the very change that is to be judged.
+// SettingsDiff returns {key, b's value, other's value} for the effective settings and system properties that
+// differ between two baselines of one target; a missing value is "". The baselines stay comparable, because
+// such a setting may be the very change under test.
 func (b *Baseline) SettingsDiff(other *Baseline) [][3]string {
 	if b.Target.Profile != other.Target.Profile {
 		return nil
@@ -290,8 +285,8 @@ func comma(i int) string {
 // maxBaseline bounds the file: a thousand metrics of a thousand runs.
 const maxBaseline = 16 << 20
 
-// ReadBaseline reads and checks the file of a baseline. With ErrOlderBaseline it returns
-// the baseline too, from which Keep can make a successor.
+// ReadBaseline reads and validates a baseline file. With ErrOlderBaseline it also returns the baseline, for
+// InheritFrom.
 func ReadBaseline(path string) (*Baseline, error) {
 	body, err := readLimited(path, maxBaseline)
 	if err != nil {
@@ -326,7 +321,7 @@ func (b *Baseline) check() error {
 			return fmt.Errorf("%s: better is %q, wanted lower or higher", m.Name, m.Better)
 		case len(m.Values) != len(b.Runs):
 			return fmt.Errorf("%s has %d values for %d runs", m.Name, len(m.Values), len(b.Runs))
-		case m.MinEffect < 0 || m.MinEffect > 1: // 30 is meant as 30 %, and would hide any change
+		case m.MinEffect < 0 || m.MinEffect > 1: // 30 probably means 30%, and would hide any change
 			return fmt.Errorf("%s: minEffect is %v; want a share such as 0.1", m.Name, m.MinEffect)
 		}
 		seen[m.Name] = true

@@ -10,29 +10,28 @@ import (
 	"time"
 )
 
-// CapacitySchema names the format of capacity.json that this package writes. Searches of v1
-// are not read: they took a rate for met although the target fell behind it.
+// CapacitySchema names the format of capacity.json. Version 1 is not read: it counted a rate as met although
+// the target fell behind.
 const CapacitySchema = "rmqbench.capacity/v2"
 
-// CapacityFile is the file of a search for the highest rate, beside the folders of its
-// runs.
+// CapacityFile is the record of a capacity search, beside the directories of its runs.
 const CapacityFile = "capacity.json"
 
 // ErrCapacity reports a capacity.json that this version cannot read.
 var ErrCapacity = errors.New("not a capacity search that this rmqbench can read")
 
-// Capacity is the content of capacity.json: the state of a search for the highest rate
-// at which a target meets objectives. Rates are in messages a second.
+// Capacity is the content of capacity.json: the state of a search for the highest rate at which a target meets
+// objectives. Rates are in messages per second.
 type Capacity struct {
 	Schema      string       `json:"schema"`
 	Tool        Tool         `json:"tool"`
-	Workload    Workload     `json:"workload"` // as it was asked for; each step has its own
+	Workload    Workload     `json:"workload"` // as written; each step overrides its rates
 	Profile     Profile      `json:"profile"`
 	Driver      string       `json:"driver"`
 	Environment Environment  `json:"environment"`
 	Calibration *Calibration `json:"calibration,omitempty"`
 	Started     time.Time    `json:"started"`
-	Finished    time.Time    `json:"finished"` // zero when it was broken off
+	Finished    time.Time    `json:"finished"` // zero until the search has ended
 
 	Objectives []string `json:"objectives"`
 	Phase      string   `json:"phase"` // all rates of the search are those of this phase
@@ -42,18 +41,18 @@ type Capacity struct {
 	// multiple of the rate of Phase.
 	Peak      float64 `json:"peak"`
 	MaxRate   float64 `json:"maxRate"`   // highest rate allowed at any moment of a step; 0: no limit
-	Tolerance float64 `json:"tolerance"` // share to which the answer is known
-	Brokers   int     `json:"brokers"`   // that take messages: masters
-	Replicas  int     `json:"replicas"`  // of each message, the master's included
-	NodeCores int     `json:"nodeCores"` // that each node may use, 0 for somebody else's
+	Tolerance float64 `json:"tolerance"` // relative precision of the result
+	Brokers   int     `json:"brokers"`   // number of masters
+	Replicas  int     `json:"replicas"`  // copies of each message, including the master's
+	NodeCores int     `json:"nodeCores"` // cores that each node may use; 0 for an external cluster
 
 	Steps       []CapacityStep   `json:"steps"`
 	Result      CapacityResult   `json:"answer"`
-	Resources   []ResourceUse    `json:"resources"` // at the edge; the one that ran out first
+	Resources   []ResourceUse    `json:"resources"` // in the limiting step, exhausted ones first
 	Drain       *CapacityDrain   `json:"drain,omitempty"`
 	Inputs      CapacityInputs   `json:"ask"`
 	Plan        *CapacityPlan    `json:"plan,omitempty"`
-	Interrupted []InterruptedRun `json:"broken,omitempty"` // runs that were interrupted, and are no steps
+	Interrupted []InterruptedRun `json:"broken,omitempty"` // runs that did not become steps
 }
 
 // CapacityLatency is the latency that an objective is about.
@@ -73,9 +72,8 @@ func (l CapacityLatency) Of(s *CapacityStep) *Latency {
 	return &of
 }
 
-// LimitingLatency returns the latency that explains the answer: that of the first objective
-// which was missed at the lowest missed rate, or else the first of Latencies. Without any it is
-// the p99 of the sends in Phase.
+// LimitingLatency returns the latency that explains the result: that of the first objective missed at the
+// lowest missed rate, or else the first of Latencies. Without any it is the p99 of the sends in Phase.
 func (c *Capacity) LimitingLatency() CapacityLatency {
 	for _, l := range c.Latencies {
 		missed := func(t Threshold) bool { return t.Expression == l.Objective && !t.Passed }
@@ -101,10 +99,10 @@ type InterruptedRun struct {
 type CapacityStep struct {
 	Dir     string  `json:"folder"` // of the run, beside capacity.json
 	Rate    float64 `json:"rate"`   // offered in Phase
-	Length  float64 `json:"length"` // of the workload as it is written
+	Length  float64 `json:"length"` // relative to the workload as written
 	Hold    bool    `json:"hold"`
 	Outcome string  `json:"outcome"`        // met, missed, invalid or short
-	Need    float64 `json:"need,omitempty"` // the length that a short one lacked
+	Need    float64 `json:"need,omitempty"` // the length that a short step should have had
 	Reason  string  `json:"reason"`         // a sentence for all but met
 
 	Achieved   float64            `json:"achieved"`            // throughput of sends in Phase
@@ -136,19 +134,19 @@ type StepUse struct {
 	SendsSec     float64        `json:"sendsSec"`     // requests, of one message or a batch
 	BodyBytes    float64        `json:"bodyBytes"`    // of a message, on average
 	DeliveredSec float64        `json:"deliveredSec"` // messages to consumers, all groups together
-	ConsumerBusy float64        `json:"consumerBusy"` // share of its threads that the busiest group had at work
+	ConsumerBusy float64        `json:"consumerBusy"` // thread utilization of the busiest consumer group
 	Consumer     string         `json:"consumer"`     // that group
 	Rejected     map[string]int `json:"refused"`      // by kind, over the whole step
 	Planned      int64          `json:"planned"`      // sends of the whole step
 
-	StoredBytes   float64 `json:"storedBytes"`   // of the commit log for a message, over the whole step
-	KeysPerRecord float64 `json:"keysPerRecord"` // entries of the index for a message
-	PeakAnonBytes int64   `json:"peakAnonBytes"` // own memory of the largest broker
+	StoredBytes   float64 `json:"storedBytes"`   // commit log bytes per message, over the whole step
+	KeysPerRecord float64 `json:"keysPerRecord"` // index entries per message
+	PeakAnonBytes int64   `json:"peakAnonBytes"` // anonymous RSS of the largest broker
 }
 
 // CapacityResult is what a search found.
 type CapacityResult struct {
-	End          string  `json:"end"`          // found, max, unmeasurable, none, blind, short, steps, time, interrupted
+	End          string  `json:"end"`          // a capacity.End
 	Rate         float64 `json:"rate"`         // highest offered rate that met the objectives; 0: none
 	Throughput   float64 `json:"throughput"`   // of sends at that rate, in the run of PlanStep
 	Held         bool    `json:"held"`         // confirmed by a hold run
@@ -159,66 +157,65 @@ type CapacityResult struct {
 	LowerBound bool `json:"lowerBound"`
 }
 
-// ResourceUse is how much of a resource was in use at the edge.
+// ResourceUse is the use of one resource in the limiting step of a search.
 type ResourceUse struct {
 	Name          string  `json:"name"`
 	Used          float64 `json:"used"`
 	Limit         float64 `json:"limit"` // 0: not known
 	Unit          string  `json:"unit"`  // cores, bytes/s, /s, share, us, messages
-	Exhausted     bool    `json:"out"`   // it ran out
+	Exhausted     bool    `json:"out"`
 	GeneratorSide bool    `json:"ours"`  // it belongs to the generator, or is shared with it
-	About         string  `json:"about"` // which one: a kind of refusal, a consumer group
-	UsedByRun     float64 `json:"mine"`  // the part of Used that nodes and generator took; the rest is other programs'
+	About         string  `json:"about"` // the kind of rejection, or the consumer group
+	UsedByRun     float64 `json:"mine"`  // the part of Used that is due to the nodes and the generator
 }
 
 // CapacityDrain says how fast a backlog was drained, in a run made for that purpose.
 type CapacityDrain struct {
 	Dir        string  `json:"folder"`
-	Backlog    int64   `json:"backlog"`    // deliveries after consumers came back
-	Rate       float64 `json:"rate"`       // deliveries a second meanwhile
-	PerMessage float64 `json:"perMessage"` // deliveries that a message makes: one for each group that wants it
-	Seconds    float64 `json:"seconds"`    // in which there were deliveries
+	Backlog    int64   `json:"backlog"`    // deliveries after the consumers restarted
+	Rate       float64 `json:"rate"`       // deliveries per second
+	PerMessage float64 `json:"perMessage"` // deliveries per message: one for each subscribed group
+	Seconds    float64 `json:"seconds"`    // time in which there were deliveries
 	Done       bool    `json:"done"`       // the backlog was gone before the run ended
 }
 
-// CapacityInputs has the questions that a plan answers. Times are in seconds.
+// CapacityInputs are the parameters of a plan. Times are in seconds.
 type CapacityInputs struct {
-	Target    float64 `json:"target"`    // messages a second; 0: what was found
+	Target    float64 `json:"target"`    // messages per second; 0: the rate that was found
 	Headroom  float64 `json:"headroom"`  // share of each broker that stays free
 	Retention float64 `json:"retention"` // how long messages are kept
 	Backlog   float64 `json:"backlog"`   // messages to be drained
-	Outage    float64 `json:"outage"`    // of all consumers
+	Outage    float64 `json:"outage"`    // how long all consumers are stopped
 }
 
-// CapacityPlan is calculated from Answer, Drain and Ask. Bytes and rates are those of
-// one broker unless a field says otherwise.
+// CapacityPlan is calculated from a Capacity's Result, Drain and Inputs. Bytes and rates are per broker unless
+// a field says otherwise.
 type CapacityPlan struct {
 	Target    float64 `json:"target"`    // of the whole cluster
-	PerBroker float64 `json:"perBroker"` // measured throughput of a broker, headroom not yet taken off
-	Needed    int     `json:"needed"`    // brokers that take the target
-	Brokers   int     `json:"brokers"`   // and one more
+	PerBroker float64 `json:"perBroker"` // measured throughput, before headroom
+	Needed    int     `json:"needed"`    // brokers needed for Target
+	Brokers   int     `json:"brokers"`   // Needed plus one spare
 	Nodes     int     `json:"nodes"`     // with all replicas
 	// UpperBound says that fewer brokers may do, because the limit of the target was not found.
 	UpperBound bool `json:"upperBound"`
 
 	StoredBytes float64 `json:"storedBytes"`          // of a message: log, queue and index
-	DiskUsable  float64 `json:"diskUsable,omitempty"` // share that may be full; 0 in plans of before it counted
+	DiskUsable  float64 `json:"diskUsable,omitempty"` // share of a disk that may be full; 0 in older plans
 	DiskBytes   float64 `json:"diskBytes"`
 	DiskTotal   float64 `json:"diskTotal"` // of the whole cluster
 
-	AnonBytes  float64 `json:"ownBytes"`   // memory of the process
+	AnonBytes  float64 `json:"ownBytes"`   // anonymous RSS
 	CacheBytes float64 `json:"cacheBytes"` // page cache for what was written last
 
-	DrainRate     float64 `json:"drainRate"`     // messages a second of the whole cluster; 0: not measured
-	BacklogIdle   float64 `json:"backlogIdle"`   // seconds to drain Ask.Backlog while nothing arrives
+	DrainRate     float64 `json:"drainRate"`     // messages per second of the whole cluster; 0: not measured
+	BacklogIdle   float64 `json:"backlogIdle"`   // seconds to drain Inputs.Backlog while nothing arrives
 	BacklogBusy   float64 `json:"backlogBusy"`   // while Target arrives; -1: never
-	OutageBacklog float64 `json:"outageBacklog"` // messages that pile up in Ask.Outage
+	OutageBacklog float64 `json:"outageBacklog"` // messages that pile up in Inputs.Outage
 	OutageBusy    float64 `json:"outageBusy"`    // seconds to drain them while Target arrives; -1: never
 }
 
-// PlanStep returns the run that the figures of the answer and of the plan are from: the hold
-// run or, without one, the last that met the objectives at the rate of the answer. It is nil if
-// no rate was found.
+// PlanStep returns the step that the result and the plan are based on: the hold run or, without one, the last
+// that met the objectives at the resulting rate. It is nil if no rate was found.
 func (c *Capacity) PlanStep() (found *CapacityStep) {
 	for i := range c.Steps {
 		s := &c.Steps[i]
@@ -229,7 +226,7 @@ func (c *Capacity) PlanStep() (found *CapacityStep) {
 	return found
 }
 
-// Save writes capacity.json into dir in one step.
+// Save replaces capacity.json in dir atomically.
 func (c *Capacity) Save(dir string) error {
 	body, err := json.MarshalIndent(c, "", " ")
 	if err != nil {

@@ -5,9 +5,8 @@ import (
 	"strings"
 )
 
-// Cells makes the texts of a table's row safe for spreadsheets, which take one that begins
-// like a formula for a formula: it gets a ' before it. Names come from archives, too, and these
-// may come from a stranger. Numbers stay as they are.
+// Cells protects a CSV row against formula injection, in place: a cell that a spreadsheet would take for a
+// formula is prefixed with ', unless it is a number. Names may come from untrusted archives.
 func Cells(row ...string) []string {
 	for i, text := range row {
 		if strings.IndexAny(text, "=+-@\t\r") != 0 {

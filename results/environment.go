@@ -21,24 +21,24 @@ type Environment struct {
 	Kernel      string `json:"kernel"`
 	CPU         string `json:"cpu"`
 	Cores       int    `json:"cores"`
-	MemoryBytes int64  `json:"memoryBytes"` // that processes may use: no more than a limit, see MemoryLimit
-	Filesystem  string `json:"filesystem"`  // of the nodes' data folder; empty for an external cluster
+	MemoryBytes int64  `json:"memoryBytes"` // physical memory, capped at MemoryLimit
+	Filesystem  string `json:"filesystem"`  // of the nodes' data directory; empty for an external cluster
 	Governor    string `json:"governor"`    // CPU frequency governor, empty when unknown
 
 	Disk        Disk    `json:"disk"`
-	HugePages   string  `json:"hugePages"` // transparent ones: always, madvise or never; empty when unknown
+	HugePages   string  `json:"hugePages"` // transparent huge pages: always, madvise or never; empty when unknown
 	SwapBytes   int64   `json:"swapBytes"` // size of the swap space, in use or not
 	CPULimit    float64 `json:"cpuLimit"`  // cores that the control group of a container or service may use; 0: no limit
 	MemoryLimit int64   `json:"memoryLimit"`
 }
 
-// Disk is what the nodes' data folder is on.
+// Disk describes the device that holds the nodes' data directory.
 type Disk struct {
 	Device     string `json:"device"` // "nvme0n1"; empty where the kernel names none, as for the layers of a container
 	Model      string `json:"model"`
 	Rotational bool   `json:"rotational"`
 	Scheduler  string `json:"scheduler"`  // none, mq-deadline, …
-	WriteCache string `json:"writeCache"` // "write back": a flush has work to do; "write through"
+	WriteCache string `json:"writeCache"` // "write back" (a flush has work to do) or "write through"
 	Mount      string `json:"mount"`      // options of the mount and of its file system: "rw,noatime,data=ordered"
 }
 
@@ -49,8 +49,7 @@ func Probe(path string) Environment {
 	return probe(os.DirFS("/"), nearestExisting(path))
 }
 
-// nearestExisting returns the nearest folder at or above path that is there, without
-// symbolic links.
+// nearestExisting returns the nearest existing directory at or above path, with symbolic links resolved.
 func nearestExisting(path string) string {
 	abs, err := filepath.Abs(path)
 	if err != nil {
@@ -104,7 +103,7 @@ func firstLine(root fs.FS, name string) string {
 	return string(bytes.TrimSpace(line))
 }
 
-// osName returns "linux/amd64" with the distribution's own name when it tells.
+// osName returns GOOS/GOARCH, with the name of the distribution if there is one.
 func osName(root fs.FS) string {
 	name := runtime.GOOS + "/" + runtime.GOARCH
 	if pretty := lookup(readOrEmpty(root, "etc/os-release"), "PRETTY_NAME", "="); pretty != "" {
@@ -123,14 +122,14 @@ func cpuModel(cpuinfo []byte) string {
 	return ""
 }
 
-// meminfoBytes returns a size of /proc/meminfo in bytes, 0 when it is not there.
+// meminfoBytes returns a size from /proc/meminfo in bytes, or 0 if it is missing.
 func meminfoBytes(root fs.FS, key string) int64 {
 	kb, _, _ := strings.Cut(lookup(readOrEmpty(root, "proc/meminfo"), key, ":"), " ")
 	n, _ := strconv.ParseInt(kb, 10, 64) // 0 when unknown
 	return n << 10
 }
 
-// lookup returns what follows key and sep on the first line that starts so.
+// lookup returns the value of the first "key sep value" line with that key.
 func lookup(text []byte, key, sep string) string {
 	s := bufio.NewScanner(bytes.NewReader(text))
 	for s.Scan() {
@@ -145,7 +144,7 @@ func lookup(text []byte, key, sep string) string {
 // mount is a line of /proc/self/mountinfo (proc(5)):
 // "36 35 98:0 /root /at options … - ext4 /dev/sda1 more,options".
 type mount struct {
-	at, device     string // where, and "major:minor"
+	at, device     string // mount point, and "major:minor"
 	kind, source   string
 	options, super string // of the mount, and of its file system
 }
@@ -176,11 +175,11 @@ func isWithin(path, dir string) bool {
 	return path != "" && (dir == "/" || path == dir || strings.HasPrefix(path, dir+"/"))
 }
 
-// diskOf describes the disk below a mount, as far as the kernel tells.
+// diskOf describes the disk below a mount, from sysfs.
 func diskOf(root fs.FS, on mount) Disk {
 	d := Disk{Mount: on.describeOptions()}
 	name := lookup(readOrEmpty(root, "sys/dev/block/"+on.device+"/uevent"), "DEVNAME", "=")
-	if name == "" && strings.HasPrefix(on.source, "/dev/") { // btrfs has numbers of its own
+	if name == "" && strings.HasPrefix(on.source, "/dev/") { // btrfs reports a virtual device number
 		name = path.Base(on.source)
 	}
 	if name == "" || !fs.ValidPath("sys/block/"+name) {
@@ -222,8 +221,8 @@ func selectedOption(line string) string {
 	return line
 }
 
-// cgroupLimits returns what the control groups of this process allow it, from its own
-// up to the outermost that can be seen: cores and bytes, 0 for no limit.
+// cgroupLimits returns the tightest CPU and memory limits of this process's cgroups and their visible
+// ancestors, in cores and bytes. 0 means no limit.
 func cgroupLimits(root fs.FS) (cpus float64, memory int64) {
 	groups := append(readOrEmpty(root, "proc/self/cgroup"), "\n0::/\n"...)
 	for line := range strings.Lines(string(groups)) {
@@ -244,7 +243,7 @@ func cgroupLimits(root fs.FS) (cpus float64, memory int64) {
 	return cpus, memory
 }
 
-// cgroupLimitsAt reads those of one group; kind is the controller of version 1, "" for version 2.
+// cgroupLimitsAt reads the limits of one cgroup. kind is the controller in cgroup v1, and "" in v2.
 func cgroupLimitsAt(root fs.FS, kind, dir string) (cpus float64, memory int64) {
 	var quota, period string
 	switch kind {
@@ -261,13 +260,13 @@ func cgroupLimitsAt(root fs.FS, kind, dir string) (cpus float64, memory int64) {
 	if err == nil && err2 == nil && used > 0 && of > 0 {
 		cpus = used / of
 	}
-	if memory >= 1<<60 { // version 1 has no word for none
+	if memory >= 1<<60 { // cgroup v1 reports "no limit" as a huge number
 		memory = 0
 	}
 	return cpus, memory
 }
 
-// tighterLimit of two limits, of which 0 is none.
+// tighterLimit returns the lower of two limits, where 0 means none.
 func tighterLimit[T int64 | float64](a, b T) T {
 	if a <= 0 || b > 0 && b < a {
 		return max(0, b)
@@ -287,7 +286,7 @@ func CoresOf(cores int, limit float64) string {
 // Calibration holds the limits of a machine, as `rmqbench calibrate` measured them.
 type Calibration struct {
 	Measured       time.Time `json:"measured"`
-	LoopbackPerSec float64   `json:"loopbackPerSec"` // sends of 1 KiB a second that a server which only answers takes
+	LoopbackPerSec float64   `json:"loopbackPerSec"` // 1 KiB sends per second to a server that only responds
 	LoopbackP50    int64     `json:"loopbackP50"`    // µs, one in flight
 	LoopbackP99    int64     `json:"loopbackP99"`    // µs, one in flight
 	AppendBytesSec float64   `json:"appendBytesSec"` // sequential writes, synced once a second

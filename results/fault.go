@@ -11,53 +11,52 @@ type Fault struct {
 	Action   string `json:"action"` // kill, stop, freeze, …, or Died
 	Target   string `json:"target"` // as the workload names it: a node, or a role
 	AtMillis int64  `json:"atMillis"`
-	// Gap says for how many milliseconds nobody was served, in parts and as a whole.
-	// Its keys are the constants GapDetect and following.
+	// Gap holds how many milliseconds clients were not served, in total and in parts. Its keys are the Gap
+	// constants.
 	Gap map[string]int64 `json:"gap"`
-	// Open names the whole gaps that had not ended when the observation of the fault
-	// ended. In Gap they last until then.
+	// Open names the total gaps that were still open when the observation ended. In Gap they last until then.
 	Open []string `json:"open,omitempty"`
 
-	Node      string `json:"node,omitempty"`   // the node that was struck
-	Broker    string `json:"broker,omitempty"` // the name of the broker that was watched: the node's own, where it is one
-	Role      string `json:"role,omitempty"`   // of the node when it struck: master, slave, leader, follower, …
+	Node      string `json:"node,omitempty"`   // the node into which it was injected
+	Broker    string `json:"broker,omitempty"` // the broker that was probed; the node's own, if that is a broker
+	Role      string `json:"role,omitempty"`   // of the node at that moment: master, slave, leader, follower, …
 	ForMillis int64  `json:"forMillis,omitempty"`
-	Ready     int    `json:"ready,omitempty"` // replicas that could take the master's place when it struck
+	Ready     int    `json:"ready,omitempty"` // replicas that were eligible as master at that moment
 
-	Steps  []FaultStep `json:"steps,omitempty"`  // in the order of the way back, those that were seen
-	Queues []QueueGap  `json:"queues,omitempty"` // what the clients in use saw, queue by queue
+	Steps  []FaultStep `json:"steps,omitempty"`  // the steps of recovery that were observed, in order
+	Queues []QueueGap  `json:"queues,omitempty"` // what the workload's clients saw, per queue
 	// Missing names the first hundred messages that were acknowledged before the fault
 	// and in no queue at the end. MissingCount is the number of all of them.
 	MissingCount int64     `json:"missingCount,omitempty"`
 	Missing      []Missing `json:"missing,omitempty"`
-	Unread       bool      `json:"unread,omitempty"` // the topics could not be read back: nobody knows whether messages are missing
+	Unread       bool      `json:"unread,omitempty"` // the topics could not be read back, so missing messages are unknown
 	// Notes are sentences about what was unusual.
 	Notes []string `json:"notes,omitempty"`
 }
 
-// Died is the action of a fault that nobody asked for: a node died by itself.
+// Died is the action of a fault that was not injected: a node exited unexpectedly.
 const Died = "died"
 
 // Parts of the gap that existing clients see, in the order of time. They add up to
 // GapClient.
 const (
-	GapDetect      = "detect"      // until the controllers take the master for dead
-	GapElect       = "elect"       // until they have another one
-	GapSwitch      = "switch"      // until that one takes messages
+	GapDetect      = "detect"      // until the controllers consider the master dead
+	GapElect       = "elect"       // until they have elected a new one
+	GapSwitch      = "switch"      // until it accepts messages
 	GapPublish     = "publish"     // until the name servers show it
-	GapConnect     = "connect"     // until a client that asks for the route just then is served
-	GapLearn       = "learn"       // until a client in use sends to it
+	GapConnect     = "connect"     // until a new client is served
+	GapLearn       = "learn"       // until the workload's clients send to it
 	GapAcknowledge = "acknowledge" // until they are served in every queue
 )
 
-// Gaps as a whole.
+// Total gaps.
 const (
-	GapServer  = "server"  // for a client that asks for the route and connects anew each time
-	GapRead    = "read"    // for a consumer that does: until it can read what was sent since
-	GapClient  = "client"  // for the clients in use: until each queue has acknowledgements again
+	GapServer  = "server"  // for a client that fetches the route and reconnects for every send
+	GapRead    = "read"    // for such a consumer, until it can read what was sent since the fault
+	GapClient  = "client"  // for the workload's clients, until each queue has acknowledgements again
 	GapConsume = "consume" // until each queue is consumed again
 	GapTotal   = "total"   // no acknowledgement in any queue of any broker
-	GapAgain   = "again"   // for the clients in use, once more and later; see StepAgain
+	GapAgain   = "again"   // a second, later gap for the workload's clients; see StepAgain
 )
 
 // GapParts lists the parts in the order of time.
@@ -65,28 +64,28 @@ var GapParts = []string{GapDetect, GapElect, GapSwitch, GapPublish, GapConnect, 
 
 // Steps that can be seen after a fault.
 const (
-	StepSilent       = "silent"       // the first send of a fresh client that was not served
-	StepDetected     = "detected"     // the controllers take the node for dead
-	StepElected      = "elected"      // the controllers have another master
-	StepSwitched     = "switched"     // that one acknowledges what it is sent
+	StepSilent       = "silent"       // the first send of a new client that was not served
+	StepDetected     = "detected"     // the controllers consider the node dead
+	StepElected      = "elected"      // the controllers have elected a new master
+	StepSwitched     = "switched"     // the new master acknowledges sends
 	StepPublished    = "published"    // the name servers show it as master
-	StepServed       = "served"       // a fresh client is served
-	StepLearned      = "learned"      // a client in use sends to it
-	StepAcknowledged = "acknowledged" // the clients in use are served in every queue
+	StepServed       = "served"       // a new client is served
+	StepLearned      = "learned"      // one of the workload's clients sends to it
+	StepAcknowledged = "acknowledged" // the workload's clients are served in every queue
 	StepReadable     = "readable"     // a new consumer can read what was sent since
 	StepConsumed     = "consumed"     // messages are consumed from every queue
-	StepAgain        = "again"        // the clients in use are not served once more
-	StepLed          = "led"          // the controllers have another leader
+	StepAgain        = "again"        // the workload's clients stop being served again
+	StepLed          = "led"          // the controllers have a new leader
 )
 
-// FaultStep is one thing that was seen after a fault.
+// FaultStep is one observed step of the recovery from a fault.
 type FaultStep struct {
 	Name string `json:"name"`
 	// AfterMicros is the time from the fault until the step was seen, by the generator's
 	// clock. The step may have happened up to UncertainMicros earlier.
 	AfterMicros     int64  `json:"afterMicros"`
 	UncertainMicros int64  `json:"uncertainMicros"`
-	Source          string `json:"source"` // who said so: "controller", "name server", "new client", "clients"
+	Source          string `json:"source"` // where it was observed: "controller", "name server", "new client", "clients"
 	Detail          string `json:"detail,omitempty"`
 }
 
@@ -108,7 +107,7 @@ func (q *QueueGap) Millis() int64 { return (q.ToMicros - q.FromMicros) / 1000 }
 type Missing struct {
 	Producer int    `json:"producer"`
 	Sequence int64  `json:"sequence"`
-	Broker   string `json:"broker"` // empty when the place is not known any more
+	Broker   string `json:"broker"` // empty if the location is no longer known
 	Queue    int    `json:"queue"`
 	Offset   int64  `json:"offset"`
 	// Consumed says that a consumer had received the message before it was gone.

@@ -115,7 +115,7 @@ func ReadLog(r io.Reader, f func(Interval) error) error {
 	return s.Err()
 }
 
-// wholeLines is a bufio.SplitFunc that refuses a last line without its newline.
+// wholeLines is a bufio.SplitFunc that returns ErrTorn for a last line without a newline.
 func wholeLines(data []byte, atEOF bool) (int, []byte, error) {
 	if i := bytes.IndexByte(data, '\n'); i >= 0 {
 		return i + 1, bytes.TrimSuffix(data[:i], []byte("\r")), nil
@@ -165,7 +165,6 @@ func parseInterval(line string, base float64) (Interval, error) {
 // timeFromSeconds returns the time of s seconds since the epoch, to the millisecond.
 func timeFromSeconds(s float64) time.Time { return time.UnixMilli(int64(math.Round(s * 1000))).UTC() }
 
-// readLogFile is ReadLog on a file.
 func readLogFile(path string, f func(Interval) error) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -198,9 +197,8 @@ const (
 	v2CompressedCookie = hdrhistogram.V2CompressedEncodingCookieBase | 0x10
 )
 
-// encoder writes histograms in the compressed V2 format. It does what the
-// library's Encode does and keeps its buffers, over a megabyte of which would
-// otherwise be garbage with every histogram of a running measurement.
+// encoder writes histograms in the compressed V2 format. Unlike the library's Encode it reuses its buffers,
+// which would otherwise be over a megabyte of garbage per histogram during a measurement.
 type encoder struct {
 	raw    []byte
 	zipped bytes.Buffer
@@ -213,7 +211,7 @@ func (e *encoder) encode(h *hdrhistogram.Histogram) ([]byte, error) {
 	s := h.Export()
 	e.raw = appendV2(e.raw[:0], s)
 	e.zipped.Reset()
-	e.zipped.Write(make([]byte, 8)) // room for the head
+	e.zipped.Write(make([]byte, 8)) // room for the header
 	if e.zip == nil {
 		e.zip = zlib.NewWriter(&e.zipped)
 	} else {
@@ -234,7 +232,7 @@ func (e *encoder) encode(h *hdrhistogram.Histogram) ([]byte, error) {
 
 func appendV2(dst []byte, s *hdrhistogram.Snapshot) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(v2Cookie))
-	dst = binary.BigEndian.AppendUint32(dst, 0) // length, below
+	dst = binary.BigEndian.AppendUint32(dst, 0) // length, filled in below
 	dst = binary.BigEndian.AppendUint32(dst, 0)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(s.SignificantFigures))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.LowestTrackableValue))
@@ -289,20 +287,20 @@ func PhaseTag(log, group, phase string) string {
 	return cleanTag(log + "/" + group + "/" + phase)
 }
 
-// From what moment a latency is counted, and of what.
+// Values of Timing.From: the moment from which a latency is counted.
 const (
-	FromIntended = "intended" // the time that the schedule had for it
+	FromIntended = "intended" // the scheduled time
 	FromCall     = "call"     // the actual call: the service time
 	OfErrors     = "errors"   // failures, from the intended time
 )
 
-// Timing is a latency that has a log.
+// Timing ties an interval log to a latency in the summary of an operation.
 type Timing struct {
 	Log, Operation, From string
 	Of                   func(*Operation) *Latency
 }
 
-// Timings are the latencies that have a log, by operation.
+// Timings lists the latencies that have an interval log.
 var Timings = []Timing{
 	{LogSend, OpSend, FromIntended, func(o *Operation) *Latency { return &o.Latency }},
 	{LogSendService, OpSend, FromCall, func(o *Operation) *Latency { return &o.ServiceTime }},

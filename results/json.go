@@ -142,8 +142,8 @@ func nonNilMap[V any](m map[string]V) map[string]V {
 	return m
 }
 
-// finite returns v, or -1 (which no figure of ours can be) for a value that
-// JSON has no number for, so that it shows instead of losing the whole run.
+// finite returns v, or -1 for NaN and infinities. JSON cannot represent those, and no metric is negative, so
+// the value stands out instead of making the whole run unsavable.
 func finite(v float64) float64 {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return -1
@@ -185,8 +185,7 @@ func Decode(body []byte, run *Run) error {
 	return nil
 }
 
-// describeJSONError says what is wrong with the text of a file of ours in words of that file,
-// not of this program.
+// describeJSONError rewords a decoding error in terms of the file rather than of Go types.
 func describeJSONError(err error) error {
 	var other *json.UnmarshalTypeError
 	if !errors.As(err, &other) {

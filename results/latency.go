@@ -23,7 +23,7 @@ func NewHistogram() *hdrhistogram.Histogram {
 // MinSamples returns how many samples percentile q (0…100) needs to mean anything: at
 // least one sample must lie beyond it. p99 needs 100, p99.9 1,000 and p99.99 10,000.
 func MinSamples(q float64) int64 {
-	if q <= 50 || q >= 100 { // 100 is the greatest, which any sample has
+	if q <= 50 || q >= 100 { // p100 is the maximum, which one sample provides
 		return 1
 	}
 	return int64(math.Round(100 / (100 - q)))
@@ -62,13 +62,12 @@ func (l *Latency) At(name string) *int64 {
 	return nil
 }
 
-// LatencyOf summarises a histogram of microseconds. A percentile is nil if there are too
-// few samples for it (see MinSamples). A nil histogram counts as an empty one.
+// LatencyOf summarizes a histogram of microseconds. A percentile is nil if there are too few samples for it
+// (see MinSamples). A nil histogram counts as empty.
 func LatencyOf(h *hdrhistogram.Histogram) Latency { return LatencyOfDue(h, 0) }
 
-// LatencyOfDue summarises the times of messages that were due. Those with a good answer are
-// in h, as for LatencyOf. The others failed, and rank slower than all in h: a percentile
-// that falls among them is nil.
+// LatencyOfDue summarizes all messages that were due. h holds the successful ones, as for LatencyOf. The failed
+// ones rank slower than all in h, and a percentile that falls among them is nil.
 func LatencyOfDue(h *hdrhistogram.Histogram, failed int64) Latency {
 	l := Latency{Failed: failed}
 	if h == nil || h.TotalCount() == 0 {
@@ -84,9 +83,8 @@ func LatencyOfDue(h *hdrhistogram.Histogram, failed int64) Latency {
 	return l
 }
 
-// rank returns the place of percentile q among all messages that were due, the fastest
-// being the first. Places beyond Count are those of messages that failed. ok is false if
-// there are too few messages for q.
+// rank returns the rank of percentile q among all messages that were due, from 1 for the fastest. Ranks beyond
+// Count belong to failed messages. ok is false if there are too few messages for q.
 func (l *Latency) rank(q float64) (place int64, ok bool) {
 	all := l.Count + l.Failed
 	return nearestRank(q, all), all >= MinSamples(q)
@@ -114,8 +112,8 @@ func valueAtRank(h *hdrhistogram.Histogram, rank int64) int64 {
 	return h.ValueAtPercentile(100 * float64(rank) / float64(h.TotalCount()))
 }
 
-// AmongFailures reports whether l lacks a time because too many messages had errors. The time is a
-// percentile, by its name, or "max" or "mean", which a single failed message takes away.
+// AmongFailures reports whether a statistic has no value because it falls among failed messages. name is a
+// percentile, "max" or "mean"; the last two have no value after a single failure.
 func (l *Latency) AmongFailures(name string) bool {
 	if name == "max" || name == "mean" {
 		return l.Failed > 0
@@ -125,9 +123,8 @@ func (l *Latency) AmongFailures(name string) bool {
 	return known && enough && place > l.Count
 }
 
-// FailedCount returns how many messages of an operation have no time in a latency of it (see
-// measured), because they got no good answer. The times of requests are those of their
-// replies: a request that failed is missing there, and not among the sends.
+// FailedCount returns how many messages of o are missing from one of its Timings because they failed. A failed
+// request counts under its reply, not under its send.
 func (p *Phase) FailedCount(o *Operation, from string) int64 {
 	if from == OfErrors || o.Name != OpSend && o.Name != OpReply {
 		return 0
@@ -141,7 +138,6 @@ func (p *Phase) FailedCount(o *Operation, from string) int64 {
 	return n
 }
 
-// failures adds up the errors.
 func (o *Operation) failures() (n int64) {
 	for _, of := range o.Errors {
 		n += of
@@ -160,12 +156,11 @@ func (sums Histograms) Add(key string, h *hdrhistogram.Histogram) {
 	sums[key].Merge(h)
 }
 
-// Latency holds percentiles in microseconds, over all messages that were due. One that got no
-// good answer ranks slower than all that did: a percentile that falls among such messages is
-// nil. So is one with too few samples: p99.9 needs 1,000 of them, p99.99 10,000. Min, Mean
-// and Max are those of the good answers.
+// Latency holds percentiles in microseconds over all messages that were due. A failed message ranks slower than
+// all successful ones, and a percentile that falls among failed messages is nil. So is one with too few samples
+// (see MinSamples). Min, Mean and Max cover only successful messages.
 type Latency struct {
-	Count int64   `json:"count"` // good answers
+	Count int64   `json:"count"` // successful messages
 	Min   int64   `json:"min"`
 	Mean  float64 `json:"mean"`
 	P50   *int64  `json:"p50"`
@@ -175,6 +170,6 @@ type Latency struct {
 	P9999 *int64  `json:"p99.99"`
 	Max   int64   `json:"max"`
 
-	// Failed counts errors of every Outcome: messages that were refused, had no answer in time, or were never sent.
+	// Failed counts the errors of every Outcome: messages that were rejected, timed out or never sent.
 	Failed int64 `json:"failed,omitempty"`
 }

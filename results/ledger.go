@@ -132,7 +132,7 @@ const (
 	KindOutOfOrder   = "outOfOrder"
 	KindCorrupt      = "corrupt"
 	KindForeign      = "foreign"
-	KindUnsubscribed = "unsubscribed" // ours, but the group did not subscribe to it; counted as foreign
+	KindUnsubscribed = "unsubscribed" // of this run, but the group did not subscribe to it; counted as foreign
 	KindVisible      = "visible"      // rolled back, and received nevertheless
 	KindEarly        = "early"        // received before it was due
 	KindNotReplayed  = "notReplayed"  // after the offset of a rewind, and not delivered again
@@ -144,15 +144,15 @@ func (l *Ledger) add(o *Ledger) {
 	l.Received, l.Lost, l.Duplicated, l.OutOfOrder = l.Received+o.Received, l.Lost+o.Lost, l.Duplicated+o.Duplicated, l.OutOfOrder+o.OutOfOrder
 	l.Corrupt, l.Foreign, l.Left = l.Corrupt+o.Corrupt, l.Foreign+o.Foreign, l.Left+o.Left
 	l.Consistency.add(&o.Consistency)
-	l.Groups = append(l.Groups, o.Groups...) // of each run: they say whether a loss could be seen
+	l.Groups = append(l.Groups, o.Groups...) // one entry per run: Coverage needs them
 }
 
 // Ledger accounts for every message by the identity in its body.
 type Ledger struct {
 	Sent       int64       `json:"sent"`
 	Acked      int64       `json:"acked"`
-	Failed     int64       `json:"failed"`  // the broker answered with an error
-	Unknown    int64       `json:"unknown"` // no answer: stored or not, nobody knows
+	Failed     int64       `json:"failed"`  // the broker responded with an error
+	Unknown    int64       `json:"unknown"` // no response: they may or may not have been stored
 	Received   int64       `json:"received"`
 	Lost       int64       `json:"lost"`       // acked, never received by some group that should have
 	Duplicated int64       `json:"duplicated"` // received again by the same group
@@ -185,8 +185,8 @@ type Ledger struct {
 
 	Groups []GroupLedger `json:"groups"` // by consumer group
 
-	// NotChecked names the counts that are no result (see Coverage), for other programs that
-	// read run.json. Encode derives it; this program uses Run.Coverage.
+	// NotChecked names the counts that are not measurements (see Coverage), for other programs that read
+	// run.json. Encode derives it; Go code should use Run.Coverage.
 	NotChecked []string `json:"notChecked,omitempty"`
 }
 
@@ -244,8 +244,7 @@ func (l *Ledger) counts() map[string]int64 {
 	}
 }
 
-// GroupsWithUnknownTotal lists the consumer groups of which only the broker knows what they should have
-// received.
+// GroupsWithUnknownTotal lists the consumer groups whose expected number of messages only the broker knows.
 func (l *Ledger) GroupsWithUnknownTotal() (names []string) {
 	for _, g := range l.Groups {
 		if g.Expected < 0 {
@@ -275,15 +274,15 @@ type Violation struct {
 // message leaves its count at 0, and that 0 must not be shown, exported or pass a threshold.
 type Coverage int
 
-// The coverages.
+// Values of Coverage.
 const (
-	Checked    Coverage = iota // the count is a result
+	Checked    Coverage = iota // the count is a measurement
 	NotChecked                 // the run had no message that the check applies to
 	NotKnown                   // there were such messages, but the run cannot tell what became of all of them
 )
 
-// Coverage returns the coverage of a count, by its name in Ledger.Figure, for one consumer
-// group or for the whole run (""). Any name that is not listed here is a check of deliveries.
+// Coverage returns the coverage of a count, named as for Ledger.Value, for one consumer group or for the whole
+// run (""). Any name that is not listed here is a check of deliveries.
 func (r *Run) Coverage(group, metric string) Coverage {
 	l := &r.Ledger
 	count := func(name string) int64 { n, _ := l.Value(group, name); return n }
@@ -355,7 +354,7 @@ type Outcome string
 
 // The outcomes. The first two are Jepsen's :fail and :info.
 const (
-	OutcomeFailed  Outcome = "failed"  // answered with an error, or could not be sent
+	OutcomeFailed  Outcome = "failed"  // got an error response, or could not be sent
 	OutcomeUnknown Outcome = "unknown" // no response: it may have been stored
 	OutcomeDropped Outcome = "dropped" // never given to the driver, and so not in the ledger
 )

@@ -14,31 +14,29 @@ type Direction int
 
 // The directions.
 const (
-	Neither Direction = 0 // a count of what was asked for, say
+	Neither Direction = 0 // for example an offered rate
 	Lower   Direction = -1
 	Higher  Direction = 1
 )
 
-// Metric is one figure of a run. Thresholds, comparisons, gates and exports use the same
-// name for it: the name in thresholds if there is one ("rush.send.p99", "lost"), otherwise
-// the path in run.json.
+// Metric is one measured value of a run. Thresholds, comparisons, gates and exports use the same name for it:
+// that in thresholds if there is one ("rush.send.p99", "lost"), and otherwise its path in run.json.
 type Metric struct {
 	Name   string
-	Phase  string // that it is about, empty for the whole run
+	Phase  string // empty for the whole run
 	Value  float64
 	Unit   string // "us", "/s", "ratio", "bytes", or "" for a count
 	Better Direction
 
-	Group, Operation string // that it is about, where it is about one
+	Group, Operation string // empty where they do not apply
 	Suffix           string // the rest of its name: "p99", "serviceTime.p50", "lost"
 }
 
-// Metrics returns the figures of a run: first those of its phases without warm-ups, then
-// those of the whole run. Figures without a sample are missing, and so are percentiles with
-// too few samples. A latency that falls among failed messages is +Inf, because these rank
-// slower than all others, and so is the gap of a fault that had not ended.
-// Counts of the ledger are missing unless they were checked (see Coverage).
-// Throughput is missing if the run has RatesByDueTime.
+// Metrics returns the metrics of the phases except warm-ups, followed by those of the whole run.
+//
+// It omits metrics without enough samples, ledger counts that were not checked (see Coverage), and the
+// throughput of a run with RatesByDueTime. A latency that falls among failed messages is +Inf, and so is the
+// gap of a fault that had not ended.
 func (r *Record) Metrics() []Metric {
 	var all []Metric
 	for i := range r.Run.Phases {
@@ -75,9 +73,8 @@ func (p *Phase) metrics() []Metric {
 	return all
 }
 
-// KeptUp reports whether a run lacks the named time to catch up because there was nothing
-// to catch up with. Compared with runs that have one, its time is 0. A run in which nothing
-// was received has not kept up, and one of several generators does not know its backlog.
+// KeptUp reports whether a run lacks the named catch-up time because it had no backlog, so that a comparison
+// should count it as 0. That is false if nothing was received, and for shards, which do not know their backlog.
 func (r *Run) KeptUp(name string) bool {
 	phase, ok := strings.CutSuffix(name, ".catchUp")
 	return ok && r.KnowsBacklog() && r.Ledger.Received > 0 && slices.ContainsFunc(r.Phases, func(p Phase) bool { return p.Name == phase && p.CatchUp == nil })
@@ -131,8 +128,7 @@ func (l *Latency) metrics(add func(name string, v float64)) {
 	}
 }
 
-// ledgerMetrics has none for a generator that died: its ledger is as of some
-// time before.
+// ledgerMetrics returns nothing for a recovered run, whose ledger is out of date.
 func (r *Record) ledgerMetrics() (all []Metric) {
 	l := &r.Run.Ledger
 	if r.Recovered || l.Sent == 0 {
@@ -146,7 +142,7 @@ func (r *Record) ledgerMetrics() (all []Metric) {
 	return append(all, Metric{Name: "acked", Value: float64(l.Acked)})
 }
 
-// faultMetrics are the medians of the gaps, by what was done: "kill.server".
+// faultMetrics returns the median of each total gap by action, such as "kill.server".
 func faultMetrics(faults []Fault) (all []Metric) {
 	gaps := map[string][]float64{}
 	for i := range faults {
@@ -188,7 +184,7 @@ func (r *Record) resourceMetrics() (all []Metric) {
 	return all
 }
 
-// replicationMetrics are those of the broker whose slaves were furthest behind.
+// replicationMetrics returns the worst value of each metric over all brokers.
 func replicationMetrics(brokers []Replication) (all []Metric) {
 	worst, away := map[string]int64{}, int64(0)
 	for _, b := range brokers {
@@ -237,16 +233,12 @@ func (p *Phase) SetRates() {
 	}
 }
 
-// SendRate returns the throughput in sends a second, a batch being one send. It assumes the
-// mean batch size of the phase, and is 0 if the run did not count sends.
+// SendRate returns the throughput in sends per second, where a batch is one send. It assumes the mean batch
+// size of the phase, and is 0 if the run did not count sends.
 func (o *Operation) SendRate() float64 { return o.Rate * float64(o.Sends) / float64(max(1, o.Count)) }
 
-// ByteRate returns the throughput in payload bytes a second, at the mean message size of the
-// phase.
+// ByteRate returns the throughput in payload bytes per second, at the mean message size of the phase.
 func (o *Operation) ByteRate() float64 { return o.Rate * float64(o.Bytes) / float64(max(1, o.Count)) }
-
-// The figures of a target do not include the warm-up: the functions of this file leave
-// it out.
 
 // MissingShare returns the share of the expected deliveries that a group did not get;
 // the group "" stands for all groups. The operation is OpReceive, or OpDelivery for
@@ -263,9 +255,8 @@ func (r *Run) MissingShare(op, phase, group string) (share float64, ok bool) {
 	return float64(missing) / float64(max(1, expected)), expected > 0
 }
 
-// Missing returns how many deliveries a group lacks, and how many it was to get; the group
-// "" stands for all groups. Each group is counted by itself: if only the broker knows what
-// a group was to get, its deliveries do not make up for those that another group lacks.
+// Missing returns how many deliveries a group lacks and how many it expected; "" stands for all groups. Groups
+// are counted separately, so that one whose total is unknown cannot make up for what another lacks.
 func (p *Phase) Missing(op, group string) (missing, expected int64) {
 	each := group == "" && slices.ContainsFunc(p.Operations, func(o Operation) bool { return o.Name == op && o.Group != "" })
 	for _, o := range p.Operations {
@@ -295,11 +286,11 @@ func (r *Record) measuredPoints(yield func(*Point) bool) {
 	}
 }
 
-// CPUPerMessage returns the processor time of a node for each acknowledged message, in
-// microseconds and without warm-ups. ok is false if it is unknown.
+// CPUPerMessage returns a node's CPU time per acknowledged message in microseconds, excluding warm-ups. ok is
+// false if it is unknown.
 func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 	seconds, last := 0.0, int64(0) // last: the end of the last point that has the node
-	var acked int64                // in the same intervals as the CPU time, so including late answers to the warm-up
+	var acked int64                // over the same intervals as the CPU time, so it includes late responses to the warm-up
 	for p := range r.measuredPoints {
 		acked += p.Ops[OpSend].Count
 		use, seen := p.Nodes[node]
@@ -307,7 +298,7 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 			continue
 		}
 		span := p.SpanMillis
-		if last > 0 && p.EndMillis > last { // it was away: its share is of all the time since then
+		if last > 0 && p.EndMillis > last { // after a gap in its samples, the value covers the whole gap
 			span = max(span, p.EndMillis-last)
 		}
 		seconds, last = seconds+max(0, use.CPU)*float64(span)/1000, p.EndMillis
@@ -315,7 +306,7 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 	return seconds * 1e6 / float64(max(1, acked)), seconds > 0 && acked > 0
 }
 
-// highestLag of any group outside warm-ups, -1 when it was never known.
+// highestLag returns the maximum lag of any group outside warm-ups, or -1 if it was never known.
 func (r *Record) highestLag() int64 {
 	top := int64(-1)
 	for p := range r.measuredPoints {
@@ -326,7 +317,7 @@ func (r *Record) highestLag() int64 {
 	return top
 }
 
-// String is the word that files use.
+// String returns the name used in baseline files.
 func (d Direction) String() string {
 	switch d {
 	case Lower:

@@ -59,9 +59,9 @@ func (r *Record) PhaseSamples() []Sample {
 // ErrNoPool reports runs that are not repetitions of the same run.
 var ErrNoPool = errors.New("these runs cannot be one sample")
 
-// Pool makes one record from several runs of the same workload on the same target. Counts
-// are added, and each percentile is that of all samples together. The record has no folder.
-// Pool returns ErrNoPool for runs that differ, and for one that lacks histograms.
+// Pool combines several runs of the same workload and target into one record without a directory. Counts are
+// added, and percentiles are taken over all samples. It returns ErrNoPool if the runs differ, or if one lacks
+// its histograms.
 func Pool(recs []*Record) (*Record, error) {
 	if len(recs) == 0 {
 		return nil, fmt.Errorf("%w: there are none", ErrNoPool)
@@ -70,7 +70,7 @@ func Pool(recs []*Record) (*Record, error) {
 	out := &Record{Run: first}
 	out.Run.ID = fmt.Sprintf("%d runs of %s on %s", len(recs), first.Workload.Name, first.Profile.Name)
 	out.Run.Phases, out.Run.Nodes, out.Run.Faults, out.Run.Ledger = nil, nil, nil, Ledger{}
-	out.Run.Replication = nil // percentiles of each run: there are none of all
+	out.Run.Replication = nil // its percentiles cannot be combined
 	lateness := NewHistogram()
 	for i, r := range recs {
 		if why := poolDiff(&first, &r.Run); why != "" {
@@ -97,8 +97,8 @@ func Pool(recs []*Record) (*Record, error) {
 	return out, nil
 }
 
-// checkSamples returns ErrNoPool if a latency in the summary has no sample. Percentiles of the other runs
-// would pass for those of all.
+// checkSamples returns ErrNoPool if a latency in the summary has no histogram, because the other runs'
+// percentiles would then pass for those of all.
 func (r *Record) checkSamples(samples []Sample) error {
 	for _, p := range r.Run.Phases {
 		for i := range p.Operations {
@@ -113,7 +113,6 @@ func (r *Record) checkSamples(samples []Sample) error {
 	return nil
 }
 
-// indexOfSample returns the index of a sample, -1 if there is none.
 func indexOfSample(all []Sample, phase, group, operation, from string) int {
 	return slices.IndexFunc(all, func(s Sample) bool {
 		return s.Phase == phase && s.Group == group && s.Operation == operation && s.From == from
@@ -136,8 +135,7 @@ func poolDiff(a, b *Run) string {
 	return ""
 }
 
-// pool adds a run. The time of a phase is that of all runs together, so that its
-// rates are those of one.
+// pool adds a run. The lengths of phases are added too, so that rates are those of a single run.
 func (r *Record) pool(other *Record, samples []Sample) {
 	for _, p := range other.Run.Phases {
 		i := slices.IndexFunc(r.Run.Phases, func(q Phase) bool { return q.Name == p.Name })
@@ -148,7 +146,7 @@ func (r *Record) pool(other *Record, samples []Sample) {
 		}
 		sum := &r.Run.Phases[i]
 		start, end := sum.StartMillis, sum.EndMillis+span
-		p.CatchUp = nil // a time of each run: there is none of all
+		p.CatchUp = nil // catch-up times cannot be combined
 		sum.Add(p)
 		sum.StartMillis, sum.EndMillis = start, end
 	}
@@ -178,7 +176,7 @@ func (r *Record) pool(other *Record, samples []Sample) {
 	}
 }
 
-// fillPooled takes rates and percentiles from what was added.
+// fillPooled computes rates and percentiles from the pooled counts and histograms.
 func (r *Record) fillPooled() {
 	for i := range r.Run.Phases {
 		p := &r.Run.Phases[i]
@@ -198,8 +196,8 @@ func (r *Record) fillPooled() {
 	}
 }
 
-// Add adds the phase of a shard. All began it together, as far as their clocks agree: what
-// these differ by does not make it longer, or rates would be lower than they were.
+// Add adds the counts of a phase that ran concurrently, in another shard. The length is that of the longer one:
+// clock skew must not stretch it, or rates would be too low. Call Finish afterwards.
 func (sum *Phase) Add(p Phase) {
 	length := max(sum.EndMillis-sum.StartMillis, p.EndMillis-p.StartMillis)
 	sum.StartMillis = min(sum.StartMillis, p.StartMillis)
@@ -224,8 +222,8 @@ func (sum *Phase) Add(p Phase) {
 	}
 }
 
-// Plus adds what can be added without the samples. The percentiles of
-// two cannot: they are gone, unless a log has them.
+// Plus returns the combination of two summaries. If both have samples the result has no percentiles, which only
+// histograms can provide.
 func (a Latency) Plus(b Latency) Latency {
 	switch {
 	case a.Count == 0 && a.Failed == 0:

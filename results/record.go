@@ -15,7 +15,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Record is a run as read from its folder.
+// Record is a run as read from its directory.
 type Record struct {
 	Dir    string
 	Run    Run
@@ -30,14 +30,13 @@ type Record struct {
 	// LedgerAsOf is the time at which the ledger of a Recovered run was last saved, zero
 	// if there is none. What happened to messages later is unknown.
 	LedgerAsOf time.Time
-	// Archive is the file that the run was read from, and Dir then a temporary folder. It
-	// is empty for a run that was read from its own folder.
+	// Archive is the file that the run was read from, in which case Dir is temporary. It is empty otherwise.
 	Archive string
 
-	pooled []Sample // of a record that Pool made, which has no logs
+	pooled []Sample // set by Pool, whose record has no logs
 }
 
-// Source returns the archive or folder that the run was read from.
+// Source returns the archive or directory that the run was read from.
 func (r *Record) Source() string { return cmp.Or(r.Archive, r.Dir) }
 
 // maxRunFile bounds run.json, which holds a hundred violations and a hundred
@@ -64,7 +63,7 @@ func Open(dir string) (*Record, error) {
 	return r, nil
 }
 
-// Save rewrites the run.json of the record in one step, as Writer.Save does.
+// Save replaces the record's run.json atomically, like Writer.Save.
 func (r *Record) Save() error { return saveRun(r.Dir, &r.Run) }
 
 func readRun(path string) (Run, error) {
@@ -82,6 +81,7 @@ func readRun(path string) (Run, error) {
 	return run, nil
 }
 
+// AddProblem appends a sentence to Problems, unless it is there already.
 func (r *Record) AddProblem(format string, args ...any) {
 	if p := fmt.Sprintf(format, args...); !slices.Contains(r.Problems, p) {
 		r.Problems = append(r.Problems, p)
@@ -90,7 +90,7 @@ func (r *Record) AddProblem(format string, args ...any) {
 
 // Logs returns the names of the interval logs of the run, in order.
 func (r *Record) Logs() []string {
-	paths, _ := fs.Glob(os.DirFS(r.Dir), "*.hlog") // only fails on a bad pattern, which the name of the folder may be
+	paths, _ := fs.Glob(os.DirFS(r.Dir), "*.hlog") // fails only for a bad pattern, so Dir is kept out of it
 	names := make([]string, 0, len(paths))
 	for _, p := range paths {
 		names = append(names, strings.TrimSuffix(p, ".hlog"))
@@ -99,8 +99,8 @@ func (r *Record) Logs() []string {
 	return names
 }
 
-// CheckLogs makes a problem of every log that the run's figures are of, and
-// that is not there. whole says that there has to be one of whole phases.
+// CheckLogs adds a problem for each missing log that the summary needs. whole says that LogPhases is required
+// too.
 func (r *Record) CheckLogs(whole bool) {
 	have, want := r.Logs(), map[string]bool{}
 	for _, p := range r.Run.Phases {
@@ -166,12 +166,12 @@ func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhi
 		r.AddProblem("The log %s.hlog is incomplete: %v.", LogPhases, err)
 	}
 	switch {
-	case err == nil && written: // a phase without answers has no line
+	case err == nil && written: // a phase without successful messages has no line
 		return sum
 	case group == "":
 		return r.Histogram(log, keep)
 	}
-	return NewHistogram() // no other log tells groups apart
+	return NewHistogram() // no other log separates groups
 }
 
 // byPhase returns the sums of a log by phase.

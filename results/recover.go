@@ -9,20 +9,18 @@ import (
 	"time"
 )
 
-// unknownErrorKind stands for failures of unknown kind: if the generator died, only the
-// timeline has them, which does not name the kind.
+// unknownErrorKind is the kind of the errors in a recovered run: the timeline only counts them.
 const unknownErrorKind = "failed (kind not known)"
 
-// recoverPhases puts the phases of a run together whose generator died, from
-// the timeline and the logs. A phase that the summary has with its operations
-// is left alone; of those that were planned it tells what the timeline does not.
+// recoverPhases rebuilds the summary of a run whose generator died, from the timeline and the logs. Phases that
+// already have operations are left alone, and planned phases keep their flags.
 func (r *Record) recoverPhases() {
 	r.Recovered = true
 	r.alignStart()
 	for _, p := range phasesOf(r.Points) {
 		i := slices.IndexFunc(r.Run.Phases, func(q Phase) bool { return q.Name == p.Name })
 		switch {
-		case i < 0: // of a version that did not write what was planned: a warm-up has its usual name
+		case i < 0: // older versions did not record planned phases, so a warm-up is recognized by its name
 			p.Warmup = p.Name == "warm-up" || p.Name == "warmup"
 			r.Run.Phases = append(r.Run.Phases, p)
 		case len(r.Run.Phases[i].Operations) == 0:
@@ -46,8 +44,8 @@ func (r *Record) recoverPhases() {
 // errStop ends a walk over a log.
 var errStop = errors.New("stop")
 
-// alignStart takes the start of the load from the logs: the early summary only
-// knows when the folder was made.
+// alignStart takes the start of the load from the logs; the early run.json only has the time at which it was
+// created.
 func (r *Record) alignStart() {
 	for _, name := range r.Logs() {
 		err := r.Intervals(name, func(i Interval) error {
@@ -100,10 +98,9 @@ func (p *Phase) Finish() {
 	p.SetRates()
 }
 
-// opOrder puts sending before receiving.
 var opOrder = []string{OpSend, OpReply, OpReceive, OpDelivery}
 
-// compareOperations orders by kind, and all groups together before each.
+// compareOperations orders by opOrder, with the total before the groups.
 func compareOperations(a, b Operation) int {
 	return cmp.Or(cmp.Compare(slices.Index(opOrder, a.Name), slices.Index(opOrder, b.Name)),
 		strings.Compare(a.Name, b.Name), strings.Compare(a.Group, b.Group))
@@ -147,8 +144,7 @@ func (r *Record) recoverNodes() {
 	}
 }
 
-// recoverRefusals counts what brokers refused from the timeline, which has code
-// and kind but no more.
+// recoverRefusals rebuilds the rejections from the timeline, which has only their code and kind.
 func (r *Record) recoverRefusals() {
 	if len(r.Run.Refusals) > 0 {
 		return
@@ -165,7 +161,7 @@ func (r *Record) recoverRefusals() {
 	slices.SortFunc(r.Run.Refusals, CompareRefusals)
 }
 
-// Key returns the key of the refusal in Point.Refusals: "2 [TIMEOUT_CLEAN_QUEUE]".
+// Key returns the key of the rejection in Point.Refusals: "2 [TIMEOUT_CLEAN_QUEUE]".
 func (f Refusal) Key() string {
 	return strings.TrimSpace(strconv.Itoa(int(f.Code)) + " " + f.Kind)
 }
@@ -178,7 +174,7 @@ func addRefusal(all map[string]*Refusal, key string, n, from, to int64) {
 	if f == nil {
 		code, kind, _ := strings.Cut(key, " ")
 		number, err := strconv.ParseInt(code, 10, 32)
-		if err != nil { // a key of another making: all of it tells the kind
+		if err != nil { // a key without a code
 			number, kind = 0, key
 		}
 		f = &Refusal{Code: int32(number), Kind: kind, First: from}
@@ -187,7 +183,7 @@ func addRefusal(all map[string]*Refusal, key string, n, from, to int64) {
 	f.Count, f.Last = f.Count+n, to
 }
 
-// CompareRefusals orders by how frequent they are.
+// CompareRefusals orders rejections by descending count.
 func CompareRefusals(a, b Refusal) int {
 	return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Code, b.Code), strings.Compare(a.Kind, b.Kind))
 }

@@ -20,7 +20,7 @@ const (
 // Run is the content of run.json.
 type Run struct {
 	Schema      string        `json:"schema"`
-	ID          string        `json:"id"` // the folder's name: <UTC time>-<workload>-<profile>
+	ID          string        `json:"id"` // <UTC time>-<workload>-<profile>, and a suffix where needed to make it unique
 	Tool        Tool          `json:"tool"`
 	Workload    Workload      `json:"workload"`
 	Profile     Profile       `json:"profile"`
@@ -37,20 +37,19 @@ type Run struct {
 	Replication []Replication `json:"replication,omitempty"` // of the brokers that had slaves
 	Generator   Generator     `json:"generator"`
 
-	Events      []Event      `json:"events"`                // what the workload did beside sending, and what came of it
-	Refusals    []Refusal    `json:"refusals"`              // what brokers refused, most frequent first
+	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
+	Refusals    []Refusal    `json:"refusals"`              // what brokers rejected, most frequent first
 	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, when they were measured
 	Shard       *Shard       `json:"shard,omitempty"`       // set for one of several generators
-	Merged      []Shard      `json:"merged,omitempty"`      // the shards that this run was put together from
+	Merged      []Shard      `json:"merged,omitempty"`      // the shards that this run was merged from
 
 	// RatesByDueTime marks a run of schema v1. Its Operation.Rate and Completed count a message in
 	// the phase in which it was due, however late it completed, so they are not throughput.
 	RatesByDueTime bool `json:"ratesByDueTime,omitempty"`
 }
 
-// Same reports whether both are records of the same run, whose folder may have been copied
-// or packed. Equal IDs are not enough, because a run takes the name of the folder given
-// with --out.
+// Same reports whether both are records of the same run, which may have been copied or archived. It compares
+// start times too, because older runs may share an ID.
 func (r *Run) Same(other *Run) bool { return r.ID == other.ID && r.Started.Equal(other.Started) }
 
 // Tool identifies the binary that made the run.
@@ -73,7 +72,7 @@ type Workload struct {
 	FilesSHA256 string   `json:"filesSha256,omitempty"`
 	Seed        uint64   `json:"seed"`
 	Set         []string `json:"set"`               // --set path=value, as given
-	LeftOut     []string `json:"leftOut,omitempty"` // actions of faults that were not possible there
+	LeftOut     []string `json:"leftOut,omitempty"` // fault actions that the machine did not support
 	Text        string   `json:"text"`
 }
 
@@ -94,10 +93,10 @@ func (w *Workload) identity() BaselineWorkload {
 	return BaselineWorkload{Name: w.Name, SHA256: w.SHA256, FilesSHA256: w.FilesSHA256, Seed: w.Seed, LeftOut: w.LeftOut}
 }
 
-// Profile identifies the target of a run and the settings that were in force.
+// Profile identifies the target of a run and its effective settings.
 type Profile struct {
 	Name     string            `json:"name"`
-	File     string            `json:"file,omitempty"` // as it was given; empty for one of the library
+	File     string            `json:"file,omitempty"` // as it was given; empty for a built-in profile
 	Kind     string            `json:"kind"`           // go, java or external
 	Settings map[string]string `json:"settings"`
 	// Ignored lists the settings that a node did not take. A run that finds one ends before its load
@@ -114,7 +113,7 @@ type IgnoredSetting struct {
 	Unknown   bool   `json:"unknown,omitempty"` // the node has no such key, so Effective is empty
 }
 
-// Status says whether the figures of a run can be relied on.
+// Status says whether the metrics of a run can be relied on.
 type Status string
 
 // The three states of a verdict.
@@ -189,7 +188,7 @@ type Phase struct {
 	CatchUp     *CatchUp    `json:"catchUp,omitempty"` // when consumers began the phase with a backlog
 }
 
-// CatchUp says how consumers caught up with the backlog that a phase began with.
+// CatchUp describes how consumers drained the backlog that a phase began with.
 type CatchUp struct {
 	Backlog  int64   `json:"backlog"`  // acknowledged, due and not received, at the start of the phase
 	Millis   int64   `json:"millis"`   // until consumers had caught up; -1: not within the phase
@@ -205,9 +204,8 @@ const (
 	OpDelivery = "delivery" // the time that a delayed message was due until the consumer got it
 )
 
-// Operation is the summary of one kind of work in a phase. A message belongs to the phase
-// of its intended time, no matter when it is answered or received. Only Completed and Rate go
-// by the time of completion.
+// Operation summarizes one kind of work in a phase. A message belongs to the phase of its intended time,
+// whenever it completes. Only Completed and Rate go by the time of completion.
 type Operation struct {
 	Name         string           `json:"name"`
 	Group        string           `json:"group"`           // producer or consumer group; empty: all together
@@ -218,10 +216,10 @@ type Operation struct {
 	OfferedRate  float64          `json:"offeredRate"`     // Planned per second of the phase
 	Completed    int64            `json:"completed"`       // succeeded during the phase, whenever they were due
 	Bytes        int64            `json:"bytes"`           // payload of Count
-	Sends        int64            `json:"sends,omitempty"` // that Count messages took, fewer where they were in batches; 0: not known
+	Sends        int64            `json:"sends,omitempty"` // requests for Count messages, fewer with batches; 0: unknown
 	Latency      Latency          `json:"latency"`         // from the intended time
 	ServiceTime  Latency          `json:"serviceTime"`
-	ErrorLatency Latency          `json:"errorLatency"` // failures have latencies too
+	ErrorLatency Latency          `json:"errorLatency"` // of failed messages
 	NegativeTime int64            `json:"negativeTime"` // impossible times seen (clock steps); counted, in no histogram
 }
 
@@ -242,18 +240,18 @@ type Event struct {
 // Rewind says how the rewind of a group went.
 type Rewind struct {
 	Queues      int   `json:"queues"`
-	Exact       int   `json:"exact"`       // queues that were set to just the offset asked for
+	Exact       int   `json:"exact"`       // queues that were set to exactly the requested offset
 	Expected    int64 `json:"expected"`    // messages after the new offset that had been received
 	Replayed    int64 `json:"replayed"`    // of those, received again
-	FirstMillis int64 `json:"firstMillis"` // until history flowed; -1: it never did
+	FirstMillis int64 `json:"firstMillis"` // until the first replayed message; -1: there was none
 }
 
-// Refusal is one kind of answer with which brokers refused sends.
+// Refusal is one kind of response with which brokers rejected sends.
 type Refusal struct {
 	Code    int32  `json:"code"`
 	Name    string `json:"name"`   // SYSTEM_BUSY
 	Kind    string `json:"kind"`   // kind of remark, "[TIMEOUT_CLEAN_QUEUE]", or ""
-	Remark  string `json:"remark"` // one of them, as it was sent
+	Remark  string `json:"remark"` // an example, verbatim
 	Count   int64  `json:"count"`
 	First   int64  `json:"firstMillis"`
 	Last    int64  `json:"lastMillis"`
@@ -266,7 +264,7 @@ type Refusal struct {
 type Shard struct {
 	Index          int       `json:"index"` // from 0
 	Of             int       `json:"of"`
-	Run            string    `json:"run"`            // what the shards have in common
+	Run            string    `json:"run"`            // the run ID that the shards share
 	Start          time.Time `json:"start"`          // common start
 	ClockAheadUs   int64     `json:"clockAheadUs"`   // of the target's clock, against this machine's
 	ClockUncertain int64     `json:"clockUncertain"` // µs
@@ -282,19 +280,18 @@ type Node struct {
 	Version       string  `json:"version"`
 	CPUSeconds    float64 `json:"cpuSeconds"`
 	RSSBytes      int64   `json:"rssBytes"`  // at the end
-	AnonBytes     int64   `json:"anonBytes"` // RssAnon at the end: memory of its own
+	AnonBytes     int64   `json:"anonBytes"` // RssAnon at the end
 	FileBytes     int64   `json:"fileBytes"` // RssFile at the end: mapped files
 	PeakAnonBytes int64   `json:"peakAnonBytes"`
 	Command       string  `json:"command"` // how it was started, empty for external nodes
 
-	// Settings are all settings in force when the load began, as the node reported them.
-	// Secrets are Concealed. Empty if the node did not answer.
+	// Settings are the effective settings at the start of the load, as the node reported them, with secrets
+	// Concealed. It is empty if the node did not respond.
 	Settings map[string]string `json:"settings,omitempty"`
 }
 
-// Replication says how many bytes of the master's log a slave had not confirmed,
-// sampled some twenty times a second during the load. If a broker has several slaves,
-// it is about the one that was furthest behind.
+// Replication describes the bytes of the master's log that a slave had not confirmed, sampled about twenty
+// times per second during the load. With several slaves it is about the one furthest behind.
 type Replication struct {
 	Broker  string `json:"broker"`
 	Samples int64  `json:"samples"`
@@ -302,10 +299,10 @@ type Replication struct {
 	P99     *int64 `json:"p99"`
 	Max     int64  `json:"max"`
 
-	CaughtUp *CaughtUp `json:"caughtUp,omitempty"` // of slaves that had been away, the one that lacked most
+	CaughtUp *CaughtUp `json:"caughtUp,omitempty"` // for the returning slave that was furthest behind
 }
 
-// CaughtUp says how a slave caught up with what was written while it was away.
+// CaughtUp describes how a slave caught up with what was written while it was down.
 type CaughtUp struct {
 	Bytes  int64 `json:"bytes"` // of the log
 	Millis int64 `json:"millis"`
@@ -323,6 +320,6 @@ type Generator struct {
 	GCMaxPauseMillis float64 `json:"gcMaxPauseMillis"` // the longest of them
 	GCCycles         int64   `json:"gcCycles"`
 	MachineCPU       float64 `json:"machineCPU"` // share of all cores that was busy, 0…1
-	StealShare       float64 `json:"stealShare"` // of the time that the hypervisor gave to others
-	PeakBytes        int64   `json:"peakBytes"`  // greatest memory of its own
+	StealShare       float64 `json:"stealShare"` // share of CPU time that the hypervisor gave to others
+	PeakBytes        int64   `json:"peakBytes"`  // peak anonymous RSS
 }

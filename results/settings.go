@@ -14,13 +14,13 @@ func IsTargetKey(path string, external bool) bool {
 	return slices.Contains(targetKeys, path) || external && slices.Contains(externalKeys, path) || strings.HasPrefix(path, "java.")
 }
 
-// targetKeys are those of any target but java.…, externalKeys those of external ones alone.
+// targetKeys apply to every target, as do the keys java.*; externalKeys only to external ones.
 var (
 	targetKeys   = []string{"namesrv", "maxProcs", "replicas", "accessKey", "secretKey", "tls", "tlsCA"}
 	externalKeys = []string{"cluster", "maxDisk"}
 )
 
-// locatorKeys are the keys that do not say what a target is, but where, and how full its disks may be.
+// locatorKeys are the target keys that do not affect what is measured.
 var locatorKeys = []string{"namesrv", "cluster", "tlsCA", "maxDisk"}
 
 // isTargetSet reports whether a --set changed the target, not the workload.
@@ -46,18 +46,17 @@ func (r *Run) targetSettings() (all []string) {
 	return all
 }
 
-// locationSettings are the settings with names, addresses and folders of nodes, which differ
-// between runs and clusters.
+// locationSettings hold the names, addresses and directories of nodes, which differ between runs.
 var locationSettings = []string{
 	"brokerClusterName", "brokerName",
 	"listenPort", "haListenPort", "bindAddress", "brokerIP1", "brokerIP2", "namesrvAddr", "controllerAddr", "controllerDLegerPeers",
 	"storePathRootDir", "storePathCommitLog", "storePathDLedgerCommitLog", "configStorePath", "kvConfigPath", "controllerStorePath",
 }
 
-// Elected are the settings that controllers decide, in each run anew.
+// Elected lists the settings that controllers assign, which may differ from run to run.
 var Elected = []string{"brokerId", "brokerRole"}
 
-// annotationKeys are not settings, though nodes report them too: what Java nodes run on, and how.
+// annotationKeys are recorded among the settings, but only describe how Java nodes ran.
 var annotationKeys = []string{"java.machine", "java.rocketmq", "java.warmUp"}
 
 // EffectiveSettings returns the settings of the target that are the same after every start.
@@ -93,10 +92,9 @@ func diffSettings(a, b map[string]string) (all [][3]string) {
 // Concealed replaces secrets in a record.
 const Concealed = "(hidden)"
 
-// secretNames are those of settings whose values nobody else may read: of
-// RocketMQ's access control (accessKey, secretKey, initAuthenticationUser,
-// innerClientAuthenticationCredentials), of the headers of its exporters, of
-// proxies and TLS keys, and what others call the same.
+// secretNames matches the names of secret settings: those of RocketMQ's access control (accessKey, secretKey,
+// initAuthenticationUser, innerClientAuthenticationCredentials), of exporter headers, proxies and TLS keys, and
+// common synonyms.
 const secretNames = `secret|passw|pwd|credential|access[-_.]?key|api[-_.]?key|token|initAuthenticationUser|exporterHeader|socksProxyConfig`
 
 var (

@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// maxPoints bounds Record.Points, and with it the memory of a run of days. Where
-// the timeline has more, neighbours of one phase are one point, of which the
-// percentiles are not known: those are taken from the logs. EachPoint gives all.
+// maxPoints bounds Record.Points, and so the memory for a run of days. In a longer timeline, adjacent points of
+// a phase are joined and lose their percentiles, which the logs still have. EachPoint yields the original
+// points.
 const maxPoints = 20_000
 
 // EachPoint calls f for every interval of the timeline, in order and as it was written, and
@@ -58,7 +58,7 @@ func (r *Record) scanPoints(from io.Reader, f func(Point) error) error {
 func (r *Record) readTimeline() {
 	perPoint := 1 // intervals in a point
 	var next []Point
-	_ = r.EachPoint(func(p Point) error { // f has no error
+	_ = r.EachPoint(func(p Point) error { // the callback never fails
 		if len(next) > 0 && (len(next) == perPoint || next[0].Phase != p.Phase) {
 			r.Points = append(r.Points, joinPoints(next))
 			next = next[:0]
@@ -75,7 +75,7 @@ func (r *Record) readTimeline() {
 	}
 }
 
-// halvePoints joins neighbours of the same phase, two and two.
+// halvePoints joins pairs of adjacent points of the same phase.
 func halvePoints(points []Point) []Point {
 	out := points[:0]
 	for i := 0; i < len(points); i++ {
@@ -90,8 +90,7 @@ func halvePoints(points []Point) []Point {
 	return out
 }
 
-// joinPoints makes one point of some that follow each other: what was counted is
-// added, of what was measured the greatest counts, of shares the mean.
+// joinPoints combines consecutive points: it adds counts, takes the maximum of gauges, and averages shares.
 func joinPoints(part []Point) Point {
 	if len(part) == 1 {
 		return part[0]
@@ -128,20 +127,20 @@ func joinPoints(part []Point) Point {
 	return sum
 }
 
-// MaxByKey adds what is greater in b, or only there, to a, which may be nil.
+// MaxByKey merges b into a, keeping the greater value of each key, and returns a, which may be nil.
 func MaxByKey(a, b map[string]int64) map[string]int64 {
 	for key, n := range b {
 		if a == nil {
 			a = map[string]int64{}
 		}
-		if have, ok := a[key]; !ok || n > have { // -1 is a lag that is not known
+		if have, ok := a[key]; !ok || n > have { // an unknown lag is -1
 			a[key] = n
 		}
 	}
 	return a
 }
 
-// Snapshot is the state of a run that goes on, for a live view.
+// Snapshot is the state of a run in progress, for a live view.
 type Snapshot struct {
 	Phase         string
 	PhaseIndex    int
@@ -168,8 +167,8 @@ func (s *Snapshot) HasConsumers() bool {
 	return ok
 }
 
-// Anomalies returns the counts of wrong deliveries so far, by their names in Ledger.Figure,
-// without those that the run does not check.
+// Anomalies returns the counts of wrong deliveries so far, named as for Ledger.Value, without those that the
+// run does not check.
 func (s *Snapshot) Anomalies() map[string]int64 {
 	all := map[string]int64{}
 	if l := &s.Ledger; s.HasConsumers() {
@@ -197,8 +196,8 @@ func (p OpPoint) Significant() OpPoint {
 	return p
 }
 
-// IsGenerator reports whether a name in Point.Nodes is that of the generator, or of one of those
-// whose runs were merged: "generator 2".
+// IsGenerator reports whether a name in Point.Nodes is that of a generator, including "generator 2" in a merged
+// run.
 func IsGenerator(node string) bool {
 	return node == GeneratorNode || strings.HasPrefix(node, GeneratorNode+" ")
 }
@@ -216,7 +215,7 @@ type Point struct {
 	Nodes      map[string]NodePoint `json:"nodes"` // "generator" is one of them
 	LateMicros int64                `json:"late"`  // greatest lateness of the generator in the interval
 
-	Refusals map[string]int64 `json:"refusals,omitempty"` // "2 [TIMEOUT_CLEAN_QUEUE]" → sends turned away
+	Refusals map[string]int64 `json:"refusals,omitempty"` // Refusal.Key → rejected sends
 	Steal    float64          `json:"steal,omitempty"`    // share of the interval that the hypervisor gave to others
 	Backlog  int64            `json:"backlog,omitempty"`  // acknowledged, due and not yet received
 	Behind   map[string]int64 `json:"behind,omitempty"`   // broker → most bytes that a slave of it had not confirmed

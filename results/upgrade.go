@@ -39,8 +39,8 @@ func markRatesByDueTime(run *Run) {
 	}
 }
 
-// dropFailedPercentiles removes the percentiles that fall among failed messages from runs of old
-// versions, which took them from the others alone. Those that are left may be a little low.
+// dropFailedPercentiles upgrades runs of early versions, which took percentiles over successful messages only.
+// It removes those that fall among failed messages; the others may be slightly low.
 func dropFailedPercentiles(run *Run) {
 	for i := range run.Phases {
 		p := &run.Phases[i]
@@ -55,10 +55,9 @@ func dropFailedPercentiles(run *Run) {
 	}
 }
 
-// dropMiscounted removes wrong figures from runs of old versions, which did not count
-// sends yet. These took the delayed messages that came for all that were to come. They
-// also counted as a backlog the delayed messages that waited for their time, and
-// messages on their way to consumers that kept up.
+// dropMiscounted removes wrong values from runs of early versions, recognizable by not counting Sends. They
+// took the delayed messages that arrived for all that were expected. They also counted delayed messages that
+// were not yet due, and messages in flight, as backlog.
 func dropMiscounted(run *Run) {
 	var acked, sends int64
 	delayed := false
@@ -87,8 +86,8 @@ func dropMiscounted(run *Run) {
 	}
 }
 
-// dropFailedPercentiles removes the percentiles that fall among failed messages, of a latency that was
-// summarised without them.
+// dropFailedPercentiles adds the failures to a latency that was summarized without them, and removes the
+// percentiles that fall among them.
 func (l *Latency) dropFailedPercentiles(failed int64) {
 	l.Failed = failed
 	for _, p := range l.quantiles() {

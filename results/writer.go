@@ -17,7 +17,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Names of the files of a run's folder.
+// Names of the files in a run's directory.
 const (
 	RunFile      = "run.json"
 	TimelineFile = "timeline.jsonl"
@@ -25,15 +25,15 @@ const (
 	LogFile      = "rmqbench.log" // the log of the generator
 )
 
-// DefaultRoot is where runs are kept when nobody says otherwise.
+// DefaultRoot is the default parent directory of runs.
 const DefaultRoot = "results/runs"
 
 // unfinishedReason is the reason that stands in run.json until the run ends.
 const unfinishedReason = "The run did not reach its end: rmqbench was killed, or is still running. " +
 	"What was measured until then is kept; run it again for a whole result."
 
-// ID returns the name of a run's folder, <UTC time>-<workload>-<profile>, with
-// everything but letters, digits, dots, dashes and underscores replaced.
+// ID returns <UTC time>-<workload>-<profile>, with characters other than letters, digits, dots, dashes and
+// underscores replaced.
 func ID(start time.Time, workload, profile string) string {
 	return start.UTC().Format("20060102T150405Z") + "-" + fileName(workload) + "-" + fileName(profile)
 }
@@ -49,8 +49,7 @@ func fileName(s string) string {
 	return strings.TrimLeft(s[:min(len(s), 80)], ".")
 }
 
-// NewDir creates the folder of a run below root and returns its path. If another run began
-// in the same second, a number is added to the name.
+// NewDir creates the directory id below DefaultRoot and returns its path. If that exists, a number is appended.
 func NewDir(id string) (string, error) { return newDir(DefaultRoot, id) }
 
 func newDir(root, id string) (string, error) {
@@ -72,17 +71,16 @@ func newDir(root, id string) (string, error) {
 	}
 }
 
-// Writer writes the record of a run to disk during the run. Each line is handed to the
-// operating system before the call returns, so it survives the death of this process;
-// that of the machine it survives only after Close. All methods are safe for concurrent
-// use.
+// Writer writes the record of a run in progress. Each line is handed to the operating system before the call
+// returns, so it survives a crash of the process; it survives a crash of the machine only after Close. A Writer
+// is safe for concurrent use.
 type Writer struct {
 	dir      string
 	mu       sync.Mutex
 	timeline *os.File
 	logs     map[string]*os.File
 	enc      encoder
-	base     time.Time     // what the times of the logs count from
+	base     time.Time     // the logs' BaseTime
 	last     time.Duration // end of the last point
 }
 
@@ -117,11 +115,11 @@ func Create(dir string, run *Run) (*Writer, error) {
 	return w, nil
 }
 
-// conflictingFile returns the first entry of dir that has a name which files of a run have,
-// "" without one. Others may stand beside them.
+// conflictingFile returns the first entry of dir that a run would overwrite, or "". Other files may stay beside
+// a run.
 func conflictingFile(dir string) string {
 	entries, err := os.ReadDir(dir)
-	if err != nil { // what is to be written there will say so
+	if err != nil { // the first write will report it
 		return ""
 	}
 	for _, e := range entries {
@@ -137,7 +135,7 @@ func createExclusive(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o644)
 }
 
-// Dir returns the run's folder.
+// Dir returns the run's directory.
 func (w *Writer) Dir() string { return w.dir }
 
 // Point appends one line to the timeline.
@@ -155,11 +153,11 @@ func (w *Writer) Point(p Point) error {
 	return nil
 }
 
-// Interval appends the histogram of one interval, with its tag, to the log called name,
-// and creates the log if it is the first. An empty histogram is written too, to say
-// that nothing happened. The times of all logs count from the beginning of the load, as
-// those of the timeline do. The first interval tells when that was, if it follows the
-// point that ends with it.
+// Interval appends the histogram of one interval, with its tag, to the log called name, which it creates if
+// necessary. Empty histograms are written too.
+//
+// Times in the logs count from the start of the load, like those of the timeline. The first call derives that
+// start from the preceding Point, which should end at the same time.
 func (w *Writer) Interval(name string, start, end time.Time, h *hdrhistogram.Histogram) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -199,8 +197,7 @@ func (w *Writer) log(name string) (*os.File, error) {
 	return f, nil
 }
 
-// Save rewrites run.json in one step: a reader sees the old one or the new one.
-// A run whose Finished is zero is saved as incomplete, whatever its verdict.
+// Save replaces run.json atomically. A run whose Finished is zero is saved as incomplete, whatever its verdict.
 func (w *Writer) Save(run *Run) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -218,8 +215,8 @@ func saveRun(dir string, run *Run) error {
 	return nil
 }
 
-// ReplaceFile replaces the file at path in one step: it writes body to a temporary file,
-// syncs it, and renames it. A reader sees all of the old file, or all of the new one.
+// ReplaceFile replaces the file at path atomically: it writes body to a temporary file, syncs it, and renames
+// it.
 func ReplaceFile(path string, body []byte) error { return replaceFile(path, body, true) }
 
 // ReplaceFileUnsynced is ReplaceFile without the sync, for a file that is rewritten during the load.
@@ -238,13 +235,13 @@ func replaceFile(path string, body []byte, synced bool) error {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
-		_ = os.Remove(f.Name()) // what went wrong before says more
+		_ = os.Remove(f.Name()) // the earlier error is the one to report
 		return withPath(err, path)
 	}
 	return nil
 }
 
-// withPath has an error name the file that was to be written, not the temporary one.
+// withPath makes an error name path instead of the temporary file.
 func withPath(err error, path string) error {
 	var of *fs.PathError
 	var renamed *os.LinkError

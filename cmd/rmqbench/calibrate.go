@@ -17,7 +17,6 @@ import (
 	"rmqbench/workloads/calibrate"
 )
 
-// calibrateFlags are the flags of the command.
 type calibrateFlags struct {
 	data, file  string
 	quick, json bool
@@ -45,7 +44,7 @@ func newCalibrate(s *state) *cobra.Command {
 	return cmd
 }
 
-// newEcho is the server of a calibration, which starts this program again with it.
+// newEcho is the hidden command that calibrate starts as its loopback server.
 func newEcho(s *state) *cobra.Command {
 	return &cobra.Command{
 		Use:    "echo",
@@ -58,7 +57,7 @@ func newEcho(s *state) *cobra.Command {
 }
 
 func (s *state) calibrate(f calibrateFlags) error {
-	found, err := calibrate.File(s.getenv) // by runs
+	found, err := calibrate.File(s.getenv) // where runs look for it
 	file := cmp.Or(f.file, found)
 	if file == "" {
 		return usageError(err)
@@ -96,7 +95,7 @@ func (s *state) calibrate(f calibrateFlags) error {
 // busyLoad is the load per core above which other work distorts the measurement.
 const busyLoad = 0.5
 
-// warnIfBusy says that other work was going on, which makes limits too low.
+// warnIfBusy warns if the load average shows other work, which makes the measured limits too low.
 func (s *state) warnIfBusy(load float64) {
 	if load > busyLoad*float64(runtime.NumCPU()) {
 		s.logf("rmqbench: other work was going on (load average %.1f on %d cores): these limits are lower than the machine's; calibrate again when it is quiet\n",
@@ -104,8 +103,7 @@ func (s *state) warnIfBusy(load float64) {
 	}
 }
 
-// loadAverage returns how many threads wanted to run within the last minute; 0
-// where the system does not tell.
+// loadAverage returns the one-minute load average, or 0 (no warning) on a system without /proc.
 func loadAverage() float64 {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -118,7 +116,7 @@ func loadAverage() float64 {
 	return load
 }
 
-// printLimits prints a calibration in words, and says whether runs will find its file.
+// printLimits prints a calibration. found says that file is where runs look for it.
 func printLimits(out io.Writer, c *results.Calibration, took time.Duration, file string, found bool) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Limits of this machine (%s), measured in %d s\n\n", calibrate.Machine(c.Dir), int(took.Round(time.Second).Seconds()))
@@ -134,7 +132,7 @@ func printLimits(out io.Writer, c *results.Calibration, took time.Duration, file
 	} {
 		fmt.Fprintf(w, "  %s\t%s\n", row[0], row[1])
 	}
-	_ = w.Flush() // into memory
+	_ = w.Flush() // writing to memory cannot fail
 	when := ""
 	if !found {
 		when = " when " + calibrate.FileEnv + " names it"

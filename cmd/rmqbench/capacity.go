@@ -20,7 +20,6 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// capacityFlags are what the user asks of a search beside the workload.
 type capacityFlags struct {
 	run                runFlags
 	slo                []string
@@ -28,7 +27,7 @@ type capacityFlags struct {
 	maxTime            time.Duration
 	markdown, resume   bool
 
-	target, headroom  string // of the plan
+	target, headroom  string // inputs of the plan
 	retention, outage string
 	backlog           int64
 }
@@ -83,13 +82,12 @@ func newCapacity(s *state) *cobra.Command {
 	return cmd
 }
 
-// These are higher than any real rate or time, and low enough for the calculations of a plan.
+// These bounds are above any real rate or time, and low enough not to overflow in a plan.
 const (
 	maxPlanRate    = 1e9
-	maxPlanSeconds = 3653 * 86400 // seconds
+	maxPlanSeconds = 3653 * 86400 // ten years
 )
 
-// planInputs reads the questions to the plan.
 func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
 	ask := results.CapacityInputs{Backlog: float64(f.backlog)}
 	var err error
@@ -113,7 +111,6 @@ func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
 	return ask, nil
 }
 
-// searchBounds reads the limits of the search.
 func (f *capacityFlags) searchBounds() (maxRate, tolerance float64, err error) {
 	if f.maxRate != "" {
 		if maxRate, err = workloads.ParseRate(f.maxRate); err != nil || maxRate <= 0 {
@@ -129,7 +126,6 @@ func (f *capacityFlags) searchBounds() (maxRate, tolerance float64, err error) {
 	return maxRate, tolerance, nil
 }
 
-// capacityConfig checks the flags and converts them.
 func (s *state) capacityConfig(workload string, f *capacityFlags) (c capacity.Config, err error) {
 	c = capacity.Config{Objectives: f.slo, MaxTime: f.maxTime, Resume: f.resume}
 	if c.MaxRate, c.Tolerance, err = f.searchBounds(); err != nil {
@@ -187,7 +183,6 @@ type stepPrinter struct {
 	json bool
 }
 
-// StepStarting implements capacity.Observer.
 func (p *stepPrinter) StepStarting(number int, phase string, step capacity.Step) {
 	kind := "step"
 	if step.Hold {
@@ -196,7 +191,6 @@ func (p *stepPrinter) StepStarting(number int, phase string, step capacity.Step)
 	p.Note(fmt.Sprintf("Step %d, %s: %s at %s", number, kind, phase, locale.Rate(step.Rate)))
 }
 
-// StepEnded implements capacity.Observer.
 func (p *stepPrinter) StepEnded(step *results.CapacityStep) {
 	if p.json {
 		_ = p.s.printJSON(struct { // a closed output is reported with the result
@@ -215,7 +209,6 @@ func (p *stepPrinter) StepEnded(step *results.CapacityStep) {
 	p.Note("  " + step.Outcome + " · " + strings.Join(parts, " · "))
 }
 
-// DrainStarting implements capacity.Observer.
 func (p *stepPrinter) DrainStarting(phase string, rate float64) {
 	p.Note(fmt.Sprintf("Backlog: %s at %s with the consumers stopped, then they drain it", phase, locale.Rate(rate)))
 }
@@ -241,8 +234,7 @@ func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags)
 	return cmp.Or(unsaved, s.printf("%s", text))
 }
 
-// capacityError turns the end of the search into an exit code, with the sentence that is
-// worth repeating below the report.
+// capacityError returns the exit code and the closing message for the way a search ended.
 func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime time.Duration) error {
 	soFar := "no rate has met the objectives so far"
 	if c.Result.Rate > 0 {

@@ -23,7 +23,6 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// newCluster starts clusters that stay, to try things on.
 func newCluster(s *state) *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
@@ -43,7 +42,7 @@ func newCluster(s *state) *cobra.Command {
 	return cmd
 }
 
-// clusterDir is the folder that the user means.
+// clusterClient returns the client for --dir, which defaults to a directory below XDG_STATE_HOME.
 func (s *state) clusterClient(dir string) (daemon.Client, error) {
 	if dir == "" {
 		base := s.getenv("XDG_STATE_HOME")
@@ -146,7 +145,6 @@ func newClusterDown(s *state, dir *string) *cobra.Command {
 	}
 }
 
-// faultFlags are those of `cluster fault`.
 type faultFlags struct {
 	duration, by time.Duration
 	from         []string
@@ -192,7 +190,7 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 	return cmd
 }
 
-// fault reads arguments and flags. The words of a role need no quotes, but as a flag.
+// fault parses the arguments and flags. A role of several words needs quotes only as the value of a flag.
 func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	if len(args) == 0 {
 		return faults.Fault{}, errors.New("say what to do, for example: rmqbench cluster fault kill master of broker-a --for 5s")
@@ -208,10 +206,10 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 		}
 		fault.Share = percent / 100
 	}
-	temp := slices.IndexFunc(f.from, func(peer string) bool { return slices.Contains([]string{"master", "slave", "any", "controller"}, peer) })
-	switch { // CheckFields does not know of flags
-	case temp >= 0 && len(args) > 2 && !fault.ByRole(): // its other words are among these
-		return fault, fmt.Errorf("--from %s: put the words of a role in quotes, for example --from 'master of broker-a'", f.from[temp])
+	partial := slices.IndexFunc(f.from, func(peer string) bool { return slices.Contains([]string{"master", "slave", "any", "controller"}, peer) })
+	switch { // errors that name flags, which CheckFields cannot
+	case partial >= 0 && len(args) > 2 && !fault.ByRole(): // the rest of the role is among the arguments
+		return fault, fmt.Errorf("--from %s: put the words of a role in quotes, for example --from 'master of broker-a'", f.from[partial])
 	case fault.By <= 0 && (fault.Action == faults.Delay || fault.Action == faults.SlowDisk):
 		return fault, fmt.Errorf("%s needs --by, for example --by 50ms", fault.Action)
 	case fault.Action == faults.Loss && f.share == "":
@@ -223,7 +221,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	return fault, profiles.CheckFaultFields(fault)
 }
 
-// lastingActions are the actions that last until they are ended.
+// lastingActions stay in effect until they are repaired.
 var lastingActions = []faults.Action{
 	faults.Kill, faults.Stop, faults.Freeze, faults.Partition, faults.Delay, faults.Loss, faults.FullDisk, faults.SlowDisk,
 }
@@ -254,7 +252,7 @@ func (s *state) injectFault(ctx context.Context, dir string, fault faults.Fault,
 	return s.printf("%s: %s at %s%s\n", fault, strings.Join(who, ", "), effect.At.Format("15:04:05.000000"), lasts)
 }
 
-// completeFault offers actions, and then nodes and roles of the cluster that is up.
+// completeFault completes the action, and then the nodes and roles of the running cluster.
 func (s *state) completeFault(dir *string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		var out []cobra.Completion
@@ -275,7 +273,6 @@ func (s *state) completeFault(dir *string) cobra.CompletionFunc {
 	}
 }
 
-// upFlags are those of `cluster up`.
 type upFlags struct {
 	set                      []string
 	data                     string
@@ -345,7 +342,8 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 	return daemon.Serve(s.stop.listen(), s.stop.abort, client.Dir, p, opt)
 }
 
-// preparedFaults returns the faults to prepare for, and tells the user which are impossible here.
+// preparedFaults returns the faults to prepare the cluster for, and prints which ones this machine does not
+// support.
 func (s *state) preparedFaults(p *profiles.Profile, f *upFlags) []faults.Action {
 	var disks, all []faults.Action
 	if f.disks {

@@ -19,8 +19,6 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// compareFlags are what the user asks of a comparison: how it is made, and, for
-// runs that are yet to be made, what `run` takes too.
 type compareFlags struct {
 	runFlags
 	vary              []string
@@ -30,8 +28,7 @@ type compareFlags struct {
 	markdown, csv     bool
 }
 
-// compareRepeat is how many runs of each side are made: one more than it takes
-// to show a difference at all.
+// compareRepeat is the default number of runs per variant: one more than is needed to show any difference.
 const compareRepeat = 5
 
 func newCompare(s *state) *cobra.Command {
@@ -91,7 +88,7 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.csv, "csv", false, "print every figure as CSV")
 }
 
-// completeCompared offers workloads for the first argument, and finished runs.
+// completeCompared completes finished runs, and for the first argument also workloads.
 func completeCompared(cmd *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	runs, _ := completeRuns(cmd, args, toComplete)
 	if len(args) > 0 {
@@ -106,7 +103,7 @@ func completeCompared(cmd *cobra.Command, args []string, toComplete string) ([]c
 	return append(offered, runs...), cobra.ShellCompDirectiveDefault
 }
 
-// newRunFlags are the flags that only make sense when runs are made.
+// newRunFlags do not apply to a comparison of finished runs.
 var newRunFlags = []string{"profile", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down"}
 
 func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) error {
@@ -132,16 +129,16 @@ func (f *compareFlags) options() (compare.Options, error) {
 	return compare.Options{Metric: f.metric, Force: f.force, NoiseFloor: f.aa, MinEffect: effect}, err
 }
 
-// isWorkload reports whether there is a workload of that name, good or bad.
+// isWorkload reports whether a workload of that name exists, valid or not.
 func isWorkload(name string) bool {
 	_, err := workloads.Load(name, workloads.Options{})
 	return !errors.As(err, new(*workloads.NotFoundError))
 }
 
-// compareWorkloads makes the runs and compares them, for each workload by itself. Runs that
-// are not valid or miss a threshold are part of the answer, not the end of it.
+// compareWorkloads runs the variants and compares them, separately for each workload. Runs that are invalid or
+// miss a threshold are part of the comparison and do not end it.
 func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Options) error {
-	if f.aa { // one series of twice the length, taken apart in the order A B B A
+	if f.aa { // one series of twice the length, split in the order A B B A
 		f.repeat *= 2
 	}
 	root := f.out
@@ -192,7 +189,7 @@ func groupBySettings(all []*interleavedSeries) {
 	slices.SortStableFunc(all, func(a, b *interleavedSeries) int { return rank(a) - rank(b) })
 }
 
-// prepareComparison checks what is asked of one workload.
+// prepareComparison checks the input for one workload.
 func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.Options) (*interleavedSeries, error) {
 	t, err := s.newInterleavedSeries(workload, &f.runFlags, f.vary)
 	if err != nil {
@@ -215,10 +212,9 @@ func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.
 	return t, nil
 }
 
-// withForceHint adds what to do about runs that are not comparable.
 func withForceHint(err error) error { return fmt.Errorf("%w --force compares them all the same", err) }
 
-// explainNotFound is for an argument that is no workload, and might have been meant as a run.
+// explainNotFound rewords the error for an unknown workload, which may have been meant as a run.
 func explainNotFound(name string, err error) error {
 	if !errors.As(err, new(*workloads.NotFoundError)) {
 		return err
@@ -226,7 +222,7 @@ func explainNotFound(name string, err error) error {
 	return usageError(fmt.Errorf("%s is neither a run nor a workload: name one WORKLOAD of those that `rmqbench list` has, or the folders of two runs at least", name))
 }
 
-// compareRuns compares runs that are there.
+// compareRuns compares finished runs.
 func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options) error {
 	recs, skipped, err := openRuns(args)
 	if err != nil {
@@ -262,7 +258,7 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options)
 	return noValidRunError(c.InvalidVariants())
 }
 
-// noValidRunError ends a comparison that has sides without a valid run.
+// noValidRunError returns the error for variants without a valid run, or nil if there are none.
 func noValidRunError(variants []string) error {
 	if len(variants) == 0 {
 		return nil
@@ -270,7 +266,7 @@ func noValidRunError(variants []string) error {
 	return &exitError{exitInvalid, fmt.Errorf("no run of %s is valid as a measurement; the page says why", strings.Join(variants, " and of "))}
 }
 
-// renderComparison is the comparison in the form that was asked for.
+// renderComparison formats a comparison as the flags select.
 func (s *state) renderComparison(c *compare.Comparison, f *compareFlags) string {
 	switch {
 	case f.markdown:
@@ -284,10 +280,9 @@ func (s *state) renderComparison(c *compare.Comparison, f *compareFlags) string 
 	return c.Text(screen) + "\n"
 }
 
-// compareFile is the name of the page of a comparison.
 const compareFile = "compare.html"
 
-// supersededNotes tells the reader of a comparison of runs that were moved aside.
+// supersededNotes returns the note on incomplete runs that --resume has replaced, if there are any.
 func supersededNotes(skipped int) []string {
 	if skipped == 0 {
 		return nil

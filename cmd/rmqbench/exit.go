@@ -14,17 +14,17 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// The exit codes, see docs/design.md.
+// Exit codes. Scripts rely on them; see docs/design.md.
 const (
 	exitOK           = 0
 	exitFailed       = 1  // the target or the run failed
-	exitUsage        = 2  // wrong usage or input
+	exitUsage        = 2  // invalid usage or input
 	exitInconclusive = 97 // gate: a regression was neither shown nor ruled out
 	exitInvalid      = 98 // the run is not valid as a measurement
 	exitThreshold    = 99
 )
 
-// exitError ends the program with a code. Without an error, all has been said.
+// exitError ends the program with a code. err is nil if the reason has been printed already.
 type exitError struct {
 	code int
 	err  error
@@ -39,13 +39,12 @@ func (e *exitError) Error() string {
 
 func (e *exitError) Unwrap() error { return e.err }
 
-// failure says that the target or the run failed.
+// failure forces the exit code exitFailed, whatever err wraps.
 func failure(err error) error { return &exitError{exitFailed, err} }
 
-// usageError says that usage or input is wrong.
 func usageError(err error) error { return &exitError{exitUsage, err} }
 
-// exitCode returns the exit code that an error stands for.
+// exitCode returns the exit code for an error. The outermost exitError decides.
 func exitCode(err error) int {
 	var exit *exitError
 	switch {
@@ -59,8 +58,7 @@ func exitCode(err error) int {
 	return exitFailed
 }
 
-// endsSeries reports whether an error ends a series of runs. One that is not valid or misses a
-// threshold does not.
+// endsSeries reports whether a run's outcome ends its series. An invalid run or a missed threshold does not.
 func endsSeries(err error) bool { return exitCode(err) == exitFailed || exitCode(err) == exitUsage }
 
 // addExitCodes makes cmd and its subcommands return only exitErrors, which distinguishes their errors from cobra's.
@@ -79,8 +77,8 @@ func addExitCodes(cmd *cobra.Command) {
 	}
 }
 
-// isBrokenPipe reports whether the only error is that the reader of standard output has
-// closed it, as head does. Nobody has to be told.
+// isBrokenPipe reports whether the only error is that the reader closed standard output, as head does. That
+// error is not printed.
 func isBrokenPipe(err error) bool {
 	for err != nil {
 		if output, ok := err.(*fs.PathError); ok {
@@ -89,14 +87,13 @@ func isBrokenPipe(err error) bool {
 		if all, ok := err.(interface{ Unwrap() []error }); ok && len(all.Unwrap()) == 1 {
 			err = all.Unwrap()[0]
 		} else {
-			err = errors.Unwrap(err) // nil where several things went wrong
+			err = errors.Unwrap(err) // nil for several joined errors
 		}
 	}
 	return false
 }
 
-// verdictError turns a verdict and thresholds into an exit code, with the one sentence
-// that is worth repeating below the report.
+// verdictError returns the exit code and the closing message for a run's verdict and thresholds.
 func verdictError(run *results.Run) error {
 	if run.Verdict.Status == results.Incomplete {
 		return failure(errors.New(run.Verdict.Cause()))
@@ -110,9 +107,9 @@ func verdictError(run *results.Run) error {
 	return nil
 }
 
-// missedThresholds names the thresholds that a run missed. If the run is not valid as a
-// measurement, only thresholds on counts are named: a lost message is not noise. For a
-// shard there are none, because merge judges the whole load.
+// missedThresholds describes the thresholds that a run missed. An invalid run can miss only thresholds on
+// ledger counts, because a lost message is not noise. A shard misses none, because merge evaluates the whole
+// load.
 func missedThresholds(run *results.Run) (missed []string) {
 	for _, t := range run.Thresholds {
 		if !t.Passed && run.Shard == nil && run.IsConclusive(t) {
@@ -122,8 +119,8 @@ func missedThresholds(run *results.Run) (missed []string) {
 	return missed
 }
 
-// worseOutcome returns the ending that weighs more: of a run that failed, of one that missed
-// a threshold, of one that is not valid. Of two alike it is the first.
+// worseOutcome returns the more severe outcome, or a if they are equal. A failure ranks above a missed
+// threshold, and that above an invalid run.
 func worseOutcome(a, b error) error {
 	if severity(b) > severity(a) {
 		return b

@@ -15,13 +15,12 @@ import (
 	"rmqbench/results/export"
 )
 
-// exportFlags are what the user asks of an export.
 type exportFlags struct {
 	format, out    string
 	timeline, pool bool
 }
 
-// exporters write runs as text, by format; the second is for every interval.
+// exporters maps a text format to its writers for summaries and for timelines.
 var exporters = map[string][2]func(io.Writer, []*results.Record) error{
 	"csv":         {export.CSV, export.TimelineCSV},
 	"openmetrics": {export.OpenMetrics, export.TimelineOpenMetrics},
@@ -57,12 +56,12 @@ func newExport(s *state) *cobra.Command {
 	flags.BoolVar(&f.pool, "pool", false, "one sample of all runs, which must be of one workload on one target")
 	formats := append(slices.Sorted(maps.Keys(exporters)), archiveFormat)
 	if err := cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // registered twice: a mistake of this program
+		panic(err) // the flag is registered twice, which is a bug
 	}
 	return cmd
 }
 
-// check refuses flags that say nothing, or do not go together.
+// check rejects invalid values, and flags that exclude each other.
 func (f *exportFlags) check(runs int) error {
 	_, text := exporters[f.format]
 	switch {
@@ -118,7 +117,6 @@ func (s *state) export(args []string, f *exportFlags) error {
 	return err
 }
 
-// exportArchive packs the folder of a run.
 func (s *state) exportArchive(rec *results.Record, out string) error {
 	if rec.Archive != "" {
 		return usageError(fmt.Errorf("%s is an archive already: copy it", rec.Archive))

@@ -17,9 +17,6 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// How many arguments a command takes.
-
-// noArguments refuses arguments.
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return usageError(fmt.Errorf("%s takes no argument, found %q", cmd.CommandPath(), args[0]))
@@ -27,7 +24,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// oneArgument requires one argument; the error says which one.
+// oneArgument requires exactly one argument; what describes it in the error.
 func oneArgument(what string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 {
@@ -37,7 +34,7 @@ func oneArgument(what string) cobra.PositionalArgs {
 	}
 }
 
-// someArguments requires at least one argument; the error says what they are.
+// someArguments requires at least one argument; what describes them in the error.
 func someArguments(what string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
@@ -47,8 +44,7 @@ func someArguments(what string) cobra.PositionalArgs {
 	}
 }
 
-// commaFlag is a flag with a list. Given again, it adds to the list: who names a second target
-// so means both.
+// commaFlag is a pflag.Value for a comma-separated list. Repeating the flag appends to the list.
 type commaFlag struct {
 	list  *string
 	given bool
@@ -59,7 +55,6 @@ func commaVar(flags *pflag.FlagSet, list *string, name, value, usage string) {
 	flags.Var(&commaFlag{list: list}, name, usage)
 }
 
-// Set implements pflag.Value.
 func (f *commaFlag) Set(more string) error {
 	if f.given {
 		more = *f.list + "," + more
@@ -68,16 +63,14 @@ func (f *commaFlag) Set(more string) error {
 	return nil
 }
 
-// String implements pflag.Value.
 func (f *commaFlag) String() string { return *f.list }
 
-// Type implements pflag.Value.
 func (f *commaFlag) Type() string { return "string" }
 
-// language is the value of --lang.
+// language is the pflag.Value of --lang.
 type language struct{ locale.Language }
 
-// Set takes "zh" as well as "zh_CN.UTF-8".
+// Set accepts both "zh" and "zh_CN.UTF-8".
 func (l *language) Set(name string) (err error) {
 	l.Language, err = locale.ParseLanguage(name)
 	return err
@@ -85,24 +78,20 @@ func (l *language) Set(name string) (err error) {
 
 func (l *language) String() string { return string(l.Language) }
 
-// Type names the value in the help.
 func (l *language) Type() string { return "language" }
 
-// language is that of all texts for people: the one asked for, or that of the
-// locale, as other programs do. What programs read is the same in all of them.
+// language returns the language of reports: that of --lang, or else of the locale. Machine-readable output does
+// not depend on it.
 func (s *state) language() locale.Language {
 	if s.lang.Language != "" {
 		return s.lang.Language
 	}
 	l, err := locale.ParseLanguage(cmp.Or(s.getenv("LC_ALL"), s.getenv("LC_MESSAGES"), s.getenv("LANG")))
-	if err != nil { // C, POSIX, or one that there are no texts in
+	if err != nil { // C, POSIX, or a language without a translation
 		return locale.English
 	}
 	return l
 }
-
-// What the shell offers for arguments and flags. Files are offered too where a
-// file will do.
 
 func completions(all []listEntry) []cobra.Completion {
 	var out []cobra.Completion
@@ -112,7 +101,7 @@ func completions(all []listEntry) []cobra.Completion {
 	return out
 }
 
-// completeWorkload offers the library and the YAML files at hand.
+// completeWorkload completes built-in workloads and YAML files.
 func completeWorkload(_ *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -129,11 +118,11 @@ func completeWorkload(_ *cobra.Command, args []string, toComplete string) ([]cob
 	return out, cobra.ShellCompDirectiveDefault
 }
 
-// completeRuns offers the runs that are kept where runs go, or else folders and archives.
+// completeRuns completes the runs in results.DefaultRoot, or else directories and archives.
 func completeRuns(_ *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	entries, _ := os.ReadDir(results.DefaultRoot) // none, when it is not there
+	entries, _ := os.ReadDir(results.DefaultRoot) // it may not exist
 	var out []cobra.Completion
-	for _, e := range slices.Backward(entries) { // the newest first
+	for _, e := range slices.Backward(entries) { // newest first
 		if e.IsDir() && strings.HasPrefix(e.Name(), toComplete) && !slices.Contains(args, e.Name()) {
 			out = append(out, e.Name())
 		}
@@ -144,7 +133,7 @@ func completeRuns(_ *cobra.Command, args []string, toComplete string) ([]cobra.C
 	return out, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveKeepOrder
 }
 
-// completeTarget offers profiles and drivers for the flags of a command that has them.
+// completeTarget registers completions for those of --profile, --driver and --set that cmd has.
 func completeTarget(cmd *cobra.Command) {
 	fixed := map[string]cobra.CompletionFunc{
 		"profile": completeProfile,
@@ -156,12 +145,11 @@ func completeTarget(cmd *cobra.Command) {
 			continue
 		}
 		if err := cmd.RegisterFlagCompletionFunc(name, f); err != nil {
-			panic(fmt.Sprintf("completion of --%s: %v", name, err)) // registered twice: a mistake of this program
+			panic(fmt.Sprintf("completion of --%s: %v", name, err)) // the flag is registered twice, which is a bug
 		}
 	}
 }
 
-// completeProfile reads the library only when the shell asks for it.
 func completeProfile(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	return completions(libraryProfiles()), cobra.ShellCompDirectiveDefault
 }
@@ -173,16 +161,15 @@ func flagError(name, value string, err error, want string) error {
 	return fmt.Errorf("--%s %s: want %s", name, value, want)
 }
 
-// toStdout stands for --markdown without a file.
+// toStdout is the value of a fileOrStdout that was given without a file.
 const toStdout = "-"
 
-// fileOrStdout is a flag with or without a file; the help shows it as --markdown[=FILE].
+// fileOrStdout is a pflag.Value with an optional file; the help shows it as --markdown[=FILE].
 type fileOrStdout string
 
-// noFile is the value of the flag alone.
+// noFile is the flag's NoOptDefVal.
 const noFile = "FILE"
 
-// Set implements pflag.Value.
 func (f *fileOrStdout) Set(file string) error {
 	if *f = fileOrStdout(file); file == noFile {
 		*f = toStdout
@@ -190,29 +177,28 @@ func (f *fileOrStdout) Set(file string) error {
 	return nil
 }
 
-// String implements pflag.Value.
 func (f *fileOrStdout) String() string { return string(*f) }
 
-// Type implements pflag.Value: of a bool, the help names no value but that in brackets.
+// Type returns "bool", so that the help shows only the value in brackets.
 func (f *fileOrStdout) Type() string { return "bool" }
 
-// completeFiles offers files with these endings for flags.
+// completeFiles makes each flag complete files with the given extensions.
 func completeFiles(cmd *cobra.Command, endings map[string][]string) {
 	for name, all := range endings {
 		if err := cmd.MarkFlagFilename(name, all...); err != nil {
-			panic(fmt.Sprintf("completion of --%s: %v", name, err)) // no such flag: a mistake of this program
+			panic(fmt.Sprintf("completion of --%s: %v", name, err)) // there is no such flag, which is a bug
 		}
 	}
 }
 
-// parseEffect reads --min-effect, "10%" or "0.1".
+// parseEffect parses --min-effect: "10%" or "0.1".
 func parseEffect(text string) (float64, error) {
 	number, percent := strings.CutSuffix(strings.TrimSpace(text), "%")
 	v, err := strconv.ParseFloat(number, 64)
 	if percent {
 		v /= 100
 	}
-	if err != nil || !(v > 0 && v <= 10) || !percent && v >= 1 { // 5 is meant as 5 %
+	if err != nil || !(v > 0 && v <= 10) || !percent && v >= 1 { // a bare 5 probably means 5%
 		return 0, fmt.Errorf("--min-effect %s: want a change such as 5%% or 0.05", text)
 	}
 	return v, nil

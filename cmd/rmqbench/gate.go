@@ -18,7 +18,6 @@ import (
 	"rmqbench/results"
 )
 
-// gateFlags are what the user asks of a gate beside the runs.
 type gateFlags struct {
 	baseline              string
 	update, github        bool
@@ -48,7 +47,7 @@ func newGate(s *state) *cobra.Command {
 		ValidArgsFunction: completeRuns,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, name := range []string{"baseline", "junit", "markdown", "html"} {
-				if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" { // a variable that was not set would open the gate
+				if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" { // an unset shell variable must not make the gate pass
 					return usageError(fmt.Errorf("--%s names no file: give one, or leave the flag out", name))
 				}
 			}
@@ -107,7 +106,7 @@ func (s *state) gate(args []string, f *gateFlags) error {
 		return usageError(err)
 	}
 	writeErr := s.writeGate(g, f)
-	if err := s.printGate(g, f); err != nil && !isBrokenPipe(err) { // the decision stands without a reader
+	if err := s.printGate(g, f); err != nil && !isBrokenPipe(err) { // a closed pipe does not change the decision
 		return failure(errors.Join(err, writeErr))
 	}
 	if writeErr != nil {
@@ -124,7 +123,6 @@ func (s *state) gate(args []string, f *gateFlags) error {
 	return nil
 }
 
-// printGate writes the decision to standard output.
 func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
 	screen, _ := s.terminalOptions(s.stdout)
 	text := g.Text(screen)
@@ -137,7 +135,7 @@ func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
 	return s.printf("%s", text)
 }
 
-// writeGate writes the decision into the files that are wanted.
+// writeGate writes the decision to the requested files and to GitHub's job summary.
 func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 	if file := s.getenv("GITHUB_STEP_SUMMARY"); file != "" {
 		if err := appendTo(file, g.Markdown()); err != nil {
@@ -163,7 +161,7 @@ func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 	return nil
 }
 
-// updateBaseline makes runs the baseline. A file that is there has to be one.
+// updateBaseline saves runs as the baseline. It overwrites only a file that is a baseline.
 func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 	if f.baseline == "" {
 		return usageError(errors.New("--update writes a baseline: name its file with --baseline"))
@@ -190,10 +188,10 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 	return s.printf("%s\nBaseline: %s\n", gate.BaselineDiff(old, now, screen), f.baseline)
 }
 
-// newBaseline returns the baseline of runs that are fine. If there was an old one, it has that
-// one's metrics, and how much each of them may change.
+// newBaseline builds a baseline from runs that pass the gate. It inherits the choice of metrics and their
+// minimum effects from old, which may be nil.
 func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *gateFlags) (*results.Baseline, error) {
-	g, err := gate.New(recs, nil, f.opt) // which refuses what cannot be judged
+	g, err := gate.New(recs, nil, f.opt)
 	if err != nil {
 		return nil, usageError(err)
 	}
@@ -216,7 +214,7 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 			s.logf("Left out, because %s has no line for them: %s.\n", f.baseline, strings.Join(skipped, ", "))
 		}
 	}
-	if len(now.Metrics) == 0 { // nobody could read such a baseline
+	if len(now.Metrics) == 0 { // ReadBaseline would reject it
 		return nil, &exitError{exitInvalid, fmt.Errorf("these runs have none of the figures that %s keeps; it is left as it is: remove it to begin a new one", f.baseline)}
 	}
 	return now, nil

@@ -10,7 +10,6 @@ import (
 	"rmqbench/results"
 )
 
-// historyFlags are what the user asks of a history beside the runs.
 type historyFlags struct {
 	json, markdown bool
 	out, minEffect string

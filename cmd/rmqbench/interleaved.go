@@ -269,8 +269,8 @@ func (t *interleavedSeries) checkValidRuns() error {
 	return noValidRunError(variants)
 }
 
-// isIntermittentMetric reports whether later runs may have a figure that the first ones lack,
-// such as the time in which a group caught up, or that of a fault.
+// isIntermittentMetric reports whether later runs may have a metric that the first ones lack, such as a
+// catch-up time or the gap of a fault.
 func isIntermittentMetric(metric string) bool {
 	some := []string{"catchUp", "drainRate", results.GapServer, results.GapRead, results.GapClient, results.GapConsume}
 	return slices.Contains(some, metric[strings.LastIndexByte(metric, '.')+1:])

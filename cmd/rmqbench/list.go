@@ -10,7 +10,6 @@ import (
 	"rmqbench/workloads"
 )
 
-// listEntry is one workload or profile.
 type listEntry struct {
 	Name        string `json:"name"`
 	Description string `json:"description"`

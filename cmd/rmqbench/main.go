@@ -19,16 +19,15 @@ import (
 )
 
 func main() {
-	// A reader that goes away (| head) is an error of the write that finds out, not
-	// the end of the process in the middle of a run. Not ignored: nodes would inherit that.
+	// With SIGPIPE handled, a closed pipe (| head) fails the write instead of killing the process in the middle
+	// of a run. signal.Ignore would do the same, but the nodes would inherit it.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	log.SetOutput(terminal.NewWriter(os.Stderr)) // of libraries, and of slog's default logger
+	log.SetOutput(terminal.NewWriter(os.Stderr)) // used by libraries and by slog's default logger
 	code := processState().main(context.Background())
 	removeTempFiles()
 	os.Exit(code)
 }
 
-// processState is the state of the real process.
 func processState() *state {
 	return &state{
 		args: os.Args[1:], getenv: os.Getenv,
@@ -42,8 +41,8 @@ func processState() *state {
 	}
 }
 
-// terminationSignals are the signals that end a command. To listen for one is to ignore it no
-// longer: what nohup started stays when its terminal is closed.
+// terminationSignals returns the signals that end a command. SIGHUP is left out if it is ignored, as under
+// nohup, because listening for it would undo that.
 func terminationSignals() []os.Signal {
 	all := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) {

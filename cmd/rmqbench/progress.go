@@ -30,21 +30,18 @@ type runPrinter struct {
 	last, worst error     // outcome of the latest and of the worst run, with their exit codes
 }
 
-// Note implements runner.SeriesObserver.
 func (p *runPrinter) Note(text string) {
 	if !p.flags.quiet {
 		p.s.note(text)
 	}
 }
 
-// RunStarting implements runner.SeriesObserver.
 func (p *runPrinter) RunStarting(j *runner.Job) runner.Observer {
 	p.view = p.newView(fmt.Sprintf("%s on %s by %s", j.Plan.Name, j.Profile.Name, j.Options.Driver))
 	p.s.stop.setNote(p.view.Note)
 	return p.view
 }
 
-// RunEnded implements runner.SeriesObserver.
 func (p *runPrinter) RunEnded(r runner.Result) {
 	if !r.Kept {
 		p.view.done()
@@ -80,9 +77,8 @@ func (p *runPrinter) printResult(rec *results.Record, kept bool) error {
 	return nil
 }
 
-// liveView shows a run while it goes on: a block on a terminal, lines elsewhere,
-// JSON for machines. Nothing it writes is worth failing a measurement for, so
-// its errors are left alone.
+// liveView is the runner.LoadObserver that shows a run in progress: as a redrawn block on a terminal, otherwise
+// as lines or JSON. It ignores write errors, which should not fail a measurement.
 type liveView struct {
 	mu       sync.Mutex
 	live     *live.View
@@ -90,8 +86,8 @@ type liveView struct {
 	endpoint *export.Endpoint // nil without --metrics
 }
 
-// newView chooses the form by where standard output goes. Lines that only a
-// person wants go to standard error, so that a pipe gets the report alone.
+// newView chooses the form by the flags and by whether standard output is a terminal. Plain progress lines go
+// to standard error, so that a pipe receives only the report.
 func (p *runPrinter) newView(title string) *liveView {
 	s, f := p.s, p.flags
 	opt := live.Options{Mode: live.Plain, Title: title}
@@ -110,20 +106,18 @@ func (p *runPrinter) newView(title string) *liveView {
 	return &liveView{live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint}
 }
 
-// widthFunc asks for the width at each redraw: windows are resized.
+// widthFunc returns a function for the terminal's current width, which changes when the window is resized.
 func widthFunc(w io.Writer) func() int {
 	f := terminal.Unwrap(w).(*os.File)
 	return func() int { return terminalWidth(f) }
 }
 
-// LoadStarting implements runner.LoadObserver.
 func (v *liveView) LoadStarting(run *results.Run) {
 	if v.endpoint != nil {
 		v.endpoint.Begin(run)
 	}
 }
 
-// Progress implements runner.Observer.
 func (v *liveView) Progress(snap results.Snapshot) {
 	if v.endpoint != nil {
 		v.endpoint.Update(snap)
@@ -136,7 +130,6 @@ func (v *liveView) Progress(snap results.Snapshot) {
 	_ = v.live.Show(snap)
 }
 
-// Note implements runner.Observer.
 func (v *liveView) Note(text string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

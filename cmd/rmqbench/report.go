@@ -24,7 +24,7 @@ func newReport(s *state) *cobra.Command {
 		ValidArgsFunction: completeRuns,
 		RunE: func(_ *cobra.Command, args []string) error {
 			var problems error
-			for _, arg := range expandRuns(args) { // one that is damaged or cannot be written hides no other
+			for _, arg := range expandRuns(args) { // a damaged or unwritable run does not stop the others
 				err := s.report(arg, asJSON, asMarkdown)
 				if isBrokenPipe(err) {
 					return err
@@ -49,8 +49,8 @@ func (s *state) report(arg string, asJSON, asMarkdown bool) error {
 		return usageError(err)
 	}
 	var unsaved error
-	if rec.Archive == "" { // which has its report, and is not written to
-		_, unsaved = report.Save(rec, s.language()) // a folder that cannot be written can be read
+	if rec.Archive == "" { // an archive is read-only and contains its report
+		_, unsaved = report.Save(rec, s.language()) // the text is printed even if this fails
 	}
 	switch {
 	case asJSON:
@@ -66,7 +66,7 @@ func (s *state) report(arg string, asJSON, asMarkdown bool) error {
 	return nil
 }
 
-// printReport prints the text of a run, and where to read on if that is there.
+// printReport prints the text report of a run, and the path of its HTML page if that exists.
 func (s *state) printReport(rec *results.Record) error {
 	screen, _ := s.terminalOptions(s.stdout)
 	more := ""

@@ -27,10 +27,10 @@ Then
   rmqbench help                                       every command
 `
 
-// flagValues is what flags take, by the type of their value. Our own types say it themselves.
+// flagValues describes the expected value by pflag's type name. Custom types have their own errors.
 var flagValues = map[string]string{"int": "a whole number", "int64": "a whole number", "duration": "a time such as 30s", "bool": "true or false"}
 
-// nameServerFlags are what RocketMQ's own tools call the address of a name server.
+// nameServerFlags are the flags with which RocketMQ's own tools take a name server address.
 var nameServerFlags = []string{"n", "namesrv", "namesrvAddr"}
 
 func newRoot(s *state) *cobra.Command {
@@ -71,8 +71,8 @@ func newRoot(s *state) *cobra.Command {
 	return root
 }
 
-// rejectUnknownShells has `completion foo` be a mistake: a command that runs
-// nothing prints its help whatever it is given.
+// rejectUnknownShells makes `completion foo` an error. Cobra checks arguments only for commands that have a
+// RunE.
 func rejectUnknownShells(root *cobra.Command) {
 	root.InitDefaultCompletionCmd("completion")
 	for _, cmd := range root.Commands() {
@@ -82,7 +82,7 @@ func rejectUnknownShells(root *cobra.Command) {
 	}
 }
 
-// newHelp makes the command help.
+// newHelp replaces cobra's help command with one that fails for an unknown command.
 func newHelp() *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [command]",
@@ -98,7 +98,7 @@ func newHelp() *cobra.Command {
 	}
 }
 
-// unknownCommand is for what the root is given: a command that is not there.
+// unknownCommand is the argument check of the root, where any argument is an unknown command.
 func unknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -110,7 +110,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	return usageError(errors.New(text + "\nType `rmqbench help` for a list of commands"))
 }
 
-// version is the module's version and the commit it was built from.
+// version returns the module version and the commit of this binary.
 func version() string {
 	t := runner.Tool()
 	switch {
@@ -122,8 +122,7 @@ func version() string {
 	return t.Version + " (" + t.Commit + ")"
 }
 
-// newNode runs one node of a Go cluster: a run starts this program again with
-// it. Its flags are those of the command refbroker.
+// newNode is the hidden command that runs one node of a Go cluster. Its flags are those of refbroker.
 func newNode(s *state) *cobra.Command {
 	return &cobra.Command{
 		Use:                "node",
@@ -138,7 +137,7 @@ func newNode(s *state) *cobra.Command {
 	}
 }
 
-// selfCommand is the command line that starts this program again with a hidden command.
+// selfCommand returns the command line that runs this binary with args.
 func selfCommand(args ...string) ([]string, error) {
 	self, err := os.Executable()
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// runFlags are what the user asks of a run beside the workload.
+// runFlags are the flags of `run`, some of which `compare` and `capacity` share.
 type runFlags struct {
 	profile, driver, out, data string
 	set                        []string
@@ -122,7 +122,6 @@ func (s *state) baseOptions() (runner.Options, error) {
 	}, err
 }
 
-// runOptions checks the flags and converts them.
 func (s *state) runOptions(workload string, f *runFlags) (runner.Options, error) {
 	o, err := s.baseOptions()
 	if err != nil {
@@ -199,7 +198,6 @@ func asLines(all []string) string {
 	return strings.Join(all, "\n") + "\n"
 }
 
-// describeTarget describes what would be measured, and by which driver.
 func describeTarget(j *runner.Job) string {
 	p := j.Profile
 	what := p.Name

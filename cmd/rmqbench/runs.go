@@ -14,8 +14,8 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// resolveRunDir returns the folder that an argument means, of a run or of a series,
-// by itself or below the place where runs are kept; "" when there is none.
+// resolveRunDir returns the directory of a run or series that arg names, as a path or below
+// results.DefaultRoot. It returns "" if there is none.
 func resolveRunDir(arg string) string {
 	for _, dir := range []string{arg, filepath.Join(results.DefaultRoot, arg)} {
 		if filepath.Base(dir) == results.RunFile && isFile(dir) {
@@ -28,15 +28,15 @@ func resolveRunDir(arg string) string {
 	return ""
 }
 
-// openRuns opens every run in and below the arguments, in order. left counts
-// those that were moved aside because they were made again.
+// openRuns opens every run in and below the arguments, in order. skipped counts the incomplete runs that
+// --resume has replaced.
 func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 	for _, arg := range args {
 		dir := resolveRunDir(arg)
 		if _, err := os.Stat(arg); dir == "" && errors.Is(err, fs.ErrNotExist) {
 			return nil, 0, fmt.Errorf("%s is not there; give the folder of a run, or of a series of runs, such as one below %s", arg, results.DefaultRoot)
 		}
-		if dir == "" || isArchive(arg) { // a file: it holds a run, or says why it does not
+		if dir == "" || isArchive(arg) { // a file, which should be an archive
 			rec, err := openRun(arg)
 			if err != nil {
 				return nil, 0, err
@@ -61,8 +61,7 @@ func noRunIn(dir string) error {
 	return fmt.Errorf("%s holds no run: neither it nor a folder in it has a %s or an archive (%s)", dir, results.RunFile, results.ArchiveSuffix)
 }
 
-// openAll opens the runs of one argument in the order in which they were made,
-// so that a comparison that is looked at again has the same base and columns.
+// openAll opens runs and sorts them by start time, so that a comparison always has the same base and columns.
 func openAll(dirs []string) ([]*results.Record, error) {
 	var recs []*results.Record
 	for _, d := range dirs {
@@ -76,7 +75,7 @@ func openAll(dirs []string) ([]*results.Record, error) {
 	return recs, nil
 }
 
-// openPath reads a run from its folder or its archive.
+// openPath reads a run from its directory or its archive.
 func openPath(path string) (*results.Record, error) {
 	if isArchive(path) {
 		return openArchive(path)
@@ -84,11 +83,11 @@ func openPath(path string) (*results.Record, error) {
 	return runner.Open(path)
 }
 
-// isArchive reports whether an argument is a file that is to have a run in it.
+// isArchive reports whether arg is a file that should be an archive of a run.
 func isArchive(arg string) bool { return isFile(arg) && !strings.HasSuffix(arg, ".json") }
 
-// openReadable opens every run in and below the arguments that can be read, and
-// says which cannot. An argument that is not there is an error.
+// openReadable opens every readable run in and below the arguments, and returns a note for each of the others.
+// An argument that does not exist is an error.
 func openReadable(args []string) (recs []*results.Record, skipped []string, err error) {
 	for _, arg := range args {
 		if isArchive(arg) {
@@ -126,8 +125,8 @@ func openReadable(args []string) (recs []*results.Record, skipped []string, err 
 	return recs, skipped, nil
 }
 
-// splitCapacitySteps takes out the runs of capacity searches below dir, and returns the folders of these:
-// each step would be a series of its own.
+// splitCapacitySteps removes the runs of capacity searches below dir, and returns the directories of those
+// searches. In a history each step would be a series of its own.
 func splitCapacitySteps(dir string, runs []string) (rest, searches []string) {
 	for _, run := range runs {
 		in := filepath.Dir(run)
@@ -141,8 +140,8 @@ func splitCapacitySteps(dir string, runs []string) (rest, searches []string) {
 	return rest, searches
 }
 
-// expandRuns replaces the folder of a series, a comparison or a search by the folders of
-// its runs. A folder without runs stays, so that openRun returns the error.
+// expandRuns replaces the directory of a series, comparison or search with those of its runs. A directory
+// without runs stays, so that openRun reports it.
 func expandRuns(args []string) (runs []string) {
 	for _, arg := range args {
 		var below []string
@@ -157,7 +156,7 @@ func expandRuns(args []string) (runs []string) {
 	return runs
 }
 
-// openRun reads a run by its folder, by its name where runs are kept, or from an archive.
+// openRun reads a run given as a directory, as a name below results.DefaultRoot, or as an archive.
 func openRun(arg string) (*results.Record, error) {
 	if isArchive(arg) {
 		return openArchive(arg)

@@ -12,12 +12,12 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// shardFlags say which part of a load this generator makes, and when it begins.
+// shardFlags select the part of a load that this generator produces, and its start time.
 type shardFlags struct {
 	shard, start, runID string
 	shards              int
 
-	given func(flag string) bool // on the command line
+	given func(flag string) bool // whether the flag is on the command line
 }
 
 func (f *shardFlags) register(flags *pflag.FlagSet) {
@@ -36,7 +36,7 @@ const (
 	envStart = "RMQBENCH_START"
 )
 
-// maxStartDelay bounds how far ahead a start may be; further is a mistyped date.
+// maxStartDelay bounds the wait for --start; a later time is probably a mistyped date.
 const maxStartDelay = 24 * time.Hour
 
 // parse returns the shard that the flags or the environment select.
@@ -49,8 +49,7 @@ func (f *shardFlags) parse(getenv func(string) string, now time.Time) (runner.Sh
 	return p, err
 }
 
-// shardIndex returns which shard of how many this is: by --shard, or else by the
-// environment that an Indexed Job sets.
+// shardIndex returns the index and the count, from --shard or else from the environment of an Indexed Job.
 func (f *shardFlags) shardIndex(getenv func(string) string) (runner.Shard, error) {
 	whole := runner.Shard{Of: 1}
 	if f.shards < 0 || f.shards == 0 && f.isGiven("shards") {
@@ -78,7 +77,7 @@ func (f *shardFlags) shardIndex(getenv func(string) string) (runner.Shard, error
 	return p, nil
 }
 
-// isGiven reports whether a flag was given, even with the empty value of an unset variable.
+// isGiven reports whether a flag was given, even with an empty value.
 func (f *shardFlags) isGiven(flag string) bool { return f.given != nil && f.given(flag) }
 
 func (f *shardFlags) parseShardFlag() (runner.Shard, error) {
@@ -96,7 +95,7 @@ func (f *shardFlags) parseShardFlag() (runner.Shard, error) {
 	return p, nil
 }
 
-// maxShards bounds the generators of one load; more is a mistyped number.
+// maxShards bounds the generators of one load; more is probably a typo.
 const maxShards = 10_000
 
 func parseShard(index, count string) (runner.Shard, error) {
@@ -111,7 +110,8 @@ func parseShard(index, count string) (runner.Shard, error) {
 	return runner.Shard{Index: i, Of: n}, nil
 }
 
-// startTime returns when the load begins: by --start, or else by the environment.
+// startTime returns the start from --start, or else from the environment. common says that several shards must
+// agree on it.
 func (f *shardFlags) startTime(getenv func(string) string, now time.Time, common bool) (time.Time, error) {
 	text, from := f.start, "--start "+f.start
 	if text == "" {

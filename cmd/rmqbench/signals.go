@@ -25,8 +25,7 @@ type interrupts struct {
 	cleanup func()       // see beforeExit; may be nil
 }
 
-// abortTimeout is how long an end at once may take before the process is ended
-// under it. Its children die with it.
+// abortTimeout is how long an abort may take before the process exits anyway. The nodes die with it.
 const abortTimeout = 3 * time.Second
 
 func (s *state) newInterrupts(parent context.Context) *interrupts {
@@ -70,8 +69,9 @@ func (i *interrupts) listen() context.Context {
 	return i.ctx
 }
 
-// awaitSecondInterrupt waits for a second Ctrl-C; false when done was closed before it. Other signals come twice
-// by themselves: SIGHUP of a closed terminal, by its shell and by the kernel, and SIGTERM of timeout(1).
+// awaitSecondInterrupt waits for a second Ctrl-C, and returns false if done is closed first. Other signals do
+// not count, because they arrive twice by themselves: SIGHUP from both the shell and the kernel, and SIGTERM
+// from timeout(1).
 func awaitSecondInterrupt(signals <-chan os.Signal, done <-chan struct{}) bool {
 	for {
 		select {
@@ -85,15 +85,15 @@ func awaitSecondInterrupt(signals <-chan os.Signal, done <-chan struct{}) bool {
 	}
 }
 
-// beforeExit sets what has to be done even if the process is ended at once. It may take long, and may
-// be called when it is done already. A third signal ends the process all the same.
+// beforeExit registers a cleanup that an abort waits for. It may take long, and must be idempotent. A third
+// Ctrl-C ends the wait.
 func (i *interrupts) beforeExit(last func()) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.cleanup = last
 }
 
-// runCleanup returns when that is done, or at the next signal.
+// runCleanup runs the registered cleanup, and returns when it is done or at the next Ctrl-C.
 func (i *interrupts) runCleanup(signals <-chan os.Signal) {
 	i.mu.Lock()
 	last := i.cleanup

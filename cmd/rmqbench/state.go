@@ -15,17 +15,17 @@ import (
 	"rmqbench/report/tty"
 )
 
-// state is all that a command has of the world around it, so that tests run
-// whole commands in their own process.
+// state is a command's only access to the process and its environment, so that tests can run whole commands
+// in-process.
 type state struct {
 	args           []string
 	getenv         func(string) string
 	stdout, stderr io.Writer
-	// signals delivers interrupts from now on, until the function is called.
+	// signals starts delivering termination signals; the returned function stops it.
 	signals func() (<-chan os.Signal, func())
-	// exit ends the process at once, when it hangs after a second interrupt.
+	// exit ends the process if an abort hangs.
 	exit func(code int)
-	// mayDownload allows a check of settings to download the jars of a Java version.
+	// mayDownload allows downloading Java jars to validate settings against.
 	mayDownload bool
 
 	stop    *interrupts // set by main
@@ -58,7 +58,7 @@ func (s *state) main(ctx context.Context) int {
 	return exit.code
 }
 
-// logf writes to standard error; there is nobody to tell when that fails.
+// logf writes to standard error, and ignores errors.
 func (s *state) logf(format string, args ...any) {
 	_, _ = fmt.Fprintf(s.stderr, format, args...)
 }
@@ -73,7 +73,7 @@ func (s *state) printf(format string, args ...any) error {
 
 func (s *state) printJSON(v any) error { return json.NewEncoder(s.stdout).Encode(v) }
 
-// terminalOptions describes the terminal that w is, if it is one.
+// terminalOptions returns the rendering options for w, and whether w is a terminal.
 func (s *state) terminalOptions(w io.Writer) (opt tty.Options, isTerminal bool) {
 	f, ok := terminal.Unwrap(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {

@@ -15,13 +15,11 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// tempFiles are the temporary folders of the archives that were given as runs.
-// They are read until the process ends, which removes them; those of a process
-// that was killed go with the next run, as the data of nodes does. Beside them are
-// the exports that are not whole yet.
+// tempFiles tracks unpacked archives and unfinished exports, which are removed when the process exits. Archives
+// that a killed process leaves are removed by the next run, like abandoned node data.
 //
-// An interrupt keeps the lock, so that no new folder is made, and no error about a
-// missing one is printed.
+// The signal handler never unlocks it, so that no new file is created and no error about a removed one is
+// printed.
 var tempFiles struct {
 	sync.Mutex
 	sync.Once
@@ -29,8 +27,8 @@ var tempFiles struct {
 	locks []io.Closer
 }
 
-// removeTempOnSignal has an interrupt remove them too. Commands that read runs
-// listen to no other.
+// removeTempOnSignal makes a termination signal remove the temporary files and exit. Commands that read runs
+// have no other signal handler.
 func removeTempOnSignal() {
 	c := make(chan os.Signal, 1)
 	signal.Notify(c, terminationSignals()...)
@@ -42,7 +40,6 @@ func removeTempOnSignal() {
 	}()
 }
 
-// openArchive reads the run in an archive.
 func openArchive(file string) (*results.Record, error) {
 	tempFiles.Do(removeTempOnSignal)
 	into, err := newArchiveDir(file)
@@ -55,7 +52,7 @@ func openArchive(file string) (*results.Record, error) {
 	return rec, err
 }
 
-// newArchiveDir makes an empty folder that the end of the process removes.
+// newArchiveDir creates an empty temporary directory to unpack file into.
 func newArchiveDir(file string) (string, error) {
 	tempFiles.Lock()
 	defer tempFiles.Unlock()
@@ -72,8 +69,7 @@ func newArchiveDir(file string) (string, error) {
 	return into, os.Mkdir(into, 0o755)
 }
 
-// createTemp makes a hidden file beside path for what path is to have. The end of the
-// process removes it, unless finish has given it its name.
+// createTemp creates a hidden temporary file beside path; see publishTemp.
 func createTemp(path string) (*os.File, error) {
 	tempFiles.Do(removeTempOnSignal)
 	tempFiles.Lock()
@@ -86,9 +82,9 @@ func createTemp(path string) (*os.File, error) {
 	return f, nil
 }
 
-// publishTemp gives an unfinished file its name, which no other file may have.
+// publishTemp renames temp to path, and fails with fs.ErrExist if that exists.
 func publishTemp(temp, path string) error {
-	tempFiles.Lock() // an interrupt comes before it or after it
+	tempFiles.Lock() // makes both steps atomic with respect to a signal
 	defer tempFiles.Unlock()
 	own, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
@@ -97,17 +93,16 @@ func publishTemp(temp, path string) error {
 	return errors.Join(own.Close(), os.Rename(temp, path))
 }
 
-// removeTempFiles is for the end of the process.
 func removeTempFiles() {
 	tempFiles.Lock()
 	defer tempFiles.Unlock()
 	removeTempLocked()
 }
 
-// removeTempLocked needs the lock.
+// removeTempLocked requires the lock of tempFiles.
 func removeTempLocked() {
 	for i, dir := range tempFiles.dirs {
-		_ = os.RemoveAll(dir) // there is nobody to tell
+		_ = os.RemoveAll(dir) // the process is exiting
 		_ = tempFiles.locks[i].Close()
 	}
 	tempFiles.dirs, tempFiles.locks = nil, nil

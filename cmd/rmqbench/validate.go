@@ -11,7 +11,6 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// validateFlags are what a workload is checked against.
 type validateFlags struct {
 	set             []string
 	profile, driver string
@@ -67,7 +66,7 @@ func (s *state) validate(workload string, f *validateFlags) error {
 	return s.printf("%s", text)
 }
 
-// workloadError says what is wrong with a workload, as text or JSON.
+// workloadError prints the errors of a workload file as JSON if requested. Otherwise it returns err.
 func (s *state) workloadError(err error, asJSON bool) error {
 	var problems *workloads.Errors
 	if !asJSON || !errors.As(err, &problems) {

@@ -131,8 +131,8 @@ func (u *endpoint) post(ctx context.Context, path string, in any) (*http.Respons
 	return http.DefaultClient.Do(r)
 }
 
-// whyUnreachable is for a cluster that does not answer. Its file stays: a folder may be
-// shared by machines, and only on its own can a cluster be reached.
+// whyUnreachable explains why the daemon does not respond. The directory may be shared with other machines, and
+// a daemon is reachable only from its own.
 func (u *endpoint) whyUnreachable() string {
 	if here, _ := os.Hostname(); u.Host != "" && u.Host != here {
 		return fmt.Sprintf("it was started on %s, and this is %s; type that there, or name another folder with --dir", u.Host, here)
@@ -140,7 +140,7 @@ func (u *endpoint) whyUnreachable() string {
 	return fmt.Sprintf("it has ended with the rmqbench that held it (process %d); `rmqbench cluster down` removes what it left", u.PID)
 }
 
-// reachable reports whether the process that holds the cluster is there.
+// reachable reports whether the daemon accepts connections.
 func (u *endpoint) reachable(ctx context.Context) bool {
 	d := net.Dialer{Timeout: 10 * time.Second}
 	conn, err := d.DialContext(ctx, "tcp", u.Control)

@@ -28,18 +28,17 @@ import (
 	"rmqbench/profiles/faults"
 )
 
-// In the folder of a cluster, as long as it is up.
+// Entries of a cluster's directory.
 const (
 	stateFile = "cluster.json"
 	lockFile  = "cluster.lock"
-	dataDir   = "data" // of its nodes, unless the user has named another folder
+	dataDir   = "data" // the nodes' data, unless profiles.Options.Data is set
 )
 
-// endpoint says where the process is that holds a cluster. It takes HTTP requests from
-// everybody who can read this file.
+// endpoint is the content of the state file. Whoever can read it can control the cluster.
 type endpoint struct {
 	Profile     string   `json:"profile"`
-	Host        string   `json:"host"` // whose process PID is
+	Host        string   `json:"host"` // the machine on which PID runs
 	PID         int      `json:"pid"`
 	NameServers []string `json:"nameServers"`
 	Control     string   `json:"control"` // host:port
@@ -55,19 +54,20 @@ func readEndpoint(dir string) (*endpoint, error) {
 	return u, json.Unmarshal(text, u)
 }
 
-// Status is what `cluster status` prints.
+// Status is the current state of a cluster.
 type Status struct {
 	Profile     string       `json:"profile"`
 	NameServers []string     `json:"nameServers"`
 	Nodes       []NodeStatus `json:"nodes"`
 	Faults      []string     `json:"faults,omitempty"`
-	Problem     string       `json:"problem,omitempty"` // why roles are not known
+	Problem     string       `json:"problem,omitempty"` // why the roles are unknown
 }
 
+// NodeStatus is the current state of one node.
 type NodeStatus struct {
 	Name    string        `json:"name"`
 	Kind    profiles.Kind `json:"kind"`
-	Role    string        `json:"role"` // now: namesrv, leader, follower, master, slave, down, …
+	Role    string        `json:"role"` // namesrv, "master of broker-a", down, …
 	Group   string        `json:"group,omitempty"`
 	PID     int           `json:"pid,omitempty"`
 	Address string        `json:"address"`
@@ -76,13 +76,13 @@ type NodeStatus struct {
 	Lag     *int64        `json:"lag,omitempty"` // bytes behind the master; nil: not known
 }
 
-// server keeps a cluster up, and carries out the requests of other commands.
+// server handles the control requests for a running cluster.
 type server struct {
 	notice      func(string)
 	profile     *profiles.Profile
 	cluster     profiles.Cluster
 	token       string
-	requestStop func()        // ends the holding
+	requestStop func()        // makes serve stop the cluster
 	stopped     chan struct{} // closed when the cluster has been stopped; err is set then
 	err         error
 
@@ -162,8 +162,8 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 	return s.serve(ctx, dir, func() error { return errors.Join(cluster.Stop(abort), clean()) })
 }
 
-// resetDataDir makes a folder for the data of a cluster that lasts as long as it is up.
-// What a killed one has left there goes; anything else stays, and is an error.
+// resetDataDir creates and claims an empty data directory. It removes the data of a killed cluster; any other
+// content is an error.
 func resetDataDir(dir string) (*dirlock.Lock, error) {
 	if entries, err := os.ReadDir(dir); err == nil && len(entries) > 0 && !dirlock.IsAbandoned(dir) {
 		return nil, fmt.Errorf("%s exists and is not the data of a stopped cluster: move it away, or name another folder with --dir", dir)
@@ -174,15 +174,15 @@ func resetDataDir(dir string) (*dirlock.Lock, error) {
 	return dirlock.Claim(dir)
 }
 
-// reportExits reports nodes that die by themselves.
+// reportExits reports nodes that exit unexpectedly.
 func (s *server) reportExits() {
 	for exit := range s.cluster.Exits() {
 		s.notice(fmt.Sprintf("%s died: %v; its log is %s", exit.Node.Name, exit.Err, exit.Node.Log))
 	}
 }
 
-// serve answers requests until one asks to stop the cluster, and stops it. That request
-// is answered last.
+// serve handles requests until ctx ends, and then calls stop. A request to stop gets its response only after
+// that.
 func (s *server) serve(ctx context.Context, dir string, stop func() error) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -204,12 +204,12 @@ func (s *server) serve(ctx context.Context, dir string, stop func() error) error
 	close(s.stopped)
 	over, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	_ = httpServer.Shutdown(over) // clients that do not take their answer do without
+	_ = httpServer.Shutdown(over) // a client that does not read its response in time loses it
 	return s.err
 }
 
 func (s *server) writeEndpoint(file, control string) error {
-	host, _ := os.Hostname() // "" is taken for this one
+	host, _ := os.Hostname() // "" matches any host
 	text, err := json.Marshal(&endpoint{s.profile.Name, host, os.Getpid(), s.cluster.NameServers(), control, s.token})
 	if err == nil {
 		err = os.WriteFile(file+".new", text, 0o600)
@@ -266,8 +266,7 @@ func (s *server) handleFault(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(e)
 }
 
-// trackFault shows a fault in the status until it is over, and says what went
-// wrong in the end.
+// trackFault lists a fault in the status until it is over, and reports an error in ending it.
 func (s *server) trackFault(e *profiles.Effect) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -314,7 +313,7 @@ func statusOf(n profiles.Node, roles *profiles.Roles, known bool) NodeStatus {
 	return out
 }
 
-// setReplication fills in how a broker stands in its group.
+// setReplication fills in a broker's epoch, in-sync state and lag.
 func (n *NodeStatus) setReplication(roles *profiles.Roles) {
 	for _, g := range roles.Groups {
 		if g.Name != n.Group {

@@ -1,5 +1,7 @@
-// Package export writes runs in formats that other programs read: CSV for spreadsheets and
-// data frames, and OpenMetrics for Prometheus and its like.
+// Package export presents runs to other programs: stored runs as CSV and OpenMetrics, and a run in progress as
+// a Prometheus [Endpoint].
+//
+// Names and labels are a stable interface. A value that was not measured is left out, never written as 0.
 package export
 
 import (
@@ -20,7 +22,7 @@ var columns = []string{
 	"run", "started", "workload", "profile", "driver", "status", "phase", "group", "operation", "metric", "value", "unit", "name",
 }
 
-// CSV writes the figures of runs, without warm-ups.
+// CSV writes the metrics of runs, without warm-ups.
 func CSV(w io.Writer, recs []*results.Record) error {
 	out := csv.NewWriter(w)
 	rows := [][]string{columns}
@@ -48,7 +50,7 @@ func unitOf(m results.Metric) string {
 	return m.Unit
 }
 
-// runNames returns a name for each run that no other has.
+// runNames returns a unique name for each run: its ID, with a number if several share it.
 func runNames(recs []*results.Record) []string {
 	var names []string
 	for _, r := range recs {
@@ -61,14 +63,13 @@ func runNames(recs []*results.Record) []string {
 	return names
 }
 
-// finiteMetrics returns the figures of a run without latencies that fall among failed messages:
-// these have no number.
+// finiteMetrics returns the metrics of a run without the infinite ones.
 func finiteMetrics(r *results.Record) []results.Metric {
 	return slices.DeleteFunc(r.Metrics(), func(m results.Metric) bool { return math.IsInf(m.Value, 1) })
 }
 
-// operationCounts are what the figures of operations were made of: each has its place in
-// run.json, and none is held against another run.
+// operationCounts returns the raw counts behind the metrics of operations. They are exported, but never
+// compared between runs.
 func operationCounts(r *results.Record) (all []results.Metric) {
 	for _, p := range r.Run.Phases {
 		if p.Warmup {

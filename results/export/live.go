@@ -17,20 +17,20 @@ import (
 	"rmqbench/results"
 )
 
-// metrics is the Prometheus endpoint of a live run: the latest snapshot, as it is
-// asked for. Counters go on from zero with each run of a series.
+// Endpoint serves the latest snapshot of a run to Prometheus. Counters restart from zero with each run of a
+// series. It is safe for concurrent use.
 type Endpoint struct {
 	mu       sync.Mutex
 	run      prometheus.Labels
 	last     *results.Snapshot
-	refusals map[string]int64 // so far; a snapshot has those of its interval
+	refusals map[string]int64 // cumulative; a snapshot has only those of its interval
 
 	server  *http.Server
 	Address string // host:port that it listens on
 	served  chan error
 }
 
-// Serve listens on address until close is called.
+// Serve listens on address and serves /metrics until Close is called.
 func Serve(address string) (*Endpoint, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -47,7 +47,7 @@ func Serve(address string) (*Endpoint, error) {
 	return m, nil
 }
 
-// close ends the endpoint; a scrape under way is finished.
+// Close stops the endpoint, and waits for scrapes in progress.
 func (m *Endpoint) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -61,7 +61,7 @@ func (m *Endpoint) Close() error {
 	return nil
 }
 
-// begin is called at the start of each run, and forgets the one before.
+// Begin resets the endpoint for a new run. It must be called before Update.
 func (m *Endpoint) Begin(run *results.Run) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -72,7 +72,7 @@ func (m *Endpoint) Begin(run *results.Run) {
 	}
 }
 
-// show takes the next snapshot.
+// Update replaces the snapshot.
 func (m *Endpoint) Update(s results.Snapshot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -82,8 +82,7 @@ func (m *Endpoint) Update(s results.Snapshot) {
 	}
 }
 
-// What is exported. Names and labels are part of what other programs rely on;
-// docs/metrics.md lists them.
+// The live metrics. Other programs rely on their names and labels; docs/metrics.md lists them.
 var (
 	descInfo        = desc("run_info", "What runs: always 1.", "run", "workload", "profile", "driver", "shard")
 	descPhase       = desc("phase", "The phase that the run is in: 1 for that one.", "phase")
@@ -115,7 +114,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("rmqbench_"+name, help, labels, nil)
 }
 
-// Describe says nothing: what there is depends on the run.
+// Describe implements prometheus.Collector. It sends nothing, because the metrics depend on the run.
 func (m *Endpoint) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -132,7 +131,7 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	out.progress(m.last)
 	out.messages(m.last)
 	out.interval(&m.last.Point)
-	if m.last.HasConsumers() && m.run["shard"] == "" { // whose messages go to the consumers of all shards
+	if m.last.HasConsumers() && m.run["shard"] == "" { // a shard's messages go to the consumers of all shards
 		out.gauge(descBacklog, float64(m.last.Point.Backlog))
 	}
 	for key, n := range m.refusals {
@@ -152,7 +151,7 @@ func (c sink) counter(d *prometheus.Desc, n int64, labels ...string) {
 	c <- newMetric(d, prometheus.CounterValue, float64(n), labels)
 }
 
-// newMetric makes labels valid first: a name of a broker's answer may be any bytes.
+// newMetric makes the labels valid UTF-8, because a broker's remark may hold any bytes.
 func newMetric(d *prometheus.Desc, kind prometheus.ValueType, v float64, labels []string) prometheus.Metric {
 	for i, l := range labels {
 		labels[i] = strings.ToValidUTF8(l, "�")

@@ -24,13 +24,13 @@ type family struct {
 	byLabels         map[string]*series
 }
 
-// series is what one set of labels stands for, over time.
+// series holds the points of one set of labels.
 type series struct {
 	labels []*dto.LabelPair
 	points []point
 }
 
-// point is small: a run of a day has millions.
+// point is kept small, because a day-long run has millions.
 type point struct {
 	millis    int64
 	value     float64
@@ -43,7 +43,7 @@ func (f *family) add(at time.Time, p point, labels ...string) {
 	if s == nil {
 		s = &series{}
 		for i := 0; i+1 < len(labels); i += 2 {
-			if labels[i+1] != "" { // as if it were not there, says OpenMetrics
+			if labels[i+1] != "" { // in OpenMetrics an empty label equals a missing one
 				name, value := labels[i], printable(labels[i+1])
 				s.labels = append(s.labels, &dto.LabelPair{Name: &name, Value: &value})
 			}
@@ -72,7 +72,7 @@ func (f *family) gauge(at time.Time, v float64, labels ...string) {
 	f.add(at, point{value: v}, labels...)
 }
 
-// write writes families as text, and the end that a whole one has.
+// write writes the families, and the final # EOF.
 func write(w io.Writer, families ...*family) error {
 	for _, f := range families {
 		if err := f.write(w); err != nil {
@@ -85,8 +85,8 @@ func write(w io.Writer, families ...*family) error {
 	return nil
 }
 
-// write writes a family piece by piece: the library wants all of what it writes
-// at once, and puts the head before each.
+// write writes a family in chunks to bound memory. The library repeats the header for each chunk, so it is
+// stripped from all but the first.
 func (f *family) write(w io.Writer) error {
 	var text bytes.Buffer
 	first := true
@@ -109,7 +109,7 @@ func (f *family) write(w io.Writer) error {
 				return err
 			}
 			for !first && bytes.HasPrefix(text.Bytes(), []byte("# ")) {
-				_, _ = text.ReadBytes('\n') // there is one
+				_, _ = text.ReadBytes('\n') // a header line always ends with a newline
 			}
 			first = false
 			if _, err := text.WriteTo(w); err != nil {
@@ -120,8 +120,8 @@ func (f *family) write(w io.Writer) error {
 	return nil
 }
 
-// resultFamilies has a family for each unit of results.Metric, and how many of it are one
-// of the family's: OpenMetrics wants seconds.
+// resultFamilies maps each unit of results.Metric to a family, and to the factor that converts to its base
+// unit.
 var resultFamilies = map[string]struct {
 	name, unit string
 	each       float64
@@ -133,8 +133,8 @@ var resultFamilies = map[string]struct {
 	"":      {"rmqbench_result", "", 1},
 }
 
-// OpenMetrics writes the figures of runs without warm-ups, and the histograms of their
-// latencies. The time of all values is the end of their run.
+// OpenMetrics writes the metrics of runs without warm-ups, and their latency histograms. All samples are
+// timestamped with the end of their run.
 func OpenMetrics(w io.Writer, recs []*results.Record) error {
 	info := &family{name: "rmqbench_run_info", help: "A run, on what and by what it was made: always 1."}
 	info.kind = dto.MetricType_GAUGE
@@ -179,7 +179,7 @@ func isWarmUp(run *results.Run, phase string) bool {
 	return slices.ContainsFunc(run.Phases, func(p results.Phase) bool { return p.Name == phase && p.Warmup })
 }
 
-// bucketBounds are those of the buckets, in microseconds: 10 µs to 500 s in steps of 1, 2 and 5.
+// bucketBounds are in microseconds: 10 µs to 500 s in steps of 1, 2 and 5.
 var bucketBounds = func() (all []int64) {
 	for decade := int64(10); decade <= 100_000_000; decade *= 10 {
 		all = append(all, decade, 2*decade, 5*decade)
@@ -187,8 +187,8 @@ var bucketBounds = func() (all []int64) {
 	return all
 }()
 
-// buckets counts a histogram of microseconds by bounds, to the precision that it
-// has: what is up to 0.1 % above a bound may count as below.
+// buckets converts a histogram of microseconds to bucketBounds. Because of its precision, a value up to 0.1%
+// above a bound may count as below it.
 func buckets(h *hdrhistogram.Histogram) *dto.Histogram {
 	n, sum := uint64(h.TotalCount()), h.Mean()*float64(h.TotalCount())/1e6
 	out := &dto.Histogram{SampleCount: &n, SampleSum: &sum}
@@ -237,7 +237,7 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 	return write(w, t.rate, t.planned, t.latency, t.lag, t.cpu, t.memory, t.backlog, t.late)
 }
 
-// timeline gathers what was seen over time.
+// timeline holds the families of TimelineOpenMetrics.
 type timeline struct{ rate, planned, latency, lag, cpu, memory, backlog, late *family }
 
 func (t *timeline) point(run string, at time.Time, p *results.Point) {

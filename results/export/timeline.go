@@ -14,11 +14,11 @@ import (
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
-// Columns of a timeline: one row for each interval and thing that was seen in it.
-// Time is the end of the interval; about is a group, a node or a kind of refusal.
+// Columns of a timeline: one row for each interval and value. time is the end of the interval; about is a
+// group, a node or a kind of rejection.
 var timelineColumns = []string{"run", "time", "seconds", "span", "phase", "operation", "about", "metric", "value", "unit"}
 
-// reading is one thing that was seen in an interval.
+// reading is one value of an interval.
 type reading struct {
 	operation, about, metric string
 	value                    float64
@@ -52,8 +52,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 	return nil
 }
 
-// readings returns what is known of an interval: a percentile of too few samples,
-// or a lag that nobody could tell, is not there.
+// readings returns the values of an interval, without unknown lags and percentiles that have too few samples.
 func readings(p *results.Point, backlog bool) (all []reading) {
 	for _, name := range sortedKeys(p.Ops) {
 		op := p.Ops[name].Significant()

@@ -11,8 +11,7 @@ import (
 	"rmqbench/results"
 )
 
-// mergedLogs is what is kept of the merged logs, which are too large to be kept
-// themselves.
+// mergedLogs holds the aggregates of the merged logs, which are too large to keep in memory.
 type mergedLogs struct {
 	phases      map[string]results.Histograms      // log → phase → sum
 	points      map[string]map[int]results.OpPoint // log → interval → percentiles
@@ -42,8 +41,8 @@ func (m *merger) mergeLogs(w *results.Writer) (*mergedLogs, error) {
 	return out, nil
 }
 
-// mergeWholePhases adds the logs of whole phases, tag by tag. There are no sums if a generator
-// was killed, which then has no such log: they would lack its samples.
+// mergeWholePhases adds the shards' results.LogPhases by tag. It does nothing if a generator was killed, which
+// has no such log, because the sums would lack its samples.
 func (m *merger) mergeWholePhases(w *results.Writer, out *mergedLogs) error {
 	type bounds struct{ from, to time.Duration }
 	out.wholePhases = results.Histograms{}
@@ -76,23 +75,21 @@ func (m *merger) mergeWholePhases(w *results.Writer, out *mergedLogs) error {
 	return nil
 }
 
-// slotted is one interval of a shard's log and the interval of the merged run
-// that it goes into.
+// slotted is one interval of a shard's log, with its slot: the index of an interval of the merged run.
 type slotted struct {
 	slot      int
 	phase     string
 	histogram *hdrhistogram.Histogram
 }
 
-// logReader is where the merge of a log is in that of one shard.
+// logReader is a cursor in one shard's log.
 type logReader struct {
 	next    func() (slotted, bool)
 	current slotted
 	ok      bool
 }
 
-// mergeLog goes through one log of all shards at once, and holds no more than
-// one interval of each.
+// mergeLog merges one log of all shards, with only one interval of each in memory.
 func (m *merger) mergeLog(w *results.Writer, name string, out *mergedLogs) error {
 	var readers []*logReader
 	for i := range m.recs {
@@ -120,7 +117,7 @@ func (m *merger) mergeLog(w *results.Writer, name string, out *mergedLogs) error
 	}
 }
 
-// nextSlot returns the earliest interval that a shard is at.
+// nextSlot returns the earliest slot that any reader is at.
 func nextSlot(readers []*logReader) (slot int, found bool) {
 	for _, r := range readers {
 		if r.ok && (!found || r.current.slot < slot) {
@@ -130,8 +127,8 @@ func nextSlot(readers []*logReader) (slot int, found bool) {
 	return slot, found
 }
 
-// logOf gives the intervals of a shard's log. What cannot be read of it becomes
-// a problem of the record, which the merged run tells.
+// logOf yields the intervals of a shard's log. A read error is added to the shard's Problems, which the merged
+// verdict reports.
 func (m *merger) logOf(shard int, name string) iter.Seq[slotted] {
 	r := m.recs[shard]
 	return func(yield func(slotted) bool) {

@@ -22,12 +22,9 @@ import (
 // ErrUnrelated reports runs that are not the shards of one load.
 var ErrUnrelated = errors.New("not the shards of one run")
 
-// Shards merges the shards of one load into a new run in the folder out, which must not
-// hold a run yet. Timelines are aligned by the start of each shard, by the target's clock.
-// Histograms are added interval by interval, and every percentile is taken from the sums:
-// none is averaged. The merged run is incomplete if a shard is missing or did not reach its
-// end. Merge returns ErrUnrelated for runs that do not belong together. It does not judge
-// thresholds, which the caller has to do for the whole load.
+// Shards merges the shards of one load into a new run in out, which must not hold a run yet. The merged run is
+// incomplete if a shard is missing or did not finish. Runs that do not belong together give ErrUnrelated. The
+// caller has to evaluate the thresholds; see runner.Merge.
 func Shards(recs []*results.Record, out string, ledgers LedgerJoin) (*results.Record, error) {
 	recs = slices.Clone(recs)
 	if err := CheckShards(recs); err != nil {
@@ -55,8 +52,7 @@ type LedgerJoin func([]*results.Record) (whole results.Ledger, notes []string, e
 // is named.
 const maxShards = 10_000
 
-// CheckShards checks that the runs are different shards of one load, as Merge does
-// before it writes anything.
+// CheckShards checks that the runs are distinct shards of one load, as Shards does before it writes anything.
 func CheckShards(recs []*results.Record) error {
 	if len(recs) == 0 {
 		return fmt.Errorf("%w: no run was given", ErrUnrelated)
@@ -102,7 +98,6 @@ func shardDiff(a, b *results.Run) string {
 	return ""
 }
 
-// merger puts shards together.
 type merger struct {
 	recs  []*results.Record
 	run   *results.Run
@@ -142,12 +137,12 @@ func oneHost(all []results.Shard) bool {
 	return !slices.ContainsFunc(all, func(s results.Shard) bool { return s.Host != all[0].Host })
 }
 
-// commonSpan is the length that most intervals of the runs have.
+// commonSpan returns the most frequent interval length of the runs.
 func commonSpan(recs []*results.Record) time.Duration {
 	count, best := map[int64]int{}, int64(1000)
 	for _, r := range recs {
 		for _, p := range r.Points {
-			ms := min(max(100, (p.SpanMillis+50)/100*100), time.Hour.Milliseconds()) // what a flush is late by does not matter
+			ms := min(max(100, (p.SpanMillis+50)/100*100), time.Hour.Milliseconds()) // rounded, because intervals end slightly late
 			if count[ms]++; count[ms] > count[best] {
 				best = ms
 			}
@@ -156,7 +151,7 @@ func commonSpan(recs []*results.Record) time.Duration {
 	return time.Duration(best) * time.Millisecond
 }
 
-// slot returns the interval of the merged run for an interval of a shard that ended at end.
+// slot returns the index of the merged interval for a shard's interval that ended at end.
 func (m *merger) slot(shard int, end time.Duration) int {
 	return max(0, int((end+m.shift[shard]+m.grid/2)/m.grid)-1)
 }
@@ -175,7 +170,7 @@ func (m *merger) intervalEnds() map[int]time.Duration {
 	return ends
 }
 
-// bounds returns the begin and the end of an interval of the merged run.
+// bounds returns the start and the end of a merged interval.
 func (m *merger) bounds(slot int) (from, to time.Duration) {
 	to, known := m.ends[slot]
 	if !known { // a generator that was killed may have written more of a log than of the timeline
@@ -187,7 +182,7 @@ func (m *merger) bounds(slot int) (from, to time.Duration) {
 	return from, to
 }
 
-// write fills the folder of the merged run.
+// write fills the directory of the merged run.
 func (m *merger) write(w *results.Writer, ledgers LedgerJoin) error {
 	whole := slices.ContainsFunc(m.recs, func(r *results.Record) bool { return slices.Contains(r.Logs(), results.LogPhases) })
 	for _, r := range m.recs {
@@ -235,7 +230,7 @@ func (m *merger) verdict() results.Verdict {
 			isAre(len(missing)), m.recs[0].Run.Shard.Of, strings.Join(missing, ", ")))
 	}
 	for _, r := range m.recs {
-		if len(r.Problems) > 0 { // thresholds are judged on what is left of it
+		if len(r.Problems) > 0 { // its data is incomplete
 			v.Status = results.Incomplete
 		}
 		if r.Run.Verdict.Status.WorseThan(v.Status) {

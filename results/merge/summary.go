@@ -37,9 +37,8 @@ func (m *merger) emptyPoint(slot int) *results.Point {
 	}
 }
 
-// addTimeline adds a point of a shard. All shards ask the same brokers how far a group
-// is behind, so the greatest answer counts. A process that several shards watch is
-// counted once.
+// addTimeline adds a shard's point to sum. All shards query the same brokers and watch the same processes, so
+// lags and resource use take the maximum instead of the sum.
 func addTimeline(sum *results.Point, p results.Point, shard int) {
 	if sum.Phase == "" {
 		sum.Phase = p.Phase
@@ -100,9 +99,8 @@ func (m *merger) mergePhases(logs *mergedLogs) {
 	}
 }
 
-// mergedLatencies sets the latencies of an operation that have a log: that of
-// whole phases, when every shard wrote it, or else what the intervals of the phase
-// have. Without either, the sums of addLatencies stay.
+// mergedLatencies takes the latencies of an operation from the merged logs: from results.LogPhases if every
+// shard wrote it, or else from the intervals of the phase. Without either, the values of Latency.Plus stay.
 func mergedLatencies(p *results.Phase, o *results.Operation, logs *mergedLogs) {
 	for _, m := range results.Timings {
 		if m.Operation != o.Name {
@@ -117,7 +115,7 @@ func mergedLatencies(p *results.Phase, o *results.Operation, logs *mergedLogs) {
 	}
 }
 
-// mergeEvents merges the events, faults and refusals of the shards.
+// mergeEvents merges the events, faults and rejections of the shards.
 func (m *merger) mergeEvents() {
 	refusals := map[string]*results.Refusal{}
 	for i, r := range m.recs {
@@ -144,7 +142,7 @@ func (m *merger) mergeEvents() {
 	slices.SortFunc(m.run.Refusals, results.CompareRefusals)
 }
 
-// sameFault reports whether two shards speak of one fault.
+// sameFault reports whether two shards recorded the same fault.
 func sameFault(a, b results.Fault) bool {
 	const apart = 2000 // ms until the last shard has noticed
 	return a.Action == b.Action && a.Target == b.Target && max(a.AtMillis-b.AtMillis, b.AtMillis-a.AtMillis) <= apart
@@ -161,7 +159,7 @@ func mergeRefusal(all map[string]*results.Refusal, f results.Refusal, shift int6
 	have.First, have.Last = min(have.First, f.First), max(have.Last, f.Last)
 }
 
-// mergeGenerator adds what the generators used; of shares the greatest counts.
+// mergeGenerator adds the generators' resource use, and takes the maximum of shares.
 func (m *merger) mergeGenerator(logs *mergedLogs) results.Generator {
 	var sum results.Generator
 	for _, r := range m.recs {
@@ -188,8 +186,7 @@ func (m *merger) mergeGenerator(logs *mergedLogs) results.Generator {
 	return sum
 }
 
-// mergeReplication returns each broker once. All shards asked the same brokers, so the one
-// that asked most often counts.
+// mergeReplication returns each broker once, as seen by the shard with the most samples.
 func (m *merger) mergeReplication() []results.Replication {
 	var out []results.Replication
 	for _, r := range m.recs {
@@ -206,7 +203,7 @@ func (m *merger) mergeReplication() []results.Replication {
 	return out
 }
 
-// mergeNodes returns each process of the target once, with the most that a shard saw.
+// mergeNodes returns each process of the target once, with the maximum that any shard observed.
 func (m *merger) mergeNodes() []results.Node {
 	var out []results.Node
 	for _, r := range m.recs {

@@ -12,12 +12,12 @@ const (
 	Met     Outcome = "met"     // it met every objective
 	Missed  Outcome = "missed"  // it missed at least one objective
 	Invalid Outcome = "invalid" // not valid as a measurement: it says nothing about the target
-	Short   Outcome = "short"   // too few samples to judge an objective
+	Short   Outcome = "short"   // too few samples to evaluate an objective
 )
 
 // Step is a run at one rate.
 type Step struct {
-	Rate   float64 `json:"rate"`   // messages a second
+	Rate   float64 `json:"rate"`   // messages per second
 	Length float64 `json:"length"` // relative to the workload as written: 2 is twice as long
 	Hold   bool    `json:"hold"`   // a longer run, to confirm the rate
 }
@@ -30,17 +30,17 @@ type Result struct {
 	Need float64
 }
 
-// Options bound a search. Rates are in messages a second.
+// Options bound a search. Rates are in messages per second.
 type Options struct {
 	Start     float64 // the first rate
 	Max       float64 // the highest rate to try
 	Min       float64 // the lowest rate to try
 	Grow      float64 // factor from a good rate to the next one, above 1
-	Tolerance float64 // how exact the answer has to be, for example 0.05
+	Tolerance float64 // relative precision of the result, for example 0.05
 	Hold      float64 // length of the hold run, relative to other steps
-	MaxSteps  int     // of all kinds
-	// Length returns how long a step at a rate has to be, so that there are enough
-	// samples for its percentiles; nil: as long as the workload is written.
+	MaxSteps  int     // including hold runs and repetitions
+	// Length returns the length that a step at a rate needs to have enough samples for its percentiles. nil
+	// means 1.
 	Length func(rate float64) float64
 }
 
@@ -76,7 +76,7 @@ type State struct {
 	End          End
 }
 
-// ceiling is the lowest rate from which on no other needs to be tried; 0: there is none.
+// ceiling returns the lowest rate that is missed or unmeasurable, or 0 if there is none.
 func (s State) ceiling() float64 {
 	switch {
 	case s.Missed == 0:
@@ -87,21 +87,16 @@ func (s State) ceiling() float64 {
 	return min(s.Missed, s.Unmeasurable)
 }
 
-// Next returns the next step of a search, and what is known after the steps in done,
-// which have to be in their order. If the Standing has an End, the search is over and
-// there is no next step.
+// Next returns the next step of a search, and its state after the steps in done, which must be in order. If the
+// state has an End, there is no next step.
 //
-// From the first rate the search goes up by the factor Grow until a rate is bad, or
-// down until one is good. Then it halves the distance until that is within Tolerance,
-// and confirms the highest good rate with a longer hold run. If the hold run is bad,
-// that rate is bad, and the search goes on below it.
+// From the first rate the search goes up by the factor Grow until a rate is bad, or down until one is good. It
+// then bisects until the distance is within Tolerance, and confirms the highest good rate with a longer hold
+// run. If that is bad, the search continues below it.
 //
-// A rate is good if steps met the objectives once more often than they missed them. It
-// is bad if they missed them twice more often than they met them; the rate that limits
-// the answer is tried once more than that. So a disturbance of the machine does not end
-// a search. A step that is not valid as a measurement does not count as a failure of
-// the target. It is repeated, and if that does not help, the rate counts as one that
-// cannot be measured.
+// A rate is good if it has more passes than misses, and bad if it has two more misses than passes. The rate
+// that limits the result is tried once more, so that a single disturbance cannot end a search. An invalid step
+// does not count against the target. It is repeated, and if it stays invalid, the rate is unmeasurable.
 func Next(o Options, done []Result) (Step, State) {
 	s := bisection{Options: o, done: done}
 	return s.next()
@@ -162,7 +157,7 @@ func (s *bisection) choose(at State) (Step, End) {
 	return Step{}, Unmeasurable
 }
 
-// stepDown looks for a rate that meets the objectives at all, in growing steps.
+// stepDown looks for any rate that meets the objectives, with a growing divisor.
 func (s *bisection) stepDown(top float64, at State) (Step, End) {
 	if top <= s.Min {
 		if at.Missed > 0 {
@@ -189,7 +184,7 @@ func (s *bisection) midpoint(low, high float64) float64 {
 	return 0
 }
 
-// round makes a rate easy to read. It changes it by much less than the tolerance.
+// round makes a rate easy to read, and changes it by much less than the tolerance.
 func (s *bisection) round(rate float64) float64 {
 	digits := math.Ceil(-math.Log10(max(s.Tolerance, 1e-9))) + 1
 	unit := math.Pow(10, math.Floor(math.Log10(rate))-digits+1)
@@ -230,7 +225,7 @@ const (
 const (
 	missMargin      = 2 // this many more misses than passes make a rate bad
 	maxInvalidTries = 2 // invalid tries after which a rate cannot be measured
-	maxTries        = 7 // tries at one rate; if it is still open then, it is at the limit
+	maxTries        = 7 // a rate that is still undecided after this many tries is at the limit
 )
 
 // verdictOf returns the verdict on a rate, either from its hold runs or from its other steps.
@@ -264,8 +259,8 @@ func (s *bisection) count(rate float64, hold bool) (met, missed, invalid int) {
 	return met, missed, invalid
 }
 
-// needsRecheck reports whether a rate was found bad, or impossible to measure, with only the
-// least number of tries. A bad hold run leaves no doubt.
+// needsRecheck reports whether a rate was found bad or unmeasurable with only the minimum number of tries. A
+// bad hold run is final.
 func (s *bisection) needsRecheck(rate float64) bool {
 	if s.verdictOf(rate, true) != undecided {
 		return false
@@ -274,7 +269,7 @@ func (s *bisection) needsRecheck(rate float64) bool {
 	return missed-met <= missMargin && met+missed < maxTries && invalid <= maxInvalidTries
 }
 
-// state sums up what is known of all rates. Hold runs count more than other steps.
+// state summarizes the verdicts of all rates. Hold runs take precedence over other steps.
 func (s *bisection) state() State {
 	var at State
 	met := map[float64]bool{} // good rates; true if a hold run confirmed it

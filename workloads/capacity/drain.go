@@ -12,9 +12,8 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// measureDrain measures how fast a backlog goes down, if the plan needs to know. It runs the
-// workload at the rate that was found; the consumers are away for the phase, and come
-// back after the last arrivals.
+// measureDrain measures the drain rate if the plan needs it. It runs the workload at the rate that was found,
+// with the consumers stopped from the reference phase until after the last arrivals.
 func (s *Search) measureDrain(ctx context.Context) error {
 	c := s.record
 	found := slices.Contains([]string{string(Found), string(MaxReached), string(Unmeasurable)}, c.Result.End)
@@ -55,14 +54,14 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	return nil
 }
 
-// needsDrain reports whether the plan needs to know how fast a backlog goes down.
+// needsDrain reports whether the plan needs the drain rate.
 func (s *Search) needsDrain() bool {
 	away, _ := memberOverrides(s.job.Plan)
 	return len(away) > 0 && (s.record.Inputs.Outage > 0 || s.record.Inputs.Backlog > 0)
 }
 
-// memberOverrides are the consumer groups whose members can come and go, with their
-// members.
+// memberOverrides returns the "group: members" entries that stop and restart the consumer groups. Broadcasting
+// groups keep running.
 func memberOverrides(plan *workloads.Plan) (away, back []string) {
 	for _, c := range plan.Consumers {
 		if !c.Broadcast {
@@ -83,18 +82,17 @@ func (s *Search) lastSendingPhase() *workloads.Phase {
 	return last
 }
 
-// unscaled is a time of a phase as the workload has it.
+// unscaled returns a duration as it must be written in the workload, before its scale is applied.
 func (s *Search) unscaled(d time.Duration) time.Duration {
 	return time.Duration(float64(d) / s.job.Plan.Scale).Truncate(time.Microsecond)
 }
 
-// minBacklog are not a backlog: they were on their way anyway.
+// minBacklog is the smallest number of deliveries that counts as a backlog, rather than as messages in flight.
 const minBacklog = 100
 
-// drainOf returns how fast the backlog went down in the last phase, in which nothing is
-// sent. It is nil without a backlog, and for a run that broke off, because the consumers may
-// not have been back by then. PerMessage leaves out broadcasting groups, because they were
-// never away.
+// drainOf returns how fast the backlog drained in the last phase, in which nothing is sent. It returns nil
+// without a backlog, and for an incomplete run, whose consumers may not have restarted. PerMessage excludes
+// broadcasting groups, which never stopped.
 func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 	run := &rec.Run
 	if run.Verdict.Status == results.Incomplete || len(run.Phases) == 0 || run.Ledger.Acked == 0 {
@@ -114,7 +112,7 @@ func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 	d.Rate = drainRate(worked, d.Backlog)
 	for _, g := range run.Ledger.Groups {
 		wanted := g.Expected
-		if wanted < 0 { // only the broker knows: what it delivered
+		if wanted < 0 { // the expected number is unknown
 			wanted = g.Received
 		}
 		if !slices.ContainsFunc(plan.Consumers, func(c workloads.Consumer) bool { return c.Name == g.Name && c.Broadcast }) {
@@ -124,14 +122,12 @@ func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 	return d
 }
 
-// drainRate returns the deliveries a second until 99 % of a backlog was gone; the rest may be
-// messages that failed, and come much later. It is the mean over that time. A median would be
-// wrong for several groups: when the fastest is done, there are fewer deliveries, and the
-// backlog lasts until the slowest is done, too.
+// drainRate returns the mean deliveries per second until 99% of the backlog was drained; the rest may be
+// retries that come much later. A median would be wrong for several groups, because deliveries drop when the
+// fastest is done, while the backlog lasts until the slowest is.
 //
-// Consumers did not work for all of the first interval and of the last, so these only count if
-// there are no others. But a first one that has more than the others counts: a fast group may have
-// done all its work in it.
+// The first and the last interval are only partly used, so they count only if there are no others. The first
+// one also counts if it raises the rate, because a fast group may have done all its work in it.
 func drainRate(worked []results.Point, backlog int64) float64 {
 	var done, count, millis, all int64
 	for i, p := range worked {

@@ -6,10 +6,10 @@ import (
 	"rmqbench/results"
 )
 
-// What a broker writes for a message in addition to the record in its log.
+// Assumptions of a plan.
 const (
-	QueueEntry = 20 // bytes of an entry of the consume queue
-	IndexEntry = 20 // bytes of an entry of the index, one for each key
+	QueueEntry = 20 // bytes of a consume queue entry
+	IndexEntry = 20 // bytes of an index entry, one per key
 	// CacheSeconds is how far behind consumers may be, in a plan, and still be served from
 	// memory.
 	CacheSeconds = 60
@@ -19,10 +19,10 @@ const (
 	DiskUsable = 0.75
 )
 
-// planFor computes what a cluster needs, nil if no rate was found. It plans with the measured
-// throughput, and assumes that twice as many brokers take twice the rate; reports have to say so.
+// planFor computes what a cluster needs, or nil if no rate was found. It uses the measured throughput and
+// assumes that capacity scales linearly with brokers, which reports must state.
 func planFor(c *results.Capacity) *results.CapacityPlan {
-	rate := min(c.Result.Rate, c.Result.Throughput) // more than was offered is chance, or the backlog of an earlier phase
+	rate := min(c.Result.Rate, c.Result.Throughput) // throughput above the offered rate is noise, or an earlier phase's backlog
 	if rate <= 0 {
 		return nil
 	}
@@ -53,8 +53,7 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 	return p
 }
 
-// planDrain computes how long it takes to work off a backlog. It assumes that there are
-// more consumers when there are more brokers.
+// planDrain computes how long a backlog takes to drain. It assumes that consumers scale with the brokers.
 func planDrain(p *results.CapacityPlan, c *results.Capacity) {
 	p.OutageBacklog = p.Target * c.Inputs.Outage
 	d := c.Drain
@@ -62,7 +61,7 @@ func planDrain(p *results.CapacityPlan, c *results.Capacity) {
 		return
 	}
 	p.DrainRate = d.Rate / d.PerMessage * float64(p.Needed) / float64(max(1, c.Brokers))
-	left := p.DrainRate - p.Target // new messages take the other part
+	left := p.DrainRate - p.Target // what remains after new arrivals
 	took := func(messages float64) float64 {
 		if left <= 0 {
 			return -1

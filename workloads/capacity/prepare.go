@@ -43,7 +43,7 @@ type Search struct {
 	observer   Observer
 }
 
-// objective is one objective: a threshold, or that the backlog of a phase is bounded.
+// objective is a threshold or, with lag, the requirement that the backlog of a phase does not grow.
 type objective struct {
 	workloads.Threshold
 	lag bool
@@ -57,12 +57,12 @@ func (o objective) dependsOnConsumers() bool {
 var lagBounded = regexp.MustCompile(`^\s*(?:(\S+)\.)?lag\s+(?:is\s+)?bounded\s*$`)
 
 const (
-	// samplesBeyond is how many samples have to lie beyond a percentile for a search.
-	// That is ten times the minimum, so that the percentile is steady enough.
+	// samplesBeyond is how many samples must lie beyond a percentile: ten times the minimum, so that it is
+	// stable enough for a search.
 	samplesBeyond    = 10
 	maxSteps         = 60
 	holdLength       = 3
-	maxWorkloadRate  = 10e6 // that a workload may have
+	maxWorkloadRate  = 10e6 // the limit of the workload language
 	maxRateReduction = 100  // the search goes no lower than a hundredth of the workload's rate
 )
 
@@ -157,7 +157,7 @@ func parseObjective(plan *workloads.Plan, text string) (objective, error) {
 	}
 	one := objective{lag: true, Threshold: workloads.Threshold{Text: "lag bounded", Phase: m[1]}}
 	switch p := findPhase(plan, m[1]); {
-	case m[1] != "" && (p == nil || p.Warmup): // the same sentence as for thresholds
+	case m[1] != "" && (p == nil || p.Warmup): // reuse the error for thresholds
 		_, err := plan.ParseThreshold(m[1] + ".send.p99 <= 1s")
 		return one, err
 	case p != nil && len(p.Arrivals) == 0:
@@ -178,14 +178,14 @@ func findPhase(plan *workloads.Plan, name string) *workloads.Phase {
 	return &plan.Phases[i]
 }
 
-// chooseReferencePhase chooses the phase whose rate is meant: the busiest that an objective
-// names, or the busiest of all. It returns the highest rate of the workload.
+// chooseReferencePhase chooses the phase to which all rates refer: the busiest one that an objective names, or
+// else the busiest of all. It returns the workload's peak rate.
 func (s *Search) chooseReferencePhase() (peak float64, err error) {
 	var named []string
 	for _, o := range s.objectives {
 		named = append(named, o.Phase)
 	}
-	best := false // among those named
+	best := false // the current choice is named by an objective
 	for _, p := range s.job.Plan.Phases {
 		mean, top := p.ScalableRates()
 		if peak = max(peak, top); p.Warmup || mean <= 0 {
@@ -202,7 +202,6 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 	return peak, nil
 }
 
-// setBounds sets how far the search goes.
 func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 	c := s.record
 	c.Peak, c.MaxRate, c.Tolerance = peak/s.baseRate, maxRate, tolerance
@@ -220,7 +219,7 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 		Start: s.baseRate, Max: highest, Min: min(lowest, highest), Grow: 4, Tolerance: tolerance, Hold: holdLength, MaxSteps: maxSteps, Length: s.stepLength,
 	}
 	if s.job.Profile.Kind == profiles.External {
-		s.options.Grow = 2 // others live there
+		s.options.Grow = 2 // the cluster may have other users
 	}
 }
 
@@ -233,8 +232,8 @@ func (s *Search) latencyOf(o objective) (t workloads.Threshold, ok bool) {
 	return o.Threshold, o.Op != "" && o.Unit == "us"
 }
 
-// minWindowRate returns the lowest rate at which each window of an objective has enough messages for
-// its percentile, 0 without windows: longer steps only have more of them.
+// minWindowRate returns the lowest rate at which each window of an objective has enough messages for its
+// percentile, or 0 without windows. A longer step would not help: it has more windows, not larger ones.
 func (s *Search) minWindowRate() (lowest float64) {
 	for _, o := range s.objectives {
 		q, ok := results.Percentile(o.Metric)
@@ -253,8 +252,8 @@ func (s *Search) minWindowRate() (lowest float64) {
 	return lowest
 }
 
-// stepLength returns how long a step has to be for all percentiles and trends in the
-// objectives, and for the trend of unanswered sends, as a multiple of the workload's length.
+// stepLength returns the length, as a multiple of the workload's, that gives enough samples for all percentiles
+// and trends, including that of the send queue.
 func (s *Search) stepLength(rate float64) float64 {
 	shortest := (TrendSamples + 1) * stepInterval(s.job.Plan.Limits.Interval, 0)
 	need := max(1, shortest.Seconds()/findPhase(s.job.Plan, s.record.Phase).Duration.Seconds())
@@ -272,7 +271,7 @@ func (s *Search) stepLength(rate float64) float64 {
 	return math.Ceil(need*100) / 100
 }
 
-// objectivePhase is the phase that an objective is about, that of the rates by default.
+// objectivePhase returns the phase that an objective names, or else the reference phase.
 func (s *Search) objectivePhase(o objective) string {
 	if o.Phase == "" {
 		return s.record.Phase
@@ -280,7 +279,7 @@ func (s *Search) objectivePhase(o objective) string {
 	return o.Phase
 }
 
-// plannedMessages counts the messages that a threshold is about as the workload is written.
+// plannedMessages returns how many messages a threshold covers in the workload as written.
 func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
 	for _, p := range s.job.Plan.Phases {
 		if t.Phase != "" && p.Name != t.Phase || t.Phase == "" && p.Warmup {
@@ -295,7 +294,6 @@ func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
 	return n
 }
 
-// maxStepTime is how long a step takes at most.
 func (s *Search) maxStepTime(step Step) time.Duration {
 	total := 0.
 	for _, p := range s.job.Plan.Phases {
@@ -332,13 +330,13 @@ func (s *Search) Estimate() Estimate {
 	return Estimate{s.record.Objectives, s.record.Phase, first.Rate, all[0].runs, all[len(all)-1].took, all[0].took}
 }
 
-// dryRun is a search that is only thought through.
+// dryRun is the cost of a simulated search.
 type dryRun struct {
 	runs int
 	took time.Duration // at most
 }
 
-// simulate goes through the search for a target that meets the objectives up to a rate.
+// simulate returns the cost of a search against a target that meets the objectives up to limit.
 func (s *Search) simulate(limit float64) dryRun {
 	var (
 		done []Result

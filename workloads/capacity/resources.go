@@ -10,7 +10,7 @@ import (
 
 // Names of resources.
 const (
-	Rejections  = "refusals"    // the broker refuses messages
+	Rejections  = "refusals"    // the broker rejects messages
 	Disk        = "disk"        // bytes written, or the time that sends wait for the disk
 	PageCache   = "page cache"  // messages that consumers get from the disk instead of memory
 	BrokerCPU   = "broker CPU"  // of the busiest broker, as a share of what it may use
@@ -20,20 +20,18 @@ const (
 	ConsumerCPU = "consumers" // busy threads of a consumer group
 )
 
-// maxErrorShare is the share of sends that may fail. A target that refuses more cannot
-// take the rate.
+// maxErrorShare is the share of sends that may fail. A target that rejects more cannot sustain the rate.
 const maxErrorShare = 0.001
 
-// From when on a resource counts as used up.
+// Shares from which a resource counts as exhausted.
 const (
-	fullShare  = 0.90 // of a limit: limits differ by some percent from one measurement to the next
+	fullShare  = 0.90 // of a calibrated limit, which varies by some percent
 	stallShare = 0.50 // of the time, in which acknowledgements waited for the disk
 	coldShare  = 0.10 // of the consumed bytes, which had to be read from the disk
 )
 
-// limitingStep returns the step that shows which resource was used up. That is the last step at
-// the lowest bad rate or, if no rate was bad, at the highest good rate; nil without
-// steps.
+// limitingStep returns the step that shows which resource was exhausted: the last one at the lowest bad rate
+// or, without a bad rate, at the highest good one. It returns nil without steps.
 func limitingStep(c *results.Capacity) *results.CapacityStep {
 	bound := c.Result.Missed
 	if u := c.Result.Unmeasurable; u > 0 && (bound == 0 || u < bound) {
@@ -52,16 +50,15 @@ func limitingStep(c *results.Capacity) *results.CapacityStep {
 	return edge
 }
 
-// resourcesOf returns how much of each resource the step of Edge used. Those that were
-// used up come first, beginning with the one that explains the others. There may be
-// none.
+// resourcesOf returns the use of each resource in the limiting step. Exhausted ones come first, beginning with
+// the one that explains the others.
 func resourcesOf(c *results.Capacity) []results.ResourceUse {
 	s := limitingStep(c)
 	if s == nil {
 		return nil
 	}
 	all := append(brokerResources(c, &s.Use), generatorResources(c, s)...)
-	if s.Outcome == string(Met) { // nothing was used up
+	if s.Outcome == string(Met) { // nothing was exhausted
 		for i := range all {
 			all[i].Exhausted = false
 		}
@@ -99,7 +96,7 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 	}
 	delivered := u.DeliveredSec * u.BodyBytes
 	cache := results.ResourceUse{Name: PageCache, Used: u.ReadBytesSec, Unit: "bytes/s", Exhausted: delivered > 0 && u.ReadBytesSec > coldShare*delivered}
-	if c.NodeCores == 0 { // an external cluster: its disks and processors are not known
+	if c.NodeCores == 0 { // an external cluster, whose disks and CPUs are unknown
 		return all
 	}
 	broker := results.ResourceUse{Name: BrokerCPU, Used: u.BrokerCPU, Limit: min(float64(c.NodeCores), coresOf(&c.Environment)), Unit: "cores"}
@@ -109,7 +106,7 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 
 func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
 	u, cores := &s.Use, coresOf(&c.Environment)
-	if u.ConsumerBusy > 0 { // first: the workload says how long their work takes, so no other machine would help
+	if u.ConsumerBusy > 0 { // listed first: the workload fixes their processing time, so no other machine would help
 		threads := results.ResourceUse{Name: ConsumerCPU, Used: min(u.ConsumerBusy, 1), Limit: 1, Unit: "share", GeneratorSide: true, About: u.Consumer}
 		threads.Exhausted = nearLimit(threads)
 		all = append(all, threads)
@@ -143,8 +140,8 @@ func coresOf(e *results.Environment) float64 {
 
 func nearLimit(r results.ResourceUse) bool { return r.Limit > 0 && r.Used >= fullShare*r.Limit }
 
-// setResult writes the result of a search to c. Its steps have to be in c already: what
-// was used up in them decides whether the target may be able to take more.
+// setResult stores the state of a search in c, whose Steps must be up to date. The resources that they
+// exhausted decide whether the result is only a lower bound.
 func setResult(c *results.Capacity, at State) {
 	c.Result = results.CapacityResult{
 		End: cmp.Or(string(at.End), c.Result.End), Rate: at.Rate, Held: at.Held, Missed: at.Missed, Unmeasurable: at.Unmeasurable,

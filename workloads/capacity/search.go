@@ -39,7 +39,7 @@ type Observer interface {
 }
 
 // Run searches, measures the drain rate and computes the plan. The record is saved after every step, so a
-// search can be resumed. Answer.End says why it ended; cancellation of ctx and MaxTime are not errors.
+// search can be resumed. Result.End says why it ended; cancellation of ctx and MaxTime are not errors.
 //
 // The record is nil if the directory of the search cannot be used. Otherwise it is returned even with an error.
 func (s *Search) Run(ctx context.Context, observer Observer) (*results.Capacity, error) {
@@ -67,7 +67,7 @@ func (s *Search) finish() error {
 
 func (s *Search) notef(format string, args ...any) { s.observer.Note(fmt.Sprintf(format, args...)) }
 
-// openDir begins the folder of the search, or reads what it has.
+// openDir creates the directory of the search, or loads the search in it to resume.
 func (s *Search) openDir() (err error) {
 	if s.dir == "" {
 		if s.dir, err = results.NewDir(results.ID(time.Now(), s.job.Plan.Name, s.job.Profile.Name) + "-capacity"); err != nil {
@@ -97,7 +97,7 @@ func (s *Search) openDir() (err error) {
 	return s.record.Save(s.dir)
 }
 
-// resume goes on with a search that was begun, if it is the same one.
+// resume continues a saved search, provided that its workload, target and objectives are the same.
 func (s *Search) resume(saved *results.Capacity) error {
 	own := s.record
 	why := runner.SeriesDiff(&results.Run{Workload: own.Workload, Profile: own.Profile, Driver: own.Driver},
@@ -116,15 +116,15 @@ func (s *Search) resume(saved *results.Capacity) error {
 	saved.Inputs, saved.MaxRate, saved.Tolerance, saved.Tool = own.Inputs, own.MaxRate, own.Tolerance, own.Tool
 	saved.Latencies, saved.Peak = own.Latencies, own.Peak
 	s.record = saved
-	if _, at := Next(s.options, s.stepResults()); at.End != "" { // its answer can be planned with on any machine
+	if _, at := Next(s.options, s.stepResults()); at.End != "" { // a finished search can get a new plan on any machine
 		return nil
 	}
 	return runner.CheckSameMachine(s.dir, saved.Environment)
 }
 
-func (step *Search) stepResults() []Result {
+func (s *Search) stepResults() []Result {
 	var all []Result
-	for _, step := range step.record.Steps {
+	for _, step := range s.record.Steps {
 		all = append(all, Result{
 			Step: Step{Rate: step.Rate, Length: step.Length, Hold: step.Hold}, Outcome: Outcome(step.Outcome), Need: step.Need,
 		})
@@ -132,11 +132,8 @@ func (step *Search) stepResults() []Result {
 	return all
 }
 
-// runSteps makes steps until it has the answer, the time is over, or the user interrupts
-// it. Each step is saved at once. An error ends the search.
-//
-// A run that cannot be started is tried once more: a machine that is busy enough
-// keeps a target from answering in time.
+// runSteps runs steps until the search ends, MaxTime is reached or ctx is canceled, and saves each one. A run
+// that cannot start is tried once more, because on a busy machine a target may not respond in time.
 func (s *Search) runSteps(ctx context.Context) error {
 	failures := 0
 	for {
@@ -176,8 +173,7 @@ func (s *Search) runSteps(ctx context.Context) error {
 	}
 }
 
-// runStep runs the workload at a rate and judges the result. It returns nil if it was
-// interrupted.
+// runStep runs and evaluates one step. It returns nil if the run was interrupted.
 func (s *Search) runStep(ctx context.Context, step Step) (*results.CapacityStep, error) {
 	s.observer.StepStarting(len(s.record.Steps)+1, s.record.Phase, step)
 	rec, monitor, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverride(), s.intervalOverride(step))
@@ -215,8 +211,7 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 	return rec, monitor, nil
 }
 
-// nextRunDir names the folder of the next run. That of a run which was killed
-// stays as it is.
+// nextRunDir returns the first unused numbered directory. That of a killed run is left alone.
 func (s *Search) nextRunDir() string {
 	for n := 1; ; n++ {
 		dir := filepath.Join(s.dir, fmt.Sprintf("%02d", n))
@@ -226,7 +221,7 @@ func (s *Search) nextRunDir() string {
 	}
 }
 
-// stepOverrides make the workload that of a step: an ordinary run could be given them.
+// stepOverrides returns the --set values that turn the workload into that of a step.
 func (s *Search) stepOverrides(step Step) []string {
 	plan, factor := s.job.Plan, step.Rate/s.baseRate
 	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
@@ -247,8 +242,8 @@ func (s *Search) intervalOverride(step Step) []string {
 	return nil
 }
 
-// inFlightOverrides lets producers have enough messages in flight that none is dropped before an
-// objective on latency is certainly missed.
+// inFlightOverrides raises maxInFlight so that no message is dropped before a latency objective is certainly
+// missed.
 func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 	const most = 65536
 	wait := 0.1 // seconds
@@ -275,7 +270,7 @@ func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 	return sets
 }
 
-// thresholdOverride have the run judge the objectives itself.
+// thresholdOverride replaces the workload's thresholds with the objectives, so that the run evaluates them.
 func (s *Search) thresholdOverride() []string {
 	if len(s.config.Objectives) == 0 {
 		return nil
@@ -286,12 +281,12 @@ func (s *Search) thresholdOverride() []string {
 			all = append(all, o.Text)
 		}
 	}
-	list, _ := json.Marshal(all) // strings always can
+	list, _ := json.Marshal(all) // cannot fail for strings
 	text := strings.NewReplacer(`\u003c`, "<", `\u003e`, ">").Replace(string(list))
 	return []string{"thresholds=" + text}
 }
 
-// recordTarget takes from the first step what is the same in all steps.
+// recordTarget copies the machine and the topology from the first step.
 func (s *Search) recordTarget(rec *results.Record, monitor *stepMonitor) {
 	c := s.record
 	if c.Environment.Cores > 0 {

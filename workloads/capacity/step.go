@@ -11,7 +11,6 @@ import (
 	"rmqbench/workloads/judge"
 )
 
-// evaluateStep judges a run as a step of the search.
 func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonitor) *results.CapacityStep {
 	run := &rec.Run
 	result := &results.CapacityStep{Dir: runDirName(rec), Rate: step.Rate, Length: step.Length, Hold: step.Hold}
@@ -35,7 +34,7 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 	return result
 }
 
-// stepOutcome says what a run means to the search, with a reason for all but a pass.
+// stepOutcome classifies a run and fills in result.Objectives. Every outcome but Met has a reason.
 func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) (Outcome, string) {
 	run := &rec.Run
 	missed, short := "", ""
@@ -68,7 +67,7 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 	switch {
 	case run.Verdict.Status == results.Incomplete && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action == results.Died }):
 		return Missed, "the run broke off: " + run.Verdict.Cause()
-	case run.Verdict.Status == results.Incomplete: // a disk is full, and would be at any rate after some time
+	case run.Verdict.Status == results.Incomplete: // for example a full disk, which any rate would cause eventually
 		return Invalid, "the run broke off: " + run.Verdict.Cause()
 	case run.Verdict.Status == results.Invalid && s.targetOverloaded(run):
 		return Missed, "the target left so many messages unanswered that others found no place: " + run.Verdict.Cause()
@@ -100,8 +99,8 @@ func (s *Search) groupsWithoutErrorLimit() (groups []string) {
 	return groups
 }
 
-// hasErrorLimit reports whether an objective says how many sends of a group may fail. A
-// request without a reply is one of them.
+// hasErrorLimit reports whether an objective limits the failed sends of a group. A request without a reply
+// counts as one.
 func (s *Search) hasErrorLimit(group string) bool {
 	requests := slices.ContainsFunc(s.job.Plan.Producers, func(p workloads.Producer) bool { return p.Name == group && p.Request })
 	return slices.ContainsFunc(s.objectives, func(o objective) bool {
@@ -110,9 +109,9 @@ func (s *Search) hasErrorLimit(group string) bool {
 	})
 }
 
-// evaluateErrorRate checks an objective that always holds: the target must not refuse the sends of
-// a group. The others may know nothing of refused sends: p99 leaves room for one in a
-// hundred, and none is received late, lost or in a backlog.
+// evaluateErrorRate evaluates an implicit objective: the target must not reject a group's sends. Explicit
+// objectives may overlook rejections: p99 tolerates one in a hundred, and a rejected message is never late,
+// lost or in a backlog.
 func (s *Search) evaluateErrorRate(rec *results.Record, group string) results.Threshold {
 	t := workloads.Threshold{Phase: s.record.Phase, Group: group, Op: results.OpSend, Metric: "errorRate", Cmp: "<=", Value: maxErrorShare, Unit: "ratio"}
 	of := t.Phase
@@ -123,9 +122,9 @@ func (s *Search) evaluateErrorRate(rec *results.Record, group string) results.Th
 	return judge.Of(s.job.Plan, rec).Threshold(t)
 }
 
-// targetOverloaded reports whether all that is wrong with a measurement is that messages
-// were dropped, by a generator that kept its schedule on a machine with room: then
-// the target had not answered for so long that the objectives are out of reach.
+// targetOverloaded reports whether a run is invalid only because messages were dropped, although the generator
+// kept its schedule and had CPU to spare. The target then responded so slowly that the objectives are out of
+// reach.
 func (s *Search) targetOverloaded(run *results.Run) bool {
 	g := &run.Generator
 	for _, e := range run.Events {
@@ -136,15 +135,14 @@ func (s *Search) targetOverloaded(run *results.Run) bool {
 	return g.Dropped > 0 && g.Lateness.P99 != nil && !s.generatorLate(g) && g.MachineCPU < 0.9 && g.StealShare < 0.05
 }
 
-// generatorLate reports whether the generator could not keep its schedule, or stood still for too long.
+// generatorLate reports whether the generator fell behind its schedule, or stalled for too long.
 func (s *Search) generatorLate(g *results.Generator) bool {
 	limit := s.job.Plan.Limits.LatenessP99
 	return g.Lateness.P99 != nil && time.Duration(*g.Lateness.P99)*time.Microsecond > limit ||
 		time.Duration(g.GCMaxPauseMillis*float64(time.Millisecond)) > limit
 }
 
-// evaluateObjective holds a run against one objective. short says, instead of a miss, that
-// there were too few samples.
+// evaluateObjective evaluates one objective. short is a reason if it failed only for lack of samples.
 func (s *Search) evaluateObjective(rec *results.Record, o objective) (t results.Threshold, short string) {
 	if o.lag {
 		return s.evaluateLag(rec, o)
@@ -170,7 +168,7 @@ func (s *Search) sampleCount(rec *results.Record, o objective) int64 {
 	return judge.Of(s.job.Plan, rec).Sum(o.Threshold).Samples()
 }
 
-// evaluateLag holds the backlog of a phase against its trend.
+// evaluateLag checks that the backlog does not grow. Its results are those of evaluateObjective.
 func (s *Search) evaluateLag(rec *results.Record, o objective) (results.Threshold, string) {
 	t := results.Threshold{Expression: o.Text, Actual: "not known"}
 	trend := backlogTrend(rec, s.objectivePhase(o))
@@ -182,7 +180,7 @@ func (s *Search) evaluateLag(rec *results.Record, o objective) (results.Threshol
 	return t, ""
 }
 
-// backlogTrend is that of the messages that were acknowledged and not yet received.
+// backlogTrend returns the trend of the messages that were acknowledged and not yet received.
 func backlogTrend(rec *results.Record, phase string) Trend {
 	var samples []Sample
 	var acked, span int64
@@ -198,7 +196,7 @@ func backlogTrend(rec *results.Record, phase string) Trend {
 	return TrendOf(samples, results.PerSecond(acked, time.Duration(span)*time.Millisecond))
 }
 
-// requiredLength is the length with which a step would have had the samples it lacked.
+// requiredLength returns the length with which a Short step would have had enough samples.
 func (s *Search) requiredLength(rec *results.Record, o objective, length float64) float64 {
 	if o.lag {
 		return 2 * length

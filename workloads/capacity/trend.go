@@ -20,7 +20,7 @@ type Sample struct {
 
 // Trend says whether a backlog grows in a phase.
 type Trend struct {
-	Slope    float64 `json:"slope"`  // growth in messages a second: the median over all pairs of samples
+	Slope    float64 `json:"slope"`  // growth in messages per second: the median over all pairs of samples
 	MinSlope float64 `json:"least"`  // the slope is at least this, with 95 % confidence
 	Share    float64 `json:"share"`  // growth as a share of the messages that arrive
 	Grows    bool    `json:"grows"`  // it certainly grows, and by more than GrowthShare
@@ -54,7 +54,7 @@ func TrendOf(samples []Sample, rate float64) Trend {
 	}
 	slices.Sort(slopes)
 	n, pairs := float64(len(samples)), len(slopes)
-	const confidence = 1.645 // of one side, 95 %
+	const confidence = 1.645 // one-sided, 95%
 	spread := confidence * math.Sqrt(n*(n-1)*(2*n+5)/18)
 	median, _ := stats.Median(slopes) // fails only for empty input
 	t := Trend{
@@ -69,17 +69,18 @@ func TrendOf(samples []Sample, rate float64) Trend {
 }
 
 const (
-	// queueShare is the share of a phase's sends by which the queue of unanswered sends may grow.
+	// queueShare is the share of a phase's sends by which the queue of outstanding sends may grow.
 	queueShare = 0.002
 	// queueNoise is how many sends it may grow by in any case: a sample may just catch one in flight.
 	queueNoise = 2
 )
 
-// QueueGrowth returns by how many messages a second a queue of unanswered sends grows, or 0 if
-// it does not. offered is the number of messages that were due over all samples. It looks at all
-// samples, then at their last half, their last quarter and so on, because a rising rate overloads
-// the target only towards the end. A stall that the target recovers from is no growth. The result
-// is 0 with fewer than TrendSamples samples.
+// QueueGrowth returns the growth of a queue of outstanding sends in messages per second, or 0 if it does not
+// grow or there are fewer than TrendSamples samples. offered is the number of messages that were due over all
+// samples.
+//
+// It tests all samples, then their last half, their last quarter and so on, because a rising rate overloads the
+// target only towards the end. A stall that the target recovers from is not growth.
 func QueueGrowth(samples []Sample, offered int64) float64 {
 	for ; len(samples) >= TrendSamples; samples = samples[len(samples)/2:] {
 		t := TrendOf(samples, 0)
@@ -91,8 +92,7 @@ func QueueGrowth(samples []Sample, offered int64) float64 {
 	return 0
 }
 
-// queueSamples is how many intervals the phase of a step should have, so that the trend of its
-// last quarter can be judged as well.
+// queueSamples is how many intervals the phase of a step should have, so that its last quarter has a trend too.
 const queueSamples = 4 * TrendSamples
 
 // stepInterval returns the limits.interval of a step whose phase lasts that long: the workload's
@@ -108,10 +108,9 @@ func stepInterval(own, phase time.Duration) time.Duration {
 	return interval
 }
 
-// evaluateSendQueue checks an objective that always holds: the target answers sends as fast as they
-// are offered. If it does not, their queue grows, and the step only ended before they timed out.
-// Comparing throughput with the offered rate would not do: in a short phase it differs by the
-// sends that happen to be in flight at the end.
+// evaluateSendQueue evaluates an implicit objective: the target responds to sends as fast as they are offered.
+// Otherwise their queue grows, and the step merely ended before they timed out. Comparing throughput with the
+// offered rate would not work, because in a short phase they differ by the sends in flight at its end.
 func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 	t := results.Threshold{Expression: phase + ".send queue bounded", Actual: "bounded", Passed: true}
 	fastest := minSendLatency(&rec.Run, phase)
@@ -133,8 +132,7 @@ func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 	return t
 }
 
-// minSendLatency returns the shortest time in which a send or request of a phase was answered, 0
-// if none was.
+// minSendLatency returns the lowest latency of a send or request in a phase, or 0 if none completed.
 func minSendLatency(run *results.Run, phase string) time.Duration {
 	var all []int64
 	for _, p := range run.Phases {

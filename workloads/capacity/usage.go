@@ -17,7 +17,7 @@ import (
 
 func runDirName(rec *results.Record) string { return filepath.Base(rec.Dir) }
 
-// resourceUsage sums up what a run took of the machine and its target.
+// resourceUsage summarizes the run's use of the machine and the target.
 func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) results.StepUse {
 	run := &rec.Run
 	u := results.StepUse{
@@ -52,7 +52,7 @@ func usesSyncFlush(settings map[string]string) bool {
 	return false
 }
 
-// addMessageUsage tells how many there were, and how large.
+// addMessageUsage fills in the number and the size of messages.
 func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, u *results.StepUse) {
 	for _, p := range run.Phases {
 		for _, o := range p.Operations {
@@ -86,7 +86,7 @@ func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, u *resu
 	}
 }
 
-// addNodeUsage adds what the timeline has of a phase, averages over its length.
+// addNodeUsage fills in the CPU and disk use of the processes, averaged over a phase.
 func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 	brokers := map[string]float64{} // core seconds
 	var span float64
@@ -129,8 +129,8 @@ func roleOf(run *results.Run, name string) string {
 	return ""
 }
 
-// addConsumerUsage finds the group whose threads had most to do: what it received, times
-// the work on a message, of the time that its threads had.
+// addConsumerUsage finds the consumer group with the highest utilization: delivery rate × processing time ÷
+// threads.
 func (s *Search) addConsumerUsage(run *results.Run, u *results.StepUse) {
 	for _, p := range run.Phases {
 		if p.Name != s.record.Phase {
@@ -150,20 +150,20 @@ func (s *Search) addConsumerUsage(run *results.Run, u *results.StepUse) {
 	}
 }
 
-// stepMonitor sees what is not in the record of a run: how much the brokers stored, how
-// many brokers there are, and how long processes waited for a disk.
+// stepMonitor observes what a run's record lacks: the number of brokers, how much they stored, and the time
+// that processes waited for disks.
 type stepMonitor struct {
 	phase string
 	next  runner.Observer // may be nil
 
 	masters, replicas int
-	logBytes          []int64 // end of all commit logs together, at each look; -1: not known
+	logBytes          []int64 // BrokerState.LogBytes before and after the load
 
 	last    results.Snapshot
-	stalled time.Duration // until the last snapshot
+	stalled time.Duration // ioStalled at the last snapshot
 	at      time.Time
-	waited  time.Duration // in the phase
-	span    time.Duration // of the phase, as far as it was seen
+	waited  time.Duration // I/O stall time within span
+	span    time.Duration // observed part of the phase
 }
 
 func (w *stepMonitor) recordBrokers(state runner.BrokerState) {
@@ -171,14 +171,13 @@ func (w *stepMonitor) recordBrokers(state runner.BrokerState) {
 	w.logBytes = append(w.logBytes, state.LogBytes)
 }
 
-// Note implements runner.Observer.
 func (w *stepMonitor) Note(text string) {
 	if w.next != nil {
 		w.next.Note(text)
 	}
 }
 
-// Progress adds up the waits for a disk in the phase.
+// Progress accumulates the I/O stall time of the phase.
 func (w *stepMonitor) Progress(s results.Snapshot) {
 	if w.next != nil {
 		w.next.Progress(s)
@@ -191,8 +190,8 @@ func (w *stepMonitor) Progress(s results.Snapshot) {
 	w.last, w.at, w.stalled = s, now, stalled
 }
 
-// ioStalled returns how long some process was waiting for a disk since this machine
-// started, -1 if the kernel does not say.
+// ioStalled returns the cumulative time in which some process waited for I/O, or -1 on a system without Linux's
+// pressure stall information.
 func ioStalled() time.Duration {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {

@@ -50,8 +50,8 @@ func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (acc
 	return access, nil
 }
 
-// RedactSets returns --set flags as a record has them: secrets are hidden, and the secret
-// key is not there, which may as well come from elsewhere.
+// RedactSets returns path=value overrides as they are recorded. Secrets are concealed, and secretKey is
+// dropped, so that a series does not depend on where the key comes from.
 func RedactSets(sets []string) []string {
 	redacted := []string{}
 	for _, set := range sets {
@@ -62,7 +62,7 @@ func RedactSets(sets []string) []string {
 	return redacted
 }
 
-// recordAccess puts how clients came into the target beside its settings.
+// recordAccess adds to the recorded settings whether clients used credentials and TLS.
 func recordAccess(all map[string]string, a *profiles.Access) {
 	if a.AccessKey != "" {
 		all["accessKey"] = results.Concealed
@@ -72,7 +72,8 @@ func recordAccess(all map[string]string, a *profiles.Access) {
 	}
 }
 
-// explainAuthError puts advice in front of an error by which a target refused its clients.
+// explainAuthError prefixes an authentication, authorization or TLS error with advice. It returns other errors
+// unchanged.
 func explainAuthError(err error, a *profiles.Access) error {
 	var help string
 	switch {

@@ -17,9 +17,9 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// checkCompatible checks whether a target and a driver ("" for any) can run a plan. It removes
-// from the plan what this machine does not allow, and returns a sentence on each thing
-// that a run will not show. It returns an error if the plan cannot be run at all.
+// checkCompatible returns an error if the target and the driver ("" for any) cannot run plan. It removes the
+// faults that this machine does not support from plan, and returns a warning for everything that the run will
+// not show.
 func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName string) (warnings []string, err error) {
 	warnings = omitUnsupportedFaults(plan, p, p.Unsupported)
 	if err := driver.CheckNeeds(plan.Needs(), driverCapabilities[driverName], targetCapabilities(p)); err != nil {
@@ -31,7 +31,7 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 	return append(warnings, warnNoFailover(plan, p)...), nil
 }
 
-// warnNoFailover warns if a plan has faults of a master that no replica can replace.
+// warnNoFailover warns if plan has faults of a master that no replica can replace.
 func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []string {
 	ofMaster := func(f *faults.Fault) bool {
 		role, _ := faults.ParseRole(f.Target)
@@ -43,8 +43,7 @@ func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []string {
 	return []string{fmt.Sprintf("no replica takes over from a master on %s, so its faults only show how long it was away: choose a target with controllers, such as go-controller, to see a failover", p.Name)}
 }
 
-// checkFaults says of each fault of a plan why it cannot happen to the target: it
-// has no such node, or the machine does not allow it.
+// checkFaults reports each fault of plan that names an unknown node, or that this machine does not support.
 func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 	var all []string
 	for _, f := range plan.Faults() {
@@ -58,9 +57,8 @@ func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 	return UsageError(errors.New(strings.Join(all, "\n")))
 }
 
-// omitUnsupportedFaults takes out of a plan the kinds of fault that this machine does not allow, so
-// that the rest can run, and returns a sentence for each. Nothing is left out when no
-// fault would remain: the run would not show what it is for.
+// omitUnsupportedFaults removes the kinds of fault that this machine does not support from plan, and returns a
+// warning for each. It removes nothing if no fault would remain, because the run would be pointless.
 func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) string) []string {
 	of, why := map[faults.Action]int{}, map[faults.Action]string{}
 	all, omitted := plan.Faults(), 0
@@ -107,8 +105,8 @@ func compileSQL(expression string) (driver.Selector, error) {
 	return rocketmq.NewSelector(f), nil
 }
 
-// checkSQL returns why brokers would refuse an expression: the first line of
-// their answer, without the name of the Java exception and what could have stood there.
+// checkSQL returns why brokers would reject a filter expression: the first line of their remark, without the
+// name of the Java exception.
 func checkSQL(expression string) error {
 	_, err := filter.Compile(expression)
 	if err == nil {

@@ -250,7 +250,7 @@ func (j *Job) Overhead() time.Duration {
 	return total
 }
 
-// Tool returns what the Go Tool recorded; a build without version control has no commit.
+// Tool identifies this binary by its build information. A build without version control has no commit.
 func Tool() results.Tool {
 	t := results.Tool{Version: "unknown", Go: runtime.Version()}
 	info, ok := debug.ReadBuildInfo()
@@ -269,8 +269,7 @@ func Tool() results.Tool {
 	return t
 }
 
-// binaryHash is worked out once for all runs of a series. It is empty where the
-// binary cannot be read.
+// binaryHash returns the SHA-256 of this binary, or "" if it cannot be read.
 var binaryHash = sync.OnceValue(func() string {
 	path, err := os.Executable()
 	if err != nil {

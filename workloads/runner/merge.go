@@ -47,7 +47,6 @@ func Merge(shards []*results.Record, out string) (*results.Record, error) {
 	return nil, err
 }
 
-// removeContents removes everything in a folder.
 func removeContents(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -56,7 +55,6 @@ func removeContents(dir string) error {
 	return err
 }
 
-// mergeInto writes the merged run with the thresholds judged on the whole of it.
 func mergeInto(out string, recs []*results.Record) (*results.Record, error) {
 	rec, err := merge.Shards(recs, out, ledger.Join)
 	if err != nil {
@@ -68,9 +66,9 @@ func mergeInto(out string, recs []*results.Record) (*results.Record, error) {
 	return rec, rec.Save()
 }
 
-// mergedThresholds judges the thresholds of a merged run. Times have to keep to a window in each
-// shard, which judged those of its own share. If the workload cannot be read, so do all
-// thresholds, and an error is returned too.
+// mergedThresholds evaluates the thresholds of a merged run. A windowed threshold on a latency or an error rate
+// must hold in every shard. If the workload cannot be parsed, that applies to all thresholds, and an error is
+// returned as well.
 func mergedThresholds(rec *results.Record, shards []*results.Record) ([]results.Threshold, error) {
 	w := &rec.Run.Workload
 	var out []results.Threshold
@@ -96,7 +94,7 @@ func mergedThresholds(rec *results.Record, shards []*results.Record) ([]results.
 	return out, nil
 }
 
-// thresholdByShard passes a threshold that every shard has passed.
+// thresholdByShard passes a threshold if every shard passed it.
 func thresholdByShard(expression string, shards []*results.Record) results.Threshold {
 	out := results.Threshold{Expression: expression, Passed: true}
 	var actual []string
@@ -114,8 +112,8 @@ func thresholdByShard(expression string, shards []*results.Record) results.Thres
 	return out
 }
 
-// windowedThreshold judges a threshold on a rate or a count in each of its windows. A shard has only its
-// share of them, so they are added up from the timeline of the merged run. That has no groups.
+// windowedThreshold evaluates a windowed threshold on a rate or a count. A shard has only its part of those, so
+// the merged timeline is used, which has no values per group.
 func windowedThreshold(t workloads.Threshold, plan *workloads.Plan, rec *results.Record) results.Threshold {
 	if judge.GroupName(plan, t.Op, t.Group) != "" {
 		return results.Threshold{Expression: t.Text, Actual: "not known", Open: true}
@@ -124,7 +122,7 @@ func windowedThreshold(t workloads.Threshold, plan *workloads.Plan, rec *results
 	from, to := thresholdSpan(t, plan, &rec.Run)
 	var worst float64
 	var count, span int64
-	_ = rec.EachPoint(func(p results.Point) error { // f has no error
+	_ = rec.EachPoint(func(p results.Point) error { // the callback never fails
 		slack := p.SpanMillis / 10 // intervals end a little late
 		if p.EndMillis-p.SpanMillis < from-slack || p.EndMillis > to+slack {
 			return nil
@@ -147,7 +145,8 @@ func windowedThreshold(t workloads.Threshold, plan *workloads.Plan, rec *results
 	return out
 }
 
-// thresholdSpan returns when what a threshold is about began and ended, in milliseconds of the run.
+// thresholdSpan returns the start and end of the phases that t covers, in milliseconds since the start of the
+// run.
 func thresholdSpan(t workloads.Threshold, plan *workloads.Plan, run *results.Run) (from, to int64) {
 	from = math.MaxInt64
 	for _, p := range plan.Phases {

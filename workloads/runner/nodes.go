@@ -15,12 +15,11 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// inspectTimeout limits the time in which all nodes have to return their settings.
+// inspectTimeout bounds one round of queries to all nodes.
 const inspectTimeout = 10 * time.Second
 
-// describeNodes returns every node of the target, with the settings that it reports. In an
-// external cluster, the name servers know the brokers, and the brokers know their
-// controllers.
+// describeNodes returns every node of the target with the settings that it reports. In an external cluster,
+// brokers are discovered through the name servers, and controllers through the brokers.
 func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []results.Node {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
@@ -42,14 +41,15 @@ func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []res
 	return nodes
 }
 
-// newNodes returns those of found that known lacks. The profile has names of its own for some.
+// newNodes returns the found nodes whose address is not in known. The profile's names for nodes take
+// precedence.
 func newNodes(known, found []results.Node) []results.Node {
 	return slices.DeleteFunc(found, func(n results.Node) bool {
 		return slices.ContainsFunc(known, func(k results.Node) bool { return k.Address == n.Address })
 	})
 }
 
-// fetchSettings asks all nodes at once. A node that does not answer is only logged.
+// fetchSettings queries all nodes concurrently. A node that does not respond is only logged.
 func (r *run) fetchSettings(ctx context.Context, client *wire.Inspector, nodes []results.Node) {
 	var all sync.WaitGroup
 	for i := range nodes {
@@ -65,8 +65,8 @@ func (r *run) fetchSettings(ctx context.Context, client *wire.Inspector, nodes [
 	all.Wait()
 }
 
-// registeredBrokers asks the name servers which brokers the cluster has. A master has the
-// name of its broker; for a slave its id follows, "broker-a/1".
+// registeredBrokers returns the brokers that the name servers know. A master is named after its broker, and a
+// slave has its ID appended: "broker-a/1".
 func registeredBrokers(ctx context.Context, client *wire.Inspector, nameServers []string, cluster string) (all []results.Node) {
 	brokers := client.Brokers(ctx, nameServers, cluster)
 	for _, name := range slices.Sorted(maps.Keys(brokers)) {
@@ -82,7 +82,7 @@ func registeredBrokers(ctx context.Context, client *wire.Inspector, nameServers 
 	return all
 }
 
-// controllersOf returns the controllers that brokers say they have.
+// controllersOf returns the controllers that the brokers are configured with.
 func controllersOf(brokers []results.Node) (all []results.Node) {
 	for _, b := range brokers {
 		if b.Role != profiles.RoleBroker || b.Settings["enableControllerMode"] != "true" {
@@ -98,8 +98,8 @@ func controllersOf(brokers []results.Node) (all []results.Node) {
 	return all
 }
 
-// mergeNodeSettings adds the settings of the nodes to their use of resources. It includes
-// nodes whose resources could not be watched.
+// mergeNodeSettings adds the reported settings to the nodes whose resources were monitored, and appends the
+// other nodes.
 func mergeNodeSettings(watched, reported []results.Node) []results.Node {
 	for _, t := range reported {
 		i := slices.IndexFunc(watched, func(n results.Node) bool { return n.Name == t.Name })

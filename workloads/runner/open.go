@@ -27,12 +27,12 @@ func withLedger(rec *results.Record, err error) (*results.Record, error) {
 	return rec, err
 }
 
-// maxFindDepth is how far below an argument runs are looked for: the folder of a
-// comparison has one for each side, with a folder for each run.
+// maxFindDepth is how many directory levels Find descends: workload, variant and run.
 const maxFindDepth = 3
 
-// Find finds the folders of runs in dir, or else archives and links to runs: where there
-// are both, those mostly stand for these. left counts the runs that were moved aside.
+// Find returns the directories of the runs in and below dir. Only if there are none does it return archives and
+// links to runs, which are usually copies. superseded counts the incomplete runs that a resumed series has
+// replaced.
 func Find(dir string) (runs []string, superseded int) {
 	var f finder
 	f.walk(dir, maxFindDepth)
@@ -42,20 +42,19 @@ func Find(dir string) (runs []string, superseded int) {
 	return f.dirs, f.superseded
 }
 
-// finder collects what Find finds.
 type finder struct {
 	dirs, others []string
 	superseded   int
 }
 
-// holdsRun reports whether a folder is that of a run, even of one that has lost its summary: to
-// pass over it might turn a verdict.
+// holdsRun reports whether dir holds a run, even one that has lost its run.json: skipping that could change a
+// verdict.
 func holdsRun(dir string) bool {
 	return isFile(filepath.Join(dir, results.RunFile)) || isFile(filepath.Join(dir, results.TimelineFile))
 }
 
-// walk goes through dir. A folder that cannot be read counts as a run, so that opening it
-// returns the error.
+// walk collects the runs below dir. An unreadable directory counts as a run, so that opening it reports the
+// error.
 func (f *finder) walk(dir string, levels int) {
 	if holdsRun(dir) {
 		f.dirs = append(f.dirs, dir)
@@ -83,8 +82,7 @@ func (f *finder) walk(dir string, levels int) {
 	}
 }
 
-// runNumber is that of a run in its series, which is the name of its folder; 0 for
-// other names.
+// runNumber returns the number of a run in its series, or 0 if its name is not a number.
 func runNumber(e os.DirEntry) int {
 	n, _ := strconv.Atoi(e.Name())
 	return n

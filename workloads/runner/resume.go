@@ -14,13 +14,13 @@ import (
 	"rmqbench/results"
 )
 
-// A series is the runs of --repeat in a folder, one in each of 1, 2, 3, …. They
-// are their own record: a run is complete when its run.json says so, and that
-// changes in one step with the last thing that a run does. So nothing is lost
-// whenever the generator is killed.
+// A series has no state beside its runs, in the directories 1, 2, 3, …. A run is complete if its run.json
+// says so, and that file is replaced atomically when the run ends. A series can therefore be resumed wherever
+// the generator was killed.
 
-// kept returns the runs of the series that --resume does not repeat, by number, and
-// moves incomplete ones aside. It moves nothing if a run belongs to another series.
+// keptRuns returns the rounds whose runs in out are complete, and renames the incomplete ones. own describes
+// the runs of this series; nothing is renamed if out holds a run of another one. Without Resume, any run in out
+// is an error.
 func (o *SeriesOptions) keptRuns(out string, own *results.Run) (map[int]bool, error) {
 	if !o.Resume {
 		for i := range o.Repeat {
@@ -69,7 +69,7 @@ func (o *SeriesOptions) keptRuns(out string, own *results.Run) (map[int]bool, er
 	return kept, nil
 }
 
-// SeriesDiff names the difference that shows that two runs are not of one series.
+// SeriesDiff describes why two runs do not belong to one series. It returns "" if they do.
 func SeriesDiff(own, kept *results.Run) string {
 	switch {
 	case !own.Workload.SameLoad(&kept.Workload) || own.Workload.Seed != kept.Workload.Seed:
@@ -86,8 +86,9 @@ func SeriesDiff(own, kept *results.Run) string {
 	return ""
 }
 
-// CheckSameMachine refuses to add runs of this machine to what dir has of another: their
-// figures could not be compared. What was never started is of no machine.
+// CheckSameMachine returns an error if the runs in dir, whose environment is kept, were made on another
+// machine, because new runs would not be comparable with them. The zero Environment, of runs that never
+// started, is accepted.
 func CheckSameMachine(dir string, kept results.Environment) error {
 	there, here := describeMachine(kept), describeMachine(results.Probe(dir))
 	if kept.Cores == 0 || there == here {
@@ -107,10 +108,10 @@ func settingsText(all []string) string {
 	return strings.Join(all, " ")
 }
 
-// supersededSuffix is in the name of a folder that was moved aside.
+// supersededSuffix marks the directory of an incomplete run that a resumed series has replaced.
 const supersededSuffix = "-incomplete"
 
-// markSuperseded gives a folder a name that no run of a series has, and keeps it.
+// markSuperseded renames dir to an unused name with supersededSuffix.
 func markSuperseded(dir string) error {
 	for n := 1; ; n++ {
 		to := dir + supersededSuffix

@@ -150,8 +150,8 @@ func (r *run) finish(problem error) (*results.Record, error) {
 	return rec, problem
 }
 
-// measure starts the target, drives the load and stops the target again. What
-// it learned is in r.result, also when it returns an error.
+// measure starts the target, drives the load and stops the target. r.result is filled in as far as possible,
+// even with an error.
 func (r *run) measure(ctx context.Context) (err error) {
 	for _, text := range r.Warnings {
 		r.observer.Note(text)
@@ -173,10 +173,10 @@ func (r *run) measure(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("the target could not be started: %w", err)
 	}
-	if external && r.Options.BeforeExit != nil { // nobody else starts the nodes again that the run has stopped
+	if external && r.Options.BeforeExit != nil { // nothing else would restart the nodes that a fault has stopped
 		r.Options.BeforeExit(func() { _ = cluster.Stop(r.abort) })
 	}
-	// A second interrupt ends the nodes under the load: what waits for them ends too.
+	// An abort stops the nodes during the load, which also unblocks everything that waits for them.
 	defer context.AfterFunc(r.abort, func() { _ = cluster.Stop(r.abort) })()
 	defer func() {
 		if serr := cluster.Stop(r.abort); serr != nil {
@@ -185,7 +185,7 @@ func (r *run) measure(ctx context.Context) (err error) {
 	}()
 	data := brokerDataDir(cluster.Nodes(), r.dir)
 	r.result.Environment = results.Probe(data)
-	if external { // whose data is elsewhere
+	if external { // its data is not on this machine
 		r.result.Environment.Filesystem, r.result.Environment.Disk = "", results.Disk{}
 	} else if text := warnInMemory(r.result.Environment, data); text != "" {
 		r.observer.Note(text)
@@ -210,16 +210,16 @@ func (r *run) startTarget(ctx context.Context, opt profiles.Options) (profiles.C
 	return r.Profile.Start(ctx, opt)
 }
 
-// claimData marks the nodes' temporary data as this run's, see removeAbandoned.
+// claimData locks the nodes' temporary data directory; see dirlock.RemoveAbandoned.
 func (r *run) claimData(dir string) {
-	_ = r.owner.Close() // of a start that lost its ports, where there was one
+	_ = r.owner.Close() // from an earlier attempt to start, if there was one
 	var err error
 	if r.owner, err = dirlock.Claim(dir); err != nil {
 		r.log.Warn("the nodes' temporary data will stay if this process is killed", "error", err)
 	}
 }
 
-// brokerDataDir is where the nodes keep their data, fallback for nodes elsewhere.
+// brokerDataDir returns the data directory of a broker, or fallback if the brokers are external.
 func brokerDataDir(nodes []profiles.Node, fallback string) string {
 	for _, n := range nodes {
 		if n.Role == profiles.RoleBroker && n.Data != "" {
@@ -229,7 +229,6 @@ func brokerDataDir(nodes []profiles.Node, fallback string) string {
 	return fallback
 }
 
-// runLoad runs the workload against the target.
 func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	client, admin, err := r.newClients(cluster)
 	if err != nil {
@@ -277,15 +276,14 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	return nil
 }
 
-// plannedRecord records what is known when the load begins, in case the generator is killed.
+// plannedRecord returns the record with the planned phases, which recovery needs if the generator is killed.
 func (r *run) plannedRecord() *results.Run {
 	run := *r.result
 	run.Phases = load.Planned(r.Plan)
 	return &run
 }
 
-// exitGrace is how long a node that died may take to be missed, after an error
-// that its death explains.
+// exitGrace is how long to wait for a node's exit to be reported, after an error that the exit might explain.
 const exitGrace = 300 * time.Millisecond
 
 func loadStartError(err error, exit *profiles.Exit) error {
@@ -295,8 +293,7 @@ func loadStartError(err error, exit *profiles.Exit) error {
 	return fmt.Errorf("the load could not be started: %w", err)
 }
 
-// targetRunID names what the run makes on the target and marks its messages: unlike
-// the folder's name it differs between two runs of the same second.
+// targetRunID names the run's topics and groups on the target, and marks its messages.
 func (r *run) targetRunID() string {
 	if r.Options.Shard.RunID != "" {
 		return r.Options.Shard.RunID
@@ -304,7 +301,7 @@ func (r *run) targetRunID() string {
 	return r.result.Started.Format("20060102T150405") + "-" + r.suffix
 }
 
-// adoptMeasured takes what the engine measured and keeps what only the command knows.
+// adoptMeasured makes the engine's record the result, and fills in what the engine does not know.
 func (r *run) adoptMeasured(measured *results.Run) {
 	known := r.result
 	measured.Schema, measured.ID, measured.Tool, measured.Workload = known.Schema, known.ID, known.Tool, known.Workload

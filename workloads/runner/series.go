@@ -179,20 +179,20 @@ func (s *series) awaitIdle(ctx context.Context) bool {
 
 const (
 	idleSampleInterval = time.Second
-	idleSamples        = 2    // looks in a row that find the machine quiet
-	idleMargin         = 0.05 // share of the processors that may be in use beyond that before the first run
+	idleSamples        = 2    // consecutive samples that must find the machine idle
+	idleMargin         = 0.05 // CPU share that may be in use beyond the base
 )
 
-// idleWaiter waits until the machine is as quiet as it was before the first run.
+// idleWaiter waits until CPU use is back at its level before the first run.
 type idleWaiter struct {
 	limit    time.Duration
-	cpuTimes func() (busy, total float64, err error) // processor seconds since some moment
+	cpuTimes func() (busy, total float64, err error) // cumulative CPU seconds
 	hasBase  bool
-	base     float64 // share of the processors that was in use
+	base     float64 // CPU share in use before the first run
 }
 
-// wait returns how long it took, and whether the machine is quiet. Before the
-// first run it learns what quiet is. A machine without such figures counts as quiet.
+// wait returns how long it waited, and whether the machine became idle. The first call only measures the base.
+// Without CPU statistics, as on systems other than Linux, it does not wait.
 func (q *idleWaiter) wait(ctx context.Context) (took time.Duration, idle bool) {
 	if q.limit <= 0 {
 		return 0, true
@@ -220,7 +220,7 @@ func (q *idleWaiter) wait(ctx context.Context) (took time.Duration, idle bool) {
 	return time.Since(began), true
 }
 
-// sampleCPU returns the share of the processors that is in use, disks being waited for included.
+// sampleCPU measures the share of all CPUs that is busy or waiting for I/O.
 func (q *idleWaiter) sampleCPU(ctx context.Context) (share float64, ok bool) {
 	busy, total, err := q.cpuTimes()
 	if err != nil {
@@ -248,7 +248,7 @@ func readCPUTimes() (busy, total float64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	c := stat.CPUTotal // guests are part of User
+	c := stat.CPUTotal // guest time is included in User
 	busy = c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal + c.Iowait
 	return busy, busy + c.Idle, nil
 }

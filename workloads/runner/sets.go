@@ -10,21 +10,19 @@ import (
 	"rmqbench/results"
 )
 
-// overrides are the --set flags, by what they change.
+// overrides are the entries of Options.Set, split by what they change.
 type overrides struct {
 	workload []string          // path=value of the workload
 	broker   map[string]string // settings of the brokers that are started
 	target   map[string]string // keys of the profile, see applyTargetSetting
 }
 
-// isExternal reports whether a profile is of a cluster that runs already.
 func isExternal(profile string) bool {
 	p, err := profiles.Load(profile)
 	return err == nil && p.Kind == profiles.External
 }
 
-// parseOverrides tells the settings of the target, which may be external, from those of the
-// workload.
+// parseOverrides splits path=value entries. external says whether the keys of external targets apply.
 func parseOverrides(all []string, external bool) (overrides, error) {
 	out := overrides{broker: map[string]string{}, target: map[string]string{}}
 	for _, s := range all {
@@ -48,7 +46,7 @@ func parseOverrides(all []string, external bool) (overrides, error) {
 	return out, nil
 }
 
-// runnableProfile loads a profile that is to be run, with the user's changes in it.
+// runnableProfile is loadProfile, and also requires the address of an external target.
 func (s overrides) runnableProfile(name string) (*profiles.Profile, error) {
 	p, err := s.loadProfile(name)
 	if err != nil {
@@ -60,7 +58,7 @@ func (s overrides) runnableProfile(name string) (*profiles.Profile, error) {
 	return p, nil
 }
 
-// loadProfile loads a profile and puts the user's changes into it.
+// loadProfile loads a profile and applies the overrides.
 func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	p, err := profiles.Load(name)
 	if err != nil {
@@ -77,7 +75,7 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	return p, nil
 }
 
-// targetKind is a kind of target that has settings which others lack.
+// targetKind is a class of targets to which a key applies.
 type targetKind struct {
 	name    string
 	matches func(*profiles.Profile) bool
@@ -154,7 +152,7 @@ func parseBool(value string) (bool, error) {
 	return value == "true", nil
 }
 
-// setNameServers takes addresses joined by ; as RocketMQ's own tools do, or by commas.
+// setNameServers accepts addresses separated by semicolons, as RocketMQ's tools do, or by commas.
 func setNameServers(p *profiles.Profile, value string) error {
 	p.NameServers = strings.FieldsFunc(value, func(r rune) bool { return r == ';' || r == ',' })
 	for _, address := range p.NameServers {

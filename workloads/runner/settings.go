@@ -13,7 +13,7 @@ import (
 	"rmqbench/workloads"
 )
 
-// reportedSettings are the settings of a foreign broker that belong in a report.
+// reportedSettings are the settings of an external broker that a report shows.
 var reportedSettings = []string{
 	"brokerClusterName", "brokerName", "brokerRole", "flushDiskType", "mappedFileSizeCommitLog",
 	"autoCreateTopicEnable", "defaultTopicQueueNums", "transientStorePoolEnable", "sendMessageThreadPoolNums",
@@ -28,9 +28,9 @@ func brokerOverrides(plan *workloads.Plan, sets overrides) map[string]string {
 	return all
 }
 
-// checkSettings checks the settings of a profile, a workload and the command line against the
-// nodes that will run them. Its error has the exit code; it wraps javadist.ErrNoJava if the
-// jars that Java nodes are checked against are not available.
+// checkSettings validates the settings of the profile, the workload and the overrides against the nodes that
+// will use them. An invalid setting wraps ErrUsage. The error wraps javadist.ErrNoJava if the jars for Java
+// nodes are not available.
 func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets overrides) error {
 	if o.NodeSchema == nil && p.Kind != profiles.External {
 		return usagef("profile %s starts nodes: set Options.NodeSchema and Options.NodeCommand", p.Name)
@@ -53,7 +53,7 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 	return fmt.Errorf("the settings of the Java nodes cannot be checked: %w", err)
 }
 
-// errNotEffective means that a running node reports another value than was asked for.
+// errNotEffective means that a running node reports a different value than was requested.
 var errNotEffective = errors.New("a setting is not in force")
 
 // verifySettings compares the requested settings with those that the running nodes report, and records the
@@ -122,7 +122,7 @@ func dependsOnRole(key string, settings map[string]string) bool {
 }
 
 // requiredOfExternal returns the settings that the brokers of an external cluster must have.
-// Whether they allow SQL filters is left to the consumers, which get the broker's own reason.
+// enablePropertyFilter is left out: without it, consumers fail with the broker's own remark.
 func requiredOfExternal(plan *workloads.Plan) map[string]string {
 	required := maps.Clone(plan.Broker)
 	if slices.ContainsFunc(plan.Consumers, func(c workloads.Consumer) bool { return c.SQL != "" }) {
@@ -131,8 +131,8 @@ func requiredOfExternal(plan *workloads.Plan) map[string]string {
 	return required
 }
 
-// recordedSettings returns the settings for the record of a run: those that the nodes were given, with
-// the roles that were elected, or the main ones that the brokers of an external cluster report.
+// recordedSettings returns the settings for the run's record. For started nodes they are the configured ones,
+// with the elected roles; for an external cluster they are reportedSettings.
 func (r *run) recordedSettings(written map[string]string, nodes []results.Node) map[string]string {
 	all := results.ConcealSettings(written)
 	var brokers []string
@@ -159,8 +159,8 @@ func (r *run) recordedSettings(written map[string]string, nodes []results.Node) 
 	return all
 }
 
-// firstBrokerSettings returns the settings in force of the first broker that answered, because
-// all are set up alike. It returns nil if none answered.
+// firstBrokerSettings returns the effective settings of the first broker that responded, or nil. All brokers
+// are assumed to be configured alike.
 func firstBrokerSettings(nodes []results.Node) map[string]string {
 	for _, n := range nodes {
 		if n.Role == profiles.RoleBroker && n.Settings != nil {
@@ -176,8 +176,8 @@ var locationSettings = []string{
 	"brokerName", "brokerId",
 }
 
-// foldCommonSettings gives a setting that all brokers share its own name, so that runs on
-// targets with other names for their brokers can be compared.
+// foldCommonSettings replaces BROKER.KEY with KEY where all brokers agree, so that targets with different
+// broker names can be compared.
 func foldCommonSettings(all map[string]string, brokers []string) map[string]string {
 	out := maps.Clone(all)
 	if len(brokers) == 0 {

@@ -48,20 +48,20 @@ func (p Shard) resolve(plan *workloads.Plan, profile *profiles.Profile) (Shard, 
 
 var runIDPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`)
 
-// sharedRunID is the same for all shards of a load, so that they need not talk.
+// sharedRunID derives an ID that all shards of a load agree on without communicating.
 func sharedRunID(workload string, start time.Time, of int) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %d", workload, start.UnixNano(), of))
 	return start.UTC().Format("20060102T150405") + "-" + hex.EncodeToString(sum[:6])
 }
 
-// record is what a run keeps of its part; nil for a whole load.
+// record returns the shard as it is stored in the run, or nil for a whole load.
 func (p Shard) record() *results.Shard {
 	if p.Of < 2 {
 		return nil
 	}
 	host, err := os.Hostname()
 	if err != nil {
-		host = "" // a report says that it is not known
+		host = "" // reports show it as unknown
 	}
 	return &results.Shard{Index: p.Index, Of: p.Of, Run: p.RunID, Start: p.Start.UTC(), Host: host}
 }

@@ -19,7 +19,7 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// drivers make a driver for a target, by name.
+// drivers maps the name of a driver to its constructor.
 var drivers = map[string]func(r *run, nameServers []string) (driver.Driver, error){
 	clientgo.Name: func(r *run, ns []string) (driver.Driver, error) {
 		user := &r.Profile.Access
@@ -30,7 +30,6 @@ var drivers = map[string]func(r *run, nameServers []string) (driver.Driver, erro
 	},
 }
 
-// wireOptions are the options of whatever speaks the protocol itself.
 func (r *run) wireOptions(nameServers []string) wire.Options {
 	return wire.Options{NameServers: nameServers, Log: r.log, Cluster: r.Profile.Cluster, Access: r.access}
 }
@@ -48,7 +47,7 @@ func (r *run) newClients(cluster profiles.Cluster) (driver.Driver, driver.Admin,
 	return client, admin, nil
 }
 
-// warnInMemory warns if the data of the brokers is in a file system in memory, folder; "" if not.
+// warnInMemory returns a warning if the brokers' data in dir is on an in-memory file system, and otherwise "".
 func warnInMemory(e results.Environment, dir string) string {
 	if e.Filesystem != "tmpfs" && e.Filesystem != "ramfs" {
 		return ""
@@ -56,7 +55,7 @@ func warnInMemory(e results.Environment, dir string) string {
 	return fmt.Sprintf("The brokers' data is in memory (%s, on %s), where flushing costs nearly nothing: to measure a disk, name a folder on it with --data.", dir, e.Filesystem)
 }
 
-// How often the disks of the brokers are looked at. Those of an external cluster are asked.
+// Intervals of the disk check. For an external cluster each check is a request to every broker.
 const (
 	diskCheckInterval         = 500 * time.Millisecond
 	externalDiskCheckInterval = 2 * time.Second
@@ -83,8 +82,7 @@ func (r *run) watchDisks(ctx context.Context, cluster profiles.Cluster, cancel c
 	}
 }
 
-// controlOf returns the control that injects faults into the nodes, nil for an external
-// target whose profile has no commands for them.
+// newFaultInjector returns nil for an external target whose profile has no fault commands.
 func (r *run) newFaultInjector(cluster profiles.Cluster) load.FaultInjector {
 	external := r.Profile.Kind == profiles.External
 	if external && len(r.Profile.Nodes) == 0 {
@@ -93,10 +91,10 @@ func (r *run) newFaultInjector(cluster profiles.Cluster) load.FaultInjector {
 	return faultInjector{cluster, external}
 }
 
-// faultInjector makes the faults of a workload.
+// faultInjector adapts a cluster to load.FaultInjector.
 type faultInjector struct {
 	profiles.Cluster
-	external bool // the nodes go on after the run
+	external bool // the nodes outlive the run
 }
 
 func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, error) {
@@ -106,21 +104,21 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 	}
 	return load.Effect{At: effect.At, Over: func(ctx context.Context) error {
 		undoCtx := ctx
-		if c.external { // the run deletes its topics there before it ends
+		if c.external { // the node must be back, so that the run can delete its topics
 			undoCtx = context.WithoutCancel(ctx)
 		}
-		if f.For == 0 { // it is started again at once
+		if f.For == 0 { // a fault without a duration is undone at once
 			return effect.Undo(undoCtx)
 		}
 		err := effect.Wait(ctx)
 		if stopped := faults.Start.Ends(f.Action); ctx.Err() != nil && (c.external || !stopped) {
-			_ = effect.Undo(undoCtx) // what is in flight can be drained only from a broker that goes on
+			_ = effect.Undo(undoCtx) // messages in flight can be drained only from a running broker
 		}
 		return err
 	}}, nil
 }
 
-// faultActions are the faults of a plan, which the target may have to prepare for.
+// faultActions returns the distinct actions of a plan's faults, for which the target may need preparation.
 func faultActions(plan *workloads.Plan) []faults.Action {
 	var all []faults.Action
 	for _, f := range plan.Faults() {
@@ -144,16 +142,15 @@ func checkDriver(name string) error {
 	return nil
 }
 
-// sharedTarget keeps a target up for several runs of different workloads, so that not every one
-// of them has to wait until it has started and is warm. A workload that wants other
-// settings gets a new start.
+// sharedTarget keeps a target running across the runs of several workloads, which saves its start and warm-up.
+// It restarts the target for a workload that needs other settings or faults.
 type sharedTarget struct {
-	running profiles.Cluster // nil: none is up
-	config  string           // what it was started with
+	running profiles.Cluster // nil if none is running
+	config  string           // the overrides and faults that it was started with
 	owner   *dirlock.Lock    // held while the nodes have temporary data
 }
 
-// acquire returns the target that is up, or starts it.
+// acquire returns the running target if it fits opt, and otherwise starts a new one.
 func (h *sharedTarget) acquire(ctx context.Context, r *run, opt profiles.Options) (profiles.Cluster, error) {
 	with := fmt.Sprint(opt.Overrides, opt.Faults)
 	if h.running != nil && h.config == with && h.allNodesRunning() {
@@ -168,24 +165,21 @@ func (h *sharedTarget) acquire(ctx context.Context, r *run, opt profiles.Options
 	return borrowedCluster{up}, nil
 }
 
-// allNodesRunning reports whether all nodes are there.
 func (h *sharedTarget) allNodesRunning() bool {
 	return !slices.ContainsFunc(h.running.Nodes(), func(n profiles.Node) bool { return n.PID == 0 })
 }
 
-// close stops the target.
 func (h *sharedTarget) close(ctx context.Context) {
 	if h.running != nil {
-		_ = h.running.Stop(ctx) // its runs are over and kept
+		_ = h.running.Stop(ctx) // its runs are saved already
 		_ = h.owner.Close()
 	}
 	h.running, h.owner = nil, nil
 }
 
-// borrowedCluster is a target that stays up after a run, unless the run was ended at once.
+// borrowedCluster is a shared target, which a run stops only when it is aborted.
 type borrowedCluster struct{ profiles.Cluster }
 
-// Stop implements profiles.Cluster.
 func (l borrowedCluster) Stop(ctx context.Context) error {
 	if ctx.Err() == nil {
 		return nil
@@ -193,10 +187,10 @@ func (l borrowedCluster) Stop(ctx context.Context) error {
 	return l.Cluster.Stop(ctx)
 }
 
-// exitWatcher passes the first death of a node on to the engine and remembers it.
+// exitWatcher reports the first unexpected exit of a node to both the engine and the run.
 type exitWatcher struct {
-	forward chan profiles.Exit // to the engine
-	seen    chan profiles.Exit // remembered
+	forward chan profiles.Exit // read by the engine
+	seen    chan profiles.Exit // read by firstExit
 }
 
 // watchNodes watches the nodes until ctx ends or the cluster is stopped.
@@ -215,8 +209,7 @@ func watchNodes(ctx context.Context, cluster profiles.Cluster) *exitWatcher {
 	return d
 }
 
-// firstExit returns the first death, waiting for one no longer than grace; nil when
-// there was none.
+// firstExit returns the first exit, or nil if there is none within grace. It returns an exit only once.
 func (d *exitWatcher) firstExit(grace time.Duration) *profiles.Exit {
 	select {
 	case exit := <-d.seen:

@@ -45,7 +45,7 @@ func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
 	return jobs, checkDistinct(jobs)
 }
 
-// variantDir is the name of a series: go-single-wire-flushDiskType=SYNC_FLUSH.
+// variantDir returns the directory name of a variant, such as go-single-wire-flushDiskType=SYNC_FLUSH.
 func variantDir(profile, driver string, sets []string) string {
 	parts := []string{strings.TrimSuffix(filepath.Base(profile), ".yaml"), driver}
 	for _, set := range RedactSets(sets) {
@@ -80,18 +80,18 @@ func checkDistinct(jobs []*Job) error {
 
 // axis is one --vary: a setting, and the values that it takes.
 type axis struct {
-	key    string // as --set takes it
+	key    string // a path of Options.Set
 	values []string
 	// notInWorkload is set for a plain name that is taken for a broker setting because the
 	// workload does not have it. It is the workload's error, which may suggest another name.
 	notInWorkload error
 }
 
-// maxVariants bounds a matrix: a slip of the pen is not to run for a week.
+// maxVariants bounds a matrix, so that a typo does not start a week of runs.
 const maxVariants = 200
 
-// combinations returns the --set flags of every combination of values; one without
-// any where nothing varies.
+// combinations returns the overrides for every combination of values. Without axes there is one empty
+// combination.
 func combinations(all []axis) [][]string {
 	out := [][]string{nil}
 	for _, a := range all {
@@ -106,8 +106,7 @@ func combinations(all []axis) [][]string {
 	return out
 }
 
-// parseAxes reads the --vary flags. A key is what --set takes, or the plain name of a
-// broker's setting.
+// parseAxes parses Matrix.Vary.
 func parseAxes(workload string, set, vary []string) ([]axis, error) {
 	var all []axis
 	variants := 1
@@ -137,7 +136,7 @@ func parseAxes(workload string, set, vary []string) ([]axis, error) {
 	return all, nil
 }
 
-// splitValues splits at the commas that are in no brackets and no quotes.
+// splitValues splits at commas outside brackets and quotes.
 func splitValues(list string) []string {
 	var out []string
 	depth, quote, from := 0, rune(0), 0
@@ -160,10 +159,10 @@ func splitValues(list string) []string {
 	return append(out, strings.TrimSpace(list[from:]))
 }
 
-// newAxis resolves the key of a --vary: a value of the workload, a setting of the target, or else
-// a broker setting by its plain name. Each side checks the latter against its own brokers.
+// newAxis resolves the key of a --vary: a value of the workload, a setting of the target, or else a broker
+// setting by its plain name. Each variant validates the latter against its own brokers.
 func newAxis(workload string, set []string, key string, values []string) (axis, error) {
-	own, err := parseOverrides([]string{key + "=" + values[0]}, true) // which of the sides are, is not known yet
+	own, err := parseOverrides([]string{key + "=" + values[0]}, true) // some variants may be external
 	if err != nil {
 		return axis{}, errors.New(strings.Replace(err.Error(), "--set", "--vary", 1))
 	}

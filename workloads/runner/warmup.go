@@ -15,21 +15,19 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// Nodes in Java are slow until their code is compiled: four brokers on two processors took
-// a minute and a half, in which their median latency fell from a third of a second to half
-// a millisecond. How long that is depends on the machine and on the workload. So before a
-// run they get its load until their compilers are at rest.
+// Java nodes are slow until the JIT has compiled their hot code. Four brokers on two cores took 90 s, in which
+// their median latency fell from 300 ms to 0.5 ms. The time depends on the machine and the workload, so the
+// nodes get the workload's load until their compiler threads are idle.
 const (
 	maxWarmUp         = 5 * time.Minute
 	jitSampleInterval = 5 * time.Second
-	jitIdleShare      = 0.1 // share of a processor that compilers at rest may use
-	jitIdleSamples    = 2   // looks in a row that find them at rest
+	jitIdleShare      = 0.1 // share of one core that idle compilers may use
+	jitIdleSamples    = 2   // consecutive samples that must find them idle
 )
 
 var errWarm = errors.New("the nodes are warm")
 
-// warmUp loads the Java nodes of a cluster until their compilers are at rest. What happens
-// meanwhile is not part of the run.
+// warmUp loads the Java nodes until their JIT compilers are idle. That load is not part of the result.
 func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitWatcher) error {
 	if !r.WarmsUp() {
 		return nil
@@ -68,8 +66,7 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 	return nil
 }
 
-// loadUntilJITIdle runs a load until the compilers of the nodes are at rest, or to its end; then
-// it returns false.
+// loadUntilJITIdle runs a load until the compilers are idle. idle is false if the load ends first.
 func loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Cluster) (idle bool, err error) {
 	warming, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -78,14 +75,14 @@ func loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Clu
 			cancel(errWarm)
 		}
 	}
-	var loaded sync.Once // compilers are at rest before the load, too
+	var loaded sync.Once // the compilers are also idle before the load
 	cfg.Progress = func(results.Snapshot) { loaded.Do(func() { go watch() }) }
 	_, err = load.Run(warming, cfg)
 	return errors.Is(context.Cause(warming), errWarm), err
 }
 
-// awaitJITIdle returns true once compilers have hardly worked for a while, or false when
-// ctx ends. spent is the processor time that they have used so far.
+// awaitJITIdle returns true once the compilers are idle, or false when ctx ends. spent returns their cumulative
+// CPU time.
 func awaitJITIdle(ctx context.Context, spent func() time.Duration, every time.Duration) bool {
 	for consecutive, before := 0, spent(); consecutive < jitIdleSamples; {
 		select {
@@ -104,15 +101,14 @@ func awaitJITIdle(ctx context.Context, spent func() time.Duration, every time.Du
 	return true
 }
 
-// compileTime returns the processor time that the compilers of Java nodes have used. They
-// are threads of their own.
+// compileTime returns the CPU time of the Java nodes' compiler threads.
 func compileTime(nodes []profiles.Node) (total time.Duration) {
 	for _, n := range nodes {
 		if n.Kind != profiles.Java || n.PID == 0 {
 			continue
 		}
 		threads, err := procfs.AllThreads(n.PID)
-		if err != nil { // it has just ended
+		if err != nil { // the process has just exited
 			continue
 		}
 		for _, t := range threads {
