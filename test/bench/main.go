@@ -1,24 +1,16 @@
-// Command bench compares the brokers: Go against Java on one machine, in one
-// run, taking turns. It prints medians and ratios as a table.
+// Command bench compares refbroker with Java's broker on one machine, in interleaved rounds, and prints medians
+// and ratios as a table.
 //
 //	go run ./test/bench                          every row
-//	go run ./test/bench -list                    which rows there are
+//	go run ./test/bench -list                    list the rows
 //	go run ./test/bench -rows 'sync*,pull-cold'  some of them
 //	go run ./test/bench -rounds 5 -turn 10s      longer
-//	go run ./test/bench page -only flashsale     the workloads too, kept and put on the page docs/java.md
+//	go run ./test/bench page -only flashsale     run workloads too, and update docs/java.md
 //
-// Loads are closed loops over the wire driver: every connection keeps a fixed
-// number of requests in flight. A closed loop measures what a broker can do, not
-// what its users would see: that is rmqbench's work.
+// Loads are closed loops over the wire driver: every connection keeps a fixed number of requests in flight.
+// That measures the capacity of a broker, not the latency that its users would see, which rmqbench measures.
 //
-// Files:
-//
-//	rows.go    the rows, as data                 stage.go   setting up, warming, taking turns
-//	target.go  one broker, or the limit that it is compared with
-//	send.go    closed loops of sends             ask.go     closed loops of pulls and look-ups
-//	disk.go    the bare disk, the page cache     life.go    recovery, memory
-//	limit.go   a server that only answers        table.go   the table
-//	standing.go, standing_rows.go, standing_sections.go, standing_page.go   the page
+// The rows for memory and for a cold page cache need Linux.
 package main
 
 import (
@@ -37,13 +29,13 @@ type options struct {
 	rows     string
 	list     bool
 	rounds   int
-	turn     time.Duration
+	duration time.Duration
 	warm     time.Duration
 	java     bool
 	dir      string
 	markdown bool
 
-	others float64 // load of the machine before the run
+	loadBefore float64 // load average before the run
 }
 
 func main() {
@@ -54,7 +46,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	var err error
 	if len(os.Args) > 1 && os.Args[1] == "page" {
-		err = runStanding(ctx, os.Args[2:])
+		err = runPage(ctx, os.Args[2:])
 	} else {
 		err = run(ctx, parse())
 	}
@@ -70,7 +62,7 @@ func parse() options {
 	flag.StringVar(&o.rows, "rows", "*", "which rows, names or patterns separated by commas")
 	flag.BoolVar(&o.list, "list", false, "list the rows and end")
 	flag.IntVar(&o.rounds, "rounds", 3, "how often each broker takes its turn at each row")
-	flag.DurationVar(&o.turn, "turn", 3*time.Second, "measured time of one turn, where a row has no end of its own")
+	flag.DurationVar(&o.duration, "turn", 3*time.Second, "measured time of one turn, where a row has no end of its own")
 	flag.DurationVar(&o.warm, "warm", 20*time.Second, "load on the Java broker before its first turn, for the JIT")
 	flag.BoolVar(&o.java, "java", true, "compare with the Java broker")
 	flag.StringVar(&o.dir, "dir", "", "folder for the brokers' data, on the disk to be measured (default: the temporary one)")
@@ -96,10 +88,10 @@ func run(ctx context.Context, o options) error {
 	defer os.RemoveAll(b.dir) //nolint:errcheck // temporary
 	var lines []line
 	for i := range chosen {
-		more, err := b.stage(ctx, &chosen[i])
+		more, err := b.runStage(ctx, &chosen[i])
 		lines = append(lines, more...)
 		if err != nil {
-			printTable(os.Stdout, o, lines) // what was measured is not lost
+			printTable(os.Stdout, o, lines) // the rows measured so far
 			return fmt.Errorf("%s: %w", chosen[i].name, err)
 		}
 	}

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// unit is what a row's figures are in.
+// unit is the unit of a row's values.
 type unit struct {
 	name   string
-	lower  bool // the lower, the better
+	lower  bool // lower is better
 	digits int  // after the decimal point
 }
 
@@ -26,12 +26,12 @@ var (
 	micros    = unit{name: "µs", lower: true}
 )
 
-// sample is what one target did in one turn at a row.
+// sample is one measurement of one target at one row.
 type sample struct {
 	value    float64
 	p50, p99 time.Duration // of one request; 0: the row has none
-	refused  int64         // requests refused with SYSTEM_BUSY, which are made again
-	note     string        // what the reader of the table has to know
+	rejected int64         // requests rejected with SYSTEM_BUSY, which are retried
+	note     string        // shown in the table
 }
 
 // row is one line of the table.
@@ -39,25 +39,24 @@ type row struct {
 	name    string // for -rows
 	title   string
 	unit    unit
-	limited bool // the stage's limit takes turns at it, too
+	limited bool // the stage's limit is measured too
 	measure func(ctx context.Context, b *bench, t *target, round int) (sample, error)
 }
 
-// stage is a way to set the brokers up. Its rows take turns on the same
-// processes, or start them themselves.
+// stage is one setup of the brokers. Its rows share the broker processes, or start their own.
 type stage struct {
 	name     string
 	settings map[string]string // of both brokers, besides the defaults
 	limit    func(ctx context.Context, b *bench) (*target, error)
-	prepare  func(ctx context.Context, b *bench, t *target) error // once a broker, before its first turn
+	prepare  func(ctx context.Context, b *bench, t *target) error // called once for each broker, before the first round
 	rows     []row
 }
 
-// sends is a row of sends.
-func sends(name, title string, l load) row {
+// sendRow returns a row that measures sends.
+func sendRow(name, title string, l load) row {
 	return row{name: name, title: title, unit: perSecond, limited: true,
 		measure: func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-			return t.drive(ctx, l, b.turn)
+			return t.measureSends(ctx, l, b.duration)
 		}}
 }
 
@@ -67,52 +66,52 @@ var stages = []stage{
 		rows: []row{{name: "boot", title: "start to `boot success`, empty store", unit: millis, measure: measureBoot}},
 	},
 	{
-		name: "sync", settings: map[string]string{"flushDiskType": "SYNC_FLUSH"}, limit: bareDisk, prepare: warmSends,
+		name: "sync", settings: map[string]string{"flushDiskType": "SYNC_FLUSH"}, limit: bareDisk, prepare: warmUpSends,
 		rows: []row{
-			sends("sync-1", "SYNC_FLUSH, 1 KiB, 1 in flight", load{shape{1, 1}, 1024, 0}),
-			sends("sync-16", "SYNC_FLUSH, 1 KiB, 16 in flight", load{shape{16, 1}, 1024, 0}),
-			sends("sync-256", "SYNC_FLUSH, 1 KiB, 256 in flight", load{shape{8, 32}, 1024, 0}),
+			sendRow("sync-1", "SYNC_FLUSH, 1 KiB, 1 in flight", load{shape{1, 1}, 1024, 0}),
+			sendRow("sync-16", "SYNC_FLUSH, 1 KiB, 16 in flight", load{shape{16, 1}, 1024, 0}),
+			sendRow("sync-256", "SYNC_FLUSH, 1 KiB, 256 in flight", load{shape{8, 32}, 1024, 0}),
 		},
 	},
 	{
-		name: "async", settings: map[string]string{"flushDiskType": "ASYNC_FLUSH"}, limit: startLimit, prepare: warmSends,
+		name: "async", settings: map[string]string{"flushDiskType": "ASYNC_FLUSH"}, limit: startLimit, prepare: warmUpSends,
 		rows: []row{
-			sends("async-1", "ASYNC_FLUSH, 1 KiB, 1 in flight", load{shape{1, 1}, 1024, 0}),
-			sends("async-16", "ASYNC_FLUSH, 1 KiB, 16 in flight", load{shape{16, 1}, 1024, 0}),
-			sends("async-256", "ASYNC_FLUSH, 1 KiB, 256 in flight", load{shape{8, 32}, 1024, 0}),
-			sends("async-128B", "ASYNC_FLUSH, 128 B, 256 in flight", load{shape{8, 32}, 128, 0}),
-			sends("async-16K", "ASYNC_FLUSH, 16 KiB, 256 in flight", load{shape{8, 32}, 16 << 10, 0}),
-			sends("batch", "ASYNC_FLUSH, batches of 32 × 128 B, 32 in flight", load{shape{8, 4}, 128, 32}),
+			sendRow("async-1", "ASYNC_FLUSH, 1 KiB, 1 in flight", load{shape{1, 1}, 1024, 0}),
+			sendRow("async-16", "ASYNC_FLUSH, 1 KiB, 16 in flight", load{shape{16, 1}, 1024, 0}),
+			sendRow("async-256", "ASYNC_FLUSH, 1 KiB, 256 in flight", load{shape{8, 32}, 1024, 0}),
+			sendRow("async-128B", "ASYNC_FLUSH, 128 B, 256 in flight", load{shape{8, 32}, 128, 0}),
+			sendRow("async-16K", "ASYNC_FLUSH, 16 KiB, 256 in flight", load{shape{8, 32}, 16 << 10, 0}),
+			sendRow("batch", "ASYNC_FLUSH, batches of 32 × 128 B, 32 in flight", load{shape{8, 4}, 128, 32}),
 		},
 	},
 	{
-		// Files of 64 MiB, because a start reads the last three of them.
+		// Files of 64 MiB, because recovery reads the last three at startup.
 		name: "backlog", settings: map[string]string{"mappedFileSizeCommitLog": fmt.Sprint(64 << 20)}, prepare: prepareBacklog,
 		rows: []row{
 			{name: "pull-cold", title: "pull of a cold backlog, 1 KiB, 8 queues", unit: perSecond, measure: pullCold},
 			{name: "pull-warm", title: "pull of a warm backlog, 1 KiB, 8 queues", unit: perSecond, measure: pullWarm},
-			{name: "lookup", title: "look-up by key, 8 at once", unit: queries, measure: lookUp},
+			{name: "lookup", title: "look-up by key, 8 at once", unit: queries, measure: measureLookup},
 		},
 	},
 	{
 		name: "recovery", prepare: prepareRecovery,
 		rows: []row{
-			{name: "recovery", title: "recovery after kill -9 of 1 GiB, start to readable", unit: gigabytes, measure: recovery},
-			{name: "recovery-net", title: "… an empty broker's start taken off", unit: gigabytes, measure: recoveryNet},
+			{name: "recovery", title: "recovery after kill -9 of 1 GiB, start to readable", unit: gigabytes, measure: measureRecovery},
+			{name: "recovery-net", title: "… an empty broker's start taken off", unit: gigabytes, measure: measureNetRecovery},
 		},
 	},
 	{
 		name: "million",
 		rows: []row{
-			{name: "million-anon", title: "own memory (RssAnon) at 1,000,000 messages", unit: megabytes, measure: ownMemory(fillMillion)},
-			{name: "million-file", title: "mapped files (RssFile) at 1,000,000 messages", unit: megabytes, measure: mappedMemory},
+			{name: "million-anon", title: "own memory (RssAnon) at 1,000,000 messages", unit: megabytes, measure: measureAnonRSS(fillMillion)},
+			{name: "million-file", title: "mapped files (RssFile) at 1,000,000 messages", unit: megabytes, measure: measureFileRSS},
 		},
 	},
 	{
 		name: "queues",
 		rows: []row{
-			{name: "queues-anon", title: "own memory (RssAnon) at 5,000 queues", unit: megabytes, measure: ownMemory(fillQueues)},
-			{name: "queues-file", title: "mapped files (RssFile) at 5,000 queues", unit: megabytes, measure: mappedMemory},
+			{name: "queues-anon", title: "own memory (RssAnon) at 5,000 queues", unit: megabytes, measure: measureAnonRSS(fillQueues)},
+			{name: "queues-file", title: "mapped files (RssFile) at 5,000 queues", unit: megabytes, measure: measureFileRSS},
 		},
 	},
 }

@@ -15,7 +15,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// shape is how much is in flight: on how many connections, and how much on each.
+// shape is the concurrency: the number of connections, and of requests in flight on each.
 type shape struct{ conns, window int }
 
 // load is what is sent.
@@ -25,18 +25,17 @@ type load struct {
 	batch int // messages of a batch; 0: one by one
 }
 
-// messages is how many messages one send is.
+// messages returns the number of messages in one send.
 func (l load) messages() int64 { return int64(max(1, l.batch)) }
 
-// warmLoad is what brokers are warmed with.
-var warmLoad = load{shape{8, 32}, 1024, 0}
+// warmUpLoad warms up the brokers.
+var warmUpLoad = load{shape{8, 32}, 1024, 0}
 
-// leadIn is driven before the measured time, and not counted.
+// leadIn is the time for which a load runs before it is measured.
 const leadIn = 500 * time.Millisecond
 
-// worker is one producer with a window of messages that are sent again as soon
-// as they are answered. Its fields are touched by Done only, which the driver
-// calls from the one reader of the producer's connection.
+// worker is one producer with a window of messages, each of which is sent again as soon as its response
+// arrives. Only done touches its fields, which the driver calls from the connection's reader.
 type worker struct {
 	producer driver.Producer
 	hist     *hdrhistogram.Histogram
@@ -45,10 +44,10 @@ type worker struct {
 	failed   atomic.Int64
 	lastErr  atomic.Pointer[driver.Result]
 	phase    *atomic.Int32
-	left     chan struct{} // a message ended for good
+	finished chan struct{} // receives when a message of the window stops circulating
 }
 
-// Phases of a turn.
+// Phases of a measurement.
 const (
 	leading int32 = iota
 	measuring
@@ -60,7 +59,7 @@ func newHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1000, int6
 func (w *worker) done(m *driver.Message, r driver.Result) {
 	phase := w.phase.Load()
 	switch {
-	case r.Outcome == driver.Busy: // flow control: Java's broker does it to those that wait over 200 ms
+	case r.Outcome == driver.Busy: // flow control: Java's broker rejects sends that wait over 200 ms
 		w.busy++
 	case r.Outcome != driver.Acked:
 		w.failed.Add(1)
@@ -71,37 +70,37 @@ func (w *worker) done(m *driver.Message, r driver.Result) {
 		w.hist.RecordValue(int64(time.Since(m.Called))) //nolint:errcheck // a minute is more than any send may take
 	}
 	if phase == ending {
-		w.left <- struct{}{}
+		w.finished <- struct{}{}
 		return
 	}
 	m.Called = time.Now()
 	w.producer.Send(m)
 }
 
-// drive runs one turn of a load, or what the limit does in its place.
-func (t *target) drive(ctx context.Context, l load, length time.Duration) (sample, error) {
-	if t.other != nil {
-		return t.other(ctx, l, length)
+// measureSends measures a load, or the limit's equivalent of it.
+func (t *target) measureSends(ctx context.Context, l load, length time.Duration) (sample, error) {
+	if t.measureLimit != nil {
+		return t.measureLimit(ctx, l, length)
 	}
 	var phase atomic.Int32
-	workers, err := t.workers(ctx, l, &phase)
+	workers, err := t.startWorkers(ctx, l, &phase)
 	if err == nil {
-		err = wait(ctx, leadIn)
+		err = sleep(ctx, leadIn)
 	}
 	phase.Store(measuring)
 	began := time.Now()
 	if err == nil {
-		err = wait(ctx, length)
+		err = sleep(ctx, length)
 	}
 	phase.Store(ending)
 	took := time.Since(began)
 	return collect(workers, l, took, err)
 }
 
-func (t *target) workers(ctx context.Context, l load, phase *atomic.Int32) ([]*worker, error) {
+func (t *target) startWorkers(ctx context.Context, l load, phase *atomic.Int32) ([]*worker, error) {
 	var workers []*worker
 	for i := range l.conns {
-		w := &worker{hist: newHistogram(), phase: phase, left: make(chan struct{}, l.window)}
+		w := &worker{hist: newHistogram(), phase: phase, finished: make(chan struct{}, l.window)}
 		p, err := t.producer(ctx, fmt.Sprint("bench-", i), benchTopic, l.window, w.done)
 		if err != nil {
 			return workers, err
@@ -130,8 +129,7 @@ func (l load) message() *driver.Message {
 	return m
 }
 
-// batchOf is a batch of n messages with the same body, each with the key of
-// its number unless key is nil.
+// batchOf returns a batch of n messages with the same body, and with keys unless key is nil.
 func batchOf(body []byte, n int, key func(i int) string) []driver.Item {
 	batch := make([]driver.Item, n)
 	for i := range batch {
@@ -149,7 +147,7 @@ func collect(workers []*worker, l load, took time.Duration, err error) (sample, 
 	var acked int64
 	for _, w := range workers {
 		for range l.window {
-			<-w.left
+			<-w.finished
 		}
 		err = errors.Join(err, w.producer.Close(context.Background()))
 		if last := w.lastErr.Load(); last != nil {
@@ -157,7 +155,7 @@ func collect(workers []*worker, l load, took time.Duration, err error) (sample, 
 		}
 		total.Merge(w.hist)
 		acked += w.acked
-		s.refused += w.busy
+		s.rejected += w.busy
 	}
 	s.value = float64(acked*l.messages()) / took.Seconds()
 	s.setLatency(total)
@@ -169,28 +167,27 @@ func (s *sample) setLatency(h *hdrhistogram.Histogram) {
 	s.p99 = time.Duration(results.ValueAtPercentile(h, 99)).Round(time.Microsecond)
 }
 
-// warmSends starts the broker and has it warm: Java's JIT needs it.
-func warmSends(ctx context.Context, b *bench, t *target) error {
+// warmUpSends starts the broker and warms it up, for Java's JIT compiler.
+func warmUpSends(ctx context.Context, b *bench, t *target) error {
 	if err := t.start(ctx); err != nil {
 		return err
 	}
-	if err := t.topic(ctx, benchTopic, benchQueues); err != nil {
+	if err := t.createTopic(ctx, benchTopic, benchQueues); err != nil {
 		return err
 	}
-	_, err := t.drive(ctx, warmLoad, b.warmth(t))
+	_, err := t.measureSends(ctx, warmUpLoad, b.warmUpTime(t))
 	return err
 }
 
-// warmth is how long a target is warmed: Go needs no more than its files made.
-func (b *bench) warmth(t *target) time.Duration {
+// warmUpTime returns how long a target is warmed up. Go only needs to create its files.
+func (b *bench) warmUpTime(t *target) time.Duration {
 	if t.name == "java" {
 		return b.warm
 	}
 	return min(b.warm, 2*time.Second)
 }
 
-// fill sends so many messages in batches, with keys or without, and returns when
-// all of them can be read. Which queue a batch goes to goes round.
+// fill sends messages in batches, round robin over the queues, and returns when all are readable.
 func (t *target) fill(ctx context.Context, topic string, messages int64, size int, keys bool) error {
 	const window, batch = 16, 32
 	free := make(chan *driver.Message, window)
@@ -200,7 +197,7 @@ func (t *target) fill(ctx context.Context, topic string, messages int64, size in
 		case driver.Acked:
 			free <- m
 		case driver.Busy:
-			m.Sequence = -m.Sequence - 1 // again
+			m.Sequence = -m.Sequence - 1 // marks it for a retry
 			free <- m
 		default:
 			failed <- r
@@ -243,7 +240,7 @@ func (t *target) fill(ctx context.Context, topic string, messages int64, size in
 			p.Send(m)
 		}
 	}
-	return t.readable(ctx, topic, benchQueues, messages)
+	return t.awaitReadable(ctx, topic, benchQueues, messages)
 }
 
 func keyOf(i int64) string { return "k" + strconv.FormatInt(i, 36) }

@@ -13,35 +13,35 @@ import (
 // bench is one run.
 type bench struct {
 	options
-	dir string // for everything that is written, and refbroker
+	dir string // for all data, and the refbroker binary
 }
 
-// newBench makes the folder, and builds refbroker in it: this program, started again as a
-// broker, would have the benchmark's memory beside the broker's.
+// newBench creates the directory and builds refbroker in it. Running this program as the broker would add the
+// benchmark's memory to the broker's.
 func newBench(ctx context.Context, o options) (*bench, error) {
-	o.others = loadAverage()
+	o.loadBefore = loadAverage()
 	dir, err := os.MkdirTemp(o.dir, "bench-")
 	if err != nil {
 		return nil, fmt.Errorf("a folder for the brokers' data: %w; give one with -dir", err)
 	}
-	if said, err := exec.CommandContext(ctx, "go", "build", "-o", dir, "rmqbench/cmd/refbroker").CombinedOutput(); err != nil {
-		return nil, errors.Join(fmt.Errorf("building refbroker: %w\n%s", err, said), os.RemoveAll(dir))
+	if output, err := exec.CommandContext(ctx, "go", "build", "-o", dir, "rmqbench/cmd/refbroker").CombinedOutput(); err != nil {
+		return nil, errors.Join(fmt.Errorf("building refbroker: %w\n%s", err, output), os.RemoveAll(dir))
 	}
 	return &bench{options: o, dir: dir}, nil
 }
 
-// line is what came out of a row: the samples of each target, by its name.
+// line is the result of a row: the samples of each target, by name.
 type line struct {
 	row     row
 	samples map[string][]sample
 }
 
-// limitName is the target that brokers are compared with.
+// limitName is the name of the target that shows the upper limit of the machine.
 const limitName = "limit"
 
-// stage sets the brokers up, has them take turns at its rows and puts them away.
-func (b *bench) stage(ctx context.Context, s *stage) (lines []line, err error) {
-	targets, err := b.targets(ctx, s)
+// runStage sets up the brokers, measures all rounds of the stage's rows, and removes the brokers.
+func (b *bench) runStage(ctx context.Context, s *stage) (lines []line, err error) {
+	targets, err := b.prepareTargets(ctx, s)
 	defer func() {
 		for _, t := range targets {
 			t.remove()
@@ -55,7 +55,7 @@ func (b *bench) stage(ctx context.Context, s *stage) (lines []line, err error) {
 	}
 	for round := range b.rounds {
 		for i := range lines {
-			if err := b.takeTurns(ctx, &lines[i], targets, round); err != nil {
+			if err := b.measureRound(ctx, &lines[i], targets, round); err != nil {
 				return lines, err
 			}
 		}
@@ -63,9 +63,9 @@ func (b *bench) stage(ctx context.Context, s *stage) (lines []line, err error) {
 	return lines, nil
 }
 
-// targets prepares the brokers of a stage, and its limit. What was started is
-// returned with an error too, to be removed.
-func (b *bench) targets(ctx context.Context, s *stage) ([]*target, error) {
+// prepareTargets prepares the brokers and the limit of a stage. With an error it also returns those that the
+// caller must remove.
+func (b *bench) prepareTargets(ctx context.Context, s *stage) ([]*target, error) {
 	names := []string{"go"}
 	if b.java {
 		names = append(names, "java")
@@ -92,9 +92,9 @@ func (b *bench) targets(ctx context.Context, s *stage) ([]*target, error) {
 	return append(targets, t), nil
 }
 
-// takeTurns has every target measured once at a row, forwards in even rounds and
-// backwards in odd ones, so that a drift of the machine hits all alike.
-func (b *bench) takeTurns(ctx context.Context, l *line, targets []*target, round int) error {
+// measureRound measures every target once at a row, in reverse order in odd rounds, so that drift of the
+// machine affects all alike.
+func (b *bench) measureRound(ctx context.Context, l *line, targets []*target, round int) error {
 	for i := range targets {
 		t := targets[i]
 		if round%2 == 1 {
@@ -108,13 +108,13 @@ func (b *bench) takeTurns(ctx context.Context, l *line, targets []*target, round
 			return fmt.Errorf("%s at %s: %w", t.name, l.row.name, err)
 		}
 		fmt.Fprintf(os.Stderr, "round %d  %-13s %-5s %12s %-9s  p50 %-8s p99 %-8s %s\n", round+1, l.row.name, t.name,
-			number(s.value, l.row.unit.digits), l.row.unit.name, short(s.p50), short(s.p99), s.note)
+			formatNumber(s.value, l.row.unit.digits), l.row.unit.name, formatLatency(s.p50), formatLatency(s.p99), s.note)
 		l.samples[t.name] = append(l.samples[t.name], s)
 	}
 	return nil
 }
 
-func wait(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -123,18 +123,18 @@ func wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// until repeats f until it says that it is done.
-func until(ctx context.Context, patience time.Duration, f func() (done bool, err error)) error {
-	for end := time.Now().Add(patience); ; {
+// retryUntil repeats f until it is done, or the timeout expires.
+func retryUntil(ctx context.Context, timeout time.Duration, f func() (done bool, err error)) error {
+	for end := time.Now().Add(timeout); ; {
 		done, err := f()
 		if done {
 			return nil
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("not within %s: %w", patience, err)
+			return fmt.Errorf("not within %s: %w", timeout, err)
 		}
-		if over := wait(ctx, 5*time.Millisecond); over != nil {
-			return over
+		if stopErr := sleep(ctx, 5*time.Millisecond); stopErr != nil {
+			return stopErr
 		}
 	}
 }

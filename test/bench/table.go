@@ -42,10 +42,10 @@ func (l *line) p99(target string) time.Duration {
 	return median(each(l.samples[target], func(s sample) time.Duration { return s.p99 }))
 }
 
-// headings of the table; the last is text, the first too.
+// headings are the columns of the table.
 var headings = []string{"row", "Go", "Java", "", "Go / Java", "p50", "p99", "Go / limit", "note"}
 
-// cells are a line as text.
+// cells formats a line.
 func (l *line) cells() []string {
 	u := l.row.unit
 	return []string{
@@ -58,10 +58,10 @@ func (l *line) cell(target string) string {
 	if len(l.samples[target]) == 0 {
 		return ""
 	}
-	return number(l.value(target), l.row.unit.digits)
+	return formatNumber(l.value(target), l.row.unit.digits)
 }
 
-// note says where Go is not ahead, and what else the reader has to know.
+// note says if Go is not ahead, and adds the notes of the samples.
 func (l *line) note() string {
 	var notes []string
 	g, j := l.value("go"), l.value("java")
@@ -69,19 +69,19 @@ func (l *line) note() string {
 		notes = append(notes, "behind")
 	}
 	for _, name := range []string{"go", "java"} {
-		var refused int64
-		said, off := "", math.Inf(1)
+		var rejected int64
+		output, off := "", math.Inf(1)
 		for _, s := range l.samples[name] {
-			refused += s.refused
-			if d := math.Abs(s.value - l.value(name)); d < off || s.note != "" && said == "" {
-				said, off = s.note, d // of the turn that the table shows
+			rejected += s.rejected
+			if d := math.Abs(s.value - l.value(name)); d < off || s.note != "" && output == "" {
+				output, off = s.note, d // of the sample nearest to the median
 			}
 		}
-		if refused > 0 {
-			notes = append(notes, fmt.Sprintf("%s refused %d", name, refused))
+		if rejected > 0 {
+			notes = append(notes, fmt.Sprintf("%s refused %d", name, rejected))
 		}
-		if said != "" {
-			notes = append(notes, name+" "+said)
+		if output != "" {
+			notes = append(notes, name+" "+output)
 		}
 	}
 	return strings.Join(notes, "; ")
@@ -102,13 +102,13 @@ func pair(a, b time.Duration) string {
 	case a == 0 && b == 0:
 		return ""
 	case b == 0:
-		return short(a)
+		return formatLatency(a)
 	}
-	return short(a) + " / " + short(b)
+	return formatLatency(a) + " / " + formatLatency(b)
 }
 
-// short writes a duration with three digits.
-func short(d time.Duration) string {
+// formatLatency formats a duration in µs or ms.
+func formatLatency(d time.Duration) string {
 	switch {
 	case d == 0:
 		return ""
@@ -118,8 +118,8 @@ func short(d time.Duration) string {
 	return strconv.FormatFloat(float64(d)/1e6, 'f', 1, 64) + " ms"
 }
 
-// number writes a figure with its thousands apart.
-func number(v float64, digits int) string {
+// formatNumber formats a number with thousands separators.
+func formatNumber(v float64, digits int) string {
 	s := strconv.FormatFloat(v, 'f', digits, 64)
 	whole, rest, _ := strings.Cut(s, ".")
 	for i := len(whole) - 3; i > 0; i -= 3 {
@@ -131,10 +131,10 @@ func number(v float64, digits int) string {
 	return whole
 }
 
-// quiet is the load a processor up to which a machine is taken to be quiet.
-const quiet = 0.3
+// quietLoad is the load average per CPU up to which a machine counts as quiet.
+const quietLoad = 0.3
 
-// loadAverage returns the kernel's, of the last minute.
+// loadAverage returns the load average of the last minute, or 0 if it is not available.
 func loadAverage() float64 {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -150,9 +150,9 @@ func printTable(w io.Writer, o options, lines []line) {
 	for i := range lines {
 		rows = append(rows, lines[i].cells())
 	}
-	fmt.Fprintf(w, "\nMedians of %d turns of %s, Go and Java in turns on one machine; p50, p99: Go / Java.\n", o.rounds, o.turn)
-	if o.others > quiet*float64(runtime.NumCPU()) {
-		fmt.Fprintf(w, "The machine was not quiet: a load of %.1f on %d processors before the first turn.\n", o.others, runtime.NumCPU())
+	fmt.Fprintf(w, "\nMedians of %d turns of %s, Go and Java in turns on one machine; p50, p99: Go / Java.\n", o.rounds, o.duration)
+	if o.loadBefore > quietLoad*float64(runtime.NumCPU()) {
+		fmt.Fprintf(w, "The machine was not quiet: a load of %.1f on %d processors before the first turn.\n", o.loadBefore, runtime.NumCPU())
 	}
 	if o.java {
 		fmt.Fprintf(w, "The Java broker (heap 2 GiB) was under load for %s first, because of its JIT; recovery, boot and memory are of fresh processes.\n", o.warm)
@@ -174,7 +174,7 @@ func printMarkdown(w io.Writer, rows [][]string) {
 	}
 }
 
-// printText prints the columns under each other; figures stand at the right.
+// printText prints aligned columns, with numbers on the right.
 func printText(w io.Writer, rows [][]string) {
 	width := make([]int, len(headings))
 	for _, cells := range rows {

@@ -11,7 +11,7 @@ func TestTable(t *testing.T) {
 	t.Parallel()
 	of := func(values ...float64) (all []sample) {
 		for _, v := range values {
-			all = append(all, sample{value: v, p50: time.Duration(v) * time.Microsecond, refused: 1})
+			all = append(all, sample{value: v, p50: time.Duration(v) * time.Microsecond, rejected: 1})
 		}
 		return all
 	}

@@ -24,22 +24,22 @@ const (
 
 // target is one broker, or the limit.
 type target struct {
-	name     string
-	dir      string // its data
-	node     string // the program of Go's nodes
-	settings map[string]string
-	cluster  profiles.Cluster // nil while it does not run
-	broker   profiles.Node
-	driver   driver.Driver
-	admin    *wire.Admin
-	client   *remoting.Client // for questions beside the load
-	other    func(ctx context.Context, l load, length time.Duration) (sample, error)
-	end      func() // of the limit
+	name         string
+	dir          string // its data
+	node         string // the refbroker binary
+	settings     map[string]string
+	cluster      profiles.Cluster // nil while it is stopped
+	broker       profiles.Node
+	driver       driver.Driver
+	admin        *wire.Admin
+	client       *remoting.Client // for administrative requests
+	measureLimit func(ctx context.Context, l load, length time.Duration) (sample, error)
+	stopLimit    func() // stops the limit
 
-	history history
+	recovery recoveryState
 }
 
-// start starts the broker and its name server on the target's folder.
+// start starts the broker and its name server on the target's directory.
 func (t *target) start(ctx context.Context) error {
 	p, err := profiles.Load(t.name + "-single")
 	if err != nil {
@@ -47,7 +47,7 @@ func (t *target) start(ctx context.Context) error {
 	}
 	t.cluster, err = p.Start(ctx, profiles.Options{
 		Command: []string{t.node}, Data: t.dir, Overrides: t.settings,
-		Notice: func(string) {}, // the bench says itself that Java is warmed
+		Notice: func(string) {}, // the table mentions the warm-up
 	})
 	if err != nil {
 		return err
@@ -69,10 +69,10 @@ func (t *target) connect(names []string) (err error) {
 	return err
 }
 
-// stopTimeout bounds a clean stop, which writes out what a broker holds.
+// stopTimeout bounds a graceful shutdown, which flushes the broker's data.
 const stopTimeout = 60 * time.Second
 
-// stop stops the broker in order. Its data stays.
+// stop stops the broker gracefully, and keeps its data.
 func (t *target) stop() error {
 	if t.client != nil {
 		t.client.Close()
@@ -83,14 +83,14 @@ func (t *target) stop() error {
 	if t.cluster == nil {
 		return nil
 	}
-	over, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	stopErr, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
-	err := t.cluster.Stop(over)
+	err := t.cluster.Stop(stopErr)
 	t.cluster = nil
 	return err
 }
 
-// kill ends the broker with SIGKILL. Its data stays.
+// kill ends the broker with SIGKILL, and keeps its data.
 func (t *target) kill() error {
 	if err := syscall.Kill(t.broker.PID, syscall.SIGKILL); err != nil {
 		return fmt.Errorf("killing the broker: %w", err)
@@ -98,24 +98,23 @@ func (t *target) kill() error {
 	return t.stop()
 }
 
-// remove puts the target away, with its data.
+// remove stops the target and deletes its data.
 func (t *target) remove() {
 	t.stop() //nolint:errcheck // the stage is over
-	if t.end != nil {
-		t.end()
+	if t.stopLimit != nil {
+		t.stopLimit()
 	}
 	if t.dir != "" {
 		os.RemoveAll(t.dir) //nolint:errcheck // it lies in a temporary folder
 	}
 }
 
-// patience is how long a broker may take to register with its name server, or to
-// show what it has: Java's takes a while.
-const patience = 60 * time.Second
+// readyTimeout is how long a broker may take to register with its name server, or to dispatch its messages.
+const readyTimeout = 60 * time.Second
 
-// topic makes a topic.
-func (t *target) topic(ctx context.Context, name string, queues int) error {
-	return until(ctx, patience, func() (bool, error) {
+// createTopic creates a topic, retrying until the broker has registered.
+func (t *target) createTopic(ctx context.Context, name string, queues int) error {
+	return retryUntil(ctx, readyTimeout, func() (bool, error) {
 		_, err := t.admin.CreateTopic(ctx, name, queues)
 		return !errors.Is(err, driver.ErrNoBroker), err
 	})
@@ -149,9 +148,9 @@ func (t *target) ends(ctx context.Context, topic string, queues int) (ends []int
 	return ends, sum, nil
 }
 
-// readable waits until a topic shows so many messages.
-func (t *target) readable(ctx context.Context, topic string, queues int, messages int64) error {
-	err := until(ctx, patience, func() (bool, error) {
+// awaitReadable waits until the queues of a topic hold this many messages.
+func (t *target) awaitReadable(ctx context.Context, topic string, queues int, messages int64) error {
+	err := retryUntil(ctx, readyTimeout, func() (bool, error) {
 		_, sum, err := t.ends(ctx, topic, queues)
 		return err == nil && sum == messages, errors.Join(err, fmt.Errorf("%d of %d messages", sum, messages))
 	})

@@ -16,8 +16,8 @@ import (
 
 const goTopic = "capture-go"
 
-// talkClientGo sends, consumes and asks with the official Go client.
-func (s *session) talkClientGo(ctx context.Context) error {
+// runClientGo sends, consumes and queries with the official Go client.
+func (s *session) runClientGo(ctx context.Context) error {
 	if err := s.goAdmin(ctx); err != nil {
 		return fmt.Errorf("admin: %w", err)
 	}
@@ -44,7 +44,7 @@ func (s *session) goAdmin(ctx context.Context) error {
 	if _, err := a.FetchAllTopicList(ctx); err != nil {
 		return err
 	}
-	if s.encoding == "JSON" { // it cannot read the other kind of answer in time
+	if s.encoding == "JSON" { // client-go cannot decode the binary response in time
 		_, err = a.GetAllSubscriptionGroup(ctx, s.broker, 3*time.Second)
 	}
 	return err
@@ -77,7 +77,7 @@ func (s *session) goProduce(ctx context.Context) error {
 	return p.SendOneWay(ctx, primitive.NewMessage(goTopic, []byte("one way")))
 }
 
-// goConsume takes messages until it has some and one of them was sent back.
+// goConsume consumes a few messages, and sends one back for a retry.
 func (s *session) goConsume(ctx context.Context, orderly bool) error {
 	c, err := rocketmq.NewPushConsumer(consumer.WithNameServer([]string{s.namesrv}),
 		consumer.WithGroupName(fmt.Sprintf("capture-go-%v", orderly)), consumer.WithConsumerOrder(orderly),

@@ -1,15 +1,12 @@
-// Command capture records golden frames of RocketMQ's remoting protocol: it starts a
-// Java name server and broker, puts a proxy that splits frames before each, lets
-// the Java client, mqadmin, client-go and itself talk through them, and writes
-// one frame of each kind that passed to the test data of package protocol.
+// Command capture records golden frames of RocketMQ's remoting protocol. It starts a Java name server and
+// broker, each behind a recording proxy, sends traffic from the Java client, mqadmin, client-go and itself, and
+// writes one frame of each kind to the test data of package protocol.
 //
 //	go run ./test/capture [-out refbroker/protocol/testdata/golden] [-log FILE]
 //
-// The jars come from where profile java-single has them. It needs Java 17
-// or later. Everything runs on loopback: the broker
-// listens on 127.0.0.1 and says 127.0.0.2, where the proxy is, so that clients
-// that ask the name server for it come through the proxy too. It takes about
-// five minutes.
+// It uses the same jars as the profile java-single, needs Java 17 or later, and takes about five minutes. The
+// broker listens on 127.0.0.1 and advertises 127.0.0.2, where its proxy is, so that clients which look it up go
+// through the proxy too. On macOS that address has to be added to lo0 first.
 package main
 
 import (
@@ -43,7 +40,7 @@ func main() {
 // capture runs one session with each header encoding of the Java side and
 // writes what it recorded.
 func capture(ctx context.Context, logFile, out string) error {
-	peer, err := javadist.Find(ctx)
+	dist, err := javadist.Find(ctx)
 	if err != nil {
 		return err
 	}
@@ -63,7 +60,7 @@ func capture(ctx context.Context, logFile, out string) error {
 		{encoding: "ROCKETMQ", settings: "enabledAppendPropCRC=true\nforceRegister=false\nuseServerSideResetOffset=false\n"},
 	}
 	for _, s := range sessions {
-		s.peer, s.work, s.log, s.rec = peer, filepath.Join(work, s.encoding), log, rec
+		s.dist, s.work, s.log, s.rec = dist, filepath.Join(work, s.encoding), log, rec
 		if err := s.run(ctx); err != nil {
 			return fmt.Errorf("session with %s headers: %w", s.encoding, err)
 		}

@@ -17,9 +17,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-const maxKeptSize = 128 << 10 // bytes of a frame worth keeping
+const maxKeptSize = 128 << 10 // bytes; larger frames are not recorded
 
-// maxKept is how many frames of a kind are kept: more where messages are in them.
+// maxKept returns how many frames of a kind are kept: more if they carry messages.
 func maxKept(g golden) int {
 	switch g.Request {
 	case protocol.CodeSendMessage, protocol.CodeSendMessageV2, protocol.CodePullMessage, protocol.CodeHeartBeat:
@@ -28,8 +28,7 @@ func maxKept(g golden) int {
 	return 1
 }
 
-// sender makes one sender of all that share their code: what the Java client
-// and mqadmin send has one form.
+// sender maps the Java client and mqadmin to one name, because they share their encoder.
 func sender(name string) string {
 	if strings.HasPrefix(name, "java client") || name == "mqadmin" {
 		return "java"
@@ -43,7 +42,7 @@ type golden struct {
 	From     string               `json:"from"`
 	To       string               `json:"to"`
 	Kind     string               `json:"kind"`    // request, oneway or response
-	Request  protocol.RequestCode `json:"request"` // code of the request, or of the one answered
+	Request  protocol.RequestCode `json:"request"` // of the request, also for a response
 	Code     int32                `json:"code"`
 	Encoding string               `json:"encoding"`
 
@@ -56,18 +55,18 @@ type recorder struct {
 	kept  []golden
 	count map[string]int
 	label string // of the client that opens connections now
-	work  string // folder of the session, and what is written for it
+	work  string // the session's directory, which is replaced by home in frames
 	home  string
 }
 
-// newRecorder returns a recorder that keeps the folder work out of the frames.
+// newRecorder returns a recorder that keeps the path work out of the frames.
 func newRecorder(work string) *recorder {
-	return &recorder{count: map[string]int{}, work: work, home: (anyHome + strings.Repeat("_", len(work)))[:len(work)]}
+	return &recorder{count: map[string]int{}, work: work, home: (placeholderHome + strings.Repeat("_", len(work)))[:len(work)]}
 }
 
-// anyHome stands for the folder of the session: cut or padded to its length, so
-// that the lengths in the frames stay true.
-const anyHome = "/home/rocketmq"
+// placeholderHome replaces the session's directory. It is truncated or padded to the same length, so that
+// length fields stay correct.
+const placeholderHome = "/home/rocketmq"
 
 func (r *recorder) setLabel(label string) {
 	r.mu.Lock()
@@ -81,11 +80,10 @@ func (r *recorder) getLabel() string {
 	return r.label
 }
 
-// add keeps frame unless there are enough like it; one with a body is not like
-// one without.
+// add keeps a frame unless there are enough of its kind. Frames with and without a body are different kinds.
 func (r *recorder) add(g golden, frame []byte, hasBody bool) {
 	kind := fmt.Sprint(sender(g.From), g.Kind, g.Request, g.Code, g.Encoding, hasBody)
-	if g.Request == protocol.CodeGetRouteInfoByTopic { // the form of the answer depends on who asks
+	if g.Request == protocol.CodeGetRouteInfoByTopic { // the format of the response depends on the client
 		kind += g.To
 	}
 	r.mu.Lock()
@@ -127,7 +125,7 @@ func (r *recorder) write(dir string) error {
 	return os.WriteFile(filepath.Join(dir, "index.json"), append(index, '\n'), 0o644)
 }
 
-// proxy passes connections on to target and records their frames.
+// proxy forwards connections to target and records their frames.
 type proxy struct {
 	name   string // of the server that it forwards to
 	target string
@@ -147,7 +145,7 @@ func (p *proxy) serve(l net.Listener) {
 			client.Close()
 			continue
 		}
-		c := &conversation{proxy: p, client: p.rec.getLabel(), asked: [2]map[int32]protocol.RequestCode{{}, {}}}
+		c := &conversation{proxy: p, client: p.rec.getLabel(), pending: [2]map[int32]protocol.RequestCode{{}, {}}}
 		p.wg.Go(func() { c.pump(client, server, 0) })
 		p.wg.Go(func() { c.pump(server, client, 1) })
 	}
@@ -156,9 +154,9 @@ func (p *proxy) serve(l net.Listener) {
 // conversation is one connection; direction 0 is from the client to the server.
 type conversation struct {
 	*proxy
-	client string
-	mu     sync.Mutex
-	asked  [2]map[int32]protocol.RequestCode // by direction of the request: opaque → code
+	client  string
+	mu      sync.Mutex
+	pending [2]map[int32]protocol.RequestCode // by direction of the request: opaque → code
 }
 
 // pump copies whole frames until either side is gone.
@@ -202,11 +200,11 @@ func (c *conversation) record(frame []byte, direction int) {
 	c.mu.Lock()
 	switch {
 	case cmd.IsResponse():
-		g.Kind, g.Request = "response", c.asked[1-direction][cmd.Opaque]
+		g.Kind, g.Request = "response", c.pending[1-direction][cmd.Opaque]
 	case cmd.IsOneway():
 		g.Kind = "oneway"
 	default:
-		c.asked[direction][cmd.Opaque] = cmd.Code
+		c.pending[direction][cmd.Opaque] = cmd.Code
 	}
 	c.mu.Unlock()
 	c.rec.add(g, frame, len(cmd.Body) > 0)

@@ -52,11 +52,12 @@ func request(code protocol.RequestCode, version int32, fields protocol.Fields) *
 	return &protocol.Command{Code: code, Language: protocol.LanguageGo, Version: version, Opaque: 1, Fields: fields}
 }
 
-// oldVersion is what client-go says it is.
+// oldVersion is the version that client-go reports.
 const oldVersion = 317
 
-// talkRaw asks what no client at hand asks.
-func (s *session) talkRaw(context.Context) error {
+// runRaw sends the requests that no available client sends. Their fields are written out, so that the frames do
+// not depend on the header codecs that they test.
+func (s *session) runRaw(context.Context) error {
 	none := protocol.Fields{}
 	topic := protocol.Fields{{Key: "topic", Value: "TBW102"}}
 	queue := protocol.Fields{{Key: "topic", Value: "TBW102"}, {Key: "queueId", Value: "0"}}

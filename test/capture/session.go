@@ -23,15 +23,15 @@ var openings = []string{
 	"--add-opens=java.base/sun.nio.ch=ALL-UNNAMED", "--add-opens=java.base/java.lang=ALL-UNNAMED",
 }
 
-// session is one Java cluster and all that is said to it.
+// session is one Java cluster and the traffic to it.
 type session struct {
-	peer           *javadist.Distribution
+	dist           *javadist.Distribution
 	work, encoding string
 	settings       string // of the broker, beside the usual ones
 	log            io.Writer
 	rec            *recorder
 
-	namesrv, broker string // what clients are told: the proxies
+	namesrv, broker string // the addresses of the proxies
 	nodes           []*exec.Cmd
 	listeners       []net.Listener
 }
@@ -49,13 +49,13 @@ func (s *session) run(ctx context.Context) error {
 		label string
 		do    func(context.Context) error
 	}{
-		{"capture", s.talkRaw},
-		{"client-go", s.talkClientGo},
-		{"java client", func(ctx context.Context) error { return s.driver(ctx, "client") }},
+		{"capture", s.runRaw},
+		{"client-go", s.runClientGo},
+		{"java client", func(ctx context.Context) error { return s.runDriver(ctx, "client") }},
 		{"java client 4", func(ctx context.Context) error {
-			return s.driver(ctx, "client", "-Dorg.apache.rocketmq.client.sendSmartMsg=false")
+			return s.runDriver(ctx, "client", "-Dorg.apache.rocketmq.client.sendSmartMsg=false")
 		}},
-		{"mqadmin", func(ctx context.Context) error { return s.driver(ctx, "admin") }},
+		{"mqadmin", func(ctx context.Context) error { return s.runDriver(ctx, "admin") }},
 	}
 	for _, step := range steps {
 		fmt.Println(s.encoding, step.label)
@@ -73,10 +73,10 @@ func (s *session) startNamesrv(ctx context.Context) error {
 		return err
 	}
 	conf := fmt.Sprintf("listenPort=%d\nbindAddress=127.0.0.1\n", port)
-	if err := s.node(ctx, "namesrv", "org.apache.rocketmq.namesrv.NamesrvStartup", conf); err != nil {
+	if err := s.startNode(ctx, "namesrv", "org.apache.rocketmq.namesrv.NamesrvStartup", conf); err != nil {
 		return err
 	}
-	s.namesrv, err = s.proxy("java namesrv", fmt.Sprintf("127.0.0.1:%d", port), "127.0.0.2:0")
+	s.namesrv, err = s.startProxy("java namesrv", fmt.Sprintf("127.0.0.1:%d", port), "127.0.0.2:0")
 	return err
 }
 
@@ -87,20 +87,20 @@ func (s *session) startBroker(ctx context.Context) error {
 		return err
 	}
 	local := fmt.Sprintf("127.0.0.1:%d", port)
-	if s.broker, err = s.proxy("java broker", local, fmt.Sprintf("127.0.0.2:%d", port)); err != nil {
+	if s.broker, err = s.startProxy("java broker", local, fmt.Sprintf("127.0.0.2:%d", port)); err != nil {
 		return err
 	}
 	conf := fmt.Sprintf("listenPort=%d\nbindAddress=127.0.0.1\nbrokerIP1=127.0.0.2\nbrokerIP2=127.0.0.2\n"+
 		"namesrvAddr=%s\nbrokerClusterName=DefaultCluster\nbrokerName=broker-a\nbrokerId=0\n"+
 		"mappedFileSizeCommitLog=67108864\nenablePropertyFilter=true\nlongPollingEnable=true\n%s", port, s.namesrv, s.settings)
-	if err := s.node(ctx, "broker", "org.apache.rocketmq.broker.BrokerStartup", conf); err != nil {
+	if err := s.startNode(ctx, "broker", "org.apache.rocketmq.broker.BrokerStartup", conf); err != nil {
 		return err
 	}
 	return waitFor(ctx, "registration of the broker", s.registered)
 }
 
-// proxy listens at addr before target and returns the address.
-func (s *session) proxy(name, target, addr string) (string, error) {
+// startProxy starts a proxy for target at addr, and returns its address.
+func (s *session) startProxy(name, target, addr string) (string, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return "", err
@@ -111,8 +111,8 @@ func (s *session) proxy(name, target, addr string) (string, error) {
 	return l.Addr().String(), nil
 }
 
-// node starts a Java server and waits for its line that says it is ready.
-func (s *session) node(ctx context.Context, name, class, conf string) error {
+// startNode starts a Java server and waits for its ready line.
+func (s *session) startNode(ctx context.Context, name, class, conf string) error {
 	dir := filepath.Join(s.work, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -141,15 +141,15 @@ func (s *session) node(ctx context.Context, name, class, conf string) error {
 // java returns a Java process that encodes headers as the session asks.
 func (s *session) java(ctx context.Context, dir string, options []string, args ...string) *exec.Cmd {
 	all := append([]string{"-Duser.home=" + dir, "-Drocketmq.serialize.type=" + s.encoding, "-Xms512m", "-Xmx1g"}, openings...)
-	all = append(append(all, options...), "-cp", s.peer.Classpath)
-	cmd := exec.CommandContext(ctx, s.peer.Java, append(all, args...)...)
+	all = append(append(all, options...), "-cp", s.dist.Classpath)
+	cmd := exec.CommandContext(ctx, s.dist.Java, append(all, args...)...)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+dir)
 	return cmd
 }
 
-// driver runs Driver.java in a mode.
-func (s *session) driver(ctx context.Context, mode string, options ...string) error {
+// runDriver runs Driver.java in a mode.
+func (s *session) runDriver(ctx context.Context, mode string, options ...string) error {
 	dir := filepath.Join(s.work, "driver")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -217,7 +217,7 @@ func waitFor(ctx context.Context, what string, ok func() bool) error {
 	return nil
 }
 
-// readyWriter passes output on and closes done when a line was in it.
+// readyWriter forwards output, and closes done when it has seen line.
 type readyWriter struct {
 	to   io.Writer
 	line string

@@ -1,10 +1,9 @@
-// Command picture runs a program on a terminal of its own and draws the screen as
-// an SVG: the pictures of a terminal in the README are made by it.
+// Command picture runs a program on a pseudo terminal and draws the screen as an SVG, for the README.
 //
 //	go run ./test/picture -o live.svg -at 'rush' -- bin/rmqbench run flashsale.yaml
 //
-// It knows what rmqbench writes: text, colours, cursor up, erasing to the end of
-// line and screen.
+// It emulates only what rmqbench writes: text, colours, cursor up, and erasing to the end of the line or
+// screen.
 package main
 
 import (
@@ -87,7 +86,7 @@ func (o *options) watch(terminal io.Reader) []line {
 		if err == nil {
 			continue
 		}
-		s.redraw() // the end, told by EIO: the other side is closed
+		s.redraw() // the program has closed the terminal
 		if o.first > 0 && shot != nil {
 			shot = s.lines[:min(o.first, len(s.lines))]
 		}

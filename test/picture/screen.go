@@ -16,14 +16,14 @@ type cell struct {
 
 type line []cell
 
-// screen is all that was ever written, as it stands now.
+// screen is the terminal's content, including what has scrolled out.
 type screen struct {
 	columns  int
 	lines    []line
 	row, col int
 	style    string
 	rest     []byte // an unfinished character or sequence
-	redraw   func() // called before the cursor goes up: the screen is whole
+	redraw   func() // called before the cursor moves up, when a frame is complete
 }
 
 func (s *screen) write(b []byte) {
@@ -31,7 +31,7 @@ func (s *screen) write(b []byte) {
 	s.rest = nil
 	for len(b) > 0 {
 		if b[0] == '\x1b' {
-			n := s.sequence(b)
+			n := s.applyEscape(b)
 			if n == 0 {
 				s.rest = append([]byte(nil), b...)
 				return
@@ -49,9 +49,8 @@ func (s *screen) write(b []byte) {
 	}
 }
 
-// sequence carries out "ESC [ numbers letter" and returns its length, 0 when it
-// is not whole yet.
-func (s *screen) sequence(b []byte) int {
+// applyEscape executes "ESC [ numbers letter" and returns its length, or 0 if it is incomplete.
+func (s *screen) applyEscape(b []byte) int {
 	for i := 2; i < len(b); i++ {
 		if b[i] < '@' || b[i] > '~' {
 			continue
@@ -63,10 +62,10 @@ func (s *screen) sequence(b []byte) int {
 			n, _ := strconv.Atoi(numbers)
 			s.row = max(0, s.row-n)
 		case 'K':
-			s.at()
+			s.ensureRow()
 			s.lines[s.row] = s.lines[s.row][:min(s.col, len(s.lines[s.row]))]
 		case 'J':
-			s.at()
+			s.ensureRow()
 			s.lines[s.row] = s.lines[s.row][:min(s.col, len(s.lines[s.row]))]
 			s.lines = s.lines[:s.row+1]
 		case 'm':
@@ -89,7 +88,7 @@ func (s *screen) put(r rune) {
 	if s.col >= s.columns {
 		s.row, s.col = s.row+1, 0
 	}
-	s.at()
+	s.ensureRow()
 	for len(s.lines[s.row]) <= s.col {
 		s.lines[s.row] = append(s.lines[s.row], cell{char: ' '})
 	}
@@ -97,8 +96,8 @@ func (s *screen) put(r rune) {
 	s.col++
 }
 
-// at makes the cursor's line exist.
-func (s *screen) at() {
+// ensureRow creates the cursor's line if necessary.
+func (s *screen) ensureRow() {
 	for len(s.lines) <= s.row {
 		s.lines = append(s.lines, nil)
 	}
@@ -136,7 +135,7 @@ const (
 // colours of a dark terminal, by SGR number.
 var colours = map[string]string{"31": "#ff7b72", "32": "#56d364", "33": "#e3b341", "2": "#8b949e", "": "#e6edf3", "1": "#ffffff"}
 
-// svg draws lines as light text on a dark ground, which a light page shows as well as a dark one.
+// svg draws light text on a dark background, which works on light and dark pages.
 func svg(lines []line, columns int) []byte {
 	width, height := float64(columns)*cellWidth+2*margin, len(lines)*lineHeight+2*margin
 	var b strings.Builder

@@ -14,67 +14,65 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// asking is a closed loop of requests on a connection of its own, one at a time.
-type asking struct {
-	next func() *protocol.Command                          // nil: there is nothing left
-	take func(resp *protocol.Command) (n int64, err error) // how much the answer was
+// requestLoop is a closed loop of requests, one at a time, on its own connection.
+type requestLoop struct {
+	next  func() *protocol.Command                          // nil ends the loop
+	count func(resp *protocol.Command) (n int64, err error) // returns the number of messages in the response
 }
 
-// asker runs one asking. Between start and end, the connection's reader alone
-// touches its fields.
-type asker struct {
-	asking
-	client *remoting.Client
-	addr   string
-	phase  *atomic.Int32
-	began  time.Time
-	hist   *hdrhistogram.Histogram
-	got    int64
-	over   chan error
+// loopRunner runs one requestLoop. While it runs, only the connection's reader touches its fields.
+type loopRunner struct {
+	requestLoop
+	client   *remoting.Client
+	addr     string
+	phase    *atomic.Int32
+	began    time.Time
+	hist     *hdrhistogram.Histogram
+	messages int64
+	done     chan error
 }
 
-func (a *asker) step() {
+func (a *loopRunner) step() {
 	var cmd *protocol.Command
 	if a.phase.Load() != ending {
 		cmd = a.next()
 	}
 	if cmd == nil {
-		a.over <- nil
+		a.done <- nil
 		return
 	}
 	a.began = time.Now()
-	if err := a.client.GoTimeout(a.addr, cmd, time.Minute, a.answered); err != nil {
-		a.over <- err
+	if err := a.client.GoTimeout(a.addr, cmd, time.Minute, a.onResponse); err != nil {
+		a.done <- err
 	}
 }
 
-func (a *asker) answered(resp *protocol.Command, err error) {
+func (a *loopRunner) onResponse(resp *protocol.Command, err error) {
 	var n int64
 	if err == nil {
-		n, err = a.take(resp)
+		n, err = a.count(resp)
 	}
 	if err != nil {
-		a.over <- err
+		a.done <- err
 		return
 	}
 	if a.phase.Load() == measuring {
 		a.hist.RecordValue(int64(time.Since(a.began))) //nolint:errcheck // no answer may take a minute
-		a.got += n
+		a.messages += n
 	}
 	a.step()
 }
 
-// askAll runs loops for a while after a lead-in, or, with length 0, from the
-// first moment until nothing is left to ask.
-func (t *target) askAll(ctx context.Context, loops []asking, length time.Duration) (sample, error) {
+// runLoops measures loops for length after a lead-in or, with length 0, from the start until they end.
+func (t *target) runLoops(ctx context.Context, loops []requestLoop, length time.Duration) (sample, error) {
 	var phase atomic.Int32
 	if length == 0 {
 		phase.Store(measuring)
 	}
-	var askers []*asker
+	var askers []*loopRunner
 	for _, l := range loops {
-		askers = append(askers, &asker{
-			asking: l, addr: t.broker.Address, phase: &phase, hist: newHistogram(), over: make(chan error, 1),
+		askers = append(askers, &loopRunner{
+			requestLoop: l, addr: t.broker.Address, phase: &phase, hist: newHistogram(), done: make(chan error, 1),
 			client: remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary}),
 		})
 	}
@@ -84,19 +82,19 @@ func (t *target) askAll(ctx context.Context, loops []asking, length time.Duratio
 	}
 	var err error
 	if length > 0 {
-		err = wait(ctx, leadIn)
+		err = sleep(ctx, leadIn)
 		phase.Store(measuring)
 		began = time.Now()
-		err = errors.Join(err, wait(ctx, length))
+		err = errors.Join(err, sleep(ctx, length))
 		phase.Store(ending)
 	}
 	took := time.Since(began)
 	total, got := newHistogram(), int64(0)
 	for _, a := range askers {
-		err = errors.Join(err, <-a.over)
+		err = errors.Join(err, <-a.done)
 		a.client.Close()
 		total.Merge(a.hist)
-		got += a.got
+		got += a.messages
 	}
 	if length == 0 {
 		took = time.Since(began)
@@ -106,20 +104,19 @@ func (t *target) askAll(ctx context.Context, loops []asking, length time.Duratio
 	return s, err
 }
 
-// Topics of the backlog stage. Its log begins with the cold one and ends with
-// the warm one, which fills what a start reads.
+// Topics of the backlog stage. The log starts with the cold one. The warm one fills the end of the log, which
+// recovery reads at startup.
 const (
 	coldTopic = "cold"
 	warmTopic = "warm"
 
-	coldMessages = 2400 * benchQueues * 32 // the same in each queue, see fill
+	coldMessages = 2400 * benchQueues * 32 // equal in each queue, see fill
 	warmMessages = 1200 * benchQueues * 32
 	backlogSize  = 1024
 )
 
-// prepareBacklog fills the broker, starts it anew, warms it with pulls and drops
-// the cold part of its files from the page cache. A page that a process has
-// touched in a mapping stays there: hence the new start.
+// prepareBacklog fills the broker, restarts it, and warms it up with pulls. In between it drops the log from
+// the page cache, which is only possible for pages that no process has mapped.
 func prepareBacklog(ctx context.Context, b *bench, t *target) error {
 	if err := t.start(ctx); err != nil {
 		return err
@@ -129,7 +126,7 @@ func prepareBacklog(ctx context.Context, b *bench, t *target) error {
 		messages int64
 		keys     bool
 	}{{coldTopic, coldMessages, false}, {warmTopic, warmMessages, true}} {
-		if err := t.topic(ctx, topic.name, benchQueues); err != nil {
+		if err := t.createTopic(ctx, topic.name, benchQueues); err != nil {
 			return err
 		}
 		if err := t.fill(ctx, topic.name, topic.messages, backlogSize, topic.keys); err != nil {
@@ -145,64 +142,64 @@ func prepareBacklog(ctx context.Context, b *bench, t *target) error {
 	if err := t.start(ctx); err != nil {
 		return err
 	}
-	if err := t.topic(ctx, warmTopic, benchQueues); err != nil { // returns once it is known
+	if err := t.createTopic(ctx, warmTopic, benchQueues); err != nil { // waits until the broker has registered
 		return err
 	}
-	if _, err := t.pullRound(ctx, b.warmth(t)/2); err != nil {
+	if _, err := t.pullRound(ctx, b.warmUpTime(t)/2); err != nil {
 		return err
 	}
-	_, err := t.askAll(ctx, lookUps(), b.warmth(t)/2)
+	_, err := t.runLoops(ctx, lookupLoops(), b.warmUpTime(t)/2)
 	return err
 }
 
-// pullCold pulls the part of the cold topic that belongs to a round, each once.
+// pullCold pulls this round's part of the cold topic, once.
 func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, error) {
 	const perQueue = coldMessages / benchQueues
 	from, to := int64(perQueue*round/b.rounds), int64(perQueue*(round+1)/b.rounds)
-	if err := dropCache(t.dir); err != nil { // what is not mapped in was read ahead, at most
+	if err := dropCache(t.dir); err != nil { // drops what earlier rounds have read ahead
 		return sample{}, err
 	}
 	part := float64(to-from) / perQueue
-	stayed, err := cached(t.dir, float64(round)*part*coldShare, float64(round+1)*part*coldShare)
+	stayed, err := cachedShare(t.dir, float64(round)*part*coldShare, float64(round+1)*part*coldShare)
 	if err != nil {
 		return sample{}, err
 	}
-	var loops []asking
+	var loops []requestLoop
 	for q := range int32(benchQueues) {
-		loops = append(loops, pulls(coldTopic, q, from, to, false))
+		loops = append(loops, pullLoop(coldTopic, q, from, to, false))
 	}
-	s, err := t.askAll(ctx, loops, 0)
+	s, err := t.runLoops(ctx, loops, 0)
 	if stayed > 0.1 {
 		s.note = fmt.Sprintf("not cold: %.0f %% of it could not be dropped from the page cache", 100*stayed)
 	}
 	return s, err
 }
 
-// coldShare is the part of the log that the cold topic is.
+// coldShare is the cold topic's share of the log.
 const coldShare = float64(coldMessages) / (coldMessages + warmMessages)
 
 // pullWarm pulls the warm topic over and over.
 func pullWarm(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-	return t.pullRound(ctx, b.turn)
+	return t.pullRound(ctx, b.duration)
 }
 
 func (t *target) pullRound(ctx context.Context, length time.Duration) (sample, error) {
-	var loops []asking
+	var loops []requestLoop
 	for q := range int32(benchQueues) {
-		loops = append(loops, pulls(warmTopic, q, 0, warmMessages/benchQueues, true))
+		loops = append(loops, pullLoop(warmTopic, q, 0, warmMessages/benchQueues, true))
 	}
-	return t.askAll(ctx, loops, length)
+	return t.runLoops(ctx, loops, length)
 }
 
-// pulls pulls a queue from an offset to another, once or round and round.
-func pulls(topic string, queue int32, from, to int64, round bool) asking {
+// pullLoop pulls a range of a queue, once or repeatedly.
+func pullLoop(topic string, queue int32, from, to int64, round bool) requestLoop {
 	header := protocol.PullMessageRequestHeader{
 		ConsumerGroup: "bench", Topic: topic, QueueID: queue, QueueOffset: from, MaxMsgNums: 32,
 		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
 	}
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &header}
-	var answer protocol.PullMessageResponseHeader
-	return asking{
+	var response protocol.PullMessageResponseHeader
+	return requestLoop{
 		next: func() *protocol.Command {
 			if header.QueueOffset >= to {
 				if !round {
@@ -212,49 +209,49 @@ func pulls(topic string, queue int32, from, to int64, round bool) asking {
 			}
 			return &cmd
 		},
-		take: func(resp *protocol.Command) (int64, error) {
-			if err := answer.Decode(resp.Fields); err != nil {
+		count: func(resp *protocol.Command) (int64, error) {
+			if err := response.Decode(resp.Fields); err != nil {
 				return 0, fmt.Errorf("pull of queue %d: %w", queue, err)
 			}
-			if resp.Status != protocol.RespSuccess || answer.NextBeginOffset <= header.QueueOffset {
+			if resp.Status != protocol.RespSuccess || response.NextBeginOffset <= header.QueueOffset {
 				return 0, fmt.Errorf("pull of queue %d from %d: the broker answered %d %s, next %d",
-					queue, header.QueueOffset, resp.Status, resp.Remark, answer.NextBeginOffset)
+					queue, header.QueueOffset, resp.Status, resp.Remark, response.NextBeginOffset)
 			}
-			n := answer.NextBeginOffset - header.QueueOffset
+			n := response.NextBeginOffset - header.QueueOffset
 			if int64(len(resp.Body)) < n*backlogSize {
 				return 0, fmt.Errorf("pull of queue %d from %d: %d bytes for %d messages", queue, header.QueueOffset, len(resp.Body), n)
 			}
-			header.QueueOffset = answer.NextBeginOffset
+			header.QueueOffset = response.NextBeginOffset
 			return n, nil
 		},
 	}
 }
 
-// lookUp looks random messages of the warm topic up by their keys.
-func lookUp(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-	return t.askAll(ctx, lookUps(), b.turn)
+// measureLookup queries random messages of the warm topic by key.
+func measureLookup(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
+	return t.runLoops(ctx, lookupLoops(), b.duration)
 }
 
-func lookUps() []asking {
-	var loops []asking
+func lookupLoops() []requestLoop {
+	var loops []requestLoop
 	for range 8 {
-		loops = append(loops, lookUpLoop())
+		loops = append(loops, lookupLoop())
 	}
 	return loops
 }
 
-func lookUpLoop() asking {
+func lookupLoop() requestLoop {
 	fields := protocol.Fields{
 		{Key: "topic", Value: warmTopic}, {Key: "key"}, {Key: "maxNum", Value: "32"},
 		{Key: "beginTimestamp", Value: "0"}, {Key: "endTimestamp", Value: "9223372036854775807"},
 	}
 	cmd := protocol.Command{Code: protocol.CodeQueryMessage, Fields: fields}
-	return asking{
+	return requestLoop{
 		next: func() *protocol.Command {
 			fields[1].Value = keyOf(rand.Int64N(warmMessages))
 			return &cmd
 		},
-		take: func(resp *protocol.Command) (int64, error) {
+		count: func(resp *protocol.Command) (int64, error) {
 			if resp.Status != protocol.RespSuccess || len(resp.Body) < backlogSize {
 				return 0, fmt.Errorf("look-up of key %s: the broker answered %d %s with %d bytes", fields[1].Value, resp.Status, resp.Remark, len(resp.Body))
 			}

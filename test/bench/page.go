@@ -17,18 +17,18 @@ import (
 
 // entry is one line of the page: Go compared with Java.
 type entry struct {
-	What  string       `json:"what"`
-	Java  string       `json:"java"`
-	Go    string       `json:"go"`
-	Ratio string       `json:"ratio"`
-	Word  stats.Result `json:"word"`            // of Go
-	Ahead bool         `json:"ahead,omitempty"` // Java's median is, whatever that proves
-	Brief bool         `json:"brief,omitempty"` // in the table of its section too
+	What   string       `json:"what"`
+	Java   string       `json:"java"`
+	Go     string       `json:"go"`
+	Ratio  string       `json:"ratio"`
+	Result stats.Result `json:"word"`            // for Go
+	Ahead  bool         `json:"ahead,omitempty"` // Java's median is better, significantly or not
+	Brief  bool         `json:"brief,omitempty"` // also shown in the table of its section
 }
 
-// who says which broker is ahead, in the words of the page.
-func (e entry) who() string {
-	switch e.Word {
+// winner says which broker is ahead.
+func (e entry) winner() string {
+	switch e.Result {
 	case stats.Better:
 		return "Go"
 	case stats.Worse:
@@ -44,30 +44,30 @@ func (e entry) who() string {
 	return "too few runs"
 }
 
-// document is the page while it is put together.
+// document is the page while it is assembled.
 type document struct {
 	sections []section
 	missing  []string // parts that were not measured
 }
 
-// write adds what was measured here to the sections that are kept, also what -only
-// left out, and writes the page of all of them.
-func (s *standing) write() error {
-	kept, err := readSections(s.sectionsFile())
+// write merges the local measurements, including those that -only leaves out, into the stored sections, and
+// writes the page.
+func (s *pageJob) write() error {
+	stored, err := readSections(s.sectionsFile())
 	if err != nil {
 		return err
 	}
 	d := &document{}
-	for _, p := range parts() {
-		one, err := s.read(p)
-		old := slices.IndexFunc(kept, func(k section) bool { return k.Name == p.name })
+	for _, p := range allParts() {
+		one, err := s.readSection(p)
+		old := slices.IndexFunc(stored, func(k section) bool { return k.Name == p.name })
 		switch {
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return fmt.Errorf("%s: %w", p.name, err)
-		case err == nil && (old < 0 || !one.To.Before(kept[old].To)):
+		case err == nil && (old < 0 || !one.To.Before(stored[old].To)):
 			d.sections = append(d.sections, one)
 		case old >= 0:
-			d.sections = append(d.sections, kept[old])
+			d.sections = append(d.sections, stored[old])
 		default:
 			d.missing = append(d.missing, p.name)
 		}
@@ -82,8 +82,8 @@ func (s *standing) write() error {
 	return nil
 }
 
-// read makes a section of what was measured here; fs.ErrNotExist when there is nothing.
-func (s *standing) read(p part) (section, error) {
+// readSection builds a section from local measurements. It returns fs.ErrNotExist if there are none.
+func (s *pageJob) readSection(p part) (section, error) {
 	if p.stage != nil {
 		return s.readStage(p)
 	}
@@ -99,42 +99,42 @@ func (s *standing) read(p part) (section, error) {
 		return w, err
 	}
 	if len(recs) == 0 {
-		said, err := os.ReadFile(filepath.Join(s.folder(p), refusal))
-		if errors.Is(err, fs.ErrNotExist) { // it was broken off at once
+		output, err := os.ReadFile(filepath.Join(s.partDir(p), unsupportedFile))
+		if errors.Is(err, fs.ErrNotExist) { // interrupted before the first run
 			return w, err
 		}
-		lines := strings.Split(strings.TrimSpace(string(said)), "\n")
-		w.Refused = strings.TrimPrefix(lines[len(lines)-1], "rmqbench: ")
+		lines := strings.Split(strings.TrimSpace(string(output)), "\n")
+		w.Unsupported = strings.TrimPrefix(lines[len(lines)-1], "rmqbench: ")
 		return w, err
 	}
-	first := slices.IndexFunc(recs, func(r *results.Record) bool { return p.side(r) == 1 })
+	first := slices.IndexFunc(recs, func(r *results.Record) bool { return p.variant(r) == 1 })
 	if first < 1 {
-		return w, fs.ErrNotExist // one side only
+		return w, fs.ErrNotExist // only one broker was measured
 	}
-	java, goes := recs[:first], recs[first:]
-	c, err := compare.New(recs, compare.Options{Force: true}) // what speaks against it stands in the notes
+	java, inGo := recs[:first], recs[first:]
+	c, err := compare.New(recs, compare.Options{Force: true}) // its warnings become notes
 	if err != nil {
 		return w, err
 	}
 	for _, r := range recs {
-		w.saw(r.Run.Started, r.Run.Environment)
+		w.addMeasurement(r.Run.Started, r.Run.Environment)
 		for _, n := range r.Run.Nodes {
 			if n.Role == "broker" && n.Version != "" {
-				w.Versions = add(w.Versions, r.Run.Profile.Kind+" "+n.Version)
+				w.Versions = appendUnique(w.Versions, r.Run.Profile.Kind+" "+n.Version)
 			}
 		}
 	}
-	w.How = fmt.Sprintf("Runs: %d of Java, %d of Go, by the driver `%s`%s.", len(java), len(goes), s.driver, warmedUp(java))
+	w.How = fmt.Sprintf("Runs: %d of Java, %d of Go, by the driver `%s`%s.", len(java), len(inGo), s.driver, describeWarmUp(java))
 	w.Notes = c.Warnings()
 	busy := c.BusiestPhase()
 	for _, one := range c.Differences() {
 		if !one.IsPrincipal() || one.Metric.Better == results.Neither || strings.HasPrefix(one.Metric.Name, "generator.") {
 			continue
 		}
-		if base, other := overFaults(java, one.Metric.Name), overFaults(goes, one.Metric.Name); len(base) > 0 && len(other) > 0 {
+		if base, other := faultSamples(java, one.Metric.Name), faultSamples(inGo, one.Metric.Name); len(base) > 0 && len(other) > 0 {
 			one.BaseRuns, one.Runs, one.Effect = base, other, stats.Compare(base, other, stats.Options{Better: one.Metric.Better})
 		}
-		e := entry{What: one.Label(), Word: one.Result}
+		e := entry{What: one.Label(), Result: one.Result}
 		e.Java, e.Go, e.Ratio = one.Texts()
 		e.Ahead = (one.Ratio > 1) == (one.Metric.Better == results.Lower) && stats.Change(one.Ratio) >= 0.05
 		e.Brief = (one.Metric.Phase == busy || one.Metric.Phase == "") && (one.Base != 0 || one.Other != 0)
@@ -143,10 +143,9 @@ func (s *standing) read(p part) (section, error) {
 	return w, nil
 }
 
-// overFaults returns a figure of each fault in the runs; none when it is of no
-// fault. A run has two of a kind, whose median is their mean: one that took long
-// would stand for both.
-func overFaults(runs []*results.Record, name string) (all []float64) {
+// faultSamples returns a metric for each fault in the runs; none if it is not a metric of faults. A run has
+// only two faults of a kind, so one outlier would dominate their median.
+func faultSamples(runs []*results.Record, name string) (all []float64) {
 	for _, r := range runs {
 		for _, f := range r.Run.Faults {
 			alone := results.Record{Run: results.Run{Faults: []results.Fault{f}}}
@@ -160,8 +159,8 @@ func overFaults(runs []*results.Record, name string) (all []float64) {
 	return all
 }
 
-// warmedUp says how long Java's nodes had load before their runs.
-func warmedUp(runs []*results.Record) string {
+// describeWarmUp says how long Java's nodes were warmed up.
+func describeWarmUp(runs []*results.Record) string {
 	var all []time.Duration
 	for _, r := range runs {
 		text, _, _ := strings.Cut(r.Run.Profile.Settings["java.warmUp"], " ")
@@ -175,54 +174,54 @@ func warmedUp(runs []*results.Record) string {
 	return fmt.Sprintf("; Java's nodes had %s to %s of load before each", slices.Min(all), slices.Max(all))
 }
 
-// records are the runs of a part, Java's first: the others are held against them.
-func (s *standing) records(p part) ([]*results.Record, error) {
-	if _, err := os.Stat(s.folder(p)); err != nil {
+// records returns the runs of a part, Java's first, because they are the baseline.
+func (s *pageJob) records(p part) ([]*results.Record, error) {
+	if _, err := os.Stat(s.partDir(p)); err != nil {
 		return nil, err
 	}
 	var recs []*results.Record
-	for _, pattern := range []string{"*", "*/*"} { // one run of each side, or a series
-		files, _ := filepath.Glob(filepath.Join(s.folder(p), pattern, results.RunFile)) // only fails on a bad pattern
+	for _, pattern := range []string{"*", "*/*"} { // single runs, or series
+		files, _ := filepath.Glob(filepath.Join(s.partDir(p), pattern, results.RunFile)) // only fails on a bad pattern
 		for _, file := range files {
 			rec, err := results.Open(file)
 			if err != nil {
 				return nil, err
 			}
-			if !strings.Contains(file, "-incomplete") && p.side(rec) >= 0 && rec.Run.Driver == s.driver {
+			if !strings.Contains(file, "-incomplete") && p.variant(rec) >= 0 && rec.Run.Driver == s.driver {
 				recs = append(recs, rec)
 			}
 		}
 	}
-	slices.SortStableFunc(recs, func(a, b *results.Record) int { return p.side(a) - p.side(b) })
+	slices.SortStableFunc(recs, func(a, b *results.Record) int { return p.variant(a) - p.variant(b) })
 	return recs, nil
 }
 
-// side is 0 for Java, 1 for Go, and less for a target of neither.
-func (p part) side(r *results.Record) int {
-	return slices.Index([]string{p.topology.java, p.topology.goes}, r.Run.Profile.Name)
+// variant returns 0 for Java, 1 for Go, and -1 for another profile.
+func (p part) variant(r *results.Record) int {
+	return slices.Index([]string{p.topology.javaProfile, p.topology.goProfile}, r.Run.Profile.Name)
 }
 
-func (s *standing) readStage(p part) (section, error) {
+func (s *pageJob) readStage(p part) (section, error) {
 	w := section{Name: p.name, Title: "The broker alone: " + p.stage.name}
-	kept, err := readRows(s.rowsFile(p))
+	stored, err := readRows(s.rowsFile(p))
 	if err != nil {
 		return w, err
 	}
-	w.saw(kept.Measured, kept.Machine)
-	w.How = fmt.Sprintf("Turns: %d of each broker.", kept.Rounds)
-	for _, k := range kept.Rows {
+	w.addMeasurement(stored.Measured, stored.Machine)
+	w.How = fmt.Sprintf("Turns: %d of each broker.", stored.Rounds)
+	for _, k := range stored.Rows {
 		r := rowNamed(k.Name)
 		if r == nil {
 			continue
 		}
-		w.Entries = append(w.Entries, turns(r.title, r.unit, k.Samples))
+		w.Entries = append(w.Entries, compareSamples(r.title, r.unit, k.Samples))
 		w.Entries[len(w.Entries)-1].Brief = true
 		for _, latency := range []struct {
 			name    string
 			samples map[string][]float64
 		}{{"p50", k.P50}, {"p99", k.P99}} {
 			if len(latency.samples) > 0 {
-				w.Entries = append(w.Entries, turns(r.title+": "+latency.name, micros, latency.samples))
+				w.Entries = append(w.Entries, compareSamples(r.title+": "+latency.name, micros, latency.samples))
 			}
 		}
 		if note := strings.TrimPrefix(strings.TrimPrefix(k.Note, "behind"), "; "); note != "" {
@@ -232,36 +231,36 @@ func (s *standing) readStage(p part) (section, error) {
 	return w, nil
 }
 
-// turns holds what the brokers did in their turns at a row against each other.
-func turns(what string, u unit, samples map[string][]float64) entry {
+// compareSamples compares the samples of the two brokers at a row.
+func compareSamples(what string, u unit, samples map[string][]float64) entry {
 	better := results.Higher
 	if u.lower {
 		better = results.Lower
 	}
-	java, goes := samples["java"], samples["go"]
-	effect := stats.Compare(java, goes, stats.Options{Better: better})
-	value := func(v float64) string { return number(v, u.digits) + " " + u.name }
-	return entry{What: what, Java: value(effect.Base), Go: value(effect.Other), Word: effect.Result,
-		Ratio: compare.RatioText(effect, len(java), len(goes)),
+	java, inGo := samples["java"], samples["go"]
+	effect := stats.Compare(java, inGo, stats.Options{Better: better})
+	value := func(v float64) string { return formatNumber(v, u.digits) + " " + u.name }
+	return entry{What: what, Java: value(effect.Base), Go: value(effect.Other), Result: effect.Result,
+		Ratio: compare.RatioText(effect, len(java), len(inGo)),
 		Ahead: (effect.Ratio > 1) == u.lower && stats.Change(effect.Ratio) >= 0.05}
 }
 
-// release is the version of a kernel without what its builder calls it: 6.18.
-func release(kernel string) string {
+// kernelRelease returns the major and minor version of a kernel: 6.18.
+func kernelRelease(kernel string) string {
 	major, rest, _ := strings.Cut(kernel, ".")
 	minor, _, _ := strings.Cut(rest, ".")
 	return major + "." + minor
 }
 
-func add(all []string, one string) []string {
+func appendUnique(all []string, one string) []string {
 	if slices.Contains(all, one) {
 		return all
 	}
 	return append(all, one)
 }
 
-// markdown puts what Java wins first.
-func (d *document) markdown(s *standing) string {
+// markdown returns the page, with Java's wins first.
+func (d *document) markdown(s *pageJob) string {
 	var b strings.Builder
 	b.WriteString("# Go against Java\n\nThis page compares `refbroker` with Apache RocketMQ in Java, for those who choose between them. `make compare-java` ran the " +
 		"scripted workloads of `rmqbench` and the rows of `test/bench` on both, in turns on one machine.\n\n")
@@ -271,11 +270,11 @@ func (d *document) markdown(s *standing) string {
 	}
 	d.summary(&b)
 	for i := range d.sections {
-		if d.sections[i].Refused == "" {
+		if d.sections[i].Unsupported == "" {
 			d.sections[i].markdown(&b)
 		}
 	}
-	d.rest(&b, s)
+	d.writeOmissions(&b, s)
 	return b.String()
 }
 
@@ -286,8 +285,8 @@ func (d *document) summary(b *strings.Builder) {
 	for _, one := range d.sections {
 		for _, e := range one.Entries {
 			all++
-			counts[e.Word]++
-			if e.Word == stats.Worse || e.Word == stats.TooFew && e.Ahead {
+			counts[e.Result]++
+			if e.Result == stats.Worse || e.Result == stats.TooFew && e.Ahead {
 				e.row(&wins, one.Name+": ")
 			}
 		}
@@ -309,7 +308,7 @@ func (d *document) summary(b *strings.Builder) {
 const tableHead = "| | Java | Go | Go / Java | ahead |\n|---|--:|--:|--:|---|\n"
 
 func (w *section) markdown(b *strings.Builder) {
-	fmt.Fprintf(b, "## %s\n\n%s %s; %s.", w.Title, w.How, days(w.From, w.To), strings.Join(w.Machines, "; "))
+	fmt.Fprintf(b, "## %s\n\n%s %s; %s.", w.Title, w.How, formatDays(w.From, w.To), strings.Join(w.Machines, "; "))
 	if len(w.Versions) > 0 {
 		fmt.Fprintf(b, " Brokers: %s.", strings.Join(w.Versions, ", "))
 	}
@@ -329,11 +328,11 @@ func (w *section) markdown(b *strings.Builder) {
 }
 
 func (e entry) row(b *strings.Builder, where string) {
-	fmt.Fprintf(b, "| %s%s | %s | %s | %s | %s |\n", where, e.What, e.Java, e.Go, e.Ratio, e.who())
+	fmt.Fprintf(b, "| %s%s | %s | %s | %s | %s |\n", where, e.What, e.Java, e.Go, e.Ratio, e.winner())
 }
 
-// days are the first and the last day on which something was measured.
-func days(from, to time.Time) string {
+// formatDays formats the first and last day of the measurements.
+func formatDays(from, to time.Time) string {
 	a, b := from.UTC().Format(time.DateOnly), to.UTC().Format(time.DateOnly)
 	if a == b {
 		return a
@@ -341,12 +340,12 @@ func days(from, to time.Time) string {
 	return a + " to " + b
 }
 
-// rest says what is not on the page.
-func (d *document) rest(b *strings.Builder, s *standing) {
+// writeOmissions says what is not on the page.
+func (d *document) writeOmissions(b *strings.Builder, s *pageJob) {
 	b.WriteString("## What is not here\n\n")
 	for _, w := range d.sections {
-		if w.Refused != "" {
-			fmt.Fprintf(b, "- %s cannot be compared: %s\n", w.Name, w.Refused)
+		if w.Unsupported != "" {
+			fmt.Fprintf(b, "- %s cannot be compared: %s\n", w.Name, w.Unsupported)
 		}
 	}
 	if len(d.missing) > 0 {
@@ -356,7 +355,7 @@ func (d *document) rest(b *strings.Builder, s *standing) {
 	b.WriteString("- `chaos` is not compared: its faults come faster than Java's brokers are back. `failover` has the same kinds of fault, with time between them.\n")
 	fmt.Fprintf(b, "- The tables show the busiest phase of each workload and the whole run. What Java wins in other phases is under \"Where Java is ahead\". "+
 		"All figures are in [%s](%[1]s). After a measurement of your own, the pages `compare.html` of the runs are below `%s` and in `%s`.\n",
-		filepath.Base(s.sectionsFile()), s.kept, s.failover)
+		filepath.Base(s.sectionsFile()), s.runsDir, s.failover)
 }
 
 // grouped writes a/x, a/y, b/x as a (x, y), b (x).
@@ -365,7 +364,7 @@ func grouped(names []string) []string {
 	of := map[string][]string{}
 	for _, name := range names {
 		group, rest, _ := strings.Cut(name, "/")
-		groups = add(groups, group)
+		groups = appendUnique(groups, group)
 		of[group] = append(of[group], rest)
 	}
 	for i, g := range groups {

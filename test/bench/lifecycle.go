@@ -14,15 +14,15 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// history is what a target's stage knows of it.
-type history struct {
+// recoveryState is what the recovery stage remembers about a target.
+type recoveryState struct {
 	emptyBoot  time.Duration
 	messages   int64
 	checkpoint []byte
-	took       []time.Duration // recoveries
+	took       []time.Duration // by round
 }
 
-// measureBoot starts the broker on an empty folder.
+// measureBoot starts the broker on an empty directory.
 func measureBoot(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
 	if err := t.start(ctx); err != nil {
 		return sample{}, err
@@ -37,30 +37,30 @@ const (
 	recoverySize     = 1024
 )
 
-// prepareRecovery fills a broker with a GiB and kills it. The broker's
-// checkpoint is kept, so that every start finds what the first one finds.
+// prepareRecovery fills a broker with a GiB and kills it. It saves the checkpoint file, so that every round
+// recovers from the same state.
 func prepareRecovery(ctx context.Context, _ *bench, t *target) error {
 	if err := t.start(ctx); err != nil {
 		return err
 	}
-	t.history.emptyBoot = t.broker.Boot
-	if err := t.topic(ctx, benchTopic, benchQueues); err != nil {
+	t.recovery.emptyBoot = t.broker.Boot
+	if err := t.createTopic(ctx, benchTopic, benchQueues); err != nil {
 		return err
 	}
 	if err := t.fill(ctx, benchTopic, recoveryMessages, recoverySize, true); err != nil {
 		return err
 	}
-	t.history.messages = recoveryMessages
+	t.recovery.messages = recoveryMessages
 	if err := t.kill(); err != nil {
 		return err
 	}
-	return t.keepCheckpoint()
+	return t.saveCheckpoint()
 }
 
 func (t *target) store() string { return filepath.Join(t.dir, "broker-a", "store") }
 
-func (t *target) keepCheckpoint() (err error) {
-	t.history.checkpoint, err = os.ReadFile(filepath.Join(t.store(), "checkpoint"))
+func (t *target) saveCheckpoint() (err error) {
+	t.recovery.checkpoint, err = os.ReadFile(filepath.Join(t.store(), "checkpoint"))
 	if errors.Is(err, fs.ErrNotExist) { // it was not written yet
 		return nil
 	}
@@ -69,17 +69,18 @@ func (t *target) keepCheckpoint() (err error) {
 
 func (t *target) restoreCheckpoint() error {
 	path := filepath.Join(t.store(), "checkpoint")
-	if t.history.checkpoint == nil {
+	if t.recovery.checkpoint == nil {
 		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
 	}
-	return os.WriteFile(path, t.history.checkpoint, 0o644)
+	return os.WriteFile(path, t.recovery.checkpoint, 0o644)
 }
 
-// recovery starts the killed broker until all of its messages can be read, and kills it again.
-func recovery(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+// measureRecovery measures the time from starting the killed broker until all messages are readable, and kills
+// it again.
+func measureRecovery(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
 	if err := t.restoreCheckpoint(); err != nil {
 		return sample{}, err
 	}
@@ -87,33 +88,33 @@ func recovery(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
 		return sample{}, err
 	}
 	ready := time.Now()
-	if err := t.readable(ctx, benchTopic, benchQueues, t.history.messages); err != nil {
+	if err := t.awaitReadable(ctx, benchTopic, benchQueues, t.recovery.messages); err != nil {
 		return sample{}, err
 	}
 	took := t.broker.Boot + time.Since(ready)
-	t.history.took = append(t.history.took, took)
-	s := sample{value: recovered(t, took), note: fmt.Sprintf("%.2f s, ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
+	t.recovery.took = append(t.recovery.took, took)
+	s := sample{value: recoveryRate(t, took), note: fmt.Sprintf("%.2f s, ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
 	return s, t.kill()
 }
 
-func recovered(t *target, took time.Duration) float64 {
+func recoveryRate(t *target, took time.Duration) float64 {
 	m := protocol.Message{Topic: benchTopic, Body: make([]byte, recoverySize), Properties: "KEYS\x01kxxxx\x02WAIT\x01true\x02"}
-	return float64(t.history.messages) * float64(m.Size()) / 1e9 / took.Seconds()
+	return float64(t.recovery.messages) * float64(m.Size()) / 1e9 / took.Seconds()
 }
 
-// recoveryNet is the recovery of the same round without what an empty broker takes to start.
-func recoveryNet(_ context.Context, _ *bench, t *target, _ int) (sample, error) {
-	took := t.history.took
+// measureNetRecovery is the recovery of the same round, minus the start time of an empty broker.
+func measureNetRecovery(_ context.Context, _ *bench, t *target, _ int) (sample, error) {
+	took := t.recovery.took
 	if len(took) == 0 {
 		return sample{}, errors.New("it goes with the row recovery: choose both")
 	}
-	net := max(time.Millisecond, took[len(took)-1]-t.history.emptyBoot)
-	return sample{value: recovered(t, net), note: fmt.Sprintf("empty %.2f s", t.history.emptyBoot.Seconds())}, nil
+	net := max(time.Millisecond, took[len(took)-1]-t.recovery.emptyBoot)
+	return sample{value: recoveryRate(t, net), note: fmt.Sprintf("empty %.2f s", t.recovery.emptyBoot.Seconds())}, nil
 }
 
 // fillMillion sends a million messages.
 func fillMillion(ctx context.Context, t *target) error {
-	if err := t.topic(ctx, benchTopic, benchQueues); err != nil {
+	if err := t.createTopic(ctx, benchTopic, benchQueues); err != nil {
 		return err
 	}
 	return t.fill(ctx, benchTopic, 1_000_000, 128, false)
@@ -128,21 +129,21 @@ const (
 func fillQueues(ctx context.Context, t *target) error {
 	for i := range manyTopics {
 		topic := "many-" + strconv.Itoa(i)
-		if err := t.topic(ctx, topic, manyQueues); err != nil {
+		if err := t.createTopic(ctx, topic, manyQueues); err != nil {
 			return err
 		}
-		if err := t.eachQueue(ctx, topic, manyQueues, 4); err != nil {
+		if err := t.sendToEachQueue(ctx, topic, manyQueues, 4); err != nil {
 			return fmt.Errorf("filling %s: %w", topic, err)
 		}
 	}
 	return nil
 }
 
-// eachQueue sends so many messages to each queue of a topic.
-func (t *target) eachQueue(ctx context.Context, topic string, queues, each int) error {
+// sendToEachQueue sends a number of messages to each queue of a topic.
+func (t *target) sendToEachQueue(ctx context.Context, topic string, queues, each int) error {
 	const window = 32
-	answers := make(chan driver.Result, window)
-	p, err := t.producer(ctx, "each", topic, window, func(_ *driver.Message, r driver.Result) { answers <- r })
+	responses := make(chan driver.Result, window)
+	p, err := t.producer(ctx, "each", topic, window, func(_ *driver.Message, r driver.Result) { responses <- r })
 	if err != nil {
 		return err
 	}
@@ -154,23 +155,22 @@ func (t *target) eachQueue(ctx context.Context, topic string, queues, each int) 
 			sent++
 			inFlight++
 		}
-		r := <-answers
+		r := <-responses
 		inFlight--
 		switch r.Outcome {
 		case driver.Acked:
 			acked++
 		case driver.Busy:
-			sent-- // some queue or other gets one less and one more
+			sent-- // the replacement may go to another queue
 		default:
 			return fmt.Errorf("%s (code %d %s)", r.Outcome, r.Code, r.Remark)
 		}
 	}
-	return t.readable(ctx, topic, queues, int64(total))
+	return t.awaitReadable(ctx, topic, queues, int64(total))
 }
 
-// ownMemory is what a broker holds that was started anew and filled: two starts of
-// the same broker do not come to the same.
-func ownMemory(fill func(ctx context.Context, t *target) error) func(context.Context, *bench, *target, int) (sample, error) {
+// measureAnonRSS restarts and fills the broker in each round, because memory use varies between starts.
+func measureAnonRSS(fill func(ctx context.Context, t *target) error) func(context.Context, *bench, *target, int) (sample, error) {
 	return func(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
 		if err := errors.Join(t.stop(), os.RemoveAll(t.dir)); err != nil {
 			return sample{}, err
@@ -186,8 +186,8 @@ func ownMemory(fill func(ctx context.Context, t *target) error) func(context.Con
 	}
 }
 
-// mappedMemory is of the same broker that ownMemory has just filled.
-func mappedMemory(_ context.Context, _ *bench, t *target, _ int) (sample, error) {
+// measureFileRSS measures the broker that measureAnonRSS has just filled.
+func measureFileRSS(_ context.Context, _ *bench, t *target, _ int) (sample, error) {
 	if t.cluster == nil {
 		return sample{}, errors.New("it goes with the row of the broker's own memory: choose both")
 	}

@@ -39,14 +39,14 @@ func writeSeries(t *testing.T, root, target string, p99, memory int64) {
 	}
 }
 
-// TestStandingPage: what Java wins comes first, and what is missing is named.
-func TestStandingPage(t *testing.T) {
+// TestPage: what Java wins comes first, and what is missing is named.
+func TestPage(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s := &standing{repeat: 4, driver: "wire", scale: "1", kept: dir, page: filepath.Join(dir, "java.md"), only: "*"}
+	s := &pageJob{repeat: 4, driver: "wire", scale: "1", runsDir: dir, page: filepath.Join(dir, "java.md"), only: "*"}
 	writeSeries(t, filepath.Join(dir, "single", "flashsale"), "java-single", 4000, 1000)
 	writeSeries(t, filepath.Join(dir, "single", "flashsale"), "go-single", 2000, 3000)
-	if err := writeRows(filepath.Join(dir, "bench-boot.json"), keptRows{Measured: time.Now(), Rounds: 4, Rows: []keptRow{
+	if err := writeRows(filepath.Join(dir, "bench-boot.json"), stageRecord{Measured: time.Now(), Rounds: 4, Rows: []rowRecord{
 		{Name: "boot", Samples: map[string][]float64{"java": {1000, 1001, 1002, 1003}, "go": {20, 21, 22, 23}},
 			P99: map[string][]float64{"java": {1, 1, 1, 1}, "go": {9, 9, 9, 9}}}, {Name: "gone"}}}); err != nil {
 		t.Fatal(err)
@@ -83,15 +83,15 @@ func TestStandingPage(t *testing.T) {
 	if strings.Contains(page, "Older") {
 		t.Errorf("a section is kept though its part was measured again:\n%s", page)
 	}
-	chosen, err := s.chosen()
-	if err != nil || !s.done(chosen[1]) || s.done(chosen[2]) {
+	chosen, err := s.selectedParts()
+	if err != nil || !s.isMeasured(chosen[1]) || s.isMeasured(chosen[2]) {
 		t.Errorf("%v: which rows are there is not known", err)
 	}
 }
 
-// TestStandingRuns: a comparison that is refused has its reason on the page, one
+// TestPageRuns: a comparison that is refused has its reason on the page, one
 // that fails otherwise is tried again next time.
-func TestStandingRuns(t *testing.T) {
+func TestPageRuns(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	program := filepath.Join(dir, "rmqbench")
@@ -99,17 +99,17 @@ func TestStandingRuns(t *testing.T) {
 	if err := os.WriteFile(program, []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	err := runStanding(t.Context(), []string{"-only", "pop/single", "-repeat", "3", "-kept", filepath.Join(dir, "kept"), "-program", program,
+	err := runPage(t.Context(), []string{"-only", "pop/single", "-repeat", "3", "-kept", filepath.Join(dir, "kept"), "-program", program,
 		"-page", filepath.Join(dir, "java.md"), "-scale", "0.5", "-failover", dir})
-	asked, _ := os.ReadFile(filepath.Join(dir, "asked"))
+	calls, _ := os.ReadFile(filepath.Join(dir, "asked"))
 	page, _ := os.ReadFile(filepath.Join(dir, "java.md"))
-	if err != nil || !strings.Contains(string(asked), "compare pop --profiles java-single,go-single --driver wire --repeat 3 --out "+dir+"/kept/single-scale-0.5/pop --resume --set scale=0.5") {
-		t.Errorf("%v, asked for %s", err, asked)
+	if err != nil || !strings.Contains(string(calls), "compare pop --profiles java-single,go-single --driver wire --repeat 3 --out "+dir+"/kept/single-scale-0.5/pop --resume --set scale=0.5") {
+		t.Errorf("%v, asked for %s", err, calls)
 	}
 	if !strings.Contains(string(page), "- pop/single cannot be compared: pop needs what go-single does not offer") {
 		t.Errorf("the page does not say why:\n%s", page)
 	}
-	if _, err := (&standing{only: "nope"}).chosen(); err == nil || !strings.Contains(err.Error(), `"nope"; there are flashsale/single`) {
+	if _, err := (&pageJob{only: "nope"}).selectedParts(); err == nil || !strings.Contains(err.Error(), `"nope"; there are flashsale/single`) {
 		t.Errorf("%v", err)
 	}
 	if _, err := readRows(filepath.Join(dir, "asked")); err == nil || errors.Is(err, os.ErrNotExist) {
@@ -117,20 +117,20 @@ func TestStandingRuns(t *testing.T) {
 	}
 }
 
-// TestStandingSets: faults keep their time however short the rest is made, and several
+// TestPageSets: faults keep their time however short the rest is made, and several
 // nodes on one machine get a rate at which it can still measure.
-func TestStandingSets(t *testing.T) {
+func TestPageSets(t *testing.T) {
 	t.Parallel()
-	s := &standing{scale: "0.1", kept: "runs"}
+	s := &pageJob{scale: "0.1", runsDir: "runs"}
 	for name, want := range map[string]string{
 		"catchup/replicated": "runs/replicated/catchup ",
 		"pop/replicated":     "runs/replicated-scale-0.1/pop scale=0.1",
 		"steady/single":      "runs/single/steady phases.warm-up.arrivals=5000/s phases.steady.arrivals=5000/s",
 		"steady/replicated":  "runs/replicated/steady phases.warm-up.arrivals=2000/s phases.steady.arrivals=2000/s",
 	} {
-		i := slices.IndexFunc(parts(), func(p part) bool { return p.name == name })
-		if p := parts()[i]; s.folder(p)+" "+strings.Join(s.sets(p), " ") != want {
-			t.Errorf("%s: %s %q, want %q", name, s.folder(p), s.sets(p), want)
+		i := slices.IndexFunc(allParts(), func(p part) bool { return p.name == name })
+		if p := allParts()[i]; s.partDir(p)+" "+strings.Join(s.sets(p), " ") != want {
+			t.Errorf("%s: %s %q, want %q", name, s.partDir(p), s.sets(p), want)
 		}
 	}
 }

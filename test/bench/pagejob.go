@@ -19,33 +19,32 @@ import (
 	"rmqbench/workloads"
 )
 
-// standing is the standing comparison: the scripted workloads on Go and on Java,
-// and the rows of this program, on one page. What was measured is kept, so that
-// it goes on where it was broken off, and the page has whatever there is.
-type standing struct {
+// pageJob produces docs/java.md, which compares Go and Java on the workloads of the library and the rows of
+// this program. It stores what it has measured, so that it can resume after an interruption.
+type pageJob struct {
 	bench    options
 	only     string
 	repeat   int
 	driver   string
 	scale    string
-	kept     string        // folder of all series
-	failover string        // folder of the runs of `make failover`, which are the same
+	runsDir  string        // directory of all series
+	failover string        // directory of the runs of `make failover`, which it shares
 	page     string        // the Markdown file
 	program  string        // rmqbench
-	limit    time.Duration // no comparison begins that would not end within it
+	limit    time.Duration // no comparison is started that would end later
 	dry      bool
 }
 
 // part is one comparison of the page.
 type part struct {
 	name     string // flashsale/single, bench/sync
-	workload string // or
+	workload string // either this and topology, or stage
 	stage    *stage
 	topology *topology
 }
 
-// topology is a pair of targets that are alike, one in Java and one in Go.
-type topology struct{ name, title, java, goes string }
+// topology is a pair of equivalent profiles, one in Java and one in Go.
+type topology struct{ name, title, javaProfile, goProfile string }
 
 var topologies = []topology{
 	{"single", "one broker", "java-single", "go-single"},
@@ -53,23 +52,21 @@ var topologies = []topology{
 	{"elected", "two replicas, whose master is elected", "java-controller", "go-controller"},
 }
 
-// first are the parts that say most, in case that there is not the time for all.
-var first = []string{"flashsale/single", "bench/boot", "bench/sync", "bench/async", "bench/recovery", "bench/million", "bench/queues", "bench/backlog",
+// priority lists the most informative parts, which run first in case time runs out.
+var priority = []string{"flashsale/single", "bench/boot", "bench/sync", "bench/async", "bench/recovery", "bench/million", "bench/queues", "bench/backlog",
 	"flashsale/replicated", "flashsale/elected", "failover/elected", "backlog/single"}
 
-// leftOut are the workloads that are not compared. Smoke is for tests. Chaos has a fault every
-// 25 s, and Java's broker takes as long for a restart alone, as orderstream shows. Failover has
-// the same kinds of fault, with time between them.
-var leftOut = []string{"smoke", "chaos"}
+// excluded are the workloads that are not compared. Smoke is for tests. Chaos has a fault every 25 s, which is
+// as long as Java's broker needs to restart; failover has the same faults with more time between them.
+var excluded = []string{"smoke", "chaos"}
 
-// unscaled are the workloads that keep their length. Most have faults, which need their
-// time: in less of it there would be fewer of them, or nothing else. Steady is short.
+// unscaled are the workloads that keep their length. Most have faults, which a shorter run could not hold.
+// Steady is short already.
 var unscaled = []string{"catchup", "flashsale-pressure", "orderstream", "soak", "steady", "failover"}
 
-// parts are all comparisons there are. Only a cluster with an elected master outlives
-// failover. Of the others, flashsale is enough to show what the election costs when
-// nothing dies.
-func parts() []part {
+// allParts returns all comparisons. Only the elected topology survives failover. Beside that it runs just
+// flashsale, which shows the cost of controller mode without faults.
+func allParts() []part {
 	var all []part
 	for i := range stages {
 		all = append(all, part{name: "bench/" + stages[i].name, stage: &stages[i]})
@@ -78,31 +75,31 @@ func parts() []part {
 		for _, entry := range workloads.Library() {
 			name := strings.TrimSuffix(entry.Name, ".yaml")
 			elected := topologies[i].name == "elected"
-			if slices.Contains(leftOut, name) || (name == "failover") != elected && !(elected && name == "flashsale") {
+			if slices.Contains(excluded, name) || (name == "failover") != elected && !(elected && name == "flashsale") {
 				continue
 			}
 			all = append(all, part{name: name + "/" + topologies[i].name, workload: name, topology: &topologies[i]})
 		}
 	}
 	rank := func(p part) int {
-		if i := slices.Index(first, p.name); i >= 0 {
+		if i := slices.Index(priority, p.name); i >= 0 {
 			return i
 		}
-		return len(first)
+		return len(priority)
 	}
 	slices.SortStableFunc(all, func(a, b part) int { return rank(a) - rank(b) })
 	return all
 }
 
-// runStanding is `bench page`.
-func runStanding(ctx context.Context, args []string) error {
-	s := standing{bench: options{turn: 3 * time.Second, warm: 20 * time.Second, java: true}}
+// runPage implements `bench page`.
+func runPage(ctx context.Context, args []string) error {
+	s := pageJob{bench: options{duration: 3 * time.Second, warm: 20 * time.Second, java: true}}
 	flags := flag.NewFlagSet("page", flag.ExitOnError)
 	flags.StringVar(&s.only, "only", "*", "which comparisons, by name or pattern (flashsale, */single, bench/sync), separated by commas")
 	flags.IntVar(&s.repeat, "repeat", 5, "runs of each side; fewer than 4 can show no difference")
 	flags.StringVar(&s.driver, "driver", "wire", "driver of the workloads")
 	flags.StringVar(&s.scale, "scale", "1", "factor on the length of the workloads' phases")
-	flags.StringVar(&s.kept, "kept", "results/runs/java", "folder in which the runs are kept")
+	flags.StringVar(&s.runsDir, "kept", "results/runs/java", "folder in which the runs are kept")
 	flags.StringVar(&s.failover, "failover", "results/runs/failover", "folder of the failover runs, those of `make failover`")
 	flags.StringVar(&s.page, "page", "docs/java.md", "the page")
 	flags.StringVar(&s.program, "program", "bin/rmqbench", "the rmqbench to run")
@@ -113,19 +110,19 @@ func runStanding(ctx context.Context, args []string) error {
 		return err
 	}
 	s.bench.rounds = s.repeat
-	chosen, err := s.chosen()
+	chosen, err := s.selectedParts()
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	for _, group := range s.together(chosen) {
+	for _, group := range s.groupParts(chosen) {
 		if s.limit > 0 {
-			group = s.fitting(group, s.limit-time.Since(began))
+			group = s.fitInto(group, s.limit-time.Since(began))
 		}
 		if len(group) == 0 {
 			continue
 		}
-		fmt.Fprintf(os.Stderr, "%s: about %s\n", names(group), s.length(group).Round(time.Minute))
+		fmt.Fprintf(os.Stderr, "%s: about %s\n", names(group), s.estimateDuration(group).Round(time.Minute))
 		if s.dry {
 			continue
 		}
@@ -142,16 +139,16 @@ func runStanding(ctx context.Context, args []string) error {
 	return errors.Join(err, s.write())
 }
 
-// together returns the parts in groups that one command can run: their targets and
-// settings are the same. Rows of bench that are there are left out.
-func (s *standing) together(all []part) [][]part {
+// groupParts groups the parts that one command can run, because their profiles and settings are equal. It
+// leaves out stages that are already measured.
+func (s *pageJob) groupParts(all []part) [][]part {
 	var groups [][]part
 	for _, p := range all {
 		i := slices.IndexFunc(groups, func(g []part) bool {
 			return p.stage == nil && g[0].stage == nil && p.topology == g[0].topology && slices.Equal(s.sets(p), s.sets(g[0]))
 		})
 		switch {
-		case s.done(p):
+		case s.isMeasured(p):
 			fmt.Fprintf(os.Stderr, "%s: is there\n", p.name)
 		case i < 0:
 			groups = append(groups, []part{p})
@@ -162,10 +159,10 @@ func (s *standing) together(all []part) [][]part {
 	return groups
 }
 
-// fitting returns as many parts of a group as there is time for.
-func (s *standing) fitting(group []part, left time.Duration) []part {
+// fitInto returns as many parts of a group as there is time for.
+func (s *pageJob) fitInto(group []part, left time.Duration) []part {
 	for n := len(group); n > 0; n-- {
-		if s.length(group[:n]) <= left {
+		if s.estimateDuration(group[:n]) <= left {
 			return group[:n]
 		}
 		fmt.Fprintf(os.Stderr, "%s: no time left for it\n", group[n-1].name)
@@ -181,10 +178,10 @@ func names(group []part) string {
 	return strings.Join(all, " ")
 }
 
-// chosen returns the parts that --only names.
-func (s *standing) chosen() ([]part, error) {
+// selectedParts returns the parts that -only selects.
+func (s *pageJob) selectedParts() ([]part, error) {
 	var chosen []part
-	all, unmatched := parts(), strings.Split(s.only, ",")
+	all, unmatched := allParts(), strings.Split(s.only, ",")
 	for _, p := range all {
 		group, _, _ := strings.Cut(p.name, "/")
 		matches := func(pattern string) bool {
@@ -203,10 +200,10 @@ func (s *standing) chosen() ([]part, error) {
 	return chosen, nil
 }
 
-// length is about how long a group of parts takes.
-func (s *standing) length(group []part) time.Duration {
+// estimateDuration returns about how long a group of parts takes.
+func (s *pageJob) estimateDuration(group []part) time.Duration {
 	if stage := group[0].stage; stage != nil {
-		return 90*time.Second + time.Duration(s.repeat*len(stage.rows)*3)*s.bench.turn
+		return 90*time.Second + time.Duration(s.repeat*len(stage.rows)*3)*s.bench.duration
 	}
 	const around, warmUp = 12 * time.Second, 90 * time.Second // start, stop and pause; the first warm-up of Java's nodes
 	total := time.Duration(s.repeat) * warmUp
@@ -218,9 +215,9 @@ func (s *standing) length(group []part) time.Duration {
 	return total
 }
 
-// sets are the changes to a workload. Failover has those of `make failover`: Java's
-// replicas need the time between the faults to be in sync again.
-func (s *standing) sets(p part) []string {
+// sets returns the --set values of a workload. Failover has those of `make failover`, because Java's replicas
+// need that time between faults to get back in sync.
+func (s *pageJob) sets(p part) []string {
 	if p.workload == "failover" {
 		return []string{"stop=63s", "freeze=127s", "round=190s", "length=570s"}
 	}
@@ -234,16 +231,16 @@ func (s *standing) sets(p part) []string {
 	return sets
 }
 
-// scaleOf is the factor on the length of a part's phases.
-func (s *standing) scaleOf(p part) string {
+// scaleOf returns the factor for the length of a part's phases.
+func (s *pageJob) scaleOf(p part) string {
 	if p.stage != nil || slices.Contains(unscaled, p.workload) {
 		return "1"
 	}
 	return s.scale
 }
 
-// rate is that of steady, "" for other workloads. The brokers share one machine with the
-// generator, and at 20,000 messages a second it could not keep its schedule there.
+// rate returns the rate for steady, and "" for other workloads. With the brokers on the same machine, the
+// generator cannot keep its schedule at 20,000 messages per second.
 func (p part) rate() string {
 	switch {
 	case p.workload != "steady":
@@ -254,32 +251,32 @@ func (p part) rate() string {
 	return "2000/s"
 }
 
-// folder is where the runs of a part are kept.
-func (s *standing) folder(p part) string {
+// partDir returns the directory for the runs of a part.
+func (s *pageJob) partDir(p part) string {
 	switch {
 	case p.workload == "failover":
 		return s.failover
 	case p.stage != nil:
-		return filepath.Join(s.kept, strings.ReplaceAll(p.name, "/", "-"))
+		return filepath.Join(s.runsDir, strings.ReplaceAll(p.name, "/", "-"))
 	}
-	return filepath.Join(s.side(p), p.workload)
+	return filepath.Join(s.groupDir(p), p.workload)
 }
 
-// side is the folder of all parts that run together.
-func (s *standing) side(p part) string {
+// groupDir returns the directory of the parts that run together.
+func (s *pageJob) groupDir(p part) string {
 	name := p.topology.name
 	if scale := s.scaleOf(p); scale != "1" {
 		name += "-scale-" + scale
 	}
-	return filepath.Join(s.kept, name)
+	return filepath.Join(s.runsDir, name)
 }
 
-// refusal is the file that says why a part cannot be compared.
-const refusal = "refused.txt"
+// unsupportedFile says why a part cannot be compared.
+const unsupportedFile = "refused.txt"
 
-// done reports whether a row of bench has what was asked for. Of workloads, the
-// command itself knows what is missing.
-func (s *standing) done(p part) bool {
+// isMeasured reports whether a stage has enough rounds. For workloads, `rmqbench compare --resume` knows what
+// is missing.
+func (s *pageJob) isMeasured(p part) bool {
 	if p.stage == nil {
 		return false
 	}
@@ -287,58 +284,58 @@ func (s *standing) done(p part) bool {
 	return err == nil && rows.Rounds >= s.repeat
 }
 
-func (s *standing) rowsFile(p part) string { return s.folder(p) + ".json" }
+func (s *pageJob) rowsFile(p part) string { return s.partDir(p) + ".json" }
 
 // run measures a group of parts.
-func (s *standing) run(ctx context.Context, group []part) error {
+func (s *pageJob) run(ctx context.Context, group []part) error {
 	if group[0].stage != nil {
 		return s.runStage(ctx, group[0])
 	}
-	var served []part
+	var supported []part
 	for _, p := range group {
-		ok, err := s.served(ctx, p)
+		ok, err := s.checkSupported(ctx, p)
 		if err != nil {
 			return err
 		}
 		if ok {
-			served = append(served, p)
+			supported = append(supported, p)
 		}
 	}
-	if len(served) == 0 {
+	if len(supported) == 0 {
 		return nil
 	}
-	out := s.folder(served[0])
-	if len(served) > 1 { // each has its folder in there
-		out = s.side(served[0])
+	out := s.partDir(supported[0])
+	if len(supported) > 1 { // each gets a subdirectory
+		out = s.groupDir(supported[0])
 	}
-	err := s.compare(ctx, served, out, os.Stderr)
-	if errors.As(err, new(*exec.ExitError)) { // runs that are not valid or failed are on the page
+	err := s.compare(ctx, supported, out, os.Stderr)
+	if errors.As(err, new(*exec.ExitError)) { // invalid and failed runs are shown on the page
 		return nil
 	}
 	return err
 }
 
-// served reports whether the targets can serve a workload. If not, the reason is kept.
-func (s *standing) served(ctx context.Context, p part) (bool, error) {
-	var said strings.Builder
-	err := s.compare(ctx, []part{p}, s.folder(p), &said, "--dry-run")
+// checkSupported reports whether the profiles can run a workload. If not, it stores the reason.
+func (s *pageJob) checkSupported(ctx context.Context, p part) (bool, error) {
+	var output strings.Builder
+	err := s.compare(ctx, []part{p}, s.partDir(p), &output, "--dry-run")
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 {
 		return err == nil, err
 	}
-	if err := os.MkdirAll(s.folder(p), 0o755); err != nil {
+	if err := os.MkdirAll(s.partDir(p), 0o755); err != nil {
 		return false, err
 	}
-	return false, os.WriteFile(filepath.Join(s.folder(p), refusal), []byte(said.String()), 0o644)
+	return false, os.WriteFile(filepath.Join(s.partDir(p), unsupportedFile), []byte(output.String()), 0o644)
 }
 
 // compare runs `rmqbench compare` with the workloads of some parts.
-func (s *standing) compare(ctx context.Context, group []part, out string, said io.Writer, more ...string) error {
+func (s *pageJob) compare(ctx context.Context, group []part, out string, output io.Writer, more ...string) error {
 	args := []string{"compare"}
 	for _, p := range group {
 		args = append(args, p.workload)
 	}
-	args = append(args, "--profiles", group[0].topology.java+","+group[0].topology.goes, "--driver", s.driver,
+	args = append(args, "--profiles", group[0].topology.javaProfile+","+group[0].topology.goProfile, "--driver", s.driver,
 		"--repeat", fmt.Sprint(s.repeat), "--out", out)
 	if s.repeat > 1 {
 		args = append(args, "--resume")
@@ -347,17 +344,17 @@ func (s *standing) compare(ctx context.Context, group []part, out string, said i
 		args = append(args, "--set", set)
 	}
 	cmd := exec.CommandContext(ctx, s.program, append(args, more...)...)
-	cmd.Stdout, cmd.Stderr = said, said
-	// A group of its own: Ctrl-C would reach it twice, and the second ends a run at once.
+	cmd.Stdout, cmd.Stderr = output, output
+	// In our process group it would get Ctrl-C twice, and the second one aborts a run.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) } // what was measured is kept
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) } // it keeps what it has measured
 	cmd.WaitDelay = time.Minute
 	return cmd.Run()
 }
 
 // runStage measures the rows of a stage and keeps their samples.
-func (s *standing) runStage(ctx context.Context, p part) error {
-	if err := os.MkdirAll(s.kept, 0o755); err != nil {
+func (s *pageJob) runStage(ctx context.Context, p part) error {
+	if err := os.MkdirAll(s.runsDir, 0o755); err != nil {
 		return err
 	}
 	b, err := newBench(ctx, s.bench)
@@ -366,10 +363,10 @@ func (s *standing) runStage(ctx context.Context, p part) error {
 	}
 	defer os.RemoveAll(b.dir) //nolint:errcheck // temporary
 	one := *p.stage
-	one.limit = nil // it compares nobody
-	lines, err := b.stage(ctx, &one)
+	one.limit = nil // the page does not show it
+	lines, err := b.runStage(ctx, &one)
 	if err != nil {
 		return fmt.Errorf("%s: %w", p.name, err)
 	}
-	return writeRows(s.rowsFile(p), keptRows{Measured: time.Now().UTC(), Rounds: b.rounds, Machine: results.Probe(b.dir), Rows: samplesOf(lines)})
+	return writeRows(s.rowsFile(p), stageRecord{Measured: time.Now().UTC(), Rounds: b.rounds, Machine: results.Probe(b.dir), Rows: samplesOf(lines)})
 }

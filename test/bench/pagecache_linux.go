@@ -1,0 +1,98 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// logFiles returns the commit log files below a directory, in order.
+func logFiles(dir string) (paths []string, err error) {
+	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() && strings.Contains(path, "/commitlog/") {
+			paths = append(paths, path)
+		}
+		return err
+	})
+	slices.Sort(paths)
+	return paths, err
+}
+
+// dropCache evicts the commit log from the page cache, except for pages that a process has mapped. It needs no
+// privileges.
+func dropCache(dir string) error {
+	paths, err := logFiles(dir)
+	if err != nil {
+		return err
+	}
+	for _, path := range paths {
+		f, err := os.OpenFile(path, os.O_RDWR, 0)
+		if err != nil {
+			return err
+		}
+		err = errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+		f.Close()
+		if err != nil {
+			return fmt.Errorf("dropping %s from the page cache: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// cachedShare returns the share of a range of the log that is in the page cache. from and to are fractions of
+// its length.
+func cachedShare(dir string, from, to float64) (float64, error) {
+	paths, err := logFiles(dir)
+	if err != nil {
+		return 0, err
+	}
+	var pages []byte
+	for _, path := range paths {
+		more, err := residency(path)
+		if err != nil {
+			return 0, fmt.Errorf("asking what of %s is in the page cache: %w", path, err)
+		}
+		pages = append(pages, more...)
+	}
+	for len(pages) > 0 && pages[len(pages)-1]&1 == 0 { // skips the unwritten end of the last file
+		pages = pages[:len(pages)-1]
+	}
+	part := pages[int(from*float64(len(pages))):int(to*float64(len(pages)))]
+	in := 0
+	for _, p := range part {
+		in += int(p & 1)
+	}
+	return float64(in) / float64(max(1, len(part))), nil
+}
+
+// residency returns a byte for each page of a file, whose lowest bit is set when
+// the page is in the page cache.
+func residency(path string) ([]byte, error) {
+	f, err := os.OpenFile(path, os.O_RDWR, 0) // mincore requires write access
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil || info.Size() == 0 {
+		return nil, err
+	}
+	m, err := unix.Mmap(int(f.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Munmap(m) //nolint:errcheck // it was mapped
+	pages := make([]byte, (len(m)+os.Getpagesize()-1)/os.Getpagesize())
+	_, _, code := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&m[0])), uintptr(len(m)), uintptr(unsafe.Pointer(&pages[0])))
+	if code != 0 {
+		return nil, code
+	}
+	return pages, nil
+}
