@@ -106,7 +106,7 @@ func recoveryRate(t *target, took time.Duration) float64 {
 func measureNetRecovery(_ context.Context, _ *bench, t *target, _ int) (sample, error) {
 	took := t.recovery.took
 	if len(took) == 0 {
-		return sample{}, errors.New("it goes with the row recovery: choose both")
+		return sample{}, errors.New("this row depends on the row recovery: select both")
 	}
 	net := max(time.Millisecond, took[len(took)-1]-t.recovery.emptyBoot)
 	return sample{value: recoveryRate(t, net), note: fmt.Sprintf("empty %.2f s", t.recovery.emptyBoot.Seconds())}, nil
@@ -147,7 +147,7 @@ func (t *target) sendToEachQueue(ctx context.Context, topic string, queues, each
 	if err != nil {
 		return err
 	}
-	defer p.Close(context.Background()) //nolint:errcheck // everything was answered, or an error is under way
+	defer p.Close(context.Background()) //nolint:errcheck // nothing is in flight, or an error is returned
 	inFlight, total := 0, queues*each
 	for sent, acked := 0, 0; acked < total; {
 		for inFlight < window && sent < total {
@@ -181,7 +181,7 @@ func measureAnonRSS(fill func(ctx context.Context, t *target) error) func(contex
 		if err := fill(ctx, t); err != nil {
 			return sample{}, err
 		}
-		v, err := t.memory("RssAnon")
+		v, _, err := t.memory()
 		return sample{value: v}, err
 	}
 }
@@ -189,8 +189,8 @@ func measureAnonRSS(fill func(ctx context.Context, t *target) error) func(contex
 // measureFileRSS measures the broker that measureAnonRSS has just filled.
 func measureFileRSS(_ context.Context, _ *bench, t *target, _ int) (sample, error) {
 	if t.cluster == nil {
-		return sample{}, errors.New("it goes with the row of the broker's own memory: choose both")
+		return sample{}, errors.New("this row depends on the row for anonymous RSS: select both")
 	}
-	v, err := t.memory("RssFile")
+	_, v, err := t.memory()
 	return sample{value: v}, err
 }

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/calibrate"
 )
@@ -74,7 +72,7 @@ func bareDisk(_ context.Context, b *bench) (*target, error) {
 			if _, err := f.WriteAt(buf, at); err != nil {
 				return sample{}, err
 			}
-			if err := unix.Fdatasync(int(f.Fd())); err != nil {
+			if err := syncData(f); err != nil {
 				return sample{}, fmt.Errorf("fdatasync: %w", err)
 			}
 			at += int64(len(buf))

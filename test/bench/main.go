@@ -60,12 +60,12 @@ func main() {
 func parse() options {
 	var o options
 	flag.StringVar(&o.rows, "rows", "*", "which rows, names or patterns separated by commas")
-	flag.BoolVar(&o.list, "list", false, "list the rows and end")
-	flag.IntVar(&o.rounds, "rounds", 3, "how often each broker takes its turn at each row")
-	flag.DurationVar(&o.duration, "turn", 3*time.Second, "measured time of one turn, where a row has no end of its own")
-	flag.DurationVar(&o.warm, "warm", 20*time.Second, "load on the Java broker before its first turn, for the JIT")
+	flag.BoolVar(&o.list, "list", false, "list the rows and exit")
+	flag.IntVar(&o.rounds, "rounds", 3, "how often each broker is measured at each row")
+	flag.DurationVar(&o.duration, "turn", 3*time.Second, "duration of one measurement, for rows that have no fixed amount of work")
+	flag.DurationVar(&o.warm, "warm", 20*time.Second, "warm-up of the Java broker before the first round")
 	flag.BoolVar(&o.java, "java", true, "compare with the Java broker")
-	flag.StringVar(&o.dir, "dir", "", "folder for the brokers' data, on the disk to be measured (default: the temporary one)")
+	flag.StringVar(&o.dir, "dir", "", "directory for the brokers' data, on the disk to be measured (default: TMPDIR)")
 	flag.BoolVar(&o.markdown, "markdown", false, "print the table as Markdown")
 	flag.Parse()
 	return o
@@ -96,6 +96,6 @@ func run(ctx context.Context, o options) error {
 		}
 	}
 	printTable(os.Stdout, o, lines)
-	fmt.Fprintf(os.Stderr, "all of it took %s\n", time.Since(began).Round(time.Second))
+	fmt.Fprintf(os.Stderr, "total time: %s\n", time.Since(began).Round(time.Second))
 	return nil
 }

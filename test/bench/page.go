@@ -53,8 +53,8 @@ type document struct {
 // write merges the local measurements, including those that -only leaves out, into the stored sections, and
 // writes the page.
 func (s *pageJob) write() error {
-	stored, err := readSections(s.sectionsFile())
-	if err != nil {
+	stored, err := readJSON[[]section](s.sectionsFile(), "restore it from the repository, or remove it to start a new page")
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	d := &document{}
@@ -72,7 +72,7 @@ func (s *pageJob) write() error {
 			d.missing = append(d.missing, p.name)
 		}
 	}
-	if err := writeSections(s.sectionsFile(), d.sections); err != nil {
+	if err := writeJSON(s.sectionsFile(), d.sections); err != nil {
 		return err
 	}
 	if err := results.ReplaceFile(s.page, []byte(d.markdown(s))); err != nil {
@@ -208,7 +208,7 @@ func (s *pageJob) readStage(p part) (section, error) {
 		return w, err
 	}
 	w.addMeasurement(stored.Measured, stored.Machine)
-	w.How = fmt.Sprintf("Turns: %d of each broker.", stored.Rounds)
+	w.How = fmt.Sprintf("Rounds: %d of each broker.", stored.Rounds)
 	for _, k := range stored.Rows {
 		r := rowNamed(k.Name)
 		if r == nil {
@@ -262,8 +262,9 @@ func appendUnique(all []string, one string) []string {
 // markdown returns the page, with Java's wins first.
 func (d *document) markdown(s *pageJob) string {
 	var b strings.Builder
-	b.WriteString("# Go against Java\n\nThis page compares `refbroker` with Apache RocketMQ in Java, for those who choose between them. `make compare-java` ran the " +
-		"scripted workloads of `rmqbench` and the rows of `test/bench` on both, in turns on one machine.\n\n")
+	b.WriteString("# Go against Java\n\n" +
+		"This page compares `refbroker` with Apache RocketMQ in Java, for those who choose between them. `make compare-java` ran the " +
+		"scripted workloads of `rmqbench` and the rows of `test/bench` on both, interleaved on one machine.\n\n")
 	if len(d.sections) == 0 {
 		b.WriteString("Nothing was measured yet.\n")
 		return b.String()
@@ -291,15 +292,19 @@ func (d *document) summary(b *strings.Builder) {
 			}
 		}
 	}
-	fmt.Fprintf(b, "**Of %d figures, Go is better in %d and Java in %d; in %d no difference was shown, and %d have too few runs to tell.**\n\n",
+	fmt.Fprintf(b, "**Of %d metrics, Go is better in %d and Java in %d; in %d no difference was shown, and %d have too few runs.**\n\n",
 		all, counts[stats.Better], counts[stats.Worse], counts[stats.NoDifference]+counts[stats.Inconclusive], counts[stats.TooFew])
-	b.WriteString("- Figures are medians over the runs. Waiting times after a fault are medians over all faults of that kind. The ratio is Go's figure divided by Java's, with its 95% interval. A broker is ahead when the interval, the " +
+	b.WriteString("- Values are medians over the runs. Waiting times after a fault are medians over all faults of that kind. " +
+		"The ratio is Go's value divided by Java's, with its 95% interval. A broker is ahead when the interval, the " +
 		"rank test and a change of at least 5% agree ([how to read it](compare.md)).\n" +
-		"- Brokers that have started serve several workloads in a row. Before each run, Java's get its load until their JIT compilers are at rest. Java has a heap of 2 GiB for a single broker, and of 1 GiB for each of several. " +
-		"The JVM fills it before it collects, so its own memory is what it was given, not what it needs.\n" +
-		"- Each comparison names its day and machine. Its two sides were measured together, but different comparisons were not: do not compare figures between them.\n\n## Where Java is ahead\n\n")
+		"- The same broker processes serve several workloads in a row. " +
+		"Before each run, Java's are warmed up with its load until JIT compilation has settled. " +
+		"Java has a heap of 2 GiB for a single broker, and of 1 GiB for each of several. " +
+		"The JVM fills it before it collects, so its anonymous RSS shows what it was given, not what it needs.\n" +
+		"- Each comparison names its day and machine. Its two brokers were measured together, " +
+		"but different comparisons were not: do not compare values between them.\n\n## Where Java is ahead\n\n")
 	if wins.Len() == 0 {
-		b.WriteString("In none of the figures below.\n\n")
+		b.WriteString("In none of the metrics below.\n\n")
 		return
 	}
 	b.WriteString(tableHead + wins.String() + "\n")
@@ -352,9 +357,11 @@ func (d *document) writeOmissions(b *strings.Builder, s *pageJob) {
 		fmt.Fprintf(b, "- Not measured yet: %s. `make compare-java` adds them all, with `ONLY=%s` just that one.\n",
 			strings.Join(grouped(d.missing), ", "), d.missing[0])
 	}
-	b.WriteString("- `chaos` is not compared: its faults come faster than Java's brokers are back. `failover` has the same kinds of fault, with time between them.\n")
+	b.WriteString("- `chaos` is not compared: its faults come faster than Java's brokers restart. " +
+		"`failover` has the same kinds of fault, with time between them.\n")
 	fmt.Fprintf(b, "- The tables show the busiest phase of each workload and the whole run. What Java wins in other phases is under \"Where Java is ahead\". "+
-		"All figures are in [%s](%[1]s). After a measurement of your own, the pages `compare.html` of the runs are below `%s` and in `%s`.\n",
+		"All values are in [%s](%[1]s). "+
+		"After a measurement of your own, the pages `compare.html` of the runs are below `%s` and in `%s`.\n",
 		filepath.Base(s.sectionsFile()), s.runsDir, s.failover)
 }
 

@@ -46,12 +46,12 @@ func TestPage(t *testing.T) {
 	s := &pageJob{repeat: 4, driver: "wire", scale: "1", runsDir: dir, page: filepath.Join(dir, "java.md"), only: "*"}
 	writeSeries(t, filepath.Join(dir, "single", "flashsale"), "java-single", 4000, 1000)
 	writeSeries(t, filepath.Join(dir, "single", "flashsale"), "go-single", 2000, 3000)
-	if err := writeRows(filepath.Join(dir, "bench-boot.json"), stageRecord{Measured: time.Now(), Rounds: 4, Rows: []rowRecord{
+	if err := writeJSON(filepath.Join(dir, "bench-boot.json"), stageRecord{Measured: time.Now(), Rounds: 4, Rows: []rowRecord{
 		{Name: "boot", Samples: map[string][]float64{"java": {1000, 1001, 1002, 1003}, "go": {20, 21, 22, 23}},
 			P99: map[string][]float64{"java": {1, 1, 1, 1}, "go": {9, 9, 9, 9}}}, {Name: "gone"}}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := writeSections(s.sectionsFile(), []section{{Name: "bench/sync", Title: "From another machine"}, {Name: "bench/boot", Title: "Older"}}); err != nil {
+	if err := writeJSON(s.sectionsFile(), []section{{Name: "bench/sync", Title: "From another machine"}, {Name: "bench/boot", Title: "Older"}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.write(); err != nil {
@@ -75,7 +75,7 @@ func TestPage(t *testing.T) {
 	}
 	for _, want := range []string{"Go is better in 2 and Java in 2;", "rush: send p99 | 4 ms | 2 ms | 0.50× | Go |",
 		"| start to `boot success`, empty store | 1,002 ms | 22 ms |", "## From another machine", "- Not measured yet: bench (async, recovery, million, queues, backlog), flashsale (replicated, elected), ",
-		"Some CPU, 2 cores, 0 B of memory, Linux 6.18, ", "Runs: 4 of Java, 4 of Go, by the driver `wire`", "| kill: new producers wait | 4 s | 2 s |"} {
+		"Some CPU, 2 cores, 0 B of memory, ", " 6.18, ", "Runs: 4 of Java, 4 of Go, by the driver `wire`", "| kill: new producers wait | 4 s | 2 s |"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("no %q in\n%s", want, page)
 		}
@@ -89,22 +89,22 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestPageRuns: a comparison that is refused has its reason on the page, one
+// TestPageRuns: a comparison that is rejected has its reason on the page, one
 // that fails otherwise is tried again next time.
 func TestPageRuns(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	program := filepath.Join(dir, "rmqbench")
-	script := "#!/bin/sh\necho \"$@\" >>" + dir + "/asked\necho 'rmqbench: pop needs what go-single does not offer' >&2\nexit 2\n"
+	script := "#!/bin/sh\necho \"$@\" >>" + dir + "/calls\necho 'rmqbench: pop needs what go-single does not offer' >&2\nexit 2\n"
 	if err := os.WriteFile(program, []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	err := runPage(t.Context(), []string{"-only", "pop/single", "-repeat", "3", "-kept", filepath.Join(dir, "kept"), "-program", program,
 		"-page", filepath.Join(dir, "java.md"), "-scale", "0.5", "-failover", dir})
-	calls, _ := os.ReadFile(filepath.Join(dir, "asked"))
+	calls, _ := os.ReadFile(filepath.Join(dir, "calls"))
 	page, _ := os.ReadFile(filepath.Join(dir, "java.md"))
 	if err != nil || !strings.Contains(string(calls), "compare pop --profiles java-single,go-single --driver wire --repeat 3 --out "+dir+"/kept/single-scale-0.5/pop --resume --set scale=0.5") {
-		t.Errorf("%v, asked for %s", err, calls)
+		t.Errorf("%v, called with %s", err, calls)
 	}
 	if !strings.Contains(string(page), "- pop/single cannot be compared: pop needs what go-single does not offer") {
 		t.Errorf("the page does not say why:\n%s", page)
@@ -112,7 +112,7 @@ func TestPageRuns(t *testing.T) {
 	if _, err := (&pageJob{only: "nope"}).selectedParts(); err == nil || !strings.Contains(err.Error(), `"nope"; there are flashsale/single`) {
 		t.Errorf("%v", err)
 	}
-	if _, err := readRows(filepath.Join(dir, "asked")); err == nil || errors.Is(err, os.ErrNotExist) {
+	if _, err := readRows(filepath.Join(dir, "calls")); err == nil || errors.Is(err, os.ErrNotExist) {
 		t.Errorf("rows that are none: %v", err)
 	}
 }

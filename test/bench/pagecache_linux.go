@@ -1,3 +1,5 @@
+//go:build linux && !portable
+
 package main
 
 import (
@@ -12,6 +14,10 @@ import (
 
 	"golang.org/x/sys/unix"
 )
+
+const onLinux = true
+
+func syncData(f *os.File) error { return unix.Fdatasync(int(f.Fd())) }
 
 // logFiles returns the commit log files below a directory, in order.
 func logFiles(dir string) (paths []string, err error) {
@@ -57,7 +63,7 @@ func cachedShare(dir string, from, to float64) (float64, error) {
 	for _, path := range paths {
 		more, err := residency(path)
 		if err != nil {
-			return 0, fmt.Errorf("asking what of %s is in the page cache: %w", path, err)
+			return 0, fmt.Errorf("checking which pages of %s are cached: %w", path, err)
 		}
 		pages = append(pages, more...)
 	}

@@ -53,7 +53,8 @@ var topologies = []topology{
 }
 
 // priority lists the most informative parts, which run first in case time runs out.
-var priority = []string{"flashsale/single", "bench/boot", "bench/sync", "bench/async", "bench/recovery", "bench/million", "bench/queues", "bench/backlog",
+var priority = []string{"flashsale/single", "bench/boot", "bench/sync", "bench/async", "bench/recovery", "bench/million",
+	"bench/queues", "bench/backlog",
 	"flashsale/replicated", "flashsale/elected", "failover/elected", "backlog/single"}
 
 // excluded are the workloads that are not compared. Smoke is for tests. Chaos has a fault every 25 s, which is
@@ -96,16 +97,16 @@ func runPage(ctx context.Context, args []string) error {
 	s := pageJob{bench: options{duration: 3 * time.Second, warm: 20 * time.Second, java: true}}
 	flags := flag.NewFlagSet("page", flag.ExitOnError)
 	flags.StringVar(&s.only, "only", "*", "which comparisons, by name or pattern (flashsale, */single, bench/sync), separated by commas")
-	flags.IntVar(&s.repeat, "repeat", 5, "runs of each side; fewer than 4 can show no difference")
+	flags.IntVar(&s.repeat, "repeat", 5, "runs on each broker; fewer than 4 can show no difference")
 	flags.StringVar(&s.driver, "driver", "wire", "driver of the workloads")
 	flags.StringVar(&s.scale, "scale", "1", "factor on the length of the workloads' phases")
-	flags.StringVar(&s.runsDir, "kept", "results/runs/java", "folder in which the runs are kept")
-	flags.StringVar(&s.failover, "failover", "results/runs/failover", "folder of the failover runs, those of `make failover`")
+	flags.StringVar(&s.runsDir, "kept", "results/runs/java", "directory in which the runs are stored")
+	flags.StringVar(&s.failover, "failover", "results/runs/failover", "directory of the failover runs, those of `make failover`")
 	flags.StringVar(&s.page, "page", "docs/java.md", "the page")
 	flags.StringVar(&s.program, "program", "bin/rmqbench", "the rmqbench to run")
-	flags.DurationVar(&s.limit, "for", 0, "begin nothing that would end later than this from now; 0: no limit")
-	flags.BoolVar(&s.dry, "dry-run", false, "say what would be run, and do nothing")
-	flags.StringVar(&s.bench.dir, "dir", "", "folder for the data of the brokers that rows of bench start")
+	flags.DurationVar(&s.limit, "for", 0, "start nothing that would end later than this from now; 0: no limit")
+	flags.BoolVar(&s.dry, "dry-run", false, "print what would be run, without running it")
+	flags.StringVar(&s.bench.dir, "dir", "", "directory for the data of the brokers in bench/* comparisons")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -149,7 +150,7 @@ func (s *pageJob) groupParts(all []part) [][]part {
 		})
 		switch {
 		case s.isMeasured(p):
-			fmt.Fprintf(os.Stderr, "%s: is there\n", p.name)
+			fmt.Fprintf(os.Stderr, "%s: already measured\n", p.name)
 		case i < 0:
 			groups = append(groups, []part{p})
 		default:
@@ -368,5 +369,5 @@ func (s *pageJob) runStage(ctx context.Context, p part) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", p.name, err)
 	}
-	return writeRows(s.rowsFile(p), stageRecord{Measured: time.Now().UTC(), Rounds: b.rounds, Machine: results.Probe(b.dir), Rows: samplesOf(lines)})
+	return writeJSON(s.rowsFile(p), stageRecord{Measured: time.Now().UTC(), Rounds: b.rounds, Machine: results.Probe(b.dir), Rows: samplesOf(lines)})
 }

@@ -2,10 +2,9 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
+	"runtime"
 	"strings"
 	"time"
 
@@ -41,28 +40,35 @@ func samplesOf(lines []line) []rowRecord {
 				r.P99[target] = each(samples, func(s sample) float64 { return float64(s.p99.Microseconds()) })
 			}
 		}
-		rows = append(rows, r)
+		if len(r.Samples) > 0 {
+			rows = append(rows, r)
+		}
 	}
 	return rows
 }
 
-func writeRows(path string, rows stageRecord) error {
-	body, err := json.MarshalIndent(rows, "", "\t")
+func writeJSON(path string, v any) error {
+	body, err := json.MarshalIndent(v, "", "\t")
 	if err != nil {
 		return err
 	}
-	return results.ReplaceFile(path, body)
+	return results.ReplaceFile(path, append(body, '\n'))
 }
 
-func readRows(path string) (rows stageRecord, err error) {
+// readJSON reads a file. advice says what to do if it is damaged.
+func readJSON[T any](path, advice string) (v T, _ error) {
 	body, err := os.ReadFile(path)
 	if err != nil {
-		return rows, err
+		return v, err
 	}
-	if err := json.Unmarshal(body, &rows); err != nil {
-		return rows, fmt.Errorf("%s: %w; remove it to measure these rows again", path, err)
+	if err := json.Unmarshal(body, &v); err != nil {
+		return v, fmt.Errorf("%s: %w; %s", path, err, advice)
 	}
-	return rows, nil
+	return v, nil
+}
+
+func readRows(path string) (stageRecord, error) {
+	return readJSON[stageRecord](path, "remove it to measure these rows again")
 }
 
 // rowNamed returns the row of that name; nil when this version has none.
@@ -101,31 +107,10 @@ func (w *section) addMeasurement(at time.Time, e results.Environment) {
 		w.To = at
 	}
 	if e.Cores > 0 {
-		w.Machines = appendUnique(w.Machines, fmt.Sprintf("%s, %d cores, %s of memory, Linux %s, %s", e.CPU, e.Cores, locale.Bytes(e.MemoryBytes), kernelRelease(e.Kernel), e.Filesystem))
+		w.Machines = appendUnique(w.Machines, fmt.Sprintf("%s, %d cores, %s of memory, %s %s, %s",
+			e.CPU, e.Cores, locale.Bytes(e.MemoryBytes), locale.Capitalize(runtime.GOOS), kernelRelease(e.Kernel), e.Filesystem))
 	}
 }
 
 // sectionsFile is the file beside the page.
 func (s *pageJob) sectionsFile() string { return strings.TrimSuffix(s.page, ".md") + ".json" }
-
-func readSections(path string) (stored []section, err error) {
-	body, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(body, &stored); err != nil {
-		return nil, fmt.Errorf("%s: %w; take it from the repository again, or remove it to begin a new page", path, err)
-	}
-	return stored, nil
-}
-
-func writeSections(path string, all []section) error {
-	body, err := json.MarshalIndent(all, "", "\t")
-	if err != nil {
-		return err
-	}
-	return results.ReplaceFile(path, append(body, '\n'))
-}

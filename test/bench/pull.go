@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -57,7 +58,7 @@ func (a *loopRunner) onResponse(resp *protocol.Command, err error) {
 		return
 	}
 	if a.phase.Load() == measuring {
-		a.hist.RecordValue(int64(time.Since(a.began))) //nolint:errcheck // no answer may take a minute
+		a.hist.RecordValue(int64(time.Since(a.began))) //nolint:errcheck // the timeout is within its range
 		a.messages += n
 	}
 	a.step()
@@ -214,7 +215,7 @@ func pullLoop(topic string, queue int32, from, to int64, round bool) requestLoop
 				return 0, fmt.Errorf("pull of queue %d: %w", queue, err)
 			}
 			if resp.Status != protocol.RespSuccess || response.NextBeginOffset <= header.QueueOffset {
-				return 0, fmt.Errorf("pull of queue %d from %d: the broker answered %d %s, next %d",
+				return 0, fmt.Errorf("pull of queue %d from %d: the broker responded with %d %s, next %d",
 					queue, header.QueueOffset, resp.Status, resp.Remark, response.NextBeginOffset)
 			}
 			n := response.NextBeginOffset - header.QueueOffset
@@ -241,19 +242,16 @@ func lookupLoops() []requestLoop {
 }
 
 func lookupLoop() requestLoop {
-	fields := protocol.Fields{
-		{Key: "topic", Value: warmTopic}, {Key: "key"}, {Key: "maxNum", Value: "32"},
-		{Key: "beginTimestamp", Value: "0"}, {Key: "endTimestamp", Value: "9223372036854775807"},
-	}
-	cmd := protocol.Command{Code: protocol.CodeQueryMessage, Fields: fields}
+	header := protocol.QueryMessageRequestHeader{Topic: warmTopic, MaxNum: 32, EndTimestamp: math.MaxInt64}
+	cmd := protocol.Command{Code: protocol.CodeQueryMessage, Header: &header}
 	return requestLoop{
 		next: func() *protocol.Command {
-			fields[1].Value = keyOf(rand.Int64N(warmMessages))
+			header.Key = keyOf(rand.Int64N(warmMessages))
 			return &cmd
 		},
 		count: func(resp *protocol.Command) (int64, error) {
 			if resp.Status != protocol.RespSuccess || len(resp.Body) < backlogSize {
-				return 0, fmt.Errorf("look-up of key %s: the broker answered %d %s with %d bytes", fields[1].Value, resp.Status, resp.Remark, len(resp.Body))
+				return 0, fmt.Errorf("look-up of key %s: the broker responded with %d %s with %d bytes", header.Key, resp.Status, resp.Remark, len(resp.Body))
 			}
 			return 1, nil
 		},

@@ -40,6 +40,7 @@ type row struct {
 	title   string
 	unit    unit
 	limited bool // the stage's limit is measured too
+	linux   bool // it can only be measured on Linux
 	measure func(ctx context.Context, b *bench, t *target, round int) (sample, error)
 }
 
@@ -88,7 +89,7 @@ var stages = []stage{
 		// Files of 64 MiB, because recovery reads the last three at startup.
 		name: "backlog", settings: map[string]string{"mappedFileSizeCommitLog": fmt.Sprint(64 << 20)}, prepare: prepareBacklog,
 		rows: []row{
-			{name: "pull-cold", title: "pull of a cold backlog, 1 KiB, 8 queues", unit: perSecond, measure: pullCold},
+			{name: "pull-cold", title: "pull of a cold backlog, 1 KiB, 8 queues", unit: perSecond, linux: true, measure: pullCold},
 			{name: "pull-warm", title: "pull of a warm backlog, 1 KiB, 8 queues", unit: perSecond, measure: pullWarm},
 			{name: "lookup", title: "look-up by key, 8 at once", unit: queries, measure: measureLookup},
 		},
@@ -97,21 +98,21 @@ var stages = []stage{
 		name: "recovery", prepare: prepareRecovery,
 		rows: []row{
 			{name: "recovery", title: "recovery after kill -9 of 1 GiB, start to readable", unit: gigabytes, measure: measureRecovery},
-			{name: "recovery-net", title: "… an empty broker's start taken off", unit: gigabytes, measure: measureNetRecovery},
+			{name: "recovery-net", title: "… minus the start time of an empty broker", unit: gigabytes, measure: measureNetRecovery},
 		},
 	},
 	{
 		name: "million",
 		rows: []row{
-			{name: "million-anon", title: "own memory (RssAnon) at 1,000,000 messages", unit: megabytes, measure: measureAnonRSS(fillMillion)},
-			{name: "million-file", title: "mapped files (RssFile) at 1,000,000 messages", unit: megabytes, measure: measureFileRSS},
+			{name: "million-anon", title: "anonymous RSS at 1,000,000 messages", unit: megabytes, linux: true, measure: measureAnonRSS(fillMillion)},
+			{name: "million-file", title: "mapped files (RssFile) at 1,000,000 messages", unit: megabytes, linux: true, measure: measureFileRSS},
 		},
 	},
 	{
 		name: "queues",
 		rows: []row{
-			{name: "queues-anon", title: "own memory (RssAnon) at 5,000 queues", unit: megabytes, measure: measureAnonRSS(fillQueues)},
-			{name: "queues-file", title: "mapped files (RssFile) at 5,000 queues", unit: megabytes, measure: measureFileRSS},
+			{name: "queues-anon", title: "anonymous RSS at 5,000 queues", unit: megabytes, linux: true, measure: measureAnonRSS(fillQueues)},
+			{name: "queues-file", title: "mapped files (RssFile) at 5,000 queues", unit: megabytes, linux: true, measure: measureFileRSS},
 		},
 	},
 }
@@ -135,7 +136,7 @@ func choose(all []stage, patterns string) ([]stage, error) {
 		}
 	}
 	if len(unmatched) > 0 {
-		return nil, fmt.Errorf("no row is called %q; -list names them all", unmatched[0])
+		return nil, fmt.Errorf("no row is called %q; -list shows them all", unmatched[0])
 	}
 	return chosen, nil
 }

@@ -206,7 +206,7 @@ func (t *target) fill(ctx context.Context, topic string, messages int64, size in
 	if err != nil {
 		return err
 	}
-	defer p.Close(context.Background()) //nolint:errcheck // everything is answered, or an error is under way
+	defer p.Close(context.Background()) //nolint:errcheck // nothing is in flight, or an error is returned
 	body := make([]byte, size)
 	key := func(base int64) func(int) string {
 		if !keys {

@@ -22,7 +22,7 @@ func newBench(ctx context.Context, o options) (*bench, error) {
 	o.loadBefore = loadAverage()
 	dir, err := os.MkdirTemp(o.dir, "bench-")
 	if err != nil {
-		return nil, fmt.Errorf("a folder for the brokers' data: %w; give one with -dir", err)
+		return nil, fmt.Errorf("creating a directory for the brokers' data: %w; choose one with -dir", err)
 	}
 	if output, err := exec.CommandContext(ctx, "go", "build", "-o", dir, "rmqbench/cmd/refbroker").CombinedOutput(); err != nil {
 		return nil, errors.Join(fmt.Errorf("building refbroker: %w\n%s", err, output), os.RemoveAll(dir))
@@ -100,7 +100,7 @@ func (b *bench) measureRound(ctx context.Context, l *line, targets []*target, ro
 		if round%2 == 1 {
 			t = targets[len(targets)-1-i]
 		}
-		if t.name == limitName && !l.row.limited {
+		if t.name == limitName && !l.row.limited || l.row.linux && !onLinux {
 			continue
 		}
 		s, err := l.row.measure(ctx, b, t, round)

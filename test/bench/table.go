@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"runtime"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/prometheus/procfs"
 
 	"rmqbench/report/stats"
 )
@@ -63,6 +64,9 @@ func (l *line) cell(target string) string {
 
 // note says if Go is not ahead, and adds the notes of the samples.
 func (l *line) note() string {
+	if l.row.linux && !onLinux {
+		return "not measured: needs Linux"
+	}
 	var notes []string
 	g, j := l.value("go"), l.value("java")
 	if len(l.samples["java"]) > 0 && (g == j || g < j != l.row.unit.lower) {
@@ -78,7 +82,7 @@ func (l *line) note() string {
 			}
 		}
 		if rejected > 0 {
-			notes = append(notes, fmt.Sprintf("%s refused %d", name, rejected))
+			notes = append(notes, fmt.Sprintf("%s rejected %d", name, rejected))
 		}
 		if output != "" {
 			notes = append(notes, name+" "+output)
@@ -136,12 +140,12 @@ const quietLoad = 0.3
 
 // loadAverage returns the load average of the last minute, or 0 if it is not available.
 func loadAverage() float64 {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return 0
+	if fs, err := procfs.NewDefaultFS(); err == nil {
+		if load, err := fs.LoadAvg(); err == nil {
+			return load.Load1
+		}
 	}
-	v, _ := strconv.ParseFloat(strings.Fields(string(text))[0], 64)
-	return v
+	return 0
 }
 
 // printTable prints the medians of all rows, as text or as Markdown.
@@ -150,14 +154,16 @@ func printTable(w io.Writer, o options, lines []line) {
 	for i := range lines {
 		rows = append(rows, lines[i].cells())
 	}
-	fmt.Fprintf(w, "\nMedians of %d turns of %s, Go and Java in turns on one machine; p50, p99: Go / Java.\n", o.rounds, o.duration)
+	fmt.Fprintf(w, "\nMedians of %d rounds of %s, Go and Java interleaved on one machine; p50, p99: Go / Java.\n", o.rounds, o.duration)
 	if o.loadBefore > quietLoad*float64(runtime.NumCPU()) {
-		fmt.Fprintf(w, "The machine was not quiet: a load of %.1f on %d processors before the first turn.\n", o.loadBefore, runtime.NumCPU())
+		fmt.Fprintf(w, "The machine was not quiet: a load average of %.1f on %d CPUs before the first round.\n", o.loadBefore, runtime.NumCPU())
 	}
 	if o.java {
-		fmt.Fprintf(w, "The Java broker (heap 2 GiB) was under load for %s first, because of its JIT; recovery, boot and memory are of fresh processes.\n", o.warm)
+		fmt.Fprintf(w, "The Java broker (heap 2 GiB) was warmed up for %s; "+
+			"recovery, boot and memory are measured on fresh processes.\n", o.warm)
 	}
-	fmt.Fprint(w, "Limit: for SYNC_FLUSH a bare loop of pwrite and fdatasync, each with all that is in flight; for ASYNC_FLUSH a server that only answers.\n\n")
+	fmt.Fprint(w, "Limit: for SYNC_FLUSH a bare loop of pwrite and fdatasync, each with all requests in flight; "+
+		"for ASYNC_FLUSH a server that acknowledges without storing.\n\n")
 	if o.markdown {
 		printMarkdown(w, rows)
 		return

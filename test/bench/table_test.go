@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestTable: medians, ratios and who is behind, for figures of both directions.
+// TestTable: medians, ratios and who is behind, whether higher or lower is better.
 func TestTable(t *testing.T) {
 	t.Parallel()
 	of := func(values ...float64) (all []sample) {
@@ -37,7 +37,7 @@ func TestTable(t *testing.T) {
 		if got := []string{cells[1], cells[2], cells[4], cells[7]}; strings.Join(got, "|") != strings.Join(c.want, "|") {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
-		if got := strings.Contains(cells[8], "behind"); got != c.isBehind || !strings.Contains(cells[8], "go refused ") {
+		if got := strings.Contains(cells[8], "behind"); got != c.isBehind || !strings.Contains(cells[8], "go rejected ") {
 			t.Errorf("%s: note %q", c.name, cells[8])
 		}
 	}

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"rmqbench/profiles"
+	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
@@ -76,7 +77,7 @@ const stopTimeout = 60 * time.Second
 func (t *target) stop() error {
 	if t.client != nil {
 		t.client.Close()
-		t.driver.Close() //nolint:errcheck // nothing is asked any more
+		t.driver.Close() //nolint:errcheck // no request is outstanding
 		t.admin.Close()  //nolint:errcheck // the same
 		t.client = nil
 	}
@@ -105,7 +106,7 @@ func (t *target) remove() {
 		t.stopLimit()
 	}
 	if t.dir != "" {
-		os.RemoveAll(t.dir) //nolint:errcheck // it lies in a temporary folder
+		os.RemoveAll(t.dir) //nolint:errcheck // it is in a temporary directory
 	}
 }
 
@@ -120,57 +121,31 @@ func (t *target) createTopic(ctx context.Context, name string, queues int) error
 	})
 }
 
-// ask puts one question to the broker.
-func (t *target) ask(ctx context.Context, code protocol.RequestCode, fields protocol.Fields) (*protocol.Command, error) {
-	resp, err := t.client.Invoke(ctx, t.broker.Address, &protocol.Command{Code: code, Fields: fields})
-	if err == nil && resp.Status != protocol.RespSuccess {
-		err = fmt.Errorf("request %d: the broker answered %d %s", code, resp.Status, resp.Remark)
-	}
-	return resp, err
-}
-
-// ends returns one past the last offset of each queue of a topic.
-func (t *target) ends(ctx context.Context, topic string, queues int) (ends []int64, sum int64, err error) {
-	for q := range queues {
-		resp, err := t.ask(ctx, protocol.CodeGetMaxOffset, protocol.Fields{
-			{Key: "topic", Value: topic}, {Key: "queueId", Value: strconv.Itoa(q)},
-		})
-		if err != nil {
-			return nil, 0, err
-		}
-		f := protocol.FieldReader{Fields: resp.Fields}
-		end := f.Int64("offset")
-		if err := f.Err(); err != nil {
-			return nil, 0, err
-		}
-		ends, sum = append(ends, end), sum+end
-	}
-	return ends, sum, nil
-}
-
 // awaitReadable waits until the queues of a topic hold this many messages.
 func (t *target) awaitReadable(ctx context.Context, topic string, queues int, messages int64) error {
 	err := retryUntil(ctx, readyTimeout, func() (bool, error) {
-		_, sum, err := t.ends(ctx, topic, queues)
-		return err == nil && sum == messages, errors.Join(err, fmt.Errorf("%d of %d messages", sum, messages))
+		var sum int64
+		for q := range int32(queues) {
+			end, err := admin.At(t.client, t.broker.Address).MaxOffset(ctx, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: q})
+			if err != nil {
+				return false, err
+			}
+			sum += end
+		}
+		return sum == messages, fmt.Errorf("%d of %d messages", sum, messages)
 	})
 	if err != nil {
-		return fmt.Errorf("waiting until everything of %s can be read: %w", topic, err)
+		return fmt.Errorf("waiting until all messages of %s are readable: %w", topic, err)
 	}
 	return nil
 }
 
-// memory returns a figure of /proc/PID/status of the broker, in MB.
-func (t *target) memory(key string) (float64, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", t.broker.PID))
+// memory returns the broker's anonymous and file-backed RSS, in MB.
+func (t *target) memory() (anon, file float64, err error) {
+	p, err := procfs.NewProc(t.broker.PID)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	for line := range strings.Lines(string(text)) {
-		if rest, ok := strings.CutPrefix(line, key+":"); ok {
-			kb, err := strconv.ParseFloat(strings.Fields(rest)[0], 64)
-			return kb * 1024 / 1e6, err
-		}
-	}
-	return 0, fmt.Errorf("the kernel does not tell %s", key)
+	status, err := p.NewStatus()
+	return float64(status.RssAnon) / 1e6, float64(status.RssFile) / 1e6, err
 }

@@ -23,7 +23,7 @@ import (
 
 func main() {
 	log := flag.String("log", os.DevNull, "file for what the programs print")
-	out := flag.String("out", "refbroker/protocol/testdata/golden", "folder that the frames go to; its old frames are removed")
+	out := flag.String("out", "refbroker/protocol/testdata/golden", "directory for the frames; its old frames are removed")
 	flag.Parse()
 	if flag.NArg() > 0 {
 		flag.Usage()

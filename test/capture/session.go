@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -13,15 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/profiles"
 	"rmqbench/profiles/javadist"
 )
-
-// openings lets RocketMQ reach into Java 17.
-var openings = []string{
-	"--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED", "--add-opens=java.base/jdk.internal.ref=ALL-UNNAMED",
-	"--add-opens=java.base/java.nio=ALL-UNNAMED", "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED",
-	"--add-opens=java.base/sun.nio.ch=ALL-UNNAMED", "--add-opens=java.base/java.lang=ALL-UNNAMED",
-}
 
 // session is one Java cluster and the traffic to it.
 type session struct {
@@ -68,12 +60,12 @@ func (s *session) run(ctx context.Context) error {
 }
 
 func (s *session) startNamesrv(ctx context.Context) error {
-	port, err := freePort()
+	port, err := profiles.ReservePort(profiles.RoleNameServer)
 	if err != nil {
 		return err
 	}
 	conf := fmt.Sprintf("listenPort=%d\nbindAddress=127.0.0.1\n", port)
-	if err := s.startNode(ctx, "namesrv", "org.apache.rocketmq.namesrv.NamesrvStartup", conf); err != nil {
+	if err := s.startNode(ctx, profiles.RoleNameServer, conf); err != nil {
 		return err
 	}
 	s.namesrv, err = s.startProxy("java namesrv", fmt.Sprintf("127.0.0.1:%d", port), "127.0.0.2:0")
@@ -82,7 +74,7 @@ func (s *session) startNamesrv(ctx context.Context) error {
 
 // startBroker starts the broker with the proxy at the same port of the next address.
 func (s *session) startBroker(ctx context.Context) error {
-	port, err := freePort()
+	port, err := profiles.ReservePort(profiles.RoleBroker)
 	if err != nil {
 		return err
 	}
@@ -93,7 +85,7 @@ func (s *session) startBroker(ctx context.Context) error {
 	conf := fmt.Sprintf("listenPort=%d\nbindAddress=127.0.0.1\nbrokerIP1=127.0.0.2\nbrokerIP2=127.0.0.2\n"+
 		"namesrvAddr=%s\nbrokerClusterName=DefaultCluster\nbrokerName=broker-a\nbrokerId=0\n"+
 		"mappedFileSizeCommitLog=67108864\nenablePropertyFilter=true\nlongPollingEnable=true\n%s", port, s.namesrv, s.settings)
-	if err := s.startNode(ctx, "broker", "org.apache.rocketmq.broker.BrokerStartup", conf); err != nil {
+	if err := s.startNode(ctx, profiles.RoleBroker, conf); err != nil {
 		return err
 	}
 	return waitFor(ctx, "registration of the broker", s.registered)
@@ -112,7 +104,7 @@ func (s *session) startProxy(name, target, addr string) (string, error) {
 }
 
 // startNode starts a Java server and waits for its ready line.
-func (s *session) startNode(ctx context.Context, name, class, conf string) error {
+func (s *session) startNode(ctx context.Context, name, conf string) error {
 	dir := filepath.Join(s.work, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -121,7 +113,7 @@ func (s *session) startNode(ctx context.Context, name, class, conf string) error
 	if err := os.WriteFile(file, []byte(conf), 0o644); err != nil {
 		return err
 	}
-	cmd := s.java(ctx, dir, nil, class, "-c", file)
+	cmd := s.java(ctx, dir, nil, javadist.MainClass(name), "-c", file)
 	ready := &readyWriter{to: s.log, line: "boot success", done: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = ready, s.log
 	if err := cmd.Start(); err != nil {
@@ -138,9 +130,9 @@ func (s *session) startNode(ctx context.Context, name, class, conf string) error
 	}
 }
 
-// java returns a Java process that encodes headers as the session asks.
+// java returns a Java process that encodes headers in the encoding of the session.
 func (s *session) java(ctx context.Context, dir string, options []string, args ...string) *exec.Cmd {
-	all := append([]string{"-Duser.home=" + dir, "-Drocketmq.serialize.type=" + s.encoding, "-Xms512m", "-Xmx1g"}, openings...)
+	all := append([]string{"-Duser.home=" + dir, "-Drocketmq.serialize.type=" + s.encoding, "-Xms512m", "-Xmx1g"}, s.dist.ModuleFlags()...)
 	all = append(append(all, options...), "-cp", s.dist.Classpath)
 	cmd := exec.CommandContext(ctx, s.dist.Java, append(all, args...)...)
 	cmd.Dir = dir
@@ -181,27 +173,6 @@ func (s *session) stop() {
 	for _, l := range s.listeners {
 		l.Close()
 	}
-}
-
-// freePort returns a port with its neighbours free, as a broker needs them,
-// below those that the system gives to clients.
-func freePort() (int, error) {
-	for range 100 {
-		port := 15000 + rand.IntN(15000)
-		if isFree(port-2) && isFree(port) && isFree(port+1) {
-			return port, nil
-		}
-	}
-	return 0, errors.New("no three free ports found")
-}
-
-func isFree(port int) bool {
-	l, err := net.Listen("tcp", fmt.Sprintf(":%d", port))
-	if err != nil {
-		return false
-	}
-	l.Close()
-	return true
 }
 
 func waitFor(ctx context.Context, what string, ok func() bool) error {

@@ -14,9 +14,8 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
-	"syscall"
 
-	"golang.org/x/sys/unix"
+	"github.com/creack/pty"
 )
 
 func main() {
@@ -25,7 +24,7 @@ func main() {
 	at := flag.String("at", "", "draw the last screen that matches this `REGEXP`; empty: the screen at the end")
 	flag.IntVar(&o.columns, "columns", 100, "width of the terminal")
 	flag.IntVar(&o.rows, "rows", 40, "lines of the terminal")
-	flag.IntVar(&o.first, "first", 0, "draw no more than so many lines, from the first that was ever written")
+	flag.IntVar(&o.first, "first", 0, "draw only the first `N` lines of all output")
 	flag.Parse()
 	var err error
 	if o.at, err = regexp.Compile(*at); err == nil {
@@ -49,19 +48,13 @@ func (o *options) draw(command []string) error {
 	if len(command) == 0 {
 		return errors.New("want a command after --")
 	}
-	terminal, side, err := openTerminal(o.columns, o.rows)
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Env = append(os.Environ(), "TERM=xterm-256color", "NO_COLOR=")
+	terminal, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: uint16(o.rows), Cols: uint16(o.columns)})
 	if err != nil {
-		return fmt.Errorf("opening a terminal: %w", err)
+		return fmt.Errorf("starting %s on a terminal: %w", command[0], err)
 	}
 	defer terminal.Close()
-	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = side, side, side
-	cmd.Env = append(os.Environ(), "TERM=xterm-256color", "NO_COLOR=")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	_ = side.Close()
 	shot := o.watch(terminal)
 	_ = cmd.Wait() // a run that missed a threshold is worth a picture too
 	if shot == nil {
@@ -92,27 +85,4 @@ func (o *options) watch(terminal io.Reader) []line {
 		}
 		return shot
 	}
-}
-
-// openTerminal makes a pseudo terminal, see pty(7): ours and the program's side.
-func openTerminal(columns, rows int) (ours, theirs *os.File, err error) {
-	ours, err = os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
-	if err != nil {
-		return nil, nil, err
-	}
-	fd := int(ours.Fd())
-	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	if err == nil {
-		err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0)
-	}
-	if err == nil {
-		err = unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: uint16(rows), Col: uint16(columns)})
-	}
-	if err == nil {
-		theirs, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|syscall.O_NOCTTY, 0)
-	}
-	if err != nil {
-		_ = ours.Close()
-	}
-	return ours, theirs, err
 }

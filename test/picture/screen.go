@@ -61,13 +61,12 @@ func (s *screen) applyEscape(b []byte) int {
 			s.redraw()
 			n, _ := strconv.Atoi(numbers)
 			s.row = max(0, s.row-n)
-		case 'K':
+		case 'K', 'J':
 			s.ensureRow()
 			s.lines[s.row] = s.lines[s.row][:min(s.col, len(s.lines[s.row]))]
-		case 'J':
-			s.ensureRow()
-			s.lines[s.row] = s.lines[s.row][:min(s.col, len(s.lines[s.row]))]
-			s.lines = s.lines[:s.row+1]
+			if b[i] == 'J' {
+				s.lines = s.lines[:s.row+1]
+			}
 		case 'm':
 			s.style = strings.TrimPrefix(numbers, "0")
 		}

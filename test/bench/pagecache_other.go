@@ -1,0 +1,17 @@
+//go:build !linux || portable
+
+package main
+
+import "os"
+
+// onLinux says whether the rows that need Linux can be measured.
+const onLinux = false
+
+// syncData is F_FULLFSYNC on macOS.
+func syncData(f *os.File) error { return f.Sync() }
+
+// Only rows that need Linux depend on the page cache.
+
+func dropCache(string) error { return nil }
+
+func cachedShare(string, float64, float64) (float64, error) { return 0, nil }
