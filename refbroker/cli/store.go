@@ -120,7 +120,7 @@ func verifyCommand(f *storeFlags) *cobra.Command {
 			}
 			err = printResult(f, cmd.OutOrStdout(), report, printReport)
 			if !report.Sound { // even if the report could not be written
-				return fmt.Errorf("%w: %d in %s, see above", errDamaged, report.Errors, report.Folder)
+				return fmt.Errorf("%w: %d in %s, see above", errDamaged, report.Errors, report.Dir)
 			}
 			return err
 		}),
@@ -257,7 +257,7 @@ func printStats(w io.Writer, s *inspect.Stats) error {
 	if s.Running {
 		state = "open in a broker"
 	}
-	fmt.Fprintf(w, "%s: %s; commit log %d to %d in %d files, %d messages in queues\n\n", s.Folder, state, s.Begin, s.End, s.LogFiles, s.Messages) //nolint:errcheck // Flush returns it
+	fmt.Fprintf(w, "%s: %s; commit log %d to %d in %d files, %d messages in queues\n\n", s.Dir, state, s.Begin, s.End, s.LogFiles, s.Messages) //nolint:errcheck // Flush returns it
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	printRow(t, "PART", "FILES", "LENGTH", "ON DISK")
 	for _, u := range s.Disk {

@@ -22,13 +22,13 @@ var errUnreadable = errors.New("no message can be read")
 // It needs memory for each key among the messages after done, and room on the disk for what
 // stays of the old files.
 func (l *Log) Compact(ctx context.Context, done int64) (int64, error) {
-	l.compacting.Lock()
-	defer l.compacting.Unlock()
+	l.compactMu.Lock()
+	defer l.compactMu.Unlock()
 	if l.closed.Load() {
 		return done, ErrClosed
 	}
 	l.mu.RLock()
-	segments, broken := l.segments, l.broken
+	segments, broken := l.segments, l.fatalErr
 	l.mu.RUnlock()
 	if broken != nil || len(segments) < 2 {
 		return done, broken
@@ -38,15 +38,15 @@ func (l *Log) Compact(ctx context.Context, done int64) (int64, error) {
 	if last <= done {
 		return done, nil
 	}
-	newest, err := l.newest(ctx, old, done)
+	newest, err := l.newestOffsets(ctx, old, done)
 	if err != nil {
 		return done, fmt.Errorf("read keys to compact: %w", err)
 	}
 	kept, err := l.rewrite(ctx, old, done, newest)
 	if err != nil { // the new files may be what has filled the disk
-		return done, errors.Join(fmt.Errorf("compact: %w", err), l.files.dropNew())
+		return done, errors.Join(fmt.Errorf("compact: %w", err), l.files.removeStaged())
 	}
-	if err := l.replace(kept, boundary); err != nil {
+	if err := l.replaceSegments(kept, boundary); err != nil {
 		return done, fmt.Errorf("replace compacted files: %w", err)
 	}
 	return last, nil
@@ -57,8 +57,8 @@ type key [md5.Size]byte
 
 func (r *Record) key() key { return md5.Sum([]byte(keysOf(&r.Message))) }
 
-// newest returns the queue offset of the newest message with each key, of those after done.
-func (l *Log) newest(ctx context.Context, old []segment, done int64) (map[key]int64, error) {
+// newestOffsets returns the queue offset of the newest message with each key, of those after done.
+func (l *Log) newestOffsets(ctx context.Context, old []segment, done int64) (map[key]int64, error) {
 	newest := map[key]int64{}
 	err := l.each(ctx, old, done+1, func(r *Record) error {
 		newest[r.key()] = r.QueueOffset
@@ -74,10 +74,10 @@ func (l *Log) newest(ctx context.Context, old []segment, done int64) (map[key]in
 // a message before done means that done is of files that were cut or moved away since: what
 // the message deletes may still be there.
 func (l *Log) rewrite(ctx context.Context, old []segment, done int64, newest map[key]int64) ([]segment, error) {
-	if err := l.files.dropNew(); err != nil {
+	if err := l.files.removeStaged(); err != nil {
 		return nil, err
 	}
-	to := l.files.below()
+	to := l.files.staging()
 	w := writer{Dirs: &to}
 	var last Record
 	err := l.each(ctx, old, 0, func(r *Record) error {
@@ -112,7 +112,7 @@ func (l *Log) each(ctx context.Context, segments []segment, from int64, f func(r
 	i := sort.Search(len(segments), func(i int) bool { return segments[i].last >= from })
 	for ; i < len(segments); i++ {
 		for s := &segments[i]; from <= s.last; {
-			if l.urgent.Load() > 0 || ctx.Err() != nil {
+			if l.interrupters.Load() > 0 || ctx.Err() != nil {
 				return errInterrupted
 			}
 			records, next, err := l.load(s, from, batchMessages, batchBytes)

@@ -16,11 +16,11 @@ import (
 
 // What a Java broker (its CompactionLog) has in the folders while it replaces files.
 const (
-	javaFolder = "compacting" // below both: new files
-	javaOld    = ".delete"    // behind the names of old files
+	javaTempDir   = "compacting" // below both: new files
+	javaOldSuffix = ".delete"    // behind the names of old files
 )
 
-// remake makes all files anew from the records. That is for what a Java broker leaves, which
+// rebuild makes all files anew from the records. That is for what a Java broker leaves, which
 // cannot read such a queue itself:
 //
 //   - It stopped while it replaced files. Java renames the old records, moves the new ones up,
@@ -29,12 +29,12 @@ const (
 //     comes back that was deleted, from a compaction that was killed before.
 //   - An old file was open for a reader, and was not deleted.
 //   - Messages began a new file meanwhile. Old units may stay then.
-func (f *Dirs) remake(log *slog.Logger) error {
-	places, damaged, err := f.places(f.Records)
+func (f *Dirs) rebuild(log *slog.Logger) error {
+	places, damaged, err := f.scanRecords(f.Records)
 	if err != nil {
 		return err
 	}
-	moving, more, err := f.places(filepath.Join(f.Records, javaFolder))
+	moving, more, err := f.scanRecords(filepath.Join(f.Records, javaTempDir))
 	if err != nil {
 		return err
 	}
@@ -42,10 +42,10 @@ func (f *Dirs) remake(log *slog.Logger) error {
 		log.Error("MESSAGES OF A COMPACTED TOPIC CANNOT BE READ: their records are damaged, and are left out", "folder", f.Records, "messages", damaged+more)
 	}
 	places = append(places, moving...)
-	slices.SortStableFunc(places, func(a, b place) int { return cmp.Compare(a.offset, b.offset) })
-	places = slices.CompactFunc(places, func(a, b place) bool { return a.offset == b.offset })
+	slices.SortStableFunc(places, func(a, b recordLocation) int { return cmp.Compare(a.offset, b.offset) })
+	places = slices.CompactFunc(places, func(a, b recordLocation) bool { return a.offset == b.offset })
 	if len(places) == 0 {
-		return f.odd(f.Records, "has no message that can be read: put the files back from a copy")
+		return f.fileError(f.Records, "has no message that can be read: put the files back from a copy")
 	}
 	end, err := f.copyAll(places)
 	if err != nil {
@@ -57,18 +57,18 @@ func (f *Dirs) remake(log *slog.Logger) error {
 	if err := f.finishSwitch(); err != nil {
 		return err
 	}
-	return f.dropJava()
+	return f.removeJavaLeftovers()
 }
 
-// leftByJava reports whether there is something that a Java broker has only while it replaces files.
-func (f *Dirs) leftByJava() (bool, error) {
+// hasJavaLeftovers reports whether there is something that a Java broker has only while it replaces files.
+func (f *Dirs) hasJavaLeftovers() (bool, error) {
 	var waiting [2]int // new files
 	for i, dir := range []string{f.Records, f.Units} {
-		old, err := f.javaOld(dir)
+		old, err := f.listJavaOld(dir)
 		if err != nil || len(old) > 0 {
 			return len(old) > 0, err
 		}
-		entries, err := f.FS.ReadDir(filepath.Join(dir, javaFolder))
+		entries, err := f.FS.ReadDir(filepath.Join(dir, javaTempDir))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, err
 		}
@@ -77,22 +77,22 @@ func (f *Dirs) leftByJava() (bool, error) {
 	return waiting[0] == 0 && waiting[1] > 0, nil
 }
 
-// javaOld returns the old files in a folder.
-func (f *Dirs) javaOld(dir string) (old []string, _ error) {
+// listJavaOld returns the old files in a folder.
+func (f *Dirs) listJavaOld(dir string) (old []string, _ error) {
 	entries, err := f.FS.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), javaOld) {
+		if strings.HasSuffix(e.Name(), javaOldSuffix) {
 			old = append(old, filepath.Join(dir, e.Name()))
 		}
 	}
 	return old, nil
 }
 
-// place is where a record is.
-type place struct {
+// recordLocation is where a record is.
+type recordLocation struct {
 	offset int64 // in the queue
 	dir    string
 	base   int64
@@ -100,8 +100,8 @@ type place struct {
 	size   int
 }
 
-// places finds the records in the files of a folder, without units, and counts damaged ones.
-func (f *Dirs) places(dir string) (all []place, damaged int, _ error) {
+// scanRecords finds the records in the files of a folder, without units, and counts damaged ones.
+func (f *Dirs) scanRecords(dir string) (all []recordLocation, damaged int, _ error) {
 	in := *f
 	in.Records = dir
 	bases, err := in.list(dir, f.RecordsSize, "compactionMappedFileSize")
@@ -120,7 +120,7 @@ func (f *Dirs) places(dir string) (all []place, damaged int, _ error) {
 			if !ok {
 				damaged++
 			} else {
-				all = append(all, place{r.QueueOffset, dir, base, s.end, len(r.Bytes)})
+				all = append(all, recordLocation{r.QueueOffset, dir, base, s.end, len(r.Bytes)})
 			}
 			s.end += int64(len(r.Bytes))
 		}
@@ -129,8 +129,8 @@ func (f *Dirs) places(dir string) (all []place, damaged int, _ error) {
 }
 
 // copyAll writes records into new files, and returns where those end.
-func (f *Dirs) copyAll(places []place) (end int64, _ error) {
-	to := f.below()
+func (f *Dirs) copyAll(places []recordLocation) (end int64, _ error) {
+	to := f.staging()
 	w := writer{Dirs: &to}
 	for _, p := range places {
 		b := make([]byte, p.size)
@@ -148,14 +148,14 @@ func (f *Dirs) copyAll(places []place) (end int64, _ error) {
 	return w.segments[len(w.segments)-1].base + f.RecordsSize, w.flush()
 }
 
-// dropJava removes what Java has beside the files of the queue.
-func (f *Dirs) dropJava() error {
+// removeJavaLeftovers removes what Java has beside the files of the queue.
+func (f *Dirs) removeJavaLeftovers() error {
 	for _, dir := range []string{f.Records, f.Units} {
-		old, err := f.javaOld(dir)
+		old, err := f.listJavaOld(dir)
 		if err != nil {
 			return err
 		}
-		for _, path := range append(old, filepath.Join(dir, javaFolder)) {
+		for _, path := range append(old, filepath.Join(dir, javaTempDir)) {
 			if err := vfs.RemoveAll(f.FS, path); err != nil {
 				return err
 			}

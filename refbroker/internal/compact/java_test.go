@@ -49,7 +49,7 @@ func wentOn(t *testing.T, disk *vfstest.Disk) {
 	}
 	holds(t, l)
 	for name := range disk.Files() {
-		if strings.HasSuffix(name, javaOld) {
+		if strings.HasSuffix(name, javaOldSuffix) {
 			t.Errorf("%s is left", name)
 		}
 	}
@@ -72,7 +72,7 @@ func stoppedJava(t *testing.T, steps int, reader bool) (disk *vfstest.Disk, done
 		t.Fatal(err)
 	}
 	old := l.segments[:len(l.segments)-1]
-	newest, err := l.newest(context.Background(), old, -1)
+	newest, err := l.newestOffsets(context.Background(), old, -1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,8 +91,8 @@ func replaceLikeJava(disk *vfstest.Disk, old []segment, steps int, reader bool) 
 	f := small(disk)
 	var all []func() error
 	for _, dir := range []string{f.Records, f.Units} { // "compacting" is called "new" here until now
-		below, entries := filepath.Join(dir, javaFolder), []fs.DirEntry(nil)
-		err := disk.Rename(filepath.Join(dir, newFolder), below)
+		below, entries := filepath.Join(dir, javaTempDir), []fs.DirEntry(nil)
+		err := disk.Rename(filepath.Join(dir, stagingDir), below)
 		if err == nil {
 			entries, err = disk.ReadDir(below)
 		}
@@ -100,14 +100,14 @@ func replaceLikeJava(disk *vfstest.Disk, old []segment, steps int, reader bool) 
 			return false, err
 		}
 		for _, s := range old {
-			all = append(all, func() error { return disk.Rename(path(dir, s.base), path(dir, s.base)+javaOld) })
+			all = append(all, func() error { return disk.Rename(filePath(dir, s.base), filePath(dir, s.base)+javaOldSuffix) })
 		}
 		for _, e := range entries {
 			all = append(all, func() error { return disk.Rename(filepath.Join(below, e.Name()), filepath.Join(dir, e.Name())) })
 		}
 		for i, s := range old {
 			if i != 1 || !reader {
-				all = append(all, func() error { return disk.Remove(path(dir, s.base) + javaOld) })
+				all = append(all, func() error { return disk.Remove(filePath(dir, s.base) + javaOldSuffix) })
 			}
 		}
 	}
@@ -117,7 +117,7 @@ func replaceLikeJava(disk *vfstest.Disk, old []segment, steps int, reader bool) 
 		}
 	}
 	for _, dir := range []string{f.Records, f.Units} {
-		if err := errors.Join(disk.SyncDir(dir), disk.SyncDir(filepath.Join(dir, javaFolder))); err != nil {
+		if err := errors.Join(disk.SyncDir(dir), disk.SyncDir(filepath.Join(dir, javaTempDir))); err != nil {
 			return false, err
 		}
 	}
@@ -134,11 +134,11 @@ func TestOldUnitsStay(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := l.segments[len(l.segments)-2].base
-	stale := disk.Files()[path(l.files.Units, old)]
+	stale := disk.Files()[filePath(l.files.Units, old)]
 	if _, err := l.Compact(context.Background(), -1); err != nil {
 		t.Fatal(err)
 	}
-	if err := vfs.WriteFile(disk, path(l.files.Units, old), stale, true); err != nil {
+	if err := vfs.WriteFile(disk, filePath(l.files.Units, old), stale, true); err != nil {
 		t.Fatal(err)
 	}
 	wentOn(t, disk)
@@ -148,12 +148,12 @@ func TestOldUnitsStay(t *testing.T) {
 func TestJavaLeavesNothing(t *testing.T) {
 	t.Parallel()
 	disk := vfstest.NewDisk(1, 0)
-	file := path(small(disk).Records, 0)
-	if err := errors.Join(fill(open(t, disk), 5), disk.Rename(file, file+javaOld)); err != nil {
+	file := filePath(small(disk).Records, 0)
+	if err := errors.Join(fill(open(t, disk), 5), disk.Rename(file, file+javaOldSuffix)); err != nil {
 		t.Fatal(err)
 	}
 	_, err := Open(small(disk), slog.New(slog.DiscardHandler))
-	if _, stays := disk.Files()[file+javaOld]; !errors.Is(err, ErrFiles) || !stays {
+	if _, stays := disk.Files()[file+javaOldSuffix]; !errors.Is(err, ErrFiles) || !stays {
 		t.Errorf("%v; the file stays: %t", err, stays)
 	}
 }

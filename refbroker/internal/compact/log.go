@@ -51,21 +51,21 @@ type Log struct {
 	files Dirs
 	log   *slog.Logger
 
-	compacting sync.Mutex   // held while the files before the last pair are rewritten
-	urgent     atomic.Int32 // how many want that lock at once, so that Compact gives up
-	closed     atomic.Bool
+	compactMu    sync.Mutex   // held while the files before the last pair are rewritten
+	interrupters atomic.Int32 // how many want that lock at once, so that Compact gives up
+	closed       atomic.Bool
 
-	adding  sync.Mutex // guards the three below
+	addMu   sync.Mutex // guards the three below
 	tail    writer
 	added   int64 // the queue offset after the last message that Add took
 	keyless int   // messages without KEYS since the last Flush
 
-	reading sync.RWMutex // held shared while files are read, and alone while they are replaced, which may take long
+	filesMu sync.RWMutex // held shared while files are read, and alone while they are replaced, which may take long
 
 	mu       sync.RWMutex // guards the three below
 	segments []segment    // replaced, never changed in place
 	next     int64        // the queue offset after the last message that Flush made durable
-	broken   error        // a switch that failed halfway: the next Open does the rest
+	fatalErr error        // a switch that failed halfway: the next Open does the rest
 }
 
 // Next returns the queue offset after the last message that the log has taken for good.
@@ -93,8 +93,8 @@ func (l *Log) Add(record []byte) error {
 	if _, err := protocol.DecodeMessage(record, &m); err != nil {
 		return err
 	}
-	l.adding.Lock()
-	defer l.adding.Unlock()
+	l.addMu.Lock()
+	defer l.addMu.Unlock()
 	if l.closed.Load() {
 		return ErrClosed
 	}
@@ -104,7 +104,7 @@ func (l *Log) Add(record []byte) error {
 	switch {
 	case keysOf(&m) == "":
 		l.keyless++
-	case !l.files.holds(len(record)):
+	case !l.files.fitsInFile(len(record)):
 		l.log.Error("A MESSAGE WILL EXPIRE: it is too long for the files of its compacted topic, see compactionMappedFileSize",
 			"topic", m.Topic, "queue", m.QueueID, "offset", m.QueueOffset, "bytes", len(record))
 	default:
@@ -118,8 +118,8 @@ func (l *Log) Add(record []byte) error {
 
 // Skip passes over the messages before a queue offset: there are no records for them.
 func (l *Log) Skip(next int64) {
-	l.adding.Lock()
-	defer l.adding.Unlock()
+	l.addMu.Lock()
+	defer l.addMu.Unlock()
 	l.added = max(l.added, next)
 }
 
@@ -135,8 +135,8 @@ func keysOf(m *protocol.Message) string {
 // Flush makes durable what was added, and shows it to readers. It may be repeated after an
 // error.
 func (l *Log) Flush() error {
-	l.adding.Lock()
-	defer l.adding.Unlock()
+	l.addMu.Lock()
+	defer l.addMu.Unlock()
 	if l.closed.Load() {
 		return ErrClosed
 	}
@@ -166,11 +166,11 @@ func (l *Log) Flush() error {
 // Read returns messages from a queue offset on: at most that many, and at most so many
 // bytes, but always one if there is any. next is where to go on. Messages that are damaged
 // are left out.
-func (l *Log) Read(offset int64, most int, bytes int64) (records []Record, next int64, err error) {
-	l.reading.RLock()
-	defer l.reading.RUnlock()
+func (l *Log) Read(offset int64, limit int, bytes int64) (records []Record, next int64, err error) {
+	l.filesMu.RLock()
+	defer l.filesMu.RUnlock()
 	l.mu.RLock()
-	segments, end, broken := l.segments, l.next, l.broken
+	segments, end, broken := l.segments, l.next, l.fatalErr
 	l.mu.RUnlock()
 	if broken != nil {
 		return nil, offset, broken
@@ -179,15 +179,15 @@ func (l *Log) Read(offset int64, most int, bytes int64) (records []Record, next 
 	if i == len(segments) {
 		return nil, max(end, offset), nil
 	}
-	return l.load(&segments[i], offset, most, bytes)
+	return l.load(&segments[i], offset, limit, bytes)
 }
 
 // load is Folders.load, and tells of damaged messages.
-func (l *Log) load(s *segment, offset int64, most int, bytes int64) ([]Record, int64, error) {
-	records, damaged, next, err := l.files.load(s, offset, most, bytes)
+func (l *Log) load(s *segment, offset int64, limit int, bytes int64) ([]Record, int64, error) {
+	records, damaged, next, err := l.files.load(s, offset, limit, bytes)
 	if damaged > 0 {
 		l.log.Error("MESSAGES OF A COMPACTED TOPIC CANNOT BE READ: their records are damaged, and consumers skip them",
-			"file", path(l.files.Records, s.base), "from", offset, "to", next-1, "messages", damaged)
+			"file", filePath(l.files.Records, s.base), "from", offset, "to", next-1, "messages", damaged)
 	}
 	return records, next, err
 }
@@ -196,15 +196,15 @@ func (l *Log) load(s *segment, offset int64, most int, bytes int64) ([]Record, i
 // them and will have others there.
 func (l *Log) Truncate(offset int64) error {
 	l.interrupt()
-	defer l.compacting.Unlock()
-	l.adding.Lock()
-	defer l.adding.Unlock()
+	defer l.compactMu.Unlock()
+	l.addMu.Lock()
+	defer l.addMu.Unlock()
 	if l.added <= offset {
 		return nil
 	}
-	l.reading.Lock()
-	defer l.reading.Unlock()
-	kept, err := l.files.cut(l.segments, offset) // which nobody else changes now
+	l.filesMu.Lock()
+	defer l.filesMu.Unlock()
+	kept, err := l.files.truncate(l.segments, offset) // which nobody else changes now
 	if err != nil {
 		return err
 	}
@@ -218,16 +218,16 @@ func (l *Log) Truncate(offset int64) error {
 
 // interrupt takes the lock compacting. A compaction gives it up soon.
 func (l *Log) interrupt() {
-	l.urgent.Add(1)
-	l.compacting.Lock()
-	l.urgent.Add(-1)
+	l.interrupters.Add(1)
+	l.compactMu.Lock()
+	l.interrupters.Add(-1)
 }
 
 // Close ends what is going on, so that the files may be deleted. Everything fails after it.
 func (l *Log) Close() {
 	l.closed.Store(true)
 	l.interrupt()
-	defer l.compacting.Unlock()
-	l.adding.Lock()
-	defer l.adding.Unlock()
+	defer l.compactMu.Unlock()
+	l.addMu.Lock()
+	defer l.addMu.Unlock()
 }

@@ -2,25 +2,25 @@ package compact
 
 import "rmqbench/refbroker/protocol"
 
-// measure finds out what a pair of files holds, after any kind of stop.
+// recoverSegment finds out what a pair of files holds, after any kind of stop.
 //
 // The units say it, up to the first one that does not follow on the one before. If there are
 // others after it, it is damaged, and is made again from its record. Units at the end that
 // have no whole record are left out: a Java broker may have died before it wrote them. If the
 // commit log still has those messages, they come again.
-func (f *Dirs) measure(base int64) (segment, error) {
+func (f *Dirs) recoverSegment(base int64) (segment, error) {
 	s := segment{base: base}
-	for mended := true; mended; {
-		err := f.follow(&s)
+	for repaired := true; repaired; {
+		err := f.scanUnits(&s)
 		if err == nil {
-			mended, err = f.mend(&s)
+			repaired, err = f.repairUnits(&s)
 		}
 		if err != nil {
 			return s, err
 		}
 	}
 	for s.count > 0 {
-		if whole, err := f.whole(&s); whole || err != nil {
+		if whole, err := f.hasLastRecord(&s); whole || err != nil {
 			return s, err
 		}
 		if err := f.shorten(&s, s.count-1); err != nil {
@@ -30,34 +30,34 @@ func (f *Dirs) measure(base int64) (segment, error) {
 	return s, nil
 }
 
-// lookAhead is how many units are read at once.
-const lookAhead = 1024
+// unitsPerRead is how many units are read at once.
+const unitsPerRead = 1024
 
-// follow takes in the next units of a segment, up to one that does not follow.
-func (f *Dirs) follow(s *segment) error {
+// scanUnits takes in the next units of a segment, up to one that does not follow.
+func (f *Dirs) scanUnits(s *segment) error {
 	for {
-		units, err := f.units(s.base, s.count, lookAhead)
+		units, err := f.readUnits(s.base, s.count, unitsPerRead)
 		if err != nil || len(units) == 0 {
 			return err
 		}
 		for i := range units {
 			u := &units[i]
-			if u.at != s.base+s.end || !f.possible(s, u) {
+			if u.at != s.base+s.end || !f.canFollow(s, u) {
 				return nil
 			}
-			s.take(u)
+			s.addUnit(u)
 		}
 	}
 }
 
-// possible reports whether a unit may come at some place after the last one of a segment.
-func (f *Dirs) possible(s *segment, u *unit) bool {
+// canFollow reports whether a unit may come at some place after the last one of a segment.
+func (f *Dirs) canFollow(s *segment, u *unit) bool {
 	return u.size > 0 && u.at >= s.base+s.end && u.end() > u.at && u.end()+blankSize <= s.base+f.RecordsSize && (s.count == 0 || u.offset > s.last)
 }
 
-// mend makes damaged units again, and reports whether there were any. They may begin with the
+// repairUnits makes damaged units again, and reports whether there were any. They may begin with the
 // last one that was taken in.
-func (f *Dirs) mend(s *segment) (bool, error) {
+func (f *Dirs) repairUnits(s *segment) (bool, error) {
 	for _, back := range []int64{0, 1} {
 		from := *s
 		if back > s.count {
@@ -66,15 +66,15 @@ func (f *Dirs) mend(s *segment) (bool, error) {
 		if err := f.shorten(&from, s.count-back); err != nil {
 			return false, err
 		}
-		units, err := f.units(s.base, from.count, lookAhead)
+		units, err := f.readUnits(s.base, from.count, unitsPerRead)
 		if err != nil {
 			return false, err
 		}
 		for i := 1; i < len(units); i++ {
-			if !f.possible(&from, &units[i]) {
+			if !f.canFollow(&from, &units[i]) {
 				continue
 			}
-			to, index, err := f.between(from, &units[i])
+			to, index, err := f.rebuildUnits(from, &units[i])
 			if err != nil {
 				return false, err
 			}
@@ -87,9 +87,9 @@ func (f *Dirs) mend(s *segment) (bool, error) {
 	return false, nil
 }
 
-// between makes the units of the records between a segment and a later unit, if those fill
+// rebuildUnits makes the units of the records between a segment and a later unit, if those fill
 // the place exactly.
-func (f *Dirs) between(s segment, next *unit) (to segment, index []byte, _ error) {
+func (f *Dirs) rebuildUnits(s segment, next *unit) (to segment, index []byte, _ error) {
 	to = s
 	for to.base+to.end < next.at {
 		r, ok, err := f.recordAfter(&to)
@@ -97,11 +97,11 @@ func (f *Dirs) between(s segment, next *unit) (to segment, index []byte, _ error
 			return s, nil, err
 		}
 		u := unitOf(&r.Message, to.base+to.end, len(r.Bytes))
-		if !f.possible(&to, &u) || u.offset >= next.offset {
+		if !f.canFollow(&to, &u) || u.offset >= next.offset {
 			return s, nil, nil
 		}
 		index = appendUnit(index, u)
-		to.take(&u)
+		to.addUnit(&u)
 	}
 	if to.base+to.end != next.at {
 		return s, nil, nil
@@ -128,9 +128,9 @@ func (f *Dirs) recordAfter(s *segment) (r Record, ok bool, _ error) {
 	return r, err == nil && int64(got) == n && r.PhysicalOffset == s.base+s.end && r.VerifyBody(), nil
 }
 
-// whole reports whether the last unit of a segment has its record.
-func (f *Dirs) whole(s *segment) (bool, error) {
-	units, err := f.units(s.base, s.count-1, 1)
+// hasLastRecord reports whether the last unit of a segment has its record.
+func (f *Dirs) hasLastRecord(s *segment) (bool, error) {
+	units, err := f.readUnits(s.base, s.count-1, 1)
 	if err != nil {
 		return false, err
 	}
@@ -152,7 +152,7 @@ func (f *Dirs) shorten(s *segment, count int64) error {
 		*s = segment{base: s.base}
 		return nil
 	}
-	units, err := f.units(s.base, count-1, 1)
+	units, err := f.readUnits(s.base, count-1, 1)
 	if err != nil {
 		return err
 	}

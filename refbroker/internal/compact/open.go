@@ -18,23 +18,23 @@ import (
 // it. The error names the file and what to do.
 var ErrFiles = errors.New("compacted queue")
 
-// odd is an error about a file. The remedy is for all who can do without the old messages.
-func (f *Dirs) odd(file, format string, args ...any) error {
+// fileError is an error about a file. The remedy is for all who can do without the old messages.
+func (f *Dirs) fileError(file, format string, args ...any) error {
 	return fmt.Errorf("%w: %s %s; or move the folders %s and %s away, and the queue has only the messages that are still in the commit log",
 		ErrFiles, file, fmt.Sprintf(format, args...), f.Records, f.Units)
 }
 
-// errMixed says that records and units do not belong together.
-var errMixed = errors.New("records and units do not belong together")
+// errMismatched says that records and units do not belong together.
+var errMismatched = errors.New("records and units do not belong together")
 
 // Open reads what the folders hold, of a Go or a Java broker and after any kind of stop.
 // Folders that do not exist are made with the first message.
 func Open(f Dirs, log *slog.Logger) (*Log, error) {
-	segments, err := f.segments()
-	if errors.Is(err, errMixed) {
+	segments, err := f.loadSegments()
+	if errors.Is(err, errMismatched) {
 		log.Warn("files of a compacted queue do not belong together, as after a Java broker that compacted: they are made anew", "folder", f.Records)
-		if err = f.remake(log); err == nil {
-			segments, err = f.segments()
+		if err = f.rebuild(log); err == nil {
+			segments, err = f.loadSegments()
 		}
 	}
 	if err != nil {
@@ -50,24 +50,24 @@ func Open(f Dirs, log *slog.Logger) (*Log, error) {
 	return l, nil
 }
 
-// segments returns what the pairs hold, or errMixed.
-func (f *Dirs) segments() ([]segment, error) {
+// loadSegments returns what the pairs hold, or errMismatched.
+func (f *Dirs) loadSegments() ([]segment, error) {
 	if err := f.finishSwitch(); err != nil {
 		return nil, fmt.Errorf("replace compacted files: %w", err)
 	}
-	bases, err := f.pairs()
+	bases, err := f.listPairs()
 	if err != nil {
 		return nil, err
 	}
 	var segments []segment
 	for i, base := range bases {
-		s, err := f.measure(base)
+		s, err := f.recoverSegment(base)
 		switch {
 		case err != nil:
 		case s.count > 0:
 			segments = append(segments, s)
 		case i < len(bases)-1:
-			err = errMixed
+			err = errMismatched
 		default: // a file without messages would confuse Java's readers
 			err = f.remove(base)
 		}
@@ -78,11 +78,11 @@ func (f *Dirs) segments() ([]segment, error) {
 	return segments, nil
 }
 
-// pairs returns the names that both folders have. A crash while a pair is made leaves one
+// listPairs returns the names that both folders have. A crash while a pair is made leaves one
 // file alone: it has no message that the commit log does not have, and is removed.
-func (f *Dirs) pairs() ([]int64, error) {
-	if left, err := f.leftByJava(); left || err != nil {
-		return nil, cmp.Or(err, errMixed)
+func (f *Dirs) listPairs() ([]int64, error) {
+	if left, err := f.hasJavaLeftovers(); left || err != nil {
+		return nil, cmp.Or(err, errMismatched)
 	}
 	records, err := f.list(f.Records, f.RecordsSize, "compactionMappedFileSize")
 	if err != nil {
@@ -95,7 +95,7 @@ func (f *Dirs) pairs() ([]int64, error) {
 	n := min(len(records), len(units))
 	alone := slices.Concat(records[n:], units[n:])
 	if len(alone) > 1 || !slices.Equal(records[:n], units[:n]) {
-		return nil, errMixed
+		return nil, errMismatched
 	}
 	for _, base := range alone {
 		if err := f.remove(base); err != nil {
@@ -114,7 +114,7 @@ func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() || strings.HasSuffix(e.Name(), javaOld) })
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() || strings.HasSuffix(e.Name(), javaOldSuffix) })
 	var bases []int64
 	for i, e := range entries {
 		file := filepath.Join(dir, e.Name())
@@ -125,11 +125,11 @@ func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 		base, err := strconv.ParseInt(e.Name(), 10, 64)
 		switch {
 		case err != nil || base < 0:
-			return nil, f.odd(file, "does not belong here: files of this folder are named by their offset, of 20 digits; move it away")
+			return nil, f.fileError(file, "does not belong here: files of this folder are named by their offset, of 20 digits; move it away")
 		case info.Size() == 0 && i == len(entries)-1:
 			return bases, f.FS.Remove(file)
 		case info.Size() != size:
-			return nil, f.odd(file, "has %d bytes, and with %s they are %d: set it to what the files were made with", info.Size(), key, size)
+			return nil, f.fileError(file, "has %d bytes, and with %s they are %d: set it to what the files were made with", info.Size(), key, size)
 		}
 		bases = append(bases, base)
 	}
@@ -139,7 +139,7 @@ func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 // remove deletes a pair, or what there is of it.
 func (f *Dirs) remove(base int64) error {
 	for _, dir := range []string{f.Units, f.Records} {
-		if err := vfs.RemoveAll(f.FS, path(dir, base)); err != nil {
+		if err := vfs.RemoveAll(f.FS, filePath(dir, base)); err != nil {
 			return err
 		}
 		if err := f.FS.SyncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -149,9 +149,9 @@ func (f *Dirs) remove(base int64) error {
 	return nil
 }
 
-// cut returns the segments without the messages from a queue offset on, and removes those
+// truncate returns the segments without the messages from a queue offset on, and removes those
 // from the files.
-func (f *Dirs) cut(segments []segment, offset int64) ([]segment, error) {
+func (f *Dirs) truncate(segments []segment, offset int64) ([]segment, error) {
 	n := len(segments)
 	for ; n > 0 && segments[n-1].first >= offset; n-- {
 		if err := f.remove(segments[n-1].base); err != nil {
@@ -170,17 +170,17 @@ func (f *Dirs) cut(segments []segment, offset int64) ([]segment, error) {
 	if err != nil {
 		return segments, err
 	}
-	return kept, f.blank(s)
+	return kept, f.zeroTail(s)
 }
 
-// blank makes everything after the last message of a segment zero, durably: it must not come
+// zeroTail makes everything after the last message of a segment zero, durably: it must not come
 // back after other messages.
-func (f *Dirs) blank(s *segment) error {
+func (f *Dirs) zeroTail(s *segment) error {
 	for _, part := range []struct {
 		dir      string
 		at, size int64
 	}{{f.Units, s.count * unitSize, f.UnitsSize}, {f.Records, s.end, f.RecordsSize}} {
-		file, err := f.FS.Open(path(part.dir, s.base))
+		file, err := f.FS.Open(filePath(part.dir, s.base))
 		if err != nil {
 			return err
 		}

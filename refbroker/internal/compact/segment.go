@@ -83,8 +83,8 @@ func appendUnit(b []byte, u unit) []byte {
 	return be.AppendUint32(b, 0)
 }
 
-// lastUnit ends the units of a file.
-func lastUnit() []byte {
+// endMarkerUnit ends the units of a file.
+func endMarkerUnit() []byte {
 	b := be.AppendUint64(nil, math.MaxUint64)
 	b = append(b, make([]byte, 30)...)
 	b = be.AppendUint32(b, math.MaxUint32)
@@ -124,44 +124,44 @@ type segment struct {
 	last  int64
 }
 
-// take adds the next unit to what the segment holds.
-func (s *segment) take(u *unit) {
+// addUnit adds the next unit to what the segment holds.
+func (s *segment) addUnit(u *unit) {
 	if s.count == 0 {
 		s.first = u.offset
 	}
 	s.count, s.end, s.last = s.count+1, u.end()-s.base, u.offset
 }
 
-func path(dir string, base int64) string { return filepath.Join(dir, fmt.Sprintf("%020d", base)) }
+func filePath(dir string, base int64) string { return filepath.Join(dir, fmt.Sprintf("%020d", base)) }
 
-// holds reports whether a file can hold a record of a size.
-func (f *Dirs) holds(size int) bool { return int64(size)+blankSize <= f.RecordsSize }
+// fitsInFile reports whether a file can hold a record of a size.
+func (f *Dirs) fitsInFile(size int) bool { return int64(size)+blankSize <= f.RecordsSize }
 
 // read fills b from a byte of a file on.
 func (f *Dirs) read(dir string, base, at int64, b []byte) error {
-	file, err := f.FS.Open(path(dir, base))
+	file, err := f.FS.Open(filePath(dir, base))
 	if err != nil {
 		return err
 	}
 	defer file.Close()
 	if n, err := file.ReadAt(b, at); n < len(b) {
-		return fmt.Errorf("read %s at byte %d: %w", path(dir, base), at, err)
+		return fmt.Errorf("read %s at byte %d: %w", filePath(dir, base), at, err)
 	}
 	return nil
 }
 
 // load returns messages of a segment as Log.Read does, and how many were damaged.
-func (f *Dirs) load(s *segment, offset int64, most int, bytes int64) (records []Record, damaged int, next int64, err error) {
+func (f *Dirs) load(s *segment, offset int64, limit int, bytes int64) (records []Record, damaged int, next int64, err error) {
 	next = offset
 	n, err := f.find(s, offset)
 	if err != nil {
 		return nil, 0, next, err
 	}
-	units, err := f.units(s.base, n, min(int64(max(most, 1)), s.count-n))
+	units, err := f.readUnits(s.base, n, min(int64(max(limit, 1)), s.count-n))
 	if err != nil {
 		return nil, 0, next, err
 	}
-	units = f.together(s, units, bytes)
+	units = f.contiguousPrefix(s, units, bytes)
 	if len(units) == 0 { // what the unit says cannot be
 		return nil, 1, offset + 1, nil
 	}
@@ -186,7 +186,7 @@ func (f *Dirs) find(s *segment, offset int64) (int64, error) {
 	if offset <= s.first {
 		return 0, nil
 	}
-	file, err := f.FS.Open(path(f.Units, s.base))
+	file, err := f.FS.Open(filePath(f.Units, s.base))
 	if err != nil {
 		return 0, err
 	}
@@ -206,9 +206,9 @@ func (f *Dirs) find(s *segment, offset int64) (int64, error) {
 	return int64(n), err
 }
 
-// units returns up to most units from unit n on.
-func (f *Dirs) units(base, n, most int64) ([]unit, error) {
-	b := make([]byte, min(most, f.UnitsSize/unitSize-n)*unitSize)
+// readUnits returns up to most units from unit n on.
+func (f *Dirs) readUnits(base, n, limit int64) ([]unit, error) {
+	b := make([]byte, min(limit, f.UnitsSize/unitSize-n)*unitSize)
 	if err := f.read(f.Units, base, n*unitSize, b); err != nil {
 		return nil, err
 	}
@@ -219,9 +219,9 @@ func (f *Dirs) units(base, n, most int64) ([]unit, error) {
 	return units, nil
 }
 
-// together returns the units at the beginning whose records lie one after the other in the
+// contiguousPrefix returns the units at the beginning whose records lie one after the other in the
 // file: those with so many bytes, but always the first. It returns none if that one is damaged.
-func (f *Dirs) together(s *segment, units []unit, bytes int64) []unit {
+func (f *Dirs) contiguousPrefix(s *segment, units []unit, bytes int64) []unit {
 	for i := range units {
 		u := &units[i]
 		follows := u.at >= s.base && u.end() <= s.base+f.RecordsSize && u.size > 0 && (i == 0 || u.at == units[i-1].end())

@@ -12,25 +12,25 @@ import (
 )
 
 const (
-	newFolder  = "new"    // below both folders. Java's "compacting" is not for us: it would write over what we leave there
+	stagingDir = "new"    // below both folders. Java's "compacting" is not for us: it would write over what we leave there
 	switchFile = "switch" // in the folder of the records
 )
 
-// below returns the folders for new files.
-func (f *Dirs) below() Dirs {
+// staging returns the folders for new files.
+func (f *Dirs) staging() Dirs {
 	to := *f
-	to.Records, to.Units = filepath.Join(f.Records, newFolder), filepath.Join(f.Units, newFolder)
+	to.Records, to.Units = filepath.Join(f.Records, stagingDir), filepath.Join(f.Units, stagingDir)
 	return to
 }
 
-// dropNew removes new files that were never put to use.
-func (f *Dirs) dropNew() error {
-	to := f.below()
+// removeStaged removes new files that were never put to use.
+func (f *Dirs) removeStaged() error {
+	to := f.staging()
 	return errors.Join(vfs.RemoveAll(f.FS, to.Records), vfs.RemoveAll(f.FS, to.Units))
 }
 
-// replace puts new segments, whose files are durable, in the place of all before boundary.
-func (l *Log) replace(kept []segment, boundary int64) error {
+// replaceSegments puts new segments, whose files are durable, in the place of all before boundary.
+func (l *Log) replaceSegments(kept []segment, boundary int64) error {
 	end := kept[len(kept)-1].base + l.files.RecordsSize
 	if end > boundary {
 		return fmt.Errorf("the new files end at %d, after the old ones at %d", end, boundary)
@@ -38,14 +38,14 @@ func (l *Log) replace(kept []segment, boundary int64) error {
 	if err := l.files.markSwitch(end, boundary); err != nil {
 		return err
 	}
-	l.reading.Lock()
-	defer l.reading.Unlock()
+	l.filesMu.Lock()
+	defer l.filesMu.Unlock()
 	err := l.files.finishSwitch()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
-		l.broken = fmt.Errorf("files of a compacted queue are half replaced, the next start of the broker does the rest: %w", err)
-		return l.broken
+		l.fatalErr = fmt.Errorf("files of a compacted queue are half replaced, the next start of the broker does the rest: %w", err)
+		return l.fatalErr
 	}
 	i := slices.IndexFunc(l.segments, func(s segment) bool { return s.base == boundary })
 	l.segments = slices.Concat(kept, l.segments[i:])
@@ -64,7 +64,7 @@ func (f *Dirs) finishSwitch() error {
 	marker := filepath.Join(f.Records, switchFile)
 	text, err := vfs.ReadFile(f.FS, marker)
 	if errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(f.dropNew(), vfs.RemoveAll(f.FS, marker+".tmp"))
+		return errors.Join(f.removeStaged(), vfs.RemoveAll(f.FS, marker+".tmp"))
 	}
 	var end, boundary int64
 	if err == nil {
@@ -77,7 +77,7 @@ func (f *Dirs) finishSwitch() error {
 		return err
 	}
 	for _, dir := range []string{f.Units, f.Records} {
-		if err := f.takeNew(dir, end, boundary); err != nil {
+		if err := f.installStaged(dir, end, boundary); err != nil {
 			return err
 		}
 	}
@@ -87,8 +87,8 @@ func (f *Dirs) finishSwitch() error {
 	return f.FS.SyncDir(f.Records)
 }
 
-// takeNew removes the files from end to boundary, and moves the new ones up.
-func (f *Dirs) takeNew(dir string, end, boundary int64) error {
+// installStaged removes the files from end to boundary, and moves the new ones up.
+func (f *Dirs) installStaged(dir string, end, boundary int64) error {
 	entries, err := f.FS.ReadDir(dir)
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (f *Dirs) takeNew(dir string, end, boundary int64) error {
 			return err
 		}
 	}
-	from := filepath.Join(dir, newFolder)
+	from := filepath.Join(dir, stagingDir)
 	entries, err = f.FS.ReadDir(from)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

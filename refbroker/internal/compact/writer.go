@@ -13,16 +13,16 @@ import (
 type writer struct {
 	*Dirs
 	segments []segment // those it has written to, with what is not written yet
-	waiting  []byte    // records that are not written yet
-	index    []byte    // their units
+	records  []byte    // records that are not written yet
+	unitBuf  []byte    // their units
 }
 
-// mostWaiting is how many bytes of records wait to be written together.
-const mostWaiting = 4 << 20
+// maxBuffered is how many bytes of records wait to be written together.
+const maxBuffered = 4 << 20
 
 // add takes a record, or returns an error and has not taken it.
 func (w *writer) add(m *protocol.Message, record []byte) error {
-	if len(w.waiting) >= mostWaiting {
+	if len(w.records) >= maxBuffered {
 		if err := w.flush(); err != nil {
 			return err
 		}
@@ -34,10 +34,10 @@ func (w *writer) add(m *protocol.Message, record []byte) error {
 	}
 	s := &w.segments[len(w.segments)-1]
 	u := unitOf(m, s.base+s.end, len(record))
-	w.waiting = append(w.waiting, record...)
-	be.PutUint64(w.waiting[len(w.waiting)-len(record)+protocol.OffPhysicalOffset:], uint64(u.at))
-	w.index = appendUnit(w.index, u)
-	s.take(&u)
+	w.records = append(w.records, record...)
+	be.PutUint64(w.records[len(w.records)-len(record)+protocol.OffPhysicalOffset:], uint64(u.at))
+	w.unitBuf = appendUnit(w.unitBuf, u)
+	s.addUnit(&u)
 	return nil
 }
 
@@ -54,17 +54,17 @@ func (w *writer) fits(size int64) bool {
 // flush writes what waits: first the records, then the units that point to them. It may be
 // repeated after an error.
 func (w *writer) flush() error {
-	if len(w.index) == 0 {
+	if len(w.unitBuf) == 0 {
 		return nil
 	}
 	s := &w.segments[len(w.segments)-1]
-	if err := w.write(w.Records, s.base, s.end-int64(len(w.waiting)), w.waiting); err != nil {
+	if err := w.write(w.Records, s.base, s.end-int64(len(w.records)), w.records); err != nil {
 		return err
 	}
-	if err := w.write(w.Units, s.base, s.count*unitSize-int64(len(w.index)), w.index); err != nil {
+	if err := w.write(w.Units, s.base, s.count*unitSize-int64(len(w.unitBuf)), w.unitBuf); err != nil {
 		return err
 	}
-	w.waiting, w.index = nil, nil
+	w.records, w.unitBuf = nil, nil
 	return nil
 }
 
@@ -95,12 +95,12 @@ func (w *writer) seal() error {
 	if err := w.write(w.Records, s.base, s.end, blank); err != nil {
 		return err
 	}
-	return w.write(w.Units, s.base, s.count*unitSize, lastUnit())
+	return w.write(w.Units, s.base, s.count*unitSize, endMarkerUnit())
 }
 
 // write puts bytes into a file, durably.
 func (f *Dirs) write(dir string, base, at int64, b []byte) error {
-	file, err := f.FS.Open(path(dir, base))
+	file, err := f.FS.Open(filePath(dir, base))
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (f *Dirs) create(dir string, base, size int64) error {
 	if err := vfs.MakeDirs(f.FS, dir); err != nil {
 		return err
 	}
-	file, err := f.FS.Create(path(dir, base))
+	file, err := f.FS.Create(filePath(dir, base))
 	if err != nil {
 		return fmt.Errorf("make compacted queue: %w", err)
 	}

@@ -115,8 +115,8 @@ func failover(t *testing.T, cfg func(*store.Config)) {
 
 	// The master is cut off, and still writes for a while.
 	a.closeLinks()
-	b.endFollower()
-	d.endFollower()
+	b.stopFollower()
+	d.stopFollower()
 	shared := a.st.MaxPhysical()
 	a.put("lost", 500)
 	c.elect(t, 2, b, d)
@@ -158,7 +158,7 @@ func TestNothingLostWithAllAcks(t *testing.T) {
 		}
 		others := slices.DeleteFunc(slices.Clone(nodes), func(r *replica) bool { return r == master })
 		for _, r := range others {
-			r.endFollower()
+			r.stopFollower()
 		}
 		if end := master.st.MaxPhysical(); end < acked {
 			t.Fatalf("epoch %d: node %d was elected with %d of %d bytes", epoch, master.opt.ID(), end, acked)
@@ -192,14 +192,14 @@ func TestSlaveLeavesTheSet(t *testing.T) {
 	c.elect(t, 1, a, b)
 	a.put("m", 10)
 	c.waitFor(t, 1, 2)
-	b.endFollower()
+	b.stopFollower()
 	c.waitFor(t, 1)
 	b.follow(1, a)
 	c.waitFor(t, 1, 2)
 
 	// A connected slave that does not read leaves the set, too.
 	stalled := dial(t, a.addr)
-	if _, err := stalled.Write((&hello{id: 3}).encode()); err != nil {
+	if _, err := stalled.Write((&handshakeRequest{id: 3}).encode()); err != nil {
 		t.Fatal(err)
 	}
 	head := make([]byte, masterHandshake+epochSize)
@@ -244,7 +244,7 @@ func TestControllerDoesNotAnswer(t *testing.T) {
 		defer c.mu.Unlock()
 		return c.silent == 0
 	})
-	b.endFollower()
+	b.stopFollower()
 	w := make(waiter, 1)
 	a.AwaitAcks(a.put("m", 1), AllAcks, w)
 	if got := <-w; got != store.PutOK {
@@ -263,7 +263,7 @@ func TestRefusedSlave(t *testing.T) {
 	b.sameAs(a)
 	d.follow(1, a)
 	c.waitFor(t, 1, 3)
-	d.endFollower()
+	d.stopFollower()
 	c.waitFor(t, 1)
 }
 
@@ -308,7 +308,7 @@ func TestExpiredLog(t *testing.T) {
 	c.elect(t, 1, a, b)
 	a.put("one", 100)
 	b.sameAs(a)
-	b.endFollower()
+	b.stopFollower()
 	for epoch := range int32(3) {
 		a.lead(epoch + 2)
 		a.put("more", 600)

@@ -24,9 +24,9 @@ func TestGarbageOnThePort(t *testing.T) {
 		{"end beyond ours", 0, classic(1 << 40)},
 		{"a report that was never sent", 0, append(classic(0), classic(1<<30)...)},
 		{"classic slave of auto-switch", 1, append(classic(0), classic(0)...)},
-		{"auto-switch slave of classic", 0, (&hello{id: 2}).encode()},
-		{"report beyond ours", 1, append((&hello{id: 2}).encode(), be.AppendUint64([]byte{0, 0, 0, 2}, 1<<40)...)},
-		{"state that is none", 1, append((&hello{id: 2}).encode(), make([]byte, 12)...)},
+		{"auto-switch slave of classic", 0, (&handshakeRequest{id: 2}).encode()},
+		{"report beyond ours", 1, append((&handshakeRequest{id: 2}).encode(), be.AppendUint64([]byte{0, 0, 0, 2}, 1<<40)...)},
+		{"state that is none", 1, append((&handshakeRequest{id: 2}).encode(), make([]byte, 12)...)},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
@@ -50,9 +50,9 @@ func TestGarbageOnThePort(t *testing.T) {
 			}
 			if strings.HasPrefix(row.name, "http") {
 				eventually(t, "a complaint that it is another protocol", func() bool {
-					master.complaints.mu.Lock()
-					defer master.complaints.mu.Unlock()
-					for said := range master.complaints.said {
+					master.logLimiter.mu.Lock()
+					defer master.logLimiter.mu.Unlock()
+					for said := range master.logLimiter.logged {
 						if strings.Contains(said, errProtocol.Error()) {
 							return true
 						}
@@ -118,17 +118,17 @@ func TestBadMaster(t *testing.T) {
 		}},
 		{"no handshake", 2, func(end int64) []byte { return piece(frame{offset: end, epoch: 1}, true, record) }},
 		{"absurd count of epochs", 2, func(end int64) []byte {
-			b := (&welcome{end: end}).encode()
+			b := (&handshakeResponse{end: end}).encode()
 			be.PutUint32(b[4:], 12<<24)
 			return b
 		}},
 		{"epochs in no order", 2, func(end int64) []byte {
-			return (&welcome{end: end, last: 2, epochs: []Epoch{{Epoch: 2}, {Epoch: 1}}}).encode()
+			return (&handshakeResponse{end: end, last: 2, epochs: []Epoch{{Epoch: 2}, {Epoch: 1}}}).encode()
 		}},
 		{"another log", 2, func(end int64) []byte {
-			return (&welcome{end: end, last: 7, epochs: []Epoch{{Epoch: 7, Start: 5}}}).encode()
+			return (&handshakeResponse{end: end, last: 7, epochs: []Epoch{{Epoch: 7, Start: 5}}}).encode()
 		}},
-		{"an older master", 2, func(end int64) []byte { return (&welcome{end: 0, last: 0, epochs: []Epoch{{}}}).encode() }},
+		{"an older master", 2, func(end int64) []byte { return (&handshakeResponse{end: 0, last: 0, epochs: []Epoch{{}}}).encode() }},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
@@ -143,7 +143,7 @@ func TestBadMaster(t *testing.T) {
 			slave.follow(1, master)
 			slave.sameAs(master)
 			end, epochs := slave.st.MaxPhysical(), len(slave.Epochs())
-			slave.endFollower()
+			slave.stopFollower()
 			said := make(chan struct{}, 100)
 			addr := badMaster(t, func(conn net.Conn) {
 				_, _ = conn.Write(row.says(end))
@@ -185,7 +185,7 @@ func TestUselessConnectionsBecomeRare(t *testing.T) {
 		<-attempts
 	}
 	// A slow machine only makes it longer. Half of the pauses: the first may have begun before.
-	if took, want := (<-attempts).Sub(began), firstPause*(1+2+4+8+16)/2; took < want {
+	if took, want := (<-attempts).Sub(began), minReconnectDelay*(1+2+4+8+16)/2; took < want {
 		t.Errorf("5 more attempts within %s, want at least %s", took, want)
 	}
 }

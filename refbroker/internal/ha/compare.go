@@ -13,32 +13,32 @@ import (
 // has. The master sends the rest again, and the slave compares it with its own log. This
 // works with Java's masters too, because they begin at the end that the slave reports.
 
-// overlap is how much of the log is compared. It is enough for the head of the last record,
+// compareBytes is how much of the log is compared. It is enough for the head of the last record,
 // which has its time and its offset.
-const overlap = 64 << 10
+const compareBytes = 64 << 10
 
-// errOther means that the logs of slave and master differ.
-var errOther = errors.New("this broker has a copy of another log, or the master has lost records; if the master is right, delete this broker's store")
+// errLogMismatch means that the logs of slave and master differ.
+var errLogMismatch = errors.New("this broker has a copy of another log, or the master has lost records; if the master is right, delete this broker's store")
 
-func errLonger(masters, end int64) error {
-	return fmt.Errorf("the master's log ends at %d, and this broker's at %d: %w", masters, end, errOther)
+func errSlaveAhead(masters, end int64) error {
+	return fmt.Errorf("the master's log ends at %d, and this broker's at %d: %w", masters, end, errLogMismatch)
 }
 
-// compareFrom prepares the comparison for a log from begin to end. The part before s.same
+// startComparison prepares the comparison for a log from begin to end. The part before s.same
 // is taken to be equal to the master's. The part from s.same to s.mine is to be compared. It
 // is in one file, because those before it may have expired on the master.
-func (s *stream) compareFrom(begin, end int64) {
-	s.same, s.mine = end, end
+func (s *stream) startComparison(begin, end int64) {
+	s.verifiedTo, s.compareEnd = end, end
 	if begin < end {
 		size := s.f.n.st.LogFileSize()
-		s.same = max(begin, end-overlap, (end-1)/size*size, 1) // a master takes 0 for an empty log
+		s.verifiedTo = max(begin, end-compareBytes, (end-1)/size*size, 1) // a master takes 0 for an empty log
 	}
 }
 
-// upTo returns the offset up to which this log is known to be equal to the master's.
-func (s *stream) upTo() int64 {
-	if s.same < s.mine {
-		return s.same
+// verifiedEnd returns the offset up to which this log is known to be equal to the master's.
+func (s *stream) verifiedEnd() int64 {
+	if s.verifiedTo < s.compareEnd {
+		return s.verifiedTo
 	}
 	return s.f.n.st.MaxPhysical()
 }
@@ -46,12 +46,12 @@ func (s *stream) upTo() int64 {
 // compare compares a piece of the master's log with this log. It returns how many bytes of
 // the piece this log already has.
 func (s *stream) compare(at int64, piece []byte) (int, error) {
-	if len(piece) > 0 && at != s.same {
-		return 0, errNotAsked(fmt.Errorf("%d instead of %d", at, s.same))
+	if len(piece) > 0 && at != s.verifiedTo {
+		return 0, errWrongOffset(fmt.Errorf("%d instead of %d", at, s.verifiedTo))
 	}
-	n := int(min(int64(len(piece)), s.mine-at))
+	n := int(min(int64(len(piece)), s.compareEnd-at))
 	for rest := piece[:n]; len(rest) > 0; {
-		v := s.f.n.st.View(s.same, len(rest))
+		v := s.f.n.st.View(s.verifiedTo, len(rest))
 		k := len(v.Bytes)
 		equal := bytes.Equal(v.Bytes, rest[:k])
 		v.Release()
@@ -59,13 +59,13 @@ func (s *stream) compare(at int64, piece []byte) (int, error) {
 			return 0, errors.New("this log was cut off while it was compared")
 		}
 		if !equal {
-			return 0, fmt.Errorf("the master's log differs from this broker's before offset %d: %w", s.same+int64(k), errOther)
+			return 0, fmt.Errorf("the master's log differs from this broker's before offset %d: %w", s.verifiedTo+int64(k), errLogMismatch)
 		}
-		s.same, rest = s.same+int64(k), rest[k:]
+		s.verifiedTo, rest = s.verifiedTo+int64(k), rest[k:]
 	}
-	if s.same < s.mine {
+	if s.verifiedTo < s.compareEnd {
 		return n, nil
 	}
 	s.f.active.Store(true)
-	return n, s.enter()
+	return n, s.recordEpoch()
 }

@@ -42,7 +42,7 @@ func TestAnotherLog(t *testing.T) {
 			}
 			refused := func(when string) {
 				t.Helper()
-				if err := other.follows().session(master.addr); !errors.Is(err, errOther) {
+				if err := other.currentFollower().session(master.addr); !errors.Is(err, errLogMismatch) {
 					t.Errorf("%s: %v", when, err)
 				}
 				if end := other.st.MaxPhysical(); end != mine || len(other.Epochs()) > 0 {
@@ -72,14 +72,14 @@ func TestMasterLostTheEnd(t *testing.T) {
 	master.put("m", 10)
 	slave.follow(0, master)
 	slave.sameAs(master)
-	slave.endFollower()
+	slave.stopFollower()
 	slave.lead(0)
 	end := slave.put("m", 2)
 	if err := slave.BecomeSlave(0, ""); err != nil {
 		t.Fatal(err)
 	}
 	for range 5 { // the master's log becomes longer than the slave's
-		if err := slave.follows().session(master.addr); !errors.Is(err, errOther) || slave.st.MaxPhysical() != end {
+		if err := slave.currentFollower().session(master.addr); !errors.Is(err, errLogMismatch) || slave.st.MaxPhysical() != end {
 			t.Errorf("master at %d, slave at %d: %v", master.st.MaxPhysical(), end, err)
 		}
 		master.put("m", 1)
@@ -100,7 +100,7 @@ func TestMasterHasTheLastFileOnly(t *testing.T) {
 	slave.sameAs(master) // from the first file on
 	master.put("m", 600)
 	slave.sameAs(master)
-	slave.endFollower()
+	slave.stopFollower()
 	if err := master.st.Flush(); err != nil { // what is not durable does not expire
 		t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func TestSignOfLifeFirst(t *testing.T) {
 	master.put("m", 10)
 	slave.follow(0, master)
 	slave.sameAs(master)
-	slave.endFollower()
+	slave.stopFollower()
 	master.put("m", 10)
 	addr := badMaster(t, func(conn net.Conn) {
 		b := make([]byte, reportSize)

@@ -66,7 +66,7 @@ func TestCutAnywhere(t *testing.T) {
 			}
 			master.put("m", 200)
 			cut := newCutter(t, master.addr, func(n int64) int64 {
-				known := min(slave.st.MaxPhysical(), overlap) // is sent once more
+				known := min(slave.st.MaxPhysical(), compareBytes) // is sent once more
 				known += known / 5000 * int64(headerSize(row.id != 0))
 				switch {
 				case n >= 400:
@@ -100,7 +100,7 @@ func TestLeadWithHalfARecord(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "some of the log", func() bool { return slave.st.MaxPhysical() > 1000 })
-		slave.endFollower()
+		slave.stopFollower()
 		half := slave.st.MaxPhysical()
 		c.elect(t, 2, slave, master)
 		if whole := slave.Epochs()[1].Start; whole > half || half-whole > 500 {

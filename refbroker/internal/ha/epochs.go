@@ -16,7 +16,7 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// epochs are the terms of the masters that wrote the log, oldest first, and the file that
+// epochCache are the terms of the masters that wrote the log, oldest first, and the file that
 // stores them (Java's EpochFileCache and CheckpointFile). The file has a line with their
 // number, a line with the CRC-32 of the rest as 31 bits, and a line "epoch-start" for each.
 // If the file is damaged, its .bak is used.
@@ -24,7 +24,7 @@ import (
 // Java does not store an epoch that begins at the same offset as the one before it. Here it
 // is stored. Otherwise a master that alone wrote records in the earlier epoch could not see
 // that its log and the later master's have parted there.
-type epochs struct {
+type epochCache struct {
 	fs   vfs.FS
 	path string
 
@@ -32,8 +32,8 @@ type epochs struct {
 	all []Epoch // without their ends
 }
 
-func openEpochs(fsys vfs.FS, path string) (*epochs, error) {
-	e := &epochs{fs: fsys, path: path}
+func openEpochs(fsys vfs.FS, path string) (*epochCache, error) {
+	e := &epochCache{fs: fsys, path: path}
 	all, err := readEpochs(fsys, path)
 	if err != nil || len(all) == 0 {
 		var bakErr error
@@ -106,7 +106,7 @@ func formatEpochs(all []Epoch) []byte {
 }
 
 // list returns the epochs with their ends. end is the end of the log.
-func (e *epochs) list(end int64) []Epoch {
+func (e *epochCache) list(end int64) []Epoch {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return withEnds(e.all, end)
@@ -124,7 +124,7 @@ func withEnds(all []Epoch, end int64) []Epoch {
 }
 
 // last returns the newest epoch. Its number is -1 if there is none.
-func (e *epochs) last() Epoch {
+func (e *epochCache) last() Epoch {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.all) == 0 {
@@ -135,7 +135,7 @@ func (e *epochs) last() Epoch {
 
 // set replaces the epochs in memory and on disk. If all is empty, it removes the file,
 // because Java has no file without epochs.
-func (e *epochs) set(all []Epoch) error {
+func (e *epochCache) set(all []Epoch) error {
 	if slices.Equal(all, e.all) {
 		return nil
 	}
@@ -158,7 +158,7 @@ func (e *epochs) set(all []Epoch) error {
 	return nil
 }
 
-func (e *epochs) remove(path string) error {
+func (e *epochCache) remove(path string) error {
 	if err := e.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -168,7 +168,7 @@ func (e *epochs) remove(path string) error {
 // begin starts a master's epoch at the end of its log, which reaches from begin to end. If
 // the epoch is already there, it continues. Java starts it again instead, which makes all
 // slaves truncate their logs to its start; see welcome for the reason.
-func (e *epochs) begin(epoch int32, begin, end int64) error {
+func (e *epochCache) begin(epoch int32, begin, end int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	all := slices.Clone(e.all)
@@ -181,9 +181,9 @@ func (e *epochs) begin(epoch int32, begin, end int64) error {
 	return e.set(append(all, Epoch{Epoch: epoch, Start: end}))
 }
 
-// enter stores the epoch of the bytes that a slave receives next, and the master's earlier
+// appendFromMaster stores the epoch of the bytes that a slave receives next, and the master's earlier
 // epochs that are missing here.
-func (e *epochs) enter(masters []Epoch, next Epoch) error {
+func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	all := slices.Clone(e.all)
@@ -200,15 +200,15 @@ func (e *epochs) enter(masters []Epoch, next Epoch) error {
 	return e.set(all)
 }
 
-// cut removes the epochs that begin at from or after it.
-func (e *epochs) cut(from int64) error {
+// truncateSuffix removes the epochs that begin at from or after it.
+func (e *epochCache) truncateSuffix(from int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.set(slices.DeleteFunc(slices.Clone(e.all), func(m Epoch) bool { return m.Start >= from }))
 }
 
-// expire removes the epochs that end before begin, where the log now begins.
-func (e *epochs) expire(begin int64) error {
+// truncatePrefix removes the epochs that end before begin, where the log now begins.
+func (e *epochCache) truncatePrefix(begin int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	all := e.all
@@ -220,7 +220,7 @@ func (e *epochs) expire(begin int64) error {
 
 // at returns the epoch of the byte at an offset. Its End is where the next one begins.
 // Bytes before the first epoch count as part of it.
-func (e *epochs) at(offset int64) (Epoch, bool) {
+func (e *epochCache) at(offset int64) (Epoch, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	i := len(e.all) - 1
@@ -238,9 +238,9 @@ func (e *epochs) at(offset int64) (Epoch, bool) {
 	return found, true
 }
 
-// agreed returns the offset up to which the logs of a slave and a master are equal. The
+// findConsistentPoint returns the offset up to which the logs of a slave and a master are equal. The
 // epochs in both lists have their ends. ok is false if the lists have no epoch in common.
-func agreed(slave, master []Epoch) (end int64, ok bool) {
+func findConsistentPoint(slave, master []Epoch) (end int64, ok bool) {
 	for i := len(slave) - 1; i >= 0; i-- {
 		for _, m := range master {
 			if m.Epoch == slave[i].Epoch && m.Start == slave[i].Start {

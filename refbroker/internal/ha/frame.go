@@ -107,13 +107,13 @@ func decodeFrame(b []byte, auto bool) (f frame, err error) {
 	return f, nil
 }
 
-// hello is the handshake of an auto-switch slave.
-type hello struct {
+// handshakeRequest is the handshake of an auto-switch slave.
+type handshakeRequest struct {
 	lastFile, learner bool
 	id                int64
 }
 
-func (h *hello) encode() []byte {
+func (h *handshakeRequest) encode() []byte {
 	flag := func(b bool) uint16 {
 		if b {
 			return 1
@@ -126,18 +126,18 @@ func (h *hello) encode() []byte {
 	return be.AppendUint64(b, uint64(h.id))
 }
 
-func decodeHello(b []byte) hello {
-	return hello{be.Uint16(b[4:]) == 1, be.Uint16(b[6:]) == 1, int64(be.Uint64(b[8:]))}
+func decodeHandshakeRequest(b []byte) handshakeRequest {
+	return handshakeRequest{be.Uint16(b[4:]) == 1, be.Uint16(b[6:]) == 1, int64(be.Uint64(b[8:]))}
 }
 
-// welcome is the handshake with which an auto-switch master answers.
-type welcome struct {
+// handshakeResponse is the handshake with which an auto-switch master answers.
+type handshakeResponse struct {
 	end    int64
 	last   int32
 	epochs []Epoch // without their ends
 }
 
-func (w *welcome) encode() []byte {
+func (w *handshakeResponse) encode() []byte {
 	epochs := w.epochs[max(len(w.epochs)-maxEpochs, 0):]
 	b := be.AppendUint32(make([]byte, 0, masterHandshake+epochSize*len(epochs)), stateHandshake)
 	b = be.AppendUint32(b, uint32(epochSize*len(epochs)))
@@ -149,8 +149,8 @@ func (w *welcome) encode() []byte {
 	return b
 }
 
-// decodeWelcome reads the head of the answer, and returns how many bytes of epochs follow it.
-func decodeWelcome(b []byte) (w welcome, size int, err error) {
+// decodeHandshakeResponse reads the head of the answer, and returns how many bytes of epochs follow it.
+func decodeHandshakeResponse(b []byte) (w handshakeResponse, size int, err error) {
 	if state := be.Uint32(b); state != stateHandshake {
 		return w, 0, fmt.Errorf("%w: state %d instead of %d", errProtocol, state, stateHandshake)
 	}

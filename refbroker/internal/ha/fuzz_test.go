@@ -21,8 +21,8 @@ import (
 // connection, but nothing else may happen.
 func FuzzMaster(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 0, 0, 0, 0, 0}, false)
-	f.Add((&hello{id: 2}).encode(), true)
-	f.Add(append((&hello{id: 2}).encode(), 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0), true)
+	f.Add((&handshakeRequest{id: 2}).encode(), true)
+	f.Add(append((&handshakeRequest{id: 2}).encode(), 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0), true)
 	masters := map[bool]*replica{false: start(f, set{}), true: start(f, set{id: 1})}
 	for _, master := range masters {
 		master.lead(1)
@@ -46,7 +46,7 @@ func FuzzMaster(f *testing.F) {
 func FuzzFrames(f *testing.F) {
 	f.Add((&frame{offset: 5, size: 100}).appendTo(nil, false), false)
 	f.Add((&frame{offset: 5, size: 100, epoch: 1, epochStart: 3, confirmed: 4}).appendTo(nil, true), true)
-	f.Add((&welcome{epochs: []Epoch{{Epoch: 1}, {Epoch: 2, Start: 7}}, last: 2}).encode(), true)
+	f.Add((&handshakeResponse{epochs: []Epoch{{Epoch: 1}, {Epoch: 2, Start: 7}}, last: 2}).encode(), true)
 	f.Fuzz(func(t *testing.T, b []byte, auto bool) {
 		if len(b) >= headerSize(auto) {
 			h, err := decodeFrame(b, auto)
@@ -57,7 +57,7 @@ func FuzzFrames(f *testing.F) {
 		if len(b) < masterHandshake {
 			return
 		}
-		_, size, err := decodeWelcome(b)
+		_, size, err := decodeHandshakeResponse(b)
 		if err != nil || size > len(b)-masterHandshake {
 			return
 		}
@@ -75,7 +75,7 @@ func TestSlaveReadsAnything(t *testing.T) {
 	master := start(t, set{id: 1})
 	master.lead(1)
 	master.put("m", 60)
-	w := master.welcome(2).encode()
+	w := master.handshakeResponse(2).encode()
 	v := master.st.View(0, 1<<20)
 	defer v.Release()
 	good := w
@@ -128,7 +128,7 @@ func feed(slave *replica, b []byte, piece int) {
 	s := &stream{f: &follower{n: slave.Node}, conn: here, auto: true, buf: make([]byte, 4096)}
 	err := s.handshake()
 	for err == nil {
-		err = s.step()
+		err = s.receive()
 	}
 	here.Close()
 }

@@ -26,7 +26,7 @@
 //
 //	Node.role        a change of role
 //	Node.confirming  for computing how far consumers may read
-//	Node.mu, follower.mu, syncSet.mu, epochs.mu, and the lock of acks.list   a few fields each;
+//	Node.mu, follower.mu, syncStateSet.mu, epochs.mu, and the lock of acks.list   a few fields each;
 //	                 the last is held while links and members are read, which needs no lock
 //
 // # Differences from Java
@@ -40,7 +40,7 @@
 //     its master's;
 //   - an epoch without records is stored too, see epochs; a master that restarts continues
 //     its epoch, see welcome;
-//   - a slave can join the SyncStateSet under load, see changeSet.
+//   - a slave can join the SyncStateSet under load, see alterSet.
 package ha
 
 import (
@@ -109,33 +109,33 @@ type Node struct {
 	opt    Options
 	log    *slog.Logger
 	cfg    func() *Config
-	epochs *epochs // nil with classic HA
+	epochs *epochCache // nil with classic HA
 	id     atomic.Int64
 	ctx    context.Context
 	stop   context.CancelFunc
 
-	role    sync.Mutex // held while the role changes
+	roleMu  sync.Mutex // held while the role changes
 	closed  bool
-	term    int32         // epoch of the role
-	setStop chan struct{} // closed to end keepSet
-	setDone chan struct{} // closed when keepSet has ended
+	epoch   int32         // epoch of the role
+	setStop chan struct{} // closed to end runSetLoop
+	setDone chan struct{} // closed when runSetLoop has ended
 
-	leads      atomic.Bool
-	acks       acks
-	set        syncSet
-	setWake    chan struct{} // the SyncStateSet may have to change
-	confirming sync.Mutex
-	links      atomic.Pointer[[]*link] // to slaves that are receiving the log
+	isMaster  atomic.Bool
+	acks      ackWaiters
+	set       syncStateSet
+	setWake   chan struct{} // the SyncStateSet may have to change
+	confirmMu sync.Mutex
+	links     atomic.Pointer[[]*link] // to slaves that are receiving the log
 
-	mu       sync.Mutex
-	listener net.Listener
-	conns    map[*link]struct{} // all links, even those that wait for the first report
-	met      map[int64]bool     // slaves that have reported since this node became master
-	lostAt   int64              // where the log ended after a crash; see welcome
-	follower *follower          // nil unless the node follows
-	wg       sync.WaitGroup
+	mu            sync.Mutex
+	listener      net.Listener
+	conns         map[*link]struct{} // all links, even those that wait for the first report
+	seenSlaves    map[int64]bool     // slaves that have reported since this node became master
+	endAfterCrash int64              // where the log ended after a crash; see welcome
+	follower      *follower          // nil unless the node follows
+	wg            sync.WaitGroup
 
-	complaints complaints
+	logLimiter logLimiter
 }
 
 // New makes the node of an open store. The caller closes the store after the node.
@@ -149,37 +149,37 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 	}
 	n := &Node{
 		st: st, opt: opt, log: opt.Log, cfg: opt.Settings, setWake: make(chan struct{}, 1),
-		conns: map[*link]struct{}{}, met: map[int64]bool{}, lostAt: math.MaxInt64,
+		conns: map[*link]struct{}{}, seenSlaves: map[int64]bool{}, endAfterCrash: math.MaxInt64,
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.acks.n, n.acks.list.TimeoutStatus = n, store.FlushSlaveTimeout
 	n.links.Store(&[]*link{})
-	n.set.now.Store(&members{})
+	n.set.current.Store(&members{})
 	if err := n.open(&cfg); err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
-	st.OnGrowth(n.grown)
+	st.OnGrowth(n.notifyLinks)
 	return n, nil
 }
 
 func (n *Node) open(cfg *Config) (err error) {
 	end := n.st.MaxPhysical()
 	if !n.st.StoppedCleanly() {
-		n.lostAt = end
+		n.endAfterCrash = end
 	}
 	if n.opt.AutoSwitch {
 		if n.epochs, err = openEpochs(n.opt.FS, cfg.EpochFile(n.st.Root())); err != nil {
 			return err
 		}
-		if err := n.epochs.cut(end + 1); err != nil { // a power failure took their part of the log
+		if err := n.epochs.truncateSuffix(end + 1); err != nil { // a power failure took their part of the log
 			return err
 		}
 	}
 	return n.st.BecomeSlave()
 }
 
-// grown wakes the senders of all links. The store calls it when the log has grown.
-func (n *Node) grown() {
+// notifyLinks wakes the senders of all links. The store calls it when the log has grown.
+func (n *Node) notifyLinks() {
 	for _, l := range *n.links.Load() {
 		l.wake.Notify()
 	}
@@ -197,12 +197,12 @@ func (n *Node) RequiredAcks(alive int) (acks int, enough bool) {
 		if cfg.AllAckInSyncStateSet {
 			acks = AllAcks
 		}
-		return acks, len(n.set.now.Load().all) >= cfg.MinInSyncReplicas
+		return acks, len(n.set.current.Load().all) >= cfg.MinInSyncReplicas
 	}
 	if alive <= 0 {
 		return acks, true
 	}
-	there := min(alive, 1+n.inSync())
+	there := min(alive, 1+n.countInSync())
 	if cfg.EnableAutoInSyncReplicas {
 		acks = max(min(acks, there), cfg.MinInSyncReplicas)
 	}
@@ -219,8 +219,8 @@ func (n *Node) AwaitAcks(end int64, acks int, w store.Waiter) { n.acks.await(end
 // the current one is ignored. It may be called in any role.
 func (n *Node) SetSyncStateSet(ids []int64, epoch int32) {
 	if n.set.set(ids, epoch) {
-		n.confirm()
-		n.acks.moved()
+		n.updateConfirmOffset()
+		n.acks.completeAcked()
 		task.Notify(n.setWake)
 	}
 }
@@ -233,19 +233,19 @@ func (n *Node) SyncStateSet() (ids []int64, epoch int32) { return n.set.get() }
 // SyncStateSet have. BROKER_HEARTBEAT tells it to the controller.
 func (n *Node) ConfirmOffset() int64 { return n.st.ConfirmOffset() }
 
-// confirm updates the confirmed offset of an auto-switch master.
-func (n *Node) confirm() {
+// updateConfirmOffset updates the confirmed offset of an auto-switch master.
+func (n *Node) updateConfirmOffset() {
 	if !n.opt.AutoSwitch {
 		return
 	}
-	n.confirming.Lock()
-	defer n.confirming.Unlock()
-	if !n.leads.Load() {
+	n.confirmMu.Lock()
+	defer n.confirmMu.Unlock()
+	if !n.isMaster.Load() {
 		return
 	}
 	end := int64(store.NoLimit)
 	if n.cfg().AllAckInSyncStateSet {
-		end = n.coveredByAll(*n.links.Load())
+		end = n.ackedByAll(*n.links.Load())
 	}
 	if end < 0 { // a member is not connected: the offset stays until it is back or removed
 		end = n.st.ConfirmOffset()
@@ -266,7 +266,7 @@ func (n *Node) Epochs() []Epoch {
 	if n.epochs == nil {
 		return nil
 	}
-	if err := n.epochs.expire(n.st.MinPhysical()); err != nil {
+	if err := n.epochs.truncatePrefix(n.st.MinPhysical()); err != nil {
 		n.log.Warn("epochs of which the log has nothing any more stay in their file", "err", err)
 	}
 	return n.epochs.list(n.st.MaxPhysical())

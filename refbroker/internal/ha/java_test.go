@@ -126,7 +126,7 @@ func TestJavaMasterClassic(t *testing.T) {
 	}
 	o.want("500", "put", 500, 600) // each is acknowledged by this slave
 	o.sameAs(r)
-	r.endFollower()
+	r.stopFollower()
 	r.lead(0) // a copy of Java's log can become the master's
 	r.put("go", 10)
 }
@@ -177,7 +177,7 @@ func TestJavaAutoSwitch(t *testing.T) {
 		t.Errorf("epochs: %v, and the second began at %d", got, end)
 	}
 
-	r.endFollower()
+	r.stopFollower()
 	o.want("0", "put", 1, 600, 100)
 	c.elect(t, 3, r)
 	r.put("three", 300)

@@ -89,7 +89,7 @@ func (g *group) elect(i int) {
 	others := slices.Clone(g.nodes)
 	master := others[i]
 	for _, r := range others {
-		r.endFollower() // of the old master: nothing more arrives from it
+		r.stopFollower() // of the old master: nothing more arrives from it
 	}
 	g.c.elect(g.t, g.epoch, master, slices.Delete(others, i, i+1)...)
 }
@@ -108,7 +108,7 @@ func (g *group) step() {
 		g.did = append(g.did, fmt.Sprintf("%d is cut off", i+1))
 		if i == g.master {
 			g.nodes[i].closeLinks()
-		} else if f := g.nodes[i].follows(); f != nil {
+		} else if f := g.nodes[i].currentFollower(); f != nil {
 			f.mu.Lock()
 			if f.conn != nil {
 				f.conn.Close()

@@ -16,7 +16,7 @@ type Log interface {
 	MaxPhysical() int64
 	// View returns bytes of one file, at most most, from an offset on. There are none if
 	// the log ends there or begins later.
-	View(offset int64, most int) store.View
+	View(offset int64, limit int) store.View
 	// OnGrowth has f called whenever the log has grown; nil ends that. f must be quick.
 	OnGrowth(f func())
 

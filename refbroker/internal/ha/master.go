@@ -23,13 +23,13 @@ type link struct {
 	n     *Node
 	conn  net.Conn
 	addr  string
-	hello hello // of auto-switch
+	slave handshakeRequest // of auto-switch
 
-	wake task.Signal
-	over atomic.Bool
-	next atomic.Int64 // offset of the next byte to send
-	ack  atomic.Int64 // where the slave's log ends; -1 before its first report
-	sent meter
+	wake   task.Signal
+	closed atomic.Bool
+	next   atomic.Int64 // offset of the next byte to send
+	ack    atomic.Int64 // where the slave's log ends; -1 before its first report
+	sent   meter
 
 	// caughtUp is the last time, in ms since 1970, whose whole log the slave has. At
 	// markTime the log ended at mark: once the slave has reported mark, caughtUp is
@@ -37,7 +37,7 @@ type link struct {
 	caughtUp       atomic.Int64
 	mark, markTime int64
 
-	asked time.Time // when the controller was last asked to let the slave join; only for keepSet
+	joinRequestedAt time.Time // when the controller was last asked to let the slave join; only for runSetLoop
 
 	// Only for the sender:
 	head      []byte
@@ -61,21 +61,21 @@ func (n *Node) accept(listener net.Listener) {
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}
-		if !n.enter(conn) {
+		if !n.admit(conn) {
 			conn.Close()
 		}
 	}
 }
 
-// enter serves a connection, if this node is master and does not have too many.
-func (n *Node) enter(conn net.Conn) bool {
+// admit serves a connection, if this node is master and does not have too many.
+func (n *Node) admit(conn net.Conn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.leads.Load() {
+	if !n.isMaster.Load() {
 		return false
 	}
 	if len(n.conns) >= maxLinks {
-		n.complain(conn.RemoteAddr(), "a slave was refused: there are too many connections", nil)
+		n.warnSlave(conn.RemoteAddr(), "a slave was refused: there are too many connections", nil)
 		return false
 	}
 	l := &link{n: n, conn: conn, addr: conn.RemoteAddr().String(), wake: task.NewSignal()}
@@ -83,31 +83,31 @@ func (n *Node) enter(conn net.Conn) bool {
 	n.conns[l] = struct{}{}
 	n.wg.Go(func() {
 		err := l.serve()
-		n.leave(l)
-		if n.leads.Load() {
-			n.complain(conn.RemoteAddr(), "a slave's connection ended", err)
+		n.removeLink(l)
+		if n.isMaster.Load() {
+			n.warnSlave(conn.RemoteAddr(), "a slave's connection ended", err)
 		}
 	})
 	return true
 }
 
-// complain logs what is wrong with a slave, but the same problem of a host only once a
+// warnSlave logs what is wrong with a slave, but the same problem of a host only once a
 // minute.
-func (n *Node) complain(from net.Addr, what string, err error) {
+func (n *Node) warnSlave(from net.Addr, what string, err error) {
 	host, _, _ := net.SplitHostPort(from.String())
-	if n.complaints.isNew(fmt.Sprint(host, what, err)) {
+	if n.logLimiter.allow(fmt.Sprint(host, what, err)) {
 		n.log.Warn(what, "slave", from, "err", err)
 	}
 }
 
-// join adds a link to those that receive the log. With auto-switch it replaces an older
+// addLink adds a link to those that receive the log. With auto-switch it replaces an older
 // link to the same slave.
-func (n *Node) join(l *link) {
+func (n *Node) addLink(l *link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	links := make([]*link, 0, len(*n.links.Load())+1)
 	for _, old := range *n.links.Load() {
-		if n.opt.AutoSwitch && old.hello.id == l.hello.id {
+		if n.opt.AutoSwitch && old.slave.id == l.slave.id {
 			old.close()
 			continue
 		}
@@ -115,10 +115,10 @@ func (n *Node) join(l *link) {
 	}
 	links = append(links, l)
 	n.links.Store(&links)
-	n.met[l.hello.id] = true
+	n.seenSlaves[l.slave.id] = true
 }
 
-func (n *Node) leave(l *link) {
+func (n *Node) removeLink(l *link) {
 	l.close()
 	n.mu.Lock()
 	delete(n.conns, l)
@@ -129,14 +129,14 @@ func (n *Node) leave(l *link) {
 }
 
 func (l *link) close() {
-	l.over.Store(true)
+	l.closed.Store(true)
 	l.conn.Close()
 	l.wake.Notify()
 }
 
 // serve reads a slave's reports until the connection ends, and returns the reason.
 func (l *link) serve() error {
-	r := reports{l: l}
+	r := reportReader{l: l}
 	if l.n.opt.AutoSwitch {
 		if err := l.handshake(&r); err != nil {
 			return err
@@ -146,11 +146,11 @@ func (l *link) serve() error {
 	if err != nil {
 		return err
 	}
-	if err := l.begin(first); err != nil {
+	if err := l.chooseStart(first); err != nil {
 		return err
 	}
-	l.n.join(l)
-	l.reported(first)
+	l.n.addLink(l)
+	l.recordAck(first)
 	var failed error
 	sender := make(chan struct{})
 	go func() {
@@ -161,7 +161,7 @@ func (l *link) serve() error {
 	for err == nil {
 		var ack int64
 		if ack, err = r.next(); err == nil {
-			err = l.take(ack)
+			err = l.handleReport(ack)
 		}
 	}
 	l.close()
@@ -173,7 +173,7 @@ func (l *link) serve() error {
 }
 
 // handshake answers an auto-switch slave with the epochs of this master's log.
-func (l *link) handshake(r *reports) error {
+func (l *link) handshake(r *reportReader) error {
 	b, err := r.bytes(slaveHandshake)
 	if err != nil {
 		return err
@@ -181,53 +181,53 @@ func (l *link) handshake(r *reports) error {
 	if state := be.Uint32(b); state != stateHandshake {
 		return fmt.Errorf("%w: it begins with %#x; if it is a slave, enableControllerMode must be the same on all brokers", errProtocol, b)
 	}
-	l.hello = decodeHello(b)
-	w := l.n.welcome(l.hello.id)
+	l.slave = decodeHandshakeRequest(b)
+	w := l.n.handshakeResponse(l.slave.id)
 	l.setDeadline(time.Now())
 	_, err = l.conn.Write(w.encode())
 	return err
 }
 
-// longestLog is larger than the end of any log. Text of another protocol, read as an end,
+// maxLogOffset is larger than the end of any log. Text of another protocol, read as an end,
 // is larger still.
-const longestLog = 1 << 56
+const maxLogOffset = 1 << 56
 
-// begin decides from where a slave is sent the log. end is the end of the slave's log.
-func (l *link) begin(end int64) error {
+// chooseStart decides from where a slave is sent the log. end is the end of the slave's log.
+func (l *link) chooseStart(end int64) error {
 	st := l.n.st
-	begin, most := st.MinPhysical(), st.MaxPhysical()
+	begin, limit := st.MinPhysical(), st.MaxPhysical()
 	from := end
 	if end == 0 {
 		from = begin
-		if !l.n.opt.AutoSwitch || l.hello.lastFile {
-			from = max(begin, most/st.LogFileSize()*st.LogFileSize())
+		if !l.n.opt.AutoSwitch || l.slave.lastFile {
+			from = max(begin, limit/st.LogFileSize()*st.LogFileSize())
 		}
 	}
 	switch {
-	case end < 0 || end > longestLog:
+	case end < 0 || end > maxLogOffset:
 		return fmt.Errorf("%w: a log that ends at %d", errProtocol, end)
-	case from > most:
+	case from > limit:
 		return fmt.Errorf("the slave's log ends at %d, after the end of this master's at %d: the slave has a copy of another log, or this master has lost records; "+
-			"if this master is right, delete the slave's store", end, most)
+			"if this master is right, delete the slave's store", end, limit)
 	case from < begin:
 		return fmt.Errorf("the slave's log ends at %d, before the beginning of this master's at %d, because files have expired here: delete the slave's store, so that it copies the log anew", end, begin)
 	}
 	l.next.Store(from)
-	l.n.log.Info("a slave is sent the log", "slave", l.addr, "id", l.hello.id, "from", from, "behind", most-from)
+	l.n.log.Info("a slave is sent the log", "slave", l.addr, "id", l.slave.id, "from", from, "behind", limit-from)
 	return nil
 }
 
-// take handles a report after the first one.
-func (l *link) take(ack int64) error {
+// handleReport handles a report after the first one.
+func (l *link) handleReport(ack int64) error {
 	if ack < l.ack.Load() || ack > l.next.Load() {
 		return fmt.Errorf("%w: it reports %d after %d, and was sent the log up to %d", errProtocol, ack, l.ack.Load(), l.next.Load())
 	}
-	l.reported(ack)
+	l.recordAck(ack)
 	return nil
 }
 
-// reported records where a slave's log ends, and wakes everything that waits for it.
-func (l *link) reported(ack int64) {
+// recordAck records where a slave's log ends, and wakes everything that waits for it.
+func (l *link) recordAck(ack int64) {
 	if now := time.Now().UnixMilli(); ack >= l.mark {
 		if l.markTime > 0 {
 			l.caughtUp.Store(l.markTime)
@@ -235,9 +235,9 @@ func (l *link) reported(ack int64) {
 		l.mark, l.markTime = l.n.st.MaxPhysical(), now
 	}
 	l.ack.Store(ack)
-	l.n.acks.moved()
+	l.n.acks.completeAcked()
 	if l.n.opt.AutoSwitch {
-		l.n.reported(l)
+		l.n.onSlaveReport(l)
 	}
 }
 
@@ -249,18 +249,18 @@ func (l *link) caughtUpAt(now time.Time) time.Time {
 	return time.UnixMilli(l.caughtUp.Load())
 }
 
-// heartbeatSlack is how long an idle link waits before it sends a new confirmed offset. It
+// confirmPollInterval is how long an idle link waits before it sends a new confirmed offset. It
 // also is how often the link looks for one, while the slave has records that are not
 // confirmed.
-const heartbeatSlack = 100 * time.Millisecond
+const confirmPollInterval = 100 * time.Millisecond
 
 // send sends the log until the link is closed.
 func (l *link) send() error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	rested := false
-	work := func() bool { return l.over.Load() || l.n.st.MaxPhysical() > l.next.Load() }
-	for last := time.Now(); !l.over.Load(); {
+	work := func() bool { return l.closed.Load() || l.n.st.MaxPhysical() > l.next.Load() }
+	for last := time.Now(); !l.closed.Load(); {
 		view := l.n.st.View(l.next.Load(), l.n.cfg().HaTransferBatchSize)
 		if len(view.Bytes) > 0 {
 			err := l.sendPiece(view.Bytes)
@@ -284,7 +284,7 @@ func (l *link) send() error {
 			continue
 		}
 		if l.n.opt.AutoSwitch && l.confirmed < l.next.Load() {
-			rest = min(rest, heartbeatSlack)
+			rest = min(rest, confirmPollInterval)
 		}
 		timer.Reset(rest)
 		l.wake.Wait(work, nil, timer.C)
@@ -295,7 +295,7 @@ func (l *link) send() error {
 
 // sendPiece sends as many of the bytes as fit into one frame.
 func (l *link) sendPiece(b []byte) error {
-	b = b[:l.allowed(len(b))]
+	b = b[:l.throttle(len(b))]
 	if len(b) == 0 {
 		return nil
 	}
@@ -347,9 +347,9 @@ func (l *link) setDeadline(now time.Time) {
 	}
 }
 
-// allowed returns how many of n bytes flow control allows. Before it returns 0 it waits a
+// throttle returns how many of n bytes flow control allows. Before it returns 0 it waits a
 // little.
-func (l *link) allowed(n int) int {
+func (l *link) throttle(n int) int {
 	cfg := l.n.cfg()
 	if !cfg.HaFlowControlEnable {
 		return n
@@ -368,13 +368,13 @@ func (l *link) allowed(n int) int {
 	return n
 }
 
-// covered returns the offset up to which at least acks replicas have the log.
-func (n *Node) covered(acks int) int64 {
+// ackedOffset returns the offset up to which at least acks replicas have the log.
+func (n *Node) ackedOffset(acks int) int64 {
 	links := *n.links.Load()
 	if acks == AllAcks {
-		return n.coveredByAll(links)
+		return n.ackedByAll(links)
 	}
-	most := int64(-1)
+	limit := int64(-1)
 	for _, l := range links {
 		ack, as := l.ack.Load(), 1
 		for _, other := range links {
@@ -383,23 +383,23 @@ func (n *Node) covered(acks int) int64 {
 			}
 		}
 		if as >= acks {
-			most = max(most, ack)
+			limit = max(limit, ack)
 		}
 	}
-	return most
+	return limit
 }
 
-// coveredByAll returns the offset up to which all members of the SyncStateSet have the
+// ackedByAll returns the offset up to which all members of the SyncStateSet have the
 // log, or -1 if one of them is not connected.
-func (n *Node) coveredByAll(links []*link) int64 {
+func (n *Node) ackedByAll(links []*link) int64 {
 	covered := int64(math.MaxInt64)
-	for _, id := range n.set.now.Load().all {
+	for _, id := range n.set.current.Load().all {
 		if id == n.id.Load() {
 			continue
 		}
 		ack := int64(-1)
 		for _, l := range links {
-			if l.hello.id == id {
+			if l.slave.id == id {
 				ack = l.ack.Load()
 			}
 		}

@@ -10,11 +10,11 @@ import (
 type meter struct{ second, now, last atomic.Int64 }
 
 func (m *meter) add(n int, now time.Time) {
-	m.turn(now)
+	m.rotate(now)
 	m.now.Add(int64(n))
 }
 
-func (m *meter) turn(now time.Time) {
+func (m *meter) rotate(now time.Time) {
 	second := now.Unix()
 	was := m.second.Load()
 	if was == second {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// reports reads the reports of a slave.
-type reports struct {
+// reportReader reads the reports of a slave.
+type reportReader struct {
 	l        *link
 	buf      [4096]byte
 	from, to int
@@ -18,7 +18,7 @@ type reports struct {
 }
 
 // fill waits for more bytes.
-func (r *reports) fill() error {
+func (r *reportReader) fill() error {
 	now := time.Now()
 	limit := ms(r.l.n.cfg().HaHousekeepingInterval)
 	if r.deadline.Sub(now) < limit {
@@ -43,7 +43,7 @@ func (r *reports) fill() error {
 }
 
 // bytes returns the next n bytes.
-func (r *reports) bytes(n int) ([]byte, error) {
+func (r *reportReader) bytes(n int) ([]byte, error) {
 	for r.to-r.from < n {
 		if err := r.fill(); err != nil {
 			return nil, err
@@ -56,7 +56,7 @@ func (r *reports) bytes(n int) ([]byte, error) {
 
 // next returns the newest report that has arrived. But its first call returns the first
 // report, which shows whether the peer is a slave at all.
-func (r *reports) next() (int64, error) {
+func (r *reportReader) next() (int64, error) {
 	for {
 		ack, found, err := r.parse()
 		r.begun = r.begun || found
@@ -71,7 +71,7 @@ func (r *reports) next() (int64, error) {
 
 // parse reads all complete reports in the buffer. It skips further handshakes, which a
 // Java slave sends while it waits for the answer to the first.
-func (r *reports) parse() (ack int64, found bool, err error) {
+func (r *reportReader) parse() (ack int64, found bool, err error) {
 	size := reportSize
 	if r.l.n.opt.AutoSwitch {
 		size = slaveReport

@@ -14,8 +14,8 @@ import (
 // Listen opens the port for slaves at addr, "host:port", and returns its address. Port 0
 // is any free port. While the node is not master, it closes the connections of slaves.
 func (n *Node) Listen(addr string) (netip.AddrPort, error) {
-	n.role.Lock()
-	defer n.role.Unlock()
+	n.roleMu.Lock()
+	defer n.roleMu.Unlock()
 	if n.closed {
 		return netip.AddrPort{}, ErrClosed
 	}
@@ -34,8 +34,8 @@ func (n *Node) Listen(addr string) (netip.AddrPort, error) {
 	return listener.Addr().(*net.TCPAddr).AddrPort(), nil
 }
 
-// mayBegin checks whether a role with this epoch may begin.
-func (n *Node) mayBegin(epoch int32) error {
+// checkEpoch checks whether a role with this epoch may begin.
+func (n *Node) checkEpoch(epoch int32) error {
 	if n.closed {
 		return ErrClosed
 	}
@@ -43,7 +43,7 @@ func (n *Node) mayBegin(epoch int32) error {
 		return nil
 	}
 	n.id.Store(n.opt.ID())
-	if last := max(n.epochs.last().Epoch, n.term); epoch < last {
+	if last := max(n.epochs.last().Epoch, n.epoch); epoch < last {
 		return fmt.Errorf("%w: %d after %d", ErrStaleEpoch, epoch, last)
 	}
 	return nil
@@ -56,13 +56,13 @@ func (n *Node) mayBegin(epoch int32) error {
 // may be called again on a master, with a higher epoch. With auto-switch, call
 // SetSyncStateSet before Lead.
 func (n *Node) BecomeMaster(epoch int32) error {
-	n.role.Lock()
-	defer n.role.Unlock()
-	if err := n.mayBegin(epoch); err != nil {
+	n.roleMu.Lock()
+	defer n.roleMu.Unlock()
+	if err := n.checkEpoch(epoch); err != nil {
 		return fmt.Errorf("become master: %w", err)
 	}
-	n.endFollower()
-	n.acks.set(true) // before the first message
+	n.stopFollower()
+	n.acks.setOpen(true) // before the first message
 	err := n.st.BecomeMaster(n.ctx, func(end int64) error {
 		if n.epochs == nil {
 			return nil
@@ -70,28 +70,28 @@ func (n *Node) BecomeMaster(epoch int32) error {
 		return n.epochs.begin(epoch, n.st.MinPhysical(), end)
 	})
 	if err != nil {
-		n.acks.set(n.leads.Load())
+		n.acks.setOpen(n.isMaster.Load())
 		return fmt.Errorf("become master: %w", err)
 	}
-	n.term = epoch
-	if n.leads.Load() {
+	n.epoch = epoch
+	if n.isMaster.Load() {
 		return nil
 	}
 	n.mu.Lock()
-	clear(n.met)
+	clear(n.seenSlaves)
 	n.mu.Unlock()
-	n.leads.Store(true)
-	n.confirm()
+	n.isMaster.Store(true)
+	n.updateConfirmOffset()
 	if n.opt.AutoSwitch && n.opt.AlterSyncStateSet != nil {
-		n.startSet()
+		n.startSetLoop()
 	}
 	n.log.Info("this broker is the master", "epoch", epoch, "end", n.st.MaxPhysical())
 	return nil
 }
 
-// startSet starts keepSet on another goroutine. That goroutine first waits for the keepSet
+// startSetLoop starts runSetLoop on another goroutine. That goroutine first waits for the runSetLoop
 // of an earlier term, which may still be waiting for the controller.
-func (n *Node) startSet() {
+func (n *Node) startSetLoop() {
 	before, stop, done := n.setDone, make(chan struct{}), make(chan struct{})
 	n.setStop, n.setDone = stop, done
 	go func() {
@@ -99,7 +99,7 @@ func (n *Node) startSet() {
 		if before != nil {
 			<-before
 		}
-		n.keepSet(stop)
+		n.runSetLoop(stop)
 	}()
 }
 
@@ -107,49 +107,49 @@ func (n *Node) startSet() {
 // master is the master's HA address, "host:port"; if it is "", the slave waits for
 // SetMaster. If epoch is lower than the last one in the log, the error is ErrStaleEpoch.
 func (n *Node) BecomeSlave(epoch int32, master string) error {
-	n.role.Lock()
-	defer n.role.Unlock()
-	if err := n.mayBegin(epoch); err != nil {
+	n.roleMu.Lock()
+	defer n.roleMu.Unlock()
+	if err := n.checkEpoch(epoch); err != nil {
 		return fmt.Errorf("become slave: %w", err)
 	}
-	if n.follows() != nil && epoch == n.term {
+	if n.currentFollower() != nil && epoch == n.epoch {
 		n.SetMaster(master)
 		return nil
 	}
-	n.endFollower()
-	n.endLeading()
+	n.stopFollower()
+	n.stopMaster()
 	if err := n.st.BecomeSlave(); err != nil {
 		return fmt.Errorf("become slave: %w", err)
 	}
-	n.term = epoch
-	f := n.follow(master)
+	n.epoch = epoch
+	f := n.startFollower(master)
 	n.mu.Lock()
 	n.follower = f
-	n.lostAt = math.MaxInt64 // the master sends again what was lost
+	n.endAfterCrash = math.MaxInt64 // the master sends again what was lost
 	n.mu.Unlock()
 	n.log.Info("this broker is a slave", "epoch", epoch, "master", master, "end", n.st.MaxPhysical())
 	return nil
 }
 
-func (n *Node) follows() *follower {
+func (n *Node) currentFollower() *follower {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.follower
 }
 
-func (n *Node) endFollower() {
-	if f := n.follows(); f != nil {
-		f.end()
+func (n *Node) stopFollower() {
+	if f := n.currentFollower(); f != nil {
+		f.close()
 		n.mu.Lock()
 		n.follower = nil
 		n.mu.Unlock()
 	}
 }
 
-// endLeading closes the connections of all slaves, and ends the wait of all messages that
+// stopMaster closes the connections of all slaves, and ends the wait of all messages that
 // wait for them.
-func (n *Node) endLeading() {
-	if !n.leads.Swap(false) {
+func (n *Node) stopMaster() {
+	if !n.isMaster.Swap(false) {
 		return
 	}
 	if n.setStop != nil {
@@ -157,12 +157,12 @@ func (n *Node) endLeading() {
 		n.setStop = nil
 	}
 	if n.opt.AutoSwitch { // the confirmed offset stays until a master sends a new one
-		n.confirming.Lock()
+		n.confirmMu.Lock()
 		n.st.SetConfirmOffset(n.st.ConfirmOffset())
-		n.confirming.Unlock()
+		n.confirmMu.Unlock()
 	}
 	n.closeLinks()
-	n.acks.set(false)
+	n.acks.setOpen(false)
 }
 
 func (n *Node) closeLinks() {
@@ -177,7 +177,7 @@ func (n *Node) closeLinks() {
 // SetMaster tells a slave the master's HA address, which comes from the name server. It
 // does nothing if the address is the current one or "".
 func (n *Node) SetMaster(address string) {
-	if f := n.follows(); f != nil {
+	if f := n.currentFollower(); f != nil {
 		f.setMaster(address)
 	}
 }
@@ -185,15 +185,15 @@ func (n *Node) SetMaster(address string) {
 // Close ends the role of the node and closes all connections.
 func (n *Node) Close() error {
 	n.stop()
-	n.role.Lock()
-	defer n.role.Unlock()
+	n.roleMu.Lock()
+	defer n.roleMu.Unlock()
 	if n.closed {
 		return nil
 	}
 	n.closed = true
 	n.st.OnGrowth(nil)
-	n.endFollower()
-	n.endLeading()
+	n.stopFollower()
+	n.stopMaster()
 	n.mu.Lock()
 	listener := n.listener
 	n.mu.Unlock()
@@ -209,7 +209,7 @@ func (n *Node) Close() error {
 	return err
 }
 
-// welcome returns the answer to the handshake of an auto-switch slave, which describes this
+// handshakeResponse returns the answer to the handshake of an auto-switch slave, which describes this
 // log.
 //
 // A crash may cost a master the end of its log, which slaves still have, and it then
@@ -217,15 +217,15 @@ func (n *Node) Close() error {
 // the crash, the answer names the end that the log had right after it, and the slave
 // truncates its own log to that. Java starts the master's epoch again instead, which makes
 // slaves copy the whole epoch once more.
-func (n *Node) welcome(id int64) *welcome {
+func (n *Node) handshakeResponse(id int64) *handshakeResponse {
 	epochs := n.Epochs()
-	w := &welcome{end: n.st.MaxPhysical(), last: n.epochs.last().Epoch, epochs: epochs}
+	w := &handshakeResponse{end: n.st.MaxPhysical(), last: n.epochs.last().Epoch, epochs: epochs}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.met[id] || w.end <= n.lostAt {
+	if n.seenSlaves[id] || w.end <= n.endAfterCrash {
 		return w
 	}
-	w.end = n.lostAt
+	w.end = n.endAfterCrash
 	w.epochs = slices.DeleteFunc(w.epochs, func(e Epoch) bool { return e.Start > w.end })
 	if k := len(w.epochs); k > 0 {
 		w.last = w.epochs[k-1].Epoch

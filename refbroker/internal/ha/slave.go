@@ -18,10 +18,10 @@ import (
 
 // For the connections of a slave.
 const (
-	dialTimeout = 5 * time.Second
-	firstPause  = 20 * time.Millisecond // before the second attempt; doubled before each further one
-	longestWait = 5 * time.Second
-	bufferSize  = 1 << 20 // bytes of log that are written at once
+	dialTimeout       = 5 * time.Second
+	minReconnectDelay = 20 * time.Millisecond // before the second attempt; doubled before each further one
+	maxReconnectDelay = 5 * time.Second
+	bufferSize        = 1 << 20 // bytes of log that are written at once
 )
 
 // follower copies a master's log. When the connection ends, it makes a new one.
@@ -37,20 +37,20 @@ type follower struct {
 	changed chan struct{} // receives when the address has changed
 
 	active              atomic.Bool  // connected, and the master's log is known to be the same
-	worked              bool         // the log grew over the last connection; false for one that ended at once, as with a full disk
+	progressed          bool         // the log grew over the last connection; false for one that ended at once, as with a full disk
 	lastRead, lastWrite atomic.Int64 // ms since 1970
 	received            meter
 }
 
-func (n *Node) follow(master string) *follower {
+func (n *Node) startFollower(master string) *follower {
 	ctx, stop := context.WithCancel(context.Background())
 	f := &follower{n: n, ctx: ctx, stop: stop, done: make(chan struct{}), address: master, changed: make(chan struct{}, 1)}
 	go f.run()
 	return f
 }
 
-// end stops the follower and waits until it has ended.
-func (f *follower) end() {
+// close stops the follower and waits until it has ended.
+func (f *follower) close() {
 	f.stop()
 	<-f.done
 }
@@ -77,30 +77,30 @@ func (f *follower) master() string {
 
 func (f *follower) run() {
 	defer close(f.done)
-	pause := firstPause
+	pause := minReconnectDelay
 	for f.ctx.Err() == nil {
 		if address := f.master(); address != "" {
 			began := time.Now()
 			err := f.session(address)
 			f.active.Store(false)
-			if f.worked || time.Since(began) > longestWait {
-				pause = firstPause
+			if f.progressed || time.Since(began) > maxReconnectDelay {
+				pause = minReconnectDelay
 			}
-			f.complain(address, err)
+			f.warnDisconnect(address, err)
 		}
 		select {
 		case <-f.ctx.Done():
 		case <-f.changed:
-			pause = firstPause
+			pause = minReconnectDelay
 		case <-time.After(pause):
-			pause = min(2*pause, longestWait)
+			pause = min(2*pause, maxReconnectDelay)
 		}
 	}
 }
 
-// complain logs why a connection ended, but the same reason only once a minute.
-func (f *follower) complain(address string, err error) {
-	if f.ctx.Err() == nil && f.n.complaints.isNew(fmt.Sprint(address, err)) {
+// warnDisconnect logs why a connection ended, but the same reason only once a minute.
+func (f *follower) warnDisconnect(address string, err error) {
+	if f.ctx.Err() == nil && f.n.logLimiter.allow(fmt.Sprint(address, err)) {
 		f.n.log.Warn("cannot copy the master's log, will connect again", "master", address, "because", err)
 	}
 }
@@ -136,7 +136,7 @@ func (f *follower) session(address string) error {
 		return err
 	}
 	defer end()
-	f.worked = false
+	f.progressed = false
 	s := &stream{f: f, conn: conn, auto: f.n.opt.AutoSwitch, buf: make([]byte, bufferSize)}
 	if s.auto {
 		if err := s.handshake(); err != nil {
@@ -144,20 +144,20 @@ func (f *follower) session(address string) error {
 		}
 	}
 	begin := f.n.st.MaxPhysical()
-	s.compareFrom(f.n.st.MinPhysical(), begin)
+	s.startComparison(f.n.st.MinPhysical(), begin)
 	if f.n.cfg().HaReportAtOnce {
-		if err := s.report(s.upTo()); err != nil {
+		if err := s.report(s.verifiedEnd()); err != nil {
 			return err
 		}
 	}
-	f.active.Store(s.same == s.mine) // otherwise compare does it
+	f.active.Store(s.verifiedTo == s.compareEnd) // otherwise compare does it
 	f.n.log.Info("connected to the master", "master", address, "end", begin)
 	for err == nil {
-		if err = s.step(); err == nil {
+		if err = s.receive(); err == nil {
 			err = f.n.st.FatalError()
 		}
 	}
-	f.worked = f.n.st.MaxPhysical() > begin
+	f.progressed = f.n.st.MaxPhysical() > begin
 	return err
 }
 
@@ -175,20 +175,20 @@ type stream struct {
 	epoch  Epoch   // of the last frame
 	epochs []Epoch // of the master
 
-	same, mine int64 // see compareFrom
-	idle       int64 // the value of same when the master sent a heartbeat during the comparison
+	verifiedTo, compareEnd int64 // see startComparison
+	heartbeatAt            int64 // the value of same when the master sent a heartbeat during the comparison
 
-	deadline  time.Time // of reads
-	heard     time.Time
-	spoke     time.Time
-	confirmed int64
+	deadline   time.Time // of reads
+	lastRead   time.Time
+	lastReport time.Time
+	confirmed  int64
 }
 
 // handshake finds out up to where this log and the master's agree, and cuts off the rest.
 func (s *stream) handshake() error {
 	n := s.f.n
 	cfg := n.cfg()
-	h := hello{lastFile: cfg.SyncFromLastFile, learner: cfg.AsyncLearner, id: n.id.Load()}
+	h := handshakeRequest{lastFile: cfg.SyncFromLastFile, learner: cfg.AsyncLearner, id: n.id.Load()}
 	if err := s.conn.SetDeadline(time.Now().Add(ms(cfg.HaHousekeepingInterval))); err != nil {
 		return err
 	}
@@ -197,15 +197,15 @@ func (s *stream) handshake() error {
 	}
 	head := make([]byte, masterHandshake)
 	if _, err := io.ReadFull(s.conn, head); err != nil {
-		return closedEarly(err)
+		return handshakeError(err)
 	}
-	w, size, err := decodeWelcome(head)
+	w, size, err := decodeHandshakeResponse(head)
 	if err != nil {
 		return err
 	}
 	body := make([]byte, size)
 	if _, err := io.ReadFull(s.conn, body); err != nil {
-		return closedEarly(err)
+		return handshakeError(err)
 	}
 	if w.epochs, err = decodeEpochs(body); err != nil {
 		return err
@@ -214,36 +214,36 @@ func (s *stream) handshake() error {
 	if err := s.conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
-	err = n.agree(&w)
+	err = n.truncateToMaster(&w)
 	s.confirmed = n.ConfirmOffset()
 	return err
 }
 
-// closedEarly explains why a connection ended before the master's handshake.
-func closedEarly(err error) error {
+// handshakeError explains why a connection ended before the master's handshake.
+func handshakeError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errors.New("the other broker closed the connection: it is not the master, or not yet")
 	}
 	return err
 }
 
-// agree cuts off the part of this log that the master does not have. w describes the
+// truncateToMaster cuts off the part of this log that the master does not have. w describes the
 // master's log.
-func (n *Node) agree(w *welcome) error {
+func (n *Node) truncateToMaster(w *handshakeResponse) error {
 	last, begin, end := n.epochs.last(), n.st.MinPhysical(), n.st.MaxPhysical()
 	if begin == end { // nothing to compare
-		return n.epochs.cut(0)
+		return n.epochs.truncateSuffix(0)
 	}
 	if last.Epoch < 0 {
 		if w.end < end {
-			return errLonger(w.end, end)
+			return errSlaveAhead(w.end, end)
 		}
 		return nil // the end of the log will be compared
 	}
 	if w.last < last.Epoch {
 		return fmt.Errorf("the other broker is at epoch %d, and this log already at %d: that broker is no longer the master, or does not yet know that it is", w.last, last.Epoch)
 	}
-	same, ok := agreed(n.epochs.list(end), withEnds(w.epochs, w.end))
+	same, ok := findConsistentPoint(n.epochs.list(end), withEnds(w.epochs, w.end))
 	if !ok && len(w.epochs) > 0 && w.epochs[0].Start > end {
 		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: the part between has expired on the master; delete this broker's store, so that it copies the log anew", w.epochs[0].Start, end)
 	}
@@ -258,7 +258,7 @@ func (n *Node) agree(w *welcome) error {
 			n.opt.OnTruncated(same)
 		}
 	}
-	return n.epochs.cut(same)
+	return n.epochs.truncateSuffix(same)
 }
 
 // report tells the master where this log ends.
@@ -268,25 +268,25 @@ func (s *stream) report(end int64) error {
 		b = be.AppendUint32(b, stateTransfer)
 	}
 	b = be.AppendUint64(b, uint64(end))
-	s.spoke = time.Now()
-	s.f.lastWrite.Store(s.spoke.UnixMilli())
+	s.lastReport = time.Now()
+	s.f.lastWrite.Store(s.lastReport.UnixMilli())
 	_, err := s.conn.Write(b)
 	return err
 }
 
-// step reads what the master has sent, writes it to the log, and reports the new end.
-func (s *stream) step() error {
+// receive reads what the master has sent, writes it to the log, and reports the new end.
+func (s *stream) receive() error {
 	n, err := s.read()
 	if err != nil || n == 0 {
 		return err
 	}
 	s.have += n
-	end := s.upTo()
-	if err := s.take(); err != nil {
+	end := s.verifiedEnd()
+	if err := s.processBuffer(); err != nil {
 		return err
 	}
-	now := s.upTo()
-	if quiet := s.heard.Sub(s.spoke); now > end || quiet > ms(s.f.n.cfg().HaSendHeartbeatInterval)/2 {
+	now := s.verifiedEnd()
+	if quiet := s.lastRead.Sub(s.lastReport); now > end || quiet > ms(s.f.n.cfg().HaSendHeartbeatInterval)/2 {
 		return s.report(now) // read does not report while the master's heartbeats arrive in time
 	}
 	return nil
@@ -298,8 +298,8 @@ func (s *stream) read() (int, error) {
 	cfg := s.f.n.cfg()
 	beat := ms(cfg.HaSendHeartbeatInterval)
 	now := time.Now()
-	if s.heard.IsZero() {
-		s.heard = now
+	if s.lastRead.IsZero() {
+		s.lastRead = now
 	}
 	if s.deadline.Sub(now) < beat/2 { // setting it for each read would cost too much
 		s.deadline = now.Add(beat)
@@ -307,35 +307,35 @@ func (s *stream) read() (int, error) {
 			return 0, err
 		}
 	}
-	n, err := io.ReadAtLeast(s.conn, s.buf[s.have:], s.worthwhile())
+	n, err := io.ReadAtLeast(s.conn, s.buf[s.have:], s.minRead())
 	if n > 0 {
-		s.heard = time.Now()
-		s.f.lastRead.Store(s.heard.UnixMilli())
-		s.f.received.add(n, s.heard)
+		s.lastRead = time.Now()
+		s.f.lastRead.Store(s.lastRead.UnixMilli())
+		s.f.received.add(n, s.lastRead)
 		return n, nil
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return 0, fmt.Errorf("the master closed the connection: %w", err)
 	}
-	if silent := time.Since(s.heard); silent > ms(cfg.HaHousekeepingInterval) {
+	if silent := time.Since(s.lastRead); silent > ms(cfg.HaHousekeepingInterval) {
 		return 0, fmt.Errorf("the master was silent for %s", silent.Round(time.Millisecond))
 	}
 	s.deadline = time.Time{}
-	return 0, s.report(s.upTo())
+	return 0, s.report(s.verifiedEnd())
 }
 
-// worthwhile returns how many bytes read waits for. The rest of a large frame is on its
+// minRead returns how many bytes read waits for. The rest of a large frame is on its
 // way, so it waits for enough of it to make a large write.
-func (s *stream) worthwhile() int {
+func (s *stream) minRead() int {
 	if s.left < bufferSize/16 {
 		return 1
 	}
 	return min(s.left, bufferSize/4)
 }
 
-// take writes the received bytes to the log. Bytes that follow each other in the log are
+// processBuffer writes the received bytes to the log. Bytes that follow each other in the log are
 // written at once, even if they came in several frames.
-func (s *stream) take() error {
+func (s *stream) processBuffer() error {
 	header := headerSize(s.auto)
 	var run []byte // bytes of the log that end at s.at
 	p := 0
@@ -354,7 +354,7 @@ func (s *stream) take() error {
 					return err
 				}
 			}
-			if err := s.begin(&f); err != nil {
+			if err := s.beginFrame(&f); err != nil {
 				return err
 			}
 			continue
@@ -371,7 +371,7 @@ func (s *stream) take() error {
 		return err
 	}
 	s.have = copy(s.buf, s.buf[p:s.have])
-	if s.auto && s.same == s.mine {
+	if s.auto && s.verifiedTo == s.compareEnd {
 		s.f.n.st.SetConfirmOffset(s.confirmed)
 	}
 	return nil
@@ -380,7 +380,7 @@ func (s *stream) take() error {
 // write appends a run of bytes that ends at s.at.
 func (s *stream) write(run []byte) error {
 	at := s.at - int64(len(run))
-	if s.same < s.mine {
+	if s.verifiedTo < s.compareEnd {
 		n, err := s.compare(at, run)
 		if err != nil {
 			return err
@@ -392,25 +392,25 @@ func (s *stream) write(run []byte) error {
 	}
 	err := s.f.n.st.Replicate(at, run)
 	if errors.Is(err, store.ErrOffsetMismatch) {
-		return errNotAsked(err)
+		return errWrongOffset(err)
 	}
 	return err
 }
 
-func errNotAsked(err error) error {
+func errWrongOffset(err error) error {
 	return fmt.Errorf("the master sent another part of the log than this broker asked for: %w", err)
 }
 
-// begin handles the head of a frame.
-func (s *stream) begin(f *frame) error {
+// beginFrame handles the head of a frame.
+func (s *stream) beginFrame(f *frame) error {
 	s.left = f.size
 	if f.size > 0 {
 		s.at = f.offset
-	} else if s.same < s.mine && f.offset >= 0 && f.offset < s.mine {
-		if f.offset != s.same || s.idle == s.same { // the master has nothing more to send
-			return errLonger(f.offset, s.mine)
+	} else if s.verifiedTo < s.compareEnd && f.offset >= 0 && f.offset < s.compareEnd {
+		if f.offset != s.verifiedTo || s.heartbeatAt == s.verifiedTo { // the master has nothing more to send
+			return errSlaveAhead(f.offset, s.compareEnd)
 		}
-		s.idle = s.same // a Java master sends one first if it has waited for the slave's report
+		s.heartbeatAt = s.verifiedTo // a Java master sends one first if it has waited for the slave's report
 	}
 	if !s.auto {
 		return nil
@@ -420,14 +420,14 @@ func (s *stream) begin(f *frame) error {
 		return nil
 	}
 	s.epoch = Epoch{Epoch: f.epoch, Start: f.epochStart}
-	return s.enter()
+	return s.recordEpoch()
 }
 
-// enter stores the epoch of the next bytes, once this log is known to agree with the
+// recordEpoch stores the epoch of the next bytes, once this log is known to agree with the
 // master's.
-func (s *stream) enter() error {
-	if !s.auto || s.same < s.mine {
+func (s *stream) recordEpoch() error {
+	if !s.auto || s.verifiedTo < s.compareEnd {
 		return nil
 	}
-	return s.f.n.epochs.enter(s.epochs, s.epoch)
+	return s.f.n.epochs.appendFromMaster(s.epochs, s.epoch)
 }

@@ -37,9 +37,9 @@ type ClientStatus struct {
 
 // Status returns what mqadmin haStatus shows about the node.
 func (n *Node) Status() Status {
-	s := Status{Master: n.leads.Load(), Connections: []SlaveStatus{}}
+	s := Status{Master: n.isMaster.Load(), Connections: []SlaveStatus{}}
 	now, end := time.Now(), n.st.MaxPhysical()
-	if f := n.follows(); f != nil {
+	if f := n.currentFollower(); f != nil {
 		s.Client = ClientStatus{
 			Master: f.master(), BytesPerSecond: f.received.perSecond(now), End: end,
 			LastRead: f.lastRead.Load(), LastWrite: f.lastWrite.Load(), Activated: f.active.Load(),
@@ -48,7 +48,7 @@ func (n *Node) Status() Status {
 	if !s.Master {
 		return s
 	}
-	s.End, s.InSync = end, n.inSync()
+	s.End, s.InSync = end, n.countInSync()
 	for _, l := range *n.links.Load() {
 		s.Connections = append(s.Connections, SlaveStatus{
 			Addr: l.addr, Ack: l.ack.Load(), Behind: end - l.ack.Load(), InSync: n.isInSync(l, end),
@@ -63,7 +63,7 @@ func (n *Node) CaughtUpReplicas() (ids []int64) {
 	end := n.st.MaxPhysical()
 	for _, l := range *n.links.Load() {
 		if l.ack.Load() >= end && n.isInSync(l, end) {
-			ids = append(ids, l.hello.id)
+			ids = append(ids, l.slave.id)
 		}
 	}
 	return ids
@@ -73,15 +73,15 @@ func (n *Node) CaughtUpReplicas() (ids []int64) {
 // enough to the end of the log.
 func (n *Node) isInSync(l *link, end int64) bool {
 	if n.opt.AutoSwitch {
-		return slices.Contains(n.set.now.Load().ids, l.hello.id)
+		return slices.Contains(n.set.current.Load().ids, l.slave.id)
 	}
 	return end-l.ack.Load() < n.cfg().HaMaxGapNotInSync
 }
 
-// inSync counts the slaves that are in sync.
-func (n *Node) inSync() int {
+// countInSync counts the slaves that are in sync.
+func (n *Node) countInSync() int {
 	if n.opt.AutoSwitch {
-		return max(len(n.set.now.Load().ids)-1, 0)
+		return max(len(n.set.current.Load().ids)-1, 0)
 	}
 	count, end := 0, n.st.MaxPhysical()
 	for _, l := range *n.links.Load() {

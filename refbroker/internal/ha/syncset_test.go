@@ -10,38 +10,38 @@ import (
 // agree and elect it, and then every acknowledged message must be there.
 func TestOpenQuestion(t *testing.T) {
 	t.Parallel()
-	var s syncSet
-	s.now.Store(&members{})
+	var s syncStateSet
+	s.current.Store(&members{})
 	counts := func(want ...int64) {
 		t.Helper()
-		if got := s.now.Load().all; !slices.Equal(got, want) {
+		if got := s.current.Load().all; !slices.Equal(got, want) {
 			t.Errorf("%v count, want %v", got, want)
 		}
 	}
 	s.set([]int64{1}, 1)
-	s.ask([]int64{1, 2})
+	s.beginRequest([]int64{1, 2})
 	counts(1, 2)
 	s.set([]int64{1}, 1) // as a poll brings it
 	counts(1, 2)
 	s.set([]int64{1}, 2) // elected again
 	counts(1, 2)
 	s.set([]int64{1, 2}, 3) // the answer
-	s.close(answered)
+	s.endRequest(responded)
 	counts(1, 2)
 	s.set([]int64{1}, 4)
 	counts(1)
-	s.ask([]int64{1, 2})
-	s.close(noAnswer)
+	s.beginRequest([]int64{1, 2})
+	s.endRequest(noResponse)
 	s.set([]int64{1}, 4) // the controller may not have come to the request yet
 	counts(1, 2)
-	s.ask([]int64{1, 5})
-	s.close(notSent)
+	s.beginRequest([]int64{1, 5})
+	s.endRequest(notSent)
 	counts(1, 2)
-	s.ask([]int64{1})
-	s.close(answered) // after that the other request was refused too
+	s.beginRequest([]int64{1})
+	s.endRequest(responded) // after that the other request was refused too
 	counts(1)
-	s.ask([]int64{1, 2})
-	s.close(noAnswer)
+	s.beginRequest([]int64{1, 2})
+	s.endRequest(noResponse)
 	s.set([]int64{1}, 5)
 	counts(1)
 }

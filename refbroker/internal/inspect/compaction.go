@@ -8,30 +8,30 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// compaction checks what is kept of compacted topics: records in one folder, and a unit for
+// checkCompaction checks what is kept of compacted topics: records in one folder, and a unit for
 // each in another.
-func (v *verifier) compaction() error {
+func (v *verifier) checkCompaction() error {
 	root := v.f.path("compaction", "compactionLog")
 	queues, err := filepath.Glob(filepath.Join(root, "*", "*"))
 	if err != nil {
 		return err
 	}
 	for _, dir := range queues {
-		if err := v.compacted(dir, v.f.path("compaction", "compactionCq", filepath.Base(filepath.Dir(dir)), filepath.Base(dir))); err != nil {
+		if err := v.checkCompactedQueue(dir, v.f.path("compaction", "compactionCq", filepath.Base(filepath.Dir(dir)), filepath.Base(dir))); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// compacted checks the files of one queue.
-func (v *verifier) compacted(records, units string) error {
+// checkCompactedQueue checks the files of one queue.
+func (v *verifier) checkCompactedQueue(records, units string) error {
 	entries, err := os.ReadDir(records)
 	if err != nil {
 		return err
 	}
 	if old := javaLeftovers(records, units); old != "" {
-		v.found(Warning, old, -1, "a Java broker stopped while it replaced files of a compacted queue: our broker does the rest when it starts, and a Java broker does not read the queue")
+		v.addFinding(Warning, old, -1, "a Java broker stopped while it replaced files of a compacted queue: our broker does the rest when it starts, and a Java broker does not read the queue")
 		return nil
 	}
 	last := int64(-1)
@@ -43,17 +43,17 @@ func (v *verifier) compacted(records, units string) error {
 		base, err := strconv.ParseInt(e.Name(), 10, 64)
 		switch {
 		case e.Name() == "switch":
-			v.found(v.unsettled(), path, -1, "old files of a compacted queue are half replaced by new ones: our broker does the rest when it starts, and a Java broker does not read the queue")
+			v.addFinding(v.crashLevel(), path, -1, "old files of a compacted queue are half replaced by new ones: our broker does the rest when it starts, and a Java broker does not read the queue")
 			return nil
 		case err != nil:
-			v.found(Error, path, -1, "its name is no offset: no broker reads the queue with it; move it away")
+			v.addFinding(Error, path, -1, "its name is no offset: no broker reads the queue with it; move it away")
 			return nil //nolint:nilerr // reported, not returned
 		}
 		info, err := e.Info()
 		if err != nil {
 			return err
 		}
-		if last, err = v.compactedFile(piece{base, path}, info.Size(), filepath.Join(units, e.Name()), last); err != nil {
+		if last, err = v.checkCompactedFile(seqFile{base, path}, info.Size(), filepath.Join(units, e.Name()), last); err != nil {
 			return err
 		}
 	}
@@ -79,12 +79,12 @@ func javaLeftovers(records, units string) string {
 	return ""
 }
 
-// compactedFile checks that each unit has its message, and returns the last queue offset.
+// checkCompactedFile checks that each unit has its message, and returns the last queue offset.
 // Records that have no unit yet are still in the commit log.
-func (v *verifier) compactedFile(p piece, size int64, unitsPath string, last int64) (int64, error) {
+func (v *verifier) checkCompactedFile(p seqFile, size int64, unitsPath string, last int64) (int64, error) {
 	units, err := os.ReadFile(unitsPath)
 	if err != nil {
-		v.found(v.unsettled(), p.path, -1, "its units cannot be read: %v", err)
+		v.addFinding(v.crashLevel(), p.path, -1, "its units cannot be read: %v", err)
 		return last, nil
 	}
 	r, err := openReader(p, size)
@@ -97,25 +97,25 @@ func (v *verifier) compactedFile(p piece, size int64, unitsPath string, last int
 		if u.Size <= 0 {
 			break
 		}
-		found, err := r.holds(&u)
+		found, err := r.hasRecord(&u)
 		if err != nil {
 			return last, err
 		}
 		if !found {
-			v.found(v.unsettled(), unitsPath, int64(at), "unit %d points to no compacted message with queue offset %d", at/batchUnit, u.Offset)
+			v.addFinding(v.crashLevel(), unitsPath, int64(at), "unit %d points to no compacted message with queue offset %d", at/batchUnit, u.Offset)
 			continue
 		}
 		if u.Offset <= last {
-			v.found(Error, unitsPath, int64(at), "a compacted message has queue offset %d, and the one before it %d", u.Offset, last)
+			v.addFinding(Error, unitsPath, int64(at), "a compacted message has queue offset %d, and the one before it %d", u.Offset, last)
 		}
 		last = u.Offset
 	}
 	return last, nil
 }
 
-// holds reports whether the message of a unit lies at its place. A checksum over the whole
+// hasRecord reports whether the message of a unit lies at its place. A checksum over the whole
 // record does not count: it is that of the record in the commit log.
-func (r *reader) holds(u *Unit) (bool, error) {
+func (r *reader) hasRecord(u *Unit) (bool, error) {
 	if u.Phys < r.base || u.Phys > r.end()-int64(u.Size) {
 		return false, nil
 	}

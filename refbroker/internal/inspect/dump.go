@@ -59,15 +59,15 @@ func (p *printer) line(v any, text func() string) error {
 	return err
 }
 
-func stopped(err error) error {
+func ignoreStop(err error) error {
 	if errors.Is(err, errStop) {
 		return nil
 	}
 	return err
 }
 
-// stamp shows a time in ms as UTC.
-func stamp(ms int64) string {
+// formatMillis shows a time in ms as UTC.
+func formatMillis(ms int64) string {
 	if ms <= 0 {
 		return strconv.FormatInt(ms, 10)
 	}
@@ -115,7 +115,7 @@ func newRecordLine(r *Record, body bool) recordLine {
 
 func (l *recordLine) text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d +%d v%d %s/%d@%d stored %s born %s %s", l.At, l.Size, l.Version, l.Topic, l.Queue, l.Offset, stamp(l.StoreTime), stamp(l.BornTime), l.BornHost)
+	fmt.Fprintf(&b, "%d +%d v%d %s/%d@%d stored %s born %s %s", l.At, l.Size, l.Version, l.Topic, l.Queue, l.Offset, formatMillis(l.StoreTime), formatMillis(l.BornTime), l.BornHost)
 	for _, f := range []struct {
 		name string
 		set  bool
@@ -150,7 +150,7 @@ func (d *Dump) Records(f *Directory, to io.Writer) (end int64, why, err error) {
 		l := newRecordLine(r, d.Body)
 		return p.line(&l, l.text)
 	})
-	return end, why, stopped(err)
+	return end, why, ignoreStop(err)
 }
 
 // startAt is where to begin so that a record at an offset is met: there, if one
@@ -187,10 +187,10 @@ func (l *unitLine) text() string {
 		return fmt.Sprintf("%d blank", l.Offset)
 	}
 	if l.Count > 0 {
-		s += fmt.Sprintf(" messages %d stored %s", l.Count, stamp(l.StoreTime))
+		s += fmt.Sprintf(" messages %d stored %s", l.Count, formatMillis(l.StoreTime))
 	}
 	if l.Ext != nil {
-		s += fmt.Sprintf(" ext tags %d stored %s bits %x", l.Ext.Tags, stamp(l.Ext.StoreTime), l.Ext.Bits)
+		s += fmt.Sprintf(" ext tags %d stored %s bits %x", l.Ext.Tags, formatMillis(l.Ext.StoreTime), l.Ext.Bits)
 	}
 	return s
 }
@@ -215,7 +215,7 @@ func (d *Dump) Units(f *Directory, to io.Writer) error {
 			continue
 		}
 		if err := p.unit(q, u); err != nil {
-			return stopped(err)
+			return ignoreStop(err)
 		}
 	}
 	return nil
@@ -243,7 +243,7 @@ type entryLine struct {
 }
 
 func (l *entryLine) text() string {
-	return fmt.Sprintf("%s #%d hash %d -> %d at %s previous %d", l.File, l.Number, l.Hash, l.Phys, stamp(l.Time), l.Prev)
+	return fmt.Sprintf("%s #%d hash %d -> %d at %s previous %d", l.File, l.Number, l.Hash, l.Phys, formatMillis(l.Time), l.Prev)
 }
 
 // Index prints index entries, oldest first, those of Key only if it is given.
@@ -261,7 +261,7 @@ func (d *Dump) Index(f *Directory, to io.Writer) error {
 		err = d.entries(f, x, p)
 		x.file.Close()
 		if err != nil {
-			return stopped(err)
+			return ignoreStop(err)
 		}
 	}
 	return nil
@@ -270,7 +270,7 @@ func (d *Dump) Index(f *Directory, to io.Writer) error {
 func (d *Dump) entries(f *Directory, x *IndexFile, p *printer) error {
 	if info, err := x.file.Stat(); err != nil || info.Size() == 0 {
 		return err
-	} else if want := x.place(x.limit); info.Size() != want {
+	} else if want := x.entryOffset(x.limit); info.Size() != want {
 		return fmt.Errorf("%s has %d bytes, maxHashSlotNum=%d and maxIndexNum=%d make %d: give the broker's file with -c if it sets them", x.Path, info.Size(), x.slots, x.limit, want)
 	}
 	topic, key, _ := strings.Cut(d.Key, "#")
@@ -297,9 +297,9 @@ func (d *Dump) Checkpoint(f *Directory, to io.Writer) error {
 	if err != nil {
 		return err
 	}
-	return stopped(d.printer(to).line(&c, func() string {
+	return ignoreStop(d.printer(to).line(&c, func() string {
 		return fmt.Sprintf("physicMsgTimestamp  %s\nlogicsMsgTimestamp  %s\nindexMsgTimestamp   %s\nmasterFlushedOffset %d\nconfirmPhyOffset    %d",
-			stamp(c.Log), stamp(c.Queues), stamp(c.Index), c.MasterFlushedOffset, c.ConfirmOffset)
+			formatMillis(c.Log), formatMillis(c.Queues), formatMillis(c.Index), c.MasterFlushedOffset, c.ConfirmOffset)
 	}))
 }
 
@@ -311,8 +311,8 @@ func (d *Dump) Timer(f *Directory, to io.Writer) error {
 			return nil
 		}
 		return p.line(&t, func() string {
-			return fmt.Sprintf("%d -> %d +%d deliver %s written %s magic %d previous %d", t.At, t.Phys, t.Size, stamp(t.Deliver), stamp(t.Written), t.Magic, t.Prev)
+			return fmt.Sprintf("%d -> %d +%d deliver %s written %s magic %d previous %d", t.At, t.Phys, t.Size, formatMillis(t.Deliver), formatMillis(t.Written), t.Magic, t.Prev)
 		})
 	})
-	return stopped(err)
+	return ignoreStop(err)
 }

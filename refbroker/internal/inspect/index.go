@@ -83,7 +83,7 @@ func (x *IndexFile) entry(n int64) (Entry, error) {
 			x.buf = make([]byte, 4096*indexUnit)
 		}
 		x.buf, x.first = x.buf[:cap(x.buf)], n
-		k, err := x.file.ReadAt(x.buf, x.place(n))
+		k, err := x.file.ReadAt(x.buf, x.entryOffset(n))
 		x.buf = x.buf[:k/indexUnit*indexUnit]
 		if err != nil && !errors.Is(err, io.EOF) {
 			return Entry{}, fmt.Errorf("read index entry %d: %w", n, err)
@@ -98,19 +98,19 @@ func (x *IndexFile) entry(n int64) (Entry, error) {
 
 // indexCheck goes through all entries beside the log: both are in one order.
 type indexCheck struct {
-	files    []*IndexFile
-	file     int   // of the next entry
-	next     int64 // its number
-	begin    int64 // records from here on should be in the index ...
-	end      int64 // ... and up to here
-	missing  int64 // keys of such records that are not
-	lossFrom int64
-	met      []int32        // hashes of the entries of a record ...
-	taken    map[int32]bool // ... and those that its keys have asked for
+	files       []*IndexFile
+	file        int   // of the next entry
+	next        int64 // its number
+	begin       int64 // records from here on should be in the index ...
+	end         int64 // ... and up to here
+	missing     int64 // keys of such records that are not
+	lossFrom    int64
+	entryHashes []int32        // hashes of the entries of a record ...
+	matched     map[int32]bool // ... and those that its keys have asked for
 }
 
 func (v *verifier) loadIndex() error {
-	v.index = &indexCheck{next: 1, begin: -1, taken: map[int32]bool{}}
+	v.index = &indexCheck{next: 1, begin: -1, matched: map[int32]bool{}}
 	paths, err := v.f.indexes()
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (v *verifier) loadIndex() error {
 		if err != nil {
 			return err
 		}
-		ok, err := v.indexFile(x, i == len(paths)-1)
+		ok, err := v.checkIndexFile(x, i == len(paths)-1)
 		if err != nil {
 			return err
 		}
@@ -134,30 +134,30 @@ func (v *verifier) loadIndex() error {
 	return nil
 }
 
-// indexFile checks header, size and chains of one file.
-func (v *verifier) indexFile(x *IndexFile, last bool) (bool, error) {
+// checkIndexFile checks header, size and chains of one file.
+func (v *verifier) checkIndexFile(x *IndexFile, last bool) (bool, error) {
 	info, err := x.file.Stat()
 	if err != nil {
 		return false, err
 	}
-	want := x.place(x.limit)
+	want := x.entryOffset(x.limit)
 	if info.Size() == 0 && last {
-		v.found(Warning, x.Path, -1, "it is empty: a broker that ends between making a file and giving it its size leaves it so, and the next start gives it its size")
+		v.addFinding(Warning, x.Path, -1, "it is empty: a broker that ends between making a file and giving it its size leaves it so, and the next start gives it its size")
 		return false, nil
 	}
 	if info.Size() != want {
-		v.found(Error, x.Path, -1, "it has %d bytes, maxHashSlotNum=%d and maxIndexNum=%d make %d: give the broker's file with -c if it sets them", info.Size(), x.slots, x.limit, want)
+		v.addFinding(Error, x.Path, -1, "it has %d bytes, maxHashSlotNum=%d and maxIndexNum=%d make %d: give the broker's file with -c if it sets them", info.Size(), x.slots, x.limit, want)
 		return false, nil
 	}
 	if x.Count < 0 || int64(x.Count) > x.limit || x.EndTime < x.BeginTime || x.EndPhys < x.BeginPhys {
-		v.found(v.unsettled(), x.Path, 0, "its header (count %d, times %d to %d, offsets %d to %d) cannot be right: delete the file while the broker is stopped and the broker goes on without its keys", x.Count, x.BeginTime, x.EndTime, x.BeginPhys, x.EndPhys)
+		v.addFinding(v.crashLevel(), x.Path, 0, "its header (count %d, times %d to %d, offsets %d to %d) cannot be right: delete the file while the broker is stopped and the broker goes on without its keys", x.Count, x.BeginTime, x.EndTime, x.BeginPhys, x.EndPhys)
 		return false, nil
 	}
-	return true, v.chains(x, last)
+	return true, v.checkChains(x, last)
 }
 
-// chains follows the entries of a file in order and compares slots at the end.
-func (v *verifier) chains(x *IndexFile, last bool) error {
+// checkChains follows the entries of a file in order and compares slots at the end.
+func (v *verifier) checkChains(x *IndexFile, last bool) error {
 	heads := make([]int32, x.slots)
 	for n := int64(1); n < int64(x.Count); n++ {
 		e, err := x.entry(n)
@@ -165,24 +165,24 @@ func (v *verifier) chains(x *IndexFile, last bool) error {
 			return err
 		}
 		if e.Hash < 0 {
-			v.found(v.unsettled(), x.Path, x.place(n), "entry %d has the negative key hash %d", n, e.Hash)
+			v.addFinding(v.crashLevel(), x.Path, x.entryOffset(n), "entry %d has the negative key hash %d", n, e.Hash)
 			continue
 		}
 		slot := int64(e.Hash) % x.slots
 		if e.Prev != heads[slot] {
-			v.found(v.unsettled(), x.Path, x.place(n), "entry %d leads to entry %d, the one before it in its slot is %d: queries miss keys", n, e.Prev, heads[slot])
+			v.addFinding(v.crashLevel(), x.Path, x.entryOffset(n), "entry %d leads to entry %d, the one before it in its slot is %d: queries miss keys", n, e.Prev, heads[slot])
 		}
 		heads[slot] = int32(n)
 	}
 	if last && v.f.Crashed {
 		return nil // the slots of the open file are written when it is closed
 	}
-	return v.slots(x, heads)
+	return v.checkSlots(x, heads)
 }
 
-func (x *IndexFile) place(n int64) int64 { return indexHeader + 4*x.slots + n*indexUnit }
+func (x *IndexFile) entryOffset(n int64) int64 { return indexHeader + 4*x.slots + n*indexUnit }
 
-func (v *verifier) slots(x *IndexFile, heads []int32) error {
+func (v *verifier) checkSlots(x *IndexFile, heads []int32) error {
 	b := make([]byte, 64<<10)
 	for at := int64(0); at < x.slots; at += int64(len(b) / 4) {
 		k, err := x.file.ReadAt(b, indexHeader+4*at)
@@ -195,7 +195,7 @@ func (v *verifier) slots(x *IndexFile, heads []int32) error {
 				n = 0
 			}
 			if n != heads[at+i] {
-				v.found(Error, x.Path, indexHeader+4*(at+i), "slot %d leads to entry %d, its newest is %d: queries miss keys", at+i, n, heads[at+i])
+				v.addFinding(Error, x.Path, indexHeader+4*(at+i), "slot %d leads to entry %d, its newest is %d: queries miss keys", at+i, n, heads[at+i])
 			}
 		}
 	}
@@ -211,42 +211,42 @@ func keyHash(topic, key string) int32 {
 	return max(h, -h)
 }
 
-// inIndex compares the keys of a record with the index entries that come next.
-func (v *verifier) inIndex(rec *Record, p *properties) error {
+// checkIndexed compares the keys of a record with the index entries that come next.
+func (v *verifier) checkIndexed(rec *Record, p *properties) error {
 	x := v.index
-	if err := v.meet(rec); err != nil {
+	if err := v.collectEntries(rec); err != nil {
 		return err
 	}
 	if rec.At < x.begin || rec.At > x.end || x.begin < 0 {
 		return nil
 	}
 	if p.uniqKey != "" {
-		v.expect(rec, p.uniqKey)
+		v.expectKey(rec, p.uniqKey)
 	}
 	for key := range strings.SplitSeq(p.keys, " ") {
 		if key != "" {
-			v.expect(rec, key)
+			v.expectKey(rec, key)
 		}
 	}
 	if p.tags != "" { // an entry for the tag may be there or not
 		hash := keyHash(rec.Topic, protocol.TagIndexKey(p.tags))
-		x.met = slices.DeleteFunc(x.met, func(h int32) bool { return h == hash })
+		x.entryHashes = slices.DeleteFunc(x.entryHashes, func(h int32) bool { return h == hash })
 	}
-	for range x.met {
+	for range x.entryHashes {
 		file, n := x.files[x.file], x.next-1
-		v.found(Error, file.Path, file.place(n), "an entry near number %d points to byte %d of the log, whose record has no such key", n, rec.At)
+		v.addFinding(Error, file.Path, file.entryOffset(n), "an entry near number %d points to byte %d of the log, whose record has no such key", n, rec.At)
 	}
 	return nil
 }
 
-// expect takes the entries for a key of the record out of those that were met.
+// expectKey takes the entries for a key of the record out of those that were met.
 // Java's recovery may enter the last record of a file once more.
-func (v *verifier) expect(rec *Record, key string) {
+func (v *verifier) expectKey(rec *Record, key string) {
 	x := v.index
-	hash, met := keyHash(rec.Topic, key), len(x.met)
-	x.met = slices.DeleteFunc(x.met, func(h int32) bool { return h == hash })
-	if len(x.met) < met || x.taken[hash] {
-		x.taken[hash] = true
+	hash, met := keyHash(rec.Topic, key), len(x.entryHashes)
+	x.entryHashes = slices.DeleteFunc(x.entryHashes, func(h int32) bool { return h == hash })
+	if len(x.entryHashes) < met || x.matched[hash] {
+		x.matched[hash] = true
 		v.report.Keys++
 		return
 	}
@@ -256,12 +256,12 @@ func (v *verifier) expect(rec *Record, key string) {
 	x.missing++
 }
 
-// meet collects the hashes of the entries that point to a record, and reports
+// collectEntries collects the hashes of the entries that point to a record, and reports
 // entries before it that point to none.
-func (v *verifier) meet(rec *Record) error {
+func (v *verifier) collectEntries(rec *Record) error {
 	x := v.index
-	x.met = x.met[:0]
-	clear(x.taken)
+	x.entryHashes = x.entryHashes[:0]
+	clear(x.matched)
 	for x.file < len(x.files) {
 		file := x.files[x.file]
 		if x.next >= int64(file.Count) {
@@ -279,22 +279,22 @@ func (v *verifier) meet(rec *Record) error {
 		case e.Phys > rec.At:
 			return nil
 		case e.Phys == rec.At:
-			x.met = append(x.met, e.Hash)
-			v.seconds(file, e, rec)
+			x.entryHashes = append(x.entryHashes, e.Hash)
+			v.checkEntryTime(file, e, rec)
 		case e.Phys >= v.f.log.first():
-			v.found(Error, file.Path, file.place(x.next), "entry %d points to byte %d of the log, where no record starts", x.next, e.Phys)
+			v.addFinding(Error, file.Path, file.entryOffset(x.next), "entry %d points to byte %d of the log, where no record starts", x.next, e.Phys)
 		}
 		x.next++
 	}
 	return nil
 }
 
-// seconds checks the time of an entry. The first of a file may be reckoned from
+// checkEntryTime checks the time of an entry. The first of a file may be reckoned from
 // the end of the file before it.
-func (v *verifier) seconds(file *IndexFile, e Entry, rec *Record) {
+func (v *verifier) checkEntryTime(file *IndexFile, e Entry, rec *Record) {
 	want := min(max((rec.StoreTimestamp-file.BeginTime)/1000, 0), math.MaxInt32)
 	if e.Number > 1 && file.BeginTime > 0 && int64(e.Seconds) != want {
-		v.found(Error, file.Path, file.place(int64(e.Number)), "entry %d says %d s after the file's begin, its record was stored %d s after it", e.Number, e.Seconds, want)
+		v.addFinding(Error, file.Path, file.entryOffset(int64(e.Number)), "entry %d says %d s after the file's begin, its record was stored %d s after it", e.Number, e.Seconds, want)
 	}
 }
 
@@ -304,7 +304,7 @@ func (v *verifier) finishIndex() error {
 		defer file.file.Close()
 	}
 	if x.missing > 0 {
-		v.found(Warning, v.f.path("index"), -1, "%d keys of records from byte %d of the log on are not in the index: queries by key miss them", x.missing, x.lossFrom)
+		v.addFinding(Warning, v.f.path("index"), -1, "%d keys of records from byte %d of the log on are not in the index: queries by key miss them", x.missing, x.lossFrom)
 	}
 	for ; x.file < len(x.files); x.file, x.next = x.file+1, 1 {
 		file := x.files[x.file]
@@ -313,7 +313,7 @@ func (v *verifier) finishIndex() error {
 			if err != nil {
 				return err
 			}
-			v.found(v.unsettled(), file.Path, file.place(x.next), "%d entries from number %d on point past the end of the log, the first to byte %d", int64(file.Count)-x.next, x.next, e.Phys)
+			v.addFinding(v.crashLevel(), file.Path, file.entryOffset(x.next), "%d entries from number %d on point past the end of the log, the first to byte %d", int64(file.Count)-x.next, x.next, e.Phys)
 		}
 	}
 	return nil

@@ -50,7 +50,7 @@ func DefaultSettings() Settings {
 // copy is read, and not the store it was copied from.
 func (s *Settings) MoveTo(root string) {
 	for _, list := range []*string{&s.StorePathCommitLog, &s.ReadOnlyCommitLogStorePaths} {
-		dirs := folders(*list)
+		dirs := splitDirs(*list)
 		for i, dir := range dirs {
 			if rel, err := filepath.Rel(s.StorePathRootDir, dir); err == nil && filepath.IsLocal(rel) {
 				dirs[i] = filepath.Join(root, rel)
@@ -86,7 +86,7 @@ func Open(cfg Settings) (*Directory, error) {
 	if !info.IsDir() {
 		return nil, fmt.Errorf("%w: %s is a file, want the folder that storePathRootDir names", ErrNoStore, f.Root)
 	}
-	dirs := folders(cfg.StorePathCommitLog, cfg.ReadOnlyCommitLogStorePaths)
+	dirs := splitDirs(cfg.StorePathCommitLog, cfg.ReadOnlyCommitLogStorePaths)
 	if cfg.StorePathCommitLog == "" {
 		dirs = append([]string{f.path("commitlog")}, dirs...)
 	}
@@ -103,8 +103,8 @@ func Open(cfg Settings) (*Directory, error) {
 	return f, nil
 }
 
-// folders are those of lists separated by commas, each once.
-func folders(lists ...string) (dirs []string) {
+// splitDirs are those of lists separated by commas, each once.
+func splitDirs(lists ...string) (dirs []string) {
 	for dir := range strings.SplitSeq(strings.Join(lists, ","), ",") {
 		if dir = protocol.Trim(dir); dir != "" && !slices.Contains(dirs, dir) {
 			dirs = append(dirs, dir)
@@ -139,18 +139,18 @@ func locked(path string) bool {
 // sequence is a series of files of one size that are named by the offset of
 // their first byte.
 type sequence struct {
-	size  int64 // of each file; 0 without files
-	files []piece
-	odd   []oddity
+	size      int64 // of each file; 0 without files
+	files     []seqFile
+	anomalies []anomaly
 }
 
-type piece struct {
+type seqFile struct {
 	base int64
 	path string
 }
 
-// oddity is something that does not belong in a folder, or not in this form.
-type oddity struct {
+// anomaly is something that does not belong in a folder, or not in this form.
+type anomaly struct {
 	path, what string
 	fatal      bool // no broker opens the folder with it
 }
@@ -169,12 +169,12 @@ func openSequence(dirs ...string) (sequence, error) {
 			if e.IsDir() {
 				continue
 			}
-			if err := s.take(filepath.Join(dir, e.Name()), e, sizes); err != nil {
+			if err := s.addFile(filepath.Join(dir, e.Name()), e, sizes); err != nil {
 				return s, err
 			}
 		}
 	}
-	slices.SortFunc(s.files, func(a, b piece) int { return cmp.Compare(a.base, b.base) })
+	slices.SortFunc(s.files, func(a, b seqFile) int { return cmp.Compare(a.base, b.base) })
 	s.checkSizes(sizes)
 	return s, nil
 }
@@ -182,17 +182,17 @@ func openSequence(dirs ...string) (sequence, error) {
 // maxBase is far beyond any offset, and so far from the end of int64 that sums with it are right.
 const maxBase = 1 << 60
 
-func (s *sequence) take(path string, e fs.DirEntry, sizes map[string]int64) error {
+func (s *sequence) addFile(path string, e fs.DirEntry, sizes map[string]int64) error {
 	base, err := strconv.ParseInt(e.Name(), 10, 64)
 	if err != nil || base < 0 || base > maxBase {
-		s.odd = append(s.odd, oddity{path, "its name is no offset: it does not belong here; move it away", true})
+		s.anomalies = append(s.anomalies, anomaly{path, "its name is no offset: it does not belong here; move it away", true})
 		return nil //nolint:nilerr // reported, not returned
 	}
 	info, err := e.Info()
 	if err != nil {
 		return err
 	}
-	s.files = append(s.files, piece{base, path})
+	s.files = append(s.files, seqFile{base, path})
 	sizes[path] = info.Size()
 	s.size = max(s.size, info.Size())
 	return nil
@@ -202,15 +202,15 @@ func (s *sequence) take(path string, e fs.DirEntry, sizes map[string]int64) erro
 // of another size and gaps.
 func (s *sequence) checkSizes(sizes map[string]int64) {
 	if n := len(s.files); n > 0 && sizes[s.files[n-1].path] == 0 {
-		s.odd = append(s.odd, oddity{s.files[n-1].path, "it is empty: a broker deletes it when it starts", false})
+		s.anomalies = append(s.anomalies, anomaly{s.files[n-1].path, "it is empty: a broker deletes it when it starts", false})
 		s.files = s.files[:n-1]
 	}
 	for i, p := range s.files {
 		if sizes[p.path] != s.size {
-			s.odd = append(s.odd, oddity{p.path, fmt.Sprintf("it has %d bytes, other files here have %d: no broker opens it", sizes[p.path], s.size), true})
+			s.anomalies = append(s.anomalies, anomaly{p.path, fmt.Sprintf("it has %d bytes, other files here have %d: no broker opens it", sizes[p.path], s.size), true})
 		}
 		if i > 0 && p.base != s.files[i-1].base+s.size {
-			s.odd = append(s.odd, oddity{p.path, fmt.Sprintf("it does not follow on %s: %d bytes are missing between them",
+			s.anomalies = append(s.anomalies, anomaly{p.path, fmt.Sprintf("it does not follow on %s: %d bytes are missing between them",
 				filepath.Base(s.files[i-1].path), p.base-s.files[i-1].base-s.size), true})
 		}
 	}
@@ -232,16 +232,16 @@ func (s *sequence) end() int64 {
 }
 
 // next returns the file that holds an offset or, if files are missing there, the one after them.
-func (s *sequence) next(at int64) (piece, bool) {
+func (s *sequence) next(at int64) (seqFile, bool) {
 	i := sort.Search(len(s.files), func(i int) bool { return at < s.files[i].base+s.size })
 	if i == len(s.files) {
-		return piece{}, false
+		return seqFile{}, false
 	}
 	return s.files[i], true
 }
 
 // find returns the file that holds an offset.
-func (s *sequence) find(at int64) (piece, bool) {
+func (s *sequence) find(at int64) (seqFile, bool) {
 	p, ok := s.next(at)
 	return p, ok && p.base <= at
 }

@@ -379,7 +379,7 @@ func TestVerifyStopsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	v := &verifier{ctx: ctx, f: f}
-	if err := v.speak(0); !errors.Is(err, context.Canceled) {
+	if err := v.reportProgress(0); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
 }

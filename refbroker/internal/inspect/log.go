@@ -32,7 +32,7 @@ type reader struct {
 	at   int64
 }
 
-func openReader(p piece, size int64) (*reader, error) {
+func openReader(p seqFile, size int64) (*reader, error) {
 	file, err := os.Open(p.path)
 	if err != nil {
 		return nil, err

@@ -38,17 +38,17 @@ func (f *Directory) Checkpoint() (c Checkpoint, err error) {
 	return c, nil
 }
 
-func (v *verifier) checkpoint() error {
+func (v *verifier) checkCheckpoint() error {
 	c, err := v.f.Checkpoint()
 	if err != nil {
-		v.found(Warning, v.f.path("checkpoint"), 0, "%v", err)
+		v.addFinding(Warning, v.f.path("checkpoint"), 0, "%v", err)
 		return nil
 	}
 	if v.report.Records > 0 && !v.f.Running && c.Log > v.lastTime {
-		v.found(v.unsettled(), v.f.path("checkpoint"), 0, "it says that records up to %d ms are on disk, but the last one in the log is of %d ms: the records after it are gone", c.Log, v.lastTime)
+		v.addFinding(v.crashLevel(), v.f.path("checkpoint"), 0, "it says that records up to %d ms are on disk, but the last one in the log is of %d ms: the records after it are gone", c.Log, v.lastTime)
 	}
 	if c.ConfirmOffset > v.f.log.end() {
-		v.found(Warning, v.f.path("checkpoint"), 32, "it confirms the log up to byte %d, the log's files end at %d", c.ConfirmOffset, v.f.log.end())
+		v.addFinding(Warning, v.f.path("checkpoint"), 32, "it confirms the log up to byte %d, the log's files end at %d", c.ConfirmOffset, v.f.log.end())
 	}
 	return nil
 }
@@ -59,30 +59,30 @@ var configFiles = []string{
 	"consumerOrderInfo.json", "topicQueueMapping.json", "messageRequestMode.json", "timermetrics", "transactionMetrics",
 }
 
-func (v *verifier) configs() error {
+func (v *verifier) checkConfigs() error {
 	for _, name := range configFiles {
 		path := v.f.path("config", name)
 		if !exists(path) && !exists(path+".bak") {
 			continue
 		}
-		main, bak := readable(path), readable(path+".bak")
+		main, bak := checkJSON(path), checkJSON(path+".bak")
 		switch {
 		case main == nil:
 		case bak == nil:
-			v.found(Warning, path, -1, "not readable (%v): brokers take %s.bak instead, which is older", main, name)
+			v.addFinding(Warning, path, -1, "not readable (%v): brokers take %s.bak instead, which is older", main, name)
 		case errors.Is(main, errEmpty) && !exists(path+".bak"):
-			v.found(Warning, path, -1, "it is empty and has no .bak: brokers start without what it held")
+			v.addFinding(Warning, path, -1, "it is empty and has no .bak: brokers start without what it held")
 		default:
-			v.found(Error, path, -1, "neither it (%v) nor its .bak (%v) is readable: mend it, or move both away to start without what they hold", main, bak)
+			v.addFinding(Error, path, -1, "neither it (%v) nor its .bak (%v) is readable: mend it, or move both away to start without what they hold", main, bak)
 		}
 	}
-	return v.offsets()
+	return v.checkConsumerOffsets()
 }
 
 var errEmpty = errors.New("it is empty")
 
-// readable tells why a JSON file cannot be read by a broker, or nil.
-func readable(path string) error {
+// checkJSON tells why a JSON file cannot be read by a broker, or nil.
+func checkJSON(path string) error {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return errors.Unwrap(err)
@@ -132,8 +132,8 @@ func offsetsIn(path string) map[string]map[int32]int64 {
 	return nil
 }
 
-// offsets checks that no group has an offset past the end of a queue.
-func (v *verifier) offsets() error {
+// checkConsumerOffsets checks that no group has an offset past the end of a queue.
+func (v *verifier) checkConsumerOffsets() error {
 	path, groups := v.f.groups()
 	for _, g := range groups {
 		for id, offset := range g.offsets {
@@ -142,7 +142,7 @@ func (v *verifier) offsets() error {
 				return err
 			}
 			if ok && offset > end {
-				v.found(v.unsettled(), path, -1,
+				v.addFinding(v.crashLevel(), path, -1,
 					"group %s stands at offset %d of queue %d of %s, which ends at %d: messages may be missing, or the file is of another store", g.Group, offset, id, g.Topic, end)
 			}
 		}

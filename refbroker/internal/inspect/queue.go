@@ -15,7 +15,7 @@ import (
 const (
 	plainQueues = "consumequeue"
 	batchQueues = "batchconsumequeue"
-	extFolder   = "consumequeue_ext"
+	extDir      = "consumequeue_ext"
 
 	plainUnit = 20
 	batchUnit = 46
@@ -68,7 +68,7 @@ func (f *Directory) openQueue(kind, topic string, id int32) (*queueFiles, error)
 	if q.seq, err = openSequence(q.dir); err != nil {
 		return nil, err
 	}
-	if q.ext, err = openSequence(f.path(extFolder, topic, name)); err != nil {
+	if q.ext, err = openSequence(f.path(extDir, topic, name)); err != nil {
 		return nil, err
 	}
 	return q, nil
@@ -92,7 +92,7 @@ func (f *Directory) eachQueue(fn func(kind, topic string, id int32) error) error
 			return err
 		}
 		for _, topic := range topics {
-			if err := f.eachOf(kind, topic.Name(), fn); err != nil {
+			if err := f.eachQueueOf(kind, topic.Name(), fn); err != nil {
 				return err
 			}
 		}
@@ -100,7 +100,7 @@ func (f *Directory) eachQueue(fn func(kind, topic string, id int32) error) error
 	return nil
 }
 
-func (f *Directory) eachOf(kind, topic string, fn func(kind, topic string, id int32) error) error {
+func (f *Directory) eachQueueOf(kind, topic string, fn func(kind, topic string, id int32) error) error {
 	dirs, err := os.ReadDir(f.path(kind, topic))
 	if err != nil {
 		return nil //nolint:nilerr // a file among the folders, which brokers leave alone
@@ -163,8 +163,8 @@ func decodeUnit(b []byte, n int64, batch bool) Unit {
 // bounds returns the places of the first unit and after the last file.
 func (q *queueFiles) bounds() (first, end int64) { return q.seq.first() / q.unit, q.seq.end() / q.unit }
 
-// place names the file and byte of a unit.
-func (q *queueFiles) place(n int64) (path string, at int64) {
+// unitPosition names the file and byte of a unit.
+func (q *queueFiles) unitPosition(n int64) (path string, at int64) {
 	if p, ok := q.seq.find(n * q.unit); ok {
 		return p.path, n*q.unit - p.base
 	}
@@ -191,13 +191,13 @@ func (v *verifier) loadQueues() error {
 			return err
 		}
 		if _, twice := v.queues[queueKey{topic, id}]; twice {
-			v.found(Error, files.dir, -1, "topic %s has a folder under both %s and %s: no broker opens that; move away the one that its queue.type does not name", topic, plainQueues, batchQueues)
+			v.addFinding(Error, files.dir, -1, "topic %s has a folder under both %s and %s: no broker opens that; move away the one that its queue.type does not name", topic, plainQueues, batchQueues)
 			return nil
 		}
 		q := &queueCheck{queueFiles: files}
 		v.queues[queueKey{topic, id}] = q
-		v.oddities(q.seq.odd)
-		v.oddities(q.ext.odd)
+		v.reportAnomalies(q.seq.anomalies)
+		v.reportAnomalies(q.ext.anomalies)
 		return v.scanUnits(q)
 	})
 }
@@ -222,7 +222,7 @@ func (v *verifier) scanUnits(q *queueCheck) error {
 		if u.Phys < v.f.log.first() {
 			q.cursor = n + 1 // its record has expired
 		}
-		v.follows(q, n, before, u)
+		v.checkUnitOrder(q, n, before, u)
 		before = u
 	}
 	if u, ok, err := q.nth(q.begin); err == nil && ok {
@@ -234,25 +234,25 @@ func (v *verifier) scanUnits(q *queueCheck) error {
 	if before.Phys < 0 {
 		q.lastEnd = 0
 	}
-	return v.restOfQueue(q)
+	return v.checkQueueTail(q)
 }
 
-func (v *verifier) follows(q *queueCheck, n int64, before, u Unit) {
-	path, at := q.place(n)
+func (v *verifier) checkUnitOrder(q *queueCheck, n int64, before, u Unit) {
+	path, at := q.unitPosition(n)
 	if u.Phys <= before.Phys {
-		v.found(Error, path, at, "unit points to byte %d of the log, the one before it to %d: units must follow the log", u.Phys, before.Phys)
+		v.addFinding(Error, path, at, "unit points to byte %d of the log, the one before it to %d: units must follow the log", u.Phys, before.Phys)
 	}
 	if q.batch() && before.Offset >= 0 && u.Offset != before.Offset+int64(before.Count) {
-		v.found(Error, path, at, "batch unit starts at queue offset %d, want %d", u.Offset, before.Offset+int64(before.Count))
+		v.addFinding(Error, path, at, "batch unit starts at queue offset %d, want %d", u.Offset, before.Offset+int64(before.Count))
 	}
 	if u.end() > v.f.log.end() {
-		v.found(v.unsettled(), path, at, "unit points to bytes %d to %d of the log, which ends at %d", u.Phys, u.end(), v.f.log.end())
+		v.addFinding(v.crashLevel(), path, at, "unit points to bytes %d to %d of the log, which ends at %d", u.Phys, u.end(), v.f.log.end())
 	}
 }
 
-// restOfQueue looks at what follows the last unit: units that a recovery cut off may
+// checkQueueTail looks at what follows the last unit: units that a recovery cut off may
 // be there, but a valid one must not come back.
-func (v *verifier) restOfQueue(q *queueCheck) error {
+func (v *verifier) checkQueueTail(q *queueCheck) error {
 	_, end := q.bounds()
 	for n := q.last; n < end; n++ {
 		u, ok, err := q.nth(n)
@@ -261,8 +261,8 @@ func (v *verifier) restOfQueue(q *queueCheck) error {
 		}
 		switch {
 		case ok && !u.blank():
-			path, at := q.place(n)
-			v.found(Warning, path, at, "there is a unit past the end of the queue at offset %d: a recovery left it there, or the unit before it is damaged", q.last)
+			path, at := q.unitPosition(n)
+			v.addFinding(Warning, path, at, "there is a unit past the end of the queue at offset %d: a recovery left it there, or the unit before it is damaged", q.last)
 			return nil
 		case len(q.buf) == 0:
 			return nil // files are missing, and that was reported
@@ -273,9 +273,9 @@ func (v *verifier) restOfQueue(q *queueCheck) error {
 	return nil
 }
 
-// inQueue checks the units of a record.
-func (v *verifier) inQueue(rec *Record, p *properties) error {
-	if err := v.inOne(rec, p, queueKey{rec.Topic, rec.QueueID}, rec.QueueOffset); err != nil {
+// checkQueued checks the units of a record.
+func (v *verifier) checkQueued(rec *Record, p *properties) error {
+	if err := v.checkUnitIn(rec, p, queueKey{rec.Topic, rec.QueueID}, rec.QueueOffset); err != nil {
 		return err
 	}
 	if p.lmqNames == "" || p.lmqOffsets == "" {
@@ -290,24 +290,24 @@ func (v *verifier) inQueue(rec *Record, p *properties) error {
 		if err != nil {
 			continue
 		}
-		if err := v.inOne(rec, p, queueKey{name, 0}, offset); err != nil {
+		if err := v.checkUnitIn(rec, p, queueKey{name, 0}, offset); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (v *verifier) inOne(rec *Record, p *properties, key queueKey, offset int64) error {
+func (v *verifier) checkUnitIn(rec *Record, p *properties, key queueKey, offset int64) error {
 	q := v.queues[key]
 	if q == nil {
-		v.orphan(rec, key)
+		v.countOrphan(rec, key)
 		return nil
 	}
 	if offset < q.begin && !q.batch() {
 		q.before++
 		return nil
 	}
-	n, err := q.placeOf(rec, offset)
+	n, err := q.unitNumber(rec, offset)
 	if err != nil {
 		return err
 	}
@@ -319,17 +319,17 @@ func (v *verifier) inOne(rec *Record, p *properties, key queueKey, offset int64)
 	case n >= q.last || !ok:
 		q.missing++
 	case u.Phys == rec.At:
-		return v.match(q, n, u, rec, p, offset)
+		return v.compareUnit(q, n, u, rec, p, offset)
 	case u.Phys < rec.At:
-		path, at := q.place(n)
-		v.found(Error, path, at, "unit of queue offset %d points to byte %d of the log, its record lies at %d", offset, u.Phys, rec.At)
+		path, at := q.unitPosition(n)
+		v.addFinding(Error, path, at, "unit of queue offset %d points to byte %d of the log, its record lies at %d", offset, u.Phys, rec.At)
 	}
 	return nil
 }
 
-// placeOf returns the place of a record's unit. The units of a batch queue have no fixed places:
+// unitNumber returns the place of a record's unit. The units of a batch queue have no fixed places:
 // it is the next one that points to the record or past it.
-func (q *queueCheck) placeOf(rec *Record, offset int64) (int64, error) {
+func (q *queueCheck) unitNumber(rec *Record, offset int64) (int64, error) {
 	if !q.batch() {
 		return offset, nil
 	}
@@ -342,9 +342,9 @@ func (q *queueCheck) placeOf(rec *Record, offset int64) (int64, error) {
 	return n, nil
 }
 
-// orphan counts a record whose queue has no folder. If another queue of the
+// countOrphan counts a record whose queue has no folder. If another queue of the
 // topic has older records, the topic was not deleted since.
-func (v *verifier) orphan(rec *Record, key queueKey) {
+func (v *verifier) countOrphan(rec *Record, key queueKey) {
 	if first, ok := v.topics[key.topic]; ok && first < rec.At {
 		v.lost[queueKey{strings.Clone(key.topic), key.id}]++
 		return
@@ -352,30 +352,30 @@ func (v *verifier) orphan(rec *Record, key queueKey) {
 	v.orphans[strings.Clone(key.topic)]++
 }
 
-// match compares a unit with the record that it points to. The records of the units before it
+// compareUnit compares a unit with the record that it points to. The records of the units before it
 // have not come.
-func (v *verifier) match(q *queueCheck, n int64, u Unit, rec *Record, p *properties, offset int64) error {
-	if err := v.lostUnits(q, n); err != nil {
+func (v *verifier) compareUnit(q *queueCheck, n int64, u Unit, rec *Record, p *properties, offset int64) error {
+	if err := v.checkDanglingUnits(q, n); err != nil {
 		return err
 	}
 	v.report.Units++
 	q.cursor = max(q.cursor, n+1)
-	path, at := q.place(n)
+	path, at := q.unitPosition(n)
 	if u.Size != rec.StoreSize {
-		v.found(Error, path, at, "unit says that its record has %d bytes, it has %d", u.Size, rec.StoreSize)
+		v.addFinding(Error, path, at, "unit says that its record has %d bytes, it has %d", u.Size, rec.StoreSize)
 	}
 	if u.Offset != offset {
-		v.found(Error, path, at, "batch unit says queue offset %d, its record %d", u.Offset, offset)
+		v.addFinding(Error, path, at, "batch unit says queue offset %d, its record %d", u.Offset, offset)
 	}
-	v.tagsOf(q, n, u, rec, p)
+	v.checkTagsCode(q, n, u, rec, p)
 	return nil
 }
 
 // firstExtAddress is the largest tags code that is an address in the extension.
 const firstExtAddress = -2147483649
 
-func (v *verifier) tagsOf(q *queueCheck, n int64, u Unit, rec *Record, p *properties) {
-	path, at := q.place(n)
+func (v *verifier) checkTagsCode(q *queueCheck, n int64, u Unit, rec *Record, p *properties) {
+	path, at := q.unitPosition(n)
 	want, tags := int64(0), u.Tags
 	if p.tags != "" {
 		want = protocol.TagsCode(p.tags)
@@ -383,19 +383,19 @@ func (v *verifier) tagsOf(q *queueCheck, n int64, u Unit, rec *Record, p *proper
 	if tags <= firstExtAddress {
 		ext, ok, err := q.extUnit(tags)
 		if err != nil || !ok {
-			v.found(Error, path, at, "unit points to byte %d of the extension, where no unit is: filters by tag pass its message on", tags-math.MinInt64)
+			v.addFinding(Error, path, at, "unit points to byte %d of the extension, where no unit is: filters by tag pass its message on", tags-math.MinInt64)
 			return
 		}
 		tags = ext.Tags
 	}
 	if rec.Topic == protocol.TopicSchedule {
 		if tags != want && tags < rec.StoreTimestamp {
-			v.found(Error, path, at, "unit says delivery at %d ms, before its record was stored at %d", tags, rec.StoreTimestamp)
+			v.addFinding(Error, path, at, "unit says delivery at %d ms, before its record was stored at %d", tags, rec.StoreTimestamp)
 		}
 		return
 	}
 	if tags != want {
-		v.found(Error, path, at, "unit has tags code %d, the tag %q of its record has %d", tags, p.tags, want)
+		v.addFinding(Error, path, at, "unit has tags code %d, the tag %q of its record has %d", tags, p.tags, want)
 	}
 }
 
@@ -428,27 +428,27 @@ func (v *verifier) finishQueues() error {
 	v.report.Queues = len(v.queues)
 	for _, q := range v.queues {
 		if q.missing > 0 {
-			v.found(v.unsettled(), q.dir, -1, "%d records at the end of queue %d of %s have no unit: no consumer gets them until a recovery builds the units", q.missing, q.id, q.topic)
+			v.addFinding(v.crashLevel(), q.dir, -1, "%d records at the end of queue %d of %s have no unit: no consumer gets them until a recovery builds the units", q.missing, q.id, q.topic)
 		}
 		if q.before > 0 {
-			v.found(Error, q.dir, -1, "%d records of queue %d of %s are in the log, but lie before the queue's first unit: no consumer gets them; files of the queue are missing", q.before, q.id, q.topic)
+			v.addFinding(Error, q.dir, -1, "%d records of queue %d of %s are in the log, but lie before the queue's first unit: no consumer gets them; files of the queue are missing", q.before, q.id, q.topic)
 		}
-		if err := v.lostUnits(q, q.last); err != nil {
+		if err := v.checkDanglingUnits(q, q.last); err != nil {
 			return err
 		}
 	}
 	for key, n := range v.lost {
-		v.found(v.unsettled(), v.f.path(plainQueues, key.topic, strconv.Itoa(int(key.id))), -1, "%d records belong to this queue, which has no folder, though other queues of %s are older than they: no consumer gets them; "+
+		v.addFinding(v.crashLevel(), v.f.path(plainQueues, key.topic, strconv.Itoa(int(key.id))), -1, "%d records belong to this queue, which has no folder, though other queues of %s are older than they: no consumer gets them; "+
 			"move the folder %s away while the broker is stopped, and the next start makes all queues again", n, key.topic, plainQueues)
 	}
 	for topic, n := range v.orphans {
-		v.found(Note, v.f.path(plainQueues, topic), -1, "%d records belong to topic %s, which has no consume queue: it was deleted, or the next recovery builds it", n, topic)
+		v.addFinding(Note, v.f.path(plainQueues, topic), -1, "%d records belong to topic %s, which has no consume queue: it was deleted, or the next recovery builds it", n, topic)
 	}
 	return nil
 }
 
-// lostUnits reports the units before a place whose records are not in the log.
-func (v *verifier) lostUnits(q *queueCheck, end int64) error {
+// checkDanglingUnits reports the units before a place whose records are not in the log.
+func (v *verifier) checkDanglingUnits(q *queueCheck, end int64) error {
 	for ; q.cursor < end; q.cursor++ {
 		u, _, err := q.nth(q.cursor)
 		if err != nil {
@@ -457,8 +457,8 @@ func (v *verifier) lostUnits(q *queueCheck, end int64) error {
 		var rec Record
 		if !v.f.recordOf(u, &rec) || !strings.HasPrefix(q.topic, protocol.PrefixLMQ) &&
 			(rec.Topic != q.topic || rec.QueueID != q.id || rec.QueueOffset != u.Offset) {
-			path, at := q.place(q.cursor)
-			v.found(v.unsettled(), path, at, "unit of queue offset %d points to byte %d of the log, where no record of that offset of queue %d of %s is", u.Offset, u.Phys, q.id, q.topic)
+			path, at := q.unitPosition(q.cursor)
+			v.addFinding(v.crashLevel(), path, at, "unit of queue offset %d points to byte %d of the log, where no record of that offset of queue %d of %s is", u.Offset, u.Phys, q.id, q.topic)
 		}
 	}
 	return nil

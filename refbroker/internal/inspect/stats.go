@@ -14,7 +14,7 @@ import (
 // Stats are the figures of a store, read from file lengths, queues and index,
 // without reading the log.
 type Stats struct {
-	Folder     string       `json:"folder"`
+	Dir        string       `json:"folder"`
 	Running    bool         `json:"running"`
 	Crashed    bool         `json:"crashed"`
 	Begin      int64        `json:"begin"` // first byte of the commit log
@@ -59,10 +59,10 @@ type GroupStats struct {
 
 // Stats counts.
 func (f *Directory) Stats() (*Stats, error) {
-	s := &Stats{Folder: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), LogFiles: len(f.log.files)}
+	s := &Stats{Dir: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), LogFiles: len(f.log.files)}
 	topics, ends := map[string]*TopicStats{}, map[queueKey]int64{}
 	err := f.eachQueue(func(kind, topic string, id int32) error {
-		return s.queue(f, topics, ends, kind, topic, id)
+		return s.addQueue(f, topics, ends, kind, topic, id)
 	})
 	if err != nil {
 		return nil, err
@@ -74,16 +74,16 @@ func (f *Directory) Stats() (*Stats, error) {
 	slices.SortFunc(s.Topics, func(a, b TopicStats) int {
 		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Topic, b.Topic))
 	})
-	s.groups(f, ends)
-	if err := s.indexes(f); err != nil {
+	s.addGroups(f, ends)
+	if err := s.addIndexes(f); err != nil {
 		return nil, err
 	}
-	s.disk(f)
+	s.addDiskUsage(f)
 	s.Checkpoint, err = f.Checkpoint()
 	return s, err
 }
 
-func (s *Stats) queue(f *Directory, topics map[string]*TopicStats, ends map[queueKey]int64, kind, topic string, id int32) error {
+func (s *Stats) addQueue(f *Directory, topics map[string]*TopicStats, ends map[queueKey]int64, kind, topic string, id int32) error {
 	q, err := f.openQueue(kind, topic, id)
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (f *Directory) storeTime(u Unit) int64 {
 	return rec.StoreTimestamp
 }
 
-func (s *Stats) groups(f *Directory, ends map[queueKey]int64) {
+func (s *Stats) addGroups(f *Directory, ends map[queueKey]int64) {
 	_, s.Groups = f.groups()
 	for i := range s.Groups {
 		g := &s.Groups[i]
@@ -153,7 +153,7 @@ func (s *Stats) groups(f *Directory, ends map[queueKey]int64) {
 	})
 }
 
-func (s *Stats) indexes(f *Directory) error {
+func (s *Stats) addIndexes(f *Directory) error {
 	paths, err := f.indexes()
 	if err != nil {
 		return err
@@ -170,9 +170,9 @@ func (s *Stats) indexes(f *Directory) error {
 	return nil
 }
 
-// disk adds up what lies under each part of the store. The log may lie elsewhere, and links may
+// addDiskUsage adds up what lies under each part of the store. The log may lie elsewhere, and links may
 // lead to it and to the store.
-func (s *Stats) disk(f *Directory) {
+func (s *Stats) addDiskUsage(f *Directory) {
 	d := usages{parts: map[string]*Usage{}, seen: map[string]bool{}}
 	for _, p := range f.log.files {
 		d.add("commitlog", p.path)

@@ -63,31 +63,31 @@ func timerAt(b []byte, at int64) (Timer, bool) {
 	return t, be.Uint32(b) == timerUnit && t.Magic|timerMagic == timerMagic && t.Magic != 0
 }
 
-// timer checks the wheel and its log.
-func (v *verifier) timer() error {
+// checkTimer checks the wheel and its log.
+func (v *verifier) checkTimer() error {
 	seq, err := openSequence(v.f.path("timerlog"))
 	if err != nil {
 		return err
 	}
-	v.oddities(seq.odd)
+	v.reportAnomalies(seq.anomalies)
 	end, err := v.f.Timers(func(t Timer) error {
 		p, _ := seq.find(t.At)
 		if t.Prev >= t.At {
-			v.found(v.unsettled(), p.path, t.At-p.base, "timer unit leads to byte %d of the timer log, which is not before it", t.Prev)
+			v.addFinding(v.crashLevel(), p.path, t.At-p.base, "timer unit leads to byte %d of the timer log, which is not before it", t.Prev)
 		}
 		if t.Phys+int64(t.Size) > v.report.End {
-			v.found(v.unsettled(), p.path, t.At-p.base, "timer unit points to bytes %d to %d of the commit log, which ends at %d", t.Phys, t.Phys+int64(t.Size), v.report.End)
+			v.addFinding(v.crashLevel(), p.path, t.At-p.base, "timer unit points to bytes %d to %d of the commit log, which ends at %d", t.Phys, t.Phys+int64(t.Size), v.report.End)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return v.wheel(seq.first(), end)
+	return v.checkWheel(seq.first(), end)
 }
 
-// wheel checks that slots point into the timer log.
-func (v *verifier) wheel(first, end int64) error {
+// checkWheel checks that slots point into the timer log.
+func (v *verifier) checkWheel(first, end int64) error {
 	path := v.f.path("timerwheel")
 	b, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -97,14 +97,14 @@ func (v *verifier) wheel(first, end int64) error {
 		return err
 	}
 	if len(b) != 0 && len(b) != wheelSize {
-		v.found(Error, path, -1, "it has %d bytes, want %d: no broker opens it; move it away and timers are read again from the timer log", len(b), wheelSize)
+		v.addFinding(Error, path, -1, "it has %d bytes, want %d: no broker opens it; move it away and timers are read again from the timer log", len(b), wheelSize)
 		return nil
 	}
 	for at := 0; at < len(b); at += wheelSlot {
 		s := b[at : at+wheelSlot]
 		last, n := int64(be.Uint64(s[16:])), int32(be.Uint32(s[24:]))
 		if n > 0 && last >= end && last >= first {
-			v.found(v.unsettled(), path, int64(at), "slot leads to byte %d of the timer log, which ends at %d", last, end)
+			v.addFinding(v.crashLevel(), path, int64(at), "slot leads to byte %d of the timer log, which ends at %d", last, end)
 		}
 	}
 	return nil

@@ -32,7 +32,7 @@ type Finding struct {
 
 // Report is what Verify found.
 type Report struct {
-	Folder   string    `json:"folder"`
+	Dir      string    `json:"folder"`
 	Sound    bool      `json:"sound"`   // no errors
 	Running  bool      `json:"running"` // a broker wrote while we read
 	Crashed  bool      `json:"crashed"` // not closed in order
@@ -57,10 +57,10 @@ type Progress func(done, total int64)
 // against keys, checkpoint, timer files, compacted topics and JSON files. It changes nothing. An
 // error is a file that cannot be read, or ctx's.
 func Verify(ctx context.Context, f *Directory, progress Progress) (*Report, error) {
-	v := &verifier{ctx: ctx, f: f, kinds: map[string]int{}, progress: progress, spoke: time.Now()}
-	v.report = &Report{Folder: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), Findings: []Finding{}}
+	v := &verifier{ctx: ctx, f: f, kinds: map[string]int{}, progress: progress, lastProgress: time.Now()}
+	v.report = &Report{Dir: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), Findings: []Finding{}}
 	for _, step := range []func() error{
-		v.state, v.configs, v.loadQueues, v.loadIndex, v.records, v.finishQueues, v.finishIndex, v.checkpoint, v.timer, v.compaction,
+		v.checkState, v.checkConfigs, v.loadQueues, v.loadIndex, v.checkLog, v.finishQueues, v.finishIndex, v.checkCheckpoint, v.checkTimer, v.checkCompaction,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -71,12 +71,12 @@ func Verify(ctx context.Context, f *Directory, progress Progress) (*Report, erro
 }
 
 type verifier struct {
-	ctx      context.Context
-	f        *Directory
-	report   *Report
-	kinds    map[string]int // findings by format, so that none floods the report
-	progress Progress
-	spoke    time.Time
+	ctx          context.Context
+	f            *Directory
+	report       *Report
+	kinds        map[string]int // findings by format, so that none floods the report
+	progress     Progress
+	lastProgress time.Time
 
 	queues   map[queueKey]*queueCheck
 	index    *indexCheck
@@ -86,11 +86,11 @@ type verifier struct {
 	topics   map[string]int64   // byte of the log of a topic's first unit
 }
 
-// mostOfAKind is how many findings of one kind the report shows.
-const mostOfAKind = 10
+// maxPerKind is how many findings of one kind the report shows.
+const maxPerKind = 10
 
-// found adds a finding; at is the byte in the file, or -1.
-func (v *verifier) found(level Level, path string, at int64, format string, args ...any) {
+// addFinding adds a finding; at is the byte in the file, or -1.
+func (v *verifier) addFinding(level Level, path string, at int64, format string, args ...any) {
 	switch level {
 	case Error:
 		v.report.Errors++
@@ -98,52 +98,52 @@ func (v *verifier) found(level Level, path string, at int64, format string, args
 		v.report.Warnings++
 	}
 	v.kinds[format]++
-	if v.kinds[format] > mostOfAKind {
+	if v.kinds[format] > maxPerKind {
 		return
 	}
 	finding := Finding{Level: level, File: v.f.rel(path), What: fmt.Sprintf(format, args...)}
 	if at >= 0 {
 		finding.Offset = &at
 	}
-	if v.kinds[format] == mostOfAKind {
+	if v.kinds[format] == maxPerKind {
 		finding.What += "; further ones of this kind are counted, not shown"
 	}
 	v.report.Findings = append(v.report.Findings, finding)
 }
 
-// unsettled is the level of findings that a crash explains and the next start mends.
-func (v *verifier) unsettled() Level {
+// crashLevel is the level of findings that a crash explains and the next start mends.
+func (v *verifier) crashLevel() Level {
 	if v.f.Crashed {
 		return Warning
 	}
 	return Error
 }
 
-func (v *verifier) state() error {
+func (v *verifier) checkState() error {
 	if v.f.Running {
-		v.found(Warning, v.f.path("lock"), -1, "a broker has the store open: what it writes meanwhile may look wrong; stop it first")
+		v.addFinding(Warning, v.f.path("lock"), -1, "a broker has the store open: what it writes meanwhile may look wrong; stop it first")
 	} else if v.f.Crashed {
-		v.found(Note, v.f.path("abort"), -1, "the store was not closed in order: the next start recovers it")
+		v.addFinding(Note, v.f.path("abort"), -1, "the store was not closed in order: the next start recovers it")
 	}
-	v.oddities(v.f.log.odd)
+	v.reportAnomalies(v.f.log.anomalies)
 	return nil
 }
 
-func (v *verifier) oddities(odd []oddity) {
+func (v *verifier) reportAnomalies(odd []anomaly) {
 	for _, o := range odd {
 		level := Warning
 		if o.fatal {
 			level = Error
 		}
-		v.found(level, o.path, -1, "%s", o.what)
+		v.addFinding(level, o.path, -1, "%s", o.what)
 	}
 }
 
-// records goes through the log, and past what is no record in it.
-func (v *verifier) records() error {
+// checkLog goes through the log, and past what is no record in it.
+func (v *verifier) checkLog() error {
 	at := v.f.log.first()
 	for {
-		end, why, err := v.f.Records(at, v.record)
+		end, why, err := v.f.Records(at, v.checkRecord)
 		if err != nil {
 			return err
 		}
@@ -156,17 +156,17 @@ func (v *verifier) records() error {
 			return err
 		}
 		if !ok {
-			return v.tail(end)
+			return v.checkTail(end)
 		}
-		v.hole(end, again, why)
+		v.reportGap(end, again, why)
 		at = again
 	}
 }
 
-// hole reports bytes between records that are none.
-func (v *verifier) hole(from, to int64, why error) {
+// reportGap reports bytes between records that are none.
+func (v *verifier) reportGap(from, to int64, why error) {
 	p, _ := v.f.log.next(from) // after missing files
-	v.found(Error, p.path, max(from-p.base, 0),
+	v.addFinding(Error, p.path, max(from-p.base, 0),
 		"no record for %d bytes, but readable ones follow (%v): a recovery that comes past here cuts them off; copy the folder before a broker opens it",
 		to-from, why)
 }
@@ -208,8 +208,8 @@ func (v *verifier) knownEnd() int64 {
 	return end
 }
 
-// tail looks at what follows the end of the log.
-func (v *verifier) tail(end int64) error {
+// checkTail looks at what follows the end of the log.
+func (v *verifier) checkTail(end int64) error {
 	p, ok := v.f.log.find(end)
 	if !ok {
 		return nil
@@ -225,7 +225,7 @@ func (v *verifier) tail(end int64) error {
 			return err
 		}
 		if i := firstNonZero(b); i >= 0 {
-			v.found(Warning, p.path, at+int64(i)-p.base, "not zero past the end of the log at byte %d: the rest of a record that was never finished, or of what a recovery cut off", end-p.base)
+			v.addFinding(Warning, p.path, at+int64(i)-p.base, "not zero past the end of the log at byte %d: the rest of a record that was never finished, or of what a recovery cut off", end-p.base)
 			return nil
 		}
 		at += int64(len(b))
@@ -235,32 +235,32 @@ func (v *verifier) tail(end int64) error {
 
 func firstNonZero(b []byte) int { return slices.IndexFunc(b, func(c byte) bool { return c != 0 }) }
 
-// record checks one record against queues and index.
-func (v *verifier) record(rec *Record) error {
+// checkRecord checks one record against queues and index.
+func (v *verifier) checkRecord(rec *Record) error {
 	v.report.Records++
 	v.report.Bytes += int64(rec.StoreSize)
 	v.lastTime = max(v.lastTime, rec.StoreTimestamp)
 	if v.report.Records%4096 == 0 {
-		if err := v.speak(rec.At); err != nil {
+		if err := v.reportProgress(rec.At); err != nil {
 			return err
 		}
 	}
 	p := readProperties(rec.Properties)
 	kind := rec.SysFlag & protocol.SysFlagTransaction
 	if kind == 0 || kind == protocol.SysFlagCommit {
-		if err := v.inQueue(rec, &p); err != nil {
+		if err := v.checkQueued(rec, &p); err != nil {
 			return err
 		}
 	}
 	if kind == protocol.SysFlagRollback {
 		return nil
 	}
-	return v.inIndex(rec, &p)
+	return v.checkIndexed(rec, &p)
 }
 
-func (v *verifier) speak(at int64) error {
-	if v.progress != nil && time.Since(v.spoke) > time.Second {
-		v.spoke = time.Now()
+func (v *verifier) reportProgress(at int64) error {
+	if v.progress != nil && time.Since(v.lastProgress) > time.Second {
+		v.lastProgress = time.Now()
 		v.progress(at-v.f.log.first(), v.f.log.end()-v.f.log.first())
 	}
 	return v.ctx.Err()

@@ -51,15 +51,15 @@ func ParseCheckpoint(b []byte) (c Checkpoint, err error) {
 	return c, nil
 }
 
-// checkFile is the file of a checkpoint.
-type checkFile struct {
+// checkpointFile is the file of a checkpoint.
+type checkpointFile struct {
 	file    vfs.File
 	written Checkpoint
 	durable bool // written is on disk
 }
 
-// openCheck opens the file, making it if it is missing, and returns what it says.
-func openCheck(fsys vfs.FS, path string) (*checkFile, Checkpoint, error) {
+// openCheckpointFile opens the file, making it if it is missing, and returns what it says.
+func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, Checkpoint, error) {
 	var c Checkpoint
 	f, err := fsys.Create(path)
 	if err != nil {
@@ -79,11 +79,11 @@ func openCheck(fsys vfs.FS, path string) (*checkFile, Checkpoint, error) {
 	if c, err = ParseCheckpoint(b); err != nil {
 		return nil, c, errors.Join(err, f.Close())
 	}
-	return &checkFile{file: f, written: c, durable: true}, c, nil
+	return &checkpointFile{file: f, written: c, durable: true}, c, nil
 }
 
 // write replaces the checkpoint, and makes it durable with sync.
-func (f *checkFile) write(c Checkpoint, sync bool) error {
+func (f *checkpointFile) write(c Checkpoint, sync bool) error {
 	if c != f.written {
 		f.durable = false
 		if _, err := f.file.WriteAt(c.Append(nil), 0); err != nil {

@@ -41,21 +41,21 @@ func (s *Settings) Check() error {
 	case s.TimerCongestNumEachSlot < 0:
 		return fmt.Errorf("timerCongestNumEachSlot is %d, want at least 0", s.TimerCongestNumEachSlot)
 	}
-	precision := int64(finest)
+	precision := int64(minPrecisionMs)
 	for _, p := range []int64{200, 500, 1000} {
 		if s.TimerPrecisionMs >= p {
 			precision = p
 		}
 	}
 	s.TimerPrecisionMs = precision
-	if most := int64(daysSlots - blankSlots); s.TimerRollWindowSlot < 2 || s.TimerRollWindowSlot > most {
-		s.TimerRollWindowSlot = most
+	if limit := int64(daysSlots - blankSlots); s.TimerRollWindowSlot < 2 || s.TimerRollWindowSlot > limit {
+		s.TimerRollWindowSlot = limit
 	}
 	return nil
 }
 
-// finest is the least timerPrecisionMs; the others are multiples of it.
-const finest = 100
+// minPrecisionMs is the least timerPrecisionMs; the others are multiples of it.
+const minPrecisionMs = 100
 
 // Slots of the wheel, of any precision. A message is never put further ahead
 // than half of the wheel, less a margin.

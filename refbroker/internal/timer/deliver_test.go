@@ -216,7 +216,7 @@ func TestDeliveryOnReplicas(t *testing.T) {
 			w.store.deposed = w.timer.Pause
 		}
 		_, err := w.timer.dequeue()
-		if deposed != errors.Is(err, errNotKept) || deposed != (w.timer.readTime == slot) {
+		if deposed != errors.Is(err, errNotReplicated) || deposed != (w.timer.readTime == slot) {
 			t.Errorf("deposed %t: %v, read time is %d ms after the slot", deposed, err, w.timer.readTime-slot)
 		}
 		if got := fmt.Sprint(w.bodies()); got != "[m]" {
@@ -236,14 +236,14 @@ func TestLateDeliveries(t *testing.T) {
 		w.putAt(start-1000, fmt.Sprint("late", i), "")
 		w.putAt(start+5000, fmt.Sprint("soon", i), "")
 	}
-	if n, err := w.timer.enqueue(); n != 20 || err != nil || w.store.awaited != 1 || w.timer.place().next != 20 {
+	if n, err := w.timer.enqueue(); n != 20 || err != nil || w.store.awaited != 1 || w.timer.position().next != 20 {
 		t.Errorf("%d messages, %v, the disk was awaited %d times", n, err, w.store.awaited)
 	}
 	w.putAt(start-1000, "late", "")
 	w.putAt(start+5000, "soon", "")
 	w.store.late, w.store.deposed = 1, w.timer.Pause
-	if _, err := w.timer.enqueue(); !errors.Is(err, errNotKept) || w.timer.place().next != 20 {
-		t.Errorf("%v, at offset %d", err, w.timer.place().next)
+	if _, err := w.timer.enqueue(); !errors.Is(err, errNotReplicated) || w.timer.position().next != 20 {
+		t.Errorf("%v, at offset %d", err, w.timer.position().next)
 	}
 	if err := w.timer.BecomeMaster(); err != nil {
 		t.Fatal(err)

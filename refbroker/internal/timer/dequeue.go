@@ -19,7 +19,7 @@ func (t *Timer) runDequeue() {
 			return
 		}
 		if err != nil {
-			delay = retryMost
+			delay = maxRetryDelay
 			t.log.Error("a slot of the timer is not delivered yet", "retry", delay, "err", err)
 		}
 		if !task.Sleep(t.stop, delay) {
@@ -38,18 +38,18 @@ func (t *Timer) dequeue() (time.Duration, error) {
 		if t.opt.Settings().TimerStopDequeue || t.FatalError() != nil {
 			return step / 10, nil //nolint:nilerr // fail has logged it
 		}
-		if t.slot != nil && !t.leaveBehind(t.slot, 0) {
+		if t.slot != nil && !t.advanceReadTime(t.slot, 0) {
 			t.slot = nil
 		}
-		p := t.place()
+		p := t.position()
 		if p.slave {
 			return step / 10, nil
 		}
 		if t.slot == nil {
 			units, ms, err := t.dueUnits()
-			if errors.Is(err, errChain) && t.remade != ms { // a wheel made anew leads there no better a second time
-				t.remade = ms
-				err = t.rebuild()
+			if errors.Is(err, errBrokenChain) && t.lastRebuiltSlot != ms { // a wheel made anew leads there no better a second time
+				t.lastRebuiltSlot = ms
+				err = t.rebuildWheel()
 				t.NotifyArrival()
 				if err == nil {
 					continue
@@ -61,22 +61,22 @@ func (t *Timer) dequeue() (time.Duration, error) {
 			if units == nil { // a clock that was turned back must not make it sleep for long
 				return min(time.UnixMilli(ms).Add(step).Sub(t.opt.Now()), step), nil
 			}
-			t.slot = &slotWork{ms: ms, units: units, turn: p.turn}
+			t.slot = &slotWork{ms: ms, units: units, generation: p.generation}
 		}
 		if err := t.deliverSlot(t.slot); err != nil {
 			return 0, err
 		}
-		t.leaveBehind(t.slot, t.precision)
+		t.advanceReadTime(t.slot, t.precision)
 		t.slot = nil
 	}
 }
 
-// leaveBehind moves on by some time from a slot, if that is still the next to be
+// advanceReadTime moves on by some time from a slot, if that is still the next to be
 // delivered: the broker may have been a slave meanwhile.
-func (t *Timer) leaveBehind(w *slotWork, by int64) bool {
+func (t *Timer) advanceReadTime(w *slotWork, by int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.following || t.readTime != w.ms || t.turn != w.turn {
+	if t.slave || t.readTime != w.ms || t.generation != w.generation {
 		return false
 	}
 	t.readTime += by
@@ -89,15 +89,15 @@ func (t *Timer) leaveBehind(w *slotWork, by int64) bool {
 func (t *Timer) dueUnits() ([]unit, int64, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.turnBack()
-	t.advance()
+	t.followClockBack()
+	t.advanceWriteTime()
 	for {
 		t.readTime = t.wheel.next(t.readTime, t.writeTime)
 		s, ok := t.wheel.get(t.readTime)
 		if !ok || t.readTime >= t.writeTime {
 			return nil, t.readTime, nil
 		}
-		units, err := t.follow(t.readTime, s)
+		units, err := t.readChain(t.readTime, s)
 		if err != nil || len(units) > 0 {
 			return units, t.readTime, err
 		}
@@ -105,15 +105,15 @@ func (t *Timer) dueUnits() ([]unit, int64, error) {
 	}
 }
 
-// turnBack goes back with a clock that was set back: otherwise all messages would be
+// followClockBack goes back with a clock that was set back: otherwise all messages would be
 // delivered at once until it has caught up. The slots in between are delivered, and take
 // messages again. A clock that was ahead by more than half of the wheel needs a restart: slots
-// of both times would be in each other's way. turnBack is called with the lock held, while no
+// of both times would be in each other's way. followClockBack is called with the lock held, while no
 // slot is being delivered.
-func (t *Timer) turnBack() {
+func (t *Timer) followClockBack() {
 	now, read := t.floor(t.now()), t.readTime
 	back := t.writeTime - now
-	if t.following || back <= store.ClockSlack.Milliseconds() || back > t.wheel.slots/2*t.precision {
+	if t.slave || back <= store.ClockSlack.Milliseconds() || back > t.wheel.slots/2*t.precision {
 		return
 	}
 	t.log.Warn("the clock was set back, or a former master's was ahead; the timer follows it", "from", t.writeTime, "to", now)
@@ -122,22 +122,22 @@ func (t *Timer) turnBack() {
 			t.wheel.put(ms, emptySlot)
 		}
 	})
-	t.since, t.doubtUntil = max(t.since, read), max(t.doubtUntil, t.writeTime)
+	t.loadedFrom, t.checkDuplicatesUntil = max(t.loadedFrom, read), max(t.checkDuplicatesUntil, t.writeTime)
 	t.readTime, t.writeTime = min(read, now), now
 }
 
-// follow returns the units of a slot, newest first. A chain that goes on in a
+// readChain returns the units of a slot, newest first. A chain that goes on in a
 // file that expired ends there.
-func (t *Timer) follow(ms int64, s slot) ([]unit, error) {
+func (t *Timer) readChain(ms int64, s slot) ([]unit, error) {
 	var units []unit
-	r := reader{log: t.units}
-	for pos, before := s.last, t.units.wrote; pos >= t.units.min(); {
+	r := unitReader{log: t.units}
+	for pos, before := s.last, t.units.writePos; pos >= t.units.minPos(); {
 		u, ok, err := r.unit(pos)
 		if err != nil {
 			return nil, err
 		}
 		if !ok || pos >= before || t.floor(u.due()) != ms {
-			return nil, fmt.Errorf("%w: slot %d, position %d", errChain, ms, pos)
+			return nil, fmt.Errorf("%w: slot %d, position %d", errBrokenChain, ms, pos)
 		}
 		units = append(units, u)
 		before, pos = pos, u.prev
@@ -145,67 +145,67 @@ func (t *Timer) follow(ms int64, s slot) ([]unit, error) {
 	return units, nil
 }
 
-// errChain says that a slot does not lead through the timer log.
-var errChain = errors.New("the chain of a timer slot is broken")
+// errBrokenChain says that a slot does not lead through the timer log.
+var errBrokenChain = errors.New("the chain of a timer slot is broken")
 
 // slotWork is a slot that is being delivered. After an error it goes on where
 // it was.
 type slotWork struct {
-	ms      int64
-	turn    int
-	units   []unit // newest first; those that are done are cut off
-	read    bool   // deleted is there
-	deleted map[string]*deletion
-	staged  []delivery
-	last    flushed
+	ms              int64
+	generation      int
+	units           []unit // newest first; those that are done are cut off
+	deletionsLoaded bool   // deleted is there
+	deleted         map[string]*deletion
+	staged          []delivery
+	last            pendingAck
 }
 
-// mostStaged is how many messages of a slot are written together: some ten kilobytes.
-const mostStaged = 64
+// maxStaged is how many messages of a slot are written together: some ten kilobytes.
+const maxStaged = 64
 
 // deliverSlot delivers the messages of a slot, oldest first, except those that
 // others of it delete.
 func (t *Timer) deliverSlot(w *slotWork) (err error) {
-	if !w.read {
-		if w.deleted, err = t.deletions(w.units); err != nil {
+	if !w.deletionsLoaded {
+		if w.deleted, err = t.loadDeletions(w.units); err != nil {
 			return err
 		}
-		w.read = true
+		w.deletionsLoaded = true
 	}
-	if err := t.settle(w); err != nil { // of the last time
+	if err := t.finishStaged(w); err != nil { // of the last time
 		return err
 	}
 	for n := len(w.units); n > 0; n = len(w.units) {
 		u := &w.units[n-1]
 		if !u.deletes() || u.rolls() {
 			if err := t.deliverUnit(w, u); err != nil {
-				return errors.Join(err, t.settle(w))
+				return errors.Join(err, t.finishStaged(w))
 			}
 		}
 		w.units = w.units[:n-1]
-		if k := len(w.staged); k == mostStaged || k > 0 && (n == 1 || w.staged[k-1].res.Status != store.PutOK) {
-			if err := t.settle(w); err != nil {
+		if k := len(w.staged); k == maxStaged || k > 0 && (n == 1 || w.staged[k-1].res.Status != store.PutOK) {
+			if err := t.finishStaged(w); err != nil {
 				return err
 			}
 		}
 	}
 	for _, d := range w.deleted {
 		if !d.matched {
-			t.count(&d.call, false, 1) // it was counted as one less
+			t.addCount(&d.request, false, 1) // it was counted as one less
 		}
 	}
 	w.deleted = nil
-	return t.kept(&w.last)
+	return t.awaitAck(&w.last)
 }
 
 // deletion is a message that deletes another.
 type deletion struct {
-	call
+	request
 	matched bool
 }
 
-// deletions returns the deletions among units, by topic and unique key.
-func (t *Timer) deletions(units []unit) (map[string]*deletion, error) {
+// loadDeletions returns the deletions among units, by topic and unique key.
+func (t *Timer) loadDeletions(units []unit) (map[string]*deletion, error) {
 	var all map[string]*deletion
 	for i := range units {
 		u := &units[i]
@@ -213,7 +213,7 @@ func (t *Timer) deletions(units []unit) (map[string]*deletion, error) {
 			continue
 		}
 		d := &deletion{}
-		if ok, err := t.load(u, &d.call); err != nil {
+		if ok, err := t.loadRequest(u, &d.request); err != nil {
 			return nil, err
 		} else if !ok || d.deleteKey == "" {
 			continue
@@ -226,13 +226,13 @@ func (t *Timer) deletions(units []unit) (map[string]*deletion, error) {
 	return all, nil
 }
 
-// load reads the message of a unit; false says that it can never be delivered.
-func (t *Timer) load(u *unit, c *call) (bool, error) {
-	err := t.read(u.phys, u.size, &c.m)
+// loadRequest reads the message of a unit; false says that it can never be delivered.
+func (t *Timer) loadRequest(u *unit, c *request) (bool, error) {
+	err := t.readMessage(u.phys, u.size, &c.m)
 	if err == nil {
 		err = c.parse()
 	}
-	if errors.Is(err, errGone) || errors.Is(err, protocol.ErrBadRecord) || errors.Is(err, errNoTimer) {
+	if errors.Is(err, errMessageGone) || errors.Is(err, protocol.ErrBadRecord) || errors.Is(err, errNotTimerMessage) {
 		t.log.Error("timer message is passed over, it cannot be delivered", "physical", u.phys, "size", u.size, "err", err)
 		return false, nil
 	}
@@ -240,8 +240,8 @@ func (t *Timer) load(u *unit, c *call) (bool, error) {
 }
 
 func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
-	var c call
-	if ok, err := t.load(u, &c); !ok {
+	var c request
+	if ok, err := t.loadRequest(u, &c); !ok {
 		return err
 	}
 	if d := w.deleted[deleteKey(c.realTopic, c.uniqKey)]; d != nil && c.uniqKey != "" && !u.rolls() {
@@ -250,19 +250,19 @@ func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
 	}
 	c.slot, c.roll, c.enqueueMs = w.ms, u.rolls(), u.writeTime
 	if !t.deliveredBefore(&c) {
-		w.staged = append(w.staged, delivery{call: c})
-		t.stage(&w.staged[len(w.staged)-1])
+		w.staged = append(w.staged, delivery{request: c})
+		t.beginDelivery(&w.staged[len(w.staged)-1])
 	}
 	return nil
 }
 
-// settle writes what is staged. After an error those are left that are not stored yet.
-func (t *Timer) settle(w *slotWork) error {
+// finishStaged writes what is staged. After an error those are left that are not stored yet.
+func (t *Timer) finishStaged(w *slotWork) error {
 	for i := range w.staged {
 		t.opt.Store.FinishAppend(&w.staged[i].res)
 	}
 	for i := range w.staged {
-		if err := t.finish(&w.staged[i], &w.last); err != nil {
+		if err := t.finishDelivery(&w.staged[i], &w.last); err != nil {
 			w.staged = slices.Delete(w.staged, 0, i)
 			return err
 		}
@@ -272,33 +272,33 @@ func (t *Timer) settle(w *slotWork) error {
 	return nil
 }
 
-// flushed is what has to be waited for.
-type flushed struct {
+// pendingAck is what has to be waited for.
+type pendingAck struct {
 	end     int64
 	pending bool
 }
 
-func (f *flushed) add(res *store.PutResult) {
+func (f *pendingAck) add(res *store.PutResult) {
 	f.end, f.pending = max(f.end, res.End), f.pending || res.Pending
 }
 
-// errNotKept says that the broker is no longer master, and that what it stored last
+// errNotReplicated says that the broker is no longer master, and that what it stored last
 // may be cut off its log.
-var errNotKept = errors.New("the replicas do not have what was delivered last")
+var errNotReplicated = errors.New("the replicas do not have what was delivered last")
 
-// kept returns when what was delivered is on disk, or cannot be for now, and on the
+// awaitAck returns when what was delivered is on disk, or cannot be for now, and on the
 // replicas: a next master goes on after its slot, and does not deliver it again.
-func (t *Timer) kept(f *flushed) error {
+func (t *Timer) awaitAck(f *pendingAck) error {
 	for f.pending {
 		done := make(store.WaitChan, 1)
 		t.opt.Store.AwaitFlush(f.end, done)
 		if <-done != store.FlushSlaveTimeout {
 			break
 		}
-		if t.place().slave {
-			return errNotKept
+		if t.position().slave {
+			return errNotReplicated
 		}
-		if !task.Sleep(t.stop, retryFirst) {
+		if !task.Sleep(t.stop, minRetryDelay) {
 			return errStopped
 		}
 	}

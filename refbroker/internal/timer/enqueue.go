@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	enqueueBatch = 64
-	retryFirst   = 50 * time.Millisecond
-	retryMost    = 5 * time.Second
+	enqueueBatch  = 64
+	minRetryDelay = 50 * time.Millisecond
+	maxRetryDelay = 5 * time.Second
 )
 
 // runEnqueue follows the timer topic.
 func (t *Timer) runEnqueue() {
 	wait := time.NewTimer(0)
 	defer wait.Stop()
-	pause := retryFirst
+	pause := minRetryDelay
 	for {
 		var wakeup <-chan struct{}
 		delay := time.Duration(t.precision) * time.Millisecond
@@ -27,12 +27,12 @@ func (t *Timer) runEnqueue() {
 		switch {
 		case err != nil:
 			delay = pause
-			pause = min(2*pause, retryMost)
-			t.log.Warn("timer message is not put into its slot yet", "offset", t.place().next, "retry", delay, "err", err)
+			pause = min(2*pause, maxRetryDelay)
+			t.log.Warn("timer message is not put into its slot yet", "offset", t.position().next, "retry", delay, "err", err)
 		case n == enqueueBatch:
-			delay, pause = 0, retryFirst
+			delay, pause = 0, minRetryDelay
 		default:
-			wakeup, pause = t.wakeup, retryFirst
+			wakeup, pause = t.wakeup, minRetryDelay
 		}
 		wait.Reset(delay)
 		select {
@@ -50,94 +50,94 @@ func (t *Timer) enqueue() (n int, err error) {
 	if t.opt.Settings().TimerStopEnqueue || t.FatalError() != nil {
 		return 0, nil //nolint:nilerr // fail has logged it
 	}
-	p := t.place()
-	if least := t.opt.Store.MinOffset(Topic, 0); p.next < least {
-		t.log.Warn("timer messages expired before they were put into their slots", "offset", p.next, "min", least)
-		t.moveTo(&p, least, -1)
+	p := t.position()
+	if lowest := t.opt.Store.MinOffset(Topic, 0); p.next < lowest {
+		t.log.Warn("timer messages expired before they were put into their slots", "offset", p.next, "min", lowest)
+		t.moveTo(&p, lowest, -1)
 	}
 	next, seen := p.next, int64(-1)
-	var last flushed // of the messages that came too late for a slot
-	for ; n < enqueueBatch && err == nil && (!p.slave || next < p.bound) && !task.Stopped(t.stop); n++ {
+	var last pendingAck // of the messages that came too late for a slot
+	for ; n < enqueueBatch && err == nil && (!p.slave || next < p.masterOffset) && !task.Stopped(t.stop); n++ {
 		phys, size, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, next)
 		if !ok {
 			break
 		}
-		if !t.isKnown(phys) {
-			if err = t.note(phys, size, p.turn, &last); err != nil {
+		if !t.isEnqueued(phys) {
+			if err = t.enqueueMessage(phys, size, p.generation, &last); err != nil {
 				break
 			}
 		}
 		next, seen = next+1, phys
 	}
-	if late := t.kept(&last); late != nil {
+	if late := t.awaitAck(&last); late != nil {
 		return 0, errors.Join(err, late)
 	}
 	t.moveTo(&p, next, seen)
-	if errors.Is(err, errAnew) {
+	if errors.Is(err, errRepositioned) {
 		err = nil
 	}
 	return n, err
 }
 
-// place is where the timer is in its topic.
-type place struct {
-	next  int64
-	slave bool
-	bound int64 // of a slave: how far the master is
-	turn  int
+// position is where the timer is in its topic.
+type position struct {
+	next         int64
+	slave        bool
+	masterOffset int64 // of a slave: how far the master is
+	generation   int
 }
 
-func (t *Timer) place() place {
+func (t *Timer) position() position {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return place{t.next, t.following, t.bound, t.turn}
+	return position{t.next, t.slave, t.masterOffset, t.generation}
 }
 
-// errAnew says that the place in the topic was looked for anew meanwhile.
-var errAnew = errors.New("the timer goes on elsewhere in its topic")
+// errRepositioned says that the place in the topic was looked for anew meanwhile.
+var errRepositioned = errors.New("the timer goes on elsewhere in its topic")
 
 // moveTo moves on to an offset, after the message at phys, unless the place was
 // looked for anew meanwhile.
-func (t *Timer) moveTo(p *place, next, phys int64) {
+func (t *Timer) moveTo(p *position, next, phys int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.turn != p.turn {
+	if t.generation != p.generation {
 		return
 	}
 	p.next, t.next = next, next
-	i, _ := slices.BinarySearch(t.known, phys+1)
-	if t.known = t.known[i:]; len(t.known) == 0 {
-		t.known = nil
+	i, _ := slices.BinarySearch(t.enqueuedAhead, phys+1)
+	if t.enqueuedAhead = t.enqueuedAhead[i:]; len(t.enqueuedAhead) == 0 {
+		t.enqueuedAhead = nil
 	}
 }
 
-// note puts a message into its slot, or delivers it if its time has passed. Then last
+// enqueueMessage puts a message into its slot, or delivers it if its time has passed. Then last
 // says what has to be waited for.
-func (t *Timer) note(phys int64, size int32, turn int, last *flushed) error {
-	var c call
-	if ok, err := t.load(&unit{phys: phys, size: size}, &c); !ok {
+func (t *Timer) enqueueMessage(phys int64, size int32, generation int, last *pendingAck) error {
+	var c request
+	if ok, err := t.loadRequest(&unit{phys: phys, size: size}, &c); !ok {
 		return err
 	}
 	now := t.now()
 	t.lastEnqueued.Store(c.m.StoreTimestamp)
-	t.noticedAt.Store(now)
+	t.lastEnqueueAt.Store(now)
 	t.enqueued.add(now)
-	if err := t.sort(&c, phys, size, turn, last); err != nil {
+	if err := t.routeRequest(&c, phys, size, generation, last); err != nil {
 		return err
 	}
 	if t.opt.OnEnqueued != nil {
-		t.opt.OnEnqueued(c.realTopic, c.out-c.m.BornTimestamp)
+		t.opt.OnEnqueued(c.realTopic, c.deliverAt-c.m.BornTimestamp)
 	}
 	return nil
 }
 
-// sort is note for a message that was read.
-func (t *Timer) sort(c *call, phys int64, size int32, turn int, last *flushed) error {
-	if !t.place().slave && t.rolledBefore(c) {
+// routeRequest is note for a message that was read.
+func (t *Timer) routeRequest(c *request, phys int64, size int32, generation int, last *pendingAck) error {
+	if !t.position().slave && t.rolledBefore(c) {
 		return nil
 	}
-	fate, err := t.chain(c, phys, size, turn)
-	if err != nil || fate != isLate {
+	fate, err := t.addToSlot(c, phys, size, generation)
+	if err != nil || fate != overdue {
 		return err
 	}
 	c.enqueueMs = neverEnqueued
@@ -155,34 +155,34 @@ const neverEnqueued = 1<<63 - 1
 // delivered yet, or not durably, after days without a broker.
 var errSlotPending = errors.New("the slot is not delivered yet for the time fourteen days before")
 
-// fate is what becomes of a message of the timer topic.
-type fate int
+// placement is what becomes of a message of the timer topic.
+type placement int
 
 const (
-	inSlot  fate = iota
-	isLate       // it is to be delivered at once
-	wasLate      // and the master has done that
+	placedInSlot   placement = iota
+	overdue                  // it is to be delivered at once
+	overdueOnSlave           // and the master has done that
 )
 
-// chain adds a message to the slot of its time, if that is not past. If it is, roll of
+// addToSlot adds a message to the slot of its time, if that is not past. If it is, roll of
 // c may say that the message is to be put back nevertheless: its last slot is still to
 // come.
-func (t *Timer) chain(c *call, phys int64, size int32, turn int) (fate, error) {
+func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (placement, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.turn != turn {
-		return 0, errAnew
+	if t.generation != generation {
+		return 0, errRepositioned
 	}
-	late := isLate
-	if t.following {
-		late = wasLate
+	late := overdue
+	if t.slave {
+		late = overdueOnSlave
 	}
-	t.advance()
-	if c.out < t.writeTime {
+	t.advanceWriteTime()
+	if c.deliverAt < t.writeTime {
 		return late, nil
 	}
 	u := unit{magic: magicDefault, writeTime: t.writeTime, phys: phys, size: size, topicHash: protocol.JavaHash(c.realTopic)}
-	at, roll := rollTo(c.out, t.floor(c.m.StoreTimestamp), t.reach(), t.precision)
+	at, roll := rollTo(c.deliverAt, t.floor(c.m.StoreTimestamp), t.maxSlotDistance(), t.precision)
 	if at < t.writeTime {
 		c.slot, c.roll = at, true
 		return late, nil
@@ -193,11 +193,11 @@ func (t *Timer) chain(c *call, phys int64, size int32, turn int) (fate, error) {
 	if c.deleteKey != "" {
 		u.magic |= magicDelete
 	}
-	if t.wheel.taken(at, t.checkpoint.LastReadTimeMs) {
+	if t.wheel.isOccupied(at, t.checkpoint.LastReadTimeMs) {
 		return 0, errSlotPending
 	}
-	if t.wheel.taken(at, t.since) { // by a time that is delivered
-		t.since = t.checkpoint.LastReadTimeMs
+	if t.wheel.isOccupied(at, t.loadedFrom) { // by a time that is delivered
+		t.loadedFrom = t.checkpoint.LastReadTimeMs
 	}
 	s, _ := t.wheel.get(at)
 	u.prev, u.delay = s.last, int32(at-t.writeTime)
@@ -205,18 +205,18 @@ func (t *Timer) chain(c *call, phys int64, size int32, turn int) (fate, error) {
 	if err != nil {
 		return 0, err
 	}
-	i, _ := slices.BinarySearch(t.known, phys)
-	t.known = slices.Insert(t.known, i, phys)
+	i, _ := slices.BinarySearch(t.enqueuedAhead, phys)
+	t.enqueuedAhead = slices.Insert(t.enqueuedAhead, i, phys)
 	t.wheel.add(at, pos, u.deletes())
-	if !t.following { // the master's numbers are taken over
-		t.count(c, u.deletes(), 1)
+	if !t.slave { // the master's numbers are taken over
+		t.addCount(c, u.deletes(), 1)
 	}
-	return inSlot, nil
+	return placedInSlot, nil
 }
 
-// reach returns how far ahead a message may be put, ms: not so far that the commit log has
+// maxSlotDistance returns how far ahead a message may be put, ms: not so far that the commit log has
 // deleted it when its slot comes, even if the broker is a little late then.
-func (t *Timer) reach() int64 {
+func (t *Timer) maxSlotDistance() int64 {
 	if t.opt.Retention != nil {
 		if kept := t.opt.Retention(); kept > 0 {
 			return min(t.window, t.floor(kept/4*3))
@@ -241,17 +241,17 @@ func rollTo(out, stored, window, precision int64) (at int64, roll bool) {
 	return stored + window, true
 }
 
-// count keeps the number of waiting messages of a topic.
-func (t *Timer) count(c *call, deletes bool, n int64) {
+// addCount keeps the number of waiting messages of a topic.
+func (t *Timer) addCount(c *request, deletes bool, n int64) {
 	if deletes {
 		n = -n
 	}
 	t.counts.Add(c.realTopic, n, t.now())
 }
 
-// advance closes the slots that are past. It is called with the lock held.
-func (t *Timer) advance() {
-	if !t.following {
+// advanceWriteTime closes the slots that are past. It is called with the lock held.
+func (t *Timer) advanceWriteTime() {
+	if !t.slave {
 		t.writeTime = max(t.writeTime, t.floor(t.now()))
 	}
 }

@@ -10,7 +10,7 @@ package timer
 func (t *Timer) Pause() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.following, t.bound = true, 0
+	t.slave, t.masterOffset = true, 0
 }
 
 // HandleTruncation is Rest for a commit log whose end was cut off. It removes what the
@@ -18,25 +18,25 @@ func (t *Timer) Pause() {
 // their place.
 func (t *Timer) HandleTruncation() error {
 	t.Pause()
-	if err := t.dropLost(); err != nil {
+	if err := t.dropLostUnits(); err != nil {
 		return err
 	}
 	return t.flush(true)
 }
 
-func (t *Timer) dropLost() error {
-	t.flushing.Lock()
-	defer t.flushing.Unlock()
+func (t *Timer) dropLostUnits() error {
+	t.flushMu.Lock()
+	defer t.flushMu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
 		return nil
 	}
-	from, err := t.units.before(t.opt.Store.MaxPhysical())
+	from, err := t.units.searchStart(t.opt.Store.MaxPhysical())
 	if err == nil {
-		t.known, t.lost = nil, true
-		t.checkpoint.LastReadTimeMs = min(t.checkpoint.LastReadTimeMs, t.since)
-		err = t.adopt(from)
+		t.enqueuedAhead, t.truncated = nil, true
+		t.checkpoint.LastReadTimeMs = min(t.checkpoint.LastReadTimeMs, t.loadedFrom)
+		err = t.loadUnits(from)
 	}
 	if err != nil {
 		return t.fail(err)
@@ -47,25 +47,25 @@ func (t *Timer) dropLost() error {
 // SyncCheckpoint takes over how far the master's timer is. The commit log must agree with the
 // master's as far as it goes.
 func (t *Timer) SyncCheckpoint(master Checkpoint) error {
-	t.flushing.Lock()
-	defer t.flushing.Unlock()
+	t.flushMu.Lock()
+	defer t.flushMu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.closed || !t.following {
+	if t.closed || !t.slave {
 		return nil
 	}
 	read := t.floor(max(master.LastReadTimeMs, 0))
-	if read < t.since {
-		if err := t.remake(read); err != nil {
+	if read < t.loadedFrom {
+		if err := t.rebuildSlots(read); err != nil {
 			return err
 		}
 	}
-	if t.lost {
-		if err := t.goBack(master.MasterTimerQueueOffset); err != nil {
+	if t.truncated {
+		if err := t.rewind(master.MasterTimerQueueOffset); err != nil {
 			return err
 		}
 	}
-	t.lost, t.bound = false, master.MasterTimerQueueOffset
+	t.truncated, t.masterOffset = false, master.MasterTimerQueueOffset
 	t.readTime, t.writeTime = read, read
 	t.checkpoint.DataVersion = master.DataVersion
 	t.NotifyArrival()
@@ -74,44 +74,44 @@ func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 
 // BecomeMaster delivers from where the master was.
 func (t *Timer) BecomeMaster() error {
-	t.flushing.Lock()
-	defer t.flushing.Unlock()
+	t.flushMu.Lock()
+	defer t.flushMu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.closed || !t.following {
+	if t.closed || !t.slave {
 		return nil
 	}
-	t.following = false
-	t.doubtUntil = max(t.doubtUntil, t.opt.Store.LastStoreTime(), t.checkpoint.DataVersion.Timestamp, t.now()) // a truncation sets the store's time back
-	t.reread = t.opt.Store.MaxPhysical()
-	t.advance()
+	t.slave = false
+	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, t.opt.Store.LastStoreTime(), t.checkpoint.DataVersion.Timestamp, t.now()) // a truncation sets the store's time back
+	t.rereadBefore = t.opt.Store.MaxPhysical()
+	t.advanceWriteTime()
 	t.NotifyArrival()
 	return nil
 }
 
-// remake makes the slots from a time on again, from the whole timer log. The locks are held.
-func (t *Timer) remake(from int64) error {
+// rebuildSlots makes the slots from a time on again, from the whole timer log. The locks are held.
+func (t *Timer) rebuildSlots(from int64) error {
 	var all []int64
 	t.wheel.each(from, func(ms int64, _ slot) { all = append(all, ms) })
 	for _, ms := range all {
 		t.wheel.put(ms, emptySlot)
 	}
-	t.readTime, t.since, t.checkpoint.LastReadTimeMs = from, from, from
-	t.known = nil
-	return t.adopt(t.units.min())
+	t.readTime, t.loadedFrom, t.checkpoint.LastReadTimeMs = from, from, from
+	t.enqueuedAhead = nil
+	return t.loadUnits(t.units.minPos())
 }
 
-// goBack reads the messages of the topic once more from an offset on. This broker had
+// rewind reads the messages of the topic once more from an offset on. This broker had
 // delivered some of them as master, but its log has lost that: the next master
 // delivers them.
-func (t *Timer) goBack(next int64) error {
+func (t *Timer) rewind(next int64) error {
 	if next = max(next, t.opt.Store.MinOffset(Topic, 0)); next >= t.next {
 		return nil
 	}
-	t.turn++
-	t.next, t.known = next, nil
-	r := recovery{t: t, from: t.units.wrote}
-	return r.findKnown()
+	t.generation++
+	t.next, t.enqueuedAhead = next, nil
+	r := recovery{t: t, from: t.units.writePos}
+	return r.collectEnqueued()
 }
 
 // Replace replaces the numbers by those in another broker's JSON.

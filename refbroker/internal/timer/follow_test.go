@@ -162,7 +162,7 @@ func TestSlotOfFormerTerm(t *testing.T) {
 	w.pass(w.timer)
 	w.now = start + 4000
 	w.store.late, w.store.deposed = 1, w.timer.Pause
-	if _, err := w.timer.dequeue(); !errors.Is(err, errNotKept) {
+	if _, err := w.timer.dequeue(); !errors.Is(err, errNotReplicated) {
 		t.Fatal(err)
 	}
 	w.store.lose(before)

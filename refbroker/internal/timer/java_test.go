@@ -226,8 +226,8 @@ func TestOurFilesAreJavas(t *testing.T) {
 	}
 	for at := int64(0); at < s.MaxOffset(Topic, 0); at++ {
 		phys, size, _, _ := s.ConsumeQueueUnit(Topic, 0, at)
-		p := tm.place()
-		if err := tm.note(phys, size, p.turn, &flushed{}); err != nil {
+		p := tm.position()
+		if err := tm.enqueueMessage(phys, size, p.generation, &pendingAck{}); err != nil {
 			t.Fatal(err)
 		}
 		tm.moveTo(&p, at+1, phys)

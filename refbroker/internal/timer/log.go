@@ -17,7 +17,7 @@ type unitLog struct {
 	dir      string
 	fileSize int64
 	files    []*unitFile
-	wrote    int64 // where the next unit goes
+	writePos int64 // where the next unit goes
 	torn     bool  // files were missing or empty, and those after them were removed
 	newFiles bool  // the folder has entries that are not durable
 	buf      []byte
@@ -56,7 +56,7 @@ func (l *unitLog) load() error {
 		}
 	}
 	if n := len(l.files); n > 0 {
-		l.wrote = l.files[n-1].base + l.fileSize
+		l.writePos = l.files[n-1].base + l.fileSize
 	}
 	return nil
 }
@@ -97,10 +97,10 @@ func (l *unitLog) close() {
 	l.files = nil
 }
 
-// min returns the position of the first unit that is kept.
-func (l *unitLog) min() int64 {
+// minPos returns the position of the first unit that is kept.
+func (l *unitLog) minPos() int64 {
 	if len(l.files) == 0 {
-		return l.wrote
+		return l.writePos
 	}
 	return l.files[0].base
 }
@@ -124,14 +124,14 @@ func (l *unitLog) find(pos int64) *unitFile {
 // append writes a unit and returns its position. After an error nothing counts
 // as written.
 func (l *unitLog) append(u *unit) (int64, error) {
-	f := l.find(l.wrote)
-	if f != nil && f.base+l.fileSize-l.wrote < unitSize+blankSize {
-		rest := f.base + l.fileSize - l.wrote
+	f := l.find(l.writePos)
+	if f != nil && f.base+l.fileSize-l.writePos < unitSize+blankSize {
+		rest := f.base + l.fileSize - l.writePos
 		l.buf = appendBlank(l.buf[:0], rest)
-		if _, err := f.file.WriteAt(l.buf, l.wrote-f.base); err != nil {
+		if _, err := f.file.WriteAt(l.buf, l.writePos-f.base); err != nil {
 			return 0, fmt.Errorf("end a file of the timer log: %w", err)
 		}
-		l.wrote, f = f.base+l.fileSize, nil
+		l.writePos, f = f.base+l.fileSize, nil
 	}
 	if f == nil {
 		var err error
@@ -140,11 +140,11 @@ func (l *unitLog) append(u *unit) (int64, error) {
 		}
 	}
 	l.buf = u.append(l.buf[:0])
-	if _, err := f.file.WriteAt(l.buf, l.wrote-f.base); err != nil {
+	if _, err := f.file.WriteAt(l.buf, l.writePos-f.base); err != nil {
 		return 0, fmt.Errorf("write the timer log: %w", err)
 	}
-	pos := l.wrote
-	l.wrote += unitSize
+	pos := l.writePos
+	l.writePos += unitSize
 	return pos, nil
 }
 
@@ -160,14 +160,14 @@ func (l *unitLog) replace(pos int64, u *unit) error {
 
 // create makes the file at wrote, in its full size.
 func (l *unitLog) create() (*unitFile, error) {
-	file, err := l.fs.Create(filepath.Join(l.dir, fmt.Sprintf("%020d", l.wrote)))
+	file, err := l.fs.Create(filepath.Join(l.dir, fmt.Sprintf("%020d", l.writePos)))
 	if err != nil {
 		return nil, err
 	}
 	if err := file.Truncate(l.fileSize); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	f := &unitFile{base: l.wrote, file: file}
+	f := &unitFile{base: l.writePos, file: file}
 	l.files = append(l.files, f)
 	l.newFiles = true
 	return f, nil
@@ -178,7 +178,7 @@ func (l *unitLog) create() (*unitFile, error) {
 func (l *unitLog) syncFrom(pos int64) func() error {
 	var files []*unitFile
 	for _, f := range l.files {
-		if f.base+l.fileSize > pos && f.base < l.wrote {
+		if f.base+l.fileSize > pos && f.base < l.writePos {
 			files = append(files, f)
 		}
 	}
@@ -199,12 +199,12 @@ func (l *unitLog) syncFrom(pos int64) func() error {
 	}
 }
 
-// cut ends the log at a position. What follows is zeroed, durably: otherwise it could
+// truncate ends the log at a position. What follows is zeroed, durably: otherwise it could
 // come back after another crash, following units that are written now.
-func (l *unitLog) cut(pos int64) error {
+func (l *unitLog) truncate(pos int64) error {
 	dropped := l.torn
 	for n := len(l.files); n > 0 && l.files[n-1].base >= pos && l.files[n-1].base > l.files[0].base; n = len(l.files) {
-		if err := l.drop(n - 1); err != nil {
+		if err := l.removeFile(n - 1); err != nil {
 			return err
 		}
 		dropped = true
@@ -222,12 +222,12 @@ func (l *unitLog) cut(pos int64) error {
 			return fmt.Errorf("flush the folder of the timer log: %w", err)
 		}
 	}
-	l.wrote = pos
+	l.writePos = pos
 	return nil
 }
 
-// drop removes a file.
-func (l *unitLog) drop(i int) error {
+// removeFile removes a file.
+func (l *unitLog) removeFile(i int) error {
 	f := l.files[i]
 	l.files = append(l.files[:i:i], l.files[i+1:]...)
 	f.file.Close()
@@ -249,7 +249,7 @@ func (l *unitLog) expire(minPhys int64) (removed int, err error) {
 		if u, ok := decodeUnit(b); !ok || u.phys >= minPhys {
 			return removed, nil
 		}
-		if err := l.drop(0); err != nil {
+		if err := l.removeFile(0); err != nil {
 			return removed, err
 		}
 		removed++
@@ -257,30 +257,30 @@ func (l *unitLog) expire(minPhys int64) (removed int, err error) {
 	return removed, nil
 }
 
-// before returns the start of a file from which on all units of messages from
+// searchStart returns the start of a file from which on all units of messages from
 // an offset of the commit log on are found.
-func (l *unitLog) before(phys int64) (int64, error) {
-	r := reader{log: l}
+func (l *unitLog) searchStart(phys int64) (int64, error) {
+	r := unitReader{log: l}
 	for i := len(l.files) - 1; i > 0; i-- {
 		if u, ok, err := r.unit(l.files[i].base); err != nil || ok && u.phys < phys {
 			return l.files[i].base, err
 		}
 	}
-	return l.min(), nil
+	return l.minPos(), nil
 }
 
 // readAhead is how much of the log is read at once.
 const readAhead = 16 << 10
 
-// reader reads single units, backwards mostly, through a buffer.
-type reader struct {
+// unitReader reads single units, backwards mostly, through a buffer.
+type unitReader struct {
 	log  *unitLog
 	base int64 // position of buf, in the log
 	buf  []byte
 }
 
 // unit returns the unit at a position of the log.
-func (r *reader) unit(pos int64) (unit, bool, error) {
+func (r *unitReader) unit(pos int64) (unit, bool, error) {
 	if pos < r.base || pos+unitSize > r.base+int64(len(r.buf)) {
 		if err := r.fill(pos); err != nil {
 			return unit{}, false, err
@@ -294,10 +294,10 @@ func (r *reader) unit(pos int64) (unit, bool, error) {
 }
 
 // fill reads the bytes that end with the unit at pos.
-func (r *reader) fill(pos int64) error {
+func (r *unitReader) fill(pos int64) error {
 	r.buf = r.buf[:0]
 	f := r.log.find(pos)
-	if f == nil || pos+unitSize > r.log.wrote || pos+unitSize > f.base+r.log.fileSize {
+	if f == nil || pos+unitSize > r.log.writePos || pos+unitSize > f.base+r.log.fileSize {
 		return nil
 	}
 	from := max(pos+unitSize-readAhead, f.base)

@@ -71,8 +71,8 @@ func (c *Counts) parse(b []byte) (version protocol.DataVersion, table map[string
 // recount makes the counts from the messages that wait, and the wheel anew if a chain is broken.
 func (t *Timer) recount() error {
 	err := t.countWaiting()
-	if errors.Is(err, errChain) {
-		if err = t.rebuild(); err == nil {
+	if errors.Is(err, errBrokenChain) {
+		if err = t.rebuildWheel(); err == nil {
 			err = t.countWaiting()
 		}
 	}
@@ -83,14 +83,14 @@ func (t *Timer) countWaiting() error {
 	t.counts.clear()
 	var last error
 	t.wheel.each(t.readTime, func(ms int64, s slot) {
-		units, err := t.follow(ms, s)
+		units, err := t.readChain(ms, s)
 		if err != nil {
 			last = err
 		}
 		for i := range units {
-			var c call
-			if ok, err := t.load(&units[i], &c); ok && err == nil {
-				t.count(&c, units[i].deletes(), 1)
+			var c request
+			if ok, err := t.loadRequest(&units[i], &c); ok && err == nil {
+				t.addCount(&c, units[i].deletes(), 1)
 			}
 		}
 	})

@@ -77,7 +77,7 @@ func (s *logStore) Lookup(phys int64, f func(b []byte) error) error {
 	return f(s.records[i].b)
 }
 
-func (s *logStore) QueryKeys(topic, key string, most int, begin, end int64, f func(b []byte)) (lastTime, lastPhys int64) {
+func (s *logStore) QueryKeys(topic, key string, limit int, begin, end int64, f func(b []byte)) (lastTime, lastPhys int64) {
 	for i := range s.records {
 		m := &s.records[i].m
 		uniq, _ := protocol.Property(m.Properties, protocol.PropUniqKey)

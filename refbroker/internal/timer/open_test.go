@@ -19,7 +19,7 @@ import (
 // goldenStop is a time at which the Java broker of testdata had stopped, before
 // anything else was due.
 func goldenStop(t *testing.T, dir string) int64 {
-	_, c, err := openCheck(vfs.OS, filepath.Join(dir, "config", "timercheck"))
+	_, c, err := openCheckpointFile(vfs.OS, filepath.Join(dir, "config", "timercheck"))
 	if err != nil {
 		t.Fatal(err)
 	}

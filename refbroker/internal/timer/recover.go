@@ -16,7 +16,7 @@ func (t *Timer) recover(fresh bool) error {
 	t.writeTime = t.floor(t.now())
 	delivered := c.LastReadTimeMs
 	switch at := c.LastReadTimeMs; {
-	case at < 0 || at > t.writeTime+lookBack || at%finest != 0:
+	case at < 0 || at > t.writeTime+lookBack || at%minPrecisionMs != 0:
 		t.log.Warn("the timer's checkpoint has a time that cannot be; every slot is looked at", "time", at)
 		c.LastReadTimeMs, delivered = 0, 0
 	case at > t.writeTime: // the clock was set back
@@ -33,59 +33,59 @@ func (t *Timer) recover(fresh bool) error {
 		t.log.Error("slots of the timer wheel have times that cannot be theirs, as after a change of timerPrecisionMs; "+
 			"they are made again from the timer log", "slots", damaged)
 	}
-	from := t.units.min()
+	from := t.units.minPos()
 	if !fresh && damaged == 0 {
-		from = t.revisedFrom(c.LastTimerLogFlushPos)
+		from = t.recoveryStart(c.LastTimerLogFlushPos)
 	}
-	if err := t.adopt(from); err != nil {
+	if err := t.loadUnits(from); err != nil {
 		return err
 	}
-	t.doubtUntil = max(t.doubtUntil, delivered, c.DataVersion.Timestamp) // by a clock that was set back since
-	t.since = t.floor(c.LastReadTimeMs)
-	t.readTime = t.wheel.next(t.since, t.writeTime)
-	t.passed = t.readTime
+	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, delivered, c.DataVersion.Timestamp) // by a clock that was set back since
+	t.loadedFrom = t.floor(c.LastReadTimeMs)
+	t.readTime = t.wheel.next(t.loadedFrom, t.writeTime)
+	t.evictedBefore = t.readTime
 	c.LastReadTimeMs = t.readTime
 	return nil
 }
 
-// adopt takes over what the log has from a position on.
-func (t *Timer) adopt(from int64) error {
-	t.turn++
-	t.doubtUntil, t.reread = t.opt.Store.LastStoreTime(), t.opt.Store.MaxPhysical()
+// loadUnits takes over what the log has from a position on.
+func (t *Timer) loadUnits(from int64) error {
+	t.generation++
+	t.checkDuplicatesUntil, t.rereadBefore = t.opt.Store.LastStoreTime(), t.opt.Store.MaxPhysical()
 	r := recovery{t: t, from: from}
 	if err := r.findEnd(); err != nil {
 		return err
 	}
-	if err := r.revise(); err != nil {
+	if err := r.repairSlots(); err != nil {
 		return err
 	}
 	c := &t.checkpoint
 	t.flushed = min(c.LastTimerLogFlushPos, r.end) // what else is there may be in memory only
 	t.setOffset(&r)
 	c.LastTimerLogFlushPos, c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.flushed, t.next, t.next
-	return r.findKnown()
+	return r.collectEnqueued()
 }
 
-// rebuild makes the wheel again from the whole log, after a chain was found broken. A
+// rebuildWheel makes the wheel again from the whole log, after a chain was found broken. A
 // damaged log ends at the damage. The messages after it, and earlier ones that the
 // commit log still has, are read from the timer topic once more.
-func (t *Timer) rebuild() error {
-	t.flushing.Lock()
-	defer t.flushing.Unlock()
+func (t *Timer) rebuildWheel() error {
+	t.flushMu.Lock()
+	defer t.flushMu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.log.Error("a slot of the timer wheel does not lead through the timer log; the wheel is made again from the log", "slot", t.readTime)
-	return t.remake(t.readTime)
+	return t.rebuildSlots(t.readTime)
 }
 
-// revisedFrom returns where to read the timer log from, as Java does: one file length
+// recoveryStart returns where to read the timer log from, as Java does: one file length
 // before the checkpoint, and there from the start of the file.
-func (t *Timer) revisedFrom(flushed int64) int64 {
-	at := max(flushed-t.units.fileSize, t.units.min())
+func (t *Timer) recoveryStart(flushed int64) int64 {
+	at := max(flushed-t.units.fileSize, t.units.minPos())
 	if f := t.units.find(at); f != nil {
 		return f.base
 	}
-	return t.units.min()
+	return t.units.minPos()
 }
 
 type recovery struct {
@@ -128,7 +128,7 @@ func (r *recovery) findEnd() error {
 		t.log.Error("timer log is damaged and was cut; the messages after the damage are read from the commit log again",
 			"position", end, "checkpoint", t.checkpoint.LastTimerLogFlushPos)
 	}
-	return t.units.cut(end)
+	return t.units.truncate(end)
 }
 
 // isTorn reports whether only the first part of a unit is there, as a crash leaves one
@@ -149,9 +149,9 @@ func (t *Timer) peek(phys int64) (m protocol.Message, ok bool) {
 	return m, ok && err == nil
 }
 
-// revise brings the slots in line with the log: chains of slots that go beyond
+// repairSlots brings the slots in line with the log: chains of slots that go beyond
 // its end are made again, and units that no slot knows are added.
-func (r *recovery) revise() error {
+func (r *recovery) repairSlots() error {
 	w := r.t.wheel
 	from := r.from
 	w.each(0, func(ms int64, s slot) {
@@ -162,11 +162,11 @@ func (r *recovery) revise() error {
 			w.put(ms, slot{first: -1, last: -1, magic: s.magic})
 		}
 	})
-	from = max(from, r.t.units.min())
+	from = max(from, r.t.units.minPos())
 	var failed error
 	_, err := r.t.units.scan(from, func(pos int64, u unit) bool {
 		if u.due() >= r.t.checkpoint.LastReadTimeMs && !w.laterThan(u.due(), pos) {
-			failed = r.place(pos, u)
+			failed = r.placeUnit(pos, u)
 		}
 		return failed == nil
 	})
@@ -176,16 +176,16 @@ func (r *recovery) revise() error {
 	return r.t.units.syncFrom(from)()
 }
 
-// place puts a unit into its slot. After a change of timerPrecisionMs, or when nobody
+// placeUnit puts a unit into its slot. After a change of timerPrecisionMs, or when nobody
 // knows what is delivered, that may belong to another time: the unit joins those of
 // that time, if it is past. What the wheel has no room for goes into the slot of now.
 // From there it is delivered, or put off.
-func (r *recovery) place(pos int64, u unit) error {
+func (r *recovery) placeUnit(pos int64, u unit) error {
 	t, w, was := r.t, r.t.wheel, u
 	pending, due := t.checkpoint.LastReadTimeMs, u.due()
-	at := w.holder(due, pending)
+	at := w.occupant(due, pending)
 	if at != due && at > t.writeTime || at >= t.writeTime+w.slots/2*w.precision {
-		at = w.holder(t.writeTime, pending)
+		at = w.occupant(t.writeTime, pending)
 	}
 	if at != due {
 		if due > t.writeTime {
@@ -193,7 +193,7 @@ func (r *recovery) place(pos int64, u unit) error {
 		}
 		u.writeTime, u.delay = at, 0
 	}
-	if s, _ := w.get(u.due()); max(s.last, u.prev) >= t.units.min() {
+	if s, _ := w.get(u.due()); max(s.last, u.prev) >= t.units.minPos() {
 		u.prev = s.last
 	}
 	if u != was {
@@ -230,11 +230,11 @@ func (t *Timer) setOffset(r *recovery) {
 		}
 	}
 	next = min(next, t.checkpoint.MasterTimerQueueOffset)
-	least, most := t.opt.Store.MinOffset(Topic, 0), t.opt.Store.MaxOffset(Topic, 0)
-	if next < least && !r.damaged || next > most {
-		t.log.Warn("timer starts elsewhere in its topic than saved", "saved", next, "min", least, "max", most)
+	lowest, limit := t.opt.Store.MinOffset(Topic, 0), t.opt.Store.MaxOffset(Topic, 0)
+	if next < lowest && !r.damaged || next > limit {
+		t.log.Warn("timer starts elsewhere in its topic than saved", "saved", next, "min", lowest, "max", limit)
 	}
-	t.next = max(least, min(next, most))
+	t.next = max(lowest, min(next, limit))
 }
 
 // offsetSearch is how far the offset in a message may be off, as Java allows.
@@ -254,8 +254,8 @@ func (t *Timer) offsetOf(u *unit) (int64, bool) {
 	return 0, false
 }
 
-// findKnown collects the messages from the offset on that the log has already.
-func (r *recovery) findKnown() error {
+// collectEnqueued collects the messages from the offset on that the log has already.
+func (r *recovery) collectEnqueued() error {
 	t := r.t
 	first, _, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next)
 	if !ok {
@@ -264,50 +264,50 @@ func (r *recovery) findKnown() error {
 		phys, size, _, _ := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next-1) // both 0 for an empty queue
 		first = phys + int64(size)
 	}
-	from, err := t.units.before(first)
+	from, err := t.units.searchStart(first)
 	if err != nil {
 		return err
 	}
 	_, err = t.units.scan(min(from, r.from), func(_ int64, u unit) bool {
 		if u.phys >= first {
-			t.known = append(t.known, u.phys)
+			t.enqueuedAhead = append(t.enqueuedAhead, u.phys)
 		}
 		return true
 	})
-	slices.Sort(t.known)
-	t.known = slices.Compact(t.known)
+	slices.Sort(t.enqueuedAhead)
+	t.enqueuedAhead = slices.Compact(t.enqueuedAhead)
 	return err
 }
 
-// isKnown reports whether the timer log has a message already.
-func (t *Timer) isKnown(phys int64) bool {
+// isEnqueued reports whether the timer log has a message already.
+func (t *Timer) isEnqueued(phys int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_, found := slices.BinarySearch(t.known, phys)
+	_, found := slices.BinarySearch(t.enqueuedAhead, phys)
 	return found
 }
 
 // deliveredBefore reports whether a message was delivered before the start, as
 // far as the index knows.
-func (t *Timer) deliveredBefore(c *call) bool {
-	topic, due := c.realTopic, c.out
+func (t *Timer) deliveredBefore(c *request) bool {
+	topic, due := c.realTopic, c.deliverAt
 	if c.roll {
 		topic, due = Topic, c.slot
 	}
-	return due <= t.doubt() && t.hasCopy(c, topic, due)
+	return due <= t.duplicateHorizon() && t.hasCopy(c, topic, due)
 }
 
-func (t *Timer) doubt() int64 {
+func (t *Timer) duplicateHorizon() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.doubtUntil
+	return t.checkDuplicatesUntil
 }
 
 // rolledBefore reports whether a message that is read from the timer topic once
 // more was put back there already.
-func (t *Timer) rolledBefore(c *call) bool {
+func (t *Timer) rolledBefore(c *request) bool {
 	t.mu.Lock()
-	again := c.m.PhysicalOffset < t.reread
+	again := c.m.PhysicalOffset < t.rereadBefore
 	t.mu.Unlock()
 	if !again {
 		return false
@@ -319,27 +319,27 @@ func (t *Timer) rolledBefore(c *call) bool {
 
 // hasCopy reports whether a topic has what delivering c makes, stored from a
 // time on.
-func (t *Timer) hasCopy(c *call, topic string, from int64) bool {
+func (t *Timer) hasCopy(c *request, topic string, from int64) bool {
 	if c.uniqKey == "" {
 		return false
 	}
 	const margin = 2000 // the index knows seconds
 	found := false
-	t.opt.Store.QueryKeys(topic, c.uniqKey, 64, from-margin, t.doubt()+margin, func(record []byte) {
+	t.opt.Store.QueryKeys(topic, c.uniqKey, 64, from-margin, t.duplicateHorizon()+margin, func(record []byte) {
 		var m protocol.Message
 		if _, err := protocol.DecodeMessage(record, &m); err != nil || m.Topic != topic {
 			return
 		}
-		found = found || c.isCopy(&m)
+		found = found || c.isDeliveredCopy(&m)
 	})
 	return found
 }
 
-// errGone says that a record of the timer topic is not in the commit log.
-var errGone = errors.New("the message is not in the commit log any more")
+// errMessageGone says that a record of the timer topic is not in the commit log.
+var errMessageGone = errors.New("the message is not in the commit log any more")
 
-// read fetches a message of the timer topic; it is valid after the call.
-func (t *Timer) read(phys int64, size int32, m *protocol.Message) error {
+// readMessage fetches a message of the timer topic; it is valid after the call.
+func (t *Timer) readMessage(phys int64, size int32, m *protocol.Message) error {
 	err := t.opt.Store.Lookup(phys, func(record []byte) error {
 		own := slices.Clone(record)
 		_, err := protocol.DecodeMessage(own, m)
@@ -347,11 +347,11 @@ func (t *Timer) read(phys int64, size int32, m *protocol.Message) error {
 	})
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		return errGone
+		return errMessageGone
 	case err != nil:
 		return fmt.Errorf("read the message at %d: %w", phys, err)
 	case m.Topic != Topic || m.StoreSize != size && m.StoreSize != 0:
-		return fmt.Errorf("%w: at %d is a message of %s", errGone, phys, m.Topic)
+		return fmt.Errorf("%w: at %d is a message of %s", errMessageGone, phys, m.Topic)
 	}
 	return nil
 }

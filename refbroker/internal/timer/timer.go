@@ -72,7 +72,7 @@ type Store interface {
 	MaxOffset(topic string, queue int32) int64
 	ConsumeQueueUnit(topic string, queue int32, offset int64) (phys int64, size int32, tags int64, ok bool)
 	Lookup(phys int64, f func(record []byte) error) error
-	QueryKeys(topic, key string, most int, begin, end int64, f func(record []byte)) (lastTime, lastPhys int64)
+	QueryKeys(topic, key string, limit int, begin, end int64, f func(record []byte)) (lastTime, lastPhys int64)
 	// BeginAppend gives m its place in the log, and Settle, which has to follow, writes it
 	// with whatever was staged meanwhile. Either may refuse it.
 	BeginAppend(m *protocol.Message) store.PutResult
@@ -105,43 +105,43 @@ type Options struct {
 
 // Timer is the timer of one store.
 type Timer struct {
-	opt       Options
-	log       *slog.Logger
-	precision int64 // ms
-	window    int64 // the furthest slot, ms
-	check     *checkFile
-	counts    *Counts
+	opt            Options
+	log            *slog.Logger
+	precision      int64 // ms
+	window         int64 // the furthest slot, ms
+	checkpointFile *checkpointFile
+	counts         *Counts
 
-	mu         sync.Mutex // of what follows
-	wheel      *wheel
-	units      *unitLog
-	doubtUntil int64   // messages with a time before it may have been delivered before the start
-	reread     int64   // messages of the log before it may have been seen before
-	known      []int64 // physical offsets from next on that are in the timer log already, sorted
-	readTime   int64   // the slot to be delivered next
-	since      int64   // slots from it on are in memory, delivered or not
-	writeTime  int64   // slots before it take no messages
-	next       int64   // offset in the timer topic
-	turn       int     // how often next was looked for anew
-	delivered  bool    // anything since the last flush
-	checkpoint Checkpoint
-	following  bool  // the broker is a slave, see follow.go
-	lost       bool  // and the commit log has lost messages since it was master
-	bound      int64 // how far the master is in the timer topic
+	mu                   sync.Mutex // of what follows
+	wheel                *wheel
+	units                *unitLog
+	checkDuplicatesUntil int64   // messages with a time before it may have been delivered before the start
+	rereadBefore         int64   // messages of the log before it may have been seen before
+	enqueuedAhead        []int64 // physical offsets from next on that are in the timer log already, sorted
+	readTime             int64   // the slot to be delivered next
+	loadedFrom           int64   // slots from it on are in memory, delivered or not
+	writeTime            int64   // slots before it take no messages
+	next                 int64   // offset in the timer topic
+	generation           int     // how often next was looked for anew
+	delivered            bool    // anything since the last flush
+	checkpoint           Checkpoint
+	slave                bool  // the broker is a slave, see follow.go
+	truncated            bool  // and the commit log has lost messages since it was master
+	masterOffset         int64 // how far the master is in the timer topic
 
-	slot   *slotWork // of the loop that delivers
-	remade int64     // the slot for whose broken chain the wheel was made anew last
+	slot            *slotWork // of the loop that delivers
+	lastRebuiltSlot int64     // the slot for whose broken chain the wheel was made anew last
 
-	flushing sync.Mutex
-	flushed  int64 // position of the timer log, durable
-	entered  bool  // so are names, and what was found in the wheel
-	passed   int64 // slots before it were forgotten by the last flush
-	broken   atomic.Pointer[error]
+	flushMu       sync.Mutex
+	flushed       int64 // position of the timer log, durable
+	dirsSynced    bool  // so are names, and what was found in the wheel
+	evictedBefore int64 // slots before it were forgotten by the last flush
+	fatalErr      atomic.Pointer[error]
 
-	lastEnqueued atomic.Int64 // store time of the last message that was noted
-	noticedAt    atomic.Int64 // when
-	enqueued     rate
-	dequeued     rate
+	lastEnqueued  atomic.Int64 // store time of the last message that was noted
+	lastEnqueueAt atomic.Int64 // when
+	enqueued      rateMeter
+	dequeued      rateMeter
 
 	wakeup chan struct{} // a message has come
 	stop   chan struct{}
@@ -159,7 +159,7 @@ func Open(opt Options) (*Timer, error) {
 	set := opt.Settings()
 	t := &Timer{
 		opt: opt, log: opt.Log, precision: set.TimerPrecisionMs, window: set.TimerRollWindowSlot * set.TimerPrecisionMs,
-		wakeup: make(chan struct{}, 1), stop: make(chan struct{}), following: opt.Slave,
+		wakeup: make(chan struct{}, 1), stop: make(chan struct{}), slave: opt.Slave,
 	}
 	if err := t.open(set); err != nil {
 		t.release()
@@ -173,7 +173,7 @@ func (t *Timer) open(set *Settings) (err error) {
 	if err = t.opt.FS.MkdirAll(config); err != nil {
 		return err
 	}
-	if t.check, t.checkpoint, err = openCheck(t.opt.FS, filepath.Join(config, "timercheck")); err != nil {
+	if t.checkpointFile, t.checkpoint, err = openCheckpointFile(t.opt.FS, filepath.Join(config, "timercheck")); err != nil {
 		return err
 	}
 	var uncounted error
@@ -199,8 +199,8 @@ func (t *Timer) release() {
 	if t.wheel != nil {
 		t.wheel.file.Close()
 	}
-	if t.check != nil {
-		t.check.file.Close()
+	if t.checkpointFile != nil {
+		t.checkpointFile.file.Close()
 	}
 }
 
@@ -217,8 +217,8 @@ func (t *Timer) Close() (err error) {
 		close(t.stop)
 		t.loops.Wait()
 		err = t.flush(true)
-		t.flushing.Lock() // the store, which is open still, may call Expired
-		defer t.flushing.Unlock()
+		t.flushMu.Lock() // the store, which is open still, may call Expired
+		defer t.flushMu.Unlock()
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.closed = true
@@ -233,8 +233,8 @@ func (t *Timer) NotifyArrival() { task.Notify(t.wakeup) }
 // DeleteExpired removes the files of the timer log whose messages are before the
 // start of the commit log.
 func (t *Timer) DeleteExpired(minPhys int64) {
-	t.flushing.Lock()
-	defer t.flushing.Unlock()
+	t.flushMu.Lock()
+	defer t.flushMu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -245,7 +245,7 @@ func (t *Timer) DeleteExpired(minPhys int64) {
 		t.log.Error("files of the timer log are not removed", "err", err)
 	}
 	if n > 0 {
-		t.log.Info("files of the timer log removed: their messages expired with the commit log", "files", n, "from", t.units.min())
+		t.log.Info("files of the timer log removed: their messages expired with the commit log", "files", n, "from", t.units.minPos())
 	}
 }
 
@@ -276,7 +276,7 @@ func (t *Timer) IsCongested(ms int64) bool {
 
 // FatalError tells why the timer has stopped, or nil.
 func (t *Timer) FatalError() error {
-	if err := t.broken.Load(); err != nil {
+	if err := t.fatalErr.Load(); err != nil {
 		return *err
 	}
 	return nil
@@ -286,7 +286,7 @@ func (t *Timer) FatalError() error {
 // from the commit log by the next start.
 func (t *Timer) fail(err error) error {
 	err = fmt.Errorf("the timer has stopped after a failed flush: %w", err)
-	if t.broken.CompareAndSwap(nil, &err) {
+	if t.fatalErr.CompareAndSwap(nil, &err) {
 		t.log.Error("timer messages are not delivered any more; restart the broker when the disk is well", "err", err)
 	}
 	return err
@@ -311,8 +311,8 @@ const lookBack = 600_000
 // flush makes what was done up to now durable. A checkpoint that only says that
 // time has passed is not synced, unless final.
 func (t *Timer) flush(final bool) error {
-	t.flushing.Lock()
-	defer t.flushing.Unlock()
+	t.flushMu.Lock()
+	defer t.flushMu.Unlock()
 	if err := t.FatalError(); err != nil {
 		return err
 	}
@@ -325,16 +325,16 @@ func (t *Timer) flush(final bool) error {
 		return err
 	}
 	c.LastTimerLogFlushPos = t.flushed
-	if err := t.check.write(c, moved || worked || final); err != nil {
+	if err := t.checkpointFile.write(c, moved || worked || final); err != nil {
 		return err
 	}
 	t.mu.Lock()
 	t.checkpoint = c
 	past := min(c.LastReadTimeMs, t.readTime) - lookBack // the clock may have been set back meanwhile
-	t.wheel.forget(t.passed, past)
-	t.since = max(t.since, past)
+	t.wheel.evict(t.evictedBefore, past)
+	t.loadedFrom = max(t.loadedFrom, past)
 	t.mu.Unlock()
-	t.passed = past
+	t.evictedBefore = past
 	return t.counts.Save()
 }
 
@@ -345,10 +345,10 @@ func (t *Timer) capture() (Checkpoint, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.checkpoint
-	moved := t.delivered || c.MasterTimerQueueOffset != t.next || t.units.wrote > t.flushed
+	moved := t.delivered || c.MasterTimerQueueOffset != t.next || t.units.writePos > t.flushed
 	t.delivered = false
-	if !t.following && (c.LastReadTimeMs != t.readTime || c.MasterTimerQueueOffset != t.next) {
-		c.DataVersion.Next(0, max(t.now(), t.doubtUntil)) // which the next start, or master, has to know
+	if !t.slave && (c.LastReadTimeMs != t.readTime || c.MasterTimerQueueOffset != t.next) {
+		c.DataVersion.Next(0, max(t.now(), t.checkDuplicatesUntil)) // which the next start, or master, has to know
 	}
 	c.LastReadTimeMs, c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.readTime, t.next, t.next
 	return c, moved
@@ -363,7 +363,7 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 		}
 	}
 	t.mu.Lock()
-	wrote, slots := t.units.wrote, t.wheel.changes()
+	wrote, slots := t.units.writePos, t.wheel.takeDirty()
 	sync := t.units.syncFrom(t.flushed)
 	t.mu.Unlock()
 	if wrote > t.flushed {
@@ -375,22 +375,22 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 	if err := t.wheel.write(slots, &t.mu); err != nil {
 		return false, err // a disk that is full has room again later
 	}
-	if len(slots) > 0 || !t.entered {
+	if len(slots) > 0 || !t.dirsSynced {
 		if err := t.wheel.file.Sync(); err != nil {
 			return false, t.fail(fmt.Errorf("flush the timer wheel: %w", err))
 		}
 	}
-	if !t.entered {
-		if err := t.syncNames(); err != nil {
+	if !t.dirsSynced {
+		if err := t.syncDirs(); err != nil {
 			return false, t.fail(err)
 		}
-		t.entered, worked = true, true
+		t.dirsSynced, worked = true, true
 	}
 	return worked || len(slots) > 0, nil
 }
 
-// syncNames makes the names of the files durable.
-func (t *Timer) syncNames() error {
+// syncDirs makes the names of the files durable.
+func (t *Timer) syncDirs() error {
 	for _, dir := range []string{t.opt.Root, filepath.Join(t.opt.Root, "config")} {
 		if err := t.opt.FS.SyncDir(dir); err != nil {
 			return fmt.Errorf("flush the timer's folders: %w", err)
@@ -421,7 +421,7 @@ func (t *Timer) State() State {
 		EnqueueTPS:  t.enqueued.perSecond(now),
 		DequeueTPS:  t.dequeued.perSecond(now),
 	}
-	if now-t.noticedAt.Load() < 2000 {
+	if now-t.lastEnqueueAt.Load() < 2000 {
 		s.EnqueueBehind = time.Duration(now-t.lastEnqueued.Load()) * time.Millisecond
 	}
 	return s
@@ -446,22 +446,22 @@ func (t *Timer) Progress() Checkpoint {
 // Metrics returns how many messages of each topic wait.
 func (t *Timer) Metrics() *Counts { return t.counts }
 
-// rate counts events of the last whole seconds.
-type rate struct {
+// rateMeter counts events of the last whole seconds.
+type rateMeter struct {
 	mu          sync.Mutex
 	from, count int64 // the second that is counted
 	last        float64
 }
 
-func (r *rate) add(now int64) {
+func (r *rateMeter) add(now int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.turn(now)
+	r.rotate(now)
 	r.count++
 }
 
-// turn ends the count of a second.
-func (r *rate) turn(now int64) {
+// rotate ends the count of a second.
+func (r *rateMeter) rotate(now int64) {
 	if passed := now - r.from; passed >= 1000 {
 		r.last = 0
 		if passed < 10_000 {
@@ -471,10 +471,10 @@ func (r *rate) turn(now int64) {
 	}
 }
 
-func (r *rate) perSecond(now int64) float64 {
+func (r *rateMeter) perSecond(now int64) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.turn(now)
+	r.rotate(now)
 	return r.last
 }
 

@@ -42,8 +42,8 @@ const (
 	chunkSize  = chunkSlots * slotSize
 )
 
-// unused is what nearly all chunks of the file are.
-var unused [chunkSize]byte
+// emptyChunk is what nearly all chunks of the file are.
+var emptyChunk [chunkSize]byte
 
 // slot is a slot that has a time.
 type slot struct {
@@ -88,10 +88,10 @@ func (w *wheel) load(from, now int64) (damaged int, _ error) {
 			return damaged, fmt.Errorf("read the timer wheel: %w", err)
 		}
 		for i := at; len(b) > 0; i, b = i+1, b[chunkSize:] {
-			if bytes.Equal(b[:chunkSize], unused[:]) {
+			if bytes.Equal(b[:chunkSize], emptyChunk[:]) {
 				continue
 			}
-			n := w.clean(b[:chunkSize], int64(i)*chunkSlots, now)
+			n := w.clearInvalid(b[:chunkSize], int64(i)*chunkSlots, now)
 			damaged += n
 			if latest := w.latest(b[:chunkSize]); n > 0 || latest > 0 && latest >= from {
 				w.chunks[i] = &chunk{b: [chunkSize]byte(b), dirty: n > 0}
@@ -101,13 +101,13 @@ func (w *wheel) load(from, now int64) (damaged int, _ error) {
 	return damaged, nil
 }
 
-// clean empties the slots of a chunk that have a time which is not theirs, and
+// clearInvalid empties the slots of a chunk that have a time which is not theirs, and
 // returns how many there were. Times that were written with another precision, of
 // which each is at least twice the one before it, are decades off.
-func (w *wheel) clean(b []byte, first, now int64) (damaged int) {
-	least, most := now/3*2/w.precision, now/2*3/w.precision
+func (w *wheel) clearInvalid(b []byte, first, now int64) (damaged int) {
+	lowest, limit := now/3*2/w.precision, now/2*3/w.precision
 	for i := first; len(b) > 0; i, b = i+1, b[slotSize:] {
-		if t := int64(be.Uint64(b)); t != 0 && (t < least || t > most || t%w.slots != i) {
+		if t := int64(be.Uint64(b)); t != 0 && (t < lowest || t > limit || t%w.slots != i) {
 			clear(b[:slotSize])
 			damaged++
 		}
@@ -172,12 +172,12 @@ func (w *wheel) put(ms int64, s slot) {
 	be.PutUint32(b[28:], uint32(s.magic))
 }
 
-// taken reports whether the slot of a time belongs to another time from pending on.
-func (w *wheel) taken(ms, pending int64) bool { return w.holder(ms, pending) != ms }
+// isOccupied reports whether the slot of a time belongs to another time from pending on.
+func (w *wheel) isOccupied(ms, pending int64) bool { return w.occupant(ms, pending) != ms }
 
-// holder returns the time from pending on that the slot of a time belongs to, or the
+// occupant returns the time from pending on that the slot of a time belongs to, or the
 // time itself if there is none.
-func (w *wheel) holder(ms, pending int64) int64 {
+func (w *wheel) occupant(ms, pending int64) int64 {
 	b := w.raw(ms)
 	if b == nil {
 		return ms
@@ -224,8 +224,8 @@ func (w *wheel) count(from int64) (n int64) {
 	return n
 }
 
-// forget drops the chunks between two times that are past and on disk.
-func (w *wheel) forget(from, to int64) {
+// evict drops the chunks between two times that are past and on disk.
+func (w *wheel) evict(from, to int64) {
 	first := from / w.precision / chunkSlots
 	chunks := int64(len(w.chunks))
 	last := min(to/w.precision/chunkSlots, first+chunks)
@@ -252,26 +252,26 @@ func (w *wheel) next(from, limit int64) int64 {
 	return limit
 }
 
-// changes returns copies of the chunks that changed since the last time, to be
+// takeDirty returns copies of the chunks that changed since the last time, to be
 // written while others go on.
-func (w *wheel) changes() []change {
-	var all []change
+func (w *wheel) takeDirty() []dirtyChunk {
+	var all []dirtyChunk
 	for i, c := range w.chunks {
 		if c != nil && c.dirty {
 			c.dirty = false
-			all = append(all, change{int64(i) * chunkSize, slices.Clone(c.b[:])})
+			all = append(all, dirtyChunk{int64(i) * chunkSize, slices.Clone(c.b[:])})
 		}
 	}
 	return all
 }
 
-type change struct {
+type dirtyChunk struct {
 	at int64
 	b  []byte
 }
 
 // write writes changes. After an error they are changes again, with lock held.
-func (w *wheel) write(changes []change, lock sync.Locker) error {
+func (w *wheel) write(changes []dirtyChunk, lock sync.Locker) error {
 	for _, c := range changes {
 		if _, err := w.file.WriteAt(c.b, c.at); err != nil {
 			lock.Lock()

@@ -40,15 +40,15 @@ type Disk struct {
 	mu      sync.Mutex
 	random  *rand.Rand
 	root    *node
-	changes []change // of names, not on the medium yet
+	changes []nameChange // of names, not on the medium yet
 
-	eager float64 // how often something is written back unasked
-	limit int64   // bytes
-	used  int64
-	life  int // files opened in an earlier one are dead
-	down  bool
-	fuse  int64 // changing operations until the disk goes down, negative: never
-	ops   int64
+	eager        float64 // how often something is written back unasked
+	limit        int64   // bytes
+	used         int64
+	generation   int // files opened in an earlier one are dead
+	down         bool
+	opsUntilDown int64 // changing operations until the disk goes down, negative: never
+	ops          int64
 }
 
 const pageSize = 4096
@@ -57,8 +57,8 @@ const pageSize = 4096
 // writes something back unasked.
 func NewDisk(seed uint64, eager float64) *Disk {
 	return &Disk{
-		random: rand.New(rand.NewPCG(seed, 0)), root: newFolder(), eager: eager,
-		limit: 1 << 40, fuse: -1,
+		random: rand.New(rand.NewPCG(seed, 0)), root: newDir(), eager: eager,
+		limit: 1 << 40, opsUntilDown: -1,
 	}
 }
 
@@ -70,24 +70,24 @@ type node struct {
 	fileNode
 }
 
-func newFolder() *node { return &node{names: map[string]*node{}, stable: map[string]*node{}} }
+func newDir() *node { return &node{names: map[string]*node{}, stable: map[string]*node{}} }
 
-func (n *node) folder() bool { return n.names != nil }
+func (n *node) isDir() bool { return n.names != nil }
 
-// key is a name in a folder.
-type key struct {
+// dirEntry is a name in a folder.
+type dirEntry struct {
 	dir  *node
 	name string
 }
 
-// change is a change of names: what they stand for from then on, nil for nothing.
-type change struct {
-	keys  []key
+// nameChange is a change of names: what they stand for from then on, nil for nothing.
+type nameChange struct {
+	keys  []dirEntry
 	nodes []*node
 }
 
-func (c *change) touches(keys map[key]bool) bool {
-	return slices.ContainsFunc(c.keys, func(k key) bool { return keys[k] })
+func (c *nameChange) touches(keys map[dirEntry]bool) bool {
+	return slices.ContainsFunc(c.keys, func(k dirEntry) bool { return keys[k] })
 }
 
 // SetSpace sets how many bytes the disk has.
@@ -105,7 +105,7 @@ func (d *Disk) Evict(path string, from, to int64) error {
 	defer d.mu.Unlock()
 	n, err := d.find(path)
 	if err != nil {
-		return fail("evict", path, err)
+		return pathError("evict", path, err)
 	}
 	n.evicted = [2]int64{from, to}
 	return nil
@@ -138,7 +138,7 @@ func (d *Disk) Down() bool {
 func (d *Disk) DieAfter(n int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.fuse = n
+	d.opsUntilDown = n
 }
 
 // Kill ends the life of whoever has files open: kill -9. The cache stays, but
@@ -146,9 +146,9 @@ func (d *Disk) DieAfter(n int64) {
 func (d *Disk) Kill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.nextLife()
+	d.restart()
 	for _, n := range d.all() {
-		n.forget(d.random)
+		n.evictSome(d.random)
 	}
 }
 
@@ -157,34 +157,34 @@ func (d *Disk) Crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	keep := []float64{0, 0.1, 0.5, 0.9, 1}[d.random.IntN(5)]
-	d.settleNames(func(*change) bool { return d.random.Float64() < keep })
-	d.loseRest(func(n *node) { n.crash(d.random, keep) })
+	d.persistNames(func(*nameChange) bool { return d.random.Float64() < keep })
+	d.losePower(func(n *node) { n.crash(d.random, keep) })
 }
 
 // CrashHard cuts the power in the worst moment: only what was synced is left.
 func (d *Disk) CrashHard() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.loseRest(func(n *node) { n.lose() })
+	d.losePower(func(n *node) { n.resetToMedium() })
 }
 
-func (d *Disk) loseRest(lose func(*node)) {
-	d.nextLife()
+func (d *Disk) losePower(lose func(*node)) {
+	d.restart()
 	d.changes = nil
 	d.used = 0
 	walk(d.root, "", func(_ string, n *node) {
-		if n.folder() {
+		if n.isDir() {
 			n.names = maps.Clone(n.stable)
 			return
 		}
 		lose(n)
-		d.used += n.taken()
+		d.used += n.usedBytes()
 	})
 }
 
-func (d *Disk) nextLife() {
-	d.life++
-	d.down, d.fuse = false, -1
+func (d *Disk) restart() {
+	d.generation++
+	d.down, d.opsUntilDown = false, -1
 	for _, n := range d.all() {
 		n.lockedBy = nil
 		n.mapped = 0
@@ -210,7 +210,7 @@ func (d *Disk) Files() map[string][]byte {
 	defer d.mu.Unlock()
 	files := map[string][]byte{}
 	walk(d.root, "", func(path string, n *node) {
-		if !n.folder() {
+		if !n.isDir() {
 			files[path] = slices.Clone(n.data)
 		}
 	})
@@ -223,14 +223,14 @@ func (d *Disk) Clone() *Disk {
 	defer d.mu.Unlock()
 	c := &Disk{
 		random: rand.New(rand.NewPCG(d.random.Uint64(), 1)),
-		eager:  d.eager, limit: d.limit, used: d.used, fuse: -1,
+		eager:  d.eager, limit: d.limit, used: d.used, opsUntilDown: -1,
 	}
 	copies := map[*node]*node{nil: nil}
 	c.root = d.root.clone(copies)
 	for _, old := range d.changes {
-		n := change{}
+		n := nameChange{}
 		for i, k := range old.keys {
-			n.keys = append(n.keys, key{k.dir.clone(copies), k.name})
+			n.keys = append(n.keys, dirEntry{k.dir.clone(copies), k.name})
 			n.nodes = append(n.nodes, old.nodes[i].clone(copies))
 		}
 		c.changes = append(c.changes, n)
@@ -243,11 +243,11 @@ func (n *node) clone(copies map[*node]*node) *node {
 	if c, ok := copies[n]; ok {
 		return c
 	}
-	if !n.folder() {
+	if !n.isDir() {
 		copies[n] = &node{fileNode: n.fileNode.clone()}
 		return copies[n]
 	}
-	c := newFolder()
+	c := newDir()
 	copies[n] = c
 	for name, child := range n.names {
 		c.names[name] = child.clone(copies)
@@ -264,11 +264,11 @@ func (d *Disk) do(op, path string, f func(dying bool) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.down {
-		return fail(op, path, ErrDown)
+		return pathError(op, path, ErrDown)
 	}
-	dying := d.fuse == 0
-	if d.fuse > 0 {
-		d.fuse--
+	dying := d.opsUntilDown == 0
+	if d.opsUntilDown > 0 {
+		d.opsUntilDown--
 	}
 	d.ops++
 	err := f(dying)
@@ -277,12 +277,12 @@ func (d *Disk) do(op, path string, f func(dying bool) error) error {
 		err = ErrDown
 	}
 	if d.eager > 0 && d.random.Float64() < d.eager {
-		d.settleNames(func(*change) bool { return d.random.IntN(2) == 0 })
+		d.persistNames(func(*nameChange) bool { return d.random.IntN(2) == 0 })
 	}
-	return fail(op, path, err)
+	return pathError(op, path, err)
 }
 
-func fail(op, path string, err error) error {
+func pathError(op, path string, err error) error {
 	var has *fs.PathError
 	if err == nil || errors.As(err, &has) {
 		return err
@@ -290,13 +290,13 @@ func fail(op, path string, err error) error {
 	return &fs.PathError{Op: op, Path: path, Err: err}
 }
 
-// half reports whether an operation is left out because the disk goes down during it.
-func (d *Disk) half(dying bool) bool { return dying && d.random.IntN(2) == 0 }
+// skipsOp reports whether an operation is left out because the disk goes down during it.
+func (d *Disk) skipsOp(dying bool) bool { return dying && d.random.IntN(2) == 0 }
 
-// settleNames brings the changes of names that pick picks to the medium, except those
+// persistNames brings the changes of names that pick picks to the medium, except those
 // that follow an unpicked change of the same name.
-func (d *Disk) settleNames(pick func(*change) bool) {
-	left := map[key]bool{}
+func (d *Disk) persistNames(pick func(*nameChange) bool) {
+	left := map[dirEntry]bool{}
 	kept := d.changes[:0]
 	for _, c := range d.changes {
 		if picked := pick(&c); !picked || c.touches(left) {
@@ -312,7 +312,7 @@ func (d *Disk) settleNames(pick func(*change) bool) {
 }
 
 // applyTo makes the change in the given entry table of each directory.
-func (c *change) applyTo(table func(dir *node) map[string]*node) {
+func (c *nameChange) applyTo(table func(dir *node) map[string]*node) {
 	for i, k := range c.keys {
 		if c.nodes[i] == nil {
 			delete(table(k.dir), k.name)
@@ -322,27 +322,27 @@ func (c *change) applyTo(table func(dir *node) map[string]*node) {
 	}
 }
 
-// settleFolder brings all changes in a folder to the medium, with those of
+// persistDir brings all changes in a folder to the medium, with those of
 // other folders that they build on.
-func (d *Disk) settleFolder(dir *node) {
-	needed := map[key]bool{}
+func (d *Disk) persistDir(dir *node) {
+	needed := map[dirEntry]bool{}
 	picked := make([]bool, len(d.changes))
 	for i := len(d.changes) - 1; i >= 0; i-- {
 		c := &d.changes[i]
-		picked[i] = c.touches(needed) || slices.ContainsFunc(c.keys, func(k key) bool { return k.dir == dir })
+		picked[i] = c.touches(needed) || slices.ContainsFunc(c.keys, func(k dirEntry) bool { return k.dir == dir })
 		for _, k := range c.keys {
 			needed[k] = needed[k] || picked[i]
 		}
 	}
 	i := -1
-	d.settleNames(func(*change) bool { i++; return picked[i] })
+	d.persistNames(func(*nameChange) bool { i++; return picked[i] })
 }
 
 // find returns what a path stands for.
 func (d *Disk) find(path string) (*node, error) {
 	n := d.root
 	for _, name := range split(path) {
-		if !n.folder() {
+		if !n.isDir() {
 			return nil, syscall.ENOTDIR
 		}
 		if n = n.names[name]; n == nil {
@@ -356,20 +356,20 @@ func split(path string) []string {
 	return strings.FieldsFunc(filepath.Clean("/"+path), func(r rune) bool { return r == '/' })
 }
 
-// place returns the folder and the name of a path.
-func (d *Disk) place(path string) (key, error) {
+// entryOf returns the folder and the name of a path.
+func (d *Disk) entryOf(path string) (dirEntry, error) {
 	dir, err := d.find(filepath.Dir(filepath.Clean("/" + path)))
 	if err != nil {
-		return key{}, err
+		return dirEntry{}, err
 	}
-	if !dir.folder() {
-		return key{}, syscall.ENOTDIR
+	if !dir.isDir() {
+		return dirEntry{}, syscall.ENOTDIR
 	}
-	return key{dir, filepath.Base(path)}, nil
+	return dirEntry{dir, filepath.Base(path)}, nil
 }
 
 // set makes names stand for something else.
-func (d *Disk) set(c change) {
+func (d *Disk) set(c nameChange) {
 	c.applyTo(func(dir *node) map[string]*node { return dir.names })
 	d.changes = append(d.changes, c)
 }
@@ -379,10 +379,10 @@ func (d *Disk) String() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return fmt.Sprintf("disk after %d operations in %d lives, down %v, %d names and %d bytes in doubt",
-		d.ops, d.life+1, d.down, len(d.changes), d.doubtful())
+		d.ops, d.generation+1, d.down, len(d.changes), d.dirtyBytes())
 }
 
-func (d *Disk) doubtful() (n int) {
+func (d *Disk) dirtyBytes() (n int) {
 	for _, node := range d.all() {
 		for _, dirty := range node.dirty {
 			if dirty {

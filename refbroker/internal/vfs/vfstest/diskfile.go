@@ -23,7 +23,7 @@ type fileNode struct {
 	diskSize int64
 	resized  bool   // the length is not on the medium
 	dirty    []bool // pages of data that are not on the medium
-	given    []bool // pages that a failed Sync gave up: clean, and not on the medium
+	dropped  []bool // pages that a failed Sync gave up: clean, and not on the medium
 	blocks   []bool // pages that take space
 	modified time.Time
 	lockedBy *diskFile
@@ -34,12 +34,12 @@ type fileNode struct {
 func (n *fileNode) clone() fileNode {
 	c := *n
 	c.data, c.disk = slices.Clone(n.data), slices.Clone(n.disk)
-	c.dirty, c.given, c.blocks = slices.Clone(n.dirty), slices.Clone(n.given), slices.Clone(n.blocks)
+	c.dirty, c.dropped, c.blocks = slices.Clone(n.dirty), slices.Clone(n.dropped), slices.Clone(n.blocks)
 	c.lockedBy, c.mapped = nil, 0
 	return c
 }
 
-func (n *fileNode) taken() (bytes int64) {
+func (n *fileNode) usedBytes() (bytes int64) {
 	for _, b := range n.blocks {
 		if b {
 			bytes += pageSize
@@ -67,7 +67,7 @@ func (n *fileNode) resize(size int64) error {
 	case size == have:
 		return nil
 	case size < have:
-		n.touch(size, have-size)
+		n.markDirty(size, have-size)
 		clear(n.data[size:])
 		n.data = n.data[:size]
 	case size <= int64(cap(n.data)):
@@ -78,15 +78,15 @@ func (n *fileNode) resize(size int64) error {
 		n.data = append(make([]byte, 0, size), n.data...)[:size]
 	}
 	p := pages(max(size, have))
-	n.dirty, n.given, n.blocks = grown(n.dirty, p), grown(n.given, p), grown(n.blocks, p)
+	n.dirty, n.dropped, n.blocks = grown(n.dirty, p), grown(n.dropped, p), grown(n.blocks, p)
 	n.resized = true
 	return nil
 }
 
-// touch marks the pages of a range dirty.
-func (n *fileNode) touch(off, count int64) {
+// markDirty marks the pages of a range dirty.
+func (n *fileNode) markDirty(off, count int64) {
 	for p := off / pageSize; p*pageSize < off+count; p++ {
-		n.dirty[p], n.given[p] = true, false
+		n.dirty[p], n.dropped[p] = true, false
 	}
 }
 
@@ -119,8 +119,8 @@ func (n *fileNode) sync() {
 	n.diskSize, n.resized = int64(len(n.data)), false
 }
 
-// some writes some pages back, and the length perhaps.
-func (n *fileNode) some(r *rand.Rand) {
+// writeBackSome writes some pages back, and the length perhaps.
+func (n *fileNode) writeBackSome(r *rand.Rand) {
 	for p, dirty := range n.dirty {
 		if dirty && r.IntN(2) == 0 {
 			n.writeBack(p)
@@ -131,27 +131,27 @@ func (n *fileNode) some(r *rand.Rand) {
 	}
 }
 
-// giveUp is a sync that fails.
-func (n *fileNode) giveUp(r *rand.Rand) {
-	n.some(r)
+// failSync is a sync that fails.
+func (n *fileNode) failSync(r *rand.Rand) {
+	n.writeBackSome(r)
 	for p, dirty := range n.dirty {
-		n.given[p] = n.given[p] || dirty
+		n.dropped[p] = n.dropped[p] || dirty
 		n.dirty[p] = false
 	}
 }
 
-// forget lets pages that were given up fall out of the cache.
-func (n *fileNode) forget(r *rand.Rand) {
-	for p, given := range n.given {
+// evictSome lets pages that were given up fall out of the cache.
+func (n *fileNode) evictSome(r *rand.Rand) {
+	for p, given := range n.dropped {
 		if given && r.IntN(2) == 0 {
 			n.reread(p)
 		}
 	}
 }
 
-// drop lets all of them fall out.
-func (n *fileNode) drop() {
-	for p, given := range n.given {
+// evictDropped lets all of them fall out.
+func (n *fileNode) evictDropped() {
+	for p, given := range n.dropped {
 		if given {
 			n.reread(p)
 		}
@@ -162,7 +162,7 @@ func (n *fileNode) reread(p int) {
 	if at := p * pageSize; at < len(n.data) {
 		copy(n.data[at:], n.stored(p))
 	}
-	n.given[p] = false
+	n.dropped[p] = false
 }
 
 // crash loses some of what is not on the medium.
@@ -179,7 +179,7 @@ func (n *fileNode) crash(r *rand.Rand, keep float64) {
 	if n.resized && r.Float64() < keep {
 		n.diskSize = int64(len(n.data))
 	}
-	n.lose()
+	n.resetToMedium()
 }
 
 // tear mixes a new page into an old one.
@@ -199,13 +199,13 @@ func tear(r *rand.Rand, old, page []byte) {
 	}
 }
 
-// lose leaves what is on the medium.
-func (n *fileNode) lose() {
+// resetToMedium leaves what is on the medium.
+func (n *fileNode) resetToMedium() {
 	n.disk = grown(n.disk, int(n.diskSize))
 	clear(n.disk[n.diskSize:])
 	n.data = slices.Clone(n.disk[:n.diskSize])
 	p := pages(n.diskSize)
-	n.dirty, n.given = make([]bool, p), make([]bool, p)
+	n.dirty, n.dropped = make([]bool, p), make([]bool, p)
 	n.blocks = grown(n.blocks, p)[:p]
 	for i := range n.blocks {
 		n.blocks[i] = n.blocks[i] || !allZero(n.page(i))
@@ -217,11 +217,11 @@ func allZero(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
 
 // diskFile is an open file of a Disk.
 type diskFile struct {
-	disk *Disk
-	node *node
-	path string
-	life int
-	shut bool
+	disk       *Disk
+	node       *node
+	path       string
+	generation int
+	closed     bool
 }
 
 // do runs a changing operation and writes something back now and then.
@@ -232,7 +232,7 @@ func (f *diskFile) do(op string, change func(dying bool) error) error {
 		}
 		err := change(dying)
 		if d := f.disk; d.eager > 0 && d.random.Float64() < d.eager {
-			f.node.some(d.random)
+			f.node.writeBackSome(d.random)
 		}
 		return err
 	})
@@ -240,28 +240,28 @@ func (f *diskFile) do(op string, change func(dying bool) error) error {
 
 func (f *diskFile) alive() error {
 	switch {
-	case f.life != f.disk.life || f.disk.down:
+	case f.generation != f.disk.generation || f.disk.down:
 		return ErrDown
-	case f.shut:
+	case f.closed:
 		return syscall.EBADF
 	}
 	return nil
 }
 
-// look runs an operation that changes nothing.
-func (f *diskFile) look(op string, see func() error) error {
+// readOp runs an operation that changes nothing.
+func (f *diskFile) readOp(op string, see func() error) error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	err := f.alive()
 	if err == nil {
 		err = see()
 	}
-	return fail(op, f.path, err)
+	return pathError(op, f.path, err)
 }
 
 func (f *diskFile) ReadAt(b []byte, off int64) (n int, err error) {
 	eof := false
-	err = f.look("read", func() error {
+	err = f.readOp("read", func() error {
 		if off < int64(len(f.node.data)) {
 			n = copy(b, f.node.data[off:])
 		}
@@ -284,7 +284,7 @@ func (f *diskFile) WriteAt(b []byte, off int64) (n int, err error) {
 
 func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 	n, d := f.node, f.disk
-	fits := d.room(n, off, int64(len(b)))
+	fits := d.spaceFor(n, off, int64(len(b)))
 	full := fits < int64(len(b))
 	if full || dying {
 		fits = d.random.Int64N(fits + 1)
@@ -298,9 +298,9 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 				return 0, err
 			}
 		}
-		d.take(n, off, fits)
+		d.allocate(n, off, fits)
 		copy(n.data[off:off+fits], b)
-		n.touch(off, fits)
+		n.markDirty(off, fits)
 		n.modified = time.Now()
 	}
 	if full {
@@ -309,8 +309,8 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 	return int(fits), nil
 }
 
-// room returns how much of a write there is space for.
-func (d *Disk) room(n *node, off, count int64) int64 {
+// spaceFor returns how much of a write there is space for.
+func (d *Disk) spaceFor(n *node, off, count int64) int64 {
 	left := d.limit - d.used
 	for p := off / pageSize; p*pageSize < off+count; p++ {
 		if int(p) < len(n.blocks) && n.blocks[p] {
@@ -323,8 +323,8 @@ func (d *Disk) room(n *node, off, count int64) int64 {
 	return count
 }
 
-// take gives the pages of a range their space.
-func (d *Disk) take(n *node, off, count int64) {
+// allocate gives the pages of a range their space.
+func (d *Disk) allocate(n *node, off, count int64) {
 	for p := off / pageSize; p*pageSize < off+count; p++ {
 		if !n.blocks[p] {
 			n.blocks[p] = true
@@ -335,17 +335,17 @@ func (d *Disk) take(n *node, off, count int64) {
 
 func (f *diskFile) Truncate(size int64) error {
 	return f.do("truncate", func(dying bool) error {
-		if f.disk.half(dying) {
+		if f.disk.skipsOp(dying) {
 			return nil
 		}
 		f.node.modified = time.Now()
-		f.disk.give(f.node, size, int64(len(f.node.data)))
+		f.disk.deallocate(f.node, size, int64(len(f.node.data)))
 		return f.node.resize(size)
 	})
 }
 
-// give frees the space of the whole pages between two bytes.
-func (d *Disk) give(n *node, from, to int64) {
+// deallocate frees the space of the whole pages between two bytes.
+func (d *Disk) deallocate(n *node, from, to int64) {
 	for p := pages(from); int64(p+1)*pageSize <= to || p < len(n.blocks) && to >= int64(len(n.data)); p++ {
 		if n.blocks[p] {
 			n.blocks[p] = false
@@ -365,8 +365,8 @@ func (f *diskFile) PunchHole(off, count int64) error {
 			return nil
 		}
 		clear(n.data[off:end])
-		n.touch(off, end-off)
-		f.disk.give(n, off, end)
+		n.markDirty(off, end-off)
+		f.disk.deallocate(n, off, end)
 		n.modified = time.Now()
 		return nil
 	})
@@ -375,7 +375,7 @@ func (f *diskFile) PunchHole(off, count int64) error {
 func (f *diskFile) Sync() error {
 	return f.do("sync", func(dying bool) error {
 		if dying {
-			f.node.some(f.disk.random)
+			f.node.writeBackSome(f.disk.random)
 			return nil
 		}
 		f.node.sync()
@@ -383,24 +383,24 @@ func (f *diskFile) Sync() error {
 	})
 }
 
-// giveUp is what Inject calls when it has a Sync fail.
-func (f *diskFile) giveUp() {
+// failSync is what Inject calls when it has a Sync fail.
+func (f *diskFile) failSync() {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	f.node.giveUp(f.disk.random)
+	f.node.failSync(f.disk.random)
 }
 
 func (f *diskFile) DropCache() error {
-	return f.look("fadvise", func() error { f.node.drop(); return nil })
+	return f.readOp("fadvise", func() error { f.node.evictDropped(); return nil })
 }
 
 func (f *diskFile) Size() (size int64, err error) {
-	err = f.look("stat", func() error { size = int64(len(f.node.data)); return nil })
+	err = f.readOp("stat", func() error { size = int64(len(f.node.data)); return nil })
 	return size, err
 }
 
 func (f *diskFile) Lock() error {
-	return f.look("lock", func() error {
+	return f.readOp("lock", func() error {
 		if by := f.node.lockedBy; by != nil && by != f {
 			return fmt.Errorf("%s: %w", f.path, vfs.ErrLocked)
 		}
@@ -412,10 +412,10 @@ func (f *diskFile) Lock() error {
 func (f *diskFile) Close() error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	if f.shut {
-		return fail("close", f.path, syscall.EBADF)
+	if f.closed {
+		return pathError("close", f.path, syscall.EBADF)
 	}
-	f.shut = true
+	f.closed = true
 	if f.node.lockedBy == f {
 		f.node.lockedBy = nil
 	}
@@ -424,7 +424,7 @@ func (f *diskFile) Close() error {
 
 // Map returns a view of the cache itself, so that writes show in it at once.
 func (f *diskFile) Map(n int64) (m vfs.Mapping, err error) {
-	err = f.look("mmap", func() error {
+	err = f.readOp("mmap", func() error {
 		if n <= 0 || n > int64(len(f.node.data)) {
 			return syscall.EINVAL
 		}
@@ -463,7 +463,7 @@ func (m *diskMapping) Unmap() error {
 	d := m.file.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if m.file.life == d.life {
+	if m.file.generation == d.generation {
 		m.file.node.mapped--
 	}
 	m.view = nil

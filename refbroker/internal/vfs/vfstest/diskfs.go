@@ -17,15 +17,15 @@ func (d *Disk) Create(path string) (vfs.File, error) {
 		return f, nil
 	}
 	err := d.do("create", path, func(dying bool) error {
-		k, err := d.place(path)
+		k, err := d.entryOf(path)
 		if err != nil {
 			return err
 		}
 		if n := k.dir.names[k.name]; n != nil {
 			return syscall.EISDIR
 		}
-		if !d.half(dying) {
-			d.set(change{[]key{k}, []*node{{fileNode: fileNode{modified: time.Now()}}}})
+		if !d.skipsOp(dying) {
+			d.set(nameChange{[]dirEntry{k}, []*node{{fileNode: fileNode{modified: time.Now()}}}})
 		}
 		return nil
 	})
@@ -37,31 +37,31 @@ func (d *Disk) Create(path string) (vfs.File, error) {
 
 // Open opens an existing file.
 func (d *Disk) Open(path string) (vfs.File, error) {
-	n, err := d.look("open", path)
+	n, err := d.lookup("open", path)
 	if err != nil {
 		return nil, err
 	}
-	if n.folder() {
-		return nil, fail("open", path, syscall.EISDIR)
+	if n.isDir() {
+		return nil, pathError("open", path, syscall.EISDIR)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &diskFile{disk: d, node: n, path: path, life: d.life}, nil
+	return &diskFile{disk: d, node: n, path: path, generation: d.generation}, nil
 }
 
-func (d *Disk) look(op, path string) (*node, error) {
+func (d *Disk) lookup(op, path string) (*node, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.down {
-		return nil, fail(op, path, ErrDown)
+		return nil, pathError(op, path, ErrDown)
 	}
 	n, err := d.find(path)
-	return n, fail(op, path, err)
+	return n, pathError(op, path, err)
 }
 
 // MkdirAll makes a folder and those above it.
 func (d *Disk) MkdirAll(path string) error {
-	if n, err := d.look("mkdir", path); err == nil && n.folder() {
+	if n, err := d.lookup("mkdir", path); err == nil && n.isDir() {
 		return nil
 	}
 	if up := filepath.Dir(filepath.Clean("/" + path)); up != "/" {
@@ -70,18 +70,18 @@ func (d *Disk) MkdirAll(path string) error {
 		}
 	}
 	return d.do("mkdir", path, func(dying bool) error {
-		k, err := d.place(path)
+		k, err := d.entryOf(path)
 		if err != nil {
 			return err
 		}
 		if n := k.dir.names[k.name]; n != nil {
-			if n.folder() {
+			if n.isDir() {
 				return nil
 			}
 			return syscall.ENOTDIR
 		}
-		if !d.half(dying) {
-			d.set(change{[]key{k}, []*node{newFolder()}})
+		if !d.skipsOp(dying) {
+			d.set(nameChange{[]dirEntry{k}, []*node{newDir()}})
 		}
 		return nil
 	})
@@ -89,12 +89,12 @@ func (d *Disk) MkdirAll(path string) error {
 
 // ReadDir lists a folder, sorted by name.
 func (d *Disk) ReadDir(path string) ([]fs.DirEntry, error) {
-	n, err := d.look("readdir", path)
+	n, err := d.lookup("readdir", path)
 	if err != nil {
 		return nil, err
 	}
-	if !n.folder() {
-		return nil, fail("readdir", path, syscall.ENOTDIR)
+	if !n.isDir() {
+		return nil, pathError("readdir", path, syscall.ENOTDIR)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -107,7 +107,7 @@ func (d *Disk) ReadDir(path string) ([]fs.DirEntry, error) {
 
 // Stat describes a file.
 func (d *Disk) Stat(path string) (fs.FileInfo, error) {
-	n, err := d.look("stat", path)
+	n, err := d.lookup("stat", path)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (d *Disk) Stat(path string) (fs.FileInfo, error) {
 // Rename moves a file over another one, atomically.
 func (d *Disk) Rename(from, to string) error {
 	return d.do("rename", to, func(dying bool) error {
-		k, err := d.place(from)
+		k, err := d.entryOf(from)
 		if err != nil {
 			return err
 		}
@@ -127,7 +127,7 @@ func (d *Disk) Rename(from, to string) error {
 		if n == nil {
 			return fs.ErrNotExist
 		}
-		over, err := d.place(to)
+		over, err := d.entryOf(to)
 		if err != nil {
 			return err
 		}
@@ -135,27 +135,27 @@ func (d *Disk) Rename(from, to string) error {
 		switch {
 		case old == n:
 			return nil
-		case old != nil && old.folder():
+		case old != nil && old.isDir():
 			return syscall.EISDIR
-		case d.half(dying):
+		case d.skipsOp(dying):
 			return nil
 		}
 		d.free(old)
-		d.set(change{[]key{k, over}, []*node{nil, n}})
+		d.set(nameChange{[]dirEntry{k, over}, []*node{nil, n}})
 		return nil
 	})
 }
 
 func (d *Disk) free(n *node) {
 	if n != nil {
-		d.used -= n.taken()
+		d.used -= n.usedBytes()
 	}
 }
 
 // Remove deletes a file or an empty folder.
 func (d *Disk) Remove(path string) error {
 	return d.do("remove", path, func(dying bool) error {
-		k, err := d.place(path)
+		k, err := d.entryOf(path)
 		if err != nil {
 			return err
 		}
@@ -163,13 +163,13 @@ func (d *Disk) Remove(path string) error {
 		switch {
 		case n == nil:
 			return fs.ErrNotExist
-		case n.folder() && len(n.names) > 0:
+		case n.isDir() && len(n.names) > 0:
 			return syscall.ENOTEMPTY
-		case d.half(dying):
+		case d.skipsOp(dying):
 			return nil
 		}
 		d.free(n)
-		d.set(change{[]key{k}, []*node{nil}})
+		d.set(nameChange{[]dirEntry{k}, []*node{nil}})
 		return nil
 	})
 }
@@ -181,11 +181,11 @@ func (d *Disk) SyncDir(path string) error {
 		if err != nil {
 			return err
 		}
-		if !n.folder() {
+		if !n.isDir() {
 			return syscall.ENOTDIR
 		}
-		if !d.half(dying) {
-			d.settleFolder(n)
+		if !d.skipsOp(dying) {
+			d.persistDir(n)
 		}
 		return nil
 	})
@@ -193,7 +193,7 @@ func (d *Disk) SyncDir(path string) error {
 
 // Usage reports the space of the disk.
 func (d *Disk) Usage(path string) (vfs.Usage, error) {
-	if _, err := d.look("statfs", path); err != nil {
+	if _, err := d.lookup("statfs", path); err != nil {
 		return vfs.Usage{}, err
 	}
 	d.mu.Lock()
@@ -202,7 +202,7 @@ func (d *Disk) Usage(path string) (vfs.Usage, error) {
 }
 
 func (n *node) info(name string) fs.FileInfo {
-	if n.folder() {
+	if n.isDir() {
 		return diskInfo{name: name, mode: fs.ModeDir | 0o755}
 	}
 	return diskInfo{name, 0o644, int64(len(n.data)), n.modified}

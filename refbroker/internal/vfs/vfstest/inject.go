@@ -69,7 +69,7 @@ type faultyFS struct {
 	fail func(Op, string) error
 }
 
-func (f *faultyFS) ask(op Op, path string) error {
+func (f *faultyFS) check(op Op, path string) error {
 	if err := f.fail(op, path); err != nil {
 		return &fs.PathError{Op: op.String(), Path: path, Err: err}
 	}
@@ -81,14 +81,14 @@ func (f *faultyFS) Create(path string) (vfs.File, error) {
 	if _, err := f.FS.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		op = OpCreate
 	}
-	if err := f.ask(op, path); err != nil {
+	if err := f.check(op, path); err != nil {
 		return nil, err
 	}
 	return f.wrap(path)(f.FS.Create(path))
 }
 
 func (f *faultyFS) Open(path string) (vfs.File, error) {
-	if err := f.ask(OpOpen, path); err != nil {
+	if err := f.check(OpOpen, path); err != nil {
 		return nil, err
 	}
 	return f.wrap(path)(f.FS.Open(path))
@@ -104,42 +104,42 @@ func (f *faultyFS) wrap(path string) func(vfs.File, error) (vfs.File, error) {
 }
 
 func (f *faultyFS) MkdirAll(path string) error {
-	if err := f.ask(OpMkdir, path); err != nil {
+	if err := f.check(OpMkdir, path); err != nil {
 		return err
 	}
 	return f.FS.MkdirAll(path)
 }
 
 func (f *faultyFS) ReadDir(path string) ([]fs.DirEntry, error) {
-	if err := f.ask(OpReadDir, path); err != nil {
+	if err := f.check(OpReadDir, path); err != nil {
 		return nil, err
 	}
 	return f.FS.ReadDir(path)
 }
 
 func (f *faultyFS) Stat(path string) (fs.FileInfo, error) {
-	if err := f.ask(OpStat, path); err != nil {
+	if err := f.check(OpStat, path); err != nil {
 		return nil, err
 	}
 	return f.FS.Stat(path)
 }
 
 func (f *faultyFS) Rename(from, to string) error {
-	if err := f.ask(OpRename, to); err != nil {
+	if err := f.check(OpRename, to); err != nil {
 		return err
 	}
 	return f.FS.Rename(from, to)
 }
 
 func (f *faultyFS) Remove(path string) error {
-	if err := f.ask(OpRemove, path); err != nil {
+	if err := f.check(OpRemove, path); err != nil {
 		return err
 	}
 	return f.FS.Remove(path)
 }
 
 func (f *faultyFS) SyncDir(path string) error {
-	if err := f.ask(OpSyncDir, path); err != nil {
+	if err := f.check(OpSyncDir, path); err != nil {
 		return err
 	}
 	return f.FS.SyncDir(path)
@@ -152,14 +152,14 @@ type faultyFile struct {
 }
 
 func (f *faultyFile) ReadAt(b []byte, off int64) (int, error) {
-	if err := f.fs.ask(OpRead, f.path); err != nil {
+	if err := f.fs.check(OpRead, f.path); err != nil {
 		return 0, err
 	}
 	return f.File.ReadAt(b, off)
 }
 
 func (f *faultyFile) WriteAt(b []byte, off int64) (int, error) {
-	err := f.fs.ask(OpWrite, f.path)
+	err := f.fs.check(OpWrite, f.path)
 	if err == nil {
 		return f.File.WriteAt(b, off)
 	}
@@ -173,30 +173,30 @@ func (f *faultyFile) WriteAt(b []byte, off int64) (int, error) {
 }
 
 func (f *faultyFile) Truncate(size int64) error {
-	if err := f.fs.ask(OpTruncate, f.path); err != nil {
+	if err := f.fs.check(OpTruncate, f.path); err != nil {
 		return err
 	}
 	return f.File.Truncate(size)
 }
 
 func (f *faultyFile) PunchHole(off, n int64) error {
-	if err := f.fs.ask(OpTruncate, f.path); err != nil {
+	if err := f.fs.check(OpTruncate, f.path); err != nil {
 		return err
 	}
 	return f.File.PunchHole(off, n)
 }
 
 func (f *faultyFile) Size() (int64, error) {
-	if err := f.fs.ask(OpStat, f.path); err != nil {
+	if err := f.fs.check(OpStat, f.path); err != nil {
 		return 0, err
 	}
 	return f.File.Size()
 }
 
 func (f *faultyFile) Sync() error {
-	if err := f.fs.ask(OpSync, f.path); err != nil {
+	if err := f.fs.check(OpSync, f.path); err != nil {
 		if disk, ok := f.File.(*diskFile); ok {
-			disk.giveUp()
+			disk.failSync()
 		}
 		return err
 	}
@@ -204,14 +204,14 @@ func (f *faultyFile) Sync() error {
 }
 
 func (f *faultyFile) Map(n int64) (vfs.Mapping, error) {
-	if err := f.fs.ask(OpMap, f.path); err != nil {
+	if err := f.fs.check(OpMap, f.path); err != nil {
 		return nil, err
 	}
 	return f.File.Map(n)
 }
 
 func (f *faultyFile) Lock() error {
-	if err := f.fs.ask(OpLock, f.path); err != nil {
+	if err := f.fs.check(OpLock, f.path); err != nil {
 		return err
 	}
 	return f.File.Lock()
