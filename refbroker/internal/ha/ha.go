@@ -49,10 +49,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math"
 	"net"
+	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/task"
@@ -270,4 +274,297 @@ func (n *Node) Epochs() []Epoch {
 		n.log.Warn("epochs of which the log has nothing any more stay in their file", "err", err)
 	}
 	return n.epochs.list(n.st.MaxPhysical())
+}
+
+// Log is what replication needs of a broker's store; *store.Store has it. A position in
+// the log is the number of bytes before it since the log was begun, and is the same on
+// all replicas.
+type Log interface {
+	// MinPhysical returns where the log begins, now that older files have expired.
+	MinPhysical() int64
+	// MaxPhysical returns where the log ends.
+	MaxPhysical() int64
+	// View returns bytes of one file, at most most, from an offset on. There are none if
+	// the log ends there or begins later.
+	View(offset int64, limit int) store.View
+	// OnGrowth has f called whenever the log has grown; nil ends that. f must be quick.
+	OnGrowth(f func())
+
+	// BecomeMaster lets the store take messages. First it brings the whole log into the queues
+	// and calls begin with the end of the log. If begin fails, the store still follows.
+	BecomeMaster(ctx context.Context, begin func(end int64) error) error
+	// BecomeSlave ends that: from then on the log takes only what Replicate brings.
+	BecomeSlave() error
+	// Replicate appends bytes of the master's log, which may end within a record. If at is
+	// not the end of this log, the error is store.ErrNotNext.
+	Replicate(at int64, b []byte) error
+	// Truncate cuts off what follows end, and keeps it aside.
+	Truncate(end int64) error
+
+	// FatalError returns why the log takes nothing more until it is opened again, or nil.
+	FatalError() error
+
+	// SetConfirmOffset lets consumers see the log up to end, or all of it with store.Everything.
+	SetConfirmOffset(end int64)
+	// ConfirmOffset returns the end of what consumers may see.
+	ConfirmOffset() int64
+
+	// StoppedCleanly reports whether the store was opened after a clean stop. Otherwise the
+	// log may lack records that slaves have.
+	StoppedCleanly() bool
+	// LogFileSize returns the size of the files of the log, in bytes, which all replicas
+	// have to share.
+	LogFileSize() int64
+	// Root returns the folder of the store.
+	Root() string
+}
+
+// Listen opens the port for slaves at addr, "host:port", and returns its address. Port 0
+// is any free port. While the node is not master, it closes the connections of slaves.
+func (n *Node) Listen(addr string) (netip.AddrPort, error) {
+	n.roleMu.Lock()
+	defer n.roleMu.Unlock()
+	if n.closed {
+		return netip.AddrPort{}, ErrClosed
+	}
+	listener, err := vnet.OrTCP(n.opt.Network).Listen(addr)
+	if err != nil {
+		return netip.AddrPort{}, fmt.Errorf("listen for slaves: %w", err)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.listener != nil {
+		listener.Close()
+		return netip.AddrPort{}, fmt.Errorf("the port for slaves is already open at %s", n.listener.Addr())
+	}
+	n.listener = listener
+	n.wg.Go(func() { n.accept(listener) })
+	return listener.Addr().(*net.TCPAddr).AddrPort(), nil
+}
+
+// checkEpoch checks whether a role with this epoch may begin.
+func (n *Node) checkEpoch(epoch int32) error {
+	if n.closed {
+		return ErrClosed
+	}
+	if !n.opt.AutoSwitch {
+		return nil
+	}
+	n.id.Store(n.opt.ID())
+	if last := max(n.epochs.last().Epoch, n.epoch); epoch < last {
+		return fmt.Errorf("%w: %d after %d", ErrStaleEpoch, epoch, last)
+	}
+	return nil
+}
+
+// BecomeMaster makes the broker the master. It disconnects from the old master, and cuts off an
+// incomplete record at the end of the log. When it returns, all messages of the log are in
+// their queues, and the store accepts new ones. epoch comes from the controller, and is 0
+// with classic HA. If it is lower than the last one in the log, the error is ErrStaleEpoch. Lead
+// may be called again on a master, with a higher epoch. With auto-switch, call
+// SetSyncStateSet before Lead.
+func (n *Node) BecomeMaster(epoch int32) error {
+	n.roleMu.Lock()
+	defer n.roleMu.Unlock()
+	if err := n.checkEpoch(epoch); err != nil {
+		return fmt.Errorf("become master: %w", err)
+	}
+	n.stopFollower()
+	n.acks.setOpen(true) // before the first message
+	err := n.st.BecomeMaster(n.ctx, func(end int64) error {
+		if n.epochs == nil {
+			return nil
+		}
+		return n.epochs.begin(epoch, n.st.MinPhysical(), end)
+	})
+	if err != nil {
+		n.acks.setOpen(n.isMaster.Load())
+		return fmt.Errorf("become master: %w", err)
+	}
+	n.epoch = epoch
+	if n.isMaster.Load() {
+		return nil
+	}
+	n.mu.Lock()
+	clear(n.seenSlaves)
+	n.mu.Unlock()
+	n.isMaster.Store(true)
+	n.updateConfirmOffset()
+	if n.opt.AutoSwitch && n.opt.AlterSyncStateSet != nil {
+		n.startSetLoop()
+	}
+	n.log.Info("this broker is the master", "epoch", epoch, "end", n.st.MaxPhysical())
+	return nil
+}
+
+// startSetLoop starts runSetLoop on another goroutine. That goroutine first waits for the runSetLoop
+// of an earlier term, which may still be waiting for the controller.
+func (n *Node) startSetLoop() {
+	before, stop, done := n.setDone, make(chan struct{}), make(chan struct{})
+	n.setStop, n.setDone = stop, done
+	go func() {
+		defer close(done)
+		if before != nil {
+			<-before
+		}
+		n.runSetLoop(stop)
+	}()
+}
+
+// BecomeSlave makes the broker a slave: the store then accepts messages only from the master.
+// master is the master's HA address, "host:port"; if it is "", the slave waits for
+// SetMaster. If epoch is lower than the last one in the log, the error is ErrStaleEpoch.
+func (n *Node) BecomeSlave(epoch int32, master string) error {
+	n.roleMu.Lock()
+	defer n.roleMu.Unlock()
+	if err := n.checkEpoch(epoch); err != nil {
+		return fmt.Errorf("become slave: %w", err)
+	}
+	if n.currentFollower() != nil && epoch == n.epoch {
+		n.SetMaster(master)
+		return nil
+	}
+	n.stopFollower()
+	n.stopMaster()
+	if err := n.st.BecomeSlave(); err != nil {
+		return fmt.Errorf("become slave: %w", err)
+	}
+	n.epoch = epoch
+	f := n.startFollower(master)
+	n.mu.Lock()
+	n.follower = f
+	n.endAfterCrash = math.MaxInt64 // the master sends again what was lost
+	n.mu.Unlock()
+	n.log.Info("this broker is a slave", "epoch", epoch, "master", master, "end", n.st.MaxPhysical())
+	return nil
+}
+
+func (n *Node) currentFollower() *follower {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.follower
+}
+
+func (n *Node) stopFollower() {
+	if f := n.currentFollower(); f != nil {
+		f.close()
+		n.mu.Lock()
+		n.follower = nil
+		n.mu.Unlock()
+	}
+}
+
+// stopMaster closes the connections of all slaves, and ends the wait of all messages that
+// wait for them.
+func (n *Node) stopMaster() {
+	if !n.isMaster.Swap(false) {
+		return
+	}
+	if n.setStop != nil {
+		close(n.setStop)
+		n.setStop = nil
+	}
+	if n.opt.AutoSwitch { // the confirmed offset stays until a master sends a new one
+		n.confirmMu.Lock()
+		n.st.SetConfirmOffset(n.st.ConfirmOffset())
+		n.confirmMu.Unlock()
+	}
+	n.closeLinks()
+	n.acks.setOpen(false)
+}
+
+func (n *Node) closeLinks() {
+	n.mu.Lock()
+	links := slices.Collect(maps.Keys(n.conns))
+	n.mu.Unlock()
+	for _, l := range links {
+		l.close()
+	}
+}
+
+// SetMaster tells a slave the master's HA address, which comes from the name server. It
+// does nothing if the address is the current one or "".
+func (n *Node) SetMaster(address string) {
+	if f := n.currentFollower(); f != nil {
+		f.setMaster(address)
+	}
+}
+
+// Close ends the role of the node and closes all connections.
+func (n *Node) Close() error {
+	n.stop()
+	n.roleMu.Lock()
+	defer n.roleMu.Unlock()
+	if n.closed {
+		return nil
+	}
+	n.closed = true
+	n.st.OnGrowth(nil)
+	n.stopFollower()
+	n.stopMaster()
+	n.mu.Lock()
+	listener := n.listener
+	n.mu.Unlock()
+	var err error
+	if listener != nil {
+		err = listener.Close()
+	}
+	n.closeLinks()
+	n.wg.Wait()
+	if n.setDone != nil {
+		<-n.setDone
+	}
+	return err
+}
+
+// handshakeResponse returns the answer to the handshake of an auto-switch slave, which describes this
+// log.
+//
+// A crash may cost a master the end of its log, which slaves still have, and it then
+// writes other records in that place. So when a slave connects for the first time after
+// the crash, the answer names the end that the log had right after it, and the slave
+// truncates its own log to that. Java starts the master's epoch again instead, which makes
+// slaves copy the whole epoch once more.
+func (n *Node) handshakeResponse(id int64) *handshakeResponse {
+	epochs := n.Epochs()
+	w := &handshakeResponse{end: n.st.MaxPhysical(), last: n.epochs.last().Epoch, epochs: epochs}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.seenSlaves[id] || w.end <= n.endAfterCrash {
+		return w
+	}
+	w.end = n.endAfterCrash
+	w.epochs = slices.DeleteFunc(w.epochs, func(e Epoch) bool { return e.Start > w.end })
+	if k := len(w.epochs); k > 0 {
+		w.last = w.epochs[k-1].Epoch
+	}
+	return w
+}
+
+// logRepeatInterval is the time in which the same complaint is logged once.
+const logRepeatInterval = time.Minute
+
+// maxLogLimiterKeys is how many are remembered.
+const maxLogLimiterKeys = 256
+
+// logLimiter remembers what was logged about the other side of a connection, which may
+// come back with the same mistake every few milliseconds.
+type logLimiter struct {
+	mu     sync.Mutex
+	logged map[string]time.Time
+}
+
+// allow reports whether a complaint was not logged lately. Then it counts as logged now.
+func (c *logLimiter) allow(text string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	if now.Sub(c.logged[text]) < logRepeatInterval {
+		return false
+	}
+	if c.logged == nil || len(c.logged) >= maxLogLimiterKeys {
+		c.logged = map[string]time.Time{}
+	}
+	c.logged[text] = now
+	return true
 }

@@ -3,6 +3,7 @@ package ha
 import (
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"net"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/task"
 )
 
@@ -406,4 +408,137 @@ func (n *Node) ackedByAll(links []*link) int64 {
 		covered = min(covered, ack)
 	}
 	return covered
+}
+
+// ackWaiters are the messages that wait until replicas have them. They are Java's
+// GroupTransferService, but without polling: a slave's report acknowledges the messages
+// that it covers.
+type ackWaiters struct {
+	n    *Node
+	open atomic.Bool
+	list store.Waiters
+}
+
+// await is Node.Await.
+func (a *ackWaiters) await(end int64, acks int, w store.Waiter) {
+	if acks == 0 || acks == 1 || acks == AllAcks && !a.n.opt.AutoSwitch {
+		w.Stored(store.PutOK)
+		return
+	}
+	a.list.Add(end, acks, ms(a.n.cfg().SlaveTimeout), w, func() (store.Status, bool) {
+		if !a.open.Load() {
+			return store.FlushSlaveTimeout, true
+		}
+		return store.PutOK, a.n.ackedOffset(acks) >= end
+	})
+}
+
+// completeAcked acknowledges the messages that enough replicas have by now.
+func (a *ackWaiters) completeAcked() {
+	acks, covered := 0, int64(0)
+	a.list.Complete(store.PutOK, func(w *store.WaitEntry) bool {
+		if w.Acks != acks {
+			acks, covered = w.Acks, a.n.ackedOffset(w.Acks)
+		}
+		return w.End <= covered
+	})
+}
+
+// setOpen opens the list when this node becomes master. When it is no longer master, set
+// closes the list and ends the wait of all messages in it.
+func (a *ackWaiters) setOpen(open bool) {
+	a.open.Store(open)
+	if !open {
+		a.list.Complete(store.FlushSlaveTimeout, store.AllWaiters)
+	}
+}
+
+// reportReader reads the reports of a slave.
+type reportReader struct {
+	l        *link
+	buf      [4096]byte
+	from, to int
+	begun    bool // the first report was taken
+	deadline time.Time
+}
+
+// fill waits for more bytes.
+func (r *reportReader) fill() error {
+	now := time.Now()
+	limit := ms(r.l.n.cfg().HaHousekeepingInterval)
+	if r.deadline.Sub(now) < limit {
+		r.deadline = now.Add(limit + time.Second)
+		if err := r.l.conn.SetReadDeadline(r.deadline); err != nil {
+			return err
+		}
+	}
+	copy(r.buf[:], r.buf[r.from:r.to])
+	r.from, r.to = 0, r.to-r.from
+	n, err := r.l.conn.Read(r.buf[r.to:])
+	r.to += n
+	switch {
+	case n > 0:
+		return nil
+	case errors.Is(err, io.EOF):
+		return errors.New("the slave closed the connection")
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return fmt.Errorf("the slave was silent for %s", limit)
+	}
+	return err
+}
+
+// bytes returns the next n bytes.
+func (r *reportReader) bytes(n int) ([]byte, error) {
+	for r.to-r.from < n {
+		if err := r.fill(); err != nil {
+			return nil, err
+		}
+	}
+	b := r.buf[r.from : r.from+n]
+	r.from += n
+	return b, nil
+}
+
+// next returns the newest report that has arrived. But its first call returns the first
+// report, which shows whether the peer is a slave at all.
+func (r *reportReader) next() (int64, error) {
+	for {
+		ack, found, err := r.parse()
+		r.begun = r.begun || found
+		if found || err != nil {
+			return ack, err
+		}
+		if err := r.fill(); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// parse reads all complete reports in the buffer. It skips further handshakes, which a
+// Java slave sends while it waits for the answer to the first.
+func (r *reportReader) parse() (ack int64, found bool, err error) {
+	size := reportSize
+	if r.l.n.opt.AutoSwitch {
+		size = slaveReport
+	}
+	for r.to-r.from >= size && (r.begun || !found) {
+		b := r.buf[r.from:r.to]
+		if !r.l.n.opt.AutoSwitch {
+			ack, found = int64(be.Uint64(b)), true
+			r.from += size
+			continue
+		}
+		switch state := be.Uint32(b); {
+		case state == stateTransfer:
+			ack, found = int64(be.Uint64(b[4:])), true
+			r.from += size
+		case state == stateHandshake && len(b) < slaveHandshake:
+			return ack, found, nil
+		case state == stateHandshake:
+			r.from += slaveHandshake
+		default:
+			return 0, false, fmt.Errorf("%w: state %d", errProtocol, state)
+		}
+	}
+	return ack, found, nil
 }

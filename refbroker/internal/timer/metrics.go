@@ -2,7 +2,6 @@ package timer
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -68,35 +67,6 @@ func (c *Counts) parse(b []byte) (version protocol.DataVersion, table map[string
 	return version, table, nil
 }
 
-// recount makes the counts from the messages that wait, and the wheel anew if a chain is broken.
-func (t *Timer) recount() error {
-	err := t.countWaiting()
-	if errors.Is(err, errBrokenChain) {
-		if err = t.rebuildWheel(); err == nil {
-			err = t.countWaiting()
-		}
-	}
-	return err
-}
-
-func (t *Timer) countWaiting() error {
-	t.counts.clear()
-	var last error
-	t.wheel.each(t.readTime, func(ms int64, s slot) {
-		units, err := t.readChain(ms, s)
-		if err != nil {
-			last = err
-		}
-		for i := range units {
-			var c request
-			if ok, err := t.loadRequest(&units[i], &c); ok && err == nil {
-				t.addCount(&c, units[i].deletes(), 1)
-			}
-		}
-	})
-	return last
-}
-
 func (c *Counts) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,4 +127,17 @@ func escape(b []byte) []byte {
 		}
 	}
 	return out
+}
+
+// Replace replaces the numbers by those in another broker's JSON.
+func (c *Counts) Replace(text []byte) error {
+	version, table, err := c.parse(text)
+	if err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.dirty = c.dirty || version != c.version
+	c.version, c.table = version, table
+	return nil
 }

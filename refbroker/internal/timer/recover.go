@@ -206,16 +206,6 @@ func (r *recovery) placeUnit(pos int64, u unit) error {
 	return nil
 }
 
-// laterThan reports whether the slot at the place of a time already has a unit at pos
-// or after it, be it of that time or of another.
-func (w *wheel) laterThan(ms, pos int64) bool {
-	b := w.raw(ms)
-	if b == nil || be.Uint64(b) == 0 {
-		return false
-	}
-	return decodeSlot(b).last >= pos
-}
-
 // setOffset finds the place in the timer topic: after the message of the last unit,
 // but no further than the checkpoint says, because Java delivers what is due in no
 // order. A damaged log without units tells nothing.
@@ -287,54 +277,6 @@ func (t *Timer) isEnqueued(phys int64) bool {
 	return found
 }
 
-// deliveredBefore reports whether a message was delivered before the start, as
-// far as the index knows.
-func (t *Timer) deliveredBefore(c *request) bool {
-	topic, due := c.realTopic, c.deliverAt
-	if c.roll {
-		topic, due = Topic, c.slot
-	}
-	return due <= t.duplicateHorizon() && t.hasCopy(c, topic, due)
-}
-
-func (t *Timer) duplicateHorizon() int64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.checkDuplicatesUntil
-}
-
-// rolledBefore reports whether a message that is read from the timer topic once
-// more was put back there already.
-func (t *Timer) rolledBefore(c *request) bool {
-	t.mu.Lock()
-	again := c.m.PhysicalOffset < t.rereadBefore
-	t.mu.Unlock()
-	if !again {
-		return false
-	}
-	copied := *c
-	copied.roll = true
-	return t.hasCopy(&copied, Topic, c.m.StoreTimestamp)
-}
-
-// hasCopy reports whether a topic has what delivering c makes, stored from a
-// time on.
-func (t *Timer) hasCopy(c *request, topic string, from int64) bool {
-	if c.uniqKey == "" {
-		return false
-	}
-	const margin = 2000 // the index knows seconds
-	found := false
-	t.opt.Store.QueryKeys(topic, c.uniqKey, 64, from-margin, t.duplicateHorizon()+margin, func(record []byte) {
-		var m protocol.Message
-		if _, err := protocol.DecodeMessage(record, &m); err != nil || m.Topic != topic {
-			return
-		}
-		found = found || c.isDeliveredCopy(&m)
-	})
-	return found
-}
-
 // errMessageGone says that a record of the timer topic is not in the commit log.
 var errMessageGone = errors.New("the message is not in the commit log any more")
 
@@ -354,4 +296,33 @@ func (t *Timer) readMessage(phys int64, size int32, m *protocol.Message) error {
 		return fmt.Errorf("%w: at %d is a message of %s", errMessageGone, phys, m.Topic)
 	}
 	return nil
+}
+
+// recount makes the counts from the messages that wait, and the wheel anew if a chain is broken.
+func (t *Timer) recount() error {
+	err := t.countWaiting()
+	if errors.Is(err, errBrokenChain) {
+		if err = t.rebuildWheel(); err == nil {
+			err = t.countWaiting()
+		}
+	}
+	return err
+}
+
+func (t *Timer) countWaiting() error {
+	t.counts.clear()
+	var last error
+	t.wheel.each(t.readTime, func(ms int64, s slot) {
+		units, err := t.readChain(ms, s)
+		if err != nil {
+			last = err
+		}
+		for i := range units {
+			var c request
+			if ok, err := t.loadRequest(&units[i], &c); ok && err == nil {
+				t.addCount(&c, units[i].deletes(), 1)
+			}
+		}
+	})
+	return last
 }

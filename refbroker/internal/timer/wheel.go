@@ -284,3 +284,13 @@ func (w *wheel) write(changes []dirtyChunk, lock sync.Locker) error {
 	}
 	return nil
 }
+
+// laterThan reports whether the slot at the place of a time already has a unit at pos
+// or after it, be it of that time or of another.
+func (w *wheel) laterThan(ms, pos int64) bool {
+	b := w.raw(ms)
+	if b == nil || be.Uint64(b) == 0 {
+		return false
+	}
+	return decodeSlot(b).last >= pos
+}

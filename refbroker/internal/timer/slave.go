@@ -113,16 +113,3 @@ func (t *Timer) rewind(next int64) error {
 	r := recovery{t: t, from: t.units.writePos}
 	return r.collectEnqueued()
 }
-
-// Replace replaces the numbers by those in another broker's JSON.
-func (c *Counts) Replace(text []byte) error {
-	version, table, err := c.parse(text)
-	if err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.dirty = c.dirty || version != c.version
-	c.version, c.table = version, table
-	return nil
-}
