@@ -163,7 +163,7 @@ var harmless = regexp.MustCompile(strings.Join([]string{
 	"Load default HA Service", "Maybe try to build consume queue repeatedly", "Build batch consume queue repeatedly", "found a illegal magic code 0x0",
 	"Over index file capacity", "is full, trying to create another one", "The commitlog files are deleted, and delete",
 	"cache is not working on BCQ",                                                                            // of any compacted queue: it lacks the file that is written to
-	"files of a compacted queue do not belong together",                                                      // Java left them so, see package compact
+	"files of a compacted queue do not match",                                                                // Java left them so, see package compact
 	"configuration entry ignored", "these settings have no effect", `\b(cost|costs|spent|elapsed|eclipse)\b`, // slow disks and machines
 }, "|"))
 

@@ -14,19 +14,17 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// errInterrupted says that a compaction had to make room for something else.
+// errInterrupted means that a compaction gave way to Truncate, Close or its context.
 var errInterrupted = errors.New("compaction was interrupted")
 
-// errUnreadable says that no message of the files to compact can be read.
+// errUnreadable means that no message in the files to compact is readable.
 var errUnreadable = errors.New("no message can be read")
 
-// Compact leaves out of all files but the last pair the messages that have a newer one with
-// the same KEYS, and those without a body, which delete their key. It does so if there are
-// messages after the queue offset done, what an earlier call returned, or -1. It returns
-// the offset for the next call.
+// Compact rewrites all segments but the last, dropping messages that have a newer one with the same KEYS, and
+// tombstones (messages without a body). It does nothing unless there are messages after done, which is the
+// result of the previous call, or -1.
 //
-// It needs memory for each key among the messages after done, and room on the disk for what
-// stays of the old files.
+// It needs memory for every key after done, and disk space for the surviving messages.
 func (l *Log) Compact(ctx context.Context, done int64) (int64, error) {
 	l.compactMu.Lock()
 	defer l.compactMu.Unlock()
@@ -58,12 +56,12 @@ func (l *Log) Compact(ctx context.Context, done int64) (int64, error) {
 	return last, nil
 }
 
-// key stands for the KEYS of a message. Java uses the same hash.
+// key identifies a message's KEYS, with the same hash as in Java.
 type key [md5.Size]byte
 
 func (r *Record) key() key { return md5.Sum([]byte(keysOf(&r.Message))) }
 
-// newestOffsets returns the queue offset of the newest message with each key, of those after done.
+// newestOffsets returns the queue offset of each key's newest message after done.
 func (l *Log) newestOffsets(ctx context.Context, old []segment, done int64) (map[key]int64, error) {
 	newest := map[key]int64{}
 	err := l.each(ctx, old, done+1, func(r *Record) error {
@@ -73,12 +71,11 @@ func (l *Log) newestOffsets(ctx context.Context, old []segment, done int64) (map
 	return newest, err
 }
 
-// rewrite writes what is still wanted of old segments into new ones, in subfolders. If all
-// keys were deleted it keeps the last message: the first file must not be empty.
+// rewrite copies the surviving messages of old into new segments in the staging directories. If all keys were
+// deleted, it keeps the last message, because the first file must not be empty.
 //
-// A message without a body goes only if it is after done, like all that it deletes then. Such
-// a message before done means that done is of files that were cut or moved away since: what
-// the message deletes may still be there.
+// A tombstone is dropped only if it is after done, together with what it deletes. A tombstone before done means
+// that the files were truncated or moved since done was recorded, so its targets may still exist.
 func (l *Log) rewrite(ctx context.Context, old []segment, done int64, newest map[key]int64) ([]segment, error) {
 	if err := l.files.removeStaged(); err != nil {
 		return nil, err
@@ -107,13 +104,13 @@ func (l *Log) rewrite(ctx context.Context, old []segment, done int64, newest map
 	return w.segments, w.seal()
 }
 
-// At most so many messages and bytes are read at once.
+// Limits of one read.
 const (
 	batchMessages = 16 << 10
 	batchBytes    = 4 << 20
 )
 
-// each calls f for each message of some segments from a queue offset on.
+// each calls f for each message in segments at or after the queue offset from.
 func (l *Log) each(ctx context.Context, segments []segment, from int64, f func(r *Record) error) error {
 	i := sort.Search(len(segments), func(i int) bool { return segments[i].last >= from })
 	for ; i < len(segments); i++ {
@@ -137,24 +134,24 @@ func (l *Log) each(ctx context.Context, segments []segment, from int64, f func(r
 }
 
 const (
-	stagingDir = "new"    // below both folders. Java's "compacting" is not for us: it would write over what we leave there
-	switchFile = "switch" // in the folder of the records
+	stagingDir = "new"    // not Java's "compacting": Java would overwrite what is left there
+	switchFile = "switch" // in the records' directory
 )
 
-// staging returns the folders for new files.
+// staging returns the directories for new files.
 func (f *Dirs) staging() Dirs {
 	to := *f
 	to.Records, to.Units = filepath.Join(f.Records, stagingDir), filepath.Join(f.Units, stagingDir)
 	return to
 }
 
-// removeStaged removes new files that were never put to use.
+// removeStaged removes staged files that were never installed.
 func (f *Dirs) removeStaged() error {
 	to := f.staging()
 	return errors.Join(vfs.RemoveAll(f.FS, to.Records), vfs.RemoveAll(f.FS, to.Units))
 }
 
-// replaceSegments puts new segments, whose files are durable, in the place of all before boundary.
+// replaceSegments installs durable staged segments in place of all before boundary.
 func (l *Log) replaceSegments(kept []segment, boundary int64) error {
 	end := kept[len(kept)-1].base + l.files.RecordsSize
 	if end > boundary {
@@ -169,7 +166,7 @@ func (l *Log) replaceSegments(kept []segment, boundary int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
-		l.fatalErr = fmt.Errorf("files of a compacted queue are half replaced, the next start of the broker does the rest: %w", err)
+		l.fatalErr = fmt.Errorf("files of a compacted queue are partly replaced; the next start will finish that: %w", err)
 		return l.fatalErr
 	}
 	i := slices.IndexFunc(l.segments, func(s segment) bool { return s.base == boundary })
@@ -177,14 +174,14 @@ func (l *Log) replaceSegments(kept []segment, boundary int64) error {
 	return nil
 }
 
-// markSwitch writes the file switch. The new files, whose names end before end, are to take the
-// place of those whose names are before boundary.
+// markSwitch writes the marker: the staged files, with bases below end, replace the files with bases below
+// boundary.
 func (f *Dirs) markSwitch(end, boundary int64) error {
 	return vfs.WriteFile(f.FS, filepath.Join(f.Records, switchFile), fmt.Appendf(nil, "%d %d\n", end, boundary), true)
 }
 
-// finishSwitch does what the file switch says, or the rest of it, and removes the file.
-// Without it, new files are leftovers.
+// finishSwitch carries out or resumes the switch in the marker, and removes the marker. Without a marker it
+// removes any staged files.
 func (f *Dirs) finishSwitch() error {
 	marker := filepath.Join(f.Records, switchFile)
 	text, err := vfs.ReadFile(f.FS, marker)
@@ -198,7 +195,7 @@ func (f *Dirs) finishSwitch() error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", marker, err)
 	}
-	if err := f.FS.SyncDir(f.Records); err != nil { // the file has to outlive what it replaces
+	if err := f.FS.SyncDir(f.Records); err != nil { // the marker must be durable before old files are deleted
 		return err
 	}
 	for _, dir := range []string{f.Units, f.Records} {
@@ -212,7 +209,7 @@ func (f *Dirs) finishSwitch() error {
 	return f.FS.SyncDir(f.Records)
 }
 
-// installStaged removes the files from end to boundary, and moves the new ones up.
+// installStaged removes the files from end to boundary, and moves the staged ones up.
 func (f *Dirs) installStaged(dir string, end, boundary int64) error {
 	entries, err := f.FS.ReadDir(dir)
 	if err != nil {

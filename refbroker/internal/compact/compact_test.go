@@ -209,8 +209,8 @@ func TestAllDeleted(t *testing.T) {
 	}
 }
 
-// TestCompactAfterCut: a mark from before a cut does not bring back what a message deletes.
-func TestCompactAfterCut(t *testing.T) {
+// TestCompactAfterTruncate: a position from before a truncation does not resurrect a deleted key.
+func TestCompactAfterTruncate(t *testing.T) {
 	t.Parallel()
 	l := open(t, vfstest.NewDisk(1, 0))
 	if err := fill(l, 75); err != nil {
@@ -229,7 +229,7 @@ func TestCompactAfterCut(t *testing.T) {
 	holds(t, l)
 }
 
-// TestCompactOnFullDisk: a compaction for which there is no room gives back what it has taken.
+// TestCompactOnFullDisk: a compaction that runs out of space frees what it has written.
 func TestCompactOnFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := vfstest.NewDisk(1, 0)
@@ -245,8 +245,8 @@ func TestCompactOnFullDisk(t *testing.T) {
 	holds(t, l)
 }
 
-// stride is by how much a sweep goes on. With -short, as under the race detector, it leaves most
-// of it out: that is slow, and learns nothing from one goroutine.
+// stride is the step of a sweep. It is larger with -short, as under the race detector, which is slow and gains
+// nothing from one goroutine.
 func stride() int {
 	if testing.Short() {
 		return 25
@@ -254,8 +254,8 @@ func stride() int {
 	return 1
 }
 
-// TestCrashAtEveryOperation ends the same life at its k-th operation on the disk, for every k:
-// what was flushed is there, with the values that it had.
+// TestCrashAtEveryOperation crashes the same run at its k-th disk operation, for every k. Flushed messages
+// survive with their values.
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*vfstest.Disk){"killed": (*vfstest.Disk).Kill, "power cut": (*vfstest.Disk).Crash, "only what was synced": (*vfstest.Disk).CrashHard} {
@@ -264,7 +264,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			for k := int64(0); ; k += int64(stride()) {
 				disk := vfstest.NewDisk(uint64(k), 0.3)
 				disk.DieAfter(k)
-				flushed := life(disk)
+				flushed := runUntilCrash(disk)
 				ended := !disk.Down()
 				end(disk)
 				l := open(t, disk)
@@ -288,9 +288,9 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 }
 
-// life adds messages, compacts twice, and opens the log again, until the disk goes down. It
+// runUntilCrash adds messages, compacts twice, and opens the log again, until the disk goes down. It
 // returns how many messages were durable.
-func life(disk *vfstest.Disk) (flushed int64) {
+func runUntilCrash(disk *vfstest.Disk) (flushed int64) {
 	l, err := Open(small(disk), slog.New(slog.DiscardHandler))
 	done := int64(-1)
 	for n := 5; err == nil && n <= 60; n += 5 {
@@ -307,7 +307,7 @@ func life(disk *vfstest.Disk) (flushed int64) {
 	return flushed
 }
 
-func TestCut(t *testing.T) {
+func TestTruncate(t *testing.T) {
 	t.Parallel()
 	for _, at := range []int{0, 1, 11, 12, 29, 30, 31} {
 		disk := vfstest.NewDisk(1, 0)
@@ -346,8 +346,8 @@ func TestDamagedUnits(t *testing.T) {
 	}
 }
 
-// TestFoldersThatDoNotFit: what an operator may leave is told in a sentence, and nothing is removed.
-func TestFoldersThatDoNotFit(t *testing.T) {
+// TestInvalidDirectories: invalid files give a one-sentence error, and nothing is removed.
+func TestInvalidDirectories(t *testing.T) {
 	t.Parallel()
 	const first = "/00000000000000000000"
 	for _, row := range []struct {
@@ -355,7 +355,7 @@ func TestFoldersThatDoNotFit(t *testing.T) {
 		do   func(d *vfstest.Disk) error
 		want string
 	}{
-		{"no records", func(d *vfstest.Disk) error { return d.Rename("/log/T/0", "/log/T/moved") }, "has no message that can be read"},
+		{"no records", func(d *vfstest.Disk) error { return d.Rename("/log/T/0", "/log/T/moved") }, "has no readable message"},
 		{"another name", func(d *vfstest.Disk) error { _, err := d.Create("/log/T/0/notes"); return err }, "does not belong here"},
 		{"another size", func(d *vfstest.Disk) error {
 			f, err := d.Open("/units/T/0" + first)
@@ -419,7 +419,7 @@ func TestReadWhileCompacting(t *testing.T) {
 	}
 }
 
-// TestNextWhileFilesAreReplaced: who reads newer messages elsewhere does not wait for that.
+// TestNextWhileFilesAreReplaced: Next does not block during a switch, so readers of newer messages do not wait.
 func TestNextWhileFilesAreReplaced(t *testing.T) {
 	t.Parallel()
 	var l *Log

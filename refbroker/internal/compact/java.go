@@ -14,21 +14,20 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// What a Java broker (its CompactionLog) has in the folders while it replaces files.
+// Names that Java's CompactionLog uses while it replaces files.
 const (
-	javaTempDir   = "compacting" // below both: new files
-	javaOldSuffix = ".delete"    // behind the names of old files
+	javaTempDir   = "compacting" // subdirectory for the new files
+	javaOldSuffix = ".delete"
 )
 
-// rebuild makes all files anew from the records. That is for what a Java broker leaves, which
-// cannot read such a queue itself:
-//
-//   - It stopped while it replaced files. Java renames the old records, moves the new ones up,
-//     and deletes the old ones; then it does so with the units. At any moment, what is not
-//     renamed and what is not moved yet have between them all that is wanted. At worst a key
-//     comes back that was deleted, from a compaction that was killed before.
-//   - An old file was open for a reader, and was not deleted.
-//   - Messages began a new file meanwhile. Old units may stay then.
+// rebuild recreates all files from the records. It repairs states that a Java broker leaves and cannot read
+// itself:
+//   - It stopped while replacing files. Java renames the old records, moves the new ones up and deletes the old
+//     ones, and then does the same for the units. At any moment, the files not yet renamed and those not yet
+//     moved together hold every live message. At worst a deleted key reappears, from an earlier compaction that
+//     was killed.
+//   - An old file was still being read, and was not deleted.
+//   - A new segment was started meanwhile, so stale units remain.
 func (f *Dirs) rebuild(log *slog.Logger) error {
 	places, damaged, err := f.scanRecords(f.Records)
 	if err != nil {
@@ -39,13 +38,14 @@ func (f *Dirs) rebuild(log *slog.Logger) error {
 		return err
 	}
 	if damaged+more > 0 {
-		log.Error("MESSAGES OF A COMPACTED TOPIC CANNOT BE READ: their records are damaged, and are left out", "folder", f.Records, "messages", damaged+more)
+		log.Error("MESSAGES OF A COMPACTED TOPIC CANNOT BE READ: their records are damaged and were dropped",
+			"dir", f.Records, "messages", damaged+more)
 	}
 	places = append(places, moving...)
 	slices.SortStableFunc(places, func(a, b recordLocation) int { return cmp.Compare(a.offset, b.offset) })
 	places = slices.CompactFunc(places, func(a, b recordLocation) bool { return a.offset == b.offset })
 	if len(places) == 0 {
-		return f.fileError(f.Records, "has no message that can be read: put the files back from a copy")
+		return f.fileError(f.Records, "has no readable message: restore the files from a backup")
 	}
 	end, err := f.copyAll(places)
 	if err != nil {
@@ -60,9 +60,9 @@ func (f *Dirs) rebuild(log *slog.Logger) error {
 	return f.removeJavaLeftovers()
 }
 
-// hasJavaLeftovers reports whether there is something that a Java broker has only while it replaces files.
+// hasJavaLeftovers reports whether a Java broker was interrupted while replacing files.
 func (f *Dirs) hasJavaLeftovers() (bool, error) {
-	var waiting [2]int // new files
+	var waiting [2]int // number of new files
 	for i, dir := range []string{f.Records, f.Units} {
 		old, err := f.listJavaOld(dir)
 		if err != nil || len(old) > 0 {
@@ -77,7 +77,7 @@ func (f *Dirs) hasJavaLeftovers() (bool, error) {
 	return waiting[0] == 0 && waiting[1] > 0, nil
 }
 
-// listJavaOld returns the old files in a folder.
+// listJavaOld returns the files in dir that Java has renamed for deletion.
 func (f *Dirs) listJavaOld(dir string) (old []string, _ error) {
 	entries, err := f.FS.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -91,7 +91,6 @@ func (f *Dirs) listJavaOld(dir string) (old []string, _ error) {
 	return old, nil
 }
 
-// recordLocation is where a record is.
 type recordLocation struct {
 	offset int64 // in the queue
 	dir    string
@@ -100,7 +99,7 @@ type recordLocation struct {
 	size   int
 }
 
-// scanRecords finds the records in the files of a folder, without units, and counts damaged ones.
+// scanRecords finds the records in the files of dir without using units, and counts the damaged ones.
 func (f *Dirs) scanRecords(dir string) (all []recordLocation, damaged int, _ error) {
 	in := *f
 	in.Records = dir
@@ -128,7 +127,7 @@ func (f *Dirs) scanRecords(dir string) (all []recordLocation, damaged int, _ err
 	return all, damaged, nil
 }
 
-// copyAll writes records into new files, and returns where those end.
+// copyAll writes the records into staged files, and returns the end of those files.
 func (f *Dirs) copyAll(places []recordLocation) (end int64, _ error) {
 	to := f.staging()
 	w := writer{Dirs: &to}
@@ -148,7 +147,6 @@ func (f *Dirs) copyAll(places []recordLocation) (end int64, _ error) {
 	return w.segments[len(w.segments)-1].base + f.RecordsSize, w.flush()
 }
 
-// removeJavaLeftovers removes what Java has beside the files of the queue.
 func (f *Dirs) removeJavaLeftovers() error {
 	for _, dir := range []string{f.Records, f.Units} {
 		old, err := f.listJavaOld(dir)

@@ -13,8 +13,8 @@ import (
 	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
-// TestJavaStopsWhileItReplacesFiles: wherever a Java broker stopped, the log has the newest
-// value of each key, and goes on. That holds when the power is cut while it is opened.
+// TestJavaStopsWhileItReplacesFiles: wherever a Java broker stopped, the log has each key's newest value and
+// accepts more, even after a power loss during Open.
 func TestJavaStopsWhileItReplacesFiles(t *testing.T) {
 	t.Parallel()
 	for _, reader := range []bool{false, true} {
@@ -27,12 +27,12 @@ func TestJavaStopsWhileItReplacesFiles(t *testing.T) {
 				_, _ = Open(small(crashed), slog.New(slog.DiscardHandler))
 				opened := !crashed.Down()
 				crashed.Crash()
-				wentOn(t, crashed)
+				checkAndAppend(t, crashed)
 				if opened {
 					break
 				}
 			}
-			wentOn(t, disk)
+			checkAndAppend(t, disk)
 			if t.Failed() {
 				t.Fatalf("after %d steps, with a reader: %t", steps, reader)
 			}
@@ -40,8 +40,8 @@ func TestJavaStopsWhileItReplacesFiles(t *testing.T) {
 	}
 }
 
-// wentOn checks a log of 100 messages, and gives it more.
-func wentOn(t *testing.T, disk *vfstest.Disk) {
+// checkAndAppend checks a log of 100 messages, and appends more.
+func checkAndAppend(t *testing.T, disk *vfstest.Disk) {
 	t.Helper()
 	l := open(t, disk)
 	if l.Next() != 100 {
@@ -141,10 +141,10 @@ func TestOldUnitsStay(t *testing.T) {
 	if err := vfs.WriteFile(disk, filePath(l.files.Units, old), stale, true); err != nil {
 		t.Fatal(err)
 	}
-	wentOn(t, disk)
+	checkAndAppend(t, disk)
 }
 
-// TestJavaLeavesNothing: files without a message are not put in the place of others.
+// TestJavaLeavesNothing: files without a message do not replace others.
 func TestJavaLeavesNothing(t *testing.T) {
 	t.Parallel()
 	disk := vfstest.NewDisk(1, 0)

@@ -1,32 +1,23 @@
-// Package compact keeps, of the messages of one queue, the newest one with each key. That
-// is what stays of a topic with cleanup.policy=COMPACTION when the commit log expires.
+// Package compact keeps the newest message for each key of one queue. That is what remains of a topic with
+// cleanup.policy=COMPACTION after the commit log has expired.
 //
-// The files are those of a Java broker (its CompactionLog and SparseConsumeQueue). They come
-// in pairs, which have the same name in two folders:
+// The files are in Java's format (CompactionLog and SparseConsumeQueue). A segment is a pair of files with the
+// same name in two directories:
 //
 //	compactionLog/TOPIC/QUEUE/00000000000000000000  records, as in the commit log
-//	compactionCq/TOPIC/QUEUE/00000000000000000000   a unit for each record: where it is
+//	compactionCq/TOPIC/QUEUE/00000000000000000000   one unit for each record
 //
-// New messages go to the last pair. Compact goes through the others. It reads the keys of
-// the messages that are new since the last time, and writes what is still wanted into new
-// files, which then take the place of the old ones. Messages keep their queue offsets.
+// New messages go to the last segment. Compact reads the keys that were added since its last run, copies the
+// surviving messages of all other segments into new files, and swaps those in. Messages keep their queue
+// offsets.
 //
-// # A crash at any moment
+// # Crash safety
 //
-//   - A record is durable before its unit is written, so a unit never points to nothing.
-//   - New files are written in subfolders named new. Once they are durable, a file named switch says
-//     which files they replace. Open does the rest of a switch that a crash interrupted, and
-//     removes new files without it.
-//   - While there is a file switch, no Java broker reads the queue: it would find old and
-//     new files mixed.
-//
-// # Files of the package
-//
-//	log.go      a log: adding messages, and reading them
-//	compact.go  keeping the newest
-//	switch.go   replacing files; java.go: the rest of what a Java broker was replacing
-//	writer.go   how records get into files; segment.go: a pair of files, and its format
-//	open.go     what does not belong in a folder; measure.go: what is in its files
+//   - A record is durable before its unit is written, so no unit dangles.
+//   - New files are staged in subdirectories named new. Once they are durable, a marker file named switch
+//     records which files they replace. Open finishes an interrupted switch, and removes staged files that have
+//     no marker.
+//   - While the marker exists, a Java broker cannot read the queue, so it never sees old and new files mixed.
 package compact
 
 import (
@@ -40,35 +31,33 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// ErrClosed says that a log was closed.
+// ErrClosed means that the Log has been closed.
 var ErrClosed = errors.New("compacted queue is closed")
 
-// Log holds the compacted messages of one queue. It keeps no file open.
-//
-// One goroutine adds messages while others read, and one compacts. The locks are taken in
-// the order in which they stand here.
+// Log holds the compacted messages of one queue. It keeps no file open. One goroutine may add messages and one
+// may compact while others read. The locks are taken in the order of their fields.
 type Log struct {
 	files Dirs
 	log   *slog.Logger
 
-	compactMu    sync.Mutex   // held while the files before the last pair are rewritten
-	interrupters atomic.Int32 // how many want that lock at once, so that Compact gives up
+	compactMu    sync.Mutex   // held during Compact
+	interrupters atomic.Int32 // goroutines that need compactMu now; Compact aborts for them
 	closed       atomic.Bool
 
 	addMu   sync.Mutex // guards the three below
 	tail    writer
-	added   int64 // the queue offset after the last message that Add took
+	added   int64 // queue offset after the last added message
 	keyless int   // messages without KEYS since the last Flush
 
-	filesMu sync.RWMutex // held shared while files are read, and alone while they are replaced, which may take long
+	filesMu sync.RWMutex // shared while files are read, exclusive while they are replaced
 
 	mu       sync.RWMutex // guards the three below
-	segments []segment    // replaced, never changed in place
-	next     int64        // the queue offset after the last message that Flush made durable
-	fatalErr error        // a switch that failed halfway: the next Open does the rest
+	segments []segment    // replaced, never modified in place
+	next     int64        // queue offset after the last flushed message
+	fatalErr error        // a switch failed halfway; the next Open finishes it
 }
 
-// Next returns the queue offset after the last message that the log has taken for good.
+// Next returns the queue offset after the last flushed message.
 func (l *Log) Next() int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -85,9 +74,8 @@ func (l *Log) First() int64 {
 	return l.segments[0].first
 }
 
-// Add takes the next record of the queue. A reader finds it after Flush. Add leaves out a
-// record that it had before, and as in Java one without KEYS. After an error the record may
-// be added again.
+// Add appends the queue's next record, which becomes readable after Flush. It skips a record that was added
+// before and, like Java, one without KEYS. After an error it may be retried.
 func (l *Log) Add(record []byte) error {
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(record, &m); err != nil {
@@ -105,7 +93,7 @@ func (l *Log) Add(record []byte) error {
 	case keysOf(&m) == "":
 		l.keyless++
 	case !l.files.fitsInFile(len(record)):
-		l.log.Error("A MESSAGE WILL EXPIRE: it is too long for the files of its compacted topic, see compactionMappedFileSize",
+		l.log.Error("A MESSAGE WILL EXPIRE: it is too large for the files of its compacted topic; see compactionMappedFileSize",
 			"topic", m.Topic, "queue", m.QueueID, "offset", m.QueueOffset, "bytes", len(record))
 	default:
 		if err := l.tail.add(&m, record); err != nil {
@@ -116,7 +104,7 @@ func (l *Log) Add(record []byte) error {
 	return nil
 }
 
-// Skip passes over the messages before a queue offset: there are no records for them.
+// Skip advances to the queue offset next, for messages that have no record to add.
 func (l *Log) Skip(next int64) {
 	l.addMu.Lock()
 	defer l.addMu.Unlock()
@@ -132,8 +120,7 @@ func keysOf(m *protocol.Message) string {
 	return keys
 }
 
-// Flush makes durable what was added, and shows it to readers. It may be repeated after an
-// error.
+// Flush makes the added messages durable and readable. It may be retried after an error.
 func (l *Log) Flush() error {
 	l.addMu.Lock()
 	defer l.addMu.Unlock()
@@ -144,7 +131,8 @@ func (l *Log) Flush() error {
 		return err
 	}
 	if l.keyless > 0 {
-		l.log.Warn("messages of a compacted topic have no key, and are not kept", "folder", l.files.Records, "messages", l.keyless, "before", l.added)
+		l.log.Warn("messages of a compacted topic have no key and are not retained",
+			"dir", l.files.Records, "messages", l.keyless, "before", l.added)
 		l.keyless = 0
 	}
 	l.mu.Lock()
@@ -163,9 +151,8 @@ func (l *Log) Flush() error {
 	return nil
 }
 
-// Read returns messages from a queue offset on: at most that many, and at most so many
-// bytes, but always one if there is any. next is where to go on. Messages that are damaged
-// are left out.
+// Read returns messages at or after a queue offset, up to limit messages and the given bytes, but at least one
+// if there is any. next is the offset for the following call. Damaged messages are skipped.
 func (l *Log) Read(offset int64, limit int, bytes int64) (records []Record, next int64, err error) {
 	l.filesMu.RLock()
 	defer l.filesMu.RUnlock()
@@ -182,7 +169,7 @@ func (l *Log) Read(offset int64, limit int, bytes int64) (records []Record, next
 	return l.load(&segments[i], offset, limit, bytes)
 }
 
-// load is Folders.load, and tells of damaged messages.
+// load is Dirs.load, and logs damaged messages.
 func (l *Log) load(s *segment, offset int64, limit int, bytes int64) ([]Record, int64, error) {
 	records, damaged, next, err := l.files.load(s, offset, limit, bytes)
 	if damaged > 0 {
@@ -192,8 +179,7 @@ func (l *Log) load(s *segment, offset int64, limit int, bytes int64) ([]Record, 
 	return records, next, err
 }
 
-// Truncate takes the messages from a queue offset on out of the log, because the queue has lost
-// them and will have others there.
+// Truncate removes the messages at or after a queue offset, after the queue itself was truncated.
 func (l *Log) Truncate(offset int64) error {
 	l.interrupt()
 	defer l.compactMu.Unlock()
@@ -204,7 +190,7 @@ func (l *Log) Truncate(offset int64) error {
 	}
 	l.filesMu.Lock()
 	defer l.filesMu.Unlock()
-	kept, err := l.files.truncate(l.segments, offset) // which nobody else changes now
+	kept, err := l.files.truncate(l.segments, offset) // nothing else can change l.segments now
 	if err != nil {
 		return err
 	}
@@ -216,14 +202,15 @@ func (l *Log) Truncate(offset int64) error {
 	return nil
 }
 
-// interrupt takes the lock compacting. A compaction gives it up soon.
+// interrupt aborts a running compaction and locks compactMu.
 func (l *Log) interrupt() {
 	l.interrupters.Add(1)
 	l.compactMu.Lock()
 	l.interrupters.Add(-1)
 }
 
-// Close ends what is going on, so that the files may be deleted. Everything fails after it.
+// Close waits for running writes and aborts a compaction, so that the files can be deleted. Later writes fail
+// with ErrClosed.
 func (l *Log) Close() {
 	l.closed.Store(true)
 	l.interrupt()

@@ -15,25 +15,26 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// ErrFiles says that the folders of a queue have something in them that does not belong to
-// it. The error names the file and what to do.
+// ErrFiles means that a queue's directories contain an invalid file. The error names the file and the remedy.
 var ErrFiles = errors.New("compacted queue")
 
-// fileError is an error about a file. The remedy is for all who can do without the old messages.
+// fileError returns an ErrFiles. It adds the remedy for operators who can do without the old messages.
 func (f *Dirs) fileError(file, format string, args ...any) error {
-	return fmt.Errorf("%w: %s %s; or move the folders %s and %s away, and the queue has only the messages that are still in the commit log",
+	return fmt.Errorf("%w: %s %s; or move the directories %s and %s away, "+
+		"which keeps only the messages that are still in the commit log",
 		ErrFiles, file, fmt.Sprintf(format, args...), f.Records, f.Units)
 }
 
-// errMismatched says that records and units do not belong together.
-var errMismatched = errors.New("records and units do not belong together")
+// errMismatched means that the record files and the unit files do not match.
+var errMismatched = errors.New("record files and unit files do not match")
 
-// Open reads what the folders hold, of a Go or a Java broker and after any kind of stop.
-// Folders that do not exist are made with the first message.
+// Open loads a queue that a Go or Java broker wrote, after any kind of shutdown. Missing directories are
+// created with the first message.
 func Open(f Dirs, log *slog.Logger) (*Log, error) {
 	segments, err := f.loadSegments()
 	if errors.Is(err, errMismatched) {
-		log.Warn("files of a compacted queue do not belong together, as after a Java broker that compacted: they are made anew", "folder", f.Records)
+		log.Warn("the files of a compacted queue do not match, as after a Java broker's compaction: rebuilding them",
+			"dir", f.Records)
 		if err = f.rebuild(log); err == nil {
 			segments, err = f.loadSegments()
 		}
@@ -51,7 +52,7 @@ func Open(f Dirs, log *slog.Logger) (*Log, error) {
 	return l, nil
 }
 
-// loadSegments returns what the pairs hold, or errMismatched.
+// loadSegments recovers all segments, or returns errMismatched.
 func (f *Dirs) loadSegments() ([]segment, error) {
 	if err := f.finishSwitch(); err != nil {
 		return nil, fmt.Errorf("replace compacted files: %w", err)
@@ -79,8 +80,8 @@ func (f *Dirs) loadSegments() ([]segment, error) {
 	return segments, nil
 }
 
-// listPairs returns the names that both folders have. A crash while a pair is made leaves one
-// file alone: it has no message that the commit log does not have, and is removed.
+// listPairs returns the base offsets that both directories have. A crash while creating a segment can leave a
+// single file; its messages are still in the commit log, so it is removed.
 func (f *Dirs) listPairs() ([]int64, error) {
 	if left, err := f.hasJavaLeftovers(); left || err != nil {
 		return nil, cmp.Or(err, errMismatched)
@@ -106,7 +107,7 @@ func (f *Dirs) listPairs() ([]int64, error) {
 	return records[:n], nil
 }
 
-// list returns the names of the files in a folder. key is the setting behind their size.
+// list returns the base offsets of the files in dir. key names the setting of their size.
 func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 	entries, err := f.FS.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -115,7 +116,10 @@ func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() || strings.HasSuffix(e.Name(), javaOldSuffix) })
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
+		return e.IsDir() ||
+			strings.HasSuffix(e.Name(), javaOldSuffix)
+	})
 	var bases []int64
 	for i, e := range entries {
 		file := filepath.Join(dir, e.Name())
@@ -126,18 +130,20 @@ func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
 		base, err := strconv.ParseInt(e.Name(), 10, 64)
 		switch {
 		case err != nil || base < 0:
-			return nil, f.fileError(file, "does not belong here: files of this folder are named by their offset, of 20 digits; move it away")
+			return nil, f.fileError(file, "does not belong here: files in this directory are named by their 20-digit offset; "+
+				"move it away")
 		case info.Size() == 0 && i == len(entries)-1:
 			return bases, f.FS.Remove(file)
 		case info.Size() != size:
-			return nil, f.fileError(file, "has %d bytes, and with %s they are %d: set it to what the files were made with", info.Size(), key, size)
+			return nil, f.fileError(file, "has %d bytes, but %s requires %d: "+
+				"set it to the value that the files were created with", info.Size(), key, size)
 		}
 		bases = append(bases, base)
 	}
 	return bases, nil
 }
 
-// remove deletes a pair, or what there is of it.
+// remove durably deletes whichever files of a segment exist.
 func (f *Dirs) remove(base int64) error {
 	for _, dir := range []string{f.Units, f.Records} {
 		if err := vfs.RemoveAll(f.FS, filePath(dir, base)); err != nil {
@@ -150,8 +156,7 @@ func (f *Dirs) remove(base int64) error {
 	return nil
 }
 
-// truncate returns the segments without the messages from a queue offset on, and removes those
-// from the files.
+// truncate removes the messages at or after a queue offset from the files, and returns the remaining segments.
 func (f *Dirs) truncate(segments []segment, offset int64) ([]segment, error) {
 	n := len(segments)
 	for ; n > 0 && segments[n-1].first >= offset; n-- {
@@ -174,8 +179,8 @@ func (f *Dirs) truncate(segments []segment, offset int64) ([]segment, error) {
 	return kept, f.zeroTail(s)
 }
 
-// zeroTail makes everything after the last message of a segment zero, durably: it must not come
-// back after other messages.
+// zeroTail durably zeroes everything after the last message of s, so that it cannot reappear behind new
+// messages.
 func (f *Dirs) zeroTail(s *segment) error {
 	for _, part := range []struct {
 		dir      string
@@ -194,12 +199,11 @@ func (f *Dirs) zeroTail(s *segment) error {
 	return nil
 }
 
-// recoverSegment finds out what a pair of files holds, after any kind of stop.
+// recoverSegment determines the content of a segment after any kind of shutdown.
 //
-// The units say it, up to the first one that does not follow on the one before. If there are
-// others after it, it is damaged, and is made again from its record. Units at the end that
-// have no whole record are left out: a Java broker may have died before it wrote them. If the
-// commit log still has those messages, they come again.
+// The units are valid up to the first that does not follow its predecessor. If valid units come after that one,
+// it is damaged and is rebuilt from its record. Trailing units without a complete record are dropped, since a
+// Java broker may have died before writing it. Those messages are added again if the commit log still has them.
 func (f *Dirs) recoverSegment(base int64) (segment, error) {
 	s := segment{base: base}
 	for repaired := true; repaired; {
@@ -222,10 +226,9 @@ func (f *Dirs) recoverSegment(base int64) (segment, error) {
 	return s, nil
 }
 
-// unitsPerRead is how many units are read at once.
 const unitsPerRead = 1024
 
-// scanUnits takes in the next units of a segment, up to one that does not follow.
+// scanUnits adds the next units to s, up to the first that does not directly follow.
 func (f *Dirs) scanUnits(s *segment) error {
 	for {
 		units, err := f.readUnits(s.base, s.count, unitsPerRead)
@@ -242,13 +245,14 @@ func (f *Dirs) scanUnits(s *segment) error {
 	}
 }
 
-// canFollow reports whether a unit may come at some place after the last one of a segment.
+// canFollow reports whether u can come anywhere after the last unit of s.
 func (f *Dirs) canFollow(s *segment, u *unit) bool {
-	return u.size > 0 && u.at >= s.base+s.end && u.end() > u.at && u.end()+blankSize <= s.base+f.RecordsSize && (s.count == 0 || u.offset > s.last)
+	return u.size > 0 && u.at >= s.base+s.end && u.end() > u.at && u.end()+blankSize <= s.base+f.RecordsSize &&
+		(s.count == 0 || u.offset > s.last)
 }
 
-// repairUnits makes damaged units again, and reports whether there were any. They may begin with the
-// last one that was taken in.
+// repairUnits rebuilds a run of damaged units, which may start with the last one in s, and reports whether
+// there was one.
 func (f *Dirs) repairUnits(s *segment) (bool, error) {
 	for _, back := range []int64{0, 1} {
 		from := *s
@@ -279,8 +283,8 @@ func (f *Dirs) repairUnits(s *segment) (bool, error) {
 	return false, nil
 }
 
-// rebuildUnits makes the units of the records between a segment and a later unit, if those fill
-// the place exactly.
+// rebuildUnits creates units for the records between the end of s and a later unit, if they fill the gap
+// exactly.
 func (f *Dirs) rebuildUnits(s segment, next *unit) (to segment, index []byte, _ error) {
 	to = s
 	for to.base+to.end < next.at {
@@ -301,8 +305,8 @@ func (f *Dirs) rebuildUnits(s segment, next *unit) (to segment, index []byte, _ 
 	return to, index, nil
 }
 
-// recordAfter reads what comes after the last record of a segment. ok says that it is one. It
-// has no Bytes if its length is impossible, as after the last record of a file.
+// recordAfter reads the bytes after the last record of s; ok reports whether they are a valid record. r.Bytes
+// is empty if the length is impossible, as at the end of a file.
 func (f *Dirs) recordAfter(s *segment) (r Record, ok bool, _ error) {
 	var size [4]byte
 	if err := f.read(f.Records, s.base, s.end, size[:]); err != nil {
@@ -320,7 +324,7 @@ func (f *Dirs) recordAfter(s *segment) (r Record, ok bool, _ error) {
 	return r, err == nil && int64(got) == n && r.PhysicalOffset == s.base+s.end && r.VerifyBody(), nil
 }
 
-// hasLastRecord reports whether the last unit of a segment has its record.
+// hasLastRecord reports whether the last unit of s points to its record.
 func (f *Dirs) hasLastRecord(s *segment) (bool, error) {
 	units, err := f.readUnits(s.base, s.count-1, 1)
 	if err != nil {
@@ -335,7 +339,7 @@ func (f *Dirs) hasLastRecord(s *segment) (bool, error) {
 	return ok, nil
 }
 
-// shorten leaves the first count units in a segment.
+// shorten reduces s to its first count units, in memory only.
 func (f *Dirs) shorten(s *segment, count int64) error {
 	if count == s.count {
 		return nil

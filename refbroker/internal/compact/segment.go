@@ -12,17 +12,17 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Dirs are where the files of one queue lie, and how long each of them is.
+// Dirs describes the directories and file sizes of one queue.
 type Dirs struct {
 	FS          vfs.FS
-	Records     string // folder of the records
-	Units       string // folder of their units
+	Records     string // directory of the record files
+	Units       string // directory of the unit files
 	RecordsSize int64  // bytes of each file, see Sizes
 	UnitsSize   int64
 }
 
-// Sizes returns how long Java makes the files, from the settings compactionMappedFileSize
-// and compactionCqMappedFileSize: whole units, and a multiple of that for records.
+// Sizes returns the file sizes that Java derives from compactionMappedFileSize and compactionCqMappedFileSize:
+// whole units, and a multiple of that size for records.
 func Sizes(records, units int64) (recordsSize, unitsSize int64) {
 	units = units / unitSize * unitSize
 	n, rest := records/units, records%units
@@ -34,19 +34,19 @@ func Sizes(records, units int64) (recordsSize, unitsSize int64) {
 	return n * units, units
 }
 
-// A unit stands for one record (Java's SparseConsumeQueue; big-endian):
+// unit describes one record (Java: SparseConsumeQueue; big-endian):
 //
 //	offset  bytes  field
-//	     0      8  where the record is: name of its file + byte in the file; -1 after the last unit
+//	     0      8  position of the record: its file's base + byte in the file; -1 in the end marker
 //	     8      4  size of the record
 //	    12      8  hash of the tag
 //	    20      8  store time, ms
 //	    28      8  queue offset of the message
-//	    36      2  number of messages, 1; 0 after the last unit
+//	    36      2  number of messages, 1; 0 in the end marker
 //	    38      4  -1
 //	    42      4  0
 //
-// The last place in a file is for the unit that ends it.
+// The last place in a file is reserved for the end marker.
 type unit struct {
 	at     int64
 	size   int32
@@ -57,14 +57,12 @@ type unit struct {
 
 var be = binary.BigEndian
 
-// unitSize is the size of a unit.
 const unitSize = 46
 
-// blankSize is what a file of records keeps free at its end: the length of the rest and
-// protocol.MagicBlank, as in the commit log.
+// blankSize is the space that a record file reserves for its end marker, as in the commit log.
 const blankSize = 8
 
-// unitOf returns the unit for a message whose record is at a place.
+// unitOf returns the unit for a message whose record is at the position at.
 func unitOf(m *protocol.Message, at int64, size int) unit {
 	u := unit{at: at, size: int32(size), time: m.StoreTimestamp, offset: m.QueueOffset}
 	if tag, ok := protocol.Property(m.Properties, protocol.PropTags); ok {
@@ -84,7 +82,6 @@ func appendUnit(b []byte, u unit) []byte {
 	return be.AppendUint32(b, 0)
 }
 
-// endMarkerUnit ends the units of a file.
 func endMarkerUnit() []byte {
 	b := be.AppendUint64(nil, math.MaxUint64)
 	b = append(b, make([]byte, 30)...)
@@ -104,28 +101,27 @@ func (u *unit) end() int64 { return u.at + int64(u.size) }
 
 // Record is a message of the log.
 type Record struct {
-	protocol.Message        // views of Bytes
-	Bytes            []byte // the record. Its physical offset is that in the files of the log
+	protocol.Message        // aliases Bytes
+	Bytes            []byte // the record; its physical offset refers to the compacted files
 	Tags             int64  // hash of the tag
 }
 
-// record decodes the record that a unit stands for; ok is false if b is another one, or damaged.
+// record decodes the unit's record from b. ok is false if b is damaged or another record.
 func (u *unit) record(b []byte) (r Record, ok bool) {
 	r = Record{Bytes: b, Tags: u.tags}
 	n, err := protocol.DecodeMessage(b, &r.Message)
 	return r, err == nil && n == len(b) && r.PhysicalOffset == u.at && r.QueueOffset == u.offset && r.VerifyBody()
 }
 
-// segment is a pair of files.
+// segment is a record file and its unit file.
 type segment struct {
-	base  int64 // its name
-	count int64 // units; none only before the first Flush
+	base  int64 // the files' name
+	count int64 // units; 0 only before the first Flush
 	end   int64 // bytes of records
 	first int64 // queue offsets
 	last  int64
 }
 
-// addUnit adds the next unit to what the segment holds.
 func (s *segment) addUnit(u *unit) {
 	if s.count == 0 {
 		s.first = u.offset
@@ -135,10 +131,9 @@ func (s *segment) addUnit(u *unit) {
 
 func filePath(dir string, base int64) string { return filepath.Join(dir, fmt.Sprintf("%020d", base)) }
 
-// fitsInFile reports whether a file can hold a record of a size.
 func (f *Dirs) fitsInFile(size int) bool { return int64(size)+blankSize <= f.RecordsSize }
 
-// read fills b from a byte of a file on.
+// read fills b from byte at of a file.
 func (f *Dirs) read(dir string, base, at int64, b []byte) error {
 	file, err := f.FS.Open(filePath(dir, base))
 	if err != nil {
@@ -163,7 +158,7 @@ func (f *Dirs) load(s *segment, offset int64, limit int, bytes int64) (records [
 		return nil, 0, next, err
 	}
 	units = f.contiguousPrefix(s, units, bytes)
-	if len(units) == 0 { // what the unit says cannot be
+	if len(units) == 0 { // the unit is invalid
 		return nil, 1, offset + 1, nil
 	}
 	b := make([]byte, units[len(units)-1].end()-units[0].at)
@@ -207,7 +202,7 @@ func (f *Dirs) find(s *segment, offset int64) (int64, error) {
 	return int64(n), err
 }
 
-// readUnits returns up to most units from unit n on.
+// readUnits returns up to limit units, starting at unit n.
 func (f *Dirs) readUnits(base, n, limit int64) ([]unit, error) {
 	b := make([]byte, min(limit, f.UnitsSize/unitSize-n)*unitSize)
 	if err := f.read(f.Units, base, n*unitSize, b); err != nil {
@@ -220,8 +215,8 @@ func (f *Dirs) readUnits(base, n, limit int64) ([]unit, error) {
 	return units, nil
 }
 
-// contiguousPrefix returns the units at the beginning whose records lie one after the other in the
-// file: those with so many bytes, but always the first. It returns none if that one is damaged.
+// contiguousPrefix returns the leading units whose records are adjacent and fit in bytes. It always includes
+// the first, unless that is damaged.
 func (f *Dirs) contiguousPrefix(s *segment, units []unit, bytes int64) []unit {
 	for i := range units {
 		u := &units[i]
@@ -233,19 +228,19 @@ func (f *Dirs) contiguousPrefix(s *segment, units []unit, bytes int64) []unit {
 	return units
 }
 
-// writer adds records to the last of its segments, and begins new ones. What it has added
-// is durable after flush. The zero segments make it begin with the first file.
+// writer appends records to its last segment and rolls to new ones. Records are durable after flush. Without
+// segments it starts at base 0.
 type writer struct {
 	*Dirs
-	segments []segment // those it has written to, with what is not written yet
-	records  []byte    // records that are not written yet
+	segments []segment // including the buffered records
+	records  []byte    // buffered records
 	unitBuf  []byte    // their units
 }
 
-// maxBuffered is how many bytes of records wait to be written together.
+// maxBuffered is how many bytes of records are written together.
 const maxBuffered = 4 << 20
 
-// add takes a record, or returns an error and has not taken it.
+// add buffers a record. After an error the record has not been added.
 func (w *writer) add(m *protocol.Message, record []byte) error {
 	if len(w.records) >= maxBuffered {
 		if err := w.flush(); err != nil {
@@ -266,8 +261,7 @@ func (w *writer) add(m *protocol.Message, record []byte) error {
 	return nil
 }
 
-// fits reports whether the last segment has room for a record and its unit, and for what
-// ends the two files.
+// fits reports whether the last segment has room for a record, its unit and both end markers.
 func (w *writer) fits(size int64) bool {
 	if len(w.segments) == 0 {
 		return false
@@ -276,8 +270,7 @@ func (w *writer) fits(size int64) bool {
 	return s.end+size+blankSize <= w.RecordsSize && (s.count+2)*unitSize <= w.UnitsSize
 }
 
-// flush writes what waits: first the records, then the units that point to them. It may be
-// repeated after an error.
+// flush writes the buffered records and then their units. It may be retried after an error.
 func (w *writer) flush() error {
 	if len(w.unitBuf) == 0 {
 		return nil
@@ -309,7 +302,7 @@ func (w *writer) roll() error {
 	return nil
 }
 
-// seal writes what ends the files of the last segment. It may be repeated.
+// seal writes the end markers of the last segment. It is idempotent.
 func (w *writer) seal() error {
 	if err := w.flush(); err != nil {
 		return err
@@ -323,7 +316,7 @@ func (w *writer) seal() error {
 	return w.write(w.Units, s.base, s.count*unitSize, endMarkerUnit())
 }
 
-// write puts bytes into a file, durably.
+// write writes b to a file and syncs it.
 func (f *Dirs) write(dir string, base, at int64, b []byte) error {
 	file, err := f.FS.Open(filePath(dir, base))
 	if err != nil {
@@ -336,19 +329,19 @@ func (f *Dirs) write(dir string, base, at int64, b []byte) error {
 	return file.Sync()
 }
 
-// create makes a file in its full length, or makes it empty. Its name is durable then, and
-// its length after the first write.
+// create creates or empties a file of full length. Its name is durable on return, its length after the first
+// write.
 func (f *Dirs) create(dir string, base, size int64) error {
 	if err := vfs.MakeDirs(f.FS, dir); err != nil {
 		return err
 	}
 	file, err := f.FS.Create(filePath(dir, base))
 	if err != nil {
-		return fmt.Errorf("make compacted queue: %w", err)
+		return fmt.Errorf("create compacted queue file: %w", err)
 	}
 	defer file.Close()
 	if err := errors.Join(file.Truncate(0), file.Truncate(size)); err != nil {
-		return fmt.Errorf("make compacted queue: %w", err)
+		return fmt.Errorf("create compacted queue file: %w", err)
 	}
 	return f.FS.SyncDir(dir)
 }

@@ -10,15 +10,15 @@ import (
 	"rmqbench/refbroker/internal/store"
 )
 
-// controller answers the requests that nodes send to a controller.
+// controller is a fake that responds to the nodes' requests.
 type controller struct {
 	mu     sync.Mutex
 	ids    []int64
 	epoch  int32
 	master int64
 	all    []*replica
-	silent int   // requests that it does not answer
-	refuse int64 // a replica that it does not know
+	silent int   // requests that get no response
+	reject int64 // a replica that it does not know
 }
 
 func (c *controller) change(master int64, want []int64) error {
@@ -35,8 +35,8 @@ func (c *controller) change(master int64, want []int64) error {
 	return nil
 }
 
-// asked handles a master's request.
-func (c *controller) asked(master int64, want []int64) error {
+// handle handles a master's request.
+func (c *controller) handle(master int64, want []int64) error {
 	c.mu.Lock()
 	silent, same := c.silent > 0, slices.Equal(c.ids, want)
 	c.silent = max(0, c.silent-1)
@@ -44,7 +44,7 @@ func (c *controller) asked(master int64, want []int64) error {
 	switch {
 	case silent:
 		return errors.New("no answer")
-	case same, slices.Contains(want, c.refuse):
+	case same, slices.Contains(want, c.reject):
 		return ErrRejected
 	}
 	return c.change(master, want)
@@ -57,8 +57,8 @@ func (c *controller) set() []int64 {
 }
 
 // node starts a replica of the group.
-func (c *controller) node(t *testing.T, s set) *replica {
-	s.change = func(want []int64) error { return c.asked(s.id, want) }
+func (c *controller) node(t *testing.T, s replicaOptions) *replica {
+	s.change = func(want []int64) error { return c.handle(s.id, want) }
 	r := start(t, s)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,16 +104,16 @@ func TestFailover(t *testing.T) {
 
 func failover(t *testing.T, cfg func(*store.Config)) {
 	var c controller
-	a := c.node(t, set{id: 1, cfg: allAck, store: cfg})
-	b := c.node(t, set{id: 2, cfg: allAck, store: cfg})
-	d := c.node(t, set{id: 3, cfg: allAck, store: cfg})
+	a := c.node(t, replicaOptions{id: 1, cfg: allAck, store: cfg})
+	b := c.node(t, replicaOptions{id: 2, cfg: allAck, store: cfg})
+	d := c.node(t, replicaOptions{id: 3, cfg: allAck, store: cfg})
 	c.elect(t, 1, a, b, d)
 	a.put("first", 700)
 	c.waitFor(t, 1, 2, 3)
 	b.sameAs(a)
 	d.sameAs(a)
 
-	// The master is cut off, and still writes for a while.
+	// The master is partitioned away, and still writes for a while.
 	a.closeLinks()
 	b.stopFollower()
 	d.stopFollower()
@@ -148,7 +148,7 @@ func failover(t *testing.T, cfg func(*store.Config)) {
 func TestNothingLostWithAllAcks(t *testing.T) {
 	t.Parallel()
 	var c controller
-	nodes := []*replica{c.node(t, set{id: 1, cfg: allAck}), c.node(t, set{id: 2, cfg: allAck}), c.node(t, set{id: 3, cfg: allAck})}
+	nodes := []*replica{c.node(t, replicaOptions{id: 1, cfg: allAck}), c.node(t, replicaOptions{id: 2, cfg: allAck}), c.node(t, replicaOptions{id: 3, cfg: allAck})}
 	var acked int64
 	for epoch := range int32(8) {
 		ids := c.set()
@@ -188,7 +188,7 @@ func TestSlaveLeavesTheSet(t *testing.T) {
 		cfg.HaMaxTimeSlaveNotCatchup, cfg.CheckSyncStateSetPeriod, cfg.SlaveTimeout = 300, 3_600_000, 3_600_000
 		cfg.HaSendHeartbeatInterval, cfg.HaHousekeepingInterval = 3_600_000, 7_200_000 // slaves learn in time without
 	}
-	a, b := c.node(t, set{id: 1, cfg: quick}), c.node(t, set{id: 2, cfg: quick})
+	a, b := c.node(t, replicaOptions{id: 1, cfg: quick}), c.node(t, replicaOptions{id: 2, cfg: quick})
 	c.elect(t, 1, a, b)
 	a.put("m", 10)
 	c.waitFor(t, 1, 2)
@@ -214,7 +214,7 @@ func TestSlaveLeavesTheSet(t *testing.T) {
 	w := make(waiter, 1)
 	confirmed := a.ConfirmOffset()
 	a.AwaitAcks(a.put("m", 1), AllAcks, w)
-	if a.ConfirmOffset() != confirmed && slices.Contains(c.set(), 3) { // asked in this order: it may leave at any moment
+	if a.ConfirmOffset() != confirmed && slices.Contains(c.set(), 3) { // in this order, because it may leave at any moment
 		t.Error("consumers see what not all replicas have")
 	}
 	if wait := a.nextCheck(time.Now()); wait > 301*time.Millisecond && slices.Contains(c.set(), 3) { // in this order, too
@@ -227,13 +227,13 @@ func TestSlaveLeavesTheSet(t *testing.T) {
 	b.sameAs(a)
 }
 
-// TestControllerDoesNotAnswer: until the controller has answered a later request, a slave that
-// was to join has to acknowledge. If it has gone, messages do not wait for it for ever.
-func TestControllerDoesNotAnswer(t *testing.T) {
+// TestControllerDoesNotRespond: a joining slave must acknowledge until the controller responds to a later
+// request. If it has disconnected, messages do not wait for it forever.
+func TestControllerDoesNotRespond(t *testing.T) {
 	t.Parallel()
 	var c controller
 	quick := func(cfg *Config) { cfg.AllAckInSyncStateSet, cfg.CheckSyncStateSetPeriod = true, 100 }
-	a, b := c.node(t, set{id: 1, cfg: quick}), c.node(t, set{id: 2, cfg: quick})
+	a, b := c.node(t, replicaOptions{id: 1, cfg: quick}), c.node(t, replicaOptions{id: 2, cfg: quick})
 	c.elect(t, 1, a)
 	c.mu.Lock()
 	c.silent = 1
@@ -252,12 +252,12 @@ func TestControllerDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// TestRefusedSlave: the others join and leave although the controller refuses one slave.
-func TestRefusedSlave(t *testing.T) {
+// TestRejectedSlave: other slaves join and leave although the controller rejects one.
+func TestRejectedSlave(t *testing.T) {
 	t.Parallel()
-	c := controller{refuse: 2}
+	c := controller{reject: 2}
 	quick := func(cfg *Config) { cfg.AllAckInSyncStateSet, cfg.CheckSyncStateSetPeriod = true, 100 }
-	a, b, d := c.node(t, set{id: 1, cfg: quick}), c.node(t, set{id: 2, cfg: quick}), c.node(t, set{id: 3, cfg: quick})
+	a, b, d := c.node(t, replicaOptions{id: 1, cfg: quick}), c.node(t, replicaOptions{id: 2, cfg: quick}), c.node(t, replicaOptions{id: 3, cfg: quick})
 	c.elect(t, 1, a, b)
 	a.put("m", 10)
 	b.sameAs(a)
@@ -270,14 +270,14 @@ func TestRefusedSlave(t *testing.T) {
 func TestLearnerNeverJoins(t *testing.T) {
 	t.Parallel()
 	var c controller
-	a, b := c.node(t, set{id: 1}), c.node(t, set{id: 2, cfg: func(cfg *Config) { cfg.AsyncLearner, cfg.SyncFromLastFile = true, true }})
-	a.put0(t, &c, 1000)
+	a, b := c.node(t, replicaOptions{id: 1}), c.node(t, replicaOptions{id: 2, cfg: func(cfg *Config) { cfg.AsyncLearner, cfg.SyncFromLastFile = true, true }})
+	a.startAsMaster(t, &c, 1000)
 	b.follow(1, a)
 	b.sameAs(a)
 	if b.st.MinPhysical() == 0 {
 		t.Error("it copied more than the last file")
 	}
-	d := c.node(t, set{id: 3})
+	d := c.node(t, replicaOptions{id: 3})
 	d.follow(1, a)
 	c.waitFor(t, 1, 3)
 	d.sameAs(a)
@@ -290,21 +290,21 @@ func TestLearnerNeverJoins(t *testing.T) {
 	c.waitFor(t, 1, 3)
 }
 
-// put0 makes a replica the first master, with some messages.
-func (r *replica) put0(t *testing.T, c *controller, n int) {
+// startAsMaster makes a replica the first master, with some messages.
+func (r *replica) startAsMaster(t *testing.T, c *controller, n int) {
 	c.elect(t, 1, r)
 	r.put("m", n)
 }
 
-// TestExpiredLog: a slave is refused if it lacks records that have expired on its master.
-// A new slave begins where the master's log begins, and knows the epochs of its records.
+// TestExpiredLog: a slave is rejected if it lacks records that have expired on its master. A new slave starts
+// where the master's log starts, and learns its epochs.
 func TestExpiredLog(t *testing.T) {
 	t.Parallel()
 	var c controller
 	expires := func(cfg *store.Config) {
 		cfg.CleanResourceInterval, cfg.FileReservedTime, cfg.DeleteCommitLogFilesInterval = 5, 0, 1
 	}
-	a, b := c.node(t, set{id: 1, store: expires}), c.node(t, set{id: 2})
+	a, b := c.node(t, replicaOptions{id: 1, store: expires}), c.node(t, replicaOptions{id: 2})
 	c.elect(t, 1, a, b)
 	a.put("one", 100)
 	b.sameAs(a)
@@ -325,7 +325,7 @@ func TestExpiredLog(t *testing.T) {
 	eventually(t, "the queues begin in that file", func() bool { return len(a.bodies(0)) > 0 && len(a.bodies(1)) > 0 })
 
 	b.follow(4, a)
-	d := c.node(t, set{id: 3})
+	d := c.node(t, replicaOptions{id: 3})
 	d.follow(4, a)
 	d.sameAs(a)
 	if got := d.Epochs(); len(got) == 0 || !slices.Equal(got, a.Epochs()) || got[0].Epoch == 1 {

@@ -31,7 +31,7 @@ func TestGarbageOnThePort(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			var c controller
-			master, slave := c.node(t, set{id: row.id}), c.node(t, set{id: row.id * 2})
+			master, slave := c.node(t, replicaOptions{id: row.id}), c.node(t, replicaOptions{id: row.id * 2})
 			if row.id == 0 {
 				master.lead(0)
 			} else {
@@ -66,7 +66,7 @@ func TestGarbageOnThePort(t *testing.T) {
 	}
 }
 
-// badMaster answers a slave's connections with bytes, and counts them.
+// badMaster is a fake master that runs says on each connection.
 func badMaster(t *testing.T, says func(conn net.Conn)) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -133,7 +133,7 @@ func TestBadMaster(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			var c controller
-			master, slave := c.node(t, set{id: row.id / 2}), c.node(t, set{id: row.id})
+			master, slave := c.node(t, replicaOptions{id: row.id / 2}), c.node(t, replicaOptions{id: row.id})
 			if row.id == 0 {
 				master.lead(0)
 			} else {
@@ -147,7 +147,7 @@ func TestBadMaster(t *testing.T) {
 			said := make(chan struct{}, 100)
 			addr := badMaster(t, func(conn net.Conn) {
 				_, _ = conn.Write(row.says(end))
-				_, _ = io.Copy(io.Discard, conn) // until the slave has had enough
+				_, _ = io.Copy(io.Discard, conn) // until the slave disconnects
 				said <- struct{}{}
 			})
 			if err := slave.BecomeSlave(1, addr); err != nil {
@@ -169,12 +169,12 @@ func TestBadMaster(t *testing.T) {
 // its disk is full, does not reconnect fifty times a second.
 func TestUselessConnectionsBecomeRare(t *testing.T) {
 	t.Parallel()
-	slave := start(t, set{})
+	slave := start(t, replicaOptions{})
 	attempts := make(chan time.Time, 100)
 	addr := badMaster(t, func(conn net.Conn) {
 		f := frame{size: 100}
 		_, _ = conn.Write(append(f.appendTo(nil, false), make([]byte, 100)...))
-		_, _ = io.Copy(io.Discard, conn) // until the slave has had enough
+		_, _ = io.Copy(io.Discard, conn) // until the slave disconnects
 		attempts <- time.Now()
 	})
 	if err := slave.BecomeSlave(0, addr); err != nil {
@@ -195,7 +195,7 @@ func TestUselessConnectionsBecomeRare(t *testing.T) {
 func TestSilentPeers(t *testing.T) {
 	t.Parallel()
 	quick := func(c *Config) { c.HaSendHeartbeatInterval, c.HaHousekeepingInterval = 100, 8000 } // a busy machine may say nothing for seconds
-	master, slave, lonely := start(t, set{cfg: quick}), start(t, set{cfg: quick}), start(t, set{cfg: quick})
+	master, slave, lonely := start(t, replicaOptions{cfg: quick}), start(t, replicaOptions{cfg: quick}), start(t, replicaOptions{cfg: quick})
 	master.lead(0)
 	master.put("m", 10)
 	slave.follow(0, master)
@@ -205,7 +205,7 @@ func TestSilentPeers(t *testing.T) {
 	came := make(chan struct{}, 10)
 	addr := badMaster(t, func(conn net.Conn) {
 		came <- struct{}{}
-		_, _ = io.Copy(io.Discard, conn) // until the slave has had enough
+		_, _ = io.Copy(io.Discard, conn) // until the slave disconnects
 	})
 	if err := lonely.BecomeSlave(0, addr); err != nil {
 		t.Fatal(err)
@@ -226,15 +226,15 @@ func TestSilentPeers(t *testing.T) {
 	}
 }
 
-// TestFirstReport: the first report comes at once, or with haReportAtOnce=false after a
-// while: here after the master has sent something without being asked.
+// TestFirstReport: the first report is sent at once or, with haReportAtOnce=false, later: here after
+// unsolicited data from the master.
 func TestFirstReport(t *testing.T) {
 	t.Parallel()
 	record := make([]byte, 100)
 	be.PutUint32(record, 100)
 	be.PutUint32(record[4:], 0xDAA320A7)
 	for atOnce, want := range map[bool]uint64{true: 0, false: 100} {
-		slave := start(t, set{cfg: func(c *Config) { c.HaReportAtOnce, c.HaSendHeartbeatInterval = atOnce, 3_600_000 }})
+		slave := start(t, replicaOptions{cfg: func(c *Config) { c.HaReportAtOnce, c.HaSendHeartbeatInterval = atOnce, 3_600_000 }})
 		first := make(chan uint64, 100)
 		addr := badMaster(t, func(conn net.Conn) {
 			b := make([]byte, reportSize)
@@ -255,12 +255,12 @@ func TestFirstReport(t *testing.T) {
 	}
 }
 
-// TestAnswersSignsOfLife: a slave also reports in time to a master that sends heartbeats so
-// often that the slave never waits in vain. A master disconnects a slave that is silent.
-func TestAnswersSignsOfLife(t *testing.T) {
+// TestReportsDespiteHeartbeats: a slave reports on time even if the master's heartbeats are so frequent that its
+// reads never time out. A master disconnects a silent slave.
+func TestReportsDespiteHeartbeats(t *testing.T) {
 	t.Parallel()
 	const interval = 3000 // ms: no machine is busy for as long as that
-	slave := start(t, set{cfg: func(c *Config) { c.HaSendHeartbeatInterval = interval }})
+	slave := start(t, replicaOptions{cfg: func(c *Config) { c.HaSendHeartbeatInterval = interval }})
 	reports := make(chan struct{}, 100)
 	addr := badMaster(t, func(conn net.Conn) {
 		go func() {

@@ -15,14 +15,14 @@ import (
 	"rmqbench/refbroker/internal/store"
 )
 
-// benchReplica has files of the usual size on the disk of the temporary folder.
+// benchReplica uses files of the default size in the temporary directory.
 func benchReplica(b *testing.B) *replica {
 	dir, err := os.MkdirTemp("", "ha")
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { os.RemoveAll(dir) })
-	return start(b, set{dir: dir, cfg: func(c *Config) {
+	return start(b, replicaOptions{dir: dir, cfg: func(c *Config) {
 		c.HaTransferBatchSize = DefaultConfig().HaTransferBatchSize
 	}, store: func(c *store.Config) {
 		*c = store.DefaultConfig()
@@ -102,10 +102,9 @@ func BenchmarkLag(b *testing.B) {
 	}
 }
 
-// BenchmarkCatchUp measures how fast a slave copies a log of 1 GiB. It compares that with
-// sending the same bytes over the loopback interface, in elapsed time and in processor time,
-// which depends less on how busy the machine is. Then another slave copies the log while
-// messages arrive at a steady rate, and the benchmark reports how much of that rate is left.
+// BenchmarkCatchUp measures how fast a slave copies a log of 1 GiB, in elapsed and CPU time, compared with a
+// plain loopback transfer. Another slave then copies the log under steady load, and the benchmark reports how
+// much of the message rate remains.
 func BenchmarkCatchUp(b *testing.B) {
 	for range b.N {
 		catchUp(b, 1<<30)
@@ -154,7 +153,7 @@ func catchUp(b *testing.B, size int64) {
 	b.ReportMetric(100*during/before, "%-of-master's-rate")
 }
 
-// timed returns how long f takes, and the processor's time of this process meanwhile.
+// timed returns the elapsed time of f, and the process's CPU time meanwhile.
 func timed(b *testing.B, f func()) (took, cpu time.Duration) {
 	used := func() time.Duration {
 		var u syscall.Rusage

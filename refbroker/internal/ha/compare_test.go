@@ -18,7 +18,7 @@ func TestAnotherLog(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var c controller
-			master, other, same := c.node(t, set{id: id}), start(t, set{}), start(t, set{})
+			master, other, same := c.node(t, replicaOptions{id: id}), start(t, replicaOptions{}), start(t, replicaOptions{})
 			if id == 0 {
 				master.lead(0)
 			} else {
@@ -26,7 +26,7 @@ func TestAnotherLog(t *testing.T) {
 			}
 			other.lead(0)
 			master.put("m", 40)
-			other.put("o", 40) // as long
+			other.put("o", 40) // of the same length
 			mine := other.st.MaxPhysical()
 			other.stop()
 			copied := master.st.View(0, 1<<20)
@@ -36,7 +36,7 @@ func TestAnotherLog(t *testing.T) {
 			copied.Release()
 			same.stop()
 
-			other = start(t, set{id: 2 * id, dir: other.dir})
+			other = start(t, replicaOptions{id: 2 * id, dir: other.dir})
 			if err := other.BecomeSlave(1, ""); err != nil {
 				t.Fatal(err)
 			}
@@ -56,7 +56,7 @@ func TestAnotherLog(t *testing.T) {
 			master.put("m", 1)
 			refused("longer")
 
-			same = start(t, set{id: 3 * id, dir: same.dir})
+			same = start(t, replicaOptions{id: 3 * id, dir: same.dir})
 			same.follow(1, master)
 			same.sameAs(master)
 		})
@@ -67,7 +67,7 @@ func TestAnotherLog(t *testing.T) {
 // log, neither while the master's log is shorter nor after it has grown again.
 func TestMasterLostTheEnd(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, set{cfg: func(c *Config) { c.HaSendHeartbeatInterval = 20 }}), start(t, set{})
+	master, slave := start(t, replicaOptions{cfg: func(c *Config) { c.HaSendHeartbeatInterval = 20 }}), start(t, replicaOptions{})
 	master.lead(0)
 	master.put("m", 10)
 	slave.follow(0, master)
@@ -90,10 +90,10 @@ func TestMasterLostTheEnd(t *testing.T) {
 // the master, and less is left than is usually compared.
 func TestMasterHasTheLastFileOnly(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, set{store: func(cfg *store.Config) {
+	master, slave := start(t, replicaOptions{store: func(cfg *store.Config) {
 		cfg.CleanResourceInterval, cfg.FileReservedTime, cfg.DeleteCommitLogFilesInterval = 5, 0, 1
-		cfg.DeleteWhen = "" // or files would go unasked at four in the morning
-	}}), start(t, set{})
+		cfg.DeleteWhen = "" // otherwise files would expire at 04:00
+	}}), start(t, replicaOptions{})
 	master.lead(0)
 	master.put("m", 2)
 	slave.follow(0, master)
@@ -111,11 +111,11 @@ func TestMasterHasTheLastFileOnly(t *testing.T) {
 	eventually(t, "the next message", func() bool { return slave.st.MaxPhysical() == end })
 }
 
-// TestSignOfLifeFirst: a Java master that has waited for its slave's report for a while
+// TestHeartbeatFirst: a Java master that has waited for its slave's report for a while
 // sends a heartbeat before the first bytes of the log.
-func TestSignOfLifeFirst(t *testing.T) {
+func TestHeartbeatFirst(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, set{}), start(t, set{})
+	master, slave := start(t, replicaOptions{}), start(t, replicaOptions{})
 	master.lead(0)
 	master.put("m", 10)
 	slave.follow(0, master)

@@ -12,24 +12,24 @@ import (
 // their Java names. Intervals and timeouts are in milliseconds, sizes in bytes. All but
 // storePathEpochFile may change while the node runs.
 type Config struct {
-	HaSendHeartbeatInterval int64 `conf:"haSendHeartbeatInterval"` // after this time without traffic a side sends a heartbeat
+	HaSendHeartbeatInterval int64 `conf:"haSendHeartbeatInterval"` // idle time after which either end sends a heartbeat
 	// HaReportAtOnce makes a slave report the end of its log as soon as it is connected.
 	// The master waits for that. A Java slave reports after haSendHeartbeatInterval.
 	HaReportAtOnce         bool  `conf:"haReportAtOnce"`
-	HaHousekeepingInterval int64 `conf:"haHousekeepingInterval"` // after this time without traffic the connection is closed
+	HaHousekeepingInterval int64 `conf:"haHousekeepingInterval"` // idle time after which the connection is closed
 	// HaTransferBatchSize is the largest part of the log in one frame. Java's default is
 	// 32 KiB; a Java slave accepts up to 4 MiB, including the header.
 	HaTransferBatchSize int `conf:"haTransferBatchSize"`
 
 	HaMaxGapNotInSync        int64 `conf:"haMaxGapNotInSync"`        // classic: a slave that is fewer bytes behind is in sync
-	HaMaxTimeSlaveNotCatchup int64 `conf:"haMaxTimeSlaveNotCatchup"` // auto-switch: a slave that is behind for longer leaves the SyncStateSet
+	HaMaxTimeSlaveNotCatchup int64 `conf:"haMaxTimeSlaveNotCatchup"` // auto-switch: maximum lag in the SyncStateSet
 	CheckSyncStateSetPeriod  int64 `conf:"checkSyncStateSetPeriod"`  // how often the master checks that
 
-	SlaveTimeout             int64 `conf:"slaveTimeout"`             // how long Await waits
+	SlaveTimeout             int64 `conf:"slaveTimeout"`             // timeout of AwaitAcks
 	InSyncReplicas           int   `conf:"inSyncReplicas"`           // how many replicas, including the master, have to store a message
-	MinInSyncReplicas        int   `conf:"minInSyncReplicas"`        // with fewer replicas in sync, messages are refused
+	MinInSyncReplicas        int   `conf:"minInSyncReplicas"`        // with fewer in sync, messages are rejected
 	AllAckInSyncStateSet     bool  `conf:"allAckInSyncStateSet"`     // auto-switch: all members of the SyncStateSet have to store it
-	EnableAutoInSyncReplicas bool  `conf:"enableAutoInSyncReplicas"` // acting masters: if fewer replicas are there, these are enough, down to minInSyncReplicas
+	EnableAutoInSyncReplicas bool  `conf:"enableAutoInSyncReplicas"` // acting masters: require only live replicas
 
 	HaFlowControlEnable       bool  `conf:"haFlowControlEnable"`
 	MaxHaTransferByteInSecond int64 `conf:"maxHaTransferByteInSecond"` // limit for each slave, with haFlowControlEnable
@@ -53,7 +53,7 @@ func DefaultConfig() Config {
 // the header.
 const maxFrame = 4<<20 - 1<<10
 
-// Check returns an error for the first setting that replication cannot work with.
+// Check returns an error for the first invalid setting.
 func (c *Config) Check() error {
 	for _, v := range []struct {
 		key         string
@@ -73,7 +73,7 @@ func (c *Config) Check() error {
 	return nil
 }
 
-// EpochFile returns the path of the epoch file for a store in the folder root.
+// EpochFile returns the path of the epoch file for the store directory root.
 func (c *Config) EpochFile(root string) string {
 	if c.StorePathEpochFile != "" {
 		return c.StorePathEpochFile
@@ -81,8 +81,7 @@ func (c *Config) EpochFile(root string) string {
 	return filepath.Join(root, "epochFileCheckpoint")
 }
 
-// HasEpochs reports whether the store in the folder root was ever replicated with
-// auto-switch HA.
+// HasEpochs reports whether the store in root was ever replicated with auto-switch HA.
 func (c *Config) HasEpochs(fsys vfs.FS, root string) (bool, error) {
 	e, err := openEpochs(fsys, c.EpochFile(root))
 	return err == nil && len(e.all) > 0, err

@@ -16,14 +16,12 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// epochCache are the terms of the masters that wrote the log, oldest first, and the file that
-// stores them (Java's EpochFileCache and CheckpointFile). The file has a line with their
-// number, a line with the CRC-32 of the rest as 31 bits, and a line "epoch-start" for each.
-// If the file is damaged, its .bak is used.
+// epochCache holds the epochs of the masters that wrote the log, oldest first (Java: EpochFileCache). Its file
+// has a line with their count, a line with the 31-bit CRC-32 of the rest, and a line "epoch-start" for each. If
+// the file is damaged, its .bak is used.
 //
-// Java does not store an epoch that begins at the same offset as the one before it. Here it
-// is stored. Otherwise a master that alone wrote records in the earlier epoch could not see
-// that its log and the later master's have parted there.
+// Unlike Java, it also stores an epoch that starts at the same offset as the previous one. Otherwise a former
+// master with unreplicated records in the earlier epoch could not tell that its log diverges there.
 type epochCache struct {
 	fs   vfs.FS
 	path string
@@ -38,10 +36,12 @@ func openEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	if err != nil || len(all) == 0 {
 		var bakErr error
 		if all, bakErr = readEpochs(fsys, path+".bak"); bakErr != nil {
-			return nil, fmt.Errorf("read epochs: %w; if the log belongs to this broker, move both files away; its epochs are then no longer compared with the master's", errors.Join(err, bakErr))
+			return nil, fmt.Errorf("read epochs: %w; if the log belongs to this broker, move both files away; "+
+				"its epochs are then no longer compared with the master's", errors.Join(err, bakErr))
 		}
 		if err != nil && len(all) == 0 {
-			return nil, fmt.Errorf("read epochs: %w; move the file away; the log's epochs are then no longer compared with the master's", err)
+			return nil, fmt.Errorf("read epochs: %w; move the file away; "+
+				"the log's epochs are then no longer compared with the master's", err)
 		}
 	}
 	e.all = all
@@ -165,9 +165,8 @@ func (e *epochCache) remove(path string) error {
 	return nil
 }
 
-// begin starts a master's epoch at the end of its log, which reaches from begin to end. If
-// the epoch is already there, it continues. Java starts it again instead, which makes all
-// slaves truncate their logs to its start; see welcome for the reason.
+// begin starts a master's epoch at the end of its log, which spans begin to end. An existing epoch continues.
+// Java restarts it instead, which makes all slaves truncate to its start; see Node.handshakeResponse.
 func (e *epochCache) begin(epoch int32, begin, end int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -181,8 +180,8 @@ func (e *epochCache) begin(epoch int32, begin, end int64) error {
 	return e.set(append(all, Epoch{Epoch: epoch, Start: end}))
 }
 
-// appendFromMaster stores the epoch of the bytes that a slave receives next, and the master's earlier
-// epochs that are missing here.
+// appendFromMaster stores the epoch of the next replicated bytes, and any of the master's earlier epochs that
+// are missing.
 func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -200,14 +199,14 @@ func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 	return e.set(all)
 }
 
-// truncateSuffix removes the epochs that begin at from or after it.
+// truncateSuffix removes the epochs that start at or after from.
 func (e *epochCache) truncateSuffix(from int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.set(slices.DeleteFunc(slices.Clone(e.all), func(m Epoch) bool { return m.Start >= from }))
 }
 
-// truncatePrefix removes the epochs that end before begin, where the log now begins.
+// truncatePrefix removes the epochs that end before begin, the new start of the log.
 func (e *epochCache) truncatePrefix(begin int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -238,8 +237,8 @@ func (e *epochCache) at(offset int64) (Epoch, bool) {
 	return found, true
 }
 
-// findConsistentPoint returns the offset up to which the logs of a slave and a master are equal. The
-// epochs in both lists have their ends. ok is false if the lists have no epoch in common.
+// findConsistentPoint returns the offset up to which a slave's and a master's log are equal. Both lists must
+// have their ends set. ok is false if they share no epoch.
 func findConsistentPoint(slave, master []Epoch) (end int64, ok bool) {
 	for i := len(slave) - 1; i >= 0; i-- {
 		for _, m := range master {

@@ -46,10 +46,10 @@ const (
 	autoHeader        = 36
 	stateHandshake    = 1
 	stateTransfer     = 2
-	maxEpochs         = 1000 // a Java master has no room for more
+	maxEpochs         = 1000 // a Java master's limit
 	maxReceivedEpochs = 1 << 16
-	// maxReceived is the largest frame that a slave accepts. It needs no memory for the
-	// whole frame, but a larger length can only be an error.
+	// maxReceived is the largest frame that a slave accepts. Frames are streamed, so this only detects invalid
+	// lengths.
 	maxReceived = 64 << 20
 )
 
@@ -58,7 +58,7 @@ var be = binary.BigEndian
 // errProtocol means that a peer sent something that is not a frame of the protocol.
 var errProtocol = errors.New("not the replication protocol")
 
-// frame is the head of a frame that carries a part of the log.
+// frame is the header of a frame that carries log bytes.
 type frame struct {
 	offset     int64
 	size       int // bytes of log that follow
@@ -67,7 +67,6 @@ type frame struct {
 	confirmed  int64
 }
 
-// headerSize returns the length of the head of a frame.
 func headerSize(auto bool) int {
 	if auto {
 		return autoHeader
@@ -87,8 +86,7 @@ func (f *frame) appendTo(b []byte, auto bool) []byte {
 	return be.AppendUint64(b, uint64(f.confirmed))
 }
 
-// decodeFrame reads a head of headerSize bytes. A Java master with an empty log sends
-// heartbeats with offset -1.
+// decodeFrame decodes a header. A Java master with an empty log sends heartbeats with offset -1.
 func decodeFrame(b []byte, auto bool) (f frame, err error) {
 	var size uint32
 	if auto {
@@ -107,7 +105,7 @@ func decodeFrame(b []byte, auto bool) (f frame, err error) {
 	return f, nil
 }
 
-// handshakeRequest is the handshake of an auto-switch slave.
+// handshakeRequest is the first frame of an auto-switch slave.
 type handshakeRequest struct {
 	lastFile, learner bool
 	id                int64
@@ -130,7 +128,7 @@ func decodeHandshakeRequest(b []byte) handshakeRequest {
 	return handshakeRequest{be.Uint16(b[4:]) == 1, be.Uint16(b[6:]) == 1, int64(be.Uint64(b[8:]))}
 }
 
-// handshakeResponse is the handshake with which an auto-switch master answers.
+// handshakeResponse describes an auto-switch master's log.
 type handshakeResponse struct {
 	end    int64
 	last   int32
@@ -149,7 +147,7 @@ func (w *handshakeResponse) encode() []byte {
 	return b
 }
 
-// decodeHandshakeResponse reads the head of the answer, and returns how many bytes of epochs follow it.
+// decodeHandshakeResponse decodes the header, and returns how many bytes of epochs follow it.
 func decodeHandshakeResponse(b []byte) (w handshakeResponse, size int, err error) {
 	if state := be.Uint32(b); state != stateHandshake {
 		return w, 0, fmt.Errorf("%w: state %d instead of %d", errProtocol, state, stateHandshake)

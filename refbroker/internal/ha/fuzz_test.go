@@ -23,7 +23,7 @@ func FuzzMaster(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 0, 0, 0, 0, 0}, false)
 	f.Add((&handshakeRequest{id: 2}).encode(), true)
 	f.Add(append((&handshakeRequest{id: 2}).encode(), 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0), true)
-	masters := map[bool]*replica{false: start(f, set{}), true: start(f, set{id: 1})}
+	masters := map[bool]*replica{false: start(f, replicaOptions{}), true: start(f, replicaOptions{id: 1})}
 	for _, master := range masters {
 		master.lead(1)
 		master.put("m", 20)
@@ -72,7 +72,7 @@ func FuzzFrames(f *testing.F) {
 // master's, and it can be opened again.
 func TestSlaveReadsAnything(t *testing.T) {
 	t.Parallel()
-	master := start(t, set{id: 1})
+	master := start(t, replicaOptions{id: 1})
 	master.lead(1)
 	master.put("m", 60)
 	w := master.handshakeResponse(2).encode()
@@ -99,7 +99,7 @@ func TestSlaveReadsAnything(t *testing.T) {
 				b = b[:at+100]
 			}
 		}
-		slave := start(t, set{id: 2})
+		slave := start(t, replicaOptions{id: 2})
 		slave.id.Store(2)
 		feed(slave, b, 1+r.IntN(3000))
 		slave.stop()
@@ -113,7 +113,7 @@ func TestSlaveReadsAnything(t *testing.T) {
 	}
 }
 
-// feed has a slave read b, in pieces, as a master's answers.
+// feed passes b to a slave in chunks, as if a master had sent it.
 func feed(slave *replica, b []byte, piece int) {
 	here, there := net.Pipe()
 	go func() {

@@ -1,46 +1,30 @@
-// Package ha replicates a broker's commit log from a master to its slaves. It has both
-// sides of Java's two protocols: classic HA, in which roles are fixed, and auto-switch
-// HA, in which a controller elects masters. In auto-switch HA, epochs record which master
-// wrote which part of the log.
+// Package ha replicates a broker's commit log from a master to its slaves. It implements both ends of Java's
+// two protocols: classic HA with fixed roles (DefaultHAService), and auto-switch HA, in which a controller
+// elects masters and epochs record which master wrote which part of the log (AutoSwitchHAService).
 //
 // # Data flow
 //
-// When the store has written a group of records to the log, it wakes the links. A master
-// has a link for each slave. The link sends all new records in one frame, straight from
-// the mapped file. The slave appends to its log everything that it has received by then,
-// in one write, and reports the new end of its log. The report acknowledges all messages
-// before that end. With auto-switch it may also make more messages visible to consumers.
-// No acknowledgement waits for a poll, and no message costs an allocation.
+// A master has a link to each slave, and the store wakes the links after every write. A link sends all new
+// records in one frame, straight from the mapped file. The slave appends everything it has received in one
+// write, and reports the new end of its log. That report acknowledges all earlier messages and, with
+// auto-switch, may advance the confirm offset. No acknowledgement waits for a poll, and no message allocates.
 //
-// # Files of the package
+// # Lock order
 //
-//	ha.go       the node                      role.go     becoming master or slave
-//	master.go   links to slaves               slave.go    the connection to the master
-//	acks.go     messages waiting for slaves   syncset.go  replicas that may be elected
-//	epochs.go   who wrote which part          frame.go    the bytes of both protocols
-//	compare.go  comparing the end of the log  reports.go  reading the slaves' reports
-//	log.go      what it needs of a store      status.go   for mqadmin
-//	config.go, meter.go, complaints.go
-//
-// # Locks, in the order in which they are taken
-//
-//	Node.role        a change of role
-//	Node.confirming  for computing how far consumers may read
-//	Node.mu, follower.mu, syncStateSet.mu, epochs.mu, and the lock of acks.list   a few fields each;
-//	                 the last is held while links and members are read, which needs no lock
+//	Node.roleMu     a role change
+//	Node.confirmMu  computing the confirm offset
+//	Node.mu, follower.mu, syncStateSet.mu, epochCache.mu and the lock of ackWaiters.list are leaves
 //
 // # Differences from Java
 //
-// The bytes on the wire are the same, but:
-//
+// The wire format is the same, but:
 //   - a slave reports as soon as it is connected, and reconnects within milliseconds;
-//   - if a slave's log ends after the master's, or before the master's begins, the master
-//     closes the connection and logs the reason;
-//   - a slave writes only bytes that can be records, and only to a log that agrees with
-//     its master's;
-//   - an epoch without records is stored too, see epochs; a master that restarts continues
-//     its epoch, see welcome;
-//   - a slave can join the SyncStateSet under load, see alterSet.
+//   - if a slave's log ends after the master's, or before the master's begins, the master closes the connection
+//     and logs the reason;
+//   - a slave writes only bytes that can be records, and only to a log that agrees with its master's;
+//   - an epoch without records is stored too (see epochCache), and a restarted master continues its epoch (see
+//     Node.handshakeResponse);
+//   - a slave can join the SyncStateSet under load (see Node.alterSet).
 package ha
 
 import (
@@ -64,8 +48,8 @@ import (
 	"rmqbench/refbroker/internal/vnet"
 )
 
-// Options connect a node to its broker. The functions must not call the node's Lead,
-// Follow or Close.
+// Options connect a node to its broker. The callbacks must not call the node's BecomeMaster, BecomeSlave or
+// Close.
 type Options struct {
 	Network vnet.Network // nil: TCP
 
@@ -80,24 +64,25 @@ type Options struct {
 	ID func() int64
 	// Settings returns the current settings. With nil they are always those of New.
 	Settings func() *Config
-	// AlterSyncStateSet asks the controller to replace the SyncStateSet by want, and passes the
-	// answer to SetSyncStateSet before it returns. An auto-switch master calls it when a
-	// slave has caught up, has fallen behind or has left. It may block. Until it returns,
-	// messages need the acknowledgement of the members of both sets, and also after an error that
-	// does not wrap ErrRejected: the controller may yet agree. After an error the node calls
-	// it again within checkSyncStateSetPeriod, with the set wanted by then.
+	// AlterSyncStateSet requests a new SyncStateSet from the controller, and passes the response to
+	// SetSyncStateSet before it returns. An auto-switch master calls it when a slave has caught up, fallen
+	// behind or disconnected. It may block.
+	//
+	// Until it returns, messages need acknowledgements from the members of both sets. That also holds after an
+	// error that does not wrap ErrRejected, because the controller may still apply the request. After an error
+	// the node retries within checkSyncStateSetPeriod.
 	AlterSyncStateSet func(want []int64) error
-	// OnTruncated is called after a slave has cut off the records from end on, because its
-	// new master does not have them, and before it writes others in their place.
+	// OnTruncated is called after a slave has truncated its log at end to match a new master, and before it
+	// writes new records.
 	OnTruncated func(end int64)
 }
 
-// Errors of Lead, Follow and others.
+// Errors of the node and of its callbacks.
 var (
 	// ErrStaleEpoch means that the epoch of a role is older than the last one in the log.
 	ErrStaleEpoch = errors.New("epoch is older than the log's last one")
-	// ErrRejected means that the controller has left the SyncStateSet as it is.
-	ErrRejected = errors.New("the SyncStateSet stays as it is")
+	// ErrRejected means that the controller has rejected a change of the SyncStateSet.
+	ErrRejected = errors.New("the controller rejected the new SyncStateSet")
 	// ErrClosed means that the node was closed.
 	ErrClosed = errors.New("replication was shut down")
 )
@@ -105,9 +90,8 @@ var (
 // AllAcks in place of a number of replicas means all members of the SyncStateSet.
 const AllAcks = -1
 
-// Node replicates the log of one broker, for as long as the broker runs. At first it has
-// no role, and the store accepts no messages before Lead. All methods may be called from
-// any goroutine.
+// Node replicates the log of one broker for the broker's lifetime. It starts without a role, and the store
+// accepts no messages before BecomeMaster. It is safe for concurrent use.
 type Node struct {
 	st     Log
 	opt    Options
@@ -121,8 +105,8 @@ type Node struct {
 	roleMu  sync.Mutex // held while the role changes
 	closed  bool
 	epoch   int32         // epoch of the role
-	setStop chan struct{} // closed to end runSetLoop
-	setDone chan struct{} // closed when runSetLoop has ended
+	setStop chan struct{} // closed to stop runSetLoop
+	setDone chan struct{} // closed when runSetLoop has returned
 
 	isMaster  atomic.Bool
 	acks      ackWaiters
@@ -135,14 +119,14 @@ type Node struct {
 	listener      net.Listener
 	conns         map[*link]struct{} // all links, even those that wait for the first report
 	seenSlaves    map[int64]bool     // slaves that have reported since this node became master
-	endAfterCrash int64              // where the log ended after a crash; see welcome
-	follower      *follower          // nil unless the node follows
+	endAfterCrash int64              // end of the log after a crash; see handshakeResponse
+	follower      *follower          // nil unless the node is a slave
 	wg            sync.WaitGroup
 
 	logLimiter logLimiter
 }
 
-// New makes the node of an open store. The caller closes the store after the node.
+// New returns the node for an open store. The caller must close the node before the store.
 func New(cfg Config, st Log, opt Options) (*Node, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
@@ -175,25 +159,24 @@ func (n *Node) open(cfg *Config) (err error) {
 		if n.epochs, err = openEpochs(n.opt.FS, cfg.EpochFile(n.st.Root())); err != nil {
 			return err
 		}
-		if err := n.epochs.truncateSuffix(end + 1); err != nil { // a power failure took their part of the log
+		if err := n.epochs.truncateSuffix(end + 1); err != nil { // a power loss took their part of the log
 			return err
 		}
 	}
 	return n.st.BecomeSlave()
 }
 
-// notifyLinks wakes the senders of all links. The store calls it when the log has grown.
+// notifyLinks wakes all senders after the log has grown.
 func (n *Node) notifyLinks() {
 	for _, l := range *n.links.Load() {
 		l.wake.Notify()
 	}
 }
 
-// RequiredAcks returns how many replicas, including the master, have to store the next message;
-// pass the number to Await. enough is false if too few replicas are in sync: then the
-// message must be refused with IN_SYNC_REPLICAS_NOT_ENOUGH. Need is for a SYNC_MASTER,
-// and for messages whose property WAIT is not "false". With enableSlaveActingMaster,
-// alive is how many brokers of the group are alive, including the master; else it is 0.
+// RequiredAcks returns how many replicas, including the master, must store the next message; pass the number to
+// AwaitAcks. If enough is false, too few replicas are in sync, and the message must be rejected with
+// IN_SYNC_REPLICAS_NOT_ENOUGH. It applies to a SYNC_MASTER and to messages whose property WAIT is not "false".
+// alive is the number of live brokers in the group with enableSlaveActingMaster, and otherwise 0.
 func (n *Node) RequiredAcks(alive int) (acks int, enough bool) {
 	cfg := n.cfg()
 	acks = cfg.InSyncReplicas
@@ -232,12 +215,12 @@ func (n *Node) SetSyncStateSet(ids []int64, epoch int32) {
 // SyncStateSet returns the current SyncStateSet and its epoch.
 func (n *Node) SyncStateSet() (ids []int64, epoch int32) { return n.set.get() }
 
-// ConfirmOffset returns the confirmed offset. Consumers see only the log before it. With
-// auto-switch and allAckInSyncStateSet, that is the part which all members of the
-// SyncStateSet have. BROKER_HEARTBEAT tells it to the controller.
+// ConfirmOffset returns the offset up to which consumers see the log. With auto-switch and
+// allAckInSyncStateSet, that is what all members of the SyncStateSet have. BROKER_HEARTBEAT reports it to the
+// controller.
 func (n *Node) ConfirmOffset() int64 { return n.st.ConfirmOffset() }
 
-// updateConfirmOffset updates the confirmed offset of an auto-switch master.
+// updateConfirmOffset recomputes the confirm offset of an auto-switch master.
 func (n *Node) updateConfirmOffset() {
 	if !n.opt.AutoSwitch {
 		return
@@ -257,8 +240,8 @@ func (n *Node) updateConfirmOffset() {
 	n.st.SetConfirmOffset(end)
 }
 
-// Epoch is the term of a master, which wrote the log from Start to End. It is an element
-// of the answer to GET_BROKER_EPOCH_CACHE.
+// Epoch is the term of a master, which wrote the log from Start to End. It is an element of the response to
+// GET_BROKER_EPOCH_CACHE.
 type Epoch struct {
 	Epoch int32 `json:"epoch"`
 	Start int64 `json:"startOffset"`
@@ -271,51 +254,31 @@ func (n *Node) Epochs() []Epoch {
 		return nil
 	}
 	if err := n.epochs.truncatePrefix(n.st.MinPhysical()); err != nil {
-		n.log.Warn("epochs of which the log has nothing any more stay in their file", "err", err)
+		n.log.Warn("cannot remove expired epochs from their file", "err", err)
 	}
 	return n.epochs.list(n.st.MaxPhysical())
 }
 
-// Log is what replication needs of a broker's store; *store.Store has it. A position in
-// the log is the number of bytes before it since the log was begun, and is the same on
-// all replicas.
+// Log is the part of a store that replication uses; see store.Store for the methods. Physical offsets are the
+// same on all replicas.
 type Log interface {
-	// MinPhysical returns where the log begins, now that older files have expired.
 	MinPhysical() int64
-	// MaxPhysical returns where the log ends.
 	MaxPhysical() int64
-	// View returns bytes of one file, at most most, from an offset on. There are none if
-	// the log ends there or begins later.
 	View(offset int64, limit int) store.View
-	// OnGrowth has f called whenever the log has grown; nil ends that. f must be quick.
 	OnGrowth(f func())
 
-	// BecomeMaster lets the store take messages. First it brings the whole log into the queues
-	// and calls begin with the end of the log. If begin fails, the store still follows.
 	BecomeMaster(ctx context.Context, begin func(end int64) error) error
-	// BecomeSlave ends that: from then on the log takes only what Replicate brings.
 	BecomeSlave() error
-	// Replicate appends bytes of the master's log, which may end within a record. If at is
-	// not the end of this log, the error is store.ErrNotNext.
 	Replicate(at int64, b []byte) error
-	// Truncate cuts off what follows end, and keeps it aside.
 	Truncate(end int64) error
 
-	// FatalError returns why the log takes nothing more until it is opened again, or nil.
 	FatalError() error
 
-	// SetConfirmOffset lets consumers see the log up to end, or all of it with store.Everything.
 	SetConfirmOffset(end int64)
-	// ConfirmOffset returns the end of what consumers may see.
 	ConfirmOffset() int64
 
-	// StoppedCleanly reports whether the store was opened after a clean stop. Otherwise the
-	// log may lack records that slaves have.
 	StoppedCleanly() bool
-	// LogFileSize returns the size of the files of the log, in bytes, which all replicas
-	// have to share.
 	LogFileSize() int64
-	// Root returns the folder of the store.
 	Root() string
 }
 
@@ -342,7 +305,7 @@ func (n *Node) Listen(addr string) (netip.AddrPort, error) {
 	return listener.Addr().(*net.TCPAddr).AddrPort(), nil
 }
 
-// checkEpoch checks whether a role with this epoch may begin.
+// checkEpoch returns an error unless a role with this epoch may start.
 func (n *Node) checkEpoch(epoch int32) error {
 	if n.closed {
 		return ErrClosed
@@ -357,12 +320,10 @@ func (n *Node) checkEpoch(epoch int32) error {
 	return nil
 }
 
-// BecomeMaster makes the broker the master. It disconnects from the old master, and cuts off an
-// incomplete record at the end of the log. When it returns, all messages of the log are in
-// their queues, and the store accepts new ones. epoch comes from the controller, and is 0
-// with classic HA. If it is lower than the last one in the log, the error is ErrStaleEpoch. Lead
-// may be called again on a master, with a higher epoch. With auto-switch, call
-// SetSyncStateSet before Lead.
+// BecomeMaster disconnects from the old master and truncates a partial last record. When it returns, the whole
+// log is dispatched and the store accepts messages. epoch comes from the controller, and is 0 with classic HA;
+// if it is lower than the log's last epoch, the error is ErrStaleEpoch. It may be called again on a master,
+// with a higher epoch. With auto-switch, call SetSyncStateSet first.
 func (n *Node) BecomeMaster(epoch int32) error {
 	n.roleMu.Lock()
 	defer n.roleMu.Unlock()
@@ -397,8 +358,8 @@ func (n *Node) BecomeMaster(epoch int32) error {
 	return nil
 }
 
-// startSetLoop starts runSetLoop on another goroutine. That goroutine first waits for the runSetLoop
-// of an earlier term, which may still be waiting for the controller.
+// startSetLoop starts runSetLoop once the loop of the previous term has returned; that one may still be waiting
+// for the controller.
 func (n *Node) startSetLoop() {
 	before, stop, done := n.setDone, make(chan struct{}), make(chan struct{})
 	n.setStop, n.setDone = stop, done
@@ -454,8 +415,7 @@ func (n *Node) stopFollower() {
 	}
 }
 
-// stopMaster closes the connections of all slaves, and ends the wait of all messages that
-// wait for them.
+// stopMaster disconnects all slaves and fails the messages that wait for them.
 func (n *Node) stopMaster() {
 	if !n.isMaster.Swap(false) {
 		return
@@ -517,14 +477,12 @@ func (n *Node) Close() error {
 	return err
 }
 
-// handshakeResponse returns the answer to the handshake of an auto-switch slave, which describes this
-// log.
+// handshakeResponse describes this log to an auto-switch slave.
 //
-// A crash may cost a master the end of its log, which slaves still have, and it then
-// writes other records in that place. So when a slave connects for the first time after
-// the crash, the answer names the end that the log had right after it, and the slave
-// truncates its own log to that. Java starts the master's epoch again instead, which makes
-// slaves copy the whole epoch once more.
+// A crash may cost a master the end of its log, which slaves still have, and it then writes other records
+// there. So on a slave's first connection after the crash, the response gives the log's end right after the
+// crash, and the slave truncates to that. Java restarts the master's epoch instead, which makes slaves copy the
+// whole epoch again.
 func (n *Node) handshakeResponse(id int64) *handshakeResponse {
 	epochs := n.Epochs()
 	w := &handshakeResponse{end: n.st.MaxPhysical(), last: n.epochs.last().Epoch, epochs: epochs}
@@ -541,20 +499,18 @@ func (n *Node) handshakeResponse(id int64) *handshakeResponse {
 	return w
 }
 
-// logRepeatInterval is the time in which the same complaint is logged once.
 const logRepeatInterval = time.Minute
 
-// maxLogLimiterKeys is how many are remembered.
 const maxLogLimiterKeys = 256
 
-// logLimiter remembers what was logged about the other side of a connection, which may
-// come back with the same mistake every few milliseconds.
+// logLimiter logs each distinct problem once per logRepeatInterval. A misconfigured peer may reconnect every
+// few milliseconds.
 type logLimiter struct {
 	mu     sync.Mutex
 	logged map[string]time.Time
 }
 
-// allow reports whether a complaint was not logged lately. Then it counts as logged now.
+// allow reports whether text should be logged now, and if so records that.
 func (c *logLimiter) allow(text string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

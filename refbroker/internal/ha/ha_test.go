@@ -8,7 +8,7 @@ import (
 
 func TestClassic(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, set{}), start(t, set{})
+	master, slave := start(t, replicaOptions{}), start(t, replicaOptions{})
 	if res := master.st.Append(message("T", 0, "early")); res.Status != store.ServiceNotAvailable {
 		t.Fatalf("a node without a role took a message: %v", res.Status)
 	}
@@ -26,7 +26,7 @@ func TestClassic(t *testing.T) {
 // TestEmptyClassicSlaveBeginsWithTheLastFile: as Java's does.
 func TestEmptyClassicSlaveBeginsWithTheLastFile(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, set{}), start(t, set{})
+	master, slave := start(t, replicaOptions{}), start(t, replicaOptions{})
 	master.lead(0)
 	master.put("m", 1000)
 	slave.follow(0, master)
@@ -40,7 +40,7 @@ func TestEmptyClassicSlaveBeginsWithTheLastFile(t *testing.T) {
 
 func TestAwait(t *testing.T) {
 	t.Parallel()
-	master := start(t, set{cfg: func(c *Config) { c.SlaveTimeout = 50 }})
+	master := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 50 }})
 	master.lead(0)
 	end := master.put("m", 1)
 	for _, row := range []struct {
@@ -57,7 +57,7 @@ func TestAwait(t *testing.T) {
 
 func TestAwaitSlave(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, set{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }}), start(t, set{})
+	master, slave := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }}), start(t, replicaOptions{})
 	master.lead(0)
 	w := make(waiter, 300)
 	for range 100 {
@@ -79,9 +79,9 @@ func TestAwaitSlave(t *testing.T) {
 	}
 }
 
-// TestReplicationAllocatesNothing: neither side does for a message, once it runs.
+// TestReplicationAllocatesNothing: in steady state neither master nor slave allocates for a message.
 func TestReplicationAllocatesNothing(t *testing.T) {
-	master, slave := start(t, set{cfg: func(c *Config) { c.SlaveTimeout = 60_000 }}), start(t, set{})
+	master, slave := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 60_000 }}), start(t, replicaOptions{})
 	master.lead(0)
 	slave.follow(0, master)
 	w := make(waiter, 1)

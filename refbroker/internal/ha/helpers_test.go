@@ -40,8 +40,8 @@ type replica struct {
 	stopped bool
 }
 
-// set are the settings of a test.
-type set struct {
+// replicaOptions are the settings of a test.
+type replicaOptions struct {
 	dir    string // default a new one
 	id     int64  // of auto-switch; 0 is classic
 	cfg    func(*Config)
@@ -50,7 +50,7 @@ type set struct {
 }
 
 // start makes a replica without a role.
-func start(t testing.TB, s set) *replica {
+func start(t testing.TB, s replicaOptions) *replica {
 	t.Helper()
 	if s.dir == "" {
 		s.dir = storetest.TempDir(t)
@@ -215,7 +215,7 @@ func dial(t testing.TB, addr string) net.Conn {
 	return conn
 }
 
-// waiter receives the outcome of Await.
+// waiter receives the outcome of AwaitAcks.
 type waiter chan store.Status
 
 func (w waiter) Stored(s store.Status) { w <- s }

@@ -76,7 +76,7 @@ func (o *oracle) line(prefix string) string {
 	return ""
 }
 
-func (o *oracle) ask(command string, args ...any) string {
+func (o *oracle) call(command string, args ...any) string {
 	o.t.Helper()
 	if _, err := fmt.Fprintln(o.in, append([]any{command}, args...)...); err != nil {
 		o.t.Fatalf("Java ended: %v\n%s", err, o.logs.String())
@@ -86,7 +86,7 @@ func (o *oracle) ask(command string, args ...any) string {
 
 func (o *oracle) want(answer, command string, args ...any) {
 	o.t.Helper()
-	if got := o.ask(command, args...); got != answer {
+	if got := o.call(command, args...); got != answer {
 		o.t.Fatalf("Java: %s %v: %s, want %s", command, args, got, answer)
 	}
 }
@@ -97,11 +97,11 @@ func (o *oracle) sameAs(r *replica) {
 	o.t.Helper()
 	eventually(o.t, "both have the same log", func() bool {
 		end := fmt.Sprint(r.st.MaxPhysical(), " ", r.st.MaxPhysical())
-		return o.ask("end") == end && r.st.Stats().Dispatched == r.st.MaxPhysical()
+		return o.call("end") == end && r.st.Stats().Dispatched == r.st.MaxPhysical()
 	})
 	for queue := range int32(2) {
 		eventually(o.t, "both see the same messages", func() bool {
-			return o.ask("queue", queue) == fmt.Sprint(r.st.MaxOffset("T", queue))
+			return o.call("queue", queue) == fmt.Sprint(r.st.MaxOffset("T", queue))
 		})
 	}
 	for at := r.st.MinPhysical(); at < r.st.MaxPhysical(); at += testFileSize {
@@ -119,7 +119,7 @@ func (o *oracle) sameAs(r *replica) {
 
 func TestJavaMasterClassic(t *testing.T) {
 	t.Parallel()
-	o, r := startJava(t, 0), start(t, set{})
+	o, r := startJava(t, 0), start(t, replicaOptions{})
 	o.want("true", "lead", 0)
 	if err := r.BecomeSlave(0, o.addr); err != nil {
 		t.Fatal(err)
@@ -133,7 +133,7 @@ func TestJavaMasterClassic(t *testing.T) {
 
 func TestJavaSlaveClassic(t *testing.T) {
 	t.Parallel()
-	o, r := startJava(t, 0), start(t, set{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }})
+	o, r := startJava(t, 0), start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }})
 	r.lead(0)
 	r.put("go", 100)
 	o.want("true", "follow", 0, r.addr)
@@ -150,7 +150,7 @@ func TestJavaSlaveClassic(t *testing.T) {
 func TestJavaAutoSwitch(t *testing.T) {
 	t.Parallel()
 	var c controller
-	o, r := startJava(t, 2), c.node(t, set{id: 1, cfg: allAck})
+	o, r := startJava(t, 2), c.node(t, replicaOptions{id: 1, cfg: allAck})
 
 	// Ours leads, then Java's, then ours again. Each old master still writes before it
 	// learns that it has been replaced.
@@ -169,7 +169,7 @@ func TestJavaAutoSwitch(t *testing.T) {
 	if err := r.BecomeSlave(2, o.addr); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "this slave has Java's log", func() bool { return strings.HasPrefix(o.ask("end"), fmt.Sprint(r.st.MaxPhysical(), " ")) })
+	eventually(t, "this slave has Java's log", func() bool { return strings.HasPrefix(o.call("end"), fmt.Sprint(r.st.MaxPhysical(), " ")) })
 	o.want("true", "set", "1,2")
 	o.want("200", "put", 200, 600)
 	o.sameAs(r)
@@ -200,7 +200,7 @@ func BenchmarkLagBesideJava(b *testing.B) {
 	javaMaster, javaSlave := startJava(b, 0), startJava(b, 0)
 	javaMaster.want("true", "lead", 0)
 	javaSlave.want("true", "follow", 0, javaMaster.addr)
-	javaMaster.ask("lag", warm)
+	javaMaster.call("lag", warm)
 	master, slave := benchReplica(b), benchReplica(b)
 	master.lead(0)
 	slave.follow(0, master)
@@ -220,7 +220,7 @@ func BenchmarkLagBesideJava(b *testing.B) {
 		slices.Sort(took)
 		ours[0], ours[1] = ours[0]+took[count/2], ours[1]+took[count*99/100]
 		var p50, p99 float64
-		if _, err := fmt.Sscan(javaMaster.ask("lag", count), &p50, &p99); err != nil {
+		if _, err := fmt.Sscan(javaMaster.call("lag", count), &p50, &p99); err != nil {
 			b.Fatal(err)
 		}
 		javas[0], javas[1] = javas[0]+p50, javas[1]+p99

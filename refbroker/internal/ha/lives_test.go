@@ -14,8 +14,8 @@ import (
 	"rmqbench/refbroker/internal/store/storetest"
 )
 
-// killed returns a folder as kill -9 leaves it: what was written is in the page
-// cache. The log is copied last, so that it has all that is derived from it.
+// killed returns a copy of the store directory as kill -9 would leave it. The log is copied last, so that
+// nothing is ahead of it.
 func (r *replica) killed() string {
 	r.t.Helper()
 	dir := storetest.TempDir(r.t)
@@ -32,7 +32,7 @@ func (r *replica) killed() string {
 			if err == nil {
 				err = os.WriteFile(to, b, 0o644)
 			}
-			if errors.Is(err, os.ErrNotExist) { // a file made ahead that was not needed
+			if errors.Is(err, os.ErrNotExist) { // an unused spare segment
 				err = nil
 			}
 			return err
@@ -44,9 +44,8 @@ func (r *replica) killed() string {
 	return dir
 }
 
-// TestLivesOfAGroup elects, kills, restarts and cuts off the replicas of a group while
-// messages come in. In the end each message that the whole SyncStateSet had acknowledged is
-// in the queues of all replicas exactly once.
+// TestLivesOfAGroup elects, kills, restarts and partitions the replicas of a group under load. In the end each
+// message that the whole SyncStateSet acknowledged is in the queues of all replicas exactly once.
 func TestLivesOfAGroup(t *testing.T) {
 	t.Parallel()
 	livesOfGroups(t, 8)
@@ -58,7 +57,7 @@ func livesOfGroups(t *testing.T, seeds uint64) {
 			t.Parallel()
 			g := group{t: t, r: rand.New(rand.NewPCG(seed, 1)), seen: map[string]bool{}}
 			for id := range int64(3) {
-				g.nodes = append(g.nodes, g.c.node(t, set{id: id + 1, cfg: allAck}))
+				g.nodes = append(g.nodes, g.c.node(t, replicaOptions{id: id + 1, cfg: allAck}))
 			}
 			g.elect(0)
 			for range 25 {
@@ -132,7 +131,7 @@ func (g *group) kill(i int) {
 	g.c.mu.Lock()
 	g.c.all = slices.DeleteFunc(g.c.all, func(r *replica) bool { return r == old })
 	g.c.mu.Unlock()
-	g.nodes[i] = g.c.node(g.t, set{id: int64(i + 1), cfg: allAck, dir: dir})
+	g.nodes[i] = g.c.node(g.t, replicaOptions{id: int64(i + 1), cfg: allAck, dir: dir})
 	g.nodes[i].SetSyncStateSet(g.c.now())
 	if i != g.master {
 		g.nodes[i].follow(g.epoch, g.nodes[g.master])

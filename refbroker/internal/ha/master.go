@@ -18,14 +18,14 @@ import (
 // maxLinks limits the connections to a master, from slaves or from anybody else.
 const maxLinks = 256
 
-// link is a master's connection to a slave. One goroutine reads the slave's reports. The
-// first report says where to begin. Then another goroutine sends the log as soon as it is
-// written, straight from the mapped files, and as much as possible in each frame.
+// link is a master's connection to a slave (Java: HAConnection). One goroutine reads the slave's reports, the
+// first of which says where to start. Another sends the log as soon as it is written, straight from the mapped
+// files, in frames as large as possible.
 type link struct {
 	n     *Node
 	conn  net.Conn
 	addr  string
-	slave handshakeRequest // of auto-switch
+	slave handshakeRequest // auto-switch only
 
 	wake   task.Signal
 	closed atomic.Bool
@@ -33,15 +33,15 @@ type link struct {
 	ack    atomic.Int64 // where the slave's log ends; -1 before its first report
 	sent   meter
 
-	// caughtUp is the last time, in ms since 1970, whose whole log the slave has. At
-	// markTime the log ended at mark: once the slave has reported mark, caughtUp is
-	// markTime. Only the reader uses mark and markTime.
+	// caughtUp is the last time (ms) at which the log held nothing that the slave still lacks. At markTime the
+	// log ended at mark; once the slave reports mark, caughtUp becomes markTime. Only the reader uses mark and
+	// markTime.
 	caughtUp       atomic.Int64
 	mark, markTime int64
 
-	joinRequestedAt time.Time // when the controller was last asked to let the slave join; only for runSetLoop
+	joinRequestedAt time.Time // used by runSetLoop only
 
-	// Only for the sender:
+	// Used by the sender only:
 	head      []byte
 	parts     [2][]byte
 	frames    net.Buffers
@@ -69,7 +69,7 @@ func (n *Node) accept(listener net.Listener) {
 	}
 }
 
-// admit serves a connection, if this node is master and does not have too many.
+// admit starts serving a connection, if this node is master and below maxLinks.
 func (n *Node) admit(conn net.Conn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -77,7 +77,7 @@ func (n *Node) admit(conn net.Conn) bool {
 		return false
 	}
 	if len(n.conns) >= maxLinks {
-		n.warnSlave(conn.RemoteAddr(), "a slave was refused: there are too many connections", nil)
+		n.warnSlave(conn.RemoteAddr(), "rejected a slave: too many connections", nil)
 		return false
 	}
 	l := &link{n: n, conn: conn, addr: conn.RemoteAddr().String(), wake: task.NewSignal()}
@@ -93,8 +93,7 @@ func (n *Node) admit(conn net.Conn) bool {
 	return true
 }
 
-// warnSlave logs what is wrong with a slave, but the same problem of a host only once a
-// minute.
+// warnSlave logs a slave's problem, at most once a minute for each host and problem.
 func (n *Node) warnSlave(from net.Addr, what string, err error) {
 	host, _, _ := net.SplitHostPort(from.String())
 	if n.logLimiter.allow(fmt.Sprint(host, what, err)) {
@@ -102,8 +101,7 @@ func (n *Node) warnSlave(from net.Addr, what string, err error) {
 	}
 }
 
-// addLink adds a link to those that receive the log. With auto-switch it replaces an older
-// link to the same slave.
+// addLink starts replicating over l. With auto-switch it replaces an older link to the same slave.
 func (n *Node) addLink(l *link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -174,14 +172,15 @@ func (l *link) serve() error {
 	return err
 }
 
-// handshake answers an auto-switch slave with the epochs of this master's log.
+// handshake responds to an auto-switch slave with this master's epochs.
 func (l *link) handshake(r *reportReader) error {
 	b, err := r.bytes(slaveHandshake)
 	if err != nil {
 		return err
 	}
 	if state := be.Uint32(b); state != stateHandshake {
-		return fmt.Errorf("%w: it begins with %#x; if it is a slave, enableControllerMode must be the same on all brokers", errProtocol, b)
+		return fmt.Errorf("%w: it begins with %#x; if it is a slave, "+
+			"enableControllerMode must be the same on all brokers", errProtocol, b)
 	}
 	l.slave = decodeHandshakeRequest(b)
 	w := l.n.handshakeResponse(l.slave.id)
@@ -190,45 +189,47 @@ func (l *link) handshake(r *reportReader) error {
 	return err
 }
 
-// maxLogOffset is larger than the end of any log. Text of another protocol, read as an end,
-// is larger still.
+// maxLogOffset exceeds any real offset. Text of another protocol, read as an offset, is larger still.
 const maxLogOffset = 1 << 56
 
-// chooseStart decides from where a slave is sent the log. end is the end of the slave's log.
+// chooseStart sets the offset from which to send the log, given the end of the slave's.
 func (l *link) chooseStart(end int64) error {
 	st := l.n.st
-	begin, limit := st.MinPhysical(), st.MaxPhysical()
+	begin, masterEnd := st.MinPhysical(), st.MaxPhysical()
 	from := end
 	if end == 0 {
 		from = begin
 		if !l.n.opt.AutoSwitch || l.slave.lastFile {
-			from = max(begin, limit/st.LogFileSize()*st.LogFileSize())
+			from = max(begin, masterEnd/st.LogFileSize()*st.LogFileSize())
 		}
 	}
 	switch {
 	case end < 0 || end > maxLogOffset:
 		return fmt.Errorf("%w: a log that ends at %d", errProtocol, end)
-	case from > limit:
-		return fmt.Errorf("the slave's log ends at %d, after the end of this master's at %d: the slave has a copy of another log, or this master has lost records; "+
-			"if this master is right, delete the slave's store", end, limit)
+	case from > masterEnd:
+		return fmt.Errorf("the slave's log ends at %d, after the end of this master's at %d: "+
+			"the slave has a copy of another log, or this master has lost records; "+
+			"if this master is right, delete the slave's store", end, masterEnd)
 	case from < begin:
-		return fmt.Errorf("the slave's log ends at %d, before the beginning of this master's at %d, because files have expired here: delete the slave's store, so that it copies the log anew", end, begin)
+		return fmt.Errorf("the slave's log ends at %d, before the beginning of this master's at %d, because files have expired here: "+
+			"delete the slave's store, so that it copies the log again", end, begin)
 	}
 	l.next.Store(from)
-	l.n.log.Info("a slave is sent the log", "slave", l.addr, "id", l.slave.id, "from", from, "behind", limit-from)
+	l.n.log.Info("replicating to a slave", "slave", l.addr, "id", l.slave.id, "from", from, "behind", masterEnd-from)
 	return nil
 }
 
-// handleReport handles a report after the first one.
+// handleReport validates and records a report after the first.
 func (l *link) handleReport(ack int64) error {
 	if ack < l.ack.Load() || ack > l.next.Load() {
-		return fmt.Errorf("%w: it reports %d after %d, and was sent the log up to %d", errProtocol, ack, l.ack.Load(), l.next.Load())
+		return fmt.Errorf("%w: it reports %d after %d, and was sent the log up to %d",
+			errProtocol, ack, l.ack.Load(), l.next.Load())
 	}
 	l.recordAck(ack)
 	return nil
 }
 
-// recordAck records where a slave's log ends, and wakes everything that waits for it.
+// recordAck records the end of the slave's log, and completes what waits for it.
 func (l *link) recordAck(ack int64) {
 	if now := time.Now().UnixMilli(); ack >= l.mark {
 		if l.markTime > 0 {
@@ -251,9 +252,8 @@ func (l *link) caughtUpAt(now time.Time) time.Time {
 	return time.UnixMilli(l.caughtUp.Load())
 }
 
-// confirmPollInterval is how long an idle link waits before it sends a new confirmed offset. It
-// also is how often the link looks for one, while the slave has records that are not
-// confirmed.
+// confirmPollInterval is how often an idle link checks for a new confirm offset to send, while the slave has
+// unconfirmed records.
 const confirmPollInterval = 100 * time.Millisecond
 
 // send sends the log until the link is closed.
@@ -274,7 +274,8 @@ func (l *link) send() error {
 			continue
 		}
 		if next := l.next.Load(); next < l.n.st.MinPhysical() {
-			return fmt.Errorf("the slave was too slow: it needs the log from %d on, which has expired: the log now begins at %d", next, l.n.st.MinPhysical())
+			return fmt.Errorf("the slave was too slow: it needs the log from %d on, which has expired: the log now begins at %d",
+				next, l.n.st.MinPhysical())
 		}
 		beat := ms(l.n.cfg().HaSendHeartbeatInterval)
 		rest := beat - time.Since(last)
@@ -349,8 +350,7 @@ func (l *link) setDeadline(now time.Time) {
 	}
 }
 
-// throttle returns how many of n bytes flow control allows. Before it returns 0 it waits a
-// little.
+// throttle returns how many of n bytes flow control allows. It sleeps briefly before it returns 0.
 func (l *link) throttle(n int) int {
 	cfg := l.n.cfg()
 	if !cfg.HaFlowControlEnable {
@@ -376,7 +376,7 @@ func (n *Node) ackedOffset(acks int) int64 {
 	if acks == AllAcks {
 		return n.ackedByAll(links)
 	}
-	limit := int64(-1)
+	acked := int64(-1)
 	for _, l := range links {
 		ack, as := l.ack.Load(), 1
 		for _, other := range links {
@@ -385,10 +385,10 @@ func (n *Node) ackedOffset(acks int) int64 {
 			}
 		}
 		if as >= acks {
-			limit = max(limit, ack)
+			acked = max(acked, ack)
 		}
 	}
-	return limit
+	return acked
 }
 
 // ackedByAll returns the offset up to which all members of the SyncStateSet have the
@@ -410,16 +410,14 @@ func (n *Node) ackedByAll(links []*link) int64 {
 	return covered
 }
 
-// ackWaiters are the messages that wait until replicas have them. They are Java's
-// GroupTransferService, but without polling: a slave's report acknowledges the messages
-// that it covers.
+// ackWaiters are the messages that wait for replication (Java: GroupTransferService). There is no polling: a
+// slave's report completes the messages that it covers.
 type ackWaiters struct {
 	n    *Node
 	open atomic.Bool
 	list store.Waiters
 }
 
-// await is Node.Await.
 func (a *ackWaiters) await(end int64, acks int, w store.Waiter) {
 	if acks == 0 || acks == 1 || acks == AllAcks && !a.n.opt.AutoSwitch {
 		w.Stored(store.PutOK)
@@ -433,7 +431,7 @@ func (a *ackWaiters) await(end int64, acks int, w store.Waiter) {
 	})
 }
 
-// completeAcked acknowledges the messages that enough replicas have by now.
+// completeAcked completes the messages that enough replicas have.
 func (a *ackWaiters) completeAcked() {
 	acks, covered := 0, int64(0)
 	a.list.Complete(store.PutOK, func(w *store.WaitEntry) bool {
@@ -444,8 +442,7 @@ func (a *ackWaiters) completeAcked() {
 	})
 }
 
-// setOpen opens the list when this node becomes master. When it is no longer master, set
-// closes the list and ends the wait of all messages in it.
+// setOpen opens the list when the node becomes master. Closing it fails all waiting messages.
 func (a *ackWaiters) setOpen(open bool) {
 	a.open.Store(open)
 	if !open {
@@ -453,12 +450,12 @@ func (a *ackWaiters) setOpen(open bool) {
 	}
 }
 
-// reportReader reads the reports of a slave.
+// reportReader reads the offset reports of a slave.
 type reportReader struct {
 	l        *link
 	buf      [4096]byte
 	from, to int
-	begun    bool // the first report was taken
+	begun    bool // the first report has been returned
 	deadline time.Time
 }
 
@@ -499,8 +496,8 @@ func (r *reportReader) bytes(n int) ([]byte, error) {
 	return b, nil
 }
 
-// next returns the newest report that has arrived. But its first call returns the first
-// report, which shows whether the peer is a slave at all.
+// next returns the newest report that has arrived. The first call returns the first report instead, which shows
+// whether the peer is a slave at all.
 func (r *reportReader) next() (int64, error) {
 	for {
 		ack, found, err := r.parse()
@@ -514,8 +511,8 @@ func (r *reportReader) next() (int64, error) {
 	}
 }
 
-// parse reads all complete reports in the buffer. It skips further handshakes, which a
-// Java slave sends while it waits for the answer to the first.
+// parse reads all complete reports in the buffer. It skips the repeated handshakes that a Java slave sends
+// while it waits for the response.
 func (r *reportReader) parse() (ack int64, found bool, err error) {
 	size := reportSize
 	if r.l.n.opt.AutoSwitch {

@@ -17,15 +17,15 @@ import (
 	"rmqbench/refbroker/internal/vnet"
 )
 
-// For the connections of a slave.
+// Parameters of a slave's connection.
 const (
 	dialTimeout       = 5 * time.Second
-	minReconnectDelay = 20 * time.Millisecond // before the second attempt; doubled before each further one
+	minReconnectDelay = 20 * time.Millisecond // doubled after each failed attempt
 	maxReconnectDelay = 5 * time.Second
 	bufferSize        = 1 << 20 // bytes of log that are written at once
 )
 
-// follower copies a master's log. When the connection ends, it makes a new one.
+// follower copies a master's log, and reconnects when the connection ends (Java: HAClient).
 type follower struct {
 	n    *Node
 	ctx  context.Context
@@ -37,8 +37,8 @@ type follower struct {
 	conn    net.Conn
 	changed chan struct{} // receives when the address has changed
 
-	active              atomic.Bool  // connected, and the master's log is known to be the same
-	progressed          bool         // the log grew over the last connection; false for one that ended at once, as with a full disk
+	active              atomic.Bool  // connected, and the logs are verified to match
+	progressed          bool         // the log grew during the last connection
 	lastRead, lastWrite atomic.Int64 // ms since 1970
 	received            meter
 }
@@ -50,7 +50,7 @@ func (n *Node) startFollower(master string) *follower {
 	return f
 }
 
-// close stops the follower and waits until it has ended.
+// close stops the follower and waits for it.
 func (f *follower) close() {
 	f.stop()
 	<-f.done
@@ -99,10 +99,10 @@ func (f *follower) run() {
 	}
 }
 
-// warnDisconnect logs why a connection ended, but the same reason only once a minute.
+// warnDisconnect logs why a connection ended, at most once a minute for each reason.
 func (f *follower) warnDisconnect(address string, err error) {
 	if f.ctx.Err() == nil && f.n.logLimiter.allow(fmt.Sprint(address, err)) {
-		f.n.log.Warn("cannot copy the master's log, will connect again", "master", address, "because", err)
+		f.n.log.Warn("cannot copy the master's log, will reconnect", "master", address, "because", err)
 	}
 }
 
@@ -129,7 +129,7 @@ func (f *follower) dial(address string) (net.Conn, func(), error) {
 
 // session copies the log over one connection until it ends, and returns the reason.
 func (f *follower) session(address string) error {
-	if err := f.n.st.FatalError(); err != nil { // or the master would take this broker for one in sync
+	if err := f.n.st.FatalError(); err != nil { // otherwise the master would consider this broker in sync
 		return err
 	}
 	conn, end, err := f.dial(address)
@@ -177,7 +177,7 @@ type stream struct {
 	epochs []Epoch // of the master
 
 	verifiedTo, compareEnd int64 // see startComparison
-	heartbeatAt            int64 // the value of same when the master sent a heartbeat during the comparison
+	heartbeatAt            int64 // verifiedTo when the master sent a heartbeat during the comparison
 
 	deadline   time.Time // of reads
 	lastRead   time.Time
@@ -185,7 +185,7 @@ type stream struct {
 	confirmed  int64
 }
 
-// handshake finds out up to where this log and the master's agree, and cuts off the rest.
+// handshake exchanges epochs with the master, and truncates this log to where both agree.
 func (s *stream) handshake() error {
 	n := s.f.n
 	cfg := n.cfg()
@@ -220,7 +220,7 @@ func (s *stream) handshake() error {
 	return err
 }
 
-// handshakeError explains why a connection ended before the master's handshake.
+// handshakeError explains a connection that ended before the master's handshake.
 func handshakeError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errors.New("the other broker closed the connection: it is not the master, or not yet")
@@ -228,8 +228,7 @@ func handshakeError(err error) error {
 	return err
 }
 
-// truncateToMaster cuts off the part of this log that the master does not have. w describes the
-// master's log.
+// truncateToMaster removes the part of this log that the master, described by w, does not have.
 func (n *Node) truncateToMaster(w *handshakeResponse) error {
 	last, begin, end := n.epochs.last(), n.st.MinPhysical(), n.st.MaxPhysical()
 	if begin == end { // nothing to compare
@@ -242,18 +241,22 @@ func (n *Node) truncateToMaster(w *handshakeResponse) error {
 		return nil // the end of the log will be compared
 	}
 	if w.last < last.Epoch {
-		return fmt.Errorf("the other broker is at epoch %d, and this log already at %d: that broker is no longer the master, or does not yet know that it is", w.last, last.Epoch)
+		return fmt.Errorf("the other broker is at epoch %d, but this log is already at %d: "+
+			"that broker is no longer the master, or does not yet know that it is", w.last, last.Epoch)
 	}
 	same, ok := findConsistentPoint(n.epochs.list(end), withEnds(w.epochs, w.end))
 	if !ok && len(w.epochs) > 0 && w.epochs[0].Start > end {
-		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: the part between has expired on the master; delete this broker's store, so that it copies the log anew", w.epochs[0].Start, end)
+		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: the part between has expired on the master; "+
+			"delete this broker's store, so that it copies the log again", w.epochs[0].Start, end)
 	}
 	if !ok {
-		return fmt.Errorf("the master's epochs %v and this log's %v have none in common: they are different logs; if the master is right, delete this broker's store", w.epochs, n.epochs.list(end))
+		return fmt.Errorf("the master's epochs %v and this log's %v have none in common: "+
+			"they are different logs; if the master is right, delete this broker's store", w.epochs, n.epochs.list(end))
 	}
 	if same < end {
 		if err := n.st.Truncate(same); err != nil {
-			return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, and cannot be cut off there: %w", end, same, err)
+			return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, and cannot be truncated there: %w",
+				end, same, err)
 		}
 		if n.opt.OnTruncated != nil {
 			n.opt.OnTruncated(same)
@@ -275,7 +278,7 @@ func (s *stream) report(end int64) error {
 	return err
 }
 
-// receive reads what the master has sent, writes it to the log, and reports the new end.
+// receive reads from the master, writes to the log, and reports the new end.
 func (s *stream) receive() error {
 	n, err := s.read()
 	if err != nil || n == 0 {
@@ -325,8 +328,8 @@ func (s *stream) read() (int, error) {
 	return 0, s.report(s.verifiedEnd())
 }
 
-// minRead returns how many bytes read waits for. The rest of a large frame is on its
-// way, so it waits for enough of it to make a large write.
+// minRead returns how many bytes read waits for. The rest of a large frame is already on its way, so waiting
+// for it gives a larger write.
 func (s *stream) minRead() int {
 	if s.left < bufferSize/16 {
 		return 1
@@ -334,8 +337,8 @@ func (s *stream) minRead() int {
 	return min(s.left, bufferSize/4)
 }
 
-// processBuffer writes the received bytes to the log. Bytes that follow each other in the log are
-// written at once, even if they came in several frames.
+// processBuffer writes the received bytes to the log. Contiguous bytes are written together, even across
+// frames.
 func (s *stream) processBuffer() error {
 	header := headerSize(s.auto)
 	var run []byte // bytes of the log that end at s.at
@@ -399,10 +402,10 @@ func (s *stream) write(run []byte) error {
 }
 
 func errWrongOffset(err error) error {
-	return fmt.Errorf("the master sent another part of the log than this broker asked for: %w", err)
+	return fmt.Errorf("the master sent another part of the log than this broker requested: %w", err)
 }
 
-// beginFrame handles the head of a frame.
+// beginFrame handles a frame header.
 func (s *stream) beginFrame(f *frame) error {
 	s.left = f.size
 	if f.size > 0 {
@@ -424,8 +427,7 @@ func (s *stream) beginFrame(f *frame) error {
 	return s.recordEpoch()
 }
 
-// recordEpoch stores the epoch of the next bytes, once this log is known to agree with the
-// master's.
+// recordEpoch stores the epoch of the next bytes, once this log is known to agree with the master's.
 func (s *stream) recordEpoch() error {
 	if !s.auto || s.verifiedTo < s.compareEnd {
 		return nil
@@ -433,36 +435,35 @@ func (s *stream) recordEpoch() error {
 	return s.f.n.epochs.appendFromMaster(s.epochs, s.epoch)
 }
 
-// A slave may have another log than its master: its folder was used by a stand-alone broker
-// or in another cluster, or the master's machine crashed, and the master lost the end of
-// its log and then wrote other messages. If the records happen to have the same lengths,
-// nobody would notice. So on each connection the slave reports an earlier end than its log
-// has. The master sends the rest again, and the slave compares it with its own log. This
-// works with Java's masters too, because they begin at the end that the slave reports.
+// Log comparison. A slave's log may differ from its master's: its store was used standalone or in another
+// cluster, or the master lost the end of its log in a crash and wrote other messages there. Equal record
+// lengths would hide this. So on each connection the slave reports an earlier end than it has, and compares
+// what the master resends with its own log. This also works with Java masters, which start at the reported
+// offset.
 
-// compareBytes is how much of the log is compared. It is enough for the head of the last record,
-// which has its time and its offset.
+// compareBytes is how much of the log is compared. It usually covers the last record's header, with its time
+// and offset.
 const compareBytes = 64 << 10
 
 // errLogMismatch means that the logs of slave and master differ.
-var errLogMismatch = errors.New("this broker has a copy of another log, or the master has lost records; if the master is right, delete this broker's store")
+var errLogMismatch = errors.New("this broker has a copy of another log, or the master has lost records; " +
+	"if the master is right, delete this broker's store")
 
 func errSlaveAhead(masters, end int64) error {
 	return fmt.Errorf("the master's log ends at %d, and this broker's at %d: %w", masters, end, errLogMismatch)
 }
 
-// startComparison prepares the comparison for a log from begin to end. The part before s.same
-// is taken to be equal to the master's. The part from s.same to s.mine is to be compared. It
-// is in one file, because those before it may have expired on the master.
+// startComparison selects the range to compare in a log that spans begin to end. The range lies within one
+// file, because earlier ones may have expired on the master.
 func (s *stream) startComparison(begin, end int64) {
 	s.verifiedTo, s.compareEnd = end, end
 	if begin < end {
 		size := s.f.n.st.LogFileSize()
-		s.verifiedTo = max(begin, end-compareBytes, (end-1)/size*size, 1) // a master takes 0 for an empty log
+		s.verifiedTo = max(begin, end-compareBytes, (end-1)/size*size, 1) // a master reads 0 as an empty log
 	}
 }
 
-// verifiedEnd returns the offset up to which this log is known to be equal to the master's.
+// verifiedEnd returns the offset up to which this log is known to equal the master's.
 func (s *stream) verifiedEnd() int64 {
 	if s.verifiedTo < s.compareEnd {
 		return s.verifiedTo
@@ -470,8 +471,8 @@ func (s *stream) verifiedEnd() int64 {
 	return s.f.n.st.MaxPhysical()
 }
 
-// compare compares a piece of the master's log with this log. It returns how many bytes of
-// the piece this log already has.
+// compare compares a chunk of the master's log with this log, and returns how many of its bytes this log
+// already has.
 func (s *stream) compare(at int64, piece []byte) (int, error) {
 	if len(piece) > 0 && at != s.verifiedTo {
 		return 0, errWrongOffset(fmt.Errorf("%d instead of %d", at, s.verifiedTo))
@@ -483,10 +484,11 @@ func (s *stream) compare(at int64, piece []byte) (int, error) {
 		equal := bytes.Equal(v.Bytes, rest[:k])
 		v.Release()
 		if k == 0 {
-			return 0, errors.New("this log was cut off while it was compared")
+			return 0, errors.New("this log was truncated during the comparison")
 		}
 		if !equal {
-			return 0, fmt.Errorf("the master's log differs from this broker's before offset %d: %w", s.verifiedTo+int64(k), errLogMismatch)
+			return 0, fmt.Errorf("the master's log differs from this broker's before offset %d: %w",
+				s.verifiedTo+int64(k), errLogMismatch)
 		}
 		s.verifiedTo, rest = s.verifiedTo+int64(k), rest[k:]
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Status is the answer to GET_BROKER_HA_STATUS (Java's HARuntimeInfo).
+// Status is the response to GET_BROKER_HA_STATUS (Java: HARuntimeInfo).
 type Status struct {
 	Master      bool          `json:"master"`
 	End         int64         `json:"masterCommitLogMaxOffset"`
@@ -79,7 +79,6 @@ func (n *Node) isInSync(l *link, end int64) bool {
 	return end-l.ack.Load() < n.cfg().HaMaxGapNotInSync
 }
 
-// countInSync counts the slaves that are in sync.
 func (n *Node) countInSync() int {
 	if n.opt.AutoSwitch {
 		return max(len(n.set.current.Load().ids)-1, 0)
@@ -93,8 +92,7 @@ func (n *Node) countInSync() int {
 	return count
 }
 
-// meter counts bytes, and knows the number of the last full second. Only one goroutine may
-// add.
+// meter measures the bytes of the last full second. Only one goroutine may call add.
 type meter struct{ second, now, last atomic.Int64 }
 
 func (m *meter) add(n int, now time.Time) {

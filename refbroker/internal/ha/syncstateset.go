@@ -11,20 +11,20 @@ import (
 	"rmqbench/refbroker/internal/task"
 )
 
-// syncStateSet is the SyncStateSet: the ids of the replicas that have everything that consumers
-// have seen. The controller may elect any of them.
+// syncStateSet holds the IDs of the replicas that have everything that consumers have seen. The controller may
+// elect any of them.
 type syncStateSet struct {
 	mu        sync.Mutex
 	epoch     int32
 	current   atomic.Pointer[members]
-	requested []int64 // the set that the controller is being asked for
-	undecided []int64 // members of requests without an answer: the controller may yet agree to them
+	requested []int64 // the set in the running request
+	undecided []int64 // members of requests without a response, which the controller may still apply
 }
 
-// members are the current members. A change replaces the whole value.
+// members is an immutable snapshot of the set.
 type members struct {
-	ids []int64 // the set that the controller has sent
-	all []int64 // and the members that it was asked for: all of them have to acknowledge
+	ids []int64 // as sent by the controller
+	all []int64 // including requested and undecided members; all of them must acknowledge
 }
 
 func union(sets ...[]int64) []int64 {
@@ -33,13 +33,13 @@ func union(sets ...[]int64) []int64 {
 	return slices.Compact(all)
 }
 
-// publish publishes the members. The caller holds mu.
+// publish stores a new snapshot. The caller holds mu.
 func (s *syncStateSet) publish(ids []int64) {
 	s.current.Store(&members{ids: ids, all: union(ids, s.requested, s.undecided)})
 }
 
-// set stores the set that the controller has sent, unless it is older than the current one.
-// Requests are for a change of one epoch: with the next one, those without an answer have failed.
+// set stores the controller's set, unless it is older than the current one. A request applies to one epoch, so
+// a new epoch means that all undecided requests have failed.
 func (s *syncStateSet) set(ids []int64, epoch int32) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +61,7 @@ func (s *syncStateSet) get() ([]int64, int32) {
 	return slices.Clone(s.current.Load().ids), s.epoch
 }
 
-// beginRequest begins a request for the set want. Its members have to acknowledge too, until close.
+// beginRequest makes the members of want acknowledge too, until endRequest.
 func (s *syncStateSet) beginRequest(want []int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,14 +69,14 @@ func (s *syncStateSet) beginRequest(want []int64) {
 	s.publish(s.current.Load().ids)
 }
 
-// Ends of a request.
+// Outcomes of a request.
 const (
 	notSent   = iota
-	responded // the controller handles requests in turn, so it has also decided on earlier ones
+	responded // the controller handles requests in order, so earlier ones are decided too
 	noResponse
 )
 
-// endRequest ends the request. Without an answer its members still have to acknowledge.
+// endRequest ends the running request. Without a response, its members must keep acknowledging.
 func (s *syncStateSet) endRequest(end int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,15 +90,15 @@ func (s *syncStateSet) endRequest(end int) {
 	s.publish(s.current.Load().ids)
 }
 
-// hasUndecided reports whether the controller may yet agree to a request.
+// hasUndecided reports whether the controller may still apply an earlier request.
 func (s *syncStateSet) hasUndecided() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.undecided != nil
 }
 
-// connectGrace is how long a new master waits for members of the SyncStateSet to connect,
-// before it removes them.
+// connectGrace is how long a new master waits for members of the SyncStateSet to connect before it removes
+// them.
 const connectGrace = 3 * time.Second
 
 // runSetLoop keeps the SyncStateSet up to date until stop is closed.
@@ -132,10 +132,8 @@ func (n *Node) runSetLoop(stop <-chan struct{}) {
 	}
 }
 
-// nextCheck returns how long to wait before the next check of the SyncStateSet. With
-// allAckInSyncStateSet no message is acknowledged while one member does not progress. So
-// the next check is as soon as the time of such a member is over, even before the regular
-// one.
+// nextCheck returns the delay until the next check of the SyncStateSet. With allAckInSyncStateSet a stalled
+// member blocks all acknowledgements, so the check runs as soon as a member's haMaxTimeSlaveNotCatchup is over.
 func (n *Node) nextCheck(now time.Time) time.Duration {
 	wait := ms(n.cfg().CheckSyncStateSetPeriod)
 	for _, id := range n.set.current.Load().ids {
@@ -147,9 +145,9 @@ func (n *Node) nextCheck(now time.Time) time.Duration {
 	return wait
 }
 
-// alterSet asks the controller for another SyncStateSet. First it makes the members of both
-// sets acknowledge, so a joining slave has every message acknowledged from then on. Then it
-// waits until that slave also has all earlier messages, and sends the request.
+// alterSet requests a new SyncStateSet from the controller. It first makes the members of both sets
+// acknowledge, so that a joining slave has every message acknowledged from then on. It then waits until that
+// slave also has all earlier messages, and sends the request.
 func (n *Node) alterSet(want []int64) error {
 	n.set.beginRequest(want)
 	n.updateConfirmOffset()
@@ -180,7 +178,7 @@ func (n *Node) alterSet(want []int64) error {
 	}
 }
 
-// endAlterRequest ends a request. Messages may have waited only for a slave that it was about.
+// endAlterRequest ends a request, and completes messages that waited only for its members.
 func (n *Node) endAlterRequest(end int) {
 	n.set.endRequest(end)
 	n.updateConfirmOffset()
@@ -190,15 +188,15 @@ func (n *Node) endAlterRequest(end int) {
 // joinTimeout is how long alterSet waits for a joining slave to catch up.
 const joinTimeout = time.Second
 
-// maxJoinLag limits how far a slave may be behind when it joins.
+// maxJoinLag is how far a slave may be behind when it joins.
 const maxJoinLag = time.Second
 
-// canJoin reports whether a slave should join the SyncStateSet.
+// canJoin reports whether a slave qualifies for the SyncStateSet.
 func (l *link) canJoin(now time.Time) bool {
 	return !l.slave.learner && l.ack.Load() >= l.n.epochs.last().Start && now.Sub(l.caughtUpAt(now)) < maxJoinLag
 }
 
-// onSlaveReport handles a report of an auto-switch slave, after link.reported.
+// onSlaveReport updates the auto-switch state after link.recordAck.
 func (n *Node) onSlaveReport(l *link) {
 	n.updateConfirmOffset()
 	if !slices.Contains(n.set.current.Load().all, l.slave.id) && l.canJoin(time.Now()) {
@@ -206,8 +204,8 @@ func (n *Node) onSlaveReport(l *link) {
 	}
 }
 
-// wantedSet returns what the SyncStateSet should be, or nil if no change is needed. After a
-// request without an answer it may be the current one: the controller then decides on both.
+// wantedSet returns the desired SyncStateSet, or nil if no request is needed. While a request is undecided it
+// may return the current set, which makes the controller decide both.
 func (n *Node) wantedSet(began time.Time) []int64 {
 	now, self := time.Now(), n.id.Load()
 	ids := n.set.current.Load().ids
@@ -223,7 +221,8 @@ func (n *Node) wantedSet(began time.Time) []int64 {
 		}
 		want = append(want, id)
 	}
-	if l := n.nextToJoin(now, want); l != nil && (len(want) == len(ids) || l.joinRequestedAt.IsZero()) { // one that was refused must not keep others from leaving
+	// A join that was rejected before must not block a removal.
+	if l := n.nextToJoin(now, want); l != nil && (len(want) == len(ids) || l.joinRequestedAt.IsZero()) {
 		n.log.Info("a slave has caught up and joins the SyncStateSet", "slave", l.slave.id, "addr", l.addr)
 		l.joinRequestedAt = now
 		want = append(want, l.slave.id)
@@ -235,8 +234,8 @@ func (n *Node) wantedSet(began time.Time) []int64 {
 	return want
 }
 
-// nextToJoin returns the slave that is to join the set, or nil. Slaves join one by one and take turns: the
-// controller refuses a whole set because of one that it does not know or takes for dead.
+// nextToJoin returns the next slave to add to the set, or nil. Slaves join one at a time, round robin, because
+// the controller rejects a whole set if it does not know one member or considers it dead.
 func (n *Node) nextToJoin(now time.Time, set []int64) (next *link) {
 	for _, l := range *n.links.Load() {
 		if l.canJoin(now) && !slices.Contains(set, l.slave.id) && (next == nil || l.joinRequestedAt.Before(next.joinRequestedAt)) {

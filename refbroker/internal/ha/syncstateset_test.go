@@ -5,10 +5,9 @@ import (
 	"testing"
 )
 
-// TestOpenQuestion: while the controller is being asked to add a replica, that replica has
-// to acknowledge messages, even if another set arrives meanwhile. The controller may yet
-// agree and elect it, and then every acknowledged message must be there.
-func TestOpenQuestion(t *testing.T) {
+// TestUndecidedRequest: while a request to add a replica is undecided, that replica must acknowledge messages, even
+// if another set arrives meanwhile. The controller may still accept and elect it.
+func TestUndecidedRequest(t *testing.T) {
 	t.Parallel()
 	var s syncStateSet
 	s.current.Store(&members{})
@@ -25,20 +24,20 @@ func TestOpenQuestion(t *testing.T) {
 	counts(1, 2)
 	s.set([]int64{1}, 2) // elected again
 	counts(1, 2)
-	s.set([]int64{1, 2}, 3) // the answer
+	s.set([]int64{1, 2}, 3) // the response
 	s.endRequest(responded)
 	counts(1, 2)
 	s.set([]int64{1}, 4)
 	counts(1)
 	s.beginRequest([]int64{1, 2})
 	s.endRequest(noResponse)
-	s.set([]int64{1}, 4) // the controller may not have come to the request yet
+	s.set([]int64{1}, 4) // the controller may not have processed the request yet
 	counts(1, 2)
 	s.beginRequest([]int64{1, 5})
 	s.endRequest(notSent)
 	counts(1, 2)
 	s.beginRequest([]int64{1})
-	s.endRequest(responded) // after that the other request was refused too
+	s.endRequest(responded) // so the other request was rejected too
 	counts(1)
 	s.beginRequest([]int64{1, 2})
 	s.endRequest(noResponse)

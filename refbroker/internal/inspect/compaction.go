@@ -8,8 +8,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// checkCompaction checks what is kept of compacted topics: records in one folder, and a unit for
-// each in another.
+// checkCompaction checks the record and unit files of all compacted queues.
 func (v *verifier) checkCompaction() error {
 	root := v.f.path("compaction", "compactionLog")
 	queues, err := filepath.Glob(filepath.Join(root, "*", "*"))
@@ -17,21 +16,22 @@ func (v *verifier) checkCompaction() error {
 		return err
 	}
 	for _, dir := range queues {
-		if err := v.checkCompactedQueue(dir, v.f.path("compaction", "compactionCq", filepath.Base(filepath.Dir(dir)), filepath.Base(dir))); err != nil {
+		units := v.f.path("compaction", "compactionCq", filepath.Base(filepath.Dir(dir)), filepath.Base(dir))
+		if err := v.checkCompactedQueue(dir, units); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkCompactedQueue checks the files of one queue.
 func (v *verifier) checkCompactedQueue(records, units string) error {
 	entries, err := os.ReadDir(records)
 	if err != nil {
 		return err
 	}
 	if old := javaLeftovers(records, units); old != "" {
-		v.addFinding(Warning, old, -1, "a Java broker stopped while it replaced files of a compacted queue: our broker does the rest when it starts, and a Java broker does not read the queue")
+		v.addFinding(Warning, old, -1, "a Java broker stopped while it replaced files of a compacted queue: "+
+			"refbroker finishes that when it starts, but a Java broker cannot read the queue")
 		return nil
 	}
 	last := int64(-1)
@@ -43,10 +43,11 @@ func (v *verifier) checkCompactedQueue(records, units string) error {
 		base, err := strconv.ParseInt(e.Name(), 10, 64)
 		switch {
 		case e.Name() == "switch":
-			v.addFinding(v.crashLevel(), path, -1, "old files of a compacted queue are half replaced by new ones: our broker does the rest when it starts, and a Java broker does not read the queue")
+			v.addFinding(v.crashLevel(), path, -1, "old files of a compacted queue are partly replaced by new ones: "+
+				"refbroker finishes that when it starts, but a Java broker cannot read the queue")
 			return nil
 		case err != nil:
-			v.addFinding(Error, path, -1, "its name is no offset: no broker reads the queue with it; move it away")
+			v.addFinding(Error, path, -1, "its name is not an offset, so no broker can read the queue; move it away")
 			return nil //nolint:nilerr // reported, not returned
 		}
 		info, err := e.Info()
@@ -60,11 +61,10 @@ func (v *verifier) checkCompactedQueue(records, units string) error {
 	return nil
 }
 
-// javaLeftovers returns an old file, or the folder of new ones, that a Java broker has only while
-// it replaces files, or an empty string.
+// javaLeftovers returns a path that exists only while a Java broker replaces files, or "".
 func javaLeftovers(records, units string) string {
 	for _, dir := range []string{records, units} {
-		if old, _ := filepath.Glob(filepath.Join(dir, "*.delete")); len(old) > 0 { // the pattern is sound
+		if old, _ := filepath.Glob(filepath.Join(dir, "*.delete")); len(old) > 0 { // the pattern is valid
 			return old[0]
 		}
 	}
@@ -79,8 +79,8 @@ func javaLeftovers(records, units string) string {
 	return ""
 }
 
-// checkCompactedFile checks that each unit has its message, and returns the last queue offset.
-// Records that have no unit yet are still in the commit log.
+// checkCompactedFile checks that each unit has its message, and returns the last queue offset. Records without
+// a unit are still in the commit log.
 func (v *verifier) checkCompactedFile(p seqFile, size int64, unitsPath string, last int64) (int64, error) {
 	units, err := os.ReadFile(unitsPath)
 	if err != nil {
@@ -102,19 +102,21 @@ func (v *verifier) checkCompactedFile(p seqFile, size int64, unitsPath string, l
 			return last, err
 		}
 		if !found {
-			v.addFinding(v.crashLevel(), unitsPath, int64(at), "unit %d points to no compacted message with queue offset %d", at/batchUnit, u.Offset)
+			v.addFinding(v.crashLevel(), unitsPath, int64(at), "unit %d points to no compacted message with queue offset %d",
+				at/batchUnit, u.Offset)
 			continue
 		}
 		if u.Offset <= last {
-			v.addFinding(Error, unitsPath, int64(at), "a compacted message has queue offset %d, and the one before it %d", u.Offset, last)
+			v.addFinding(Error, unitsPath, int64(at), "a compacted message has queue offset %d, and the one before it %d",
+				u.Offset, last)
 		}
 		last = u.Offset
 	}
 	return last, nil
 }
 
-// hasRecord reports whether the message of a unit lies at its place. A checksum over the whole
-// record does not count: it is that of the record in the commit log.
+// hasRecord reports whether a compacted unit points to its message. It ignores a whole-record checksum, which
+// applies to the record as it was in the commit log.
 func (r *reader) hasRecord(u *Unit) (bool, error) {
 	if u.Phys < r.base || u.Phys > r.end()-int64(u.Size) {
 		return false, nil
@@ -125,5 +127,6 @@ func (r *reader) hasRecord(u *Unit) (bool, error) {
 	}
 	var m protocol.Message
 	n, err := protocol.DecodeMessage(b, &m)
-	return err == nil && n == int(u.Size) && m.PhysicalOffset == u.Phys && m.QueueOffset == u.Offset && (len(m.Body) == 0 || m.VerifyBody()), nil
+	return err == nil && n == int(u.Size) && m.PhysicalOffset == u.Phys && m.QueueOffset == u.Offset &&
+		(len(m.Body) == 0 || m.VerifyBody()), nil
 }

@@ -15,18 +15,18 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Dump says what of a store is printed, and how.
+// Dump selects the part of a store to print, and the format.
 type Dump struct {
-	JSON  bool  // one JSON object a line, else text
-	From  int64 // byte of the log, offset of the queue, number of the index entry, byte of the timer log
+	JSON  bool  // one JSON object per line instead of text
+	From  int64 // physical offset, queue offset, index entry number or timer log position
 	Limit int64 // lines; 0 for all
 	Topic string
 	Queue int32  // -1 for any, with records
-	Key   string // index entries of "topic#key" only
-	Body  bool   // records with their bodies
+	Key   string // only index entries for "topic#key"
+	Body  bool   // print bodies too
 }
 
-// printer writes lines until there have been enough.
+// printer writes lines up to a limit.
 type printer struct {
 	to   io.Writer
 	json bool
@@ -41,7 +41,7 @@ func (d *Dump) printer(to io.Writer) *printer {
 	return p
 }
 
-// line prints v as JSON or text, and returns errStop after the last line wanted.
+// line prints v as JSON or text. It returns errStop once the limit is reached.
 func (p *printer) line(v any, text func() string) error {
 	if p.left <= 0 {
 		return errStop
@@ -66,7 +66,7 @@ func ignoreStop(err error) error {
 	return err
 }
 
-// formatMillis shows a time in ms as UTC.
+// formatMillis formats a time in ms as UTC.
 func formatMillis(ms int64) string {
 	if ms <= 0 {
 		return strconv.FormatInt(ms, 10)
@@ -115,14 +115,11 @@ func newRecordLine(r *Record, body bool) recordLine {
 
 func (l *recordLine) text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d +%d v%d %s/%d@%d stored %s born %s %s", l.At, l.Size, l.Version, l.Topic, l.Queue, l.Offset, formatMillis(l.StoreTime), formatMillis(l.BornTime), l.BornHost)
-	for _, f := range []struct {
-		name string
-		set  bool
-		v    any
-	}{{"sysFlag", l.SysFlag != 0, l.SysFlag}, {"flag", l.Flag != 0, l.Flag}, {"reconsumed", l.ReconsumeTimes != 0, l.ReconsumeTimes}, {"prepared", l.Prepared != 0, l.Prepared}} {
-		if f.set {
-			fmt.Fprintf(&b, " %s=%v", f.name, f.v)
+	fmt.Fprintf(&b, "%d +%d v%d %s/%d@%d stored %s born %s %s",
+		l.At, l.Size, l.Version, l.Topic, l.Queue, l.Offset, formatMillis(l.StoreTime), formatMillis(l.BornTime), l.BornHost)
+	for i, v := range []int64{int64(l.SysFlag), int64(l.Flag), int64(l.ReconsumeTimes), l.Prepared} {
+		if v != 0 {
+			fmt.Fprintf(&b, " %s=%d", [...]string{"sysFlag", "flag", "reconsumed", "prepared"}[i], v)
 		}
 	}
 	properties, _ := json.Marshal(l.Properties) // maps of strings always marshal, in order
@@ -135,8 +132,7 @@ func (l *recordLine) text() string {
 	return b.String()
 }
 
-// Records prints records of the commit log. It returns where and why the log ends, as
-// Folder.Records does, for the caller to report on standard error.
+// Records prints records of the commit log. Like Directory.Records it returns where and why the log ends.
 func (d *Dump) Records(f *Directory, to io.Writer) (end int64, why, err error) {
 	p := d.printer(to)
 	from, err := f.startAt(d.From)
@@ -153,8 +149,7 @@ func (d *Dump) Records(f *Directory, to io.Writer) (end int64, why, err error) {
 	return end, why, ignoreStop(err)
 }
 
-// startAt is where to begin so that a record at an offset is met: there, if one
-// starts there, else at the start of its file.
+// startAt returns at if a record starts there, and otherwise the start of its file.
 func (f *Directory) startAt(at int64) (int64, error) {
 	if at > f.log.end() {
 		return 0, fmt.Errorf("--from is %d, the commit log has bytes %d to %d", at, f.log.first(), f.log.end())
@@ -175,7 +170,7 @@ func (f *Directory) startAt(at int64) (int64, error) {
 	return p.base, nil
 }
 
-// unitLine is a unit of a queue with what its extension holds.
+// unitLine is a queue unit with its extension.
 type unitLine struct {
 	Unit
 	Ext *Ext `json:"ext,omitempty"`
@@ -239,7 +234,7 @@ func (p *printer) unit(q *queueFiles, u Unit) error {
 type entryLine struct {
 	File string `json:"file"`
 	Entry
-	Time int64 `json:"time"` // ms, of the file's begin and the entry's seconds
+	Time int64 `json:"time"` // ms: the file's begin time plus the entry's seconds
 }
 
 func (l *entryLine) text() string {
@@ -271,7 +266,8 @@ func (d *Dump) entries(f *Directory, x *IndexFile, p *printer) error {
 	if info, err := x.file.Stat(); err != nil || info.Size() == 0 {
 		return err
 	} else if want := x.entryOffset(x.limit); info.Size() != want {
-		return fmt.Errorf("%s has %d bytes, maxHashSlotNum=%d and maxIndexNum=%d make %d: give the broker's file with -c if it sets them", x.Path, info.Size(), x.slots, x.limit, want)
+		return fmt.Errorf("%s has %d bytes, but maxHashSlotNum=%d and maxIndexNum=%d require %d: "+
+			"pass the broker's config file with -c if it sets them", x.Path, info.Size(), x.slots, x.limit, want)
 	}
 	topic, key, _ := strings.Cut(d.Key, "#")
 	hash := keyHash(topic, key)
@@ -298,7 +294,8 @@ func (d *Dump) Checkpoint(f *Directory, to io.Writer) error {
 		return err
 	}
 	return ignoreStop(d.printer(to).line(&c, func() string {
-		return fmt.Sprintf("physicMsgTimestamp  %s\nlogicsMsgTimestamp  %s\nindexMsgTimestamp   %s\nmasterFlushedOffset %d\nconfirmPhyOffset    %d",
+		return fmt.Sprintf("physicMsgTimestamp  %s\nlogicsMsgTimestamp  %s\nindexMsgTimestamp   %s\n"+
+			"masterFlushedOffset %d\nconfirmPhyOffset    %d",
 			formatMillis(c.Log), formatMillis(c.Queues), formatMillis(c.Index), c.MasterFlushedOffset, c.ConfirmOffset)
 	}))
 }
@@ -311,7 +308,8 @@ func (d *Dump) Timer(f *Directory, to io.Writer) error {
 			return nil
 		}
 		return p.line(&t, func() string {
-			return fmt.Sprintf("%d -> %d +%d deliver %s written %s magic %d previous %d", t.At, t.Phys, t.Size, formatMillis(t.Deliver), formatMillis(t.Written), t.Magic, t.Prev)
+			return fmt.Sprintf("%d -> %d +%d deliver %s written %s magic %d previous %d",
+				t.At, t.Phys, t.Size, formatMillis(t.Deliver), formatMillis(t.Written), t.Magic, t.Prev)
 		})
 	})
 	return ignoreStop(err)

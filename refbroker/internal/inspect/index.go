@@ -18,7 +18,7 @@ const (
 	indexUnit   = 20
 )
 
-// IndexFile is an index file, opened for reading.
+// IndexFile is the header of an index file that is open for reading.
 type IndexFile struct {
 	Path      string `json:"file"`
 	BeginTime int64  `json:"beginTimestamp"`
@@ -96,17 +96,17 @@ func (x *IndexFile) entry(n int64) (Entry, error) {
 	return Entry{int32(n), int32(be.Uint32(b)), int64(be.Uint64(b[4:])), int32(be.Uint32(b[12:])), int32(be.Uint32(b[16:]))}, nil
 }
 
-// indexCheck goes through all entries beside the log: both are in one order.
+// indexCheck walks the index entries in step with the log; both have the same order.
 type indexCheck struct {
 	files       []*IndexFile
 	file        int   // of the next entry
 	next        int64 // its number
-	begin       int64 // records from here on should be in the index ...
-	end         int64 // ... and up to here
-	missing     int64 // keys of such records that are not
+	begin       int64 // physical range that the index should cover
+	end         int64
+	missing     int64 // keys in that range without an entry
 	lossFrom    int64
-	entryHashes []int32        // hashes of the entries of a record ...
-	matched     map[int32]bool // ... and those that its keys have asked for
+	entryHashes []int32        // of the current record's entries
+	matched     map[int32]bool // hashes that a key of the current record has matched
 }
 
 func (v *verifier) loadIndex() error {
@@ -134,7 +134,7 @@ func (v *verifier) loadIndex() error {
 	return nil
 }
 
-// checkIndexFile checks header, size and chains of one file.
+// checkIndexFile checks a file's size, header and chains, and reports whether it is usable.
 func (v *verifier) checkIndexFile(x *IndexFile, last bool) (bool, error) {
 	info, err := x.file.Stat()
 	if err != nil {
@@ -142,21 +142,25 @@ func (v *verifier) checkIndexFile(x *IndexFile, last bool) (bool, error) {
 	}
 	want := x.entryOffset(x.limit)
 	if info.Size() == 0 && last {
-		v.addFinding(Warning, x.Path, -1, "it is empty: a broker that ends between making a file and giving it its size leaves it so, and the next start gives it its size")
+		v.addFinding(Warning, x.Path, -1, "it is empty: the broker stopped right after creating it, "+
+			"and the next start will size it")
 		return false, nil
 	}
 	if info.Size() != want {
-		v.addFinding(Error, x.Path, -1, "it has %d bytes, maxHashSlotNum=%d and maxIndexNum=%d make %d: give the broker's file with -c if it sets them", info.Size(), x.slots, x.limit, want)
+		v.addFinding(Error, x.Path, -1, "it has %d bytes, but maxHashSlotNum=%d and maxIndexNum=%d require %d: "+
+			"pass the broker's config file with -c if it sets them", info.Size(), x.slots, x.limit, want)
 		return false, nil
 	}
 	if x.Count < 0 || int64(x.Count) > x.limit || x.EndTime < x.BeginTime || x.EndPhys < x.BeginPhys {
-		v.addFinding(v.crashLevel(), x.Path, 0, "its header (count %d, times %d to %d, offsets %d to %d) cannot be right: delete the file while the broker is stopped and the broker goes on without its keys", x.Count, x.BeginTime, x.EndTime, x.BeginPhys, x.EndPhys)
+		v.addFinding(v.crashLevel(), x.Path, 0, "its header (count %d, times %d to %d, offsets %d to %d) is invalid: "+
+			"delete the file while the broker is stopped, and it will continue without these keys",
+			x.Count, x.BeginTime, x.EndTime, x.BeginPhys, x.EndPhys)
 		return false, nil
 	}
 	return true, v.checkChains(x, last)
 }
 
-// checkChains follows the entries of a file in order and compares slots at the end.
+// checkChains replays a file's entries and then compares the slots.
 func (v *verifier) checkChains(x *IndexFile, last bool) error {
 	heads := make([]int32, x.slots)
 	for n := int64(1); n < int64(x.Count); n++ {
@@ -170,7 +174,8 @@ func (v *verifier) checkChains(x *IndexFile, last bool) error {
 		}
 		slot := int64(e.Hash) % x.slots
 		if e.Prev != heads[slot] {
-			v.addFinding(v.crashLevel(), x.Path, x.entryOffset(n), "entry %d leads to entry %d, the one before it in its slot is %d: queries miss keys", n, e.Prev, heads[slot])
+			v.addFinding(v.crashLevel(), x.Path, x.entryOffset(n),
+				"entry %d links to entry %d, but its predecessor in the slot is %d: queries miss keys", n, e.Prev, heads[slot])
 		}
 		heads[slot] = int32(n)
 	}
@@ -195,7 +200,8 @@ func (v *verifier) checkSlots(x *IndexFile, heads []int32) error {
 				n = 0
 			}
 			if n != heads[at+i] {
-				v.addFinding(Error, x.Path, indexHeader+4*(at+i), "slot %d leads to entry %d, its newest is %d: queries miss keys", at+i, n, heads[at+i])
+				v.addFinding(Error, x.Path, indexHeader+4*(at+i), "slot %d links to entry %d, but its newest is %d: queries miss keys",
+					at+i, n, heads[at+i])
 			}
 		}
 	}
@@ -211,7 +217,7 @@ func keyHash(topic, key string) int32 {
 	return max(h, -h)
 }
 
-// checkIndexed compares the keys of a record with the index entries that come next.
+// checkIndexed compares a record's keys with the next index entries.
 func (v *verifier) checkIndexed(rec *Record, p *properties) error {
 	x := v.index
 	if err := v.collectEntries(rec); err != nil {
@@ -234,13 +240,14 @@ func (v *verifier) checkIndexed(rec *Record, p *properties) error {
 	}
 	for range x.entryHashes {
 		file, n := x.files[x.file], x.next-1
-		v.addFinding(Error, file.Path, file.entryOffset(n), "an entry near number %d points to byte %d of the log, whose record has no such key", n, rec.At)
+		v.addFinding(Error, file.Path, file.entryOffset(n),
+			"an entry near number %d points to byte %d of the log, whose record has no such key", n, rec.At)
 	}
 	return nil
 }
 
-// expectKey takes the entries for a key of the record out of those that were met.
-// Java's recovery may enter the last record of a file once more.
+// expectKey removes a key's entries from entryHashes, or counts the key as missing. There may be several,
+// because Java's recovery can index a file's last record twice.
 func (v *verifier) expectKey(rec *Record, key string) {
 	x := v.index
 	hash, met := keyHash(rec.Topic, key), len(x.entryHashes)
@@ -256,8 +263,8 @@ func (v *verifier) expectKey(rec *Record, key string) {
 	x.missing++
 }
 
-// collectEntries collects the hashes of the entries that point to a record, and reports
-// entries before it that point to none.
+// collectEntries gathers the hashes of the entries that point to rec, and reports earlier entries that point to
+// no record.
 func (v *verifier) collectEntries(rec *Record) error {
 	x := v.index
 	x.entryHashes = x.entryHashes[:0]
@@ -282,19 +289,20 @@ func (v *verifier) collectEntries(rec *Record) error {
 			x.entryHashes = append(x.entryHashes, e.Hash)
 			v.checkEntryTime(file, e, rec)
 		case e.Phys >= v.f.log.first():
-			v.addFinding(Error, file.Path, file.entryOffset(x.next), "entry %d points to byte %d of the log, where no record starts", x.next, e.Phys)
+			v.addFinding(Error, file.Path, file.entryOffset(x.next), "entry %d points to byte %d of the log, where no record starts",
+				x.next, e.Phys)
 		}
 		x.next++
 	}
 	return nil
 }
 
-// checkEntryTime checks the time of an entry. The first of a file may be reckoned from
-// the end of the file before it.
+// checkEntryTime skips a file's first entry, whose time may be relative to the previous file.
 func (v *verifier) checkEntryTime(file *IndexFile, e Entry, rec *Record) {
 	want := min(max((rec.StoreTimestamp-file.BeginTime)/1000, 0), math.MaxInt32)
 	if e.Number > 1 && file.BeginTime > 0 && int64(e.Seconds) != want {
-		v.addFinding(Error, file.Path, file.entryOffset(int64(e.Number)), "entry %d says %d s after the file's begin, its record was stored %d s after it", e.Number, e.Seconds, want)
+		v.addFinding(Error, file.Path, file.entryOffset(int64(e.Number)),
+			"entry %d says %d s after the file's begin, its record was stored %d s after it", e.Number, e.Seconds, want)
 	}
 }
 
@@ -304,7 +312,8 @@ func (v *verifier) finishIndex() error {
 		defer file.file.Close()
 	}
 	if x.missing > 0 {
-		v.addFinding(Warning, v.f.path("index"), -1, "%d keys of records from byte %d of the log on are not in the index: queries by key miss them", x.missing, x.lossFrom)
+		v.addFinding(Warning, v.f.path("index"), -1,
+			"%d keys of records from byte %d of the log on are not in the index: queries by key miss them", x.missing, x.lossFrom)
 	}
 	for ; x.file < len(x.files); x.file, x.next = x.file+1, 1 {
 		file := x.files[x.file]
@@ -313,7 +322,9 @@ func (v *verifier) finishIndex() error {
 			if err != nil {
 				return err
 			}
-			v.addFinding(v.crashLevel(), file.Path, file.entryOffset(x.next), "%d entries from number %d on point past the end of the log, the first to byte %d", int64(file.Count)-x.next, x.next, e.Phys)
+			v.addFinding(v.crashLevel(), file.Path, file.entryOffset(x.next),
+				"%d entries from number %d on point past the end of the log, the first to byte %d",
+				int64(file.Count)-x.next, x.next, e.Phys)
 		}
 	}
 	return nil

@@ -1,15 +1,12 @@
-// Package inspect reads the folder of a message store, of a Go or a Java
-// broker, without changing a byte of it: it verifies every file and every
-// reference between files, dumps records and units, and counts.
+// Package inspect reads the store directory of a Go or Java broker without modifying it. It verifies all files
+// and the references between them, dumps records and units, and computes statistics. Java has no counterpart.
 //
-// It reads with plain positioned reads, never through a mapping, so that a bad
-// sector is an error with a name and an offset. It goes through the commit log
-// once, in order; consume queues and index are read beside it in the same
-// order, so that the memory it needs depends on the number of queues and not on
-// the number of messages.
+// It uses positioned reads and no mappings, so a bad sector yields an error with a path and an offset. It scans
+// the commit log once, with the consume queues and the index in step, so its memory depends on the number of
+// queues and not of messages. Its types are not safe for concurrent use.
 //
-// The formats are those of package store (see docs/format.md), decoded here a
-// second time wherever a second opinion is the point.
+// The formats are those of package store (see docs/format.md). They are deliberately decoded a second time
+// here, as an independent check.
 package inspect
 
 import (
@@ -31,23 +28,24 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Settings are the keys of a broker's configuration that its files do not tell.
+// Settings are the broker's configuration keys that cannot be inferred from its files.
 type Settings struct {
 	StorePathRootDir            string `conf:"storePathRootDir"`
 	StorePathCommitLog          string `conf:"storePathCommitLog"`          // default <root>/commitlog; several separated by ","
-	ReadOnlyCommitLogStorePaths string `conf:"readOnlyCommitLogStorePaths"` // further folders of the log
+	ReadOnlyCommitLogStorePaths string `conf:"readOnlyCommitLogStorePaths"` // additional log directories
 	MaxHashSlotNum              int    `conf:"maxHashSlotNum"`
 	MaxIndexNum                 int    `conf:"maxIndexNum"`
-	EnableLmq                   bool   `conf:"enableLmq"` // groups have their offsets in lmqConsumerOffset.json, if it is there
+	EnableLmq                   bool   `conf:"enableLmq"` // read group offsets from lmqConsumerOffset.json, if it exists
 }
 
-// DefaultSettings returns Java's defaults, except for EnableLmq: if the file is there, somebody has set that.
+// DefaultSettings returns Java's defaults, except that EnableLmq is on: its file exists only if the broker had
+// it set.
 func DefaultSettings() Settings {
 	return Settings{MaxHashSlotNum: 5_000_000, MaxIndexNum: 20_000_000, EnableLmq: true}
 }
 
-// MoveTo names another root folder. Folders of the log that lie in the old one move along, so that a
-// copy is read, and not the store it was copied from.
+// MoveTo changes the root directory. Log directories below the old root move along, so that a copy of a store
+// is read instead of the original.
 func (s *Settings) MoveTo(root string) {
 	for _, list := range []*string{&s.StorePathCommitLog, &s.ReadOnlyCommitLogStorePaths} {
 		dirs := splitDirs(*list)
@@ -63,20 +61,19 @@ func (s *Settings) MoveTo(root string) {
 
 var be = binary.BigEndian
 
-// ErrNoStore says that a folder holds no message store.
+// ErrNoStore means that a directory holds no message store.
 var ErrNoStore = errors.New("no message store")
 
-// Directory is the folder of a store, opened for reading.
+// Directory is a store directory, opened for reading.
 type Directory struct {
 	Root    string
 	cfg     Settings
 	log     sequence
 	Running bool // a broker holds the lock
-	Crashed bool // the abort file is there: not closed in order, or running
+	Crashed bool // the abort file exists: the broker is running or was not shut down cleanly
 }
 
-// Open looks at the folder cfg.StorePathRootDir. Errors wrap ErrNoStore, or are
-// those of the files.
+// Open lists the store in cfg.StorePathRootDir. Errors wrap ErrNoStore or come from the file system.
 func Open(cfg Settings) (*Directory, error) {
 	f := &Directory{Root: cfg.StorePathRootDir, cfg: cfg}
 	info, err := os.Stat(f.Root)
@@ -84,14 +81,15 @@ func Open(cfg Settings) (*Directory, error) {
 		return nil, fmt.Errorf("%w at %s: %w", ErrNoStore, f.Root, err)
 	}
 	if !info.IsDir() {
-		return nil, fmt.Errorf("%w: %s is a file, want the folder that storePathRootDir names", ErrNoStore, f.Root)
+		return nil, fmt.Errorf("%w: %s is a file, want the directory that storePathRootDir names", ErrNoStore, f.Root)
 	}
 	dirs := splitDirs(cfg.StorePathCommitLog, cfg.ReadOnlyCommitLogStorePaths)
 	if cfg.StorePathCommitLog == "" {
 		dirs = append([]string{f.path("commitlog")}, dirs...)
 	}
 	if _, err := os.Stat(dirs[0]); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w in %s: it has no %s; name the folder that storePathRootDir names, or give the broker's file with -c",
+		return nil, fmt.Errorf("%w in %s: it has no %s; pass the directory that storePathRootDir names, "+
+			"or the broker's config file with -c",
 			ErrNoStore, f.Root, dirs[0])
 	}
 	if f.log, err = openSequence(dirs...); err != nil {
@@ -103,7 +101,7 @@ func Open(cfg Settings) (*Directory, error) {
 	return f, nil
 }
 
-// splitDirs are those of lists separated by commas, each once.
+// splitDirs returns the distinct directories in comma-separated lists.
 func splitDirs(lists ...string) (dirs []string) {
 	for dir := range strings.SplitSeq(strings.Join(lists, ","), ",") {
 		if dir = protocol.Trim(dir); dir != "" && !slices.Contains(dirs, dir) {
@@ -117,7 +115,7 @@ func (f *Directory) path(names ...string) string {
 	return filepath.Join(append([]string{f.Root}, names...)...)
 }
 
-// rel is a path as findings show it.
+// rel returns path relative to the root, if it is below it.
 func (f *Directory) rel(path string) string {
 	if r, err := filepath.Rel(f.Root, path); err == nil && !strings.HasPrefix(r, "..") {
 		return r
@@ -149,14 +147,14 @@ type seqFile struct {
 	path string
 }
 
-// anomaly is something that does not belong in a folder, or not in this form.
+// anomaly is a file that is misplaced or malformed.
 type anomaly struct {
 	path, what string
-	fatal      bool // no broker opens the folder with it
+	fatal      bool // no broker can open the store
 }
 
-// openSequence lists the files of a sequence, which may lie in several folders.
-// A folder that is missing has none.
+// openSequence lists the files of a sequence, which may span several directories. Missing directories count as
+// empty.
 func openSequence(dirs ...string) (sequence, error) {
 	var s sequence
 	sizes := map[string]int64{}
@@ -179,13 +177,13 @@ func openSequence(dirs ...string) (sequence, error) {
 	return s, nil
 }
 
-// maxBase is far beyond any offset, and so far from the end of int64 that sums with it are right.
+// maxBase exceeds any real offset, and leaves room so that sums cannot overflow.
 const maxBase = 1 << 60
 
 func (s *sequence) addFile(path string, e fs.DirEntry, sizes map[string]int64) error {
 	base, err := strconv.ParseInt(e.Name(), 10, 64)
 	if err != nil || base < 0 || base > maxBase {
-		s.anomalies = append(s.anomalies, anomaly{path, "its name is no offset: it does not belong here; move it away", true})
+		s.anomalies = append(s.anomalies, anomaly{path, "its name is not an offset: it does not belong here; move it away", true})
 		return nil //nolint:nilerr // reported, not returned
 	}
 	info, err := e.Info()
@@ -207,16 +205,17 @@ func (s *sequence) checkSizes(sizes map[string]int64) {
 	}
 	for i, p := range s.files {
 		if sizes[p.path] != s.size {
-			s.anomalies = append(s.anomalies, anomaly{p.path, fmt.Sprintf("it has %d bytes, other files here have %d: no broker opens it", sizes[p.path], s.size), true})
+			what := fmt.Sprintf("it has %d bytes, but other files here have %d: no broker can open it", sizes[p.path], s.size)
+			s.anomalies = append(s.anomalies, anomaly{p.path, what, true})
 		}
 		if i > 0 && p.base != s.files[i-1].base+s.size {
-			s.anomalies = append(s.anomalies, anomaly{p.path, fmt.Sprintf("it does not follow on %s: %d bytes are missing between them",
+			s.anomalies = append(s.anomalies, anomaly{p.path, fmt.Sprintf("it does not follow %s: %d bytes are missing between them",
 				filepath.Base(s.files[i-1].path), p.base-s.files[i-1].base-s.size), true})
 		}
 	}
 }
 
-// first is the offset of the sequence's first byte, end the one after its last byte.
+// first and end return the byte range of the sequence.
 func (s *sequence) first() int64 {
 	if len(s.files) == 0 {
 		return 0
@@ -231,7 +230,7 @@ func (s *sequence) end() int64 {
 	return s.files[len(s.files)-1].base + s.size
 }
 
-// next returns the file that holds an offset or, if files are missing there, the one after them.
+// next returns the file that contains an offset or, in a gap, the next file.
 func (s *sequence) next(at int64) (seqFile, bool) {
 	i := sort.Search(len(s.files), func(i int) bool { return at < s.files[i].base+s.size })
 	if i == len(s.files) {
@@ -246,8 +245,8 @@ func (s *sequence) find(at int64) (seqFile, bool) {
 	return p, ok && p.base <= at
 }
 
-// read fills b from an offset, as far as the file that holds it goes, and
-// returns the bytes read; none where no file is.
+// read fills b from an offset, at most to the end of that file, and returns the number of bytes: 0 if no file
+// contains the offset.
 func (s *sequence) read(b []byte, at int64) (int, error) {
 	p, ok := s.find(at)
 	if !ok {

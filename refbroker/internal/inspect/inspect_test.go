@@ -105,7 +105,7 @@ func compacted(t *testing.T, dir string, at byte) {
 
 const log0, queue00 = "commitlog/00000000000000000000", "consumequeue/T0/0/00000000000000000000"
 
-// damages are what can be wrong with a store, and what Verify has to say of it.
+// damages are corruptions of a store, with the finding that Verify must report.
 var damages = []struct {
 	name  string
 	level Level
@@ -119,19 +119,19 @@ var damages = []struct {
 	{"position", Error, "it says that it belongs to offset", func(t *testing.T, dir string) { poke(t, dir, log0, 178+35, "X") }},
 	{"queue offset", Error, "no record of that offset", func(t *testing.T, dir string) { poke(t, dir, log0, 178+27, "\x09") }},
 	{"whole file zero", Error, "readable ones follow", func(t *testing.T, dir string) { poke(t, dir, log0, 0, strings.Repeat("\x00", 16384)) }},
-	{"stale tail", Warning, "not zero past the end of the log", func(t *testing.T, dir string) { poke(t, dir, "commitlog/*131072", 16000, "X") }},
-	{"foreign file", Error, "its name is no offset", func(t *testing.T, dir string) { write(t, dir, "commitlog/notes.txt", "mine") }},
-	{"short file", Error, "no broker opens it", func(t *testing.T, dir string) { os.Truncate(filepath.Join(dir, log0), 100) }},
-	{"missing file", Error, "it does not follow on", func(t *testing.T, dir string) { os.Remove(filepath.Join(dir, "commitlog/00000000000000016384")) }},
+	{"stale tail", Warning, "nonzero bytes past the end of the log", func(t *testing.T, dir string) { poke(t, dir, "commitlog/*131072", 16000, "X") }},
+	{"foreign file", Error, "its name is not an offset", func(t *testing.T, dir string) { write(t, dir, "commitlog/notes.txt", "mine") }},
+	{"short file", Error, "no broker can open it", func(t *testing.T, dir string) { os.Truncate(filepath.Join(dir, log0), 100) }},
+	{"missing file", Error, "it does not follow 0", func(t *testing.T, dir string) { os.Remove(filepath.Join(dir, "commitlog/00000000000000016384")) }},
 	{"bytes of a missing file", Error, "readable ones follow (no file has bytes 16384 to 32768 of the log)", func(t *testing.T, dir string) {
 		os.Remove(filepath.Join(dir, "commitlog/00000000000000016384"))
 	}},
-	{"files far away", Error, "does not follow on", func(t *testing.T, dir string) {
+	{"files far away", Error, "does not follow 0", func(t *testing.T, dir string) {
 		write(t, dir, "timerlog/00000000000000000000", strings.Repeat("\x00", 10))
 		write(t, dir, "timerlog/1000000000000000000", strings.Repeat("\x00", 10))
 		write(t, dir, "consumequeue/T0/0/1000000000000000000", "x")
 	}},
-	{"file beyond all offsets", Error, "its name is no offset", func(t *testing.T, dir string) { write(t, dir, "timerlog/9223372036854775807", "x") }},
+	{"file beyond all offsets", Error, "its name is not an offset", func(t *testing.T, dir string) { write(t, dir, "timerlog/9223372036854775807", "x") }},
 	{"empty last file", Warning, "a broker deletes it", func(t *testing.T, dir string) { write(t, dir, "commitlog/00000000000000147456", "") }},
 	{"unit's place", Error, "its record lies at", func(t *testing.T, dir string) { poke(t, dir, queue00, 47, "\x01") }},
 	{"unit's size", Error, "unit says that its record has", func(t *testing.T, dir string) { poke(t, dir, queue00, 31, "\x01") }},
@@ -139,7 +139,7 @@ var damages = []struct {
 	{"unit of nothing", Error, "have no unit", func(t *testing.T, dir string) { poke(t, dir, queue00, 20, strings.Repeat("\x00", 20)) }},
 	{"units out of order", Error, "units must follow the log", func(t *testing.T, dir string) { poke(t, dir, queue00, 20, strings.Repeat("\x00", 8)) }},
 	{"unit past the log", Error, "which ends at", func(t *testing.T, dir string) { poke(t, dir, queue00, 980, "\x00\x00\x01\x00") }},
-	{"unit too many", Error, "where no record of that offset of queue 0 of T1 is", func(t *testing.T, dir string) {
+	{"unit too many", Error, "where there is no record of that offset of queue 0 of T1", func(t *testing.T, dir string) {
 		poke(t, dir, "consumequeue/T1/0/*", 40*20, "\x00\x00\x00\x00\x00\x02\x05\xa0\x00\x00\x00\x10")
 	}},
 	{"queue removed", Note, "which has no consume queue", func(t *testing.T, dir string) { os.RemoveAll(filepath.Join(dir, "consumequeue/T0")) }},
@@ -170,29 +170,29 @@ var damages = []struct {
 		compacted(t, dir, 0)
 		os.RemoveAll(filepath.Join(dir, "compaction/compactionCq"))
 	}},
-	{"empty timer log", Error, "does not follow on", func(t *testing.T, dir string) {
+	{"empty timer log", Error, "does not follow 0", func(t *testing.T, dir string) {
 		for i := range 3 {
 			write(t, dir, fmt.Sprintf("timerlog/%020d", 100*i), "")
 		}
 	}},
 	{"JSON of another shape", Error, "nor its .bak", func(t *testing.T, dir string) { write(t, dir, "config/topics.json", "[]") }},
 	{"empty JSON", Warning, "brokers start without", func(t *testing.T, dir string) { write(t, dir, "config/topics.json", "") }},
-	{"two kinds", Error, "no broker opens that", func(t *testing.T, dir string) {
+	{"two kinds", Error, "which no broker can open", func(t *testing.T, dir string) {
 		write(t, dir, "batchconsumequeue/T0/0/00000000000000000000", strings.Repeat("\x00", 46))
 	}},
-	{"index size", Error, "give the broker's file with -c", func(t *testing.T, dir string) { poke(t, dir, "index/*", 20440, "X") }},
+	{"index size", Error, "pass the broker's config file with -c", func(t *testing.T, dir string) { poke(t, dir, "index/*", 20440, "X") }},
 	{"index empty", Warning, "it is empty", func(t *testing.T, dir string) { write(t, dir, "index/99991231235959999", "") }},
-	{"index count", Error, "cannot be right", func(t *testing.T, dir string) { poke(t, dir, "index/*", 36, "\x7f") }},
-	{"index chain", Error, "the one before it in its slot is", func(t *testing.T, dir string) { poke(t, dir, "index/*", 440+20*500+16, "\x00\x00\x00\x01") }},
+	{"index count", Error, "is invalid", func(t *testing.T, dir string) { poke(t, dir, "index/*", 36, "\x7f") }},
+	{"index chain", Error, "its predecessor in the slot is", func(t *testing.T, dir string) { poke(t, dir, "index/*", 440+20*500+16, "\x00\x00\x00\x01") }},
 	{"index slot", Error, "its newest is", func(t *testing.T, dir string) { poke(t, dir, "index/*", 40, "\x00\x00\x00\x01") }},
 	{"index place", Error, "where no record starts", func(t *testing.T, dir string) { poke(t, dir, "index/*", 440+20*9+11, "\x01") }},
 	{"index key", Error, "whose record has no such key", func(t *testing.T, dir string) { poke(t, dir, "index/*", 440+20*9+1, "X") }},
 	{"index time", Error, "its record was stored", func(t *testing.T, dir string) { poke(t, dir, "index/*", 440+20*9+14, "X") }},
 	{"no index", "", "", func(t *testing.T, dir string) { os.RemoveAll(filepath.Join(dir, "index")) }},
-	{"checkpoint ahead", Error, "the records after it are gone", func(t *testing.T, dir string) { poke(t, dir, "checkpoint", 0, "\x00\x00\x7f\x00") }},
+	{"checkpoint ahead", Error, "the records after it are lost", func(t *testing.T, dir string) { poke(t, dir, "checkpoint", 0, "\x00\x00\x7f\x00") }},
 	{"checkpoint short", Warning, "want 4096", func(t *testing.T, dir string) { os.Truncate(filepath.Join(dir, "checkpoint"), 8) }},
 	{"unreadable JSON", Error, "nor its .bak", func(t *testing.T, dir string) { write(t, dir, "config/topics.json", "{") }},
-	{"JSON with .bak", Warning, "brokers take topics.json.bak", func(t *testing.T, dir string) {
+	{"JSON with .bak", Warning, "brokers use the older topics.json.bak", func(t *testing.T, dir string) {
 		write(t, dir, "config/topics.json", "")
 		write(t, dir, "config/topics.json.bak", "{}")
 	}},
@@ -300,8 +300,8 @@ func TestSoundQueues(t *testing.T) {
 	}
 }
 
-// TestOneDamageIsOne: a damaged record costs its own unit, and not those after it.
-func TestOneDamageIsOne(t *testing.T) {
+// TestDamageIsContained: a damaged record costs its own unit, and not those after it.
+func TestDamageIsContained(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{plainQueues, batchQueues} {
 		cfg := storeOf(t, kind, 0, 0, 1, 2, 3, 4, 5)
@@ -312,8 +312,8 @@ func TestOneDamageIsOne(t *testing.T) {
 	}
 }
 
-// TestRecordsKnowTheirPlace: what only looks like the head of a record is not read.
-func TestRecordsKnowTheirPlace(t *testing.T) {
+// TestLookalikeRecords: bytes that merely look like a record header are not decoded.
+func TestLookalikeRecords(t *testing.T) {
 	t.Parallel()
 	b := make([]byte, 100)
 	copy(b[20:], "\x3f\xff\xff\xff\xda\xa3\x20\xa7")
@@ -337,7 +337,7 @@ func TestNothingPanics(t *testing.T) {
 		}
 		return nil
 	})
-	const seed = 1 // a change is not to fail for a defect that it has not made
+	const seed = 1 // fixed, so that an unrelated change cannot fail by chance
 	r := rand.New(rand.NewPCG(seed, 1))
 	for round := range 200 {
 		path := paths[r.IntN(len(paths))]
@@ -461,7 +461,7 @@ func TestStats(t *testing.T) {
 	}
 }
 
-// TestOffsetsOfLightQueues: groups stand where the broker with these settings has them.
+// TestOffsetsOfLightQueues: group offsets come from the file that a broker with these settings would load.
 func TestOffsetsOfLightQueues(t *testing.T) {
 	t.Parallel()
 	cfg := javaStore(t, "java-write")

@@ -13,22 +13,22 @@ import (
 // Record is a record of the commit log.
 type Record struct {
 	protocol.Message
-	At    int64  // its offset in the log
-	Bytes []byte // all of it; valid during the call it is given to
+	At    int64  // physical offset
+	Bytes []byte // the whole record; valid during the callback
 }
 
-// blankSize is what the end of a log file keeps free: length and magic.
+// blankSize is the size of a log file's end marker.
 const blankSize = 8
 
 // readAhead is how much of a log file is read at once.
 const readAhead = 4 << 20
 
-// reader goes through one file of the log.
+// reader reads one file of the log through a buffer.
 type reader struct {
 	file *os.File
 	base int64
 	size int64
-	buf  []byte // what was read, from offset at on
+	buf  []byte // starts at offset at
 	at   int64
 }
 
@@ -42,7 +42,7 @@ func openReader(p seqFile, size int64) (*reader, error) {
 
 func (r *reader) end() int64 { return r.base + r.size }
 
-// peek returns the bytes from an offset on: want of them, or what the file has.
+// peek returns want bytes at an offset, or fewer at the end of the file.
 func (r *reader) peek(at int64, want int) ([]byte, error) {
 	want = int(min(int64(want), r.end()-at))
 	if at >= r.at && at+int64(want) <= r.at+int64(len(r.buf)) {
@@ -63,15 +63,16 @@ func (r *reader) peek(at int64, want int) ([]byte, error) {
 	return r.buf[:want], nil
 }
 
-// record decodes the record at an offset. A blank has size 0 and no error; what
-// is no record wraps protocol.ErrBadRecord.
+// record decodes the record at an offset. blank reports the end marker. For invalid bytes the error wraps
+// protocol.ErrBadRecord.
 func (r *reader) record(at int64, rec *Record) (blank bool, err error) {
 	head, err := r.peek(at, blankSize)
 	if err != nil {
 		return false, err
 	}
 	if len(head) < blankSize {
-		return false, fmt.Errorf("%w: %d bytes left in the file, no room for the blank that ends it", protocol.ErrBadRecord, len(head))
+		return false, fmt.Errorf("%w: %d bytes left in the file, no room for the blank that ends it",
+			protocol.ErrBadRecord, len(head))
 	}
 	if be.Uint32(head[protocol.OffMagic:]) == protocol.MagicBlank {
 		return true, nil
@@ -91,7 +92,7 @@ func (r *reader) record(at int64, rec *Record) (blank bool, err error) {
 	return false, rec.check()
 }
 
-// check looks at what a decoded record says of itself.
+// check verifies a record's own offset and its checksums.
 func (r *Record) check() error {
 	if r.PhysicalOffset != r.At {
 		return fmt.Errorf("%w: it says that it belongs to offset %d", protocol.ErrBadRecord, r.PhysicalOffset)
@@ -105,7 +106,7 @@ func (r *Record) check() error {
 	return nil
 }
 
-// next searches the file from an offset on for a record that belongs where it lies.
+// next searches the file for the next valid record at or after an offset.
 func (r *reader) next(at int64, rec *Record) (int64, bool, error) {
 	for at < r.end() {
 		b, err := r.peek(at, 1<<20)
@@ -129,9 +130,9 @@ func (r *reader) next(at int64, rec *Record) (int64, bool, error) {
 // positionEnd is where the field with a record's own offset ends.
 const positionEnd = protocol.OffPhysicalOffset + 8
 
-// startIn returns where a record could start in b, which lies at an offset of the log, or -1. The
-// record has to know its place: a body may be full of what looks like records, and each look at one
-// may read a gigabyte.
+// startIn returns the first possible record start in b, which begins at physical offset at, or -1. The
+// candidate must contain its own offset: a body may be full of lookalikes, and decoding each could read a
+// gigabyte.
 func startIn(b []byte, at int64) int {
 	for from := 0; ; {
 		i := bytes.Index(b[from:], []byte{0xDA, 0xA3, 0x20})
@@ -139,14 +140,15 @@ func startIn(b []byte, at int64) int {
 		if i < 0 || start+positionEnd > len(b) {
 			return -1
 		}
-		if start >= 0 && (b[start+7] == 0xA7 || b[start+7] == 0xAB) && be.Uint64(b[start+protocol.OffPhysicalOffset:]) == uint64(at)+uint64(start) {
+		if start >= 0 && (b[start+7] == 0xA7 || b[start+7] == 0xAB) &&
+			be.Uint64(b[start+protocol.OffPhysicalOffset:]) == uint64(at)+uint64(start) {
 			return start
 		}
 		from += i + 1
 	}
 }
 
-// recordOf reads the record that a unit points to; false where none is.
+// recordOf reads the record that a unit points to, and reports whether there is one.
 func (f *Directory) recordOf(u Unit, rec *Record) bool {
 	p, ok := f.log.find(u.Phys)
 	if !ok {
@@ -164,9 +166,8 @@ func (f *Directory) recordOf(u Unit, rec *Record) bool {
 // errStop ends a walk early.
 var errStop = errors.New("stop")
 
-// Records calls f for each record from an offset, which must be the start of
-// one, to the end of the log. It returns where the log ends: the first thing
-// that is no record, or a missing file, and why.
+// Records calls fn for each record, starting at from, which must be a record boundary. It returns where the log
+// ends, at the first invalid record or missing file, and why.
 func (f *Directory) Records(from int64, fn func(*Record) error) (end int64, why, err error) {
 	at := max(from, f.log.first())
 	var rec Record
@@ -187,7 +188,7 @@ func (f *Directory) Records(from int64, fn func(*Record) error) (end int64, why,
 	return at, nil, nil
 }
 
-// walk goes from record to record to the end of the file.
+// walk is Directory.Records within one file.
 func (r *reader) walk(at int64, rec *Record, fn func(*Record) error) (int64, error, error) {
 	for at < r.end() {
 		blank, err := r.record(at, rec)

@@ -30,7 +30,8 @@ func (f *Directory) Checkpoint() (c Checkpoint, err error) {
 		return c, err
 	}
 	if len(b) < 40 {
-		return c, fmt.Errorf("%s has %d bytes, want 4096: delete it while the broker is stopped, and the next start replays the whole log", f.path("checkpoint"), len(b))
+		return c, fmt.Errorf("%s has %d bytes, want 4096: "+
+			"delete it while the broker is stopped, and the next start replays the whole log", f.path("checkpoint"), len(b))
 	}
 	for i, p := range []*int64{&c.Log, &c.Queues, &c.Index, &c.MasterFlushedOffset, &c.ConfirmOffset} {
 		*p = int64(be.Uint64(b[8*i:]))
@@ -45,15 +46,18 @@ func (v *verifier) checkCheckpoint() error {
 		return nil
 	}
 	if v.report.Records > 0 && !v.f.Running && c.Log > v.lastTime {
-		v.addFinding(v.crashLevel(), v.f.path("checkpoint"), 0, "it says that records up to %d ms are on disk, but the last one in the log is of %d ms: the records after it are gone", c.Log, v.lastTime)
+		v.addFinding(v.crashLevel(), v.f.path("checkpoint"), 0,
+			"it says that records up to %d ms are on disk, but the last one in the log is from %d ms: "+
+				"the records after it are lost", c.Log, v.lastTime)
 	}
 	if c.ConfirmOffset > v.f.log.end() {
-		v.addFinding(Warning, v.f.path("checkpoint"), 32, "it confirms the log up to byte %d, the log's files end at %d", c.ConfirmOffset, v.f.log.end())
+		v.addFinding(Warning, v.f.path("checkpoint"), 32, "it confirms the log up to byte %d, the log's files end at %d",
+			c.ConfirmOffset, v.f.log.end())
 	}
 	return nil
 }
 
-// configFiles are the JSON files of the folder config. A missing one is fine.
+// configFiles are the JSON files in the config directory. All are optional.
 var configFiles = []string{
 	"topics.json", "subscriptionGroup.json", "consumerOffset.json", "lmqConsumerOffset.json", "delayOffset.json", "consumerFilter.json",
 	"consumerOrderInfo.json", "topicQueueMapping.json", "messageRequestMode.json", "timermetrics", "transactionMetrics",
@@ -69,11 +73,12 @@ func (v *verifier) checkConfigs() error {
 		switch {
 		case main == nil:
 		case bak == nil:
-			v.addFinding(Warning, path, -1, "not readable (%v): brokers take %s.bak instead, which is older", main, name)
+			v.addFinding(Warning, path, -1, "not readable (%v): brokers use the older %s.bak instead", main, name)
 		case errors.Is(main, errEmpty) && !exists(path+".bak"):
-			v.addFinding(Warning, path, -1, "it is empty and has no .bak: brokers start without what it held")
+			v.addFinding(Warning, path, -1, "it is empty and has no .bak: brokers start without its content")
 		default:
-			v.addFinding(Error, path, -1, "neither it (%v) nor its .bak (%v) is readable: mend it, or move both away to start without what they hold", main, bak)
+			v.addFinding(Error, path, -1, "neither it (%v) nor its .bak (%v) is readable: "+
+				"repair it, or move both away to start without their content", main, bak)
 		}
 	}
 	return v.checkConsumerOffsets()
@@ -81,7 +86,7 @@ func (v *verifier) checkConfigs() error {
 
 var errEmpty = errors.New("it is empty")
 
-// checkJSON tells why a JSON file cannot be read by a broker, or nil.
+// checkJSON returns the reason why a broker could not read a JSON file, or nil.
 func checkJSON(path string) error {
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -96,7 +101,7 @@ func checkJSON(path string) error {
 	return json.Unmarshal(b, new(map[string]json.RawMessage)) // all of them are objects
 }
 
-// groups returns the groups with their offsets, without lag, and the file that a broker has them from.
+// groups returns the groups' offsets, without lag, and the file that a broker would load them from.
 func (f *Directory) groups() (path string, all []GroupStats) {
 	path = f.path("config", "lmqConsumerOffset.json")
 	var table map[string]map[int32]int64
@@ -132,7 +137,7 @@ func offsetsIn(path string) map[string]map[int32]int64 {
 	return nil
 }
 
-// checkConsumerOffsets checks that no group has an offset past the end of a queue.
+// checkConsumerOffsets reports groups whose offset is past the end of a queue.
 func (v *verifier) checkConsumerOffsets() error {
 	path, groups := v.f.groups()
 	for _, g := range groups {
@@ -143,7 +148,8 @@ func (v *verifier) checkConsumerOffsets() error {
 			}
 			if ok && offset > end {
 				v.addFinding(v.crashLevel(), path, -1,
-					"group %s stands at offset %d of queue %d of %s, which ends at %d: messages may be missing, or the file is of another store", g.Group, offset, id, g.Topic, end)
+					"group %s is at offset %d of queue %d of %s, which ends at %d: "+
+						"messages may be missing, or the file belongs to another store", g.Group, offset, id, g.Topic, end)
 			}
 		}
 	}
@@ -160,7 +166,7 @@ func (f *Directory) queueEnd(topic string, id int32) (int64, bool, error) {
 	return end, true, err
 }
 
-// endOffset searches the end of a queue from its last file on.
+// endOffset finds the end of a queue by scanning its last three files.
 func (q *queueFiles) endOffset() (int64, error) {
 	first, end := q.bounds()
 	from := first

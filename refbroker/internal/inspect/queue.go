@@ -11,7 +11,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Kinds of consume queues by their folder.
+// Directories and unit sizes of the consume queues.
 const (
 	plainQueues = "consumequeue"
 	batchQueues = "batchconsumequeue"
@@ -38,7 +38,7 @@ type Unit struct {
 
 func (u Unit) valid() bool { return u.Phys >= 0 && u.Size > 0 && u.Offset >= 0 && u.Count >= 0 }
 
-// blank is a unit before the first message of a queue that does not start at 0.
+// blank reports whether u is padding before the first message of a queue that does not start at 0.
 func (u Unit) blank() bool { return u.Phys == 0 && u.Size == math.MaxInt32 }
 func (u Unit) end() int64  { return u.Phys + int64(u.Size) }
 
@@ -84,7 +84,7 @@ func (f *Directory) findQueue(topic string, id int32, kinds ...string) (*queueFi
 	return nil, nil
 }
 
-// eachQueue calls fn for every queue that has a folder.
+// eachQueue calls fn for every queue that has a directory.
 func (f *Directory) eachQueue(fn func(kind, topic string, id int32) error) error {
 	for _, kind := range []string{plainQueues, batchQueues} {
 		topics, err := os.ReadDir(f.path(kind))
@@ -103,7 +103,7 @@ func (f *Directory) eachQueue(fn func(kind, topic string, id int32) error) error
 func (f *Directory) eachQueueOf(kind, topic string, fn func(kind, topic string, id int32) error) error {
 	dirs, err := os.ReadDir(f.path(kind, topic))
 	if err != nil {
-		return nil //nolint:nilerr // a file among the folders, which brokers leave alone
+		return nil //nolint:nilerr // a plain file, which brokers ignore
 	}
 	for _, dir := range dirs {
 		id, err := strconv.ParseInt(dir.Name(), 10, 32)
@@ -120,8 +120,7 @@ func (f *Directory) eachQueueOf(kind, topic string, fn func(kind, topic string, 
 // windowUnits is how many units are read at once.
 const windowUnits = 204
 
-// nth returns the unit at a place of the file sequence, counted in units from
-// byte 0 of the queue; false where there is none or it is not valid.
+// nth returns unit n, counted from byte 0 of the queue, and whether it exists and is valid.
 func (q *queueFiles) nth(n int64) (Unit, bool, error) {
 	if first, end := q.bounds(); n < first || n >= end {
 		return Unit{}, false, nil
@@ -160,10 +159,10 @@ func decodeUnit(b []byte, n int64, batch bool) Unit {
 	return u
 }
 
-// bounds returns the places of the first unit and after the last file.
+// bounds returns the range of unit numbers that the files cover.
 func (q *queueFiles) bounds() (first, end int64) { return q.seq.first() / q.unit, q.seq.end() / q.unit }
 
-// unitPosition names the file and byte of a unit.
+// unitPosition returns the file and byte offset of unit n.
 func (q *queueFiles) unitPosition(n int64) (path string, at int64) {
 	if p, ok := q.seq.find(n * q.unit); ok {
 		return p.path, n*q.unit - p.base
@@ -171,13 +170,13 @@ func (q *queueFiles) unitPosition(n int64) (path string, at int64) {
 	return q.dir, -1
 }
 
-// queueCheck is a queue while the log is read.
+// queueCheck is the state of a queue during the scan of the log.
 type queueCheck struct {
 	*queueFiles
-	lastEnd int64 // of the last record that it knows
-	last    int64 // place after the last unit
-	begin   int64 // place of the first unit that is not blank
-	cursor  int64 // place of the first unit whose record may still come
+	lastEnd int64 // end of its last unit's record
+	last    int64 // number after the last unit
+	begin   int64 // first unit that is not blank
+	cursor  int64 // first unit whose record has not been seen
 	missing int64 // records without a unit, at the end of the queue
 	before  int64 // records of the log whose units would be before the first one
 }
@@ -191,7 +190,8 @@ func (v *verifier) loadQueues() error {
 			return err
 		}
 		if _, twice := v.queues[queueKey{topic, id}]; twice {
-			v.addFinding(Error, files.dir, -1, "topic %s has a folder under both %s and %s: no broker opens that; move away the one that its queue.type does not name", topic, plainQueues, batchQueues)
+			v.addFinding(Error, files.dir, -1, "topic %s has a directory under both %s and %s, which no broker can open; "+
+				"move away the one that its queue.type does not name", topic, plainQueues, batchQueues)
 			return nil
 		}
 		q := &queueCheck{queueFiles: files}
@@ -202,7 +202,7 @@ func (v *verifier) loadQueues() error {
 	})
 }
 
-// scanUnits checks the units of a queue by themselves, without their records.
+// scanUnits checks a queue's units on their own, without their records.
 func (v *verifier) scanUnits(q *queueCheck) error {
 	n, end := q.bounds()
 	before := Unit{Phys: -1, Offset: -1}
@@ -240,18 +240,19 @@ func (v *verifier) scanUnits(q *queueCheck) error {
 func (v *verifier) checkUnitOrder(q *queueCheck, n int64, before, u Unit) {
 	path, at := q.unitPosition(n)
 	if u.Phys <= before.Phys {
-		v.addFinding(Error, path, at, "unit points to byte %d of the log, the one before it to %d: units must follow the log", u.Phys, before.Phys)
+		v.addFinding(Error, path, at, "unit points to byte %d of the log, the one before it to %d: units must follow the log",
+			u.Phys, before.Phys)
 	}
 	if q.batch() && before.Offset >= 0 && u.Offset != before.Offset+int64(before.Count) {
 		v.addFinding(Error, path, at, "batch unit starts at queue offset %d, want %d", u.Offset, before.Offset+int64(before.Count))
 	}
 	if u.end() > v.f.log.end() {
-		v.addFinding(v.crashLevel(), path, at, "unit points to bytes %d to %d of the log, which ends at %d", u.Phys, u.end(), v.f.log.end())
+		v.addFinding(v.crashLevel(), path, at, "unit points to bytes %d to %d of the log, which ends at %d",
+			u.Phys, u.end(), v.f.log.end())
 	}
 }
 
-// checkQueueTail looks at what follows the last unit: units that a recovery cut off may
-// be there, but a valid one must not come back.
+// checkQueueTail reports a valid unit after the end of the queue, which could reappear.
 func (v *verifier) checkQueueTail(q *queueCheck) error {
 	_, end := q.bounds()
 	for n := q.last; n < end; n++ {
@@ -262,7 +263,8 @@ func (v *verifier) checkQueueTail(q *queueCheck) error {
 		switch {
 		case ok && !u.blank():
 			path, at := q.unitPosition(n)
-			v.addFinding(Warning, path, at, "there is a unit past the end of the queue at offset %d: a recovery left it there, or the unit before it is damaged", q.last)
+			v.addFinding(Warning, path, at, "there is a unit past the end of the queue at offset %d: "+
+				"a recovery left it there, or the unit before it is damaged", q.last)
 			return nil
 		case len(q.buf) == 0:
 			return nil // files are missing, and that was reported
@@ -273,7 +275,7 @@ func (v *verifier) checkQueueTail(q *queueCheck) error {
 	return nil
 }
 
-// checkQueued checks the units of a record.
+// checkQueued checks a record's units in its own queue and in light queues.
 func (v *verifier) checkQueued(rec *Record, p *properties) error {
 	if err := v.checkUnitIn(rec, p, queueKey{rec.Topic, rec.QueueID}, rec.QueueOffset); err != nil {
 		return err
@@ -315,20 +317,21 @@ func (v *verifier) checkUnitIn(rec *Record, p *properties, key queueKey, offset 
 	switch {
 	case err != nil:
 		return err
-	case rec.At < v.topics[key.topic]: // the topic was deleted and made again
+	case rec.At < v.topics[key.topic]: // the topic was deleted and recreated
 	case n >= q.last || !ok:
 		q.missing++
 	case u.Phys == rec.At:
 		return v.compareUnit(q, n, u, rec, p, offset)
 	case u.Phys < rec.At:
 		path, at := q.unitPosition(n)
-		v.addFinding(Error, path, at, "unit of queue offset %d points to byte %d of the log, its record lies at %d", offset, u.Phys, rec.At)
+		v.addFinding(Error, path, at, "unit of queue offset %d points to byte %d of the log, its record lies at %d",
+			offset, u.Phys, rec.At)
 	}
 	return nil
 }
 
-// unitNumber returns the place of a record's unit. The units of a batch queue have no fixed places:
-// it is the next one that points to the record or past it.
+// unitNumber returns the number of a record's unit. In a batch queue, that is the next unit that points to the
+// record or past it.
 func (q *queueCheck) unitNumber(rec *Record, offset int64) (int64, error) {
 	if !q.batch() {
 		return offset, nil
@@ -342,8 +345,8 @@ func (q *queueCheck) unitNumber(rec *Record, offset int64) (int64, error) {
 	return n, nil
 }
 
-// countOrphan counts a record whose queue has no folder. If another queue of the
-// topic has older records, the topic was not deleted since.
+// countOrphan counts a record whose queue has no directory. If another queue of the topic has older records,
+// the topic cannot have been deleted since, so the queue is lost.
 func (v *verifier) countOrphan(rec *Record, key queueKey) {
 	if first, ok := v.topics[key.topic]; ok && first < rec.At {
 		v.lost[queueKey{strings.Clone(key.topic), key.id}]++
@@ -352,8 +355,8 @@ func (v *verifier) countOrphan(rec *Record, key queueKey) {
 	v.orphans[strings.Clone(key.topic)]++
 }
 
-// compareUnit compares a unit with the record that it points to. The records of the units before it
-// have not come.
+// compareUnit compares unit n with its record. It also checks the skipped units before n, whose records the
+// scan has not seen.
 func (v *verifier) compareUnit(q *queueCheck, n int64, u Unit, rec *Record, p *properties, offset int64) error {
 	if err := v.checkDanglingUnits(q, n); err != nil {
 		return err
@@ -383,14 +386,16 @@ func (v *verifier) checkTagsCode(q *queueCheck, n int64, u Unit, rec *Record, p 
 	if tags <= firstExtAddress {
 		ext, ok, err := q.extUnit(tags)
 		if err != nil || !ok {
-			v.addFinding(Error, path, at, "unit points to byte %d of the extension, where no unit is: filters by tag pass its message on", tags-math.MinInt64)
+			v.addFinding(Error, path, at, "unit points to byte %d of the extension, where there is no unit: "+
+				"tag filters will let its message through", tags-math.MinInt64)
 			return
 		}
 		tags = ext.Tags
 	}
 	if rec.Topic == protocol.TopicSchedule {
 		if tags != want && tags < rec.StoreTimestamp {
-			v.addFinding(Error, path, at, "unit says delivery at %d ms, before its record was stored at %d", tags, rec.StoreTimestamp)
+			v.addFinding(Error, path, at, "unit says delivery at %d ms, before its record was stored at %d",
+				tags, rec.StoreTimestamp)
 		}
 		return
 	}
@@ -423,31 +428,37 @@ func (q *queueFiles) extUnit(address int64) (e Ext, ok bool, err error) {
 	return e, k == bits, err
 }
 
-// finishQueues compares the units that were met with those that are there.
+// finishQueues reports records without a unit, and units without a record.
 func (v *verifier) finishQueues() error {
 	v.report.Queues = len(v.queues)
 	for _, q := range v.queues {
 		if q.missing > 0 {
-			v.addFinding(v.crashLevel(), q.dir, -1, "%d records at the end of queue %d of %s have no unit: no consumer gets them until a recovery builds the units", q.missing, q.id, q.topic)
+			v.addFinding(v.crashLevel(), q.dir, -1, "%d records at the end of queue %d of %s have no unit: "+
+				"no consumer gets them until a recovery builds the units", q.missing, q.id, q.topic)
 		}
 		if q.before > 0 {
-			v.addFinding(Error, q.dir, -1, "%d records of queue %d of %s are in the log, but lie before the queue's first unit: no consumer gets them; files of the queue are missing", q.before, q.id, q.topic)
+			v.addFinding(Error, q.dir, -1, "%d records of queue %d of %s are in the log, but lie before the queue's first unit: "+
+				"no consumer gets them; files of the queue are missing", q.before, q.id, q.topic)
 		}
 		if err := v.checkDanglingUnits(q, q.last); err != nil {
 			return err
 		}
 	}
 	for key, n := range v.lost {
-		v.addFinding(v.crashLevel(), v.f.path(plainQueues, key.topic, strconv.Itoa(int(key.id))), -1, "%d records belong to this queue, which has no folder, though other queues of %s are older than they: no consumer gets them; "+
-			"move the folder %s away while the broker is stopped, and the next start makes all queues again", n, key.topic, plainQueues)
+		v.addFinding(v.crashLevel(), v.f.path(plainQueues, key.topic, strconv.Itoa(int(key.id))), -1,
+			"%d records belong to this queue, which has no directory, "+
+				"although other queues of %s are older: no consumer gets them; "+
+				"move the directory %s away while the broker is stopped, and the next start rebuilds all queues",
+			n, key.topic, plainQueues)
 	}
 	for topic, n := range v.orphans {
-		v.addFinding(Note, v.f.path(plainQueues, topic), -1, "%d records belong to topic %s, which has no consume queue: it was deleted, or the next recovery builds it", n, topic)
+		v.addFinding(Note, v.f.path(plainQueues, topic), -1, "%d records belong to topic %s, which has no consume queue: "+
+			"it was deleted, or the next recovery builds it", n, topic)
 	}
 	return nil
 }
 
-// checkDanglingUnits reports the units before a place whose records are not in the log.
+// checkDanglingUnits reports the units from the cursor to end whose records are not in the log.
 func (v *verifier) checkDanglingUnits(q *queueCheck, end int64) error {
 	for ; q.cursor < end; q.cursor++ {
 		u, _, err := q.nth(q.cursor)
@@ -458,7 +469,8 @@ func (v *verifier) checkDanglingUnits(q *queueCheck, end int64) error {
 		if !v.f.recordOf(u, &rec) || !strings.HasPrefix(q.topic, protocol.PrefixLMQ) &&
 			(rec.Topic != q.topic || rec.QueueID != q.id || rec.QueueOffset != u.Offset) {
 			path, at := q.unitPosition(q.cursor)
-			v.addFinding(v.crashLevel(), path, at, "unit of queue offset %d points to byte %d of the log, where no record of that offset of queue %d of %s is", u.Offset, u.Phys, q.id, q.topic)
+			v.addFinding(v.crashLevel(), path, at, "unit of queue offset %d points to byte %d of the log, "+
+				"where there is no record of that offset of queue %d of %s", u.Offset, u.Phys, q.id, q.topic)
 		}
 	}
 	return nil

@@ -11,8 +11,7 @@ import (
 	"syscall"
 )
 
-// Stats are the figures of a store, read from file lengths, queues and index,
-// without reading the log.
+// Stats summarizes a store from its file lengths, queues and index, without scanning the log.
 type Stats struct {
 	Dir        string       `json:"folder"`
 	Running    bool         `json:"running"`
@@ -28,8 +27,7 @@ type Stats struct {
 	Groups     []GroupStats `json:"groups"` // largest lag first
 }
 
-// Usage is the space of a part of the store, in bytes. Files are sparse: Blocks
-// is what they occupy.
+// Usage is the disk usage of a part of the store, in bytes. Files are sparse: Blocks is the allocated size.
 type Usage struct {
 	Part   string `json:"part"`
 	Files  int    `json:"files"`
@@ -37,18 +35,18 @@ type Usage struct {
 	Blocks int64  `json:"blocks"`
 }
 
-// TopicStats are the figures of a topic.
+// TopicStats summarizes a topic.
 type TopicStats struct {
 	Topic    string `json:"topic"`
-	Kind     string `json:"kind"` // folder of its queues
+	Kind     string `json:"kind"` // directory of its queues
 	Queues   int    `json:"queues"`
-	Messages int64  `json:"messages"` // that its queues hold
-	Bytes    int64  `json:"bytes"`    // of their records, as far as in the log
-	First    int64  `json:"first"`    // store time of the oldest record in ms, 0 if none
-	Last     int64  `json:"last"`     // and of the newest
+	Messages int64  `json:"messages"`
+	Bytes    int64  `json:"bytes"` // of the records that the log still has
+	First    int64  `json:"first"` // store time of the oldest record in ms, 0 if none
+	Last     int64  `json:"last"`  // and of the newest
 }
 
-// GroupStats are the figures of a consumer group on a topic.
+// GroupStats summarizes a consumer group on one topic.
 type GroupStats struct {
 	Group string `json:"group"`
 	Topic string `json:"topic"`
@@ -57,7 +55,7 @@ type GroupStats struct {
 	offsets map[int32]int64 // by queue
 }
 
-// Stats counts.
+// Stats computes the store's statistics. It reads every consume queue.
 func (f *Directory) Stats() (*Stats, error) {
 	s := &Stats{Dir: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), LogFiles: len(f.log.files)}
 	topics, ends := map[string]*TopicStats{}, map[queueKey]int64{}
@@ -123,7 +121,7 @@ func (s *Stats) addQueue(f *Directory, topics map[string]*TopicStats, ends map[q
 	return nil
 }
 
-// earlier is the smaller of two times, 0 being none.
+// earlier returns the smaller of two times, ignoring 0.
 func earlier(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b
@@ -131,7 +129,7 @@ func earlier(a, b int64) int64 {
 	return a
 }
 
-// storeTime reads the store time of a unit's record, 0 when it is not there.
+// storeTime returns the store time of a unit's record, or 0 if it is missing.
 func (f *Directory) storeTime(u Unit) int64 {
 	var rec Record
 	if !f.recordOf(u, &rec) {
@@ -170,15 +168,15 @@ func (s *Stats) addIndexes(f *Directory) error {
 	return nil
 }
 
-// addDiskUsage adds up what lies under each part of the store. The log may lie elsewhere, and links may
-// lead to it and to the store.
+// addDiskUsage sums the files of each part of the store. The log may be elsewhere, and both may be reached
+// through symbolic links.
 func (s *Stats) addDiskUsage(f *Directory) {
 	d := usages{parts: map[string]*Usage{}, seen: map[string]bool{}}
 	for _, p := range f.log.files {
 		d.add("commitlog", p.path)
 	}
-	filepath.WalkDir(f.Root+string(filepath.Separator), func(path string, e fs.DirEntry, err error) error { //nolint:errcheck // what vanishes while we look is not there
-		if err == nil && e.Type().IsRegular() {
+	_ = filepath.WalkDir(f.Root+string(filepath.Separator), func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.Type().IsRegular() { // a running broker may delete files meanwhile
 			part, _, nested := strings.Cut(f.rel(path), string(filepath.Separator))
 			if !nested {
 				part = "(root)"
@@ -193,7 +191,7 @@ func (s *Stats) addDiskUsage(f *Directory) {
 	slices.SortFunc(s.Disk, func(a, b Usage) int { return cmp.Compare(a.Part, b.Part) })
 }
 
-// usages are those of the parts, and the files that they count.
+// usages accumulates Usage by part, counting each inode once.
 type usages struct {
 	parts map[string]*Usage
 	seen  map[string]bool

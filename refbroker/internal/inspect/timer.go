@@ -5,8 +5,7 @@ import (
 	"os"
 )
 
-// The timer's files: a wheel of slots, each with the places of the first and
-// the last unit of its chain in the timer log (Java's TimerWheel and TimerLog).
+// Sizes in the timer's files (Java: TimerWheel and TimerLog).
 const (
 	wheelSlot  = 32
 	wheelSize  = 2 * 7 * 86400 * wheelSlot
@@ -63,7 +62,7 @@ func timerAt(b []byte, at int64) (Timer, bool) {
 	return t, be.Uint32(b) == timerUnit && t.Magic|timerMagic == timerMagic && t.Magic != 0
 }
 
-// checkTimer checks the wheel and its log.
+// checkTimer checks the timer log and the wheel.
 func (v *verifier) checkTimer() error {
 	seq, err := openSequence(v.f.path("timerlog"))
 	if err != nil {
@@ -73,10 +72,13 @@ func (v *verifier) checkTimer() error {
 	end, err := v.f.Timers(func(t Timer) error {
 		p, _ := seq.find(t.At)
 		if t.Prev >= t.At {
-			v.addFinding(v.crashLevel(), p.path, t.At-p.base, "timer unit leads to byte %d of the timer log, which is not before it", t.Prev)
+			v.addFinding(v.crashLevel(), p.path, t.At-p.base, "timer unit links to byte %d of the timer log, which is not before it",
+				t.Prev)
 		}
 		if t.Phys+int64(t.Size) > v.report.End {
-			v.addFinding(v.crashLevel(), p.path, t.At-p.base, "timer unit points to bytes %d to %d of the commit log, which ends at %d", t.Phys, t.Phys+int64(t.Size), v.report.End)
+			v.addFinding(v.crashLevel(), p.path, t.At-p.base,
+				"timer unit points to bytes %d to %d of the commit log, which ends at %d",
+				t.Phys, t.Phys+int64(t.Size), v.report.End)
 		}
 		return nil
 	})
@@ -97,14 +99,15 @@ func (v *verifier) checkWheel(first, end int64) error {
 		return err
 	}
 	if len(b) != 0 && len(b) != wheelSize {
-		v.addFinding(Error, path, -1, "it has %d bytes, want %d: no broker opens it; move it away and timers are read again from the timer log", len(b), wheelSize)
+		v.addFinding(Error, path, -1, "it has %d bytes, want %d: no broker can open it; "+
+			"move it away to rebuild it from the timer log", len(b), wheelSize)
 		return nil
 	}
 	for at := 0; at < len(b); at += wheelSlot {
 		s := b[at : at+wheelSlot]
 		last, n := int64(be.Uint64(s[16:])), int32(be.Uint32(s[24:]))
 		if n > 0 && last >= end && last >= first {
-			v.addFinding(v.crashLevel(), path, int64(at), "slot leads to byte %d of the timer log, which ends at %d", last, end)
+			v.addFinding(v.crashLevel(), path, int64(at), "slot links to byte %d of the timer log, which ends at %d", last, end)
 		}
 	}
 	return nil

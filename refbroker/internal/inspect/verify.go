@@ -11,56 +11,55 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Level tells how bad a finding is.
+// Level is the severity of a finding.
 type Level string
 
-// The levels. A folder without errors is sound: every acknowledged message in
-// it can be read, and what is only noted or warned of mends itself or is no loss.
+// A store without errors is sound: every acknowledged message in it is readable.
 const (
-	Error   Level = "error"   // something is damaged or lost, or no broker opens the folder
-	Warning Level = "warning" // something that the next start mends, or that makes lookups incomplete
-	Note    Level = "note"    // worth knowing
+	Error   Level = "error"   // data is damaged or lost, or no broker can open the store
+	Warning Level = "warning" // the next start repairs it, or lookups are incomplete
+	Note    Level = "note"    // informational
 )
 
-// Finding is one thing that Verify found.
+// Finding is one problem or observation.
 type Finding struct {
 	Level  Level  `json:"level"`
-	File   string `json:"file"`             // relative to the store's folder
+	File   string `json:"file"`             // relative to the store directory
 	Offset *int64 `json:"offset,omitempty"` // byte in the file
 	What   string `json:"what"`             // what is wrong and what to do, one sentence
 }
 
-// Report is what Verify found.
+// Report is the result of Verify.
 type Report struct {
 	Dir      string    `json:"folder"`
 	Sound    bool      `json:"sound"`   // no errors
-	Running  bool      `json:"running"` // a broker wrote while we read
-	Crashed  bool      `json:"crashed"` // not closed in order
+	Running  bool      `json:"running"` // a broker had the store open
+	Crashed  bool      `json:"crashed"` // not shut down cleanly
 	Begin    int64     `json:"begin"`   // first offset of the commit log
 	End      int64     `json:"end"`     // where its last record ends
 	Records  int64     `json:"records"`
 	Bytes    int64     `json:"bytes"` // of the records
 	Queues   int       `json:"queues"`
-	Units    int64     `json:"units"` // of all consume queues, whose record is in the log
-	Keys     int64     `json:"keys"`  // index entries, whose record is in the log
+	Units    int64     `json:"units"` // consume queue units whose record is in the log
+	Keys     int64     `json:"keys"`  // index entries whose record is in the log
 	Errors   int64     `json:"errors"`
 	Warnings int64     `json:"warnings"`
-	Findings []Finding `json:"findings"` // of each kind the first ones
+	Findings []Finding `json:"findings"` // the first few of each kind
 }
 
-// Progress is told now and then how many bytes of the log have been read.
+// Progress receives the number of log bytes read so far, about once a second.
 type Progress func(done, total int64)
 
-// Verify reads the whole store and checks each file for itself and against the
-// others: records (lengths, checksums, position), consume queues and their
-// extensions against records and the other way round, index entries and chains
-// against keys, checkpoint, timer files, compacted topics and JSON files. It changes nothing. An
-// error is a file that cannot be read, or ctx's.
+// Verify reads the whole store and checks each file on its own and against the others: records (length,
+// checksums, offset), consume queues and extensions against records and vice versa, index entries and chains
+// against keys, the checkpoint, timer files, compacted topics and JSON files. Problems are reported as
+// findings; it returns an error only if a file cannot be read or ctx is done.
 func Verify(ctx context.Context, f *Directory, progress Progress) (*Report, error) {
 	v := &verifier{ctx: ctx, f: f, kinds: map[string]int{}, progress: progress, lastProgress: time.Now()}
 	v.report = &Report{Dir: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), Findings: []Finding{}}
 	for _, step := range []func() error{
-		v.checkState, v.checkConfigs, v.loadQueues, v.loadIndex, v.checkLog, v.finishQueues, v.finishIndex, v.checkCheckpoint, v.checkTimer, v.checkCompaction,
+		v.checkState, v.checkConfigs, v.loadQueues, v.loadIndex, v.checkLog,
+		v.finishQueues, v.finishIndex, v.checkCheckpoint, v.checkTimer, v.checkCompaction,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -74,7 +73,7 @@ type verifier struct {
 	ctx          context.Context
 	f            *Directory
 	report       *Report
-	kinds        map[string]int // findings by format, so that none floods the report
+	kinds        map[string]int // number of findings by format string
 	progress     Progress
 	lastProgress time.Time
 
@@ -83,10 +82,10 @@ type verifier struct {
 	lastTime int64              // store time of the last record
 	orphans  map[string]int64   // number of records by topic, for topics without queues
 	lost     map[queueKey]int64 // number of records by queue, for missing queues of topics that have others
-	topics   map[string]int64   // byte of the log of a topic's first unit
+	topics   map[string]int64   // physical offset in each topic's first unit
 }
 
-// maxPerKind is how many findings of one kind the report shows.
+// maxPerKind limits the findings of one kind, so that none floods the report.
 const maxPerKind = 10
 
 // addFinding adds a finding; at is the byte in the file, or -1.
@@ -111,7 +110,7 @@ func (v *verifier) addFinding(level Level, path string, at int64, format string,
 	v.report.Findings = append(v.report.Findings, finding)
 }
 
-// crashLevel is the level of findings that a crash explains and the next start mends.
+// crashLevel is the level of a finding that a crash would explain and the next start would repair.
 func (v *verifier) crashLevel() Level {
 	if v.f.Crashed {
 		return Warning
@@ -123,7 +122,7 @@ func (v *verifier) checkState() error {
 	if v.f.Running {
 		v.addFinding(Warning, v.f.path("lock"), -1, "a broker has the store open: what it writes meanwhile may look wrong; stop it first")
 	} else if v.f.Crashed {
-		v.addFinding(Note, v.f.path("abort"), -1, "the store was not closed in order: the next start recovers it")
+		v.addFinding(Note, v.f.path("abort"), -1, "the store was not shut down cleanly: the next start recovers it")
 	}
 	v.reportAnomalies(v.f.log.anomalies)
 	return nil
@@ -139,7 +138,7 @@ func (v *verifier) reportAnomalies(odd []anomaly) {
 	}
 }
 
-// checkLog goes through the log, and past what is no record in it.
+// checkLog checks all records, continuing after damaged ranges.
 func (v *verifier) checkLog() error {
 	at := v.f.log.first()
 	for {
@@ -163,17 +162,17 @@ func (v *verifier) checkLog() error {
 	}
 }
 
-// reportGap reports bytes between records that are none.
+// reportGap reports invalid bytes between two records.
 func (v *verifier) reportGap(from, to int64, why error) {
 	p, _ := v.f.log.next(from) // after missing files
 	v.addFinding(Error, p.path, max(from-p.base, 0),
-		"no record for %d bytes, but readable ones follow (%v): a recovery that comes past here cuts them off; copy the folder before a broker opens it",
+		"no record for %d bytes, but readable ones follow (%v): "+
+			"a recovery that scans this range truncates them; copy the directory before a broker opens it",
 		to-from, why)
 }
 
-// resync searches for the next record after a bad place. It counts only if a consume
-// queue knows of it: what follows the end of the log and is in no queue is what an
-// earlier recovery cut off.
+// resync searches for the next record after a damaged range. It must lie within what the consume queues cover;
+// later records were truncated by an earlier recovery.
 func (v *verifier) resync(from int64) (int64, bool, error) {
 	known := v.knownEnd()
 	var rec Record
@@ -199,7 +198,7 @@ func (v *verifier) resync(from int64) (int64, bool, error) {
 	return 0, false, nil
 }
 
-// knownEnd is the end of the last record that any consume queue knows.
+// knownEnd returns the end of the last record that any consume queue refers to.
 func (v *verifier) knownEnd() int64 {
 	end := int64(0)
 	for _, q := range v.queues {
@@ -208,7 +207,7 @@ func (v *verifier) knownEnd() int64 {
 	return end
 }
 
-// checkTail looks at what follows the end of the log.
+// checkTail reports nonzero bytes after the end of the log.
 func (v *verifier) checkTail(end int64) error {
 	p, ok := v.f.log.find(end)
 	if !ok {
@@ -225,7 +224,8 @@ func (v *verifier) checkTail(end int64) error {
 			return err
 		}
 		if i := firstNonZero(b); i >= 0 {
-			v.addFinding(Warning, p.path, at+int64(i)-p.base, "not zero past the end of the log at byte %d: the rest of a record that was never finished, or of what a recovery cut off", end-p.base)
+			v.addFinding(Warning, p.path, at+int64(i)-p.base, "nonzero bytes past the end of the log at byte %d: "+
+				"the remains of an incomplete record, or of what a recovery truncated", end-p.base)
 			return nil
 		}
 		at += int64(len(b))
@@ -266,7 +266,7 @@ func (v *verifier) reportProgress(at int64) error {
 	return v.ctx.Err()
 }
 
-// properties are those of a record that queues and index go by.
+// properties are the message properties that queues and index use.
 type properties struct{ tags, keys, uniqKey, lmqNames, lmqOffsets string }
 
 func readProperties(s string) (p properties) {
@@ -288,7 +288,6 @@ func readProperties(s string) (p properties) {
 	return p
 }
 
-// exists reports whether there is something at a path.
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return !errors.Is(err, os.ErrNotExist)

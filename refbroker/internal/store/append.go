@@ -60,7 +60,8 @@ func (s *Store) BeginAppend(m *protocol.Message) (res PutResult) {
 	if props != nil {
 		props.lengthAt = len(buf.b) - len(m.Properties) - 2
 	}
-	if len(buf.b) > max(s.settings().MaxMessageSize, int(m.StoreSize))+recordSlack || int64(len(buf.b)+blankSize)+props.maxAdded() > s.cfg.MappedFileSizeCommitLog {
+	if len(buf.b) > max(s.settings().MaxMessageSize, int(m.StoreSize))+recordSlack ||
+		int64(len(buf.b)+blankSize)+props.maxAdded() > s.cfg.MappedFileSizeCommitLog {
 		return s.reject(MessageIllegal)
 	}
 	s.stageRecords(encodedRecords{bytes: buf.b, hasPropCRC: s.needsPropCRC(m), props: props}, m, &res)
@@ -354,7 +355,8 @@ func (s *Store) multiDispatchNames(m *protocol.Message) []string {
 
 // allowsLMQ reports whether messages of a topic may go to light queues too.
 func allowsLMQ(topic string) bool {
-	return !strings.HasPrefix(topic, protocol.PrefixRetry) && !strings.HasPrefix(topic, protocol.PrefixSystemTopic) && topic != protocol.TopicSchedule
+	return !strings.HasPrefix(topic, protocol.PrefixRetry) && !strings.HasPrefix(topic, protocol.PrefixSystemTopic) &&
+		topic != protocol.TopicSchedule
 }
 
 func (l *offsetProps) prepare(m *protocol.Message) {

@@ -45,7 +45,7 @@ func TestLimits(t *testing.T) {
 			t.Errorf("%s: %v, want %v", row.name, res.Status, row.want)
 		}
 	}
-	s.settled()
+	s.awaitDispatch()
 	equal(t, len(s.bodies("T", 0, 0)), 4)
 	equal(t, s.MaxOffset(protocol.PrefixRetry+long[:248], 0), 1)
 }
@@ -70,7 +70,7 @@ func TestBatch(t *testing.T) {
 			[]int64{last, int64(10*n + 9), res.End - last})
 		equal(t, res.PhysicalOffset, first)
 	}
-	bodies := s.settled().bodies("T", 0, 0)
+	bodies := s.awaitDispatch().bodies("T", 0, 0)
 	for i, got := range bodies {
 		equal(t, got, fmt.Sprint(i/10, "/", i%10, body))
 	}
@@ -135,7 +135,7 @@ func TestAppendAfterClose(t *testing.T) {
 			}
 		})
 	}
-	s.grows(50)
+	s.awaitMessages(50)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -161,14 +161,14 @@ func TestAppendAllocatesNothing(t *testing.T) {
 	for range 1000 {
 		s.Append(m)
 	}
-	s.settled()
+	s.awaitDispatch()
 	if n := testing.AllocsPerRun(5000, func() { s.Append(m) }); n > 0.5 {
 		t.Errorf("%v allocations for an append with its dispatch", n)
 	}
 }
 
-// light returns the bodies of a light queue.
-func (s *testStore) light(name string) (bodies []string) {
+// lightQueueBodies returns the bodies of a light queue.
+func (s *testStore) lightQueueBodies(name string) (bodies []string) {
 	s.t.Helper()
 	var res GetResult
 	s.Get(GetQuery{Topic: name, MaxMessages: 32}, &res)
@@ -186,7 +186,7 @@ func (s *testStore) light(name string) (bodies []string) {
 	return bodies
 }
 
-// TestLightQueues gives messages to the light queues that they name.
+// TestLightQueues: messages are dispatched to the light queues that they name.
 func TestLightQueues(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
@@ -207,10 +207,10 @@ func TestLightQueues(t *testing.T) {
 	put("%LMQ%b", "1")
 	put("plain,%LMQ%b", ",2")
 	put("%LMQ%a/x,%LMQ%a", "0,1")
-	s.settled()
+	s.awaitDispatch()
 	check := func(s *testStore) {
-		equal(t, s.light("%LMQ%a"), []string{"to %LMQ%a,%LMQ%b", "to %LMQ%a/x,%LMQ%a"})
-		equal(t, s.light("%LMQ%b"), []string{"to %LMQ%a,%LMQ%b", "to %LMQ%b", "to plain,%LMQ%b"})
+		equal(t, s.lightQueueBodies("%LMQ%a"), []string{"to %LMQ%a,%LMQ%b", "to %LMQ%a/x,%LMQ%a"})
+		equal(t, s.lightQueueBodies("%LMQ%b"), []string{"to %LMQ%a,%LMQ%b", "to %LMQ%b", "to plain,%LMQ%b"})
 		equal(t, len(s.bodies("T", 1, 0)), 4)
 		equal(t, s.Topics(), []string{"%LMQ%a", "%LMQ%b", "T"})
 	}
@@ -221,12 +221,12 @@ func TestLightQueues(t *testing.T) {
 	check(again)
 	m := message("T", 0, "more", protocol.PropInnerMultiDispatch, "%LMQ%b")
 	again.put(m)
-	again.settled()
+	again.awaitDispatch()
 	equal(t, again.MaxOffset("%LMQ%b", 0), 4)
 }
 
-// TestOffsetsFromElsewhere: offsets that a client has copied from another message change no queue.
-func TestOffsetsFromElsewhere(t *testing.T) {
+// TestCopiedLMQOffsets: LMQ offsets that a client copied from another message change no queue.
+func TestCopiedLMQOffsets(t *testing.T) {
 	t.Parallel()
 	for _, light := range []bool{false, true} {
 		cfg := smallConfig(storetest.TempDir(t))
@@ -238,6 +238,6 @@ func TestOffsetsFromElsewhere(t *testing.T) {
 		if !light {
 			s.put(m)
 		}
-		equal(t, s.settled().light("%LMQ%a"), []string{"one", "two"})
+		equal(t, s.awaitDispatch().lightQueueBodies("%LMQ%a"), []string{"one", "two"})
 	}
 }

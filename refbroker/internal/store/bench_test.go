@@ -91,8 +91,8 @@ func BenchmarkDispatch(b *testing.B) {
 	}
 }
 
-// BenchmarkGet reads 32 messages of 1 KiB at a time: new ones, and such as were there when the
-// store was opened, which may have to be fetched from the disk.
+// BenchmarkGet reads 32 messages of 1 KiB at a time: new ones, and ones from before Open, which may need a
+// prefetch.
 func BenchmarkGet(b *testing.B) {
 	s := benchStore(b, AsyncFlush)
 	for range 10_000 {
@@ -126,7 +126,7 @@ func (s *Store) benchGet(b *testing.B) {
 	}
 }
 
-// BenchmarkFlushIdle flushes 400,000 queues that have too few new units for that, as happens every second.
+// BenchmarkFlushIdle measures the once-a-second flush over 400,000 queues with too few dirty pages.
 func BenchmarkFlushIdle(b *testing.B) {
 	cfg := DefaultConfig()
 	cfg.StorePathRootDir = b.TempDir()

@@ -16,14 +16,14 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-func quiet(t *testing.T, fsys vfs.FS, cfg Config) *testStore {
+func openWithoutLoops(t *testing.T, fsys vfs.FS, cfg Config) *testStore {
 	s, err := Open(cfg, Options{FS: fsys, Host: testHost, Log: slog.New(slog.DiscardHandler)})
 	must(t, err)
 	must(t, s.startQuiet())
 	return &testStore{s, t}
 }
 
-// allDurable has everything dispatched, on the disk, and vouched for.
+// allDurable dispatches, flushes and checkpoints everything.
 func (s *testStore) allDurable() {
 	s.dispatcher.drain(context.Background())
 	s.flusher.flushOnce()
@@ -31,8 +31,8 @@ func (s *testStore) allDurable() {
 	must(s.t, s.checkpoint.write())
 }
 
-// spoil changes the magic code of a record.
-func spoil(t *testing.T, disk *vfstest.Disk, size, phys int64) {
+// corruptMagic corrupts the magic code of a record.
+func corruptMagic(t *testing.T, disk *vfstest.Disk, size, phys int64) {
 	f, err := disk.Open("/store/commitlog/" + fileName(phys/size*size))
 	must(t, err)
 	_, err = f.WriteAt([]byte{0}, phys%size+5)
@@ -46,7 +46,7 @@ func TestDamagedLastRecordOfAnIdleQueue(t *testing.T) {
 	t.Parallel()
 	for _, stop := range []bool{true, false} {
 		disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
-		s := quiet(t, disk, cfg)
+		s := openWithoutLoops(t, disk, cfg)
 		idle := message("T", 0, "b", protocol.PropKeys, "k")
 		s.put(message("T", 0, "a", protocol.PropKeys, "k"), idle)
 		for i := range 600 {
@@ -58,8 +58,8 @@ func TestDamagedLastRecordOfAnIdleQueue(t *testing.T) {
 			must(t, s.Close())
 		}
 		disk.Kill()
-		spoil(t, disk, s.LogFileSize(), idle.PhysicalOffset)
-		s = quiet(t, disk, cfg)
+		corruptMagic(t, disk, s.LogFileSize(), idle.PhysicalOffset)
+		s = openWithoutLoops(t, disk, cfg)
 		if s.MaxPhysical() != end || s.MaxOffset("T", 1) != 600 {
 			t.Errorf("stop %v: log ended at %d, now at %d; queue 1 has %d of 600", stop, end, s.MaxPhysical(), s.MaxOffset("T", 1))
 		}
@@ -70,7 +70,7 @@ func TestDamagedLastRecordOfAnIdleQueue(t *testing.T) {
 func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 	t.Parallel()
 	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
-	s := quiet(t, disk, cfg)
+	s := openWithoutLoops(t, disk, cfg)
 	size, n := s.LogFileSize(), int64(0)
 	var last *protocol.Message
 	for ; s.MaxPhysical() < 2*size+3000; n++ {
@@ -81,8 +81,8 @@ func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 	}
 	s.allDurable()
 	disk.Kill()
-	spoil(t, disk, size, last.PhysicalOffset)
-	s = quiet(t, disk, cfg)
+	corruptMagic(t, disk, size, last.PhysicalOffset)
+	s = openWithoutLoops(t, disk, cfg)
 	u, err := s.queues.find("T", 0).unit(last.QueueOffset + 1)
 	must(t, err)
 	var m protocol.Message
@@ -91,13 +91,13 @@ func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 	equal(t, []int64{m.QueueOffset, s.MaxOffset("T", 0)}, []int64{last.QueueOffset + 1, n})
 }
 
-// TestHalfARecordDoesNotComeBack: a replica has half a record on the disk, leads, and
-// loses its power. Nothing of that half is in the messages that took its place.
-func TestHalfARecordDoesNotComeBack(t *testing.T) {
+// TestPartialRecordDoesNotReappear: a slave with a partial record on disk becomes master and loses power. No byte
+// of that record appears in the messages that replaced it.
+func TestPartialRecordDoesNotReappear(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig("/store")
 	cfg.MappedFileSizeCommitLog = 64 << 10
-	m := quiet(t, vfstest.NewDisk(1, 0), cfg)
+	m := openWithoutLoops(t, vfstest.NewDisk(1, 0), cfg)
 	m.put(message("T", 0, "first"))
 	end := m.MaxPhysical()
 	m.put(message("T", 0, strings.Repeat("x", 30<<10)))
@@ -105,11 +105,11 @@ func TestHalfARecordDoesNotComeBack(t *testing.T) {
 	for seed := uint64(0); seed < 300; seed += stride {
 		r := rand.New(rand.NewPCG(seed, 1))
 		disk := vfstest.NewDisk(seed, 0)
-		s := quiet(t, disk, cfg)
+		s := openWithoutLoops(t, disk, cfg)
 		must(t, s.BecomeSlave())
 		must(t, s.copyLog(r, log[:end+25<<10]))
 		s.allDurable()
-		must(t, s.BecomeMaster(context.Background(), justLead))
+		must(t, s.BecomeMaster(context.Background(), noopBegin))
 		want := map[string]string{}
 		for i := range 10 {
 			x := message("T", 0, fmt.Sprint("new", i), "p", strings.Repeat("y", 1000+r.IntN(1000)))
@@ -117,7 +117,7 @@ func TestHalfARecordDoesNotComeBack(t *testing.T) {
 			want[string(x.Body)] = x.Properties
 		}
 		disk.Crash()
-		s = quiet(t, disk, cfg)
+		s = openWithoutLoops(t, disk, cfg)
 		for at := end; at < s.MaxPhysical(); {
 			var x protocol.Message
 			n := 0
@@ -130,9 +130,9 @@ func TestHalfARecordDoesNotComeBack(t *testing.T) {
 	}
 }
 
-// TestSyncFailsBesideAnother: dispatch makes a queue's full file durable, which fails,
-// while all queues are flushed, which then succeeds. The checkpoint does not vouch for it.
-func TestSyncFailsBesideAnother(t *testing.T) {
+// TestConcurrentSyncFailure: dispatch fails to sync a full queue file while a concurrent flush of all queues
+// succeeds. The checkpoint must not advance.
+func TestConcurrentSyncFailure(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {
 		disk, cfg := vfstest.NewDisk(seed, 0), smallConfig("/store")
@@ -156,7 +156,7 @@ func TestSyncFailsBesideAnother(t *testing.T) {
 			}
 			return nil
 		})
-		s = quiet(t, fsys, cfg)
+		s = openWithoutLoops(t, fsys, cfg)
 		for i := range 50 { // a full file
 			s.put(message("B", 0, fmt.Sprint("b", i)))
 		}
@@ -170,34 +170,34 @@ func TestSyncFailsBesideAnother(t *testing.T) {
 		s.flushQueues(true)
 		must(t, s.checkpoint.write())
 		disk.Crash()
-		if s = quiet(t, disk, cfg); !failed || s.MaxOffset("B", 0) < 50 {
+		if s = openWithoutLoops(t, disk, cfg); !failed || s.MaxOffset("B", 0) < 50 {
 			t.Errorf("seed %d: failed %v, %d of 50 messages are in their queue", seed, failed, s.MaxOffset("B", 0))
 		}
 	}
 }
 
-// TestCrashWhereAFileBegins: the store knows when its last message was stored.
+// TestCrashWhereAFileBegins: the last store time is recovered.
 func TestCrashWhereAFileBegins(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig("/store")
 	cfg.MessageIndexEnable = false
-	m := quiet(t, vfstest.NewDisk(1, 0), cfg)
+	m := openWithoutLoops(t, vfstest.NewDisk(1, 0), cfg)
 	for m.MaxPhysical() < 2*m.LogFileSize() {
 		m.put(message("T", 0, "a"))
 	}
 	disk := vfstest.NewDisk(1, 0)
-	s := quiet(t, disk, cfg)
+	s := openWithoutLoops(t, disk, cfg)
 	must(t, s.BecomeSlave())
 	must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), m.logBytes()))
 	must(t, s.Truncate(2*s.LogFileSize()))
 	s.allDurable()
 	disk.Kill()
-	if at := quiet(t, disk, cfg).LastStoreTime(); time.Since(time.UnixMilli(at)) > time.Minute {
+	if at := openWithoutLoops(t, disk, cfg).LastStoreTime(); time.Since(time.UnixMilli(at)) > time.Minute {
 		t.Errorf("the last message was stored at %s", formatMillis(at))
 	}
 }
 
-// TestSecondCrash: a kill soon after a recovery does not have the whole log gone through.
+// TestSecondCrash: a kill soon after a recovery does not cause a scan of the whole log.
 func TestSecondCrash(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig("/store")
@@ -205,7 +205,7 @@ func TestSecondCrash(t *testing.T) {
 	whole := 0
 	for seed := uint64(0); seed < 50; seed += stride {
 		disk := vfstest.NewDisk(seed, 0)
-		s := quiet(t, disk, cfg)
+		s := openWithoutLoops(t, disk, cfg)
 		for i := range 1200 {
 			if s.put(message("T", 0, "a", protocol.PropKeys, "k")); i == 600 {
 				s.allDurable()
@@ -214,7 +214,7 @@ func TestSecondCrash(t *testing.T) {
 		s.dispatcher.drain(context.Background())
 		s.flusher.flushOnce()
 		disk.Crash()
-		if quiet(t, disk, cfg).checkpoint.current().queueOffset == 0 {
+		if openWithoutLoops(t, disk, cfg).checkpoint.current().queueOffset == 0 {
 			whole++
 		}
 	}
@@ -223,13 +223,13 @@ func TestSecondCrash(t *testing.T) {
 	}
 }
 
-// TestHalfAnIndexEntry: a loss of power left only the later of two sectors, between
-// which the first entry lies. Its key is found all the same.
-func TestHalfAnIndexEntry(t *testing.T) {
+// TestTornIndexEntry: a power loss kept only the second of the two sectors that the first entry spans. Its
+// key is still found.
+func TestTornIndexEntry(t *testing.T) {
 	t.Parallel()
 	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.MaxHashSlotNum = 111
-	s := quiet(t, disk, cfg)
+	s := openWithoutLoops(t, disk, cfg)
 	s.put(message("T", 0, "no key")) // else the rest of the entry is zero too
 	for i := range 5 {
 		s.put(message("T", 0, fmt.Sprint("m", i), protocol.PropKeys, fmt.Sprint("k", i)))
@@ -241,16 +241,16 @@ func TestHalfAnIndexEntry(t *testing.T) {
 	must(t, err)
 	_, err = f.WriteAt(make([]byte, vfs.SectorSize-firstIndexEntry(cfg)), firstIndexEntry(cfg))
 	must(t, errors.Join(err, f.Close()))
-	s = quiet(t, disk, cfg)
+	s = openWithoutLoops(t, disk, cfg)
 	equal(t, s.byKey("T", "k0"), []string{"m0"})
 }
 
-// TestDamagedHeaderOfAnOlderIndexFile: its keys are found all the same.
+// TestDamagedHeaderOfAnOlderIndexFile: its keys are still found.
 func TestDamagedHeaderOfAnOlderIndexFile(t *testing.T) {
 	t.Parallel()
 	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.MaxIndexNum = 50
-	s := quiet(t, disk, cfg)
+	s := openWithoutLoops(t, disk, cfg)
 	for i := range 120 {
 		s.put(message("T", 0, fmt.Sprint("m", i), protocol.PropKeys, fmt.Sprint("k", i)))
 	}
@@ -261,6 +261,6 @@ func TestDamagedHeaderOfAnOlderIndexFile(t *testing.T) {
 	must(t, err)
 	_, err = f.WriteAt([]byte{0x7F}, 0) // it begins in the far future
 	must(t, errors.Join(err, f.Close()))
-	s = quiet(t, disk, cfg)
+	s = openWithoutLoops(t, disk, cfg)
 	equal(t, s.byKey("T", "k7"), []string{"m7"})
 }

@@ -399,8 +399,9 @@ func (l *commitLog) hasRecord(u unit) bool {
 	if u.end() > f.end() || f.touch(u.phys, u.end()) != nil {
 		return false
 	}
+	// If the next record starts where the unit says, the unit is right and its record is damaged.
 	return isRecord(f.data[u.phys-f.base:u.end()-f.base], u) ||
-		f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end()) // the unit is right and the record is damaged
+		f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end())
 }
 
 // FileEnd returns the end of the last segment.
@@ -469,7 +470,8 @@ const ClockSlack = time.Second
 func (l *commitLog) nextStoreTime(now time.Time) int64 {
 	t := now.UnixMilli()
 	if l.storeTime-t > ClockSlack.Milliseconds() {
-		l.logger.Warn("the clock was set back, and store times follow it", "offset", l.stagedOffset, "from", formatMillis(l.storeTime), "to", formatMillis(t))
+		l.logger.Warn("the clock was set back, and store times follow it",
+			"offset", l.stagedOffset, "from", formatMillis(l.storeTime), "to", formatMillis(t))
 		return t
 	}
 	return max(l.storeTime, t)

@@ -53,8 +53,8 @@ func equalStrings(a, b []string) bool {
 	return true
 }
 
-// TestLogOfSeveralPaths: files lie in turn in all paths, one that becomes
-// read-only or full gets no more, and all of them serve and expire.
+// TestLogOfSeveralPaths: segments go round robin to all paths, except read-only and full ones, and are read and
+// expired everywhere.
 func TestLogOfSeveralPaths(t *testing.T) {
 	t.Parallel()
 	dir := storetest.TempDir(t)
@@ -68,13 +68,13 @@ func TestLogOfSeveralPaths(t *testing.T) {
 			s.put(tailMessage(n))
 			n++
 		}
-		s.settled()
+		s.awaitDispatch()
 	}
 	fill(s)
 	for i, f := range *s.log.files.Load() {
 		equal(t, filepath.Dir(f.path), []string{a, b}[i%2])
 	}
-	// Nearly full: the next files but the one made ahead go elsewhere.
+	// Nearly full: the segments after the spare go elsewhere.
 	full := []string{a}
 	s.log.paths.full.Store(&full)
 	have := len(*s.log.files.Load())

@@ -16,24 +16,24 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// aheadLog notes that writing ahead has failed, and drops everything else.
-type aheadLog struct {
+// preallocLog records a failed preallocation and discards all other log lines.
+type preallocLog struct {
 	slog.Handler
 	failed atomic.Bool
 }
 
-func (a *aheadLog) Enabled(context.Context, slog.Level) bool { return true }
-func (a *aheadLog) WithAttrs([]slog.Attr) slog.Handler       { return a }
-func (a *aheadLog) WithGroup(string) slog.Handler            { return a }
-func (a *aheadLog) Handle(_ context.Context, r slog.Record) error {
+func (a *preallocLog) Enabled(context.Context, slog.Level) bool { return true }
+func (a *preallocLog) WithAttrs([]slog.Attr) slog.Handler       { return a }
+func (a *preallocLog) WithGroup(string) slog.Handler            { return a }
+func (a *preallocLog) Handle(_ context.Context, r slog.Record) error {
 	if r.Message == preallocFailed {
 		a.failed.Store(true)
 	}
 	return nil
 }
 
-// aheadWrites counts writes to the log of nothing but zeros.
-func aheadWrites(n *atomic.Int64, fail func() error) vfs.FS {
+// preallocWrites counts the all-zero writes to the log.
+func preallocWrites(n *atomic.Int64, fail func() error) vfs.FS {
 	return zeroFS{unsynced, n, fail}
 }
 
@@ -76,16 +76,15 @@ func blocksOf(t *testing.T, path string) int64 {
 	return info.Sys().(*syscall.Stat_t).Blocks * 512
 }
 
-// TestBlocksAheadOfRecords: with SYNC_FLUSH the records find blocks that are
-// written already, a chunk at a time and up to the end of a file, whoever sends;
-// no record suffers, before and after the next start.
-func TestBlocksAheadOfRecords(t *testing.T) {
+// TestPreallocation: with SYNC_FLUSH, blocks are preallocated a chunk at a time up to the end of a
+// segment, and no record is harmed, before or after a restart.
+func TestPreallocation(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{SyncFlush, AsyncFlush} {
 		var writes atomic.Int64
 		cfg := smallConfig(storetest.TempDir(t))
 		cfg.FlushDiskType, cfg.MappedFileSizeCommitLog = mode, preallocChunk*5/4
-		s := open(t, cfg, Options{FS: aheadWrites(&writes, never)})
+		s := open(t, cfg, Options{FS: preallocWrites(&writes, never)})
 		s.put(message("T", 0, "first"))
 		first := (*s.log.files.Load())[0].path
 		if got := blocksOf(t, first); mode == SyncFlush && got < preallocChunk || mode == AsyncFlush && got > 1<<16 {
@@ -102,12 +101,12 @@ func TestBlocksAheadOfRecords(t *testing.T) {
 			})
 		}
 		all.Wait()
-		// Three files: two writes for each that was begun, at most.
+		// At most two writes for each segment.
 		files := int64(len(*s.log.files.Load()))
 		if n := writes.Load(); mode == AsyncFlush && n != 0 || mode == SyncFlush && (n < files || n > 2*files) {
 			t.Errorf("%s: %d writes ahead for %d files", mode, n, files)
 		}
-		s.settled()
+		s.awaitDispatch()
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -126,15 +125,15 @@ func TestBlocksAheadOfRecords(t *testing.T) {
 	}
 }
 
-// TestNoRoomAhead: a full disk that has room for the records still takes them.
-func TestNoRoomAhead(t *testing.T) {
+// TestPreallocationOnFullDisk: appends succeed on a disk that has space for the records but not for preallocation.
+func TestPreallocationOnFullDisk(t *testing.T) {
 	t.Parallel()
 	var writes atomic.Int64
-	var log aheadLog
+	var log preallocLog
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.FlushDiskType, cfg.MappedFileSizeCommitLog = SyncFlush, 1<<20
 	full := func() error { return &os.PathError{Op: "write", Path: "commitlog", Err: syscall.ENOSPC} }
-	s := open(t, cfg, Options{FS: aheadWrites(&writes, full), Log: slog.New(&log)})
+	s := open(t, cfg, Options{FS: preallocWrites(&writes, full), Log: slog.New(&log)})
 	for i := range 20 {
 		s.put(message("T", 0, fmt.Sprint(i)))
 	}
@@ -144,7 +143,7 @@ func TestNoRoomAhead(t *testing.T) {
 	if err := s.CheckWritable(); err != nil {
 		t.Error(err)
 	}
-	if got := s.settled().bodies("T", 0, 0); len(got) != 20 {
+	if got := s.awaitDispatch().bodies("T", 0, 0); len(got) != 20 {
 		t.Errorf("%d messages", len(got))
 	}
 }

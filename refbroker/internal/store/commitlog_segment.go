@@ -117,7 +117,8 @@ func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 		var p dispatchProps
 		p.parse(m.Properties)
 		prefix := protocol.JavaHash(m.Topic + "#")
-		has = index.KeyHash(prefix, p.uniqKey) == hash || p.tags != "" && index.KeyHash(prefix, protocol.TagIndexKey(p.tags)) == hash
+		has = index.KeyHash(prefix, p.uniqKey) == hash || p.tags != "" &&
+			index.KeyHash(prefix, protocol.TagIndexKey(p.tags)) == hash
 		for key := range strings.SplitSeq(p.keys, " ") {
 			has = has || key != "" && index.KeyHash(prefix, key) == hash
 		}

@@ -19,7 +19,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestBounds checks what a store says of its log, before and after a restart.
+// TestBounds checks the log's offsets and last store time, before and after a restart.
 func TestBounds(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
@@ -63,7 +63,7 @@ func TestClockIsSetBack(t *testing.T) {
 		t.Helper()
 		m := message(protocol.TopicSchedule, 2, "x", protocol.PropDelay, "3", protocol.PropKeys, "k")
 		s.put(m)
-		s.settled()
+		s.awaitDispatch()
 		_, _, due, _ := s.ConsumeQueueUnit(protocol.TopicSchedule, 2, m.QueueOffset)
 		equal(t, []int64{m.StoreTimestamp, due}, []int64{began.Add(want).UnixMilli(), began.Add(want + 10*time.Second).UnixMilli()})
 		found := int64(-1)
@@ -75,7 +75,7 @@ func TestClockIsSetBack(t *testing.T) {
 	stored(ahead)
 	s.log.clock = func() time.Time { return began }
 	stored(0)
-	s.flushedAll() // Flush may return before the flusher has told the checkpoint
+	s.flushedAll() // Flush may return before the checkpoint is updated
 	s.flushQueues(true)
 	equal(t, s.checkpoint.current().logTime, began.UnixMilli())
 	log := s.logBytes()
@@ -88,10 +88,10 @@ func TestClockIsSetBack(t *testing.T) {
 	s = store(-time.Minute)
 	must(t, s.BecomeSlave())
 	must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), log))
-	s.settled()
-	s.becomes(func() bool { return s.log.writeTime.Load() == began.UnixMilli() }) // a copy learns it after dispatch has moved
+	s.awaitDispatch()
+	s.eventually(func() bool { return s.log.writeTime.Load() == began.UnixMilli() }) // a slave updates it after the dispatch offset
 	equal(t, s.flushedAll().checkpoint.current().logTime, began.UnixMilli())
-	must(t, s.BecomeMaster(context.Background(), justLead))
+	must(t, s.BecomeMaster(context.Background(), noopBegin))
 	stored(-time.Minute)
 	must(t, s.Close())
 	b := disk.Files()["/store/checkpoint"]
@@ -100,8 +100,8 @@ func TestClockIsSetBack(t *testing.T) {
 	}
 }
 
-// TestKeysAfterTheClockWasWrong: a query by time finds what is in an older index
-// file than one that begins before that time.
+// TestKeysAfterTheClockWasWrong: a query by time also searches index files older than one that starts before
+// that time.
 func TestKeysAfterTheClockWasWrong(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
@@ -116,9 +116,9 @@ func TestKeysAfterTheClockWasWrong(t *testing.T) {
 	equal(t, found, 1)
 }
 
-// TestUnitsAreVouchedForWhenWritten: the checkpoint does not go by records whose
-// units could not be written yet.
-func TestUnitsAreVouchedForWhenWritten(t *testing.T) {
+// TestCheckpointCoversOnlyWrittenUnits: the checkpoint does not cover records whose units could not be written
+// yet.
+func TestCheckpointCoversOnlyWrittenUnits(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
 	fsys := vfstest.Inject(vfstest.NewDisk(1, 0), func(op vfstest.Op, path string) error {
@@ -152,16 +152,16 @@ func TestUnitsAreVouchedForWhenWritten(t *testing.T) {
 	must(t, s.Close())
 }
 
-// turnClock sets the clock on or back at times, by seconds or by hours.
-func (c *trial) turnClock() {
+// skewClock occasionally moves the clock forward or back, by seconds or hours.
+func (c *trial) skewClock() {
 	if c.turns == nil || c.turns.IntN(20) > 0 {
 		return
 	}
 	c.skew = time.Duration(c.turns.Int64N(10_000)) * []time.Duration{time.Millisecond, time.Second}[c.turns.IntN(2)]
-	c.say("the clock is %v ahead", c.skew)
+	c.logf("the clock is %v ahead", c.skew)
 }
 
-// clocked is a store without loops, whose clock stands.
+// clocked returns a store with no background loops and a fixed clock.
 func clocked(t *testing.T, disk *vfstest.Disk, index bool, at time.Time) *testStore {
 	cfg := smallConfig("/store")
 	cfg.MessageIndexEnable = index
@@ -173,8 +173,7 @@ func clocked(t *testing.T, disk *vfstest.Disk, index bool, at time.Time) *testSt
 	return &testStore{s, t}
 }
 
-// masterLog has twice n messages, the second half from an hour before the first,
-// and their ends.
+// masterLog returns a log of 2n messages, the second half an hour older than the first, and their end offsets.
 func masterLog(t *testing.T, at time.Time, n int) (log []byte, ends []int64) {
 	m := clocked(t, vfstest.NewDisk(1, 0), true, at)
 	for i := range 2 * n {
@@ -188,9 +187,9 @@ func masterLog(t *testing.T, at time.Time, n int) (log []byte, ends []int64) {
 	return m.logBytes(), ends
 }
 
-// TestCrashOfACopy: what a checkpoint says of a replica's log does not depend on
-// clocks. The master's was set back, and was behind that of the log that was lost here.
-func TestCrashOfACopy(t *testing.T) {
+// TestSlaveCrashWithClockSkew: a slave's checkpoint does not depend on clocks, even if the master's clock was set back and
+// was behind that of the truncated log.
+func TestSlaveCrashWithClockSkew(t *testing.T) {
 	t.Parallel()
 	now := time.Now().Truncate(time.Second)
 	log, ends := masterLog(t, now.Add(-48*time.Hour), 200)

@@ -19,14 +19,14 @@ func poolConfig(t *testing.T) Config {
 	return cfg
 }
 
-// quietPool never copies by itself.
+// quietPool never commits in the background.
 func quietPool(t *testing.T) Config {
 	cfg := poolConfig(t)
 	cfg.CommitIntervalCommitLog, cfg.WakeCommitWhenPutMessage = 3_600_000, false
 	return cfg
 }
 
-// openPool opens a store whose loop has looked for the first time.
+// openPool opens a store and waits for the first pass of its commit loop.
 func openPool(t *testing.T, cfg Config, opt Options) *testStore {
 	t.Helper()
 	s := open(t, cfg, opt)
@@ -49,8 +49,8 @@ func (s *testStore) inMemory(n, size int) []string {
 	return want
 }
 
-// TestPoolShowsWhatWasCopied: what is in memory is acknowledged, and not seen.
-func TestPoolShowsWhatWasCopied(t *testing.T) {
+// TestPoolShowsOnlyCommitted: uncommitted messages are acknowledged but not readable.
+func TestPoolShowsOnlyCommitted(t *testing.T) {
 	t.Parallel()
 	s := openPool(t, quietPool(t), Options{})
 	want := s.inMemory(50, 1000) // several files
@@ -58,11 +58,11 @@ func TestPoolShowsWhatWasCopied(t *testing.T) {
 	if err := s.log.commitAll(); err != nil {
 		t.Fatal(err)
 	}
-	equal(t, s.settled().bodies("T", 0, 0), want)
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), want)
 }
 
-// TestPoolIsCopiedAtClose: a clean stop loses nothing, a kill what was in memory.
-func TestPoolIsCopiedAtClose(t *testing.T) {
+// TestPoolIsCommittedByClose: a clean shutdown loses nothing; a kill loses the uncommitted messages.
+func TestPoolIsCommittedByClose(t *testing.T) {
 	t.Parallel()
 	for _, kill := range []bool{false, true} {
 		cfg := quietPool(t)
@@ -86,9 +86,8 @@ func TestPoolIsCopiedAtClose(t *testing.T) {
 	}
 }
 
-// TestPoolIsCopiedByFlush: whoever flushes relies on what was appended, like the timer, which
-// does not deliver a message again.
-func TestPoolIsCopiedByFlush(t *testing.T) {
+// TestPoolIsCommittedByFlush: Flush commits the pool, because callers such as the timer rely on it.
+func TestPoolIsCommittedByFlush(t *testing.T) {
 	t.Parallel()
 	cfg := quietPool(t)
 	s := openPool(t, cfg, Options{})
@@ -98,9 +97,8 @@ func TestPoolIsCopiedByFlush(t *testing.T) {
 	equal(t, open(t, cfg, Options{}).bodies("T", 0, 0), want)
 }
 
-// TestPoolIntervals: fewer than commitCommitLogLeastPages wait for
-// commitCommitLogThoroughInterval; more are copied at once when an append wakes
-// the loop, and else every commitIntervalCommitLog.
+// TestPoolIntervals: less than commitCommitLogLeastPages waits for commitCommitLogThoroughInterval. More is
+// committed when an append wakes the loop, or else every commitIntervalCommitLog.
 func TestPoolIntervals(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
@@ -108,8 +106,8 @@ func TestPoolIntervals(t *testing.T) {
 		messages int // of about 1 KiB
 		wake     bool
 		thorough int64
-		not, yes time.Duration // since the append: not copied yet, copied
-		least    int64         // so many then
+		not, yes time.Duration // after the append: not yet committed, committed
+		least    int64         // minimum committed by then
 	}{
 		{"few pages wait for the interval", 1, true, 200, 140 * time.Millisecond, 210 * time.Millisecond, 1},
 		{"few pages wait for the thorough interval", 1, true, 500, 440 * time.Millisecond, 610 * time.Millisecond, 1},
@@ -123,7 +121,7 @@ func TestPoolIntervals(t *testing.T) {
 				cfg.CommitCommitLogThoroughInterval, cfg.WakeCommitWhenPutMessage = row.thorough, row.wake
 				cfg.CommitCommitLogLeastPages = 1
 				s := open(t, cfg, Options{})
-				time.Sleep(50 * time.Millisecond) // the first thorough copy was at the start
+				time.Sleep(50 * time.Millisecond) // the first thorough commit was at the start
 				began := time.Now()
 				s.inMemory(row.messages, 1000)
 				if row.not >= 0 {
@@ -142,8 +140,8 @@ func TestPoolIntervals(t *testing.T) {
 	}
 }
 
-// TestFreeBuffers: when the buffers are used up senders are told, and refused
-// where Java refuses them; without fastFail they copy themselves.
+// TestFreeBuffers: when the buffers run out, appends are rejected as in Java; without fastFail, appenders
+// commit themselves.
 func TestFreeBuffers(t *testing.T) {
 	t.Parallel()
 	for _, fast := range []bool{false, true} {
@@ -175,12 +173,12 @@ func TestFreeBuffers(t *testing.T) {
 			if err := s.log.commitAll(); err != nil {
 				t.Fatal(err)
 			}
-			equal(t, s.settled().bodies("T", 0, 0), append(want, "after"))
+			equal(t, s.awaitDispatch().bodies("T", 0, 0), append(want, "after"))
 		})
 	}
 }
 
-// fullPool is a store whose disk is full until the flag is taken back.
+// fullPool returns a store whose disk is full until the flag is cleared.
 func fullPool(t *testing.T) (*testStore, *atomic.Bool) {
 	t.Helper()
 	var writes atomic.Int64
@@ -195,8 +193,8 @@ func fullPool(t *testing.T) (*testStore, *atomic.Bool) {
 	return s, &full
 }
 
-// TestPoolOnAFullDisk: what was acknowledged stays in memory until it can be
-// copied, and nothing more is taken meanwhile.
+// TestPoolOnAFullDisk: acknowledged messages stay in memory until they can be committed, and new ones are
+// rejected meanwhile.
 func TestPoolOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	s, full := fullPool(t)
@@ -218,10 +216,10 @@ func TestPoolOnAFullDisk(t *testing.T) {
 	if err := s.log.commitAll(); err != nil {
 		t.Fatal(err)
 	}
-	equal(t, s.settled().bodies("T", 0, 0), append(want, "after"))
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), append(want, "after"))
 }
 
-// TestPoolWithSyncFlush: a sender that waits for the disk waits for the copy first.
+// TestPoolWithSyncFlush: waiting for the flush includes waiting for the commit.
 func TestPoolWithSyncFlush(t *testing.T) {
 	t.Parallel()
 	cfg := quietPool(t)
@@ -240,7 +238,7 @@ func TestPoolWithSyncFlush(t *testing.T) {
 		t.Fatal(err)
 	}
 	equal(t, <-done, PutOK)
-	equal(t, s.settled().bodies("T", 0, 0), []string{"x"})
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), []string{"x"})
 }
 
 // TestPoolOfASlave: a slave has none.
@@ -248,7 +246,7 @@ func TestPoolOfASlave(t *testing.T) {
 	t.Parallel()
 	s := open(t, quietPool(t), Options{Slave: true})
 	s.put(message("T", 0, "x"))
-	equal(t, s.settled().bodies("T", 0, 0), []string{"x"})
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), []string{"x"})
 	equal(t, s.FreeBuffers() > 0, true)
 }
 
@@ -261,8 +259,8 @@ func TestPoolTooSmall(t *testing.T) {
 	}
 }
 
-// TestPoolOfAMasterThatFollows: it becomes a slave once its messages are copied,
-// however often it has to try, or leads again with all of them.
+// TestPoolOfAMasterThatFollows: a master becomes a slave only once its messages are committed, or becomes
+// master again with all of them.
 func TestPoolOfAMasterThatFollows(t *testing.T) {
 	t.Parallel()
 	s, full := fullPool(t)
@@ -273,12 +271,12 @@ func TestPoolOfAMasterThatFollows(t *testing.T) {
 		}
 	}
 	full.Store(false)
-	must(t, s.BecomeMaster(t.Context(), justLead))
-	equal(t, s.settled().bodies("T", 0, 0), want)
+	must(t, s.BecomeMaster(t.Context(), noopBegin))
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), want)
 }
 
-// TestPoolOfAMasterThatStopsInstead: it could not become a slave, as its messages are
-// not copied. When it stops, the log keeps what it has.
+// TestPoolOfAMasterThatStopsInstead: a master that cannot commit, and so cannot become a slave, keeps its log
+// on shutdown.
 func TestPoolOfAMasterThatStopsInstead(t *testing.T) {
 	t.Parallel()
 	s, full := fullPool(t)

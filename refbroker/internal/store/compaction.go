@@ -263,7 +263,8 @@ func (c *compaction) ingestFromLog(q *queue, compacted *compact.Log, n int64) (m
 			return compacted.Add(record)
 		})
 		if errors.Is(err, ErrNotFound) {
-			c.s.logger.Error("A MESSAGE OF A COMPACTED TOPIC IS LOST: its unit or its record is damaged", "topic", q.topic, "queue", q.id, "offset", u.base, "record", u.phys)
+			c.s.logger.Error("A MESSAGE OF A COMPACTED TOPIC IS LOST: its unit or its record is damaged",
+				"topic", q.topic, "queue", q.id, "offset", u.base, "record", u.phys)
 		} else if err != nil {
 			return false, err
 		}
@@ -375,7 +376,8 @@ func (c *compaction) compactQueue(ctx context.Context, q *queue) error {
 
 // savePositions writes position-checkpoint. Losing it only makes the next compaction read more keys.
 func (c *compaction) savePositions() error {
-	return jsonfile.SaveBytes(c.s.fs, c.positionsPath(), protocol.Marshal(&compactionPositions{Empty: len(c.compactedTo) == 0, QueueOffsetMap: c.compactedTo}))
+	file := compactionPositions{Empty: len(c.compactedTo) == 0, QueueOffsetMap: c.compactedTo}
+	return jsonfile.SaveBytes(c.s.fs, c.positionsPath(), protocol.Marshal(&file))
 }
 
 // closeQueues closes the compacted logs of deleted queues.
@@ -420,13 +422,15 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 	res.Min, res.Max, res.Next, res.Status = cq.firstReadable(), cq.max.Load(), q.Offset, NoMatchedMessage
 	records, next, err := compacted.Read(q.Offset, min(q.MaxMessages, s.settings().MaxTransferCountOnMessageInMemory), bytes)
 	if err != nil {
-		s.logger.Error("messages of a compacted topic cannot be read, so their consumers are stalled", "topic", q.Topic, "queue", q.Queue, "offset", q.Offset, "err", err)
+		s.logger.Error("messages of a compacted topic cannot be read, so their consumers are stalled",
+			"topic", q.Topic, "queue", q.Queue, "offset", q.Offset, "err", err)
 		res.Status = OffsetFoundNull
 		return true
 	}
 	res.Next = min(next, end)
 	for i := range records {
-		if r := &records[i]; r.QueueOffset < end && (q.Filter == nil || q.Filter.MatchUnit(r.Tags, nil) && q.Filter.MatchRecord(r.Bytes)) {
+		if r := &records[i]; r.QueueOffset < end && (q.Filter == nil || q.Filter.MatchUnit(r.Tags, nil) &&
+			q.Filter.MatchRecord(r.Bytes)) {
 			s.restorePhysicalOffset(r)
 			res.Status = Found
 			res.Messages++

@@ -23,7 +23,7 @@ import (
 // compactedStore opens a store in which topic C is compacted, with files that some ten
 // messages fill.
 func compactedStore(t *testing.T, dir string) *testStore {
-	return open(t, compactedConfig(dir), Options{CompactedTopics: justC})
+	return open(t, compactedConfig(dir), Options{CompactedTopics: onlyTopicC})
 }
 
 func compactedConfig(dir string) Config {
@@ -32,16 +32,16 @@ func compactedConfig(dir string) Config {
 	return cfg
 }
 
-func justC() []string { return []string{"C"} }
+func onlyTopicC() []string { return []string{"C"} }
 
-// change puts n messages into C, which change seven keys in turn.
-func (s *testStore) change(n int) {
+// putKeyUpdates appends n messages to C, cycling through seven keys.
+func (s *testStore) putKeyUpdates(n int) {
 	s.t.Helper()
 	from := int(s.next("C"))
 	for i := from; i < from+n; i++ {
 		s.put(message("C", 0, fmt.Sprint("value ", i), protocol.PropKeys, fmt.Sprint("k", i%7)))
 	}
-	s.settled()
+	s.awaitDispatch()
 	if err := s.Flush(); err != nil {
 		s.t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func (s *testStore) newest() (values map[string]string, count int) {
 				n++
 				key, _ := protocol.Property(m.Properties, protocol.PropKeys)
 				values[strings.Clone(key)] = string(m.Body) // the segment may be a view of the log
-				return s.placed(m)
+				return s.checkPhysicalOffset(m)
 			}); err != nil {
 				s.t.Fatal(err)
 			}
@@ -80,8 +80,8 @@ func (s *testStore) newest() (values map[string]string, count int) {
 	return values, count
 }
 
-// placed checks that a message of C says where it is in the log, -1 if it has expired there.
-func (s *testStore) placed(m *protocol.Message) error {
+// checkPhysicalOffset checks that a message of C has its physical offset in the commit log, or -1 if it has expired there.
+func (s *testStore) checkPhysicalOffset(m *protocol.Message) error {
 	if _, _, _, there := s.ConsumeQueueUnit("C", 0, m.QueueOffset); !there && m.PhysicalOffset == -1 {
 		return nil
 	}
@@ -102,8 +102,8 @@ func (s *testStore) expire() {
 	s.cleaner.cleanQueuesAndIndex(context.Background(), &s.cfg)
 }
 
-// serves checks that every key has its newest value.
-func (s *testStore) serves() (count int) {
+// checkNewestValues checks that every key has its newest value.
+func (s *testStore) checkNewestValues() (count int) {
 	s.t.Helper()
 	want := map[string]string{}
 	for i := range s.next("C") {
@@ -121,10 +121,10 @@ func TestCompaction(t *testing.T) {
 	dir, ctx := storetest.TempDir(t), context.Background()
 	s := compactedStore(t, dir)
 	s.put(message("other", 0, "first"))
-	s.change(1)
+	s.putKeyUpdates(1)
 	q := s.queues.find("C", 0)
-	q.compactMu.Lock() // nothing is taken meanwhile
-	s.change(199)
+	q.compactMu.Lock() // blocks ingestion
+	s.putKeyUpdates(199)
 	taken := int64(0)
 	if compacted := q.compacted.Load(); compacted != nil {
 		taken = compacted.Next()
@@ -134,24 +134,24 @@ func TestCompaction(t *testing.T) {
 	q.compactMu.Unlock()
 	equal(t, needed, first)
 	equal(t, mayExpire, 0)
-	equal(t, s.serves(), 200)
+	equal(t, s.checkNewestValues(), 200)
 	s.compaction.ingestAll(ctx)
 	equal(t, s.compaction.minNeededOffset(), math.MaxInt64)
 	equal(t, len(s.cleaner.readDiskState().ages), len(*s.log.files.Load())-1)
-	equal(t, s.serves(), 200)
+	equal(t, s.checkNewestValues(), 200)
 	s.compaction.compactAll(ctx)
-	if n := s.serves(); n > 30 {
+	if n := s.checkNewestValues(); n > 30 {
 		t.Errorf("after compaction there are %d messages for 7 keys", n)
 	}
 	s.expire()
-	s.serves()
-	s.change(3)
+	s.checkNewestValues()
+	s.putKeyUpdates(3)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	file := filepath.Join(dir, compactionLogDir, "C/0", fileName(0))
 	must(t, os.Rename(file, file+".old"))
-	if _, err := tryOpen(t, compactedConfig(dir), Options{CompactedTopics: justC}); !errors.Is(err, vfs.ErrRepairable) {
+	if _, err := tryOpen(t, compactedConfig(dir), Options{CompactedTopics: onlyTopicC}); !errors.Is(err, vfs.ErrRepairable) {
 		t.Errorf("opened with a file that does not belong there: %v", err)
 	}
 	must(t, os.Rename(file+".old", file))
@@ -159,26 +159,26 @@ func TestCompaction(t *testing.T) {
 		must(t, os.WriteFile(s.compaction.positionsPath()+end, []byte(`{"queueOffsetMap":`), 0o644))
 	}
 	s = compactedStore(t, dir)
-	equal(t, s.compaction.minNeededOffset(), math.MaxInt64) // Close has taken the last ones
-	s.serves()
-	s.change(50)
+	equal(t, s.compaction.minNeededOffset(), math.MaxInt64) // Close has ingested the last ones
+	s.checkNewestValues()
+	s.putKeyUpdates(50)
 	s.compaction.ingestAll(ctx)
 	s.compaction.compactAll(ctx)
-	s.serves()
+	s.checkNewestValues()
 }
 
-// hasTaken checks up to which message compaction has come.
-func (s *testStore) hasTaken(next int64) {
+// checkIngested checks how far compaction has ingested.
+func (s *testStore) checkIngested(next int64) {
 	s.t.Helper()
 	equal(s.t, s.queues.find("C", 0).compacted.Load().Next(), next)
 }
 
-// newReplica returns a store with a copy of the log. It gets older messages from s, and
-// meanwhile is called each time.
+// newReplica returns a store with a copy of the log. It fetches older messages from s, calling meanwhile each
+// time.
 func (s *testStore) newReplica(t *testing.T, meanwhile func(r *testStore, offset int64)) *testStore {
 	t.Helper()
 	var r *testStore
-	r = open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: justC, FetchCompacted: func(topic string, queue int32, offset int64) ([]byte, int64, error) {
+	r = open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: onlyTopicC, FetchCompacted: func(topic string, queue int32, offset int64) ([]byte, int64, error) {
 		var res GetResult
 		defer res.Release()
 		s.Get(GetQuery{Topic: topic, Queue: queue, Offset: offset, MaxMessages: 3}, &res)
@@ -187,17 +187,17 @@ func (s *testStore) newReplica(t *testing.T, meanwhile func(r *testStore, offset
 	}})
 	must(t, r.BecomeSlave())
 	must(t, r.Replicate(s.MinPhysical(), s.logBytes()))
-	r.settled()
+	r.awaitDispatch()
 	must(t, r.Flush())
 	r.compaction.ingestAll(t.Context())
 	return r
 }
 
-// TestCompactionFollowsQueue: what the queue loses, or a deleted topic had, does not come back.
+// TestCompactionFollowsQueue: messages of a truncated queue or a deleted topic do not come back.
 func TestCompactionFollowsQueue(t *testing.T) {
 	t.Parallel()
 	s, ctx := compactedStore(t, storetest.TempDir(t)), context.Background()
-	s.change(60)
+	s.putKeyUpdates(60)
 	s.compaction.ingestAll(ctx)
 	q := s.queues.find("C", 0)
 	compacted := q.compacted.Load()
@@ -217,38 +217,37 @@ func TestCompactionFollowsQueue(t *testing.T) {
 		}
 	}
 	s.compaction.ingestAll(ctx)
-	s.change(20)
+	s.putKeyUpdates(20)
 	s.compaction.ingestAll(ctx)
-	equal(t, s.serves(), 20)
+	equal(t, s.checkNewestValues(), 20)
 }
 
-// TestCompactedBatches: of a record with several messages all count as taken.
+// TestCompactedBatches: all messages of an inner batch count as ingested.
 func TestCompactedBatches(t *testing.T) {
 	t.Parallel()
-	s := open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: justC, IsBatchTopic: func(string) bool { return true }})
+	s := open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: onlyTopicC, IsBatchTopic: func(string) bool { return true }})
 	m := message("C", 0, "three", protocol.PropKeys, "k")
 	markInnerBatch(m, 3)
 	s.put(m)
-	s.settled()
+	s.awaitDispatch()
 	must(t, s.Flush())
 	s.compaction.ingestAll(t.Context())
-	s.hasTaken(3)
+	s.checkIngested(3)
 }
 
-// TestOnlyCompacted: the log has no message of the topic any more. Whoever asks for its
-// beginning gets the compacted ones, and neither an administrator who deletes expired queues
-// nor one who deletes all of them takes them away.
+// TestOnlyCompacted: the log has no message of the topic left. Reads from the start get the compacted ones, and
+// deleting expired queues, or all queue files, does not remove them.
 func TestOnlyCompacted(t *testing.T) {
 	t.Parallel()
 	dir := storetest.TempDir(t)
 	s := compactedStore(t, dir)
-	s.change(60)
+	s.putKeyUpdates(60)
 	s.compaction.ingestAll(t.Context())
 	s.compaction.compactAll(t.Context())
 	for range 2 { // each needs a file of its own
 		s.put(message("other", 0, strings.Repeat("x", 15_000)))
 	}
-	must(t, s.settled().Flush())
+	must(t, s.awaitDispatch().Flush())
 	s.expire()
 	must(t, s.DeleteExpiredQueues(func(string) bool { return false }, func(string, int32) {}))
 	first := s.queues.find("C", 0).compacted.Load().First()
@@ -260,18 +259,18 @@ func TestOnlyCompacted(t *testing.T) {
 	must(t, os.RemoveAll(filepath.Join(dir, "consumequeue")))
 	s = compactedStore(t, dir)
 	equal(t, s.next("C"), 60)
-	s.serves()
-	s.change(3)
+	s.checkNewestValues()
+	s.putKeyUpdates(3)
 	s.compaction.ingestAll(t.Context())
-	s.serves()
-	s.newReplica(t, func(*testStore, int64) {}).serves()
+	s.checkNewestValues()
+	s.newReplica(t, func(*testStore, int64) {}).checkNewestValues()
 	s.newReplica(t, func(r *testStore, offset int64) {
-		if offset > 0 { // the topic was deleted meanwhile, and made again
+		if offset > 0 { // the topic was deleted and recreated meanwhile
 			r.dispatcher.mu.Lock()
 			defer r.dispatcher.mu.Unlock()
 			must(t, r.queues.find("C", 0).truncate(0))
 		}
-	}).hasTaken(0)
+	}).checkIngested(0)
 }
 
 // TestCompactedUnconfirmed: a replica stops with messages that were never confirmed, and the
@@ -279,66 +278,65 @@ func TestOnlyCompacted(t *testing.T) {
 func TestCompactedUnconfirmed(t *testing.T) {
 	t.Parallel()
 	master := compactedStore(t, storetest.TempDir(t))
-	master.change(40)
+	master.putKeyUpdates(40)
 	confirmed := master.MaxPhysical()
 	for range 20 {
 		master.put(message("C", 0, "never confirmed", protocol.PropKeys, "k"))
 	}
-	cfg, opt := compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: justC, RequireConfirm: true}
+	cfg, opt := compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: onlyTopicC, RequireConfirm: true}
 	s := open(t, cfg, opt)
 	must(t, s.BecomeSlave())
 	s.SetConfirmOffset(confirmed)
-	must(t, s.Replicate(0, master.settled().logBytes()))
+	must(t, s.Replicate(0, master.awaitDispatch().logBytes()))
 	must(t, s.Close())
 	s = open(t, cfg, opt)
 	must(t, s.BecomeSlave())
 	must(t, s.Truncate(confirmed))
-	must(t, s.BecomeMaster(t.Context(), justLead))
-	s.change(30)
+	must(t, s.BecomeMaster(t.Context(), noopBegin))
+	s.putKeyUpdates(30)
 	s.compaction.ingestAll(t.Context())
-	s.hasTaken(70)
-	s.serves()
+	s.checkIngested(70)
+	s.checkNewestValues()
 }
 
-// TestCompactedAgain: a topic gets messages while its namesake is being deleted.
+// TestCompactedAgain: a topic gets messages while an earlier one of the same name is being deleted.
 func TestCompactedAgain(t *testing.T) {
 	t.Parallel()
 	var s *testStore
 	var deleting atomic.Bool
-	s = open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: justC, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+	s = open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: onlyTopicC, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpRemove && strings.Contains(path, compactionLogDir) && deleting.Swap(false) {
 			s.put(message("C", 0, "value 0", protocol.PropKeys, "k0"))
 			s.compaction.ingestAll(context.Background())
 		}
 		return nil
 	})})
-	s.change(60)
+	s.putKeyUpdates(60)
 	s.compaction.ingestAll(t.Context())
 	deleting.Store(true)
 	must(t, s.DeleteTopic("C"))
-	must(t, s.settled().Flush())
+	must(t, s.awaitDispatch().Flush())
 	s.compaction.ingestAll(t.Context())
-	s.hasTaken(1)
-	equal(t, s.serves(), 1)
+	s.checkIngested(1)
+	equal(t, s.checkNewestValues(), 1)
 }
 
-// TestDamagedUnitOfCompacted: compaction passes over a unit that points beyond the log.
+// TestDamagedUnitOfCompacted: compaction skips a unit that points beyond the log.
 func TestDamagedUnitOfCompacted(t *testing.T) {
 	t.Parallel()
 	s := compactedStore(t, storetest.TempDir(t))
-	s.change(1)
+	s.putKeyUpdates(1)
 	q := s.queues.find("C", 0)
-	q.compactMu.Lock() // nothing is taken meanwhile
-	s.change(9)
+	q.compactMu.Lock() // blocks ingestion
+	s.putKeyUpdates(9)
 	err := q.write(q.kind.encode(nil, unit{phys: 1 << 40, size: 100, base: 5, count: 1}), 5)
 	q.compactMu.Unlock()
 	must(t, err)
 	s.compaction.ingestAll(t.Context())
-	s.hasTaken(10)
+	s.checkIngested(10)
 }
 
-// TestStuckCompaction: the log keeps what compaction cannot take, but not until the disk is
-// full and no topic gets messages any more.
+// TestStuckCompaction: the log retains what compaction cannot ingest, but not until the disk is full.
 func TestStuckCompaction(t *testing.T) {
 	t.Parallel()
 	s, disk := cleanedStore(t, Options{CompactedTopics: func() []string { return []string{"T"} }, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {

@@ -53,7 +53,7 @@ func (s *testStore) putBatches(records int) (bases []int64) {
 		bases = append(bases, next)
 		next += int64(n)
 	}
-	s.settled()
+	s.awaitDispatch()
 	equal(s.t, s.MaxOffset("Batch", 0), next)
 	return bases
 }
@@ -103,8 +103,8 @@ func TestBatchQueueGet(t *testing.T) {
 			}
 		}
 	}
-	// Never more messages than asked for, except the first record; to the end of
-	// the queue's file, 10 units.
+	// No more messages than requested, except for the first record, and only to the end of the queue file (10
+	// units).
 	got, res := s.records(0, GetQuery{MaxMessages: 32})
 	equal(t, got, bases[:10])
 	equal(t, res.Next, bases[10])
@@ -178,7 +178,7 @@ func TestBatchQueueByTime(t *testing.T) {
 	}
 }
 
-// TestInnerBatchRules refuses what Java refuses.
+// TestInnerBatchRules: the store rejects what Java rejects.
 func TestInnerBatchRules(t *testing.T) {
 	t.Parallel()
 	s := open(t, batchConfig(storetest.TempDir(t)), Options{IsBatchTopic: batchTopic})
@@ -201,21 +201,20 @@ func TestInnerBatchRules(t *testing.T) {
 	} {
 		equal(t, fmt.Sprint(tc.name, ": ", s.append(tc.m).Status), fmt.Sprint(tc.name, ": ", tc.want))
 	}
-	s.settled()
+	s.awaitDispatch()
 	got, res := s.records(0, GetQuery{MaxMessages: 32})
 	equal(t, got, []int64{0, 3})
 	equal(t, res.Max, 5)
 }
 
-// TestWrongKindOfQueue refuses the folder of a topic whose queues should be of
-// the other kind.
+// TestWrongKindOfQueue: Open rejects a topic's queues if they should be of the other kind.
 func TestWrongKindOfQueue(t *testing.T) {
 	t.Parallel()
 	for _, batch := range []bool{true, false} {
 		cfg := batchConfig(storetest.TempDir(t))
 		s := open(t, cfg, Options{IsBatchTopic: func(string) bool { return batch }})
 		s.put(message("T", 0, "x"))
-		s.settled()
+		s.awaitDispatch()
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -226,7 +225,7 @@ func TestWrongKindOfQueue(t *testing.T) {
 	}
 }
 
-// TestBatchQueueLosesItsStart moves the start of a queue over expired records.
+// TestBatchQueueLosesItsStart: the minimum offset advances past expired records.
 func TestBatchQueueLosesItsStart(t *testing.T) {
 	t.Parallel()
 	cfg := batchConfig(storetest.TempDir(t))
@@ -258,6 +257,6 @@ func TestBatchQueueLosesItsStart(t *testing.T) {
 		t.Errorf("the folder of a deleted topic: %v", err)
 	}
 	s.put(innerBatch("Batch", 0, "new", 3))
-	s.settled()
+	s.awaitDispatch()
 	equal(t, []int64{s.MinOffset("Batch", 0), s.MaxOffset("Batch", 0)}, []int64{0, 3})
 }

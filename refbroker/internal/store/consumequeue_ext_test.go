@@ -20,7 +20,7 @@ func extConfig(dir string) Config {
 	return cfg
 }
 
-// bitsOf are bits that tell messages apart: the n of a property, n%7 bytes long.
+// bitsOf returns a distinct bitmap for each message: its property n, n%7 bytes long.
 func bitsOf(_, properties string) []byte {
 	n := 0
 	v, _ := protocol.Property(properties, "n")
@@ -36,26 +36,26 @@ func (s *testStore) putExt(from, to int) {
 	for n := from; n < to; n++ {
 		s.put(message("T", 0, fmt.Sprint("body ", n), protocol.PropTags, fmt.Sprint("tag", n%2), "n", fmt.Sprint(n)))
 	}
-	s.settled()
+	s.awaitDispatch()
 }
 
-// seeing passes every message and notes what it is shown.
-type seeing struct {
+// recordingFilter matches every message and records what it is shown.
+type recordingFilter struct {
 	tags []int64
 	ext  []ExtUnit
 }
 
-func (f *seeing) MatchUnit(tags int64, ext *ExtUnit) bool {
+func (f *recordingFilter) MatchUnit(tags int64, ext *ExtUnit) bool {
 	f.tags = append(f.tags, tags)
 	f.ext = append(f.ext, ExtUnit{ext.Tags, ext.StoreTime, bytes.Clone(ext.BitMap)})
 	return true
 }
-func (*seeing) MatchRecord([]byte) bool { return true }
+func (*recordingFilter) MatchRecord([]byte) bool { return true }
 
-// shown reads the whole queue and checks that the filter saw every unit's extension.
-func (s *testStore) shown(count int) {
+// checkFilterInput reads the whole queue and checks that the filter saw every unit's extension.
+func (s *testStore) checkFilterInput(count int) {
 	s.t.Helper()
-	var f seeing
+	var f recordingFilter
 	for at := int64(0); at < int64(count); {
 		var res GetResult
 		s.Get(GetQuery{Topic: "T", Offset: at, MaxMessages: 32, Filter: &f}, &res)
@@ -65,7 +65,7 @@ func (s *testStore) shown(count int) {
 		}
 		at = res.Next
 	}
-	// Where a call ends the filter sees a unit that the next one sees again: never.
+	// No unit is shown twice across calls.
 	equal(s.t, len(f.ext), count)
 	for n, ext := range f.ext {
 		tag := protocol.TagsCode(fmt.Sprint("tag", n%2))
@@ -85,7 +85,7 @@ func TestExtension(t *testing.T) {
 	opt := Options{BitMap: bitsOf}
 	s := open(t, cfg, opt)
 	s.putExt(0, 200)
-	s.shown(200)
+	s.checkFilterInput(200)
 	s.checkExtension(200)
 	killed := cfg
 	killed.StorePathRootDir, killed.StorePathCommitLog = killImage(t, cfg), ""
@@ -96,9 +96,9 @@ func TestExtension(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := open(t, cfg, opt)
-			s.shown(200)
+			s.checkFilterInput(200)
 			s.putExt(200, 250)
-			s.shown(250)
+			s.checkFilterInput(250)
 			s.checkExtension(250)
 		})
 	}
@@ -144,8 +144,7 @@ func (s *testStore) checkExtension(count int) {
 	equal(s.t, units, count)
 }
 
-// TestExtensionLost has messages pass whose extension is gone, and makes lost
-// ones anew after a crash.
+// TestExtensionLost: messages whose extension is lost match every filter, and a crash recovery rebuilds it.
 func TestExtensionLost(t *testing.T) {
 	t.Parallel()
 	cfg := extConfig(storetest.TempDir(t))
@@ -164,7 +163,7 @@ func TestExtensionLost(t *testing.T) {
 		}
 		f.Close()
 	}
-	var f seeing
+	var f recordingFilter
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 32, Filter: &f}, &res)
 	equal(t, res.Messages, 32)
@@ -174,7 +173,7 @@ func TestExtensionLost(t *testing.T) {
 	}
 	os.RemoveAll(filepath.Join(killed.StorePathRootDir, "checkpoint"))
 	again := open(t, killed, Options{BitMap: bitsOf})
-	again.shown(100)
+	again.checkFilterInput(100)
 	again.checkExtension(100)
 }
 

@@ -8,8 +8,7 @@ import (
 	"rmqbench/refbroker/internal/store/storetest"
 )
 
-// TestFewOpenFiles reads and writes more queues side by side than files may be
-// open, and leaves none open.
+// TestFewOpenFiles uses more queues concurrently than files may be open, and leaves none open.
 func TestFewOpenFiles(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
@@ -33,7 +32,7 @@ func TestFewOpenFiles(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	s.settled()
+	s.awaitDispatch()
 	for q := range int32(queues) {
 		if got := s.bodies("T", q, 0); len(got) != messages || got[0] != "0" || got[messages-1] != fmt.Sprint(messages-1) {
 			t.Fatalf("queue %d: %v", q, got)

@@ -18,8 +18,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestDeletedQueues: whoever deletes the folder of consume queues gets all of them
-// again, whatever the checkpoint vouches for and other queues have.
+// TestDeletedQueues: deleting the consume queue directory rebuilds all queues, whatever the checkpoint says.
 func TestDeletedQueues(t *testing.T) {
 	t.Parallel()
 	for _, dirs := range [][]string{{"consumequeue"}, {"consumequeue/T"}, {"consumequeue", "batchconsumequeue"}} {
@@ -36,7 +35,7 @@ func TestDeletedQueues(t *testing.T) {
 				if batches {
 					s.put(message("Batches", 0, "a"), message("Batches", 0, "b"))
 				}
-				s.settled()
+				s.awaitDispatch()
 				if !abort {
 					must(t, s.Close())
 				}
@@ -50,7 +49,7 @@ func TestDeletedQueues(t *testing.T) {
 					d.remove(folder)
 				}
 				again := open(t, d.cfg, opt)
-				again.holds(tailMessages)
+				again.checkMessages(tailMessages)
 				if batches {
 					equal(t, again.MaxOffset("Batches", 0), 2)
 				}
@@ -59,10 +58,9 @@ func TestDeletedQueues(t *testing.T) {
 	}
 }
 
-// TestMadeAgainFromJavasLog: a zero in the properties of a Java broker's record is no
-// end of the log when queues or index are made again from it, nor after a kill soon
-// after that. Once they are durable a crash does not have the whole log gone through.
-func TestMadeAgainFromJavasLog(t *testing.T) {
+// TestRebuildFromJavaLog: a zero in a Java record's properties does not end the log when queues or index are
+// rebuilt, nor after a kill soon afterwards. Once they are durable, a crash no longer causes a full scan.
+func TestRebuildFromJavaLog(t *testing.T) {
 	t.Parallel()
 	for _, gone := range []string{"consumequeue", "index", "checkpoint", "nothing"} {
 		t.Run(gone, func(t *testing.T) {
@@ -70,14 +68,14 @@ func TestMadeAgainFromJavasLog(t *testing.T) {
 			cfg := tailConfig(storetest.TempDir(t))
 			s := open(t, cfg, Options{})
 			s.put(message("T", 0, "a", "k", strings.Repeat("v", 2*vfs.SectorSize)), message("T", 0, "b", protocol.PropKeys, "b"))
-			must(t, s.settled().Close())
+			must(t, s.awaitDispatch().Close())
 			d := &tail{t: t, cfg: cfg, size: cfg.MappedFileSizeCommitLog}
 			d.log(vfs.SectorSize, func(b []byte) { b[0] = 0 }) // Java gives it no checksum
 			soon := time.Now().Add(time.Minute).UnixMilli()
 			d.edit("checkpoint", 0, func(b []byte) { binary.BigEndian.PutUint64(b, uint64(soon)) })
 			if gone != "nothing" {
 				d.remove(gone)
-			} else { // damage that no record is needed for
+			} else { // damage whose repair needs no record
 				d.edit("consumequeue/T/0/"+fileName(0), 40*cqUnitSize, func(b []byte) { b[3] = 7 })
 			}
 			s = open(t, cfg, Options{})
@@ -95,25 +93,24 @@ func TestMadeAgainFromJavasLog(t *testing.T) {
 	}
 }
 
-// TestCrashWhileMadeAgain deletes queues or index of a store that was stopped, and
-// ends the start that makes them again at its k-th operation on the disk, or soon
-// after it.
-func TestCrashWhileMadeAgain(t *testing.T) {
+// TestCrashDuringRebuild deletes the queues or index of a closed store, and crashes the rebuild at its k-th
+// disk operation or soon after it.
+func TestCrashDuringRebuild(t *testing.T) {
 	t.Parallel()
 	for _, folder := range []string{"consumequeue", "index"} {
 		for _, power := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s/power=%v", folder, power), func(t *testing.T) {
 				t.Parallel()
-				synctest.Test(t, func(t *testing.T) { crashRemaking(t, folder, power) })
+				synctest.Test(t, func(t *testing.T) { crashRebuilding(t, folder, power) })
 			})
 		}
 	}
 }
 
-func crashRemaking(t *testing.T, folder string, power bool) {
+func crashRebuilding(t *testing.T, folder string, power bool) {
 	c := newTrial(1)
 	c.cfg.FlushDiskType, c.cfg.MaxIndexNum, c.cfg.MaxHashSlotNum = SyncFlush, 1000, 10
-	must(t, errors.Join(c.open(), c.wholeLife()))
+	must(t, errors.Join(c.open(), c.runToShutdown()))
 	must(t, errors.Join(vfs.RemoveAll(c.disk, "/store/"+folder), c.disk.SyncDir("/store")))
 	stopped := c.disk
 	for k := int64(0); ; k += stride {
@@ -143,8 +140,8 @@ func crashRemaking(t *testing.T, folder string, power bool) {
 	}
 }
 
-// TestQueuesOfTheWrongKind: a replica that took batch queues for simple ones, or the
-// other way round, makes them again when it knows better, and when it is opened.
+// TestQueuesOfTheWrongKind: a slave that guessed the wrong queue kind rebuilds the queues once it knows the
+// topic, and on Open.
 func TestQueuesOfTheWrongKind(t *testing.T) {
 	t.Parallel()
 	for _, batch := range []bool{true, false} {
@@ -161,7 +158,7 @@ func TestQueuesOfTheWrongKind(t *testing.T) {
 					BornHost: testHost,
 				})
 			}
-			master.settled()
+			master.awaitDispatch()
 			check := func(s *testStore, more int64) {
 				t.Helper()
 				for q := range int32(2) {
@@ -180,7 +177,7 @@ func TestQueuesOfTheWrongKind(t *testing.T) {
 				s := open(t, cfg, Options{IsBatchTopic: answer, Rebuild: true})
 				must(t, s.BecomeSlave())
 				must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), master.logBytes()))
-				s.settled()
+				s.awaitDispatch()
 				knows.Store(true)
 				if opened {
 					must(t, s.Close())
@@ -190,9 +187,9 @@ func TestQueuesOfTheWrongKind(t *testing.T) {
 					must(t, s.RebuildQueues("T"))
 				}
 				check(s, 0)
-				must(t, s.BecomeMaster(t.Context(), justLead))
+				must(t, s.BecomeMaster(t.Context(), noopBegin))
 				s.put(message("T", 0, "more"), message("T", 1, "more"))
-				check(s.settled(), 1)
+				check(s.awaitDispatch(), 1)
 				must(t, s.Close())
 				check(open(t, cfg, Options{IsBatchTopic: answer}), 1)
 			}
@@ -200,9 +197,9 @@ func TestQueuesOfTheWrongKind(t *testing.T) {
 	}
 }
 
-// TestRemakeFails: a replica whose disk is full while it makes queues again does not go
-// on without some of their messages. The next start has them all.
-func TestRemakeFails(t *testing.T) {
+// TestRebuildFails: a slave whose disk fills up during a rebuild stops instead of serving incomplete queues. The
+// next start has all messages.
+func TestRebuildFails(t *testing.T) {
 	t.Parallel()
 	var knows, full atomic.Bool
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
@@ -217,7 +214,7 @@ func TestRemakeFails(t *testing.T) {
 	for range 20 {
 		s.put(message("T", 0, "x"), message("U", 0, "x"))
 	}
-	s.settled()
+	s.awaitDispatch()
 	knows.Store(true)
 	full.Store(true)
 	if err := s.RebuildQueues("T"); !errors.Is(err, syscall.ENOSPC) {
@@ -231,13 +228,13 @@ func TestRemakeFails(t *testing.T) {
 	equal(t, open(t, cfg, opt).MaxOffset("T", 0), 20)
 }
 
-// TestIndexCannotBeMadeAgain: the start fails, and does not say that it will try again.
-func TestIndexCannotBeMadeAgain(t *testing.T) {
+// TestIndexRebuildFails: Open fails, and does not log that it will retry.
+func TestIndexRebuildFails(t *testing.T) {
 	t.Parallel()
 	cfg := tailConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	s.put(message("T", 0, "x", protocol.PropKeys, "k"))
-	must(t, s.settled().Close())
+	must(t, s.awaitDispatch().Close())
 	must(t, vfs.RemoveAll(vfs.OS, cfg.StorePathRootDir+"/index"))
 	broken := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpCreate && strings.Contains(path, "/index/") {

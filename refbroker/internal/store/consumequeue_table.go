@@ -68,7 +68,8 @@ func (t *queueTable) extDir() string {
 // whose deletion is interrupted by a crash must not come back with only compacted messages.
 func (t *queueTable) dirs() []string {
 	root := t.cfg.StorePathRootDir
-	return []string{filepath.Join(root, compactionLogDir), filepath.Join(root, compactionQueueDir), t.dir(simpleQueue), t.dir(batchQueue), t.extDir()}
+	return []string{filepath.Join(root, compactionLogDir), filepath.Join(root, compactionQueueDir),
+		t.dir(simpleQueue), t.dir(batchQueue), t.extDir()}
 }
 
 func (t *queueTable) find(topic string, id int32) *queue {
@@ -374,7 +375,8 @@ func (r *recovery) dropMismatchedQueues() (int64, error) {
 		return 0, err
 	}
 	for _, w := range wrong {
-		r.s.logger.Warn("rebuilding queues of the wrong kind from the commit log", "dir", w.dir, "topic", w.topic, "queue.type", w.wants)
+		r.s.logger.Warn("rebuilding queues of the wrong kind from the commit log",
+			"dir", w.dir, "topic", w.topic, "queue.type", w.wants)
 		if err := vfs.RemoveAll(r.s.fs, w.dir); err != nil {
 			return 0, fmt.Errorf("delete queues of the wrong kind: %w", err)
 		}
@@ -394,7 +396,8 @@ func (s *Store) RebuildQueues(topic string) error {
 	if len(wrong) == 0 {
 		return nil
 	}
-	s.logger.Warn("rebuilding queues of the wrong kind from the commit log", "topic", topic, "queue.type", kind.name, "queues", len(wrong))
+	s.logger.Warn("rebuilding queues of the wrong kind from the commit log",
+		"topic", topic, "queue.type", kind.name, "queues", len(wrong))
 	if err := s.rebuildQueues(kind, wrong); err != nil {
 		err = fmt.Errorf("rebuild the queues of %s: %w", topic, err)
 		s.fail(err) // some queues may be incomplete, and only recovery can finish them

@@ -13,16 +13,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// What TestCrashSeeds has found, each told as a story. The seeds themselves are not worth
-// keeping: each takes another way once the store does one thing more on the disk, or one
-// less.
+// Regression tests for bugs that TestCrashSeeds found. The seeds themselves are useless, because any change in
+// the store's disk operations changes their course.
 
 // TestStartThatFailed: what a killed process left in the page cache is durable once the
 // store was opened and closed, even if it could not be started in between.
 func TestStartThatFailed(t *testing.T) {
 	t.Parallel()
 	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
-	s := quiet(t, disk, cfg)
+	s := openWithoutLoops(t, disk, cfg)
 	for range 30 { // the log has several files
 		s.put(message("T", 0, strings.Repeat("x", 1000)))
 	}
@@ -31,15 +30,15 @@ func TestStartThatFailed(t *testing.T) {
 	must(t, err)
 	must(t, opened.Close())
 	disk.CrashHard()
-	equal(t, quiet(t, disk, cfg).MaxOffset("T", 0), 30)
+	equal(t, openWithoutLoops(t, disk, cfg).MaxOffset("T", 0), 30)
 }
 
-// TestTornFirstEntryOfAnIndexFile: it is held against the file before, and made again.
+// TestTornFirstEntryOfAnIndexFile: the entry is checked against the previous file, and rebuilt.
 func TestTornFirstEntryOfAnIndexFile(t *testing.T) {
 	t.Parallel()
 	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.MaxIndexNum = 50
-	s := quiet(t, disk, cfg)
+	s := openWithoutLoops(t, disk, cfg)
 	for i := range 60 {
 		s.put(message("T", 0, fmt.Sprint("m", i), protocol.PropKeys, fmt.Sprint("k", i)))
 	}
@@ -50,7 +49,7 @@ func TestTornFirstEntryOfAnIndexFile(t *testing.T) {
 	must(t, err)
 	_, err = f.WriteAt(make([]byte, 8), firstIndexEntry(cfg)+4) // where its record is
 	must(t, errors.Join(err, f.Close()))
-	s = quiet(t, disk, cfg)
+	s = openWithoutLoops(t, disk, cfg)
 	for i := range 60 {
 		equal(t, s.byKey("T", fmt.Sprint("k", i)), []string{fmt.Sprint("m", i)})
 	}
@@ -72,14 +71,13 @@ func TestClockIsSetBackWhereAFileBegins(t *testing.T) {
 	s.log.clock = func() time.Time { return now.Add(-time.Hour) }
 	s.put(message("T", 0, "x"), message("T", 0, "x"))
 	s.dispatcher.drain(context.Background())
-	must(t, s.log.sync(s.MaxPhysical())) // as the system may do unasked
+	must(t, s.log.sync(s.MaxPhysical())) // as a background write-back may
 	want := s.MaxOffset("T", 0)
 	disk.CrashHard()
 	equal(t, clocked(t, disk, false, now).MaxOffset("T", 0), want)
 }
 
-// TestCheckpointInThePageCache: what a killed process took back in it, but did not make
-// durable, is written again.
+// TestCheckpointInThePageCache: a checkpoint that a killed process lowered but did not sync is written again.
 func TestCheckpointInThePageCache(t *testing.T) {
 	t.Parallel()
 	disk := vfstest.NewDisk(1, 0)
@@ -100,8 +98,8 @@ func TestCheckpointInThePageCache(t *testing.T) {
 	equal(t, open().data.queueOffset, 100)
 }
 
-// TestQueueFileAfterAFailedSync: a loss of power may keep it and take the file before it,
-// or only its length. The store opens all the same, and makes the units again.
+// TestQueueFileAfterAFailedSync: a power loss may keep the file and lose the previous one, or its length. The
+// store still opens, and rebuilds the units.
 func TestQueueFileAfterAFailedSync(t *testing.T) {
 	t.Parallel()
 	for _, unasked := range []bool{true, false} { // the system made the file durable, but not its name
@@ -111,7 +109,7 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 			cfg.EnableConsumeQueueExt, cfg.MappedFileSizeConsumeQueueExt = seed%2 == 0, 1000
 			second := "/store/consumequeue/T/0/" + fileName(cfg.MappedFileSizeConsumeQueue)
 			failed := false
-			s := quiet(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
+			s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 				if op != vfstest.OpSync || path != second {
 					return nil
 				}
@@ -138,7 +136,7 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 			if b, ok := disk.Files()[second]; ok && len(b) == 0 {
 				empty++
 			}
-			if n := len(quiet(t, disk, cfg).bodies("T", 0, 0)); n != 120 || !failed {
+			if n := len(openWithoutLoops(t, disk, cfg).bodies("T", 0, 0)); n != 120 || !failed {
 				t.Errorf("seed %d: failed %v, %d of 120 messages are in their queue", seed, failed, n)
 			}
 		}
@@ -155,7 +153,7 @@ func TestQueueFileWithoutADurableName(t *testing.T) {
 	for seed := uint64(0); seed < 200; seed += stride {
 		disk, cfg := vfstest.NewDisk(seed, 0), smallConfig("/store")
 		fails := false
-		s := quiet(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
+		s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 			if op == vfstest.OpSyncDir && path == "/store/consumequeue/T/0" && fails {
 				fails = false
 				return syscall.EIO
@@ -176,18 +174,18 @@ func TestQueueFileWithoutADurableName(t *testing.T) {
 		fails = true
 		s.dispatcher.drain(context.Background())
 		disk.Crash()
-		equal(t, len(quiet(t, disk, cfg).bodies("T", 0, 0)), 120)
+		equal(t, len(openWithoutLoops(t, disk, cfg).bodies("T", 0, 0)), 120)
 		equal(t, fails, false)
 	}
 }
 
-// TestFolderWhoseNameWasNotDurable: the next attempt does not take it for durable.
-func TestFolderWhoseNameWasNotDurable(t *testing.T) {
+// TestUnsyncedDirectoryEntry: the next attempt does not assume that it is durable.
+func TestUnsyncedDirectoryEntry(t *testing.T) {
 	t.Parallel()
 	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.EnableConsumeQueueExt, cfg.MappedFileSizeConsumeQueueExt = true, 5000
 	fails := false
-	s := quiet(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
+	s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpSyncDir && path == "/store" && fails {
 			fails = false
 			return syscall.EIO
@@ -202,7 +200,7 @@ func TestFolderWhoseNameWasNotDurable(t *testing.T) {
 	s.allDurable()
 	equal(t, fails, false)
 	disk.CrashHard()
-	must(t, quiet(t, disk, cfg).EachUnit("T", 0, 0, func(u *Unit) bool {
+	must(t, openWithoutLoops(t, disk, cfg).EachUnit("T", 0, 0, func(u *Unit) bool {
 		if u.ExtLost() {
 			t.Errorf("the extension of message %d is lost", u.Offset)
 		}

@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// TestCrashUnderLoad ends stores with all their loops and several senders at
-// random operations on the disk. The seed decides what happens to the disk, but
-// not the order in which goroutines come to it.
+// TestCrashUnderLoad crashes running stores with several producers at random disk operations. The seed
+// determines the disk's behavior, but not the scheduling.
 func TestCrashUnderLoad(t *testing.T) {
 	t.Parallel()
 	first := uint64(time.Now().UnixNano())
@@ -45,7 +44,7 @@ func (c *trial) underLoad(t *testing.T) error {
 	wait.Wait()
 	(&testStore{Store: c.s, t: t}).kill()
 	slices.SortFunc(c.model.log, func(a, b *sent) int { return cmp.Compare(a.PhysicalOffset, b.PhysicalOffset) })
-	c.model.believe(c.s.log.flushed.Load())
+	c.model.recordFlushed(c.s.log.flushed.Load())
 	c.die()
 	return c.begin()
 }
@@ -56,9 +55,9 @@ func (c *trial) send(m *sent, mu *sync.Mutex) {
 	mu.Lock()
 	switch {
 	case res.Status == PutOK:
-		c.model.note(m, stored)
+		c.model.recordAppend(m, stored)
 	case !c.disk.Down():
-		c.model.note(m, refused)
+		c.model.recordAppend(m, rejected)
 	}
 	mu.Unlock()
 	if res.Status != PutOK || !res.Pending {
@@ -68,7 +67,7 @@ func (c *trial) send(m *sent, mu *sync.Mutex) {
 	c.s.AwaitFlush(res.End, w)
 	if <-w == PutOK {
 		mu.Lock()
-		c.model.believe(res.End)
+		c.model.recordFlushed(res.End)
 		mu.Unlock()
 	}
 }

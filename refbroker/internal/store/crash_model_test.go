@@ -19,10 +19,10 @@ import (
 type fate uint8
 
 const (
-	unknown fate = iota // the store died over it: it may be there, whole
-	stored              // the store has said that it is in the log
-	refused             // the store has said that it is not
-	gone                // was not there after a crash, and must never come back
+	unknown  fate = iota // the store crashed during the append: it may be there, complete
+	stored               // the store acknowledged it
+	rejected             // the store rejected it
+	gone                 // was not there after a crash, and must never come back
 )
 
 var fateNames = [...]string{"unknown", "stored", "refused", "gone"}
@@ -66,8 +66,8 @@ func bodyName(body []byte) string {
 	return string(name)
 }
 
-// model is what a store must hold: the messages that were sent, in the order of
-// the log where that is known, and the promises about them.
+// model is what a store must hold: the sent messages, in log order where that is known, and their durability
+// guarantees.
 type model struct {
 	sent  map[string]*sent
 	log   []*sent // those that are stored, by offset
@@ -77,19 +77,19 @@ type model struct {
 
 func newModel() *model { return &model{sent: map[string]*sent{}, cache: true} }
 
-// note takes in what the store has answered to an append.
-func (m *model) note(s *sent, f fate) {
+// recordAppend records the result of an append.
+func (m *model) recordAppend(s *sent, f fate) {
 	s.fate = f
 	if f == stored {
 		m.log = append(m.log, s)
 	}
 }
 
-// believe takes in that the store says it has synced the log up to an offset.
-func (m *model) believe(flushed int64) { m.sure = max(m.sure, flushed) }
+// recordFlushed records that the store reports the log as synced up to an offset.
+func (m *model) recordFlushed(flushed int64) { m.sure = max(m.sure, flushed) }
 
-// recovered compares a store that was opened with the model: after a kill that
-// left the cache, or a loss of power. What it does not have is gone from then on.
+// recovered compares a reopened store with the model, after a kill or a power loss. Missing messages count as
+// gone from then on.
 func (m *model) recovered(s *Store, power bool) error {
 	log, err := readLog(s)
 	if err != nil {
@@ -113,7 +113,7 @@ func (m *model) compareLog(s *Store, log []protocol.Message, power bool) error {
 			return fmt.Errorf("log has at %d what nobody sent: %.60q", r.PhysicalOffset, r.Body)
 		case seen[known.name()]:
 			return fmt.Errorf("log has %s twice, the second time at %d", known.name(), r.PhysicalOffset)
-		case known.fate == gone || known.fate == refused:
+		case known.fate == gone || known.fate == rejected:
 			return fmt.Errorf("log has %s at %d, which was %s", known.name(), r.PhysicalOffset, fateNames[known.fate])
 		}
 		if err := known.sameAs(r); err != nil {
@@ -136,7 +136,7 @@ func (m *model) compareLog(s *Store, log []protocol.Message, power bool) error {
 		}
 	}
 	for _, sent := range m.sent {
-		if !seen[sent.name()] && sent.fate != refused {
+		if !seen[sent.name()] && sent.fate != rejected {
 			sent.fate = gone
 		}
 	}
@@ -381,7 +381,7 @@ func (m *model) compareIndex(s *Store) error {
 	return nil
 }
 
-// hasKey tells a key's message from others that share its hash.
+// hasKey distinguishes a key's message from hash collisions.
 func hasKey(r *protocol.Message, key string) bool {
 	uniq, _ := protocol.Property(r.Properties, protocol.PropUniqKey)
 	keys, _ := protocol.Property(r.Properties, protocol.PropKeys)

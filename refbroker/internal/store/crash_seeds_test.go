@@ -16,8 +16,8 @@ import (
 
 var oneSeed = flag.Uint64("seed", 0, "the one seed that TestCrashSeeds tries, with all that happens")
 
-// TestCrashSeeds tries random histories: a few hundred, other ones each time. What they
-// have found is in crash_found_test.go.
+// TestCrashSeeds tries a few hundred random histories, different ones on each run. Their findings are in
+// crash_found_test.go.
 func TestCrashSeeds(t *testing.T) {
 	t.Parallel()
 	if *oneSeed != 0 {
@@ -31,7 +31,7 @@ func TestCrashSeeds(t *testing.T) {
 	trySeeds(t, uint64(time.Now().UnixNano()), 200/stride)
 }
 
-// TestSeedRepeats: without that nobody could find out what a seed has found.
+// TestSeedRepeats: a seed is reproducible, so that its failure can be debugged.
 func TestSeedRepeats(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(5) {
@@ -51,7 +51,7 @@ func TestSeedRepeats(t *testing.T) {
 	}
 }
 
-// trySeeds tries n seeds from first on, on all processors.
+// trySeeds tries n seeds from first on, on all CPUs.
 func trySeeds(t *testing.T, first uint64, n int64) {
 	t.Logf("seeds from %d on", first)
 	var tried atomic.Int64

@@ -8,10 +8,9 @@ import (
 	"time"
 )
 
-// TestCrashAtEveryOperation ends the same life at its k-th operation on the disk,
-// by a kill and by a loss of power, for every k until it ends by itself: open,
-// appends and batches over several files, both kinds of flush, dispatch into
-// queues and an index that gets full, checkpoint, and a clean stop.
+// TestCrashAtEveryOperation interrupts the same run at its k-th disk operation, by a kill and by a power loss,
+// for every k. The run covers open, appends and batches over several segments, both flush modes, dispatch, a
+// full index file, the checkpoint and a clean shutdown.
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{AsyncFlush, SyncFlush} {
@@ -34,22 +33,22 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 }
 
-// crashAt reports whether the life ended before its k-th operation.
+// crashAt reports whether the run ended before its k-th operation.
 func crashAt(mode string, power bool, k int64) (ended bool, err error) {
 	c := newTrial(1) // the same load each time
 	c.cfg.FlushDiskType, c.cfg.MaxIndexNum, c.cfg.MaxHashSlotNum = mode, 20, 10
 	c.disk.DieAfter(k)
 	if err = c.open(); err == nil {
-		err = c.wholeLife()
+		err = c.runToShutdown()
 	}
 	if ended = !c.disk.Down(); ended && err != nil {
 		return ended, err
 	}
 	if c.s != nil {
-		c.model.believe(c.s.log.flushed.Load())
+		c.model.recordFlushed(c.s.log.flushed.Load())
 	}
 	if power {
-		c.cut()
+		c.losePower()
 	} else {
 		c.cancel()
 		c.disk.Kill()
@@ -60,8 +59,8 @@ func crashAt(mode string, power bool, k int64) (ended bool, err error) {
 	return ended, nil
 }
 
-// wholeLife does a little of everything and stops cleanly.
-func (c *trial) wholeLife() error {
+// runToShutdown exercises every part of the store and shuts down cleanly.
+func (c *trial) runToShutdown() error {
 	if err := c.s.startQuiet(); err != nil {
 		return err
 	}

@@ -17,12 +17,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// killImage copies the folder of a running store: what kill -9 at this moment
-// leaves, because everything that was written is in the page cache.
-//
-// The copy is made in the order in which the store itself writes, backwards:
-// consume queues and index before the log, so that the copy never knows less of
-// the log than of what is derived from it, like a moment in time.
+// killImage copies the directory of a running store. That is what kill -9 would leave, because all written data
+// is in the page cache. Queues and index are copied before the log, so that, as in a real snapshot, they are
+// never ahead of it.
 func killImage(t testing.TB, cfg Config) string {
 	t.Helper()
 	dir := storetest.TempDir(t)
@@ -91,9 +88,9 @@ func (a *acked) snapshot() map[queueKey][]string {
 	return bodies
 }
 
-// holdsAcked checks that every acknowledged message is there once, those of one
+// checkAcked checks that every acknowledged message is there once, those of one
 // queue in order. Messages that nobody acknowledged may be there once as well.
-func (s *testStore) holdsAcked(acked map[queueKey][]string) {
+func (s *testStore) checkAcked(acked map[queueKey][]string) {
 	s.t.Helper()
 	for key, want := range acked {
 		var got []string
@@ -140,24 +137,24 @@ func TestKillUnderLoad(t *testing.T) {
 				wait.Go(func() { s.produce(1500, q, &a) })
 			}
 			for i := range 6 {
-				s.grows(int64(i+1) * 300)
+				s.awaitMessages(int64(i+1) * 300)
 				before := a.snapshot()
 				again := smallConfig(killImage(t, cfg))
 				again.FlushDiskType = mode
 				r := open(t, again, Options{})
-				r.holdsAcked(before)
+				r.checkAcked(before)
 				if err := r.Close(); err != nil {
 					t.Error(err)
 				}
 			}
 			wait.Wait()
-			s.settled().holdsAcked(a.snapshot())
+			s.awaitDispatch().checkAcked(a.snapshot())
 		})
 	}
 }
 
-// grows waits until the store has taken n messages.
-func (s *testStore) grows(n int64) {
+// awaitMessages waits until the store has accepted n messages.
+func (s *testStore) awaitMessages(n int64) {
 	deadline := time.Now().Add(time.Minute)
 	for s.Stats().PutMessages < n {
 		if time.Now().After(deadline) {
@@ -225,7 +222,7 @@ func runAndKill(t *testing.T, dir string, round, n int) []string {
 		t.Fatalf("child ended early, %v: %q", err, lines)
 	}
 	if !strings.HasSuffix(lines[len(lines)-1], fmt.Sprint(" ", len(lines)-1)) {
-		lines = lines[:len(lines)-1] // the kill cut it off
+		lines = lines[:len(lines)-1] // truncated by the kill
 	}
 	return lines
 }
@@ -244,7 +241,7 @@ func killAgain(t *testing.T, rounds, limit int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.holdsAcked(map[queueKey][]string{{"T", 0}: all})
+		s.checkAcked(map[queueKey][]string{{"T", 0}: all})
 		for range 20 {
 			body := all[random.IntN(len(all))]
 			equal(t, s.byKey("T", keyOf(body)), []string{body})

@@ -19,11 +19,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// trial is one random history of a store: several lives on one disk, each ended
-// by a stop, a kill or a loss of power, and after each the comparison with the
-// model. Everything in it is drawn from one seed. It runs in one goroutine, in
-// the place of the store's loops, and on the clock of a synctest bubble, so that
-// a seed always takes the same way.
+// trial is one random history of a store: several runs on one disk, each ended by a shutdown, a kill or a power
+// loss and followed by a comparison with the model. It replaces the store's loops with one goroutine and uses
+// synctest's clock, so that its seed determines everything.
 type trial struct {
 	r     *rand.Rand
 	disk  *vfstest.Disk
@@ -34,17 +32,17 @@ type trial struct {
 	fault  *fault
 	ctx    context.Context
 	cancel context.CancelFunc
-	power  bool     // it was cut since the last comparison
+	power  bool     // power was lost since the last comparison
 	did    []string // for the failure message
 	counts trialCounts
 
 	java  bool          // the checkpoint is always as after a Java broker
 	turns *rand.Rand    // of the clock, nil for none
 	skew  time.Duration // of the clock
-	other *rand.Rand    // settings for each life, nil for the same ones
+	other *rand.Rand    // varies the settings between runs; may be nil
 }
 
-// trialCounts are what many trials have gone through.
+// trialCounts sums the events of many trials.
 type trialCounts struct {
 	lives, stops, kills, cuts, recoveryCrashes, faults, messages, lost int
 }
@@ -90,14 +88,14 @@ func newTrial(seed uint64) *trial {
 	return c
 }
 
-// changeSettings changes what an operator may change between two lives.
+// changeSettings changes what an operator may change between two runs.
 func (c *trial) changeSettings() {
 	if c.other == nil {
 		return
 	}
 	c.cfg.FlushDiskType = []string{AsyncFlush, SyncFlush}[c.other.IntN(2)]
 	c.cfg.EnabledAppendPropCRC, c.cfg.ForceVerifyPropCRC = c.other.IntN(2) == 0, c.other.IntN(2) == 0
-	c.say("%s, checksums of properties %v, counting %v", c.cfg.FlushDiskType, c.cfg.EnabledAppendPropCRC, c.cfg.ForceVerifyPropCRC)
+	c.logf("%s, checksums of properties %v, counting %v", c.cfg.FlushDiskType, c.cfg.EnabledAppendPropCRC, c.cfg.ForceVerifyPropCRC)
 }
 
 // crashConfig has small files of many sizes, so that everything rolls often.
@@ -121,11 +119,11 @@ func crashConfig(r *rand.Rand) Config {
 	return cfg
 }
 
-func (c *trial) say(format string, args ...any) {
+func (c *trial) logf(format string, args ...any) {
 	c.did = append(c.did, fmt.Sprintf(format, args...))
 }
 
-// run goes through the lives.
+// run executes the whole history.
 func (c *trial) run() error {
 	for range 2 + c.r.IntN(4) {
 		if err := c.begin(); err != nil {
@@ -176,16 +174,16 @@ func (c *trial) begin() error {
 	if err := c.model.recovered(c.s, c.power); err != nil {
 		return err
 	}
-	c.say("recovered %d messages, log %d…%d", len(c.model.log), c.s.log.minOffset(), c.s.log.writeOffset.Load())
+	c.logf("recovered %d messages, log %d…%d", len(c.model.log), c.s.log.minOffset(), c.s.log.writeOffset.Load())
 	c.power, c.model.cache = false, true
-	c.model.believe(c.s.log.flushed.Load())
+	c.model.recordFlushed(c.s.log.flushed.Load())
 	if c.r.IntN(2) == 0 {
 		return nil
 	}
 	return c.openAgain()
 }
 
-// forgetOffsets takes out of the checkpoint what Java does not write.
+// forgetOffsets removes the fields that Java does not write from the checkpoint.
 func (c *trial) forgetOffsets() error {
 	f, err := c.disk.Open("/store/checkpoint")
 	if errors.Is(err, fs.ErrNotExist) {
@@ -206,16 +204,15 @@ func crashOptions(fsys vfs.FS) Options {
 
 func (c *trial) open() (err error) {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	fsys := vfstest.Inject(c.disk, c.ask)
+	fsys := vfstest.Inject(c.disk, c.injectFault)
 	if c.s, err = Open(c.cfg, crashOptions(fsys)); err == nil {
 		c.s.log.clock = func() time.Time { return time.Now().Add(c.skew) }
 	}
 	return err
 }
 
-// ask ends the wait of whoever tries again on a disk that is down, and fails
-// what is to fail.
-func (c *trial) ask(op vfstest.Op, path string) error {
+// injectFault is the fault injection hook. It also stops retry loops once the disk is down.
+func (c *trial) injectFault(op vfstest.Op, path string) error {
 	if c.disk.Down() {
 		c.cancel()
 		return nil
@@ -227,14 +224,14 @@ func (c *trial) ask(op vfstest.Op, path string) error {
 	if f.n--; f.n == 0 || f.n < 0 && f.forever {
 		f.hit = true
 		f.synced = f.synced || op == vfstest.OpSync || op == vfstest.OpSyncDir
-		c.say("%v of %s fails", op, strings.TrimPrefix(path, "/store"))
+		c.logf("%v of %s fails", op, strings.TrimPrefix(path, "/store"))
 		return f.err
 	}
 	return nil
 }
 
-// openAgain opens a copy of what was just opened, which must change nothing.
-// Of the index only what it knows counts: its newest entries are in memory.
+// openAgain opens a copy of a just-opened store, which must change nothing. The index is compared by content
+// only, because its newest entries are in memory.
 func (c *trial) openAgain() error {
 	before := c.disk.Files()
 	disk := c.disk.Clone()
@@ -273,14 +270,14 @@ func (c *trial) load() {
 		c.fault = c.newFault()
 	}
 	if err := c.s.startQuiet(); err != nil {
-		c.say("start: %v", err)
+		c.logf("start: %v", err)
 		return
 	}
 	for range 5 + c.r.IntN(120) {
 		if c.disk.Down() {
 			return
 		}
-		c.turnClock()
+		c.skewClock()
 		c.step()
 	}
 }
@@ -320,13 +317,13 @@ func (c *trial) step() {
 		c.dispatch()
 	case n < 86:
 		s.flushQueues(false)
-		c.say("flushed queues with many pages")
+		c.logf("flushed queues with many pages")
 	case n < 89:
 		s.flushQueues(true)
-		c.say("flushed queues")
+		c.logf("flushed queues")
 	case n < 92:
 		s.logRetryable(s.checkpoint.write())
-		c.say("wrote checkpoint")
+		c.logf("wrote checkpoint")
 	case n < 94:
 		s.logRetryable(s.writeIndex(false))
 	case n < 98:
@@ -334,7 +331,7 @@ func (c *trial) step() {
 	case n < 99:
 		room := c.r.Int64N(40 << 10)
 		c.disk.SetSpace(c.disk.Used() + room)
-		c.say("space for %d bytes", room)
+		c.logf("space for %d bytes", room)
 	default:
 		c.disk.SetSpace(1 << 40)
 	}
@@ -348,44 +345,44 @@ func (c *trial) append() {
 	}
 	before := c.s.CheckWritable()
 	res := c.s.Append(&m.Message)
-	c.noted(m, &res, before)
+	c.recordResult(m, &res, before)
 	c.await(&res)
 }
 
-// noted tells the model of an append's result.
-func (c *trial) noted(m *sent, res *PutResult, before error) {
+// recordResult records an append's result in the model.
+func (c *trial) recordResult(m *sent, res *PutResult, before error) {
 	switch {
 	case res.Status == PutOK:
 		if before != nil {
-			c.say("%s was taken although %v", m.name(), before)
-			m.fate = refused // which the comparison will find
+			c.logf("%s was taken although %v", m.name(), before)
+			m.fate = rejected // which the comparison will find
 			return
 		}
-		c.model.note(m, stored)
-		c.say("%s at %d…%d", m.name(), m.PhysicalOffset, m.end())
+		c.model.recordAppend(m, stored)
+		c.logf("%s at %d…%d", m.name(), m.PhysicalOffset, m.end())
 	case c.disk.Down():
-		c.say("%s is under way", m.name())
+		c.logf("%s is under way", m.name())
 	default:
-		c.model.note(m, refused)
-		c.say("%s: %v", m.name(), res.Status)
+		c.model.recordAppend(m, rejected)
+		c.logf("%s: %v", m.name(), res.Status)
 	}
 }
 
-// promised is a sender of SYNC_FLUSH that waits.
-type promised struct {
+// flushWaiter is a SYNC_FLUSH producer that waits for its flush.
+type flushWaiter struct {
 	c   *trial
 	end int64
 }
 
-func (p promised) Stored(status Status) {
+func (p flushWaiter) Stored(status Status) {
 	if status == PutOK {
-		p.c.model.believe(p.end)
+		p.c.model.recordFlushed(p.end)
 	}
 }
 
 func (c *trial) await(res *PutResult) {
 	if res.Status == PutOK && res.Pending {
-		c.s.AwaitFlush(res.End, promised{c, res.End})
+		c.s.AwaitFlush(res.End, flushWaiter{c, res.End})
 	}
 }
 
@@ -410,7 +407,7 @@ func (c *trial) appendBatch() {
 	res := c.s.appendBatch(messages)
 	for i, m := range batch {
 		m.Message = messages[i]
-		c.noted(m, &res, before)
+		c.recordResult(m, &res, before)
 	}
 	c.await(&res)
 }
@@ -418,20 +415,20 @@ func (c *trial) appendBatch() {
 func (c *trial) flush() {
 	if c.s.flusher.isDirty() {
 		c.s.flusher.flushOnce()
-		c.say("flushed to %d", c.s.log.flushed.Load())
+		c.logf("flushed to %d", c.s.log.flushed.Load())
 	}
-	c.model.believe(c.s.log.flushed.Load())
+	c.model.recordFlushed(c.s.log.flushed.Load())
 }
 
 func (c *trial) dispatch() {
 	defer c.heal().Stop()
 	if d := c.s.dispatcher; d.offset.Load() < d.limit() {
 		d.runRound(c.ctx)
-		c.say("dispatched to %d", d.offset.Load())
+		c.logf("dispatched to %d", d.offset.Load())
 	}
 }
 
-// heal ends a lasting fault and lack of space while somebody tries again and again.
+// heal clears a permanent fault and a full disk while the store is retrying.
 func (c *trial) heal() *time.Timer {
 	fault := c.fault
 	return time.AfterFunc(39500*time.Millisecond, func() { // between two attempts
@@ -442,10 +439,10 @@ func (c *trial) heal() *time.Timer {
 	})
 }
 
-// end ends the life of the store in one way or the other.
+// end ends the store's run in a random way.
 func (c *trial) end() error {
 	defer c.cancel()
-	c.model.believe(c.s.log.flushed.Load())
+	c.model.recordFlushed(c.s.log.flushed.Load())
 	if err := c.checkFault(); err != nil {
 		return err
 	}
@@ -456,11 +453,11 @@ func (c *trial) end() error {
 		timer := c.heal()
 		err := c.s.Close()
 		timer.Stop()
-		c.say("closed: %v", err)
-		c.model.believe(c.s.log.flushed.Load())
+		c.logf("closed: %v", err)
+		c.model.recordFlushed(c.s.log.flushed.Load())
 		if err == nil {
 			c.counts.stops++
-			c.model.believe(c.s.log.writeOffset.Load())
+			c.model.recordFlushed(c.s.log.writeOffset.Load())
 		} else if (c.fault == nil || !c.fault.hit) && !c.disk.Down() {
 			return fmt.Errorf("close: %w", err)
 		}
@@ -473,9 +470,9 @@ func (c *trial) end() error {
 		}
 	}
 	if c.fault != nil && c.fault.synced {
-		c.model.cache = false // what a sync gave up may fall out of the cache
+		c.model.cache = false // pages that a failed sync dropped may be evicted
 		if c.disk.Down() {
-			c.cut() // perhaps before the failure was noted: a process alone does not tell then
+			c.losePower() // possibly before the failure was recorded, which only a power loss makes safe
 			return nil
 		}
 	}
@@ -483,7 +480,7 @@ func (c *trial) end() error {
 	return nil
 }
 
-// checkFault: after a failed sync the store must not take messages any more.
+// checkFault: after a failed sync the store must reject appends.
 func (c *trial) checkFault() error {
 	if c.fault == nil || !c.fault.hit || c.fault.op != vfstest.OpSync || c.disk.Down() {
 		return nil
@@ -500,23 +497,22 @@ func (c *trial) die() {
 	c.cancel()
 	if c.r.IntN(2) == 0 {
 		c.counts.kills++
-		c.say("killed")
+		c.logf("killed")
 		c.disk.Kill()
 		return
 	}
-	c.cut()
+	c.losePower()
 }
 
-func (c *trial) cut() {
+func (c *trial) losePower() {
 	c.cancel()
 	c.counts.cuts++
-	c.say("power cut")
+	c.logf("power cut")
 	c.power = true
 	c.disk.Crash()
 }
 
-// checkCheckpoint: what recovery does not look at again because of the checkpoint
-// on the medium is on the medium itself.
+// checkCheckpoint: everything that the durable checkpoint covers is itself durable.
 func (c *trial) checkCheckpoint() error {
 	hard := c.disk.Clone()
 	hard.CrashHard()
@@ -527,14 +523,14 @@ func (c *trial) checkCheckpoint() error {
 	}
 	var times checkpointData
 	times.decode(b)
-	if err := c.checkVouched(&times, durable, seen); err != nil || c.turns != nil || times.durableOffset() == unknownOffset {
+	if err := c.checkCovered(&times, durable, seen); err != nil || c.turns != nil || times.durableOffset() == unknownOffset {
 		return err
 	}
 	times.logOffset, times.queueOffset = unknownOffset, unknownOffset // what Java would make of it
-	return c.checkVouched(&times, durable, seen)
+	return c.checkCovered(&times, durable, seen)
 }
 
-func (c *trial) checkVouched(times *checkpointData, durable, seen map[string][]byte) error {
+func (c *trial) checkCovered(times *checkpointData, durable, seen map[string][]byte) error {
 	size, trusted := c.cfg.MappedFileSizeCommitLog, max(times.durableOffset(), 0)
 	trusted -= trusted % size
 	byTime := times.durableOffset() == unknownOffset

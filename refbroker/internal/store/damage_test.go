@@ -62,8 +62,8 @@ func (d *damageable) expect(t *testing.T, topic string, m *protocol.Message) {
 	d.keys[[2]string{topic, uniq}] = string(m.Body)
 }
 
-// TestDamageAnywhere changes bytes of any file of a store and opens it: it must
-// open, serve nothing but its messages, and say so if it cannot serve them all.
+// TestDamageAnywhere corrupts any file of a store and opens it. The store must open, serve only real messages,
+// and log if it cannot serve them all.
 func TestDamageAnywhere(t *testing.T) {
 	t.Parallel()
 	for _, d := range damageables(t) {
@@ -79,8 +79,8 @@ func TestDamageAnywhere(t *testing.T) {
 	}
 }
 
-// TestMovedMessage: a message whose queue id is damaged is in another queue when the
-// queues are made again. None is lost by it, and their offsets give it away.
+// TestMovedMessage: a message whose queue ID is damaged lands in another queue on a rebuild. No message is
+// lost, and the mismatched offsets are logged.
 func TestMovedMessage(t *testing.T) {
 	t.Parallel()
 	d := damagedStore(t, true)
@@ -106,7 +106,7 @@ func (d *damageable) round(t *testing.T, round int, random *rand.Rand) {
 			t.FailNow()
 		}
 	}()
-	for range 2 { // and a second time: what was mended stays so
+	for range 2 { // the second time checks that the repair lasts
 		s, err := tryOpen(t, d.cfg(dir), Options{Log: log})
 		if err != nil {
 			t.Errorf("does not open: %v", err)
@@ -125,21 +125,20 @@ func (d *damageable) round(t *testing.T, round int, random *rand.Rand) {
 	}
 }
 
-// unguarded is how many keys may be lost without a word: no checksum guards the
-// properties of a record, and only the newest file of the index is held against
-// its slots, after a clean stop.
+// unguarded returns how many keys may be lost silently. No checksum covers a record's properties, and only the
+// newest index file is checked against its slots, after a clean shutdown.
 func (d *damageable) unguarded(what string) int {
 	switch {
 	case strings.Contains(what, "/commitlog/"):
 		return 2
 	case strings.Contains(what, "/index/") && d.loose:
-		return len(d.keys) // mostGarbled bytes are many slots, and each has a chain of them
+		return len(d.keys) // the damage spans many slots, each with a chain of keys
 	}
 	return 0
 }
 
-// unguardedBodies is how many messages may go elsewhere: nothing guards topic,
-// queue and offset of a record from which the queues are made again.
+// unguardedBodies returns how many messages may move to another queue. No checksum covers the topic, queue ID
+// and offset from which queues are rebuilt.
 func (d *damageable) unguardedBodies(what string) int {
 	if strings.Contains(what, "/commitlog/") && d.loose {
 		return 1
@@ -147,8 +146,8 @@ func (d *damageable) unguardedBodies(what string) int {
 	return 0
 }
 
-// mostGarbled is how many bytes are changed at once.
-const mostGarbled = 64
+// maxGarbled is how many bytes are changed at once.
+const maxGarbled = 64
 
 // garble changes a bit, a byte or some bytes of one file.
 func garble(t *testing.T, dir string, random *rand.Rand) string {
@@ -172,7 +171,7 @@ func garble(t *testing.T, dir string, random *rand.Rand) string {
 		at = random.IntN(max(len(bytes.TrimRight(b, "\x00")), 1))
 	}
 	old := slices.Clone(b)
-	to := min(at+1+random.IntN(mostGarbled), len(b))
+	to := min(at+1+random.IntN(maxGarbled), len(b))
 	switch how := random.IntN(4); {
 	case how == 0 && len(bytes.Trim(b[to:], "\x00")) > 0: // a lost end looks like a shorter file
 		clear(b[at:to])

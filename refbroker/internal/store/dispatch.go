@@ -360,7 +360,8 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u unit, p *dispatchProps) error {
 	names, offsets := strings.Split(p.multi, lmqSeparator), strings.Split(p.multiOffsets, lmqSeparator)
 	if len(names) != len(offsets) {
-		d.logger.Error("a multi-dispatch record has unequal numbers of queues and offsets", "topic", m.Topic, "at", u.phys, "queues", p.multi, "offsets", p.multiOffsets)
+		d.logger.Error("a multi-dispatch record has unequal numbers of queues and offsets",
+			"topic", m.Topic, "at", u.phys, "queues", p.multi, "offsets", p.multiOffsets)
 		return nil
 	}
 	for i, name := range names {

@@ -10,9 +10,9 @@ import (
 	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
-// TestNextProcessDoubtsAFailedFlush: what the page cache still shows after a
-// failed sync is not on the disk, and the next process must not take it for that.
-func TestNextProcessDoubtsAFailedFlush(t *testing.T) {
+// TestReopenAfterFailedFlush: after a failed sync the page cache shows data that is not on disk, and the
+// next process must not trust it.
+func TestReopenAfterFailedFlush(t *testing.T) {
 	t.Parallel()
 	lost := 0
 	for seed := range uint64(20) {
@@ -27,7 +27,7 @@ func TestNextProcessDoubtsAFailedFlush(t *testing.T) {
 			return nil
 		})})
 		s.put(message("T", 0, "on disk"))
-		s.log.spare <- <-s.log.spare // once the next file is there, the first is not synced for its name any more
+		s.log.spare <- <-s.log.spare // waits for the spare, after which the first segment gets no directory sync
 		failing.Store(true)
 		equal(t, s.append(message("T", 0, strings.Repeat("only in the cache", 500))).Status, FlushDiskTimeout)
 		s.kill()
@@ -49,7 +49,7 @@ func TestNextProcessDoubtsAFailedFlush(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := s.settled().bodies("T", 0, 0)
+		got := s.awaitDispatch().bodies("T", 0, 0)
 		if len(got) < 2 || got[0] != "on disk" || got[len(got)-1] != "after it" {
 			t.Fatalf("seed %d: %.200q", seed, got)
 		}

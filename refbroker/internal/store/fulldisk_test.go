@@ -10,10 +10,9 @@ import (
 	"time"
 )
 
-// onSmallDisk runs the test again, as a process of its own with a file system of
-// so many MiB, and returns the folder of that to it; to the first process it
-// returns "" when the other has passed. It skips where no such file system can be
-// mounted.
+// onSmallDisk reruns the test in a child process with a file system of the given size. In the child it returns
+// that directory; in the parent it returns "" once the child has passed. It needs Linux user namespaces, and
+// skips without them.
 func onSmallDisk(t *testing.T, mebibytes int) string {
 	t.Helper()
 	const env = "RMQBENCH_SMALL_DISK"
@@ -61,16 +60,16 @@ func TestSmallDiskIsNeverFull(t *testing.T) {
 			if tries > 60_000 {
 				t.Fatalf("message %d is refused: %v", i, s.CheckWritable())
 			}
-			time.Sleep(time.Millisecond) // the cleaner needs its turn
+			time.Sleep(time.Millisecond) // lets the cleaner run
 		}
 	}
-	s.settled()
+	s.awaitDispatch()
 	st := s.Stats()
 	if st.CommitLogMin < 50<<20 || st.CommitLogMax < 64<<20 {
 		t.Errorf("the log goes from %d to %d", st.CommitLogMin, st.CommitLogMax)
 	}
 	from, n := int64(-1), int64(0)
-	for from != s.MinOffset("T", 0) { // else the cleaner was there meanwhile
+	for from != s.MinOffset("T", 0) { // otherwise the cleaner ran meanwhile
 		from = s.MinOffset("T", 0)
 		n = int64(len(s.bodies("T", 0, from)))
 	}
@@ -79,9 +78,8 @@ func TestSmallDiskIsNeverFull(t *testing.T) {
 	}
 }
 
-// TestSmallDiskFull: a disk that fills up and may not be cleaned, first above the
-// warning level and then to the last byte, refuses messages and loses none; with
-// space again it takes them again.
+// TestSmallDiskFull: a disk that fills up and may not be cleaned, first past the warning level and then
+// completely, rejects messages and loses none. It accepts them again once there is space.
 func TestSmallDiskFull(t *testing.T) {
 	dir := onSmallDisk(t, 8)
 	if dir == "" {
@@ -100,30 +98,30 @@ func TestSmallDiskFull(t *testing.T) {
 		}
 	}
 	fill(5)
-	s.settled()
+	s.awaitDispatch()
 	for step, size := range []int{15 << 19, 8 << 20} {
 		if err := os.WriteFile(ballast, make([]byte, size), 0o644); err != nil && step == 0 {
 			t.Fatal(err)
 		}
-		s.becomes(func() bool { return s.diskFull.Load() != nil })
+		s.eventually(func() bool { return s.diskFull.Load() != nil })
 		before := stored
 		fill(20)
 		equal(t, stored, before)
 		if use := s.DiskUsage(); use.CommitLog <= 0.90 || use.ConsumeQueue != use.CommitLog {
 			t.Errorf("refused at %+v", use)
 		}
-		// Without the cleaner's word the disk itself has to say no.
+		// Without the cleaner's flag, the write itself must fail.
 		s.diskFull.Store(nil)
 		fill(400)
 		if err := os.Remove(ballast); err != nil {
 			t.Fatal(err)
 		}
-		s.becomes(func() bool { return s.CheckWritable() == nil })
+		s.eventually(func() bool { return s.CheckWritable() == nil })
 		before = stored
 		fill(20)
 		equal(t, stored, before+20)
 	}
-	equal(t, len(s.settled().bodies("T", 0, 0)), stored)
+	equal(t, len(s.awaitDispatch().bodies("T", 0, 0)), stored)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ var fuzzFiles = sync.OnceValues(func() (map[string][]byte, []string) {
 	for i := range tailMessages {
 		s.Append(tailMessage(i))
 	}
-	s.settled().writeIndex(false)
+	s.awaitDispatch().writeIndex(false)
 	content := map[string][]byte{}
 	var names []string
 	filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
@@ -41,9 +41,8 @@ var fuzzFiles = sync.OnceValues(func() (map[string][]byte, []string) {
 	return content, names
 })
 
-// FuzzRecovery opens a store one of whose files was overwritten in part or cut.
-// It may be refused, but nothing panics, hangs or grows without bound, and what
-// opens can be read, written and closed.
+// FuzzRecovery opens a store with one partly overwritten or truncated file. Open may fail, but nothing may
+// panic, hang or grow without bound, and an opened store must be usable.
 func FuzzRecovery(f *testing.F) {
 	_, names := fuzzFiles()
 	for i := range names {
@@ -75,11 +74,11 @@ func FuzzRecovery(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
-		useAnyhow(t, tailConfig(dir))
+		exerciseStore(t, tailConfig(dir))
 	})
 }
 
-func useAnyhow(t *testing.T, cfg Config) {
+func exerciseStore(t *testing.T, cfg Config) {
 	s, err := tryOpen(t, cfg, Options{})
 	if err != nil {
 		return
@@ -105,7 +104,7 @@ func useAnyhow(t *testing.T, cfg Config) {
 	if res := s.Append(m); res.Status != PutOK {
 		t.Fatalf("append: %v", res.Status)
 	}
-	s.settled()
+	s.awaitDispatch()
 	if err := s.Close(); err != nil {
 		t.Fatalf("close: %v", err)
 	}

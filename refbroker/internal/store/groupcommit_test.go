@@ -16,7 +16,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// logWrites counts the writes to the log, and fails those that fail says.
+// logWrites counts the writes to the log, and fails those for which fail returns an error.
 func logWrites(n *atomic.Int64, fail func() error) vfs.FS {
 	return vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if op != vfstest.OpWrite || !onLog(path) {
@@ -29,7 +29,7 @@ func logWrites(n *atomic.Int64, fail func() error) vfs.FS {
 
 func never() error { return nil }
 
-// stageAll stages messages and returns what Settle wants.
+// stageAll begins appends and returns their results for FinishAppend.
 func (s *testStore) stageAll(ms ...*protocol.Message) []PutResult {
 	s.t.Helper()
 	var all []PutResult
@@ -43,7 +43,7 @@ func (s *testStore) stageAll(ms ...*protocol.Message) []PutResult {
 	return all
 }
 
-// TestStagedTogetherIsOneWrite: and nothing can be seen of it before.
+// TestStagedTogetherIsOneWrite also checks that nothing is visible before the write.
 func TestStagedTogetherIsOneWrite(t *testing.T) {
 	t.Parallel()
 	var writes atomic.Int64
@@ -65,10 +65,10 @@ func TestStagedTogetherIsOneWrite(t *testing.T) {
 	}
 	equal(t, s.Stats().CommitLogMax, all[19].End)
 	equal(t, s.Stats().PutMessages, 20)
-	equal(t, s.settled().bodies("T", 0, 0), want)
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), want)
 }
 
-// TestFollowersShareALeadersWrite: whoever comes during a write is part of the next one.
+// TestFollowersShareALeadersWrite: appends that arrive during a write share the next one.
 func TestFollowersShareALeadersWrite(t *testing.T) {
 	t.Parallel()
 	var writes atomic.Int64
@@ -90,12 +90,12 @@ func TestFollowersShareALeadersWrite(t *testing.T) {
 	close(hold)
 	wait.Wait()
 	equal(t, writes.Load(), 2)
-	equal(t, s.settled().bodies("T", 0, 0), []string{"leader", "a", "b"})
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), []string{"leader", "a", "b"})
 }
 
-// TestFailedGroup: all that was staged fails, past the end of a file too, and
-// the next message takes its place.
-func TestFailedGroup(t *testing.T) {
+// TestFailedWriteBatch: a failed write fails all staged records, also in the next segment, and the next message
+// takes their offset.
+func TestFailedWriteBatch(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
 		name   string
@@ -139,14 +139,14 @@ func TestFailedGroup(t *testing.T) {
 			for range 10 {
 				s.put(message("T", 0, strings.Repeat("y", 7000)))
 			}
-			equal(t, s.settled().bodies("T", 0, 0)[:2], []string{"before", "after"})
+			equal(t, s.awaitDispatch().bodies("T", 0, 0)[:2], []string{"before", "after"})
 			equal(t, s.MaxOffset("T", 0), 12)
 		})
 	}
 }
 
-// TestLogOfManySendersOnABadDisk fails every tenth write: the log holds exactly
-// what was acknowledged, at the offsets that were told.
+// TestLogOfManySendersOnABadDisk fails every tenth write. The log holds exactly the acknowledged messages, at
+// the reported offsets.
 func TestLogOfManySendersOnABadDisk(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
@@ -189,7 +189,7 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 		})
 	}
 	wait.Wait()
-	s.settled()
+	s.awaitDispatch()
 	seen := 0
 	for q := range int32(3) {
 		for i, body := range s.bodies("T", q, 0) {
@@ -203,7 +203,7 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 	}
 }
 
-// stageSome stages messages; some may be refused.
+// stageSome begins appends, some of which may be rejected.
 func (s *testStore) stageSome(ms []*protocol.Message) []PutResult {
 	var all []PutResult
 	for _, m := range ms {
@@ -212,7 +212,7 @@ func (s *testStore) stageSome(ms []*protocol.Message) []PutResult {
 	return all
 }
 
-// TestDeleteTopicWhileStaged: what has its place belongs to the topic that goes.
+// TestDeleteTopicWhileStaged: staged messages belong to the deleted topic.
 func TestDeleteTopicWhileStaged(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
@@ -223,10 +223,10 @@ func TestDeleteTopicWhileStaged(t *testing.T) {
 	s.FinishAppend(&all[0])
 	equal(t, all[0].Status, PutOK)
 	s.put(message("T", 0, "new"))
-	equal(t, s.settled().bodies("T", 0, 0), []string{"new"})
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), []string{"new"})
 }
 
-// TestCloseWritesWhatIsStaged: a sender that settles late is told the truth.
+// TestCloseWritesWhatIsStaged: a FinishAppend after Close gets the true result.
 func TestCloseWritesWhatIsStaged(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
@@ -256,12 +256,12 @@ func TestLargeRecordsInBetween(t *testing.T) {
 		}
 	}
 	s.put(message("T", 0, "last"))
-	equal(t, s.settled().bodies("T", 0, 0), append(want, "last"))
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), append(want, "last"))
 }
 
-// TestRollFailsAndGoesOn: an append that needs a file that cannot be made is refused;
-// one that fits the last file is not.
-func TestRollFailsAndGoesOn(t *testing.T) {
+// TestRollFailure: an append is rejected if its segment cannot be created, but one that fits the last
+// segment succeeds.
+func TestRollFailure(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
 	var broken atomic.Bool
@@ -275,7 +275,7 @@ func TestRollFailsAndGoesOn(t *testing.T) {
 	s.put(message("T", 0, strings.Repeat("a", 10_000)))
 	broken.Store(true)
 	var last Status
-	for last == PutOK { // one file is made ahead
+	for last == PutOK { // there is one spare
 		last = s.append(message("T", 0, strings.Repeat("b", 10_000))).Status
 	}
 	equal(t, last, CreateMappedFileFailed)
@@ -283,6 +283,6 @@ func TestRollFailsAndGoesOn(t *testing.T) {
 	equal(t, small.Status, PutOK)
 	broken.Store(false)
 	s.put(message("T", 0, strings.Repeat("c", 10_000)))
-	got := s.settled().bodies("T", 0, 0)
+	got := s.awaitDispatch().bodies("T", 0, 0)
 	equal(t, got[len(got)-2], "still fits")
 }

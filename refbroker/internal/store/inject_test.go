@@ -19,10 +19,8 @@ import (
 
 var errBroken = errors.New("the disk broke")
 
-// TestEveryFailure fails the k-th operation on the disk, for every k until
-// nothing is left to fail: once, or that one and all after it. No acknowledged
-// message may be lost, none may be there twice, and the next start finds a store
-// that works.
+// TestEveryFailure fails the k-th disk operation, for every k, either once or from then on. No acknowledged
+// message may be lost or duplicated, and the store must work after a restart.
 func TestEveryFailure(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{AsyncFlush, SyncFlush} {
@@ -60,7 +58,7 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 		return nil
 	})
 	var a acked
-	var log aheadLog
+	var log preallocLog
 	s, err := tryOpen(t, cfg, Options{FS: fsys, Log: slog.New(&log)})
 	reported := err != nil
 	if s != nil {
@@ -78,21 +76,21 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 	}
 	gone.Store(true)
 	failed := n.Load() >= k
-	reported = reported || log.failed.Load() // a write of nothing that anybody sent
+	reported = reported || log.failed.Load() // a failed preallocation
 	if w, _ := what.Load().(string); !reported && onLog(w) && (strings.HasPrefix(w, "write") || strings.HasPrefix(w, "sync ")) {
 		t.Errorf("operation %d failed, and nobody was told: %s", k, w)
 	}
 	again := open(t, cfg, Options{})
-	again.holdsAcked(a.snapshot())
+	again.checkAcked(a.snapshot())
 	again.put(message("T", 0, "works again"))
-	again.settled()
+	again.awaitDispatch()
 	if err := again.Close(); err != nil {
 		t.Fatalf("failure %d: next close: %v", k, err)
 	}
 	return failed
 }
 
-// fill appends messages to two queues and reports whether any was refused.
+// fill appends messages to two queues and reports whether any was rejected.
 func (s *testStore) fill(a *acked) (refused bool) {
 	for i := range 45 {
 		body := fmt.Sprint("message ", i, strings.Repeat(".", 100))
@@ -106,8 +104,7 @@ func (s *testStore) fill(a *acked) (refused bool) {
 	return refused
 }
 
-// kill stops the loops and lets go of the lock, and does nothing else that a
-// killed process would not do.
+// kill stops the loops and releases the lock, without any other cleanup.
 func (s *testStore) kill() {
 	s.closed.Store(true)
 	s.log.mu.Lock()
@@ -122,11 +119,11 @@ func (s *testStore) kill() {
 
 const firstLogFile = "00000000000000000000"
 
-// onLog says whether a path is of the log.
+// onLog reports whether a path belongs to the commit log.
 func onLog(path string) bool { return strings.Contains(path, "commitlog") }
 
-// TestFailedFlushIsFinal: waiting senders are told, no message is taken, nothing
-// that is not on disk can be read, and the disk is not asked again.
+// TestFailedFlushIsFinal: waiters fail, appends are rejected, unflushed data stays unreadable, and the sync is
+// not retried.
 func TestFailedFlushIsFinal(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
@@ -142,7 +139,7 @@ func TestFailedFlushIsFinal(t *testing.T) {
 	})
 	s := open(t, cfg, Options{FS: fsys})
 	s.put(message("T", 0, "on disk"))
-	s.log.spare <- <-s.log.spare // once the next file is there, the first is not synced for its name any more
+	s.log.spare <- <-s.log.spare // waits for the spare, after which the first segment gets no directory sync
 	broken.Store(true)
 	equal(t, s.append(message("T", 0, "lost")).Status, FlushDiskTimeout)
 	equal(t, s.append(message("T", 0, "refused")).Status, ServiceNotAvailable)
@@ -170,15 +167,15 @@ func TestUnflushedIsUnread(t *testing.T) {
 		return nil
 	})
 	s := open(t, cfg, Options{FS: fsys})
-	s.put(message("T", 0, "first", protocol.PropWait, "false")) // the time is for those that are to be late
-	s.settled()
+	s.put(message("T", 0, "first", protocol.PropWait, "false")) // the short timeout is meant for the later messages
+	s.awaitDispatch()
 	holding.Store(true)
 	equal(t, s.append(message("T", 0, "second")).Status, FlushDiskTimeout)
 	equal(t, s.append(message("T", 0, "third")).Status, FlushDiskTimeout)
 	equal(t, s.MaxOffset("T", 0), 1)
 	equal(t, s.Append(message("T", 0, "does not wait", protocol.PropWait, "false")).Pending, false)
 	close(hold)
-	s.settled()
+	s.awaitDispatch()
 	equal(t, s.bodies("T", 0, 0), []string{"first", "second", "third", "does not wait"})
 }
 
@@ -190,7 +187,7 @@ func TestGroupCommit(t *testing.T) {
 	inSync, hold := make(chan struct{}, 100), make(chan struct{})
 	var holding atomic.Bool
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
-		if op == vfstest.OpSync && strings.HasSuffix(path, firstLogFile) && holding.Load() { // the next one is made ahead, and synced too
+		if op == vfstest.OpSync && strings.HasSuffix(path, firstLogFile) && holding.Load() { // the spare is synced too
 			inSync <- struct{}{}
 			<-hold
 		}
@@ -211,7 +208,7 @@ func TestGroupCommit(t *testing.T) {
 	for range 20 {
 		wait.Go(send)
 	}
-	s.grows(22)
+	s.awaitMessages(22)
 	holding.Store(false)
 	close(hold)
 	wait.Wait()
@@ -219,8 +216,8 @@ func TestGroupCommit(t *testing.T) {
 	equal(t, s.Stats().Flushed, s.Stats().CommitLogMax)
 }
 
-// TestFullDisk: an append that does not fit is refused and leaves no trace; when
-// there is room again, the store goes on.
+// TestFullDisk: an append that does not fit is rejected and leaves no trace. Appends resume once there is
+// space.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
@@ -233,7 +230,7 @@ func TestFullDisk(t *testing.T) {
 	})
 	s := open(t, cfg, Options{FS: fsys})
 	s.put(message("T", 0, "before"))
-	s.settled()
+	s.awaitDispatch()
 	full.Store(true)
 	end := s.Stats().CommitLogMax
 	for range 3 {
@@ -244,12 +241,11 @@ func TestFullDisk(t *testing.T) {
 	s.isZeroPastEnd()
 	full.Store(false)
 	s.put(message("T", 0, "after"))
-	equal(t, s.settled().bodies("T", 0, 0), []string{"before", "after"})
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), []string{"before", "after"})
 }
 
-// TestDispatchInsists: a consume queue that cannot be written stops the readers,
-// then the writers, and loses nothing.
-func TestDispatchInsists(t *testing.T) {
+// TestDispatchRetries: an unwritable consume queue stalls consumers, then producers, and loses nothing.
+func TestDispatchRetries(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
 	var broken atomic.Bool
@@ -272,7 +268,7 @@ func TestDispatchInsists(t *testing.T) {
 	equal(t, s.append(message("T", 0, "refused")).Status, ServiceNotAvailable)
 	equal(t, s.MaxOffset("T", 0), 0)
 	broken.Store(false)
-	equal(t, s.settled().bodies("T", 0, 0), []string{"first"})
+	equal(t, s.awaitDispatch().bodies("T", 0, 0), []string{"first"})
 	for s.CheckWritable() != nil && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}

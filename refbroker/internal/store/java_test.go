@@ -22,7 +22,7 @@ func TestJavaOpensOurStore(t *testing.T) {
 		s := open(t, cfg, Options{})
 		stores = append(stores, s)
 		s.put(oracleMessages(oracleCount)...)
-		want[cfg.StorePathRootDir] = s.settled().describe()
+		want[cfg.StorePathRootDir] = s.awaitDispatch().describe()
 	}
 	if err := stores[0].Close(); err != nil {
 		t.Fatal(err)
@@ -35,19 +35,19 @@ func TestJavaOpensOurStore(t *testing.T) {
 	equal(t, got[image], want[image])
 }
 
-// TestJavaOpensAStoreWithCuts: a Java broker does not mind the folder.
-func TestJavaOpensAStoreWithCuts(t *testing.T) {
+// TestJavaOpensStoreWithSavedTails: a Java broker ignores the directory cut.
+func TestJavaOpensStoreWithSavedTails(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	s.put(oracleMessages(oracleCount)...)
-	s.settled()
+	s.awaitDispatch()
 	d := &tail{t: t, cfg: smallConfig(killImage(t, cfg)), size: cfg.MappedFileSizeCommitLog}
 	end := s.Stats().CommitLogMax
 	d.log(end, func(b []byte) { binary.BigEndian.PutUint64(b, 1<<60) })
 	again := open(t, d.cfg, Options{})
-	if len(cutsOf(t, d.cfg)) != 2 {
-		t.Fatalf("cuts: %v", cutsOf(t, d.cfg))
+	if len(savedTailsOf(t, d.cfg)) != 2 {
+		t.Fatalf("cuts: %v", savedTailsOf(t, d.cfg))
 	}
 	want := again.describe()
 	if err := again.Close(); err != nil {
@@ -56,8 +56,7 @@ func TestJavaOpensAStoreWithCuts(t *testing.T) {
 	equal(t, java(t, "read="+d.cfg.StorePathRootDir)[d.cfg.StorePathRootDir], want)
 }
 
-// TestJavaAndOurChecksums: each recovers what the other wrote and died over, by
-// the checksum of properties.
+// TestJavaAndOurChecksums: each broker recovers the other's crashed store with whole-record checksums.
 func TestJavaAndOurChecksums(t *testing.T) {
 	t.Parallel()
 	cfg := checksumConfig(storetest.TempDir(t))
@@ -68,7 +67,7 @@ func TestJavaAndOurChecksums(t *testing.T) {
 		*message("T0", 0, "second", protocol.PropTags, "b")})
 	equal(t, batch.Status, PutOK)
 	equal(t, s.checksums(), oracleCount+2)
-	want := s.settled().describe()
+	want := s.awaitDispatch().describe()
 	image, theirs := killImage(t, cfg), storetest.TempDir(t)
 	got := java(t, "crc=on", "read="+image, fmt.Sprintf("crash=%s,%d", theirs, oracleCount))
 	equal(t, got[image], want)

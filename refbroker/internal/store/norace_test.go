@@ -2,6 +2,6 @@
 
 package store
 
-// stride is by how much a sweep over operations or seeds goes on. Under the race detector,
-// which is slow and learns nothing from most of them, it leaves many out.
+// stride is the step of sweeps over operations or seeds. It is larger under the race detector, which is slow
+// and gains nothing from most steps.
 const raceEnabled, stride = false, 1

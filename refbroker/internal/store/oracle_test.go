@@ -101,7 +101,7 @@ func TestWeOpenJavasStore(t *testing.T) {
 			s := open(t, cfg, Options{})
 			s.isOracle(oracleMessages(oracleCount))
 			s.put(message("T0", 0, "one more"))
-			s.settled()
+			s.awaitDispatch()
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -152,7 +152,7 @@ type namedFile struct {
 	data []byte
 }
 
-// files returns the files below a folder, by name.
+// files returns the files below a directory, sorted by name.
 func files(t *testing.T, dir string) []namedFile {
 	t.Helper()
 	var all []namedFile
@@ -217,7 +217,7 @@ func (s *testStore) byKey(topic, key string) []string {
 	return found
 }
 
-// describe says what the oracle says of a store.
+// describe summarizes a store in the oracle's format.
 func (s *testStore) describe() []string {
 	var lines, keys []string
 	end := s.log.writeOffset.Load()
@@ -259,7 +259,7 @@ func javaHost(host netip.AddrPort) string {
 	return "/" + host.String()
 }
 
-// pack writes a store's folder as an archive.
+// pack archives a store directory.
 func pack(t *testing.T, name, dir string) {
 	t.Helper()
 	var b bytes.Buffer
@@ -273,7 +273,7 @@ func pack(t *testing.T, name, dir string) {
 	}
 }
 
-// unpack returns a folder with the files of an archive.
+// unpack extracts an archive into a new directory.
 func unpack(t *testing.T, name string) string {
 	t.Helper()
 	dir := storetest.TempDir(t)

@@ -58,7 +58,7 @@ func TestPropertyChecksum(t *testing.T) {
 	res := s.appendBatch([]protocol.Message{*message("T", 0, "first"), *message("T", 0, "second", "k", "v")})
 	s.put(message("T", 0, "after it"))
 	equal(t, s.checksums(), 7)
-	equal(t, len(s.settled().bodies("T", 0, 0)), 7)
+	equal(t, len(s.awaitDispatch().bodies("T", 0, 0)), 7)
 	s.kill()
 	d := &tail{t: t, cfg: cfg, size: cfg.MappedFileSizeCommitLog}
 	d.log(res.End-22, func(b []byte) { // the value of k, before the checksum
@@ -75,7 +75,7 @@ func TestPropertyChecksum(t *testing.T) {
 	equal(t, got[4], "first")
 }
 
-// TestChecksumsAreTurnedOn: messages that were stored before are kept, also in a crash.
+// TestChecksumsAreTurnedOn: earlier messages without a checksum survive, even a crash.
 func TestChecksumsAreTurnedOn(t *testing.T) {
 	t.Parallel()
 	dir := storetest.TempDir(t)
@@ -84,7 +84,7 @@ func TestChecksumsAreTurnedOn(t *testing.T) {
 	must(t, s.Close())
 	s = open(t, checksumConfig(dir), Options{})
 	s.put(message("T", 0, "after"))
-	s.settled()
+	s.awaitDispatch()
 	cfg := checksumConfig(killImage(t, s.cfg))
 	equal(t, open(t, cfg, Options{}).bodies("T", 0, 0), []string{"before", "no properties", "after"})
 }

@@ -169,8 +169,8 @@ func (g *getter) visitUnit(u unit) bool {
 	if g.isBatchFull(u) || u.base >= res.Max || u.base-g.query.Offset >= g.maxScanned() {
 		return false
 	}
-	if u.valid() && u.end() > g.end && u.end() <= g.s.log.writeOffset.Load() { // unconfirmed again, because a replica that lacks it has joined
-		return false
+	if u.valid() && u.end() > g.end && u.end() <= g.s.log.writeOffset.Load() {
+		return false // unconfirmed again, because a replica that lacks it has joined
 	}
 	res.Next = u.nextOffset()
 	g.lastPhys = u.phys
@@ -248,7 +248,8 @@ func (g *getter) isBatchFull(u unit) bool {
 	if g.end-u.phys <= g.s.inMemoryBytes {
 		bytes, count = cfg.MaxTransferBytesOnMessageInMemory, cfg.MaxTransferCountOnMessageInMemory
 	}
-	return res.Messages+int(u.count) > g.query.MaxMessages || res.Messages >= count || int64(res.Bytes)+int64(u.size) > min(allowed, bytes)
+	return res.Messages+int(u.count) > g.query.MaxMessages || res.Messages >= count ||
+		int64(res.Bytes)+int64(u.size) > min(allowed, bytes)
 }
 
 // checkedRecord returns the record that a unit points to. If the unit or record is damaged, it logs that and

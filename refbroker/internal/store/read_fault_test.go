@@ -14,9 +14,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// cut makes the first file of the log so short that its pages are gone: what a
-// disk that cannot read them does to a mapping, done by hand.
-func (s *testStore) cut(size int64) {
+// truncateFirstFile truncates the first segment, so that reading its mapping faults as on a failing disk.
+func (s *testStore) truncateFirstFile(size int64) {
 	s.t.Helper()
 	path := filepath.Join(s.cfg.StorePathRootDir, "commitlog", fileName(0))
 	if err := os.Truncate(path, size); err != nil {
@@ -24,8 +23,8 @@ func (s *testStore) cut(size int64) {
 	}
 }
 
-// TestUnreadablePages: a page of the log that cannot be read is an error for
-// its reader: the process goes on, and no message is lost.
+// TestUnreadablePages: an unreadable page is an error for its reader only. The process survives, and no message
+// is lost.
 func TestUnreadablePages(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: vfs.OS})
@@ -34,9 +33,9 @@ func TestUnreadablePages(t *testing.T) {
 		ms = append(ms, message("T", 0, strings.Repeat("x", 600), protocol.PropKeys, "k"))
 	}
 	s.put(ms...)
-	s.settled()
+	s.awaitDispatch()
 	last := ms[19]
-	s.cut(8 << 10)
+	s.truncateFirstFile(8 << 10)
 	var res GetResult
 	defer res.Release()
 	s.Get(GetQuery{Topic: "T", MaxMessages: 32}, &res)
@@ -55,18 +54,18 @@ func TestUnreadablePages(t *testing.T) {
 	}
 	equal(t, s.StoreTimeAt("T", 0, 19), -1)
 	s.QueryKeys("T", "k", 32, 0, 1<<60, func([]byte) {})
-	s.cut(16 << 10)
+	s.truncateFirstFile(16 << 10)
 	s.Get(GetQuery{Topic: "T", Offset: 0, MaxMessages: 1}, &res)
 	equal(t, res.Status, Found)
 }
 
-// TestDispatchOfUnreadablePages: consumers wait, senders are told.
+// TestDispatchOfUnreadablePages: consumers stall, and appends are rejected.
 func TestDispatchOfUnreadablePages(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: vfs.OS})
 	s.dispatcher.mu.Lock()
 	s.put(message("T", 0, strings.Repeat("x", 9000)))
-	s.cut(0)
+	s.truncateFirstFile(0)
 	s.dispatcher.mu.Unlock()
 	deadline := time.Now().Add(time.Minute)
 	for s.CheckWritable() == nil && time.Now().Before(deadline) {
@@ -76,18 +75,18 @@ func TestDispatchOfUnreadablePages(t *testing.T) {
 		t.Errorf("Writable says %v", err)
 	}
 	equal(t, s.MaxOffset("T", 0), 0)
-	s.cut(16 << 10)
+	s.truncateFirstFile(16 << 10)
 }
 
-// TestFetch: readers have what is on disk only read into memory before they touch it.
-func TestFetch(t *testing.T) {
+// TestPrefetch: readers prefetch uncached pages before they touch them.
+func TestPrefetch(t *testing.T) {
 	t.Parallel()
 	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
-	s := quiet(t, disk, cfg)
+	s := openWithoutLoops(t, disk, cfg)
 	s.put(message("T", 0, "x"))
 	s.allDurable()
 	must(t, s.Close())
-	s = quiet(t, disk, cfg)
+	s = openWithoutLoops(t, disk, cfg)
 	var res GetResult
 	defer res.Release()
 	for name, read := range map[string]func(){
@@ -103,7 +102,7 @@ func TestFetch(t *testing.T) {
 	}
 }
 
-// cuttingFS cuts log files short once they are mapped.
+// cuttingFS truncates segments once they are mapped.
 type cuttingFS struct{ vfs.FS }
 
 func (c cuttingFS) Create(path string) (vfs.File, error) {

@@ -35,7 +35,7 @@ func TestOffsetByTime(t *testing.T) {
 	for _, ms := range []int64{10, 10, 20, 20, 20, 40} {
 		m := message("T", 0, "x")
 		s.put(m)
-		s.settled()
+		s.awaitDispatch()
 		s.stamp(m, ms)
 	}
 	for _, row := range []struct{ ms, lower, upper int64 }{
@@ -107,7 +107,7 @@ func TestLookupUntrusted(t *testing.T) {
 	}
 	check("unconfirmed", ErrNotFound)
 	s.SetConfirmOffset(NoLimit)
-	s.settled()
+	s.awaitDispatch()
 	check("dispatched", nil)
 }
 
@@ -120,7 +120,7 @@ func TestKeysShareASlotAndAHash(t *testing.T) {
 	s.put(message("T", 0, "one", protocol.PropKeys, "Aa other"))
 	s.put(message("T", 0, "two", protocol.PropKeys, "BB"))
 	s.put(message("U", 0, "three", protocol.PropKeys, "Aa"))
-	s.settled()
+	s.awaitDispatch()
 	found := func(topic, key string, limit int) (n int) {
 		s.QueryKeys(topic, key, limit, 0, 1<<62, func([]byte) { n++ })
 		return n
@@ -148,7 +148,7 @@ func TestIndexRollsOver(t *testing.T) {
 		s.put(m)
 		times = append(times, m.StoreTimestamp)
 	}
-	s.settled()
+	s.awaitDispatch()
 	check := func(s *testStore) {
 		t.Helper()
 		if len(s.index.Files()) != 8 { // 39 keys each
@@ -178,7 +178,7 @@ func TestIndexRollsOver(t *testing.T) {
 	again := open(t, cfg, Options{})
 	check(again)
 	again.put(message("T", 0, "later", protocol.PropKeys, "new"))
-	equal(t, again.settled().byKey("T", "new"), []string{"later"})
+	equal(t, again.awaitDispatch().byKey("T", "new"), []string{"later"})
 }
 
 func TestDelayedMessagesHaveTheirTime(t *testing.T) {
@@ -193,7 +193,7 @@ func TestDelayedMessagesHaveTheirTime(t *testing.T) {
 	} {
 		m := message(row.topic, 2, "x", protocol.PropDelay, row.level, protocol.PropTags, "tag")
 		s.put(m)
-		s.settled()
+		s.awaitDispatch()
 		_, _, code, ok := s.ConsumeQueueUnit(row.topic, 2, m.QueueOffset)
 		want := m.StoreTimestamp + row.delay
 		if row.delay < 0 {
@@ -236,7 +236,7 @@ func TestDeleteTopic(t *testing.T) {
 	for i := range 20 {
 		s.put(message("T", 0, fmt.Sprint("old ", i)), message("U", 0, fmt.Sprint(i)))
 	}
-	s.settled()
+	s.awaitDispatch()
 	equal(t, s.Topics(), []string{"T", "U"})
 	if err := s.DeleteTopic("T"); err != nil {
 		t.Fatal(err)
@@ -245,7 +245,7 @@ func TestDeleteTopic(t *testing.T) {
 	equal(t, s.Queues("T"), []int32(nil))
 	equal(t, exists(t, filepath.Join(cfg.StorePathRootDir, "consumequeue", "T")), false)
 	s.put(message("T", 0, "new"))
-	s.settled()
+	s.awaitDispatch()
 	equal(t, s.bodies("T", 0, 0), []string{"new"})
 	// The log still has the old records; replaying it must not bring them back.
 	image := smallConfig(killImage(t, cfg))
@@ -263,7 +263,7 @@ func TestStats(t *testing.T) {
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	s.put(message("T", 0, "x"), message("T", 0, "y"))
 	s.Append(&protocol.Message{Topic: "T"})
-	s.settled()
+	s.awaitDispatch()
 	s.bodies("T", 0, 0)
 	st := s.Stats()
 	equal(t, []int64{st.PutMessages, st.PutFailed, st.GetFound, st.GetMiss, st.GetMessages, st.DispatchBehind, st.CommitLogMin},
@@ -295,7 +295,7 @@ func TestTopicsAndQueuesAfterRestart(t *testing.T) {
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	s.put(message("B", 2, "x"), message("A", 0, "x"), message("B", 0, "x"))
-	s.settled().Close()
+	s.awaitDispatch().Close()
 	os.MkdirAll(filepath.Join(cfg.StorePathRootDir, "consumequeue", "A", "not a queue"), 0o755)
 	again := open(t, cfg, Options{})
 	equal(t, again.Topics(), []string{"A", "B"})

@@ -17,7 +17,7 @@ func TestGetStatus(t *testing.T) {
 	for i := range 10 {
 		s.put(message("T", 0, fmt.Sprint(i), protocol.PropTags, "a"))
 	}
-	s.settled()
+	s.awaitDispatch()
 	s.queues.find("T", 0).min.Store(2) // as if the first two had expired
 	s.queues.get("T", 1)               // a queue without messages
 	for _, row := range []struct {
@@ -67,11 +67,13 @@ func (f tagIs) MatchRecord(record []byte) bool {
 	return err == nil && tag == string(f)
 }
 
-// hidden passes tags and refuses records whose body has a word.
-type hidden string
+// excludeWord matches all tags, and rejects records that contain a word.
+type excludeWord string
 
-func (hidden) MatchUnit(int64, *ExtUnit) bool   { return true }
-func (f hidden) MatchRecord(record []byte) bool { return !strings.Contains(string(record), string(f)) }
+func (excludeWord) MatchUnit(int64, *ExtUnit) bool { return true }
+func (f excludeWord) MatchRecord(record []byte) bool {
+	return !strings.Contains(string(record), string(f))
+}
 
 func TestGetFilters(t *testing.T) {
 	t.Parallel()
@@ -79,7 +81,7 @@ func TestGetFilters(t *testing.T) {
 	for i := range 60 {
 		s.put(message("T", 0, fmt.Sprint("number ", i%3), protocol.PropTags, fmt.Sprint("tag", i%2)))
 	}
-	s.settled()
+	s.awaitDispatch()
 	count := func(f Filter) (n int) {
 		var res GetResult
 		for at := int64(0); at < 60; at = res.Next {
@@ -94,7 +96,7 @@ func TestGetFilters(t *testing.T) {
 	equal(t, count(nil), 60)
 	equal(t, count(tagIs("tag1")), 30)
 	equal(t, count(tagIs("tag2")), 0)
-	equal(t, count(hidden("number 2")), 40)
+	equal(t, count(excludeWord("number 2")), 40)
 }
 
 func TestGetStops(t *testing.T) {
@@ -105,7 +107,7 @@ func TestGetStops(t *testing.T) {
 	for i := range 1500 {
 		s.put(message("T", 0, strings.Repeat("x", 1000), protocol.PropTags, fmt.Sprint("tag", i/1499)))
 	}
-	s.settled()
+	s.awaitDispatch()
 	get := func(q GetQuery) (messages int, next int64) {
 		var res GetResult
 		q.Topic = "T"
@@ -138,7 +140,7 @@ func TestSegmentsJoin(t *testing.T) {
 	for _, q := range []int32{0, 0, 0, 1, 0, 0} {
 		s.put(message("T", q, "x"))
 	}
-	s.settled()
+	s.awaitDispatch()
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 32}, &res)
 	equal(t, [2]int{len(res.Segments), res.Messages}, [2]int{2, 5})
@@ -150,7 +152,7 @@ func TestViewsOutliveTheStore(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	s.put(message("T", 0, "still here"))
-	s.settled()
+	s.awaitDispatch()
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res)
 	if err := s.Close(); err != nil {
@@ -173,15 +175,15 @@ func TestMessageWasRemoving(t *testing.T) {
 	for i := range 60 {
 		s.put(message("T", 0, fmt.Sprint(i, strings.Repeat(".", 100))))
 	}
-	s.settled()
+	s.awaitDispatch()
 	files := *s.log.files.Load()
 	kept := files[1:]
 	s.log.files.Store(&kept) // the first file expired a moment ago
 	defer s.log.files.Store(&files)
 	var res GetResult
 	s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res)
-	equal(t, res.Status, Found) // units of the file that is gone are skipped
-	s.Get(GetQuery{Topic: "T", MaxMessages: 1, Filter: hidden(".")}, &res)
+	equal(t, res.Status, Found) // units of the expired segment are skipped
+	s.Get(GetQuery{Topic: "T", MaxMessages: 1, Filter: excludeWord(".")}, &res)
 	equal(t, res.Messages, 0)
 	if _, size, _, ok := s.ConsumeQueueUnit("T", 0, 0); !ok || size == 0 {
 		t.Error("unit is gone")
@@ -189,9 +191,9 @@ func TestMessageWasRemoving(t *testing.T) {
 	equal(t, s.StoreTimeAt("T", 0, 0), -1)
 }
 
-// TestGetPassesNothingOver reads a queue while it is written: each Get goes on
-// where the one before it ended, and no message may fall between them.
-func TestGetPassesNothingOver(t *testing.T) {
+// TestGetSkipsNothing reads a queue while it is written. Each Get continues where the last one ended, and
+// no message may be skipped.
+func TestGetSkipsNothing(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	const messages = 60_000 / stride
@@ -215,13 +217,12 @@ func TestGetPassesNothingOver(t *testing.T) {
 	readers.Wait()
 }
 
-// TestCold: what is far from the end of the log counts as being on disk only, unless the page
-// cache had it when it was last asked.
+// TestCold: data far from the end of the log is cold, unless the last sample found it cached.
 func TestCold(t *testing.T) {
 	t.Parallel()
 	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
 	cfg.AccessMessageInMemoryHotRatio, cfg.TimerColdDataCheckIntervalMs, cfg.SampleSteps = 0, 0, 1
-	s := quiet(t, disk, cfg)
+	s := openWithoutLoops(t, disk, cfg)
 	s.put(message("T", 0, strings.Repeat("x", 9000)))
 	end, file := s.MaxPhysical(), "/store/commitlog/"+fileName(0)
 	cold := func(pages ...bool) {

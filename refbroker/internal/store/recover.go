@@ -70,7 +70,8 @@ func (s *Store) recover(clean bool) error {
 	}
 	if took := time.Since(began); took > time.Second || !clean {
 		rate := float64(r.at-r.from) / 1e9 / max(took.Seconds(), 1e-6)
-		s.logger.Info("store recovered", "clean", clean, "end", r.at, "records", r.records, "took", took, "GB/s", math.Round(100*rate)/100)
+		s.logger.Info("store recovered", "clean", clean, "end", r.at, "records", r.records, "took", took,
+			"GB/s", math.Round(100*rate)/100)
 	}
 	return nil
 }
@@ -143,7 +144,8 @@ func (s *Store) checkCheckpoint() error {
 		t.logOffset, t.queueOffset = unknownOffset, unknownOffset
 		for _, v := range []*int64{&t.logTime, &t.queueTime, &t.indexTime} {
 			if *v < 0 || *v > latest {
-				s.logger.Warn("ignoring an implausible time in the checkpoint: recovery scans more of the log", "file", s.path("checkpoint"), "time", formatMillis(*v))
+				s.logger.Warn("ignoring an implausible time in the checkpoint: recovery scans more of the log",
+					"file", s.path("checkpoint"), "time", formatMillis(*v))
 				*v = 0
 			}
 		}
@@ -408,7 +410,8 @@ func (r *recovery) upgradeCheckpoint() error {
 func (r *recovery) repairQueues() (int64, error) {
 	from, err := r.dropMismatchedQueues()
 	if err == nil && r.queuesGone() {
-		r.s.logger.Warn("there are no consume queues: rebuilding them from the whole commit log", "dir", r.s.queues.dir(simpleQueue))
+		r.s.logger.Warn("there are no consume queues: rebuilding them from the whole commit log",
+			"dir", r.s.queues.dir(simpleQueue))
 		from, err = 0, r.replayFrom(0)
 	}
 	if err != nil {

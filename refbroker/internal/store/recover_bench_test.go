@@ -12,9 +12,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// BenchmarkRecovery opens a store of 256 MiB and reports how much log it gets
-// through: after a clean stop, where the log has to be checked only; after a
-// crash with consume queues and index in place; and with everything derived gone.
+// BenchmarkRecovery measures the recovery rate of a 256 MiB store: after a clean shutdown, after a crash, and
+// with queues and index deleted.
 func BenchmarkRecovery(b *testing.B) {
 	for _, body := range []int{128, 1 << 10, 16 << 10} {
 		cfg := recoveryStore(b, 256<<20, body)

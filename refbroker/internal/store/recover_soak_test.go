@@ -52,7 +52,7 @@ func TestSoakTenGiB(t *testing.T) {
 	opened("after a clean stop", 10*time.Second)
 	crash()
 	opened("after a crash, fresh checkpoint", 10*time.Second)
-	forget(t, cfg)
+	dropLogCache(t, cfg)
 	crash()
 	opened("after a crash, fresh checkpoint, log not in memory", 0)
 	for _, name := range []string{"checkpoint", "consumequeue", "index"} {
@@ -61,7 +61,7 @@ func TestSoakTenGiB(t *testing.T) {
 		}
 	}
 	crash()
-	forget(t, cfg)
+	dropLogCache(t, cfg)
 	opened("everything made again, log not in memory", 0)
 }
 
@@ -86,8 +86,8 @@ func fillStore(t *testing.T, cfg Config, size int64, body int) {
 	}
 }
 
-// forget drops the log from the page cache.
-func forget(t *testing.T, cfg Config) {
+// dropLogCache drops the log from the page cache.
+func dropLogCache(t *testing.T, cfg Config) {
 	t.Helper()
 	for _, name := range (&testStore{t: t, Store: &Store{cfg: cfg}}).names("commitlog") {
 		f, err := vfs.OS.Open(filepath.Join(cfg.StorePathRootDir, "commitlog", name))

@@ -19,7 +19,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// tail is a store that was killed, and what a row of the table does to it.
+// tail is a killed store that a table row damages.
 type tail struct {
 	t    *testing.T
 	cfg  Config
@@ -76,8 +76,8 @@ func tailConfig(dir string) Config {
 	return cfg
 }
 
-// tailRow is a state that a crash, a disk or a person can leave. lost is how
-// many of the last messages are gone; those before them never are.
+// tailRow is a state that a crash, a disk or an operator can leave. lost is the number of trailing messages
+// that it loses.
 type tailRow struct {
 	name   string
 	lost   int
@@ -124,7 +124,7 @@ var otherTails = []tailRow{
 	}},
 	{"checkpoint missing", 0, func(d *tail) { d.remove("checkpoint") }},
 	{"checkpoint from the future", 0, func(d *tail) {
-		// As if all was durable: recovery has to find out that the last file suffices.
+		// The checkpoint covers everything, so recovery needs only the last segment.
 		d.edit("checkpoint", 0, func(b []byte) {
 			binary.BigEndian.PutUint64(b, 1<<50)
 			binary.BigEndian.PutUint64(b[8:], 1<<50)
@@ -171,7 +171,7 @@ func damagedStore(t *testing.T, abort bool) *tail {
 		s.put(m)
 		d.ends = append(d.ends, m.PhysicalOffset+int64(m.StoreSize))
 	}
-	s.settled()
+	s.awaitDispatch()
 	if err := s.writeIndex(false); err != nil {
 		t.Fatal(err)
 	}
@@ -189,8 +189,8 @@ func tailMessage(i int) *protocol.Message {
 		protocol.PropUniqKey, fmt.Sprint("unique", i), protocol.PropKeys, fmt.Sprint("key", i, " all"), protocol.PropTags, "tag")
 }
 
-// holds checks that exactly the first n messages are there, by queue and by key.
-func (s *testStore) holds(n int) {
+// checkMessages checks that exactly the first n messages are there, by queue and by key.
+func (s *testStore) checkMessages(n int) {
 	s.t.Helper()
 	want := map[int32][]string{0: nil, 1: nil}
 	for i := range n {
@@ -237,18 +237,18 @@ func TestRecoveryAfterKill(t *testing.T) {
 func (d *tail) surviveTwice(n int) {
 	d.t.Helper()
 	s := open(d.t, d.cfg, Options{})
-	s.holds(n)
+	s.checkMessages(n)
 	s.isZeroPastEnd()
 	for i := n; i < tailMessages; i++ {
 		s.put(tailMessage(i))
 	}
-	s.settled().holds(tailMessages)
+	s.awaitDispatch().checkMessages(tailMessages)
 	second := tailConfig(killImage(d.t, d.cfg))
 	if err := s.Close(); err != nil {
 		d.t.Fatal(err)
 	}
-	open(d.t, second, Options{}).holds(tailMessages)
-	open(d.t, d.cfg, Options{}).holds(tailMessages)
+	open(d.t, second, Options{}).checkMessages(tailMessages)
+	open(d.t, d.cfg, Options{}).checkMessages(tailMessages)
 }
 
 func TestRecoveryAfterStop(t *testing.T) {
@@ -263,8 +263,8 @@ func TestRecoveryAfterStop(t *testing.T) {
 	}
 }
 
-// TestOddTopicInTheLog: a record whose topic cannot name a folder, say from a Java
-// broker, is in no queue and ends nothing.
+// TestOddTopicInTheLog: a record whose topic is not a valid directory name is in no queue, and does not end the
+// log.
 func TestOddTopicInTheLog(t *testing.T) {
 	t.Parallel()
 	for _, abort := range []bool{true, false} {
@@ -279,7 +279,7 @@ func TestOddTopicInTheLog(t *testing.T) {
 			}
 			s.put(tailMessage(i))
 		}
-		s.settled()
+		s.awaitDispatch()
 		if !abort {
 			must(t, s.Close())
 		}
@@ -288,7 +288,7 @@ func TestOddTopicInTheLog(t *testing.T) {
 		d.remove("consumequeue/%RETRY%a_b")
 		d.log(odd.PhysicalOffset, func(b []byte) { b[bytes.Index(b, []byte("a_b"))+1] = '/' })
 		again := open(t, d.cfg, Options{})
-		again.holds(tailMessages)
+		again.checkMessages(tailMessages)
 		equal(t, again.bodies("%RETRY%a/b", 0, 0), []string(nil))
 	}
 }
@@ -298,15 +298,15 @@ func TestLogIsGone(t *testing.T) {
 	d := damagedStore(t, true)
 	d.remove("commitlog")
 	s := open(t, d.cfg, Options{})
-	s.holds(0)
+	s.checkMessages(0)
 	equal(t, s.Topics(), []string{})
 	for i := range tailMessages {
 		s.put(tailMessage(i))
 	}
-	s.settled().holds(tailMessages)
+	s.awaitDispatch().checkMessages(tailMessages)
 }
 
-func TestStrangeFilesAreRefused(t *testing.T) {
+func TestStrangeFilesAreRejected(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
 		name, file string
@@ -331,7 +331,7 @@ func TestStrangeFilesAreRefused(t *testing.T) {
 			}
 			os.Remove(d.path(row.file)) // and the lock is free again
 			if row.size >= 1000 {       // what was overwritten stays lost
-				open(t, d.cfg, Options{}).holds(tailMessages)
+				open(t, d.cfg, Options{}).checkMessages(tailMessages)
 			}
 		})
 	}
@@ -346,19 +346,19 @@ func TestFirstOffsetOfALostQueue(t *testing.T) {
 	d.remove("checkpoint")
 	d.remove("commitlog/" + fileName(0))
 	s := open(t, d.cfg, Options{})
-	s.beginsLate()
+	s.checkExpiredStart()
 	for _, blank := range []int64{0, 3} { // that a loss of power has left before the first unit
 		lost := &tail{t: t, cfg: tailConfig(killImage(t, d.cfg))}
 		lost.remove("checkpoint")
 		for q := range 2 {
 			lost.edit(fmt.Sprint("consumequeue/T/", q, "/", fileName(0)), blank*cqUnitSize, func(b []byte) { clear(b) })
 		}
-		open(t, lost.cfg, Options{}).beginsLate()
+		open(t, lost.cfg, Options{}).checkExpiredStart()
 	}
 }
 
-// beginsLate checks queues whose first messages have expired.
-func (s *testStore) beginsLate() {
+// checkExpiredStart checks queues whose first messages have expired.
+func (s *testStore) checkExpiredStart() {
 	t := s.t
 	t.Helper()
 	for q := range int32(2) {
@@ -376,9 +376,9 @@ func (s *testStore) beginsLate() {
 	}
 }
 
-// TestDamagedQueuesAreMadeAgain damages consume queues of stores that were killed
-// or stopped, with an up to date checkpoint: nothing else would have them looked at.
-func TestDamagedQueuesAreMadeAgain(t *testing.T) {
+// TestDamagedQueuesAreRebuilt damages the queues of killed and closed stores. The checkpoint is current, so
+// only the damage can trigger a rebuild.
+func TestDamagedQueuesAreRebuilt(t *testing.T) {
 	t.Parallel()
 	queueFile := "consumequeue/T/1/" + fileName(0)
 	for _, row := range []struct {
@@ -403,19 +403,18 @@ func TestDamagedQueuesAreMadeAgain(t *testing.T) {
 				row.damage(d)
 				log, text := logged()
 				s := open(t, d.cfg, Options{Log: log})
-				s.holds(tailMessages)
+				s.checkMessages(tailMessages)
 				if !strings.Contains(text.String(), "consume queue is damaged") || !strings.Contains(text.String(), queueFile) {
 					t.Errorf("nobody says so: %s", text.String())
 				}
 				s.put(message("T", 1, "next"))
-				equal(t, s.settled().bodies("T", 1, tailMessages/2), []string{"next"})
+				equal(t, s.awaitDispatch().bodies("T", 1, tailMessages/2), []string{"next"})
 			})
 		}
 	}
 }
 
-// TestEmptyQueueFile: a file that has lost its length, before others, is made again as
-// far as the log has its messages, however old it is.
+// TestEmptyQueueFile: an empty file that is not the last is rebuilt from the log, however old it is.
 func TestEmptyQueueFile(t *testing.T) {
 	t.Parallel()
 	for _, stopped := range []bool{true, false} {
@@ -425,7 +424,7 @@ func TestEmptyQueueFile(t *testing.T) {
 		for i := range tailMessages {
 			s.put(tailMessage(i))
 		}
-		s.settled().flushQueues(true)
+		s.awaitDispatch().flushQueues(true)
 		if stopped {
 			must(t, s.Close())
 		}
@@ -436,17 +435,16 @@ func TestEmptyQueueFile(t *testing.T) {
 				must(t, os.Truncate(d.path("consumequeue/T/0/"+fileName(file*cfg.MappedFileSizeConsumeQueue)), 0))
 				if expired { // with the first 13 messages of each queue
 					d.remove("commitlog/" + fileName(0))
-					open(t, d.cfg, Options{}).beginsLate()
+					open(t, d.cfg, Options{}).checkExpiredStart()
 				} else {
-					open(t, d.cfg, Options{}).holds(tailMessages)
+					open(t, d.cfg, Options{}).checkMessages(tailMessages)
 				}
 			}
 		}
 	}
 }
 
-// TestDamagedQueueOfExpiredRecords: a queue that the log knows nothing of any more
-// does not hand out its offsets again.
+// TestDamagedQueueOfExpiredRecords: a queue whose records have all expired does not reuse its offsets.
 func TestDamagedQueueOfExpiredRecords(t *testing.T) {
 	t.Parallel()
 	cfg := tailConfig(storetest.TempDir(t))
@@ -457,7 +455,7 @@ func TestDamagedQueueOfExpiredRecords(t *testing.T) {
 	for i := range tailMessages {
 		s.put(tailMessage(i))
 	}
-	s.settled().flushedAll().age(1)
+	s.awaitDispatch().flushedAll().age(1)
 	s.DeleteExpired()
 	s.cleaner.runOnce(t.Context())
 	if err := s.Close(); err != nil {
@@ -469,11 +467,10 @@ func TestDamagedQueueOfExpiredRecords(t *testing.T) {
 	m := message("Old", 0, "new")
 	again.put(m)
 	equal(t, m.QueueOffset, 10)
-	equal(t, again.settled().bodies("Old", 0, 10), []string{"new"})
+	equal(t, again.awaitDispatch().bodies("Old", 0, 10), []string{"new"})
 }
 
-// TestDamagedIndexAfterAStop: the newest index file is made again if header, slots
-// and entries do not agree, or it is not there.
+// TestDamagedIndexAfterAStop: the newest index file is rebuilt if it is missing or inconsistent.
 func TestDamagedIndexAfterAStop(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(d *tail){
@@ -491,17 +488,17 @@ func TestDamagedIndexAfterAStop(t *testing.T) {
 			d := damagedStore(t, false)
 			damage(d)
 			s := open(t, d.cfg, Options{})
-			s.holds(tailMessages)
+			s.checkMessages(tailMessages)
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
-			open(t, d.cfg, Options{}).holds(tailMessages)
+			open(t, d.cfg, Options{}).checkMessages(tailMessages)
 		})
 	}
 }
 
-// TestStopWhileOpening: Open gives up at once, and harms nothing. It meets the first topic when it
-// loads the queues or, if they are gone, when it goes through the log.
+// TestStopWhileOpening: Open aborts at once and harms nothing, both while loading the queues and while scanning
+// the log.
 func TestStopWhileOpening(t *testing.T) {
 	t.Parallel()
 	for _, gone := range []string{"checkpoint", "consumequeue"} {
@@ -521,11 +518,11 @@ func TestStopWhileOpening(t *testing.T) {
 		if !errors.Is(err, ErrStopped) {
 			t.Fatalf("without %s: %v", gone, err)
 		}
-		open(t, d.cfg, Options{}).holds(tailMessages)
+		open(t, d.cfg, Options{}).checkMessages(tailMessages)
 	}
 }
 
-// TestProgressEverySecond: what takes longer than a second says how far it is.
+// TestProgressEverySecond: a step that takes longer than a second logs its progress.
 func TestProgressEverySecond(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -548,8 +545,8 @@ func TestProgressEverySecond(t *testing.T) {
 	})
 }
 
-// TestRecoverySaysHowFarItIs: the parts of a recovery count to their ends.
-func TestRecoverySaysHowFarItIs(t *testing.T) {
+// TestRecoveryLogsProgress: each step of a recovery counts up to its total.
+func TestRecoveryLogsProgress(t *testing.T) {
 	t.Parallel()
 	d := damagedStore(t, true)
 	log, text := logged()
@@ -571,14 +568,14 @@ func TestRecoverySaysHowFarItIs(t *testing.T) {
 	}
 }
 
-// TestCheckpointFromTheFuture: it vouches for nothing, and is not written on.
+// TestCheckpointFromTheFuture: it is ignored, and not carried forward.
 func TestCheckpointFromTheFuture(t *testing.T) {
 	t.Parallel()
 	d := damagedStore(t, true)
 	d.edit("checkpoint", 0, func(b []byte) { copy(b, strings.Repeat("\x7f", 24)) })
 	log, text := logged()
 	s := open(t, d.cfg, Options{Log: log})
-	s.holds(tailMessages)
+	s.checkMessages(tailMessages)
 	if !strings.Contains(text.String(), "implausible time in the checkpoint") {
 		t.Errorf("log: %s", text)
 	}

@@ -363,7 +363,8 @@ func (r *recordFraming) advance(at int64, b []byte, fileEnd int64) error {
 		magic := binary.BigEndian.Uint32(r.head[protocol.OffMagic:])
 		if !isValidLength(magic, size, fileEnd-r.next) {
 			return fmt.Errorf("%w: offset %d has length %d and magic code %#x, with %d bytes left in the file; "+
-				"if mappedFileSizeCommitLog differs from the master's, correct it and delete this store", ErrNotRecords, r.next, size, magic, fileEnd-r.next)
+				"if mappedFileSizeCommitLog differs from the master's, correct it and delete this store",
+				ErrNotRecords, r.next, size, magic, fileEnd-r.next)
 		}
 		r.start, r.next, r.have = r.next, r.next+size, 0
 	}

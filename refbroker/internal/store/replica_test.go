@@ -30,7 +30,7 @@ func (s *testStore) logBytes() (all []byte) {
 	return all
 }
 
-// copyLog brings a log from the replica's end on into it, in pieces of any size.
+// copyLog replicates the rest of a log in chunks of random size.
 func (s *Store) copyLog(r *rand.Rand, log []byte) error {
 	for at := s.MaxPhysical(); at < int64(len(log)); {
 		n := min(1+r.Int64N(3000), int64(len(log))-at)
@@ -45,7 +45,7 @@ func (s *Store) copyLog(r *rand.Rand, log []byte) error {
 	return nil
 }
 
-func justLead(int64) error { return nil }
+func noopBegin(int64) error { return nil }
 
 func (s *testStore) putMany(name string, n int) {
 	for i := range n {
@@ -53,8 +53,7 @@ func (s *testStore) putMany(name string, n int) {
 	}
 }
 
-// fork returns two logs that are the same up to an offset: what the old master of a
-// group wrote, and what the new one has.
+// fork returns the logs of an old and a new master, which are equal up to an offset.
 func fork(t *testing.T) (old, now []byte, same int64, want [3][]string) {
 	a := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	a.putMany("both", 250)
@@ -63,10 +62,10 @@ func fork(t *testing.T) (old, now []byte, same int64, want [3][]string) {
 	r := rand.New(rand.NewPCG(1, 1))
 	must(t, b.BecomeSlave())
 	must(t, b.copyLog(r, shared))
-	must(t, b.BecomeMaster(context.Background(), justLead))
+	must(t, b.BecomeMaster(context.Background(), noopBegin))
 	a.putMany("old", 300)
 	b.putMany("new", 200)
-	b.settled()
+	b.awaitDispatch()
 	for q := range int32(3) {
 		want[q] = b.bodies("T", q, 0)
 	}
@@ -80,10 +79,10 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// copied compares a replica with what its master has.
-func (s *testStore) copied(log []byte, want [3][]string) {
+// checkReplica compares a replica with what its master has.
+func (s *testStore) checkReplica(log []byte, want [3][]string) {
 	s.t.Helper()
-	s.settled()
+	s.awaitDispatch()
 	if !bytes.Equal(s.logBytes(), log) {
 		s.t.Fatal("the log differs from its master's")
 	}
@@ -111,7 +110,7 @@ func TestReplica(t *testing.T) {
 		s := open(t, cfg, Options{})
 		must(t, s.BecomeSlave())
 		if seed%3 == 0 {
-			s.SetConfirmOffset(same / 2) // dispatch is behind what is cut off
+			s.SetConfirmOffset(same / 2) // dispatch is behind the truncation point
 		}
 		equal(t, s.Append(message("T", 0, "x")).Status, ServiceNotAvailable)
 		must(t, s.copyLog(r, old[:same+r.Int64N(int64(len(old))-same)]))
@@ -127,18 +126,17 @@ func TestReplica(t *testing.T) {
 		}
 		s.SetConfirmOffset(NoLimit)
 		must(t, s.copyLog(r, now))
-		s.copied(now, want)
+		s.checkReplica(now, want)
 		must(t, s.Close())
 		again := open(t, cfg, Options{})
-		again.copied(now, want)
+		again.checkReplica(now, want)
 		again.put(message("T", 0, "more")) // a store opens as a master
-		equal(t, again.settled().bodies("T", 0, int64(len(want[0]))), []string{"more"})
+		equal(t, again.awaitDispatch().bodies("T", 0, int64(len(want[0]))), []string{"more"})
 	}
 }
 
-// TestTruncateFails fails the k-th operation on the disk while what another master
-// does not have is cut off. The replica goes on with the new master's log only if
-// nothing of the old one is left in queues and index; else it has to be opened again.
+// TestTruncateFails fails the k-th disk operation of a truncation. The slave may continue only if queues and
+// index hold nothing of the old log; otherwise it must be reopened.
 func TestTruncateFails(t *testing.T) {
 	t.Parallel()
 	old, now, same, want := fork(t)
@@ -155,7 +153,7 @@ func TestTruncateFails(t *testing.T) {
 		s := open(t, smallConfig("/store"), Options{FS: fsys})
 		must(t, s.BecomeSlave())
 		must(t, s.copyLog(random, old))
-		s.settled()
+		s.awaitDispatch()
 		left.Store(k)
 		err := s.Truncate(same)
 		ended := left.Swap(0) > 0
@@ -166,7 +164,7 @@ func TestTruncateFails(t *testing.T) {
 			err = s.copyLog(random, now)
 		}
 		if err != nil {
-			if s.truncateFailed.Load() && s.BecomeMaster(context.Background(), justLead) == nil {
+			if s.truncateFailed.Load() && s.BecomeMaster(context.Background(), noopBegin) == nil {
 				t.Fatalf("operation %d: %v, and then the replica leads", k, err)
 			}
 			s.Close()
@@ -177,7 +175,7 @@ func TestTruncateFails(t *testing.T) {
 			}
 			must(t, s.copyLog(random, now))
 		}
-		s.copied(now, want)
+		s.checkReplica(now, want)
 		must(t, s.Close())
 		if ended {
 			t.Logf("%d operations", k)
@@ -212,12 +210,12 @@ func TestTruncateOnAFullDisk(t *testing.T) {
 		t.Errorf("truncate while dispatch cannot write: %v", err)
 	}
 	full.Store(false)
-	s.becomes(func() bool { return s.Truncate(same) == nil })
+	s.eventually(func() bool { return s.Truncate(same) == nil })
 	must(t, s.copyLog(random, now))
-	s.copied(now, want)
+	s.checkReplica(now, want)
 }
 
-// TestReplicaConfirms: what is not confirmed is in no queue, wherever the border is.
+// TestReplicaConfirms: unconfirmed messages are in no queue, wherever the confirm offset lies.
 func TestReplicaConfirms(t *testing.T) {
 	t.Parallel()
 	_, now, _, want := fork(t)
@@ -237,13 +235,12 @@ func TestReplicaConfirms(t *testing.T) {
 			t.Fatalf("confirmed to %d, dispatched to %d", end, at)
 		}
 	}
-	must(t, s.BecomeMaster(context.Background(), justLead))
-	s.copied(now, want)
+	must(t, s.BecomeMaster(context.Background(), noopBegin))
+	s.checkReplica(now, want)
 }
 
-// TestReplicaCrashes ends the life of a replica that follows one master and then
-// another at its k-th operation on the disk. What is left is a beginning of one of
-// their logs, and the copy can go on.
+// TestReplicaCrashes crashes a slave at its k-th disk operation while it follows one master and then another.
+// What remains is a prefix of one of their logs, and replication can resume.
 func TestReplicaCrashes(t *testing.T) {
 	t.Parallel()
 	old, now, same, want := fork(t)
@@ -268,7 +265,7 @@ func replicaCrash(t *testing.T, power bool, k int64, old, now []byte, same int64
 	cfg := smallConfig("/store")
 	r := rand.New(rand.NewPCG(uint64(k), 2))
 	var life atomic.Pointer[testStore]
-	// Whoever tries again on a disk that is down is told that the store stops.
+	// Stop the retry loops once the disk is down.
 	fsys := vfstest.Inject(disk, func(vfstest.Op, string) error {
 		if s := life.Load(); s != nil && disk.Down() {
 			s.stop()
@@ -306,7 +303,7 @@ func replicaCrash(t *testing.T, power bool, k int64, old, now []byte, same int64
 		t.Fatalf("operation %d: the log, of %d bytes, is neither master's", k, end)
 	}
 	must(t, s.copyLog(r, now))
-	s.copied(now, want)
+	s.checkReplica(now, want)
 	return ended
 }
 
@@ -318,7 +315,7 @@ func replicaLife(s *Store, r *rand.Rand, old, now []byte, same int64) error {
 	if err := s.copyLog(r, old[:same+r.Int64N(int64(len(old))-same)]); err != nil {
 		return err
 	}
-	time.Sleep(time.Duration(r.IntN(3000)) * time.Millisecond) // of the bubble: flushes and checkpoints
+	time.Sleep(time.Duration(r.IntN(3000)) * time.Millisecond) // fake time, for flushes and checkpoints
 	if err := s.Truncate(same); err != nil {
 		return err
 	}
@@ -329,8 +326,7 @@ func replicaLife(s *Store, r *rand.Rand, old, now []byte, same int64) error {
 	return nil
 }
 
-// TestConfirmedIsRemembered: a replica that is opened again shows consumers what was
-// confirmed, and the rest when that is.
+// TestConfirmedIsRemembered: a reopened slave shows only the confirmed messages until the rest is confirmed.
 func TestConfirmedIsRemembered(t *testing.T) {
 	t.Parallel()
 	_, now, _, want := fork(t)
@@ -352,7 +348,7 @@ func TestConfirmedIsRemembered(t *testing.T) {
 			must(t, s.Close())
 			other := cfg
 			other.StorePathRootDir = killImage(t, cfg)
-			equal(t, open(t, other, Options{}).bodies("T", 0, 0), want[0]) // whoever does not ask sees all
+			equal(t, open(t, other, Options{}).bodies("T", 0, 0), want[0]) // without RequireConfirm everything is visible
 		}
 		again := open(t, cfg, Options{RequireConfirm: true})
 		must(t, again.BecomeSlave())
@@ -361,13 +357,13 @@ func TestConfirmedIsRemembered(t *testing.T) {
 		}
 		equal(t, again.bodies("T", 0, 0), want[0][:again.MaxOffset("T", 0)])
 		again.SetConfirmOffset(NoLimit)
-		again.copied(now, want)
+		again.checkReplica(now, want)
 		must(t, again.Close())
 	}
 }
 
-// TestLimitThatMoves: a limit in the middle of a record stays one, even if the
-// store has become the only one to confirm when dispatch asks.
+// TestLimitThatMoves: a limit inside a record is not mistaken for damage, even if the limit is lifted during
+// the round.
 func TestLimitThatMoves(t *testing.T) {
 	t.Parallel()
 	s, err := Open(smallConfig(storetest.TempDir(t)), Options{Host: testHost, FS: unsynced})
@@ -388,28 +384,28 @@ func TestLimitThatMoves(t *testing.T) {
 	must(t, s.Start())
 	ts := &testStore{s, t}
 	ts.put(message("T", 0, "first"))
-	equal(t, ts.settled().bodies("T", 0, 0), []string{"first"})
+	equal(t, ts.awaitDispatch().bodies("T", 0, 0), []string{"first"})
 }
 
-// TestLimitThatFalls: when a replica has joined that lacks messages, a consumer
-// waits for them and does not pass them over.
+// TestLimitThatFalls: when a lagging replica joins and the confirm offset drops, consumers wait for those
+// messages instead of skipping them.
 func TestLimitThatFalls(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
 	first := s.append(message("T", 0, "first"))
 	s.put(message("T", 0, "second"))
-	s.settled()
+	s.awaitDispatch()
 	s.dispatcher.mu.Lock()
 	defer s.dispatcher.mu.Unlock()
 	s.confirmOffset.Store(first.End)
-	s.dispatcher.offset.Store(first.End) // as while a round is about to say how far it came
+	s.dispatcher.offset.Store(first.End) // as just before a round publishes its offset
 	var res GetResult
 	defer res.Release()
 	s.Get(GetQuery{Topic: "T", MaxMessages: 10}, &res)
 	equal(t, []int64{int64(res.Messages), res.Next}, []int64{1, 1})
 }
 
-// TestSlowCheckpoint: nobody waits for the checkpoint's way to the disk.
+// TestSlowCheckpoint: nothing waits for the checkpoint's sync.
 func TestSlowCheckpoint(t *testing.T) {
 	t.Parallel()
 	var slow atomic.Bool

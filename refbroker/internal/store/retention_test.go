@@ -19,7 +19,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// usedFS is a file system that says how full it is.
+// usedFS is a file system with settable usage.
 type usedFS struct {
 	vfs.FS
 	percent atomic.Int64
@@ -52,12 +52,12 @@ func cleanedStore(t *testing.T, opt Options, set func(*Config)) (*testStore, *us
 	for i := range cleanedMessages {
 		s.put(tailMessage(i))
 	}
-	return s.settled().flushedAll(), fsys
+	return s.awaitDispatch().flushedAll(), fsys
 }
 
 const cleanedMessages = 260
 
-// flushedAll waits until everything is on disk: what is not is never deleted.
+// flushedAll waits until everything is flushed, because unflushed segments are never deleted.
 func (s *testStore) flushedAll() *testStore {
 	s.t.Helper()
 	s.flusher.flushOnce()
@@ -89,14 +89,14 @@ func (s *testStore) names(dir string) []string {
 	return names
 }
 
-// TestExpiry deletes old files of the log and what refers to them only, and
-// nothing else; the next start agrees.
+// TestExpiry deletes old segments and the files that refer only to them, and nothing else, also as seen after a
+// restart.
 func TestExpiry(t *testing.T) {
 	t.Parallel()
 	var completed []int64
 	s, _ := cleanedStore(t, Options{OnExpired: func(start int64) { completed = append(completed, start) }}, nil)
 	logs := s.names("commitlog")
-	logs = logs[:len(logs)-1] // the one made ahead
+	logs = logs[:len(logs)-1] // the spare
 	s.cleaner.runOnce(t.Context())
 	equal(t, len(completed), 0)
 
@@ -115,17 +115,17 @@ func TestExpiry(t *testing.T) {
 		t.Errorf("index files %v, the first ends at %d, the log begins at %d", index, first.EndPhys, start)
 	}
 	s.put(tailMessage(cleanedMessages))
-	s.settled()
-	want := s.describe0()
+	s.awaitDispatch()
+	want := s.describeQueues()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	again := open(t, s.cfg, Options{})
-	equal(t, again.describe0(), want)
+	equal(t, again.describeQueues(), want)
 }
 
-// describe0 is everything that consumers see.
-func (s *testStore) describe0() []string {
+// describeQueues lists everything that consumers see.
+func (s *testStore) describeQueues() []string {
 	var lines []string
 	for q := range int32(2) {
 		lines = append(lines, fmt.Sprint(s.MinOffset("T", q), s.MaxOffset("T", q)))
@@ -156,8 +156,7 @@ func (s *testStore) beginsAt(id int32, start int64) {
 	equal(s.t, s.names(fmt.Sprint("consumequeue/T/", id))[0], fileName(first/q.unitsPerFile()*q.fileSize))
 }
 
-// TestLastFileStays: whatever the need, the file that is written to is kept, and
-// no more files go at once than allowed.
+// TestLastFileStays: the active segment is never deleted, and no run deletes more than deleteFileBatchMax.
 func TestLastFileStays(t *testing.T) {
 	t.Parallel()
 	s, fsys := cleanedStore(t, Options{}, func(c *Config) { c.DeleteFileBatchMax = 3 })
@@ -182,9 +181,9 @@ func TestLastFileStays(t *testing.T) {
 	}
 }
 
-// TestFullDiskRefuses: above the warning level messages are refused, and taken
-// again without anybody's help once there is space.
-func TestFullDiskRefuses(t *testing.T) {
+// TestFullDiskRejectsAppends: above the warning level appends are rejected, and accepted again automatically once
+// there is space.
+func TestFullDiskRejectsAppends(t *testing.T) {
 	t.Parallel()
 	s, fsys := cleanedStore(t, Options{}, nil)
 	for _, step := range []struct {
@@ -206,8 +205,8 @@ func TestFullDiskRefuses(t *testing.T) {
 	equal(t, s.DiskUsage().Index, -1)
 }
 
-// TestExpiredWhileRead: what is being sent to a consumer stays readable, and the
-// file is complained of when that takes too long.
+// TestExpiredWhileRead: a segment that is being sent to a consumer stays readable, with a warning if that takes
+// too long.
 func TestExpiredWhileRead(t *testing.T) {
 	t.Parallel()
 	s, _ := cleanedStore(t, Options{}, nil)
@@ -227,8 +226,7 @@ func TestExpiredWhileRead(t *testing.T) {
 	equal(t, len(s.cleaner.held), 0)
 }
 
-// TestNotDispatchedStays: a file that consume queues do not know yet is kept,
-// however full the disk.
+// TestNotDispatchedStays: an undispatched segment is kept, however full the disk.
 func TestNotDispatchedStays(t *testing.T) {
 	t.Parallel()
 	s, fsys := cleanedStore(t, Options{}, nil)
@@ -239,7 +237,7 @@ func TestNotDispatchedStays(t *testing.T) {
 	equal(t, s.Stats().CommitLogMin, s.cfg.MappedFileSizeCommitLog)
 }
 
-// TestManualRuns: a request holds for twenty runs.
+// TestManualRuns: DeleteExpired affects twenty runs.
 func TestManualRuns(t *testing.T) {
 	t.Parallel()
 	s, _ := cleanedStore(t, Options{}, nil)
@@ -269,17 +267,17 @@ func TestUndeletable(t *testing.T) {
 	for i := range tailMessages {
 		s.put(tailMessage(i))
 	}
-	s.settled().flushedAll().age(2)
+	s.awaitDispatch().flushedAll().age(2)
 	failing.Store(true)
 	s.DeleteExpired()
 	s.cleaner.runOnce(t.Context())
-	s.holds(tailMessages)
+	s.checkMessages(tailMessages)
 	failing.Store(false)
 	s.cleaner.runOnce(t.Context())
 	equal(t, s.Stats().CommitLogMin, 2*s.cfg.MappedFileSizeCommitLog)
 }
 
-// TestSettingsAtRunTime: the cleaner goes by the settings of the moment.
+// TestSettingsAtRunTime: the cleaner uses the current settings.
 func TestSettingsAtRunTime(t *testing.T) {
 	t.Parallel()
 	var live Config
@@ -294,7 +292,7 @@ func TestSettingsAtRunTime(t *testing.T) {
 	}
 }
 
-// TestLimitsAtRunTime: limits of messages and answers are those of the moment.
+// TestLimitsAtRunTime: message and transfer limits follow the current settings.
 func TestLimitsAtRunTime(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
@@ -302,7 +300,7 @@ func TestLimitsAtRunTime(t *testing.T) {
 	live.Store(&cfg)
 	s := open(t, cfg, Options{Settings: live.Load})
 	s.put(message("T", 0, "one"), message("T", 0, "two"), message("T", 0, "three"))
-	s.settled()
+	s.awaitDispatch()
 	next := cfg
 	next.MaxMessageSize, next.MaxTransferCountOnMessageInMemory = 3, 2
 	live.Store(&next)
@@ -313,8 +311,8 @@ func TestLimitsAtRunTime(t *testing.T) {
 	equal(t, res.Messages, 2)
 }
 
-// TestBodyIsCheckedOnce: what the log has can be stored again, after maxMessageSize was lowered too,
-// and without a body, as batches allow.
+// TestBodyIsCheckedOnce: a message from the log can be stored again, even after maxMessageSize was lowered, or
+// without a body.
 func TestBodyIsCheckedOnce(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
@@ -326,7 +324,7 @@ func TestBodyIsCheckedOnce(t *testing.T) {
 	batch := []protocol.Message{*message("T", 0, "")}
 	s.put(long)
 	equal(t, s.appendBatch(batch).Status, PutOK)
-	s.settled()
+	s.awaitDispatch()
 	next := cfg
 	next.MaxMessageSize = 3
 	live.Store(&next)
@@ -339,10 +337,10 @@ func TestBodyIsCheckedOnce(t *testing.T) {
 		equal(t, err, nil)
 		equal(t, s.append(&m).Status, PutOK)
 	}
-	equal(t, len(s.settled().bodies("T", 0, 0)), 4)
+	equal(t, len(s.awaitDispatch().bodies("T", 0, 0)), 4)
 }
 
-// TestCleanerRunsByItself: the loop looks after FirstCleanDelay and every interval.
+// TestCleanerRunsByItself: the loop runs after FirstCleanDelay and then at every interval.
 func TestCleanerRunsByItself(t *testing.T) {
 	t.Parallel()
 	fsys := &usedFS{FS: unsynced}
@@ -350,12 +348,12 @@ func TestCleanerRunsByItself(t *testing.T) {
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.CleanResourceInterval = 1
 	s := open(t, cfg, Options{FS: fsys, FirstCleanDelay: time.Millisecond})
-	s.becomes(func() bool { return s.CheckWritable() != nil })
+	s.eventually(func() bool { return s.CheckWritable() != nil })
 	fsys.percent.Store(50)
-	s.becomes(func() bool { return s.CheckWritable() == nil })
+	s.eventually(func() bool { return s.CheckWritable() == nil })
 }
 
-func (s *testStore) becomes(true_ func() bool) {
+func (s *testStore) eventually(true_ func() bool) {
 	s.t.Helper()
 	for deadline := time.Now().Add(time.Minute); !true_(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -364,8 +362,8 @@ func (s *testStore) becomes(true_ func() bool) {
 	}
 }
 
-// TestDeleteExpiredQueues removes queues without a record in the log, but not
-// those of kept topics, and they begin anew.
+// TestDeleteExpiredQueues: queues without a record in the log are removed and restart at 0, except those of
+// kept topics.
 func TestDeleteExpiredQueues(t *testing.T) {
 	t.Parallel()
 	fsys := &usedFS{FS: unsynced}
@@ -376,7 +374,7 @@ func TestDeleteExpiredQueues(t *testing.T) {
 	for i := range tailMessages {
 		s.put(tailMessage(i))
 	}
-	s.settled().flushedAll().age(1)
+	s.awaitDispatch().flushedAll().age(1)
 	keep := func(topic string) bool { return topic == "System" }
 	var gone []string
 	note := func(topic string, queue int32) { gone = append(gone, fmt.Sprint(topic, queue)) }
@@ -391,10 +389,10 @@ func TestDeleteExpiredQueues(t *testing.T) {
 	m := message("Old", 0, "new", protocol.PropKeys, "k")
 	s.put(m)
 	equal(t, m.QueueOffset, 0)
-	equal(t, s.settled().bodies("Old", 0, 0), []string{"new"})
+	equal(t, s.awaitDispatch().bodies("Old", 0, 0), []string{"new"})
 }
 
-// TestDeletedByHand: a log file that somebody deleted holds up nothing.
+// TestDeletedByHand: a manually deleted segment blocks nothing.
 func TestDeletedByHand(t *testing.T) {
 	t.Parallel()
 	s, _ := cleanedStore(t, Options{}, nil)
@@ -406,8 +404,7 @@ func TestDeletedByHand(t *testing.T) {
 	equal(t, s.Stats().CommitLogMin, s.cfg.MappedFileSizeCommitLog)
 }
 
-// TestFullQueueDisk: when the disk of the queues is full, dispatch insists until
-// their oldest files are gone, which nobody else could delete meanwhile.
+// TestFullQueueDisk: when the queues' disk is full, dispatch retries and deletes their expired files itself.
 func TestFullQueueDisk(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
@@ -436,11 +433,11 @@ func TestFullQueueDisk(t *testing.T) {
 		s.DeleteExpired()
 		s.cleaner.runOnce(t.Context())
 	}
-	s.settled()
+	s.awaitDispatch()
 	equal(t, full.Load(), false)
 }
 
-// TestRoundLock: who can be sent away does not wait for a round that cannot write.
+// TestRoundLock: lockUnlessBlocked does not wait for a round that cannot write.
 func TestRoundLock(t *testing.T) {
 	t.Parallel()
 	l := newRoundLock()

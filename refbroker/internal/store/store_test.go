@@ -106,8 +106,8 @@ type waitFor chan Status
 
 func (w waitFor) Stored(s Status) { w <- s }
 
-// settled waits until everything appended is dispatched.
-func (s *testStore) settled() *testStore {
+// awaitDispatch waits until everything appended is dispatched.
+func (s *testStore) awaitDispatch() *testStore {
 	s.t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for s.Stats().Dispatched < s.Stats().CommitLogMax {
@@ -166,7 +166,7 @@ func TestAppendAndGet(t *testing.T) {
 				s.put(message("T", q, body))
 				want[q] = append(want[q], body)
 			}
-			s.settled()
+			s.awaitDispatch()
 			for q, bodies := range want {
 				equal(t, s.bodies("T", q, 0), bodies)
 				equal(t, s.MaxOffset("T", q), 100)
@@ -179,7 +179,7 @@ func TestAppendAndGet(t *testing.T) {
 				equal(t, again.bodies("T", q, 0), bodies)
 			}
 			again.put(message("T", 1, "one more"))
-			equal(t, again.settled().bodies("T", 1, 100), []string{"one more"})
+			equal(t, again.awaitDispatch().bodies("T", 1, 100), []string{"one more"})
 		})
 	}
 }
@@ -203,7 +203,7 @@ func TestConcurrentAppends(t *testing.T) {
 				})
 			}
 			wait.Wait()
-			s.settled()
+			s.awaitDispatch()
 			seen := map[string]int{}
 			for q := range int32(2) {
 				for _, body := range s.bodies("T", q, 0) {
@@ -221,7 +221,7 @@ func TestConcurrentAppends(t *testing.T) {
 	}
 }
 
-func TestSecondOpenIsRefused(t *testing.T) {
+func TestSecondOpenFails(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
 	open(t, cfg, Options{})
@@ -242,7 +242,7 @@ func TestFilesOfARunningAndAStoppedStore(t *testing.T) {
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{})
 	s.put(message("T", 0, "x", protocol.PropKeys, "k"))
-	s.settled()
+	s.awaitDispatch()
 	equal(t, exists(t, filepath.Join(cfg.StorePathRootDir, "abort")), true)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)

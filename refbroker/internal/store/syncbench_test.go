@@ -14,15 +14,13 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// BenchmarkSyncFlush compares SYNC_FLUSH with what the disk can do: a loop that
-// writes one record of the same size and calls fdatasync. Both take turns of
-// turn; one iteration is one turn of each. Medians over the iterations:
+// BenchmarkSyncFlush compares SYNC_FLUSH with the disk's limit: a bare loop that writes one record of the same
+// size and calls fdatasync. Each iteration runs both for the same time. Medians over the iterations:
 //
-//	syncs/bare   fdatasync calls of the store per one of the loop, in the same time:
-//	             1 says that the disk never waited for the store
-//	busy         share of the time that an fdatasync was under way
-//	msg/bare     messages of the store per one of the loop
-//	p50-µs       from the append to the answer
+//	syncs/bare   the store's fdatasync calls per call of the loop; 1 means the disk never idled
+//	busy         fraction of the time with an fdatasync running
+//	msg/bare     the store's messages per message of the loop
+//	p50-µs       from the append to its acknowledgement
 func BenchmarkSyncFlush(b *testing.B) {
 	const turn = 200 * time.Millisecond
 	for _, inFlight := range []int{1, 16, 256} {
@@ -90,9 +88,7 @@ func (l *bareLoop) run(b *testing.B, length time.Duration) float64 {
 	return n
 }
 
-// appendFor keeps messages in flight for a while, as a broker does: every answer
-// brings the next message. It returns how many there were and the median of
-// their times.
+// appendFor keeps a fixed number of messages in flight for a while. It returns their count and median latency.
 func appendFor(s *Store, inFlight int, length time.Duration) (int64, time.Duration) {
 	var sent atomic.Int64
 	var wait sync.WaitGroup
@@ -142,8 +138,8 @@ func (t *timedFS) Create(path string) (vfs.File, error) {
 	return timedFile{f, t}, nil
 }
 
-// BenchmarkRoll tells what the append that begins a new file of the log takes,
-// beside the others: the file was made ahead, the sender only changes over.
+// BenchmarkRoll compares the append that starts a new segment, which was created in advance, with other
+// appends.
 func BenchmarkRoll(b *testing.B) {
 	cfg := DefaultConfig()
 	cfg.StorePathRootDir, cfg.MappedFileSizeCommitLog = b.TempDir(), 4<<20

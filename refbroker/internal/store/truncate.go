@@ -50,7 +50,8 @@ func (s *Store) truncate(end int64) error {
 	case end > wrote || end < l.minOffset():
 		return fmt.Errorf("%w: %d is outside the log, which spans %d to %d", ErrDiverged, end, l.minOffset(), wrote)
 	}
-	if _, whole := l.StoreTimeAt(end); !whole && end%l.fileSize != 0 && end != l.framing.lastCompleteEnd(l.writeOffset.Load()) && !l.isEndOfFileAt(end) {
+	if _, whole := l.StoreTimeAt(end); !whole && end%l.fileSize != 0 &&
+		end != l.framing.lastCompleteEnd(l.writeOffset.Load()) && !l.isEndOfFileAt(end) {
 		return fmt.Errorf("%w: %d", ErrDiverged, end)
 	}
 	if err := s.dropSpareNow(); err != nil {

@@ -20,8 +20,8 @@ func logged() (*slog.Logger, *bytes.Buffer) {
 	return slog.New(slog.NewTextHandler(&b, nil)), &b
 }
 
-// cutsOf returns the names below the folder of cuts.
-func cutsOf(t *testing.T, cfg Config) []string {
+// savedTailsOf returns the names in truncatedDir.
+func savedTailsOf(t *testing.T, cfg Config) []string {
 	t.Helper()
 	var names []string
 	for _, f := range files(t, filepath.Join(cfg.StorePathRootDir, truncatedDir)) {
@@ -30,9 +30,9 @@ func cutsOf(t *testing.T, cfg Config) []string {
 	return names
 }
 
-// TestCutBytesAreKept damages the log so that recovery ends it early, and looks
-// for every byte that it takes out.
-func TestCutBytesAreKept(t *testing.T) {
+// TestTruncatedBytesAreSaved damages the log so that recovery truncates it, and checks that every removed byte is
+// saved.
+func TestTruncatedBytesAreSaved(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
 		name     string
@@ -57,9 +57,9 @@ func TestCutBytesAreKept(t *testing.T) {
 			before := d.logBytes()
 			log, text := logged()
 			s := open(t, d.cfg, Options{Log: log})
-			s.holds(tailMessages - row.lost)
+			s.checkMessages(tailMessages - row.lost)
 			s.isZeroPastEnd()
-			d.keptAll(before, s.log.writeOffset.Load(), row.files)
+			d.checkSavedTail(before, s.log.writeOffset.Load(), row.files)
 			if want := fmt.Sprintf("readable=%d ", row.readable); !strings.Contains(text.String(), want) {
 				t.Errorf("log has no %s: %s", want, text.String())
 			}
@@ -68,9 +68,9 @@ func TestCutBytesAreKept(t *testing.T) {
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
-			have := cutsOf(t, d.cfg)
+			have := savedTailsOf(t, d.cfg)
 			open(t, d.cfg, Options{})
-			equal(t, cutsOf(t, d.cfg), have) // nothing is left to cut
+			equal(t, savedTailsOf(t, d.cfg), have) // nothing is left to cut
 		})
 	}
 }
@@ -84,8 +84,8 @@ func (d *tail) logBytes() []byte {
 	return all
 }
 
-// keptAll checks that the newest cut has everything after end that is not zero.
-func (d *tail) keptAll(before []byte, end int64, want int) {
+// checkSavedTail checks that the newest saved tail has all nonzero bytes after end.
+func (d *tail) checkSavedTail(before []byte, end int64, want int) {
 	d.t.Helper()
 	got, n := bytes.Clone(before), 0
 	clear(got[end:])
@@ -106,21 +106,21 @@ func (d *tail) keptAll(before []byte, end int64, want int) {
 	}
 }
 
-// TestNoCutAfterACleanStop: there is nothing to keep where nothing is damaged.
-func TestNoCutAfterACleanStop(t *testing.T) {
+// TestNoTailAfterCleanShutdown: an undamaged store saves no tail.
+func TestNoTailAfterCleanShutdown(t *testing.T) {
 	t.Parallel()
 	for _, abort := range []bool{true, false} {
 		d := damagedStore(t, abort)
 		log, text := logged()
-		open(t, d.cfg, Options{Log: log}).holds(tailMessages)
+		open(t, d.cfg, Options{Log: log}).checkMessages(tailMessages)
 		equal(t, exists(t, d.path(truncatedDir)), false)
 		equal(t, strings.Contains(text.String(), "level=ERROR") || strings.Contains(text.String(), "level=WARN"), false)
 	}
 }
 
-// TestCutThatCannotBeKept: readable messages are not cut off if they cannot be
-// kept; the store stays as it was and says why.
-func TestCutThatCannotBeKept(t *testing.T) {
+// TestTailCannotBeSaved: readable messages are not truncated unless they can be saved. Open fails and changes
+// nothing.
+func TestTailCannotBeSaved(t *testing.T) {
 	t.Parallel()
 	d := damagedStore(t, true)
 	d.log(d.last(3)+90, func(b []byte) { b[0] ^= 1 })
@@ -136,11 +136,11 @@ func TestCutThatCannotBeKept(t *testing.T) {
 		t.Errorf("open says %v", err)
 	}
 	equal(t, bytes.Equal(d.logBytes(), before), true)
-	open(t, d.cfg, Options{}).holds(tailMessages - 3)
+	open(t, d.cfg, Options{}).checkMessages(tailMessages - 3)
 }
 
-// TestLogIsGoneIsLoud: what belonged to a log that is not there is moved, not deleted.
-func TestLogIsGoneIsLoud(t *testing.T) {
+// TestMissingLogIsLogged: the queues and index of a missing log are moved, not deleted.
+func TestMissingLogIsLogged(t *testing.T) {
 	t.Parallel()
 	d := damagedStore(t, false)
 	want := files(t, d.path("consumequeue"))
@@ -149,7 +149,7 @@ func TestLogIsGoneIsLoud(t *testing.T) {
 	}
 	log, text := logged()
 	s := open(t, d.cfg, Options{Log: log})
-	s.holds(0)
+	s.checkMessages(0)
 	if !strings.Contains(text.String(), "level=ERROR") || !strings.Contains(text.String(), "set storePathCommitLog") {
 		t.Errorf("log: %s", text.String())
 	}
@@ -164,12 +164,11 @@ func TestLogIsGoneIsLoud(t *testing.T) {
 	if err := os.Rename(d.path("elsewhere"), d.path("commitlog")); err != nil {
 		t.Fatal(err)
 	}
-	open(t, d.cfg, Options{}).holds(tailMessages)
+	open(t, d.cfg, Options{}).checkMessages(tailMessages)
 }
 
-// TestOldCutsGo: not more than so many are kept, the newest always, and none
-// longer than the log itself.
-func TestOldCutsGo(t *testing.T) {
+// TestOldTailsAreDeleted: saved tails are limited in number and age, and the newest is exempt from the count.
+func TestOldTailsAreDeleted(t *testing.T) {
 	t.Parallel()
 	d := damagedStore(t, false)
 	for i := range maxTruncatedDirs + 3 {

@@ -8,7 +8,7 @@ import (
 	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
-// TestWaiters: telling many that wait is one look at each, and in their order.
+// TestWaiters: Complete examines each waiter once, in order.
 func TestWaiters(t *testing.T) {
 	t.Parallel()
 	l := Waiters{TimeoutStatus: FlushDiskTimeout}
@@ -34,14 +34,14 @@ func TestWaiters(t *testing.T) {
 	}
 }
 
-// TestNobodyWaitsForABrokenStore: a sender is told at once when a flush fails that is not the
-// log's. After it the log is not flushed either.
-func TestNobodyWaitsForABrokenStore(t *testing.T) {
+// TestFatalErrorFailsWaiters: waiters fail at once when any flush fails, not only the log's. The log is not
+// flushed afterwards.
+func TestFatalErrorFailsWaiters(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cfg := smallConfig("/store")
 		cfg.FlushDiskType = SyncFlush
-		s := quiet(t, vfstest.NewDisk(1, 0), cfg)
+		s := openWithoutLoops(t, vfstest.NewDisk(1, 0), cfg)
 		completed := make(waitFor, 1)
 		s.AwaitFlush(s.Append(message("T", 0, "x")).End, completed)
 		s.fail(errBroken)

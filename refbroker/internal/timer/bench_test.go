@@ -10,8 +10,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// BenchmarkDeliver delivers small messages, five thousand of each second: what the
-// checkpoints and acknowledgements of POP come to.
+// BenchmarkDeliver delivers 5,000 small messages per slot, like POP's checkpoints and acknowledgements.
 func BenchmarkDeliver(b *testing.B) {
 	cfg, set, now := store.DefaultConfig(), DefaultSettings(), start
 	cfg.StorePathRootDir = b.TempDir()

@@ -9,13 +9,12 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Checkpoint is the content of config/timercheck, how far the timer is
-// (RocketMQ's TimerCheckpoint): seven long integers in a file of 4096 bytes, in
-// the order of the fields.
+// Checkpoint is the timer's progress, stored in config/timercheck (Java: TimerCheckpoint) as seven big-endian
+// int64 in field order, in a file of 4096 bytes.
 type Checkpoint struct {
-	LastReadTimeMs         int64 // slots before it are delivered
-	LastTimerLogFlushPos   int64 // the timer log before it is durable
-	LastTimerQueueOffset   int64 // messages of the timer topic before it are in the timer log, or delivered
+	LastReadTimeMs         int64 // earlier slots have been delivered
+	LastTimerLogFlushPos   int64 // the timer log is durable up to here
+	LastTimerQueueOffset   int64 // earlier messages of the timer topic are enqueued or delivered
 	MasterTimerQueueOffset int64 // the same on the master
 	DataVersion            protocol.DataVersion
 }
@@ -32,7 +31,7 @@ func (c *Checkpoint) fields() [7]*int64 {
 	}
 }
 
-// Append appends the checkpoint as the file has it, and as slaves ask for it.
+// Append appends the checkpoint's encoding, which is the same in the file and on the wire.
 func (c *Checkpoint) Append(b []byte) []byte {
 	for _, p := range c.fields() {
 		b = be.AppendUint64(b, uint64(*p))
@@ -40,10 +39,10 @@ func (c *Checkpoint) Append(b []byte) []byte {
 	return b
 }
 
-// ParseCheckpoint reads what Append wrote, or a Java broker.
+// ParseCheckpoint decodes a checkpoint written by Append or by a Java broker.
 func ParseCheckpoint(b []byte) (c Checkpoint, err error) {
 	if len(b) < checkpointSize {
-		return c, fmt.Errorf("a timer's checkpoint has %d bytes, want %d", len(b), checkpointSize)
+		return c, fmt.Errorf("the timer checkpoint has %d bytes, want %d", len(b), checkpointSize)
 	}
 	for i, p := range c.fields() {
 		*p = int64(be.Uint64(b[8*i:]))
@@ -51,14 +50,13 @@ func ParseCheckpoint(b []byte) (c Checkpoint, err error) {
 	return c, nil
 }
 
-// checkpointFile is the file of a checkpoint.
 type checkpointFile struct {
 	file    vfs.File
 	written Checkpoint
 	durable bool // written is on disk
 }
 
-// openCheckpointFile opens the file, making it if it is missing, and returns what it says.
+// openCheckpointFile opens or creates the file, and returns its content.
 func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, Checkpoint, error) {
 	var c Checkpoint
 	f, err := fsys.Create(path)
@@ -82,7 +80,7 @@ func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, Checkpoint, 
 	return &checkpointFile{file: f, written: c, durable: true}, c, nil
 }
 
-// write replaces the checkpoint, and makes it durable with sync.
+// write replaces the checkpoint and, if sync is set, makes it durable.
 func (f *checkpointFile) write(c Checkpoint, sync bool) error {
 	if c != f.written {
 		f.durable = false

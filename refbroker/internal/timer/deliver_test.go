@@ -22,9 +22,9 @@ func (w *world) bodies() (all []string) {
 	return all
 }
 
-// TestRefusedDelivery has the store refuse in the middle of a slot: what was
-// stored is not stored again, and nothing is given up that may be stored later.
-func TestRefusedDelivery(t *testing.T) {
+// TestRejectedDelivery: when the store rejects an append in the middle of a slot, nothing is duplicated, and
+// nothing retryable is dropped.
+func TestRejectedDelivery(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		status store.Status
@@ -52,7 +52,7 @@ func TestRefusedDelivery(t *testing.T) {
 				t.Fatal(err)
 			}
 			w.now = start + 1100
-			w.store.refuseAfter(1, tc.status)
+			w.store.rejectAfter(1, tc.status)
 			before := w.store.appends
 			_, err := w.timer.dequeue()
 			wantTries := 1 + tc.tries
@@ -84,7 +84,7 @@ func TestRefusedDelivery(t *testing.T) {
 	}
 }
 
-// TestDeletions has messages take others of their slot away, and only those.
+// TestDeletions: a deletion cancels its target in the same slot, and nothing else.
 func TestDeletions(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -111,14 +111,14 @@ func TestDeletions(t *testing.T) {
 	}
 }
 
-// TestSameKeyAfterAKill: after a start, a message is not taken for another one with its unique key
-// that has been delivered or put off already.
+// TestSameKeyAfterAKill: after a restart, a message is not mistaken for a delivered or rolled one with the same
+// unique key.
 func TestSameKeyAfterAKill(t *testing.T) {
 	t.Parallel()
 	kill := func(w *world) string {
 		w.disk.Kill()
 		w.open()
-		w.settle()
+		w.drain()
 		return fmt.Sprint(w.bodies())
 	}
 	w := newWorld(t, 1)
@@ -126,7 +126,7 @@ func TestSameKeyAfterAKill(t *testing.T) {
 	w.pass(w.timer)
 	w.now += 3000
 	w.pass(w.timer)
-	w.putKeyed(start+1000, "key", "second", "") // of a client that makes keys twice
+	w.putKeyed(start+1000, "key", "second", "") // from a client that reuses keys
 	if got := kill(w); got != "[first second]" {
 		t.Errorf("delivered %s", got)
 	}
@@ -134,7 +134,7 @@ func TestSameKeyAfterAKill(t *testing.T) {
 	w.putAt(start+50_000, "recalled", "")
 	w.now += 1000
 	w.putKeyed(start+50_000, "recalled", "recall", "T+recalled")
-	for ; w.now <= start+21_000; w.now += 1000 { // the first one is put off then, and the other one due
+	for ; w.now <= start+21_000; w.now += 1000 { // by then the first is rolled and the second is due
 		w.pass(w.timer)
 	}
 	w.putAt(w.now, "other", "")
@@ -152,11 +152,11 @@ func TestMessagesExpire(t *testing.T) {
 	for i := range int64(60) {
 		w.putAt(start+i*1000, fmt.Sprint("after ", i), "")
 	}
-	w.settle()
+	w.drain()
 	w.check()
 }
 
-// TestUnreadable passes over what is in the timer topic and is no timer message.
+// TestUnreadable: invalid messages in the timer topic are skipped.
 func TestUnreadable(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -172,8 +172,8 @@ func TestUnreadable(t *testing.T) {
 	}
 }
 
-// TestTornDelivery has the disk fail while a slot is written: each message is stored
-// once, after a rest too.
+// TestTornDelivery: when the disk fails while a slot is written, each message is still stored exactly once,
+// also after a pause.
 func TestTornDelivery(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -186,7 +186,7 @@ func TestTornDelivery(t *testing.T) {
 	}
 	w.now = start + 1100
 	w.store.torn = 4 // all three, and the first once more
-	w.store.refuseAfter(4, store.UnknownError)
+	w.store.rejectAfter(4, store.UnknownError)
 	if _, err := w.timer.dequeue(); err == nil {
 		t.Error("nobody is told that the disk fails")
 	}
@@ -199,8 +199,8 @@ func TestTornDelivery(t *testing.T) {
 	}
 }
 
-// TestDeliveryOnReplicas: a slot is left behind when the replicas have what it
-// brought, and what they lack is not stored again. A slave leaves it to its master.
+// TestDeliveryOnReplicas: the timer advances past a slot once its deliveries are replicated, and does not store
+// them again while it waits. A slave leaves them to its master.
 func TestDeliveryOnReplicas(t *testing.T) {
 	t.Parallel()
 	for _, deposed := range []bool{false, true} {
@@ -225,9 +225,8 @@ func TestDeliveryOnReplicas(t *testing.T) {
 	}
 }
 
-// TestLateDeliveries: messages that came too late for their slots wait for the disk
-// together. What the replicas do not get of them is looked at again, and all that was read
-// with it: none of it comes twice.
+// TestLateDeliveries: overdue messages wait for one flush together. If they are not replicated, their batch is
+// read again, and no message is duplicated.
 func TestLateDeliveries(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -248,12 +247,12 @@ func TestLateDeliveries(t *testing.T) {
 	if err := w.timer.BecomeMaster(); err != nil {
 		t.Fatal(err)
 	}
-	w.settle()
+	w.drain()
 	w.check()
 }
 
-// TestFullDisk has the disk become full before a flush, at different moments, and have room
-// again later: the timer goes on, and a crash after that loses nothing.
+// TestFullDisk fills the disk at different moments before a flush, and frees it later. The timer continues, and
+// a later crash loses nothing.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	for room := range int64(6) {
@@ -269,7 +268,7 @@ func TestFullDisk(t *testing.T) {
 		}
 		w.disk.Crash()
 		w.open()
-		w.settle()
+		w.drain()
 		w.check()
 	}
 }
@@ -288,13 +287,12 @@ func TestTornUnit(t *testing.T) {
 	}
 	w.disk.Kill()
 	w.open()
-	w.settle()
+	w.drain()
 	w.check()
 }
 
-// TestCountsOutlivePower: after a loss of power the numbers of waiting messages are those that
-// were saved last. They are not counted again.
-func TestCountsOutlivePower(t *testing.T) {
+// TestCountsSurvivePowerLoss: after a power loss the counts are the last saved ones, and are not recomputed.
+func TestCountsSurvivePowerLoss(t *testing.T) {
 	t.Parallel()
 	disk, path := vfstest.NewDisk(1, 0), "/config/timermetrics"
 	err := vfs.MakeDirs(disk, "/config")

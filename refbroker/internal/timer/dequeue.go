@@ -13,7 +13,6 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// runDequeue delivers slot after slot.
 func (t *Timer) runDequeue() {
 	for {
 		delay, err := t.dequeue()
@@ -22,7 +21,7 @@ func (t *Timer) runDequeue() {
 		}
 		if err != nil {
 			delay = maxRetryDelay
-			t.log.Error("a slot of the timer is not delivered yet", "retry", delay, "err", err)
+			t.log.Error("cannot deliver a timer slot, will retry", "retry", delay, "err", err)
 		}
 		if !task.Sleep(t.stop, delay) {
 			return
@@ -30,7 +29,7 @@ func (t *Timer) runDequeue() {
 	}
 }
 
-// dequeue delivers the slots that are due and returns when to look again.
+// dequeue delivers the due slots and returns the delay until the next check.
 func (t *Timer) dequeue() (time.Duration, error) {
 	step := time.Duration(t.precision) * time.Millisecond
 	for {
@@ -49,7 +48,7 @@ func (t *Timer) dequeue() (time.Duration, error) {
 		}
 		if t.slot == nil {
 			units, ms, err := t.dueUnits()
-			if errors.Is(err, errBrokenChain) && t.lastRebuiltSlot != ms { // a wheel made anew leads there no better a second time
+			if errors.Is(err, errBrokenChain) && t.lastRebuiltSlot != ms { // rebuilding twice for one slot would not help
 				t.lastRebuiltSlot = ms
 				err = t.rebuildWheel()
 				t.NotifyArrival()
@@ -60,7 +59,7 @@ func (t *Timer) dequeue() (time.Duration, error) {
 			if err != nil {
 				return 0, err
 			}
-			if units == nil { // a clock that was turned back must not make it sleep for long
+			if units == nil { // capped, in case the clock was set back
 				return min(time.UnixMilli(ms).Add(step).Sub(t.opt.Now()), step), nil
 			}
 			t.slot = &slotWork{ms: ms, units: units, generation: p.generation}
@@ -73,8 +72,8 @@ func (t *Timer) dequeue() (time.Duration, error) {
 	}
 }
 
-// advanceReadTime moves on by some time from a slot, if that is still the next to be
-// delivered: the broker may have been a slave meanwhile.
+// advanceReadTime moves the read time past w by the given ms. It returns false if w is no longer the current
+// slot, which happens if the broker was a slave meanwhile.
 func (t *Timer) advanceReadTime(w *slotWork, by int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -86,8 +85,8 @@ func (t *Timer) advanceReadTime(w *slotWork, by int64) bool {
 	return true
 }
 
-// dueUnits moves the read time to the next slot that has messages and is due,
-// and returns its units, newest first. Without units it returns the read time.
+// dueUnits advances the read time to the next due slot that has messages, and returns its units, newest first,
+// and the read time.
 func (t *Timer) dueUnits() ([]unit, int64, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -107,10 +106,9 @@ func (t *Timer) dueUnits() ([]unit, int64, error) {
 	}
 }
 
-// followClockBack goes back with a clock that was set back: otherwise all messages would be
-// delivered at once until it has caught up. The slots in between are delivered, and take
-// messages again. A clock that was ahead by more than half of the wheel needs a restart: slots
-// of both times would be in each other's way. followClockBack is called with the lock held, while no
+// followClockBack follows a clock that was set back; otherwise every new message would be delivered at once
+// until the clock had caught up. The slots in between were delivered, and are cleared for reuse. A step of more
+// than half the wheel needs a restart, because old and new slots would collide. The caller holds mu, and no
 // slot is being delivered.
 func (t *Timer) followClockBack() {
 	now, read := t.floor(t.now()), t.readTime
@@ -128,8 +126,7 @@ func (t *Timer) followClockBack() {
 	t.readTime, t.writeTime = min(read, now), now
 }
 
-// readChain returns the units of a slot, newest first. A chain that goes on in a
-// file that expired ends there.
+// readChain returns a slot's units, newest first. A chain that leads into an expired file ends there.
 func (t *Timer) readChain(ms int64, s slot) ([]unit, error) {
 	var units []unit
 	r := unitReader{log: t.units}
@@ -147,26 +144,24 @@ func (t *Timer) readChain(ms int64, s slot) ([]unit, error) {
 	return units, nil
 }
 
-// errBrokenChain says that a slot does not lead through the timer log.
+// errBrokenChain means that a slot's chain of units in the timer log is invalid.
 var errBrokenChain = errors.New("the chain of a timer slot is broken")
 
-// slotWork is a slot that is being delivered. After an error it goes on where
-// it was.
+// slotWork is the state of a slot's delivery, which resumes from it after an error.
 type slotWork struct {
 	ms              int64
 	generation      int
-	units           []unit // newest first; those that are done are cut off
-	deletionsLoaded bool   // deleted is there
+	units           []unit // the remaining ones, newest first
+	deletionsLoaded bool
 	deleted         map[string]*deletion
 	staged          []delivery
 	last            pendingAck
 }
 
-// maxStaged is how many messages of a slot are written together: some ten kilobytes.
+// maxStaged is how many messages of a slot share one write.
 const maxStaged = 64
 
-// deliverSlot delivers the messages of a slot, oldest first, except those that
-// others of it delete.
+// deliverSlot delivers a slot's messages, oldest first, except those that the slot also has a deletion for.
 func (t *Timer) deliverSlot(w *slotWork) (err error) {
 	if !w.deletionsLoaded {
 		if w.deleted, err = t.loadDeletions(w.units); err != nil {
@@ -174,7 +169,7 @@ func (t *Timer) deliverSlot(w *slotWork) (err error) {
 		}
 		w.deletionsLoaded = true
 	}
-	if err := t.finishStaged(w); err != nil { // of the last time
+	if err := t.finishStaged(w); err != nil { // left by an earlier attempt
 		return err
 	}
 	for n := len(w.units); n > 0; n = len(w.units) {
@@ -193,20 +188,20 @@ func (t *Timer) deliverSlot(w *slotWork) (err error) {
 	}
 	for _, d := range w.deleted {
 		if !d.matched {
-			t.addCount(&d.request, false, 1) // it was counted as one less
+			t.addCount(&d.request, false, 1) // undo the decrement at enqueue
 		}
 	}
 	w.deleted = nil
 	return t.awaitAck(&w.last)
 }
 
-// deletion is a message that deletes another.
+// deletion is a message that cancels another.
 type deletion struct {
 	request
 	matched bool
 }
 
-// loadDeletions returns the deletions among units, by topic and unique key.
+// loadDeletions returns the deletions among units, by deleteKey.
 func (t *Timer) loadDeletions(units []unit) (map[string]*deletion, error) {
 	var all map[string]*deletion
 	for i := range units {
@@ -228,14 +223,14 @@ func (t *Timer) loadDeletions(units []unit) (map[string]*deletion, error) {
 	return all, nil
 }
 
-// loadRequest reads the message of a unit; false says that it can never be delivered.
+// loadRequest reads a unit's message. It returns false without an error if the message can never be delivered.
 func (t *Timer) loadRequest(u *unit, c *request) (bool, error) {
 	err := t.readMessage(u.phys, u.size, &c.m)
 	if err == nil {
 		err = c.parse()
 	}
 	if errors.Is(err, errMessageGone) || errors.Is(err, protocol.ErrBadRecord) || errors.Is(err, errNotTimerMessage) {
-		t.log.Error("timer message is passed over, it cannot be delivered", "physical", u.phys, "size", u.size, "err", err)
+		t.log.Error("skipping a timer message that can never be delivered", "physical", u.phys, "size", u.size, "err", err)
 		return false, nil
 	}
 	return err == nil, err
@@ -258,7 +253,7 @@ func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
 	return nil
 }
 
-// finishStaged writes what is staged. After an error those are left that are not stored yet.
+// finishStaged completes the staged appends. After an error, the unstored ones remain staged.
 func (t *Timer) finishStaged(w *slotWork) error {
 	for i := range w.staged {
 		t.opt.Store.FinishAppend(&w.staged[i].res)
@@ -274,7 +269,7 @@ func (t *Timer) finishStaged(w *slotWork) error {
 	return nil
 }
 
-// pendingAck is what has to be waited for.
+// pendingAck is the commit log offset that must be flushed and replicated before the timer advances.
 type pendingAck struct {
 	end     int64
 	pending bool
@@ -284,12 +279,11 @@ func (f *pendingAck) add(res *store.PutResult) {
 	f.end, f.pending = max(f.end, res.End), f.pending || res.Pending
 }
 
-// errNotReplicated says that the broker is no longer master, and that what it stored last
-// may be cut off its log.
-var errNotReplicated = errors.New("the replicas do not have what was delivered last")
+// errNotReplicated means that the broker is no longer master, so its last deliveries may be truncated.
+var errNotReplicated = errors.New("the last deliveries were not replicated")
 
-// awaitAck returns when what was delivered is on disk, or cannot be for now, and on the
-// replicas: a next master goes on after its slot, and does not deliver it again.
+// awaitAck waits until the deliveries are replicated, and flushed unless the flush times out. A new master
+// resumes after their slot and would not deliver them again.
 func (t *Timer) awaitAck(f *pendingAck) error {
 	for f.pending {
 		done := make(store.WaitChan, 1)
@@ -307,26 +301,24 @@ func (t *Timer) awaitAck(f *pendingAck) error {
 	return nil
 }
 
-// request is a message of the timer topic that is to be delivered.
+// request is a message of the timer topic with its parsed properties (Java: TimerRequest).
 type request struct {
-	m         protocol.Message // as the topic has it
-	deliverAt int64            // time of its last slot, ms
+	m         protocol.Message // as stored in the timer topic
+	deliverAt int64            // time of its final slot, ms
 	realTopic string
 	realQueue int32
 	uniqKey   string
 	deleteKey string // topic and unique key of the message that it deletes
-	rollCount int    // how often it was put back into the timer topic
+	rollCount int    // how often it has been rolled back into the timer topic
 
-	slot      int64 // time of the slot it comes from, ms
-	roll      bool  // it is put back once more
+	slot      int64 // time of its current slot, ms
+	roll      bool  // it is rolled again instead of delivered
 	enqueueMs int64
 }
 
-// errNotTimerMessage says that a message of the timer topic lacks the properties that tell
-// when and where to deliver it.
-var errNotTimerMessage = errors.New("no timer message")
+// errNotTimerMessage means that a message lacks a valid delivery time or destination.
+var errNotTimerMessage = errors.New("not a timer message")
 
-// parse reads the properties.
 func (c *request) parse() error {
 	var out, queue string
 	protocol.EachProperty(c.m.Properties, func(name, value string) bool {
@@ -342,7 +334,7 @@ func (c *request) parse() error {
 		case protocol.PropTimerDelUniqKey:
 			c.deleteKey = value
 		case protocol.PropTimerRollTimes:
-			c.rollCount, _ = strconv.Atoi(value) // what is no number is none
+			c.rollCount, _ = strconv.Atoi(value) // 0 if it is not a number
 		}
 		return true
 	})
@@ -352,21 +344,21 @@ func (c *request) parse() error {
 	}
 	id, err := strconv.ParseInt(queue, 10, 32)
 	if err != nil || id < 0 || c.realTopic == "" || c.realTopic == Topic {
-		return fmt.Errorf("%w: it goes to %q, queue %q", errNotTimerMessage, c.realTopic, queue)
+		return fmt.Errorf("%w: its destination is %q, queue %q", errNotTimerMessage, c.realTopic, queue)
 	}
 	c.deliverAt, c.slot, c.realQueue = ms, ms, int32(id)
-	if c.deleteKey != "" && !strings.HasPrefix(c.deleteKey, deleteKey(c.realTopic, "")) { // its sender is authorized on that topic only
+	if c.deleteKey != "" && !strings.HasPrefix(c.deleteKey, deleteKey(c.realTopic, "")) { // its sender is authorized for that topic only
 		c.deleteKey = deleteKey(c.realTopic, c.deleteKey)
 	}
 	return nil
 }
 
-// deleteKey names a message as TIMER_DEL_UNIQKEY does. Up to RocketMQ 5.3.1, and by default in later versions than
-// 5.3.3, that has only the unique key. Here it then means a message of the same topic.
+// deleteKey identifies a message as TIMER_DEL_UNIQKEY does. Up to RocketMQ 5.3.1, and by default after 5.3.3,
+// that property holds only the unique key, which here refers to a message of the same topic.
 func deleteKey(topic, uniqKey string) string { return topic + "+" + uniqKey }
 
-// isDeliveredCopy reports whether m is what delivering c makes, or what comes of that. The unique key alone
-// does not tell: the message that recalls another one has the same, and some clients give theirs twice.
+// isDeliveredCopy reports whether m results from delivering or rolling c. The unique key alone is not enough: a
+// recall has the key of its target, and some clients reuse keys.
 func (c *request) isDeliveredCopy(m *protocol.Message) bool {
 	if m.BornTimestamp != c.m.BornTimestamp || m.BodyCRC != c.m.BodyCRC {
 		return false
@@ -379,9 +371,8 @@ func (c *request) isDeliveredCopy(m *protocol.Message) bool {
 	return dequeued && uniq == c.uniqKey && out == strconv.FormatInt(c.deliverAt, 10) && (!c.roll || n > c.rollCount)
 }
 
-// buildMessage makes what is stored: the message with what became of it noted, under
-// its own topic, or once more under that of the timer. As in Java the other
-// properties stay.
+// buildMessage returns the message to store, addressed to its real topic or, for a roll, to the timer topic. It
+// sets the timer's properties and, like Java, keeps all others.
 func (c *request) buildMessage(now int64) *protocol.Message {
 	m := c.m
 	set := func(name string, value int64) {
@@ -398,7 +389,7 @@ func (c *request) buildMessage(now int64) *protocol.Message {
 	return &m
 }
 
-// deliver stores a message that has no slot.
+// deliver stores an overdue message at once.
 func (t *Timer) deliver(c *request, last *pendingAck) error {
 	if t.deliveredBefore(c) {
 		return nil
@@ -409,36 +400,35 @@ func (t *Timer) deliver(c *request, last *pendingAck) error {
 	return t.finishDelivery(&d, last)
 }
 
-// delivery is a message on its way into the log.
+// delivery is a request whose append has begun.
 type delivery struct {
 	request
-	topic string // that it goes to
+	topic string // destination
 	now   int64
 	res   store.PutResult
 }
 
-// beginDelivery gives a message its place in the log. The store has to settle it.
+// beginDelivery begins the append; the caller must call FinishAppend.
 func (t *Timer) beginDelivery(d *delivery) {
 	d.now = t.now()
 	m := d.buildMessage(d.now)
 	d.topic, d.res = m.Topic, t.opt.Store.BeginAppend(m)
 }
 
-// Java tries three times, and gives the message up unless
-// timerEnableRetryUntilSuccess is set. Here a message never is given up: the key
-// only says how long it takes until the slot is left alone for a while.
+// Java tries three times and then drops the message, unless timerEnableRetryUntilSuccess is set. Here no
+// message is dropped: without that setting, the whole slot is retried later.
 const (
 	maxAttempts = 3
 	retryStep   = 500 // ms, at a precision of a second
 )
 
-// finishDelivery deals with a message that was settled: if it could not be stored, it is
-// stored again. An error says that it has to be tried later.
+// finishDelivery handles the result of an append, and repeats a failed one. An error means that the delivery
+// must be retried later.
 func (t *Timer) finishDelivery(d *delivery, last *pendingAck) error {
 	for try := 1; ; try++ {
 		switch t.classifyStatus(d.res.Status) {
 		case outcomeDrop:
-			t.log.Error("timer message is passed over, it can never be stored", "topic", d.realTopic,
+			t.log.Error("skipping a timer message that can never be stored", "topic", d.realTopic,
 				"physical", d.m.PhysicalOffset, "status", d.res.Status)
 			t.countDequeued(d)
 			return nil
@@ -462,7 +452,7 @@ func (t *Timer) finishDelivery(d *delivery, last *pendingAck) error {
 	}
 }
 
-// countDequeued counts a message as one that does not wait any more.
+// countDequeued removes a message from the waiting counts.
 func (t *Timer) countDequeued(d *delivery) {
 	if t.opt.OnDequeued != nil {
 		t.opt.OnDequeued(d.realTopic)
@@ -480,11 +470,10 @@ const (
 	outcomeDrop
 )
 
-// classifyStatus tells what an append came to.
 func (t *Timer) classifyStatus(status store.Status) appendOutcome {
 	switch status {
 	case store.PutOK, store.FlushDiskTimeout, store.FlushSlaveTimeout, store.SlaveNotAvailable:
-		return outcomeStored // stored, if not as safely as asked for
+		return outcomeStored // stored, though less safely than requested
 	case store.MessageIllegal, store.PropertiesSizeExceeded:
 		return outcomeDrop
 	case store.UnknownError:
@@ -495,8 +484,7 @@ func (t *Timer) classifyStatus(status store.Status) appendOutcome {
 	return outcomeRetry
 }
 
-// deliveredBefore reports whether a message was delivered before the start, as
-// far as the index knows.
+// deliveredBefore reports whether the index shows that a message was delivered before a restart or failover.
 func (t *Timer) deliveredBefore(c *request) bool {
 	topic, due := c.realTopic, c.deliverAt
 	if c.roll {
@@ -511,8 +499,7 @@ func (t *Timer) duplicateHorizon() int64 {
 	return t.checkDuplicatesUntil
 }
 
-// rolledBefore reports whether a message that is read from the timer topic once
-// more was put back there already.
+// rolledBefore reports whether a message that is being reread from the timer topic was already rolled.
 func (t *Timer) rolledBefore(c *request) bool {
 	t.mu.Lock()
 	again := c.m.PhysicalOffset < t.rereadBefore
@@ -525,13 +512,12 @@ func (t *Timer) rolledBefore(c *request) bool {
 	return t.hasCopy(&copied, Topic, c.m.StoreTimestamp)
 }
 
-// hasCopy reports whether a topic has what delivering c makes, stored from a
-// time on.
+// hasCopy reports whether topic has a delivered copy of c that was stored at or after from.
 func (t *Timer) hasCopy(c *request, topic string, from int64) bool {
 	if c.uniqKey == "" {
 		return false
 	}
-	const margin = 2000 // the index knows seconds
+	const margin = 2000 // index times have a precision of one second
 	found := false
 	t.opt.Store.QueryKeys(topic, c.uniqKey, 64, from-margin, t.duplicateHorizon()+margin, func(record []byte) {
 		var m protocol.Message

@@ -15,7 +15,7 @@ const (
 	maxRetryDelay = 5 * time.Second
 )
 
-// runEnqueue follows the timer topic.
+// runEnqueue tails the timer topic.
 func (t *Timer) runEnqueue() {
 	wait := time.NewTimer(0)
 	defer wait.Stop()
@@ -28,7 +28,7 @@ func (t *Timer) runEnqueue() {
 		case err != nil:
 			delay = pause
 			pause = min(2*pause, maxRetryDelay)
-			t.log.Warn("timer message is not put into its slot yet", "offset", t.position().next, "retry", delay, "err", err)
+			t.log.Warn("cannot enqueue a timer message, will retry", "offset", t.position().next, "retry", delay, "err", err)
 		case n == enqueueBatch:
 			delay, pause = 0, minRetryDelay
 		default:
@@ -44,19 +44,19 @@ func (t *Timer) runEnqueue() {
 	}
 }
 
-// enqueue deals with the next messages of the timer topic and returns how many
-// there were. After an error the one at the offset is tried again.
+// enqueue processes the next messages of the timer topic and returns their number. After an error, the next
+// call retries the failed message.
 func (t *Timer) enqueue() (n int, err error) {
 	if t.opt.Settings().TimerStopEnqueue || t.FatalError() != nil {
 		return 0, nil //nolint:nilerr // fail has logged it
 	}
 	p := t.position()
 	if lowest := t.opt.Store.MinOffset(Topic, 0); p.next < lowest {
-		t.log.Warn("timer messages expired before they were put into their slots", "offset", p.next, "min", lowest)
+		t.log.Warn("timer messages expired before they were enqueued", "offset", p.next, "min", lowest)
 		t.moveTo(&p, lowest, -1)
 	}
 	next, seen := p.next, int64(-1)
-	var last pendingAck // of the messages that came too late for a slot
+	var last pendingAck // of the overdue messages
 	for ; n < enqueueBatch && err == nil && (!p.slave || next < p.masterOffset) && !task.Stopped(t.stop); n++ {
 		phys, size, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, next)
 		if !ok {
@@ -79,11 +79,11 @@ func (t *Timer) enqueue() (n int, err error) {
 	return n, err
 }
 
-// position is where the timer is in its topic.
+// position is a snapshot of the timer's position in its topic.
 type position struct {
 	next         int64
 	slave        bool
-	masterOffset int64 // of a slave: how far the master is
+	masterOffset int64 // slaves only
 	generation   int
 }
 
@@ -93,11 +93,10 @@ func (t *Timer) position() position {
 	return position{t.next, t.slave, t.masterOffset, t.generation}
 }
 
-// errRepositioned says that the place in the topic was looked for anew meanwhile.
-var errRepositioned = errors.New("the timer goes on elsewhere in its topic")
+// errRepositioned means that recovery has reset the position meanwhile.
+var errRepositioned = errors.New("the timer's position in its topic was reset")
 
-// moveTo moves on to an offset, after the message at phys, unless the place was
-// looked for anew meanwhile.
+// moveTo advances to offset next, which follows the message at phys, unless the position was reset meanwhile.
 func (t *Timer) moveTo(p *position, next, phys int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -111,8 +110,7 @@ func (t *Timer) moveTo(p *position, next, phys int64) {
 	}
 }
 
-// enqueueMessage puts a message into its slot, or delivers it if its time has passed. Then last
-// says what has to be waited for.
+// enqueueMessage puts a message into its slot. If it is overdue, it is delivered and added to last.
 func (t *Timer) enqueueMessage(phys int64, size int32, generation int, last *pendingAck) error {
 	var c request
 	if ok, err := t.loadRequest(&unit{phys: phys, size: size}, &c); !ok {
@@ -131,7 +129,7 @@ func (t *Timer) enqueueMessage(phys int64, size int32, generation int, last *pen
 	return nil
 }
 
-// routeRequest is note for a message that was read.
+// routeRequest is enqueueMessage for a parsed message.
 func (t *Timer) routeRequest(c *request, phys int64, size int32, generation int, last *pendingAck) error {
 	if !t.position().slave && t.rolledBefore(c) {
 		return nil
@@ -142,31 +140,30 @@ func (t *Timer) routeRequest(c *request, phys int64, size int32, generation int,
 	}
 	c.enqueueMs = neverEnqueued
 	if c.deleteKey != "" && !c.roll {
-		t.log.Warn("a message that was to be deleted has been delivered already", "key", c.deleteKey)
+		t.log.Warn("a timer message to be deleted was already delivered", "key", c.deleteKey)
 		return nil
 	}
 	return t.deliver(c, last)
 }
 
-// neverEnqueued stands in TIMER_ENQUEUE_MS of a message that came too late for a slot.
+// neverEnqueued is the TIMER_ENQUEUE_MS of an overdue message.
 const neverEnqueued = 1<<63 - 1
 
-// errSlotPending says that the slot of a time has an older time that is not
-// delivered yet, or not durably, after days without a broker.
-var errSlotPending = errors.New("the slot is not delivered yet for the time fourteen days before")
+// errSlotPending means that a slot still holds an older time that is not durably delivered. This happens after
+// days of downtime.
+var errSlotPending = errors.New("the slot still holds undelivered messages from the wheel's previous cycle")
 
-// placement is what becomes of a message of the timer topic.
+// placement is the result of addToSlot.
 type placement int
 
 const (
 	placedInSlot   placement = iota
-	overdue                  // it is to be delivered at once
-	overdueOnSlave           // and the master has done that
+	overdue                  // deliver it now
+	overdueOnSlave           // the master has delivered it
 )
 
-// addToSlot adds a message to the slot of its time, if that is not past. If it is, roll of
-// c may say that the message is to be put back nevertheless: its last slot is still to
-// come.
+// addToSlot adds a message to its slot, unless that is in the past. In that case it sets c.roll if the final
+// slot is still ahead, so that the message must be rolled.
 func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (placement, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -196,7 +193,7 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 	if t.wheel.isOccupied(at, t.checkpoint.LastReadTimeMs) {
 		return 0, errSlotPending
 	}
-	if t.wheel.isOccupied(at, t.loadedFrom) { // by a time that is delivered
+	if t.wheel.isOccupied(at, t.loadedFrom) { // by a delivered time
 		t.loadedFrom = t.checkpoint.LastReadTimeMs
 	}
 	s, _ := t.wheel.get(at)
@@ -208,14 +205,14 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 	i, _ := slices.BinarySearch(t.enqueuedAhead, phys)
 	t.enqueuedAhead = slices.Insert(t.enqueuedAhead, i, phys)
 	t.wheel.add(at, pos, u.deletes())
-	if !t.slave { // the master's numbers are taken over
+	if !t.slave { // a slave copies the master's counts
 		t.addCount(c, u.deletes(), 1)
 	}
 	return placedInSlot, nil
 }
 
-// maxSlotDistance returns how far ahead a message may be put, ms: not so far that the commit log has
-// deleted it when its slot comes, even if the broker is a little late then.
+// maxSlotDistance returns how far ahead a message may be placed, in ms. The commit log must still have the
+// message when its slot is due, even if the broker is a little late.
 func (t *Timer) maxSlotDistance() int64 {
 	if t.opt.Retention != nil {
 		if kept := t.opt.Retention(); kept > 0 {
@@ -225,11 +222,9 @@ func (t *Timer) maxSlotDistance() int64 {
 	return t.window
 }
 
-// rollTo returns the slot for a time: its own, or a nearer one when it is
-// further away than the window, from which it goes on later. So that there is
-// time for the last step, a rest of less than a third of the window is not left.
-// It depends on when the message was stored, not on when it is read: a slave reads
-// later than its master, and has to come to the same slot.
+// rollTo returns the slot for a delivery time: its own or, if that is beyond the window, a nearer one from
+// which the message is rolled. It leaves at least a third of the window for the last step. The result depends
+// on the store time, not the current time, because a slave reads later and must choose the same slot.
 func rollTo(out, stored, window, precision int64) (at int64, roll bool) {
 	ahead := out - stored
 	switch {
@@ -241,7 +236,7 @@ func rollTo(out, stored, window, precision int64) (at int64, roll bool) {
 	return stored + window, true
 }
 
-// addCount keeps the number of waiting messages of a topic.
+// addCount updates the number of waiting messages of a topic.
 func (t *Timer) addCount(c *request, deletes bool, n int64) {
 	if deletes {
 		n = -n
@@ -249,7 +244,7 @@ func (t *Timer) addCount(c *request, deletes bool, n int64) {
 	t.counts.Add(c.realTopic, n, t.now())
 }
 
-// advanceWriteTime closes the slots that are past. It is called with the lock held.
+// advanceWriteTime closes past slots to new messages. The caller holds mu.
 func (t *Timer) advanceWriteTime() {
 	if !t.slave {
 		t.writeTime = max(t.writeTime, t.floor(t.now()))

@@ -39,9 +39,8 @@ func javaSettings() Settings {
 	return s
 }
 
-// writeGolden has a Java broker take timer messages, most of them a minute
-// away: some of a slot, some to be rolled, some that delete others, and two
-// whose time comes while the broker runs.
+// writeGolden sends timer messages to a Java broker, most of them due in a minute: some sharing a slot, some to
+// be rolled, some deletions, and two that become due while it runs.
 func writeGolden(t *testing.T, golden string) {
 	peer, err := javadist.Find(t.Context())
 	if err != nil {
@@ -73,7 +72,7 @@ func writeGolden(t *testing.T, golden string) {
 		"config/timercheck", "config/timermetrics")
 }
 
-// ignoreExit passes over the code with which Java ends on SIGTERM.
+// ignoreExit ignores Java's exit code on SIGTERM.
 func ignoreExit(err error) error {
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
@@ -139,7 +138,7 @@ func awaitCheck(t *testing.T, path string, offset int64) {
 	t.Fatal("Java does not take the messages in")
 }
 
-// pack writes some of a folder as an archive.
+// pack archives some paths of a directory.
 func pack(t *testing.T, name, dir string, paths ...string) {
 	var b bytes.Buffer
 	z, _ := zstd.NewWriter(&b, zstd.WithEncoderLevel(zstd.SpeedBestCompression))
@@ -169,7 +168,7 @@ func pack(t *testing.T, name, dir string, paths ...string) {
 	}
 }
 
-// unpack returns a folder with the files of an archive.
+// unpack extracts an archive into a new directory.
 func unpack(t *testing.T, name string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -198,8 +197,8 @@ func javaStore(t *testing.T, dir string) *store.Store {
 	return s
 }
 
-// TestOurFilesAreJavas notes the messages that Java's broker noted, each at the
-// time that Java did it, and compares timer log and wheel byte by byte.
+// TestOurFilesAreJavas enqueues the same messages at the same times as Java's broker did, and compares timer
+// log and wheel byte by byte.
 func TestOurFilesAreJavas(t *testing.T) {
 	t.Parallel()
 	if *updateGolden {
@@ -270,7 +269,7 @@ func firstDifference(a, b []byte) int {
 
 func cutAt(b []byte, i int) []byte { return b[i:min(i+8, len(b))] }
 
-// logOf calls f with the units of a folder's timer log.
+// logOf calls f with the units of a store's timer log.
 func logOf(t *testing.T, dir string, f func(pos int64, u unit) bool) {
 	t.Helper()
 	l, err := openLog(vfs.OS, filepath.Join(dir, "timerlog"), 1040)

@@ -10,17 +10,16 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// unitLog is the timer log: files of a fixed size, named by the position of
-// their first byte, that hold units in the order of their writing. Its methods
-// must not be called at the same time, except what syncFrom returns.
+// unitLog is the timer log (Java: TimerLog): append-only units in fixed-size files, named by the position of
+// their first byte. It is not safe for concurrent use, except for the function that syncFrom returns.
 type unitLog struct {
 	fs       vfs.FS
 	dir      string
 	fileSize int64
 	files    []*unitFile
-	writePos int64 // where the next unit goes
-	torn     bool  // files were missing or empty, and those after them were removed
-	newFiles bool  // the folder has entries that are not durable
+	writePos int64
+	torn     bool // a file was missing or empty, so the later ones were removed
+	newFiles bool // the directory needs a sync
 	buf      []byte
 }
 
@@ -38,8 +37,8 @@ func openLog(fsys vfs.FS, dir string, fileSize int64) (*unitLog, error) {
 	return l, nil
 }
 
-// load opens the files. One that is empty was made just before a crash: it is
-// removed, and so are those after it, which were no more durable.
+// load opens the files. An empty file was created just before a crash; it is removed with all later ones, which
+// cannot be durable either.
 func (l *unitLog) load() error {
 	if err := l.fs.MkdirAll(l.dir); err != nil {
 		return err
@@ -66,7 +65,8 @@ func (l *unitLog) loadFile(name string) error {
 	path := filepath.Join(l.dir, name)
 	base, err := strconv.ParseInt(name, 10, 64)
 	if err != nil || len(name) != 20 || base%l.fileSize != 0 {
-		return fmt.Errorf("%s is no file of a timer log with files of %d bytes (mappedFileSizeTimerLog); move it away or correct the setting", path, l.fileSize)
+		return fmt.Errorf("%s is not a timer log file for mappedFileSizeTimerLog=%d; "+
+			"move it away or correct the setting", path, l.fileSize)
 	}
 	f, err := l.fs.Open(path)
 	if err != nil {
@@ -85,7 +85,8 @@ func (l *unitLog) loadFile(name string) error {
 	}
 	if size != l.fileSize {
 		f.Close()
-		return fmt.Errorf("%s has %d bytes, a file of the timer log has %d (mappedFileSizeTimerLog); correct the setting or restore the file", path, size, l.fileSize)
+		return fmt.Errorf("%s has %d bytes, but mappedFileSizeTimerLog is %d; "+
+			"correct the setting or restore the file", path, size, l.fileSize)
 	}
 	l.files = append(l.files, &unitFile{base: base, file: f})
 	return nil
@@ -98,7 +99,7 @@ func (l *unitLog) close() {
 	l.files = nil
 }
 
-// minPos returns the position of the first unit that is kept.
+// minPos returns the position of the first retained unit.
 func (l *unitLog) minPos() int64 {
 	if len(l.files) == 0 {
 		return l.writePos
@@ -122,8 +123,7 @@ func (l *unitLog) find(pos int64) *unitFile {
 	return nil
 }
 
-// append writes a unit and returns its position. After an error nothing counts
-// as written.
+// append writes a unit and returns its position. After an error, the unit counts as not written.
 func (l *unitLog) append(u *unit) (int64, error) {
 	f := l.find(l.writePos)
 	if f != nil && f.base+l.fileSize-l.writePos < unitSize+blankSize {
@@ -137,7 +137,7 @@ func (l *unitLog) append(u *unit) (int64, error) {
 	if f == nil {
 		var err error
 		if f, err = l.create(); err != nil {
-			return 0, fmt.Errorf("make a file of the timer log: %w", err)
+			return 0, fmt.Errorf("create a file of the timer log: %w", err)
 		}
 	}
 	l.buf = u.append(l.buf[:0])
@@ -149,7 +149,7 @@ func (l *unitLog) append(u *unit) (int64, error) {
 	return pos, nil
 }
 
-// replace writes a unit over the one at a position.
+// replace overwrites the unit at pos.
 func (l *unitLog) replace(pos int64, u *unit) error {
 	f := l.find(pos)
 	l.buf = u.append(l.buf[:0])
@@ -159,7 +159,7 @@ func (l *unitLog) replace(pos int64, u *unit) error {
 	return nil
 }
 
-// create makes the file at wrote, in its full size.
+// create adds the file at writePos, in its full size.
 func (l *unitLog) create() (*unitFile, error) {
 	file, err := l.fs.Create(filepath.Join(l.dir, fmt.Sprintf("%020d", l.writePos)))
 	if err != nil {
@@ -174,8 +174,7 @@ func (l *unitLog) create() (*unitFile, error) {
 	return f, nil
 }
 
-// syncFrom returns what makes the log durable from a position on, to be called
-// while others append.
+// syncFrom returns a function that makes the log durable from pos on. It may run concurrently with appends.
 func (l *unitLog) syncFrom(pos int64) func() error {
 	var files []*unitFile
 	for _, f := range l.files {
@@ -193,15 +192,15 @@ func (l *unitLog) syncFrom(pos int64) func() error {
 		}
 		if dir {
 			if err := l.fs.SyncDir(l.dir); err != nil {
-				return fmt.Errorf("flush the folder of the timer log: %w", err)
+				return fmt.Errorf("sync the directory of the timer log: %w", err)
 			}
 		}
 		return nil
 	}
 }
 
-// truncate ends the log at a position. What follows is zeroed, durably: otherwise it could
-// come back after another crash, following units that are written now.
+// truncate ends the log at pos. It durably zeroes what follows, which could otherwise reappear behind new units
+// after another crash.
 func (l *unitLog) truncate(pos int64) error {
 	dropped := l.torn
 	for n := len(l.files); n > 0 && l.files[n-1].base >= pos && l.files[n-1].base > l.files[0].base; n = len(l.files) {
@@ -212,22 +211,21 @@ func (l *unitLog) truncate(pos int64) error {
 	}
 	if f := l.find(pos); f != nil {
 		if err := f.file.PunchHole(pos-f.base, l.fileSize-(pos-f.base)); err != nil {
-			return fmt.Errorf("cut the timer log: %w", err)
+			return fmt.Errorf("truncate the timer log: %w", err)
 		}
 		if err := f.file.Sync(); err != nil {
-			return fmt.Errorf("flush the cut timer log: %w", err)
+			return fmt.Errorf("flush the truncated timer log: %w", err)
 		}
 	}
 	if dropped {
 		if err := l.fs.SyncDir(l.dir); err != nil {
-			return fmt.Errorf("flush the folder of the timer log: %w", err)
+			return fmt.Errorf("sync the directory of the timer log: %w", err)
 		}
 	}
 	l.writePos = pos
 	return nil
 }
 
-// removeFile removes a file.
 func (l *unitLog) removeFile(i int) error {
 	f := l.files[i]
 	l.files = append(l.files[:i:i], l.files[i+1:]...)
@@ -238,8 +236,7 @@ func (l *unitLog) removeFile(i int) error {
 	return nil
 }
 
-// expire removes files, never the last one, whose last unit is of a message
-// before minPhys, the start of the commit log.
+// expire removes the files whose last unit refers to a message before minPhys. It keeps the last file.
 func (l *unitLog) expire(minPhys int64) (removed int, err error) {
 	last := l.fileSize - (l.fileSize-blankSize)%unitSize - blankSize - unitSize
 	b := make([]byte, unitSize)
@@ -258,8 +255,7 @@ func (l *unitLog) expire(minPhys int64) (removed int, err error) {
 	return removed, nil
 }
 
-// searchStart returns the start of a file from which on all units of messages from
-// an offset of the commit log on are found.
+// searchStart returns the start of a file from which a scan finds all units of messages at or after phys.
 func (l *unitLog) searchStart(phys int64) (int64, error) {
 	r := unitReader{log: l}
 	for i := len(l.files) - 1; i > 0; i-- {
@@ -273,14 +269,14 @@ func (l *unitLog) searchStart(phys int64) (int64, error) {
 // readAhead is how much of the log is read at once.
 const readAhead = 16 << 10
 
-// unitReader reads single units, backwards mostly, through a buffer.
+// unitReader reads single units through a buffer, optimized for walking backward.
 type unitReader struct {
 	log  *unitLog
-	base int64 // position of buf, in the log
+	base int64 // log position of buf
 	buf  []byte
 }
 
-// unit returns the unit at a position of the log.
+// unit returns the unit at pos, and whether it is valid.
 func (r *unitReader) unit(pos int64) (unit, bool, error) {
 	if pos < r.base || pos+unitSize > r.base+int64(len(r.buf)) {
 		if err := r.fill(pos); err != nil {
@@ -313,9 +309,8 @@ func (r *unitReader) fill(pos int64) error {
 	return nil
 }
 
-// scan calls f with the units from a position on, which must be that of a unit
-// or the start of a file, and returns where they end: at the first thing that
-// is no unit, or where f says so.
+// scan calls f for each unit from pos, which must be the start of a unit or a file. It returns the position of
+// the first invalid unit, or of the one for which f returned false.
 func (l *unitLog) scan(pos int64, f func(pos int64, u unit) bool) (int64, error) {
 	end := pos
 	for _, file := range l.files {
@@ -353,7 +348,7 @@ func (l *unitLog) scanFile(file *unitFile, at int64, f func(pos int64, u unit) b
 			b, at = b[unitSize:], at+unitSize
 		}
 		if fileEnd-at < unitSize {
-			return at, false, nil // a file without its blank was not ended
+			return at, false, nil // the file has no end marker
 		}
 	}
 }
@@ -361,23 +356,22 @@ func (l *unitLog) scanFile(file *unitFile, at int64, f func(pos int64, u unit) b
 // scanUnits is how many units are read at once.
 const scanUnits = 16 << 10
 
-// A unit of the timer log says when a message is due and where it is (RocketMQ's
-// TimerLog and TimerMessageStore.doEnqueue):
+// unit is an entry of the timer log: when a message is due, and where it is (Java:
+// TimerMessageStore.doEnqueue).
 //
 //	offset  bytes
 //	     0      4  size of the unit, 52
-//	     4      8  position of the unit before it in its slot, -1: none
-//	    12      4  magic: 1, with 2 for a message that is put off once more when
-//	               its slot comes, and 4 for one that deletes another
-//	    16      8  time of writing, ms, a multiple of the precision
-//	    24      4  time of its slot less the time of writing, ms
+//	     4      8  position of the previous unit in its slot, or -1
+//	    12      4  magic: 1, plus 2 if the message is to be rolled, plus 4 if it is a deletion
+//	    16      8  write time, ms, a multiple of the precision
+//	    24      4  slot time minus write time, ms
 //	    28      8  physical offset of the message in the commit log
 //	    36      4  its size
 //	    40      4  hash of its real topic
 //	    44      8  0
 //
-// Where unit and blank do not fit any more, a blank ends the file: size of the
-// rest (4), 0 (8), the commit log's blank magic (4).
+// When a unit and an end marker no longer both fit, the marker ends the file: remaining size (4), 0 (8), the
+// commit log's blank magic (4).
 type unit struct {
 	prev      int64
 	magic     int32
@@ -420,8 +414,7 @@ func appendBlank(b []byte, rest int64) []byte {
 	return be.AppendUint32(b, magicBlank)
 }
 
-// decodeUnit reads the unit at the start of b; false says that none is there.
-// Zeros are none: their size is 0.
+// decodeUnit decodes the unit at the start of b, and reports whether it is valid. Zeros are not.
 func decodeUnit(b []byte) (unit, bool) {
 	if len(b) < unitSize || be.Uint32(b) != unitSize {
 		return unit{}, false

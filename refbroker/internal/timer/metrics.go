@@ -13,10 +13,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Counts is a file of numbers by topic, as config/timermetrics (RocketMQ's
-// TimerMetrics: how many messages wait for their time) and
-// config/transactionMetrics are: one line of JSON, {"dataVersion":…,
-// "timingCount":{"T":{"count":1,"timeStamp":…}}}.
+// Counts is a persistent table of counts by topic, in the format of config/timermetrics (Java: TimerMetrics)
+// and config/transactionMetrics: {"dataVersion":…,"timingCount":{"T":{"count":1,"timeStamp":…}}}. It is
+// safe for concurrent use.
 type Counts struct {
 	fs    vfs.FS
 	path  string
@@ -28,14 +27,14 @@ type Counts struct {
 	dirty   bool
 }
 
-// Count is the number of one topic.
+// Count is the entry of one topic.
 type Count struct {
 	Count     int64 `json:"count"`
 	TimeStamp int64 `json:"timeStamp"` // of the last change, ms
 }
 
-// OpenCounts reads a file, whose table has the name field, or its backup. An
-// error says that neither can be read; the counts are empty then, and can be used.
+// OpenCounts loads a file or its backup; field is the JSON name of the table. If neither can be read, it
+// returns the error along with empty, usable counts.
 func OpenCounts(fsys vfs.FS, path, field string) (*Counts, error) {
 	c := &Counts{fs: fsys, path: path, field: field, table: map[string]Count{}}
 	err := jsonfile.LoadBytes(fsys, path, func(b []byte) (err error) {
@@ -61,7 +60,7 @@ func (c *Counts) parse(b []byte) (version protocol.DataVersion, table map[string
 			}
 		}
 	}
-	if table == nil { // of a file that says null
+	if table == nil { // the JSON was null
 		table = map[string]Count{}
 	}
 	return version, table, nil
@@ -73,34 +72,34 @@ func (c *Counts) clear() {
 	clear(c.table)
 }
 
-// Add changes the number of a topic at now, ms.
+// Add adds n to a topic's count at the time now (ms).
 func (c *Counts) Add(topic string, n, now int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old, ok := c.table[topic]
 	if !ok {
-		topic = strings.Clone(topic) // it may be part of a request or a record
+		topic = strings.Clone(topic) // it may alias a request or a record
 	}
 	c.table[topic] = Count{Count: old.Count + n, TimeStamp: now}
 	c.version.Next(0, now)
 	c.dirty = true
 }
 
-// Get returns the number of a topic.
+// Get returns a topic's count.
 func (c *Counts) Get(topic string) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.table[topic].Count
 }
 
-// All returns the numbers of all topics.
+// All returns a copy of the table.
 func (c *Counts) All() map[string]Count {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.table)
 }
 
-// JSON returns the numbers as the file has them.
+// JSON returns the table in the file's format.
 func (c *Counts) JSON() []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,7 +113,7 @@ func (c *Counts) Save() error {
 	return jsonfile.SaveIfDirty(&c.mu, &c.dirty, func() error { return jsonfile.SaveBytes(c.fs, c.path, escape(c.JSON())) })
 }
 
-// escape writes what is beyond ASCII as \uXXXX, as Java does here.
+// escape encodes non-ASCII characters as \uXXXX, as Java does in this file.
 func escape(b []byte) []byte {
 	out := make([]byte, 0, len(b))
 	for _, r := range string(b) {
@@ -129,7 +128,7 @@ func escape(b []byte) []byte {
 	return out
 }
 
-// Replace replaces the numbers by those in another broker's JSON.
+// Replace replaces the counts with those in another broker's JSON.
 func (c *Counts) Replace(text []byte) error {
 	version, table, err := c.parse(text)
 	if err != nil {

@@ -30,20 +30,20 @@ type logStore struct {
 	late    int    // times that the replicas do not have a message yet
 	deposed func() // called then, unless it is nil
 
-	staged   int // and not settled
+	staged   int // begun and not finished
 	together int // the most that were staged at once
 	torn     int // records that cannot be written
 
 	undispatched int // records at the end of the timer topic that are not in its queue yet
 
 	slow    bool   // appends are not on disk at once
-	awaited int    // calls of Await
+	awaited int    // calls of AwaitFlush
 	kept    int64  // ms until a record expires, 0: never
 	looked  func() // called by the next Lookup, unless it is nil
 }
 
-// refuseAfter has the appends after the next n fail.
-func (s *logStore) refuseAfter(n int, status store.Status) { s.spare, s.fail = n, status }
+// rejectAfter fails the appends after the next n.
+func (s *logStore) rejectAfter(n int, status store.Status) { s.spare, s.fail = n, status }
 
 type record struct {
 	phys int64
@@ -146,7 +146,7 @@ func (s *logStore) LastStoreTime() int64 {
 	return s.records[len(s.records)-1].m.StoreTimestamp
 }
 
-// lose takes back what follows an offset.
+// lose discards the log after an offset.
 func (s *logStore) lose(from int64) {
 	for n := len(s.records); n > 0 && s.records[n-1].phys >= from; n = len(s.records) {
 		if k := len(s.queue); k > 0 && s.queue[k-1] == n-1 {
@@ -159,7 +159,7 @@ func (s *logStore) lose(from int64) {
 
 var anyHost = netip.MustParseAddrPort("127.0.0.1:10911")
 
-// world is a timer on a disk and a store that lose their power.
+// world is a timer with a disk and a store that can lose power.
 type world struct {
 	t     *testing.T
 	r     *rand.Rand
@@ -181,7 +181,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	return w
 }
 
-// open starts the timer; on a disk that goes down meanwhile it is not there after.
+// open starts the timer, which stays nil if the disk goes down meanwhile.
 func (w *world) open() {
 	tm, err := Open(Options{
 		FS: w.disk, Log: testLog(w.t), Root: "store", Settings: func() *Settings { return &w.set }, Store: w.store,
@@ -226,7 +226,7 @@ func (w *world) putKeyed(out int64, key, body, deletes string) {
 	w.store.Append(&protocol.Message{Topic: Topic, Body: []byte(body), Properties: string(props)})
 }
 
-// step does something.
+// step performs one random action.
 func (w *world) step() {
 	switch k := w.r.IntN(10); {
 	case k < 3:
@@ -244,7 +244,7 @@ func (w *world) step() {
 	}
 }
 
-// down ends the timer: cleanly, by a kill, or with the machine.
+// down ends the timer by a clean shutdown, a kill or a power loss.
 func (w *world) down() {
 	switch k := w.r.IntN(5); {
 	case k == 0 && !w.dead():
@@ -271,8 +271,8 @@ func (w *world) down() {
 	}
 }
 
-// settle lets time pass until nothing waits.
-func (w *world) settle() {
+// drain lets time pass until nothing waits.
+func (w *world) drain() {
 	for range 400 {
 		w.pass(w.timer)
 		if err := w.timer.flush(false); err != nil {
@@ -282,7 +282,7 @@ func (w *world) settle() {
 	}
 }
 
-// pass has a timer do what is to be done now.
+// pass runs a timer's pending work.
 func (w *world) pass(t *Timer) {
 	if _, err := t.enqueue(); err != nil && !errors.Is(err, errSlotPending) {
 		w.t.Fatal(err)
@@ -340,9 +340,8 @@ func (w *world) check() {
 
 const crashSeeds uint64 = 100 // soak_test.go has more
 
-// TestCrashes lets timers be killed and machines crash at any moment, for many
-// seeds. In the end every message that the commit log kept is delivered, once
-// and not early: as long as the index is whole, no kill makes anything double.
+// TestCrashes kills timers and cuts the power at random moments, for many seeds. Every message that the commit
+// log kept is delivered, not early, and exactly once as long as the index is intact.
 func TestCrashes(t *testing.T) {
 	t.Parallel()
 	seeds := crashSeeds
@@ -370,6 +369,6 @@ func run(t *testing.T, seed uint64) {
 		w.down()
 	}
 	w.disk.DieAfter(1 << 40)
-	w.settle()
+	w.drain()
 	w.check()
 }

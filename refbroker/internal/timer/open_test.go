@@ -26,7 +26,7 @@ func goldenStop(t *testing.T, dir string) int64 {
 	return c.LastReadTimeMs + 1000
 }
 
-// openGolden opens the timer that Java left, at a time that now tells.
+// openGolden opens Java's timer files with the clock *now.
 func openGolden(t *testing.T, dir string, s Store, now *int64) *Timer {
 	t.Helper()
 	set := javaSettings()
@@ -92,7 +92,7 @@ func TestWeOpenJavas(t *testing.T) {
 			if err := s.Start(); err != nil {
 				t.Fatal(err)
 			}
-			// What Java delivered, the last two, is in the store: nothing makes it double.
+			// The last two, which Java delivered, are in the store and must not be duplicated.
 			tm := openGolden(t, dir, s, &stop)
 			begin := s.MaxPhysical()
 			for range 200 {
@@ -179,7 +179,7 @@ func TestDamage(t *testing.T) {
 			tc.damage(w)
 			w.now += tc.down
 			w.open()
-			w.settle()
+			w.drain()
 			w.check()
 			if n := w.timer.Metrics().Get("T"); n > 0 { // a kill may have lost the last ones
 				t.Errorf("%d messages count as waiting", n)
@@ -188,8 +188,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestPrecisionChanges opens a timer with another precision than the one that its
-// messages were put into their slots with: each is delivered once, and in time.
+// TestPrecisionChanges reopens a timer with another precision. Each message is delivered once, and on time.
 func TestPrecisionChanges(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ before, after, down int64 }{

@@ -9,29 +9,29 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// recover makes timer log, wheel and offset agree, after any kind of stop. fresh says
-// that the wheel was not there: it is made from the whole log then.
+// recover makes the timer log, the wheel and the offset consistent after any kind of shutdown. If fresh is set,
+// the wheel was missing and is rebuilt from the whole log.
 func (t *Timer) recover(fresh bool) error {
 	c := &t.checkpoint
 	t.writeTime = t.floor(t.now())
 	delivered := c.LastReadTimeMs
 	switch at := c.LastReadTimeMs; {
 	case at < 0 || at > t.writeTime+lookBack || at%minPrecisionMs != 0:
-		t.log.Warn("the timer's checkpoint has a time that cannot be; every slot is looked at", "time", at)
+		t.log.Warn("the timer's checkpoint has an invalid time: checking every slot", "time", at)
 		c.LastReadTimeMs, delivered = 0, 0
 	case at > t.writeTime: // the clock was set back
 		c.LastReadTimeMs = t.writeTime
 	}
 	damaged := 0
-	if !fresh { // else there is nothing in it
+	if !fresh {
 		var err error
 		if damaged, err = t.wheel.load(t.floor(c.LastReadTimeMs), max(t.writeTime, t.opt.Store.LastStoreTime())); err != nil {
 			return err
 		}
 	}
 	if damaged > 0 {
-		t.log.Error("slots of the timer wheel have times that cannot be theirs, as after a change of timerPrecisionMs; "+
-			"they are made again from the timer log", "slots", damaged)
+		t.log.Error("slots of the timer wheel have invalid times, as after a change of timerPrecisionMs; "+
+			"rebuilding them from the timer log", "slots", damaged)
 	}
 	from := t.units.minPos()
 	if !fresh && damaged == 0 {
@@ -40,7 +40,7 @@ func (t *Timer) recover(fresh bool) error {
 	if err := t.loadUnits(from); err != nil {
 		return err
 	}
-	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, delivered, c.DataVersion.Timestamp) // by a clock that was set back since
+	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, delivered, c.DataVersion.Timestamp) // the clock may have been set back since
 	t.loadedFrom = t.floor(c.LastReadTimeMs)
 	t.readTime = t.wheel.next(t.loadedFrom, t.writeTime)
 	t.evictedBefore = t.readTime
@@ -48,7 +48,7 @@ func (t *Timer) recover(fresh bool) error {
 	return nil
 }
 
-// loadUnits takes over what the log has from a position on.
+// loadUnits recovers the slots and the position from the timer log, starting at from.
 func (t *Timer) loadUnits(from int64) error {
 	t.generation++
 	t.checkDuplicatesUntil, t.rereadBefore = t.opt.Store.LastStoreTime(), t.opt.Store.MaxPhysical()
@@ -60,26 +60,25 @@ func (t *Timer) loadUnits(from int64) error {
 		return err
 	}
 	c := &t.checkpoint
-	t.flushed = min(c.LastTimerLogFlushPos, r.end) // what else is there may be in memory only
+	t.flushed = min(c.LastTimerLogFlushPos, r.end) // the rest may be in the page cache only
 	t.setOffset(&r)
 	c.LastTimerLogFlushPos, c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.flushed, t.next, t.next
 	return r.collectEnqueued()
 }
 
-// rebuildWheel makes the wheel again from the whole log, after a chain was found broken. A
-// damaged log ends at the damage. The messages after it, and earlier ones that the
-// commit log still has, are read from the timer topic once more.
+// rebuildWheel rebuilds the wheel from the whole log after a broken chain was found. A damaged log is
+// truncated, and the affected messages are read from the timer topic again.
 func (t *Timer) rebuildWheel() error {
 	t.flushMu.Lock()
 	defer t.flushMu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.log.Error("a slot of the timer wheel does not lead through the timer log; the wheel is made again from the log", "slot", t.readTime)
+	t.log.Error("a timer slot's chain is broken: rebuilding the wheel from the timer log", "slot", t.readTime)
 	return t.rebuildSlots(t.readTime)
 }
 
-// recoveryStart returns where to read the timer log from, as Java does: one file length
-// before the checkpoint, and there from the start of the file.
+// recoveryStart returns where recovery reads the timer log from. As in Java, that is the start of the file one
+// file length before the checkpoint.
 func (t *Timer) recoveryStart(flushed int64) int64 {
 	at := max(flushed-t.units.fileSize, t.units.minPos())
 	if f := t.units.find(at); f != nil {
@@ -93,18 +92,17 @@ type recovery struct {
 	from    int64
 	end     int64 // of the log
 	last    unit
-	found   bool // there is a last unit
+	found   bool // last is valid
 	damaged bool // the log ends before the checkpoint
-	changed bool // so were units of the log, by place
+	changed bool // placeUnit has rewritten units
 }
 
-// findEnd looks for the end of the log: the first thing that is no unit, or is
-// one of a message that the commit log does not have any more. It cuts there.
+// findEnd truncates the log at the first unit that is invalid, or whose message the commit log has lost.
 func (r *recovery) findEnd() error {
 	t := r.t
 	limit := t.opt.Store.MaxPhysical()
 	lost, at := 0, int64(-1)
-	var before recovery // as it was at the last but one
+	var before recovery // the state before the last unit
 	end, err := t.units.scan(r.from, func(pos int64, u unit) bool {
 		if u.phys+int64(u.size) > limit {
 			lost++
@@ -122,17 +120,17 @@ func (r *recovery) findEnd() error {
 	}
 	r.end = end
 	if lost > 0 {
-		t.log.Warn("timer log is cut where it has messages that the commit log lost", "position", end, "commitLogEnd", limit)
+		t.log.Warn("truncating the timer log at a message that the commit log has lost", "position", end, "commitLogEnd", limit)
 	}
 	if r.damaged = end < t.checkpoint.LastTimerLogFlushPos; r.damaged && lost == 0 {
-		t.log.Error("timer log is damaged and was cut; the messages after the damage are read from the commit log again",
+		t.log.Error("the timer log is damaged: truncating it and rereading the later messages from the commit log",
 			"position", end, "checkpoint", t.checkpoint.LastTimerLogFlushPos)
 	}
 	return t.units.truncate(end)
 }
 
-// isTorn reports whether only the first part of a unit is there, as a crash leaves one
-// that lies on two pages: its last field that counts is the size of its message.
+// isTorn reports whether a crash persisted only the first part of a unit that spans two pages. It checks the
+// message size, the last field that matters.
 func (t *Timer) isTorn(u *unit) bool {
 	m, ok := t.peek(u.phys)
 	return ok && m.StoreSize != u.size && m.StoreSize != 0
@@ -149,8 +147,8 @@ func (t *Timer) peek(phys int64) (m protocol.Message, ok bool) {
 	return m, ok && err == nil
 }
 
-// repairSlots brings the slots in line with the log: chains of slots that go beyond
-// its end are made again, and units that no slot knows are added.
+// repairSlots makes the slots consistent with the log. It rebuilds chains that lead past the log's end, and
+// adds units that are in no slot.
 func (r *recovery) repairSlots() error {
 	w := r.t.wheel
 	from := r.from
@@ -176,10 +174,9 @@ func (r *recovery) repairSlots() error {
 	return r.t.units.syncFrom(from)()
 }
 
-// placeUnit puts a unit into its slot. After a change of timerPrecisionMs, or when nobody
-// knows what is delivered, that may belong to another time: the unit joins those of
-// that time, if it is past. What the wheel has no room for goes into the slot of now.
-// From there it is delivered, or put off.
+// placeUnit puts a unit into its slot. After a change of timerPrecisionMs or a lost checkpoint, the slot may
+// hold another time; if that time is past, the unit joins it. A unit that does not fit in the wheel goes into
+// the current slot, to be delivered or rolled from there.
 func (r *recovery) placeUnit(pos int64, u unit) error {
 	t, w, was := r.t, r.t.wheel, u
 	pending, due := t.checkpoint.LastReadTimeMs, u.due()
@@ -206,9 +203,8 @@ func (r *recovery) placeUnit(pos int64, u unit) error {
 	return nil
 }
 
-// setOffset finds the place in the timer topic: after the message of the last unit,
-// but no further than the checkpoint says, because Java delivers what is due in no
-// order. A damaged log without units tells nothing.
+// setOffset finds the position in the timer topic. It follows the last unit's message, but is capped by the
+// checkpoint, because Java delivers overdue messages out of order. A damaged log without units starts over.
 func (t *Timer) setOffset(r *recovery) {
 	next := t.checkpoint.LastTimerQueueOffset
 	if r.damaged {
@@ -220,14 +216,14 @@ func (t *Timer) setOffset(r *recovery) {
 		}
 	}
 	next = min(next, t.checkpoint.MasterTimerQueueOffset)
-	lowest, limit := t.opt.Store.MinOffset(Topic, 0), t.opt.Store.MaxOffset(Topic, 0)
-	if next < lowest && !r.damaged || next > limit {
-		t.log.Warn("timer starts elsewhere in its topic than saved", "saved", next, "min", lowest, "max", limit)
+	lowest, highest := t.opt.Store.MinOffset(Topic, 0), t.opt.Store.MaxOffset(Topic, 0)
+	if next < lowest && !r.damaged || next > highest {
+		t.log.Warn("the timer's saved offset is outside its topic", "saved", next, "min", lowest, "max", highest)
 	}
-	t.next = max(lowest, min(next, limit))
+	t.next = max(lowest, min(next, highest))
 }
 
-// offsetSearch is how far the offset in a message may be off, as Java allows.
+// offsetSearch is how far a message's own queue offset may be off, as in Java.
 const offsetSearch = 20_000
 
 // offsetOf returns the offset of a unit's message in the timer topic.
@@ -244,13 +240,13 @@ func (t *Timer) offsetOf(u *unit) (int64, bool) {
 	return 0, false
 }
 
-// collectEnqueued collects the messages from the offset on that the log has already.
+// collectEnqueued finds the messages at or after the offset that are already in the timer log.
 func (r *recovery) collectEnqueued() error {
 	t := r.t
 	first, _, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next)
 	if !ok {
-		// The queue ends here, but the commit log may not: under controllers, a store that starts
-		// dispatches its unconfirmed records only later.
+		// The queue ends here, but the commit log may not: in controller mode, a restarted store dispatches its
+		// unconfirmed records later.
 		phys, size, _, _ := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next-1) // both 0 for an empty queue
 		first = phys + int64(size)
 	}
@@ -269,7 +265,7 @@ func (r *recovery) collectEnqueued() error {
 	return err
 }
 
-// isEnqueued reports whether the timer log has a message already.
+// isEnqueued reports whether a message is already in the timer log.
 func (t *Timer) isEnqueued(phys int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -277,10 +273,9 @@ func (t *Timer) isEnqueued(phys int64) bool {
 	return found
 }
 
-// errMessageGone says that a record of the timer topic is not in the commit log.
 var errMessageGone = errors.New("the message is not in the commit log any more")
 
-// readMessage fetches a message of the timer topic; it is valid after the call.
+// readMessage copies a message of the timer topic from the commit log.
 func (t *Timer) readMessage(phys int64, size int32, m *protocol.Message) error {
 	err := t.opt.Store.Lookup(phys, func(record []byte) error {
 		own := slices.Clone(record)
@@ -298,7 +293,7 @@ func (t *Timer) readMessage(phys int64, size int32, m *protocol.Message) error {
 	return nil
 }
 
-// recount makes the counts from the messages that wait, and the wheel anew if a chain is broken.
+// recount recomputes the counts from the waiting messages. It rebuilds the wheel if a chain is broken.
 func (t *Timer) recount() error {
 	err := t.countWaiting()
 	if errors.Is(err, errBrokenChain) {

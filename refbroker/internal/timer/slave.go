@@ -1,21 +1,18 @@
 package timer
 
-// A slave's timer delivers nothing. It keeps its slots like the master's, so
-// that it can go on at once when the slave becomes master: it takes no message
-// of the timer topic before the master has, and forgets the slots that the master
-// has delivered. What the master delivered since it was asked last is found again
-// by UNIQ_KEY, as after a kill.
+// A slave's timer delivers nothing, but mirrors the master's slots so that it can take over at once. It never
+// enqueues ahead of the master, and discards the slots that the master has delivered. Deliveries since the last
+// checkpoint sync are detected by UNIQ_KEY, as after a kill.
 
-// Pause ends deliveries: the broker is a slave from now on. Follow and Lead end it.
+// Pause stops deliveries because the broker has become a slave. BecomeMaster resumes them.
 func (t *Timer) Pause() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.slave, t.masterOffset = true, 0
 }
 
-// HandleTruncation is Rest for a commit log whose end was cut off. It removes what the
-// timer's files have of the lost messages. Call it before the log gets others in
-// their place.
+// HandleTruncation pauses the timer and removes the units of messages that were truncated from the commit log.
+// Call it before the log receives new records at those offsets.
 func (t *Timer) HandleTruncation() error {
 	t.Pause()
 	if err := t.dropLostUnits(); err != nil {
@@ -44,8 +41,8 @@ func (t *Timer) dropLostUnits() error {
 	return nil
 }
 
-// SyncCheckpoint takes over how far the master's timer is. The commit log must agree with the
-// master's as far as it goes.
+// SyncCheckpoint adopts the master's progress on a slave. The local commit log must be a prefix of the
+// master's.
 func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 	t.flushMu.Lock()
 	defer t.flushMu.Unlock()
@@ -72,7 +69,7 @@ func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 	return nil
 }
 
-// BecomeMaster delivers from where the master was.
+// BecomeMaster resumes deliveries from the last synced checkpoint.
 func (t *Timer) BecomeMaster() error {
 	t.flushMu.Lock()
 	defer t.flushMu.Unlock()
@@ -82,14 +79,15 @@ func (t *Timer) BecomeMaster() error {
 		return nil
 	}
 	t.slave = false
-	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, t.opt.Store.LastStoreTime(), t.checkpoint.DataVersion.Timestamp, t.now()) // a truncation sets the store's time back
+	// The store's time alone is not enough, because a truncation lowers it.
+	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, t.opt.Store.LastStoreTime(), t.checkpoint.DataVersion.Timestamp, t.now())
 	t.rereadBefore = t.opt.Store.MaxPhysical()
 	t.advanceWriteTime()
 	t.NotifyArrival()
 	return nil
 }
 
-// rebuildSlots makes the slots from a time on again, from the whole timer log. The locks are held.
+// rebuildSlots rebuilds the slots at or after from, using the whole timer log. The caller holds flushMu and mu.
 func (t *Timer) rebuildSlots(from int64) error {
 	var all []int64
 	t.wheel.each(from, func(ms int64, _ slot) { all = append(all, ms) })
@@ -101,9 +99,8 @@ func (t *Timer) rebuildSlots(from int64) error {
 	return t.loadUnits(t.units.minPos())
 }
 
-// rewind reads the messages of the topic once more from an offset on. This broker had
-// delivered some of them as master, but its log has lost that: the next master
-// delivers them.
+// rewind rereads the timer topic from an offset. This broker delivered some of those messages as master, but
+// the deliveries were truncated, so the next master must repeat them.
 func (t *Timer) rewind(next int64) error {
 	if next = max(next, t.opt.Store.MinOffset(Topic, 0)); next >= t.next {
 		return nil

@@ -44,14 +44,14 @@ func TestRollOnSlave(t *testing.T) {
 			if err := slave.BecomeMaster(); err != nil {
 				t.Fatal(err)
 			}
-			w.settle()
+			w.drain()
 			w.check()
 		})
 	}
 }
 
-// TestTruncated has a master come back to a successor that has other messages where its own
-// last ones were: it knows those, and only those, when it leads again.
+// TestTruncated: a former master whose last messages were replaced by its successor's knows exactly the new
+// ones when it is master again.
 func TestTruncated(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"b", "longer "} { // b1 stands where a1 did
@@ -79,14 +79,14 @@ func TestTruncated(t *testing.T) {
 		if err := w.timer.BecomeMaster(); err != nil {
 			t.Fatal(err)
 		}
-		w.settle()
+		w.drain()
 		w.check()
 	}
 }
 
-// TestLeadWhileNoting has a slave become master between its look at a message, whose time
-// has passed, and its look at the time: its master has not delivered that one.
-func TestLeadWhileNoting(t *testing.T) {
+// TestBecomeMasterDuringEnqueue: a slave becomes master between reading an overdue message and placing it. It must
+// deliver that message, because its master has not.
+func TestBecomeMasterDuringEnqueue(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.timer.Pause()
@@ -100,13 +100,12 @@ func TestLeadWhileNoting(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	w.settle()
+	w.drain()
 	w.check()
 }
 
-// TestHandOver has a master follow a successor that begins a little behind it: neither that
-// nor leading again costs a look through the timer log. What the successor had still to
-// deliver is delivered, also if the log was cut off.
+// TestHandOver: a master follows a successor that starts slightly behind it, and becomes master again, without
+// scanning the timer log. What the successor left undelivered is delivered, even after a truncation.
 func TestHandOver(t *testing.T) {
 	t.Parallel()
 	for _, cut := range []bool{false, true} {
@@ -141,16 +140,16 @@ func TestHandOver(t *testing.T) {
 		if err := w.timer.BecomeMaster(); err != nil {
 			t.Fatal(err)
 		}
-		if n := w.disk.Operations() - changes; n > 0 { // as when the log is cut
+		if n := w.disk.Operations() - changes; n > 0 { // as for a truncation
 			t.Errorf("the disk had %d changes", n)
 		}
-		w.settle()
+		w.drain()
 		w.check()
 	}
 }
 
-// TestSlotOfFormerTerm deposes a master in the middle of a slot, and has it lead again from an
-// earlier one, before it has looked: its successor did not deliver that.
+// TestSlotOfFormerTerm: a master is deposed in the middle of a slot, and resumes from an earlier slot before
+// its dequeue loop notices. It must deliver what its successor did not.
 func TestSlotOfFormerTerm(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -175,7 +174,7 @@ func TestSlotOfFormerTerm(t *testing.T) {
 	if err := w.timer.BecomeMaster(); err != nil {
 		t.Fatal(err)
 	}
-	w.settle()
+	w.drain()
 	w.check()
 }
 
@@ -196,7 +195,7 @@ func TestRestartBeforeDispatch(t *testing.T) {
 		w.store.undispatched = undispatched
 		w.open()
 		w.store.undispatched = 0
-		w.settle()
+		w.drain()
 		w.check()
 	}
 }

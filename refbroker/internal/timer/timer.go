@@ -1,48 +1,33 @@
-// Package timer delivers messages at a time (RocketMQ's TimerMessageStore), on
-// Java's files.
+// Package timer delivers messages at a given time, using Java's files (Java: TimerMessageStore). A Timer is
+// safe for concurrent use.
 //
 // # Data flow
 //
-// A message with a time waits in the topic rmq_sys_wheel_timer. Enqueue follows
-// its consume queue and notes each message in the timer log, chained to the
-// others of its slot in the timer wheel. Dequeue goes through the slots as time
-// passes, follows their chains, and stores each message once more under its own
-// topic, oldest first. A message that is further away than timerRollWindowSlot,
-// or than the commit log is sure to keep it, is put into a nearer slot; when that
-// comes, it is put back into the timer topic. A message with TIMER_DEL_UNIQKEY
-// takes another one of its slot away.
+// A timer message waits in the topic rmq_sys_wheel_timer. The enqueue loop tails that topic and appends a unit
+// for each message to the timer log, chained to the others of its slot in the timer wheel. The dequeue loop
+// visits the slots as they become due, follows their chains, and stores each message again under its real
+// topic, oldest first. A message that is due beyond timerRollWindowSlot, or beyond the commit log's retention,
+// is placed in a nearer slot and rolled back into the timer topic from there. A message with TIMER_DEL_UNIQKEY
+// cancels another one in its slot.
 //
-// # Promise
+// # Guarantees
 //
-// Every message that the timer topic has is delivered, or passed over with an
-// error in the log if it can never be: at least once, and no earlier than the
-// first step of the precision at or after its time. Nothing but the store's own
-// promise is lost by a kill or a crash of the machine, however long the broker
-// was down: Java forgets what became due more than seven days before the start,
-// and gives a message up after three failed attempts; here it stays.
+// Every message in the timer topic is delivered at least once, and not before the first multiple of the
+// precision at or after its time. A message that can never be delivered is skipped and logged as an error. A
+// kill or power loss loses nothing that the store keeps, however long the downtime. Java, in contrast, forgets
+// messages that were due more than seven days before the start, and drops a message after three failed
+// attempts.
 //
-// Once would need a transaction over two logs. What a kill makes double in Java,
-// a second or more of deliveries, is found again here by UNIQ_KEY in the index
-// and not delivered twice; what cannot be found (no UNIQ_KEY, no index, an index
-// that lost its tail with the machine) is delivered again.
+// Exactly-once delivery would need a transaction across two logs. After a kill Java repeats a second or more of
+// deliveries; here they are detected by UNIQ_KEY in the index and skipped. A message that cannot be found that
+// way (no UNIQ_KEY, no index, or an index that lost its tail) is delivered again.
 //
-// # Order of writes
+// # Write order
 //
-// A flush captures one state, under the lock, and makes it durable in the order
-// commit log, timer log, wheel, checkpoint. So a wheel
-// never points past the end of the timer log, and a checkpoint never counts as done
-// what is not durable. Recovery reads the units after the checkpoint from the timer
-// log, cuts it where it is damaged or has messages that the commit log lost, and
-// repairs the slots.
-//
-// # Files of the package
-//
-//	unit.go, log.go       the timer log     wheel.go    the wheel
-//	checkpoint.go         config/timercheck metrics.go  config/timermetrics
-//	timer.go              open, start, stop recover.go  what was there
-//	enqueue.go            topic to slots    dequeue.go  slots to topics
-//	deliver.go            one message       follow.go   a slave's timer
-//	config.go             settings
+// A flush captures the state under the lock and makes it durable in this order: commit log, timer log, wheel,
+// checkpoint. The wheel therefore never points past the end of the timer log, and the checkpoint covers only
+// durable work. Recovery rereads the units after the checkpoint, truncates the timer log where it is damaged or
+// refers to lost messages, and repairs the slots.
 package timer
 
 import (
@@ -63,94 +48,89 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Topic is where messages wait, in its queue 0.
+// Topic is the topic in whose queue 0 timer messages wait.
 const Topic = "rmq_sys_wheel_timer"
 
-// Store is what the timer needs of a message store.
+// Store is the part of a message store that the timer uses; see store.Store for the methods.
 type Store interface {
 	MinOffset(topic string, queue int32) int64
 	MaxOffset(topic string, queue int32) int64
 	ConsumeQueueUnit(topic string, queue int32, offset int64) (phys int64, size int32, tags int64, ok bool)
 	Lookup(phys int64, f func(record []byte) error) error
 	QueryKeys(topic, key string, limit int, begin, end int64, f func(record []byte)) (lastTime, lastPhys int64)
-	// BeginAppend gives m its place in the log, and Settle, which has to follow, writes it
-	// with whatever was staged meanwhile. Either may refuse it.
 	BeginAppend(m *protocol.Message) store.PutResult
 	FinishAppend(res *store.PutResult)
 	AwaitFlush(end int64, w store.Waiter)
-	// MaxPhysical is the end of the commit log.
 	MaxPhysical() int64
-	// LastStoreTime is the store time of its last message, ms.
 	LastStoreTime() int64
-	// Flush makes everything that was appended durable.
 	Flush() error
 }
 
-// Options are what a timer gets from its surroundings.
+// Options are the dependencies and callbacks of a Timer. Root, Settings and Store are required.
 type Options struct {
 	FS          vfs.FS
 	Log         *slog.Logger
-	Root        string           // the store's folder
-	Settings    func() *Settings // of now, checked
+	Root        string           // the store directory
+	Settings    func() *Settings // returns the current, checked settings
 	Store       Store
 	Now         func() time.Time                         // default time.Now
-	OnDelivered func(topic string, res *store.PutResult) // after each delivery; nil allowed
-	OnEnqueued  func(topic string, wait int64)           // after each message for a topic that the timer has noted, due wait ms after its birth; nil allowed
-	OnDequeued  func(topic string)                       // after each message for a topic that has left the timer, maybe to come back; nil allowed
-	Slave       bool                                     // begin as after Rest
-	Retention   func() int64                             // how long the commit log keeps messages, ms; 0 or nil: unknown
+	OnDelivered func(topic string, res *store.PutResult) // called after each delivery
+	OnEnqueued  func(topic string, wait int64)           // called after each enqueue; wait is ms from born time to delivery
+	OnDequeued  func(topic string)                       // called when a message leaves its slot, also for a roll
+	Slave       bool                                     // start paused
+	Retention   func() int64                             // of the commit log, ms; 0 if unknown
 
-	slots int64 // of the wheel, for tests; 0: Java's
+	slots int64 // size of the wheel, for tests; 0 for Java's
 }
 
-// Timer is the timer of one store.
+// Timer schedules and delivers the timer messages of one store.
 type Timer struct {
 	opt            Options
 	log            *slog.Logger
 	precision      int64 // ms
-	window         int64 // the furthest slot, ms
+	window         int64 // roll window, ms
 	checkpointFile *checkpointFile
 	counts         *Counts
 
-	mu                   sync.Mutex // of what follows
+	mu                   sync.Mutex // guards this group of fields
 	wheel                *wheel
 	units                *unitLog
-	checkDuplicatesUntil int64   // messages with a time before it may have been delivered before the start
-	rereadBefore         int64   // messages of the log before it may have been seen before
-	enqueuedAhead        []int64 // physical offsets from next on that are in the timer log already, sorted
-	readTime             int64   // the slot to be delivered next
-	loadedFrom           int64   // slots from it on are in memory, delivered or not
-	writeTime            int64   // slots before it take no messages
+	checkDuplicatesUntil int64   // messages due up to this time may have been delivered already
+	rereadBefore         int64   // messages before this physical offset may have been processed already
+	enqueuedAhead        []int64 // sorted physical offsets, from next on, that are already in the timer log
+	readTime             int64   // the next slot to deliver
+	loadedFrom           int64   // slots from this time on are in memory, delivered or not
+	writeTime            int64   // earlier slots accept no messages
 	next                 int64   // offset in the timer topic
-	generation           int     // how often next was looked for anew
-	delivered            bool    // anything since the last flush
+	generation           int     // incremented whenever next is reset
+	delivered            bool    // since the last flush
 	checkpoint           Checkpoint
-	slave                bool  // the broker is a slave, see follow.go
-	truncated            bool  // and the commit log has lost messages since it was master
-	masterOffset         int64 // how far the master is in the timer topic
+	slave                bool
+	truncated            bool  // the commit log was truncated since this broker was master
+	masterOffset         int64 // the master's offset in the timer topic
 
-	slot            *slotWork // of the loop that delivers
-	lastRebuiltSlot int64     // the slot for whose broken chain the wheel was made anew last
+	slot            *slotWork // used by the dequeue loop only
+	lastRebuiltSlot int64
 
 	flushMu       sync.Mutex
-	flushed       int64 // position of the timer log, durable
-	dirsSynced    bool  // so are names, and what was found in the wheel
-	evictedBefore int64 // slots before it were forgotten by the last flush
+	flushed       int64 // the timer log is durable up to here
+	dirsSynced    bool  // the directories and the loaded wheel are durable
+	evictedBefore int64 // the last flush evicted earlier slots
 	fatalErr      atomic.Pointer[error]
 
-	lastEnqueued  atomic.Int64 // store time of the last message that was noted
-	lastEnqueueAt atomic.Int64 // when
+	lastEnqueued  atomic.Int64 // store time of the last enqueued message
+	lastEnqueueAt atomic.Int64
 	enqueued      rateMeter
 	dequeued      rateMeter
 
-	wakeup chan struct{} // a message has come
+	wakeup chan struct{}
 	stop   chan struct{}
 	loops  sync.WaitGroup
 	closed bool // guarded by mu
 	once   sync.Once
 }
 
-// Open loads and recovers the timer of a store that is open.
+// Open loads and recovers the timer of an open store.
 func Open(opt Options) (*Timer, error) {
 	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.OS), cmp.Or(opt.Log, slog.Default())
 	if opt.Now == nil {
@@ -179,7 +159,8 @@ func (t *Timer) open(set *Settings) (err error) {
 	var uncounted error
 	t.counts, uncounted = OpenCounts(t.opt.FS, filepath.Join(config, "timermetrics"), "timingCount")
 	var fresh bool
-	if t.wheel, fresh, err = openWheel(t.opt.FS, filepath.Join(t.opt.Root, "timerwheel"), t.precision, cmp.Or(t.opt.slots, wheelSlots)); err != nil {
+	if t.wheel, fresh, err = openWheel(t.opt.FS, filepath.Join(t.opt.Root,
+		"timerwheel"), t.precision, cmp.Or(t.opt.slots, wheelSlots)); err != nil {
 		return err
 	}
 	if t.units, err = openLog(t.opt.FS, filepath.Join(t.opt.Root, "timerlog"), set.MappedFileSizeTimerLog); err != nil {
@@ -188,7 +169,7 @@ func (t *Timer) open(set *Settings) (err error) {
 	if err = t.recover(fresh); err != nil || uncounted == nil {
 		return err
 	}
-	t.log.Warn("timer metrics cannot be read and are counted again", "err", uncounted)
+	t.log.Warn("cannot read the timer metrics: recounting them", "err", uncounted)
 	return t.recount()
 }
 
@@ -204,20 +185,20 @@ func (t *Timer) release() {
 	}
 }
 
-// Start delivers from now on.
+// Start starts the enqueue, dequeue and flush loops.
 func (t *Timer) Start() {
 	t.loops.Go(t.runEnqueue)
 	t.loops.Go(t.runDequeue)
 	t.loops.Go(t.runFlush)
 }
 
-// Close ends the loops, flushes and closes the files. The store must be open still.
+// Close stops the loops, then flushes and closes the files. The store must still be open.
 func (t *Timer) Close() (err error) {
 	t.once.Do(func() {
 		close(t.stop)
 		t.loops.Wait()
 		err = t.flush(true)
-		t.flushMu.Lock() // the store, which is open still, may call Expired
+		t.flushMu.Lock() // the store may still call DeleteExpired
 		defer t.flushMu.Unlock()
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -227,11 +208,10 @@ func (t *Timer) Close() (err error) {
 	return err
 }
 
-// NotifyArrival tells that the timer topic has a new message.
+// NotifyArrival signals that the timer topic has a new message. It does not block.
 func (t *Timer) NotifyArrival() { task.Notify(t.wakeup) }
 
-// DeleteExpired removes the files of the timer log whose messages are before the
-// start of the commit log.
+// DeleteExpired removes the timer log files whose messages all lie before minPhys, the start of the commit log.
 func (t *Timer) DeleteExpired(minPhys int64) {
 	t.flushMu.Lock()
 	defer t.flushMu.Unlock()
@@ -242,20 +222,19 @@ func (t *Timer) DeleteExpired(minPhys int64) {
 	}
 	n, err := t.units.expire(minPhys)
 	if err != nil {
-		t.log.Error("files of the timer log are not removed", "err", err)
+		t.log.Error("cannot remove expired files of the timer log", "err", err)
 	}
 	if n > 0 {
-		t.log.Info("files of the timer log removed: their messages expired with the commit log", "files", n, "from", t.units.minPos())
+		t.log.Info("files of the timer log removed: their messages expired with the commit log",
+			"files", n, "from", t.units.minPos())
 	}
 }
 
-// SlotBefore returns the time of the last slot before ms, after which a message
-// for ms is delivered.
+// SlotBefore returns the slot for a delivery time: the last slot before ms.
 func (t *Timer) SlotBefore(ms int64) int64 { return t.floor(ms - 1) }
 
-// IsCongested reports whether a slot has so many messages that one more, to be
-// delivered at ms, is refused: never up to timerCongestNumEachSlot, always from
-// twice that on, by chance between.
+// IsCongested reports whether a new message for the slot at ms should be rejected: never up to
+// timerCongestNumEachSlot messages, always from twice that, and randomly in between.
 func (t *Timer) IsCongested(ms int64) bool {
 	limit := t.opt.Settings().TimerCongestNumEachSlot
 	if limit >= math.MaxInt32 {
@@ -274,7 +253,7 @@ func (t *Timer) IsCongested(ms int64) bool {
 	return float64(rand.IntN(1000)) > float64(1000*(n-limit))/(float64(limit)+0.1)
 }
 
-// FatalError tells why the timer has stopped, or nil.
+// FatalError returns the error that has stopped the timer, or nil.
 func (t *Timer) FatalError() error {
 	if err := t.fatalErr.Load(); err != nil {
 		return *err
@@ -282,12 +261,12 @@ func (t *Timer) FatalError() error {
 	return nil
 }
 
-// fail stops the timer: what a failed flush lost is not known, and is recovered
-// from the commit log by the next start.
+// fail stops the timer after a failed flush. What was lost is unknown, so the next start must recover it from
+// the commit log.
 func (t *Timer) fail(err error) error {
 	err = fmt.Errorf("the timer has stopped after a failed flush: %w", err)
 	if t.fatalErr.CompareAndSwap(nil, &err) {
-		t.log.Error("timer messages are not delivered any more; restart the broker when the disk is well", "err", err)
+		t.log.Error("timer messages are no longer delivered; fix the disk and restart the broker", "err", err)
 	}
 	return err
 }
@@ -299,17 +278,17 @@ func (t *Timer) floor(ms int64) int64 { return ms / t.precision * t.precision }
 func (t *Timer) runFlush() {
 	for task.Sleep(t.stop, time.Duration(max(t.opt.Settings().TimerFlushIntervalMs, 1))*time.Millisecond) {
 		if err := t.flush(false); err != nil {
-			t.log.Warn("the timer is not flushed yet", "err", err)
+			t.log.Warn("cannot flush the timer, will retry", "err", err)
 		}
 	}
 }
 
-// lookBack is how long slots that are delivered stay in memory, ms: a successor begins a
-// little behind its master, which has to follow it.
+// lookBack is how long delivered slots stay in memory, in ms. A new master starts slightly behind the old one,
+// which must be able to follow it as a slave.
 const lookBack = 600_000
 
-// flush makes what was done up to now durable. A checkpoint that only says that
-// time has passed is not synced, unless final.
+// flush makes the work so far durable. A checkpoint in which only the time has advanced is not synced, unless
+// final is set.
 func (t *Timer) flush(final bool) error {
 	t.flushMu.Lock()
 	defer t.flushMu.Unlock()
@@ -338,9 +317,8 @@ func (t *Timer) flush(final bool) error {
 	return t.counts.Save()
 }
 
-// capture returns the checkpoint of now, and whether messages were taken or
-// delivered since the last one: the commit log has to be durable before it then,
-// as messages that it loses have their places taken by others.
+// capture returns the current checkpoint, and whether messages were enqueued or delivered since the last one.
+// If so, the commit log must be flushed first, because other messages would reuse the offsets of lost ones.
 func (t *Timer) capture() (Checkpoint, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -348,14 +326,14 @@ func (t *Timer) capture() (Checkpoint, bool) {
 	moved := t.delivered || c.MasterTimerQueueOffset != t.next || t.units.writePos > t.flushed
 	t.delivered = false
 	if !t.slave && (c.LastReadTimeMs != t.readTime || c.MasterTimerQueueOffset != t.next) {
-		c.DataVersion.Next(0, max(t.now(), t.checkDuplicatesUntil)) // which the next start, or master, has to know
+		c.DataVersion.Next(0, max(t.now(), t.checkDuplicatesUntil)) // tells the next start or master how far to check for duplicates
 	}
 	c.LastReadTimeMs, c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.readTime, t.next, t.next
 	return c, moved
 }
 
-// flushFiles makes timer log and wheel durable, of which some of what came
-// after the checkpoint was captured may be part: recovery knows how to take it.
+// flushFiles makes the commit log (if requested), the timer log and the wheel durable. They may include changes
+// made after capture, which recovery tolerates.
 func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 	if commitLog {
 		if err := t.opt.Store.Flush(); err != nil {
@@ -373,7 +351,7 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 		t.flushed, worked = wrote, true
 	}
 	if err := t.wheel.write(slots, &t.mu); err != nil {
-		return false, err // a disk that is full has room again later
+		return false, err // not fatal: a full disk may have space later
 	}
 	if len(slots) > 0 || !t.dirsSynced {
 		if err := t.wheel.file.Sync(); err != nil {
@@ -389,27 +367,27 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 	return worked || len(slots) > 0, nil
 }
 
-// syncDirs makes the names of the files durable.
+// syncDirs makes the files' directory entries durable.
 func (t *Timer) syncDirs() error {
 	for _, dir := range []string{t.opt.Root, filepath.Join(t.opt.Root, "config")} {
 		if err := t.opt.FS.SyncDir(dir); err != nil {
-			return fmt.Errorf("flush the timer's folders: %w", err)
+			return fmt.Errorf("sync the timer's directories: %w", err)
 		}
 	}
 	return nil
 }
 
-// State is what a broker shows of its timer.
+// State is the timer's part of the broker's runtime info.
 type State struct {
-	ReadBehind    time.Duration // age of the slot that is delivered next
-	EnqueueBehind time.Duration // age of the message that was noted last, while messages come
-	QueueBehind   int64         // messages of the timer topic that are not noted yet
+	ReadBehind    time.Duration // age of the next slot to deliver
+	EnqueueBehind time.Duration // age of the last enqueued message, or 0 when idle
+	QueueBehind   int64         // messages of the timer topic that are not enqueued yet
 	Waiting       int64         // messages in the wheel
 	EnqueueTPS    float64
 	DequeueTPS    float64
 }
 
-// State returns the state of now.
+// State returns the current lag and rates.
 func (t *Timer) State() State {
 	now := t.now()
 	t.mu.Lock()
@@ -427,14 +405,14 @@ func (t *Timer) State() State {
 	return s
 }
 
-// Checkpoint returns how far the timer is.
+// Checkpoint returns the progress as of the last flush.
 func (t *Timer) Checkpoint() Checkpoint {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.checkpoint
 }
 
-// Progress returns how far the timer is at this moment, durable or not.
+// Progress returns the current progress, which may not be durable yet.
 func (t *Timer) Progress() Checkpoint {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -443,13 +421,13 @@ func (t *Timer) Progress() Checkpoint {
 	return c
 }
 
-// Metrics returns how many messages of each topic wait.
+// Metrics returns the number of waiting messages by topic.
 func (t *Timer) Metrics() *Counts { return t.counts }
 
-// rateMeter counts events of the last whole seconds.
+// rateMeter measures events per second over the last completed interval.
 type rateMeter struct {
 	mu          sync.Mutex
-	from, count int64 // the second that is counted
+	from, count int64 // start (ms) and events of the current interval
 	last        float64
 }
 
@@ -460,7 +438,7 @@ func (r *rateMeter) add(now int64) {
 	r.count++
 }
 
-// rotate ends the count of a second.
+// rotate ends the interval once it is a second old.
 func (r *rateMeter) rotate(now int64) {
 	if passed := now - r.from; passed >= 1000 {
 		r.last = 0
@@ -480,12 +458,11 @@ func (r *rateMeter) perSecond(now int64) float64 {
 
 var errStopped = errors.New("stopped")
 
-// Settings are the keys of Java's MessageStoreConfig about timer messages,
-// under their Java names. Of these timerWheelEnable, timerPrecisionMs,
-// timerRollWindowSlot and mappedFileSizeTimerLog count at start only.
+// Settings are the timer keys of Java's MessageStoreConfig, under their Java names. timerWheelEnable,
+// timerPrecisionMs, timerRollWindowSlot and mappedFileSizeTimerLog are read at start only.
 type Settings struct {
 	TimerWheelEnable             bool  `conf:"timerWheelEnable"`
-	TimerPrecisionMs             int64 `conf:"timerPrecisionMs"` // 100, 200, 500 or 1000; others go down to one of these
+	TimerPrecisionMs             int64 `conf:"timerPrecisionMs"` // rounded down to 100, 200, 500 or 1000
 	TimerRollWindowSlot          int64 `conf:"timerRollWindowSlot"`
 	TimerMaxDelaySec             int64 `conf:"timerMaxDelaySec"`
 	TimerFlushIntervalMs         int64 `conf:"timerFlushIntervalMs"`
@@ -505,8 +482,7 @@ func DefaultSettings() Settings {
 	}
 }
 
-// Check reports the first setting that cannot be worked with, and brings the
-// others into the form that is used.
+// Check returns an error for the first invalid setting, and normalizes the precision and the roll window.
 func (s *Settings) Check() error {
 	switch {
 	case s.MappedFileSizeTimerLog < unitSize+blankSize:
@@ -529,11 +505,10 @@ func (s *Settings) Check() error {
 	return nil
 }
 
-// minPrecisionMs is the least timerPrecisionMs; the others are multiples of it.
+// minPrecisionMs is the smallest timerPrecisionMs; the others are multiples of it.
 const minPrecisionMs = 100
 
-// Slots of the wheel, of any precision. A message is never put further ahead
-// than half of the wheel, less a margin.
+// Slot counts, for any precision. A message is never placed further ahead than half the wheel minus blankSlots.
 const (
 	daysSlots  = 7 * 24 * 3600
 	wheelSlots = 2 * daysSlots

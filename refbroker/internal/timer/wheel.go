@@ -9,21 +9,18 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// wheel is the timer wheel: for each step of the precision, over fourteen days
-// of one second each, a slot with the ends of a chain of units in the timer log
-// (RocketMQ's TimerWheel and Slot):
+// wheel is the timer wheel (Java: TimerWheel and Slot). It has one slot for each step of the precision,
+// fourteen days at one second, and each slot holds both ends of a chain of units in the timer log:
 //
 //	offset  bytes
 //	     0      8  time of the slot, ms / precision
-//	     8      8  position of the first unit, -1: none
-//	    16      8  position of the last unit, -1: none
+//	     8      8  position of the first unit, or -1
+//	    16      8  position of the last unit, or -1
 //	    24      4  number of messages
-//	    28      4  magic, not used
+//	    28      4  magic, unused
 //
-// The slot of a time is the one with the number time/precision mod 1 209 600. It
-// counts only when it has that time: older ones stay until they are needed
-// again. The file has 38 MB; in memory there are only the parts, of 128 slots,
-// that have a slot which is not past.
+// A time maps to slot number time/precision mod 1,209,600. The slot is valid only if it holds that time; stale
+// slots stay until they are reused. The file has 38 MB, but only chunks with a current slot are kept in memory.
 type wheel struct {
 	file      vfs.File
 	precision int64
@@ -42,10 +39,8 @@ const (
 	chunkSize  = chunkSlots * slotSize
 )
 
-// emptyChunk is what nearly all chunks of the file are.
 var emptyChunk [chunkSize]byte
 
-// slot is a slot that has a time.
 type slot struct {
 	first, last int64
 	num         int32
@@ -54,7 +49,7 @@ type slot struct {
 
 var emptySlot = slot{first: -1, last: -1}
 
-// openWheel opens the file, making it if it is missing or empty, which fresh tells.
+// openWheel opens the file. If it is missing or empty, it is created, and fresh is true.
 func openWheel(fsys vfs.FS, path string, precision, slots int64) (w *wheel, fresh bool, err error) {
 	f, err := fsys.Create(path)
 	if err != nil {
@@ -68,7 +63,8 @@ func openWheel(fsys vfs.FS, path string, precision, slots int64) (w *wheel, fres
 	case size == 0:
 		fresh, err = true, f.Truncate(wheelSize)
 	case size != wheelSize:
-		err = fmt.Errorf("%s has %d bytes, a timer wheel has %d; restore it, or remove it to have it made again from the timer log", path, size, wheelSize)
+		err = fmt.Errorf("%s has %d bytes, but a timer wheel has %d; "+
+			"restore it, or remove it to rebuild it from the timer log", path, size, wheelSize)
 	}
 	if err != nil {
 		f.Close()
@@ -77,8 +73,8 @@ func openWheel(fsys vfs.FS, path string, precision, slots int64) (w *wheel, fres
 	return w, fresh, nil
 }
 
-// load reads the slots from a time on. It returns how many it did not believe,
-// at the time now: their messages have to be read from the timer log.
+// load reads the slots at or after from. It returns the number of slots whose time is implausible at now; their
+// messages must be reread from the timer log.
 func (w *wheel) load(from, now int64) (damaged int, _ error) {
 	const chunksPerRead = 64
 	buf := make([]byte, min(chunksPerRead, len(w.chunks))*chunkSize)
@@ -101,13 +97,12 @@ func (w *wheel) load(from, now int64) (damaged int, _ error) {
 	return damaged, nil
 }
 
-// clearInvalid empties the slots of a chunk that have a time which is not theirs, and
-// returns how many there were. Times that were written with another precision, of
-// which each is at least twice the one before it, are decades off.
+// clearInvalid clears the slots of a chunk that hold an impossible time, and returns their number. Precisions
+// differ by at least a factor of two, so times written with another precision are decades off.
 func (w *wheel) clearInvalid(b []byte, first, now int64) (damaged int) {
-	lowest, limit := now/3*2/w.precision, now/2*3/w.precision
+	lowest, highest := now/3*2/w.precision, now/2*3/w.precision
 	for i := first; len(b) > 0; i, b = i+1, b[slotSize:] {
-		if t := int64(be.Uint64(b)); t != 0 && (t < lowest || t > limit || t%w.slots != i) {
+		if t := int64(be.Uint64(b)); t != 0 && (t < lowest || t > highest || t%w.slots != i) {
 			clear(b[:slotSize])
 			damaged++
 		}
@@ -124,13 +119,13 @@ func (w *wheel) latest(b []byte) int64 {
 	return latest * w.precision
 }
 
-// index returns where the slot of a time is.
+// index locates the slot for a time.
 func (w *wheel) index(ms int64) (chunkIndex, offset int) {
 	i := int(ms / w.precision % w.slots)
 	return i / chunkSlots, i % chunkSlots * slotSize
 }
 
-// raw returns the bytes of the slot of a time, nil if there are none in memory.
+// raw returns the bytes of the slot for a time, or nil if its chunk is not in memory.
 func (w *wheel) raw(ms int64) []byte {
 	c, off := w.index(ms)
 	if w.chunks[c] == nil {
@@ -139,7 +134,7 @@ func (w *wheel) raw(ms int64) []byte {
 	return w.chunks[c].b[off:][:slotSize]
 }
 
-// get returns the slot of a time; false says that it has no message.
+// get returns the slot for a time, and whether it is in use for that time.
 func (w *wheel) get(ms int64) (slot, bool) {
 	b := w.raw(ms)
 	if b == nil || int64(be.Uint64(b)) != ms/w.precision {
@@ -155,7 +150,6 @@ func decodeSlot(b []byte) slot {
 	}
 }
 
-// put sets the slot of a time.
 func (w *wheel) put(ms int64, s slot) {
 	i, off := w.index(ms)
 	c := w.chunks[i]
@@ -172,11 +166,10 @@ func (w *wheel) put(ms int64, s slot) {
 	be.PutUint32(b[28:], uint32(s.magic))
 }
 
-// isOccupied reports whether the slot of a time belongs to another time from pending on.
+// isOccupied reports whether the slot for ms holds another time that is at or after pending.
 func (w *wheel) isOccupied(ms, pending int64) bool { return w.occupant(ms, pending) != ms }
 
-// occupant returns the time from pending on that the slot of a time belongs to, or the
-// time itself if there is none.
+// occupant returns the time at or after pending that occupies the slot for ms, or else ms.
 func (w *wheel) occupant(ms, pending int64) int64 {
 	b := w.raw(ms)
 	if b == nil {
@@ -188,7 +181,7 @@ func (w *wheel) occupant(ms, pending int64) int64 {
 	return ms
 }
 
-// add puts a unit into the slot of a time.
+// add appends the unit at pos to the slot for ms.
 func (w *wheel) add(ms, pos int64, deletes bool) {
 	s, _ := w.get(ms)
 	if s.first == -1 {
@@ -203,7 +196,7 @@ func (w *wheel) add(ms, pos int64, deletes bool) {
 	w.put(ms, s)
 }
 
-// each calls f with the slots of a time and later.
+// each calls f for the slots at or after from, in no particular order.
 func (w *wheel) each(from int64, f func(ms int64, s slot)) {
 	first := max(from/w.precision, 1)
 	for _, c := range w.chunks {
@@ -218,13 +211,13 @@ func (w *wheel) each(from int64, f func(ms int64, s slot)) {
 	}
 }
 
-// count returns the number of messages from a time on.
+// count returns the number of messages in the slots at or after from.
 func (w *wheel) count(from int64) (n int64) {
 	w.each(from, func(_ int64, s slot) { n += int64(s.num) })
 	return n
 }
 
-// evict drops the chunks between two times that are past and on disk.
+// evict drops from memory the clean chunks between two times that hold only past slots.
 func (w *wheel) evict(from, to int64) {
 	first := from / w.precision / chunkSlots
 	chunks := int64(len(w.chunks))
@@ -236,8 +229,7 @@ func (w *wheel) evict(from, to int64) {
 	}
 }
 
-// next returns the first time from which on there is a slot with messages, or
-// limit if that comes first.
+// next returns the first time at or after from that has a slot in use, or limit if that is earlier.
 func (w *wheel) next(from, limit int64) int64 {
 	if limit-from > w.slots*w.precision {
 		next := limit
@@ -252,8 +244,8 @@ func (w *wheel) next(from, limit int64) int64 {
 	return limit
 }
 
-// takeDirty returns copies of the chunks that changed since the last time, to be
-// written while others go on.
+// takeDirty returns copies of the modified chunks and marks them clean, so that they can be written without the
+// lock.
 func (w *wheel) takeDirty() []dirtyChunk {
 	var all []dirtyChunk
 	for i, c := range w.chunks {
@@ -270,7 +262,7 @@ type dirtyChunk struct {
 	b  []byte
 }
 
-// write writes changes. After an error they are changes again, with lock held.
+// write writes the chunks. After an error it takes lock and marks them dirty again.
 func (w *wheel) write(changes []dirtyChunk, lock sync.Locker) error {
 	for _, c := range changes {
 		if _, err := w.file.WriteAt(c.b, c.at); err != nil {
@@ -285,8 +277,7 @@ func (w *wheel) write(changes []dirtyChunk, lock sync.Locker) error {
 	return nil
 }
 
-// laterThan reports whether the slot at the place of a time already has a unit at pos
-// or after it, be it of that time or of another.
+// laterThan reports whether the slot for ms, whatever time it holds, has a unit at or after pos.
 func (w *wheel) laterThan(ms, pos int64) bool {
 	b := w.raw(ms)
 	if b == nil || be.Uint64(b) == 0 {

@@ -10,9 +10,9 @@ import (
 	"unsafe"
 )
 
-// ErrFault says that a page of a mapped file could not be read: the disk cannot
-// read it, or somebody has made the file shorter.
-var ErrFault = errors.New("a mapped page cannot be read: the disk fails, or another process has cut the file short")
+// ErrFault means that a page of a mapped file could not be read, because of a disk error or because the file
+// was truncated.
+var ErrFault = errors.New("a mapped page cannot be read: the disk is failing, or another process has truncated the file")
 
 // fault is what Guard returns.
 type fault struct{ addr uintptr }
@@ -20,9 +20,8 @@ type fault struct{ addr uintptr }
 func (f *fault) Error() string { return ErrFault.Error() }
 func (f *fault) Unwrap() error { return ErrFault }
 
-// Guard runs f, which reads mappings. If a page cannot be read the system sends
-// SIGBUS, which ends a Go program; here f ends, and an error that wraps ErrFault
-// is returned. f must not hold locks while it reads, nor leave anything half done.
+// Guard runs f, which reads mappings, and turns the SIGBUS of an unreadable page into an error that wraps
+// ErrFault. f is aborted at that point, so it must not hold locks or leave state half updated while it reads.
 func Guard(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -40,13 +39,11 @@ func Guard(f func() error) (err error) {
 	return f()
 }
 
-// Touch reads a byte of every page of b, a part of the mapping of a file, from
-// the byte off of that file on. A page that cannot be read is an error that
-// names file and byte and wraps ErrFault.
+// Touch reads one byte of every page of b, the mapped part of a file that starts at offset off. For an
+// unreadable page it returns an error that names the file and offset and wraps ErrFault.
 //
-// What was touched is in memory and can be read without Guard, under any lock:
-// for that to fail, the page would have to be dropped and its disk to break, or
-// the file to be cut, within the microseconds between.
+// Touched pages can then be read without Guard, under any lock. That fails only if, within microseconds, the
+// file is truncated, or the page is evicted and the disk fails.
 func Touch(path string, b []byte, off int64) error {
 	if len(b) == 0 {
 		return nil

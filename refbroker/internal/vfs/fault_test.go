@@ -11,8 +11,7 @@ import (
 
 var pageSize = int64(pageBytes)
 
-// TestTouch: a page that is gone is an error that says where, at any place, and
-// what is there can be touched with any length and start.
+// TestTouch: a missing page gives an error with its offset, and existing pages can be touched in any range.
 func TestTouch(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "f")
@@ -39,7 +38,7 @@ func TestTouch(t *testing.T) {
 	}
 }
 
-// TestGuardOnlyCatchesFaults: a mistake in the guarded function is still a panic.
+// TestGuardOnlyCatchesFaults: any other panic in the guarded function propagates.
 func TestGuardOnlyCatchesFaults(t *testing.T) {
 	t.Parallel()
 	boom := errors.New("boom")

@@ -32,8 +32,7 @@ func (osFS) Stat(path string) (fs.FileInfo, error)      { return os.Stat(path) }
 func (osFS) Rename(from, to string) error               { return os.Rename(from, to) }
 func (osFS) Remove(path string) error                   { return os.Remove(path) }
 
-// SyncDir does nothing where folders cannot be synced: some file systems of networks, and folders
-// that a virtual machine shares with its host, have no such call.
+// SyncDir ignores file systems that cannot sync directories, such as some network and VM-shared ones.
 func (osFS) SyncDir(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
@@ -72,7 +71,7 @@ func (f *osFile) Size() (int64, error) {
 	return info.Size(), nil
 }
 
-// fail names what was done and to which file.
+// fail wraps a non-nil err with the operation and the path.
 func (f *osFile) fail(op string, err error) error {
 	if err == nil {
 		return nil
@@ -80,8 +79,8 @@ func (f *osFile) fail(op string, err error) error {
 	return &fs.PathError{Op: op, Path: f.Name(), Err: err}
 }
 
-// writeZeros writes only where there is something else: the files of a store are mostly holes, and
-// would take their full length on the disk.
+// writeZeros skips ranges that are already zero. Store files are mostly holes, and would otherwise be allocated
+// in full.
 func (f *osFile) writeZeros(off, n int64) error {
 	zeros, b := make([]byte, min(n, 1<<20)), make([]byte, min(n, 1<<20))
 	for n > 0 {
@@ -115,11 +114,11 @@ func (f *osFile) setLock(cmd int, kind int16) error {
 	return unix.FcntlFlock(f.Fd(), cmd, &unix.Flock_t{Type: kind, Start: 0, Len: 1})
 }
 
-// Close ends a lock itself. It would last as long as any copy of the file, and a process that
-// is being started has copies of all files until it runs its program.
+// Close releases the lock explicitly. It would otherwise last as long as any duplicate of the descriptor, and a
+// forked child holds duplicates until it calls exec.
 func (f *osFile) Close() error {
 	if f.locked {
-		_ = f.setLock(setOFDLock, unix.F_UNLCK) // old systems do it when the file is closed
+		_ = f.setLock(setOFDLock, unix.F_UNLCK) // a POSIX lock is released by closing
 	}
 	return f.File.Close()
 }
@@ -140,8 +139,8 @@ type osMapping []byte
 func (m osMapping) Bytes() []byte { return m }
 func (m osMapping) Unmap() error  { return unix.Munmap(m) }
 
-// NextData is lseek with SEEK_DATA; ENXIO says that there is none. It does not
-// matter that the file has one position for all: nothing else uses it.
+// NextData is lseek with SEEK_DATA, which returns ENXIO if only a hole follows. Nothing else uses the file
+// position.
 func (f *osFile) NextData(off int64) (int64, error) {
 	return unix.Seek(int(f.Fd()), off, unix.SEEK_DATA)
 }

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestLoad brings a part of a file back that is on the disk only.
+// TestLoad reads an evicted part of a file back into the page cache.
 func TestLoad(t *testing.T) {
 	t.Parallel()
 	const far = 900_000 // the system reads ahead
@@ -34,10 +34,10 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// TestFolderThatCannotBeSynced: that is no failure of the disk.
-func TestFolderThatCannotBeSynced(t *testing.T) {
+// TestDirectoryThatCannotBeSynced: that is not a disk failure.
+func TestDirectoryThatCannotBeSynced(t *testing.T) {
 	t.Parallel()
-	if err := OS.SyncDir("/proc"); err != nil { // Linux answers EINVAL there, as for folders of some networks
+	if err := OS.SyncDir("/proc"); err != nil { // EINVAL, as on some network file systems
 		t.Error(err)
 	}
 }

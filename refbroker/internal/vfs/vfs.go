@@ -1,44 +1,35 @@
-// Package vfs is the file system as the message store sees it: the real one,
-// and wrappers of it that fail on purpose.
+// Package vfs is the file system interface of the message store, and its implementation on the operating
+// system. Package vfstest has implementations that fail on purpose. All are safe for concurrent use.
 //
 // # Positioned writes and read-only mappings
 //
-// The store writes with pwrite into files that have their full size from the
-// start, and reads through read-only shared mappings of the same files. It
-// never stores through a mapping. Java does, and pays for it twice: on a full
-// disk the page fault of a sparse file becomes SIGBUS and kills the process,
-// and a fault that has to wait for the disk stops a whole thread. With pwrite a
-// full disk is an error that is returned to the sender, and both views agree
-// because they share the page cache. What a killed process wrote stays in the
-// page cache, so kill -9 loses nothing that was written before it; only the
-// loss of the machine needs Sync.
+// The store writes with pwrite into files that have their full size from the start, and reads through read-only
+// shared mappings of the same files. Java's MappedFile writes through its mappings, which has two costs: on a
+// full disk, a page fault in a sparse file becomes SIGBUS and kills the process, and a fault that waits for the
+// disk blocks a whole thread. With pwrite a full disk is an ordinary error. Writes and mappings agree because
+// they share the page cache. Written data also survives kill -9 there; only a machine failure requires Sync.
 //
-// A mapping is therefore a view and nothing else: Map returns bytes that show what
-// was written to the file at once, there is no way to change them, and Sync of the
-// file is all there is to durability. That is also how Disk, the file system in
-// memory, can stand for the real one: its mappings are the page cache of its
-// files, so whatever the store makes visible through a view has gone through
-// WriteAt, Truncate or PunchHole before, where it is counted, failed, torn or
-// lost. What Java stores through its mappings lies in the same page cache and is
-// read like anything else; while one of the two brokers has the folder open the
-// lock keeps the other one out.
+// A mapping shows writes at once and cannot modify the file, so File.Sync alone decides durability. That lets
+// vfstest.Disk model the real file system: every visible change has passed through WriteAt, Truncate or
+// PunchHole, where it can be failed, torn or lost.
 //
-// # Reads that fail
+// # Failed reads
 //
-// A read through a mapping cannot return an error. If the disk cannot read the
-// page, or if another process has cut the file short, the system sends SIGBUS,
-// which ends a Go program and cannot be caught where it matters. So whoever reads
-// a view touches its pages first, with Touch, or reads it under Guard: both turn
-// the fault into an error, ErrFault. What is handed to the kernel, as when a view
-// is written to a socket, needs neither: there it is EFAULT.
+// A read through a mapping cannot return an error. If the disk cannot read the page, or another process has
+// truncated the file, the kernel sends SIGBUS, which ends a Go program. Readers therefore call Touch first, or
+// read under Guard; both turn the fault into ErrFault. Bytes that are passed to the kernel, as in a socket
+// write, need neither, because the call fails with EFAULT.
 //
 // # Failed syncs
 //
-// After Sync has failed, the kernel may have dropped the dirty pages and marked
-// them clean: a second Sync can succeed although the data is gone. Nobody may
-// call Sync again on that file and believe it, and another process that reads the
-// file may find the data in the cache and take it for durable. DropCache helps against
-// the latter.
+// After a failed Sync, the kernel may have marked the unwritten pages clean, so a second Sync can succeed
+// although the data is lost. Callers must not trust a later Sync of that file. Another process may also find
+// the data in the cache and assume that it is durable; DropCache prevents that.
+//
+// # Portability
+//
+// On macOS, Sync uses F_FULLFSYNC, PunchHole frees no blocks, and Mapping.Resident is unsupported. The build
+// tag portable selects those implementations on Linux.
 package vfs
 
 import (
@@ -60,11 +51,11 @@ const SectorSize = 512
 // FS is a file system. Paths are the operating system's. Errors carry the path
 // and wrap the fs.Err… values where those apply.
 type FS interface {
-	// Create opens path for reading and writing, making it if it is missing.
+	// Create opens path for reading and writing, creating it if it is missing.
 	Create(path string) (File, error)
 	// Open opens an existing file for reading and writing.
 	Open(path string) (File, error)
-	// MkdirAll makes a directory and its parents.
+	// MkdirAll creates a directory and its parents.
 	MkdirAll(path string) error
 	// ReadDir lists a directory, sorted by name.
 	ReadDir(path string) ([]fs.DirEntry, error)
@@ -93,15 +84,13 @@ type File interface {
 	Size() (int64, error)
 	// Truncate sets the length; a longer file ends in a hole that reads as zeros.
 	Truncate(size int64) error
-	// PunchHole makes a range read as zeros and gives its blocks back where the
-	// file system can; the length stays.
+	// PunchHole makes a range read as zeros, and frees its blocks if possible. The length is unchanged.
 	PunchHole(off, n int64) error
 	// Sync makes data and length durable (fdatasync). See the package comment
 	// about a Sync that failed.
 	Sync() error
-	// DropCache drops the clean pages of the file from the page cache, except those
-	// that somebody has mapped, so that the next read comes from the disk. After a
-	// failed Sync the two may differ.
+	// DropCache evicts the file's clean, unmapped pages, so that the next read comes from the disk. After a
+	// failed Sync, cache and disk may differ.
 	DropCache() error
 	// Map maps the first n bytes for reading. Writes to the file show in it.
 	Map(n int64) (Mapping, error)
@@ -114,18 +103,18 @@ type File interface {
 // Mapping is a read-only view of a file. Its bytes must not be touched after Unmap.
 type Mapping interface {
 	Bytes() []byte
-	// Load reads n bytes from off on into the page cache, and returns when they are there,
-	// or at once where the system cannot do it. What cannot be read is for Touch to tell.
+	// Load reads n bytes at off into the page cache, and waits for them where the system supports that. It
+	// ignores errors; Touch reports them.
 	Load(off, n int64)
-	// Resident reports whether the page with a byte is in the page cache, without reading it.
-	// Linux says so of all pages if this process may not write the file.
+	// Resident reports whether the page at off is in the page cache, without reading it. Linux reports true for
+	// all pages of a file that the process cannot write. Other systems return errors.ErrUnsupported.
 	Resident(off int64) (bool, error)
 	Unmap() error
 }
 
-// MakeDirs makes a folder and its parents, and makes their names durable: if the name
-// of a folder is lost, so are its files. It does the same for a folder that exists
-// already, because whoever made it may have been killed before that.
+// MakeDirs creates a directory and its parents, and makes their entries durable, because losing a directory
+// loses its files. It also syncs the entry of an existing directory, whose creator may have been killed before
+// doing so.
 func MakeDirs(fsys FS, path string) error {
 	up := filepath.Dir(path)
 	_, err := fsys.Stat(path)
@@ -134,7 +123,7 @@ func MakeDirs(fsys FS, path string) error {
 		if err := fsys.SyncDir(up); !errors.Is(err, fs.ErrPermission) {
 			return err
 		}
-		return nil // a folder that we may not read is somebody else's work
+		return nil // an unreadable parent is not ours to sync
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	case up != path:
@@ -146,7 +135,7 @@ func MakeDirs(fsys FS, path string) error {
 		return err
 	}
 	if err := fsys.SyncDir(up); err != nil {
-		return errors.Join(err, fsys.Remove(path)) // whoever finds it takes it for durable
+		return errors.Join(err, fsys.Remove(path)) // a later caller would assume that it is durable
 	}
 	return nil
 }
@@ -177,8 +166,7 @@ func ReadFull(r io.ReaderAt, b []byte, off int64) error {
 	return nil
 }
 
-// WriteFile replaces the content of a file in one step: a reader finds the old
-// content or the new one. With sync the content is durable before it is visible.
+// WriteFile replaces a file atomically. If sync is set, the content is durable before it becomes visible.
 func WriteFile(fsys FS, path string, b []byte, sync bool) error {
 	tmp := path + ".tmp"
 	if err := writeNew(fsys, tmp, b, sync); err != nil {
@@ -205,7 +193,7 @@ func writeNew(fsys FS, path string, b []byte, sync bool) error {
 	return nil
 }
 
-// RemoveAll deletes a directory tree. What is already gone is no error.
+// RemoveAll deletes a directory tree. A missing path is not an error.
 func RemoveAll(fsys FS, path string) error {
 	info, err := fsys.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -231,8 +219,8 @@ func RemoveAll(fsys FS, path string) error {
 	return nil
 }
 
-// NextData returns where the next data of f begins, at off or after it; size if only
-// a hole follows. A file that cannot tell counts as data everywhere.
+// NextData returns the offset of the first data at or after off, or size if only a hole follows. If f cannot
+// report holes, it returns off.
 func NextData(f File, off, size int64) int64 {
 	if s, ok := f.(interface {
 		NextData(off int64) (int64, error)

@@ -87,7 +87,7 @@ func TestFallbackOfPunchHole(t *testing.T) {
 	}
 }
 
-// TestHolesStay: where holes cannot be made, those that are there take no space.
+// TestHolesStay: the fallback for PunchHole allocates no space for existing holes.
 func TestHolesStay(t *testing.T) {
 	t.Parallel()
 	f := create(t, OS, filepath.Join(t.TempDir(), "f")).(*osFile)
@@ -137,7 +137,7 @@ func TestLockExcludes(t *testing.T) {
 	if err := syscall.FcntlFlock(file.Fd(), syscall.F_SETLK, &lock); err != syscall.EAGAIN && err != syscall.EACCES {
 		t.Fatalf("record lock as Java takes it: %v", err)
 	}
-	copied, err := unix.Dup(int(first.(*osFile).Fd())) // as a process has it that is being started
+	copied, err := unix.Dup(int(first.(*osFile).Fd())) // as in a forked child
 	if err != nil {
 		t.Fatal(err)
 	}

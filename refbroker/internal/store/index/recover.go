@@ -92,7 +92,8 @@ func (f *indexFile) hasValidSlots() bool {
 	if err := made.rebuild(0, 1<<62, nil); err != nil || read.openForWriting() != nil {
 		return true // resume will report it
 	}
-	return made.header.count == f.header.count && made.header.slotCount == f.header.slotCount && slices.Equal(made.table, read.table)
+	return made.header.count == f.header.count && made.header.slotCount == f.header.slotCount &&
+		slices.Equal(made.table, read.table)
 }
 
 // resume continues an index that was shut down cleanly.

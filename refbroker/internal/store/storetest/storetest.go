@@ -1,4 +1,4 @@
-// Package storetest has what the tests of several packages need of stores.
+// Package storetest has helpers for tests that need a store directory.
 package storetest
 
 import (
@@ -13,8 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Unpack writes the files of an archive, .tar.zst, into a folder. What is zero in
-// them takes no place on the disk, as in the files of a broker.
+// Unpack extracts a .tar.zst archive into dir. It writes sparse files, like a broker's.
 func Unpack(t testing.TB, archive, dir string) {
 	t.Helper()
 	f, err := os.Open(archive)
@@ -74,8 +73,8 @@ func writeSparse(f *os.File, r io.Reader) error {
 	}
 }
 
-// TempDir is t.TempDir, in memory where the system has such a folder: tests that make
-// many stores need not wait for a disk, nor fail when it stands still.
+// TempDir is like t.TempDir, but in memory if the system has /dev/shm. Tests that create many stores then do
+// not depend on the speed of the disk.
 func TempDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "store")

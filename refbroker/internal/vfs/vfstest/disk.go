@@ -1,3 +1,5 @@
+// Package vfstest has implementations of vfs.FS for tests: Disk simulates kills, power losses and a full disk,
+// and Inject makes chosen operations of any file system fail. Both are safe for concurrent use.
 package vfstest
 
 import (
@@ -16,48 +18,38 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// ErrDown is what operations on a Disk fail with while it is down, and those on
-// files that were opened before it went down.
+// ErrDown is returned by a Disk that is down, and by files that were opened before it went down.
 var ErrDown = errors.New("machine is down")
 
-// Disk is a file system in memory that can lose its power, and whose users can
-// be killed. It keeps a page cache apart from what is on the medium:
+// Disk is an in-memory file system that can lose power, and whose users can be killed. It models the page cache
+// separately from the medium:
+//   - Writes, holes and lengths stay in the cache, in pages of 4 KiB, until Sync. Any page may be written back
+//     earlier, in any order.
+//   - A created, renamed or removed name stays in the cache until SyncDir. Only changes to the same name keep
+//     their order; a rename changes both names atomically.
+//   - On power loss each dirty page is old, new or torn: a mix of old and new sectors.
+//   - A failed Sync writes some pages and marks all clean, and the next Sync succeeds, as on Linux.
+//   - Space is allocated in pages. A write that does not fit is cut short at a random byte.
 //
-//   - a write, a hole or a new length is in the cache, in pages of 4 KiB, until
-//     Sync brings it to the medium; any of these pages may get there earlier, in
-//     any order, with whatever it holds at that time;
-//   - a new, renamed or removed name is in the cache until SyncDir of its
-//     folder. Names do not depend on each other, only changes of one name keep
-//     their order; a rename is one change of both;
-//   - at a loss of power each page that is not on the medium is there in its old
-//     state, in its new one, or torn: a mix of sectors, of which a disk writes
-//     each whole or not at all;
-//   - a Sync that fails has brought some pages to the medium, forgets all of them,
-//     and the next one succeeds (Linux);
-//   - space runs out at a page; a write that does not fit is cut off at any byte
-//     before that.
-//
-// All of it is drawn from one seed. With one goroutine a run can be repeated
-// exactly.
+// All randomness comes from one seed, so a single-goroutine run is reproducible.
 type Disk struct {
 	mu      sync.Mutex
 	random  *rand.Rand
 	root    *node
-	changes []nameChange // of names, not on the medium yet
+	changes []nameChange // not yet on the medium
 
-	eager        float64 // how often something is written back unasked
+	eager        float64 // probability of a spontaneous write-back
 	limit        int64   // bytes
 	used         int64
-	generation   int // files opened in an earlier one are dead
+	generation   int // files opened in an earlier generation are dead
 	down         bool
-	opsUntilDown int64 // changing operations until the disk goes down, negative: never
+	opsUntilDown int64 // counts modifying operations; negative for never
 	ops          int64
 }
 
 const pageSize = 4096
 
-// NewDisk returns an empty disk. eager, from 0 to 1, is how often the system
-// writes something back unasked.
+// NewDisk returns an empty disk. eager is the probability of a spontaneous write-back after each operation.
 func NewDisk(seed uint64, eager float64) *Disk {
 	return &Disk{
 		random: rand.New(rand.NewPCG(seed, 0)), root: newDir(), eager: eager,
@@ -65,10 +57,10 @@ func NewDisk(seed uint64, eager float64) *Disk {
 	}
 }
 
-// node is a file or a folder, apart from its names.
+// node is an inode: a file or a directory.
 type node struct {
-	names  map[string]*node // of a folder: as they are seen
-	stable map[string]*node // and as they are on the medium
+	names  map[string]*node // a directory's visible entries
+	stable map[string]*node // its entries on the medium
 
 	fileNode
 }
@@ -77,13 +69,12 @@ func newDir() *node { return &node{names: map[string]*node{}, stable: map[string
 
 func (n *node) isDir() bool { return n.names != nil }
 
-// dirEntry is a name in a folder.
 type dirEntry struct {
 	dir  *node
 	name string
 }
 
-// nameChange is a change of names: what they stand for from then on, nil for nothing.
+// nameChange atomically points directory entries to new nodes, or to nil to remove them.
 type nameChange struct {
 	keys  []dirEntry
 	nodes []*node
@@ -93,16 +84,15 @@ func (c *nameChange) touches(keys map[dirEntry]bool) bool {
 	return slices.ContainsFunc(c.keys, func(k dirEntry) bool { return keys[k] })
 }
 
-// SetSpace sets how many bytes the disk has.
+// SetSpace sets the capacity of the disk, in bytes.
 func (d *Disk) SetSpace(limit int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.limit = limit
 }
 
-// Evict makes Mapping.Resident say that the bytes of a file from one offset to another, and no
-// others, are out of the page cache. They can be read as before; Mapping.Load of all of them
-// brings them back.
+// Evict makes Mapping.Resident report exactly this byte range of a file as not cached. It stays readable, and a
+// Mapping.Load of the whole range brings it back.
 func (d *Disk) Evict(path string, from, to int64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -114,14 +104,14 @@ func (d *Disk) Evict(path string, from, to int64) error {
 	return nil
 }
 
-// Used returns how many bytes are taken.
+// Used returns the number of allocated bytes.
 func (d *Disk) Used() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.used
 }
 
-// Operations returns how many changing operations there were.
+// Operations returns the number of modifying operations so far.
 func (d *Disk) Operations() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -135,17 +125,16 @@ func (d *Disk) Down() bool {
 	return d.down
 }
 
-// DieAfter lets n more changing operations through. The one after them is done
-// in part, as if the process had been killed or the power cut during it, and
-// everything else fails with ErrDown until Kill or Crash.
+// DieAfter lets n more modifying operations succeed. The next one is partly done, as if a kill or power loss
+// had interrupted it, and all later ones fail with ErrDown until Kill or Crash.
 func (d *Disk) DieAfter(n int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.opsUntilDown = n
 }
 
-// Kill ends the life of whoever has files open: kill -9. The cache stays, but
-// pages that a failed Sync gave up may fall out of it.
+// Kill simulates kill -9: all open files become dead. The cache survives, but pages that a failed Sync dropped
+// may be evicted.
 func (d *Disk) Kill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -155,7 +144,7 @@ func (d *Disk) Kill() {
 	}
 }
 
-// Crash cuts the power: what was not synced is there, or not, or torn.
+// Crash simulates a power loss: unsynced data is randomly kept, lost or torn.
 func (d *Disk) Crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -164,7 +153,7 @@ func (d *Disk) Crash() {
 	d.losePower(func(n *node) { n.crash(d.random, keep) })
 }
 
-// CrashHard cuts the power in the worst moment: only what was synced is left.
+// CrashHard simulates the worst power loss, which keeps only synced data.
 func (d *Disk) CrashHard() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -194,7 +183,7 @@ func (d *Disk) restart() {
 	}
 }
 
-// all returns every file and folder, in the order of their paths.
+// all returns every node, sorted by path.
 func (d *Disk) all() (nodes []*node) {
 	walk(d.root, "", func(_ string, n *node) { nodes = append(nodes, n) })
 	return nodes
@@ -207,7 +196,7 @@ func walk(n *node, path string, f func(path string, n *node)) {
 	}
 }
 
-// Files returns the content of every file by its path, as it is seen.
+// Files returns the visible content of every file, by path.
 func (d *Disk) Files() map[string][]byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -220,7 +209,7 @@ func (d *Disk) Files() map[string][]byte {
 	return files
 }
 
-// Clone returns a copy that lives on its own, with nobody's files open.
+// Clone returns an independent copy that has no open files.
 func (d *Disk) Clone() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -241,7 +230,7 @@ func (d *Disk) Clone() *Disk {
 	return c
 }
 
-// clone copies a node and what is below it, once.
+// clone copies a subtree, each node once.
 func (n *node) clone(copies map[*node]*node) *node {
 	if c, ok := copies[n]; ok {
 		return c
@@ -261,8 +250,7 @@ func (n *node) clone(copies map[*node]*node) *node {
 	return c
 }
 
-// do runs a changing operation. dying says that the disk goes down during it: then it
-// may be done in part.
+// do runs a modifying operation. If dying is set, the disk goes down during it, and f may do only a part.
 func (d *Disk) do(op, path string, f func(dying bool) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -293,11 +281,11 @@ func pathError(op, path string, err error) error {
 	return &fs.PathError{Op: op, Path: path, Err: err}
 }
 
-// skipsOp reports whether an operation is left out because the disk goes down during it.
+// skipsOp decides whether an interrupted atomic operation has no effect.
 func (d *Disk) skipsOp(dying bool) bool { return dying && d.random.IntN(2) == 0 }
 
-// persistNames brings the changes of names that pick picks to the medium, except those
-// that follow an unpicked change of the same name.
+// persistNames writes the name changes that pick selects to the medium, except those that follow an unselected
+// change of the same name.
 func (d *Disk) persistNames(pick func(*nameChange) bool) {
 	left := map[dirEntry]bool{}
 	kept := d.changes[:0]
@@ -325,8 +313,8 @@ func (c *nameChange) applyTo(table func(dir *node) map[string]*node) {
 	}
 }
 
-// persistDir brings all changes in a folder to the medium, with those of
-// other folders that they build on.
+// persistDir writes all name changes in dir to the medium, with the changes in other directories that they
+// depend on.
 func (d *Disk) persistDir(dir *node) {
 	needed := map[dirEntry]bool{}
 	picked := make([]bool, len(d.changes))
@@ -341,7 +329,7 @@ func (d *Disk) persistDir(dir *node) {
 	d.persistNames(func(*nameChange) bool { i++; return picked[i] })
 }
 
-// find returns what a path stands for.
+// find resolves a path.
 func (d *Disk) find(path string) (*node, error) {
 	n := d.root
 	for _, name := range split(path) {
@@ -359,7 +347,7 @@ func split(path string) []string {
 	return strings.FieldsFunc(filepath.Clean("/"+path), func(r rune) bool { return r == '/' })
 }
 
-// entryOf returns the folder and the name of a path.
+// entryOf returns the directory and base name of a path.
 func (d *Disk) entryOf(path string) (dirEntry, error) {
 	dir, err := d.find(filepath.Dir(filepath.Clean("/" + path)))
 	if err != nil {
@@ -371,17 +359,17 @@ func (d *Disk) entryOf(path string) (dirEntry, error) {
 	return dirEntry{dir, filepath.Base(path)}, nil
 }
 
-// set makes names stand for something else.
+// set applies a name change in the cache.
 func (d *Disk) set(c nameChange) {
 	c.applyTo(func(dir *node) map[string]*node { return dir.names })
 	d.changes = append(d.changes, c)
 }
 
-// String tells of the state, for failure messages.
+// String summarizes the state, for failure messages.
 func (d *Disk) String() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return fmt.Sprintf("disk after %d operations in %d lives, down %v, %d names and %d bytes in doubt",
+	return fmt.Sprintf("disk after %d operations in %d generations, down %v, %d names and %d bytes unsynced",
 		d.ops, d.generation+1, d.down, len(d.changes), d.dirtyBytes())
 }
 
@@ -396,7 +384,7 @@ func (d *Disk) dirtyBytes() (n int) {
 	return n
 }
 
-// Create opens a file, a new one if it is missing.
+// Create opens a file, creating it if it is missing.
 func (d *Disk) Create(path string) (vfs.File, error) {
 	if f, err := d.Open(path); err == nil {
 		return f, nil
@@ -444,7 +432,7 @@ func (d *Disk) lookup(op, path string) (*node, error) {
 	return n, pathError(op, path, err)
 }
 
-// MkdirAll makes a folder and those above it.
+// MkdirAll creates a directory and its parents.
 func (d *Disk) MkdirAll(path string) error {
 	if n, err := d.lookup("mkdir", path); err == nil && n.isDir() {
 		return nil
@@ -472,7 +460,7 @@ func (d *Disk) MkdirAll(path string) error {
 	})
 }
 
-// ReadDir lists a folder, sorted by name.
+// ReadDir lists a directory, sorted by name.
 func (d *Disk) ReadDir(path string) ([]fs.DirEntry, error) {
 	n, err := d.lookup("readdir", path)
 	if err != nil {
@@ -537,7 +525,7 @@ func (d *Disk) free(n *node) {
 	}
 }
 
-// Remove deletes a file or an empty folder.
+// Remove deletes a file or an empty directory.
 func (d *Disk) Remove(path string) error {
 	return d.do("remove", path, func(dying bool) error {
 		k, err := d.entryOf(path)
@@ -559,7 +547,7 @@ func (d *Disk) Remove(path string) error {
 	})
 }
 
-// SyncDir makes the names of a folder durable.
+// SyncDir makes the entries of a directory durable.
 func (d *Disk) SyncDir(path string) error {
 	return d.do("syncdir", path, func(dying bool) error {
 		n, err := d.find(path)

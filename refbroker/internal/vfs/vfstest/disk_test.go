@@ -18,8 +18,7 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// script does the same random things to two file systems and returns what each
-// answered.
+// script applies the same random operations to two file systems and records their results.
 type script struct {
 	fsys  vfs.FS
 	root  string
@@ -27,7 +26,7 @@ type script struct {
 	files map[string]vfs.File
 }
 
-func (s *script) say(format string, args ...any) {
+func (s *script) logf(format string, args ...any) {
 	s.said = append(s.said, fmt.Sprintf(format, args...))
 }
 
@@ -49,27 +48,27 @@ func (s *script) step(r *rand.Rand) {
 	path := filepath.Join(s.root, name)
 	switch r.IntN(12) {
 	case 0:
-		s.say("mkdir %s", reason(s.fsys.MkdirAll(filepath.Join(s.root, "d"))))
+		s.logf("mkdir %s", reason(s.fsys.MkdirAll(filepath.Join(s.root, "d"))))
 	case 1, 2:
 		f, err := s.fsys.Create(path)
-		s.say("create %s %s", name, reason(err))
+		s.logf("create %s %s", name, reason(err))
 		s.keep(name, f, err)
 	case 3:
 		err := s.fsys.Rename(path, filepath.Join(s.root, fmt.Sprint("f", r.IntN(4))))
-		s.say("rename %s %s", name, reason(err))
+		s.logf("rename %s %s", name, reason(err))
 		s.forget()
 	case 4:
-		s.say("remove %s %s", name, reason(s.fsys.Remove(path)))
+		s.logf("remove %s %s", name, reason(s.fsys.Remove(path)))
 		s.forget()
 	case 5:
 		f, err := s.fsys.Open(path)
-		s.say("open %s %s", name, reason(err))
+		s.logf("open %s %s", name, reason(err))
 		s.keep(name, f, err)
 	case 6:
 		info, err := s.fsys.Stat(path)
-		s.say("stat %s %s", name, reason(err))
+		s.logf("stat %s %s", name, reason(err))
 		if err == nil {
-			s.say("%d bytes, folder %v", info.Size(), info.IsDir())
+			s.logf("%d bytes, folder %v", info.Size(), info.IsDir())
 		}
 	default:
 		s.inFile(r, name)
@@ -102,34 +101,34 @@ func (s *script) inFile(r *rand.Rand, name string) {
 	switch what {
 	case 0, 1:
 		k, err := f.WriteAt(bytes.Repeat([]byte{c}, int(n)), off)
-		s.say("write %s %d %s", name, k, reason(err))
+		s.logf("write %s %d %s", name, k, reason(err))
 	case 2:
-		s.say("truncate %s %s", name, reason(f.Truncate(off)))
+		s.logf("truncate %s %s", name, reason(f.Truncate(off)))
 	case 3:
-		s.say("punch %s %s", name, reason(f.PunchHole(off, n)))
+		s.logf("punch %s %s", name, reason(f.PunchHole(off, n)))
 	case 4:
 		b := make([]byte, n)
 		k, err := f.ReadAt(b, off)
-		s.say("read %s %d %s %x", name, k, reason(err), b)
+		s.logf("read %s %d %s %x", name, k, reason(err), b)
 	}
 }
 
 // content lists all files below root with their bytes.
 func (s *script) content(dir string) {
 	entries, err := s.fsys.ReadDir(dir)
-	s.say("readdir %s", reason(err))
+	s.logf("readdir %s", reason(err))
 	for _, e := range entries {
-		s.say("%s", e.Name())
+		s.logf("%s", e.Name())
 		if path := filepath.Join(dir, e.Name()); e.IsDir() {
 			s.content(path)
 		} else {
 			b, err := vfs.ReadFile(s.fsys, path)
-			s.say("%x %s", b, reason(err))
+			s.logf("%x %s", b, reason(err))
 		}
 	}
 }
 
-// TestDiskIsAFileSystem: without crashes a Disk answers like the real file system.
+// TestDiskIsAFileSystem: without crashes a Disk behaves like the real file system.
 func TestDiskIsAFileSystem(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(60) {
@@ -184,8 +183,7 @@ func outcomes(t *testing.T, build func(t *testing.T, d *Disk), see func(d *Disk)
 	return seen
 }
 
-// TestCrashLosesWhatIsNotSynced names everything that may be left, and wants
-// each of it to come up.
+// TestCrashLosesWhatIsNotSynced lists every possible outcome, and requires each to occur.
 func TestCrashLosesWhatIsNotSynced(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
@@ -285,7 +283,7 @@ func summary(d *Disk) string {
 	}), []byte(",")))
 }
 
-// TestCrashTearsPages: a page can be cut after any sector, or be another mix of sectors.
+// TestCrashTearsPages: a page can be torn after any sector, or be any mix of sectors.
 func TestCrashTearsPages(t *testing.T) {
 	t.Parallel()
 	cuts, mixes := map[int]bool{}, 0
@@ -384,8 +382,7 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// TestDieAfter: at each operation the disk can go down, which is seen by all
-// that come after it, until a new life begins.
+// TestDieAfter: the disk can go down at any operation, and fails all later ones until Kill or Crash.
 func TestDieAfter(t *testing.T) {
 	t.Parallel()
 	for n := int64(0); ; n++ {
@@ -406,7 +403,7 @@ func TestDieAfter(t *testing.T) {
 	}
 }
 
-func TestFilesOfAnEarlierLife(t *testing.T) {
+func TestFilesOpenedBeforeACrash(t *testing.T) {
 	t.Parallel()
 	d := NewDisk(1, 0)
 	f := create(t, d, "/f")

@@ -13,18 +13,16 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// fileNode is the content of a file: as it is seen, and as it is on the medium.
-//
-// The length is apart from the pages: a page may reach the medium before the
-// length that makes it part of the file, or after.
+// fileNode is the content of a file, in the cache and on the medium. The length is persisted separately from
+// the pages, before or after them.
 type fileNode struct {
 	data     []byte // the cache; its length is the file's
 	disk     []byte // the medium; past its end everything is zero
 	diskSize int64
 	resized  bool   // the length is not on the medium
 	dirty    []bool // pages of data that are not on the medium
-	dropped  []bool // pages that a failed Sync gave up: clean, and not on the medium
-	blocks   []bool // pages that take space
+	dropped  []bool // pages that a failed Sync marked clean without writing them
+	blocks   []bool // allocated pages
 	modified time.Time
 	lockedBy *diskFile
 	mapped   int
@@ -60,7 +58,7 @@ func grown[T any](s []T, n int) []T {
 
 var errGrowsMapped = errors.New("a mapped file grows beyond its memory, which this disk cannot model")
 
-// resize sets the length of the cache. What comes back later reads as zeros.
+// resize sets the cached length. A range that is truncated and later regrown reads as zeros.
 func (n *fileNode) resize(size int64) error {
 	have := int64(len(n.data))
 	switch {
@@ -83,14 +81,13 @@ func (n *fileNode) resize(size int64) error {
 	return nil
 }
 
-// markDirty marks the pages of a range dirty.
 func (n *fileNode) markDirty(off, count int64) {
 	for p := off / pageSize; p*pageSize < off+count; p++ {
 		n.dirty[p], n.dropped[p] = true, false
 	}
 }
 
-// page returns what the cache has of a page, with zeros past the end.
+// page returns a copy of a cached page, padded with zeros.
 func (n *fileNode) page(p int) []byte {
 	b := make([]byte, pageSize)
 	if at := p * pageSize; at < len(n.data) {
@@ -119,7 +116,7 @@ func (n *fileNode) sync() {
 	n.diskSize, n.resized = int64(len(n.data)), false
 }
 
-// writeBackSome writes some pages back, and the length perhaps.
+// writeBackSome writes back random pages, and possibly the length.
 func (n *fileNode) writeBackSome(r *rand.Rand) {
 	for p, dirty := range n.dirty {
 		if dirty && r.IntN(2) == 0 {
@@ -131,7 +128,7 @@ func (n *fileNode) writeBackSome(r *rand.Rand) {
 	}
 }
 
-// failSync is a sync that fails.
+// failSync models a failed Sync.
 func (n *fileNode) failSync(r *rand.Rand) {
 	n.writeBackSome(r)
 	for p, dirty := range n.dirty {
@@ -140,7 +137,7 @@ func (n *fileNode) failSync(r *rand.Rand) {
 	}
 }
 
-// evictSome lets pages that were given up fall out of the cache.
+// evictSome evicts a random subset of the dropped pages.
 func (n *fileNode) evictSome(r *rand.Rand) {
 	for p, given := range n.dropped {
 		if given && r.IntN(2) == 0 {
@@ -149,7 +146,7 @@ func (n *fileNode) evictSome(r *rand.Rand) {
 	}
 }
 
-// evictDropped lets all of them fall out.
+// evictDropped evicts all dropped pages.
 func (n *fileNode) evictDropped() {
 	for p, given := range n.dropped {
 		if given {
@@ -199,7 +196,7 @@ func tear(r *rand.Rand, old, page []byte) {
 	}
 }
 
-// resetToMedium leaves what is on the medium.
+// resetToMedium discards the cache.
 func (n *fileNode) resetToMedium() {
 	n.disk = grown(n.disk, int(n.diskSize))
 	clear(n.disk[n.diskSize:])
@@ -224,7 +221,7 @@ type diskFile struct {
 	closed     bool
 }
 
-// do runs a changing operation and writes something back now and then.
+// do runs a modifying operation, with an occasional spontaneous write-back.
 func (f *diskFile) do(op string, change func(dying bool) error) error {
 	return f.disk.do(op, f.path, func(dying bool) error {
 		if err := f.alive(); err != nil {
@@ -248,7 +245,7 @@ func (f *diskFile) alive() error {
 	return nil
 }
 
-// readOp runs an operation that changes nothing.
+// readOp runs a read-only operation.
 func (f *diskFile) readOp(op string, see func() error) error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
@@ -290,7 +287,7 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 		fits = d.random.Int64N(fits + 1)
 	}
 	if cut := (off + fits) % vfs.SectorSize; dying && fits < int64(len(b)) {
-		fits = max(fits-cut, 0) // nothing ends a write within a sector
+		fits = max(fits-cut, 0) // a write never ends inside a sector
 	}
 	if fits > 0 {
 		if end := off + fits; end > int64(len(n.data)) {
@@ -309,7 +306,7 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 	return int(fits), nil
 }
 
-// spaceFor returns how much of a write there is space for.
+// spaceFor returns how many bytes of a write fit on the disk.
 func (d *Disk) spaceFor(n *node, off, count int64) int64 {
 	left := d.limit - d.used
 	for p := off / pageSize; p*pageSize < off+count; p++ {
@@ -323,7 +320,6 @@ func (d *Disk) spaceFor(n *node, off, count int64) int64 {
 	return count
 }
 
-// allocate gives the pages of a range their space.
 func (d *Disk) allocate(n *node, off, count int64) {
 	for p := off / pageSize; p*pageSize < off+count; p++ {
 		if !n.blocks[p] {
@@ -344,7 +340,7 @@ func (f *diskFile) Truncate(size int64) error {
 	})
 }
 
-// deallocate frees the space of the whole pages between two bytes.
+// deallocate frees the whole pages in a byte range.
 func (d *Disk) deallocate(n *node, from, to int64) {
 	for p := pages(from); int64(p+1)*pageSize <= to || p < len(n.blocks) && to >= int64(len(n.data)); p++ {
 		if n.blocks[p] {
@@ -383,7 +379,7 @@ func (f *diskFile) Sync() error {
 	})
 }
 
-// failSync is what Inject calls when it has a Sync fail.
+// failSync is called by Inject when it fails a Sync.
 func (f *diskFile) failSync() {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()

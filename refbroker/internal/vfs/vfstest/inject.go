@@ -10,7 +10,7 @@ import (
 // Op is a kind of operation that Inject can make fail.
 type Op uint8
 
-// The operations: first those that change something or make it durable.
+// The operations. Those that modify or sync come first.
 const (
 	OpCreate Op = iota
 	OpWrite
@@ -55,11 +55,9 @@ func (t Torn) Error() string { return t.Err.Error() }
 // Unwrap returns the error that the write fails with.
 func (t Torn) Unwrap() error { return t.Err }
 
-// Inject returns fsys with failures: fail is asked before each operation, and
-// an error that it returns is what the operation fails with, wrapped with op and
-// path. A write that fails has written the first half of its bytes before, as on
-// a disk that becomes full, or as many as a Torn error says. On a Disk a Sync
-// that fails gives dirty pages up.
+// Inject wraps fsys so that fail is called before each operation. If it returns an error, the operation fails
+// with it, wrapped in an fs.PathError. A failed write has written the first half of its bytes, or as many as a
+// Torn error specifies. On a Disk, a failed Sync drops dirty pages.
 func Inject(fsys vfs.FS, fail func(op Op, path string) error) vfs.FS {
 	return &faultyFS{fsys, fail}
 }

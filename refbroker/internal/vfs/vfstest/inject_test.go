@@ -10,7 +10,7 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-func TestInjectAsksForEverything(t *testing.T) {
+func TestInjectCoversEveryOp(t *testing.T) {
 	t.Parallel()
 	boom := errors.New("boom")
 	for _, failing := range Ops() {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// cutter is a proxy between a slave and its master. It cuts each connection after next()
-// bytes from the master.
+// cutter is a proxy between a slave and its master. It closes each connection after next() bytes from the
+// master.
 type cutter struct {
 	addr string
 	cuts atomic.Int64
@@ -46,9 +46,9 @@ func newCutter(t *testing.T, master string, next func(n int64) int64) *cutter {
 	return c
 }
 
-// TestCutAnywhere: a connection may end at any byte of a frame. The next one continues
+// TestDisconnectAnywhere: a connection may end at any byte of a frame. The next one continues
 // there.
-func TestCutAnywhere(t *testing.T) {
+func TestDisconnectAnywhere(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
 		name string
@@ -58,7 +58,7 @@ func TestCutAnywhere(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			var c controller
-			master, slave := c.node(t, set{id: row.id}), c.node(t, set{id: 2 * row.id})
+			master, slave := c.node(t, replicaOptions{id: row.id}), c.node(t, replicaOptions{id: 2 * row.id})
 			if row.id == 0 {
 				master.lead(0)
 			} else {
@@ -86,13 +86,13 @@ func TestCutAnywhere(t *testing.T) {
 	}
 }
 
-// TestLeadWithHalfARecord: a slave has an incomplete record at the end of its log because
-// the connection was cut. When it becomes master, it removes that record.
-func TestLeadWithHalfARecord(t *testing.T) {
+// TestBecomeMasterWithPartialRecord: a slave whose connection broke inside a record removes that record when it becomes
+// master.
+func TestBecomeMasterWithPartialRecord(t *testing.T) {
 	t.Parallel()
 	for k := range int64(40) {
 		var c controller
-		master, slave := c.node(t, set{id: 1}), c.node(t, set{id: 2})
+		master, slave := c.node(t, replicaOptions{id: 1}), c.node(t, replicaOptions{id: 2})
 		c.elect(t, 1, master)
 		master.put("m", 20)
 		cut := newCutter(t, master.addr, func(int64) int64 { return masterHandshake + epochSize + autoHeader + 1000 + 13*k })
