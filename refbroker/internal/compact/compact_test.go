@@ -360,7 +360,7 @@ func TestInvalidDirectories(t *testing.T) {
 		{"another size", func(d *vfstest.Disk) error {
 			f, err := d.Open("/units/T/0" + first)
 			return errors.Join(err, f.Truncate(100))
-		}, "with compactionCqMappedFileSize they are 552"},
+		}, "compactionCqMappedFileSize requires 552"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
