@@ -8,17 +8,13 @@ import (
 	"rmqbench/results"
 )
 
-// tolerance is by how much a reported time may differ from that by hand.
+// tolerance is the relative error allowed in a reported latency.
 const tolerance = 0.02
 
-// mostNamed is how many violations a report names; it counts all.
-const mostNamed = 100
-
-// refusalSlack is how far the times of refusals may be off: a busy machine has
-// answers wait. What waits for longer is counted again.
+// refusalSlack is the error allowed in the reported times of rejections.
 const refusalSlack = 500 * time.Millisecond
 
-// expected returns the ledger that the books ask for, violations left out.
+// expected returns the ledger that the ground truth implies, without violations.
 func (s *scenario) expected(b *books) results.Ledger {
 	n := func(d deed) int64 {
 		if s.fault.deed == d {
@@ -55,7 +51,7 @@ func (s *scenario) violators(b *books) []message {
 	return b.Planted
 }
 
-// wrong says where a report differs from the truth.
+// wrong lists the differences between a report and the ground truth.
 func (s *scenario) wrong(r *report) []string {
 	out := s.wrongCounts(r)
 	if s.op != "" {
@@ -64,7 +60,7 @@ func (s *scenario) wrong(r *report) []string {
 	return out
 }
 
-// wrongCounts says where the ledger of a report differs from the truth.
+// wrongCounts lists the differences in the ledger.
 func (s *scenario) wrongCounts(r *report) (out []string) {
 	got, want := &r.run.Ledger, s.expected(&r.books)
 	for _, c := range []struct {
@@ -87,9 +83,8 @@ func (s *scenario) wrongCounts(r *report) (out []string) {
 	return append(out, s.wrongRefusals(r)...)
 }
 
-// wrongRefusals says where the refusals reported are not the burst planted:
-// how many, and when. The report's times begin with the schedule, the books'
-// with the first send.
+// wrongRefusals checks the number and times of the reported rejections. The report's times count from the start
+// of the schedule, and the target's from the first send.
 func (s *scenario) wrongRefusals(r *report) []string {
 	planted := int64(0)
 	if s.fault.deed == refuse {
@@ -99,36 +94,36 @@ func (s *scenario) wrongRefusals(r *report) []string {
 		return nil
 	}
 	if len(r.run.Refusals) != 1 {
-		return []string{fmt.Sprintf("%d kinds of refusals, %d refusals planted: %+v", len(r.run.Refusals), planted, r.run.Refusals)}
+		return []string{fmt.Sprintf("%d kinds of rejections, %d rejections planted: %+v", len(r.run.Refusals), planted, r.run.Refusals)}
 	}
 	got := r.run.Refusals[0]
 	first, last := time.Duration(got.First)*time.Millisecond, time.Duration(got.Last)*time.Millisecond
 	if got.Code != refusalCode || got.Kind != refusalKind || got.Remark != refusalRemark || got.Count != planted {
-		return []string{fmt.Sprintf("refusals: reported %+v, planted %d of code %d, %s", got, planted, refusalCode, refusalRemark)}
+		return []string{fmt.Sprintf("rejections: reported %+v, planted %d of code %d, %s", got, planted, refusalCode, refusalRemark)}
 	}
 	if (first-r.books.First).Abs() > refusalSlack || (last-r.books.Last).Abs() > refusalSlack {
-		return []string{fmt.Sprintf("refusals: reported from %s to %s, planted from %s to %s", first, last, r.books.First, r.books.Last)}
+		return []string{fmt.Sprintf("rejections: reported from %s to %s, planted from %s to %s", first, last, r.books.First, r.books.Last)}
 	}
 	return nil
 }
 
-// wrongNames says where the violations named are not those planted.
+// wrongNames checks that the violations name exactly the planted messages.
 func (s *scenario) wrongNames(r *report) (out []string) {
 	var named []message
 	for _, v := range r.run.Ledger.Violations {
 		if slices.Contains(results.ConsistencyChecks, v.Kind) {
-			continue // wrongConsistency looks at those
+			continue // checked by wrongConsistency
 		}
 		if v.Kind != s.kind {
-			out = append(out, fmt.Sprintf("a message is called %s, which was not planted: %+v", v.Kind, v))
+			out = append(out, fmt.Sprintf("a violation of kind %s was not planted: %+v", v.Kind, v))
 			continue
 		}
 		named = append(named, message{v.Producer, v.Sequence})
 	}
 	want := sorted(s.violators(&r.books))
-	if len(want) > mostNamed {
+	if len(want) > results.MaxViolations {
 		want = slices.DeleteFunc(want, func(m message) bool { return !slices.Contains(named, m) })
-		if len(want) != mostNamed {
+		if len(want) != results.MaxViolations {
 			out = append(out, fmt.Sprintf("%s: only %d of those planted are named", s.kind, len(want)))
 		}
 	}
@@ -138,9 +133,8 @@ func (s *scenario) wrongNames(r *report) (out []string) {
 	return out
 }
 
-// wrongTimes says which reported percentiles are not those by hand. What a
-// send takes without a fault comes on top, of which the median is a measure, and
-// what noise may have added. Nothing makes them shorter.
+// wrongTimes checks the reported percentiles against the calculated ones. They may be higher by the median,
+// which stands for the latency without a fault, and by noise, but never lower.
 func (s *scenario) wrongTimes(r *report, noise time.Duration) (out []string) {
 	intended, _, err := r.latencies(s.op)
 	if err != nil {
@@ -151,19 +145,18 @@ func (s *scenario) wrongTimes(r *report, noise time.Duration) (out []string) {
 	}
 	base := time.Duration(*intended.P50) * time.Microsecond
 	for _, f := range s.figures {
-		got := f.of(intended)
+		got := intended.At(f.name)
 		if got == nil {
 			out = append(out, f.name+": too few samples")
 		} else if d := time.Duration(*got) * time.Microsecond; !near(d, f.want, base+noise) {
-			out = append(out, fmt.Sprintf("%s: reported %s, by hand %s (median %s, noise %s)", f.name, d, f.want, base, noise))
+			out = append(out, fmt.Sprintf("%s: reported %s, calculated %s (median %s, noise %s)", f.name, d, f.want, base, noise))
 		}
 	}
 	return out
 }
 
-// near reports whether a time is within the tolerance of that by hand, or of
-// that and what a send takes anyway. Where nothing is to be seen, a tenth of
-// the fault that others see is the bound.
+// near reports whether got lies between want and want+base, within the tolerance. If want is 0, the margin is a
+// tenth of the planted delay.
 func near(got, want, base time.Duration) bool {
 	if want == 0 {
 		return got < base+lateBy/10

@@ -12,15 +12,13 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// A closed loop as many tools have it: a few senders, each of which waits for
-// its answer, and a moment, before it sends again.
+// A closed loop as in many tools: a few senders, each of which waits for its response and a moment longer.
 const (
 	closedSenders = 4
 	closedThink   = time.Millisecond
 )
 
-// closedLoop measures the stall of s as such a tool would, by a driver: from
-// the call, because there is no intended time.
+// closedLoop measures the stall of s as such a tool would: from the call, because there is no intended time.
 func (s *scenario) closedLoop(ctx context.Context, name string) (*results.Latency, error) {
 	target, err := startTarget(s.fault)
 	if err != nil {
@@ -43,7 +41,6 @@ func (s *scenario) closedLoop(ctx context.Context, name string) (*results.Latenc
 	return l, nil
 }
 
-// loop sends for as long as it is told.
 func loop(ctx context.Context, d driver.Driver, length time.Duration) (*results.Latency, error) {
 	answers := make([]chan driver.Result, closedSenders)
 	for i := range answers {
@@ -78,7 +75,6 @@ func loop(ctx context.Context, d driver.Driver, length time.Duration) (*results.
 	return &l, nil
 }
 
-// sender is one of them.
 func sender(p driver.Producer, number int, answer <-chan driver.Result, end time.Time) (*hdrhistogram.Histogram, error) {
 	h := results.NewHistogram()
 	m := &driver.Message{Topic: topicName, Body: make([]byte, 256), Queue: -1, Producer: number}

@@ -5,17 +5,16 @@ import (
 	"time"
 )
 
-// A hiccups meter finds how long the machine kept a goroutine of this process
-// waiting that had nothing to do but to wake up.
+// hiccups measures the machine's stalls, as the worst wakeup delay of an otherwise idle goroutine.
 type hiccups struct {
 	stop  chan struct{}
 	loop  sync.WaitGroup
-	worst time.Duration // good when the loop has ended
+	worst time.Duration // valid after the loop has ended
 }
 
 const (
 	hiccupEvery = time.Millisecond
-	timerGrain  = 2 * time.Millisecond // Go's own timers are late by as much on a quiet machine
+	timerGrain  = 2 * time.Millisecond // lateness of Go's timers on a quiet machine
 )
 
 func watchHiccups() *hiccups {
@@ -40,7 +39,7 @@ func (h *hiccups) run() {
 	}
 }
 
-// end returns the longest wait, beyond what there is on any machine.
+// end returns the longest stall beyond timerGrain.
 func (h *hiccups) end() time.Duration {
 	close(h.stop)
 	h.loop.Wait()

@@ -74,7 +74,7 @@ func (q *queue) findAnomalies(found map[string][]position) {
 	}
 }
 
-// canCheck reports whether the run of a report has to have made a consistency check.
+// canCheck reports whether the run must have made a consistency check.
 func (s *scenario) canCheck(check string, r *report) bool {
 	plan := s.plan()
 	consumed, delayed := len(plan.Consumers) > 0, plan.Producers[0].Delay.Share > 0
@@ -92,11 +92,11 @@ func (s *scenario) canCheck(check string, r *report) bool {
 	return consumed
 }
 
-// wrongConsistency says where the consistency checks of a report differ from the history.
+// wrongConsistency checks the reported anomalies against the history.
 func (s *scenario) wrongConsistency(r *report) (out []string) {
 	for _, check := range results.ConsistencyChecks {
 		got, want := r.run.Ledger.Count(check), r.books.Anomalies[check]
-		if check == results.KindSkippedOffset && r.driver != wire.Name { // it sees only the skips that last
+		if check == results.KindSkippedOffset && r.driver != wire.Name { // client-go sees only permanent skips
 			want = slices.DeleteFunc(slices.Clone(want), func(p position) bool {
 				return slices.Contains(r.books.Anomalies[results.KindBackwardStep], p)
 			})
@@ -107,7 +107,7 @@ func (s *scenario) wrongConsistency(r *report) (out []string) {
 		case got == nil:
 		case *got != int64(len(want)):
 			out = append(out, fmt.Sprintf("%s: reported %d, planted %d", check, *got, len(want)))
-		case len(want) <= mostNamed && !slices.Equal(named, want):
+		case len(want) <= results.MaxViolations && !slices.Equal(named, want):
 			out = append(out, fmt.Sprintf("%s: named %v, planted %v", check, named, want))
 		}
 	}
@@ -130,9 +130,9 @@ func (s *scenario) consistencyCells(r *report) []string {
 	want := r.books.Anomalies[s.check]
 	cells := []string{fmt.Sprint(len(want)), "not checked", none}
 	if got := r.run.Ledger.Count(s.check); got != nil {
-		cells[1], cells[2] = fmt.Sprint(*got), "not these"
+		cells[1], cells[2] = fmt.Sprint(*got), "wrong"
 		if slices.Equal(r.named(s.check), want) {
-			cells[2] = "just these"
+			cells[2] = "exact"
 		}
 	}
 	return cells

@@ -270,7 +270,7 @@ func TestPercentileByHand(t *testing.T) {
 			got := time.Duration(h.ValueAtPercentile(q)) * time.Microsecond
 			want := percentile(q, c.most, c.length, c.period)
 			if (got - want).Abs() > time.Millisecond {
-				t.Errorf("%s: p%v is %s, by hand %s", name, q, got, want)
+				t.Errorf("%s: p%v is %s, calculated %s", name, q, got, want)
 			}
 		}
 	}

@@ -1,31 +1,26 @@
 package main
 
 import (
-	"math"
-	"strings"
 	"time"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
 
-// topic is a topic with its queues.
 type topic struct {
 	queues []*queue
 }
 
-// queue is one queue. Its slots are given out in the order in which messages
-// come; what is in one may come later than what is in the next.
+// queue assigns slots in order of arrival, but a slot may be filled after the next one.
 type queue struct {
 	topic  string
 	number int32
 	slots  []slot
-	pulls  []*pulling // that wait for a message
+	pulls  []*pulling // held pulls
 
 	history history
 }
 
-// slot is the place of one message.
 type slot struct {
 	protocol.Message
 	filled bool
@@ -34,7 +29,6 @@ type slot struct {
 	once   bool // it is lost once it has been delivered
 }
 
-// pulling is a pull that waits.
 type pulling struct {
 	r      *remoting.Request
 	header protocol.PullMessageRequestHeader
@@ -49,7 +43,7 @@ func newTopic(name string, queues int) *topic {
 	return t
 }
 
-// queue returns a queue, nil when there is none of that name.
+// queue returns a queue, or nil if it does not exist.
 func (t *target) queue(name string, number int32) *queue {
 	topic := t.topics[name]
 	if topic == nil || number < 0 || int(number) >= len(topic.queues) {
@@ -58,7 +52,6 @@ func (t *target) queue(name string, number int32) *queue {
 	return topic.queues[number]
 }
 
-// reserve gives out the next slot.
 func (q *queue) reserve() int64 {
 	q.slots = append(q.slots, slot{})
 	return int64(len(q.slots) - 1)
@@ -83,15 +76,10 @@ func (q *queue) append(m protocol.Message) int64 {
 	return offset
 }
 
-func (t *target) pull(r *remoting.Request) {
-	p := &pulling{r: r}
-	if err := p.header.Decode(r.Fields); err != nil {
-		wrong(r, err)
-		return
-	}
-	h := &p.header
+func (t *target) pull(r *remoting.Request, h *protocol.PullMessageRequestHeader) {
+	p := &pulling{r: r, header: *h}
 	if h.SysFlag&protocol.PullCommitOffset != 0 {
-		t.offsets[offsetKey(strings.Clone(h.ConsumerGroup), strings.Clone(h.Topic), int64(h.QueueID))] = h.CommitOffset
+		t.offsets[offsetKey(h.ConsumerGroup, h.Topic, h.QueueID)] = h.CommitOffset
 	}
 	q := t.queue(h.Topic, h.QueueID)
 	if q == nil {
@@ -105,7 +93,7 @@ func (t *target) pull(r *remoting.Request) {
 	q.answer(p)
 }
 
-// answer gives a pull what there is, or has it wait.
+// answer responds to a pull, or holds it if there is no message.
 func (q *queue) answer(p *pulling) {
 	h := &p.header
 	resp := &protocol.PullMessageResponseHeader{MaxOffset: int64(len(q.slots)), NextBeginOffset: h.QueueOffset}
@@ -127,8 +115,7 @@ func (q *queue) answer(p *pulling) {
 	q.expire(time.Now())
 }
 
-// read returns the records from an offset on, and moves next past them. Lost
-// ones are passed over; an empty slot ends it.
+// read returns the records from an offset on and advances next. It skips lost ones and stops at an empty slot.
 func (q *queue) read(h *protocol.PullMessageRequestHeader, next *int64) (body []byte) {
 	filled := func(offset int64) bool { return offset < int64(len(q.slots)) && q.slots[offset].filled }
 	consumer := h.ConsumerGroup == groupName // the other reader is the read-back
@@ -158,7 +145,7 @@ func (q *queue) read(h *protocol.PullMessageRequestHeader, next *int64) (body []
 	return body
 }
 
-// expire answers the pulls that have waited for long enough.
+// expire responds to the held pulls that have timed out.
 func (q *queue) expire(now time.Time) {
 	left := q.pulls[:0]
 	for _, p := range q.pulls {
@@ -171,22 +158,6 @@ func (q *queue) expire(now time.Time) {
 		}})
 	}
 	q.pulls = left
-}
-
-// sendBack takes a message that a consumer failed to the group's retry topic.
-func (t *target) sendBack(r *remoting.Request) {
-	at := number(r, "offset")
-	q := t.queue(text(r, "originTopic"), int32(at&math.MaxUint16))
-	retry := t.queue(protocol.PrefixRetry+text(r, "group"), 0)
-	if q == nil || retry == nil || at < 0 || at>>16 >= int64(len(q.slots)) {
-		r.Error(protocol.RespSystemError, "no such message")
-		return
-	}
-	m := q.slots[at>>16].Message
-	m.ReconsumeTimes++
-	m.Properties = protocol.SetProperty(m.Properties, protocol.PropRetryTopic, m.Topic)
-	retry.append(m)
-	ok(r)
 }
 
 // reordered lists the messages that come after a later one of their producer and key.

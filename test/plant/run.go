@@ -26,16 +26,16 @@ func newDriver(name, addr string) (driver.Driver, error) {
 	return clientgo.New(clientgo.Options{NameServers: []string{addr}, Log: quiet})
 }
 
-// report is what one run said, and the truth beside it.
+// report is the result of one run, with the ground truth.
 type report struct {
 	run   *results.Run
 	books books
-	wait  time.Duration // the longest that the machine made anybody wait
+	wait  time.Duration // longest stall of the machine
 
 	driver string
 }
 
-// run plants the fault of s into a target and has the engine measure it by a driver.
+// run measures a target with the fault of s, using the named driver.
 func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 	target, err := startTarget(s.fault)
 	if err != nil {
@@ -60,8 +60,8 @@ func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 	return &report{run: r, books: target.Books(), wait: wait, driver: name}, nil
 }
 
-// quietest runs s until the machine kept nobody waiting, at most so many times,
-// and returns the run in which it did so least. Figures play no part in the choice.
+// quietest repeats s until the machine does not stall, at most tries times, and returns the run with the
+// shortest stall. The results play no part in the choice.
 func (s *scenario) quietest(ctx context.Context, name string, tries int) (best *report, err error) {
 	for range tries {
 		r, err := s.run(ctx, name)
@@ -116,7 +116,7 @@ func (r *report) errors() map[string]map[string]int64 {
 	return all
 }
 
-// slowest returns how long the slowest send of the load took that was acknowledged.
+// slowest returns the longest service time of an acknowledged send.
 func (r *report) slowest() time.Duration {
 	_, call, err := r.latencies(results.OpSend)
 	if err != nil {
@@ -125,7 +125,7 @@ func (r *report) slowest() time.Duration {
 	return time.Duration(call.Max) * time.Microsecond
 }
 
-// median returns what half of them took.
+// median returns the median service time of sends.
 func (r *report) median() time.Duration {
 	_, call, err := r.latencies(results.OpSend)
 	if err != nil || call.P50 == nil {

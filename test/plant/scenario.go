@@ -15,36 +15,23 @@ type scenario struct {
 	fault   fault
 	rate    float64 // messages a second
 	length  time.Duration
-	change  func(*workloads.Plan) // what is special about its plan; nil: nothing
+	change  func(*workloads.Plan) // adjusts the plan; may be nil
 
-	// Of times: the figures and their values by hand.
+	// For scenarios about latency: the percentiles and their calculated values.
 	op      string // results.OpSend or results.OpDelivery; "" when it is about counts
 	figures []figure
 
-	// Of counts: the kind of violation by which the report names each message, "" when it names none.
+	// For scenarios about counts: the kind of violation that names each message, or "".
 	kind  string
 	count func(*results.Ledger) int64 // the entry of the ledger that counts them
 
 	check string // the one of results.ConsistencyChecks that it is about, or ""
 }
 
-// figure is a percentile and its value by hand, without what a send takes anyway.
+// figure is a percentile and its calculated value, without the latency that a send has anyway.
 type figure struct {
 	name string
-	of   func(*results.Latency) *int64 // nil: too few samples
 	want time.Duration
-}
-
-func p90(want time.Duration) figure {
-	return figure{"p90", func(l *results.Latency) *int64 { return l.P90 }, want}
-}
-
-func p99(want time.Duration) figure {
-	return figure{"p99", func(l *results.Latency) *int64 { return l.P99 }, want}
-}
-
-func p999(want time.Duration) figure {
-	return figure{"p99.9", func(l *results.Latency) *int64 { return l.P999 }, want}
 }
 
 const (
@@ -54,15 +41,14 @@ const (
 	topicQueues   = 4
 	maxInFlight   = 4000
 	sendTimeout   = 20 * time.Second
-	ackPatience   = time.Second // where acknowledgements are lost
+	ackPatience   = time.Second // in the scenario with lost acknowledgements
 	drainPatience = 8 * time.Second
 	lateBy        = 400 * time.Millisecond
 	delayOf       = time.Second
 )
 
-// timing lists the runs whose times are known. Each has whole periods of its
-// fault, and as many sends in flight as wait for the longest of them. Short
-// ones are half as long, with half the messages.
+// timing lists the scenarios with known latencies. Each spans whole periods of its fault. Short ones have half
+// the length and half the rate.
 func timing(short bool) []scenario {
 	scale, rate := time.Duration(2), 1000.
 	if short {
@@ -76,16 +62,16 @@ func timing(short bool) []scenario {
 		{
 			name: "stall", planted: spell(once) + ", once in " + spell(whole), rate: rate, length: whole, op: results.OpSend,
 			fault:   fault{hold: stall(scale*time.Second, once, 0)},
-			figures: []figure{p99(percentile(99, once, once, whole)), p999(percentile(99.9, once, once, whole))},
+			figures: []figure{{"p99", percentile(99, once, once, whole)}, {"p99.9", percentile(99.9, once, once, whole)}},
 		}, {
 			name: "periodic stall", planted: spell(every) + ", every " + spell(period), rate: rate, length: scale * period, op: results.OpSend,
 			fault:   fault{hold: stall(2*time.Second, every, period)},
-			figures: []figure{p99(percentile(99, every, every, period)), p999(percentile(99.9, every, every, period))},
+			figures: []figure{{"p99", percentile(99, every, every, period)}, {"p99.9", percentile(99.9, every, every, period)}},
 		}, {
 			name: "slow start", planted: spell(slow) + " at first, down to 0 within " + spell(warming) + " of " + spell(whole), rate: rate, length: whole,
 			op: results.OpSend, fault: fault{hold: slowStart(slow, warming)},
 			figures: []figure{
-				p90(percentile(90, slow, warming, whole)), p99(percentile(99, slow, warming, whole)), p999(percentile(99.9, slow, warming, whole)),
+				{"p90", percentile(90, slow, warming, whole)}, {"p99", percentile(99, slow, warming, whole)}, {"p99.9", percentile(99.9, slow, warming, whole)},
 			},
 		},
 	}
@@ -98,7 +84,7 @@ func spell(d time.Duration) string {
 	return fmt.Sprintf("%d ms", d/time.Millisecond)
 }
 
-// counting lists the runs whose messages are known one by one.
+// counting lists the scenarios that affect known messages.
 func counting() []scenario {
 	some := func(d deed) fault {
 		return fault{deed: d, every: 25, first: 100, last: 699}
@@ -107,9 +93,9 @@ func counting() []scenario {
 	of := func(name, planted, kind string, f fault, count func(*results.Ledger) int64) scenario {
 		return scenario{name: name, planted: planted, fault: f, kind: kind, count: count, rate: 500, length: 3 * time.Second}
 	}
-	lostAcks := of("lost ack", "stored and delivered, no answer", "", some(loseAck), func(l *results.Ledger) int64 { return l.Unknown })
+	lostAcks := of("lost ack", "stored and delivered, no response", "", some(loseAck), func(l *results.Ledger) int64 { return l.Unknown })
 	lostAcks.change = func(p *workloads.Plan) { p.Producers[0].Timeout = ackPatience }
-	swaps := of("swap", "two messages of a key change places", "outOfOrder", some(swap), func(l *results.Ledger) int64 { return l.OutOfOrder })
+	swaps := of("swap", "two messages of a key are swapped", "outOfOrder", some(swap), func(l *results.Ledger) int64 { return l.OutOfOrder })
 	swaps.change = askForOrder
 	return []scenario{
 		of("nothing", "no fault", "", fault{}, func(l *results.Ledger) int64 {
@@ -120,7 +106,7 @@ func counting() []scenario {
 		of("duplicate", "delivered twice, half of them a second later", "duplicated", some(duplicate), func(l *results.Ledger) int64 { return l.Duplicated }),
 		swaps,
 		of("corrupt content", "one bit flipped", "corrupt", some(corrupt), func(l *results.Ledger) int64 { return l.Corrupt }),
-		of("refusal burst", "code 2 for 80 ms", "", burst, func(l *results.Ledger) int64 { return l.Failed }),
+		of("rejection burst", "code 2 for 80 ms", "", burst, func(l *results.Ledger) int64 { return l.Failed }),
 	}
 }
 
@@ -151,8 +137,8 @@ func inconsistent() []scenario {
 	}
 }
 
-// delaying lists the runs with messages that are to be delivered a second later.
-// One in twenty misses its time: the others are the p90, those the p99.
+// delaying lists the scenarios with messages delayed by a second. One in twenty is early or late, which shows
+// in p99 and not in p90.
 func delaying() []scenario {
 	off := func(by time.Duration) fault { return fault{deed: shift, every: 20, shift: by} }
 	delay := func(p *workloads.Plan) {
@@ -161,7 +147,7 @@ func delaying() []scenario {
 	return []scenario{
 		{
 			name: "late timer", planted: "5 % delivered 400 ms after they were due", rate: 300, length: 4 * time.Second, change: delay,
-			fault: off(lateBy), op: results.OpDelivery, figures: []figure{p90(0), p99(lateBy)},
+			fault: off(lateBy), op: results.OpDelivery, figures: []figure{{"p90", 0}, {"p99", lateBy}},
 		}, {
 			name: "early timer", planted: "5 % delivered 400 ms before they were due", rate: 300, length: 4 * time.Second, change: delay,
 			fault: off(-lateBy), kind: "early", count: func(l *results.Ledger) int64 { return l.Early },
@@ -169,7 +155,7 @@ func delaying() []scenario {
 	}
 }
 
-// askForOrder has the messages of a key kept in order, and their order checked.
+// askForOrder turns on ordered sends and the order check.
 func askForOrder(p *workloads.Plan) {
 	p.Producers[0].Ordered = true
 	p.Producers[0].Keys = workloads.Keys{Kind: workloads.KeyUniform, Count: 20, Prefix: "key-"}
@@ -178,7 +164,7 @@ func askForOrder(p *workloads.Plan) {
 
 func fixed(n float64) workloads.Dist { return workloads.Dist{Kind: workloads.DistFixed, A: n} }
 
-// plan makes the scenario's plan. Only what is counted needs a consumer.
+// plan returns the scenario's plan. Scenarios about send latency have no consumer.
 func (s *scenario) plan() *workloads.Plan {
 	p := &workloads.Plan{
 		Name: "plant", Seed: 1, Topics: []workloads.Topic{{Name: topicName, Queues: topicQueues}},
@@ -189,7 +175,7 @@ func (s *scenario) plan() *workloads.Plan {
 		Phases: []workloads.Phase{{Name: loadPhase, Duration: s.length, Arrivals: []workloads.Arrivals{{
 			Producer: "planter", Process: workloads.Constant, Rate: []workloads.RatePoint{{PerSecond: s.rate}},
 		}}}},
-		// The machine may be busy: what that does to the figures is seen by holding them against the truth.
+		// The machine may be busy; the comparison with the ground truth shows whether that mattered.
 		Limits: workloads.Limits{LatenessP99: time.Minute, DropShare: 1, Interval: 500 * time.Millisecond},
 	}
 	if s.op != results.OpSend {

@@ -12,14 +12,14 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// waiting is a send that has come and is not dealt with yet.
+// waiting is a send that has not been processed yet.
 type waiting struct {
 	r     *remoting.Request
 	at    time.Duration // since the first send
 	leave time.Time
 }
 
-// swapping is a message that waits for the next one of its key, to change places with it.
+// swapping is a message that waits to be swapped with the next one of its key.
 type swapping struct {
 	q      *queue
 	offset int64
@@ -27,8 +27,7 @@ type swapping struct {
 	id     message
 }
 
-// send takes a send, in the reader of its connection, and deals with it at once
-// or when its turn in the line has come: nothing overtakes anything.
+// send processes a send at once, or queues it while the fault holds it. Sends never overtake each other.
 func (t *target) send(r *remoting.Request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,7 +56,7 @@ func (t *target) send(r *remoting.Request) {
 	}
 }
 
-// serveLine deals with the sends that are kept, each at its time.
+// serveLine processes the held sends, each at its time.
 func (t *target) serveLine() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -74,7 +73,7 @@ func (t *target) serveLine() {
 	}
 }
 
-// serveDue deals with what is due, and returns how long it is to the next.
+// serveDue processes the sends that are due, and returns the time until the next.
 func (t *target) serveDue() (wait time.Duration, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -88,7 +87,7 @@ func (t *target) serveDue() (wait time.Duration, more bool) {
 	return 0, false
 }
 
-// take stores a send and answers it, but for what the fault has in mind for it.
+// take stores and acknowledges a send, unless the fault applies to it.
 func (t *target) take(w *waiting) {
 	var h protocol.SendMessageRequestHeader
 	if err := h.DecodeOf(w.r.Code, w.r.Fields); err != nil {
@@ -102,10 +101,6 @@ func (t *target) take(w *waiting) {
 	}
 	if t.shut != nil && t.shut(h.Topic, h.QueueID) {
 		w.r.Error(refusalCode, refusalRemark)
-		return
-	}
-	if h.Batch {
-		t.takeBatch(w, &h, q)
 		return
 	}
 	t.books.Sends++
@@ -123,30 +118,13 @@ func (t *target) take(w *waiting) {
 	}
 }
 
-// takeBatch stores a batch as it ought to be.
-func (t *target) takeBatch(w *waiting, h *protocol.SendMessageRequestHeader, q *queue) {
-	first := int64(len(q.slots))
-	err := protocol.DecodeBatch(w.r.Body, func(flag int32, body []byte, properties string) error {
-		t.books.Sends++
-		t.store(q, protocol.Message{
-			Body: bytes.Clone(body), Properties: strings.Clone(properties), Flag: flag, BornTimestamp: h.BornTimestamp,
-		})
-		return nil
-	})
-	if err != nil {
-		wrong(w.r, err)
-		return
-	}
-	w.replyUnrecorded(q, first)
-}
-
-// reply answers a send: it is stored.
+// reply acknowledges a send and adds it to the history.
 func (w *waiting) reply(q *queue, offset int64) {
 	q.history.acked = append(q.history.acked, entryOf(w.r.Body, offset))
 	w.replyUnrecorded(q, offset)
 }
 
-// replyUnrecorded is reply for a send whose offset is not that of one message in q.
+// replyUnrecorded acknowledges a send whose offset is not in q.
 func (w *waiting) replyUnrecorded(q *queue, offset int64) {
 	resp := w.r.Response()
 	resp.Header = &protocol.SendMessageResponseHeader{
@@ -155,8 +133,7 @@ func (w *waiting) replyUnrecorded(q *queue, offset int64) {
 	w.r.Reply(resp)
 }
 
-// store appends a message. When one of its key waits to be swapped, each of the
-// two goes where the other belongs.
+// store appends a message, or completes the pending swap of its key.
 func (t *target) store(q *queue, m protocol.Message) int64 {
 	key := swapKey(q, &m)
 	s := t.swaps[key]
@@ -175,7 +152,7 @@ func swapKey(q *queue, m *protocol.Message) string {
 	return fmt.Sprintf("%s|%d|%s", q.topic, q.number, key)
 }
 
-// misdeed does to a message what the fault is about.
+// misdeed applies the fault to a message.
 func (t *target) misdeed(w *waiting, q *queue, m protocol.Message, id message) {
 	switch t.fault.deed {
 	case swap:
@@ -212,7 +189,7 @@ func (t *target) misdeed(w *waiting, q *queue, m protocol.Message, id message) {
 	case shift:
 		if !t.postpone(w, q, m, t.fault.shift) {
 			w.reply(q, t.store(q, m))
-			return // it has no time that it could miss
+			return // not delayed, so nothing was planted
 		}
 	}
 	t.books.plant(id, w.at)
@@ -229,7 +206,7 @@ func (t *target) twice(q *queue, m protocol.Message, later bool) int64 {
 	return offset
 }
 
-// after does f, with t.mu held, in a while.
+// after calls f with t.mu held, after d.
 func (t *target) after(d time.Duration, f func()) {
 	time.AfterFunc(d, func() {
 		t.mu.Lock()
@@ -238,22 +215,17 @@ func (t *target) after(d time.Duration, f func()) {
 	})
 }
 
-// levels are the delays of the 18 levels.
-var levels = [...]time.Duration{
-	time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second, 1 * time.Minute, 2 * time.Minute, 3 * time.Minute,
-	4 * time.Minute, 5 * time.Minute, 6 * time.Minute, 7 * time.Minute, 8 * time.Minute, 9 * time.Minute, 10 * time.Minute,
-	20 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour,
-}
+var delayLevels = payload.DelayLevels("")
 
-// postpone answers a message that is to be delivered later, and stores it by
-// miss after it is due. It reports false for any other message.
+// postpone acknowledges a delayed message and stores it miss after it is due. It returns false for any other
+// message.
 func (t *target) postpone(w *waiting, q *queue, m protocol.Message, miss time.Duration) bool {
 	due, delayed := dueIn(m.Properties, time.Now())
 	if !delayed {
 		return false
 	}
 	t.books.Delayed++
-	w.replyUnrecorded(q, int64(t.books.Delayed-1)) // in the broker's topic of delayed messages
+	w.replyUnrecorded(q, int64(t.books.Delayed-1)) // its offset in the schedule topic
 	for _, name := range []string{protocol.PropDelay, protocol.PropTimerDeliverMs, protocol.PropTimerDelayMs, protocol.PropTimerDelaySec} {
 		m.Properties = protocol.RemoveProperty(m.Properties, name)
 	}
@@ -261,16 +233,15 @@ func (t *target) postpone(w *waiting, q *queue, m protocol.Message, miss time.Du
 	return true
 }
 
-// dueIn returns how long it is until a message is to be delivered; delayed is
-// false for one without a delay, or with one that is none.
+// dueIn returns the delay that a message's properties specify, if any.
 func dueIn(properties string, now time.Time) (due time.Duration, delayed bool) {
 	value := func(name string) int64 {
 		text, _ := protocol.Property(properties, name)
-		n, _ := strconv.ParseInt(text, 10, 64) // what is no number is no delay
+		n, _ := strconv.ParseInt(text, 10, 64) // an invalid number means no delay
 		return n
 	}
 	if level := value(protocol.PropDelay); level > 0 {
-		return levels[min(level, int64(len(levels)))-1], true
+		return delayLevels[min(int(level), len(delayLevels)-1)], true
 	}
 	if at := value(protocol.PropTimerDeliverMs); at > 0 {
 		return time.UnixMilli(at).Sub(now), true

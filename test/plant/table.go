@@ -12,17 +12,16 @@ import (
 	"rmqbench/results"
 )
 
-// none stands where there is nothing to say.
+// none marks an empty cell.
 const none = "–"
 
-// timeTries is how often a time is measured at most until the machine is quiet.
+// timeTries bounds the runs of a latency scenario on a noisy machine.
 const timeTries = 5
 
-// compare makes every run, one after the other, prints the tables to out and
-// returns what differs from what was planted.
+// compare runs every scenario, prints the tables to out, and returns the differences from what was planted.
 func compare(ctx context.Context, short, markdown bool, out, progress io.Writer) (wrong []string, err error) {
 	times := [][]string{{
-		"planted", "", "by hand", "wire, from intended", "wire, from call", "client-go, from intended", "client-go, from call",
+		"planted", "", "calculated", "wire, from intended", "wire, from call", "client-go, from intended", "client-go, from call",
 		"closed loop, wire", "closed loop, client-go",
 	}}
 	counts := [][]string{{
@@ -60,7 +59,7 @@ func (s *scenario) rows(ctx context.Context, progress io.Writer) (rows [][]strin
 		if err != nil {
 			return nil, nil, err
 		}
-		fmt.Fprintf(progress, "%s, %s: the machine kept a goroutine waiting for %s at most\n", s.name, name, r.wait)
+		fmt.Fprintf(progress, "%s, %s: longest stall of the machine: %s\n", s.name, name, r.wait)
 		for _, w := range s.wrong(r) {
 			wrong = append(wrong, fmt.Sprintf("%s, %s: %s", s.name, name, w))
 		}
@@ -84,7 +83,7 @@ func (s *scenario) rows(ctx context.Context, progress io.Writer) (rows [][]strin
 	return rows, wrong, s.addClosed(ctx, rows, progress)
 }
 
-// begin makes the rows with what is known before a run: one, or one for each figure.
+// begin returns the leading cells: one row, or one for each percentile.
 func (s *scenario) begin() [][]string {
 	if s.op == "" {
 		return [][]string{{s.name, s.planted}}
@@ -97,7 +96,7 @@ func (s *scenario) begin() [][]string {
 	return rows
 }
 
-// addClosed adds what a closed loop makes of a fault of sending.
+// addClosed adds what a closed loop measures of the same fault.
 func (s *scenario) addClosed(ctx context.Context, rows [][]string, progress io.Writer) error {
 	for _, name := range driverNames {
 		l := &results.Latency{}
@@ -113,12 +112,12 @@ func (s *scenario) addClosed(ctx context.Context, rows [][]string, progress io.W
 	return nil
 }
 
-// addCells adds each figure of each of the latencies to its row.
+// addCells appends each percentile of each latency to its row.
 func (s *scenario) addCells(rows [][]string, of ...*results.Latency) {
 	for i, f := range s.figures {
 		for _, l := range of {
 			cell := none
-			if v := f.of(l); v != nil {
+			if v := l.At(f.name); v != nil {
 				cell = millis(time.Duration(*v) * time.Microsecond)
 			} else if l.Count > 0 {
 				cell = "too few samples"
@@ -128,8 +127,7 @@ func (s *scenario) addCells(rows [][]string, of ...*results.Latency) {
 	}
 }
 
-// truth is how many messages there are to find: for swaps also those that the
-// client itself sent in another order.
+// truth is the number of messages to find. For swaps it includes those that the client reordered.
 func (s *scenario) truth(b *books) string {
 	if by := len(b.Reordered) - len(b.Planted); s.fault.deed == swap && by > 0 {
 		return fmt.Sprintf("%d, and %d by the client", len(b.Planted), by)
@@ -142,9 +140,9 @@ func (s *scenario) naming(r *report) string {
 	case s.kind == "":
 		return none
 	case len(s.wrongNames(r)) == 0:
-		return "just these"
+		return "exact"
 	}
-	return "not these"
+	return "wrong"
 }
 
 func millis(d time.Duration) string { return fmt.Sprintf("%.1f ms", float64(d.Microseconds())/1000) }

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -19,27 +18,25 @@ const (
 	sweepEvery  = 500 * time.Millisecond
 )
 
-// target is a name server and one broker in one, in memory, on a real socket.
-// It does all that the drivers and the wire Admin need of a cluster, and one
-// fault. It does not filter: consumers are expected to want everything.
+// target is an in-memory name server and broker on a real socket, with one planted fault. It implements what
+// the scenarios need: single sends, unfiltered pulls, group membership and offsets.
 type target struct {
 	addr   string
 	server *remoting.Server
 	fault  fault
 	stop   chan struct{}
 	loops  sync.WaitGroup
-	wake   chan struct{} // the line has got its first
+	wake   chan struct{} // signals that a send is held
 
 	mu      sync.Mutex
 	topics  map[string]*topic
 	members map[string]map[string]*remoting.Conn // group → client → connection
 	groups  map[string]protocol.SubscriptionGroupConfig
 	offsets map[string]int64 // group|topic|queue
-	locks   map[protocol.MessageQueue]string
 
-	shut func(topic string, queue int32) bool // whether a queue takes nothing now; nil: all take
+	shut func(topic string, queue int32) bool // whether a queue rejects sends now; may be nil
 
-	first time.Time // send
+	first time.Time // time of the first send
 	line  []*waiting
 	books books
 	swaps map[string]*swapping // by key
@@ -53,11 +50,11 @@ func startTarget(f fault) (*target, error) {
 		fault: f, stop: make(chan struct{}), wake: make(chan struct{}, 1),
 		topics: map[string]*topic{}, members: map[string]map[string]*remoting.Conn{},
 		groups: map[string]protocol.SubscriptionGroupConfig{}, offsets: map[string]int64{},
-		locks: map[protocol.MessageQueue]string{}, swaps: map[string]*swapping{},
+		swaps: map[string]*swapping{},
 	}
 	t.server = remoting.NewServer(remoting.ServerOptions{Log: slog.New(slog.DiscardHandler)})
-	for _, code := range []protocol.RequestCode{protocol.CodeSendMessage, protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
-		t.server.Handle(code, t.send, remoting.Inline()) // in the order in which they come
+	for _, code := range []protocol.RequestCode{protocol.CodeSendMessage, protocol.CodeSendMessageV2} {
+		t.server.Handle(code, t.send, remoting.Inline()) // inline, to keep their order
 	}
 	for code, handle := range t.handlers() {
 		t.server.Handle(code, t.locked(handle))
@@ -72,7 +69,6 @@ func startTarget(f fault) (*target, error) {
 	return t, nil
 }
 
-// Close ends every connection.
 func (t *target) Close() {
 	close(t.stop)
 	t.server.Close() //nolint:errcheck // it says that it did not wait
@@ -81,20 +77,26 @@ func (t *target) Close() {
 
 func (t *target) handlers() map[protocol.RequestCode]remoting.Handler {
 	return map[protocol.RequestCode]remoting.Handler{
-		protocol.CodeGetRouteInfoByTopic: t.route, protocol.CodeGetBrokerClusterInfo: t.cluster,
-		protocol.CodeGetBrokerRuntimeInfo: t.runtimeInfo,
-		protocol.CodePullMessage:          t.pull, protocol.CodeLitePullMessage: t.pull, protocol.CodeConsumerSendMsgBack: t.sendBack,
-		protocol.CodeHeartBeat: t.heartbeat, protocol.CodeUnregisterClient: t.unregister,
-		protocol.CodeGetConsumerListByGroup: t.list, protocol.CodeLockBatchMQ: t.lock, protocol.CodeUnlockBatchMQ: t.unlock,
-		protocol.CodeQueryConsumerOffset: t.queryOffset, protocol.CodeUpdateConsumerOffset: t.updateOffset,
-		protocol.CodeGetMinOffset: t.minOffset, protocol.CodeGetMaxOffset: t.maxOffset, protocol.CodeGetConsumeStats: t.stats, protocol.CodeGetTopicStatsInfo: t.extents,
-		protocol.CodeUpdateAndCreateTopic: t.createTopic, protocol.CodeDeleteTopicInBroker: t.deleteTopic,
-		protocol.CodeDeleteTopicInNamesrv: ok, protocol.CodeUpdateAndCreateSubscriptionGroup: t.createGroup,
-		protocol.CodeGetAllSubscriptionGroupConfig: t.allGroups, protocol.CodeDeleteSubscriptionGroup: t.deleteGroup,
+		protocol.CodeGetRouteInfoByTopic:              withHeader(t.route),
+		protocol.CodeGetBrokerClusterInfo:             t.cluster,
+		protocol.CodeGetBrokerRuntimeInfo:             t.runtimeInfo,
+		protocol.CodePullMessage:                      withHeader(t.pull),
+		protocol.CodeLitePullMessage:                  withHeader(t.pull),
+		protocol.CodeHeartBeat:                        t.heartbeat,
+		protocol.CodeUnregisterClient:                 withHeader(t.unregister),
+		protocol.CodeGetConsumerListByGroup:           withHeader(t.list),
+		protocol.CodeQueryConsumerOffset:              withHeader(t.queryOffset),
+		protocol.CodeUpdateConsumerOffset:             withHeader(t.updateOffset),
+		protocol.CodeGetMinOffset:                     t.minOffset,
+		protocol.CodeGetMaxOffset:                     withHeader(t.maxOffset),
+		protocol.CodeGetConsumeStats:                  withHeader(t.stats),
+		protocol.CodeGetTopicStatsInfo:                withHeader(t.extents),
+		protocol.CodeUpdateAndCreateTopic:             withHeader(t.createTopic),
+		protocol.CodeUpdateAndCreateSubscriptionGroup: t.createGroup,
+		protocol.CodeGetAllSubscriptionGroupConfig:    t.allGroups,
 	}
 }
 
-// locked has a handler run with t.mu held.
 func (t *target) locked(h remoting.Handler) remoting.Handler {
 	return func(r *remoting.Request) {
 		t.mu.Lock()
@@ -103,27 +105,31 @@ func (t *target) locked(h remoting.Handler) remoting.Handler {
 	}
 }
 
+// withHeader adapts a handler that takes a decoded header, whose strings it may keep.
+func withHeader[H any, P interface {
+	*H
+	protocol.HeaderDecoder
+}](handle func(*remoting.Request, P)) remoting.Handler {
+	return func(r *remoting.Request) {
+		h := P(new(H))
+		if err := protocol.DecodeHeader(r.Fields, h); err != nil {
+			wrong(r, err)
+			return
+		}
+		handle(r, h)
+	}
+}
+
 func ok(r *remoting.Request) { r.Reply(&protocol.Command{}) }
 
 func wrong(r *remoting.Request, err error) { r.Error(protocol.RespSystemError, err.Error()) }
-
-// text returns a field that may be kept.
-func text(r *remoting.Request, key string) string {
-	v, _ := r.Fields.Get(key)
-	return strings.Clone(v)
-}
-
-func number(r *remoting.Request, key string) int64 {
-	reader := protocol.FieldReader{Fields: r.Fields}
-	return reader.Int64Or(key, 0)
-}
 
 func (t *target) broker() protocol.BrokerData {
 	return protocol.BrokerData{Cluster: clusterName, BrokerName: brokerName, BrokerAddrs: map[int64]string{0: t.addr}}
 }
 
-func (t *target) route(r *remoting.Request) {
-	topic := t.topics[text(r, "topic")]
+func (t *target) route(r *remoting.Request, h *protocol.GetRouteInfoRequestHeader) {
+	topic := t.topics[h.Topic]
 	if topic == nil {
 		r.Error(protocol.RespTopicNotExist, "no route")
 		return
@@ -149,9 +155,8 @@ func (t *target) runtimeInfo(r *remoting.Request) {
 	}})})
 }
 
-// extents tells which offsets the queues of a topic have.
-func (t *target) extents(r *remoting.Request) {
-	name := text(r, "topic")
+func (t *target) extents(r *remoting.Request, h *protocol.TopicRequestHeader) {
+	name := h.Topic
 	table := protocol.TopicStatsTable{OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{}}
 	if topic := t.topics[name]; topic != nil {
 		for _, q := range topic.queues {
@@ -161,20 +166,15 @@ func (t *target) extents(r *remoting.Request) {
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&table)})
 }
 
-func (t *target) createTopic(r *remoting.Request) {
-	n := number(r, "writeQueueNums")
+func (t *target) createTopic(r *remoting.Request, h *protocol.CreateTopicRequestHeader) {
+	n := h.WriteQueueNums
 	if n < 1 || n > 1024 {
 		r.Error(protocol.RespSystemError, "writeQueueNums is not 1 to 1024")
 		return
 	}
-	if name := text(r, "topic"); t.topics[name] == nil {
+	if name := h.Topic; t.topics[name] == nil {
 		t.topics[name] = newTopic(name, int(n))
 	}
-	ok(r)
-}
-
-func (t *target) deleteTopic(r *remoting.Request) {
-	delete(t.topics, text(r, "topic"))
 	ok(r)
 }
 
@@ -192,12 +192,7 @@ func (t *target) allGroups(r *remoting.Request) {
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.SubscriptionGroupTable{SubscriptionGroupTable: t.groups})})
 }
 
-func (t *target) deleteGroup(r *remoting.Request) {
-	delete(t.groups, text(r, "groupName"))
-	ok(r)
-}
-
-// sweep answers pulls that have waited for long enough.
+// sweep times out held pulls.
 func (t *target) sweep() {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()
@@ -217,7 +212,6 @@ func (t *target) sweep() {
 	}
 }
 
-// Books returns what the target has done so far.
 func (t *target) Books() books {
 	t.mu.Lock()
 	defer t.mu.Unlock()

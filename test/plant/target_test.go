@@ -24,8 +24,8 @@ func newPeer(t *testing.T, f fault) *peer {
 	}
 	p := &peer{t, target, remoting.NewClient(remoting.ClientOptions{Log: quiet, Encoding: protocol.Binary, Timeout: time.Minute})}
 	t.Cleanup(func() { p.client.Close(); target.Close() })
-	p.ask(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: protocol.Fields{
-		{Key: "topic", Value: "t"}, {Key: "writeQueueNums", Value: "1"},
+	p.ask(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Header: &protocol.CreateTopicRequestHeader{
+		Topic: "t", DefaultTopic: "t", WriteQueueNums: 1,
 	}})
 	return p
 }

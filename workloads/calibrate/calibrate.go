@@ -1,15 +1,9 @@
-// Package calibrate measures the limits of a machine without a broker. With them a run
-// can tell whether its load reached the limit of the loopback or of the disk: then it
-// has measured the machine, not the broker.
+// Package calibrate measures the limits of a machine without a broker: loopback throughput, disk appends and
+// syncs, timer precision and the cost of recording. A run that reaches one of these limits has measured the
+// machine, not the broker.
 //
-// The result is kept in a file, with one entry for each machine, and is used
-// for thirty days.
-//
-// Files:
-//
-//	calibrate.go  what is measured, in which order   echo.go  the server that only answers
-//	loopback.go   sends to that server               disk.go  appends and syncs
-//	file.go       where the result is kept
+// Results are cached in a file with one entry per machine, and are valid for MaxAge. Only one measurement
+// should run on a machine at a time.
 package calibrate
 
 import (
@@ -23,21 +17,21 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// Options say how to measure, and where.
+// Options configure Measure.
 type Options struct {
-	Folder string // an existing folder on the disk that brokers would use
-	Quick  bool   // takes only a few seconds, and is less exact
-	// Command starts a process that calls ServeEcho: a server that only answers.
+	Folder string // an existing directory on the disk that brokers would use
+	Quick  bool   // takes only a few seconds, and is less precise
+	// Command starts a process that calls ServeEcho.
 	Command []string
-	Notice  func(string) // is called with what is measured next; may be nil
+	Notice  func(string) // receives progress messages; may be nil
 }
 
-// effort is how long each part may take.
+// effort is the size of each measurement.
 type effort struct {
-	turn   time.Duration // of sends, with a fixed number in flight
+	turn   time.Duration // of sends, for each concurrency level
 	leadIn time.Duration
 	append time.Duration // of sequential writes
-	bytes  int64         // most bytes that they write
+	bytes  int64         // maximum that they write
 	sync   time.Duration
 	sleeps int
 	record int // messages
@@ -48,22 +42,18 @@ var (
 	quick = effort{500 * time.Millisecond, 200 * time.Millisecond, time.Second, 256 << 20, time.Second, 1000, 300_000}
 )
 
-// sleep is the length of the sleeps that are measured: about what a pacer sleeps at some
-// thousand messages a second.
+// sleep is about what a pacer sleeps at a few thousand messages a second.
 const sleep = time.Millisecond
 
-// Measure measures one limit after the other. If the disk writes at least 100 MB a
-// second, it takes less than a minute, and some seconds with Quick. The methods:
+// Measure measures the limits one after another. If the disk writes at least 100 MB/s, it takes less than a
+// minute.
 //
-//   - loopback: the driver wire sends messages of 1 KiB to a server in another process, which
-//     only answers, with 1, 64, 256 and 1024 in flight. The highest rate counts. One in flight
-//     gives the latency.
-//   - disk, append: writes of 1 MiB to a growing file, with fdatasync once a second and at the
-//     end. The last fdatasync is part of the time.
-//   - disk, sync: writes of 4 KiB, each followed by fdatasync, into blocks that are allocated
-//     already, as in a broker.
-//   - timer: sleeps of 1 ms, as the load makes them, and how late they end.
-//   - recording: what it takes to record a message that is sent, acknowledged and received.
+//   - loopback: the wire driver sends 1 KiB messages to an echo server in another process, with 1, 64, 256 and
+//     1024 in flight. The highest rate counts; one in flight gives the latency.
+//   - disk append: 1 MiB writes to a growing file, with fdatasync once a second and at the end.
+//   - disk sync: 4 KiB writes into preallocated blocks, each followed by fdatasync, as in a broker.
+//   - timer: how late the pacer's sleeps of 1 ms end.
+//   - recording: the cost of recording a message that is sent, acknowledged and received.
 func Measure(ctx context.Context, o Options) (*results.Calibration, error) {
 	how := full
 	if o.Quick {
@@ -78,7 +68,7 @@ func measure(ctx context.Context, o Options, how effort) (*results.Calibration, 
 	}
 	folder, err := filepath.Abs(o.Folder)
 	if err != nil {
-		return nil, fmt.Errorf("folder %s: %w", o.Folder, err)
+		return nil, fmt.Errorf("directory %s: %w", o.Folder, err)
 	}
 	c := &results.Calibration{Measured: time.Now().UTC().Truncate(time.Second), Dir: folder, Cores: runtime.NumCPU()}
 	for _, part := range []struct {
@@ -91,12 +81,12 @@ func measure(ctx context.Context, o Options, how effort) (*results.Calibration, 
 		{"recording", func() error { c.RecordNanos = load.RecordNanos(how.record); return nil }},
 	} {
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("interrupted: %w", context.Cause(ctx))
+			return nil, interrupted(ctx)
 		}
 		o.Notice("measuring the " + part.name + " …")
 		if err := part.do(); err != nil {
-			if ctx.Err() != nil { // whichever part was running
-				err = fmt.Errorf("interrupted: %w", context.Cause(ctx))
+			if ctx.Err() != nil {
+				err = interrupted(ctx)
 			}
 			return nil, fmt.Errorf("measuring the %s: %w", part.name, err)
 		}
@@ -108,3 +98,5 @@ func timer(how effort, c *results.Calibration) {
 	late := load.SleepLateness(how.sleeps, sleep)
 	c.TimerP50, c.TimerP999 = results.ValueAtPercentile(late, 50), results.ValueAtPercentile(late, 99.9)
 }
+
+func interrupted(ctx context.Context) error { return fmt.Errorf("interrupted: %w", context.Cause(ctx)) }

@@ -40,7 +40,7 @@ func echo() []string { return []string{os.Args[0], "echo"} }
 func patiently(ctx context.Context, o Options, how effort) (*results.Calibration, error) {
 	c, err := measure(ctx, o, how)
 	for range 100 {
-		if err == nil || !strings.Contains(err.Error(), "nothing was answered") {
+		if err == nil || !strings.Contains(err.Error(), "no send was acknowledged") {
 			break
 		}
 		c, err = measure(ctx, o, how)
@@ -87,10 +87,10 @@ func TestMeasureFails(t *testing.T) {
 		opt  Options
 		want string
 	}{
-		"no folder":   {t.Context(), Options{Folder: "/nonexistent/x", Command: echo()}, "name a folder that is there with --data"},
+		"no folder":   {t.Context(), Options{Folder: "/nonexistent/x", Command: echo()}, "pass an existing directory with --data"},
 		"no command":  {t.Context(), Options{Folder: t.TempDir()}, "no command is given"},
-		"bad command": {t.Context(), Options{Folder: t.TempDir(), Command: []string{"/nonexistent/x"}}, "starting the server that only answers"},
-		"mute server": {t.Context(), Options{Folder: t.TempDir(), Command: []string{os.Args[0], "mute"}}, "did not get ready"},
+		"bad command": {t.Context(), Options{Folder: t.TempDir(), Command: []string{"/nonexistent/x"}}, "starting the echo server"},
+		"mute server": {t.Context(), Options{Folder: t.TempDir(), Command: []string{os.Args[0], "mute"}}, "did not start"},
 		"interrupted": {gone, Options{Folder: t.TempDir(), Command: echo()}, "interrupted: enough"},
 	} {
 		if _, err := measure(tt.ctx, tt.opt, tiny); err == nil || !strings.Contains(err.Error(), tt.want) {
@@ -158,7 +158,7 @@ func TestLoad(t *testing.T) {
 			t.Errorf("%s: %+v, %q, want %q", name, got, why, want)
 		}
 	}
-	refused("no file", file, dir, now, "were never measured: type `rmqbench calibrate` once")
+	refused("no file", file, dir, now, "were never measured: run `rmqbench calibrate` once")
 	if err := Save(file, c); err != nil {
 		t.Fatal(err)
 	}

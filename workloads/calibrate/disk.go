@@ -17,27 +17,26 @@ const (
 	appendSize = 1 << 20
 	syncEvery  = time.Second
 	syncSize   = 4 << 10
-	syncFile   = 16 << 20 // size of the file that is overwritten again and again
-	// 1/spare of the free space may be used while measuring.
+	syncFile   = 16 << 20 // size of the file that is repeatedly overwritten
+	// At most 1/spare of the free space is used.
 	spare = 4
 )
 
-// disk measures the disk of a folder, with temporary files.
 func disk(ctx context.Context, folder string, how effort, c *results.Calibration) (err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(folder, &st); err != nil {
-		return fmt.Errorf("looking at the disk of %s: %w; name a folder that is there with --data", folder, err)
+		return fmt.Errorf("reading the free space of %s: %w; pass an existing directory with --data", folder, err)
 	}
-	room := int64(st.Bavail) * st.Bsize / spare
+	room := int64(st.Bavail) * int64(st.Bsize) / spare //nolint:unconvert // the type of Bsize depends on the system
 	if room < 2*syncFile {
-		return fmt.Errorf("the disk of %s has only %d MB free: free space, or name a folder elsewhere with --data", folder, room*spare>>20)
+		return fmt.Errorf("the disk of %s has only %d MB free: free some space, or pass another directory with --data", folder, room*spare>>20)
 	}
 	f, err := os.CreateTemp(folder, "calibrate-")
 	if err != nil {
-		return fmt.Errorf("%w; name a folder that can be written with --data", err)
+		return fmt.Errorf("%w; pass a writable directory with --data", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	if err := os.Remove(f.Name()); err != nil { // it exists as long as it is open, so it is gone even if this process is killed
+	if err := os.Remove(f.Name()); err != nil { // an unlinked file disappears even if this process is killed
 		return err
 	}
 	if c.AppendBytesSec, err = appendRate(ctx, f, how.append, min(how.bytes, room)); err != nil {
@@ -46,9 +45,8 @@ func disk(ctx context.Context, folder string, how effort, c *results.Calibration
 	return syncs(ctx, f, how.sync, c)
 }
 
-// appendRate writes sequentially for a time, or at most so many bytes. It returns how
-// many bytes a second reached the disk. The bytes are random, because some disks and
-// file systems compress.
+// appendRate writes sequentially until a time or size limit, and returns the bytes per second that reached the
+// disk. The data is random, because some disks and file systems compress.
 func appendRate(ctx context.Context, f *os.File, length time.Duration, most int64) (float64, error) {
 	buf := make([]byte, appendSize)
 	random := rand.NewChaCha8([32]byte{1})
@@ -71,7 +69,7 @@ func appendRate(ctx context.Context, f *os.File, length time.Duration, most int6
 		return 0, err
 	}
 	if ctx.Err() != nil {
-		return 0, fmt.Errorf("interrupted: %w", context.Cause(ctx))
+		return 0, interrupted(ctx)
 	}
 	return float64(written) / time.Since(began).Seconds(), nil
 }
@@ -93,11 +91,11 @@ func syncs(ctx context.Context, f *os.File, length time.Duration, c *results.Cal
 		if err := fdatasync(f); err != nil {
 			return err
 		}
-		_ = hist.RecordValue(min(time.Since(one).Microseconds(), hist.HighestTrackableValue())) // cannot fail then
+		_ = hist.RecordValue(min(time.Since(one).Microseconds(), hist.HighestTrackableValue())) // cannot fail: clamped to the range
 	}
 	took := time.Since(began)
 	if ctx.Err() != nil {
-		return fmt.Errorf("interrupted: %w", context.Cause(ctx))
+		return interrupted(ctx)
 	}
 	c.SyncsPerSec = float64(hist.TotalCount()) / took.Seconds()
 	c.SyncP50, c.SyncP99 = results.ValueAtPercentile(hist, 50), results.ValueAtPercentile(hist, 99)
@@ -111,16 +109,4 @@ func makeBlocks(f *os.File) error {
 		return err
 	}
 	return f.Sync()
-}
-
-func fdatasync(f *os.File) error {
-	for {
-		err := unix.Fdatasync(int(f.Fd()))
-		if err == nil {
-			return nil
-		}
-		if !errors.Is(err, unix.EINTR) {
-			return fmt.Errorf("fdatasync of %s: %w", f.Name(), err)
-		}
-	}
 }

@@ -20,8 +20,8 @@ const echoReady = "echo listens on "
 // echoQueues is how many queues any topic has on this server.
 const echoQueues = 8
 
-// Echo is a running server that only answers sends. No broker on this machine can be
-// faster. It acts as name server and as broker.
+// Echo is a running echo server: a name server and broker that acknowledges sends without storing them. No
+// broker on this machine can be faster.
 type Echo struct {
 	Address string
 	cmd     *exec.Cmd
@@ -32,7 +32,7 @@ type Echo struct {
 // with the load generator. It ends with Close, and also when this process ends.
 func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 	if len(command) == 0 {
-		return nil, errors.New("no command is given that starts the server")
+		return nil, errors.New("no command is given to start the echo server")
 	}
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	hold, err := cmd.StdinPipe() // the server ends when this closes
@@ -44,7 +44,7 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 		return nil, err
 	}
 	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("starting the server that only answers: %w", err)
+		return nil, fmt.Errorf("starting the echo server: %w", err)
 	}
 	e := &Echo{cmd: cmd, hold: hold}
 	line, err := bufio.NewReader(out).ReadString('\n')
@@ -52,29 +52,28 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 	if err != nil || !ready {
 		e.Close()
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("interrupted: %w", context.Cause(ctx))
+			return nil, interrupted(ctx)
 		}
-		return nil, fmt.Errorf("the server that only answers did not get ready; it said %q", line)
+		return nil, fmt.Errorf("the echo server did not start; its output was %q", line)
 	}
 	e.Address = address
 	return e, nil
 }
 
-// Close stops the server and waits for its end.
+// Close stops the server and waits for it to exit.
 func (e *Echo) Close() {
 	_ = e.hold.Close()
 	_ = e.cmd.Wait() // the exit status does not matter
 }
 
-// ServeEcho prints on out where it listens. It answers every send without reading it,
-// until in ends.
+// ServeEcho runs an echo server until in ends. It prints its address to out.
 func ServeEcho(in io.Reader, out io.Writer) error {
 	s := remoting.NewServer(remoting.ServerOptions{})
 	address := make(chan string, 1)
 	handleEcho(s, sync.OnceValue(func() string { return <-address }))
 	bound, err := s.Listen("127.0.0.1:0")
 	if err != nil {
-		return fmt.Errorf("the server that only answers cannot listen: %w", err)
+		return fmt.Errorf("the echo server cannot listen: %w", err)
 	}
 	defer s.Shutdown(context.Background()) //nolint:errcheck // the process ends
 	address <- bound.String()
@@ -85,7 +84,7 @@ func ServeEcho(in io.Reader, out io.Writer) error {
 	return err
 }
 
-// handleEcho answers as a name server that knows one broker, and as that broker.
+// handleEcho registers the handlers of a name server with one broker, and of that broker.
 func handleEcho(s *remoting.Server, address func() string) {
 	s.Handle(protocol.CodeGetRouteInfoByTopic, func(r *remoting.Request) {
 		r.Reply(&protocol.Command{Body: protocol.Marshal(protocol.TopicRouteData{
@@ -103,6 +102,6 @@ func handleEcho(s *remoting.Server, address func() string) {
 	}
 }
 
-// stored is the header of every response to a send. Its offset is -1, unknown: one and the same
-// offset for all messages would be a conflict to the ledger.
+// stored is the header of every send response. Its offset is unknown (-1), because the ledger would see a
+// constant one as a conflict.
 var stored = &protocol.SendMessageResponseHeader{MsgID: strings.Repeat("0", 32), QueueOffset: -1, Region: "DefaultRegion", TraceOn: true}

@@ -14,24 +14,19 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// bodySize is the size of each message's body, in bytes.
 const bodySize = 1024
 
-// shape says how many connections there are, and how many sends are in flight on each.
+// shape is a number of connections, and of sends in flight on each.
 type shape struct{ conns, window int }
 
-// alone has one message in flight, for the latency. The highest rate is looked for
-// among together.
 var (
 	alone    = shape{1, 1}
 	together = []shape{{4, 16}, {8, 32}, {8, 128}}
 )
 
-// sendTimeout is much longer than any answer takes. A send that takes this long is an
-// error.
+// sendTimeout is far longer than any response should take.
 const sendTimeout = 30 * time.Second
 
-// loopback measures sends to a server that only answers.
 func loopback(ctx context.Context, command []string, how effort, c *results.Calibration) error {
 	echo, err := StartEcho(ctx, command)
 	if err != nil {
@@ -42,7 +37,7 @@ func loopback(ctx context.Context, command []string, how effort, c *results.Cali
 	if err != nil {
 		return err
 	}
-	defer d.Close() //nolint:errcheck // nothing is asked any more
+	defer d.Close() //nolint:errcheck // no request is in flight
 	one, err := drive(ctx, d, alone, how)
 	if err != nil {
 		return err
@@ -59,22 +54,20 @@ func loopback(ctx context.Context, command []string, how effort, c *results.Cali
 	return nil
 }
 
-// Phases of a turn.
+// Phases of a round.
 const (
 	leading int32 = iota
 	measuring
 	ending
 )
 
-// turn is the result of one measurement.
 type turn struct {
-	rate float64 // answers a second
+	rate float64 // responses per second
 	hist *hdrhistogram.Histogram
 }
 
-// looper is a producer that sends each message again as soon as it is answered. The
-// driver calls done from the reader of its connection. Until all messages are back,
-// only that reader uses the fields below phase.
+// looper is a producer that resends each message as soon as it is acknowledged. Until all messages are back,
+// only the connection's reader uses the fields below phase.
 type looper struct {
 	producer driver.Producer
 	phase    *atomic.Int32
@@ -102,7 +95,7 @@ func (l *looper) done(m *driver.Message, r driver.Result) {
 	l.producer.Send(m)
 }
 
-// drive makes one turn, with so many messages in flight.
+// drive measures one round.
 func drive(ctx context.Context, d driver.Driver, s shape, how effort) (turn, error) {
 	var phase atomic.Int32
 	var loopers []*looper
@@ -161,7 +154,7 @@ func collect(loopers []*looper, window int, took time.Duration) (turn, error) {
 	}
 	t.rate = float64(answered) / took.Seconds()
 	if answered == 0 {
-		failed = errors.Join(failed, errors.New("nothing was answered"))
+		failed = errors.Join(failed, errors.New("no send was acknowledged"))
 	}
 	return t, failed
 }
@@ -173,6 +166,6 @@ func pause(ctx context.Context, d time.Duration) error {
 	case <-timer.C:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("interrupted: %w", context.Cause(ctx))
+		return interrupted(ctx)
 	}
 }

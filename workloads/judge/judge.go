@@ -1,9 +1,8 @@
-// Package judge holds a run to the thresholds of its workload. It reads only the plan, the
-// summary of the run and its histograms. So a run is judged in the same way when it ends,
-// when it is merged from the runs of several generators, and as a step of a capacity search.
+// Package judge evaluates a run against the thresholds of its workload. It is a pure function of the plan, the
+// run's summary and its histograms, so the result is the same at the end of a run, after merging shards, and in
+// a capacity search.
 //
-// Thresholds per window are not judged here, because a run does not keep what was measured
-// in each window: package load judges them meanwhile.
+// Per-window thresholds are evaluated by package load during the run, because windows are not stored.
 package judge
 
 import (
@@ -17,21 +16,21 @@ import (
 	"rmqbench/workloads"
 )
 
-// Case is a run that is to be judged.
+// Case is a run with its plan and latency samples.
 type Case struct {
 	Plan *workloads.Plan
 	Run  *results.Run
-	// Samples returns the times of an operation of a group, or of all ("") together, in the
-	// phases that keep accepts.
+	// Samples returns the latencies of an operation for a group, or for all groups (""), in the phases that
+	// keep accepts.
 	Samples func(op, group string, keep func(phase string) bool) *hdrhistogram.Histogram
 }
 
-// Of returns the case of a run that was read from its folder.
+// Of returns the case of a stored run.
 func Of(plan *workloads.Plan, rec *results.Record) *Case {
 	return &Case{Plan: plan, Run: &rec.Run, Samples: rec.Samples}
 }
 
-// Threshold judges a threshold over the whole time that it is about.
+// Threshold evaluates t over all the phases that it applies to.
 func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
 	out := results.Threshold{Expression: t.Text, Actual: "no samples"}
 	if v, shown, ok := c.figure(t); ok {
@@ -40,7 +39,7 @@ func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
 	return c.proven(out, t)
 }
 
-// figure returns what a threshold is about, and how to show it; ok is false without samples.
+// figure returns the value of a threshold's metric and its text. ok is false without samples.
 func (c *Case) figure(t workloads.Threshold) (v float64, shown string, ok bool) {
 	switch {
 	case t.Metric == "catchUp" || t.Metric == "drainRate":
@@ -61,9 +60,8 @@ func (c *Case) figure(t workloads.Threshold) (v float64, shown string, ok bool) 
 	return v, t.FormatValue(v), ok
 }
 
-// backlog returns a metric of the backlog at the start of a phase: catchUp in microseconds,
-// +Inf if the phase was too short for it, or drainRate. A phase that began without a backlog
-// caught up at once, and meets any rate, unless the run had no delivery at all.
+// backlog returns catchUp in microseconds (+Inf if the phase was too short) or drainRate. A phase that began
+// without a backlog caught up at once and meets any rate, unless the run had no delivery at all.
 func (c *Case) backlog(t workloads.Threshold) (v float64, ok bool) {
 	i := slices.IndexFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == t.Phase })
 	if i < 0 || c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0 {
@@ -81,7 +79,7 @@ func (c *Case) backlog(t workloads.Threshold) (v float64, ok bool) {
 	return float64(after.Millis) * 1000, true
 }
 
-// Sum adds up what a threshold on an operation is about.
+// Sum adds up the operations that t refers to.
 func (c *Case) Sum(t workloads.Threshold) *Sum {
 	group := GroupName(c.Plan, t.Op, t.Group)
 	s := &Sum{Times: c.Samples(t.Op, group, func(phase string) bool { return c.counts(phase, t.Phase) })}
@@ -105,10 +103,10 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 	return s
 }
 
-// neverCame returns how many messages have no time because no consumer got them. Those that
-// a rewind left out are not meant: the ledger does not miss them.
+// neverCame returns how many messages have no latency because no consumer received them, except for those that
+// a rewind skipped.
 func (c *Case) neverCame(t workloads.Threshold, group string) (n int64) {
-	if c.Run.Shared() { // the consumers of other generators may have got them
+	if c.Run.Shared() { // another shard may have received them
 		return 0
 	}
 	for i := range c.Run.Phases {
@@ -117,7 +115,7 @@ func (c *Case) neverCame(t workloads.Threshold, group string) (n int64) {
 			continue
 		}
 		missing, _ := p.Missing(t.Op, group)
-		if t.Op == results.OpReceive { // the times of delayed messages are those of deliveries
+		if t.Op == results.OpReceive { // delayed messages count for the delivery operation
 			delayed, _ := p.Missing(results.OpDelivery, group)
 			missing -= delayed
 		}
@@ -128,8 +126,7 @@ func (c *Case) neverCame(t workloads.Threshold, group string) (n int64) {
 	return min(n, lost+left)
 }
 
-// counts reports whether a phase is part of what a threshold is about: the one that it
-// names, or all but warm-ups.
+// counts reports whether a threshold applies to a phase: the one that it names, or else all but the warm-up.
 func (c *Case) counts(phase, asked string) bool {
 	if asked != "" {
 		return phase == asked
@@ -137,14 +134,13 @@ func (c *Case) counts(phase, asked string) bool {
 	return !slices.ContainsFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == phase && p.Warmup })
 }
 
-// drains reports whether a phase only waits for consumers. So does one that the plan does
-// not have: each run with consumers ends with such a phase.
+// drains reports whether a phase is a drain. The only phase that the plan does not have is the implicit drain.
 func (c *Case) drains(phase string) bool {
 	return !slices.ContainsFunc(c.Plan.Phases, func(p workloads.Phase) bool { return p.Name == phase && !p.Drain })
 }
 
-// GroupName returns the name under which a run has an operation of a group. It is empty if
-// the group is the only one on its side, because its figures are then those of all groups.
+// GroupName returns the name under which a run stores a group's operation. It is empty for the only producer
+// group or consumer group, whose metrics are the totals.
 func GroupName(plan *workloads.Plan, op, group string) string {
 	groups := len(plan.Consumers)
 	if op == results.OpSend || op == results.OpReply {
@@ -156,15 +152,13 @@ func GroupName(plan *workloads.Plan, op, group string) string {
 	return group
 }
 
-// proven marks a threshold as open if the run cannot prove it.
+// proven marks a threshold as open if the run cannot prove it:
 //
-// A count of the ledger that had no message to check proves nothing (see results.Coverage).
-// Thresholds on lost messages and on messages that were not replayed
-// are open if they would fail once the messages count that no consumer had reached
-// when the run ended, or if it is not known which messages a group should receive.
-// Thresholds on a backlog are open when several generators shared the load, because none
-// of them knows what the consumers of the others have received. Those on the share that was
-// not received are open as long as one of the generators is missing.
+//   - a ledger count that had nothing to check (see results.Coverage);
+//   - lost or notReplayed, if it would fail once the unreached messages were added, or if it is unknown which
+//     messages a group should receive;
+//   - a backlog metric in a sharded run, because no shard knows what the others received;
+//   - the share not received, until all shards are merged.
 func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Threshold {
 	unknown := results.Threshold{Expression: out.Expression, Open: true, Actual: "not known"}
 	l, shared := &c.Run.Ledger, c.Run.Shard != nil || len(c.Run.Merged) > 0
@@ -187,7 +181,7 @@ func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Thre
 	return c.unreached(out, t, "left", "had not been consumed")
 }
 
-// unreached marks a threshold as open if it fails when another figure is added to its own.
+// unreached marks a threshold as open if it would fail with another ledger count added to its own.
 func (c *Case) unreached(out results.Threshold, t workloads.Threshold, figure, words string) results.Threshold {
 	known, _ := c.Run.Ledger.Value(t.Group, t.Metric)
 	open, _ := c.Run.Ledger.Value(t.Group, figure)

@@ -11,24 +11,23 @@ import (
 	"rmqbench/workloads"
 )
 
-// Sum is what thresholds ask about an operation over some time. All counts are messages.
+// Sum has the totals of an operation over some time. All counts are messages.
 type Sum struct {
-	Times   *hdrhistogram.Histogram // of good answers, in microseconds; nil: none
+	Times   *hdrhistogram.Histogram // latencies of successes, in microseconds; may be nil
 	Planned int64
-	Count   int64 // good answers
+	Count   int64 // successes
 	Failed  int64
 	Span    time.Duration
 
-	// Completed is the number of good answers that came within Span, whenever their messages
-	// were due. The other counts are of the messages that were due within Span.
+	// Completed counts the successes that occurred within Span, whenever their messages were due. The other
+	// counts are of the messages that were due within Span.
 	Completed int64
 	// Offered is Planned if that is known from the schedule, and otherwise 0.
 	Offered int64
 }
 
-// Figure returns a metric by its name in thresholds. A latency that falls among failed
-// messages is +Inf, as these rank slower than all others. ok is false if there are too few
-// messages to know it.
+// Figure returns a metric by its name in thresholds. A percentile that falls among failed messages is +Inf,
+// because those rank slowest. ok is false if there are too few samples.
 func (s *Sum) Figure(metric string) (v float64, ok bool) {
 	switch metric {
 	case "count":
@@ -54,7 +53,7 @@ func (s *Sum) Figure(metric string) (v float64, ok bool) {
 	return float64(*us), true
 }
 
-// Shown returns a figure as text, in the unit of its threshold.
+// Shown formats a value in the unit of its threshold.
 func (s *Sum) Shown(t workloads.Threshold, v float64) string {
 	if math.IsInf(v, 1) {
 		share := workloads.Threshold{Unit: "ratio"}.FormatValue(float64(s.Failed) / float64(s.Samples()))
@@ -69,7 +68,7 @@ func (s *Sum) Shown(t workloads.Threshold, v float64) string {
 	return t.FormatValue(v)
 }
 
-// Samples returns how many messages have a place in the latencies, failed ones included.
+// Samples returns how many messages the percentiles rank, including failed ones.
 func (s *Sum) Samples() int64 {
 	if s.Times == nil {
 		return s.Failed
@@ -77,8 +76,8 @@ func (s *Sum) Samples() int64 {
 	return s.Times.TotalCount() + s.Failed
 }
 
-// add adds an operation of a phase. The messages that failed are those that a metric
-// misses: requests that failed are among the errors of sends, but not in their latencies.
+// add adds an operation of a phase. What counts as failed depends on the metric: failed requests are among the
+// errors of sends, but not in their latencies.
 func (s *Sum) add(o *results.Operation, metric string) {
 	s.Planned += o.Planned
 	s.Offered += o.Planned

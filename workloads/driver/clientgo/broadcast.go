@@ -9,10 +9,9 @@ import (
 	"strings"
 )
 
-// The client keeps the offsets of a broadcast consumer in a file in the user's home, by
-// group and instance. The driver deletes files of earlier processes. A member that
-// leaves and comes back finds its own offsets again. At the end the driver deletes all
-// of them.
+// The client keeps a broadcast consumer's offsets in files under the user's home, by group and instance. The
+// driver deletes those of earlier processes, keeps them while a member leaves and rejoins, and deletes them on
+// Close.
 
 // offsetsDir is where the client keeps the files of a group.
 func offsetsDir(group string) string {
@@ -29,7 +28,7 @@ type broadcaster struct{ group, instance string }
 // freshOffsets removes the offsets of a member, unless this driver had that member before.
 func (d *Driver) freshOffsets(group, instance string) error {
 	if !filepath.IsLocal(group) || strings.ContainsRune(group, filepath.Separator) {
-		return fmt.Errorf("the name of group %q cannot be that of a folder, in which the client keeps offsets", group)
+		return fmt.Errorf("group name %q is not a valid name for the client's offset directory", group)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -44,7 +43,7 @@ func (d *Driver) freshOffsets(group, instance string) error {
 	return nil
 }
 
-// forget removes the member's folder, which is called IP@instance.
+// forget removes the member's directory, which is named IP@instance.
 func (b broadcaster) forget() error {
 	dir := offsetsDir(b.group)
 	entries, err := os.ReadDir(dir)
@@ -56,7 +55,7 @@ func (b broadcaster) forget() error {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
-	_ = os.Remove(dir) // unless others are in it
+	_ = os.Remove(dir) // fails if other members have files in it
 	return err
 }
 

@@ -1,77 +1,59 @@
-// Package clientgo drives a target through the official client
-// github.com/apache/rocketmq-client-go/v2: it measures what an application
-// written in Go sees.
+// Package clientgo is the driver for the official client, github.com/apache/rocketmq-client-go/v2. It measures
+// what a Go application sees.
 //
-// The driver keeps side effects of the client out of the measurement, or makes them
-// visible:
-//   - Each producer and consumer has its own client instance. So they share no socket, and
-//     none waits for a lock that another holds while it connects.
-//   - There are no retries. A send that times out has an unknown result, because the client
-//     does not report it when a connection drops.
-//   - There is no compression.
-//   - Sends are synchronous, on a bounded number of workers: the client's asynchronous send
-//     starts two goroutines per message, without a bound. Requests are asynchronous in any
-//     case, and wait on the same workers.
-//   - The size of pull batches is set explicitly, and messages are consumed one by one.
-//   - The driver bounds the number of handlers. The client has a separate bound for each
-//     topic, and none for orderly consumers.
+// The driver keeps the client's side effects out of the measurement:
+//   - Each producer and consumer has its own client instance, so they share no socket or lock.
+//   - Retries and compression are off. A send that times out has an unknown result, because the client does not
+//     report a dropped connection.
+//   - Sends are synchronous on a bounded number of workers; the client's asynchronous send starts two
+//     goroutines per message without a bound. Requests wait on the same workers.
+//   - The pull batch size is explicit, and messages are consumed one by one.
+//   - The driver bounds the handlers. The client has one bound per topic, and none for orderly consumers.
+//
+// The client's log and TLS setting are global to the process.
 //
 // # Delays of the client
 //
-// The following times come from the client itself and are part of the measurement. The
-// client's names for them are in brackets.
+// These delays come from the client and are part of the measurement. Its names for them are in parentheses.
 //
-// All consumers: a pull that fails leaves its queue alone for 3 s
-// (_PullDelayTimeWhenError); offsets reach the broker every 5 s, first after
-// 10 s (_PersistOffsetInterval), and at Close; queues are rebalanced when the broker
-// announces a new member, and every 20 s (_RebalanceInterval); the client asks for
-// routes every 30 s (_PullNameServerInterval). So if the retry topic of a group does not
-// exist when a member starts, retries take up to 50 s: create %RETRY%<group> before. A
-// push consumer pauses for 50 ms when 1,024
-// messages of a queue wait or they span 1,000 offsets (_PullDelayTimeWhenFlowControl).
+// All consumers: a failed pull pauses its queue for 3 s (_PullDelayTimeWhenError). Offsets are committed every
+// 5 s, first after 10 s (_PersistOffsetInterval), and at Close. Queues are rebalanced when the broker announces
+// a new member, and every 20 s (_RebalanceInterval). Routes are refreshed every 30 s (_PullNameServerInterval),
+// so retries take up to 50 s unless %RETRY%<group> exists when a member starts. A push consumer pauses for 50
+// ms when 1,024 messages of a queue are waiting or span 1,000 offsets (_PullDelayTimeWhenFlowControl).
 //
-// Orderly: a member pulls a new queue once before it knows that it has the lock, and
-// then pauses for 3 s; locks are first renewed after 1 s, then every 20 s
-// (RebalanceLockInterval). A member that loses a queue to another does not unlock it.
-// The other gets it after the lock has expired at the broker (60 s by default) and
-// queues are rebalanced, so after 60 to 80 s, and Ready waits for that. The client
-// checks an empty queue every 10 ms. A failed message is tried again at once:
-// SuspendCurrentQueueTimeMillis is -1.
+// Orderly: a member pulls a new queue once before it knows that it has the lock, and then pauses for 3 s. Locks
+// are renewed after 1 s, then every 20 s (RebalanceLockInterval). A member does not unlock a queue that it
+// loses, so the new owner gets it after the lock expires (60 s by default) and the next rebalance, in 60 to 80
+// s; Ready waits for that. An empty queue is checked every 10 ms. A failed message is retried at once
+// (SuspendCurrentQueueTimeMillis is -1).
 //
-// In every mode, when a member loses a queue to another, the client forgets all offsets
-// of its other queues that it has not committed yet (removeUnnecessaryMessageQueue).
-// Messages of up to the last 5 s are then handled again, and a queue without new
-// messages keeps a lag.
+// In every mode, a member that loses a queue forgets the uncommitted offsets of its other queues
+// (removeUnnecessaryMessageQueue). Up to 5 s of messages are then handled again, and an idle queue keeps a lag.
 //
-// Rewind while members run, if the broker tells the members (request 220, with
-// useServerSideResetOffset=false): a push consumer is suspended and sleeps 10 s
-// (ResetOffset), and pulls of other queues that return meanwhile pause for 30 s
-// (_PullDelayTimeWhenSuspend); a pull consumer does nothing, and later overwrites the
-// new offsets with its own. If the broker moves the offset itself, which is the
-// default, members learn of it from the next answer to a pull (with Java's broker up to
-// 20 s later), drop the queue, sleep 10 s (PullOffsetIllegal), and take the queue again
-// at the next rebalance: 30 to 50 s in all.
+// Rewinds while members run: by default the broker resets the offset itself. Members learn of it from the next
+// pull response (up to 20 s later with Java's broker), drop the queue, sleep 10 s (PullOffsetIllegal), and take
+// it again at the next rebalance, 30 to 50 s in all. With useServerSideResetOffset=false the broker notifies
+// the members (request 220): a push consumer is suspended for 10 s (ResetOffset), and pulls that return
+// meanwhile pause for 30 s (_PullDelayTimeWhenSuspend); a pull consumer ignores it and later overwrites the new
+// offsets.
 //
-// FromLast is ConsumeFromLastOffset. While the first message of a queue is still in
-// memory, brokers tell a new group to begin at offset 0, and the client does so. If
-// that matters, set the group to the end before. Broadcast consumers do begin at the
+// FromLast is ConsumeFromLastOffset. While a queue's first message is still in memory, brokers tell a new group
+// to begin at offset 0; reset the group to the end first if that matters. Broadcast consumers do begin at the
 // end.
 //
-// Pull: when one message of a fetch fails, all messages of the fetch come again.
-// Broadcast: a failed message is not tried again.
+// Pull: if one message of a fetch fails, the whole fetch is redelivered. Broadcast: a failed message is not
+// retried.
 //
-// Requests: each asks the name server for the route first (CheckTopicRouteHasTopic),
-// which is part of its time. Requests and transactions: a broker knows a producer from
-// its heartbeat, which comes a second after the start (for requests the driver makes it
-// come at once) and then every 30 s (_HeartbeatBrokerInterval). After a restart of the
-// broker, replies and checks are lost until the next heartbeat.
+// Requests: each first queries the name server for the route (CheckTopicRouteHasTopic), which is part of its
+// latency. Requests and transactions: a broker knows a producer from its heartbeat, sent a second after the
+// start (at once for requests) and then every 30 s (_HeartbeatBrokerInterval). After a broker restart, replies
+// and checks are lost until the next heartbeat.
 //
-// Some goroutines of the client survive its shutdown, and the driver cannot end them:
-// five for each instance for up to 20 s; those that sleep, until they wake up; the
-// reader of the connection to the name server, until the name server closes it; some
-// eleven for each consumer, which keep statistics, until the end of the hour or the
-// month; one for a push consumer, for 15 min (ConsumeTimeout); one for a transaction
-// producer, for ever.
+// Some goroutines outlive the client's shutdown: five per instance for up to 20 s; sleeping ones until they
+// wake up; the reader of the name server connection until that closes; about eleven per consumer for
+// statistics, until the end of the hour or month; one per push consumer for 15 min (ConsumeTimeout); and one
+// per transaction producer forever.
 package clientgo
 
 import (
@@ -81,6 +63,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -100,7 +83,7 @@ type Options struct {
 	TLS                  bool   // the client does not check certificates
 }
 
-// Name is what the driver is called on the command line.
+// Name is the driver's name on the command line.
 const Name = "client-go"
 
 const neverCompress = math.MaxInt
@@ -124,7 +107,7 @@ type Driver struct {
 	keys  primitive.Credentials // empty without access control
 
 	mu           sync.Mutex
-	broadcasters map[broadcaster]bool // whose offsets are on disk
+	broadcasters map[broadcaster]bool // members whose offsets are on disk
 }
 
 var _ driver.Driver = (*Driver)(nil)
@@ -154,14 +137,13 @@ func New(opts Options) (*Driver, error) {
 	return d, nil
 }
 
-// resolve makes ip:port of host:port.
 func resolve(addr string) (string, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return "", err
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > math.MaxUint16 {
-		return "", fmt.Errorf("port %q is not one", port)
+		return "", fmt.Errorf("invalid port %q", port)
 	}
 	if net.ParseIP(host) != nil {
 		return addr, nil
@@ -175,5 +157,5 @@ func resolve(addr string) (string, error) {
 
 // resolver passes the addresses to the client, which copies them.
 func (d *Driver) resolver() primitive.NsResolver {
-	return primitive.NewPassthroughResolver(append([]string(nil), d.names...))
+	return primitive.NewPassthroughResolver(slices.Clone(d.names))
 }

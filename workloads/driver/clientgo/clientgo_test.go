@@ -120,7 +120,7 @@ func TestSendsAreBoundedAndReportedOnce(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		begin := time.Now()
-		if err := p.Close(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "3 sends without an answer") {
+		if err := p.Close(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "3 sends without a response") {
 			t.Errorf("close: %v", err)
 		}
 		if took := time.Since(begin); took != time.Second {

@@ -1,6 +1,7 @@
 package clientgo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ const (
 	settle      = 200 * time.Millisecond // from the assignment of queues to their first pulls
 	failedPause = 3200 * time.Millisecond
 	settleLimit = 15 * time.Second
-	bookkeeping = 100 * time.Millisecond // for handlers that were overtaken; then for the client to record their offsets, and for pulls to pause
+	bookkeeping = 100 * time.Millisecond // for overtaken handlers to begin; then for the client to record their offsets and pause its pulls
 )
 
 const retryPrefix = "%RETRY%" // of a group's retry topic
@@ -38,9 +39,9 @@ type consumer struct {
 	client member
 	reply  *replier
 	ready  chan struct{}
-	slots  chan struct{} // one for each handler at work
+	slots  chan struct{} // one for each running handler
 	ctx    context.Context
-	leave  context.CancelFunc // ends ctx: nothing new is handled any more
+	leave  context.CancelFunc // ends ctx, after which no new message is handled
 	down   chan struct{}      // closed when the client is shut down
 	once   sync.Once
 
@@ -48,7 +49,7 @@ type consumer struct {
 	begun map[primitive.MessageQueue]int64 // the highest offset that a handler was given
 
 	began    time.Time
-	expected atomic.Pointer[[]primitive.MessageQueue] // what the last allocation gave
+	expected atomic.Pointer[[]primitive.MessageQueue] // result of the last allocation
 }
 
 // member is what the driver needs from the client's push and pull consumers.
@@ -61,8 +62,7 @@ type member interface {
 	Shutdown() error
 }
 
-// Refuses returns why this driver cannot run a consumer with these settings, or nil.
-// Features that it lacks altogether are in Capabilities.
+// Refuses returns why this driver cannot run a consumer with these settings, or nil. See also Capabilities.
 func Refuses(cfg *driver.ConsumerConfig) error {
 	switch {
 	case cfg.Mode == driver.Pop:
@@ -125,7 +125,7 @@ func (c *consumer) options(d *Driver) []client.Option {
 	return []client.Option{
 		client.WithNsResolver(d.resolver()), client.WithGroupName(cfg.Group), client.WithInstance(cfg.Instance),
 		client.WithConsumerModel(model(cfg.Broadcast)), client.WithConsumeFromWhere(from(cfg.FromLast)),
-		client.WithPullBatchSize(int32(orDefault(cfg.PullBatch, pullBatch))),
+		client.WithPullBatchSize(int32(cmp.Or(max(0, cfg.PullBatch), pullBatch))),
 		client.WithMaxReconsumeTimes(c.reconsume()), client.WithStrategy(c.allocate),
 		client.WithCredentials(d.keys),
 	}
@@ -145,17 +145,10 @@ func from(last bool) client.ConsumeFromWhere {
 	return client.ConsumeFromFirstOffset
 }
 
-func orDefault(n, byDefault int) int {
-	if n > 0 {
-		return n
-	}
-	return byDefault
-}
-
-// reconsume returns the number of retries to set. The client's orderly consumer makes
-// one more than it is told.
+// reconsume returns the retry limit to configure. The client's orderly consumer makes one attempt more than
+// that.
 func (c *consumer) reconsume() int32 {
-	n := int32(orDefault(c.cfg.MaxReconsume, maxReconsume))
+	n := int32(cmp.Or(max(0, c.cfg.MaxReconsume), maxReconsume))
 	if c.cfg.Mode == driver.Orderly {
 		n--
 	}
@@ -166,20 +159,15 @@ func (c *consumer) selector() client.MessageSelector {
 	if c.cfg.SQL != "" {
 		return client.MessageSelector{Type: client.SQL92, Expression: c.cfg.SQL}
 	}
-	tags := c.cfg.Tags
-	if tags == "" {
-		tags = "*"
-	}
-	return client.MessageSelector{Type: client.TAG, Expression: tags}
+	return client.MessageSelector{Type: client.TAG, Expression: cmp.Or(c.cfg.Tags, "*")}
 }
 
-// allocate is the client's own allocation of queues. It is the only place where a
-// member can learn that there is no queue for it.
+// allocate wraps the client's queue allocation, which is the only place where a member can learn that it gets
+// no queue.
 //
-// An orderly member takes no queue until all members that start together are there.
-// Otherwise it would lock all queues. This client does not unlock queues that it gives
-// away, so the others would have to wait for a minute, until the locks expire at the
-// broker.
+// An orderly member takes no queue until all members that start together have joined. Otherwise it would lock
+// all queues, and because this client does not unlock reassigned queues, the others would wait a minute for the
+// locks to expire.
 func (c *consumer) allocate(group, me string, queues []*primitive.MessageQueue, members []string) []*primitive.MessageQueue {
 	if c.cfg.Mode == driver.Orderly && len(members) < c.cfg.Together && time.Since(c.began) < assembly {
 		return nil
@@ -250,10 +238,9 @@ func (c *consumer) settle() {
 // queue pauses after a failed pull.
 func (c *consumer) Ready() <-chan struct{} { return c.ready }
 
-// admit reports whether a message should be handled. Once the consumer is leaving, only
-// messages are handled that later ones in their queue have overtaken. The client
-// commits the offset of the first message that was not handled, so all messages after
-// it come again.
+// admit reports whether a message should be handled. While the consumer is leaving, that is only so if a later
+// message of its queue has overtaken it. The client commits the offset of the first unhandled message, so
+// everything after it is redelivered.
 func (c *consumer) admit(m *primitive.MessageExt) bool {
 	if m.Queue == nil {
 		return c.ctx.Err() == nil
@@ -335,7 +322,7 @@ func (c *consumer) close(ctx context.Context) error {
 	case e := <-shut:
 		return errors.Join(err, e)
 	case <-ctx.Done():
-		return errors.Join(err, fmt.Errorf("the client does not shut down: %w", ctx.Err()))
+		return errors.Join(err, fmt.Errorf("the client did not shut down: %w", ctx.Err()))
 	}
 }
 
@@ -352,7 +339,7 @@ func (c *consumer) awaitHandlers(ctx context.Context) error {
 		select {
 		case c.slots <- struct{}{}:
 		case <-ctx.Done():
-			return fmt.Errorf("handlers still at work: %w", ctx.Err())
+			return fmt.Errorf("handlers are still running: %w", ctx.Err())
 		}
 	}
 	return nil

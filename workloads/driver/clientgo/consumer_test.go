@@ -136,7 +136,7 @@ func TestOvertakenAreHandled(t *testing.T) {
 func TestCloseReturns(t *testing.T) {
 	t.Parallel()
 	for why, stuck := range map[string]struct{ handler, client bool }{
-		"handlers still at work": {handler: true}, "does not shut down": {client: true},
+		"handlers are still running": {handler: true}, "did not shut down": {client: true},
 	} {
 		t.Run(why, func(t *testing.T) {
 			t.Parallel()

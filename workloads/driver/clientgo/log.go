@@ -18,20 +18,19 @@ import (
 // logger receives the client's global log.
 type logger struct {
 	to       atomic.Pointer[slog.Logger]
-	pullFail atomic.Int64 // when a pull last failed, ns since 1970
+	pullFail atomic.Int64 // when a pull last failed, in Unix nanoseconds
 	report   atomic.Pointer[func(driver.ClientError)]
 }
 
-// What the client logs before it pauses a queue for three seconds. There is no other way to
-// notice that.
+// The client logs these messages before it pauses a queue for three seconds; there is no other way to detect
+// that.
 const (
 	pullFailed    = "pull message from broker error"
 	pullerFailed  = "defaultPullConsumer pull message from broker error"
 	pullNotLocked = "pull message later because not locked in broker"
 )
 
-// failedRequests has the messages with which the client logs a request that failed. It tells
-// nobody else.
+// failedRequests maps the client's log messages to the requests that failed, which it reports nowhere else.
 var failedRequests = map[string]driver.Op{
 	pullFailed: driver.OpPull, pullerFailed: driver.OpPull,
 
@@ -47,7 +46,7 @@ var failedRequests = map[string]driver.Op{
 	"send ReqENDTransaction to broker error":       driver.OpEndTransaction,
 }
 
-// responseForm finds the code and the remark of a response in the client's errors.
+// responseForm extracts the response code and remark from the client's errors.
 var responseForm = regexp.MustCompile(`(?is)code: (\d{1,9}),? +(?:remarks?|desc): ?(.*)`)
 
 // ReportErrors implements driver.ErrorReporter. The client has one log for the whole process,

@@ -63,7 +63,7 @@ func (out *outgoing) message(topic string, i *driver.Item) *primitive.Message {
 	return msg
 }
 
-// where fills in broker and queue of a send if the answer does not have them.
+// where fills in the broker and queue of a send if the response lacks them.
 func (out *outgoing) where(r driver.Result) driver.Result {
 	if r.Broker == "" && out.place.BrokerName != "" {
 		r.Broker, r.Queue = out.place.BrokerName, int32(out.place.QueueId)
@@ -71,7 +71,7 @@ func (out *outgoing) where(r driver.Result) driver.Result {
 	return r
 }
 
-// selector chooses queues in turn as the client does, unless the message names its queue.
+// selector chooses queues round-robin, like the client, unless the message names its queue.
 type selector struct {
 	stagger float64 // see driver.ProducerConfig
 	turns   *atomic.Int64

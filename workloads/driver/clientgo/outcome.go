@@ -34,7 +34,7 @@ func resultOf(res *primitive.SendResult, err error) driver.Result {
 	case primitive.SendSlaveNotAvailable:
 		out.Outcome, out.Code = driver.SlaveNotAvailable, 11
 	default:
-		out.Outcome, out.Remark = driver.Broken, "the client does not know what became of it"
+		out.Outcome, out.Remark = driver.Broken, "the client returned an unknown send status"
 	}
 	return out
 }
@@ -55,7 +55,7 @@ func failure(err error) driver.Result {
 		out.Outcome = driver.Unsent
 	case errors.As(err, &op) && op.Timeout():
 		out.Outcome = driver.Timeout // the write took the whole timeout
-	case op == nil: // not an error of the network: no route, or the client is not running
+	case op == nil: // not a network error: no route, or the client is not running
 		out.Outcome = driver.Unsent
 	}
 	return out

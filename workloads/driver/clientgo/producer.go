@@ -120,8 +120,7 @@ func (w *worker) send(m *driver.Message) {
 	}
 }
 
-// Close waits for outstanding answers, at most until ctx ends. The remaining sends are
-// Broken.
+// Close waits for outstanding responses until ctx ends. The remaining sends are Broken.
 func (p *producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	if p.closed {
@@ -164,7 +163,7 @@ func (p *producer) awaitIdle(ctx context.Context, workers []*worker) error {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("client-go: producer %s: %d sends without an answer: %w", p.cfg.Instance, busy, ctx.Err())
+			return fmt.Errorf("client-go: producer %s: %d sends without a response: %w", p.cfg.Instance, busy, ctx.Err())
 		}
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 )
 
-const pollPatience = time.Second // after it the consumer checks whether it is closed
+const pollPatience = time.Second // between checks whether the consumer is closed
 
-// pulling is the client's pull consumer as a member.
+// pulling adapts the client's pull consumer to member.
 type pulling struct {
 	running     func() map[primitive.MessageQueue]bool
 	commit      func(ctx context.Context, topic string) error
@@ -32,11 +32,9 @@ func (p pulling) pause() {
 	}
 }
 
-// startPull starts the client's pull consumer and the loops that poll it. The driver
-// uses Poll and ACK, because only with these do members share a topic and commit
-// offsets. Pull asks the broker for the offset each time, and waits 20 s on an empty
-// queue while others have messages. PullFrom and UpdateOffset commit nothing unless the
-// client also pulls the queue for Poll.
+// startPull starts the client's pull consumer and its poll loops. Only with Poll and ACK do members share a
+// topic and commit offsets. Pull queries the offset each time and blocks for 20 s on an empty queue, and
+// PullFrom and UpdateOffset commit nothing unless the queue is also pulled for Poll.
 func (c *consumer) startPull(d *Driver) (member, error) {
 	pc, err := client.NewPullConsumer(c.options(d)...)
 	if err == nil {

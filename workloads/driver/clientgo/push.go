@@ -9,7 +9,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// pushing is the client's push consumer as a member.
+// pushing adapts the client's push consumer to member.
 type pushing struct {
 	running  func() map[primitive.MessageQueue]bool
 	suspend  func()

@@ -32,8 +32,7 @@ func (d *Driver) newReplier(group, instance string) (*replier, error) {
 	return &replier{client: p, log: d.log}, nil
 }
 
-// answer sends one reply, and waits until the broker has passed it on. If it gets lost, the
-// producer sees NoReply.
+// answer sends one reply and waits until the broker has forwarded it. If it is lost, the producer sees NoReply.
 func (r *replier) answer(ctx context.Context, request *primitive.MessageExt, body []byte) {
 	reply, err := client.CreateReplyMessage(request, nil) // it would parse the body as properties
 	if err == nil {

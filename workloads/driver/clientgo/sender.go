@@ -64,29 +64,28 @@ func (p *plain) send(ctx context.Context, m *driver.Message) driver.Result {
 		return unsent("the producer was not started for transactions")
 	case m.Request:
 		return unsent("the producer was not started for requests")
-	case len(m.Batch) > 0 && (m.DelayLevel > 0 || !m.DeliverAt.IsZero()):
+	case len(m.Batch) > 0 && m.IsDelayed():
 		return unsent("the messages of a batch cannot be delayed")
 	}
 	out := outgoingOf(m)
 	r := out.where(resultOf(p.SendSync(ctx, out.messages...)))
-	if m.DelayLevel > 0 || !m.DeliverAt.IsZero() {
-		r.Offset = -1 // the answer has its offset in the queue of delayed messages
+	if m.IsDelayed() {
+		r.Offset = -1 // the response has the offset in the schedule topic
 	}
 	return r
 }
 
-// requesting sends requests and waits for their replies. It uses the asynchronous call.
-// With the synchronous one, a request that the broker refuses takes the whole timeout,
-// and the response code is lost. A drawback: requests without a reply stay in a table
-// of the client for up to ten minutes, with some 500 bytes each.
+// requesting sends requests and waits for their replies. It uses the asynchronous call, because with the
+// synchronous one a rejected request takes the whole timeout and loses its response code. The drawback is that
+// the client keeps each request without a reply, about 500 bytes, for up to ten minutes.
 type requesting struct {
 	timeout  time.Duration
 	ask      func(ctx context.Context, timeout time.Duration, done answered, msg *primitive.Message) error
 	shutdown func() error
 }
 
-// answered is called with a reply, or with the error why there is none, perhaps more
-// than once. When the client clears its table, it gets neither.
+// answered may be called more than once, with a reply or an error. It gets neither when the client clears its
+// table.
 type answered = func(ctx context.Context, reply *primitive.Message, err error)
 
 func (r *requesting) Shutdown() error { return r.shutdown() }
@@ -142,15 +141,14 @@ func (r *requesting) await(ctx context.Context, begun time.Time, ended <-chan er
 		}
 		return out
 	case <-timeout.C:
-		return driver.Result{Outcome: driver.NoReply, Offset: -1, Remark: "nobody replied in time"}
+		return driver.Result{Outcome: driver.NoReply, Offset: -1, Remark: "no reply within the timeout"}
 	case <-ctx.Done():
 		return broken("the producer was closed")
 	}
 }
 
-// CheckProperty is a user property of half messages. It has the answer for the broker
-// when it asks about the transaction. The broker may ask any producer of the group, and
-// long after the message was sent.
+// CheckProperty is a user property of half messages that holds the response to the broker's check, which may go
+// to any producer of the group, long after the send.
 const CheckProperty = "rmqbench-check"
 
 // checks are the values of CheckProperty.
@@ -158,15 +156,11 @@ var checks = map[string]driver.TxAction{
 	"commit": driver.TxCommit, "rollback": driver.TxRollback, "unknown": driver.TxUnknown,
 }
 
-var checkNames = func() map[driver.TxAction]string {
-	names := map[driver.TxAction]string{}
-	for name, action := range checks {
-		names[action] = name
-	}
-	return names
-}()
+var checkNames = map[driver.TxAction]string{
+	driver.TxCommit: "commit", driver.TxRollback: "rollback", driver.TxUnknown: "unknown",
+}
 
-// states are the client's words for the actions; it has none for TxNone.
+// states maps actions to the client's transaction states.
 var states = map[driver.TxAction]primitive.LocalTransactionState{
 	driver.TxNone:     primitive.UnkonwnState,
 	driver.TxCommit:   primitive.CommitMessageState,
@@ -174,7 +168,7 @@ var states = map[driver.TxAction]primitive.LocalTransactionState{
 	driver.TxUnknown:  primitive.UnkonwnState,
 }
 
-// listener decides for the client about transactions.
+// listener implements the client's transaction listener.
 type listener struct {
 	held sync.Map // half messages that are being sent: *primitive.Message → driver.TxAction
 }
@@ -186,7 +180,7 @@ func (l *listener) ExecuteLocalTransaction(m *primitive.Message) primitive.Local
 	return states[known]
 }
 
-// CheckLocalTransaction is called by the client when the broker asks.
+// CheckLocalTransaction is called by the client when the broker checks a transaction.
 func (l *listener) CheckLocalTransaction(m *primitive.MessageExt) primitive.LocalTransactionState {
 	return states[checks[m.GetProperty(CheckProperty)]]
 }
@@ -222,10 +216,9 @@ func (t *transactional) lookUp(ctx context.Context, topic string) {
 	_, _ = t.client.SendMessageInTransaction(ctx, probe(topic))
 }
 
-// send returns when the half message is acknowledged and its commit or rollback was
-// sent. The client sends that without waiting for an answer, and hides errors: a broker
-// that did not get it asks later. If the half message was stored less safely than
-// asked, the client rolls it back.
+// send returns when the half message is acknowledged and its commit or rollback has been sent. The client sends
+// that one-way and hides errors; a broker that misses it checks later. If the half message's status is not
+// SEND_OK, the client rolls it back.
 func (t *transactional) send(ctx context.Context, m *driver.Message) (r driver.Result) {
 	if m.Transaction == driver.TxNone || m.Request || len(m.Batch) > 0 {
 		return unsent("the producer was started for transactions only")
@@ -237,9 +230,9 @@ func (t *transactional) send(ctx context.Context, m *driver.Message) (r driver.R
 	}
 	t.listener.held.Store(msg, m.Transaction)
 	defer t.listener.held.Delete(msg)
-	defer func() { // the client panics if the message id in the answer is malformed
+	defer func() { // the client panics on a malformed message id
 		if err := recover(); err != nil {
-			r = out.where(broken(fmt.Sprintf("the client could not read the broker's answer: %v", err)))
+			r = out.where(broken(fmt.Sprintf("the client could not parse the broker's response: %v", err)))
 		}
 	}()
 	res, err := t.client.SendMessageInTransaction(ctx, msg)
@@ -247,6 +240,6 @@ func (t *transactional) send(ctx context.Context, m *driver.Message) (r driver.R
 		return out.where(failure(err))
 	}
 	r = out.where(resultOf(res.SendResult, nil))
-	r.Offset = -1 // the answer has the offset of the half message
+	r.Offset = -1 // the response has the offset of the half message
 	return r
 }

@@ -7,7 +7,7 @@ import (
 	client "github.com/apache/rocketmq-client-go/v2/producer"
 )
 
-// encrypted is whether the client was last told to use TLS.
+// encrypted is the client's current TLS setting.
 var encrypted struct {
 	sync.Mutex
 	on bool
