@@ -75,7 +75,7 @@ func (s *state) calibrate(f calibrateFlags) error {
 	load := loadAverage()
 	began := time.Now()
 	c, err := calibrate.Measure(s.stop.listen(), calibrate.Options{
-		Folder: f.data, Quick: f.quick, Command: echo, Notice: s.note,
+		Dir: f.data, Quick: f.quick, Command: echo, Notice: s.note,
 	})
 	if err != nil {
 		return err

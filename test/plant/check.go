@@ -11,58 +11,58 @@ import (
 // tolerance is the relative error allowed in a reported latency.
 const tolerance = 0.02
 
-// refusalSlack is the error allowed in the reported times of rejections.
-const refusalSlack = 500 * time.Millisecond
+// rejectionSlack is the error allowed in the reported times of rejections.
+const rejectionSlack = 500 * time.Millisecond
 
 // expected returns the ledger that the ground truth implies, without violations.
-func (s *scenario) expected(b *books) results.Ledger {
-	n := func(d deed) int64 {
-		if s.fault.deed == d {
+func (s *scenario) expected(b *groundTruth) results.Ledger {
+	n := func(d anomaly) int64 {
+		if s.fault.anomaly == d {
 			return int64(len(b.Planted))
 		}
 		return 0
 	}
 	sends := int64(b.Sends)
 	l := results.Ledger{
-		Sent: sends, Failed: n(refuse), Unknown: n(loseAck), Lost: n(lose) + n(overwrite), Duplicated: n(duplicate), Corrupt: n(corrupt),
+		Sent: sends, Failed: n(reject), Unknown: n(loseAck), Lost: n(lose) + n(overwrite), Duplicated: n(duplicate), Corrupt: n(corrupt),
 	}
 	l.Acked = sends - l.Failed - l.Unknown
 	if s.op != results.OpSend { // else nobody consumes
 		l.Received = sends - l.Failed - l.Lost
 	}
-	if s.fault.deed == swap {
+	if s.fault.anomaly == swap {
 		l.OutOfOrder = int64(len(b.Reordered))
 	}
 	l.UnknownReceived = l.Unknown
-	if s.fault.deed == shift && s.fault.shift < 0 {
+	if s.fault.anomaly == shift && s.fault.shift < 0 {
 		l.Early = n(shift)
 	}
 	return l
 }
 
 // violators lists the messages that the report has to name.
-func (s *scenario) violators(b *books) []message {
+func (s *scenario) violators(b *groundTruth) []message {
 	switch {
 	case s.kind == "":
 		return nil
-	case s.fault.deed == swap:
+	case s.fault.anomaly == swap:
 		return b.Reordered
 	}
 	return b.Planted
 }
 
-// wrong lists the differences between a report and the ground truth.
-func (s *scenario) wrong(r *report) []string {
-	out := s.wrongCounts(r)
+// diff lists the differences between a report and the ground truth.
+func (s *scenario) diff(r *report) []string {
+	out := s.diffCounts(r)
 	if s.op != "" {
-		out = append(out, s.wrongTimes(r, 0)...)
+		out = append(out, s.diffLatencies(r, 0)...)
 	}
 	return out
 }
 
-// wrongCounts lists the differences in the ledger.
-func (s *scenario) wrongCounts(r *report) (out []string) {
-	got, want := &r.run.Ledger, s.expected(&r.books)
+// diffCounts lists the differences in the ledger.
+func (s *scenario) diffCounts(r *report) (out []string) {
+	got, want := &r.run.Ledger, s.expected(&r.truth)
 	for _, c := range []struct {
 		name      string
 		got, want int64
@@ -78,17 +78,17 @@ func (s *scenario) wrongCounts(r *report) (out []string) {
 			out = append(out, fmt.Sprintf("%s: reported %d, planted %d", c.name, c.got, c.want))
 		}
 	}
-	out = append(out, s.wrongNames(r)...)
-	out = append(out, s.wrongConsistency(r)...)
-	return append(out, s.wrongRefusals(r)...)
+	out = append(out, s.diffViolations(r)...)
+	out = append(out, s.diffConsistency(r)...)
+	return append(out, s.diffRejections(r)...)
 }
 
-// wrongRefusals checks the number and times of the reported rejections. The report's times count from the start
+// diffRejections checks the number and times of the reported rejections. The report's times count from the start
 // of the schedule, and the target's from the first send.
-func (s *scenario) wrongRefusals(r *report) []string {
+func (s *scenario) diffRejections(r *report) []string {
 	planted := int64(0)
-	if s.fault.deed == refuse {
-		planted = int64(len(r.books.Planted))
+	if s.fault.anomaly == reject {
+		planted = int64(len(r.truth.Planted))
 	}
 	if planted == 0 && len(r.run.Refusals) == 0 {
 		return nil
@@ -98,21 +98,21 @@ func (s *scenario) wrongRefusals(r *report) []string {
 	}
 	got := r.run.Refusals[0]
 	first, last := time.Duration(got.First)*time.Millisecond, time.Duration(got.Last)*time.Millisecond
-	if got.Code != refusalCode || got.Kind != refusalKind || got.Remark != refusalRemark || got.Count != planted {
-		return []string{fmt.Sprintf("rejections: reported %+v, planted %d of code %d, %s", got, planted, refusalCode, refusalRemark)}
+	if got.Code != rejectionCode || got.Kind != rejectionKind || got.Remark != rejectionRemark || got.Count != planted {
+		return []string{fmt.Sprintf("rejections: reported %+v, planted %d of code %d, %s", got, planted, rejectionCode, rejectionRemark)}
 	}
-	if (first-r.books.First).Abs() > refusalSlack || (last-r.books.Last).Abs() > refusalSlack {
-		return []string{fmt.Sprintf("rejections: reported from %s to %s, planted from %s to %s", first, last, r.books.First, r.books.Last)}
+	if (first-r.truth.First).Abs() > rejectionSlack || (last-r.truth.Last).Abs() > rejectionSlack {
+		return []string{fmt.Sprintf("rejections: reported from %s to %s, planted from %s to %s", first, last, r.truth.First, r.truth.Last)}
 	}
 	return nil
 }
 
-// wrongNames checks that the violations name exactly the planted messages.
-func (s *scenario) wrongNames(r *report) (out []string) {
+// diffViolations checks that the violations name exactly the planted messages.
+func (s *scenario) diffViolations(r *report) (out []string) {
 	var named []message
 	for _, v := range r.run.Ledger.Violations {
 		if slices.Contains(results.ConsistencyChecks, v.Kind) {
-			continue // checked by wrongConsistency
+			continue // checked by diffConsistency
 		}
 		if v.Kind != s.kind {
 			out = append(out, fmt.Sprintf("a violation of kind %s was not planted: %+v", v.Kind, v))
@@ -120,7 +120,7 @@ func (s *scenario) wrongNames(r *report) (out []string) {
 		}
 		named = append(named, message{v.Producer, v.Sequence})
 	}
-	want := sorted(s.violators(&r.books))
+	want := sorted(s.violators(&r.truth))
 	if len(want) > results.MaxViolations {
 		want = slices.DeleteFunc(want, func(m message) bool { return !slices.Contains(named, m) })
 		if len(want) != results.MaxViolations {
@@ -133,9 +133,9 @@ func (s *scenario) wrongNames(r *report) (out []string) {
 	return out
 }
 
-// wrongTimes checks the reported percentiles against the calculated ones. They may be higher by the median,
+// diffLatencies checks the reported percentiles against the calculated ones. They may be higher by the median,
 // which stands for the latency without a fault, and by noise, but never lower.
-func (s *scenario) wrongTimes(r *report, noise time.Duration) (out []string) {
+func (s *scenario) diffLatencies(r *report, noise time.Duration) (out []string) {
 	intended, _, err := r.latencies(s.op)
 	if err != nil {
 		return []string{err.Error()}
@@ -144,7 +144,7 @@ func (s *scenario) wrongTimes(r *report, noise time.Duration) (out []string) {
 		return []string{"there is no median"}
 	}
 	base := time.Duration(*intended.P50) * time.Microsecond
-	for _, f := range s.figures {
+	for _, f := range s.percentiles {
 		got := intended.At(f.name)
 		if got == nil {
 			out = append(out, f.name+": too few samples")

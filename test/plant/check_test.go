@@ -11,12 +11,12 @@ import (
 
 // honest is the report that s asks for when ten of a hundred messages were dealt with.
 func (s *scenario) honest() *report {
-	b := books{Sends: 100}
+	b := groundTruth{Sends: 100}
 	for i := range int64(10) {
 		b.plant(message{0, 10 * i}, time.Second)
 	}
 	b.Reordered = b.Planted
-	r := &report{run: &results.Run{Ledger: s.expected(&b)}, books: b}
+	r := &report{run: &results.Run{Ledger: s.expected(&b)}, truth: b}
 	r.driver = wire.Name
 	r.run.Ledger.Consistency = results.Consistency{
 		OffsetMismatches: new(int64), OffsetConflicts: new(int64),
@@ -27,8 +27,8 @@ func (s *scenario) honest() *report {
 			r.run.Ledger.Violations = append(r.run.Ledger.Violations, results.Violation{Kind: s.kind, Producer: m.Producer, Sequence: m.Sequence})
 		}
 	}
-	if s.fault.deed == refuse {
-		r.run.Refusals = []results.Refusal{{Code: refusalCode, Kind: refusalKind, Remark: refusalRemark, Count: 10, First: 1000, Last: 1000}}
+	if s.fault.anomaly == reject {
+		r.run.Refusals = []results.Refusal{{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1000, Last: 1000}}
 	}
 	return r
 }
@@ -51,15 +51,15 @@ func TestDifferencesAreSeen(t *testing.T) {
 			l.Violations = append(l.Violations, results.Violation{Kind: "foreign"})
 		},
 	}
-	for _, s := range counting() {
-		if wrong := s.wrongCounts(s.honest()); len(wrong) > 0 {
-			t.Errorf("%s: the truth is called wrong: %v", s.name, wrong)
+	for _, s := range countScenarios() {
+		if diffs := s.diffCounts(s.honest()); len(diffs) > 0 {
+			t.Errorf("%s: the truth is called wrong: %v", s.name, diffs)
 		}
 		for what, lie := range lies {
 			r := s.honest()
 			lie(&r.run.Ledger)
-			if wrong := s.wrongCounts(r); len(wrong) != 1 || !strings.Contains(wrong[0], what) {
-				t.Errorf("%s: a wrong count of %s was found as %v", s.name, what, wrong)
+			if diffs := s.diffCounts(r); len(diffs) != 1 || !strings.Contains(diffs[0], what) {
+				t.Errorf("%s: a wrong count of %s was found as %v", s.name, what, diffs)
 			}
 		}
 		if s.kind == "" {
@@ -67,8 +67,8 @@ func TestDifferencesAreSeen(t *testing.T) {
 		}
 		r := s.honest()
 		r.run.Ledger.Violations[3].Sequence++
-		if wrong := s.wrongCounts(r); len(wrong) != 1 || !strings.Contains(wrong[0], "named") {
-			t.Errorf("%s: a wrong name was found as %v", s.name, wrong)
+		if diffs := s.diffCounts(r); len(diffs) != 1 || !strings.Contains(diffs[0], "named") {
+			t.Errorf("%s: a wrong name was found as %v", s.name, diffs)
 		}
 	}
 }
@@ -76,23 +76,23 @@ func TestDifferencesAreSeen(t *testing.T) {
 // TestOnlyTheFirstAreNamed: beyond a hundred the names need only be true.
 func TestOnlyTheFirstAreNamed(t *testing.T) {
 	t.Parallel()
-	s := scenario{kind: "lost", fault: fault{deed: lose}}
+	s := scenario{kind: "lost", fault: fault{anomaly: lose}}
 	r := &report{run: &results.Run{}}
 	for i := range int64(150) {
-		r.books.plant(message{0, i}, 0)
+		r.truth.plant(message{0, i}, 0)
 		if i >= 50 {
 			r.run.Ledger.Violations = append(r.run.Ledger.Violations, results.Violation{Kind: "lost", Sequence: i})
 		}
 	}
-	if wrong := s.wrongNames(r); len(wrong) > 0 {
-		t.Errorf("true names are called wrong: %v", wrong)
+	if diffs := s.diffViolations(r); len(diffs) > 0 {
+		t.Errorf("true names are called wrong: %v", diffs)
 	}
 	r.run.Ledger.Violations[7].Sequence = 1000
-	if wrong := s.wrongNames(r); len(wrong) == 0 {
+	if diffs := s.diffViolations(r); len(diffs) == 0 {
 		t.Error("a false name was not found")
 	}
 	r.run.Ledger.Violations = r.run.Ledger.Violations[:20]
-	if wrong := s.wrongNames(r); len(wrong) == 0 {
+	if diffs := s.diffViolations(r); len(diffs) == 0 {
 		t.Error("eighty names too few were not found")
 	}
 }
@@ -115,8 +115,8 @@ func TestNear(t *testing.T) {
 
 func TestRefusalsAreHeldAgainstTheBurst(t *testing.T) {
 	t.Parallel()
-	s := scenario{fault: fault{deed: refuse}}
-	right := results.Refusal{Code: refusalCode, Kind: refusalKind, Remark: refusalRemark, Count: 10, First: 1010, Last: 1090}
+	s := scenario{fault: fault{anomaly: reject}}
+	right := results.Refusal{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1010, Last: 1090}
 	for name, c := range map[string]struct {
 		change func(*results.Refusal)
 		wrong  bool
@@ -131,13 +131,13 @@ func TestRefusalsAreHeldAgainstTheBurst(t *testing.T) {
 		c.change(&refusal)
 		r := s.honest()
 		r.run.Refusals = []results.Refusal{refusal}
-		if got := s.wrongRefusals(r); len(got) > 0 != c.wrong {
+		if got := s.diffRejections(r); len(got) > 0 != c.wrong {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 	r := s.honest()
 	r.run.Refusals = nil
-	if len(s.wrongRefusals(r)) == 0 {
+	if len(s.diffRejections(r)) == 0 {
 		t.Error("no refusals were no difference")
 	}
 }
@@ -146,10 +146,10 @@ func TestTable(t *testing.T) {
 	t.Parallel()
 	table := [][]string{{"planted", "", "found"}, {"lost", "ten", "10"}}
 	var md, text strings.Builder
-	if err := write(&md, table, true); err != nil {
+	if err := writeTable(&md, table, true); err != nil {
 		t.Fatal(err)
 	}
-	if err := write(&text, table, false); err != nil {
+	if err := writeTable(&text, table, false); err != nil {
 		t.Fatal(err)
 	}
 	if want := "| planted |  | found |\n|---|---|--:|\n| lost | ten | 10 |\n\n"; md.String() != want {

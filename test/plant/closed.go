@@ -25,7 +25,7 @@ func (s *scenario) closedLoop(ctx context.Context, name string) (*results.Latenc
 		return nil, err
 	}
 	defer target.Close()
-	d, admin, err := clients(name, target.addr)
+	d, admin, err := newClients(name, target.addr)
 	if err != nil {
 		return nil, err
 	}
@@ -34,21 +34,21 @@ func (s *scenario) closedLoop(ctx context.Context, name string) (*results.Latenc
 	if _, err := admin.CreateTopic(ctx, topicName, topicQueues); err != nil {
 		return nil, err
 	}
-	l, err := loop(ctx, d, s.length)
+	l, err := runClosedLoop(ctx, d, s.length)
 	if err != nil {
 		return nil, fmt.Errorf("closed loop against %s by %s: %w", s.name, name, err)
 	}
 	return l, nil
 }
 
-func loop(ctx context.Context, d driver.Driver, length time.Duration) (*results.Latency, error) {
-	answers := make([]chan driver.Result, closedSenders)
-	for i := range answers {
-		answers[i] = make(chan driver.Result, 1)
+func runClosedLoop(ctx context.Context, d driver.Driver, length time.Duration) (*results.Latency, error) {
+	responses := make([]chan driver.Result, closedSenders)
+	for i := range responses {
+		responses[i] = make(chan driver.Result, 1)
 	}
 	p, err := d.NewProducer(ctx, driver.ProducerConfig{
 		Group: "closed", Instance: "closed", Topic: topicName, MaxInFlight: closedSenders, Timeout: sendTimeout,
-		Done: func(m *driver.Message, r driver.Result) { answers[m.Producer] <- r },
+		Done: func(m *driver.Message, r driver.Result) { responses[m.Producer] <- r },
 	})
 	if err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func loop(ctx context.Context, d driver.Driver, length time.Duration) (*results.
 	errs := make([]error, closedSenders)
 	var wg sync.WaitGroup
 	for i := range closedSenders {
-		wg.Go(func() { hists[i], errs[i] = sender(p, i, answers[i], end) })
+		wg.Go(func() { hists[i], errs[i] = runSender(p, i, responses[i], end) })
 	}
 	wg.Wait()
 	if err := p.Close(ctx); err != nil {
@@ -75,13 +75,13 @@ func loop(ctx context.Context, d driver.Driver, length time.Duration) (*results.
 	return &l, nil
 }
 
-func sender(p driver.Producer, number int, answer <-chan driver.Result, end time.Time) (*hdrhistogram.Histogram, error) {
+func runSender(p driver.Producer, number int, response <-chan driver.Result, end time.Time) (*hdrhistogram.Histogram, error) {
 	h := results.NewHistogram()
 	m := &driver.Message{Topic: topicName, Body: make([]byte, 256), Queue: -1, Producer: number}
 	for time.Now().Before(end) {
 		m.Called = time.Now()
 		p.Send(m)
-		if r := <-answer; r.Outcome != driver.Acked {
+		if r := <-response; r.Outcome != driver.Acked {
 			return nil, fmt.Errorf("a send was not acknowledged: %s %s", r.Outcome, r.Remark)
 		}
 		if err := h.RecordValue(time.Since(m.Called).Microseconds()); err != nil {

@@ -9,22 +9,22 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// deed is what the target does wrong with a chosen message.
-type deed uint8
+// anomaly is what the target does wrong with a chosen message.
+type anomaly uint8
 
 const (
-	duty      deed = iota
-	lose           // acknowledge, give it an offset, never deliver it
-	loseAck        // store and deliver, never respond
-	duplicate      // store twice; every other copy is stored a second later
-	swap           // swap it with the next message of its key
-	corrupt        // flip a bit of the content after the identity
-	refuse         // reject it
-	shift          // deliver a delayed message early or late
-	misreport      // acknowledge it with an offset that is not its own
-	overwrite      // acknowledge it with the offset that the next message gets as well, and never store it
-	overtake       // deliver it after the next message of its queue
-	vanish         // deliver it once, and then drop it from its queue
+	noAnomaly anomaly = iota
+	lose              // acknowledge, give it an offset, never deliver it
+	loseAck           // store and deliver, never respond
+	duplicate         // store twice; every other copy is stored a second later
+	swap              // swap it with the next message of its key
+	corrupt           // flip a bit of the content after the identity
+	reject            // reject it
+	shift             // deliver a delayed message early or late
+	misreport         // acknowledge it with an offset that is not its own
+	overwrite         // acknowledge it with the offset that the next message gets as well, and never store it
+	overtake          // deliver it after the next message of its queue
+	vanish            // deliver it once, and then drop it from its queue
 )
 
 // misreportBy is what misreport adds to an offset. No queue gets that long.
@@ -32,16 +32,16 @@ const misreportBy = 1_000_000
 
 // The response to a rejected send.
 const (
-	refusalCode   = 2
-	refusalKind   = "[TIMEOUT_CLEAN_QUEUE]"
-	refusalRemark = refusalKind + "broker busy, start flow control for a while, period in queue: 203ms, size of queue: 317"
+	rejectionCode   = 2
+	rejectionKind   = "[TIMEOUT_CLEAN_QUEUE]"
+	rejectionRemark = rejectionKind + "broker busy, start flow control for a while, period in queue: 203ms, size of queue: 317"
 )
 
 // A fault is what is planted into one run. Times count from the first send.
 type fault struct {
 	hold func(at time.Duration) time.Duration // how long a send that arrives at a time is held; may be nil
 
-	deed        deed
+	anomaly     anomaly
 	every       int64         // every nth message of each producer; 1: all
 	first, last int64         // only these sequence numbers; last 0: up to the end
 	shift       time.Duration // for shift: later, or earlier if negative
@@ -51,7 +51,7 @@ type fault struct {
 // time, so that it is the same on a machine that stalls.
 func (f *fault) chosen(id message) bool {
 	inRange := id.Sequence >= f.first && (f.last == 0 || id.Sequence <= f.last)
-	return f.deed != duty && inRange && id.Sequence%f.every == f.every-1
+	return f.anomaly != noAnomaly && inRange && id.Sequence%f.every == f.every-1
 }
 
 // stall holds all sends for length, at start and every period after it; a period of 0 means once.
@@ -70,9 +70,9 @@ func stall(start, length, period time.Duration) func(time.Duration) time.Duratio
 
 // slowStart holds the first send for peak, and later ones for linearly less, down to 0 after length. peak must
 // be less than length, or responses would overtake each other.
-func slowStart(most, length time.Duration) func(time.Duration) time.Duration {
+func slowStart(peak, length time.Duration) func(time.Duration) time.Duration {
 	return func(at time.Duration) time.Duration {
-		return max(0, most-time.Duration(float64(most)*float64(at)/float64(length)))
+		return max(0, peak-time.Duration(float64(peak)*float64(at)/float64(length)))
 	}
 }
 
@@ -86,9 +86,9 @@ func slowStart(most, length time.Duration) func(time.Duration) time.Duration {
 //
 // A stall of S in each period P has peak = length = S, so x = S − (1 − q/100) · P. With S = 500 ms and P =
 // 5 s, p99.9 is 495 ms and p99 is 450 ms, plus the latency without a stall.
-func percentile(q float64, most, length, whole time.Duration) time.Duration {
+func percentile(q float64, peak, length, whole time.Duration) time.Duration {
 	share := 1 - q/100
-	return time.Duration(math.Max(0, float64(most)*(1-share*float64(whole)/float64(length))))
+	return time.Duration(math.Max(0, float64(peak)*(1-share*float64(whole)/float64(length))))
 }
 
 // message identifies one message of a run.
@@ -106,8 +106,8 @@ func messageOf(body []byte) (m message, ok bool) {
 	return message{id.Producer, id.Sequence}, err == nil
 }
 
-// books is the target's own record, against which a report is checked.
-type books struct {
+// groundTruth is the target's own record, against which a report is checked.
+type groundTruth struct {
 	Sends     int           // messages that reached the target
 	Planted   []message     // messages that the fault was applied to
 	First     time.Duration // times of the first and the last of them
@@ -120,7 +120,7 @@ type books struct {
 	Anomalies map[string][]position // sorted, by consistency check
 }
 
-func (b *books) plant(id message, at time.Duration) {
+func (b *groundTruth) plant(id message, at time.Duration) {
 	if len(b.Planted) == 0 {
 		b.First = at
 	}

@@ -45,7 +45,7 @@ func (o outage) Fault(context.Context, faults.Fault) (load.Effect, error) {
 		}
 	}
 	at := time.Now()
-	o.t.shut = func(topic string, queue int32) bool { return topic == topicName && time.Since(at) < planted(queue) }
+	o.t.isClosed = func(topic string, queue int32) bool { return topic == topicName && time.Since(at) < planted(queue) }
 	return load.Effect{At: at, Over: func(context.Context) error {
 		time.Sleep(time.Until(at.Add(planted(topicQueues - 1))))
 		return nil
@@ -58,18 +58,18 @@ func TestGapOfEachQueue(t *testing.T) {
 	t.Parallel()
 	eachDriver(t, func(t *testing.T, name string) {
 		expectExact(t, timedAttempts, func() ([]string, time.Duration) {
-			f, wrong, wait := runOutage(t, name)
-			if len(wrong) > 0 && wait < stallLimit {
-				t.Fatal(wrong)
+			f, diffs, wait := runOutage(t, name)
+			if len(diffs) > 0 && wait < stallLimit {
+				t.Fatal(diffs)
 			}
-			return append(wrong, wrongGaps(f, hops*wait)...), wait
+			return append(diffs, diffGaps(f, hops*wait)...), wait
 		})
 	})
 }
 
 // runOutage returns the record of the fault, how its missing messages differ from those that were lost,
 // and the longest stall of the machine.
-func runOutage(t *testing.T, name string) (f results.Fault, wrong []string, wait time.Duration) {
+func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait time.Duration) {
 	s := &scenario{name: "outage", rate: gapRate, length: 3 * time.Second, change: func(p *workloads.Plan) {
 		p.Phases[0].Events = []workloads.Event{{At: time.Second, Fault: &faults.Fault{Action: faults.Freeze, Target: "any master", For: planted(topicQueues - 1)}}}
 		p.Phases[1].Duration = 10 * time.Second
@@ -79,14 +79,14 @@ func runOutage(t *testing.T, name string) (f results.Fault, wrong []string, wait
 		t.Fatal(err)
 	}
 	defer target.Close()
-	d, admin, err := clients(name, target.addr)
+	d, admin, err := newClients(name, target.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer d.Close()
 	defer admin.Close()
 	o := outage{target, map[message]int64{}}
-	watch := watchHiccups()
+	watch := startStallMeter()
 	r, err := load.Run(t.Context(), load.Config{
 		Plan: s.plan(), Driver: d, Admin: admin, Log: quiet, RunID: fmt.Sprintf("outage-%s-%d", name, time.Now().UnixNano()), Faults: o,
 		Nodes: func() []profiles.Node {
@@ -103,35 +103,35 @@ func runOutage(t *testing.T, name string) (f results.Fault, wrong []string, wait
 	f = r.Faults[0]
 	for _, m := range f.Missing {
 		if offset, ok := o.gone[message{m.Producer, m.Sequence}]; !ok || m.Broker != brokerName || m.Queue != 1 || m.Offset != offset {
-			wrong = append(wrong, fmt.Sprintf("missing %+v, lost %v", m, o.gone))
+			diffs = append(diffs, fmt.Sprintf("missing %+v, lost %v", m, o.gone))
 		}
 	}
 	if f.MissingCount != goneMessages || len(f.Missing) != goneMessages {
-		wrong = append(wrong, fmt.Sprintf("%d messages missing, lost %v; %v", f.MissingCount, o.gone, f.Notes))
+		diffs = append(diffs, fmt.Sprintf("%d messages missing, lost %v; %v", f.MissingCount, o.gone, f.Notes))
 	}
-	return f, wrong, wait
+	return f, diffs, wait
 }
 
-// wrongGaps holds the gaps of the queues against what was planted. Each may seem
+// diffGaps holds the gaps of the queues against what was planted. Each may seem
 // shorter by the time between two messages of a queue at either end, and longer
 // by that, too, and both by what the machine had them wait.
-func wrongGaps(f results.Fault, waits time.Duration) (wrong []string) {
+func diffGaps(f results.Fault, waits time.Duration) (diffs []string) {
 	between := time.Duration(topicQueues / gapRate * float64(time.Second))
 	seen := map[string]int{}
 	for _, q := range f.Queues {
 		var n int32
 		if _, err := fmt.Sscanf(q.Queue, brokerName+"/%d", &n); err != nil {
-			wrong = append(wrong, "queue "+q.Queue)
+			diffs = append(diffs, "queue "+q.Queue)
 			continue
 		}
 		seen[q.Group]++
 		got := time.Duration(q.ToMicros-q.FromMicros) * time.Microsecond
 		if low, high := planted(n)-2*between-waits, planted(n)+2*between+waits+10*time.Millisecond; got < low || got > high || q.Open {
-			wrong = append(wrong, fmt.Sprintf("%q at %s: %s, planted %s, machine %s", q.Group, q.Queue, got, planted(n), waits))
+			diffs = append(diffs, fmt.Sprintf("%q at %s: %s, planted %s, machine %s", q.Group, q.Queue, got, planted(n), waits))
 		}
 	}
 	if seen[""] != topicQueues || seen[groupName] != topicQueues {
-		wrong = append(wrong, fmt.Sprintf("gaps by group: %v", seen))
+		diffs = append(diffs, fmt.Sprintf("gaps by group: %v", seen))
 	}
-	return wrong
+	return diffs
 }

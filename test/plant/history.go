@@ -86,19 +86,19 @@ func (s *scenario) canCheck(check string, r *report) bool {
 	case results.KindBackwardStep:
 		return consumed && r.driver == wire.Name
 	case results.KindDisappeared:
-		asked := slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool { return t.Metric == check })
-		return consumed && (asked || len(r.books.Anomalies[results.KindOffsetConflict]) > 0)
+		hasThreshold := slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool { return t.Metric == check })
+		return consumed && (hasThreshold || len(r.truth.Anomalies[results.KindOffsetConflict]) > 0)
 	}
 	return consumed
 }
 
-// wrongConsistency checks the reported anomalies against the history.
-func (s *scenario) wrongConsistency(r *report) (out []string) {
+// diffConsistency checks the reported anomalies against the history.
+func (s *scenario) diffConsistency(r *report) (out []string) {
 	for _, check := range results.ConsistencyChecks {
-		got, want := r.run.Ledger.Count(check), r.books.Anomalies[check]
+		got, want := r.run.Ledger.Count(check), r.truth.Anomalies[check]
 		if check == results.KindSkippedOffset && r.driver != wire.Name { // client-go sees only permanent skips
 			want = slices.DeleteFunc(slices.Clone(want), func(p position) bool {
-				return slices.Contains(r.books.Anomalies[results.KindBackwardStep], p)
+				return slices.Contains(r.truth.Anomalies[results.KindBackwardStep], p)
 			})
 		}
 		switch named := r.named(check); {
@@ -127,7 +127,7 @@ func (r *report) named(kind string) (out []position) {
 
 // consistencyCells returns the cells "planted", "reported" and "named" of the table.
 func (s *scenario) consistencyCells(r *report) []string {
-	want := r.books.Anomalies[s.check]
+	want := r.truth.Anomalies[s.check]
 	cells := []string{fmt.Sprint(len(want)), "not checked", none}
 	if got := r.run.Ledger.Count(s.check); got != nil {
 		cells[1], cells[2] = fmt.Sprint(*got), "wrong"

@@ -17,7 +17,7 @@ import (
 // threshold open.
 func TestFindsInconsistentOffsets(t *testing.T) {
 	var runs sync.WaitGroup // all at once: they mostly wait, and no time is measured
-	for _, s := range inconsistent() {
+	for _, s := range consistencyScenarios() {
 		for _, name := range driverNames {
 			if raceEnabled && name != wire.Name {
 				continue // the official client has data races of its own
@@ -35,13 +35,13 @@ func (s *scenario) testConsistency(t *testing.T, name string) {
 		if r, err = s.run(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
-		wrong := s.wrongCounts(r)
-		if n := len(r.books.Anomalies[s.check]); n < 10 {
-			wrong = append(wrong, fmt.Sprintf("%d anomalies in the history, of %d planted", n, len(r.books.Planted)))
+		diffs := s.diffCounts(r)
+		if n := len(r.truth.Anomalies[s.check]); n < 10 {
+			diffs = append(diffs, fmt.Sprintf("%d anomalies in the history, of %d planted", n, len(r.truth.Planted)))
 		}
-		return wrong, r.wait
+		return diffs, r.stall
 	})
-	planted := len(r.books.Anomalies[s.check])
+	planted := len(r.truth.Anomalies[s.check])
 	want := results.Threshold{Expression: s.check + " == 0", Actual: fmt.Sprint(planted)}
 	if !s.canCheck(s.check, r) {
 		want.Actual, want.Open = "not checked", true

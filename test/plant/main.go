@@ -26,16 +26,16 @@ func main() {
 	flag.Parse()
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	wrong, err := compare(ctx, *short, *markdown, os.Stdout, os.Stderr)
+	diffs, err := compare(ctx, *short, *markdown, os.Stdout, os.Stderr)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "plant:", err)
 		os.Exit(1)
 	}
-	for _, w := range wrong {
+	for _, w := range diffs {
 		fmt.Fprintln(os.Stderr, "differs:", w)
 	}
-	if len(wrong) > 0 {
+	if len(diffs) > 0 {
 		os.Exit(1)
 	}
 }

@@ -10,10 +10,10 @@ import (
 func (t *target) heartbeat(r *remoting.Request) {
 	var d protocol.HeartbeatData
 	if err := protocol.Unmarshal(r.Body, &d); err != nil {
-		wrong(r, err)
+		replyError(r, err)
 		return
 	}
-	ok(r)
+	replyOK(r)
 	for _, c := range d.ConsumerDataSet {
 		t.join(c.GroupName, d.ClientID, r.Conn)
 	}
@@ -42,14 +42,14 @@ func (t *target) notify(group string) {
 
 func (t *target) unregister(r *remoting.Request, h *protocol.UnregisterClientRequestHeader) {
 	group, client := h.ConsumerGroup, h.ClientID
-	ok(r)
+	replyOK(r)
 	if t.members[group][client] != nil {
 		delete(t.members[group], client)
 		t.notify(group)
 	}
 }
 
-func (t *target) list(r *remoting.Request, h *protocol.GetConsumerListByGroupRequestHeader) {
+func (t *target) consumerList(r *remoting.Request, h *protocol.GetConsumerListByGroupRequestHeader) {
 	list := protocol.ConsumerList{}
 	for client := range t.members[h.ConsumerGroup] {
 		list.ConsumerIDList = append(list.ConsumerIDList, client)
@@ -80,7 +80,7 @@ func replyOffset(r *remoting.Request, offset int64) {
 
 func (t *target) updateOffset(r *remoting.Request, h *protocol.UpdateConsumerOffsetRequestHeader) {
 	t.offsets[offsetKey(h.ConsumerGroup, h.Topic, h.QueueID)] = h.CommitOffset
-	ok(r)
+	replyOK(r)
 }
 
 func (t *target) minOffset(r *remoting.Request) { replyOffset(r, 0) }
@@ -94,7 +94,7 @@ func (t *target) maxOffset(r *remoting.Request, h *protocol.TopicQueueRequestHea
 	replyOffset(r, int64(len(q.slots)))
 }
 
-func (t *target) stats(r *remoting.Request, h *protocol.GetConsumeStatsRequestHeader) {
+func (t *target) consumeStats(r *remoting.Request, h *protocol.GetConsumeStatsRequestHeader) {
 	group, name := h.ConsumerGroup, h.Topic
 	stats := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
 	if topic := t.topics[name]; topic != nil {

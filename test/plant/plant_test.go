@@ -22,20 +22,20 @@ const (
 
 // expectExact calls measure until it finds nothing wrong, and fails the test after so many attempts.
 // A run during which the machine stalled is no attempt.
-func expectExact(t *testing.T, attempts int, measure func() (wrong []string, stall time.Duration)) {
+func expectExact(t *testing.T, attempts int, measure func() (diffs []string, stall time.Duration)) {
 	t.Helper()
 	for stalled := 0; ; {
-		wrong, stall := measure()
-		if len(wrong) == 0 {
+		diffs, stall := measure()
+		if len(diffs) == 0 {
 			return
 		}
 		if stall >= stallLimit && stalled < maxStalled {
 			stalled++
 		} else if attempts--; attempts == 0 {
-			t.Errorf("%s\n(longest stall of the machine: %s)", strings.Join(wrong, "\n"), stall)
+			t.Errorf("%s\n(longest stall of the machine: %s)", strings.Join(diffs, "\n"), stall)
 			return
 		}
-		t.Logf("repeating the run (longest stall %s): %v", stall, wrong)
+		t.Logf("repeating the run (longest stall %s): %v", stall, diffs)
 	}
 }
 
@@ -67,7 +67,7 @@ func eachDriver(t *testing.T, f func(t *testing.T, name string)) {
 // names the messages it was done to.
 func TestFindsWhatWasPlanted(t *testing.T) {
 	t.Parallel()
-	for _, s := range counting() {
+	for _, s := range countScenarios() {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			eachDriver(t, s.testCounts)
@@ -79,9 +79,9 @@ func TestFindsWhatWasPlanted(t *testing.T) {
 // number of cores want to run: nothing that was planted does that.
 const crowded = 10 * time.Millisecond
 
-// onFreeMachine runs s, again and again while other packages' tests leave it no
+// runUncrowded runs s, again and again while other packages' tests leave it no
 // time, as long as this one's allows.
-func (s *scenario) onFreeMachine(t *testing.T, name string) *report {
+func (s *scenario) runUncrowded(t *testing.T, name string) *report {
 	t.Helper()
 	for {
 		r, err := s.run(t.Context(), name)
@@ -99,16 +99,16 @@ func (s *scenario) onFreeMachine(t *testing.T, name string) *report {
 func (s *scenario) testCounts(t *testing.T, name string) {
 	var r *report
 	expectExact(t, 1, func() ([]string, time.Duration) {
-		r = s.onFreeMachine(t, name)
-		return s.wrongCounts(r), max(r.wait, r.slowest())
+		r = s.runUncrowded(t, name)
+		return s.diffCounts(r), max(r.stall, r.slowest())
 	})
 	if t.Failed() {
 		t.Logf("errors: %v", r.errors())
 	}
-	if planted := len(r.books.Planted); s.fault.deed != duty && (planted < 10 || planted > 90) {
+	if planted := len(r.truth.Planted); s.fault.anomaly != noAnomaly && (planted < 10 || planted > 90) {
 		t.Errorf("%d planted, want some tens: more are not named one by one", planted)
 	}
-	if s.fault.deed == swap {
+	if s.fault.anomaly == swap {
 		s.testSwaps(t, r)
 	}
 }
@@ -117,11 +117,11 @@ func (s *scenario) testCounts(t *testing.T, name string) {
 // had itself sent the two the wrong way round, which the swap then undid.
 func (s *scenario) testSwaps(t *testing.T, r *report) {
 	late := map[message]bool{}
-	for _, m := range r.books.Reordered {
+	for _, m := range r.truth.Reordered {
 		late[m] = true
 	}
 	var undone []message
-	for _, m := range r.books.Planted {
+	for _, m := range r.truth.Planted {
 		if !late[m] {
 			undone = append(undone, m)
 		}
@@ -140,7 +140,7 @@ func (s *scenario) testSwaps(t *testing.T, r *report) {
 // as much is allowed on top.
 func TestTimesWhatWasPlanted(t *testing.T) {
 	t.Parallel()
-	for _, s := range timing(true) {
+	for _, s := range latencyScenarios(true) {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			eachDriver(t, s.testTimes)
@@ -148,20 +148,20 @@ func TestTimesWhatWasPlanted(t *testing.T) {
 	}
 }
 
-func (s *scenario) testTimes(t *testing.T, name string) { s.holdTimes(t, name, hops) }
+func (s *scenario) testTimes(t *testing.T, name string) { s.checkLatencies(t, name, hops) }
 
-// holdTimes allows for so many waits of the machine.
-func (s *scenario) holdTimes(t *testing.T, name string, waits time.Duration) {
+// checkLatencies allows for so many waits of the machine.
+func (s *scenario) checkLatencies(t *testing.T, name string, waits time.Duration) {
 	expectExact(t, timedAttempts, func() ([]string, time.Duration) {
-		r := s.onFreeMachine(t, name)
-		wrong := s.wrongCounts(r)
+		r := s.runUncrowded(t, name)
+		diffs := s.diffCounts(r)
 		if acked := r.run.Ledger.Acked; acked != int64(s.rate*s.length.Seconds()) {
-			wrong = append(wrong, fmt.Sprintf("%d sends acknowledged of %v a second for %s", acked, s.rate, s.length))
+			diffs = append(diffs, fmt.Sprintf("%d sends acknowledged of %v a second for %s", acked, s.rate, s.length))
 		}
-		if len(wrong) > 0 && r.wait < stallLimit {
-			t.Fatal(strings.Join(wrong, "\n"))
+		if len(diffs) > 0 && r.stall < stallLimit {
+			t.Fatal(strings.Join(diffs, "\n"))
 		}
-		return append(wrong, s.wrongTimes(r, waits*r.wait)...), r.wait
+		return append(diffs, s.diffLatencies(r, waits*r.stall)...), r.stall
 	})
 }
 
@@ -169,7 +169,7 @@ func (s *scenario) holdTimes(t *testing.T, name string, waits time.Duration) {
 // those that come too early are counted.
 func TestDelays(t *testing.T) {
 	t.Parallel()
-	for _, s := range delaying() {
+	for _, s := range delayScenarios() {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			if s.op == "" {
@@ -185,19 +185,19 @@ func TestDelays(t *testing.T) {
 // machine held up for as long as it was planted to be early is none.
 func (s *scenario) testEarly(t *testing.T, name string) {
 	expectExact(t, timedAttempts, func() ([]string, time.Duration) {
-		r := s.onFreeMachine(t, name)
-		if len(r.books.Planted) == 0 {
+		r := s.runUncrowded(t, name)
+		if len(r.truth.Planted) == 0 {
 			t.Fatal("nothing was planted")
 		}
-		return s.wrongCounts(r), r.wait
+		return s.diffCounts(r), r.stall
 	})
 }
 
-// TestRefusedRankLast: the latency of the lucky is not that of all. A target that turns one
+// TestRejectedRankLast: the latency of the lucky is not that of all. A target that turns one
 // send in twenty away has no p99, and fails any limit on it.
-func TestRefusedRankLast(t *testing.T) {
+func TestRejectedRankLast(t *testing.T) {
 	t.Parallel()
-	s := scenario{name: "refused", rate: 500, length: 2 * time.Second, op: results.OpSend, fault: fault{deed: refuse, every: 20}}
+	s := scenario{name: "refused", rate: 500, length: 2 * time.Second, op: results.OpSend, fault: fault{anomaly: reject, every: 20}}
 	s.change = func(p *workloads.Plan) {
 		for _, metric := range []string{"p90", "p99"} {
 			p.Thresholds = append(p.Thresholds, workloads.Threshold{Op: results.OpSend, Metric: metric, Cmp: "<=", Value: 1e9, Unit: "us"})
@@ -213,7 +213,7 @@ func TestRefusedRankLast(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, l := range []*results.Latency{intended, call} {
-			if l.P90 == nil || l.P99 != nil || !l.AmongFailures("p99") || l.Failed != int64(len(r.books.Planted)) {
+			if l.P90 == nil || l.P99 != nil || !l.AmongFailures("p99") || l.Failed != int64(len(r.truth.Planted)) {
 				t.Errorf("one in twenty was refused: %+v", *l)
 			}
 		}
@@ -228,27 +228,27 @@ func TestRefusedRankLast(t *testing.T) {
 // busy the loop sends too little for the stall to stay out of that.
 func TestClosedLoopOmits(t *testing.T) {
 	t.Parallel()
-	s := timing(true)[1]
+	s := latencyScenarios(true)[1]
 	eachDriver(t, func(t *testing.T, name string) {
-		expectExact(t, timedAttempts, func() (wrong []string, stall time.Duration) {
-			watch := watchHiccups()
+		expectExact(t, timedAttempts, func() (diffs []string, stall time.Duration) {
+			watch := startStallMeter()
 			l, err := s.closedLoop(t.Context(), name)
 			stall = watch.end()
 			if err != nil {
 				t.Fatal(err)
 			}
 			if time.Duration(l.Max)*time.Microsecond < 400*time.Millisecond || l.P99 == nil {
-				wrong = append(wrong, fmt.Sprintf("no send met the planted stall: %+v", *l))
-			} else if seen := time.Duration(*l.P99) * time.Microsecond; seen >= s.figures[0].want/4 {
-				wrong = append(wrong, fmt.Sprintf("p99 of a closed loop is %s, of an open one %s", seen, s.figures[0].want))
+				diffs = append(diffs, fmt.Sprintf("no send met the planted stall: %+v", *l))
+			} else if seen := time.Duration(*l.P99) * time.Microsecond; seen >= s.percentiles[0].want/4 {
+				diffs = append(diffs, fmt.Sprintf("p99 of a closed loop is %s, of an open one %s", seen, s.percentiles[0].want))
 			}
-			return wrong, stall
+			return diffs, stall
 		})
 	})
 }
 
-// TestPercentileByHand holds the closed form against a sorted list.
-func TestPercentileByHand(t *testing.T) {
+// TestPercentileFormula holds the closed form against a sorted list.
+func TestPercentileFormula(t *testing.T) {
 	t.Parallel()
 	const whole = 10 * time.Second
 	holds := map[string]struct {

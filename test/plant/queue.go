@@ -16,7 +16,7 @@ type queue struct {
 	topic  string
 	number int32
 	slots  []slot
-	pulls  []*pulling // held pulls
+	pulls  []*heldPull // held pulls
 
 	history history
 }
@@ -29,7 +29,7 @@ type slot struct {
 	once   bool // it is lost once it has been delivered
 }
 
-type pulling struct {
+type heldPull struct {
 	r      *remoting.Request
 	header protocol.PullMessageRequestHeader
 	until  time.Time
@@ -66,7 +66,7 @@ func (q *queue) fill(offset int64, m protocol.Message, lost bool) {
 	pulls := q.pulls
 	q.pulls = nil
 	for _, p := range pulls {
-		q.answer(p)
+		q.serve(p)
 	}
 }
 
@@ -77,7 +77,7 @@ func (q *queue) append(m protocol.Message) int64 {
 }
 
 func (t *target) pull(r *remoting.Request, h *protocol.PullMessageRequestHeader) {
-	p := &pulling{r: r, header: *h}
+	p := &heldPull{r: r, header: *h}
 	if h.SysFlag&protocol.PullCommitOffset != 0 {
 		t.offsets[offsetKey(h.ConsumerGroup, h.Topic, h.QueueID)] = h.CommitOffset
 	}
@@ -90,11 +90,11 @@ func (t *target) pull(r *remoting.Request, h *protocol.PullMessageRequestHeader)
 	if h.SysFlag&protocol.PullSuspend != 0 {
 		p.until = p.until.Add(time.Duration(h.SuspendTimeoutMillis) * time.Millisecond)
 	}
-	q.answer(p)
+	q.serve(p)
 }
 
-// answer responds to a pull, or holds it if there is no message.
-func (q *queue) answer(p *pulling) {
+// serve responds to a pull, or holds it if there is no message.
+func (q *queue) serve(p *heldPull) {
 	h := &p.header
 	resp := &protocol.PullMessageResponseHeader{MaxOffset: int64(len(q.slots)), NextBeginOffset: h.QueueOffset}
 	if h.QueueOffset < 0 || h.QueueOffset > int64(len(q.slots)) {

@@ -29,8 +29,8 @@ func newDriver(name, addr string) (driver.Driver, error) {
 // report is the result of one run, with the ground truth.
 type report struct {
 	run   *results.Run
-	books books
-	wait  time.Duration // longest stall of the machine
+	truth groundTruth
+	stall time.Duration // longest stall of the machine
 
 	driver string
 }
@@ -42,13 +42,13 @@ func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 		return nil, err
 	}
 	defer target.Close()
-	d, admin, err := clients(name, target.addr)
+	d, admin, err := newClients(name, target.addr)
 	if err != nil {
 		return nil, err
 	}
 	defer d.Close()
 	defer admin.Close()
-	watch := watchHiccups()
+	watch := startStallMeter()
 	r, err := load.Run(ctx, load.Config{
 		Plan: s.plan(), Driver: d, Admin: admin, Log: quiet,
 		RunID: fmt.Sprintf("plant-%s-%s-%d", s.name, name, time.Now().UnixNano()),
@@ -57,7 +57,7 @@ func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s by %s: %w", s.name, name, err)
 	}
-	return &report{run: r, books: target.Books(), wait: wait, driver: name}, nil
+	return &report{run: r, truth: target.GroundTruth(), stall: wait, driver: name}, nil
 }
 
 // quietest repeats s until the machine does not stall, at most tries times, and returns the run with the
@@ -68,17 +68,17 @@ func (s *scenario) quietest(ctx context.Context, name string, tries int) (best *
 		if err != nil {
 			return nil, err
 		}
-		if best == nil || r.wait < best.wait {
+		if best == nil || r.stall < best.stall {
 			best = r
 		}
-		if best.wait == 0 {
+		if best.stall == 0 {
 			break
 		}
 	}
 	return best, nil
 }
 
-func clients(name, addr string) (driver.Driver, *wire.Admin, error) {
+func newClients(name, addr string) (driver.Driver, *wire.Admin, error) {
 	d, err := newDriver(name, addr)
 	if err != nil {
 		return nil, nil, err

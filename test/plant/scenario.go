@@ -18,8 +18,8 @@ type scenario struct {
 	change  func(*workloads.Plan) // adjusts the plan; may be nil
 
 	// For scenarios about latency: the percentiles and their calculated values.
-	op      string // results.OpSend or results.OpDelivery; "" when it is about counts
-	figures []figure
+	op          string // results.OpSend or results.OpDelivery; "" when it is about counts
+	percentiles []expectedPercentile
 
 	// For scenarios about counts: the kind of violation that names each message, or "".
 	kind  string
@@ -28,28 +28,28 @@ type scenario struct {
 	check string // the one of results.ConsistencyChecks that it is about, or ""
 }
 
-// figure is a percentile and its calculated value, without the latency that a send has anyway.
-type figure struct {
+// expectedPercentile is a percentile and its calculated value, without the latency that a send has anyway.
+type expectedPercentile struct {
 	name string
 	want time.Duration
 }
 
 const (
-	topicName     = "plant"
-	loadPhase     = "load"
-	groupName     = "finders"
-	topicQueues   = 4
-	maxInFlight   = 4000
-	sendTimeout   = 20 * time.Second
-	ackPatience   = time.Second // in the scenario with lost acknowledgements
-	drainPatience = 8 * time.Second
-	lateBy        = 400 * time.Millisecond
-	delayOf       = time.Second
+	topicName      = "plant"
+	loadPhase      = "load"
+	groupName      = "finders"
+	topicQueues    = 4
+	maxInFlight    = 4000
+	sendTimeout    = 20 * time.Second
+	lostAckTimeout = time.Second // in the scenario with lost acknowledgements
+	drainTimeout   = 8 * time.Second
+	lateBy         = 400 * time.Millisecond
+	messageDelay   = time.Second
 )
 
-// timing lists the scenarios with known latencies. Each spans whole periods of its fault. Short ones have half
+// latencyScenarios lists the scenarios with known latencies. Each spans whole periods of its fault. Short ones have half
 // the length and half the rate.
-func timing(short bool) []scenario {
+func latencyScenarios(short bool) []scenario {
 	scale, rate := time.Duration(2), 1000.
 	if short {
 		scale, rate = 1, 500
@@ -60,43 +60,43 @@ func timing(short bool) []scenario {
 	warming := scale * time.Second
 	return []scenario{
 		{
-			name: "stall", planted: spell(once) + ", once in " + spell(whole), rate: rate, length: whole, op: results.OpSend,
-			fault:   fault{hold: stall(scale*time.Second, once, 0)},
-			figures: []figure{{"p99", percentile(99, once, once, whole)}, {"p99.9", percentile(99.9, once, once, whole)}},
+			name: "stall", planted: formatDuration(once) + ", once in " + formatDuration(whole), rate: rate, length: whole, op: results.OpSend,
+			fault:       fault{hold: stall(scale*time.Second, once, 0)},
+			percentiles: []expectedPercentile{{"p99", percentile(99, once, once, whole)}, {"p99.9", percentile(99.9, once, once, whole)}},
 		}, {
-			name: "periodic stall", planted: spell(every) + ", every " + spell(period), rate: rate, length: scale * period, op: results.OpSend,
-			fault:   fault{hold: stall(2*time.Second, every, period)},
-			figures: []figure{{"p99", percentile(99, every, every, period)}, {"p99.9", percentile(99.9, every, every, period)}},
+			name: "periodic stall", planted: formatDuration(every) + ", every " + formatDuration(period), rate: rate, length: scale * period, op: results.OpSend,
+			fault:       fault{hold: stall(2*time.Second, every, period)},
+			percentiles: []expectedPercentile{{"p99", percentile(99, every, every, period)}, {"p99.9", percentile(99.9, every, every, period)}},
 		}, {
-			name: "slow start", planted: spell(slow) + " at first, down to 0 within " + spell(warming) + " of " + spell(whole), rate: rate, length: whole,
+			name: "slow start", planted: formatDuration(slow) + " at first, down to 0 within " + formatDuration(warming) + " of " + formatDuration(whole), rate: rate, length: whole,
 			op: results.OpSend, fault: fault{hold: slowStart(slow, warming)},
-			figures: []figure{
+			percentiles: []expectedPercentile{
 				{"p90", percentile(90, slow, warming, whole)}, {"p99", percentile(99, slow, warming, whole)}, {"p99.9", percentile(99.9, slow, warming, whole)},
 			},
 		},
 	}
 }
 
-func spell(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d%time.Second == 0 {
 		return fmt.Sprintf("%d s", d/time.Second)
 	}
 	return fmt.Sprintf("%d ms", d/time.Millisecond)
 }
 
-// counting lists the scenarios that affect known messages.
-func counting() []scenario {
-	some := func(d deed) fault {
-		return fault{deed: d, every: 25, first: 100, last: 699}
+// countScenarios lists the scenarios that affect known messages.
+func countScenarios() []scenario {
+	some := func(d anomaly) fault {
+		return fault{anomaly: d, every: 25, first: 100, last: 699}
 	}
-	burst := fault{deed: refuse, every: 1, first: 750, last: 789} // 80 ms
+	burst := fault{anomaly: reject, every: 1, first: 750, last: 789} // 80 ms
 	of := func(name, planted, kind string, f fault, count func(*results.Ledger) int64) scenario {
 		return scenario{name: name, planted: planted, fault: f, kind: kind, count: count, rate: 500, length: 3 * time.Second}
 	}
 	lostAcks := of("lost ack", "stored and delivered, no response", "", some(loseAck), func(l *results.Ledger) int64 { return l.Unknown })
-	lostAcks.change = func(p *workloads.Plan) { p.Producers[0].Timeout = ackPatience }
+	lostAcks.change = func(p *workloads.Plan) { p.Producers[0].Timeout = lostAckTimeout }
 	swaps := of("swap", "two messages of a key are swapped", "outOfOrder", some(swap), func(l *results.Ledger) int64 { return l.OutOfOrder })
-	swaps.change = askForOrder
+	swaps.change = enableOrderCheck
 	return []scenario{
 		of("nothing", "no fault", "", fault{}, func(l *results.Ledger) int64 {
 			return l.Failed + l.Unknown + l.Lost + l.Duplicated + l.OutOfOrder + l.Corrupt + l.Foreign
@@ -110,13 +110,13 @@ func counting() []scenario {
 	}
 }
 
-// inconsistent lists the runs that each break one consistency check. They are short, because
+// consistencyScenarios lists the runs that each break one consistency check. They are short, because
 // no time is measured.
-func inconsistent() []scenario {
-	of := func(name, planted, check string, d deed) scenario {
+func consistencyScenarios() []scenario {
+	of := func(name, planted, check string, d anomaly) scenario {
 		return scenario{
 			name: name, planted: planted, check: check, rate: 500, length: 600 * time.Millisecond,
-			fault: fault{deed: d, every: 13, first: 20, last: 260},
+			fault: fault{anomaly: d, every: 13, first: 20, last: 260},
 			change: func(p *workloads.Plan) {
 				p.Phases[1].Duration = 4 * time.Second // a drain with lost messages takes all its time
 				for _, check := range results.ConsistencyChecks {
@@ -137,17 +137,17 @@ func inconsistent() []scenario {
 	}
 }
 
-// delaying lists the scenarios with messages delayed by a second. One in twenty is early or late, which shows
+// delayScenarios lists the scenarios with messages delayed by a second. One in twenty is early or late, which shows
 // in p99 and not in p90.
-func delaying() []scenario {
-	off := func(by time.Duration) fault { return fault{deed: shift, every: 20, shift: by} }
+func delayScenarios() []scenario {
+	off := func(by time.Duration) fault { return fault{anomaly: shift, every: 20, shift: by} }
 	delay := func(p *workloads.Plan) {
-		p.Producers[0].Delay = workloads.Delay{After: fixed(float64(delayOf.Microseconds())), Share: 1}
+		p.Producers[0].Delay = workloads.Delay{After: fixed(float64(messageDelay.Microseconds())), Share: 1}
 	}
 	return []scenario{
 		{
 			name: "late timer", planted: "5 % delivered 400 ms after they were due", rate: 300, length: 4 * time.Second, change: delay,
-			fault: off(lateBy), op: results.OpDelivery, figures: []figure{{"p90", 0}, {"p99", lateBy}},
+			fault: off(lateBy), op: results.OpDelivery, percentiles: []expectedPercentile{{"p90", 0}, {"p99", lateBy}},
 		}, {
 			name: "early timer", planted: "5 % delivered 400 ms before they were due", rate: 300, length: 4 * time.Second, change: delay,
 			fault: off(-lateBy), kind: "early", count: func(l *results.Ledger) int64 { return l.Early },
@@ -155,8 +155,8 @@ func delaying() []scenario {
 	}
 }
 
-// askForOrder turns on ordered sends and the order check.
-func askForOrder(p *workloads.Plan) {
+// enableOrderCheck turns on ordered sends and the order check.
+func enableOrderCheck(p *workloads.Plan) {
 	p.Producers[0].Ordered = true
 	p.Producers[0].Keys = workloads.Keys{Kind: workloads.KeyUniform, Count: 20, Prefix: "key-"}
 	p.Thresholds = []workloads.Threshold{{Text: "outOfOrder == 0", Metric: "outOfOrder", Cmp: "=="}}
@@ -180,7 +180,7 @@ func (s *scenario) plan() *workloads.Plan {
 	}
 	if s.op != results.OpSend {
 		p.Consumers = []workloads.Consumer{{Name: groupName, Topic: topicName, Members: 1, Tags: "*", Mode: workloads.Push, Threads: 1, PullBatch: 32}}
-		p.Phases = append(p.Phases, workloads.Phase{Name: "drain", Duration: drainPatience, Drain: true})
+		p.Phases = append(p.Phases, workloads.Phase{Name: "drain", Duration: drainTimeout, Drain: true})
 	}
 	if s.change != nil {
 		s.change(p)

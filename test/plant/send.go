@@ -12,15 +12,15 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// waiting is a send that has not been processed yet.
-type waiting struct {
-	r     *remoting.Request
-	at    time.Duration // since the first send
-	leave time.Time
+// pendingSend is a send that has not been processed yet.
+type pendingSend struct {
+	r         *remoting.Request
+	at        time.Duration // since the first send
+	releaseAt time.Time
 }
 
-// swapping is a message that waits to be swapped with the next one of its key.
-type swapping struct {
+// pendingSwap is a message that waits to be swapped with the next one of its key.
+type pendingSwap struct {
 	q      *queue
 	offset int64
 	m      protocol.Message
@@ -32,23 +32,23 @@ func (t *target) send(r *remoting.Request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	if t.first.IsZero() {
-		t.first = now
+	if t.firstSend.IsZero() {
+		t.firstSend = now
 	}
-	w := &waiting{r: r, at: now.Sub(t.first)}
+	w := &pendingSend{r: r, at: now.Sub(t.firstSend)}
 	var hold time.Duration
 	if t.fault.hold != nil {
 		hold = t.fault.hold(w.at)
 	}
 	if hold > 0 {
-		t.books.Held++
-		t.books.Longest = max(t.books.Longest, hold)
-	} else if len(t.line) == 0 {
-		t.take(w)
+		t.truth.Held++
+		t.truth.Longest = max(t.truth.Longest, hold)
+	} else if len(t.heldSends) == 0 {
+		t.process(w)
 		return
 	}
-	w.leave = now.Add(hold)
-	if t.line = append(t.line, w); len(t.line) == 1 {
+	w.releaseAt = now.Add(hold)
+	if t.heldSends = append(t.heldSends, w); len(t.heldSends) == 1 {
 		select {
 		case t.wake <- struct{}{}:
 		default:
@@ -56,8 +56,8 @@ func (t *target) send(r *remoting.Request) {
 	}
 }
 
-// serveLine processes the held sends, each at its time.
-func (t *target) serveLine() {
+// serveHeldSends processes the held sends, each at its time.
+func (t *target) serveHeldSends() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -77,21 +77,21 @@ func (t *target) serveLine() {
 func (t *target) serveDue() (wait time.Duration, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for len(t.line) > 0 {
-		if wait = time.Until(t.line[0].leave); wait > 0 {
+	for len(t.heldSends) > 0 {
+		if wait = time.Until(t.heldSends[0].releaseAt); wait > 0 {
 			return wait, true
 		}
-		t.take(t.line[0])
-		t.line = t.line[1:]
+		t.process(t.heldSends[0])
+		t.heldSends = t.heldSends[1:]
 	}
 	return 0, false
 }
 
-// take stores and acknowledges a send, unless the fault applies to it.
-func (t *target) take(w *waiting) {
+// process stores and acknowledges a send, unless the fault applies to it.
+func (t *target) process(w *pendingSend) {
 	var h protocol.SendMessageRequestHeader
 	if err := h.DecodeOf(w.r.Code, w.r.Fields); err != nil {
-		wrong(w.r, err)
+		replyError(w.r, err)
 		return
 	}
 	q := t.queue(h.Topic, h.QueueID)
@@ -99,18 +99,18 @@ func (t *target) take(w *waiting) {
 		w.r.Error(protocol.RespTopicNotExist, "no such queue")
 		return
 	}
-	if t.shut != nil && t.shut(h.Topic, h.QueueID) {
-		w.r.Error(refusalCode, refusalRemark)
+	if t.isClosed != nil && t.isClosed(h.Topic, h.QueueID) {
+		w.r.Error(rejectionCode, rejectionRemark)
 		return
 	}
-	t.books.Sends++
+	t.truth.Sends++
 	m := protocol.Message{
 		Body: bytes.Clone(w.r.Body), Properties: strings.Clone(h.Properties), BornTimestamp: h.BornTimestamp,
 		SysFlag: h.SysFlag, Flag: h.Flag,
 	}
 	id, ours := messageOf(m.Body)
 	if ours && t.fault.chosen(id) {
-		t.misdeed(w, q, m, id)
+		t.applyFault(w, q, m, id)
 		return
 	}
 	if !t.postpone(w, q, m, 0) {
@@ -119,13 +119,13 @@ func (t *target) take(w *waiting) {
 }
 
 // reply acknowledges a send and adds it to the history.
-func (w *waiting) reply(q *queue, offset int64) {
+func (w *pendingSend) reply(q *queue, offset int64) {
 	q.history.acked = append(q.history.acked, entryOf(w.r.Body, offset))
 	w.replyUnrecorded(q, offset)
 }
 
 // replyUnrecorded acknowledges a send whose offset is not in q.
-func (w *waiting) replyUnrecorded(q *queue, offset int64) {
+func (w *pendingSend) replyUnrecorded(q *queue, offset int64) {
 	resp := w.r.Response()
 	resp.Header = &protocol.SendMessageResponseHeader{
 		StoreHost: host, PhysicalOffset: offset<<16 | int64(q.number), QueueID: q.number, QueueOffset: offset, TraceOn: true,
@@ -152,15 +152,15 @@ func swapKey(q *queue, m *protocol.Message) string {
 	return fmt.Sprintf("%s|%d|%s", q.topic, q.number, key)
 }
 
-// misdeed applies the fault to a message.
-func (t *target) misdeed(w *waiting, q *queue, m protocol.Message, id message) {
-	switch t.fault.deed {
+// applyFault applies the fault to a message.
+func (t *target) applyFault(w *pendingSend, q *queue, m protocol.Message, id message) {
+	switch t.fault.anomaly {
 	case swap:
 		if t.swaps[swapKey(q, &m)] != nil { // it is the other half of a swap
 			w.reply(q, t.store(q, m))
 			return
 		}
-		s := &swapping{q: q, offset: q.reserve(), m: m, id: id}
+		s := &pendingSwap{q: q, offset: q.reserve(), m: m, id: id}
 		t.swaps[swapKey(q, &m)] = s
 		w.reply(q, s.offset)
 	case lose:
@@ -173,30 +173,30 @@ func (t *target) misdeed(w *waiting, q *queue, m protocol.Message, id message) {
 		w.reply(q, int64(len(q.slots)))
 	case overtake, vanish:
 		offset := q.reserve()
-		q.slots[offset].late, q.slots[offset].once = t.fault.deed == overtake, t.fault.deed == vanish
+		q.slots[offset].late, q.slots[offset].once = t.fault.anomaly == overtake, t.fault.anomaly == vanish
 		q.fill(offset, m, false)
 		w.reply(q, offset)
 	case loseAck:
 		t.store(q, m)
 		w.r.Ignore()
 	case duplicate:
-		w.reply(q, t.twice(q, m, len(t.books.Planted)%2 == 1))
+		w.reply(q, t.storeTwice(q, m, len(t.truth.Planted)%2 == 1))
 	case corrupt:
 		m.Body[payload.IdentitySize+(len(m.Body)-payload.IdentitySize)/2] ^= 0x10
 		w.reply(q, t.store(q, m))
-	case refuse:
-		w.r.Error(refusalCode, refusalRemark)
+	case reject:
+		w.r.Error(rejectionCode, rejectionRemark)
 	case shift:
 		if !t.postpone(w, q, m, t.fault.shift) {
 			w.reply(q, t.store(q, m))
 			return // not delayed, so nothing was planted
 		}
 	}
-	t.books.plant(id, w.at)
+	t.truth.plant(id, w.at)
 }
 
-// twice stores a message twice, the second time at once or a second later.
-func (t *target) twice(q *queue, m protocol.Message, later bool) int64 {
+// storeTwice stores a message twice, the second time at once or a second later.
+func (t *target) storeTwice(q *queue, m protocol.Message, later bool) int64 {
 	offset := t.store(q, m)
 	if later {
 		t.after(time.Second, func() { q.append(m) })
@@ -219,13 +219,13 @@ var delayLevels = payload.DelayLevels("")
 
 // postpone acknowledges a delayed message and stores it miss after it is due. It returns false for any other
 // message.
-func (t *target) postpone(w *waiting, q *queue, m protocol.Message, miss time.Duration) bool {
+func (t *target) postpone(w *pendingSend, q *queue, m protocol.Message, miss time.Duration) bool {
 	due, delayed := dueIn(m.Properties, time.Now())
 	if !delayed {
 		return false
 	}
-	t.books.Delayed++
-	w.replyUnrecorded(q, int64(t.books.Delayed-1)) // its offset in the schedule topic
+	t.truth.Delayed++
+	w.replyUnrecorded(q, int64(t.truth.Delayed-1)) // its offset in the schedule topic
 	for _, name := range []string{protocol.PropDelay, protocol.PropTimerDeliverMs, protocol.PropTimerDelayMs, protocol.PropTimerDelaySec} {
 		m.Properties = protocol.RemoveProperty(m.Properties, name)
 	}

@@ -8,17 +8,17 @@ import "testing"
 // periodic stall for ten times as long. Times are held to the tolerance alone:
 // it wants a quiet machine.
 func TestSoakPlantAndFind(t *testing.T) {
-	for _, s := range timing(false) {
+	for _, s := range latencyScenarios(false) {
 		if s.name == "periodic stall" { // it has whole periods at any length
 			s.length *= 10
 		}
 		t.Run(s.name, func(t *testing.T) {
-			eachDriver(t, func(t *testing.T, name string) { s.holdTimes(t, name, 0) })
+			eachDriver(t, func(t *testing.T, name string) { s.checkLatencies(t, name, 0) })
 		})
 	}
-	for _, s := range counting() {
+	for _, s := range countScenarios() {
 		s.length *= 10
-		if s.fault.deed != refuse {
+		if s.fault.anomaly != reject {
 			s.fault.last *= 10
 			s.fault.every *= 10 // as many as are named
 		}

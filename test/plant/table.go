@@ -19,7 +19,7 @@ const none = "–"
 const timeTries = 5
 
 // compare runs every scenario, prints the tables to out, and returns the differences from what was planted.
-func compare(ctx context.Context, short, markdown bool, out, progress io.Writer) (wrong []string, err error) {
+func compare(ctx context.Context, short, markdown bool, out, progress io.Writer) (diffs []string, err error) {
 	times := [][]string{{
 		"planted", "", "calculated", "wire, from intended", "wire, from call", "client-go, from intended", "client-go, from call",
 		"closed loop, wire", "closed loop, client-go",
@@ -27,7 +27,7 @@ func compare(ctx context.Context, short, markdown bool, out, progress io.Writer)
 	counts := [][]string{{
 		"planted", "", "wire: planted", "reported", "named", "client-go: planted", "reported", "named",
 	}}
-	for _, s := range slices.Concat(timing(short), delaying(), counting(), inconsistent()) {
+	for _, s := range slices.Concat(latencyScenarios(short), delayScenarios(), countScenarios(), consistencyScenarios()) {
 		rows, differs, err := s.rows(ctx, progress)
 		if err != nil {
 			return nil, err
@@ -37,19 +37,19 @@ func compare(ctx context.Context, short, markdown bool, out, progress io.Writer)
 		} else {
 			counts = append(counts, rows...)
 		}
-		wrong = append(wrong, differs...)
+		diffs = append(diffs, differs...)
 	}
 	for _, table := range [][][]string{times, counts} {
-		if err := write(out, table, markdown); err != nil {
+		if err := writeTable(out, table, markdown); err != nil {
 			return nil, err
 		}
 	}
-	return wrong, nil
+	return diffs, nil
 }
 
 // rows measures one fault with both drivers and makes its rows of the table.
-func (s *scenario) rows(ctx context.Context, progress io.Writer) (rows [][]string, wrong []string, err error) {
-	rows = s.begin()
+func (s *scenario) rows(ctx context.Context, progress io.Writer) (rows [][]string, diffs []string, err error) {
+	rows = s.leadingCells()
 	tries := 1
 	if s.op != "" {
 		tries = timeTries
@@ -59,16 +59,16 @@ func (s *scenario) rows(ctx context.Context, progress io.Writer) (rows [][]strin
 		if err != nil {
 			return nil, nil, err
 		}
-		fmt.Fprintf(progress, "%s, %s: longest stall of the machine: %s\n", s.name, name, r.wait)
-		for _, w := range s.wrong(r) {
-			wrong = append(wrong, fmt.Sprintf("%s, %s: %s", s.name, name, w))
+		fmt.Fprintf(progress, "%s, %s: longest stall of the machine: %s\n", s.name, name, r.stall)
+		for _, w := range s.diff(r) {
+			diffs = append(diffs, fmt.Sprintf("%s, %s: %s", s.name, name, w))
 		}
 		if s.check != "" {
 			rows[0] = append(rows[0], s.consistencyCells(r)...)
 			continue
 		}
 		if s.op == "" {
-			rows[0] = append(rows[0], s.truth(&r.books), fmt.Sprint(s.count(&r.run.Ledger)), s.naming(r))
+			rows[0] = append(rows[0], s.plantedCell(&r.truth), fmt.Sprint(s.count(&r.run.Ledger)), s.namedCell(r))
 			continue
 		}
 		intended, call, err := r.latencies(s.op)
@@ -78,18 +78,18 @@ func (s *scenario) rows(ctx context.Context, progress io.Writer) (rows [][]strin
 		s.addCells(rows, intended, call)
 	}
 	if s.op == "" {
-		return rows, wrong, nil
+		return rows, diffs, nil
 	}
-	return rows, wrong, s.addClosed(ctx, rows, progress)
+	return rows, diffs, s.addClosed(ctx, rows, progress)
 }
 
-// begin returns the leading cells: one row, or one for each percentile.
-func (s *scenario) begin() [][]string {
+// leadingCells returns the leading cells: one row, or one for each percentile.
+func (s *scenario) leadingCells() [][]string {
 	if s.op == "" {
 		return [][]string{{s.name, s.planted}}
 	}
-	rows := make([][]string, len(s.figures))
-	for i, f := range s.figures {
+	rows := make([][]string, len(s.percentiles))
+	for i, f := range s.percentiles {
 		rows[i] = []string{"", f.name, millis(f.want)}
 	}
 	rows[0][0] = s.name + ": " + s.planted
@@ -114,7 +114,7 @@ func (s *scenario) addClosed(ctx context.Context, rows [][]string, progress io.W
 
 // addCells appends each percentile of each latency to its row.
 func (s *scenario) addCells(rows [][]string, of ...*results.Latency) {
-	for i, f := range s.figures {
+	for i, f := range s.percentiles {
 		for _, l := range of {
 			cell := none
 			if v := l.At(f.name); v != nil {
@@ -127,19 +127,19 @@ func (s *scenario) addCells(rows [][]string, of ...*results.Latency) {
 	}
 }
 
-// truth is the number of messages to find. For swaps it includes those that the client reordered.
-func (s *scenario) truth(b *books) string {
-	if by := len(b.Reordered) - len(b.Planted); s.fault.deed == swap && by > 0 {
+// plantedCell is the number of messages to find. For swaps it includes those that the client reordered.
+func (s *scenario) plantedCell(b *groundTruth) string {
+	if by := len(b.Reordered) - len(b.Planted); s.fault.anomaly == swap && by > 0 {
 		return fmt.Sprintf("%d, and %d by the client", len(b.Planted), by)
 	}
 	return fmt.Sprint(len(b.Planted))
 }
 
-func (s *scenario) naming(r *report) string {
+func (s *scenario) namedCell(r *report) string {
 	switch {
 	case s.kind == "":
 		return none
-	case len(s.wrongNames(r)) == 0:
+	case len(s.diffViolations(r)) == 0:
 		return "exact"
 	}
 	return "wrong"
@@ -147,8 +147,8 @@ func (s *scenario) naming(r *report) string {
 
 func millis(d time.Duration) string { return fmt.Sprintf("%.1f ms", float64(d.Microseconds())/1000) }
 
-// write prints a table, its first row as heading.
-func write(out io.Writer, table [][]string, markdown bool) error {
+// writeTable prints a table, its first row as heading.
+func writeTable(out io.Writer, table [][]string, markdown bool) error {
 	if !markdown {
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 		for _, row := range table {

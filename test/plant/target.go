@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	clusterName = "plant"
-	brokerName  = "broker-a"
-	sweepEvery  = 500 * time.Millisecond
+	clusterName   = "plant"
+	brokerName    = "broker-a"
+	sweepInterval = 500 * time.Millisecond
 )
 
 // target is an in-memory name server and broker on a real socket, with one planted fault. It implements what
@@ -34,12 +34,12 @@ type target struct {
 	groups  map[string]protocol.SubscriptionGroupConfig
 	offsets map[string]int64 // group|topic|queue
 
-	shut func(topic string, queue int32) bool // whether a queue rejects sends now; may be nil
+	isClosed func(topic string, queue int32) bool // whether a queue rejects sends now; may be nil
 
-	first time.Time // time of the first send
-	line  []*waiting
-	books books
-	swaps map[string]*swapping // by key
+	firstSend time.Time // time of the first send
+	heldSends []*pendingSend
+	truth     groundTruth
+	swaps     map[string]*pendingSwap // by key
 }
 
 var host = netip.MustParseAddrPort("127.0.0.1:10911")
@@ -50,7 +50,7 @@ func startTarget(f fault) (*target, error) {
 		fault: f, stop: make(chan struct{}), wake: make(chan struct{}, 1),
 		topics: map[string]*topic{}, members: map[string]map[string]*remoting.Conn{},
 		groups: map[string]protocol.SubscriptionGroupConfig{}, offsets: map[string]int64{},
-		swaps: map[string]*swapping{},
+		swaps: map[string]*pendingSwap{},
 	}
 	t.server = remoting.NewServer(remoting.ServerOptions{Log: slog.New(slog.DiscardHandler)})
 	for _, code := range []protocol.RequestCode{protocol.CodeSendMessage, protocol.CodeSendMessageV2} {
@@ -64,7 +64,7 @@ func startTarget(f fault) (*target, error) {
 		return nil, fmt.Errorf("target: %w", err)
 	}
 	t.addr = addr.String()
-	t.loops.Go(t.serveLine)
+	t.loops.Go(t.serveHeldSends)
 	t.loops.Go(t.sweep)
 	return t, nil
 }
@@ -84,13 +84,13 @@ func (t *target) handlers() map[protocol.RequestCode]remoting.Handler {
 		protocol.CodeLitePullMessage:                  withHeader(t.pull),
 		protocol.CodeHeartBeat:                        t.heartbeat,
 		protocol.CodeUnregisterClient:                 withHeader(t.unregister),
-		protocol.CodeGetConsumerListByGroup:           withHeader(t.list),
+		protocol.CodeGetConsumerListByGroup:           withHeader(t.consumerList),
 		protocol.CodeQueryConsumerOffset:              withHeader(t.queryOffset),
 		protocol.CodeUpdateConsumerOffset:             withHeader(t.updateOffset),
 		protocol.CodeGetMinOffset:                     t.minOffset,
 		protocol.CodeGetMaxOffset:                     withHeader(t.maxOffset),
-		protocol.CodeGetConsumeStats:                  withHeader(t.stats),
-		protocol.CodeGetTopicStatsInfo:                withHeader(t.extents),
+		protocol.CodeGetConsumeStats:                  withHeader(t.consumeStats),
+		protocol.CodeGetTopicStatsInfo:                withHeader(t.topicStats),
 		protocol.CodeUpdateAndCreateTopic:             withHeader(t.createTopic),
 		protocol.CodeUpdateAndCreateSubscriptionGroup: t.createGroup,
 		protocol.CodeGetAllSubscriptionGroupConfig:    t.allGroups,
@@ -113,16 +113,16 @@ func withHeader[H any, P interface {
 	return func(r *remoting.Request) {
 		h := P(new(H))
 		if err := protocol.DecodeHeader(r.Fields, h); err != nil {
-			wrong(r, err)
+			replyError(r, err)
 			return
 		}
 		handle(r, h)
 	}
 }
 
-func ok(r *remoting.Request) { r.Reply(&protocol.Command{}) }
+func replyOK(r *remoting.Request) { r.Reply(&protocol.Command{}) }
 
-func wrong(r *remoting.Request, err error) { r.Error(protocol.RespSystemError, err.Error()) }
+func replyError(r *remoting.Request, err error) { r.Error(protocol.RespSystemError, err.Error()) }
 
 func (t *target) broker() protocol.BrokerData {
 	return protocol.BrokerData{Cluster: clusterName, BrokerName: brokerName, BrokerAddrs: map[int64]string{0: t.addr}}
@@ -155,7 +155,7 @@ func (t *target) runtimeInfo(r *remoting.Request) {
 	}})})
 }
 
-func (t *target) extents(r *remoting.Request, h *protocol.TopicRequestHeader) {
+func (t *target) topicStats(r *remoting.Request, h *protocol.TopicRequestHeader) {
 	name := h.Topic
 	table := protocol.TopicStatsTable{OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{}}
 	if topic := t.topics[name]; topic != nil {
@@ -175,17 +175,17 @@ func (t *target) createTopic(r *remoting.Request, h *protocol.CreateTopicRequest
 	if name := h.Topic; t.topics[name] == nil {
 		t.topics[name] = newTopic(name, int(n))
 	}
-	ok(r)
+	replyOK(r)
 }
 
 func (t *target) createGroup(r *remoting.Request) {
 	var c protocol.SubscriptionGroupConfig
 	if err := protocol.Unmarshal(r.Body, &c); err != nil {
-		wrong(r, err)
+		replyError(r, err)
 		return
 	}
 	t.groups[c.GroupName] = c
-	ok(r)
+	replyOK(r)
 }
 
 func (t *target) allGroups(r *remoting.Request) {
@@ -194,7 +194,7 @@ func (t *target) allGroups(r *remoting.Request) {
 
 // sweep times out held pulls.
 func (t *target) sweep() {
-	tick := time.NewTicker(sweepEvery)
+	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -212,10 +212,10 @@ func (t *target) sweep() {
 	}
 }
 
-func (t *target) Books() books {
+func (t *target) GroundTruth() groundTruth {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	b := t.books
+	b := t.truth
 	b.Planted = sorted(b.Planted)
 	b.Anomalies = map[string][]position{}
 	for _, topic := range t.topics {

@@ -24,13 +24,13 @@ func newPeer(t *testing.T, f fault) *peer {
 	}
 	p := &peer{t, target, remoting.NewClient(remoting.ClientOptions{Log: quiet, Encoding: protocol.Binary, Timeout: time.Minute})}
 	t.Cleanup(func() { p.client.Close(); target.Close() })
-	p.ask(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Header: &protocol.CreateTopicRequestHeader{
+	p.invoke(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Header: &protocol.CreateTopicRequestHeader{
 		Topic: "t", DefaultTopic: "t", WriteQueueNums: 1,
 	}})
 	return p
 }
 
-func (p *peer) ask(c *protocol.Command) *protocol.Command {
+func (p *peer) invoke(c *protocol.Command) *protocol.Command {
 	p.t.Helper()
 	resp, err := p.client.Invoke(p.t.Context(), p.target.addr, c)
 	if err != nil {
@@ -46,7 +46,7 @@ func (p *peer) send(sequence int64, properties string) {
 	p.t.Helper()
 	body := make([]byte, 64)
 	payload.Stamp(body, payload.Identity{Sequence: sequence})
-	p.ask(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageRequestHeader{
+	p.invoke(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: "g", Topic: "t", DefaultTopic: "t", Properties: properties,
 	}})
 }
@@ -54,7 +54,7 @@ func (p *peer) send(sequence int64, properties string) {
 // pull returns the messages from an offset on; it waits for the first one.
 func (p *peer) pull(offset int64, wait time.Duration) (out []message) {
 	p.t.Helper()
-	resp := p.ask(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
+	resp := p.invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 		ConsumerGroup: "g", Topic: "t", QueueOffset: offset, MaxMsgNums: 32, SysFlag: protocol.PullSuspend,
 		SuspendTimeoutMillis: wait.Milliseconds(),
 	}})
@@ -73,7 +73,7 @@ func (p *peer) pull(offset int64, wait time.Duration) (out []message) {
 // one by as much later.
 func TestTargetDelays(t *testing.T) {
 	t.Parallel()
-	p := newPeer(t, fault{deed: shift, every: 2, shift: 300 * time.Millisecond})
+	p := newPeer(t, fault{anomaly: shift, every: 2, shift: 300 * time.Millisecond})
 	for name, c := range map[string]struct {
 		sequence int64
 		want     time.Duration
@@ -82,13 +82,13 @@ func TestTargetDelays(t *testing.T) {
 	} {
 		begin := time.Now()
 		p.send(c.sequence, "TIMER_DELAY_MS\x01200\x02")
-		got := p.pull(int64(p.target.Books().Delayed-1), time.Minute)
+		got := p.pull(int64(p.target.GroundTruth().Delayed-1), time.Minute)
 		took := time.Since(begin)
 		if len(got) != 1 || got[0].Sequence != c.sequence || took < c.want {
 			t.Errorf("%s: got %v after %s, want it after %s at least", name, got, took, c.want)
 		}
 	}
-	if b := p.target.Books(); len(b.Planted) != 1 || b.Planted[0].Sequence != 1 || b.Delayed != 2 {
+	if b := p.target.GroundTruth(); len(b.Planted) != 1 || b.Planted[0].Sequence != 1 || b.Delayed != 2 {
 		t.Errorf("books: %+v", b)
 	}
 }
@@ -111,7 +111,7 @@ func TestDueIn(t *testing.T) {
 // nothing after the first is given out until the second has come.
 func TestTargetSwaps(t *testing.T) {
 	t.Parallel()
-	p := newPeer(t, fault{deed: swap, every: 2})
+	p := newPeer(t, fault{anomaly: swap, every: 2})
 	key := func(k string) string { return "KEYS\x01" + k + "\x02" }
 	p.send(1, key("a"))
 	p.send(2, key("b"))
@@ -130,7 +130,7 @@ func TestTargetSwaps(t *testing.T) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	}
-	if b := p.target.Books(); len(b.Reordered) != 1 || b.Reordered[0].Sequence != 1 || len(b.Planted) != 1 {
+	if b := p.target.GroundTruth(); len(b.Reordered) != 1 || b.Reordered[0].Sequence != 1 || len(b.Planted) != 1 {
 		t.Errorf("books: %+v", b)
 	}
 }

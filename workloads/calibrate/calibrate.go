@@ -19,8 +19,8 @@ import (
 
 // Options configure Measure.
 type Options struct {
-	Folder string // an existing directory on the disk that brokers would use
-	Quick  bool   // takes only a few seconds, and is less precise
+	Dir   string // an existing directory on the disk that brokers would use
+	Quick bool   // takes only a few seconds, and is less precise
 	// Command starts a process that calls ServeEcho.
 	Command []string
 	Notice  func(string) // receives progress messages; may be nil
@@ -28,7 +28,7 @@ type Options struct {
 
 // effort is the size of each measurement.
 type effort struct {
-	turn   time.Duration // of sends, for each concurrency level
+	round  time.Duration // of sends, for each concurrency level
 	leadIn time.Duration
 	append time.Duration // of sequential writes
 	bytes  int64         // maximum that they write
@@ -55,30 +55,30 @@ const sleep = time.Millisecond
 //   - timer: how late the pacer's sleeps of 1 ms end.
 //   - recording: the cost of recording a message that is sent, acknowledged and received.
 func Measure(ctx context.Context, o Options) (*results.Calibration, error) {
-	how := full
+	size := full
 	if o.Quick {
-		how = quick
+		size = quick
 	}
-	return measure(ctx, o, how)
+	return measure(ctx, o, size)
 }
 
-func measure(ctx context.Context, o Options, how effort) (*results.Calibration, error) {
+func measure(ctx context.Context, o Options, size effort) (*results.Calibration, error) {
 	if o.Notice == nil {
 		o.Notice = func(string) {}
 	}
-	folder, err := filepath.Abs(o.Folder)
+	dir, err := filepath.Abs(o.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("directory %s: %w", o.Folder, err)
+		return nil, fmt.Errorf("directory %s: %w", o.Dir, err)
 	}
-	c := &results.Calibration{Measured: time.Now().UTC().Truncate(time.Second), Dir: folder, Cores: runtime.NumCPU()}
+	c := &results.Calibration{Measured: time.Now().UTC().Truncate(time.Second), Dir: dir, Cores: runtime.NumCPU()}
 	for _, part := range []struct {
 		name string
 		do   func() error
 	}{
-		{"loopback", func() error { return loopback(ctx, o.Command, how, c) }},
-		{"disk", func() error { return disk(ctx, folder, how, c) }},
-		{"timer", func() error { timer(how, c); return nil }},
-		{"recording", func() error { c.RecordNanos = load.RecordNanos(how.record); return nil }},
+		{"loopback", func() error { return measureLoopback(ctx, o.Command, size, c) }},
+		{"disk", func() error { return measureDisk(ctx, dir, size, c) }},
+		{"timer", func() error { measureTimer(size, c); return nil }},
+		{"recording", func() error { c.RecordNanos = load.RecordNanos(size.record); return nil }},
 	} {
 		if ctx.Err() != nil {
 			return nil, interrupted(ctx)
@@ -94,8 +94,8 @@ func measure(ctx context.Context, o Options, how effort) (*results.Calibration, 
 	return c, nil
 }
 
-func timer(how effort, c *results.Calibration) {
-	late := load.SleepLateness(how.sleeps, sleep)
+func measureTimer(size effort, c *results.Calibration) {
+	late := load.SleepLateness(size.sleeps, sleep)
 	c.TimerP50, c.TimerP999 = results.ValueAtPercentile(late, 50), results.ValueAtPercentile(late, 99.9)
 }
 

@@ -35,15 +35,15 @@ var tiny = effort{50 * time.Millisecond, 10 * time.Millisecond, 50 * time.Millis
 
 func echo() []string { return []string{os.Args[0], "echo"} }
 
-// patiently repeats a measurement until there are answers: on a busy machine a short
+// measureWithRetry repeats a measurement until there are answers: on a busy machine a short
 // one may get none.
-func patiently(ctx context.Context, o Options, how effort) (*results.Calibration, error) {
-	c, err := measure(ctx, o, how)
+func measureWithRetry(ctx context.Context, o Options, size effort) (*results.Calibration, error) {
+	c, err := measure(ctx, o, size)
 	for range 100 {
 		if err == nil || !strings.Contains(err.Error(), "no send was acknowledged") {
 			break
 		}
-		c, err = measure(ctx, o, how)
+		c, err = measure(ctx, o, size)
 	}
 	return c, err
 }
@@ -52,7 +52,7 @@ func TestMeasure(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var parts []string
-	c, err := patiently(t.Context(), Options{Folder: dir, Command: echo(), Notice: func(s string) { parts = append(parts, s) }}, tiny)
+	c, err := measureWithRetry(t.Context(), Options{Dir: dir, Command: echo(), Notice: func(s string) { parts = append(parts, s) }}, tiny)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,11 +87,11 @@ func TestMeasureFails(t *testing.T) {
 		opt  Options
 		want string
 	}{
-		"no folder":   {t.Context(), Options{Folder: "/nonexistent/x", Command: echo()}, "pass an existing directory with --data"},
-		"no command":  {t.Context(), Options{Folder: t.TempDir()}, "no command is given"},
-		"bad command": {t.Context(), Options{Folder: t.TempDir(), Command: []string{"/nonexistent/x"}}, "starting the echo server"},
-		"mute server": {t.Context(), Options{Folder: t.TempDir(), Command: []string{os.Args[0], "mute"}}, "did not start"},
-		"interrupted": {gone, Options{Folder: t.TempDir(), Command: echo()}, "interrupted: enough"},
+		"no folder":   {t.Context(), Options{Dir: "/nonexistent/x", Command: echo()}, "pass an existing directory with --data"},
+		"no command":  {t.Context(), Options{Dir: t.TempDir()}, "no command is given"},
+		"bad command": {t.Context(), Options{Dir: t.TempDir(), Command: []string{"/nonexistent/x"}}, "starting the echo server"},
+		"mute server": {t.Context(), Options{Dir: t.TempDir(), Command: []string{os.Args[0], "mute"}}, "did not start"},
+		"interrupted": {gone, Options{Dir: t.TempDir(), Command: echo()}, "interrupted: enough"},
 	} {
 		if _, err := measure(tt.ctx, tt.opt, tiny); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", name, err, tt.want)
@@ -103,18 +103,18 @@ func TestMeasureFails(t *testing.T) {
 func TestMeasureInterrupted(t *testing.T) {
 	t.Parallel()
 	long := tiny
-	long.turn, long.append, long.bytes, long.sync = time.Hour, time.Hour, 1<<40, time.Hour
+	long.round, long.append, long.bytes, long.sync = time.Hour, time.Hour, 1<<40, time.Hour
 	for _, part := range []string{"loopback", "disk"} {
 		ctx, cancel := context.WithCancelCause(t.Context())
-		how := long
+		size := long
 		if part != "loopback" {
-			how.turn = tiny.turn
+			size.round = tiny.round
 		}
-		_, err := patiently(ctx, Options{Folder: t.TempDir(), Command: echo(), Notice: func(s string) {
+		_, err := measureWithRetry(ctx, Options{Dir: t.TempDir(), Command: echo(), Notice: func(s string) {
 			if strings.Contains(s, part) {
 				time.AfterFunc(20*time.Millisecond, func() { cancel(errors.New("enough")) })
 			}
-		}}, how)
+		}}, size)
 		if err == nil || !strings.Contains(err.Error(), "measuring the "+part) || !strings.Contains(err.Error(), "interrupted: enough") {
 			t.Errorf("%s: %v", part, err)
 		}
@@ -152,9 +152,9 @@ func TestLoad(t *testing.T) {
 	file := filepath.Join(dir, "new", "calibration.json")
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	c := &results.Calibration{Measured: now, LoopbackPerSec: 5, Dir: dir, Cores: 2}
-	refused := func(name string, file, folder string, now time.Time, want string) {
+	refused := func(name string, file, dir string, now time.Time, want string) {
 		t.Helper()
-		if got, why := Load(file, folder, now); got != nil || !strings.Contains(why, want) {
+		if got, why := Load(file, dir, now); got != nil || !strings.Contains(why, want) {
 			t.Errorf("%s: %+v, %q, want %q", name, got, why, want)
 		}
 	}
@@ -216,8 +216,8 @@ func TestMachine(t *testing.T) {
 		seen[machine(other)] = true
 	}
 	file, dir := filepath.Join(t.TempDir(), "c.json"), t.TempDir()
-	for _, folder := range []string{dir, "/proc"} {
-		if err := Save(file, &results.Calibration{Dir: folder, Measured: time.Now()}); err != nil {
+	for _, dir := range []string{dir, "/proc"} {
+		if err := Save(file, &results.Calibration{Dir: dir, Measured: time.Now()}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -19,19 +19,19 @@ const (
 	syncSize   = 4 << 10
 	syncFile   = 16 << 20 // size of the file that is repeatedly overwritten
 	// At most 1/spare of the free space is used.
-	spare = 4
+	freeSpaceDivisor = 4
 )
 
-func disk(ctx context.Context, folder string, how effort, c *results.Calibration) (err error) {
+func measureDisk(ctx context.Context, dir string, size effort, c *results.Calibration) (err error) {
 	var st unix.Statfs_t
-	if err := unix.Statfs(folder, &st); err != nil {
-		return fmt.Errorf("reading the free space of %s: %w; pass an existing directory with --data", folder, err)
+	if err := unix.Statfs(dir, &st); err != nil {
+		return fmt.Errorf("reading the free space of %s: %w; pass an existing directory with --data", dir, err)
 	}
-	room := int64(st.Bavail) * int64(st.Bsize) / spare //nolint:unconvert // the type of Bsize depends on the system
-	if room < 2*syncFile {
-		return fmt.Errorf("the disk of %s has only %d MB free: free some space, or pass another directory with --data", folder, room*spare>>20)
+	usable := int64(st.Bavail) * int64(st.Bsize) / freeSpaceDivisor //nolint:unconvert // the type of Bsize depends on the system
+	if usable < 2*syncFile {
+		return fmt.Errorf("the disk of %s has only %d MB free: free some space, or pass another directory with --data", dir, usable*freeSpaceDivisor>>20)
 	}
-	f, err := os.CreateTemp(folder, "calibrate-")
+	f, err := os.CreateTemp(dir, "calibrate-")
 	if err != nil {
 		return fmt.Errorf("%w; pass a writable directory with --data", err)
 	}
@@ -39,21 +39,21 @@ func disk(ctx context.Context, folder string, how effort, c *results.Calibration
 	if err := os.Remove(f.Name()); err != nil { // an unlinked file disappears even if this process is killed
 		return err
 	}
-	if c.AppendBytesSec, err = appendRate(ctx, f, how.append, min(how.bytes, room)); err != nil {
+	if c.AppendBytesSec, err = appendRate(ctx, f, size.append, min(size.bytes, usable)); err != nil {
 		return err
 	}
-	return syncs(ctx, f, how.sync, c)
+	return measureSyncs(ctx, f, size.sync, c)
 }
 
 // appendRate writes sequentially until a time or size limit, and returns the bytes per second that reached the
 // disk. The data is random, because some disks and file systems compress.
-func appendRate(ctx context.Context, f *os.File, length time.Duration, most int64) (float64, error) {
+func appendRate(ctx context.Context, f *os.File, length time.Duration, maxBytes int64) (float64, error) {
 	buf := make([]byte, appendSize)
 	random := rand.NewChaCha8([32]byte{1})
 	_, _ = random.Read(buf) // never fails
 	began := time.Now()
 	synced, written := began, int64(0)
-	for written+appendSize <= most && time.Since(began) < length && ctx.Err() == nil {
+	for written+appendSize <= maxBytes && time.Since(began) < length && ctx.Err() == nil {
 		if _, err := f.WriteAt(buf, written); err != nil {
 			return 0, err
 		}
@@ -74,9 +74,9 @@ func appendRate(ctx context.Context, f *os.File, length time.Duration, most int6
 	return float64(written) / time.Since(began).Seconds(), nil
 }
 
-// syncs overwrites the blocks at the start of the file, with a sync after each write.
-func syncs(ctx context.Context, f *os.File, length time.Duration, c *results.Calibration) error {
-	if err := makeBlocks(f); err != nil {
+// measureSyncs overwrites the blocks at the start of the file, with a sync after each write.
+func measureSyncs(ctx context.Context, f *os.File, length time.Duration, c *results.Calibration) error {
+	if err := preallocate(f); err != nil {
 		return err
 	}
 	buf := make([]byte, syncSize)
@@ -102,9 +102,9 @@ func syncs(ctx context.Context, f *os.File, length time.Duration, c *results.Cal
 	return nil
 }
 
-// makeBlocks writes the first blocks of the file once. Later syncs then have no
+// preallocate writes the first blocks of the file once. Later syncs then have no
 // metadata to write, because size and blocks do not change.
-func makeBlocks(f *os.File) error {
+func preallocate(f *os.File) error {
 	if _, err := f.WriteAt(make([]byte, syncFile), 0); err != nil {
 		return err
 	}

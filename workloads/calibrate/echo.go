@@ -25,7 +25,7 @@ const echoQueues = 8
 type Echo struct {
 	Address string
 	cmd     *exec.Cmd
-	hold    io.Closer
+	stdin   io.Closer
 }
 
 // StartEcho starts a process that calls ServeEcho. Like a broker, it shares the machine
@@ -35,7 +35,7 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 		return nil, errors.New("no command is given to start the echo server")
 	}
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	hold, err := cmd.StdinPipe() // the server ends when this closes
+	stdin, err := cmd.StdinPipe() // the server ends when this closes
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting the echo server: %w", err)
 	}
-	e := &Echo{cmd: cmd, hold: hold}
+	e := &Echo{cmd: cmd, stdin: stdin}
 	line, err := bufio.NewReader(out).ReadString('\n')
 	address, ready := strings.CutPrefix(strings.TrimSpace(line), echoReady)
 	if err != nil || !ready {
@@ -62,7 +62,7 @@ func StartEcho(ctx context.Context, command []string) (*Echo, error) {
 
 // Close stops the server and waits for it to exit.
 func (e *Echo) Close() {
-	_ = e.hold.Close()
+	_ = e.stdin.Close()
 	_ = e.cmd.Wait() // the exit status does not matter
 }
 
@@ -96,12 +96,12 @@ func handleEcho(s *remoting.Server, address func() string) {
 	for _, code := range []protocol.RequestCode{protocol.CodeSendMessageV2, protocol.CodeSendBatchMessage} {
 		s.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()
-			resp.Header = stored
+			resp.Header = sendResponse
 			r.Reply(resp)
 		}, remoting.Inline())
 	}
 }
 
-// stored is the header of every send response. Its offset is unknown (-1), because the ledger would see a
+// sendResponse is the header of every send response. Its offset is unknown (-1), because the ledger would see a
 // constant one as a conflict.
-var stored = &protocol.SendMessageResponseHeader{MsgID: strings.Repeat("0", 32), QueueOffset: -1, Region: "DefaultRegion", TraceOn: true}
+var sendResponse = &protocol.SendMessageResponseHeader{MsgID: strings.Repeat("0", 32), QueueOffset: -1, Region: "DefaultRegion", TraceOn: true}

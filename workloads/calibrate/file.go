@@ -23,11 +23,11 @@ const FileEnv = "RMQBENCH_CALIBRATION"
 
 // schema identifies the file's format.
 const (
-	family = "rmqbench.calibration/"
-	schema = family + "v1"
+	schemaPrefix = "rmqbench.calibration/"
+	schema       = schemaPrefix + "v1"
 )
 
-type kept struct {
+type calibrationFile struct {
 	Schema   string                         `json:"schema"`
 	Machines map[string]results.Calibration `json:"machines"` // by Machine
 }
@@ -47,7 +47,7 @@ func File(getenv func(string) string) (string, error) {
 
 // Machine describes everything that the limits depend on, including the file system of dir: "2 cores, <model>,
 // kernel <version>, ext4".
-func Machine(folder string) string { return machine(results.Probe(folder)) }
+func Machine(dir string) string { return machine(results.Probe(dir)) }
 
 func machine(e results.Environment) string {
 	const unknown = "unknown"
@@ -56,7 +56,7 @@ func machine(e results.Environment) string {
 
 // Load returns the calibration in file for this machine and the disk of dir. If there is no usable one, it
 // returns nil and a sentence that says why and what to do.
-func Load(file, folder string, now time.Time) (c *results.Calibration, why string) {
+func Load(file, dir string, now time.Time) (c *results.Calibration, why string) {
 	all, err := read(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -64,10 +64,10 @@ func Load(file, folder string, now time.Time) (c *results.Calibration, why strin
 	case err != nil:
 		return nil, fmt.Sprintf("%v: remove it, and run `rmqbench calibrate`", err)
 	}
-	this := Machine(folder)
+	this := Machine(dir)
 	found, ok := all.Machines[this]
 	if !ok {
-		return nil, fmt.Sprintf("the calibration is of another machine or disk, not of this one (%s): run `rmqbench calibrate --data %s`", this, folder)
+		return nil, fmt.Sprintf("the calibration is of another machine or disk, not of this one (%s): run `rmqbench calibrate --data %s`", this, dir)
 	}
 	if age := now.Sub(found.Measured); age > MaxAge || age < -time.Hour {
 		return nil, fmt.Sprintf("the limits of this machine were measured on %s, which is too long ago or in the future: run `rmqbench calibrate` again",
@@ -78,16 +78,16 @@ func Load(file, folder string, now time.Time) (c *results.Calibration, why strin
 
 var errVersion = errors.New("is not a calibration of this version")
 
-func read(file string) (*kept, error) {
+func read(file string) (*calibrationFile, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("reading the calibration: %w", err)
 	}
-	var all kept
+	var all calibrationFile
 	if err := json.Unmarshal(text, &all); err != nil {
 		return nil, fmt.Errorf("%s is not a calibration: %w", file, err)
 	}
-	if !strings.HasPrefix(all.Schema, family) {
+	if !strings.HasPrefix(all.Schema, schemaPrefix) {
 		return nil, fmt.Errorf("%s is not a calibration", file)
 	}
 	if all.Schema != schema {
@@ -118,7 +118,7 @@ func Save(file string, c *results.Calibration) error {
 	}
 	all, err := read(file)
 	if err != nil || all.Machines == nil {
-		all = &kept{Schema: schema, Machines: map[string]results.Calibration{}}
+		all = &calibrationFile{Schema: schema, Machines: map[string]results.Calibration{}}
 	}
 	all.Machines[Machine(c.Dir)] = *c
 	text, err := json.MarshalIndent(all, "", "  ")

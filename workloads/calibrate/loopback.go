@@ -20,14 +20,14 @@ const bodySize = 1024
 type shape struct{ conns, window int }
 
 var (
-	alone    = shape{1, 1}
-	together = []shape{{4, 16}, {8, 32}, {8, 128}}
+	latencyShape     = shape{1, 1}
+	throughputShapes = []shape{{4, 16}, {8, 32}, {8, 128}}
 )
 
 // sendTimeout is far longer than any response should take.
 const sendTimeout = 30 * time.Second
 
-func loopback(ctx context.Context, command []string, how effort, c *results.Calibration) error {
+func measureLoopback(ctx context.Context, command []string, size effort, c *results.Calibration) error {
 	echo, err := StartEcho(ctx, command)
 	if err != nil {
 		return err
@@ -38,14 +38,14 @@ func loopback(ctx context.Context, command []string, how effort, c *results.Cali
 		return err
 	}
 	defer d.Close() //nolint:errcheck // no request is in flight
-	one, err := drive(ctx, d, alone, how)
+	one, err := runRound(ctx, d, latencyShape, size)
 	if err != nil {
 		return err
 	}
 	c.LoopbackPerSec = one.rate
 	c.LoopbackP50, c.LoopbackP99 = results.ValueAtPercentile(one.hist, 50), results.ValueAtPercentile(one.hist, 99)
-	for _, s := range together {
-		t, err := drive(ctx, d, s, how)
+	for _, s := range throughputShapes {
+		t, err := runRound(ctx, d, s, size)
 		if err != nil {
 			return err
 		}
@@ -56,12 +56,12 @@ func loopback(ctx context.Context, command []string, how effort, c *results.Cali
 
 // Phases of a round.
 const (
-	leading int32 = iota
+	warmingUp int32 = iota
 	measuring
 	ending
 )
 
-type turn struct {
+type round struct {
 	rate float64 // responses per second
 	hist *hdrhistogram.Histogram
 }
@@ -72,7 +72,7 @@ type looper struct {
 	producer driver.Producer
 	phase    *atomic.Int32
 	hist     *hdrhistogram.Histogram
-	answered int64
+	acked    int64
 	failed   *driver.Result
 	back     chan struct{}
 }
@@ -84,7 +84,7 @@ func (l *looper) done(m *driver.Message, r driver.Result) {
 		l.failed = &r
 		phase = ending
 	case phase == measuring:
-		l.answered++
+		l.acked++
 		_ = l.hist.RecordValue(time.Since(m.Called).Microseconds()) // cannot fail: sendTimeout is in its range
 	}
 	if phase == ending {
@@ -95,8 +95,8 @@ func (l *looper) done(m *driver.Message, r driver.Result) {
 	l.producer.Send(m)
 }
 
-// drive measures one round.
-func drive(ctx context.Context, d driver.Driver, s shape, how effort) (turn, error) {
+// runRound measures one round.
+func runRound(ctx context.Context, d driver.Driver, s shape, size effort) (round, error) {
 	var phase atomic.Int32
 	var loopers []*looper
 	var failed error
@@ -114,12 +114,12 @@ func drive(ctx context.Context, d driver.Driver, s shape, how effort) (turn, err
 		}
 	}
 	if failed == nil {
-		failed = pause(ctx, how.leadIn)
+		failed = pause(ctx, size.leadIn)
 	}
 	phase.Store(measuring)
 	began := time.Now()
 	if failed == nil {
-		failed = pause(ctx, how.turn)
+		failed = pause(ctx, size.round)
 	}
 	phase.Store(ending)
 	t, err := collect(loopers, s.window, time.Since(began))
@@ -137,9 +137,9 @@ func newLooper(ctx context.Context, d driver.Driver, i, window int, phase *atomi
 }
 
 // collect waits until all messages are back, and adds up the results.
-func collect(loopers []*looper, window int, took time.Duration) (turn, error) {
-	t := turn{hist: results.NewHistogram()}
-	var answered int64
+func collect(loopers []*looper, window int, took time.Duration) (round, error) {
+	t := round{hist: results.NewHistogram()}
+	var acked int64
 	var failed error
 	for _, l := range loopers {
 		for range window {
@@ -150,10 +150,10 @@ func collect(loopers []*looper, window int, took time.Duration) (turn, error) {
 			failed = errors.Join(failed, fmt.Errorf("a send failed: %s, code %d %s", l.failed.Outcome, l.failed.Code, l.failed.Remark))
 		}
 		t.hist.Merge(l.hist)
-		answered += l.answered
+		acked += l.acked
 	}
-	t.rate = float64(answered) / took.Seconds()
-	if answered == 0 {
+	t.rate = float64(acked) / took.Seconds()
+	if acked == 0 {
 		failed = errors.Join(failed, errors.New("no send was acknowledged"))
 	}
 	return t, failed

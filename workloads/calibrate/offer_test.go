@@ -83,29 +83,29 @@ func echoDriver(tb testing.TB) driver.Driver {
 // and shows how much can. Medians of the rounds are told; -benchtime 5x makes five.
 func BenchmarkOffer(b *testing.B) {
 	d := echoDriver(b)
-	figures := map[string][]float64{}
-	note := func(name string, v float64) { figures[name] = append(figures[name], v) }
+	metrics := map[string][]float64{}
+	note := func(name string, v float64) { metrics[name] = append(metrics[name], v) }
 	for b.Loop() {
 		limit := 0.
-		for _, s := range together {
-			t, err := drive(b.Context(), d, s, effort{turn: time.Second, leadIn: 200 * time.Millisecond})
+		for _, s := range throughputShapes {
+			t, err := runRound(b.Context(), d, s, effort{round: time.Second, leadIn: 200 * time.Millisecond})
 			if err != nil {
 				b.Fatal(err)
 			}
 			limit = max(limit, t.rate)
 		}
-		half, most, over := offer(b, d, .3*limit, 2*time.Second), offer(b, d, .6*limit, 2*time.Second), offer(b, d, limit, 2*time.Second)
+		half, maxBytes, over := offer(b, d, .3*limit, 2*time.Second), offer(b, d, .6*limit, 2*time.Second), offer(b, d, limit, 2*time.Second)
 		b.Logf("limit %.0f/s; offered 0.3: p99.9 %v late; offered 0.6: %.3f, %v behind, %d of %d acknowledged; offered 1: %.3f; %.3f allocations a message",
-			limit, half.late, most.rate/limit, most.behind, most.acked, most.planned, over.rate/limit, most.allocs)
+			limit, half.late, maxBytes.rate/limit, maxBytes.behind, maxBytes.acked, maxBytes.planned, over.rate/limit, maxBytes.allocs)
 		note("limit/s", limit)
 		note("most/limit", over.rate/limit)
-		note("at-0.6/limit", most.rate/limit)
-		note("behind-at-0.6-ms", most.behind.Seconds()*1000)
+		note("at-0.6/limit", maxBytes.rate/limit)
+		note("behind-at-0.6-ms", maxBytes.behind.Seconds()*1000)
 		note("p99.9-late-at-0.3-µs", half.late.Seconds()*1e6)
-		note("allocs/msg", most.allocs)
+		note("allocs/msg", maxBytes.allocs)
 	}
 	b.ReportMetric(0, "ns/op")
-	for name, v := range figures {
+	for name, v := range metrics {
 		slices.Sort(v)
 		b.ReportMetric(v[len(v)/2], name)
 	}

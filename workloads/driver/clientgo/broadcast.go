@@ -36,15 +36,15 @@ func (d *Driver) freshOffsets(group, instance string) error {
 	if d.broadcasters[who] {
 		return nil
 	}
-	if err := who.forget(); err != nil {
+	if err := who.removeOffsets(); err != nil {
 		return fmt.Errorf("removing offsets of an earlier run: %w", err)
 	}
 	d.broadcasters[who] = true
 	return nil
 }
 
-// forget removes the member's directory, which is named IP@instance.
-func (b broadcaster) forget() error {
+// removeOffsets removes the member's directory, which is named IP@instance.
+func (b broadcaster) removeOffsets() error {
 	dir := offsetsDir(b.group)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -66,7 +66,7 @@ func (d *Driver) Close() error {
 	defer d.mu.Unlock()
 	var err error
 	for who := range d.broadcasters {
-		err = errors.Join(err, who.forget())
+		err = errors.Join(err, who.removeOffsets())
 	}
 	clear(d.broadcasters)
 	return err

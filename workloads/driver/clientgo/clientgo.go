@@ -102,9 +102,9 @@ var Capabilities = driver.Capabilities{Provider: "the driver " + Name, Unsupport
 type Driver struct {
 	rocketmq.Protocol
 
-	names []string // ip:port, the only form that the client takes
-	log   *slog.Logger
-	keys  primitive.Credentials // empty without access control
+	nameServers []string // ip:port, the only form that the client takes
+	log         *slog.Logger
+	credentials primitive.Credentials // empty without access control
 
 	mu           sync.Mutex
 	broadcasters map[broadcaster]bool // members whose offsets are on disk
@@ -120,14 +120,14 @@ func New(opts Options) (*Driver, error) {
 		return nil, errors.New("client-go: no name server given")
 	}
 	d := &Driver{
-		log: opts.Log, keys: primitive.Credentials{AccessKey: opts.AccessKey, SecretKey: opts.SecretKey}, broadcasters: map[broadcaster]bool{},
+		log: opts.Log, credentials: primitive.Credentials{AccessKey: opts.AccessKey, SecretKey: opts.SecretKey}, broadcasters: map[broadcaster]bool{},
 	}
 	for _, a := range opts.NameServers {
 		addr, err := resolve(a)
 		if err != nil {
 			return nil, fmt.Errorf("client-go: name server %q: %w", a, err)
 		}
-		d.names = append(d.names, addr)
+		d.nameServers = append(d.nameServers, addr)
 	}
 	if d.log == nil {
 		d.log = slog.Default()
@@ -157,5 +157,5 @@ func resolve(addr string) (string, error) {
 
 // resolver passes the addresses to the client, which copies them.
 func (d *Driver) resolver() primitive.NsResolver {
-	return primitive.NewPassthroughResolver(slices.Clone(d.names))
+	return primitive.NewPassthroughResolver(slices.Clone(d.nameServers))
 }

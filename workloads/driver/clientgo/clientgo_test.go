@@ -72,7 +72,7 @@ type stuckSender struct {
 	down    bool
 }
 
-func (s *stuckSender) lookUp(context.Context, string) {}
+func (s *stuckSender) fetchRoute(context.Context, string) {}
 
 func (s *stuckSender) send(ctx context.Context, _ *driver.Message) driver.Result {
 	s.mu.Lock()
@@ -141,8 +141,8 @@ func TestAddresses(t *testing.T) {
 		if (err == nil) != (want != "") {
 			t.Errorf("%s: error %v", addr, err)
 		}
-		if err == nil && d.names[0] != want {
-			t.Errorf("%s became %s, want %s", addr, d.names[0], want)
+		if err == nil && d.nameServers[0] != want {
+			t.Errorf("%s became %s, want %s", addr, d.nameServers[0], want)
 		}
 	}
 	if _, err := New(Options{}); err == nil {

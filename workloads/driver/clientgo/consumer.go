@@ -18,32 +18,32 @@ import (
 )
 
 const (
-	assembly = 10 * time.Second // how long an orderly member waits for the others that start with it
+	groupJoinTimeout = 10 * time.Second // how long an orderly member waits for the others that start with it
 
 	pullBatch    = 32
 	consumeBatch = 1
 	maxReconsume = 16
 
-	ownedPoll   = 20 * time.Millisecond
-	settle      = 200 * time.Millisecond // from the assignment of queues to their first pulls
-	failedPause = 3200 * time.Millisecond
-	settleLimit = 15 * time.Second
-	bookkeeping = 100 * time.Millisecond // for overtaken handlers to begin; then for the client to record their offsets and pause its pulls
+	ownershipPollInterval = 20 * time.Millisecond
+	firstPullDelay        = 200 * time.Millisecond // from the assignment of queues to their first pulls
+	failedPullPause       = 3200 * time.Millisecond
+	readyDelayLimit       = 15 * time.Second
+	shutdownGrace         = 100 * time.Millisecond // for overtaken handlers to begin; then for the client to record their offsets and pause its pulls
 )
 
 const retryPrefix = "%RETRY%" // of a group's retry topic
 
 // consumer is a push or pull consumer of the client.
 type consumer struct {
-	cfg    driver.ConsumerConfig
-	client member
-	reply  *replier
-	ready  chan struct{}
-	slots  chan struct{} // one for each running handler
-	ctx    context.Context
-	leave  context.CancelFunc // ends ctx, after which no new message is handled
-	down   chan struct{}      // closed when the client is shut down
-	once   sync.Once
+	cfg      driver.ConsumerConfig
+	client   member
+	reply    *replier
+	ready    chan struct{}
+	slots    chan struct{} // one for each running handler
+	ctx      context.Context
+	cancel   context.CancelFunc // ends ctx, after which no new message is handled
+	shutDown chan struct{}      // closed when the client is shut down
+	once     sync.Once
 
 	mu    sync.Mutex
 	begun map[primitive.MessageQueue]int64 // the highest offset that a handler was given
@@ -62,8 +62,8 @@ type member interface {
 	Shutdown() error
 }
 
-// Refuses returns why this driver cannot run a consumer with these settings, or nil. See also Capabilities.
-func Refuses(cfg *driver.ConsumerConfig) error {
+// checkSupported returns why this driver cannot run a consumer with these settings, or nil. See also Capabilities.
+func checkSupported(cfg *driver.ConsumerConfig) error {
 	switch {
 	case cfg.Mode == driver.Pop:
 		return errors.New(noPop)
@@ -85,7 +85,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 }
 
 func (d *Driver) newConsumer(ctx context.Context, cfg driver.ConsumerConfig) (*consumer, error) {
-	if err := Refuses(&cfg); err != nil {
+	if err := checkSupported(&cfg); err != nil {
 		return nil, err
 	}
 	if cfg.Broadcast {
@@ -94,7 +94,7 @@ func (d *Driver) newConsumer(ctx context.Context, cfg driver.ConsumerConfig) (*c
 		}
 	}
 	c := newConsumer(cfg)
-	c.ctx, c.leave = context.WithCancel(context.WithoutCancel(ctx))
+	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	var err error
 	if cfg.Reply != nil {
 		c.reply, err = d.newReplier(cfg.Group, cfg.Instance)
@@ -105,7 +105,7 @@ func (d *Driver) newConsumer(ctx context.Context, cfg driver.ConsumerConfig) (*c
 		c.client, err = c.startPush(d)
 	}
 	if err != nil {
-		c.leave()
+		c.cancel()
 		return nil, errors.Join(err, c.reply.Shutdown())
 	}
 	go c.awaitQueues()
@@ -114,7 +114,7 @@ func (d *Driver) newConsumer(ctx context.Context, cfg driver.ConsumerConfig) (*c
 
 func newConsumer(cfg driver.ConsumerConfig) *consumer {
 	return &consumer{
-		cfg: cfg, began: time.Now(), ready: make(chan struct{}), down: make(chan struct{}),
+		cfg: cfg, began: time.Now(), ready: make(chan struct{}), shutDown: make(chan struct{}),
 		slots: make(chan struct{}, max(1, cfg.Threads)), begun: map[primitive.MessageQueue]int64{},
 	}
 }
@@ -124,30 +124,30 @@ func (c *consumer) options(d *Driver) []client.Option {
 	cfg := &c.cfg
 	return []client.Option{
 		client.WithNsResolver(d.resolver()), client.WithGroupName(cfg.Group), client.WithInstance(cfg.Instance),
-		client.WithConsumerModel(model(cfg.Broadcast)), client.WithConsumeFromWhere(from(cfg.FromLast)),
+		client.WithConsumerModel(messageModel(cfg.Broadcast)), client.WithConsumeFromWhere(consumeFrom(cfg.FromLast)),
 		client.WithPullBatchSize(int32(cmp.Or(max(0, cfg.PullBatch), pullBatch))),
-		client.WithMaxReconsumeTimes(c.reconsume()), client.WithStrategy(c.allocate),
-		client.WithCredentials(d.keys),
+		client.WithMaxReconsumeTimes(c.maxReconsumeTimes()), client.WithStrategy(c.allocate),
+		client.WithCredentials(d.credentials),
 	}
 }
 
-func model(broadcast bool) client.MessageModel {
+func messageModel(broadcast bool) client.MessageModel {
 	if broadcast {
 		return client.BroadCasting
 	}
 	return client.Clustering
 }
 
-func from(last bool) client.ConsumeFromWhere {
+func consumeFrom(last bool) client.ConsumeFromWhere {
 	if last {
 		return client.ConsumeFromLastOffset
 	}
 	return client.ConsumeFromFirstOffset
 }
 
-// reconsume returns the retry limit to configure. The client's orderly consumer makes one attempt more than
+// maxReconsumeTimes returns the retry limit to configure. The client's orderly consumer makes one attempt more than
 // that.
-func (c *consumer) reconsume() int32 {
+func (c *consumer) maxReconsumeTimes() int32 {
 	n := int32(cmp.Or(max(0, c.cfg.MaxReconsume), maxReconsume))
 	if c.cfg.Mode == driver.Orderly {
 		n--
@@ -169,7 +169,7 @@ func (c *consumer) selector() client.MessageSelector {
 // all queues, and because this client does not unlock reassigned queues, the others would wait a minute for the
 // locks to expire.
 func (c *consumer) allocate(group, me string, queues []*primitive.MessageQueue, members []string) []*primitive.MessageQueue {
-	if c.cfg.Mode == driver.Orderly && len(members) < c.cfg.Together && time.Since(c.began) < assembly {
+	if c.cfg.Mode == driver.Orderly && len(members) < c.cfg.Together && time.Since(c.began) < groupJoinTimeout {
 		return nil
 	}
 	mine := client.AllocateByAveragely(group, me, queues, members)
@@ -185,19 +185,19 @@ func (c *consumer) allocate(group, me string, queues []*primitive.MessageQueue, 
 
 // awaitQueues closes ready once the client works on its queues.
 func (c *consumer) awaitQueues() {
-	tick := time.NewTicker(ownedPoll)
+	tick := time.NewTicker(ownershipPollInterval)
 	defer tick.Stop()
-	for !c.owns() {
+	for !c.ownsQueues() {
 		select {
 		case <-tick.C:
 		case <-c.ctx.Done():
 			return
 		}
 	}
-	c.settle()
+	c.awaitFirstPulls()
 }
 
-func (c *consumer) owns() bool {
+func (c *consumer) ownsQueues() bool {
 	if c.cfg.Broadcast { // the client does not call allocate
 		for q := range c.client.queues() {
 			if q.Topic == c.cfg.Topic {
@@ -217,19 +217,19 @@ func (c *consumer) owns() bool {
 	})
 }
 
-// settle closes ready when the pulls have begun. A first pull can fail: because the
+// awaitFirstPulls closes ready when the pulls have begun. A first pull can fail: because the
 // member's heartbeat has not reached that broker yet, or because an orderly member does
 // not hold the lock yet. The client then pauses that queue for three seconds, which
 // must not be part of the measurement.
-func (c *consumer) settle() {
+func (c *consumer) awaitFirstPulls() {
 	begin := time.Now()
-	for wait := settle; wait > 0; wait = min(wait, settleLimit-time.Since(begin)) {
+	for wait := firstPullDelay; wait > 0; wait = min(wait, readyDelayLimit-time.Since(begin)) {
 		select {
 		case <-time.After(wait):
 		case <-c.ctx.Done():
 			return
 		}
-		wait = failedPause - time.Since(time.Unix(0, log.pullFail.Load()))
+		wait = failedPullPause - time.Since(time.Unix(0, log.pullFail.Load()))
 	}
 	close(c.ready)
 }
@@ -255,8 +255,8 @@ func (c *consumer) admit(m *primitive.MessageExt) bool {
 	return true
 }
 
-// enter takes a slot for a handler. It returns false if done is closed first.
-func (c *consumer) enter(done <-chan struct{}) bool {
+// acquireSlot takes a slot for a handler. It returns false if done is closed first.
+func (c *consumer) acquireSlot(done <-chan struct{}) bool {
 	select {
 	case c.slots <- struct{}{}:
 		return true
@@ -265,7 +265,7 @@ func (c *consumer) enter(done <-chan struct{}) bool {
 	}
 }
 
-func (c *consumer) exit() { <-c.slots }
+func (c *consumer) releaseSlot() { <-c.slots }
 
 func (c *consumer) handle(m *primitive.MessageExt) error {
 	r := received(m)
@@ -273,7 +273,7 @@ func (c *consumer) handle(m *primitive.MessageExt) error {
 		return err
 	}
 	if c.reply != nil && client.GetReplyToClient(m) != "" {
-		c.reply.answer(c.ctx, m, c.cfg.Reply(&r))
+		c.reply.sendReply(c.ctx, m, c.cfg.Reply(&r))
 	}
 	return nil
 }
@@ -308,15 +308,15 @@ func (c *consumer) Close(ctx context.Context) error {
 }
 
 func (c *consumer) close(ctx context.Context) error {
-	c.leave()
-	pause(ctx, bookkeeping)
+	c.cancel()
+	pause(ctx, shutdownGrace)
 	err := c.awaitHandlers(ctx)
 	c.client.pause()
-	pause(ctx, bookkeeping)
+	pause(ctx, shutdownGrace)
 	shut := make(chan error, 1)
 	go func() {
 		shut <- errors.Join(c.client.Shutdown(), c.reply.Shutdown())
-		close(c.down)
+		close(c.shutDown)
 	}()
 	select {
 	case e := <-shut:

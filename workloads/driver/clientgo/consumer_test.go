@@ -85,7 +85,7 @@ func (f *fakeMember) Shutdown() error {
 func testConsumer(t *testing.T, cfg driver.ConsumerConfig, f *fakeMember) *consumer {
 	c := newConsumer(cfg)
 	c.client = f
-	c.ctx, c.leave = context.WithCancel(t.Context())
+	c.ctx, c.cancel = context.WithCancel(t.Context())
 	return c
 }
 
@@ -180,8 +180,8 @@ func TestFailures(t *testing.T) {
 	} {
 		c.cfg.Handle = failing
 		consumer := testConsumer(t, c.cfg, &fakeMember{})
-		if got, _ := consumer.consume(t.Context(), at(0)); got != c.want || consumer.reconsume() != c.max {
-			t.Errorf("%+v: %d, given up after %d; want %d, %d", c.cfg, got, consumer.reconsume(), c.want, c.max)
+		if got, _ := consumer.consume(t.Context(), at(0)); got != c.want || consumer.maxReconsumeTimes() != c.max {
+			t.Errorf("%+v: %d, given up after %d; want %d, %d", c.cfg, got, consumer.maxReconsumeTimes(), c.want, c.max)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func TestOwnsQueues(t *testing.T) {
 		if c.expected != nil {
 			consumer.expected.Store(&c.expected)
 		}
-		if got := consumer.owns(); got != c.want {
+		if got := consumer.ownsQueues(); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}

@@ -46,17 +46,17 @@ var failedRequests = map[string]driver.Op{
 	"send ReqENDTransaction to broker error":       driver.OpEndTransaction,
 }
 
-// responseForm extracts the response code and remark from the client's errors.
-var responseForm = regexp.MustCompile(`(?is)code: (\d{1,9}),? +(?:remarks?|desc): ?(.*)`)
+// responsePattern extracts the response code and remark from the client's errors.
+var responsePattern = regexp.MustCompile(`(?is)code: (\d{1,9}),? +(?:remarks?|desc): ?(.*)`)
 
 // ReportErrors implements driver.ErrorReporter. The client has one log for the whole process,
 // so report also gets the errors of other drivers, until one of them calls ReportErrors.
 func (*Driver) ReportErrors(report func(driver.ClientError)) { log.report.Store(&report) }
 
-// failed reports a failed request, given by the text of the client's error.
-func (l *logger) failed(op driver.Op, text string) {
+// reportFailure reports a failed request, given by the text of the client's error.
+func (l *logger) reportFailure(op driver.Op, text string) {
 	failure := driver.ClientError{Op: op, Text: text}
-	if m := responseForm.FindStringSubmatch(text); m != nil {
+	if m := responsePattern.FindStringSubmatch(text); m != nil {
 		code, _ := strconv.ParseInt(m[1], 10, 32) // cannot fail: at most nine digits
 		failure.Code, failure.Text = int32(code), m[2]
 	}
@@ -81,9 +81,9 @@ func setLog(l *slog.Logger) {
 func (l *logger) write(level, msg string, fields map[string]any) {
 	if op, ok := failedRequests[msg]; ok {
 		if err, ok := fields[rlog.LogKeyUnderlayError]; ok {
-			l.failed(op, fmt.Sprint(err))
+			l.reportFailure(op, fmt.Sprint(err))
 		} else {
-			l.failed(op, fmt.Sprintf("code: %v, remark: %v", fields["responseCode"], fields["remark"]))
+			l.reportFailure(op, fmt.Sprintf("code: %v, remark: %v", fields["responseCode"], fields["remark"]))
 		}
 	}
 	to := l.to.Load()
@@ -98,8 +98,8 @@ func (l *logger) write(level, msg string, fields map[string]any) {
 	to.Debug("client-go: "+msg, args...)
 }
 
-// noted calls write, and records when a pull has failed.
-func (l *logger) noted(level, msg string, fields map[string]any) {
+// trackAndWrite calls write, and records when a pull has failed.
+func (l *logger) trackAndWrite(level, msg string, fields map[string]any) {
 	switch msg {
 	case pullFailed, pullerFailed, pullNotLocked:
 		l.pullFail.Store(time.Now().UnixNano())
@@ -108,8 +108,8 @@ func (l *logger) noted(level, msg string, fields map[string]any) {
 }
 
 func (l *logger) Debug(string, map[string]any)              {} // a line for each pull
-func (l *logger) Info(msg string, fields map[string]any)    { l.noted("info", msg, fields) }
-func (l *logger) Warning(msg string, fields map[string]any) { l.noted("warning", msg, fields) }
+func (l *logger) Info(msg string, fields map[string]any)    { l.trackAndWrite("info", msg, fields) }
+func (l *logger) Warning(msg string, fields map[string]any) { l.trackAndWrite("warning", msg, fields) }
 func (l *logger) Error(msg string, fields map[string]any)   { l.write("error", msg, fields) }
 func (l *logger) Fatal(msg string, fields map[string]any)   { l.write("fatal", msg, fields) }
 func (l *logger) Level(string)                              {}

@@ -18,13 +18,13 @@ const (
 // place, so that the queue of a failed send is known as well.
 type outgoing struct {
 	messages []*primitive.Message
-	place    *primitive.MessageQueue
+	queue    *primitive.MessageQueue
 }
 
 func outgoingOf(m *driver.Message) outgoing {
-	out := outgoing{place: &primitive.MessageQueue{QueueId: anyQueue}}
+	out := outgoing{queue: &primitive.MessageQueue{QueueId: anyQueue}}
 	if m.Queue >= 0 {
-		out.place.QueueId = int(m.Queue)
+		out.queue.QueueId = int(m.Queue)
 	}
 	if len(m.Batch) == 0 {
 		out.messages = []*primitive.Message{out.single(m)}
@@ -50,7 +50,7 @@ func (out *outgoing) single(m *driver.Message) *primitive.Message {
 
 func (out *outgoing) message(topic string, i *driver.Item) *primitive.Message {
 	msg := primitive.NewMessage(topic, i.Body)
-	msg.Queue = out.place
+	msg.Queue = out.queue
 	if i.Tag != "" {
 		msg.WithTag(i.Tag)
 	}
@@ -63,19 +63,19 @@ func (out *outgoing) message(topic string, i *driver.Item) *primitive.Message {
 	return msg
 }
 
-// where fills in the broker and queue of a send if the response lacks them.
-func (out *outgoing) where(r driver.Result) driver.Result {
-	if r.Broker == "" && out.place.BrokerName != "" {
-		r.Broker, r.Queue = out.place.BrokerName, int32(out.place.QueueId)
+// withQueue fills in the broker and queue of a send if the response lacks them.
+func (out *outgoing) withQueue(r driver.Result) driver.Result {
+	if r.Broker == "" && out.queue.BrokerName != "" {
+		r.Broker, r.Queue = out.queue.BrokerName, int32(out.queue.QueueId)
 	}
 	return r
 }
 
 // selector chooses queues round-robin, like the client, unless the message names its queue.
 type selector struct {
-	stagger float64 // see driver.ProducerConfig
-	turns   *atomic.Int64
-	asked   *atomic.Bool // set once the client has a route
+	stagger  float64 // see driver.ProducerConfig
+	counter  *atomic.Int64
+	hasRoute *atomic.Bool // set once the client has a route
 }
 
 func newSelector(stagger float64) selector {
@@ -83,13 +83,13 @@ func newSelector(stagger float64) selector {
 }
 
 func (s selector) Select(m *primitive.Message, queues []*primitive.MessageQueue, _ string) *primitive.MessageQueue {
-	s.asked.Store(true)
+	s.hasRoute.Store(true)
 	var chosen *primitive.MessageQueue
 	switch want := m.Queue.QueueId; want {
 	case noQueue:
 		return nil
 	case anyQueue:
-		n := s.turns.Add(1) + int64(s.stagger*float64(len(queues)))
+		n := s.counter.Add(1) + int64(s.stagger*float64(len(queues)))
 		chosen = queues[n%int64(len(queues))]
 	default:
 		chosen = queues[want%len(queues)]

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	defaultTimeout = 3 * time.Second
-	workersLeave   = time.Second // after their sends were cancelled
+	defaultTimeout    = 3 * time.Second
+	workerExitTimeout = time.Second // after their sends were cancelled
 )
 
 // producer sends from a bounded set of workers, each with one message in
@@ -49,16 +49,16 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	s, err := newSender(&cfg,
 		client.WithNsResolver(d.resolver()), client.WithGroupName(cfg.Group), client.WithInstanceName(cfg.Instance),
 		client.WithRetry(0), client.WithSendMsgTimeout(cfg.Timeout), client.WithCompressMsgBodyOverHowmuch(neverCompress),
-		client.WithQueueSelector(queues), client.WithCredentials(d.keys),
+		client.WithQueueSelector(queues), client.WithCredentials(d.credentials),
 	)
 	if err != nil {
 		return nil, fmt.Errorf("client-go: starting producer %s: %w", cfg.Instance, err)
 	}
-	s.lookUp(ctx, cfg.Topic)
-	if !queues.asked.Load() {
+	s.fetchRoute(ctx, cfg.Topic)
+	if !queues.hasRoute.Load() {
 		return nil, errors.Join(fmt.Errorf("client-go: producer %s: topic %s has no route", cfg.Instance, cfg.Topic), s.Shutdown())
 	}
-	if r, ok := s.(*requesting); ok {
+	if r, ok := s.(*requestSender); ok {
 		r.announce(ctx)
 	}
 	return newProducer(cfg, s), nil
@@ -141,7 +141,7 @@ func (p *producer) Close(ctx context.Context) error {
 	go func() { p.wg.Wait(); close(left) }()
 	select {
 	case <-left:
-	case <-time.After(workersLeave): // stuck in the client; they end with their send
+	case <-time.After(workerExitTimeout): // stuck in the client; they end with their send
 	}
 	return errors.Join(err, p.client.Shutdown())
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 )
 
-const pollPatience = time.Second // between checks whether the consumer is closed
+const pollTimeout = time.Second // between checks whether the consumer is closed
 
-// pulling adapts the client's pull consumer to member.
-type pulling struct {
+// pullMember adapts the client's pull consumer to member.
+type pullMember struct {
 	running     func() map[primitive.MessageQueue]bool
 	commit      func(ctx context.Context, topic string) error
 	unsubscribe func(topic string) error
@@ -19,13 +19,13 @@ type pulling struct {
 	topics      []string
 }
 
-func (p pulling) queues() map[primitive.MessageQueue]bool { return p.running() }
-func (p pulling) Shutdown() error                         { return p.shutdown() }
+func (p pullMember) queues() map[primitive.MessageQueue]bool { return p.running() }
+func (p pullMember) Shutdown() error                         { return p.shutdown() }
 
 // pause removes the subscriptions, which makes the pulls stop: this consumer has no
 // Suspend. It commits first, because a rebalance would now drop the queues of a topic
 // without a subscription, and forget their offsets.
-func (p pulling) pause() {
+func (p pullMember) pause() {
 	_ = p.commit(context.Background(), "") // of all topics
 	for _, topic := range p.topics {
 		_ = p.unsubscribe(topic)
@@ -57,7 +57,7 @@ func (c *consumer) startPull(d *Driver) (member, error) {
 		return all
 	}
 	topics := []string{c.cfg.Topic, retryPrefix + c.cfg.Group}
-	return pulling{running: running, commit: pc.PersistOffset, unsubscribe: pc.Unsubscribe, shutdown: pc.Shutdown, topics: topics}, nil
+	return pullMember{running: running, commit: pc.PersistOffset, unsubscribe: pc.Unsubscribe, shutdown: pc.Shutdown, topics: topics}, nil
 }
 
 // poller is the part of the client's pull consumer that the loops use.
@@ -68,21 +68,21 @@ type poller interface {
 
 // poll handles one fetch after the other. A fetch holds messages of one queue.
 func (c *consumer) poll(pc poller) {
-	for c.ctx.Err() == nil && c.enter(c.ctx.Done()) {
-		if fetch, err := pc.Poll(c.ctx, pollPatience); err == nil {
-			pc.ACK(context.Background(), fetch, c.fetched(fetch.GetMsgList()))
+	for c.ctx.Err() == nil && c.acquireSlot(c.ctx.Done()) {
+		if fetch, err := pc.Poll(c.ctx, pollTimeout); err == nil {
+			pc.ACK(context.Background(), fetch, c.handleFetch(fetch.GetMsgList()))
 		}
-		c.exit()
+		c.releaseSlot()
 	}
 }
 
-// fetched handles the messages of a fetch. The client can only send back a whole fetch. So
+// handleFetch handles the messages of a fetch. The client can only send back a whole fetch. So
 // after a failure the messages before it come again too, and those after it are not handled
 // now.
-func (c *consumer) fetched(msgs []*primitive.MessageExt) client.ConsumeResult {
+func (c *consumer) handleFetch(msgs []*primitive.MessageExt) client.ConsumeResult {
 	for _, m := range msgs {
 		if err := c.handle(m); err != nil {
-			return c.failed()
+			return c.failureResult()
 		}
 	}
 	return client.ConsumeSuccess

@@ -9,16 +9,16 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// pushing adapts the client's push consumer to member.
-type pushing struct {
+// pushMember adapts the client's push consumer to member.
+type pushMember struct {
 	running  func() map[primitive.MessageQueue]bool
 	suspend  func()
 	shutdown func() error
 }
 
-func (p pushing) queues() map[primitive.MessageQueue]bool { return p.running() }
-func (p pushing) pause()                                  { p.suspend() }
-func (p pushing) Shutdown() error                         { return p.shutdown() }
+func (p pushMember) queues() map[primitive.MessageQueue]bool { return p.running() }
+func (p pushMember) pause()                                  { p.suspend() }
+func (p pushMember) Shutdown() error                         { return p.shutdown() }
 
 func (c *consumer) startPush(d *Driver) (member, error) {
 	pc, err := client.NewPushConsumer(append(c.options(d),
@@ -41,30 +41,30 @@ func (c *consumer) startPush(d *Driver) (member, error) {
 		}
 		return all
 	}
-	return pushing{running: running, suspend: pc.Suspend, shutdown: pc.Shutdown}, nil
+	return pushMember{running: running, suspend: pc.Suspend, shutdown: pc.Shutdown}, nil
 }
 
 // consume is called by the client with one message. It takes a slot, because the client
 // bounds handlers separately for the topic and the retry topic, and not at all for an
 // orderly consumer.
 func (c *consumer) consume(_ context.Context, msgs ...*primitive.MessageExt) (client.ConsumeResult, error) {
-	if !c.admit(msgs[0]) || !c.enter(c.down) {
-		<-c.down // after the shutdown its queue is dropped, and nothing more is committed
+	if !c.admit(msgs[0]) || !c.acquireSlot(c.shutDown) {
+		<-c.shutDown // after the shutdown its queue is dropped, and nothing more is committed
 		return client.ConsumeSuccess, nil
 	}
-	defer c.exit()
+	defer c.releaseSlot()
 	for _, m := range msgs {
 		if err := c.handle(m); err != nil {
-			return c.failed(), nil
+			return c.failureResult(), nil
 		}
 	}
 	return client.ConsumeSuccess, nil
 }
 
-// failed returns what the client is told when a handler failed. A broadcast message is
+// failureResult returns what the client is told when a handler failed. A broadcast message is
 // not tried again, so the client is told that it succeeded. Otherwise the client would
 // never commit it, and would stop pulling after it.
-func (c *consumer) failed() client.ConsumeResult {
+func (c *consumer) failureResult() client.ConsumeResult {
 	switch {
 	case c.cfg.Mode == driver.Orderly:
 		return client.SuspendCurrentQueueAMoment

@@ -21,7 +21,7 @@ func (d *Driver) newReplier(group, instance string) (*replier, error) {
 	p, err := sending.NewDefaultProducer(
 		sending.WithNsResolver(d.resolver()), sending.WithGroupName(group), sending.WithInstanceName(instance+"-reply"),
 		sending.WithRetry(0), sending.WithSendMsgTimeout(defaultTimeout), sending.WithCompressMsgBodyOverHowmuch(neverCompress),
-		sending.WithCredentials(d.keys),
+		sending.WithCredentials(d.credentials),
 	)
 	if err == nil {
 		err = p.Start()
@@ -32,8 +32,8 @@ func (d *Driver) newReplier(group, instance string) (*replier, error) {
 	return &replier{client: p, log: d.log}, nil
 }
 
-// answer sends one reply and waits until the broker has forwarded it. If it is lost, the producer sees NoReply.
-func (r *replier) answer(ctx context.Context, request *primitive.MessageExt, body []byte) {
+// sendReply sends one reply and waits until the broker has forwarded it. If it is lost, the producer sees NoReply.
+func (r *replier) sendReply(ctx context.Context, request *primitive.MessageExt, body []byte) {
 	reply, err := client.CreateReplyMessage(request, nil) // it would parse the body as properties
 	if err == nil {
 		reply.Body = body
@@ -41,7 +41,7 @@ func (r *replier) answer(ctx context.Context, request *primitive.MessageExt, bod
 	}
 	if err != nil {
 		r.log.Debug("client-go: a reply was not sent", "topic", request.Topic, "error", err)
-		log.failed(driver.OpReply, err.Error())
+		log.reportFailure(driver.OpReply, err.Error())
 	}
 }
 

@@ -15,9 +15,9 @@ import (
 
 // sender makes the sends of a producer's workers. Each worker makes one at a time.
 type sender interface {
-	// lookUp makes the client learn the route of a topic. Otherwise all first sends
+	// fetchRoute makes the client learn the route of a topic. Otherwise all first sends
 	// would look it up, one after the other under a lock.
-	lookUp(ctx context.Context, topic string)
+	fetchRoute(ctx context.Context, topic string)
 	// send sends a message and returns the result.
 	send(ctx context.Context, m *driver.Message) driver.Result
 	Shutdown() error
@@ -39,16 +39,16 @@ func newSender(cfg *driver.ProducerConfig, opts ...client.Option) (sender, error
 		return nil, err
 	}
 	if cfg.Request {
-		return &requesting{timeout: cfg.Timeout, shutdown: p.Shutdown,
-			ask: func(ctx context.Context, timeout time.Duration, done answered, msg *primitive.Message) error {
+		return &requestSender{timeout: cfg.Timeout, shutdown: p.Shutdown,
+			request: func(ctx context.Context, timeout time.Duration, done replyCallback, msg *primitive.Message) error {
 				return p.RequestAsync(ctx, timeout, done, msg)
 			}}, nil
 	}
-	return &plain{p}, nil
+	return &plainSender{p}, nil
 }
 
-// plain sends single messages and batches.
-type plain struct{ syncClient }
+// plainSender sends single messages and batches.
+type plainSender struct{ syncClient }
 
 // syncClient is the part of the client's producer that plain uses.
 type syncClient interface {
@@ -56,9 +56,11 @@ type syncClient interface {
 	Shutdown() error
 }
 
-func (p *plain) lookUp(ctx context.Context, topic string) { _, _ = p.SendSync(ctx, probe(topic)) }
+func (p *plainSender) fetchRoute(ctx context.Context, topic string) {
+	_, _ = p.SendSync(ctx, probe(topic))
+}
 
-func (p *plain) send(ctx context.Context, m *driver.Message) driver.Result {
+func (p *plainSender) send(ctx context.Context, m *driver.Message) driver.Result {
 	switch {
 	case m.Transaction != driver.TxNone:
 		return unsent("the producer was not started for transactions")
@@ -68,32 +70,32 @@ func (p *plain) send(ctx context.Context, m *driver.Message) driver.Result {
 		return unsent("the messages of a batch cannot be delayed")
 	}
 	out := outgoingOf(m)
-	r := out.where(resultOf(p.SendSync(ctx, out.messages...)))
+	r := out.withQueue(resultOf(p.SendSync(ctx, out.messages...)))
 	if m.IsDelayed() {
 		r.Offset = -1 // the response has the offset in the schedule topic
 	}
 	return r
 }
 
-// requesting sends requests and waits for their replies. It uses the asynchronous call, because with the
+// requestSender sends requests and waits for their replies. It uses the asynchronous call, because with the
 // synchronous one a rejected request takes the whole timeout and loses its response code. The drawback is that
 // the client keeps each request without a reply, about 500 bytes, for up to ten minutes.
-type requesting struct {
+type requestSender struct {
 	timeout  time.Duration
-	ask      func(ctx context.Context, timeout time.Duration, done answered, msg *primitive.Message) error
+	request  func(ctx context.Context, timeout time.Duration, done replyCallback, msg *primitive.Message) error
 	shutdown func() error
 }
 
-// answered may be called more than once, with a reply or an error. It gets neither when the client clears its
+// replyCallback may be called more than once, with a reply or an error. It gets neither when the client clears its
 // table.
-type answered = func(ctx context.Context, reply *primitive.Message, err error)
+type replyCallback = func(ctx context.Context, reply *primitive.Message, err error)
 
-func (r *requesting) Shutdown() error { return r.shutdown() }
+func (r *requestSender) Shutdown() error { return r.shutdown() }
 
-func (r *requesting) lookUp(ctx context.Context, topic string) { r.probe(ctx, topic) }
+func (r *requestSender) fetchRoute(ctx context.Context, topic string) { r.probe(ctx, topic) }
 
-func (r *requesting) probe(ctx context.Context, topic string) {
-	_ = r.ask(ctx, r.timeout, func(context.Context, *primitive.Message, error) {}, probe(topic))
+func (r *requestSender) probe(ctx context.Context, topic string) {
+	_ = r.request(ctx, r.timeout, func(context.Context, *primitive.Message, error) {}, probe(topic))
 }
 
 // noTopic is the name of a topic that does not exist. Nothing is ever sent to it.
@@ -103,9 +105,9 @@ const noTopic = "rmqbench-no-such-topic"
 // know the producer, and cannot pass replies to it. Normally the client sends a
 // heartbeat a second after the start; it sends one at once when it looks up a topic
 // that the name server does not know.
-func (r *requesting) announce(ctx context.Context) { r.probe(ctx, noTopic) }
+func (r *requestSender) announce(ctx context.Context) { r.probe(ctx, noTopic) }
 
-func (r *requesting) send(ctx context.Context, m *driver.Message) driver.Result {
+func (r *requestSender) send(ctx context.Context, m *driver.Message) driver.Result {
 	if !m.Request || len(m.Batch) > 0 || m.Transaction != driver.TxNone {
 		return unsent("the producer was started for requests only")
 	}
@@ -113,7 +115,7 @@ func (r *requesting) send(ctx context.Context, m *driver.Message) driver.Result 
 	msg := out.messages[0]
 	msg.Body = bytes.Clone(msg.Body) // the client may still read it after the timeout
 	ended, begun := make(chan error, 1), time.Now()
-	err := r.ask(ctx, r.timeout, func(_ context.Context, reply *primitive.Message, err error) {
+	err := r.request(ctx, r.timeout, func(_ context.Context, reply *primitive.Message, err error) {
 		if reply != nil || err != nil {
 			select {
 			case ended <- err:
@@ -122,12 +124,12 @@ func (r *requesting) send(ctx context.Context, m *driver.Message) driver.Result 
 		}
 	}, msg)
 	if err != nil {
-		return out.where(failure(err))
+		return out.withQueue(failure(err))
 	}
-	return out.where(r.await(ctx, begun, ended))
+	return out.withQueue(r.await(ctx, begun, ended))
 }
 
-func (r *requesting) await(ctx context.Context, begun time.Time, ended <-chan error) driver.Result {
+func (r *requestSender) await(ctx context.Context, begun time.Time, ended <-chan error) driver.Result {
 	timeout := time.NewTimer(r.timeout)
 	defer timeout.Stop()
 	select {
@@ -170,12 +172,12 @@ var states = map[driver.TxAction]primitive.LocalTransactionState{
 
 // listener implements the client's transaction listener.
 type listener struct {
-	held sync.Map // half messages that are being sent: *primitive.Message → driver.TxAction
+	pending sync.Map // half messages that are being sent: *primitive.Message → driver.TxAction
 }
 
 // ExecuteLocalTransaction is called by the client when the half message is acknowledged.
 func (l *listener) ExecuteLocalTransaction(m *primitive.Message) primitive.LocalTransactionState {
-	action, _ := l.held.Load(m)
+	action, _ := l.pending.Load(m)
 	known, _ := action.(driver.TxAction)
 	return states[known]
 }
@@ -185,8 +187,8 @@ func (l *listener) CheckLocalTransaction(m *primitive.MessageExt) primitive.Loca
 	return states[checks[m.GetProperty(CheckProperty)]]
 }
 
-// transactional sends half messages.
-type transactional struct {
+// transactionSender sends half messages.
+type transactionSender struct {
 	listener *listener
 	client   halfClient
 }
@@ -198,7 +200,7 @@ type halfClient interface {
 }
 
 func newTransactional(opts ...client.Option) (sender, error) {
-	t := &transactional{listener: &listener{}}
+	t := &transactionSender{listener: &listener{}}
 	p, err := client.NewTransactionProducer(t.listener, opts...)
 	if err == nil {
 		err = p.Start()
@@ -210,16 +212,16 @@ func newTransactional(opts ...client.Option) (sender, error) {
 	return t, nil
 }
 
-func (t *transactional) Shutdown() error { return t.client.Shutdown() }
+func (t *transactionSender) Shutdown() error { return t.client.Shutdown() }
 
-func (t *transactional) lookUp(ctx context.Context, topic string) {
+func (t *transactionSender) fetchRoute(ctx context.Context, topic string) {
 	_, _ = t.client.SendMessageInTransaction(ctx, probe(topic))
 }
 
 // send returns when the half message is acknowledged and its commit or rollback has been sent. The client sends
 // that one-way and hides errors; a broker that misses it checks later. If the half message's status is not
 // SEND_OK, the client rolls it back.
-func (t *transactional) send(ctx context.Context, m *driver.Message) (r driver.Result) {
+func (t *transactionSender) send(ctx context.Context, m *driver.Message) (r driver.Result) {
 	if m.Transaction == driver.TxNone || m.Request || len(m.Batch) > 0 {
 		return unsent("the producer was started for transactions only")
 	}
@@ -228,18 +230,18 @@ func (t *transactional) send(ctx context.Context, m *driver.Message) (r driver.R
 	if name, ok := checkNames[m.Check]; ok {
 		msg.WithProperty(CheckProperty, name)
 	}
-	t.listener.held.Store(msg, m.Transaction)
-	defer t.listener.held.Delete(msg)
+	t.listener.pending.Store(msg, m.Transaction)
+	defer t.listener.pending.Delete(msg)
 	defer func() { // the client panics on a malformed message id
 		if err := recover(); err != nil {
-			r = out.where(broken(fmt.Sprintf("the client could not parse the broker's response: %v", err)))
+			r = out.withQueue(broken(fmt.Sprintf("the client could not parse the broker's response: %v", err)))
 		}
 	}()
 	res, err := t.client.SendMessageInTransaction(ctx, msg)
 	if err != nil {
-		return out.where(failure(err))
+		return out.withQueue(failure(err))
 	}
-	r = out.where(resultOf(res.SendResult, nil))
+	r = out.withQueue(resultOf(res.SendResult, nil))
 	r.Offset = -1 // the response has the offset of the half message
 	return r
 }

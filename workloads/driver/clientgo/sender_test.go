@@ -53,7 +53,7 @@ func TestOutgoing(t *testing.T) {
 			if q := newSelector(0).Select(out.messages[0], fourQueues, ""); q.QueueId != 2 {
 				t.Errorf("queue %d, want 6 modulo 4", q.QueueId)
 			}
-			if r := out.where(failure(errors.New("x"))); r.Broker != "b" || r.Queue != 2 {
+			if r := out.withQueue(failure(errors.New("x"))); r.Broker != "b" || r.Queue != 2 {
 				t.Errorf("a failed send is told to have gone to %s, queue %d", r.Broker, r.Queue)
 			}
 		})
@@ -63,8 +63,8 @@ func TestOutgoing(t *testing.T) {
 func TestSelectorSpreads(t *testing.T) {
 	t.Parallel()
 	s := newSelector(0)
-	if q := s.Select(probe("t"), fourQueues, ""); q != nil || !s.asked.Load() {
-		t.Errorf("a probe is sent to %v; asked: %v", q, s.asked.Load())
+	if q := s.Select(probe("t"), fourQueues, ""); q != nil || !s.hasRoute.Load() {
+		t.Errorf("a probe is sent to %v; asked: %v", q, s.hasRoute.Load())
 	}
 	seen := map[int]int{}
 	for range 8 {
@@ -83,27 +83,27 @@ func TestRequests(t *testing.T) {
 	reply := primitive.NewMessage("reply", nil)
 	for _, c := range []struct {
 		name string
-		ask  func(answered) error
+		ask  func(replyCallback) error
 		want driver.Result
 		took time.Duration
 	}{
-		{"replied", func(done answered) error { done(nil, reply, nil); return nil }, driver.Result{Outcome: driver.Acked}, 0},
-		{"replied, then cleared", func(done answered) error {
+		{"replied", func(done replyCallback) error { done(nil, reply, nil); return nil }, driver.Result{Outcome: driver.Acked}, 0},
+		{"replied, then cleared", func(done replyCallback) error {
 			done(nil, reply, nil)
 			done(nil, reply, nil)
 			done(nil, nil, nil)
 			return nil
 		},
 			driver.Result{Outcome: driver.Acked}, 0},
-		{"rejected", func(done answered) error { done(nil, nil, errors.New("CODE: 13, DESC: too long")); return nil },
+		{"rejected", func(done replyCallback) error { done(nil, nil, errors.New("CODE: 13, DESC: too long")); return nil },
 			driver.Result{Outcome: driver.Rejected, Code: 13}, 0},
-		{"not sent", func(done answered) error { done(nil, nil, nil); return errors.New("no route") }, driver.Result{Outcome: driver.Unsent}, 0},
-		{"no answer to the send", func(done answered) error {
+		{"not sent", func(done replyCallback) error { done(nil, nil, nil); return errors.New("no route") }, driver.Result{Outcome: driver.Unsent}, 0},
+		{"no answer to the send", func(done replyCallback) error {
 			time.AfterFunc(3*time.Second, func() { done(nil, nil, errors.New("correlationId:1 request timeout, no reply message")) })
 			time.Sleep(time.Second) // the client connects
 			return nil
 		}, driver.Result{Outcome: driver.Timeout}, 3 * time.Second},
-		{"no reply", func(answered) error { return nil }, driver.Result{Outcome: driver.NoReply}, 3 * time.Second},
+		{"no reply", func(replyCallback) error { return nil }, driver.Result{Outcome: driver.NoReply}, 3 * time.Second},
 		{"closed", nil, driver.Result{Outcome: driver.Broken}, time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -112,7 +112,7 @@ func TestRequests(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				body := []byte("body")
-				r := &requesting{timeout: 3 * time.Second, ask: func(_ context.Context, _ time.Duration, done answered, m *primitive.Message) error {
+				r := &requestSender{timeout: 3 * time.Second, request: func(_ context.Context, _ time.Duration, done replyCallback, m *primitive.Message) error {
 					body[0] = 'B' // the engine uses it again
 					if string(m.Body) != "body" {
 						t.Errorf("the client sends %q", m.Body)
@@ -188,11 +188,11 @@ func TestTransactions(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			h := &halves{answer: c.answer, l: &listener{}}
-			got := (&transactional{h.l, h}).send(t.Context(), &c.m)
+			got := (&transactionSender{h.l, h}).send(t.Context(), &c.m)
 			if got.Outcome != c.want || got.Offset != -1 || h.state != c.state || h.check != c.check {
 				t.Errorf("%+v; told the broker %d, answers its check with %q; want %s, %d, %q", got, h.state, h.check, c.want, c.state, c.check)
 			}
-			h.l.held.Range(func(any, any) bool { t.Error("the message is still held"); return true })
+			h.l.pending.Range(func(any, any) bool { t.Error("the message is still held"); return true })
 		})
 	}
 }
@@ -213,7 +213,7 @@ func TestOffsets(t *testing.T) {
 		m    driver.Message
 		want int64
 	}{{driver.Message{}, 9}, {driver.Message{DelayLevel: 3}, -1}, {driver.Message{DeliverAt: time.Unix(1, 0)}, -1}} {
-		if got := (&plain{stores{}}).send(t.Context(), &c.m); got.Outcome != driver.Acked || got.Offset != c.want {
+		if got := (&plainSender{stores{}}).send(t.Context(), &c.m); got.Outcome != driver.Acked || got.Offset != c.want {
 			t.Errorf("%+v, want the offset %d", got, c.want)
 		}
 	}
@@ -241,11 +241,11 @@ func TestSendsOfTheWrongProducer(t *testing.T) {
 		sender sender
 		m      driver.Message
 	}{
-		"not started for transactions":  {&plain{}, driver.Message{Transaction: driver.TxCommit}},
-		"not started for requests":      {&plain{}, driver.Message{Request: true}},
-		"batch cannot be delayed":       {&plain{}, driver.Message{Batch: batch, DeliverAt: at}},
-		"started for requests only":     {&requesting{}, driver.Message{}},
-		"started for transactions only": {&transactional{}, driver.Message{Request: true, Transaction: driver.TxCommit}},
+		"not started for transactions":  {&plainSender{}, driver.Message{Transaction: driver.TxCommit}},
+		"not started for requests":      {&plainSender{}, driver.Message{Request: true}},
+		"batch cannot be delayed":       {&plainSender{}, driver.Message{Batch: batch, DeliverAt: at}},
+		"started for requests only":     {&requestSender{}, driver.Message{}},
+		"started for transactions only": {&transactionSender{}, driver.Message{Request: true, Transaction: driver.TxCommit}},
 	} {
 		if r := s.sender.send(t.Context(), &s.m); r.Outcome != driver.Unsent || !strings.Contains(r.Remark, why) {
 			t.Errorf("%+v, want not sent: %s", r, why)

@@ -7,8 +7,8 @@ import (
 	client "github.com/apache/rocketmq-client-go/v2/producer"
 )
 
-// encrypted is the client's current TLS setting.
-var encrypted struct {
+// tlsState is the client's current TLS setting.
+var tlsState struct {
 	sync.Mutex
 	on bool
 }
@@ -18,11 +18,11 @@ var encrypted struct {
 // it while producers are created, so it must not change then. That is why setTLS tries
 // to create a producer without a name server, which sets the option and then fails.
 func setTLS(on bool) {
-	encrypted.Lock()
-	defer encrypted.Unlock()
-	if encrypted.on == on {
+	tlsState.Lock()
+	defer tlsState.Unlock()
+	if tlsState.on == on {
 		return
 	}
-	encrypted.on = on
+	tlsState.on = on
 	_, _ = client.NewDefaultProducer(client.WithTls(on), client.WithNsResolver(primitive.NewPassthroughResolver([]string{})))
 }
