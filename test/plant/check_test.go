@@ -9,8 +9,8 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// honest is the report that s asks for when ten of a hundred messages were dealt with.
-func (s *scenario) honest() *report {
+// correctReport returns the correct report for s when ten of a hundred messages are affected.
+func (s *scenario) correctReport() *report {
 	b := groundTruth{Sends: 100}
 	for i := range int64(10) {
 		b.plant(message{0, 10 * i}, time.Second)
@@ -52,11 +52,11 @@ func TestDifferencesAreSeen(t *testing.T) {
 		},
 	}
 	for _, s := range countScenarios() {
-		if diffs := s.diffCounts(s.honest()); len(diffs) > 0 {
+		if diffs := s.diffCounts(s.correctReport()); len(diffs) > 0 {
 			t.Errorf("%s: the truth is called wrong: %v", s.name, diffs)
 		}
 		for what, lie := range lies {
-			r := s.honest()
+			r := s.correctReport()
 			lie(&r.run.Ledger)
 			if diffs := s.diffCounts(r); len(diffs) != 1 || !strings.Contains(diffs[0], what) {
 				t.Errorf("%s: a wrong count of %s was found as %v", s.name, what, diffs)
@@ -65,7 +65,7 @@ func TestDifferencesAreSeen(t *testing.T) {
 		if s.kind == "" {
 			continue
 		}
-		r := s.honest()
+		r := s.correctReport()
 		r.run.Ledger.Violations[3].Sequence++
 		if diffs := s.diffCounts(r); len(diffs) != 1 || !strings.Contains(diffs[0], "named") {
 			t.Errorf("%s: a wrong name was found as %v", s.name, diffs)
@@ -113,7 +113,7 @@ func TestNear(t *testing.T) {
 	}
 }
 
-func TestRefusalsAreHeldAgainstTheBurst(t *testing.T) {
+func TestRejectionsAreCompared(t *testing.T) {
 	t.Parallel()
 	s := scenario{fault: fault{anomaly: reject}}
 	right := results.Refusal{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1010, Last: 1090}
@@ -129,13 +129,13 @@ func TestRefusalsAreHeldAgainstTheBurst(t *testing.T) {
 	} {
 		refusal := right
 		c.change(&refusal)
-		r := s.honest()
+		r := s.correctReport()
 		r.run.Refusals = []results.Refusal{refusal}
 		if got := s.diffRejections(r); len(got) > 0 != c.wrong {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
-	r := s.honest()
+	r := s.correctReport()
 	r.run.Refusals = nil
 	if len(s.diffRejections(r)) == 0 {
 		t.Error("no refusals were no difference")

@@ -112,9 +112,8 @@ func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait
 	return f, diffs, wait
 }
 
-// diffGaps holds the gaps of the queues against what was planted. Each may seem
-// shorter by the time between two messages of a queue at either end, and longer
-// by that, too, and both by what the machine had them wait.
+// diffGaps compares the gaps of the queues with what was planted. Each may be off by the interval between two
+// messages of a queue at either end, and by the machine's stalls.
 func diffGaps(f results.Fault, waits time.Duration) (diffs []string) {
 	between := time.Duration(topicQueues / gapRate * float64(time.Second))
 	seen := map[string]int{}

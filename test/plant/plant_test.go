@@ -75,12 +75,10 @@ func TestFindsWhatWasPlanted(t *testing.T) {
 	}
 }
 
-// crowded is what half of the sends take at least when processes many times the
-// number of cores want to run: nothing that was planted does that.
+// crowded is a median send latency that only an overloaded machine causes.
 const crowded = 10 * time.Millisecond
 
-// runUncrowded runs s, again and again while other packages' tests leave it no
-// time, as long as this one's allows.
+// runUncrowded repeats s while the machine is overloaded, as long as the test's deadline allows.
 func (s *scenario) runUncrowded(t *testing.T, name string) *report {
 	t.Helper()
 	for {
@@ -135,9 +133,8 @@ func (s *scenario) testSwaps(t *testing.T, r *report) {
 	}
 }
 
-// TestTimesWhatWasPlanted: percentiles from the intended time are those by
-// hand, and never below. A machine that others use too stands still by itself;
-// as much is allowed on top.
+// Percentiles from the intended time match the calculated ones and are never lower. The machine's own stalls
+// are allowed on top.
 func TestTimesWhatWasPlanted(t *testing.T) {
 	t.Parallel()
 	for _, s := range latencyScenarios(true) {
@@ -150,7 +147,7 @@ func TestTimesWhatWasPlanted(t *testing.T) {
 
 func (s *scenario) testTimes(t *testing.T, name string) { s.checkLatencies(t, name, hops) }
 
-// checkLatencies allows for so many waits of the machine.
+// checkLatencies allows waits times the machine's longest stall.
 func (s *scenario) checkLatencies(t *testing.T, name string, waits time.Duration) {
 	expectExact(t, timedAttempts, func() ([]string, time.Duration) {
 		r := s.runUncrowded(t, name)
@@ -193,8 +190,7 @@ func (s *scenario) testEarly(t *testing.T, name string) {
 	})
 }
 
-// TestRejectedRankLast: the latency of the lucky is not that of all. A target that turns one
-// send in twenty away has no p99, and fails any limit on it.
+// A target that rejects one send in twenty has no p99, and fails any limit on it.
 func TestRejectedRankLast(t *testing.T) {
 	t.Parallel()
 	s := scenario{name: "refused", rate: 500, length: 2 * time.Second, op: results.OpSend, fault: fault{anomaly: reject, every: 20}}
@@ -223,9 +219,8 @@ func TestRejectedRankLast(t *testing.T) {
 	})
 }
 
-// TestClosedLoopOmits: a few senders that wait for their answers hardly notice
-// the stall that an open loop reports. The table shows p99.9; on a machine that is
-// busy the loop sends too little for the stall to stay out of that.
+// A few senders that wait for their responses hardly notice the stall that an open loop reports. The test uses
+// p99, because on a busy machine the loop sends too little for the stall to stay out of p99.9.
 func TestClosedLoopOmits(t *testing.T) {
 	t.Parallel()
 	s := latencyScenarios(true)[1]
@@ -247,7 +242,7 @@ func TestClosedLoopOmits(t *testing.T) {
 	})
 }
 
-// TestPercentileFormula holds the closed form against a sorted list.
+// The closed form matches a histogram of the same latencies.
 func TestPercentileFormula(t *testing.T) {
 	t.Parallel()
 	const whole = 10 * time.Second

@@ -4,9 +4,8 @@ package main
 
 import "testing"
 
-// TestSoakPlantAndFind makes the runs of the table, those that count and the
-// periodic stall for ten times as long. Times are held to the tolerance alone:
-// it wants a quiet machine.
+// TestSoakPlantAndFind runs the scenarios of the table, with the counts and the periodic stall ten times as
+// long. It allows for no stall, so it needs a quiet machine.
 func TestSoakPlantAndFind(t *testing.T) {
 	for _, s := range latencyScenarios(false) {
 		if s.name == "periodic stall" { // it has whole periods at any length

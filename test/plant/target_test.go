@@ -9,7 +9,7 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// peer talks to a target by hand.
+// peer sends raw requests to a target.
 type peer struct {
 	t      *testing.T
 	target *target

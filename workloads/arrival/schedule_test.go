@@ -240,8 +240,8 @@ func drawPhase(t *rapid.T) workloads.Phase {
 	return p
 }
 
-// checkCount holds the number of arrivals to the integral of the rate: to one, but for
-// rounding, for a constant process, and to seven standard deviations for Poisson.
+// checkCount compares the number of arrivals with the integral of the rate: within one for a constant process,
+// and within seven standard deviations for Poisson.
 func checkCount(t *rapid.T, p workloads.Phase, count int) {
 	want, bound := p.Arrivals[0].Planned(p.Duration), 1+roundingSlack
 	if p.Arrivals[0].Process == workloads.Poisson {
@@ -252,9 +252,8 @@ func checkCount(t *rapid.T, p workloads.Phase, count int) {
 	}
 }
 
-// TestPoissonGaps holds the gaps of a ramp, after rescaling time back by the
-// integral of the rate, to the exponential distribution (Kolmogorov-Smirnov),
-// and neighbours to independence.
+// After rescaling time by the integral of the rate, the gaps of a ramp are exponential (Kolmogorov-Smirnov) and
+// independent.
 func TestPoissonGaps(t *testing.T) {
 	t.Parallel()
 	const length = 20 * time.Second
@@ -348,8 +347,7 @@ func TestPoissonSeeds(t *testing.T) {
 	}
 }
 
-// TestScheduleIsPinned holds the arrivals to what they have always been: runs
-// of one seed can be compared over versions and machines.
+// The arrivals of a seed must never change, so that runs are comparable across versions and machines.
 func TestScheduleIsPinned(t *testing.T) {
 	t.Parallel()
 	var got []time.Duration

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The server that only answers is this binary, started again.
+// The echo server is this test binary in another process.
 func TestMain(m *testing.M) {
 	switch {
 	case slices.Contains(os.Args, "echo"):
@@ -30,13 +30,12 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// tiny is an effort for tests: the figures mean nothing, but there are all of them.
+// tiny is an effort for tests, whose results mean nothing.
 var tiny = effort{50 * time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond, 8 << 20, 50 * time.Millisecond, 20, 1000}
 
 func echo() []string { return []string{os.Args[0], "echo"} }
 
-// measureWithRetry repeats a measurement until there are answers: on a busy machine a short
-// one may get none.
+// measureWithRetry repeats a measurement that got no response, as a short one may on a busy machine.
 func measureWithRetry(ctx context.Context, o Options, size effort) (*results.Calibration, error) {
 	c, err := measure(ctx, o, size)
 	for range 100 {
@@ -182,7 +181,7 @@ func TestLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused("of another version", file, dir, now, "not a calibration of this version")
-	if err := Save(file, c); err != nil { // of another version is written anew
+	if err := Save(file, c); err != nil { // a file of another version is replaced
 		t.Fatal(err)
 	}
 	if got, why := Load(file, dir, now); got == nil {

@@ -62,7 +62,7 @@ func offer(tb testing.TB, d driver.Driver, rate float64, length time.Duration) o
 	return o
 }
 
-// echoDriver returns a driver of a server that only answers, in a process of its own.
+// echoDriver returns a driver that is connected to an echo server.
 func echoDriver(tb testing.TB) driver.Driver {
 	tb.Helper()
 	e, err := StartEcho(tb.Context(), echo())
@@ -78,9 +78,9 @@ func echoDriver(tb testing.TB) driver.Driver {
 	return d
 }
 
-// BenchmarkOffer takes turns: the loopback limit as calibration measures it,
-// then runs of the load engine at shares of it. 1 is more than can be offered,
-// and shows how much can. Medians of the rounds are told; -benchtime 5x makes five.
+// BenchmarkOffer alternates between measuring the loopback limit and running the engine at shares of it. At a
+// share of 1 it shows the highest rate that can be offered. It reports medians; -benchtime 5x makes five
+// rounds.
 func BenchmarkOffer(b *testing.B) {
 	d := echoDriver(b)
 	metrics := map[string][]float64{}

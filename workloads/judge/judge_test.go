@@ -11,7 +11,6 @@ import (
 	"rmqbench/workloads"
 )
 
-// TestFigures holds what a threshold is about to a run with every kind of figure.
 func TestFigures(t *testing.T) {
 	t.Parallel()
 	rec := &results.Record{Dir: t.TempDir(), Run: results.Run{
@@ -23,7 +22,7 @@ func TestFigures(t *testing.T) {
 				{Name: "send", Planned: 10, Count: 8, Completed: 6, Errors: map[string]int64{"a": 1, "b": 1}}, {Name: "receive", Planned: 8, Count: 6},
 				{Name: "send", Group: "web", Planned: 4, Count: 4}, {Name: "reply", Latency: results.Latency{Failed: 3}}}},
 			{Name: "rest", StartMillis: 3000, EndMillis: 9000},
-			{Name: "drain", StartMillis: 9000, EndMillis: 19_000}, // which the plan did not ask for
+			{Name: "drain", StartMillis: 9000, EndMillis: 19_000}, // the implicit drain
 		},
 	}}
 	c := Of(&workloads.Plan{Phases: []workloads.Phase{{Name: "warm"}, {Name: "rush"}, {Name: "rest", Drain: true}}}, rec)
@@ -55,8 +54,7 @@ func TestFigures(t *testing.T) {
 	}
 }
 
-// TestFewFailed: one message among millions takes the greatest latency away, and the result
-// says so in figures that people write.
+// One failure among millions makes the maximum latency unknown, and its share is shown readably.
 func TestFewFailed(t *testing.T) {
 	t.Parallel()
 	s := Sum{Times: results.NewHistogram(), Failed: 1}

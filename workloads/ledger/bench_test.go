@@ -45,8 +45,7 @@ func BenchmarkLedger(b *testing.B) {
 	}
 }
 
-// cpuTime returns the processor time of this process. On a busy machine it says more
-// than the time that has passed.
+// cpuTime returns the CPU time of this process, which is more reliable than wall time on a busy machine.
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

@@ -74,7 +74,7 @@ func encodedLedger(body []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// TestDamagedLedgerFiles: each is refused with a sentence.
+// Each damaged file is rejected with a clear error.
 func TestDamagedLedgerFiles(t *testing.T) {
 	t.Parallel()
 	w := &writer{}
@@ -106,8 +106,7 @@ func TestDamagedLedgerFiles(t *testing.T) {
 	}
 }
 
-// FuzzReadLedger: whatever is in a file, reading and settling it ends, and what
-// was read is written the same way again.
+// Reading any file terminates, and what was read encodes to the same size again.
 func FuzzReadLedger(f *testing.F) {
 	w := &writer{}
 	sampleState().code(w)
@@ -163,9 +162,8 @@ func heapInUse() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestSentCountDuringBurst: at any moment, the number of sent messages in the figures
-// and in the file is right to one message. So it never falls, and it is not too high
-// when the generator is killed. Some sequence numbers are left out, and some come late.
+// At any moment the sent count, live and in the file, is exact to one message, even if sequence numbers are
+// skipped or come late.
 func TestSentCountDuringBurst(t *testing.T) {
 	t.Parallel()
 	const looks = 30

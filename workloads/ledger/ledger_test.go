@@ -63,8 +63,7 @@ func TestLedgerMemory(t *testing.T) {
 	}
 }
 
-// TestLocationsAreBounded: with everything acknowledged and nothing received, the
-// ledger forgets places, not messages.
+// If nothing is received, the ledger forgets locations but not messages.
 func TestLocationsAreBounded(t *testing.T) {
 	t.Parallel()
 	l := oneLedger("*")
@@ -128,7 +127,7 @@ func TestPoppedIsNotPassed(t *testing.T) {
 	}
 }
 
-// TestReceivedBeforeAcknowledged: the consumer is often faster than the answer.
+// A delivery often precedes the acknowledgement.
 func TestReceivedBeforeAcknowledged(t *testing.T) {
 	t.Parallel()
 	l := oneLedger("*", "a || b")
@@ -188,8 +187,8 @@ func TestLedgerOfBatches(t *testing.T) {
 	}
 }
 
-// TestOutcomesAreKeptApart: what is not acknowledged and comes is no violation,
-// unless it was rolled back; and before its outcome is known it counts the same.
+// The delivery of an unacknowledged message is not a violation unless it was rolled back, whether it comes
+// before or after the result.
 func TestOutcomesAreKeptApart(t *testing.T) {
 	t.Parallel()
 	for _, early := range []bool{false, true} {
@@ -310,8 +309,7 @@ func TestEarly(t *testing.T) {
 	}
 }
 
-// TestLedgerFromManyGoroutines: producers, consumers, the clock, events, the
-// file and the figures at once; nothing is missed.
+// Producers, consumers, ticks, events, saves and counts run concurrently, and nothing is missed.
 func TestLedgerFromManyGoroutines(t *testing.T) {
 	t.Parallel()
 	const producers, each = 4, 3000
@@ -386,8 +384,6 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	}
 }
 
-// TestFindsPlantedAnomalies: the ledger finds all planted mistakes in a load that was sent
-// without the engine.
 func TestFindsPlantedAnomalies(t *testing.T) {
 	t.Parallel()
 	l := New(Config{Run: 9, Ordered: true, Groups: []Group{{Name: "reader", Topic: "orders"}}, Producers: []Producer{{Topic: "orders"}, {Topic: "orders"}}})

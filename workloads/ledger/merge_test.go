@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	fleetShards    = 4
-	fleetProducers = 8 // two of each shard
-	fleetQueues    = 8
+	shardCount       = 4
+	shardedProducers = 8 // two of each shard
+	shardedQueues    = 8
 )
 
 // shardedRun is one run made by several generators, each with its ledger, and beside
@@ -31,24 +31,24 @@ type shardedRun struct {
 	all    *Ledger
 	now    time.Time
 
-	next  [fleetProducers]int64
-	ends  [fleetQueues]int64
-	log   [fleetQueues][]*driver.Received // what is stored in each queue
-	retry int64                           // places used in the retry topic
-	moved int                             // by how much the queues moved from member to member
+	next  [shardedProducers]int64
+	ends  [shardedQueues]int64
+	log   [shardedQueues][]*driver.Received // what is stored in each queue
+	retry int64                             // places used in the retry topic
+	moved int                               // by how much the queues moved from member to member
 }
 
 func newShardedRun(t *testing.T, seed uint64) *shardedRun {
 	f := &shardedRun{t: t, rnd: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1_000_000, 0)}
 	c := Config{Run: 1, Ordered: true, Groups: []Group{
 		{Name: "g", Topic: "t"}, {Name: "tagged", Topic: "t", Tags: "a"}, {Name: "sql", Topic: "t", SQL: "x > 1"},
-		{Name: "fan", Topic: "t", Members: fleetShards},
+		{Name: "fan", Topic: "t", Members: shardCount},
 		{Name: "matched", Topic: "t", SQL: "TAGS = 'b'", Match: func(tag string, _ []driver.Property) bool { return tag == "b" }},
 	}}
-	for shard := range fleetShards {
+	for shard := range shardCount {
 		c.Producers = nil
-		for p := range fleetProducers {
-			c.Producers = append(c.Producers, Producer{Topic: "t", Remote: p%fleetShards != shard, MessagesPerKey: 1})
+		for p := range shardedProducers {
+			c.Producers = append(c.Producers, Producer{Topic: "t", Remote: p%shardCount != shard, MessagesPerKey: 1})
 		}
 		f.shards = append(f.shards, New(c))
 	}
@@ -68,7 +68,7 @@ func (f *shardedRun) each(do func(l *Ledger)) {
 }
 
 func (f *shardedRun) both(shard int, do func(l *Ledger)) {
-	do(f.shards[shard%fleetShards])
+	do(f.shards[shard%shardCount])
 	do(f.all)
 }
 
@@ -81,8 +81,8 @@ func (f *shardedRun) pass(d time.Duration) {
 
 // send sends a message, or a batch, with any outcome, and stores it.
 func (f *shardedRun) send() {
-	p := f.rnd.IntN(fleetProducers)
-	q := f.rnd.IntN(fleetQueues)
+	p := f.rnd.IntN(shardedProducers)
+	q := f.rnd.IntN(shardedQueues)
 	m := &driver.Message{Topic: "t", Producer: p, Sequence: f.next[p], Tag: string(rune('a' + f.rnd.IntN(2)))}
 	r := driver.Result{Broker: fmt.Sprintf("b%d", q/4), Queue: int32(q % 4), Offset: f.ends[q]}
 	if f.rnd.IntN(10) == 0 {
@@ -120,13 +120,13 @@ func (f *shardedRun) send() {
 	}
 }
 
-// views of the groups in newShardedRun: 0, 1, 2, then four of "fan", then 7.
-var fleetViews = []struct {
+// shardedSubscribers are the subscribers of the groups in newShardedRun: 0, 1, 2, then four of "fan", then 7.
+var shardedSubscribers = []struct {
 	view int
 	tag  string // "" for all
 }{{0, ""}, {1, "a"}, {2, "b"}, {3, ""}, {4, ""}, {5, ""}, {6, ""}, {7, "b"}}
 
-// get delivers a message of a queue to the view's member that has the queue.
+// get delivers a message to the subscriber's member that owns the queue.
 func (f *shardedRun) get(sub, q int, r *driver.Received) {
 	shard := q + f.moved
 	if sub >= 3 && sub <= 6 {
@@ -135,12 +135,11 @@ func (f *shardedRun) get(sub, q int, r *driver.Received) {
 	f.both(shard, func(l *Ledger) { l.RecordDelivery(sub, r) })
 }
 
-// consume gives the messages from offset from on in each queue to every view, with some
-// mistakes.
-func (f *shardedRun) consume(from [fleetQueues]int64) {
-	for q := range fleetQueues {
+// consume delivers each queue from an offset on to every subscriber, with some anomalies.
+func (f *shardedRun) consume(from [shardedQueues]int64) {
+	for q := range shardedQueues {
 		for _, r := range f.log[q][from[q]:] {
-			for _, v := range fleetViews {
+			for _, v := range shardedSubscribers {
 				if v.tag == "" || v.tag == r.Tag {
 					f.deliver(v.view, q, r)
 				}
@@ -199,12 +198,12 @@ func (f *shardedRun) shardOf(sub, q int) int {
 	return q + f.moved
 }
 
-// run is the story: load, a rebalance with redeliveries, a rewind with replays.
+// run plays the scenario: load, a rebalance with redeliveries, and a rewind with replays.
 func (f *shardedRun) run() {
 	for range 2000 {
 		f.send()
 	}
-	f.consume([fleetQueues]int64{})
+	f.consume([shardedQueues]int64{})
 	f.pass(40 * time.Second)
 	from := f.ends
 	for range 500 {
@@ -213,7 +212,7 @@ func (f *shardedRun) run() {
 	f.consume(from)
 	f.each(func(l *Ledger) { l.ExpectRedelivery(0, f.now) })
 	f.moved++
-	for q := range fleetQueues { // the new member gets the last ones again
+	for q := range shardedQueues { // the new member gets the last ones again
 		for _, r := range f.log[q][f.ends[q]-20:] {
 			f.get(0, q, r)
 		}
@@ -227,8 +226,8 @@ func (f *shardedRun) rewind(group int, back int64) {
 	for range 200 {
 		f.send()
 	}
-	inProgress := func(odd int) { // the members have every other message still in hand
-		for q := range fleetQueues {
+	inProgress := func(odd int) { // every other message is still in progress
+		for q := range shardedQueues {
 			for i, r := range f.log[q][from[q]:] {
 				if i%2 == odd {
 					f.get(group, q, r)
@@ -238,13 +237,13 @@ func (f *shardedRun) rewind(group int, back int64) {
 	}
 	inProgress(1)
 	set := map[driver.Queue]int64{}
-	for q := range fleetQueues {
+	for q := range shardedQueues {
 		set[driver.Queue{Broker: fmt.Sprintf("b%d", q/4), ID: int32(q % 4)}] = f.ends[q] - back
 	}
 	f.each(func(l *Ledger) { l.BeginRewind(group, f.now) })
 	inProgress(0)
 	f.moved++
-	for q := range fleetQueues {
+	for q := range shardedQueues {
 		for i, r := range f.log[q][f.ends[q]-back:] {
 			if i == 10 {
 				f.each(func(l *Ledger) { l.EndRewind(group, set, nil) })
@@ -256,8 +255,8 @@ func (f *shardedRun) rewind(group int, back int64) {
 	}
 }
 
-// TestMergedLedgersAreOne: the ledgers of four generators, merged from their files,
-// have the same figures as one ledger of the whole load.
+// The ledgers of four generators, merged from their files, have the same counts as one ledger of the whole
+// load.
 func TestMergedLedgersAreOne(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {
@@ -265,7 +264,7 @@ func TestMergedLedgersAreOne(t *testing.T) {
 		f.run()
 		dir := t.TempDir()
 		var states []*state
-		for _, i := range f.rnd.Perm(fleetShards) { // in any order
+		for _, i := range f.rnd.Perm(shardCount) { // in any order
 			l := f.shards[i]
 			l.finish(func(int) bool { return true })
 			path := filepath.Join(dir, fmt.Sprint(i), results.LedgerFile)
@@ -301,8 +300,7 @@ func TestMergedLedgersAreOne(t *testing.T) {
 	}
 }
 
-// TestMergeRefuses: what does not belong together.
-func TestMergeRefuses(t *testing.T) {
+func TestMergeRejectsOtherRuns(t *testing.T) {
 	t.Parallel()
 	c := Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t"}}}
 	remote, run, more, group := c, c, c, c

@@ -236,9 +236,9 @@ func TestRewindForwardOverMessagesWithoutOffset(t *testing.T) {
 	}
 }
 
-// TestconsistencyOfShards: two generators have one producer each. What only both together
-// show is found by the merge, and what both saw is counted once.
-func TestconsistencyOfShards(t *testing.T) {
+// Two generators have one producer each. The merge finds what only both together show, and counts once what
+// both saw.
+func TestConsistencyOfShards(t *testing.T) {
 	t.Parallel()
 	var shards [2]*Ledger
 	for i := range shards {

@@ -79,7 +79,7 @@ func (s *fixture) rewind(to int64) {
 	s.l.EndRewind(0, map[driver.Queue]int64{{Broker: "b"}: to}, nil)
 }
 
-// TestRepeatedDeliveries: each rule of what is the cause of a second delivery.
+// There is one case for each rule that classifies a repeated delivery.
 func TestRepeatedDeliveries(t *testing.T) {
 	t.Parallel()
 	type counts struct{ Received, Lost, Duplicated, Retried, Replayed, Redelivered, NotReplayed, Dead, Left, Skipped int64 }
@@ -258,7 +258,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.l.ExpectRedelivery(0, s.now)
 			s.get(20, 60, Redelivered)
 			s.get(19, 20, Duplicated)
-			s.pass(10 * time.Second) // what comes now was in nobody's hands
+			s.pass(10 * time.Second) // nothing is in progress any more
 			s.get(60, 100, Replayed)
 			s.pass(30 * time.Second)
 			s.l.ExpectRedelivery(0, s.now)
@@ -267,7 +267,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 		{"what was in hand at the rewind comes, and again", func(s *fixture) {
 			s.get(0, 90, First)
 			s.rewind(50)
-			s.get(90, 95, First) // in hand
+			s.get(90, 95, First) // in progress
 			s.get(50, 90, Replayed)
 			s.get(90, 95, Redelivered)
 			s.get(95, 100, First)
@@ -287,7 +287,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 		{"what was in hand at the rewind does not tell how far the replay is", func(s *fixture) {
 			s.get(0, 90, First)
 			s.rewind(0)
-			s.get(90, 95, First) // in hand
+			s.get(90, 95, First) // in progress
 			s.get(0, 20, Replayed)
 			s.pass(25 * time.Second)
 			s.get(20, 40, Replayed)
@@ -300,7 +300,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 		{"members come when what was in hand at the rewind has come again", func(s *fixture) {
 			s.get(0, 90, First)
 			s.rewind(0)
-			s.get(90, 100, First) // in hand
+			s.get(90, 100, First) // in progress
 			s.get(0, 90, Replayed)
 			s.get(90, 100, Redelivered)
 			s.pass(10 * time.Second)
@@ -312,7 +312,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.rewind(0)
 			s.get(0, 50, Replayed)
 			s.l.BeginRewind(0, s.now)
-			s.get(50, 55, Replayed) // in hand
+			s.get(50, 55, Replayed) // in progress
 			s.l.EndRewind(0, map[driver.Queue]int64{{Broker: "b"}: 70}, nil)
 			s.get(70, 100, Replayed)
 		}, counts{Received: 100, Replayed: 85}},
@@ -332,7 +332,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 		}, counts{Received: 99, Replayed: 30, Lost: 1}},
 		{"ahead from what had been committed", func(s *fixture) {
 			s.get(0, 10, First)
-			s.get(20, 50, First) // 10 to 19 were in hand
+			s.get(20, 50, First) // 10 to 19 were in progress
 			s.l.BeginRewind(0, s.now)
 			at := driver.Queue{Broker: "b"}
 			s.l.EndRewind(0, map[driver.Queue]int64{at: 80}, map[driver.Queue]driver.Position{at: {Committed: 10}})
@@ -386,9 +386,8 @@ func TestLostAcknowledgements(t *testing.T) {
 	s.retry(3, 4, Duplicated)
 }
 
-// TestReplayThatDidNotCome: what a rewind asked for is open until the group has
-// reached it.
-func TestReplayThatDidNotCome(t *testing.T) {
+// A replay is pending, not failed, until the group has passed it.
+func TestMissingReplay(t *testing.T) {
 	t.Parallel()
 	for all, want := range map[bool][2]int64{false: {0, 90}, true: {90, 0}} {
 		s := newFixture(t, Group{})
@@ -403,8 +402,7 @@ func TestReplayThatDidNotCome(t *testing.T) {
 	}
 }
 
-// TestRewindsAndEventsAreBounded: a run that is rewound every minute keeps a
-// few of them, and all figures.
+// A run that is rewound every minute keeps only a few rewinds, but all counts.
 func TestRewindsAndEventsAreBounded(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, Group{})

@@ -12,8 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// numbers draws something to do to a set: one number, a stretch, every eighth of
-// a stretch, and far jumps.
+// numbers draws an operation's range: one number, a run, every eighth of a run, or a far jump.
 func numbers(t *rapid.T) (from, to, step int64) {
 	from = rapid.Int64Range(-2, 12*pageSize).Draw(t, "from")
 	if rapid.IntRange(0, 9).Draw(t, "far") == 0 {
@@ -179,8 +178,8 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestSequenceSetMemory: what stays away costs, what there is does not. The
-// numbers come in eight streams, as from queues, each ahead of the others at times.
+// Only missing numbers cost memory. The numbers arrive in eight streams, as from queues, each ahead of the
+// others at times.
 func TestSequenceSetMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("millions of numbers, one after the other: the race detector has nothing to find")

@@ -16,15 +16,14 @@ import (
 
 const (
 	storyProducers = 3
-	storyQueues    = 4 // two of each broker
+	simQueues      = 4 // two of each broker
 	storyGroups    = 3
-	storyHold      = 5 // steps of a second that a handler may keep a message
+	simMaxHold     = 5 // steps of a second that a handler may keep a message
 )
 
-// simulation is a cluster as simple as can be, with consumer groups that pull, keep
-// messages in hand, commit now and then and are rewound, and whose members and
-// brokers come and go. It knows why each message is delivered: the ledger, which is
-// told only what an engine tells it, has to find out.
+// simulation is a minimal cluster whose groups pull, process slowly, commit periodically and are rewound, and
+// whose members and brokers come and go. It knows the cause of each delivery, which the ledger has to infer
+// from what an engine would tell it.
 type simulation struct {
 	t      *testing.T
 	rnd    *rand.Rand
@@ -32,7 +31,7 @@ type simulation struct {
 	now    time.Time
 	step   int
 	next   [storyProducers]int64
-	log    [storyQueues][]stored
+	log    [simQueues][]stored
 	groups [storyGroups]*simGroup
 	acked  int64
 	gone   int64 // acknowledged, and not stored
@@ -46,7 +45,7 @@ type stored struct {
 // simGroup is a group, and what became of each message in it.
 type simGroup struct {
 	index  int
-	queues [storyQueues]simQueue
+	queues [simQueues]simQueue
 	seen   map[payload.Identity]bool
 	calm   int // step from which on nothing is delivered again without being planted
 	left   map[payload.Identity]bool
@@ -57,7 +56,7 @@ type simGroup struct {
 
 type simQueue struct {
 	position  int
-	committed [storyHold]int // by step, the last ones
+	committed [simMaxHold]int // by step, the last ones
 	hand      []inProgress
 	pulled    int // position at most
 	top       int // at the last event no member had worked on offsets after it
@@ -86,7 +85,7 @@ func (s *simulation) place(q int) driver.Queue {
 
 // send has a message acknowledged; one in 200 is not stored, another twice.
 func (s *simulation) send() {
-	p, q := s.rnd.IntN(storyProducers), s.rnd.IntN(storyQueues)
+	p, q := s.rnd.IntN(storyProducers), s.rnd.IntN(simQueues)
 	m := stored{Identity: payload.Identity{Run: 1, Producer: p, Sequence: s.next[p]}}
 	s.next[p]++
 	at := s.place(q)
@@ -162,15 +161,15 @@ func (s *simulation) consume(g *simGroup, q int) {
 		at.position++
 	}
 	at.pulled = max(at.pulled, at.position)
-	s.work(g, q, func(h inProgress) bool { return s.step-h.since >= storyHold-1 || s.rnd.IntN(3) > 0 })
+	s.work(g, q, func(h inProgress) bool { return s.step-h.since >= simMaxHold-1 || s.rnd.IntN(3) > 0 })
 	committed := at.position
 	for _, h := range at.hand {
 		committed = min(committed, h.offset)
 	}
-	at.committed[s.step%storyHold] = committed
+	at.committed[s.step%simMaxHold] = committed
 }
 
-// work delivers what is done of the messages in hand, in any order.
+// work completes some of the messages in progress, in any order.
 func (s *simulation) work(g *simGroup, q int, done func(inProgress) bool) {
 	at := &g.queues[q]
 	hand := at.hand
@@ -208,18 +207,18 @@ func (s *simulation) plant(g *simGroup, q, offset int) {
 	}
 }
 
-// handOver has other members go on with some queues, from what was committed;
-// the old ones may still finish what they have in hand.
+// handOver reassigns some queues, from their committed offsets. The old owners may still finish their messages
+// in progress.
 func (s *simulation) handOver(g *simGroup, age int) {
 	for q := range g.queues {
 		if at := &g.queues[q]; s.rnd.IntN(2) == 0 {
 			s.work(g, q, func(inProgress) bool { return s.rnd.IntN(2) == 0 })
-			at.position, at.hand = at.committed[(s.step+storyHold-age)%storyHold], nil
+			at.position, at.hand = at.committed[(s.step+simMaxHold-age)%simMaxHold], nil
 		}
 	}
 }
 
-// expectRedelivery says that messages may come again for a while, and those in hand later.
+// expectRedelivery notes that messages may be repeated for a while.
 func (g *simGroup) expectRedelivery(step int) {
 	g.calm = step + 40
 	for q := range g.queues {
@@ -245,7 +244,7 @@ func (s *simulation) failover() {
 	for _, g := range s.groups {
 		s.l.ExpectRedelivery(g.index, s.now)
 		g.expectRedelivery(s.step)
-		s.handOver(g, s.rnd.IntN(storyHold))
+		s.handOver(g, s.rnd.IntN(simMaxHold))
 	}
 }
 
@@ -255,19 +254,19 @@ func (s *simulation) rewind(g *simGroup) {
 	set := map[driver.Queue]int64{}
 	for q := range g.queues {
 		at := &g.queues[q]
-		s.work(g, q, func(inProgress) bool { return s.rnd.IntN(2) == 0 }) // what was in hand
+		s.work(g, q, func(inProgress) bool { return s.rnd.IntN(2) == 0 }) // what was in progress
 		late := at.hand
 		at.position, at.hand = s.rnd.IntN(at.position+1), nil
 		if s.rnd.IntN(2) == 0 {
 			at.position = max(0, at.position-1)
 		}
 		set[s.place(q)] = int64(at.position)
-		at.committed = [storyHold]int{}
+		at.committed = [simMaxHold]int{}
 		for i := range at.committed {
 			at.committed[i] = at.position
 		}
 		if s.rnd.IntN(2) == 0 {
-			s.consume(g, q) // the replay begins before the answer is there
+			s.consume(g, q) // the replay begins before the response arrives
 		}
 		for _, h := range late {
 			s.deliver(g, q, h.offset, false)
@@ -303,7 +302,7 @@ func TestSimulatedRun(t *testing.T) {
 	}
 }
 
-// end has the groups read everything, and compares all figures.
+// end lets the groups read everything, and compares all counts.
 func (s *simulation) end() {
 	for s.read() {
 	}

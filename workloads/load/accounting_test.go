@@ -20,8 +20,7 @@ type contains struct {
 func (c contains) Match(properties string) bool { return strings.Contains(properties, c.text) }
 func (c contains) Properties() []string         { return c.names }
 
-// TestMatcher: a group's expression is evaluated where everything that it asks
-// for is known here, on what a broker has of a message.
+// A group's SQL filter is evaluated locally only if it uses no system property.
 func TestMatcher(t *testing.T) {
 	t.Parallel()
 	plan := &workloads.Plan{Producers: []workloads.Producer{

@@ -11,9 +11,9 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// TestFollower: at 5,000 messages a second, 1,250 that are on their way are no
-// backlog; 6,000 are, until they are down to what came in a second.
-func TestFollower(t *testing.T) {
+// At 5,000 messages a second, 1,250 in transit are not a backlog. 6,000 are, until no more than a second's
+// worth is left.
+func TestCatchUpTracker(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		behind int64
@@ -36,16 +36,16 @@ func TestFollower(t *testing.T) {
 	}
 }
 
-// TestKept: messages that the broker keeps do not count as a backlog: delayed ones
-// until they are due, half messages until the broker has asked about them.
-func TestKept(t *testing.T) {
+// Messages that the broker holds back are not backlog: delayed ones until they are due, and half messages until
+// they are checked.
+func TestNotYetDue(t *testing.T) {
 	t.Parallel()
 	at := func(ms int64) time.Time { return time.UnixMilli(1e12 + ms) }
 	e := &engine{delayLevels: payload.DelayLevels("1s 2s"), notYetDue: newNotYetDue(at(0)), targetClock: targetClock{skew: 10 * time.Second}} // ahead of our clock
 	e.cfg.Broker = map[string]string{"transactionTimeOut": "1000", "transactionCheckInterval": "3000"}
 	keep := func() {
 		e.trackNotYetDue(&driver.Message{Intended: at(500), DelayLevel: 1}, 2, at(510))
-		e.trackNotYetDue(&driver.Message{Intended: at(500), DelayLevel: 5}, 1, at(510)) // the last one, to a broker that has no more
+		e.trackNotYetDue(&driver.Message{Intended: at(500), DelayLevel: 5}, 1, at(510)) // a level beyond the broker's last
 		e.trackNotYetDue(&driver.Message{DeliverAt: at(13_000)}, 1, at(510))
 		e.trackNotYetDue(&driver.Message{Transaction: driver.TxUnknown}, 2, at(510))
 		e.trackNotYetDue(&driver.Message{Transaction: driver.TxCommit}, 1, at(510))
@@ -60,7 +60,7 @@ func TestKept(t *testing.T) {
 	keep() // acknowledged when they were due
 	late := len(e.notYetDue.due)
 	e.notYetDue, e.cfg.Shard.Of = newNotYetDue(at(0)), 2
-	keep() // of several generators, which never count
+	keep() // a sharded run does not track them
 	if late+len(e.notYetDue.due) != 0 {
 		t.Errorf("%d and %d are left", late, len(e.notYetDue.due))
 	}

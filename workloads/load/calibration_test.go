@@ -17,11 +17,10 @@ func TestSleepLateness(t *testing.T) {
 	}
 }
 
-// Recording has a price, and it is not that of an allocation.
 func TestRecordNanos(t *testing.T) {
 	t.Parallel()
 	ns := RecordNanos(10_000)
-	for end := time.Now().Add(time.Minute); ns > 100_000 && time.Now().Before(end); { // it had to wait for a processor
+	for end := time.Now().Add(time.Minute); ns > 100_000 && time.Now().Before(end); { // the machine was busy
 		ns = RecordNanos(10_000)
 	}
 	if ns < 1 || ns > 100_000 {

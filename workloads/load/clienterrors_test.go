@@ -11,15 +11,15 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// erringTarget reports an error every period until a time, as a client that retries does.
-type erringTarget struct {
+// failingTarget reports an error every period until a time, as a client that retries does.
+type failingTarget struct {
 	*target
 	err           driver.ClientError
 	period, until time.Duration
 	ctx           context.Context
 }
 
-func (t *erringTarget) ReportErrors(report func(driver.ClientError)) {
+func (t *failingTarget) ReportErrors(report func(driver.ClientError)) {
 	go func() {
 		for begin := time.Now(); time.Since(begin) < t.until; {
 			report(t.err)
@@ -54,10 +54,10 @@ func TestClientErrors(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				fake := newTarget()
 				if tt.stuck {
-					fake.lagging, fake.plant = 150, func(*driver.Message) deed { return lose }
+					fake.lagging, fake.plant = 150, func(*driver.Message) anomaly { return lose }
 				}
 				cfg := configOf(fake, simplePlan(50, 3*time.Second))
-				cfg.Driver = &erringTarget{fake, tt.err, 3 * time.Second, tt.until, t.Context()}
+				cfg.Driver = &failingTarget{fake, tt.err, 3 * time.Second, tt.until, t.Context()}
 				run, err := Run(t.Context(), cfg)
 				if err != nil {
 					t.Fatal(err)
@@ -71,14 +71,14 @@ func TestClientErrors(t *testing.T) {
 	}
 }
 
-// Consumers that are refused before the load keep it from starting.
-func TestRefusedDuringSetup(t *testing.T) {
+// Consumers that are rejected during setup keep the load from starting.
+func TestRejectedDuringSetup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		fake := newTarget()
 		fake.unready = true
 		cfg := configOf(fake, simplePlan(50, time.Second))
-		cfg.Driver = &erringTarget{fake, driver.ClientError{Op: driver.OpPull, Code: 1, Text: "no SQL92"}, 3 * time.Second, time.Hour, t.Context()}
+		cfg.Driver = &failingTarget{fake, driver.ClientError{Op: driver.OpPull, Code: 1, Text: "no SQL92"}, 3 * time.Second, time.Hour, t.Context()}
 		begin := time.Now()
 		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "no SQL92") || time.Since(begin) >= readyTimeout {
 			t.Errorf("after %s: %v", time.Since(begin), err)

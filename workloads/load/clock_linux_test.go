@@ -10,8 +10,7 @@ import (
 	"rmqbench/results"
 )
 
-// TestSleepIsPrecise holds the clock to what the pacer needs. The bound is far
-// above what it reaches, because other processes share the machine.
+// The bound is far above the clock's real precision, because other processes share the machine.
 func TestSleepIsPrecise(t *testing.T) {
 	defer preciseClock{}.pin()()
 	p50 := int64(math.MaxInt64)

@@ -49,9 +49,8 @@ func BenchmarkPacing(b *testing.B) {
 	}
 }
 
-// TestProcessorsThatAreAllowed: pacers need a P more each, but that does not give the others
-// those that a container or the user denied them.
-func TestProcessorsThatAreAllowed(t *testing.T) {
+// Each pacer adds a P, but the limit that a container or the user set for the rest stays.
+func TestGOMAXPROCSIsRespected(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var own runtimeTuning
 	own.add(1, 2)
@@ -80,12 +79,12 @@ func TestTargetsClock(t *testing.T) {
 		tg, plan := newTarget(), simplePlan(10, time.Second)
 		plan.Producers[0].Delay = workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}, Share: 1}
 		tg.ahead = ahead
-		tg.plant = func(m *driver.Message) deed {
+		tg.plant = func(m *driver.Message) anomaly {
 			id, err := payload.ReadIdentity(m.Body)
 			if got := time.Duration(m.DeliverAt.UnixMilli()-id.Due) * ms; err != nil || got != want {
 				t.Errorf("%s ahead: %v, is sent with %s more", ahead, err, got)
 			}
-			return duty
+			return noAnomaly
 		}
 		run(t, configOf(tg, plan), tg, func(*results.Run) {})
 	}

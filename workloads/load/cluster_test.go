@@ -115,7 +115,7 @@ func TestRealCluster(t *testing.T) {
 				t.Errorf("received %d of %d by two groups", l.Received, l.Acked)
 			}
 			stepped := strings.Contains(strings.Join(r.Verdict.Reasons, "\n"), "the clock of this machine was stepped")
-			if r.Verdict.Status != results.Valid && !stepped { // a step is found rightly, and is no fault of the cluster
+			if r.Verdict.Status != results.Valid && !stepped { // a real step of the clock is not the cluster's fault
 				t.Errorf("verdict %+v", r.Verdict)
 			}
 			if _, err := cfg.Admin.(driver.LagReader).Lag(context.Background(), "x", topic); err == nil || !seen {
@@ -125,9 +125,9 @@ func TestRealCluster(t *testing.T) {
 	}
 }
 
-// TestClusterGoes: the cluster goes away in the middle. Everything sent has an
-// outcome, nothing is retried in secret, and the run ends in time.
-func TestClusterGoes(t *testing.T) {
+// If the cluster stops in the middle of a run, every send has an outcome, nothing is retried, and the run ends
+// in time.
+func TestClusterStops(t *testing.T) {
 	t.Parallel()
 	for name := range drivers {
 		t.Run(name, func(t *testing.T) {
@@ -182,9 +182,9 @@ func runWhileClusterStops(t *testing.T, name string, length time.Duration) (*res
 	return r, !stopped.IsZero() && stopped.Sub(r.Started) < length-time.Second
 }
 
-// A broker without SQL filters refuses the consumers of either driver, and the run ends with its
-// reason. The test is not parallel, because all clients of client-go share one log.
-func TestBrokerRefusesSQL(t *testing.T) {
+// A broker without SQL filters rejects the consumers of either driver, and the run ends with its reason. The
+// test is not parallel, because all clients of client-go share one log.
+func TestBrokerRejectsSQL(t *testing.T) {
 	for name := range drivers {
 		t.Run(name, func(t *testing.T) {
 			skipUnderRace(t, name)

@@ -12,8 +12,8 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
-// TestLongWritesAreRare: a ledger that takes long to write is written less often.
-func TestLongWritesAreRare(t *testing.T) {
+// TestLedgerSaveDelay: a ledger that takes long to write is written less often.
+func TestLedgerSaveDelay(t *testing.T) {
 	t.Parallel()
 	for took, want := range map[time.Duration]time.Duration{0: ledgerSaveInterval, 100 * ms: ledgerSaveInterval, time.Second: 20 * time.Second} {
 		if got := ledgerSaveDelay(took); got != want {
@@ -24,12 +24,11 @@ func TestLongWritesAreRare(t *testing.T) {
 
 const ms = time.Millisecond
 
-// TestPointsTellRefusals: refusals are on the timeline of a run, and so are the requests
-// that had no reply: a run whose generator is killed has them from nowhere else.
-func TestPointsTellRefusals(t *testing.T) {
+// Rejections and failed requests are on the timeline, which is all that remains if the generator is killed.
+func TestTimelineHasRejections(t *testing.T) {
 	t.Parallel()
 	tg := newTarget()
-	tg.plant = every(map[int64]deed{7: reject})
+	tg.plant = every(map[int64]anomaly{7: reject})
 	cfg := configOf(tg, simplePlan(100, 2*time.Second))
 	cfg.Plan.Producers[0].Request = true
 	var told, requested, failed int64
@@ -80,8 +79,7 @@ func TestSoakStaysFlat(t *testing.T) {
 	})
 }
 
-// TestFailedSends: results tell failures apart by their names as the ledger does by
-// their outcomes.
+// Results classify failures by name in the same way as the ledger does by outcome.
 func TestFailedSends(t *testing.T) {
 	t.Parallel()
 	for o := range driver.NumOutcomes {

@@ -21,15 +21,15 @@ func TestDrain(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		work     time.Duration // for each message
-		plant    map[int64]deed
+		plant    map[int64]anomaly
 		from, to time.Duration // when the drain is over
 		lost     int64
 		all      bool // messages go to all members
 	}{
 		{"ends when all is received", 0, nil, 1250 * time.Millisecond, 1350 * time.Millisecond, 0, false},
 		{"waits for a slow consumer", 30 * time.Millisecond, nil, 3100 * time.Millisecond, 3400 * time.Millisecond, 0, false},
-		{"gives up on what is lost", 0, map[int64]deed{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 1, false},
-		{"gives up on what a broadcast lost", 0, map[int64]deed{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 1, true},
+		{"gives up on what is lost", 0, map[int64]anomaly{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 1, false},
+		{"gives up on what a broadcast lost", 0, map[int64]anomaly{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 1, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -79,9 +79,9 @@ func backlogIsNotLost(t *testing.T, broadcast bool) {
 	})
 }
 
-// TestUndueIsNotLost: delayed messages that the broker may still keep at the end of the
-// drain are not lost. Long after they were due, they are.
-func TestUndueIsNotLost(t *testing.T) {
+// Delayed messages that the broker may still hold at the end of the drain are not lost. Long after they were
+// due, they are.
+func TestNotYetDueIsNotLost(t *testing.T) {
 	t.Parallel()
 	after := func(d time.Duration) workloads.Delay {
 		return workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: float64(d.Microseconds())}, Share: 1}
@@ -92,8 +92,8 @@ func TestUndueIsNotLost(t *testing.T) {
 		transaction workloads.Transaction
 		fail        workloads.Fail
 		broker      map[string]string
-		held        time.Duration // by who popped it
-		refused     bool          // another one
+		held        time.Duration // POP invisible time
+		refused     bool          // another send is rejected
 		unread      error         // of dead letters
 		lost        int64
 	}{
@@ -119,11 +119,11 @@ func TestUndueIsNotLost(t *testing.T) {
 			t.Parallel()
 			tg, plan := newTarget(), simplePlan(100, time.Second) // with a drain of 10 s
 			plan.Producers[0].Delay, plan.Producers[0].Transaction = c.delay, c.transaction
-			plan.Broker = map[string]string{"messageDelayLevel": "1s", "transactionTimeOut": "1", "transactionCheckInterval": "1"} // not what there is
+			plan.Broker = map[string]string{"messageDelayLevel": "1s", "transactionTimeOut": "1", "transactionCheckInterval": "1"} // not the effective settings
 			plan.Consumers[0].Fail, plan.Consumers[0].MaxReconsume, plan.Consumers[0].Invisible = c.fail, 3, c.held
 			plan.Thresholds = []workloads.Threshold{{Text: "delivery.errorRate <= 0%", Op: results.OpDelivery, Metric: "errorRate", Cmp: "<=", Unit: "ratio"}}
-			tg.unread = c.unread
-			deeds := map[int64]deed{40: lose}
+			tg.deadLettersErr = c.unread
+			deeds := map[int64]anomaly{40: lose}
 			if c.refused {
 				deeds[60] = reject
 			}
@@ -278,9 +278,8 @@ func TestMembersKeepTheirTimes(t *testing.T) {
 	})
 }
 
-// TestStandstillTakesNoPatience: if the machine was frozen for a minute, the drain does
-// not count that minute.
-func TestStandstillTakesNoPatience(t *testing.T) {
+// A stall of the machine does not count against the drain's timeout.
+func TestDrainIgnoresStalls(t *testing.T) {
 	t.Parallel()
 	var d drain
 	for _, at := range []time.Duration{10 * time.Second, 10*time.Second + progressInterval, 70 * time.Second, 70*time.Second + progressInterval} {

@@ -19,53 +19,53 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// deed is what the fake target does with one message instead of its duty.
-type deed uint8
+// anomaly is what the fake target does wrong with one message.
+type anomaly uint8
 
 const (
-	duty      deed = iota
-	lose           // acknowledge, never deliver
-	duplicate      // deliver twice
-	corrupt        // deliver with a flipped bit in the content
-	damage         // deliver with a flipped bit in the identity, after the real one
-	delay          // deliver after the next message of this producer
-	loseAck        // store and deliver, but never answer: the client times out
-	reject         // answer with an error
-	flushLate      // store and deliver, but answer FLUSH_DISK_TIMEOUT
-	foreign        // deliver a message of somebody else beside it
-	misroute       // deliver to groups that did not subscribe to its tag, too
-	phantom        // deliver a message that was never sent beside it
-	unsent         // be out of reach
+	noAnomaly anomaly = iota
+	lose              // acknowledge, never deliver
+	duplicate         // deliver twice
+	corrupt           // deliver with a flipped bit in the content
+	damage            // deliver with a flipped bit in the identity, after the real one
+	delay             // deliver after the next message of this producer
+	loseAck           // store and deliver, but never respond: the client times out
+	reject            // respond with an error
+	flushLate         // store and deliver, but respond with FLUSH_DISK_TIMEOUT
+	foreign           // also deliver a foreign message
+	misroute          // deliver to groups that did not subscribe to its tag, too
+	phantom           // also deliver a message that was never sent
+	unsent            // be unreachable
 )
 
 // target is a cluster that exists only in the test's bubble, with planted faults.
 type target struct {
 	rocketmq.Protocol
 
-	service time.Duration
-	answer  time.Duration // time out of lost answers
-	plant   func(m *driver.Message) deed
-	stall   func(at time.Time) time.Duration // how long the broker stands still from at on
-	unready bool
-	away    int // consumers that cannot be started, from now on
+	service         time.Duration
+	responseTimeout time.Duration // timeout of lost responses
+	plant           func(m *driver.Message) anomaly
+	stall           func(at time.Time) time.Duration // remaining length of the broker's stall at a time
+	unready         bool
+	failingJoins    int // consumers that cannot be started, from now on
 
 	unregistered int // pings until a broker is known
 	unreachable  error
 
-	mu      sync.Mutex
-	groups  map[string]*fakeGroup
-	held    map[int]*driver.Received
-	offset  int64
-	calls   []string // of Admin
-	open    int      // producers and consumers not closed
-	topics  map[string]bool
-	lagging int64
-	slaves  func() map[string]driver.Slave
-	unread  error         // answer to questions for dead letters
-	stays   error         // answer to requests to delete groups
-	commits error         // answer to members that leave
-	silent  string        // group whose lag is not answered
-	ahead   time.Duration // its clock
+	mu             sync.Mutex
+	groups         map[string]*fakeGroup
+	held           map[int]*driver.Received
+	offset         int64
+	calls          []string // of Admin
+	open           int      // producers and consumers not closed
+	topics         map[string]bool
+	lagging        int64
+	slaves         func() map[string]driver.Slave
+	deadLettersErr error         // returned by DeadLetters
+	deleteGroupErr error         // returned by DeleteGroup
+	closeErr       error         // returned when a member closes
+	hangingGroup   string        // group whose lag query hangs
+	ahead          time.Duration // its clock
 }
 
 type fakeGroup struct {
@@ -76,7 +76,7 @@ type fakeGroup struct {
 
 func newTarget() *target {
 	return &target{
-		service: time.Millisecond, answer: 100 * time.Millisecond, groups: map[string]*fakeGroup{},
+		service: time.Millisecond, responseTimeout: 100 * time.Millisecond, groups: map[string]*fakeGroup{},
 		held: map[int]*driver.Received{}, topics: map[string]bool{},
 	}
 }
@@ -142,10 +142,10 @@ func (p *fakeProducer) Close(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// take stores and delivers m as the plant says, and answers.
+// take stores and delivers m according to plant, and returns the result.
 func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 	t.mu.Lock()
-	what := duty
+	what := noAnomaly
 	if t.plant != nil {
 		what = t.plant(m)
 	}
@@ -168,7 +168,7 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 	r := driver.Result{Broker: "broker-a", Queue: 3, Offset: offset}
 	switch what {
 	case loseAck:
-		p.sleep(t.answer)
+		p.sleep(t.responseTimeout)
 		return driver.Result{Outcome: driver.Timeout}
 	case flushLate:
 		r.Outcome, r.Code = driver.FlushDiskTimeout, 10
@@ -177,7 +177,7 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 }
 
 // deliverAs is called with t.mu held.
-func (t *target) deliverAs(what deed, producer int, r *driver.Received) {
+func (t *target) deliverAs(what anomaly, producer int, r *driver.Received) {
 	late := t.held[producer]
 	delete(t.held, producer)
 	switch what {
@@ -235,8 +235,8 @@ type fakeConsumer struct {
 
 func (t *target) NewConsumer(_ context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	t.mu.Lock()
-	if t.away > 0 {
-		t.away--
+	if t.failingJoins > 0 {
+		t.failingJoins--
 		t.mu.Unlock()
 		return nil, errors.New("no route")
 	}
@@ -273,12 +273,12 @@ func (c *fakeConsumer) Close(context.Context) error {
 	defer c.t.count(-1)
 	close(c.stop)
 	c.wg.Wait()
-	return c.t.commits
+	return c.t.closeErr
 }
 
-// fakeAdmin is the target's other side.
+// fakeAdmin is the target's admin client.
 type fakeAdmin struct {
-	driver.Prober // nobody asks: no node of this target is ever struck
+	driver.Prober // nil: no fault is injected into this target
 	t             *target
 }
 
@@ -323,7 +323,7 @@ func (a fakeAdmin) Slaves(context.Context) (map[string]driver.Slave, error) {
 }
 
 func (a fakeAdmin) DeadLetters(context.Context, string, func(*driver.Received)) error {
-	return a.t.unread
+	return a.t.deadLettersErr
 }
 
 func (a fakeAdmin) Clocks(context.Context) ([]driver.Clock, error) {
@@ -332,11 +332,11 @@ func (a fakeAdmin) Clocks(context.Context) ([]driver.Clock, error) {
 
 func (a fakeAdmin) DeleteGroup(_ context.Context, group string) error {
 	a.call("delete group " + group)
-	return a.t.stays
+	return a.t.deleteGroupErr
 }
 
 func (a fakeAdmin) Lag(ctx context.Context, group, _ string) (int64, error) {
-	if group == a.t.silent {
+	if group == a.t.hangingGroup {
 		<-ctx.Done()
 		return 0, ctx.Err()
 	}

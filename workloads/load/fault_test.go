@@ -47,13 +47,13 @@ func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error)
 	return e.chooseTarget(context.Background(), &faults.Fault{Action: faults.Kill, Target: target})
 }
 
-// A node that is down has no role: a fault of "any slave" strikes one that is up.
+// A node that is down has no role, so "any slave" chooses one that is up.
 func TestChooseTarget(t *testing.T) {
 	t.Parallel()
 	a, silent := []string{"a:1", "a:2", "a:3"}, errors.New("no answer")
 	for _, tt := range []struct {
 		target string
-		err    error // of the look at the roles
+		err    error // returned by Roles
 		want   failover.Target
 		wrong  string
 	}{

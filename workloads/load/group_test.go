@@ -53,7 +53,7 @@ func TestSlowMembersComeBack(t *testing.T) {
 func TestLeavingWithoutCommit(t *testing.T) {
 	t.Parallel()
 	tg, plan := newTarget(), simplePlan(10, 2*time.Second)
-	tg.commits = errors.New("no answer")
+	tg.closeErr = errors.New("no answer")
 	plan.Consumers[0].Members = 3
 	plan.Phases[0].Events = []workloads.Event{{At: time.Second, Members: map[string]int{"billing": 1}}}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
@@ -94,8 +94,8 @@ func TestEventsDuringChurn(t *testing.T) {
 	})
 }
 
-// TestMembersComeWhileABrokerIsAway: they join when it is back, and may wait long for their queues.
-func TestMembersComeWhileABrokerIsAway(t *testing.T) {
+// TestJoinWhileBrokerIsDown: they join when it is back, and may wait long for their queues.
+func TestJoinWhileBrokerIsDown(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		away    int
@@ -113,7 +113,7 @@ func TestMembersComeWhileABrokerIsAway(t *testing.T) {
 			begun.Do(func() {
 				tg.mu.Lock()
 				defer tg.mu.Unlock()
-				tg.away, tg.unready = c.away, c.unready
+				tg.failingJoins, tg.unready = c.away, c.unready
 			})
 		}
 		run(t, cfg, tg, func(r *results.Run) {
@@ -133,14 +133,14 @@ func TestBrokersRestartedByOthers(t *testing.T) {
 		if restarted {
 			want = [2]int64{0, 1}
 		}
-		tg.plant = func(m *driver.Message) deed {
+		tg.plant = func(m *driver.Message) anomaly {
 			switch {
 			case restarted && m.Sequence == 100:
 				return unsent
 			case m.Sequence == 400: // three seconds later
 				return duplicate
 			}
-			return duty
+			return noAnomaly
 		}
 		run(t, configOf(tg, simplePlan(100, 5*time.Second)), tg, func(r *results.Run) {
 			if got := [2]int64{r.Ledger.Duplicated, r.Ledger.Redelivered}; got != want {

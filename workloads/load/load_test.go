@@ -55,8 +55,8 @@ func operation(t *testing.T, r *results.Run, phase, op string) results.Operation
 }
 
 // every plants deed at the n-th message of each hundred.
-func every(deeds map[int64]deed) func(*driver.Message) deed {
-	return func(m *driver.Message) deed { return deeds[m.Sequence%100] }
+func every(deeds map[int64]anomaly) func(*driver.Message) anomaly {
+	return func(m *driver.Message) anomaly { return deeds[m.Sequence%100] }
 }
 
 func TestPlantAndFind(t *testing.T) {
@@ -65,22 +65,22 @@ func TestPlantAndFind(t *testing.T) {
 	clean := results.Ledger{Sent: sent, Acked: sent, Received: sent, Violations: []results.Violation{}}
 	for _, c := range []struct {
 		name  string
-		plant map[int64]deed
+		plant map[int64]anomaly
 		kind  string
 		want  func(l *results.Ledger)
 	}{
 		{"nothing", nil, "", func(*results.Ledger) {}},
-		{"losses", map[int64]deed{7: lose, 50: lose}, results.KindLost, func(l *results.Ledger) { l.Lost, l.Received = 20, sent-20 }},
-		{"duplicates", map[int64]deed{3: duplicate}, results.KindDuplicated, func(l *results.Ledger) { l.Duplicated = 10 }},
-		{"corruption of content", map[int64]deed{9: corrupt}, results.KindCorrupt, func(l *results.Ledger) { l.Corrupt = 10 }},
-		{"corruption of identity", map[int64]deed{9: damage}, results.KindCorrupt, func(l *results.Ledger) { l.Corrupt = 10 }},
-		{"swaps", map[int64]deed{11: delay}, results.KindOutOfOrder, func(l *results.Ledger) { l.OutOfOrder = 10 }},
-		{"lost acknowledgements", map[int64]deed{13: loseAck}, "", func(l *results.Ledger) { l.Unknown, l.Acked, l.UnknownReceived = 10, sent-10, 10 }},
-		{"rejections", map[int64]deed{17: reject}, "", func(l *results.Ledger) { l.Failed, l.Acked, l.Received = 10, sent-10, sent-10 }},
-		{"late flushes", map[int64]deed{19: flushLate}, "", func(l *results.Ledger) { l.Failed, l.Acked, l.FailedReceived = 10, sent-10, 10 }},
-		{"foreign messages", map[int64]deed{21: foreign}, results.KindForeign, func(l *results.Ledger) { l.Foreign = 10 }},
-		{"messages never sent", map[int64]deed{21: phantom}, results.KindForeign, func(l *results.Ledger) { l.Foreign = 10 }},
-		{"everything", map[int64]deed{2: lose, 5: duplicate, 9: corrupt, 11: delay, 13: loseAck, 17: reject, 23: foreign}, "", func(l *results.Ledger) {
+		{"losses", map[int64]anomaly{7: lose, 50: lose}, results.KindLost, func(l *results.Ledger) { l.Lost, l.Received = 20, sent-20 }},
+		{"duplicates", map[int64]anomaly{3: duplicate}, results.KindDuplicated, func(l *results.Ledger) { l.Duplicated = 10 }},
+		{"corruption of content", map[int64]anomaly{9: corrupt}, results.KindCorrupt, func(l *results.Ledger) { l.Corrupt = 10 }},
+		{"corruption of identity", map[int64]anomaly{9: damage}, results.KindCorrupt, func(l *results.Ledger) { l.Corrupt = 10 }},
+		{"swaps", map[int64]anomaly{11: delay}, results.KindOutOfOrder, func(l *results.Ledger) { l.OutOfOrder = 10 }},
+		{"lost acknowledgements", map[int64]anomaly{13: loseAck}, "", func(l *results.Ledger) { l.Unknown, l.Acked, l.UnknownReceived = 10, sent-10, 10 }},
+		{"rejections", map[int64]anomaly{17: reject}, "", func(l *results.Ledger) { l.Failed, l.Acked, l.Received = 10, sent-10, sent-10 }},
+		{"late flushes", map[int64]anomaly{19: flushLate}, "", func(l *results.Ledger) { l.Failed, l.Acked, l.FailedReceived = 10, sent-10, 10 }},
+		{"foreign messages", map[int64]anomaly{21: foreign}, results.KindForeign, func(l *results.Ledger) { l.Foreign = 10 }},
+		{"messages never sent", map[int64]anomaly{21: phantom}, results.KindForeign, func(l *results.Ledger) { l.Foreign = 10 }},
+		{"everything", map[int64]anomaly{2: lose, 5: duplicate, 9: corrupt, 11: delay, 13: loseAck, 17: reject, 23: foreign}, "", func(l *results.Ledger) {
 			*l = results.Ledger{Sent: sent, Acked: sent - 20, Failed: 10, Unknown: 10, Received: sent - 20, Lost: 10, Duplicated: 10, OutOfOrder: 10, Corrupt: 10, Foreign: 10, UnknownReceived: 10}
 		}},
 	} {
@@ -126,11 +126,11 @@ func TestViolationsAreNamed(t *testing.T) {
 	t.Parallel()
 	tg, plan := newTarget(), simplePlan(100, time.Second)
 	plan.Producers[0].Count = 2
-	tg.plant = func(m *driver.Message) deed {
+	tg.plant = func(m *driver.Message) anomaly {
 		if m.Producer == 1 && m.Sequence == 20 {
 			return lose
 		}
-		return duty
+		return noAnomaly
 	}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if len(r.Ledger.Violations) != 2 || r.Ledger.Violations[1].Kind != results.KindSkippedOffset {
@@ -148,9 +148,8 @@ func TestViolationsAreNamed(t *testing.T) {
 	})
 }
 
-// TestStallShowsInLatency is the guard against coordinated omission: while the
-// broker stands still for a second, a message due 300 ms into the stall waits
-// 700 ms, whether or not the generator could have sent it.
+// This guards against coordinated omission: while the broker stalls for a second, a message due 300 ms into the
+// stall waits 700 ms, whether or not the generator could have sent it.
 func TestStallShowsInLatency(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -202,8 +201,7 @@ func checkStall(t *testing.T, r *results.Run, slots int) {
 	}
 }
 
-// TestLateCallsCount: a generator that stands still is itself a stall, seen
-// from the intended time, and makes the run invalid.
+// A stall of the generator shows in the latency from the intended time, and makes the run invalid.
 func TestLateCallsCount(t *testing.T) {
 	t.Parallel()
 	tg, plan := newTarget(), simplePlan(100, 2*time.Second)
@@ -226,22 +224,22 @@ func TestLateCallsCount(t *testing.T) {
 	})
 }
 
-// standstill is a clock on which the generator stands still for a while.
-type standstill struct {
+// stallingClock is a clock on which the generator stalls once.
+type stallingClock struct {
 	plainClock
 	from, to time.Time
 }
 
-func (c standstill) SleepUntil(t time.Time, done <-chan struct{}) {
+func (c stallingClock) SleepUntil(t time.Time, done <-chan struct{}) {
 	if !t.Before(c.from) && t.Before(c.to) {
 		t = c.to
 	}
 	c.plainClock.SleepUntil(t, done)
 }
 
-// TestBlame: a generator that is late for a moment keeps its schedule on the whole. If a
-// threshold fails because of that moment, the target is not to blame, unless it was slow too.
-func TestBlame(t *testing.T) {
+// If a threshold fails only because the generator was briefly late, the target is not blamed, unless it was
+// slow too.
+func TestMissedByGeneratorLag(t *testing.T) {
 	t.Parallel()
 	midnight := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // when bubbles begin
 	for _, c := range []struct {
@@ -255,7 +253,7 @@ func TestBlame(t *testing.T) {
 			plan.Thresholds = []workloads.Threshold{windowed("rush", "p90", "<=", 10_000, "us", 250*time.Millisecond), windowed("rush", "p99.9", "<=", 10_000, "us", 0)}
 			cfg := configOf(tg, plan)
 			if c.late {
-				cfg.Clock = standstill{from: midnight.Add(4100 * time.Millisecond), to: midnight.Add(4150 * time.Millisecond)}
+				cfg.Clock = stallingClock{from: midnight.Add(4100 * time.Millisecond), to: midnight.Add(4150 * time.Millisecond)}
 			}
 			if c.stalled {
 				tg.stall = func(at time.Time) time.Duration {
@@ -280,7 +278,7 @@ func TestBlame(t *testing.T) {
 func TestPointsAddUp(t *testing.T) {
 	t.Parallel()
 	tg, plan := newTarget(), simplePlan(200, 3*time.Second)
-	tg.plant, tg.lagging = every(map[int64]deed{5: reject, 6: loseAck}), 42
+	tg.plant, tg.lagging = every(map[int64]anomaly{5: reject, 6: loseAck}), 42
 	plan.Phases = slices.Insert(plan.Phases, 0, workloads.Phase{
 		Name: "warm-up", Duration: 2 * time.Second, Warmup: true, Arrivals: plan.Phases[0].Arrivals,
 	})
@@ -335,7 +333,7 @@ func TestTagsAndGroups(t *testing.T) {
 		{Name: "paid", Topic: "orders", Members: 1, Tags: "paid || refunded", Threads: 1},
 	}
 	var paid, lost int64
-	tg.plant = func(m *driver.Message) deed { // runs one at a time: the bubble's clock orders it
+	tg.plant = func(m *driver.Message) anomaly { // runs one at a time: the bubble's clock orders it
 		if m.Tag == "paid" {
 			paid++
 		}
@@ -348,7 +346,7 @@ func TestTagsAndGroups(t *testing.T) {
 			}
 			return lose
 		}
-		return duty
+		return noAnomaly
 	}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if want := 1000 + paid - lost; r.Ledger.Received != want || r.Ledger.Lost != lost || r.Ledger.Duplicated != 0 {
@@ -383,7 +381,7 @@ func TestProcessingTimeIsKept(t *testing.T) {
 func TestThresholds(t *testing.T) {
 	t.Parallel()
 	tg, plan := newTarget(), simplePlan(500, 4*time.Second)
-	tg.plant = every(map[int64]deed{5: reject, 6: lose})
+	tg.plant = every(map[int64]anomaly{5: reject, 6: lose})
 	want := []results.Threshold{}
 	for _, c := range []struct {
 		t      workloads.Threshold
@@ -441,7 +439,7 @@ func TestClockSteps(t *testing.T) {
 func TestUsersDoNotSpin(t *testing.T) {
 	t.Parallel()
 	tg, plan := newTarget(), simplePlan(1, time.Second)
-	tg.service, tg.plant = 10*time.Microsecond, func(*driver.Message) deed { return unsent }
+	tg.service, tg.plant = 10*time.Microsecond, func(*driver.Message) anomaly { return unsent }
 	plan.Phases[0].Arrivals[0] = workloads.Arrivals{Producer: "shop", Process: workloads.Closed, Concurrency: 2}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if n := operation(t, r, "rush", results.OpSend).Planned; n < 190 || n > 202 {
@@ -476,12 +474,11 @@ func TestUsersStayInTheirPhase(t *testing.T) {
 	})
 }
 
-// TestLossesShowInErrorRate: what came without an acknowledgement makes up for
-// nothing that was lost.
+// Deliveries of unacknowledged messages do not offset lost ones.
 func TestLossesShowInErrorRate(t *testing.T) {
 	t.Parallel()
 	tg, plan := newTarget(), simplePlan(500, 2*time.Second)
-	tg.plant = every(map[int64]deed{2: lose, 13: loseAck, 19: flushLate})
+	tg.plant = every(map[int64]anomaly{2: lose, 13: loseAck, 19: flushLate})
 	plan.Thresholds = []workloads.Threshold{{Text: "receive.errorRate <= 0%", Op: results.OpReceive, Metric: "errorRate", Cmp: "<=", Unit: "ratio"}}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if got := r.Thresholds[0]; got.Passed || got.Actual != "1%" {
@@ -494,7 +491,7 @@ func TestLossesShowInErrorRate(t *testing.T) {
 func TestRunWithoutAdmin(t *testing.T) {
 	t.Parallel()
 	tg := newTarget()
-	tg.plant = every(map[int64]deed{7: reject})
+	tg.plant = every(map[int64]anomaly{7: reject})
 	cfg := configOf(tg, simplePlan(100, 2*time.Second))
 	cfg.Driver, cfg.Admin = struct{ driver.Driver }{tg}, nil
 	run(t, cfg, tg, func(r *results.Run) {
@@ -523,8 +520,7 @@ func TestPlanNeedsAdmin(t *testing.T) {
 	}
 }
 
-// TestNegativeTimesAreCounted: an impossible time is in no histogram and not
-// made into a possible one.
+// A negative time is counted, and is in no histogram.
 func TestNegativeTimesAreCounted(t *testing.T) {
 	t.Parallel()
 	r := recorder.New(1, 1, 0, 1)

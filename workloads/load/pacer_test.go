@@ -43,9 +43,8 @@ func TestKeyed(t *testing.T) {
 	}
 }
 
-// BenchmarkPacer is all that is done for a message but to wait for its time and
-// to send it: schedule, slot, content, identity, ledger, recording, and what
-// follows the answer. Its inverse is the most that one pacer can offer.
+// BenchmarkPacer measures the whole cost of a message except for waiting and sending. Its inverse is the
+// highest rate that one pacer can offer.
 func BenchmarkPacer(b *testing.B) {
 	for _, kind := range []workloads.ContentKind{workloads.ContentZero, workloads.ContentRandom, workloads.ContentJSON} {
 		b.Run(string(kind), func(b *testing.B) {
@@ -144,10 +143,9 @@ func (p copyingProducer) Send(m *driver.Message) {
 	p.Producer.Send(&own)
 }
 
-// TestBodiesAreLent: where the driver copies, messages in flight have their
-// bodies in one array, and what arrives is right all the same; where the
-// engine looks into them later, each has its own.
-func TestBodiesAreLent(t *testing.T) {
+// If the driver copies, all messages in flight share one body array and still arrive intact. If the engine
+// reads them later, each has its own.
+func TestBodiesAreShared(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(*workloads.Plan)

@@ -63,7 +63,7 @@ func TestLagOfManyGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tg, plan := newTarget(), simplePlan(10, time.Second)
 		plan.Consumers = append(plan.Consumers, workloads.Consumer{Name: "audit", Topic: "orders"})
-		tg.silent, tg.lagging = "billing", 7
+		tg.hangingGroup, tg.lagging = "billing", 7
 		e, err := newEngine(configOf(tg, plan))
 		if err != nil {
 			t.Fatal(err)

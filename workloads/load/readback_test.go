@@ -15,8 +15,8 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// TestCutShortReadsNothingBack: an interrupted run ends without reading its topics.
-func TestCutShortReadsNothingBack(t *testing.T) {
+// TestAbortSkipsReadBack: an interrupted run ends without reading its topics.
+func TestAbortSkipsReadBack(t *testing.T) {
 	t.Parallel()
 	e := &engine{end: endState{abortReason: "interrupted"}}
 	if _, err := e.readStored(t.Context()); !errors.Is(err, errAborted) {

@@ -81,12 +81,11 @@ func TestSetupAwaitsReplicas(t *testing.T) {
 	}
 }
 
-// TestWhatStaysIsTold: the report lists topics and groups that could not be removed
-// from the cluster.
-func TestWhatStaysIsTold(t *testing.T) {
+// The verdict lists topics and groups that could not be deleted.
+func TestLeftoversAreReported(t *testing.T) {
 	t.Parallel()
 	tg := newTarget()
-	tg.stays = errors.New("no answer")
+	tg.deleteGroupErr = errors.New("no answer")
 	cfg := configOf(tg, simplePlan(10, time.Second))
 	cfg.Isolate = true
 	run(t, cfg, tg, func(r *results.Run) {
@@ -127,7 +126,7 @@ func TestIsolation(t *testing.T) {
 	}
 }
 
-// TestPopRetryTopicsAreDeleted: brokers make them, and name servers would name them for ever.
+// Brokers create POP retry topics, and name servers would keep their routes forever.
 func TestPopRetryTopicsAreDeleted(t *testing.T) {
 	t.Parallel()
 	tg := newTarget()

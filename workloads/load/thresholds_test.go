@@ -16,8 +16,7 @@ func windowed(phase, metric, cmp string, value float64, unit string, length time
 	return workloads.Threshold{Phase: phase, Op: results.OpSend, Metric: metric, Cmp: cmp, Value: value, Unit: unit, Window: length}
 }
 
-// TestWindowsFindTheStall: over ten seconds a stall of half a second is little;
-// in its own window it is much. What is completed in a window counts for it.
+// A stall of half a second is small over ten seconds, and large in its own window.
 func TestWindowsFindTheStall(t *testing.T) {
 	t.Parallel()
 	tg, plan := newTarget(), simplePlan(1000, 10*time.Second)
@@ -60,7 +59,7 @@ func TestWindowsFindTheStall(t *testing.T) {
 	})
 }
 
-// twoGroups are an engine of two groups and phases that does not run.
+// twoGroups returns an idle engine with two groups and two phases.
 func twoGroups(thresholds ...workloads.Threshold) *engine {
 	plan := simplePlan(1, 10*time.Second)
 	plan.Thresholds = thresholds
@@ -69,8 +68,8 @@ func twoGroups(thresholds ...workloads.Threshold) *engine {
 	return &engine{plan: plan, phases: phaseSpans(plan)}
 }
 
-// TestWindowBounds: windows begin with their phase and have its messages and
-// its group's alone; what comes late is judged, but not counted.
+// Windows begin with their phase and have only its messages and their group's. Late results count for latency,
+// but not for counts.
 func TestWindowBounds(t *testing.T) {
 	t.Parallel()
 	late := windowed("", "max", "<=", 0, "us", 4*time.Second)
@@ -113,8 +112,7 @@ func TestWindowBounds(t *testing.T) {
 	}
 }
 
-// TestWindowsEndWithTheirPhase: what is answered after the end of a phase counts with the last
-// window of the phase, and is not a window of its own.
+// Results after the end of a phase belong to its last window.
 func TestWindowsEndWithTheirPhase(t *testing.T) {
 	t.Parallel()
 	w := twoGroups(windowed("rush", "errorRate", "<=", 0.01, "ratio", 5*time.Second)).newWindows()[0]
@@ -133,12 +131,12 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 	}
 }
 
-// TestWindowsWithoutAnswers: a stretch without any answers misses a threshold on
-// latency, however good the others are. A stretch with hardly any messages does not.
-func TestWindowsWithoutAnswers(t *testing.T) {
+// A window without any success fails a latency threshold, however good the others are. A window with hardly any
+// messages does not.
+func TestWindowsWithoutSuccesses(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		acked, refused int // in the second stretch
+		acked, refused int // in the second window
 		want           results.Threshold
 	}{
 		{0, 100, results.Threshold{Actual: "not answered: 100% of the messages had errors in the 4s until 13s"}},

@@ -12,7 +12,7 @@ import (
 	"rmqbench/workloads/arrival"
 )
 
-// throttle makes the target answer at most rate sends a second, and queue the others.
+// throttle makes the target process at most rate sends a second, and queue the others.
 func (t *target) throttle(rate int) {
 	var free time.Time
 	t.stall = func(at time.Time) time.Duration {

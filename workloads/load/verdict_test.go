@@ -31,33 +31,33 @@ func check(t *testing.T, name, got string, words ...string) {
 	}
 }
 
-// lates is a histogram of n times at micros and one at most.
-func lates(n int64, micros, limit int64) *hdrhistogram.Histogram {
+// latenessHistogram returns a histogram of n samples of micros and one of worst.
+func latenessHistogram(n int64, micros, worst int64) *hdrhistogram.Histogram {
 	h := results.NewHistogram()
 	_ = h.RecordValues(micros, n)
-	_ = h.RecordValue(limit)
+	_ = h.RecordValue(worst)
 	return h
 }
 
-// recorded is the same as the recorder keeps it.
-func recorded(n int64, micros, limit int64) *recorder.Histogram {
+// recorded is lates as a recorder.Histogram.
+func recorded(n int64, micros, worst int64) *recorder.Histogram {
 	var t recorder.Tally
 	t.Record(recorder.Lateness, time.Duration(micros)*time.Microsecond, n)
-	t.Record(recorder.Lateness, time.Duration(limit)*time.Microsecond, 1)
+	t.Record(recorder.Lateness, time.Duration(worst)*time.Microsecond, 1)
 	return t.Hist[recorder.Lateness]
 }
 
 func TestLateness(t *testing.T) {
 	t.Parallel()
 	const limit = 10 * time.Millisecond
-	check(t, "on the limit", tooLate(lates(999, 9_990, 9_990), limit))
-	check(t, "one beyond", tooLate(lates(999, 9_990, 900_000), limit))
-	check(t, "beyond", tooLate(lates(999, 11_000, 90_000), limit), "1% of the messages left more than 11", "0.1% more than", "the worst 90", "limit 10ms")
-	check(t, "few samples", tooLate(lates(200, 11_000, 90_000), limit), "more than 11", "the worst 90")
-	if got := tooLate(lates(200, 11_000, 90_000), limit); strings.Contains(got, "0.1%") {
+	check(t, "on the limit", tooLate(latenessHistogram(999, 9_990, 9_990), limit))
+	check(t, "one beyond", tooLate(latenessHistogram(999, 9_990, 900_000), limit))
+	check(t, "beyond", tooLate(latenessHistogram(999, 11_000, 90_000), limit), "1% of the messages left more than 11", "0.1% more than", "the worst 90", "limit 10ms")
+	check(t, "few samples", tooLate(latenessHistogram(200, 11_000, 90_000), limit), "more than 11", "the worst 90")
+	if got := tooLate(latenessHistogram(200, 11_000, 90_000), limit); strings.Contains(got, "0.1%") {
 		t.Errorf("p99.9 of 201 messages: %q", got)
 	}
-	check(t, "no limit", tooLate(lates(999, 11_000, 90_000), 0))
+	check(t, "no limit", tooLate(latenessHistogram(999, 11_000, 90_000), 0))
 	check(t, "nothing sent", tooLate(nil, limit))
 	check(t, "empty", tooLate(results.NewHistogram(), limit))
 }
@@ -93,7 +93,7 @@ func TestBusyMachine(t *testing.T) {
 		"busy in 3 of 20 intervals (75% busy on average)", "figures include waiting for a processor")
 }
 
-func TestStolen(t *testing.T) {
+func TestStealReason(t *testing.T) {
 	t.Parallel()
 	use := func(steal, worst float64) *sysmon.CPUUsage {
 		return &sysmon.CPUUsage{Times: sysmon.CPUTimes{Steal: steal, Total: 100}, Intervals: 10, MaxSteal: worst}
@@ -125,7 +125,7 @@ func TestAtLimits(t *testing.T) {
 	check(t, "not measured", join(&results.Calibration{}, 1e9, 1e12))
 }
 
-func TestNotJudged(t *testing.T) {
+func TestFewSamplesNote(t *testing.T) {
 	t.Parallel()
 	check(t, "enough", fewSamplesNote("x", "p99.9", 1000))
 	check(t, "too few", fewSamplesNote("rush.send.p99.9 <= 5ms", "p99.9", 999), "threshold rush.send.p99.9 <= 5ms was not judged: p99.9 needs 1000 samples and there are 999")
@@ -267,7 +267,7 @@ func TestCommonStart(t *testing.T) {
 	}
 }
 
-// TestWaitForTheStart: what the machine did while the run waited for its start is no part of its figures.
+// What the machine did before the start is not measured.
 func TestWaitForTheStart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -283,9 +283,9 @@ func TestWaitForTheStart(t *testing.T) {
 	})
 }
 
-// TestUntold: the verdict names the groups of which only the broker knows what they should
+// TestUnknownFilterIsNoted: the verdict names the groups of which only the broker knows what they should
 // receive.
-func TestUntold(t *testing.T) {
+func TestUnknownFilterIsNoted(t *testing.T) {
 	t.Parallel()
 	e := judgedEngine(t, func(*workloads.Plan, *Config) {})
 	groups := []results.GroupLedger{{Name: "open", Expected: -1}, {Name: "known"}}
@@ -307,8 +307,8 @@ func TestEarlyDeliveriesCount(t *testing.T) {
 	}
 }
 
-// TestGarbageAsTheUserSays: GOGC is the user's.
-func TestGarbageAsTheUserSays(t *testing.T) {
+// A GOGC that the user set is respected.
+func TestGOGCIsRespected(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(77))
 	for env, want := range map[string]int{"": 400, "77": 77} {
 		t.Setenv("GOGC", env)

@@ -19,16 +19,16 @@ import (
 
 var usualLevels = DelayLevels("")
 
-// shareOf holds a count of draws to a share of them.
-func shareOf(t *testing.T, what string, count, draws int, share float64) {
+// checkShare checks that count is the expected share of draws.
+func checkShare(t *testing.T, what string, count, draws int, share float64) {
 	t.Helper()
 	if sd := math.Sqrt(float64(draws) * share * (1 - share)); math.Abs(float64(count)-float64(draws)*share) > 4*sd {
 		t.Errorf("%s: %d of %d, expected %g ± %g", what, count, draws, float64(draws)*share, sd)
 	}
 }
 
-// lively is a group whose messages have all that a generator can give them.
-func lively() workloads.Producer {
+// fullProducer is a group whose messages have all that a generator can give them.
+func fullProducer() workloads.Producer {
 	p := everything()
 	p.Content = workloads.Content{Kind: workloads.ContentJSON, Template: `{"order":"{{key}}","step":"{{step}}","n":{{sequence}}}`}
 	p.Keys = workloads.Keys{Kind: workloads.KeyFlow, Prefix: "o-", Steps: []string{"create", "pay", "ship", "receive"}, Open: 5}
@@ -44,10 +44,10 @@ func lively() workloads.Producer {
 	return p
 }
 
-// TestFlow: each key has its steps in their order, as far apart as was asked.
+// Each key has its steps in order, at the configured distance.
 func TestFlow(t *testing.T) {
 	t.Parallel()
-	p := lively()
+	p := fullProducer()
 	g, next, at := generatorOf(p, 1), map[string]int{}, map[string]int{}
 	var m driver.Message
 	const messages = 400
@@ -84,7 +84,7 @@ func TestFlow(t *testing.T) {
 func TestProperties(t *testing.T) {
 	t.Parallel()
 	const draws = 50_000
-	g, counts := generatorOf(lively(), 1), map[string]int{}
+	g, counts := generatorOf(fullProducer(), 1), map[string]int{}
 	var m driver.Message
 	weight := 0.
 	for i := range int64(draws) {
@@ -100,9 +100,9 @@ func TestProperties(t *testing.T) {
 		}
 		weight += float64(n)
 	}
-	shareOf(t, "north", counts["north"], draws, .75)
+	checkShare(t, "north", counts["north"], draws, .75)
 	for n := -2; n <= 3; n++ {
-		shareOf(t, fmt.Sprint("amount ", n), counts[strconv.Itoa(n)], draws, 1./6)
+		checkShare(t, fmt.Sprint("amount ", n), counts[strconv.Itoa(n)], draws, 1./6)
 	}
 	if len(counts) != 2+6 {
 		t.Errorf("%d values", len(counts))
@@ -115,7 +115,7 @@ func TestProperties(t *testing.T) {
 func TestTransactions(t *testing.T) {
 	t.Parallel()
 	const draws = 50_000
-	g, counts := generatorOf(lively(), 1), map[[2]driver.TxAction]int{}
+	g, counts := generatorOf(fullProducer(), 1), map[[2]driver.TxAction]int{}
 	var m driver.Message
 	out := 0
 	for i := range int64(draws) {
@@ -132,13 +132,13 @@ func TestTransactions(t *testing.T) {
 		{driver.TxCommit, driver.TxCommit}: .5, {driver.TxRollback, driver.TxRollback}: .2,
 		{driver.TxUnknown, driver.TxCommit}: .3 * .75, {driver.TxUnknown, driver.TxRollback}: .3 * .25,
 	} {
-		shareOf(t, fmt.Sprint("actions ", deed), counts[deed], draws, share)
+		checkShare(t, fmt.Sprint("actions ", deed), counts[deed], draws, share)
 	}
 	if len(counts) != 4 {
 		t.Errorf("actions %v", counts)
 	}
-	shareOf(t, "never to be seen", out, draws, .2+.3*.25)
-	p := lively()
+	checkShare(t, "never to be seen", out, draws, .2+.3*.25)
+	p := fullProducer()
 	p.Transaction = workloads.Transaction{}
 	if generatorOf(p, 1).Fill(&m, 7, 1); m.Transaction != driver.TxNone || m.Check != driver.TxNone || m.RollsBack() {
 		t.Errorf("without transactions: %+v", m)
@@ -148,7 +148,7 @@ func TestTransactions(t *testing.T) {
 func TestDelays(t *testing.T) {
 	t.Parallel()
 	const draws = 20_000
-	p := lively()
+	p := fullProducer()
 	g, late := generatorOf(p, 1), 0
 	m := driver.Message{Intended: time.Unix(1_800_000_000, 123_456_789)}
 	for i := range int64(draws) {
@@ -166,7 +166,7 @@ func TestDelays(t *testing.T) {
 			t.Fatalf("identity %+v, %v", id, err)
 		}
 	}
-	shareOf(t, "delayed", late, draws, .25)
+	checkShare(t, "delayed", late, draws, .25)
 	p.Delay = workloads.Delay{Level: 3, Share: 1}
 	generatorOf(p, 1).Fill(&m, 1, 1)
 	if due := DueTime(&m, usualLevels).Sub(m.Intended); m.DelayLevel != 3 || due != 10*time.Second {
@@ -186,7 +186,7 @@ func TestDelays(t *testing.T) {
 // one by one, each with its own identity.
 func TestBatchItems(t *testing.T) {
 	t.Parallel()
-	p := lively()
+	p := fullProducer()
 	p.Batch = 3
 	g, one := generatorOf(p, 1), generatorOf(p, 1)
 	var m, single driver.Message
@@ -223,8 +223,7 @@ func TestBatchItems(t *testing.T) {
 	}
 }
 
-// TestFileContent: bodies are stretches of the file from anywhere, around its
-// end, and never look as if they were JSON of ours.
+// Bodies are cyclic slices of the file, and never look like JSON with an identity.
 func TestFileContent(t *testing.T) {
 	t.Parallel()
 	data := []byte(strings.Repeat(IdentityJSONPrefix, 40))
@@ -278,7 +277,7 @@ func TestEmpirical(t *testing.T) {
 func TestKeyOfAMessage(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []workloads.KeyKind{workloads.KeyNone, workloads.KeyUniform, workloads.KeyZipf, workloads.KeySequential, workloads.KeyFlow} {
-		p := lively()
+		p := fullProducer()
 		p.Tags = everything().Tags
 		p.Keys.Kind, p.Keys.Count, p.Keys.S, p.Ordered, p.Count = kind, 1000, 1.1, true, 4
 		g := generatorOf(p, 1)
@@ -293,7 +292,7 @@ func TestKeyOfAMessage(t *testing.T) {
 		}
 		if kind == workloads.KeySequential {
 			for o, n := range owners {
-				shareOf(t, fmt.Sprint("owner ", o), n, 2000, .25)
+				checkShare(t, fmt.Sprint("owner ", o), n, 2000, .25)
 			}
 		}
 	}
@@ -302,9 +301,9 @@ func TestKeyOfAMessage(t *testing.T) {
 	}
 }
 
-// TestFailing: a consumer fails the stated share of the messages, each as often
-// as was said, whoever asks and in which order.
-func TestFailing(t *testing.T) {
+// A consumer fails the configured share of messages the configured number of times, regardless of member and
+// order.
+func TestShouldFail(t *testing.T) {
 	t.Parallel()
 	const messages = 50_000
 	count := func(f workloads.Fail, seed uint64, group, attempt int) (n int) {
@@ -316,8 +315,8 @@ func TestFailing(t *testing.T) {
 		return n
 	}
 	f := workloads.Fail{Share: .1, Attempts: 2}
-	shareOf(t, "first attempt", count(f, 1, 0, 0), messages, .1)
-	shareOf(t, "all fail", count(workloads.Fail{Share: 1, Attempts: 1}, 1, 0, 0), messages, 1)
+	checkShare(t, "first attempt", count(f, 1, 0, 0), messages, .1)
+	checkShare(t, "all fail", count(workloads.Fail{Share: 1, Attempts: 1}, 1, 0, 0), messages, 1)
 	if n := count(f, 1, 0, 2) + count(workloads.Fail{Attempts: -1}, 1, 0, 0); n != 0 {
 		t.Errorf("%d failed that should not", n)
 	}
@@ -334,12 +333,12 @@ func TestFailing(t *testing.T) {
 			other++
 		}
 	}
-	shareOf(t, "failed by two groups", both, messages, .01)
-	shareOf(t, "failed with two seeds", other, messages, .09*.1)
+	checkShare(t, "failed by two groups", both, messages, .01)
+	checkShare(t, "failed with two seeds", other, messages, .09*.1)
 }
 
 func TestFillAllocatesNothingWithAll(t *testing.T) {
-	p := lively()
+	p := fullProducer()
 	for name, n := range map[string]int{"single": 1, "batch": 8} {
 		p.Batch = n
 		g := generatorOf(p, 1)

@@ -41,7 +41,7 @@ func everything() workloads.Producer {
 
 func TestMessagesArePure(t *testing.T) {
 	t.Parallel()
-	for _, p := range []workloads.Producer{everything(), lively()} {
+	for _, p := range []workloads.Producer{everything(), fullProducer()} {
 		messagesArePure(t, p)
 	}
 }
@@ -64,7 +64,7 @@ func messagesArePure(t *testing.T, p workloads.Producer) {
 	}
 }
 
-// TestMessagesArePinned holds messages to what they have always been.
+// The messages of a seed must never change.
 func TestMessagesArePinned(t *testing.T) {
 	t.Parallel()
 	p := everything()
@@ -100,8 +100,7 @@ func TestFillAllocatesNothing(t *testing.T) {
 	}
 }
 
-// TestJSON: every body is a JSON object with the right members, as long as asked
-// for, before and after it has got its identity.
+// Every body is a JSON object with the right members and size, before and after stamping.
 func TestJSON(t *testing.T) {
 	t.Parallel()
 	least := len(IdentityJSONPrefix) + 2*IdentitySize

@@ -63,7 +63,7 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// stuckSender answers when the test lets it, or when its context ends.
+// stuckSender returns when the test lets it, or when its context ends.
 type stuckSender struct {
 	mu      sync.Mutex
 	pending int

@@ -48,7 +48,7 @@ func TestReceived(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestUnsupportedSettings(t *testing.T) {
 	t.Parallel()
 	d, err := New(Options{NameServers: []string{"127.0.0.1:1"}})
 	if err != nil {

@@ -134,15 +134,15 @@ func TestRequests(t *testing.T) {
 	}
 }
 
-// halves is the client's transaction producer, with an answer of the test.
-type halves struct {
+// fakeHalfClient is a transaction producer with a canned response.
+type fakeHalfClient struct {
 	answer func(*primitive.Message) (*primitive.SendResult, error)
 	l      *listener
 	state  primitive.LocalTransactionState
 	check  string
 }
 
-func (h *halves) SendMessageInTransaction(_ context.Context, m *primitive.Message) (*primitive.TransactionSendResult, error) {
+func (h *fakeHalfClient) SendMessageInTransaction(_ context.Context, m *primitive.Message) (*primitive.TransactionSendResult, error) {
 	h.check = m.GetProperty(CheckProperty)
 	res, err := h.answer(m)
 	if err != nil {
@@ -152,7 +152,7 @@ func (h *halves) SendMessageInTransaction(_ context.Context, m *primitive.Messag
 	return &primitive.TransactionSendResult{SendResult: res, State: h.state}, nil
 }
 
-func (h *halves) Shutdown() error { return nil }
+func (h *fakeHalfClient) Shutdown() error { return nil }
 
 func TestTransactions(t *testing.T) {
 	t.Parallel()
@@ -187,7 +187,7 @@ func TestTransactions(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			h := &halves{answer: c.answer, l: &listener{}}
+			h := &fakeHalfClient{answer: c.answer, l: &listener{}}
 			got := (&transactionSender{h.l, h}).send(t.Context(), &c.m)
 			if got.Outcome != c.want || got.Offset != -1 || h.state != c.state || h.check != c.check {
 				t.Errorf("%+v; told the broker %d, answers its check with %q; want %s, %d, %q", got, h.state, h.check, c.want, c.state, c.check)
@@ -197,14 +197,14 @@ func TestTransactions(t *testing.T) {
 	}
 }
 
-// stores answers every send with the offset 9.
-type stores struct{}
+// fakeSyncClient acknowledges every send at offset 9.
+type fakeSyncClient struct{}
 
-func (stores) SendSync(context.Context, ...*primitive.Message) (*primitive.SendResult, error) {
+func (fakeSyncClient) SendSync(context.Context, ...*primitive.Message) (*primitive.SendResult, error) {
 	return &primitive.SendResult{QueueOffset: 9}, nil
 }
 
-func (stores) Shutdown() error { return nil }
+func (fakeSyncClient) Shutdown() error { return nil }
 
 // TestOffsets: the offset of a delayed message is that of the queue where it waits.
 func TestOffsets(t *testing.T) {
@@ -213,7 +213,7 @@ func TestOffsets(t *testing.T) {
 		m    driver.Message
 		want int64
 	}{{driver.Message{}, 9}, {driver.Message{DelayLevel: 3}, -1}, {driver.Message{DeliverAt: time.Unix(1, 0)}, -1}} {
-		if got := (&plainSender{stores{}}).send(t.Context(), &c.m); got.Outcome != driver.Acked || got.Offset != c.want {
+		if got := (&plainSender{fakeSyncClient{}}).send(t.Context(), &c.m); got.Outcome != driver.Acked || got.Offset != c.want {
 			t.Errorf("%+v, want the offset %d", got, c.want)
 		}
 	}

@@ -12,15 +12,15 @@ const maxKind = 40
 // RejectionKind implements driver.Protocol. The kind is that of the table, or else the word in brackets
 // at the start of the remark.
 func (Protocol) RejectionKind(code int32, remark string) string {
-	if row := rowOf(code, remark); row != nil {
+	if row := findExplanation(code, remark); row != nil {
 		return row.kind
 	}
 	return bracketed(remark)
 }
 
-// rowOf returns the row of the table for a remark. A row without words is for all other
+// findExplanation returns the row of the table for a remark. A row without words is for all other
 // remarks of its code, and has no kind.
-func rowOf(code int32, remark string) *explanation {
+func findExplanation(code int32, remark string) *explanation {
 	for i := range explanations {
 		if e := &explanations[i]; e.code == code && e.words != "" && strings.Contains(remark, e.words) {
 			return e

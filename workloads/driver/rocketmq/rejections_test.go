@@ -35,7 +35,7 @@ func TestKinds(t *testing.T) {
 		if got := (Protocol{}).RejectionKind(code, f[2]); got != f[1] {
 			t.Errorf("%d %q: kind %q, want %q", code, f[2], got, f[1])
 		}
-		row := rowOf(code, f[2])
+		row := findExplanation(code, f[2])
 		if row == nil {
 			row = &explanations[slices.IndexFunc(explanations, func(e explanation) bool { return e.code == code && e.words == "" })]
 		}
@@ -51,7 +51,7 @@ func TestKinds(t *testing.T) {
 	}
 }
 
-func TestKindsOfStrangers(t *testing.T) {
+func TestUnknownKinds(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		code int32
@@ -77,9 +77,9 @@ func TestKindsOfStrangers(t *testing.T) {
 	}
 }
 
-// Every refusal that our own broker makes to a send or the end of a transaction
-// is in the table. The remarks are read from its source.
-func TestOwnRefusals(t *testing.T) {
+// Every rejection of a send or a transaction's end in refbroker is in the table. The remarks are read from its
+// source.
+func TestRefbrokerRejections(t *testing.T) {
 	t.Parallel()
 	codes := responseCodes(t)
 	found := 0
@@ -96,7 +96,7 @@ func TestOwnRefusals(t *testing.T) {
 			}
 			found++
 			inGeneral := code == 17 || code == 26 || code == 29 // these mean one thing whatever the remark
-			if rowOf(code, text) == nil && !inGeneral {
+			if findExplanation(code, text) == nil && !inGeneral {
 				t.Errorf("%s: %d %q is in no row of the table", file, code, text)
 			}
 			return true
@@ -116,7 +116,7 @@ func TestOwnRefusals(t *testing.T) {
 			t.Errorf("%s has %d remarks of flow control", file, len(all))
 		}
 		for _, m := range all {
-			if rowOf(2, m[1]) == nil {
+			if findExplanation(2, m[1]) == nil {
 				t.Errorf("%s: %q is in no row of the table", file, m[1])
 			}
 		}

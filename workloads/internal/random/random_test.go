@@ -112,7 +112,7 @@ func TestMoments(t *testing.T) {
 	}
 }
 
-func TestSamplersAreTheirSeeds(t *testing.T) {
+func TestSamplersAreReproducible(t *testing.T) {
 	t.Parallel()
 	d := workloads.Dist{Kind: workloads.DistExponential, A: 1}
 	a, b, c := NewSampler(d, 1), NewSampler(d, 1), NewSampler(d, 2)
@@ -121,7 +121,7 @@ func TestSamplersAreTheirSeeds(t *testing.T) {
 	}
 }
 
-func TestBelow(t *testing.T) {
+func TestUint64N(t *testing.T) {
 	t.Parallel()
 	s := NewStream(1)
 	counts := map[uint64]float64{}

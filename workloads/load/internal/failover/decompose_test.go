@@ -34,7 +34,7 @@ type scenario struct {
 const (
 	oldMaster = "127.0.0.1:1"
 	newMaster = "127.0.0.1:2"
-	trip      = ms // of every question and every send
+	trip      = ms // round trip of every request
 	step      = 10 * ms
 )
 
@@ -66,7 +66,7 @@ func (p *scenario) unread(at time.Duration) time.Duration {
 	return max(2*ms, p.hidden-at)
 }
 
-// observe returns sightings of the outage, as all observers see it in each step.
+// observe returns the observations of the scenario.
 func (p *scenario) observe() *observations {
 	at := time.Unix(1000, 0)
 	s := newObservations(at, 100*ms)
@@ -132,8 +132,8 @@ func (p *scenario) client(s *observations, at time.Time, requested time.Duration
 	})
 }
 
-// TestDecompose tells stories with known gaps; they have to come out exactly: as
-// late as the first question or send that could see them.
+// The gaps of scenarios with known timing must come out exactly: at the first probe or send that could see
+// them.
 func TestDecompose(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -59,7 +59,7 @@ func TestHistogramMatchesHDR(t *testing.T) {
 	}
 }
 
-// TestBatchesCountMessages: one send of n messages weighs n in every figure, but in that of sends.
+// A batch of n messages counts n times in every metric except the number of sends.
 func TestBatchesCountMessages(t *testing.T) {
 	t.Parallel()
 	r := New(1, 1, 1, 1)

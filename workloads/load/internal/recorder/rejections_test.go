@@ -89,7 +89,7 @@ func TestCleanRemark(t *testing.T) {
 	}
 }
 
-// A flood of refusals must not become a flood of garbage in the generator.
+// A flood of rejections must not cause garbage in the generator.
 func TestRejectionsDoNotAllocate(t *testing.T) {
 	r := NewRejections(rocketmq.Protocol{})
 	remarks := []string{
