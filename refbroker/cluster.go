@@ -1,9 +1,10 @@
-// Package refbroker is RocketMQ written in Go, for tests: a name server, brokers,
-// controllers and a proxy. They speak the protocol of RocketMQ 5.3 and store
-// messages in its file format.
+// Package refbroker is RocketMQ written in Go, for tests: a name server, brokers, controllers and a
+// proxy. They speak the protocol of RocketMQ 5.3 and store messages in its file format.
 //
-// Start runs a cluster inside the calling process. The command cmd/refbroker runs
-// each role as a process of its own, with the options and files of Java's scripts.
+// Start runs a cluster inside the calling process. A test can then create topics and groups, stop, kill
+// and restart nodes, and intercept requests. Nodes are named by their addresses, which stay the same
+// across restarts. The command cmd/refbroker runs each role as a process of its own, with the options
+// and files of Java's scripts.
 package refbroker
 
 import (
@@ -11,61 +12,63 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"rmqbench/refbroker/internal/broker"
-	"rmqbench/refbroker/internal/conf"
-	"rmqbench/refbroker/internal/controller"
-	"rmqbench/refbroker/internal/namesrv"
-	"rmqbench/refbroker/internal/proxy"
+	"rmqbench/refbroker/admin"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
 )
 
-// Config says what cluster to start. The zero value is one name server and one
-// broker, on free ports of 127.0.0.1. Settings are Java's defaults, except that
-// files are small, and time-outs so long that a busy test machine fails nothing.
+// Config describes a cluster. The zero value is one name server and one broker, on free ports of
+// 127.0.0.1. Settings have Java's defaults, except that files are small, and timeouts are long enough
+// for a busy test machine.
 type Config struct {
 	// Brokers is the number of masters, named broker-a, broker-b and so on; 0 means 1.
 	Brokers int
-	// Slaves is the number of slaves of each master. Consumers can read from them
-	// when the master is gone.
+	// Slaves is the number of slaves of each master. Consumers can read from them when the master is gone.
 	Slaves int
-	// Controllers is the number of controllers. If there are any, they elect a master
-	// among the brokers of each name, and another one when the master dies.
+	// Controllers is the number of controllers. If there are any, they elect a master among the brokers
+	// of each name, and another one when the master dies.
 	Controllers int
 	// Proxy adds a proxy, for the gRPC clients of RocketMQ 5 and for remoting clients.
 	Proxy bool
-	// Dir is the folder for the data, with a subfolder for each node. Stop keeps
-	// it: the next Start with the same Dir has its topics, offsets and messages.
-	// If Dir is empty, the data is in a temporary folder, which Stop removes.
+	// Dir is the data directory, with a subdirectory for each node. Stop keeps it, so the next Start with
+	// the same Dir has its topics, offsets and messages. If Dir is empty, Start creates a temporary
+	// directory, which Stop removes.
 	Dir string
-	// Broker has settings for all brokers, and NameServer for the name server, with the
-	// keys of Java's configuration files: "flushDiskType": "SYNC_FLUSH". Start fails if
-	// a key is unknown or a value invalid.
+	// Broker has settings for all brokers, and NameServer for the name server, with the keys of Java's
+	// configuration files: "flushDiskType": "SYNC_FLUSH". Start fails on an unknown key or an invalid value.
 	Broker     map[string]string
 	NameServer map[string]string
+	// Network is where all nodes listen and dial. If it is nil, they use TCP.
+	Network remoting.Network
 	// Log receives the log of all nodes. If it is nil, nothing is logged.
 	Log *slog.Logger
 }
 
-// Cluster is a running cluster. Its methods may be called from any goroutine.
+// Cluster is a running cluster. It is safe for concurrent use.
 type Cluster struct {
-	dir         string
-	temp        bool
-	names       *namesrv.NameServer
-	controllers []*controller.Controller
-	brokers     []*broker.Broker
-	proxy       *proxy.Proxy // nil without Config.Proxy
+	cfg   Config
+	temp  bool // cfg.Dir is removed by Stop
+	hooks remoting.Hooks
 
-	once sync.Once
-	err  error
+	// These do not change after Start.
+	names         *node
+	controllers   []*node
+	brokers       []*node
+	proxy         *node // nil without Config.Proxy
+	remotingProxy string
+	adminOptions  remoting.ClientOptions // as the brokers reach each other
+
+	mu      sync.Mutex // serializes stopping and restarting nodes
+	stopped bool
+	err     error // of Stop
 }
 
 // Broker describes one broker of a cluster. A master and its slaves have the same name.
@@ -75,206 +78,241 @@ type Broker struct {
 	Master bool   // whether it is the master now, and accepts messages
 }
 
-// maxBrokers is the number of broker names: broker-a to broker-z.
-const maxBrokers = 26
+const (
+	maxBrokers  = 26 // broker-a to broker-z
+	maxReplicas = 9  // slaves of a master, and controllers
+)
 
-// Start starts a cluster, and returns when clients can use it: the name server then
-// knows every broker and its first topics. ctx limits the start only. Call Stop at
-// the end. A process may run many clusters, which are independent of each other.
+// ErrNoBroker is wrapped by the errors of methods that are given an unknown broker name or node address.
+var ErrNoBroker = errors.New("no such broker")
+
+// Start starts a cluster, and returns when clients can use it: the name server then knows every broker
+// and its initial topics. ctx limits only the start. The cluster must be stopped with Stop. A process may
+// run many clusters, which are independent of each other.
 func Start(ctx context.Context, cfg Config) (*Cluster, error) {
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.NewTextHandler(io.Discard, nil))
-	}
-	if cfg.Brokers == 0 {
-		cfg.Brokers = 1
-	}
+	cfg.Log, cfg.Brokers = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.Brokers, 1)
 	if cfg.Brokers < 0 || cfg.Brokers > maxBrokers {
 		return nil, fmt.Errorf("start cluster: %d brokers, want 1 to %d", cfg.Brokers, maxBrokers)
 	}
 	if cfg.Slaves < 0 || cfg.Slaves > maxReplicas || cfg.Controllers < 0 || cfg.Controllers > maxReplicas {
 		return nil, fmt.Errorf("start cluster: %d slaves and %d controllers, want 0 to %d", cfg.Slaves, cfg.Controllers, maxReplicas)
 	}
-	c := &Cluster{dir: cfg.Dir}
-	if err := c.start(ctx, &cfg); err != nil {
+	c := &Cluster{cfg: cfg, hooks: remoting.Hooks{Network: cfg.Network, Interceptors: new(remoting.Interceptors)}}
+	if err := c.start(ctx); err != nil {
 		return nil, fmt.Errorf("start cluster: %w", errors.Join(err, c.Stop()))
 	}
 	return c, nil
 }
 
-func (c *Cluster) start(ctx context.Context, cfg *Config) error {
-	if c.dir == "" {
-		dir, err := os.MkdirTemp("", "refbroker-")
-		if err != nil {
+func (c *Cluster) start(ctx context.Context) (err error) {
+	if c.cfg.Dir == "" {
+		if c.cfg.Dir, err = os.MkdirTemp("", "refbroker-"); err != nil {
 			return err
 		}
-		c.dir, c.temp = dir, true
+		c.temp = true
 	}
-	if err := c.startNames(cfg); err != nil {
+	if err := c.startNameServer(ctx); err != nil {
 		return err
 	}
-	if err := c.startControllers(cfg); err != nil {
+	if err := c.startControllers(ctx); err != nil {
 		return err
 	}
-	for i := range cfg.Brokers {
-		for replica := range 1 + cfg.Slaves {
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			if err := c.startBroker(cfg, brokerName(i), replica); err != nil {
+	for i := range c.cfg.Brokers {
+		for replica := range 1 + c.cfg.Slaves {
+			if err := c.startBroker(ctx, brokerName(i), replica); err != nil {
 				return err
 			}
 		}
 	}
-	for i := range cfg.Brokers {
-		if _, err := c.Master(ctx, brokerName(i)); err != nil {
-			return err
-		}
-	}
-	if err := c.awaitSlaves(ctx, cfg.Slaves); err != nil || !cfg.Proxy {
+	if _, err := c.masters(ctx); err != nil {
 		return err
 	}
-	return c.startProxy(cfg)
+	for _, n := range c.brokers {
+		for b := n.broker.Load(); c.cfg.Slaves > 0 && b.Leads() && b.SlavesInSync() < c.cfg.Slaves; {
+			if !task.Sleep(ctx.Done(), pollInterval) {
+				return fmt.Errorf("%s has %d slaves in sync, want %d: %w", b.Name(), b.SlavesInSync(), c.cfg.Slaves, ctx.Err())
+			}
+		}
+	}
+	if c.cfg.Proxy {
+		return c.startProxy(ctx)
+	}
+	return nil
 }
 
-func (c *Cluster) startProxy(cfg *Config) (err error) {
-	own := proxy.DefaultConfig()
-	own.NamesrvAddr, own.BindAddress, own.GrpcServerPort, own.RemotingListenPort = c.NameServer(), loopback, 0, 0
-	own.ClusterName = cmp.Or(cfg.Broker["brokerClusterName"], own.ClusterName)
-	own.TLSMode = cmp.Or(cfg.Broker["tls.server.mode"], own.TLSMode)
-	own.RequestTimeout = patience * time.Millisecond
-	for key, value := range cfg.Broker { // the others are the brokers' alone
-		conf.Apply(&conf.Properties{Entries: []conf.Entry{{Key: key, Value: value}}}, &own.Access)
-	}
-	if c.proxy, err = proxy.New(own, "", cfg.Log); err != nil {
-		return err
-	}
-	return c.proxy.Start()
-}
+const pollInterval = 2 * time.Millisecond
 
 func brokerName(i int) string { return "broker-" + string(rune('a'+i)) }
 
-func (c *Cluster) startNames(cfg *Config) error {
-	own := namesrv.DefaultConfig()
-	own.BindAddress, own.ListenPort = loopback, 0
-	dir := filepath.Join(c.dir, "namesrv")
-	own.KVConfigPath, own.ConfigStorePath = filepath.Join(dir, "kvConfig.json"), filepath.Join(dir, "namesrv.properties")
-	if err := apply("NameServer", cfg.NameServer, &own); err != nil {
-		return err
-	}
-	names := namesrv.New(own, cfg.Log)
-	c.names = names
-	return names.Start()
-}
-
-const loopback = "127.0.0.1"
-
-// patience is longer than any client's, ms: the client decides.
-const patience = 120_000
-
-func (c *Cluster) startBroker(cfg *Config, name string, replica int) error {
-	own := broker.DefaultConfig()
-	own.BrokerName, own.NamesrvAddr = name, c.NameServer()
-	own.BrokerIP1, own.BrokerIP2, own.BindAddress, own.ListenPort = loopback, loopback, loopback, 0
-	own.StorePathRootDir = filepath.Join(c.dir, folderOf(name, replica))
-	own.MappedFileSizeCommitLog = 16 << 20
-	own.MappedFileSizeConsumeQueue = 20 * 10_000
-	own.MaxHashSlotNum, own.MaxIndexNum = 5_000, 20_000
-	own.WaitTimeMillsInSendQueue, own.OSPageCacheBusyTimeOutMills = patience, patience
-	own.SyncFlushTimeout, own.SlaveTimeout = patience, patience
-	c.assign(&own, replica)
-	if err := apply("Broker", cfg.Broker, &own); err != nil {
-		return err
-	}
-	b, err := broker.New(own, cfg.Log)
-	if err != nil {
-		return err
-	}
-	c.brokers = append(c.brokers, b)
-	return b.Start()
-}
-
-// apply sets the fields of target that settings name.
-func apply(what string, settings map[string]string, target any) error {
-	p := &conf.Properties{Name: "Config." + what}
-	for key, value := range settings {
-		p.Set(key, value)
-	}
-	problems := conf.Apply(p, target)
-	if len(problems) == 0 {
-		return nil
-	}
-	texts := make([]string, len(problems))
-	for i, problem := range problems {
-		texts[i] = problem.Error()
-	}
-	slices.Sort(texts)
-	return errors.New(strings.Join(texts, "; "))
-}
-
 // NameServer returns the address of the name server, host:port.
-func (c *Cluster) NameServer() string { return dialable(c.names.Addr()) }
+func (c *Cluster) NameServer() string { return c.names.addr }
 
-// Proxy returns the proxy's gRPC address, host:port, or "" if the cluster has none.
-// Clients may connect with or without TLS; the certificate is self-signed.
+// Controllers returns the addresses of the controllers, host:port.
+func (c *Cluster) Controllers() (addrs []string) {
+	for _, n := range c.controllers {
+		addrs = append(addrs, n.addr)
+	}
+	return addrs
+}
+
+// Proxy returns the proxy's gRPC address, host:port, or "" if the cluster has none. Clients may connect
+// with or without TLS; the certificate is self-signed.
 func (c *Cluster) Proxy() string {
 	if c.proxy == nil {
 		return ""
 	}
-	return c.proxy.Addr()
+	return c.proxy.addr
 }
 
-// RemotingProxy returns the address of the proxy's port for remoting clients, host:port, or ""
-// if the cluster has no proxy. Clients use it in place of the name server's address.
-func (c *Cluster) RemotingProxy() string {
-	if c.proxy == nil {
-		return ""
-	}
-	return c.proxy.RemotingAddr()
-}
+// RemotingProxy returns the address of the proxy's port for remoting clients, host:port, or "" if the
+// cluster has no proxy. Clients use it in place of the name server's address.
+func (c *Cluster) RemotingProxy() string { return c.remotingProxy }
 
-// dialable turns the address of a listener into one to connect to.
-func dialable(a netip.AddrPort) string {
-	if a.Addr().IsUnspecified() {
-		a = netip.AddrPortFrom(netip.MustParseAddr(loopback), a.Port())
-	}
-	return a.String()
-}
-
-// Brokers returns all brokers in the order of their names, including killed ones.
+// Brokers returns all brokers in the order of their names, including those that are not running.
 func (c *Cluster) Brokers() []Broker {
 	all := make([]Broker, len(c.brokers))
-	for i, b := range c.brokers {
-		all[i] = Broker{Name: b.Name(), Addr: b.Addr(), Master: b.Leads()}
+	for i, n := range c.brokers {
+		b := n.broker.Load()
+		all[i] = Broker{Name: b.Name(), Addr: n.addr, Master: b.Leads()}
 	}
 	return all
 }
 
-// Dir returns the folder with the data.
-func (c *Cluster) Dir() string { return c.dir }
+// Master returns the master among the brokers of a name. It waits until there is one and the name server
+// knows it, or until ctx ends.
+func (c *Cluster) Master(ctx context.Context, name string) (Broker, error) {
+	if !slices.ContainsFunc(c.Brokers(), func(b Broker) bool { return b.Name == name }) {
+		return Broker{}, fmt.Errorf("master of %s: %w", name, ErrNoBroker)
+	}
+	for {
+		for _, n := range c.brokers {
+			if b := n.broker.Load(); b.Name() == name && b.Leads() && b.Known(ctx) {
+				return Broker{Name: name, Addr: n.addr, Master: true}, nil
+			}
+		}
+		if !task.Sleep(ctx.Done(), pollInterval) {
+			return Broker{}, fmt.Errorf("%s has no master: %w", name, ctx.Err())
+		}
+	}
+}
 
-// Stop stops all nodes cleanly, and removes the data if Config.Dir was empty. Later
-// calls do nothing and return the error of the first.
-func (c *Cluster) Stop() error {
-	c.once.Do(func() {
-		if c.proxy != nil {
-			c.err = c.proxy.Close()
+func (c *Cluster) masters(ctx context.Context) (all []Broker, err error) {
+	all = make([]Broker, c.cfg.Brokers)
+	for i := range all {
+		if all[i], err = c.Master(ctx, brokerName(i)); err != nil {
+			return nil, err
 		}
-		errs := make([]error, len(c.brokers))
-		var wg sync.WaitGroup
-		for i, b := range c.brokers {
-			wg.Go(func() { errs[i] = b.Close() })
+	}
+	return all, nil
+}
+
+// Dir returns the data directory.
+func (c *Cluster) Dir() string { return c.cfg.Dir }
+
+// CreateTopic creates or updates a topic with the given number of queues on every master, as mqadmin
+// updateTopic does. Attributes have the form "message.type=FIFO". It waits for missing masters until ctx
+// ends. With access control, it signs with the brokers' innerClientAuthenticationCredentials.
+func (c *Cluster) CreateTopic(ctx context.Context, name string, queues int, attributes ...string) error {
+	h := &protocol.CreateTopicRequestHeader{
+		Topic: name, DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: int32(queues), WriteQueueNums: int32(queues),
+		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
+	}
+	if len(attributes) > 0 {
+		h.Attributes = protocol.Some("+" + strings.Join(attributes, ",+"))
+	}
+	return c.onMasters(ctx, "create topic "+name, func(a admin.Client) error { return a.CreateTopic(ctx, h) })
+}
+
+// CreateGroup creates or updates a consumer group on every master, like CreateTopic.
+// protocol.NewSubscriptionGroupConfig returns a group with the defaults.
+func (c *Cluster) CreateGroup(ctx context.Context, group protocol.SubscriptionGroupConfig) error {
+	return c.onMasters(ctx, "create group "+group.GroupName, func(a admin.Client) error { return a.CreateGroup(ctx, &group) })
+}
+
+func (c *Cluster) onMasters(ctx context.Context, what string, request func(admin.Client) error) error {
+	masters, err := c.masters(ctx)
+	if err != nil {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	client := remoting.NewClient(c.adminOptions)
+	defer client.Close()
+	for _, m := range masters {
+		if err := request(admin.At(client, m.Addr)); err != nil {
+			return fmt.Errorf("%s on %s: %w", what, m.Name, err)
 		}
-		wg.Wait()
-		c.err = errors.Join(append(errs, c.err)...)
-		for _, ctl := range c.controllers {
-			c.err = errors.Join(c.err, ctl.Close())
+	}
+	return nil
+}
+
+// Intercept passes every remoting request with the given code to f before any node handles it, until
+// remove is called. That includes the requests between nodes, but not gRPC calls. r.Conn.Local() is the
+// address of the receiving node. f may be called concurrently, and can
+//
+//   - observe the request, or delay it by blocking, and then return false;
+//   - respond with r.Reply or r.Error, and return true;
+//   - drop it with r.Ignore, and return true.
+//
+// While f blocks, later requests on the same connection wait, and so does stopping the node: a long delay
+// should also end with r.Conn.Done(). Interceptors survive restarts.
+func (c *Cluster) Intercept(code protocol.RequestCode, f func(r *remoting.Request) (handled bool)) (remove func()) {
+	return c.hooks.Interceptors.Add(code, f)
+}
+
+// StopNode stops the name server, controller, broker or proxy at addr cleanly, as SIGTERM does. It does
+// nothing if the node is not running.
+func (c *Cluster) StopNode(addr string) error { return c.withNode("stop", addr, (*node).stop) }
+
+// Kill ends the node at addr as if its process had been killed: its connections break, its requests get
+// no response, and it neither unregisters nor hands over its role. Data that it has written stays, even
+// if it was not flushed. Kill does nothing if the node is not running.
+func (c *Cluster) Kill(addr string) error { return c.withNode("kill", addr, (*node).kill) }
+
+// Restart starts the node at addr again, with the same address and data. If it is running, Restart first
+// stops it cleanly. It returns when the node accepts requests, or when ctx ends; Master waits until
+// clients can find a master again.
+func (c *Cluster) Restart(ctx context.Context, addr string) error {
+	return c.withNode("restart", addr, func(n *node) error {
+		if c.stopped {
+			return errors.New("the cluster is stopped")
 		}
-		if c.names != nil {
-			c.err = errors.Join(c.err, c.names.Close())
-		}
-		if c.temp {
-			c.err = errors.Join(c.err, os.RemoveAll(c.dir))
-		}
+		return n.restart(ctx)
 	})
+}
+
+func (c *Cluster) withNode(verb, addr string, f func(*node) error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := ErrNoBroker
+	for _, n := range slices.Concat(c.brokers, c.controllers, []*node{c.names, c.proxy}) {
+		if n != nil && n.addr == addr {
+			err = f(n)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", verb, addr, err)
+	}
+	return nil
+}
+
+// Stop stops all nodes cleanly, and removes the data if Config.Dir was empty. Later calls do nothing and
+// return the error of the first.
+func (c *Cluster) Stop() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.stopped {
+		return c.err
+	}
+	c.stopped = true
+	c.err = c.proxy.stop()
+	errs := make([]error, len(c.brokers))
+	var wg sync.WaitGroup
+	for i, n := range c.brokers { // concurrently, because each may wait for others
+		wg.Go(func() { errs[i] = n.stop() })
+	}
+	wg.Wait()
+	c.err = errors.Join(c.err, errors.Join(errs...), c.stopControllers(), c.names.stop())
+	if c.temp {
+		c.err = errors.Join(c.err, os.RemoveAll(c.cfg.Dir))
+	}
 	return c.err
 }

@@ -33,7 +33,7 @@ func brokerCommand() *cobra.Command {
 		Short: "Run a broker, as mqbroker does",
 		Example: `  refbroker broker -n 127.0.0.1:9876
   refbroker broker -n 127.0.0.1:9876 -c conf/2m-noslave/broker-a.properties
-  refbroker broker -c broker.conf -m     # the important settings in force`,
+  refbroker broker -c broker.conf -m     # print the important settings`,
 		Args: nodeArgs,
 		RunE: f.withLog(f.runBroker),
 	}
@@ -83,7 +83,7 @@ func (f *brokerFlags) runBroker(cmd *cobra.Command, log *slog.Logger) error {
 func startBroker(ctx context.Context, cfg broker.Config, where string, log *slog.Logger) (*broker.Broker, error) {
 	b, err := broker.New(cfg, log)
 	if err != nil {
-		return nil, usagef("%w; mend it in %s", err, where)
+		return nil, usagef("%w; fix it in %s", err, where)
 	}
 	if err := b.StartContext(ctx); err != nil {
 		return nil, errors.Join(brokerStartError(err, where), b.Close())
@@ -114,12 +114,12 @@ func brokerStartError(err error, where string) error {
 	case errors.Is(err, store.ErrLocked):
 		return usagef("the store is in use: %w; stop the other broker or set storePathRootDir in the file given with -c", err)
 	case errors.Is(err, store.ErrConfig):
-		return usagef("%w; mend it in %s", err, where)
+		return usagef("%w; fix it in %s", err, where)
 	case errors.Is(err, vfs.ErrRepairable), errors.Is(err, broker.ErrTopology):
 		return usagef("%w", err)
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR), errors.Is(err, syscall.EEXIST),
 		errors.Is(err, syscall.EROFS), errors.Is(err, fs.ErrNotExist):
-		return usagef("the store's folder cannot be made: %w; move away what is in its place, or set storePathRootDir in the file given with -c", err)
+		return usagef("the store directory cannot be created: %w; remove what is in the way, or set storePathRootDir in the file given with -c", err)
 	}
 	return startError(err, "listenPort")
 }

@@ -34,7 +34,7 @@ func ToolNameServers(ctx context.Context, properties map[string]string) ([]strin
 	if domain == "" {
 		return nil, nil
 	}
-	return conf.FetchNameServers(ctx, domain, cmp.Or(properties["rocketmq.namesrv.domain.subgroup"], "nsaddr"))
+	return conf.FetchNameServers(ctx, nil, domain, cmp.Or(properties["rocketmq.namesrv.domain.subgroup"], "nsaddr"))
 }
 
 // maxFrameLimit bounds FrameLimit. A frame begins with the high byte of its length, which below this limit is

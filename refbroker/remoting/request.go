@@ -7,16 +7,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Handler handles one request. It must answer exactly once, with Reply, ReplySegments
-// or Error, and may do so later and from any goroutine. Until then the request counts
-// against the memory budget. A one-way request needs no answer, except on an Inline route.
+// Handler handles one request. It must end it exactly once, with Reply, ReplySegments, Error or Ignore, and may
+// do so later and from any goroutine. Until then the request counts against the memory budget. A one-way
+// request needs no reply, except on an Inline route.
 type Handler func(*Request)
 
 // Request is a command that the peer of Conn sent.
 //
-// On a route with Inline or Recycled, the memory of the Request, with its Fields and
-// Body, is used for another request as soon as it is answered. On other routes a
-// handler may keep the Request.
+// On a route with Inline or Recycled, the Request with its Fields and Body is reused as soon as it has been
+// replied to. On other routes a handler may keep it.
 type Request struct {
 	Conn *Conn
 	protocol.Command
@@ -34,7 +33,7 @@ type Request struct {
 	queued   time.Time
 	state    atomic.Uint32
 
-	cost         int64 // bytes of the connection's account that r holds until it is answered
+	cost         int64 // bytes of the connection's account that r holds until the reply
 	scratchSize  int64 // bytes that Scratch may hold, see ReserveScratch
 	weight       int64 // its part of Conn.queued while it waits in a pool
 	heapSegments int64 // see SegmentsOnHeap
@@ -43,7 +42,7 @@ type Request struct {
 // States of a Request.
 const (
 	statePending uint32 = iota
-	stateReplied        // Reply was called
+	stateReplied
 )
 
 // Scratch returns the value of type T that r keeps for its handler, a zero one at first. The value
@@ -69,9 +68,9 @@ func (r *Request) Response() *protocol.Command {
 	return &r.response
 }
 
-// Reply answers r with the code, remark, fields, header and body of resp, and fills in
-// opaque, flag, encoding, language and version. It copies everything before it
-// returns. To a one-way request it sends nothing.
+// Reply sends the status, remark, fields, header and body of resp as the response to r, and fills in opaque,
+// flag, encoding, language and version. It copies everything before it returns. For a one-way request it sends
+// nothing.
 func (r *Request) Reply(resp *protocol.Command) { r.reply(resp, nil, nil) }
 
 // ReplyJSON responds with success and the JSON form of body.
@@ -81,14 +80,13 @@ func (r *Request) ReplyJSON(body any) {
 	r.Reply(resp)
 }
 
-// ReplySegments answers r with a body made of segs. Large segments are written without
-// a copy. release, if not nil, is called after they are written or the connection has
-// ended; until then segs must not change.
+// ReplySegments is Reply with a body made of segs. Large segments are written without a copy. release, if not
+// nil, is called after they are written or the connection has closed; until then segs must not change.
 func (r *Request) ReplySegments(resp *protocol.Command, segs [][]byte, release func()) {
 	r.reply(resp, segs, release)
 }
 
-// Error answers r with an error code and a remark.
+// Error replies to r with an error code and a remark.
 func (r *Request) Error(code protocol.ResponseCode, remark string) {
 	resp := r.Response()
 	resp.Status, resp.Remark = code, remark
@@ -103,7 +101,7 @@ func (r *Request) FailOn(err error) bool {
 	return err != nil
 }
 
-// Ignore ends r without an answer, for the few requests that want one but get none.
+// Ignore ends r without a response, even if the peer expects one.
 func (r *Request) Ignore() {
 	if r.claim() {
 		r.finish()
@@ -132,7 +130,7 @@ func (r *Request) reply(resp *protocol.Command, segs [][]byte, release func()) {
 	}
 }
 
-// claim takes the right to answer r, which only the first caller gets.
+// claim reports whether the caller is the first to end r.
 func (r *Request) claim() bool {
 	if r.state.CompareAndSwap(statePending, stateReplied) {
 		return true
@@ -141,7 +139,7 @@ func (r *Request) claim() bool {
 	return false
 }
 
-// finish is the end of an answered request.
+// finish releases a request that has been replied to.
 func (r *Request) finish() {
 	if !r.IsOneway() {
 		r.Conn.unanswered.Add(-1)
@@ -152,7 +150,7 @@ func (r *Request) finish() {
 	}
 }
 
-// fillResponse sets the fields of out that make it the answer to r.
+// fillResponse sets the fields of out that make it the response to r.
 func (r *Request) fillResponse(out *protocol.Command) {
 	if out.Fields == nil && out.Header == nil && protocol.ResponseHasFields(r.Code) {
 		out.Fields = protocol.Fields{}

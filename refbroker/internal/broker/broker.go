@@ -124,7 +124,8 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	if cfg.AdvertisesLoopback() {
 		log.Info("only this machine reaches the broker; for others set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
 	}
-	transport := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds), Budget: cfg.Memory.New()}
+	cfg.Metrics.Network = cfg.Hooks.Network
+	transport := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log, Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds), Budget: cfg.Memory.New()}
 	if err := cfg.TLSSettings.ApplyTo(&transport); err != nil {
 		return nil, err
 	}
@@ -150,7 +151,9 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	if cfg.EnableControllerMode {
 		b.masterRole = config.RoleSyncMaster
 	}
-	b.client = peers.Client{Client: remoting.NewClient(remoting.ClientOptions{Log: log, Timeout: peers.Timeout, TLS: encrypted, Credentials: credentials})}
+	b.client = peers.Client{Client: remoting.NewClient(remoting.ClientOptions{
+		Network: cfg.Hooks.Network, Log: log, Timeout: peers.Timeout, TLS: encrypted, Credentials: credentials,
+	})}
 	b.newServers()
 	return b, nil
 }

@@ -7,17 +7,20 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"os/user"
 	"strings"
+
+	"rmqbench/refbroker/internal/vnet"
 )
 
 const maxAddressList = 64 << 10
 
 // FetchNameServers gets the name servers of an environment from an address server (Java: DefaultTopAddressing).
 // The response is one line of addresses, separated by semicolons. The default port of domain is 8080.
-func FetchNameServers(ctx context.Context, domain, environment string) ([]string, error) {
+func FetchNameServers(ctx context.Context, network vnet.Network, domain, environment string) ([]string, error) {
 	if !strings.Contains(domain, ":") {
 		domain += ":8080"
 	}
@@ -26,7 +29,12 @@ func FetchNameServers(ctx context.Context, domain, environment string) ([]string
 		return nil, err
 	}
 	req.Close = true
-	resp, err := http.DefaultClient.Do(req)
+	client := http.DefaultClient // honors HTTP_PROXY
+	if network != nil {
+		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return network.Dial(ctx, addr) }
+		client = &http.Client{Transport: &http.Transport{DialContext: dial}}
+	}
+	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err
 	}

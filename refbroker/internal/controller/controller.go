@@ -161,6 +161,14 @@ func (c *Controller) group() *group { return c.stream.group.Load() }
 // Addr returns the address that brokers use.
 func (c *Controller) Addr() netip.AddrPort { return c.addr }
 
+// Kill is Close after all connections have been dropped, so that leadership is not transferred. The
+// controller must have started.
+func (c *Controller) Kill() error {
+	c.consensus.Load().leading.Store(false)
+	c.client.Close()
+	return errors.Join(c.stream.Close(), c.server.Close(), c.Close())
+}
+
 // Close stops the controller. A leader first transfers its leadership. Accepted requests get up to a second to
 // finish.
 func (c *Controller) Close() error {

@@ -15,8 +15,9 @@ import (
 // remoteEnv is the environment productEnvName, whose name servers are queried for unknown topics if clusterTest
 // is true (Java: ClusterTestRequestProcessor). An address server lists them.
 type remoteEnv struct {
-	log    *slog.Logger
-	client *remoting.Client
+	log     *slog.Logger
+	client  *remoting.Client
+	network remoting.Network
 
 	domain, environment string // of the address server
 }
@@ -25,7 +26,7 @@ const remoteEnvTimeout = 3 * time.Second
 
 func newRemoteEnv(cfg Config, log *slog.Logger, clientTLS *tls.Config) *remoteEnv {
 	return &remoteEnv{
-		log: log, domain: cfg.AddressServerDomain, environment: cfg.AddressServerSubGroup + "-" + cfg.ProductEnvName + "?nofix=1",
+		log: log, network: cfg.Hooks.Network, domain: cfg.AddressServerDomain, environment: cfg.AddressServerSubGroup + "-" + cfg.ProductEnvName + "?nofix=1",
 		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, Timeout: remoteEnvTimeout, TLS: clientTLS}),
 	}
 }
@@ -34,7 +35,7 @@ func newRemoteEnv(cfg Config, log *slog.Logger, clientTLS *tls.Config) *remoteEn
 func (o *remoteEnv) route(topic string) *protocol.TopicRouteData {
 	ctx, cancel := context.WithTimeout(context.Background(), remoteEnvTimeout)
 	defer cancel()
-	addrs, err := conf.FetchNameServers(ctx, o.domain, o.environment)
+	addrs, err := conf.FetchNameServers(ctx, o.network, o.domain, o.environment)
 	if err != nil {
 		o.log.Warn("other environment not found", "err", err)
 	}

@@ -95,6 +95,9 @@ func (n *NameServer) Start() error {
 // Addr returns the address that it listens on.
 func (n *NameServer) Addr() netip.AddrPort { return n.addr }
 
+// Kill is Close without waiting for running requests.
+func (n *NameServer) Kill() error { return errors.Join(n.server.Close(), n.Close()) }
+
 // Close stops listening, waits up to a second for running requests, and closes all connections.
 func (n *NameServer) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)

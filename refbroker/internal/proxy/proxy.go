@@ -192,6 +192,18 @@ func (p *Proxy) Port() int {
 // Addr returns the gRPC address, host:port.
 func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 
+// Kill is Close after all connections have been dropped, so that no call completes and no message is
+// released. The proxy must have started.
+func (p *Proxy) Kill() error {
+	p.server.Stop()
+	if p.relay != nil {
+		p.relay.server.Close() //nolint:errcheck // it never fails
+	}
+	p.client.Close()
+	p.producer.Close()
+	return p.Close()
+}
+
 // Close stops accepting requests, waits for the running ones, and releases the messages that clients cannot
 // acknowledge at another proxy. Later calls return the result of the first.
 func (p *Proxy) Close() error {

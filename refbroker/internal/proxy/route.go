@@ -194,7 +194,7 @@ const nameServerRefreshInterval = 10 * time.Second
 func (p *Proxy) findNameServers() {
 	ctx, cancel := context.WithTimeout(p.running, p.requestTimeout)
 	defer cancel()
-	names, err := conf.FetchNameServers(ctx, p.config.NamesrvDomain, p.config.NamesrvPage)
+	names, err := conf.FetchNameServers(ctx, p.config.Hooks.Network, p.config.NamesrvDomain, p.config.NamesrvPage)
 	if err != nil {
 		p.log.Warn("name servers not found", "err", err)
 		return

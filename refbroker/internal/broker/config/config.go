@@ -161,6 +161,7 @@ type Config struct {
 
 	Zone   string           // from $ROCKETMQ_ZONE: clients with $ROCKETMQ_ZONE_MODE find the brokers of their zone
 	File   *conf.Properties // the file given with -c; its unknown keys are kept and shown
+	Hooks  remoting.Hooks   // the network, and interceptors for tests
 	Beside func() []string  // the addresses of the masters in the same container; nil outside of one
 }
 

@@ -42,7 +42,7 @@ func (c *Config) FindNameServers(ctx context.Context, find Resolver, known map[s
 	switch {
 	case len(named) == 0 && c.ByAddressServer:
 		server, page := c.ListedAt()
-		return conf.FetchNameServers(ctx, server, page)
+		return conf.FetchNameServers(ctx, c.Hooks.Network, server, page)
 	case !c.ByDNS:
 		return named, nil
 	}

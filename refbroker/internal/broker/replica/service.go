@@ -232,7 +232,7 @@ func (s *Service) CheckTopology(timeout time.Duration) error {
 func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
 	cfg := s.Config.Get()
 	opt := ha.Options{
-		Log: s.Log, FS: s.FS, AutoSwitch: cfg.EnableControllerMode,
+		Log: s.Log, FS: s.FS, Network: cfg.Hooks.Network, AutoSwitch: cfg.EnableControllerMode,
 		Settings:    func() *config.Replication { return &s.Config.Get().Replication },
 		OnTruncated: s.onTruncated,
 	}

@@ -1,0 +1,272 @@
+package refbroker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"rmqbench/refbroker/internal/broker"
+	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/internal/controller"
+	"rmqbench/refbroker/internal/namesrv"
+	"rmqbench/refbroker/internal/proxy"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/vnet"
+	"rmqbench/refbroker/remoting"
+)
+
+const (
+	loopback = "127.0.0.1"
+	// longTimeout, in ms, is longer than any client's timeout, so that the client decides.
+	longTimeout = 120_000
+)
+
+// instance is one run of a node, from its start to its end.
+type instance interface {
+	Close() error
+	Kill() error
+}
+
+// node is a member of a cluster across its restarts.
+type node struct {
+	addr string // set by the first start
+	// launch starts an instance, on the ports of the previous one if there was one. After an error it
+	// returns the instance too if that needs closing.
+	launch  func(context.Context) (instance, error)
+	running instance                      // nil if stopped; guarded by Cluster.mu
+	broker  atomic.Pointer[broker.Broker] // the last instance that has started; nil for other roles
+}
+
+func (n *node) start(ctx context.Context) (err error) {
+	if err = ctx.Err(); err == nil {
+		n.running, err = n.launch(ctx)
+	}
+	if err != nil {
+		return errors.Join(err, n.stop())
+	}
+	return nil
+}
+
+// stop closes the running instance, if any. n may be nil.
+func (n *node) stop() error { return n.end(instance.Close) }
+
+func (n *node) kill() error { return n.end(instance.Kill) }
+
+func (n *node) end(how func(instance) error) error {
+	if n == nil || n.running == nil {
+		return nil
+	}
+	defer func() { n.running = nil }()
+	return how(n.running)
+}
+
+// restart retries while a port is in use, because another socket may have taken it in the meantime.
+func (n *node) restart(ctx context.Context) error {
+	if err := n.stop(); err != nil {
+		return err
+	}
+	for {
+		if err := n.start(ctx); !errors.Is(err, syscall.EADDRINUSE) || !task.Sleep(ctx.Done(), 100*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+func (c *Cluster) startNameServer(ctx context.Context) error {
+	own := namesrv.DefaultConfig()
+	own.BindAddress, own.ListenPort, own.Hooks = loopback, 0, c.hooks
+	dir := filepath.Join(c.cfg.Dir, "namesrv")
+	own.KVConfigPath, own.ConfigStorePath = filepath.Join(dir, "kvConfig.json"), filepath.Join(dir, "namesrv.properties")
+	if err := applySettings("NameServer", c.cfg.NameServer, &own); err != nil {
+		return err
+	}
+	c.names = &node{}
+	c.names.launch = func(context.Context) (instance, error) {
+		ns := namesrv.New(own, c.cfg.Log)
+		err := ns.Start()
+		if err == nil && c.names.addr == "" {
+			c.names.addr, own.ListenPort = dialable(ns.Addr()), int(ns.Addr().Port())
+		}
+		return ns, err
+	}
+	return c.names.start(ctx)
+}
+
+// startControllers starts the controllers. Each must know the ports of all, so they are chosen in advance,
+// and chosen again if another process takes one before the controllers listen.
+func (c *Cluster) startControllers(ctx context.Context) (err error) {
+	const attempts = 5
+	for range attempts {
+		if err = c.tryControllers(ctx); !errors.Is(err, syscall.EADDRINUSE) {
+			return err
+		}
+		err, c.controllers = errors.Join(err, c.stopControllers()), nil
+	}
+	return err
+}
+
+func (c *Cluster) tryControllers(ctx context.Context) error {
+	addrs, err := c.freeAddrs(c.cfg.Controllers)
+	if err != nil {
+		return err
+	}
+	var peers []string
+	for i, addr := range addrs {
+		peers = append(peers, fmt.Sprintf("n%d-%s", i, addr))
+	}
+	for i, addr := range addrs {
+		own := controller.DefaultConfig()
+		own.BindAddress, own.Peers, own.SelfID, own.Hooks = loopback, strings.Join(peers, ";"), "n"+strconv.Itoa(i), c.hooks
+		own.StorePath = filepath.Join(c.cfg.Dir, "controllers")
+		own.ConfigStorePath = filepath.Join(own.StorePath, own.SelfID+".properties")
+		n := &node{addr: addr, launch: func(context.Context) (instance, error) {
+			ctl := controller.New(own, c.cfg.Log)
+			return ctl, ctl.Start()
+		}}
+		if err := n.start(ctx); err != nil {
+			return err
+		}
+		c.controllers = append(c.controllers, n)
+	}
+	return nil
+}
+
+func (c *Cluster) stopControllers() (err error) {
+	for _, n := range c.controllers {
+		err = errors.Join(err, n.stop())
+	}
+	return err
+}
+
+// startBroker starts a replica of a broker name: 0 is the first master, the others are slaves.
+func (c *Cluster) startBroker(ctx context.Context, name string, replica int) error {
+	own := c.brokerConfig(name, replica)
+	if err := applySettings("Broker", c.cfg.Broker, &own); err != nil {
+		return err
+	}
+	n := &node{}
+	n.launch = func(ctx context.Context) (instance, error) {
+		cfg := own
+		if n.addr != "" && cfg.ListenPort == 0 {
+			free, err := c.freeAddrs(1) // for replication: the default, listenPort + 1, may be in use
+			if err != nil {
+				return nil, err
+			}
+			cfg.ListenPort, cfg.HAListenPort = portOf(n.addr), cmp.Or(cfg.HAListenPort, portOf(free[0]))
+		}
+		b, err := broker.New(cfg, c.cfg.Log)
+		if err != nil {
+			return nil, err
+		}
+		if err = b.StartContext(ctx); err == nil {
+			n.broker.Store(b)
+		}
+		return b, err
+	}
+	if err := n.start(ctx); err != nil {
+		return err
+	}
+	n.addr, c.brokers = n.broker.Load().Addr(), append(c.brokers, n)
+	c.adminOptions = remoting.ClientOptions{Network: c.cfg.Network, Log: c.cfg.Log, Timeout: longTimeout * time.Millisecond}
+	c.adminOptions.DialTimeout = c.adminOptions.Timeout
+	c.adminOptions.TLS, _ = own.ClientConfig(c.cfg.Log) // the broker has started with both
+	c.adminOptions.Credentials, _ = own.Access.Credentials()
+	return nil
+}
+
+func (c *Cluster) brokerConfig(name string, replica int) broker.Config {
+	own := broker.DefaultConfig()
+	own.BrokerName, own.NamesrvAddr, own.Hooks = name, c.NameServer(), c.hooks
+	own.BrokerIP1, own.BrokerIP2, own.BindAddress, own.ListenPort = loopback, loopback, loopback, 0
+	if own.StorePathRootDir = filepath.Join(c.cfg.Dir, name); replica > 0 {
+		own.StorePathRootDir += "-" + strconv.Itoa(replica)
+	}
+	own.MappedFileSizeCommitLog, own.MappedFileSizeConsumeQueue = 16<<20, 20*10_000
+	own.MaxHashSlotNum, own.MaxIndexNum = 5_000, 20_000
+	own.WaitTimeMillsInSendQueue, own.OSPageCacheBusyTimeOutMills = longTimeout, longTimeout
+	own.SyncFlushTimeout, own.SlaveTimeout = longTimeout, longTimeout
+	own.SlaveReadEnable, own.SlaveSyncInterval = replica > 0 || len(c.controllers) > 0, 500
+	switch {
+	case len(c.controllers) > 0:
+		own.EnableControllerMode, own.ControllerAddr, own.AllAckInSyncStateSet = true, strings.Join(c.Controllers(), ";"), true
+	case replica > 0:
+		own.BrokerRole, own.BrokerID = broker.RoleSlave, int64(replica)
+	}
+	return own
+}
+
+func (c *Cluster) startProxy(ctx context.Context) error {
+	own := proxy.DefaultConfig()
+	own.NamesrvAddr, own.BindAddress, own.GrpcServerPort, own.RemotingListenPort = c.NameServer(), loopback, 0, 0
+	own.ClusterName = cmp.Or(c.cfg.Broker["brokerClusterName"], own.ClusterName)
+	own.TLSMode = cmp.Or(c.cfg.Broker["tls.server.mode"], own.TLSMode)
+	own.RequestTimeout, own.Hooks = longTimeout*time.Millisecond, c.hooks
+	_ = applySettings("Broker", c.cfg.Broker, &own.Access) // the other keys are only for brokers
+	c.proxy = &node{}
+	c.proxy.launch = func(context.Context) (instance, error) {
+		p, err := proxy.New(own, "", c.cfg.Log)
+		if err != nil {
+			return nil, err
+		}
+		if err = p.Start(); err == nil && c.proxy.addr == "" {
+			c.proxy.addr, c.remotingProxy = p.Addr(), p.RemotingAddr()
+			own.GrpcServerPort, own.RemotingListenPort = p.Port(), portOf(c.remotingProxy)
+		}
+		return p, err
+	}
+	return c.proxy.start(ctx)
+}
+
+// applySettings sets the fields of target that settings name, and returns an error that lists the others.
+func applySettings(field string, settings map[string]string, target any) error {
+	p := &conf.Properties{Name: "Config." + field}
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		p.Set(key, settings[key])
+	}
+	var texts []string
+	for _, problem := range conf.Apply(p, target) {
+		texts = append(texts, problem.Error())
+	}
+	if len(texts) > 0 {
+		return errors.New(strings.Join(texts, "; "))
+	}
+	return nil
+}
+
+// freeAddrs returns n different loopback addresses that were free a moment ago.
+func (c *Cluster) freeAddrs(n int) (addrs []string, err error) {
+	for range n {
+		l, err := vnet.OrTCP(c.cfg.Network).Listen(loopback + ":0")
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close() //nolint:errcheck // it only held the port
+		addrs = append(addrs, l.Addr().String())
+	}
+	return addrs, nil
+}
+
+func portOf(addr string) int {
+	_, port, _ := net.SplitHostPort(addr)
+	n, _ := strconv.Atoi(port)
+	return n
+}
+
+// dialable turns the address of a listener into one to connect to.
+func dialable(a netip.AddrPort) string {
+	if a.Addr().IsUnspecified() {
+		a = netip.AddrPortFrom(netip.MustParseAddr(loopback), a.Port())
+	}
+	return a.String()
+}
