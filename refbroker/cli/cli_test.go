@@ -194,7 +194,7 @@ func TestNodeStartErrors(t *testing.T) {
 		{"identity of another", []string{"broker", "-c", brokerConf(t, "enableControllerMode=true", "controllerAddr=127.0.0.1:1",
 			"storePathBrokerIdentity="+write(t, "brokerIdentity", "DefaultCluster#broker-x#1"))}, []string{"is of broker broker-x", "mend brokerName"}},
 		{"a role that is none", []string{"broker", "-c", brokerConf(t, "brokerRole=SYNC_MASTR")}, []string{`brokerRole is "SYNC_MASTR"`, "SYNC_MASTER", "broker-a.properties"}},
-		{"flush type", []string{"broker", "-c", brokerConf(t, "flushDiskType=BANANA")}, []string{`flushDiskType is "BANANA"`, "mend it in", "broker-a.properties"}},
+		{"flush type", []string{"broker", "-c", brokerConf(t, "flushDiskType=BANANA")}, []string{`flushDiskType is "BANANA"`, "fix it in", "broker-a.properties"}},
 		{"store below a file", []string{"broker", "-c", brokerConf(t, "storePathRootDir="+file+"/store")}, []string{file, "set storePathRootDir"}},
 		{"proxy without brokers", []string{"proxy", "-n", ";"}, []string{"no name server", "-n"}},
 		{"proxy without its file", []string{"proxy", "-pc", "/none/p.json"}, []string{"/none/p.json does not exist", "-pc"}},

@@ -18,7 +18,7 @@ func TestContainer(t *testing.T) {
 	ns := startNode(t, "namesrv", "-c", namesrvConf(t))
 	c := startNodeUntil(t, "Broker [broker-a-0] boot success.", "container", "-n", ns.addr(),
 		"-c", write(t, "container.conf", "listenPort=0", "bindAddress=127.0.0.1", "brokerConfigPaths="+brokerConf(t, "haListenPort=10912")))
-	at := regexp.MustCompile(`added and removed" address=(\S+)`).FindStringSubmatch(c.stderr.String())
+	at := regexp.MustCompile(`container started" address=(\S+)`).FindStringSubmatch(c.stderr.String())
 	if at == nil {
 		t.Fatalf("where does it listen? %s", c.stderr)
 	}

@@ -110,8 +110,8 @@ func (r *Request) Ignore() {
 
 func (r *Request) reply(resp *protocol.Command, segs [][]byte, release func()) {
 	claimed := r.claim()
-	if answered := r.Conn.routes.onResponse; answered != nil && claimed {
-		answered(r, resp.Status)
+	if observe := r.Conn.routes.onResponse; observe != nil && claimed {
+		observe(r, resp.Status)
 	}
 	if !claimed || r.IsOneway() {
 		if release != nil {

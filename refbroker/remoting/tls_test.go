@@ -249,7 +249,7 @@ func TestInvalidTLSSettings(t *testing.T) {
 		{TLSSettings{CertPath: "/none.pem", KeyPath: key}, "/none.pem"},
 		{TLSSettings{CertPath: cert, KeyPath: cert}, "tls.server.keyPath"},
 		{TLSSettings{CertPath: cert, KeyPath: key, ClientAuth: "require", AuthClient: "true", TrustPath: "/none.pem"}, "tls.server.trustCertPath"},
-		{TLSSettings{CertPath: cert, KeyPath: key, ClientAuth: "optional", AuthClient: "true", TrustPath: key}, "holds no certificate"},
+		{TLSSettings{CertPath: cert, KeyPath: key, ClientAuth: "optional", AuthClient: "true", TrustPath: key}, "no PEM certificate"},
 	} {
 		if err := tc.settings.ApplyTo(&ServerOptions{}); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%+v: %v", tc.settings, err)

@@ -236,7 +236,7 @@ func (c *cell) checkProxy() {
 		wrongType.DelayLevel = 1
 	}
 	_, err := c.producer.send(c.ctx, wrongType)
-	c.wantRefusal("a message of the wrong type", err, protocol.RespMessageIllegal, "takes messages of type "+c.kind.topicType)
+	c.wantRefusal("a message of the wrong type", err, protocol.RespMessageIllegal, "accepts messages of type "+c.kind.topicType)
 }
 
 // checkFailover checks that the master changed between the first send and a delivery of its

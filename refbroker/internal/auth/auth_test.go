@@ -206,7 +206,7 @@ func TestRejectionLog(t *testing.T) {
 	}
 	out.Reset()
 	l.add(now.Add(rejectionLogInterval), "alice", here, "a")
-	if want := "user=alice from=10.1.2.3 reason=a alsoSinceLastTime=2\n"; !strings.HasSuffix(out.String(), want) {
+	if want := "user=alice from=10.1.2.3 reason=a suppressed=2\n"; !strings.HasSuffix(out.String(), want) {
 		t.Errorf("%s, want %s", out.String(), want)
 	}
 	for i := range 2 * maxRejections {
@@ -401,7 +401,7 @@ func TestChanges(t *testing.T) {
 	if err := os.WriteFile(u.path, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := new(Users).Load(u.path); err == nil || !strings.Contains(err.Error(), "mend the file") {
+	if err := new(Users).Load(u.path); err == nil || !strings.Contains(err.Error(), "fix the file") {
 		t.Errorf("a file that cannot be read: %v", err)
 	}
 }

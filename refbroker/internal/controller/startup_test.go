@@ -113,7 +113,7 @@ func TestRejectedDirectories(t *testing.T) {
 		{"log cut short", func(t *testing.T, dir string, _ *Config) { cut(t, dir, 9000) }, []string{"damaged", "move it away"}},
 		{"log empty", func(t *testing.T, dir string, _ *Config) { cut(t, dir, 0) }, []string{"damaged", "move it away"}},
 		{"another group", func(_ *testing.T, _ string, c *Config) { c.Group = "other" }, []string{`belongs to controller n0 of group "group1"`, "set controllerStorePath"}},
-		{"other controllers", func(_ *testing.T, _ string, c *Config) { c.Peers += ";n7-127.0.0.1:1" }, []string{"made for the controllers [n0]", "name [n0 n7]", "mend"}},
+		{"other controllers", func(_ *testing.T, _ string, c *Config) { c.Peers += ";n7-127.0.0.1:1" }, []string{"made for the controllers [n0]", "name [n0 n7]", "fix"}},
 		{"a later version", func(t *testing.T, dir string, _ *Config) {
 			if err := os.WriteFile(filepath.Join(dir, ownerFile), []byte(`{"version":2}`), 0o644); err != nil {
 				t.Fatal(err)
@@ -264,7 +264,7 @@ func TestRejectedByPeers(t *testing.T) {
 		c.Peers = strings.Replace(c.Peers, "n0-"+c.BindAddress, "n0-127.9.9.8", 1)
 		c.BindAddress = "127.9.9.8"
 	})
-	mustNotStart(t, moved, ErrConfig, "controller n0 runs already, at "+g.addr(0)+" and not at 127.9.9.8:9878", "mend")
+	mustNotStart(t, moved, ErrConfig, "controller n0 runs already, at "+g.addr(0)+" and not at 127.9.9.8:9878", "fix")
 	g.stop(0)
 	c := newController(moved, slog.New(g.log))
 	if err := c.Start(); err != nil {
@@ -280,7 +280,7 @@ func TestRejectedByPeers(t *testing.T) {
 	more := elsewhere(func(c *Config) {
 		c.Peers, c.SelfID, c.BindAddress = c.Peers+";n2-127.9.9.9:9878", "n2", "127.9.9.9"
 	})
-	mustNotStart(t, more, ErrConfig, "name the controllers [n0 n1], not [n0 n1 n2]", "mend")
+	mustNotStart(t, more, ErrConfig, "name the controllers [n0 n1], not [n0 n1 n2]", "fix")
 	other := elsewhere(func(c *Config) {
 		c.Group, c.SelfID, c.BindAddress = "group2", "n1", g.cfgs[1].BindAddress
 		g.stop(1)

@@ -94,7 +94,7 @@ func (a idAddr) String() string { return string(a) }
 // Addr returns this controller's id.
 func (s *raftStream) Addr() net.Addr { return idAddr(s.self()) }
 
-// Accept returns the next connection whose greeting was accepted.
+// Accept returns the next connection whose handshake was accepted.
 func (s *raftStream) Accept() (net.Conn, error) {
 	select {
 	case nc := <-s.accepted:
@@ -297,7 +297,7 @@ func (s *raftStream) checkHandshake(g *handshake) string {
 }
 
 // alreadyRunning is a controller's response to another one with the same id.
-func alreadyRunning(id string) string { return "controller " + id + " is already running" }
+func alreadyRunning(id string) string { return "controller " + id + " runs already" }
 
 // lookupTimeout limits a nested handshake, during which another controller waits for its response.
 func (s *raftStream) lookupTimeout() time.Duration { return s.probeTimeout / 2 }
