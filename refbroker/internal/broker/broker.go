@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -235,7 +236,7 @@ func (b *Broker) openStore(ctx context.Context, cfg *Config) (err error) {
 			return err
 		}
 	}
-	if err := errors.Join(b.tables.Load(), b.acl.Load(cfg)); err != nil {
+	if err := cmp.Or(b.tables.Load(), b.acl.Load(cfg)); err != nil { // without a directory, both would fail
 		return err
 	}
 	settings := cfg.Storage
