@@ -20,7 +20,7 @@ import (
 const ArchiveSuffix = ".tar.zst"
 
 // ErrArchive reports a file that is not an archive of a run, or is incomplete.
-var ErrArchive = errors.New("not an archive of a run that can be read")
+var ErrArchive = errors.New("not a readable archive of a run")
 
 // Limits on the content of an archive, so that a small file cannot fill a disk.
 const (
@@ -58,7 +58,7 @@ func Archive(w io.Writer, dir string) error {
 		}
 		if !e.Type().IsRegular() {
 			if at == filepath.Join(root, RunFile) { // without it there is no run in the archive
-				return fmt.Errorf("%s is a link: copy the file into its place", RunFile)
+				return fmt.Errorf("%s is a symbolic link: replace it with the file", RunFile)
 			}
 			return nil
 		}
@@ -176,7 +176,7 @@ func archiveError(err error) error {
 	if errors.Is(err, zstd.ErrMagicMismatch) {
 		return fmt.Errorf("%w: it is not compressed with Zstandard", ErrArchive)
 	}
-	return fmt.Errorf("%w: it is damaged or cut off (%w); copy it once more", ErrArchive, err)
+	return fmt.Errorf("%w: it is damaged or truncated (%w); copy it again", ErrArchive, err)
 }
 
 func (u *unpacker) unpackEntry(t *tar.Reader, h *tar.Header) error {
@@ -186,11 +186,11 @@ func (u *unpacker) unpackEntry(t *tar.Reader, h *tar.Header) error {
 	case h.Typeflag == tar.TypeXGlobalHeader:
 		return nil
 	case !filepath.IsLocal(filepath.FromSlash(name)):
-		return fmt.Errorf("%w: it holds %q, which leads out of its folder", ErrArchive, h.Name)
+		return fmt.Errorf("%w: it holds %q, which points outside its directory", ErrArchive, h.Name)
 	case h.Typeflag != tar.TypeReg && h.Typeflag != tar.TypeDir:
-		return fmt.Errorf("%w: it holds %q, which is neither a file nor a folder", ErrArchive, h.Name)
+		return fmt.Errorf("%w: it holds %q, which is neither a file nor a directory", ErrArchive, h.Name)
 	case strings.Count(name, "/") > maxArchivedDepth:
-		return fmt.Errorf("%w: it holds more than %d folders within each other", ErrArchive, maxArchivedDepth)
+		return fmt.Errorf("%w: it holds more than %d levels of directories", ErrArchive, maxArchivedDepth)
 	case h.Size > u.budget || u.files > maxArchivedFiles:
 		return fmt.Errorf("%w: it would take more than %d MiB or %d files", ErrArchive, int64(maxArchived)>>20, maxArchivedFiles)
 	case h.Typeflag == tar.TypeDir:
@@ -222,7 +222,7 @@ func (u *unpacker) write(f *os.File, t *tar.Reader) error {
 	case source.err != nil:
 		return archiveError(source.err)
 	case err != nil:
-		return fmt.Errorf("unpack it: %w; set TMPDIR to a folder with more room", err)
+		return fmt.Errorf("unpacking: %w; set TMPDIR to a directory with more space", err)
 	}
 	return nil
 }

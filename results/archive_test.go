@@ -52,7 +52,7 @@ func TestArchive(t *testing.T) {
 		t.Errorf("a full disk is told as %v", err)
 	}
 	linked := t.TempDir()
-	if err := errors.Join(os.Symlink(filepath.Join(dir, RunFile), filepath.Join(linked, RunFile)), Archive(io.Discard, linked)); err == nil || !strings.Contains(err.Error(), "is a link") {
+	if err := errors.Join(os.Symlink(filepath.Join(dir, RunFile), filepath.Join(linked, RunFile)), Archive(io.Discard, linked)); err == nil || !strings.Contains(err.Error(), "is a symbolic link") {
 		t.Errorf("a run whose %s would be left out: %v", RunFile, err)
 	}
 	var packed bytes.Buffer
@@ -128,20 +128,20 @@ func TestBadArchives(t *testing.T) {
 	}{
 		"empty":             {nil, "it holds 0 files run.json"},
 		"text":              {[]byte("{\"schema\":1, \"and\": \"more\"}"), "not compressed with Zstandard"},
-		"torn":              {whole[:len(whole)-9], "damaged or cut off"},
-		"without checksum":  {padded[:len(padded)-1], "copy it once more"},
-		"deep":              {archiveOf(t, file(strings.Repeat("a/", 500)+"run.json")), "folders within each other"},
-		"not a tar":         {compressed(t, bytes.Repeat([]byte("no tar "), 500)), "damaged or cut off"},
-		"parent":            {archiveOf(t, file("../run.json")), "leads out of its folder"},
-		"parent, hidden":    {archiveOf(t, file("a/../../run.json")), "leads out of its folder"},
-		"absolute":          {archiveOf(t, file("/tmp/run.json")), "leads out of its folder"},
-		"link":              {archiveOf(t, &tar.Header{Typeflag: tar.TypeSymlink, Name: "a", Linkname: "/"}, file("a/run.json")), "neither a file nor a folder"},
-		"hard link":         {archiveOf(t, &tar.Header{Typeflag: tar.TypeLink, Name: "a", Linkname: "/etc/passwd"}), "neither a file nor a folder"},
-		"device":            {archiveOf(t, &tar.Header{Typeflag: tar.TypeChar, Name: "a"}), "neither a file nor a folder"},
+		"torn":              {whole[:len(whole)-9], "damaged or truncated"},
+		"without checksum":  {padded[:len(padded)-1], "copy it again"},
+		"deep":              {archiveOf(t, file(strings.Repeat("a/", 500)+"run.json")), "levels of directories"},
+		"not a tar":         {compressed(t, bytes.Repeat([]byte("no tar "), 500)), "damaged or truncated"},
+		"parent":            {archiveOf(t, file("../run.json")), "points outside its directory"},
+		"parent, hidden":    {archiveOf(t, file("a/../../run.json")), "points outside its directory"},
+		"absolute":          {archiveOf(t, file("/tmp/run.json")), "points outside its directory"},
+		"link":              {archiveOf(t, &tar.Header{Typeflag: tar.TypeSymlink, Name: "a", Linkname: "/"}, file("a/run.json")), "neither a file nor a directory"},
+		"hard link":         {archiveOf(t, &tar.Header{Typeflag: tar.TypeLink, Name: "a", Linkname: "/etc/passwd"}), "neither a file nor a directory"},
+		"device":            {archiveOf(t, &tar.Header{Typeflag: tar.TypeChar, Name: "a"}), "neither a file nor a directory"},
 		"twice":             {archiveOf(t, file("run.json"), file("run.json")), "twice"},
 		"two runs":          {archiveOf(t, file("a/run.json"), file("b/run.json")), "it holds 2 files run.json"},
 		"a bomb":            {archiveOf(t, &tar.Header{Typeflag: tar.TypeReg, Name: "a", Size: 80 << 20}), "it would take more"},
-		"a run that is not": {whole, "damaged or cut off"},
+		"a run that is not": {whole, "damaged or truncated"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -316,7 +316,7 @@ func (b *Baseline) check() error {
 	for _, m := range b.Metrics {
 		switch {
 		case m.Name == "" || seen[m.Name]:
-			return fmt.Errorf("the metric %q is there twice, or has no name", m.Name)
+			return fmt.Errorf("the metric %q is listed twice, or has no name", m.Name)
 		case m.Better != Lower.String() && m.Better != Higher.String():
 			return fmt.Errorf("%s: better is %q, wanted lower or higher", m.Name, m.Better)
 		case len(m.Values) != len(b.Runs):

@@ -244,7 +244,7 @@ func OpenCapacity(dir string) (*Capacity, error) {
 	path := filepath.Join(dir, CapacityFile)
 	body, err := readLimited(path, maxRunFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s is not the folder of a capacity search: it has no %s: %w", dir, CapacityFile, err)
+		return nil, fmt.Errorf("%s is not the directory of a capacity search: it has no %s: %w", dir, CapacityFile, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the capacity search: %w", err)
@@ -254,7 +254,7 @@ func OpenCapacity(dir string) (*Capacity, error) {
 		return nil, fmt.Errorf("%s: %w: %w", path, ErrCapacity, err)
 	}
 	if c.Schema != CapacitySchema {
-		return nil, fmt.Errorf("%s: %w: its schema is %q, wanted %q; search again in another folder", path, ErrCapacity, c.Schema, CapacitySchema)
+		return nil, fmt.Errorf("%s: %w: its schema is %q, wanted %q; search again in another directory", path, ErrCapacity, c.Schema, CapacitySchema)
 	}
 	return &c, nil
 }

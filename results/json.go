@@ -189,7 +189,7 @@ func Decode(body []byte, run *Run) error {
 func describeJSONError(err error) error {
 	var other *json.UnmarshalTypeError
 	if !errors.As(err, &other) {
-		return fmt.Errorf("it is damaged or cut off: %w", err)
+		return fmt.Errorf("it is damaged or truncated: %w", err)
 	}
-	return fmt.Errorf("%s is a JSON %s, which it never is in such a file", cmp.Or(other.Field, "all of it"), other.Value)
+	return fmt.Errorf("%s must not be a JSON %s", cmp.Or(other.Field, "the top level"), other.Value)
 }

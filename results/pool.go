@@ -57,7 +57,7 @@ func (r *Record) PhaseSamples() []Sample {
 }
 
 // ErrNoPool reports runs that are not repetitions of the same run.
-var ErrNoPool = errors.New("these runs cannot be one sample")
+var ErrNoPool = errors.New("these runs cannot be pooled")
 
 // Pool combines several runs of the same workload and target into one record without a directory. Counts are
 // added, and percentiles are taken over all samples. It returns ErrNoPool if the runs differ, or if one lacks
@@ -77,10 +77,10 @@ func Pool(recs []*Record) (*Record, error) {
 			return nil, fmt.Errorf("%w: %s and %s differ in %s", ErrNoPool, recs[0].Source(), r.Source(), why)
 		}
 		if slices.ContainsFunc(recs[:i], func(o *Record) bool { return o.Run.Same(&r.Run) }) {
-			return nil, fmt.Errorf("%w: %s is there twice", ErrNoPool, r.Source())
+			return nil, fmt.Errorf("%w: %s is given twice", ErrNoPool, r.Source())
 		}
 		if r.Run.Shard != nil {
-			return nil, fmt.Errorf("%w: %s is a shard, a part of one load: `rmqbench merge` puts them together", ErrNoPool, r.Source())
+			return nil, fmt.Errorf("%w: %s is one shard of a load: combine the shards with `rmqbench merge`", ErrNoPool, r.Source())
 		}
 		samples := r.PhaseSamples()
 		if err := r.checkSamples(samples); err != nil {

@@ -70,7 +70,7 @@ func readRun(path string) (Run, error) {
 	var run Run
 	body, err := readLimited(path, maxRunFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return run, fmt.Errorf("%s is not the folder of a run: it has no %s: %w", filepath.Dir(path), RunFile, err)
+		return run, fmt.Errorf("%s is not the directory of a run: it has no %s: %w", filepath.Dir(path), RunFile, err)
 	}
 	if err != nil {
 		return run, fmt.Errorf("read the run: %w", err)

@@ -101,7 +101,7 @@ func TestDecodeNewerRun(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"schema":"rmqbench.run/v3","tool":{"version":"v1.9.0","commit":"abc"},"phases":"other"}`: "its schema is rmqbench.run/v3, and this one knows up to rmqbench.run/v2; read it with rmqbench v1.9.0 abc or a later one",
 		`{"schema":"rmqbench.run/v3"}`: "read it with rmqbench of the version that made it or a later one",
-		`{"schema":"rmqbench.run/v1`:   "it is damaged or cut off",
+		`{"schema":"rmqbench.run/v1`:   "it is damaged or truncated",
 		`{"schema":"rmqbench.run/vx"}`: `its schema is "rmqbench.run/vx"`,
 	} {
 		var run Run

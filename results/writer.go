@@ -89,16 +89,16 @@ type Writer struct {
 // not changed, except that an empty ID or Schema is filled in.
 func Create(dir string, run *Run) (*Writer, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, fmt.Errorf("create the run's folder: %w; name one that can be written with --out", err)
+		return nil, fmt.Errorf("creating the run's directory: %w; name a writable one with --out", err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, RunFile)); err == nil {
-		return nil, fmt.Errorf("folder %s holds a run already: choose another with --out", dir)
+		return nil, fmt.Errorf("directory %s already holds a run: choose another with --out", dir)
 	}
 	if runs, _ := fs.Glob(os.DirFS(dir), "*/"+RunFile); len(runs) > 0 { // only fails on a bad pattern
-		return nil, fmt.Errorf("folder %s holds other runs, such as %s, which this one would hide: choose another with --out", dir, filepath.Dir(runs[0]))
+		return nil, fmt.Errorf("directory %s holds other runs, such as %s, which this one would hide: choose another with --out", dir, filepath.Dir(runs[0]))
 	}
 	if name := conflictingFile(dir); name != "" {
-		return nil, fmt.Errorf("folder %s holds a file %s, which the run would write over: choose another with --out", dir, name)
+		return nil, fmt.Errorf("directory %s holds a file %s, which the run would overwrite: choose another with --out", dir, name)
 	}
 	if run.ID == "" {
 		run.ID = filepath.Base(dir)
@@ -106,7 +106,7 @@ func Create(dir string, run *Run) (*Writer, error) {
 	run.Schema = Schema
 	timeline, err := createExclusive(filepath.Join(dir, TimelineFile))
 	if err != nil {
-		return nil, fmt.Errorf("create the timeline: %w; name a folder that can be written with --out", err)
+		return nil, fmt.Errorf("creating the timeline: %w; name a writable directory with --out", err)
 	}
 	w := &Writer{dir: dir, base: run.Started, timeline: timeline, logs: map[string]*os.File{}}
 	if err := w.Save(run); err != nil {
@@ -184,7 +184,7 @@ func (w *Writer) log(name string) (*os.File, error) {
 		return f, nil
 	}
 	if name == "" || name != fileName(name) {
-		return nil, fmt.Errorf("%q is no name for a file", name)
+		return nil, fmt.Errorf("%q is not a valid file name", name)
 	}
 	f, err := createExclusive(filepath.Join(w.dir, name+".hlog"))
 	if err != nil {
@@ -264,7 +264,7 @@ func (w *Writer) Close() error {
 	}
 	clear(w.logs)
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("close the run's folder: %w", err)
+		return fmt.Errorf("closing the run's files: %w", err)
 	}
 	return nil
 }

@@ -26,20 +26,21 @@ func newCalibrate(s *state) *cobra.Command {
 	var f calibrateFlags
 	cmd := &cobra.Command{
 		Use:   "calibrate",
-		Short: "Measure the limits of this machine, once, in under a minute",
-		Long: "Measure the limits of this machine: sends over loopback to a server that only answers, appends\n" +
-			"and syncs of the disk, the precision of the timer, and the cost of recording a message. Later\n" +
-			"runs on this machine show their share of each limit: a run that reaches one has measured the\n" +
-			"machine, not the broker. Run nothing else meanwhile.\n\n" +
-			"The result is kept for 30 days in the user's cache folder, or in the file that\n" +
-			calibrate.FileEnv + " names, where runs look for it. --file writes it elsewhere.",
+		Short: "Measure the limits of this machine, in under a minute",
+		Long: "Measure the limits of this machine: loopback sends to a server that only responds, disk appends\n" +
+			"and syncs, timer precision, and the cost of recording a message. Later runs report how much of\n" +
+			"each limit they used: a run that reaches one has measured the machine, not the broker. Keep the\n" +
+			"machine idle meanwhile.\n\n" +
+			"The result is valid for 30 days. Runs look for it in the user's cache directory, or in the file\n" +
+			"that " +
+			calibrate.FileEnv + " names. --file writes it elsewhere.",
 		Example: "  rmqbench calibrate\n  rmqbench calibrate --data /var/lib/rocketmq",
 		Args:    noArguments,
 		RunE:    func(*cobra.Command, []string) error { return s.calibrate(f) },
 	}
 	cmd.Flags().StringVar(&f.data, "data", os.TempDir(), "`DIR` on the disk that brokers use")
 	cmd.Flags().StringVar(&f.file, "file", "", "`FILE` to write the result to")
-	cmd.Flags().BoolVar(&f.quick, "quick", false, "take only some seconds; less exact, but kept as well")
+	cmd.Flags().BoolVar(&f.quick, "quick", false, "take only a few seconds; less precise, but also saved")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
 }
@@ -66,7 +67,7 @@ func (s *state) calibrate(f calibrateFlags) error {
 		return usageError(err)
 	}
 	if info, err := os.Stat(f.data); err != nil || !info.IsDir() {
-		return usageError(fmt.Errorf("--data %s is not a folder; name one on the disk that brokers use", f.data))
+		return usageError(fmt.Errorf("--data %s is not a directory; name one on the disk that brokers use", f.data))
 	}
 	echo, err := selfCommand("echo")
 	if err != nil {
@@ -98,7 +99,7 @@ const busyLoad = 0.5
 // warnIfBusy warns if the load average shows other work, which makes the measured limits too low.
 func (s *state) warnIfBusy(load float64) {
 	if load > busyLoad*float64(runtime.NumCPU()) {
-		s.logf("rmqbench: other work was going on (load average %.1f on %d cores): these limits are lower than the machine's; calibrate again when it is quiet\n",
+		s.logf("rmqbench: the machine was busy (load average %.1f on %d cores), so these limits are too low; calibrate again when it is idle\n",
 			load, runtime.NumCPU())
 	}
 }
@@ -122,9 +123,9 @@ func printLimits(out io.Writer, c *results.Calibration, took time.Duration, file
 	fmt.Fprintf(&b, "Limits of this machine (%s), measured in %d s\n\n", calibrate.Machine(c.Dir), int(took.Round(time.Second).Seconds()))
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, row := range [][2]string{
-		{"loopback", fmt.Sprintf("%s sends of 1 KiB to a server that only answers", locale.Rate(c.LoopbackPerSec))},
+		{"loopback", fmt.Sprintf("%s sends of 1 KiB to a server that only responds", locale.Rate(c.LoopbackPerSec))},
 		{"", fmt.Sprintf("one at a time: %s (p50), %s (p99)", locale.Micros(c.LoopbackP50), locale.Micros(c.LoopbackP99))},
-		{"disk, append", fmt.Sprintf("%.0f MB/s written in sequence, synced once a second", c.AppendBytesSec/1e6)},
+		{"disk, append", fmt.Sprintf("%.0f MB/s written sequentially, synced once per second", c.AppendBytesSec/1e6)},
 		{"disk, sync", fmt.Sprintf("%s appends of 4 KiB with fdatasync, one after the other", locale.Rate(c.SyncsPerSec))},
 		{"", fmt.Sprintf("each: %s (p50), %s (p99)", locale.Micros(c.SyncP50), locale.Micros(c.SyncP99))},
 		{"timer", fmt.Sprintf("a sleep of 1 ms ends %s (p50), %s (p99.9) late", locale.Micros(c.TimerP50), locale.Micros(c.TimerP999))},
@@ -137,7 +138,7 @@ func printLimits(out io.Writer, c *results.Calibration, took time.Duration, file
 	if !found {
 		when = " when " + calibrate.FileEnv + " names it"
 	}
-	fmt.Fprintf(&b, "\nKept in %s: for 30 days, runs on this machine show their share of these limits%s.\n", file, when)
+	fmt.Fprintf(&b, "\nSaved in %s: for 30 days, runs on this machine show their share of these limits%s.\n", file, when)
 	_, err := io.WriteString(out, b.String())
 	return err
 }

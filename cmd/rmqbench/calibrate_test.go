@@ -39,7 +39,7 @@ func TestCalibrateFails(t *testing.T) {
 		t.Errorf("an argument: exit code %d, %s", code, stderr)
 	}
 	_, stderr, code := execute(t, "calibrate", "--quick", "--file", file, "--data", "/nonexistent/x")
-	if code != exitUsage || !strings.Contains(stderr, "--data /nonexistent/x is not a folder") {
+	if code != exitUsage || !strings.Contains(stderr, "--data /nonexistent/x is not a directory") {
 		t.Errorf("no such folder: exit code %d, %s", code, stderr)
 	}
 	if _, why := calibrate.Load(file, "/", time.Now()); !strings.Contains(why, "never measured") {
@@ -78,7 +78,7 @@ func TestPrintLimits(t *testing.T) {
 	for _, want := range []string{
 		"measured in 41 s", "loopback      98,000/s sends of 1 KiB", "one at a time: 73 µs (p50), 1.40 ms (p99)",
 		"412 MB/s written", "1,900/s appends of 4 KiB", "each: 480 µs (p50), 2.10 ms (p99)",
-		"a sleep of 1 ms ends 12 µs (p50), 80 µs (p99.9) late", "130 ns a message", "Kept in c.json: for 30 days",
+		"a sleep of 1 ms ends 12 µs (p50), 80 µs (p99.9) late", "130 ns a message", "Saved in c.json: for 30 days",
 		"limits when RMQBENCH_CALIBRATION names it.",
 	} {
 		if !strings.Contains(out.String(), want) {

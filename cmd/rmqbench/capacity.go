@@ -36,18 +36,18 @@ func newCapacity(s *state) *cobra.Command {
 	f := &capacityFlags{run: runFlags{repeat: 1}}
 	cmd := &cobra.Command{
 		Use:   "capacity WORKLOAD",
-		Short: "Find the highest rate that meets objectives, and plan with it",
-		Long: "Find the highest rate that meets objectives, and plan with it.\n\n" +
-			"The search multiplies all arrival rates of the workload by one factor, so its shape stays.\n" +
-			"Rates in the report are those of the phase that the objectives name. The search raises the\n" +
-			"rate until an objective is missed, narrows the limit down, and confirms it with a longer run.\n" +
-			"An objective is written like a threshold of a workload, or is `lag bounded`: the backlog does\n" +
-			"not grow during the phase. Without --slo, the thresholds of the workload are the objectives.\n" +
-			"A rate is also missed if the target refuses sends, or if the queue of unanswered sends grows.\n\n" +
-			"The report names what ran out first. Its plan says how many brokers, how much disk and how much\n" +
-			"memory a rate takes, and how long a backlog takes to drain. --resume continues a search, or\n" +
-			"makes a new plan from a finished one.\n\n" +
-			"Exit codes: 0 a rate was found, 1 the search was broken off, 2 wrong usage or input,\n" +
+		Short: "Find the highest rate that meets objectives, and size a cluster for it",
+		Long: "Find the highest rate that meets objectives, and size a cluster for it.\n\n" +
+			"The search multiplies all arrival rates of the workload by one factor, which keeps its shape. It\n" +
+			"raises the rate until an objective is missed, bisects, and confirms the result with a longer run.\n" +
+			"Reported rates are those of the phase that the objectives name.\n\n" +
+			"An objective is written like a workload threshold, or is `lag bounded`: the backlog must not grow\n" +
+			"during the phase. Without --slo, the workload's thresholds are the objectives. A rate is also\n" +
+			"missed if the target rejects sends, or if the queue of outstanding sends grows.\n\n" +
+			"The report names the resource that was exhausted first. Its plan gives the brokers, disk and\n" +
+			"memory that a rate needs, and the time to drain a backlog. --resume continues a search, or\n" +
+			"computes a new plan from a finished one.\n\n" +
+			"Exit codes: 0 a rate was found, 1 the search did not finish, 2 invalid usage or input,\n" +
 			"98 nothing could be measured, 99 no rate meets the objectives.",
 		Example: "  rmqbench capacity flashsale.yaml --slo 'rush.send.p99<=20ms' --slo 'lost==0' --slo 'lag bounded'\n" +
 			"  rmqbench capacity steady.yaml --driver wire --slo 'steady.send.p99<=5ms' --set scale=0.5 --target 200k/s --retention 72h\n" +
@@ -58,24 +58,24 @@ func newCapacity(s *state) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.slo, "slo", nil, "`OBJECTIVE`, such as 'rush.send.p99<=20ms' or 'lag bounded'; may be repeated")
-	flags.StringVar(&f.run.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target: one that rmqbench list names, or a file")
+	flags.StringVar(&f.run.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target's profile; see rmqbench list")
 	flags.StringVar(&f.run.driver, "driver", runner.DefaultDriver, "`NAME` of the driver: client-go (what applications see) or wire (what the broker does)")
 	flags.StringArrayVar(&f.run.set, "set", nil, "`path=value`, as for run; scale=0.2 makes each step a fifth as long")
-	flags.StringVar(&f.run.out, "out", "", "folder of the search (default results/runs/<UTC time>-<workload>-<profile>-capacity)")
-	flags.StringVar(&f.run.data, "data", "", "`DIR` for the brokers' data: each run makes a new folder in it, and removes it afterwards (default TMPDIR)")
+	flags.StringVar(&f.run.out, "out", "", "directory of the search (default results/runs/<UTC time>-<workload>-<profile>-capacity)")
+	flags.StringVar(&f.run.data, "data", "", "parent `DIR` of the brokers' temporary data, which each run removes afterwards (default TMPDIR)")
 	flags.BoolVar(&f.resume, "resume", false, "continue the search in --out; a finished one only gets a new plan")
 	flags.BoolVar(&f.run.dryRun, "dry-run", false, "check everything and print what would be run, and how long it takes; start nothing")
-	flags.BoolVar(&f.run.json, "json", false, "write JSON, one object a line, the last one with the whole result")
+	flags.BoolVar(&f.run.json, "json", false, "print JSON, one object per line; the last one has the whole result")
 	flags.BoolVar(&f.markdown, "markdown", false, "print Markdown")
 	flags.BoolVarP(&f.run.quiet, "quiet", "q", false, "print only errors and the report")
 	flags.StringVar(&f.maxRate, "max-rate", "", "highest `RATE` at any moment of a step; required for an external target")
-	flags.DurationVar(&f.maxTime, "max-time", time.Hour, "start no step that would end later than this")
-	flags.StringVar(&f.tolerance, "tolerance", "5%", "precision of the answer, as a `SHARE` of it")
+	flags.DurationVar(&f.maxTime, "max-time", time.Hour, "start no step that could end after this time")
+	flags.StringVar(&f.tolerance, "tolerance", "5%", "relative precision of the result, as a `SHARE`")
 	flags.StringVar(&f.target, "target", "", "`RATE` to plan for (default: the one that was found)")
 	flags.StringVar(&f.headroom, "headroom", "30%", "`SHARE` of each broker that the plan leaves free")
-	flags.StringVar(&f.retention, "retention", "72h", "`TIME` for which messages are kept, such as 7d, for the plan's disks")
-	flags.Int64Var(&f.backlog, "backlog", 0, "`MESSAGES` in a backlog: the plan says how long they take to drain")
-	flags.StringVar(&f.outage, "outage", "30m", "`TIME` for which all consumers are away: the plan says how long they take to catch up; 0 without --backlog skips the run that measures it")
+	flags.StringVar(&f.retention, "retention", "72h", "`TIME` for which messages are kept, such as 7d; sizes the plan's disks")
+	flags.Int64Var(&f.backlog, "backlog", 0, "size of a backlog in `MESSAGES`; the plan gives the time to drain it")
+	flags.StringVar(&f.outage, "outage", "30m", "`TIME` for which all consumers are down; the plan gives the time to catch up (0 without --backlog skips that measurement)")
 	cmd.MarkFlagsMutuallyExclusive("json", "markdown", "dry-run")
 	cmd.MarkFlagsMutuallyExclusive("resume", "dry-run")
 	completeTarget(cmd)
@@ -93,7 +93,7 @@ func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
 	var err error
 	if f.target != "" {
 		if ask.Target, err = workloads.ParseRate(f.target); err != nil || ask.Target <= 0 || ask.Target > maxPlanRate {
-			return ask, flagError("target", f.target, err, "a rate above 0 and up to a billion a second, for example 200k/s")
+			return ask, flagError("target", f.target, err, "a rate above 0 and up to a billion per second, for example 200k/s")
 		}
 	}
 	if ask.Headroom, err = workloads.ParseShare(f.headroom); err != nil || ask.Headroom < 0 || ask.Headroom > 0.95 {
@@ -240,14 +240,14 @@ func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime
 	if c.Result.Rate > 0 {
 		soFar = fmt.Sprintf("%s at %s has met the objectives so far", c.Phase, locale.Rate(c.Result.Rate))
 	}
-	resume := "go on with --resume --out " + dir
+	resume := "continue with --resume --out " + dir
 	switch capacity.End(c.Result.End) {
 	case capacity.None:
 		return &exitError{exitThreshold, fmt.Errorf("no rate meets the objectives: at %s, %s", locale.Rate(c.Result.Missed), lastReason(c, capacity.Missed))}
 	case capacity.NoneMeasurable:
 		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Result.Unmeasurable), lastReason(c, capacity.Invalid))}
 	case capacity.TooShort:
-		return usageError(fmt.Errorf("no step can be long enough: %s; ask for a lower percentile, or write a higher rate into the workload", lastReason(c, capacity.Short)))
+		return usageError(fmt.Errorf("no step can be long enough: %s; use a lower percentile, or a higher rate in the workload", lastReason(c, capacity.Short)))
 	case capacity.OutOfSteps:
 		return fmt.Errorf("the search did not end within %d steps, because the target is too unsteady: %s; try a larger --tolerance", len(c.Steps), soFar)
 	case capacity.OutOfTime:

@@ -57,7 +57,7 @@ phases:
 		{"a phase that is not there", "there is no phase `ruhs`; did you mean `rush`?", []string{sale, "--slo", "ruhs.send.p99<=20ms"}},
 		{"a lag with a limit", "the objective for a lag is `lag bounded`", []string{sale, "--slo", "rush.lag<=1000"}},
 		{"a trend of a phase that is not there", "there is no phase `ruhs`", []string{sale, "--slo", "ruhs.lag bounded"}},
-		{"no objective", "say what is to be met with --slo", []string{sale}},
+		{"no objective", "give an objective with --slo", []string{sale}},
 		{"no open loop", "traces and closed loops have no rate to set", []string{closed, "--slo", "send.p99<=20ms"}},
 		{"no samples of replies", "`reply` needs requests, and no producer group sends any", []string{sale, "--slo", "rush.reply.p99<=20ms"}},
 		{"no samples of a silent phase", "nothing is sent in phase `drain`, so `p99` has no value there", []string{sale, "--slo", "drain.send.p99<=20ms"}},
@@ -159,7 +159,7 @@ func TestCapacity(t *testing.T) {
 	}
 
 	_, stderr, code = execute(t, args...)
-	if code != exitUsage || !strings.Contains(stderr, "go on with it with --resume") {
+	if code != exitUsage || !strings.Contains(stderr, "continue it with --resume") {
 		t.Errorf("a second search in the same folder: exit code %d, %s", code, stderr)
 	}
 	_, stderr, code = execute(t, append(args, "--resume", "--slo", "rush.send.p50<=20s")...)
@@ -290,7 +290,7 @@ func TestCapacityInterrupted(t *testing.T) {
 	if code != exitFailed || c.Steps[len(c.Steps)-1].Rate != 200 || len(c.Interrupted) != 1 || c.Result.Rate != 200 || !c.Finished.IsZero() {
 		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr.String())
 	}
-	if !strings.Contains(stderr.String(), "rush at 200/s has met the objectives so far; go on with --resume") {
+	if !strings.Contains(stderr.String(), "rush at 200/s has met the objectives so far; continue with --resume") {
 		t.Errorf("standard error: %s", stderr.String())
 	}
 	text, errs, code := execute(t, append(args, "--resume", "--outage", "0")...)

@@ -27,9 +27,9 @@ func newCluster(s *state) *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Start a cluster that keeps running, inspect it, break parts of it, stop it",
-		Long: "Start a cluster that keeps running, inspect it, break parts of it, stop it. An rmqbench in the\n" +
-			"background holds the cluster: when that process ends, for whatever reason, the nodes end too.",
+		Short: "Start a long-running cluster, inspect it, inject faults, stop it",
+		Long: "Start a long-running cluster, inspect it, inject faults, stop it. The nodes belong to an rmqbench\n" +
+			"process in the background, and exit when that process does.",
 		Example: "  rmqbench cluster up go-controller\n" +
 			"  rmqbench cluster status\n" +
 			"  rmqbench cluster fault kill master of broker-a --for 5s\n" +
@@ -50,7 +50,7 @@ func (s *state) clusterClient(dir string) (daemon.Client, error) {
 			base = filepath.Join(home, ".local", "state")
 		}
 		if base == "" {
-			return daemon.Client{}, usageError(errors.New("there is no HOME to keep the cluster's state in: name a folder with --dir"))
+			return daemon.Client{}, usageError(errors.New("there is no HOME to keep the cluster's state in: name a directory with --dir"))
 		}
 		dir = filepath.Join(base, "rmqbench", "cluster")
 	}
@@ -65,9 +65,9 @@ func newClusterStatus(s *state, dir *string) *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the role of each node now",
-		Long: "Show the role of each node now, as the name server and the controllers report it. EPOCH counts\n" +
-			"the masters that a group has had. LAG is how many bytes of the master's log a replica lacks.",
+		Short: "Show the current role of each node",
+		Long: "Show the current role of each node, as the name server and the controllers report it. EPOCH counts\n" +
+			"the masters that a group has had. LAG is how many bytes a replica is behind its master's log.",
 		Example: "  rmqbench cluster status\n  rmqbench cluster status --json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -78,7 +78,7 @@ func newClusterStatus(s *state, dir *string) *cobra.Command {
 			return s.printCluster(status, asJSON)
 		},
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "answer in JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
@@ -127,8 +127,8 @@ func newClusterDown(s *state, dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "down",
 		Short: "Stop the cluster and remove its data",
-		Long: "Stop the cluster cleanly and remove its data. Data in a folder that you named with --data stays.\n" +
-			"If the rmqbench that held the cluster was killed, this removes what it left.",
+		Long: "Stop the cluster cleanly and remove its data, unless --data named the directory for that.\n" +
+			"If the background process was killed, this removes its leftovers.",
 		Example: "  rmqbench cluster down",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -156,15 +156,16 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 	var f faultFlags
 	cmd := &cobra.Command{
 		Use:   "fault ACTION [TARGET]",
-		Short: "Break a part of the cluster, or repair it",
-		Long: "Break a part of the cluster, or repair it. TARGET is the name of a node, or a role: master of\n" +
-			"broker-a, slave of broker-a, any master, any slave, controller leader, controller follower. The\n" +
-			"node that has the role at that moment is struck.\n\n" +
+		Short: "Inject a fault into the cluster, or repair one",
+		Long: "Inject a fault into the cluster, or repair one. TARGET is the name of a node, or a role: master of\n" +
+			"broker-a, slave of broker-a, any master, any slave, controller leader, controller follower. A role\n" +
+			"selects the node that has it at that moment.\n\n" +
 			"  kill, stop, restart      end its process with SIGKILL or SIGTERM; start repairs it\n" +
 			"  freeze                   suspend its process; thaw repairs it\n" +
-			"  partition, delay, loss   disturb its links to all others, or to those of --from; heal repairs them\n" +
-			"  fullDisk, slowDisk       disturb its disk; heal repairs it (needs `cluster up --disks`)\n\n" +
-			"With --for, the fault ends by itself. Without a TARGET, start, thaw and heal repair all nodes.",
+			"  partition, delay, loss   impair its links to all peers, or to those of --from; heal repairs them\n" +
+			"  fullDisk, slowDisk       impair its disk; heal repairs it (needs `cluster up --disks`)\n\n" +
+			"Link and disk faults need Linux. With --for, the fault ends by itself. Without a TARGET, start,\n" +
+			"thaw and heal repair all nodes.",
 		Example: "  rmqbench cluster fault kill master of broker-a --for 5s\n" +
 			"  rmqbench cluster fault partition slave of broker-a --from 'master of broker-a' --for 20s\n" +
 			"  rmqbench cluster fault delay broker-a-1 --by 50ms --way out\n" +
@@ -182,18 +183,18 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 	flags := cmd.Flags()
 	flags.DurationVar(&f.duration, "for", 0, "`TIME` after which the fault ends by itself, for example 5s")
 	flags.StringArrayVar(&f.from, "from", nil, "`PEER` at the other end of a link: a target, a role in quotes, or clients; may be repeated")
-	flags.StringVar(&f.way, "way", "", "`WAY` to disturb: out (only what the target sends) or in (only what it receives)")
+	flags.StringVar(&f.way, "way", "", "direction to impair, `WAY`: out (what the target sends) or in (what it receives); default both")
 	flags.DurationVar(&f.by, "by", 0, "`TIME` that delay and slowDisk add, for example 50ms")
 	flags.StringVar(&f.share, "share", "", "`PERCENT` of the packets that loss drops, for example 5%")
 	flags.BoolVar(&f.wait, "wait", false, "return when the fault is over and the node serves again")
-	flags.BoolVar(&f.json, "json", false, "answer in JSON")
+	flags.BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
 }
 
 // fault parses the arguments and flags. A role of several words needs quotes only as the value of a flag.
 func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	if len(args) == 0 {
-		return faults.Fault{}, errors.New("say what to do, for example: rmqbench cluster fault kill master of broker-a --for 5s")
+		return faults.Fault{}, errors.New("name an action, for example: rmqbench cluster fault kill master of broker-a --for 5s")
 	}
 	fault := faults.Fault{
 		Action: faults.Action(args[0]), Target: strings.Join(args[1:], " "),
@@ -216,7 +217,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 		return fault, errors.New("loss needs --share, for example --share 5%")
 	}
 	if f.wait && f.duration == 0 && slices.Contains(lastingActions, fault.Action) {
-		return fault, errors.New("--wait would wait for ever: add --for, so that the fault ends")
+		return fault, errors.New("--wait would wait forever: add --for, so that the fault ends")
 	}
 	return fault, profiles.CheckFaultFields(fault)
 }
@@ -284,12 +285,12 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up PROFILE",
 		Short: "Start a cluster and leave it running",
-		Long: "Start a cluster and return when its replicas are registered, have a master and are in sync.\n" +
-			"PROFILE is a file, or the name of one in the library (see `rmqbench list`). The cluster runs\n" +
+		Long: "Start a cluster, and return when its replicas are registered, have a master and are in sync.\n" +
+			"PROFILE is a file, or the name of a built-in profile (see `rmqbench list`). The cluster runs\n" +
 			"until `rmqbench cluster down`, or with --foreground until Ctrl-C.\n\n" +
-			"The nodes talk to each other through a relay, so that links can fail; --links=false leaves it\n" +
-			"out, for full speed. --disks prepares faults of the brokers' disks, as far as this machine allows\n" +
-			"them: a disk can be filled only by root, who can give each broker a small file system of its own.",
+			"The nodes connect through a relay so that link faults can be injected; --links=false omits it,\n" +
+			"for full speed. --disks prepares disk faults as far as this machine allows. fullDisk needs root,\n" +
+			"to mount a small file system for each broker.",
 		Example: "  rmqbench cluster up go-controller\n" +
 			"  rmqbench cluster up java-controller --set replicas=3 --set java.heap=1g\n" +
 			"  rmqbench cluster up go-2m-2s-sync --dir /tmp/second --set broker.flushDiskType=SYNC_FLUSH",
@@ -304,10 +305,10 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.set, "set", nil, "`path=value`: broker.KEY, replicas, maxProcs, java.heap, java.version, accessKey, tls; may be repeated")
-	flags.StringVar(&f.data, "data", "", "`DIR` for the nodes' data, which down keeps (default one in --dir, which down removes)")
+	flags.StringVar(&f.data, "data", "", "`DIR` for the nodes' data, which down keeps (default one below --dir, which down removes)")
 	flags.BoolVar(&f.foreground, "foreground", false, "stay in the foreground; Ctrl-C stops the cluster")
-	flags.BoolVar(&f.links, "links", true, "prepare for faults of links")
-	flags.BoolVar(&f.disks, "disks", false, "prepare for faults of disks")
+	flags.BoolVar(&f.links, "links", true, "prepare for link faults")
+	flags.BoolVar(&f.disks, "disks", false, "prepare for disk faults")
 	completeTarget(cmd)
 	return cmd
 }
@@ -351,7 +352,7 @@ func (s *state) preparedFaults(p *profiles.Profile, f *upFlags) []faults.Action 
 	}
 	for _, a := range disks {
 		if why := p.Unsupported(string(a)); why != "" {
-			s.logf("There will be no %s: %s.\n", a, why)
+			s.logf("The fault %s is not available: %s.\n", a, why)
 		} else {
 			all = append(all, a)
 		}
@@ -360,7 +361,7 @@ func (s *state) preparedFaults(p *profiles.Profile, f *upFlags) []faults.Action 
 		return all
 	}
 	if why := p.Unsupported(string(faults.Partition)); why != "" {
-		s.logf("Links cannot fail: %s.\n", why)
+		s.logf("Link faults are not available: %s.\n", why)
 		return all
 	}
 	return append(all, faults.Partition, faults.Delay, faults.Loss)

@@ -208,18 +208,18 @@ func TestClusterUsageErrors(t *testing.T) {
 		"up go-single --set replicas=2":    "a profile with controllers",
 		"up go-single --set secretKey=x":   "--set secretKey: all users could read it in the process list",
 		"status x":                         `takes no argument, found "x"`,
-		"fault":                            "say what to do",
+		"fault":                            "name an action",
 		"fault kill":                       "kill needs a target",
 		"fault loss broker-a --share 5":    "--share 5: want a percentage",
 		"fault loss broker-a --share 200%": "up to 100%",
-		"fault freeze broker-a --wait":     "--wait would wait for ever",
+		"fault freeze broker-a --wait":     "--wait would wait forever",
 		"fault delay broker-a --by soon":   "--by soon: want a time such as 30s",
 		"fault delay broker-a":             "delay needs --by, for example --by 50ms",
 		"fault partition broker-a --from any master":                       "--from any: put the words of a role in quotes",
 		"fault thaw --for 5s":                                              "thaw ends faults and takes no duration",
 		"fault loss broker-a":                                              "loss needs --share, for example --share 5%",
-		"fault kill broker-a --dir " + dir:                                 "has ended with the rmqbench that held it (process 1)",
-		"fault partition slave of broker-a --from controller --dir " + dir: "has ended with the rmqbench that held it", // a node may be called so
+		"fault kill broker-a --dir " + dir:                                 "its rmqbench process (1) has exited",
+		"fault partition slave of broker-a --from controller --dir " + dir: "process (1) has exited", // a node may be called so
 		"status --dir " + filepath.Join(dir, "x"):                          "no cluster is up",
 		"down": "there is no HOME to keep the cluster's state in",
 	} {

@@ -35,24 +35,24 @@ func newCompare(s *state) *cobra.Command {
 	f := &compareFlags{}
 	cmd := &cobra.Command{
 		Use:   "compare WORKLOAD… | RUN…",
-		Short: "Compare targets, settings or finished runs: what differs, and is it real?",
-		Long: "Compare targets, settings or finished runs: what differs, and is it real?\n\n" +
-			"With a WORKLOAD, rmqbench runs it against every target of --profiles, with every driver and every\n" +
-			"combination of --vary. The sides take turns, A B B A …, each time on a fresh target, and after the\n" +
-			"machine has become quiet. Several WORKLOADs are compared one by one, but a target that has started\n" +
-			"serves all of them in a row, if they ask for the same settings of brokers.\n\n" +
-			"With RUNs, the folders of runs or of series, nothing is run. Runs of the same target, driver and\n" +
-			"settings are one side. All other sides are compared with the first.\n\n" +
-			"Each figure gets its medians, their ratio with an interval, and a result: better, worse, or no\n" +
-			"difference shown. Two or more settings make a matrix. --aa compares a target with itself, which\n" +
-			"tells how small a difference this machine can show.",
+		Short: "Compare targets, settings or finished runs, and test whether differences are significant",
+		Long: "Compare targets, settings or finished runs, and test whether differences are significant.\n\n" +
+			"With a WORKLOAD, rmqbench runs one variant for each combination of --profiles, --driver and --vary.\n" +
+			"The variants are interleaved, A B B A …, each run on a fresh target and after the machine has become\n" +
+			"idle. Several WORKLOADs are compared separately, but share a start of the target if they need the\n" +
+			"same broker settings.\n\n" +
+			"With RUNs, the directories of runs or series, nothing is run. Runs with the same target, driver and\n" +
+			"settings form a variant. All other variants are compared with the first.\n\n" +
+			"For each metric the report gives the medians, their ratio with a confidence interval, and a result:\n" +
+			"better, worse, or no difference shown. Two or more varied settings give a matrix. --aa compares a\n" +
+			"target with itself, to find the smallest difference that this machine can detect.",
 		Example: "  rmqbench compare flashsale.yaml --profiles go-single,java-single --repeat 5\n" +
 			"  rmqbench compare flashsale.yaml --vary flushDiskType=ASYNC_FLUSH,SYNC_FLUSH --vary producers.shop.size=1KiB,4KiB\n" +
 			"  rmqbench compare flashsale backlog rewind --profiles go-2m-2s-async,java-2m-2s-async\n" +
 			"  rmqbench compare flashsale.yaml --aa\n" +
 			"  rmqbench compare results/runs/…-flashsale-go-single results/runs/…-flashsale-java-single\n" +
 			"  rmqbench compare monday/ tuesday/ --metric rush.send.p99 --markdown",
-		Args:              someArguments("a WORKLOAD to run, or two RUNs at least, the folders of runs"),
+		Args:              someArguments("a WORKLOAD to run, or the directories of at least two RUNs"),
 		ValidArgsFunction: completeCompared,
 		RunE:              func(cmd *cobra.Command, args []string) error { return s.compare(cmd, args, f) },
 	}
@@ -71,21 +71,21 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	})
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE,…` of the targets (--profiles is the same)")
 	commaVar(flags, &f.driver, "driver", runner.DefaultDriver, "`NAME` of the driver: client-go, wire, or both with a comma")
-	flags.StringArrayVar(&f.set, "set", nil, "`path=value` for all sides; may be repeated")
-	flags.StringArrayVar(&f.vary, "vary", nil, "`KEY=VALUE,VALUE…`: a side for each value of a broker's setting, or of what --set takes; may be repeated")
-	flags.IntVar(&f.repeat, "repeat", compareRepeat, "run each side `N` times")
-	flags.StringVar(&f.out, "out", "", "folder of the series (default below results/runs); of finished runs: `PATH` of the page (default "+compareFile+")")
-	flags.StringVar(&f.data, "data", "", "`DIR` for the brokers' data: each run makes a new folder in it, and removes it afterwards (default TMPDIR)")
+	flags.StringArrayVar(&f.set, "set", nil, "`path=value` for all variants; may be repeated")
+	flags.StringArrayVar(&f.vary, "vary", nil, "`KEY=VALUE,VALUE…`: a variant for each value of a broker setting or of a --set path; may be repeated")
+	flags.IntVar(&f.repeat, "repeat", compareRepeat, "run each variant `N` times")
+	flags.StringVar(&f.out, "out", "", "directory of the series (default below results/runs); for finished runs, the `PATH` of the page (default "+compareFile+")")
+	flags.StringVar(&f.data, "data", "", "parent `DIR` of the brokers' temporary data, which each run removes afterwards (default TMPDIR)")
 	flags.BoolVar(&f.resume, "resume", false, "keep the complete runs in --out, and make the missing ones")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check everything and print what would be run; start nothing")
-	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and, at the end, one line with the answer, or what --markdown and --csv ask for")
-	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown, "longest time to wait before a run until the machine is quiet again; 0s: do not wait")
-	flags.BoolVar(&f.aa, "aa", false, "compare one target with itself: the noise floor of this machine")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and a one-line conclusion, or the output of --markdown or --csv")
+	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown, "longest wait before a run for the machine to become idle; 0s: do not wait")
+	flags.BoolVar(&f.aa, "aa", false, "compare one target with itself, to measure the noise floor of this machine")
 	flags.StringVar(&f.minEffect, "min-effect", "5%", "smallest `CHANGE` that counts as a difference")
-	flags.StringVar(&f.metric, "metric", "", "`NAME` of the figure that decides, for example rush.send.p99 (default: chosen by the workload)")
-	flags.BoolVar(&f.force, "force", false, "compare runs of different workloads, seeds or machines all the same, with a warning")
+	flags.StringVar(&f.metric, "metric", "", "`NAME` of the primary metric, for example rush.send.p99 (default: chosen by the workload)")
+	flags.BoolVar(&f.force, "force", false, "compare runs of different workloads, seeds or machines anyway, with a warning")
 	flags.BoolVar(&f.markdown, "markdown", false, "print Markdown")
-	flags.BoolVar(&f.csv, "csv", false, "print every figure as CSV")
+	flags.BoolVar(&f.csv, "csv", false, "print every metric as CSV")
 }
 
 // completeCompared completes finished runs, and for the first argument also workloads.
@@ -118,7 +118,7 @@ func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) erro
 	}
 	for _, name := range newRunFlags {
 		if cmd.Flags().Changed(name) {
-			return usageError(fmt.Errorf("--%s is for new runs, and %s is a finished one: leave the flag out, or name one WORKLOAD instead", name, args[0]))
+			return usageError(fmt.Errorf("--%s is for new runs, but %s is a finished one: omit the flag, or name a WORKLOAD instead", name, args[0]))
 		}
 	}
 	return s.compareRuns(args, f, opt)
@@ -152,7 +152,7 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 			own.out = filepath.Join(root, strings.TrimSuffix(filepath.Base(name), ".yaml"))
 		}
 		if slices.ContainsFunc(all, func(t *interleavedSeries) bool { return t.out == own.out }) {
-			return usageError(fmt.Errorf("two workloads would be kept in one folder, %s: name each of them once, and give the files different names", own.out))
+			return usageError(fmt.Errorf("two workloads would be saved in one directory, %s: name each of them once, and give the files different names", own.out))
 		}
 		t, err := s.prepareComparison(name, &own, opt)
 		if err != nil {
@@ -212,14 +212,14 @@ func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.
 	return t, nil
 }
 
-func withForceHint(err error) error { return fmt.Errorf("%w --force compares them all the same", err) }
+func withForceHint(err error) error { return fmt.Errorf("%w --force compares them anyway", err) }
 
 // explainNotFound rewords the error for an unknown workload, which may have been meant as a run.
 func explainNotFound(name string, err error) error {
 	if !errors.As(err, new(*workloads.NotFoundError)) {
 		return err
 	}
-	return usageError(fmt.Errorf("%s is neither a run nor a workload: name one WORKLOAD of those that `rmqbench list` has, or the folders of two runs at least", name))
+	return usageError(fmt.Errorf("%s is neither a run nor a workload: name a WORKLOAD (see `rmqbench list`), or the directories of at least two runs", name))
 }
 
 // compareRuns compares finished runs.
@@ -244,7 +244,7 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options)
 	case err != nil:
 		return usageError(err)
 	case len(c.Differences()) == 0:
-		return usageError(errors.New("these runs have no figure in common: one side measured nothing, or has other phases; `rmqbench report RUN` shows what a run has"))
+		return usageError(errors.New("these runs have no metric in common: one variant measured nothing, or has different phases; see `rmqbench report RUN`"))
 	}
 	if err := savePage(out, c); err != nil {
 		return usageError(fmt.Errorf("%w with --out", err))

@@ -32,28 +32,28 @@ func newExport(s *state) *cobra.Command {
 	f := &exportFlags{}
 	cmd := &cobra.Command{
 		Use:   "export RUN…",
-		Short: "Write the figures of runs for other programs: CSV, OpenMetrics, or all of a run in one file",
-		Long: "Write the figures of runs for other programs.\n\n" +
-			"csv          one row for each run, phase, group, operation and metric: for spreadsheets and pandas\n" +
-			"openmetrics  figures and histograms as Prometheus and others read them\n" +
-			"archive      the whole folder of one run as a .tar.zst, which every command accepts as a RUN\n\n" +
-			"--timeline writes each interval of the runs instead of their sums. Prometheus imports such a file of\n" +
-			"OpenMetrics with `promtool tsdb create-blocks-from openmetrics FILE DIR`; names are those of a live run.\n" +
-			"--pool joins runs of the same workload: percentiles are those of all their messages together.\n\n" +
-			"RUN is the folder of a run or of a series, its name below results/runs, or an archive.",
+		Short: "Export runs as CSV, as OpenMetrics, or as an archive",
+		Long: "Export runs for other programs.\n\n" +
+			"csv          one row for each run, phase, group, operation and metric, for spreadsheets and pandas\n" +
+			"openmetrics  metrics and histograms, for Prometheus and compatible systems\n" +
+			"archive      the directory of one run as a .tar.zst, which every command accepts as a RUN\n\n" +
+			"--timeline writes every interval instead of the summary, with the metric names of a live run.\n" +
+			"Prometheus imports it with `promtool tsdb create-blocks-from openmetrics FILE DIR`.\n" +
+			"--pool combines runs of the same workload; percentiles are taken over all their messages.\n\n" +
+			"RUN is the directory of a run or a series, its name below results/runs, or an archive.",
 		Example: "  rmqbench export results/runs/20250102T030405Z-flashsale-go-single > run.csv\n" +
 			"  rmqbench export results/runs/* --timeline --out timeline.csv\n" +
 			"  rmqbench export series/1 series/2 series/3 --pool --format openmetrics --out series.txt\n" +
 			"  rmqbench export results/runs/20250102T030405Z-flashsale-go-single --format archive",
-		Args:              someArguments("at least one RUN, the folder of a run"),
+		Args:              someArguments("at least one RUN, the directory of a run"),
 		ValidArgsFunction: completeRuns,
 		RunE:              func(_ *cobra.Command, args []string) error { return s.export(args, f) },
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.format, "format", "csv", "`FORMAT`: csv, openmetrics or archive")
-	flags.StringVar(&f.out, "out", "", "`FILE` to write, which must not be there yet (default standard output; for an archive the name of the run and .tar.zst)")
-	flags.BoolVar(&f.timeline, "timeline", false, "every interval of the runs, not their sums")
-	flags.BoolVar(&f.pool, "pool", false, "one sample of all runs, which must be of one workload on one target")
+	flags.StringVar(&f.out, "out", "", "`FILE` to write, which must not exist yet (default standard output; for an archive, RUN.tar.zst)")
+	flags.BoolVar(&f.timeline, "timeline", false, "export every interval instead of the summary")
+	flags.BoolVar(&f.pool, "pool", false, "combine the runs into one sample; they must have the same workload and target")
 	formats := append(slices.Sorted(maps.Keys(exporters)), archiveFormat)
 	if err := cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)); err != nil {
 		panic(err) // the flag is registered twice, which is a bug
@@ -68,9 +68,9 @@ func (f *exportFlags) check(runs int) error {
 	case !text && f.format != archiveFormat:
 		return fmt.Errorf("--format %s: want csv, openmetrics or archive", f.format)
 	case f.format == archiveFormat && (f.timeline || f.pool):
-		return errors.New("an archive has all of a run: leave --timeline and --pool out")
+		return errors.New("an archive holds the whole run: omit --timeline and --pool")
 	case f.format == archiveFormat && runs > 1:
-		return errors.New("an archive is of one run: give one RUN at a time")
+		return errors.New("an archive holds one run: give one RUN at a time")
 	case f.timeline && f.pool:
 		return errors.New("runs have no common timeline: give --timeline or --pool")
 	}
@@ -89,7 +89,7 @@ func (s *state) export(args []string, f *exportFlags) error {
 			return usageError(err)
 		}
 		if f.format != archiveFormat && len(rec.Metrics()) == 0 && len(rec.Points) == 0 {
-			return usageError(fmt.Errorf("%s has no figures: nothing was measured before it ended; leave it out", rec.Source()))
+			return usageError(fmt.Errorf("%s has no metrics: nothing was measured before it ended; omit it", rec.Source()))
 		}
 		recs = append(recs, rec)
 	}
@@ -100,7 +100,7 @@ func (s *state) export(args []string, f *exportFlags) error {
 	if f.pool {
 		all, err := results.Pool(recs)
 		if err != nil {
-			return usageError(fmt.Errorf("%w; leave --pool out, or name others", err))
+			return usageError(fmt.Errorf("%w; omit --pool, or name other runs", err))
 		}
 		recs = []*results.Record{all}
 	}

@@ -127,21 +127,21 @@ func TestExport(t *testing.T) {
 		want string
 	}{
 		{[]string{"export"}, "at least one RUN"},
-		{[]string{"export", at("torn.tar.zst")}, "damaged or cut off"},
+		{[]string{"export", at("torn.tar.zst")}, "damaged or truncated"},
 		{[]string{"export", at("text")}, "not compressed with Zstandard"},
-		{[]string{"export", at("nothing")}, "not the folder of a run"},
+		{[]string{"export", at("nothing")}, "not the directory of a run"},
 		{[]string{"export", at("newer")}, "its schema is rmqbench.run/v7"},
-		{[]string{"export", at("cut")}, "damaged or cut off"},
+		{[]string{"export", at("cut")}, "damaged or truncated"},
 		{[]string{"export", at("empty")}, "nothing was measured"},
-		{[]string{"export", goldenRun, "--out", at("there.csv")}, "there.csv is there already"},
-		{[]string{"export", goldenRun, "--out", at("no/such/folder.csv")}, "name a file that can be written"},
-		{[]string{"export", goldenRun, "--format", "archive", "--out", archive}, "is there already"},
+		{[]string{"export", goldenRun, "--out", at("there.csv")}, "there.csv already exists"},
+		{[]string{"export", goldenRun, "--out", at("no/such/folder.csv")}, "name a writable file"},
+		{[]string{"export", goldenRun, "--format", "archive", "--out", archive}, "already exists"},
 		{[]string{"export", archive, "--format", "archive"}, "an archive already"},
 		{[]string{"export", goldenRun, "--format", "xml"}, "want csv, openmetrics or archive"},
 		{[]string{"export", goldenRun, goldenRun, "--format", "archive"}, "one RUN at a time"},
-		{[]string{"export", goldenRun, "--format", "archive", "--pool"}, "leave --timeline and --pool out"},
+		{[]string{"export", goldenRun, "--format", "archive", "--pool"}, "omit --timeline and --pool"},
 		{[]string{"export", goldenRun, "--timeline", "--pool"}, "no common timeline"},
-		{[]string{"export", goldenRun, goldenRun, "--pool"}, "is there twice"},
+		{[]string{"export", goldenRun, goldenRun, "--pool"}, "is given twice"},
 	} {
 		stdout, stderr, code := execute(t, c.args...)
 		if code != exitUsage || stdout != "" || !strings.Contains(stderr, c.want) || strings.Count(stderr, "\n") != 1 {

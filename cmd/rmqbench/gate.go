@@ -30,30 +30,30 @@ func newGate(s *state) *cobra.Command {
 	f := &gateFlags{}
 	cmd := &cobra.Command{
 		Use:   "gate RUN…",
-		Short: "Pass or fail runs, by the thresholds of their workload and by a baseline",
-		Long: "Pass or fail runs, by the thresholds of their workload and by a baseline.\n\n" +
-			"RUN is the folder of a run, of a series (run … --repeat 10 --out DIR), or the name of one\n" +
-			"below results/runs. A baseline holds the values of several runs; --update writes or replaces\n" +
-			"it, and prints what changes. A single run cannot prove a regression, ten can.\n\n" +
-			"In GitHub Actions, problems are shown beside the change and in the summary of the job.\n\n" +
-			"Exit codes: 0 passed, 99 a threshold failed or something became worse, 98 these runs cannot\n" +
-			"be judged, 97 inconclusive (too noisy to rule out even a gross regression, or nothing to\n" +
-			"check), 2 wrong usage or input.",
+		Short: "Pass or fail runs by their workload's thresholds and by a baseline",
+		Long: "Pass or fail runs by their workload's thresholds and by a baseline.\n\n" +
+			"RUN is the directory of a run or a series (run … --repeat 10 --out DIR), or its name below\n" +
+			"results/runs. A baseline holds the values of several runs; --update writes or replaces it, and\n" +
+			"prints the changes. A single run cannot prove a regression; ten can.\n\n" +
+			"In GitHub Actions, problems also appear as annotations and in the job summary.\n\n" +
+			"Exit codes: 0 passed, 99 a threshold failed or a metric regressed, 98 these runs cannot be\n" +
+			"evaluated, 97 inconclusive (too noisy to rule out even a gross regression, or nothing to\n" +
+			"check), 2 invalid usage or input.",
 		Example: "  rmqbench gate results/runs/flashsale\n" +
 			"  rmqbench run flashsale.yaml --repeat 10 --out runs\n" +
 			"  rmqbench gate runs --baseline results/baselines/flashsale.json --update\n" +
 			"  rmqbench gate runs --baseline results/baselines/flashsale.json --junit gate.xml --markdown=gate.md",
-		Args:              someArguments("at least one RUN, the folder of a run or of a series"),
+		Args:              someArguments("at least one RUN, the directory of a run or a series"),
 		ValidArgsFunction: completeRuns,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, name := range []string{"baseline", "junit", "markdown", "html"} {
 				if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" { // an unset shell variable must not make the gate pass
-					return usageError(fmt.Errorf("--%s names no file: give one, or leave the flag out", name))
+					return usageError(fmt.Errorf("--%s names no file: give one, or omit the flag", name))
 				}
 			}
 			for _, name := range []string{"junit", "markdown", "html", "annotate", "min-effect"} {
 				if f.update && cmd.Flags().Changed(name) {
-					return usageError(fmt.Errorf("--%s is for a decision, and --update makes a baseline instead: leave one of them out", name))
+					return usageError(fmt.Errorf("--%s is for a decision, but --update writes a baseline instead: omit one of them", name))
 				}
 			}
 			return s.gate(args, f)
@@ -61,14 +61,14 @@ func newGate(s *state) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.baseline, "baseline", "", "`FILE` of the baseline to compare with; without it, thresholds alone decide")
-	flags.BoolVar(&f.update, "update", false, "make these runs the baseline, and print what that changes")
+	flags.BoolVar(&f.update, "update", false, "save these runs as the baseline, and print the changes")
 	flags.StringVar(&f.junit, "junit", "", "write a JUnit `FILE`")
 	flags.Var((*fileOrStdout)(&f.markdown), "markdown", "print Markdown, or write it into FILE")
 	flags.Lookup("markdown").NoOptDefVal = noFile
-	flags.StringVar(&f.html, "html", "", "write the decision as a page, `FILE`")
+	flags.StringVar(&f.html, "html", "", "write the decision as an HTML page to `FILE`")
 	flags.BoolVar(&f.github, "annotate", false, "print annotations for GitHub (on when GITHUB_ACTIONS is true)")
-	flags.StringVar(&f.minEffect, "min-effect", "10%", "smallest change for the worse that counts, as a `SHARE`")
-	flags.IntVar(&f.opt.Spare, "spare", 0, "leave out up to `N` runs that are invalid or incomplete, and name them; none in which a node died")
+	flags.StringVar(&f.minEffect, "min-effect", "10%", "smallest regression that counts, as a `SHARE`")
+	flags.IntVar(&f.opt.Spare, "spare", 0, "skip and list up to `N` invalid or incomplete runs, except those in which a node died")
 	flags.BoolVar(&f.opt.Force, "force", false, "accept a baseline of another workload, target or machine, with a warning")
 	completeFiles(cmd, map[string][]string{"baseline": {"json"}, "junit": {"xml"}, "markdown": {"md"}, "html": {"html"}})
 	return cmd
@@ -95,7 +95,7 @@ func (s *state) gate(args []string, f *gateFlags) error {
 	var base *results.Baseline
 	if f.baseline != "" {
 		if base, err = results.ReadBaseline(f.baseline); errors.Is(err, fs.ErrNotExist) {
-			return usageError(fmt.Errorf("%w; make it of these runs with --update", err))
+			return usageError(fmt.Errorf("%w; create it from these runs with --update", err))
 		} else if err != nil {
 			return usageError(err)
 		}
@@ -139,7 +139,7 @@ func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
 func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 	if file := s.getenv("GITHUB_STEP_SUMMARY"); file != "" {
 		if err := appendTo(file, g.Markdown()); err != nil {
-			return fmt.Errorf("writing the summary of the job: %w", err)
+			return fmt.Errorf("writing the job summary: %w", err)
 		}
 	}
 	markdown := func(w io.Writer) error { _, err := io.WriteString(w, g.Markdown()); return err }
@@ -168,7 +168,7 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 	}
 	old, err := results.ReadBaseline(f.baseline)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, results.ErrOlderBaseline) {
-		return usageError(fmt.Errorf("%w; it is left as it is: name another file, or remove it", err))
+		return usageError(fmt.Errorf("%w; it was not changed: name another file, or remove it", err))
 	}
 	now, err := s.newBaseline(recs, old, f)
 	if err != nil {
@@ -179,7 +179,7 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 		return err
 	}
 	if err := os.MkdirAll(cmp.Or(filepath.Dir(f.baseline), "."), 0o755); err != nil {
-		return usageError(fmt.Errorf("making the folder of the baseline: %w", err))
+		return usageError(fmt.Errorf("creating the directory of the baseline: %w", err))
 	}
 	if err := results.ReplaceFile(f.baseline, body); err != nil {
 		return usageError(fmt.Errorf("writing the baseline: %w", err))
@@ -197,13 +197,13 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 	}
 	switch g.Status {
 	case gate.NotJudged:
-		return nil, &exitError{exitInvalid, fmt.Errorf("%s; the baseline is left as it is", g.Summary())}
+		return nil, &exitError{exitInvalid, fmt.Errorf("%s; the baseline was not changed", g.Summary())}
 	case gate.Failed:
-		return nil, &exitError{exitThreshold, fmt.Errorf("%s; the baseline is left as it is", g.Summary())}
+		return nil, &exitError{exitThreshold, fmt.Errorf("%s; the baseline was not changed", g.Summary())}
 	}
 	now := g.Baseline()
 	if old != nil && old.Subject() != now.Subject() && !f.opt.Force {
-		return nil, usageError(fmt.Errorf("%s is the baseline of %s, and these are runs of %s: name another file, or put them in its place with --force",
+		return nil, usageError(fmt.Errorf("%s is the baseline of %s, but these are runs of %s: name another file, or replace it with --force",
 			f.baseline, old.Subject(), now.Subject()))
 	}
 	if len(now.Runs) < 2 {
@@ -211,11 +211,11 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 	}
 	if old != nil {
 		if skipped := now.InheritFrom(old); len(skipped) > 0 {
-			s.logf("Left out, because %s has no line for them: %s.\n", f.baseline, strings.Join(skipped, ", "))
+			s.logf("Omitted, because %s has no line for them: %s.\n", f.baseline, strings.Join(skipped, ", "))
 		}
 	}
 	if len(now.Metrics) == 0 { // ReadBaseline would reject it
-		return nil, &exitError{exitInvalid, fmt.Errorf("these runs have none of the figures that %s keeps; it is left as it is: remove it to begin a new one", f.baseline)}
+		return nil, &exitError{exitInvalid, fmt.Errorf("these runs have none of the metrics in %s, so it was not changed: remove it to begin a new baseline", f.baseline)}
 	}
 	return now, nil
 }

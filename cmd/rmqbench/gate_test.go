@@ -64,7 +64,7 @@ func TestGate(t *testing.T) {
 		{[]string{slower, "--baseline", base, "--lang", "zh"}, 99, "rush.send.p50", "is worse"},
 		{[]string{filepath.Join(slower, "1"), "--baseline", base}, 98, "make 5 runs with --repeat", "cannot show a regression"},
 		{[]string{before, slower, "--baseline", base, "--min-effect", "x"}, 2, "", "--min-effect x: want a change"},
-		{[]string{before, "--baseline", filepath.Join(dir, "none.json")}, 2, "", "make it of these runs with --update"},
+		{[]string{before, "--baseline", filepath.Join(dir, "none.json")}, 2, "", "create it from these runs with --update"},
 		{[]string{before, "--baseline", file("old.json", strings.Replace(string(kept), "baseline/v3", "baseline/v9", 1))}, 2, "", `its schema is "rmqbench.baseline/v9"`},
 		{[]string{before, "--baseline", older}, 2, "", "older.json: made by an older rmqbench"},
 		{[]string{before, "--baseline", older, "--update"}, 0, "older.json", ""},
@@ -72,23 +72,23 @@ func TestGate(t *testing.T) {
 		{[]string{before, "--baseline", file("torn.json", string(kept[:len(kept)/2]))}, 2, "", "torn.json: not a baseline"},
 		{[]string{before, "--baseline", file("seed.json", strings.Replace(string(kept), `"seed":1`, `"seed":2`, 1))}, 2, "", "the seed: 1 here, 2 there"},
 		{[]string{damaged, "--baseline", base}, 2, "", "damaged"},
-		{[]string{dir + "/nowhere"}, 2, "", "nowhere is not there"},
+		{[]string{dir + "/nowhere"}, 2, "", "nowhere does not exist"},
 		{[]string{before, "--update"}, 2, "", "name its file with --baseline"},
 		{[]string{before, "--baseline", ""}, 2, "", "--baseline names no file"},
 		{[]string{before, "--junit="}, 2, "", "--junit names no file"},
 		{[]string{before, "--spare", "-1"}, 2, "", "--spare wants a number of 0 or more"},
 		{[]string{before, "--update", "--baseline", base, "--junit", junit}, 2, "", "--junit is for a decision"},
-		{[]string{before, "--update", "--baseline", foreign}, 2, "", "it is left as it is"},
+		{[]string{before, "--update", "--baseline", foreign}, 2, "", "it was not changed"},
 		{[]string{before, "--baseline", base, "--min-effect", "5"}, 2, "", "--min-effect 5: want a change such as 5%"},
 		{[]string{before, "--update", "--baseline", fewer}, 0, "fewer.json", "has no line for them: rush.send.p50."},
-		{[]string{before, "--update", "--baseline", gone}, 98, "", "none of the figures that " + gone + " keeps"},
+		{[]string{before, "--update", "--baseline", gone}, 98, "", "none of the metrics in " + gone},
 		{[]string{before, "--baseline", gone}, 98, "", "The baseline has metrics that many of these runs lack: pause.send"},
 		{[]string{filepath.Join(before, "1"), "--update", "--baseline", filepath.Join(dir, "one.json")}, 2, "", "two runs at least"},
 		{[]string{before, "--markdown=" + foreign}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--markdown=" + readme}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--junit", base}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--html", junit}, 2, "", "was not made by rmqbench"},
-		{[]string{before, "--update", "--baseline", orders}, 2, "", "orders.json is the baseline of orders on go-single with wire, and these are runs of w on"},
+		{[]string{before, "--update", "--baseline", orders}, 2, "", "orders.json is the baseline of orders on go-single with wire, but these are runs of w on"},
 		{[]string{before, filepath.Join(before, "1"), "--baseline", base}, 2, "", "given twice"},
 		{[]string{before, "--markdown", foreign}, 2, "", "type --markdown="},
 		{nil, 2, "", "at least one RUN"},
@@ -171,7 +171,7 @@ func TestGateInActions(t *testing.T) {
 		t.Errorf("no annotation in\n%s", out.String())
 	}
 	base := filepath.Join(t.TempDir(), "base.json")
-	if _, output, code := execute(t, "gate", filepath.Join(root, "go-single-wire"), "--update", "--baseline", base); code != exitThreshold || !strings.Contains(output, "left as it is") {
+	if _, output, code := execute(t, "gate", filepath.Join(root, "go-single-wire"), "--update", "--baseline", base); code != exitThreshold || !strings.Contains(output, "was not changed") {
 		t.Errorf("a baseline of runs that miss a threshold ends with %d: %s", code, output)
 	}
 	if body, err := os.ReadFile(summary); err != nil || !strings.HasPrefix(string(body), "before\n<!-- rmqbench gate -->\n## Gate: w against go\\-single") && !strings.Contains(string(body), "## Gate: w against go-single") {
@@ -212,7 +212,7 @@ func TestHistoryCommand(t *testing.T) {
 		{[]string{filepath.Join(root, "other")}, 2, "", "no valid run"},
 		{[]string{t.TempDir()}, 2, "", "holds no run"},
 		{[]string{invalid}, 2, "", "is invalid and is excluded"},
-		{[]string{"/nowhere"}, 2, "", "/nowhere is not there"},
+		{[]string{"/nowhere"}, 2, "", "/nowhere does not exist"},
 		{nil, 2, "", "there are no runs in results/runs: make some"},
 	} {
 		t.Run(strings.Join(tt.args, " "), func(t *testing.T) {

@@ -20,11 +20,10 @@ func newHistory(s *state) *cobra.Command {
 	f := &historyFlags{}
 	cmd := &cobra.Command{
 		Use:   "history [DIR|RUN…]",
-		Short: "Show how the figures of a workload changed over time, and since when",
-		Long: "Show how the figures of a workload changed over time, and since when.\n\n" +
-			"DIR holds runs, or folders of them (default results/runs). Runs of the same workload, target,\n" +
-			"driver and machine are one series. Runs that cannot be read or are not valid are named and\n" +
-			"left out.",
+		Short: "Show how the metrics of a workload changed over time",
+		Long: "Show how the metrics of a workload changed over time, and when.\n\n" +
+			"DIR holds runs, or directories of runs (default results/runs). Runs with the same workload, target,\n" +
+			"driver and machine form a series. Unreadable and invalid runs are listed and skipped.",
 		Example: "  rmqbench history\n" +
 			"  rmqbench history nightly/ --metric rush.send --out history.html\n" +
 			"  rmqbench history nightly/ --json",
@@ -34,7 +33,7 @@ func newHistory(s *state) *cobra.Command {
 	flags := cmd.Flags()
 	flags.BoolVar(&f.json, "json", false, "print every value and change as JSON, on one line")
 	flags.BoolVar(&f.markdown, "markdown", false, "print Markdown")
-	flags.StringVar(&f.out, "out", "", "write a page with plots, `FILE`")
+	flags.StringVar(&f.out, "out", "", "write an HTML page with plots to `FILE`")
 	flags.StringVar(&f.Metric, "metric", "", "only metrics with this `TEXT` in their name")
 	flags.StringVar(&f.minEffect, "min-effect", "5%", "smallest `CHANGE` that counts")
 	cmd.MarkFlagsMutuallyExclusive("json", "markdown")

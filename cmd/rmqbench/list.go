@@ -21,8 +21,8 @@ func newList(s *state) *cobra.Command {
 		Use:     "list",
 		Aliases: []string{"workloads"},
 		Short:   "List the built-in workloads and profiles",
-		Long: "List the built-in workloads and profiles. A file of the same name in the working folder is used\n" +
-			"instead of a built-in one.",
+		Long: "List the built-in workloads and profiles. A file with the same name in the working directory\n" +
+			"takes precedence over a built-in one.",
 		Example: "  rmqbench list\n  rmqbench list --json",
 		Args:    noArguments,
 		RunE: func(*cobra.Command, []string) error {
@@ -44,7 +44,7 @@ func newList(s *state) *cobra.Command {
 			return w.Flush()
 		},
 	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "answer in JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
@@ -68,8 +68,9 @@ func newSchema(s *state) *cobra.Command {
 	return &cobra.Command{
 		Use:   "schema",
 		Short: "Print the JSON Schema of workload files, for editors",
-		Long: "Print the JSON Schema of workload files. An editor that knows YAML completes and checks a\n" +
-			"workload whose first line is\n\n  # yaml-language-server: $schema=workload.schema.json",
+		Long: "Print the JSON Schema of workload files. An editor with YAML support completes and validates a\n" +
+			"workload whose first line is\n\n" +
+			"  # yaml-language-server: $schema=workload.schema.json",
 		Example: "  rmqbench schema > workload.schema.json",
 		Args:    noArguments,
 		RunE: func(*cobra.Command, []string) error {

@@ -13,15 +13,15 @@ func newMerge(s *state) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "merge RUN RUN…",
 		Short: "Merge the runs of several generators into one",
-		Long: "Merge the runs of several generators, which made one load together with --shard.\n\n" +
+		Long: "Merge the runs of several generators, which produced one load together with --shard.\n\n" +
 			"Histograms are added interval by interval, and percentiles are taken from the sums. If a shard\n" +
 			"is missing, the merged run is incomplete. The original runs are not changed.",
 		Example:           "  rmqbench merge out/shard-0 out/shard-1 out/shard-2 out/shard-3 --out out/merged",
-		Args:              someArguments("the RUNs of all shards, the folders of the runs"),
+		Args:              someArguments("the RUNs of all shards, as directories or archives"),
 		ValidArgsFunction: completeRuns,
 		RunE:              func(_ *cobra.Command, args []string) error { return s.merge(args, out) },
 	}
-	cmd.Flags().StringVar(&out, "out", "", "folder of the merged run (default results/runs/<UTC time>-<workload>-merged-<profile>)")
+	cmd.Flags().StringVar(&out, "out", "", "directory of the merged run (default results/runs/<UTC time>-<workload>-merged-<profile>)")
 	return cmd
 }
 

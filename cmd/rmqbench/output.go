@@ -31,13 +31,13 @@ func (s *state) writeNewFile(path string, write func(io.Writer) error) error {
 	if isStream(path) {
 		return writeStream(path, write)
 	}
-	exists := usageError(fmt.Errorf("%s is there already: remove it, or name another file with --out", path))
+	exists := usageError(fmt.Errorf("%s already exists: remove it, or name another file with --out", path))
 	if _, err := os.Lstat(path); err == nil {
 		return exists
 	}
 	f, err := createTemp(path)
 	if err != nil {
-		return usageError(fmt.Errorf("writing the export: %w; name a file that can be written with --out", err))
+		return usageError(fmt.Errorf("writing the export: %w; name a writable file with --out", err))
 	}
 	w := bufio.NewWriter(f)
 	err = cmp.Or(write(w), w.Flush(), f.Chmod(0o644), f.Sync(), f.Close()) // later errors follow from the first
@@ -66,12 +66,12 @@ func replaceGenerated(path string, body []byte) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		return fmt.Errorf("%w; name a file that can be written", err)
+		return fmt.Errorf("%w; name a writable file", err)
 	case len(old) > 0 && !report.SameKind(old, body):
-		return fmt.Errorf("%s is there and was not made by rmqbench: move it away, or name another file", path)
+		return fmt.Errorf("%s exists and was not made by rmqbench: move it away, or name another file", path)
 	}
 	if err := results.ReplaceFile(path, body); err != nil {
-		return fmt.Errorf("%w; name a file that can be written", err)
+		return fmt.Errorf("%w; name a writable file", err)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func isStream(path string) bool {
 func writeStream(path string, write func(io.Writer) error) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
-		return fmt.Errorf("%w; name a file that can be written", err)
+		return fmt.Errorf("%w; name a writable file", err)
 	}
 	w := bufio.NewWriter(f)
 	return cmp.Or(write(w), w.Flush(), f.Close()) // later errors follow from the first
@@ -111,9 +111,9 @@ func checkPage(path string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("looking at what is in the place of the page: %w; name another one with --out", err)
+		return fmt.Errorf("reading the existing page: %w; name another path with --out", err)
 	case len(body) > 0 && !report.IsGeneratedPage(body):
-		return fmt.Errorf("%s is there and was not made by rmqbench: move it away, or name another place with --out", path)
+		return fmt.Errorf("%s exists and was not made by rmqbench: move it away, or name another path with --out", path)
 	}
 	return nil
 }

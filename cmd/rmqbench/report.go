@@ -14,13 +14,13 @@ func newReport(s *state) *cobra.Command {
 	var asJSON, asMarkdown bool
 	cmd := &cobra.Command{
 		Use:   "report RUN…",
-		Short: "Write the report of a run again: text to standard output, HTML and plots into its folder",
-		Long: "Write the report of a run again: text to standard output, HTML and plots into its folder.\n\n" +
-			"RUN is the folder of a run or of a series, its name below results/runs, or an archive of\n" +
-			"`rmqbench export`. The report of an archive is only printed. The report of a run that was killed\n" +
-			"has what was written until then.",
+		Short: "Print the report of a run, and regenerate its HTML page and plots",
+		Long: "Print the report of a run, and regenerate the HTML page and plots in its directory.\n\n" +
+			"RUN is the directory of a run or a series, its name below results/runs, or an archive from\n" +
+			"`rmqbench export`. The report of an archive is only printed. The report of a killed run covers\n" +
+			"what was written until then.",
 		Example:           "  rmqbench report results/runs/20250102T030405Z-flashsale-go-single",
-		Args:              someArguments("at least one RUN, the folder of a run"),
+		Args:              someArguments("at least one RUN, the directory of a run"),
 		ValidArgsFunction: completeRuns,
 		RunE: func(_ *cobra.Command, args []string) error {
 			var problems error

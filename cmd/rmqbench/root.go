@@ -15,14 +15,14 @@ import (
 
 const firstSteps = `rmqbench shows what a RocketMQ cluster does when it is busy, or when part of it dies.
 
-Type this first; it needs nothing but this program and a minute:
+Start with this; it needs nothing but this program, and takes a minute:
 
   rmqbench run flashsale.yaml
 
 Then
   rmqbench run flashsale.yaml --profile java-single   the same load on Apache RocketMQ in Java
-  rmqbench compare flashsale.yaml --profiles go-single,java-single   both, in turns: what differs, and is it real?
-  rmqbench list                                       what else there is to run
+  rmqbench compare flashsale.yaml --profiles go-single,java-single   both, interleaved and compared
+  rmqbench list                                       the built-in workloads and profiles
   rmqbench calibrate                                  the limits of this machine
   rmqbench help                                       every command
 `
@@ -37,10 +37,10 @@ func newRoot(s *state) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "rmqbench",
 		Short: "Run scripted load against RocketMQ, and report latency, faults and lost messages",
-		Long: "rmqbench runs a scripted load against a RocketMQ cluster. It counts latency from the moment\n" +
+		Long: "rmqbench runs a scripted load against a RocketMQ cluster. It measures latency from the moment\n" +
 			"each message should have been sent (no coordinated omission), accounts for every acknowledged\n" +
 			"message, and ends with a report and an exit code.\n\n" +
-			"Exit codes: 0 fine, 1 the target or the run failed, 2 wrong usage or input,\n" +
+			"Exit codes: 0 success, 1 the target or the run failed, 2 invalid usage or input,\n" +
 			"97 a gate is inconclusive, 98 the run is not valid as a measurement, 99 a threshold failed.",
 		Example:       "  rmqbench run flashsale.yaml",
 		Version:       version(),
@@ -53,14 +53,14 @@ func newRoot(s *state) *cobra.Command {
 	}
 	root.SetOut(s.stdout)
 	root.SetErr(s.stderr)
-	root.PersistentFlags().BoolVar(&s.noColor, "no-color", false, "no colours; also off when NO_COLOR is set or the output is no terminal")
-	root.PersistentFlags().Var(&s.lang, "lang", "`LANGUAGE` of reports: en or zh (default: that of the locale, LC_ALL or LANG)")
+	root.PersistentFlags().BoolVar(&s.noColor, "no-color", false, "disable colors; they are also off if NO_COLOR is set or the output is not a terminal")
+	root.PersistentFlags().Var(&s.lang, "lang", "`LANGUAGE` of reports: en or zh (default from LC_ALL or LANG)")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if no := (*pflag.InvalidValueError)(nil); errors.As(err, &no) && flagValues[no.GetFlag().Value.Type()] != "" {
 			err = fmt.Errorf("--%s %s: want %s", no.GetFlag().Name, no.GetValue(), flagValues[no.GetFlag().Value.Type()])
 		}
 		if no := (*pflag.NotExistError)(nil); errors.As(err, &no) && cmd.Flag("profile") != nil && slices.Contains(nameServerFlags, no.GetSpecifiedName()) {
-			err = fmt.Errorf("%w: say where your cluster is by --profile external --set namesrv=HOST:PORT", err)
+			err = fmt.Errorf("%w: give the address of your cluster with --profile external --set namesrv=HOST:PORT", err)
 		}
 		return usageError(fmt.Errorf("%w; `%s --help` lists the flags", err, cmd.CommandPath()))
 	})
@@ -141,7 +141,7 @@ func newNode(s *state) *cobra.Command {
 func selfCommand(args ...string) ([]string, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("finding this program's own file: %w", err)
+		return nil, fmt.Errorf("locating this executable: %w", err)
 	}
 	return append([]string{self}, args...), nil
 }

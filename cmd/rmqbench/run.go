@@ -34,18 +34,18 @@ func newRun(s *state) *cobra.Command {
 		Use:   "run WORKLOAD",
 		Short: "Run a workload against a target and report the results",
 		Long: "Run a workload against a target and report the results.\n\n" +
-			"WORKLOAD is a file, or the name of one in the library (see `rmqbench list`).\n" +
-			"--set changes a value of the workload (phases.rush.arrivals.rate=5000/s), a setting of\n" +
-			"the brokers that are started (broker.flushDiskType=SYNC_FLUSH), or the address of an\n" +
-			"external target (namesrv=HOST:PORT, and cluster=NAME where it has several).\n\n" +
-			"A target with access control needs accessKey=NAME, and the secret key of that user in the\n" +
-			"environment variable " + runner.SecretKeyEnv + ", because all users of a machine can read its command lines.\n" +
+			"WORKLOAD is a file, or the name of a built-in workload (see `rmqbench list`).\n" +
+			"--set overrides a value of the workload (phases.rush.arrivals.rate=5000/s), a setting of\n" +
+			"the started brokers (broker.flushDiskType=SYNC_FLUSH), or the address of an external\n" +
+			"target (namesrv=HOST:PORT, and cluster=NAME if the name server knows several).\n\n" +
+			"A target with access control needs accessKey=NAME, and that user's secret key in the\n" +
+			"environment variable " + runner.SecretKeyEnv + ", because command lines are visible to all users.\n" +
 			"tls=true connects with TLS; tlsCA=FILE verifies the target's certificates.\n\n" +
-			"Several generators make one load together with --shard INDEX/COUNT and the same --start;\n" +
-			"in the pods of a Kubernetes Indexed Job, --shards COUNT is enough. `rmqbench merge` then\n" +
-			"merges their runs. --resume continues a series of --repeat that was broken off.\n\n" +
-			"Several targets or drivers, separated by commas, take turns and are compared.\n\n" +
-			"Ctrl-C ends the run cleanly and keeps what was measured; a second Ctrl-C ends it at once.",
+			"Several generators share one load with --shard INDEX/COUNT and the same --start; in the\n" +
+			"pods of a Kubernetes Indexed Job, --shards COUNT is enough. `rmqbench merge` then merges\n" +
+			"their runs. --resume continues an interrupted series of --repeat.\n\n" +
+			"Several targets or drivers, separated by commas, are interleaved and compared.\n\n" +
+			"Ctrl-C ends the run cleanly and keeps what was measured; a second Ctrl-C aborts it.",
 		Example: "  rmqbench run flashsale.yaml\n" +
 			"  rmqbench run flashsale.yaml --profile java-single --driver wire\n" +
 			"  rmqbench run my.yaml --profile external --set namesrv=10.0.0.1:9876\n" +
@@ -60,14 +60,14 @@ func newRun(s *state) *cobra.Command {
 		RunE:              func(cmd *cobra.Command, args []string) error { return s.run(args[0], f) },
 	}
 	flags := cmd.Flags()
-	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target: one that rmqbench list names, or a file; several with commas take turns")
+	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target's profile (see rmqbench list); several, with commas, are interleaved")
 	commaVar(flags, &f.driver, "driver", runner.DefaultDriver, "`NAME` of the driver: client-go (what applications see) or wire (what the broker does), or both with a comma")
-	flags.StringArrayVar(&f.set, "set", nil, "`path=value`; may be repeated")
+	flags.StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
 	flags.IntVar(&f.repeat, "repeat", 1, "run it `N` times, each on a fresh target")
-	flags.StringVar(&f.out, "out", "", "folder of the run (default results/runs/<UTC time>-<workload>-<profile>)")
-	flags.StringVar(&f.data, "data", "", "`DIR` for the brokers' data: each run makes a new folder in it, and removes it afterwards (default TMPDIR)")
-	flags.BoolVar(&f.json, "json", false, "write JSON, one object a line, the last one with the whole result")
-	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and, at the end, one line with the verdict")
+	flags.StringVar(&f.out, "out", "", "directory of the run (default results/runs/<UTC time>-<workload>-<profile>)")
+	flags.StringVar(&f.data, "data", "", "parent `DIR` of the brokers' temporary data, which each run removes afterwards (default TMPDIR)")
+	flags.BoolVar(&f.json, "json", false, "print JSON, one object per line; the last one has the whole result")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and a one-line verdict")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check everything and print what would be done; start nothing")
 	flags.BoolVar(&f.resume, "resume", false, "continue the series in --out: keep its complete runs, and make the missing ones")
 	flags.StringVar(&f.metrics, "metrics", "", "serve the live run to Prometheus at `ADDR`, for example 127.0.0.1:9464, or port 0 for a free one")

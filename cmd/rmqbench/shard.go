@@ -22,10 +22,10 @@ type shardFlags struct {
 
 func (f *shardFlags) register(flags *pflag.FlagSet) {
 	f.given = flags.Changed
-	flags.StringVar(&f.shard, "shard", "", "make part `INDEX/COUNT` of the load, counted from 0 (default JOB_COMPLETION_INDEX of --shards)")
+	flags.StringVar(&f.shard, "shard", "", "generate part `INDEX/COUNT` of the load, counted from 0 (default JOB_COMPLETION_INDEX of --shards)")
 	flags.IntVar(&f.shards, "shards", 0, "`COUNT` of generators; JOB_COMPLETION_INDEX says which one this is (default JOB_COMPLETIONS)")
-	flags.StringVar(&f.start, "start", "", "when the load begins, `TIME|+DURATION`; the same for all shards (default RMQBENCH_START)")
-	flags.StringVar(&f.runID, "run-id", "", "`NAME` of the run on the target, the same for all shards (default made of workload, start and count)")
+	flags.StringVar(&f.start, "start", "", "start of the load, `TIME|+DURATION`; the same for all shards (default RMQBENCH_START)")
+	flags.StringVar(&f.runID, "run-id", "", "`NAME` of the run on the target, the same for all shards (default derived from workload, start and count)")
 }
 
 // Environment variables that stand in for flags. Kubernetes sets the first in
@@ -120,7 +120,7 @@ func (f *shardFlags) startTime(getenv func(string) string, now time.Time, common
 	}
 	if text == "" {
 		if common {
-			return time.Time{}, fmt.Errorf("shards begin together: give all of them the same --start TIME, for example %s", now.Add(2*time.Minute).UTC().Format(time.RFC3339))
+			return time.Time{}, fmt.Errorf("shards start together: give all of them the same --start TIME, for example %s", now.Add(2*time.Minute).UTC().Format(time.RFC3339))
 		}
 		return time.Time{}, nil
 	}
@@ -128,7 +128,7 @@ func (f *shardFlags) startTime(getenv func(string) string, now time.Time, common
 		d, err := time.ParseDuration(ahead)
 		switch {
 		case common:
-			return time.Time{}, fmt.Errorf("%s is another moment for each shard: give all of them the same time, for example %s", from, now.Add(2*time.Minute).UTC().Format(time.RFC3339))
+			return time.Time{}, fmt.Errorf("%s is a different moment for each shard: give all of them the same time, for example %s", from, now.Add(2*time.Minute).UTC().Format(time.RFC3339))
 		case err != nil || d < 0 || d > maxStartDelay:
 			return time.Time{}, fmt.Errorf("%s: want +DURATION of 24h at most, for example +90s", from)
 		}

@@ -42,7 +42,7 @@ func TestParseShardFlags(t *testing.T) {
 		{"no shards", shardFlags{given: func(flag string) bool { return flag == "shards" }}, nil, runner.Shard{}, "1 or more"},
 		{"negative shards", shardFlags{shards: -1}, nil, runner.Shard{}, "1 or more"},
 		{"no start", shardFlags{shard: "1/4"}, nil, runner.Shard{}, "the same --start TIME, for example 2030-01-02T03:02:00Z"},
-		{"relative start of shards", shardFlags{shard: "1/4", start: "+1m"}, nil, runner.Shard{}, "another moment for each shard"},
+		{"relative start of shards", shardFlags{shard: "1/4", start: "+1m"}, nil, runner.Shard{}, "a different moment for each shard"},
 		{"past", shardFlags{shard: "1/4", start: "2030-01-02T02:59:30Z"}, nil, runner.Shard{}, "has passed, it is 2030-01-02T03:00:00Z"},
 		{"far", shardFlags{start: "2031-01-02T02:59:30Z"}, nil, runner.Shard{}, "24 hours"},
 		{"no time", shardFlags{start: "soon"}, nil, runner.Shard{}, "--start soon: want a time"},

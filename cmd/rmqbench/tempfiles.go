@@ -58,7 +58,7 @@ func newArchiveDir(file string) (string, error) {
 	defer tempFiles.Unlock()
 	dir, err := os.MkdirTemp("", "rmqbench-archive-")
 	if err != nil {
-		return "", fmt.Errorf("making a folder for what is in %s: %w; set TMPDIR to one that can be written", file, err)
+		return "", fmt.Errorf("creating a directory to unpack %s: %w; set TMPDIR to a writable one", file, err)
 	}
 	lock, err := dirlock.Claim(dir)
 	tempFiles.dirs, tempFiles.locks = append(tempFiles.dirs, dir), append(tempFiles.locks, lock)

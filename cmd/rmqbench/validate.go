@@ -22,9 +22,9 @@ func newValidate(s *state) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "validate WORKLOAD",
 		Short: "Check a workload file and show what a run of it would do",
-		Long: "Check a workload file and show what a run of it would do. All mistakes are listed at once, each\n" +
+		Long: "Check a workload file and show what a run of it would do. All errors are listed at once, each\n" +
 			"with its line and column. With --profile or --driver, also check that the target and the driver\n" +
-			"support what the workload needs. Settings of nodes are checked against the target, by default\n" +
+			"support what the workload needs. Node settings are checked against the target, by default\n" +
 			profiles.DefaultName + "; that may download the jars of a Java version. Nothing is started.",
 		Example: "  rmqbench validate my.yaml\n  rmqbench validate flashsale.yaml --set phases.rush.arrivals.rate=5000/s\n" +
 			"  rmqbench validate my.yaml --profile java-single --driver wire",
@@ -32,10 +32,10 @@ func newValidate(s *state) *cobra.Command {
 		ValidArgsFunction: completeWorkload,
 		RunE:              func(_ *cobra.Command, args []string) error { return s.validate(args[0], f) },
 	}
-	cmd.Flags().StringArrayVar(&f.set, "set", nil, "replace one value of the file, `path=value`; may be repeated")
+	cmd.Flags().StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
 	cmd.Flags().StringVar(&f.profile, "profile", "", "`NAME|FILE` of a target that the workload is for")
 	cmd.Flags().StringVar(&f.driver, "driver", "", "`NAME` of the driver that the workload is for: client-go or wire")
-	cmd.Flags().BoolVar(&f.json, "json", false, "answer in JSON")
+	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
 	completeTarget(cmd)
 	return cmd
 }

@@ -135,9 +135,9 @@ func (u *endpoint) post(ctx context.Context, path string, in any) (*http.Respons
 // a daemon is reachable only from its own.
 func (u *endpoint) whyUnreachable() string {
 	if here, _ := os.Hostname(); u.Host != "" && u.Host != here {
-		return fmt.Sprintf("it was started on %s, and this is %s; type that there, or name another folder with --dir", u.Host, here)
+		return fmt.Sprintf("it was started on %s, and this is %s; run the command there, or name another directory with --dir", u.Host, here)
 	}
-	return fmt.Sprintf("it has ended with the rmqbench that held it (process %d); `rmqbench cluster down` removes what it left", u.PID)
+	return fmt.Sprintf("its rmqbench process (%d) has exited; `rmqbench cluster down` removes the leftovers", u.PID)
 }
 
 // reachable reports whether the daemon accepts connections.

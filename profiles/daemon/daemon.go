@@ -166,10 +166,10 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 // content is an error.
 func resetDataDir(dir string) (*dirlock.Lock, error) {
 	if entries, err := os.ReadDir(dir); err == nil && len(entries) > 0 && !dirlock.IsAbandoned(dir) {
-		return nil, fmt.Errorf("%s exists and is not the data of a stopped cluster: move it away, or name another folder with --dir", dir)
+		return nil, fmt.Errorf("%s exists and is not the data of a stopped cluster: move it away, or name another directory with --dir", dir)
 	}
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
-		return nil, fmt.Errorf("making a new folder for the nodes' data: %w", err)
+		return nil, fmt.Errorf("creating the nodes' data directory: %w", err)
 	}
 	return dirlock.Claim(dir)
 }
@@ -235,7 +235,7 @@ func (s *server) handleDown(w http.ResponseWriter, _ *http.Request) {
 func (s *server) requireToken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer "+s.token {
-			http.Error(w, "not with this token", http.StatusUnauthorized)
+			http.Error(w, "invalid token", http.StatusUnauthorized)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -56,7 +56,7 @@ func (m *Endpoint) Close() error {
 		err = errors.Join(err, served)
 	}
 	if err != nil {
-		return fmt.Errorf("ending the metrics endpoint: %w", err)
+		return fmt.Errorf("stopping the metrics endpoint: %w", err)
 	}
 	return nil
 }
@@ -84,18 +84,18 @@ func (m *Endpoint) Update(s results.Snapshot) {
 
 // The live metrics. Other programs rely on their names and labels; docs/metrics.md lists them.
 var (
-	descInfo        = desc("run_info", "What runs: always 1.", "run", "workload", "profile", "driver", "shard")
-	descPhase       = desc("phase", "The phase that the run is in: 1 for that one.", "phase")
+	descInfo        = desc("run_info", "Identity of the run; always 1.", "run", "workload", "profile", "driver", "shard")
+	descPhase       = desc("phase", "The current phase; always 1.", "phase")
 	descPhases      = desc("phase_index", "Number of the phase, from 1.")
 	descElapsed     = desc("elapsed_seconds", "Time since the load began.")
 	descDuration    = desc("duration_seconds", "Planned time of the load, the drain phase included.")
 	descPlanned     = desc("messages_planned_total", "Arrivals of the schedule that came due.")
 	descSent        = desc("messages_sent_total", "Messages given to the driver.")
 	descAcked       = desc("messages_acked_total", "Messages acknowledged as stored.")
-	descFailed      = desc("messages_failed_total", "Messages that were answered with an error or could not be sent, by outcome.", "outcome")
+	descFailed      = desc("messages_failed_total", "Messages that got an error response or could not be sent, by outcome.", "outcome")
 	descUnknown     = desc("messages_unknown_total", "Messages without a response, which may have been stored, by outcome.", "outcome")
 	descDropped     = desc("messages_dropped_total", "Messages that were never given to the driver.", "outcome")
-	descRejected    = desc("messages_refused_total", "Sends that brokers turned away, by response code and kind of remark.", "code", "kind")
+	descRejected    = desc("messages_refused_total", "Sends that brokers rejected, by response code and kind of remark.", "code", "kind")
 	descReceived    = desc("messages_received_total", "First deliveries, over all consumer groups.")
 	descAnomalies   = desc("messages_wrong_total", "Messages duplicated, out of order, corrupt or foreign.", "kind")
 	descOutstanding = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")

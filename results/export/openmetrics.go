@@ -136,18 +136,18 @@ var resultFamilies = map[string]struct {
 // OpenMetrics writes the metrics of runs without warm-ups, and their latency histograms. All samples are
 // timestamped with the end of their run.
 func OpenMetrics(w io.Writer, recs []*results.Record) error {
-	info := &family{name: "rmqbench_run_info", help: "A run, on what and by what it was made: always 1."}
+	info := &family{name: "rmqbench_run_info", help: "Identity of a run, its target and its machine; always 1."}
 	info.kind = dto.MetricType_GAUGE
 	latency := &family{
 		name: "rmqbench_phase_latency_seconds", unit: "seconds", kind: dto.MetricType_HISTOGRAM,
-		help: "Latencies of a phase, from the intended time, from the call, or of what failed.",
+		help: "Latencies of a phase: from the intended time, from the call, or of failed messages.",
 	}
 	all := []*family{info, latency}
 	byUnit := map[string]*family{}
 	for _, unit := range []string{"us", "/s", "ratio", "bytes", ""} {
 		byUnit[unit] = &family{
 			name: resultFamilies[unit].name, unit: resultFamilies[unit].unit, kind: dto.MetricType_GAUGE,
-			help: "Figures of a run by the names that thresholds and comparisons use.",
+			help: "Metrics of a run, by the names that thresholds and comparisons use.",
 		}
 		all = append(all, byUnit[unit])
 	}
@@ -167,7 +167,7 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 		for _, m := range finiteMetrics(r) {
 			f, ok := byUnit[m.Unit]
 			if !ok {
-				return fmt.Errorf("the unit %q of %s has no place in OpenMetrics", m.Unit, m.Name)
+				return fmt.Errorf("the unit %q of %s has no OpenMetrics family", m.Unit, m.Name)
 			}
 			f.gauge(at, m.Value*resultFamilies[m.Unit].each, "run", names[i], "name", m.Name, "phase", m.Phase, "group", m.Group, "operation", m.Operation)
 		}

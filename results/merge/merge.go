@@ -81,7 +81,7 @@ func CheckShards(recs []*results.Record) error {
 func shardDiff(a, b *results.Run) string {
 	switch {
 	case a.Shard.Run != b.Shard.Run:
-		return fmt.Sprintf("the run that they are of (%s, %s)", a.Shard.Run, b.Shard.Run)
+		return fmt.Sprintf("their run ID (%s, %s)", a.Shard.Run, b.Shard.Run)
 	case a.Shard.Of != b.Shard.Of:
 		return fmt.Sprintf("the number of shards (%d, %d)", a.Shard.Of, b.Shard.Of)
 	case !a.Workload.SameLoad(&b.Workload) || a.Workload.Seed != b.Workload.Seed:

@@ -299,7 +299,7 @@ func TestMergeRejectsUnrelatedRuns(t *testing.T) {
 		"not made with --shard":    shard(1, func(r *results.Run) { r.Shard = nil }),
 		"shard 2 of 2":             shard(1, func(r *results.Run) { r.Shard.Index = 2 }),
 		"number of shards (2, 4)":  shard(1, func(r *results.Run) { r.Shard.Of = 4 }),
-		"that they are of (sale,":  shard(1, func(r *results.Run) { r.Shard.Run = "other" }),
+		"run ID (sale,":            shard(1, func(r *results.Run) { r.Shard.Run = "other" }),
 		"differ in their workload": shard(1, func(r *results.Run) { r.Workload.SHA256 = strings.Repeat("cd", 32) }),
 		"their common start":       shard(1, func(r *results.Run) { r.Shard.Start = t0.Add(1) }),
 		"their driver":             shard(1, func(r *results.Run) { r.Driver = "client-go" }),
@@ -313,7 +313,7 @@ func TestMergeRejectsUnrelatedRuns(t *testing.T) {
 	if _, err := Shards(nil, t.TempDir(), noLedgers); !errors.Is(err, ErrUnrelated) {
 		t.Errorf("nothing: %v", err)
 	}
-	if _, err := Shards([]*results.Record{a}, a.Dir, noLedgers); err == nil || !strings.Contains(err.Error(), "holds a run already") {
+	if _, err := Shards([]*results.Record{a}, a.Dir, noLedgers); err == nil || !strings.Contains(err.Error(), "already holds a run") {
 		t.Errorf("into a run: %v", err)
 	}
 	fails := errors.New("no ledger")

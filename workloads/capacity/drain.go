@@ -23,11 +23,11 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	}
 	step := Step{Rate: c.Result.Rate, Length: 1}
 	if time.Since(s.began)+s.maxStepTime(step) > s.config.MaxTime {
-		s.notef("No time is left to measure how fast a backlog is drained: raise --max-time, and go on with --resume.")
+		s.notef("No time is left to measure the drain rate: raise --max-time, and continue with --resume.")
 		return nil
 	}
 	if err := runner.CheckSameMachine(s.dir, c.Environment); err != nil {
-		s.notef("How fast a backlog is drained is not measured: %v", err)
+		s.notef("The drain rate is not measured: %v", err)
 		return nil
 	}
 	s.observer.DrainStarting(c.Phase, step.Rate)
@@ -47,9 +47,9 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	case c.Drain != nil:
 		s.notef("  %.0f deliveries per second", c.Drain.Rate)
 	case rec.Run.Verdict.Status == results.Incomplete:
-		s.notef("  not measured, because the run broke off: %s", rec.Run.Verdict.Cause())
+		s.notef("  not measured, because the run did not finish: %s", rec.Run.Verdict.Cause())
 	default:
-		s.notef("  no backlog was left to be drained")
+		s.notef("  no backlog was left to drain")
 	}
 	return nil
 }

@@ -138,7 +138,7 @@ func (s *Search) parseObjectives() error {
 		}
 	}
 	if len(s.objectives) == 0 {
-		return errors.New("the workload sets no thresholds: say what is to be met with --slo, for example --slo 'send.p99<=20ms'")
+		return errors.New("the workload has no thresholds: give an objective with --slo, for example --slo 'send.p99<=20ms'")
 	}
 	for _, one := range s.objectives {
 		s.record.Objectives = append(s.record.Objectives, one.Text)

@@ -77,21 +77,21 @@ func (s *Search) openDir() (err error) {
 	saved, err := results.OpenCapacity(s.dir)
 	switch {
 	case err == nil && !s.config.Resume:
-		return fmt.Errorf("%s holds a search already: go on with it with --resume, or choose another folder with --out", s.dir)
+		return fmt.Errorf("%s already holds a search: continue it with --resume, or choose another directory with --out", s.dir)
 	case err == nil:
 		return s.resume(saved)
 	case !errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%w; nothing was changed; choose another folder with --out", err)
+		return fmt.Errorf("%w; nothing was changed; choose another directory with --out", err)
 	}
 	entries, err := os.ReadDir(s.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("--out %s: %w", s.dir, err)
 	}
 	if len(entries) > 0 {
-		return fmt.Errorf("%s holds other files and no search: choose another folder with --out", s.dir)
+		return fmt.Errorf("%s holds other files and no search: choose another directory with --out", s.dir)
 	}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
-		return fmt.Errorf("making the folder of the search: %w", err)
+		return fmt.Errorf("creating the directory of the search: %w", err)
 	}
 	s.record.Started = time.Now().UTC()
 	return s.record.Save(s.dir)
@@ -103,14 +103,14 @@ func (s *Search) resume(saved *results.Capacity) error {
 	why := runner.SeriesDiff(&results.Run{Workload: own.Workload, Profile: own.Profile, Driver: own.Driver},
 		&results.Run{Workload: saved.Workload, Profile: saved.Profile, Driver: saved.Driver})
 	if why == "" && !slices.Equal(own.Objectives, saved.Objectives) {
-		why = fmt.Sprintf("its objectives (%s, asked for %s)", strings.Join(saved.Objectives, ", "), strings.Join(own.Objectives, ", "))
+		why = fmt.Sprintf("its objectives (%s, requested %s)", strings.Join(saved.Objectives, ", "), strings.Join(own.Objectives, ", "))
 	}
 	if why != "" {
-		return fmt.Errorf("%s holds another search: it differs in %s; choose another folder with --out", s.dir, why)
+		return fmt.Errorf("%s holds another search: it differs in %s; choose another directory with --out", s.dir, why)
 	}
 	for _, step := range saved.Steps {
 		if step.Rate <= 0 || step.Length <= 0 || step.Outcome == "" {
-			return fmt.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another folder with --out", results.CapacityFile, s.dir, step.Dir)
+			return fmt.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another directory with --out", results.CapacityFile, s.dir, step.Dir)
 		}
 	}
 	saved.Inputs, saved.MaxRate, saved.Tolerance, saved.Tool = own.Inputs, own.MaxRate, own.Tolerance, own.Tool
@@ -155,7 +155,7 @@ func (s *Search) runSteps(ctx context.Context) error {
 		result, err := s.runStep(ctx, step)
 		if err != nil && !errors.Is(err, runner.ErrUsage) && failures == 0 && ctx.Err() == nil {
 			failures++
-			s.notef("  not started, trying again · %v", err)
+			s.notef("  could not start, retrying · %v", err)
 			continue
 		}
 		if err != nil {

@@ -82,13 +82,13 @@ func explainAuthError(err error, a *profiles.Access) error {
 	case errors.Is(err, driver.ErrUnauthenticated):
 		help = "access control does not know the user: check accessKey, and the secret key in " + SecretKeyEnv + " or the profile"
 	case errors.Is(err, driver.ErrForbidden):
-		help = "access control does not allow it: docs/security.md has the permissions that rmqbench needs"
+		help = "access control denies the request: docs/security.md lists the permissions that rmqbench needs"
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		help = "no authority in tlsCA has signed the target's certificate"
 	case a.TLS && (errors.As(err, new(tls.RecordHeaderError)) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
-		help = "the target does not speak TLS: leave tls out"
+		help = "the target does not use TLS: omit tls=true"
 	case !a.TLS && errors.Is(err, wire.ErrConnectionClosed):
-		help = "the target closes connections: if it wants TLS, add --set tls=true"
+		help = "the target closes connections: if it requires TLS, add --set tls=true"
 	default:
 		return err
 	}

@@ -108,9 +108,9 @@ func TestExplainAuthError(t *testing.T) {
 		access *profiles.Access
 		want   string
 	}{
-		{driver.ErrForbidden, plain, "docs/security.md has the permissions"},
-		{remoting.ErrClosed, plain, "if it wants TLS, add --set tls=true"},
-		{fmt.Errorf("%w: %w", remoting.ErrConnect, io.EOF), encrypted, "leave tls out"},
+		{driver.ErrForbidden, plain, "docs/security.md lists the permissions"},
+		{remoting.ErrClosed, plain, "if it requires TLS, add --set tls=true"},
+		{fmt.Errorf("%w: %w", remoting.ErrConnect, io.EOF), encrypted, "omit tls=true"},
 		{x509.UnknownAuthorityError{}, encrypted, "no authority in tlsCA"},
 		{remoting.ErrClosed, encrypted, "connection closed"},
 		{errors.New("x"), plain, "x"},

@@ -57,7 +57,7 @@ func (r *run) fetchSettings(ctx context.Context, client *wire.Inspector, nodes [
 		all.Go(func() {
 			settings, err := client.Settings(ctx, n.Role, n.Address)
 			if err != nil {
-				r.log.Warn("asking a node for its settings", "node", n.Name, "error", err)
+				r.log.Warn("fetching the settings of a node", "node", n.Name, "error", err)
 			}
 			n.Settings = settings
 		})

@@ -32,7 +32,7 @@ func (o *SeriesOptions) keptRuns(out string, own *results.Run) (map[int]bool, er
 	}
 	kept := map[int]bool{}
 	if _, err := Open(out); o.Repeat > 1 && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s holds a run, not a series of them; begin a new series in another folder with --out", out)
+		return nil, fmt.Errorf("%s holds a single run, not a series; choose another directory with --out", out)
 	}
 	var incomplete []string
 	var otherMachine error
@@ -46,10 +46,10 @@ func (o *SeriesOptions) keptRuns(out string, own *results.Run) (map[int]bool, er
 			}
 			continue
 		case err != nil:
-			return nil, fmt.Errorf("run %d of the series: %w; begin a new series in another folder with --out", i+1, err)
+			return nil, fmt.Errorf("run %d of the series: %w; choose another directory with --out", i+1, err)
 		}
 		if why := SeriesDiff(own, &rec.Run); why != "" {
-			return nil, fmt.Errorf("%s holds a run of another series: it differs in %s; begin a new series in another folder with --out", dir, why)
+			return nil, fmt.Errorf("%s holds a run of another series: it differs in %s; choose another directory with --out", dir, why)
 		}
 		if rec.Recovered || rec.Run.Verdict.Status == results.Incomplete {
 			incomplete = append(incomplete, dir)
@@ -77,11 +77,11 @@ func SeriesDiff(own, kept *results.Run) string {
 	case own.RatesByDueTime != kept.RatesByDueTime:
 		return "its rates, which an older rmqbench counted by due time"
 	case own.Profile.Name != kept.Profile.Name || own.Profile.Kind != kept.Profile.Kind:
-		return fmt.Sprintf("its target (%s, asked for %s)", kept.Profile.Name, own.Profile.Name)
+		return fmt.Sprintf("its target (%s, requested %s)", kept.Profile.Name, own.Profile.Name)
 	case own.Driver != kept.Driver:
-		return fmt.Sprintf("its driver (%s, asked for %s)", kept.Driver, own.Driver)
+		return fmt.Sprintf("its driver (%s, requested %s)", kept.Driver, own.Driver)
 	case !sameSets(own.Workload.Set, kept.Workload.Set):
-		return fmt.Sprintf("its settings (%s, asked for %s)", settingsText(kept.Workload.Set), settingsText(own.Workload.Set))
+		return fmt.Sprintf("its settings (%s, requested %s)", settingsText(kept.Workload.Set), settingsText(own.Workload.Set))
 	}
 	return ""
 }
@@ -94,7 +94,7 @@ func CheckSameMachine(dir string, kept results.Environment) error {
 	if kept.Cores == 0 || there == here {
 		return nil
 	}
-	return fmt.Errorf("%s was made on another machine (%s; this one is %s): go on there, or begin anew in another folder with --out", dir, there, here)
+	return fmt.Errorf("%s was made on another machine (%s; this one is %s): continue there, or choose another directory with --out", dir, there, here)
 }
 
 func sameSets(a, b []string) bool {
@@ -124,7 +124,7 @@ func markSuperseded(dir string) error {
 			return fmt.Errorf("moving %s aside: %w", dir, err)
 		}
 		if err := os.Rename(dir, to); err != nil {
-			return fmt.Errorf("moving the incomplete run %s aside: %w", filepath.Base(dir), err)
+			return fmt.Errorf("renaming the incomplete run %s: %w", filepath.Base(dir), err)
 		}
 		return nil
 	}

@@ -111,9 +111,9 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 	cut := func(r *results.Run) { r.Finished = time.Time{} }
 	for want, edit := range map[string]func(*results.Run){
 		"differs in its workload":                           func(r *results.Run) { r.Workload.SHA256 = strings.Repeat("cd", 32) },
-		"differs in its driver (client-go, asked for wire)": func(r *results.Run) { r.Driver = "client-go" },
-		"differs in its target (q, asked for p)":            func(r *results.Run) { r.Profile.Name = "q" },
-		"differs in its settings (x=1, asked for none)":     func(r *results.Run) { r.Workload.Set = []string{"x=1"} },
+		"differs in its driver (client-go, requested wire)": func(r *results.Run) { r.Driver = "client-go" },
+		"differs in its target (q, requested p)":            func(r *results.Run) { r.Profile.Name = "q" },
+		"differs in its settings (x=1, requested none)":     func(r *results.Run) { r.Workload.Set = []string{"x=1"} },
 		"was made on another machine (x, 2 cores":           func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} },
 	} {
 		root := writeSeries(t, own, cut, edit)

@@ -70,7 +70,7 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 		}
 	}
 	if p.Kind == profiles.External && len(s.broker) > 0 {
-		return nil, fmt.Errorf("the settings of a broker in an external cluster cannot be changed: leave out --set broker.…")
+		return nil, fmt.Errorf("the broker settings of an external cluster cannot be changed: omit --set broker.…")
 	}
 	return p, nil
 }
@@ -83,9 +83,9 @@ type targetKind struct {
 
 var (
 	anyTarget      = targetKind{"", func(*profiles.Profile) bool { return true }}
-	externalTarget = targetKind{"an external target (--profile external)", func(p *profiles.Profile) bool { return p.Kind == profiles.External }}
-	startedTarget  = targetKind{"a target that is started", func(p *profiles.Profile) bool { return p.Kind != profiles.External }}
-	javaTarget     = targetKind{"a target with Java nodes", hasJavaNodes}
+	externalTarget = targetKind{"external targets (--profile external)", func(p *profiles.Profile) bool { return p.Kind == profiles.External }}
+	startedTarget  = targetKind{"targets that rmqbench starts", func(p *profiles.Profile) bool { return p.Kind != profiles.External }}
+	javaTarget     = targetKind{"profiles with Java nodes", hasJavaNodes}
 )
 
 // targetSettings are the keys of --set that change the profile.
@@ -118,7 +118,7 @@ var targetSettings = []struct {
 	}},
 	{"java.heap", javaTarget, func(p *profiles.Profile, value string) error {
 		if !p.UsesHeap() {
-			return fmt.Errorf("every Java node of profile %s has a heap of its own: change it in a copy of the profile", p.Name)
+			return fmt.Errorf("every Java node of profile %s sets its own heap: change it in a copy of the profile", p.Name)
 		}
 		return p.Java.SetHeap(value)
 	}},
@@ -137,12 +137,12 @@ func applyTargetSetting(p *profiles.Profile, key, value string) error {
 		case s.key != key:
 			others = append(others, s.key)
 		case !s.of.matches(p):
-			return fmt.Errorf("%s belongs to %s, and profile %s is none", key, s.of.name, p.Name)
+			return fmt.Errorf("%s applies only to %s, not to profile %s", key, s.of.name, p.Name)
 		default:
 			return s.set(p, value)
 		}
 	}
-	return fmt.Errorf("there is no %s; the settings of a target are %s and broker.KEY", key, strings.Join(others, ", "))
+	return fmt.Errorf("unknown key %s; the settings of a target are %s and broker.KEY", key, strings.Join(others, ", "))
 }
 
 func parseBool(value string) (bool, error) {

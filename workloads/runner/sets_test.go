@@ -46,16 +46,16 @@ func TestProfileSets(t *testing.T) {
 		{"java-single", "java.heap", "1 gig", "not a heap size", nil},
 		{"java-single", "java.warmUp", "false", "", func(p *profiles.Profile) bool { return p.Java.Cold }},
 		{"java-single", "java.warmUp", "no", "want true or false", nil},
-		{"java-single", "java.hip", "1g", "there is no java.hip", nil},
+		{"java-single", "java.hip", "1g", "unknown key java.hip", nil},
 		{"go-single", "maxProcs", "1", "", func(p *profiles.Profile) bool { return p.MaxProcs == 1 }},
 		{"go-single", "maxProcs", "many", "whole number", nil},
-		{"go-single", "namesrv", "h:1", "belongs to an external target", nil},
+		{"go-single", "namesrv", "h:1", "applies only to external targets", nil},
 		{"external", "namesrv", "a:1;b:2", "", func(p *profiles.Profile) bool { return len(p.NameServers) == 2 }},
 		{"java-single", "maxProcs", "1", "", func(p *profiles.Profile) bool { return p.MaxProcs == 1 }},
-		{"external", "maxProcs", "1", "belongs to a target that is started", nil},
-		{"go-single", "java.heap", "1g", "belongs to a target with Java nodes", nil},
+		{"external", "maxProcs", "1", "applies only to targets that rmqbench starts", nil},
+		{"go-single", "java.heap", "1g", "applies only to profiles with Java nodes", nil},
 		{"mixed-go-controllers", "java.heap", "3g", "", func(p *profiles.Profile) bool { return p.Java.Heap == "3g" }},
-		{"mixed-controller", "java.heap", "3g", "has a heap of its own", nil},
+		{"mixed-controller", "java.heap", "3g", "sets its own heap", nil},
 		{"go-controller", "replicas", "3", "", func(p *profiles.Profile) bool { return p.Groups()["broker-a"] == 3 }},
 		{"go-2m-2s-sync", "replicas", "3", "a profile with controllers", nil},
 		{"go-controller", "replicas", "99", "want 1 to 9 replicas", nil},
@@ -64,7 +64,7 @@ func TestProfileSets(t *testing.T) {
 		{"go-single", "tls", "true", "", func(p *profiles.Profile) bool { return p.Access.TLS }},
 		{"go-single", "tls", "yes", "want true or false", nil},
 		{"external", "cluster", "blue", "needs the address", nil}, // and nothing else
-		{"go-single", "cluster", "blue", "belongs to an external target", nil},
+		{"go-single", "cluster", "blue", "applies only to external targets", nil},
 	}
 	for _, tt := range tests {
 		p, err := overrides{target: map[string]string{tt.key: tt.value}}.runnableProfile(tt.profile)

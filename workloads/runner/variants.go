@@ -118,7 +118,7 @@ func parseAxes(workload string, set, vary []string) ([]axis, error) {
 		}
 		for i, v := range values {
 			if slices.Contains(values[:i], v) {
-				return nil, fmt.Errorf("--vary %s: %s is there twice", text, v)
+				return nil, fmt.Errorf("--vary %s: %s is listed twice", text, v)
 			}
 		}
 		next, err := newAxis(workload, set, key, values)
@@ -129,7 +129,7 @@ func parseAxes(workload string, set, vary []string) ([]axis, error) {
 			return nil, fmt.Errorf("--vary %s is given twice: put all its values into one", next.key)
 		}
 		if variants *= len(values); variants > maxVariants {
-			return nil, fmt.Errorf("--vary asks for more than %d combinations: vary less at once", maxVariants)
+			return nil, fmt.Errorf("--vary gives more than %d combinations: vary fewer values at once", maxVariants)
 		}
 		all = append(all, next)
 	}

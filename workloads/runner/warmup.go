@@ -38,7 +38,7 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 	}
 	defer func() { _ = admin.Close() }()
 	defer func() { _ = client.Close() }()
-	r.observer.Note("Warming up the Java nodes until their compilers are at rest …")
+	r.observer.Note("Warming up the Java nodes until their JIT compilers are idle …")
 	began := time.Now()
 	idle := true
 	for i, plan := range r.Plan.WarmUp(maxWarmUp) {
