@@ -83,7 +83,7 @@ func TestGate(t *testing.T) {
 		{[]string{before, "--update", "--baseline", fewer}, 0, "fewer.json", "has no line for them: rush.send.p50."},
 		{[]string{before, "--update", "--baseline", gone}, 98, "", "none of the metrics in " + gone},
 		{[]string{before, "--baseline", gone}, 98, "", "The baseline has metrics that many of these runs lack: pause.send"},
-		{[]string{filepath.Join(before, "1"), "--update", "--baseline", filepath.Join(dir, "one.json")}, 2, "", "two runs at least"},
+		{[]string{filepath.Join(before, "1"), "--update", "--baseline", filepath.Join(dir, "one.json")}, 2, "", "at least two runs"},
 		{[]string{before, "--markdown=" + foreign}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--markdown=" + readme}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--junit", base}, 2, "", "was not made by rmqbench"},

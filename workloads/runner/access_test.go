@@ -44,7 +44,7 @@ func TestAccess(t *testing.T) {
 		{"hush", "java-single", "wire", []string{guarded}, "add --set accessKey=NAME", false, false},
 		{"hush", "java-single", "wire", []string{guarded, user}, "", true, false},
 		{"", "external", "wire", []string{at, noCA}, "add --set tls=true", false, false},
-		{"", "external", "wire", []string{at, noCA, "tls=true"}, "holds no certificate", false, false},
+		{"", "external", "wire", []string{at, noCA, "tls=true"}, "contains no PEM certificate", false, false},
 		{"", "external", "client-go", []string{at, noCA, "tls=true"}, "the driver client-go does not verify certificates", false, false},
 	}
 	for _, tt := range tests {
