@@ -4,15 +4,15 @@ package filter
 // fails. They are skipped in a dry run.
 
 // requireBoolean returns an error unless o is boolean or a property, for which it emits a cast.
-func (p *parser) requireBoolean(o operand) (operand, *Error) {
+func (p *parser) requireBoolean(o operand) *Error {
 	switch {
 	case p.dry || o.isBoolean():
-		return o, nil
+		return nil
 	case o.class == classProperty:
 		p.emit(opCast, 0)
-		return p.booleanResult(o), nil
+		return nil
 	}
-	return o, &Error{parseException + "Expression will not result in a boolean value: " + p.render(o)}
+	return &Error{parseException + "Expression will not result in a boolean value: " + p.render(o)}
 }
 
 // checkEqual rejects NULL, and TRUE or FALSE compared with a constant of another type.

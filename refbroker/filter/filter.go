@@ -49,7 +49,7 @@ func Compile(expression string) (*Filter, error) {
 		expression = strings.ToValidUTF8(expression, "\uFFFD")
 	}
 	p := parser{lexer: lexer{text: expression}}
-	if err := p.selector(); err != nil {
+	if err := catch(func() { must(p.requireBoolean(p.or())) }); err != nil {
 		if len(err.Message) > maxMessage {
 			err.Message = strings.ToValidUTF8(err.Message[:maxMessage], "")
 		}

@@ -25,31 +25,47 @@ type parser struct {
 	expected    tokenSet // alternatives that were tried for the next token, for error texts
 	dry         bool     // checks only the grammar: no code, no type checks
 	checkedUpTo int      // offset up to which a dry run has checked the grammar
-	depth       int      // nesting, see enter
+	depth       int      // nesting, see nested
 	names       map[string]int
 }
 
-// selector parses the whole expression.
-func (p *parser) selector() *Error {
-	o, err := p.or()
+// must aborts parsing if err is not nil. As in go/parser, the first error unwinds the recursion by a
+// panic, which catch recovers.
+func must(err *Error) {
 	if err != nil {
-		return err
+		panic(err)
 	}
-	_, err = p.requireBoolean(o)
-	return err
+}
+
+// catch calls parse and returns the error with which it was aborted, if any.
+func catch(parse func()) (err *Error) {
+	defer func() {
+		r := recover()
+		if err, _ = r.(*Error); r != nil && err == nil {
+			panic(r)
+		}
+	}()
+	parse()
+	return nil
 }
 
 // peekToken returns the token n positions ahead.
-func (p *parser) peekToken(n int) (token, *Error) {
-	for p.n <= n {
+func (p *parser) peekToken(n int) token {
+	for ; p.n <= n; p.n++ {
 		t, err := p.lexer.next()
-		if err != nil {
-			return token{}, err
-		}
+		must(err)
 		p.ahead[p.n] = t
-		p.n++
 	}
-	return p.ahead[n], nil
+	return p.ahead[n]
+}
+
+// nextIs reports whether the next token is in a set. If not, it adds the set to the expected tokens.
+func (p *parser) nextIs(set tokenSet) bool {
+	found := set&setOf(p.peekToken(0).kind) != 0
+	if !found {
+		p.expected |= set
+	}
+	return found
 }
 
 // consume returns the next token, which must have been peeked.
@@ -62,15 +78,11 @@ func (p *parser) consume() token {
 }
 
 // expect consumes the next token, which must be of kind k.
-func (p *parser) expect(k tokenKind) (token, *Error) {
-	t, err := p.peekToken(0)
-	if err != nil {
-		return t, err
+func (p *parser) expect(k tokenKind) token {
+	if t := p.peekToken(0); t.kind != k {
+		panic(p.unexpected(t, setOf(k)))
 	}
-	if t.kind != k {
-		return t, p.unexpected(t, setOf(k))
-	}
-	return p.consume(), nil
+	return p.consume()
 }
 
 // Nesting is counted like Java's stack frames: a parenthesis costs as much as five signs or NOTs.
@@ -79,358 +91,189 @@ const (
 	parenDepth = 5
 )
 
-func (p *parser) enter(cost int) *Error {
+// nested consumes a token that opens a level of nesting, and parses what it contains.
+func (p *parser) nested(cost int, parse func() operand) operand {
+	p.consume()
 	if p.depth += cost; p.depth > maxDepth {
-		return &Error{stackOverflow}
+		panic(&Error{stackOverflow})
 	}
-	return nil
+	o := parse()
+	p.depth -= cost
+	return o
 }
 
-func (p *parser) or() (operand, *Error)  { return p.chain(tokOr, opOrJump, opOr, p.and) }
-func (p *parser) and() (operand, *Error) { return p.chain(tokAnd, opAndJump, opAnd, p.equality) }
+func (p *parser) or() operand  { return p.chain(tokOr, opOrJump, opOr, p.and) }
+func (p *parser) and() operand { return p.chain(tokAnd, opAndJump, opAnd, p.equality) }
 
 // chain parses operands that are joined by AND or by OR.
-func (p *parser) chain(operator tokenKind, jump, op opcode, side func() (operand, *Error)) (operand, *Error) {
-	left, err := side()
-	for err == nil {
-		var t token
-		if t, err = p.peekToken(0); err != nil {
-			break
-		}
-		if t.kind != operator {
-			p.expected |= setOf(operator)
-			return left, nil
-		}
+func (p *parser) chain(operator tokenKind, jump, op opcode, parse func() operand) operand {
+	left := parse()
+	for p.nextIs(setOf(operator)) {
 		p.consume()
-		left, err = p.logic(left, jump, op, side)
+		leftErr := p.requireBoolean(left) // Java reports it only after it has parsed the right side
+		at := p.emit(jump, 0)
+		right := parse()
+		must(leftErr)
+		must(p.requireBoolean(right))
+		p.emit(op, 0)
+		p.patchJump(at)
+		left = p.booleanResult(left)
 	}
-	return operand{}, err
+	return left
 }
 
-// logic parses the right side of AND or OR. Java checks that the left side is boolean only after it has parsed
-// the right one.
-func (p *parser) logic(left operand, jump, op opcode, side func() (operand, *Error)) (operand, *Error) {
-	left, leftErr := p.requireBoolean(left)
-	at := p.emit(jump, 0)
-	right, err := side()
-	if err != nil {
-		return operand{}, err
-	}
-	if leftErr != nil {
-		return operand{}, leftErr
-	}
-	if _, err := p.requireBoolean(right); err != nil {
-		return operand{}, err
-	}
-	p.emit(op, 0)
-	p.patchJump(at)
-	return p.booleanResult(left), nil
-}
-
-func (p *parser) equality() (operand, *Error) {
-	left, err := p.comparison()
-	for err == nil {
-		var t token
-		if t, err = p.peekToken(0); err != nil {
-			break
+func (p *parser) equality() operand {
+	left := p.comparison()
+	for p.nextIs(setOf(tokIs, tokEqual, tokNotEqual)) {
+		var not bool
+		if p.peekToken(0).kind == tokIs {
+			not = p.isNull()
+		} else {
+			not = p.consume().kind == tokNotEqual
+			must(p.checkEqual(left, p.comparison()))
+			p.emit(opEqual, 0)
 		}
-		switch t.kind {
-		case tokEqual, tokNotEqual:
-			p.consume()
-			left, err = p.equal(left, t.kind == tokNotEqual)
-		case tokIs:
-			left, err = p.isNull(left)
-		default:
-			p.expected |= setOf(tokIs, tokEqual, tokNotEqual)
-			return left, nil
-		}
-	}
-	return operand{}, err
-}
-
-func (p *parser) equal(left operand, not bool) (operand, *Error) {
-	right, err := p.comparison()
-	if err != nil {
-		return operand{}, err
-	}
-	if err := p.checkEqual(left, right); err != nil {
-		return operand{}, err
-	}
-	p.emit(opEqual, 0)
-	return p.negateIf(left, not), nil
-}
-
-// negateIf returns the result of the operation that starts at left, negated if not is set.
-func (p *parser) negateIf(left operand, not bool) operand {
-	if not {
-		p.emit(opNot, 0)
-	}
-	return p.booleanResult(left)
-}
-
-func (p *parser) isNull(left operand) (operand, *Error) {
-	second, err := p.peekToken(1)
-	if err != nil {
-		return operand{}, err
-	}
-	p.consume()
-	if second.kind != tokNull {
-		if second.kind != tokNot {
-			return operand{}, p.unexpected(second, setOf(tokNot, tokNull))
-		}
-		p.consume()
-	}
-	if _, err := p.expect(tokNull); err != nil {
-		return operand{}, err
-	}
-	p.emit(opIsNull, 0)
-	return p.negateIf(left, second.kind == tokNot), nil
-}
-
-// comparisonTokens are the tokens that begin a comparison operator.
-var comparisonTokens = setOf(tokNot, tokBetween, tokIn, tokContains, tokStartsWith, tokEndsWith,
-	tokGreater, tokAtLeast, tokLess, tokAtMost)
-
-func (p *parser) comparison() (operand, *Error) {
-	left, err := p.unary()
-	for err == nil {
-		var t token
-		if t, err = p.peekToken(0); err != nil {
-			break
-		}
-		if comparisonTokens&setOf(t.kind) == 0 {
-			p.expected |= comparisonTokens
-			return left, nil
-		}
-		not := t.kind == tokNot
 		if not {
-			var second token
-			if second, err = p.peekToken(1); err != nil {
-				break
-			}
-			if setOf(second.kind)&setOf(tokBetween, tokIn, tokContains, tokStartsWith, tokEndsWith) == 0 {
-				return operand{}, p.unexpected(t, comparisonTokens&^setOf(tokNot))
+			p.emit(opNot, 0)
+		}
+		left = p.booleanResult(left)
+	}
+	return left
+}
+
+// isNull parses IS [NOT] NULL, and reports whether it has the NOT.
+func (p *parser) isNull() (not bool) {
+	second := p.peekToken(1)
+	p.consume()
+	if not = second.kind == tokNot; not {
+		p.consume()
+	} else if second.kind != tokNull {
+		panic(p.unexpected(second, setOf(tokNot, tokNull)))
+	}
+	p.expect(tokNull)
+	p.emit(opIsNull, 0)
+	return not
+}
+
+var (
+	negatableTokens  = setOf(tokBetween, tokIn, tokContains, tokStartsWith, tokEndsWith)
+	comparisonTokens = negatableTokens | setOf(tokNot, tokGreater, tokAtLeast, tokLess, tokAtMost)
+)
+
+func (p *parser) comparison() operand {
+	left := p.unary()
+	for p.nextIs(comparisonTokens) {
+		var not opcode // 1 after NOT: each negated opcode follows its positive one
+		if t := p.peekToken(0); t.kind == tokNot {
+			if setOf(p.peekToken(1).kind)&negatableTokens == 0 {
+				panic(p.unexpected(t, comparisonTokens&^setOf(tokNot)))
 			}
 			p.consume()
+			not = 1
 		}
-		left, err = p.comparisonTail(left, p.consume().kind, not)
+		switch op := p.consume().kind; op {
+		case tokBetween:
+			low := p.unary()
+			p.expect(tokAnd)
+			must(p.checkBetween(left, low, p.unary(), not == 1))
+			p.emit(opBetween+not, 0)
+		case tokIn:
+			list := p.stringList()
+			must(p.checkProperty(left))
+			p.emit(opIn+not, p.addList(list))
+		case tokContains, tokStartsWith, tokEndsWith:
+			p.emit(opContains+opcode(op-tokContains)*2+not, p.textConstant(p.stringLiteral()))
+		default:
+			must(p.checkOrdered(left, p.unary()))
+			p.emit(opGreater+opcode(op-tokGreater), 0)
+		}
+		left = p.booleanResult(left)
 	}
-	return operand{}, err
+	return left
 }
 
-// comparisonTail parses what follows a comparison operator.
-func (p *parser) comparisonTail(left operand, op tokenKind, not bool) (operand, *Error) {
-	switch op {
-	case tokBetween:
-		return p.between(left, not)
-	case tokIn:
-		return p.in(left, not)
-	case tokContains, tokStartsWith, tokEndsWith:
-		s, err := p.stringLiteral()
-		if err != nil {
-			return operand{}, err
-		}
-		p.emit(opContains+opcode(op-tokContains)*2+asOp(not), p.textConstant(s))
-		return p.booleanResult(left), nil
-	}
-	right, err := p.unary()
-	if err != nil {
-		return operand{}, err
-	}
-	if err := p.checkOrdered(left, right); err != nil {
-		return operand{}, err
-	}
-	p.emit(opGreater+opcode(op-tokGreater), 0)
-	return p.booleanResult(left), nil
-}
-
-func asOp(not bool) opcode {
-	if not {
-		return 1
-	}
-	return 0
-}
-
-func (p *parser) between(left operand, not bool) (operand, *Error) {
-	low, err := p.unary()
-	if err != nil {
-		return operand{}, err
-	}
-	if _, err := p.expect(tokAnd); err != nil {
-		return operand{}, err
-	}
-	high, err := p.unary()
-	if err != nil {
-		return operand{}, err
-	}
-	if err := p.checkBetween(left, low, high, not); err != nil {
-		return operand{}, err
-	}
-	p.emit(opBetween+asOp(not), 0)
-	return p.booleanResult(left), nil
-}
-
-func (p *parser) in(left operand, not bool) (operand, *Error) {
-	if _, err := p.expect(tokOpen); err != nil {
-		return operand{}, err
-	}
-	var list []string
-	for {
-		s, err := p.stringLiteral()
-		if err != nil {
-			return operand{}, err
-		}
-		if !p.dry {
-			list = append(list, s)
-		}
-		t, err := p.peekToken(0)
-		if err != nil {
-			return operand{}, err
-		}
-		if t.kind != tokComma {
-			p.expected |= setOf(tokComma)
-			break
-		}
+func (p *parser) stringList() []string {
+	p.expect(tokOpen)
+	list := []string{p.stringLiteral()}
+	for p.nextIs(setOf(tokComma)) {
 		p.consume()
+		list = append(list, p.stringLiteral())
 	}
-	if _, err := p.expect(tokClose); err != nil {
-		return operand{}, err
-	}
-	if err := p.checkProperty(left); err != nil {
-		return operand{}, err
-	}
-	p.emit(opIn+asOp(not), p.addList(list))
-	return p.booleanResult(left), nil
+	p.expect(tokClose)
+	return list
 }
 
-func (p *parser) unary() (operand, *Error) {
-	t, err := p.peekToken(0)
-	if err != nil {
-		return operand{}, err
-	}
-	switch t.kind {
-	case tokPlus:
-		return p.plus(t)
-	case tokMinus, tokNot:
-		p.consume()
-	default:
-		return p.primary(t)
-	}
-	if err := p.enter(1); err != nil {
-		return operand{}, err
-	}
-	o, err := p.unary()
-	p.depth--
-	if err != nil {
-		return operand{}, err
-	}
-	if t.kind == tokMinus {
-		p.emit(opNegate, 0)
-		return operand{start: o.start, end: len(p.code), class: classNumber}, nil
-	}
-	if o, err = p.requireBoolean(o); err != nil {
-		return operand{}, err
-	}
-	p.emit(opNot, 0)
-	return p.booleanResult(o), nil
-}
-
-// plus parses a unary plus. Java first checks the grammar of the operand by lookahead, and reports the error at
-// the sign if that fails.
-func (p *parser) plus(t token) (operand, *Error) {
-	if !p.dry && t.start >= p.checkedUpTo {
-		if err := p.tryPlus(t); err != nil {
-			return operand{}, err
-		}
-	}
-	p.consume()
-	if err := p.enter(1); err != nil {
-		return operand{}, err
-	}
-	o, err := p.unary()
-	p.depth--
-	return o, err
-}
-
-// tryPlus parses the operand of a plus sign in a dry run.
-func (p *parser) tryPlus(t token) *Error {
-	saved := *p
-	p.dry = true
-	_, err := p.plus(t)
-	end := p.at
-	if p.n > 0 {
-		end = p.ahead[0].start
-	}
-	*p = saved
-	switch {
-	case err == nil:
-		p.checkedUpTo = end
-		return nil
-	case strings.HasPrefix(err.Message, syntaxError):
-		return p.unexpected(t, unaryTokens)
-	}
-	return err
+func (p *parser) stringLiteral() string {
+	t := p.expect(tokString)
+	return strings.ReplaceAll(p.lexer.text[t.start+1:t.end-1], "''", "'")
 }
 
 // unaryTokens begin an operand, except the plus sign.
 var unaryTokens = setOf(tokNot, tokTrue, tokFalse, tokNull, tokInteger, tokFloat, tokString, tokName, tokOpen, tokMinus)
 
-func (p *parser) primary(t token) (operand, *Error) {
+func (p *parser) unary() operand {
+	t := p.peekToken(0)
+	switch t.kind {
+	case tokPlus:
+		if !p.dry && t.start >= p.checkedUpTo {
+			p.checkPlusOperand(t)
+		}
+		return p.nested(1, p.unary)
+	case tokMinus:
+		o := p.nested(1, p.unary)
+		p.emit(opNegate, 0)
+		return operand{start: o.start, end: len(p.code), class: classNumber}
+	case tokNot:
+		o := p.nested(1, p.unary)
+		must(p.requireBoolean(o))
+		p.emit(opNot, 0)
+		return p.booleanResult(o)
+	}
+	return p.primary(t)
+}
+
+// checkPlusOperand parses the operand of a unary plus in a dry run. Java checks its grammar by
+// lookahead, and reports a syntax error in it at the sign.
+func (p *parser) checkPlusOperand(plus token) {
+	trial := *p
+	trial.dry = true
+	err := catch(func() { trial.unary() })
+	if err != nil && strings.HasPrefix(err.Message, syntaxError) {
+		panic(p.unexpected(plus, unaryTokens))
+	}
+	must(err)
+	if p.checkedUpTo = trial.at; trial.n > 0 {
+		p.checkedUpTo = trial.ahead[0].start
+	}
+}
+
+func (p *parser) primary(t token) operand {
+	image := p.lexer.text[t.start:t.end]
 	switch t.kind {
 	case tokOpen:
-		return p.parenthesis()
+		o := p.nested(parenDepth, p.or)
+		p.expect(tokClose)
+		return o
 	case tokName:
 		p.consume()
-		return p.emitProperty(p.lexer.text[t.start:t.end]), nil
+		return p.emitProperty(image)
 	case tokString:
-		s, err := p.stringLiteral()
-		return p.emitConstant(value{kind: text, s: s}), err
+		return p.emitConstant(value{kind: text, s: p.stringLiteral()})
 	case tokInteger, tokFloat:
-		p.consume()
-		return p.number(t)
+		parse := parseInteger
+		if p.consume().kind == tokFloat {
+			parse = parseFloat
+		}
+		v, err := parse(image)
+		if !p.dry {
+			must(err)
+		}
+		return p.emitConstant(v)
 	case tokTrue, tokFalse:
-		p.consume()
-		return p.emitConstant(boolean(t.kind == tokTrue)), nil
+		return p.emitConstant(boolean(p.consume().kind == tokTrue))
 	case tokNull:
 		p.consume()
-		return p.emitConstant(value{}), nil
+		return p.emitConstant(value{})
 	}
-	return operand{}, p.unexpected(t, unaryTokens|setOf(tokPlus))
-}
-
-func (p *parser) parenthesis() (operand, *Error) {
-	p.consume()
-	if err := p.enter(parenDepth); err != nil {
-		return operand{}, err
-	}
-	o, err := p.or()
-	p.depth -= parenDepth
-	if err == nil {
-		_, err = p.expect(tokClose)
-	}
-	return o, err
-}
-
-func (p *parser) number(t token) (operand, *Error) {
-	if p.dry {
-		return operand{}, nil
-	}
-	image := p.lexer.text[t.start:t.end]
-	parse := parseInteger
-	if t.kind == tokFloat {
-		parse = parseFloat
-	}
-	v, err := parse(image)
-	if err != nil {
-		return operand{}, err
-	}
-	return p.emitConstant(v), nil
-}
-
-func (p *parser) stringLiteral() (string, *Error) {
-	t, err := p.expect(tokString)
-	if err != nil {
-		return "", err
-	}
-	return strings.ReplaceAll(p.lexer.text[t.start+1:t.end-1], "''", "'"), nil
+	panic(p.unexpected(t, unaryTokens|setOf(tokPlus)))
 }
