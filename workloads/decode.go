@@ -221,11 +221,11 @@ func (d *decoder) readQuantity(n *node, path, key string, m measure, def, minimu
 		return def
 	}
 	if v < minimum || v > maximum {
-		side, bound := "least", minimum
+		which, bound := "least", minimum
 		if v > maximum {
-			side, bound = "most", maximum
+			which, bound = "most", maximum
 		}
-		d.Report(n.At, path, fmt.Sprintf("%s must be at %s %s, found %s", quote(key), side, m.format(bound), quote(n.Text)), "")
+		d.Report(n.At, path, fmt.Sprintf("%s must be at %s %s, found %s", quote(key), which, m.format(bound), quote(n.Text)), "")
 		return def
 	}
 	return v

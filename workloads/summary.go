@@ -31,8 +31,12 @@ func (p *Plan) Summary() string {
 		}
 		b.WriteString("\n")
 	}
+	closedLoops := ""
+	if slices.ContainsFunc(p.Phases, Phase.hasClosedLoop) {
+		closedLoops = " and those of the closed loops"
+	}
 	fmt.Fprintf(&b, "In total %s messages%s, about %s of bodies, %s at most; peak %s; seed %d.\n",
-		formatCount(messages), p.loopsToo(), formatSize(bytes), p.Duration(), formatRate(peak), p.Seed)
+		formatCount(messages), closedLoops, formatSize(bytes), p.Duration(), formatRate(peak), p.Seed)
 	fmt.Fprintf(&b, "The run is invalid when the generator is more than %s late (p99) or drops more than %g%% of the messages.\n",
 		p.Limits.LatenessP99, p.Limits.DropShare*100)
 	return b.String()
@@ -48,17 +52,21 @@ func (p *Plan) writePhaseTable(b *strings.Builder) (messages, bytes, peak float6
 	fmt.Fprintln(w, "phase\tduration\tmessages\tarrivals")
 	for _, phase := range p.Phases {
 		n, at := 0., 0.
-		var demands []string
+		var arrivals []string
 		for _, a := range phase.Arrivals {
 			planned := a.Planned(phase.Duration)
 			n += planned
 			at += a.Peak()
 			bytes += planned * size[a.Producer]
-			demands = append(demands, a.describe(len(p.Producers) > 1, phase.Duration))
+			text := a.describe(phase.Duration)
+			if len(p.Producers) > 1 {
+				text = a.Producer + " " + text
+			}
+			arrivals = append(arrivals, text)
 		}
 		messages += n
 		peak = max(peak, at)
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", phase.Name, phase.formatDuration(), phase.formatMessageCount(n), phase.describeArrivals(demands))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", phase.Name, phase.formatDuration(), phase.formatMessageCount(n), phase.describeArrivals(arrivals))
 	}
 	_ = w.Flush() // cannot fail: it writes to memory
 	return messages, bytes, peak
@@ -71,20 +79,20 @@ func (ph Phase) formatDuration() string {
 	return ph.Duration.String()
 }
 
-func (ph Phase) describeArrivals(demands []string) string {
+func (ph Phase) describeArrivals(arrivals []string) string {
 	switch {
 	case ph.Drain:
 		return "none: waits until consumers have caught up and faults are over"
-	case len(demands) == 0:
+	case len(arrivals) == 0:
 		return "none"
 	case ph.Warmup:
-		return strings.Join(demands, ", ") + " (warm-up, not judged)"
+		return strings.Join(arrivals, ", ") + " (warm-up, not judged)"
 	}
-	return strings.Join(demands, ", ")
+	return strings.Join(arrivals, ", ")
 }
 
-// hasClosedLoop reports whether the phase has a closed loop, so that answers decide how many
-// messages it has.
+// hasClosedLoop reports whether the phase has a closed loop, so that its number of
+// messages is not known.
 func (ph Phase) hasClosedLoop() bool {
 	return slices.ContainsFunc(ph.Arrivals, func(a Arrivals) bool { return a.Process == Closed })
 }
@@ -101,85 +109,42 @@ func (ph Phase) formatMessageCount(n float64) string {
 	return formatCount(n) + " +"
 }
 
-// loopsToo returns the part about closed loops of the sentence with the number of messages.
-func (p *Plan) loopsToo() string {
-	if slices.ContainsFunc(p.Phases, Phase.hasClosedLoop) {
-		return " and those of the closed loops"
-	}
-	return ""
-}
-
-// describe returns arrivals in a few words: "200/s → 2,000/s, poisson".
-func (a Arrivals) describe(name bool, length time.Duration) string {
-	var b strings.Builder
-	if name {
-		b.WriteString(a.Producer + " ")
-	}
-	switch {
-	case a.Process == Closed:
-		fmt.Fprintf(&b, "closed loop of %s", plural(a.Concurrency, "sender"))
-		if a.Think.Kind != "" {
-			b.WriteString(", think " + a.Think.describe(formatMicros))
-		}
-		return b.String()
-	case a.Process == Trace:
-		fmt.Fprintf(&b, "a recorded trace, up to %s", formatRate(a.Peak()))
-		return b.String()
-	case !a.few():
-		fmt.Fprintf(&b, "%s to %s in %d points, mean %s", formatRate(a.least()), formatRate(a.Peak()), len(a.Rate),
-			formatRate(a.Planned(length)/length.Seconds()))
-	default:
-		a.rates(&b)
-	}
-	if a.Process == Poisson {
-		b.WriteString(", poisson")
-	}
-	return b.String()
-}
-
-// maxListedRates is how many rates are listed at most.
+// maxListedRates is the number of rates up to which a summary lists them all.
 const maxListedRates = 6
 
-// few reports whether the rates can be listed.
-func (a Arrivals) few() bool {
-	changes, last := 0, math.NaN()
-	for _, r := range a.Rate {
-		if r.PerSecond != last {
-			changes++
-		}
-		last = r.PerSecond
+// describe returns arrivals in a few words: "200/s → 2,000/s, poisson".
+func (a Arrivals) describe(length time.Duration) string {
+	switch {
+	case a.Process == Closed && a.Think.Kind != "":
+		return "closed loop of " + plural(a.Concurrency, "sender") + ", think " + a.Think.describe(formatMicros)
+	case a.Process == Closed:
+		return "closed loop of " + plural(a.Concurrency, "sender")
+	case a.Process == Trace:
+		return "a recorded trace, up to " + formatRate(a.Peak())
 	}
-	return changes <= maxListedRates
-}
-
-func (a Arrivals) rates(b *strings.Builder) {
-	last := math.NaN()
+	var rates []string
+	lowest := math.Inf(1)
 	for i, r := range a.Rate {
-		if r.PerSecond == last {
-			continue
+		lowest = min(lowest, r.PerSecond)
+		switch {
+		case i == 0:
+			rates = append(rates, formatRate(r.PerSecond))
+		case r.PerSecond == a.Rate[i-1].PerSecond:
+		case r.At == a.Rate[i-1].At: // a step
+			rates = append(rates, " | "+formatRate(r.PerSecond))
+		default:
+			rates = append(rates, " → "+formatRate(r.PerSecond))
 		}
-		if i > 0 {
-			b.WriteString(a.arrow(i))
-		}
-		last = r.PerSecond
-		b.WriteString(formatRate(last))
 	}
-}
-
-func (a Arrivals) least() float64 {
-	minimum := math.Inf(1)
-	for _, r := range a.Rate {
-		minimum = min(minimum, r.PerSecond)
+	text := strings.Join(rates, "")
+	if len(rates) > maxListedRates {
+		text = fmt.Sprintf("%s to %s in %d points, mean %s",
+			formatRate(lowest), formatRate(a.Peak()), len(a.Rate), formatRate(a.Planned(length)/length.Seconds()))
 	}
-	return minimum
-}
-
-// arrow returns the sign between a point and the previous one, for a step or a ramp.
-func (a Arrivals) arrow(i int) string {
-	if a.Rate[i].At == a.Rate[i-1].At {
-		return " | "
+	if a.Process == Poisson {
+		text += ", poisson"
 	}
-	return " → "
+	return text
 }
 
 func (d Dist) describe(format func(float64) string) string {

@@ -459,14 +459,14 @@ func (s *subject) checkGroup() bool {
 		return false
 	}
 	if s.isGroup(t.Group) {
-		side, what := "consumer group", t.Metric
+		kind, what := "consumer group", t.Metric
 		if t.Op != "" {
 			what = t.Op
 		}
 		if s.isProducerSide() {
-			side = "producer group"
+			kind = "producer group"
 		}
-		return s.fail(t.Group, fmt.Sprintf("%s applies to a %s, which %s is not", quote(what), side, quote(t.Group)), didYouMean(t.Group, s.groups()))
+		return s.fail(t.Group, fmt.Sprintf("%s applies to a %s, which %s is not", quote(what), kind, quote(t.Group)), didYouMean(t.Group, s.groups()))
 	}
 	return s.fail(t.Group, fmt.Sprintf("there is no group %s", quote(t.Group)), didYouMean(t.Group, s.groups()))
 }

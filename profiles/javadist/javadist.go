@@ -17,8 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/internal/proc"
 )
 
@@ -183,11 +182,11 @@ func (d *Distribution) useCache(ctx context.Context, download bool, notice func(
 	if err := os.MkdirAll(d.Home, 0o755); err != nil {
 		return fmt.Errorf("creating the directory for cached jars: %w", err)
 	}
-	unlock, err := lockFile(ctx, filepath.Join(d.Home, "lock"))
+	lock, err := lockFile(ctx, filepath.Join(d.Home, "lock"))
 	if err != nil {
-		return err
+		return fmt.Errorf("locking %s: %w", d.Home, err)
 	}
-	defer unlock()
+	defer lock.Close()
 	if isDir(lib) {
 		return nil // another process was first
 	}
@@ -200,25 +199,15 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// lockFile waits for an exclusive lock. The kernel releases it if its owner dies.
-func lockFile(ctx context.Context, path string) (unlock func(), err error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o644)
-	if err != nil {
-		return nil, fmt.Errorf("opening lock file: %w", err)
-	}
+// lockFile waits for an exclusive lock, which the kernel releases if its owner dies.
+func lockFile(ctx context.Context, path string) (*dirlock.Lock, error) {
 	for {
-		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if err == nil {
-			return func() { _ = f.Close() }, nil
-		}
-		if !errors.Is(err, unix.EWOULDBLOCK) && !errors.Is(err, unix.EINTR) {
-			_ = f.Close()
-			return nil, fmt.Errorf("locking %s: %w", path, err)
+		if lock, err := dirlock.Open(path); !errors.Is(err, dirlock.ErrLocked) {
+			return lock, err
 		}
 		select {
 		case <-ctx.Done():
-			_ = f.Close()
-			return nil, fmt.Errorf("waiting for another process that fetches the Java jars (lock %s): %w", path, context.Cause(ctx))
+			return nil, fmt.Errorf("waiting for another process that downloads the jars: %w", context.Cause(ctx))
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

@@ -124,7 +124,7 @@ echo 'Could not transfer artifact'; exit 1`)
 func TestLockHonorsContext(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lock")
-	unlock, err := lockFile(t.Context(), path)
+	lock, err := lockFile(t.Context(), path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,11 +133,11 @@ func TestLockHonorsContext(t *testing.T) {
 	if _, err := lockFile(over, path); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
-	unlock()
-	if unlock, err = lockFile(t.Context(), path); err != nil {
+	_ = lock.Close()
+	if lock, err = lockFile(t.Context(), path); err != nil {
 		t.Fatal(err)
 	}
-	unlock()
+	_ = lock.Close()
 }
 
 func TestJavaMajor(t *testing.T) {

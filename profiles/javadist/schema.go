@@ -27,7 +27,7 @@ func MainClass(role string) string { return mainClasses[role] }
 //
 // A Java node instantiates its configuration classes in its main class, and for each key in its
 // file calls the public setter of that name (MixAll.properties2Object). It silently ignores keys
-// without a setter and values that do not parse, and still lists such keys when it is asked for
+// without a setter and values that do not parse, and still lists such keys when it is queried for
 // its settings. So the class files are the only reliable list.
 type Schema map[string]map[string]setting
 
