@@ -47,7 +47,7 @@ func TestDifferencesAreSeen(t *testing.T) {
 		"offsetConflicts": func(l *results.Ledger) { l.OffsetConflicts = new(int64(1)) },
 		"backwardSteps":   func(l *results.Ledger) { l.BackwardSteps = nil },
 		"disappeared":     func(l *results.Ledger) { l.Disappeared = new(int64) },
-		"is called": func(l *results.Ledger) {
+		"was not planted": func(l *results.Ledger) {
 			l.Violations = append(l.Violations, results.Violation{Kind: "foreign"})
 		},
 	}

@@ -55,10 +55,10 @@ func TestUnsupportedSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	for why, cfg := range map[string]driver.ConsumerConfig{
-		"no POP consumer":          {Mode: driver.Pop},
-		"SQL expression as a tag":  {Mode: driver.Pull, SQL: "a = 1"},
-		"even when broadcasting":   {Mode: driver.Orderly, Broadcast: true},
-		"cannot be that of a fold": {Group: "../g", Broadcast: true},
+		"no POP consumer":         {Mode: driver.Pop},
+		"SQL expression as a tag": {Mode: driver.Pull, SQL: "a = 1"},
+		"even when broadcasting":  {Mode: driver.Orderly, Broadcast: true},
+		"is not a valid name":     {Group: "../g", Broadcast: true},
 	} {
 		if _, err := d.NewConsumer(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%+v: %v, want %q", cfg, err, why)
