@@ -1,10 +1,9 @@
 // Package refbroker is RocketMQ written in Go, for tests: a name server, brokers, controllers and a
 // proxy. They speak the protocol of RocketMQ 5.3 and store messages in its file format.
 //
-// Start runs a cluster inside the calling process. A test can then create topics and groups, stop, kill
-// and restart nodes, and intercept requests. Nodes are named by their addresses, which stay the same
-// across restarts. The command cmd/refbroker runs each role as a process of its own, with the options
-// and files of Java's scripts.
+// Start runs a cluster inside the calling process. A test can then create topics and groups, stop, kill and restart
+// nodes, and intercept requests. Nodes are named by their addresses, which stay the same across restarts. The
+// command cmd/refbroker runs each role as a process of its own, with the options and files of Java's scripts.
 package refbroker
 
 import (
@@ -25,9 +24,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Config describes a cluster. The zero value is one name server and one broker, on free ports of
-// 127.0.0.1. Settings have Java's defaults, except that files are small, and timeouts are long enough
-// for a busy test machine.
+// Config describes a cluster. The zero value is one name server and one broker, on free ports of 127.0.0.1.
+// Settings have Java's defaults, except that files are small, and timeouts are long enough for a busy test machine.
 type Config struct {
 	// Brokers is the number of masters, named broker-a, broker-b and so on; 0 means 1.
 	Brokers int

@@ -37,8 +37,9 @@ func brokerCommand() *cobra.Command {
 		Args: nodeArgs,
 		RunE: f.withLog(f.runBroker),
 	}
-	f.register(cmd, "name server `ADDR`esses, host:port separated by \";\" (default: namesrvAddr of the file, else $NAMESRV_ADDR)")
-	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false, "print the important settings with their values, and exit")
+	f.register(cmd, namesrvHelp)
+	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false,
+		"print the important settings with their values, and exit")
 	cmd.Flags().BoolVar(&f.enableProxy, "enable-proxy", false, "run a proxy for gRPC clients in the same process")
 	cmd.Flags().StringVar(&f.proxyConfigPath, "proxyConfigPath", "", "settings of that proxy, a `FILE` in JSON; -pc for short")
 	return cmd
@@ -75,7 +76,7 @@ func (f *brokerFlags) runBroker(cmd *cobra.Command, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	return serve(cmd, b, bootLine(&cfg, b.Addr()))
+	return serve(cmd, b, brokerBootLine(&cfg, b.Addr()))
 }
 
 // startBroker starts a broker, and adds advice to errors that the user can fix. If ctx ends before the store is
@@ -125,12 +126,16 @@ func brokerStartError(err error, where string) error {
 }
 
 // bootLine is what mqbroker prints once it is ready.
-func bootLine(cfg *broker.Config, addr string) string {
-	line := fmt.Sprintf("The broker[%s, %s] boot success. serializeType=%s", cfg.BrokerName, addr, serializeType())
-	if cfg.NamesrvAddr != "" {
-		line += " and name server is " + cfg.NamesrvAddr
+func bootLine(node, namesrvAddr string) string {
+	line := node + " boot success. serializeType=" + serializeType()
+	if namesrvAddr != "" {
+		line += " and name server is " + namesrvAddr
 	}
 	return line
+}
+
+func brokerBootLine(cfg *broker.Config, addr string) string {
+	return bootLine(fmt.Sprintf("The broker[%s, %s]", cfg.BrokerName, addr), cfg.NamesrvAddr)
 }
 
 // importantKeys are the settings that mqbroker -m shows, without those that this broker lacks.

@@ -142,6 +142,14 @@ func nodeArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// namesrvHelp describes -n for the roles that use it.
+const namesrvHelp = "name server `ADDR`esses, host:port separated by \";\" (default: namesrvAddr of the file, else $NAMESRV_ADDR)"
+
+// completeFlag offers fixed values for a flag in shell completion.
+func completeFlag(cmd *cobra.Command, flag string, values ...string) {
+	_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
+}
+
 // nodeFlags are the flags that all roles have, named as Java's.
 type nodeFlags struct {
 	configFile  string
@@ -150,9 +158,9 @@ type nodeFlags struct {
 	logLevel    string
 }
 
-func (f *nodeFlags) register(cmd *cobra.Command, namesrvHelp string) {
+func (f *nodeFlags) register(cmd *cobra.Command, help string) {
 	cmd.Flags().StringVarP(&f.configFile, "configFile", "c", "", "configuration `FILE`, Java properties")
-	cmd.Flags().StringVarP(&f.namesrvAddr, "namesrvAddr", "n", "", namesrvHelp)
+	cmd.Flags().StringVarP(&f.namesrvAddr, "namesrvAddr", "n", "", help)
 	cmd.Flags().BoolVarP(&f.printAll, "printConfigItem", "p", false, "print all settings with their values, and exit")
 	cmd.MarkFlagFilename("configFile", "conf", "properties") //nolint:errcheck // the flag exists
 	f.registerLog(cmd)
@@ -160,7 +168,7 @@ func (f *nodeFlags) register(cmd *cobra.Command, namesrvHelp string) {
 
 func (f *nodeFlags) registerLog(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.logLevel, "log", "info", "log `LEVEL` on standard error: debug, info, warn or error")
-	cmd.RegisterFlagCompletionFunc("log", cobra.FixedCompletions([]string{"debug", "info", "warn", "error"}, cobra.ShellCompDirectiveNoFileComp)) //nolint:errcheck // the flag exists
+	completeFlag(cmd, "log", "debug", "info", "warn", "error")
 }
 
 // withLog returns a RunE that calls run with the node's logger.

@@ -63,8 +63,9 @@ own, on which mqadmin addBroker and removeBroker start and stop others.`,
 		Args: nodeArgs,
 		RunE: f.withLog(f.runContainer),
 	}
-	f.register(cmd, "name server `ADDR`esses, host:port separated by \";\" (default: namesrvAddr of the file, else $NAMESRV_ADDR)")
-	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false, "print the important settings with their values, and exit")
+	f.register(cmd, namesrvHelp)
+	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false,
+		"print the important settings with their values, and exit")
 	cmd.Flags().StringVarP(&f.brokerFiles, "brokerConfigFiles", "b", "", "configuration `FILE`s of the brokers, separated by \":\"")
 	return cmd
 }
@@ -90,10 +91,7 @@ func (f *containerFlags) runContainer(cmd *cobra.Command, log *slog.Logger) erro
 	if err != nil {
 		return err
 	}
-	ready := "The broker container boot success. serializeType=" + serializeType()
-	if cfg.NamesrvAddr != "" {
-		ready += " and name server is " + cfg.NamesrvAddr
-	}
+	ready := bootLine("The broker container", cfg.NamesrvAddr)
 	fmt.Fprintln(out, ready) //nolint:errcheck // see Run
 	for _, path := range strings.FieldsFunc(cfg.BrokerConfigPaths, func(r rune) bool { return r == ':' }) {
 		id, err := c.add(path)
@@ -208,16 +206,14 @@ func (c *container) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
-	errs := make(chan error, len(c.brokers))
-	for _, b := range c.brokers { // concurrently, because each may wait for others
-		go func() { errs <- b.Close() }()
+	errs := make([]error, len(c.brokers))
+	var wg sync.WaitGroup
+	for i, b := range slices.Collect(maps.Values(c.brokers)) { // concurrently, because each may wait for others
+		wg.Go(func() { errs[i] = b.Close() })
 	}
-	var all error
-	for range c.brokers {
-		all = errors.Join(all, <-errs)
-	}
+	wg.Wait()
 	clear(c.brokers)
-	return errors.Join(all, c.server.Close())
+	return errors.Join(append(errs, c.server.Close())...)
 }
 
 func (c *container) addBroker(r *remoting.Request, h *protocol.AddBrokerRequestHeader) *protocol.Command {

@@ -56,7 +56,8 @@ func (f *nodeFlags) runNamesrv(cmd *cobra.Command, log *slog.Logger) (err error)
 	if err := ns.Start(); err != nil {
 		return errors.Join(startError(err, "listenPort"), ns.Close())
 	}
-	ready := fmt.Sprintf("The Name Server boot success. serializeType=%s, address %s:%d", serializeType(), cfg.BindAddress, ns.Addr().Port())
+	ready := fmt.Sprintf("The Name Server boot success. serializeType=%s, address %s:%d",
+		serializeType(), cfg.BindAddress, ns.Addr().Port())
 	if !cfg.WithController {
 		return serve(cmd, ns, ready)
 	}

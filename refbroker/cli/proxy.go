@@ -46,13 +46,15 @@ process, and every broker needs such a proxy.`,
 		RunE: f.withLog(f.runProxy),
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&f.namesrvAddr, "namesrvAddr", "n", "", "name server `ADDR`esses, host:port separated by \";\" (default: namesrvAddr of the file, else $NAMESRV_ADDR)")
-	flags.StringVar(&f.configPath, "proxyConfigPath", "", "settings, a `FILE` in JSON; -pc for short (default: conf/rmq-proxy.json of $ROCKETMQ_HOME, if it is there)")
+	flags.StringVarP(&f.namesrvAddr, "namesrvAddr", "n", "", namesrvHelp)
+	flags.StringVar(&f.configPath, "proxyConfigPath", "",
+		"settings, a `FILE` in JSON; -pc for short (default: conf/rmq-proxy.json of $ROCKETMQ_HOME, if it is there)")
 	flags.StringVar(&f.mode, "proxyMode", "", "`MODE`, cluster or local; -pm for short (default: proxyMode of the file, else cluster)")
-	flags.StringVar(&f.brokerConfigPath, "brokerConfigPath", "", "settings of the broker in mode local, a `FILE` of Java properties; -bc for short")
+	flags.StringVar(&f.brokerConfigPath, "brokerConfigPath", "",
+		"settings of the broker in mode local, a `FILE` of Java properties; -bc for short")
 	f.registerLog(cmd)
-	cmd.MarkFlagFilename("proxyConfigPath", "json")                                                                                       //nolint:errcheck // the flag exists
-	cmd.RegisterFlagCompletionFunc("proxyMode", cobra.FixedCompletions([]string{"cluster", "local"}, cobra.ShellCompDirectiveNoFileComp)) //nolint:errcheck // the flag exists
+	cmd.MarkFlagFilename("proxyConfigPath", "json") //nolint:errcheck // the flag exists
+	completeFlag(cmd, "proxyMode", "cluster", "local")
 	return cmd
 }
 
@@ -142,7 +144,7 @@ func startLocalBroker(cmd *cobra.Command, cfg *proxy.Config, log *slog.Logger) (
 		return nil, err
 	}
 	cfg.Users = b.User
-	_, err = fmt.Fprintln(cmd.OutOrStdout(), bootLine(&own, b.Addr()))
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), brokerBootLine(&own, b.Addr()))
 	if err != nil {
 		return nil, errors.Join(err, b.Close())
 	}

@@ -41,7 +41,8 @@ broker; the files of a running one may change while they are read.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.PersistentFlags().StringVarP(&f.configFile, "configFile", "c", "", "the broker's configuration `FILE`; needed if it moves the commit log or changes the index sizes")
+	cmd.PersistentFlags().StringVarP(&f.configFile, "configFile", "c", "",
+		"the broker's configuration `FILE`; needed if it moves the commit log or changes the index sizes")
 	cmd.PersistentFlags().BoolVar(&f.json, "json", false, "print JSON")
 	cmd.AddCommand(verifyCommand(&f), dumpCommand(&f), statsCommand(&f))
 	return cmd
@@ -65,7 +66,8 @@ func (f *storeFlags) open(args []string) (*inspect.Directory, error) {
 		return nil, usagef("no store given: pass its directory, or the broker's configuration file with -c")
 	}
 	if cfg.MaxHashSlotNum < 1 || cfg.MaxIndexNum < 2 {
-		return nil, usagef("maxHashSlotNum is %d and maxIndexNum is %d in %s, want at least 1 and 2", cfg.MaxHashSlotNum, cfg.MaxIndexNum, f.configFile)
+		return nil, usagef("maxHashSlotNum is %d and maxIndexNum is %d in %s, want at least 1 and 2",
+			cfg.MaxHashSlotNum, cfg.MaxIndexNum, f.configFile)
 	}
 	dir, err := inspect.Open(cfg)
 	if errors.Is(err, inspect.ErrNoStore) {
@@ -200,7 +202,8 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 					return err
 				}
 				if d.From < 0 || d.Limit < 0 || d.Queue < -1 || d.Key != "" && !strings.Contains(d.Key, "#") {
-					return usagef("--from is %d, --limit is %d, --queue is %d and --key is %q: numbers are not negative, a key is TOPIC#KEY; see %s --help", d.From, d.Limit, d.Queue, d.Key, cmd.CommandPath())
+					return usagef("--from is %d, --limit is %d, --queue is %d and --key is %q: numbers are not negative, a key is TOPIC#KEY; see %s --help",
+						d.From, d.Limit, d.Queue, d.Key, cmd.CommandPath())
 				}
 				d.JSON = f.json
 				if err := kind.run(&d, dir, cmd.OutOrStdout(), cmd.ErrOrStderr()); err != nil {
@@ -279,13 +282,7 @@ func printStats(w io.Writer, s *inspect.Stats) error {
 }
 
 func printRow(w io.Writer, cells ...any) {
-	for i, c := range cells {
-		if i > 0 {
-			io.WriteString(w, "\t") //nolint:errcheck // Flush returns it
-		}
-		fmt.Fprint(w, c) //nolint:errcheck // Flush returns it
-	}
-	io.WriteString(w, "\n") //nolint:errcheck // Flush returns it
+	fmt.Fprintf(w, strings.Repeat("%v\t", len(cells)-1)+"%v\n", cells...) //nolint:errcheck // Flush returns it
 }
 
 // formatMillis formats a time in ms since 1970, "-" for 0.

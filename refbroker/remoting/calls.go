@@ -12,8 +12,7 @@ import (
 // Callback receives the response to a call, or the error that ended it.
 type Callback func(resp *protocol.Command, err error)
 
-// maxSlots bounds the calls in flight on a connection: the slot is the low
-// half of the opaque.
+// maxSlots bounds the calls in flight on a connection: the slot is the low half of the opaque.
 const maxSlots = 1 << 16
 
 // callTable holds the calls in flight on one connection. An opaque is generation<<16 | slot, so an array access
@@ -142,8 +141,7 @@ func (c *Conn) deadline(timeout time.Duration) int64 {
 	return int64(time.Since(clockZero) + timeout)
 }
 
-// checkCanCall returns an error if the connection is closed or too much output is pending. The caller holds
-// c.mu.
+// checkCanCall returns an error if the connection is closed or too much output is pending. The caller holds c.mu.
 func (c *Conn) checkCanCall() error {
 	if c.closed {
 		return unsentError{c.err}
@@ -184,8 +182,7 @@ func signCommand(cmd *protocol.Command, by *protocol.Credentials) *protocol.Comm
 	return &proven
 }
 
-// outgoingRequest returns a copy of cmd with the flag, and with the default language and version if it has
-// none.
+// outgoingRequest returns a copy of cmd with the flag, and with the default language and version if it has none.
 func outgoingRequest(cmd *protocol.Command, flag int32) protocol.Command {
 	out := *cmd
 	out.Flag = flag

@@ -73,20 +73,28 @@ func (cl *Client) Handle(code protocol.RequestCode, h Handler, opts ...RouteOpti
 // Invoke sends a request to addr and waits for the response, which the caller may keep. If ctx has no deadline,
 // the client's timeout applies. The error wraps ErrConnect, ErrClosed, ErrTimeout, ErrTooMany or the cause of
 // ctx; a response with an error code is not an error.
-func (cl *Client) Invoke(ctx context.Context, addr string, cmd *protocol.Command) (*protocol.Command, error) {
+func (cl *Client) Invoke(ctx context.Context, addr string, cmd *protocol.Command) (resp *protocol.Command, err error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, cl.opts.Timeout)
 		defer cancel()
 	}
+	err = cl.withConn(addr, func(c *Conn) error {
+		resp, err = c.Invoke(ctx, cmd)
+		return err
+	})
+	return resp, err
+}
+
+// withConn makes a call on a connection to addr, and once more on a new one if that had just closed.
+func (cl *Client) withConn(addr string, call func(*Conn) error) error {
 	for again := true; ; again = false {
 		c, err := cl.Conn(addr)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		resp, err := c.Invoke(ctx, cmd)
-		if !again || !closedBeforeSend(err) {
-			return resp, err
+		if err = call(c); !again || !closedBeforeSend(err) {
+			return err
 		}
 	}
 }
@@ -102,28 +110,12 @@ func (cl *Client) Go(addr string, cmd *protocol.Command, done Callback) error {
 
 // GoTimeout is Go with an explicit timeout.
 func (cl *Client) GoTimeout(addr string, cmd *protocol.Command, timeout time.Duration, done Callback) error {
-	for again := true; ; again = false {
-		c, err := cl.Conn(addr)
-		if err != nil {
-			return err
-		}
-		if err = c.Go(cmd, timeout, done); !again || !closedBeforeSend(err) {
-			return err
-		}
-	}
+	return cl.withConn(addr, func(c *Conn) error { return c.Go(cmd, timeout, done) })
 }
 
 // Oneway sends a request to addr that expects no response.
 func (cl *Client) Oneway(addr string, cmd *protocol.Command) error {
-	for again := true; ; again = false {
-		c, err := cl.Conn(addr)
-		if err != nil {
-			return err
-		}
-		if err = c.Oneway(cmd); !again || !closedBeforeSend(err) {
-			return err
-		}
-	}
+	return cl.withConn(addr, func(c *Conn) error { return c.Oneway(cmd) })
 }
 
 // Conn returns a connection to addr, round robin if there are several. It does not wait for a new connection to
@@ -278,8 +270,7 @@ func (cl *Client) sweep(now time.Time) time.Duration {
 	return max(clientTick, time.Duration(len(all))*connTick)
 }
 
-// Close closes all connections; calls in flight fail with ErrClosed. It must
-// not be called from a callback.
+// Close closes all connections; calls in flight fail with ErrClosed. It must not be called from a callback.
 func (cl *Client) Close() {
 	cl.mu.Lock()
 	if !cl.closed {
@@ -390,8 +381,7 @@ func (c *Conn) startBatch(b *Batch) (int, error) {
 	return len(b.calls), nil
 }
 
-// enqueueBatch queues the first end bytes of a batch for writing. The caller holds c.mu; enqueueBatch unlocks
-// it.
+// enqueueBatch queues the first end bytes of a batch for writing. The caller holds c.mu; enqueueBatch unlocks it.
 func (c *Conn) enqueueBatch(b *Batch, end int) {
 	o := &c.output
 	if len(o.buf) == 0 { // swap the buffers instead of copying

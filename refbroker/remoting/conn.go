@@ -251,8 +251,7 @@ func (c *Conn) waitForClose() error {
 
 // Finisher is work that a handler postpones with AfterBatch.
 type Finisher interface {
-	// Finish runs in the reader of the connection. While it blocks, nothing is read
-	// from the connection.
+	// Finish runs in the reader of the connection. While it blocks, nothing is read from the connection.
 	Finish()
 }
 
@@ -403,8 +402,7 @@ func (c *Conn) Invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Com
 // none. Go does not block, and copies cmd before it returns. If it returns an error, nothing was sent and done
 // is never called.
 //
-// done runs in the connection's reader and must not block. resp and everything in it are valid until done
-// returns.
+// done runs in the connection's reader and must not block. resp and everything in it are valid until done returns.
 func (c *Conn) Go(cmd *protocol.Command, timeout time.Duration, done Callback) error {
 	_, err := c.start(cmd, timeout, done, false)
 	return err

@@ -23,9 +23,8 @@ const (
 	maxScratch = 256 << 10
 )
 
-// The shares of the budget for one connection, as divisors of its limit. Held polls stay
-// below the share at which reading pauses, because a paused reader would not notice that
-// its peer has closed the connection.
+// The shares of the budget for one connection, as divisors of its limit. Held polls stay below the share at which
+// reading pauses, because a paused reader would not notice that its peer has closed the connection.
 const (
 	pauseShare = 3
 	holdShare  = 4
@@ -39,9 +38,8 @@ const maxQueued = 512
 // many connections together cannot make it long either.
 func queueWeight(ahead int) int64 { return int64(min(1+ahead/128, maxQueued/8)) }
 
-// maxRequestHeader limits the header of a request to a server, in bytes. The largest field
-// of ordinary requests has the properties of a message: 32 KiB, which JSON may escape to
-// six times as much.
+// maxRequestHeader limits the header of a request to a server, in bytes. The largest field of ordinary requests has
+// the properties of a message: 32 KiB, which JSON may escape to six times as much.
 const maxRequestHeader = 1 << 20
 
 // frameCost returns the memory that a frame of size bytes holds until its response. Beyond a few KiB that

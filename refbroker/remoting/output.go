@@ -269,8 +269,7 @@ func (c *Conn) waitForSpace() {
 	o.waiting = false
 }
 
-// recordWritten records that n bytes were written, and keeps the buffers for later. The caller
-// holds c.mu.
+// recordWritten records that n bytes were written, and keeps the buffers for later. The caller holds c.mu.
 func (c *Conn) recordWritten(n int64, buf []byte, parts []bodyPart) {
 	o := &c.output
 	if o.spare == nil && c.canKeepBuffer(cap(buf)) {

@@ -15,8 +15,7 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// The first byte of a connection selects what follows. That of a frame is less than all others; see
-// maxFrameLimit.
+// The first byte of a connection selects what follows. That of a frame is less than all others; see maxFrameLimit.
 const (
 	tlsHello         = 0x16
 	proxyV1MaxLen    = 107 // line ending included

@@ -8,9 +8,8 @@
 // the queue is full. A connection whose peer does not read is no longer read from. The number of calls in
 // flight is limited, and the node's budget limits the memory of all connections together.
 //
-// Each connection has one reader goroutine, which also runs inline handlers and response callbacks, so these
-// must not block. A writer goroutine starts when there is output that neither the reader nor the caller writes
-// itself.
+// Each connection has one reader goroutine, which also runs inline handlers and response callbacks, so these must
+// not block. A writer goroutine starts when there is output that neither the reader nor the caller writes itself.
 package remoting
 
 import (
@@ -34,8 +33,7 @@ var (
 	ErrTimeout = errors.New("timeout waiting for the response")
 	// ErrConnect means that no connection could be established. Nothing was sent.
 	ErrConnect = errors.New("cannot connect")
-	// ErrTooMany means that too many calls are in flight, or too many bytes wait to be written. Nothing was
-	// sent.
+	// ErrTooMany means that too many calls are in flight, or too many bytes wait to be written. Nothing was sent.
 	ErrTooMany = errors.New("too many requests in flight")
 )
 
@@ -113,8 +111,7 @@ type ClientOptions struct {
 	frame int // see FrameLimit
 }
 
-// IdleSeconds converts Java's setting serverChannelMaxIdleTimeSeconds, in which 0
-// means never, to a value for Idle.
+// IdleSeconds converts Java's setting serverChannelMaxIdleTimeSeconds, in which 0 means never, to a value for Idle.
 func IdleSeconds(n int) time.Duration {
 	if n <= 0 {
 		return -1

@@ -61,16 +61,14 @@ func Scratch[T any](r *Request) *T {
 	return new(T) // more types than slots: still correct, but not reused
 }
 
-// Response returns an empty response to fill in and pass to Reply. It is part of r,
-// which saves an allocation.
+// Response returns an empty response to fill in and pass to Reply. It is part of r, which saves an allocation.
 func (r *Request) Response() *protocol.Command {
 	r.response = protocol.Command{}
 	return &r.response
 }
 
-// Reply sends the status, remark, fields, header and body of resp as the response to r, and fills in opaque,
-// flag, encoding, language and version. It copies everything before it returns. For a one-way request it sends
-// nothing.
+// Reply sends the status, remark, fields, header and body of resp as the response to r, and fills in opaque, flag,
+// encoding, language and version. It copies everything before it returns. For a one-way request it sends nothing.
 func (r *Request) Reply(resp *protocol.Command) { r.reply(resp, nil, nil) }
 
 // ReplyJSON responds with success and the JSON form of body.

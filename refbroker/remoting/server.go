@@ -70,9 +70,8 @@ func (s *Server) HandleDefault(h Handler, opts ...RouteOption) {
 	s.routes.fallback = s.routes.newRoute(h, opts)
 }
 
-// OnConnect calls f with every new connection before anything is read from it. f may
-// block, but not past the end of the connection, because Shutdown waits for it. Call
-// OnConnect before Listen.
+// OnConnect calls f with every new connection before anything is read from it. f may block, but not past the end of
+// the connection, because Shutdown waits for it. Call OnConnect before Listen.
 func (s *Server) OnConnect(f func(*Conn)) { s.onConnect = f }
 
 // Guard calls f with every request before its handler. If f returns an error, the request is rejected with

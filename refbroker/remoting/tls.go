@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/big"
 	"os"
 	"slices"
 	"sync"
@@ -36,6 +35,11 @@ type TLSSettings struct {
 	TLSClientSettings
 }
 
+// ParseTLSMode returns the mode for a value of tls.server.mode. Unknown values are permissive.
+func ParseTLSMode(mode string) TLSMode {
+	return map[string]TLSMode{"disabled": TLSDisabled, "enforcing": TLSEnforcing}[mode]
+}
+
 // DefaultTLSSettings returns Java's defaults: clients may connect with or without TLS,
 // and the certificate is self-signed.
 func DefaultTLSSettings() TLSSettings {
@@ -45,7 +49,7 @@ func DefaultTLSSettings() TLSSettings {
 // ApplyTo applies the settings to o. It fails when a file that they name cannot be used.
 func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 	log := cmp.Or(o.Log, slog.Default())
-	o.TLS = map[string]TLSMode{"disabled": TLSDisabled, "enforcing": TLSEnforcing}[s.Mode]
+	o.TLS = ParseTLSMode(s.Mode)
 	if o.TLS == TLSDisabled {
 		return nil
 	}
@@ -73,8 +77,7 @@ func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 	return err
 }
 
-// WarnIgnored warns if one of the paths to certificates is set. Test mode, which is on by
-// default, ignores them.
+// WarnIgnored warns if one of the paths to certificates is set. Test mode, which is on by default, ignores them.
 func WarnIgnored(log *slog.Logger, paths ...string) {
 	if path := cmp.Or(paths...); path != "" {
 		log.Warn("TLS is in test mode, which ignores certificates; to use them, set tls.test.mode.enable=false (for a proxy, tlsTestModeEnable)", "ignored", path)
@@ -104,9 +107,8 @@ func (s *TLSClientSettings) UsesTLS(mode string) bool {
 	return wanted == "true" || wanted == "" && mode == "enforcing"
 }
 
-// Config returns the value for ClientOptions.TLS of a node whose own servers have
-// tls.server.mode mode. With test, every server is trusted and the paths are ignored.
-// It fails when a file that the settings name cannot be used.
+// Config returns the value for ClientOptions.TLS of a node whose own servers have tls.server.mode mode. With test,
+// every server is trusted and the paths are ignored. It fails when a file that the settings name cannot be used.
 func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*tls.Config, error) {
 	if !s.UsesTLS(mode) {
 		return nil, nil
@@ -158,19 +160,14 @@ func SelfSigned() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("generate a TLS key: %w", err)
 	}
-	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
-	if err != nil {
-		return nil, fmt.Errorf("generate a serial number: %w", err)
-	}
 	now := time.Now()
 	template := &x509.Certificate{
-		SerialNumber: serial,
-		Subject:      pkix.Name{CommonName: "refbroker"},
-		DNSNames:     []string{"localhost"},
-		NotBefore:    now.Add(-24 * time.Hour),
-		NotAfter:     now.AddDate(10, 0, 0),
-		KeyUsage:     x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		Subject:     pkix.Name{CommonName: "refbroker"},
+		DNSNames:    []string{"localhost"},
+		NotBefore:   now.Add(-24 * time.Hour),
+		NotAfter:    now.AddDate(10, 0, 0),
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
@@ -182,9 +179,8 @@ func SelfSigned() (*tls.Config, error) {
 	}, nil
 }
 
-// reloader holds a value that is loaded from files, and reloads it when they change, so that certificates can
-// be renewed while the node runs. Each TLS handshake checks the files, which is cheap compared to the
-// handshake.
+// reloader holds a value that is loaded from files, and reloads it when they change, so that certificates can be
+// renewed while the node runs. Each TLS handshake checks the files, which is cheap compared to the handshake.
 type reloader[T any] struct {
 	paths []string
 	load  func(files [][]byte) (T, error)
@@ -208,8 +204,7 @@ func newReloader[T any](log *slog.Logger, load func(files [][]byte) (T, error), 
 	}, r.reload()
 }
 
-// reload loads the files if they have changed. If that fails, it returns the error once
-// for each change.
+// reload loads the files if they have changed. If that fails, it returns the error once for each change.
 func (r *reloader[T]) reload() error {
 	files, err := readAll(r.paths)
 	if err != nil {

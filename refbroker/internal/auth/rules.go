@@ -175,9 +175,8 @@ func parsePolicies(policies []protocol.PolicyInfo) ([]rule, error) {
 	return all, nil
 }
 
-// compareRules sorts the rule that takes precedence first: whole names, then prefixes,
-// then all names of a kind, then everything. Of two prefixes the longer one takes
-// precedence, as in Java 5.5.0.
+// compareRules sorts the rule that takes precedence first: whole names, then prefixes, then all names of a kind,
+// then everything. Of two prefixes the longer one takes precedence, as in Java 5.5.0.
 func compareRules(a, b rule) int {
 	if (a.kind == anyKind) != (b.kind == anyKind) {
 		return cmp.Compare(b.kind, a.kind)

@@ -51,7 +51,8 @@ func (s *Settings) Check() error {
 	} {
 		name, known := strings.CutPrefix(class.value, java)
 		if class.value != "" && !(known && slices.Contains(class.known, name)) {
-			return fmt.Errorf("%s is %s, want %s%s or nothing: custom Java classes are not supported", class.key, class.value, java, strings.Join(class.known, " or "+java))
+			return fmt.Errorf("%s is %s, want %s%s or nothing: custom Java classes are not supported",
+				class.key, class.value, java, strings.Join(class.known, " or "+java))
 		}
 	}
 	if s.RequireBinding && !s.Authentication {
@@ -77,8 +78,7 @@ func (s *Settings) initUser() (*protocol.UserInfo, error) {
 	return &info, nil
 }
 
-// Credentials returns the credentials for a node's requests to other nodes, or nil if it
-// does not sign them.
+// Credentials returns the credentials for a node's requests to other nodes, or nil if it does not sign them.
 func (s *Settings) Credentials() (*protocol.Credentials, error) {
 	if s.InnerClient == "" {
 		return nil, nil

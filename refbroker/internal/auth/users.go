@@ -293,8 +293,7 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 			if len(entry.Actions) < len(p.Entries[i].Actions) { // Java's brokers drop unknown actions, even from a Deny
 				return nil, reject("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
 			}
-			// Java's brokers accept these, as a name that matches nothing, or as a shorter prefix than
-			// intended.
+			// Java's brokers accept these, as a name that matches nothing, or as a shorter prefix than intended.
 			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") || r.pattern == literal && r.name == "" {
 				return nil, reject("%s is not a resource: want a name, or a prefix with one * at its end.", given)
 			}
@@ -340,9 +339,8 @@ func (r *rule) normalizeEntry(e protocol.PolicyEntryInfo) protocol.PolicyEntryIn
 }
 
 // Revoke removes the ACL of a subject. With a resource, it removes only that entry from a policy, and fails if
-// there is none. Without a policy, which is how Java's mqadmin sends it, the effective entry is removed: the
-// custom one, else the default one. A malformed resource is rejected, whereas Java's brokers remove the whole
-// ACL.
+// there is none. Without a policy, which is how Java's mqadmin sends it, the effective entry is removed: the custom
+// one, else the default one. A malformed resource is rejected, whereas Java's brokers remove the whole ACL.
 func (u *Users) Revoke(subject, policy, resource string) error {
 	name, err := userOf(subject)
 	if err != nil {

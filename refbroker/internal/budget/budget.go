@@ -110,9 +110,8 @@ func (b *Budget) Limit() int64 { return b.limit }
 // Used returns how many bytes all accounts hold, including closed ones.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
-// Account is the share of one connection. It is safe for concurrent use. A nil Account
-// grants everything. Memory stays in the budget until it is released, even after Close,
-// so that a client gains nothing by reconnecting.
+// Account is the share of one connection. It is safe for concurrent use. A nil Account grants everything. Memory
+// stays in the budget until it is released, even after Close, so that a client gains nothing by reconnecting.
 type Account struct {
 	budget  *Budget
 	evict   func()
@@ -126,9 +125,8 @@ type Account struct {
 
 const closedFlag = 1 << 62
 
-// Open returns the account of a new connection that costs fixed bytes while it is open.
-// evict must close the connection; it is called at most once, on a goroutine of its own.
-// A nil Budget returns a nil Account.
+// Open returns the account of a new connection that costs fixed bytes while it is open. evict must close the
+// connection; it is called at most once, on a goroutine of its own. A nil Budget returns a nil Account.
 func (b *Budget) Open(fixed int64, evict func()) *Account {
 	if b == nil {
 		return nil

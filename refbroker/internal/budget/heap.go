@@ -34,11 +34,10 @@ const (
 // ManageHeap makes the resident memory of the process follow its budgets, until ctx ends.
 // It changes a setting of the Go runtime, so only a program that runs nodes should call it.
 //
-// By default the collector lets the heap grow to twice the live memory. ManageHeap sets the
-// runtime's soft limit to one and a half times the budgets instead, unless GOMEMLIMIT is set.
-// The limit rises with the live heap, so that a node with large tables does not collect all
-// the time. After a burst, ManageHeap returns the freed memory to the operating system,
-// which an idle process would do only after minutes.
+// By default the collector lets the heap grow to twice the live memory. ManageHeap sets the runtime's soft limit to
+// one and a half times the budgets instead, unless GOMEMLIMIT is set. The limit rises with the live heap, so that a
+// node with large tables does not collect all the time. After a burst, ManageHeap returns the freed memory to the
+// operating system, which an idle process would do only after minutes.
 func ManageHeap(ctx context.Context) {
 	setLimit := debug.SetMemoryLimit(-1) == math.MaxInt64
 	if setLimit {

@@ -57,9 +57,8 @@ func FetchNameServers(ctx context.Context, network vnet.Network, domain, environ
 // tlsFile is Java's default tls.config.file, with the TLS settings that all programs on a machine share.
 const tlsFile = "/etc/rocketmq/tls.properties"
 
-// LoadTLS reads the shared TLS settings into targets. The file is the one that
-// tls.config.file names among a program's own settings, else tlsFile if it exists. It is an
-// error if a file that is named cannot be read.
+// LoadTLS reads the shared TLS settings into targets. The file is the one that tls.config.file names among a
+// program's own settings, else tlsFile if it exists. It is an error if a file that is named cannot be read.
 func LoadTLS(log *slog.Logger, own *Properties, targets ...any) error {
 	path, named := own.Get("tls.config.file")
 	if !named {

@@ -31,8 +31,7 @@ func (p Problem) Error() string {
 	return fmt.Sprintf("%s: %s: %s", where, p.Key, p.Reason)
 }
 
-// Warn logs the problems of one file. All unknown keys share one line, because a Java broker's file may have
-// many.
+// Warn logs the problems of one file. All unknown keys share one line, because a Java broker's file may have many.
 func Warn(log *slog.Logger, problems []Problem) {
 	var unknown []string
 	for _, p := range problems {
@@ -49,12 +48,11 @@ func Warn(log *slog.Logger, problems []Problem) {
 
 const unknownKey = "not a setting of this version"
 
-// Apply sets the fields of targets, which are pointers to structs, from p. The tag
-// `conf:"listenPort"` gives the key of a field. The tag `oneof:"A|B"` lists the allowed
-// values, whose case does not matter. Embedded structs are included. Values are parsed as
-// in Java: no blanks around numbers; a bool is true for "true" in any case, else false;
-// text is trimmed. Apply returns the entries whose key is unknown or whose value cannot be
-// parsed, and changes nothing for them.
+// Apply sets the fields of targets, which are pointers to structs, from p. The tag `conf:"listenPort"` gives the
+// key of a field. The tag `oneof:"A|B"` lists the allowed values, whose case does not matter. Embedded structs are
+// included. Values are parsed as in Java: no blanks around numbers; a bool is true for "true" in any case, else
+// false; text is trimmed. Apply returns the entries whose key is unknown or whose value cannot be parsed, and
+// changes nothing for them.
 func Apply(p *Properties, targets ...any) []Problem {
 	if p == nil {
 		return nil

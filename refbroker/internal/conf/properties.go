@@ -218,9 +218,8 @@ func escape(s string, key bool) string {
 	return b.String()
 }
 
-// ParseJSON reads settings in one JSON object, as RocketMQ's proxy has them. Its members
-// become entries, sorted by their keys. Text loses its quotes, other values stay as they are
-// written, and null is ignored.
+// ParseJSON reads settings in one JSON object, as RocketMQ's proxy has them. Its members become entries, sorted by
+// their keys. Text loses its quotes, other values stay as they are written, and null is ignored.
 func ParseJSON(name string, data []byte) (*Properties, error) {
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(data, &members); err != nil {

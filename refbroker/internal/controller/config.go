@@ -14,9 +14,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Config holds the settings of Java's ControllerConfig and JraftConfig, and those of
-// NettyServerConfig that a controller needs. Intervals are in milliseconds unless their name
-// says otherwise.
+// Config holds the settings of Java's ControllerConfig and JraftConfig, and those of NettyServerConfig that a
+// controller needs. Intervals are in milliseconds unless their name says otherwise.
 type Config struct {
 	RocketmqHome    string `conf:"rocketmqHome"`
 	ConfigStorePath string `conf:"configStorePath"` // file for changes at run time
@@ -158,7 +157,8 @@ func (c *Config) group() (*group, error) {
 		}
 		for _, o := range g.peers[:i] {
 			if o.id == p.id || o.raft == p.raft || o.addr == p.addr {
-				return nil, configErrorf("%s names %s at %s and %s at %s: give each controller an id and an address of its own", keys.peers, o.id, o.addr, p.id, p.addr)
+				return nil, configErrorf("%s names %s at %s and %s at %s: give each controller an id and an address of its own",
+					keys.peers, o.id, o.addr, p.id, p.addr)
 			}
 		}
 	}
@@ -176,7 +176,8 @@ type peerKeys struct{ peers, self, selfID string }
 func (c *Config) groupOfDLedger() (*group, peerKeys, error) {
 	keys := peerKeys{"controllerDLegerPeers", "controllerDLegerSelfId", c.SelfID}
 	if c.Peers == "" || c.SelfID == "" {
-		return nil, keys, configErrorf("controllerDLegerPeers is %q and controllerDLegerSelfId %q: both are needed, such as n0-127.0.0.1:9878 and n0", c.Peers, c.SelfID)
+		return nil, keys, configErrorf("controllerDLegerPeers is %q and controllerDLegerSelfId %q: both are needed, such as n0-127.0.0.1:9878 and n0",
+			c.Peers, c.SelfID)
 	}
 	g := &group{name: c.Group}
 	for _, entry := range strings.Split(strings.Trim(c.Peers, "; "), ";") {
@@ -193,7 +194,8 @@ func (c *Config) groupOfJRaft() (*group, peerKeys, error) {
 	keys := peerKeys{"jRaftInitConf", "jRaftServerId", c.JRaftSelf}
 	peers, addrs := strings.Split(c.JRaftPeers, ","), strings.Split(c.JRaftAddrs, ",")
 	if len(peers) != len(addrs) {
-		return nil, keys, configErrorf("jRaftInitConf has %d addresses and jRaftControllerRPCAddr %d: each controller needs one in both, in the same order", len(peers), len(addrs))
+		return nil, keys, configErrorf("jRaftInitConf has %d addresses and jRaftControllerRPCAddr %d: each controller needs one in both, in the same order",
+			len(peers), len(addrs))
 	}
 	g := &group{name: c.JRaftGroup}
 	for i := range peers {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -139,8 +140,7 @@ func (c *consensus) catchUp() bool {
 	return false
 }
 
-// await waits for a future. Raft never completes some futures when it shuts down, so await also watches for
-// that.
+// await waits for a future. Raft never completes some futures when it shuts down, so await also watches for that.
 func (c *consensus) await(f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
@@ -170,10 +170,9 @@ func (c *consensus) propose(e *event) (applyResult, error) {
 }
 
 func leaderError(err error) error {
-	for _, lost := range []error{raft.ErrNotLeader, raft.ErrLeadershipLost, raft.ErrLeadershipTransferInProgress, raft.ErrRaftShutdown} {
-		if errors.Is(err, lost) {
-			return fmt.Errorf("%w: %w", errNotLeader, err)
-		}
+	lost := []error{raft.ErrNotLeader, raft.ErrLeadershipLost, raft.ErrLeadershipTransferInProgress, raft.ErrRaftShutdown}
+	if slices.ContainsFunc(lost, func(target error) bool { return errors.Is(err, target) }) {
+		return fmt.Errorf("%w: %w", errNotLeader, err)
 	}
 	return fmt.Errorf("the controllers did not commit the change: %w", err)
 }

@@ -8,10 +8,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// event is an entry of the replicated log. It is one request about one broker name, with
-// everything that the result depends on, such as which brokers were alive. Exactly one of the
-// pointers is set. The log stores it as JSON, so members may be added later, but must not
-// change their meaning.
+// event is an entry of the replicated log. It is one request about one broker name, with everything that the result
+// depends on, such as which brokers were alive. Exactly one of the pointers is set. The log stores it as JSON, so
+// members may be added later, but must not change their meaning.
 type event struct {
 	Broker   string         `json:"broker"` // name
 	Apply    *applyIDEvent  `json:"applyId,omitempty"`
@@ -56,11 +55,13 @@ func (a *applyIDEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	case a.ID < firstID:
 		return s, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d: ids begin at %d", a.ID, firstID)
 	case s == nil && a.ID != firstID:
-		return nil, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d: no broker of this name is known, so the id has to be %d", a.ID, firstID)
+		return nil, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d: no broker of this name is known, so the id has to be %d",
+			a.ID, firstID)
 	case s == nil:
 		s = &syncStateInfo{Cluster: a.Cluster, NextID: firstID}
 	case s.Cluster != a.Cluster:
-		return s, rejected(protocol.RespControllerBrokerIDInvalid, "brokers of this name are of cluster %s, not %s; fix brokerClusterName or brokerName", s.Cluster, a.Cluster)
+		return s, rejected(protocol.RespControllerBrokerIDInvalid, "brokers of this name are of cluster %s, not %s; fix brokerClusterName or brokerName",
+			s.Cluster, a.Cluster)
 	}
 	if has, taken := s.Replicas[a.ID]; taken {
 		if has.CheckCode == a.CheckCode {
@@ -130,8 +131,7 @@ func (a *alterEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	return next, statusOK
 }
 
-// check checks the request in the same order as Java, because the first error decides the
-// response code.
+// check checks the request in the same order as Java, because the first error decides the response code.
 func (a *alterEvent) check(s *syncStateInfo, ids []int64) status {
 	switch {
 	case s == nil:

@@ -64,8 +64,7 @@ func (s *syncStateInfo) setMaster(id int64) {
 	s.setInSync([]int64{id})
 }
 
-// dropMaster ends an epoch without a new master. InSync stays, because only its members may become the next
-// master.
+// dropMaster ends an epoch without a new master. InSync stays, because only its members may become the next master.
 func (s *syncStateInfo) dropMaster() {
 	s.Master = 0
 	s.MasterEpoch++
@@ -96,8 +95,7 @@ func (s *syncStateInfo) members(name string) *protocol.BrokerMemberGroup {
 	return g
 }
 
-// stateMachine holds the replicated state of all broker names (Java: ReplicasInfoManager). It implements
-// raft.FSM.
+// stateMachine holds the replicated state of all broker names (Java: ReplicasInfoManager). It implements raft.FSM.
 type stateMachine struct {
 	mu   sync.RWMutex
 	sets map[string]*syncStateInfo

@@ -57,7 +57,8 @@ func storeErrorf(format string, args ...any) error {
 
 // damagedErrorf returns an ErrStore that says how the directory at path is damaged, and what to do.
 func damagedErrorf(path, format string, args ...any) error {
-	return storeErrorf("%s is damaged (%w); move it away, the other controllers have a copy of its data", path, fmt.Errorf(format, args...))
+	return storeErrorf("%s is damaged (%w); move it away, the other controllers have a copy of its data",
+		path, fmt.Errorf(format, args...))
 }
 
 // openStorage opens the controller's directory, and creates it if it does not exist. It does not change a
@@ -86,13 +87,9 @@ func openStorage(cfg *Config, g *group) (*storage, error) {
 	return f, nil
 }
 
-// javaStores are what Java's controllers leave in controllerStorePath.
-func javaStores(storePath, id string) []string {
-	return []string{filepath.Join(storePath, "dledger-"+id), filepath.Join(storePath, "raft_meta")}
-}
-
 func createStorage(storePath, path string, want *owner) error {
-	for _, java := range javaStores(storePath, want.ID) {
+	for _, java := range []string{"dledger-" + want.ID, "raft_meta"} { // what Java's controllers leave there
+		java = filepath.Join(storePath, java)
 		if _, err := os.Stat(java); err == nil {
 			return storeErrorf("%s was written by a controller in Java, whose data cannot be read: move it away to start empty, or set controllerStorePath", java)
 		}
@@ -153,9 +150,11 @@ func checkOwner(path string, want *owner) error {
 	case o.Version != ownerVersion:
 		return storeErrorf("%s has version %d, this program knows %d: use the program that wrote it", path, o.Version, ownerVersion)
 	case o.Group != want.Group || o.ID != want.ID:
-		return storeErrorf("%s belongs to controller %s of group %q, not to %s of %q; fix the settings, or set controllerStorePath", path, o.ID, o.Group, want.ID, want.Group)
+		return storeErrorf("%s belongs to controller %s of group %q, not to %s of %q; fix the settings, or set controllerStorePath",
+			path, o.ID, o.Group, want.ID, want.Group)
 	case !slices.Equal(o.Peers, want.Peers):
-		return storeErrorf("%s was made for the controllers %v, the settings name %v; fix the settings, or move the directories of all controllers away to start empty", path, o.Peers, want.Peers)
+		return storeErrorf("%s was made for the controllers %v, the settings name %v; fix the settings, or move the directories of all controllers away to start empty",
+			path, o.Peers, want.Peers)
 	}
 	return nil
 }

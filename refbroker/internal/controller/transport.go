@@ -73,8 +73,8 @@ type raftStream struct {
 
 func newRaftStream(network vnet.Network, g *group, token string, log *slog.Logger, hasLog func() bool) *raftStream {
 	s := &raftStream{
-		network: network, token: token, log: log, hasLog: hasLog, probeTimeout: probeTimeout, accepted: make(chan net.Conn), stop: make(chan struct{}),
-		conns: map[net.Conn]struct{}{}, warned: map[string]bool{},
+		network: network, token: token, log: log, hasLog: hasLog, probeTimeout: probeTimeout,
+		accepted: make(chan net.Conn), stop: make(chan struct{}), conns: map[net.Conn]struct{}{}, warned: map[string]bool{},
 	}
 	s.group.Store(g)
 	return s
@@ -302,10 +302,9 @@ func alreadyRunning(id string) string { return "controller " + id + " runs alrea
 // lookupTimeout limits a nested handshake, during which another controller waits for its response.
 func (s *raftStream) lookupTimeout() time.Duration { return s.probeTimeout / 2 }
 
-// checkDuplicateID returns the reason for a rejection if another controller has the caller's id, else "". That
-// is possible if the caller's address is not the one in the settings here. The handshake is then forwarded to
-// the configured address: the controller there can tell whether it is the caller itself, on a machine with two
-// names.
+// checkDuplicateID returns the reason for a rejection if another controller has the caller's id, else "". That is
+// possible if the caller's address is not the one in the settings here. The handshake is then forwarded to the
+// configured address: the controller there can tell whether it is the caller itself, on a machine with two names.
 func (s *raftStream) checkDuplicateID(g *handshake) string {
 	own := s.group.Load()
 	has, _ := own.find(g.From)
@@ -324,7 +323,8 @@ func (s *raftStream) checkDuplicateID(g *handshake) string {
 	case resp == alreadyRunning(g.From):
 		return fmt.Sprintf("%s, at %s and not at %s", resp, has.raft, g.Addr)
 	}
-	s.warnOnce(fmt.Sprintf("controller %s says that it is at %s, the settings here have it at %s, where it does not respond: correct them", g.From, g.Addr, has.raft))
+	s.warnOnce(fmt.Sprintf("controller %s says that it is at %s, the settings here have it at %s, where it does not respond: correct them",
+		g.From, g.Addr, has.raft))
 	return ""
 }
 

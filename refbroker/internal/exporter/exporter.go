@@ -1,7 +1,6 @@
 // Package exporter publishes a node's metrics with the settings, names and labels of Java's nodes
-// (BrokerMetricsManager and its siblings). Nodes record into Prometheus instruments. The exporter serves them
-// for scrapes, or converts them to OTLP and pushes them to a collector or the log at intervals, from one
-// goroutine.
+// (BrokerMetricsManager and its siblings). Nodes record into Prometheus instruments. The exporter serves them for
+// scrapes, or converts them to OTLP and pushes them to a collector or the log at intervals, from one goroutine.
 //
 // The conversion does not use OpenTelemetry's Prometheus bridge, which yields only cumulative floats with
 // string attributes: metricsInDelta, and Java's integer values and typed attributes, would be lost.
@@ -137,8 +136,7 @@ type Exporter struct {
 // ErrListen means that the port for scrapes cannot be opened. Its text is the key of the setting.
 var ErrListen = errors.New("metricsPromExporterPort")
 
-// scopeLabel is the label with the name of Java's meter. In OTLP it is the instrumentation scope, not an
-// attribute.
+// scopeLabel is the label with the name of Java's meter. In OTLP it is the instrumentation scope, not an attribute.
 const scopeLabel = "otel_scope_name"
 
 // Start exports the metrics of source, and adds the node's labels to each. host is the address on which the

@@ -191,8 +191,7 @@ type series struct {
 	from, to  uint64      // the period of the counts, ns since 1970
 }
 
-// changedSeries returns the series of a metric that have changed since the last export. Without delta, that is
-// all.
+// changedSeries returns the series of a metric that have changed since the last export. Without delta, that is all.
 func (p *pusher) changedSeries(f *dto.MetricFamily, now time.Time) (all []series) {
 	for _, m := range f.Metric {
 		sent := p.sent[seriesKey(f, m)]
@@ -259,8 +258,7 @@ func points[T any](changed []series, point func(series) T) (all []T) {
 	return all
 }
 
-// otlpNameAndUnit returns the name and unit that Java's nodes use in OTLP. The Prometheus name ends in the
-// unit.
+// otlpNameAndUnit returns the name and unit that Java's nodes use in OTLP. The Prometheus name ends in the unit.
 func otlpNameAndUnit(metric string) (string, string) {
 	for end, unit := range map[string]string{"_milliseconds": "milliseconds", "_microseconds": "us", "_seconds": "seconds", "_bytes": "bytes"} {
 		name, ok := strings.CutSuffix(metric, end)

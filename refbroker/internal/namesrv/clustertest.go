@@ -26,7 +26,8 @@ const remoteEnvTimeout = 3 * time.Second
 
 func newRemoteEnv(cfg Config, log *slog.Logger, clientTLS *tls.Config) *remoteEnv {
 	return &remoteEnv{
-		log: log, network: cfg.Hooks.Network, domain: cfg.AddressServerDomain, environment: cfg.AddressServerSubGroup + "-" + cfg.ProductEnvName + "?nofix=1",
+		log: log, network: cfg.Hooks.Network,
+		domain: cfg.AddressServerDomain, environment: cfg.AddressServerSubGroup + "-" + cfg.ProductEnvName + "?nofix=1",
 		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, Timeout: remoteEnvTimeout, TLS: clientTLS}),
 	}
 }

@@ -131,8 +131,7 @@ func (n *NameServer) unregisterBroker(_ *remoting.Request, h *protocol.Unregiste
 	return success(nil)
 }
 
-// queryDataVersion tells a broker whether the name server lacks its latest changes. It also counts as a
-// heartbeat.
+// queryDataVersion tells a broker whether the name server lacks its latest changes. It also counts as a heartbeat.
 func (n *NameServer) queryDataVersion(r *remoting.Request, h *protocol.QueryDataVersionRequestHeader) *protocol.Command {
 	key := brokerKey{h.ClusterName, h.BrokerAddr}
 	var theirs protocol.DataVersion

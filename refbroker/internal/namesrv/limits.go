@@ -23,9 +23,10 @@ const (
 )
 
 var (
-	errRouteLimit = fmt.Errorf("the name server has reached its limit of %d MiB for brokers and routes; delete unused topics", maxRouteBytes>>20)
-	errKVLimit    = fmt.Errorf("the name server has reached its limit of %d MiB for key-value pairs; delete unused ones", maxKVBytes>>20)
-	errLongName   = fmt.Errorf("the names, addresses and zone of a broker may have at most %d bytes each", maxNameBytes)
+	errRouteLimit = fmt.Errorf("the name server has reached its limit of %d MiB for brokers and routes; delete unused topics",
+		maxRouteBytes>>20)
+	errKVLimit  = fmt.Errorf("the name server has reached its limit of %d MiB for key-value pairs; delete unused ones", maxKVBytes>>20)
+	errLongName = fmt.Errorf("the names, addresses and zone of a broker may have at most %d bytes each", maxNameBytes)
 )
 
 // growth returns by how many bytes a value would grow the table. The caller holds mu.

@@ -126,8 +126,7 @@ func (t *routeTable) topicList(keep func(map[string]*protocol.QueueData) bool) *
 	return list
 }
 
-// systemTopics returns the topics that have the names of clusters and brokers, and the
-// address of one broker.
+// systemTopics returns the topics that have the names of clusters and brokers, and the address of one broker.
 func (t *routeTable) systemTopics() *protocol.TopicList {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -50,9 +50,8 @@ func (p *Proxy) user(ctx context.Context, name string) (*auth.User, error) {
 	return user, err
 }
 
-// fetchUser fetches a user and its ACL. Each broker has its own users, and one that was down or joined later
-// may lack some. So fetchUser queries the brokers in a fixed order, and the first one that knows the user
-// decides.
+// fetchUser fetches a user and its ACL. Each broker has its own users, and one that was down or joined later may
+// lack some. So fetchUser queries the brokers in a fixed order, and the first one that knows the user decides.
 func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) {
 	rt, err := p.cluster(ctx)
 	if err != nil {

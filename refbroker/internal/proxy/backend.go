@@ -203,8 +203,7 @@ func exponentialOf(policy *protocol.GroupRetryPolicy) *protocol.ExponentialRetry
 	return policy.ExponentialRetryPolicy
 }
 
-// retryBackoff returns the delay before a message is redelivered that has been retried the given number of
-// times.
+// retryBackoff returns the delay before a message is redelivered that has been retried the given number of times.
 func retryBackoff(policy *protocol.GroupRetryPolicy, times int32) time.Duration {
 	if e := exponentialOf(policy); e != nil {
 		wait := float64(e.Initial) * math.Pow(float64(max(e.Multiplier, 1)), float64(min(max(times, 0), 32)))

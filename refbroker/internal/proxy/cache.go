@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -112,11 +113,7 @@ func (c *cache[V]) evict(now time.Time) {
 	if len(c.entries) < max(c.maxEntries, 1) {
 		return
 	}
-	for name, e := range c.entries {
-		if now.Sub(e.used) > c.expire {
-			delete(c.entries, name)
-		}
-	}
+	maps.DeleteFunc(c.entries, func(_ string, e *cacheEntry[V]) bool { return now.Sub(e.used) > c.expire })
 	for name := range c.entries { // evict several at random, because the scan above is slow
 		if len(c.entries) < max(c.maxEntries-c.maxEntries/16, 1) {
 			return
@@ -175,8 +172,7 @@ func (c *cache[V]) dropValueless(name string, err error) {
 	})
 }
 
-// reload fetches the value of a name again and waits for it. Like get, it returns the old value if the fetch
-// fails.
+// reload fetches the value of a name again and waits for it. Like get, it returns the old value if the fetch fails.
 func (c *cache[V]) reload(ctx context.Context, name string) (V, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -218,8 +218,7 @@ func (c *clients) producedTopics() map[string]bool {
 	return topics
 }
 
-// sendToProducer sends a command to one of the producers of a topic. It returns false if none
-// can receive it.
+// sendToProducer sends a command to one of the producers of a topic. It returns false if none can receive it.
 func (c *clients) sendToProducer(topic string, command *v2.TelemetryCommand) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

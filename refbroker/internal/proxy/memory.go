@@ -188,9 +188,8 @@ func (c *meteredConn) Close() error {
 	return c.Conn.Close()
 }
 
-// gRPC decompresses and decodes a request before any interceptor runs, and its codecs do not
-// know the connection. So the proxy's codec only hands over bytes, and meteredCall decodes
-// them after it has reserved the memory.
+// gRPC decompresses and decodes a request before any interceptor runs, and its codecs do not know the connection.
+// So the proxy's codec only hands over bytes, and meteredCall decodes them after it has reserved the memory.
 
 // messageShare limits a request, as a divisor of the budget's limit: its length, its length
 // when it is decompressed, and the memory of its decoded fields.

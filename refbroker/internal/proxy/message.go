@@ -18,7 +18,8 @@ import (
 
 // messageTypes are the message types of clients, by their names in topics.
 var messageTypes = map[string]v2.MessageType{
-	typeNormal: v2.MessageType_NORMAL, typeFIFO: v2.MessageType_FIFO, typeDelay: v2.MessageType_DELAY, typeTransaction: v2.MessageType_TRANSACTION,
+	typeNormal: v2.MessageType_NORMAL, typeFIFO: v2.MessageType_FIFO,
+	typeDelay: v2.MessageType_DELAY, typeTransaction: v2.MessageType_TRANSACTION,
 }
 
 // toMessage converts a stored message to the form for clients. It copies everything except
@@ -55,8 +56,7 @@ func hostOf(a netip.AddrPort) string {
 	return a.Addr().String()
 }
 
-// fromProperties copies the properties of a stored message to system, and returns those of
-// the application.
+// fromProperties copies the properties of a stored message to system, and returns those of the application.
 func fromProperties(text string, system *v2.SystemProperties) map[string]string {
 	user := map[string]string{}
 	dead := &v2.DeadLetterQueue{}
@@ -144,13 +144,13 @@ func (p *Proxy) propertiesOf(c *caller, m *v2.Message) (string, error) {
 	b.set(protocol.PropProducerGroup, m.GetTopic().GetName())
 	b.set(protocol.PropBornTimestamp, strconv.FormatInt(bornAt(system), 10))
 	if len(b.text) > protocol.MaxPropertiesLen {
-		return "", statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "properties of %d bytes, at most %d fit", len(b.text), protocol.MaxPropertiesLen)
+		return "", statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "properties of %d bytes, at most %d fit",
+			len(b.text), protocol.MaxPropertiesLen)
 	}
 	return string(b.text), nil
 }
 
-// bornAt returns when a message was made, ms since 1970. If that is unknown, it returns the
-// current time.
+// bornAt returns when a message was made, ms since 1970. If that is unknown, it returns the current time.
 func bornAt(system *v2.SystemProperties) int64 {
 	if at := system.GetBornTimestamp(); at.IsValid() {
 		return at.AsTime().UnixMilli()
@@ -193,7 +193,8 @@ func (b *propertyBuilder) addTagAndKeys(system *v2.SystemProperties) error {
 	}
 	b.set(protocol.PropKeys, strings.Join(keys, " "))
 	if limit := b.p.config.MaxUserPropertySize; limit > 0 && b.size > limit {
-		return statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "user properties, tag and keys have %d bytes, at most %d are allowed", b.size, limit)
+		return statusErrorf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "user properties, tag and keys have %d bytes, at most %d are allowed",
+			b.size, limit)
 	}
 	return nil
 }
@@ -257,7 +258,8 @@ func (b *propertyBuilder) addGroup(system *v2.SystemProperties) error {
 		return nil
 	}
 	if protocol.IsBlank(group) || hasControl(group) || limit > 0 && len(group) >= limit {
-		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or has %d bytes or more", group, limit)
+		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or has %d bytes or more",
+			group, limit)
 	}
 	b.set(protocol.PropShardingKey, group)
 	return nil

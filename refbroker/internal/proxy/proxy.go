@@ -3,9 +3,8 @@
 // Java's, it speaks the remoting protocol.
 //
 // The proxy stores nothing on disk. Routes, topic types, groups and users are cached, and refreshed in the
-// background or after an error. Its only other state is its clients, the messages whose invisible time it
-// renews for them, and open transactions; if that is lost, brokers redeliver the messages and check the
-// transactions.
+// background or after an error. Its only other state is its clients, the messages whose invisible time it renews
+// for them, and open transactions; if that is lost, brokers redeliver the messages and check the transactions.
 //
 // Every request is charged to the node's memory budget before it is decoded, and authorized before it is
 // handled. Each gRPC call runs on its own goroutine, and Close waits for all background work. The only nested

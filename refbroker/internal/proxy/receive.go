@@ -143,7 +143,8 @@ func (p *Proxy) setTimes(ctx context.Context, q *popRequest, r *v2.ReceiveMessag
 		if q.caller.version < "5.0.3" { // older clients do not know the code
 			code = v2.Code_BAD_REQUEST
 		}
-		return statusErrorf(code, "%s are left of the request's time, want at least %s to wait for messages; check the network", q.timeLeft, minimum)
+		return statusErrorf(code, "%s are left of the request's time, want at least %s to wait for messages; check the network",
+			q.timeLeft, minimum)
 	}
 	q.PollTime = min(wait+popEarly, q.timeLeft).Milliseconds()
 	return nil
@@ -255,9 +256,8 @@ func (p *Proxy) invokePop(ctx context.Context, q *popRequest) (_ []poppedMessage
 	return messages, nil
 }
 
-// orderCounts reads how often the messages for an ordered group were delivered before. The
-// text has "0 queue count" for a queue, or "0 qo<queue>%<offset> count" for a message,
-// joined by semicolons.
+// orderCounts reads how often the messages for an ordered group were delivered before. The text has "0 queue count"
+// for a queue, or "0 qo<queue>%<offset> count" for a message, joined by semicolons.
 func orderCounts(info string) map[string]int32 {
 	counts := map[string]int32{}
 	for one := range strings.SplitSeq(info, ";") {

@@ -353,8 +353,7 @@ func (s *session) reply(name string, r *remoting.Request, response *protocol.Com
 	r.Reply(response)
 }
 
-// brokerConn returns the client's connection to a broker: to the master or, if there is
-// none, to a slave.
+// brokerConn returns the client's connection to a broker: to the master or, if there is none, to a slave.
 func (s *session) brokerConn(ctx context.Context, name string) (*remoting.Conn, error) {
 	rt, err := s.p.relayRoute(ctx, name)
 	if err != nil {
@@ -463,8 +462,7 @@ func (s *session) forwardToAll(ctx context.Context, r *remoting.Request) {
 	r.Reply(response)
 }
 
-// invokeAll sends a request to all brokers that the client knows, and returns at least one response, or an
-// error.
+// invokeAll sends a request to all brokers that the client knows, and returns at least one response, or an error.
 func (s *session) invokeAll(ctx context.Context, r *remoting.Request) ([]*protocol.Command, error) {
 	names, err := s.knownBrokers(ctx)
 	if err != nil {

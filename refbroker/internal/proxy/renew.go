@@ -10,8 +10,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// heldKey identifies a message that a client has received, by the part of its handles that
-// never changes.
+// heldKey identifies a message that a client has received, by the part of its handles that never changes.
 type heldKey struct {
 	group, topic, broker string
 	retry, queue         int32

@@ -40,9 +40,8 @@ type route struct {
 	next     atomic.Uint32
 }
 
-// newRoute makes the lists of queues for reading and writing. Their order is that of Java's
-// proxy, so both send a message group to the same queue. If only is set, it is the only
-// broker to use.
+// newRoute makes the lists of queues for reading and writing. Their order is that of Java's proxy, so both send a
+// message group to the same queue. If only is set, it is the only broker to use.
 func newRoute(topic string, data *protocol.TopicRouteData, only string) *route {
 	r := &route{topic: topic, data: *data}
 	r.next.Store(rand.Uint32())
@@ -160,9 +159,8 @@ func (r *route) selectForSend(group string, isIsolated func(broker string) bool)
 	return to, nil
 }
 
-// jumpHash maps a key to one of n buckets. When n changes, as few keys as possible change
-// their bucket (Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm", as
-// Guava computes it).
+// jumpHash maps a key to one of n buckets. When n changes, as few keys as possible change their bucket (Lamping and
+// Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm", as Guava computes it).
 func jumpHash(key int64, n int) int {
 	bucket := 0
 	for state := uint64(key); ; {
@@ -241,8 +239,7 @@ func (p *Proxy) invokeNameServer(ctx context.Context, one *nameServer, addr stri
 	return checkResponse(one.conn.Invoke(ctx, cmd))
 }
 
-// brokerAddr returns the address of a broker's master. Every broker has a topic of
-// its own name.
+// brokerAddr returns the address of a broker's master. Every broker has a topic of its own name.
 func (p *Proxy) brokerAddr(ctx context.Context, name string) (string, error) {
 	r, err := p.routes.get(ctx, name)
 	if err != nil {
@@ -346,9 +343,8 @@ func permissionOf(perm int32) v2.Permission {
 	return v2.Permission_NONE
 }
 
-// endpoints returns the address at which clients reach a broker. That is the address
-// to which the client is connected or, if each broker has a proxy in its process,
-// the broker's.
+// endpoints returns the address at which clients reach a broker. That is the address to which the client is
+// connected or, if each broker has a proxy in its process, the broker's.
 func (p *Proxy) endpoints(requested *v2.Endpoints, broker string) *v2.Endpoints {
 	port := p.Port()
 	if p.localBroker != "" {

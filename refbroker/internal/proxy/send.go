@@ -95,10 +95,12 @@ func (p *Proxy) newSendRequest(c *caller, messages []*v2.Message) (*sendRequest,
 	o := &sendRequest{topic: topic.GetName(), messages: messages}
 	for _, m := range messages {
 		if m.GetTopic().GetName() != topic.GetName() || m.GetTopic().GetResourceNamespace() != topic.GetResourceNamespace() {
-			return nil, statusErrorf(v2.Code_MESSAGE_CORRUPTED, "messages for %s and %s in one request", topic.GetName(), m.GetTopic().GetName())
+			return nil, statusErrorf(v2.Code_MESSAGE_CORRUPTED, "messages for %s and %s in one request",
+				topic.GetName(), m.GetTopic().GetName())
 		}
 		if groupOf(m) != groupOf(messages[0]) { // each group has its own queue
-			return nil, statusErrorf(v2.Code_BAD_REQUEST, "messages of the groups %q and %q in one request", groupOf(messages[0]), groupOf(m))
+			return nil, statusErrorf(v2.Code_BAD_REQUEST, "messages of the groups %q and %q in one request",
+				groupOf(messages[0]), groupOf(m))
 		}
 		if isCompressed(m) != isCompressed(messages[0]) { // a batch has one flag for all its bodies
 			return nil, statusErrorf(v2.Code_BAD_REQUEST, "compressed messages and others in one request")
@@ -135,7 +137,8 @@ func (p *Proxy) checkType(ctx context.Context, topic, kind string) error {
 	}
 	accepted, err := p.types.get(ctx, topic)
 	if err == nil && accepted != kind && accepted != typeMixed {
-		err = statusErrorf(v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s accepts messages of type %s, and this one is %s", topic, accepted, kind)
+		err = statusErrorf(v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "the topic %s accepts messages of type %s, and this one is %s",
+			topic, accepted, kind)
 	}
 	return err
 }

@@ -29,8 +29,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// maxStreams is how many requests can run at once on a connection. The client has to wait
-// with further ones.
+// maxStreams is how many requests can run at once on a connection. The client has to wait with further ones.
 const maxStreams = 10_000
 
 // maxMetadata limits the metadata of a request, in bytes, to what Java's server accepts.
@@ -121,7 +120,7 @@ type transportCredentials struct {
 }
 
 func (p *Proxy) newTransportCredentials() (*transportCredentials, error) {
-	f := &transportCredentials{running: p.running, budget: p.budget, log: p.log, mode: map[string]remoting.TLSMode{"disabled": remoting.TLSDisabled, "enforcing": remoting.TLSEnforcing}[p.config.TLSMode]}
+	f := &transportCredentials{running: p.running, budget: p.budget, log: p.log, mode: remoting.ParseTLSMode(p.config.TLSMode)}
 	if f.mode == remoting.TLSDisabled {
 		return f, nil
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -66,11 +67,7 @@ func (t *halfMessages) removeExpired() {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for key, list := range t.all {
-		if list[len(list)-1].until.Before(now) {
-			delete(t.all, key)
-		}
-	}
+	maps.DeleteFunc(t.all, func(_ halfKey, list []halfMessage) bool { return list[len(list)-1].until.Before(now) })
 }
 
 // EndTransaction commits or rolls back a transaction.
@@ -89,7 +86,8 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 	topic := r.GetTopic().GetName()
 	h, found := p.halfMessages.take(halfKey{topic, r.GetTransactionId()})
 	if !found {
-		return statusErrorf(v2.Code_INTERNAL_SERVER_ERROR, "the proxy does not know the transaction %s any more; the broker will check it later", r.GetTransactionId())
+		return statusErrorf(v2.Code_INTERNAL_SERVER_ERROR, "the proxy does not know the transaction %s any more; the broker will check it later",
+			r.GetTransactionId())
 	}
 	addr, err := p.brokerAddr(ctx, h.broker)
 	if err != nil {
@@ -193,8 +191,7 @@ func (p *Proxy) transactionTopicsByMaster(ctx context.Context, topics []string) 
 	return all
 }
 
-// unregisterProducers unregisters the proxy from a broker for topics to which no client
-// sends any more.
+// unregisterProducers unregisters the proxy from a broker for topics to which no client sends any more.
 func (p *Proxy) unregisterProducers(ctx context.Context, addr string, produced map[string]bool) {
 	var err error
 	for topic := range p.registered[addr] {

@@ -1,6 +1,5 @@
-// Package vnet is the network of a node, as package vfs is its file system. Every listener and every
-// outgoing connection of a node comes from one Network, so a test can replace TCP or wrap it. Java has
-// no counterpart.
+// Package vnet is the network of a node, as package vfs is its file system. Every listener and every outgoing
+// connection of a node comes from one Network, so a test can replace TCP or wrap it. Java has no counterpart.
 package vnet
 
 import (

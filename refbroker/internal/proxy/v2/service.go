@@ -1,5 +1,4 @@
-// Package v2 is the protocol between the clients of RocketMQ 5 and its proxy, made
-// from messaging.proto.
+// Package v2 is the protocol between the clients of RocketMQ 5 and its proxy, made from messaging.proto.
 package v2
 
 import (
@@ -26,8 +25,7 @@ func Register(s grpc.ServiceRegistrar, srv MessagingServiceServer) {
 	s.RegisterService(&desc, srv)
 }
 
-// Method returns the name by which clients call a method that the code made from
-// messaging.proto calls by its own.
+// Method returns the name by which clients call a method that the code made from messaging.proto calls by its own.
 func Method(own string) string { return strings.Replace(own, ownPackage(), Package, 1) }
 
 func ownPackage() string { return string(File_refbroker_internal_proxy_v2_messaging_proto.Package()) }
