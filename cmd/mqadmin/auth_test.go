@@ -11,10 +11,10 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// The commands for users and what they may do, on two brokers that keep what they get.
+// TestUsers runs the user and ACL commands against two fake brokers.
 func TestUsers(t *testing.T) {
 	t.Parallel()
-	places := []string{"FIRST", keeper(t), "SECOND", keeper(t)}
+	places := []string{"FIRST", fakeAuthBroker(t), "SECOND", fakeAuthBroker(t)}
 	transcript(t, "127.0.0.1:1", places, []step{
 		{"createUser -b FIRST -u ann -p secret -t Super", 0, exactly("create user to FIRST success.\n")},
 		{"createUser -b FIRST -u bob -p hidden", 0, exactly("create user to FIRST success.\n")},
@@ -41,7 +41,7 @@ func TestUsers(t *testing.T) {
 		{"listAcl -b SECOND", 0, `^#Subject .*\nUser:bob {10}null {8}\* {23}\[All\] {17}null {22}Deny {6}\n$`},
 		{"deleteAcl -b SECOND -s User:bob -r Topic:a,bob", 2, `-r Topic:a,bob: want Topic:NAME`},
 		{"deleteAcl -b SECOND -s User:bob -r ,", 2, `want Topic:NAME`},
-		{"deleteAcl -b FIRST -s User:bob -r Topic:a,group:b*", 1, `^delete acl to FIRST success.\nmqadmin: FIRST has no entry for group:b\* `}, // the keeper has deleted all
+		{"deleteAcl -b FIRST -s User:bob -r Topic:a,group:b*", 1, `^delete acl to FIRST success.\nmqadmin: FIRST has no entry for group:b\* `}, // the fake has deleted everything
 		{"deleteAcl -b SECOND -s User:bob", 0, exactly("delete acl to SECOND success.\n")},
 		{"getAcl -b SECOND -s User:bob", 0, `^$`},
 
@@ -52,9 +52,9 @@ func TestUsers(t *testing.T) {
 	})
 }
 
-// keeper starts a server that keeps users and lists as brokers do, but looks at nothing in
-// them, and returns its address.
-func keeper(t *testing.T) string {
+// fakeAuthBroker starts a fake broker that stores users and access control lists without validating them, and returns
+// its address.
+func fakeAuthBroker(t *testing.T) string {
 	t.Helper()
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() {

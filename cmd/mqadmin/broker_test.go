@@ -9,8 +9,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// The commands for brokers, clusters and controllers on a master with a slave, in an
-// order in which each leaves what the next looks at.
+// TestBrokers runs the broker, cluster and controller commands against a master with a slave. Each step depends
+// on the previous ones.
 func TestBrokers(t *testing.T) {
 	t.Parallel()
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Slaves: 1, Controllers: 1})

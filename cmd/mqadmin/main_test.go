@@ -24,7 +24,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// asTool has this binary be mqadmin.
+// asTool is the environment variable that makes the test binary act as mqadmin.
 const asTool = "RMQBENCH_TEST_AS_MQADMIN"
 
 func TestMain(m *testing.M) {
@@ -45,8 +45,8 @@ type step struct {
 // exactly is the expression for a text and nothing else.
 func exactly(text string) string { return "^" + regexp.QuoteMeta(text) + "$" }
 
-// transcript runs commands one after the other with a name server. places, name and
-// address by turns, are replaced in what they are given and have to print.
+// transcript runs commands in order against a name server. places has pairs of placeholder and value, which are
+// substituted in arguments and expected output.
 func transcript(t *testing.T, names string, places []string, steps []step) {
 	t.Helper()
 	here := strings.NewReplacer(append([]string{"NAMES", names}, places...)...)
@@ -59,7 +59,7 @@ func transcript(t *testing.T, names string, places []string, steps []step) {
 	}
 }
 
-// execute runs a command and returns what it wrote anywhere.
+// execute runs a command and returns its standard output and standard error.
 func execute(t *testing.T, line string) (string, int) {
 	t.Helper()
 	var out, stderr bytes.Buffer
@@ -67,8 +67,8 @@ func execute(t *testing.T, line string) (string, int) {
 	return out.String() + stderr.String(), code
 }
 
-// await repeats a command until it prints what it has to: brokers take a moment to count
-// messages, to know each other, and to miss whoever leaves.
+// await repeats a command until its output matches. Statistics, registrations and disconnects take a moment to
+// show.
 func await(t *testing.T, line, want string) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
@@ -168,8 +168,7 @@ func TestAddressServer(t *testing.T) {
 	}
 }
 
-// A command prints while it waits for a node, and when it is told to end it does not make something
-// of the responses that it lacks.
+// A command flushes its output while it waits for a node, and prints nothing more once it is terminated.
 func TestTerminatedWhileWaiting(t *testing.T) {
 	t.Parallel()
 	s := remoting.NewServer(remoting.ServerOptions{})
@@ -312,7 +311,7 @@ func TestRepeat(t *testing.T) {
 	}
 }
 
-// What the flags of a command line become, or what is said against it.
+// TestFlags checks the options or the error that each command line yields.
 func TestFlags(t *testing.T) {
 	t.Parallel()
 	sample := flags{

@@ -46,7 +46,7 @@ func TestMessages(t *testing.T) {
 	transcript(t, cluster.NameServer(), places, messageSteps)
 	await(t, "topicStatus -t broker-a -n "+cluster.NameServer(), `(?m)^broker-a +0 +0 +3 `)
 	transcript(t, cluster.NameServer(), places, laterSteps)
-	eager(t, addr)
+	joinDirectConsumer(t, addr)
 	transcript(t, cluster.NameServer(), places, eagerSteps)
 	if text, err := os.ReadFile(filepath.Join(dir, "metadata.json")); err != nil || !strings.Contains(string(text), "\n\t\t\"shelf\":{\n") {
 		t.Errorf("exportMetadata wrote\n%s (%v)", text, err)
@@ -124,8 +124,8 @@ var eagerSteps = []step{
 	{"queryMsgById -t broker-a -i UNIQUE -s true", 0, `^prepare resend msg\. originalMsgId=UNIQUESendResult \[sendStatus=SEND_OK, msgId=UNIQUE, .*\]$`},
 }
 
-// eager makes a member of a group that takes what it is handed.
-func eager(t *testing.T, addr string) {
+// joinDirectConsumer connects a group member that accepts CONSUME_MESSAGE_DIRECTLY.
+func joinDirectConsumer(t *testing.T, addr string) {
 	t.Helper()
 	member := remoting.NewClient(remoting.ClientOptions{})
 	t.Cleanup(member.Close)
@@ -150,7 +150,7 @@ func eager(t *testing.T, addr string) {
 	}
 }
 
-// Messages until a time end there, although brokers look for those with a tag beyond it.
+// An end time applies although brokers that filter by tag return messages beyond it.
 func TestTagsUntil(t *testing.T) {
 	t.Parallel()
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
@@ -181,7 +181,7 @@ func TestTagsUntil(t *testing.T) {
 	}
 }
 
-// A broker that sends mqadmin back to the same offset does not keep it busy for ever.
+// A broker that keeps returning the same offset does not cause an endless loop.
 func TestNoProgress(t *testing.T) {
 	t.Parallel()
 	s := remoting.NewServer(remoting.ServerOptions{})
@@ -204,7 +204,7 @@ func TestNoProgress(t *testing.T) {
 	}
 }
 
-// What producers compress comes out as they had it.
+// TestInflate decompresses each format that producers use.
 func TestInflate(t *testing.T) {
 	t.Parallel()
 	text := strings.Repeat("a message that is worth it ", 40)

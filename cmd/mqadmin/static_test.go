@@ -71,8 +71,8 @@ func (s *shop) send(count int, last int64) {
 	}
 }
 
-// consume has a group go on where it was until it has got the last message of each queue, and
-// checks that it gets those after the first ones that it knows, each once and in order.
+// consume continues from a group's offsets to the end of each queue, and checks that every new message arrives
+// once and in order.
 func (s *shop) consume(group string, knows int) {
 	s.t.Helper()
 	for queue := range int32(2) {

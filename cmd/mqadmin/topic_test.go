@@ -9,8 +9,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// The commands for topics and name servers on two masters, in an order in which each
-// leaves what the next looks at.
+// TestTopics runs the topic and name server commands against two masters. Each step depends on the previous
+// ones.
 func TestTopics(t *testing.T) {
 	t.Parallel()
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{

@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// TestRecordProperties finds the properties of records of every form, and none
-// in what is cut or damaged.
+// TestRecordProperties covers records of every form, and truncated or damaged ones.
 func TestRecordProperties(t *testing.T) {
 	t.Parallel()
 	for _, host := range []string{"10.0.0.1:1", "[2001:db8::1]:1"} {

@@ -2,8 +2,7 @@ package protocol
 
 import "testing"
 
-// Golden and what follows let the tests that start Java, which are outside of
-// the package, use the goldens.
+// Golden and the declarations below export the golden frames to the Java tests, which are in another package.
 type Golden = golden
 
 // Goldens returns all golden frames.

@@ -201,7 +201,7 @@ func canonical(fields Fields) map[string]string {
 	delete(m, "lo")
 	delete(m, "nsd")
 	delete(m, "ns")
-	delete(m, "ReqT") // a hook's
+	delete(m, "ReqT") // added by an RPC hook
 	return m
 }
 
@@ -461,7 +461,7 @@ func TestGoldenRoutes(t *testing.T) {
 	}
 }
 
-// TestGoldenCoverage names what the goldens have to hold.
+// TestGoldenCoverage lists the frames that the golden set must contain.
 func TestGoldenCoverage(t *testing.T) {
 	t.Parallel()
 	have := map[string]bool{}

@@ -111,8 +111,8 @@ func TestSendForms(t *testing.T) {
 	}
 }
 
-// TestSendWithoutTemplate: to an existing topic anybody can send who names neither a group nor a
-// template for new topics. In the binary encoding this is also how empty ones arrive.
+// TestSendWithoutTemplate: a send to an existing topic needs neither a group nor a default topic. In the binary
+// encoding, empty ones arrive as absent.
 func TestSendWithoutTemplate(t *testing.T) {
 	t.Parallel()
 	want := fullSend

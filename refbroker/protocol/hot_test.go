@@ -58,8 +58,7 @@ func eachHot(f func(name string, c *Command)) {
 	}
 }
 
-// TestHotPathDoesNotAllocate holds encoding and decoding to no allocation at all
-// once buffers have grown.
+// TestHotPathDoesNotAllocate: once buffers have grown, encoding and decoding do not allocate.
 func TestHotPathDoesNotAllocate(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector makes pools forget")

@@ -129,7 +129,7 @@ func TestJavaReadsWhatWeWrite(t *testing.T) {
 		for _, encoding := range []protocol.Encoding{protocol.JSON, protocol.Binary} {
 			c.Encoding = encoding
 			if encoding == protocol.Binary && c.Code > 1<<15 {
-				continue // cannot be said
+				continue // does not fit in the binary header
 			}
 			frame, err := protocol.AppendCommand(nil, c, protocol.MaxFrame)
 			if err != nil {

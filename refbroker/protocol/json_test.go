@@ -65,8 +65,8 @@ func TestCompressedRegistrationIsBounded(t *testing.T) {
 
 const subVersion = 1700000000123
 
-// clientHeartbeats are bodies as the clients write them. Those in Python and Node.js
-// that are made around the library in C++ write what it writes.
+// clientHeartbeats are bodies as each client writes them. The Python and Node.js clients that wrap the C++
+// library write the same as it does.
 var clientHeartbeats = []struct {
 	client, body string
 	want         ConsumerData

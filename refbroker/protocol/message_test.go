@@ -69,7 +69,7 @@ func TestMessageRoundTrip(t *testing.T) {
 	}
 }
 
-// TestMessageBytes holds the record to the table of offsets.
+// TestMessageBytes checks a record against the documented offsets.
 func TestMessageBytes(t *testing.T) {
 	t.Parallel()
 	m := sampleMessage()

@@ -88,7 +88,7 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// TestAccessErrors tells strangers from users without a permission, and both from the rest.
+// TestAccessErrors distinguishes failed authentication, missing permission and other errors.
 func TestAccessErrors(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

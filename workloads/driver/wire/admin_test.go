@@ -156,7 +156,7 @@ func TestClocks(t *testing.T) {
 	}
 }
 
-// TestTopicOnAReadOnlyBroker: one that is to be removed lets nobody write, and keeps no run away.
+// TestTopicOnAReadOnlyBroker: a broker that is being drained does not prevent creating a topic.
 func TestTopicOnAReadOnlyBroker(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)

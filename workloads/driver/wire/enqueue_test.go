@@ -13,8 +13,8 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// TestEnqueue: gathered messages are sent with Release and stored unchanged. Other
-// messages can be sent alone meanwhile, and a message can be reused.
+// TestEnqueue: enqueued messages are sent by Flush and stored unchanged. Other messages can be sent meanwhile,
+// and a message can be reused.
 func TestEnqueue(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)

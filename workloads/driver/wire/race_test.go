@@ -2,5 +2,5 @@
 
 package wire
 
-// sync.Pool gives things away at random under the race detector.
+// sync.Pool drops items at random under the race detector.
 const allocsPerSend = 12

@@ -33,7 +33,7 @@ func requestCluster(t *testing.T, take func(r *remoting.Request, id string)) *fa
 	return f
 }
 
-// pushReply passes a reply on as a broker does, and waits for the producer's word.
+// pushReply pushes a reply as a broker does, and waits for the producer's response.
 func pushReply(t *testing.T, conn *remoting.Conn, id string) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()

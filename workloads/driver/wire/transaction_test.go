@@ -55,7 +55,7 @@ func TestTransactionOutcomes(t *testing.T) {
 		code, end protocol.ResponseCode
 		action    driver.TxAction
 		want      driver.Outcome
-		flag      int64 // 0: not told
+		flag      int64 // 0: no END_TRANSACTION
 	}{
 		{"commit", 0, 0, driver.TxCommit, driver.Acked, 8},
 		{"rollback", 0, 0, driver.TxRollback, driver.Acked, 12},
@@ -161,8 +161,8 @@ func TestHeartbeatAfterBrokerRestart(t *testing.T) {
 	})
 }
 
-// TestHeartbeatDelaysNoRoute: while a master that stands still has a heartbeat, the producer goes
-// on to look for another.
+// TestHeartbeatDelaysNoRoute: the producer keeps looking up the route while a heartbeat to a stalled master is
+// outstanding.
 func TestHeartbeatDelaysNoRoute(t *testing.T) {
 	t.Parallel()
 	frozen, next := newFakeCluster(t), newFakeCluster(t)

@@ -352,7 +352,7 @@ func (l *pipeline) send(n int) {
 
 func plain(*driver.Message) {}
 
-// loaded gives a message what costs nothing to say.
+// loaded sets the optional attributes that must not cause allocations.
 func loaded(m *driver.Message) {
 	m.Properties = []driver.Property{{Name: "colour", Value: "red"}, {Name: "size", Value: "42"}}
 	m.DelayLevel, m.DeliverAt = 3, time.UnixMilli(1<<41)
@@ -365,9 +365,8 @@ func batched(m *driver.Message) {
 	}
 }
 
-// TestSendAllocations holds the whole way of a send, encoder, connection and
-// response, to less than the project's limit of two allocations a message. The
-// server's side of the same process is counted with it.
+// TestSendAllocations limits the allocations of a whole send: encoder, connection and response. The server runs
+// in the same process and is counted too.
 func TestSendAllocations(t *testing.T) {
 	for name, change := range map[string]func(*driver.Message){"plain": plain, "loaded": loaded, "batched": batched} {
 		l := newPipeline(t, 32, change)
