@@ -85,10 +85,10 @@ func (n *node) handleChecks() {
 			n.t.Errorf("%s broker asks about no message: %v", n, err)
 			return
 		}
-		f := protocol.FieldReader{Fields: r.Fields}
-		fields := fieldsOf("topic", txnTopic, "producerGroup", "Asked", "tranStateTableOffset", f.String("tranStateTableOffset"),
-			"commitLogOffset", f.String("commitLogOffset"), "commitOrRollback", strconv.Itoa(int(resolutionOf(string(m.Body)))),
-			"fromTransactionCheck", "true", "msgId", f.String("msgId"), "transactionId", f.String("transactionId"))
+		field := func(key string) string { v, _ := r.Fields.Get(key); return v }
+		fields := fieldsOf("topic", txnTopic, "producerGroup", "Asked", "tranStateTableOffset", field("tranStateTableOffset"),
+			"commitLogOffset", field("commitLogOffset"), "commitOrRollback", strconv.Itoa(int(resolutionOf(string(m.Body)))),
+			"fromTransactionCheck", "true", "msgId", field("msgId"), "transactionId", field("transactionId"))
 		go n.client.Oneway(n.addr, &protocol.Command{Code: protocol.CodeEndTransaction, Language: protocol.LanguageGo, //nolint:errcheck // it is asked again
 			Version: protocol.Version, Fields: fields})
 	})

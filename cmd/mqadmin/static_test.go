@@ -79,8 +79,11 @@ func (s *shop) consume(group string, knows int) {
 		about := []string{"consumerGroup", group, "topic", "Static", "queueId", fmt.Sprint(queue)}
 		offset := int64(0)
 		if resp := s.invokeLeader(queue, &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields(about...)}); resp.Status == protocol.RespSuccess {
-			f := protocol.FieldReader{Fields: resp.Fields}
-			offset = f.Int64("offset")
+			var h protocol.OffsetResponseHeader
+			if err := h.Decode(resp.Fields); err != nil {
+				s.t.Fatal(err)
+			}
+			offset = h.Offset
 		}
 		want, got := s.sent[queue][knows:], []string{}
 		for deadline := time.Now().Add(time.Minute); len(got) < len(want) && time.Now().Before(deadline); {

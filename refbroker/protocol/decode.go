@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"unsafe"
 
 	"rmqbench/refbroker/protocol/fastjson"
 )
@@ -72,7 +71,7 @@ func decodeBinaryHeader(b []byte, c *Command) error {
 	if uint64(remark) > uint64(len(b)-4) {
 		return fmt.Errorf("%w: remark of %d bytes in %d", ErrBadFrame, remark, len(b))
 	}
-	c.Remark = alias(b[:remark])
+	c.Remark = UnsafeString(b[:remark])
 	return decodeBinaryFields(b[remark:], c)
 }
 
@@ -110,7 +109,7 @@ func decodeBinaryFields(b []byte, c *Command) error {
 		if len(c.Fields) == maxFields {
 			return fmt.Errorf("%w: more than %d fields", ErrBadFrame, maxFields)
 		}
-		c.Fields = append(c.Fields, Field{alias(key), alias(value)})
+		c.Fields = append(c.Fields, Field{UnsafeString(key), UnsafeString(value)})
 	}
 	return nil
 }
@@ -132,9 +131,6 @@ func cutBinaryField(b []byte) (key, value, rest []byte, ok bool) {
 	}
 	return key, b[:v], b[v:], true
 }
-
-// alias returns b as a string without copying it.
-func alias(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // decodeJSONFields appends the members of extFields that are not null to c.Fields.
 func decodeJSONFields(s *fastjson.Scanner, c *Command) {

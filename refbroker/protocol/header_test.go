@@ -203,33 +203,13 @@ func TestHeadersNameTheBadField(t *testing.T) {
 	}
 }
 
-func TestFieldReader(t *testing.T) {
+// TestBooleanFields: as in Java, "true" in any case is true and everything else is false.
+func TestBooleanFields(t *testing.T) {
 	t.Parallel()
-	fields := Fields{{"s", "text"}, {"i", "-5"}, {"l", "9000000000"}, {"b", "TRUE"}, {"f", "yes"}}
-	r := FieldReader{Fields: fields}
-	got := []any{r.String("s"), r.Int32("i"), r.Int64("l"), r.Bool("b"), r.Bool("f"),
-		r.StringOr("s", "d"), r.Int32Or("i", 1), r.Int64Or("l", 1), r.BoolOr("b", false),
-		r.StringOr("-", "d"), r.Int32Or("-", 1), r.Int64Or("-", 2), r.BoolOr("-", true)}
-	want := []any{"text", int32(-5), int64(9e9), true, false, "text", int32(-5), int64(9e9), true, "d", int32(1), int64(2), true}
-	if diff := cmp.Diff(want, got); diff != "" || r.Err() != nil {
-		t.Error(diff, r.Err())
-	}
-	bad := []struct {
-		read func(*FieldReader)
-		want string
-	}{
-		{func(r *FieldReader) { r.String("gone") }, "gone is missing"},
-		{func(r *FieldReader) { r.Bool("gone") }, "gone is missing"},
-		{func(r *FieldReader) { r.Int32("s") }, "s \"text\""},
-		{func(r *FieldReader) { r.Int32("l") }, "l \"9000000000\""},
-		{func(r *FieldReader) { r.Int64Or("s", 1) }, "s \"text\""},
-		{func(r *FieldReader) { r.Int32("gone"); r.Int64("s") }, "gone is missing"},
-	}
-	for _, tt := range bad {
-		r := FieldReader{Fields: fields}
-		tt.read(&r)
-		if err := r.Err(); !errors.Is(err, ErrBadField) || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("got %v, want %s", err, tt.want)
+	for text, want := range map[string]bool{"true": true, "TRUE": true, "yes": false, "": false} {
+		var h QueryDataVersionResponseHeader
+		if err := h.Decode(Fields{{"changed", text}}); err != nil || h.Changed != want {
+			t.Errorf("%q: %t, %v", text, h.Changed, err)
 		}
 	}
 }

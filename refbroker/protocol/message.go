@@ -329,7 +329,7 @@ func (m *Message) decodeTail(b []byte) error {
 	if !ok || len(properties) > MaxPropertiesLen || len(b) != 0 {
 		return fmt.Errorf("%w: properties do not fit", ErrBadRecord)
 	}
-	m.Topic, m.Properties = alias(topic), alias(properties)
+	m.Topic, m.Properties = UnsafeString(topic), UnsafeString(properties)
 	if len(body) > 0 {
 		m.Body = body
 	}
@@ -426,7 +426,7 @@ func DecodeBatch(b []byte, f func(flag int32, body []byte, properties string) er
 		if !ok || len(properties) > MaxPropertiesLen || len(tail) != 0 {
 			return fmt.Errorf("%w: properties of the batch item at byte %d do not fit", ErrBadRecord, at)
 		}
-		if err := f(flag, body, alias(properties)); err != nil {
+		if err := f(flag, body, UnsafeString(properties)); err != nil {
 			return err
 		}
 		at += int(size)
@@ -458,7 +458,7 @@ func RecordProperties(b []byte) (string, error) {
 	if ok && version != 0 {
 		if _, rest, ok = cutSized(rest, int(version)); ok {
 			if properties, _, ok := cutSized(rest, 2); ok {
-				return alias(properties), nil
+				return UnsafeString(properties), nil
 			}
 		}
 	}

@@ -104,16 +104,6 @@ func (p *PopInfo) set(part int, text string) bool {
 // Topic returns the topic that stores the message, given that group popped it from topic.
 func (p *PopInfo) Topic(topic, group string) string { return PopTopic(p.Retry, topic, group) }
 
-// Fields returns the fields of ACK_MESSAGE and CHANGE_MESSAGE_INVISIBLETIME for the
-// message, which group popped from topic.
-func (p *PopInfo) Fields(topic, group string) Fields {
-	return Fields{
-		{"consumerGroup", group}, {"topic", p.Topic(topic, group)},
-		{"queueId", strconv.Itoa(int(p.QueueID))}, {"offset", strconv.FormatInt(p.QueueOffset, 10)},
-		{"extraInfo", p.String()}, {"bname", p.BrokerName},
-	}
-}
-
 // AckHeader returns the header that acknowledges the message, which group popped from topic.
 func (p *PopInfo) AckHeader(topic, group string) *AckMessageRequestHeader {
 	return &AckMessageRequestHeader{

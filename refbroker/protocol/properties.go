@@ -141,7 +141,7 @@ func RemoveProperty(properties, name string) string {
 		}
 		kept = append(append(kept, pair...), pairEnd)
 	}
-	return alias(kept)
+	return UnsafeString(kept)
 }
 
 // hasPair reports whether any pair has the name, even one with an empty value.
@@ -161,7 +161,7 @@ func hasPair(properties, name string) bool {
 func SetProperty(properties, name, value string) string {
 	properties = RemoveProperty(properties, name)
 	dst := make([]byte, 0, len(properties)+len(name)+len(value)+3)
-	return alias(AppendProperty(append(dst, properties...), name, value))
+	return UnsafeString(AppendProperty(append(dst, properties...), name, value))
 }
 
 // With enabledAppendPropCRC the last property of a record is the checksum of everything
@@ -223,7 +223,7 @@ func putDigits(b []byte, n uint32) {
 func EndsInCRC(record []byte) bool {
 	end := len(record) - propCRCLen
 	return end >= fixedV4 && record[len(record)-1] == pairEnd &&
-		strings.HasPrefix(alias(record[end:]), PropCRC32+"\x01")
+		strings.HasPrefix(UnsafeString(record[end:]), PropCRC32+"\x01")
 }
 
 // VerifyMessageCRC reports whether a record ends with the checksum property,
@@ -233,7 +233,7 @@ func VerifyMessageCRC(record []byte) (present, ok bool) {
 		return false, false
 	}
 	end := len(record) - propCRCLen
-	tail := alias(record[end:])
+	tail := UnsafeString(record[end:])
 	var want [10]byte
 	putDigits(want[:], crc32.ChecksumIEEE(record[:end])&crcMask)
 	return true, tail[len(PropCRC32)+1:propCRCLen-1] == string(want[:])

@@ -66,7 +66,7 @@ func (c *Command) allFields() Fields {
 	c.Header.AppendTo(&e)
 	for rest := e.buf; len(rest) > 0; {
 		key, value, next, _ := cutBinaryField(rest) // cannot fail: encoded just above
-		all = append(all, Field{alias(key), alias(value)})
+		all = append(all, Field{UnsafeString(key), UnsafeString(value)})
 		rest = next
 	}
 	return all
@@ -93,10 +93,10 @@ func (c *Command) SignedWith(s *Secret) bool {
 	}
 	at, bound := c.BoundAt()
 	if !bound {
-		return !strings.HasPrefix(alias(w.text), bindingMark)
+		return !strings.HasPrefix(UnsafeString(w.text), bindingMark)
 	}
 	binding, _ := c.Fields.Get(fieldBinding)
-	return binding == alias(w.binding(c.Code, at.Unix()))
+	return binding == UnsafeString(w.binding(c.Code, at.Unix()))
 }
 
 // Secret is a secret key that is prepared for signing. It is safe for concurrent use.

@@ -291,9 +291,9 @@ func (c *cell) checkDelivered(stored int64, want ...string) error {
 func (c *cell) stored() (n int64) {
 	for queue := range queues {
 		resp := c.operate(c.master, command(protocol.CodeGetMaxOffset, nil, "topic", topic, "queueId", strconv.Itoa(queue)))
-		f := protocol.FieldReader{Fields: resp.Fields}
-		n += f.Int64("offset")
-		c.must(f.Err())
+		var h protocol.OffsetResponseHeader
+		c.must(h.Decode(resp.Fields))
+		n += h.Offset
 	}
 	return n
 }
@@ -309,7 +309,8 @@ func (c *cell) awaitCommitted(offset int64) {
 			if err != nil {
 				return err
 			}
-			if f := (protocol.FieldReader{Fields: resp.Fields}); f.Int64("offset") < offset {
+			var h protocol.OffsetResponseHeader
+			if h.Decode(resp.Fields) != nil || h.Offset < offset {
 				return errors.New("the offset is too low")
 			}
 			return nil

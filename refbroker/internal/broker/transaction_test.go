@@ -256,9 +256,10 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 			p.t.Errorf("asked about a message that is none: %v", err)
 			return
 		}
-		f := protocol.FieldReader{Fields: r.Fields}
-		offset, phys := f.Int64("tranStateTableOffset"), f.Int64("commitLogOffset")
-		if err := f.Err(); err != nil || m.Topic != "T" || m.QueueOffset != offset || m.PhysicalOffset != phys {
+		var h protocol.CheckTransactionStateRequestHeader
+		err := h.Decode(r.Fields)
+		offset, phys := h.TranStateTableOffset, h.CommitLogOffset
+		if err != nil || m.Topic != "T" || m.QueueOffset != offset || m.PhysicalOffset != phys {
 			p.t.Errorf("asked with %v about %s, offset %d at %d", r.Fields, m.Topic, m.QueueOffset, m.PhysicalOffset)
 		}
 		body := string(m.Body)

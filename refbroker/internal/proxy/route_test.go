@@ -20,9 +20,9 @@ func TestZone(t *testing.T) {
 	started := make(chan string, 1)
 	names := remoting.NewServer(remoting.ServerOptions{})
 	names.Handle(protocol.CodeGetRouteInfoByTopic, func(r *remoting.Request) {
-		f := protocol.FieldReader{Fields: r.Fields}
-		if f.String("topic") == "T" { // the proxy may look for others by itself
-			started <- f.StringOr("__ZONE_NAME", "none") + " " + f.StringOr("__ZONE_MODE", "none")
+		var h protocol.GetRouteInfoRequestHeader
+		if h.Decode(r.Fields) == nil && h.Topic == "T" { // the proxy may look for others by itself
+			started <- h.ZoneName.Or("none") + " " + h.ZoneMode.Or("none")
 		}
 		r.Error(protocol.RespTopicNotExist, "so it is")
 	})

@@ -145,8 +145,8 @@ func get(r *remoting.Request, key string) string {
 }
 
 func number(r *remoting.Request, key string) int64 {
-	reader := protocol.FieldReader{Fields: r.Fields}
-	return reader.Int64(key)
+	n, _ := strconv.ParseInt(get(r, key), 10, 64)
+	return n
 }
 
 func (f *fakeCluster) brokerData() protocol.BrokerData {

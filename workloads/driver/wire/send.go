@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"unsafe"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -121,7 +120,7 @@ func (f *requestBuffer) fill(c *sendCall) error {
 		f.header.SysFlag = protocol.SysFlagPrepared
 	}
 	if b := f.properties(c); len(b) > 0 {
-		f.header.Properties = unsafe.String(unsafe.SliceData(b), len(b))
+		f.header.Properties = protocol.UnsafeString(b)
 	}
 	return nil
 }
@@ -160,7 +159,7 @@ func (f *requestBuffer) fillBatch(c *sendCall) error {
 			return fmt.Errorf("message %d of a batch has properties of %d bytes, at most %d fit", i, len(f.props),
 				protocol.MaxPropertiesLen)
 		}
-		f.batch = protocol.AppendBatchItem(f.batch, 0, item.Body, unsafe.String(unsafe.SliceData(f.props), len(f.props)))
+		f.batch = protocol.AppendBatchItem(f.batch, 0, item.Body, protocol.UnsafeString(f.props))
 	}
 	f.header.SendTemplate, f.command.Code, f.command.Body = c.to.batch, protocol.CodeSendBatchMessage, f.batch
 	return nil
@@ -188,11 +187,11 @@ func appendUser(b []byte, properties []driver.Property) []byte {
 func appendNumber(b []byte, name string, n int64) []byte {
 	var room [20]byte
 	digits := strconv.AppendInt(room[:0], n, 10)
-	return protocol.AppendProperty(b, name, unsafe.String(unsafe.SliceData(digits), len(digits)))
+	return protocol.AppendProperty(b, name, protocol.UnsafeString(digits))
 }
 
 func appendUniqKey(b []byte) []byte {
 	var room [protocol.UniqKeyLen]byte
 	key := protocol.AppendUniqKey(room[:0])
-	return protocol.AppendProperty(b, protocol.PropUniqKey, unsafe.String(unsafe.SliceData(key), len(key)))
+	return protocol.AppendProperty(b, protocol.PropUniqKey, protocol.UnsafeString(key))
 }

@@ -139,8 +139,11 @@ func TestPopFewerQueues(t *testing.T) {
 		p.b.tables.Topics.Update(c)
 		last := held[3]
 		changed := p.ok(protocol.CodeChangeMessageInvisibleTime, ackFields("G"+order, "T", &last, "invisibleTime", "60000"), nil)
-		f := protocol.FieldReader{Fields: changed.Fields}
-		last.PopTime, last.InvisibleTime = f.Int64("popTime"), f.Int64("invisibleTime")
+		var h protocol.ChangeInvisibleTimeResponseHeader
+		if err := h.Decode(changed.Fields); err != nil {
+			t.Fatal(err)
+		}
+		last.PopTime, last.InvisibleTime = h.PopTime, h.InvisibleTime
 		p.ok(protocol.CodeAckMessage, ackFields("G"+order, "T", &last), nil)
 		c.ReadQueueNums = 4
 		p.b.tables.Topics.Update(c)
