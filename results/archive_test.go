@@ -170,8 +170,7 @@ func compressed(t testing.TB, b []byte) []byte {
 	return z.EncodeAll(b, nil)
 }
 
-// FuzzOpenArchive: whatever is in an archive, reading it ends, and nothing is
-// written beside its folder.
+// Opening any archive terminates, and writes nothing outside its directory.
 func FuzzOpenArchive(f *testing.F) {
 	var whole bytes.Buffer
 	w := tar.NewWriter(&whole)

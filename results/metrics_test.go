@@ -32,7 +32,7 @@ func TestMetrics(t *testing.T) {
 		{EndMillis: 1000, SpanMillis: 1000, Phase: "warm-up", Lag: map[string]int64{"readers": 99}, Nodes: map[string]NodePoint{"a": {CPU: 80}}},
 		{EndMillis: 2000, SpanMillis: 1000, Phase: "rush", Lag: map[string]int64{"readers": 12}, Nodes: map[string]NodePoint{"a": {CPU: 0.1}, "b": {CPU: 0.05}}},
 		{EndMillis: 3000, SpanMillis: 1000, Phase: "rush", Ops: map[string]OpPoint{OpSend: {Count: 190}}, Lag: map[string]int64{"readers": -1}, Nodes: map[string]NodePoint{"b": {CPU: 0.05}}},
-		{EndMillis: 4000, SpanMillis: 1000, Phase: "rush", Nodes: map[string]NodePoint{"a": {CPU: 0.35}, "b": {CPU: 0.05}, "generator": {CPU: 9}}}, // a was away
+		{EndMillis: 4000, SpanMillis: 1000, Phase: "rush", Nodes: map[string]NodePoint{"a": {CPU: 0.35}, "b": {CPU: 0.05}, "generator": {CPU: 9}}}, // a has no earlier sample
 	}}
 
 	got := map[string]float64{}
@@ -65,7 +65,7 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestLossThatNobodyCouldSee is no figure. None lost is one only if somebody looked.
+// A run that could not detect a loss has no metric "lost".
 func TestLossThatNobodyCouldSee(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -86,8 +86,7 @@ func TestLossThatNobodyCouldSee(t *testing.T) {
 	}
 }
 
-// TestMiscountedInOlderRuns: of a run that is older than the count of sends, nothing is told of what
-// it had wrong.
+// The miscounted values of runs that predate Operation.Sends are dropped.
 func TestMiscountedInOlderRuns(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestSamplesOfASilentPhase: what was answered during a phase may be of the one before.
+// Responses during a phase may belong to the previous one.
 func TestSamplesOfASilentPhase(t *testing.T) {
 	t.Parallel()
 	run := &Run{Started: t0, Finished: t0.Add(2 * time.Second), Phases: []Phase{{Name: "calm", EndMillis: 1000}, {Name: "rush", StartMillis: 1000, EndMillis: 2000}}}
@@ -98,7 +98,7 @@ func TestPool(t *testing.T) {
 	}
 }
 
-// TestPoolWithoutLoss: what no run could tell, all of them together cannot either.
+// What no run could check is not checked in the pool either.
 func TestPoolWithoutLoss(t *testing.T) {
 	t.Parallel()
 	var recs []*Record
@@ -116,7 +116,7 @@ func TestPoolWithoutLoss(t *testing.T) {
 	}
 }
 
-// TestPoolWithoutHistograms: the percentiles of some runs do not pass for those of all.
+// Runs cannot be pooled if one of them lacks its histograms.
 func TestPoolWithoutHistograms(t *testing.T) {
 	t.Parallel()
 	bare := &Record{Dir: t.TempDir(), Run: Run{Phases: []Phase{{Name: "rush", Operations: []Operation{{Name: OpSend, Count: 9, Latency: Latency{Count: 9}}}}}}}

@@ -49,7 +49,7 @@ func write(w *Writer) error {
 	return nil
 }
 
-// checkRecovered holds a record of what write wrote to it.
+// checkRecovered checks a record against what write wrote.
 func checkRecovered(t *testing.T, r *Record) {
 	t.Helper()
 	if r.Run.Verdict.Status != Incomplete || len(r.Run.Verdict.Reasons) == 0 || !r.Recovered {
@@ -123,7 +123,7 @@ func TestKilledWriter(t *testing.T) {
 }
 
 func killedWriter(dir string) {
-	// The folder is made a while before the load begins.
+	// The directory is created some time before the load begins.
 	w, err := Create(dir, &Run{Started: t0.Add(-1700 * time.Millisecond)})
 	if err == nil {
 		err = write(w)

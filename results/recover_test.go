@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestRecoverOperations puts the operations and refusals of a run together whose generator died.
+// The operations and rejections of a run whose generator died are rebuilt from the timeline.
 func TestRecoverOperations(t *testing.T) {
 	t.Parallel()
 	w, err := Create(t.TempDir(), &Run{Started: t0})

@@ -48,8 +48,8 @@ func TestDecodeOlderRun(t *testing.T) {
 	}
 }
 
-// TestOpenOlderRuns reads the folders that older versions left (see README.md
-// there): whole, without a problem, and with percentiles that are those of their logs.
+// TestOpenOlderRuns reads the runs of older versions (see README.md there), and checks their percentiles
+// against their logs.
 func TestOpenOlderRuns(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]struct {
@@ -111,7 +111,7 @@ func TestDecodeNewerRun(t *testing.T) {
 	}
 }
 
-// TestLongTimeline has more intervals than are kept: none is forgotten.
+// A timeline longer than maxPoints loses no counts.
 func TestLongTimeline(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -183,8 +183,7 @@ func TestRatesOfV1AreNotThroughput(t *testing.T) {
 	}
 }
 
-// A baseline has the throughput of the busiest phase. One of v2 is refused, and its successor
-// gains the rates.
+// A baseline has the throughput of the busiest phase. One of v2 is rejected, and its successor gains the rates.
 func TestThroughputInBaselines(t *testing.T) {
 	t.Parallel()
 	phase := func(name string, from, planned int64) Phase {

@@ -9,12 +9,12 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// TestUnknownUser has a run at a target that does not know its user: a sentence, and what to do.
+// A target that rejects the user gives one error, with advice.
 func TestUnknownUser(t *testing.T) {
 	t.Parallel()
 	server := remoting.NewServer(remoting.ServerOptions{})
 	server.HandleDefault(func(r *remoting.Request) {
-		if r.Code != protocol.CodeGetBrokerClusterInfo { // which the name server answers, to everybody
+		if r.Code != protocol.CodeGetBrokerClusterInfo { // name servers have no access control
 			r.Error(protocol.RespNoPermission, "check signature failed.")
 			return
 		}

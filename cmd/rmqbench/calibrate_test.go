@@ -47,7 +47,7 @@ func TestCalibrateFails(t *testing.T) {
 	}
 }
 
-// TestCalibrateReplacesNothingElse: --file may name any file by mistake.
+// calibrate overwrites only a calibration, because --file may name any file by accident.
 func TestCalibrateReplacesNothingElse(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"my notes", `{"name":"notes"}`} {

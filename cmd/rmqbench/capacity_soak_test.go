@@ -9,8 +9,7 @@ import (
 	"rmqbench/results"
 )
 
-// The limit of a real run that is known beforehand: four threads that take 20 ms for
-// a message take 200 a second, whatever the machine.
+// The search finds a known limit: four threads at 20 ms per message handle 200/s on any machine.
 func TestSoakCapacityOfConsumers(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -31,7 +31,7 @@ func writeFile(t *testing.T, dir, name, text string) string {
 	return path
 }
 
-// What is wrong is said in a sentence, before anything is started or written.
+// Invalid input is reported before anything is started or written.
 func TestCapacityInput(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -130,8 +130,8 @@ func undisturbedSearch(t *testing.T, out string, search func()) *results.Capacit
 	}
 }
 
-// A search on a real cluster, up to the rate that is allowed, which any machine
-// carries while it runs other tests; then it is planned with again, which starts nothing.
+// A search on a real cluster reaches a --max-rate that any machine sustains. Resuming it computes a new plan
+// without starting anything.
 func TestCapacity(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -206,7 +206,7 @@ func TestCapacityDryRun(t *testing.T) {
 	}
 }
 
-// A result for which there is no room on the disk is printed all the same.
+// A result that cannot be saved is still printed.
 func TestCapacityUnsaved(t *testing.T) {
 	t.Parallel()
 	var stdout bytes.Buffer
@@ -218,8 +218,7 @@ func TestCapacityUnsaved(t *testing.T) {
 	}
 }
 
-// Somebody else's cluster gets no more than allowed, and is told about as far as it
-// can be seen.
+// An external cluster gets no more than --max-rate, and the record has only what can be observed of it.
 func TestCapacityExternal(t *testing.T) {
 	t.Parallel()
 	encrypted := map[string]string{"tls.server.mode": "enforcing"}
@@ -248,7 +247,6 @@ func TestCapacityExternal(t *testing.T) {
 	}
 }
 
-// No rate is slow enough for an objective that nothing can meet.
 func TestCapacityNoRateMeetsObjectives(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -263,7 +261,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// An interrupt in a step keeps the steps before it, and the search can go on.
+// An interrupt during a step keeps the earlier steps, and the search can be resumed.
 func TestCapacityInterrupted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -59,7 +59,7 @@ func serveCluster(t *testing.T, dir string) (signals chan<- os.Signal, ended <-c
 	}
 }
 
-// lines passes on what is written, by line.
+// lines is a writer that sends each complete line to a channel.
 type lines struct {
 	mu   sync.Mutex
 	part bytes.Buffer
@@ -92,7 +92,7 @@ func TestCluster(t *testing.T) {
 	target := &profiles.Profile{Kind: profiles.Go}
 	_, ended := serveCluster(t, dir)
 	_, broker := clusterStatusOf(t, dir)
-	for began := time.Now(); broker.Lag == nil && time.Since(began) < time.Minute; { // it has two seconds for an answer
+	for began := time.Now(); broker.Lag == nil && time.Since(began) < time.Minute; { // the query of a node may time out
 		_, broker = clusterStatusOf(t, dir)
 	}
 	if broker.Role != "master of broker-a" || broker.PID == 0 || broker.Lag == nil || *broker.Lag != 0 {
@@ -117,10 +117,10 @@ func TestCluster(t *testing.T) {
 		{"down", 2, "", "no cluster is up"},
 	} {
 		if strings.Contains(tt.args, "fullDisk") && target.Unsupported("fullDisk") != "" {
-			continue // refused for that reason, and earlier
+			continue // it is rejected earlier, as unsupported
 		}
 		stdout, stderr, code := execute(t, append(strings.Fields("cluster "+tt.args), "--dir", dir)...)
-		asks := tt.args == "status" || strings.Contains(tt.args, "any master") // a node, which has two seconds for an answer
+		asks := tt.args == "status" || strings.Contains(tt.args, "any master") // queries a node, which may time out
 		for began := time.Now(); asks && !strings.Contains(stdout, tt.stdout) && time.Since(began) < time.Minute; {
 			stdout, stderr, code = execute(t, append(strings.Fields("cluster "+tt.args), "--dir", dir)...)
 		}
@@ -161,7 +161,7 @@ func TestClusterInterrupted(t *testing.T) {
 	}
 }
 
-// TestBackground: a cluster in the background keeps no file open that the caller of `cluster up` has.
+// A background cluster does not keep the files of the caller of `cluster up` open.
 func TestBackground(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -219,7 +219,7 @@ func TestClusterUsageErrors(t *testing.T) {
 		"fault thaw --for 5s":                                              "thaw ends faults and takes no duration",
 		"fault loss broker-a":                                              "loss needs --share, for example --share 5%",
 		"fault kill broker-a --dir " + dir:                                 "its rmqbench process (1) has exited",
-		"fault partition slave of broker-a --from controller --dir " + dir: "process (1) has exited", // a node may be called so
+		"fault partition slave of broker-a --from controller --dir " + dir: "process (1) has exited", // a node may have that name
 		"status --dir " + filepath.Join(dir, "x"):                          "no cluster is up",
 		"down": "there is no HOME to keep the cluster's state in",
 	} {
@@ -230,7 +230,7 @@ func TestClusterUsageErrors(t *testing.T) {
 	}
 }
 
-// Every fault in the help and in the documentation can be typed as it stands there.
+// Every fault command in the help and the documentation parses as written.
 func TestFaultExamples(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/clusters.md")
@@ -262,7 +262,7 @@ func TestFaultExamples(t *testing.T) {
 	}
 }
 
-// What can fail here is prepared, and the rest is told.
+// Supported faults are prepared, and the others are reported.
 func TestPreparedFaults(t *testing.T) {
 	t.Parallel()
 	var output bytes.Buffer
@@ -276,12 +276,11 @@ func TestPreparedFaults(t *testing.T) {
 	}
 }
 
-// TestClusterOnAnotherHost: a cluster that cannot be reached from here keeps the file
-// without which nobody could stop it.
+// The state file of an unreachable cluster on another host is kept, because stopping the cluster needs it.
 func TestClusterOnAnotherHost(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	lock, err := daemon.Lock(t.Context(), dir) // as its holder has it
+	lock, err := daemon.Lock(t.Context(), dir) // as its daemon would
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -301,7 +300,7 @@ func TestClusterOnAnotherHost(t *testing.T) {
 	}
 }
 
-// TestDownAfterKill: the data of a cluster whose holder was killed goes with `cluster down`.
+// `cluster down` removes the data of a cluster whose daemon was killed.
 func TestDownAfterKill(t *testing.T) {
 	t.Parallel()
 	for _, begun := range []bool{true, false} { // killed when it was up, or before
@@ -312,7 +311,7 @@ func TestDownAfterKill(t *testing.T) {
 		}
 		owner, err := dirlock.Claim(data)
 		if err == nil {
-			err = owner.Close() // as the system does for a process that was killed
+			err = owner.Close() // as the kernel does for a killed process
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// writeTwoSeries writes runs of two targets below a folder, as turns leave them.
+// writeTwoSeries writes the runs of two targets in the layout of an interleaved comparison.
 func writeTwoSeries(t *testing.T, edit func(target string, run int, r *results.Run)) string {
 	t.Helper()
 	root := t.TempDir()
@@ -44,7 +44,7 @@ func writeTwoSeries(t *testing.T, edit func(target string, run int, r *results.R
 	return root
 }
 
-// TestCompareSeries compares what turns have left, by the folder of all of it.
+// A finished comparison can be compared again by its directory.
 func TestCompareSeries(t *testing.T) {
 	t.Parallel()
 	root := writeTwoSeries(t, nil)
@@ -85,7 +85,7 @@ func TestCompareSeries(t *testing.T) {
 	}
 }
 
-// TestSeriesOfArchives: archives that lie in one folder are a series, as folders of runs are.
+// Archives in one directory form a series, like the directories of runs.
 func TestSeriesOfArchives(t *testing.T) {
 	t.Parallel()
 	runs, kept := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Profile.Name = "ours" }), t.TempDir()
@@ -117,7 +117,7 @@ func TestSeriesOfArchives(t *testing.T) {
 	}
 }
 
-// TestLinksToRuns: a folder of links has the runs that they lead to, but a link beside runs is none more.
+// Links to runs count as runs, unless they are beside real ones.
 func TestLinksToRuns(t *testing.T) {
 	t.Parallel()
 	series, links := filepath.Join(writeTwoSeries(t, nil), "go-single-wire"), t.TempDir()
@@ -131,7 +131,7 @@ func TestLinksToRuns(t *testing.T) {
 	}
 }
 
-// TestCompareBadInput: one sentence, the right exit code, and nothing touched.
+// Bad input gives one error and the right exit code, and changes no file.
 func TestCompareBadInput(t *testing.T) {
 	t.Parallel()
 	good := writeTwoSeries(t, nil)
@@ -171,7 +171,7 @@ func TestCompareBadInput(t *testing.T) {
 		{filepath.Join("3", results.RunFile), []string{broken}},
 		{filepath.Join("4", results.RunFile), []string{headless}},
 		{"was not made by rmqbench", []string{good, "--out", foreign}},
-		{"two runs at least, got 1", []string{filepath.Join(good, "go-single-wire", "1"), "--out", foreign + ".new"}},
+		{"at least two runs, got 1", []string{filepath.Join(good, "go-single-wire", "1"), "--out", foreign + ".new"}},
 		{"have no metric in common", []string{silent, "--out", foreign + ".new"}},
 		{"are both called go-single", []string{"smoke.yaml", "--profiles", twins + "/a/go-single.yaml," + twins + "/b/go-single.yaml"}},
 		{"holds no run", []string{t.TempDir()}},
@@ -206,7 +206,7 @@ func TestCompareBadInput(t *testing.T) {
 	}
 }
 
-// TestNoPage: whoever wants the answer alone, or has made an empty file for the page, gets it.
+// --out may be /dev/null or an empty file.
 func TestNoPage(t *testing.T) {
 	t.Parallel()
 	root := writeTwoSeries(t, nil)
@@ -220,7 +220,7 @@ func TestNoPage(t *testing.T) {
 	}
 }
 
-// TestTargetsOneByOne: targets and drivers may have a flag each.
+// --profile and --driver may be repeated.
 func TestTargetsOneByOne(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"run", "compare"} {
@@ -231,8 +231,7 @@ func TestTargetsOneByOne(t *testing.T) {
 	}
 }
 
-// TestVary: settings of brokers and values of the workload, in every combination,
-// each in a folder of its own.
+// --vary gives every combination of broker settings and workload values its own directory.
 func TestVary(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := execute(t, "compare", "smoke.yaml", "--dry-run", "--repeat", "2", "--out", "m", "--profiles", "go-single,java-single", "--driver", "wire",
@@ -244,7 +243,7 @@ func TestVary(t *testing.T) {
 	}
 }
 
-// TestGroupBySettings: workloads that can share a start of the brokers follow each other.
+// Workloads that can share a start of the brokers follow each other.
 func TestGroupBySettings(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := execute(t, "compare", "mixed", "smoke", "transaction", "steady", "--dry-run", "--profiles", "go-single,java-single", "--out", "all")

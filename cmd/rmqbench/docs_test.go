@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	// typedForm finds what the documentation has people type, up to a comment or the next command.
+	// typedForm finds a command in the documentation, up to a comment or the next command.
 	typedForm = regexp.MustCompile("rmqbench ([a-z][^\n`#|;]*)")
 	goesOn    = regexp.MustCompile(`\\\n[ #]*`)
 	wordForm  = regexp.MustCompile(`(?:'[^']*'|"[^"]*"|[^\s'"])+`)
@@ -27,7 +27,7 @@ func documented(t *testing.T, page string) (all [][]string) {
 		t.Fatal(err)
 	}
 	for _, m := range typedForm.FindAllStringSubmatch(goesOn.ReplaceAllString(string(text), ""), -1) {
-		line, _, _ := strings.Cut(m[1], "   ") // workloads have what a command does beside it
+		line, _, _ := strings.Cut(m[1], "   ") // in workloads, a description follows the command
 		args := wordForm.FindAllString(line, -1)
 		for i := range args {
 			args[i] = strings.NewReplacer(`'`, "", `"`, "").Replace(args[i])
@@ -37,8 +37,7 @@ func documented(t *testing.T, page string) (all [][]string) {
 	return all
 }
 
-// isRunnable reports whether a command runs a workload of the library, with nothing left for the
-// reader to fill in.
+// isRunnable reports whether a command runs a built-in workload and has no placeholders.
 func isRunnable(args []string) bool {
 	if len(args) < 2 || !slices.Contains([]string{"run", "capacity", "compare"}, args[0]) {
 		return false
@@ -49,8 +48,7 @@ func isRunnable(args []string) bool {
 		slices.ContainsFunc(workloads.Library(), func(e workloads.Entry) bool { return e.Name == name })
 }
 
-// TestDocumentedCommands checks that the commands of the documentation can be typed: their flags
-// exist, and what they run could begin.
+// The flags of every documented command exist, and its dry run succeeds.
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	begun := 0

@@ -55,7 +55,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	}
 }
 
-// TestOwnColoursPassTheEscaping: the live view and a report look the same with and without it.
+// The live view and reports keep their own colors through the escaping.
 func TestOwnColoursPassTheEscaping(t *testing.T) {
 	t.Parallel()
 	rec, err := results.Open(goldenRun)

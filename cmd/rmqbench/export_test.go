@@ -15,8 +15,7 @@ import (
 
 const goldenRun = "../../results/testdata/runs/before-identity"
 
-// TestDirectoryOfRuns: `report results/runs/*` meets series, comparisons and searches
-// beside runs, and has a report for each run in them.
+// `report results/runs/*` finds series, comparisons and searches beside runs, and reports every run in them.
 func TestDirectoryOfRuns(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
@@ -33,7 +32,7 @@ func TestDirectoryOfRuns(t *testing.T) {
 	if _, stderr, code := execute(t, "report", dirs[0], filepath.Join(root, "turns")); code != 0 {
 		t.Errorf("report ends with %d: %s", code, stderr)
 	}
-	gone := filepath.Join(root, "gone") // as one that must not be read
+	gone := filepath.Join(root, "gone") // stands in for an unreadable directory
 	if runs, _ := runner.Find(gone); len(runs) != 1 || runs[0] != gone {
 		t.Errorf("a folder that cannot be read is passed over: %v", runs)
 	}
@@ -44,8 +43,8 @@ func TestDirectoryOfRuns(t *testing.T) {
 	}
 }
 
-// TestUnfinishedExport: a file has its name only when it is whole. What it was until then goes
-// with the process, and a file that came meanwhile stays.
+// An export gets its name only when it is complete. Its temporary file is removed, and a file that was created
+// meanwhile is kept.
 func TestUnfinishedExport(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -69,8 +68,7 @@ func TestUnfinishedExport(t *testing.T) {
 	}
 }
 
-// TestExportWithoutLogs: runs that lack their histograms are exported, with a word about that, but
-// not as one sample.
+// Runs without histograms are exported with a warning, but cannot be pooled.
 func TestExportWithoutLogs(t *testing.T) {
 	t.Parallel()
 	runs := filepath.Join(writeTwoSeries(t, nil), "go-single-wire") // without logs
@@ -84,8 +82,8 @@ func TestExportWithoutLogs(t *testing.T) {
 	}
 }
 
-// TestExport writes each format, gives the archive to commands in the place of a
-// run, and has every wrong input refused in one sentence.
+// TestExport writes each format, uses an archive as a RUN, and checks that invalid input gives a one-line
+// error.
 func TestExport(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

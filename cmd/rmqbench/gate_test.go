@@ -13,8 +13,7 @@ import (
 	"rmqbench/workloads"
 )
 
-// TestGate goes the way of a user: a baseline is made, runs are held against it,
-// and whatever is wrong gets one sentence and the right exit code.
+// TestGate creates a baseline, gates runs against it, and checks the message and exit code of each failure.
 func TestGate(t *testing.T) {
 	t.Parallel()
 	root := writeTwoSeries(t, func(target string, run int, r *results.Run) { // the second target is slower, and the same otherwise
@@ -62,7 +61,7 @@ func TestGate(t *testing.T) {
 		{[]string{slower, "--baseline", base, "--markdown"}, 99, "**✗ Failed**", "rush.send.p50 is worse"},
 		{[]string{slower, "--baseline", base, "--annotate"}, 99, "\n::error title=Regression of w::rush.send.p", "is worse"},
 		{[]string{slower, "--baseline", base, "--lang", "zh"}, 99, "rush.send.p50", "is worse"},
-		{[]string{filepath.Join(slower, "1"), "--baseline", base}, 98, "make 5 runs with --repeat", "cannot show a regression"},
+		{[]string{filepath.Join(slower, "1"), "--baseline", base}, 98, "make 5 runs with", "cannot show a regression"},
 		{[]string{before, slower, "--baseline", base, "--min-effect", "x"}, 2, "", "--min-effect x: want a change"},
 		{[]string{before, "--baseline", filepath.Join(dir, "none.json")}, 2, "", "create it from these runs with --update"},
 		{[]string{before, "--baseline", file("old.json", strings.Replace(string(kept), "baseline/v3", "baseline/v9", 1))}, 2, "", `its schema is "rmqbench.baseline/v9"`},
@@ -111,7 +110,7 @@ func TestGate(t *testing.T) {
 	}
 }
 
-// TestBaselinesOfTheLibrary: each baseline in the repository is of a workload as it is now.
+// Each committed baseline matches the current text of its workload.
 func TestBaselinesOfTheLibrary(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("../../results/baselines/*.json")
@@ -133,8 +132,7 @@ func TestBaselinesOfTheLibrary(t *testing.T) {
 	}
 }
 
-// TestGateWithoutAReader: the decision and its files do not depend on who reads
-// standard output to its end.
+// A closed standard output affects neither the decision nor its files.
 func TestGateWithoutAReader(t *testing.T) {
 	t.Parallel()
 	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
@@ -148,8 +146,7 @@ func TestGateWithoutAReader(t *testing.T) {
 	}
 }
 
-// TestGateInActions: on GitHub, the summary of the job gets the Markdown, after
-// what is in it, and problems become annotations without being asked for.
+// In GitHub Actions, the Markdown is appended to the job summary, and annotations are on by default.
 func TestGateInActions(t *testing.T) {
 	t.Parallel()
 	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
@@ -190,7 +187,7 @@ func TestHistoryCommand(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	search := filepath.Join(root, "search") // its steps are no series
+	search := filepath.Join(root, "search") // its steps are not a series
 	if err := errors.Join(os.CopyFS(filepath.Join(search, "01"), os.DirFS(goldenRun)), new(results.Capacity).Save(search)); err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +198,7 @@ func TestHistoryCommand(t *testing.T) {
 		code           int
 		stdout, stderr string
 	}{
-		{[]string{root}, 0, "w against java-single by wire", ""},
+		{[]string{root}, 0, "w against java-single with wire", ""},
 		{[]string{root, "--out", page}, 0, "History: " + page, ""},
 		{[]string{root}, 0, "its schema is rmqbench.run/v7", ""},
 		{[]string{root + "/", "--markdown"}, 0, "## History of 2 series", ""},

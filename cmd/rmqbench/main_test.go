@@ -19,8 +19,7 @@ import (
 	"rmqbench/results"
 )
 
-// The nodes of a target are this binary, started again, and so are the server
-// that a calibration sends to and what holds a cluster in the background.
+// The test binary also serves as the nodes, the echo server of a calibration, and the cluster daemon.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "node" {
 		os.Exit(cli.Run(context.Background(), os.Args[2:], os.Stdout, os.Stderr))
@@ -132,7 +131,7 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-// closedPipe is the standard output of somebody who has seen enough.
+// closedPipe is a standard output whose reader has gone.
 type closedPipe struct{}
 
 func (closedPipe) Write([]byte) (int, error) {
@@ -166,7 +165,7 @@ func TestVerdictError(t *testing.T) {
 	}{
 		{results.Valid, nil, 0},
 		{results.Valid, missed, 99},
-		{results.Invalid, missed, 99}, // a lost message is no noise
+		{results.Invalid, missed, 99}, // a lost message is not noise
 		{results.Invalid, slow, 98},
 		{results.Invalid, few, 98},
 		{results.Invalid, open, 98},
@@ -189,7 +188,7 @@ func TestVerdictError(t *testing.T) {
 	}
 }
 
-// The first signal ends the run, the second what hangs, and then the process.
+// The first signal cancels the run. A second Ctrl-C aborts it, and then ends the process.
 func TestInterrupts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -224,7 +223,7 @@ func TestInterrupts(t *testing.T) {
 	})
 }
 
-// What must not be left undone is done before the process ends, however long it takes.
+// The process waits for the registered cleanup, however long it takes.
 func TestCleanupBeforeExit(t *testing.T) {
 	t.Parallel()
 	for _, third := range []bool{false, true} {
@@ -270,7 +269,7 @@ func TestReleasedInterrupts(t *testing.T) {
 	})
 }
 
-// Every command explains itself, with an example.
+// Every command has help with an example.
 func TestHelp(t *testing.T) {
 	t.Parallel()
 	for _, cmd := range newRoot(&state{}).Commands() {

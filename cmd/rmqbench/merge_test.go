@@ -133,8 +133,7 @@ func TestMergeCommandRejectsUnrelatedRuns(t *testing.T) {
 	}
 }
 
-// TestMergeCommandLeavesNothing: what cannot be merged touches nothing that was
-// there, and leaves nothing that was not.
+// A failed merge changes no existing file and leaves no new one.
 func TestMergeCommandLeavesNothing(t *testing.T) {
 	t.Parallel()
 	both := writeShards(t, nil)

@@ -11,8 +11,7 @@ import (
 	"testing"
 )
 
-// TestPipesAndLinksAreNotReplaced: a file takes neither the place of a pipe nor that of a link. Who may write to
-// /dev would otherwise lose /dev/null to --out /dev/null.
+// Output never replaces a pipe or a link. Otherwise root would lose /dev/null to --out /dev/null.
 func TestPipesAndLinksAreNotReplaced(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -11,8 +11,7 @@ import (
 	"rmqbench/results"
 )
 
-// TestReportInReadOnlyDirectory: a run whose folder takes no new report can
-// still be read, and nobody is sent to a page that is not there.
+// A run whose report cannot be written is still printed, without a path to the missing page.
 func TestReportInReadOnlyDirectory(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "run")
@@ -23,7 +22,7 @@ func TestReportInReadOnlyDirectory(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// A folder that has the page's name is in the way even of root.
+	// A directory with the page's name stops even root.
 	if err := os.MkdirAll(filepath.Join(dir, results.ReportFile, "x"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +32,7 @@ func TestReportInReadOnlyDirectory(t *testing.T) {
 	}
 }
 
-// TestReportOfASeries: a run that is damaged, or takes no new report, hides no other.
+// A damaged or unwritable run does not stop the reports of the others.
 func TestReportOfASeries(t *testing.T) {
 	t.Parallel()
 	root := writeSeries(t, results.Run{Workload: results.Workload{Name: "sale"}}, nil, nil, nil)

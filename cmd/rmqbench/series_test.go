@@ -15,7 +15,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// writeSeries writes runs into folders 1, 2, … of a folder of its own.
+// writeSeries writes runs into the subdirectories 1, 2, … of a new directory.
 func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) string {
 	t.Helper()
 	root := t.TempDir()
@@ -51,7 +51,7 @@ func listDir(t *testing.T, dir string) string {
 	return strings.Join(all, " ")
 }
 
-// writeFirstRound writes the first run of each side of a comparison, complete and valid.
+// writeFirstRound writes a complete and valid first run for each variant of a comparison.
 func writeFirstRound(t *testing.T, workload, drivers, out string) {
 	t.Helper()
 	jobs, err := runner.Matrix{Profiles: []string{"go-single"}, Drivers: commaList(drivers)}.Prepare(runner.Options{Workload: workload, NodeSchema: cli.Schema{}})
@@ -73,7 +73,7 @@ func writeFirstRound(t *testing.T, workload, drivers, out string) {
 	}
 }
 
-// TestWorstRunOfASeries: a series ends like its worst run, whichever that was.
+// The exit code of a series is that of its worst run.
 func TestWorstRunOfASeries(t *testing.T) {
 	t.Parallel()
 	out := filepath.Join(t.TempDir(), "series")
@@ -101,7 +101,7 @@ func TestWorstRunOfASeries(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(out, "go-single-wire", "1-incomplete"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	args := []string{"run", "smoke.yaml", "--repeat", "2", "--resume", "--driver"} // which has nothing left to make
+	args := []string{"run", "smoke.yaml", "--repeat", "2", "--resume", "--driver"} // all runs exist already
 	for _, one := range []struct {
 		driver, out string
 		code        int
@@ -117,9 +117,8 @@ func TestWorstRunOfASeries(t *testing.T) {
 	}
 }
 
-// TestInterruptedComparison: who interrupts a comparison is told how to go on with it,
-// whose folder they may not have named. It is not complete, whatever the run was
-// that the interruption came upon.
+// An interrupted comparison prints how to resume it, including its directory. It counts as incomplete even if
+// the interrupted run was.
 func TestInterruptedComparison(t *testing.T) {
 	t.Parallel()
 	for _, begun := range []bool{false, true} {
@@ -143,8 +142,7 @@ func TestInterruptedComparison(t *testing.T) {
 	}
 }
 
-// TestInterleavedRunsShowNotes: runs that take turns have no live view, and say all the
-// same that Ctrl-C was heard, what is waited for, and what was left out.
+// Interleaved runs have no live view, but still show notes, such as that Ctrl-C was received.
 func TestInterleavedRunsShowNotes(t *testing.T) {
 	t.Parallel()
 	for quiet, want := range map[bool]string{false: "Stopping\n", true: ""} {
@@ -159,7 +157,7 @@ func TestInterleavedRunsShowNotes(t *testing.T) {
 	}
 }
 
-// TestAllTargetsAreCheckedFirst: what a target needs is looked for before any side runs.
+// The prerequisites of all targets are checked before any variant runs.
 func TestAllTargetsAreCheckedFirst(t *testing.T) {
 	t.Setenv("JAVA_HOME", t.TempDir())
 	out := filepath.Join(t.TempDir(), "series")
@@ -169,17 +167,16 @@ func TestAllTargetsAreCheckedFirst(t *testing.T) {
 	}
 }
 
-// TestMistypedMetric: nothing is begun for a figure that no run can have, and no
-// second round for one that no run has.
+// Nothing starts for a metric that no run can have, and no second round for one that the first round lacks.
 func TestMistypedMetric(t *testing.T) {
 	t.Parallel()
 	out := filepath.Join(t.TempDir(), "series")
 	writeFirstRound(t, "smoke.yaml", "wire,client-go", out)
 	_, stderr, code := execute(t, "compare", "smoke.yaml", "--driver", "wire,client-go", "--repeat", "2", "--cool-down", "0s", "--out", out, "--resume", "--metric", "rush.send.p99.99")
-	if code != exitUsage || !strings.Contains(stderr, "there are rush.send.rate") || !strings.Contains(stderr, "--resume --out "+out) || isDir(filepath.Join(out, "go-single-wire", "2")) {
+	if code != exitUsage || !strings.Contains(stderr, "rush.send.rate") || !strings.Contains(stderr, "--resume --out "+out) || isDir(filepath.Join(out, "go-single-wire", "2")) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
-	for metric, near := range map[string]string{"rsh.send.p99": "rush.send.p99", "kill.server": "there are", "drain.send.p99": "there are", "rush.fulfilment.receive.p99": "", "lost": "", "rush.catchUp": ""} {
+	for metric, near := range map[string]string{"rsh.send.p99": "rush.send.p99", "kill.server": "similar names are", "drain.send.p99": "similar names are", "rush.fulfilment.receive.p99": "", "lost": "", "rush.catchUp": ""} {
 		_, stderr, code := execute(t, "compare", "smoke.yaml", "--driver", "wire,client-go", "--dry-run", "--metric", metric)
 		if refused := code == exitUsage && strings.Contains(stderr, near); refused != (near != "") || code != exitOK && near == "" {
 			t.Errorf("--metric %s: exit code %d: %s", metric, code, stderr)
@@ -208,7 +205,7 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// As a kill leaves them: the second without an end, the third without a word.
+	// As after a kill: the second run is unfinished, and the third has no run.json.
 	rec, err := results.Open(filepath.Join(root, "2"))
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ func writeYAML(t *testing.T, text string) string {
 	return path
 }
 
-// A setting that would not be in force is refused, wherever it was written and whatever the command.
+// A setting that would have no effect is rejected by every command, wherever it was written.
 func TestSettingsAreChecked(t *testing.T) {
 	t.Parallel()
 	const typo, meant = "broker.flushDiskTyp=SYNC_FLUSH", "did you mean flushDiskType?"

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"syscall"
 	"testing"
@@ -32,7 +33,7 @@ func readPipe(t *testing.T, temp string, argv ...string) *exec.Cmd {
 	return cmd
 }
 
-// TestInterruptedArchive: Ctrl-C while an archive is read leaves no folder.
+// Ctrl-C while an archive is being read leaves no temporary directory.
 func TestInterruptedArchive(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
@@ -43,16 +44,18 @@ func TestInterruptedArchive(t *testing.T) {
 	if err := cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
-	_ = cmd.Wait() // the exit code tells
+	_ = cmd.Wait() // the exit code is checked below
 	if code, skipped := cmd.ProcessState.ExitCode(), listDir(t, temp); code != exitFailed || skipped != "" {
 		t.Errorf("exit code %d, left behind: %s", code, skipped)
 	}
 }
 
-// TestNohup: what nohup started still ignores SIGHUP, the lowest bit, when it
-// listens for the other signals.
+// Under nohup, SIGHUP (the lowest bit of SigIgn) stays ignored while the other signals are handled.
 func TestNohup(t *testing.T) {
 	t.Parallel()
+	if runtime.GOOS != "linux" {
+		t.Skip("reading a process's ignored signals needs Linux")
+	}
 	cmd := readPipe(t, t.TempDir(), "nohup")
 	status, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(cmd.Process.Pid), "status"))
 	if err != nil || !regexp.MustCompile(`SigIgn:\s[0-9a-f]*[13579bdf]\n`).Match(status) {

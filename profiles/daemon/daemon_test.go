@@ -43,7 +43,7 @@ func TestStatusOf(t *testing.T) {
 	}
 }
 
-// TestClusterLeavesForeignData: a folder called data may be anybody's.
+// An unrelated directory named data is not removed.
 func TestClusterLeavesForeignData(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestRemoveAbandoned: data whose run has died goes, that of others stays.
+// The data of a dead run is removed, and everything else stays.
 func TestRemoveAbandoned(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
@@ -28,12 +28,12 @@ func TestRemoveAbandoned(t *testing.T) {
 	}
 	alive, dead := take("rmqbench-alive"), take("rmqbench-dead")
 	defer alive.Close()
-	copied, err := unix.Dup(int(dead.file.Fd())) // as a process has it that is being started
+	copied, err := unix.Dup(int(dead.file.Fd())) // as a child has it between fork and exec
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer unix.Close(copied)
-	if err := dead.Close(); err != nil { // as the system does for a process that was killed
+	if err := dead.Close(); err != nil { // as the kernel does for a killed process
 		t.Fatal(err)
 	}
 	data("rmqbench-by-hand")

@@ -29,8 +29,8 @@ func open(t *testing.T, name string) *results.Record {
 	return r
 }
 
-// TestCSV reads the table back: each figure of each run is in it once, as it is. A latency
-// that falls among failed messages is left out.
+// TestCSV reads the table back: it has each metric of each run once, except latencies that fall among failed
+// messages.
 func TestCSV(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{open(t, "first-release"), open(t, "before-identity"), open(t, "before-identity")}
@@ -94,8 +94,8 @@ func labelled(m *dto.Metric, name string) string {
 	return ""
 }
 
-// TestOpenMetrics reads the text back with Prometheus' own parser: figures and
-// histograms are those of the run, whatever its names have in them.
+// TestOpenMetrics reads the text back with Prometheus' parser: metrics and histograms are those of the run,
+// whatever characters its names contain.
 func TestOpenMetrics(t *testing.T) {
 	t.Parallel()
 	r := open(t, "before-identity")
@@ -185,8 +185,7 @@ func TestTimeline(t *testing.T) {
 	}
 }
 
-// TestTimelineOfShards: several generators do not know their backlog, and do not say that
-// there is none.
+// Shards do not know their backlog, so none is exported.
 func TestTimelineOfShards(t *testing.T) {
 	t.Parallel()
 	shard, merged := open(t, "before-identity"), open(t, "before-identity")

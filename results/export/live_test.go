@@ -95,7 +95,7 @@ func TestMetricsLeaveNothingBehind(t *testing.T) {
 	goleak.VerifyNone(t, before)
 }
 
-// What other programs may rely on is written down, all of it and no more.
+// The documentation lists exactly the exported metrics.
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/metrics.md")

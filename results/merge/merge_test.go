@@ -95,9 +95,8 @@ func noLedgers([]*results.Record) (whole results.Ledger, notes []string, err err
 	return whole, nil, nil
 }
 
-// TestMergeEqualsOne holds merging to what recording all in one would have
-// given, down to the last count of every histogram, whatever the samples and
-// however they are spread.
+// Merging gives exactly the histograms that a single generator would have recorded, however the samples are
+// distributed.
 func TestMergeEqualsOne(t *testing.T) {
 	t.Parallel()
 	trials, most := 0, 100
@@ -155,8 +154,7 @@ func TestMergeEqualsOne(t *testing.T) {
 	})
 }
 
-// checkTimeline holds the points to it that together they have all, and that
-// each has the percentiles of the histogram beside it.
+// checkTimeline checks that the points add up to the total, and that each has the percentiles of its histogram.
 func checkTimeline(t *rapid.T, r *results.Record, sent *hdrhistogram.Histogram) {
 	beside := map[int64]*hdrhistogram.Histogram{}
 	if err := r.Intervals(results.LogSend, func(i results.Interval) error {
@@ -322,7 +320,7 @@ func TestMergeRejectsUnrelatedRuns(t *testing.T) {
 	}
 }
 
-// TestMergeOfDamage gives logs and timelines that no writer of ours makes.
+// TestMergeOfDamage merges damaged logs and timelines.
 func TestMergeOfDamage(t *testing.T) {
 	t.Parallel()
 	a := shardOf(t, 0, 1, 2, 0, few(100), nil)
@@ -351,8 +349,7 @@ func TestMergeOfDamage(t *testing.T) {
 	}
 }
 
-// TestMergeWholePhases has intervals whose samples belong to another phase than
-// the one that they were answered in: the log of whole phases tells.
+// Samples that completed in a later phase are attributed by the log of whole phases.
 func TestMergeWholePhases(t *testing.T) {
 	t.Parallel()
 	var recs []*results.Record

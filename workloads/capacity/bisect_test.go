@@ -9,7 +9,7 @@ import (
 
 var usual = Options{Start: 1000, Max: 1e6, Min: 1, Grow: 4, Tolerance: 0.05, Hold: 3, MaxSteps: 60}
 
-// target answers a step; try counts the tries at this rate from 0.
+// target returns the outcome of a step; try counts the tries at this rate from 0.
 type target func(s Step, try int) Outcome
 
 // drive searches until the end, or until more steps were made than are allowed.

@@ -8,8 +8,8 @@ import (
 	"rmqbench/workloads"
 )
 
-// Who gets everything is never away: its deliveries are no part of a backlog. Those of a group
-// of which only the broker knows what it is to get are.
+// A broadcasting group never stops, so its deliveries are not part of the backlog. Those of a group with an
+// unknown total are.
 func TestDrainedWithoutBroadcast(t *testing.T) {
 	t.Parallel()
 	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "billing"}, {Name: "audit"}, {Name: "caches", Broadcast: true}}}
@@ -28,7 +28,7 @@ func TestDrainedBySlowerGroup(t *testing.T) {
 	t.Parallel()
 	const backlog = 20_000 // of each group
 	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "billing"}, {Name: "audit"}}}
-	for slower, faster := range map[int64]int64{6000: 10_000, 2500: 10_000, 800: 500_000} { // messages a second
+	for slower, faster := range map[int64]int64{6000: 10_000, 2500: 10_000, 800: 500_000} { // messages per second
 		rec := &results.Record{Run: results.Run{Phases: []results.Phase{{Name: "drain"}}, Ledger: results.Ledger{
 			Acked: backlog, Groups: []results.GroupLedger{{Name: "billing", Expected: backlog}, {Name: "audit", Expected: backlog}}}}}
 		for left := [2]int64{backlog, backlog}; left[0]+left[1] > 0; {

@@ -33,7 +33,7 @@ func TestExhaustedResource(t *testing.T) {
 		outcome Outcome
 		use     results.StepUse
 		out     string // first of all, "" for none
-		bound   bool   // the answer is a lower bound
+		bound   bool   // the result is a lower bound
 	}{
 		{"nothing", Missed, results.StepUse{BrokerCPU: 1, NodesCPU: 1, GeneratorCPU: 1, IOStall: &stalled}, "", false},
 		{"refusals explain the rest", Missed, results.StepUse{Planned: 1000, Rejected: map[string]int{"SYSTEM_BUSY": 50}, BrokerCPU: 8, NodesCPU: 8}, Rejections, false},
@@ -106,7 +106,7 @@ func TestPlanFor(t *testing.T) {
 	if *got != want {
 		t.Errorf("got  %+v\nwant %+v", *got, want)
 	}
-	c.Drain.Rate = 100 // 500 messages a second on ten brokers
+	c.Drain.Rate = 100 // 500/s on ten brokers
 	if p := planFor(c); p.OutageBusy != -1 || p.BacklogIdle != 120 {
 		t.Errorf("a drain that is slower than arrivals: %+v", p)
 	}
@@ -114,7 +114,7 @@ func TestPlanFor(t *testing.T) {
 	if p := planFor(c); p.Target != 1000 || p.Needed != 1 || p.Brokers != 2 {
 		t.Errorf("without a target: %+v", p)
 	}
-	c.Inputs.Target = 1e-7 // which is no broker at all, rounded
+	c.Inputs.Target = 1e-7 // rounds to zero brokers
 	if p := planFor(c); p.Needed != 1 || math.IsInf(p.DiskBytes, 0) {
 		t.Errorf("one message in four months: %+v", p)
 	}

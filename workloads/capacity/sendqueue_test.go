@@ -9,8 +9,8 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// queuedRun simulates a phase against a target that answers at most limit sends a second, each a
-// round trip later at the earliest, and none during the stall. All are answered in the end.
+// queuedRun simulates a phase against a target that responds to at most limit sends per second, each after at
+// least a round trip, and to none during the stall. All sends complete eventually.
 func queuedRun(length time.Duration, rate func(share float64) float64, limit float64, roundTrip time.Duration, stall [2]time.Duration) *results.Record {
 	interval := stepInterval(time.Second, length)
 	ops := make([]results.OpPoint, length/interval)
@@ -41,8 +41,8 @@ func queuedRun(length time.Duration, rate func(share float64) float64, limit flo
 	return rec
 }
 
-// A step is missed if unanswered sends pile up, even if no objective is about latency and all of
-// them are answered in the end. Sends that are merely in flight are no miss.
+// A step is missed if outstanding sends pile up, even without a latency objective and although all of them
+// complete. Sends that are merely in flight are not a miss.
 func TestGrowingSendQueueIsAMiss(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond

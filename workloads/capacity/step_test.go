@@ -8,7 +8,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// A backlog is judged in the phase that an objective names, by what arrives there.
+// The backlog is evaluated in the phase that the objective names, relative to its arrivals.
 func TestLagBounded(t *testing.T) {
 	t.Parallel()
 	rec := &results.Record{}
@@ -28,8 +28,7 @@ func TestLagBounded(t *testing.T) {
 	}
 }
 
-// A rate that the target turns away is none that it takes, though no acknowledged
-// message is late or lost; an objective may allow for it.
+// Rejected sends are a miss although no acknowledged message is late or lost, unless an objective allows them.
 func TestRejectedSendsAreAMiss(t *testing.T) {
 	t.Parallel()
 	plan := &workloads.Plan{
@@ -41,7 +40,7 @@ func TestRejectedSendsAreAMiss(t *testing.T) {
 		return objective{Threshold: workloads.Threshold{Text: "lost == 0", Group: group, Op: op, Metric: "errorRate"}}
 	}
 	for _, tt := range []struct {
-		shop, desk int64 // refused
+		shop, desk int64 // rejected sends
 		slos       []objective
 		want       Outcome
 		reason     string
@@ -68,8 +67,7 @@ func TestRejectedSendsAreAMiss(t *testing.T) {
 	}
 }
 
-// A run that broke off because a node died says that the rate is too high. One that has filled a disk
-// does not.
+// A run that ended because a node died is a miss. One that ended on a full disk is invalid.
 func TestIncompleteStep(t *testing.T) {
 	t.Parallel()
 	s := &Search{job: &runner.Job{Plan: &workloads.Plan{Phases: []workloads.Phase{{Name: "rush"}}}}, record: &results.Capacity{Phase: "rush"}}
@@ -82,7 +80,7 @@ func TestIncompleteStep(t *testing.T) {
 	}
 }
 
-// Messages that failed are no lack of samples: a longer run would have no p99 either.
+// Failed messages count as samples: a longer run would have no p99 either.
 func TestFailedAreSamples(t *testing.T) {
 	t.Parallel()
 	p99 := objective{Threshold: workloads.Threshold{Text: "send.p99 <= 1ms", Op: results.OpSend, Metric: "p99"}}

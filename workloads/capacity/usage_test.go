@@ -8,7 +8,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// The threads of the only consumer group are looked at like those of several.
+// A single consumer group has its utilization computed too.
 func TestBusyConsumers(t *testing.T) {
 	t.Parallel()
 	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "desk", Members: 1, Threads: 4, Processing: workloads.Dist{A: 20_000}}}}
@@ -20,7 +20,7 @@ func TestBusyConsumers(t *testing.T) {
 	}
 }
 
-// What is held against the loopback are sends, of which a batch is one.
+// The loopback limit is compared with sends, where a batch is one.
 func TestSendsOfAStep(t *testing.T) {
 	t.Parallel()
 	run := &results.Run{Phases: []results.Phase{{Name: "rush", EndMillis: 2000, Operations: []results.Operation{{Name: results.OpSend, Count: 3220, Rate: 1610, Sends: 120}}}}}

@@ -24,7 +24,7 @@ func prepareSmoke(secret, profile, driver string, set ...string) (*Job, error) {
 	})
 }
 
-// What does not go together is said before anything is started.
+// Inconsistent credentials and TLS settings are rejected by Prepare.
 func TestAccess(t *testing.T) {
 	t.Parallel()
 	noCA := "tlsCA=" + writeFile(t, t.TempDir(), "ca.pem", "nothing")
@@ -36,7 +36,7 @@ func TestAccess(t *testing.T) {
 		signs, encrypts         bool
 	}{
 		{"", "external", "wire", []string{at}, "", false, false},
-		{"hush", "external", "wire", []string{at}, "", false, false}, // without a user it is for somebody else
+		{"hush", "external", "wire", []string{at}, "", false, false}, // a secret key without a user is ignored
 		{"hush", "external", "client-go", []string{at, user}, "", true, false},
 		{"", "external", "wire", []string{at, user, "secretKey=hush", "tls=true"}, "", true, true},
 		{"", "external", "wire", []string{at, user}, "the secret key of bench is missing: put it into the environment variable RMQBENCH_SECRET_KEY", false, false},
@@ -62,7 +62,7 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// TestWrongFrameLimit: a run that would use another limit than its user meant does not begin.
+// An invalid frame limit in the environment is a usage error.
 func TestWrongFrameLimit(t *testing.T) {
 	t.Setenv("JAVA_OPT", "-Dcom.rocketmq.remoting.frameMaxLength=1")
 	_, err := prepareSmoke("", "external", "wire", "namesrv=h:1")
@@ -71,7 +71,7 @@ func TestWrongFrameLimit(t *testing.T) {
 	}
 }
 
-// A record has no secrets, and a series goes on in spite of that, also with another limit for disks.
+// A record has no secrets. A series can be resumed regardless, also with another maxDisk.
 func TestRecordWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	sets := []string{"namesrv=h:1", "accessKey=bench", "secretKey=hush", "tls=true"}

@@ -39,8 +39,7 @@ func TestCheckFaults(t *testing.T) {
 	}
 }
 
-// TestOmitUnsupportedFaults: what a machine does not allow is left out, with a sentence, and the
-// rest runs.
+// Faults that the machine does not support are omitted with a warning, and the rest runs.
 func TestOmitUnsupportedFaults(t *testing.T) {
 	t.Parallel()
 	target, err := profiles.Load("go-controller")

@@ -6,7 +6,7 @@ import (
 	"rmqbench/results"
 )
 
-// TestThresholdByShard: a threshold over a window has to hold for each generator.
+// A windowed threshold must hold for each generator.
 func TestThresholdByShard(t *testing.T) {
 	t.Parallel()
 	const window = "x"

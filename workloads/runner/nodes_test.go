@@ -10,8 +10,8 @@ import (
 	"rmqbench/results"
 )
 
-// TestDescribeNodes asks all nodes of a cluster that somebody else runs: the brokers
-// that its name server knows, and the controllers that those know.
+// The nodes of an external cluster are discovered: brokers through the name server, and controllers through the
+// brokers.
 func TestDescribeNodes(t *testing.T) {
 	t.Parallel()
 	target, err := refbroker.Start(t.Context(), refbroker.Config{

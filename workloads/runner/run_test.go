@@ -14,7 +14,7 @@ import (
 	"rmqbench/workloads"
 )
 
-// TestUnsavedResult: what was measured is reported when it cannot be kept.
+// A result that cannot be saved is still returned.
 func TestUnsavedResult(t *testing.T) {
 	t.Parallel()
 	begun := &results.Run{Started: shardNow}
@@ -54,7 +54,7 @@ func TestRunIDsAreUnique(t *testing.T) {
 	})
 }
 
-// TestPlannedRecord: a run whose generator is killed has what was planned of its phases.
+// The record of a killed generator has the planned phases.
 func TestPlannedRecord(t *testing.T) {
 	t.Parallel()
 	plan, err := workloads.Load("smoke", workloads.Options{Set: []string{"phases.warm-up.warmup=true"}})

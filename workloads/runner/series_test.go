@@ -17,7 +17,7 @@ import (
 
 var shardNow = time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)
 
-// writeSeries writes runs into folders 1, 2, … of a folder of its own.
+// writeSeries writes runs into the subdirectories 1, 2, … of a new directory.
 func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) string {
 	t.Helper()
 	root := t.TempDir()
@@ -140,13 +140,12 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 	}
 }
 
-// TestIdleWaiter: a run waits until the machine is as quiet as before the first one,
-// and no longer than it may.
+// A run waits until the machine is as idle as before the first one, but no longer than the limit.
 func TestIdleWaiter(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
-		share []float64 // in use in each second; the last one goes on
+		share []float64 // CPU share in each second; the last one repeats
 		took  time.Duration
 		quiet bool
 		err   error

@@ -17,7 +17,7 @@ func TestParseOverrides(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := overrides{
-		workload: []string{"phases.rush.duration=1s", "seed", "cluster=c"}, // the language says what is wrong with the second
+		workload: []string{"phases.rush.duration=1s", "seed", "cluster=c"}, // the workload parser reports the second
 		broker:   map[string]string{"flushDiskType": "SYNC_FLUSH"},
 		target:   map[string]string{"namesrv": "h:1", "java.heap": "1g", "maxProcs": "2"},
 	}

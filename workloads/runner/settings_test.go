@@ -42,7 +42,7 @@ func TestLibrarySettings(t *testing.T) {
 	}
 }
 
-// What a running node has overridden ends the run, except for what follows from its role.
+// A setting that a running node has overridden ends the run, unless it follows from the node's role.
 func TestVerifySettings(t *testing.T) {
 	t.Parallel()
 	a := &run{Job: &Job{Profile: &profiles.Profile{Kind: profiles.Java}, Plan: new(workloads.Plan)}, result: new(results.Run)}

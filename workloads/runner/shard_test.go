@@ -10,7 +10,7 @@ import (
 	"rmqbench/workloads"
 )
 
-// All shards give the run one name; another load gets another.
+// All shards of a load derive the same ID, and another load a different one.
 func TestSharedRunID(t *testing.T) {
 	t.Parallel()
 	berlin := time.FixedZone("CET", 3600)

@@ -17,7 +17,7 @@ import (
 	"rmqbench/results"
 )
 
-// An interrupted run waits for a node that goes on after it, because its topics are there.
+// An interrupted run waits for an external node to come back, because its topics are there.
 func TestInterruptedFault(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -26,7 +26,7 @@ func TestInterruptedFault(t *testing.T) {
 	}
 	defer l.Close()
 	here := l.Addr().String()
-	var away atomic.Int32 // answers of the name server in which the broker is missing
+	var away atomic.Int32 // responses of the name server that lack the broker
 	p := &profiles.Profile{Name: "staging", Kind: profiles.External, NameServers: []string{here}, Nodes: []profiles.NodeSpec{{
 		Name: "one", Role: profiles.RoleBroker, Address: here, Commands: map[faults.Action]string{faults.Kill: "true", faults.Start: "true"},
 	}}}

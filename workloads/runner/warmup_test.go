@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestAwaitJITIdle: nodes are warm once their compilers were at rest twice in a row.
+// Nodes are warm once their compilers were idle in two consecutive samples.
 func TestAwaitJITIdle(t *testing.T) {
 	t.Parallel()
 	const every = time.Millisecond

@@ -69,7 +69,7 @@ func fullRun() *Run {
 	return &run
 }
 
-// compile returns the schema; strict refuses properties that it does not name.
+// compile returns the schema; strict rejects properties that it does not name.
 func compile(t *testing.T, strict bool) *jsonschema.Schema {
 	t.Helper()
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(RunSchema))
@@ -248,8 +248,8 @@ func TestLatencyOfSmallSamples(t *testing.T) {
 	}
 }
 
-// TestFailedRankLast: a message without a good answer is slower than all that have one.
-// Percentiles move up by that, and one that falls among failed messages has no value.
+// A failed message ranks slower than all successful ones. That raises the percentiles, and one that falls among
+// failed messages has no value.
 func TestFailedRankLast(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -295,8 +295,8 @@ func TestFailedRankLast(t *testing.T) {
 	}
 }
 
-// TestFailedInOlderRuns: an older run has no percentiles of the answered messages alone
-// where they would say something else, and no request is missing among its sends.
+// An older run loses the percentiles that fall among failed messages, and its failed requests do not count
+// against its sends.
 func TestFailedInOlderRuns(t *testing.T) {
 	t.Parallel()
 	us := int64(9)
@@ -388,8 +388,7 @@ func TestCreateRejectsUsedDirectory(t *testing.T) {
 	}
 }
 
-// TestCreateKeepsFilesOfOthers: a run does not write over what it has not made,
-// and does not mind what it would leave alone.
+// Create does not overwrite other files, and tolerates those that it would not touch.
 func TestCreateKeepsFilesOfOthers(t *testing.T) {
 	t.Parallel()
 	for name, taken := range map[string]bool{
@@ -410,7 +409,7 @@ func TestCreateKeepsFilesOfOthers(t *testing.T) {
 	}
 }
 
-// TestReplaceFileNamesTheFile that was to be written, and not one that is gone.
+// An error names the destination, not the temporary file.
 func TestReplaceFileNamesTheFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
