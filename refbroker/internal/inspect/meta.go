@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,10 +34,8 @@ func (f *Directory) Checkpoint() (c Checkpoint, err error) {
 		return c, fmt.Errorf("%s has %d bytes, want 4096: "+
 			"delete it while the broker is stopped, and the next start replays the whole log", f.path("checkpoint"), len(b))
 	}
-	for i, p := range []*int64{&c.Log, &c.Queues, &c.Index, &c.MasterFlushedOffset, &c.ConfirmOffset} {
-		*p = int64(be.Uint64(b[8*i:]))
-	}
-	return c, nil
+	_, err = binary.Decode(b, be, &c)
+	return c, err
 }
 
 func (v *verifier) checkCheckpoint() error {

@@ -180,8 +180,8 @@ func (c *compaction) logOf(q *queue) (*compact.Log, error) {
 	return compacted, nil
 }
 
-func (c *compaction) dir(folder string, q *queue) string {
-	return filepath.Join(c.s.cfg.StorePathRootDir, folder, q.topic, strconv.Itoa(int(q.id)))
+func (c *compaction) dir(name string, q *queue) string {
+	return filepath.Join(c.s.cfg.StorePathRootDir, name, q.topic, strconv.Itoa(int(q.id)))
 }
 
 // start runs ingestion and periodic compaction until ctx is done.

@@ -120,7 +120,7 @@ func (d *dispatcher) runRound(ctx context.Context) {
 		defer f.release() // the arrivals' properties alias the mapping
 	}
 	limit := d.limit()
-	if d.retry(ctx, func() error { return d.touchRound(limit) }) != nil {
+	if d.retry(ctx, d.touchRound(limit), func() error { return d.touchRound(limit) }) != nil {
 		return
 	}
 	d.log.view(d.next, limit, func(b []byte) { d.dispatchRecords(ctx, b) })
@@ -138,7 +138,7 @@ func (d *dispatcher) runRound(ctx context.Context) {
 // finishRound writes the round's units, publishes the new offset and reports the arrivals.
 func (d *dispatcher) finishRound(ctx context.Context) error {
 	for _, q := range d.touched {
-		if err := d.retry(ctx, q.flushUnits); err != nil {
+		if err := d.retry(ctx, q.flushUnits(), q.flushUnits); err != nil {
 			return err
 		}
 		q.touched = false
@@ -276,7 +276,7 @@ func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) er
 	}
 	if d.index != nil {
 		add := func() error { return d.index.Add(m, q.hash, p.uniqKey, p.keys) }
-		if err := d.retry(ctx, add); err != nil {
+		if err := d.retry(ctx, d.index.Add(m, q.hash, p.uniqKey, p.keys), add); err != nil {
 			return err
 		}
 	}
@@ -324,8 +324,8 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 			"its topic was deleted and recreated, or the record is damaged",
 			"topic", q.topic, "queue", q.id, "messages", q.max.Load(), "record", u.phys)
 	}
-	added := false
-	err := d.retry(ctx, func() (err error) {
+	added, err := q.add(u, ext)
+	err = d.retry(ctx, err, func() (err error) {
 		added, err = q.add(u, ext)
 		return err
 	})
@@ -409,10 +409,9 @@ func (d *dispatcher) tagsCode(m *protocol.Message, p *dispatchProps) int64 {
 // maxDispatchFailures is how often a queue or index write may fail before the store rejects appends.
 const maxDispatchFailures = 30
 
-// retry calls do, a step that must not be skipped, until it succeeds or ctx is done. During recovery it returns
-// the first error, which fails Open.
-func (d *dispatcher) retry(ctx context.Context, do func() error) error {
-	err := do()
+// retry repeats do, a step that has failed with err and must not be skipped, until it succeeds or ctx is done.
+// During recovery it returns err, which fails Open.
+func (d *dispatcher) retry(ctx context.Context, err error, do func() error) error {
 	if err == nil || d.recovering {
 		return err
 	}

@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -24,18 +25,9 @@ const (
 	checkpointSize     = 56
 )
 
-func (c *Checkpoint) fields() [7]*int64 {
-	return [7]*int64{
-		&c.LastReadTimeMs, &c.LastTimerLogFlushPos, &c.LastTimerQueueOffset, &c.MasterTimerQueueOffset,
-		&c.DataVersion.StateVersion, &c.DataVersion.Timestamp, &c.DataVersion.Counter,
-	}
-}
-
 // Append appends the checkpoint's encoding, which is the same in the file and on the wire.
 func (c *Checkpoint) Append(b []byte) []byte {
-	for _, p := range c.fields() {
-		b = be.AppendUint64(b, uint64(*p))
-	}
+	b, _ = binary.Append(b, be, c) // cannot fail: all fields have a fixed size
 	return b
 }
 
@@ -44,10 +36,8 @@ func ParseCheckpoint(b []byte) (c Checkpoint, err error) {
 	if len(b) < checkpointSize {
 		return c, fmt.Errorf("the timer checkpoint has %d bytes, want %d", len(b), checkpointSize)
 	}
-	for i, p := range c.fields() {
-		*p = int64(be.Uint64(b[8*i:]))
-	}
-	return c, nil
+	_, err = binary.Decode(b, be, &c)
+	return c, err
 }
 
 type checkpointFile struct {

@@ -69,10 +69,7 @@ func (t *Timer) loadUnits(from int64) error {
 // rebuildWheel rebuilds the wheel from the whole log after a broken chain was found. A damaged log is
 // truncated, and the affected messages are read from the timer topic again.
 func (t *Timer) rebuildWheel() error {
-	t.flushMu.Lock()
-	defer t.flushMu.Unlock()
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.lockAll()()
 	t.log.Error("a timer slot's chain is broken: rebuilding the wheel from the timer log", "slot", t.readTime)
 	return t.rebuildSlots(t.readTime)
 }

@@ -22,10 +22,7 @@ func (t *Timer) HandleTruncation() error {
 }
 
 func (t *Timer) dropLostUnits() error {
-	t.flushMu.Lock()
-	defer t.flushMu.Unlock()
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.lockAll()()
 	if t.closed {
 		return nil
 	}
@@ -44,10 +41,7 @@ func (t *Timer) dropLostUnits() error {
 // SyncCheckpoint adopts the master's progress on a slave. The local commit log must be a prefix of the
 // master's.
 func (t *Timer) SyncCheckpoint(master Checkpoint) error {
-	t.flushMu.Lock()
-	defer t.flushMu.Unlock()
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.lockAll()()
 	if t.closed || !t.slave {
 		return nil
 	}
@@ -71,10 +65,7 @@ func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 
 // BecomeMaster resumes deliveries from the last synced checkpoint.
 func (t *Timer) BecomeMaster() error {
-	t.flushMu.Lock()
-	defer t.flushMu.Unlock()
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.lockAll()()
 	if t.closed || !t.slave {
 		return nil
 	}

@@ -198,10 +198,7 @@ func (t *Timer) Close() (err error) {
 		close(t.stop)
 		t.loops.Wait()
 		err = t.flush(true)
-		t.flushMu.Lock() // the store may still call DeleteExpired
-		defer t.flushMu.Unlock()
-		t.mu.Lock()
-		defer t.mu.Unlock()
+		defer t.lockAll()() // the store may still call DeleteExpired
 		t.closed = true
 		t.release()
 	})
@@ -213,10 +210,7 @@ func (t *Timer) NotifyArrival() { task.Notify(t.wakeup) }
 
 // DeleteExpired removes the timer log files whose messages all lie before minPhys, the start of the commit log.
 func (t *Timer) DeleteExpired(minPhys int64) {
-	t.flushMu.Lock()
-	defer t.flushMu.Unlock()
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.lockAll()()
 	if t.closed {
 		return
 	}
@@ -269,6 +263,13 @@ func (t *Timer) fail(err error) error {
 		t.log.Error("timer messages are no longer delivered; fix the disk and restart the broker", "err", err)
 	}
 	return err
+}
+
+// lockAll takes flushMu and mu, in their lock order.
+func (t *Timer) lockAll() (unlock func()) {
+	t.flushMu.Lock()
+	t.mu.Lock()
+	return func() { t.mu.Unlock(); t.flushMu.Unlock() }
 }
 
 func (t *Timer) now() int64 { return t.opt.Now().UnixMilli() }

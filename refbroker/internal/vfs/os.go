@@ -82,6 +82,10 @@ func (f *osFile) fail(op string, err error) error {
 // writeZeros skips ranges that are already zero. Store files are mostly holes, and would otherwise be allocated
 // in full.
 func (f *osFile) writeZeros(off, n int64) error {
+	size, err := f.Size()
+	if n = min(n, size-off); err != nil || n <= 0 { // the length must not change
+		return err
+	}
 	zeros, b := make([]byte, min(n, 1<<20)), make([]byte, min(n, 1<<20))
 	for n > 0 {
 		k := min(n, int64(len(zeros)))

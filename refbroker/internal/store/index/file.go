@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"math/bits"
 	"sync"
 
@@ -35,26 +36,9 @@ const (
 )
 
 type header struct {
-	beginTime, endTime int64
-	beginPhys, endPhys int64
-	slotCount, count   int32
-}
-
-func (h *header) decode(b []byte) {
-	be := binary.BigEndian
-	h.beginTime, h.endTime = int64(be.Uint64(b)), int64(be.Uint64(b[8:]))
-	h.beginPhys, h.endPhys = int64(be.Uint64(b[16:])), int64(be.Uint64(b[24:]))
-	h.slotCount, h.count = int32(be.Uint32(b[32:])), int32(be.Uint32(b[36:]))
-}
-
-func (h *header) encode() []byte {
-	be := binary.BigEndian
-	b := be.AppendUint64(make([]byte, 0, headerSize), uint64(h.beginTime))
-	b = be.AppendUint64(b, uint64(h.endTime))
-	b = be.AppendUint64(b, uint64(h.beginPhys))
-	b = be.AppendUint64(b, uint64(h.endPhys))
-	b = be.AppendUint32(b, uint32(h.slotCount))
-	return be.AppendUint32(b, uint32(h.count))
+	BeginTime, EndTime int64
+	BeginPhys, EndPhys int64
+	SlotCount, Count   int32
 }
 
 type entry struct {
@@ -85,7 +69,7 @@ type indexFile struct {
 	path  string
 	file  vfs.File
 	slots int32 // number of slots
-	limit int32 // header.count of a full file
+	limit int32 // header.Count of a full file
 
 	progress func(entries int64) // called by rebuild; may be nil
 	damaged  bool                // the header that was read is invalid
@@ -133,10 +117,12 @@ func (f *indexFile) init() error {
 	if err := vfs.ReadFull(f.file, b[:], 0); err != nil {
 		return err
 	}
-	f.header.decode(b[:])
-	f.damaged = f.header.count < 0 || f.header.count > f.limit
-	f.header.count = min(max(f.header.count, 1), f.limit)
-	f.written = f.header.count
+	if _, err := binary.Decode(b[:], binary.BigEndian, &f.header); err != nil {
+		return err
+	}
+	f.damaged = f.header.Count < 0 || f.header.Count > f.limit
+	f.header.Count = min(max(f.header.Count, 1), f.limit)
+	f.written = f.header.Count
 	return nil
 }
 
@@ -144,7 +130,7 @@ func (f *indexFile) entryOffset(n int32) int64 {
 	return headerSize + 4*int64(f.slots) + entrySize*int64(n)
 }
 
-func (f *indexFile) full() bool { return f.header.count >= f.limit }
+func (f *indexFile) full() bool { return f.header.Count >= f.limit }
 
 func (f *indexFile) newTable() {
 	f.table = make([]int32, f.slots)
@@ -173,21 +159,21 @@ func (f *indexFile) put(hash int32, phys, storeTime int64) {
 	slot := hash % f.slots
 	h := &f.header
 	prev := f.table[slot]
-	if prev <= 0 || prev > h.count {
+	if prev <= 0 || prev > h.Count {
 		prev = 0
-		h.slotCount++
+		h.SlotCount++
 	}
 	seconds := int64(0)
-	if h.beginTime > 0 {
-		seconds = min(max((storeTime-h.beginTime)/1000, 0), 1<<31-1)
+	if h.BeginTime > 0 {
+		seconds = min(max((storeTime-h.BeginTime)/1000, 0), 1<<31-1)
 	}
 	f.tail = entry{hash, phys, int32(seconds), prev}.appendTo(f.tail)
-	f.setSlot(slot, h.count)
-	if h.count <= 1 {
-		h.beginPhys, h.beginTime = phys, storeTime
+	f.setSlot(slot, h.Count)
+	if h.Count <= 1 {
+		h.BeginPhys, h.BeginTime = phys, storeTime
 	}
-	h.count++
-	h.endPhys, h.endTime = phys, storeTime
+	h.Count++
+	h.EndPhys, h.EndTime = phys, storeTime
 	f.changed = true
 }
 
@@ -213,7 +199,7 @@ func (f *indexFile) writeEntries() error {
 }
 
 func (f *indexFile) writeHeader() error {
-	if _, err := f.file.WriteAt(f.header.encode(), 0); err != nil {
+	if err := binary.Write(io.NewOffsetWriter(f.file, 0), binary.BigEndian, &f.header); err != nil {
 		return fmt.Errorf("write index: %w", err)
 	}
 	return nil
@@ -274,7 +260,7 @@ func (f *indexFile) entry(n int32) (entry, error) {
 
 // overlaps reports whether the file may have entries from begin to end, in ms.
 func (f *indexFile) overlaps(begin, end int64) bool {
-	return f.header.count > 1 && begin <= f.header.endTime && end >= f.header.beginTime
+	return f.header.Count > 1 && begin <= f.header.EndTime && end >= f.header.BeginTime
 }
 
 // ErrDamaged means that a query met an invalid entry.
@@ -296,7 +282,7 @@ func (f *indexFile) find(found []int64, hash int32, limit int, begin, end int64)
 	if err != nil {
 		return found, err
 	}
-	for steps := 1; n > 0 && n < f.header.count && len(found) < limit; steps++ {
+	for steps := 1; n > 0 && n < f.header.Count && len(found) < limit; steps++ {
 		e, err := f.entry(n)
 		if err != nil {
 			return found, err
@@ -305,7 +291,7 @@ func (f *indexFile) find(found []int64, hash int32, limit int, begin, end int64)
 			// A chain may only lead to older entries of the same slot.
 			return found, fmt.Errorf("entry %d of %s: %w", n, f.path, ErrDamaged)
 		}
-		from := f.header.beginTime + int64(e.seconds)*1000
+		from := f.header.BeginTime + int64(e.seconds)*1000
 		if from+999 < begin {
 			break
 		}

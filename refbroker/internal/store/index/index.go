@@ -125,8 +125,8 @@ func (x *Index) rollFile() (*indexFile, error) {
 		return nil, err
 	}
 	if last != nil {
-		f.header.beginTime, f.header.endTime = last.header.endTime, last.header.endTime
-		f.header.beginPhys, f.header.endPhys = last.header.endPhys, last.header.endPhys
+		f.header.BeginTime, f.header.EndTime = last.header.EndTime, last.header.EndTime
+		f.header.BeginPhys, f.header.EndPhys = last.header.EndPhys, last.header.EndPhys
 	}
 	f.newTable()
 	x.mu.Lock()
@@ -161,7 +161,7 @@ func (x *Index) sealFile(f *indexFile) error {
 		x.opt.OnSyncError(err)
 		return err
 	}
-	x.lastFullTime.Store(f.header.endTime)
+	x.lastFullTime.Store(f.header.EndTime)
 	f.mu.Lock()
 	f.table, f.dirty, f.tail = nil, nil, nil
 	f.mu.Unlock()
@@ -211,7 +211,7 @@ func (x *Index) addKey(n *int, prefix int32, key string, m *protocol.Message) er
 
 func (x *Index) put(hash int32, m *protocol.Message) error {
 	f, err := x.writableFile()
-	if err == nil && f.header.count > 1 && f.header.endTime-m.StoreTimestamp > x.opt.ClockSlack.Milliseconds() {
+	if err == nil && f.header.Count > 1 && f.header.EndTime-m.StoreTimestamp > x.opt.ClockSlack.Milliseconds() {
 		f, err = x.rollFile() // queries rely on ascending times within a file
 	}
 	if err != nil {
@@ -268,7 +268,7 @@ func (x *Index) Query(topic, key string, limit int, begin, end int64) (found []i
 		f := files[i]
 		if i == len(files)-1 {
 			f.mu.RLock()
-			time, phys = f.header.endTime, f.header.endPhys
+			time, phys = f.header.EndTime, f.header.EndPhys
 			f.mu.RUnlock()
 		}
 		var failed error
@@ -331,7 +331,7 @@ func (x *Index) Size() int64 {
 func (x *Index) DeleteExpired(start int64) error {
 	for {
 		x.mu.Lock()
-		if len(x.files) < 2 || x.files[0].header.endPhys >= start {
+		if len(x.files) < 2 || x.files[0].header.EndPhys >= start {
 			x.mu.Unlock()
 			return nil
 		}
@@ -393,7 +393,7 @@ func (x *Index) Files() (files []FileInfo) {
 	defer x.mu.RUnlock()
 	for _, f := range x.files {
 		f.mu.RLock()
-		files = append(files, FileInfo{f.path, f.header.endPhys})
+		files = append(files, FileInfo{f.path, f.header.EndPhys})
 		f.mu.RUnlock()
 	}
 	return files

@@ -51,7 +51,7 @@ func (x *Index) repairOlder() error {
 	for _, f := range x.files[:max(len(x.files)-1, 0)] {
 		if !f.hasValidHeader(x.log) {
 			x.opt.Logger.Warn("the header of an index file is damaged: rebuilding it", "file", f.path)
-			if err := errors.Join(f.rebuild(before.endPhys, x.log.FileEnd(), nil), f.writeRebuilt(x.log, before)); err != nil {
+			if err := errors.Join(f.rebuild(before.EndPhys, x.log.FileEnd(), nil), f.writeRebuilt(x.log, before)); err != nil {
 				return fmt.Errorf("repair index: %w", err)
 			}
 			f.table, f.dirty, f.tail = nil, nil, nil
@@ -64,18 +64,18 @@ func (x *Index) repairOlder() error {
 // hasValidHeader reports whether the header agrees with the entries and the log.
 func (f *indexFile) hasValidHeader(log Log) bool {
 	h := f.header
-	if f.damaged || h.endPhys < 0 || h.endPhys >= log.FileEnd() {
+	if f.damaged || h.EndPhys < 0 || h.EndPhys >= log.FileEnd() {
 		return false
 	}
-	if newest, err := f.entry(h.count - 1); h.count > 1 && (err != nil || newest.phys != h.endPhys) {
+	if newest, err := f.entry(h.Count - 1); h.Count > 1 && (err != nil || newest.phys != h.EndPhys) {
 		return false
 	}
 	if !f.full() {
-		if next, err := f.entry(h.count); err != nil || next != (entry{}) {
+		if next, err := f.entry(h.Count); err != nil || next != (entry{}) {
 			return false
 		}
 	}
-	return h.count == 1 || log.StoredAt(h.beginPhys, h.beginTime) && log.StoredAt(h.endPhys, h.endTime)
+	return h.Count == 1 || log.StoredAt(h.BeginPhys, h.BeginTime) && log.StoredAt(h.EndPhys, h.EndTime)
 }
 
 // maxCheckedEntries limits the full check after a clean shutdown to files where it takes milliseconds. Larger
@@ -84,7 +84,7 @@ const maxCheckedEntries = 1 << 20
 
 // hasValidSlots reports whether the stored slots equal those rebuilt from the entries.
 func (f *indexFile) hasValidSlots() bool {
-	if f.header.count > maxCheckedEntries {
+	if f.header.Count > maxCheckedEntries {
 		return true
 	}
 	made := indexFile{progress: f.progress, file: f.file, slots: f.slots, limit: f.limit}
@@ -92,14 +92,14 @@ func (f *indexFile) hasValidSlots() bool {
 	if err := made.rebuild(0, 1<<62, nil); err != nil || read.openForWriting() != nil {
 		return true // resume will report it
 	}
-	return made.header.count == f.header.count && made.header.slotCount == f.header.slotCount &&
+	return made.header.Count == f.header.Count && made.header.SlotCount == f.header.SlotCount &&
 		slices.Equal(made.table, read.table)
 }
 
 // resume continues an index that was shut down cleanly.
 func (x *Index) resume() error {
 	last := x.last()
-	x.nextPhys = last.header.endPhys + 1
+	x.nextPhys = last.header.EndPhys + 1
 	if last.full() {
 		return nil
 	}
@@ -115,10 +115,10 @@ func (x *Index) repair() error {
 	for x.last() != nil {
 		last := x.last()
 		last.progress = x.opt.Progress
-		if err := last.rebuild(x.previousHeader(last).endPhys, x.log.FileEnd(), x.log); err != nil {
+		if err := last.rebuild(x.previousHeader(last).EndPhys, x.log.FileEnd(), x.log); err != nil {
 			return fmt.Errorf("repair index: %w", err)
 		}
-		if n := last.header.count; n > 1 {
+		if n := last.header.Count; n > 1 {
 			// Dispatch resumes after the record of the newest remaining entry.
 			newest, err := last.entry(n - 1)
 			if err != nil {
@@ -136,11 +136,11 @@ func (x *Index) repair() error {
 
 // truncateFrom removes the entries of records at or after the physical offset end.
 func (x *Index) truncateFrom(end int64) error {
-	for last := x.last(); last != nil && last.header.endPhys >= end && last.header.count > 1; last = x.last() {
-		if err := last.rebuild(x.previousHeader(last).endPhys, end, nil); err != nil {
+	for last := x.last(); last != nil && last.header.EndPhys >= end && last.header.Count > 1; last = x.last() {
+		if err := last.rebuild(x.previousHeader(last).EndPhys, end, nil); err != nil {
 			return err
 		}
-		if last.header.count > 1 {
+		if last.header.Count > 1 {
 			if err := last.writeRebuilt(x.log, x.previousHeader(last)); err != nil {
 				return err
 			}
@@ -165,7 +165,7 @@ func (x *Index) discardDamaged() error {
 	}
 	x.nextPhys = 0
 	if last := x.last(); last != nil {
-		x.nextPhys = last.header.endPhys + 1
+		x.nextPhys = last.header.EndPhys + 1
 	}
 	return nil
 }
@@ -194,16 +194,16 @@ func (x *Index) previousHeader(last *indexFile) header {
 // the log: possibly torn entries are checked against it, and the last record's entries are dropped.
 func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 	f.newTable()
-	f.tail, f.header.count, f.header.slotCount = nil, 1, 0
+	f.tail, f.header.Count, f.header.SlotCount = nil, 1, 0
 	last := begin
 	buf := make([]byte, 4096*entrySize)
-	for f.header.count < f.limit {
-		b := buf[:min(len(buf), int(f.limit-f.header.count)*entrySize)]
-		if err := vfs.ReadFull(f.file, b, f.entryOffset(f.header.count)); err != nil {
+	for f.header.Count < f.limit {
+		b := buf[:min(len(buf), int(f.limit-f.header.Count)*entrySize)]
+		if err := vfs.ReadFull(f.file, b, f.entryOffset(f.header.Count)); err != nil {
 			return err
 		}
 		if f.progress != nil {
-			f.progress(int64(f.header.count))
+			f.progress(int64(f.header.Count))
 		}
 		for len(b) > 0 {
 			e := entryAt(b)
@@ -230,32 +230,32 @@ func (f *indexFile) isNextEntry(e entry, last, end int64) bool {
 // mayBeTorn reports whether the entry at the start of b may have lost its first bytes. A power loss can persist
 // only the second of the two sectors that it spans.
 func (f *indexFile) mayBeTorn(b []byte) bool {
-	n := vfs.SectorSize - f.entryOffset(f.header.count)%vfs.SectorSize
+	n := vfs.SectorSize - f.entryOffset(f.header.Count)%vfs.SectorSize
 	return n < entrySize && len(bytes.Trim(b[:n], "\x00")) == 0
 }
 
 func (f *indexFile) acceptEntry(e entry) {
 	if e.prev == 0 {
-		f.header.slotCount++
+		f.header.SlotCount++
 	}
-	f.table[e.hash%f.slots] = f.header.count
-	f.header.count++
+	f.table[e.hash%f.slots] = f.header.Count
+	f.header.Count++
 }
 
 // dropFrom ends a rebuild. After a crash it drops the entries of the record at last, newest first.
 func (f *indexFile) dropFrom(last int64, crashed bool) {
-	f.written = f.header.count
-	for crashed && f.header.count > 1 {
-		e, err := f.entry(f.header.count - 1)
+	f.written = f.header.Count
+	for crashed && f.header.Count > 1 {
+		e, err := f.entry(f.header.Count - 1)
 		if err != nil || e.phys != last {
 			return
 		}
 		f.table[e.hash%f.slots] = e.prev
 		if e.prev == 0 {
-			f.header.slotCount--
+			f.header.SlotCount--
 		}
-		f.header.count--
-		f.written = f.header.count
+		f.header.Count--
+		f.written = f.header.Count
 	}
 }
 
@@ -264,7 +264,7 @@ func (f *indexFile) writeRebuilt(log Log, before header) error {
 	if err := f.setHeaderBounds(log, before); err != nil {
 		return err
 	}
-	at := f.entryOffset(f.header.count)
+	at := f.entryOffset(f.header.Count)
 	if err := f.file.PunchHole(headerSize, 4*int64(f.slots)); err != nil {
 		return err
 	}
@@ -293,26 +293,26 @@ func (f *indexFile) writeRebuilt(log Log, before header) error {
 // setHeaderBounds sets the header's times and offsets from the first and last record.
 func (f *indexFile) setHeaderBounds(log Log, before header) error {
 	h := &f.header
-	h.beginTime, h.endTime, h.beginPhys, h.endPhys = before.endTime, before.endTime, before.endPhys, before.endPhys
-	if h.count == 1 {
+	h.BeginTime, h.EndTime, h.BeginPhys, h.EndPhys = before.EndTime, before.EndTime, before.EndPhys, before.EndPhys
+	if h.Count == 1 {
 		return nil
 	}
 	first, err := f.entry(1)
 	if err != nil {
 		return err
 	}
-	last, err := f.entry(h.count - 1)
+	last, err := f.entry(h.Count - 1)
 	if err != nil {
 		return err
 	}
-	h.beginPhys, h.endPhys = first.phys, last.phys
+	h.BeginPhys, h.EndPhys = first.phys, last.phys
 	if t, ok := log.StoreTimeAt(last.phys); ok {
-		h.endTime = t
+		h.EndTime = t
 	}
 	if t, ok := log.StoreTimeAt(first.phys); ok {
-		h.beginTime = t
+		h.BeginTime = t
 	} else {
-		h.beginTime = h.endTime - 1000*int64(last.seconds)
+		h.BeginTime = h.EndTime - 1000*int64(last.seconds)
 	}
 	return nil
 }

@@ -74,6 +74,14 @@ func (f *faultyFS) check(op Op, path string) error {
 	return nil
 }
 
+// run calls do unless the operation is to fail.
+func (f *faultyFS) run(op Op, path string, do func() error) error {
+	if err := f.check(op, path); err != nil {
+		return err
+	}
+	return do()
+}
+
 func (f *faultyFS) Create(path string) (vfs.File, error) {
 	op := OpOpen
 	if _, err := f.FS.Stat(path); errors.Is(err, fs.ErrNotExist) {
@@ -102,10 +110,7 @@ func (f *faultyFS) wrap(path string) func(vfs.File, error) (vfs.File, error) {
 }
 
 func (f *faultyFS) MkdirAll(path string) error {
-	if err := f.check(OpMkdir, path); err != nil {
-		return err
-	}
-	return f.FS.MkdirAll(path)
+	return f.run(OpMkdir, path, func() error { return f.FS.MkdirAll(path) })
 }
 
 func (f *faultyFS) ReadDir(path string) ([]fs.DirEntry, error) {
@@ -123,24 +128,15 @@ func (f *faultyFS) Stat(path string) (fs.FileInfo, error) {
 }
 
 func (f *faultyFS) Rename(from, to string) error {
-	if err := f.check(OpRename, to); err != nil {
-		return err
-	}
-	return f.FS.Rename(from, to)
+	return f.run(OpRename, to, func() error { return f.FS.Rename(from, to) })
 }
 
 func (f *faultyFS) Remove(path string) error {
-	if err := f.check(OpRemove, path); err != nil {
-		return err
-	}
-	return f.FS.Remove(path)
+	return f.run(OpRemove, path, func() error { return f.FS.Remove(path) })
 }
 
 func (f *faultyFS) SyncDir(path string) error {
-	if err := f.check(OpSyncDir, path); err != nil {
-		return err
-	}
-	return f.FS.SyncDir(path)
+	return f.run(OpSyncDir, path, func() error { return f.FS.SyncDir(path) })
 }
 
 type faultyFile struct {
@@ -171,17 +167,11 @@ func (f *faultyFile) WriteAt(b []byte, off int64) (int, error) {
 }
 
 func (f *faultyFile) Truncate(size int64) error {
-	if err := f.fs.check(OpTruncate, f.path); err != nil {
-		return err
-	}
-	return f.File.Truncate(size)
+	return f.fs.run(OpTruncate, f.path, func() error { return f.File.Truncate(size) })
 }
 
 func (f *faultyFile) PunchHole(off, n int64) error {
-	if err := f.fs.check(OpTruncate, f.path); err != nil {
-		return err
-	}
-	return f.File.PunchHole(off, n)
+	return f.fs.run(OpTruncate, f.path, func() error { return f.File.PunchHole(off, n) })
 }
 
 func (f *faultyFile) Size() (int64, error) {
@@ -209,8 +199,5 @@ func (f *faultyFile) Map(n int64) (vfs.Mapping, error) {
 }
 
 func (f *faultyFile) Lock() error {
-	if err := f.fs.check(OpLock, f.path); err != nil {
-		return err
-	}
-	return f.File.Lock()
+	return f.fs.run(OpLock, f.path, func() error { return f.File.Lock() })
 }
