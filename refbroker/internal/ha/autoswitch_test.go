@@ -43,7 +43,7 @@ func (c *controller) handle(master int64, want []int64) error {
 	c.mu.Unlock()
 	switch {
 	case silent:
-		return errors.New("no answer")
+		return errors.New("no response")
 	case same, slices.Contains(want, c.reject):
 		return ErrRejected
 	}

@@ -40,7 +40,7 @@ func TestAnotherLog(t *testing.T) {
 			if err := other.BecomeSlave(1, ""); err != nil {
 				t.Fatal(err)
 			}
-			refused := func(when string) {
+			rejected := func(when string) {
 				t.Helper()
 				if err := other.currentFollower().session(master.addr); !errors.Is(err, errLogMismatch) {
 					t.Errorf("%s: %v", when, err)
@@ -52,9 +52,9 @@ func TestAnotherLog(t *testing.T) {
 					t.Errorf("%s: the slave counts as one that copies this log", when)
 				}
 			}
-			refused("as long")
+			rejected("as long")
 			master.put("m", 1)
-			refused("longer")
+			rejected("longer")
 
 			same = start(t, replicaOptions{id: 3 * id, dir: same.dir})
 			same.follow(1, master)

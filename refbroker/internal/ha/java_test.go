@@ -84,10 +84,10 @@ func (o *oracle) call(command string, args ...any) string {
 	return o.line("")
 }
 
-func (o *oracle) want(answer, command string, args ...any) {
+func (o *oracle) want(response, command string, args ...any) {
 	o.t.Helper()
-	if got := o.call(command, args...); got != answer {
-		o.t.Fatalf("Java: %s %v: %s, want %s", command, args, got, answer)
+	if got := o.call(command, args...); got != response {
+		o.t.Fatalf("Java: %s %v: %s, want %s", command, args, got, response)
 	}
 }
 

@@ -104,7 +104,7 @@ func (g *group) step() {
 	case 1:
 		g.kill(i)
 	case 2:
-		g.did = append(g.did, fmt.Sprintf("%d is cut off", i+1))
+		g.did = append(g.did, fmt.Sprintf("%d is partitioned", i+1))
 		if i == g.master {
 			g.nodes[i].closeLinks()
 		} else if f := g.nodes[i].currentFollower(); f != nil {

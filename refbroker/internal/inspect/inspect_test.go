@@ -288,7 +288,7 @@ func TestSoundQueues(t *testing.T) {
 	for _, kind := range []string{plainQueues, batchQueues} {
 		again := storeOf(t, kind, 5, 0, 1, 2, 3, 4, 0)
 		if r := verify(t, again); len(r.Findings) > 0 || r.Units != 1 {
-			t.Errorf("%s, topic made again: %d units, %+v", kind, r.Units, r.Findings)
+			t.Errorf("%s, topic recreated: %d units, %+v", kind, r.Units, r.Findings)
 		}
 		expired := storeOf(t, kind, 0, 0, 1, 2, 3, 4, 5)
 		if err := os.Remove(filepath.Join(expired.StorePathRootDir, log0)); err != nil {

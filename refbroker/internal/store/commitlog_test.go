@@ -96,7 +96,7 @@ func TestClockIsSetBack(t *testing.T) {
 	must(t, s.Close())
 	b := disk.Files()["/store/checkpoint"]
 	if at := int64(binary.BigEndian.Uint64(b)); at > began.UnixMilli() {
-		t.Errorf("the checkpoint vouches for what is stored until %s", formatMillis(at))
+		t.Errorf("the checkpoint covers what is stored until %s", formatMillis(at))
 	}
 }
 
@@ -132,22 +132,22 @@ func TestCheckpointCoversOnlyWrittenUnits(t *testing.T) {
 	must(t, s.startQuiet())
 	stopped, cancel := context.WithCancel(context.Background())
 	cancel()
-	vouched := func() int64 {
+	covered := func() int64 {
 		(&testStore{s, t}).put(message("T", 0, "x"))
 		s.dispatcher.runRound(stopped)
 		s.flushQueues(true)
 		return s.checkpoint.current().queueTime
 	}
-	if vouched() == 0 {
+	if covered() == 0 {
 		t.Error("the checkpoint does not go on")
 	}
 	before := s.checkpoint.current().queueTime
 	s.log.clock = func() time.Time { return time.Now().Add(time.Minute) }
 	full.Store(true)
-	equal(t, vouched(), before)
+	equal(t, covered(), before)
 	full.Store(false)
-	if vouched() <= before {
-		t.Error("the checkpoint stands still")
+	if covered() <= before {
+		t.Error("the checkpoint has stalled")
 	}
 	must(t, s.Close())
 }

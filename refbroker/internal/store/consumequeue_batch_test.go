@@ -254,7 +254,7 @@ func TestBatchQueueLosesItsStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(cfg.StorePathRootDir, "batchconsumequeue", "Batch")); !os.IsNotExist(err) {
-		t.Errorf("the folder of a deleted topic: %v", err)
+		t.Errorf("the directory of a deleted topic: %v", err)
 	}
 	s.put(innerBatch("Batch", 0, "new", 3))
 	s.awaitDispatch()

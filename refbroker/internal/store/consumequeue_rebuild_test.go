@@ -45,8 +45,8 @@ func TestDeletedQueues(t *testing.T) {
 					binary.BigEndian.PutUint64(b, soon)
 					binary.BigEndian.PutUint64(b[8:], soon)
 				})
-				for _, folder := range dirs {
-					d.remove(folder)
+				for _, dirName := range dirs {
+					d.remove(dirName)
 				}
 				again := open(t, d.cfg, opt)
 				again.checkMessages(tailMessages)
@@ -97,21 +97,21 @@ func TestRebuildFromJavaLog(t *testing.T) {
 // disk operation or soon after it.
 func TestCrashDuringRebuild(t *testing.T) {
 	t.Parallel()
-	for _, folder := range []string{"consumequeue", "index"} {
+	for _, dirName := range []string{"consumequeue", "index"} {
 		for _, power := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%s/power=%v", folder, power), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s/power=%v", dirName, power), func(t *testing.T) {
 				t.Parallel()
-				synctest.Test(t, func(t *testing.T) { crashRebuilding(t, folder, power) })
+				synctest.Test(t, func(t *testing.T) { crashRebuilding(t, dirName, power) })
 			})
 		}
 	}
 }
 
-func crashRebuilding(t *testing.T, folder string, power bool) {
+func crashRebuilding(t *testing.T, dirName string, power bool) {
 	c := newTrial(1)
 	c.cfg.FlushDiskType, c.cfg.MaxIndexNum, c.cfg.MaxHashSlotNum = SyncFlush, 1000, 10
 	must(t, errors.Join(c.open(), c.runToShutdown()))
-	must(t, errors.Join(vfs.RemoveAll(c.disk, "/store/"+folder), c.disk.SyncDir("/store")))
+	must(t, errors.Join(vfs.RemoveAll(c.disk, "/store/"+dirName), c.disk.SyncDir("/store")))
 	stopped := c.disk
 	for k := int64(0); ; k += stride {
 		c.disk = stopped.Clone()
@@ -173,15 +173,15 @@ func TestQueuesOfTheWrongKind(t *testing.T) {
 			for _, opened := range []bool{false, true} {
 				cfg := batchConfig(storetest.TempDir(t))
 				var knows atomic.Bool
-				answer := func(string) bool { return batch == knows.Load() }
-				s := open(t, cfg, Options{IsBatchTopic: answer, Rebuild: true})
+				isBatch := func(string) bool { return batch == knows.Load() }
+				s := open(t, cfg, Options{IsBatchTopic: isBatch, Rebuild: true})
 				must(t, s.BecomeSlave())
 				must(t, s.copyLog(rand.New(rand.NewPCG(1, 1)), master.logBytes()))
 				s.awaitDispatch()
 				knows.Store(true)
 				if opened {
 					must(t, s.Close())
-					s = open(t, cfg, Options{IsBatchTopic: answer, Rebuild: true})
+					s = open(t, cfg, Options{IsBatchTopic: isBatch, Rebuild: true})
 					must(t, s.BecomeSlave())
 				} else {
 					must(t, s.RebuildQueues("T"))
@@ -191,7 +191,7 @@ func TestQueuesOfTheWrongKind(t *testing.T) {
 				s.put(message("T", 0, "more"), message("T", 1, "more"))
 				check(s.awaitDispatch(), 1)
 				must(t, s.Close())
-				check(open(t, cfg, Options{IsBatchTopic: answer}), 1)
+				check(open(t, cfg, Options{IsBatchTopic: isBatch}), 1)
 			}
 		})
 	}

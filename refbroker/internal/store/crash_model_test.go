@@ -25,7 +25,7 @@ const (
 	gone                 // was not there after a crash, and must never come back
 )
 
-var fateNames = [...]string{"unknown", "stored", "refused", "gone"}
+var fateNames = [...]string{"unknown", "stored", "rejected", "gone"}
 
 // sent is one message that was given to the store.
 type sent struct {

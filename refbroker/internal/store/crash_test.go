@@ -158,7 +158,7 @@ func (s *testStore) awaitMessages(n int64) {
 	deadline := time.Now().Add(time.Minute)
 	for s.Stats().PutMessages < n {
 		if time.Now().After(deadline) {
-			s.t.Fatal("the load stands still")
+			s.t.Fatal("the load has stalled")
 		}
 		time.Sleep(time.Millisecond)
 	}

@@ -542,8 +542,8 @@ func (c *trial) checkCovered(times *checkpointData, durable, seen map[string][]b
 	units := map[queueKey]int64{}
 	for _, m := range c.model.log {
 		at := m.PhysicalOffset % size
-		vouched := m.end() <= times.logOffset || byTime && m.StoreTimestamp < times.logTime || m.PhysicalOffset < trusted
-		if vouched && !sameRange(durable, seen, filepath.Join("/store/commitlog", fileName(m.PhysicalOffset-at)), at, int64(m.StoreSize)) {
+		covered := m.end() <= times.logOffset || byTime && m.StoreTimestamp < times.logTime || m.PhysicalOffset < trusted
+		if covered && !sameRange(durable, seen, filepath.Join("/store/commitlog", fileName(m.PhysicalOffset-at)), at, int64(m.StoreSize)) {
 			return fmt.Errorf("checkpoint says %+v, %s of %d at %d is not durable", *times, m.name(), m.StoreTimestamp, m.PhysicalOffset)
 		}
 		if !m.plain() || m.PhysicalOffset >= trusted {

@@ -58,7 +58,7 @@ func TestSmallDiskIsNeverFull(t *testing.T) {
 	for i := range 64 << 20 / (4 << 10) {
 		for tries := 0; s.filler(i) != PutOK; tries++ {
 			if tries > 60_000 {
-				t.Fatalf("message %d is refused: %v", i, s.CheckWritable())
+				t.Fatalf("message %d is rejected: %v", i, s.CheckWritable())
 			}
 			time.Sleep(time.Millisecond) // lets the cleaner run
 		}
@@ -108,7 +108,7 @@ func TestSmallDiskFull(t *testing.T) {
 		fill(20)
 		equal(t, stored, before)
 		if use := s.DiskUsage(); use.CommitLog <= 0.90 || use.ConsumeQueue != use.CommitLog {
-			t.Errorf("refused at %+v", use)
+			t.Errorf("rejected at %+v", use)
 		}
 		// Without the cleaner's flag, the write itself must fail.
 		s.diskFull.Store(nil)

@@ -91,17 +91,17 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 }
 
 // fill appends messages to two queues and reports whether any was rejected.
-func (s *testStore) fill(a *acked) (refused bool) {
+func (s *testStore) fill(a *acked) (anyRejected bool) {
 	for i := range 45 {
 		body := fmt.Sprint("message ", i, strings.Repeat(".", 100))
 		m := message("T", int32(i%2), body, protocol.PropKeys, fmt.Sprint("key", i))
 		if s.append(m).Status != PutOK {
-			refused = true
+			anyRejected = true
 			continue
 		}
 		a.add(queueKey{"T", m.QueueID}, body)
 	}
-	return refused
+	return anyRejected
 }
 
 // kill stops the loops and releases the lock, without any other cleanup.

@@ -62,7 +62,7 @@ func TestSoakTenGiB(t *testing.T) {
 	}
 	crash()
 	dropLogCache(t, cfg)
-	opened("everything made again, log not in memory", 0)
+	opened("everything rebuilt, log not in memory", 0)
 }
 
 func fillStore(t *testing.T, cfg Config, size int64, body int) {

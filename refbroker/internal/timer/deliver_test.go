@@ -63,7 +63,7 @@ func TestRejectedDelivery(t *testing.T) {
 				t.Errorf("dequeue: %v after %d appends, want %d", err, tries, wantTries)
 			}
 			if w.store.together != 2 {
-				t.Errorf("%d messages were written together, want those up to the refused one", w.store.together)
+				t.Errorf("%d messages were written together, want those up to the rejected one", w.store.together)
 			}
 			w.store.fail, w.store.spare = store.PutOK, 0
 			w.now = start + 2100

@@ -173,8 +173,8 @@ func TestUsage(t *testing.T) {
 	if err != nil || u.Total <= 0 || u.Used <= 0 || u.Available < 0 || u.Used+u.Available > u.Total {
 		t.Errorf("usage %+v, %v", u, err)
 	}
-	if _, err := OS.Usage("/no/such/folder"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("missing folder: %v", err)
+	if _, err := OS.Usage("/no/such/dir"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("missing directory: %v", err)
 	}
 }
 
