@@ -124,7 +124,7 @@ func TestManyClusters(t *testing.T) {
 				t.Error(err)
 			}
 			if _, err := os.Stat(c.Dir()); !os.IsNotExist(err) {
-				t.Errorf("temporary folder is still there: %v", err)
+				t.Errorf("temporary directory is still there: %v", err)
 			}
 		})
 	}

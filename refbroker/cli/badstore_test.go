@@ -333,7 +333,7 @@ func (b *badStore) wantOutput(code, wantCode int, text string, want ...string) {
 // untouched checks that a rejected start has left no lock and no abort file.
 func (b *badStore) untouched() error {
 	if _, err := os.Stat(b.path("abort")); err == nil {
-		return fmt.Errorf("a start that was refused left %s", b.path("abort"))
+		return fmt.Errorf("a failed start left %s", b.path("abort"))
 	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 		return err
 	}

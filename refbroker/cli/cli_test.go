@@ -183,7 +183,7 @@ func TestNodeStartErrors(t *testing.T) {
 		{"stray argument", []string{"namesrv", "x"}, []string{`"x"`, "refbroker namesrv --help"}},
 		{"unknown flag", []string{"broker", "--nope"}, []string{"--nope", "refbroker broker --help"}},
 		{"missing file", []string{"broker", "-c", "/none/b.conf"}, []string{"/none/b.conf does not exist", "-c"}},
-		{"a folder for a file", []string{"namesrv", "-c", unreadable}, []string{unreadable, "cannot be read"}},
+		{"a directory for a file", []string{"namesrv", "-c", unreadable}, []string{unreadable, "cannot be read"}},
 		{"damaged file", []string{"namesrv", "-c", write(t, "n.conf", "a=1", `b=\u1`)}, []string{"n.conf:2", `\u`}},
 		{"busy port, name server", []string{"namesrv", "-c", namesrvConf(t, port)}, []string{busy.Addr().String(), "in use", "set listenPort"}},
 		{"busy port, broker", []string{"broker", "-c", brokerConf(t, port)}, []string{busy.Addr().String(), "in use", "set listenPort"}},

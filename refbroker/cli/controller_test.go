@@ -90,8 +90,8 @@ func TestControllerStartErrors(t *testing.T) {
 		{"no id", []string{"controllerDLegerSelfId="}, []string{"controllerDLegerSelfId", "such as"}},
 		{"an id that is not listed", []string{"controllerDLegerSelfId=n4"}, []string{`"n4"`, "controllerDLegerPeers lacks"}},
 		{"busy port", []string{fmt.Sprintf("controllerDLegerPeers=n0-%s", busy.Addr())}, []string{busy.Addr().String(), "in use", "controllerDLegerPeers"}},
-		{"a file for a folder", []string{"controllerStorePath=" + file}, []string{file, "controllerStorePath"}},
-		{"a folder below a file", []string{"controllerStorePath=" + file + "/x"}, []string{file, "controllerStorePath"}},
+		{"a file for a directory", []string{"controllerStorePath=" + file}, []string{file, "controllerStorePath"}},
+		{"a directory below a file", []string{"controllerStorePath=" + file + "/x"}, []string{file, "controllerStorePath"}},
 	} {
 		for _, role := range []string{"controller", "namesrv"} {
 			t.Run(tc.name+", "+role, func(t *testing.T) {

@@ -38,14 +38,14 @@ func expect(t *testing.T, responses chan string, want ...string) {
 		select {
 		case got := <-responses:
 			if got != w {
-				t.Errorf("answer %q, want %q", got, w)
+				t.Errorf("response %q, want %q", got, w)
 			}
 		case <-time.After(time.Minute):
-			t.Fatalf("no answer, want %q", w)
+			t.Fatalf("no response, want %q", w)
 		}
 	}
 	if len(responses) > 0 {
-		t.Errorf("one more answer: %q", <-responses)
+		t.Errorf("one more response: %q", <-responses)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestPartialBatch(t *testing.T) {
 			got[<-responses]++
 		}
 		if got["a"] != 1 || got["b"] != 1 || got["c: too many"] != 1 {
-			t.Errorf("answers %v", got)
+			t.Errorf("responses %v", got)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // BenchmarkEcho measures connections × calls in flight, 1 KiB each way up, an
-// empty answer down, with server and client in one process.
+// empty response down, with server and client in one process.
 func BenchmarkEcho(b *testing.B) {
 	for _, load := range []struct{ conns, flight int }{{1, 1}, {16, 1}, {4, 16}, {8, 32}} {
 		b.Run(fmt.Sprintf("%dx%d", load.conns, load.flight), func(b *testing.B) {

@@ -179,9 +179,9 @@ func (cl *Client) Dial(ctx context.Context, addr string) (*Conn, error) {
 	return c, nil
 }
 
-// startConn returns a connection that can be used at once. It dials on another goroutine, which calls dialled
+// startConn returns a connection that can be used at once. It dials on another goroutine, which calls onDial
 // with the result.
-func (cl *Client) startConn(addr string, dialled func(error)) (*Conn, error) {
+func (cl *Client) startConn(addr string, onDial func(error)) (*Conn, error) {
 	c := newConn(cl.opts.Log, cl.routes, connLimits{
 		frame: cl.opts.frame, idle: cl.opts.Idle, pending: clientPending, inFlight: cl.opts.MaxInFlight, budget: cl.opts.Budget,
 	})
@@ -193,17 +193,17 @@ func (cl *Client) startConn(addr string, dialled func(error)) (*Conn, error) {
 		return nil, fmt.Errorf("%s: client: %w", addr, ErrClosed)
 	}
 	cl.conns[c] = struct{}{}
-	cl.wg.Go(func() { cl.run(c, dialled) })
+	cl.wg.Go(func() { cl.run(c, onDial) })
 	return c, nil
 }
 
-func (cl *Client) run(c *Conn, dialled func(error)) {
+func (cl *Client) run(c *Conn, onDial func(error)) {
 	defer cl.removeConn(c)
 	nc, err := cl.dial(c)
 	if err == nil {
 		err = c.attach(nc)
 	}
-	dialled(err)
+	onDial(err)
 	if err == nil {
 		c.mu.Lock()
 		c.flushSoon(true)

@@ -66,7 +66,7 @@ func TestBadFramesCloseWithoutResponse(t *testing.T) {
 				t.Fatal(err)
 			}
 			if resp, err := readFrame(t, c); err == nil {
-				t.Errorf("answered %+v", resp)
+				t.Errorf("got the response %+v", resp)
 			} else if errors.Is(err, context.DeadlineExceeded) {
 				t.Error("not closed")
 			}

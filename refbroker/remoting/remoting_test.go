@@ -157,7 +157,7 @@ func TestResponsesOutOfOrder(t *testing.T) {
 	for range n {
 		a := <-responses
 		if asked, got, ok := strings.Cut(a, "="); !ok || asked != got {
-			t.Errorf("answer %s", a)
+			t.Errorf("response %s", a)
 		}
 	}
 }
@@ -193,12 +193,12 @@ func TestBusy(t *testing.T) {
 	}
 	send()
 	if c := <-codes; c.Status != protocol.RespSystemBusy || !strings.HasPrefix(c.Remark, "[OVERLOAD]") {
-		t.Errorf("the fourth is answered %d %s", c.Status, c.Remark)
+		t.Errorf("the fourth got %d %s", c.Status, c.Remark)
 	}
 	close(leave)
 	for range 3 {
 		if c := <-codes; c.Status != 0 {
-			t.Errorf("one of the others is answered %d %s", c.Status, c.Remark)
+			t.Errorf("one of the others got %d %s", c.Status, c.Remark)
 		}
 	}
 	eventually(t, "the pool is idle", func() bool { return pool.Len() == 0 && pool.HeadWait() == 0 })
@@ -230,11 +230,11 @@ func TestMaxWait(t *testing.T) {
 		}
 	}
 	if a, b := <-codes, <-codes; a != protocol.RespSystemBusy || b != a { // while the first is still at work
-		t.Errorf("waiting requests answered %d and %d", a, b)
+		t.Errorf("waiting requests got %d and %d", a, b)
 	}
 	close(leave)
 	if c := <-codes; c != 0 {
-		t.Errorf("the first is answered %d", c)
+		t.Errorf("the first got %d", c)
 	}
 }
 
@@ -256,7 +256,7 @@ func TestOneway(t *testing.T) {
 		t.Fatal(err)
 	}
 	if resp, err := readFrame(t, c); err != nil || resp.Opaque != 99 {
-		t.Errorf("first answer %+v, %v: want the one to the only request that asks for it", resp, err)
+		t.Errorf("first response %+v, %v: want the one to the only request that expects one", resp, err)
 	}
 	eventually(t, "all are seen", func() bool { return seen.Load() == 3 })
 	for range 3 {
@@ -306,7 +306,7 @@ func TestServerCallsClient(t *testing.T) {
 	ctx, cancel = context.WithTimeout(context.Background(), 5*time.Millisecond)
 	defer cancel()
 	if _, err = conn.Invoke(ctx, &protocol.Command{Code: 40, Body: []byte("no answer")}); !errors.Is(err, ErrTimeout) {
-		t.Errorf("no answer: %v", err)
+		t.Errorf("no response: %v", err)
 	}
 	<-told
 	if conn.InFlight() != 0 {
@@ -388,7 +388,7 @@ func TestTimeout(t *testing.T) {
 	late := <-g.later
 	g.mustEcho("next user of the slot")
 	echo(late)
-	g.mustEcho("after the late answer")
+	g.mustEcho("after the late response")
 
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { <-g.later; cancel() }()
@@ -407,7 +407,7 @@ func TestTooMany(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	err := g.client.Go(g.addr, &protocol.Command{Code: codeEcho}, func(*protocol.Command, error) { t.Error("called though refused") })
+	err := g.client.Go(g.addr, &protocol.Command{Code: codeEcho}, func(*protocol.Command, error) { t.Error("called although it was rejected") })
 	if !errors.Is(err, ErrTooMany) {
 		t.Errorf("the 21st: %v", err)
 	}
@@ -481,7 +481,7 @@ func TestEncodingFollowsRequest(t *testing.T) {
 			t.Fatalf("asked in %d: %+v, %v", tc.request, resp, err)
 		}
 		if resp.Remark != "JAVA" || resp.Language != protocol.LanguageJava {
-			t.Errorf("request in %s, answer in %s: RocketMQ 4.0 knows JAVA, and not GO", resp.Remark, resp.Language)
+			t.Errorf("request in %s, response in %s: RocketMQ 4.0 knows JAVA, and not GO", resp.Remark, resp.Language)
 		}
 	}
 }
@@ -542,7 +542,7 @@ func TestShutdownFinishesAcceptedRequests(t *testing.T) {
 	})
 	select {
 	case err := <-down:
-		t.Fatalf("down before the answer: %v", err)
+		t.Fatalf("down before the response: %v", err)
 	default:
 	}
 	echo(r)

@@ -52,7 +52,7 @@ func TestSlowReader(t *testing.T) {
 	for i := range n {
 		resp, err := readFrame(t, slow)
 		if err != nil || int(resp.Opaque) != i || len(resp.Body) != body {
-			t.Fatalf("answer %d: %v", i, err)
+			t.Fatalf("response %d: %v", i, err)
 		}
 	}
 }
@@ -213,7 +213,7 @@ func TestProxyProtocol(t *testing.T) {
 			resp, err := readFrame(t, c)
 			if tc.want == nil {
 				if err == nil {
-					t.Errorf("answered %+v", resp)
+					t.Errorf("got the response %+v", resp)
 				}
 				return
 			}
@@ -430,11 +430,11 @@ func TestOneWritePerBatch(t *testing.T) {
 	}
 	for i := range n {
 		if resp, err := readFrame(t, client); err != nil || resp.Opaque != i {
-			t.Fatalf("answer %d: %+v, %v", i, resp, err)
+			t.Fatalf("response %d: %+v, %v", i, resp, err)
 		}
 	}
 	if w := counted.writes.Load(); w != 1 || n < 20 {
-		t.Errorf("%d writes for %d answers", w, n)
+		t.Errorf("%d writes for %d responses", w, n)
 	}
 }
 
@@ -460,7 +460,7 @@ func TestIgnoredRequest(t *testing.T) {
 		}
 	}
 	if resp, err := readFrame(t, c); err != nil || resp.Opaque != 2 {
-		t.Errorf("answer %+v, %v", resp, err)
+		t.Errorf("response %+v, %v", resp, err)
 	}
 	if err := g.server.Shutdown(context.Background()); err != nil { // it waits for nothing
 		t.Error(err)

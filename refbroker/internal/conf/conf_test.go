@@ -182,9 +182,9 @@ func TestLive(t *testing.T) {
 	if _, err := l.Update(p); err == nil || err.Error() != `listenPort: "no" is not a whole number of 32 bits` || l.Get() != before {
 		t.Errorf("a value that cannot be read: %v, now %+v", err, l.Get())
 	}
-	l.Check = func(s *sample) error { return errors.New(s.Name + " is refused") }
+	l.Check = func(s *sample) error { return errors.New(s.Name + " is rejected") }
 	p, _ = Parse("request", []byte("brokerName=m\nstrange=z"))
-	if _, err := l.Update(p); err == nil || err.Error() != "m is refused" || l.Get() != before || !strings.Contains(l.Lines(), "strange=y\n") {
+	if _, err := l.Update(p); err == nil || err.Error() != "m is rejected" || l.Get() != before || !strings.Contains(l.Lines(), "strange=y\n") {
 		t.Errorf("checked: %v, %s", err, l.Lines())
 	}
 }
@@ -246,7 +246,7 @@ func TestSave(t *testing.T) {
 	}
 	check("full disk", "old")
 	if path := filepath.Join(dir, "deep", "f.properties"); l.Save(path) != nil {
-		t.Error("no file in a new folder")
+		t.Error("no file in a new directory")
 	}
 }
 

@@ -42,7 +42,7 @@ func await(t testing.TB, what string, f func() bool) {
 	}
 }
 
-// newController makes a controller with long time-outs, so that it does not ignore others
+// newController makes a controller with long timeouts, so that it does not ignore others
 // that are only busy.
 func newController(cfg Config, log *slog.Logger) *Controller {
 	c := New(cfg, log)
@@ -211,7 +211,7 @@ func (g *testGroup) invoke(code protocol.RequestCode, header protocol.Header, bo
 		cmd.Body = protocol.Marshal(body)
 	}
 	var resp *protocol.Command
-	await(g.t, fmt.Sprintf("answer to %d", code), func() bool {
+	await(g.t, fmt.Sprintf("response to %d", code), func() bool {
 		var err error
 		resp, err = g.client.Invoke(context.Background(), g.addr(g.leader()), cmd)
 		return err == nil && resp.Status != protocol.RespControllerNotLeader
@@ -537,7 +537,7 @@ func TestNotLeader(t *testing.T) {
 		if code == protocol.CodeControllerAlterSyncStateSet {
 			cmd.Body = []byte(`{"syncStateSet":[1],"syncStateSetEpoch":1}`)
 		}
-		await(t, fmt.Sprintf("%d to be refused by a follower", code), func() bool { // leadership may change at any time
+		await(t, fmt.Sprintf("%d to be rejected by a follower", code), func() bool { // leadership may change at any time
 			resp, err := g.client.Invoke(t.Context(), g.addr((g.leader()+1)%3), cmd)
 			return err == nil && resp.Status == protocol.RespControllerNotLeader
 		})

@@ -12,7 +12,7 @@ func TestBrokerLimits(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 1, nil)
 	c := g.nodes[g.leader()]
-	const refused = protocol.RespControllerInvalidRequest
+	const invalid = protocol.RespControllerInvalidRequest
 	apply := func(name string, want protocol.ResponseCode) {
 		t.Helper()
 		q := protocol.ApplyBrokerIDRequestHeader{ClusterName: "c", BrokerName: name, BrokerID: firstID, CheckCode: "a:1;1"}
@@ -27,8 +27,8 @@ func TestBrokerLimits(t *testing.T) {
 			t.Errorf("heartbeat of %.10s: code %d, want %d", name, code, want)
 		}
 	}
-	apply(strings.Repeat("x", maxNameBytes+1), refused)
-	beat(strings.Repeat("x", maxNameBytes+1), refused)
+	apply(strings.Repeat("x", maxNameBytes+1), invalid)
+	beat(strings.Repeat("x", maxNameBytes+1), invalid)
 	apply("b", 0)
 
 	full := &syncStateInfo{Cluster: "c", Replicas: map[int64]replica{}}
@@ -43,9 +43,9 @@ func TestBrokerLimits(t *testing.T) {
 	tables.sets["full"] = full
 	tables.mu.Unlock()
 
-	apply("new", refused)
+	apply("new", invalid)
 	apply("b", 0)
-	beat("new", refused)
+	beat("new", invalid)
 	beat("b", 0)
 	beat("new", 0) // the registered broker has made room
 }

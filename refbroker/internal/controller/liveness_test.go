@@ -43,7 +43,7 @@ func TestLiveness(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			dead(t, l, one, true)
 		},
-		"a new leader begins anew with silence": func(t *testing.T, l *liveness) {
+		"a new leader restarts the timeouts": func(t *testing.T, l *liveness) {
 			beat(l, 1, 3*time.Second, nil)
 			beat(l, 2, 4*time.Second, nil)
 			time.Sleep(3*time.Second + time.Millisecond)
@@ -91,7 +91,7 @@ func TestLiveness(t *testing.T) {
 }
 
 // TestLostTogether: a replica that was lost together with the master does not replace it, although
-// its time-out is not over yet.
+// its timeout is not over yet.
 func TestLostTogether(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 1, nil)

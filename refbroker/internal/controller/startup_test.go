@@ -57,7 +57,7 @@ func files(t *testing.T, dir string) map[string]string {
 	all := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
-			all[path] = "folder"
+			all[path] = "directory"
 			return err
 		}
 		text, err := os.ReadFile(path)
@@ -94,7 +94,7 @@ func mustNotStart(t *testing.T, cfg Config, kind error, words ...string) {
 		}
 	}
 	if len(after) != len(before) {
-		t.Errorf("%d files and folders, were %d", len(after), len(before))
+		t.Errorf("%d files and directories, were %d", len(after), len(before))
 	}
 }
 
@@ -148,10 +148,10 @@ func TestUnfinishedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "raft-n0")
 	if err := createStorage(dir, path, &owner{}); err == nil { // there is no first entry without voters
-		t.Error("a folder without an owner was made")
+		t.Error("a directory without an owner was made")
 	}
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the unfinished folder: %v", err)
+		t.Errorf("the unfinished directory: %v", err)
 	}
 }
 

@@ -173,7 +173,7 @@ func TestRouteDialects(t *testing.T) {
 		{"client-go", 317, []string{"topic=T"}, bare},
 		{"4.9.3", 400, []string{"topic=T"}, bare},
 		{"4.9.4", 401, []string{"topic=T"}, standard},
-		{"old client that asks for it", 317, []string{"topic=T", "acceptStandardJsonOnly=true"}, standard},
+		{"old client that expects one", 317, []string{"topic=T", "acceptStandardJsonOnly=true"}, standard},
 	} {
 		resp := g.callVersion(tc.version, protocol.CodeGetRouteInfoByTopic, nil, tc.fields...)
 		if resp.Status != 0 || string(resp.Body) != tc.want {
@@ -347,7 +347,7 @@ func TestRegistrationRules(t *testing.T) {
 			for i, b := range tc.steps {
 				resp := g.register(b)
 				if i == len(tc.steps)-1 && resp.Status != tc.code {
-					t.Errorf("answer %d %s, want %d", resp.Status, resp.Remark, tc.code)
+					t.Errorf("response %d %s, want %d", resp.Status, resp.Remark, tc.code)
 				}
 			}
 			g.body(`{"brokerMemberGroup":{"brokerAddrs":`+tc.addrs+`,"brokerName":"a","cluster":"C"}}`,

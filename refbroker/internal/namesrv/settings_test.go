@@ -116,11 +116,11 @@ func TestOrderTopics(t *testing.T) {
 	g := start(t, nil)
 	g.mustRegister(brokerA)
 	if resp := g.register(brokerA); resp.Body != nil {
-		t.Errorf("registration answered with %s though there are no ordered topics", resp.Body)
+		t.Errorf("registration returned %s though there are no ordered topics", resp.Body)
 	}
 	g.call(protocol.CodePutKVConfig, "", "namespace=ORDER_TOPIC_CONFIG", "key=T", "value=a:4")
 	if resp := g.register(brokerA); string(resp.Body) != `{"table":{"T":"a:4"}}` {
-		t.Errorf("registration answered with %s", resp.Body)
+		t.Errorf("registration returned %s", resp.Body)
 	}
 	ordered := func() bool {
 		return strings.Contains(string(g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T").Body), `"orderTopicConf":"a:4"`)
@@ -133,7 +133,7 @@ func TestOrderTopics(t *testing.T) {
 		t.Error("route is not ordered though orderMessageEnable=true")
 	}
 	if resp := g.register(brokerA); resp.Body != nil {
-		t.Errorf("registration answered with %s though it should not", resp.Body)
+		t.Errorf("registration returned %s though it should not", resp.Body)
 	}
 }
 
@@ -194,7 +194,7 @@ func TestClusterTest(t *testing.T) {
 		t.Errorf("none is %s", got)
 	}
 	if resp := g.register(brokerB); resp.Status != protocol.RespTopicNotExist {
-		t.Errorf("register answered %d: it is taken for a route lookup", resp.Status)
+		t.Errorf("register returned %d: it is taken for a route lookup", resp.Status)
 	}
 }
 

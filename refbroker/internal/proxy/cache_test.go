@@ -139,7 +139,7 @@ func TestStrictCache(t *testing.T) {
 		want("a", 2, nil)
 		time.Sleep(21 * time.Second)
 		want("a", 3, nil)
-		failure = errors.New("nobody answers")
+		failure = errors.New("no response")
 		time.Sleep(21 * time.Second)
 		want("a", 3, nil)
 		failure = nil

@@ -156,7 +156,7 @@ func TestCompressedRequests(t *testing.T) {
 		}
 		r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x"}})
 	case err := <-responses:
-		t.Fatalf("refused: %v", err)
+		t.Fatalf("rejected: %v", err)
 	}
 	if err := <-responses; err != nil {
 		t.Error(err)
@@ -241,7 +241,7 @@ func TestIncompleteResponse(t *testing.T) {
 				}
 				renewed(r, popNow())
 			case err := <-ended:
-				t.Fatalf("%+v: %d messages were given back, %v", tc, i, err)
+				t.Fatalf("%+v: %d messages were released, %v", tc, i, err)
 			}
 		}
 		if err := <-ended; !errors.Is(err, tc.err) {
@@ -267,7 +267,7 @@ func TestUnreadableMessage(t *testing.T) {
 	case r := <-f.requests:
 		renewed(r, popNow())
 	case got := <-responses:
-		t.Fatalf("nothing was given back: %+v", got)
+		t.Fatalf("nothing was released: %+v", got)
 	}
 	if got := <-responses; got.status.GetCode() != v2.Code_INTERNAL_SERVER_ERROR || len(got.messages) > 0 {
 		t.Errorf("%+v", got)
@@ -313,7 +313,7 @@ func TestCloseWaits(t *testing.T) {
 	go func() { closed <- p.Close() }()
 	select {
 	case <-cut:
-		t.Error("the connection was closed before the broker had answered")
+		t.Error("the connection was closed before the broker had responded")
 	case <-time.After(200 * time.Millisecond): // Close would have returned by now
 	}
 	done(ack)

@@ -137,7 +137,7 @@ func (c *testClient) receive(r *v2.ReceiveMessageRequest) (*v2.Status, []*v2.Mes
 		response, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			if !timed {
-				c.t.Error("the answer to ReceiveMessage does not end with a timestamp")
+				c.t.Error("the response to ReceiveMessage does not end with a timestamp")
 			}
 			return status, messages, nil
 		}

@@ -435,7 +435,7 @@ func TestNoGoroutineLeak(t *testing.T) {
 	case r := <-f.requests:
 		renewed(r, popNow())
 	case err := <-closed:
-		t.Fatalf("a message that came late was not given back, %v", err)
+		t.Fatalf("a message that came late was not released, %v", err)
 	}
 	if err := <-closed; err != nil {
 		t.Error(err)

@@ -62,7 +62,7 @@ func TestRelay(t *testing.T) {
 			f.next(protocol.CodeGetMaxOffset, "topic", "T").Reply(&protocol.Command{Status: 19, Remark: "so", Body: []byte("it is")})
 		}()
 		if a := invoke(protocol.CodeGetMaxOffset, kv...); a.Status != 19 || a.Remark != "so" || string(a.Body) != "it is" {
-			t.Errorf("answer %+v", a)
+			t.Errorf("response %+v", a)
 		}
 	}
 	if a := invoke(protocol.CodeGetMaxOffset, "bname", "missing"); a.Status != protocol.RespSystemError {
@@ -344,7 +344,7 @@ func TestRelayToSilentBroker(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		body := protocol.Marshal(&protocol.LockBatchBody{MQSet: []protocol.MessageQueue{{BrokerName: "broker-a"}}})
 		if a, err := client.Invoke(ctx, impatient.RemotingAddr(), &protocol.Command{Code: code, Body: body}); err != nil || a.Status != protocol.RespSystemError {
-			t.Errorf("%s, which nobody answers: %+v, %v", code.Name(), a, err)
+			t.Errorf("%s, without a response: %+v, %v", code.Name(), a, err)
 		}
 		cancel()
 	}
