@@ -37,9 +37,9 @@ func checkDiskUsage(dir string, total, free, usable, block uint64) error {
 	if share < maxDiskRatio && usable*block >= minFreeBytes {
 		return nil
 	}
-	return fmt.Errorf("the disk of %s is full (%.0f%% used, %d MB free; brokers reject writes above %.0f%%): "+
+	return diskError{"disk.full", "the disk of %s is full (%.0f%% used, %d MB free; brokers reject writes above %.0f%%): " +
 		"free space, or put the data elsewhere with --data or TMPDIR",
-		dir, share*100, usable*block>>20, maxDiskRatio*100)
+		[]any{dir, share * 100, usable * block >> 20, maxDiskRatio * 100}}
 }
 
 func (c *localCluster) CheckDisks(context.Context) error {
@@ -83,9 +83,21 @@ func (c *externalCluster) checkDisks(ctx context.Context, limit int) error {
 			continue
 		}
 		if used := c.inspector.DiskUsage(ctx, g.Master); used > float64(limit) {
-			return fmt.Errorf("the disk of %s is %.0f%% full, and the limit is %d%%, because from 85%% on brokers "+
-				"delete messages early: free space, or allow more, for example with --set maxDisk=90%%", g.Name, used, limit)
+			return diskError{"disk.aboveLimit", "the disk of %s is %.0f%% full, and the limit is %d%%, because from 85%% on brokers " +
+				"delete messages early: free space, or allow more, for example with --set maxDisk=90%%",
+				[]any{g.Name, used, limit}}
 		}
 	}
 	return nil
 }
+
+// diskError is an error that ends a run. It has a code, so that reports can translate it; see results.MessageOf.
+type diskError struct {
+	code, format string
+	args         []any
+}
+
+func (e diskError) Error() string { return fmt.Sprintf(e.format, e.args...) }
+
+// MessageCode returns the arguments for results.Msg.
+func (e diskError) MessageCode() (code, format string, args []any) { return e.code, e.format, e.args }

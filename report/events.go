@@ -18,11 +18,11 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 	shown := run.Events[:min(len(run.Events), maxEvents)]
 	t := doc.Table{Caption: l.Sprintf("Events and their results"), TextColumns: 2, Head: l.Headings("Event", "Subject", "At", "Duration", "Result")}
 	for _, e := range shown {
-		result := l.Translate(locale.OneLine(e.Result))
+		result := l.Message(e.Message())
 		if e.Failed {
 			result = l.Sprintf("✗ failed: %s", result)
 		}
-		t.AddIf(e.Failed, l.Translate(locale.Clean(e.What)), eventSubject(l, e), doc.Millis(e.AtMillis), doc.Millis(e.TookMillis), doc.Prose(result))
+		t.AddIf(e.Failed, l.Term(e.What), eventSubject(l, e), doc.Millis(e.AtMillis), doc.Millis(e.TookMillis), doc.Prose(result))
 	}
 	if len(shown) < len(run.Events) {
 		t.Caption = l.Sprintf("Events and their results (the first %d of %s; all are in run.json)", maxEvents, locale.Count(int64(len(run.Events))))
@@ -38,9 +38,9 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 // eventName returns the chart label of an event, such as "rewind readers".
 func eventName(l locale.Language, e results.Event) string {
 	if e.Group == "" && e.Target == "" {
-		return l.Translate(locale.Clean(e.What))
+		return l.Term(e.What)
 	}
-	return l.Sprintf("%s %s", l.Translate(locale.Clean(e.What)), eventSubject(l, e))
+	return l.Sprintf("%s %s", l.Term(e.What), eventSubject(l, e))
 }
 
 func eventSubject(l locale.Language, e results.Event) string {
@@ -48,7 +48,7 @@ func eventSubject(l locale.Language, e results.Event) string {
 	case e.Group == "" && e.Target == "":
 		return locale.None
 	case e.Group == "" || e.Target == "":
-		return l.Translate(locale.Clean(e.Group + e.Target))
+		return l.Term(e.Group + e.Target)
 	}
 	return locale.Clean(e.Group + ", " + e.Target)
 }
@@ -102,10 +102,11 @@ func rejectionName(l locale.Language, r results.Refusal) string {
 }
 
 func rejectionNote(l locale.Language, r results.Refusal) doc.Note {
+	r = l.Rejection(r)
 	n := doc.Note{Title: rejectionName(l, r)}
 	for _, f := range []doc.Fact{{l.Sprintf("Meaning"), r.Meaning}, {l.Sprintf("Setting"), r.Setting}, {l.Sprintf("Remedy"), r.Help}, {l.Sprintf("Remark"), r.Remark}} {
 		if f.Value != "" {
-			n.Facts = append(n.Facts, doc.Fact{f.Name, l.Translate(locale.Clean(f.Value))})
+			n.Facts = append(n.Facts, doc.Fact{f.Name, locale.Clean(f.Value)})
 		}
 	}
 	return n

@@ -96,7 +96,7 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	if len(f.Steps) == 0 {
 		return nil
 	}
-	what := present.FaultLabel(l, locale.Capitalize(locale.Clean(f.Action)), f.Target)
+	what := locale.Capitalize(present.FaultName(l, f))
 	if f.Node != "" && f.Node != f.Target {
 		what = l.Sprintf("%s (%s)", what, locale.Clean(f.Node))
 	}
@@ -132,7 +132,7 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	default:
 		text = append(text, l.Sprintf("%s messages were acknowledged before the fault and missing afterwards.", locale.Count(f.MissingCount)))
 	}
-	return append([]string{l.Paragraph(text...)}, present.Sentences(l, f.Notes)...)
+	return append([]string{l.Paragraph(text...)}, l.Sentences(f.Messages())...)
 }
 
 func longestPart(l locale.Language, f *results.Fault, parts []string) string {
@@ -171,7 +171,7 @@ func stepsSection(l locale.Language, run *results.Run) *doc.Section {
 		f := &run.Faults[i]
 		for _, step := range f.Steps {
 			if len(t.Rows) < 10*maxFaultRows {
-				t.Add(present.FaultName(l, f), l.Translate(locale.Clean(step.Name)), l.Translate(locale.Clean(step.Source)), doc.Micros(step.AfterMicros), doc.Micros(step.UncertainMicros))
+				t.Add(present.FaultName(l, f), l.Term(step.Name), l.Term(step.Source), doc.Micros(step.AfterMicros), doc.Micros(step.UncertainMicros))
 			}
 		}
 	}

@@ -284,7 +284,7 @@ func addErrorKinds(l locale.Language, t *doc.Table, p results.Phase, o *results.
 	}
 	for _, k := range SortedKeys(o.Errors) {
 		if n := o.Errors[k]; n > 0 {
-			t.Add(phaseName(l, p), outcomes[results.OutcomeOf(k)], l.Translate(locale.Clean(k)), doc.Count(n), doc.Percent(float64(n)/float64(max(o.Planned, n))))
+			t.Add(phaseName(l, p), outcomes[results.OutcomeOf(k)], l.Term(k), doc.Count(n), doc.Percent(float64(n)/float64(max(o.Planned, n))))
 		}
 	}
 }

@@ -78,7 +78,7 @@ func newDocument(g runReport) *doc.Document {
 	v := &doc.Document{
 		Lang: l, Kind: l.Sprintf("rmqbench report"),
 		Title: l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name)),
-		Facts: headFacts(l, run), Status: run.Verdict.Status, Reasons: present.Sentences(l, run.Verdict.Reasons),
+		Facts: headFacts(l, run), Status: run.Verdict.Status, Reasons: l.Sentences(run.Verdict.Messages()),
 		Headlines: headlines(l, rec), Chart: "latency",
 		Footer: l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}

@@ -30,6 +30,9 @@ func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 		{l.Sprintf("Garbage collection pauses"), formatGCPauses(l, g)},
 		{"GOMAXPROCS", strconv.Itoa(g.MaxProcs)},
 	}
+	if g.RSSBytes == 0 { // the system has no /proc
+		s.Facts[1].Value, s.Facts[2].Value = l.Sprintf("not measured"), l.Sprintf("not measured")
+	}
 	if g.PeakBytes > 0 {
 		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Peak anonymous RSS"), locale.Bytes(g.PeakBytes)})
 	}
@@ -62,7 +65,7 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 	if used {
 		s.Lead = []string{l.Sprintf("Anonymous RSS excludes the pages of mapped files, which the kernel can reclaim. CPU per message excludes the warm-up.")}
 	} else {
-		s.Lead = []string{l.Sprintf("The nodes' resource usage is not known: they run elsewhere, or the run ended before its summary was written.")}
+		s.Lead = []string{l.Sprintf("The nodes' resource usage is not known: they run elsewhere, this system cannot measure it, or the run ended before its summary was written.")}
 	}
 	if len(run.Nodes) == 0 {
 		return s

@@ -29,7 +29,7 @@ func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence
 		case early:
 			word = l.Sprintf("– passing so far")
 		}
-		t.AddIf(missed, word, locale.Clean(th.Expression), l.Sprintf("measured %s", l.Translate(locale.Clean(th.Actual))))
+		t.AddIf(missed, word, locale.Clean(th.Expression), l.Sprintf("measured %s", l.Message(th.Message())))
 	}
 	switch {
 	case bad > 0 && len(all) == 1:

@@ -108,7 +108,7 @@ func TestMarkdownTables(t *testing.T) {
 
 func TestSentences(t *testing.T) {
 	t.Parallel()
-	got := present.Sentences(locale.English, []string{"the broker died", "Done.", "", "über 1%", "<b>", "one is down\ntwo did not start: its last lines:\n    no room\n    \tat home"})
+	got := locale.English.Sentences(results.Verdict{Reasons: []string{"the broker died", "Done.", "", "über 1%", "<b>", "one is down\ntwo did not start: its last lines:\n    no room\n    \tat home"}}.Messages())
 	want := []string{"The broker died.", "Done.", "Über 1%.", "<b>", "One is down.", "Two did not start: its last lines: no room at home."}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)

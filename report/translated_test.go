@@ -13,15 +13,12 @@ import (
 // TestChineseMeasured: what was measured for a threshold is in words now and then.
 func TestChineseMeasured(t *testing.T) {
 	t.Parallel()
-	for english, want := range map[string]string{
-		"12ms": "12ms", "no samples": "没有样本", "1.2s in the 10s until 40s": "1.2s（到 40s 为止的 10s 内）", "too few answers in the 1s until 5s": "应答太少（到 5s 为止的 1s 内）",
-		"not answered: 5% of the messages had errors": "没有应答：5% 的消息出错", "not answered: 5% of the messages had errors in the 1s until 5s": "没有应答：5% 的消息出错（到 5s 为止的 1s 内）",
-		"never received: 12% of the messages":                "始终没有收到：12% 的消息",
-		"0, but 12 had not been consumed when the run ended": "0，但结束时尚有 12 条未消费", "no backlog": "没有积压",
-	} {
-		rows, _, _ := thresholdTable(locale.Chinese, &results.Run{Thresholds: []results.Threshold{{Expression: "x", Actual: english}}})
-		if got := rows.Rows[0].Cells[2].Text; got != "实测 "+want {
-			t.Errorf("%q: got %q, want %q", english, got, want)
+	actual := results.Msg("actual.window", "%s in the %s until %s", results.Msg("actual.noSamples", "no samples"), "10s", "40s")
+	run := &results.Run{Thresholds: []results.Threshold{results.Threshold{}.WithActual(actual), {Actual: "12ms"}, {Actual: actual.Text}}}
+	table, _, _ := thresholdTable(locale.Chinese, run)
+	for i, want := range []string{"没有样本（到 40s 为止的 10s 内）", "12ms", actual.Text} {
+		if got := table.Rows[i].Cells[2].Text; got != "实测 "+want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -193,11 +193,11 @@ func roundSignificant(v float64) float64 {
 
 // Diff lists the differences that make two baselines incomparable, such as another workload or machine. Each is
 // a phrase with both values.
-func (b *Baseline) Diff(other *Baseline) []string {
-	var all []string
+func (b *Baseline) Diff(other *Baseline) []Message {
+	var all []Message
 	add := func(what, own, others string) {
 		if own != others {
-			all = append(all, fmt.Sprintf("%s: %s here, %s there", what, orNone(own), orNone(others)))
+			all = append(all, Msg("baseline.differs", "%s: %s here, %s there", Term(what), orNone(own), orNone(others)))
 		}
 	}
 	add("the workload", b.Workload.Name, other.Workload.Name)

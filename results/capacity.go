@@ -93,6 +93,8 @@ func (c *Capacity) LimitingLatency() CapacityLatency {
 type InterruptedRun struct {
 	Dir    string `json:"folder"`
 	Reason string `json:"reason"`
+
+	ReasonCode *Message `json:"reasonCode,omitempty"`
 }
 
 // CapacityStep is one run of a search.
@@ -104,6 +106,8 @@ type CapacityStep struct {
 	Outcome string  `json:"outcome"`        // met, missed, invalid or short
 	Need    float64 `json:"need,omitempty"` // the length that a short step should have had
 	Reason  string  `json:"reason"`         // a sentence for all but met
+
+	ReasonCode *Message `json:"reasonCode,omitempty"`
 
 	Achieved   float64            `json:"achieved"`            // throughput of sends in Phase
 	Latency    Latency            `json:"latency"`             // of sends in Phase, from the intended time

@@ -31,7 +31,8 @@ type Fault struct {
 	Missing      []Missing `json:"missing,omitempty"`
 	Unread       bool      `json:"unread,omitempty"` // the topics could not be read back, so missing messages are unknown
 	// Notes are sentences about what was unusual.
-	Notes []string `json:"notes,omitempty"`
+	Notes     []string  `json:"notes,omitempty"`
+	NoteCodes []Message `json:"noteCodes,omitempty"` // the notes that have a code
 }
 
 // Died is the action of a fault that was not injected: a node exited unexpectedly.

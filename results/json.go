@@ -34,7 +34,8 @@ func normalize(run Run) Run {
 	if run.Finished.IsZero() {
 		run.Verdict.Status = Incomplete
 		if len(run.Verdict.Reasons) == 0 {
-			run.Verdict.Reasons = []string{unfinishedReason}
+			run.Verdict.AddReasons(Msg("run.unfinished", "the run did not finish: rmqbench was killed, or is still running; "+
+				"the results up to then are kept; run it again for a complete result"))
 		}
 	}
 	run.Verdict.Reasons = nonNilSlice(run.Verdict.Reasons)

@@ -1,9 +1,6 @@
 package results
 
-import (
-	"fmt"
-	"slices"
-)
+import "slices"
 
 // Consistency holds the results of the checks that Jepsen's queue checker
 // (jepsen.tests.kafka) makes on offsets. A nil count means "not checked": the driver, the
@@ -75,10 +72,11 @@ func (c *ConsumerOrder) Count(check string) *int64 {
 
 // FailedChecks returns one reason for the verdict for each check that found an anomaly. Like
 // a lost message, an anomaly is a finding about the target: the measurement stays valid.
-func (c *Consistency) FailedChecks() (reasons []string) {
+func (c *Consistency) FailedChecks() (reasons []Message) {
 	for _, check := range ConsistencyChecks {
 		if n := c.Count(check); n != nil && *n > 0 {
-			reasons = append(reasons, fmt.Sprintf("consistency check failed: %s is %d; the ledger's violations have examples", check, *n))
+			reasons = append(reasons, Msg("ledger.checkFailed",
+				"consistency check failed: %s is %d; the ledger's violations have examples", Term(check), *n))
 		}
 	}
 	return reasons

@@ -28,7 +28,7 @@ func (r *Record) PhaseSamples() []Sample {
 		return nil
 	})
 	if err != nil {
-		r.AddProblem("The log %s.hlog is incomplete: %v.", LogPhases, err)
+		r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", LogPhases, err)
 	}
 	parts := map[string]Histograms{} // log → phase → sum, of runs without that log
 	var all []Sample

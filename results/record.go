@@ -22,7 +22,7 @@ type Record struct {
 	Points []Point // the timeline, in order; see maxPoints
 	// Problems are sentences on what could not be read, such as a torn last line or a
 	// missing log.
-	Problems []string
+	Problems []Message
 	// Recovered says that the generator died before it wrote the summary. The phases of
 	// Run are then calculated from the timeline and the logs, and the ledger is the one
 	// last saved in its file.
@@ -82,8 +82,8 @@ func readRun(path string) (Run, error) {
 }
 
 // AddProblem appends a sentence to Problems, unless it is there already.
-func (r *Record) AddProblem(format string, args ...any) {
-	if p := fmt.Sprintf(format, args...); !slices.Contains(r.Problems, p) {
+func (r *Record) AddProblem(code, format string, args ...any) {
+	if p := Msg(code, format, args...); !slices.ContainsFunc(r.Problems, func(m Message) bool { return m.Text == p.Text }) {
 		r.Problems = append(r.Problems, p)
 	}
 }
@@ -115,11 +115,11 @@ func (r *Record) CheckLogs(whole bool) {
 	}
 	for _, name := range sortedKeys(want) {
 		if !slices.Contains(have, name) {
-			r.AddProblem("The log %s.hlog is missing.", name)
+			r.AddProblem("log.missing", "The log %s.hlog is missing.", name)
 		}
 	}
 	if len(want) > 0 && len(r.Points) == 0 {
-		r.AddProblem("The timeline is missing.")
+		r.AddProblem("timeline.missing", "The timeline is missing.")
 	}
 }
 
@@ -163,7 +163,7 @@ func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhi
 		return nil
 	})
 	if err != nil {
-		r.AddProblem("The log %s.hlog is incomplete: %v.", LogPhases, err)
+		r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", LogPhases, err)
 	}
 	switch {
 	case err == nil && written: // a phase without successful messages has no line
@@ -182,7 +182,7 @@ func (r *Record) byPhase(name string) Histograms {
 		return nil
 	})
 	if err != nil {
-		r.AddProblem("The log %s.hlog is incomplete: %v.", name, err)
+		r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", name, err)
 	}
 	return sums
 }

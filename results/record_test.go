@@ -164,7 +164,7 @@ func TestOpenTornFiles(t *testing.T) {
 	if p := r.Run.Phases; len(p) != 2 || !p[0].Warmup || p[0].Closed || p[1].Warmup || !p[1].Closed {
 		t.Errorf("what was planned of the phases is gone: %+v", p)
 	}
-	all := strings.Join(r.Problems, "\n")
+	all := strings.Join(Texts(r.Problems), "\n")
 	for _, want := range []string{"timeline ends early at line 4", "send.hlog is incomplete", "receive.hlog is incomplete"} {
 		if !strings.Contains(all, want) {
 			t.Errorf("no problem %q in\n%s", want, all)
@@ -226,7 +226,7 @@ func TestOpenErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	r, err := Open(dir)
-	if err != nil || !slices.Equal(r.Problems, []string{"The timeline is missing.", "The log send.hlog is missing."}) {
+	if err != nil || !slices.Equal(Texts(r.Problems), []string{"The timeline is missing.", "The log send.hlog is missing."}) {
 		t.Errorf("%+v %v", r, err)
 	}
 }

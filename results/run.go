@@ -1,7 +1,6 @@
 package results
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -131,28 +130,32 @@ func (s Status) WorseThan(other Status) bool {
 
 // Verdict is the judgement on the measurement itself, not on the target.
 type Verdict struct {
-	Status  Status   `json:"status"`
-	Reasons []string `json:"reasons"` // sentences, each with its figure and what to do
+	Status      Status    `json:"status"`
+	Reasons     []string  `json:"reasons"`               // English sentences; see AddReasons and Messages
+	ReasonCodes []Message `json:"reasonCodes,omitempty"` // the reasons that have a code
 }
 
 // Cause returns the first reason; the others follow from it.
-func (v Verdict) Cause() string {
+func (v Verdict) Cause() Message {
 	if len(v.Reasons) == 0 {
-		return "no reason is recorded"
+		return Msg("run.noReason", "no reason is recorded")
 	}
-	return v.Reasons[0]
+	return v.Messages()[0]
 }
 
 // Threshold is one threshold of the workload, with its result.
 type Threshold struct {
-	Expression string `json:"expression"` // as written, "rush.send.p99 <= 50ms"
-	Actual     string `json:"actual"`     // with its unit; "no samples" when there were none
-	Passed     bool   `json:"passed"`
-	Open       bool   `json:"open,omitempty"` // not passed, but perhaps only because something was not consumed or not known when the run ended
+	Expression string   `json:"expression"`           // as written, "rush.send.p99 <= 50ms"
+	Actual     string   `json:"actual"`               // with its unit; "no samples" when there were none
+	ActualCode *Message `json:"actualCode,omitempty"` // if Actual is more than a number
+	Passed     bool     `json:"passed"`
+	Open       bool     `json:"open,omitempty"` // not passed, but perhaps only because something was not consumed or not known when the run ended
 }
 
 // Miss returns the threshold with the value that missed it.
-func (t Threshold) Miss() string { return fmt.Sprintf("%s (it was %s)", t.Expression, t.Actual) }
+func (t Threshold) Miss() Message {
+	return Msg("threshold.missed", "%s (it was %s)", t.Expression, t.Message())
+}
 
 // volumeCounts are the counts of the ledger that are smaller if the generator was late.
 var volumeCounts = []string{"sent", "acked", "received"}
@@ -230,9 +233,10 @@ type Event struct {
 	Group      string `json:"group"`
 	Target     string `json:"target"`
 	TookMillis int64  `json:"tookMillis"` // until it was done
-	// Result is a sentence: "set to the first message in 8 queues; …".
-	Result string `json:"result"`
-	Failed bool   `json:"failed"`
+	// Result is a sentence: "reset to the first message in 8 queues; …".
+	Result     string   `json:"result"`
+	ResultCode *Message `json:"resultCode,omitempty"`
+	Failed     bool     `json:"failed"`
 
 	Rewind *Rewind `json:"rewind,omitempty"`
 }
@@ -258,6 +262,8 @@ type Refusal struct {
 	Meaning string `json:"meaning"` // one line: what it means
 	Setting string `json:"setting"` // the broker setting that governs it, or ""
 	Help    string `json:"help"`    // what usually helps
+	// Explanation identifies Meaning, Setting and Help, for their translation.
+	Explanation string `json:"explanation,omitempty"`
 }
 
 // Shard is one of several generators that make one load together.

@@ -29,6 +29,10 @@ func filled[T any]() T {
 }
 
 func fill(v reflect.Value) {
+	if v.Type() == reflect.TypeFor[Message]() { // a recursive type
+		v.Set(reflect.ValueOf(Msg("code", "%s and %s", Term("kill"), "plain")))
+		return
+	}
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString("x")

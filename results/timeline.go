@@ -24,10 +24,10 @@ func (r *Record) EachPoint(f func(Point) error) error {
 	file, err := os.Open(filepath.Join(r.Dir, TimelineFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		r.AddProblem("The timeline is missing.")
+		r.AddProblem("timeline.missing", "The timeline is missing.")
 		return nil
 	case err != nil:
-		r.AddProblem("The timeline is missing: %v.", err)
+		r.AddProblem("timeline.unreadable", "The timeline is missing: %v.", err)
 		return nil
 	}
 	defer file.Close()
@@ -42,7 +42,7 @@ func (r *Record) scanPoints(from io.Reader, f func(Point) error) error {
 	for ; s.Scan(); n++ {
 		var p Point
 		if err := json.Unmarshal(s.Bytes(), &p); err != nil {
-			r.AddProblem("Line %d of the timeline is not readable and is left out: %v.", n, err)
+			r.AddProblem("timeline.badLine", "Line %d of the timeline is unreadable and is ignored: %v.", n, err)
 			continue
 		}
 		if err := f(p); err != nil {
@@ -50,7 +50,7 @@ func (r *Record) scanPoints(from io.Reader, f func(Point) error) error {
 		}
 	}
 	if err := s.Err(); err != nil {
-		r.AddProblem("The timeline ends early at line %d: %v.", n, err)
+		r.AddProblem("timeline.truncated", "The timeline ends early at line %d: %v.", n, err)
 	}
 	return nil
 }

@@ -28,10 +28,6 @@ const (
 // DefaultRoot is the default parent directory of runs.
 const DefaultRoot = "results/runs"
 
-// unfinishedReason is the reason that stands in run.json until the run ends.
-const unfinishedReason = "The run did not reach its end: rmqbench was killed, or is still running. " +
-	"What was measured until then is kept; run it again for a whole result."
-
 // ID returns <UTC time>-<workload>-<profile>, with characters other than letters, digits, dots, dashes and
 // underscores replaced.
 func ID(start time.Time, workload, profile string) string {

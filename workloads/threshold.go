@@ -257,12 +257,6 @@ func (t Threshold) IsWorse(v, than float64) bool {
 // never cleared, or that a gap did not end.
 func (t Threshold) FormatValue(v float64) string {
 	switch {
-	case t.Fault != "" && math.IsInf(v, 1):
-		return "it did not end"
-	case t.Unit == "us" && math.IsInf(v, 1):
-		return "not within the phase"
-	case math.IsInf(v, 1):
-		return "no backlog"
 	case t.Unit == "us":
 		return (time.Duration(v) * time.Microsecond).String()
 	case t.Unit == "/s":

@@ -283,9 +283,9 @@ func (s *state) renderComparison(c *compare.Comparison, f *compareFlags) string 
 const compareFile = "compare.html"
 
 // supersededNotes returns the note on incomplete runs that --resume has replaced, if there are any.
-func supersededNotes(skipped int) []string {
+func supersededNotes(skipped int) []results.Message {
 	if skipped == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("Runs left out because they were broken off and made again: %d.", skipped)}
+	return []results.Message{results.Msg("compare.superseded", "Runs that were aborted and repeated, and so are excluded: %d.", skipped)}
 }

@@ -96,7 +96,7 @@ func isBrokenPipe(err error) bool {
 // verdictError returns the exit code and the closing message for a run's verdict and thresholds.
 func verdictError(run *results.Run) error {
 	if run.Verdict.Status == results.Incomplete {
-		return failure(errors.New(run.Verdict.Cause()))
+		return failure(errors.New(run.Verdict.Cause().Text))
 	}
 	if missed := missedThresholds(run); len(missed) > 0 {
 		return &exitError{exitThreshold, fmt.Errorf("threshold failed: %s", strings.Join(missed, "; "))}
@@ -113,7 +113,7 @@ func verdictError(run *results.Run) error {
 func missedThresholds(run *results.Run) (missed []string) {
 	for _, t := range run.Thresholds {
 		if !t.Passed && run.Shard == nil && run.IsConclusive(t) {
-			missed = append(missed, t.Miss())
+			missed = append(missed, t.Miss().Text)
 		}
 	}
 	return missed

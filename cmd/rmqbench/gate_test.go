@@ -202,7 +202,7 @@ func TestHistoryCommand(t *testing.T) {
 		{[]string{root, "--out", page}, 0, "History: " + page, ""},
 		{[]string{root}, 0, "its schema is rmqbench.run/v7", ""},
 		{[]string{root + "/", "--markdown"}, 0, "## History of 2 series", ""},
-		{[]string{root}, 0, "Left out: the runs of the capacity search", ""},
+		{[]string{root}, 0, "Excluded: the runs of the capacity search", ""},
 		{[]string{search}, 0, "History: smoke against go-single", ""},
 		{[]string{root, "--json"}, 0, `{"schema":"rmqbench.history/v1","series":[{`, ""},
 		{[]string{root, "--metric", "frob"}, 2, "", "no run has a metric called frob"},

@@ -197,7 +197,7 @@ func (t *interleavedSeries) openRuns(j *runner.Job, rounds int) (all []*results.
 }
 
 // noiseNotes counts the runs of a round, and returns the warnings about other work on the machine.
-func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []string) {
+func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []results.Message) {
 	for _, r := range round.Results {
 		if !r.Kept && slices.Contains(t.jobs, r.Job) {
 			if t.made++; r.Noisy {
@@ -206,10 +206,11 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []string) {
 		}
 	}
 	if round.BaseCPU > busyBaseCPU {
-		notes = append(notes, fmt.Sprintf("The machine was not quiet when it began: %s of its processors was in use.", locale.Percent(round.BaseCPU)))
+		notes = append(notes, results.Msg("compare.busyAtStart", "The machine was not idle at the start: its CPUs were %s busy.", locale.Percent(round.BaseCPU)))
 	}
 	if t.noisy > 0 {
-		notes = append(notes, fmt.Sprintf("Before %d of %d runs the machine was busy with something else for more than %s.", t.noisy, t.made, t.coolDown))
+		notes = append(notes, results.Msg("compare.busyBetween",
+			"Before %d of %d runs, the machine stayed busy with other work for more than %s.", t.noisy, t.made, t.coolDown))
 	}
 	return notes
 }

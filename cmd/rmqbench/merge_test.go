@@ -128,7 +128,7 @@ func TestMergeCommandRejectsUnrelatedRuns(t *testing.T) {
 		}
 	}
 	_, stderr, code := execute(t, "merge", both[1], "--out", filepath.Join(t.TempDir(), "m"))
-	if code != exitFailed || !strings.Contains(stderr, "1 shard is missing of 2 (0)") {
+	if code != exitFailed || !strings.Contains(stderr, "missing shards: 1 of 2 (0)") {
 		t.Errorf("a missing shard: exit code %d: %s", code, stderr)
 	}
 }
@@ -170,7 +170,7 @@ func TestMergeOfAnUnreadableWorkload(t *testing.T) {
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "0", Passed: i == 0}}
 	})
 	stdout, stderr, code := execute(t, append([]string{"merge", "--out", filepath.Join(t.TempDir(), "m")}, dirs...)...)
-	if code != exitThreshold || !strings.Contains(stderr, "by shard: 0, 0") || !strings.Contains(stdout, "each shard judged the thresholds") {
+	if code != exitThreshold || !strings.Contains(stderr, "by shard: 0; 0") || !strings.Contains(stdout, "each shard evaluated the thresholds") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
 }

@@ -182,7 +182,7 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 	if !shard.Start.IsZero() {
 		lines = append(lines, "Start: "+shard.Start.UTC().Format(time.RFC3339))
 	}
-	if lines = append(lines, j.Warnings...); j.Unchecked != nil {
+	if lines = append(lines, results.Texts(j.Warnings)...); j.Unchecked != nil {
 		lines = append(lines, j.Unchecked.Error())
 	}
 	const curveHeight = 10 // lines

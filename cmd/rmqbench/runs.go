@@ -88,11 +88,11 @@ func isArchive(arg string) bool { return isFile(arg) && !strings.HasSuffix(arg, 
 
 // openReadable opens every readable run in and below the arguments, and returns a note for each of the others.
 // An argument that does not exist is an error.
-func openReadable(args []string) (recs []*results.Record, skipped []string, err error) {
+func openReadable(args []string) (recs []*results.Record, skipped []results.Message, err error) {
 	for _, arg := range args {
 		if isArchive(arg) {
 			if rec, err := openArchive(arg); err != nil {
-				skipped = append(skipped, fmt.Sprintf("Left out: %v.", err))
+				skipped = append(skipped, results.Msg("history.unreadable", "Excluded: %v.", err))
 			} else {
 				recs = append(recs, rec)
 			}
@@ -108,12 +108,13 @@ func openReadable(args []string) (recs []*results.Record, skipped []string, err 
 		dirs, _ := runner.Find(dir)
 		dirs, searches := splitCapacitySteps(filepath.Clean(dir), dirs)
 		for _, search := range searches {
-			skipped = append(skipped, fmt.Sprintf("Left out: the runs of the capacity search %s, each of which has its own rate.", search))
+			skipped = append(skipped, results.Msg("history.capacitySearch",
+				"Excluded: the runs of the capacity search %s, each of which has its own rate.", search))
 		}
 		for _, d := range dirs {
 			rec, err := openPath(d)
 			if err != nil {
-				skipped = append(skipped, fmt.Sprintf("Left out: %v.", err))
+				skipped = append(skipped, results.Msg("history.unreadable", "Excluded: %v.", err))
 				continue
 			}
 			recs = append(recs, rec)

@@ -111,7 +111,7 @@ func TestWorstRunOfASeries(t *testing.T) {
 		{"wire", filepath.Join(out, "go-single-wire"), exitInvalid},
 	} {
 		stdout, stderr, code := execute(t, append(args[:len(args):len(args)], one.driver, "--out", one.out)...)
-		if code != one.code || strings.Contains(stdout, "made again: 1.") != (one.out == out) {
+		if code != one.code || strings.Contains(stdout, "and so are excluded: 1.") != (one.out == out) {
 			t.Errorf("%s: exit code %d, want %d: %s%s", one.driver, code, one.code, stdout, stderr)
 		}
 	}

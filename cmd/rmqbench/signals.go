@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"sync"
 	"syscall"
 	"time"
+
+	"rmqbench/results"
 )
 
 // interrupts turns signals into the cancellation of contexts, once listen has been called. Until then
@@ -50,7 +51,7 @@ func (i *interrupts) listen() context.Context {
 	go func() {
 		select {
 		case sig := <-signals:
-			i.cancel(fmt.Errorf("interrupted by %s", signalName(sig)))
+			i.cancel(results.Errorf("signal", "interrupted by %s", signalName(sig)))
 			i.acknowledge("Stopping: what was measured is kept. Ctrl-C again stops at once.")
 		case <-i.released:
 			return

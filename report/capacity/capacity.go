@@ -168,8 +168,7 @@ func outcomeText(l locale.Language, s results.CapacityStep) string {
 	if s.Reason == "" {
 		return word
 	}
-	why, _ := locale.WithoutAdvice(s.Reason, "): ")
-	return l.Sprintf("%s: %s", word, l.Translate(locale.Clean(why)))
+	return l.Sprintf("%s: %s", word, l.Message(s.Message().Problem()))
 }
 
 func machineSection(l locale.Language, c *results.Capacity) *doc.Section {

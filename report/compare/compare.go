@@ -31,14 +31,14 @@ var ErrNotComparable = errors.New("these runs cannot be compared")
 
 // Options say how runs are compared. The zero value has usable defaults.
 type Options struct {
-	MinEffect      float64         // smallest relative change that counts as a difference; 0 means 0.05
-	Metric         string          // the headline metric; chosen by the workload if empty
-	MetricFallback bool            // if no run has Metric, choose another one, with a warning
-	Force          bool            // compare runs that are not comparable, with a warning
-	NoiseFloor     bool            // A/A comparison: split equal runs to measure the minimum detectable change
-	Notes          []string        // shown with the result
-	Lang           locale.Language // of all texts
-	Dir            string          // directory of the page, for links to the runs' reports; no links if empty
+	MinEffect      float64           // smallest relative change that counts as a difference; 0 means 0.05
+	Metric         string            // the headline metric; chosen by the workload if empty
+	MetricFallback bool              // if no run has Metric, choose another one, with a warning
+	Force          bool              // compare runs that are not comparable, with a warning
+	NoiseFloor     bool              // A/A comparison: split equal runs to measure the minimum detectable change
+	Notes          []results.Message // shown with the result
+	Lang           locale.Language   // of all texts
+	Dir            string            // directory of the page, for links to the runs' reports; no links if empty
 }
 
 // Comparison compares every variant with the first one. A variant is a set of runs with the same target,

@@ -529,9 +529,9 @@ func TestUnreadableRuns(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{testRun{"a", 1, 0, nil}.open(t), testRun{"b", 1, 1, nil}.open(t), testRun{"b", 1, 2, nil}.open(t)}
 	for i, r := range recs {
-		r.Problems = []string{"The timeline is missing."}
+		r.Problems = []results.Message{{Text: "The timeline is missing."}}
 		if i > 0 {
-			r.Problems = append(r.Problems, "The log send.hlog is missing.")
+			r.Problems = append(r.Problems, results.Message{Text: "The log send.hlog is missing."})
 		}
 	}
 	c, err := New(recs, Options{})

@@ -27,7 +27,7 @@ func faultGaps(l locale.Language) []faultGap {
 // compared.
 func faultKind(l locale.Language, f *results.Fault) string {
 	if f.Role != "" {
-		return l.Translate(locale.Clean(f.Action + " " + f.Role))
+		return l.Sprintf("%s %s", l.Term(f.Action), l.Term(f.Role))
 	}
 	return present.FaultName(l, f)
 }

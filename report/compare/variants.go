@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"rmqbench/report"
-	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
 	"rmqbench/report/stats"
@@ -305,11 +304,11 @@ func (s *variant) count(is func(*results.Run) bool) (n int) {
 }
 
 // countStatus counts the runs of a status, and returns the first reason.
-func (s *variant) countStatus(status results.Status) (n int, why string) {
+func (s *variant) countStatus(status results.Status) (n int, why results.Message) {
 	for _, g := range s.runs {
 		if v := g.Record.Run.Verdict; v.Status == status {
 			n++
-			if all := present.Sentences(locale.English, v.Reasons); why == "" && len(all) > 0 {
+			if all := v.Messages(); why.IsZero() && len(all) > 0 {
 				why = all[0]
 			}
 		}

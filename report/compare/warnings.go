@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,10 +16,7 @@ import (
 
 func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
 	c.blockers = listBlockers(c.l, all)
-	for _, note := range c.opt.Notes {
-		c.warnings = append(c.warnings, c.l.Translate(note))
-	}
-	c.warnings = slices.Concat(c.warnings, c.warnUnsoundRuns(), warnRatesByDueTime(c.l, all), c.warnSaturatedCPU(), c.warnFewRuns(len(all)), c.warnDifferentSettings(all), c.warnIgnoredSettings(all))
+	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), warnRatesByDueTime(c.l, all), c.warnSaturatedCPU(), c.warnFewRuns(len(all)), c.warnDifferentSettings(all), c.warnIgnoredSettings(all))
 	var whole []*timeline.Timeline
 	for _, s := range c.variants {
 		whole = append(whole, s.countedRuns()...)
@@ -136,9 +134,9 @@ func (c *Comparison) warnUnsoundRuns() []string {
 		n, why := s.countStatus(results.Incomplete)
 		switch {
 		case n == len(s.runs):
-			out = append(out, c.l.Sprintf("No run of %s finished: the results cover what was measured until they stopped.", s.label), c.l.Translate(why))
+			out = append(out, c.l.Sprintf("No run of %s finished: the results cover what was measured until they stopped.", s.label), firstSentence(c.l, why))
 		case n > 0:
-			out = append(out, c.l.Sprintf("Aborted and excluded: %d of %d runs of %s.", n, len(s.runs), s.label), c.l.Translate(why))
+			out = append(out, c.l.Sprintf("Aborted and excluded: %d of %d runs of %s.", n, len(s.runs), s.label), firstSentence(c.l, why))
 		}
 	}
 	return slices.DeleteFunc(out, func(s string) bool { return s == "" }) // no reason was given
@@ -157,8 +155,8 @@ func (c *Comparison) warnInvalidRuns() []string {
 			continue
 		}
 		bad, invalid = append(bad, s), invalid+n
-		if kind, _, _ := strings.Cut(why, ":"); !slices.Contains(kinds, kind) {
-			kinds, reasons = append(kinds, kind), append(reasons, c.l.Translate(why))
+		if kind := cmp.Or(why.Problem().Code, why.Text); !slices.Contains(kinds, kind) {
+			kinds, reasons = append(kinds, kind), append(reasons, firstSentence(c.l, why))
 		}
 	}
 	switch len(bad) {
@@ -301,4 +299,9 @@ func listMissingPhases(l locale.Language, all []*timeline.Timeline) []string {
 		out = append(out, l.Sprintf("Phase %s is not in every run; without it: %s.", locale.Clean(p), l.List(missing[p])))
 	}
 	return out
+}
+
+// firstSentence returns the first sentence of a reason, or "" if it is empty.
+func firstSentence(l locale.Language, reason results.Message) string {
+	return append(l.Sentences([]results.Message{reason}), "")[0]
 }

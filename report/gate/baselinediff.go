@@ -22,7 +22,7 @@ func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 		return w.String()
 	}
 	for _, d := range now.Diff(old) {
-		w.Paragraph(l.Sprintf("The old baseline does not match these runs: %s.", l.Translate(locale.Clean(d))), "")
+		w.Paragraph(l.Sprintf("The old baseline does not match these runs: %s.", l.Message(d)), "")
 	}
 	for _, s := range describeChangedSettings(l, now, old) {
 		w.Paragraph(s, "")

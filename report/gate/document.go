@@ -107,7 +107,7 @@ func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
 			word = g.l.Sprintf("✗ failed")
 			failed++
 		}
-		measured := g.l.Sprintf("measured %s", g.l.Translate(locale.Clean(th.Actual)))
+		measured := g.l.Sprintf("measured %s", g.l.Message(th.Message()))
 		if th.runs > 1 {
 			measured = g.l.Sprintf("passed in %s of %s runs", count(th.passes), count(th.runs))
 		}
@@ -193,7 +193,7 @@ func (g *Gate) sections(everything bool) []doc.Section {
 	if len(g.differences)+len(g.skipped)+len(g.notes) > 0 {
 		s := doc.Section{ID: "mind", Title: g.l.Sprintf("Notes"), Brief: true, Caveats: slices.Concat(g.l.All(g.skipped), g.notes)}
 		for _, d := range g.differences {
-			s.Caveats = append(s.Caveats, g.l.Sprintf("The baseline does not match these runs, and was used because of --force. %s.", g.l.Translate(locale.Capitalize(locale.Clean(d)))))
+			s.Caveats = append(s.Caveats, g.l.Sprintf("The baseline does not match these runs, and was used because of --force. %s.", locale.Capitalize(g.l.Message(d))))
 		}
 		all = append(all, s)
 	}
@@ -369,7 +369,7 @@ func (g *Gate) problems(l locale.Language) []string {
 }
 
 func (t *threshold) describe(l locale.Language) string {
-	s := l.Sprintf("The threshold %s failed: it was %s", locale.Clean(t.Expression), l.Translate(locale.Clean(t.Actual)))
+	s := l.Sprintf("The threshold %s failed: it was %s", locale.Clean(t.Expression), l.Message(t.Message()))
 	if t.runs > 1 {
 		return l.Sprintf("%s, and passed in %s of %s runs.", s, count(t.passes), count(t.runs))
 	}

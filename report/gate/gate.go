@@ -54,7 +54,7 @@ type Gate struct {
 	invalid     []*results.Record // invalid runs, whose ledger counts still apply
 	blockers    []locale.Deferred // sentences: why these runs cannot be judged
 	skipped     []locale.Deferred // sentences: which runs were left out, and why
-	differences []string          // mismatches with the baseline that Force overrides
+	differences []results.Message // mismatches with the baseline that Force overrides
 	notes       []string          // remarks on the baseline, such as changed settings
 	thresholds  []threshold
 	metrics     []metric
@@ -153,8 +153,8 @@ func explainSkippedRun(run *results.Run) locale.Deferred {
 		} else if len(run.Merged) > 0 {
 			why = l.Sprintf("parts of its load are missing")
 		}
-		if reasons := run.Verdict.Reasons; len(reasons) > 0 {
-			why = l.Sprintf("%s: %s", why, l.Translate(strings.TrimSuffix(locale.OneLine(reasons[0]), ".")))
+		if reasons := run.Verdict.Messages(); len(reasons) > 0 {
+			why = l.Sprintf("%s: %s", why, strings.TrimSuffix(l.Message(reasons[0]), "."))
 		}
 		return l.Sprintf("%s cannot be judged: %s.", locale.Clean(run.ID), why)
 	}
@@ -185,8 +185,12 @@ func (g *Gate) checkCompatible() error {
 	}
 	g.differences = g.now.Diff(g.base)
 	if len(g.differences) > 0 && !g.opt.Force {
+		var all results.Message
+		for _, d := range g.differences {
+			all = all.And(d)
+		}
 		return fmt.Errorf("%w: %s; create one from these runs with --update, or use it anyway with --force",
-			ErrBaselineMismatch, strings.Join(g.differences, "; "))
+			ErrBaselineMismatch, all)
 	}
 	return nil
 }
@@ -240,7 +244,7 @@ func (g *Gate) countThreshold(t results.Threshold) {
 	if t.Passed {
 		sum.passes++
 	} else {
-		sum.Actual = t.Actual
+		sum.Threshold = sum.WithActual(t.Message())
 	}
 }
 

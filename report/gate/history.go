@@ -25,9 +25,9 @@ const maxRuns = 200
 
 // HistoryOptions configure a history. The zero value has usable defaults.
 type HistoryOptions struct {
-	MinEffect  float64  // smallest relative change that counts; 0 means 0.05
-	Metric     string   // only metrics whose name contains this text
-	Unreadable []string // runs that could not be read, to be listed
+	MinEffect  float64           // smallest relative change that counts; 0 means 0.05
+	Metric     string            // only metrics whose name contains this text
+	Unreadable []results.Message // runs that could not be read, to be listed
 	Lang       locale.Language
 }
 
@@ -66,7 +66,7 @@ var ErrNoHistory = errors.New("there is no valid run for a history")
 func NewHistory(recs []*results.Record, o HistoryOptions) (*History, error) {
 	h := &History{l: o.Lang}
 	for _, s := range o.Unreadable {
-		h.skipped = append(h.skipped, func(l locale.Language) string { return l.Translate(s) })
+		h.skipped = append(h.skipped, func(l locale.Language) string { return l.Message(s) })
 	}
 	groups := h.groupRuns(recs)
 	if len(groups) == 0 {
@@ -123,7 +123,7 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 func explainExclusion(run *results.Run) locale.Deferred {
 	if s := run.Verdict.Status; s != results.Valid {
 		return func(l locale.Language) string {
-			return l.Sprintf("%s is %s and is excluded.", locale.Clean(run.ID), l.Translate(string(s)))
+			return l.Sprintf("%s is %s and is excluded.", locale.Clean(run.ID), l.Term(string(s)))
 		}
 	}
 	if run.Shard != nil {

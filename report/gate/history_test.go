@@ -30,7 +30,7 @@ func TestHistory(t *testing.T) {
 	broken := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Verdict.Status = "broken", results.Invalid })
 	shard := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Shard = "part", &results.Shard{Of: 2} })
 	slices.Reverse(recs) // the order of time is not that of directories
-	h, err := NewHistory(slices.Concat(other, recs, broken, shard, recs[17:]), HistoryOptions{Unreadable: []string{"Left out: x."}})
+	h, err := NewHistory(slices.Concat(other, recs, broken, shard, recs[17:]), HistoryOptions{Unreadable: []results.Message{{Text: "Left out: x."}}})
 	if err != nil {
 		t.Fatal(err)
 	}

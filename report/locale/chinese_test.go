@@ -1,9 +1,11 @@
 package locale
 
 import (
+	"errors"
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -13,9 +15,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // sourceScan are what the source of this package says.
@@ -27,7 +32,7 @@ type sourceScan struct {
 }
 
 // otherTexts are files without a text of a report: theirs are for logs and programs, or no words.
-var otherTexts = []string{"language.go", "live.go", "junit.go", "html.go", "svg.go", "chart.go", "generated.go"}
+var otherTexts = []string{"language.go", "catalog.go", "live.go", "junit.go", "html.go", "svg.go", "chart.go", "generated.go"}
 
 // sourceTexts returns the English texts that the source says, with the place of each, and
 // refuses those that it writes without saying them.
@@ -185,7 +190,7 @@ func TestChineseIsComplete(t *testing.T) {
 	small := map[string]bool{}
 	for _, s := range slices.Sorted(maps.Keys(said)) {
 		small[strings.ToLower(s)] = true
-		f, ok := c.texts[strings.ToLower(s)]
+		f, ok := c.Texts[strings.ToLower(s)]
 		if !ok && hasWords(s) {
 			t.Errorf("%s: no Chinese for %q", said[s], s)
 		}
@@ -193,16 +198,9 @@ func TestChineseIsComplete(t *testing.T) {
 			t.Errorf("%s: %q has the arguments %v, %q %v", said[s], s, want, f, got)
 		}
 	}
-	for _, m := range []map[string]string{chineseFile().Texts} {
-		for english := range m {
-			if !small[strings.ToLower(english)] {
-				t.Errorf("nobody says %q", english)
-			}
-		}
-	}
-	for english, f := range chineseFile().Stored {
-		if want, got := arguments(english), arguments(f); !slices.Equal(want, got) {
-			t.Errorf("%q has the arguments %v, %q %v", english, want, f, got)
+	for english := range c.Texts {
+		if !small[english] {
+			t.Errorf("no report uses %q", english)
 		}
 	}
 }
@@ -226,121 +224,108 @@ func arguments(format string) []string {
 	return slices.Compact(out)
 }
 
-// TestChineseRefusals holds the explanations that the load engine has of
-// refusals to their Chinese; it reads them from their source, for a report knows
-// results alone.
-func TestChineseRefusals(t *testing.T) {
+// TestChineseRejections checks that every explanation of the RocketMQ driver is translated, and no other.
+func TestChineseRejections(t *testing.T) {
 	t.Parallel()
 	file, err := parser.ParseFile(token.NewFileSet(), "../../workloads/driver/rocketmq/rejections.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	known := 0
+	used := map[string]bool{"overflow": true, "unknown": true}
 	ast.Inspect(file, func(n ast.Node) bool {
-		row, ok := n.(*ast.CompositeLit)
-		if !ok || len(row.Elts) != 6 {
-			return true
-		}
-		for _, i := range []int{3, 5} { // meaning and help
-			if s, ok := literal(row.Elts[i]); ok && s != "" {
-				known++
-				if Chinese.Translate(s) == s {
-					t.Errorf("no Chinese for %q", s)
-				}
+		if row, ok := n.(*ast.CompositeLit); ok && len(row.Elts) == 6 {
+			code, _ := strconv.Atoi(row.Elts[0].(*ast.BasicLit).Value)
+			kind, _ := literal(row.Elts[2])
+			e, _ := rocketmq.Protocol{}.Explain(int32(code), kind)
+			used[e.ID] = true
+			if r := Chinese.Rejection(results.Refusal{Explanation: e.ID}); r.Meaning == "" || r.Help == "" {
+				t.Errorf("no Chinese for the rejection %q", e.ID)
 			}
 		}
 		return true
 	})
-	if known < 50 {
-		t.Errorf("only %d texts found", known)
+	if d := cmp.Diff(slices.Sorted(maps.Keys(used)), slices.Sorted(maps.Keys(chineseCatalog().Rejections))); d != "" {
+		t.Errorf("rejections (-source +zh.json):\n%s", d)
 	}
 }
 
-// TestChineseProblems holds what package results says of damaged files to its Chinese.
-func TestChineseProblems(t *testing.T) {
+// TestChineseMessages checks that every message code in the source has a translation with the same
+// number of arguments, and that no translation is unused.
+func TestChineseMessages(t *testing.T) {
 	t.Parallel()
-	storedIn(t, "../../results/*.go", "AddProblem", 8, func(format string) string { return verb.ReplaceAllString(format, "x") })
-}
-
-// TestChineseRecorded holds the sentences that package load writes into the record of a run to
-// their Chinese.
-func TestChineseRecorded(t *testing.T) {
-	t.Parallel()
-	verbs := regexp.MustCompile(`%[-+.0-9]*[a-z]`)
-	parts := regexp.MustCompile(`%s[a-z]| $`) // a sentence with a place for another part, and such a part
-	storedIn(t, "../../workloads/load/*.go", "fmt.Sprintf", 20, func(format string) string {
-		s := strings.ReplaceAll(verbs.ReplaceAllString(format, "x"), "%%", "%")
-		if parts.MatchString(format) || !forPeople.MatchString(s) {
-			return ""
+	messages, used := chineseCatalog().Messages, map[string]bool{}
+	check := func(n ast.Node) bool {
+		var args []ast.Expr
+		switch n := n.(type) {
+		case *ast.CallExpr:
+			if slices.Contains([]string{"Msg", "Errorf", "AddProblem", "Advise"}, called(n)) {
+				args = n.Args
+			}
+		case *ast.CompositeLit:
+			if name, ok := n.Type.(*ast.Ident); ok && name.Name == "diskError" {
+				args = n.Elts
+			}
 		}
-		switch s[0] { // these follow on something else
-		case ';':
-			s = "x is back" + s
-		case ' ':
-			s = "x" + s
+		if len(args) < 2 {
+			return true
 		}
-		return s
-	})
-}
-
-// storedIn checks that there is Chinese for the formats with which a function is called in some
-// source files. example returns a sentence made with a format, "" if the format makes none.
-func storedIn(t *testing.T, files, function string, least int, example func(format string) string) {
-	t.Helper()
-	sources, _ := filepath.Glob(files) // only fails on a bad pattern
-	known := 0
-	for _, name := range sources {
-		if strings.HasSuffix(name, "_test.go") {
-			continue
+		code, isLiteral := literal(args[0])
+		format, hasFormat := literal(args[1])
+		if !isLiteral || !hasFormat || strings.ContainsAny(code, " %") { // such as fmt.Errorf
+			return true
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
+		used[code] = true
+		var want []string
+		for i := range strings.Count(strings.ReplaceAll(format, "%%", ""), "%") {
+			want = append(want, strconv.Itoa(i+1)+"s")
+		}
+		if chinese, ok := messages[code]; !ok || !slices.Equal(arguments(chinese), want) {
+			t.Errorf("message %s, %q, has the Chinese %q", code, format, chinese)
+		}
+		return true
+	}
+	for _, dir := range []string{"results", "workloads", "profiles", "cmd/rmqbench"} {
+		err := filepath.WalkDir("../../"+dir, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
+			if err == nil {
+				ast.Inspect(file, check)
+			}
+			return err
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		ast.Inspect(file, func(n ast.Node) bool {
-			call, ok := n.(*ast.CallExpr)
-			if !ok || called(call) != function {
-				return true
-			}
-			format, _ := literal(call.Args[0])
-			s := example(format)
-			if s == "" {
-				return true
-			}
-			known++
-			if Chinese.Translate(s) == s {
-				t.Errorf("%s: no Chinese for %q", name, s)
-			}
-			return true
-		})
 	}
-	if known < least {
-		t.Errorf("only %d texts found", known)
+	for code := range messages {
+		if !used[code] {
+			t.Errorf("no source uses the message %s", code)
+		}
 	}
 }
 
-func TestChineseStored(t *testing.T) {
+func TestMessage(t *testing.T) {
 	t.Parallel()
-	for english, want := range map[string]string{
-		"Broker-a-1 is back.": "Broker-a-1 已恢复。",
-		"No replica takes over from a master on go-single, so its faults only show how long it was away: choose a target with controllers, such as go-controller, to see a failover.":              "go-single 上没有节点会接替主节点，故障结果反映的是它离线的时长。如需观察主从切换，请选择带 Controller 的目标，例如 go-controller。",
-		"12 of 3400 messages (0.35%) were never sent because every slot in flight was taken (limit 0.10%): raise maxInFlight, or lower the rate that this target cannot take":                      "3400 条消息中有 12 条（0.35%）因在途请求已满而没有发出（上限 0.10%）。请调大 maxInFlight，或降低目标承受不了的速率",
-		"The generator could not keep its schedule: 1% of the messages left more than 11ms late, the worst 90ms (limit 10ms): lower the rate, use --driver wire, or leave it more of the machine.": "压测端跟不上发送计划：1% 的消息滞后超过 11ms，最多 90ms（上限 10ms）。请降低速率、改用 --driver wire，或给压测端留出更多资源。",
-		"the generator could not keep its schedule: 1% of the messages left more than 11ms late, the worst 90ms (limit 10ms)":                                                                      "压测端跟不上发送计划：1% 的消息滞后超过 11ms，最多 90ms（上限 10ms）",
-		"The run was stopped after 12.3s: interrupted by Ctrl-C; what was measured until then is kept.":                                                                                            "压测进行 12.3s 后停止：被 Ctrl-C 中断。此前的测量已保留。",
-		"What the workload was to do did not happen: kill of master of broker-a at 5s: no such node":                                                                                               "场景中的操作没有完成：强杀 broker-a 主节点（5s）：no such node",
-		"2 shards are missing of 4 (0, 3): the load was not whole; merge again with the run of each":                                                                                               "共 4 个压测端，缺少 2 个（0, 3）：负载不完整，请补齐后重新合并",
-		"shards 0, 1: broker-a-1 is back": "压测端 0, 1：broker-a-1 已恢复", "set to 5m0s before in 8 queues": "8 个队列已重置到 5m0s 之前", "set to the first message in 8 queues": "8 个队列已重置到 第一条消息",
-		"set to 5m0s before in 1 queue": "1 个队列已重置到 5m0s 之前", "set to the end in 1 queue": "1 个队列已重置到 末尾",
-		"5 members, 3 before": "现有 5 个成员，之前 3 个", "the text of the workload: 5e5e here, none there": "场景内容：此处为 5e5e，彼处为 无",
-		"rush.lag bounded (it was +120 messages a second (+2.00% of what arrived))": "rush.lag bounded（实测 每秒 +120 条消息（占到达量的 +2.00%））",
-		"rush.send.p99 <= 1ms (it was 2ms)":                                         "rush.send.p99 <= 1ms（实测 2ms）",
-		"slave of broker-a":                                                         "broker-a 从节点", "any master": "任一主节点", results.StepAgain: "再次中断",
-		"log of controller-1": "controller-1 日志", "kill controller leader": "强杀 Controller Leader", "takes no message for 4s": "4s 内不取消息", "stopping the target: exit status 1": "停止目标时出错：exit status 1", "nobody knows this": "nobody knows this", "timeout": "超时",
-		"Before 2 of 10 runs the machine was busy with something else for more than 30s.": "10 次运行中，有 2 次之前机器忙于其他任务超过 30s。",
+	back := results.Msg("fault.recovered", "%s is back", "broker-a-1")
+	for _, c := range []struct {
+		m    results.Message
+		want string
+	}{
+		{back, "broker-a-1 已恢复"},
+		{results.Msg("shards", "reworded %s: %s", "0, 1", back), "压测端 0, 1：broker-a-1 已恢复"},
+		{results.Msg("rewind.done", "reset to %s in %d queues", results.Msg("rewind.last", "the end"), 8), "8 个队列已重置到末尾"},
+		{results.Msg("clock.stepped", "stepped by %s", "1s").Advise("advice.dedicated", "x"), "本机时钟跳变，最多 1s。请使用独占 CPU 的机器"},
+		{results.MessageOf(results.Errorf("target.stopFailed", "stopping: %w", errors.New("exit\x1b 1"))), "停止目标时出错：exit? 1"},
+		{results.Term("slave of broker-a"), "broker-a 从节点"},
+		{results.Term("log of controller-1"), "controller-1 日志"},
+		{results.Message{Text: back.Text}, back.Text},                  // an older run
+		{results.Message{Code: "newer", Text: back.Text}, back.Text},   // a newer run
+		{results.Message{Code: back.Code, Text: back.Text}, back.Text}, // a damaged run
 	} {
-		if got := Chinese.Translate(english); got != want {
-			t.Errorf("%q: got %q, want %q", english, got, want)
+		if got := Chinese.Message(c.m); got != c.want {
+			t.Errorf("%q: got %q, want %q", c.m, got, c.want)
 		}
 	}
 }
@@ -352,11 +337,11 @@ func TestChineseWords(t *testing.T) {
 		results.StepSilent, results.StepDetected, results.StepElected, results.StepSwitched, results.StepPublished, results.StepServed, results.StepLearned,
 		results.StepAcknowledged, results.StepReadable, results.StepConsumed, results.StepAgain, results.StepLed, "controllers",
 		results.KindLost, results.KindDuplicated, results.KindOutOfOrder, results.KindCorrupt, results.KindForeign, results.KindUnsubscribed, results.KindVisible,
-		results.KindEarly, results.KindNotReplayed, "failed (kind not known)",
+		results.KindEarly, results.KindNotReplayed, "failed (kind not known)", faults.Master,
 	}
 	for _, a := range faults.Actions() {
 		if a.Kind() != faults.Repair {
-			words = append(words, string(a), string(a)+" master")
+			words = append(words, string(a))
 		}
 	}
 	for o := range driver.NumOutcomes {
@@ -365,7 +350,7 @@ func TestChineseWords(t *testing.T) {
 		}
 	}
 	for _, w := range words {
-		if Chinese.Translate(w) == w {
+		if Chinese.Term(w) == w {
 			t.Errorf("no Chinese for %q", w)
 		}
 	}
@@ -375,13 +360,11 @@ func TestChineseWords(t *testing.T) {
 func TestChineseKeysAreUnique(t *testing.T) {
 	t.Parallel()
 	seen := map[string]string{}
-	for _, m := range []map[string]string{chineseFile().Texts, chineseFile().Refusals} {
-		for english, f := range m {
-			k := strings.ToLower(english)
-			if before, ok := seen[k]; ok && before != f {
-				t.Errorf("%q is %q and %q", english, before, f)
-			}
-			seen[k] = f
+	for english, f := range parseChinese().Texts {
+		k := strings.ToLower(english)
+		if before, ok := seen[k]; ok && before != f {
+			t.Errorf("%q is %q and %q", english, before, f)
 		}
+		seen[k] = f
 	}
 }

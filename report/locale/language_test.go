@@ -10,7 +10,7 @@ func TestSprintf(t *testing.T) {
 		{English.Plural(1200, "run"), "1,200 runs"}, {English.Plural(1, "run"), "1 run"},
 		{English.List([]string{"a"}), "a"}, {English.List([]string{"a", "b", "c"}), "a, b and c"}, {Chinese.List([]string{"a", "b", "c"}), "a、b 和 c"},
 		{English.Paragraph("Done.", "All of it."), "Done. All of it."}, {Chinese.Paragraph("完成。", "共 3 条， 其中"), "完成。共 3 条，其中"},
-		{English.Translate("lost"), "lost"}, {Chinese.Translate("lost"), "丢失"}, {Chinese.Translate("%d of %s failed."), "%d of %s failed."},
+		{English.Term("lost"), "lost"}, {Chinese.Term("lost"), "丢失"}, {Chinese.Term("%d of %s failed."), "%d of %s failed."},
 	} {
 		if c.got != c.want {
 			t.Errorf("got %q, want %q", c.got, c.want)

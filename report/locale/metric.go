@@ -37,7 +37,7 @@ func MetricLabel(l Language, name string) string {
 		return Clean(name)
 	}
 	if label := gapLabels(l)[rest]; label != "" {
-		return l.Sprintf("%s: %s", l.Translate(Clean(strings.ReplaceAll(phase, "-", " "))), label)
+		return l.Sprintf("%s: %s", l.Term(strings.ReplaceAll(phase, "-", " ")), label)
 	}
 	return l.Sprintf("%s: %s", Clean(phase), PhaseMetricLabel(l, rest))
 }

@@ -62,7 +62,7 @@ func (m *merger) mergeWholePhases(w *results.Writer, out *mergedLogs) error {
 			return nil
 		})
 		if err != nil {
-			r.AddProblem("The log %s.hlog is incomplete: %v.", results.LogPhases, err)
+			r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", results.LogPhases, err)
 		}
 	}
 	for _, tag := range sortedKeys(out.wholePhases) {
@@ -140,7 +140,7 @@ func (m *merger) logOf(shard int, name string) iter.Seq[slotted] {
 			return nil
 		})
 		if err != nil && !errors.Is(err, errStop) {
-			r.AddProblem("The log %s.hlog is incomplete: %v.", name, err)
+			r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", name, err)
 		}
 	}
 }

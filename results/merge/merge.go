@@ -46,7 +46,7 @@ func Shards(recs []*results.Record, out string, ledgers LedgerJoin) (*results.Re
 
 // LedgerJoin joins the ledgers of shards; see ledger.Join. The notes say what could not be joined, in which
 // case the merged run is incomplete.
-type LedgerJoin func([]*results.Record) (whole results.Ledger, notes []string, err error)
+type LedgerJoin func([]*results.Record) (whole results.Ledger, notes []results.Message, err error)
 
 // maxShards limits the number of shards that a run may claim, because each missing one
 // is named.
@@ -201,15 +201,15 @@ func (m *merger) write(w *results.Writer, ledgers LedgerJoin) error {
 	m.mergeEvents()
 	m.run.Generator = m.mergeGenerator(logs)
 	m.run.Nodes, m.run.Replication = m.mergeNodes(), m.mergeReplication()
-	var notes []string
+	var notes []results.Message
 	if m.run.Ledger, notes, err = ledgers(m.recs); err != nil {
 		return fmt.Errorf("joining the ledgers: %w: %w", ErrUnrelated, err)
 	}
 	m.run.Verdict = m.verdict()
-	m.run.Verdict.Reasons = append(m.run.Verdict.Reasons, m.run.Ledger.FailedChecks()...)
+	m.run.Verdict.AddReasons(m.run.Ledger.FailedChecks()...)
 	if len(notes) > 0 {
 		m.run.Verdict.Status = results.Incomplete
-		m.run.Verdict.Reasons = append(m.run.Verdict.Reasons, notes...)
+		m.run.Verdict.AddReasons(notes...)
 	}
 	m.run.Finished = m.start
 	for i, r := range m.recs {
@@ -226,8 +226,9 @@ func (m *merger) verdict() results.Verdict {
 	v := results.Verdict{Status: results.Valid}
 	if missing := m.missingShards(); len(missing) > 0 {
 		v.Status = results.Incomplete
-		v.Reasons = append(v.Reasons, fmt.Sprintf("%s missing of %d (%s): the load was not whole; merge again with the run of each",
-			isAre(len(missing)), m.recs[0].Run.Shard.Of, strings.Join(missing, ", ")))
+		v.AddReasons(results.Msg("merge.missingShards",
+			"missing shards: %d of %d (%s); the load is incomplete; merge again with the runs of all shards",
+			len(missing), m.recs[0].Run.Shard.Of, strings.Join(missing, ", ")))
 	}
 	for _, r := range m.recs {
 		if len(r.Problems) > 0 { // its data is incomplete
@@ -237,37 +238,33 @@ func (m *merger) verdict() results.Verdict {
 			v.Status = r.Run.Verdict.Status
 		}
 	}
-	v.Reasons = append(v.Reasons, m.reasons()...)
+	v.AddReasons(m.reasons()...)
 	return v
 }
 
 // reasons returns the reasons of all shards, each once and with the shards that have it.
-func (m *merger) reasons() []string {
-	var order []string
-	by := map[string][]string{}
+func (m *merger) reasons() (all []results.Message) {
+	shards := map[string][]string{}
 	for _, r := range m.recs {
-		for _, reason := range append(slices.Clone(r.Run.Verdict.Reasons), r.Problems...) {
-			if by[reason] == nil {
-				order = append(order, reason)
+		for _, reason := range append(r.Run.Verdict.Messages(), r.Problems...) {
+			if shards[reason.Text] == nil {
+				all = append(all, reason)
 			}
-			by[reason] = append(by[reason], strconv.Itoa(r.Run.Shard.Index))
+			shards[reason.Text] = append(shards[reason.Text], strconv.Itoa(r.Run.Shard.Index))
 		}
 	}
-	for i, reason := range order {
-		who := "shard "
-		if len(by[reason]) > 1 {
-			who = "shards "
-		}
-		order[i] = who + strings.Join(by[reason], ", ") + ": " + reason
+	for i, reason := range all {
+		all[i] = fromShards(reason, shards[reason.Text]...)
 	}
-	return order
+	return all
 }
 
-func isAre(n int) string {
-	if n == 1 {
-		return "1 shard is"
+// fromShards attributes a message to the shards with the given indexes.
+func fromShards(m results.Message, indexes ...string) results.Message {
+	if len(indexes) == 1 {
+		return results.Msg("shard", "shard %s: %s", indexes[0], m)
 	}
-	return strconv.Itoa(n) + " shards are"
+	return results.Msg("shards", "shards %s: %s", strings.Join(indexes, ", "), m)
 }
 
 // missingShards names the shards that were not given.

@@ -91,7 +91,7 @@ func totalOf(h *hdrhistogram.Histogram) int64 {
 }
 
 // noLedgers is for shards that have none.
-func noLedgers([]*results.Record) (whole results.Ledger, notes []string, err error) {
+func noLedgers([]*results.Record) (whole results.Ledger, notes []results.Message, err error) {
 	return whole, nil, nil
 }
 
@@ -277,7 +277,7 @@ func TestMergeOfKilledAndMissingShards(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := strings.Join(m.Run.Verdict.Reasons, "\n")
-	if m.Run.Verdict.Status != results.Incomplete || !strings.Contains(all, "1 shard is missing of 3 (1)") || !strings.Contains(all, "shard 2: killed") {
+	if m.Run.Verdict.Status != results.Incomplete || !strings.Contains(all, "missing shards: 1 of 3 (1)") || !strings.Contains(all, "shard 2: killed") {
 		t.Errorf("%+v", m.Run.Verdict)
 	}
 	if !strings.Contains(all, "shards 0, 2: both\nshard 0: one\n") {
@@ -315,7 +315,9 @@ func TestMergeRejectsUnrelatedRuns(t *testing.T) {
 		t.Errorf("into a run: %v", err)
 	}
 	fails := errors.New("no ledger")
-	if _, err := Shards([]*results.Record{a}, filepath.Join(t.TempDir(), "m"), func([]*results.Record) (results.Ledger, []string, error) { return results.Ledger{}, nil, fails }); !errors.Is(err, fails) {
+	if _, err := Shards([]*results.Record{a}, filepath.Join(t.TempDir(), "m"), func([]*results.Record) (results.Ledger, []results.Message, error) {
+		return results.Ledger{}, nil, fails
+	}); !errors.Is(err, fails) {
 		t.Errorf("a ledger that fails: %v", err)
 	}
 }
@@ -410,8 +412,8 @@ func TestMergeWithoutAllLedgers(t *testing.T) {
 	t.Parallel()
 	const note = "shard 1 has no ledger"
 	recs := []*results.Record{shardOf(t, 0, 2, 1, 0, few(1), nil), shardOf(t, 1, 2, 1, 0, few(1), nil)}
-	m, err := Shards(recs, filepath.Join(t.TempDir(), "m"), func([]*results.Record) (results.Ledger, []string, error) {
-		return results.Ledger{Sent: 10}, []string{note}, nil
+	m, err := Shards(recs, filepath.Join(t.TempDir(), "m"), func([]*results.Record) (results.Ledger, []results.Message, error) {
+		return results.Ledger{Sent: 10}, []results.Message{{Text: note}}, nil
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
-	"strings"
 
 	"rmqbench/results"
 )
@@ -128,7 +127,7 @@ func (m *merger) mergeEvents() {
 		}
 		for _, e := range r.Run.Events {
 			e.AtMillis += shift
-			e.Result = strings.TrimSpace("shard " + strconv.Itoa(r.Run.Shard.Index) + ": " + e.Result)
+			e.SetResult(fromShards(e.Message(), strconv.Itoa(r.Run.Shard.Index)))
 			m.run.Events = append(m.run.Events, e)
 		}
 		for _, f := range r.Run.Refusals {

@@ -213,7 +213,7 @@ func TestRejectedRankLast(t *testing.T) {
 				t.Errorf("one in twenty was refused: %+v", *l)
 			}
 		}
-		if got := r.run.Thresholds; !got[0].Passed || got[1].Passed || got[1].Actual != "not answered: 5% of the messages had errors" {
+		if got := r.run.Thresholds; !got[0].Passed || got[1].Passed || got[1].Actual != "n/a: 5% of the messages had errors" {
 			t.Errorf("thresholds on p90 and p99: %+v", got)
 		}
 	})

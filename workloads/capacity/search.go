@@ -202,11 +202,12 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 		return nil, nil, errors.Join(problem, err)
 	}
 	if ctx.Err() != nil && rec.Run.Verdict.Status == results.Incomplete {
-		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{Dir: runDirName(rec), Reason: rec.Run.Verdict.Cause()})
+		cause := rec.Run.Verdict.Cause()
+		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{Dir: runDirName(rec), Reason: cause.Text, ReasonCode: &cause})
 		return nil, nil, nil
 	}
 	if len(rec.Run.Phases) == 0 {
-		return nil, nil, cmp.Or(problem, errors.New(rec.Run.Verdict.Cause()))
+		return nil, nil, cmp.Or(problem, errors.New(rec.Run.Verdict.Cause().Text))
 	}
 	return rec, monitor, nil
 }

@@ -1,7 +1,6 @@
 package capacity
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -30,24 +29,27 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 		}
 	}
 	outcome, reason := s.stepOutcome(rec, result)
-	result.Outcome, result.Reason = string(outcome), reason
+	result.Outcome = string(outcome)
+	result.SetReason(reason)
 	return result
 }
 
 // stepOutcome classifies a run and fills in result.Objectives. Every outcome but Met has a reason.
-func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) (Outcome, string) {
+func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) (Outcome, results.Message) {
 	run := &rec.Run
-	missed, short := "", ""
+	var missed, short results.Message
 	miss := func(t results.Threshold, consumers bool) {
-		result.OnlyConsumers = consumers && (missed == "" || result.OnlyConsumers)
-		missed = cmp.Or(missed, t.Miss())
+		result.OnlyConsumers = consumers && (missed.IsZero() || result.OnlyConsumers)
+		if missed.IsZero() {
+			missed = t.Miss()
+		}
 	}
 	for _, o := range s.objectives {
 		t, samples := s.evaluateObjective(rec, o)
 		result.Objectives = append(result.Objectives, t)
 		switch {
 		case t.Passed:
-		case samples != "":
+		case !samples.IsZero():
 			short = samples
 			result.Need = max(result.Need, s.requiredLength(rec, o, result.Length))
 		default:
@@ -66,19 +68,20 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 	}
 	switch {
 	case run.Verdict.Status == results.Incomplete && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action == results.Died }):
-		return Missed, "the run broke off: " + run.Verdict.Cause()
+		return Missed, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
 	case run.Verdict.Status == results.Incomplete: // for example a full disk, which any rate would cause eventually
-		return Invalid, "the run broke off: " + run.Verdict.Cause()
+		return Invalid, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
 	case run.Verdict.Status == results.Invalid && s.targetOverloaded(run):
-		return Missed, "the target left so many messages unanswered that others found no place: " + run.Verdict.Cause()
+		return Missed, results.Msg("step.overloaded",
+			"the target had so many sends pending that further ones were dropped: %s", run.Verdict.Cause().Problem())
 	case run.Verdict.Status == results.Invalid:
 		return Invalid, run.Verdict.Cause()
-	case missed != "":
+	case !missed.IsZero():
 		return Missed, missed
-	case short != "":
+	case !short.IsZero():
 		return Short, short
 	}
-	return Met, ""
+	return Met, results.Message{}
 }
 
 // groupsWithoutErrorLimit returns the producer groups of the phase for which no objective limits
@@ -143,11 +146,11 @@ func (s *Search) generatorLate(g *results.Generator) bool {
 }
 
 // evaluateObjective evaluates one objective. short is a reason if it failed only for lack of samples.
-func (s *Search) evaluateObjective(rec *results.Record, o objective) (t results.Threshold, short string) {
+func (s *Search) evaluateObjective(rec *results.Record, o objective) (t results.Threshold, short results.Message) {
 	if o.lag {
 		return s.evaluateLag(rec, o)
 	}
-	t = results.Threshold{Expression: o.Text, Actual: "no samples"}
+	t = judge.NoSamples(o.Text)
 	for _, judged := range rec.Run.Thresholds {
 		if judged.Expression == o.Text {
 			t = judged
@@ -155,13 +158,13 @@ func (s *Search) evaluateObjective(rec *results.Record, o objective) (t results.
 	}
 	q, isPercentile := results.Percentile(o.Metric)
 	if t.Passed || !isPercentile {
-		return t, ""
+		return t, results.Message{}
 	}
 	n := s.sampleCount(rec, o)
 	if need := results.MinSamples(q); n > 0 && n < need && rec.Run.Ledger.Acked > 0 {
-		return t, fmt.Sprintf("%s needs %d samples and had %d", o.Text, need, n)
+		return t, results.Msg("step.fewSamples", "%s needs %d samples and had %d", o.Text, need, n)
 	}
-	return t, ""
+	return t, results.Message{}
 }
 
 func (s *Search) sampleCount(rec *results.Record, o objective) int64 {
@@ -169,15 +172,15 @@ func (s *Search) sampleCount(rec *results.Record, o objective) int64 {
 }
 
 // evaluateLag checks that the backlog does not grow. Its results are those of evaluateObjective.
-func (s *Search) evaluateLag(rec *results.Record, o objective) (results.Threshold, string) {
-	t := results.Threshold{Expression: o.Text, Actual: "not known"}
+func (s *Search) evaluateLag(rec *results.Record, o objective) (results.Threshold, results.Message) {
+	t := results.Threshold{Expression: o.Text}.WithActual(results.Msg("actual.unknown", "not known"))
 	trend := backlogTrend(rec, s.objectivePhase(o))
 	if !trend.Enough {
-		return t, fmt.Sprintf("%s needs %d intervals of the phase", o.Text, TrendSamples)
+		return t, results.Msg("step.fewIntervals", "%s needs %d intervals of the phase", o.Text, TrendSamples)
 	}
 	t.Passed = !trend.Grows
-	t.Actual = fmt.Sprintf("%+.0f messages a second (%+.2f%% of what arrived)", trend.Slope, 100*trend.Share)
-	return t, ""
+	t = t.WithActual(results.Msg("actual.lagGrowth", "%+.0f messages per second (%+.2f%% of arrivals)", trend.Slope, 100*trend.Share))
+	return t, results.Message{}
 }
 
 // backlogTrend returns the trend of the messages that were acknowledged and not yet received.

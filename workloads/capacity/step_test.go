@@ -19,10 +19,10 @@ func TestLagBounded(t *testing.T) {
 		rec.Points = append(rec.Points, p, calm)
 	}
 	for phase, want := range map[string]results.Threshold{
-		"rush": {Actual: "+200 messages a second (+10.00% of what arrived)"}, "calm": {Actual: "+0 messages a second (+0.00% of what arrived)", Passed: true},
+		"rush": {Actual: "+200 messages per second (+10.00% of arrivals)"}, "calm": {Actual: "+0 messages per second (+0.00% of arrivals)", Passed: true},
 	} {
 		got, short := new(Search).evaluateLag(rec, objective{lag: true, Threshold: workloads.Threshold{Phase: phase}})
-		if got != want || short != "" {
+		if got.ActualCode = nil; got != want || short.Text != "" {
 			t.Errorf("%s: %+v, %s; want %+v", phase, got, short, want)
 		}
 	}
@@ -61,7 +61,7 @@ func TestRejectedSendsAreAMiss(t *testing.T) {
 				sends("", 2000, tt.shop+tt.desk), sends("shop", 1000, tt.shop), sends("desk", 1000, tt.desk)}}},
 		}}
 		s := &Search{job: &runner.Job{Plan: plan}, objectives: tt.slos, record: &results.Capacity{Phase: "rush"}}
-		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != tt.want || reason != tt.reason {
+		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != tt.want || reason.Text != tt.reason {
 			t.Errorf("%d and %d refused, %+v: %s, %q; want %s, %q", tt.shop, tt.desk, tt.slos, got, reason, tt.want, tt.reason)
 		}
 	}
@@ -74,7 +74,7 @@ func TestIncompleteStep(t *testing.T) {
 	rec := &results.Record{Dir: t.TempDir(), Run: results.Run{Verdict: results.Verdict{Status: results.Incomplete, Reasons: []string{"of this"}}}}
 	for action, want := range map[string]Outcome{results.Died: Missed, "kill": Invalid} {
 		rec.Run.Faults = []results.Fault{{Action: action}}
-		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != want || reason != "the run broke off: of this" {
+		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != want || reason.Text != "the run was aborted: of this" {
 			t.Errorf("%s: %s, %q; want %s", action, got, reason, want)
 		}
 	}
@@ -90,7 +90,7 @@ func TestFailedAreSamples(t *testing.T) {
 			{Name: "rush", Operations: []results.Operation{{Name: results.OpSend, Latency: results.Latency{Failed: failed}}}},
 		}}}
 		_, short := (&Search{job: &runner.Job{Plan: &workloads.Plan{}}}).evaluateObjective(rec, p99)
-		if short != want {
+		if short.Text != want {
 			t.Errorf("twice %d failed: %q, want %q", failed, short, want)
 		}
 	}

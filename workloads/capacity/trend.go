@@ -1,7 +1,6 @@
 package capacity
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -112,7 +111,8 @@ func stepInterval(own, phase time.Duration) time.Duration {
 // Otherwise their queue grows, and the step merely ended before they timed out. Comparing throughput with the
 // offered rate would not work, because in a short phase they differ by the sends in flight at its end.
 func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
-	t := results.Threshold{Expression: phase + ".send queue bounded", Actual: "bounded", Passed: true}
+	t := results.Threshold{Expression: phase + ".send queue bounded", Passed: true}.
+		WithActual(results.Msg("actual.bounded", "bounded"))
 	fastest := minSendLatency(&rec.Run, phase)
 	var samples []Sample
 	var offered, answered int64
@@ -127,7 +127,8 @@ func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 		samples = append(samples, Sample{Seconds: float64(p.EndMillis) / 1e3, Messages: float64(offered-answered) - inTransit})
 	}
 	if growth := QueueGrowth(samples, offered); growth > 0 {
-		t.Passed, t.Actual = false, fmt.Sprintf("%+.1f unanswered sends a second", growth)
+		t.Passed = false
+		t = t.WithActual(results.Msg("actual.queueGrowth", "%+.1f pending sends per second", growth))
 	}
 	return t
 }

@@ -52,6 +52,7 @@ type Protocol interface {
 
 // Explanation describes a kind of rejection, in one line per field.
 type Explanation struct {
+	ID      string // stable; reports translate the other fields by it
 	Meaning string
 	Setting string // the broker settings that govern it, with their defaults; "" if none does
 	Help    string // what usually helps

@@ -6,9 +6,9 @@
 package judge
 
 import (
-	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
@@ -32,15 +32,16 @@ func Of(plan *workloads.Plan, rec *results.Record) *Case {
 
 // Threshold evaluates t over all the phases that it applies to.
 func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
-	out := results.Threshold{Expression: t.Text, Actual: "no samples"}
+	out := NoSamples(t.Text)
 	if v, shown, ok := c.figure(t); ok {
-		out.Actual, out.Passed = shown, t.Holds(v)
+		out.Passed = t.Holds(v)
+		out = out.WithActual(shown)
 	}
 	return c.proven(out, t)
 }
 
 // figure returns the value of a threshold's metric and its text. ok is false without samples.
-func (c *Case) figure(t workloads.Threshold) (v float64, shown string, ok bool) {
+func (c *Case) figure(t workloads.Threshold) (v float64, shown results.Message, ok bool) {
 	switch {
 	case t.Metric == "catchUp" || t.Metric == "drainRate":
 		v, ok = c.backlog(t)
@@ -57,7 +58,7 @@ func (c *Case) figure(t workloads.Threshold) (v float64, shown string, ok bool) 
 		v, ok = s.Figure(t.Metric)
 		return v, s.Shown(t, v), ok
 	}
-	return v, t.FormatValue(v), ok
+	return v, FormatValue(t, v), ok
 }
 
 // backlog returns catchUp in microseconds (+Inf if the phase was too short) or drainRate. A phase that began
@@ -160,7 +161,7 @@ func GroupName(plan *workloads.Plan, op, group string) string {
 //   - a backlog metric in a sharded run, because no shard knows what the others received;
 //   - the share not received, until all shards are merged.
 func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Threshold {
-	unknown := results.Threshold{Expression: out.Expression, Open: true, Actual: "not known"}
+	unknown := Unknown(out.Expression)
 	l, shared := &c.Run.Ledger, c.Run.Shard != nil || len(c.Run.Merged) > 0
 	switch {
 	case shared && (t.Metric == "catchUp" || t.Metric == "drainRate"),
@@ -169,25 +170,56 @@ func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Thre
 	case t.Op != "" || !out.Passed && !slices.Contains(results.ConsistencyChecks, t.Metric): // those have no value unless checked
 		return out
 	case t.Fault == "" && t.Phase == "" && c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
-		return results.Threshold{Expression: out.Expression, Open: true, Actual: "not checked"}
+		return results.Threshold{Expression: out.Expression, Open: true}.WithActual(results.Msg("actual.notChecked", "not checked"))
 	case t.Metric == "notReplayed":
-		return c.unreached(out, t, "notReached", "had not come again")
+		return c.unreached(out, t, "notReached")
 	case t.Metric != "lost":
 		return out
 	}
 	if open := l.GroupsWithUnknownTotal(); t.Group != "" && slices.Contains(open, t.Group) || len(open) > 0 && len(open) == len(l.Groups) {
 		return unknown
 	}
-	return c.unreached(out, t, "left", "had not been consumed")
+	return c.unreached(out, t, "left")
 }
 
 // unreached marks a threshold as open if it would fail with another ledger count added to its own.
-func (c *Case) unreached(out results.Threshold, t workloads.Threshold, figure, words string) results.Threshold {
+func (c *Case) unreached(out results.Threshold, t workloads.Threshold, figure string) results.Threshold {
 	known, _ := c.Run.Ledger.Value(t.Group, t.Metric)
 	open, _ := c.Run.Ledger.Value(t.Group, figure)
 	if open > 0 && !t.Holds(float64(known+open)) {
 		out.Passed, out.Open = false, true
-		out.Actual += fmt.Sprintf(", but %d %s when the run ended", open, words)
+		if t.Metric == "notReplayed" {
+			return out.WithActual(results.Msg("actual.notReplayed", "%s, but %d had not been replayed when the run ended", out.Message(), open))
+		}
+		return out.WithActual(results.Msg("actual.unconsumed", "%s, but %d had not been consumed when the run ended", out.Message(), open))
 	}
 	return out
+}
+
+// NoSamples returns the result of a threshold that failed because nothing was measured.
+func NoSamples(expression string) results.Threshold {
+	return results.Threshold{Expression: expression}.WithActual(results.Msg("actual.noSamples", "no samples"))
+}
+
+// Unknown returns the result of a threshold that the run can neither prove nor refute.
+func Unknown(expression string) results.Threshold {
+	return results.Threshold{Expression: expression, Open: true}.WithActual(results.Msg("actual.unknown", "not known"))
+}
+
+// FormatValue is workloads.Threshold.FormatValue for a value that may be +Inf.
+func FormatValue(t workloads.Threshold, v float64) results.Message {
+	switch {
+	case !math.IsInf(v, 1):
+		return results.Message{Text: t.FormatValue(v)}
+	case t.Fault != "":
+		return results.Msg("actual.notRecovered", "it did not end")
+	case t.Unit == "us":
+		return results.Msg("actual.notCaughtUp", "not within the phase")
+	}
+	return results.Msg("actual.noBacklog", "no backlog")
+}
+
+// InWindow attributes a value to the window of a threshold that ended at a time of the run.
+func InWindow(value results.Message, window, end time.Duration) results.Message {
+	return results.Msg("actual.window", "%s in the %s until %s", value, window, end)
 }

@@ -62,7 +62,7 @@ func TestFewFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	v, ok := s.Figure("max")
-	if got := s.Shown(workloads.Threshold{Unit: "us"}, v); !ok || got != "not answered: 0.00005% of the messages had errors" {
+	if got := s.Shown(workloads.Threshold{Unit: "us"}, v); !ok || got.Text != "n/a: 0.00005% of the messages had errors" {
 		t.Errorf("max is %s", got)
 	}
 }

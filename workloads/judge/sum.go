@@ -1,7 +1,6 @@
 package judge
 
 import (
-	"fmt"
 	"math"
 	"time"
 
@@ -54,18 +53,18 @@ func (s *Sum) Figure(metric string) (v float64, ok bool) {
 }
 
 // Shown formats a value in the unit of its threshold.
-func (s *Sum) Shown(t workloads.Threshold, v float64) string {
+func (s *Sum) Shown(t workloads.Threshold, v float64) results.Message {
 	if math.IsInf(v, 1) {
 		share := workloads.Threshold{Unit: "ratio"}.FormatValue(float64(s.Failed) / float64(s.Samples()))
 		if t.Op == results.OpReceive || t.Op == results.OpDelivery {
-			return fmt.Sprintf("never received: %s of the messages", share)
+			return results.Msg("actual.neverReceived", "never received: %s of the messages", share)
 		}
-		return fmt.Sprintf("not answered: %s of the messages had errors", share)
+		return results.Msg("actual.errors", "n/a: %s of the messages had errors", share)
 	}
 	if t.Metric == "rate" && s.Offered > 0 {
-		return fmt.Sprintf("%s of %s offered", t.FormatValue(v), t.FormatValue(results.PerSecond(s.Offered, s.Span)))
+		return results.Msg("actual.ofOffered", "%s of %s offered", t.FormatValue(v), t.FormatValue(results.PerSecond(s.Offered, s.Span)))
 	}
-	return t.FormatValue(v)
+	return FormatValue(t, v)
 }
 
 // Samples returns how many messages the percentiles rank, including failed ones.

@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"slices"
 
@@ -12,13 +11,13 @@ import (
 // Join merges the saved ledgers of a run's shards message by message, which is the only way to know what was
 // lost. It implements results.LedgerJoin. A shard without a ledger is omitted and noted. If any ledger is
 // missing or outdated, nothing counts as lost, because that shard may have received what the others lack.
-func Join(recs []*results.Record) (whole results.Ledger, notes []string, err error) {
+func Join(recs []*results.Record) (whole results.Ledger, notes []results.Message, err error) {
 	var all []*state
 	known := 0 // shards with a final ledger
 	for _, r := range recs {
 		state, err := readState(r.Dir)
 		if err != nil {
-			notes = append(notes, fmt.Sprintf("shard %d has no ledger, so its messages are not accounted for: %v", r.Run.Shard.Index, err))
+			notes = append(notes, results.Msg("shard.noLedger", "shard %d has no ledger, so its messages are not accounted for: %v", r.Run.Shard.Index, err))
 			continue
 		}
 		if r.Recovered {
@@ -78,7 +77,7 @@ func Recover(rec *results.Record) {
 		return
 	}
 	if err != nil {
-		rec.Problems = append(rec.Problems, fmt.Sprintf("The ledger could not be read: %v.", err))
+		rec.AddProblem("ledger.unreadable", "The ledger could not be read: %v.", err)
 		return
 	}
 	rec.Run.Ledger, _ = s.summarize(func(int) bool { return false })

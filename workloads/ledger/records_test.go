@@ -56,7 +56,7 @@ func TestJoinLedgers(t *testing.T) {
 		t.Fatal(err)
 	}
 	l, notes, err = Join([]*results.Record{a, b})
-	if err != nil || len(notes) != 1 || !strings.Contains(notes[0], "shard 1 has no ledger") || l.Sent != 10 {
+	if err != nil || len(notes) != 1 || !strings.Contains(notes[0].Text, "shard 1 has no ledger") || l.Sent != 10 {
 		t.Errorf("%+v %v %v", l, notes, err)
 	}
 	if l.Lost != 0 || l.Left != 10 || l.Groups[0].Lost != 0 || l.Groups[0].Left != 10 || len(l.Violations) > 0 { // the other shard had got them all
@@ -108,7 +108,7 @@ func TestRecoverLedger(t *testing.T) {
 	}
 	r = &results.Record{Dir: dir, Recovered: true}
 	Recover(r)
-	if len(r.Problems) != 1 || !strings.Contains(r.Problems[0], "ledger could not be read") || r.Run.Ledger.Sent != 0 {
+	if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].Text, "ledger could not be read") || r.Run.Ledger.Sent != 0 {
 		t.Errorf("%+v: %v", r.Run.Ledger, r.Problems)
 	}
 }

@@ -2,7 +2,6 @@ package load
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -76,7 +75,7 @@ func (c *clientErrors) add(err driver.ClientError, now time.Time) {
 	k.count++
 	k.last = now
 	if k.persists() && k.rejected && c.blocked == nil {
-		c.blocked = errors.New(k.failure())
+		c.blocked = errors.New(k.failure().Text)
 		close(c.persistent)
 	}
 }
@@ -118,12 +117,12 @@ func (k *errorKind) reason() string {
 	return k.codeName + ": " + k.Text
 }
 
-func (k *errorKind) failure() string {
-	return fmt.Sprintf("the consumers' requests (%s) keep failing: %s", k.Op, k.reason())
+func (k *errorKind) failure() results.Message {
+	return results.Msg("client.failing", "the consumers' requests (%s) keep failing: %s", k.Op, k.reason())
 }
 
-func (k *errorKind) note() string {
-	return fmt.Sprintf("failed client requests (%s): %d; the error was: %s", k.Op, k.count, k.reason())
+func (k *errorKind) note() results.Message {
+	return results.Msg("client.errors", "failed client requests (%s): %d; the error was: %s", k.Op, k.count, k.reason())
 }
 
 // requestFailed records the error of one of the engine's own requests.
@@ -134,14 +133,14 @@ func (e *engine) requestFailed(op driver.Op, err error) {
 // judgeClientErrors returns why the run is incomplete, if it is, and notes on other errors. A run is incomplete
 // if consumers were rejected until its end and missed messages, or if they received nothing, whatever the
 // error. Other errors may only be signs of overload.
-func (e *engine) judgeClientErrors(run *results.Run) (incomplete string, notes []string) {
+func (e *engine) judgeClientErrors(run *results.Run) (incomplete results.Message, notes []results.Message) {
 	behind := run.Ledger.Lost > 0 || slices.Contains(e.end.consumedAll, false)
 	faults, end := len(e.plan.Faults()) > 0, e.start.Add(e.end.drainEnd)
 	for _, k := range e.clientErrors.matching(func(k *errorKind) bool { return !k.last.Before(e.start) }) {
 		explains := behind && end.Sub(k.last) <= errorGap
 		byFault := faults && k.since.Sub(e.start) > persistentAfter
 		switch {
-		case explains && k.persists() && (k.rejected || run.Ledger.Received == 0) && !byFault && incomplete == "":
+		case explains && k.persists() && (k.rejected || run.Ledger.Received == 0) && !byFault && incomplete.IsZero():
 			incomplete = k.failure()
 		case k.Op == driver.OpMembership && !explains:
 		case explains && k.Op != opSend, !byFault && (k.rejected || k.Op == opSend):

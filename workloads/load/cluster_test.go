@@ -114,7 +114,7 @@ func TestRealCluster(t *testing.T) {
 			if l.Received <= l.Acked*3/2 || l.Received >= 2*l.Acked { // all for one group, three quarters for the other
 				t.Errorf("received %d of %d by two groups", l.Received, l.Acked)
 			}
-			stepped := strings.Contains(strings.Join(r.Verdict.Reasons, "\n"), "the clock of this machine was stepped")
+			stepped := strings.Contains(strings.Join(r.Verdict.Reasons, "\n"), "the system clock was stepped")
 			if r.Verdict.Status != results.Valid && !stepped { // a real step of the clock is not the cluster's fault
 				t.Errorf("verdict %+v", r.Verdict)
 			}

@@ -2,7 +2,6 @@ package load
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -198,7 +197,9 @@ func (c *collector) write(p results.Point, t *recorder.Tally, end time.Duration)
 
 func (c *collector) abortOnWriteError(at time.Duration, err error) {
 	c.sinkErr = err
-	c.e.abort(fmt.Sprintf("results could not be written %s into the run (%v): make room or choose another --out; what was written until then is kept",
+	c.e.abort(results.Msg("results.writeFailed",
+		"results could not be written %s into the run (%v): free disk space or choose another --out; what was "+
+			"written until then is kept",
 		roundDuration(at), err))
 }
 

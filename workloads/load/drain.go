@@ -235,7 +235,7 @@ func (e *engine) fetchFinalLag() {
 		}
 		all := lag == 0 // delayed messages are not part of the lag
 		if c.Broadcast {
-			all = e.end.abortReason == "" && e.end.consumersIdle
+			all = e.end.abortReason.IsZero() && e.end.consumersIdle
 		}
 		e.end.consumedAll[g] = err == nil && all && !unread[g] && !e.mayHoldMessages(&c)
 	}
@@ -250,7 +250,7 @@ func (e *engine) awaitCommits(c *workloads.Consumer, until time.Time) (lag int64
 		ctx, cancel := context.WithTimeout(context.Background(), lagTimeout)
 		lag, err = e.admin.lag.Lag(ctx, e.names.of(c.Name), e.names.of(c.Topic))
 		cancel()
-		if err != nil || lag == 0 || c.Broadcast || e.end.abortReason != "" || e.clock.Now().After(until) {
+		if err != nil || lag == 0 || c.Broadcast || !e.end.abortReason.IsZero() || e.clock.Now().After(until) {
 			return lag, err
 		}
 		time.Sleep(commitPollInterval)

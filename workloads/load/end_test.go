@@ -72,7 +72,7 @@ func backlogIsNotLost(t *testing.T, broadcast bool) {
 		if missing < 50 || r.Ledger.Lost != 0 || r.Verdict.Status != results.Valid {
 			t.Errorf("received %d, lost %d, verdict %+v", r.Ledger.Received, r.Ledger.Lost, r.Verdict)
 		}
-		want := fmt.Sprintf("acknowledged messages that had not been consumed when the run ended: %d;", missing)
+		want := fmt.Sprintf("%d acknowledged messages had not been consumed when the run ended;", missing)
 		if n := len(r.Verdict.Reasons); n == 0 || !strings.Contains(r.Verdict.Reasons[n-1], want) {
 			t.Errorf("reasons %q, want %q", r.Verdict.Reasons, want)
 		}
@@ -238,7 +238,7 @@ func TestEndBeforeAMemberIsBack(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Verdict.Status != results.Valid || len(r.Events) != 1 || !strings.Contains(r.Events[0].Result, "the run ended before another had queues") {
+		if r.Verdict.Status != results.Valid || len(r.Events) != 1 || !strings.Contains(r.Events[0].Result, "the run ended before the new members had queues") {
 			t.Errorf("%+v, %+v", r.Verdict, r.Events)
 		}
 	})
@@ -271,7 +271,7 @@ func TestMembersKeepTheirTimes(t *testing.T) {
 		for _, ev := range r.Events {
 			got = append(got, fmt.Sprintf("%d s, %v: %s", (ev.AtMillis+ev.TookMillis)/1000, ev.Failed, ev.Result))
 		}
-		want := []string{"3 s, false: 3 now, 2 before", "3 s, false: 1 now, 3 before", "15 s, false: 2 now, 1 before; the run ended before all had queues"}
+		want := []string{"3 s, false: 3 members now, 2 before", "3 s, false: 1 members now, 3 before", "15 s, false: 2 members now, 1 before; the run ended before the new members had queues"}
 		if d := cmp.Diff(want, got); d != "" || r.Verdict.Status != results.Valid {
 			t.Errorf("%+v, events (-want +got):\n%s", r.Verdict, d)
 		}

@@ -90,8 +90,8 @@ type engine struct {
 
 // endState records how a run ended. Durations count from its start.
 type endState struct {
-	abortReason   string        // why the run is incomplete; set before stopLoad is closed
-	abortedAt     time.Duration // valid if abortReason is set
+	abortReason   results.Message // why the run is incomplete; set before stopLoad is closed
+	abortedAt     time.Duration   // valid if abortReason is set
 	nodeDeath     *results.Fault
 	drainEnd      time.Duration
 	consumersIdle bool // no delivery in the last shardedDrainLinger of the drain
@@ -199,9 +199,9 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	defer e.tuneRuntime()()
 	defer func() {
 		leftovers := e.removeCreated()
-		if leftovers != "" && r != nil {
-			r.Verdict.Reasons = append(r.Verdict.Reasons, leftovers)
-		} else if leftovers != "" {
+		if !leftovers.IsZero() && r != nil {
+			r.Verdict.AddReasons(leftovers)
+		} else if !leftovers.IsZero() {
 			err = fmt.Errorf("%w; %s", err, leftovers)
 		}
 	}()
@@ -348,7 +348,7 @@ func isClosed(c <-chan struct{}) bool {
 func (e *engine) stop() { e.stopOnce.Do(func() { close(e.stopLoad) }) }
 
 // abort stops the load and records why the run is incomplete. Only the first stop or abort counts.
-func (e *engine) abort(why string) {
+func (e *engine) abort(why results.Message) {
 	e.stopOnce.Do(func() {
 		e.end.abortReason = why
 		e.end.abortedAt = max(0, e.elapsed())
@@ -359,22 +359,23 @@ func (e *engine) abort(why string) {
 func (e *engine) abortOnNodeExit(exit profiles.Exit) {
 	at := exit.At.Sub(e.start)
 	e.end.nodeDeath = &results.Fault{Action: results.Died, Target: exit.Node.Name, AtMillis: max(0, at.Milliseconds()), Gap: map[string]int64{}}
-	e.abort(fmt.Sprintf("%s died %s into the run (%s): its log is %s; what was measured until then is kept",
+	e.abort(results.Msg("node.died",
+		"%s died %s into the run (%s): its log is %s; the results up to then are kept",
 		exit.Node.Name, roundDuration(at), exitCause(exit), exit.Node.Log))
 }
 
-func exitCause(exit profiles.Exit) string {
+func exitCause(exit profiles.Exit) results.Message {
 	if exit.Err == nil {
-		return "its process ended"
+		return results.Msg("node.exited", "its process ended")
 	}
-	return exit.Err.Error()
+	return results.MessageOf(exit.Err)
 }
 
-func interrupted(ctx context.Context, at time.Duration) string {
+func interrupted(ctx context.Context, at time.Duration) results.Message {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
-		return fmt.Sprintf("the run was stopped after %s: %v; what was measured until then is kept", roundDuration(at), cause)
+		return results.Msg("run.stopped", "the run was stopped after %s: %v; the results up to then are kept", roundDuration(at), cause)
 	}
-	return fmt.Sprintf("the run was interrupted after %s; what was measured until then is kept", roundDuration(at))
+	return results.Msg("run.interrupted", "the run was interrupted after %s; the results up to then are kept", roundDuration(at))
 }
 
 func roundDuration(d time.Duration) time.Duration { return max(0, d).Round(100 * time.Millisecond) }
@@ -442,7 +443,7 @@ func (e *engine) closeClients() {
 
 // closeGrace is how long to wait for outstanding results: their timeout, or only briefly after an abort.
 func (e *engine) closeGrace() time.Duration {
-	if e.end.abortReason != "" || e.start.IsZero() {
+	if !e.end.abortReason.IsZero() || e.start.IsZero() {
 		return 500 * time.Millisecond
 	}
 	return e.maxSendTimeout() + closeTimeout

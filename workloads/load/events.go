@@ -2,9 +2,7 @@ package load
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -52,25 +50,25 @@ func (e *engine) applyEvent(ctx context.Context, at time.Duration, ev *workloads
 		if at == 0 {
 			continue // the group has had these members from the start
 		}
-		e.startEvent(at, results.Event{What: "members", Group: name}, func() (string, error) { return g.setMembers(ctx, n) })
+		e.startEvent(at, results.Event{What: "members", Group: name}, func() (results.Message, error) { return g.setMembers(ctx, n) })
 	}
 }
 
 // startEvent runs do in the background and records its result.
-func (e *engine) startEvent(at time.Duration, ev results.Event, do func() (string, error)) {
+func (e *engine) startEvent(at time.Duration, ev results.Event, do func() (results.Message, error)) {
 	e.events.running.Go(func() { e.runEvent(at, ev, do) })
 }
 
 // runEvent runs do and records its result.
-func (e *engine) runEvent(at time.Duration, ev results.Event, do func() (string, error)) {
+func (e *engine) runEvent(at time.Duration, ev results.Event, do func() (results.Message, error)) {
 	ev.AtMillis = at.Milliseconds()
 	begin := e.clock.Now()
 	text, err := do()
 	ev.TookMillis = e.clock.Now().Sub(begin).Milliseconds()
-	ev.Result = text
 	if err != nil {
-		ev.Failed, ev.Result = true, err.Error()
+		ev.Failed, text = true, results.MessageOf(err)
 	}
+	ev.SetResult(text)
 	e.events.add(ev)
 }
 
@@ -89,10 +87,9 @@ func (e *engine) groupOf(name string) *consumerGroup {
 func (e *engine) pauseGroup(at time.Duration, p *workloads.Pause) {
 	g := e.groupOf(p.Group)
 	g.pausedUntil.Store(max(g.pausedUntil.Load(), e.start.Add(at+p.For).UnixNano())) // a longer pause may still be in effect
-	e.events.add(results.Event{
-		AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds(),
-		Result: fmt.Sprintf("takes no message for %s", p.For),
-	})
+	ev := results.Event{AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds()}
+	ev.SetResult(results.Msg("event.paused", "consumed nothing for %s", p.For))
+	e.events.add(ev)
 }
 
 func (e *engine) expectRedelivery() {
@@ -105,17 +102,17 @@ func (e *engine) expectRedelivery() {
 func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewind) {
 	g := e.groupOf(r.Group)
 	ev := results.Event{What: "rewind", Group: r.Group, Rewind: &results.Rewind{FirstMillis: -1}}
-	e.startEvent(at, ev, func() (string, error) {
+	e.startEvent(at, ev, func() (results.Message, error) {
 		group, topic := e.names.of(g.spec.Name), e.names.of(g.spec.Topic)
 		before, err := e.admin.positions.Positions(ctx, group, topic)
 		if err != nil {
-			return "", fmt.Errorf("looking where the group stands: %w", err)
+			return results.Message{}, results.Errorf("rewind.queryFailed", "querying the group's offsets: %w", err)
 		}
 		to, place := e.rewindTarget(r, at)
 		begin := e.clock.Now()
 		set, err := g.rewind(ctx, to, before)
 		if err != nil {
-			return "", fmt.Errorf("setting the group to %s: %w", place, err)
+			return results.Message{}, results.Errorf("rewind.failed", "resetting the group to %s: %w", place, err)
 		}
 		ev.Rewind.Queues = len(set)
 		for q, offset := range set {
@@ -131,11 +128,11 @@ func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewi
 	})
 }
 
-func setTo(place string, queues int) string {
+func setTo(place results.Message, queues int) results.Message {
 	if queues == 1 {
-		return "set to " + place + " in 1 queue"
+		return results.Msg("rewind.doneOne", "reset to %s in 1 queue", place)
 	}
-	return fmt.Sprintf("set to %s in %d queues", place, queues)
+	return results.Msg("rewind.done", "reset to %s in %d queues", place, queues)
 }
 
 // rewind resets the group's offsets at the brokers. Membership must not change meanwhile, because a leaving
@@ -151,19 +148,20 @@ func (g *consumerGroup) rewind(ctx context.Context, to driver.Place, before map[
 }
 
 // rewindTarget returns the target of a rewind, in the broker's clock, and a description of it.
-func (e *engine) rewindTarget(r *workloads.Rewind, at time.Duration) (driver.Place, string) {
+func (e *engine) rewindTarget(r *workloads.Rewind, at time.Duration) (driver.Place, results.Message) {
 	switch {
 	case r.First:
-		return driver.Place{Offset: 0}, "the first message"
+		return driver.Place{Offset: 0}, results.Msg("rewind.first", "the first message")
 	case r.Last:
-		return driver.Place{Offset: -1}, "the end"
+		return driver.Place{Offset: -1}, results.Msg("rewind.last", "the end")
 	case r.Offset != nil:
-		return driver.Place{Offset: *r.Offset}, fmt.Sprintf("offset %d", *r.Offset)
+		return driver.Place{Offset: *r.Offset}, results.Msg("rewind.offset", "offset %d", *r.Offset)
 	case r.Phase != "":
 		i := slices.IndexFunc(e.phases, func(p phaseSpan) bool { return p.Name == r.Phase })
-		return driver.Place{At: e.start.Add(e.phases[i].From + e.targetClock.ahead)}, "the start of phase " + r.Phase
+		return driver.Place{At: e.start.Add(e.phases[i].From + e.targetClock.ahead)},
+			results.Msg("rewind.phase", "the start of phase %s", r.Phase)
 	}
-	return driver.Place{At: e.start.Add(at - r.Back + e.targetClock.ahead)}, fmt.Sprintf("%s before", r.Back)
+	return driver.Place{At: e.start.Add(at - r.Back + e.targetClock.ahead)}, results.Msg("rewind.earlier", "%s earlier", r.Back)
 }
 
 // isExactRewind reports whether a queue was set to exactly the right offset. For a time, that is
@@ -217,7 +215,7 @@ func (d *eventLog) results() ([]results.Event, []results.Fault) {
 	for i := range d.events {
 		ev := &d.events[i]
 		if ev.Rewind != nil && !ev.Failed {
-			ev.Result += rewindResult(ev.Rewind)
+			ev.SetResult(ev.Message().And(rewindResult(ev.Rewind)))
 		}
 	}
 	faults := make([]results.Fault, len(d.faults))
@@ -228,11 +226,10 @@ func (d *eventLog) results() ([]results.Event, []results.Fault) {
 	return append([]results.Event{}, d.events...), faults
 }
 
-func rewindResult(r *results.Rewind) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "; %d of %d messages came again", r.Replayed, r.Expected)
-	if r.FirstMillis >= 0 {
-		fmt.Fprintf(&b, ", the first after %s", time.Duration(r.FirstMillis)*time.Millisecond)
+func rewindResult(r *results.Rewind) results.Message {
+	if r.FirstMillis < 0 {
+		return results.Msg("rewind.replayed", "%d of %d messages were replayed", r.Replayed, r.Expected)
 	}
-	return b.String()
+	return results.Msg("rewind.replayedAfter", "%d of %d messages were replayed, the first after %s",
+		r.Replayed, r.Expected, time.Duration(r.FirstMillis)*time.Millisecond)
 }

@@ -1,11 +1,15 @@
 package load
 
-import "testing"
+import (
+	"testing"
+
+	"rmqbench/results"
+)
 
 func TestSetTo(t *testing.T) {
 	t.Parallel()
-	for queues, want := range map[int]string{0: "set to the end in 0 queues", 1: "set to the end in 1 queue", 8: "set to the end in 8 queues"} {
-		if got := setTo("the end", queues); got != want {
+	for queues, want := range map[int]string{0: "reset to the end in 0 queues", 1: "reset to the end in 1 queue", 8: "reset to the end in 8 queues"} {
+		if got := setTo(results.Message{Text: "the end"}, queues); got.Text != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -2,8 +2,6 @@ package load
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -47,26 +45,26 @@ const (
 // is due.
 func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.Fault) {
 	ev := results.Event{What: string(f.Action), Target: f.Target}
-	e.startEvent(at, ev, func() (string, error) {
+	e.startEvent(at, ev, func() (results.Message, error) {
 		if e.cfg.Faults == nil {
-			return "", errors.New("this target was not started by the run: nothing was done to it")
+			return results.Message{}, results.Errorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
 		}
 		target, err := e.chooseTarget(ctx, f)
 		for begin := e.elapsed(); err != nil && f.ByRole() && e.elapsed()-begin < failoverReadyTimeout && e.waitUntil(e.elapsed()+faultPollInterval); {
 			target, err = e.chooseTarget(ctx, f) // there may be no master at the moment
 		}
 		if err != nil {
-			return "", err
+			return results.Message{}, err
 		}
 		waited := e.awaitInSyncSlave(ctx, &target)
 		if err := e.injectFault(ctx, f, target, max(at, e.elapsed()+faultLead/2)); err != nil {
-			return "", err
+			return results.Message{}, err
 		}
-		return target.Name + " is back" + waited, nil
+		return results.Msg("fault.recovered", "%s is back", target.Name).And(waited), nil
 	})
 }
 
-var errTooLate = errors.New("the run was over before it: nothing was done to the node")
+var errTooLate = results.Errorf("fault.tooLate", "the run ended before the fault was injected")
 
 // injectFault injects f at a time of the run and returns when the fault is over. Its effects are watched
 // for longer, in the background. Consumers may receive again what they had not committed, so the ledger is
@@ -103,7 +101,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 			Node: target.Name, Broker: target.Broker, Role: target.Role, ForMillis: f.For.Milliseconds(), Ready: target.InSyncSlaves,
 		}
 		if err != nil {
-			result.Notes = append(result.Notes, err.Error())
+			result.AddNotes(results.MessageOf(err))
 		}
 		watch.Decompose(&result, effect.At)
 		e.events.addFault(result, e.ledger.SnapshotAcked())
@@ -162,9 +160,9 @@ func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
 
 // awaitInSyncSlave delays a fault of a master until an in-sync slave has the run's topics, or until a timeout.
 // It returns a remark for the event's result.
-func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) string {
+func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) results.Message {
 	if a.Role != faults.Master || a.Controller == "" {
-		return ""
+		return results.Message{}
 	}
 	begin := e.elapsed()
 	for e.elapsed()-begin < failoverReadyTimeout && ctx.Err() == nil {
@@ -178,11 +176,12 @@ func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) strin
 	}
 	switch waited := e.elapsed() - begin; {
 	case a.InSyncSlaves == 0:
-		return fmt.Sprintf("; no replica could take its place, also not after %s", roundDuration(waited))
+		return results.Msg("fault.noReplica", "no replica was ready to take over, even after %s", roundDuration(waited))
 	case waited > faultLead:
-		return fmt.Sprintf("; it was struck %s late, when a replica could take its place", roundDuration(waited))
+		return results.Msg("fault.delayed",
+			"the fault was injected %s late, once a replica was ready to take over", roundDuration(waited))
 	}
-	return ""
+	return results.Message{}
 }
 
 // chooseTarget chooses the node for a fault. Among several with the same role, the plan's seed decides.
@@ -191,7 +190,7 @@ func (e *engine) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Ta
 	defer cancel()
 	roles, err := e.cfg.Faults.Roles(ctx)
 	if err != nil && f.ByRole() {
-		return failover.Target{}, fmt.Errorf("looking for %s: %w", f.Target, err)
+		return failover.Target{}, results.Errorf("fault.noTarget", "looking for %s: %w", results.Term(f.Target), err)
 	}
 	return failover.ChooseTarget(f.Target, e.nodes(), roles, rand.New(rand.NewPCG(e.plan.Seed, uint64(e.elapsed()/faultLead))))
 }

@@ -93,20 +93,20 @@ func (g *consumerGroup) start(ctx context.Context) error {
 
 // setMembers resizes the group to n members over all generators, waits until the new ones own their queues, and
 // describes the change.
-func (g *consumerGroup) setMembers(ctx context.Context, n int) (string, error) {
+func (g *consumerGroup) setMembers(ctx context.Context, n int) (results.Message, error) {
 	text, joined, err := g.resize(ctx, n)
 	if err == nil {
 		err = awaitReady(ctx, joined)
 	}
 	if err != nil && isClosed(g.e.stopLoad) {
-		return text + "; the run ended before all had queues", nil
+		return text.And(results.Msg("members.unassigned", "the run ended before the new members had queues")), nil
 	}
 	return text, err
 }
 
 // resize starts or closes members. It returns the new ones without waiting for their queues, because client-go
 // may take a minute to reassign a queue and the next change must not be late.
-func (g *consumerGroup) resize(ctx context.Context, n int) (text string, joined []*member, err error) {
+func (g *consumerGroup) resize(ctx context.Context, n int) (text results.Message, joined []*member, err error) {
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
 	have := g.size()
@@ -115,29 +115,29 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text string, joined 
 		g.expectRedelivery()
 	}
 	g.want = n
-	uncommitted := ""
+	var uncommitted results.Message
 	for g.size() > want {
 		g.mu.Lock()
 		m := g.members[len(g.members)-1]
 		g.mu.Unlock()
-		uncommitted += g.describeCommitFailure(m, g.leave(m))
+		uncommitted = uncommitted.And(g.describeCommitFailure(m, g.leave(m)))
 	}
 	for range want - g.size() {
 		m, err := g.joinWithRetry(ctx)
 		if err != nil {
-			return fmt.Sprintf("%d now, %d before", g.size(), have), nil, err
+			return results.Msg("members.resized", "%d members now, %d before", g.size(), have), nil, err
 		}
 		joined = append(joined, m)
 	}
-	return fmt.Sprintf("%d now, %d before", g.size(), have) + uncommitted, joined, nil
+	return results.Msg("members.resized", "%d members now, %d before", g.size(), have).And(uncommitted), joined, nil
 }
 
-func (g *consumerGroup) describeCommitFailure(m *member, err error) string {
+func (g *consumerGroup) describeCommitFailure(m *member, err error) results.Message {
 	if err == nil {
-		return ""
+		return results.Message{}
 	}
 	g.e.log.Warn("a member left without committing", "member", m.name, "error", err)
-	return "; " + m.name + " could not commit where it was"
+	return results.Msg("member.uncommitted", "%s could not commit its offsets", m.name)
 }
 
 // join starts one member, without waiting until it owns queues.
@@ -192,7 +192,7 @@ func (g *consumerGroup) remove(m *member) {
 	}
 }
 
-var errRunEnded = errors.New("the run ended before the member had joined")
+var errRunEnded = results.Errorf("member.notJoined", "the run ended before the member had joined")
 
 func (g *consumerGroup) config(m *member) driver.ConsumerConfig {
 	c := g.spec
@@ -271,7 +271,7 @@ func (g *consumerGroup) churn(ctx context.Context) {
 	for k, at := 0, g.e.measuredFrom()+g.firstChurn; at < g.e.loadEnd() && g.e.waitUntil(at); k, at = k+1, at+every.Period {
 		if k%g.e.shards() == g.e.cfg.Shard.Index {
 			doing.Go(func() {
-				g.e.runEvent(at, results.Event{What: "churn", Group: g.spec.Name}, func() (string, error) { return g.replace(ctx, every.For) })
+				g.e.runEvent(at, results.Event{What: "churn", Group: g.spec.Name}, func() (results.Message, error) { return g.replace(ctx, every.For) })
 			})
 			continue
 		}
@@ -284,38 +284,39 @@ func (g *consumerGroup) churn(ctx context.Context) {
 }
 
 // replace is replaceOldest, followed by the wait for the new member's queues.
-func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (string, error) {
+func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (results.Message, error) {
 	text, n, err := g.replaceOldest(ctx, d)
 	if err == nil && n != nil {
 		err = awaitReady(ctx, []*member{n})
 	}
 	if err != nil && isClosed(g.e.stopLoad) {
-		return text + "; the run ended before another had queues", nil
+		return text.And(results.Msg("members.unassigned", "the run ended before the new members had queues")), nil
 	}
 	return text, err
 }
 
 // replaceOldest closes the oldest member and starts another after d. joined is nil if the group was resized
 // meanwhile and needs no replacement.
-func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text string, joined *member, err error) {
+func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text results.Message, joined *member, err error) {
 	m, left := g.removeOldest()
 	if m == nil {
-		return "there was no member to leave", nil, nil
+		return results.Msg("churn.empty", "there was no member to leave"), nil, nil
 	}
 	if !g.e.waitUntil(g.e.elapsed() + d) {
-		return m.name + " left; the run ended before another came", nil, nil
+		return results.Msg("churn.runEnded", "%s left; the run ended before another member joined", m.name), nil, nil
 	}
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
 	if g.size() >= g.e.shardShare(g.want) {
-		return m.name + " left; no other had to join, because the group was changed meanwhile", nil, nil
+		return results.Msg("churn.resized", "%s left; no replacement was needed, because the group was resized", m.name), nil, nil
 	}
 	g.expectRedelivery()
 	n, err := g.joinWithRetry(ctx)
 	if err != nil {
-		return m.name + " left", nil, err
+		return results.Msg("churn.left", "%s left", m.name), nil, err
 	}
-	return fmt.Sprintf("%s left, %s came %s later", m.name, n.name, d) + g.describeCommitFailure(m, left), n, nil
+	return results.Msg("churn.replaced", "%s left, and %s joined %s later", m.name, n.name, d).
+		And(g.describeCommitFailure(m, left)), n, nil
 }
 
 // removeOldest closes the oldest member and returns it, nil if there is none. After an error the

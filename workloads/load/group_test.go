@@ -57,7 +57,7 @@ func TestLeavingWithoutCommit(t *testing.T) {
 	plan.Consumers[0].Members = 3
 	plan.Phases[0].Events = []workloads.Event{{At: time.Second, Members: map[string]int{"billing": 1}}}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if len(r.Events) != 1 || !strings.HasPrefix(r.Events[0].Result, "1 now, 3 before; billing-") || r.Verdict.Status != results.Valid {
+		if len(r.Events) != 1 || !strings.HasPrefix(r.Events[0].Result, "1 members now, 3 before; billing-") || r.Verdict.Status != results.Valid {
 			t.Errorf("events %+v, %+v", r.Events, r.Verdict)
 		}
 	})
@@ -87,8 +87,8 @@ func TestEventsDuringChurn(t *testing.T) {
 	plan.Consumers[0].Churn = workloads.Every{Period: 3 * time.Second, For: 1900 * ms}
 	plan.Phases[0].Events = []workloads.Event{{At: 3500 * ms, Members: map[string]int{"billing": 1}}}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if len(r.Events) != 2 || r.Events[1].TookMillis > 100 || r.Events[1].Result != "1 now, 1 before" ||
-			!strings.Contains(r.Events[0].Result, "the group was changed meanwhile") {
+		if len(r.Events) != 2 || r.Events[1].TookMillis > 100 || r.Events[1].Result != "1 members now, 1 before" ||
+			!strings.Contains(r.Events[0].Result, "the group was resized") {
 			t.Errorf("events %+v", r.Events)
 		}
 	})
@@ -103,8 +103,8 @@ func TestJoinWhileBrokerIsDown(t *testing.T) {
 		took    int64 // seconds
 		result  string
 	}{
-		{5, false, 5, "3 now, 1 before"},
-		{0, true, 70, "3 now, 1 before; the run ended before all had queues"},
+		{5, false, 5, "3 members now, 1 before"},
+		{0, true, 70, "3 members now, 1 before; the run ended before the new members had queues"},
 	} {
 		tg, plan := newTarget(), simplePlan(10, 62*time.Second)
 		plan.Phases[0].Events = []workloads.Event{{At: 2 * time.Second, Members: map[string]int{"billing": 3}}}

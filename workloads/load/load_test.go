@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
@@ -184,7 +185,7 @@ func checkStall(t *testing.T, r *results.Run, slots int) {
 		if d := send.Errors["dropped"]; d < 890 || d > 910 || r.Generator.Dropped != d {
 			t.Errorf("dropped %d (generator: %d), want about 900: a full second less 100 slots", d, r.Generator.Dropped)
 		}
-		if r.Verdict.Status != results.Invalid || !strings.Contains(r.Verdict.Reasons[0], "never sent") {
+		if r.Verdict.Status != results.Invalid || !strings.Contains(r.Verdict.Reasons[0], "were dropped") {
 			t.Errorf("verdict %+v, want invalid for the drops", r.Verdict)
 		}
 		return
@@ -394,8 +395,8 @@ func TestThresholds(t *testing.T) {
 		{workloads.Threshold{Op: "send", Metric: "rate", Cmp: ">=", Value: 495, Unit: "/s"}, "495.0/s of 500.0/s offered", true},
 		{workloads.Threshold{Op: "send", Metric: "errorRate", Cmp: "<=", Value: 0.01, Unit: "ratio"}, "1%", true},
 		{workloads.Threshold{Op: "send", Metric: "errorRate", Cmp: "<", Value: 0.01, Unit: "ratio"}, "1%", false},
-		{workloads.Threshold{Op: "send", Metric: "p99.9", Cmp: "<", Value: 1e6, Unit: "us"}, "not answered: 1% of the messages had errors", false},
-		{workloads.Threshold{Op: "send", Metric: "max", Cmp: "<", Value: 1e6, Unit: "us"}, "not answered: 1% of the messages had errors", false},
+		{workloads.Threshold{Op: "send", Metric: "p99.9", Cmp: "<", Value: 1e6, Unit: "us"}, "n/a: 1% of the messages had errors", false},
+		{workloads.Threshold{Op: "send", Metric: "max", Cmp: "<", Value: 1e6, Unit: "us"}, "n/a: 1% of the messages had errors", false},
 		{workloads.Threshold{Op: "receive", Metric: "p90", Cmp: "<", Value: 1e6, Unit: "us"}, "1ms", true},
 		{workloads.Threshold{Op: "receive", Metric: "max", Cmp: "<", Value: 1e6, Unit: "us"}, "never received: 1.01% of the messages", false},
 		{workloads.Threshold{Op: "receive", Metric: "p99.9", Cmp: "<", Value: 1e6, Unit: "us", Window: 2 * time.Second}, "never received: 1.01% of the messages", false},
@@ -410,7 +411,7 @@ func TestThresholds(t *testing.T) {
 		want = append(want, results.Threshold{Expression: c.t.Text, Actual: c.actual, Passed: c.passed})
 	}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if d := cmp.Diff(want, r.Thresholds); d != "" {
+		if d := cmp.Diff(want, r.Thresholds, cmpopts.IgnoreFields(results.Threshold{}, "ActualCode")); d != "" {
 			t.Errorf("(-want +got):\n%s", d)
 		}
 	})

@@ -53,7 +53,7 @@ func (e *engine) readBack(ctx context.Context) {
 	for i := range e.events.faults {
 		f := &e.events.faults[i]
 		if f.Unread = err != nil; f.Unread {
-			f.Notes = append(f.Notes, fmt.Sprintf("whether messages are missing is not known: %v", err))
+			f.AddNotes(results.Msg("readBack.failed", "the check for missing messages failed: %v", err))
 			continue
 		}
 		for p := range found {
@@ -80,7 +80,7 @@ func (e *engine) readOffsetRanges(ctx context.Context, group int) error {
 // readOffsetRangesForSkips calls readOffsetRanges for the groups that may have skipped offsets. Without
 // a response, their skips count as having no cause.
 func (e *engine) readOffsetRangesForSkips(ctx context.Context) {
-	if e.end.abortReason != "" || e.end.nodeDeath != nil || e.admin.positions == nil {
+	if !e.end.abortReason.IsZero() || e.end.nodeDeath != nil || e.admin.positions == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, offsetRangeTimeout)
@@ -97,7 +97,7 @@ func (e *engine) readOffsetRangesForSkips(ctx context.Context) {
 
 // readStored returns which messages of each producer are in the topics.
 func (e *engine) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
-	if e.end.abortReason != "" || e.end.nodeDeath != nil {
+	if !e.end.abortReason.IsZero() || e.end.nodeDeath != nil {
 		return nil, errAborted
 	}
 	if e.admin.topics == nil {

@@ -18,7 +18,7 @@ import (
 // TestAbortSkipsReadBack: an interrupted run ends without reading its topics.
 func TestAbortSkipsReadBack(t *testing.T) {
 	t.Parallel()
-	e := &engine{end: endState{abortReason: "interrupted"}}
+	e := &engine{end: endState{abortReason: results.Message{Text: "interrupted"}}}
 	if _, err := e.readStored(t.Context()); !errors.Is(err, errAborted) {
 		t.Errorf("error %v", err)
 	}

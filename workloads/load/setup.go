@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
@@ -233,20 +234,23 @@ func (e *engine) skipToEnd(ctx context.Context) error {
 // removeCreated deletes what an isolated run created, and describes what remains. It has its own timeout,
 // because the run's context may have ended. Topics go first, because brokers find POP retry topics through the
 // groups that have offsets in a topic.
-func (e *engine) removeCreated() (leftovers string) {
+func (e *engine) removeCreated() (leftovers results.Message) {
 	left := slices.Concat(e.created.topics, e.created.groups)
 	switch {
 	case !e.names.isolate || len(left) == 0:
-		return ""
+		return results.Message{}
 	case e.sharded(): // other generators may still need them
-		return "what this run created stays on the cluster, for other shards may still need it; remove it when all have ended: " + strings.Join(left, ", ")
+		return results.Msg("cleanup.shared", "the topics and groups of this run stay on the cluster, because other shards may "+
+			"still need them; remove them when all shards have ended: %s", strings.Join(left, ", "))
 	}
 	topics := slices.Concat(e.created.topics, e.popRetryTopics())
 	left = append(e.removeAll(topics, e.admin.provisioner.DeleteTopic), e.removeAll(e.created.groups, e.admin.provisioner.DeleteGroup)...)
 	if len(left) == 0 {
-		return ""
+		return results.Message{}
 	}
-	return "what this run created could not all be removed from the cluster; remove it with mqadmin: " + strings.Join(left, ", ")
+	return results.Msg("cleanup.failed",
+		"some topics and groups of this run could not be removed from the cluster; remove them with mqadmin: %s",
+		strings.Join(left, ", "))
 }
 
 // popRetryTopics returns the retry topics that brokers may have created for the groups that pop.

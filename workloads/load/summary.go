@@ -41,7 +41,7 @@ func (e *engine) summary() *results.Run {
 func (e *engine) bounds(i int) (from, to time.Duration) {
 	p := &e.phases[i]
 	from, to = p.From, p.To
-	if e.end.abortReason != "" {
+	if !e.end.abortReason.IsZero() {
 		return min(from, e.end.abortedAt), min(to, e.end.abortedAt)
 	}
 	if p.Drain && i == len(e.phases)-1 {
@@ -54,7 +54,7 @@ func (e *engine) bounds(i int) (from, to time.Duration) {
 func (e *engine) phaseResult(i int) (results.Phase, bool) {
 	from, to := e.bounds(i)
 	total := recorder.SumTallies(e.totals.Phase(i))
-	if e.end.abortReason != "" && from >= e.end.abortedAt && !total.Used {
+	if !e.end.abortReason.IsZero() && from >= e.end.abortedAt && !total.Used {
 		return results.Phase{}, false
 	}
 	p := e.phases[i]

@@ -1,7 +1,6 @@
 package load
 
 import (
-	"fmt"
 	"math"
 	"time"
 
@@ -82,12 +81,12 @@ type window struct {
 
 	hasSamples bool // in any window
 	worst      float64
-	worstText  string
+	worstText  results.Message
 	worstEnd   time.Duration // end of the worst window
 
-	limit        time.Duration // of the generator's lateness
-	targetMissed bool          // the target missed the threshold in some window
-	generatorLag string        // set while only the generator's lateness has caused misses
+	limit        time.Duration   // of the generator's lateness
+	targetMissed bool            // the target missed the threshold in some window
+	generatorLag results.Message // set while only the generator's lateness has caused misses
 }
 
 // minWindow bounds how often the stripes are emptied.
@@ -166,7 +165,7 @@ func (w *window) evaluate(at time.Duration) {
 	v, ok := s.Figure(w.Metric)
 	if ok && !w.Holds(v) && !w.targetMissed {
 		w.generatorLag = w.explainGeneratorLag()
-		w.targetMissed = w.generatorLag == ""
+		w.targetMissed = w.generatorLag.IsZero()
 	}
 	if ok && (!w.hasSamples || w.IsWorse(v, w.worst)) {
 		w.hasSamples, w.worst, w.worstText, w.worstEnd = true, v, s.Shown(w.Threshold, v), min(at, w.began+w.Window)
@@ -175,24 +174,26 @@ func (w *window) evaluate(at time.Duration) {
 
 // explainGeneratorLag returns a reason if the current window misses a latency limit that its service times
 // meet, because the generator was late.
-func (w *window) explainGeneratorLag() string {
+func (w *window) explainGeneratorLag() results.Message {
 	service, there := map[string]recorder.Measure{results.OpSend: recorder.SendService, results.OpReply: recorder.ReplyService}[w.Op]
 	if !there || w.Unit != "us" || w.limit <= 0 {
-		return ""
+		return results.Message{}
 	}
 	micros, _ := (&judge.Sum{Times: w.tally.Hist[recorder.Lateness].Export()}).Figure(w.Metric)
 	late := time.Duration(micros) * time.Microsecond
 	v, ok := (&judge.Sum{Times: w.tally.Hist[service].Export(), Failed: w.tally.Errors()}).Figure(w.Metric)
 	if late <= w.limit || !ok || !w.Holds(v) {
-		return ""
+		return results.Message{}
 	}
-	return fmt.Sprintf("threshold %s failed only because the generator was late, by %s (limit %s), and from the call it would have held: lower the rate, use --driver wire, or leave it more of the machine",
-		w.Text, late.Round(100*time.Microsecond), w.limit)
+	return results.Msg("threshold.generatorLate",
+		"threshold %s failed only because the generator was late, by %s (limit %s); the service time would have met it",
+		w.Text, late.Round(100*time.Microsecond), w.limit).
+		Advise("advice.generator", "lower the rate, use --driver wire, or give the generator more CPU")
 }
 
 // missedByGeneratorLag lists the thresholds that failed only because of the generator. There are none if the
 // target missed one as well, which the verdict must not hide.
-func (e *engine) missedByGeneratorLag(run *results.Run) (out []string) {
+func (e *engine) missedByGeneratorLag(run *results.Run) (out []results.Message) {
 	for i, t := range run.Thresholds {
 		if t.Passed {
 			continue
@@ -204,7 +205,7 @@ func (e *engine) missedByGeneratorLag(run *results.Run) (out []string) {
 			w.generatorLag = w.explainGeneratorLag()
 		}
 		switch {
-		case w.generatorLag != "":
+		case !w.generatorLag.IsZero():
 			out = append(out, w.generatorLag)
 		case !t.IsLedgerCount(): // a failed count is reported in any case
 			return nil
@@ -224,8 +225,8 @@ func countOutcomes(t *recorder.Tally) (n int64) {
 // result returns the result of the worst window.
 func (w *window) result() results.Threshold {
 	if !w.hasSamples {
-		return results.Threshold{Expression: w.Text, Actual: "no samples"}
+		return judge.NoSamples(w.Text)
 	}
-	where := fmt.Sprintf(" in the %s until %s", w.Window, roundDuration(w.worstEnd))
-	return results.Threshold{Expression: w.Text, Actual: w.worstText + where, Passed: w.Holds(w.worst)}
+	actual := judge.InWindow(w.worstText, w.Window, roundDuration(w.worstEnd))
+	return results.Threshold{Expression: w.Text, Passed: w.Holds(w.worst)}.WithActual(actual)
 }

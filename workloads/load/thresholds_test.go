@@ -126,7 +126,7 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 		w.add(1, 0, &answers)
 		w.end(until.seconds*time.Second, until.seconds == 25)
 	}
-	if got, want := w.result(), (results.Threshold{Actual: "0.1% in the 5s until 15s", Passed: true}); got != want {
+	if got, want := w.result(), (results.Threshold{Actual: "0.1% in the 5s until 15s", Passed: true}); got.Actual != want.Actual || got.Passed != want.Passed {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }
@@ -139,8 +139,8 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 		acked, refused int // in the second window
 		want           results.Threshold
 	}{
-		{0, 100, results.Threshold{Actual: "not answered: 100% of the messages had errors in the 4s until 13s"}},
-		{9, 91, results.Threshold{Actual: "not answered: 91% of the messages had errors in the 4s until 13s"}},
+		{0, 100, results.Threshold{Actual: "n/a: 100% of the messages had errors in the 4s until 13s"}},
+		{9, 91, results.Threshold{Actual: "n/a: 91% of the messages had errors in the 4s until 13s"}},
 		{9, 1, results.Threshold{Actual: "1ms in the 4s until 9s", Passed: true}}, // which p90 leaves out of account
 		{0, 9, results.Threshold{Actual: "1ms in the 4s until 9s", Passed: true}},
 		{0, 0, results.Threshold{Actual: "1ms in the 4s until 9s", Passed: true}},
@@ -162,7 +162,7 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 			w.add(1, 1, &requested)
 			w.end(time.Duration(9+4*i)*time.Second, false)
 		}
-		if got := w.result(); got != c.want {
+		if got := w.result(); got.Actual != c.want.Actual || got.Passed != c.want.Passed {
 			t.Errorf("%d acknowledged, %d refused: %+v, want %+v", c.acked, c.refused, got, c.want)
 		}
 	}

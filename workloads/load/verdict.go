@@ -1,7 +1,6 @@
 package load
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -18,41 +17,42 @@ import (
 // verdict judges whether the run is valid as a measurement. Warm-up does not count.
 func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdict {
 	v := results.Verdict{Status: results.Valid, Reasons: []string{}}
-	if e.end.abortReason != "" {
+	if !e.end.abortReason.IsZero() {
 		v.Status = results.Incomplete
-		v.Reasons = append(v.Reasons, e.end.abortReason)
+		v.AddReasons(e.end.abortReason)
 	}
-	if e.end.abortReason == "" && e.collector.sinkErr != nil {
+	if e.end.abortReason.IsZero() && e.collector.sinkErr != nil {
 		v.Status = results.Incomplete
-		v.Reasons = append(v.Reasons, fmt.Sprintf("the last of the results could not be written (%v): make room or choose another --out", e.collector.sinkErr))
+		v.AddReasons(results.Msg("results.writeFailedAtEnd", "the final results could not be written (%v)", e.collector.sinkErr).
+			Advise("advice.space", "free disk space or choose another --out"))
 	}
 	refused, failures := e.judgeClientErrors(run)
-	if v.Status == results.Valid && refused != "" {
+	if v.Status == results.Valid && !refused.IsZero() {
 		v.Status = results.Incomplete
-		v.Reasons = append(v.Reasons, refused)
+		v.AddReasons(refused)
 	}
 	faults, notes := e.judgeMachine(tooLate(judged.Hist[recorder.Lateness].Export(), e.limits.LatenessP99))
 	for _, reason := range append(e.invalidatingReasons(judged, run), faults...) {
 		if v.Status == results.Valid {
 			v.Status = results.Invalid
 		}
-		v.Reasons = append(v.Reasons, reason)
+		v.AddReasons(reason)
 	}
-	v.Reasons = append(v.Reasons, notes...)
-	v.Reasons = append(v.Reasons, failures...)
-	v.Reasons = append(v.Reasons, e.notes(run, refused != "")...)
+	v.AddReasons(notes...)
+	v.AddReasons(failures...)
+	v.AddReasons(e.notes(run, !refused.IsZero())...)
 	return v
 }
 
 // invalidatingReasons lists what makes the measurement invalid.
-func (e *engine) invalidatingReasons(t *recorder.Tally, run *results.Run) []string {
-	var out []string
-	add := func(reason string) {
-		if reason != "" {
+func (e *engine) invalidatingReasons(t *recorder.Tally, run *results.Run) []results.Message {
+	var out []results.Message
+	add := func(reason results.Message) {
+		if !reason.IsZero() {
 			out = append(out, reason)
 		}
 	}
-	if late := tooLate(t.Hist[recorder.Lateness].Export(), e.limits.LatenessP99); late != "" {
+	if late := tooLate(t.Hist[recorder.Lateness].Export(), e.limits.LatenessP99); !late.IsZero() {
 		add(late)
 	} else {
 		out = append(out, e.missedByGeneratorLag(run)...) // it may have been late for a short time
@@ -63,8 +63,8 @@ func (e *engine) invalidatingReasons(t *recorder.Tally, run *results.Run) []stri
 	defer e.events.mu.Unlock()
 	for _, ev := range e.events.events {
 		if ev.Failed {
-			add(fmt.Sprintf("what the workload was to do did not happen: %s of %s%s at %s: %s",
-				ev.What, ev.Group, ev.Target, roundDuration(time.Duration(ev.AtMillis)*time.Millisecond), ev.Result))
+			add(results.Msg("event.failed", "event \"%s\" on %s at %s failed: %s",
+				results.Term(ev.What), results.Term(ev.Group+ev.Target), roundDuration(time.Duration(ev.AtMillis)*time.Millisecond), ev.Message()))
 		}
 	}
 	return out
@@ -86,50 +86,58 @@ func (e *engine) isMeasured(at time.Duration) bool {
 	return !p.Warmup && !p.Drain
 }
 
-func tooLate(h *hdrhistogram.Histogram, limit time.Duration) string {
+func tooLate(h *hdrhistogram.Histogram, limit time.Duration) results.Message {
 	if limit <= 0 || h == nil || h.TotalCount() == 0 {
-		return ""
+		return results.Message{}
 	}
 	rounded := func(us int64) time.Duration {
 		return (time.Duration(us) * time.Microsecond).Round(100 * time.Microsecond)
 	}
 	at := func(q float64) time.Duration { return rounded(results.ValueAtPercentile(h, q)) }
 	if time.Duration(results.ValueAtPercentile(h, 99))*time.Microsecond <= limit {
-		return ""
+		return results.Message{}
 	}
-	beyond := ""
+	late := results.Msg("generator.late",
+		"the generator could not keep its schedule: 1%% of the messages were sent more than %s late, the worst %s (limit %s)",
+		at(99), rounded(h.Max()), limit)
 	if h.TotalCount() >= results.MinSamples(99.9) {
-		beyond = fmt.Sprintf("0.1%% more than %s, ", at(99.9))
+		late = results.Msg("generator.lateTail", "the generator could not keep its schedule: "+
+			"1%% of the messages were sent more than %s late, 0.1%% more than %s, the worst %s (limit %s)",
+			at(99), at(99.9), rounded(h.Max()), limit)
 	}
-	return fmt.Sprintf("the generator could not keep its schedule: 1%% of the messages left more than %s late, %sthe worst %s (limit %s): lower the rate, use --driver wire, or leave it more of the machine",
-		at(99), beyond, rounded(h.Max()), limit)
+	return late.Advise("advice.generator", "lower the rate, use --driver wire, or give the generator more CPU")
 }
 
-func tooManyDrops(drops, planned int64, limit float64) string {
+func tooManyDrops(drops, planned int64, limit float64) results.Message {
 	if planned == 0 || drops == 0 {
-		return ""
+		return results.Message{}
 	}
 	share := float64(drops) / float64(planned)
 	if share <= limit {
-		return ""
+		return results.Message{}
 	}
-	return fmt.Sprintf("%d of %d messages (%.2f%%) were never sent because every slot in flight was taken (limit %.2f%%): raise maxInFlight, or lower the rate that this target cannot take",
-		drops, planned, 100*share, 100*limit)
+	return results.Msg("generator.dropped",
+		"%d of %d messages (%.2f%%) were dropped because too many were in flight (limit %.2f%%)",
+		drops, planned, 100*share, 100*limit).
+		Advise("advice.inFlight", "raise maxInFlight, or lower the rate")
 }
 
-func steppedClock(largest time.Duration) string {
+func steppedClock(largest time.Duration) results.Message {
 	if largest == 0 {
-		return ""
+		return results.Message{}
 	}
-	return fmt.Sprintf("the clock of this machine was stepped by up to %s: stop time synchronisation from stepping it and run again", largest.Round(time.Millisecond))
+	return results.Msg("clock.stepped", "the system clock was stepped by up to %s", largest.Round(time.Millisecond)).
+		Advise("advice.clock", "keep time synchronisation from stepping it, and run again")
 }
 
 // notes lists remarks that leave the measurement valid. refused means that the consumers' requests kept
 // failing, so that more time would not have helped.
-func (e *engine) notes(run *results.Run, refused bool) []string {
-	var out []string
+func (e *engine) notes(run *results.Run, refused bool) []results.Message {
+	var out []results.Message
 	for _, group := range run.Ledger.GroupsWithUnknownTotal() {
-		out = append(out, fmt.Sprintf("what consumer group %s lost is not known: its expression asks for what brokers and clients add to messages; ask for TAGS and properties of producers", group))
+		out = append(out, results.Msg("ledger.lossUnknown",
+			"the losses of consumer group %s are unknown, because its filter uses properties that brokers or clients "+
+				"set; filter on TAGS and the producers' own properties", group))
 	}
 	for i := range e.phases {
 		if !e.phases[i].Warmup {
@@ -140,18 +148,20 @@ func (e *engine) notes(run *results.Run, refused bool) []string {
 		if t.Op == "" || e.sharded() { // all generators together may have enough samples
 			continue
 		}
-		if reason := fewSamplesNote(t.Text, t.Metric, e.judgeCase(run).Sum(t).Samples()); reason != "" {
+		if reason := fewSamplesNote(t.Text, t.Metric, e.judgeCase(run).Sum(t).Samples()); !reason.IsZero() {
 			out = append(out, reason)
 		}
 	}
 	if l := &run.Ledger; l.Left > 0 && !e.sharded() && !refused { // for shards this is known only after merging
-		out = append(out, fmt.Sprintf("acknowledged messages that had not been consumed when the run ended: %d; they are not counted as lost; give the drain phase more time to know", l.Left))
+		out = append(out, results.Msg("ledger.unconsumed",
+			"%d acknowledged messages had not been consumed when the run ended; they are not counted as lost; give "+
+				"the drain phase more time to find out", l.Left))
 	}
 	if !e.sharded() { // the merged run has them for all generators
 		out = append(out, run.Ledger.FailedChecks()...)
 	}
 	if err := e.end.readBackErr; err != nil && e.checksDisappeared() {
-		out = append(out, fmt.Sprintf("whether messages are missing is not known: %v", err))
+		out = append(out, results.Msg("readBack.failed", "the check for missing messages failed: %v", err))
 	}
 	for g, p := range e.plan.Producers {
 		if !slices.ContainsFunc(e.plan.Phases, func(ph workloads.Phase) bool { return arrival.InPhase(e.plan, g, &ph) != nil }) {
@@ -162,35 +172,41 @@ func (e *engine) notes(run *results.Run, refused bool) []string {
 }
 
 // notesOnPhase lists caveats on the latencies of a phase.
-func (e *engine) notesOnPhase(i int) []string {
-	var out []string
+func (e *engine) notesOnPhase(i int) []results.Message {
+	var out []results.Message
 	p, t := &e.phases[i], recorder.SumTallies(e.totals.Phase(i))
 	if n := t.Outcomes[driver.Acked]; sumCounters(e.planned.Phase(i)) > 0 && n > 0 && n+t.Errors() < results.MinSamples(99) && !e.sharded() {
-		out = append(out, fmt.Sprintf("phase %s has only %d acknowledged messages: it has no p99 and beyond", p.Name, n))
+		out = append(out, results.Msg("phase.fewSamples",
+			"phase %s has only %d acknowledged messages, too few for p99 and above", p.Name, n))
 	}
-	if late := t.Hist[recorder.Lateness].Export(); tooLate(late, e.limits.LatenessP99) != "" && late.TotalCount() >= results.MinSamples(99) {
-		out = append(out, fmt.Sprintf("phase %s has the lateness of the generator in its latencies: 1%% of its messages left more than %s late (limit %s)",
+	if late := t.Hist[recorder.Lateness].Export(); !tooLate(late, e.limits.LatenessP99).IsZero() && late.TotalCount() >= results.MinSamples(99) {
+		out = append(out, results.Msg("phase.generatorLate",
+			"the latencies of phase %s include generator lateness: 1%% of its messages were sent more than %s late (limit %s)",
 			p.Name, (time.Duration(results.ValueAtPercentile(late, 99))*time.Microsecond).Round(100*time.Microsecond), e.limits.LatenessP99))
 	}
 	if hasClosedLoop(&p.Phase, "") {
-		out = append(out, fmt.Sprintf("phase %s is a closed loop: its senders wait while the target stands still, so its latencies do not have what others would have waited; use arrivals with a rate to know that", p.Name))
+		out = append(out, results.Msg("phase.closedLoop",
+			"phase %s is a closed loop: its senders wait while the target stalls, so its latencies omit queueing "+
+				"delay; use arrivals with a rate to measure it", p.Name))
 	}
 	return out
 }
 
 // fewSamplesNote explains that a threshold's percentile has too few samples, unless it has enough or none at
 // all.
-func fewSamplesNote(text, metric string, samples int64) string {
+func fewSamplesNote(text, metric string, samples int64) results.Message {
 	q, ok := results.Percentile(metric)
 	if !ok || samples == 0 || samples >= results.MinSamples(q) {
-		return ""
+		return results.Message{}
 	}
-	return fmt.Sprintf("threshold %s was not judged: %s needs %d samples and there are %d; make the phase longer, or ask for a lower percentile",
+	return results.Msg("threshold.fewSamples",
+		"threshold %s was not evaluated: %s needs %d samples and there are %d; make the phase longer, or use a "+
+			"lower percentile",
 		text, metric, results.MinSamples(q), samples)
 }
 
-func idleProducerNote(producer string) string {
-	return fmt.Sprintf("producer %s was never asked to send: no phase has arrivals for it", producer)
+func idleProducerNote(producer string) results.Message {
+	return results.Msg("producer.idle", "producer %s sent nothing: no phase has arrivals for it", producer)
 }
 
 // Limits on how much the machine may disturb a measurement before the verdict mentions it.
@@ -216,10 +232,10 @@ const (
 
 // judgeMachine returns the machine's disturbances: those that invalidate the run, and notes. late is set if the
 // generator was late. A run on a test's clock is never disturbed.
-func (e *engine) judgeMachine(late string) (faults, notes []string) {
-	put := func(reason string, fault bool) {
+func (e *engine) judgeMachine(late results.Message) (faults, notes []results.Message) {
+	put := func(reason results.Message, fault bool) {
 		switch {
-		case reason == "":
+		case reason.IsZero():
 		case fault:
 			faults = append(faults, reason)
 		default:
@@ -229,8 +245,8 @@ func (e *engine) judgeMachine(late string) (faults, notes []string) {
 	if _, real := e.clock.(preciseClock); real {
 		m := &e.end.interference.CPU
 		put(gcPauseReason(e.end.interference.GC, e.end.interference.Span, e.limits.LatenessP99), true)
-		put(saturationReason(m), late != "")
-		put(stealReason(m), late != "" || m.StealShare() >= stealInvalidShare && e.limits.LatenessP99 < untimedLateness)
+		put(saturationReason(m), !late.IsZero())
+		put(stealReason(m), !late.IsZero() || m.StealShare() >= stealInvalidShare && e.limits.LatenessP99 < untimedLateness)
 	}
 	for _, reason := range e.limitsReached() {
 		put(reason, false)
@@ -240,32 +256,38 @@ func (e *engine) judgeMachine(late string) (faults, notes []string) {
 
 // gcPauseReason reports a GC pause beyond the lateness limit, which inflates the latency of responses that
 // arrived during it.
-func gcPauseReason(p sysmon.GCPauses, span, limit time.Duration) string {
+func gcPauseReason(p sysmon.GCPauses, span, limit time.Duration) results.Message {
 	if limit <= 0 || p.Longest <= limit {
-		return ""
+		return results.Message{}
 	}
-	return fmt.Sprintf("garbage collection stopped the generator for up to %s (limit %s; %d collections, %.2f%% of the time): give it more memory (GOGC), lower the rate, or use --driver wire",
-		p.Longest.Round(10*time.Microsecond), limit, p.Cycles, 100*min(1, p.Paused.Seconds()/span.Seconds()))
+	return results.Msg("generator.gcPause",
+		"garbage collection paused the generator for up to %s (limit %s; %d collections, %.2f%% of the time)",
+		p.Longest.Round(10*time.Microsecond), limit, p.Cycles, 100*min(1, p.Paused.Seconds()/span.Seconds())).
+		Advise("advice.gc", "give it more memory (GOGC), lower the rate, or use --driver wire")
 }
 
-func saturationReason(u *sysmon.CPUUsage) string {
+func saturationReason(u *sysmon.CPUUsage) results.Message {
 	if u.Intervals == 0 || float64(u.Saturated)/float64(u.Intervals) <= saturatedShare {
-		return ""
+		return results.Message{}
 	}
-	return fmt.Sprintf("figures include waiting for a processor: all of them were busy in %d of %d intervals (%.0f%% busy on average): lower the rate, or give generator and target machines of their own",
-		u.Saturated, u.Intervals, 100*u.BusyShare())
+	return results.Msg("machine.saturated",
+		"the results include waiting for a CPU: all CPUs were busy in %d of %d intervals (%.0f%% busy on average)",
+		u.Saturated, u.Intervals, 100*u.BusyShare()).
+		Advise("advice.machines", "lower the rate, or run generator and target on separate machines")
 }
 
-func stealReason(u *sysmon.CPUUsage) string {
+func stealReason(u *sysmon.CPUUsage) results.Message {
 	if u.StealShare() < stealNoteShare && u.MaxSteal < stealBurstShare {
-		return ""
+		return results.Message{}
 	}
-	return fmt.Sprintf("the hypervisor took %.1f%% of the processor time away, up to %.0f%% in an interval: run on a machine whose processors are not shared",
-		100*u.StealShare(), 100*u.MaxSteal)
+	return results.Msg("machine.steal",
+		"the hypervisor took %.1f%% of the CPU time, up to %.0f%% in an interval",
+		100*u.StealShare(), 100*u.MaxSteal).
+		Advise("advice.dedicated", "use a machine with dedicated CPUs")
 }
 
 // limitsReached reports the calibrated limits that the load reached. They do not apply to a remote target.
-func (e *engine) limitsReached() []string {
+func (e *engine) limitsReached() []results.Message {
 	if e.cfg.Calibration == nil || !e.isLocalTarget() {
 		return nil
 	}
@@ -295,14 +317,18 @@ func (p *peakRate) observe(phase string, rate float64) {
 	}
 }
 
-func atLimits(c *results.Calibration, sends, bytes peakRate) []string {
-	var out []string
+func atLimits(c *results.Calibration, sends, bytes peakRate) []results.Message {
+	var out []results.Message
 	if s := shareOfLimit(sends.rate, c.LoopbackPerSec); s > 0 {
-		out = append(out, fmt.Sprintf("phase %s made %.0f sends a second, %.0f%% of what this machine's loopback takes (%.0f): the machine was measured, not the broker; lower the rate, or use larger machines",
+		out = append(out, results.Msg("machine.loopbackLimit",
+			"phase %s made %.0f sends per second, %.0f%% of this machine's loopback limit (%.0f): the machine was "+
+				"measured, not the broker; lower the rate, or use larger machines",
 			sends.phase, sends.rate, 100*s, c.LoopbackPerSec))
 	}
 	if s := shareOfLimit(bytes.rate, c.AppendBytesSec); s > 0 {
-		out = append(out, fmt.Sprintf("phase %s stored %.1f MB a second, %.0f%% of what this machine's disk takes (%.1f): the disk was measured, not the broker; lower the rate, or use a faster disk",
+		out = append(out, results.Msg("machine.diskLimit",
+			"phase %s stored %.1f MB per second, %.0f%% of this machine's disk limit (%.1f): the disk was measured, "+
+				"not the broker; lower the rate, or use a faster disk",
 			bytes.phase, bytes.rate/1e6, 100*s, c.AppendBytesSec/1e6))
 	}
 	return out

@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"fmt"
 	"runtime/debug"
 	"strings"
 	"testing"
@@ -19,8 +20,9 @@ import (
 )
 
 // check wants a reason with the words, or none at all.
-func check(t *testing.T, name, got string, words ...string) {
+func check(t *testing.T, name string, reason any, words ...string) {
 	t.Helper()
+	got := fmt.Sprint(reason)
 	if len(words) == 0 && got != "" {
 		t.Errorf("%s: %q, want nothing", name, got)
 	}
@@ -52,9 +54,9 @@ func TestLateness(t *testing.T) {
 	const limit = 10 * time.Millisecond
 	check(t, "on the limit", tooLate(latenessHistogram(999, 9_990, 9_990), limit))
 	check(t, "one beyond", tooLate(latenessHistogram(999, 9_990, 900_000), limit))
-	check(t, "beyond", tooLate(latenessHistogram(999, 11_000, 90_000), limit), "1% of the messages left more than 11", "0.1% more than", "the worst 90", "limit 10ms")
+	check(t, "beyond", tooLate(latenessHistogram(999, 11_000, 90_000), limit), "1% of the messages were sent more than 11", "0.1% more than", "the worst 90", "limit 10ms")
 	check(t, "few samples", tooLate(latenessHistogram(200, 11_000, 90_000), limit), "more than 11", "the worst 90")
-	if got := tooLate(latenessHistogram(200, 11_000, 90_000), limit); strings.Contains(got, "0.1%") {
+	if got := tooLate(latenessHistogram(200, 11_000, 90_000), limit); strings.Contains(got.Text, "0.1%") {
 		t.Errorf("p99.9 of 201 messages: %q", got)
 	}
 	check(t, "no limit", tooLate(latenessHistogram(999, 11_000, 90_000), 0))
@@ -90,7 +92,7 @@ func TestBusyMachine(t *testing.T) {
 	check(t, "no interval", saturationReason(&sysmon.CPUUsage{}))
 	check(t, "on the limit", saturationReason(&sysmon.CPUUsage{Intervals: 20, Saturated: 2}))
 	check(t, "beyond", saturationReason(&sysmon.CPUUsage{Intervals: 20, Saturated: 3, Times: sysmon.CPUTimes{Idle: 25, Total: 100}}),
-		"busy in 3 of 20 intervals (75% busy on average)", "figures include waiting for a processor")
+		"busy in 3 of 20 intervals (75% busy on average)", "results include waiting for a CPU")
 }
 
 func TestStealReason(t *testing.T) {
@@ -107,7 +109,7 @@ func TestStealReason(t *testing.T) {
 	e.end.interference.CPU = *use(30, 0.4)
 	for limit, faults := range map[time.Duration]int{10 * time.Millisecond: 1, 10 * time.Second: 0} {
 		e.limits.LatenessP99 = limit
-		if got, notes := e.judgeMachine(""); len(got) != faults || len(notes) != 1-faults {
+		if got, notes := e.judgeMachine(results.Message{}); len(got) != faults || len(notes) != 1-faults {
 			t.Errorf("limit %s: faults %q, notes %q", limit, got, notes)
 		}
 	}
@@ -117,18 +119,18 @@ func TestAtLimits(t *testing.T) {
 	t.Parallel()
 	c := &results.Calibration{LoopbackPerSec: 1000, AppendBytesSec: 2e6}
 	join := func(c *results.Calibration, sends, bytes float64) string {
-		return strings.Join(atLimits(c, peakRate{"rush", sends}, peakRate{"calm", bytes}), "\n")
+		return strings.Join(results.Texts(atLimits(c, peakRate{"rush", sends}, peakRate{"calm", bytes})), "\n")
 	}
 	check(t, "below", join(c, 899, 1.79e6))
-	check(t, "network", join(c, 900, 0), "phase rush made 900 sends a second, 90% of what this machine's loopback takes (1000)")
-	check(t, "disk", join(c, 0, 1.8e6), "phase calm stored 1.8 MB a second, 90% of what this machine's disk takes (2.0)")
+	check(t, "network", join(c, 900, 0), "phase rush made 900 sends per second, 90% of this machine's loopback limit (1000)")
+	check(t, "disk", join(c, 0, 1.8e6), "phase calm stored 1.8 MB per second, 90% of this machine's disk limit (2.0)")
 	check(t, "not measured", join(&results.Calibration{}, 1e9, 1e12))
 }
 
 func TestFewSamplesNote(t *testing.T) {
 	t.Parallel()
 	check(t, "enough", fewSamplesNote("x", "p99.9", 1000))
-	check(t, "too few", fewSamplesNote("rush.send.p99.9 <= 5ms", "p99.9", 999), "threshold rush.send.p99.9 <= 5ms was not judged: p99.9 needs 1000 samples and there are 999")
+	check(t, "too few", fewSamplesNote("rush.send.p99.9 <= 5ms", "p99.9", 999), "threshold rush.send.p99.9 <= 5ms was not evaluated: p99.9 needs 1000 samples and there are 999")
 	check(t, "p99", fewSamplesNote("x", "p99", 99), "needs 100 samples")
 	check(t, "p50", fewSamplesNote("x", "p50", 1))
 	check(t, "no sample", fewSamplesNote("x", "p99", 0))
@@ -173,7 +175,7 @@ func TestVerdict(t *testing.T) {
 	}{
 		{"nothing to say", nil, nil, results.Valid, ""},
 		{"interrupted", nil, func(e *engine) {
-			e.end.abortReason = "interrupted"
+			e.end.abortReason.Text = "interrupted"
 			e.totals.At(1, 0).Hist[recorder.Lateness] = recorded(100, 1e6, 1e6)
 		}, results.Incomplete, "could not keep"},
 		{"late in the warm-up", nil, func(e *engine) {
@@ -184,15 +186,15 @@ func TestVerdict(t *testing.T) {
 		{"late in one phase", nil, func(e *engine) {
 			e.totals.At(2, 0).Used = true
 			e.totals.At(1, 0).Hist[recorder.Lateness], e.totals.At(2, 0).Hist[recorder.Lateness] = recorded(200, 50_000, 50_000), recorded(100_000, 0, 0)
-		}, results.Valid, "phase rush has the lateness of the generator in its latencies: 1% of its messages left more than 50ms late (limit 10ms)"},
+		}, results.Valid, "the latencies of phase rush include generator lateness: 1% of its messages were sent more than 50ms late (limit 10ms)"},
 		{"long pause", nil, func(e *engine) {
 			e.end.interference.GC = sysmon.GCPauses{Cycles: 1, Paused: time.Second, Longest: time.Second}
 		}, results.Invalid, "garbage collection"},
-		{"busy", nil, func(e *engine) { e.end.interference.CPU = sysmon.CPUUsage{Intervals: 4, Saturated: 4} }, results.Valid, "waiting for a processor"},
+		{"busy", nil, func(e *engine) { e.end.interference.CPU = sysmon.CPUUsage{Intervals: 4, Saturated: 4} }, results.Valid, "waiting for a CPU"},
 		{"busy and late", nil, func(e *engine) {
 			e.end.interference.CPU = sysmon.CPUUsage{Intervals: 4, Saturated: 4}
 			e.totals.At(1, 0).Hist[recorder.Lateness] = recorded(100, 1e6, 1e6)
-		}, results.Invalid, "waiting for a processor"},
+		}, results.Invalid, "waiting for a CPU"},
 		{"some stolen", nil, func(e *engine) { e.end.interference.CPU.Times = sysmon.CPUTimes{Steal: 10, Total: 100} }, results.Valid, "hypervisor"},
 		{"much stolen", nil, func(e *engine) { e.end.interference.CPU.Times = sysmon.CPUTimes{Steal: 25, Total: 100} }, results.Invalid, "hypervisor"},
 		{"stepped", nil, func(e *engine) { e.collector.jumps.largest = time.Second }, results.Invalid, "was stepped by up to 1s"},
@@ -210,7 +212,7 @@ func TestVerdict(t *testing.T) {
 			func(e *engine) { *e.totals.At(1, 0) = *acked(2000, 0) }, results.Valid, ""},
 		{"threshold without samples for it", func(p *workloads.Plan, _ *Config) {
 			p.Thresholds = []workloads.Threshold{{Text: "rush.send.p99.9 <= 5ms", Phase: "rush", Op: "send", Metric: "p99.9"}}
-		}, func(e *engine) { *e.totals.At(1, 0) = *acked(200, 0) }, results.Valid, "was not judged: p99.9 needs 1000 samples and there are 200"},
+		}, func(e *engine) { *e.totals.At(1, 0) = *acked(200, 0) }, results.Valid, "was not evaluated: p99.9 needs 1000 samples and there are 200"},
 		{"too few samples in a share of the load", func(p *workloads.Plan, c *Config) {
 			p.Thresholds = []workloads.Threshold{{Text: "rush.send.p99.9 <= 5ms", Phase: "rush", Op: "send", Metric: "p99.9"}}
 			c.Shard = Shard{Index: 0, Of: 2}
@@ -224,7 +226,7 @@ func TestVerdict(t *testing.T) {
 			for _, name := range []string{"d", "b", "a", "c"} {
 				p.Producers = append(p.Producers, workloads.Producer{Name: name, Topic: "orders"})
 			}
-		}, nil, results.Valid, idleProducerNote("d") + "\n" + idleProducerNote("b") + "\n" + idleProducerNote("a") + "\n" + idleProducerNote("c")},
+		}, nil, results.Valid, idleProducerNote("d").Text + "\n" + idleProducerNote("b").Text + "\n" + idleProducerNote("a").Text + "\n" + idleProducerNote("c").Text},
 		{"closed loop", func(p *workloads.Plan, _ *Config) { p.Phases[1].Arrivals[0].Process = workloads.Closed }, nil, results.Valid, "phase rush is a closed loop"},
 		{"closed loop in the warm-up", func(p *workloads.Plan, _ *Config) {
 			p.Phases[0].Arrivals = []workloads.Arrivals{{Producer: p.Producers[0].Name, Process: workloads.Closed, Concurrency: 1}}
@@ -289,8 +291,8 @@ func TestUnknownFilterIsNoted(t *testing.T) {
 	t.Parallel()
 	e := judgedEngine(t, func(*workloads.Plan, *Config) {})
 	groups := []results.GroupLedger{{Name: "open", Expected: -1}, {Name: "known"}}
-	notes := strings.Join(e.notes(&results.Run{Ledger: results.Ledger{Groups: groups}}, false), "\n")
-	if !strings.Contains(notes, "what consumer group open lost is not known") || strings.Contains(notes, "group known") {
+	notes := strings.Join(results.Texts(e.notes(&results.Run{Ledger: results.Ledger{Groups: groups}}, false)), "\n")
+	if !strings.Contains(notes, "the losses of consumer group open are unknown") || strings.Contains(notes, "group known") {
 		t.Errorf("notes: %s", notes)
 	}
 }

@@ -2,7 +2,6 @@ package runner
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/refbroker/filter"
+	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
@@ -20,7 +20,7 @@ import (
 // checkCompatible returns an error if the target and the driver ("" for any) cannot run plan. It removes the
 // faults that this machine does not support from plan, and returns a warning for everything that the run will
 // not show.
-func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName string) (warnings []string, err error) {
+func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName string) (warnings []results.Message, err error) {
 	warnings = omitUnsupportedFaults(plan, p, p.Unsupported)
 	if err := driver.CheckNeeds(plan.Needs(), driverCapabilities[driverName], targetCapabilities(p)); err != nil {
 		return nil, UsageError(err)
@@ -32,7 +32,7 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 }
 
 // warnNoFailover warns if plan has faults of a master that no replica can replace.
-func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []string {
+func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []results.Message {
 	ofMaster := func(f *faults.Fault) bool {
 		role, _ := faults.ParseRole(f.Target)
 		return role.Name == faults.Master
@@ -40,7 +40,9 @@ func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []string {
 	if p.Controllers() > 0 || p.Kind == profiles.External || !slices.ContainsFunc(plan.Faults(), ofMaster) {
 		return nil
 	}
-	return []string{fmt.Sprintf("no replica takes over from a master on %s, so its faults only show how long it was away: choose a target with controllers, such as go-controller, to see a failover", p.Name)}
+	return []results.Message{results.Msg("fault.noFailover",
+		"no replica takes over from a master on %s, so its faults only show how long it was down: choose a "+
+			"target with controllers, such as go-controller, to see a failover", p.Name)}
 }
 
 // checkFaults reports each fault of plan that names an unknown node, or that this machine does not support.
@@ -59,7 +61,7 @@ func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 
 // omitUnsupportedFaults removes the kinds of fault that this machine does not support from plan, and returns a
 // warning for each. It removes nothing if no fault would remain, because the run would be pointless.
-func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) string) []string {
+func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) string) []results.Message {
 	of, why := map[faults.Action]int{}, map[faults.Action]string{}
 	all, omitted := plan.Faults(), 0
 	for _, f := range all {
@@ -72,10 +74,10 @@ func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupporte
 	if omitted == len(all) {
 		return nil
 	}
-	var warnings []string
+	var warnings []results.Message
 	for _, action := range slices.Sorted(maps.Keys(of)) {
 		plan.RemoveFaults(action)
-		warnings = append(warnings, fmt.Sprintf("%d of %d faults were left out, because %s is not possible here: %s", of[action], len(all), action, why[action]))
+		warnings = append(warnings, results.Msg("fault.omitted", "%d of %d faults were omitted, because %s is not possible here: %s", of[action], len(all), results.Term(string(action)), why[action]))
 	}
 	return warnings
 }
@@ -94,7 +96,8 @@ func CheckDefaults(plan *workloads.Plan) (warnings []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return checkCompatible(plan, p, DefaultDriver)
+	messages, err := checkCompatible(plan, p, DefaultDriver)
+	return results.Texts(messages), err
 }
 
 func compileSQL(expression string) (driver.Selector, error) {

@@ -57,7 +57,7 @@ func TestOmitUnsupportedFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	warnings := omitUnsupportedFaults(plan, target, noLinks)
-	if len(warnings) != 1 || warnings[0] != "2 of 7 faults were left out, because partition is not possible here: each node needs a network of its own" {
+	if len(warnings) != 1 || warnings[0].Text != "2 of 7 faults were omitted, because partition is not possible here: each node needs a network of its own" {
 		t.Errorf("said %q", warnings)
 	}
 	for _, f := range plan.Faults() {
@@ -73,7 +73,7 @@ func TestOmitUnsupportedFaults(t *testing.T) {
 	}
 	a := &run{Job: &Job{Warnings: warnings}, result: &results.Run{}}
 	a.adoptMeasured(&results.Run{Verdict: results.Verdict{Status: results.Valid}})
-	if !slices.Equal(a.result.Verdict.Reasons, warnings) {
+	if !slices.Equal(a.result.Verdict.Reasons, results.Texts(warnings)) {
 		t.Errorf("the record says %q", a.result.Verdict.Reasons)
 	}
 	nothing := func(string) string { return "not here" }

@@ -86,7 +86,7 @@ type Job struct {
 	Options  Options // with the defaults filled in
 	Plan     *workloads.Plan
 	Profile  *profiles.Profile
-	Warnings []string // what the run omits or cannot show on this machine or target
+	Warnings []results.Message // what the run omits or cannot show on this machine or target
 	// Unchecked is set if the settings of Java nodes were not validated, because the jars are missing.
 	Unchecked error
 
@@ -163,7 +163,9 @@ func Validate(o Options) (plan *workloads.Plan, warnings []string, err error) {
 			err = UsageError(err)
 		}
 	default:
-		warnings, err = checkCompatible(plan, profile, o.Driver)
+		var messages []results.Message
+		messages, err = checkCompatible(plan, profile, o.Driver)
+		warnings = results.Texts(messages)
 	}
 	if err != nil {
 		return nil, nil, err

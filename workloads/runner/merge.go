@@ -2,7 +2,6 @@ package runner
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"math"
 	"os"
@@ -61,7 +60,7 @@ func mergeInto(out string, recs []*results.Record) (*results.Record, error) {
 		return nil, err
 	}
 	if rec.Run.Thresholds, err = mergedThresholds(rec, recs); err != nil {
-		rec.Run.Verdict.Reasons = append(rec.Run.Verdict.Reasons, err.Error())
+		rec.Run.Verdict.AddReasons(results.MessageOf(err))
 	}
 	return rec, rec.Save()
 }
@@ -78,7 +77,8 @@ func mergedThresholds(rec *results.Record, shards []*results.Record) ([]results.
 			out = append(out, thresholdByShard(t.Expression, shards))
 		}
 		why, _, _ := strings.Cut(err.Error(), "\n")
-		return out, fmt.Errorf("the workload that the runs carry cannot be read, so each shard judged the thresholds for itself: %s", why)
+		return out, results.Errorf("merge.badWorkload",
+			"the workload stored in the runs cannot be parsed, so each shard evaluated the thresholds by itself: %s", why)
 	}
 	whole := judge.Of(plan, rec)
 	for _, t := range plan.Thresholds {
@@ -97,28 +97,27 @@ func mergedThresholds(rec *results.Record, shards []*results.Record) ([]results.
 // thresholdByShard passes a threshold if every shard passed it.
 func thresholdByShard(expression string, shards []*results.Record) results.Threshold {
 	out := results.Threshold{Expression: expression, Passed: true}
-	var actual []string
+	var actual results.Message
 	for _, r := range shards {
 		i := slices.IndexFunc(r.Run.Thresholds, func(o results.Threshold) bool { return o.Expression == expression })
 		if i < 0 {
 			out.Passed = false
-			actual = append(actual, "not judged")
+			actual = actual.And(results.Msg("actual.notEvaluated", "not evaluated"))
 			continue
 		}
 		out.Passed = out.Passed && r.Run.Thresholds[i].Passed
-		actual = append(actual, r.Run.Thresholds[i].Actual)
+		actual = actual.And(r.Run.Thresholds[i].Message())
 	}
-	out.Actual = "by shard: " + strings.Join(actual, ", ")
-	return out
+	return out.WithActual(results.Msg("actual.byShard", "by shard: %s", actual))
 }
 
 // windowedThreshold evaluates a windowed threshold on a rate or a count. A shard has only its part of those, so
 // the merged timeline is used, which has no values per group.
 func windowedThreshold(t workloads.Threshold, plan *workloads.Plan, rec *results.Record) results.Threshold {
 	if judge.GroupName(plan, t.Op, t.Group) != "" {
-		return results.Threshold{Expression: t.Text, Actual: "not known", Open: true}
+		return judge.Unknown(t.Text)
 	}
-	out := results.Threshold{Expression: t.Text, Actual: "no samples"}
+	out, hasSamples := judge.NoSamples(t.Text), false
 	from, to := thresholdSpan(t, plan, &rec.Run)
 	var worst float64
 	var count, span int64
@@ -135,9 +134,10 @@ func windowedThreshold(t workloads.Threshold, plan *workloads.Plan, rec *results
 		if t.Metric == "rate" {
 			v = results.PerSecond(count, time.Duration(span)*time.Millisecond)
 		}
-		if out.Actual == "no samples" || t.IsWorse(v, worst) {
+		if !hasSamples || t.IsWorse(v, worst) {
 			until := (time.Duration(p.EndMillis) * time.Millisecond).Round(100 * time.Millisecond)
-			worst, out.Passed, out.Actual = v, t.Holds(v), fmt.Sprintf("%s in the %s until %s", t.FormatValue(v), t.Window, until)
+			worst, out.Passed, hasSamples = v, t.Holds(v), true
+			out = out.WithActual(judge.InWindow(judge.FormatValue(t, v), t.Window, until))
 		}
 		count, span = 0, 0
 		return nil

@@ -11,10 +11,10 @@ func TestThresholdByShard(t *testing.T) {
 	t.Parallel()
 	const window = "x"
 	pass := &results.Record{Run: results.Run{Thresholds: []results.Threshold{{Expression: "x", Actual: "1ms", Passed: true}}}}
-	if got := thresholdByShard(window, []*results.Record{pass, pass}); !got.Passed || got.Actual != "by shard: 1ms, 1ms" {
+	if got := thresholdByShard(window, []*results.Record{pass, pass}); !got.Passed || got.Actual != "by shard: 1ms; 1ms" {
 		t.Errorf("%+v", got)
 	}
-	if got := thresholdByShard(window, []*results.Record{pass, {}}); got.Passed || got.Actual != "by shard: 1ms, not judged" {
+	if got := thresholdByShard(window, []*results.Record{pass, {}}); got.Passed || got.Actual != "by shard: 1ms; not evaluated" {
 		t.Errorf("%+v", got)
 	}
 }

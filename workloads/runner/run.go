@@ -71,8 +71,8 @@ type run struct {
 	result        *results.Run // what is known so far
 	writer        *results.Writer
 	log           *slog.Logger
-	owner         *dirlock.Lock // held while the nodes have temporary data
-	warmUpWarning string        // a warning, if the Java nodes did not finish warming up
+	owner         *dirlock.Lock   // held while the nodes have temporary data
+	warmUpWarning results.Message // a warning, if the Java nodes did not finish warming up
 }
 
 // Run starts the target, drives the load, saves the result and stops the target. observer may be nil.
@@ -104,7 +104,7 @@ func (r *run) execute(ctx context.Context) (*results.Record, error) {
 	problem := r.measure(ctx)
 	_ = r.owner.Close() // its directory is gone
 	if problem != nil {
-		r.result.Verdict.Reasons = append(r.result.Verdict.Reasons, problem.Error())
+		r.result.Verdict.AddReasons(results.MessageOf(problem))
 	}
 	return r.finish(problem)
 }
@@ -153,8 +153,8 @@ func (r *run) finish(problem error) (*results.Record, error) {
 // measure starts the target, drives the load and stops the target. r.result is filled in as far as possible,
 // even with an error.
 func (r *run) measure(ctx context.Context) (err error) {
-	for _, text := range r.Warnings {
-		r.observer.Note(text)
+	for _, warning := range r.Warnings {
+		r.observer.Note(warning.Text)
 	}
 	external := r.Profile.Kind == profiles.External
 	opt := profiles.Options{
@@ -171,7 +171,7 @@ func (r *run) measure(ctx context.Context) (err error) {
 		cluster, err = r.startTarget(ctx, opt)
 	}
 	if err != nil {
-		return fmt.Errorf("the target could not be started: %w", err)
+		return results.Errorf("target.startFailed", "the target could not be started: %w", err)
 	}
 	if external && r.Options.BeforeExit != nil { // nothing else would restart the nodes that a fault has stopped
 		r.Options.BeforeExit(func() { _ = cluster.Stop(r.abort) })
@@ -180,7 +180,7 @@ func (r *run) measure(ctx context.Context) (err error) {
 	defer context.AfterFunc(r.abort, func() { _ = cluster.Stop(r.abort) })()
 	defer func() {
 		if serr := cluster.Stop(r.abort); serr != nil {
-			err = errors.Join(err, fmt.Errorf("stopping the target: %w", serr))
+			err = errors.Join(err, results.Errorf("target.stopFailed", "stopping the target: %w", serr))
 		}
 	}()
 	data := brokerDataDir(cluster.Nodes(), r.dir)
@@ -290,7 +290,7 @@ func loadStartError(err error, exit *profiles.Exit) error {
 	if exit != nil {
 		return fmt.Errorf("%s died before the load began (%w): its log is %s", exit.Node.Name, exit.Err, exit.Node.Log)
 	}
-	return fmt.Errorf("the load could not be started: %w", err)
+	return results.Errorf("load.startFailed", "the load could not be started: %w", err)
 }
 
 // targetRunID names the run's topics and groups on the target, and marks its messages.
@@ -311,9 +311,7 @@ func (r *run) adoptMeasured(measured *results.Run) {
 		known.Shard.ClockAheadUs, known.Shard.ClockUncertain = measured.Shard.ClockAheadUs, measured.Shard.ClockUncertain
 	}
 	measured.Shard = known.Shard
-	measured.Verdict.Reasons = append(measured.Verdict.Reasons, r.Warnings...)
-	if r.warmUpWarning != "" {
-		measured.Verdict.Reasons = append(measured.Verdict.Reasons, r.warmUpWarning)
-	}
+	measured.Verdict.AddReasons(r.Warnings...)
+	measured.Verdict.AddReasons(r.warmUpWarning)
 	r.result = measured
 }

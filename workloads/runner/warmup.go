@@ -58,8 +58,9 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 	took := time.Since(began).Round(time.Second)
 	r.result.Profile.Settings["java.warmUp"] = fmt.Sprintf("%s of load before the run", took)
 	if !idle {
-		r.warmUpWarning = fmt.Sprintf("after %s of load the compilers of the Java nodes were still at work: the nodes get faster yet", took)
-		r.observer.Note(r.warmUpWarning)
+		r.warmUpWarning = results.Msg("java.notWarm",
+			"after %s of load the JIT compilers of the Java nodes were still busy, so the nodes may get faster", took)
+		r.observer.Note(r.warmUpWarning.Text)
 		return nil
 	}
 	r.observer.Note(fmt.Sprintf("The nodes are warm after %s.", took))

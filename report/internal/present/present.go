@@ -17,11 +17,7 @@ func ShortHash(sum string) string { return sum[:min(len(sum), 12)] }
 
 // FaultName returns a name such as "kill master of broker-a".
 func FaultName(l locale.Language, f *results.Fault) string {
-	return FaultLabel(l, locale.Clean(f.Action), f.Target)
-}
-
-func FaultLabel(l locale.Language, action, target string) string {
-	return l.Sprintf("%s %s", l.Translate(action), l.Translate(locale.Clean(target)))
+	return l.Sprintf("%s %s", l.Term(f.Action), l.Term(f.Target))
 }
 
 // OptionalMicros formats a percentile that may be missing.
@@ -57,26 +53,6 @@ func LatencyValue(of *results.Latency, name string) *int64 {
 // Cores returns a formatter for CPU usage.
 func Cores(l locale.Language) func(float64) string {
 	return func(v float64) string { return l.Sprintf("%s cores", strconv.FormatFloat(v, 'f', 2, 64)) }
-}
-
-// Sentences turns reasons that a run was stored with into sentences, with a capital and a
-// full stop. Several errors in one reason have a line each, and the last lines of a node's log
-// are indented below its own.
-func Sentences(l locale.Language, reasons []string) []string {
-	var out []string
-	for _, reason := range reasons {
-		for r := range strings.SplitSeq(strings.ReplaceAll(reason, "\n ", " "), "\n") {
-			r = locale.Capitalize(locale.OneLine(r))
-			if r == "" {
-				continue
-			}
-			if !strings.ContainsAny(r[len(r)-1:], ".!?>") {
-				r += "."
-			}
-			out = append(out, l.Translate(r))
-		}
-	}
-	return out
 }
 
 func Verdict(l locale.Language, run *results.Run) (mark, word, sentence string) {

@@ -79,7 +79,7 @@ type Column struct {
 func Read(l locale.Language, rec *results.Record) *Timeline {
 	g := &Timeline{Lang: l, Record: rec, Totals: map[string]*hdrhistogram.Histogram{}}
 	for _, p := range rec.Problems {
-		g.Problems = append(g.Problems, l.Translate(p))
+		g.Problems = append(g.Problems, l.Message(p))
 	}
 	for _, p := range rec.Points {
 		g.End = max(g.End, float64(p.EndMillis)/1000)

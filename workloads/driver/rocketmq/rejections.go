@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"fmt"
 	"strings"
 
 	"rmqbench/workloads/driver"
@@ -51,7 +52,8 @@ func bracketed(s string) string {
 func (Protocol) Explain(code int32, kind string) (out driver.Explanation, ok bool) {
 	for i := range explanations {
 		if e := &explanations[i]; e.code == code && (e.kind == kind || e.kind == "") {
-			out, ok = driver.Explanation{Meaning: e.meaning, Setting: e.setting, Help: e.help}, true
+			id := strings.TrimSpace(fmt.Sprint(code, " ", e.kind))
+			out, ok = driver.Explanation{ID: id, Meaning: e.meaning, Setting: e.setting, Help: e.help}, true
 			if e.kind == kind {
 				break
 			}
@@ -73,8 +75,8 @@ type explanation struct {
 
 // What helps when sends wait in a broker's queue.
 const (
-	relieve     = "offer less, spread the topic over more brokers, or give this one a faster disk and more memory for its page cache"
-	moreThreads = "offer less, spread the topic over more brokers, or raise sendMessageThreadPoolNums (4)"
+	relieve     = "lower the rate, spread the topic over more brokers, or give this one a faster disk and more memory for its page cache"
+	moreThreads = "lower the rate, spread the topic over more brokers, or raise sendMessageThreadPoolNums (4)"
 )
 
 // explanations are ordered: the first row whose words are in the remark counts.
@@ -84,9 +86,9 @@ const (
 var explanations = []explanation{
 	// 1 SYSTEM_ERROR
 	{1, "in-sync replicas not enough", "in-sync replicas", "fewer replicas follow the master than a write needs, so nothing was written",
-		"minInSyncReplicas (1), inSyncReplicas (1)", "bring the slaves back, or ask for fewer of them"},
-	{1, "create mapped file failed", "file not created", "the broker could not make the next file of its log: no space, no permission, or a disk that stands still",
-		"mappedFileSizeCommitLog (1 GiB)", "look at free space and I/O errors of the disk under storePathCommitLog"},
+		"minInSyncReplicas (1), inSyncReplicas (1)", "bring the slaves back, or require fewer of them"},
+	{1, "create mapped file failed", "file not created", "the broker could not create the next commit log file: no space, no permission, or a stalled disk",
+		"mappedFileSizeCommitLog (1 GiB)", "check free space and I/O errors of the disk under storePathCommitLog"},
 	{1, "Create mapped file failed", "file not created", "", "", ""},
 	{1, "OS page cache busy", "page cache busy", "a commit was not stored because an append to the log was taking too long",
 		"osPageCacheBusyTimeOutMills (1000)", relieve},
@@ -94,14 +96,14 @@ var explanations = []explanation{
 		"timerCongestNumEachSlot (2147483647)", "spread the delivery times"},
 	{1, "accurate timer message is not enabled", "timer disabled", "the broker delivers timer messages only with its timer wheel, which is switched off",
 		"timerWheelEnable (true)", "switch it on, or use delay levels"},
-	{1, "broker unable to service, until", "not open yet", "the broker was told to take sends only from a later time on",
+	{1, "broker unable to service, until", "not open yet", "the broker is configured to accept sends only after a later time",
 		"startAcceptSendRequestTimeStamp (0)", "set it back to 0"},
 	{1, "has no queue to write to", "no queue", "the topic has no queue for writing on this broker",
 		"", "give the topic write queues: mqadmin updateTopic -w"},
 	{1, "message body size exceeded", "batch too large", "the messages of a batch are larger together than one message may be",
 		"maxMessageSize (4194304)", "make batches smaller; 1 MiB at most is advised"},
 	{1, "message size exceeded", "batch too large", "", "", ""},
-	{1, "the message has no body", "no body", "the message has no body", "", "give it one of a byte at least"},
+	{1, "the message has no body", "no body", "the message has no body", "", "send a body of at least one byte"},
 	{1, "the property DELAY is no number", "bad delay", "the property DELAY has to be a level, 1 to 18",
 		"messageDelayLevel (1s 5s … 2h)", "correct the producer"},
 	{1, "Find prepared transaction message failed", "no half message", "a transaction was ended whose half message the broker does not find",
@@ -111,37 +113,37 @@ var explanations = []explanation{
 	{1, "The commit log offset wrong", "wrong transaction", "", "", ""},
 	{1, "[LMQ_CONSUME_QUEUE_NUM_EXCEEDED]", "[LMQ_CONSUME_QUEUE_NUM_EXCEEDED]", "there are too many light queues on the broker",
 		"maxLmqConsumeQueueNum (20000)", "use fewer light queues, or raise the setting"},
-	{1, "push reply message", "reply not passed on", "a reply could not be given to the producer that asked: it is gone, or at another broker",
-		"", "keep the asking producer connected to every broker until its timeout is over"},
+	{1, "push reply message", "reply not passed on", "a reply could not be delivered to the requesting producer: it is gone, or connected to another broker",
+		"", "keep the requesting producer connected to every broker until its timeout is over"},
 	{1, "reply message properties", "reply not passed on", "", "", ""},
-	{1, "handler of code", "defect", "the broker has a defect and is still there", "", "report it with the broker's log"},
-	{1, "UNKNOWN_ERROR", "unknown error", "the broker's store failed in a way that it has no name for", "", "look into broker.log and store.log at that time"},
-	{1, "", "", "the broker failed to do what it was asked", "", "look into broker.log at that time; the remark is often that of an exception"},
+	{1, "handler of code", "defect", "a request handler failed because of a bug; the broker is still running", "", "report it with the broker's log"},
+	{1, "UNKNOWN_ERROR", "unknown error", "the broker's store reported an unspecified error", "", "see broker.log and store.log at that time"},
+	{1, "", "", "the broker failed to process the request", "", "see broker.log at that time; the remark is often that of an exception"},
 
 	// 2 SYSTEM_BUSY
-	{2, "[TIMEOUT_CLEAN_QUEUE]", "[TIMEOUT_CLEAN_QUEUE]", "sends waited in the broker's queue for longer than it lets them, and were thrown out of it",
+	{2, "[TIMEOUT_CLEAN_QUEUE]", "[TIMEOUT_CLEAN_QUEUE]", "sends waited in the broker's queue for too long, and were discarded",
 		"waitTimeMillsInSendQueue (200)", moreThreads},
-	{2, "[PCBUSY_CLEAN_QUEUE]", "[PCBUSY_CLEAN_QUEUE]", "an append to the log was taking too long, and all sends that waited behind it were thrown out of the queue",
+	{2, "[PCBUSY_CLEAN_QUEUE]", "[PCBUSY_CLEAN_QUEUE]", "an append to the log was taking too long, and all sends that waited behind it were discarded",
 		"osPageCacheBusyTimeOutMills (1000)", relieve},
-	{2, "[PC_SYNCHRONIZED]", "[PC_SYNCHRONIZED]", "an append to the log was taking too long when this send's turn came",
+	{2, "[PC_SYNCHRONIZED]", "[PC_SYNCHRONIZED]", "an append to the log was taking too long when this send was processed",
 		"osPageCacheBusyTimeOutMills (1000)", relieve},
-	{2, "[REJECTREQUEST]", "[REJECTREQUEST]", "the broker takes no sends at all for the moment: an append takes too long, its memory pool for writes is used up, or it is a slave",
+	{2, "[REJECTREQUEST]", "[REJECTREQUEST]", "the broker temporarily rejects all sends: an append takes too long, its memory pool for writes is used up, or it is a slave",
 		"osPageCacheBusyTimeOutMills (1000), transientStorePoolSize (5)", relieve},
 	{2, "[OVERLOAD]", "[OVERLOAD]", "the queue of the broker's send threads was full",
 		"sendThreadPoolQueueCapacity (10000)", moreThreads},
 	{2, "RejectedExecutionException", "[OVERLOAD]", "", "", ""},
-	{2, "", "", "the broker is busy and refuses sends to protect itself", "", relieve},
+	{2, "", "", "the broker is busy and rejects sends to protect itself", "", relieve},
 
-	{3, "", "", "the broker does not know this kind of request", "", "use a broker that offers what the workload asks for"},
-	{4, "", "", "a message of a transaction was not stored", "", "look into broker.log at that time"},
+	{3, "", "", "the broker does not know this kind of request", "", "use a broker that supports what the workload needs"},
+	{4, "", "", "a message of a transaction was not stored", "", "see broker.log at that time"},
 
 	// 10, 11, 12: stored, but not as durably as configured
-	{10, "", "", "the message is in the broker's memory, and was not on its disk in time",
-		"syncFlushTimeout (5000), flushDiskType", "look for a disk that stands still; ASYNC_FLUSH does not wait for it"},
-	{11, "", "", "the message is stored, and there was no slave near enough to copy it to",
+	{10, "", "", "the message is in the broker's memory, but was not flushed to disk in time",
+		"syncFlushTimeout (5000), flushDiskType", "look for a stalled disk; ASYNC_FLUSH does not wait for it"},
+	{11, "", "", "the message is stored, but no slave was available or close enough to replicate it",
 		"brokerRole (SYNC_MASTER asks for a slave), haMaxGapNotInSync (268435456 bytes)", "bring the slave back, or let it catch up"},
-	{12, "", "", "the message is stored, and the slave had not confirmed it in time",
-		"slaveTimeout (3000)", "look at the slave's disk and at the network between them"},
+	{12, "", "", "the message is stored, but the slave did not acknowledge it in time",
+		"slaveTimeout (3000)", "check the slave's disk and at the network between them"},
 
 	// 13 MESSAGE_ILLEGAL
 	{13, "timer message illegal", "timer delay", "the delivery time of a timer message is too far away",
@@ -153,7 +155,7 @@ var explanations = []explanation{
 	{13, "message topic length too long", "topic name", "the name of the topic is longer than 127 bytes", "", "use a shorter name"},
 	{13, "msg body must be less 64KB", "database message", "the message is for a database and larger than 64 KiB", "", "make it smaller"},
 	{13, "", "", "the message is not one that a broker may store: too large, properties too long, or of the wrong kind",
-		"maxMessageSize (4194304)", "make messages smaller, and look into broker.log"},
+		"maxMessageSize (4194304)", "make messages smaller, and see broker.log"},
 
 	// 14 SERVICE_NOT_AVAILABLE
 	{14, "the broker's disk is full", "disk full, slave or shut down", "the broker cannot store: its disk is full (the remark has the share in use of commit log, consume queue and index), it is a slave, or it is shutting down",
@@ -163,7 +165,7 @@ var explanations = []explanation{
 		"diskSpaceWarningLevelRatio (90 %), fileReservedTime (72 hours)", "free space on the disk, or send to the master"},
 
 	// 16 NO_PERMISSION
-	{16, "sending transaction message is forbidden", "no transactions", "this broker takes no messages of transactions",
+	{16, "sending transaction message is forbidden", "no transactions", "this broker rejects transactional messages",
 		"rejectTransactionMessage (false)", "set it to false, or send without a transaction"},
 	{16, "] sending message is forbidden", "write protected", "the broker, or the topic on it, may not be written",
 		"brokerPermission (6), perm of the topic", "give the permission back: mqadmin updateTopicPerm -p 6"},
@@ -171,15 +173,15 @@ var explanations = []explanation{
 	{16, "", "", "the client may not do this: access control, or a permission of broker or topic",
 		"authorizationEnabled (false)", "check user and access control list, and mqadmin topicRoute for the permission"},
 
-	{17, "", "", "the broker does not have the topic, and did not make it", "autoCreateTopicEnable (true)", "create the topic on every broker: mqadmin updateTopic -c"},
-	{26, "", "", "the broker does not have the consumer group, and did not make it", "autoCreateSubscriptionGroup (true)", "create the group: mqadmin updateSubGroup -c"},
+	{17, "", "", "the broker does not have the topic, and did not create it", "autoCreateTopicEnable (true)", "create the topic on every broker: mqadmin updateTopic -c"},
+	{26, "", "", "the broker does not have the consumer group, and did not create it", "autoCreateSubscriptionGroup (true)", "create the group: mqadmin updateSubGroup -c"},
 	{29, "request queueId[", "no such queue", "the queue is not one of the topic's on this broker: the client's route is old, or the topic was made smaller",
-		"", "wait for the client to ask for the route again (30 s), or give the topic its queues back"},
+		"", "wait for the client to refresh its route (30 s), or give the topic its queues back"},
 	{29, "", "", "the request has a parameter that is not allowed, often the name of the topic", "", "use letters, digits, - and _, 127 at most"},
 
 	{205, "", "", "the message belongs to another unit of the installation", "", "send it to its own unit"},
-	{215, "", "", "the broker limits this client's rate", "", "offer less, or raise the limit that the operator set"},
-	{501, "", "", "the queue of a static topic lives on another broker now", "", "wait for the client to ask for the route again"},
-	{604, "", "", "what was asked is not allowed for a message or topic of this kind", "", "look into broker.log at that time"},
-	{1500, "", "", "the node is shutting down and sends its clients away", "", "let clients go to another node; this is what a rolling restart looks like"},
+	{215, "", "", "the broker limits this client's rate", "", "lower the rate, or raise the limit that the operator set"},
+	{501, "", "", "the queue of a static topic lives on another broker now", "", "wait for the client to refresh its route"},
+	{604, "", "", "the operation is not allowed for a message or topic of this kind", "", "see broker.log at that time"},
+	{1500, "", "", "the node is shutting down and tells its clients to go away", "", "let clients go to another node; this is what a rolling restart looks like"},
 }

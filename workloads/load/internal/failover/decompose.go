@@ -59,10 +59,11 @@ func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration
 		}
 	}
 	if g.sending.length() > 0 && g.sending.begin() < injectedAt-minOutage {
-		f.Notes = append(f.Notes, "clients had not been served for a while when it struck: leave more time between faults")
+		f.AddNotes(results.Msg("fault.overlap",
+			"clients were already not being served when the fault was injected: leave more time between faults"))
 	}
 	if g.open {
-		f.Notes = append(f.Notes, "a client that connects anew was still not served when the fault was no longer watched")
+		f.AddNotes(results.Msg("fault.notRecovered", "a new client was still not served when observation of the fault ended"))
 	}
 }
 

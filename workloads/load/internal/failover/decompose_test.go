@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"rmqbench/results"
 	"rmqbench/workloads"
@@ -269,7 +270,7 @@ func TestThresholdsOfFaults(t *testing.T) {
 	}
 	c := judge.Case{Plan: plan, Run: run}
 	for i, threshold := range plan.Thresholds {
-		if diff := cmp.Diff(want[i], c.Threshold(threshold)); diff != "" {
+		if diff := cmp.Diff(want[i], c.Threshold(threshold), cmpopts.IgnoreFields(results.Threshold{}, "ActualCode")); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
 	}

@@ -118,7 +118,7 @@ func (r *Rejections) List() []results.Refusal {
 		out = append(out, results.Refusal{
 			Code: key.code, Name: name, Kind: key.kind, Remark: one.remark, Count: one.count,
 			First: one.first.Milliseconds(), Last: one.last.Milliseconds(),
-			Meaning: e.Meaning, Setting: e.Setting, Help: e.Help,
+			Meaning: e.Meaning, Setting: e.Setting, Help: e.Help, Explanation: e.ID,
 		})
 	}
 	slices.SortFunc(out, func(a, b results.Refusal) int {
@@ -132,14 +132,15 @@ func (r *Rejections) List() []results.Refusal {
 func (r *Rejections) explain(key rejectionKey) driver.Explanation {
 	if key == overflow {
 		return driver.Explanation{
-			Meaning: fmt.Sprintf("brokers refused in more than %d different ways; these are the others", maxRejectionKinds),
-			Help:    "look into broker.log",
+			ID:      "overflow",
+			Meaning: fmt.Sprintf("there were more than %d kinds of rejection; these are the rest", maxRejectionKinds),
+			Help:    "see broker.log",
 		}
 	}
 	if e, ok := r.protocol.Explain(key.code, key.kind); ok {
 		return e
 	}
-	return driver.Explanation{Meaning: "this program does not know this kind of refusal", Help: "look for the remark in broker.log"}
+	return driver.Explanation{ID: "unknown", Meaning: "rmqbench does not know this kind of rejection", Help: "look for the remark in broker.log"}
 }
 
 // CodeName returns the protocol's name of a response code, or "code N".

@@ -37,10 +37,10 @@ func TestRejections(t *testing.T) {
 	}
 	got := r.List()
 	for i := range got {
-		if got[i].Meaning == "" || got[i].Setting == "" || got[i].Help == "" {
+		if got[i].Meaning == "" || got[i].Setting == "" || got[i].Help == "" || got[i].Explanation == "" {
 			t.Errorf("not explained: %+v", got[i])
 		}
-		got[i].Meaning, got[i].Setting, got[i].Help = "", "", ""
+		got[i].Meaning, got[i].Setting, got[i].Help, got[i].Explanation = "", "", "", ""
 	}
 	if diff := cmp.Diff([]results.Refusal{
 		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Remark: busy(201), Count: 5, First: 2000, Last: 3000},

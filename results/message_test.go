@@ -1,0 +1,40 @@
+package results
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"reflect"
+	"testing"
+)
+
+func TestMessageRoundTrip(t *testing.T) {
+	t.Parallel()
+	var v Verdict
+	v.AddReasons(Msg("late", "1%% is %.1f late: %v", 1.25, Term("kill")), Message{}, Message{Text: "plain"})
+	body, err := json.Marshal(v)
+	const want = `{"status":"","reasons":["1% is 1.2 late: kill","plain"],"reasonCodes":[` +
+		`{"code":"late","args":["1.2",{"code":"term","text":"kill"}],"text":"1% is 1.2 late: kill"}]}`
+	if err != nil || string(body) != want {
+		t.Fatalf("got %s, %v", body, err)
+	}
+	var read Verdict
+	if err := json.Unmarshal(body, &read); err != nil || !reflect.DeepEqual(read.Messages(), v.Messages()) {
+		t.Errorf("read %+v, %v", read, err)
+	}
+	if all := read.Messages(); all[0].Code != "late" || all[1].Code != "" {
+		t.Errorf("codes of %+v", all)
+	}
+}
+
+func TestMessageOf(t *testing.T) {
+	t.Parallel()
+	err := Errorf("open", "opening %s: %w", "a", fs.ErrNotExist)
+	if m := MessageOf(errors.Join(err)); m.Code != "open" || len(m.Args) != 2 || !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %#v", m)
+	}
+	if m := MessageOf(fmt.Errorf("more: %w", err)); m.Code != "" || m.Text != "more: "+err.Error() {
+		t.Errorf("a code that covers only part of the text: %#v", m)
+	}
+}
