@@ -33,7 +33,7 @@ func (p *peer) as(name string) *peer {
 	return &other
 }
 
-// TestAccess: an administrator creates a user, whose requests are allowed or refused by his
+// TestAccess: an administrator creates a user, whose requests are allowed or rejected by his
 // rights, on both ports.
 func TestAccess(t *testing.T) {
 	t.Parallel()

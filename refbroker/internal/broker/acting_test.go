@@ -168,7 +168,7 @@ func TestPopActingMaster(t *testing.T) {
 }
 
 // TestPopActingMasterOfOtherTopics: the broker that has the checkpoints does not have the topic. What
-// was not acknowledged comes again on a broker that has it.
+// was not acknowledged is redelivered on a broker that has it.
 func TestPopActingMasterOfOtherTopics(t *testing.T) {
 	t.Parallel()
 	names := startNames(t)
@@ -200,7 +200,7 @@ func TestPopActingMasterOfOtherTopics(t *testing.T) {
 }
 
 // TestAckDuringPromotion: an acting slave becomes master while it looks for another broker
-// to store an acknowledgement. The client still gets an answer.
+// to store an acknowledgement. The client still gets a response.
 func TestAckDuringPromotion(t *testing.T) {
 	t.Parallel()
 	asked, answer := make(chan struct{}, 10), make(chan struct{})

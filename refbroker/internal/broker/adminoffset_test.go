@@ -187,7 +187,7 @@ func TestConsumeStats(t *testing.T) {
 	}
 }
 
-// TestTopicsOfConsumeStats: the answer has the topics that an online group may be reading,
+// TestTopicsOfConsumeStats: the response has the topics that an online group may be reading,
 // but not those that it no longer subscribes to.
 func TestTopicsOfConsumeStats(t *testing.T) {
 	t.Parallel()
@@ -382,7 +382,7 @@ func TestGroupNames(t *testing.T) {
 	}
 }
 
-// TestGroupAttributes: there are none, and a list with one is refused as a whole.
+// TestGroupAttributes: there are none, and a list with one is rejected as a whole.
 func TestGroupAttributes(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
@@ -402,7 +402,7 @@ func TestGroupAttributes(t *testing.T) {
 	}
 }
 
-// TestRelay passes requests to a consumer, which answers or does not.
+// TestRelay passes requests to a consumer, which responds or does not.
 func TestRelay(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
@@ -465,7 +465,7 @@ func TestConnections(t *testing.T) {
 	}
 }
 
-// TestMostQueues: a topic cannot have two billion queues, because some answers have an
+// TestMostQueues: a topic cannot have two billion queues, because some responses have an
 // entry for each queue.
 func TestMostQueues(t *testing.T) {
 	t.Parallel()

@@ -111,7 +111,8 @@ type Broker struct {
 	killError error
 }
 
-// New makes a broker. Call Start to start it.
+// New validates cfg and returns a broker that has not touched the disk or the network yet. A nil log means
+// slog.Default.
 func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	if log == nil {
 		log = slog.Default()
@@ -165,7 +166,7 @@ func (b *Broker) Name() string { return b.cfg.Get().BrokerName }
 // Addr returns the address that the broker advertises to clients.
 func (b *Broker) Addr() string { return b.addr }
 
-// checkFrameLimit warns if no frame can have the longest message that the settings allow.
+// checkFrameLimit warns if maxMessageSize exceeds the frame limit.
 func checkFrameLimit(cfg *Config, log *slog.Logger) error {
 	longest, err := remoting.FrameLimit()
 	if err == nil && cfg.MaxMessageSize > longest {
@@ -180,8 +181,8 @@ func (b *Broker) User(ctx context.Context, name string) (*auth.User, error) {
 	return b.acl.User(ctx, name)
 }
 
-// Start recovers the store, opens the ports and registers with the name servers. It waits for
-// name servers that do not answer, but at most bootWait.
+// Start recovers the store, opens the ports and registers with the name servers, for which it waits at most
+// startupTimeout. After an error the broker is closed.
 func (b *Broker) Start() error { return b.StartContext(context.Background()) }
 
 // StartContext is Start. If ctx ends before the store is recovered, which may take minutes, it
@@ -194,7 +195,7 @@ func (b *Broker) StartContext(ctx context.Context) error {
 	return nil
 }
 
-// startupTimeout is how long the start waits for name servers.
+// startupTimeout limits how long Start waits for the controllers, and for the name servers.
 const startupTimeout = 3 * time.Second
 
 func (b *Broker) start(ctx context.Context) error {
@@ -348,7 +349,6 @@ func (b *Broker) onArrival(a store.Arrival) {
 	b.pop.OnArrival(a)
 }
 
-// startTasks starts the periodic tasks.
 func (b *Broker) startTasks(cfg *Config) {
 	b.wg.Go(b.pull.Run)
 	b.wg.Go(b.dropOrphanedPolls)
@@ -379,9 +379,8 @@ func (b *Broker) every(interval time.Duration, f func()) {
 	b.wg.Go(func() { task.Every(b.stop, interval, f) })
 }
 
-// Kill ends the broker as if its process had been killed: connections break, requests
-// get no answer, and name servers and controllers are not told. Only the files are
-// closed properly.
+// Kill stops the broker as if its process had been killed: connections break, requests get no response, and
+// name servers and controllers are not notified. Only the files are closed properly.
 func (b *Broker) Kill() error {
 	b.stopOnce.Do(func() {
 		b.killed = true
@@ -392,7 +391,8 @@ func (b *Broker) Kill() error {
 	return b.killError
 }
 
-// Close unregisters the broker, answers the requests that it has accepted, and closes the store.
+// Close hands over the master's role if it can, unregisters the broker, finishes the requests that it has
+// accepted, and closes the store. Further calls do nothing.
 func (b *Broker) Close() error {
 	var err error
 	b.stopOnce.Do(func() { err = b.close() })
@@ -443,7 +443,7 @@ func (b *Broker) close() error {
 	return errors.Join(err, b.exporter.Close(), b.closeStore()) // the last metrics are read from the store
 }
 
-// startExporter exports the metrics, if the settings ask for it.
+// startExporter starts the metrics exporter, if one is configured.
 func (b *Broker) startExporter(cfg *Config) (err error) {
 	b.exporter, err = exporter.Start(&cfg.Metrics, config.BareHost(cfg.BrokerIP1), prometheus.Labels{
 		"otel_scope_name": stats.ScopeName, "cluster": cfg.BrokerClusterName, "node_type": "broker", "node_id": cfg.BrokerName,
@@ -451,7 +451,7 @@ func (b *Broker) startExporter(cfg *Config) (err error) {
 	return err
 }
 
-// openTimer opens the timer of the store, unless it is off.
+// openTimer opens the timer wheel, if it is enabled.
 func (b *Broker) openTimer() (err error) {
 	if !b.cfg.Get().TimerWheelEnable {
 		return nil
@@ -462,7 +462,7 @@ func (b *Broker) openTimer() (err error) {
 		OnDelivered: b.writer.CountDelivered,
 		OnEnqueued:  b.metrics.CountTimerEnqueue,
 		OnDequeued:  b.metrics.CountTimerDequeue,
-		Slave:       true, // until the first term begins
+		Slave:       true, // until the broker has a role
 		Retention:   func() int64 { return int64(b.cfg.Get().FileReservedTime) * 3600_000 },
 	})
 	return err
@@ -475,8 +475,8 @@ func (b *Broker) onLogExpired(minPhysical int64) {
 	}
 }
 
-// closeStore writes the tables and closes the store. After a crash, the log has to be
-// compared with the replicas. If that has not happened yet, the next start has to do it.
+// closeStore saves the tables and closes the store. If the log has not been verified against the replicas since
+// a crash, it keeps the abort file, so that the next start verifies it.
 func (b *Broker) closeStore() error {
 	if b.store == nil {
 		return nil

@@ -24,7 +24,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Raft leaves some requests of the controllers without an answer, as in package controller.
+// Raft leaves some requests of the controllers without a response, as in package controller.
 func TestMain(m *testing.M) {
 	leaktest.RaiseParallelism()
 	leaktest.Main(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
@@ -80,7 +80,7 @@ func startWith(t *testing.T, cfg Config) *peer {
 		t.Fatal(err)
 	}
 	p := newPeer(t, b)
-	if b.role.ControllerMode() { // the start does not wait for it for ever
+	if b.role.ControllerMode() { // the start does not wait for it forever
 		eventually(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
 	}
 	return p
@@ -123,7 +123,7 @@ func fields(kv ...string) protocol.Fields {
 	return f
 }
 
-// call sends a request on the client's connection and returns the answer.
+// call sends a request on the client's connection and returns the response.
 func (p *peer) call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
 	p.t.Helper()
 	cmd := &protocol.Command{Code: code, Language: protocol.LanguageGo, Version: protocol.Version, Fields: f}
@@ -200,7 +200,7 @@ func pullHeader(group, topic string, queue int32, offset int64, wait time.Durati
 	return h
 }
 
-// pulled is the answer to a pull.
+// pulled is the response to a pull.
 type pulled struct {
 	code     protocol.ResponseCode
 	remark   string
@@ -333,7 +333,7 @@ func TestRestart(t *testing.T) {
 }
 
 // TestBackupOfTopics deletes topics.json. The broker uses the backup. Without that it makes the
-// topics anew that have messages.
+// topics again that have messages.
 func TestBackupOfTopics(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))

@@ -13,7 +13,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestRefusedSettings: settings with which a broker could not start are also refused at run
+// TestRefusedSettings: settings with which a broker could not start are also rejected at run
 // time, and not written to its file.
 func TestRefusedSettings(t *testing.T) {
 	t.Parallel()

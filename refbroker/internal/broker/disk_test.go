@@ -53,7 +53,7 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 	return p, fsys
 }
 
-// TestFullDiskRemark: while the disk is full, the answer is code 14 with Java's text and
+// TestFullDiskRemark: while the disk is full, the response is code 14 with Java's text and
 // the current use of the disk.
 func TestFullDiskRemark(t *testing.T) {
 	t.Parallel()

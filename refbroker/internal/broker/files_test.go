@@ -102,7 +102,7 @@ func TestJavaFiles(t *testing.T) {
 		if mode.Mode != meta.ModePop || mode.PopShareQueueNum != 2 {
 			t.Errorf("%s request modes: %+v", whose, mode)
 		}
-		// Every file is written anew, in our own form.
+		// Every file is written again, in our own form.
 		b.tables.Offsets.Commit(k, 1, 7)
 		b.tables.Groups.Update(*g)
 		b.tables.Topics.Update(u.TopicConfig)
@@ -123,7 +123,7 @@ func TestJavaFiles(t *testing.T) {
 	}
 }
 
-// TestBadConfigFile refuses to start on a file that cannot be read and has no copy.
+// TestBadConfigFile rejects to start on a file that cannot be read and has no copy.
 func TestBadConfigFile(t *testing.T) {
 	t.Parallel()
 	for name := range javaFiles {
@@ -170,7 +170,7 @@ func TestSettingsThatCannotWork(t *testing.T) {
 	}
 }
 
-// TestFilterSettings refuses a bloom filter that cannot be, as Java does.
+// TestFilterSettings rejects a bloom filter that cannot be, as Java does.
 func TestFilterSettings(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))

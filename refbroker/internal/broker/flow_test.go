@@ -39,7 +39,7 @@ func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release
 	return p, hold, release
 }
 
-// TestBusyDisk: requests that arrive while a write hangs are refused. Earlier ones are
+// TestBusyDisk: requests that arrive while a write hangs are rejected. Earlier ones are
 // answered when it ends.
 func TestBusyDisk(t *testing.T) {
 	t.Parallel()
@@ -137,7 +137,7 @@ func TestFlowControl(t *testing.T) {
 				eventually(t, "the first message", func() bool { return p.trySend(sendHeader("T", 0, ""), "first").Status == protocol.RespSuccess })
 				hold.Store(true)
 				cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: sendHeader("T", 0, ""), Body: []byte("hangs")}
-				eventually(t, "the disk is busy", func() bool { // on a busy machine flow control may refuse the first ones
+				eventually(t, "the disk is busy", func() bool { // on a busy machine flow control may reject the first ones
 					if err := p.c.Oneway(p.b.Addr(), cmd); err != nil {
 						t.Fatal(err)
 					}
@@ -161,7 +161,7 @@ func TestFlowControl(t *testing.T) {
 	}
 }
 
-// TestPoolOfBuffersEmpty: with transientStorePoolEnable sends are refused when no buffer is left.
+// TestPoolOfBuffersEmpty: with transientStorePoolEnable sends are rejected when no buffer is left.
 func TestPoolOfBuffersEmpty(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) {

@@ -19,11 +19,11 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// testdata/java-config holds the folders config of two Java brokers, one of them
+// testdata/java-config holds the directories config of two Java brokers, one of them
 // with enableLmq, which TestConfigFiles in test/ had write every file there is.
 const goldenConfigs = "testdata/java-config"
 
-// goldenConfig is the settings of a broker on a copy of such a folder, with as
+// goldenConfig is the settings of a broker on a copy of such a directory, with as
 // many delayed messages in the log as the Java broker had delivered.
 func goldenConfig(t *testing.T, which string) Config {
 	t.Helper()

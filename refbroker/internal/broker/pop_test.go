@@ -28,7 +28,7 @@ func popFields(group, topic string, more ...string) protocol.Fields {
 	return f
 }
 
-// popped is the answer to a pop.
+// popped is the response to a pop.
 type popped struct {
 	code     protocol.ResponseCode
 	remark   string
@@ -108,7 +108,7 @@ func (p *peer) sendAll(topic string, bodies ...string) {
 	})
 }
 
-// goPop starts a pop and returns where its answer goes.
+// goPop starts a pop and returns where its response goes.
 func (p *peer) goPop(f protocol.Fields) <-chan *popped {
 	p.t.Helper()
 	answer := make(chan *popped, 1)

@@ -49,7 +49,7 @@ func TestPullOutcomes(t *testing.T) {
 	}
 }
 
-// TestPullRefusals compares the codes of refused pulls with Java's.
+// TestPullRefusals compares the codes of rejected pulls with Java's.
 func TestPullRefusals(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
@@ -94,7 +94,7 @@ func TestPullRefusals(t *testing.T) {
 	}
 }
 
-// TestPullFields: as in Java, numbers that cannot be read are refused, and not taken for 0.
+// TestPullFields: as in Java, numbers that cannot be read are rejected, and not taken for 0.
 // Fields that Java does not always need may be missing.
 func TestPullFields(t *testing.T) {
 	t.Parallel()
@@ -136,7 +136,7 @@ func (p *peer) beat(c *remoting.Client, id, group, model string, subs ...protoco
 	return resp
 }
 
-// goPull starts a pull and returns where its answer goes.
+// goPull starts a pull and returns where its response goes.
 func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *pulled {
 	p.t.Helper()
 	answer := make(chan *pulled, 1)
@@ -155,7 +155,7 @@ func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *pulled {
 	return answer
 }
 
-// kept copies an answer: its memory is the connection's again when a callback returns.
+// kept copies a response: its memory is the connection's again when a callback returns.
 func kept(resp *protocol.Command) *protocol.Command {
 	own := *resp
 	own.Remark, own.Body, own.Fields = strings.Clone(resp.Remark), bytes.Clone(resp.Body), slices.Clone(resp.Fields)

@@ -66,7 +66,7 @@ func TestRegistration(t *testing.T) {
 	one, two := startNames(t), startNames(t)
 	began := time.Now()
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = one.Addr().String() + ";" + two.Addr().String() })
-	knows := func(topic string, limit time.Duration) { // when the broker answers, unless it has waited for as long as it does
+	knows := func(topic string, limit time.Duration) { // when the broker responds, unless it has waited for as long as it does
 		t.Helper()
 		gaveUp := time.Since(began) >= limit
 		for i, n := range []*namesrv.NameServer{one, two} {
@@ -116,7 +116,7 @@ func TestZone(t *testing.T) {
 }
 
 // TestLateNameServer registers soon with a name server that was not there when
-// the broker started, and again when it was started anew.
+// the broker started, and again when it was started again.
 func TestLateNameServer(t *testing.T) {
 	t.Parallel()
 	var own Config
@@ -136,7 +136,7 @@ func TestLateNameServer(t *testing.T) {
 	}
 }
 
-// TestBlackHoleNameServer: a broker starts although a name server never answers. Consumers
+// TestBlackHoleNameServer: a broker starts although a name server never responds. Consumers
 // do not wait for that name server one after the other, which would take minutes.
 func TestBlackHoleNameServer(t *testing.T) {
 	t.Parallel()

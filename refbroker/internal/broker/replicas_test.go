@@ -201,7 +201,7 @@ func TestFence(t *testing.T) {
 		t.Fatal(err)
 	}
 	set, epoch := p.b.ha.SyncStateSet()
-	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // who never answers
+	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // who never responds
 	eventually(t, "no acknowledgement", func() bool {
 		code := p.trySend(sendHeader("T", 0, ""), "m").Status
 		if code == protocol.RespServiceNotAvailable {
@@ -219,8 +219,8 @@ func TestFence(t *testing.T) {
 	})
 }
 
-// TestRefusedFolders: a folder is refused if its id is lost, if it belongs to another
-// broker, or if its log cannot be compared with the master's. The refusal does not remove
+// TestRefusedFolders: a directory is rejected if its id is lost, if it belongs to another
+// broker, or if its log cannot be compared with the master's. The rejection does not remove
 // the mark of a crash.
 func TestRefusedFolders(t *testing.T) {
 	t.Parallel()
@@ -265,7 +265,7 @@ func TestRefusedFolders(t *testing.T) {
 	}
 }
 
-// TestCopiedFolder refuses a broker whose folder is a copy of that of another one,
+// TestCopiedFolder rejects a broker whose directory is a copy of that of another one,
 // which lives: both would lead.
 func TestCopiedFolder(t *testing.T) {
 	t.Parallel()
@@ -406,7 +406,7 @@ func TestDeliveryWaitsForReplicas(t *testing.T) {
 	master.inSync(2)
 	master.send("T", 0, "later", props("DELAY", "2")) // 5 s: not before the set has changed
 	set, epoch := master.b.ha.SyncStateSet()
-	master.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // who never answers
+	master.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // who never responds
 	before := master.b.store.MaxPhysical()
 	eventually(t, "a delivery", func() bool { return master.b.store.MaxPhysical() > before })
 	for end := time.Now().Add(100 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {

@@ -132,7 +132,7 @@ func TestReplyAnswers(t *testing.T) {
 		h          *protocol.SendMessageRequestHeader
 		code       protocol.ResponseCode
 		remark     string
-		id         bool // the answer has one, which is not "0"
+		id         bool // the response has one, which is not "0"
 	}{
 		{"taken", "b", replyHeader("takes"), 0, "", true},
 		{"in another group yet", "b", replyHeader("leaves"), 0, "", true},

@@ -212,7 +212,7 @@ func TestDelayAcrossRestart(t *testing.T) {
 	}
 }
 
-// TestStatusCodes compares the answer for each status of the store with Java's.
+// TestStatusCodes compares the response for each status of the store with Java's.
 func TestStatusCodes(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)

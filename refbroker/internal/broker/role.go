@@ -14,7 +14,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// startRole opens replication, begins the first term, and starts to accept requests.
+// startRole opens replication, obtains the first role, and starts to accept requests.
 func (b *Broker) startRole(cfg *Config) (err error) {
 	if b.ha, err = b.replica.OpenReplication(b.listen.Port()); err != nil {
 		return err
@@ -42,8 +42,7 @@ func (b *Broker) startRole(cfg *Config) (err error) {
 	return nil
 }
 
-// BecomeMaster makes the broker the master of its group. If it already is, lead only changes the
-// epoch. before is called at the last moment before the store accepts messages.
+// BecomeMaster implements replica.Transitions.
 func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 	b.roleMu.Lock()
 	defer b.roleMu.Unlock()
@@ -69,20 +68,20 @@ func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 	return nil
 }
 
-// clampSystemOffsets has the broker's own groups go on at the end of their queues if their offsets are past it:
-// the log was lost or removed, and these groups would pass over what comes next.
+// clampSystemOffsets moves the offsets of the broker's own groups back to the end of their queues. They are
+// past it if the log was lost or removed, and the groups would then skip new records.
 func (b *Broker) clampSystemOffsets() {
 	half, op, revive := protocol.TopicHalf, protocol.TopicOpHalf, b.tables.Topics.ReviveTopic()
 	for k, last := range map[protocol.TopicGroup]int64{{Topic: half, Group: txn.SystemGroup}: 0, {Topic: op, Group: txn.SystemGroup}: 0, {Topic: revive, Group: pop.ReviveGroup}: 1} {
 		for queue, at := range b.tables.Offsets.Committed(k) {
-			if end := b.store.MaxOffset(k.Topic, queue) - last; at > end { // reviveGroup has the offset of its last record
+			if end := b.store.MaxOffset(k.Topic, queue) - last; at > end { // ReviveGroup commits the last record, not the next one
 				b.tables.Offsets.Commit(k, queue, end)
 			}
 		}
 	}
 }
 
-// promote begins a term as master.
+// promote starts the master's services, and only then lets clients see the new role.
 func (b *Broker) promote() error {
 	b.clampSystemOffsets()
 	b.role.SetPromoting(true)
@@ -95,7 +94,7 @@ func (b *Broker) promote() error {
 	return nil
 }
 
-// StartMasterServices starts the background work that only one broker of a group does.
+// StartMasterServices implements replica.Transitions.
 func (b *Broker) StartMasterServices(t *role.Tenure) error {
 	if b.timer != nil {
 		if err := b.timer.BecomeMaster(); err != nil {
@@ -110,8 +109,7 @@ func (b *Broker) StartMasterServices(t *role.Tenure) error {
 	return nil
 }
 
-// BecomeSlave makes the broker a slave. id is its broker id in routes. master is the master's
-// address for clients, or "" if it is not known yet.
+// BecomeSlave implements replica.Transitions.
 func (b *Broker) BecomeSlave(epoch int32, id int64, master string) error {
 	b.roleMu.Lock()
 	defer b.roleMu.Unlock()
@@ -126,7 +124,7 @@ func (b *Broker) BecomeSlave(epoch int32, id int64, master string) error {
 		b.timer.Pause()
 	}
 	b.role.Master().Reset(master)
-	if err := b.ha.BecomeSlave(epoch, ""); err != nil { // without an address, because findLeader first checks the master
+	if err := b.ha.BecomeSlave(epoch, ""); err != nil { // no address yet: FollowMaster verifies the master first
 		return fmt.Errorf("become slave in epoch %d: %w", epoch, err)
 	}
 	t.Go(b.replica.FollowMaster)
@@ -136,7 +134,7 @@ func (b *Broker) BecomeSlave(epoch int32, id int64, master string) error {
 
 func (b *Broker) isClosing() bool { return b.role.InHandover() || task.Stopped(b.stop) }
 
-// announceRole shows the new role in the settings and tells it to the name servers.
+// announceRole publishes the new role in the config and to the name servers.
 func (b *Broker) announceRole(began time.Time, epoch int32) {
 	name := config.RoleSlave
 	if b.role.IsMaster() {
@@ -145,7 +143,7 @@ func (b *Broker) announceRole(began time.Time, epoch int32) {
 	p := &conf.Properties{Name: "role"}
 	p.Set("brokerRole", name)
 	p.Set("brokerId", fmt.Sprint(b.role.BrokerID()))
-	_, _ = b.cfg.Update(p) // both are settings
+	_, _ = b.cfg.Update(p) // cannot fail: both keys exist
 	if epoch > 0 {
 		b.tables.Topics.SetEpoch(int64(epoch))
 	}
@@ -157,8 +155,7 @@ func (b *Broker) announceRole(began time.Time, epoch int32) {
 // Leads reports whether the broker is running and is the master.
 func (b *Broker) Leads() bool { return !b.isClosing() && b.role.IsMaster() }
 
-// SlavesInSync returns how many slaves have the whole log, or nearly. With controllers it
-// is the number of slaves that may be elected.
+// SlavesInSync returns the number of in-sync slaves. With controllers these are the slaves in the SyncStateSet.
 func (b *Broker) SlavesInSync() int {
 	if !b.role.ControllerMode() {
 		return b.ha.Status().InSync
@@ -167,7 +164,7 @@ func (b *Broker) SlavesInSync() int {
 	return len(set) - 1
 }
 
-// StopMasterServices ends the background work of a master, and writes its remaining records.
+// StopMasterServices implements replica.Transitions.
 func (b *Broker) StopMasterServices() {
 	b.roleMu.Lock()
 	defer b.roleMu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestRuntimeInfo compares the answer with Java's. Monitoring tools parse it, and fail if
+// TestRuntimeInfo compares the response with Java's. Monitoring tools parse it, and fail if
 // one value is missing or has another form.
 func TestRuntimeInfo(t *testing.T) {
 	t.Parallel()

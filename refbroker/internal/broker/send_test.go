@@ -10,8 +10,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestSendRefusals compares the codes and remarks of refused sends with Java's. If a row
-// breaks two rules, the answer is that for the one which Java checks first.
+// TestSendRefusals compares the codes and remarks of rejected sends with Java's. If a row
+// breaks two rules, the response is that for the one which Java checks first.
 func TestSendRefusals(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.MaxMessageSize = 1 << 20 })
@@ -79,7 +79,7 @@ func TestSendBeforeAllowed(t *testing.T) {
 	}
 }
 
-// TestReadOnlyBroker: a read-only broker refuses only sends to ordered topics. For other
+// TestReadOnlyBroker: a read-only broker rejects only sends to ordered topics. For other
 // topics, name servers do not send producers to it.
 func TestReadOnlyBroker(t *testing.T) {
 	t.Parallel()
@@ -226,7 +226,7 @@ func TestBatchIDs(t *testing.T) {
 }
 
 // TestSyncFlush sends many messages over one connection to a broker that
-// answers when they are on disk.
+// responds when they are on disk.
 func TestSyncFlush(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.FlushDiskType = "SYNC_FLUSH" })

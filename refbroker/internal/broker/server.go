@@ -89,10 +89,9 @@ func routeOf(code protocol.RequestCode, p *config.Pools) (_ []remoting.RouteOpti
 	return on(p.Admin), false
 }
 
-// bind checks that the main port and the one two below it are free. If the port is chosen
-// by the system, bind keeps both open. Otherwise clients may know it, so bind closes both
-// again until admit: a client that is refused goes to another broker at once, while one
-// that is connected would wait.
+// bind checks that the main port and the VIP port two below it are free. It keeps them open only if the system
+// chose them. A configured port, which clients may know, stays closed until openPorts: a client whose
+// connection fails tries another broker at once, whereas a connected one would wait for recovery.
 func (b *Broker) bind(cfg *Config) error {
 	var err error
 	for range maxBindAttempts {
@@ -120,8 +119,7 @@ func (b *Broker) bind(cfg *Config) error {
 	return nil
 }
 
-// openPorts opens the ports, unless bind has kept them open. The store is recovered by now, and
-// the broker answers as soon as it has its role.
+// openPorts opens the ports after recovery, unless bind has kept them open.
 func (b *Broker) openPorts(cfg *Config) error {
 	if cfg.ListenPort == 0 {
 		return nil
@@ -146,16 +144,16 @@ func (b *Broker) bindPair(cfg *Config) error {
 	return err
 }
 
-// checkOrphaned has the polls of conn dropped if it has ended. Call it when conn ends, and after
-// holding one of its requests, because it may have ended just before.
+// checkOrphaned schedules the removal of conn's held requests if it has closed. Call it when conn closes, and
+// after holding one of its requests, because it may have closed just before.
 func (b *Broker) checkOrphaned(conn *remoting.Conn) {
 	if conn.Closed() && conn.Unanswered() > 0 {
 		task.Notify(b.orphaned)
 	}
 }
 
-// dropOrphanedPolls ends the polls of closed connections until the broker stops, which returns
-// their memory to the budget. It visits every poll, so it pauses to serve many connections at once.
+// dropOrphanedPolls ends the held requests of closed connections, which returns their memory to the budget. A
+// pass visits every held request, so it pauses between passes to batch the work.
 func (b *Broker) dropOrphanedPolls() {
 	for {
 		select {

@@ -138,8 +138,8 @@ func TestForgottenTopic(t *testing.T) {
 	})
 }
 
-// TestMasterWithoutItsStore: a master comes back without its folder config, and takes the tables of
-// its slave. Then it comes back with an empty folder: the slave keeps the topics, messages and
+// TestMasterWithoutItsStore: a master comes back without its directory config, and takes the tables of
+// its slave. Then it comes back with an empty directory: the slave keeps the topics, messages and
 // offsets that only it still has.
 func TestMasterWithoutItsStore(t *testing.T) {
 	t.Parallel()
@@ -178,8 +178,7 @@ func TestMasterWithoutItsStore(t *testing.T) {
 	}
 }
 
-// TestSyncMasterAlone: a synchronous master without a slave stores a message, and the
-// answer says that no slave has it.
+// TestSyncMasterAlone: a synchronous master without a slave stores a message, and the response says that no slave has it.
 func TestSyncMasterAlone(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 50 })

@@ -89,7 +89,7 @@ func TestSQLPull(t *testing.T) {
 	}
 }
 
-// TestSQLOff refuses expressions with the settings as they are by default.
+// TestSQLOff rejects expressions with the settings as they are by default.
 func TestSQLOff(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)

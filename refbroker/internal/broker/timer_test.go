@@ -66,7 +66,7 @@ func TestTimer(t *testing.T) {
 	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
-// TestTimerRefusals checks the answers to messages that the timer does not take.
+// TestTimerRefusals checks the responses to messages that the timer does not take.
 func TestTimerRefusals(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, fine, func(c *Config) { c.TimerMaxDelaySec = 100; c.TimerCongestNumEachSlot = 2 })
@@ -101,7 +101,7 @@ func TestTimerRefusals(t *testing.T) {
 	}
 	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=true\n"))
 	at := strconv.FormatInt((time.Now().UnixMilli()+50_000)/100*100, 10)
-	for n := int64(1); n <= 5; n++ { // the fourth and the fifth may be refused, by chance
+	for n := int64(1); n <= 5; n++ { // the fourth and the fifth may be rejected, by chance
 		p.trySend(sendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
@@ -142,7 +142,7 @@ func TestRecall(t *testing.T) {
 	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
-// TestRecallRefusals checks the answers to requests that recall nothing.
+// TestRecallRefusals checks the responses to requests that recall nothing.
 func TestRecallRefusals(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.RecallMessageEnable = true })

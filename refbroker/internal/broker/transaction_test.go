@@ -207,7 +207,7 @@ func TestFewerQueues(t *testing.T) {
 	}
 }
 
-// TestEndRefusals checks the answers to wrong END_TRANSACTION requests.
+// TestEndRefusals checks the responses to wrong END_TRANSACTION requests.
 func TestEndRefusals(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.TransactionTimeOut = 0 })
@@ -285,7 +285,7 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 }
 
 // checkedByTest stops the broker's own checks of transactions. The test calls check
-// instead, so that no answer comes too late for the next check.
+// instead, so that no response comes too late for the next check.
 func checkedByTest(c *Config) {
 	c.TransactionTimeOut, c.TransactionCheckInterval, c.TransactionOpBatchInterval = 1, time.Hour.Milliseconds(), 10
 }
@@ -429,14 +429,14 @@ func TestImmunity(t *testing.T) {
 	if resp := p.end(h, protocol.SysFlagCommit); resp.Status != 0 {
 		t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 	}
-	p.end(h, protocol.SysFlagCommit) // and once more, as a client does that got no answer
+	p.end(h, protocol.SysFlagCommit) // and once more, as a client does that got no response
 	p.settled()
 	if n := p.b.store.MaxOffset("T", 0); n != 1 || len(asked) != 0 || p.b.store.MaxOffset(protocol.TopicMaxChecks, 0) != 0 {
 		t.Errorf("%d commits, asked %d times, %d given up", n, len(asked), p.b.store.MaxOffset(protocol.TopicMaxChecks, 0))
 	}
 }
 
-// TestTransactionsAfterKill opens the folder of a broker that was killed before
+// TestTransactionsAfterKill opens the directory of a broker that was killed before
 // it wrote a record of what had ended.
 func TestTransactionsAfterKill(t *testing.T) {
 	t.Parallel()
@@ -476,7 +476,7 @@ func TestTransactionsAfterKill(t *testing.T) {
 }
 
 // TestLostLog: somebody has removed the messages, but not the offsets. The producers of new
-// transactions are asked, and popped messages come again.
+// transactions are asked, and popped messages are redelivered.
 func TestLostLog(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))

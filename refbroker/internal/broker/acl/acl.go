@@ -18,21 +18,22 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Manager decides who may do what, and handles the requests about users and their rights.
+// Manager holds the users and their ACLs, and checks requests against them.
 type Manager struct {
 	log           *slog.Logger
 	users         auth.Users
 	gate          *auth.Gate // nil: access control is off
-	authenticates bool       // requests come from whom they name
+	authenticates bool       // signatures are verified
 }
 
+// New returns a Manager without users; call Load to read them.
 func New(cfg *config.Config, log *slog.Logger) *Manager {
 	a := &Manager{log: log, authenticates: cfg.Access.Authentication}
 	a.gate = auth.NewGate(&cfg.Access, cfg.BrokerClusterName, a.User, log)
 	return a
 }
 
-// Handlers are the requests about users and their rights, by code.
+// Handlers returns the request handlers by code.
 func (a *Manager) Handlers() map[protocol.RequestCode]remoting.Handler {
 	return map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeAuthCreateUser: a.createUser,
@@ -48,12 +49,12 @@ func (a *Manager) Handlers() map[protocol.RequestCode]remoting.Handler {
 	}
 }
 
-// Load reads the users and their rights.
+// Load reads users.json.
 func (a *Manager) Load(cfg *config.Config) error {
 	return a.users.Load(filepath.Join(cfg.ConfigDir(), "users.json"))
 }
 
-// CreateInitialUsers creates the users that the settings name.
+// CreateInitialUsers creates the users that the config names, and warns about unsafe combinations of settings.
 func (a *Manager) CreateInitialUsers(cfg *config.Config) error {
 	if err := a.users.CreateInitial(&cfg.Access, conf.RocketMQHome()); err != nil {
 		return err
@@ -72,12 +73,12 @@ func (a *Manager) User(_ context.Context, name string) (*auth.User, error) {
 	return a.users.Find(name), nil
 }
 
-// Enabled reports whether requests need rights.
+// Enabled reports whether requests are authenticated or authorized.
 func (a *Manager) Enabled() bool { return a.gate != nil }
 
-// Check returns an error if a request must be refused. Name servers and controllers cannot
-// sign their requests, so these are let through. The broker does not believe them: it only asks
-// back, see roleChanged.
+// Check returns an error if a request must be rejected. It needs Enabled to be true. Notifications from name
+// servers and controllers pass, because these cannot sign; the broker does not trust their content, and only
+// takes them as a cue to query the sender.
 func (a *Manager) Check(r *remoting.Request) error {
 	if r.Code == protocol.CodeNotifyBrokerRoleChanged || r.Code == protocol.CodeNotifyMinBrokerIDChange {
 		return nil
@@ -94,10 +95,10 @@ func (a *Manager) Authorize(r *remoting.Request, need auth.Permission) error {
 	return a.gate.CheckMessage(context.Background(), &r.Command, r.Conn.Remote().Addr(), need)
 }
 
-// ResolveOffset returns a copy of the record at a physical offset that a client supplied, and the
-// message in it. Every handler that takes such an offset goes through resolve: it proves that a
-// record was stored there (else store.ErrNotFound), and that the sender has the permission that
-// need returns for it (else an auth.Error).
+// ResolveOffset returns a copy of the record at a physical offset that a client supplied, and the message in
+// it. Every handler that takes such an offset must use it: it proves that a record starts there (else
+// store.ErrNotFound), and that the sender has the permission that need returns for the message (else an
+// auth.Error).
 func (a *Manager) ResolveOffset(s *store.Store, r *remoting.Request, phys int64, need func(*protocol.Message) auth.Permission) ([]byte, *protocol.Message, error) {
 	var record []byte
 	m := new(protocol.Message)
@@ -115,7 +116,7 @@ func (a *Manager) ResolveOffset(s *store.Store, r *remoting.Request, phys int64,
 	return record, m, nil
 }
 
-// ResolveMsgID is resolve for an offset message id.
+// ResolveMsgID is ResolveOffset for an offset message id.
 func (a *Manager) ResolveMsgID(s *store.Store, r *remoting.Request, id string, need func(*protocol.Message) auth.Permission) (record []byte, m *protocol.Message, err error) {
 	_, phys, err := protocol.ParseOffsetMsgID(id)
 	if err == nil {
@@ -127,18 +128,18 @@ func (a *Manager) ResolveMsgID(s *store.Store, r *remoting.Request, id string, n
 	return record, m, nil
 }
 
-// ReadBy returns the permission for reading a message, for resolve. group may be empty.
+// ReadBy returns the permission for reading a message, for ResolveOffset. group may be empty.
 func ReadBy(group string) func(*protocol.Message) auth.Permission {
 	return func(m *protocol.Message) auth.Permission { return auth.ReadMessage(m, group) }
 }
 
-// MayCheckTransaction reports whether a producer may be asked about a half message of a topic. Any user can
-// join a producer group, and a check carries the message.
+// MayCheckTransaction reports whether a producer may receive the check for a half message of a topic. Any user
+// can join a producer group, and a check carries the message.
 func (a *Manager) MayCheckTransaction(user string, addr netip.Addr, topic string) bool {
 	return !a.Enabled() || a.gate.CanEndTransaction(context.Background(), user, addr, topic)
 }
 
-// RejectIfDenied refuses a request if err is a refusal of resolve, and reports whether it is.
+// RejectIfDenied responds with NO_PERMISSION if err is an auth.Error, and reports whether it did.
 func RejectIfDenied(r *remoting.Request, err error) bool {
 	no := auth.Error("")
 	if !errors.As(err, &no) {
@@ -159,7 +160,7 @@ func (a *Manager) isFromSuperuser(r *remoting.Request) bool {
 	return name == "" || by != nil && by.IsSuper()
 }
 
-// superOnly is the answer to an ordinary user who tries to change or to create a superuser.
+// superOnly is the error for an ordinary user who tries to change or delete a superuser.
 const superOnly = auth.Error("The super user can only be update by super user")
 
 // createUser handles AUTH_CREATE_USER.
@@ -182,8 +183,8 @@ func (a *Manager) updateUser(r *remoting.Request) {
 	a.respond(r, a.users.Update(info))
 }
 
-// decodeUser reads the user in a request. If there is none, or if the sender must not make it a
-// superuser, userGiven answers with an error, and ok is false.
+// decodeUser decodes the user in a request. If there is none, or if the sender may not make it a superuser, it
+// responds with an error and ok is false.
 func (a *Manager) decodeUser(r *remoting.Request, notSuper string) (info protocol.UserInfo, ok bool) {
 	var h protocol.UserRequestHeader
 	_ = h.Decode(r.Fields)
@@ -214,7 +215,7 @@ func (a *Manager) deleteUser(r *remoting.Request) {
 	a.respond(r, a.users.Delete(h.Username))
 }
 
-// respond answers a request that changes users or their rights.
+// respond responds to a request that changes users or ACLs, given the result of the change.
 func (a *Manager) respond(r *remoting.Request, err error) {
 	var refused auth.Error
 	switch {
@@ -250,7 +251,7 @@ func (a *Manager) replyUsers(r *remoting.Request, users []protocol.UserInfo, bod
 	r.Reply(resp)
 }
 
-// getUser handles AUTH_GET_USER. The answer for a user who does not exist is empty.
+// getUser handles AUTH_GET_USER. The response for a user who does not exist is empty.
 func (a *Manager) getUser(r *remoting.Request) {
 	var h protocol.UserRequestHeader
 	_ = h.Decode(r.Fields)

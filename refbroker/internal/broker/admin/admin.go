@@ -68,7 +68,7 @@ func (p *Processor) allRequestModes(r *remoting.Request) {
 	r.Reply(resp)
 }
 
-// Handlers are these requests, by code.
+// Handlers returns the request handlers by code.
 func (p *Processor) Handlers() map[protocol.RequestCode]remoting.Handler {
 	return map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeUpdateAndCreateTopic:                 p.updateTopic,
@@ -155,7 +155,7 @@ func (p *Processor) cleanExpiredQueues(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// restartQueue is told of a queue that begins at offset 0 again.
+// restartQueue resets the groups' offsets in a queue that starts at offset 0 again.
 func (p *Processor) restartQueue(topic string, queue int32) {
 	var online []string
 	if p.Config.Get().UseServerSideResetOffset {
@@ -172,8 +172,8 @@ func (p *Processor) deleteExpiredLog(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// checkRocksDB handles CHECK_ROCKSDB_CQ_WRITE_PROGRESS, which compares consume
-// queues in files with those in RocksDB. mqadmin shows only the text of an error.
+// checkRocksDB handles CHECK_ROCKSDB_CQ_WRITE_PROGRESS. It reports that there is nothing to compare as an
+// error, because mqadmin prints no other text.
 func checkRocksDB(r *remoting.Request) {
 	const failed = 3 // CHECK_ERROR
 	r.ReplyJSON(&protocol.CheckRocksDBResult{CheckStatus: failed, CheckResult: "the consume queues are files, none are in RocksDB"})

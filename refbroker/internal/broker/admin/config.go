@@ -70,8 +70,8 @@ func toolSettings(cfg *config.Config) string {
 	})
 }
 
-// roleChangeRemark refuses settings that would make a master a slave or a slave a master: it returns the
-// reason, or "". A change between ASYNC_MASTER and SYNC_MASTER is allowed.
+// roleChangeRemark returns a remark if the changes would turn a master into a slave or the reverse, else "".
+// Switching between ASYNC_MASTER and SYNC_MASTER is allowed.
 func (p *Processor) roleChangeRemark(changes *conf.Properties) string {
 	role, given := changes.Get("brokerRole")
 	id, numbered := changes.Get("brokerId")

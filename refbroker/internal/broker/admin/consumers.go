@@ -44,10 +44,10 @@ func (p *Processor) allProducers(r *remoting.Request) {
 const (
 	relayTimeout        = 10 * time.Second
 	statusTimeout       = 5 * time.Second
-	versionRelay  int32 = 62 // V3_1_8_SNAPSHOT; older clients do not answer
+	versionRelay  int32 = 62 // V3_1_8_SNAPSHOT; older clients do not respond
 )
 
-// consumerRunningInfo handles GET_CONSUMER_RUNNING_INFO: the consumer answers.
+// consumerRunningInfo handles GET_CONSUMER_RUNNING_INFO by relaying it to the consumer.
 func (p *Processor) consumerRunningInfo(r *remoting.Request) {
 	p.relay(r, r.Fields, nil)
 }
@@ -75,7 +75,7 @@ func (p *Processor) consumeDirectly(r *remoting.Request) {
 	}
 }
 
-// relay passes a request to a consumer, and the consumer's answer back.
+// relay forwards a request to a consumer, and returns the consumer's response to the sender.
 func (p *Processor) relay(r *remoting.Request, fields protocol.Fields, body []byte) {
 	var h protocol.GetConsumerRunningInfoRequestHeader
 	_ = h.Decode(fields)
@@ -106,8 +106,8 @@ func (p *Processor) relay(r *remoting.Request, fields protocol.Fields, body []by
 	}
 }
 
-// consumerStatus handles INVOKE_BROKER_TO_GET_CONSUMER_STATUS. It asks one consumer of a
-// group, or all, for their offsets. It leaves out those that do not answer.
+// consumerStatus handles INVOKE_BROKER_TO_GET_CONSUMER_STATUS. It queries the offsets of one or all consumers
+// of a group, and omits those that do not respond.
 func (p *Processor) consumerStatus(r *remoting.Request) {
 	var h protocol.GetConsumerStatusRequestHeader
 	_ = h.Decode(r.Fields)

@@ -36,7 +36,7 @@ func (p *Processor) topicStats(r *remoting.Request) {
 	r.ReplyJSON(&table)
 }
 
-// topicOrError returns a topic. If there is none, it answers with an error and returns nil.
+// topicOrError returns a topic. If there is none, it responds with an error and returns nil.
 func (p *Processor) topicOrError(r *remoting.Request, name string) *meta.Topic {
 	t := p.Topics.Get(name)
 	if t == nil {
@@ -83,7 +83,7 @@ func (p *Processor) addConsumeStats(stats *protocol.ConsumeStats, group string, 
 	k := protocol.TopicGroup{Topic: t.TopicName, Group: group}
 	for id := range queues {
 		o := protocol.OffsetWrapper{BrokerOffset: max(0, p.Store.MaxOffset(k.Topic, id)), ConsumerOffset: p.Offsets.Query(k, id)}
-		if t.Mapping == nil { // otherwise -1 says that the group has committed in another part
+		if t.Mapping == nil { // for a static topic, -1 means that the group has committed in another part
 			o.ConsumerOffset = max(0, o.ConsumerOffset)
 		}
 		o.PullOffset = max(o.ConsumerOffset, p.Offsets.PullOffset(k, id))
@@ -177,9 +177,9 @@ func (p *Processor) subscriptionOfGroup(r *remoting.Request) {
 	r.ReplyJSON(&body)
 }
 
-// correctionOffsets handles QUERY_CORRECTION_OFFSET. For each queue it returns the smallest
-// offset of all groups, without those that the request excludes. As in Java it is the largest
-// number if the group to compare with is behind that: there is nothing to correct.
+// correctionOffsets handles QUERY_CORRECTION_OFFSET. For each queue it returns the smallest offset among the
+// groups that the request does not exclude. As in Java, the result is MaxInt64 if compareGroup is already
+// behind that offset.
 func (p *Processor) correctionOffsets(r *remoting.Request) {
 	var h protocol.QueryCorrectionOffsetHeader
 	if r.FailOn(h.Decode(r.Fields)) {
@@ -206,7 +206,7 @@ func (p *Processor) correctionOffsets(r *remoting.Request) {
 	r.ReplyJSON(&protocol.CorrectionOffsets{CorrectionOffsets: least})
 }
 
-// maxUnits limits the answer to QUERY_CONSUME_QUEUE.
+// maxUnits limits the response to QUERY_CONSUME_QUEUE.
 const maxUnits = 10_000
 
 // consumeQueue handles QUERY_CONSUME_QUEUE. A queue exists from its first message on.
@@ -266,7 +266,7 @@ func describeUnit(u *store.Unit) protocol.ConsumeQueueData {
 	return d
 }
 
-// extendData is the extension of a unit, in the form of Java's answer.
+// extendData is a consume queue extension entry in Java's JSON form.
 type extendData struct {
 	FilterBitMap []byte `json:"filterBitMap,omitempty"`
 	MsgStoreTime int64  `json:"msgStoreTime"`

@@ -50,10 +50,9 @@ func (p *Processor) storeGroups(r *remoting.Request, all ...protocol.Subscriptio
 	r.Reply(r.Response())
 }
 
-// checkGroup returns why a group cannot be stored, or "". The name must be possible in the
-// name of a folder, because the group's topics have it in theirs; otherwise administrators
-// may use names that clients may not. Attributes are changes ("+key", "-key"), and RocketMQ
-// 5.3 has no keys for groups.
+// checkGroup returns why a group cannot be stored, or "". The name only has to be valid in a directory name,
+// because the group's topics contain it; administrators may use names that clients may not. Attributes are
+// changes ("+key", "-key"), and RocketMQ 5.3 defines no keys for groups.
 func checkGroup(c *protocol.SubscriptionGroupConfig) string {
 	if name := c.GroupName; name == "" || len(name) > protocol.MaxGroupName || !store.IsValidDirName(name) {
 		return "the group name [" + name + "] is blank, too long or cannot be part of a file name"

@@ -10,11 +10,11 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// lags writes how far groups are behind: those that are online, and those that pop, whose clients may
-// send no heartbeats. As in Java, retry topics have no values of their own. What comes again to a group
-// that pops counts under the topic that it was sent to, with is_retry=true.
+// lags writes the consumer lag of the groups that are online or that pop (POP clients may send no heartbeats).
+// As in Java, retry topics have no series of their own: redelivered POP messages count under their original
+// topic, with is_retry=true.
 func (s scrape) lags() {
-	groups := map[protocol.TopicGroup]bool{} // whether they pop
+	groups := map[protocol.TopicGroup]bool{} // true for groups that pop
 	for _, k := range s.p.Clients.Subscriptions() {
 		groups[k] = false
 	}
@@ -32,7 +32,7 @@ func (s scrape) lags() {
 	}
 }
 
-// lag writes how far a group is behind. topics have the messages, which were all sent to the topic in k.
+// lag writes a group's lag over topics, which hold messages that were originally sent to k.Topic.
 func (s scrape) lag(k protocol.TopicGroup, retry bool, topics ...string) {
 	var l backlog
 	for _, name := range topics {
@@ -50,14 +50,14 @@ func (s scrape) lag(k protocol.TopicGroup, retry bool, topics ...string) {
 	s.gauge("consumer_queueing_latency_milliseconds", "Age of the first of them.", l.readyAge, labels...)
 }
 
-// backlog is how far a group is behind, over some queues.
+// backlog is a group's lag, summed over queues.
 type backlog struct {
-	messages, inFlight, ready int64 // all that are not acknowledged, those that the group has got, and the others
-	age, readyAge             int64 // of the first of all, and of the first that the group has not got, ms
+	messages, inFlight, ready int64 // unacknowledged: all, delivered, and not yet delivered
+	age, readyAge             int64 // of the oldest unacknowledged and the oldest undelivered message, ms
 }
 
-// add adds a queue. As in Java, a group without an offset there is not behind: members of a group that
-// broadcasts keep their offsets themselves.
+// add adds the lag in a queue. As in Java, a group without an offset has none, because broadcast consumers keep
+// their offsets locally.
 func (l *backlog) add(b *Processor, k pop.QueueKey) {
 	end, popped := b.Store.MaxOffset(k.Topic, k.Queue), b.Pop.InFlight(k)
 	at := b.Offsets.Query(k.TopicGroup, k.Queue)
@@ -85,8 +85,8 @@ func (p *Processor) messageAge(k pop.QueueKey, offset int64) int64 {
 	return max(0, time.Now().UnixMilli()-stored)
 }
 
-// EstimateMatches estimates how many of the messages between two offsets of a queue a group has subscribed
-// to. As in Java it looks at the first of them, and takes the others to be alike.
+// EstimateMatches estimates how many messages in the offsets [at, end) of a queue match the group's
+// subscription. As in Java, it samples the first ones and extrapolates.
 func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end int64) int64 {
 	if at >= end {
 		return 0

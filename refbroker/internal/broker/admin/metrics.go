@@ -32,7 +32,7 @@ func (p *Processor) Collect(ch chan<- prometheus.Metric) {
 	s.revive()
 }
 
-// scrape writes one answer to Prometheus.
+// scrape collects the gauges for one Prometheus scrape.
 type scrape struct {
 	ch chan<- prometheus.Metric
 	p  *Processor
@@ -91,9 +91,9 @@ func (s scrape) connections() {
 	}
 }
 
-// deliveries writes how many messages groups got, from the statistics that mqadmin shows too. As in
-// Java, what is pulled from retry topics and dead letter queues does not count, and messages that a
-// group pops again count under the topic that they were sent to.
+// deliveries writes the totals of consumed messages, from the statistics that mqadmin also shows. As in Java,
+// pulls from retry and dead letter topics do not count, and redelivered POP messages count under their original
+// topic.
 func (s scrape) deliveries() {
 	type series struct {
 		protocol.TopicGroup
@@ -123,7 +123,7 @@ func (s scrape) deliveries() {
 	}
 }
 
-// consumerLabels are the labels of a group on a topic.
+// consumerLabels returns the labels of a group on a topic.
 func (s scrape) consumerLabels(k protocol.TopicGroup) []string {
 	return []string{
 		"topic", k.Topic, "consumer_group", k.Group,
@@ -151,9 +151,8 @@ func (s scrape) timer() {
 	}
 }
 
-// revive writes how far the readers of the revive topic are behind. A slave has none.
-// Metrics about records that Java's broker keeps in memory for a while are 0, because this
-// broker writes them at once.
+// revive writes the lag of the revive queues, which a slave does not read. The gauges of Java's POP buffer are
+// 0, because this broker writes checkpoints immediately.
 func (s scrape) revive() {
 	s.gauge("pop_offset_buffer_size", "Offsets of pops that wait in memory.", 0)
 	s.gauge("pop_checkpoint_buffer_size", "Checkpoints of pops that wait in memory.", 0)

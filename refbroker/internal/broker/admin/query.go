@@ -9,7 +9,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// maxQueryBytes limits the answer to a query, which has to fit into a frame.
+// maxQueryBytes limits the response to a query, which has to fit into a frame.
 const maxQueryBytes = protocol.MaxFrame - 64<<10
 
 // queryMessage handles QUERY_MESSAGE: the messages of a topic with a key, by the index.

@@ -8,9 +8,9 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// resetOffset handles INVOKE_BROKER_TO_RESET_OFFSET. The group's next pull starts at the
-// new offsets, and waiting pulls are answered at once. With useServerSideResetOffset=false,
-// the broker instead tells the new offsets to the consumers that are online.
+// resetOffset handles INVOKE_BROKER_TO_RESET_OFFSET. The group's next pull starts at the new offsets, and held
+// pulls run again at once. With useServerSideResetOffset=false, the broker sends the offsets to the online
+// consumers instead.
 func (p *Processor) resetOffset(r *remoting.Request) {
 	var h protocol.ResetOffsetRequestHeader
 	if r.FailOn(h.Decode(r.Fields)) {
@@ -56,7 +56,7 @@ func (p *Processor) resetOffset(r *remoting.Request) {
 	r.ReplyJSON(&body)
 }
 
-// resetQuery says which offsets a group is to get.
+// resetQuery describes the offsets to reset a group to.
 type resetQuery struct {
 	k      protocol.TopicGroup
 	time   int64 // ms since 1970; negative: to the end
@@ -99,7 +99,7 @@ func (p *Processor) resetOffsets(q *resetQuery) (map[int32]int64, protocol.Respo
 	return table, protocol.RespSuccess, ""
 }
 
-// limitToRewind leaves a group where it is in queues in which it would skip messages.
+// limitToRewind keeps the group's current offset in the queues where the reset would skip messages.
 func (p *Processor) limitToRewind(k protocol.TopicGroup, table map[int32]int64) {
 	for queue, at := range table {
 		if now := p.Offsets.Query(k, queue); now >= 0 {
@@ -115,8 +115,7 @@ func (p *Processor) offsetAt(topic string, queue int32, ms int64) int64 {
 	return p.Store.OffsetByTime(topic, queue, ms, false)
 }
 
-// notifyReset tells the consumers of a group their new offsets, and reports
-// whether any is online.
+// notifyReset sends the new offsets to the consumers of a group, and reports whether any is online.
 func (p *Processor) notifyReset(q *resetQuery, body *protocol.ResetOffsetBody) bool {
 	members := p.Clients.Consumers(q.k.Group)
 	for _, c := range members {

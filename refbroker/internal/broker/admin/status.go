@@ -30,7 +30,7 @@ func (p *Processor) brokerStats(r *remoting.Request) {
 	r.ReplyJSON(data)
 }
 
-// runtimeInfo handles GET_BROKER_RUNTIME_INFO, whose answer mqadmin brokerStatus shows.
+// runtimeInfo handles GET_BROKER_RUNTIME_INFO, whose response mqadmin brokerStatus shows.
 func (p *Processor) runtimeInfo(r *remoting.Request) {
 	st := p.Store.Stats()
 	table := map[string]string{}

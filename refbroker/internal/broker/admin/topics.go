@@ -14,7 +14,7 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// updateTopic handles UPDATE_AND_CREATE_TOPIC. It answers when the name servers know the
+// updateTopic handles UPDATE_AND_CREATE_TOPIC. It responds when the name servers know the
 // topic, unless they cannot be reached.
 func (p *Processor) updateTopic(r *remoting.Request) {
 	c, ok := p.decodeTopic(r, new(protocol.CreateTopicRequestHeader))
@@ -30,8 +30,8 @@ func (p *Processor) updateTopic(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// decodeTopic returns the topic in the fields of a request. If it cannot be created or
-// changed like that, topicInRequest answers with an error, and ok is false.
+// decodeTopic decodes the request's header into h, and returns the topic that it describes. If that is not
+// valid, it responds with an error and ok is false.
 func (p *Processor) decodeTopic(r *remoting.Request, h *protocol.CreateTopicRequestHeader) (c protocol.TopicConfig, ok bool) {
 	if r.FailOn(h.Decode(r.Fields)) {
 		return c, false
@@ -56,7 +56,7 @@ func (p *Processor) decodeTopic(r *remoting.Request, h *protocol.CreateTopicRequ
 	return c, true
 }
 
-// RouteWait is how long the answer to an administrator waits for the name servers.
+// RouteWait limits how long an admin request waits for the name servers to learn of its change.
 const RouteWait = 3 * time.Second
 
 // checkTopic returns the code and the reason if a topic cannot be created or changed as
@@ -83,8 +83,7 @@ func (p *Processor) checkTopic(c *protocol.TopicConfig) (protocol.ResponseCode, 
 	return protocol.RespSuccess, ""
 }
 
-// MaxQueues is how many queues a topic may have on a broker. There is a limit because some
-// answers have an entry for each queue.
+// MaxQueues limits the queues of a topic on one broker, because some responses have an entry for each.
 const MaxQueues = 1 << 16
 
 // topicAttributes are the attributes that topics may have, with their allowed values (nil:
@@ -150,8 +149,8 @@ func (p *Processor) alterAttributes(c *protocol.TopicConfig) error {
 	return nil
 }
 
-// updateTopicList handles UPDATE_AND_CREATE_TOPIC_LIST. Java's broker does nothing if one of the topics
-// is already as requested.
+// updateTopicList handles UPDATE_AND_CREATE_TOPIC_LIST. Unlike Java's, it does not drop the whole list if one
+// topic is unchanged.
 func (p *Processor) updateTopicList(r *remoting.Request) {
 	var body protocol.TopicConfigList
 	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
@@ -197,7 +196,7 @@ func (p *Processor) deleteTopic(r *remoting.Request) {
 			retry := protocol.PopTopic(protocol.PopRetryV1, name, group)
 			if !p.sharesRetryTopic(protocol.TopicGroup{Topic: name, Group: group}) {
 				names = append(names, retry)
-			} else if p.Topics.Get(retry) != nil { // it stays for the others, and this group skips what it has there
+			} else if p.Topics.Get(retry) != nil { // other groups still use it; this one skips its messages
 				p.Offsets.Commit(protocol.TopicGroup{Topic: retry, Group: group}, 0, p.Store.MaxOffset(retry, 0))
 			}
 		}
@@ -234,7 +233,7 @@ func (p *Processor) dropTopic(name string) error {
 
 // allTopics handles GET_ALL_TOPIC_CONFIG.
 func (p *Processor) allTopics(r *remoting.Request) {
-	mappings, mappingVersion := p.Topics.Mappings() // first: a slave looks at this version only once, and has to know the topics by then
+	mappings, mappingVersion := p.Topics.Mappings() // before the topics: a slave checks this version only once, and must have the topics by then
 	all, version := p.Topics.Snapshot()
 	var h protocol.GetAllTopicConfigRequestHeader
 	_ = h.Decode(r.Fields)
@@ -270,9 +269,8 @@ func (p *Processor) systemTopicList(r *remoting.Request) {
 	r.ReplyJSON(&protocol.TopicList{TopicList: p.Topics.SystemTopics()})
 }
 
-// updateStaticTopic handles UPDATE_AND_CREATE_STATIC_TOPIC. When it answers, all messages that
-// were sent by the old mapping are in their queues. So a consumer that has come to the end of a
-// part has all of it.
+// updateStaticTopic handles UPDATE_AND_CREATE_STATIC_TOPIC. It responds after all messages sent under the old
+// mapping are dispatched, so a consumer that reaches the end of a part has seen all of it.
 func (p *Processor) updateStaticTopic(r *remoting.Request) {
 	var h protocol.CreateTopicRequestHeader
 	c, ok := p.decodeTopic(r, &h)
@@ -299,15 +297,15 @@ func (p *Processor) updateStaticTopic(r *remoting.Request) {
 	if old != nil && !p.AwaitDispatch(old) {
 		p.Log.Warn("messages of a static topic are not in their queues yet: consumers may miss them if their queue has moved", "topic", c.TopicName)
 	}
-	p.Pull.WakeTopic(c.TopicName) // consumers that wait look for the new leaders
+	p.Pull.WakeTopic(c.TopicName) // held pulls must find the new leaders
 	r.Reply(r.Response())
 }
 
-// dispatchTimeout is how long an administrator waits for messages to come into their queues.
+// dispatchTimeout limits AwaitDispatch.
 const dispatchTimeout = 3 * time.Second
 
-// AwaitDispatch waits until all messages that were sent by an old mapping are in their queues. It
-// returns false if that takes too long.
+// AwaitDispatch waits until all messages sent under an old mapping are in their consume queues. It returns
+// false on timeout.
 func (p *Processor) AwaitDispatch(old *meta.Mapping) bool {
 	deadline := time.Now().Add(dispatchTimeout)
 	for end := int64(-1); ; time.Sleep(time.Millisecond) {

@@ -39,9 +39,8 @@ func (m *Manager) setRequestMode(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// queryAssignment handles QUERY_ASSIGNMENT: the broker, instead of the consumers themselves,
-// shares the queues of a topic among the consumers of a group. If the broker does not know the
-// queues yet, the request waits for the name servers, without blocking a worker.
+// queryAssignment handles QUERY_ASSIGNMENT, the broker-side rebalance. If the topic's queues are not cached,
+// the request waits for the name servers without blocking a worker.
 func (m *Manager) queryAssignment(r *remoting.Request) {
 	var q protocol.QueryAssignmentBody
 	if r.FailOn(protocol.UnmarshalRequest(r.Body, &q)) {
@@ -93,7 +92,7 @@ func (m *Manager) defaultMode(topic string) protocol.MessageRequestMode {
 func (m *Manager) assign(q *protocol.QueryAssignmentBody, mode *protocol.MessageRequestMode) ([]protocol.MessageQueue, bool) {
 	everybody := strings.EqualFold(q.MessageModel, ModelBroadcasting)
 	var queues []protocol.MessageQueue
-	if strings.HasPrefix(q.Topic, protocol.PrefixLMQ) && !everybody { // name servers do not know light queues
+	if strings.HasPrefix(q.Topic, protocol.PrefixLMQ) && !everybody { // name servers do not know light message queues
 		queues = peers.AppendQueues(nil, q.Topic, m.Config.Get().BrokerName, 1)
 	} else if queues = m.Routes.Queues(q.Topic, mode.Mode == meta.ModePop); queues == nil {
 		return nil, false
@@ -133,7 +132,7 @@ func allocateAveragely(member string, queues []protocol.MessageQueue, members []
 	return slices.Clone(queues[from : from+size])
 }
 
-// allocateByCircle gives each member one queue after the other, in turn.
+// allocateByCircle assigns the queues round robin.
 func allocateByCircle(member string, queues []protocol.MessageQueue, members []string) []protocol.MessageQueue {
 	at := slices.Index(members, member)
 	if at < 0 {
@@ -146,8 +145,8 @@ func allocateByCircle(member string, queues []protocol.MessageQueue, members []s
 	return mine
 }
 
-// allocatePop lets a member pop from its own queues, and from those of the next members, as many as
-// sharing says. Without a limit it may pop from any queue of each broker.
+// allocatePop gives a member its own queues and those of the next sharing members. Without a limit it gives it
+// queue -1, meaning any queue, of each broker.
 func allocatePop(share allocator, member string, queues []protocol.MessageQueue, members []string, sharing int) []protocol.MessageQueue {
 	if sharing <= 0 || sharing >= len(members)-1 {
 		var any []protocol.MessageQueue

@@ -20,8 +20,8 @@ const LockTTL = 60 * time.Second
 // lockSweepInterval is the minimum time between two sweeps of the locks.
 const lockSweepInterval = 10 * time.Second
 
-// QueueLocks are the locks of ordered consumers on queues. They are only in memory: after a
-// restart the consumers take them again.
+// QueueLocks are the queue locks of orderly consumers (Java: RebalanceLockManager). After a restart the
+// consumers take them again.
 type QueueLocks struct {
 	now func() time.Time
 
@@ -55,8 +55,8 @@ func (q queueKey) size(client string) int {
 	return lockSize + len(q.topic) + len(q.broker) + len(client)
 }
 
-// lock takes or renews the locks on those queues that no other client holds, and returns
-// these queues. If maxLockBytes has kept out some of them, it also returns errLockLimit.
+// lock takes or renews the locks on the queues that no other client holds, and returns those queues. If
+// config.MaxLockBytes has excluded some, it also returns ErrLockLimit.
 func (l *QueueLocks) lock(group, client string, queues []queueKey) (got []queueKey, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -146,7 +146,7 @@ func (l *QueueLocks) DropGroup(group string) {
 	delete(l.groups, group)
 }
 
-// lockQueues handles LOCK_BATCH_MQ: it answers with the queues that the client holds now.
+// lockQueues handles LOCK_BATCH_MQ: it responds with the queues that the client holds now.
 func (m *Manager) lockQueues(r *remoting.Request) {
 	var body protocol.LockBatchBody
 	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
@@ -170,9 +170,9 @@ func (m *Manager) lockQueues(r *remoting.Request) {
 // replicaLockTimeout is how long a consumer waits for the locks of the other replicas.
 const replicaLockTimeout = time.Second
 
-// lockOnQuorum asks the other replicas for the locks that the client has got here, and returns
-// those that most of totalReplicas have given. A new master is likely to be one of them, so it
-// gives no queue to a second consumer while the first one still works on it.
+// lockOnQuorum requests the locks that the client holds here from the other replicas, and returns those that a
+// majority of totalReplicas has granted. A new master is probably in that majority, and so does not give the
+// queue to a second consumer.
 func (m *Manager) lockOnQuorum(body protocol.LockBatchBody, held []protocol.MessageQueue) []protocol.MessageQueue {
 	quorum := m.Config.Get().TotalReplicas/2 + 1
 	if quorum <= 1 || len(held) == 0 {
@@ -195,7 +195,7 @@ func (m *Manager) lockOnQuorum(body protocol.LockBatchBody, held []protocol.Mess
 	return slices.DeleteFunc(held, func(q protocol.MessageQueue) bool { return 1+locks[q] < quorum })
 }
 
-// lockAt returns the queues that the client now holds at another broker, none if that does not answer.
+// lockAt requests locks from another broker, and returns the queues that it granted.
 func (m *Manager) lockAt(ctx context.Context, addr string, body *protocol.LockBatchBody) []protocol.MessageQueue {
 	resp, err := m.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeLockBatchMQ, Body: protocol.Marshal(body)})
 	var result protocol.LockBatchResult
@@ -221,7 +221,7 @@ func (m *Manager) unlockQueues(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// unlockOthers gives the locks of the other replicas back.
+// unlockOthers releases the locks on the other replicas.
 func (m *Manager) unlockOthers(body protocol.LockBatchBody) {
 	ctx, cancel := context.WithTimeout(context.Background(), replicaLockTimeout)
 	defer cancel()

@@ -59,10 +59,9 @@ func (m *Manager) Handlers() map[protocol.RequestCode]remoting.Handler {
 	}
 }
 
-// heartbeat handles HEART_BEAT, which adds a client to its groups. A heartbeat with a
-// fingerprint may leave out the subscriptions. The answer says whether the broker last saw
-// another fingerprint. If the heartbeat has created retry topics, the answer waits until
-// the name servers know them. Other heartbeats do not wait for that.
+// heartbeat handles HEART_BEAT, which adds a client to its groups. A heartbeat with a fingerprint may omit the
+// subscriptions; the response reports whether the broker last saw a different fingerprint. Only a heartbeat that
+// has created retry topics waits for the name servers to learn of them.
 func (m *Manager) heartbeat(r *remoting.Request) {
 	var data protocol.HeartbeatData
 	if r.FailOn(protocol.UnmarshalRequest(r.Body, &data)) {
@@ -101,9 +100,9 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 	}()
 }
 
-// joinConsumers adds a client to a consumer group, and creates the group's retry topic.
-// changed says whether the group's last heartbeat had another fingerprint, created whether
-// the topic is new. err names the limit that has kept out the group or one of its filters.
+// joinConsumers adds a client to a consumer group, and creates the group's retry topic. changed reports whether
+// the fingerprint differs from the group's last one, and created whether the topic is new. err is the limit
+// that excluded the group or one of its filters.
 func (m *Manager) joinConsumers(member Member, data *protocol.HeartbeatData, c *protocol.ConsumerData) (changed, created bool, err error) {
 	if m.Config.Get().RejectPullConsumerEnable && c.ConsumeType == consumeActively {
 		return false, false, nil
@@ -173,9 +172,8 @@ func (m *Manager) checkClientConfig(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// notifyMembers tells the consumers of a group that its members have changed, so that they
-// share the queues again. With realTimeNotifyConsumerChange=false it tells them once for
-// all changes within noticePeriod.
+// notifyMembers notifies the consumers of a group that its members have changed, so that they rebalance. With
+// realTimeNotifyConsumerChange=false it defers that to FlushNotifications.
 func (m *Manager) notifyMembers(group string, conns []*remoting.Conn) {
 	switch cfg := m.Config.Get(); {
 	case !cfg.NotifyConsumerIDsChanged:
@@ -186,9 +184,10 @@ func (m *Manager) notifyMembers(group string, conns []*remoting.Conn) {
 	}
 }
 
+// NotifyInterval is how often FlushNotifications should be called.
 const NotifyInterval = 15 * time.Second
 
-// FlushNotifications tells consumers about the changes that notifyMembers has gathered.
+// FlushNotifications sends the deferred notifications of membership changes.
 func (m *Manager) FlushNotifications() {
 	m.pending.Range(func(group, _ any) bool {
 		m.pending.Delete(group)

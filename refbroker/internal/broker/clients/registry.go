@@ -14,7 +14,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Values of heartbeats.
+// Consume types and message models, as heartbeats spell them.
 const (
 	ConsumePassively  = "CONSUME_PASSIVELY"
 	consumeActively   = "CONSUME_ACTIVELY"
@@ -28,11 +28,11 @@ type Member struct {
 	Conn          *remoting.Conn
 	Language      protocol.Language
 	Version       int32
-	lastHeartbeat time.Time // of the last heartbeat
+	lastHeartbeat time.Time
 }
 
-// consumerGroup holds the consumers of a group and their subscriptions. All members should have
-// the same subscriptions; those of the last heartbeat count.
+// consumerGroup holds the consumers of a group and their subscriptions. All members should subscribe alike; the
+// latest heartbeat wins.
 type consumerGroup struct {
 	name             string
 	consumeType      string
@@ -46,10 +46,10 @@ type consumerGroup struct {
 	cost  int64
 }
 
-// Registry are all producers and consumers that have sent a heartbeat.
+// Registry holds all producers and consumers that have sent a heartbeat.
 //
-// When the members or the subscribed topics of a group change, notify is called with the
-// connections of the group. The lock is not held then.
+// When the members or the subscribed topics of a group change, it calls notify with the group's connections,
+// without holding its lock.
 type Registry struct {
 	now          func() time.Time
 	notify       func(group string, conns []*remoting.Conn)
@@ -58,16 +58,16 @@ type Registry struct {
 	mu            sync.RWMutex
 	consumers     map[string]*consumerGroup
 	producers     map[string]map[*remoting.Conn]*Member
-	replies       map[string]*Member                         // by client id of a producer: who gets the replies to it
-	lastHeartbeat map[*remoting.Conn]time.Time               // the last heartbeat on each; gone is called when one of these ends
-	memberships   map[*remoting.Conn]map[membership]int64    // the groups of each connection, with what its account is charged for them
-	producing     map[producerID]int                         // in how many producer groups
+	replies       map[string]*Member                         // recipient of replies, by producer's client id
+	lastHeartbeat map[*remoting.Conn]time.Time               // removeConn runs when one of these closes
+	memberships   map[*remoting.Conn]map[membership]int64    // each connection's groups, and the bytes charged for them
+	producing     map[producerID]int                         // number of producer groups
 	inline        map[protocol.TopicGroup]*meta.Subscription // subscriptions from pull requests, not from heartbeats
 	inlineBytes   int                                        // estimated memory of inline
 }
 
-// membership is a group of a connection. When thousands of connections end at once, there is no time to look
-// for each of them in thousands of groups, because pulls need the lock too.
+// membership is one group of a connection. Indexing groups by connection keeps a mass disconnect from scanning
+// all groups under the lock that pulls need.
 type membership struct {
 	group    string
 	producer bool
@@ -79,7 +79,7 @@ type producerID struct {
 	id   string
 }
 
-// Memory that members count against the budget, in bytes, without the texts.
+// Bytes charged to the memory budget, excluding strings.
 const (
 	MemberCost       = 768 // with a group of its own
 	subscriptionCost = 384
@@ -106,15 +106,15 @@ const inlineTTL = 10 * time.Minute
 // lives only as long as its request, which the memory budget covers.
 const maxCachedExpression = 8 << 10
 
-// recordHeartbeat records a heartbeat. If it is the first one on its connection, the caller has to make sure that gone
-// is called when the connection ends. The caller holds mu.
+// recordHeartbeat records a heartbeat. If it is the connection's first, the caller must arrange for removeConn
+// to run when the connection closes. The caller holds mu.
 func (t *Registry) recordHeartbeat(c *Member) (first bool) {
 	_, known := t.lastHeartbeat[c.Conn]
 	t.lastHeartbeat[c.Conn] = c.lastHeartbeat
 	return !known
 }
 
-// addMembership notes a group of a connection. The caller holds mu.
+// addMembership records a group of a connection, and charges for it. The caller holds mu.
 func (t *Registry) addMembership(c *Member, g membership) {
 	if t.memberships[c.Conn] == nil {
 		t.memberships[c.Conn] = map[membership]int64{}
@@ -125,7 +125,7 @@ func (t *Registry) addMembership(c *Member, g membership) {
 	t.memberships[c.Conn][g] = cost
 }
 
-// groupCount returns in how many groups a connection is.
+// groupCount returns the number of groups that a connection is in.
 func (t *Registry) groupCount(conn *remoting.Conn) int {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -149,7 +149,7 @@ func (g *consumerGroup) chargeTo(payer *remoting.Conn) {
 	payer.Account().Charge(g.cost)
 }
 
-// removeMembership is the opposite of join. The caller holds mu.
+// removeMembership undoes addMembership. The caller holds mu.
 func (t *Registry) removeMembership(conn *remoting.Conn, g membership) {
 	conn.Account().Release(t.memberships[conn][g])
 	delete(t.memberships[conn], g)
@@ -367,7 +367,7 @@ func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 	}
 }
 
-// notifyEmpty calls left for groups that have lost their last member.
+// notifyEmpty calls onGroupEmpty for groups that have lost their last member.
 func (t *Registry) notifyEmpty(groups ...string) {
 	if t.onGroupEmpty == nil {
 		return
@@ -377,9 +377,9 @@ func (t *Registry) notifyEmpty(groups ...string) {
 	}
 }
 
-// Expire removes members without a heartbeat for the time life. If no other group has had a heartbeat on their
-// connection either, it is closed. Otherwise the client still uses it: client-go does not tell when one of several
-// consumers or producers in a process has ended, and the others would wait for answers until their time is over.
+// Expire removes the members whose last heartbeat was before limit. It closes their connection only if no other
+// group has had a heartbeat on it since: client-go does not unregister when one of several consumers or
+// producers in a process stops, and the others still use the connection.
 func (t *Registry) Expire(limit time.Time) {
 	var late, silent []*remoting.Conn
 	t.mu.Lock()
@@ -435,7 +435,7 @@ func (t *Registry) ConsumerIDs(group string) []string {
 	return slices.Compact(ids)
 }
 
-// FindConsumer returns the member of a consumer group with a client id. groupOnline says whether
+// FindConsumer returns the member of a consumer group with a client id. groupOnline reports whether
 // the group has members.
 func (t *Registry) FindConsumer(group, id string) (c Member, ok, groupOnline bool) {
 	t.mu.RLock()
@@ -453,7 +453,7 @@ func (t *Registry) FindConsumer(group, id string) (c Member, ok, groupOnline boo
 }
 
 // Subscription returns a group's subscription of a topic, from its heartbeats, or nil if there is
-// none. It also returns the group's message model. ok says whether the group is online.
+// none. It also returns the group's message model. ok reports whether the group is online.
 func (t *Registry) Subscription(group, topic string) (s *meta.Subscription, model string, ok bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -464,8 +464,8 @@ func (t *Registry) Subscription(group, topic string) (s *meta.Subscription, mode
 	return g.subscriptions[topic], g.messageModel, true
 }
 
-// InlineSubscription returns the subscription for a pull request that has its own expression, or
-// nil if the expression is wrong. It is kept for the next request with the same expression.
+// InlineSubscription returns the subscription for a request that carries its own expression, or nil if the
+// expression is invalid. It caches the result for the next request.
 func (t *Registry) InlineSubscription(k protocol.TopicGroup, expression, kind string) *meta.Subscription {
 	t.mu.RLock()
 	s := t.inline[k]
@@ -511,7 +511,7 @@ func (t *Registry) fingerprintOf(group string) (int32, bool) {
 	return 0, false
 }
 
-// Subscriptions returns what the groups that are online subscribe to.
+// Subscriptions returns the topics that the online groups subscribe to.
 func (t *Registry) Subscriptions() []protocol.TopicGroup {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -537,9 +537,8 @@ func (t *Registry) GroupsOf(topic string) []string {
 	return names
 }
 
-// MayConsume reports whether a group may be consuming a topic. It does if its heartbeats or its
-// pulls subscribe to the topic. It also may if its heartbeats name no topic at all, as those of
-// consumers that choose their queues themselves.
+// MayConsume reports whether a group may be consuming a topic: its heartbeats or pulls subscribe to it, or its
+// heartbeats name no topic at all, like those of consumers that assign their own queues.
 func (t *Registry) MayConsume(k protocol.TopicGroup) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -23,7 +23,7 @@ func BareHost(host string) string {
 // form.
 func localAddress() string {
 	var likely, others []netip.Addr
-	links, _ := net.Interfaces() // without any, choose returns the loopback address
+	links, _ := net.Interfaces() // without any, chooseAddress returns the loopback address
 	for _, link := range links {
 		_, err := os.Stat("/sys/class/net/" + link.Name + "/bridge")
 		switch {
@@ -47,8 +47,8 @@ func isRoutable(flags net.Flags, bridge bool) bool {
 	return flags&net.FlagPointToPoint == 0 && !bridge
 }
 
-// AdvertisesLoopback reports whether the broker listens for other hosts, but advertises a loopback address,
-// at which they would reach themselves.
+// AdvertisesLoopback reports whether the broker listens on external addresses but advertises a loopback
+// address, which other hosts cannot use.
 func (c *Config) AdvertisesLoopback() bool {
 	told, err := netip.ParseAddr(BareHost(c.BrokerIP1))
 	listens, _ := netip.ParseAddr(BareHost(c.BindAddress)) // a host name does not count as loopback
@@ -67,10 +67,10 @@ func addressesOf(link *net.Interface) []netip.Addr {
 	return all
 }
 
-// chooseAddress returns the address to advertise. likely are the addresses of interfaces that lead to
-// other hosts. Of these it returns the last public IPv4 address, as Java does, else the first
-// private one, else the first IPv6 address. If there are none, for example because the network card
-// is part of a bridge, it chooses among others, else it returns the loopback address.
+// chooseAddress returns the address to advertise. Among likely, the addresses of routable interfaces, it
+// prefers the last public IPv4 address (as Java does), then the first private one, then the first IPv6 address.
+// If there is none, for example because the network card is part of a bridge, it chooses among others. The last
+// resort is the loopback address.
 func chooseAddress(likely, others []netip.Addr) netip.Addr {
 	best, rank := netip.AddrFrom4([4]byte{127, 0, 0, 1}), 0
 	for _, a := range likely {

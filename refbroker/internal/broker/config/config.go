@@ -29,6 +29,7 @@ const (
 	RoleSlave       = "SLAVE"
 )
 
+// Roles lists the valid values of Config.BrokerRole.
 var Roles = []string{RoleAsyncMaster, RoleSyncMaster, RoleSlave}
 
 // Storage is the part of the settings that package store reads.
@@ -48,8 +49,8 @@ type Config struct {
 	LagSettings
 	Metrics exporter.Settings
 	Access  auth.Settings
-	OldACL  bool   `conf:"aclEnable"`          // refused
-	PlugIn  string `conf:"messageStorePlugIn"` // classes for the store; refused
+	OldACL  bool   `conf:"aclEnable"`          // rejected if set
+	PlugIn  string `conf:"messageStorePlugIn"` // store plug-in classes; rejected if set
 
 	BrokerClusterName string `conf:"brokerClusterName" important:"true"`
 	BrokerName        string `conf:"brokerName" important:"true"`
@@ -165,6 +166,7 @@ type Config struct {
 	Beside func() []string  // the addresses of the masters in the same container; nil outside of one
 }
 
+// ContainerPeers returns the addresses of the masters in the same broker container, if there is one.
 func (c *Config) ContainerPeers() []string {
 	if c.Beside == nil {
 		return nil
@@ -174,13 +176,12 @@ func (c *Config) ContainerPeers() []string {
 
 // LagSettings say how the metrics count the messages that a group with a filter has not consumed.
 type LagSettings struct {
-	EstimateAccumulation bool  `conf:"estimateAccumulation"` // false: also those that the filter drops
-	MaxConsumeQueueScan  int64 `conf:"maxConsumeQueueScan"`  // the estimate looks at so many messages of a queue at most,
-	SampleCountThreshold int64 `conf:"sampleCountThreshold"` // and stops when more than so many match
+	EstimateAccumulation bool  `conf:"estimateAccumulation"` // false: count messages that the filter drops, too
+	MaxConsumeQueueScan  int64 `conf:"maxConsumeQueueScan"`  // most messages of a queue to sample
+	SampleCountThreshold int64 `conf:"sampleCountThreshold"` // sampling stops after this many matches
 }
 
-// Default returns Java's defaults: the broker's name and address are the host's, and
-// the store is the folder store in the user's home.
+// Default returns Java's defaults: the host's name and address, and a store in ~/store.
 func Default() Config {
 	cpus := runtime.NumCPU()
 	ip := localAddress()
@@ -236,7 +237,7 @@ func (c *Config) Validate() error {
 	return c.validateRunning()
 }
 
-// validateRunning is check for a running broker, which has a role.
+// validateRunning is Validate for a broker that already has a role.
 func (c *Config) validateRunning() error {
 	switch {
 	case !slices.Contains(Roles, c.BrokerRole):
@@ -276,7 +277,7 @@ func (c *Config) validateRunning() error {
 	return nil
 }
 
-// ConfigDir returns the folder of the JSON files.
+// ConfigDir returns the directory of the JSON files.
 func (c *Config) ConfigDir() string { return filepath.Join(c.StorePathRootDir, "config") }
 
 func hostName() string {
@@ -289,9 +290,9 @@ func hostName() string {
 
 // PopSettings holds the settings of Java's BrokerConfig about POP.
 type PopSettings struct {
-	PopPollingSize       int   `conf:"popPollingSize"`    // how many requests of a group may wait for a topic or a queue
-	PopPollingMapSize    int   `conf:"popPollingMapSize"` // for how many topics or queues, counted for each group, requests may wait
-	MaxPopPollingSize    int64 `conf:"maxPopPollingSize"` // how many requests may wait in total
+	PopPollingSize       int   `conf:"popPollingSize"`    // held requests per group and topic or queue
+	PopPollingMapSize    int   `conf:"popPollingMapSize"` // group and topic or queue pairs with held requests
+	MaxPopPollingSize    int64 `conf:"maxPopPollingSize"` // held requests in total
 	PopPollingForce      int64 `conf:"popLongPollingForceNotifyInterval"`
 	PopFromRetry         int   `conf:"popFromRetryProbability"` // percent
 	RetryTopicV2         bool  `conf:"enableRetryTopicV2"`
@@ -302,7 +303,7 @@ type PopSettings struct {
 	PopThreshold         int64 `conf:"popInflightMessageThreshold"`
 	NotifyAfterPopOrder  bool  `conf:"enableNotifyAfterPopOrderLockRelease"`
 	ReviveInterval       int64 `conf:"reviveInterval"`               // ms
-	SkipCheckpointAtLast bool  `conf:"skipWhenCKRePutReachMaxTimes"` // see revivefar.go
+	SkipCheckpointAtLast bool  `conf:"skipWhenCKRePutReachMaxTimes"` // give up a revival after the last retry
 }
 
 func defaultPopSettings() PopSettings {
@@ -322,34 +323,33 @@ func (s *PopSettings) RetryTopicVersions() []int32 {
 	return []int32{protocol.PopRetryV1, protocol.PopRetryV2}
 }
 
-// ColdReadSettings holds the settings of Java's BrokerConfig and MessageStoreConfig about groups
-// that read messages which are on disk only. Thresholds are bytes in each coldPeriod.
+// ColdReadSettings holds Java's settings for throttling groups that read cold data, which is not in the page
+// cache. Thresholds are bytes per 5 seconds.
 type ColdReadSettings struct {
 	ColdDataFlowControlEnable bool  `conf:"coldDataFlowControlEnable"`
 	CgColdReadThreshold       int64 `conf:"cgColdReadThreshold"`     // of a group without a limit of its own
 	GlobalColdReadThreshold   int64 `conf:"globalColdReadThreshold"` // of all groups together
 	ColdCtrStrategyEnable     bool  `conf:"coldCtrStrategyEnable"`   // limits adapt to what all groups read
-	UsePIDColdCtrStrategy     bool  `conf:"usePIDColdCtrStrategy"`   // see trend
+	UsePIDColdCtrStrategy     bool  `conf:"usePIDColdCtrStrategy"`   // adapt with a PID controller
 }
 
 func defaultColdReadSettings() ColdReadSettings {
 	return ColdReadSettings{CgColdReadThreshold: 3 << 20, GlobalColdReadThreshold: 100 << 20, UsePIDColdCtrStrategy: true}
 }
 
-// RocksDBSettings are the settings with which Java keeps parts of a broker in RocksDB, in
-// place of files. This broker reads only the files, so it refuses them: it would start
-// without the topics, offsets or popped messages that the folder has.
+// RocksDBSettings make Java keep parts of a broker's state in RocksDB. This broker rejects them: it reads only
+// the files, and would start without the topics, offsets or popped messages that the store has.
 type RocksDBSettings struct {
-	StoreType            string `conf:"storeType"`                  // defaultRocksDB is refused
-	ConfigManagerVersion string `conf:"configManagerVersion"`       // v2 is refused
-	PopConsumerKVService bool   `conf:"popConsumerKVServiceEnable"` // refused
+	StoreType            string `conf:"storeType"`                  // defaultRocksDB is rejected
+	ConfigManagerVersion string `conf:"configManagerVersion"`       // v2 is rejected
+	PopConsumerKVService bool   `conf:"popConsumerKVServiceEnable"` // rejected
 }
 
 func defaultRocksDBSettings() RocksDBSettings {
 	return RocksDBSettings{StoreType: "default", ConfigManagerVersion: "v1"}
 }
 
-// validateRocksDB returns an error for a setting that asks for RocksDB.
+// validateRocksDB returns an error for a setting that selects RocksDB.
 func (c *Config) validateRocksDB() error {
 	const instead = "in RocksDB, which this broker does not read: run it with Java, or leave the setting out, with another storePathRootDir if Java has written to this one"
 	switch {
@@ -363,7 +363,7 @@ func (c *Config) validateRocksDB() error {
 	return nil
 }
 
-// Bloom returns the layout of the bit maps.
+// Bloom returns the layout of the filter bitmaps.
 func (c *Config) Bloom() (filter.Bloom, error) {
 	b, err := filter.NewBloom(c.MaxErrorRateOfBloomFilter, c.ExpectConsumerNumUseFilter)
 	if err != nil {
@@ -373,8 +373,8 @@ func (c *Config) Bloom() (filter.Bloom, error) {
 	return b, nil
 }
 
-// UpdateCheck returns the check for changes of settings at run time. They must not change
-// access control: the right to change settings is not the right to let others in.
+// UpdateCheck returns the validation for config updates at run time. They must not change access control,
+// because permission to update the config is not permission to admit others.
 func UpdateCheck(first *Config) func(*Config) error {
 	access, memory := first.Access, first.Memory
 	return func(next *Config) error {
@@ -388,9 +388,8 @@ func UpdateCheck(first *Config) func(*Config) error {
 	}
 }
 
-// isValidNodeName reports whether a name is allowed for a broker or a cluster. A topic with the
-// same name exists, so it must be possible as the name of a folder. It must not contain
-// blanks, which separate the parts of message handles.
+// isValidNodeName reports whether a name is valid for a broker or a cluster. It is also a topic, and so must be
+// a valid directory name. It must not contain spaces, which separate the parts of message handles.
 func isValidNodeName(name string) bool {
 	return store.IsValidDirName(name) && len(name) <= protocol.MaxTopicName && !strings.Contains(name, " ")
 }

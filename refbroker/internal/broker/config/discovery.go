@@ -12,8 +12,7 @@ import (
 	"rmqbench/refbroker/internal/conf"
 )
 
-// LocateSettings say how the broker finds name servers and controllers other than by the addresses
-// in namesrvAddr and controllerAddr.
+// LocateSettings configure the discovery of name servers and controllers by DNS or by an address server.
 type LocateSettings struct {
 	ByDNS             bool   `conf:"fetchNameSrvAddrByDnsLookup"`     // all addresses of the names in namesrvAddr
 	ControllersByDNS  bool   `conf:"fetchControllerAddrByDnsLookup"`  // all addresses of the names in controllerAddr
@@ -22,7 +21,7 @@ type LocateSettings struct {
 	AddressServer     string `conf:"rmqAddressServerDomain"`          // host or host:port
 	AddressServerPage string `conf:"rmqAddressServerSubGroup"`        // the page with the list
 
-	// What Java takes from the options of its JVM. They count where the two above are empty.
+	// Java's system properties, which apply where the two settings above are empty.
 	DomainOption   string `conf:"rocketmq.namesrv.domain"`
 	SubgroupOption string `conf:"rocketmq.namesrv.domain.subgroup"`
 }
@@ -36,7 +35,8 @@ func (s *LocateSettings) ListedAt() (server, page string) {
 	return cmp.Or(s.AddressServer, s.DomainOption), cmp.Or(s.AddressServerPage, s.SubgroupOption)
 }
 
-// FindNameServers returns the name servers, and an error if some were not found; for known see each.
+// FindNameServers returns the addresses of the name servers, and an error if some could not be resolved. known
+// caches the last addresses of each name, which stand in while its lookup fails.
 func (c *Config) FindNameServers(ctx context.Context, find Resolver, known map[string][]string) ([]string, error) {
 	named := splitAddresses(c.NamesrvAddr)
 	switch {
@@ -49,8 +49,7 @@ func (c *Config) FindNameServers(ctx context.Context, find Resolver, known map[s
 	return find.resolveAll(ctx, named, known)
 }
 
-// FindControllers returns the controllers, each once, and an error if some were not found; for
-// known see each.
+// FindControllers is FindNameServers for the controllers. The result is sorted and has no duplicates.
 func (c *Config) FindControllers(ctx context.Context, find Resolver, known map[string][]string) ([]string, error) {
 	all := c.controllerAddrs()
 	var err error
@@ -64,8 +63,8 @@ func (c *Config) FindControllers(ctx context.Context, find Resolver, known map[s
 // Resolver returns the addresses of a host.
 type Resolver func(ctx context.Context, host string) ([]string, error)
 
-// preferIPv4 returns only the IPv4 addresses of a host that has both kinds. A master needs the
-// answers of most controllers, so each has to count once.
+// preferIPv4 returns only the IPv4 addresses of a host that has both kinds. A master needs responses from a
+// majority of the controllers, so each must count once.
 func (resolve Resolver) preferIPv4(ctx context.Context, host string) ([]string, error) {
 	all, err := resolve(ctx, host)
 	if v4 := slices.DeleteFunc(slices.Clone(all), func(ip string) bool { return strings.Contains(ip, ":") }); len(v4) > 0 {
@@ -74,8 +73,7 @@ func (resolve Resolver) preferIPv4(ctx context.Context, host string) ([]string, 
 	return all, err
 }
 
-// resolveAll returns all addresses of the names in a list of host:port, and an error if some were not
-// found. known has the last addresses of each name, which are used while the name is not found.
+// resolveAll resolves a list of host:port. FindNameServers describes known and the error.
 func (resolve Resolver) resolveAll(ctx context.Context, named []string, known map[string][]string) ([]string, error) {
 	found, errs := make([][]string, len(named)), make([]error, len(named))
 	var wg sync.WaitGroup
@@ -107,7 +105,7 @@ func (resolve Resolver) resolve(ctx context.Context, addr string) ([]string, err
 	return all, err
 }
 
-// IsStandalone reports whether the settings name no name server.
+// IsStandalone reports whether no name server is configured.
 func (c *Config) IsStandalone() bool {
 	return len(splitAddresses(c.NamesrvAddr)) == 0 && !c.ByAddressServer
 }

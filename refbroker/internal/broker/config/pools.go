@@ -6,14 +6,13 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Pools run the requests that may have to wait, and so cannot run in the reader of
-// their connection.
+// Pools run the handlers that may block, and so cannot run in the connection's reader.
 type Pools struct {
-	// send is for requests other than sends that store messages. With a pool of their own,
-	// they delay nobody else while the disk is blocked.
+	// Send runs the requests other than sends that store messages, so that a stalled disk delays no others.
 	Send, Pull, LitePull, Query, Heartbeat, ClientManage, ConsumerManage, Admin, LoadBalance, EndTransaction, Reply *remoting.Pool
 }
 
+// NewPools returns the pools with the configured sizes and queue timeouts.
 func NewPools(c *Config) Pools {
 	ms := func(n int64) time.Duration {
 		if !c.BrokerFastFailureEnable {

@@ -17,33 +17,33 @@ type Replication = ha.Config
 // RoleSettings holds the settings about the roles in a group of brokers: first those of
 // Java's BrokerConfig and MessageStoreConfig, with their Java names, then our own.
 type RoleSettings struct {
-	HaMasterAddress string `conf:"haMasterAddress" important:"true"` // only for slaves, host:port; empty: ask the name servers
+	HaMasterAddress string `conf:"haMasterAddress" important:"true"` // slaves only, host:port; empty: query the name servers
 
-	EnableDLegerCommitLog      bool   `conf:"enableDLegerCommitLog"` // refused
+	EnableDLegerCommitLog      bool   `conf:"enableDLegerCommitLog"` // rejected
 	EnableControllerMode       bool   `conf:"enableControllerMode" important:"true"`
 	ControllerAddr             string `conf:"controllerAddr" important:"true"` // host:port, separated by ;
-	ControllerHeartbeatTimeout int64  `conf:"controllerHeartBeatTimeoutMills"` // after which controllers take a broker for dead
+	ControllerHeartbeatTimeout int64  `conf:"controllerHeartBeatTimeoutMills"` // after this, controllers consider a broker dead
 	BrokerHeartbeatInterval    int64  `conf:"brokerHeartbeatInterval"`         // between heartbeats to controllers, and with acting masters to name servers
-	SyncBrokerMetadataPeriod   int64  `conf:"syncBrokerMetadataPeriod"`        // how often the controller is asked who is master
+	SyncBrokerMetadataPeriod   int64  `conf:"syncBrokerMetadataPeriod"`        // between queries to the controller for the master
 	BrokerElectionPriority     int32  `conf:"brokerElectionPriority"`          // among equal candidates the lowest wins
 	StorePathBrokerIdentity    string `conf:"storePathBrokerIdentity"`         // default <root>/brokerIdentity
 
 	EnableSlaveActingMaster     bool  `conf:"enableSlaveActingMaster"`
 	EnableRemoteEscape          bool  `conf:"enableRemoteEscape"` // an acting master stores its messages on other brokers, not only on those in its container
-	SkipPreOnline               bool  `conf:"skipPreOnline"`      // a master that comes back does not ask the acting master
+	SkipPreOnline               bool  `conf:"skipPreOnline"`      // a returning master does not sync from the acting master
 	BrokerNotActiveTimeout      int64 `conf:"brokerNotActiveTimeoutMillis"`
-	SyncBrokerMemberGroupPeriod int64 `conf:"syncBrokerMemberGroupPeriod"` // how often the name servers are asked which brokers are alive
+	SyncBrokerMemberGroupPeriod int64 `conf:"syncBrokerMemberGroupPeriod"` // between queries to the name servers for the live replicas
 	CompatibleWithOldNameSrv    bool  `conf:"compatibleWithOldNameSrv"`    // send QUERY_DATA_VERSION as heartbeat
 
-	LockInStrictMode bool `conf:"lockInStrictMode"` // a consumer in order needs the locks of most of the totalReplicas
+	LockInStrictMode bool `conf:"lockInStrictMode"` // a queue lock needs a majority of totalReplicas
 	TotalReplicas    int  `conf:"totalReplicas"`
 
 	// SlaveSyncInterval is how often a slave copies its master's tables: topics, groups,
 	// offsets and the timer's state. Java does that every 10 s with controllers, and every
 	// minute without.
 	SlaveSyncInterval int64 `conf:"slaveSyncInterval"`
-	// AskMasterForHaAddress makes a slave ask its master for the HA address. Java's slave
-	// waits for the answer to its next registration, up to 30 s.
+	// AskMasterForHaAddress makes a slave request the HA address from its master. Java's slave waits for the
+	// response to its next registration, up to 30 s.
 	AskMasterForHaAddress bool `conf:"askMasterForHaAddress"`
 	// HandOverOnShutdown makes a master hand over to another one before it stops.
 	HandOverOnShutdown bool `conf:"handOverOnShutdown"`
@@ -65,7 +65,7 @@ func defaultRoleSettings() RoleSettings {
 func (c *Config) setInitialRole() error {
 	switch {
 	case c.EnableControllerMode:
-		c.BrokerRole, c.BrokerID = RoleSlave, -1 // until a controller says so
+		c.BrokerRole, c.BrokerID = RoleSlave, -1 // until the controllers assign a role
 	case c.BrokerRole != RoleSlave:
 		c.BrokerID = protocol.MasterID
 	case c.BrokerID <= 0:
@@ -74,8 +74,8 @@ func (c *Config) setInitialRole() error {
 	return nil
 }
 
-// InMemoryRatio returns what share of the machine's memory, in percent, is taken to hold the end
-// of the log. As in Java it is less on a slave.
+// InMemoryRatio returns the percentage of the machine's memory that is assumed to cache the end of the log. As
+// in Java, it is lower on a slave.
 func (c *Config) InMemoryRatio() int {
 	if c.BrokerRole == RoleSlave && !c.EnableControllerMode {
 		return max(c.AccessMessageInMemoryMaxRatio-10, 0)
@@ -83,7 +83,7 @@ func (c *Config) InMemoryRatio() int {
 	return c.AccessMessageInMemoryMaxRatio
 }
 
-// validateRole returns an error for the first wrong setting about roles.
+// validateRole returns an error for the first invalid setting about roles.
 func (c *Config) validateRole() error {
 	if c.EnableDLegerCommitLog {
 		return fmt.Errorf("enableDLegerCommitLog is true: this version does not replicate with DLedger, and the broker would be alone; " +
@@ -115,17 +115,16 @@ func (c *Config) validateRole() error {
 	return nil
 }
 
-// ControllerHeartbeatInterval returns the interval of heartbeats to controllers. It is at most a
-// third of the time after which they take the broker for dead.
+// ControllerHeartbeatInterval returns the interval of heartbeats to controllers, which is at most a third of
+// their timeout.
 func (c *Config) ControllerHeartbeatInterval() time.Duration {
 	return time.Duration(max(min(c.BrokerHeartbeatInterval, c.ControllerHeartbeatTimeout/3), 1)) * time.Millisecond
 }
 
-// controllerAddrs returns the addresses of the controllers.
 func (c *Config) controllerAddrs() []string { return splitAddresses(c.ControllerAddr) }
 
-// StaticHAMaster returns haMasterAddress, if it is set. As in Java, a text with less than 6
-// characters does not count.
+// StaticHAMaster returns haMasterAddress, if it is set. As in Java, a value shorter than 6 characters is
+// ignored.
 func (c *Config) StaticHAMaster() []string {
 	if len(c.HaMasterAddress) < 6 {
 		return nil

@@ -22,15 +22,13 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Service delivers messages with a delay level. They wait in the topic
-// SCHEDULE_TOPIC_XXXX, which has a queue for each level. Its consume queues hold the time
-// of delivery in place of the tags code. All messages in a queue have the same delay, so
-// they are due in their order. For each level, a goroutine sleeps until the next message is
-// due, and stores it once more under its own topic.
+// Service delivers messages with a delay level. They wait in SCHEDULE_TOPIC_XXXX, which has one queue per
+// level, and whose consume queues hold the delivery time in place of the tags code. All messages of a queue
+// have the same delay, so they are due in order. Each level sleeps until its next message is due, and then
+// appends it to its original topic.
 //
-// A level moves past a message only after it is stored, so that none is lost. Java also
-// skips messages that could not be stored. The offsets are written to delayOffset.json from
-// time to time, so after a crash some messages are delivered twice.
+// Unlike Java, a level never skips a message that could not be stored. Offsets are saved periodically, so after
+// a crash some messages are delivered twice.
 type Service struct {
 	fs          vfs.FS
 	path        string
@@ -40,7 +38,7 @@ type Service struct {
 	count       func(topic string, res *store.PutResult)
 
 	levels    []level
-	mu        sync.Mutex // of version, steps and dirty
+	mu        sync.Mutex // guards version, delivered and dirty
 	version   protocol.DataVersion
 	delivered int64
 	dirty     bool
@@ -48,7 +46,7 @@ type Service struct {
 	loaded map[int32]int64 // the content of the file, including levels that no longer exist
 }
 
-// Store is what the schedule needs of a store.
+// Store is the part of a message store that a Service uses.
 type Store interface {
 	MinOffset(topic string, queue int32) int64
 	MaxOffset(topic string, queue int32) int64
@@ -63,15 +61,17 @@ type Store interface {
 type level struct {
 	delay  time.Duration
 	next   atomic.Int64  // offset in the queue
-	wakeup chan struct{} // a message has come
+	wakeup chan struct{} // signals a new message
 }
 
 const (
-	maxBatch      = 64 // messages stored before their flush is waited for
+	maxBatch      = 64 // messages stored before waiting for their flush
 	minRetryDelay = 50 * time.Millisecond
 	maxRetryDelay = 5 * time.Second
 )
 
+// New returns a Service for messageDelayLevel, or an error if that is malformed. It calls count with each
+// delivered message. Call Load before Run.
 func New(fs vfs.FS, cfg *config.Config, log *slog.Logger, messages Store, count func(topic string, res *store.PutResult)) (*Service, error) {
 	delays, err := conf.DelayLevels(cfg.MessageDelayLevel)
 	if err != nil {
@@ -88,6 +88,7 @@ func New(fs vfs.FS, cfg *config.Config, log *slog.Logger, messages Store, count 
 	return s, nil
 }
 
+// MaxLevel returns the highest delay level. The lowest is 1.
 func (s *Service) MaxLevel() int { return len(s.levels) }
 
 // Divert changes the topic and queue of a message to those of its level, and adds
@@ -108,7 +109,7 @@ func (s *Service) OnArrival(a store.Arrival) {
 	}
 }
 
-// Run delivers messages, from the offsets in the file on, until stop is closed.
+// Run delivers messages until stop is closed, and returns when all levels have stopped.
 func (s *Service) Run(stop <-chan struct{}) {
 	var levels sync.WaitGroup
 	defer levels.Wait()
@@ -183,8 +184,8 @@ func (s *Service) deliverDue(i int, stop <-chan struct{}) (time.Duration, error)
 // stopGrace is how long a stopped level waits until the replicas have its last messages.
 const stopGrace = 200 * time.Millisecond
 
-// awaitDurable waits until the log up to end is on disk, or cannot be written for now, and on the
-// replicas. It returns false if the level is stopped before the replicas have it.
+// awaitDurable waits until the log up to end is on the replicas, and its flush has succeeded or failed. It
+// returns false if the level is stopped before the replicas have it.
 func (s *Service) awaitDurable(end int64, stop <-chan struct{}) bool {
 	for {
 		done := make(put.StatusChan, 1)
@@ -244,7 +245,7 @@ func (d *delivery) run() error {
 			return nil
 		}
 		now := time.Now()
-		if wait := time.UnixMilli(due).Sub(now); wait > 0 && wait <= delay+store.ClockSlack { // if it is longer, the clock was set back, and the message is due
+		if wait := time.UnixMilli(due).Sub(now); wait > 0 && wait <= delay+store.ClockSlack { // a longer wait means that the clock was set back
 			d.wait = wait
 			return nil
 		}
@@ -295,9 +296,8 @@ func (d *delivery) deliver(phys int64, size int32) error {
 	return nil
 }
 
-// restoreTopic gives a message of the schedule topic its own topic and queue back. As in
-// Java, its properties stay as they are. restore returns false if the message has no
-// topic of its own.
+// restoreTopic restores the original topic and queue of a message, and returns false if it has none. As in
+// Java, the properties stay.
 func restoreTopic(m *protocol.Message) bool {
 	topic, ok := protocol.Property(m.Properties, protocol.PropRealTopic)
 	if !ok || topic == protocol.TopicHalf || topic == protocol.TopicSchedule {
@@ -313,7 +313,7 @@ func restoreTopic(m *protocol.Message) bool {
 	return true
 }
 
-// Progress returns the offset of a level's delivery, and the end of its queue.
+// Progress returns the next offset to deliver and the end of the queue of level levelIndex+1.
 func (s *Service) Progress(levelIndex int) (next, end int64) {
 	return s.levels[levelIndex].next.Load(), s.store.MaxOffset(protocol.TopicSchedule, int32(levelIndex))
 }
@@ -334,9 +334,8 @@ func (s *Service) Snapshot() protocol.DelayOffsetTable {
 	return f
 }
 
-// Save writes the file if anything was delivered since the last time. The delivered
-// messages must be on disk before it. Otherwise, if the machine crashes and the log loses
-// them, they would not be delivered again.
+// Save writes delayOffset.json if it has changed. It flushes the log first: otherwise a crash could lose
+// delivered messages that the file has already passed.
 func (s *Service) Save() error {
 	return jsonfile.SaveIfDirty(&s.mu, &s.dirty, func() error {
 		f := s.Snapshot()
@@ -347,7 +346,7 @@ func (s *Service) Save() error {
 	})
 }
 
-// Load reads the file.
+// Load reads delayOffset.json.
 func (s *Service) Load() error {
 	return jsonfile.Load(s.fs, s.path, func(f *protocol.DelayOffsetTable) {
 		s.loaded = f.OffsetTable
@@ -376,8 +375,7 @@ func (s *Service) SyncFromMaster(f *protocol.DelayOffsetTable) {
 	}
 }
 
-// AdvanceTo moves the delay levels forward to the offsets of a broker that has delivered in
-// this one's place.
+// AdvanceTo raises the offsets to those of a slave that has delivered as acting master.
 func (s *Service) AdvanceTo(f *protocol.DelayOffsetTable) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -114,7 +114,7 @@ func runSchedule(t *testing.T, f *fakeStore, run time.Duration) {
 }
 
 // TestFailedDelivery stores no message out of order and loses none while the
-// store refuses them.
+// store rejects them.
 func TestFailedDelivery(t *testing.T) {
 	t.Parallel()
 	full, illegal := store.ServiceNotAvailable, store.MessageIllegal
@@ -151,7 +151,7 @@ func TestFailedDelivery(t *testing.T) {
 	}
 }
 
-// TestRefusedForGood: a level waits at a message that the store refuses.
+// TestRefusedForGood: a level waits at a message that the store rejects.
 func TestRefusedForGood(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

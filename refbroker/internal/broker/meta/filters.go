@@ -20,11 +20,11 @@ const (
 	consumerFilterFile = "consumerFilter.json"
 
 	FilterSaveInterval = 10 * time.Second // as Java
-	deadSinceLoad      = 30 * time.Second // after a start, groups in the file count as gone since this time
+	deadSinceLoad      = 30 * time.Second // loaded filters count as dead for this long
 )
 
-// FilterData is the filter of a group for a topic: an entry of the file, and its compiled
-// expression, which is nil if it does not compile. It never changes.
+// FilterData is a group's filter for a topic: its entry in the file, and its compiled expression, which is nil
+// if it does not compile. It is immutable.
 type FilterData struct {
 	protocol.ConsumerFilterData
 	Compiled *filter.Filter
@@ -45,10 +45,10 @@ func (d *FilterData) size() int {
 // groupFilters are the filters of a topic by group, never changed.
 type groupFilters map[string]*FilterData
 
-// Filters are the filter expressions of consumer groups, which come with their heartbeats.
+// Filters holds the SQL92 filters that consumer groups register with their heartbeats.
 //
-// When a group leaves, its filters stay, marked as dead, so that new messages still get their bits.
-// After a long time, save removes them. Pulls and dispatch only read the table.
+// When a group leaves, its filters stay, marked as dead, so that dispatch still computes their bits. Save
+// removes them after filterDataCleanTimeSpan. Pulls and dispatch only read the table.
 type Filters struct {
 	fs        vfs.FS
 	path      string
@@ -61,7 +61,7 @@ type Filters struct {
 	mu      sync.RWMutex
 	topics  map[string]groupFilters
 	dirty   bool
-	size    int // sum of filterSize
+	size    int // sum of FilterSize
 }
 
 func newConsumerFilters(fs vfs.FS, cfg func() *config.Config, log *slog.Logger) (*Filters, error) {
@@ -99,8 +99,8 @@ func (t *Filters) ofTopic(topic string) groupFilters {
 	return t.topics[topic]
 }
 
-// set replaces a filter. With nil it removes it. A new one is born under the lock: messages that
-// were dispatched without it are not younger, so that nobody takes their bits for its answer.
+// set replaces a filter, or removes it if d is nil. A new filter gets its BornTime under the lock, so no
+// message dispatched without it is newer, and no pull trusts a bit that was never computed.
 func (t *Filters) set(topic, group string, d *FilterData) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -121,8 +121,8 @@ func (t *Filters) set(topic, group string, d *FilterData) {
 	t.dirty = true
 }
 
-// Register takes the filters from the subscriptions of a group. The group's filters for
-// other topics are dead from now on. It returns errFilterLimit if it had to leave out a filter.
+// Register stores the filters of a group's subscriptions, and marks its filters for other topics as dead. It
+// returns an error if config.MaxFilterBytes has excluded a filter.
 func (t *Filters) Register(group string, subs []protocol.SubscriptionData) (err error) {
 	t.changes.Lock()
 	defer t.changes.Unlock()
@@ -141,7 +141,7 @@ func (t *Filters) Register(group string, subs []protocol.SubscriptionData) (err 
 	return err
 }
 
-// fits reports whether maxFilterBytes leaves room for the filter of a subscription.
+// fits reports whether the table has room for the filter of a subscription.
 func (t *Filters) fits(group string, s *protocol.SubscriptionData) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -187,7 +187,7 @@ func (d *FilterData) revived(version int64) *FilterData {
 	return &again
 }
 
-// Unregister is called when the last member of a group has left.
+// Unregister marks all filters of a group as dead, after its last member has left.
 func (t *Filters) Unregister(group string) {
 	t.changes.Lock()
 	defer t.changes.Unlock()
@@ -268,8 +268,7 @@ func (t *Filters) snapshot() *protocol.ConsumerFilterTable {
 	return f
 }
 
-// load reads the file. If the bit maps now have another layout, it ignores all filters in
-// it. The groups in the file are dead until they come back.
+// load reads the file, unless the bitmap layout has changed. Its filters are dead until their groups return.
 func (t *Filters) load() error {
 	return jsonfile.Load(t.fs, t.path, func(f *protocol.ConsumerFilterTable) {
 		topics, size := map[string]groupFilters{}, 0

@@ -21,7 +21,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// testFilters are filters of a folder, with a clock that tests set.
+// testFilters are filters of a directory, with a clock that tests set.
 type testFilters struct {
 	*Filters
 	cfg   *config.Config
@@ -220,7 +220,7 @@ func TestFiltersAreForgotten(t *testing.T) {
 }
 
 // TestFilterIsBornWhenItIsThere: between the time of a filter and its place in the table there is
-// none for a message, whose bits would else say that the filter refuses it.
+// none for a message, whose bits would else say that the filter rejects it.
 func TestFilterIsBornWhenItIsThere(t *testing.T) {
 	t.Parallel()
 	f := newTestFilters(t, storetest.TempDir(t))

@@ -61,8 +61,8 @@ func (g *Groups) Get(name string) *protocol.SubscriptionGroupConfig {
 	return found
 }
 
-// GetOrCreate returns a group. If it does not exist, find creates it if the settings and
-// maxAutoGroups allow that, else it returns nil.
+// GetOrCreate returns a group, and creates it if the config and the limits allow that. Otherwise it returns
+// nil; see MissingRemark.
 func (g *Groups) GetOrCreate(name string) *protocol.SubscriptionGroupConfig {
 	if c := g.Get(name); c != nil {
 		return c
@@ -108,7 +108,6 @@ func (g *Groups) change(f func() bool) {
 	}
 }
 
-// save writes the file.
 func (g *Groups) save() {
 	table := g.Snapshot()
 	if err := jsonfile.Save(g.fs, g.path, &table); err != nil {
@@ -194,7 +193,6 @@ func (g *Groups) Snapshot() protocol.SubscriptionGroupTable {
 	return f
 }
 
-// load reads the file.
 func (g *Groups) load() error {
 	return jsonfile.Load(g.fs, g.path, func(f *protocol.SubscriptionGroupTable) {
 		g.mu.Lock()
@@ -222,6 +220,7 @@ func groupSize(c *protocol.SubscriptionGroupConfig) int {
 	return size
 }
 
+// HasVersion reports whether the table has the version v.Data.
 func (g *Groups) HasVersion(v Versions) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

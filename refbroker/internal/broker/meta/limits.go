@@ -96,7 +96,7 @@ func (g *Groups) Admit(growth int, all ...protocol.SubscriptionGroupConfig) erro
 	return nil
 }
 
-// LimitError returns the limit that keeps find from creating a group, or nil if none does.
+// LimitError returns the limit that keeps GetOrCreate from creating a group, or nil if none does.
 func (g *Groups) LimitError(name string) error {
 	topicsFull := g.topicsFull()
 	g.mu.RLock()
@@ -112,8 +112,8 @@ func (g *Groups) LimitError(name string) error {
 	return nil
 }
 
-// MissingRemark returns the remark for a group that find has not returned: the limit if that was
-// the reason, else the given one.
+// MissingRemark returns the remark for a group that GetOrCreate did not return: the limit if that was the
+// reason, else remark.
 func (g *Groups) MissingRemark(name, remark string) string {
 	if err := g.LimitError(name); err != nil {
 		return "group " + name + ": " + err.Error()
@@ -121,8 +121,8 @@ func (g *Groups) MissingRemark(name, remark string) string {
 	return remark
 }
 
-// Admit returns an error if a client's request for a queue would add an offset to a full table.
-// A negative queue stands for any queue of the pair. While there is room, admit takes no lock.
+// Admit returns an error if a client's request for a queue would add an offset to a full table. A negative
+// queue means any queue of the pair. It takes no lock while there is room.
 func (o *Offsets) Admit(k protocol.TopicGroup, queue int32) error {
 	if len(k.Topic)+len(k.Group) > config.MaxPairName {
 		return errPairName

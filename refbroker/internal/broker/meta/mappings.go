@@ -12,16 +12,15 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// Requests name the logical queues of a static topic, whose offsets have a meaning in the
-// whole cluster. The handlers translate them to parts, which are physical queues, and the
-// answers back. The store, waiting pulls and consumers' offsets know only physical queues. A
-// request with the field lo=false, which comes from another broker, names a physical queue.
+// Requests name the logical queues of a static topic, whose offsets are valid across the cluster. Handlers
+// translate them to parts, which are physical queues, and translate the responses back. The store, held pulls
+// and consumer offsets know only physical queues. A request with lo=false comes from another broker and names a
+// physical queue.
 
-// Mapping is what the broker knows about a static topic. It never changes, but is replaced by
-// a new one.
+// Mapping is the queue mapping of a static topic. A change replaces it.
 type Mapping struct {
 	statictopic.Mapping
-	sends atomic.Int64 // sends that go by it and are not in the log yet
+	sends atomic.Int64 // see PendingSends
 }
 
 // mappingFile is the state of topicQueueMapping.json, which holds the mappings of all topics. The
@@ -74,7 +73,7 @@ func (t *Topics) Mappings() (map[string]statictopic.Mapping, protocol.DataVersio
 	return all, t.mappings.version
 }
 
-// MappingInfos returns what name servers are told about the static ones of some topics.
+// MappingInfos returns the mappings to register with the name servers, for those of the topics that are static.
 func (t *Topics) MappingInfos(some map[string]protocol.TopicConfig) map[string]protocol.TopicQueueMappingInfo {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -148,13 +147,13 @@ func PhysicalOnly(fields protocol.Fields) bool {
 	return !h.Logical.Or(true)
 }
 
-// NotLeader returns the answer to a request about a queue that another broker leads.
+// NotLeader returns the code and remark for a request about a logical queue that another broker leads.
 func NotLeader(m *Mapping, queue int32) (protocol.ResponseCode, string) {
 	return protocol.RespNotLeaderForQueue, fmt.Sprintf("%s does not lead queue %d of static topic %s", m.BrokerName, queue, m.Topic)
 }
 
-// LogicalQueue returns the logical queue with a physical queue of this broker, and whether that is
-// its last part. If the part was forgotten, the queue is -1.
+// LogicalQueue returns the logical queue that a local physical queue is part of, and whether it is the last
+// part. The queue is -1 if the part has been cleaned up.
 func (m *Mapping) LogicalQueue(physical int32) (queue int32, last bool) {
 	for id, parts := range m.HostedQueues {
 		for i := range parts {
@@ -166,7 +165,7 @@ func (m *Mapping) LogicalQueue(physical int32) (queue int32, last bool) {
 	return -1, false
 }
 
-// SwapMapping replaces the mapping of a topic, unless it is no longer the old one.
+// SwapMapping replaces the mapping of a topic if it is still old.
 func (t *Topics) SwapMapping(name string, old *Mapping, next statictopic.Mapping) {
 	t.change(func() ([]string, bool) {
 		topic := t.table[name]

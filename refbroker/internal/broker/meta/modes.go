@@ -12,7 +12,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// The ways in which consumers get messages.
+// Request modes.
 const (
 	ModePull = "PULL"
 	ModePop  = "POP"
@@ -29,6 +29,7 @@ type RequestModes struct {
 	table map[string]map[string]protocol.MessageRequestMode // topic → group
 }
 
+// Get returns the mode that an administrator has set for a group on a topic, if any.
 func (m *RequestModes) Get(topic, group string) (protocol.MessageRequestMode, bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -36,6 +37,7 @@ func (m *RequestModes) Get(topic, group string) (protocol.MessageRequestMode, bo
 	return mode, ok
 }
 
+// Set stores a mode and writes the file. It returns ErrModeLimit if the table is full.
 func (m *RequestModes) Set(mode protocol.MessageRequestMode) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -21,10 +21,12 @@ var DefaultGroups = []string{
 // SeeFAQ is the reference to the documentation that Java appends to some errors.
 const SeeFAQ = "\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details."
 
+// NoTopicRemark returns Java's remark for an unknown topic.
 func NoTopicRemark(name string) string {
 	return "topic[" + name + "] not exist, apply first please! " + SeeFAQ
 }
 
+// NoGroupRemark returns Java's remark for an unknown group.
 func NoGroupRemark(name string) string {
 	return "subscription group [" + name + "] does not exist, " + SeeFAQ
 }
@@ -51,28 +53,30 @@ func IsSendForbidden(topic string) bool {
 	return false
 }
 
+// IsRetryTopic reports whether a topic holds a group's retries, by send-back or by POP.
 func IsRetryTopic(topic string) bool { return strings.HasPrefix(topic, protocol.PrefixRetry) }
 
-// IsRetryOrDLQTopic reports whether a topic belongs to a group: its messages were sent to another one before.
+// IsRetryOrDLQTopic reports whether a topic is a group's retry or dead letter topic.
 func IsRetryOrDLQTopic(topic string) bool {
 	return IsRetryTopic(topic) || strings.HasPrefix(topic, protocol.PrefixDLQ)
 }
 
+// RetryTopic returns the topic for the messages that a group sends back.
 func RetryTopic(group string) string { return protocol.PrefixRetry + group }
 
+// DLQTopic returns a group's dead letter topic.
 func DLQTopic(group string) string { return protocol.PrefixDLQ + group }
 
 // IsSystemGroup reports whether a group is the broker's own.
 func IsSystemGroup(group string) bool { return strings.HasPrefix(group, protocol.PrefixSystemGroup) }
 
-// OriginalTopic returns the topic from which a group popped. topic is where the messages
-// were, which may be a retry topic.
+// OriginalTopic returns the topic that a group's POP retry topic belongs to. It returns other topics unchanged.
 func OriginalTopic(topic, group string) string {
 	if !IsRetryTopic(topic) {
 		return topic
 	}
 	own := strings.TrimPrefix(topic, protocol.PrefixRetry+group)
-	if own == "" { // somebody pops from the retry topic for messages that were sent back
+	if own == "" { // the group pops from its send-back retry topic
 		return topic
 	}
 	return own[1:]

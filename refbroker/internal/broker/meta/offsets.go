@@ -16,22 +16,21 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Offsets are the positions of consumer groups.
+// Offsets holds the positions of the consumer groups.
 //
-//	committed  what a group says it has consumed: consumerOffset.json
-//	pulled     where its next pull starts; for statistics, in memory only
-//	reset      where an operator or the end of a topic sent it: answers queries, hides commits, and is
-//	           taken by the next pull; in memory only
-//	light      committed offsets of light message queues, see lightqueue.go; nil
-//	           without enableLmq
+//	committed  what a group has consumed; saved in consumerOffset.json
+//	pulled     where its next pull starts; in memory, for statistics
+//	reset      a pending server-side reset; in memory. It overrides queries and commits
+//	           until the next pull takes it.
+//	lmq        committed offsets of light message queues; nil without enableLmq
 type Offsets struct {
 	fs          vfs.FS
 	path        string
-	versionStep int64 // how many commits make a new version of the data
+	versionStep int64 // commits per new data version
 
 	needsFlush atomic.Bool // see RequireLogFlush
 
-	saving sync.Mutex // held by save, so that no older copy takes the place of a newer one
+	saving sync.Mutex // serializes Save, so that an older snapshot never replaces a newer one
 
 	mu        sync.RWMutex
 	committed map[protocol.TopicGroup]map[int32]int64
@@ -43,7 +42,7 @@ type Offsets struct {
 	dirty     bool
 
 	committedCount, pulledCount int         // offsets in committed and in pulled
-	full                        atomic.Bool // see admit; written under mu
+	full                        atomic.Bool // see Admit; written under mu
 }
 
 func newOffsets(fs vfs.FS, cfg *config.Config) *Offsets {
@@ -124,8 +123,7 @@ func (o *Offsets) Query(k protocol.TopicGroup, queue int32) int64 {
 	return -1
 }
 
-// PullOffset returns where the next pull of a queue starts. If that is unknown, it returns
-// the result of query.
+// PullOffset returns where the next pull of a queue starts, or the result of Query if that is unknown.
 func (o *Offsets) PullOffset(k protocol.TopicGroup, queue int32) int64 {
 	o.mu.RLock()
 	at, ok := o.pulled[k][queue]
@@ -215,7 +213,7 @@ func (o *Offsets) Committed(k protocol.TopicGroup) map[int32]int64 {
 	return maps.Clone(o.committed[k])
 }
 
-// Clone copies the offsets of the group from for a topic to the group to, and reports whether there were any.
+// Clone copies the offsets for a topic from one group to another, and reports whether there were any.
 func (o *Offsets) Clone(topic, from, to string) (copied bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -244,9 +242,8 @@ func (o *Offsets) Drop(match func(protocol.TopicGroup) bool) {
 	o.recount()
 }
 
-// DropTopic removes the offsets of a deleted topic. Online groups keep pulling from their
-// old offsets. So if the topic is created again, the broker sends their next pull to its
-// first message.
+// DropTopic removes the offsets of a deleted topic. The online groups would keep pulling from their old
+// offsets, so they get a pending reset to 0 in case the topic is created again.
 func (o *Offsets) DropTopic(name string, online []string) {
 	o.mu.RLock()
 	begin := map[protocol.TopicGroup]map[int32]int64{}
@@ -267,8 +264,8 @@ func (o *Offsets) DropTopic(name string, online []string) {
 	}
 }
 
-// RestartQueue sets the offsets in a queue that begins at offset 0 again: at their old ones, groups would
-// miss its first messages. Online groups keep pulling from them, as in dropTopic.
+// RestartQueue resets the offsets in a queue that starts at offset 0 again, so that no group skips its first
+// messages. The online groups get a pending reset, as in DropTopic.
 func (o *Offsets) RestartQueue(topic string, queue int32, online []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -299,7 +296,7 @@ func (o *Offsets) Snapshot() protocol.ConsumerOffsetTable {
 	return f
 }
 
-// Save writes the file if anything has changed since the last time.
+// Save writes the file if it has changed. After RequireLogFlush it calls flushLog first.
 func (o *Offsets) Save(flushLog func() error) error {
 	o.saving.Lock()
 	defer o.saving.Unlock()
@@ -315,8 +312,7 @@ func (o *Offsets) Save(flushLog func() error) error {
 	})
 }
 
-// load reads the file. If the broker had no light message queues before, the offsets are in
-// the other file.
+// load reads the file. After enableLmq was turned on, the offsets are still in consumerOffset.json.
 func (o *Offsets) load() error {
 	found, err := o.loadFrom(o.path)
 	if err == nil && !found && o.lmq != nil {
@@ -382,6 +378,7 @@ func (o *Offsets) Merge(f *protocol.ConsumerOffsetTable) {
 	}
 }
 
+// Version returns the table's data version.
 func (o *Offsets) Version() protocol.DataVersion {
 	o.mu.RLock()
 	defer o.mu.RUnlock()

@@ -7,11 +7,13 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// PageSize is how many entries a page has at most.
+// PageSize limits the entries of a page. Slaves copy topics and groups in pages, because a frame holds only
+// about 80,000 topics. The fields and rules are those of Java after 5.3.3; older brokers request and send the
+// whole table.
 const PageSize = 10_000
 
-// Page returns the page of a table that a request names, and the fields of the answer. A request
-// that names none gets the whole table.
+// Page returns the requested page of a table, in the order of its keys, or the whole table if h names no page.
+// If the table no longer has the version of the earlier pages, it returns the first page.
 func Page[V any](h protocol.GetAllTopicConfigRequestHeader, version protocol.DataVersion, table map[string]V) map[string]V {
 	if !h.Seq.Set {
 		return table
@@ -25,7 +27,7 @@ func Page[V any](h protocol.GetAllTopicConfigRequestHeader, version protocol.Dat
 	first = min(max(first, 0), total)
 	end := min(first+min(max(limit, 1), PageSize), total)
 	if end == total-1 {
-		end = total // Java's slaves do not ask for a last page of one entry
+		end = total // Java's slaves do not request a last page of one entry
 	}
 	page := make(map[string]V, end-first)
 	for _, name := range slices.Sorted(maps.Keys(table))[first:end] {

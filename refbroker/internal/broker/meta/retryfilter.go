@@ -21,8 +21,8 @@ type RetryFilter struct {
 	skipSentBack bool // messages that were sent back belong to the group that has the topic's whole name
 }
 
-// Restrict returns the filter with which group reads topic: subscription itself, unless the topic
-// may also hold messages of other groups. Then it returns f.
+// Restrict returns the filter with which group reads topic. That is subscription itself, unless the topic may
+// also hold messages of other groups; then it initializes and returns f.
 func (f *RetryFilter) Restrict(groups *Groups, subscription store.Filter, topic, group string) store.Filter {
 	name, isRetry := strings.CutPrefix(topic, protocol.PrefixRetry)
 	if !isRetry || !strings.Contains(name, "_") || !mayOwnRetryTopic(group, name) { // other groups, such as mqadmin's, see everything
@@ -38,10 +38,12 @@ func mayOwnRetryTopic(group, name string) bool {
 	return ok && group != "" && (rest == "" || rest[0] == '_')
 }
 
+// MatchUnit implements store.Filter.
 func (f *RetryFilter) MatchUnit(tags int64, ext *store.ExtUnit) bool {
 	return f.subscription == nil || f.subscription.MatchUnit(tags, ext)
 }
 
+// MatchRecord implements store.Filter.
 func (f *RetryFilter) MatchRecord(record []byte) bool {
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(record, &m); err == nil && f.isForeign(m.Properties) {

@@ -11,16 +11,17 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Subscription is a subscription with its filter.
+// Subscription is a group's subscription to a topic. It is the store.Filter for its tags.
 type Subscription struct {
 	protocol.SubscriptionData
-	codes   map[int32]struct{} // codes of the wanted tags; nil: all messages
+	codes   map[int32]struct{} // hash codes of the subscribed tags; nil: all messages
 	Created time.Time
 
-	RawExpression, RawType string      // only for a subscription in a pull request: as the client wrote them
-	InlineFilter           *FilterData // only for such a one by SQL92: its filter, nil if it does not compile
+	RawExpression, RawType string      // inline subscriptions only: as the client sent them
+	InlineFilter           *FilterData // inline SQL92 subscriptions only; nil if it does not compile
 }
 
+// NewSubscription returns the subscription for the data in a heartbeat.
 func NewSubscription(d protocol.SubscriptionData) *Subscription {
 	s := &Subscription{SubscriptionData: d, Created: time.Now()}
 	if d.ClassFilterMode || d.SubString == "*" || !IsTagType(d.ExpressionType) {
@@ -60,9 +61,10 @@ func ParseSubscription(topic, expression, kind string, now time.Time) *Subscript
 	return s
 }
 
+// IsTagType reports whether an expression type means filtering by tag.
 func IsTagType(kind string) bool { return kind == "" || kind == protocol.ExpressionTag }
 
-// MatchesAll reports whether the subscription wants all messages.
+// MatchesAll reports whether no tag is filtered out.
 func (s *Subscription) MatchesAll() bool { return s.codes == nil }
 
 // MatchUnit reports whether a tags code belongs to a subscribed tag. Different tags may have the
@@ -86,9 +88,8 @@ type SQLFilter struct {
 	ForRetry bool // for a retry topic: use the filter for the original topic
 }
 
-// MatchUnit uses the bits that dispatch has computed for the message. A missing bit means
-// that the filter does not accept the message, but only if the group already existed then,
-// and the bit maps had the same layout.
+// MatchUnit uses the bitmap that dispatch computed for the message. A missing bit rejects the message only if
+// the filter already existed then, and the bitmap has the current layout.
 func (f *SQLFilter) MatchUnit(_ int64, ext *store.ExtUnit) bool {
 	d := f.Data
 	if d == nil || d.Compiled == nil || d.BloomFilterData == nil {
@@ -128,7 +129,7 @@ func HasOnlySeparators(expression string) bool {
 	return expression != "" && strings.ReplaceAll(expression, "||", "") == ""
 }
 
-// StoreFilter is the filter of a subscription for units of a consume queue.
+// StoreFilter returns the filter for reading a consume queue with a subscription and its SQL92 data.
 func (t *Filters) StoreFilter(s *Subscription, data *FilterData) store.Filter {
 	if IsTagType(s.ExpressionType) || s.ClassFilterMode {
 		return s
@@ -148,6 +149,7 @@ func (d *FilterData) Describe() string {
 	return pretty.String()
 }
 
+// NoFilterRemark returns Java's remark for an expression type that is not enabled.
 func NoFilterRemark(kind string) string {
 	return "The broker does not support consumer to filter message by " + kind
 }

@@ -52,9 +52,9 @@ func LogUnsaved(log *slog.Logger, what string, err error) {
 	}
 }
 
-// checkNoRocksDB returns an error if Java keeps the topics of this folder in RocksDB. The settings need
-// not say so, for example if they are new. A newer topics.json means that Java has exported the
-// topics; an older one is from before they went to RocksDB, which writes CURRENT at each start.
+// checkNoRocksDB returns an error if Java keeps this directory's topics in RocksDB, even if the config no
+// longer says so. RocksDB writes CURRENT at each start: a newer topics.json means that Java has exported the
+// topics, and an older one predates the move to RocksDB.
 func checkNoRocksDB(fsys vfs.FS, dir string) error {
 	saved := time.Time{}
 	for _, file := range []string{"topics.json", "topics.json.bak"} {

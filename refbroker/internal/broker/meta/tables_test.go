@@ -25,7 +25,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestTopicsInRocksDB: a folder whose topics Java has kept in RocksDB is not taken for a new one,
+// TestTopicsInRocksDB: a directory whose topics Java has kept in RocksDB is not taken for a new one,
 // until Java has exported them. A topics.json from before that time does not count.
 func TestTopicsInRocksDB(t *testing.T) {
 	t.Parallel()

@@ -20,7 +20,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Topic is the configuration of a topic. It never changes, but is replaced by a new one.
+// Topic is the config of a topic. A change replaces it.
 type Topic struct {
 	protocol.TopicConfig
 	Compacted bool     // messages need keys
@@ -29,10 +29,10 @@ type Topic struct {
 	Stats     *stats.Topic
 }
 
-// Topics is the table of topics and its file topics.json.
+// Topics is the table of topics, saved in topics.json.
 //
-// When a call that changes the table returns, the change is in memory and in the file, and
-// changed was called to register it with the name servers. Reading never waits for the file.
+// When a call that changes the table returns, the change is in memory and in the file, and onChange has been
+// called.
 type Topics struct {
 	fs       vfs.FS
 	path     string
@@ -47,10 +47,10 @@ type Topics struct {
 	table        map[string]*Topic
 	version      protocol.DataVersion
 	system       map[string]bool
-	unresolved   []string // see miss
+	unresolved   []string // see MarkUnresolved
 	anyCompacted bool     // there was a topic with cleanup.policy=COMPACTION
 
-	lost atomic.Bool // there was no file at the start, and no other broker's table since; see restore
+	lost atomic.Bool // see TakeLost
 
 	mappings mappingFile // of static topics
 }
@@ -172,9 +172,8 @@ func (t *Topics) change(f func() (names []string, changed bool)) {
 	}
 }
 
-// CreateFromTemplate creates a topic to which a client sends. The client names another
-// topic as template. isNew is false if the topic already exists. made is nil if the
-// template does not exist or does not allow it.
+// CreateFromTemplate creates a topic for a send, from the template that the client names. isNew is false if the
+// topic exists. made is nil if the template does not exist or may not be inherited.
 func (t *Topics) CreateFromTemplate(name, template string, queues, sysFlag int32) (made *Topic, isNew bool) {
 	t.change(func() ([]string, bool) {
 		if made = t.table[name]; made != nil {
@@ -198,8 +197,8 @@ func (t *Topics) CreateFromTemplate(name, template string, queues, sysFlag int32
 	return made, isNew
 }
 
-// Ensure returns a topic. If it does not exist, ensure creates it with the given number of
-// queues, and isNew is true. An existing topic only gets the given order.
+// Ensure returns a topic, and creates it with the given settings if it does not exist. Of an existing topic it
+// changes only the order flag.
 func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int32) (made *Topic, isNew bool) {
 	if old := t.Get(name); old != nil && old.Order == order {
 		return old, false
@@ -220,7 +219,7 @@ func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int
 }
 
 // EnsureRetryTopic returns the retry topic of a group, with the number of queues in the group's
-// configuration. isNew says whether it was created.
+// configuration. isNew reports whether it was created.
 func (t *Topics) EnsureRetryTopic(g *protocol.SubscriptionGroupConfig, order bool, sysFlag int32) (made *Topic, isNew bool) {
 	made, isNew = t.Ensure(RetryTopic(g.GroupName), g.RetryQueueNums, protocol.PermRead|protocol.PermWrite, order, sysFlag)
 	if made.ReadQueueNums >= g.RetryQueueNums {
@@ -239,8 +238,8 @@ func (t *Topics) EnsureRetryTopic(g *protocol.SubscriptionGroupConfig, order boo
 	return made, isNew
 }
 
-// ReadableQueue returns the queue for a message that was sent some time ago. If the topic now
-// has fewer queues, and nobody would read the original one, it returns another.
+// ReadableQueue returns the queue for a message whose delivery was deferred. That is another queue if the topic
+// has since shrunk, and nobody would read the original one.
 func (t *Topics) ReadableQueue(name string, queue int32) int32 {
 	if queue == 0 || t.IsSystem(name) {
 		return queue
@@ -289,8 +288,7 @@ func (t *Topics) Remove(name string) (removed bool) {
 	return removed
 }
 
-// SetOrdered makes the topics ordered that a name server lists. As in Java, the others
-// stay as they are.
+// SetOrdered sets the order flag of the topics that a name server lists. As in Java, it clears none.
 func (t *Topics) SetOrdered(ordered map[string]string) {
 	if len(ordered) == 0 {
 		return
@@ -318,9 +316,9 @@ func (t *Topics) Snapshot() (map[string]protocol.TopicConfig, protocol.DataVersi
 	return all, t.version
 }
 
-// Select returns the named topics, as far as they exist, and the version of the table.
+// Select returns those of the named topics that exist, and the table's version.
 func (t *Topics) Select(names []string) (map[string]protocol.TopicConfig, protocol.DataVersion) {
-	t.changing.Lock() // so that changed has been called for all changes up to this version
+	t.changing.Lock() // so that onChange has been called for all changes up to this version
 	defer t.changing.Unlock()
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -333,7 +331,7 @@ func (t *Topics) Select(names []string) (map[string]protocol.TopicConfig, protoc
 	return found, t.version
 }
 
-// Each calls f with every topic.
+// Each calls f with every topic. f must not call t.
 func (t *Topics) Each(f func(*Topic)) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -342,12 +340,12 @@ func (t *Topics) Each(f func(*Topic)) {
 	}
 }
 
-// NextVersion gives the table a new version, for changes outside it.
+// NextVersion gives the table a new version, so that name servers accept a registration after a change of
+// brokerPermission.
 func (t *Topics) NextVersion() {
 	t.change(func() ([]string, bool) { return nil, true })
 }
 
-// save writes the files.
 func (t *Topics) save() {
 	t.saveMappings()
 	all, version := t.Snapshot()
@@ -357,7 +355,6 @@ func (t *Topics) save() {
 	}
 }
 
-// load reads the files.
 func (t *Topics) load() error {
 	t.lost.Store(true)
 	err := jsonfile.Load(t.fs, t.path, func(file *protocol.TopicConfigTable) {
@@ -373,8 +370,8 @@ func (t *Topics) load() error {
 	return errors.Join(err, t.loadMappings())
 }
 
-// CompactedTopics returns the topics with cleanup.policy=COMPACTION, sorted. The store asks once a
-// second: brokers without such topics do not go through the table.
+// CompactedTopics returns the topics with cleanup.policy=COMPACTION, sorted. The store calls it every second,
+// so it skips the scan if there never was one.
 func (t *Topics) CompactedTopics() []string {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -427,6 +424,7 @@ const (
 	flagUnitSub int32 = 2
 )
 
+// UnitSysFlag returns a topic's system flag for unit mode.
 func UnitSysFlag(unit, unitSub bool) int32 {
 	flag := int32(0)
 	if unit {
@@ -438,6 +436,7 @@ func UnitSysFlag(unit, unitSub bool) int32 {
 	return flag
 }
 
+// IllegalQueueRemark returns Java's remark for a consumer's request about a queue that t does not have.
 func IllegalQueueRemark(t *Topic, queue int32, consumer fmt.Stringer) string {
 	return fmt.Sprintf("queueId[%d] is illegal, topic:[%s] topicConfig.readQueueNums:[%d] consumer:[%s]",
 		queue, t.TopicName, t.ReadQueueNums, consumer)
@@ -452,7 +451,7 @@ func topicSize(c *protocol.TopicConfig) int {
 	return size
 }
 
-// PolicyCompaction is the cleanup.policy of topics that keep the last message of each key, and in time only that.
+// PolicyCompaction is the cleanup.policy of topics that eventually keep only the last message of each key.
 const PolicyCompaction = "COMPACTION"
 
 // ReviveTopic returns the name of the topic that holds POP checkpoints and acknowledgements.
@@ -468,15 +467,15 @@ func (t *Topics) IsOrphan(name string) bool {
 // table has been copied since.
 func (t *Topics) TakeLost() bool { return t.lost.Swap(false) }
 
+// HasVersion reports whether the table, and the mappings if v names their version, are up to date.
 func (t *Topics) HasVersion(v Versions) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return v.Data == t.version && (v.Mapping == nil || *v.Mapping == t.mappings.version)
 }
 
-// SyncFromMaster replaces the table by the master's. gone are the topics in known that the master
-// no longer has; known was read before the master was asked. turned are the topics whose
-// queues have another kind than this broker thought.
+// SyncFromMaster replaces the table by the master's. known must have been read before f was requested; gone are
+// the topics in it that the master no longer has. turned are the topics whose queue type has changed.
 func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]bool) (gone, turned []string) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
@@ -506,7 +505,7 @@ func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]b
 	return gone, turned
 }
 
-// SetEpoch sets the version of the table to the epoch of a new master.
+// SetEpoch gives the table a new version in the epoch of a new master.
 func (t *Topics) SetEpoch(epoch int64) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
@@ -535,14 +534,14 @@ func (t *Topics) AddFromMaster(c *protocol.TopicConfigAndMapping) {
 	}
 }
 
-// MarkUnresolved records a topic about which the master did not answer.
+// MarkUnresolved records a topic that has messages, but whose config could not be fetched.
 func (t *Topics) MarkUnresolved(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.unresolved = append(t.unresolved, name)
 }
 
-// TakeUnresolved returns the topics recorded by miss, and removes them from the list.
+// TakeUnresolved returns and clears the topics recorded by MarkUnresolved.
 func (t *Topics) TakeUnresolved() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -13,9 +13,10 @@ import (
 // Client sends requests to other nodes.
 type Client struct{ *remoting.Client }
 
+// Timeout limits a request to another node.
 const Timeout = 3 * time.Second
 
-// Query sends a request and decodes the body of the answer into body, unless that is nil.
+// Query is Call for a response with a JSON body, which it decodes into body.
 func (c Client) Query(ctx context.Context, addr string, code protocol.RequestCode, header protocol.Header, body any) error {
 	resp, err := c.Call(ctx, addr, protocol.NewRequest(code, header))
 	if err != nil {
@@ -27,7 +28,8 @@ func (c Client) Query(ctx context.Context, addr string, code protocol.RequestCod
 	return nil
 }
 
-// Call sends a request. An answer with another code than success is a *protocol.ResponseError.
+// Call sends a request and waits at most Timeout. For a response code other than success it returns both the
+// response and an error that wraps *protocol.ResponseError.
 func (c Client) Call(ctx context.Context, addr string, cmd *protocol.Command) (*protocol.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
@@ -41,12 +43,11 @@ func (c Client) Call(ctx context.Context, addr string, cmd *protocol.Command) (*
 	return resp, nil
 }
 
-// ConnWatcher notices that a server is gone, so that the broker can connect to it again at once.
-type ConnWatcher struct{ conn *remoting.Conn } // the last one that had an answer
+// ConnWatcher detects the loss of a connection, so that the broker can reconnect at once.
+type ConnWatcher struct{ conn *remoting.Conn } // the last one that got a response
 
-// Watch is called after an answer on a connection, and calls lost when that ends. The end of one
-// without an answer, as to a server that wants TLS, does not count: the next one would end
-// too, and so on without a pause.
+// Watch calls lost when conn closes. Call it only after a response on conn: a server that closes every
+// connection, for example because it requires TLS, would otherwise cause a busy loop.
 func (w *ConnWatcher) Watch(conn *remoting.Conn, lost func()) {
 	if w.conn != conn {
 		w.conn = conn

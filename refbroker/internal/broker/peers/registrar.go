@@ -35,11 +35,9 @@ type Deps struct {
 	Stop   <-chan struct{} // closed when the broker stops
 }
 
-// Registrar keeps the broker registered with all name servers. Each has its own
-// goroutine, which registers all topics at the start and from time to time, and changed
-// topics at once. If a name server does not answer, it tries again every second. If the
-// connection ends, it registers everything again at once, because the name server may
-// have restarted.
+// Registrar keeps the broker registered with all name servers. A goroutine for each registers all topics at the
+// start and periodically, and changed topics immediately. After a failure it retries every second. When the
+// connection closes it registers everything again at once, because the name server may have restarted.
 type Registrar struct {
 	Deps
 	request func(names []string) *protocol.Command // builds REGISTER_BROKER; nil names mean all topics
@@ -48,7 +46,7 @@ type Registrar struct {
 
 	refreshing sync.Mutex // before mu
 	resolve    config.Resolver
-	resolved   map[string][]string // last addresses of each DNS name; guarded by locating
+	resolved   map[string][]string // last addresses of each DNS name; guarded by refreshing
 
 	mu        sync.Mutex
 	links     []*nameServerLink // replaced as a whole
@@ -70,7 +68,7 @@ func NewRegistrar(d Deps) *Registrar {
 	return n
 }
 
-// nameServerLink is one name server.
+// nameServerLink registers the broker with one name server.
 type nameServerLink struct {
 	registrar *Registrar
 	addr      string
@@ -82,9 +80,9 @@ type nameServerLink struct {
 	names     []string // changed topics
 	requested uint64   // number of the last change
 	done      uint64   // number of the last change that was registered
-	failed    uint64   // number of the last change that was tried in vain
+	failed    uint64   // number of the last change that failed
 	waiting   []waiter
-	joining   bool           // the next registration of all topics tells a new role
+	joining   bool           // the next full registration announces a new role
 	conn      *remoting.Conn // of the last registration
 	watcher   ConnWatcher
 }
@@ -97,11 +95,10 @@ type waiter struct {
 
 const registerRetry = time.Second
 
-// errNoNameServer means that the settings name no name server.
 var errNoNameServer = errors.New("no name server")
 
-// setAddresses keeps the broker registered with these name servers, until stop is closed. It does
-// not unregister from earlier ones, which forget the broker after a while.
+// setAddresses replaces the name servers. It does not unregister from the removed ones, which expire the broker
+// after a while.
 func (n *Registrar) setAddresses(addrs []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -175,7 +172,7 @@ func (n *Registrar) RegisterAll() {
 	}
 }
 
-// AnnounceRole registers the broker, with all topics, after it has got a role.
+// AnnounceRole registers the broker with all its topics after a change of role, without waiting.
 func (n *Registrar) AnnounceRole() {
 	n.suspended.Store(false)
 	for _, l := range n.currentLinks() {
@@ -186,8 +183,7 @@ func (n *Registrar) AnnounceRole() {
 	n.RegisterAll()
 }
 
-// Await waits until all name servers know the changes so far. It does not wait for those
-// where the registration has failed, and not longer than limit.
+// Await waits, for at most limit, until each name server has accepted the changes so far or failed to.
 func (n *Registrar) Await(limit time.Duration) {
 	links := n.currentLinks()
 	done := make(chan struct{}, len(links))
@@ -254,7 +250,7 @@ func (l *nameServerLink) logResult(err error, failing *bool) {
 	*failing = err != nil
 }
 
-// takeJoined reports whether the last successful registration told a new role.
+// takeJoined reports, once, that the last successful registration announced a new role.
 func (l *nameServerLink) takeJoined() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -263,7 +259,7 @@ func (l *nameServerLink) takeJoined() bool {
 	return was
 }
 
-// register tells the name server what has changed since the last success.
+// register sends the changes since the last successful registration.
 func (l *nameServerLink) register(ctx context.Context) error {
 	l.mu.Lock()
 	names, change := l.names, l.requested
@@ -292,9 +288,9 @@ func (l *nameServerLink) register(ctx context.Context) error {
 	return err
 }
 
-// buildCommand makes the registration of the named topics, and of those that change while it is
-// being made. These must be in it because it has the version of the whole table, and a name
-// server ignores a second registration with the same version.
+// buildCommand builds the registration of the named topics and of those that change meanwhile. It must include
+// them because it carries the version of the whole table, and a name server ignores a second registration with
+// the same version.
 func (l *nameServerLink) buildCommand(names []string, change uint64) (*protocol.Command, uint64) {
 	for {
 		cmd := l.registrar.request(names)
@@ -359,8 +355,7 @@ func (l *nameServerLink) connect(ctx context.Context) (*remoting.Conn, error) {
 	return conn, nil
 }
 
-// Close unregisters the broker, but takes no longer than ctx allows. The links must have
-// been stopped.
+// Close unregisters the broker, for as long as ctx allows. Deps.Stop must be closed.
 func (n *Registrar) Close(ctx context.Context) {
 	links := n.currentLinks()
 	n.wg.Wait()
@@ -378,8 +373,8 @@ func (n *Registrar) Close(ctx context.Context) {
 	leaving.Wait()
 }
 
-// maxUncompressedBody is the longest body of a registration that fits into a frame as it is. Longer ones
-// are compressed. Name servers then do not learn order and topicSysFlag of the topics.
+// maxUncompressedBody is the largest registration that fits into a frame. Larger ones are compressed, and the
+// compressed form omits the order flag and topicSysFlag.
 const maxUncompressedBody = protocol.MaxFrame - 64<<10
 
 // RegisterCommand makes a REGISTER_BROKER command for the named topics, nil for all.
@@ -387,12 +382,12 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 	cfg := n.Config.Get()
 	var all map[string]protocol.TopicConfig
 	var version protocol.DataVersion
-	if names == nil || cfg.EnableSingleTopicRegister { // with this setting Java's broker leaves the other topics as they are; so does a registration of all topics
+	if names == nil || cfg.EnableSingleTopicRegister { // with this setting Java keeps the other topics registered, and so does a full registration
 		all, version = n.Topics.Snapshot()
 	} else {
 		all, version = n.Topics.Select(names)
 	}
-	for name, c := range all { // remove the rights that the whole broker does not have
+	for name, c := range all { // mask with brokerPermission
 		c.Perm &= cfg.BrokerPermission | protocol.PermInherit
 		all[name] = c
 	}
@@ -427,12 +422,12 @@ func (n *Registrar) NewCommand(code protocol.RequestCode) *protocol.Command {
 	})
 }
 
-// handleResponse handles the answer to a registration. On a master it lists the ordered topics.
-// On a slave it has the address of the master.
+// handleResponse processes the response to a registration, which lists the ordered topics for a master, and the
+// master's addresses for a slave.
 func (n *Registrar) handleResponse(resp *protocol.Command) {
 	if !n.Role.IsMaster() {
 		var r protocol.RegisterBrokerResponseHeader
-		_ = r.Decode(resp.Fields) // has no errors
+		_ = r.Decode(resp.Fields) // no field is required
 		n.Role.Master().Report(strings.Clone(r.MasterAddr), strings.Clone(r.HAServerAddr), n.Config.Get().EnableControllerMode)
 		return
 	}
@@ -475,7 +470,7 @@ func (n *Registrar) Addresses() []string {
 	return all
 }
 
-// SendHeartbeats sends heartbeats to the name servers, so that they notice the end of the broker within
+// SendHeartbeats sends heartbeats to the name servers, so that they detect the broker's death within
 // brokerNotActiveTimeoutMillis.
 func (n *Registrar) SendHeartbeats() {
 	cfg := n.Config.Get()
@@ -491,7 +486,7 @@ func (n *Registrar) SendHeartbeats() {
 	}
 }
 
-// MemberGroup asks a name server for the brokers of this one's name.
+// MemberGroup queries a name server for the brokers that share this broker's name.
 func (n *Registrar) MemberGroup(ctx context.Context, nameServer string) (*protocol.BrokerMemberGroup, error) {
 	cfg := n.Config.Get()
 	var body protocol.BrokerMemberGroupBody
@@ -504,7 +499,7 @@ func (n *Registrar) MemberGroup(ctx context.Context, nameServer string) (*protoc
 	return body.BrokerMemberGroup, err
 }
 
-// OtherReplicas returns the addresses of the other living brokers of this one's name.
+// OtherReplicas returns the addresses of the other live brokers of this name.
 func (n *Registrar) OtherReplicas(ctx context.Context) []string {
 	for g := range n.MemberGroups(ctx) {
 		return slices.DeleteFunc(slices.Collect(maps.Values(g.BrokerAddrs)), func(addr string) bool { return addr == n.Addr })
@@ -512,7 +507,7 @@ func (n *Registrar) OtherReplicas(ctx context.Context) []string {
 	return nil
 }
 
-// RegisteredMaster returns the address of the master that a name server knows.
+// RegisteredMaster returns the address of this group's master, or "" if no name server knows one.
 func (n *Registrar) RegisteredMaster(ctx context.Context) string {
 	for g := range n.MemberGroups(ctx) {
 		if g.BrokerAddrs[protocol.MasterID] != "" {
@@ -522,7 +517,7 @@ func (n *Registrar) RegisteredMaster(ctx context.Context) string {
 	return ""
 }
 
-// RouteWait is how long an answer waits for the name servers to know a topic.
+// RouteWait limits how long a client's request waits for the name servers to learn of a topic that it created.
 const RouteWait = time.Second
 
 // MemberGroups yields the brokers of this broker's name as each name server lists them. It skips

@@ -13,8 +13,8 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// Routes knows the queues of topics on all brokers, which it gets from the name servers. Without
-// a name server it knows only the queues of this broker.
+// Routes caches the queues of topics on all brokers, and the addresses of other masters. A standalone broker
+// has only its own queues.
 type Routes struct {
 	registrar *Registrar
 
@@ -29,15 +29,14 @@ func NewRoutes(n *Registrar) *Routes {
 }
 
 type cachedRoute struct {
-	queues  []protocol.MessageQueue // nil: no name server has told them yet
-	logical []protocol.MessageQueue // those of a static topic: they are pulled from, and the others popped
-	fetched time.Time               // when the name servers were asked last
-	loading chan struct{}           // closed when the request to the name servers has ended; nil: there is none
+	queues  []protocol.MessageQueue // nil until a name server has responded
+	logical []protocol.MessageQueue // of a static topic: pulls use these, pops the others
+	fetched time.Time               // time of the last query
+	loading chan struct{}           // closed when the running query ends; nil if there is none
 }
 
-// Queues returns the known queues of a topic from which consumers can pop, or pull. They are sorted, or nil
-// if none are known. It never returns only those of this broker, because consumers would then leave the
-// queues of all others.
+// Queues returns the cached queues of a topic for pops or for pulls, sorted, or nil if none are cached. It
+// never falls back to this broker's own queues, because consumers would then drop all others.
 func (t *Routes) Queues(topic string, pop bool) []protocol.MessageQueue {
 	if t.registrar.Config.Get().IsStandalone() {
 		return t.localQueues(topic)
@@ -54,14 +53,13 @@ func (t *Routes) Queues(topic string, pop bool) []protocol.MessageQueue {
 	return known.queues
 }
 
-// Refresh asks the name servers for the queues of a topic if they are old or unknown. Only one
-// request at a time runs for a topic. If the caller should wait for the answer, refresh returns a
-// channel that is closed then. That is so for queues that nobody has asked about for a long time:
-// they may have changed, and a consumer that got the old ones would drop queues that another broker
-// has just assigned to it.
+// Refresh starts a query for a topic's queues if they are stale or unknown, and none is running. If the caller
+// should wait for it, Refresh returns a channel that is closed when it ends. That is the case if the queues are
+// unknown or very stale: a consumer that got them might drop queues that another broker has just assigned to
+// it.
 func (t *Routes) Refresh(topic string) <-chan struct{} {
 	cfg := t.registrar.Config.Get()
-	if cfg.IsStandalone() || strings.HasPrefix(topic, protocol.PrefixLMQ) { // name servers do not know light queues
+	if cfg.IsStandalone() || strings.HasPrefix(topic, protocol.PrefixLMQ) { // name servers do not know light message queues
 		return nil
 	}
 	t.mu.Lock()
@@ -82,7 +80,7 @@ func (t *Routes) Refresh(topic string) <-chan struct{} {
 	return known.loading
 }
 
-// load gets the queues of a topic from the name servers. If none answers, the known ones stay.
+// load fetches the queues of a topic. If no name server responds, the cached ones stay.
 func (t *Routes) load(topic string, known *cachedRoute) {
 	ctx, cancel := task.Until(t.registrar.Stop)
 	defer cancel()
@@ -109,6 +107,7 @@ func (t *Routes) localQueues(topic string) []protocol.MessageQueue {
 	return AppendQueues(nil, topic, t.registrar.Config.Get().BrokerName, c.ReadQueueNums)
 }
 
+// AppendQueues appends the first n queues of a topic on a broker.
 func AppendQueues(queues []protocol.MessageQueue, topic, broker string, n int32) []protocol.MessageQueue {
 	for id := range n {
 		queues = append(queues, protocol.MessageQueue{Topic: topic, BrokerName: broker, QueueID: id})
@@ -116,8 +115,8 @@ func AppendQueues(queues []protocol.MessageQueue, topic, broker string, n int32)
 	return queues
 }
 
-// Fetch gets the route of a topic from the first name server that answers. It is nil if the topic
-// has none.
+// Fetch returns a topic's route from the first name server that responds, bypassing the cache. The route is nil
+// if the topic has none.
 func (t *Routes) Fetch(ctx context.Context, topic string) (*protocol.TopicRouteData, error) {
 	err := errNoNameServer
 	for _, addr := range t.registrar.Addresses() {
@@ -155,8 +154,8 @@ func readableQueues(topic string, route *protocol.TopicRouteData) []protocol.Mes
 	return queues
 }
 
-// OtherMasters returns the masters of other names in a route, the address of each by its name. near are
-// those in the same container.
+// OtherMasters returns the addresses of the other groups' masters in a route, by broker name. near are those in
+// the same container.
 func (t *Routes) OtherMasters(route *protocol.TopicRouteData) (all, near map[string]string) {
 	all, near = map[string]string{}, map[string]string{}
 	beside := t.registrar.Config.Get().ContainerPeers()
@@ -175,7 +174,7 @@ func (t *Routes) OtherMasters(route *protocol.TopicRouteData) (all, near map[str
 
 // WritableQueue returns a writable queue of a topic on one of these masters; addr is "" if there is none.
 func (t *Routes) WritableQueue(masters map[string]string, topic string, route *protocol.TopicRouteData) (addr string, queue int32) {
-	for id, name := range statictopic.Leaders(route) { // of a static topic: its brokers accept messages only for logical queues
+	for id, name := range statictopic.Leaders(route) { // a static topic accepts messages only for logical queues
 		if masters[name] != "" {
 			return masters[name], id
 		}

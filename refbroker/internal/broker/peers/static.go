@@ -23,8 +23,8 @@ func masterAddr(route *protocol.TopicRouteData, name string) string {
 	return ""
 }
 
-// CallPartOwner asks the master of the broker that has a part of a static topic. The command must
-// name the topic and the part's queue. Another code than success is an error, with an answer.
+// CallPartOwner sends a request to the master that has a part of a static topic, as Client.Call does. The
+// command must name the topic and the part's physical queue.
 func (t *Routes) CallPartOwner(topic string, p *statictopic.Part, cmd *protocol.Command) (*protocol.Command, error) {
 	addr, err := t.masterOf(topic, p.BrokerName)
 	if err != nil {
@@ -42,14 +42,14 @@ func (t *Routes) CallPartOwner(topic string, p *statictopic.Part, cmd *protocol.
 // cachedMaster is the address of another broker's master.
 type cachedMaster struct {
 	addr    string
-	fetched time.Time // when a name server has told it; zero: it is doubtful
+	fetched time.Time // zero after InvalidateMaster
 }
 
-// masterCacheTTL is how long the address of a master is used before the name servers are asked again.
+// masterCacheTTL is how long the address of a master is cached.
 const masterCacheTTL = 5 * time.Second
 
-// masterOf returns the address of the master of another broker, which has the topic. If no name
-// server answers, it is the one that was known last.
+// masterOf returns the address of the master of another broker that has the topic. If no name server responds,
+// it returns the last known one.
 func (t *Routes) masterOf(topic, broker string) (string, error) {
 	t.mu.Lock()
 	known := t.masters[broker]
@@ -72,7 +72,7 @@ func (t *Routes) masterOf(topic, broker string) (string, error) {
 	return addr, nil
 }
 
-// InvalidateMaster has masterOf ask for the master of a broker again.
+// InvalidateMaster makes the next use of a broker's master query the name servers.
 func (t *Routes) InvalidateMaster(broker string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

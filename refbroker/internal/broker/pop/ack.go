@@ -13,13 +13,13 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// ackCall is the state of a request that acknowledges popped messages, or changes when they
-// are visible again. Like a sendCall it is recycled with its Request, and several requests
-// of a connection are written to the log together.
+// ackCall is the state of a request that acknowledges popped messages or changes their invisible time. It is
+// recycled with its Request, and the requests of a connection that were read together share one write to the
+// log.
 type ackCall struct {
 	ackState
 
-	// The rest is written anew before it is read. Buffers keep their memory.
+	// The rest is overwritten before it is read. Buffers keep their capacity.
 	key    QueueKey
 	info   protocol.PopInfo
 	ack    protocol.PopAck
@@ -28,7 +28,7 @@ type ackCall struct {
 	stored []store.PutResult
 }
 
-// ackState is the part of an ackCall that begins anew with each request.
+// ackState is the part of an ackCall that is reset for each request.
 type ackState struct {
 	p        *Processor
 	r        *remoting.Request
@@ -37,12 +37,12 @@ type ackState struct {
 	out      protocol.Header
 }
 
-// checkpointLead is how long before the messages become visible again their checkpoint
-// arrives in the revive topic, ms. So it is there before their acknowledgements.
+// checkpointLead is how long before its messages become visible a checkpoint arrives in the revive topic, in
+// ms. It therefore precedes their acknowledgements.
 const checkpointLead = 1000
 
-// ackHandler makes a handler from f. f may write records for the revive topic with put. It
-// returns a code and, if that is not success, the reason.
+// ackHandler returns a handler that runs f, which may call writeRecord. f returns a response code and, on
+// failure, a remark.
 func (p *Processor) ackHandler(f func(*ackCall) (code protocol.ResponseCode, remark string)) remoting.Handler {
 	return func(r *remoting.Request) {
 		c := remoting.Scratch[ackCall](r)
@@ -73,7 +73,7 @@ func (c *ackCall) run(f func(*ackCall) (code protocol.ResponseCode, remark strin
 	}
 }
 
-// writeRecord writes a record that arrives in the revive topic at the time due, ms.
+// writeRecord stages a record that the timer delivers to the revive topic at due, in ms since the epoch.
 func (c *ackCall) writeRecord(queue int32, due int64, tag string, what any) {
 	if c.status != store.PutOK {
 		return
@@ -94,7 +94,7 @@ func (c *ackCall) writeRecord(queue int32, due int64, tag string, what any) {
 	c.stored = append(c.stored, res)
 }
 
-// Finish waits until the disk and the required replicas have the records, and then answers.
+// Finish waits until the disk and the required replicas have the records, and then responds.
 func (c *ackCall) Finish() {
 	var last store.PutResult
 	for i := range c.stored {
@@ -112,8 +112,7 @@ func (c *ackCall) Finish() {
 	c.Stored(c.status)
 }
 
-// Stored is called when the disk and the required replicas have the records, or too late.
-// If a record is lost, its messages are only delivered again.
+// Stored responds once the records are durable, or on timeout. Losing a record only causes a redelivery.
 func (c *ackCall) Stored(store.Status) {
 	switch {
 	case c.status != store.PutOK:
@@ -182,7 +181,7 @@ func (c *ackCall) resolveQueue(topic, group string, queue, revive int32) (protoc
 	switch {
 	case t == nil:
 		return protocol.RespTopicNotExist, meta.NoTopicRemark(topic)
-	case queue < 0 || queue >= t.ReadQueueNums && c.p.Store.MaxOffset(t.TopicName, queue) <= 0: // it may have been taken away since the pop
+	case queue < 0 || queue >= t.ReadQueueNums && c.p.Store.MaxOffset(t.TopicName, queue) <= 0: // the topic may have shrunk since the pop
 		return protocol.RespMessageIllegal, meta.IllegalQueueRemark(t, queue, c.r.Conn.Remote())
 	case g == nil:
 		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(group, meta.NoGroupRemark(group))
@@ -198,15 +197,15 @@ func (c *ackCall) resolveQueue(topic, group string, queue, revive int32) (protoc
 	return protocol.RespSuccess, ""
 }
 
-// ackOrdered acknowledges a message of a pop in order that began at start. The group's offset
-// moves to the first message that is not acknowledged.
+// ackOrdered acknowledges a message of an ordered pop that began at start. The group's offset moves to the
+// first unacknowledged message.
 func (c *ackCall) ackOrdered(offset, start, popTime int64) (protocol.ResponseCode, string) {
 	p, k := c.p, c.key
 	q := p.queues.queue(k)
 	q.order.Lock()
 	defer q.order.Unlock()
 	at := p.Offsets.Query(k.TopicGroup, k.Queue)
-	if at < 0 { // only the last master knew the offset
+	if at < 0 { // only the previous master knew the offset
 		at = start
 	}
 	if offset < at {
@@ -292,8 +291,8 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 	return protocol.RespSuccess, ""
 }
 
-// batchOffsets returns the offsets of a batch that are at least least and below most. ok is
-// false if the batch has more messages than a pop can have.
+// batchOffsets returns the offsets of a batch in [first, end). ok is false if the batch has more messages than
+// a pop can have.
 func batchOffsets(a *protocol.BatchAck, least, most int64) (offsets []int64, ok bool) {
 	count := 0
 	for i, b := range a.BitSet {
@@ -340,7 +339,7 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 	return protocol.RespSuccess, ""
 }
 
-// setChangeResponse puts the message's new times into the answer. The client has to acknowledge
+// setChangeResponse puts the message's new times into the response. The client has to acknowledge
 // it with them.
 func (c *ackCall) setChangeResponse(popTime, invisible int64) {
 	c.out = &protocol.ChangeInvisibleTimeResponseHeader{
@@ -348,7 +347,7 @@ func (c *ackCall) setChangeResponse(popTime, invisible int64) {
 	}
 }
 
-// changeOrdered changes when a message that was popped in order is delivered again.
+// changeOrdered changes when a message of an ordered pop becomes visible again.
 func (c *ackCall) changeOrdered(at int64) {
 	k := c.key
 	q := c.p.queues.queue(k)

@@ -25,7 +25,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// Raft leaves some requests of the controllers without an answer, as in package controller.
+// Raft leaves some requests of the controllers without a response, as in package controller.
 func TestMain(m *testing.M) {
 	leaktest.RaiseParallelism()
 	leaktest.Main(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
@@ -124,7 +124,7 @@ func fields(kv ...string) protocol.Fields {
 	return f
 }
 
-// call sends a request on the client's connection and returns the answer.
+// call sends a request on the client's connection and returns the response.
 func (p *peer) call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
 	p.t.Helper()
 	cmd := &protocol.Command{Code: code, Language: protocol.LanguageGo, Version: protocol.Version, Fields: f}
@@ -201,7 +201,7 @@ func pullHeader(group, topic string, queue int32, offset int64, wait time.Durati
 	return h
 }
 
-// pulled is the answer to a pull.
+// pulled is the response to a pull.
 type pulled struct {
 	code     protocol.ResponseCode
 	remark   string
@@ -310,7 +310,7 @@ func popFields(group, topic string, more ...string) protocol.Fields {
 	return f
 }
 
-// popped is the answer to a pop.
+// popped is the response to a pop.
 type popped struct {
 	code     protocol.ResponseCode
 	remark   string
@@ -390,7 +390,7 @@ func (p *peer) sendAll(topic string, bodies ...string) {
 	})
 }
 
-// goPop starts a pop and returns where its answer goes.
+// goPop starts a pop and returns where its response goes.
 func (p *peer) goPop(f protocol.Fields) <-chan *popped {
 	p.t.Helper()
 	answer := make(chan *popped, 1)
@@ -429,7 +429,7 @@ func (p *peer) revived(topic string, n int64) {
 	})
 }
 
-// kept copies an answer: its memory is the connection's again when a callback returns.
+// kept copies a response: its memory is the connection's again when a callback returns.
 func kept(resp *protocol.Command) *protocol.Command {
 	own := *resp
 	own.Remark, own.Body, own.Fields = strings.Clone(resp.Remark), bytes.Clone(resp.Body), slices.Clone(resp.Fields)

@@ -14,13 +14,11 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// waitTable are requests that wait for messages of a topic for a group (Java's
-// PopLongPollingService).
+// waitTable holds the requests that wait for messages (Java: PopLongPollingService).
 //
-// A new message wakes, in each group, one request that waits for its queue and one that
-// waits for any queue. A message in a retry topic wakes only its group. A request runs
-// again only after it was taken out of its line, so it runs once. Then it may wait again
-// until its time is over.
+// In each group, a new message wakes one request for its queue and one for any queue. A message in a retry
+// topic wakes only its own group. A request is removed from its list before it runs, so it never runs twice at
+// once. It may then be held again until its deadline.
 type waitTable struct {
 	p           *Processor
 	newestFirst bool // the newest request is woken first
@@ -28,7 +26,7 @@ type waitTable struct {
 	count  atomic.Int64 // how many requests wait; while it is 0, arrivals cost nothing
 	mu     sync.Mutex
 	lists  map[QueueKey]*waitList
-	topics map[string]map[*waitList]bool // the lines that messages of a topic can wake
+	topics map[string]map[*waitList]bool // the lists that each topic can wake
 	closed bool
 
 	ready task.WakeList[*waiter]
@@ -37,11 +35,11 @@ type waitTable struct {
 // waitList holds the requests of one group for one queue, or for any, in the order of their arrival.
 type waitList struct {
 	key     QueueKey
-	topics  [3]string // whose messages can wake it: that of key, and the group's retry topics for it
+	topics  [3]string // the topics that wake it: that of key, and the group's retry topics for it
 	waiters []*waiter
 }
 
-// waiter is a request that waits.
+// waiter is a held request.
 type waiter struct {
 	poller poller
 	list   *waitList
@@ -51,7 +49,7 @@ type waiter struct {
 // poller is a request that can wait.
 type poller interface {
 	Wake()
-	matches(a *store.Arrival) bool // like filter and request, called while the request waits
+	matches(a *store.Arrival) bool // like filter and request, called while the request is held
 	filter() any                   // requests with the same filter want the same messages; nil: all messages
 	request() *remoting.Request
 }
@@ -62,8 +60,8 @@ func newWaitTable(p *Processor, newest bool) *waitTable {
 	return &waitTable{p: p, newestFirst: newest, lists: map[QueueKey]*waitList{}, topics: map[string]map[*waitList]bool{}}
 }
 
-// messageProbe asks whether there are messages for a group in a topic, in one queue or in any.
-// Its strings stay valid after the request.
+// messageProbe checks whether a group has messages to pop in one or any queue of a topic. Its strings outlive
+// the request.
 type messageProbe struct {
 	p       *Processor
 	k       protocol.TopicGroup
@@ -106,16 +104,15 @@ func (l *messageProbe) queueHasMessages(k QueueKey) bool {
 	return at < p.Store.MaxOffset(k.Topic, k.Queue)
 }
 
-// If a request has run popTries times without progress although there seem to be messages,
-// it runs again only after popPause: they may be messages that cannot be read.
+// A request that has run maxFruitlessRuns times without progress, although there seem to be messages, runs
+// again only after fruitlessPause: the messages may be unreadable.
 const (
 	maxFruitlessRuns = 16
 	fruitlessPause   = 100 * time.Millisecond
 )
 
-// hold keeps a request until there is something for it, or until end. The request may
-// be answered before hold returns. If the code is not success, it says why the request
-// may not wait.
+// hold holds a request until there may be messages for it, or until end. The request may be completed before
+// hold returns. A code other than success is the reason why it was not held.
 func (w *waitTable) hold(p poller, look messageProbe, end time.Time, runs int) (code protocol.ResponseCode) {
 	left := time.Until(end)
 	if left <= 0 {
@@ -137,7 +134,7 @@ func (w *waitTable) hold(p poller, look messageProbe, end time.Time, runs int) (
 	w.count.Add(1)
 	x.timer = time.AfterFunc(left, func() { w.wakeWaiter(x) })
 	w.mu.Unlock()
-	// A message that arrived between the last look into the queue and now has woken nobody.
+	// A message that arrived since the request last read the queue has woken nobody.
 	switch {
 	case !look.hasMessages():
 	case runs < maxFruitlessRuns:
@@ -148,7 +145,7 @@ func (w *waitTable) hold(p poller, look messageProbe, end time.Time, runs int) (
 	return protocol.RespSuccess
 }
 
-// admit returns the code of why one more request may not wait, or success. The caller holds mu.
+// admit returns success if one more request may be held, else the response code. The caller holds mu.
 func (w *waitTable) admit(k QueueKey) protocol.ResponseCode {
 	cfg := w.p.Config.Get()
 	line := w.lists[k]
@@ -162,7 +159,7 @@ func (w *waitTable) admit(k QueueKey) protocol.ResponseCode {
 	return protocol.RespSuccess
 }
 
-// listFor returns the line of a key. The caller holds mu.
+// listFor returns the list for a key, and creates it if necessary. The caller holds mu.
 func (w *waitTable) listFor(k QueueKey) *waitList {
 	line := w.lists[k]
 	if line == nil {
@@ -180,12 +177,12 @@ func (w *waitTable) listFor(k QueueKey) *waitList {
 	return line
 }
 
-// matches reports whether messages of a queue can wake the line. topic is one of its topics.
+// matches reports whether messages of a queue wake the list. topic is one of its topics.
 func (l *waitList) matches(topic string, queue int32) bool {
 	return l.key.Queue < 0 || l.key.Queue == queue || l.key.Topic != topic
 }
 
-// wakeWaiter takes a request out and runs it again, unless somebody else has done that.
+// wakeWaiter wakes a request, unless it has already been woken.
 func (w *waitTable) wakeWaiter(x *waiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -194,8 +191,7 @@ func (w *waitTable) wakeWaiter(x *waiter) {
 	}
 }
 
-// wakeAt takes request i out of its line and runs it again. It removes a line without
-// requests. The caller holds mu.
+// wakeAt removes request i from its list and runs it again. It deletes an empty list. The caller holds mu.
 func (w *waitTable) wakeAt(line *waitList, i int) {
 	x := line.waiters[i]
 	line.waiters = slices.Delete(line.waiters, i, i+1)
@@ -212,7 +208,7 @@ func (w *waitTable) wakeAt(line *waitList, i int) {
 	w.ready.Add(x)
 }
 
-// dropOrphans runs the requests whose connection has ended, which ends them.
+// dropOrphans wakes the requests whose connection has closed, which ends them.
 func (w *waitTable) dropOrphans() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -225,8 +221,8 @@ func (w *waitTable) dropOrphans() {
 	}
 }
 
-// wakeFirst runs the first request of a line that wants a message, and those before it whose
-// client has disconnected. The caller holds mu.
+// wakeFirst wakes the first matching request of a list whose client is connected, and the matching ones before
+// it. The caller holds mu.
 func (w *waitTable) wakeFirst(line *waitList, wants func(*waiter) bool) {
 	for passed := 0; passed < len(line.waiters); {
 		i := passed
@@ -251,12 +247,12 @@ func (w *waitTable) arrived(a *store.Arrival) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	every := w.p.Config.Get().PopPollingForce // so that a group's offset also moves past messages that it does not want
+	every := w.p.Config.Get().PopPollingForce // so that a group's offset also moves past messages that it filters out
 	force := every > 0 && a.Offset%every == 0
-	filters := 0 // evaluated so far; dispatch waits for them, so beyond maxFiltersPerArrival requests are woken unasked
+	filters := 0 // evaluated so far; see maxFiltersPerArrival
 	for line := range w.topics[a.Topic] {
 		if line.matches(a.Topic, a.Queue) {
-			var refused any // the last filter that did not want the message: members of a group usually have the same one
+			var refused any // the last filter that did not match; the members of a group usually share it
 			w.wakeFirst(line, func(x *waiter) bool {
 				f := x.poller.filter()
 				if f != refused {
@@ -293,7 +289,7 @@ func (w *waitTable) wakeQueue(k QueueKey) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	name := k.Topic
-	if !meta.IsRetryTopic(name) { // the group's retry topic has the same lines, without those of other groups
+	if !meta.IsRetryTopic(name) { // the group's retry topic leads to the same lists, without those of other groups
 		name = protocol.PopTopic(protocol.PopRetryV2, name, k.Group)
 	}
 	for line := range w.topics[name] {
@@ -313,7 +309,7 @@ func (w *waitTable) waiting(k QueueKey) int {
 	return 0
 }
 
-// close answers all waiting requests. After it no request waits.
+// close wakes all held requests and waits for them. Later requests are not held.
 func (w *waitTable) close() {
 	w.mu.Lock()
 	w.closed = true

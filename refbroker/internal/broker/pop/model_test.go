@@ -18,13 +18,13 @@ type popModel struct {
 	mu     sync.Mutex
 	left   map[string]bool // not acknowledged
 	late   map[string]bool // acknowledged or postponed when they were on their way again, maybe
-	killed bool            // acknowledged ones may come again
+	killed bool            // acknowledged ones may are redelivered
 	wrong  []string
 }
 
 // TestPopModel: members pop, acknowledge, postpone and forget messages at random, while the
 // broker is stopped, killed and restarted. In the end each message is acknowledged.
-// Acknowledged messages are delivered again only after a kill.
+// Acknowledged messages are redelivered only after a kill.
 func TestPopModel(t *testing.T) {
 	t.Parallel()
 	for _, kill := range []bool{false, true} {

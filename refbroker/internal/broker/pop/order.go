@@ -15,15 +15,14 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// orderInfoTable are the last pops in order of each queue, with the file consumerOrderInfo.json
-// (Java's ConsumerOrderInfoManager). Slaves do not copy it: a new master begins at the
-// first message that is not acknowledged.
+// orderInfoTable holds the last ordered pop of each queue, saved in consumerOrderInfo.json (Java:
+// ConsumerOrderInfoManager). Slaves do not copy it: a new master starts at the first unacknowledged message.
 type orderInfoTable struct {
 	fs        vfs.FS
 	path      string
 	now       func() time.Time
 	exists    func(QueueKey) bool
-	onExpired func(QueueKey) // called when a pop no longer blocks its queue because its time is over
+	onExpired func(QueueKey) // called when a pop's invisible time has run out
 
 	mu     sync.Mutex
 	table  map[QueueKey]*protocol.PopOrder
@@ -43,10 +42,9 @@ func newOrderInfoTable(fs vfs.FS, cfg *config.Config) *orderInfoTable {
 	}
 }
 
-// isBlocked reports whether a queue is blocked by its last pop: messages of it are neither
-// acknowledged nor has their time passed. The same attempt may be repeated, and is not
-// blocked. A pop before at, the group's offset, does not block: its messages were
-// acknowledged at another master, or after the file was written.
+// isBlocked reports whether the queue's last pop has messages that are unacknowledged and still invisible. A
+// repetition of the same attempt is not blocked. Neither does a pop before at, the group's offset, block: it
+// was acknowledged on another master, or after the file was saved.
 func (o *orderInfoTable) isBlocked(k QueueKey, attempt string, at int64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -54,7 +52,7 @@ func (o *orderInfoTable) isBlocked(k QueueKey, attempt string, at int64) bool {
 	return p != nil && p.Offset(len(p.Offsets)-1) >= at && (attempt == "" || p.AttemptID != attempt) && o.blockedUntil(p) > o.now().UnixMilli()
 }
 
-// blockedUntil returns when the last unacknowledged message is delivered again, ms, or 0 if all
+// blockedUntil returns when the last unacknowledged message is redelivered, ms, or 0 if all
 // are acknowledged. The caller holds mu.
 func (o *orderInfoTable) blockedUntil(p *protocol.PopOrder) int64 {
 	last := int64(0)
@@ -66,9 +64,8 @@ func (o *orderInfoTable) blockedUntil(p *protocol.PopOrder) int64 {
 	return last
 }
 
-// recordPop stores a pop, and appends to text how often its messages were delivered before. It
-// appends an entry for each such message, and one with the smallest number, for clients
-// that read only that.
+// recordPop records a pop, and appends its orderCountInfo to text: an entry for each redelivered message, and
+// one with the smallest count for clients that read only that.
 func (o *orderInfoTable) recordPop(k QueueKey, h *protocol.PopMessageRequestHeader, popTime int64, offsets []int64, text []byte) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -141,12 +138,12 @@ func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
 	defer o.mu.Unlock()
 	p := o.table[k]
 	switch {
-	case p == nil || p.PopTime < popTime: // it was popped from another master, or after the file was written
+	case p == nil || p.PopTime < popTime: // it was popped from another master, or after the file was saved
 		o.remove(k)
 		if offset == at {
 			return at + 1
 		}
-		return at // earlier ones may not be acknowledged; this one is delivered again with them
+		return at // earlier ones may not be acknowledged; this one is redelivered with them
 	case p.PopTime > popTime:
 		return orderStale
 	}
@@ -169,7 +166,7 @@ func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
 	return next
 }
 
-// setVisibleTime changes when a message is delivered again, to the time at, ms.
+// setVisibleTime changes when a message is redelivered, to the time at, ms.
 func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -191,7 +188,7 @@ func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64) {
 	o.armTimer(k, p)
 }
 
-// forget removes the last pop of a queue, which then continues at the group's offset.
+// forget removes the last pop of a queue, so that the next one starts at the group's offset.
 func (o *orderInfoTable) forget(k QueueKey) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -220,7 +217,7 @@ func (o *orderInfoTable) remove(k QueueKey) {
 	}
 }
 
-// armTimer sets the timer that calls free when the queue is no longer blocked. The caller holds mu.
+// armTimer schedules onExpired for the time when the queue is no longer blocked. The caller holds mu.
 func (o *orderInfoTable) armTimer(k QueueKey, p *protocol.PopOrder) {
 	if t := o.timers[k]; t != nil {
 		t.Stop()
@@ -260,7 +257,6 @@ func (o *orderInfoTable) clean() {
 	}
 }
 
-// save writes the file if something changed.
 func (o *orderInfoTable) save() error {
 	return jsonfile.SaveIfDirty(&o.mu, &o.dirty, func() error { return jsonfile.Save(o.fs, o.path, o.snapshot()) })
 }
@@ -281,7 +277,6 @@ func (o *orderInfoTable) snapshot() *protocol.PopOrderTable {
 	return f
 }
 
-// load reads the file.
 func (o *orderInfoTable) load() error {
 	return jsonfile.Load(o.fs, o.path, func(f *protocol.PopOrderTable) {
 		o.mu.Lock()

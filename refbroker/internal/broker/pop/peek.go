@@ -11,8 +11,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// targetOrError finds the topic and the group of a request. If that fails, or f lacks a field,
-// it answers with an error.
+// targetOrError returns the topic and group of a request. If that fails, or if err from decoding its header is
+// not nil, it responds with an error and returns false.
 func (p *Processor) targetOrError(r *remoting.Request, err error, topic, group string, queue int32) (*meta.Topic, *protocol.SubscriptionGroupConfig, bool) {
 	if r.FailOn(err) {
 		return nil, nil, false
@@ -24,7 +24,7 @@ func (p *Processor) targetOrError(r *remoting.Request, err error, topic, group s
 	return t, g, code == protocol.RespSuccess
 }
 
-// peek handles PEEK_MESSAGE: it answers with the messages that a pop would return, without
+// peek handles PEEK_MESSAGE: it responds with the messages that a pop would return, without
 // popping them.
 func (p *Processor) peek(r *remoting.Request) {
 	var h protocol.PeekMessageRequestHeader
@@ -116,7 +116,7 @@ func (p *Processor) notification(r *remoting.Request) {
 	c.Wake()
 }
 
-// Wake answers, or continues to wait.
+// Wake responds, or continues to wait.
 func (c *notificationCall) Wake() {
 	c.runs++
 	has := c.probe.hasMessages()

@@ -63,23 +63,22 @@ func decodeHeader(h *protocol.PopMessageRequestHeader, fields protocol.Fields, n
 	return err
 }
 
-// popCall is the state of one pop, even while it waits for messages. Like a pullCall it is
-// recycled with its Request.
+// popCall is the state of one pop, including while it is held. It is recycled with its Request.
 type popCall struct {
 	popState
 
-	// The rest is written anew before it is read. Buffers keep their memory.
+	// The rest is overwritten before it is read. Buffers keep their capacity.
 	h                       protocol.PopMessageRequestHeader
 	busy                    []busyQueue
 	body                    *popBody
 	status                  store.Status // the error if messages were there but could not be popped
-	starts, offsets, counts []byte       // the texts in out
+	starts, offsets, counts []byte       // backing memory of the strings in out
 	name, props             []byte
 	ck                      protocol.PopCheckpoint
 	record                  reviveRecord
 }
 
-// popState is the part of a popCall that begins anew with each request.
+// popState is the part of a popCall that is reset for each request.
 type popState struct {
 	p           *Processor
 	r           *remoting.Request
@@ -88,8 +87,8 @@ type popState struct {
 	selected    store.Filter // nil: all messages
 	sql         meta.SQLFilter
 	retryFilter meta.RetryFilter
-	deadline    time.Time // until when it may wait
-	runs        int       // how often it ran since it last moved an offset
+	deadline    time.Time // of long polling
+	runs        int       // since it last moved an offset
 	out         protocol.PopMessageResponseHeader
 }
 
@@ -98,13 +97,13 @@ type popBody struct {
 	results  []store.GetResult
 	used     int
 	segments [][]byte
-	text     []byte // messages that were changed, and so are not sent from the log
+	text     []byte // rewritten messages, which cannot be sent from the log
 	messages int
 	bytes    int
 	release  func()
 }
 
-// maxResponseBytes limits the messages in one answer. The rest of the frame is for the header, and
+// maxResponseBytes limits the messages in one response. The rest of the frame is for the header, and
 // for the properties that messages from retry topics get.
 const maxResponseBytes = protocol.MaxFrame - 1<<20
 
@@ -126,7 +125,7 @@ func newPopBody() *popBody {
 	return p
 }
 
-// reply answers r with the messages.
+// reply responds with the messages.
 func (b *popBody) reply(r *remoting.Request, resp *protocol.Command) {
 	r.SegmentsOnHeap(3 * len(b.text)) // segments also point into the arrays that text has outgrown
 	for i := range b.results[:b.used] {
@@ -178,16 +177,16 @@ func (p *Processor) pop(r *remoting.Request) {
 	c.run()
 }
 
-// timeoutMargin is how long before its deadline a waiting pop is answered, ms.
+// timeoutMargin is how long before the client's deadline a held pop times out, in ms.
 const timeoutMargin = 50
 
-// pollDeadline returns until when a request may wait. born is in ms since 1970, wait in ms.
+// pollDeadline returns when a held request times out. born is in ms since the epoch, wait in ms.
 func pollDeadline(now time.Time, born, wait int64) time.Time {
 	left := min(protocol.ClampMillis(born)+protocol.ClampMillis(wait)-now.UnixMilli(), protocol.ClampMillis(wait), time.Hour.Milliseconds()) - timeoutMargin
 	return now.Add(protocol.Millis(left))
 }
 
-// resolve finds the topic, the group, and the filter for the messages that are wanted.
+// resolve finds the topic, the group and the filter.
 func (c *popCall) resolve() (code protocol.ResponseCode, remark string) {
 	c.topic, c.group, code, remark = c.p.resolveTarget(c.r, c.h.Topic, c.h.ConsumerGroup, c.h.QueueID)
 	if code != protocol.RespSuccess {
@@ -199,7 +198,7 @@ func (c *popCall) resolve() (code protocol.ResponseCode, remark string) {
 	return c.subscribe()
 }
 
-// validate refuses a request that is late or wrong in itself, or for a broker without a timer.
+// validate rejects a request that has timed out or is malformed, and any pop if the timer is disabled.
 func (c *popCall) validate(now int64) (protocol.ResponseCode, string) {
 	cfg, h := c.p.Config.Get(), &c.h
 	switch {
@@ -217,7 +216,8 @@ func (c *popCall) validate(now int64) (protocol.ResponseCode, string) {
 	return protocol.RespSuccess, ""
 }
 
-// resolveTarget finds topic and group of a request of the POP family, or says why it is refused.
+// resolveTarget finds the topic and group of a pop, peek or notification, or returns the code and remark to
+// reject it with.
 func (p *Processor) resolveTarget(r *remoting.Request, name, group string, queue int32) (t *meta.Topic, g *protocol.SubscriptionGroupConfig, code protocol.ResponseCode, remark string) {
 	cfg := p.Config.Get()
 	if cfg.BrokerPermission&protocol.PermRead == 0 {
@@ -268,9 +268,8 @@ func (c *popCall) key() protocol.TopicGroup {
 
 func (c *popCall) isFull() bool { return c.body.messages >= int(c.h.MaxMsgNums) }
 
-// run looks for messages, and then answers or waits. When a waiting pop is woken, run is
-// called again. Meanwhile the topic may have got more queues, or the group may have been
-// forbidden to consume.
+// run reads messages, and then responds or holds the request. It runs again when the request is woken, and
+// resolves the topic and group again because they may have changed.
 func (c *popCall) run() {
 	if c.r.Conn.Closed() { // the client would not get the messages, and they would be invisible for a while
 		c.r.Ignore()
@@ -305,7 +304,7 @@ func (c *popCall) run() {
 	}
 }
 
-// Wake is called when there may be messages for a waiting pop, or its time is over.
+// Wake is called when there may be messages for a held pop, or on timeout.
 func (c *popCall) Wake() {
 	c.r.Held = true
 	c.run()
@@ -324,7 +323,7 @@ func (c *popCall) filter() any {
 	return nil
 }
 
-// matches reports whether the client may want an arrived message.
+// matches reports whether a new message may pass the client's filter.
 func (c *popCall) matches(a *store.Arrival) bool {
 	switch f := c.selected.(type) {
 	case *meta.SQLFilter:
@@ -357,12 +356,11 @@ func (c *popCall) begin() {
 	c.out = protocol.PopMessageResponseHeader{PopTime: time.Now().UnixMilli(), InvisibleTime: c.h.InvisibleTime, ReviveQueueID: revive}
 }
 
-// orderedReviveQueue is in the place of the revive queue for pops in order, which have no checkpoint.
+// orderedReviveQueue is the revive queue id of ordered pops, which have no checkpoint.
 const orderedReviveQueue int32 = 999
 
-// collect pops from the queues. The retry topics normally come last. But in a share of the
-// calls (popFromRetryProbability) they come first, so that their messages are not delayed
-// for ever.
+// collect pops from the queues. Retry topics normally come last, but first in popFromRetryProbability percent
+// of the calls, so that they do not starve.
 func (c *popCall) collect() {
 	chance := rand.Int32N(100)
 	early := int(chance) < c.p.Config.Get().PopFromRetry
@@ -397,8 +395,7 @@ func (c *popCall) popRetryTopics(chance int32) {
 	}
 }
 
-// popTopic begins with any of the queues: if all have many messages, the answer is full before
-// the others have their turn.
+// popTopic starts at a random queue, so that a backlog in the first queues does not starve the others.
 func (c *popCall) popTopic(t *meta.Topic, retry int32) {
 	from := rand.Int32N(max(1, t.ReadQueueNums))
 	for i := range t.ReadQueueNums {
@@ -406,7 +403,7 @@ func (c *popCall) popTopic(t *meta.Topic, retry int32) {
 	}
 }
 
-// replyFound answers with the messages. If more are left, it wakes the next waiting request.
+// replyFound responds with the messages. If more are left, it wakes the next waiting request.
 func (c *popCall) replyFound() {
 	if c.out.RestNum > 0 {
 		c.p.heldPops.wakeOne(QueueKey{c.key(), c.h.QueueID})
@@ -417,7 +414,7 @@ func (c *popCall) replyFound() {
 	c.body.reply(c.r, resp)
 }
 
-// reply answers without messages, but with the header, which clients need in any case.
+// reply responds without messages, but with the header, which clients need in any case.
 func (c *popCall) reply(code protocol.ResponseCode, remark string) {
 	resp := c.r.Response()
 	resp.Status, resp.Remark, resp.Header = code, remark, &c.out

@@ -22,7 +22,7 @@ func TestPop(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
 		name  string
-		topic string // of those that come again
+		topic string // of those that are redelivered
 		set   func(*config.Config)
 	}{
 		{"V1", "%RETRY%G_T", func(*config.Config) {}},
@@ -70,7 +70,7 @@ func TestPop(t *testing.T) {
 	}
 }
 
-// TestPopRefusals compares the codes of refused requests about POP with Java's.
+// TestPopRefusals compares the codes of rejected requests about POP with Java's.
 func TestPopRefusals(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
@@ -240,7 +240,7 @@ func TestPopGetsOn(t *testing.T) {
 	}
 }
 
-// TestPopLarge has messages in four queues that do not fit into one answer.
+// TestPopLarge has messages in four queues that do not fit into one response.
 func TestPopLarge(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
@@ -315,7 +315,7 @@ func TestPopLooks(t *testing.T) {
 	}
 }
 
-// TestPopChanges changes when messages are delivered again, and acknowledges others in one request.
+// TestPopChanges changes when messages are redelivered, and acknowledges others in one request.
 func TestPopChanges(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, quickTimer, byHand)

@@ -135,11 +135,10 @@ func (p *Processor) ReviveLags() (lags []ReviveLag) {
 	return lags
 }
 
-// OnArrival wakes requests that want a message. The store's dispatch calls it, so it only passes
-// them to other goroutines.
+// OnArrival wakes the held requests that may want a dispatched message. It does not block.
 func (p *Processor) OnArrival(a store.Arrival) {
 	if p.HeldCount() > 0 {
-		p.wakeForArrival(a) // which allocates memory
+		p.wakeForArrival(a) // separate, because a escapes to the heap there
 	}
 }
 
@@ -148,7 +147,7 @@ func (p *Processor) wakeForArrival(a store.Arrival) {
 	p.heldNotifications.arrived(&a)
 }
 
-// Close answers all requests that wait.
+// Close responds to all held requests. Later requests are not held.
 func (p *Processor) Close() {
 	p.heldPops.close()
 	p.heldNotifications.close()
@@ -161,7 +160,7 @@ func (p *Processor) hasQueue(k QueueKey) bool {
 	return t != nil && k.Queue < t.ReadQueueNums && p.Groups.Get(k.Group) != nil
 }
 
-// onOrderExpired wakes requests that wait for a queue, when the last pop in order has run out of time.
+// onOrderExpired wakes the requests for a queue whose last ordered pop has timed out.
 func (p *Processor) onOrderExpired(k QueueKey) {
 	if p.Config.Get().NotifyAfterPopOrder {
 		p.heldPops.wakeQueue(k)

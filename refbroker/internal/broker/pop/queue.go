@@ -11,15 +11,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// queueTable are the queues that groups pop from, retry topics included.
+// queueTable holds the state of the queues that groups pop from, including those of retry topics.
 type queueTable struct {
 	reviveQueues int32 // reviveQueueNum at the start
 
 	mu     sync.RWMutex
 	queues map[QueueKey]*queueState
-	full   atomic.Bool // queues has maxPopQueues entries; written under mu
+	full   atomic.Bool // queues has config.MaxPopQueues entries; written under mu
 
-	nextReviveQueue atomic.Uint32 // counts pops, to use the revive queues in turn
+	nextReviveQueue atomic.Uint32 // counts pops, to use the revive queues round robin
 }
 
 // QueueKey is a queue of a topic from which a group pops. Queue -1 means any queue.
@@ -28,11 +28,11 @@ type QueueKey struct {
 	Queue int32
 }
 
-// queueState is the state of a queue. mu is held while messages are taken from it, so that no
-// two pops get the same.
+// queueState is a group's state in a queue. mu is held while messages are taken from it, so that no two pops
+// get the same ones.
 type queueState struct {
 	mu       sync.Mutex
-	order    sync.Mutex   // guards the last pop in order together with the offset; never held while the disk is read
+	order    sync.Mutex   // guards the order info together with the offset; never held during disk reads
 	inFlight atomic.Int64 // messages that were popped since the start and are not acknowledged
 }
 
@@ -61,8 +61,6 @@ func (t *queueTable) queue(k QueueKey) *queueState {
 	return q
 }
 
-// consumers returns the groups that have popped, each with a topic that it popped from, which may be one
-// of its retry topics.
 func (t *queueTable) consumers() map[protocol.TopicGroup]bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -73,7 +71,6 @@ func (t *queueTable) consumers() map[protocol.TopicGroup]bool {
 	return groups
 }
 
-// inFlight returns how many messages of a queue are in flight.
 func (t *queueTable) inFlight(k QueueKey) int64 {
 	if q := t.find(k); q != nil {
 		return q.inFlight.Load()
@@ -86,8 +83,8 @@ func (t *queueTable) overThreshold(k QueueKey, cfg *config.Config) bool {
 	return cfg.PopThresholdEnable && t.inFlight(k) > cfg.PopThreshold
 }
 
-// resetInFlight resets the messages in flight, when the broker becomes master again. They have
-// ended at other masters.
+// resetInFlight clears the in-flight counts when the broker becomes master again: those messages were
+// acknowledged or revived elsewhere.
 func (t *queueTable) resetInFlight() {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -153,7 +150,7 @@ func (c *popCall) popQueue(t *meta.Topic, id, retry int32) {
 }
 
 // popBusyQueues pops from the queues that were busy, but only while there are no other messages
-// for the answer.
+// for the response.
 func (c *popCall) popBusyQueues() {
 	for _, one := range c.busy {
 		k := QueueKey{protocol.TopicGroup{Topic: one.topic.TopicName, Group: c.group.GroupName}, one.id}
@@ -168,8 +165,8 @@ func (c *popCall) popBusyQueues() {
 	c.busy = c.busy[:0]
 }
 
-// countRemaining adds the messages that are left in a queue to the answer. It returns false if
-// the group has no offset in the queue yet.
+// countRemaining adds the messages left in a queue to the response's restNum. It returns false if the group has
+// no offset there yet.
 func (c *popCall) countRemaining(k QueueKey) bool {
 	at := c.p.Offsets.Query(k.TopicGroup, k.Queue)
 	if at >= 0 && !(c.h.Order && c.p.orders.isBlocked(k, c.h.AttemptID, at)) {
@@ -182,12 +179,12 @@ func (c *popCall) countRemaining(k QueueKey) bool {
 func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
 	defer q.mu.Unlock()
 	p, cfg, id := c.p, c.p.Config.Get(), k.Queue
-	if p.Topics.Get(k.Topic) == nil { // deleted meanwhile: it may come back, without offsets
+	if p.Topics.Get(k.Topic) == nil { // deleted meanwhile; it may be created again, without offsets
 		return
 	}
 	at := c.startOffset(k, q, retry)
 	if c.h.Order && p.orders.isBlocked(k, c.h.AttemptID, at) {
-		return // nobody may have its messages now
+		return // the last ordered pop still holds the queue
 	}
 	if c.h.Order {
 		q.inFlight.Store(0)
@@ -200,7 +197,7 @@ func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
 	at = c.read(k, at, res)
 	switch {
 	case res.Status != store.Found:
-		if res.Next > at { // messages that the group does not want, or that have expired
+		if res.Next > at { // skipped messages, filtered out or expired
 			p.Offsets.Commit(k.TopicGroup, id, res.Next)
 			c.runs = 0
 		}
@@ -217,8 +214,8 @@ func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
 	c.out.RestNum += max(0, res.Max-res.Next)
 }
 
-// startOffset returns the offset where a pop begins: the one to which an operator has reset the
-// group, else the one after the group's last message, else the first one for a new group.
+// startOffset returns where a pop starts: at a pending reset, else at the committed offset, else at
+// initialOffset.
 func (c *popCall) startOffset(k QueueKey, q *queueState, retry int32) int64 {
 	if at, reset := c.p.applyReset(k, q); reset {
 		return at
@@ -275,8 +272,8 @@ func (c *popCall) read(k QueueKey, at int64, res *store.GetResult) int64 {
 	return at
 }
 
-// claim gives the messages to the client. For a pop in order, it blocks the queue until they
-// are acknowledged or their time is over. For others, it writes a checkpoint.
+// claim makes the messages invisible to other pops: an ordered pop blocks the queue, and any other writes a
+// checkpoint. It returns false if that fails.
 func (c *popCall) claim(k QueueKey, q *queueState, at int64, res *store.GetResult) bool {
 	if c.h.Order {
 		return c.claimOrdered(k, q, at, res)
@@ -290,8 +287,8 @@ func (c *popCall) claim(k QueueKey, q *queueState, at int64, res *store.GetResul
 	return true
 }
 
-// claimOrdered returns false if the last client has acknowledged some of the messages, or
-// asked for more time, while they were being read.
+// claimOrdered returns false if the previous client acknowledged some of the messages, or extended their
+// invisible time, while they were being read.
 func (c *popCall) claimOrdered(k QueueKey, q *queueState, at int64, res *store.GetResult) bool {
 	q.order.Lock()
 	defer q.order.Unlock()
@@ -317,7 +314,6 @@ func (c *popCall) writeCheckpoint(k QueueKey, at int64, offsets []int64) store.S
 	return c.p.putCheckpoint(&c.record, c.out.ReviveQueueID, ck)
 }
 
-// addToResponse adds the messages to the answer.
 func (c *popCall) addToResponse(k QueueKey, at int64, retry int32, res *store.GetResult) {
 	c.p.Stats.CountGet(k.TopicGroup, int64(res.Messages), int64(res.Bytes), true)
 	c.starts = appendNumber(appendPopQueue(c.starts, retry, k.Queue), ' ', at)
@@ -349,9 +345,8 @@ func appendPopQueue(dst []byte, retry, queue int32) []byte {
 	return appendNumber(appendNumber(dst, 0, int64(retry)), ' ', int64(queue))
 }
 
-// rewriteTopic changes the topic of messages from a retry topic to the one in the request, and
-// adds a property that says where they are. If a message has no room for that, it stays as
-// it is: clients know the name of the retry topic too.
+// rewriteTopic gives messages from a retry topic the topic in the request, and adds POP_CK, which says where
+// they are stored. A message without room for that stays unchanged; clients also know the retry topic's name.
 func (c *popCall) rewriteTopic(records []byte, info *protocol.PopInfo) {
 	body := c.body
 	for len(records) > 0 {

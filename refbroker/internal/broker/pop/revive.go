@@ -33,19 +33,18 @@ func (p *Processor) reviveQueues() int32 {
 	return queues
 }
 
-// reviver reads a queue of the revive topic, and delivers again the messages that were not
-// acknowledged (Java's PopReviveService, which reads each part of the queue several times).
+// reviver reads one queue of the revive topic and redelivers unacknowledged messages (Java: PopReviveService,
+// which reads each part of the queue several times).
 //
-// It keeps the checkpoints that are not due yet, with their acknowledgements. When no more
-// acknowledgements can come for the first one, it puts the messages that are left into the
-// retry topic, and moves the group's offset past the checkpoint. After a crash, some
-// messages may be delivered twice.
+// It keeps the checkpoints that are not due yet in memory, with their acknowledgements. Once no more
+// acknowledgements can arrive for the first one, it copies the remaining messages to the retry topic and
+// commits past the checkpoint. After a crash, some messages may be delivered twice.
 type reviver struct {
 	p          *Processor
 	queue      int32
 	next       int64 // offset of the next record to read
 	seen       int64 // all records not read yet were due after this time, ms
-	maxPending int   // how many points to keep in memory, if the first can be finished without reading more
+	maxPending int   // checkpoints to keep in memory, if the first can be finished without reading more
 	pending    []*pendingCheckpoint
 	byKey      map[reviveKey]*pendingCheckpoint
 	res        store.GetResult
@@ -68,14 +67,14 @@ type reviveKey struct {
 	start, popTime       int64
 }
 
-// reviveMargin is how long after its invisible time a message is delivered again at the
-// earliest, ms. Until then an acknowledgement still counts.
+// reviveMargin is the minimum time between the end of a message's invisible time and its redelivery, in ms. An
+// acknowledgement within it still counts.
 const reviveMargin = 2000
 
-// maxPendingCheckpoints is the value of reviver.most. The checkpoints need some ten megabytes.
+// maxPendingCheckpoints bounds a reviver's memory to about ten megabytes.
 const maxPendingCheckpoints = 20_000
 
-// runRevive delivers messages again that were not acknowledged, until stop is closed.
+// runRevive redelivers unacknowledged messages until stop is closed.
 func (p *Processor) runRevive(stop <-chan struct{}) {
 	all := make([]*reviver, p.reviveQueues())
 	for queue := range all {
@@ -111,8 +110,8 @@ func (p *Processor) newReviver(queue int32) *reviver {
 	return &reviver{p: p, queue: queue, next: next, maxPending: maxPendingCheckpoints, byKey: map[reviveKey]*pendingCheckpoint{}}
 }
 
-// settledTime returns a time, ms. All messages that were stored so far, and are due before that
-// time, are in their own queues. settled waits for the timer, as long as that takes.
+// settledTime returns a time, in ms, such that all records stored so far and due before it are in the revive
+// topic. It waits for the timer to catch up, without a timeout.
 func (p *Processor) settledTime(stop <-chan struct{}) int64 {
 	now := time.Now().UnixMilli()
 	p.awaitDispatch(stop)
@@ -174,7 +173,7 @@ func (v *reviver) canDeferReading() bool {
 	return len(v.pending) >= v.maxPending && v.pending[0].Due()+reviveMargin < v.seen
 }
 
-// readNew reads new records. more says whether some are left.
+// readNew reads new records. more reports whether some are left.
 func (v *reviver) readNew(stop <-chan struct{}) (more bool, err error) {
 	topic := v.p.Topics.ReviveTopic()
 	defer v.res.Release()
@@ -253,9 +252,8 @@ func (p *pendingCheckpoint) key() reviveKey {
 	return reviveKey{p.Topic, p.Group, p.BrokerName, p.QueueID, p.StartOffset, p.PopTime}
 }
 
-// revive delivers again the messages of a checkpoint that were not acknowledged. Messages
-// for which that fails get a new checkpoint, so that they do not delay others. If revive
-// returns an error, the checkpoint is tried again.
+// revive redelivers the unacknowledged messages of a checkpoint. Those that fail get a new checkpoint, so that
+// they do not delay others. After an error the whole checkpoint is retried.
 func (v *reviver) revive(ck *protocol.PopCheckpoint) error {
 	p := v.p
 	lacks := p.isRemoteTopic(ck)
@@ -283,8 +281,7 @@ func (v *reviver) revive(ck *protocol.PopCheckpoint) error {
 	return nil
 }
 
-// reviveDelays are the waits, as in Java, before the next attempts for messages that could
-// not be read or stored.
+// reviveDelays is Java's backoff for messages that could not be read or stored.
 var reviveDelays = [...]time.Duration{
 	10 * time.Second, 20 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 3 * time.Minute, 4 * time.Minute, 5 * time.Minute,
 	6 * time.Minute, 7 * time.Minute, 8 * time.Minute, 9 * time.Minute, 10 * time.Minute, 20 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour,
@@ -342,7 +339,7 @@ func (v *reviver) reviveOne(ck *protocol.PopCheckpoint, offset int64) error {
 func (v *reviver) reviveLocal(ck *protocol.PopCheckpoint, offset int64) error {
 	defer v.res.Release()
 	v.p.Store.Get(store.GetQuery{Group: ReviveGroup, Topic: ck.Topic, Queue: ck.QueueID, Offset: offset, MaxMessages: 1}, &v.res)
-	if v.res.Status == store.OffsetFoundNull && v.res.Next == offset { // it is there
+	if v.res.Status == store.OffsetFoundNull && v.res.Next == offset { // the message exists, but cannot be read
 		return fmt.Errorf("message at %d: the disk cannot read it", offset)
 	}
 	if v.res.Status != store.Found || v.res.Offsets[0] != offset {
@@ -412,10 +409,9 @@ func (p *Processor) ensureRetryTopic(ck *protocol.PopCheckpoint) string {
 	return name
 }
 
-// When messages are popped from a slave that acts as master, a broker of another name
-// stores the checkpoints. If messages have to be delivered again, that broker fetches them
-// from the slave, and puts them into its own retry topics. If it does not have their first topic,
-// consumers would not look for them there, so it sends them to a master that has it.
+// When messages are popped from a slave that acts as master, another broker stores the checkpoints. To
+// redeliver, that broker fetches the messages from the slave and appends them to its own retry topics. If it
+// lacks the original topic, consumers would not look there, so it sends them to a master that has it.
 
 // errUnreachable means that another broker is needed, but cannot be reached.
 var errUnreachable = errors.New("the other broker cannot be reached")
@@ -469,7 +465,7 @@ func (p *Processor) isRemoteTopic(ck *protocol.PopCheckpoint) bool {
 	return ck.BrokerName != p.Config.Get().BrokerName && p.Topics.Get(meta.OriginalTopic(ck.Topic, ck.Group)) == nil
 }
 
-// sendRetry stores a message for a retry topic on a master that has the first topic of the message.
+// sendRetry sends a message for a retry topic to a master that has the original topic.
 func (p *Processor) sendRetry(topic string, m *protocol.Message) store.PutResult {
 	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
 	defer cancel()

@@ -49,7 +49,7 @@ func (p *peer) checkpoints() []protocol.PopCheckpoint {
 }
 
 // TestReviveQueues raises reviveQueueNum: pops use the further queues, and so do the messages that
-// come again, although topics.json keeps the old number.
+// are redelivered, although topics.json keeps the old number.
 func TestReviveQueues(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
@@ -112,7 +112,7 @@ func TestReviveInSpite(t *testing.T) {
 	}
 }
 
-// TestReviveUnreadable: a message that the disk cannot read is delivered again later.
+// TestReviveUnreadable: a message that the disk cannot read is redelivered later.
 func TestReviveUnreadable(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, byHand)

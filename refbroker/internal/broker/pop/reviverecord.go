@@ -9,14 +9,14 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// reviveRecord makes messages for the revive topic, and reuses its memory for each.
+// reviveRecord builds messages for the revive topic, reusing its buffers.
 type reviveRecord struct {
 	m                protocol.Message
 	body, props, due []byte
 }
 
-// build makes a message from what, which is a checkpoint or an acknowledgement. The timer
-// delivers it to a queue of the revive topic at the time due, ms.
+// build encodes what, a checkpoint or an acknowledgement, as a message that the timer delivers to a revive
+// queue at due, in ms since the epoch.
 func (r *reviveRecord) build(p *Processor, queue int32, due int64, tag string, what any) store.Status {
 	r.body = protocol.AppendJSON(r.body[:0], what)
 	r.due = strconv.AppendInt(r.due[:0], due, 10)

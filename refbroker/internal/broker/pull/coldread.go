@@ -25,10 +25,9 @@ const (
 	coldReaderTTL = time.Minute     // a group is forgotten this long after its last cold read
 )
 
-// coldReads slows down groups that read much of what is on disk only: a disk that is busy with
-// them delays everybody else. It counts what each group reads in a period. Once that is more than
-// the group's limit, or all groups together are over theirs, each further pull of such messages
-// has to wait, until the next period begins. As in Java this is about pulls, not about pops.
+// coldReads throttles groups that read much cold data, because a disk that is busy with them delays everyone
+// else. It counts the cold bytes of each group per interval. Once a group, or all together, exceed their limit,
+// further cold pulls are delayed until the next interval. As in Java, pops are exempt.
 type coldReads struct {
 	Deps
 	holds *heldPulls
@@ -38,11 +37,11 @@ type coldReads struct {
 	total    int64                         // bytes of all groups in this period
 	limits   map[string]int64              // bytes in a period, from administrators
 	adapted  map[string]int64              // the same for other groups, from adapt
-	headroom []float64                     // what all groups could have read more in the last periods, see trend
+	headroom []float64                     // unused bytes of the last intervals, see trend
 }
 
-// throttle answers or holds a pull of a group that is over its limit. If it returns false the pull
-// goes on, and what it reads is counted.
+// throttle rejects or holds a pull of a group that is over its limit. If it returns false, the pull proceeds
+// and its cold reads are counted.
 func (c *coldReads) throttle(p *pullCall) bool {
 	group := p.key.Group
 	if p.topic.Compacted || isExemptFromColdLimit(group) {
@@ -72,7 +71,7 @@ func isExemptFromColdLimit(group string) bool {
 	return meta.IsSystemGroup(group) || slices.Contains(meta.DefaultGroups, group)
 }
 
-// startsCold reports whether the first message of a pull is on disk only.
+// startsCold reports whether the first message of a pull is cold.
 func (c *coldReads) startsCold(p *pullCall) bool {
 	phys, _, _, ok := c.Store.ConsumeQueueUnit(p.key.Topic, p.h.QueueID, p.h.QueueOffset)
 	return ok && c.Store.IsCold(phys)
@@ -97,20 +96,19 @@ func (c *coldReads) limit(cfg *config.Config, group string) int64 {
 	return cfg.CgColdReadThreshold
 }
 
-// coldCounter selects messages as another filter does, and counts the bytes that come from the
-// disk for that. Messages that the filter refuses count, too.
+// coldCounter wraps a filter and counts the cold bytes read, including those of messages that the filter drops.
 type coldCounter struct {
 	other store.Filter // nil: all messages
 	reads *coldReads
 	group string
 }
 
-// MatchUnit asks the other filter.
+// MatchUnit implements store.Filter.
 func (f *coldCounter) MatchUnit(tags int64, ext *store.ExtUnit) bool {
 	return f.other == nil || f.other.MatchUnit(tags, ext)
 }
 
-// MatchRecord counts the record, and asks the other filter.
+// MatchRecord implements store.Filter.
 func (f *coldCounter) MatchRecord(record []byte) bool {
 	if f.reads.Store.IsCold(int64(binary.BigEndian.Uint64(record[protocol.OffPhysicalOffset:]))) {
 		f.reads.count(f.group, int64(len(record)))
@@ -132,7 +130,7 @@ func (c *coldReads) count(group string, bytes int64) {
 	c.total += bytes
 }
 
-// endInterval ends a period: limits adapt, if the settings want that, and all counts begin anew.
+// endInterval adapts the limits, if that is enabled, and resets the counts.
 func (c *coldReads) endInterval() {
 	cfg, forget := c.Config.Get(), time.Now().Add(-coldReaderTTL).UnixMilli()
 	c.mu.Lock()
@@ -174,10 +172,9 @@ func (c *coldReads) adapt(cfg *config.Config) {
 	}
 }
 
-// trend says whether limits may rise (above 0) or have to fall (below 0). Without
-// usePIDColdCtrStrategy only the period that ends counts. With it this is a PID controller, with
-// Java's weights, which holds all groups together at four fifths of their threshold: it looks at
-// the room left below that in this period, in the last ten, and at its change.
+// trend returns a positive value if the limits may rise, and a negative one if they must fall. Without
+// usePIDColdCtrStrategy it considers only the last interval. With it, it is a PID controller with Java's
+// weights, whose set point is 80% of the global threshold and whose integral spans ten intervals.
 func (c *coldReads) trend(cfg *config.Config) float64 {
 	if !cfg.UsePIDColdCtrStrategy {
 		return float64(cfg.GlobalColdReadThreshold - c.total)
@@ -279,9 +276,8 @@ func setReadAhead(r *remoting.Request) {
 // slowGroupCheckInterval is how often the broker looks for groups that are too far behind, as in Java.
 const slowGroupCheckInterval = 3 * time.Minute
 
-// DisableSlowGroups is for disableConsumeIfConsumerReadSlowly: groups that are too far behind may not
-// consume any more, because reading old messages from the disk slows down all others. An
-// administrator may allow them again.
+// DisableSlowGroups implements disableConsumeIfConsumerReadSlowly: it disables the groups that lag by more than
+// consumerFallbehindThreshold, until an administrator enables them again.
 func (p *Processor) DisableSlowGroups() {
 	cfg := p.Config.Get()
 	if !cfg.DisableSlowGroups || !p.Role.IsMaster() {

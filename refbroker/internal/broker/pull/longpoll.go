@@ -12,15 +12,14 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// heldPulls are the pull requests that wait for messages.
+// heldPulls holds the pulls that wait for messages.
 //
-// A request is in queues and in due until it is taken out and runs again. That happens when
-// a message arrives that its filter wants, when its time is over, or when the check every
-// holdRecheck finds messages in its queue. One that is paused is only in due, because no message
-// ends its wait. Only the goroutine that takes a request out may run it, so it runs once.
+// A pull is in queues and due until it is removed and run again: when a matching message arrives, on timeout,
+// or when the periodic recheck finds messages in its queue. A paused pull is only in due, because no message
+// wakes it. Only the goroutine that removes a pull may run it, so it runs once.
 //
-// The store's dispatch, which serves all topics, needs mu. So taking a request out does not depend
-// on how many wait for its queue, and an arrival evaluates at most crowdedQueue filters.
+// Dispatch, which serves all topics, needs mu. Removing a pull therefore takes no time proportional to its
+// queue's list, and an arrival evaluates at most CrowdedQueue filters.
 type heldPulls struct {
 	store interface{ MaxOffset(string, int32) int64 }
 	cfg   func() *config.Config
@@ -67,9 +66,9 @@ func (d *deadlines) Pop() any {
 
 const (
 	recheckInterval = 5 * time.Second
-	deadlineTick    = 20 * time.Millisecond // a request is answered at most this late after its deadline
-	// If more than crowdedQueue requests wait for a queue, a message wakes them whatever their
-	// filters, and a connection that has more than as many unanswered requests may add none.
+	deadlineTick    = 20 * time.Millisecond // a pull times out at most this late
+	// CrowdedQueue is the number of pulls held for a queue beyond which a message wakes them regardless of
+	// their filters. A connection with more than as many pending requests may then add none.
 	CrowdedQueue = 256
 )
 
@@ -77,8 +76,8 @@ func newHeldPulls(s *store.Store, cfg func() *config.Config) *heldPulls {
 	return &heldPulls{store: s, cfg: cfg, queues: map[queueKey][]*pullCall{}, alarm: make(chan struct{}, 1)}
 }
 
-// hold keeps a request until there is something for it. The request may be
-// answered before hold returns.
+// hold holds a pull until there may be messages for it, or it times out. The pull may be completed before hold
+// returns.
 func (h *heldPulls) hold(c *pullCall) {
 	wait := protocol.Millis(c.h.SuspendTimeoutMillis)
 	if cfg := h.cfg(); !cfg.LongPollingEnable {
@@ -88,13 +87,13 @@ func (h *heldPulls) hold(c *pullCall) {
 	key := queueKey{c.key.Topic, c.h.QueueID}
 	offset := c.h.QueueOffset
 	h.add(c, wait, &key)
-	// A message that arrived between the last look into the queue and now has woken nobody.
+	// A message that arrived since the pull last read the queue has woken nobody.
 	if end := h.store.MaxOffset(key.topic, key.queue); end > offset {
 		h.wakeBefore(key, end)
 	}
 }
 
-// isCrowded reports whether crowdedQueue or more requests wait for a queue.
+// isCrowded reports whether at least CrowdedQueue pulls are held for a queue.
 func (h *heldPulls) isCrowded(key queueKey) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -106,11 +105,10 @@ func (h *heldPulls) wakeBefore(key queueKey, end int64) {
 	h.ready.Add(h.takeIf(key, func(c *pullCall) bool { return end > c.h.QueueOffset })...)
 }
 
-// pause keeps a request for a time, whatever arrives meanwhile.
+// pause holds a pull for a fixed time, whatever arrives meanwhile.
 func (h *heldPulls) pause(c *pullCall, wait time.Duration) { h.add(c, wait, nil) }
 
-// add puts a request into due and, unless key is nil, into a queue. If nothing may wait any
-// more, it runs at once.
+// add adds a pull to due and, unless key is nil, to a queue's list. After close it runs the pull at once.
 func (h *heldPulls) add(c *pullCall, wait time.Duration, key *queueKey) {
 	c.deadline = time.Now().Add(wait).UnixNano()
 	h.mu.Lock()
@@ -147,7 +145,7 @@ func (h *heldPulls) remove(c *pullCall) {
 	}
 }
 
-// dropOrphans takes out the requests whose connection has ended. Waking them ends them.
+// dropOrphans wakes the pulls whose connection has closed, which ends them.
 func (h *heldPulls) dropOrphans() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -195,8 +193,6 @@ func (h *heldPulls) takeLocked(key queueKey, match func(*pullCall) bool) []*pull
 	return taken
 }
 
-// onArrival wakes the requests that want a message. The store's dispatch calls it, so it only
-// passes them to other goroutines.
 func (h *heldPulls) onArrival(a store.Arrival) {
 	if h.count.Load() == 0 {
 		return
@@ -209,12 +205,10 @@ func (h *heldPulls) onArrival(a store.Arrival) {
 	h.ready.Add(taken...)
 }
 
-// wakeGroup runs the requests of a group for a queue again, after its offset was reset.
 func (h *heldPulls) wakeGroup(key queueKey, group string) {
 	h.ready.Add(h.takeIf(key, func(c *pullCall) bool { return c.key.Group == group })...)
 }
 
-// wakeTopic runs all requests for a topic again.
 func (h *heldPulls) wakeTopic(topic string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -225,7 +219,7 @@ func (h *heldPulls) wakeTopic(topic string) {
 	}
 }
 
-// run answers requests whose deadline has passed, until stop is closed.
+// run times out pulls and rechecks their queues, until stop is closed.
 func (h *heldPulls) run(stop <-chan struct{}) {
 	timer := time.NewTimer(recheckInterval)
 	defer timer.Stop()
@@ -248,9 +242,8 @@ func (h *heldPulls) run(stop <-chan struct{}) {
 	}
 }
 
-// takeExpired takes out the requests whose deadline has passed, and returns the time to the
-// next deadline. It does not look at the others: there may be very many, and the store's
-// dispatch waits for the lock.
+// takeExpired removes the pulls whose deadline has passed, and returns the time to the next deadline. It does
+// not visit the others, because dispatch waits for the lock.
 func (h *heldPulls) takeExpired(now time.Time) (over []*pullCall, next time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -272,8 +265,8 @@ func (h *heldPulls) recheck() {
 	}
 }
 
-// maxOffsets returns the end of each queue for which requests wait. It asks the store without
-// holding the lock, because the store calls arrived.
+// maxOffsets returns the end of each queue with held pulls. It calls the store without the lock, because the
+// store calls onArrival.
 func (h *heldPulls) maxOffsets() map[queueKey]int64 {
 	h.mu.Lock()
 	limits := make(map[queueKey]int64, len(h.queues))
@@ -287,7 +280,7 @@ func (h *heldPulls) maxOffsets() map[queueKey]int64 {
 	return limits
 }
 
-// close answers all waiting requests. After it no request waits.
+// close wakes all held pulls and waits for them. Later pulls are not held.
 func (h *heldPulls) close() {
 	h.mu.Lock()
 	h.closed = true

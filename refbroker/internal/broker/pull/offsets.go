@@ -50,8 +50,8 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 	}
 }
 
-// queryConsumerOffset handles QUERY_CONSUMER_OFFSET. A group without an offset starts at 0
-// if the first message of the queue is still there, see fromTheStart.
+// queryConsumerOffset handles QUERY_CONSUMER_OFFSET. For a group without an offset it returns 0 if
+// meta.CanStartAtZero.
 func (p *Processor) queryConsumerOffset(r *remoting.Request) {
 	var h protocol.QueryConsumerOffsetRequestHeader
 	if r.FailOn(h.Decode(r.Fields)) {
@@ -88,11 +88,11 @@ func replyOffset(r *remoting.Request, offset int64) {
 	r.Reply(protocol.NewResponse(&protocol.OffsetResponseHeader{Offset: offset}))
 }
 
-// offsetQuery is a number about a queue that clients ask for.
+// offsetQuery is a query for a queue's first offset, end, earliest store time, or offset at a time.
 type offsetQuery struct {
 	code  protocol.RequestCode // of the request
 	ms    int64                // SEARCH_OFFSET_BY_TIMESTAMP: the time
-	upper bool                 // … and whether it is the upper boundary
+	upper bool                 // SEARCH_OFFSET_BY_TIMESTAMP: find the upper boundary
 }
 
 // reply responds with the result of the query.
@@ -104,7 +104,7 @@ func (q *offsetQuery) reply(r *remoting.Request, result int64) {
 	replyOffset(r, result)
 }
 
-// queryLocal returns a figure of a queue on this broker.
+// queryLocal runs a query on a local physical queue.
 func (p *Processor) queryLocal(f *offsetQuery, topic string, queue int32) int64 {
 	switch f.code {
 	case protocol.CodeGetMaxOffset:
@@ -120,7 +120,7 @@ func (p *Processor) queryLocal(f *offsetQuery, topic string, queue int32) int64 
 // queryQueueOffset handles GET_MAX_OFFSET, GET_MIN_OFFSET, GET_EARLIEST_MSG_STORETIME and
 // SEARCH_OFFSET_BY_TIMESTAMP.
 func (p *Processor) queryQueueOffset(r *remoting.Request) {
-	var h protocol.SearchOffsetRequestHeader // the others lack only its time
+	var h protocol.SearchOffsetRequestHeader // the other requests have the same fields, without the time
 	err := h.Decode(r.Fields)
 	if r.Code != protocol.CodeSearchOffsetByTimestamp {
 		err = new(protocol.TopicQueueRequestHeader).Decode(r.Fields)

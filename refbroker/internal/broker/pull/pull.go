@@ -22,17 +22,17 @@ const (
 	forbiddenSubscription int32 = 5
 )
 
-// pullCall is the state of one pull request, even while it waits for messages. It is
-// recycled with its Request, so nothing may refer to it after the answer.
+// pullCall is the state of one pull, including while it is held. It is recycled with its Request, so nothing
+// may refer to it after the response.
 type pullCall struct {
 	pullState
 
-	// The rest is written anew before it is read.
+	// The rest is overwritten before it is read.
 	h   protocol.PullMessageRequestHeader
 	out protocol.PullMessageResponseHeader
 }
 
-// pullState is the part of a pullCall that begins anew with each request.
+// pullState is the part of a pullCall that is reset for each request.
 type pullState struct {
 	p           *Processor
 	r           *remoting.Request
@@ -43,15 +43,15 @@ type pullState struct {
 	retryFilter meta.RetryFilter // for a retry topic
 	filter      store.Filter     // selects the messages; nil for all
 	key         protocol.TopicGroup
-	woken       bool // second pass: it does not wait again, nor commit
+	woken       bool // second run: it is not held again, and does not commit
 
 	logical int32               // the number of a logical queue
 	history statictopic.History // its parts; nil for a physical one
 	part    *statictopic.Part   // the one that is read; h has its queue and offsets
 
 	deadline int64 // ns since 1970, while it is held
-	due      int   // its index in holds.due
-	slot     int   // its index in its list in holds.queues; -1: paused
+	due      int   // its index in heldPulls.due
+	slot     int   // its index in its list in heldPulls.queues; -1: paused
 }
 
 // pullBody holds the result of a Get until it is written to the connection.
@@ -88,8 +88,7 @@ func (p *Processor) pull(r *remoting.Request) {
 	c.run()
 }
 
-// run looks for messages, and then answers or waits. When a waiting pull is woken, run is
-// called once more.
+// run reads messages, and then responds or holds the pull. It runs once more when the pull is woken.
 func (c *pullCall) run() {
 	c.out = protocol.PullMessageResponseHeader{}
 	if code, remark := c.resolve(); code != protocol.RespSuccess {
@@ -114,7 +113,7 @@ func (c *pullCall) run() {
 	c.respond(body)
 }
 
-// Wake is called when there may be messages for a waiting pull, or its time is over.
+// Wake is called when there may be messages for a held pull, or on timeout.
 func (c *pullCall) Wake() {
 	if c.r.Conn.Closed() { // reading might consume an offset reset that nobody would get
 		c.r.Ignore()
@@ -125,13 +124,13 @@ func (c *pullCall) Wake() {
 }
 
 // resolve finds the group, the topic, the part of a static topic, and the subscription. It
-// refuses what Java refuses, in Java's order.
+// rejects what Java rejects, in Java's order.
 func (c *pullCall) resolve() (protocol.ResponseCode, string) {
 	h := &c.h
 	if code, remark := c.checkBroker(); code != protocol.RespSuccess {
 		return code, remark
 	}
-	c.group, c.topic = c.p.Groups.GetOrCreate(h.ConsumerGroup), c.p.Topics.Get(h.Topic) // find may create the group
+	c.group, c.topic = c.p.Groups.GetOrCreate(h.ConsumerGroup), c.p.Topics.Get(h.Topic)
 	if code, remark := c.checkAccess(); code != protocol.RespSuccess {
 		return code, remark
 	}
@@ -150,7 +149,7 @@ func (c *pullCall) resolve() (protocol.ResponseCode, string) {
 	return c.resolveSubscription()
 }
 
-// checkBroker refuses pulls that the settings forbid.
+// checkBroker rejects pulls that the settings forbid.
 func (c *pullCall) checkBroker() (protocol.ResponseCode, string) {
 	cfg := c.p.Config.Get()
 	if cfg.BrokerPermission&protocol.PermRead == 0 {
@@ -162,7 +161,7 @@ func (c *pullCall) checkBroker() (protocol.ResponseCode, string) {
 	return protocol.RespSuccess, ""
 }
 
-// checkAccess refuses a group or a topic that is missing, or may not be read.
+// checkAccess rejects a group or a topic that is missing, or may not be read.
 func (c *pullCall) checkAccess() (protocol.ResponseCode, string) {
 	switch h := &c.h; {
 	case c.group == nil:
@@ -240,7 +239,7 @@ func (c *pullCall) bySQL() bool {
 	return !meta.IsTagType(c.sub.ExpressionType) && !c.sub.ClassFilterMode
 }
 
-// matches reports whether the client may want an arrived message.
+// matches reports whether a new message may pass the client's filter.
 func (c *pullCall) matches(a *store.Arrival) bool {
 	if c.bySQL() {
 		return c.sql.MatchArrival(a)
@@ -248,7 +247,7 @@ func (c *pullCall) matches(a *store.Arrival) bool {
 	return c.sub.MatchUnit(a.TagsCode, a.Ext)
 }
 
-// storeFilter returns what selects the messages in the store, nil if the client wants all of them.
+// storeFilter returns the filter for the store, or nil if the client wants all messages.
 func (c *pullCall) storeFilter() store.Filter {
 	switch {
 	case c.bySQL():
@@ -271,7 +270,7 @@ func (c *pullCall) read(res *store.GetResult) {
 			return
 		}
 	}
-	if !c.woken && h.SysFlag&protocol.PullCommitOffset != 0 { // now: while the disk is read, the client may commit a later offset
+	if !c.woken && h.SysFlag&protocol.PullCommitOffset != 0 { // before reading, during which the client may commit a later offset
 		c.p.Offsets.Commit(c.key, h.QueueID, h.CommitOffset)
 	}
 	q := store.GetQuery{
@@ -282,7 +281,7 @@ func (c *pullCall) read(res *store.GetResult) {
 	c.p.Stats.ObserveGetTime(time.Since(began))
 }
 
-// pullCode returns the response code for a status. moved says whether the request had an offset.
+// pullCode returns the response code for a status. moved reports whether the request had an offset.
 func pullCode(s store.GetStatus, moved bool) protocol.ResponseCode {
 	switch s {
 	case store.Found:
@@ -334,28 +333,27 @@ func (c *pullCall) respond(body *pullBody) {
 	c.r.ReplySegments(resp, res.Segments, body.release)
 }
 
-// hold holds a pull that has found nothing, or refuses it if its connection holds too many.
-// Clients pause after SYSTEM_BUSY, whereas after PULL_NOT_FOUND they would ask again at once.
+// hold holds a pull that has found nothing, or rejects it if its connection holds too many. Clients back off
+// after SYSTEM_BUSY, whereas after PULL_NOT_FOUND they would retry at once.
 func (c *pullCall) hold() {
 	conn := c.r.Conn
 	if !c.r.MayHold() || conn.Unanswered() > CrowdedQueue && c.p.holds.isCrowded(queueKey{c.key.Topic, c.h.QueueID}) {
 		c.r.Error(protocol.RespSystemBusy, remarkTooManyPolls)
 		return
 	}
-	b := c.p // c may be answered and recycled before hold returns
+	b := c.p // c may be completed and recycled before hold returns
 	b.holds.hold(c)
 	b.OnHold(conn)
 }
 
 const remarkTooManyPolls = "[TOO_MANY_POLLS]this connection has too many waiting requests, start flow control for a while"
 
-// slaveResponseCode returns the code with which a slave answers. The master may have messages
-// that the slave lacks. So the slave does not correct a consumer's offset, unless
-// offsetCheckInSlave says so. A consumer that is ahead of the slave is sent to the master,
-// or has to wait if there is none.
+// slaveResponseCode returns the response code on a slave. The master may have messages that the slave lacks, so
+// the slave corrects a consumer's offset only with offsetCheckInSlave. A consumer that is ahead of the slave is
+// redirected to the master, or held if there is none.
 //
-// One that has read everything waits here. If it was sent to a master that has just come back, it
-// would ask this slave again and again, until it has learnt the new route after up to half a minute.
+// A consumer that has caught up is held here. Redirected to a master that has just returned, it would poll this
+// slave in a busy loop until it learns the new route, for up to 30 s.
 func (c *pullCall) slaveResponseCode(res *store.GetResult, code protocol.ResponseCode) protocol.ResponseCode {
 	serves := c.p.Role.MasterReachable()
 	if c.p.Config.Get().OffsetCheckInSlave || !serves && res.Status == store.OffsetTooSmall {
@@ -369,12 +367,12 @@ func (c *pullCall) slaveResponseCode(res *store.GetResult, code protocol.Respons
 	case code != protocol.RespPullOffsetMoved:
 		return code
 	case serves && !res.SuggestSlave:
-		return protocol.RespPullRetryImmediately // the client asks the master next
+		return protocol.RespPullRetryImmediately // the client pulls from the master next
 	}
 	return protocol.RespPullNotFound
 }
 
-// suggestBroker returns the id of the broker that the client should ask next.
+// suggestBroker returns the id of the broker that the client should pull from next.
 func (c *pullCall) suggestBroker(slow bool) int64 {
 	cfg := c.p.Config.Get()
 	switch {

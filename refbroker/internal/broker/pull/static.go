@@ -38,15 +38,15 @@ func (c *pullCall) isRemotePart() bool {
 	return c.part != nil && c.part.BrokerName != c.p.Config.Get().BrokerName
 }
 
-// forward answers the pull with what the broker has that has the part. That one does not hold the
-// pull: there are no new messages in an old part.
+// forward relays the pull to the broker that has the part. That broker does not hold it, because an old part
+// gets no new messages.
 func (c *pullCall) forward() {
 	h := c.h
 	h.SysFlag = h.SysFlag&^(protocol.PullSuspend|protocol.PullCommitOffset) | protocol.PullSubscription
-	h.Subscription, h.ExpressionType = c.sub.SubString, c.sub.ExpressionType // the consumer may not have told that broker
-	h.BrokerName = ""                                                        // askPart names it
+	h.Subscription, h.ExpressionType = c.sub.SubString, c.sub.ExpressionType // that broker may not have the consumer's heartbeat
+	h.BrokerName = ""                                                        // CallPartOwner sets it
 	resp, err := c.p.Routes.CallPartOwner(c.key.Topic, c.part, &protocol.Command{Code: protocol.CodePullMessage, Header: &h})
-	if resp == nil || c.out.Decode(resp.Fields) != nil { // refusals have other fields
+	if resp == nil || c.out.Decode(resp.Fields) != nil { // errors have no such header
 		c.r.Error(protocol.RespSystemError, fmt.Sprintf("pull from %s, which has these messages: %v", c.part.BrokerName, err))
 		return
 	}
@@ -61,8 +61,7 @@ func (c *pullCall) forward() {
 	c.r.Reply(answer)
 }
 
-// undecidedRetryDelay is how long a consumer waits before the broker looks again whether it is decided
-// where the next part begins.
+// undecidedRetryDelay is the pause between pulls while the start of the next part is undecided.
 const undecidedRetryDelay = 100 * time.Millisecond
 
 // retryLater runs the pull again after a pause. It returns false if the consumer does not want to wait.
@@ -86,9 +85,8 @@ func (c *pullCall) retryLater() bool {
 	return true
 }
 
-// toLogical changes the answer of the part to one of the logical queue, and returns its code.
-// whole says that the broker has all messages of the part. If not, the consumer is not sent on
-// to the next one.
+// toLogical translates the response of a part to that of the logical queue, and returns its code. whole says
+// that this broker has all messages of the part; only then does the consumer move on to the next part.
 func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.ResponseCode {
 	a := statictopic.Pull{Code: code, Next: c.out.NextBeginOffset, Min: c.out.MinOffset, Max: c.out.MaxOffset}
 	if whole {
@@ -101,12 +99,12 @@ func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.Re
 	return a.Code
 }
 
-// The offset that a group has committed is at the broker with the part that the offset is in.
-// So it stays right when the queue moves, and old messages are still to be consumed.
+// A group's committed offset is stored on the broker that has the part containing it. It therefore stays valid
+// when the queue moves while old messages are still unconsumed.
 
-// resolveHistory returns the history of the logical queue that a request names, with at least one
-// part that has a beginning. It is nil if the queue is a physical one. If another broker leads
-// the queue, historyOf answers with an error, and ok is false.
+// resolveHistory returns the parts of the logical queue that a request names, of which at least one has a start
+// offset, or nil for a physical queue. If another broker leads the queue, it responds with an error and ok is
+// false.
 func (p *Processor) resolveHistory(r *remoting.Request, topic string, queue int32) (h statictopic.History, ok bool) {
 	t := p.Topics.Get(topic)
 	if t == nil || t.Mapping == nil || meta.PhysicalOnly(r.Fields) {
@@ -119,7 +117,7 @@ func (p *Processor) resolveHistory(r *remoting.Request, topic string, queue int3
 	return h, true
 }
 
-// queryLogicalQueue answers a request for a figure of a logical queue.
+// queryLogicalQueue runs a query on a logical queue, and responds.
 func (p *Processor) queryLogicalQueue(r *remoting.Request, f offsetQuery, topic string, h statictopic.History) {
 	part := h.At(0)
 	var n int64
@@ -158,7 +156,7 @@ func (p *Processor) partAt(topic string, h statictopic.History, ms int64) (*stat
 	return found, nil
 }
 
-// queryPart returns a figure of a part, in the part's offsets.
+// queryPart runs a query on a local or remote part. The result is in the part's own offsets.
 func (p *Processor) queryPart(f *offsetQuery, topic string, part *statictopic.Part) (int64, error) {
 	if part.BrokerName == p.Config.Get().BrokerName {
 		return p.queryLocal(f, topic, part.QueueID), nil
@@ -188,7 +186,7 @@ func offsetIn(resp *protocol.Command, err error) (int64, error) {
 	return h.Offset, err
 }
 
-// commitRemote answers a commit in a part that another broker has.
+// commitRemote forwards a commit to the broker that has the part, and responds.
 func (p *Processor) commitRemote(r *remoting.Request, k protocol.TopicGroup, part *statictopic.Part, offset int64) {
 	if r.FailOn(p.commitIn(k, part, offset)) {
 		return
@@ -207,7 +205,7 @@ func (p *Processor) commitIn(k protocol.TopicGroup, part *statictopic.Part, offs
 	return err
 }
 
-// replyLogicalCommitted answers with the offset that a group has committed in a logical queue.
+// replyLogicalCommitted responds with the offset that a group has committed in a logical queue.
 func (p *Processor) replyLogicalCommitted(r *remoting.Request, k protocol.TopicGroup, h statictopic.History) {
 	switch part, at, err := p.lastCommitted(k, h); {
 	case err != nil:
@@ -246,9 +244,9 @@ func (p *Processor) committedIn(k protocol.TopicGroup, part *statictopic.Part) (
 	return offsetIn(resp, err)
 }
 
-// CleanMappings forgets what is no longer needed of the history of static topics (Java's
-// TopicQueueMappingCleanService): the first part of a queue when its messages have expired, and
-// queues that have moved on from the broker that took them over from this one.
+// CleanMappings prunes the mappings of static topics (Java: TopicQueueMappingCleanService). It removes the
+// first part of a queue once its messages have expired, and queues that have moved on from the broker that took
+// them over from this one.
 func (p *Processor) CleanMappings() {
 	all, _ := p.Topics.Mappings()
 	for name := range all {
@@ -299,9 +297,8 @@ func (p *Processor) isFirstPartExpired(topic string, h statictopic.History) bool
 	return err == nil && end <= begin
 }
 
-// moveOffsets lets the groups whose offset is in the first part of a queue continue with the
-// second one. Otherwise they would count as new ones when the first part is forgotten, and those
-// may begin at the end of the queue.
+// moveOffsets moves the groups whose offset is in the first part of a queue to the start of the second. Once
+// the first part is removed they would otherwise count as new, and might start at the end of the queue.
 func (p *Processor) moveOffsets(topic string, h statictopic.History) error {
 	groups, err := p.groupsIn(topic, &h[0])
 	for _, group := range groups {
@@ -310,7 +307,7 @@ func (p *Processor) moveOffsets(topic string, h statictopic.History) error {
 		if part, _, err = p.lastCommitted(k, h); err == nil && part == &h[0] {
 			err = p.commitIn(k, &h[1], h[1].StartOffset)
 		}
-		if err != nil && !protocol.IsResponseError(err) { // a refusal means that the group was deleted
+		if err != nil && !protocol.IsResponseError(err) { // an error response means that the group was deleted
 			return err
 		}
 		err = nil

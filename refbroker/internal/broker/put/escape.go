@@ -9,37 +9,36 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// EscapeBridge stores the messages that the broker delivers itself: those of the schedule, of the timer
-// and of the check of transactions. A master stores them in its own store. A slave that acts as
-// master must not. It sends them to a master of another name that has the topic (Java's escape
-// bridge): to one in the same container, or with enableRemoteEscape to any.
+// EscapeBridge stores the messages that the broker produces itself, for delayed delivery, the timer and POP. A
+// master appends them to its own store. A slave that acts as master must not, and sends them to another group's
+// master that has the topic: one in the same container or, with enableRemoteEscape, any.
 type EscapeBridge struct {
 	*store.Store
 	w *Writer
 }
 
-// Lookup also finds a message that is in its queue already, but is not confirmed any more, because a
-// replica has joined that lacks it. Schedule and timer would give it up.
+// Lookup also finds a message that was dispatched but is no longer confirmed, because a replica that lacks it
+// has joined the SyncStateSet. Delayed delivery would otherwise skip it.
 func (b EscapeBridge) Lookup(phys int64, f func(record []byte) error) error {
 	return b.LookupUnconfirmed(phys, f)
 }
 
-// Append stores a message here or elsewhere.
+// Append stores a message locally or on another broker.
 func (b EscapeBridge) Append(m *protocol.Message) store.PutResult {
 	res := b.BeginAppend(m)
 	b.FinishAppend(&res)
 	return res
 }
 
-// FinishAppend ends an append that Stage began.
+// FinishAppend completes BeginAppend. In controller mode the result stays Pending, for AwaitFlush.
 func (b EscapeBridge) FinishAppend(res *store.PutResult) {
 	b.Store.FinishAppend(res)
 	_, ok := StoredCode(res.Status)
 	res.Pending = res.Pending || ok && res.End > 0 && b.w.Role.ControllerMode()
 }
 
-// BeginAppend is the first half of Append. A message for another broker is already stored there
-// when Stage returns.
+// BeginAppend is the first half of Append. A message for another broker is already stored there when it
+// returns.
 func (b EscapeBridge) BeginAppend(m *protocol.Message) store.PutResult {
 	if b.w.Role.StoresLocally() {
 		if _, enough := b.w.Role.RequiredAcks(); !enough {
@@ -61,10 +60,10 @@ func (b EscapeBridge) BeginAppend(m *protocol.Message) store.PutResult {
 	return store.PutResult{Status: store.PutOK, Count: 1, Size: int32(len(m.Body))}
 }
 
-// AwaitFlush calls w when a message is on disk and, if masters are elected, also on the required
-// replicas. Otherwise the next master might deliver the message again, or lack it and take
-// it for delivered. Without elections neither can happen: a slave copies no offsets that
-// are ahead of its log, and a master's log is never cut off.
+// AwaitFlush calls w when the log up to end is on disk and, in controller mode, on the required replicas. The
+// next master might otherwise deliver the message again, or lack it but consider it delivered. Neither can
+// happen without elections: a slave applies no offsets that are ahead of its log, and a master's log is never
+// truncated.
 func (b EscapeBridge) AwaitFlush(end int64, w store.Waiter) {
 	if b.w.Role.ControllerMode() {
 		w = &replicaWaiter{b.w, end, w}
@@ -105,7 +104,7 @@ func (w *Writer) SendTo(ctx context.Context, addr string, queue int32, m *protoc
 	return nil
 }
 
-// escapeHeader makes the header that sends a stored message. Its delay is over.
+// escapeHeader returns the header that sends a stored message again, without its delay.
 func (w *Writer) escapeHeader(m *protocol.Message) *protocol.SendMessageRequestHeader {
 	group, ok := protocol.Property(m.Properties, protocol.PropProducerGroup)
 	if !ok || group == "" {
@@ -122,9 +121,9 @@ func (w *Writer) escapeHeader(m *protocol.Message) *protocol.SendMessageRequestH
 	}
 }
 
-// EscapeTarget returns a queue on another master for a message. If none has the topic, it is created on one
-// that does so for producers: the queue is -1 then, which stands for any. Messages that were popped are
-// an exception, because consumers look for them only on brokers that have their first topic.
+// EscapeTarget returns a queue on another master for a message. If none has the topic, it returns queue -1
+// (any) on one that creates topics automatically. It does not do that for revived POP messages, because
+// consumers look for those only on brokers that have the original topic.
 func (w *Writer) EscapeTarget(ctx context.Context, m *protocol.Message) (addr string, queue int32, err error) {
 	if addr, queue, err = w.remoteQueue(ctx, m.Topic); addr != "" || err != nil {
 		return addr, queue, err
@@ -150,10 +149,9 @@ func (w *Writer) remoteQueue(ctx context.Context, topic string) (addr string, qu
 	return addr, queue, nil
 }
 
-// ForwardIfRemapped is for a message that was sent some time ago, and was delayed or part of a transaction
-// since then. If its queue has moved meanwhile, consumers may be past the part on this broker, so
-// sentOn sends the message to the new leader. It returns false if the message has to be stored
-// here, also because the leader cannot be reached: others must not wait for that.
+// ForwardIfRemapped sends a delayed or committed message to the new leader if its static queue has moved since
+// the original send, because consumers may be past the local part. It returns false if the message must be
+// stored here. That includes an unreachable leader, so that other messages are not blocked.
 func (w *Writer) ForwardIfRemapped(m *protocol.Message) bool {
 	t := w.Topics.Get(m.Topic)
 	if t == nil || t.Mapping == nil {

@@ -9,24 +9,25 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Properties holds the properties of a message that the broker needs.
+// Properties are the properties of a sent message that the broker acts on.
 type Properties struct {
 	Raw          string
 	UniqKey      string
 	Keys         string
 	prepared     string
-	DelayLevel   int  // level
+	DelayLevel   int  // 0: none
 	InvalidDelay bool // the level is not a number
-	HasTimer     bool // it has a property of the timer
+	HasTimer     bool // a timer property is set
 	Timer        TimerRequest
-	NoWait       bool // it waits for neither disk nor replicas
-	sharded      bool // it has a sharding key, for messages in order
+	NoWait       bool // WAIT=false: wait for neither disk nor replicas
+	sharded      bool // it has a sharding key
 	dirty        bool // some properties must be changed or removed before they are stored
 	DeadLetter   bool
-	Capped       bool // delay was reduced to the highest level
-	ForBatch     bool // they are for all messages of a batch
+	Capped       bool // CapDelay has lowered DelayLevel
+	ForBatch     bool // they apply to all messages of a batch
 }
 
+// Parse resets p from encoded properties, which it keeps referring to. It does not allocate.
 func (p *Properties) Parse(properties string) {
 	*p = Properties{Raw: properties}
 	protocol.EachProperty(properties, func(name, value string) bool {
@@ -76,6 +77,7 @@ func (p *Properties) MessageType() string {
 	return stats.TypeNormal
 }
 
+// IsTransactional reports whether the message is a half message.
 func (p *Properties) IsTransactional() bool { return strings.EqualFold(p.prepared, "true") }
 
 // isStored reports whether a property from the client is stored.

@@ -11,7 +11,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TimerRequest is a message that may have a time of delivery.
+// TimerRequest holds the timer properties of a message.
 type TimerRequest struct {
 	sec, ms, at string // the properties with the time; the first one that is set counts
 	out         string // TIMER_OUT_MS: the timer has already delivered the message
@@ -51,10 +51,10 @@ func (c *TimerRequest) deliveryTime(now int64) (int64, error) {
 	return strconv.ParseInt(c.at, 10, 64)
 }
 
-// Divert is for messages with a time of delivery (Java's HookUtils). It changes the
-// topic to the timer's, and appends properties with the time and the original topic and
-// queue. If the time has passed, the message is not changed. out is TIMER_OUT_MS: the time
-// rounded down to the timer's precision, or 0 if the message does not go to the timer.
+// Divert redirects a message with a delivery time to the timer's topic, and appends properties with the time
+// and the original topic and queue (Java: HookUtils). It leaves a message whose time has passed unchanged. t is
+// nil if the timer is disabled. out is TIMER_OUT_MS, the time rounded down to the timer's precision, or 0 if
+// the message was not diverted.
 func (c *TimerRequest) Divert(t *timer.Timer, cfg *config.Config, m *protocol.Message, properties []byte) (text []byte, out int64, status store.Status) {
 	if m.Topic == meta.TopicTimer || !c.isTimed() {
 		return properties, 0, store.PutOK

@@ -73,6 +73,7 @@ func timerRejection(cfg *config.Config, s store.Status) (protocol.ResponseCode, 
 	return protocol.RespSystemError, s.String()
 }
 
+// IllegalMessageRemark returns Java's remark for a body or properties that are too long.
 func IllegalMessageRemark(cfg *config.Config) string {
 	return fmt.Sprintf("the message is illegal, maybe msg body or properties length not matched. "+
 		"msg body length limit %dB, msg properties length limit 32KB.", cfg.MaxMessageSize)
@@ -106,7 +107,7 @@ func (w *Writer) AwaitDurable(res *store.PutResult) store.Status {
 	return <-done
 }
 
-// WhenDurable is await without blocking: it calls waiter.
+// WhenDurable is AwaitDurable without blocking: it calls waiter with the status.
 func (w *Writer) WhenDurable(res *store.PutResult, waiter store.Waiter) {
 	d := &replicaWaiter{w, res.End, waiter}
 	if res.Pending {
@@ -131,6 +132,7 @@ func (d *replicaWaiter) Stored(store.Status) {
 // StatusChan is a store.Waiter on which one goroutine can wait.
 type StatusChan chan store.Status
 
+// Stored implements store.Waiter. The channel needs a capacity of 1.
 func (c StatusChan) Stored(s store.Status) { c <- s }
 
 // CountPut counts messages that the broker itself has stored. kind is a value of message_type.
@@ -139,8 +141,8 @@ func (w *Writer) CountPut(topic, kind string, res *store.PutResult) {
 	w.CountStored(topic, res)
 }
 
-// CountStored adds stored messages to the statistics. As in Java it is all that counts those that are
-// stored once more for a group, which are no new ones for the metrics.
+// CountStored adds stored messages to the statistics but not to the metrics. As in Java, that is how retries
+// are counted.
 func (w *Writer) CountStored(topic string, res *store.PutResult) {
 	if t := w.Topics.Get(topic); t != nil {
 		w.Stats.CountPut(t.TopicName, t.Stats, int64(res.Count), int64(res.Size))
@@ -159,17 +161,15 @@ const (
 	remarkBusy    = "[PCBUSY_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: %dms, size of queue: %d"
 )
 
-// sweepInterval is how often Java looks for requests that have waited too long.
+// sweepInterval is how often Java's BrokerFastFailure runs.
 const sweepInterval = 10 * time.Millisecond
 
-// FlowControl returns the remark for refusing a request to store a message, or "" to accept it.
+// FlowControl returns the remark with which to reject a request that stores a message, or "" to accept it.
 //
-// Java refuses some requests when they arrive (SendMessageProcessor.rejectRequest). The
-// others wait for a thread in a queue, from which BrokerFastFailure removes requests: all
-// of them while the page cache is busy, otherwise those that have waited for
-// waitTimeMillsInSendQueue. This broker has no such queue. But requests that were read
-// together wait for the ones before them, which takes long only if the store blocks. So
-// each is checked when its turn comes, and refused with Java's remarks.
+// Java rejects some requests on arrival (SendMessageProcessor.rejectRequest). The others queue for a thread,
+// and BrokerFastFailure removes them from that queue: all of them while the page cache is busy, otherwise those
+// older than waitTimeMillsInSendQueue. This broker has no such queue, but requests that were read together wait
+// for each other if the store blocks. So it applies both checks just before it handles a request.
 func (w *Writer) FlowControl(r *remoting.Request) string {
 	cfg := w.Config.Get()
 	waited := time.Since(r.Arrived)

@@ -13,20 +13,17 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// With enableSlaveActingMaster, and without controllers, the slave with the lowest id does the
-// background work of a master while there is none: it delivers delayed messages and asks
-// producers about transactions (Java's slave acting master). It accepts no messages from
-// producers. Messages that it has to store itself go to a broker of another name, see escape.go.
-// When the master comes back, it first asks this slave which messages it has delivered.
-
-// actingMaster is what a slave does in the place of a missing master, and that master when it is back.
+// actingMaster implements enableSlaveActingMaster, which applies without controllers. While a group has no
+// master, the slave with the lowest id runs the master's services, such as delayed delivery and transaction
+// checks. It still accepts no sends, and stores its own messages on other brokers (put.EscapeBridge). A
+// returning master first fetches the progress that this slave has made.
 type actingMaster struct {
 	*node
 	slave  *slaveSync
-	wakeup chan struct{} // says that the view has changed
+	wakeup chan struct{} // signals that the member group has changed
 }
 
-// watchGroup updates the view, and starts and ends acting as master, until stop is closed.
+// watchGroup refreshes the member group, and starts and stops acting as master, until stop is closed.
 func (a *actingMaster) watchGroup(stop <-chan struct{}) {
 	ctx, cancel := task.Until(stop)
 	defer cancel()
@@ -94,11 +91,11 @@ func (a *actingMaster) minBrokerIDChanged(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// preOnlineTimeout is how long a starting master waits for the answers of its slaves.
+// preOnlineTimeout is how long a starting master waits for the responses of its slaves.
 const preOnlineTimeout = 10 * time.Second
 
-// syncFromActingMaster is for a master that comes back. Before clients find it, it asks its slaves what the
-// acting master has delivered, so that it does not deliver those messages again.
+// syncFromActingMaster fetches the acting master's progress before a returning master registers, so that it
+// does not deliver those messages again.
 func (a *actingMaster) syncFromActingMaster() {
 	if cfg := a.Config.Get(); !cfg.EnableSlaveActingMaster || cfg.SkipPreOnline {
 		return
@@ -110,9 +107,9 @@ func (a *actingMaster) syncFromActingMaster() {
 	})
 }
 
-// restoreLostConfig is for a master that has lost its folder config, but not its log. Its slaves would follow
-// its empty tables, and delete the queues and offsets of all messages. So it first copies their
-// tables. Topics that no slave has get default settings.
+// restoreLostConfig copies the tables from the slaves if this master has lost its config directory but not its
+// log. The slaves would otherwise sync its empty tables, and delete all queues and offsets. Topics that no
+// slave has get default configs.
 func (a *actingMaster) restoreLostConfig() {
 	if !a.Topics.TakeLost() || len(a.slave.orphanTopics()) == 0 {
 		return
@@ -143,8 +140,8 @@ func (a *actingMaster) eachSlave(ask func(ctx context.Context, addr string)) {
 	}
 }
 
-// syncProgressFrom tells a slave the address of its master, and copies offsets from it that are newer
-// than the master's own.
+// syncProgressFrom sends a slave this master's address, and copies those of its offsets that are newer than the
+// master's.
 func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string) error {
 	_, err := a.Client.Call(ctx, addr, protocol.NewRequest(protocol.CodeExchangeBrokerHAInfo, a.haInfo(a.Store.MaxPhysical())))
 	if err != nil {
@@ -156,7 +153,7 @@ func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string) error 
 	}
 	if own := a.Offsets.Version(); offsets.DataVersion != nil {
 		v := *offsets.DataVersion
-		v.Timestamp, own.Timestamp = 0, 0 // without a file the own timestamp is the time of the start
+		v.Timestamp, own.Timestamp = 0, 0 // without a file, the local timestamp is the start time
 		if v.Compare(own) >= 0 {
 			a.Offsets.Merge(&offsets)
 		}

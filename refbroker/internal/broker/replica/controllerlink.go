@@ -16,9 +16,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// controllerLink sends heartbeats to one controller, which may be the leader or not. It has a
-// connection for nothing else. When that connection ends, the controller knows that the broker was
-// killed.
+// controllerLink sends heartbeats to one controller, leader or not, over a dedicated connection. When that
+// closes, the controller considers the broker dead.
 type controllerLink struct {
 	r      *replicasManager
 	addr   string
@@ -47,15 +46,14 @@ func (r *replicasManager) findControllers() {
 	if err != nil {
 		r.Log.Warn("controllers not found", "err", err)
 	}
-	if !slices.Equal(addrs, r.located) { // otherwise what widen has found stays
+	if !slices.Equal(addrs, r.located) { // otherwise keep what expandAddress has found
 		r.located = addrs
 		r.setControllers(addrs)
 	}
 }
 
-// setControllers begins to send heartbeats to the controllers in a list. Those that are not listed any more
-// still get them as long as they answer, because a controller takes a broker for dead when the
-// connection ends.
+// setControllers starts heartbeats to the listed controllers. Those no longer listed keep getting them for as
+// long as they respond, because a closed connection would make them consider the broker dead.
 func (r *replicasManager) setControllers(listed []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,9 +69,9 @@ func (r *replicasManager) setControllers(listed []string) {
 	}
 }
 
-// expandAddress lists all controllers if controllerAddr has a single address, which leads to one of several: it may
-// be that of any controller, or of a service before them. With a new connection to it, widen reports whether
-// the link has no use any more.
+// expandAddress handles a controllerAddr with a single address that leads to one of several controllers, such
+// as that of a load balancer. Given a new connection to it, it lists all controllers, and reports whether this
+// link is no longer needed.
 func (l *controllerLink) expandAddress(ctx context.Context, conn *remoting.Conn) bool {
 	l.r.mu.Lock()
 	single := slices.Equal(l.r.listed, []string{l.addr})
@@ -92,7 +90,7 @@ func (l *controllerLink) expandAddress(ctx context.Context, conn *remoting.Conn)
 
 var errExpanded = errors.New("the controllers behind this address are asked at their own")
 
-// fetchMetadata asks a controller who leads, and who else there is.
+// fetchMetadata queries a controller for the leader and the other controllers.
 func fetchMetadata(ctx context.Context, conn *remoting.Conn) (m protocol.GetMetaDataResponseHeader, err error) {
 	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo})
 	if err == nil && resp.Status == protocol.RespSuccess {
@@ -104,7 +102,7 @@ func fetchMetadata(ctx context.Context, conn *remoting.Conn) (m protocol.GetMeta
 	return m, err
 }
 
-// dropLink removes the link to a controller that does not answer. It returns false if the controller
+// dropLink removes the link to a controller that does not respond. It returns false if the controller
 // is listed, and so may come back.
 func (r *replicasManager) dropLink(l *controllerLink) bool {
 	r.mu.Lock()
@@ -137,7 +135,7 @@ func (l *controllerLink) run() {
 	}
 }
 
-// poll sends a heartbeat, if the broker has its id, and asks which controller is the leader.
+// poll sends a heartbeat, if the broker has its id, and queries which controller is the leader.
 func (l *controllerLink) poll(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -168,7 +166,7 @@ func (l *controllerLink) poll(ctx context.Context) error {
 	}
 	l.watcher.Watch(conn, func() {
 		task.Notify(l.wakeup)
-		task.Notify(l.r.wakeup) // this controller now takes the broker for dead, and may elect another master
+		task.Notify(l.r.wakeup) // this controller now considers the broker dead, and may elect another master
 	})
 	if m.IsLeader {
 		l.r.setLeader(l.addr, "")
@@ -179,8 +177,8 @@ func (l *controllerLink) poll(ctx context.Context) error {
 	return nil
 }
 
-// heartbeat sends a heartbeat, and returns until when it keeps the broker alive for the controller.
-// As long as the broker has no id, or is muted, it sends nothing and returns the zero time.
+// heartbeat sends a heartbeat, and returns the time until which it keeps the broker alive for the controller.
+// While the broker has no id or is muted, it sends nothing and returns the zero time.
 func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (time.Time, error) {
 	r, id := l.r, l.r.Identity.ID()
 	if id == 0 || r.muted.Load() {
@@ -202,7 +200,7 @@ func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (ti
 	return until, nil
 }
 
-// disconnect ends the link, so that the controller takes the broker for dead at once.
+// disconnect ends the link, so that the controller considers the broker dead at once.
 func (l *controllerLink) disconnect() {
 	if conn := l.conn.Load(); conn != nil {
 		conn.Close()

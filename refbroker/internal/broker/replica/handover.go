@@ -10,12 +10,11 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// When Java's master is told to stop, it unregisters from the name servers first and from
-// the controllers last, with pauses between, so its group has no master for seconds. This
-// broker first hands over to another master. It accepts no more messages, waits until the
-// replicas have caught up, and asks the controllers to elect one of them. The new master
-// copies its tables once more (lastTables). This also works with Java's controllers and
-// replicas, because the request is that of mqadmin electMaster.
+// Java's master shuts down by unregistering from the name servers first and from the controllers last, with
+// pauses between, which leaves its group without a master for seconds. This broker hands over first: it stops
+// accepting messages, waits for the replicas to catch up, and has the controllers elect one of them. The new
+// master syncs the tables once more (syncFromOldMaster). This also works with Java's controllers and replicas,
+// because the request is that of mqadmin electMaster.
 
 // handoverTimeout limits the whole handover. After it the broker stops in any case.
 const handoverTimeout = 2 * time.Second
@@ -59,11 +58,11 @@ func (r *replicasManager) awaitInSyncReplica(ctx context.Context) bool {
 	}
 }
 
-// resignCheckInterval is how often a master looks whether its store still works.
+// resignCheckInterval is how often a master checks that its store still works.
 const resignCheckInterval = time.Second
 
-// resign has a replica elected if the store takes no more messages because the disk has failed. The
-// controllers still get this broker's heartbeats, and would leave the group with it.
+// resign has a replica elected if the store has failed. The controllers still get this broker's heartbeats, and
+// would not replace it on their own.
 func (r *replicasManager) resign() {
 	broken := r.Store.FatalError()
 	if broken == nil || !r.Role.IsMaster() || r.Role.InHandover() || task.Stopped(r.Stop) {
@@ -121,8 +120,8 @@ func (r *replicasManager) electSuccessor(ctx context.Context, complete []int64) 
 	return err
 }
 
-// awaitSuccessor waits until the new master has copied the tables and leads. Until then this broker
-// has to answer its requests.
+// awaitSuccessor waits until the new master has synced the tables and serves. Until then this broker must
+// respond to its requests.
 func (r *replicasManager) awaitSuccessor(ctx context.Context, addr string) error {
 	for {
 		s, err := r.Client.Admin(addr).HAStatus(ctx)
@@ -137,16 +136,15 @@ func (r *replicasManager) awaitSuccessor(ctx context.Context, addr string) error
 	}
 }
 
-// How long a new master waits for the old one. If the old one is frozen or cut off, the
-// election has already taken longer than aliveWait. If it answers, it is handing over, and
-// has more time.
+// Timeouts of a new master for the old one. If that is frozen or partitioned, the election has already taken
+// longer than the probe. If it responds, it is handing over, and gets more time.
 const (
 	oldMasterProbeTimeout = 200 * time.Millisecond
 	finalSyncTimeout      = time.Second
 )
 
-// syncFromOldMaster copies the tables of the old master once more, if it still answers. If it has lost
-// its store and begun anew, its tables are empty: with them this broker would delete all queues.
+// syncFromOldMaster syncs the tables once more if the old master still responds. It skips one whose log is
+// shorter: that has lost its store, and its empty tables would delete all queues here.
 func (s *slaveSync) syncFromOldMaster() {
 	addr, end := s.Role.Master().VerifiedAddr(), s.Store.MaxPhysical()
 	if addr == "" {

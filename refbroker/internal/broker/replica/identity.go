@@ -122,7 +122,7 @@ func LoadIdentity(fsys vfs.FS, cfg *config.Config) (*Identity, error) {
 	return i, nil
 }
 
-// CheckStore refuses a replicated log that has lost its epochs. The store is open, but has
+// CheckStore rejects a replicated log that has lost its epochs. The store is open, but has
 // not written anything yet.
 func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
 	if i.id.Load() != 0 && !s.StoppedCleanly() {

@@ -117,7 +117,7 @@ type logCheck struct {
 	*replicasManager
 	mark     flushMark
 	goal     *logPosition // the log of a serving master, when it was first seen
-	compared []int64      // once a hand-over has begun: the replicas whose logs decided on it
+	compared []int64      // once a handover has begun: the replicas whose logs decided on it
 }
 
 // verifyLog blocks until the replica is verified, or ctx ends. Meanwhile it follows a serving master.

@@ -16,22 +16,21 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// replicasManager is the broker's side of controller mode (Java's ReplicasManager). It gets
-// the broker's id from the controllers, sends them heartbeats, and gives the broker the
-// role that they decide. It asks them for the role from time to time, and they notify
-// it of changes.
+// replicasManager is the broker's part of controller mode (Java: ReplicasManager). It obtains the broker's id,
+// sends heartbeats, and applies the role that the controllers decide. It polls for the role, and they also
+// notify it of changes.
 type replicasManager struct {
 	*node
 	lease           *role.Lease
 	handoverTimeout time.Duration
 	wakeup          chan struct{}
-	resolved        map[string][]string // only for locate, as is located
-	located         []string            // what the settings last said, with DNS
+	resolved        map[string][]string // like located, only for findControllers
+	located         []string            // the last result of config.FindControllers
 
 	mu     sync.Mutex
 	leader string            // address of the leading controller; "" while unknown
-	listed []string          // addresses of the controllers by the settings, or by DNS
-	links  []*controllerLink // a slice that is read does not change
+	listed []string          // controllers from the config or from DNS
+	links  []*controllerLink // copy on write
 
 	roleMu     sync.Mutex // held while the role changes
 	epoch      int32      // of the election that decided the role
@@ -41,15 +40,15 @@ type replicasManager struct {
 	muted      atomic.Bool   // no heartbeats are sent, so that the controllers do not elect this replica
 	setChanged chan struct{} // notified when the SyncStateSet may have changed
 
-	duplicateID atomic.Bool // there seems to be another living broker with this one's id
+	duplicateID atomic.Bool // another live broker seems to have this one's id
 	fatal       chan error  // receives an error when that is certain
 }
 
 // errDuplicateID means that another broker, at another address, has this one's id.
 var errDuplicateID = errors.New("another broker has this one's id")
 
-// start starts the heartbeats, and asks for a role. It goes on looking for controllers, because DNS
-// or the settings may name others later.
+// start starts the heartbeats and requests a role. It keeps looking for controllers, because DNS or the config
+// may name others later.
 func (r *replicasManager) start() {
 	r.muted.Store(r.Identity.unverified.Load())
 	r.findControllers()
@@ -62,16 +61,15 @@ func (r *replicasManager) start() {
 // hasRole reports whether the controllers have given the broker a role.
 func (r *replicasManager) hasRole() bool { return task.Stopped(r.assigned) }
 
-// disconnect tells the controllers, by ending the connections, that the broker has stopped.
+// disconnect closes the connections to the controllers.
 func (r *replicasManager) disconnect() {
 	for _, l := range r.currentLinks() {
 		l.disconnect()
 	}
 }
 
-// awaitRole waits until the broker has its first role and may act in it, but not longer than
-// limit. It waits longer if the broker's id is in use: that may be an earlier process of
-// this broker, which the controllers still take for alive.
+// awaitRole waits, for at most limit, until the broker has its first role and may act in it. It waits longer
+// while the broker's id is in use, perhaps by an earlier process that the controllers still consider alive.
 func (r *replicasManager) awaitRole(limit time.Duration) error {
 	began, over := time.Now(), time.After(limit)
 	for waits := true; waits; {
@@ -94,7 +92,7 @@ func (r *replicasManager) awaitRole(limit time.Duration) error {
 
 const controllerRetryDelay = 200 * time.Millisecond
 
-// run registers the broker and then keeps asking who is master.
+// run registers the broker, and then polls for the master.
 func (r *replicasManager) run() {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
@@ -123,7 +121,7 @@ func (r *replicasManager) run() {
 		if err == nil {
 			r.lease.Confirm(asked)
 		} else {
-			pause = controllerRetryDelay + rand.N(controllerRetryDelay) // random, so that replicas that start together do not always ask at the same time
+			pause = controllerRetryDelay + rand.N(controllerRetryDelay) // jitter, so that replicas that start together do not stay in step
 			if text := err.Error(); text != complaint && ctx.Err() == nil {
 				complaint = text
 				r.Log.Warn("controllers do not give this broker a role", "err", err)
@@ -138,16 +136,16 @@ func (r *replicasManager) run() {
 	}
 }
 
-// expiryTime returns after what time the controllers certainly take a stopped broker for
-// dead, even if they get a new leader meanwhile.
+// expiryTime returns the time after which the controllers certainly consider a stopped broker dead, even across
+// a change of leader.
 func (r *replicasManager) expiryTime() time.Duration {
 	return 3 * protocol.Millis(r.Config.Get().ControllerHeartbeatTimeout)
 }
 
 var errNoController = errors.New("no controller in controllerAddr has responded as the leader; start them, and list all of them there")
 
-// callLeader sends a request to the leader of the controllers. header and result are
-// structs of package protocol.
+// callLeader sends a request to the leader of the controllers, and decodes the response's header into result
+// unless that is nil.
 func (r *replicasManager) callLeader(ctx context.Context, code protocol.RequestCode, header protocol.Header, body []byte, result protocol.HeaderDecoder) (*protocol.Command, error) {
 	addr := r.leaderAddr()
 	if addr == "" {
@@ -226,9 +224,8 @@ func (r *replicasManager) register(ctx context.Context) error {
 	}, decodeSyncStateSet(resp.Body))
 }
 
-// explainUnknownID adds to err what to do when the controllers do not know the broker's id, or
-// elections that its log has seen. Only an administrator can then decide which log is
-// the right one.
+// explainUnknownID adds advice to err for when the controllers do not know the broker's id, or elections that
+// its log has seen. Only an administrator can then decide which log is right.
 func (r *replicasManager) explainUnknownID(err error) error {
 	cfg := r.Config.Get()
 	return fmt.Errorf("%w; %s says that this broker has the id %d, but the controllers do not know that: if controllerAddr (%s) names controllers of another cluster, correct it; "+
@@ -273,8 +270,7 @@ func (r *replicasManager) applyForID(ctx context.Context) error {
 }
 
 // elect proposes the broker as master of a group that has none. It first sends heartbeats,
-// because the controllers must know that the broker is alive. It waits only for the leader's
-// answer: another one may be down.
+// because the controllers must know that the broker is alive. It waits only for the leader's response: another one may be down.
 func (r *replicasManager) elect(ctx context.Context) error {
 	leader := r.leaderAddr()
 	for _, l := range r.currentLinks() {
@@ -289,8 +285,7 @@ func (r *replicasManager) elect(ctx context.Context) error {
 	return r.propose(ctx, r.Identity.ID(), false)
 }
 
-// propose asks the controllers to elect a master, and proposes the replica with an id. With
-// designate they may elect no other.
+// propose requests an election, and proposes the replica with an id. With designate, no other may be elected.
 func (r *replicasManager) propose(ctx context.Context, id int64, designate bool) error {
 	cfg := r.Config.Get()
 	var out protocol.MasterInfo
@@ -308,9 +303,9 @@ func (r *replicasManager) propose(ctx context.Context, id int64, designate bool)
 	return r.applyRole(&out, set)
 }
 
-// followOrElect proposes the broker as master, unless another one leads. Controllers name no master that
-// they take for dead. After a restart, Java's do that until they get the master's next heartbeat, and
-// would replace it by a broker that may lack messages.
+// followOrElect follows a serving master, or else proposes this broker. The registration names no master that
+// the controllers consider dead. After a restart, Java's controllers do so until the master's next heartbeat,
+// and would replace it by a broker that may lack messages.
 func (r *replicasManager) followOrElect(ctx context.Context) error {
 	m, set, err := r.fetchMaster(ctx)
 	if err == nil && m.MasterBrokerID != 0 && m.MasterBrokerID != r.Identity.ID() && r.isServingMaster(ctx, m.MasterAddress) {
@@ -325,7 +320,7 @@ func (r *replicasManager) isServingMaster(ctx context.Context, addr string) bool
 	return err == nil && status.Master
 }
 
-// poll asks who is master, and proposes the broker if there is none.
+// poll fetches the master, and proposes this broker if there is none.
 func (r *replicasManager) poll(ctx context.Context) error {
 	m, set, err := r.fetchMaster(ctx)
 	if err != nil {
@@ -337,7 +332,7 @@ func (r *replicasManager) poll(ctx context.Context) error {
 	return r.applyRole(m, set)
 }
 
-// fetchMaster asks who is master. The id is 0 if there is none.
+// fetchMaster queries the controllers for the master. Its id is 0 if there is none.
 func (r *replicasManager) fetchMaster(ctx context.Context) (*protocol.MasterInfo, *protocol.SyncStateSet, error) {
 	var out protocol.GetReplicaInfoResponseHeader
 	resp, err := r.callLeader(ctx, protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: r.Config.Get().BrokerName}, nil, &out)
@@ -350,7 +345,7 @@ func (r *replicasManager) fetchMaster(ctx context.Context) (*protocol.MasterInfo
 	}, set, nil
 }
 
-// decodeSyncStateSet reads the SyncStateSet in a body. In the answer to an election it has no epoch.
+// decodeSyncStateSet reads the SyncStateSet in a body. In the response to an election it has no epoch.
 func decodeSyncStateSet(body []byte) *protocol.SyncStateSet {
 	var set protocol.SyncStateSet
 	_ = protocol.UnmarshalRequest(body, &set) // after an error the set is empty, and the next one is used
@@ -394,7 +389,8 @@ func (r *replicasManager) applyRole(m *protocol.MasterInfo, set *protocol.SyncSt
 	return nil
 }
 
-// changeSyncStateSet asks the controllers for another SyncStateSet.
+// changeSyncStateSet has the controllers change the SyncStateSet. The error wraps ha.ErrRejected if the set is
+// certainly unchanged.
 func (r *replicasManager) changeSyncStateSet(want []int64) error {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
@@ -402,8 +398,8 @@ func (r *replicasManager) changeSyncStateSet(want []int64) error {
 	epoch, err := r.alterSyncStateSet(ctx, r.lastEpoch(), &protocol.SyncStateSet{SyncStateSet: want, SyncStateSetEpoch: epoch})
 	if err != nil {
 		task.Notify(r.wakeup) // there is a newer set or another master
-		// With other codes the set has changed. So it has if it is the wanted one already, and this broker
-		// does not know it yet: an earlier request has succeeded, and its answer was lost.
+		// With other codes the set may have changed. It has if the controllers already have the wanted set and
+		// this broker does not: an earlier request succeeded, and its response was lost.
 		if protocol.IsResponseError(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive) ||
 			protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known) {
 			err = fmt.Errorf("%w: %w", ha.ErrRejected, err)

@@ -52,7 +52,7 @@ func (p *peer) unheard(other *peer) {
 	p.kill()
 }
 
-// lose makes a folder that of a crash that has cost the end of the log.
+// lose makes a directory that of a crash that has cost the end of the log.
 func lose(t *testing.T, dir string, from int64) {
 	t.Helper()
 	log, err := os.OpenFile(filepath.Join(dir, "commitlog", fmt.Sprintf("%020d", 0)), os.O_WRONLY, 0)
@@ -131,7 +131,7 @@ func answerWith(s *remoting.Server, headers map[protocol.RequestCode]protocol.He
 	}
 }
 
-// underJava starts a broker whose controller and master is a server that answers as Java's do.
+// underJava starts a broker whose controller and master is a server that responds as Java's do.
 // asked becomes true when the broker asks for an election.
 func underJava(t *testing.T) (b *testBroker, asked *atomic.Bool) {
 	t.Helper()
@@ -187,7 +187,7 @@ func TestLostAnswer(t *testing.T) {
 	}
 }
 
-// TestElectionWithADeadController: a broker does not wait for a controller that does not answer
+// TestElectionWithADeadController: a broker does not wait for a controller that does not respond
 // before it asks the leader for an election.
 func TestElectionWithADeadController(t *testing.T) {
 	t.Parallel()
@@ -211,7 +211,7 @@ func TestElectionWithADeadController(t *testing.T) {
 }
 
 // TestControllersOfDNS: one name stands for all controllers. One that is not found any more stays
-// as long as it answers.
+// as long as it responds.
 func TestControllersOfDNS(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t)

@@ -185,7 +185,7 @@ func (s *Service) timerCheckPoint(r *remoting.Request) {
 		return
 	}
 	c := s.Timer.Checkpoint()
-	if !s.Role.IsMaster() { // the request comes from a master that is back: the messages delivered in its place are on other brokers
+	if !s.Role.IsMaster() { // from a returning master: the messages delivered in its place are on other brokers
 		c = s.Timer.Progress()
 	}
 	resp := r.Response()
@@ -204,14 +204,16 @@ func (s *Service) timerMetrics(r *remoting.Request) {
 	r.Reply(resp)
 }
 
+// ErrClosing is returned by Transitions once the broker is shutting down.
 var ErrClosing = errors.New("the broker is shutting down")
 
-// ErrTopology means that the settings or the folder of a broker do not fit the other brokers
-// or controllers. Nothing was changed. The text says what to do.
+// ErrTopology means that the broker's config or store conflicts with the other brokers or the controllers.
+// Nothing was changed, and the message says what to do.
 var ErrTopology = errors.New("the broker cannot take its place")
 
-// CheckTopology checks, before clients can connect, that the settings fit the other brokers of
-// the same name. With controllers, these do that.
+// CheckTopology checks, before clients can connect, that the config fits the other brokers of the same name,
+// ignoring those that do not respond within timeout. In controller mode the controllers check that. A returning
+// master then syncs from the acting master.
 func (s *Service) CheckTopology(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -228,7 +230,8 @@ func (s *Service) CheckTopology(timeout time.Duration) error {
 	return nil
 }
 
-// OpenReplication makes the node that copies the log. The broker has no role yet.
+// OpenReplication creates the node that replicates the log, and opens its port. The caller closes the node.
+// listenPort is the broker's main port.
 func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
 	cfg := s.Config.Get()
 	opt := ha.Options{
@@ -255,7 +258,7 @@ func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
 	return s.ha, nil
 }
 
-// onTruncated is called when records were cut off the log because the new master does not have them.
+// onTruncated is called after records that the new master lacks were truncated from the log.
 func (s *Service) onTruncated(end int64) {
 	s.Log.Warn("log truncated to match the master's", "event", "truncated", "end", end)
 	if s.Timer == nil {
@@ -273,8 +276,8 @@ func (s *Service) haStatus(r *remoting.Request) {
 	r.ReplyJSON(status)
 }
 
-// exchangeHAInfo handles EXCHANGE_BROKER_HA_INFO. A slave sends it to ask the master for
-// its HA address. A master sends it to tell its slaves that it is back.
+// exchangeHAInfo handles EXCHANGE_BROKER_HA_INFO, with which a slave requests the master's HA address, and a
+// master announces its return.
 func (s *Service) exchangeHAInfo(r *remoting.Request) {
 	resp := r.Response()
 	var h protocol.ExchangeHAInfoRequestHeader
@@ -304,8 +307,8 @@ func (s *Service) roleChanged(q *remoting.Request) {
 		q.Error(protocol.RespSystemError, "enableControllerMode is false: this broker's role does not change")
 		return
 	}
-	// With access control, anybody may have sent the request, because it is not signed. And a replica
-	// that has just started may have to verify its log first. So ask the controllers.
+	// The request is unsigned, so with access control anyone may have sent it. And a replica that has just
+	// started may have to verify its log first. In these cases, query the controllers.
 	if s.ACL.Enabled() || !s.manager.hasRole() || s.manager.Identity.unverified.Load() {
 		task.Notify(s.manager.wakeup)
 		q.Reply(q.Response())

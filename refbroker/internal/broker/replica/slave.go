@@ -15,7 +15,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// slaveSync finds a slave's master, and copies the master's tables. The node core.ha copies the log.
+// slaveSync finds a slave's master and copies its tables.
 type slaveSync struct {
 	*node
 }
@@ -100,10 +100,9 @@ func (s *slaveSync) connect(ctx context.Context) error {
 	return nil
 }
 
-// verifyHAAddress makes sure that haMasterAddress is not the address of another group's master.
-// An empty slave could not notice that by its log. If the group's own master confirms the
-// address, it is right. Otherwise checkSource asks the broker there for its names, at the
-// port where a master usually accepts requests.
+// verifyHAAddress checks that haMasterAddress does not belong to another group's master, which an empty slave
+// could not tell from its log. The address is right if the group's own master confirms it. Otherwise the broker
+// there is queried for its names, on the port where a master usually listens.
 func (s *slaveSync) verifyHAAddress(ctx context.Context, leader, haAddr string) error {
 	guess := brokerAddrOf(haAddr)
 	if guess == "" || guess == leader {
@@ -114,7 +113,7 @@ func (s *slaveSync) verifyHAAddress(ctx context.Context, leader, haAddr string) 
 	}
 	resp, err := s.Client.Call(ctx, guess, &protocol.Command{Code: protocol.CodeGetBrokerConfig})
 	if err != nil {
-		return nil //nolint:nilerr // without an answer, the setting is believed
+		return nil //nolint:nilerr // without a response, the setting is believed
 	}
 	return s.checkSameGroup(guess, resp.Body)
 }
@@ -140,7 +139,7 @@ func (s *slaveSync) verifyMaster(ctx context.Context, addr string) error {
 	if err != nil && !protocol.IsResponseError(err) {
 		return err
 	}
-	if err == nil { // a master that does not show its settings is believed
+	if err == nil { // a master that does not reveal its config is trusted
 		if err := s.checkSameGroup(addr, resp.Body); err != nil {
 			return err
 		}
@@ -169,7 +168,7 @@ func (s *slaveSync) checkSameGroup(addr string, settings []byte) error {
 	return err
 }
 
-// fetchHAAddress asks a master for its HA address.
+// fetchHAAddress queries a master for its HA address.
 func (s *slaveSync) fetchHAAddress(ctx context.Context, addr string) (string, error) {
 	resp, err := s.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeExchangeBrokerHAInfo})
 	if err != nil {
@@ -180,10 +179,9 @@ func (s *slaveSync) fetchHAAddress(ctx context.Context, addr string) (string, er
 	return h.MasterHAAddress, nil
 }
 
-// checkMasterCluster returns an error if the master with this broker's name belongs to another
-// cluster. The name servers would then replace one of that master's slaves by this broker.
-// If the master does not answer, or has another name because it got the address of an old
-// master, seekLeader checks it later.
+// checkMasterCluster returns an error if the master with this broker's name belongs to another cluster, because
+// the name servers would replace one of its slaves by this broker. A master that does not respond, or that has
+// another name, is left to connect.
 func (s *slaveSync) checkMasterCluster(ctx context.Context) error {
 	addr := s.Registrar.RegisteredMaster(ctx)
 	if addr == "" {
@@ -195,9 +193,8 @@ func (s *slaveSync) checkMasterCluster(ctx context.Context) error {
 	return nil
 }
 
-// checkDuplicateMaster returns an error if the name already has another master. The name servers
-// would name alternately the one and the other, and each would get half of the messages. A
-// master that does not answer does not count.
+// checkDuplicateMaster returns an error if the group already has another master that responds. The name servers
+// would alternate between the two, and each would get half of the messages.
 func (s *slaveSync) checkDuplicateMaster(ctx context.Context) error {
 	rivals := make(chan string)
 	servers := s.Registrar.Addresses()
@@ -217,7 +214,7 @@ func (s *slaveSync) checkDuplicateMaster(ctx context.Context) error {
 		"or make it a slave with brokerRole=SLAVE and a brokerId greater than 0", ErrTopology, s.Config.Get().BrokerName, found)
 }
 
-// findOtherMaster returns the address of another living master that a name server knows.
+// findOtherMaster returns the address of another live master that a name server knows.
 func (s *slaveSync) findOtherMaster(ctx context.Context, nameServer string) string {
 	g, err := s.Registrar.MemberGroup(ctx, nameServer)
 	if err != nil || g.Cluster != s.Config.Get().BrokerClusterName {
@@ -235,8 +232,8 @@ func (s *slaveSync) findOtherMaster(ctx context.Context, nameServer string) stri
 
 var errNoMaster = errors.New("the master is not known yet")
 
-// FetchCompacted gets messages of a compacted topic from the master. A new slave needs them: the
-// master's log, which it copies, begins after them.
+// FetchCompacted pulls messages of a compacted topic from the master. A new slave needs them because they
+// predate the log that it replicates. next is store.NoLimit when there are no more.
 func (s *Service) FetchCompacted(topic string, queue int32, offset int64) (records []byte, next int64, err error) {
 	if s.Role.IsMaster() {
 		return nil, store.NoLimit, nil
@@ -261,8 +258,8 @@ func (s *Service) FetchCompacted(topic string, queue int32, offset int64) (recor
 	return nil, 0, resp.Err()
 }
 
-// decodeCompacted returns what a pull from an offset has brought. A master that finds nothing there may
-// have messages after it, or be unable to read its disk: only the end of the queue is the end.
+// decodeCompacted returns the records in a pull response. Finding nothing is not the end, because the master
+// may have later messages or a read error; only the queue's max offset is.
 func decodeCompacted(resp *protocol.Command, offset int64) (records []byte, next int64, err error) {
 	var h protocol.PullMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {

@@ -15,15 +15,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// progressTable is a table that slaves copy from their master.
+// progressTable is a table of offsets that slaves copy from their master.
 type progressTable struct {
 	name  string
 	code  protocol.RequestCode
 	apply func(body []byte) error
 }
 
-// syncConfigs copies the tables with settings, which a slave may use as soon as it has them. Topics
-// in known and queues of topics in stored are deleted if the other broker does not have the topic.
+// syncConfigs copies topics, groups and request modes, which do not depend on the log. It deletes the topics in
+// known, and the queues of the topics in stored, that the other broker lacks.
 func (s *slaveSync) syncConfigs(ctx context.Context, addr string, stored []string, known map[string]bool) error {
 	topics := pagedTable[protocol.TopicConfigTable]{
 		code: protocol.CodeGetAllTopicConfig, hasVersion: s.Topics.HasVersion,
@@ -72,11 +72,10 @@ func applyJSON[T any](take func(*T)) func([]byte) error {
 	}
 }
 
-// syncLoop copies the master's tables again and again, until stop is closed. It does so only
-// while the slave copies the master's log. A master that has lost its store has empty tables, and
-// with them the slave would delete the queues and offsets of the messages that only it still has.
-// It also does not while it acts as master: the offsets of the consumers are here then, and those of
-// a master that only the name servers have lost are old.
+// syncLoop copies the master's tables periodically, until stop is closed. It does so only while the log is
+// being replicated: a master that has lost its store has empty tables, which would delete the queues and
+// offsets of messages that only this slave still has. It also pauses while acting as master, because the
+// current offsets are then here.
 func (s *slaveSync) syncLoop(stop <-chan struct{}) {
 	ctx, cancel := task.Until(stop)
 	defer cancel()
@@ -103,9 +102,8 @@ func (s *slaveSync) syncLoop(stop <-chan struct{}) {
 	}
 }
 
-// syncFrom copies each table once. Before it uses offsets, it waits until the slave has the
-// messages before them. Otherwise, if the log lost these messages in a failover, consumers
-// would skip the new messages in their place.
+// syncFrom copies each table once. It applies offsets only after the log has caught up with them. If a failover
+// lost those messages, consumers would otherwise skip the new messages in their place.
 func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 	var errs []error
 	progress := s.progressTables()
@@ -117,8 +115,8 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 			bodies[i] = resp.Body
 		}
 	}
-	// The settings are asked for after the offsets, so that there are none of unknown topics. What
-	// this broker has is read before that: it may hear meanwhile of topics that are newer than the answer.
+	// Configs are requested after offsets, so that no offset belongs to an unknown topic. The local topics are
+	// listed before that, because dispatch may meanwhile add topics that are newer than the response.
 	errs = append(errs, s.syncConfigs(ctx, addr, s.Store.Topics(), s.Topics.Names()))
 	if err := s.awaitLog(ctx, addr); err != nil || s.Role.ActingMaster() {
 		return errors.Join(append(errs, err)...)
@@ -138,7 +136,7 @@ func wrapError(what string, err error) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// logCatchUpTimeout is how long a slave that is behind waits for the log before it asks the master again.
+// logCatchUpTimeout is how long a lagging slave waits for the log before it starts over.
 const logCatchUpTimeout = 5 * time.Second
 
 // awaitLog waits until the slave has everything that is now in the master's log.
@@ -170,8 +168,8 @@ func (s *slaveSync) applyTimerCheckpoint(body []byte) error {
 	return s.Timer.SyncCheckpoint(c)
 }
 
-// applyTopics replaces the topics by the master's. It deletes the queues of topics in known that the
-// master no longer has, and makes anew queues of the wrong kind.
+// applyTopics replaces the topics by the master's. It deletes the queues of the topics in known that the master
+// no longer has, and rebuilds queues of the wrong type.
 func (s *slaveSync) applyTopics(f *protocol.TopicConfigTable, known map[string]bool) {
 	gone, turned := s.Topics.SyncFromMaster(f, known)
 	s.Topics.SyncMappings(f)
@@ -187,9 +185,8 @@ func (s *slaveSync) applyTopics(f *protocol.TopicConfigTable, known map[string]b
 	}
 }
 
-// deleteOrphanQueues deletes the queues of topics that the master does not have. The slave has just
-// taken over its table. A slave gets queues of a deleted topic again when it starts after a crash
-// or a pause, and dispatches the old messages in its log.
+// deleteOrphanQueues deletes the queues of topics that the master does not have. A slave recreates them when it
+// dispatches old messages of a deleted topic, after a crash or a pause.
 func (s *slaveSync) deleteOrphanQueues(stored []string) {
 	for _, name := range stored {
 		if !s.Topics.IsOrphan(name) {
@@ -201,8 +198,7 @@ func (s *slaveSync) deleteOrphanQueues(stored []string) {
 	}
 }
 
-// advanceTimer is for a new master: if a slave's timer is ahead, this broker's timer
-// continues from there.
+// advanceTimer moves a new master's timer forward to a slave's checkpoint, if that is ahead.
 func (s *slaveSync) advanceTimer(body []byte) error {
 	c, err := timer.ParseCheckpoint(body)
 	if err != nil || c.LastReadTimeMs <= s.Timer.Progress().LastReadTimeMs {
@@ -211,11 +207,7 @@ func (s *slaveSync) advanceTimer(body []byte) error {
 	return s.Timer.SyncCheckpoint(c)
 }
 
-// Slaves copy the tables of topics and groups in pages, because a frame has 16 MiB, which is room
-// for some 80,000 topics. Fields and rules are those of Java's brokers after 5.3.3. Older ones know
-// neither: as masters they send the whole table, and as slaves they ask for it.
-
-// pagedTable is a table that a slave copies in pages.
+// pagedTable is a table that a slave copies in pages; see meta.PageSize.
 type pagedTable[T any] struct {
 	code       protocol.RequestCode
 	hasVersion func(meta.Versions) bool // whether this broker has that version
@@ -223,13 +215,13 @@ type pagedTable[T any] struct {
 	apply      func(*T)
 }
 
-// errChanged says that a table has changed since its first page was sent.
+// errChanged means that a table has changed since its first page was sent.
 var errChanged = errors.New("changes faster than it can be copied")
 
 // maxSyncAttempts is how often a table may change before a slave gives up copying it for a while.
 const maxSyncAttempts = 5
 
-// sync passes the table of another broker to take, unless this broker has that version.
+// sync fetches another broker's table and applies it, unless this broker has that version.
 func (t *pagedTable[T]) sync(ctx context.Context, c peers.Client, addr string) error {
 	err := errChanged
 	for n := 0; n < maxSyncAttempts && errors.Is(err, errChanged); n++ {
@@ -238,7 +230,7 @@ func (t *pagedTable[T]) sync(ctx context.Context, c peers.Client, addr string) e
 	return err
 }
 
-// fetchPages is copy for a table that does not change meanwhile.
+// fetchPages is one attempt of sync.
 func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr string) error {
 	var table T
 	var begun meta.Versions
@@ -247,7 +239,7 @@ func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr str
 		if err != nil {
 			return err
 		}
-		var now meta.Versions // to decode the whole page takes ten times as long, and mostly nothing is new
+		var now meta.Versions // decoding the whole page takes ten times as long, and usually nothing has changed
 		if err := protocol.Unmarshal(resp.Body, &now); err != nil {
 			return err
 		}
@@ -274,7 +266,7 @@ func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr str
 	}
 }
 
-// request asks for the page after the first entries, which had the version begun.
+// request returns the request for the page after the first have entries, whose version was begun.
 func (t *pagedTable[T]) request(have int, begun meta.Versions) *protocol.Command {
 	h := protocol.GetAllTopicConfigRequestHeader{Seq: protocol.Some(int32(have)), MaxNum: protocol.Some[int32](meta.PageSize)}
 	if have > 0 {
@@ -294,16 +286,15 @@ func (t *pagedTable[T]) total(resp *protocol.Command) int {
 	return int(max(topics.TotalNum, groups.TotalNum))
 }
 
-// A slave gets the first messages of a new topic before it copies the master's tables
-// again. If the master dies in between, clients would not find the topic. So the slave asks
-// the master about each unknown topic, and keeps the answer. If it gets none, it creates
-// the topic itself when it becomes master.
+// A slave gets the first messages of a new topic before its next sync. If the master died in between, clients
+// would not find the topic. So the slave fetches the config of each unknown topic at once. If that fails, it
+// recreates the topic when it becomes master.
 
-// topicFetchTimeout is how long dispatch waits for the master's answer about a topic.
+// topicFetchTimeout limits fetchTopicConfig.
 const topicFetchTimeout = 5 * time.Second
 
-// IsBatchTopic reports whether a topic has batch queues. A slave first asks the master if it
-// does not know the topic.
+// IsBatchTopic reports whether a topic has batch consume queues. On a slave it may block to fetch the config of
+// an unknown topic.
 func (s *Service) IsBatchTopic(topic string) bool {
 	if s.Topics.Get(topic) == nil && !s.Role.IsMaster() {
 		s.slave.fetchTopicConfig(topic)
@@ -311,7 +302,8 @@ func (s *Service) IsBatchTopic(topic string) bool {
 	return s.Topics.HasBatchQueues(topic)
 }
 
-// fetchTopicConfig asks the master for the settings of a topic, as long as the slave follows it.
+// fetchTopicConfig requests an unknown topic's config from the master, retrying for topicFetchTimeout. It
+// blocks dispatch, because the queue type must be known before the first entry is written.
 func (s *slaveSync) fetchTopicConfig(topic string) {
 	if s.Role.Master().VerifiedAddr() == "" { // while the broker starts, unknown topics are deleted ones
 		return
@@ -336,8 +328,8 @@ func (s *slaveSync) fetchTopicConfig(topic string) {
 	s.Topics.MarkUnresolved(topic)
 }
 
-// recreateMissingTopics creates the topics that no other broker could tell about, but that have
-// messages. They get as many queues as have messages, or the default number.
+// recreateMissingTopics creates the unresolved topics that have messages. They get as many queues as have
+// messages, but at least the default number.
 func (s *slaveSync) recreateMissingTopics() {
 	var made []protocol.TopicConfig
 	for _, name := range s.Topics.TakeUnresolved() {
@@ -357,7 +349,7 @@ func (s *slaveSync) recreateMissingTopics() {
 	s.Topics.Update(made...)
 }
 
-// orphanTopics returns the topics that have messages, but no settings.
+// orphanTopics returns the topics that have messages but no config.
 func (s *slaveSync) orphanTopics() []string {
 	return slices.DeleteFunc(s.Store.Topics(), func(name string) bool {
 		return !s.Topics.IsOrphan(name)

@@ -16,7 +16,7 @@ import (
 )
 
 // TestOldMasterWithoutItsStore: a new master takes no tables from the old one if that has lost its
-// store, and begun anew at the same address.
+// store, and begun again at the same address.
 func TestOldMasterWithoutItsStore(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t)
@@ -69,7 +69,7 @@ func TestForeignMaster(t *testing.T) {
 	}
 }
 
-// sentPage is an answer of a master with topics from one number up to another.
+// sentPage is a response of a master with topics from one number up to another.
 type sentPage struct{ version, total, from, to int }
 
 // scriptedMaster sends these pages, and notes after how many topics each was asked for.
@@ -97,7 +97,7 @@ func respond(r *remoting.Request, header protocol.Fields, page any) {
 	r.Reply(&protocol.Command{Fields: header, Body: protocol.Marshal(page)})
 }
 
-// TestCopyPages: a slave puts the pages of a master together, and begins anew if the table changes.
+// TestCopyPages: a slave puts the pages of a master together, and begins again if the table changes.
 func TestCopyPages(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
@@ -134,7 +134,7 @@ func TestCopyPages(t *testing.T) {
 	}
 }
 
-// TestOlderIn: a new slave does not take an answer without messages for the end of the queue.
+// TestOlderIn: a new slave does not take a response without messages for the end of the queue.
 func TestOlderIn(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {

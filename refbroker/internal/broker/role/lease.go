@@ -9,41 +9,37 @@ import (
 	"rmqbench/refbroker/internal/broker/config"
 )
 
-// Lease says until when the controllers cannot have elected another master.
+// Lease is the time during which the controllers cannot have elected another master.
 //
-// A controller takes a broker for dead after controllerHeartBeatTimeoutMills without a
-// heartbeat. So after the leader of the controllers has answered a heartbeat, it elects
-// nobody else before that time is over. But it may no longer be the leader. Therefore a
-// majority of the controllers must also have answered: without them there is no new leader.
-// The lease is a tenth shorter than the time, because clocks differ, and because a moment
-// passes between the last look at the lease and the answer to a producer.
+// A controller considers a broker dead after controllerHeartBeatTimeoutMills without a heartbeat. So once the
+// leader has responded to a heartbeat, it elects nobody else within that time. It may no longer be the leader,
+// though, so a majority of the controllers must have responded too: no new leader can exist without them. The
+// lease is a tenth shorter than the timeout, to allow for clock drift and for the time between checking the
+// lease and responding to a producer.
 //
-// If a master was frozen, its lease is over when it wakes up. If it is cut off, the lease
-// runs out. In both cases it acknowledges no message that its successor may lack. When
-// controllers answer again, the lease is in doubt until they have said once more who is
-// master, because it may be another one.
+// A frozen or partitioned master's lease expires, and it stops acknowledging. When the controllers respond
+// again, the lease stays in doubt until they have confirmed who is master.
 //
-// When the connection to a controller ends, that controller takes the broker for dead at
-// once. Mostly it is the controller that has stopped, so the master continues. But it then
-// acknowledges only messages that every possible successor has.
+// A controller also considers a broker dead as soon as their connection closes. Usually it is the controller
+// that has stopped, so the master continues, but acknowledges only messages that every possible successor has.
 type Lease struct {
 	disabled bool
 
-	origin time.Time    // the zero of until, on the monotonic clock
-	expiry atomic.Int64 // ns since began
+	origin time.Time    // zero point of expiry, on the monotonic clock
+	expiry atomic.Int64 // ns since origin
 
 	mu          sync.Mutex
-	controllers int              // controllers
+	controllers int
 	grants      map[string]grant // by address
-	doubtSince  time.Time        // since when the lease is in doubt; zero: it is not
-	lostAt      time.Time        // when the connection to a controller ended last
+	doubtSince  time.Time        // zero if the lease is not in doubt
+	lostAt      time.Time        // when a connection to a controller last closed
 
-	needsAllAcks atomic.Bool // the role was not confirmed since cut, so all replicas that may be elected must have a message
+	needsAllAcks atomic.Bool // the role was not confirmed since lostAt
 }
 
-// grant is the last answer of a controller to a heartbeat.
+// grant is a controller's last response to a heartbeat.
 type grant struct {
-	expiry     time.Time // the controller elects nobody else before
+	expiry     time.Time // the controller elects nobody else before this
 	fromLeader bool
 }
 
@@ -51,8 +47,8 @@ func newLease(cfg *config.Config) *Lease {
 	return &Lease{disabled: !cfg.EnableControllerMode || !cfg.FenceWithoutControllers, origin: time.Now(), grants: map[string]grant{}}
 }
 
-// SetControllerCount is called with the number of controllers that are known. If DNS has found them, the highest
-// number counts: one that DNS leaves out, because it is down, still belongs to them.
+// SetControllerCount sets the number of controllers. With DNS the highest number seen counts, because DNS omits
+// a controller that is down.
 func (l *Lease) SetControllerCount(controllers int, byDNS bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,9 +61,8 @@ func (l *Lease) SetControllerCount(controllers int, byDNS bool) {
 // Valid reports whether the broker may acknowledge, if it is master.
 func (l *Lease) Valid() bool { return l.disabled || int64(time.Since(l.origin)) < l.expiry.Load() }
 
-// BeforeHeartbeat is called before a heartbeat that gives the broker a time to live. It returns until
-// when the lease holds if a controller answers it. If the setting has become shorter, the
-// shorter time applies from this heartbeat on, even without an answer.
+// BeforeHeartbeat must be called before sending a heartbeat with the timeout life. It returns the expiry to
+// pass to Grant. If the timeout has become shorter, that applies at once, even without a response.
 func (l *Lease) BeforeHeartbeat(life time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,12 +84,12 @@ func (l *Lease) ConnectionLost() {
 	l.needsAllAcks.Store(!l.disabled)
 }
 
-// maxElectionTime is how long an election may take after a connection has ended. Before that,
-// an answer about the master does not confirm the role.
+// maxElectionTime is how long an election may take after a connection has closed. A response within it does not
+// confirm the role.
 const maxElectionTime = time.Second
 
-// Grant is called when a controller has answered a heartbeat; until comes from sends. It reports
-// whether the controllers have to be asked who is master.
+// Grant records a controller's response to a heartbeat; until comes from BeforeHeartbeat. It reports whether
+// the role must be confirmed by querying the controllers.
 func (l *Lease) Grant(addr string, until time.Time, leads bool) (ask bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -106,8 +101,8 @@ func (l *Lease) Grant(addr string, until time.Time, leads bool) (ask bool) {
 	return !l.doubtSince.IsZero() || l.needsAllAcks.Load()
 }
 
-// Confirm is called when the broker has the role that the controllers named. asked is
-// when they were asked.
+// Confirm records that the broker has the role that the controllers named in response to a query sent at the
+// given time.
 func (l *Lease) Confirm(asked time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -126,9 +121,8 @@ func (l *Lease) renew() {
 	}
 }
 
-// quorumExpiry returns until when, by their answers, neither the leader nor a majority of the
-// controllers elects another master. It returns false if the leader or a majority has
-// not answered.
+// quorumExpiry returns the time until which neither the leader nor a majority of the controllers elects another
+// master. It returns false unless the leader and a majority have responded.
 func (l *Lease) quorumExpiry() (time.Time, bool) {
 	var all []time.Time
 	var leader time.Time

@@ -8,7 +8,7 @@ import (
 	"rmqbench/refbroker/internal/broker/config"
 )
 
-// TestLease plays the answers of three controllers, second by second.
+// TestLease plays the responses of three controllers, second by second.
 func TestLease(t *testing.T) {
 	t.Parallel()
 	type answer struct {

@@ -13,22 +13,22 @@ type MasterInfo struct {
 	mu       sync.Mutex
 	addr     string // for requests; empty: unknown
 	haAddr   string // HA address that a name server sent with it
-	verified string // the address that was found to be of the same group
+	verified string // the address that was verified to be of the same group
 	wakeup   chan struct{}
 
 	connected atomic.Bool  // the slave is copying its log
 	flushed   atomic.Int64 // its flushed offset, from mqadmin or the master itself
 }
 
-// Reset replaces everything by the address of the master in a new term.
+// Reset forgets everything but the address of the master in a new tenure, which may be "".
 func (m *MasterInfo) Reset(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.addr, m.haAddr, m.verified = addr, "", ""
 }
 
-// SetAddr is called with the address that the controllers name for the master of this term. It is
-// another one if the master has restarted elsewhere before they could elect a new one.
+// SetAddr records the address that the controllers name for the current master. It changes if the master
+// restarts elsewhere before they elect a new one.
 func (m *MasterInfo) SetAddr(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -47,14 +47,15 @@ func (m *MasterInfo) VerifiedAddr() string {
 	return m.verified
 }
 
+// Addrs returns the master's unverified address and its HA address. Either may be "".
 func (m *MasterInfo) Addrs() (addr, reported string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.addr, m.haAddr
 }
 
-// Report stores the addresses that a name server has sent. With controllers, which know the
-// master better, it only accepts the HA address of their master.
+// Report records the addresses that a name server or the master has sent. If the master is elected, the
+// controllers have the last word on addr, and only their master's HA address is accepted.
 func (m *MasterInfo) Report(addr, haAddr string, elected bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

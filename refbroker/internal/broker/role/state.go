@@ -92,8 +92,8 @@ func (s *State) MasterReachable() bool { return s.master.connected.Load() && !s.
 // AwaitAcks calls w when acks replicas have the log up to end, or on timeout.
 func (s *State) AwaitAcks(end int64, acks int, w store.Waiter) { s.ha.AwaitAcks(end, acks, w) }
 
-// RequiredAcks returns how many replicas have to store a message that waits for them. It returns false
-// if there are not enough.
+// RequiredAcks returns how many replicas must store a message that waits for them. enough is false if too few
+// are in sync.
 func (s *State) RequiredAcks() (acks int, enough bool) {
 	if !s.elected && s.cfg.Get().BrokerRole != config.RoleSyncMaster { // with controllers all masters are synchronous
 		return 1, true
@@ -102,9 +102,9 @@ func (s *State) RequiredAcks() (acks int, enough bool) {
 	return s.ha.RequiredAcks(alive)
 }
 
-// EffectiveAcks returns how many replicas, including the master, have to store a message before it is
-// acknowledged. While the broker hands over, or the controllers may be electing another master, all
-// members of the SyncStateSet have to, because each of them may be the next master.
+// EffectiveAcks returns how many replicas, including the master, must have a message before it is acknowledged,
+// given the result of RequiredAcks. During a handover, or while the controllers may be electing, that is all
+// members of the SyncStateSet, because each may be the next master.
 func (s *State) EffectiveAcks(acks int) int {
 	if s.handover.Load() || s.lease.needsAllAcks.Load() {
 		return ha.AllAcks
@@ -112,20 +112,20 @@ func (s *State) EffectiveAcks(acks int) int {
 	return cmp.Or(acks, 1)
 }
 
-// MayAck reports whether the broker is still master, and the controllers cannot have
-// elected another one. If not, messages that it has stored are answered with
-// FLUSH_SLAVE_TIMEOUT, because they may be lost.
+// MayAck reports whether the broker is still master and the controllers cannot have elected another. If not,
+// stored messages get FLUSH_SLAVE_TIMEOUT, because they may be lost. It is always true without controllers.
 func (s *State) MayAck() bool {
 	return !s.elected || s.lease.Valid() && s.IsMaster()
 }
 
-// CanAck reports whether a message in the log may be acknowledged although the replicas may have got
-// it too late, as status says: not if one that lacks it may now become master.
+// CanAck reports whether a stored message may be acknowledged, given the status of its replication. After a
+// timeout it may only if no replica that lacks it can now become master.
 func (s *State) CanAck(status store.Status) bool {
 	return s.MayAck() && (status == store.PutOK || s.EffectiveAcks(1) == 1)
 }
 
-// FenceReason returns why the broker accepts no messages although it is master, or "".
+// FenceReason returns why the broker rejects writes although it is, or acts as, master. Otherwise it returns
+// "".
 func (s *State) FenceReason() string {
 	switch {
 	case !s.IsMaster() && s.cfg.Get().EnableSlaveActingMaster:
@@ -140,9 +140,9 @@ func (s *State) FenceReason() string {
 	return ""
 }
 
-// memberGroup is what the name servers know about the living brokers of the group.
+// memberGroup is what the name servers know about the live brokers of the group.
 type memberGroup struct {
-	minID int64 // the lowest id
+	minID int64
 	alive int
 }
 

@@ -16,7 +16,7 @@ type Tenure struct {
 	wg   sync.WaitGroup
 }
 
-// End ends the term, and waits for its goroutines. It may be called again.
+// End stops the tenure's goroutines and waits for them. It may be called again, but not concurrently.
 func (t *Tenure) End() {
 	if !task.Stopped(t.stop) {
 		close(t.stop)

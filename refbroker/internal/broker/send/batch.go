@@ -53,8 +53,8 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	return c.storeResult()
 }
 
-// readBatch makes the messages from the body of the request. Each has its own properties,
-// followed by those in the header, which are for all, except the id of the batch.
+// readBatch decodes the messages in the request's body. Each gets its own properties, followed by the header's,
+// except the batch's id.
 func (c *sendCall) readBatch(queue int32, cfg *config.Config) error {
 	c.props.ForBatch = true
 	c.text = c.props.AppendCommon(c.text[:0], cfg)
@@ -82,8 +82,8 @@ func (c *sendCall) readBatch(queue int32, cfg *config.Config) error {
 	return err
 }
 
-// reserveBatch makes room for the messages of the batch, each with common bytes of properties
-// from the header, after it has reserved that memory.
+// reserveBatch reserves and allocates the memory for the batch's messages, each with common bytes of properties
+// from the header.
 func (c *sendCall) reserveBatch(common int, cfg *config.Config) error {
 	count, text := 0, common
 	err := protocol.DecodeBatch(c.r.Body, func(_ int32, _ []byte, properties string) error {
@@ -108,8 +108,8 @@ func (c *sendCall) reserveBatch(common int, cfg *config.Config) error {
 // batchItemCost is the memory for one message of a batch, in bytes, without body and properties.
 const batchItemCost = int64(unsafe.Sizeof(protocol.Message{})) + 384
 
-// batchGrowth limits the properties of a batch, after those in the header were copied to
-// each message: to this many times the maximum size of a message.
+// batchGrowth limits the total properties of a batch, including the copies of the header's, as a multiple of
+// maxMessageSize.
 const batchGrowth = 4
 
 var errBatchGrows = errors.New("the properties of the batch are too long")
@@ -117,8 +117,8 @@ var errBatchGrows = errors.New("the properties of the batch are too long")
 // isInnerBatch reports whether a batch is stored as one record.
 func (c *sendCall) isInnerBatch() bool { return c.topic.BatchCQ && c.props.UniqKey != "" }
 
-// rejectLongBatch refuses a batch that is too long. The code is Java's, where it is an exception,
-// unless the batch is stored as one record.
+// rejectLongBatch returns the error for a batch that is too long. Java throws an exception, and so returns
+// SYSTEM_ERROR, unless the batch is stored as one record.
 func (c *sendCall) rejectLongBatch(cfg *config.Config) (protocol.ResponseCode, string) {
 	if c.isInnerBatch() {
 		return protocol.RespMessageIllegal, put.IllegalMessageRemark(cfg)

@@ -26,8 +26,8 @@ func (p *Processor) recallHandle(topic, uniqKey string, out int64) string {
 	return h.String()
 }
 
-// recall handles RECALL_MESSAGE. It puts another message into the slot of the timer that
-// holds the message to be recalled. When their time comes, the timer removes both.
+// recall handles RECALL_MESSAGE. It puts a marker into the timer slot of the message to be recalled, and the
+// timer drops both when they are due.
 func (p *Processor) recall(r *remoting.Request) {
 	var h protocol.RecallMessageRequestHeader
 	if r.FailOn(h.Decode(r.Fields)) {
@@ -46,8 +46,8 @@ func (p *Processor) recall(r *remoting.Request) {
 	p.Writer.WhenDurable(&res, &c)
 }
 
-// Stored answers. A message that the replicas get too late counts as stored, as long as no
-// broker that lacks it may become master.
+// Stored responds. A replication timeout counts as success, unless a replica that lacks the marker may become
+// master.
 func (c *recallCall) Stored(s store.Status) {
 	if !c.p.Role.CanAck(s) {
 		c.fail()
@@ -58,7 +58,7 @@ func (c *recallCall) Stored(s store.Status) {
 
 func (c *recallCall) fail() { c.respond(protocol.RespSystemError, "recall failed, execute error") }
 
-// respond names the region too: without it, clients write no trace of the recall.
+// respond includes the region, without which clients write no trace of the recall.
 func (c *recallCall) respond(code protocol.ResponseCode, remark string) {
 	h := &protocol.RecallMessageResponseHeader{Region: c.p.Config.Get().RegionID}
 	if code == protocol.RespSuccess {
@@ -74,7 +74,7 @@ type recallCall struct {
 	handle                  protocol.RecallHandle
 }
 
-// validate makes Java's checks in Java's order.
+// validate runs Java's checks in Java's order.
 func (c *recallCall) validate() (code protocol.ResponseCode, remark string) {
 	cfg, now, fence := c.p.Config.Get(), time.Now().UnixMilli(), c.p.Role.FenceReason()
 	switch {

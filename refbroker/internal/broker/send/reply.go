@@ -15,7 +15,7 @@ import (
 const replyTimeout = 10 * time.Second
 
 // sendReply handles SEND_REPLY_MESSAGE and SEND_REPLY_MESSAGE_V2. It pushes the reply to
-// the client that waits for it, and then stores it, even if the push has failed. The answer
+// the client that waits for it, and then stores it, even if the push has failed. The response
 // reports only the result of the push; an error of the store is logged. As in Java, the
 // flow control of sends does not apply.
 func (p *Processor) sendReply(r *remoting.Request) {
@@ -33,7 +33,7 @@ func (p *Processor) sendReply(r *remoting.Request) {
 	c.respond(failure, stored)
 }
 
-// replyCall is one reply on its way.
+// replyCall is the state of one reply.
 type replyCall struct {
 	sendCall
 }
@@ -67,7 +67,7 @@ func (c *replyCall) addProperties() {
 	c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropTraceOn, strconv.FormatBool(cfg.TraceOn))
 }
 
-// push sends the reply to the client that waits for it, and waits for the client's answer.
+// push sends the reply to the client that waits for it, and waits for the client's response.
 // It returns an error as Java's text, or "".
 func (c *replyCall) push() string {
 	id, ok := protocol.Property(c.h.Properties, protocol.PropReplyToClient)
@@ -126,7 +126,7 @@ func (c *replyCall) put() bool {
 	return true
 }
 
-// respond answers the client that replied. If the reply is not stored, the message id is
+// respond responds to the client that replied. If the reply is not stored, the message id is
 // "0", because clients need one.
 func (c *replyCall) respond(failure string, stored bool) {
 	cfg, resp := c.p.Config.Get(), c.r.Response()

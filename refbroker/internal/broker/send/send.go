@@ -37,12 +37,12 @@ func (c *sendCall) admitQueue(topic string, queue int32, properties string) erro
 	return nil
 }
 
-// sendCall is the state of one send request until its answer. It is recycled with its
-// Request, so that a send allocates nothing. Nothing may refer to it after the answer.
+// sendCall is the state of one send. It is recycled with its Request, so that a send does not allocate, and
+// nothing may refer to it after the response.
 type sendCall struct {
 	sendState
 
-	// The rest is written anew before it is read. Buffers keep their memory.
+	// The rest is overwritten before it is read. Buffers keep their capacity.
 	h     protocol.SendMessageRequestHeader
 	props put.Properties
 	text  []byte // properties as stored
@@ -53,17 +53,17 @@ type sendCall struct {
 	out   protocol.SendMessageResponseHeader
 }
 
-// sendState is the part of a sendCall that begins anew with each request.
+// sendState is the part of a sendCall that is reset for each request.
 type sendState struct {
 	p       *Processor
 	r       *remoting.Request
 	topic   *meta.Topic
 	created bool // this message has created the topic
 	half    bool // the message waits for the end of its transaction
-	acks    int  // how many replicas must have it before the answer; 0 and 1: only this broker
+	acks    int  // how many replicas must have it before the response; 0 and 1: only this broker
 
 	mapping *meta.Mapping // of a static topic; nil for others, and if the message is for a physical queue
-	counted *meta.Mapping // the mapping that counts the message as on its way, nil if none does
+	counted *meta.Mapping // the mapping that counts this send as pending, if any
 	part    *statictopic.Part
 	logical int32 // queue
 }
@@ -105,8 +105,8 @@ func (p *Processor) send(r *remoting.Request) {
 	r.Conn.AfterBatch(c)
 }
 
-// resolve finds the topic, or creates it, and the part of a static topic. It refuses what
-// Java refuses, in Java's order.
+// resolve finds the topic, or creates it, and the part of a static topic. It rejects what
+// Java rejects, in Java's order.
 func (c *sendCall) resolve() (protocol.ResponseCode, string) {
 	c.topic = c.p.Topics.Get(c.h.Topic)
 	if code, remark := c.validate(); code != protocol.RespSuccess {
@@ -125,7 +125,7 @@ func (c *sendCall) resolve() (protocol.ResponseCode, string) {
 	return c.checkQueue()
 }
 
-// validate makes the checks that come before a missing topic is created. Until then c.topic is nil.
+// validate runs the checks that precede the creation of a missing topic, so c.topic may be nil.
 func (c *sendCall) validate() (protocol.ResponseCode, string) {
 	cfg := c.p.Config.Get()
 	if at := cfg.StartAcceptSendRequest; at > 0 && time.Now().UnixMilli() < at {
@@ -143,7 +143,7 @@ func (c *sendCall) validate() (protocol.ResponseCode, string) {
 	return protocol.RespSuccess, ""
 }
 
-// checkQueue refuses a queue that the topic does not have.
+// checkQueue rejects a queue that the topic does not have.
 func (c *sendCall) checkQueue() (protocol.ResponseCode, string) {
 	if limit := max(c.topic.WriteQueueNums, c.topic.ReadQueueNums); c.h.QueueID >= limit {
 		return protocol.RespInvalidParameter, fmt.Sprintf("request queueId[%d] is illegal, %s Producer: %s",
@@ -155,8 +155,8 @@ func (c *sendCall) checkQueue() (protocol.ResponseCode, string) {
 	return protocol.RespSuccess, ""
 }
 
-// topicNameRemark is badTopicName, but accepts existing retry topics: those of POP have a "+"
-// in their name.
+// topicNameRemark is meta.TopicNameRemark, but accepts existing retry topics, because those of POP may contain
+// a "+".
 func (c *sendCall) topicNameRemark() string {
 	if c.topic != nil && meta.IsRetryTopic(c.h.Topic) && store.IsValidDirName(c.h.Topic) {
 		return ""
@@ -243,7 +243,7 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	return c.storeResult()
 }
 
-// divert changes the topic of a message that consumers must not see yet to the one where it waits.
+// divert redirects a half, delayed or timer message to the system topic where it waits.
 func (c *sendCall) divert(m *protocol.Message) (protocol.ResponseCode, string) {
 	if c.half {
 		c.text = txn.DivertHalf(m, c.text, c.props.UniqKey)
@@ -280,9 +280,8 @@ func (c *sendCall) initMessage(m *protocol.Message) {
 	}
 }
 
-// retryOrDLQ is for messages to retry topics. If a message was tried too often, or comes
-// from a group that consumes in order, retryOrDLQ changes its topic to the group's dead
-// letter queue.
+// retryOrDLQ redirects a message for a retry topic to the group's dead letter queue if it has had too many
+// attempts, or if the group consumes in order.
 func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, string) {
 	if !meta.IsRetryTopic(m.Topic) {
 		return protocol.RespSuccess, ""
@@ -350,7 +349,7 @@ func (c *sendCall) batchIDs() string {
 	return protocol.UnsafeString(ids)
 }
 
-// reject answers with an error. The header still has the fields that clients read before
+// reject responds with an error. The header still has the fields that clients read before
 // they look at the code.
 func (c *sendCall) reject(code protocol.ResponseCode, remark string) {
 	c.unpinMapping()
@@ -361,8 +360,8 @@ func (c *sendCall) reject(code protocol.ResponseCode, remark string) {
 	c.r.Reply(resp)
 }
 
-// Finish writes the message to the log, with those of all requests that were read together.
-// Then the answer waits for the disk and for the other replicas, if the settings ask for that.
+// Finish writes the message to the log, with those of all requests that were read together. The response then
+// waits for the disk and the replicas, as far as the config requires.
 func (c *sendCall) Finish() {
 	c.p.Store.FinishAppend(&c.res)
 	c.unpinMapping()
@@ -378,8 +377,8 @@ func (c *sendCall) Finish() {
 	}
 }
 
-// setAcks finds out how many replicas have to store the message. It returns false if there
-// are not enough, and then the message must not be stored.
+// setAcks determines how many replicas must store the message. If it returns false, too few are in sync, and
+// the message must not be stored.
 func (c *sendCall) setAcks() (enough bool) {
 	if c.props.NoWait {
 		return true
@@ -388,14 +387,13 @@ func (c *sendCall) setAcks() (enough bool) {
 	return enough
 }
 
-// A sendCall is a store.Waiter twice. These types are its memory under other names, so that
-// neither wait allocates anything.
+// A sendCall waits twice. These views of it implement store.Waiter, so that neither wait allocates.
 type (
 	flushing    sendCall // waits for the disk
 	replicating sendCall // waits for the other replicas
 )
 
-// Stored is called when the message is on disk, or too late.
+// Stored is called when the message is on disk, or on timeout.
 func (f *flushing) Stored(s store.Status) {
 	c := (*sendCall)(f)
 	c.res.Status = s
@@ -406,8 +404,8 @@ func (f *flushing) Stored(s store.Status) {
 	c.respondAfterRegistration()
 }
 
-// Stored is called when the other replicas have the message, or too late. As in Java, their
-// error replaces the status of the disk.
+// Stored is called when the replicas have the message, or on timeout. As in Java, their error replaces the
+// disk's status.
 func (f *replicating) Stored(s store.Status) {
 	c := (*sendCall)(f)
 	if s != store.PutOK {
@@ -416,8 +414,8 @@ func (f *replicating) Stored(s store.Status) {
 	c.respondAfterRegistration()
 }
 
-// respondAfterRegistration answers. If the send has created a topic, the answer waits until name servers know it,
-// so that the client finds the route.
+// respondAfterRegistration responds. If the send has created the topic, it first waits for the name servers, so
+// that the client finds the route.
 func (c *sendCall) respondAfterRegistration() {
 	if !c.created {
 		c.respond()

@@ -54,13 +54,13 @@ func (p *Processor) sendBack(r *remoting.Request) {
 	}
 }
 
-// sendBackReplicaWait is how long the answer waits for the replicas. Some clients give up after three
+// sendBackReplicaWait is how long the response waits for the replicas. Some clients give up after three
 // seconds, and then the message is stored twice.
 const sendBackReplicaWait = time.Second
 
-// Stored answers when the replicas have the message, or are too late. Even then it is in
-// the log, and after an error the consumer would store it a second time. So there is an
-// error only if another broker may become master without having the message.
+// Stored responds when the replicas have the message, or on timeout. The message is in the log either way, and
+// after an error the consumer would store it again. So it reports an error only if a replica that lacks it may
+// become master.
 func (c *sendBackCall) Stored(s store.Status) {
 	if c.responded.Swap(true) {
 		return
@@ -89,7 +89,7 @@ type sendBackCall struct {
 	responded atomic.Bool
 }
 
-// run stores the message. The answer has to wait for res, unless that is nil.
+// run stores the message. The response has to wait for res, unless that is nil.
 func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	b, cfg := c.p, c.p.Config.Get()
 	g := b.Groups.GetOrCreate(c.group)
@@ -145,7 +145,7 @@ func (c *sendBackCall) isOrdered(name string) bool {
 
 // rewrite changes the original message into the one to be stored.
 func (c *sendBackCall) rewrite(m *protocol.Message, t *meta.Topic, g *protocol.SubscriptionGroupConfig) {
-	props := protocol.RemoveProperty(m.Properties, protocol.PropOriginGroup) // see retryFilter
+	props := protocol.RemoveProperty(m.Properties, protocol.PropOriginGroup) // see meta.RetryFilter
 	c.origin, _ = protocol.Property(props, protocol.PropRetryTopic)
 	c.origin = strings.Clone(cmp.Or(c.origin, m.Topic))
 	if _, ok := protocol.Property(props, protocol.PropRetryTopic); !ok {

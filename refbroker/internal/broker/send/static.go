@@ -33,9 +33,9 @@ func (c *sendCall) toPart() (protocol.ResponseCode, string) {
 	return protocol.RespSuccess, ""
 }
 
-// pinMapping counts the message as sent by the current mapping, until leave. Whoever replaces the
-// mapping first does that and then reads the count; enter counts first and then looks whether
-// the mapping is still there. So none is missed.
+// pinMapping counts the send as pending under the current mapping, until unpinMapping. An update replaces the
+// mapping and then reads the count; pinMapping counts and then checks that the mapping is still current. So the
+// update misses no send.
 func (c *sendCall) pinMapping() {
 	for c.topic != nil && c.topic.Mapping != nil {
 		m := c.topic.Mapping
@@ -48,7 +48,7 @@ func (c *sendCall) pinMapping() {
 	}
 }
 
-// unpinMapping is called when the message is in the log, or will not be.
+// unpinMapping is called once the message is in the log, or has been rejected.
 func (c *sendCall) unpinMapping() {
 	if c.counted != nil {
 		c.counted.AddPendingSends(-1)

@@ -69,8 +69,8 @@ func appendReading(all []reading, r reading, step time.Duration, kept int) []rea
 // tps returns the sum per second over the last minute.
 func (m *meter) tps() float64 { return m.report().StatsMinute.TPS }
 
-// report returns the answer to VIEW_BROKER_STATS_DATA. The spans end now, and not with their last
-// readings: that of the day may be an hour old, from before most messages of a new topic.
+// report returns the body for VIEW_BROKER_STATS_DATA. The spans end now rather than at their last reading,
+// which for the day may be an hour old.
 func (m *meter) report() *protocol.BrokerStatsData {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -19,9 +19,9 @@ func IsSystemGroup(group string) bool {
 	return strings.HasPrefix(strings.ToUpper(group), protocol.PrefixSystemGroup)
 }
 
-// Metrics are the broker's metrics in the form of Prometheus, with the names and labels of Java's
-// BrokerMetricsManager and DefaultStoreMetricsManager. Sent messages and answered requests
-// are counted while there is an exporter. All other values are looked up when somebody asks.
+// Metrics holds the Prometheus counters and histograms, with the names and labels of Java's
+// BrokerMetricsManager and DefaultStoreMetricsManager. Package admin adds the gauges. The Count methods do
+// nothing on a nil Metrics, which is what a broker without an exporter has.
 type Metrics struct {
 	isSystem func(topic string) bool
 
@@ -29,17 +29,18 @@ type Metrics struct {
 	inBytes     *prometheus.CounterVec
 	sizes       *prometheus.HistogramVec
 	calls       *prometheus.HistogramVec
-	ended       map[int32]*prometheus.CounterVec // transactions, by verdict
-	commits     *prometheus.HistogramVec         // how long transactions were open that were committed
+	ended       map[int32]*prometheus.CounterVec // transactions, by decision
+	commits     *prometheus.HistogramVec         // duration of committed transactions
 	deadLetters *prometheus.CounterVec           // messages that went to dead letter queues
 
-	popIn, popOut, popRetries *prometheus.CounterVec // records of the revive topic, and messages that came again
+	popIn, popOut, popRetries *prometheus.CounterVec // revive records written and read, and redeliveries
 
 	timerIn, timerOut *prometheus.CounterVec   // messages with a time of delivery
 	delays            *prometheus.HistogramVec // how long they have to wait
 }
 
-const ScopeName = "broker-meter" // Java's name, in a label of every metric
+// ScopeName is the value of the label otel_scope_name, as in Java.
+const ScopeName = "broker-meter"
 
 var (
 	sizeBuckets   = []float64{1 << 10, 4 << 10, 512 << 10, 1 << 20, 2 << 20, 4 << 20} // bytes
@@ -56,6 +57,7 @@ const (
 	TypeTransaction = "transaction"
 )
 
+// NewMetrics returns empty metrics. isSystem supplies the label is_system of a topic.
 func NewMetrics(isSystem func(topic string) bool) *Metrics {
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return exporter.Counter("rocketmq_"+name, help, labels...)
@@ -89,7 +91,7 @@ func NewMetrics(isSystem func(topic string) bool) *Metrics {
 	}
 }
 
-// CountPut counts messages that were stored. It does nothing without an exporter.
+// CountPut counts stored messages. kind is the label message_type.
 func (m *Metrics) CountPut(topic, kind string, res *store.PutResult) {
 	if m == nil || res.Count == 0 {
 		return
@@ -100,7 +102,7 @@ func (m *Metrics) CountPut(topic, kind string, res *store.PutResult) {
 	m.sizes.WithLabelValues(labels...).Observe(float64(res.Size) / float64(res.Count))
 }
 
-// ObserveResponse counts an answered request.
+// ObserveResponse records the latency of a request. m must not be nil.
 func (m *Metrics) ObserveResponse(r *remoting.Request, code protocol.ResponseCode) {
 	result := "success"
 	if r.IsOneway() {
@@ -111,7 +113,7 @@ func (m *Metrics) ObserveResponse(r *remoting.Request, code protocol.ResponseCod
 		strconv.FormatBool(r.Held), result).Observe(float64(took.Milliseconds()))
 }
 
-// CountTransactionEnd counts a half message that was committed or rolled back at an age, ms.
+// CountTransactionEnd counts a commit or rollback of a half message that is age ms old.
 func (m *Metrics) CountTransactionEnd(topic string, verdict int32, age int64) {
 	if m == nil || m.ended[verdict] == nil {
 		return
@@ -123,7 +125,7 @@ func (m *Metrics) CountTransactionEnd(topic string, verdict int32, age int64) {
 	}
 }
 
-// CountTimerEnqueue counts a message that the timer has noted. wait is from its birth to its delivery, ms.
+// CountTimerEnqueue counts a message that entered the timer wheel, with a delay of wait ms.
 func (m *Metrics) CountTimerEnqueue(topic string, wait int64) {
 	if m != nil {
 		topic = strings.Clone(topic)
@@ -139,8 +141,8 @@ func (m *Metrics) CountTimerDequeue(topic string) {
 	}
 }
 
-// observeSeconds adds a time to a histogram of whole seconds. As in Java, it leaves out times
-// below zero, which come of clocks that differ.
+// observeSeconds records a duration in whole seconds. As in Java, it drops negative ones, which come from clock
+// skew.
 func observeSeconds(h *prometheus.HistogramVec, ms int64, labels ...string) {
 	if s := ms / 1000; s >= 0 {
 		h.WithLabelValues(labels...).Observe(float64(s))

@@ -9,6 +9,7 @@ import (
 	"rmqbench/refbroker/internal/store"
 )
 
+// RuntimeInfo returns the traffic entries of GET_BROKER_RUNTIME_INFO.
 func (s *Stats) RuntimeInfo(st *store.Stats) map[string]string {
 	h := &s.history
 	today, yesterday := s.days.dayStarts()
@@ -60,7 +61,7 @@ var putBuckets = [...]struct {
 	{"[10s~]", 10_000},
 }
 
-// String writes the times as Java's broker does. Monitors split at each space.
+// String formats the counts as Java does. Monitoring tools split the text at each space.
 func (p putTimes) String() string {
 	var text strings.Builder
 	for i, n := range p {
@@ -69,8 +70,7 @@ func (p putTimes) String() string {
 	return text.String()
 }
 
-// quantile returns the time, in ms, within which a share of the appends was done. As in
-// Java, the appends in a bucket count as spread evenly over it.
+// quantile returns a quantile of the append times, in ms. As in Java, it interpolates linearly within a bucket.
 func (p putTimes) quantile(share float64) float64 {
 	var total int64
 	for _, n := range p {

@@ -10,8 +10,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// statsKey returns the key under which statistics count k. As in Java, all light message queues have
-// one: there may be very many, and they come and go.
+// statsKey returns the key under which k is counted. As in Java, all light message queues share one, because
+// they are many and short-lived.
 func statsKey(k protocol.TopicGroup) protocol.TopicGroup {
 	if strings.HasPrefix(k.Topic, protocol.PrefixLMQ) {
 		k.Topic = protocol.PrefixLMQ
@@ -74,13 +74,13 @@ type Stats struct {
 	checkpoints, acks meter // checkpoints of pops, and messages acknowledged
 	putBytes          atomic.Int64
 	getFound, getMiss atomic.Int64 // pulls with and without messages
-	getMax            atomic.Int64 // longest look into the store for a pull, ns
+	getMax            atomic.Int64 // longest store read of a pull, ns
 
 	isSystem func(topic string) bool
 
 	mu       sync.RWMutex
 	groups   map[protocol.TopicGroup]*groupStats
-	overflow groupStats // shared by the pairs beyond maxOffsetPairs, and never reported
+	overflow groupStats // shared by the pairs beyond config.MaxOffsetPairs, and never reported
 
 	history history
 	days    dailyTotals
@@ -92,6 +92,7 @@ type groupStats struct{ nums, bytes, sendBacks, checkpoints, acks meter }
 // Topic counts the messages stored in a topic.
 type Topic struct{ puts, bytes meter }
 
+// New returns empty statistics. system reports whether a topic is excluded from the totals of user traffic.
 func New(system func(topic string) bool) *Stats {
 	return &Stats{isSystem: system, groups: map[protocol.TopicGroup]*groupStats{}}
 }
@@ -107,7 +108,7 @@ func (s *Stats) CountPut(topic string, t *Topic, nums, bytes int64) {
 	t.bytes.add(bytes)
 }
 
-// CountGet counts the outcome of a pull that is answered.
+// CountGet counts the result of a pull or pop.
 func (s *Stats) CountGet(k protocol.TopicGroup, nums, bytes int64, found bool) {
 	if !found {
 		s.getMiss.Add(1)
@@ -200,10 +201,11 @@ type sample struct {
 type history struct {
 	mu    sync.Mutex
 	ring  [601]sample
-	taken int // samples ever
+	taken int // total number of samples
 }
 
-// Sample takes a sample; it is called every second.
+// Sample records the counters for the rates of RuntimeInfo. Call it every second, with the store's
+// PutDistribution.
 func (s *Stats) Sample(now time.Time, times putTimes) {
 	put, get := s.put.sum.Load(), s.get.sum.Load()
 	s.days.rollOver(now, s.userPut.sum.Load(), s.userGet.sum.Load())

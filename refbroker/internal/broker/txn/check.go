@@ -19,7 +19,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// escapeHalf moves a half message to another broker, which then asks its producer.
+// escapeHalf moves a half message to another broker, which then checks it.
 func (s *Service) escapeHalf(half *protocol.Message) error {
 	m := *half
 	if !restoreTopic(&m) {
@@ -39,7 +39,7 @@ const (
 	dispatchTimeout = 2 * time.Second
 )
 
-// runChecks checks the half messages from time to time, until stop is closed.
+// runChecks checks the half messages periodically, until stop is closed.
 func (s *Service) runChecks(stop <-chan struct{}) {
 	for {
 		interval := protocol.Millis(max(s.Config.Get().TransactionCheckInterval, 1))
@@ -52,7 +52,7 @@ func (s *Service) runChecks(stop <-chan struct{}) {
 	}
 }
 
-// CheckNow goes through the queues of the half topic once.
+// CheckNow runs one check over all queues of the half topic. It must not run concurrently with itself.
 func (s *Service) CheckNow(stop <-chan struct{}) {
 	half := s.Topics.Get(protocol.TopicHalf)
 	if half == nil {
@@ -74,11 +74,11 @@ type checkRun struct {
 	stop  <-chan struct{}
 
 	half, op   int64           // the saved offsets in both topics
-	nextOp     int64           // next end record to read
-	removed    map[int64]int64 // offset of an ended half message → offset of its end record
-	remaining  map[int64]int   // offset of an end record → how many of its half messages the check has not passed
-	done       []int64         // end records that are no longer needed
-	lastOpBorn int64           // time of the last end record that was read, ms
+	nextOp     int64           // next op message to read
+	removed    map[int64]int64 // offset of an ended half message → offset of its op message
+	remaining  map[int64]int   // offset of an op message → how many of its half messages the check has not passed
+	done       []int64         // op messages that are no longer needed
+	lastOpBorn int64           // born time of the last op message read, ms
 }
 
 var errCheckLater = errors.New("to be looked at later")
@@ -119,13 +119,14 @@ func ignoreCheckLater(err error) error {
 	return err
 }
 
-// savedOffset returns the saved offset in a queue of the half topic or of the end records.
+// savedOffset returns the saved offset in a queue of the half topic or the op topic.
 func (c *checkRun) savedOffset(topic string) int64 {
 	at := c.s.Offsets.Query(protocol.TopicGroup{Topic: topic, Group: SystemGroup}, c.queue)
 	return max(at, c.s.Store.MinOffset(topic, c.queue))
 }
 
-// readAllOps writes all known ends, and then reads all end records. Later ends are in t.ended.
+// readAllOps writes the pending op messages, and then reads them all. Transactions that end later are in
+// Service.ended.
 func (c *checkRun) readAllOps() error {
 	t := c.s
 	if err := t.WriteOps(0); err != nil {
@@ -162,7 +163,7 @@ func (c *checkRun) awaitDispatch(before int64) error {
 	return nil
 }
 
-// readOps reads some end records.
+// readOps reads a batch of op messages.
 func (c *checkRun) readOps() (n int, err error) {
 	s := c.s.Store
 	for ; n < opBatchReads; n++ {
@@ -219,8 +220,8 @@ func (c *checkRun) markPassed(at, by int64) {
 	}
 }
 
-// commitProgress saves the progress of the check: the offset of the next half message, and the
-// offset after the end records that are no longer needed.
+// commitProgress commits the offset of the next half message, and the offset after the op messages that are no
+// longer needed.
 func (c *checkRun) commitProgress(at int64) {
 	slices.Sort(c.done)
 	op := c.op
@@ -231,12 +232,12 @@ func (c *checkRun) commitProgress(at int64) {
 	}
 	if at != c.half || op != c.op {
 		b := c.s
-		b.Offsets.RequireLogFlush() // so that the log is flushed before the offsets are saved: copies and commits must not be lost
+		b.Offsets.RequireLogFlush() // the copies and commits must be on disk before these offsets
 		if at != c.half {
 			b.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicHalf, Group: SystemGroup}, c.queue, at)
-			meta.LogUnsaved(b.Log, "consumer offsets", b.Offsets.Save(b.Store.Flush)) // at once: after a crash, a Java broker would ask again about messages that were put back
+			meta.LogUnsaved(b.Log, "consumer offsets", b.Offsets.Save(b.Store.Flush)) // at once: after a crash, Java would check messages again that were put back
 		}
-		if op != c.op { // after the save: no file has this offset and the old one above, with which ended transactions would seem open
+		if op != c.op { // after the save: with this offset and the old half offset, ended transactions would seem open
 			b.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicOpHalf, Group: SystemGroup}, c.queue, op)
 		}
 	}
@@ -259,8 +260,8 @@ func (s *Service) forgetPassed(queue int32, before int64) {
 	}
 }
 
-// checkHalf checks the half message at an offset, which has no end record. It returns the offset
-// to continue with, or errCheckLater.
+// checkHalf checks the half message at an offset, which no op message lists. It returns the offset to continue
+// with, or errCheckLater.
 func (c *checkRun) checkHalf(at int64) (int64, error) {
 	s := c.s.Store
 	phys, _, _, ok := s.ConsumeQueueUnit(protocol.TopicHalf, c.queue, at)
@@ -288,7 +289,7 @@ func (c *checkRun) checkHalf(at int64) (int64, error) {
 	return c.decide(at, &m)
 }
 
-// isMarkedEnded reports whether a half has ended since the check began.
+// isMarkedEnded reports whether a half message has ended since the check began.
 func (s *Service) isMarkedEnded(key halfKey) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -296,9 +297,8 @@ func (s *Service) isMarkedEnded(key halfKey) bool {
 	return ok
 }
 
-// wasResolved reports whether a half message from before the start was already
-// committed or put back, although it has no end record. It looks for the resulting
-// message by the unique key.
+// wasResolved reports whether a half message from before this tenure was committed or put back, although no op
+// message lists it. It searches the index for the resulting message.
 func (s *Service) wasResolved(half *protocol.Message) bool {
 	topic, _ := protocol.Property(half.Properties, protocol.PropRealTopic)
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
@@ -326,7 +326,7 @@ func (s *Service) hasMessage(topic, uniq string, half *protocol.Message, follows
 			return
 		}
 		id, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
-		same := id == uniq && m.BornTimestamp == half.BornTimestamp && m.BodyCRC == half.BodyCRC // some clients make keys twice
+		same := id == uniq && m.BornTimestamp == half.BornTimestamp && m.BodyCRC == half.BodyCRC // some clients reuse keys
 		found = found || same && follows(&m)
 	})
 	return found
@@ -368,10 +368,9 @@ func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
 	return at, errCheckLater
 }
 
-// skipImmune puts back a half message whose producer must not be asked yet, so that the check
-// can continue after it. The copy has the original offset, under which the producer may end
-// the transaction. Java counts this as a check. So it gives up a message with a long
-// immunity time without ever asking. Here only real checks count.
+// skipImmune puts back a half message that is still within its immunity time, so that the check can continue
+// past it. The copy carries the original offset, by which the producer may end the transaction. Java counts
+// this as a check, and so may discard a message without ever checking it; here only real checks count.
 func (c *checkRun) skipImmune(at int64, m *protocol.Message) (int64, error) {
 	origin := at
 	if text, ok := protocol.Property(m.Properties, protocol.PropPreparedQueueOffset); ok {
@@ -420,9 +419,8 @@ func (c *checkRun) putBack(at int64, m *protocol.Message) error {
 	return nil
 }
 
-// checkProducer puts a half message back with its number of checks, and asks its producer. If
-// the message is too long to be put back, its producer is asked once, and the
-// message is given up.
+// checkProducer puts a half message back with its number of checks, and sends the check. A message that is too
+// long to be put back is checked once and discarded.
 func (c *checkRun) checkProducer(at int64, m *protocol.Message, checks int) error {
 	counted := *m
 	counted.Properties = protocol.SetProperty(m.Properties, protocol.PropTransactionChecks, strconv.Itoa(checks))
@@ -438,7 +436,7 @@ func (c *checkRun) checkProducer(at int64, m *protocol.Message, checks int) erro
 }
 
 // CheckProducer sends CHECK_TRANSACTION_STATE to a producer in the group of a half message.
-// The producer answers with END_TRANSACTION.
+// The producer responds with END_TRANSACTION.
 func (s *Service) CheckProducer(half *protocol.Message) {
 	group, _ := protocol.Property(half.Properties, protocol.PropProducerGroup)
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
@@ -466,8 +464,7 @@ func (s *Service) CheckProducer(half *protocol.Message) {
 	}
 }
 
-// discard gives up a half message that was checked too often or is too old. It moves it to
-// another topic.
+// discard moves a half message that was checked too often, or is too old, to TRANS_CHECK_MAX_TIME_TOPIC.
 func (c *checkRun) discard(m *protocol.Message) error {
 	b := c.s
 	topic, _ := b.Topics.Ensure(protocol.TopicMaxChecks, 1, protocol.PermRead|protocol.PermWrite, false, 0)
@@ -484,8 +481,8 @@ func (c *checkRun) discard(m *protocol.Message) error {
 	return nil
 }
 
-// resumeCheck handles RESUME_CHECK_HALF_MESSAGE: it puts back a half message that was given
-// up, with no checks counted.
+// resumeCheck handles RESUME_CHECK_HALF_MESSAGE: it puts a discarded half message back, with a check count of
+// 0.
 func (s *Service) resumeCheck(r *remoting.Request) {
 	var h protocol.ResumeCheckHalfMessageRequestHeader
 	_ = h.Decode(r.Fields)

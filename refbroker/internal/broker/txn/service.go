@@ -48,31 +48,27 @@ type Deps struct {
 	StoreHost netip.AddrPort // the broker's address in records and message ids
 }
 
-// Service handles half messages: messages that are stored before their producer knows
-// whether to commit them (RocketMQ's TransactionalMessageServiceImpl).
+// Service handles half messages, which are stored before their producer knows whether to commit them.
 //
-// Half messages are in RMQ_SYS_TRANS_HALF_TOPIC. END_TRANSACTION either commits one, which
-// stores it once more under its own topic, or rolls it back. In both cases its offset is
-// written, with others, into an end record in RMQ_SYS_TRANS_OP_HALF_TOPIC. From time to
-// time a check goes through the half messages without an end record. It asks their
-// producers, and puts the messages back with a higher number of checks
-// (transactioncheck.go).
+// They wait in RMQ_SYS_TRANS_HALF_TOPIC. END_TRANSACTION either commits one, which appends a copy to its
+// original topic, or rolls it back. Either way its offset is added to an op message in
+// RMQ_SYS_TRANS_OP_HALF_TOPIC. A periodic check visits the half messages that no op message lists. It sends
+// each to a producer, and puts it back at the end of the queue with a higher check count.
 //
-// A committed message is delivered at least once. After a crash, the ends of the last
-// transactionOpBatchInterval have no record, and the check may start again at an earlier
-// offset. Then a message that was committed or put back is recognised by its UNIQ_KEY. For
-// the others the producer is asked again.
+// A committed message is delivered at least once. A crash loses the op messages of the last
+// transactionOpBatchInterval, and the check may restart at an earlier offset. It then recognizes messages that
+// were committed or put back by their UNIQ_KEY, and checks the others again.
 type Service struct {
 	Deps
 	Counts      *timer.Counts
-	tenureStart int64 // end of the log at the start of the term
+	tenureStart int64 // end of the log at the start of the tenure
 
-	// ending is held for reading while a half message is ended. It is held for writing
-	// while the check looks whether one has ended, and puts it back.
+	// ending is read-locked while a transaction is being ended, and write-locked while the check tests whether
+	// one has ended and puts it back.
 	ending sync.RWMutex
 
-	endLocks [64]sync.Mutex // by UNIQ_KEY: held from the check whether a half message has ended until its end is stored
-	writing  sync.Mutex     // held while end records are written
+	endLocks [64]sync.Mutex // striped by UNIQ_KEY; held from testing whether a transaction has ended until it has
+	writing  sync.Mutex     // held while op messages are written
 
 	mu     sync.Mutex
 	ops    map[int32]*opBatch   // by queue of the half topic
@@ -87,7 +83,7 @@ type halfKey struct {
 	offset int64
 }
 
-// opBatch holds the offsets for the next end record, each followed by a comma.
+// opBatch holds the offsets for the next op message, each followed by a comma.
 type opBatch struct {
 	text  []byte
 	wrote time.Time // when the last record was written
@@ -126,7 +122,7 @@ func (s *Service) Start(tenure *role.Tenure) {
 	tenure.Go(s.runChecks)
 }
 
-// reset removes what is known from an earlier term. Everything that is needed is in the log.
+// reset forgets the state of an earlier tenure. The log has all that is needed.
 func (s *Service) reset() {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -159,11 +155,11 @@ type endCall struct {
 	offset    int64 // queue offset of the half message
 	phys      int64 // its physical offset
 	decision  int32
-	fromCheck bool // the request answers a check
+	fromCheck bool // the request follows a check
 }
 
 // endTransaction handles END_TRANSACTION. As in Java, a request that says neither commit
-// nor rollback gets no answer.
+// nor rollback gets no response.
 func (s *Service) endTransaction(r *remoting.Request) {
 	var h protocol.EndTransactionRequestHeader
 	if r.FailOn(h.Decode(r.Fields)) {
@@ -196,10 +192,10 @@ func (s *Service) endTransaction(r *remoting.Request) {
 	}
 }
 
-// Stored answers.
+// Stored responds with success, whatever the replicas did.
 func (c *endCall) Stored(store.Status) { c.r.Reply(c.r.Response()) }
 
-// end ends the transaction. The answer has to wait for res, unless that is nil.
+// end ends the transaction. The response has to wait for res, unless that is nil.
 func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	c.s.ending.RLock()
 	defer c.s.ending.RUnlock()
@@ -219,9 +215,8 @@ func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remar
 	return c.endOnce(half)
 }
 
-// endOnce ends the transaction of a half message, unless it has already ended. A client that
-// got no answer in time sends its request again, maybe while the first one still waits
-// for replicas.
+// endOnce ends a transaction unless it has already ended. A client that times out repeats its request, perhaps
+// while the first one still waits for replicas.
 func (c *endCall) endOnce(half *protocol.Message) (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
 	alone := &c.s.endLocks[uint64(protocol.TagsCode(uniq))%uint64(len(c.s.endLocks))]
@@ -265,7 +260,7 @@ func (s *Service) readHalf(phys int64, m *protocol.Message) error {
 
 var errNoHalf = errors.New("no half message is there")
 
-// validate makes Java's checks in Java's order.
+// validate runs Java's checks in Java's order.
 func (c *endCall) validate(half *protocol.Message) (protocol.ResponseCode, string) {
 	age := time.Now().UnixMilli() - half.BornTimestamp
 	immunity, _ := protocol.Property(half.Properties, protocol.PropCheckImmunityTime)
@@ -282,8 +277,8 @@ func (c *endCall) validate(half *protocol.Message) (protocol.ResponseCode, strin
 	return protocol.RespSuccess, ""
 }
 
-// immunityTime returns how long a producer is not asked about a message, ms. text is the
-// number of seconds in the message. The result is at least transactionTimeOut.
+// immunityTime returns how long a message is exempt from checks, in ms, but at least timeout. text is the
+// message's property, in seconds.
 func immunityTime(text string, timeout int64) int64 {
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
@@ -361,7 +356,7 @@ func (s *Service) commitRejection(status store.Status) (protocol.ResponseCode, s
 	return s.Writer.Rejection(status)
 }
 
-// markEnded records that a half message has ended, for the next end record.
+// markEnded records that a transaction has ended, for the next op message.
 func (s *Service) markEnded(key halfKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -380,9 +375,8 @@ func (s *Service) markEnded(key halfKey) {
 	}
 }
 
-// hasEnded reports whether a half message is known to have ended. If it was put back, any
-// of its offsets will do. So a client that got no answer, and sends its request again, does
-// not commit it twice.
+// hasEnded reports whether a transaction is known to have ended, by the offset of any copy of its half message.
+// It keeps a repeated request from committing twice.
 func (s *Service) hasEnded(key halfKey) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -393,7 +387,7 @@ func (s *Service) hasEnded(key halfKey) bool {
 	return ended
 }
 
-// runOpWriter writes end records until stop is closed.
+// runOpWriter writes op messages until stop is closed.
 func (s *Service) runOpWriter(stop <-chan struct{}) {
 	for {
 		interval := protocol.Millis(max(s.Config.Get().TransactionOpBatchInterval, 1))
@@ -407,14 +401,14 @@ func (s *Service) runOpWriter(stop <-chan struct{}) {
 	}
 }
 
-// logOpError logs an error of writeOps, which will be called again.
+// logOpError logs an error of WriteOps, which will be retried.
 func (s *Service) logOpError(err error) {
 	if err != nil {
 		s.Log.Error("ends of transactions cannot be written yet", "err", err)
 	}
 }
 
-// Close writes the remaining ends. It is called when no more requests come.
+// Close writes the pending op messages and saves the counts. Call it after the last request.
 func (s *Service) Close() error {
 	var err error
 	if s.Role.IsMaster() {
@@ -423,8 +417,8 @@ func (s *Service) Close() error {
 	return errors.Join(err, s.Counts.Save())
 }
 
-// WriteOps writes an end record for each queue whose last one is older than interval, or
-// whose batch is full. With interval 0 it writes all ends.
+// WriteOps writes an op message for each queue whose batch is full or older than interval. With interval 0 it
+// writes everything. After an error the offsets stay pending.
 func (s *Service) WriteOps(interval time.Duration) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -439,7 +433,7 @@ func (s *Service) WriteOps(interval time.Duration) error {
 	return nil
 }
 
-// takeOps takes the offsets of one record.
+// takeOps removes and returns the offsets for one op message.
 func (s *Service) takeOps(interval time.Duration) (queue int32, text []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
