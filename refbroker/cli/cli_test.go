@@ -192,7 +192,7 @@ func TestNodeStartErrors(t *testing.T) {
 		{"bad name server", []string{"broker", "-n", "nowhere", "-c", brokerConf(t)}, []string{"nowhere", "host:port"}},
 		{"slave without a number", []string{"broker", "-c", brokerConf(t, "brokerRole=SLAVE")}, []string{"brokerId is 0", "greater than 0", "broker-a.properties"}},
 		{"identity of another", []string{"broker", "-c", brokerConf(t, "enableControllerMode=true", "controllerAddr=127.0.0.1:1",
-			"storePathBrokerIdentity="+write(t, "brokerIdentity", "DefaultCluster#broker-x#1"))}, []string{"is of broker broker-x", "mend brokerName"}},
+			"storePathBrokerIdentity="+write(t, "brokerIdentity", "DefaultCluster#broker-x#1"))}, []string{"is of broker broker-x", "correct brokerName"}},
 		{"a role that is none", []string{"broker", "-c", brokerConf(t, "brokerRole=SYNC_MASTR")}, []string{`brokerRole is "SYNC_MASTR"`, "SYNC_MASTER", "broker-a.properties"}},
 		{"flush type", []string{"broker", "-c", brokerConf(t, "flushDiskType=BANANA")}, []string{`flushDiskType is "BANANA"`, "fix it in", "broker-a.properties"}},
 		{"store below a file", []string{"broker", "-c", brokerConf(t, "storePathRootDir="+file+"/store")}, []string{file, "set storePathRootDir"}},

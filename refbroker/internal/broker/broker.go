@@ -124,7 +124,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		return nil, err
 	}
 	if cfg.AdvertisesLoopback() {
-		log.Info("only this machine reaches the broker; for others set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
+		log.Info("the broker advertises a loopback address; for clients on other hosts, set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
 	}
 	cfg.Metrics.Network = cfg.Hooks.Network
 	transport := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log, Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds), Budget: cfg.Memory.New()}
@@ -170,7 +170,7 @@ func (b *Broker) Addr() string { return b.addr }
 func checkFrameLimit(cfg *Config, log *slog.Logger) error {
 	longest, err := remoting.FrameLimit()
 	if err == nil && cfg.MaxMessageSize > longest {
-		log.Warn("maxMessageSize is more than a frame can have: connections that bring longer messages are closed; "+
+		log.Warn("maxMessageSize exceeds the frame limit: connections that send longer messages are closed; "+
 			"to allow longer frames, set -Dcom.rocketmq.remoting.frameMaxLength in JAVA_OPT, and for clients too", "maxMessageSize", cfg.MaxMessageSize, "frame", longest)
 	}
 	return err
@@ -421,7 +421,7 @@ func (b *Broker) close() error {
 	}
 	for _, s := range []*remoting.Server{b.server, b.vip} {
 		if err := s.Shutdown(ctx); err != nil {
-			b.log.Warn("requests were cut off", "err", err)
+			b.log.Warn("requests were aborted by the shutdown", "err", err)
 		}
 	}
 	b.roleMu.Lock()

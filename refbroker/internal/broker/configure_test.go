@@ -25,7 +25,7 @@ func TestRefusedSettings(t *testing.T) {
 		{"deleteWhen=noon", "deleteWhen"},
 		{"fileReservedTime=72h", `fileReservedTime: "72h" is not a whole number`},
 		{"namesrvAddr=here", `namesrvAddr has "here", want host:port`},
-		{"enableDLegerCommitLog=true", "set enableControllerMode=true and controllerAddr"},
+		{"enableDLegerCommitLog=true", "enableControllerMode=true and controllerAddr"},
 		{"aclEnable=true", "set authenticationEnabled and authorizationEnabled"},
 		{"messageStorePlugIn=org.apache.rocketmq.tieredstore.TieredMessageStore", "messages that only tiered storage has"},
 		{"storeType=defaultRocksDB", "consume queues are in RocksDB"},

@@ -173,6 +173,6 @@ func (b *Broker) StopMasterServices() {
 	}
 	b.role.Tenure().End()
 	if err := b.txn.WriteOps(0); err != nil {
-		b.log.Warn("ends of transactions could not be stored; producers are asked again", "err", err)
+		b.log.Warn("cannot write op messages; their transactions will be checked again", "err", err)
 	}
 }

@@ -60,10 +60,10 @@ func (a *Manager) CreateInitialUsers(cfg *config.Config) error {
 		return err
 	}
 	if cfg.Access.Authentication && len(a.users.List("")) == 0 {
-		a.log.Warn("authenticationEnabled is true and there is no user: all clients are refused; name a user in initAuthenticationUser")
+		a.log.Warn("authenticationEnabled is true and there is no user: all clients are rejected; define a user in initAuthenticationUser")
 	}
 	if cfg.Access.Authorization && !cfg.Access.Authentication {
-		a.log.Warn("authorizationEnabled is true without authenticationEnabled: a client gets the rights of any user that it names, without a password")
+		a.log.Warn("authorizationEnabled is true without authenticationEnabled: a client gets the permissions of any user that it names, without a password")
 	}
 	return nil
 }

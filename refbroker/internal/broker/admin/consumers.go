@@ -124,7 +124,7 @@ func (p *Processor) consumerStatus(r *remoting.Request) {
 		}
 		table, err := fetchConsumerStatus(c.Conn, topic, group)
 		if err != nil {
-			p.Log.Warn("consumer does not tell its offsets", "group", group, "client", c.ID, "err", err)
+			p.Log.Warn("cannot fetch a consumer's offsets", "group", group, "client", c.ID, "err", err)
 			continue
 		}
 		body.ConsumerTable[c.ID] = table
@@ -141,7 +141,7 @@ func fetchConsumerStatus(conn *remoting.Conn, topic, group string) (map[protocol
 		return nil, err
 	}
 	if answer.Status != protocol.RespSuccess || len(answer.Body) == 0 {
-		return nil, fmt.Errorf("answer has code %d and %d bytes: %s", answer.Status, len(answer.Body), answer.Remark)
+		return nil, fmt.Errorf("response has code %d and %d bytes: %s", answer.Status, len(answer.Body), answer.Remark)
 	}
 	var status protocol.ConsumerStatusBody
 	err = protocol.UnmarshalRequest(answer.Body, &status)

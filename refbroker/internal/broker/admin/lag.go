@@ -44,10 +44,10 @@ func (s scrape) lag(k protocol.TopicGroup, retry bool, topics ...string) {
 	}
 	labels := append(s.consumerLabels(k), "is_retry", strconv.FormatBool(retry))
 	s.gauge("consumer_lag_messages", "Messages that a group has not acknowledged.", l.messages, labels...)
-	s.gauge("consumer_lag_latency_milliseconds", "Age of the first of them.", l.age, labels...)
-	s.gauge("consumer_inflight_messages", "Messages that a group has got and not acknowledged.", l.inFlight, labels...)
-	s.gauge("consumer_ready_messages", "Messages that a group has not got.", l.ready, labels...)
-	s.gauge("consumer_queueing_latency_milliseconds", "Age of the first of them.", l.readyAge, labels...)
+	s.gauge("consumer_lag_latency_milliseconds", "Age of the oldest unacknowledged message.", l.age, labels...)
+	s.gauge("consumer_inflight_messages", "Messages delivered to a group and not acknowledged.", l.inFlight, labels...)
+	s.gauge("consumer_ready_messages", "Messages not yet delivered to a group.", l.ready, labels...)
+	s.gauge("consumer_queueing_latency_milliseconds", "Age of the oldest undelivered message.", l.readyAge, labels...)
 }
 
 // backlog is a group's lag, summed over queues.
@@ -112,7 +112,7 @@ func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end 
 			return true
 		})
 		if err != nil {
-			p.Log.Warn("the lag of a group is not known exactly", "group", k.Group, "topic", k.Topic, "err", err)
+			p.Log.Warn("cannot sample a queue; the consumer lag is approximate", "group", k.Group, "topic", k.Topic, "err", err)
 			break
 		}
 	}

@@ -51,10 +51,10 @@ func (s scrape) store() {
 	st := s.p.Store.Stats()
 	disk := []string{"storage_type", "local", "storage_medium", "disk"}
 	if u, err := s.p.FS.Usage(s.p.Config.Get().StorePathRootDir); err == nil {
-		s.gauge("storage_size_bytes", "Used of the partition of the store.", u.Used, disk...)
+		s.gauge("storage_size_bytes", "Bytes used on the store's partition.", u.Used, disk...)
 	}
-	s.gauge("storage_flush_behind_bytes", "Written and not yet on disk.", st.CommitLogMax-st.Flushed, disk...)
-	s.gauge("storage_dispatch_behind_bytes", "In the log and not yet in the queues.", st.DispatchBehind, disk...)
+	s.gauge("storage_flush_behind_bytes", "Bytes written but not yet flushed.", st.CommitLogMax-st.Flushed, disk...)
+	s.gauge("storage_dispatch_behind_bytes", "Bytes of the commit log not yet dispatched.", st.DispatchBehind, disk...)
 	if st.EarliestStoreTime > 0 {
 		s.gauge("storage_message_reserve_time_milliseconds", "Age of the first message of the log.", time.Now().UnixMilli()-st.EarliestStoreTime, disk...)
 	}
@@ -62,7 +62,7 @@ func (s scrape) store() {
 
 func (s scrape) node() {
 	p := s.p.Pools
-	s.gauge("broker_permission", "What clients may do: 2 write, 4 read.", int64(s.p.Config.Get().BrokerPermission))
+	s.gauge("broker_permission", "Permission bits: 2 write, 4 read.", int64(s.p.Config.Get().BrokerPermission))
 	topics, _ := s.p.Topics.Snapshot()
 	s.gauge("topic_number", "Topics.", int64(len(topics)))
 	s.gauge("consumer_group_number", "Subscription groups.", int64(len(s.p.Groups.Names())))
@@ -118,8 +118,8 @@ func (s scrape) deliveries() {
 		if one.retry != "" {
 			labels = append(labels, "is_retry", one.retry)
 		}
-		s.write(prometheus.CounterValue, "messages_out_total", "Messages that consumers got.", float64(sum.nums), labels...)
-		s.write(prometheus.CounterValue, "throughput_out_total", "Bytes that consumers got.", float64(sum.bytes), labels...)
+		s.write(prometheus.CounterValue, "messages_out_total", "Messages delivered to consumers.", float64(sum.nums), labels...)
+		s.write(prometheus.CounterValue, "throughput_out_total", "Bytes delivered to consumers.", float64(sum.bytes), labels...)
 	}
 }
 
@@ -143,9 +143,9 @@ func (s scrape) timer() {
 	}
 	st := s.p.Timer.State()
 	disk := []string{"storage_type", "local", "storage_medium", "disk"}
-	s.gauge("timer_enqueue_lag", "Messages that the timer has not noted yet.", st.QueueBehind, disk...)
-	s.gauge("timer_enqueue_latency_milliseconds", "Age of the message that it noted last.", st.EnqueueBehind.Milliseconds(), disk...)
-	s.gauge("timer_dequeue_latency_milliseconds", "Seconds, in spite of the name: age of the messages that it delivers now.", int64(st.ReadBehind/time.Second), disk...)
+	s.gauge("timer_enqueue_lag", "Messages not yet enqueued in the timer wheel.", st.QueueBehind, disk...)
+	s.gauge("timer_enqueue_latency_milliseconds", "Age of the last message enqueued in the timer wheel.", st.EnqueueBehind.Milliseconds(), disk...)
+	s.gauge("timer_dequeue_latency_milliseconds", "How far timer delivery is behind, in seconds despite the name.", int64(st.ReadBehind/time.Second), disk...)
 	for topic, n := range s.p.Timer.Metrics().All() {
 		s.gauge("timing_messages", "Messages that wait for their time.", n.Count, append(disk, "topic", topic)...)
 	}
@@ -159,6 +159,6 @@ func (s scrape) revive() {
 	for _, v := range s.p.Pop.ReviveLags() {
 		queue := number(v.Queue)
 		s.gauge("pop_revive_lag_milliseconds", "Records of the revive topic that are not read yet.", v.Records, "queue_id", queue)
-		s.gauge("pop_revive_latency_milliseconds", "How long the first messages that have to come again are overdue.", v.Millis, "queue_id", queue)
+		s.gauge("pop_revive_latency_milliseconds", "How long the oldest checkpoint is overdue.", v.Millis, "queue_id", queue)
 	}
 }

@@ -125,7 +125,7 @@ func (p *Processor) notifyReset(q *resetQuery, body *protocol.ResetOffsetBody) b
 			cmd.Body = protocol.Marshal(resetForC(body))
 		}
 		if err := c.Conn.Oneway(cmd); err != nil {
-			p.Log.Warn("consumer not told about the reset", "group", q.k.Group, "client", c.ID, "err", err)
+			p.Log.Warn("cannot notify a consumer of an offset reset", "group", q.k.Group, "client", c.ID, "err", err)
 		}
 	}
 	return len(members) > 0

@@ -203,7 +203,7 @@ func (m *Manager) lockAt(ctx context.Context, addr string, body *protocol.LockBa
 		err = protocol.Unmarshal(resp.Body, &result)
 	}
 	if err != nil {
-		m.Log.Debug("a replica gives no locks", "err", err)
+		m.Log.Debug("cannot lock queues on a replica", "err", err)
 	}
 	return result.LockOKMQSet
 }

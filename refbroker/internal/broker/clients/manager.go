@@ -205,7 +205,7 @@ func (m *Manager) sendNotifications(group string, conns []*remoting.Conn) {
 		&protocol.NotifyConsumerIDsChangedRequestHeader{ConsumerGroup: group})
 	for _, conn := range conns {
 		if err := conn.Oneway(cmd); err != nil {
-			m.Log.Debug("consumer not told about its group", "group", group, "err", err)
+			m.Log.Debug("cannot notify a consumer of a membership change", "group", group, "err", err)
 		}
 	}
 }

@@ -247,12 +247,12 @@ func (c *Config) validateRunning() error {
 	case !isValidNodeName(c.BrokerClusterName):
 		return fmt.Errorf("brokerClusterName is %q, want 1 to %d bytes without blanks and slashes", c.BrokerClusterName, protocol.MaxTopicName)
 	case c.ListenPort != 0 && (c.ListenPort < 3 || c.ListenPort > 65534):
-		return fmt.Errorf("listenPort is %d, want 0 or 3 to 65534: the port before the last and the next one are used too", c.ListenPort)
+		return fmt.Errorf("listenPort is %d, want 0 or 3 to 65534: listenPort-2 and listenPort+1 are used too", c.ListenPort)
 	case c.DefaultTopicQueueNums < 1:
 		return fmt.Errorf("defaultTopicQueueNums is %d, want at least 1", c.DefaultTopicQueueNums)
 	case c.OldACL:
-		return fmt.Errorf("aclEnable is true, which is access control as it was before RocketMQ 5.3, and this broker would serve everybody: " +
-			"set authenticationEnabled and authorizationEnabled, and migrateAuthFromV1Enabled to take over the users")
+		return fmt.Errorf("aclEnable is true, which is access control as it was before RocketMQ 5.3, and this broker would accept all clients: " +
+			"set authenticationEnabled and authorizationEnabled, and migrateAuthFromV1Enabled to migrate the users")
 	case !protocol.IsBlank(c.PlugIn):
 		return fmt.Errorf("messageStorePlugIn is %s, which only a JVM can load, and consumers would miss the messages that only tiered storage has: "+
 			"run the broker with Java, or leave the setting out", c.PlugIn)

@@ -86,8 +86,8 @@ func (c *Config) InMemoryRatio() int {
 // validateRole returns an error for the first invalid setting about roles.
 func (c *Config) validateRole() error {
 	if c.EnableDLegerCommitLog {
-		return fmt.Errorf("enableDLegerCommitLog is true: this version does not replicate with DLedger, and the broker would be alone; " +
-			"leave it out and set enableControllerMode=true and controllerAddr, for masters that are replaced, or brokerRole and brokerId")
+		return fmt.Errorf("enableDLegerCommitLog is true: this version does not replicate with DLedger, so the broker would have no replicas; " +
+			"remove it, and set either enableControllerMode=true and controllerAddr for automatic failover, or brokerRole and brokerId")
 	}
 	if err := c.Replication.Check(); err != nil {
 		return err

@@ -281,7 +281,7 @@ func (t *Filters) load() error {
 					continue
 				}
 				if b := d.BloomFilterData; b == nil || !t.bloom.Valid(b.BitNum, b.BitPos) {
-					t.log.Info("the bit maps of filters now have another layout: all filters in the file are ignored", "path", t.path, "bits", t.bloom.Bits)
+					t.log.Info("the layout of the filter bitmaps has changed: all filters in the file are ignored", "path", t.path, "bits", t.bloom.Bits)
 					return
 				}
 				if topics[topic] == nil {

@@ -65,7 +65,7 @@ func checkNoRocksDB(fsys vfs.FS, dir string) error {
 	for _, name := range []string{"topics", "rdb"} { // of storeType=defaultRocksDB and configManagerVersion=v2
 		if info, err := fsys.Stat(filepath.Join(dir, name, "CURRENT")); err == nil && info.ModTime().After(saved) {
 			return fmt.Errorf("%w: %s has the topics of a Java broker in RocksDB, which this broker does not read; "+
-				"run it with Java, or set storePathRootDir to another folder", vfs.ErrRepairable, filepath.Join(dir, name))
+				"run it with Java, or set storePathRootDir to another directory", vfs.ErrRepairable, filepath.Join(dir, name))
 		}
 	}
 	return nil

@@ -23,7 +23,7 @@ func (c Client) Query(ctx context.Context, addr string, code protocol.RequestCod
 		return err
 	}
 	if err := protocol.Unmarshal(resp.Body, body); err != nil {
-		return fmt.Errorf("answer of %s to request %d: %w", addr, code, err)
+		return fmt.Errorf("response of %s to request %d: %w", addr, code, err)
 	}
 	return nil
 }

@@ -330,7 +330,7 @@ func (l *nameServerLink) send(ctx context.Context, cmd *protocol.Command) error 
 		return fmt.Errorf("register with %s: %w", l.addr, err)
 	}
 	if err := resp.Err(); err != nil {
-		return fmt.Errorf("register with %s: refused with %w", l.addr, err)
+		return fmt.Errorf("register with %s: rejected with %w", l.addr, err)
 	}
 	l.watcher.Watch(conn, func() {
 		l.mu.Lock()
@@ -436,7 +436,7 @@ func (n *Registrar) handleResponse(resp *protocol.Command) {
 	}
 	var order protocol.KVTable
 	if err := protocol.Unmarshal(resp.Body, &order); err != nil {
-		n.Log.Warn("answer of a name server cannot be read", "err", err)
+		n.Log.Warn("cannot decode a name server's response", "err", err)
 		return
 	}
 	n.Topics.SetOrdered(order.Table)
@@ -481,7 +481,7 @@ func (n *Registrar) SendHeartbeats() {
 	}
 	for _, ns := range n.Addresses() {
 		if err := n.Client.Oneway(ns, cmd); err != nil {
-			n.Log.Debug("name server gets no heartbeat", "address", ns, "err", err)
+			n.Log.Debug("cannot send a heartbeat to a name server", "address", ns, "err", err)
 		}
 	}
 }

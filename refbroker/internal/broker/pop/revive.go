@@ -98,7 +98,7 @@ func (v *reviver) loop(stop <-chan struct{}) {
 		case <-time.After(protocol.Millis(max(p.Config.Get().ReviveInterval, 1))):
 		}
 		if err := v.run(p.settledTime(stop), stop); err != nil {
-			p.Log.Warn("messages that were not acknowledged cannot be delivered again yet", "queue", v.queue, "offset", v.next, "err", err)
+			p.Log.Warn("cannot redeliver unacknowledged messages; will retry", "queue", v.queue, "offset", v.next, "err", err)
 		}
 	}
 }
@@ -294,7 +294,7 @@ func (v *reviver) postpone(ck *protocol.PopCheckpoint, why error) error {
 	attempts = max(attempts, 0)
 	about := []any{"broker", ck.BrokerName, "topic", ck.Topic, "group", ck.Group, "queue", ck.QueueID, "offset", ck.StartOffset, "attempts", attempts + 1, "err", why}
 	if attempts >= len(reviveDelays) && p.Config.Get().SkipCheckpointAtLast {
-		p.Log.Error("messages that were not acknowledged are given up", about...)
+		p.Log.Error("unacknowledged messages are dropped after the last attempt to redeliver them", about...)
 		return nil
 	}
 	later := *ck
@@ -314,9 +314,9 @@ func (v *reviver) postpone(ck *protocol.PopCheckpoint, why error) error {
 	later.InvisibleTime = time.Now().Add(wait).UnixMilli() - ck.PopTime
 	later.ReviveTime = later.Due()
 	if status := p.putCheckpoint(&v.note, v.queue, &later); status != store.PutOK {
-		return fmt.Errorf("%w; store their checkpoint once more: %s", why, status)
+		return fmt.Errorf("%w; store a new checkpoint: %s", why, status)
 	}
-	p.Log.Warn("messages that were not acknowledged cannot be delivered again yet", about...)
+	p.Log.Warn("cannot redeliver unacknowledged messages; will retry", about...)
 	return nil
 }
 
@@ -343,7 +343,7 @@ func (v *reviver) reviveLocal(ck *protocol.PopCheckpoint, offset int64) error {
 		return fmt.Errorf("message at %d: the disk cannot read it", offset)
 	}
 	if v.res.Status != store.Found || v.res.Offsets[0] != offset {
-		v.p.Log.Info("message that was not acknowledged is no longer in its queue", "topic", ck.Topic, "queue", ck.QueueID, "offset", offset, "status", v.res.Status)
+		v.p.Log.Info("unacknowledged message is no longer in its queue", "topic", ck.Topic, "queue", ck.QueueID, "offset", offset, "status", v.res.Status)
 		return nil
 	}
 	var m protocol.Message
@@ -483,7 +483,7 @@ func (p *Processor) sendRetry(topic string, m *protocol.Message) store.PutResult
 		err = p.Writer.SendTo(ctx, addr, 0, m)
 	}
 	if err != nil {
-		p.Log.Warn("message that comes again cannot be stored by another broker yet", "topic", m.Topic, "err", err)
+		p.Log.Warn("cannot store a redelivered message on another broker; will retry", "topic", m.Topic, "err", err)
 		return store.PutResult{Status: store.ServiceNotAvailable}
 	}
 	return store.PutResult{Status: store.PutOK, Count: 1, Size: int32(len(m.Body))}

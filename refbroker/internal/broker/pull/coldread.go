@@ -292,7 +292,7 @@ func (p *Processor) DisableSlowGroups() {
 			stopped := *g
 			stopped.ConsumeEnable = false
 			p.Groups.Update(stopped)
-			p.Log.Warn("a group is more than consumerFallbehindThreshold behind, and may not consume any more; to allow it again, use mqadmin updateSubGroup -s true",
+			p.Log.Warn("a group is more than consumerFallbehindThreshold behind, and was disabled; to enable it again, use mqadmin updateSubGroup -s true",
 				"group", k.Group, "topic", k.Topic, "bytes", behind)
 		}
 	}

@@ -258,7 +258,7 @@ func (p *Processor) CleanMappings() {
 		next.HostedQueues = p.neededQueues(t)
 		if !maps.EqualFunc(next.HostedQueues, t.Mapping.HostedQueues, func(x, y []statictopic.Part) bool { return len(x) == len(y) }) {
 			p.Topics.SwapMapping(name, t.Mapping, next)
-			p.Log.Info("old parts of a static topic forgotten", "topic", name)
+			p.Log.Info("removed old parts from a static topic's mapping", "topic", name)
 		}
 	}
 }

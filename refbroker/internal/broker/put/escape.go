@@ -54,7 +54,7 @@ func (b EscapeBridge) BeginAppend(m *protocol.Message) store.PutResult {
 		return store.PutResult{Status: store.ServiceNotAvailable}
 	}
 	if err := b.w.Escape(m); err != nil {
-		b.w.Log.Warn("message cannot be stored by another broker yet", "topic", m.Topic, "err", err)
+		b.w.Log.Warn("cannot store a message on another broker", "topic", m.Topic, "err", err)
 		return store.PutResult{Status: store.ServiceNotAvailable}
 	}
 	return store.PutResult{Status: store.PutOK, Count: 1, Size: int32(len(m.Body))}
@@ -170,7 +170,7 @@ func (w *Writer) ForwardIfRemapped(m *protocol.Message) bool {
 		err = w.SendTo(ctx, addr, queue, &own)
 	}
 	if err != nil {
-		w.Log.Warn("the queue of a delayed message has moved, and the new leader does not take it: consumers may miss it", "topic", m.Topic, "queue", queue, "err", err)
+		w.Log.Warn("the queue of a delayed message has moved, and the new leader does not accept it: consumers may miss it", "topic", m.Topic, "queue", queue, "err", err)
 	}
 	return err == nil
 }

@@ -102,7 +102,7 @@ func (a *actingMaster) syncFromActingMaster() {
 	}
 	a.eachSlave(func(ctx context.Context, addr string) {
 		if err := a.syncProgressFrom(ctx, addr); err != nil {
-			a.Log.Warn("a slave did not tell which messages it has delivered meanwhile; they may be delivered again", "slave", addr, "err", err)
+			a.Log.Warn("cannot fetch a slave's delivery progress; messages may be delivered twice", "slave", addr, "err", err)
 		}
 	})
 }
@@ -114,7 +114,7 @@ func (a *actingMaster) restoreLostConfig() {
 	if !a.Topics.TakeLost() || len(a.slave.orphanTopics()) == 0 {
 		return
 	}
-	a.Log.Warn("topics.json is gone, and the log has messages: topics, groups and offsets are copied from the slaves, as far as these can be reached")
+	a.Log.Warn("topics.json is missing but the log has messages: copying topics, groups and offsets from the reachable slaves")
 	a.eachSlave(func(ctx context.Context, addr string) {
 		if err := errors.Join(a.slave.syncConfigs(ctx, addr, nil, nil), a.syncProgressFrom(ctx, addr)); err != nil {
 			a.Log.Warn("not all tables of a slave could be copied", "slave", addr, "err", err)

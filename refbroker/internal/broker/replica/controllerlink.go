@@ -88,7 +88,7 @@ func (l *controllerLink) expandAddress(ctx context.Context, conn *remoting.Conn)
 	return !slices.Contains(all, l.addr)
 }
 
-var errExpanded = errors.New("the controllers behind this address are asked at their own")
+var errExpanded = errors.New("the address was replaced by those of the controllers behind it")
 
 // fetchMetadata queries a controller for the leader and the other controllers.
 func fetchMetadata(ctx context.Context, conn *remoting.Conn) (m protocol.GetMetaDataResponseHeader, err error) {
@@ -97,7 +97,7 @@ func fetchMetadata(ctx context.Context, conn *remoting.Conn) (m protocol.GetMeta
 		err = protocol.DecodeHeader(resp.Fields, &m)
 	}
 	if err != nil {
-		err = fmt.Errorf("ask who leads the controllers: %w", err)
+		err = fmt.Errorf("query the controller leader: %w", err)
 	}
 	return m, err
 }
@@ -120,7 +120,7 @@ func (l *controllerLink) run() {
 	defer cancel()
 	for {
 		if err := l.poll(ctx); err != nil && ctx.Err() == nil {
-			l.r.Log.Debug("controller does not answer", "address", l.addr, "err", err)
+			l.r.Log.Debug("controller does not respond", "address", l.addr, "err", err)
 			if l.r.dropLink(l) {
 				l.disconnect()
 				return
@@ -135,7 +135,7 @@ func (l *controllerLink) run() {
 	}
 }
 
-// poll sends a heartbeat, if the broker has its id, and queries which controller is the leader.
+// poll sends a heartbeat, if the broker id assigned, and queries which controller is the leader.
 func (l *controllerLink) poll(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -78,7 +78,7 @@ func (r *replicasManager) resign() {
 	defer cancel()
 	r.Log.Warn("handing over", "broker", r.Config.Get().BrokerName, "because", broken)
 	if err := r.electSuccessor(ctx, complete); err != nil {
-		r.Log.Warn("no replica takes the place of this master", "broker", r.Config.Get().BrokerName, "err", err)
+		r.Log.Warn("no replica could replace this master", "broker", r.Config.Get().BrokerName, "err", err)
 	}
 }
 
@@ -130,7 +130,7 @@ func (r *replicasManager) awaitSuccessor(ctx context.Context, addr string) error
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s was elected and does not lead yet", addr)
+			return fmt.Errorf("%s was elected but is not serving as master yet", addr)
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
@@ -162,6 +162,6 @@ func (s *slaveSync) syncFromOldMaster() {
 		err = s.syncFrom(ctx, addr)
 	}
 	if err != nil {
-		s.Log.Info("tables are those of the last regular copy", "master", addr, "err", err)
+		s.Log.Info("cannot sync from the old master; using the tables of the last periodic sync", "master", addr, "err", err)
 	}
 }

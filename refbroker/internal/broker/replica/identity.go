@@ -61,7 +61,7 @@ func (i *Identity) read(path string, parts int) (id int64, code string, err erro
 	}
 	if words[0] != i.cluster || words[1] != i.name {
 		return 0, "", fmt.Errorf("%w: %s says that this store is of broker %s in cluster %s, and the settings say %s in cluster %s; "+
-			"mend brokerName and brokerClusterName, or set storePathRootDir to another folder", ErrTopology, path, words[1], words[0], i.name, i.cluster)
+			"correct brokerName and brokerClusterName, or set storePathRootDir to another directory", ErrTopology, path, words[1], words[0], i.name, i.cluster)
 	}
 	if parts == 4 {
 		code = words[3]
@@ -85,7 +85,7 @@ func (i *Identity) saveID(id int64) error {
 // removeApplication deletes an application.
 func (i *Identity) removeApplication() error {
 	if err := i.fs.Remove(i.path + "-temp"); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("forget an application for an id: %w", err)
+		return fmt.Errorf("remove the application for a broker id: %w", err)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func LoadIdentity(fsys vfs.FS, cfg *config.Config) (*Identity, error) {
 	}
 	if id == 0 && i.replicated {
 		return nil, fmt.Errorf("%w: %s is lost, but the store was replicated before; restore it as cluster#name#id (mqadmin getSyncStateSet shows the ids), "+
-			"or move the whole folder away to copy everything from the master", ErrTopology, i.path)
+			"or move the whole store directory away to copy everything from the master", ErrTopology, i.path)
 	}
 	i.id.Store(id)
 	_, err = i.fs.Stat(filepath.Join(cfg.StorePathRootDir, "checkpoint")) // without it the store cannot tell whether its log is complete
@@ -131,7 +131,7 @@ func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
 	if i.id.Load() == 0 || i.replicated || s.MaxPhysical() == s.MinPhysical() {
 		return nil
 	}
-	return fmt.Errorf("%w: %s is lost, and without it this log cannot be compared with the master's; restore it, or move the whole folder away to copy "+
+	return fmt.Errorf("%w: %s is lost, and without it this log cannot be compared with the master's; restore it, or move the whole store directory away to copy "+
 		"everything from the master (a store that has never been replicated yet starts without %s)", ErrTopology, cfg.EpochFile(cfg.StorePathRootDir), i.path)
 }
 

@@ -113,7 +113,7 @@ func (r *replicasManager) run() {
 		if !r.duplicateID.Load() {
 			single = asked
 		} else if asked.Sub(single) > r.expiryTime() {
-			r.Log.Error("the controllers refuse this broker for good", "err", err)
+			r.Log.Error("the controllers permanently reject this broker", "err", err)
 			r.fatal <- fmt.Errorf("%w: %w", ErrTopology, err)
 			return
 		}
@@ -203,8 +203,8 @@ func (r *replicasManager) register(ctx context.Context) error {
 		return r.explainUnknownID(fmt.Errorf("register: %w", err))
 	}
 	if protocol.IsResponseError(err, protocol.RespControllerBrokerIDInvalid) {
-		return fmt.Errorf("register: %w: %w; if that is not an earlier process of this broker, one of the two has a copy of the other's folder: stop one of them, "+
-			"or start this one with an empty folder, into which it copies everything from the master", errDuplicateID, err)
+		return fmt.Errorf("register: %w: %w; if that is not an earlier process of this broker, one of the two has a copy of the other's store directory: stop one of them, "+
+			"or start this one with an empty directory, into which it copies everything from the master", errDuplicateID, err)
 	}
 	if err != nil {
 		return fmt.Errorf("register: %w", err)
@@ -230,7 +230,7 @@ func (r *replicasManager) explainUnknownID(err error) error {
 	cfg := r.Config.Get()
 	return fmt.Errorf("%w; %s says that this broker has the id %d, but the controllers do not know that: if controllerAddr (%s) names controllers of another cluster, correct it; "+
 		"if they have lost their metadata, restore it; if that is not possible, "+
-		"stop the replicas, delete this file and %s at the one with the longest log, start that one first, and the others with their folders moved away",
+		"stop the replicas, delete this file and %s at the one with the longest log, start that one first, and the others with their store directories moved away",
 		err, r.Identity.path, r.Identity.ID(), cfg.ControllerAddr, cfg.EpochFile(cfg.StorePathRootDir))
 }
 
@@ -245,7 +245,7 @@ func (r *replicasManager) applyForID(ctx context.Context) error {
 		var next protocol.GetNextBrokerIDResponseHeader
 		if _, err := r.callLeader(ctx, protocol.CodeControllerGetNextBrokerID,
 			&protocol.GetNextBrokerIDRequestHeader{ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName}, nil, &next); err != nil {
-			return fmt.Errorf("ask for an id: %w", err)
+			return fmt.Errorf("request a broker id: %w", err)
 		}
 		id, code = next.NextBrokerID, fmt.Sprintf("%s;%d", r.Addr, time.Now().UnixMilli())
 		if err := r.Identity.saveApplication(id, code); err != nil {
@@ -265,7 +265,7 @@ func (r *replicasManager) applyForID(ctx context.Context) error {
 		return err
 	}
 	r.Identity.id.Store(id)
-	r.Log.Info("broker has its id", "broker", cfg.BrokerName, "id", id)
+	r.Log.Info("broker id assigned", "broker", cfg.BrokerName, "id", id)
 	return nil
 }
 
@@ -279,7 +279,7 @@ func (r *replicasManager) elect(ctx context.Context) error {
 			continue
 		}
 		if err := l.poll(ctx); err != nil {
-			r.Log.Debug("controller does not answer", "address", l.addr, "err", err)
+			r.Log.Debug("controller does not respond", "address", l.addr, "err", err)
 		}
 	}
 	return r.propose(ctx, r.Identity.ID(), false)
@@ -337,7 +337,7 @@ func (r *replicasManager) fetchMaster(ctx context.Context) (*protocol.MasterInfo
 	var out protocol.GetReplicaInfoResponseHeader
 	resp, err := r.callLeader(ctx, protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: r.Config.Get().BrokerName}, nil, &out)
 	if err != nil {
-		return nil, nil, fmt.Errorf("ask who is master: %w", err)
+		return nil, nil, fmt.Errorf("query the master: %w", err)
 	}
 	set := decodeSyncStateSet(resp.Body)
 	return &protocol.MasterInfo{
@@ -366,7 +366,7 @@ func (r *replicasManager) applyRole(m *protocol.MasterInfo, set *protocol.SyncSt
 			r.Role.Master().SetAddr(m.MasterAddress)
 		}
 	case m.MasterBrokerID == r.Identity.ID() && m.MasterAddress != r.Addr:
-		err = fmt.Errorf("%w: it leads at %s", errDuplicateID, m.MasterAddress)
+		err = fmt.Errorf("%w: it is master at %s", errDuplicateID, m.MasterAddress)
 	case m.MasterBrokerID == r.Identity.ID() && r.Identity.unverified.Load():
 		err = errUnverified
 	case m.MasterBrokerID == r.Identity.ID():
@@ -404,7 +404,7 @@ func (r *replicasManager) changeSyncStateSet(want []int64) error {
 			protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known) {
 			err = fmt.Errorf("%w: %w", ha.ErrRejected, err)
 		}
-		return fmt.Errorf("change the set of replicas in sync to %v: %w", want, err)
+		return fmt.Errorf("change the SyncStateSet to %v: %w", want, err)
 	}
 	r.ha.SetSyncStateSet(want, epoch)
 	task.Notify(r.setChanged)

@@ -209,7 +209,7 @@ var ErrClosing = errors.New("the broker is shutting down")
 
 // ErrTopology means that the broker's config or store conflicts with the other brokers or the controllers.
 // Nothing was changed, and the message says what to do.
-var ErrTopology = errors.New("the broker cannot take its place")
+var ErrTopology = errors.New("the broker cannot join its group")
 
 // CheckTopology checks, before clients can connect, that the config fits the other brokers of the same name,
 // ignoring those that do not respond within timeout. In controller mode the controllers check that. A returning
@@ -265,7 +265,7 @@ func (s *Service) onTruncated(end int64) {
 		return
 	}
 	if err := s.Timer.HandleTruncation(); err != nil {
-		s.Log.Error("the timer's files could not be cut off to match the log", "err", err)
+		s.Log.Error("cannot truncate the timer's files to match the log", "err", err)
 	}
 }
 

@@ -94,7 +94,7 @@ func (s *slaveSync) connect(ctx context.Context) error {
 		}
 	}
 	if haAddr == "" {
-		return fmt.Errorf("the master at %s has not told its HA address yet", addr)
+		return fmt.Errorf("the master at %s has not reported its HA address yet", addr)
 	}
 	s.ha.SetMaster(haAddr)
 	return nil
@@ -161,7 +161,7 @@ func (s *slaveSync) checkSameGroup(addr string, settings []byte) error {
 		return nil
 	}
 	err = fmt.Errorf("the master at %s is %s of cluster %s, this slave is of %s of cluster %s: nothing is copied; "+
-		"mend brokerName, brokerClusterName or haMasterAddress", addr, name, cluster, cfg.BrokerName, cfg.BrokerClusterName)
+		"correct brokerName, brokerClusterName or haMasterAddress", addr, name, cluster, cfg.BrokerName, cfg.BrokerClusterName)
 	if protocol.Trim(name) == cfg.BrokerName {
 		err = fmt.Errorf("%w: %w", ErrTopology, err)
 	}

@@ -180,7 +180,7 @@ func (s *slaveSync) applyTopics(f *protocol.TopicConfigTable, known map[string]b
 	}
 	for _, name := range turned {
 		if err := s.Store.RebuildQueues(name); err != nil {
-			s.Log.Error("queues of the wrong kind cannot be made anew", "topic", name, "err", err)
+			s.Log.Error("cannot rebuild consume queues of the wrong type", "topic", name, "err", err)
 		}
 	}
 }
@@ -344,7 +344,7 @@ func (s *slaveSync) recreateMissingTopics() {
 		c := protocol.NewTopicConfig(name)
 		c.ReadQueueNums, c.WriteQueueNums = n, n
 		made = append(made, c)
-		s.Log.Warn("the settings of a topic are lost: it gets the defaults", "topic", name, "queues", n)
+		s.Log.Warn("a topic's config is lost; recreating it with the defaults", "topic", name, "queues", n)
 	}
 	s.Topics.Update(made...)
 }

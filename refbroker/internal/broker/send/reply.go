@@ -85,7 +85,7 @@ func (c *replyCall) push() string {
 	case err != nil:
 		c.p.Log.Warn("reply cannot be pushed to the client", "client", id, "err", err)
 	case answer.Status != protocol.RespSuccess:
-		c.p.Log.Warn("client refuses a reply", "client", id, "code", answer.Status, "remark", answer.Remark)
+		c.p.Log.Warn("client rejected a reply", "client", id, "code", answer.Status, "remark", answer.Remark)
 	default:
 		return ""
 	}

@@ -81,7 +81,7 @@ type checkRun struct {
 	lastOpBorn int64           // born time of the last op message read, ms
 }
 
-var errCheckLater = errors.New("to be looked at later")
+var errCheckLater = errors.New("not due for a check yet")
 
 func (c *checkRun) run() error {
 	c.half, c.op = c.savedOffset(protocol.TopicHalf), c.savedOffset(protocol.TopicOpHalf)
@@ -177,7 +177,7 @@ func (c *checkRun) readOps() (n int, err error) {
 		}
 		err := s.Lookup(phys, func(record []byte) error { return c.readOp(record) })
 		if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, protocol.ErrBadRecord) {
-			return n, fmt.Errorf("read ends of transactions: %w", err)
+			return n, fmt.Errorf("read op messages: %w", err)
 		}
 		if err != nil {
 			c.done = append(c.done, c.nextOp)
@@ -446,7 +446,7 @@ func (s *Service) CheckProducer(half *protocol.Message) {
 		return s.ACL.MayCheckTransaction(c.User, c.Conn.Remote().Addr(), m.Topic)
 	})
 	if conn == nil || !restored {
-		s.Log.Warn("no producer is connected that could be asked about a transaction", "group", group, "uniqKey", uniq)
+		s.Log.Warn("no producer is connected that may check a transaction", "group", group, "uniqKey", uniq)
 		return
 	}
 	record := protocol.AppendMessage(nil, &m)
@@ -460,7 +460,7 @@ func (s *Service) CheckProducer(half *protocol.Message) {
 		},
 	})
 	if err != nil {
-		s.Log.Warn("producer could not be asked about a transaction", "group", group, "uniqKey", uniq, "err", err)
+		s.Log.Warn("cannot send a transaction check to a producer", "group", group, "uniqKey", uniq, "err", err)
 	}
 }
 
@@ -476,7 +476,7 @@ func (c *checkRun) discard(m *protocol.Message) error {
 	}
 	real, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
 	c.s.Counts.Add(real, -1, time.Now().UnixMilli())
-	b.Log.Warn("transaction is given up", "topic", real, "queueOffset", m.QueueOffset, "storedIn", topic.TopicName)
+	b.Log.Warn("half message discarded", "topic", real, "queueOffset", m.QueueOffset, "storedIn", topic.TopicName)
 	b.Writer.CountPut(moved.Topic, stats.TypeTransaction, &res)
 	return nil
 }

@@ -404,7 +404,7 @@ func (s *Service) runOpWriter(stop <-chan struct{}) {
 // logOpError logs an error of WriteOps, which will be retried.
 func (s *Service) logOpError(err error) {
 	if err != nil {
-		s.Log.Error("ends of transactions cannot be written yet", "err", err)
+		s.Log.Error("cannot write op messages; will retry", "err", err)
 	}
 }
 
@@ -427,7 +427,7 @@ func (s *Service) WriteOps(interval time.Duration) error {
 			s.mu.Lock()
 			s.ops[queue].text = append(text, s.ops[queue].text...)
 			s.mu.Unlock()
-			return fmt.Errorf("store ends of transactions: %w", err)
+			return fmt.Errorf("write op messages: %w", err)
 		}
 	}
 	return nil
