@@ -45,7 +45,7 @@ func TestArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(want.Logs()) == 0 {
-		t.Error("no logs: the name of the folder was taken for a pattern")
+		t.Error("no logs: the name of the directory was taken for a pattern")
 	}
 	full := &small{room: 1000}
 	if err := Archive(full, dir); err == nil || strings.Contains(err.Error(), "\n") {

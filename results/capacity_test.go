@@ -28,7 +28,7 @@ func TestCapacityRoundTrip(t *testing.T) {
 func TestDamagedCapacity(t *testing.T) {
 	t.Parallel()
 	if _, err := OpenCapacity(t.TempDir()); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("an empty folder: %v", err)
+		t.Errorf("an empty directory: %v", err)
 	}
 	for text, want := range map[string]string{
 		"": "unexpected end", `{"schema":"rmqbench.capacity/v2","steps":[`: "unexpected end",

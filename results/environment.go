@@ -1,7 +1,6 @@
 package results
 
 import (
-	"bufio"
 	"bytes"
 	"fmt"
 	"io/fs"
@@ -55,16 +54,10 @@ func nearestExisting(path string) string {
 	if err != nil {
 		return ""
 	}
-	for {
-		real, err := filepath.EvalSymlinks(abs)
-		if err == nil {
+	for ; ; abs = filepath.Dir(abs) {
+		if real, err := filepath.EvalSymlinks(abs); err == nil || abs == filepath.Dir(abs) {
 			return real
 		}
-		if parent := filepath.Dir(abs); parent != abs {
-			abs = parent
-			continue
-		}
-		return ""
 	}
 }
 
@@ -91,10 +84,7 @@ func probe(root fs.FS, path string) Environment {
 }
 
 func readOrEmpty(root fs.FS, name string) []byte {
-	b, err := fs.ReadFile(root, name)
-	if err != nil {
-		return nil
-	}
+	b, _ := fs.ReadFile(root, name) // what cannot be read stays unknown
 	return b
 }
 
@@ -131,9 +121,8 @@ func meminfoBytes(root fs.FS, key string) int64 {
 
 // lookup returns the value of the first "key sep value" line with that key.
 func lookup(text []byte, key, sep string) string {
-	s := bufio.NewScanner(bytes.NewReader(text))
-	for s.Scan() {
-		k, v, ok := strings.Cut(s.Text(), sep)
+	for line := range strings.Lines(string(text)) {
+		k, v, ok := strings.Cut(line, sep)
 		if ok && strings.TrimSpace(k) == key {
 			return strings.TrimSpace(v)
 		}
@@ -151,9 +140,8 @@ type mount struct {
 
 // mountOf returns the mount that holds path.
 func mountOf(mountinfo []byte, path string) (best mount) {
-	s := bufio.NewScanner(bytes.NewReader(mountinfo))
-	for s.Scan() {
-		before, after, ok := strings.Cut(s.Text(), " - ")
+	for line := range strings.Lines(string(mountinfo)) {
+		before, after, ok := strings.Cut(line, " - ")
 		f, g := strings.Fields(before), strings.Fields(after)
 		if !ok || len(f) < 6 || len(g) == 0 {
 			continue

@@ -130,10 +130,7 @@ func wholeLines(data []byte, atEOF bool) (int, []byte, error) {
 func headerSeconds(line string) float64 {
 	_, rest, _ := strings.Cut(line, ":")
 	number, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
-	v, err := strconv.ParseFloat(number, 64)
-	if err != nil {
-		return 0
-	}
+	v, _ := strconv.ParseFloat(number, 64) // 0 if it is not a number
 	return v
 }
 
@@ -298,6 +295,17 @@ const (
 type Timing struct {
 	Log, Operation, From string
 	Of                   func(*Operation) *Latency
+}
+
+// TimedOperations yields each operation of the phase with each Timing that applies to it.
+func (p *Phase) TimedOperations(yield func(*Operation, Timing) bool) {
+	for i := range p.Operations {
+		for _, m := range Timings {
+			if m.Operation == p.Operations[i].Name && !yield(&p.Operations[i], m) {
+				return
+			}
+		}
+	}
 }
 
 // Timings lists the latencies that have an interval log.

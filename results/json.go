@@ -49,37 +49,21 @@ func normalize(run Run) Run {
 	run.Faults = mapSlice(run.Faults, func(f Fault) Fault { f.Gap = nonNilMap(f.Gap); return f })
 	run.Nodes = mapSlice(run.Nodes, func(n Node) Node { n.CPUSeconds = finite(n.CPUSeconds); return n })
 	run.Environment.CPULimit = finite(run.Environment.CPULimit)
-	run.Generator = normalizeGenerator(run.Generator)
+	g := &run.Generator
+	makeFinite(&g.CPUSeconds, &g.GCPauseMillis, &g.GCMaxPauseMillis, &g.MachineCPU, &g.StealShare, &g.Lateness.Mean)
 	run.Events, run.Refusals = nonNilSlice(run.Events), nonNilSlice(run.Refusals)
 	run.Ledger.Groups, run.Ledger.NotChecked = nonNilSlice(run.Ledger.Groups), run.uncheckedCounts()
-	run.Calibration = normalizeCalibration(run.Calibration)
+	if run.Calibration != nil {
+		c := *run.Calibration
+		c.Measured = c.Measured.UTC()
+		makeFinite(&c.LoopbackPerSec, &c.AppendBytesSec, &c.SyncsPerSec, &c.RecordNanos)
+		run.Calibration = &c
+	}
 	if run.Shard != nil {
-		own := normalizeShard(*run.Shard)
-		run.Shard = &own
+		run.Shard = new(normalizeShard(*run.Shard))
 	}
 	run.Merged = mapSlice(run.Merged, normalizeShard)
 	return run
-}
-
-func normalizeGenerator(g Generator) Generator {
-	for _, v := range []*float64{
-		&g.CPUSeconds, &g.GCPauseMillis, &g.GCMaxPauseMillis, &g.MachineCPU, &g.StealShare, &g.Lateness.Mean,
-	} {
-		*v = finite(*v)
-	}
-	return g
-}
-
-func normalizeCalibration(c *Calibration) *Calibration {
-	if c == nil {
-		return nil
-	}
-	own := *c
-	own.Measured = own.Measured.UTC()
-	for _, v := range []*float64{&own.LoopbackPerSec, &own.AppendBytesSec, &own.SyncsPerSec, &own.RecordNanos} {
-		*v = finite(*v)
-	}
-	return &own
 }
 
 func normalizeShard(s Shard) Shard {
@@ -89,10 +73,8 @@ func normalizeShard(s Shard) Shard {
 
 func normalizePhase(p Phase) Phase {
 	p.Operations = mapSlice(nonNilSlice(p.Operations), func(o Operation) Operation {
-		o.Errors, o.Rate, o.OfferedRate = nonNilMap(o.Errors), finite(o.Rate), finite(o.OfferedRate)
-		o.Latency.Mean = finite(o.Latency.Mean)
-		o.ServiceTime.Mean = finite(o.ServiceTime.Mean)
-		o.ErrorLatency.Mean = finite(o.ErrorLatency.Mean)
+		o.Errors = nonNilMap(o.Errors)
+		makeFinite(&o.Rate, &o.OfferedRate, &o.Latency.Mean, &o.ServiceTime.Mean, &o.ErrorLatency.Mean)
 		return o
 	})
 	if p.CatchUp != nil {
@@ -193,4 +175,10 @@ func describeJSONError(err error) error {
 		return fmt.Errorf("it is damaged or truncated: %w", err)
 	}
 	return fmt.Errorf("%s must not be a JSON %s", cmp.Or(other.Field, "the top level"), other.Value)
+}
+
+func makeFinite(values ...*float64) {
+	for _, v := range values {
+		*v = finite(*v)
+	}
 }

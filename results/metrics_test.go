@@ -81,7 +81,7 @@ func TestLossThatNobodyCouldSee(t *testing.T) {
 	} {
 		rec := &Record{Run: Run{Ledger: c.ledger}}
 		if got := slices.ContainsFunc(rec.Metrics(), func(m Metric) bool { return m.Name == "lost" }); got != c.known {
-			t.Errorf("%s: lost is a figure: %v", name, got)
+			t.Errorf("%s: lost is a metric: %v", name, got)
 		}
 	}
 }

@@ -32,24 +32,20 @@ func (r *Record) PhaseSamples() []Sample {
 	}
 	parts := map[string]Histograms{} // log → phase → sum, of runs without that log
 	var all []Sample
-	for i := range r.Run.Phases {
-		p := &r.Run.Phases[i]
-		for j := range p.Operations {
-			o := &p.Operations[j]
-			for _, m := range Timings {
-				if m.Operation != o.Name || m.Of(o).Count == 0 {
-					continue
+	for _, p := range r.Run.Phases {
+		for o, m := range p.TimedOperations {
+			if m.Of(o).Count == 0 {
+				continue
+			}
+			h := whole[PhaseTag(m.Log, o.Group, p.Name)]
+			if h == nil && o.Group == "" {
+				if parts[m.Log] == nil {
+					parts[m.Log] = r.byPhase(m.Log)
 				}
-				h := whole[PhaseTag(m.Log, o.Group, p.Name)]
-				if h == nil && o.Group == "" {
-					if parts[m.Log] == nil {
-						parts[m.Log] = r.byPhase(m.Log)
-					}
-					h = parts[m.Log][p.Name]
-				}
-				if h != nil && h.TotalCount() > 0 {
-					all = append(all, Sample{p.Name, o.Group, o.Name, m.From, h})
-				}
+				h = parts[m.Log][p.Name]
+			}
+			if h != nil && h.TotalCount() > 0 {
+				all = append(all, Sample{p.Name, o.Group, o.Name, m.From, h})
 			}
 		}
 	}
@@ -101,12 +97,9 @@ func Pool(recs []*Record) (*Record, error) {
 // percentiles would then pass for those of all.
 func (r *Record) checkSamples(samples []Sample) error {
 	for _, p := range r.Run.Phases {
-		for i := range p.Operations {
-			o := &p.Operations[i]
-			for _, m := range Timings {
-				if m.Operation == o.Name && m.Of(o).Count > 0 && indexOfSample(samples, p.Name, o.Group, o.Name, m.From) < 0 {
-					return fmt.Errorf("%w: the histograms of %s are missing or damaged, in phase %s", ErrNoPool, r.Source(), p.Name)
-				}
+		for o, m := range p.TimedOperations {
+			if m.Of(o).Count > 0 && indexOfSample(samples, p.Name, o.Group, o.Name, m.From) < 0 {
+				return fmt.Errorf("%w: the histograms of %s are missing or damaged, in phase %s", ErrNoPool, r.Source(), p.Name)
 			}
 		}
 	}
@@ -181,13 +174,10 @@ func (r *Record) fillPooled() {
 	for i := range r.Run.Phases {
 		p := &r.Run.Phases[i]
 		p.Finish()
-		for j := range p.Operations {
-			o := &p.Operations[j]
-			for _, m := range Timings {
-				at := indexOfSample(r.pooled, p.Name, o.Group, o.Name, m.From)
-				if m.Operation == o.Name && at >= 0 {
-					*m.Of(o) = LatencyOfDue(r.pooled[at].Histogram, p.FailedCount(o, m.From))
-				}
+		for o, m := range p.TimedOperations {
+			at := indexOfSample(r.pooled, p.Name, o.Group, o.Name, m.From)
+			if at >= 0 {
+				*m.Of(o) = LatencyOfDue(r.pooled[at].Histogram, p.FailedCount(o, m.From))
 			}
 		}
 	}

@@ -210,7 +210,7 @@ func TestOpenErrors(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if _, err := Open(dir); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "not the directory of a run") {
-		t.Errorf("empty folder: %v", err)
+		t.Errorf("empty directory: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, RunFile), []byte(`{"schema":"other"}`), 0o600); err != nil {
 		t.Fatal(err)

@@ -111,16 +111,12 @@ func compareOperations(a, b Operation) int {
 func (r *Record) fillLatencies() {
 	for _, m := range Timings {
 		sums := r.byPhase(m.Log)
-		for i := range r.Run.Phases {
-			fillPhase(&r.Run.Phases[i], sums, m)
-		}
-	}
-}
-
-func fillPhase(p *Phase, sums Histograms, m Timing) {
-	for j := range p.Operations {
-		if o := &p.Operations[j]; o.Name == m.Operation && o.Group == "" && m.Of(o).Count == 0 {
-			*m.Of(o) = LatencyOfDue(sums[p.Name], p.FailedCount(o, m.From))
+		for _, p := range r.Run.Phases {
+			for o, timing := range p.TimedOperations {
+				if timing.Log == m.Log && o.Group == "" && m.Of(o).Count == 0 {
+					*m.Of(o) = LatencyOfDue(sums[p.Name], p.FailedCount(o, m.From))
+				}
+			}
 		}
 	}
 }

@@ -294,7 +294,7 @@ func TestFailedRankLast(t *testing.T) {
 			}
 		}
 		if got := strings.Join(values, " "); got != c.values || strings.Join(missing, " ") != c.missing || l.Count != c.count || l.Failed != c.failed {
-			t.Errorf("%d answered, %d failed: %s and no %v, want %s and no %s", c.count, c.failed, got, missing, c.values, c.missing)
+			t.Errorf("%d succeeded, %d failed: %s and no %v, want %s and no %s", c.count, c.failed, got, missing, c.values, c.missing)
 		}
 	}
 }
@@ -337,7 +337,7 @@ func TestFailedInOlderRuns(t *testing.T) {
 		}
 	}
 	if got := strings.Join(never, " "); got != "p99 p99.9 max serviceTime.p99 serviceTime.p99.9 serviceTime.max" {
-		t.Errorf("without an answer: %s", got)
+		t.Errorf("without a response: %s", got)
 	}
 }
 

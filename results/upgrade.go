@@ -42,14 +42,10 @@ func markRatesByDueTime(run *Run) {
 // dropFailedPercentiles upgrades runs of early versions, which took percentiles over successful messages only.
 // It removes those that fall among failed messages; the others may be slightly low.
 func dropFailedPercentiles(run *Run) {
-	for i := range run.Phases {
-		p := &run.Phases[i]
-		for k := range p.Operations {
-			o := &p.Operations[k]
-			for _, m := range Timings {
-				if m.Operation == o.Name && m.Of(o).Failed == 0 {
-					m.Of(o).dropFailedPercentiles(p.FailedCount(o, m.From))
-				}
+	for _, p := range run.Phases {
+		for o, m := range p.TimedOperations {
+			if m.Of(o).Failed == 0 {
+				m.Of(o).dropFailedPercentiles(p.FailedCount(o, m.From))
 			}
 		}
 	}

@@ -29,7 +29,7 @@ func TestDecodeOlderRun(t *testing.T) {
 	}
 	op := run.Phases[0].Operations[0]
 	if run.Ledger.Lost != 7 || op.Count != 7 || op.Latency.P999 == nil || run.Generator.MaxProcs != 7 {
-		t.Errorf("a figure of the old run is gone: %+v", run)
+		t.Errorf("a metric of the old run is gone: %+v", run)
 	}
 	if run.Events == nil || run.Refusals == nil || run.Ledger.Groups == nil {
 		t.Error("a list that the old run does not have is nil, not empty")

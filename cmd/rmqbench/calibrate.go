@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"github.com/spf13/cobra"
 
 	"rmqbench/report/locale"
@@ -67,7 +68,7 @@ func (s *state) calibrate(f calibrateFlags) error {
 		return usageError(err)
 	}
 	if info, err := os.Stat(f.data); err != nil || !info.IsDir() {
-		return usageError(fmt.Errorf("--data %s is not a directory; name one on the disk that brokers use", f.data))
+		return usagef("--data %s is not a directory; name one on the disk that brokers use", f.data)
 	}
 	echo, err := selfCommand("echo")
 	if err != nil {
@@ -106,15 +107,12 @@ func (s *state) warnIfBusy(load float64) {
 
 // loadAverage returns the one-minute load average, or 0 (no warning) on a system without /proc.
 func loadAverage() float64 {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return 0
+	if fs, err := procfs.NewDefaultFS(); err == nil {
+		if avg, err := fs.LoadAvg(); err == nil {
+			return avg.Load1
+		}
 	}
-	var load float64
-	if _, err := fmt.Sscan(string(text), &load); err != nil {
-		return 0
-	}
-	return load
+	return 0
 }
 
 // printLimits prints a calibration. found says that file is where runs look for it.

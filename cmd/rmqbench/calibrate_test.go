@@ -40,7 +40,7 @@ func TestCalibrateFails(t *testing.T) {
 	}
 	_, stderr, code := execute(t, "calibrate", "--quick", "--file", file, "--data", "/nonexistent/x")
 	if code != exitUsage || !strings.Contains(stderr, "--data /nonexistent/x is not a directory") {
-		t.Errorf("no such folder: exit code %d, %s", code, stderr)
+		t.Errorf("no such directory: exit code %d, %s", code, stderr)
 	}
 	if _, why := calibrate.Load(file, "/", time.Now()); !strings.Contains(why, "never measured") {
 		t.Errorf("a calibration was kept: %s", why)

@@ -247,7 +247,7 @@ func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime
 	case capacity.NoneMeasurable:
 		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Result.Unmeasurable), lastReason(c, capacity.Invalid))}
 	case capacity.TooShort:
-		return usageError(fmt.Errorf("no step can be long enough: %s; use a lower percentile, or a higher rate in the workload", lastReason(c, capacity.Short)))
+		return usagef("no step can be long enough: %s; use a lower percentile, or a higher rate in the workload", lastReason(c, capacity.Short))
 	case capacity.OutOfSteps:
 		return fmt.Errorf("the search did not end within %d steps, because the target is too unsteady: %s; try a larger --tolerance", len(c.Steps), soFar)
 	case capacity.OutOfTime:

@@ -79,7 +79,7 @@ phases:
 		{"a retention without a unit", "--retention 3: a time needs a unit", []string{sale, "--slo", "lost==0", "--retention", "3"}},
 		{"an outage without an end", "--outage 4000d: want a time of up to ten years", []string{sale, "--slo", "lost==0", "--outage", "4000d"}},
 		{"too little time", "one step takes up to", []string{sale, "--slo", "lost==0", "--max-time", "2s"}},
-		{"a folder of somebody else", "holds other files and no search", []string{sale, "--slo", "lost==0", "--out", other}},
+		{"a directory of somebody else", "holds other files and no search", []string{sale, "--slo", "lost==0", "--out", other}},
 		{"a damaged search", "not a capacity search that this rmqbench can read", []string{sale, "--slo", "lost==0", "--out", damaged, "--resume"}},
 		{"nothing to resume", "add its --out", []string{sale, "--slo", "lost==0", "--resume"}},
 	}
@@ -98,7 +98,7 @@ phases:
 	}
 	t.Cleanup(func() {
 		if isDir(empty) {
-			t.Error("a mistake has made the folder of a search")
+			t.Error("invalid input has created the directory of a search")
 		}
 		for dir, n := range map[string]int{other: 1, damaged: 1} {
 			if entries, err := os.ReadDir(dir); err != nil || len(entries) != n {
@@ -146,7 +146,7 @@ func TestCapacity(t *testing.T) {
 	}
 	last := c.Steps[len(c.Steps)-1]
 	if !c.Result.Held || c.Result.Rate != 300 || !last.Hold || last.Use.StoredBytes < 1024 || c.Plan.Brokers != 3 {
-		t.Errorf("answer %+v, plan %+v, last step %+v", c.Result, c.Plan, last)
+		t.Errorf("result %+v, plan %+v, last step %+v", c.Result, c.Plan, last)
 	}
 	if d := c.Drain; d == nil || d.PerMessage != 1 || !d.Done || d.Backlog < 200 || c.Plan.DrainRate <= 0 {
 		t.Errorf("the consumers were away for a phase of 300 messages: %+v, plan %+v", d, c.Plan)
@@ -160,11 +160,11 @@ func TestCapacity(t *testing.T) {
 
 	_, stderr, code = execute(t, args...)
 	if code != exitUsage || !strings.Contains(stderr, "continue it with --resume") {
-		t.Errorf("a second search in the same folder: exit code %d, %s", code, stderr)
+		t.Errorf("a second search in the same directory: exit code %d, %s", code, stderr)
 	}
 	_, stderr, code = execute(t, append(args, "--resume", "--slo", "rush.send.p50<=20s")...)
 	if code != exitUsage || !strings.Contains(stderr, "it differs in its objectives") {
-		t.Errorf("another search in the same folder: exit code %d, %s", code, stderr)
+		t.Errorf("another search in the same directory: exit code %d, %s", code, stderr)
 	}
 	c.Environment.CPU = "another"
 	if err := c.Save(out); err != nil {
@@ -226,7 +226,7 @@ func TestCapacityExternal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer cluster.Stop() //nolint:errcheck // its folder is removed
+	defer cluster.Stop() //nolint:errcheck // its directory is removed
 	dir := t.TempDir()
 	out, profile := filepath.Join(dir, "search"), writeFile(t, dir, "prod.yaml", "{name: external, kind: external, tls: true}")
 	var stdout, stderr string

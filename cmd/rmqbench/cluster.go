@@ -50,13 +50,13 @@ func (s *state) clusterClient(dir string) (daemon.Client, error) {
 			base = filepath.Join(home, ".local", "state")
 		}
 		if base == "" {
-			return daemon.Client{}, usageError(errors.New("there is no HOME to keep the cluster's state in: name a directory with --dir"))
+			return daemon.Client{}, usagef("there is no HOME to keep the cluster's state in: name a directory with --dir")
 		}
 		dir = filepath.Join(base, "rmqbench", "cluster")
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return daemon.Client{}, usageError(fmt.Errorf("--dir: %w", err))
+		return daemon.Client{}, usagef("--dir: %w", err)
 	}
 	return daemon.Client{Dir: dir}, nil
 }
@@ -377,7 +377,7 @@ func (s *state) detach(client daemon.Client) error {
 	log, err := os.Create(filepath.Join(client.Dir, results.LogFile))
 	lock.Close()
 	if err != nil {
-		return usageError(fmt.Errorf("creating the log of the cluster: %w", err))
+		return usagef("creating the log of the cluster: %w", err)
 	}
 	defer log.Close()
 	output, err := os.Open(log.Name())

@@ -94,13 +94,7 @@ func completeCompared(cmd *cobra.Command, args []string, toComplete string) ([]c
 	if len(args) > 0 {
 		return runs, cobra.ShellCompDirectiveDefault
 	}
-	var offered []cobra.Completion
-	for _, c := range completions(libraryWorkloads()) {
-		if strings.HasPrefix(c, toComplete) {
-			offered = append(offered, c)
-		}
-	}
-	return append(offered, runs...), cobra.ShellCompDirectiveDefault
+	return append(completions(libraryWorkloads(), toComplete), runs...), cobra.ShellCompDirectiveDefault
 }
 
 // newRunFlags do not apply to a comparison of finished runs.

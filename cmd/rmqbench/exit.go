@@ -44,6 +44,8 @@ func failure(err error) error { return &exitError{exitFailed, err} }
 
 func usageError(err error) error { return &exitError{exitUsage, err} }
 
+func usagef(format string, args ...any) error { return usageError(fmt.Errorf(format, args...)) }
+
 // exitCode returns the exit code for an error. The outermost exitError decides.
 func exitCode(err error) int {
 	var exit *exitError

@@ -55,9 +55,7 @@ func newExport(s *state) *cobra.Command {
 	flags.BoolVar(&f.timeline, "timeline", false, "export every interval instead of the summary")
 	flags.BoolVar(&f.pool, "pool", false, "combine the runs into one sample; they must have the same workload and target")
 	formats := append(slices.Sorted(maps.Keys(exporters)), archiveFormat)
-	if err := cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // the flag is registered twice, which is a bug
-	}
+	cobra.CheckErr(cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)))
 	return cmd
 }
 
@@ -89,7 +87,7 @@ func (s *state) export(args []string, f *exportFlags) error {
 			return usageError(err)
 		}
 		if f.format != archiveFormat && len(rec.Metrics()) == 0 && len(rec.Points) == 0 {
-			return usageError(fmt.Errorf("%s has no metrics: nothing was measured before it ended; omit it", rec.Source()))
+			return usagef("%s has no metrics: nothing was measured before it ended; omit it", rec.Source())
 		}
 		recs = append(recs, rec)
 	}
@@ -100,7 +98,7 @@ func (s *state) export(args []string, f *exportFlags) error {
 	if f.pool {
 		all, err := results.Pool(recs)
 		if err != nil {
-			return usageError(fmt.Errorf("%w; omit --pool, or name other runs", err))
+			return usagef("%w; omit --pool, or name other runs", err)
 		}
 		recs = []*results.Record{all}
 	}
@@ -119,7 +117,7 @@ func (s *state) export(args []string, f *exportFlags) error {
 
 func (s *state) exportArchive(rec *results.Record, out string) error {
 	if rec.Archive != "" {
-		return usageError(fmt.Errorf("%s is an archive already: copy it", rec.Archive))
+		return usagef("%s is an archive already: copy it", rec.Archive)
 	}
 	if out == "" {
 		dir, err := filepath.Abs(rec.Dir)
@@ -129,7 +127,7 @@ func (s *state) exportArchive(rec *results.Record, out string) error {
 		out = filepath.Base(dir) + results.ArchiveSuffix
 	}
 	if _, isTerminal := s.terminalOptions(s.stdout); isTerminal && out == "/dev/stdout" {
-		return usageError(errors.New("an archive is binary, and standard output is a terminal: redirect it, or name a file with --out"))
+		return usagef("an archive is binary, and standard output is a terminal: redirect it, or name a file with --out")
 	}
 	if err := s.writeNewFile(out, func(w io.Writer) error { return results.Archive(w, rec.Dir) }); err != nil {
 		return err

@@ -34,7 +34,7 @@ func TestDirectoryOfRuns(t *testing.T) {
 	}
 	gone := filepath.Join(root, "gone") // stands in for an unreadable directory
 	if runs, _ := runner.Find(gone); len(runs) != 1 || runs[0] != gone {
-		t.Errorf("a folder that cannot be read is passed over: %v", runs)
+		t.Errorf("a directory that cannot be read is passed over: %v", runs)
 	}
 	for _, dir := range dirs {
 		if !isFile(filepath.Join(dir, results.ReportFile)) {

@@ -19,29 +19,9 @@ import (
 
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return usageError(fmt.Errorf("%s takes no argument, found %q", cmd.CommandPath(), args[0]))
+		return usagef("%s takes no argument, found %q", cmd.CommandPath(), args[0])
 	}
 	return nil
-}
-
-// oneArgument requires exactly one argument; what describes it in the error.
-func oneArgument(what string) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return usageError(fmt.Errorf("want %s", what))
-		}
-		return nil
-	}
-}
-
-// someArguments requires at least one argument; what describes them in the error.
-func someArguments(what string) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			return usageError(fmt.Errorf("want %s", what))
-		}
-		return nil
-	}
 }
 
 // commaFlag is a pflag.Value for a comma-separated list. Repeating the flag appends to the list.
@@ -93,10 +73,12 @@ func (s *state) language() locale.Language {
 	return l
 }
 
-func completions(all []listEntry) []cobra.Completion {
-	var out []cobra.Completion
+// completions returns the entries whose name begins with prefix.
+func completions(all []listEntry, prefix string) (out []cobra.Completion) {
 	for _, e := range all {
-		out = append(out, cobra.CompletionWithDesc(e.Name, e.Description))
+		if strings.HasPrefix(e.Name, prefix) {
+			out = append(out, cobra.CompletionWithDesc(e.Name, e.Description))
+		}
 	}
 	return out
 }
@@ -106,12 +88,7 @@ func completeWorkload(_ *cobra.Command, args []string, toComplete string) ([]cob
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	var out []cobra.Completion
-	for _, c := range completions(libraryWorkloads()) {
-		if strings.HasPrefix(c, toComplete) {
-			out = append(out, c)
-		}
-	}
+	out := completions(libraryWorkloads(), toComplete)
 	if len(out) == 0 {
 		return []cobra.Completion{"yaml", "yml"}, cobra.ShellCompDirectiveFilterFileExt
 	}
@@ -135,23 +112,14 @@ func completeRuns(_ *cobra.Command, args []string, toComplete string) ([]cobra.C
 
 // completeTarget registers completions for those of --profile, --driver and --set that cmd has.
 func completeTarget(cmd *cobra.Command) {
-	fixed := map[string]cobra.CompletionFunc{
-		"profile": completeProfile,
-		"driver":  cobra.FixedCompletions(runner.Drivers(), cobra.ShellCompDirectiveNoFileComp),
-		"set":     cobra.NoFileCompletions,
-	}
-	for name, f := range fixed {
-		if cmd.Flags().Lookup(name) == nil {
-			continue
-		}
-		if err := cmd.RegisterFlagCompletionFunc(name, f); err != nil {
-			panic(fmt.Sprintf("completion of --%s: %v", name, err)) // the flag is registered twice, which is a bug
-		}
-	}
+	// Registering fails only for a flag that cmd does not have.
+	_ = cmd.RegisterFlagCompletionFunc("profile", completeProfile)
+	_ = cmd.RegisterFlagCompletionFunc("driver", cobra.FixedCompletions(runner.Drivers(), cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("set", cobra.NoFileCompletions)
 }
 
 func completeProfile(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return completions(libraryProfiles()), cobra.ShellCompDirectiveDefault
+	return completions(libraryProfiles(), ""), cobra.ShellCompDirectiveDefault
 }
 
 func flagError(name, value string, err error, want string) error {
@@ -182,15 +150,6 @@ func (f *fileOrStdout) String() string { return string(*f) }
 // Type returns "bool", so that the help shows only the value in brackets.
 func (f *fileOrStdout) Type() string { return "bool" }
 
-// completeFiles makes each flag complete files with the given extensions.
-func completeFiles(cmd *cobra.Command, endings map[string][]string) {
-	for name, all := range endings {
-		if err := cmd.MarkFlagFilename(name, all...); err != nil {
-			panic(fmt.Sprintf("completion of --%s: %v", name, err)) // there is no such flag, which is a bug
-		}
-	}
-}
-
 // parseEffect parses --min-effect: "10%" or "0.1".
 func parseEffect(text string) (float64, error) {
 	number, percent := strings.CutSuffix(strings.TrimSpace(text), "%")
@@ -219,4 +178,19 @@ func isAddress(text string) bool {
 		_, err = net.LookupPort("tcp", port)
 	}
 	return err == nil
+}
+
+// oneArgument and someArguments replace cobra's argument checks with ones whose error says what is wanted.
+func oneArgument(what string) cobra.PositionalArgs { return wantArguments(cobra.ExactArgs(1), what) }
+func someArguments(what string) cobra.PositionalArgs {
+	return wantArguments(cobra.MinimumNArgs(1), what)
+}
+
+func wantArguments(check cobra.PositionalArgs, what string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if check(cmd, args) != nil {
+			return usagef("want %s", what)
+		}
+		return nil
+	}
 }

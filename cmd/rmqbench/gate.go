@@ -48,12 +48,12 @@ func newGate(s *state) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, name := range []string{"baseline", "junit", "markdown", "html"} {
 				if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" { // an unset shell variable must not make the gate pass
-					return usageError(fmt.Errorf("--%s names no file: give one, or omit the flag", name))
+					return usagef("--%s names no file: give one, or omit the flag", name)
 				}
 			}
 			for _, name := range []string{"junit", "markdown", "html", "annotate", "min-effect"} {
 				if f.update && cmd.Flags().Changed(name) {
-					return usageError(fmt.Errorf("--%s is for a decision, but --update writes a baseline instead: omit one of them", name))
+					return usagef("--%s is for a decision, but --update writes a baseline instead: omit one of them", name)
 				}
 			}
 			return s.gate(args, f)
@@ -70,20 +70,22 @@ func newGate(s *state) *cobra.Command {
 	flags.StringVar(&f.minEffect, "min-effect", "10%", "smallest regression that counts, as a `SHARE`")
 	flags.IntVar(&f.opt.Spare, "spare", 0, "skip and list up to `N` invalid or incomplete runs, except those in which a node died")
 	flags.BoolVar(&f.opt.Force, "force", false, "accept a baseline of another workload, target or machine, with a warning")
-	completeFiles(cmd, map[string][]string{"baseline": {"json"}, "junit": {"xml"}, "markdown": {"md"}, "html": {"html"}})
+	for name, extension := range map[string]string{"baseline": "json", "junit": "xml", "markdown": "md", "html": "html"} {
+		cobra.CheckErr(cmd.MarkFlagFilename(name, extension))
+	}
 	return cmd
 }
 
 func (s *state) gate(args []string, f *gateFlags) error {
 	if i := slices.IndexFunc(args, func(a string) bool { return f.markdown == toStdout && strings.HasSuffix(a, ".md") }); i >= 0 {
-		return usageError(fmt.Errorf("%s is not a run; to write Markdown into that file, type --markdown=%s", args[i], args[i]))
+		return usagef("%s is not a run; to write Markdown into that file, type --markdown=%s", args[i], args[i])
 	}
 	var err error
 	if f.opt.MinEffect, err = parseEffect(f.minEffect); err != nil {
 		return usageError(err)
 	}
 	if f.opt.Spare < 0 {
-		return usageError(errors.New("--spare wants a number of 0 or more"))
+		return usagef("--spare wants a number of 0 or more")
 	}
 	recs, _, err := openRuns(args)
 	if err != nil {
@@ -95,7 +97,7 @@ func (s *state) gate(args []string, f *gateFlags) error {
 	var base *results.Baseline
 	if f.baseline != "" {
 		if base, err = results.ReadBaseline(f.baseline); errors.Is(err, fs.ErrNotExist) {
-			return usageError(fmt.Errorf("%w; create it from these runs with --update", err))
+			return usagef("%w; create it from these runs with --update", err)
 		} else if err != nil {
 			return usageError(err)
 		}
@@ -164,11 +166,11 @@ func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 // updateBaseline saves runs as the baseline. It overwrites only a file that is a baseline.
 func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 	if f.baseline == "" {
-		return usageError(errors.New("--update writes a baseline: name its file with --baseline"))
+		return usagef("--update writes a baseline: name its file with --baseline")
 	}
 	old, err := results.ReadBaseline(f.baseline)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, results.ErrOlderBaseline) {
-		return usageError(fmt.Errorf("%w; it was not changed: name another file, or remove it", err))
+		return usagef("%w; it was not changed: name another file, or remove it", err)
 	}
 	now, err := s.newBaseline(recs, old, f)
 	if err != nil {
@@ -179,10 +181,10 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 		return err
 	}
 	if err := os.MkdirAll(cmp.Or(filepath.Dir(f.baseline), "."), 0o755); err != nil {
-		return usageError(fmt.Errorf("creating the directory of the baseline: %w", err))
+		return usagef("creating the directory of the baseline: %w", err)
 	}
 	if err := results.ReplaceFile(f.baseline, body); err != nil {
-		return usageError(fmt.Errorf("writing the baseline: %w", err))
+		return usagef("writing the baseline: %w", err)
 	}
 	screen, _ := s.terminalOptions(s.stdout)
 	return s.printf("%s\nBaseline: %s\n", gate.BaselineDiff(old, now, screen), f.baseline)
@@ -207,7 +209,7 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 			f.baseline, old.Subject(), now.Subject()))
 	}
 	if len(now.Runs) < 2 {
-		return nil, usageError(fmt.Errorf("%w: make a series with run … --repeat 10 --out DIR and name DIR", gate.ErrSmallBaseline))
+		return nil, usagef("%w: make a series with run … --repeat 10 --out DIR and name DIR", gate.ErrSmallBaseline)
 	}
 	if old != nil {
 		if skipped := now.InheritFrom(old); len(skipped) > 0 {

@@ -127,7 +127,7 @@ func TestBaselinesOfTheLibrary(t *testing.T) {
 			t.Fatal(err)
 		}
 		if plan.SHA256 != b.Workload.SHA256 {
-			t.Errorf("%s is of another text of %s: make it anew or, if only comments have changed, give it the hash %s", file, b.Workload.Name, plan.SHA256)
+			t.Errorf("%s is of another text of %s: regenerate it or, if only comments have changed, give it the hash %s", file, b.Workload.Name, plan.SHA256)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -37,7 +36,7 @@ func newHistory(s *state) *cobra.Command {
 	flags.StringVar(&f.Metric, "metric", "", "only metrics with this `TEXT` in their name")
 	flags.StringVar(&f.minEffect, "min-effect", "5%", "smallest `CHANGE` that counts")
 	cmd.MarkFlagsMutuallyExclusive("json", "markdown")
-	completeFiles(cmd, map[string][]string{"out": {"html"}})
+	cobra.CheckErr(cmd.MarkFlagFilename("out", "html"))
 	return cmd
 }
 
@@ -64,7 +63,7 @@ func (s *state) history(args []string, f *historyFlags) error {
 			return err
 		}
 		if err := replaceGenerated(f.out, page.Bytes()); err != nil {
-			return usageError(fmt.Errorf("writing --out: %w", err))
+			return usagef("writing --out: %w", err)
 		}
 	}
 	screen, _ := s.terminalOptions(s.stdout)

@@ -124,7 +124,7 @@ func TestMergeCommandRejectsUnrelatedRuns(t *testing.T) {
 			t.Errorf("%s: exit code %d: %s", want, code, stderr)
 		}
 		if isDir(out) {
-			t.Errorf("%s: a folder was made", want)
+			t.Errorf("%s: a directory was made", want)
 		}
 	}
 	_, stderr, code := execute(t, "merge", both[1], "--out", filepath.Join(t.TempDir(), "m"))

@@ -22,22 +22,21 @@ import (
 func (s *state) writeNewFile(path string, write func(io.Writer) error) error {
 	if path == "" || path == "/dev/stdout" { // it may be redirected to an existing file
 		w := bufio.NewWriter(terminal.Unwrap(s.stdout))
-		err := write(w)
-		if err == nil {
-			err = w.Flush()
+		if err := write(w); err != nil {
+			return err
 		}
-		return err
+		return w.Flush()
 	}
 	if isStream(path) {
 		return writeStream(path, write)
 	}
-	exists := usageError(fmt.Errorf("%s already exists: remove it, or name another file with --out", path))
+	exists := usagef("%s already exists: remove it, or name another file with --out", path)
 	if _, err := os.Lstat(path); err == nil {
 		return exists
 	}
 	f, err := createTemp(path)
 	if err != nil {
-		return usageError(fmt.Errorf("writing the export: %w; name a writable file with --out", err))
+		return usagef("writing the export: %w; name a writable file with --out", err)
 	}
 	w := bufio.NewWriter(f)
 	err = cmp.Or(write(w), w.Flush(), f.Chmod(0o644), f.Sync(), f.Close()) // later errors follow from the first

@@ -62,7 +62,7 @@ func newRoot(s *state) *cobra.Command {
 		if no := (*pflag.NotExistError)(nil); errors.As(err, &no) && cmd.Flag("profile") != nil && slices.Contains(nameServerFlags, no.GetSpecifiedName()) {
 			err = fmt.Errorf("%w: give the address of your cluster with --profile external --set namesrv=HOST:PORT", err)
 		}
-		return usageError(fmt.Errorf("%w; `%s --help` lists the flags", err, cmd.CommandPath()))
+		return usagef("%w; `%s --help` lists the flags", err, cmd.CommandPath())
 	})
 	root.SetHelpCommand(newHelp())
 	root.AddCommand(newRun(s), newValidate(s), newReport(s), newCompare(s), newMerge(s), newExport(s), newList(s), newSchema(s), newCalibrate(s), newCluster(s),
@@ -107,7 +107,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		text += "; did you mean " + near[0] + "?"
 	}
-	return usageError(errors.New(text + "\nType `rmqbench help` for a list of commands"))
+	return usagef(text + "\nType `rmqbench help` for a list of commands")
 }
 
 // version returns the module version and the commit of this binary.

@@ -95,7 +95,7 @@ func (s *state) run(workload string, f *runFlags) error {
 	p := &runPrinter{s: s, flags: f}
 	if f.metrics != "" {
 		if p.endpoint, err = export.Serve(f.metrics); err != nil {
-			return usageError(fmt.Errorf("--metrics %s: %w; choose another address, or port 0 for a free one", f.metrics, err))
+			return usagef("--metrics %s: %w; choose another address, or port 0 for a free one", f.metrics, err)
 		}
 		p.Note("Metrics: http://" + p.endpoint.Address + "/metrics")
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"rmqbench/results/merge"
 	"rmqbench/workloads/runner"
 )
 
@@ -95,13 +96,10 @@ func (f *shardFlags) parseShardFlag() (runner.Shard, error) {
 	return p, nil
 }
 
-// maxShards bounds the generators of one load; more is probably a typo.
-const maxShards = 10_000
-
 func parseShard(index, count string) (runner.Shard, error) {
 	n, err := strconv.Atoi(count)
-	if err != nil || n < 1 || n > maxShards {
-		return runner.Shard{Of: 1}, fmt.Errorf("the number of shards must be a whole number from 1 to %d", maxShards)
+	if err != nil || n < 1 || n > merge.MaxShards {
+		return runner.Shard{Of: 1}, fmt.Errorf("the number of shards must be a whole number from 1 to %d", merge.MaxShards)
 	}
 	i, err := strconv.Atoi(index)
 	if err != nil || i < 0 || i >= n {
@@ -110,43 +108,35 @@ func parseShard(index, count string) (runner.Shard, error) {
 	return runner.Shard{Index: i, Of: n}, nil
 }
 
-// startTime returns the start from --start, or else from the environment. common says that several shards must
-// agree on it.
+// startTime returns the start from --start, or else from the environment. common says that several shards
+// must agree on it.
 func (f *shardFlags) startTime(getenv func(string) string, now time.Time, common bool) (time.Time, error) {
 	text, from := f.start, "--start "+f.start
 	if text == "" {
 		text = getenv(envStart)
 		from = envStart + "=" + text
 	}
-	if text == "" {
-		if common {
-			return time.Time{}, fmt.Errorf("shards start together: give all of them the same --start TIME, for example %s", now.Add(2*time.Minute).UTC().Format(time.RFC3339))
-		}
-		return time.Time{}, nil
+	example := now.Add(2 * time.Minute).UTC().Format(time.RFC3339)
+	ahead, relative := strings.CutPrefix(text, "+")
+	delay, delayErr := time.ParseDuration(ahead)
+	at, timeErr := time.Parse(time.RFC3339Nano, text)
+	var err error
+	switch {
+	case text == "" && common:
+		err = fmt.Errorf("shards start together: give all of them the same --start TIME, for example %s", example)
+	case text == "":
+	case relative && common:
+		err = fmt.Errorf("%s is a different moment for each shard: give all of them the same time, for example %s", from, example)
+	case relative && (delayErr != nil || delay < 0 || delay > maxStartDelay):
+		err = fmt.Errorf("%s: want +DURATION of 24h at most, for example +90s", from)
+	case relative:
+		at = now.Add(delay)
+	case timeErr != nil:
+		err = fmt.Errorf("%s: want a time such as %s, or +DURATION", from, example)
+	case at.Before(now):
+		err = fmt.Errorf("%s has passed, it is %s now: give all shards a later time", from, now.UTC().Format(time.RFC3339))
+	case at.After(now.Add(maxStartDelay)):
+		err = fmt.Errorf("%s is more than 24 hours away", from)
 	}
-	if ahead, relative := strings.CutPrefix(text, "+"); relative {
-		d, err := time.ParseDuration(ahead)
-		switch {
-		case common:
-			return time.Time{}, fmt.Errorf("%s is a different moment for each shard: give all of them the same time, for example %s", from, now.Add(2*time.Minute).UTC().Format(time.RFC3339))
-		case err != nil || d < 0 || d > maxStartDelay:
-			return time.Time{}, fmt.Errorf("%s: want +DURATION of 24h at most, for example +90s", from)
-		}
-		return now.Add(d), nil
-	}
-	return absoluteStart(text, from, now)
-}
-
-func absoluteStart(text, from string, now time.Time) (time.Time, error) {
-	at, err := time.Parse(time.RFC3339Nano, text)
-	if err != nil {
-		return time.Time{}, fmt.Errorf("%s: want a time such as %s, or +DURATION", from, now.Add(2*time.Minute).UTC().Format(time.RFC3339))
-	}
-	if at.Before(now) {
-		return time.Time{}, fmt.Errorf("%s has passed, it is %s now: give all shards a later time", from, now.UTC().Format(time.RFC3339))
-	}
-	if at.After(now.Add(maxStartDelay)) {
-		return time.Time{}, fmt.Errorf("%s is more than 24 hours away", from)
-	}
-	return at, nil
+	return at, err
 }

@@ -11,14 +11,8 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-type validateFlags struct {
-	set             []string
-	profile, driver string
-	json            bool
-}
-
 func newValidate(s *state) *cobra.Command {
-	f := &validateFlags{}
+	f := &runFlags{}
 	cmd := &cobra.Command{
 		Use:   "validate WORKLOAD",
 		Short: "Check a workload file and show what a run of it would do",
@@ -40,7 +34,7 @@ func newValidate(s *state) *cobra.Command {
 	return cmd
 }
 
-func (s *state) validate(workload string, f *validateFlags) error {
+func (s *state) validate(workload string, f *runFlags) error {
 	o, err := s.baseOptions()
 	if err != nil {
 		return err

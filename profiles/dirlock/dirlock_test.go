@@ -12,15 +12,15 @@ import (
 func TestRemoveAbandoned(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
-	data := func(folder string) string {
-		dir := filepath.Join(temp, folder)
+	data := func(name string) string {
+		dir := filepath.Join(temp, name)
 		if err := os.MkdirAll(filepath.Join(dir, "broker-a"), 0o755); err != nil {
 			t.Fatal(err)
 		}
 		return dir
 	}
-	take := func(folder string) *Lock {
-		l, err := Claim(data(folder))
+	take := func(dir string) *Lock {
+		l, err := Claim(data(dir))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -100,18 +100,24 @@ var (
 	descAnomalies   = desc("messages_wrong_total", "Messages duplicated, out of order, corrupt or foreign.", "kind")
 	descOutstanding = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
 	descLag         = desc("consumer_lag_messages", "Messages that a consumer group is behind; absent while unknown.", "group")
-	descBacklog     = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the last interval.")
-	descRate        = desc("rate_per_second", "Completed in the last interval.", "operation")
-	descTarget      = desc("planned_rate_per_second", "Planned in the last interval.", "operation")
-	descLatency     = desc("latency_seconds", "Percentile of the last interval, from the intended time; absent when its sample is too small.",
+	descBacklog     = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the interval.")
+	descRate        = desc("rate_per_second", "Completed in the interval.", "operation")
+	descTarget      = desc("planned_rate_per_second", "Planned in the interval.", "operation")
+	descLatency     = desc("latency_seconds", "Percentile of the interval, from the intended time; absent when its sample is too small.",
 		"operation", "quantile")
-	descLate = desc("lateness_seconds", "Greatest lateness of the generator in the last interval.")
-	descCPU  = desc("process_cpu_cores", "Cores that a process used in the last interval.", "process")
+	descLate = desc("lateness_seconds", "Greatest lateness of the generator in the interval.")
+	descCPU  = desc("process_cpu_cores", "Cores that a process used in the interval.", "process")
 	descRAM  = desc("process_memory_bytes", "Anonymous memory of a process.", "process")
 )
 
-func desc(name, help string, labels ...string) *prometheus.Desc {
-	return prometheus.NewDesc("rmqbench_"+name, help, labels, nil)
+// description describes a metric of both the live endpoint and the exported timeline.
+type description struct {
+	name, help string
+	labels     []string
+}
+
+func desc(name, help string, labels ...string) *description {
+	return &description{"rmqbench_" + name, help, labels}
 }
 
 // Describe implements prometheus.Collector. It sends nothing, because the metrics depend on the run.
@@ -130,10 +136,8 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	}
 	out.progress(m.last)
 	out.messages(m.last)
-	out.interval(&m.last.Point)
-	if m.last.HasConsumers() && m.run["shard"] == "" { // a shard's messages go to the consumers of all shards
-		out.gauge(descBacklog, float64(m.last.Point.Backlog))
-	}
+	// A shard does not know its backlog: its messages go to the consumers of all shards.
+	intervalGauges(&m.last.Point, m.last.HasConsumers() && m.run["shard"] == "", out.gauge)
 	for key, n := range m.refusals {
 		code, kind, _ := strings.Cut(key, " ")
 		out.counter(descRejected, n, code, kind)
@@ -143,22 +147,23 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 // sink is where the metrics of a scrape go.
 type sink chan<- prometheus.Metric
 
-func (c sink) gauge(d *prometheus.Desc, v float64, labels ...string) {
+func (c sink) gauge(d *description, v float64, labels ...string) {
 	c <- newMetric(d, prometheus.GaugeValue, v, labels)
 }
 
-func (c sink) counter(d *prometheus.Desc, n int64, labels ...string) {
+func (c sink) counter(d *description, n int64, labels ...string) {
 	c <- newMetric(d, prometheus.CounterValue, float64(n), labels)
 }
 
 // newMetric makes the labels valid UTF-8, because a broker's remark may hold any bytes.
-func newMetric(d *prometheus.Desc, kind prometheus.ValueType, v float64, labels []string) prometheus.Metric {
+func newMetric(d *description, kind prometheus.ValueType, v float64, labels []string) prometheus.Metric {
 	for i, l := range labels {
 		labels[i] = strings.ToValidUTF8(l, "�")
 	}
-	m, err := prometheus.NewConstMetric(d, kind, v, labels...)
+	desc := prometheus.NewDesc(d.name, d.help, d.labels, nil)
+	m, err := prometheus.NewConstMetric(desc, kind, v, labels...)
 	if err != nil {
-		return prometheus.NewInvalidMetric(d, err)
+		return prometheus.NewInvalidMetric(desc, err)
 	}
 	return m
 }
@@ -174,7 +179,7 @@ func (c sink) messages(s *results.Snapshot) {
 	c.counter(descPlanned, s.Total.Planned)
 	c.counter(descSent, s.Ledger.Sent)
 	c.counter(descAcked, s.Ledger.Acked)
-	byOutcome := map[results.Outcome]*prometheus.Desc{results.OutcomeUnknown: descUnknown, results.OutcomeDropped: descDropped}
+	byOutcome := map[results.Outcome]*description{results.OutcomeUnknown: descUnknown, results.OutcomeDropped: descDropped}
 	for kind, n := range s.Outcomes {
 		c.counter(cmp.Or(byOutcome[results.OutcomeOf(kind)], descFailed), n, kind)
 	}
@@ -187,28 +192,33 @@ func (c sink) messages(s *results.Snapshot) {
 	}
 }
 
-func (c sink) interval(p *results.Point) {
+// intervalGauges calls gauge for each known value of an interval, in a fixed order.
+func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *description, v float64, labels ...string)) {
 	span := float64(max(1, p.SpanMillis)) / 1000
-	for name, op := range p.Ops {
-		c.gauge(descRate, float64(op.Count)/span, name)
-		c.gauge(descTarget, float64(op.Planned)/span, name)
-		carried := op.Significant()
-		for q, us := range map[string]int64{"0.5": carried.P50, "0.99": carried.P99, "0.999": carried.P999, "1": carried.Max} {
-			if us > 0 {
-				c.gauge(descLatency, float64(us)/1e6, name, q)
+	for _, name := range sortedKeys(p.Ops) {
+		op := p.Ops[name].Significant()
+		gauge(descRate, float64(op.Count)/span, name)
+		gauge(descTarget, float64(op.Planned)/span, name)
+		quantiles := map[string]int64{"0.5": op.P50, "0.99": op.P99, "0.999": op.P999, "1": op.Max}
+		for _, q := range sortedKeys(quantiles) {
+			if us := quantiles[q]; us > 0 {
+				gauge(descLatency, float64(us)/1e6, name, q)
 			}
 		}
 	}
-	for group, n := range p.Lag {
-		if n >= 0 {
-			c.gauge(descLag, float64(n), group)
+	for _, group := range sortedKeys(p.Lag) {
+		if n := p.Lag[group]; n >= 0 {
+			gauge(descLag, float64(n), group)
 		}
 	}
-	for name, n := range p.Nodes {
-		c.gauge(descCPU, n.CPU, name)
-		c.gauge(descRAM, float64(n.AnonBytes), name)
+	for _, name := range sortedKeys(p.Nodes) {
+		gauge(descCPU, p.Nodes[name].CPU, name)
+		gauge(descRAM, float64(p.Nodes[name].AnonBytes), name)
+	}
+	if knowsBacklog {
+		gauge(descBacklog, float64(p.Backlog))
 	}
 	if p.HasLateness() {
-		c.gauge(descLate, float64(p.LateMicros)/1e6)
+		gauge(descLate, float64(p.LateMicros)/1e6)
 	}
 }

@@ -208,63 +208,29 @@ func buckets(h *hdrhistogram.Histogram) *dto.Histogram {
 // names are those of a live run at --metrics. Prometheus imports the file with
 // `promtool tsdb create-blocks-from openmetrics`.
 func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
-	gauge := func(name, unit, help string) *family {
-		return &family{name: "rmqbench_" + name, unit: unit, help: help, kind: dto.MetricType_GAUGE}
+	var families []*family
+	byDesc := map[*description]*family{}
+	for _, d := range []*description{descRate, descTarget, descLatency, descLag, descCPU, descRAM, descBacklog, descLate} {
+		f := &family{name: d.name, help: d.help, kind: dto.MetricType_GAUGE}
+		if !strings.HasSuffix(d.name, "_per_second") { // which is not a unit of OpenMetrics
+			f.unit = d.name[strings.LastIndexByte(d.name, '_')+1:]
+		}
+		families, byDesc[d] = append(families, f), f
 	}
-	t := &timeline{
-		rate:    gauge("rate_per_second", "", "Completed in an interval."),
-		planned: gauge("planned_rate_per_second", "", "Planned in an interval."),
-		latency: gauge("latency_seconds", "seconds", "Percentile of an interval, from the intended time; absent when its sample is too small."),
-		lag:     gauge("consumer_lag_messages", "messages", "Messages that a consumer group is behind; absent while unknown."),
-		cpu:     gauge("process_cpu_cores", "cores", "Cores that a process used in an interval."),
-		memory:  gauge("process_memory_bytes", "bytes", "Anonymous memory of a process."),
-		backlog: gauge("backlog_messages", "messages", "Acknowledged, due and not yet received at the end of an interval."),
-		late:    gauge("lateness_seconds", "seconds", "Greatest lateness of the generator in an interval."),
-	}
-	names := runNames(recs)
-	for i, r := range recs {
-		if err := r.EachPoint(func(p results.Point) error {
-			at := r.Run.Started.Add(time.Duration(p.EndMillis) * time.Millisecond)
-			t.point(names[i], at, &p)
-			if r.Run.KnowsBacklog() {
-				t.backlog.gauge(at, float64(p.Backlog), "run", names[i])
-			}
+	for i, name := range runNames(recs) {
+		run := &recs[i].Run
+		knowsBacklog := run.KnowsBacklog()
+		_ = recs[i].EachPoint(func(p results.Point) error { // the callback never fails
+			at := run.Started.Add(time.Duration(p.EndMillis) * time.Millisecond)
+			intervalGauges(&p, knowsBacklog, func(d *description, v float64, values ...string) {
+				labels := []string{"run", name}
+				for k, value := range values {
+					labels = append(labels, d.labels[k], value)
+				}
+				byDesc[d].gauge(at, v, labels...)
+			})
 			return nil
-		}); err != nil {
-			return err
-		}
+		})
 	}
-	return write(w, t.rate, t.planned, t.latency, t.lag, t.cpu, t.memory, t.backlog, t.late)
-}
-
-// timeline holds the families of TimelineOpenMetrics.
-type timeline struct{ rate, planned, latency, lag, cpu, memory, backlog, late *family }
-
-func (t *timeline) point(run string, at time.Time, p *results.Point) {
-	span := float64(max(1, p.SpanMillis)) / 1000
-	for _, name := range sortedKeys(p.Ops) {
-		op := p.Ops[name].Significant()
-		t.rate.gauge(at, float64(op.Count)/span, "run", run, "operation", name)
-		t.planned.gauge(at, float64(op.Planned)/span, "run", run, "operation", name)
-		for _, q := range []struct {
-			name string
-			us   int64
-		}{{"0.5", op.P50}, {"0.99", op.P99}, {"0.999", op.P999}, {"1", op.Max}} {
-			if q.us > 0 {
-				t.latency.gauge(at, float64(q.us)/1e6, "run", run, "operation", name, "quantile", q.name)
-			}
-		}
-	}
-	for _, group := range sortedKeys(p.Lag) {
-		if n := p.Lag[group]; n >= 0 {
-			t.lag.gauge(at, float64(n), "run", run, "group", group)
-		}
-	}
-	for _, name := range sortedKeys(p.Nodes) {
-		t.cpu.gauge(at, p.Nodes[name].CPU, "run", run, "process", name)
-		t.memory.gauge(at, float64(p.Nodes[name].AnonBytes), "run", run, "process", name)
-	}
-	if p.HasLateness() {
-		t.late.gauge(at, float64(p.LateMicros)/1e6, "run", run)
-	}
+	return write(w, families...)
 }

@@ -48,9 +48,8 @@ func Shards(recs []*results.Record, out string, ledgers LedgerJoin) (*results.Re
 // case the merged run is incomplete.
 type LedgerJoin func([]*results.Record) (whole results.Ledger, notes []results.Message, err error)
 
-// maxShards limits the number of shards that a run may claim, because each missing one
-// is named.
-const maxShards = 10_000
+// MaxShards bounds the generators of one load. A merged run names every missing one.
+const MaxShards = 10_000
 
 // CheckShards checks that the runs are distinct shards of one load, as Shards does before it writes anything.
 func CheckShards(recs []*results.Record) error {
@@ -63,7 +62,7 @@ func CheckShards(recs []*results.Record) error {
 		if s == nil {
 			return fmt.Errorf("%w: %s was not made with --shard", ErrUnrelated, name)
 		}
-		if s.Of < 1 || s.Of > maxShards || s.Index < 0 || s.Index >= s.Of {
+		if s.Of < 1 || s.Of > MaxShards || s.Index < 0 || s.Index >= s.Of {
 			return fmt.Errorf("%w: %s says that it is shard %d of %d", ErrUnrelated, name, s.Index, s.Of)
 		}
 		if other, twice := seen[s.Index]; twice {

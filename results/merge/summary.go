@@ -92,19 +92,14 @@ func (m *merger) mergePhases(logs *mergedLogs) {
 	for i := range m.run.Phases {
 		p := &m.run.Phases[i]
 		p.Finish()
-		for j := range p.Operations {
-			mergedLatencies(p, &p.Operations[j], logs)
-		}
+		mergedLatencies(p, logs)
 	}
 }
 
-// mergedLatencies takes the latencies of an operation from the merged logs: from results.LogPhases if every
+// mergedLatencies takes the latencies of a phase from the merged logs: from results.LogPhases if every
 // shard wrote it, or else from the intervals of the phase. Without either, the values of Latency.Plus stay.
-func mergedLatencies(p *results.Phase, o *results.Operation, logs *mergedLogs) {
-	for _, m := range results.Timings {
-		if m.Operation != o.Name {
-			continue
-		}
+func mergedLatencies(p *results.Phase, logs *mergedLogs) {
+	for o, m := range p.TimedOperations {
 		failed := p.FailedCount(o, m.From)
 		if l := results.LatencyOfDue(logs.wholePhases[results.PhaseTag(m.Log, o.Group, p.Name)], failed); l.Count > 0 && l.Count == m.Of(o).Count {
 			*m.Of(o) = l

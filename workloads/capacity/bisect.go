@@ -78,11 +78,8 @@ type State struct {
 
 // ceiling returns the lowest rate that is missed or unmeasurable, or 0 if there is none.
 func (s State) ceiling() float64 {
-	switch {
-	case s.Missed == 0:
-		return s.Unmeasurable
-	case s.Unmeasurable == 0:
-		return s.Missed
+	if s.Missed == 0 || s.Unmeasurable == 0 {
+		return max(s.Missed, s.Unmeasurable)
 	}
 	return min(s.Missed, s.Unmeasurable)
 }
@@ -99,15 +96,6 @@ func (s State) ceiling() float64 {
 // does not count against the target. It is repeated, and if it stays invalid, the rate is unmeasurable.
 func Next(o Options, done []Result) (Step, State) {
 	s := bisection{Options: o, done: done}
-	return s.next()
-}
-
-type bisection struct {
-	Options
-	done []Result
-}
-
-func (s *bisection) next() (Step, State) {
 	at := s.state()
 	step, end := s.choose(at)
 	switch {
@@ -122,6 +110,11 @@ func (s *bisection) next() (Step, State) {
 		return Step{}, at
 	}
 	return step, at
+}
+
+type bisection struct {
+	Options
+	done []Result
 }
 
 // choose returns the next step, or the end.

@@ -33,13 +33,7 @@ const (
 // limitingStep returns the step that shows which resource was exhausted: the last one at the lowest bad rate
 // or, without a bad rate, at the highest good one. It returns nil without steps.
 func limitingStep(c *results.Capacity) *results.CapacityStep {
-	bound := c.Result.Missed
-	if u := c.Result.Unmeasurable; u > 0 && (bound == 0 || u < bound) {
-		bound = u
-	}
-	if bound == 0 {
-		bound = c.Result.Rate
-	}
+	bound := cmp.Or(State{Missed: c.Result.Missed, Unmeasurable: c.Result.Unmeasurable}.ceiling(), c.Result.Rate)
 	var edge *results.CapacityStep
 	for i := range c.Steps {
 		s := &c.Steps[i]
@@ -58,21 +52,15 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 		return nil
 	}
 	all := append(brokerResources(c, &s.Use), generatorResources(c, s)...)
-	if s.Outcome == string(Met) { // nothing was exhausted
-		for i := range all {
-			all[i].Exhausted = false
+	var exhausted, others []results.ResourceUse
+	for _, r := range all {
+		if r.Exhausted = r.Exhausted && s.Outcome != string(Met); r.Exhausted {
+			exhausted = append(exhausted, r)
+		} else {
+			others = append(others, r)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b results.ResourceUse) int {
-		switch {
-		case a.Exhausted == b.Exhausted:
-			return 0
-		case a.Exhausted:
-			return -1
-		}
-		return 1
-	})
-	return all
+	return append(exhausted, others...)
 }
 
 func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.ResourceUse) {

@@ -84,7 +84,7 @@ func TestNothingExhausted(t *testing.T) {
 		Steps: []results.CapacityStep{{Rate: 500, Outcome: string(Met), Use: results.StepUse{NodesCPU: 2}}}}
 	setResult(c, State{Rate: 500, Held: true, End: MaxReached})
 	if c.Resources[0].Exhausted || !c.Result.LowerBound {
-		t.Errorf("resources %+v, answer %+v", c.Resources, c.Result)
+		t.Errorf("resources %+v, result %+v", c.Resources, c.Result)
 	}
 	if resourcesOf(&results.Capacity{}) != nil {
 		t.Error("a search without steps has resources")

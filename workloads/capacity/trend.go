@@ -19,11 +19,11 @@ type Sample struct {
 
 // Trend says whether a backlog grows in a phase.
 type Trend struct {
-	Slope    float64 `json:"slope"`  // growth in messages per second: the median over all pairs of samples
-	MinSlope float64 `json:"least"`  // the slope is at least this, with 95 % confidence
-	Share    float64 `json:"share"`  // growth as a share of the messages that arrive
-	Grows    bool    `json:"grows"`  // it certainly grows, and by more than GrowthShare
-	Enough   bool    `json:"enough"` // there were enough samples to tell
+	Slope    float64 // growth in messages per second: the median over all pairs of samples
+	MinSlope float64 // the slope is at least this, with 95 % confidence
+	Share    float64 // growth as a share of the messages that arrive
+	Grows    bool    // it certainly grows, and by more than GrowthShare
+	Enough   bool    // there were enough samples to tell
 }
 
 const (

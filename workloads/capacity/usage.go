@@ -2,6 +2,7 @@ package capacity
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -102,7 +103,7 @@ func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 				continue
 			}
 			u.NodesCPU += n.CPU * s
-			if roleOf(&rec.Run, name) == profiles.RoleBroker {
+			if slices.ContainsFunc(rec.Run.Nodes, func(n results.Node) bool { return n.Name == name && n.Role == profiles.RoleBroker }) {
 				brokers[name] += n.CPU * s
 				u.WriteBytesSec += float64(n.WriteBytes)
 				u.ReadBytesSec += float64(n.ReadBytes)
@@ -118,15 +119,6 @@ func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 	for _, v := range []*float64{&u.GeneratorCPU, &u.NodesCPU, &u.WriteBytesSec, &u.ReadBytesSec} {
 		*v /= span
 	}
-}
-
-func roleOf(run *results.Run, name string) string {
-	for _, n := range run.Nodes {
-		if n.Name == name {
-			return n.Role
-		}
-	}
-	return ""
 }
 
 // addConsumerUsage finds the consumer group with the highest utilization: delivery rate × processing time ÷

@@ -102,10 +102,7 @@ func sameSets(a, b []string) bool {
 }
 
 func settingsText(all []string) string {
-	if len(all) == 0 {
-		return "none"
-	}
-	return strings.Join(all, " ")
+	return cmp.Or(strings.Join(all, " "), "none")
 }
 
 // supersededSuffix marks the directory of an incomplete run that a resumed series has replaced.

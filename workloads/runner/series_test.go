@@ -63,10 +63,10 @@ func TestResume(t *testing.T) {
 	killed := func(r *results.Run) { r.Finished = time.Time{} }
 	otherMachine := func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} }
 	tests := []struct {
-		name   string
-		edits  []func(*results.Run)
-		kept   string // numbers
-		folder string // what is there afterwards
+		name      string
+		edits     []func(*results.Run)
+		kept      string // numbers
+		directory string // what is there afterwards
 	}{
 		{"nothing yet", nil, "", ""},
 		{"two of four", []func(*results.Run){nil, late}, "01", "1 2"},
@@ -85,8 +85,8 @@ func TestResume(t *testing.T) {
 				got += string(rune('0' + i))
 			}
 		}
-		if err != nil || got != tt.kept || listDir(t, root) != tt.folder {
-			t.Errorf("%s: kept %q, folder has %q, %v", tt.name, got, listDir(t, root), err)
+		if err != nil || got != tt.kept || listDir(t, root) != tt.directory {
+			t.Errorf("%s: kept %q, directory has %q, %v", tt.name, got, listDir(t, root), err)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 			t.Errorf("%s: %v", want, err)
 		}
 		if listDir(t, root) != "1 2" {
-			t.Errorf("something was moved before the series was refused: %s", listDir(t, root))
+			t.Errorf("something was moved before the series was rejected: %s", listDir(t, root))
 		}
 	}
 	if _, err := (&SeriesOptions{Repeat: 2}).keptRuns(writeSeries(t, own, nil, nil), &own); err == nil || !strings.Contains(err.Error(), "--resume") {

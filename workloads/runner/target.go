@@ -19,27 +19,19 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// drivers maps the name of a driver to its constructor.
-var drivers = map[string]func(r *run, nameServers []string) (driver.Driver, error){
-	clientgo.Name: func(r *run, ns []string) (driver.Driver, error) {
-		user := &r.Profile.Access
-		return clientgo.New(clientgo.Options{NameServers: ns, Log: r.log, AccessKey: user.AccessKey, SecretKey: user.SecretKey, TLS: user.TLS})
-	},
-	wire.Name: func(r *run, ns []string) (driver.Driver, error) {
-		return wire.New(r.wireOptions(ns))
-	},
-}
-
-func (r *run) wireOptions(nameServers []string) wire.Options {
-	return wire.Options{NameServers: nameServers, Log: r.log, Cluster: r.Profile.Cluster, Access: r.access}
-}
-
-func (r *run) newClients(cluster profiles.Cluster) (driver.Driver, driver.Admin, error) {
-	admin, err := wire.NewAdmin(r.wireOptions(cluster.NameServers()))
-	if err != nil {
+// newClients returns the run's driver and an admin client, which is always that of the wire driver.
+func (r *run) newClients(cluster profiles.Cluster) (client driver.Driver, admin driver.Admin, err error) {
+	opt := wire.Options{NameServers: cluster.NameServers(), Log: r.log, Cluster: r.Profile.Cluster, Access: r.access}
+	if admin, err = wire.NewAdmin(opt); err != nil {
 		return nil, nil, err
 	}
-	client, err := drivers[r.Options.Driver](r, cluster.NameServers())
+	if user := &r.Profile.Access; r.Options.Driver == clientgo.Name {
+		client, err = clientgo.New(clientgo.Options{
+			NameServers: opt.NameServers, Log: r.log, AccessKey: user.AccessKey, SecretKey: user.SecretKey, TLS: user.TLS,
+		})
+	} else {
+		client, err = wire.New(opt)
+	}
 	if err != nil {
 		_ = admin.Close()
 		return nil, nil, err
@@ -133,10 +125,10 @@ func faultActions(plan *workloads.Plan) []faults.Action {
 const DefaultDriver = clientgo.Name
 
 // Drivers returns the names of all drivers, sorted.
-func Drivers() []string { return slices.Sorted(maps.Keys(drivers)) }
+func Drivers() []string { return slices.Sorted(maps.Keys(driverCapabilities)) }
 
 func checkDriver(name string) error {
-	if drivers[name] == nil {
+	if _, ok := driverCapabilities[name]; !ok {
 		return usagef("there is no driver %q: want %s", name, strings.Join(Drivers(), " or "))
 	}
 	return nil

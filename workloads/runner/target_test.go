@@ -49,8 +49,8 @@ func TestInterruptedFault(t *testing.T) {
 		interrupted, cancel := context.WithCancel(t.Context())
 		cancel()
 		_ = effect.Over(interrupted)
-		if warnings := away.Load(); warnings >= 0 {
-			t.Errorf("a fault of %s: the run goes on while %d more answers lack the broker", lasts, warnings)
+		if left := away.Load(); left >= 0 {
+			t.Errorf("a fault of %s: the run goes on while %d more responses lack the broker", lasts, left)
 		}
 	}
 }
