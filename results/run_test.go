@@ -305,10 +305,10 @@ func TestFailedInOlderRuns(t *testing.T) {
 	t.Parallel()
 	us := int64(9)
 	lucky := Latency{Count: 950, P50: &us, P90: &us, P99: &us, P999: &us, Max: 9}
-	refused := func(n int64) map[string]int64 { return map[string]int64{"SYSTEM_BUSY": n} }
+	rejected := func(n int64) map[string]int64 { return map[string]int64{"SYSTEM_BUSY": n} }
 	old := Run{Phases: []Phase{{Name: "rush", Operations: []Operation{
-		{Name: OpSend, Planned: 2000, Count: 1900, Errors: refused(100), Latency: lucky, ServiceTime: lucky, ErrorLatency: lucky},
-		{Name: OpReply, Planned: 1000, Count: 950, Errors: refused(50), Latency: lucky},
+		{Name: OpSend, Planned: 2000, Count: 1900, Errors: rejected(100), Latency: lucky, ServiceTime: lucky, ErrorLatency: lucky},
+		{Name: OpReply, Planned: 1000, Count: 950, Errors: rejected(50), Latency: lucky},
 		{Name: OpReceive, Planned: 1900, Count: 950, Latency: lucky},
 	}}}}
 	body, err := Encode(&old)

@@ -89,26 +89,26 @@ const (
 )
 
 func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
-	ask := results.CapacityInputs{Backlog: float64(f.backlog)}
+	in := results.CapacityInputs{Backlog: float64(f.backlog)}
 	var err error
 	if f.target != "" {
-		if ask.Target, err = workloads.ParseRate(f.target); err != nil || ask.Target <= 0 || ask.Target > maxPlanRate {
-			return ask, flagError("target", f.target, err, "a rate above 0 and up to a billion per second, for example 200k/s")
+		if in.Target, err = workloads.ParseRate(f.target); err != nil || in.Target <= 0 || in.Target > maxPlanRate {
+			return in, flagError("target", f.target, err, "a rate above 0 and up to a billion per second, for example 200k/s")
 		}
 	}
-	if ask.Headroom, err = workloads.ParseShare(f.headroom); err != nil || ask.Headroom < 0 || ask.Headroom > 0.95 {
-		return ask, flagError("headroom", f.headroom, err, "a share from 0% to 95%")
+	if in.Headroom, err = workloads.ParseShare(f.headroom); err != nil || in.Headroom < 0 || in.Headroom > 0.95 {
+		return in, flagError("headroom", f.headroom, err, "a share from 0% to 95%")
 	}
-	if ask.Retention, err = workloads.ParseTime(f.retention); err != nil || ask.Retention == 0 || ask.Retention > maxPlanSeconds {
-		return ask, flagError("retention", f.retention, err, "a time above 0 and up to ten years")
+	if in.Retention, err = workloads.ParseTime(f.retention); err != nil || in.Retention == 0 || in.Retention > maxPlanSeconds {
+		return in, flagError("retention", f.retention, err, "a time above 0 and up to ten years")
 	}
-	if ask.Outage, err = workloads.ParseTime(f.outage); err != nil || ask.Outage > maxPlanSeconds {
-		return ask, flagError("outage", f.outage, err, "a time of up to ten years")
+	if in.Outage, err = workloads.ParseTime(f.outage); err != nil || in.Outage > maxPlanSeconds {
+		return in, flagError("outage", f.outage, err, "a time of up to ten years")
 	}
 	if f.backlog < 0 {
-		return ask, errors.New("--backlog cannot be negative")
+		return in, errors.New("--backlog cannot be negative")
 	}
-	return ask, nil
+	return in, nil
 }
 
 func (f *capacityFlags) searchBounds() (maxRate, tolerance float64, err error) {

@@ -120,8 +120,8 @@ func TestCluster(t *testing.T) {
 			continue // it is rejected earlier, as unsupported
 		}
 		stdout, stderr, code := execute(t, append(strings.Fields("cluster "+tt.args), "--dir", dir)...)
-		asks := tt.args == "status" || strings.Contains(tt.args, "any master") // queries a node, which may time out
-		for began := time.Now(); asks && !strings.Contains(stdout, tt.stdout) && time.Since(began) < time.Minute; {
+		queriesNode := tt.args == "status" || strings.Contains(tt.args, "any master") // queries a node, which may time out
+		for began := time.Now(); queriesNode && !strings.Contains(stdout, tt.stdout) && time.Since(began) < time.Minute; {
 			stdout, stderr, code = execute(t, append(strings.Fields("cluster "+tt.args), "--dir", dir)...)
 		}
 		if code != tt.code || !strings.Contains(stdout, tt.stdout) || !strings.Contains(stderr, tt.stderr) {

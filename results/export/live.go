@@ -102,12 +102,12 @@ var (
 	descLag         = desc("consumer_lag_messages", "Messages that a consumer group is behind; absent while unknown.", "group")
 	descBacklog     = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the interval.")
 	descRate        = desc("rate_per_second", "Completed in the interval.", "operation")
-	descTarget      = desc("planned_rate_per_second", "Planned in the interval.", "operation")
+	descPlannedRate = desc("planned_rate_per_second", "Planned in the interval.", "operation")
 	descLatency     = desc("latency_seconds", "Percentile of the interval, from the intended time; absent when its sample is too small.",
 		"operation", "quantile")
-	descLate = desc("lateness_seconds", "Greatest lateness of the generator in the interval.")
-	descCPU  = desc("process_cpu_cores", "Cores that a process used in the interval.", "process")
-	descRAM  = desc("process_memory_bytes", "Anonymous memory of a process.", "process")
+	descLate   = desc("lateness_seconds", "Greatest lateness of the generator in the interval.")
+	descCPU    = desc("process_cpu_cores", "Cores that a process used in the interval.", "process")
+	descMemory = desc("process_memory_bytes", "Anonymous memory of a process.", "process")
 )
 
 // description describes a metric of both the live endpoint and the exported timeline.
@@ -198,7 +198,7 @@ func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *descripti
 	for _, name := range sortedKeys(p.Ops) {
 		op := p.Ops[name].Significant()
 		gauge(descRate, float64(op.Count)/span, name)
-		gauge(descTarget, float64(op.Planned)/span, name)
+		gauge(descPlannedRate, float64(op.Planned)/span, name)
 		quantiles := map[string]int64{"0.5": op.P50, "0.99": op.P99, "0.999": op.P999, "1": op.Max}
 		for _, q := range sortedKeys(quantiles) {
 			if us := quantiles[q]; us > 0 {
@@ -213,7 +213,7 @@ func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *descripti
 	}
 	for _, name := range sortedKeys(p.Nodes) {
 		gauge(descCPU, p.Nodes[name].CPU, name)
-		gauge(descRAM, float64(p.Nodes[name].AnonBytes), name)
+		gauge(descMemory, float64(p.Nodes[name].AnonBytes), name)
 	}
 	if knowsBacklog {
 		gauge(descBacklog, float64(p.Backlog))

@@ -210,7 +210,7 @@ func buckets(h *hdrhistogram.Histogram) *dto.Histogram {
 func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 	var families []*family
 	byDesc := map[*description]*family{}
-	for _, d := range []*description{descRate, descTarget, descLatency, descLag, descCPU, descRAM, descBacklog, descLate} {
+	for _, d := range []*description{descRate, descPlannedRate, descLatency, descLag, descCPU, descMemory, descBacklog, descLate} {
 		f := &family{name: d.name, help: d.help, kind: dto.MetricType_GAUGE}
 		if !strings.HasSuffix(d.name, "_per_second") { // which is not a unit of OpenMetrics
 			f.unit = d.name[strings.LastIndexByte(d.name, '_')+1:]

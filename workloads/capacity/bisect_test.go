@@ -138,7 +138,7 @@ type system struct {
 	*rand.Rand
 }
 
-func (s system) answer(step Step, _ int) Outcome {
+func (s system) outcome(step Step, _ int) Outcome {
 	chance := 1 / (1 + math.Exp(math.Log(step.Rate/s.knee)/s.softness))
 	switch {
 	case s.Float64() < s.invalid:
@@ -169,7 +169,7 @@ func TestSimulatedSystems(t *testing.T) {
 			for seed := range uint64(runs) {
 				r := rand.New(rand.NewPCG(seed, 7))
 				s := system{math.Exp(r.Float64()*10 + 3), tt.softness, tt.hiccups, tt.invalid, r}
-				done, at := drive(t, usual, s.answer)
+				done, at := drive(t, usual, s.outcome)
 				if at.Rate >= s.knee*0.9 && at.Rate <= s.knee*1.1 {
 					right++
 				}

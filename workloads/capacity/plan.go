@@ -8,15 +8,15 @@ import (
 
 // Assumptions of a plan.
 const (
-	QueueEntry = 20 // bytes of a consume queue entry
-	IndexEntry = 20 // bytes of an index entry, one per key
-	// CacheSeconds is how far behind consumers may be, in a plan, and still be served from
+	queueEntryBytes = 20 // bytes of a consume queue entry
+	indexEntryBytes = 20 // bytes of an index entry, one per key
+	// cacheSeconds is how far behind consumers may be, in a plan, and still be served from
 	// memory.
-	CacheSeconds = 60
-	// DiskUsable is the share of a disk that may be in use before brokers delete
+	cacheSeconds = 60
+	// diskUsable is the share of a disk that may be in use before brokers delete
 	// expired files at once (diskMaxUsedSpaceRatio). Below it, expired files may stay
 	// for a day.
-	DiskUsable = 0.75
+	diskUsable = 0.75
 )
 
 // planFor computes what a cluster needs, or nil if no rate was found. It uses the measured throughput and
@@ -39,16 +39,16 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 
 	if s := c.PlanStep(); s != nil {
 		if s.Use.StoredBytes > 0 {
-			p.StoredBytes = s.Use.StoredBytes + QueueEntry + IndexEntry*s.Use.KeysPerRecord
+			p.StoredBytes = s.Use.StoredBytes + queueEntryBytes + indexEntryBytes*s.Use.KeysPerRecord
 		}
 		p.AnonBytes = float64(s.Use.PeakAnonBytes)
 	}
 	// While one broker is down, the others have to take the whole load.
 	each := p.Target / float64(p.Needed)
-	p.DiskUsable = DiskUsable
-	p.DiskBytes = each * p.StoredBytes * in.Retention / DiskUsable
+	p.DiskUsable = diskUsable
+	p.DiskBytes = each * p.StoredBytes * in.Retention / diskUsable
 	p.DiskTotal = p.DiskBytes * float64(p.Nodes)
-	p.CacheBytes = each * p.StoredBytes * CacheSeconds
+	p.CacheBytes = each * p.StoredBytes * cacheSeconds
 	planDrain(p, c)
 	return p
 }

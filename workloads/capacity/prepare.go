@@ -255,12 +255,12 @@ func (s *Search) minWindowRate() (lowest float64) {
 // stepLength returns the length, as a multiple of the workload's, that gives enough samples for all percentiles
 // and trends, including that of the send queue.
 func (s *Search) stepLength(rate float64) float64 {
-	shortest := (TrendSamples + 1) * stepInterval(s.job.Plan.Limits.Interval, 0)
+	shortest := (trendSamples + 1) * stepInterval(s.job.Plan.Limits.Interval, 0)
 	need := max(1, shortest.Seconds()/findPhase(s.job.Plan, s.record.Phase).Duration.Seconds())
 	for _, o := range s.objectives {
 		if o.lag {
 			p := findPhase(s.job.Plan, s.objectivePhase(o))
-			need = max(need, (TrendSamples+1)*s.job.Plan.Limits.Interval.Seconds()/p.Duration.Seconds())
+			need = max(need, (trendSamples+1)*s.job.Plan.Limits.Interval.Seconds()/p.Duration.Seconds())
 			continue
 		}
 		if q, ok := results.Percentile(o.Metric); ok {

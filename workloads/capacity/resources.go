@@ -64,14 +64,14 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 }
 
 func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.ResourceUse) {
-	refused, kind := 0, ""
+	rejected, kind := 0, ""
 	for _, k := range slices.Sorted(maps.Keys(u.Rejected)) {
-		if refused += u.Rejected[k]; kind == "" || u.Rejected[k] > u.Rejected[kind] {
+		if rejected += u.Rejected[k]; kind == "" || u.Rejected[k] > u.Rejected[kind] {
 			kind = k
 		}
 	}
 	if u.Planned > 0 {
-		share := float64(refused) / float64(u.Planned)
+		share := float64(rejected) / float64(u.Planned)
 		all = append(all, results.ResourceUse{Name: Rejections, Used: share, Unit: "share", Exhausted: share > maxErrorShare, About: kind})
 	}
 	disk := results.ResourceUse{Name: Disk, Used: u.WriteBytesSec, Unit: "bytes/s"}

@@ -100,7 +100,7 @@ func TestPlanFor(t *testing.T) {
 	got := planFor(c)
 	want := results.CapacityPlan{
 		Target: 5000, PerBroker: 1000, Needed: 10, Brokers: 11, Nodes: 33, // 5,000 ÷ (1,000 × 50 %)
-		StoredBytes: 1040, DiskUsable: DiskUsable, DiskBytes: 500 * 1040 * 100 / DiskUsable, DiskTotal: 500 * 1040 * 100 / DiskUsable * 33, AnonBytes: 64 << 20, CacheBytes: 500 * 1040 * 60,
+		StoredBytes: 1040, DiskUsable: diskUsable, DiskBytes: 500 * 1040 * 100 / diskUsable, DiskTotal: 500 * 1040 * 100 / diskUsable * 33, AnonBytes: 64 << 20, CacheBytes: 500 * 1040 * 60,
 		DrainRate: 30_000, BacklogIdle: 2, BacklogBusy: 60_000. / 25_000, OutageBacklog: 300_000, OutageBusy: 12,
 	}
 	if *got != want {

@@ -246,7 +246,7 @@ func (s *Search) intervalOverride(step Step) []string {
 // inFlightOverrides raises maxInFlight so that no message is dropped before a latency objective is certainly
 // missed.
 func (s *Search) inFlightOverrides(factor float64) (sets []string) {
-	const most = 65536
+	const maxInFlight = 65536
 	wait := 0.1 // seconds
 	for _, o := range s.objectives {
 		if o.Op == results.OpSend && o.Unit == "us" {
@@ -265,7 +265,7 @@ func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 		need := int(top*wait/float64(max(1, p.Count*p.Batch))) + 1
 		if need > p.MaxInFlight {
 			// A workload without the section has one producer group, which --set may add to.
-			sets = append(sets, fmt.Sprintf("producers.%s.maxInFlight=%d", p.Name, min(need, most)))
+			sets = append(sets, fmt.Sprintf("producers.%s.maxInFlight=%d", p.Name, min(need, maxInFlight)))
 		}
 	}
 	return sets

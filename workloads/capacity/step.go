@@ -176,7 +176,7 @@ func (s *Search) evaluateLag(rec *results.Record, o objective) (results.Threshol
 	t := results.Threshold{Expression: o.Text}.WithActual(results.Msg("actual.unknown", "not known"))
 	trend := backlogTrend(rec, s.objectivePhase(o))
 	if !trend.Enough {
-		return t, results.Msg("step.fewIntervals", "%s needs %d intervals of the phase", o.Text, TrendSamples)
+		return t, results.Msg("step.fewIntervals", "%s needs %d intervals of the phase", o.Text, trendSamples)
 	}
 	t.Passed = !trend.Grows
 	t = t.WithActual(results.Msg("actual.lagGrowth", "%+.0f messages per second (%+.2f%% of arrivals)", trend.Slope, 100*trend.Share))
@@ -184,19 +184,19 @@ func (s *Search) evaluateLag(rec *results.Record, o objective) (results.Threshol
 }
 
 // backlogTrend returns the trend of the messages that were acknowledged and not yet received.
-func backlogTrend(rec *results.Record, phase string) Trend {
-	var samples []Sample
+func backlogTrend(rec *results.Record, phase string) trend {
+	var samples []sample
 	var acked, span int64
 	for _, p := range rec.Points {
 		if p.Phase == phase {
-			samples = append(samples, Sample{Seconds: float64(p.EndMillis) / 1e3, Messages: float64(p.Backlog)})
+			samples = append(samples, sample{Seconds: float64(p.EndMillis) / 1e3, Messages: float64(p.Backlog)})
 			acked, span = acked+p.Ops[results.OpSend].Count, span+p.SpanMillis
 		}
 	}
 	if span == 0 {
-		return Trend{}
+		return trend{}
 	}
-	return TrendOf(samples, results.PerSecond(acked, time.Duration(span)*time.Millisecond))
+	return trendOf(samples, results.PerSecond(acked, time.Duration(span)*time.Millisecond))
 }
 
 // requiredLength returns the length with which a Short step would have had enough samples.

@@ -52,8 +52,8 @@ func TestRejectedSendsAreAMiss(t *testing.T) {
 		{760, 0, []objective{lost, errors("", results.OpReply)}, Missed, "rush.shop.send.errorRate <= 0.1% (it was 76%)"},
 		{760, 0, []objective{lost, errors("shop", results.OpSend)}, Met, ""},
 	} {
-		sends := func(group string, planned, refused int64) results.Operation {
-			return results.Operation{Name: results.OpSend, Group: group, Planned: planned, Count: planned - refused, Errors: map[string]int64{"SYSTEM_BUSY": refused}}
+		sends := func(group string, planned, rejected int64) results.Operation {
+			return results.Operation{Name: results.OpSend, Group: group, Planned: planned, Count: planned - rejected, Errors: map[string]int64{"SYSTEM_BUSY": rejected}}
 		}
 		rec := &results.Record{Dir: t.TempDir(), Run: results.Run{
 			Verdict: results.Verdict{Status: results.Valid}, Thresholds: []results.Threshold{{Expression: lost.Text, Passed: true}},

@@ -11,35 +11,35 @@ import (
 	"rmqbench/workloads"
 )
 
-// Sample is the size of a backlog at a time.
-type Sample struct {
+// sample is the size of a backlog at a time.
+type sample struct {
 	Seconds  float64
 	Messages float64
 }
 
-// Trend says whether a backlog grows in a phase.
-type Trend struct {
+// trend says whether a backlog grows in a phase.
+type trend struct {
 	Slope    float64 // growth in messages per second: the median over all pairs of samples
 	MinSlope float64 // the slope is at least this, with 95 % confidence
 	Share    float64 // growth as a share of the messages that arrive
-	Grows    bool    // it certainly grows, and by more than GrowthShare
+	Grows    bool    // it certainly grows, and by more than growthShare
 	Enough   bool    // there were enough samples to tell
 }
 
 const (
-	// GrowthShare is the share of arriving messages by which a backlog may grow without
+	// growthShare is the share of arriving messages by which a backlog may grow without
 	// counting as growing. Near the limit a backlog goes up and down, and at a higher
 	// rate more messages are on their way.
-	GrowthShare = 0.01
-	// TrendSamples is how many samples a trend needs.
-	TrendSamples = 8
+	growthShare = 0.01
+	// trendSamples is how many samples a trend needs.
+	trendSamples = 8
 )
 
-// TrendOf returns whether a backlog grows while rate messages a second arrive. The
+// trendOf returns whether a backlog grows while rate messages a second arrive. The
 // slope is the Theil–Sen estimator, the median over all pairs of samples, which a few
 // outliers do not change. Its lower bound is Sen's, from the variance of Kendall's
 // count of pairs in order.
-func TrendOf(samples []Sample, rate float64) Trend {
+func trendOf(samples []sample, rate float64) trend {
 	var slopes []float64
 	for i, a := range samples {
 		for _, b := range samples[i+1:] {
@@ -48,22 +48,22 @@ func TrendOf(samples []Sample, rate float64) Trend {
 			}
 		}
 	}
-	if len(samples) < TrendSamples || len(slopes) == 0 {
-		return Trend{}
+	if len(samples) < trendSamples || len(slopes) == 0 {
+		return trend{}
 	}
 	slices.Sort(slopes)
 	n, pairs := float64(len(samples)), len(slopes)
 	const confidence = 1.645 // one-sided, 95%
 	spread := confidence * math.Sqrt(n*(n-1)*(2*n+5)/18)
 	median, _ := stats.Median(slopes) // fails only for empty input
-	t := Trend{
+	t := trend{
 		Slope: median, Enough: true,
 		MinSlope: slopes[max(0, int((float64(pairs)-spread)/2))],
 	}
 	if rate > 0 {
 		t.Share = t.Slope / rate
 	}
-	t.Grows = t.MinSlope > 0 && t.Share > GrowthShare
+	t.Grows = t.MinSlope > 0 && t.Share > growthShare
 	return t
 }
 
@@ -74,15 +74,15 @@ const (
 	queueNoise = 2
 )
 
-// QueueGrowth returns the growth of a queue of outstanding sends in messages per second, or 0 if it does not
-// grow or there are fewer than TrendSamples samples. offered is the number of messages that were due over all
+// queueGrowth returns the growth of a queue of outstanding sends in messages per second, or 0 if it does not
+// grow or there are fewer than trendSamples samples. offered is the number of messages that were due over all
 // samples.
 //
 // It tests all samples, then their last half, their last quarter and so on, because a rising rate overloads the
 // target only towards the end. A stall that the target recovers from is not growth.
-func QueueGrowth(samples []Sample, offered int64) float64 {
-	for ; len(samples) >= TrendSamples; samples = samples[len(samples)/2:] {
-		t := TrendOf(samples, 0)
+func queueGrowth(samples []sample, offered int64) float64 {
+	for ; len(samples) >= trendSamples; samples = samples[len(samples)/2:] {
+		t := trendOf(samples, 0)
 		growth := t.Slope * (samples[len(samples)-1].Seconds - samples[0].Seconds)
 		if t.MinSlope > 0 && growth > max(queueNoise, queueShare*float64(offered)) {
 			return t.Slope
@@ -92,7 +92,7 @@ func QueueGrowth(samples []Sample, offered int64) float64 {
 }
 
 // queueSamples is how many intervals the phase of a step should have, so that its last quarter has a trend too.
-const queueSamples = 4 * TrendSamples
+const queueSamples = 4 * trendSamples
 
 // stepInterval returns the limits.interval of a step whose phase lasts that long: the workload's
 // own, or the longest fraction of it that gives queueSamples. It has to be a whole fraction,
@@ -114,19 +114,19 @@ func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 	t := results.Threshold{Expression: phase + ".send queue bounded", Passed: true}.
 		WithActual(results.Msg("actual.bounded", "bounded"))
 	fastest := minSendLatency(&rec.Run, phase)
-	var samples []Sample
-	var offered, answered int64
+	var samples []sample
+	var offered, completed int64
 	for _, p := range rec.Points {
 		if p.Phase != phase {
 			continue
 		}
 		send := p.Ops[results.OpSend]
-		offered, answered = offered+send.Planned, answered+send.Count+send.Errors
+		offered, completed = offered+send.Planned, completed+send.Count+send.Errors
 		// A distant target has rate × round trip in flight without any queue, and more as a ramp rises.
 		inTransit := math.Round(results.PerSecond(send.Planned, time.Duration(p.SpanMillis)*time.Millisecond) * fastest.Seconds())
-		samples = append(samples, Sample{Seconds: float64(p.EndMillis) / 1e3, Messages: float64(offered-answered) - inTransit})
+		samples = append(samples, sample{Seconds: float64(p.EndMillis) / 1e3, Messages: float64(offered-completed) - inTransit})
 	}
-	if growth := QueueGrowth(samples, offered); growth > 0 {
+	if growth := queueGrowth(samples, offered); growth > 0 {
 		t.Passed = false
 		t = t.WithActual(results.Msg("actual.queueGrowth", "%+.1f pending sends per second", growth))
 	}

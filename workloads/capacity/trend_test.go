@@ -8,17 +8,17 @@ import (
 func TestTrend(t *testing.T) {
 	t.Parallel()
 	const rate = 10_000
-	series := func(n int, f func(i float64) float64) []Sample {
-		var all []Sample
+	series := func(n int, f func(i float64) float64) []sample {
+		var all []sample
 		for i := range n {
-			all = append(all, Sample{float64(i), f(float64(i))})
+			all = append(all, sample{float64(i), f(float64(i))})
 		}
 		return all
 	}
 	r := rand.New(rand.NewPCG(1, 2))
 	tests := []struct {
 		name          string
-		samples       []Sample
+		samples       []sample
 		grows, enough bool
 	}{
 		{"flat", series(20, func(float64) float64 { return 300 }), false, true},
@@ -39,14 +39,14 @@ func TestTrend(t *testing.T) {
 			}
 			return 10
 		}), false, true},
-		{"few samples", series(TrendSamples-1, func(i float64) float64 { return i * rate }), false, false},
+		{"few samples", series(trendSamples-1, func(i float64) float64 { return i * rate }), false, false},
 		{"none", nil, false, false},
-		{"all at one time", make([]Sample, 20), false, false},
+		{"all at one time", make([]sample, 20), false, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			got := TrendOf(tt.samples, rate)
+			got := trendOf(tt.samples, rate)
 			if got.Grows != tt.grows || got.Enough != tt.enough {
 				t.Errorf("got %+v", got)
 			}
