@@ -135,8 +135,9 @@ func BaselineOf(run *Run) *Baseline {
 		Schema:   BaselineSchema,
 		Workload: run.Workload.identity(),
 		Target:   BaselineTarget{Profile: run.Profile.Name, Driver: run.Driver, Settings: run.targetSettings(), InForce: run.EffectiveSettings()},
-		Machine:  BaselineMachine{run.Environment.CPU, run.Environment.Cores, int(math.Round(float64(run.Environment.MemoryBytes) / (1 << 30))), run.Environment.CPULimit},
-		System:   map[string]string{"kernel": run.Environment.Kernel, "filesystem": run.Environment.Filesystem, "governor": run.Environment.Governor},
+		Machine: BaselineMachine{run.Environment.CPU, run.Environment.Cores,
+			int(math.Round(float64(run.Environment.MemoryBytes) / (1 << 30))), run.Environment.CPULimit},
+		System: map[string]string{"kernel": run.Environment.Kernel, "filesystem": run.Environment.Filesystem, "governor": run.Environment.Governor},
 	}
 }
 

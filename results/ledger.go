@@ -221,7 +221,8 @@ func (l *Ledger) Value(group, metric string) (n int64, ok bool) {
 		checked = g.Count(metric)
 		all = map[string]int64{
 			"received": g.Received, "lost": g.Lost, "duplicated": g.Duplicated, "outOfOrder": g.OutOfOrder, "retried": g.Retried,
-			"replayed": g.Replayed, "redelivered": g.Redelivered, "notReplayed": g.NotReplayed, "dead": g.Dead, "left": g.Left, "notReached": g.NotReached,
+			"replayed": g.Replayed, "redelivered": g.Redelivered, "notReplayed": g.NotReplayed, "dead": g.Dead, "left": g.Left,
+			"notReached": g.NotReached,
 		}
 	}
 	if checked != nil {
@@ -343,7 +344,8 @@ func (r *Run) hasOperation(f func(Operation) bool) bool {
 
 // uncheckedCounts returns the value of Ledger.NotChecked.
 func (r *Run) uncheckedCounts() []string {
-	return slices.DeleteFunc(append(sortedKeys(r.Ledger.counts()), ConsistencyChecks...), func(name string) bool { return r.Coverage("", name) == Checked })
+	return slices.DeleteFunc(append(sortedKeys(r.Ledger.counts()), ConsistencyChecks...),
+		func(name string) bool { return r.Coverage("", name) == Checked })
 }
 
 // Outcome classifies a send that was not acknowledged. Reports call the three together

@@ -66,7 +66,8 @@ func (p *Phase) metrics() []Metric {
 	}
 	if c := p.CatchUp; c != nil {
 		if c.Millis >= 0 {
-			all = append(all, Metric{Name: p.Name + ".catchUp", Phase: p.Name, Value: float64(c.Millis) * 1000, Unit: "us", Better: Lower, Suffix: "catchUp"})
+			all = append(all, Metric{Name: p.Name + ".catchUp", Phase: p.Name, Value: float64(c.Millis) * 1000, Unit: "us",
+				Better: Lower, Suffix: "catchUp"})
 		}
 		all = append(all, Metric{Name: p.Name + ".drainRate", Phase: p.Name, Value: c.Rate, Unit: "/s", Better: Higher, Suffix: "drainRate"})
 	}
@@ -77,7 +78,8 @@ func (p *Phase) metrics() []Metric {
 // should count it as 0. That is false if nothing was received, and for shards, which do not know their backlog.
 func (r *Run) KeptUp(name string) bool {
 	phase, ok := strings.CutSuffix(name, ".catchUp")
-	return ok && r.KnowsBacklog() && r.Ledger.Received > 0 && slices.ContainsFunc(r.Phases, func(p Phase) bool { return p.Name == phase && p.CatchUp == nil })
+	return ok && r.KnowsBacklog() && r.Ledger.Received > 0 && slices.ContainsFunc(r.Phases,
+		func(p Phase) bool { return p.Name == phase && p.CatchUp == nil })
 }
 
 // KnowsBacklog reports whether the run measured a backlog. That takes consumers, and a single

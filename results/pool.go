@@ -135,7 +135,8 @@ func (r *Record) pool(other *Record, samples []Sample) {
 		span := p.EndMillis - p.StartMillis
 		if i < 0 {
 			i = len(r.Run.Phases)
-			r.Run.Phases = append(r.Run.Phases, Phase{Name: p.Name, Warmup: p.Warmup, Closed: p.Closed, StartMillis: p.StartMillis, EndMillis: p.StartMillis})
+			r.Run.Phases = append(r.Run.Phases, Phase{Name: p.Name, Warmup: p.Warmup, Closed: p.Closed,
+				StartMillis: p.StartMillis, EndMillis: p.StartMillis})
 		}
 		sum := &r.Run.Phases[i]
 		start, end := sum.StartMillis, sum.EndMillis+span

@@ -91,7 +91,8 @@ func Create(dir string, run *Run) (*Writer, error) {
 		return nil, fmt.Errorf("directory %s already holds a run: choose another with --out", dir)
 	}
 	if runs, _ := fs.Glob(os.DirFS(dir), "*/"+RunFile); len(runs) > 0 { // only fails on a bad pattern
-		return nil, fmt.Errorf("directory %s holds other runs, such as %s, which this one would hide: choose another with --out", dir, filepath.Dir(runs[0]))
+		return nil, fmt.Errorf("directory %s holds other runs, such as %s, which this one would hide: "+
+			"choose another with --out", dir, filepath.Dir(runs[0]))
 	}
 	if name := conflictingFile(dir); name != "" {
 		return nil, fmt.Errorf("directory %s holds a file %s, which the run would overwrite: choose another with --out", dir, name)
@@ -120,7 +121,8 @@ func conflictingFile(dir string) string {
 	}
 	for _, e := range entries {
 		switch name := e.Name(); {
-		case slices.Contains([]string{TimelineFile, ReportFile, LedgerFile, LogFile}, name), slices.Contains([]string{".svg", ".hlog"}, filepath.Ext(name)):
+		case slices.Contains([]string{TimelineFile, ReportFile, LedgerFile, LogFile}, name), slices.Contains([]string{".svg",
+			".hlog"}, filepath.Ext(name)):
 			return name
 		}
 	}

@@ -59,7 +59,8 @@ func newCapacity(s *state) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.slo, "slo", nil, "`OBJECTIVE`, such as 'rush.send.p99<=20ms' or 'lag bounded'; may be repeated")
 	flags.StringVar(&f.run.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target's profile; see rmqbench list")
-	flags.StringVar(&f.run.driver, "driver", runner.DefaultDriver, "`NAME` of the driver: client-go (what applications see) or wire (what the broker does)")
+	flags.StringVar(&f.run.driver, "driver", runner.DefaultDriver,
+		"`NAME` of the driver: client-go (what applications see) or wire (what the broker does)")
 	flags.StringArrayVar(&f.run.set, "set", nil, "`path=value`, as for run; scale=0.2 makes each step a fifth as long")
 	flags.StringVar(&f.run.out, "out", "", "directory of the search (default results/runs/<UTC time>-<workload>-<profile>-capacity)")
 	flags.StringVar(&f.run.data, "data", "", "parent `DIR` of the brokers' temporary data, which each run removes afterwards (default TMPDIR)")
@@ -75,7 +76,8 @@ func newCapacity(s *state) *cobra.Command {
 	flags.StringVar(&f.headroom, "headroom", "30%", "`SHARE` of each broker that the plan leaves free")
 	flags.StringVar(&f.retention, "retention", "72h", "`TIME` for which messages are kept, such as 7d; sizes the plan's disks")
 	flags.Int64Var(&f.backlog, "backlog", 0, "size of a backlog in `MESSAGES`; the plan gives the time to drain it")
-	flags.StringVar(&f.outage, "outage", "30m", "`TIME` for which all consumers are down; the plan gives the time to catch up (0 without --backlog skips that measurement)")
+	flags.StringVar(&f.outage, "outage", "30m",
+		"`TIME` for which all consumers are down; the plan gives the time to catch up (0 without --backlog skips that measurement)")
 	cmd.MarkFlagsMutuallyExclusive("json", "markdown", "dry-run")
 	cmd.MarkFlagsMutuallyExclusive("resume", "dry-run")
 	completeTarget(cmd)
@@ -243,13 +245,16 @@ func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime
 	resume := "continue with --resume --out " + dir
 	switch capacity.End(c.Result.End) {
 	case capacity.None:
-		return &exitError{exitThreshold, fmt.Errorf("no rate meets the objectives: at %s, %s", locale.Rate(c.Result.Missed), lastReason(c, capacity.Missed))}
+		return &exitError{exitThreshold, fmt.Errorf("no rate meets the objectives: at %s, %s", locale.Rate(c.Result.Missed),
+			lastReason(c, capacity.Missed))}
 	case capacity.NoneMeasurable:
-		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Result.Unmeasurable), lastReason(c, capacity.Invalid))}
+		return &exitError{exitInvalid, fmt.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Result.Unmeasurable),
+			lastReason(c, capacity.Invalid))}
 	case capacity.TooShort:
 		return usagef("no step can be long enough: %s; use a lower percentile, or a higher rate in the workload", lastReason(c, capacity.Short))
 	case capacity.OutOfSteps:
-		return fmt.Errorf("the search did not end within %d steps, because the target is too unsteady: %s; try a larger --tolerance", len(c.Steps), soFar)
+		return fmt.Errorf("the search did not end within %d steps, because the target is too unsteady: %s; "+
+			"try a larger --tolerance", len(c.Steps), soFar)
 	case capacity.OutOfTime:
 		return fmt.Errorf("the next step would have ended after --max-time %s: %s; %s and a new --max-time", maxTime, soFar, resume)
 	case capacity.Interrupted:

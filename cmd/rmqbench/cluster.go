@@ -37,7 +37,8 @@ func newCluster(s *state) *cobra.Command {
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.PersistentFlags().StringVar(&dir, "dir", "", "`DIR` for the cluster's state, logs and data; each cluster needs its own (default ~/.local/state/rmqbench/cluster)")
+	cmd.PersistentFlags().StringVar(&dir, "dir", "",
+		"`DIR` for the cluster's state, logs and data; each cluster needs its own (default ~/.local/state/rmqbench/cluster)")
 	cmd.AddCommand(newClusterUp(s, &dir), newClusterStatus(s, &dir), newClusterFault(s, &dir), newClusterDown(s, &dir))
 	return cmd
 }
@@ -304,7 +305,8 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return s.clusterUp(args[0], *dir, &f) },
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVar(&f.set, "set", nil, "`path=value`: broker.KEY, replicas, maxProcs, java.heap, java.version, accessKey, tls; may be repeated")
+	flags.StringArrayVar(&f.set, "set", nil,
+		"`path=value`: broker.KEY, replicas, maxProcs, java.heap, java.version, accessKey, tls; may be repeated")
 	flags.StringVar(&f.data, "data", "", "`DIR` for the nodes' data, which down keeps (default one below --dir, which down removes)")
 	flags.BoolVar(&f.foreground, "foreground", false, "stay in the foreground; Ctrl-C stops the cluster")
 	flags.BoolVar(&f.links, "links", true, "prepare for link faults")
@@ -412,5 +414,6 @@ func (s *state) detach(client daemon.Client) error {
 		return err
 	}
 	return cmp.Or(s.printCluster(status, false),
-		s.printf("\nTo send load to it: rmqbench run flashsale.yaml --profile external --set namesrv=%s\nLogs: %s\n", status.NameServers[0], client.Dir))
+		s.printf("\nTo send load to it: rmqbench run flashsale.yaml --profile external --set namesrv=%s\nLogs: %s\n",
+			status.NameServers[0], client.Dir))
 }

@@ -72,9 +72,11 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE,…` of the targets (--profiles is the same)")
 	commaVar(flags, &f.driver, "driver", runner.DefaultDriver, "`NAME` of the driver: client-go, wire, or both with a comma")
 	flags.StringArrayVar(&f.set, "set", nil, "`path=value` for all variants; may be repeated")
-	flags.StringArrayVar(&f.vary, "vary", nil, "`KEY=VALUE,VALUE…`: a variant for each value of a broker setting or of a --set path; may be repeated")
+	flags.StringArrayVar(&f.vary, "vary", nil,
+		"`KEY=VALUE,VALUE…`: a variant for each value of a broker setting or of a --set path; may be repeated")
 	flags.IntVar(&f.repeat, "repeat", compareRepeat, "run each variant `N` times")
-	flags.StringVar(&f.out, "out", "", "directory of the series (default below results/runs); for finished runs, the `PATH` of the page (default "+compareFile+")")
+	flags.StringVar(&f.out, "out", "",
+		"directory of the series (default below results/runs); for finished runs, the `PATH` of the page (default "+compareFile+")")
 	flags.StringVar(&f.data, "data", "", "parent `DIR` of the brokers' temporary data, which each run removes afterwards (default TMPDIR)")
 	flags.BoolVar(&f.resume, "resume", false, "keep the complete runs in --out, and make the missing ones")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check everything and print what would be run; start nothing")
@@ -112,7 +114,7 @@ func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) erro
 	}
 	for _, name := range newRunFlags {
 		if cmd.Flags().Changed(name) {
-			return usageError(fmt.Errorf("--%s is for new runs, but %s is a finished one: omit the flag, or name a WORKLOAD instead", name, args[0]))
+			return usagef("--%s is for new runs, but %s is a finished one: omit the flag, or name a WORKLOAD instead", name, args[0])
 		}
 	}
 	return s.compareRuns(args, f, opt)
@@ -146,7 +148,7 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 			own.out = filepath.Join(root, strings.TrimSuffix(filepath.Base(name), ".yaml"))
 		}
 		if slices.ContainsFunc(all, func(t *interleavedSeries) bool { return t.out == own.out }) {
-			return usageError(fmt.Errorf("two workloads would be saved in one directory, %s: name each of them once, and give the files different names", own.out))
+			return usagef("two workloads would be saved in one directory, %s: name each of them once, and give the files different names", own.out)
 		}
 		t, err := s.prepareComparison(name, &own, opt)
 		if err != nil {
@@ -191,9 +193,9 @@ func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.
 	}
 	switch {
 	case f.aa && len(t.jobs) > 1:
-		return nil, usageError(errors.New("--aa compares one target with itself: name one target, and vary nothing"))
+		return nil, usagef("--aa compares one target with itself: name one target, and vary nothing")
 	case !f.aa && len(t.jobs) < 2:
-		return nil, usageError(errors.New("there is nothing to compare: name two targets with --profiles A,B, settings with --vary KEY=VALUE,VALUE, or --aa"))
+		return nil, usagef("there is nothing to compare: name two targets with --profiles A,B, settings with --vary KEY=VALUE,VALUE, or --aa")
 	}
 	if err := t.checkMetric(f.metric); err != nil {
 		return nil, usageError(err)
@@ -213,7 +215,7 @@ func explainNotFound(name string, err error) error {
 	if !errors.As(err, new(*workloads.NotFoundError)) {
 		return err
 	}
-	return usageError(fmt.Errorf("%s is neither a run nor a workload: name a WORKLOAD (see `rmqbench list`), or the directories of at least two runs", name))
+	return usagef("%s is neither a run nor a workload: name a WORKLOAD (see `rmqbench list`), or the directories of at least two runs", name)
 }
 
 // compareRuns compares finished runs.
@@ -238,10 +240,10 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options)
 	case err != nil:
 		return usageError(err)
 	case len(c.Differences()) == 0:
-		return usageError(errors.New("these runs have no metric in common: one variant measured nothing, or has different phases; see `rmqbench report RUN`"))
+		return usagef("these runs have no metric in common: one variant measured nothing, or has different phases; see `rmqbench report RUN`")
 	}
 	if err := savePage(out, c); err != nil {
-		return usageError(fmt.Errorf("%w with --out", err))
+		return usagef("%w with --out", err)
 	}
 	if err := s.printf("%s", s.renderComparison(c, f)); err != nil {
 		return err

@@ -217,7 +217,8 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 		}
 	}
 	if len(now.Metrics) == 0 { // ReadBaseline would reject it
-		return nil, &exitError{exitInvalid, fmt.Errorf("these runs have none of the metrics in %s, so it was not changed: remove it to begin a new baseline", f.baseline)}
+		return nil, &exitError{exitInvalid, fmt.Errorf("these runs have none of the metrics in %s, so it was not changed: "+
+			"remove it to begin a new baseline", f.baseline)}
 	}
 	return now, nil
 }

@@ -23,7 +23,8 @@ const (
 	busyBaseCPU = 0.25
 )
 
-var errInterleavedShard = fmt.Errorf("interleaved runs start one after the other and are not sharded: omit --start, %s and %s", envStart, envIndex)
+var errInterleavedShard = fmt.Errorf("interleaved runs start one after the other and are not sharded: omit --start, "+
+	"%s and %s", envStart, envIndex)
 
 // interleavedSeries is the comparison of one workload's variants. Each variant has a series of runs in a
 // directory below out. It serves both `compare`, and `run` with several targets or drivers.
@@ -59,7 +60,7 @@ func (s *state) runInterleaved(workload string, f *runFlags) error {
 // newInterleavedSeries checks the input for all variants. It starts nothing.
 func (s *state) newInterleavedSeries(workload string, f *runFlags, vary []string) (*interleavedSeries, error) {
 	if f.shard.shard != "" || f.shard.shards > 0 || f.metrics != "" || f.json {
-		return nil, usageError(errors.New("interleaved runs do not work with --shard, --metrics or --json"))
+		return nil, usagef("interleaved runs do not work with --shard, --metrics or --json")
 	}
 	base, err := s.runOptions(workload, f)
 	if err != nil {
@@ -147,7 +148,8 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 	progress.stdout = s.stderr
 	p := &runPrinter{s: &progress, flags: f, brief: true, silent: f.quiet}
 	ctx := s.stop.listen()
-	for round, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume, CoolDown: all[0].coolDown, Observer: p}) {
+	for round, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume,
+		CoolDown: all[0].coolDown, Observer: p}) {
 		if errors.Is(err, runner.ErrUsage) || err != nil && ctx.Err() == nil {
 			return err
 		}
@@ -206,7 +208,8 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []results.Mess
 		}
 	}
 	if round.BaseCPU > busyBaseCPU {
-		notes = append(notes, results.Msg("compare.busyAtStart", "The machine was not idle at the start: its CPUs were %s busy.", locale.Percent(round.BaseCPU)))
+		notes = append(notes, results.Msg("compare.busyAtStart",
+			"The machine was not idle at the start: its CPUs were %s busy.", locale.Percent(round.BaseCPU)))
 	}
 	if t.noisy > 0 {
 		notes = append(notes, results.Msg("compare.busyBetween",
@@ -232,7 +235,7 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 		return nil
 	case errors.Is(err, compare.ErrNoMetric) && !last && t.checkValidRuns() == nil && !isIntermittentMetric(opt.Metric):
 		// Every variant has a valid run without the metric, so later runs will lack it too.
-		return usageError(fmt.Errorf("%w; name one of them, and continue with --resume --out %s", err, t.out))
+		return usagef("%w; name one of them, and continue with --resume --out %s", err, t.out)
 	case err != nil && !last:
 		t.logf("Not compared yet: %v\n", err)
 		return nil

@@ -53,19 +53,22 @@ func newRoot(s *state) *cobra.Command {
 	}
 	root.SetOut(s.stdout)
 	root.SetErr(s.stderr)
-	root.PersistentFlags().BoolVar(&s.noColor, "no-color", false, "disable colors; they are also off if NO_COLOR is set or the output is not a terminal")
+	root.PersistentFlags().BoolVar(&s.noColor, "no-color", false,
+		"disable colors; they are also off if NO_COLOR is set or the output is not a terminal")
 	root.PersistentFlags().Var(&s.lang, "lang", "`LANGUAGE` of reports: en or zh (default from LC_ALL or LANG)")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if no := (*pflag.InvalidValueError)(nil); errors.As(err, &no) && flagValues[no.GetFlag().Value.Type()] != "" {
 			err = fmt.Errorf("--%s %s: want %s", no.GetFlag().Name, no.GetValue(), flagValues[no.GetFlag().Value.Type()])
 		}
-		if no := (*pflag.NotExistError)(nil); errors.As(err, &no) && cmd.Flag("profile") != nil && slices.Contains(nameServerFlags, no.GetSpecifiedName()) {
+		if no := (*pflag.NotExistError)(nil); errors.As(err,
+			&no) && cmd.Flag("profile") != nil && slices.Contains(nameServerFlags, no.GetSpecifiedName()) {
 			err = fmt.Errorf("%w: give the address of your cluster with --profile external --set namesrv=HOST:PORT", err)
 		}
 		return usagef("%w; `%s --help` lists the flags", err, cmd.CommandPath())
 	})
 	root.SetHelpCommand(newHelp())
-	root.AddCommand(newRun(s), newValidate(s), newReport(s), newCompare(s), newMerge(s), newExport(s), newList(s), newSchema(s), newCalibrate(s), newCluster(s),
+	root.AddCommand(newRun(s), newValidate(s), newReport(s), newCompare(s), newMerge(s), newExport(s), newList(s),
+		newSchema(s), newCalibrate(s), newCluster(s),
 		newNode(s), newEcho(s), newCapacity(s), newGate(s), newHistory(s))
 	rejectUnknownShells(root)
 	return root

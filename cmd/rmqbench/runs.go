@@ -44,7 +44,7 @@ func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 			recs = append(recs, rec)
 			continue
 		}
-		dirs, aside := runner.Find(dir)
+		dirs, superseded := runner.Find(dir)
 		if len(dirs) == 0 {
 			return nil, 0, noRunIn(dir)
 		}
@@ -52,7 +52,7 @@ func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		recs, skipped = append(recs, below...), skipped+aside
+		recs, skipped = append(recs, below...), skipped+superseded
 	}
 	return recs, skipped, nil
 }
@@ -90,29 +90,24 @@ func isArchive(arg string) bool { return isFile(arg) && !strings.HasSuffix(arg, 
 // An argument that does not exist is an error.
 func openReadable(args []string) (recs []*results.Record, skipped []results.Message, err error) {
 	for _, arg := range args {
-		if isArchive(arg) {
-			if rec, err := openArchive(arg); err != nil {
-				skipped = append(skipped, results.Msg("history.unreadable", "Excluded: %v.", err))
-			} else {
-				recs = append(recs, rec)
-			}
-			continue
-		}
-		dir := resolveRunDir(arg)
+		dir, paths := resolveRunDir(arg), []string{arg}
+		var searches []string
 		switch {
+		case isArchive(arg):
 		case dir == "" && arg == results.DefaultRoot:
 			return nil, nil, fmt.Errorf("there are no runs in %s: make some with `rmqbench run flashsale.yaml`, or name their directory", arg)
 		case dir == "":
 			return nil, nil, fmt.Errorf("%s does not exist; give a directory with runs, such as %s", arg, results.DefaultRoot)
+		default:
+			paths, _ = runner.Find(dir)
+			paths, searches = splitCapacitySteps(filepath.Clean(dir), paths)
 		}
-		dirs, _ := runner.Find(dir)
-		dirs, searches := splitCapacitySteps(filepath.Clean(dir), dirs)
 		for _, search := range searches {
 			skipped = append(skipped, results.Msg("history.capacitySearch",
 				"Excluded: the runs of the capacity search %s, each of which has its own rate.", search))
 		}
-		for _, d := range dirs {
-			rec, err := openPath(d)
+		for _, path := range paths {
+			rec, err := openPath(path)
 			if err != nil {
 				skipped = append(skipped, results.Msg("history.unreadable", "Excluded: %v.", err))
 				continue
@@ -179,5 +174,5 @@ func isDir(path string) bool {
 
 func isFile(path string) bool {
 	info, err := os.Stat(path)
-	return path != "" && err == nil && !info.IsDir()
+	return err == nil && !info.IsDir()
 }

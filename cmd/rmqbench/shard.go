@@ -26,7 +26,8 @@ func (f *shardFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.shard, "shard", "", "generate part `INDEX/COUNT` of the load, counted from 0 (default JOB_COMPLETION_INDEX of --shards)")
 	flags.IntVar(&f.shards, "shards", 0, "`COUNT` of generators; JOB_COMPLETION_INDEX says which one this is (default JOB_COMPLETIONS)")
 	flags.StringVar(&f.start, "start", "", "start of the load, `TIME|+DURATION`; the same for all shards (default RMQBENCH_START)")
-	flags.StringVar(&f.runID, "run-id", "", "`NAME` of the run on the target, the same for all shards (default derived from workload, start and count)")
+	flags.StringVar(&f.runID, "run-id", "",
+		"`NAME` of the run on the target, the same for all shards (default derived from workload, start and count)")
 }
 
 // Environment variables that stand in for flags. Kubernetes sets the first in

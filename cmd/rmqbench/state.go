@@ -79,7 +79,8 @@ func (s *state) terminalOptions(w io.Writer) (opt tty.Options, isTerminal bool) 
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return tty.Options{Width: 100, Lang: s.language()}, false
 	}
-	return tty.Options{Width: terminalWidth(f), Color: !s.noColor && tty.ColorWanted(s.getenv), ControlTag: terminal.ControlTag, Lang: s.language()}, true
+	return tty.Options{Width: terminalWidth(f), Color: !s.noColor && tty.ColorWanted(s.getenv),
+		ControlTag: terminal.ControlTag, Lang: s.language()}, true
 }
 
 func terminalWidth(f *os.File) int {

@@ -32,7 +32,8 @@ func CSV(w io.Writer, recs []*results.Record) error {
 			names[i], r.Run.Started.UTC().Format(time.RFC3339Nano), r.Run.Workload.Name, r.Run.Profile.Name, r.Run.Driver, string(r.Run.Verdict.Status),
 		}
 		for _, m := range slices.Concat(operationCounts(r), finiteMetrics(r)) {
-			rows = append(rows, results.Cells(append(slices.Clone(head), m.Phase, m.Group, m.Operation, m.Suffix, formatNumber(m.Value), unitOf(m), m.Name)...))
+			rows = append(rows, results.Cells(append(slices.Clone(head), m.Phase, m.Group, m.Operation, m.Suffix,
+				formatNumber(m.Value), unitOf(m), m.Name)...))
 		}
 	}
 	if err := out.WriteAll(rows); err != nil {

@@ -169,7 +169,8 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 			if !ok {
 				return fmt.Errorf("the unit %q of %s has no OpenMetrics family", m.Unit, m.Name)
 			}
-			f.gauge(at, m.Value*resultFamilies[m.Unit].each, "run", names[i], "name", m.Name, "phase", m.Phase, "group", m.Group, "operation", m.Operation)
+			f.gauge(at, m.Value*resultFamilies[m.Unit].each, "run", names[i], "name", m.Name, "phase", m.Phase, "group", m.Group,
+				"operation", m.Operation)
 		}
 	}
 	return write(w, all...)

@@ -36,7 +36,8 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 		}
 		err = r.EachPoint(func(p results.Point) error {
 			at := time.Duration(p.EndMillis) * time.Millisecond
-			head := []string{names[i], r.Run.Started.Add(at).UTC().Format("2006-01-02T15:04:05.000Z"), formatNumber(at.Seconds()), formatNumber(float64(p.SpanMillis) / 1000), p.Phase}
+			head := []string{names[i], r.Run.Started.Add(at).UTC().Format("2006-01-02T15:04:05.000Z"), formatNumber(at.Seconds()),
+				formatNumber(float64(p.SpanMillis) / 1000), p.Phase}
 			for _, s := range readings(&p, r.Run.KnowsBacklog()) {
 				if err := out.Write(results.Cells(append(head[:5:5], s.operation, s.about, s.metric, formatNumber(s.value), s.unit)...)); err != nil {
 					return err

@@ -103,7 +103,8 @@ func (s *Search) prepare() error {
 	}
 	s.setBounds(c.MaxRate, c.Tolerance, peak)
 	if s.options.Max < s.minWindowRate() {
-		return fmt.Errorf("at %.0f/s, the highest rate allowed, an objective `per` window has too few messages for its percentile: use a longer window", s.options.Max)
+		return fmt.Errorf("at %.0f/s, the highest rate allowed, "+
+			"an objective `per` window has too few messages for its percentile: use a longer window", s.options.Max)
 	}
 	base := s.job.Describe()
 	s.record.Schema, s.record.Tool, s.record.Workload = results.CapacitySchema, base.Tool, base.Workload
@@ -197,7 +198,8 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 		}
 	}
 	if s.baseRate == 0 {
-		return 0, errors.New("the workload has no arrivals whose rate could be raised: traces and closed loops have no rate to set; give a phase a rate, for example `arrivals: 500/s`")
+		return 0, errors.New("the workload has no arrivals whose rate could be raised: " +
+			"traces and closed loops have no rate to set; give a phase a rate, for example `arrivals: 500/s`")
 	}
 	return peak, nil
 }
@@ -216,7 +218,8 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 	}
 	lowest := max(min(max(1, s.baseRate/maxRateReduction), s.baseRate), s.minWindowRate())
 	s.options = Options{
-		Start: s.baseRate, Max: highest, Min: min(lowest, highest), Grow: 4, Tolerance: tolerance, Hold: holdLength, MaxSteps: maxSteps, Length: s.stepLength,
+		Start: s.baseRate, Max: highest, Min: min(lowest, highest), Grow: 4, Tolerance: tolerance, Hold: holdLength,
+		MaxSteps: maxSteps, Length: s.stepLength,
 	}
 	if s.job.Profile.Kind == profiles.External {
 		s.options.Grow = 2 // the cluster may have other users

@@ -83,7 +83,8 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 		disk = results.ResourceUse{Name: Disk, Used: *u.IOStall, Limit: 1, Unit: "share", Exhausted: *u.IOStall >= stallShare || disk.Exhausted}
 	}
 	delivered := u.DeliveredSec * u.BodyBytes
-	cache := results.ResourceUse{Name: PageCache, Used: u.ReadBytesSec, Unit: "bytes/s", Exhausted: delivered > 0 && u.ReadBytesSec > coldShare*delivered}
+	cache := results.ResourceUse{Name: PageCache, Used: u.ReadBytesSec, Unit: "bytes/s",
+		Exhausted: delivered > 0 && u.ReadBytesSec > coldShare*delivered}
 	if c.NodeCores == 0 { // an external cluster, whose disks and CPUs are unknown
 		return all
 	}
@@ -95,12 +96,14 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
 	u, cores := &s.Use, coresOf(&c.Environment)
 	if u.ConsumerBusy > 0 { // listed first: the workload fixes their processing time, so no other machine would help
-		threads := results.ResourceUse{Name: ConsumerCPU, Used: min(u.ConsumerBusy, 1), Limit: 1, Unit: "share", GeneratorSide: true, About: u.Consumer}
+		threads := results.ResourceUse{Name: ConsumerCPU, Used: min(u.ConsumerBusy, 1), Limit: 1, Unit: "share",
+			GeneratorSide: true, About: u.Consumer}
 		threads.Exhausted = nearLimit(threads)
 		all = append(all, threads)
 	}
 	busy := max(u.MachineCPU*cores, u.NodesCPU+u.GeneratorCPU)
-	machine := results.ResourceUse{Name: MachineCPU, Used: min(busy, cores), Limit: cores, Unit: "cores", GeneratorSide: true, UsedByRun: min(u.NodesCPU+u.GeneratorCPU, cores)}
+	machine := results.ResourceUse{Name: MachineCPU, Used: min(busy, cores), Limit: cores, Unit: "cores",
+		GeneratorSide: true, UsedByRun: min(u.NodesCPU+u.GeneratorCPU, cores)}
 	machine.Exhausted = nearLimit(machine)
 	all = append(all, machine)
 	if c.Calibration != nil && c.NodeCores > 0 {

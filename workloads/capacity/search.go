@@ -110,7 +110,8 @@ func (s *Search) resume(saved *results.Capacity) error {
 	}
 	for _, step := range saved.Steps {
 		if step.Rate <= 0 || step.Length <= 0 || step.Outcome == "" {
-			return fmt.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another directory with --out", results.CapacityFile, s.dir, step.Dir)
+			return fmt.Errorf("%s in %s is damaged: step %s has no rate or no outcome; choose another directory with --out",
+				results.CapacityFile, s.dir, step.Dir)
 		}
 	}
 	saved.Inputs, saved.MaxRate, saved.Tolerance, saved.Tool = own.Inputs, own.MaxRate, own.Tolerance, own.Tool

@@ -67,7 +67,8 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 		}
 	}
 	switch {
-	case run.Verdict.Status == results.Incomplete && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action == results.Died }):
+	case run.Verdict.Status == results.Incomplete && slices.ContainsFunc(run.Faults,
+		func(f results.Fault) bool { return f.Action == results.Died }):
 		return Missed, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
 	case run.Verdict.Status == results.Incomplete: // for example a full disk, which any rate would cause eventually
 		return Invalid, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
@@ -116,7 +117,8 @@ func (s *Search) hasErrorLimit(group string) bool {
 // objectives may overlook rejections: p99 tolerates one in a hundred, and a rejected message is never late,
 // lost or in a backlog.
 func (s *Search) evaluateErrorRate(rec *results.Record, group string) results.Threshold {
-	t := workloads.Threshold{Phase: s.record.Phase, Group: group, Op: results.OpSend, Metric: "errorRate", Cmp: "<=", Value: maxErrorShare, Unit: "ratio"}
+	t := workloads.Threshold{Phase: s.record.Phase, Group: group, Op: results.OpSend, Metric: "errorRate", Cmp: "<=",
+		Value: maxErrorShare, Unit: "ratio"}
 	of := t.Phase
 	if group != "" {
 		of += "." + group

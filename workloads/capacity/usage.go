@@ -23,7 +23,8 @@ func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) result
 	run := &rec.Run
 	u := results.StepUse{
 		MachineCPU: run.Generator.MachineCPU, StealShare: run.Generator.StealShare, Lateness: run.Generator.Lateness.P99,
-		Dropped: run.Generator.Dropped, Late: s.generatorLate(&run.Generator), Rejected: map[string]int{}, SyncFlush: usesSyncFlush(run.Profile.Settings),
+		Dropped: run.Generator.Dropped, Late: s.generatorLate(&run.Generator), Rejected: map[string]int{},
+		SyncFlush: usesSyncFlush(run.Profile.Settings),
 	}
 	for _, r := range run.Refusals {
 		u.Rejected[strings.TrimSpace(r.Name+" "+r.Kind)] += int(r.Count)

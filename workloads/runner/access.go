@@ -36,11 +36,13 @@ func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (acc
 	}
 	switch {
 	case a.AccessKey != "" && a.SecretKey == "":
-		return access, fmt.Errorf("the secret key of %s is missing: put it into the environment variable %s, or into a profile file as secretKey", a.AccessKey, SecretKeyEnv)
+		return access, fmt.Errorf("the secret key of %s is missing: put it into the environment variable %s, "+
+			"or into a profile file as secretKey", a.AccessKey, SecretKeyEnv)
 	case a.AccessKey == "" && a.SecretKey != "":
 		return access, errors.New("there is a secretKey without an accessKey: add --set accessKey=NAME")
 	case a.AccessKey == "" && p.Authenticates(broker):
-		return access, fmt.Errorf("brokers with authenticationEnabled accept only known users: add --set accessKey=NAME, and a secret key in %s; the brokers are started with that user", SecretKeyEnv)
+		return access, fmt.Errorf("brokers with authenticationEnabled accept only known users: add --set accessKey=NAME, "+
+			"and a secret key in %s; the brokers are started with that user", SecretKeyEnv)
 	case a.CA != "" && !a.TLS:
 		return access, errors.New("tlsCA needs TLS: add --set tls=true")
 	}

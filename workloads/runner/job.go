@@ -171,7 +171,8 @@ func Validate(o Options) (plan *workloads.Plan, warnings []string, err error) {
 		return nil, nil, err
 	}
 	if profile.Kind == profiles.External && len(requiredOfExternal(plan)) > 0 {
-		return plan, append(warnings, "The broker settings were not checked: a run compares them with those of the external cluster before it begins."), nil
+		return plan, append(warnings, "The broker settings were not checked: "+
+			"a run compares them with those of the external cluster before it begins."), nil
 	}
 	if err = o.checkSettings(profile, plan, sets); err != nil && o.Profile == "" {
 		err = usagef("%w\nThe settings were checked against %s; name another target with --profile", err, profiles.DefaultName)
@@ -188,7 +189,8 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 		return nil, none, UsageError(err)
 	}
 	if len(sets.workload) > 0 {
-		return nil, none, usagef("--set %s: a cluster accepts only broker.KEY, replicas, maxProcs, java.heap, java.version, accessKey and tls", sets.workload[0])
+		return nil, none, usagef("--set %s: a cluster accepts only broker.KEY, replicas, maxProcs, java.heap, java.version, "+
+			"accessKey and tls", sets.workload[0])
 	}
 	p, err := sets.loadProfile(o.Profile)
 	if err != nil {

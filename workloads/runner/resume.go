@@ -94,7 +94,8 @@ func CheckSameMachine(dir string, kept results.Environment) error {
 	if kept.Cores == 0 || there == here {
 		return nil
 	}
-	return fmt.Errorf("%s was made on another machine (%s; this one is %s): continue there, or choose another directory with --out", dir, there, here)
+	return fmt.Errorf("%s was made on another machine (%s; this one is %s): continue there, "+
+		"or choose another directory with --out", dir, there, here)
 }
 
 func sameSets(a, b []string) bool {

@@ -258,7 +258,8 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	measured, err := load.Run(ctx, load.Config{
 		Plan: r.Plan, Driver: client, Admin: admin, RunID: r.targetRunID(), Isolate: r.Profile.Kind == profiles.External || r.shared != nil,
 		Out: r.writer, Progress: r.observer.Progress, Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Log: r.log,
-		Broker: firstBrokerSettings(r.result.Nodes), Shard: load.Shard{Index: r.Options.Shard.Index, Of: r.Options.Shard.Of}, Start: r.Options.Shard.Start, Calibration: r.result.Calibration,
+		Broker: firstBrokerSettings(r.result.Nodes), Shard: load.Shard{Index: r.Options.Shard.Index, Of: r.Options.Shard.Of},
+		Start: r.Options.Shard.Start, Calibration: r.result.Calibration,
 		Ledger:     filepath.Join(r.dir, results.LedgerFile),
 		CompileSQL: compileSQL,
 	})
@@ -305,7 +306,8 @@ func (r *run) targetRunID() string {
 func (r *run) adoptMeasured(measured *results.Run) {
 	known := r.result
 	measured.Schema, measured.ID, measured.Tool, measured.Workload = known.Schema, known.ID, known.Tool, known.Workload
-	measured.Profile, measured.Driver, measured.Environment, measured.Calibration = known.Profile, known.Driver, known.Environment, known.Calibration
+	measured.Profile, measured.Driver, measured.Environment, measured.Calibration = known.Profile, known.Driver,
+		known.Environment, known.Calibration
 	measured.Nodes = mergeNodeSettings(measured.Nodes, known.Nodes)
 	if known.Shard != nil && measured.Shard != nil {
 		known.Shard.ClockAheadUs, known.Shard.ClockUncertain = measured.Shard.ClockAheadUs, measured.Shard.ClockUncertain

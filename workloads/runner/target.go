@@ -44,7 +44,8 @@ func warnInMemory(e results.Environment, dir string) string {
 	if e.Filesystem != "tmpfs" && e.Filesystem != "ramfs" {
 		return ""
 	}
-	return fmt.Sprintf("The brokers' data is in memory (%s, on %s), where flushing costs nearly nothing: to measure a disk, name a directory on it with --data.", dir, e.Filesystem)
+	return fmt.Sprintf("The brokers' data is in memory (%s, on %s), where flushing costs nearly nothing: "+
+		"to measure a disk, name a directory on it with --data.", dir, e.Filesystem)
 }
 
 // Intervals of the disk check. For an external cluster each check is a request to every broker.

@@ -43,7 +43,8 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 	idle := true
 	for i, plan := range r.Plan.WarmUp(maxWarmUp) {
 		cfg := load.Config{
-			Plan: plan, Driver: client, Admin: admin, RunID: fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1), Isolate: true, Exits: exits.forward, Log: r.log,
+			Plan: plan, Driver: client, Admin: admin, RunID: fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1), Isolate: true,
+			Exits: exits.forward, Log: r.log,
 			CompileSQL: compileSQL,
 		}
 		warm, err := loadUntilJITIdle(ctx, cfg, cluster)
