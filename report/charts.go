@@ -322,7 +322,7 @@ func (g runReport) rejectionsChart() *chart.Chart {
 
 // rejectionLabel returns the display name for a rejection's key in the timeline.
 func (g runReport) rejectionLabel(key string) string {
-	for _, r := range g.Record.Run.Refusals {
+	for _, r := range g.Record.Run.Rejections {
 		if r.Key() == key && r.Name != "" {
 			return rejectionName(g.Lang, r)
 		}

@@ -26,7 +26,7 @@ func eventful() reporttest.Spec {
 	m.Workload = "mixed"
 	m.Point = func(p *results.Point) {
 		if s := p.EndMillis / 1000; s >= 19 && s <= 21 {
-			p.Refusals = map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 40 * (s - 18), "14": 3}
+			p.Rejections = map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 40 * (s - 18), "14": 3}
 		}
 		p.Backlog = max(0, 6_000-(p.EndMillis-20_000)*2/3)
 	}
@@ -98,7 +98,7 @@ func withEvents(r *results.Run) {
 }
 
 func withRefusals(r *results.Run) {
-	r.Refusals = []results.Refusal{
+	r.Rejections = []results.Rejection{
 		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Count: 240, First: 18_200, Last: 20_940,
 			Remark:  "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: 203ms, size of queue: 872",
 			Meaning: "A send waited in the broker's queue for longer than it may, and was thrown out unsent.",

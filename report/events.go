@@ -73,13 +73,13 @@ func rewindTable(l locale.Language, events []results.Event) doc.Table {
 
 // rejectionsSection lists and explains the sends that brokers rejected.
 func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
-	if len(run.Refusals) == 0 {
+	if len(run.Rejections) == 0 {
 		return nil
 	}
 	s := &doc.Section{ID: "refusals", Title: l.Sprintf("Rejections"), Brief: true, Charts: []string{"refusals"}, Lead: []string{
 		l.Sprintf("Sends that a broker rejected, by response code and kind of remark. None of them was retried.")}}
 	t := doc.Table{Caption: l.Sprintf("Rejected sends"), TextColumns: 1, Head: l.Headings("Rejection", "Count", "First", "Last")}
-	for _, r := range run.Refusals {
+	for _, r := range run.Rejections {
 		t.Add(rejectionName(l, r), doc.Count(r.Count), doc.Millis(r.First), doc.Millis(r.Last))
 		if n := rejectionNote(l, r); len(n.Facts) > 0 {
 			s.Notes = append(s.Notes, n)
@@ -90,7 +90,7 @@ func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 }
 
 // rejectionName returns a name such as "SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]".
-func rejectionName(l locale.Language, r results.Refusal) string {
+func rejectionName(l locale.Language, r results.Rejection) string {
 	name := l.Sprintf("code %s", strconv.Itoa(int(r.Code)))
 	if r.Name != "" {
 		name = locale.Clean(r.Name) + " (" + strconv.Itoa(int(r.Code)) + ")"
@@ -101,7 +101,7 @@ func rejectionName(l locale.Language, r results.Refusal) string {
 	return name
 }
 
-func rejectionNote(l locale.Language, r results.Refusal) doc.Note {
+func rejectionNote(l locale.Language, r results.Rejection) doc.Note {
 	r = l.Rejection(r)
 	n := doc.Note{Title: rejectionName(l, r)}
 	for _, f := range []doc.Fact{{l.Sprintf("Meaning"), r.Meaning}, {l.Sprintf("Setting"), r.Setting}, {l.Sprintf("Remedy"), r.Help}, {l.Sprintf("Remark"), r.Remark}} {

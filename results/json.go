@@ -51,7 +51,7 @@ func normalize(run Run) Run {
 	run.Environment.CPULimit = finite(run.Environment.CPULimit)
 	g := &run.Generator
 	makeFinite(&g.CPUSeconds, &g.GCPauseMillis, &g.GCMaxPauseMillis, &g.MachineCPU, &g.StealShare, &g.Lateness.Mean)
-	run.Events, run.Refusals = nonNilSlice(run.Events), nonNilSlice(run.Refusals)
+	run.Events, run.Rejections = nonNilSlice(run.Events), nonNilSlice(run.Rejections)
 	run.Ledger.Groups, run.Ledger.NotChecked = nonNilSlice(run.Ledger.Groups), run.uncheckedCounts()
 	if run.Calibration != nil {
 		c := *run.Calibration

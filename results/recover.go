@@ -30,7 +30,7 @@ func (r *Record) recoverPhases() {
 	}
 	r.Run.Phases = slices.DeleteFunc(r.Run.Phases, func(p Phase) bool { return len(p.Operations) == 0 && p.EndMillis == 0 }) // never begun
 	r.fillLatencies()
-	r.recoverRefusals()
+	r.recoverRejections()
 	r.recoverNodes()
 	if r.Run.Generator.Lateness.Count == 0 {
 		r.Run.Generator.Lateness = LatencyOf(r.Histogram(LogLateness, nil))
@@ -140,29 +140,29 @@ func (r *Record) recoverNodes() {
 	}
 }
 
-// recoverRefusals rebuilds the rejections from the timeline, which has only their code and kind.
-func (r *Record) recoverRefusals() {
-	if len(r.Run.Refusals) > 0 {
+// recoverRejections rebuilds the rejections from the timeline, which has only their code and kind.
+func (r *Record) recoverRejections() {
+	if len(r.Run.Rejections) > 0 {
 		return
 	}
-	byKey := map[string]*Refusal{}
+	byKey := map[string]*Rejection{}
 	for _, p := range r.Points {
-		for key, n := range p.Refusals {
-			addRefusal(byKey, key, n, p.EndMillis-p.SpanMillis, p.EndMillis)
+		for key, n := range p.Rejections {
+			addRejection(byKey, key, n, p.EndMillis-p.SpanMillis, p.EndMillis)
 		}
 	}
 	for _, f := range byKey {
-		r.Run.Refusals = append(r.Run.Refusals, *f)
+		r.Run.Rejections = append(r.Run.Rejections, *f)
 	}
-	slices.SortFunc(r.Run.Refusals, CompareRefusals)
+	slices.SortFunc(r.Run.Rejections, CompareRejections)
 }
 
 // Key returns the key of the rejection in Point.Refusals: "2 [TIMEOUT_CLEAN_QUEUE]".
-func (f Refusal) Key() string {
+func (f Rejection) Key() string {
 	return strings.TrimSpace(strconv.Itoa(int(f.Code)) + " " + f.Kind)
 }
 
-func addRefusal(all map[string]*Refusal, key string, n, from, to int64) {
+func addRejection(all map[string]*Rejection, key string, n, from, to int64) {
 	if n <= 0 {
 		return
 	}
@@ -173,13 +173,13 @@ func addRefusal(all map[string]*Refusal, key string, n, from, to int64) {
 		if err != nil { // a key without a code
 			number, kind = 0, key
 		}
-		f = &Refusal{Code: int32(number), Kind: kind, First: from}
+		f = &Rejection{Code: int32(number), Kind: kind, First: from}
 		all[key] = f
 	}
 	f.Count, f.Last = f.Count+n, to
 }
 
-// CompareRefusals orders rejections by descending count.
-func CompareRefusals(a, b Refusal) int {
+// CompareRejections orders rejections by descending count.
+func CompareRejections(a, b Rejection) int {
 	return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Code, b.Code), strings.Compare(a.Kind, b.Kind))
 }

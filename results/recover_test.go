@@ -18,7 +18,7 @@ func TestRecoverOperations(t *testing.T) {
 	for i := range 2 {
 		p := Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: "rush", Ops: map[string]OpPoint{
 			OpSend: {Planned: 30, Count: 30}, OpDelivery: {Count: 5},
-		}, Refusals: map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 3, "14": int64(i), "odd": 1}}
+		}, Rejections: map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 3, "14": int64(i), "odd": 1}}
 		if err := w.Point(p); err != nil {
 			t.Fatal(err)
 		}
@@ -37,7 +37,7 @@ func TestRecoverOperations(t *testing.T) {
 	for _, o := range r.Run.Phases[0].Operations {
 		got = append(got, fmt.Sprintf("%s: %d, %d samples up to %d", o.Name, o.Count, o.Latency.Count, o.Latency.Max))
 	}
-	for _, f := range r.Run.Refusals {
+	for _, f := range r.Run.Rejections {
 		got = append(got, fmt.Sprintf("%d %s: %d from %d to %d", f.Code, f.Kind, f.Count, f.First, f.Last))
 	}
 	want := []string{

@@ -37,7 +37,7 @@ type Run struct {
 	Generator   Generator     `json:"generator"`
 
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
-	Refusals    []Refusal    `json:"refusals"`              // what brokers rejected, most frequent first
+	Rejections  []Rejection  `json:"refusals"`              // what brokers rejected, most frequent first
 	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, when they were measured
 	Shard       *Shard       `json:"shard,omitempty"`       // set for one of several generators
 	Merged      []Shard      `json:"merged,omitempty"`      // the shards that this run was merged from
@@ -250,8 +250,8 @@ type Rewind struct {
 	FirstMillis int64 `json:"firstMillis"` // until the first replayed message; -1: there was none
 }
 
-// Refusal is one kind of response with which brokers rejected sends.
-type Refusal struct {
+// Rejection is one kind of response with which brokers rejected sends.
+type Rejection struct {
 	Code    int32  `json:"code"`
 	Name    string `json:"name"`   // SYSTEM_BUSY
 	Kind    string `json:"kind"`   // kind of remark, "[TIMEOUT_CLEAN_QUEUE]", or ""

@@ -115,11 +115,11 @@ func joinPoints(part []Point) Point {
 				ReadBytes: s.ReadBytes + n.ReadBytes, WriteBytes: s.WriteBytes + n.WriteBytes,
 			}
 		}
-		for key, n := range p.Refusals {
-			if sum.Refusals == nil {
-				sum.Refusals = map[string]int64{}
+		for key, n := range p.Rejections {
+			if sum.Rejections == nil {
+				sum.Rejections = map[string]int64{}
 			}
-			sum.Refusals[key] += n
+			sum.Rejections[key] += n
 		}
 		sum.LateMicros, sum.Backlog = max(sum.LateMicros, p.LateMicros), max(sum.Backlog, p.Backlog)
 		sum.Steal += p.Steal * share
@@ -215,10 +215,10 @@ type Point struct {
 	Nodes      map[string]NodePoint `json:"nodes"` // "generator" is one of them
 	LateMicros int64                `json:"late"`  // greatest lateness of the generator in the interval
 
-	Refusals map[string]int64 `json:"refusals,omitempty"` // Refusal.Key → rejected sends
-	Steal    float64          `json:"steal,omitempty"`    // share of the interval that the hypervisor gave to others
-	Backlog  int64            `json:"backlog,omitempty"`  // acknowledged, due and not yet received
-	Behind   map[string]int64 `json:"behind,omitempty"`   // broker → most bytes that a slave of it had not confirmed
+	Rejections map[string]int64 `json:"refusals,omitempty"` // Refusal.Key → rejected sends
+	Steal      float64          `json:"steal,omitempty"`    // share of the interval that the hypervisor gave to others
+	Backlog    int64            `json:"backlog,omitempty"`  // acknowledged, due and not yet received
+	Behind     map[string]int64 `json:"behind,omitempty"`   // broker → most bytes that a slave of it had not confirmed
 }
 
 // OpPoint is one operation within one interval. Messages count in the interval in which

@@ -31,7 +31,7 @@ func TestDecodeOlderRun(t *testing.T) {
 	if run.Ledger.Lost != 7 || op.Count != 7 || op.Latency.P999 == nil || run.Generator.MaxProcs != 7 {
 		t.Errorf("a metric of the old run is gone: %+v", run)
 	}
-	if run.Events == nil || run.Refusals == nil || run.Ledger.Groups == nil {
+	if run.Events == nil || run.Rejections == nil || run.Ledger.Groups == nil {
 		t.Error("a list that the old run does not have is nil, not empty")
 	}
 	if run.Calibration != nil || run.Shard != nil || run.Merged != nil || op.Group != "" || run.Phases[0].CatchUp != nil {

@@ -99,7 +99,7 @@ func (l Language) Sentences(messages []results.Message) (all []string) {
 }
 
 // Rejection returns r with its explanation translated.
-func (l Language) Rejection(r results.Refusal) results.Refusal {
+func (l Language) Rejection(r results.Rejection) results.Rejection {
 	if l == Chinese {
 		e := chineseCatalog().Rejections[r.Explanation]
 		r.Meaning, r.Setting, r.Help = cmp.Or(e.Meaning, r.Meaning), cmp.Or(e.Setting, r.Setting), cmp.Or(e.Help, r.Help)

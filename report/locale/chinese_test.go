@@ -238,7 +238,7 @@ func TestChineseRejections(t *testing.T) {
 			kind, _ := literal(row.Elts[2])
 			e, _ := rocketmq.Protocol{}.Explain(int32(code), kind)
 			used[e.ID] = true
-			if r := Chinese.Rejection(results.Refusal{Explanation: e.ID}); r.Meaning == "" || r.Help == "" {
+			if r := Chinese.Rejection(results.Rejection{Explanation: e.ID}); r.Meaning == "" || r.Help == "" {
 				t.Errorf("no Chinese for the rejection %q", e.ID)
 			}
 		}

@@ -20,10 +20,10 @@ import (
 // Endpoint serves the latest snapshot of a run to Prometheus. Counters restart from zero with each run of a
 // series. It is safe for concurrent use.
 type Endpoint struct {
-	mu       sync.Mutex
-	run      prometheus.Labels
-	last     *results.Snapshot
-	refusals map[string]int64 // cumulative; a snapshot has only those of its interval
+	mu         sync.Mutex
+	run        prometheus.Labels
+	last       *results.Snapshot
+	rejections map[string]int64 // cumulative; a snapshot has only those of its interval
 
 	server  *http.Server
 	Address string // host:port that it listens on
@@ -65,7 +65,7 @@ func (m *Endpoint) Close() error {
 func (m *Endpoint) Begin(run *results.Run) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.last, m.refusals = nil, map[string]int64{}
+	m.last, m.rejections = nil, map[string]int64{}
 	m.run = prometheus.Labels{"run": run.ID, "workload": run.Workload.Name, "profile": run.Profile.Name, "driver": run.Driver, "shard": ""}
 	if s := run.Shard; s != nil {
 		m.run["shard"] = fmt.Sprintf("%d/%d", s.Index, s.Of)
@@ -77,8 +77,8 @@ func (m *Endpoint) Update(s results.Snapshot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.last = &s
-	for key, n := range s.Point.Refusals {
-		m.refusals[key] += n
+	for key, n := range s.Point.Rejections {
+		m.rejections[key] += n
 	}
 }
 
@@ -138,7 +138,7 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	out.messages(m.last)
 	// A shard does not know its backlog: its messages go to the consumers of all shards.
 	intervalGauges(&m.last.Point, m.last.HasConsumers() && m.run["shard"] == "", out.gauge)
-	for key, n := range m.refusals {
+	for key, n := range m.rejections {
 		code, kind, _ := strings.Cut(key, " ")
 		out.counter(descRejected, n, code, kind)
 	}

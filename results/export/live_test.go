@@ -42,7 +42,7 @@ func TestMetrics(t *testing.T) {
 	s := results.Snapshot{Phase: "rush", PhaseIndex: 2, Elapsed: 3 * time.Second, Duration: time.Minute, Outcomes: map[string]int64{"timeout": 6},
 		Ledger: results.Ledger{Sent: 100, Acked: 90, Received: 80, Lost: 10, Duplicated: 1},
 		Point: results.Point{SpanMillis: 500, LateMicros: 250, Backlog: 12, Lag: map[string]int64{"g": 7, "unknown": -1},
-			Refusals: map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 5}, Nodes: map[string]results.NodePoint{"broker-a\xff": {CPU: 1.5, AnonBytes: 1024}},
+			Rejections: map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 5}, Nodes: map[string]results.NodePoint{"broker-a\xff": {CPU: 1.5, AnonBytes: 1024}},
 			Ops: map[string]results.OpPoint{"send": {Planned: 110, Count: 200, P50: 1500, P99: 9000, P999: 77_777, Max: 80_000}, "receive": {Count: 5, P50: 10, P99: 20}}}}
 	m.Update(s)
 	m.Update(s)

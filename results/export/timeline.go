@@ -83,8 +83,8 @@ func readings(p *results.Point, backlog bool) (all []reading) {
 			reading{"", name, "anon", float64(n.AnonBytes), "bytes"}, reading{"", name, "read", float64(n.ReadBytes), "bytes"},
 			reading{"", name, "write", float64(n.WriteBytes), "bytes"})
 	}
-	for _, key := range sortedKeys(p.Refusals) {
-		all = append(all, reading{"", key, "refused", float64(p.Refusals[key]), "count"})
+	for _, key := range sortedKeys(p.Rejections) {
+		all = append(all, reading{"", key, "refused", float64(p.Rejections[key]), "count"})
 	}
 	if backlog {
 		all = append(all, reading{"", "", "backlog", float64(p.Backlog), "count"})

@@ -197,14 +197,14 @@ func TestMergeAddsUp(t *testing.T) {
 	t.Parallel()
 	a := shardOf(t, 0, 2, 3, 0, few(100), func(r *results.Run) {
 		r.Events = []results.Event{{AtMillis: 2000, What: "rewind", Result: "done"}}
-		r.Refusals = []results.Refusal{{Code: 2, Kind: "[X]", Count: 5, First: 100, Last: 900, Meaning: "m"}, {Code: 14, Count: 20}}
+		r.Rejections = []results.Rejection{{Code: 2, Kind: "[X]", Count: 5, First: 100, Last: 900, Meaning: "m"}, {Code: 14, Count: 20}}
 		r.Faults = []results.Fault{{Action: "died", Target: "broker-a", AtMillis: 2500}}
 		r.Nodes = []results.Node{{Name: "broker-a", CPUSeconds: 3}}
 		r.Phases[0].CatchUp = &results.CatchUp{Backlog: 100, Millis: 1000, Received: 110, Rate: 110}
 	})
 	b := shardOf(t, 1, 2, 3, 2*time.Second, few(300), func(r *results.Run) {
 		r.Events = []results.Event{{AtMillis: 10, What: "members"}}
-		r.Refusals = []results.Refusal{{Code: 2, Kind: "[X]", Count: 50, First: 50, Last: 700}}
+		r.Rejections = []results.Rejection{{Code: 2, Kind: "[X]", Count: 50, First: 50, Last: 700}}
 		r.Faults = []results.Fault{{Action: "died", Target: "broker-a", AtMillis: 510}}
 		r.Nodes = []results.Node{{Name: "broker-a", CPUSeconds: 3.1}}
 		r.Phases[0].CatchUp = &results.CatchUp{Backlog: 50, Millis: 2000, Received: 60, Rate: 30}
@@ -225,7 +225,7 @@ func TestMergeAddsUp(t *testing.T) {
 	if c := r.Phases[0].CatchUp; *c != (results.CatchUp{Backlog: 150, Millis: 2000, Received: 170, Rate: 85}) {
 		t.Errorf("catch up %+v", c)
 	}
-	if d := cmp.Diff([]results.Refusal{{Code: 2, Kind: "[X]", Count: 55, First: 100, Last: 2700, Meaning: "m"}, {Code: 14, Count: 20}}, r.Refusals); d != "" {
+	if d := cmp.Diff([]results.Rejection{{Code: 2, Kind: "[X]", Count: 55, First: 100, Last: 2700, Meaning: "m"}, {Code: 14, Count: 20}}, r.Rejections); d != "" {
 		t.Error(d)
 	}
 	if len(r.Faults) != 1 || len(r.Events) != 2 || r.Events[0].AtMillis != 2000 || r.Events[0].Result != "shard 0: done" || r.Events[1].AtMillis != 2010 {

@@ -32,7 +32,7 @@ func (m *merger) emptyPoint(slot int) *results.Point {
 	from, to := m.bounds(slot)
 	return &results.Point{
 		EndMillis: to.Milliseconds(), SpanMillis: to.Milliseconds() - from.Milliseconds(),
-		Ops: map[string]results.OpPoint{}, Lag: map[string]int64{}, Nodes: map[string]results.NodePoint{}, Refusals: map[string]int64{},
+		Ops: map[string]results.OpPoint{}, Lag: map[string]int64{}, Nodes: map[string]results.NodePoint{}, Rejections: map[string]int64{},
 	}
 }
 
@@ -47,8 +47,8 @@ func addTimeline(sum *results.Point, p results.Point, shard int) {
 		sum.Ops[key] = results.OpPoint{Planned: s.Planned + op.Planned, Count: s.Count + op.Count, Errors: s.Errors + op.Errors}
 	}
 	sum.Lag, sum.Behind = results.MaxByKey(sum.Lag, p.Lag), results.MaxByKey(sum.Behind, p.Behind)
-	for key, n := range p.Refusals {
-		sum.Refusals[key] += n
+	for key, n := range p.Rejections {
+		sum.Rejections[key] += n
 	}
 	for name, n := range p.Nodes {
 		if name == results.GeneratorNode {
@@ -111,7 +111,7 @@ func mergedLatencies(p *results.Phase, logs *mergedLogs) {
 
 // mergeEvents merges the events, faults and rejections of the shards.
 func (m *merger) mergeEvents() {
-	refusals := map[string]*results.Refusal{}
+	rejections := map[string]*results.Rejection{}
 	for i, r := range m.recs {
 		shift := m.shift[i].Milliseconds()
 		for _, f := range r.Run.Faults {
@@ -125,15 +125,15 @@ func (m *merger) mergeEvents() {
 			e.SetResult(fromShards(e.Message(), strconv.Itoa(r.Run.Shard.Index)))
 			m.run.Events = append(m.run.Events, e)
 		}
-		for _, f := range r.Run.Refusals {
-			mergeRefusal(refusals, f, shift)
+		for _, f := range r.Run.Rejections {
+			mergeRejection(rejections, f, shift)
 		}
 	}
 	slices.SortStableFunc(m.run.Events, func(a, b results.Event) int { return cmp.Compare(a.AtMillis, b.AtMillis) })
-	for _, f := range refusals {
-		m.run.Refusals = append(m.run.Refusals, *f)
+	for _, f := range rejections {
+		m.run.Rejections = append(m.run.Rejections, *f)
 	}
-	slices.SortFunc(m.run.Refusals, results.CompareRefusals)
+	slices.SortFunc(m.run.Rejections, results.CompareRejections)
 }
 
 // sameFault reports whether two shards recorded the same fault.
@@ -142,7 +142,7 @@ func sameFault(a, b results.Fault) bool {
 	return a.Action == b.Action && a.Target == b.Target && max(a.AtMillis-b.AtMillis, b.AtMillis-a.AtMillis) <= apart
 }
 
-func mergeRefusal(all map[string]*results.Refusal, f results.Refusal, shift int64) {
+func mergeRejection(all map[string]*results.Rejection, f results.Rejection, shift int64) {
 	f.First, f.Last = f.First+shift, f.Last+shift
 	have := all[f.Key()]
 	if have == nil {

@@ -90,13 +90,13 @@ func (s *scenario) diffRejections(r *report) []string {
 	if s.fault.anomaly == reject {
 		planted = int64(len(r.truth.Planted))
 	}
-	if planted == 0 && len(r.run.Refusals) == 0 {
+	if planted == 0 && len(r.run.Rejections) == 0 {
 		return nil
 	}
-	if len(r.run.Refusals) != 1 {
-		return []string{fmt.Sprintf("%d kinds of rejections, %d rejections planted: %+v", len(r.run.Refusals), planted, r.run.Refusals)}
+	if len(r.run.Rejections) != 1 {
+		return []string{fmt.Sprintf("%d kinds of rejections, %d rejections planted: %+v", len(r.run.Rejections), planted, r.run.Rejections)}
 	}
-	got := r.run.Refusals[0]
+	got := r.run.Rejections[0]
 	first, last := time.Duration(got.First)*time.Millisecond, time.Duration(got.Last)*time.Millisecond
 	if got.Code != rejectionCode || got.Kind != rejectionKind || got.Remark != rejectionRemark || got.Count != planted {
 		return []string{fmt.Sprintf("rejections: reported %+v, planted %d of code %d, %s", got, planted, rejectionCode, rejectionRemark)}

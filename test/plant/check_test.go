@@ -28,7 +28,7 @@ func (s *scenario) correctReport() *report {
 		}
 	}
 	if s.fault.anomaly == reject {
-		r.run.Refusals = []results.Refusal{{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1000, Last: 1000}}
+		r.run.Rejections = []results.Rejection{{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1000, Last: 1000}}
 	}
 	return r
 }
@@ -116,27 +116,27 @@ func TestNear(t *testing.T) {
 func TestRejectionsAreCompared(t *testing.T) {
 	t.Parallel()
 	s := scenario{fault: fault{anomaly: reject}}
-	right := results.Refusal{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1010, Last: 1090}
+	right := results.Rejection{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1010, Last: 1090}
 	for name, c := range map[string]struct {
-		change func(*results.Refusal)
+		change func(*results.Rejection)
 		wrong  bool
 	}{
-		"right": {func(*results.Refusal) {}, false},
-		"count": {func(r *results.Refusal) { r.Count++ }, true},
-		"kind":  {func(r *results.Refusal) { r.Kind = "" }, true},
-		"early": {func(r *results.Refusal) { r.First = 100 }, true},
-		"late":  {func(r *results.Refusal) { r.Last = 5000 }, true},
+		"right": {func(*results.Rejection) {}, false},
+		"count": {func(r *results.Rejection) { r.Count++ }, true},
+		"kind":  {func(r *results.Rejection) { r.Kind = "" }, true},
+		"early": {func(r *results.Rejection) { r.First = 100 }, true},
+		"late":  {func(r *results.Rejection) { r.Last = 5000 }, true},
 	} {
 		refusal := right
 		c.change(&refusal)
 		r := s.correctReport()
-		r.run.Refusals = []results.Refusal{refusal}
+		r.run.Rejections = []results.Rejection{refusal}
 		if got := s.diffRejections(r); len(got) > 0 != c.wrong {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 	r := s.correctReport()
-	r.run.Refusals = nil
+	r.run.Rejections = nil
 	if len(s.diffRejections(r)) == 0 {
 		t.Error("no refusals were no difference")
 	}

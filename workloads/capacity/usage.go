@@ -26,7 +26,7 @@ func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) result
 		Dropped: run.Generator.Dropped, Late: s.generatorLate(&run.Generator), Rejected: map[string]int{},
 		SyncFlush: usesSyncFlush(run.Profile.Settings),
 	}
-	for _, r := range run.Refusals {
+	for _, r := range run.Rejections {
 		u.Rejected[strings.TrimSpace(r.Name+" "+r.Kind)] += int(r.Count)
 	}
 	for _, n := range run.Nodes {

@@ -144,7 +144,7 @@ func (c *collector) point(t *recorder.Tally, end time.Duration) results.Point {
 		EndMillis: end.Milliseconds(), SpanMillis: (end - c.last).Milliseconds(),
 		Phase: c.e.phases[c.e.phaseAt((c.last+end)/2)].Name,
 		Ops:   map[string]results.OpPoint{}, Lag: c.lag.values(), Nodes: c.e.usage.Sample(c.e.isMeasured((c.last + end) / 2)),
-		LateMicros: recorder.OpPoint(t.Hist[recorder.Lateness]).Max, Refusals: c.e.rejections.Take(), Behind: c.slaves.take(),
+		LateMicros: recorder.OpPoint(t.Hist[recorder.Lateness]).Max, Rejections: c.e.rejections.Take(), Behind: c.slaves.take(),
 	}
 	send, reply := recorder.OpPoint(t.Hist[recorder.SendLatency]), recorder.OpPoint(t.Hist[recorder.ReplyLatency])
 	send.Count, send.Errors, reply.Errors = t.Outcomes[driver.Acked], t.Errors(), c.failedRequests

@@ -35,7 +35,7 @@ func TestTimelineHasRejections(t *testing.T) {
 	cfg.Progress = func(s results.Snapshot) {
 		reply := s.Point.Ops[results.OpReply]
 		requested, failed = requested+reply.Planned, failed+reply.Errors
-		for kind, n := range s.Point.Refusals {
+		for kind, n := range s.Point.Rejections {
 			if kind == "14" {
 				told += n
 			}

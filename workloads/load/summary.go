@@ -13,7 +13,7 @@ import (
 func (e *engine) summary() *results.Run {
 	run := &results.Run{
 		Started: e.start.UTC().Round(0), Finished: e.start.Add(e.collector.last).UTC().Round(0),
-		Phases: []results.Phase{}, Refusals: e.rejections.List(), Shard: e.shardResult(),
+		Phases: []results.Phase{}, Rejections: e.rejections.List(), Shard: e.shardResult(),
 	}
 	for i := range e.phases {
 		if p, ok := e.phaseResult(i); ok {

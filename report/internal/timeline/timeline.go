@@ -190,7 +190,7 @@ func mergePoints(part []results.Point) Column {
 		for name, n := range p.Behind {
 			c.SlaveLag[name] = max(n, c.SlaveLag[name])
 		}
-		for name, n := range p.Refusals {
+		for name, n := range p.Rejections {
 			c.Rejections[name] += n
 		}
 		c.Backlog = max(c.Backlog, p.Backlog)

@@ -105,23 +105,23 @@ func (r *Rejections) Take() map[string]int64 {
 }
 
 // List returns every kind with its explanation, the most frequent first.
-func (r *Rejections) List() []results.Refusal {
+func (r *Rejections) List() []results.Rejection {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := []results.Refusal{}
+	out := []results.Rejection{}
 	for key, one := range r.kinds {
 		name := CodeName(r.protocol, key.code)
 		if key == overflow {
 			name = otherKind
 		}
 		e := r.explain(key)
-		out = append(out, results.Refusal{
+		out = append(out, results.Rejection{
 			Code: key.code, Name: name, Kind: key.kind, Remark: one.remark, Count: one.count,
 			First: one.first.Milliseconds(), Last: one.last.Milliseconds(),
 			Meaning: e.Meaning, Setting: e.Setting, Help: e.Help, Explanation: e.ID,
 		})
 	}
-	slices.SortFunc(out, func(a, b results.Refusal) int {
+	slices.SortFunc(out, func(a, b results.Rejection) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.First, b.First),
 			cmp.Compare(a.Code, b.Code), cmp.Compare(a.Kind, b.Kind))
 	})

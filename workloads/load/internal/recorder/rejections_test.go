@@ -42,7 +42,7 @@ func TestRejections(t *testing.T) {
 		}
 		got[i].Meaning, got[i].Setting, got[i].Help, got[i].Explanation = "", "", "", ""
 	}
-	if diff := cmp.Diff([]results.Refusal{
+	if diff := cmp.Diff([]results.Rejection{
 		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Remark: busy(201), Count: 5, First: 2000, Last: 3000},
 		{Code: 17, Name: "TOPIC_NOT_EXIST", Remark: "topic[a] not exist", Count: 3, First: 5000, Last: 9000},
 	}, got); diff != "" {
