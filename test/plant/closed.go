@@ -20,21 +20,15 @@ const (
 
 // closedLoop measures the stall of s as such a tool would: from the call, because there is no intended time.
 func (s *scenario) closedLoop(ctx context.Context, name string) (*results.Latency, error) {
-	target, err := startTarget(s.fault)
+	rig, err := startRig(s.fault, name)
 	if err != nil {
 		return nil, err
 	}
-	defer target.Close()
-	d, admin, err := newClients(name, target.addr)
-	if err != nil {
+	defer rig.Close()
+	if _, err := rig.admin.CreateTopic(ctx, topicName, topicQueues); err != nil {
 		return nil, err
 	}
-	defer d.Close()
-	defer admin.Close()
-	if _, err := admin.CreateTopic(ctx, topicName, topicQueues); err != nil {
-		return nil, err
-	}
-	l, err := runClosedLoop(ctx, d, s.length)
+	l, err := runClosedLoop(ctx, rig.driver, s.length)
 	if err != nil {
 		return nil, fmt.Errorf("closed loop against %s by %s: %w", s.name, name, err)
 	}

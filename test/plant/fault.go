@@ -112,10 +112,8 @@ type groundTruth struct {
 	Planted   []message     // messages that the fault was applied to
 	First     time.Duration // times of the first and the last of them
 	Last      time.Duration
-	Held      int           // sends held by a stall
-	Longest   time.Duration // longest hold
-	Delayed   int           // delayed messages
-	Reordered []message     // stored after a later message of their key, by the fault or by the client
+	Delayed   int       // delayed messages
+	Reordered []message // stored after a later message of their key, by the fault or by the client
 
 	Anomalies map[string][]position // sorted, by consistency check
 }

@@ -74,21 +74,16 @@ func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait
 		p.Phases[0].Events = []workloads.Event{{At: time.Second, Fault: &faults.Fault{Action: faults.Freeze, Target: "any master", For: planted(topicQueues - 1)}}}
 		p.Phases[1].Duration = 10 * time.Second
 	}}
-	target, err := startTarget(fault{})
+	rig, err := startRig(fault{}, name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer target.Close()
-	d, admin, err := newClients(name, target.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
-	defer admin.Close()
+	defer rig.Close()
+	target := rig.target
 	o := outage{target, map[message]int64{}}
 	watch := startStallMeter()
 	r, err := load.Run(t.Context(), load.Config{
-		Plan: s.plan(), Driver: d, Admin: admin, Log: quiet, RunID: fmt.Sprintf("outage-%s-%d", name, time.Now().UnixNano()), Faults: o,
+		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet, RunID: fmt.Sprintf("outage-%s-%d", name, time.Now().UnixNano()), Faults: o,
 		Nodes: func() []profiles.Node {
 			return []profiles.Node{{Name: "one", Role: profiles.RoleBroker, Address: target.addr, PID: os.Getpid()}}
 		},

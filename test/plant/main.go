@@ -14,10 +14,17 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"rmqbench/results"
 )
 
 func main() {
@@ -38,4 +45,159 @@ func main() {
 	if len(diffs) > 0 {
 		os.Exit(1)
 	}
+}
+
+// none marks an empty cell.
+const none = "–"
+
+// timeTries bounds the runs of a latency scenario on a noisy machine.
+const timeTries = 5
+
+// compare runs every scenario, prints the tables to out, and returns the differences from what was planted.
+func compare(ctx context.Context, short, markdown bool, out, progress io.Writer) (diffs []string, err error) {
+	times := [][]string{{
+		"planted", "", "calculated", "wire, from intended", "wire, from call", "client-go, from intended", "client-go, from call",
+		"closed loop, wire", "closed loop, client-go",
+	}}
+	counts := [][]string{{
+		"planted", "", "wire: planted", "reported", "named", "client-go: planted", "reported", "named",
+	}}
+	for _, s := range slices.Concat(latencyScenarios(short), delayScenarios(), countScenarios(), consistencyScenarios()) {
+		rows, differs, err := s.rows(ctx, progress)
+		if err != nil {
+			return nil, err
+		}
+		if s.op != "" {
+			times = append(times, rows...)
+		} else {
+			counts = append(counts, rows...)
+		}
+		diffs = append(diffs, differs...)
+	}
+	for _, table := range [][][]string{times, counts} {
+		if err := writeTable(out, table, markdown); err != nil {
+			return nil, err
+		}
+	}
+	return diffs, nil
+}
+
+// rows measures one fault with both drivers and makes its rows of the table.
+func (s *scenario) rows(ctx context.Context, progress io.Writer) (rows [][]string, diffs []string, err error) {
+	rows = s.leadingCells()
+	tries := 1
+	if s.op != "" {
+		tries = timeTries
+	}
+	for _, name := range driverNames {
+		r, err := s.quietest(ctx, name, tries)
+		if err != nil {
+			return nil, nil, err
+		}
+		fmt.Fprintf(progress, "%s, %s: longest stall of the machine: %s\n", s.name, name, r.stall)
+		for _, w := range s.diff(r) {
+			diffs = append(diffs, fmt.Sprintf("%s, %s: %s", s.name, name, w))
+		}
+		if s.check != "" {
+			rows[0] = append(rows[0], s.consistencyCells(r)...)
+			continue
+		}
+		if s.op == "" {
+			rows[0] = append(rows[0], s.plantedCell(&r.truth), fmt.Sprint(s.count(&r.run.Ledger)), s.namedCell(r))
+			continue
+		}
+		intended, call, err := r.latencies(s.op)
+		if err != nil {
+			return nil, nil, err
+		}
+		s.addCells(rows, intended, call)
+	}
+	if s.op == "" {
+		return rows, diffs, nil
+	}
+	return rows, diffs, s.addClosed(ctx, rows, progress)
+}
+
+// leadingCells returns the leading cells: one row, or one for each percentile.
+func (s *scenario) leadingCells() [][]string {
+	if s.op == "" {
+		return [][]string{{s.name, s.planted}}
+	}
+	rows := make([][]string, len(s.percentiles))
+	for i, f := range s.percentiles {
+		rows[i] = []string{"", f.name, millis(f.want)}
+	}
+	rows[0][0] = s.name + ": " + s.planted
+	return rows
+}
+
+// addClosed adds what a closed loop measures of the same fault.
+func (s *scenario) addClosed(ctx context.Context, rows [][]string, progress io.Writer) error {
+	for _, name := range driverNames {
+		l := &results.Latency{}
+		if s.op == results.OpSend {
+			fmt.Fprintf(progress, "%s, closed loop over %s\n", s.name, name)
+			var err error
+			if l, err = s.closedLoop(ctx, name); err != nil {
+				return err
+			}
+		}
+		s.addCells(rows, l)
+	}
+	return nil
+}
+
+// addCells appends each percentile of each latency to its row.
+func (s *scenario) addCells(rows [][]string, of ...*results.Latency) {
+	for i, f := range s.percentiles {
+		for _, l := range of {
+			cell := none
+			if v := l.At(f.name); v != nil {
+				cell = millis(time.Duration(*v) * time.Microsecond)
+			} else if l.Count > 0 {
+				cell = "too few samples"
+			}
+			rows[i] = append(rows[i], cell)
+		}
+	}
+}
+
+// plantedCell is the number of messages to find. For swaps it includes those that the client reordered.
+func (s *scenario) plantedCell(b *groundTruth) string {
+	if by := len(b.Reordered) - len(b.Planted); s.fault.anomaly == swap && by > 0 {
+		return fmt.Sprintf("%d, and %d by the client", len(b.Planted), by)
+	}
+	return fmt.Sprint(len(b.Planted))
+}
+
+func (s *scenario) namedCell(r *report) string {
+	switch {
+	case s.kind == "":
+		return none
+	case len(s.diffViolations(r)) == 0:
+		return "exact"
+	}
+	return "wrong"
+}
+
+func millis(d time.Duration) string { return fmt.Sprintf("%.1f ms", float64(d.Microseconds())/1000) }
+
+// writeTable prints a table, its first row as heading.
+func writeTable(out io.Writer, table [][]string, markdown bool) error {
+	if !markdown {
+		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+		for _, row := range table {
+			fmt.Fprintln(w, strings.Join(row, "\t"))
+		}
+		fmt.Fprintln(w)
+		return w.Flush()
+	}
+	for i, row := range table {
+		fmt.Fprintf(out, "| %s |\n", strings.Join(row, " | "))
+		if i == 0 {
+			fmt.Fprintf(out, "|---|---|%s\n", strings.Repeat("--:|", len(row)-2))
+		}
+	}
+	_, err := fmt.Fprintln(out)
+	return err
 }

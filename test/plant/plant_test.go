@@ -270,3 +270,34 @@ func TestPercentileFormula(t *testing.T) {
 		}
 	}
 }
+
+// errors returns how often the load's operations failed, and how.
+func (r *report) errors() map[string]map[string]int64 {
+	all := map[string]map[string]int64{}
+	for _, p := range r.run.Phases {
+		for _, o := range p.Operations {
+			if len(o.Errors) > 0 {
+				all[p.Name+" "+o.Name+" "+o.Group] = o.Errors
+			}
+		}
+	}
+	return all
+}
+
+// slowest returns the longest service time of an acknowledged send.
+func (r *report) slowest() time.Duration {
+	_, call, err := r.latencies(results.OpSend)
+	if err != nil {
+		return 0
+	}
+	return time.Duration(call.Max) * time.Microsecond
+}
+
+// median returns the median service time of sends.
+func (r *report) median() time.Duration {
+	_, call, err := r.latencies(results.OpSend)
+	if err != nil || call.P50 == nil {
+		return 0
+	}
+	return time.Duration(*call.P50) * time.Microsecond
+}

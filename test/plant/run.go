@@ -2,9 +2,9 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"rmqbench/results"
@@ -19,11 +19,35 @@ var quiet = slog.New(slog.DiscardHandler)
 // driverNames are the drivers in the order of the table.
 var driverNames = []string{wire.Name, clientgo.Name}
 
-func newDriver(name, addr string) (driver.Driver, error) {
-	if name == wire.Name {
-		return wire.New(wire.Options{NameServers: []string{addr}, Log: quiet})
+// rig is a running target with its clients.
+type rig struct {
+	target *target
+	driver driver.Driver
+	admin  *wire.Admin
+}
+
+func startRig(f fault, driverName string) (r rig, err error) {
+	if r.target, err = startTarget(f); err != nil {
+		return r, err
 	}
-	return clientgo.New(clientgo.Options{NameServers: []string{addr}, Log: quiet})
+	options := wire.Options{NameServers: []string{r.target.addr}, Log: quiet}
+	if driverName == wire.Name {
+		r.driver, err = wire.New(options)
+	} else {
+		r.driver, err = clientgo.New(clientgo.Options{NameServers: options.NameServers, Log: quiet})
+	}
+	if err == nil {
+		r.admin, err = wire.NewAdmin(options)
+	}
+	if err != nil { // no client has connected yet
+		r.target.Close()
+	}
+	return r, err
+}
+
+func (r rig) Close() {
+	_, _ = r.admin.Close(), r.driver.Close()
+	r.target.Close()
 }
 
 // report is the result of one run, with the ground truth.
@@ -37,27 +61,21 @@ type report struct {
 
 // run measures a target with the fault of s, using the named driver.
 func (s *scenario) run(ctx context.Context, name string) (*report, error) {
-	target, err := startTarget(s.fault)
+	rig, err := startRig(s.fault, name)
 	if err != nil {
 		return nil, err
 	}
-	defer target.Close()
-	d, admin, err := newClients(name, target.addr)
-	if err != nil {
-		return nil, err
-	}
-	defer d.Close()
-	defer admin.Close()
+	defer rig.Close()
 	watch := startStallMeter()
 	r, err := load.Run(ctx, load.Config{
-		Plan: s.plan(), Driver: d, Admin: admin, Log: quiet,
+		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet,
 		RunID: fmt.Sprintf("plant-%s-%s-%d", s.name, name, time.Now().UnixNano()),
 	})
 	wait := watch.end()
 	if err != nil {
 		return nil, fmt.Errorf("%s by %s: %w", s.name, name, err)
 	}
-	return &report{run: r, truth: target.GroundTruth(), stall: wait, driver: name}, nil
+	return &report{run: r, truth: rig.target.GroundTruth(), stall: wait, driver: name}, nil
 }
 
 // quietest repeats s until the machine does not stall, at most tries times, and returns the run with the
@@ -78,18 +96,6 @@ func (s *scenario) quietest(ctx context.Context, name string, tries int) (best *
 	return best, nil
 }
 
-func newClients(name, addr string) (driver.Driver, *wire.Admin, error) {
-	d, err := newDriver(name, addr)
-	if err != nil {
-		return nil, nil, err
-	}
-	admin, err := wire.NewAdmin(wire.Options{NameServers: []string{addr}, Log: quiet})
-	if err != nil {
-		return nil, nil, errors.Join(err, d.Close())
-	}
-	return d, admin, nil
-}
-
 // latencies returns what the load phase measured of an operation, all groups
 // together: from the intended time, and from the call.
 func (r *report) latencies(op string) (intended, call *results.Latency, err error) {
@@ -103,33 +109,43 @@ func (r *report) latencies(op string) (intended, call *results.Latency, err erro
 	return nil, nil, fmt.Errorf("the report has no operation %s in the phase %s", op, loadPhase)
 }
 
-// errors returns how often the load's operations failed, and how.
-func (r *report) errors() map[string]map[string]int64 {
-	all := map[string]map[string]int64{}
-	for _, p := range r.run.Phases {
-		for _, o := range p.Operations {
-			if len(o.Errors) > 0 {
-				all[p.Name+" "+o.Name+" "+o.Group] = o.Errors
-			}
+// stallMeter measures the machine's stalls, as the worst wakeup delay of an otherwise idle goroutine.
+type stallMeter struct {
+	stop  chan struct{}
+	loop  sync.WaitGroup
+	worst time.Duration // valid after the loop has ended
+}
+
+const (
+	stallSampleInterval = time.Millisecond
+	timerGrain          = 2 * time.Millisecond // lateness of Go's timers on a quiet machine
+)
+
+func startStallMeter() *stallMeter {
+	h := &stallMeter{stop: make(chan struct{})}
+	h.loop.Go(h.run)
+	return h
+}
+
+func (h *stallMeter) run() {
+	tick := time.NewTimer(stallSampleInterval)
+	defer tick.Stop()
+	for due := time.Now().Add(stallSampleInterval); ; {
+		select {
+		case <-tick.C:
+		case <-h.stop:
+			return
 		}
+		now := time.Now()
+		h.worst = max(h.worst, now.Sub(due))
+		due = now.Add(stallSampleInterval)
+		tick.Reset(stallSampleInterval)
 	}
-	return all
 }
 
-// slowest returns the longest service time of an acknowledged send.
-func (r *report) slowest() time.Duration {
-	_, call, err := r.latencies(results.OpSend)
-	if err != nil {
-		return 0
-	}
-	return time.Duration(call.Max) * time.Microsecond
-}
-
-// median returns the median service time of sends.
-func (r *report) median() time.Duration {
-	_, call, err := r.latencies(results.OpSend)
-	if err != nil || call.P50 == nil {
-		return 0
-	}
-	return time.Duration(*call.P50) * time.Microsecond
+// end returns the longest stall beyond timerGrain.
+func (h *stallMeter) end() time.Duration {
+	close(h.stop)
+	h.loop.Wait()
+	return max(0, h.worst-timerGrain)
 }

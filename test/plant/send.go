@@ -40,10 +40,7 @@ func (t *target) send(r *remoting.Request) {
 	if t.fault.hold != nil {
 		hold = t.fault.hold(w.at)
 	}
-	if hold > 0 {
-		t.truth.Held++
-		t.truth.Longest = max(t.truth.Longest, hold)
-	} else if len(t.heldSends) == 0 {
+	if hold <= 0 && len(t.heldSends) == 0 {
 		t.process(w)
 		return
 	}

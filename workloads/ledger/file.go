@@ -62,17 +62,9 @@ func (w *writer) length(n int) int {
 	return n
 }
 
-type reader struct {
-	cursor
-	version int
-}
-
-func (r *reader) number(v *int64)    { *v = r.varint() }
-func (r *reader) text(s *string)     { *s = r.cursor.text() }
-func (r *reader) set(s *SequenceSet) { r.cursor.set(s) }
-func (r *reader) failed() bool       { return r.err != nil }
-func (r *reader) has(v int) bool     { return r.version >= v }
-func (r *reader) length(int) int     { return r.cursor.length() }
+func (c *reader) number(v *int64) { *v = c.varint() }
+func (c *reader) failed() bool    { return c.err != nil }
+func (c *reader) has(v int) bool  { return c.version >= v }
 
 // codeList codes the items of l with f. The reader grows the list item by item, so a corrupt length allocates
 // nothing.
@@ -294,7 +286,7 @@ func decodeState(b []byte) (*state, error) {
 	case crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):
 		return nil, fmt.Errorf("%w: its checksum does not match", errBadFile)
 	}
-	s, r := new(state), &reader{cursor{b: b[len(fileMagic):end]}, version}
+	s, r := new(state), &reader{b: b[len(fileMagic):end], version: version}
 	s.code(r)
 	if r.err == nil && len(r.b) > 0 {
 		r.fail("trailing data follows the ledger")

@@ -27,7 +27,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/payload"
 )
 
 const (
@@ -259,8 +258,7 @@ func (l *Ledger) RecordResult(m *driver.Message, r *driver.Result) (expected int
 		switch {
 		case r.Outcome == driver.Acked && m.RollsBack():
 			if k := a.recordUnexpected(&a.rolledBack, m, i, &a.visible); k >= 0 {
-				id := payload.Identity{Producer: m.Producer, Sequence: m.Sequence + i}
-				l.reportViolation(results.KindVisible, a.subs[k].subscriber, id, &driver.Received{Queue: -1, Offset: -1})
+				l.addViolation(a.subs[k].subscriber.messageViolation(results.KindVisible, m.Producer, m.Sequence+i))
 			}
 		case r.Outcome == driver.Acked:
 			at = location{Offset: r.Offset, Broker: broker, Queue: r.Queue}

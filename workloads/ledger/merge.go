@@ -137,10 +137,8 @@ func (m *subscriberMerge) mergeQueue(p, q *queueState) {
 	p.redelivered += q.redelivered
 	p.duplicated += q.duplicated
 	p.notReplayed += q.notReplayed
-	for from, to := range both.Ranges() {
-		for ; from < to; from++ {
-			m.classifyRepeat(p, from)
-		}
+	for offset := range eachNumber(both.Ranges()) {
+		m.classifyRepeat(p, offset)
 	}
 }
 
@@ -153,10 +151,7 @@ func (m *subscriberMerge) classifyRepeat(p *queueState, offset int64) {
 		m.redelivered++
 	default:
 		if len(m.byLocation) < results.MaxViolations {
-			m.byLocation = append(m.byLocation, results.Violation{
-				Kind: results.KindDuplicated, Group: m.subscriber.displayName(), Producer: -1, Sequence: -1,
-				Broker: p.broker, Queue: int(p.id), Offset: offset, Retry: p.retry,
-			})
+			m.byLocation = append(m.byLocation, m.subscriber.offsetViolation(results.KindDuplicated, p, offset))
 		}
 	}
 }
@@ -286,13 +281,9 @@ func (s *state) countUnackedDeliveries(a, b *account) {
 		v := &b.subs[k]
 		a.failedReceived += union(&a.stored, a.failed.And(&v.seen))
 		a.unknownReceived += union(&a.stored, a.unknown.And(&v.seen))
-		for from, to := range a.rolledBack.And(&v.seen) {
-			for ; from < to; from++ {
-				a.visible += boolToInt(a.stored.Add(from))
-				s.addViolation(results.Violation{
-					Kind: results.KindVisible, Group: s.subscribers[v.subscriberIndex].displayName(), Producer: int(a.producer), Sequence: from, Queue: -1, Offset: -1,
-				})
-			}
+		for seq := range eachNumber(a.rolledBack.And(&v.seen)) {
+			a.visible += boolToInt(a.stored.Add(seq))
+			s.addViolation(s.subscribers[v.subscriberIndex].messageViolation(results.KindVisible, int(a.producer), seq))
 		}
 	}
 }
@@ -305,10 +296,8 @@ func (v *subscription) merge(w *subscription, m *subscriberMerge, producer int) 
 	v.retried += w.retried
 	v.deferred += w.deferred
 	m.deferred += v.deferred
-	for from, to := range v.seen.And(&w.seen) {
-		for ; from < to; from++ {
-			v.mergeSeenByBoth(w, from, m, producer)
-		}
+	for seq := range eachNumber(v.seen.And(&w.seen)) {
+		v.mergeSeenByBoth(w, seq, m, producer)
 	}
 	v.seen.Union(&w.seen)
 	v.filtered.Union(&w.filtered)
@@ -338,8 +327,6 @@ func (v *subscription) mergeSeenByBoth(w *subscription, sequence int64, m *subsc
 	}
 	m.seenByBoth++
 	if len(m.byMessage) < results.MaxViolations {
-		m.byMessage = append(m.byMessage, results.Violation{
-			Kind: results.KindDuplicated, Group: m.subscriber.displayName(), Producer: producer, Sequence: sequence, Queue: -1, Offset: -1,
-		})
+		m.byMessage = append(m.byMessage, m.subscriber.messageViolation(results.KindDuplicated, producer, sequence))
 	}
 }

@@ -47,7 +47,8 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool, at in
 	all := cloneWithIndex(*v.queueTable.Load(), int(broker))
 	queues := cloneWithIndex(all[broker], at)
 	if queues[at] == nil {
-		q := &queueState{brokerIndex: broker, position: -1,
+		q := &queueState{
+			brokerIndex: broker, position: -1,
 			broker: (*l.brokerNames.Load())[broker], id: int64(number), retry: retry, highest: -1,
 		}
 		if v.rebalanceUntil > l.now.Load() {

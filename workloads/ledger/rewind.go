@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"iter"
 	"math"
 	"time"
 
@@ -36,9 +37,7 @@ func (q *queueState) openRewindWindow(event, until int64, unsharded bool) {
 		return
 	}
 	w := &q.windows[len(q.windows)-1]
-	for from, to := range q.received.RangesFrom(lo + 1) {
-		w.used.AddRange(from, to) // not in progress, so only the rewind can repeat it
-	}
+	union(&w.used, q.received.RangesFrom(lo+1)) // not in progress, so only the rewind can repeat them
 }
 
 // EndRewind records the new offset of each queue (set) and, as far as known, the previous positions (was).
@@ -48,10 +47,13 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 	l.eventMu.Lock()
 	defer l.eventMu.Unlock()
 	for _, i := range l.byGroup[group] {
+		v := l.subscribers[i]
 		for at := range set { // messages may also be skipped in a queue that was never read
-			l.queueOf(l.subscribers[i], l.brokerIndex(at.Broker), at.ID, false)
+			l.queueOf(v, l.brokerIndex(at.Broker), at.ID, false)
 		}
-		l.subscribers[i].endRewind()
+		v.Lock()
+		v.pendingRewind = 0
+		v.Unlock()
 	}
 	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
 		if q.retry {
@@ -71,15 +73,11 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 		} else if l.unsharded {
 			from = q.highest + 1
 		}
-		q.unskip(to)
+		for offset := range eachNumber(copyWithin(&q.skipped, to, math.MaxInt64)) { // skipped by an earlier rewind
+			q.skipped.Remove(offset)
+		}
 		q.skipped.AddRange(from, to)
 	})
-}
-
-func (v *subscriber) endRewind() {
-	v.Lock()
-	defer v.Unlock()
-	v.pendingRewind = 0
 }
 
 // completeRewind sets the target of the pending rewind. Lower offsets that were repeated in the meantime were
@@ -91,11 +89,9 @@ func (q *queueState) completeRewind(to int64) {
 	}
 	r := &q.rewinds[n-1]
 	r.from, r.pending = to, false
-	for _, early := range rangesWithin(&r.replayed, 0, to) {
-		for o := early[0]; o < early[1]; o++ {
-			r.replayed.Remove(o)
-			q.classifyRepeat(o)
-		}
+	for offset := range eachNumber(copyWithin(&r.replayed, 0, to)) {
+		r.replayed.Remove(offset)
+		q.classifyRepeat(offset)
 	}
 	q.replayed += r.replayed.Len()
 }
@@ -111,15 +107,13 @@ func (q *queueState) classifyRepeat(offset int64) {
 	}
 }
 
-// rangesWithin returns a copy of the ranges of s within [from, to), so that the caller may modify s.
-func rangesWithin(s *SequenceSet, from, to int64) (out [][2]int64) {
+// copyWithin returns the ranges of s within [from, to) from a copy, so that the caller may modify s.
+func copyWithin(s *SequenceSet, from, to int64) iter.Seq2[int64, int64] {
+	part := new(SequenceSet)
 	for a, b := range s.RangesFrom(from) {
-		if a >= to {
-			break
-		}
-		out = append(out, [2]int64{a, min(b, to)})
+		part.AddRange(a, min(b, to))
 	}
-	return out
+	return part.Ranges()
 }
 
 // resetPosition records that the group is back at offset to, which voids its higher commits.
@@ -132,15 +126,6 @@ func (q *queueState) resetPosition(to, now int64) {
 		q.resetBy = q.rewinds[n-1].event
 	}
 	q.checkpoints[0], q.checkpointCount = checkpoint{now - int64(commitDelay), q.position}, 1
-}
-
-// unskip expects messages again that an earlier rewind had skipped, from offset on.
-func (q *queueState) unskip(offset int64) {
-	for _, again := range rangesWithin(&q.skipped, offset, math.MaxInt64) {
-		for o := again[0]; o < again[1]; o++ {
-			q.skipped.Remove(o)
-		}
-	}
 }
 
 // ReplayProgress returns how many messages the group's last rewind should replay, and how many it has replayed.

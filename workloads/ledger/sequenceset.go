@@ -588,3 +588,16 @@ func (s *SequenceSet) Union(t *SequenceSet) (twice int64) {
 	}
 	return twice
 }
+
+// eachNumber yields the numbers in ranges one by one.
+func eachNumber(ranges iter.Seq2[int64, int64]) iter.Seq[int64] {
+	return func(yield func(int64) bool) {
+		for from, to := range ranges {
+			for ; from < to; from++ {
+				if !yield(from) {
+					return
+				}
+			}
+		}
+	}
+}

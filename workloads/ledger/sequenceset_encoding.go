@@ -22,33 +22,35 @@ var errSet = errors.New("a sequence set is invalid")
 
 func appendSet(b []byte, s *SequenceSet) []byte {
 	w := setWriter{}
+	w.runs.yield = w.writeRun
 	for j := range s.pieces {
 		w.piece(&s.pieces[j])
 	}
-	w.flush()
+	w.runs.flush()
 	return append(binary.AppendUvarint(b, w.pieces), w.out...)
 }
 
 type setWriter struct {
-	out      []byte
-	pieces   uint64
-	end      int64 // end of the last piece written
-	from, to int64 // pending run, which may still grow
+	out    []byte
+	pieces uint64
+	end    int64 // end of the last piece written
+	runs   runs
 }
 
 func (w *setWriter) piece(p *piece) {
 	if p.kind == isFull {
-		w.run(p.from<<pageShift, p.to<<pageShift)
+		w.runs.add(p.from<<pageShift, p.to<<pageShift)
 		return
 	}
 	var words pageWords
 	p.words(&words)
 	base := p.from << pageShift
 	if countRuns(&words) <= maxRuns {
-		eachRun(&words, base, w.run)
+		eachRun(&words, base, w.runs.add)
 		return
 	}
-	w.flush()
+	w.runs.flush()
+	w.runs.from, w.runs.to = 0, 0
 	w.head(base, 1)
 	for _, word := range words {
 		w.out = binary.LittleEndian.AppendUint64(w.out, word)
@@ -66,23 +68,10 @@ func countRuns(words *pageWords) (n int) {
 	return n
 }
 
-func (w *setWriter) run(from, to int64) bool {
-	if from == w.to && w.from < w.to {
-		w.to = to
-		return true
-	}
-	w.flush()
-	w.from, w.to = from, to
+func (w *setWriter) writeRun(from, to int64) bool {
+	w.head(from, 0)
+	w.out, w.end = binary.AppendUvarint(w.out, uint64(to-from)), to
 	return true
-}
-
-func (w *setWriter) flush() {
-	if w.from < w.to {
-		w.head(w.from, 0)
-		w.out = binary.AppendUvarint(w.out, uint64(w.to-w.from))
-		w.end = w.to
-	}
-	w.from, w.to = 0, 0
 }
 
 func (w *setWriter) head(at int64, form uint64) {
@@ -90,21 +79,22 @@ func (w *setWriter) head(at int64, form uint64) {
 	w.pieces++
 }
 
-// cursor decodes the file. After the first error it returns zeros. Its allocations are bounded by the input
+// reader decodes the file. After the first error it returns zeros. Its allocations are bounded by the input
 // size.
-type cursor struct {
-	b   []byte
-	err error
+type reader struct {
+	b       []byte
+	version int
+	err     error
 }
 
-func (c *cursor) fail(what string) {
+func (c *reader) fail(what string) {
 	if c.err == nil {
 		c.err = fmt.Errorf("%s, with %d bytes left: the file is damaged", what, len(c.b))
 	}
 	c.b = nil
 }
 
-func (c *cursor) uvarint() uint64 {
+func (c *reader) uvarint() uint64 {
 	v, n := binary.Uvarint(c.b)
 	if n <= 0 {
 		c.fail("a number is truncated")
@@ -114,18 +104,13 @@ func (c *cursor) uvarint() uint64 {
 	return v
 }
 
-func (c *cursor) varint() int64 {
-	v, n := binary.Varint(c.b)
-	if n <= 0 {
-		c.fail("a number is truncated")
-		return 0
-	}
-	c.b = c.b[n:]
-	return v
+func (c *reader) varint() int64 {
+	u := c.uvarint()
+	return int64(u>>1) ^ -int64(u&1) // zigzag
 }
 
 // length reads the count of items that take at least one byte each.
-func (c *cursor) length() int {
+func (c *reader) length(int) int {
 	v := c.uvarint()
 	if v > uint64(len(c.b)) {
 		c.fail(fmt.Sprintf("a length of %d exceeds the file", v))
@@ -134,16 +119,14 @@ func (c *cursor) length() int {
 	return int(v)
 }
 
-func (c *cursor) text() string {
-	n := c.length()
-	s := string(c.b[:n])
-	c.b = c.b[n:]
-	return s
+func (c *reader) text(s *string) {
+	n := c.length(0)
+	*s, c.b = string(c.b[:n]), c.b[n:]
 }
 
-func (c *cursor) set(s *SequenceSet) {
+func (c *reader) set(s *SequenceSet) {
 	end := int64(0)
-	for n := c.length(); n > 0 && c.err == nil; n-- {
+	for n := c.length(0); n > 0 && c.err == nil; n-- {
 		head := c.uvarint()
 		if head>>1 > maxNumber || end > maxNumber {
 			c.fail(errSet.Error())
@@ -158,7 +141,7 @@ func (c *cursor) set(s *SequenceSet) {
 	}
 }
 
-func (c *cursor) readRun(s *SequenceSet, at int64) int64 {
+func (c *reader) readRun(s *SequenceSet, at int64) int64 {
 	n := c.uvarint()
 	if n == 0 || n > maxNumber {
 		c.fail(errSet.Error())
@@ -168,7 +151,7 @@ func (c *cursor) readRun(s *SequenceSet, at int64) int64 {
 	return at + int64(n)
 }
 
-func (c *cursor) page(s *SequenceSet, at int64) int64 {
+func (c *reader) page(s *SequenceSet, at int64) int64 {
 	if at&(pageSize-1) != 0 || len(c.b) < pageSize/8 {
 		c.fail(errSet.Error())
 		return at

@@ -121,7 +121,7 @@ func TestSequenceSetIsASet(t *testing.T) {
 			t.Fatalf("%d between %d and %d, want %d", got, from, to, n)
 		}
 		b := appendSet(nil, s)
-		c, again := cursor{b: b}, new(SequenceSet)
+		c, again := reader{b: b}, new(SequenceSet)
 		c.set(again)
 		if c.err != nil || len(c.b) != 0 || !slices.Equal(flat(again.Ranges()), want) {
 			t.Fatalf("read back: %d numbers, want %d, %d bytes left, %v", again.Len(), len(want), len(c.b), c.err)
@@ -145,13 +145,13 @@ func FuzzReadSet(f *testing.F) {
 	f.Add(appendSet(nil, s))
 	f.Add([]byte{2, 0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 5, 1, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		c, s := cursor{b: b}, new(SequenceSet)
+		c, s := reader{b: b}, new(SequenceSet)
 		c.set(s)
 		if c.err != nil {
 			return
 		}
 		again := new(SequenceSet)
-		if c := (cursor{b: appendSet(nil, s)}); c.err == nil {
+		if c := (reader{b: appendSet(nil, s)}); c.err == nil {
 			c.set(again)
 		}
 		if again.Len() != s.Len() || len(slices.Collect(keys(s.Minus(again)))) != 0 {

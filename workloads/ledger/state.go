@@ -273,3 +273,15 @@ type queueState struct {
 	// resetBy is the event that last moved position backwards, or 0.
 	resetBy int64
 }
+
+// messageViolation returns a violation about a message whose location is not known.
+func (v *subscriber) messageViolation(kind string, producer int, seq int64) results.Violation {
+	return violation(kind, v.displayName(), results.Observation{Producer: producer, Sequence: seq, Queue: -1, Offset: -1})
+}
+
+// offsetViolation returns a violation about an offset whose message is not known.
+func (v *subscriber) offsetViolation(kind string, q *queueState, offset int64) results.Violation {
+	out := v.messageViolation(kind, -1, -1)
+	out.Broker, out.Queue, out.Offset, out.Retry = q.broker, int(q.id), offset, q.retry
+	return out
+}

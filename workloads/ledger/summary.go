@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"math"
+	"slices"
 
 	"rmqbench/results"
 )
@@ -38,7 +39,8 @@ func (s *state) summarizeAsSaved() (results.Ledger, remainder) {
 type summarizer struct {
 	s        *state
 	consumed []bool
-	group    []int // by subscriber: index of out.Groups
+	group    []int           // by subscriber: index of out.Groups
+	queues   [][]*queueState // by subscriber: those that are locked
 	queueOf  []map[queueKey]*queueState
 	// unclaimed counts, by subscriber, the offsets skipped by a rewind whose messages are unknown. Each
 	// explains one missing message without a known offset.
@@ -93,7 +95,6 @@ func (f *summarizer) groupOf(v *subscriber) int {
 }
 
 func (f *summarizer) lockQueues() (unlock func()) {
-	var locked []*queueState
 	for _, v := range f.s.subscribers {
 		v.Lock()
 		queues := v.queues
@@ -101,13 +102,12 @@ func (f *summarizer) lockQueues() (unlock func()) {
 		byKey := map[queueKey]*queueState{}
 		for _, q := range queues {
 			q.Lock()
-			locked = append(locked, q)
 			byKey[queueKey{q.broker, q.id, q.retry}] = q
 		}
-		f.queueOf = append(f.queueOf, byKey)
+		f.queues, f.queueOf = append(f.queues, queues), append(f.queueOf, byKey)
 	}
 	return func() {
-		for _, q := range locked {
+		for _, q := range slices.Concat(f.queues...) {
 			q.Unlock()
 		}
 	}
@@ -194,36 +194,27 @@ func (f *summarizer) addSubscription(a *account, v *subscription) {
 		f.out.Foreign += never
 	}
 	if !f.s.subscribers[v.subscriberIndex].filterUnknown {
-		f.classifyMissing(a, v, g)
-	}
-	for from, to := range v.pendingRetries.Minus(&v.dead) {
-		for ; from < to; from++ {
-			f.classify(a, v, g, from)
-		}
-	}
-}
-
-func (f *summarizer) classifyMissing(a *account, v *subscription, g *results.GroupLedger) {
-	for from, to := range a.acked.Minus(&v.seen) {
-		for ; from < to; from++ {
-			if !v.dead.Has(from) {
-				f.classify(a, v, g, from)
+		for seq := range eachNumber(a.acked.Minus(&v.seen)) {
+			if !v.dead.Has(seq) {
+				f.classify(a, v, g, seq)
 			}
 		}
+	}
+	for seq := range eachNumber(v.pendingRetries.Minus(&v.dead)) {
+		f.classify(a, v, g, seq)
 	}
 }
 
 // classify counts a missing message as skipped, not reached or lost.
 func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedger, sequence int64) {
-	out := results.Violation{
-		Kind: results.KindLost, Group: f.s.subscribers[v.subscriberIndex].displayName(), Producer: int(a.producer), Sequence: sequence, Queue: -1, Offset: -1,
-	}
+	sub := f.s.subscribers[v.subscriberIndex]
+	out := sub.messageViolation(results.KindLost, int(a.producer), sequence)
 	passed := false
 	if p, ok := a.locations.Get(sequence); ok && int(p.Broker) < len(f.s.brokers) {
 		out.Broker, out.Queue, out.Offset = f.s.brokers[p.Broker], int(p.Queue), p.Offset
 		if q := f.queueAt(v.subscriberIndex, p); q != nil {
 			if f.offsetsObserved && q.received.Has(p.Offset) && !v.seen.Has(sequence) {
-				f.reportReplaced(f.s.subscribers[v.subscriberIndex], out)
+				f.reportReplaced(sub, out)
 			}
 			if q.skipped.Has(p.Offset) {
 				f.rest.Skipped++
@@ -231,7 +222,7 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 			}
 			// A message without an offset may not be in its queue yet, and a retry comes through another topic,
 			// so the group cannot be past either.
-			passed = p.Offset >= 0 && !v.pendingRetries.Has(sequence) && q.highest > p.Offset+maxOvertaking && f.s.subscribers[v.subscriberIndex].member != popMember
+			passed = p.Offset >= 0 && !v.pendingRetries.Has(sequence) && q.highest > p.Offset+maxOvertaking && sub.member != popMember
 		}
 	}
 	if out.Offset < 0 && f.unclaimed[v.subscriberIndex] > 0 && !v.pendingRetries.Has(sequence) {
@@ -256,23 +247,15 @@ func (f *summarizer) addQueues(sub int, v *subscriber) {
 	g.Replayed += v.replayed
 	g.Redelivered += v.redelivered
 	g.Duplicated += v.duplicated - v.explained
-	for _, q := range f.queueOf[sub] {
+	for _, q := range f.queues[sub] {
 		g.Replayed += q.replayed
 		g.Redelivered += q.redelivered
 		g.Duplicated += q.duplicated
 		g.NotReplayed += q.notReplayed
-	}
-	v.Lock()
-	queues := v.queues
-	v.Unlock()
-	for _, q := range queues { // in list order, so that the examples are deterministic
-		if f.queueOf[sub][queueKey{q.broker, q.id, q.retry}] != q {
-			continue // added after the others were locked
-		}
 		g.ConsumerOrder.Add(new(f.consumerOrder(sub, q)))
 		for i := range q.rewinds {
 			missed := q.countNotReplayed(i, f.consumed[sub], func(offset int64) {
-				f.addViolation(results.Violation{Kind: results.KindNotReplayed, Group: v.displayName(), Producer: -1, Sequence: -1, Broker: q.broker, Queue: int(q.id), Offset: offset, Retry: q.retry})
+				f.addViolation(v.offsetViolation(results.KindNotReplayed, q, offset))
 			})
 			g.NotReplayed += missed
 			g.NotReached += q.countNotReplayed(i, true, nil) - missed
@@ -315,14 +298,13 @@ func (q *queueState) countNotReplayed(i int, all bool, f func(offset int64)) (n 
 }
 
 func (r *rewind) highestReplayed() int64 {
+	top := int64(-1)
 	if n := len(r.replayed.pieces); n > 0 {
-		top := int64(-1)
 		for _, to := range r.replayed.RangesFrom(r.replayed.pieces[n-1].from << pageShift) {
 			top = to - 1
 		}
-		return top
 	}
-	return -1
+	return top
 }
 
 func (f *summarizer) finish() {
