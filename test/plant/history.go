@@ -11,9 +11,8 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// history is everything that a queue acknowledged, and everything that it served to the
-// consumer group, in order. The ledger cannot afford to keep that; the target can, and so
-// finds the anomalies by their definitions.
+// history is everything that a queue acknowledged, and everything that it served to the consumer group, in order. The
+// ledger cannot afford to keep that; the target can, and so finds the anomalies by their definitions.
 type history struct{ acked, served []entry }
 
 // entry is a message at an offset.

@@ -6,8 +6,7 @@
 //	go run ./test/plant -markdown    as in docs/measurements.md
 //	go run ./test/plant -short       half as long
 //
-// It takes a few minutes and needs a quiet machine. Its exit status is 1 if a report differs from what was
-// planted.
+// It takes a few minutes and needs a quiet machine. Its exit status is 1 if a report differs from what was planted.
 package main
 
 import (

@@ -60,15 +60,19 @@ func latencyScenarios(short bool) []scenario {
 	warming := scale * time.Second
 	return []scenario{
 		{
-			name: "stall", planted: formatDuration(once) + ", once in " + formatDuration(whole), rate: rate, length: whole, op: results.OpSend,
+			name: "stall", planted: formatDuration(once) + ", once in " + formatDuration(whole), rate: rate,
+			length: whole, op: results.OpSend,
 			fault:       fault{hold: stall(scale*time.Second, once, 0)},
 			percentiles: []expectedPercentile{{"p99", percentile(99, once, once, whole)}, {"p99.9", percentile(99.9, once, once, whole)}},
 		}, {
-			name: "periodic stall", planted: formatDuration(every) + ", every " + formatDuration(period), rate: rate, length: scale * period, op: results.OpSend,
+			name: "periodic stall", planted: formatDuration(every) + ", every " + formatDuration(period), rate: rate,
+			length: scale * period, op: results.OpSend,
 			fault:       fault{hold: stall(2*time.Second, every, period)},
 			percentiles: []expectedPercentile{{"p99", percentile(99, every, every, period)}, {"p99.9", percentile(99.9, every, every, period)}},
 		}, {
-			name: "slow start", planted: formatDuration(slow) + " at first, down to 0 within " + formatDuration(warming) + " of " + formatDuration(whole), rate: rate, length: whole,
+			name:    "slow start",
+			planted: formatDuration(slow) + " at first, down to 0 within " + formatDuration(warming) + " of " + formatDuration(whole),
+			rate:    rate, length: whole,
 			op: results.OpSend, fault: fault{hold: slowStart(slow, warming)},
 			percentiles: []expectedPercentile{
 				{"p90", percentile(90, slow, warming, whole)}, {"p99", percentile(99, slow, warming, whole)}, {"p99.9", percentile(99.9, slow, warming, whole)},
@@ -146,10 +150,12 @@ func delayScenarios() []scenario {
 	}
 	return []scenario{
 		{
-			name: "late timer", planted: "5 % delivered 400 ms after they were due", rate: 300, length: 4 * time.Second, change: delay,
-			fault: off(lateBy), op: results.OpDelivery, percentiles: []expectedPercentile{{"p90", 0}, {"p99", lateBy}},
+			name: "late timer", planted: "5 % delivered 400 ms after they were due", rate: 300, length: 4 * time.Second,
+			change: delay,
+			fault:  off(lateBy), op: results.OpDelivery, percentiles: []expectedPercentile{{"p90", 0}, {"p99", lateBy}},
 		}, {
-			name: "early timer", planted: "5 % delivered 400 ms before they were due", rate: 300, length: 4 * time.Second, change: delay,
+			name: "early timer", planted: "5 % delivered 400 ms before they were due", rate: 300,
+			length: 4 * time.Second, change: delay,
 			fault: off(-lateBy), kind: "early", count: func(l *results.Ledger) int64 { return l.Early },
 		},
 	}

@@ -214,8 +214,7 @@ func (t *target) after(d time.Duration, f func()) {
 
 var delayLevels = payload.DelayLevels("")
 
-// postpone acknowledges a delayed message and stores it miss after it is due. It returns false for any other
-// message.
+// postpone acknowledges a delayed message and stores it miss after it is due. It returns false for any other message.
 func (t *target) postpone(w *pendingSend, q *queue, m protocol.Message, miss time.Duration) bool {
 	due, delayed := dueIn(m.Properties, time.Now())
 	if !delayed {

@@ -84,17 +84,19 @@ const roundingSlack = 1e-6
 // NewSchedule returns the arrivals of producer group g of the plan.
 func NewSchedule(plan *workloads.Plan, g int) *Schedule { return NewShardSchedule(plan, g, 0, 1) }
 
-// NewShardSchedule returns what one of several generators sends: every of-th arrival of
-// producer group g, beginning with number (shard+g) mod of, so that a generator does not send
-// for all groups at once and then for none. Times and indices are those of the whole schedule,
-// which all shards together make up.
+// NewShardSchedule returns what one of several generators sends: every of-th arrival of producer group g, beginning
+// with number (shard+g) mod of, so that a generator does not send for all groups at once and then for none. Times and
+// indices are those of the whole schedule, which all shards together make up.
 func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
 	s := &Schedule{batch: BatchSize(plan, g), shard: int64((shard + g) % max(1, of)), shards: int64(max(1, of))}
 	s.offset = random.Stagger(g) * float64(s.batch)
 	start := time.Duration(0)
 	for i := range plan.Phases {
 		p := &plan.Phases[i]
-		d := phaseCurve{start: start, length: p.Duration, seed: random.NewStream(plan.Seed, random.PurposeGaps, uint64(g), uint64(i))}
+		d := phaseCurve{
+			start: start, length: p.Duration,
+			seed: random.NewStream(plan.Seed, random.PurposeGaps, uint64(g), uint64(i)),
+		}
 		start += p.Duration
 		if a := InPhase(plan, g, p); a != nil {
 			d.setArrivals(a)
@@ -130,8 +132,7 @@ func (d *phaseCurve) setArrivals(a *workloads.Arrivals) {
 	}
 }
 
-// poissonSigmas bounds a Poisson count: it exceeds its mean by this many standard deviations once in 10³²
-// runs.
+// poissonSigmas bounds a Poisson count: it exceeds its mean by this many standard deviations once in 10³² runs.
 const poissonSigmas = 12
 
 // FirstClosed returns the number of the first closed-loop send of producer group g. It lies just above all
@@ -183,8 +184,7 @@ func (d *phaseCurve) addSegment(a, b, limit time.Duration, p, q float64) {
 	d.segments = append(d.segments, seg)
 }
 
-// enterPhase makes phase i the current one. carry is the value of Λ at its first constant
-// arrival.
+// enterPhase makes phase i the current one. carry is the value of Λ at its first constant arrival.
 func (s *Schedule) enterPhase(i int, carry float64) {
 	s.phase, s.segment, s.sum = i, 0, carry
 	switch {
@@ -238,8 +238,7 @@ func (s *Schedule) nextOfAll() (a Arrival, ok bool) {
 	return Arrival{}, false
 }
 
-// newArrival returns the arrival at a time, with the next number. Despite rounding, times
-// never go back.
+// newArrival returns the arrival at a time, with the next number. Despite rounding, times never go back.
 func (s *Schedule) newArrival(at time.Duration) Arrival {
 	s.last = max(at, s.last)
 	a := Arrival{Number: s.number, Index: s.number * int64(s.batch), Messages: s.batch, At: s.last, Phase: s.phase}

@@ -45,8 +45,7 @@ var (
 // sleep is about what a pacer sleeps at a few thousand messages a second.
 const sleep = time.Millisecond
 
-// Measure measures the limits one after another. If the disk writes at least 100 MB/s, it takes less than a
-// minute.
+// Measure measures the limits one after another. If the disk writes at least 100 MB/s, it takes less than a minute.
 //
 //   - loopback: the wire driver sends 1 KiB messages to an echo server in another process, with 1, 64, 256 and
 //     1024 in flight. The highest rate counts; one in flight gives the latency.

@@ -44,9 +44,8 @@ type PositionReader interface {
 // Rewinder resets the offsets of consumer groups. A plan with rewind events needs it.
 type Rewinder interface {
 	PositionReader
-	// Rewind resets the group's offsets and returns the new offset of each queue; after an error, of
-	// the queues that were reset before it. online says that the group has running members, which the
-	// broker then notifies.
+	// Rewind resets the group's offsets and returns the new offset of each queue; after an error, of the queues that
+	// were reset before it. online says that the group has running members, which the broker then notifies.
 	Rewind(ctx context.Context, group, topic string, to Place, online bool) (map[Queue]int64, error)
 	// Stored returns the store time of the message at an offset, in whole milliseconds of the broker's
 	// clock. found is false if there is no such message.
@@ -76,8 +75,7 @@ type ClockReader interface {
 
 // ReplicationReader reports replication lag. Without it, that is not measured.
 type ReplicationReader interface {
-	// Slaves returns, by broker name, the slave that is furthest behind. Brokers without a slave are
-	// omitted.
+	// Slaves returns, by broker name, the slave that is furthest behind. Brokers without a slave are omitted.
 	Slaves(ctx context.Context) (map[string]Slave, error)
 }
 

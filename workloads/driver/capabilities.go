@@ -34,8 +34,7 @@ func CheckNeeds(needs []workloads.Need, providers ...Capabilities) error {
 	return errors.Join(errs...)
 }
 
-// AdminCapabilities derives capabilities from the optional interfaces that admin implements. admin may
-// be nil.
+// AdminCapabilities derives capabilities from the optional interfaces that admin implements. admin may be nil.
 func AdminCapabilities(admin Admin) Capabilities {
 	_, rewinds := admin.(Rewinder)
 	_, probes := admin.(Prober)

@@ -1,10 +1,9 @@
 // Package driver is the interface between the load engine and a client library.
 //
-// A Driver sends each message once, at the time of the call. It never retries, and it reports every outcome as
-// it is. Only Driver itself is mandatory. Everything else is an optional interface that the engine detects:
-// Protocol and ErrorReporter on the driver, BufferedProducer and Copier on a producer, and those listed at
-// Admin. A driver's package also declares its Capabilities, which CheckNeeds compares with a plan before
-// anything starts.
+// A Driver sends each message once, at the time of the call. It never retries, and it reports every outcome as it is.
+// Only Driver itself is mandatory. Everything else is an optional interface that the engine detects: Protocol and
+// ErrorReporter on the driver, BufferedProducer and Copier on a producer, and those listed at Admin. A driver's package
+// also declares its Capabilities, which CheckNeeds compares with a plan before anything starts.
 //
 // Drivers and producers must be safe for concurrent use.
 package driver
@@ -92,9 +91,8 @@ type Message struct {
 	DelayLevel int32     // 1…18; 0 for none
 	DeliverAt  time.Time // timer message; zero for none
 
-	// Batch, when not empty, has the messages of a batch. The broker stores all of them
-	// or none. Tag, Key, Body and Properties are then unused, and Result.Offset is the
-	// offset of the first message.
+	// Batch, when not empty, has the messages of a batch. The broker stores all of them or none. Tag, Key, Body and
+	// Properties are then unused, and Result.Offset is the offset of the first message.
 	Batch []Item
 
 	Body       []byte
@@ -147,9 +145,8 @@ type ProducerConfig struct {
 	Timeout     time.Duration
 	Transaction bool // messages will have a Transaction
 	Request     bool // messages will be requests
-	// Stagger, in [0, 1), keeps producers that start together out of step. It is the share of
-	// the topic's queues that the round robin skips at first, and the share of a period by which
-	// the driver's own periodic requests come early.
+	// Stagger, in [0, 1), keeps producers that start together out of step. It is the share of the topic's queues that
+	// the round robin skips at first, and the share of a period by which the driver's own periodic requests come early.
 	Stagger float64
 	// Done is called exactly once for every Send, from any goroutine. It must not block.
 	Done func(*Message, Result)
@@ -159,8 +156,7 @@ type ProducerConfig struct {
 // flight, it blocks only to hand over the message.
 type Producer interface {
 	Send(m *Message)
-	// Close waits for the messages in flight, at most until ctx ends. Then it calls
-	// Done for the others with Broken.
+	// Close waits for the messages in flight, at most until ctx ends. Then it calls Done for the others with Broken.
 	Close(ctx context.Context) error
 }
 
@@ -186,15 +182,13 @@ type Received struct {
 	Stored  time.Time // the broker's store time
 	Body    []byte
 	Attempt int // deliveries before this one, as the broker counts (reconsumeTimes)
-	// Retry means that the message came through the group's retry topic, to which Broker, Queue and Offset then
-	// refer.
+	// Retry means that the message came through the group's retry topic, to which Broker, Queue and Offset then refer.
 	Retry bool
 	Fetch Fetch
 }
 
-// Fetch relates a message to those that the member fetched before it from the same queue,
-// since the queue was assigned to it. Handlers run concurrently and cannot see that order.
-// A driver that cannot see it either leaves Fetch zero.
+// Fetch relates a message to those that the member fetched before it from the same queue, since the queue was assigned
+// to it. Handlers run concurrently and cannot see that order. A driver that cannot see it either leaves Fetch zero.
 type Fetch struct {
 	Known bool
 	// Moved says that the broker had told the member to continue at an offset that it had
@@ -235,12 +229,10 @@ type ConsumerConfig struct {
 	// Stagger, in [0, 1), keeps members that start together out of step. It is the share of a
 	// period by which the driver's own periodic requests, such as offset commits, come early.
 	Stagger float64
-	// Handle is called for every message, from up to Threads goroutines. It returns
-	// when the message has been processed. After an error the message is delivered
-	// again.
+	// Handle is called for every message, from up to Threads goroutines. It returns when the message has been
+	// processed. After an error the message is delivered again.
 	Handle func(*Received) error
-	// Reply, when not nil, returns the body of the reply to a request. It is called after
-	// Handle.
+	// Reply, when not nil, returns the body of the reply to a request. It is called after Handle.
 	Reply func(*Received) []byte
 }
 

@@ -37,8 +37,7 @@ type ErrorReporter interface {
 type Protocol interface {
 	// CodeName returns the name of a response code, such as "SYSTEM_BUSY", or "" if it has none.
 	CodeName(code int32) string
-	// IsTransient reports whether a rejection with this code ends without intervention, as flow control
-	// does.
+	// IsTransient reports whether a rejection with this code ends without intervention, as flow control does.
 	IsTransient(code int32) bool
 	// RejectionKind classifies a rejection within its code, or returns "". The kind contains no topic
 	// name or address, and may alias remark. It is called for every rejected send and must not allocate.

@@ -33,18 +33,18 @@ func Of(plan *workloads.Plan, rec *results.Record) *Case {
 // Threshold evaluates t over all the phases that it applies to.
 func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
 	out := NoSamples(t.Text)
-	if v, shown, ok := c.figure(t); ok {
+	if v, text, ok := c.value(t); ok {
 		out.Passed = t.Holds(v)
-		out = out.WithActual(shown)
+		out = out.WithActual(text)
 	}
-	return c.proven(out, t)
+	return c.markUnproven(out, t)
 }
 
-// figure returns the value of a threshold's metric and its text. ok is false without samples.
-func (c *Case) figure(t workloads.Threshold) (v float64, shown results.Message, ok bool) {
+// value returns the value of a threshold's metric and its text. ok is false without samples.
+func (c *Case) value(t workloads.Threshold) (v float64, text results.Message, ok bool) {
 	switch {
 	case t.Metric == "catchUp" || t.Metric == "drainRate":
-		v, ok = c.backlog(t)
+		v, ok = c.backlogValue(t)
 	case t.Fault != "":
 		v, ok = c.Run.LongestGap(t.Fault, t.Metric)
 	case t.Op == "":
@@ -55,15 +55,15 @@ func (c *Case) figure(t workloads.Threshold) (v float64, shown results.Message, 
 		v, ok = c.Run.MissingShare(t.Op, t.Phase, GroupName(c.Plan, t.Op, t.Group))
 	default:
 		s := c.Sum(t)
-		v, ok = s.Figure(t.Metric)
-		return v, s.Shown(t, v), ok
+		v, ok = s.Value(t.Metric)
+		return v, s.Format(t, v), ok
 	}
 	return v, FormatValue(t, v), ok
 }
 
-// backlog returns catchUp in microseconds (+Inf if the phase was too short) or drainRate. A phase that began
+// backlogValue returns catchUp in microseconds (+Inf if the phase was too short) or drainRate. A phase that began
 // without a backlog caught up at once and meets any rate, unless the run had no delivery at all.
-func (c *Case) backlog(t workloads.Threshold) (v float64, ok bool) {
+func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 	i := slices.IndexFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == t.Phase })
 	if i < 0 || c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0 {
 		return 0, false
@@ -83,13 +83,13 @@ func (c *Case) backlog(t workloads.Threshold) (v float64, ok bool) {
 // Sum adds up the operations that t refers to.
 func (c *Case) Sum(t workloads.Threshold) *Sum {
 	group := GroupName(c.Plan, t.Op, t.Group)
-	s := &Sum{Times: c.Samples(t.Op, group, func(phase string) bool { return c.counts(phase, t.Phase) })}
+	s := &Sum{Times: c.Samples(t.Op, group, func(phase string) bool { return c.appliesTo(phase, t.Phase) })}
 	for i := range c.Run.Phases {
 		p := &c.Run.Phases[i]
-		if !c.counts(p.Name, t.Phase) {
+		if !c.appliesTo(p.Name, t.Phase) {
 			continue
 		}
-		if t.Phase != "" || !c.drains(p.Name) {
+		if t.Phase != "" || !c.isDrain(p.Name) {
 			s.Span += p.Length()
 		}
 		for k := range p.Operations {
@@ -99,20 +99,20 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 		}
 	}
 	if t.Op == results.OpReceive || t.Op == results.OpDelivery {
-		s.Failed = c.neverCame(t, group)
+		s.Failed = c.countNeverReceived(t, group)
 	}
 	return s
 }
 
-// neverCame returns how many messages have no latency because no consumer received them, except for those that
+// countNeverReceived returns how many messages have no latency because no consumer received them, except for those that
 // a rewind skipped.
-func (c *Case) neverCame(t workloads.Threshold, group string) (n int64) {
+func (c *Case) countNeverReceived(t workloads.Threshold, group string) (n int64) {
 	if c.Run.Shared() { // another shard may have received them
 		return 0
 	}
 	for i := range c.Run.Phases {
 		p := &c.Run.Phases[i]
-		if !c.counts(p.Name, t.Phase) {
+		if !c.appliesTo(p.Name, t.Phase) {
 			continue
 		}
 		missing, _ := p.Missing(t.Op, group)
@@ -127,16 +127,16 @@ func (c *Case) neverCame(t workloads.Threshold, group string) (n int64) {
 	return min(n, lost+left)
 }
 
-// counts reports whether a threshold applies to a phase: the one that it names, or else all but the warm-up.
-func (c *Case) counts(phase, asked string) bool {
-	if asked != "" {
-		return phase == asked
+// appliesTo reports whether a threshold applies to a phase: the one that it names, or else all but the warm-up.
+func (c *Case) appliesTo(phase, named string) bool {
+	if named != "" {
+		return phase == named
 	}
 	return !slices.ContainsFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == phase && p.Warmup })
 }
 
-// drains reports whether a phase is a drain. The only phase that the plan does not have is the implicit drain.
-func (c *Case) drains(phase string) bool {
+// isDrain reports whether a phase is a drain. The only phase that the plan does not have is the implicit drain.
+func (c *Case) isDrain(phase string) bool {
 	return !slices.ContainsFunc(c.Plan.Phases, func(p workloads.Phase) bool { return p.Name == phase && !p.Drain })
 }
 
@@ -153,14 +153,14 @@ func GroupName(plan *workloads.Plan, op, group string) string {
 	return group
 }
 
-// proven marks a threshold as open if the run cannot prove it:
+// markUnproven marks a threshold as open if the run cannot prove it:
 //
 //   - a ledger count that had nothing to check (see results.Coverage);
 //   - lost or notReplayed, if it would fail once the unreached messages were added, or if it is unknown which
 //     messages a group should receive;
 //   - a backlog metric in a sharded run, because no shard knows what the others received;
 //   - the share not received, until all shards are merged.
-func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Threshold {
+func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) results.Threshold {
 	unknown := Unknown(out.Expression)
 	l, shared := &c.Run.Ledger, c.Run.Shard != nil || len(c.Run.Merged) > 0
 	switch {
@@ -172,20 +172,20 @@ func (c *Case) proven(out results.Threshold, t workloads.Threshold) results.Thre
 	case t.Fault == "" && t.Phase == "" && c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
 		return results.Threshold{Expression: out.Expression, Open: true}.WithActual(results.Msg("actual.notChecked", "not checked"))
 	case t.Metric == "notReplayed":
-		return c.unreached(out, t, "notReached")
+		return c.openIfUnreached(out, t, "notReached")
 	case t.Metric != "lost":
 		return out
 	}
 	if open := l.GroupsWithUnknownTotal(); t.Group != "" && slices.Contains(open, t.Group) || len(open) > 0 && len(open) == len(l.Groups) {
 		return unknown
 	}
-	return c.unreached(out, t, "left")
+	return c.openIfUnreached(out, t, "left")
 }
 
-// unreached marks a threshold as open if it would fail with another ledger count added to its own.
-func (c *Case) unreached(out results.Threshold, t workloads.Threshold, figure string) results.Threshold {
+// openIfUnreached marks a threshold as open if it would fail with another ledger count added to its own.
+func (c *Case) openIfUnreached(out results.Threshold, t workloads.Threshold, other string) results.Threshold {
 	known, _ := c.Run.Ledger.Value(t.Group, t.Metric)
-	open, _ := c.Run.Ledger.Value(t.Group, figure)
+	open, _ := c.Run.Ledger.Value(t.Group, other)
 	if open > 0 && !t.Holds(float64(known+open)) {
 		out.Passed, out.Open = false, true
 		if t.Metric == "notReplayed" {

@@ -11,7 +11,7 @@ import (
 	"rmqbench/workloads"
 )
 
-func TestFigures(t *testing.T) {
+func TestMetrics(t *testing.T) {
 	t.Parallel()
 	rec := &results.Record{Dir: t.TempDir(), Run: results.Run{
 		Faults: []results.Fault{{Action: "kill", Gap: map[string]int64{"server": 9}}},
@@ -48,7 +48,7 @@ func TestFigures(t *testing.T) {
 		{workloads.Threshold{Op: "reply", Metric: "p50"}, math.Inf(1), true},
 		{workloads.Threshold{Metric: "nonsense"}, 0, false},
 	} {
-		if v, _, ok := c.figure(tt.t); ok != tt.ok || ok && v != tt.want {
+		if v, _, ok := c.value(tt.t); ok != tt.ok || ok && v != tt.want {
 			t.Errorf("%+v: %v %v, want %v %v", tt.t, v, ok, tt.want, tt.ok)
 		}
 	}
@@ -61,15 +61,15 @@ func TestFewFailed(t *testing.T) {
 	if err := s.Times.RecordValues(5, 1_999_999); err != nil {
 		t.Fatal(err)
 	}
-	v, ok := s.Figure("max")
-	if got := s.Shown(workloads.Threshold{Unit: "us"}, v); !ok || got.Text != "n/a: 0.00005% of the messages had errors" {
+	v, ok := s.Value("max")
+	if got := s.Format(workloads.Threshold{Unit: "us"}, v); !ok || got.Text != "n/a: 0.00005% of the messages had errors" {
 		t.Errorf("max is %s", got)
 	}
 }
 
-// TestNeverCame: a message that no consumer got ranks slower than all that came. One that a
+// TestNeverReceived: a message that no consumer got ranks slower than all that came. One that a
 // rewind left out, or that the consumer of another generator got, does not.
-func TestNeverCame(t *testing.T) {
+func TestNeverReceived(t *testing.T) {
 	t.Parallel()
 	phases := []results.Phase{{Name: "rush", Operations: []results.Operation{
 		{Name: "receive", Planned: 100, Count: 80}, {Name: "delivery", Planned: 10, Count: 5},

@@ -25,9 +25,9 @@ type Sum struct {
 	Offered int64
 }
 
-// Figure returns a metric by its name in thresholds. A percentile that falls among failed messages is +Inf,
+// Value returns a metric by its name in thresholds. A percentile that falls among failed messages is +Inf,
 // because those rank slowest. ok is false if there are too few samples.
-func (s *Sum) Figure(metric string) (v float64, ok bool) {
+func (s *Sum) Value(metric string) (v float64, ok bool) {
 	switch metric {
 	case "count":
 		return float64(s.Count), true
@@ -52,8 +52,8 @@ func (s *Sum) Figure(metric string) (v float64, ok bool) {
 	return float64(*us), true
 }
 
-// Shown formats a value in the unit of its threshold.
-func (s *Sum) Shown(t workloads.Threshold, v float64) results.Message {
+// Format formats a value in the unit of its threshold.
+func (s *Sum) Format(t workloads.Threshold, v float64) results.Message {
 	if math.IsInf(v, 1) {
 		share := workloads.Threshold{Unit: "ratio"}.FormatValue(float64(s.Failed) / float64(s.Samples()))
 		if t.Op == results.OpReceive || t.Op == results.OpDelivery {

@@ -13,16 +13,14 @@ import (
 	"rmqbench/results"
 )
 
-// The ledger's file (results.LedgerFile) is rewritten during the run, so that it survives a crash of the
-// generator:
+// The ledger's file (results.LedgerFile) is rewritten during the run, so that it survives a crash of the generator:
 //
 //	8 bytes   "RMQBLDG3"; the digit is the version
 //	…         the state, in the order of the code methods below
 //	4 bytes   CRC-32C of all preceding bytes, big-endian
 //
-// Integers are zigzag varints, lists and strings are prefixed with their length (uvarint), booleans are the
-// integer 1 or 0, and sets are as appendSet writes them. Version 2, which is still read, lacks the
-// consistency checks.
+// Integers are zigzag varints, lists and strings are prefixed with their length (uvarint), booleans are the integer 1
+// or 0, and sets are as appendSet writes them. Version 2, which is still read, lacks the consistency checks.
 const (
 	oldestVersion   = 2
 	fileMagicPrefix = "RMQBLDG"
@@ -37,8 +35,7 @@ var errBadFile = errors.New("not a ledger that this rmqbench can read")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// A coder visits every field of a state in file order. writer and reader implement it, so the format is defined
-// once.
+// A coder visits every field of a state in file order. writer and reader implement it, so the format is defined once.
 type coder interface {
 	number(*int64)
 	text(*string)
@@ -66,8 +63,7 @@ func (c *reader) number(v *int64) { *v = c.varint() }
 func (c *reader) failed() bool    { return c.err != nil }
 func (c *reader) has(v int) bool  { return c.version >= v }
 
-// codeList codes the items of l with f. The reader grows the list item by item, so a corrupt length allocates
-// nothing.
+// codeList codes the items of l with f. The reader grows the list item by item, so a corrupt length allocates nothing.
 func codeList[T any](c coder, l *[]T, f func(*T)) {
 	n := c.length(len(*l))
 	for i := 0; i < n && !c.failed(); i++ {
@@ -236,9 +232,8 @@ func codeObservation(c coder, o *results.Observation) {
 	o.Producer, o.Queue = int(producer), int(queue)
 }
 
-// Save atomically replaces the file at path and stamps it with now. Recording may continue meanwhile, but only
-// one Save may run at a time. The file is not synced, because that would repeatedly stall brokers on the same
-// disk.
+// Save atomically replaces the file at path and stamps it with now. Recording may continue meanwhile, but only one Save
+// may run at a time. The file is not synced, because that would repeatedly stall brokers on the same disk.
 func (s *state) Save(path string, now time.Time) error {
 	s.savedAt = now
 	w := &writer{b: []byte(fileMagic)}

@@ -13,8 +13,7 @@
 //   - Merging the saved ledgers of several generators gives the counts that one generator would have had,
 //     except that order is checked per generator.
 //
-// A Ledger is safe for concurrent use. Lock order: Ledger.eventMu, subscriber, queueState, account, topicRings,
-// state.
+// A Ledger is safe for concurrent use. Lock order: Ledger.eventMu, subscriber, queueState, account, topicRings, state.
 package ledger
 
 import (
@@ -73,16 +72,13 @@ type Group struct {
 	Name  string
 	Topic string
 	Tags  string // subscription expression
-	// SQL is a filter on properties, used instead of Tags and evaluated with Match. Without Match the ledger
-	// cannot know which messages the group should receive and reports none as lost, but still checks the
-	// deliveries.
+	// SQL is a filter on properties, used instead of Tags and evaluated with Match. Without Match the ledger cannot
+	// know which messages the group should receive and reports none as lost, but still checks the deliveries.
 	SQL   string
 	Match func(tag string, properties []driver.Property) bool
-	// Members is the size of a broadcast group, each member of which should receive every message; 0 for other
-	// groups.
+	// Members is the size of a broadcast group, each member of which should receive every message; 0 for other groups.
 	Members int
-	// InvisibleTime is set for a POP group: how long the broker waits for an ack before it redelivers a
-	// message.
+	// InvisibleTime is set for a POP group: how long the broker waits for an ack before it redelivers a message.
 	InvisibleTime time.Duration
 	// MaySkip means that the group may legitimately skip offsets although it neither filters nor pops.
 	MaySkip bool
@@ -124,7 +120,8 @@ func (l *Ledger) addSubscribers(g *Group, onExpected func(int, int64, bool)) {
 	for m := range max(1, g.Members) {
 		v := &subscriber{
 			groupName: g.Name, topic: g.Topic, member: -1, filterUnknown: g.SQL != "" && g.Match == nil,
-			index: len(l.subscribers), group: len(l.byGroup), onExpected: onExpected, match: g.Match, invisibleTime: g.InvisibleTime,
+			index: len(l.subscribers), group: len(l.byGroup), onExpected: onExpected, match: g.Match,
+			invisibleTime: g.InvisibleTime,
 		}
 		if g.Members > 0 {
 			v.member = int64(m)
@@ -159,7 +156,8 @@ func (l *Ledger) addAccount(number int, p *Producer, c Config) {
 			}
 			a.subIndex = append(a.subIndex, len(a.subs))
 			a.subs = append(a.subs, subscription{
-				subscriberIndex: int64(i), subscriber: v, filterUnknown: v.filterUnknown, highest: -1, early: newLocationTable(max(4, earlyLocations/n), maxLocations),
+				subscriberIndex: int64(i), subscriber: v, filterUnknown: v.filterUnknown, highest: -1,
+				early: newLocationTable(max(4, earlyLocations/n), maxLocations),
 			})
 			a.filtered = a.filtered || v.filter != nil || v.match != nil
 			if perKey := v.messagesPerKey(p); c.Ordered && !p.Unordered && perKey != 1 {

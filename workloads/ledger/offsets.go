@@ -37,14 +37,12 @@ const (
 	maxMessage  = 1<<messageBits - 1
 	laps        = 1 << (64 - messageBits)
 
-	// earlyLocations is the total table size of one subscriber for deliveries that precede their
-	// acknowledgement.
+	// earlyLocations is the total table size of one subscriber for deliveries that precede their acknowledgement.
 	earlyLocations = 1 << 12
 )
 
-// offsetRing remembers which message was first observed at each of the latest offsets of a
-// queue. It is safe for concurrent use without a lock: a slot is one word, and is only ever
-// replaced by an offset of a later lap.
+// offsetRing remembers which message was first observed at each of the latest offsets of a queue. It is safe for
+// concurrent use without a lock: a slot is one word, and is only ever replaced by an offset of a later lap.
 type offsetRing struct {
 	topicQueue
 	slots    []atomic.Uint64 // by offset modulo their number; 0: empty
@@ -96,8 +94,7 @@ func (l *Ledger) ringsOf(topic string) *topicRings {
 	return l.topics[topic]
 }
 
-// ringShift returns log2 of the slots of each ring, for a run with that many queues on a
-// broker.
+// ringShift returns log2 of the slots of each ring, for a run with that many queues on a broker.
 func ringShift(queues int) int {
 	return bits.Len(uint(min(max(ringBudget/max(1, queues), minRing), maxRing))) - 1
 }
@@ -179,7 +176,8 @@ func (l *Ledger) reportConflict(r *offsetRing, second results.Observation, other
 
 func (l *Ledger) observation(id payload.Identity, at location) results.Observation {
 	return results.Observation{
-		Producer: id.Producer, Sequence: id.Sequence, Broker: (*l.brokerNames.Load())[at.Broker], Queue: int(at.Queue), Offset: at.Offset,
+		Producer: id.Producer, Sequence: id.Sequence, Broker: (*l.brokerNames.Load())[at.Broker], Queue: int(at.Queue),
+		Offset: at.Offset,
 	}
 }
 
@@ -229,9 +227,8 @@ func (l *Ledger) compareEarlyDeliveries(a *account, seq int64, acked location) {
 	}
 }
 
-// checkRepeat checks the location of a repeated delivery. before means that this offset was received before. If
-// it was not, the message was stored twice, which is a duplicate and not a mismatch, whichever copy arrived
-// first.
+// checkRepeat checks the location of a repeated delivery. before means that this offset was received before. If it was
+// not, the message was stored twice, which is a duplicate and not a mismatch, whichever copy arrived first.
 func (l *Ledger) checkRepeat(a *account, k int, seq int64, at location, before bool) {
 	if at.Offset < 0 {
 		return
@@ -268,7 +265,10 @@ func (l *Ledger) checkFetch(v *subscriber, q *queueState, id payload.Identity, r
 		return
 	}
 	q.backwardSteps++
-	at := results.Observation{Producer: id.Producer, Sequence: id.Sequence, Broker: strings.Clone(r.Broker), Queue: int(r.Queue), Offset: r.Offset}
+	at := results.Observation{
+		Producer: id.Producer, Sequence: id.Sequence, Broker: strings.Clone(r.Broker), Queue: int(r.Queue),
+		Offset: r.Offset,
+	}
 	step := violation(results.KindBackwardStep, v.name, at)
 	step.Earlier = results.Observation{Producer: -1, Sequence: -1, Broker: at.Broker, Queue: at.Queue, Offset: f.Previous}
 	l.addViolation(step)
@@ -306,8 +306,7 @@ func (l *Ledger) SetOffsetRanges(group int, ranges map[driver.Queue]driver.Posit
 	return expired
 }
 
-// ifChecked returns n as a count of Consistency. An incomplete check can prove an anomaly,
-// but not its absence.
+// ifChecked returns n as a count of Consistency. An incomplete check can prove an anomaly, but not its absence.
 func ifChecked(n int64, complete bool) *int64 {
 	if n == 0 && !complete {
 		return nil

@@ -386,8 +386,7 @@ func boolToInt(b bool) int64 {
 
 type pageWords = [pageSize / 64]uint64
 
-// Ranges returns the numbers of s as ranges from ≤ i < to, in order and as long as
-// possible.
+// Ranges returns the numbers of s as ranges from ≤ i < to, in order and as long as possible.
 func (s *SequenceSet) Ranges() iter.Seq2[int64, int64] { return s.RangesFrom(0) }
 
 // RangesFrom is Ranges for the numbers from first on.
@@ -451,8 +450,7 @@ func eachRun(w *pageWords, base int64, f func(from, to int64) bool) bool {
 	return true
 }
 
-// nextBit returns the first bit of w from i on that is set (flip 0) or not
-// (flip all ones), or pageSize.
+// nextBit returns the first bit of w from i on that is set (flip 0) or not (flip all ones), or pageSize.
 func nextBit(w *pageWords, i int, flip uint64) int {
 	for i < pageSize {
 		if m := (w[i>>6] ^ flip) >> (i & 63); m != 0 {

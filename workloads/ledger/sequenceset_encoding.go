@@ -79,8 +79,7 @@ func (w *setWriter) head(at int64, form uint64) {
 	w.pieces++
 }
 
-// reader decodes the file. After the first error it returns zeros. Its allocations are bounded by the input
-// size.
+// reader decodes the file. After the first error it returns zeros. Its allocations are bounded by the input size.
 type reader struct {
 	b       []byte
 	version int

@@ -53,15 +53,13 @@ type redeliveryWindow struct {
 	lo, hi    int64
 	growUntil int64 // Unix nanoseconds until which hi grows; 0 if it is final
 	used      SequenceSet
-	// before has the offsets above lo that were delivered before the event. Only sharded runs need it, for
-	// merging.
+	// before has the offsets above lo that were delivered before the event. Only sharded runs need it, for merging.
 	before SequenceSet
 
 	blocked SequenceSet // while merging: offsets that both generators received before the event
 }
 
-// rewind is a reset of one queue. The offsets from ≤ o < to that were delivered before should be delivered
-// again.
+// rewind is a reset of one queue. The offsets from ≤ o < to that were delivered before should be delivered again.
 type rewind struct {
 	event    int64
 	from, to int64
@@ -135,8 +133,7 @@ func (c *kindCounts) appendTo(list []results.Violation, v results.Violation) []r
 	return append(list, v)
 }
 
-// subscriber is whoever should receive each message exactly once: a consumer group, or one member of a
-// broadcast group.
+// subscriber is whoever should receive each message exactly once: a consumer group, or one member of a broadcast group.
 type subscriber struct {
 	sync.Mutex // guards queues
 	groupName  string

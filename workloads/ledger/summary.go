@@ -13,10 +13,9 @@ type remainder struct {
 	Skipped  int64 // skipped by a rewind forward
 }
 
-// summarize computes the result. A message is lost if it was acknowledged and never received, or failed by the
-// handler and neither retried nor dead, provided that its subscriber had consumed everything or was well past
-// it in its queue. Otherwise it counts as not reached. consumed reports whether a subscriber had consumed
-// everything.
+// summarize computes the result. A message is lost if it was acknowledged and never received, or failed by the handler
+// and neither retried nor dead, provided that its subscriber had consumed everything or was well past it in its queue.
+// Otherwise it counts as not reached. consumed reports whether a subscriber had consumed everything.
 func (s *state) summarize(consumed func(sub int) bool) (results.Ledger, remainder) {
 	f := newSummarizer(s, consumed)
 	defer f.lockQueues()()

@@ -44,7 +44,9 @@ func ledgerGroups(cfg *Config) []ledger.Group {
 	var out []ledger.Group
 	for i := range cfg.Plan.Consumers {
 		c := &cfg.Plan.Consumers[i]
-		g := ledger.Group{Name: c.Name, Topic: c.Topic, Tags: c.Tags, SQL: c.SQL, Match: cfg.matcher(c), InvisibleTime: c.Invisible}
+		g := ledger.Group{
+			Name: c.Name, Topic: c.Topic, Tags: c.Tags, SQL: c.SQL, Match: cfg.matcher(c), InvisibleTime: c.Invisible,
+		}
 		if c.Broadcast {
 			g.Members = max(1, c.Members)
 		}

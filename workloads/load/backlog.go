@@ -82,7 +82,8 @@ const rebalanceAfterRestart = time.Minute
 // external cluster may be restarted without an event in the plan.
 func (e *engine) expectRedeliveryAfterDisconnect(now time.Duration) {
 	since := e.now().UnixNano() - e.lastDisconnect.Load()
-	if since < int64(rebalanceAfterRestart) && len(e.plan.Faults()) == 0 && (e.redeliveryExpectedAt == 0 || now-e.redeliveryExpectedAt >= ledger.RebalanceWindow) {
+	windowOver := e.redeliveryExpectedAt == 0 || now-e.redeliveryExpectedAt >= ledger.RebalanceWindow
+	if since < int64(rebalanceAfterRestart) && len(e.plan.Faults()) == 0 && windowOver {
 		e.redeliveryExpectedAt = now
 		e.expectRedelivery()
 	}

@@ -28,9 +28,8 @@ const (
 	opDeadLetters driver.Op = "read dead letters"
 )
 
-// clientErrors collects the errors that clients retry or skip. Without it, a consumer whose every pull is
-// rejected would look like a slow one. It is safe for concurrent use, and adding to a known kind does not
-// allocate.
+// clientErrors collects the errors that clients retry or skip. Without it, a consumer whose every pull is rejected
+// would look like a slow one. It is safe for concurrent use, and adding to a known kind does not allocate.
 type clientErrors struct {
 	log        *slog.Logger
 	protocol   driver.Protocol

@@ -11,8 +11,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// kernelSleep is the last part of a sleep, which is left to the kernel: Go's own timers
-// fire up to a millisecond late.
+// kernelSleep is the last part of a sleep, which is left to the kernel: Go's own timers fire up to a millisecond late.
 const kernelSleep = 3 * time.Millisecond
 
 // preciseClock is the real clock. On a quiet Linux machine its sleeps end within tens of microseconds of their
@@ -93,8 +92,7 @@ func (e *engine) tuneRuntime() (undo func()) {
 	return func() { tuning.add(-1, -sleepers) }
 }
 
-// tuning is shared by all runs in the process, so that the first to end does not take away the Ps of the
-// others.
+// tuning is shared by all runs in the process, so that the first to end does not take away the Ps of the others.
 var tuning runtimeTuning
 
 type runtimeTuning struct {
@@ -128,8 +126,7 @@ type targetClock struct {
 	// skew is added to the delivery time of timer messages. A message that arrives up to tolerance early counts
 	// as on time.
 	skew, tolerance time.Duration
-	// shared is added to the due times in identities in a sharded run, so that all generators use the target's
-	// clock.
+	// shared is added to the due times in identities in a sharded run, so that all generators use the target's clock.
 	shared time.Duration
 }
 

@@ -36,7 +36,8 @@ func (p *pacer) startUsers(loops *sync.WaitGroup) {
 				u := &user{p: p, phase: k, outcome: make(chan driver.Outcome, 1)}
 				if a.Think.Kind != "" {
 					own := p.e.globalIndex(n)
-					u.think = random.NewSampler(a.Think, uint64(random.NewStream(p.e.plan.Seed, random.PurposeThink, uint64(p.group), uint64(k), uint64(own))))
+					seed := random.NewStream(p.e.plan.Seed, random.PurposeThink, uint64(p.group), uint64(k), uint64(own))
+					u.think = random.NewSampler(a.Think, uint64(seed))
 					u.delay = time.Duration(random.Stagger(p.group*a.Concurrency+own) * u.think.Next() * float64(time.Microsecond))
 				}
 				loops.Go(u.run)

@@ -22,8 +22,7 @@ const (
 	commitTimeout      = 2 * time.Second // clients send their last commits one-way
 	commitPollInterval = 50 * time.Millisecond
 	delayTolerance     = 5 * time.Second // how late a delayed message may come without counting as lost
-	// maxDrainStep caps the time counted between two checks, so that a stall of the machine does not use up the
-	// drain.
+	// maxDrainStep caps the time counted between two checks, so that a stall of the machine does not use up the drain.
 	maxDrainStep = 10 * progressInterval
 )
 
@@ -216,9 +215,8 @@ func (e *engine) readDeadLetters() (unread []bool) {
 	return unread
 }
 
-// fetchFinalLag determines which groups consumed everything, after their members have committed. It does not
-// query a target that died. A broadcast group keeps its offsets locally, and counts as done if consumers were
-// idle.
+// fetchFinalLag determines which groups consumed everything, after their members have committed. It does not query a
+// target that died. A broadcast group keeps its offsets locally, and counts as done if consumers were idle.
 func (e *engine) fetchFinalLag() {
 	e.deadLetters.reading.Lock()
 	defer e.deadLetters.reading.Unlock()

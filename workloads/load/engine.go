@@ -358,7 +358,9 @@ func (e *engine) abort(why results.Message) {
 
 func (e *engine) abortOnNodeExit(exit profiles.Exit) {
 	at := exit.At.Sub(e.start)
-	e.end.nodeDeath = &results.Fault{Action: results.Died, Target: exit.Node.Name, AtMillis: max(0, at.Milliseconds()), Gap: map[string]int64{}}
+	e.end.nodeDeath = &results.Fault{
+		Action: results.Died, Target: exit.Node.Name, AtMillis: max(0, at.Milliseconds()), Gap: map[string]int64{},
+	}
 	e.abort(results.Msg("node.died",
 		"%s died %s into the run (%s): its log is %s; the results up to then are kept",
 		exit.Node.Name, roundDuration(at), exitCause(exit), exit.Node.Log))

@@ -16,8 +16,7 @@ import (
 
 // FaultInjector injects the faults of a workload into the target's nodes.
 type FaultInjector interface {
-	// Roles returns the current roles of the nodes. With an error it returns those that
-	// are known.
+	// Roles returns the current roles of the nodes. With an error it returns those that are known.
 	Roles(ctx context.Context) (*profiles.Roles, error)
 	// Fault injects f into the node named f.Target, and returns once it has taken effect.
 	Fault(ctx context.Context, f faults.Fault) (Effect, error)
@@ -33,16 +32,14 @@ type Effect struct {
 const (
 	probeTopic = "scout"
 	faultLead  = 500 * time.Millisecond // how long before a fault the cluster is watched
-	// recoveryQuietPeriod is how long a fault is watched after it is over and every client is
-	// served.
+	// recoveryQuietPeriod is how long a fault is watched after it is over and every client is served.
 	recoveryQuietPeriod = 5 * time.Second
 	// failoverReadyTimeout bounds the wait for an in-sync slave before a fault of a master.
 	failoverReadyTimeout = time.Minute
 	faultPollInterval    = 50 * time.Millisecond
 )
 
-// scheduleFault chooses a node and injects the fault in the background. It is called faultLead before the fault
-// is due.
+// scheduleFault chooses a node and injects the fault in the background. It is called faultLead before the fault is due.
 func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.Fault) {
 	ev := results.Event{What: string(f.Action), Target: f.Target}
 	e.startEvent(at, ev, func() (results.Message, error) {
@@ -98,7 +95,8 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 		stop()
 		result := results.Fault{
 			Action: string(f.Action), Target: f.Target, AtMillis: effect.At.Sub(e.start).Milliseconds(), Gap: map[string]int64{},
-			Node: target.Name, Broker: target.Broker, Role: target.Role, ForMillis: f.For.Milliseconds(), Ready: target.InSyncSlaves,
+			Node: target.Name, Broker: target.Broker, Role: target.Role, ForMillis: f.For.Milliseconds(),
+			Ready: target.InSyncSlaves,
 		}
 		if err != nil {
 			result.AddNotes(results.MessageOf(err))

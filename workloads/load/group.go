@@ -48,7 +48,10 @@ func newGroup(e *engine, index int) *consumerGroup {
 			churning++
 		}
 	}
-	return &consumerGroup{e: e, index: index, spec: c, firstPause: firstOccurrence(c.Pause, pausing), firstChurn: firstOccurrence(c.Churn, churning)}
+	return &consumerGroup{
+		e: e, index: index, spec: c, firstPause: firstOccurrence(c.Pause, pausing),
+		firstChurn: firstOccurrence(c.Churn, churning),
+	}
 }
 
 // firstOccurrence returns when the i-th group with a periodic action first takes it: after one period for group
@@ -229,25 +232,25 @@ func (g *consumerGroup) leave(m *member) error {
 // awaitReady waits until members own their queues. During the load a broker may be down, and clients then take
 // up to a minute to find the new master.
 func awaitReady(ctx context.Context, members []*member) error {
-	patience := readyTimeout
+	limit := readyTimeout
 	if len(members) > 0 && (members[0].g.spec.Mode == workloads.Orderly || !members[0].g.e.start.IsZero()) {
-		patience = slowReadyTimeout
+		limit = slowReadyTimeout
 	}
-	var refused <-chan struct{} // nil during the load, when a fault may cause temporary rejections
+	var rejected <-chan struct{} // nil during the load, when a fault may cause temporary rejections
 	if len(members) > 0 && members[0].g.e.start.IsZero() {
-		refused = members[0].g.e.clientErrors.persistent
+		rejected = members[0].g.e.clientErrors.persistent
 	}
-	timeout := time.NewTimer(patience)
+	timeout := time.NewTimer(limit)
 	defer timeout.Stop()
 	for _, m := range members {
 		select {
 		case <-m.consumer.Ready():
 		case <-m.leaving:
-		case <-refused:
+		case <-rejected:
 			return m.g.e.clientErrors.firstBlocking()
 		case <-timeout.C:
-			err := fmt.Errorf("consumer %s was assigned no queues within %s: is the broker reachable under the address it registered?", m.name, patience)
-			for _, k := range m.g.e.clientErrors.matching(func(k *errorKind) bool { return m.g.e.clock.Since(k.last) < patience }) {
+			err := fmt.Errorf("consumer %s was assigned no queues within %s: is the broker reachable under the address it registered?", m.name, limit)
+			for _, k := range m.g.e.clientErrors.matching(func(k *errorKind) bool { return m.g.e.clock.Since(k.last) < limit }) {
 				err = fmt.Errorf("%w; %s", err, k.note())
 			}
 			return err
@@ -258,8 +261,7 @@ func awaitReady(ctx context.Context, members []*member) error {
 	return nil
 }
 
-// expectRedelivery tells the ledger about a rebalance. Every generator calls it, also for the members of other
-// shards.
+// expectRedelivery tells the ledger about a rebalance. Every generator calls it, also for the members of other shards.
 func (g *consumerGroup) expectRedelivery() { g.e.ledger.ExpectRedelivery(g.index, g.e.clock.Now()) }
 
 // churn makes one member leave every Period and another join after For, until the load ends. Shards do so in

@@ -94,9 +94,8 @@ func Run(ctx context.Context, cfg Config) (*results.Run, error) {
 	return e.run(ctx)
 }
 
-// Sink writes measurements during the run, so that they survive if the generator dies. The
-// engine calls it from one goroutine, about once an interval. An error ends the run as
-// incomplete.
+// Sink writes measurements during the run, so that they survive if the generator dies. The engine calls it from one
+// goroutine, about once an interval. An error ends the run as incomplete.
 type Sink interface {
 	// Point appends one line to the timeline.
 	Point(p results.Point) error

@@ -13,8 +13,7 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// handle records a delivery and simulates its processing. It returns an error if the plan makes this message
-// fail.
+// handle records a delivery and simulates its processing. It returns an error if the plan makes this message fail.
 func (m *member) handle(r *driver.Received) error {
 	m.awaitResume()
 	now := m.g.e.clock.Now()
@@ -100,8 +99,7 @@ func (m *member) awaitResume() {
 	}
 }
 
-// remainingPause returns how much longer the group is paused, by an event or by its regular
-// pauses.
+// remainingPause returns how much longer the group is paused, by an event or by its regular pauses.
 func (g *consumerGroup) remainingPause(now time.Time) time.Duration {
 	d := time.Unix(0, g.pausedUntil.Load()).Sub(now)
 	every := g.spec.Pause
@@ -134,12 +132,15 @@ func newMember(g *consumerGroup, n int) *member {
 	e, c := g.e, g.spec
 	threads := max(1, c.Threads)
 	m := &member{
-		g: g, subscriber: e.ledger.SubscriberOf(g.index, e.globalIndex(n)), name: fmt.Sprintf("%s-%d-%08x", c.Name, e.globalIndex(n), uint32(e.runID)), slowdown: 1,
-		lane: e.rec.Lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads), leaving: make(chan struct{}),
+		g: g, subscriber: e.ledger.SubscriberOf(g.index, e.globalIndex(n)),
+		name: fmt.Sprintf("%s-%d-%08x", c.Name, e.globalIndex(n), uint32(e.runID)), slowdown: 1,
+		lane: e.rec.Lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads),
+		leaving: make(chan struct{}),
 		stagger: random.Stagger(g.index*c.Members + e.globalIndex(n)),
 	}
 	if c.Reply.Kind != "" {
-		m.replies = random.NewSampler(c.Reply, uint64(random.NewStream(e.plan.Seed, random.PurposeReplies, uint64(g.index), uint64(e.globalIndex(n)))))
+		seed := random.NewStream(e.plan.Seed, random.PurposeReplies, uint64(g.index), uint64(e.globalIndex(n)))
+		m.replies = random.NewSampler(c.Reply, uint64(seed))
 	}
 	for t := range threads {
 		seed := uint64(random.NewStream(e.plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(e.globalIndex(n)), uint64(t)))

@@ -41,7 +41,9 @@ func PossibleMetrics(plan *workloads.Plan) []results.Metric {
 		})
 		add := func(name string, groups []string) {
 			for _, group := range groups {
-				p.Operations = append(p.Operations, results.Operation{Name: name, Group: group, Planned: 1, Count: 1, Sends: 1, Latency: all, ServiceTime: all})
+				p.Operations = append(p.Operations, results.Operation{
+					Name: name, Group: group, Planned: 1, Count: 1, Sends: 1, Latency: all, ServiceTime: all,
+				})
 			}
 		}
 		if len(plan.Phases[i].Arrivals) > 0 {
@@ -63,8 +65,7 @@ func PossibleMetrics(plan *workloads.Plan) []results.Metric {
 	return rec.Metrics()
 }
 
-// Workload returns what identifies a plan in the record of its run. set has the values of
-// --set.
+// Workload returns what identifies a plan in the record of its run. set has the values of --set.
 func Workload(p *workloads.Plan, set []string) results.Workload {
 	return results.Workload{
 		Name: p.Name, File: p.File, SHA256: p.SHA256, FilesSHA256: p.FilesSHA256, Seed: p.Seed,

@@ -14,10 +14,9 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// After a run with faults its topics are read back once, from the current masters. A
-// message that was acknowledged before the end of a fault, and is in no queue any more, is
-// missing, even if it was consumed: brokers that replicate too late can lose messages that
-// they have already delivered. A message that was received and is in no queue has
+// After a run with faults its topics are read back once, from the current masters. A message that was acknowledged
+// before the end of a fault, and is in no queue any more, is missing, even if it was consumed: brokers that replicate
+// too late can lose messages that they have already delivered. A message that was received and is in no queue has
 // disappeared, whether or not it was acknowledged.
 //
 // Reading back loads the target and takes time, so a run without faults does it only if a
@@ -132,9 +131,8 @@ func (e *engine) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
 	return found, nil
 }
 
-// recordMissing records the messages of a producer that were acknowledged by the end of
-// the fault and are not in found. It adds them to found, so that later faults are not
-// blamed for them as well.
+// recordMissing records the messages of a producer that were acknowledged by the end of the fault and are not in found.
+// It adds them to found, so that later faults are not blamed for them as well.
 func (e *engine) recordMissing(f *watchedFault, producer int, found *ledger.SequenceSet) {
 	if !e.storesDirectly(producer) {
 		return

@@ -7,10 +7,9 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// sequencer sends the messages of a key one at a time: the next one waits until the
-// result of the previous one is known, because two sends in flight may be stored in
-// either order. A message that waits keeps its intended time, so that the wait is part
-// of its latency.
+// sequencer sends the messages of a key one at a time: the next one waits until the result of the previous one is
+// known, because two sends in flight may be stored in either order. A message that waits keeps its intended time, so
+// that the wait is part of its latency.
 //
 // Keys are compared by their hashes. Two keys with the same hash wait for each other, which
 // costs a little time and does no harm.

@@ -321,8 +321,10 @@ func (e *engine) startProducer(ctx context.Context, g, number, n int) (*producer
 	p := &e.plan.Producers[g]
 	i := newProducerInstance(e, g, number, e.globalIndex(n))
 	producer, err := e.cfg.Driver.NewProducer(ctx, driver.ProducerConfig{
-		Group: e.names.of("producer-" + p.Name), Instance: i.name, Topic: i.topic, MaxInFlight: max(1, p.MaxInFlight) + maxUsers(e.plan, p.Name),
-		Timeout: p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, Done: i.handleResult, Stagger: random.Stagger(number),
+		Group: e.names.of("producer-" + p.Name), Instance: i.name, Topic: i.topic,
+		MaxInFlight: max(1, p.MaxInFlight) + maxUsers(e.plan, p.Name),
+		Timeout:     p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, Done: i.handleResult,
+		Stagger: random.Stagger(number),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("starting producer %s: %w", i.name, err)

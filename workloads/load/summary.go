@@ -106,7 +106,8 @@ func (e *engine) sendOperation(group string, planned int64, t *recorder.Tally, f
 	return results.Operation{
 		Name: results.OpSend, Group: group, Planned: planned, Count: t.Outcomes[driver.Acked], Errors: t.ErrorsByName(e.protocol),
 		Completed: t.Completed.Acked, Bytes: t.AckedBytes, Sends: t.Sends,
-		Latency: results.LatencyOfDue(t.Hist[recorder.SendLatency].Export(), failed), ServiceTime: results.LatencyOfDue(t.Hist[recorder.SendService].Export(), failed),
+		Latency:      results.LatencyOfDue(t.Hist[recorder.SendLatency].Export(), failed),
+		ServiceTime:  results.LatencyOfDue(t.Hist[recorder.SendService].Export(), failed),
 		ErrorLatency: results.LatencyOf(t.Hist[recorder.SendError].Export()),
 		NegativeTime: t.Negative[recorder.SendLatency] + t.Negative[recorder.SendService] + t.Negative[recorder.SendError],
 	}
@@ -115,8 +116,10 @@ func (e *engine) sendOperation(group string, planned int64, t *recorder.Tally, f
 func (e *engine) replyOperation(group string, planned int64, t *recorder.Tally) results.Operation {
 	n, failed := t.Hist[recorder.ReplyLatency].Count(), t.Errors()
 	return results.Operation{
-		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.ErrorsByName(e.protocol), Completed: t.Completed.Acked,
-		Latency: results.LatencyOfDue(t.Hist[recorder.ReplyLatency].Export(), failed), ServiceTime: results.LatencyOfDue(t.Hist[recorder.ReplyService].Export(), failed),
+		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.ErrorsByName(e.protocol),
+		Completed:    t.Completed.Acked,
+		Latency:      results.LatencyOfDue(t.Hist[recorder.ReplyLatency].Export(), failed),
+		ServiceTime:  results.LatencyOfDue(t.Hist[recorder.ReplyService].Export(), failed),
 		NegativeTime: t.Negative[recorder.ReplyLatency] + t.Negative[recorder.ReplyService],
 	}
 }
@@ -134,12 +137,12 @@ func (e *engine) receiveOperations(i int, total *recorder.Tally) []results.Opera
 	return out
 }
 
-// deliveryOperations returns a receive operation and, if messages were delayed, a delivery
-// operation.
+// deliveryOperations returns a receive operation and, if messages were delayed, a delivery operation.
 func deliveryOperations(group string, expected int64, t *recorder.Tally) []results.Operation {
 	receive := results.Operation{
 		Name: results.OpReceive, Group: group, Planned: expected, Count: t.Received, Errors: map[string]int64{},
-		Completed: t.Completed.Received, Bytes: t.ReceivedBytes, Latency: results.LatencyOf(t.Hist[recorder.ReceiveLatency].Export()),
+		Completed: t.Completed.Received, Bytes: t.ReceivedBytes,
+		Latency:      results.LatencyOf(t.Hist[recorder.ReceiveLatency].Export()),
 		NegativeTime: t.Negative[recorder.ReceiveLatency],
 	}
 	n, early := t.Hist[recorder.DeliveryError].Count(), t.Negative[recorder.DeliveryError]

@@ -32,7 +32,7 @@ func failsOnMissing(whole *judge.Case, t workloads.Threshold) bool {
 	if t.Op != results.OpReceive && t.Op != results.OpDelivery {
 		return false
 	}
-	v, _ := whole.Sum(t).Figure(t.Metric)
+	v, _ := whole.Sum(t).Value(t.Metric)
 	return math.IsInf(v, 1)
 }
 
@@ -55,9 +55,15 @@ func (e *engine) samples(op, group string, keep func(phase string) bool) *hdrhis
 func sumOf(op string, t *recorder.Tally) *judge.Sum {
 	switch op {
 	case results.OpSend:
-		return &judge.Sum{Times: t.Hist[recorder.SendLatency].Export(), Count: t.Outcomes[driver.Acked], Completed: t.Completed.Acked, Failed: t.Errors()}
+		return &judge.Sum{
+			Times: t.Hist[recorder.SendLatency].Export(), Count: t.Outcomes[driver.Acked], Completed: t.Completed.Acked,
+			Failed: t.Errors(),
+		}
 	case results.OpReply:
-		return &judge.Sum{Times: t.Hist[recorder.ReplyLatency].Export(), Count: t.Hist[recorder.ReplyLatency].Count(), Completed: t.Completed.Acked, Failed: t.Errors()}
+		return &judge.Sum{
+			Times: t.Hist[recorder.ReplyLatency].Export(), Count: t.Hist[recorder.ReplyLatency].Count(),
+			Completed: t.Completed.Acked, Failed: t.Errors(),
+		}
 	case results.OpReceive:
 		return &judge.Sum{Times: t.Hist[recorder.ReceiveLatency].Export(), Count: t.Received, Completed: t.Completed.Received}
 	}
@@ -107,7 +113,10 @@ func (e *engine) newWindows() []*window {
 
 func (e *engine) newWindow(t workloads.Threshold) *window {
 	t.Window = max(t.Window, minWindow)
-	w := &window{Threshold: t, streams: e.streamsOf(t.Op, t.Group), phases: make([]bool, len(e.phases)), from: -1, limit: e.limits.LatenessP99}
+	w := &window{
+		Threshold: t, streams: e.streamsOf(t.Op, t.Group), phases: make([]bool, len(e.phases)), from: -1,
+		limit: e.limits.LatenessP99,
+	}
 	for i, p := range e.plan.Producers {
 		if t.Op == results.OpSend && t.Unit == "us" && p.Request { // its times are those of replies
 			w.streams[i] = false
@@ -162,13 +171,13 @@ func (w *window) evaluate(at time.Duration) {
 	if w.Metric == "count" {
 		s.Count = s.Completed
 	}
-	v, ok := s.Figure(w.Metric)
+	v, ok := s.Value(w.Metric)
 	if ok && !w.Holds(v) && !w.targetMissed {
 		w.generatorLag = w.explainGeneratorLag()
 		w.targetMissed = w.generatorLag.IsZero()
 	}
 	if ok && (!w.hasSamples || w.IsWorse(v, w.worst)) {
-		w.hasSamples, w.worst, w.worstText, w.worstEnd = true, v, s.Shown(w.Threshold, v), min(at, w.began+w.Window)
+		w.hasSamples, w.worst, w.worstText, w.worstEnd = true, v, s.Format(w.Threshold, v), min(at, w.began+w.Window)
 	}
 }
 
@@ -179,9 +188,9 @@ func (w *window) explainGeneratorLag() results.Message {
 	if !there || w.Unit != "us" || w.limit <= 0 {
 		return results.Message{}
 	}
-	micros, _ := (&judge.Sum{Times: w.tally.Hist[recorder.Lateness].Export()}).Figure(w.Metric)
+	micros, _ := (&judge.Sum{Times: w.tally.Hist[recorder.Lateness].Export()}).Value(w.Metric)
 	late := time.Duration(micros) * time.Microsecond
-	v, ok := (&judge.Sum{Times: w.tally.Hist[service].Export(), Failed: w.tally.Errors()}).Figure(w.Metric)
+	v, ok := (&judge.Sum{Times: w.tally.Hist[service].Export(), Failed: w.tally.Errors()}).Value(w.Metric)
 	if late <= w.limit || !ok || !w.Holds(v) {
 		return results.Message{}
 	}

@@ -26,10 +26,10 @@ func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdi
 		v.AddReasons(results.Msg("results.writeFailedAtEnd", "the final results could not be written (%v)", e.collector.sinkErr).
 			Advise("advice.space", "free disk space or choose another --out"))
 	}
-	refused, failures := e.judgeClientErrors(run)
-	if v.Status == results.Valid && !refused.IsZero() {
+	rejected, failures := e.judgeClientErrors(run)
+	if v.Status == results.Valid && !rejected.IsZero() {
 		v.Status = results.Incomplete
-		v.AddReasons(refused)
+		v.AddReasons(rejected)
 	}
 	faults, notes := e.judgeMachine(tooLate(judged.Hist[recorder.Lateness].Export(), e.limits.LatenessP99))
 	for _, reason := range append(e.invalidatingReasons(judged, run), faults...) {
@@ -40,7 +40,7 @@ func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdi
 	}
 	v.AddReasons(notes...)
 	v.AddReasons(failures...)
-	v.AddReasons(e.notes(run, !refused.IsZero())...)
+	v.AddReasons(e.notes(run, !rejected.IsZero())...)
 	return v
 }
 
@@ -79,8 +79,7 @@ func (e *engine) plannedJudged() (n int64) {
 	return n
 }
 
-// isMeasured reports whether a time of the run counts: it is neither in the warm-up nor
-// in the drain.
+// isMeasured reports whether a time of the run counts: it is neither in the warm-up nor in the drain.
 func (e *engine) isMeasured(at time.Duration) bool {
 	p := &e.phases[e.phaseAt(at)]
 	return !p.Warmup && !p.Drain
@@ -130,9 +129,9 @@ func steppedClock(largest time.Duration) results.Message {
 		Advise("advice.clock", "keep time synchronisation from stepping it, and run again")
 }
 
-// notes lists remarks that leave the measurement valid. refused means that the consumers' requests kept
+// notes lists remarks that leave the measurement valid. rejected means that the consumers' requests kept
 // failing, so that more time would not have helped.
-func (e *engine) notes(run *results.Run, refused bool) []results.Message {
+func (e *engine) notes(run *results.Run, rejected bool) []results.Message {
 	var out []results.Message
 	for _, group := range run.Ledger.GroupsWithUnknownTotal() {
 		out = append(out, results.Msg("ledger.lossUnknown",
@@ -152,7 +151,7 @@ func (e *engine) notes(run *results.Run, refused bool) []results.Message {
 			out = append(out, reason)
 		}
 	}
-	if l := &run.Ledger; l.Left > 0 && !e.sharded() && !refused { // for shards this is known only after merging
+	if l := &run.Ledger; l.Left > 0 && !e.sharded() && !rejected { // for shards this is known only after merging
 		out = append(out, results.Msg("ledger.unconsumed",
 			"%d acknowledged messages had not been consumed when the run ended; they are not counted as lost; give "+
 				"the drain phase more time to find out", l.Left))
@@ -192,8 +191,7 @@ func (e *engine) notesOnPhase(i int) []results.Message {
 	return out
 }
 
-// fewSamplesNote explains that a threshold's percentile has too few samples, unless it has enough or none at
-// all.
+// fewSamplesNote explains that a threshold's percentile has too few samples, unless it has enough or none at all.
 func fewSamplesNote(text, metric string, samples int64) results.Message {
 	q, ok := results.Percentile(metric)
 	if !ok || samples == 0 || samples >= results.MinSamples(q) {
@@ -214,8 +212,7 @@ const (
 	// saturatedShare is the share of intervals that may have no idle CPU. A start or a garbage collection
 	// saturates one occasionally under any load.
 	saturatedShare = 0.10
-	// stealNoteShare is the overall CPU steal that is noted. At 5 %, the hypervisor may determine p95 and
-	// above.
+	// stealNoteShare is the overall CPU steal that is noted. At 5 %, the hypervisor may determine p95 and above.
 	stealNoteShare = 0.05
 	// stealBurstShare is the CPU steal in one interval that is noted: one core out of four.
 	stealBurstShare = 0.25

@@ -10,8 +10,7 @@ import (
 	"rmqbench/workloads/internal/random"
 )
 
-// appendPlain appends a body that is not JSON. The identity is written over its first bytes
-// later.
+// appendPlain appends a body that is not JSON. The identity is written over its first bytes later.
 func (g *Generator) appendPlain(b []byte, size int, s *random.Stream) []byte {
 	b = resize(b, size)
 	switch g.content {

@@ -16,10 +16,9 @@ import (
 	"rmqbench/workloads/internal/random"
 )
 
-// Generator makes the messages of one producer group: size, content, key, tag,
-// properties, delay, and how its transaction ends. Message i of a plan is the same in every
-// run, except for its identity, which is stamped later into the space that Fill leaves for
-// it. A Generator is for one goroutine, and allocates only while the buffers of messages
+// Generator makes the messages of one producer group: size, content, key, tag, properties, delay, and how its
+// transaction ends. Message i of a plan is the same in every run, except for its identity, which is stamped later into
+// the space that Fill leaves for it. A Generator is for one goroutine, and allocates only while the buffers of messages
 // grow.
 type Generator struct {
 	root, attributes random.Stream
@@ -57,7 +56,8 @@ func NewGenerator(plan *workloads.Plan, g int) *Generator {
 		root:       random.NewStream(plan.Seed, random.PurposeMessages, uint64(g)),
 		attributes: random.NewStream(plan.Seed, random.PurposeAttributes, uint64(g)),
 		batch:      int64(max(1, p.Batch)), count: int64(max(1, p.Count)), ordered: p.Ordered,
-		size: random.NewDist(p.Size), key: newKeyChooser(p.Keys), content: p.Content.Kind, ratio: p.Content.Ratio, data: p.Content.Data,
+		size: random.NewDist(p.Size), key: newKeyChooser(p.Keys), content: p.Content.Kind, ratio: p.Content.Ratio,
+		data:  p.Content.Data,
 		delay: p.Delay, after: random.NewDist(p.Delay.After), transaction: p.Transaction, request: p.Request,
 	}
 	gen.tags, gen.tag = pickerOfTags(p.Tags)
@@ -80,11 +80,10 @@ func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
 	return names, random.NewPicker(weights)
 }
 
-// Fill turns m into message index of the group or, with n > 1, into a batch of n messages
-// that begins with it. It sets body, key, tag, properties, delay and transaction. The
-// caller has to set m.Intended before, because delivery times count from it. Fill reuses
-// the arrays of m when they are large enough. The key and numeric properties share the
-// array of the body: like the body, they are valid until m is filled again.
+// Fill turns m into message index of the group or, with n > 1, into a batch of n messages that begins with it. It sets
+// body, key, tag, properties, delay and transaction. The caller has to set m.Intended before, because delivery times
+// count from it. Fill reuses the arrays of m when they are large enough. The key and numeric properties share the array
+// of the body: like the body, they are valid until m is filled again.
 func (g *Generator) Fill(m *driver.Message, index int64, n int) {
 	g.setDelayAndTransaction(m, index)
 	if n <= 1 {
@@ -110,8 +109,7 @@ func growItems(items []driver.Item, n int) []driver.Item {
 	return items[:n]
 }
 
-// Key returns the key of message index without making the message. It is valid
-// until the generator is used again.
+// Key returns the key of message index without making the message. It is valid until the generator is used again.
 func (g *Generator) Key(index int64) string {
 	s := g.root.Sub(uint64(index))
 	if g.key.isRandom() { // skip what is drawn before the key
@@ -125,8 +123,7 @@ func (g *Generator) Key(index int64) string {
 // Owner returns which producer of an ordered group sends the messages of a key.
 func (g *Generator) Owner(key string) int { return int(KeyHash(key) >> 32 % uint64(g.count)) }
 
-// KeyHash returns a well-mixed hash of key (FNV-1a, then SplitMix64's finalizer) that is the same on every
-// machine.
+// KeyHash returns a well-mixed hash of key (FNV-1a, then SplitMix64's finalizer) that is the same on every machine.
 func KeyHash(key string) uint64 {
 	h := uint64(14695981039346656037)
 	for i := range len(key) {

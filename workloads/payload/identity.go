@@ -11,9 +11,8 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// The identity of a message travels in its body, because message ids made by
-// clients collide. It is binary at the body's start or, in a JSON body, in hex
-// as the first member, `{"id":"…"`. Big-endian:
+// The identity of a message travels in its body, because message ids made by clients collide. It is binary at the
+// body's start or, in a JSON body, in hex as the first member, `{"id":"…"`. Big-endian:
 //
 //	offset size
 //	     0    4  magic "RMQB"
@@ -101,8 +100,7 @@ func encodeIdentity(raw []byte, id Identity, content []byte) {
 	binary.BigEndian.PutUint32(raw[offSum:], crc32.Checksum(raw[:offSum], castagnoli))
 }
 
-// ReadIdentity returns the identity in body. With ErrCorrupt the identity is valid as
-// well.
+// ReadIdentity returns the identity in body. With ErrCorrupt the identity is valid as well.
 func ReadIdentity(body []byte) (Identity, error) {
 	if !isJSON(body) {
 		if len(body) < IdentitySize || string(body[:len(identityMagic)]) != identityMagic {

@@ -9,9 +9,8 @@ import (
 	"strings"
 )
 
-// The client keeps a broadcast consumer's offsets in files under the user's home, by group and instance. The
-// driver deletes those of earlier processes, keeps them while a member leaves and rejoins, and deletes them on
-// Close.
+// The client keeps a broadcast consumer's offsets in files under the user's home, by group and instance. The driver
+// deletes those of earlier processes, keeps them while a member leaves and rejoins, and deletes them on Close.
 
 // offsetsDir is where the client keeps the files of a group.
 func offsetsDir(group string) string {

@@ -31,29 +31,25 @@
 // In every mode, a member that loses a queue forgets the uncommitted offsets of its other queues
 // (removeUnnecessaryMessageQueue). Up to 5 s of messages are then handled again, and an idle queue keeps a lag.
 //
-// Rewinds while members run: by default the broker resets the offset itself. Members learn of it from the next
-// pull response (up to 20 s later with Java's broker), drop the queue, sleep 10 s (PullOffsetIllegal), and take
-// it again at the next rebalance, 30 to 50 s in all. With useServerSideResetOffset=false the broker notifies
-// the members (request 220): a push consumer is suspended for 10 s (ResetOffset), and pulls that return
-// meanwhile pause for 30 s (_PullDelayTimeWhenSuspend); a pull consumer ignores it and later overwrites the new
-// offsets.
+// Rewinds while members run: by default the broker resets the offset itself. Members learn of it from the next pull
+// response (up to 20 s later with Java's broker), drop the queue, sleep 10 s (PullOffsetIllegal), and take it again at
+// the next rebalance, 30 to 50 s in all. With useServerSideResetOffset=false the broker notifies the members (request
+// 220): a push consumer is suspended for 10 s (ResetOffset), and pulls that return meanwhile pause for 30 s
+// (_PullDelayTimeWhenSuspend); a pull consumer ignores it and later overwrites the new offsets.
 //
-// FromLast is ConsumeFromLastOffset. While a queue's first message is still in memory, brokers tell a new group
-// to begin at offset 0; reset the group to the end first if that matters. Broadcast consumers do begin at the
-// end.
+// FromLast is ConsumeFromLastOffset. While a queue's first message is still in memory, brokers tell a new group to
+// begin at offset 0; reset the group to the end first if that matters. Broadcast consumers do begin at the end.
 //
-// Pull: if one message of a fetch fails, the whole fetch is redelivered. Broadcast: a failed message is not
-// retried.
+// Pull: if one message of a fetch fails, the whole fetch is redelivered. Broadcast: a failed message is not retried.
 //
 // Requests: each first queries the name server for the route (CheckTopicRouteHasTopic), which is part of its
 // latency. Requests and transactions: a broker knows a producer from its heartbeat, sent a second after the
 // start (at once for requests) and then every 30 s (_HeartbeatBrokerInterval). After a broker restart, replies
 // and checks are lost until the next heartbeat.
 //
-// Some goroutines outlive the client's shutdown: five per instance for up to 20 s; sleeping ones until they
-// wake up; the reader of the name server connection until that closes; about eleven per consumer for
-// statistics, until the end of the hour or month; one per push consumer for 15 min (ConsumeTimeout); and one
-// per transaction producer forever.
+// Some goroutines outlive the client's shutdown: five per instance for up to 20 s; sleeping ones until they wake up;
+// the reader of the name server connection until that closes; about eleven per consumer for statistics, until the end
+// of the hour or month; one per push consumer for 15 min (ConsumeTimeout); and one per transaction producer forever.
 package clientgo
 
 import (
@@ -113,15 +109,15 @@ type Driver struct {
 
 var _ driver.Driver = (*Driver)(nil)
 
-// New returns a driver. It looks up host names now, because the client takes only
-// addresses. All clients of a process share the log and the choice of TLS: those of the
-// last New count.
+// New returns a driver. It looks up host names now, because the client takes only addresses. All clients of a process
+// share the log and the choice of TLS: those of the last New count.
 func New(opts Options) (*Driver, error) {
 	if len(opts.NameServers) == 0 {
 		return nil, errors.New("client-go: no name server given")
 	}
 	d := &Driver{
-		log: opts.Log, credentials: primitive.Credentials{AccessKey: opts.AccessKey, SecretKey: opts.SecretKey}, broadcasters: map[broadcaster]bool{},
+		log: opts.Log, credentials: primitive.Credentials{AccessKey: opts.AccessKey, SecretKey: opts.SecretKey},
+		broadcasters: map[broadcaster]bool{},
 	}
 	for _, a := range opts.NameServers {
 		addr, err := resolve(a)
@@ -167,10 +163,9 @@ var tlsState struct {
 	on bool
 }
 
-// setTLS tells the client whether its connections use TLS. The client has one setting
-// for the whole process, which the options of any new producer change. Connections read
-// it while producers are created, so it must not change then. That is why setTLS tries
-// to create a producer without a name server, which sets the option and then fails.
+// setTLS tells the client whether its connections use TLS. The client has one setting for the whole process, which the
+// options of any new producer change. Connections read it while producers are created, so it must not change then. That
+// is why setTLS tries to create a producer without a name server, which sets the option and then fails.
 func setTLS(on bool) {
 	tlsState.Lock()
 	defer tlsState.Unlock()

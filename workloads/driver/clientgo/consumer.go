@@ -162,8 +162,7 @@ func (c *consumer) selector() client.MessageSelector {
 	return client.MessageSelector{Type: client.TAG, Expression: cmp.Or(c.cfg.Tags, "*")}
 }
 
-// allocate wraps the client's queue allocation, which is the only place where a member can learn that it gets
-// no queue.
+// allocate wraps the client's queue allocation, which is the only place where a member can learn that it gets no queue.
 //
 // An orderly member takes no queue until all members that start together have joined. Otherwise it would lock
 // all queues, and because this client does not unlock reassigned queues, the others would wait a minute for the
@@ -217,10 +216,9 @@ func (c *consumer) ownsQueues() bool {
 	})
 }
 
-// awaitFirstPulls closes ready when the pulls have begun. A first pull can fail: because the
-// member's heartbeat has not reached that broker yet, or because an orderly member does
-// not hold the lock yet. The client then pauses that queue for three seconds, which
-// must not be part of the measurement.
+// awaitFirstPulls closes ready when the pulls have begun. A first pull can fail: because the member's heartbeat has not
+// reached that broker yet, or because an orderly member does not hold the lock yet. The client then pauses that queue
+// for three seconds, which must not be part of the measurement.
 func (c *consumer) awaitFirstPulls() {
 	begin := time.Now()
 	for wait := firstPullDelay; wait > 0; wait = min(wait, readyDelayLimit-time.Since(begin)) {
@@ -278,9 +276,8 @@ func (c *consumer) handle(m *primitive.MessageExt) error {
 	return nil
 }
 
-// received converts a message of the client. For a retried message, the queue is one of the
-// retry topic, and Topic is the topic that the message was sent to: a push consumer of the
-// client sets that itself, a pull consumer does not.
+// received converts a message of the client. For a retried message, the queue is one of the retry topic, and Topic is
+// the topic that the message was sent to: a push consumer of the client sets that itself, a pull consumer does not.
 func received(m *primitive.MessageExt) driver.Received {
 	r := driver.Received{
 		Topic: m.Topic, Tag: m.GetTags(), Key: m.GetKeys(), Offset: m.QueueOffset,

@@ -22,8 +22,7 @@ type logger struct {
 	report   atomic.Pointer[func(driver.ClientError)]
 }
 
-// The client logs these messages before it pauses a queue for three seconds; there is no other way to detect
-// that.
+// The client logs these messages before it pauses a queue for three seconds; there is no other way to detect that.
 const (
 	pullFailed    = "pull message from broker error"
 	pullerFailed  = "defaultPullConsumer pull message from broker error"
@@ -76,8 +75,7 @@ func setLog(l *slog.Logger) {
 	install.Do(func() { rlog.SetLogger(&log) })
 }
 
-// write reports a failed request, and logs every message at level debug, with the client's own
-// level as an attribute.
+// write reports a failed request, and logs every message at level debug, with the client's own level as an attribute.
 func (l *logger) write(level, msg string, fields map[string]any) {
 	if op, ok := failedRequests[msg]; ok {
 		if err, ok := fields[rlog.LogKeyUnderlayError]; ok {

@@ -45,9 +45,8 @@ func (c *consumer) startPush(d *Driver) (member, error) {
 	return pushMember{running: running, suspend: pc.Suspend, shutdown: pc.Shutdown}, nil
 }
 
-// consume is called by the client with one message. It takes a slot, because the client
-// bounds handlers separately for the topic and the retry topic, and not at all for an
-// orderly consumer.
+// consume is called by the client with one message. It takes a slot, because the client bounds handlers separately for
+// the topic and the retry topic, and not at all for an orderly consumer.
 func (c *consumer) consume(_ context.Context, msgs ...*primitive.MessageExt) (client.ConsumeResult, error) {
 	if !c.admit(msgs[0]) || !c.acquireSlot(c.shutDown) {
 		<-c.shutDown // after the shutdown its queue is dropped, and nothing more is committed
@@ -62,9 +61,8 @@ func (c *consumer) consume(_ context.Context, msgs ...*primitive.MessageExt) (cl
 	return client.ConsumeSuccess, nil
 }
 
-// failureResult returns what the client is told when a handler failed. A broadcast message is
-// not tried again, so the client is told that it succeeded. Otherwise the client would
-// never commit it, and would stop pulling after it.
+// failureResult returns what the client is told when a handler failed. A broadcast message is not tried again, so the
+// client is told that it succeeded. Otherwise the client would never commit it, and would stop pulling after it.
 func (c *consumer) failureResult() client.ConsumeResult {
 	switch {
 	case c.cfg.Mode == driver.Orderly:
@@ -89,9 +87,8 @@ type pullMember struct {
 func (p pullMember) queues() map[primitive.MessageQueue]bool { return p.running() }
 func (p pullMember) Shutdown() error                         { return p.shutdown() }
 
-// pause removes the subscriptions, which makes the pulls stop: this consumer has no
-// Suspend. It commits first, because a rebalance would now drop the queues of a topic
-// without a subscription, and forget their offsets.
+// pause removes the subscriptions, which makes the pulls stop: this consumer has no Suspend. It commits first, because
+// a rebalance would now drop the queues of a topic without a subscription, and forget their offsets.
 func (p pullMember) pause() {
 	_ = p.commit(context.Background(), "") // of all topics
 	for _, topic := range p.topics {
@@ -143,9 +140,8 @@ func (c *consumer) poll(pc poller) {
 	}
 }
 
-// handleFetch handles the messages of a fetch. The client can only send back a whole fetch. So
-// after a failure the messages before it come again too, and those after it are not handled
-// now.
+// handleFetch handles the messages of a fetch. The client can only send back a whole fetch. So after a failure the
+// messages before it come again too, and those after it are not handled now.
 func (c *consumer) handleFetch(msgs []*primitive.MessageExt) client.ConsumeResult {
 	for _, m := range msgs {
 		if err := c.handle(m); err != nil {

@@ -105,8 +105,7 @@ func (s selector) Select(m *primitive.Message, queues []*primitive.MessageQueue,
 	return chosen
 }
 
-// probe returns a message that cannot be sent. The attempt makes the client look up the
-// route.
+// probe returns a message that cannot be sent. The attempt makes the client look up the route.
 func probe(topic string) *primitive.Message {
 	m := primitive.NewMessage(topic, nil)
 	m.Queue = &primitive.MessageQueue{QueueId: noQueue}

@@ -33,8 +33,7 @@ type producer struct {
 	wg      sync.WaitGroup
 }
 
-// worker has one message in flight. The goroutine that removes it from message reports its
-// outcome.
+// worker has one message in flight. The goroutine that removes it from message reports its outcome.
 type worker struct {
 	p       *producer
 	message atomic.Pointer[driver.Message]

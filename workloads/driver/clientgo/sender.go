@@ -101,10 +101,9 @@ func (r *requestSender) probe(ctx context.Context, topic string) {
 // noTopic is the name of a topic that does not exist. Nothing is ever sent to it.
 const noTopic = "rmqbench-no-such-topic"
 
-// announce makes the client send its first heartbeat. Without it the broker does not
-// know the producer, and cannot pass replies to it. Normally the client sends a
-// heartbeat a second after the start; it sends one at once when it looks up a topic
-// that the name server does not know.
+// announce makes the client send its first heartbeat. Without it the broker does not know the producer, and cannot pass
+// replies to it. Normally the client sends a heartbeat a second after the start; it sends one at once when it looks up
+// a topic that the name server does not know.
 func (r *requestSender) announce(ctx context.Context) { r.probe(ctx, noTopic) }
 
 func (r *requestSender) send(ctx context.Context, m *driver.Message) driver.Result {

@@ -39,8 +39,7 @@ func (d *Dist) Sample(s *Stream) float64 {
 	return d.Max
 }
 
-// UpperBound returns the maximum sample or, for an unbounded distribution, the value that one in 10⁹ samples
-// exceeds.
+// UpperBound returns the maximum sample or, for an unbounded distribution, the value that one in 10⁹ samples exceeds.
 func (d *Dist) UpperBound() float64 {
 	const greater = 1e-9
 	v := max(d.A, d.B)
@@ -141,13 +140,11 @@ func NewSampler(d workloads.Dist, seed uint64) *Sampler {
 // Next returns the next sample, in the unit of the distribution.
 func (s *Sampler) Next() float64 { return s.dist.Sample(&s.s) }
 
-// Zipf draws numbers k in [0, n) with a probability proportional to
-// 1/(k+1)^s, exactly, in constant time and memory, for every s > 0: rejection
-// inversion (Hörmann and Derflinger, "Rejection-inversion to generate variates
-// from monotone discrete distributions", 1996). With h(x) = x^−s and its integral H,
-// u is drawn uniformly from the area under h between ½ and n+½ (where the first
-// bar is cut to its height), x = H⁻¹(u) is rounded to k, and k is kept unless u
-// lies between the bar and the curve. At most about one draw in nine is repeated.
+// Zipf draws numbers k in [0, n) with a probability proportional to 1/(k+1)^s, exactly, in constant time and memory,
+// for every s > 0: rejection inversion (Hörmann and Derflinger, "Rejection-inversion to generate variates from monotone
+// discrete distributions", 1996). With h(x) = x^−s and its integral H, u is drawn uniformly from the area under h
+// between ½ and n+½ (where the first bar is cut to its height), x = H⁻¹(u) is rounded to k, and k is kept unless u lies
+// between the bar and the curve. At most about one draw in nine is repeated.
 type Zipf struct {
 	n, s        float64
 	first, last float64 // H at both ends

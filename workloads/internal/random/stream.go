@@ -8,10 +8,9 @@ import (
 	"math/bits"
 )
 
-// Stream is a sequence of random numbers. It depends only on a few coordinates: the
-// seed, a purpose and, for example, the index of a message. The generator is SplitMix64
-// (Steele, Lea, Flood 2014), a counter whose values are mixed. A copy of a stream gives
-// the same numbers.
+// Stream is a sequence of random numbers. It depends only on a few coordinates: the seed, a purpose and, for example,
+// the index of a message. The generator is SplitMix64 (Steele, Lea, Flood 2014), a counter whose values are mixed. A
+// copy of a stream gives the same numbers.
 type Stream uint64
 
 const golden = 0x9e3779b97f4a7c15

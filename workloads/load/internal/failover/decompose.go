@@ -75,7 +75,9 @@ func (s *observations) addQueueGaps(f *results.Fault, g *gaps, injectedAt, now t
 			return nil
 		}
 		f.Queues = append(f.Queues, results.QueueGap{
-			Group: group, Queue: fmt.Sprintf("%s/%d", q.Broker, q.ID), FromMicros: (one.begin() - injectedAt).Microseconds(), ToMicros: (one.to - injectedAt).Microseconds(), Open: open,
+			Group: group, Queue: fmt.Sprintf("%s/%d", q.Broker, q.ID),
+			FromMicros: (one.begin() - injectedAt).Microseconds(), ToMicros: (one.to - injectedAt).Microseconds(),
+			Open: open,
 		})
 		return []interval{one}
 	}
@@ -98,9 +100,8 @@ func (s *observations) addQueueGaps(f *results.Fault, g *gaps, injectedAt, now t
 	})
 }
 
-// joinOverlapping joins the gaps of several queues into one, from the first beginning to the
-// last end. It takes only gaps that overlap the longest one and are at least half as
-// long, because every queue has some gaps of milliseconds.
+// joinOverlapping joins the gaps of several queues into one, from the first beginning to the last end. It takes only
+// gaps that overlap the longest one and are at least half as long, because every queue has some gaps of milliseconds.
 func joinOverlapping(all []interval) interval {
 	if len(all) == 0 {
 		return interval{}
@@ -126,7 +127,8 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 	add := func(seen bool, name string, at, since time.Duration, source, detail string) {
 		if seen {
 			f.Steps = append(f.Steps, results.FaultStep{
-				Name: name, AfterMicros: (at - injectedAt).Microseconds(), UncertainMicros: max(0, at-since).Microseconds(), Source: source, Detail: detail,
+				Name: name, AfterMicros: (at - injectedAt).Microseconds(),
+				UncertainMicros: max(0, at-since).Microseconds(), Source: source, Detail: detail,
 			})
 		}
 	}
@@ -145,8 +147,7 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 	}
 	add(waited(g.newProducers) && !g.open, results.StepServed, g.newProducers.to, g.newProducers.called-probeInterval, "new client", "")
 	add(over(g.newConsumers), results.StepReadable, g.newConsumers.to, g.newConsumers.to-probeInterval, "new consumer", "")
-	// g.sending.called is the time of the send that first ended a queue's gap. By then its client knew the new
-	// master.
+	// g.sending.called is the time of the send that first ended a queue's gap. By then its client knew the new master.
 	add(over(g.sending), results.StepLearned, g.sending.called, g.sending.called, "clients", "")
 	add(over(g.sending), results.StepAcknowledged, g.sending.to, g.sending.to, "clients", "")
 	add(over(g.consuming), results.StepConsumed, g.consuming.to, g.consuming.to, "clients", "")
@@ -156,9 +157,10 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 // addParts divides the gap of the load's clients among the steps.
 func (s *observations) addParts(f *results.Fault, g *gaps) {
 	gap := g.sending
-	// A client that is served shows that the cluster works, even if no new client has
-	// tried yet.
-	connected := transition{seen: g.newProducers.length() > 0 && g.newProducers.begin() < gap.to, at: min(g.newProducers.to, gap.to)}
+	// A client that is served shows that the cluster works, even if no new client has tried yet.
+	connected := transition{
+		seen: g.newProducers.length() > 0 && g.newProducers.begin() < gap.to, at: min(g.newProducers.to, gap.to),
+	}
 	marks := []transition{s.detected, s.elected, s.switched, s.published, connected, {seen: true, at: gap.called}, {seen: true, at: gap.to}}
 	at := gap.begin()
 	for i, m := range marks {

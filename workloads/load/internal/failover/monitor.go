@@ -176,8 +176,7 @@ func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, 
 	return ready, len(r.All) == 1
 }
 
-// HasTopics reports whether a replica has all topics of the run. As master it would reject messages without
-// them.
+// HasTopics reports whether a replica has all topics of the run. As master it would reject messages without them.
 func (w *Monitor) HasTopics(ctx context.Context, addr string) (bool, error) {
 	for _, t := range append([]string{w.cfg.ProbeTopic}, w.cfg.Topics...) {
 		if has, err := w.cfg.Prober.HasTopic(ctx, addr, t); err != nil || !has {

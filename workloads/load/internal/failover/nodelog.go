@@ -10,9 +10,8 @@ import (
 	"rmqbench/profiles"
 )
 
-// Go nodes log stable lines when a controller loses a master, when it elects another, when that one switches
-// role, and when a name server registers it. These times are more precise than polling, and are used where they
-// agree with it.
+// Go nodes log stable lines when a controller loses a master, when it elects another, when that one switches role, and
+// when a name server registers it. These times are more precise than polling, and are used where they agree with it.
 
 var logMarkers = []struct {
 	event, with string // the message, and another attribute that must be present

@@ -47,8 +47,7 @@ type groupQueue struct {
 	queue driver.Queue
 }
 
-// transition is a step of the recovery. It happened between notBefore, the last poll that did not show it, and
-// at.
+// transition is a step of the recovery. It happened between notBefore, the last poll that did not show it, and at.
 type transition struct {
 	seen          bool
 	at, notBefore time.Duration
@@ -64,7 +63,8 @@ func (p *pollState) transitionAt(now time.Duration, detail string) transition {
 
 func newObservations(at time.Time, before time.Duration) *observations {
 	return &observations{
-		dueAt: at, lastRejected: map[string]time.Duration{}, newProducers: newOutageTracker(-before), newConsumers: newOutageTracker(-before), anyQueue: newOutageTracker(-before),
+		dueAt: at, lastRejected: map[string]time.Duration{}, newProducers: newOutageTracker(-before),
+		newConsumers: newOutageTracker(-before), anyQueue: newOutageTracker(-before),
 		sends: map[driver.Queue]*outageTracker{}, consumed: map[groupQueue]*consumerTracker{},
 	}
 }

@@ -47,7 +47,9 @@ func (s *outageTracker) recordServed(requested, called, now time.Duration) {
 	if now <= s.lastServed { // another response overtook it
 		return
 	}
-	s.addInterval(interval{from: s.lastServed, to: now, requested: min(requested, s.waitingSince), called: called, rejected: s.rejected})
+	s.addInterval(interval{
+		from: s.lastServed, to: now, requested: min(requested, s.waitingSince), called: called, rejected: s.rejected,
+	})
 	s.lastServed, s.waitingSince, s.waitingUntil, s.rejected = now, never, 0, false
 }
 
@@ -93,8 +95,7 @@ func (s *outageTracker) recordWaiting(requested time.Duration) {
 	s.waitingSince, s.waitingUntil = min(s.waitingSince, max(requested, s.lastServed)), never
 }
 
-// currentWait returns how long a client has been waiting at now. It is 0 if there was no
-// request for a while.
+// currentWait returns how long a client has been waiting at now. It is 0 if there was no request for a while.
 func (s *outageTracker) currentWait(now time.Duration) time.Duration {
 	if s.waitingSince == never || now-s.waitingUntil > maxRequestGap {
 		return 0
@@ -102,8 +103,7 @@ func (s *outageTracker) currentWait(now time.Duration) time.Duration {
 	return max(0, now-s.waitingSince)
 }
 
-// maxRequestGap is the longest time between two requests under load: a send that hangs ends
-// after some seconds.
+// maxRequestGap is the longest time between two requests under load: a send that hangs ends after some seconds.
 const maxRequestGap = 5 * time.Second
 
 // mainOutage returns the longest interval that ended after the fault or is still open. One that began before
@@ -111,7 +111,9 @@ const maxRequestGap = 5 * time.Second
 // of a fault matters most.
 func (s *outageTracker) mainOutage(now, publishedAt time.Duration) (one interval, open bool) {
 	all := slices.Concat(s.firstRejected, s.longest)
-	last := interval{from: s.lastServed, to: min(now, s.waitingUntil), requested: s.waitingSince, called: now, rejected: s.rejected}
+	last := interval{
+		from: s.lastServed, to: min(now, s.waitingUntil), requested: s.waitingSince, called: now, rejected: s.rejected,
+	}
 	last.open = last.rejected || last.length() >= stallThreshold
 	if s.waitingSince != never && last.to > max(0, s.lastServed) {
 		all = append(all, last)

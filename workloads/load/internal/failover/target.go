@@ -22,8 +22,7 @@ type Target struct {
 	InSyncSlaves int      // replicas that could take the master's place
 }
 
-// ChooseTarget picks one of the nodes that match selector, which is a node's name or a role such as
-// "any master".
+// ChooseTarget picks one of the nodes that match selector, which is a node's name or a role such as "any master".
 func ChooseTarget(selector string, nodes []profiles.Node, roles *profiles.Roles, rng *rand.Rand) (Target, error) {
 	wanted, _ := faults.ParseRole(selector)
 	var matches []profiles.Node

@@ -13,8 +13,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// A stripe holds the measurements of a few goroutines. It is double-buffered, so that they never wait for a
-// merge.
+// A stripe holds the measurements of a few goroutines. It is double-buffered, so that they never wait for a merge.
 type stripe struct {
 	mu      sync.Mutex
 	current Grid[*Tally] // cells are nil until first used

@@ -140,7 +140,10 @@ func (r *Rejections) explain(key rejectionKey) driver.Explanation {
 	if e, ok := r.protocol.Explain(key.code, key.kind); ok {
 		return e
 	}
-	return driver.Explanation{ID: "unknown", Meaning: "rmqbench does not know this kind of rejection", Help: "look for the remark in broker.log"}
+	return driver.Explanation{
+		ID: "unknown", Meaning: "rmqbench does not know this kind of rejection",
+		Help: "look for the remark in broker.log",
+	}
 }
 
 // CodeName returns the protocol's name of a response code, or "code N".

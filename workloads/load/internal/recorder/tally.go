@@ -137,8 +137,7 @@ func (t *Tally) Errors() int64 {
 	return n
 }
 
-// ErrorsByName returns the number of errors by name. Rejections are named after the broker's
-// response code.
+// ErrorsByName returns the number of errors by name. Rejections are named after the broker's response code.
 func (t *Tally) ErrorsByName(p driver.Protocol) map[string]int64 {
 	out := map[string]int64{}
 	for o, n := range t.Outcomes {

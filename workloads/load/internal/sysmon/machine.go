@@ -96,8 +96,7 @@ func (u *CPUUsage) BusyShare() float64 {
 // StealShare returns the share of CPU time that the hypervisor took.
 func (u *CPUUsage) StealShare() float64 { return share(u.Times.Steal, u.Times.Total) }
 
-// share returns part/whole, limited to 0…1, because counters in /proc/stat can go back a
-// little.
+// share returns part/whole, limited to 0…1, because counters in /proc/stat can go back a little.
 func share(part, whole float64) float64 {
 	if whole <= 0 {
 		return 0

@@ -24,8 +24,7 @@ type Monitor struct {
 	gc           gcMonitor
 }
 
-// process is one monitored node. A dead node keeps its last values, and the CPU time of a restarted one
-// accumulates.
+// process is one monitored node. A dead node keeps its last values, and the CPU time of a restarted one accumulates.
 type process struct {
 	node       profiles.Node
 	pid        int // of its last process
