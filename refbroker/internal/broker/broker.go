@@ -124,10 +124,12 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		return nil, err
 	}
 	if cfg.AdvertisesLoopback() {
-		log.Info("the broker advertises a loopback address; for clients on other hosts, set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
+		log.Info("the broker advertises a loopback address; for clients on other hosts, "+
+			"set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
 	}
 	cfg.Metrics.Network = cfg.Hooks.Network
-	transport := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log, Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds), Budget: cfg.Memory.New()}
+	transport := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log,
+		Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds), Budget: cfg.Memory.New()}
 	if err := cfg.TLSSettings.ApplyTo(&transport); err != nil {
 		return nil, err
 	}
@@ -171,7 +173,8 @@ func checkFrameLimit(cfg *Config, log *slog.Logger) error {
 	longest, err := remoting.FrameLimit()
 	if err == nil && cfg.MaxMessageSize > longest {
 		log.Warn("maxMessageSize exceeds the frame limit: connections that send longer messages are closed; "+
-			"to allow longer frames, set -Dcom.rocketmq.remoting.frameMaxLength in JAVA_OPT, and for clients too", "maxMessageSize", cfg.MaxMessageSize, "frame", longest)
+			"to allow longer frames, set -Dcom.rocketmq.remoting.frameMaxLength in JAVA_OPT, and for clients too",
+			"maxMessageSize", cfg.MaxMessageSize, "frame", longest)
 	}
 	return err
 }
@@ -327,8 +330,7 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 	return nil
 }
 
-// isBatchTopic tells dispatch whether a topic has batch consume queues. During recovery there is
-// no master to query.
+// isBatchTopic tells dispatch whether a topic has batch consume queues. During recovery there is no master to query.
 func (b *Broker) isBatchTopic(topic string) bool {
 	if b.replica == nil {
 		return b.tables.Topics.HasBatchQueues(topic)
@@ -352,7 +354,8 @@ func (b *Broker) onArrival(a store.Arrival) {
 func (b *Broker) startTasks(cfg *Config) {
 	b.wg.Go(b.pull.Run)
 	b.wg.Go(b.dropOrphanedPolls)
-	b.every(protocol.Millis(max(cfg.FlushConsumerOffsetInterval, 1)), func() { meta.LogUnsaved(b.log, "consumer offsets", b.tables.Offsets.Save(b.store.Flush)) })
+	b.every(protocol.Millis(max(cfg.FlushConsumerOffsetInterval, 1)),
+		func() { meta.LogUnsaved(b.log, "consumer offsets", b.tables.Offsets.Save(b.store.Flush)) })
 	b.every(protocol.Millis(max(cfg.FlushDelayOffsetInterval, 1)), func() { meta.LogUnsaved(b.log, "delay offsets", b.delay.Save()) })
 	b.every(meta.FilterSaveInterval, func() {
 		meta.LogUnsaved(b.log, "consumer filters", b.tables.Filters.Save())

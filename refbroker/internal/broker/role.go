@@ -71,10 +71,14 @@ func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 // clampSystemOffsets moves the offsets of the broker's own groups back to the end of their queues. They are
 // past it if the log was lost or removed, and the groups would then skip new records.
 func (b *Broker) clampSystemOffsets() {
-	half, op, revive := protocol.TopicHalf, protocol.TopicOpHalf, b.tables.Topics.ReviveTopic()
-	for k, last := range map[protocol.TopicGroup]int64{{Topic: half, Group: txn.SystemGroup}: 0, {Topic: op, Group: txn.SystemGroup}: 0, {Topic: revive, Group: pop.ReviveGroup}: 1} {
+	lag := map[protocol.TopicGroup]int64{
+		{Topic: protocol.TopicHalf, Group: txn.SystemGroup}:            0,
+		{Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}:          0,
+		{Topic: b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}: 1, // commits the last record, not the next one
+	}
+	for k, last := range lag {
 		for queue, at := range b.tables.Offsets.Committed(k) {
-			if end := b.store.MaxOffset(k.Topic, queue) - last; at > end { // ReviveGroup commits the last record, not the next one
+			if end := b.store.MaxOffset(k.Topic, queue) - last; at > end {
 				b.tables.Offsets.Commit(k, queue, end)
 			}
 		}

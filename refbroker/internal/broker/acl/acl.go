@@ -60,10 +60,12 @@ func (a *Manager) CreateInitialUsers(cfg *config.Config) error {
 		return err
 	}
 	if cfg.Access.Authentication && len(a.users.List("")) == 0 {
-		a.log.Warn("authenticationEnabled is true and there is no user: all clients are rejected; define a user in initAuthenticationUser")
+		a.log.Warn("authenticationEnabled is true and there is no user: all clients are rejected; " +
+			"define a user in initAuthenticationUser")
 	}
 	if cfg.Access.Authorization && !cfg.Access.Authentication {
-		a.log.Warn("authorizationEnabled is true without authenticationEnabled: a client gets the permissions of any user that it names, without a password")
+		a.log.Warn("authorizationEnabled is true without authenticationEnabled: " +
+			"a client gets the permissions of any user that it names, without a password")
 	}
 	return nil
 }
@@ -97,9 +99,10 @@ func (a *Manager) Authorize(r *remoting.Request, need auth.Permission) error {
 
 // ResolveOffset returns a copy of the record at a physical offset that a client supplied, and the message in
 // it. Every handler that takes such an offset must use it: it proves that a record starts there (else
-// store.ErrNotFound), and that the sender has the permission that need returns for the message (else an
-// auth.Error).
-func (a *Manager) ResolveOffset(s *store.Store, r *remoting.Request, phys int64, need func(*protocol.Message) auth.Permission) ([]byte, *protocol.Message, error) {
+// store.ErrNotFound), and that the sender has the permission that need returns for the message (else an auth.Error).
+func (a *Manager) ResolveOffset(
+	s *store.Store, r *remoting.Request, phys int64, need func(*protocol.Message) auth.Permission,
+) ([]byte, *protocol.Message, error) {
 	var record []byte
 	m := new(protocol.Message)
 	err := s.LookupUntrusted(phys, func(found []byte) (err error) {
@@ -117,7 +120,9 @@ func (a *Manager) ResolveOffset(s *store.Store, r *remoting.Request, phys int64,
 }
 
 // ResolveMsgID is ResolveOffset for an offset message id.
-func (a *Manager) ResolveMsgID(s *store.Store, r *remoting.Request, id string, need func(*protocol.Message) auth.Permission) (record []byte, m *protocol.Message, err error) {
+func (a *Manager) ResolveMsgID(
+	s *store.Store, r *remoting.Request, id string, need func(*protocol.Message) auth.Permission,
+) (record []byte, m *protocol.Message, err error) {
 	_, phys, err := protocol.ParseOffsetMsgID(id)
 	if err == nil {
 		record, m, err = a.ResolveOffset(s, r, phys, need)

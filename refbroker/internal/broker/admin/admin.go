@@ -1,7 +1,11 @@
 package admin
 
 import (
+	"errors"
 	"log/slog"
+	"runtime"
+	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -63,9 +67,7 @@ func New(d Deps) *Processor { return &Processor{Deps: d} }
 
 // allRequestModes handles GET_ALL_MESSAGE_REQUEST_MODE.
 func (p *Processor) allRequestModes(r *remoting.Request) {
-	resp := r.Response()
-	resp.Body = p.Modes.JSON()
-	r.Reply(resp)
+	r.Reply(&protocol.Command{Body: p.Modes.JSON()})
 }
 
 // Handlers returns the request handlers by code.
@@ -131,8 +133,7 @@ func (p *Processor) allDelayOffsets(r *remoting.Request) {
 	r.ReplyJSON(&f)
 }
 
-// cleanUnusedTopics handles CLEAN_UNUSED_TOPIC, which deletes the queues of topics that no longer
-// exist.
+// cleanUnusedTopics handles CLEAN_UNUSED_TOPIC, which deletes the queues of topics that no longer exist.
 func (p *Processor) cleanUnusedTopics(r *remoting.Request) {
 	for _, name := range p.Store.Topics() {
 		if !p.Topics.IsOrphan(name) {
@@ -146,8 +147,7 @@ func (p *Processor) cleanUnusedTopics(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// cleanExpiredQueues handles CLEAN_EXPIRED_CONSUMEQUEUE, which deletes queues whose records have
-// all expired.
+// cleanExpiredQueues handles CLEAN_EXPIRED_CONSUMEQUEUE, which deletes queues whose records have all expired.
 func (p *Processor) cleanExpiredQueues(r *remoting.Request) {
 	if r.FailOn(p.Store.DeleteExpiredQueues(p.Topics.IsSystem, p.restartQueue)) {
 		return
@@ -179,18 +179,82 @@ func checkRocksDB(r *remoting.Request) {
 	r.ReplyJSON(&protocol.CheckRocksDBResult{CheckStatus: failed, CheckResult: "the consume queues are files, none are in RocksDB"})
 }
 
-// exportRocksDB handles EXPORT_ROCKSDB_CONFIG_TO_JSON: as in Java's broker with
-// JSON files there is nothing to do.
+// exportRocksDB handles EXPORT_ROCKSDB_CONFIG_TO_JSON: as in Java's broker with JSON files there is nothing to do.
 func exportRocksDB(r *remoting.Request) {
+	r.Reply(&protocol.Command{Remark: "topics, groups and offsets are in JSON files already"})
+}
+
+// exportPops handles POP_ROLLBACK: as in Java's broker without popConsumerKVServiceEnable there is nothing to do.
+func exportPops(r *remoting.Request) {
+	r.Reply(&protocol.Command{Remark: "the state of pops is in files already"})
+}
+
+// updateConfig handles UPDATE_BROKER_CONFIG, whose body has lines key=value.
+func (p *Processor) updateConfig(r *remoting.Request) {
+	changes, err := conf.Parse("request of "+r.Conn.Remote().String(), r.Body)
+	if err != nil {
+		r.Error(protocol.RespSystemError, "string2Properties error")
+		return
+	}
+	before := p.Config.Get()
+	if remark := p.roleChangeRemark(changes); remark != "" {
+		r.Error(protocol.RespInvalidParameter, remark)
+		return
+	}
+	problems, err := p.Config.Update(changes,
+		conf.BlackList(before.ConfigBlackList, "rocketmqHome", "configBlackList", "brokerConfigPath")...)
+	if errors.Is(err, conf.ErrBlacklisted) {
+		r.Error(protocol.RespNoPermission, "Can not update config in black list.")
+		return
+	}
+	if err != nil {
+		r.Error(protocol.RespInvalidParameter, err.Error())
+		return
+	}
+	conf.Warn(p.Log, problems)
+	after := p.Config.Get()
+	p.configVersion.Add(1)
+	if path := after.BrokerConfigPath; path != "" {
+		meta.LogUnsaved(p.Log, "settings", p.Config.Save(path))
+	}
+	if after.NamesrvAddr != before.NamesrvAddr || after.LocateSettings != before.LocateSettings {
+		p.Registrar.Refresh()
+	}
+	if after.BrokerPermission != before.BrokerPermission {
+		p.Topics.NextVersion()
+		p.Registrar.RegisterAll()
+		p.Registrar.Await(RouteWait)
+	}
+	r.Reply(r.Response())
+}
+
+// getConfig handles GET_BROKER_CONFIG.
+func (p *Processor) getConfig(r *remoting.Request) {
+	version := protocol.DataVersion{Counter: p.configVersion.Load(), Timestamp: p.Started.UnixMilli()}
 	resp := r.Response()
-	resp.Remark = "topics, groups and offsets are in JSON files already"
+	resp.Header = &protocol.GetBrokerConfigResponseHeader{Version: string(protocol.Marshal(&version))}
+	resp.Body = []byte(p.Config.Lines() + toolSettings(p.Config.Get()))
 	r.Reply(resp)
 }
 
-// exportPops handles POP_ROLLBACK: as in Java's broker without
-// popConsumerKVServiceEnable there is nothing to do.
-func exportPops(r *remoting.Request) {
-	resp := r.Response()
-	resp.Remark = "the state of pops is in files already"
-	r.Reply(resp)
+// toolSettings returns settings that mqadmin's exportConfigs and exportMetrics read, but that this
+// broker does not have. They are written last, so that they override the same keys from the configuration file.
+func toolSettings(cfg *config.Config) string {
+	return conf.Format(map[string]string{
+		"clientCallbackExecutorThreads": number(runtime.NumCPU()),                  // shown as cpuNum
+		"useTLS":                        strconv.FormatBool(cfg.UsesTLS(cfg.Mode)), // of connections to other nodes
+	})
+}
+
+// roleChangeRemark returns a remark if the changes would turn a master into a slave or the reverse, else "".
+// Switching between ASYNC_MASTER and SYNC_MASTER is allowed.
+func (p *Processor) roleChangeRemark(changes *conf.Properties) string {
+	role, given := changes.Get("brokerRole")
+	id, numbered := changes.Get("brokerId")
+	if given && (!slices.Contains(config.Roles, role) || (role == config.RoleSlave) == p.Role.IsMaster()) ||
+		numbered && id != number(p.Role.BrokerID()) {
+		return "brokerRole and brokerId do not change at run time: change them in the configuration file and start the broker again, " +
+			"or run it with enableControllerMode and use mqadmin electMaster"
+	}
+	return ""
 }

@@ -75,7 +75,8 @@ func (p *Processor) statsTopics(group, one, list string) []string {
 	if names = []string{one}; one == "" {
 		names = slices.Collect(maps.Keys(p.Offsets.OfGroup(group)))
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return !p.Clients.MayConsume(protocol.TopicGroup{Topic: name, Group: group}) })
+	return slices.DeleteFunc(names,
+		func(name string) bool { return !p.Clients.MayConsume(protocol.TopicGroup{Topic: name, Group: group}) })
 }
 
 // addConsumeStats adds the queues of one topic.
@@ -186,24 +187,24 @@ func (p *Processor) correctionOffsets(r *remoting.Request) {
 		return
 	}
 	topic, compare := h.Topic, h.CompareGroup
-	without := strings.Split(h.FilterGroups, ",")
-	least := map[int32]int64{}
+	excluded := strings.Split(h.FilterGroups, ",")
+	lowest := map[int32]int64{}
 	for _, group := range p.Offsets.GroupsOf(topic) {
-		if slices.Contains(without, group) {
+		if slices.Contains(excluded, group) {
 			continue
 		}
 		for queue, at := range p.Offsets.Committed(protocol.TopicGroup{Topic: topic, Group: group}) {
-			if old, ok := least[queue]; at >= p.Store.MinOffset(topic, queue) && (!ok || at < old) {
-				least[queue] = at
+			if old, ok := lowest[queue]; at >= p.Store.MinOffset(topic, queue) && (!ok || at < old) {
+				lowest[queue] = at
 			}
 		}
 	}
 	for queue, at := range p.Offsets.Committed(protocol.TopicGroup{Topic: topic, Group: compare}) {
-		if own, ok := least[queue]; ok && own > at {
-			least[queue] = math.MaxInt64
+		if own, ok := lowest[queue]; ok && own > at {
+			lowest[queue] = math.MaxInt64
 		}
 	}
-	r.ReplyJSON(&protocol.CorrectionOffsets{CorrectionOffsets: least})
+	r.ReplyJSON(&protocol.CorrectionOffsets{CorrectionOffsets: lowest})
 }
 
 // maxUnits limits the response to QUERY_CONSUME_QUEUE.
@@ -274,8 +275,7 @@ type extendData struct {
 	TagsCode     int64  `json:"tagsCode"`
 }
 
-// bitString writes bits as Java's BitsArray does: from the last to the first, with eight bytes in
-// each line.
+// bitString writes bits as Java's BitsArray does: from the last to the first, with eight bytes in each line.
 func bitString(bits []byte) string {
 	var b strings.Builder
 	for i := len(bits) - 1; i >= 0; i-- {

@@ -58,7 +58,8 @@ func checkGroup(c *protocol.SubscriptionGroupConfig) string {
 		return "the group name [" + name + "] is blank, too long or cannot be part of a file name"
 	}
 	if c.RetryQueueNums > MaxQueues {
-		return fmt.Sprintf("the retry topic of the group[%s] would have %d queues, want %d at most", c.GroupName, c.RetryQueueNums, MaxQueues)
+		return fmt.Sprintf("the retry topic of the group[%s] would have %d queues, want %d at most",
+			c.GroupName, c.RetryQueueNums, MaxQueues)
 	}
 	if changes := slices.Sorted(maps.Keys(c.Attributes)); len(changes) > 0 {
 		return "unsupported key: " + strings.TrimLeft(changes[0], "+-")

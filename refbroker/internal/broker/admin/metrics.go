@@ -7,14 +7,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/pop"
 	"rmqbench/refbroker/internal/broker/stats"
 	"rmqbench/refbroker/internal/exporter"
+	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
 
-// Describe implements prometheus.Collector. It describes nothing, because the series depend on the
-// topics and groups.
+// Describe implements prometheus.Collector. It describes nothing, because the series depend on the topics and groups.
 func (p *Processor) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector: it writes the recorded metrics, and the gauges that it
@@ -56,7 +57,8 @@ func (s scrape) store() {
 	s.gauge("storage_flush_behind_bytes", "Bytes written but not yet flushed.", st.CommitLogMax-st.Flushed, disk...)
 	s.gauge("storage_dispatch_behind_bytes", "Bytes of the commit log not yet dispatched.", st.DispatchBehind, disk...)
 	if st.EarliestStoreTime > 0 {
-		s.gauge("storage_message_reserve_time_milliseconds", "Age of the first message of the log.", time.Now().UnixMilli()-st.EarliestStoreTime, disk...)
+		s.gauge("storage_message_reserve_time_milliseconds", "Age of the first message of the log.",
+			time.Now().UnixMilli()-st.EarliestStoreTime, disk...)
 	}
 }
 
@@ -86,14 +88,14 @@ func (s scrape) connections() {
 			s.gauge("producer_connections", "Producers connected.", n, labels...)
 			continue
 		}
-		labels = append(labels, "consumer_group", p.Group, "consume_mode", p.Mode, "is_system", strconv.FormatBool(stats.IsSystemGroup(p.Group)))
+		labels = append(labels, "consumer_group", p.Group, "consume_mode", p.Mode,
+			"is_system", strconv.FormatBool(stats.IsSystemGroup(p.Group)))
 		s.gauge("consumer_connections", "Consumers connected.", n, labels...)
 	}
 }
 
 // deliveries writes the totals of consumed messages, from the statistics that mqadmin also shows. As in Java,
-// pulls from retry and dead letter topics do not count, and redelivered POP messages count under their original
-// topic.
+// pulls from retry and dead letter topics do not count, and redelivered POP messages count under their original topic.
 func (s scrape) deliveries() {
 	type series struct {
 		protocol.TopicGroup
@@ -106,7 +108,8 @@ func (s scrape) deliveries() {
 		one := series{TopicGroup: k}
 		switch {
 		case pops[k]:
-			one = series{protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group}, strconv.FormatBool(meta.IsRetryTopic(k.Topic))}
+			one = series{protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group},
+				strconv.FormatBool(meta.IsRetryTopic(k.Topic))}
 		case meta.IsRetryOrDLQTopic(k.Topic):
 			return
 		}
@@ -144,8 +147,10 @@ func (s scrape) timer() {
 	st := s.p.Timer.State()
 	disk := []string{"storage_type", "local", "storage_medium", "disk"}
 	s.gauge("timer_enqueue_lag", "Messages not yet enqueued in the timer wheel.", st.QueueBehind, disk...)
-	s.gauge("timer_enqueue_latency_milliseconds", "Age of the last message enqueued in the timer wheel.", st.EnqueueBehind.Milliseconds(), disk...)
-	s.gauge("timer_dequeue_latency_milliseconds", "How far timer delivery is behind, in seconds despite the name.", int64(st.ReadBehind/time.Second), disk...)
+	s.gauge("timer_enqueue_latency_milliseconds", "Age of the last message enqueued in the timer wheel.",
+		st.EnqueueBehind.Milliseconds(), disk...)
+	s.gauge("timer_dequeue_latency_milliseconds", "How far timer delivery is behind, in seconds despite the name.",
+		int64(st.ReadBehind/time.Second), disk...)
 	for topic, n := range s.p.Timer.Metrics().All() {
 		s.gauge("timing_messages", "Messages that wait for their time.", n.Count, append(disk, "topic", topic)...)
 	}
@@ -161,4 +166,117 @@ func (s scrape) revive() {
 		s.gauge("pop_revive_lag_milliseconds", "Records of the revive topic that are not read yet.", v.Records, "queue_id", queue)
 		s.gauge("pop_revive_latency_milliseconds", "How long the oldest checkpoint is overdue.", v.Millis, "queue_id", queue)
 	}
+}
+
+// lags writes the consumer lag of the groups that are online or that pop (POP clients may send no heartbeats).
+// As in Java, retry topics have no series of their own: redelivered POP messages count under their original
+// topic, with is_retry=true.
+func (s scrape) lags() {
+	groups := map[protocol.TopicGroup]bool{} // true for groups that pop
+	for _, k := range s.p.Clients.Subscriptions() {
+		groups[k] = false
+	}
+	for k := range s.p.Pop.Consumers() {
+		groups[protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group}] = true
+	}
+	for k, pops := range groups {
+		if meta.IsRetryTopic(k.Topic) || s.p.Topics.Get(k.Topic) == nil {
+			continue
+		}
+		s.lag(k, false, k.Topic)
+		if pops {
+			s.lag(k, true, protocol.PopTopic(protocol.PopRetryV1, k.Topic, k.Group),
+				protocol.PopTopic(protocol.PopRetryV2, k.Topic, k.Group))
+		}
+	}
+}
+
+// lag writes a group's lag over topics, which hold messages that were originally sent to k.Topic.
+func (s scrape) lag(k protocol.TopicGroup, retry bool, topics ...string) {
+	var l backlog
+	for _, name := range topics {
+		if t := s.p.Topics.Get(name); t != nil {
+			for id := range t.ReadQueueNums {
+				l.add(s.p, pop.QueueKey{TopicGroup: protocol.TopicGroup{Topic: name, Group: k.Group}, Queue: id})
+			}
+		}
+	}
+	labels := append(s.consumerLabels(k), "is_retry", strconv.FormatBool(retry))
+	s.gauge("consumer_lag_messages", "Messages that a group has not acknowledged.", l.messages, labels...)
+	s.gauge("consumer_lag_latency_milliseconds", "Age of the oldest unacknowledged message.", l.age, labels...)
+	s.gauge("consumer_inflight_messages", "Messages delivered to a group and not acknowledged.", l.inFlight, labels...)
+	s.gauge("consumer_ready_messages", "Messages not yet delivered to a group.", l.ready, labels...)
+	s.gauge("consumer_queueing_latency_milliseconds", "Age of the oldest undelivered message.", l.readyAge, labels...)
+}
+
+// backlog is a group's lag, summed over queues.
+type backlog struct {
+	messages, inFlight, ready int64 // unacknowledged: all, delivered, and not yet delivered
+	age, readyAge             int64 // of the oldest unacknowledged and the oldest undelivered message, ms
+}
+
+// add adds the lag in a queue. As in Java, a group without an offset has none, because broadcast consumers keep
+// their offsets locally.
+func (l *backlog) add(p *Processor, k pop.QueueKey) {
+	end, popped := p.Store.MaxOffset(k.Topic, k.Queue), p.Pop.InFlight(k)
+	at := p.Offsets.Query(k.TopicGroup, k.Queue)
+	next := max(at, p.Offsets.PullOffset(k.TopicGroup, k.Queue))
+	if at < 0 {
+		at = end
+	}
+	if next < 0 {
+		next = end
+	}
+	all, ready := p.EstimateMatches(k.TopicGroup, k.Queue, at, end), p.EstimateMatches(k.TopicGroup, k.Queue, next, end)
+	l.messages += all + popped
+	l.inFlight += max(0, all-ready) + popped
+	l.ready += ready
+	l.age = max(l.age, p.messageAge(k, at-popped))
+	l.readyAge = max(l.readyAge, p.messageAge(k, next))
+}
+
+// messageAge returns how long ago a message of a queue was stored, ms, or 0 if there is none.
+func (p *Processor) messageAge(k pop.QueueKey, offset int64) int64 {
+	stored := p.Store.StoreTimeAt(k.Topic, k.Queue, offset)
+	if stored <= 0 {
+		return 0
+	}
+	return max(0, time.Now().UnixMilli()-stored)
+}
+
+// EstimateMatches estimates how many messages in the offsets [at, end) of a queue match the group's
+// subscription. As in Java, it samples the first ones and extrapolates.
+func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end int64) int64 {
+	if at >= end {
+		return 0
+	}
+	cfg := p.Config.Get()
+	s, _, _ := p.Clients.Subscription(k.Group, k.Topic)
+	if !cfg.EstimateAccumulation || s == nil || meta.IsTagType(s.ExpressionType) && s.MatchesAll() {
+		return end - at
+	}
+	filter := p.Filters.StoreFilter(s, p.Filters.Get(k.Topic, k.Group))
+	var seen, match int64
+	next := max(at, p.Store.MinOffset(k.Topic, queue))
+	for began := int64(-1); began != next; { // once for each file of the queue
+		began = next
+		err := p.Store.EachUnit(k.Topic, queue, next, func(u *store.Unit) bool {
+			if u.Offset >= end || seen >= cfg.MaxConsumeQueueScan || match > cfg.SampleCountThreshold {
+				return false
+			}
+			seen, next = seen+1, u.Offset+int64(u.Count)
+			if filter.MatchUnit(u.Tags, u.Ext) {
+				match++
+			}
+			return true
+		})
+		if err != nil {
+			p.Log.Warn("cannot sample a queue; the consumer lag is approximate", "group", k.Group, "topic", k.Topic, "err", err)
+			break
+		}
+	}
+	if seen == 0 {
+		return end - at
+	}
+	return match * (end - at) / seen
 }

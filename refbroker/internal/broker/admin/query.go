@@ -51,8 +51,6 @@ func (p *Processor) viewMessage(r *remoting.Request) {
 	case err != nil:
 		r.Error(protocol.RespSystemError, fmt.Sprintf("can not find message by the offset, %d", h.Offset))
 	default:
-		resp := r.Response()
-		resp.Body = record
-		r.Reply(resp)
+		r.Reply(&protocol.Command{Body: record})
 	}
 }

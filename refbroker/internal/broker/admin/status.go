@@ -34,7 +34,8 @@ func (p *Processor) brokerStats(r *remoting.Request) {
 func (p *Processor) runtimeInfo(r *remoting.Request) {
 	st := p.Store.Stats()
 	table := map[string]string{}
-	for _, part := range []map[string]string{p.identityInfo(), p.Stats.RuntimeInfo(&st), p.storeInfo(&st), p.poolInfo(), p.scheduleInfo(), p.timerInfo()} {
+	for _, part := range []map[string]string{p.identityInfo(), p.Stats.RuntimeInfo(&st), p.storeInfo(&st),
+		p.poolInfo(), p.scheduleInfo(), p.timerInfo()} {
 		maps.Copy(table, part)
 	}
 	r.ReplyJSON(&protocol.KVTable{Table: table})
@@ -75,16 +76,15 @@ func (p *Processor) storeInfo(st *store.Stats) map[string]string {
 	return info
 }
 
-// diskInfo describes the partitions of the store. As in Java, the free space includes the
-// part that only root may use.
+// diskInfo describes the partitions of the store. As in Java, the free space includes the part that only root may use.
 func (p *Processor) diskInfo() map[string]string {
 	use := p.Store.DiskUsage()
 	info := map[string]string{
-		"commitLogDiskRatio":    javaDouble(use.CommitLog),
-		"consumeQueueDiskRatio": javaDouble(use.ConsumeQueue),
+		"commitLogDiskRatio":    javaNumber(use.CommitLog, 64),
+		"consumeQueueDiskRatio": javaNumber(use.ConsumeQueue, 64),
 	}
 	for path, used := range use.Paths {
-		info["commitLogDiskRatio_"+path] = javaDouble(used)
+		info["commitLogDiskRatio_"+path] = javaNumber(used, 64)
 	}
 	if u, err := p.FS.Usage(p.Config.Get().StorePathRootDir); err == nil {
 		info["commitLogDirCapacity"] = fmt.Sprintf("Total : %s, Free : %s.", formatBytes(u.Total), formatBytes(u.Total-u.Used))
@@ -92,9 +92,9 @@ func (p *Processor) diskInfo() map[string]string {
 	return info
 }
 
-// javaDouble writes a number from -1 to 1 in hundredths as Java does.
-func javaDouble(v float64) string {
-	text := strconv.FormatFloat(v, 'f', -1, 64)
+// javaNumber formats a float of 32 or 64 bits like Java's String.valueOf, but never with an exponent.
+func javaNumber(v float64, bits int) string {
+	text := strconv.FormatFloat(v, 'f', -1, bits)
 	if !strings.Contains(text, ".") {
 		text += ".0"
 	}
@@ -152,19 +152,9 @@ func (p *Processor) timerInfo() map[string]string {
 		"timerReadBehind":   number(int64(s.ReadBehind / time.Second)),
 		"timerOffsetBehind": number(s.QueueBehind),
 		"timerCongestNum":   number(s.Waiting),
-		"timerEnqueueTps":   javaFloat(s.EnqueueTPS),
-		"timerDequeueTps":   javaFloat(s.DequeueTPS),
+		"timerEnqueueTps":   javaNumber(s.EnqueueTPS, 32),
+		"timerDequeueTps":   javaNumber(s.DequeueTPS, 32),
 	}
-}
-
-// javaFloat writes a number like Java's String.valueOf(float). It does not handle very
-// small and very large ones.
-func javaFloat(v float64) string {
-	text := strconv.FormatFloat(v, 'f', -1, 32)
-	if v == float64(int64(v)) {
-		text += ".0"
-	}
-	return text
 }
 
 func number[T int | int32 | int64](n T) string { return strconv.FormatInt(int64(n), 10) }

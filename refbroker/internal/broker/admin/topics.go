@@ -75,7 +75,8 @@ func (p *Processor) checkTopic(c *protocol.TopicConfig) (protocol.ResponseCode, 
 		return protocol.RespInvalidParameter, fmt.Sprintf("the topic[%s] has a negative setting: %s", c.TopicName, meta.DescribeTopic(c))
 	}
 	if n := max(c.ReadQueueNums, c.WriteQueueNums); n > MaxQueues {
-		return protocol.RespInvalidParameter, fmt.Sprintf("the topic[%s] would have %d queues, want %d at most", c.TopicName, n, MaxQueues)
+		return protocol.RespInvalidParameter, fmt.Sprintf("the topic[%s] would have %d queues, want %d at most",
+			c.TopicName, n, MaxQueues)
 	}
 	if c.Attributes["+message.type"] == "MIXED" && !p.Config.Get().EnableMixedMessageType {
 		return protocol.RespInvalidParameter, "MIXED message type is not supported."
@@ -233,7 +234,8 @@ func (p *Processor) dropTopic(name string) error {
 
 // allTopics handles GET_ALL_TOPIC_CONFIG.
 func (p *Processor) allTopics(r *remoting.Request) {
-	mappings, mappingVersion := p.Topics.Mappings() // before the topics: a slave checks this version only once, and must have the topics by then
+	// Before the topics: a slave checks this version only once, and must have the topics by then.
+	mappings, mappingVersion := p.Topics.Mappings()
 	all, version := p.Topics.Snapshot()
 	var h protocol.GetAllTopicConfigRequestHeader
 	_ = h.Decode(r.Fields)
@@ -257,11 +259,11 @@ func (p *Processor) topicConfig(r *remoting.Request) {
 		r.Error(protocol.RespTopicNotExist, "No topic in this broker. topic: "+h.Topic)
 		return
 	}
-	answer := protocol.TopicConfigAndMapping{TopicConfig: t.TopicConfig}
+	resp := protocol.TopicConfigAndMapping{TopicConfig: t.TopicConfig}
 	if t.Mapping != nil && h.Logical {
-		answer.MappingDetail = &t.Mapping.Mapping
+		resp.MappingDetail = &t.Mapping.Mapping
 	}
-	r.ReplyJSON(&answer)
+	r.ReplyJSON(&resp)
 }
 
 // systemTopicList handles GET_SYSTEM_TOPIC_LIST_FROM_BROKER.
@@ -280,7 +282,8 @@ func (p *Processor) updateStaticTopic(r *remoting.Request) {
 	var next statictopic.Mapping
 	err := protocol.UnmarshalRequest(r.Body, &next)
 	if err == nil && (next.Topic != c.TopicName || next.BrokerName != p.Config.Get().BrokerName) {
-		err = fmt.Errorf("the mapping is of topic %s on broker %s, want %s on %s", next.Topic, next.BrokerName, c.TopicName, p.Config.Get().BrokerName)
+		err = fmt.Errorf("the mapping is of topic %s on broker %s, want %s on %s",
+			next.Topic, next.BrokerName, c.TopicName, p.Config.Get().BrokerName)
 	}
 	if err == nil {
 		err = p.Topics.Admit(&next, c)
@@ -295,7 +298,8 @@ func (p *Processor) updateStaticTopic(r *remoting.Request) {
 	p.Log.Info("static topic updated", "topic", meta.DescribeTopic(&c), "epoch", next.Epoch, "by", r.Conn.Remote())
 	p.Registrar.Await(RouteWait)
 	if old != nil && !p.AwaitDispatch(old) {
-		p.Log.Warn("messages of a static topic are not in their queues yet: consumers may miss them if their queue has moved", "topic", c.TopicName)
+		p.Log.Warn("messages of a static topic are not in their queues yet: "+
+			"consumers may miss them if their queue has moved", "topic", c.TopicName)
 	}
 	p.Pull.WakeTopic(c.TopicName) // held pulls must find the new leaders
 	r.Reply(r.Response())
@@ -330,5 +334,6 @@ func (p *Processor) sharesRetryTopic(k protocol.TopicGroup) bool {
 			return true
 		}
 	}
-	return p.Offsets.Query(protocol.TopicGroup{Topic: meta.RetryTopic(name), Group: name}, 0) >= 0 // any send to the topic creates a group of that name
+	// Any send to the topic creates a group of that name.
+	return p.Offsets.Query(protocol.TopicGroup{Topic: meta.RetryTopic(name), Group: name}, 0) >= 0
 }

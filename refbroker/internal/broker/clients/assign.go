@@ -46,14 +46,14 @@ func (m *Manager) queryAssignment(r *remoting.Request) {
 	if r.FailOn(protocol.UnmarshalRequest(r.Body, &q)) {
 		return
 	}
-	asked := m.Routes.Refresh(q.Topic)
-	if asked == nil {
+	loading := m.Routes.Refresh(q.Topic)
+	if loading == nil {
 		m.replyAssignment(r, &q)
 		return
 	}
 	go func() {
 		select {
-		case <-asked:
+		case <-loading:
 		case <-time.After(routeLookupWait):
 		}
 		m.replyAssignment(r, &q)
@@ -90,25 +90,25 @@ func (m *Manager) defaultMode(topic string) protocol.MessageRequestMode {
 
 // assign returns the queues of one client. If ok is false, the client keeps the queues that it has.
 func (m *Manager) assign(q *protocol.QueryAssignmentBody, mode *protocol.MessageRequestMode) ([]protocol.MessageQueue, bool) {
-	everybody := strings.EqualFold(q.MessageModel, ModelBroadcasting)
+	broadcast := strings.EqualFold(q.MessageModel, ModelBroadcasting)
 	var queues []protocol.MessageQueue
-	if strings.HasPrefix(q.Topic, protocol.PrefixLMQ) && !everybody { // name servers do not know light message queues
+	if strings.HasPrefix(q.Topic, protocol.PrefixLMQ) && !broadcast { // name servers do not know light message queues
 		queues = peers.AppendQueues(nil, q.Topic, m.Config.Get().BrokerName, 1)
 	} else if queues = m.Routes.Queues(q.Topic, mode.Mode == meta.ModePop); queues == nil {
 		return nil, false
 	}
-	if everybody || !m.Config.Get().ServerLoadBalancerEnable {
+	if broadcast || !m.Config.Get().ServerLoadBalancerEnable {
 		return queues, true
 	}
-	share := allocators[q.StrategyName]
+	allocate := allocators[q.StrategyName]
 	members := m.Registry.ConsumerIDs(q.ConsumerGroup)
-	if share == nil || len(members) == 0 {
+	if allocate == nil || len(members) == 0 {
 		return nil, false
 	}
 	if mode.Mode == meta.ModePop {
-		return allocatePop(share, q.ClientID, queues, members, int(mode.PopShareQueueNum)), true
+		return allocatePop(allocate, q.ClientID, queues, members, int(mode.PopShareQueueNum)), true
 	}
-	return share(q.ClientID, queues, members), true
+	return allocate(q.ClientID, queues, members), true
 }
 
 // allocator returns the queues of one member. queues and members are sorted.
@@ -147,7 +147,9 @@ func allocateByCircle(member string, queues []protocol.MessageQueue, members []s
 
 // allocatePop gives a member its own queues and those of the next sharing members. Without a limit it gives it
 // queue -1, meaning any queue, of each broker.
-func allocatePop(share allocator, member string, queues []protocol.MessageQueue, members []string, sharing int) []protocol.MessageQueue {
+func allocatePop(
+	allocate allocator, member string, queues []protocol.MessageQueue, members []string, sharing int,
+) []protocol.MessageQueue {
 	if sharing <= 0 || sharing >= len(members)-1 {
 		var any []protocol.MessageQueue
 		for _, q := range queues {
@@ -167,7 +169,7 @@ func allocatePop(share allocator, member string, queues []protocol.MessageQueue,
 	}
 	var mine []protocol.MessageQueue
 	for i := range sharing + 1 {
-		mine = append(mine, share(members[(at+i)%len(members)], queues, members)...)
+		mine = append(mine, allocate(members[(at+i)%len(members)], queues, members)...)
 	}
 	return mine
 }

@@ -26,15 +26,9 @@ type QueueLocks struct {
 	now func() time.Time
 
 	mu     sync.Mutex
-	groups map[string]map[queueKey]lockHolder
+	groups map[string]map[protocol.MessageQueue]lockHolder
 	size   int // estimated bytes; released locks count until the next sweep
 	swept  time.Time
-}
-
-// queueKey names a queue of any broker.
-type queueKey struct {
-	topic, broker string
-	id            int32
 }
 
 type lockHolder struct {
@@ -43,7 +37,7 @@ type lockHolder struct {
 }
 
 func newQueueLocks(now func() time.Time) *QueueLocks {
-	return &QueueLocks{now: now, groups: map[string]map[queueKey]lockHolder{}}
+	return &QueueLocks{now: now, groups: map[string]map[protocol.MessageQueue]lockHolder{}}
 }
 
 func (h lockHolder) expired(now time.Time) bool { return now.Sub(h.renewed) > LockTTL }
@@ -51,13 +45,13 @@ func (h lockHolder) expired(now time.Time) bool { return now.Sub(h.renewed) > Lo
 // Estimated bytes in memory of a group's map and of a lock, without their strings.
 const groupLocksSize, lockSize = 800, 200
 
-func (q queueKey) size(client string) int {
-	return lockSize + len(q.topic) + len(q.broker) + len(client)
+func sizeOf(q protocol.MessageQueue, client string) int {
+	return lockSize + len(q.Topic) + len(q.BrokerName) + len(client)
 }
 
 // lock takes or renews the locks on the queues that no other client holds, and returns those queues. If
 // config.MaxLockBytes has excluded some, it also returns ErrLockLimit.
-func (l *QueueLocks) lock(group, client string, queues []queueKey) (got []queueKey, err error) {
+func (l *QueueLocks) lock(group, client string, queues []protocol.MessageQueue) (got []protocol.MessageQueue, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
@@ -66,12 +60,12 @@ func (l *QueueLocks) lock(group, client string, queues []queueKey) (got []queueK
 	}
 	held := l.groups[group]
 	for _, q := range queues {
-		growth := q.size(client)
+		growth := sizeOf(q, client)
 		if h, ok := held[q]; ok {
 			if h.client != client && !h.expired(now) {
 				continue
 			}
-			growth -= q.size(h.client)
+			growth -= sizeOf(q, h.client)
 		} else if held == nil {
 			growth += groupLocksSize + len(group)
 		}
@@ -80,7 +74,7 @@ func (l *QueueLocks) lock(group, client string, queues []queueKey) (got []queueK
 			continue
 		}
 		if held == nil {
-			held = map[queueKey]lockHolder{}
+			held = map[protocol.MessageQueue]lockHolder{}
 			l.groups[strings.Clone(group)] = held
 		}
 		l.size += growth
@@ -93,13 +87,13 @@ func (l *QueueLocks) lock(group, client string, queues []queueKey) (got []queueK
 // sweep removes expired locks and computes size again. It builds new maps, because a map keeps
 // the memory of deleted entries. The caller holds mu.
 func (l *QueueLocks) sweep(now time.Time) {
-	groups, size := map[string]map[queueKey]lockHolder{}, 0
+	groups, size := map[string]map[protocol.MessageQueue]lockHolder{}, 0
 	for group, held := range l.groups {
-		valid := map[queueKey]lockHolder{}
+		valid := map[protocol.MessageQueue]lockHolder{}
 		for q, h := range held {
 			if !h.expired(now) {
 				valid[q] = h
-				size += q.size(h.client)
+				size += sizeOf(q, h.client)
 			}
 		}
 		if len(valid) > 0 {
@@ -111,7 +105,7 @@ func (l *QueueLocks) sweep(now time.Time) {
 }
 
 // unlock releases the locks that client holds on queues.
-func (l *QueueLocks) unlock(group, client string, queues []queueKey) {
+func (l *QueueLocks) unlock(group, client string, queues []protocol.MessageQueue) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	held := l.groups[group]
@@ -125,8 +119,7 @@ func (l *QueueLocks) unlock(group, client string, queues []queueKey) {
 	}
 }
 
-// HasLocks reports whether any client of a group holds a lock, which means that the group
-// consumes in order.
+// HasLocks reports whether any client of a group holds a lock, which means that the group consumes in order.
 func (l *QueueLocks) HasLocks(group string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,15 +145,12 @@ func (m *Manager) lockQueues(r *remoting.Request) {
 	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
 		return
 	}
-	got, err := m.Locks.lock(body.ConsumerGroup, body.ClientID, queueKeys(body.MQSet))
+	got, err := m.Locks.lock(body.ConsumerGroup, body.ClientID, body.MQSet)
 	if err != nil && len(got) == 0 { // otherwise the client has to learn which locks it holds
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
-	held := []protocol.MessageQueue{}
-	for _, q := range got {
-		held = append(held, protocol.MessageQueue{Topic: q.topic, BrokerName: q.broker, QueueID: q.id})
-	}
+	held := append([]protocol.MessageQueue{}, got...) // never null in JSON
 	if m.Config.Get().LockInStrictMode && !body.OnlyThisBroker {
 		held = m.lockOnQuorum(body, held)
 	}
@@ -182,13 +172,13 @@ func (m *Manager) lockOnQuorum(body protocol.LockBatchBody, held []protocol.Mess
 	defer cancel()
 	body.OnlyThisBroker, body.MQSet = true, held
 	others := m.Registrar.OtherReplicas(ctx)
-	answers := make(chan []protocol.MessageQueue)
+	grants := make(chan []protocol.MessageQueue)
 	for _, addr := range others {
-		go func() { answers <- m.lockAt(ctx, addr, &body) }()
+		go func() { grants <- m.lockAt(ctx, addr, &body) }()
 	}
 	locks := map[protocol.MessageQueue]int{}
 	for range others {
-		for _, q := range <-answers {
+		for _, q := range <-grants {
 			locks[q]++
 		}
 	}
@@ -214,7 +204,7 @@ func (m *Manager) unlockQueues(r *remoting.Request) {
 	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
 		return
 	}
-	m.Locks.unlock(body.ConsumerGroup, body.ClientID, queueKeys(body.MQSet))
+	m.Locks.unlock(body.ConsumerGroup, body.ClientID, body.MQSet)
 	if m.Config.Get().LockInStrictMode && !body.OnlyThisBroker {
 		m.unlockOthers(body)
 	}
@@ -233,12 +223,5 @@ func (m *Manager) unlockOthers(body protocol.LockBatchBody) {
 	}
 }
 
-func queueKeys(set []protocol.MessageQueue) []queueKey {
-	keys := make([]queueKey, len(set))
-	for i, q := range set {
-		keys[i] = queueKey{q.Topic, q.BrokerName, q.QueueID}
-	}
-	return keys
-}
-
-var ErrLockLimit = fmt.Errorf("the broker has reached its limit of %d MiB for queue locks; retry when unused locks have expired", config.MaxLockBytes>>20)
+var ErrLockLimit = fmt.Errorf("the broker has reached its limit of %d MiB for queue locks; "+
+	"retry when unused locks have expired", config.MaxLockBytes>>20)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/protocol"
 )
 
 // TestLockExpiry lets a lock pass to another client when it was not renewed.
@@ -16,7 +17,7 @@ func TestLockExpiry(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := newQueueLocks(time.Now)
-		q := []queueKey{{"T", "b", 0}, {"T", "b", 1}}
+		q := []protocol.MessageQueue{{Topic: "T", BrokerName: "b", QueueID: 0}, {Topic: "T", BrokerName: "b", QueueID: 1}}
 		steps := []struct {
 			after  time.Duration
 			client string
@@ -52,9 +53,9 @@ func TestLockLimit(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1000, 0)
 	l := newQueueLocks(func() time.Time { return now })
-	queues := make([]queueKey, 10_000)
+	queues := make([]protocol.MessageQueue, 10_000)
 	for i := range queues {
-		queues[i] = queueKey{"an-ordinary-topic-name", "broker-a", int32(i)}
+		queues[i] = protocol.MessageQueue{Topic: "an-ordinary-topic-name", BrokerName: "broker-a", QueueID: int32(i)}
 	}
 	const client = "192.168.100.100@12345#1234567890123456"
 	for i := range 10 {

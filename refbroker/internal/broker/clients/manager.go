@@ -72,13 +72,14 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 		return
 	}
 	user, _ := r.Fields.Get(protocol.FieldAccessKey)
-	member := Member{ID: data.ClientID, User: strings.Clone(user), Conn: r.Conn, Language: r.Language, Version: r.Version, lastHeartbeat: time.Now()}
+	member := Member{ID: data.ClientID, User: strings.Clone(user), Conn: r.Conn, Language: r.Language,
+		Version: r.Version, lastHeartbeat: time.Now()}
 	changed, created := data.HeartbeatFingerprint == 0, false
-	refusal := "" // reported at the end, so that the client stays in its other groups
+	rejection := "" // reported at the end, so that the client stays in its other groups
 	for i := range data.ConsumerDataSet {
 		other, isNew, err := m.joinConsumers(member, &data, &data.ConsumerDataSet[i])
 		if err != nil {
-			refusal = "group " + data.ConsumerDataSet[i].GroupName + ": " + err.Error()
+			rejection = "group " + data.ConsumerDataSet[i].GroupName + ": " + err.Error()
 		}
 		changed, created = changed || other, created || isNew
 	}
@@ -86,8 +87,8 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 		m.Registry.registerProducer(p.GroupName, member)
 	}
 	resp := r.Response()
-	if refusal != "" {
-		resp.Status, resp.Remark = protocol.RespSystemError, refusal
+	if rejection != "" {
+		resp.Status, resp.Remark = protocol.RespSystemError, rejection
 	}
 	resp.Header = &protocol.HeartbeatResponseHeader{SupportsV2: true, SubscriptionChanged: changed}
 	if !created {
@@ -103,7 +104,9 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 // joinConsumers adds a client to a consumer group, and creates the group's retry topic. changed reports whether
 // the fingerprint differs from the group's last one, and created whether the topic is new. err is the limit
 // that excluded the group or one of its filters.
-func (m *Manager) joinConsumers(member Member, data *protocol.HeartbeatData, c *protocol.ConsumerData) (changed, created bool, err error) {
+func (m *Manager) joinConsumers(
+	member Member, data *protocol.HeartbeatData, c *protocol.ConsumerData,
+) (changed, created bool, err error) {
 	if m.Config.Get().RejectPullConsumerEnable && c.ConsumeType == consumeActively {
 		return false, false, nil
 	}

@@ -181,16 +181,16 @@ func (t *Registry) register(c Member, data *protocol.ConsumerData, fingerprint i
 		g.chargeTo(c.Conn)
 	}
 	watch := t.recordHeartbeat(&c)
-	var told []*remoting.Conn
+	var recipients []*remoting.Conn
 	if changed && notify && data.MessageModel != ModelBroadcasting {
-		told = g.conns()
+		recipients = g.conns()
 	}
 	t.mu.Unlock()
 	if watch {
 		c.Conn.OnClose(func() { t.removeConn(c.Conn) })
 	}
-	if told != nil {
-		t.notify(data.GroupName, told)
+	if recipients != nil {
+		t.notify(data.GroupName, recipients)
 	}
 	return changed
 }
@@ -339,7 +339,7 @@ func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 		left  []*remoting.Conn
 	}
 	var changes []change
-	var over []string
+	var emptied []string
 	t.mu.Lock()
 	for in := range t.memberships[conn] {
 		if in.producer {
@@ -354,14 +354,14 @@ func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 		}
 		left, _ := t.leaveConsumers(g, conn)
 		if len(left) == 0 {
-			over = append(over, g.name)
+			emptied = append(emptied, g.name)
 		}
 		if g.messageModel != ModelBroadcasting {
 			changes = append(changes, change{g.name, left})
 		}
 	}
 	t.mu.Unlock()
-	t.notifyEmpty(over...)
+	t.notifyEmpty(emptied...)
 	for _, c := range changes {
 		t.notify(c.group, c.left)
 	}
@@ -381,18 +381,18 @@ func (t *Registry) notifyEmpty(groups ...string) {
 // group has had a heartbeat on it since: client-go does not unregister when one of several consumers or
 // producers in a process stops, and the others still use the connection.
 func (t *Registry) Expire(limit time.Time) {
-	var late, silent []*remoting.Conn
+	var expired, idle []*remoting.Conn
 	t.mu.Lock()
 	now := t.now()
 	for _, g := range t.consumers {
-		late = appendExpired(late, g.clients, limit)
+		expired = appendExpired(expired, g.clients, limit)
 	}
 	for _, members := range t.producers {
-		late = appendExpired(late, members, limit)
+		expired = appendExpired(expired, members, limit)
 	}
-	for _, conn := range late {
+	for _, conn := range expired {
 		if t.lastHeartbeat[conn].Before(limit) {
-			silent = append(silent, conn)
+			idle = append(idle, conn)
 		}
 	}
 	for k, s := range t.inline {
@@ -402,21 +402,21 @@ func (t *Registry) Expire(limit time.Time) {
 		}
 	}
 	t.mu.Unlock()
-	for _, conn := range silent {
+	for _, conn := range idle {
 		conn.Close()
 	}
-	for _, conn := range late {
+	for _, conn := range expired {
 		t.removeWhere(conn, func(c *Member) bool { return c.lastHeartbeat.Before(limit) })
 	}
 }
 
-func appendExpired(late []*remoting.Conn, members map[*remoting.Conn]*Member, limit time.Time) []*remoting.Conn {
+func appendExpired(expired []*remoting.Conn, members map[*remoting.Conn]*Member, limit time.Time) []*remoting.Conn {
 	for conn, c := range members {
 		if c.lastHeartbeat.Before(limit) {
-			late = append(late, conn)
+			expired = append(expired, conn)
 		}
 	}
-	return late
+	return expired
 }
 
 // ConsumerIDs returns the client ids of a consumer group, sorted.
@@ -435,21 +435,18 @@ func (t *Registry) ConsumerIDs(group string) []string {
 	return slices.Compact(ids)
 }
 
-// FindConsumer returns the member of a consumer group with a client id. groupOnline reports whether
-// the group has members.
-func (t *Registry) FindConsumer(group, id string) (c Member, ok, groupOnline bool) {
+// FindConsumer returns the member of a consumer group with a client id.
+func (t *Registry) FindConsumer(group, id string) (c Member, ok bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	g := t.consumers[group]
-	if g == nil {
-		return Member{}, false, false
-	}
-	for _, c := range g.clients {
-		if c.ID == id {
-			return *c, true, true
+	if g := t.consumers[group]; g != nil {
+		for _, c := range g.clients {
+			if c.ID == id {
+				return *c, true
+			}
 		}
 	}
-	return Member{}, false, true
+	return Member{}, false
 }
 
 // Subscription returns a group's subscription of a topic, from its heartbeats, or nil if there is
@@ -483,7 +480,8 @@ func (t *Registry) InlineSubscription(k protocol.TopicGroup, expression, kind st
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if growth := inlineSize(k, s) - inlineSize(k, t.inline[k]); !config.Exceeds(t.inlineBytes, growth, config.MaxCachedSubscriptionBytes) {
+	growth := inlineSize(k, s) - inlineSize(k, t.inline[k])
+	if !config.Exceeds(t.inlineBytes, growth, config.MaxCachedSubscriptionBytes) {
 		t.inline[k.Clone()] = s
 		t.inlineBytes += growth
 	}

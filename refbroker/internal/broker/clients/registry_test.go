@@ -34,19 +34,19 @@ func TestNewerSubscriptionWins(t *testing.T) {
 func TestClientsForgotten(t *testing.T) {
 	t.Parallel()
 	c := newRegistry(time.Now, func(string, []*remoting.Conn) {})
-	asked := map[*remoting.Conn]bool{}
+	loading := map[*remoting.Conn]bool{}
 	for _, id := range []string{"a", "b", "c"} {
 		conn := &remoting.Conn{}
-		asked[conn] = false
+		loading[conn] = false
 		for _, group := range []string{"g", "h"} {
 			c.registerProducer(group, Member{ID: id, Conn: conn})
 			c.register(Member{ID: id, Conn: conn}, &protocol.ConsumerData{GroupName: group}, 0, false, true)
 		}
 	}
 	for range 1000 {
-		asked[c.PickProducer("g", anyClient)] = true
+		loading[c.PickProducer("g", anyClient)] = true
 	}
-	for conn, was := range asked {
+	for conn, was := range loading {
 		if !was {
 			t.Error("a producer is never asked")
 		}

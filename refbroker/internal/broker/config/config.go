@@ -198,12 +198,14 @@ func Default() Config {
 		LagSettings:       LagSettings{EstimateAccumulation: true, MaxConsumeQueueScan: 20_000, SampleCountThreshold: 5000},
 		BrokerClusterName: "DefaultCluster", BrokerName: hostName(), BrokerRole: RoleAsyncMaster,
 		BrokerIP1: ip, BrokerIP2: ip, BindAddress: "0.0.0.0", ListenPort: 10911,
-		NamesrvAddr: conf.NameServers(), Zone: protocol.Trim(os.Getenv("ROCKETMQ_ZONE")), ConfigBlackList: "configBlackList;brokerConfigPath",
+		NamesrvAddr: conf.NameServers(), Zone: protocol.Trim(os.Getenv("ROCKETMQ_ZONE")), RegionID: "DefaultRegion",
+		ConfigBlackList: "configBlackList;brokerConfigPath", AllowRecallWhenBrokerNotWriteable: true,
 		BrokerPermission: protocol.PermRead | protocol.PermWrite, DefaultTopicQueueNums: 8,
 		AutoCreateTopicEnable: true, AutoCreateSubscription: true, ClusterTopicEnable: true, BrokerTopicEnable: true,
-		MsgTraceTopicName: protocol.TopicTrace, TraceOn: true, RegionID: "DefaultRegion", ReviveQueueNum: 8, AllowRecallWhenBrokerNotWriteable: true,
-		StoreReplyMessageEnable: true, LitePullMessageEnable: true, LongPollingEnable: true, ShortPollingTimeMills: 1000,
-		UseServerSideResetOffset: true, NotifyConsumerIDsChanged: true, RealTimeNotifyChange: true, ValidateSystemTopic: true, ClearPopRetryTopics: true,
+		MsgTraceTopicName: protocol.TopicTrace, TraceOn: true, ReviveQueueNum: 8, StoreReplyMessageEnable: true,
+		LitePullMessageEnable: true, LongPollingEnable: true, ShortPollingTimeMills: 1000,
+		UseServerSideResetOffset: true, NotifyConsumerIDsChanged: true, RealTimeNotifyChange: true,
+		ValidateSystemTopic: true, ClearPopRetryTopics: true,
 		ServerLoadBalancerEnable: true, AutoDeleteUnusedStats: true, DefaultMessageRequestMode: "PULL", DefaultPopShareQueueNum: -1,
 		MaxErrorRateOfBloomFilter: 20, ExpectConsumerNumUseFilter: 32, FilterDataCleanTimeSpan: 24 * 3600 * 1000,
 		PopSettings: defaultPopSettings(), ColdReadSettings: defaultColdReadSettings(), ConsumerFallBehindThreshold: 16 << 30,
@@ -214,9 +216,9 @@ func Default() Config {
 		TransactionOpBatchInterval: 3000, TransactionMetricInterval: 3000, WaitTimeMillsInTransaction: 3000,
 		EndTransactionThreads: max(8+2*cpus, 4*min(cpus, 4)), EndTransactionQueueCapacity: 100_000,
 		ServerChannelMaxIdleSeconds: 120, BrokerFastFailureEnable: true,
-		WaitTimeMillsInSendQueue: 200, WaitTimeMillsInPullQueue: 5000, WaitTimeMillsInLitePullQueue: 5000, WaitTimeMillsInHeartbeatQueue: 31_000,
-		WaitTimeMillsInAdminQueue: 5000,
-		PullThreads:               16 + 2*cpus, LitePullThreads: 16 + 2*cpus, QueryThreads: 8 + cpus,
+		WaitTimeMillsInSendQueue: 200, WaitTimeMillsInPullQueue: 5000, WaitTimeMillsInLitePullQueue: 5000,
+		WaitTimeMillsInHeartbeatQueue: 31_000, WaitTimeMillsInAdminQueue: 5000,
+		PullThreads: 16 + 2*cpus, LitePullThreads: 16 + 2*cpus, QueryThreads: 8 + cpus,
 		HeartbeatThreads: min(32, cpus), ClientManageThreads: 32, ConsumerManageThreads: 32, AdminThreads: 16,
 		SendMessageThreads: min(cpus, 4), SendQueueCapacity: 10_000, PullQueueCapacity: 100_000,
 		LitePullQueueCapacity: 100_000, QueryQueueCapacity: 20_000, HeartbeatQueueCapacity: 50_000,
@@ -245,16 +247,19 @@ func (c *Config) validateRunning() error {
 	case !isValidNodeName(c.BrokerName):
 		return fmt.Errorf("brokerName is %q, want 1 to %d bytes without blanks and slashes", c.BrokerName, protocol.MaxTopicName)
 	case !isValidNodeName(c.BrokerClusterName):
-		return fmt.Errorf("brokerClusterName is %q, want 1 to %d bytes without blanks and slashes", c.BrokerClusterName, protocol.MaxTopicName)
+		return fmt.Errorf("brokerClusterName is %q, want 1 to %d bytes without blanks and slashes",
+			c.BrokerClusterName, protocol.MaxTopicName)
 	case c.ListenPort != 0 && (c.ListenPort < 3 || c.ListenPort > 65534):
 		return fmt.Errorf("listenPort is %d, want 0 or 3 to 65534: listenPort-2 and listenPort+1 are used too", c.ListenPort)
 	case c.DefaultTopicQueueNums < 1:
 		return fmt.Errorf("defaultTopicQueueNums is %d, want at least 1", c.DefaultTopicQueueNums)
 	case c.OldACL:
-		return fmt.Errorf("aclEnable is true, which is access control as it was before RocketMQ 5.3, and this broker would accept all clients: " +
+		return fmt.Errorf("aclEnable is true, which is access control as it was before RocketMQ 5.3, " +
+			"and this broker would accept all clients: " +
 			"set authenticationEnabled and authorizationEnabled, and migrateAuthFromV1Enabled to migrate the users")
 	case !protocol.IsBlank(c.PlugIn):
-		return fmt.Errorf("messageStorePlugIn is %s, which only a JVM can load, and consumers would miss the messages that only tiered storage has: "+
+		return fmt.Errorf("messageStorePlugIn is %s, which only a JVM can load, "+
+			"and consumers would miss the messages that only tiered storage has: "+
 			"run the broker with Java, or leave the setting out", c.PlugIn)
 	case c.BrokerIP1 == "":
 		return fmt.Errorf("brokerIP1 is empty, want the address or name that clients reach this broker at")
@@ -265,7 +270,8 @@ func (c *Config) validateRunning() error {
 		}
 	}
 	stored := c.Storage // a copy, because Check changes it
-	if err := errors.Join(c.validateRole(), c.validateRocksDB(), stored.Check(), c.Settings.Check(), c.Metrics.Check(), c.Access.Check(), c.Memory.Check()); err != nil {
+	if err := errors.Join(c.validateRole(), c.validateRocksDB(), stored.Check(), c.Settings.Check(),
+		c.Metrics.Check(), c.Access.Check(), c.Memory.Check()); err != nil {
 		return err
 	}
 	bloom, err := c.Bloom()
@@ -351,7 +357,8 @@ func defaultRocksDBSettings() RocksDBSettings {
 
 // validateRocksDB returns an error for a setting that selects RocksDB.
 func (c *Config) validateRocksDB() error {
-	const instead = "in RocksDB, which this broker does not read: run it with Java, or leave the setting out, with another storePathRootDir if Java has written to this one"
+	const instead = "in RocksDB, which this broker does not read: run it with Java, or leave the setting out, " +
+		"with another storePathRootDir if Java has written to this one"
 	switch {
 	case strings.EqualFold(c.StoreType, "defaultRocksDB"):
 		return errors.New("storeType is defaultRocksDB: topics, groups, offsets and consume queues are " + instead)
@@ -379,10 +386,12 @@ func UpdateCheck(first *Config) func(*Config) error {
 	access, memory := first.Access, first.Memory
 	return func(next *Config) error {
 		if next.Access != access {
-			return errors.New("authentication and authorization do not change at run time: change them in the configuration file and start the broker again")
+			return errors.New("authentication and authorization do not change at run time: " +
+				"change them in the configuration file and start the broker again")
 		}
 		if next.Memory != memory {
-			return errors.New("maxRequestMemoryBytes does not change at run time: change it in the configuration file and start the broker again")
+			return errors.New("maxRequestMemoryBytes does not change at run time: " +
+				"change it in the configuration file and start the broker again")
 		}
 		return next.validateRunning()
 	}

@@ -14,24 +14,23 @@ type Pools struct {
 
 // NewPools returns the pools with the configured sizes and queue timeouts.
 func NewPools(c *Config) Pools {
-	ms := func(n int64) time.Duration {
+	timed := func(name string, threads, capacity int, maxWaitMillis int64) *remoting.Pool {
 		if !c.BrokerFastFailureEnable {
-			return 0
+			maxWaitMillis = 0
 		}
-		return time.Duration(n) * time.Millisecond
+		return remoting.NewPool(name, threads, capacity).MaxWait(time.Duration(maxWaitMillis) * time.Millisecond)
 	}
 	return Pools{
-		Send:           remoting.NewPool("send", c.SendMessageThreads, c.SendQueueCapacity).MaxWait(ms(c.WaitTimeMillsInSendQueue)),
-		Pull:           remoting.NewPool("pull", c.PullThreads, c.PullQueueCapacity).MaxWait(ms(c.WaitTimeMillsInPullQueue)),
-		LitePull:       remoting.NewPool("litePull", c.LitePullThreads, c.LitePullQueueCapacity).MaxWait(ms(c.WaitTimeMillsInLitePullQueue)),
+		Send:           timed("send", c.SendMessageThreads, c.SendQueueCapacity, c.WaitTimeMillsInSendQueue),
+		Pull:           timed("pull", c.PullThreads, c.PullQueueCapacity, c.WaitTimeMillsInPullQueue),
+		LitePull:       timed("litePull", c.LitePullThreads, c.LitePullQueueCapacity, c.WaitTimeMillsInLitePullQueue),
 		Query:          remoting.NewPool("query", c.QueryThreads, c.QueryQueueCapacity),
-		Heartbeat:      remoting.NewPool("heartbeat", c.HeartbeatThreads, c.HeartbeatQueueCapacity).MaxWait(ms(c.WaitTimeMillsInHeartbeatQueue)),
+		Heartbeat:      timed("heartbeat", c.HeartbeatThreads, c.HeartbeatQueueCapacity, c.WaitTimeMillsInHeartbeatQueue),
 		ClientManage:   remoting.NewPool("clientManage", c.ClientManageThreads, c.ClientQueueCapacity),
 		ConsumerManage: remoting.NewPool("consumerManage", c.ConsumerManageThreads, c.ConsumerQueueCapacity),
-		Admin:          remoting.NewPool("admin", c.AdminThreads, c.AdminQueueCapacity).MaxWait(ms(c.WaitTimeMillsInAdminQueue)),
-		EndTransaction: remoting.NewPool("endTransaction", c.EndTransactionThreads, c.EndTransactionQueueCapacity).
-			MaxWait(ms(c.WaitTimeMillsInTransaction)),
-		LoadBalance: remoting.NewPool("loadBalance", c.LoadBalanceThreads, c.LoadBalanceQueueCapacity),
-		Reply:       remoting.NewPool("reply", c.ReplyThreads, c.ReplyQueueCapacity),
+		Admin:          timed("admin", c.AdminThreads, c.AdminQueueCapacity, c.WaitTimeMillsInAdminQueue),
+		EndTransaction: timed("endTransaction", c.EndTransactionThreads, c.EndTransactionQueueCapacity, c.WaitTimeMillsInTransaction),
+		LoadBalance:    remoting.NewPool("loadBalance", c.LoadBalanceThreads, c.LoadBalanceQueueCapacity),
+		Reply:          remoting.NewPool("reply", c.ReplyThreads, c.ReplyQueueCapacity),
 	}
 }

@@ -39,8 +39,7 @@ type RoleSettings struct {
 	TotalReplicas    int  `conf:"totalReplicas"`
 
 	// SlaveSyncInterval is how often a slave copies its master's tables: topics, groups,
-	// offsets and the timer's state. Java does that every 10 s with controllers, and every
-	// minute without.
+	// offsets and the timer's state. Java does that every 10 s with controllers, and every minute without.
 	SlaveSyncInterval int64 `conf:"slaveSyncInterval"`
 	// AskMasterForHaAddress makes a slave request the HA address from its master. Java's slave waits for the
 	// response to its next registration, up to 30 s.
@@ -123,8 +122,7 @@ func (c *Config) ControllerHeartbeatInterval() time.Duration {
 
 func (c *Config) controllerAddrs() []string { return splitAddresses(c.ControllerAddr) }
 
-// StaticHAMaster returns haMasterAddress, if it is set. As in Java, a value shorter than 6 characters is
-// ignored.
+// StaticHAMaster returns haMasterAddress, if it is set. As in Java, a value shorter than 6 characters is ignored.
 func (c *Config) StaticHAMaster() []string {
 	if len(c.HaMasterAddress) < 6 {
 		return nil

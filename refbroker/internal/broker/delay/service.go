@@ -72,7 +72,9 @@ const (
 
 // New returns a Service for messageDelayLevel, or an error if that is malformed. It calls count with each
 // delivered message. Call Load before Run.
-func New(fs vfs.FS, cfg *config.Config, log *slog.Logger, messages Store, count func(topic string, res *store.PutResult)) (*Service, error) {
+func New(
+	fs vfs.FS, cfg *config.Config, log *slog.Logger, messages Store, count func(topic string, res *store.PutResult),
+) (*Service, error) {
 	delays, err := conf.DelayLevels(cfg.MessageDelayLevel)
 	if err != nil {
 		return nil, err
@@ -122,10 +124,11 @@ func (s *Service) Run(stop <-chan struct{}) {
 // clampOffset corrects the offset of a level if it is outside its queue.
 func (s *Service) clampOffset(i int) {
 	l := &s.levels[i]
-	least, most := s.store.MinOffset(protocol.TopicSchedule, int32(i)), s.store.MaxOffset(protocol.TopicSchedule, int32(i))
-	if at := l.next.Load(); at < least || at > most {
-		s.log.Warn("saved offset of a delay level is outside its queue; delivery starts at the nearest message", "level", i+1, "saved", at, "min", least, "max", most)
-		l.next.Store(max(least, min(at, most)))
+	first, end := s.store.MinOffset(protocol.TopicSchedule, int32(i)), s.store.MaxOffset(protocol.TopicSchedule, int32(i))
+	if at := l.next.Load(); at < first || at > end {
+		s.log.Warn("saved offset of a delay level is outside its queue; delivery starts at the nearest message",
+			"level", i+1, "saved", at, "min", first, "max", end)
+		l.next.Store(max(first, min(at, end)))
 	}
 }
 
@@ -202,10 +205,8 @@ func (s *Service) awaitDurable(end int64, stop <-chan struct{}) bool {
 		if status != store.FlushSlaveTimeout {
 			return true
 		}
-		select {
-		case <-stop:
+		if !task.Sleep(stop, minRetryDelay) {
 			return false
-		case <-time.After(minRetryDelay):
 		}
 	}
 }
@@ -237,15 +238,16 @@ func (d *delivery) run() error {
 	for d.count < maxBatch {
 		phys, size, due, ok := d.s.store.ConsumeQueueUnit(protocol.TopicSchedule, int32(d.level), d.at)
 		if !ok {
-			if least := d.s.store.MinOffset(protocol.TopicSchedule, int32(d.level)); d.at < least {
-				d.at = least // expired with its file
+			if first := d.s.store.MinOffset(protocol.TopicSchedule, int32(d.level)); d.at < first {
+				d.at = first // expired with its file
 				continue
 			}
 			d.wait = idleWait
 			return nil
 		}
 		now := time.Now()
-		if wait := time.UnixMilli(due).Sub(now); wait > 0 && wait <= delay+store.ClockSlack { // a longer wait means that the clock was set back
+		// A longer wait means that the clock was set back.
+		if wait := time.UnixMilli(due).Sub(now); wait > 0 && wait <= delay+store.ClockSlack {
 			d.wait = wait
 			return nil
 		}

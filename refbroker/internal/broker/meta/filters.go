@@ -211,8 +211,7 @@ func (t *Filters) markDead(group string, which func(topic string) bool) {
 	}
 }
 
-// BitMap returns the bits of the groups whose filter accepts a message, or nil for a topic without
-// filters.
+// BitMap returns the bits of the groups whose filter accepts a message, or nil for a topic without filters.
 func (t *Filters) BitMap(topic, properties string) []byte {
 	groups := t.ofTopic(topic)
 	if len(groups) == 0 {
@@ -281,7 +280,8 @@ func (t *Filters) load() error {
 					continue
 				}
 				if b := d.BloomFilterData; b == nil || !t.bloom.Valid(b.BitNum, b.BitPos) {
-					t.log.Info("the layout of the filter bitmaps has changed: all filters in the file are ignored", "path", t.path, "bits", t.bloom.Bits)
+					t.log.Info("the layout of the filter bitmaps has changed: all filters in the file are ignored",
+						"path", t.path, "bits", t.bloom.Bits)
 					return
 				}
 				if topics[topic] == nil {
@@ -303,7 +303,8 @@ func (t *Filters) restore(d *protocol.ConsumerFilterData) *FilterData {
 	d.Dead = d.DeadTime >= d.BornTime
 	compiled, err := CompileFilter(d.ExpressionType, d.Expression)
 	if err != nil {
-		t.log.Error("a filter in the file is invalid", "path", t.path, "group", d.ConsumerGroup, "topic", d.Topic, "filter", d.Expression, "err", err)
+		t.log.Error("a filter in the file is invalid",
+			"path", t.path, "group", d.ConsumerGroup, "topic", d.Topic, "filter", d.Expression, "err", err)
 	}
 	return &FilterData{*d, compiled}
 }

@@ -70,17 +70,17 @@ func (g *Groups) GetOrCreate(name string) *protocol.SubscriptionGroupConfig {
 	if !g.mayCreate(name) || g.topicsFull() {
 		return nil
 	}
-	var made *protocol.SubscriptionGroupConfig
+	var result *protocol.SubscriptionGroupConfig
 	g.change(func() bool {
-		if made = g.table[name]; made != nil || len(g.table) >= config.MaxAutoGroups {
+		if result = g.table[name]; result != nil || len(g.table) >= config.MaxAutoGroups {
 			return false
 		}
 		c := protocol.NewSubscriptionGroupConfig(strings.Clone(name))
-		made = &c
-		g.table[c.GroupName] = made
+		result = &c
+		g.table[c.GroupName] = result
 		return true
 	})
-	return made
+	return result
 }
 
 // mayCreate reports whether the settings and the name allow creating a group automatically.
@@ -89,8 +89,7 @@ func (g *Groups) mayCreate(name string) bool {
 		name != "" && len(name) <= protocol.MaxGroupName && !protocol.HasIllegalRune(name)
 }
 
-// change calls f, which changes the table. If f reports a change, it gets a new version
-// and is saved.
+// change calls f, which changes the table. If f reports a change, it gets a new version and is saved.
 func (g *Groups) change(f func() bool) {
 	all := g.changing.Join(f)
 	defer g.changing.Unlock()

@@ -21,8 +21,7 @@ const (
 	lmqOffsetFile = "lmqConsumerOffset.json"
 )
 
-// isLMQ reports whether the offset of k is in the table for light message queues. The
-// caller holds mu.
+// isLMQ reports whether the offset of k is in the table for light message queues. The caller holds mu.
 func (o *Offsets) isLMQ(k protocol.TopicGroup) bool {
 	return o.lmq != nil && strings.HasPrefix(k.Group, protocol.PrefixLMQ)
 }
@@ -58,8 +57,7 @@ func LMQTopic(name string, cfg *config.Config) *Topic {
 	return newTopic(c, nil)
 }
 
-// LMQGroup returns the group with the name of a light message queue, or nil if the name
-// is not that of one.
+// LMQGroup returns the group with the name of a light message queue, or nil if the name is not that of one.
 func LMQGroup(name string, cfg *config.Config) *protocol.SubscriptionGroupConfig {
 	if !cfg.EnableLmq || !strings.HasPrefix(name, protocol.PrefixLMQ) {
 		return nil

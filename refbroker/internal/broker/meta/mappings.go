@@ -41,8 +41,7 @@ func (m *mappingFile) changed() {
 	m.unsaved = true
 }
 
-// SetMapping creates or changes a static topic. It returns the mapping that the topic had, nil
-// if there was none.
+// SetMapping creates or changes a static topic. It returns the mapping that the topic had, nil if there was none.
 func (t *Topics) SetMapping(c protocol.TopicConfig, next *statictopic.Mapping, force bool) (old *Mapping, err error) {
 	t.change(func() ([]string, bool) {
 		var was *statictopic.Mapping
@@ -52,10 +51,10 @@ func (t *Topics) SetMapping(c protocol.TopicConfig, next *statictopic.Mapping, f
 		if err = statictopic.Update(was, next, force); err != nil {
 			return nil, false
 		}
-		made := t.place(c)
-		made.Mapping = &Mapping{Mapping: *next}
+		result := t.place(c)
+		result.Mapping = &Mapping{Mapping: *next}
 		t.mappings.changed()
-		return []string{made.TopicName}, true
+		return []string{result.TopicName}, true
 	})
 	return old, err
 }
@@ -92,7 +91,8 @@ func (t *Topics) saveMappings() {
 		return
 	}
 	all, version := t.Mappings()
-	if err := jsonfile.Save(t.fs, t.mappings.path, &protocol.TopicQueueMappingTable{DataVersion: version, TopicQueueMappingInfoMap: all}); err != nil {
+	if err := jsonfile.Save(t.fs, t.mappings.path,
+		&protocol.TopicQueueMappingTable{DataVersion: version, TopicQueueMappingInfoMap: all}); err != nil {
 		LogUnsaved(t.log, "mappings of static topics", err)
 		return
 	}

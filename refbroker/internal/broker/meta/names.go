@@ -47,7 +47,8 @@ func TopicNameRemark(topic string) string {
 // IsSendForbidden reports whether clients may not send to a topic.
 func IsSendForbidden(topic string) bool {
 	switch topic {
-	case protocol.TopicSchedule, protocol.TopicHalf, protocol.TopicOpHalf, protocol.TopicMaxChecks, protocol.TopicSelfTest, protocol.TopicOffsetMoved:
+	case protocol.TopicSchedule, protocol.TopicHalf, protocol.TopicOpHalf, protocol.TopicMaxChecks,
+		protocol.TopicSelfTest, protocol.TopicOffsetMoved:
 		return true
 	}
 	return false

@@ -31,8 +31,7 @@ type Topic struct {
 
 // Topics is the table of topics, saved in topics.json.
 //
-// When a call that changes the table returns, the change is in memory and in the file, and onChange has been
-// called.
+// When a call that changes the table returns, the change is in memory and in the file, and onChange has been called.
 type Topics struct {
 	fs       vfs.FS
 	path     string
@@ -173,10 +172,10 @@ func (t *Topics) change(f func() (names []string, changed bool)) {
 }
 
 // CreateFromTemplate creates a topic for a send, from the template that the client names. isNew is false if the
-// topic exists. made is nil if the template does not exist or may not be inherited.
-func (t *Topics) CreateFromTemplate(name, template string, queues, sysFlag int32) (made *Topic, isNew bool) {
+// topic exists. result is nil if the template does not exist or may not be inherited.
+func (t *Topics) CreateFromTemplate(name, template string, queues, sysFlag int32) (result *Topic, isNew bool) {
 	t.change(func() ([]string, bool) {
-		if made = t.table[name]; made != nil {
+		if result = t.table[name]; result != nil {
 			return nil, false
 		}
 		parent := t.table[template]
@@ -191,15 +190,15 @@ func (t *Topics) CreateFromTemplate(name, template string, queues, sysFlag int32
 		c.ReadQueueNums = c.WriteQueueNums
 		c.Perm = parent.Perm &^ protocol.PermInherit
 		c.TopicSysFlag, c.TopicFilterType = sysFlag, parent.TopicFilterType
-		made, isNew = t.place(c), true
-		return []string{made.TopicName}, true
+		result, isNew = t.place(c), true
+		return []string{result.TopicName}, true
 	})
-	return made, isNew
+	return result, isNew
 }
 
 // Ensure returns a topic, and creates it with the given settings if it does not exist. Of an existing topic it
 // changes only the order flag.
-func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int32) (made *Topic, isNew bool) {
+func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int32) (result *Topic, isNew bool) {
 	if old := t.Get(name); old != nil && old.Order == order {
 		return old, false
 	}
@@ -212,30 +211,30 @@ func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int
 		}
 		isNew = old == nil
 		c.Order = order
-		made = t.place(c)
-		return []string{made.TopicName}, true
+		result = t.place(c)
+		return []string{result.TopicName}, true
 	})
-	return made, isNew
+	return result, isNew
 }
 
 // EnsureRetryTopic returns the retry topic of a group, with the number of queues in the group's
 // configuration. isNew reports whether it was created.
-func (t *Topics) EnsureRetryTopic(g *protocol.SubscriptionGroupConfig, order bool, sysFlag int32) (made *Topic, isNew bool) {
-	made, isNew = t.Ensure(RetryTopic(g.GroupName), g.RetryQueueNums, protocol.PermRead|protocol.PermWrite, order, sysFlag)
-	if made.ReadQueueNums >= g.RetryQueueNums {
-		return made, isNew
+func (t *Topics) EnsureRetryTopic(g *protocol.SubscriptionGroupConfig, order bool, sysFlag int32) (result *Topic, isNew bool) {
+	result, isNew = t.Ensure(RetryTopic(g.GroupName), g.RetryQueueNums, protocol.PermRead|protocol.PermWrite, order, sysFlag)
+	if result.ReadQueueNums >= g.RetryQueueNums {
+		return result, isNew
 	}
 	t.change(func() ([]string, bool) {
-		old := t.table[made.TopicName]
+		old := t.table[result.TopicName]
 		if old == nil || old.ReadQueueNums >= g.RetryQueueNums {
 			return nil, false
 		}
 		c := old.TopicConfig
 		c.ReadQueueNums, c.WriteQueueNums = g.RetryQueueNums, max(c.WriteQueueNums, g.RetryQueueNums)
-		made = t.place(c)
-		return []string{made.TopicName}, true
+		result = t.place(c)
+		return []string{result.TopicName}, true
 	})
-	return made, isNew
+	return result, isNew
 }
 
 // ReadableQueue returns the queue for a message whose delivery was deferred. That is another queue if the topic
@@ -390,8 +389,10 @@ func (t *Topics) CompactedTopics() []string {
 
 // DescribeTopic writes a topic like Java's TopicConfig.toString, for remarks.
 func DescribeTopic(c *protocol.TopicConfig) string {
-	return fmt.Sprintf("TopicConfig [topicName=%s, readQueueNums=%d, writeQueueNums=%d, perm=%s, topicFilterType=%s, topicSysFlag=%d, order=%t, attributes=%s]",
-		c.TopicName, c.ReadQueueNums, c.WriteQueueNums, describePerm(c.Perm), c.TopicFilterType, c.TopicSysFlag, c.Order, describeMap(c.Attributes))
+	return fmt.Sprintf("TopicConfig [topicName=%s, readQueueNums=%d, writeQueueNums=%d, perm=%s, topicFilterType=%s, "+
+		"topicSysFlag=%d, order=%t, attributes=%s]",
+		c.TopicName, c.ReadQueueNums, c.WriteQueueNums, describePerm(c.Perm), c.TopicFilterType,
+		c.TopicSysFlag, c.Order, describeMap(c.Attributes))
 }
 
 func describePerm(perm int32) string {
@@ -406,16 +407,11 @@ func describePerm(perm int32) string {
 
 // describeMap writes a map like Java's AbstractMap.toString, but sorted.
 func describeMap(m map[string]string) string {
-	var s strings.Builder
-	s.WriteByte('{')
-	for i, k := range slices.Sorted(maps.Keys(m)) {
-		if i > 0 {
-			s.WriteString(", ")
-		}
-		s.WriteString(k + "=" + m[k])
+	var entries []string
+	for _, k := range slices.Sorted(maps.Keys(m)) {
+		entries = append(entries, k+"="+m[k])
 	}
-	s.WriteByte('}')
-	return s.String()
+	return "{" + strings.Join(entries, ", ") + "}"
 }
 
 // Bits of a topic's system flag.
@@ -474,9 +470,9 @@ func (t *Topics) HasVersion(v Versions) bool {
 	return v.Data == t.version && (v.Mapping == nil || *v.Mapping == t.mappings.version)
 }
 
-// SyncFromMaster replaces the table by the master's. known must have been read before f was requested; gone are
-// the topics in it that the master no longer has. turned are the topics whose queue type has changed.
-func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]bool) (gone, turned []string) {
+// SyncFromMaster replaces the table by the master's. known must have been read before f was requested; deleted are
+// the topics in it that the master no longer has. retyped are the topics whose queue type has changed.
+func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]bool) (deleted, retyped []string) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
 	t.mu.Lock()
@@ -486,7 +482,7 @@ func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]b
 	}
 	for name := range t.table {
 		if _, has := f.TopicConfigTable[name]; !has && known[name] && !t.system[name] {
-			gone = append(gone, name)
+			deleted = append(deleted, name)
 			delete(t.table, name)
 		}
 	}
@@ -495,14 +491,14 @@ func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]b
 		old := t.table[name]
 		c.TopicName = name
 		if t.place(c).BatchCQ != (old != nil && old.BatchCQ) {
-			turned = append(turned, name)
+			retyped = append(retyped, name)
 		}
 	}
 	t.version = f.DataVersion
 	t.mu.Unlock()
 	t.lost.Store(false)
 	t.save()
-	return gone, turned
+	return deleted, retyped
 }
 
 // SetEpoch gives the table a new version in the epoch of a new master.
@@ -522,9 +518,9 @@ func (t *Topics) AddFromMaster(c *protocol.TopicConfigAndMapping) {
 	t.mu.Lock()
 	isNew := t.table[c.TopicName] == nil
 	if isNew {
-		made := t.place(c.TopicConfig)
+		result := t.place(c.TopicConfig)
 		if c.MappingDetail != nil {
-			made.Mapping = &Mapping{Mapping: *c.MappingDetail}
+			result.Mapping = &Mapping{Mapping: *c.MappingDetail}
 			t.mappings.changed()
 		}
 	}

@@ -152,21 +152,20 @@ func (n *Registrar) currentLinks() []*nameServerLink {
 
 // RegisterTopics registers topics. It does not wait.
 func (n *Registrar) RegisterTopics(names ...string) {
-	for _, l := range n.currentLinks() {
-		l.mu.Lock()
-		l.requested++
-		l.names = append(l.names, names...)
-		l.mu.Unlock()
-		task.Notify(l.wakeup)
-	}
+	n.enqueue(func(l *nameServerLink) { l.names = append(l.names, names...) })
 }
 
 // RegisterAll registers all topics, without waiting.
 func (n *Registrar) RegisterAll() {
+	n.enqueue(func(l *nameServerLink) { l.all = true })
+}
+
+// enqueue applies a change to each link under its lock, and wakes the link.
+func (n *Registrar) enqueue(change func(*nameServerLink)) {
 	for _, l := range n.currentLinks() {
 		l.mu.Lock()
 		l.requested++
-		l.all = true
+		change(l)
 		l.mu.Unlock()
 		task.Notify(l.wakeup)
 	}
@@ -175,12 +174,7 @@ func (n *Registrar) RegisterAll() {
 // AnnounceRole registers the broker with all its topics after a change of role, without waiting.
 func (n *Registrar) AnnounceRole() {
 	n.suspended.Store(false)
-	for _, l := range n.currentLinks() {
-		l.mu.Lock()
-		l.joining = true
-		l.mu.Unlock()
-	}
-	n.RegisterAll()
+	n.enqueue(func(l *nameServerLink) { l.all, l.joining = true, true })
 }
 
 // Await waits, for at most limit, until each name server has accepted the changes so far or failed to.
@@ -245,7 +239,8 @@ func (l *nameServerLink) logResult(err error, failing *bool) {
 	case err != nil && !*failing && !errors.Is(err, context.Canceled):
 		l.registrar.Log.Warn("registration with name server failed, will try again", "address", l.addr, "err", err)
 	case err == nil && l.takeJoined() || *failing && err == nil:
-		l.registrar.Log.Info("registered with name server", "address", l.addr, "broker", fmt.Sprint(l.registrar.Config.Get().BrokerName, "/", l.registrar.Role.BrokerID()))
+		l.registrar.Log.Info("registered with name server",
+			"address", l.addr, "broker", fmt.Sprint(l.registrar.Config.Get().BrokerName, "/", l.registrar.Role.BrokerID()))
 	}
 	*failing = err != nil
 }
@@ -382,7 +377,8 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 	cfg := n.Config.Get()
 	var all map[string]protocol.TopicConfig
 	var version protocol.DataVersion
-	if names == nil || cfg.EnableSingleTopicRegister { // with this setting Java keeps the other topics registered, and so does a full registration
+	// With this setting Java keeps the other topics registered, and so does a full registration.
+	if names == nil || cfg.EnableSingleTopicRegister {
 		all, version = n.Topics.Snapshot()
 	} else {
 		all, version = n.Topics.Select(names)
@@ -442,8 +438,7 @@ func (n *Registrar) handleResponse(resp *protocol.Command) {
 	n.Topics.SetOrdered(order.Table)
 }
 
-// Refresh finds the current name servers and registers with them. If it finds none, the
-// earlier ones stay.
+// Refresh finds the current name servers and registers with them. If it finds none, the earlier ones stay.
 func (n *Registrar) Refresh() {
 	n.refreshing.Lock()
 	defer n.refreshing.Unlock()

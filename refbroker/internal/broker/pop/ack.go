@@ -14,8 +14,7 @@ import (
 )
 
 // ackCall is the state of a request that acknowledges popped messages or changes their invisible time. It is
-// recycled with its Request, and the requests of a connection that were read together share one write to the
-// log.
+// recycled with its Request, and the requests of a connection that were read together share one write to the log.
 type ackCall struct {
 	ackState
 
@@ -165,7 +164,8 @@ func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 		return code, remark
 	}
 	if first, end := c.p.Store.MinOffset(c.key.Topic, queue), c.p.Store.MaxOffset(c.key.Topic, queue); offset < first || offset >= end {
-		return protocol.RespNoMessage, fmt.Sprintf("offset is illegal, key:%s@%d, commit:%d, store:%d~%d", topic, queue, offset, first, end)
+		return protocol.RespNoMessage, fmt.Sprintf("offset is illegal, key:%s@%d, commit:%d, store:%d~%d",
+			topic, queue, offset, first, end)
 	}
 	c.info.QueueID, c.info.QueueOffset = queue, offset
 	c.ack = protocol.PopAck{
@@ -243,8 +243,8 @@ func (c *ackCall) ackBatch() (protocol.ResponseCode, string) {
 	}
 	code, remark := protocol.RespSuccess, ""
 	for i := range body.Acks { // an error in one must not keep the others from being acknowledged
-		if bad, why := c.ackPop(&body.Acks[i], body.BrokerName); bad != protocol.RespSuccess {
-			code, remark = bad, why
+		if bad, cause := c.ackPop(&body.Acks[i], body.BrokerName); bad != protocol.RespSuccess {
+			code, remark = bad, cause
 		}
 	}
 	return code, remark
@@ -271,8 +271,8 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 	if a.ReviveQueueID == orderedReviveQueue {
 		code, remark := protocol.RespSuccess, ""
 		for _, offset := range offsets {
-			if bad, why := c.ackOrdered(offset, a.StartOffset, a.PopTime); bad != protocol.RespSuccess {
-				code, remark = bad, why
+			if bad, cause := c.ackOrdered(offset, a.StartOffset, a.PopTime); bad != protocol.RespSuccess {
+				code, remark = bad, cause
 			}
 		}
 		return code, remark
@@ -293,14 +293,14 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 
 // batchOffsets returns the offsets of a batch in [first, end). ok is false if the batch has more messages than
 // a pop can have.
-func batchOffsets(a *protocol.BatchAck, least, most int64) (offsets []int64, ok bool) {
+func batchOffsets(a *protocol.BatchAck, first, end int64) (offsets []int64, ok bool) {
 	count := 0
 	for i, b := range a.BitSet {
 		if count += bits.OnesCount8(b); count > protocol.MaxPopMessages {
 			return nil, false
 		}
 		for ; b != 0; b &= b - 1 {
-			if at := a.StartOffset + int64(i*8+bits.TrailingZeros8(b)); at >= least && at < most {
+			if at := a.StartOffset + int64(i*8+bits.TrailingZeros8(b)); at >= first && at < end {
 				offsets = append(offsets, at)
 			}
 		}
@@ -339,8 +339,7 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 	return protocol.RespSuccess, ""
 }
 
-// setChangeResponse puts the message's new times into the response. The client has to acknowledge
-// it with them.
+// setChangeResponse puts the message's new times into the response. The client has to acknowledge it with them.
 func (c *ackCall) setChangeResponse(popTime, invisible int64) {
 	c.out = &protocol.ChangeInvisibleTimeResponseHeader{
 		PopTime: popTime, InvisibleTime: invisible, ReviveQueueID: c.info.ReviveQueueID,

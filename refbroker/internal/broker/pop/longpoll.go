@@ -113,7 +113,7 @@ const (
 
 // hold holds a request until there may be messages for it, or until end. The request may be completed before
 // hold returns. A code other than success is the reason why it was not held.
-func (w *waitTable) hold(p poller, look messageProbe, end time.Time, runs int) (code protocol.ResponseCode) {
+func (w *waitTable) hold(p poller, probe messageProbe, end time.Time, runs int) (code protocol.ResponseCode) {
 	left := time.Until(end)
 	if left <= 0 {
 		return protocol.RespPollingTimeout
@@ -122,21 +122,21 @@ func (w *waitTable) hold(p poller, look messageProbe, end time.Time, runs int) (
 		return protocol.RespPollingFull
 	}
 	defer w.p.OnHold(p.request().Conn)
-	look.attempt = strings.Clone(look.attempt)
+	probe.attempt = strings.Clone(probe.attempt)
 	x := &waiter{poller: p}
 	w.mu.Lock()
-	if code = w.admit(QueueKey{look.k, look.queue}); code != protocol.RespSuccess {
+	if code = w.admit(QueueKey{probe.k, probe.queue}); code != protocol.RespSuccess {
 		w.mu.Unlock()
 		return code
 	}
-	x.list = w.listFor(QueueKey{look.k, look.queue})
+	x.list = w.listFor(QueueKey{probe.k, probe.queue})
 	x.list.waiters = append(x.list.waiters, x)
 	w.count.Add(1)
 	x.timer = time.AfterFunc(left, func() { w.wakeWaiter(x) })
 	w.mu.Unlock()
 	// A message that arrived since the request last read the queue has woken nobody.
 	switch {
-	case !look.hasMessages():
+	case !probe.hasMessages():
 	case runs < maxFruitlessRuns:
 		w.wakeWaiter(x)
 	default:
@@ -148,12 +148,12 @@ func (w *waitTable) hold(p poller, look messageProbe, end time.Time, runs int) (
 // admit returns success if one more request may be held, else the response code. The caller holds mu.
 func (w *waitTable) admit(k QueueKey) protocol.ResponseCode {
 	cfg := w.p.Config.Get()
-	line := w.lists[k]
+	list := w.lists[k]
 	switch {
 	case w.closed:
 		return protocol.RespPollingTimeout
-	case w.count.Load() >= cfg.MaxPopPollingSize, line != nil && len(line.waiters) > cfg.PopPollingSize,
-		line == nil && len(w.lists) >= cfg.PopPollingMapSize:
+	case w.count.Load() >= cfg.MaxPopPollingSize, list != nil && len(list.waiters) > cfg.PopPollingSize,
+		list == nil && len(w.lists) >= cfg.PopPollingMapSize:
 		return protocol.RespPollingFull
 	}
 	return protocol.RespSuccess
@@ -161,20 +161,20 @@ func (w *waitTable) admit(k QueueKey) protocol.ResponseCode {
 
 // listFor returns the list for a key, and creates it if necessary. The caller holds mu.
 func (w *waitTable) listFor(k QueueKey) *waitList {
-	line := w.lists[k]
-	if line == nil {
-		line = &waitList{key: k, topics: [3]string{
+	list := w.lists[k]
+	if list == nil {
+		list = &waitList{key: k, topics: [3]string{
 			k.Topic, protocol.PopTopic(protocol.PopRetryV1, k.Topic, k.Group), protocol.PopTopic(protocol.PopRetryV2, k.Topic, k.Group),
 		}}
-		w.lists[k] = line
-		for _, name := range line.topics {
+		w.lists[k] = list
+		for _, name := range list.topics {
 			if w.topics[name] == nil {
 				w.topics[name] = map[*waitList]bool{}
 			}
-			w.topics[name][line] = true
+			w.topics[name][list] = true
 		}
 	}
-	return line
+	return list
 }
 
 // matches reports whether messages of a queue wake the list. topic is one of its topics.
@@ -192,15 +192,15 @@ func (w *waitTable) wakeWaiter(x *waiter) {
 }
 
 // wakeAt removes request i from its list and runs it again. It deletes an empty list. The caller holds mu.
-func (w *waitTable) wakeAt(line *waitList, i int) {
-	x := line.waiters[i]
-	line.waiters = slices.Delete(line.waiters, i, i+1)
+func (w *waitTable) wakeAt(list *waitList, i int) {
+	x := list.waiters[i]
+	list.waiters = slices.Delete(list.waiters, i, i+1)
 	w.count.Add(-1)
 	x.timer.Stop()
-	if len(line.waiters) == 0 {
-		delete(w.lists, line.key)
-		for _, name := range line.topics {
-			if delete(w.topics[name], line); len(w.topics[name]) == 0 {
+	if len(list.waiters) == 0 {
+		delete(w.lists, list.key)
+		for _, name := range list.topics {
+			if delete(w.topics[name], list); len(w.topics[name]) == 0 {
 				delete(w.topics, name)
 			}
 		}
@@ -212,10 +212,10 @@ func (w *waitTable) wakeAt(line *waitList, i int) {
 func (w *waitTable) dropOrphans() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, line := range w.lists {
-		for i, x := range slices.Backward(line.waiters) {
+	for _, list := range w.lists {
+		for i, x := range slices.Backward(list.waiters) {
 			if x.poller.request().Conn.Closed() {
-				w.wakeAt(line, i)
+				w.wakeAt(list, i)
 			}
 		}
 	}
@@ -223,19 +223,19 @@ func (w *waitTable) dropOrphans() {
 
 // wakeFirst wakes the first matching request of a list whose client is connected, and the matching ones before
 // it. The caller holds mu.
-func (w *waitTable) wakeFirst(line *waitList, wants func(*waiter) bool) {
-	for passed := 0; passed < len(line.waiters); {
+func (w *waitTable) wakeFirst(list *waitList, matches func(*waiter) bool) {
+	for passed := 0; passed < len(list.waiters); {
 		i := passed
 		if w.newestFirst {
-			i = len(line.waiters) - 1 - passed
+			i = len(list.waiters) - 1 - passed
 		}
-		x := line.waiters[i]
-		if !wants(x) {
+		x := list.waiters[i]
+		if !matches(x) {
 			passed++
 			continue
 		}
-		gone := x.poller.request().Conn.Closed()
-		if w.wakeAt(line, i); !gone {
+		removed := x.poller.request().Conn.Closed()
+		if w.wakeAt(list, i); !removed {
 			return
 		}
 	}
@@ -250,18 +250,18 @@ func (w *waitTable) arrived(a *store.Arrival) {
 	every := w.p.Config.Get().PopPollingForce // so that a group's offset also moves past messages that it filters out
 	force := every > 0 && a.Offset%every == 0
 	filters := 0 // evaluated so far; see maxFiltersPerArrival
-	for line := range w.topics[a.Topic] {
-		if line.matches(a.Topic, a.Queue) {
-			var refused any // the last filter that did not match; the members of a group usually share it
-			w.wakeFirst(line, func(x *waiter) bool {
+	for list := range w.topics[a.Topic] {
+		if list.matches(a.Topic, a.Queue) {
+			var rejected any // the last filter that did not match; the members of a group usually share it
+			w.wakeFirst(list, func(x *waiter) bool {
 				f := x.poller.filter()
-				if f != refused {
+				if f != rejected {
 					filters++
 				}
-				if force || f == nil || filters > maxFiltersPerArrival || f != refused && x.poller.matches(a) {
+				if force || f == nil || filters > maxFiltersPerArrival || f != rejected && x.poller.matches(a) {
 					return true
 				}
-				refused = f
+				rejected = f
 				return false
 			})
 		}
@@ -275,13 +275,12 @@ func (w *waitTable) wakeOne(k QueueKey) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if line := w.lists[k]; line != nil {
-		w.wakeFirst(line, func(*waiter) bool { return true })
+	if list := w.lists[k]; list != nil {
+		w.wakeFirst(list, func(*waiter) bool { return true })
 	}
 }
 
-// wakeQueue runs two requests of a group again: one that waits for any queue, and one that
-// waits for this queue.
+// wakeQueue runs two requests of a group again: one that waits for any queue, and one that waits for this queue.
 func (w *waitTable) wakeQueue(k QueueKey) {
 	if w.count.Load() == 0 {
 		return
@@ -292,9 +291,9 @@ func (w *waitTable) wakeQueue(k QueueKey) {
 	if !meta.IsRetryTopic(name) { // the group's retry topic leads to the same lists, without those of other groups
 		name = protocol.PopTopic(protocol.PopRetryV2, name, k.Group)
 	}
-	for line := range w.topics[name] {
-		if line.key.Group == k.Group && line.matches(k.Topic, k.Queue) {
-			w.wakeFirst(line, func(*waiter) bool { return true })
+	for list := range w.topics[name] {
+		if list.key.Group == k.Group && list.matches(k.Topic, k.Queue) {
+			w.wakeFirst(list, func(*waiter) bool { return true })
 		}
 	}
 }
@@ -303,8 +302,8 @@ func (w *waitTable) wakeQueue(k QueueKey) {
 func (w *waitTable) waiting(k QueueKey) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if line := w.lists[k]; line != nil {
-		return len(line.waiters)
+	if list := w.lists[k]; list != nil {
+		return len(list.waiters)
 	}
 	return 0
 }
@@ -313,9 +312,9 @@ func (w *waitTable) waiting(k QueueKey) int {
 func (w *waitTable) close() {
 	w.mu.Lock()
 	w.closed = true
-	for _, line := range w.lists {
-		for len(line.waiters) > 0 {
-			w.wakeAt(line, 0)
+	for _, list := range w.lists {
+		for len(list.waiters) > 0 {
+			w.wakeAt(list, 0)
 		}
 	}
 	w.mu.Unlock()

@@ -34,10 +34,10 @@ type orderInfoTable struct {
 // orderInfoTTL is how long a pop is remembered, as in Java.
 const orderInfoTTL = 24 * time.Hour
 
-func newOrderInfoTable(fs vfs.FS, cfg *config.Config) *orderInfoTable {
+func newOrderInfoTable(fs vfs.FS, cfg *config.Config, exists func(QueueKey) bool, onExpired func(QueueKey)) *orderInfoTable {
 	return &orderInfoTable{
 		fs: fs, path: filepath.Join(cfg.ConfigDir(), "consumerOrderInfo.json"), now: time.Now,
-		exists: func(QueueKey) bool { return true }, onExpired: func(QueueKey) {},
+		exists: exists, onExpired: onExpired,
 		table: map[QueueKey]*protocol.PopOrder{}, timers: map[QueueKey]*time.Timer{},
 	}
 }
@@ -49,7 +49,8 @@ func (o *orderInfoTable) isBlocked(k QueueKey, attempt string, at int64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	p := o.table[k]
-	return p != nil && p.Offset(len(p.Offsets)-1) >= at && (attempt == "" || p.AttemptID != attempt) && o.blockedUntil(p) > o.now().UnixMilli()
+	return p != nil && p.Offset(len(p.Offsets)-1) >= at && (attempt == "" || p.AttemptID != attempt) &&
+		o.blockedUntil(p) > o.now().UnixMilli()
 }
 
 // blockedUntil returns when the last unacknowledged message is redelivered, ms, or 0 if all
@@ -71,7 +72,8 @@ func (o *orderInfoTable) recordPop(k QueueKey, h *protocol.PopMessageRequestHead
 	defer o.mu.Unlock()
 	old := o.table[k]
 	p := &protocol.PopOrder{
-		AttemptID: strings.Clone(h.AttemptID), InvisibleTime: h.InvisibleTime, LastConsume: o.now().UnixMilli(), PopTime: popTime, Offsets: slices.Clone(offsets),
+		AttemptID: strings.Clone(h.AttemptID), InvisibleTime: h.InvisibleTime, LastConsume: o.now().UnixMilli(),
+		PopTime: popTime, Offsets: slices.Clone(offsets),
 	}
 	for i := range p.Offsets[1:] {
 		p.Offsets[i+1] -= p.Offsets[0]
@@ -84,8 +86,7 @@ func (o *orderInfoTable) recordPop(k QueueKey, h *protocol.PopMessageRequestHead
 	return appendDeliveryCounts(text, k, p)
 }
 
-// deliveryCounts returns how often the messages of p were delivered before, by offset. A
-// repeated attempt counts once.
+// deliveryCounts returns how often the messages of p were delivered before, by offset. A repeated attempt counts once.
 func deliveryCounts(old, p *protocol.PopOrder) map[int64]int32 {
 	if old.AttemptID != "" && old.AttemptID == p.AttemptID {
 		return old.Delivered
@@ -102,19 +103,19 @@ func deliveryCounts(old, p *protocol.PopOrder) map[int64]int32 {
 }
 
 func appendDeliveryCounts(text []byte, k QueueKey, p *protocol.PopOrder) []byte {
-	least := int32(0)
+	first := int32(0)
 	for i := range p.Offsets {
 		at := p.Offset(i)
 		n := p.Delivered[at]
-		if i == 0 || n < least {
-			least = n
+		if i == 0 || n < first {
+			first = n
 		}
 		if n > 0 {
 			text = appendNumber(append(appendPopMark(text), " qo"...), 0, int64(k.Queue))
 			text = appendNumber(appendNumber(text, '%', at), ' ', int64(n))
 		}
 	}
-	return appendNumber(appendPopQueue(text, protocol.PopNormal, k.Queue), ' ', int64(least))
+	return appendNumber(appendPopQueue(text, protocol.PopNormal, k.Queue), ' ', int64(first))
 }
 
 // appendPopMark begins an entry for a message from the topic itself, not from a retry topic.
@@ -241,10 +242,7 @@ func (o *orderInfoTable) close() {
 // clean removes old pops, and those of queues that no longer exist.
 func (o *orderInfoTable) clean() {
 	o.mu.Lock()
-	keys := make([]QueueKey, 0, len(o.table))
-	for k := range o.table {
-		keys = append(keys, k)
-	}
+	keys := slices.Collect(maps.Keys(o.table))
 	o.mu.Unlock()
 	limit := o.now().Add(-orderInfoTTL).UnixMilli()
 	for _, k := range keys {

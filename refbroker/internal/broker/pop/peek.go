@@ -13,7 +13,9 @@ import (
 
 // targetOrError returns the topic and group of a request. If that fails, or if err from decoding its header is
 // not nil, it responds with an error and returns false.
-func (p *Processor) targetOrError(r *remoting.Request, err error, topic, group string, queue int32) (*meta.Topic, *protocol.SubscriptionGroupConfig, bool) {
+func (p *Processor) targetOrError(
+	r *remoting.Request, err error, topic, group string, queue int32,
+) (*meta.Topic, *protocol.SubscriptionGroupConfig, bool) {
 	if r.FailOn(err) {
 		return nil, nil, false
 	}
@@ -24,8 +26,7 @@ func (p *Processor) targetOrError(r *remoting.Request, err error, topic, group s
 	return t, g, code == protocol.RespSuccess
 }
 
-// peek handles PEEK_MESSAGE: it responds with the messages that a pop would return, without
-// popping them.
+// peek handles PEEK_MESSAGE: it responds with the messages that a pop would return, without popping them.
 func (p *Processor) peek(r *remoting.Request) {
 	var h protocol.PeekMessageRequestHeader
 	err := h.Decode(r.Fields)

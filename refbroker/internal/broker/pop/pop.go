@@ -182,7 +182,8 @@ const timeoutMargin = 50
 
 // pollDeadline returns when a held request times out. born is in ms since the epoch, wait in ms.
 func pollDeadline(now time.Time, born, wait int64) time.Time {
-	left := min(protocol.ClampMillis(born)+protocol.ClampMillis(wait)-now.UnixMilli(), protocol.ClampMillis(wait), time.Hour.Milliseconds()) - timeoutMargin
+	born, wait = protocol.ClampMillis(born), protocol.ClampMillis(wait)
+	left := min(born+wait-now.UnixMilli(), wait, time.Hour.Milliseconds()) - timeoutMargin
 	return now.Add(protocol.Millis(left))
 }
 
@@ -205,20 +206,24 @@ func (c *popCall) validate(now int64) (protocol.ResponseCode, string) {
 	case now-h.BornTime-h.PollTime > 500:
 		return protocol.RespPollingTimeout, "the broker[" + cfg.BrokerIP1 + "] pop message is timeout too much"
 	case h.MaxMsgNums > protocol.MaxPopMessages || h.MaxMsgNums < 1:
-		return protocol.RespInvalidParameter, fmt.Sprintf("the broker[%s] pop message's num is %d, want 1 to %d", cfg.BrokerIP1, h.MaxMsgNums, protocol.MaxPopMessages)
+		return protocol.RespInvalidParameter, fmt.Sprintf("the broker[%s] pop message's num is %d, want 1 to %d",
+			cfg.BrokerIP1, h.MaxMsgNums, protocol.MaxPopMessages)
 	case len(h.AttemptID) > config.MaxAttemptID:
-		return protocol.RespInvalidParameter, fmt.Sprintf("the attempt id has %d bytes, want at most %d", len(h.AttemptID), config.MaxAttemptID)
+		return protocol.RespInvalidParameter, fmt.Sprintf("the attempt id has %d bytes, want at most %d",
+			len(h.AttemptID), config.MaxAttemptID)
 	case c.p.Timer == nil || !cfg.TimerWheelEnable:
 		return protocol.RespSystemError, "the broker[" + cfg.BrokerIP1 + "] pop message is forbidden because timerWheelEnable is false"
 	case len(protocol.PrefixRetry)+len(h.ConsumerGroup)+1+len(h.Topic) > protocol.MaxGroupName:
-		return protocol.RespInvalidParameter, fmt.Sprintf("the names of group %s and topic %s are too long for a retry topic", h.ConsumerGroup, h.Topic)
+		return protocol.RespInvalidParameter,
+			fmt.Sprintf("the names of group %s and topic %s are too long for a retry topic", h.ConsumerGroup, h.Topic)
 	}
 	return protocol.RespSuccess, ""
 }
 
-// resolveTarget finds the topic and group of a pop, peek or notification, or returns the code and remark to
-// reject it with.
-func (p *Processor) resolveTarget(r *remoting.Request, name, group string, queue int32) (t *meta.Topic, g *protocol.SubscriptionGroupConfig, code protocol.ResponseCode, remark string) {
+// resolveTarget finds the topic and group of a pop, peek or notification, or the code and remark to reject it with.
+func (p *Processor) resolveTarget(
+	r *remoting.Request, name, group string, queue int32,
+) (t *meta.Topic, g *protocol.SubscriptionGroupConfig, code protocol.ResponseCode, remark string) {
 	cfg := p.Config.Get()
 	if cfg.BrokerPermission&protocol.PermRead == 0 {
 		return nil, nil, protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] pop message is forbidden"
@@ -297,8 +302,8 @@ func (c *popCall) run() {
 		c.reply(code, remark)
 		return
 	}
-	look := messageProbe{p: c.p, k: c.key(), queue: c.h.QueueID, order: c.h.Order, attempt: c.h.AttemptID}
-	if code := c.p.heldPops.hold(c, look, c.deadline, c.runs); code != protocol.RespSuccess {
+	probe := messageProbe{p: c.p, k: c.key(), queue: c.h.QueueID, order: c.h.Order, attempt: c.h.AttemptID}
+	if code := c.p.heldPops.hold(c, probe, c.deadline, c.runs); code != protocol.RespSuccess {
 		c.p.Stats.CountGet(c.key(), 0, 0, false)
 		c.reply(code, store.NoMessageInQueue.String())
 	}
@@ -314,13 +319,10 @@ func (c *popCall) request() *remoting.Request { return c.r }
 
 // filter identifies the filter of the client. The members of a group have the same one.
 func (c *popCall) filter() any {
-	switch f := c.selected.(type) {
-	case *meta.SQLFilter:
-		return f.Data
-	case *meta.Subscription:
-		return f
+	if c.selected == &c.sql {
+		return c.sql.Data
 	}
-	return nil
+	return c.selected
 }
 
 // matches reports whether a new message may pass the client's filter.
@@ -429,4 +431,5 @@ func appendNumber(dst []byte, separator byte, n int64) []byte {
 	return strconv.AppendInt(dst, n, 10)
 }
 
-var errPopLimit = fmt.Errorf("the broker has reached its limit of %d queues that groups pop from; delete unused topics or groups", config.MaxPopQueues)
+var errPopLimit = fmt.Errorf("the broker has reached its limit of %d queues that groups pop from; "+
+	"delete unused topics or groups", config.MaxPopQueues)

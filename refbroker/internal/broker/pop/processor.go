@@ -56,9 +56,9 @@ type Processor struct {
 
 // New returns a Processor. Call LoadOrderInfo before it serves requests.
 func New(d Deps) *Processor {
-	p := &Processor{Deps: d, queues: newQueueTable(d.Config.Get()), orders: newOrderInfoTable(d.FS, d.Config.Get())}
+	p := &Processor{Deps: d, queues: newQueueTable(d.Config.Get())}
 	p.heldPops, p.heldNotifications = newWaitTable(p, false), newWaitTable(p, true)
-	p.orders.exists, p.orders.onExpired = p.hasQueue, p.onOrderExpired
+	p.orders = newOrderInfoTable(d.FS, d.Config.Get(), p.hasQueue, p.onOrderExpired)
 	return p
 }
 
@@ -93,8 +93,7 @@ func (p *Processor) CleanOrderInfo() { p.orders.clean() }
 // DropOrderInfo removes the order info of the pairs that match.
 func (p *Processor) DropOrderInfo(match func(protocol.TopicGroup) bool) { p.orders.drop(match) }
 
-// DropQueues forgets the queues of the pairs that match. After it returns, no earlier pop moves
-// their offsets.
+// DropQueues forgets the queues of the pairs that match. After it returns, no earlier pop moves their offsets.
 func (p *Processor) DropQueues(match func(protocol.TopicGroup) bool) { p.queues.drop(match) }
 
 // Consumers returns the topics, including retry topics, that each group has popped from.

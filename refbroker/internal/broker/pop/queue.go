@@ -112,17 +112,17 @@ func (p *Processor) releaseInFlight(k QueueKey, messages int64) {
 // drop removes the queues that match, and waits until nobody pops from them any more.
 func (t *queueTable) drop(match func(protocol.TopicGroup) bool) {
 	t.mu.Lock()
-	var gone []*queueState
+	var removed []*queueState
 	maps.DeleteFunc(t.queues, func(k QueueKey, q *queueState) bool {
 		if !match(k.TopicGroup) {
 			return false
 		}
-		gone = append(gone, q)
+		removed = append(removed, q)
 		return true
 	})
 	t.full.Store(len(t.queues) >= config.MaxPopQueues)
 	t.mu.Unlock()
-	for _, q := range gone {
+	for _, q := range removed {
 		q.mu.Lock()
 		q.mu.Unlock() //nolint:staticcheck // the last pop, which held it, moves no offset after this
 	}
@@ -149,8 +149,7 @@ func (c *popCall) popQueue(t *meta.Topic, id, retry int32) {
 	c.popLockedQueue(k, q, retry)
 }
 
-// popBusyQueues pops from the queues that were busy, but only while there are no other messages
-// for the response.
+// popBusyQueues pops from the queues that were busy, but only while there are no other messages for the response.
 func (c *popCall) popBusyQueues() {
 	for _, one := range c.busy {
 		k := QueueKey{protocol.TopicGroup{Topic: one.topic.TopicName, Group: c.group.GroupName}, one.id}
@@ -214,8 +213,7 @@ func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
 	c.out.RestNum += max(0, res.Max-res.Next)
 }
 
-// startOffset returns where a pop starts: at a pending reset, else at the committed offset, else at
-// initialOffset.
+// startOffset returns where a pop starts: at a pending reset, else at the committed offset, else at initialOffset.
 func (c *popCall) startOffset(k QueueKey, q *queueState, retry int32) int64 {
 	if at, reset := c.p.applyReset(k, q); reset {
 		return at
@@ -303,7 +301,8 @@ func (c *popCall) claimOrdered(k QueueKey, q *queueState, at int64, res *store.G
 func (c *popCall) writeCheckpoint(k QueueKey, at int64, offsets []int64) store.Status {
 	ck := &c.ck
 	*ck = protocol.PopCheckpoint{
-		BrokerName: c.p.Config.Get().BrokerName, Group: k.Group, Topic: k.Topic, QueueID: k.Queue, StartOffset: at, Num: int32(len(offsets)),
+		BrokerName: c.p.Config.Get().BrokerName, Group: k.Group, Topic: k.Topic, QueueID: k.Queue,
+		StartOffset: at, Num: int32(len(offsets)),
 		PopTime: c.out.PopTime, InvisibleTime: c.h.InvisibleTime, ReviveTime: c.out.PopTime + c.h.InvisibleTime, Diffs: ck.Diffs[:0],
 		LogEnd: c.p.Store.MaxPhysical(),
 	}

@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,8 +20,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// ReviveGroup is the group of the revivers. Its offset in a queue is that of the last
-// checkpoint that is finished.
+// ReviveGroup is the group of the revivers. Its offset in a queue is that of the last checkpoint that is finished.
 const ReviveGroup = "CID_RMQ_SYS_REVIVE_GROUP"
 
 // reviveQueues returns how many queues of the revive topic are in use. topics.json keeps the number
@@ -91,12 +91,7 @@ func (p *Processor) runRevive(stop <-chan struct{}) {
 
 func (v *reviver) loop(stop <-chan struct{}) {
 	p := v.p
-	for {
-		select {
-		case <-stop:
-			return
-		case <-time.After(protocol.Millis(max(p.Config.Get().ReviveInterval, 1))):
-		}
+	for task.Sleep(stop, protocol.Millis(max(p.Config.Get().ReviveInterval, 1))) {
 		if err := v.run(p.settledTime(stop), stop); err != nil {
 			p.Log.Warn("cannot redeliver unacknowledged messages; will retry", "queue", v.queue, "offset", v.next, "err", err)
 		}
@@ -124,13 +119,12 @@ func (p *Processor) settledTime(stop <-chan struct{}) int64 {
 }
 
 // awaitDispatch waits until all messages in the log are in their queues.
-func (c *Processor) awaitDispatch(stop <-chan struct{}) {
-	for end := c.Store.MaxPhysical(); c.Store.Stats().Dispatched < end && task.Sleep(stop, 2*time.Millisecond); {
+func (p *Processor) awaitDispatch(stop <-chan struct{}) {
+	for end := p.Store.MaxPhysical(); p.Store.Stats().Dispatched < end && task.Sleep(stop, 2*time.Millisecond); {
 	}
 }
 
-// run reads new records and finishes due checkpoints. All records that are due before
-// settled are in the queue.
+// run reads new records and finishes due checkpoints. All records that are due before settled are in the queue.
 func (v *reviver) run(settled int64, stop <-chan struct{}) error {
 	more, err := v.readNew(stop)
 	if err != nil {
@@ -181,7 +175,8 @@ func (v *reviver) readNew(stop <-chan struct{}) (more bool, err error) {
 		if v.canDeferReading() || task.Stopped(stop) {
 			return true, nil
 		}
-		v.p.Store.Get(store.GetQuery{Group: ReviveGroup, Topic: topic, Queue: v.queue, Offset: v.next, MaxMessages: max(1, v.maxPending/20)}, &v.res)
+		v.p.Store.Get(store.GetQuery{Group: ReviveGroup, Topic: topic, Queue: v.queue, Offset: v.next,
+			MaxMessages: max(1, v.maxPending/20)}, &v.res)
 		if v.res.Status != store.Found && v.res.Next <= v.next {
 			return true, fmt.Errorf("read the revive topic at %d: %s", v.next, v.res.Status)
 		}
@@ -213,9 +208,7 @@ func (v *reviver) handleRecord(m *protocol.Message, at int64) {
 		if err = p.Decode(v.text); err != nil {
 			break
 		}
-		if p.BrokerName == "" {
-			p.BrokerName = v.p.Config.Get().BrokerName
-		}
+		p.BrokerName = cmp.Or(p.BrokerName, v.p.Config.Get().BrokerName)
 		if v.seen = max(v.seen, p.Due()-checkpointLead); v.byKey[p.key()] == nil {
 			v.pending, v.byKey[p.key()] = append(v.pending, p), p
 			v.p.Metrics.CountReviveRead(tag, p.Group, p.Topic, v.queue)
@@ -233,9 +226,7 @@ func (v *reviver) handleRecord(m *protocol.Message, at int64) {
 }
 
 func (v *reviver) ack(a *protocol.PopAck) {
-	if a.BrokerName == "" {
-		a.BrokerName = v.p.Config.Get().BrokerName
-	}
+	a.BrokerName = cmp.Or(a.BrokerName, v.p.Config.Get().BrokerName)
 	p := v.byKey[reviveKey{a.Topic, a.Group, a.BrokerName, a.QueueID, a.StartOffset, a.PopTime}]
 	if p == nil {
 		return
@@ -256,8 +247,8 @@ func (p *pendingCheckpoint) key() reviveKey {
 // they do not delay others. After an error the whole checkpoint is retried.
 func (v *reviver) revive(ck *protocol.PopCheckpoint) error {
 	p := v.p
-	lacks := p.isRemoteTopic(ck)
-	if !lacks && (p.Topics.Get(meta.OriginalTopic(ck.Topic, ck.Group)) == nil || p.Groups.GetOrCreate(ck.Group) == nil) {
+	remote := p.isRemoteTopic(ck)
+	if !remote && (p.Topics.Get(meta.OriginalTopic(ck.Topic, ck.Group)) == nil || p.Groups.GetOrCreate(ck.Group) == nil) {
 		return nil // deleted meanwhile
 	}
 	var failed error
@@ -271,7 +262,7 @@ func (v *reviver) revive(ck *protocol.PopCheckpoint) error {
 			continue
 		}
 		failed = err
-		if errors.Is(err, errUnreachable) || lacks || !p.Role.IsMaster() { // the other messages would fail too, and take as long
+		if errors.Is(err, errUnreachable) || remote || !p.Role.IsMaster() { // the other messages would fail too, and take as long
 			break
 		}
 	}
@@ -283,16 +274,18 @@ func (v *reviver) revive(ck *protocol.PopCheckpoint) error {
 
 // reviveDelays is Java's backoff for messages that could not be read or stored.
 var reviveDelays = [...]time.Duration{
-	10 * time.Second, 20 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 3 * time.Minute, 4 * time.Minute, 5 * time.Minute,
-	6 * time.Minute, 7 * time.Minute, 8 * time.Minute, 9 * time.Minute, 10 * time.Minute, 20 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour,
+	10 * time.Second, 20 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 3 * time.Minute,
+	4 * time.Minute, 5 * time.Minute, 6 * time.Minute, 7 * time.Minute, 8 * time.Minute, 9 * time.Minute,
+	10 * time.Minute, 20 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour,
 }
 
 // postpone writes a later checkpoint for the messages that are not done.
-func (v *reviver) postpone(ck *protocol.PopCheckpoint, why error) error {
+func (v *reviver) postpone(ck *protocol.PopCheckpoint, cause error) error {
 	p := v.p
 	attempts, _ := strconv.Atoi(ck.Attempts) // "" counts as 0
 	attempts = max(attempts, 0)
-	about := []any{"broker", ck.BrokerName, "topic", ck.Topic, "group", ck.Group, "queue", ck.QueueID, "offset", ck.StartOffset, "attempts", attempts + 1, "err", why}
+	about := []any{"broker", ck.BrokerName, "topic", ck.Topic, "group", ck.Group, "queue", ck.QueueID,
+		"offset", ck.StartOffset, "attempts", attempts + 1, "err", cause}
 	if attempts >= len(reviveDelays) && p.Config.Get().SkipCheckpointAtLast {
 		p.Log.Error("unacknowledged messages are dropped after the last attempt to redeliver them", about...)
 		return nil
@@ -314,7 +307,7 @@ func (v *reviver) postpone(ck *protocol.PopCheckpoint, why error) error {
 	later.InvisibleTime = time.Now().Add(wait).UnixMilli() - ck.PopTime
 	later.ReviveTime = later.Due()
 	if status := p.putCheckpoint(&v.note, v.queue, &later); status != store.PutOK {
-		return fmt.Errorf("%w; store a new checkpoint: %s", why, status)
+		return fmt.Errorf("%w; store a new checkpoint: %s", cause, status)
 	}
 	p.Log.Warn("cannot redeliver unacknowledged messages; will retry", about...)
 	return nil
@@ -343,7 +336,8 @@ func (v *reviver) reviveLocal(ck *protocol.PopCheckpoint, offset int64) error {
 		return fmt.Errorf("message at %d: the disk cannot read it", offset)
 	}
 	if v.res.Status != store.Found || v.res.Offsets[0] != offset {
-		v.p.Log.Info("unacknowledged message is no longer in its queue", "topic", ck.Topic, "queue", ck.QueueID, "offset", offset, "status", v.res.Status)
+		v.p.Log.Info("unacknowledged message is no longer in its queue",
+			"topic", ck.Topic, "queue", ck.QueueID, "offset", offset, "status", v.res.Status)
 		return nil
 	}
 	var m protocol.Message
@@ -438,8 +432,9 @@ func (p *Processor) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*pro
 	resp, err := p.Client.Invoke(ctx, addr, &protocol.Command{
 		Code: protocol.CodePullMessage,
 		Header: &protocol.PullMessageRequestHeader{
-			ConsumerGroup: fmt.Sprintf("InnerConsumerGroup_%s_%d", p.Config.Get().BrokerName, p.Role.BrokerID()), Topic: ck.Topic, QueueID: ck.QueueID,
-			QueueOffset: offset, MaxMsgNums: 1, SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
+			ConsumerGroup: fmt.Sprintf("InnerConsumerGroup_%s_%d", p.Config.Get().BrokerName, p.Role.BrokerID()),
+			Topic:         ck.Topic, QueueID: ck.QueueID, QueueOffset: offset, MaxMsgNums: 1,
+			SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
 		},
 	})
 	switch {
@@ -492,4 +487,74 @@ func (p *Processor) sendRetry(topic string, m *protocol.Message) store.PutResult
 // ReviveNow makes one pass over a revive queue, for tests that set a long reviveInterval.
 func (p *Processor) ReviveNow(queue int32) error {
 	return p.newReviver(queue).run(p.settledTime(nil), nil)
+}
+
+// reviveRecord builds messages for the revive topic, reusing its buffers.
+type reviveRecord struct {
+	m                protocol.Message
+	body, props, due []byte
+}
+
+// build encodes what, a checkpoint or an acknowledgement, as a message that the timer delivers to a revive
+// queue at due, in ms since the epoch.
+func (r *reviveRecord) build(p *Processor, queue int32, due int64, tag string, what any) store.Status {
+	r.body = protocol.AppendJSON(r.body[:0], what)
+	r.due = strconv.AppendInt(r.due[:0], due, 10)
+	props := protocol.AppendProperty(r.props[:0], protocol.PropTags, tag)
+	props = append(append(props, protocol.PropUniqKey...), 1)
+	props = append(appendReviveKey(props, what), tag...)
+	props = protocol.AppendProperty(props, protocol.PropTimerDeliverMs, protocol.UnsafeString(r.due))
+	r.m = protocol.Message{
+		Topic: p.Topics.ReviveTopic(), QueueID: queue, Body: r.body, BornTimestamp: time.Now().UnixMilli(), BornHost: p.StoreHost,
+	}
+	if !p.Role.IsMaster() { // another broker stores it, with its own timer
+		r.props, r.m.Properties = props, protocol.UnsafeString(props)
+		return store.PutOK
+	}
+	when := put.TimerAt(protocol.UnsafeString(r.due), false)
+	props, _, status := when.Divert(p.Timer, p.Config.Get(), &r.m, props)
+	r.props, r.m.Properties = props, protocol.UnsafeString(props)
+	return status
+}
+
+// appendReviveKey appends the unique key without the tag. By this key the timer recognises
+// a message that it has already delivered.
+func appendReviveKey(dst []byte, what any) []byte {
+	var topic, group, broker string
+	var queue int32
+	var popTime int64
+	var one [1]int64
+	offsets := one[:]
+	switch v := what.(type) {
+	case *protocol.PopCheckpoint:
+		topic, group, broker, queue, popTime = v.Topic, v.Group, v.BrokerName, v.QueueID, v.PopTime
+		one[0] = v.StartOffset
+	case *protocol.PopAck:
+		topic, group, broker, queue, popTime = v.Topic, v.Group, v.BrokerName, v.QueueID, v.PopTime
+		if one[0] = v.AckOffset; len(v.AckOffsets) > 0 {
+			offsets = v.AckOffsets
+		}
+	}
+	dst = appendNumber(append(dst, topic...), '@', int64(queue))
+	separator := byte('@')
+	for _, offset := range offsets {
+		dst = appendNumber(dst, separator, offset)
+		separator = ','
+	}
+	dst = append(append(append(dst, '@'), group...), '@')
+	dst = append(append(strconv.AppendInt(dst, popTime, 10), '@'), broker...)
+	return append(dst, '@')
+}
+
+// putCheckpoint stores a checkpoint for a revive queue.
+func (p *Processor) putCheckpoint(n *reviveRecord, queue int32, ck *protocol.PopCheckpoint) store.Status {
+	status := n.build(p, queue, ck.Due()-checkpointLead, protocol.TagPopCheckpoint, ck)
+	if status == store.PutOK {
+		status = p.Writer.Bridge().Append(&n.m).Status
+	}
+	p.Metrics.CountReviveWrite(protocol.TagPopCheckpoint, ck.Group, ck.Topic, status)
+	if _, ok := put.StoredCode(status); ok {
+		return store.PutOK
+	}
+	return status
 }

@@ -263,9 +263,7 @@ func setReadAhead(r *remoting.Request) {
 	var h protocol.SetCommitLogReadModeRequestHeader
 	switch _ = h.Decode(r.Fields); h.Mode {
 	case "0":
-		resp := r.Response()
-		resp.Remark = "set commitlog readahead mode success, mode: 0"
-		r.Reply(resp)
+		r.Reply(&protocol.Command{Remark: "set commitlog readahead mode success, mode: 0"})
 	case "1":
 		r.Error(protocol.RespSystemError, "set commitlog readahead mode failed: this broker cannot switch it off")
 	default:
@@ -292,7 +290,8 @@ func (p *Processor) DisableSlowGroups() {
 			stopped := *g
 			stopped.ConsumeEnable = false
 			p.Groups.Update(stopped)
-			p.Log.Warn("a group is more than consumerFallbehindThreshold behind, and was disabled; to enable it again, use mqadmin updateSubGroup -s true",
+			p.Log.Warn("a group is more than consumerFallbehindThreshold behind, and was disabled; to enable it again, "+
+				"use mqadmin updateSubGroup -s true",
 				"group", k.Group, "topic", k.Topic, "bytes", behind)
 		}
 	}
@@ -304,13 +303,14 @@ func (p *Processor) bytesBehind(k protocol.TopicGroup) int64 {
 	if t == nil {
 		return 0
 	}
-	most := int64(0)
+	farthest := int64(0)
 	for id := range t.ReadQueueNums {
 		if next, _, _, ok := p.Store.ConsumeQueueUnit(k.Topic, id, p.Offsets.PullOffset(k, id)); ok {
-			most = max(most, p.Store.MaxPhysical()-next)
+			farthest = max(farthest, p.Store.MaxPhysical()-next)
 		}
 	}
-	return most
+	return farthest
 }
 
-var errColdLimit = fmt.Errorf("the broker has reached its limit of %d MiB for cold read thresholds; remove unused ones", config.MaxDetailBytes>>20)
+var errColdLimit = fmt.Errorf("the broker has reached its limit of %d MiB for cold read thresholds; remove unused ones",
+	config.MaxDetailBytes>>20)

@@ -76,8 +76,7 @@ func newHeldPulls(s *store.Store, cfg func() *config.Config) *heldPulls {
 	return &heldPulls{store: s, cfg: cfg, queues: map[queueKey][]*pullCall{}, alarm: make(chan struct{}, 1)}
 }
 
-// hold holds a pull until there may be messages for it, or it times out. The pull may be completed before hold
-// returns.
+// hold holds a pull until there may be messages for it, or it times out. The pull may be completed before hold returns.
 func (h *heldPulls) hold(c *pullCall) {
 	wait := protocol.Millis(c.h.SuspendTimeoutMillis)
 	if cfg := h.cfg(); !cfg.LongPollingEnable {
@@ -236,26 +235,26 @@ func (h *heldPulls) run(stop <-chan struct{}) {
 			recheck = now.Add(recheckInterval)
 			h.recheck()
 		}
-		over, next := h.takeExpired(now)
-		h.ready.Add(over...)
+		expired, next := h.takeExpired(now)
+		h.ready.Add(expired...)
 		timer.Reset(max(min(max(next, deadlineTick), time.Until(recheck)), 0))
 	}
 }
 
 // takeExpired removes the pulls whose deadline has passed, and returns the time to the next deadline. It does
 // not visit the others, because dispatch waits for the lock.
-func (h *heldPulls) takeExpired(now time.Time) (over []*pullCall, next time.Duration) {
+func (h *heldPulls) takeExpired(now time.Time) (expired []*pullCall, next time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for len(h.due) > 0 {
 		c := h.due[0]
 		if left := c.deadline - now.UnixNano(); left > 0 {
-			return over, time.Duration(left)
+			return expired, time.Duration(left)
 		}
 		h.remove(c)
-		over = append(over, c)
+		expired = append(expired, c)
 	}
-	return over, recheckInterval
+	return expired, recheckInterval
 }
 
 // recheck wakes the requests whose queue has messages after their offset.

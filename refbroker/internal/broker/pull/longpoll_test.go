@@ -42,9 +42,9 @@ func TestHoldsExpire(t *testing.T) {
 	}
 	slices.Sort(left)
 	for i, deadline := range left {
-		over, next := w.takeExpired(time.Unix(0, deadline))
-		if len(over) != 1 || over[0].deadline != deadline {
-			t.Fatalf("%d pulls are over with the one of %d", len(over), deadline)
+		expired, next := w.takeExpired(time.Unix(0, deadline))
+		if len(expired) != 1 || expired[0].deadline != deadline {
+			t.Fatalf("%d pulls are over with the one of %d", len(expired), deadline)
 		}
 		if i+1 < len(left) && int64(next) != left[i+1]-deadline {
 			t.Fatalf("the next deadline is said to be %s away", next)

@@ -35,12 +35,12 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 		r.Error(protocol.RespTopicNotExist, "Topic "+k.Topic+" not exist!")
 	case err != nil:
 		r.Error(protocol.RespInvalidParameter, err.Error()+", topic is "+k.Topic)
-	case queue < 0 || queue >= max(t.ReadQueueNums, t.WriteQueueNums) && p.Offsets.Query(k, queue) < 0 && p.Store.MaxOffset(k.Topic, queue) <= 0:
-		r.Error(protocol.RespInvalidParameter, meta.IllegalQueueRemark(t, queue, r.Conn.Remote())) // a queue that the topic once had is accepted
+		// A queue that the topic once had is accepted.
+	case queue < 0 || queue >= max(t.ReadQueueNums, t.WriteQueueNums) && p.Offsets.Query(k, queue) < 0 &&
+		p.Store.MaxOffset(k.Topic, queue) <= 0:
+		r.Error(protocol.RespInvalidParameter, meta.IllegalQueueRemark(t, queue, r.Conn.Remote()))
 	case p.Config.Get().UseServerSideResetOffset && p.Offsets.HasReset(k, queue):
-		resp := r.Response()
-		resp.Remark = "Offset has been previously reset"
-		r.Reply(resp)
+		r.Reply(&protocol.Command{Remark: "Offset has been previously reset"})
 	default:
 		if r.FailOn(p.Offsets.Admit(k, queue)) {
 			return
@@ -50,8 +50,7 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 	}
 }
 
-// queryConsumerOffset handles QUERY_CONSUMER_OFFSET. For a group without an offset it returns 0 if
-// meta.CanStartAtZero.
+// queryConsumerOffset handles QUERY_CONSUMER_OFFSET. For a group without an offset it returns 0 if meta.CanStartAtZero.
 func (p *Processor) queryConsumerOffset(r *remoting.Request) {
 	var h protocol.QueryConsumerOffsetRequestHeader
 	if r.FailOn(h.Decode(r.Fields)) {
@@ -105,8 +104,8 @@ func (q *offsetQuery) reply(r *remoting.Request, result int64) {
 }
 
 // queryLocal runs a query on a local physical queue.
-func (p *Processor) queryLocal(f *offsetQuery, topic string, queue int32) int64 {
-	switch f.code {
+func (p *Processor) queryLocal(query *offsetQuery, topic string, queue int32) int64 {
+	switch query.code {
 	case protocol.CodeGetMaxOffset:
 		return p.Store.MaxOffset(topic, queue)
 	case protocol.CodeGetMinOffset:
@@ -114,11 +113,10 @@ func (p *Processor) queryLocal(f *offsetQuery, topic string, queue int32) int64 
 	case protocol.CodeGetEarliestMsgStoreTime:
 		return p.Store.EarliestTime(topic, queue)
 	}
-	return p.Store.OffsetByTime(topic, queue, f.ms, f.upper)
+	return p.Store.OffsetByTime(topic, queue, query.ms, query.upper)
 }
 
-// queryQueueOffset handles GET_MAX_OFFSET, GET_MIN_OFFSET, GET_EARLIEST_MSG_STORETIME and
-// SEARCH_OFFSET_BY_TIMESTAMP.
+// queryQueueOffset handles GET_MAX_OFFSET, GET_MIN_OFFSET, GET_EARLIEST_MSG_STORETIME and SEARCH_OFFSET_BY_TIMESTAMP.
 func (p *Processor) queryQueueOffset(r *remoting.Request) {
 	var h protocol.SearchOffsetRequestHeader // the other requests have the same fields, without the time
 	err := h.Decode(r.Fields)

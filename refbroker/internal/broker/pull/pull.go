@@ -299,8 +299,7 @@ func pullCode(s store.GetStatus, moved bool) protocol.ResponseCode {
 	return protocol.RespPullOffsetMoved
 }
 
-// respond replies with what was found, or holds the request if there is nothing
-// and the client can wait.
+// respond replies with what was found, or holds the request if there is nothing and the client can wait.
 func (c *pullCall) respond(body *pullBody) {
 	res, h := &body.res, &c.h
 	code := pullCode(res.Status, h.QueueOffset != 0)
@@ -341,9 +340,9 @@ func (c *pullCall) hold() {
 		c.r.Error(protocol.RespSystemBusy, remarkTooManyPolls)
 		return
 	}
-	b := c.p // c may be completed and recycled before hold returns
-	b.holds.hold(c)
-	b.OnHold(conn)
+	p := c.p // c may be completed and recycled before hold returns
+	p.holds.hold(c)
+	p.OnHold(conn)
 }
 
 const remarkTooManyPolls = "[TOO_MANY_POLLS]this connection has too many waiting requests, start flow control for a while"

@@ -22,8 +22,8 @@ type duringRead func()
 
 func (duringRead) MatchUnit(int64, *store.ExtUnit) bool { return true }
 
-func (f duringRead) MatchRecord([]byte) bool {
-	f()
+func (query duringRead) MatchRecord([]byte) bool {
+	query()
 	return true
 }
 

@@ -54,11 +54,11 @@ func (c *pullCall) forward() {
 	if code == protocol.RespPullNotFound && c.retryLater() {
 		return
 	}
-	answer := c.r.Response()
-	answer.Status, answer.Remark = code, resp.Remark
+	reply := c.r.Response()
+	reply.Status, reply.Remark = code, resp.Remark
 	c.out.SuggestWhichBrokerID = c.suggestBroker(false)
-	answer.Header, answer.Body = &c.out, resp.Body
-	c.r.Reply(answer)
+	reply.Header, reply.Body = &c.out, resp.Body
+	c.r.Reply(reply)
 }
 
 // undecidedRetryDelay is the pause between pulls while the start of the next part is undecided.
@@ -103,8 +103,7 @@ func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.Re
 // when the queue moves while old messages are still unconsumed.
 
 // resolveHistory returns the parts of the logical queue that a request names, of which at least one has a start
-// offset, or nil for a physical queue. If another broker leads the queue, it responds with an error and ok is
-// false.
+// offset, or nil for a physical queue. If another broker leads the queue, it responds with an error and ok is false.
 func (p *Processor) resolveHistory(r *remoting.Request, topic string, queue int32) (h statictopic.History, ok bool) {
 	t := p.Topics.Get(topic)
 	if t == nil || t.Mapping == nil || meta.PhysicalOnly(r.Fields) {
@@ -118,26 +117,26 @@ func (p *Processor) resolveHistory(r *remoting.Request, topic string, queue int3
 }
 
 // queryLogicalQueue runs a query on a logical queue, and responds.
-func (p *Processor) queryLogicalQueue(r *remoting.Request, f offsetQuery, topic string, h statictopic.History) {
+func (p *Processor) queryLogicalQueue(r *remoting.Request, query offsetQuery, topic string, h statictopic.History) {
 	part := h.At(0)
 	var n int64
 	var err error
-	switch f.code {
+	switch query.code {
 	case protocol.CodeGetMaxOffset:
 		part = h.At(math.MaxInt64)
 	case protocol.CodeSearchOffsetByTimestamp:
-		part, err = p.partAt(topic, h, f.ms)
+		part, err = p.partAt(topic, h, query.ms)
 	}
 	if err == nil {
-		n, err = p.queryPart(&f, topic, part)
+		n, err = p.queryPart(&query, topic, part)
 	}
 	if r.FailOn(err) {
 		return
 	}
-	if f.code != protocol.CodeGetEarliestMsgStoreTime {
+	if query.code != protocol.CodeGetEarliestMsgStoreTime {
 		n = statictopic.Logical(part, n)
 	}
-	f.reply(r, n)
+	query.reply(r, n)
 }
 
 // partAt returns the part in which a message of a time would be: the last one with a message
@@ -157,19 +156,19 @@ func (p *Processor) partAt(topic string, h statictopic.History, ms int64) (*stat
 }
 
 // queryPart runs a query on a local or remote part. The result is in the part's own offsets.
-func (p *Processor) queryPart(f *offsetQuery, topic string, part *statictopic.Part) (int64, error) {
+func (p *Processor) queryPart(query *offsetQuery, topic string, part *statictopic.Part) (int64, error) {
 	if part.BrokerName == p.Config.Get().BrokerName {
-		return p.queryLocal(f, topic, part.QueueID), nil
+		return p.queryLocal(query, topic, part.QueueID), nil
 	}
-	cmd := protocol.NewRequest(f.code, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: part.QueueID})
-	if f.code == protocol.CodeSearchOffsetByTimestamp {
-		h := &protocol.SearchOffsetRequestHeader{Topic: topic, QueueID: part.QueueID, Timestamp: f.ms, BoundaryType: "LOWER"}
-		if cmd.Header = h; f.upper {
+	cmd := protocol.NewRequest(query.code, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: part.QueueID})
+	if query.code == protocol.CodeSearchOffsetByTimestamp {
+		h := &protocol.SearchOffsetRequestHeader{Topic: topic, QueueID: part.QueueID, Timestamp: query.ms, BoundaryType: "LOWER"}
+		if cmd.Header = h; query.upper {
 			h.BoundaryType = "UPPER"
 		}
 	}
 	resp, err := p.Routes.CallPartOwner(topic, part, cmd)
-	if err == nil && f.code == protocol.CodeGetEarliestMsgStoreTime {
+	if err == nil && query.code == protocol.CodeGetEarliestMsgStoreTime {
 		var h protocol.GetEarliestMsgStoretimeResponseHeader
 		err = h.Decode(resp.Fields)
 		return h.Timestamp, err

@@ -37,8 +37,7 @@ func (b EscapeBridge) FinishAppend(res *store.PutResult) {
 	res.Pending = res.Pending || ok && res.End > 0 && b.w.Role.ControllerMode()
 }
 
-// BeginAppend is the first half of Append. A message for another broker is already stored there when it
-// returns.
+// BeginAppend is the first half of Append. A message for another broker is already stored there when it returns.
 func (b EscapeBridge) BeginAppend(m *protocol.Message) store.PutResult {
 	if b.w.Role.StoresLocally() {
 		if _, enough := b.w.Role.RequiredAcks(); !enough {
@@ -170,7 +169,8 @@ func (w *Writer) ForwardIfRemapped(m *protocol.Message) bool {
 		err = w.SendTo(ctx, addr, queue, &own)
 	}
 	if err != nil {
-		w.Log.Warn("the queue of a delayed message has moved, and the new leader does not accept it: consumers may miss it", "topic", m.Topic, "queue", queue, "err", err)
+		w.Log.Warn("the queue of a delayed message has moved, and the new leader does not accept it: consumers may miss it",
+			"topic", m.Topic, "queue", queue, "err", err)
 	}
 	return err == nil
 }

@@ -126,14 +126,14 @@ func (a *actingMaster) restoreLostConfig() {
 	a.slave.recreateMissingTopics()
 }
 
-// eachSlave calls ask with the address of each slave that the name servers know.
-func (a *actingMaster) eachSlave(ask func(ctx context.Context, addr string)) {
+// eachSlave calls visit with the address of each slave that the name servers know.
+func (a *actingMaster) eachSlave(visit func(ctx context.Context, addr string)) {
 	ctx, cancel := context.WithTimeout(context.Background(), preOnlineTimeout)
 	defer cancel()
 	for g := range a.Registrar.MemberGroups(ctx) {
 		for id, addr := range g.BrokerAddrs {
 			if id != protocol.MasterID && addr != a.Addr {
-				ask(ctx, addr)
+				visit(ctx, addr)
 			}
 		}
 		return

@@ -35,8 +35,7 @@ func (r *replicasManager) currentLinks() []*controllerLink {
 	return r.links
 }
 
-// findControllers finds the controllers, and begins to send heartbeats to new ones. It must not be called
-// concurrently.
+// findControllers finds the controllers, and begins to send heartbeats to new ones. It must not be called concurrently.
 func (r *replicasManager) findControllers() {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
@@ -74,9 +73,9 @@ func (r *replicasManager) setControllers(listed []string) {
 // link is no longer needed.
 func (l *controllerLink) expandAddress(ctx context.Context, conn *remoting.Conn) bool {
 	l.r.mu.Lock()
-	single := slices.Equal(l.r.listed, []string{l.addr})
+	lastUnique := slices.Equal(l.r.listed, []string{l.addr})
 	l.r.mu.Unlock()
-	if !single || l.r.Config.Get().ControllersByDNS {
+	if !lastUnique || l.r.Config.Get().ControllersByDNS {
 		return false
 	}
 	m, err := fetchMetadata(ctx, conn)

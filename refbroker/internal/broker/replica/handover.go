@@ -84,8 +84,6 @@ func (r *replicasManager) resign() {
 
 // awaitReplicas waits until the replicas in sync have the whole log.
 func (r *replicasManager) awaitReplicas(ctx context.Context) error {
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
 	for {
 		behind := int64(0)
 		s := r.ha.Status()
@@ -97,21 +95,20 @@ func (r *replicasManager) awaitReplicas(ctx context.Context) error {
 		if behind == 0 {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !task.Sleep(ctx.Done(), time.Millisecond) {
 			return fmt.Errorf("replicas lack %d bytes", behind)
-		case <-tick.C:
 		}
 	}
 }
 
-// electSuccessor asks the controllers to elect one of the replicas that have the whole log.
+// electSuccessor requests the election of one of the replicas that have the whole log.
 func (r *replicasManager) electSuccessor(ctx context.Context, complete []int64) error {
 	cfg, err := r.Config.Get(), errNoSuccessor
 	for _, id := range complete {
 		var out protocol.MasterInfo
 		_, err = r.callLeader(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{
-			ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: true, InvokeTime: time.Now().UnixMilli(),
+			ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: true,
+			InvokeTime: time.Now().UnixMilli(),
 		}, nil, &out)
 		if err == nil && out.MasterBrokerID != r.Identity.ID() {
 			return r.awaitSuccessor(ctx, out.MasterAddress)
@@ -128,10 +125,8 @@ func (r *replicasManager) awaitSuccessor(ctx context.Context, addr string) error
 		if err != nil || s.Master {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !task.Sleep(ctx.Done(), 5*time.Millisecond) {
 			return fmt.Errorf("%s was elected but is not serving as master yet", addr)
-		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }

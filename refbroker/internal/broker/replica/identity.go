@@ -57,11 +57,13 @@ func (i *Identity) read(path string, parts int) (id int64, code string, err erro
 		id, err = strconv.ParseInt(words[2], 10, 64)
 	}
 	if len(words) != parts || err != nil || id <= 0 {
-		return 0, "", fmt.Errorf("%w: %s has %q, want cluster#name#id; restore it: mqadmin getSyncStateSet shows the ids", ErrTopology, path, b)
+		return 0, "", fmt.Errorf("%w: %s has %q, want cluster#name#id; restore it: mqadmin getSyncStateSet shows the ids",
+			ErrTopology, path, b)
 	}
 	if words[0] != i.cluster || words[1] != i.name {
 		return 0, "", fmt.Errorf("%w: %s says that this store is of broker %s in cluster %s, and the settings say %s in cluster %s; "+
-			"correct brokerName and brokerClusterName, or set storePathRootDir to another directory", ErrTopology, path, words[1], words[0], i.name, i.cluster)
+			"correct brokerName and brokerClusterName, or set storePathRootDir to another directory",
+			ErrTopology, path, words[1], words[0], i.name, i.cluster)
 	}
 	if parts == 4 {
 		code = words[3]
@@ -98,8 +100,7 @@ func (i *Identity) write(path, text string) error {
 }
 
 // LoadIdentity reads the broker's id from the files beside the store. It is called before the
-// store is opened, because recovery must not change a log that may belong to another
-// broker, or be the only one left.
+// store is opened, because recovery must not change a log that may belong to another broker, or be the only one left.
 func LoadIdentity(fsys vfs.FS, cfg *config.Config) (*Identity, error) {
 	i := newIdentity(fsys, cfg)
 	id, err := i.load()
@@ -113,7 +114,8 @@ func LoadIdentity(fsys vfs.FS, cfg *config.Config) (*Identity, error) {
 		return nil, err
 	}
 	if id == 0 && i.replicated {
-		return nil, fmt.Errorf("%w: %s is lost, but the store was replicated before; restore it as cluster#name#id (mqadmin getSyncStateSet shows the ids), "+
+		return nil, fmt.Errorf("%w: %s is lost, but the store was replicated before; "+
+			"restore it as cluster#name#id (mqadmin getSyncStateSet shows the ids), "+
 			"or move the whole store directory away to copy everything from the master", ErrTopology, i.path)
 	}
 	i.id.Store(id)
@@ -122,8 +124,7 @@ func LoadIdentity(fsys vfs.FS, cfg *config.Config) (*Identity, error) {
 	return i, nil
 }
 
-// CheckStore rejects a replicated log that has lost its epochs. The store is open, but has
-// not written anything yet.
+// CheckStore rejects a replicated log that has lost its epochs. The store is open, but has not written anything yet.
 func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
 	if i.id.Load() != 0 && !s.StoppedCleanly() {
 		i.unverified.Store(true)
@@ -131,8 +132,10 @@ func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
 	if i.id.Load() == 0 || i.replicated || s.MaxPhysical() == s.MinPhysical() {
 		return nil
 	}
-	return fmt.Errorf("%w: %s is lost, and without it this log cannot be compared with the master's; restore it, or move the whole store directory away to copy "+
-		"everything from the master (a store that has never been replicated yet starts without %s)", ErrTopology, cfg.EpochFile(cfg.StorePathRootDir), i.path)
+	return fmt.Errorf("%w: %s is lost, and without it this log cannot be compared with the master's; restore it, "+
+		"or move the whole store directory away to copy "+
+		"everything from the master (a store that has never been replicated yet starts without %s)",
+		ErrTopology, cfg.EpochFile(cfg.StorePathRootDir), i.path)
 }
 
 // Unverified reports whether the log may lack acknowledged messages and has not been compared with

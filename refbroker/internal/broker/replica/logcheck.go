@@ -169,7 +169,8 @@ func (c *logCheck) step(ctx context.Context) error {
 	if !slices.Contains(members, self) {
 		return nil
 	}
-	master := protocol.MasterInfo{MasterAddress: info.MasterAddress, MasterEpoch: info.MasterEpoch, SyncStateSetEpoch: info.SyncStateSetEpoch}
+	master := protocol.MasterInfo{MasterAddress: info.MasterAddress, MasterEpoch: info.MasterEpoch,
+		SyncStateSetEpoch: info.SyncStateSetEpoch}
 	if info.MasterBrokerID != nil {
 		master.MasterBrokerID = *info.MasterBrokerID
 	}
@@ -238,8 +239,7 @@ type replicaLog struct {
 }
 
 // otherLogs returns the logs of the other replicas that respond, members of the SyncStateSet first. It
-// fails if one that may have acknowledged messages does not respond, unless the controllers allow
-// unclean elections.
+// fails if one that may have acknowledged messages does not respond, unless the controllers allow unclean elections.
 func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) ([]replicaLog, error) {
 	all := slices.Concat(info.InSyncReplicas, info.NotInSyncReplicas)
 	all = slices.DeleteFunc(all, func(o protocol.ReplicaIdentity) bool { return o.BrokerID == c.Identity.ID() })
@@ -251,13 +251,13 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 		required = members
 	}
 	responses := make([]*protocol.EpochEntryCache, len(all))
-	var asking sync.WaitGroup
+	var queries sync.WaitGroup
 	for i, o := range all {
 		if o.Alive || slices.Contains(required, o.BrokerID) {
-			asking.Go(func() { responses[i], _ = c.fetchEpochs(ctx, o.BrokerAddress) }) // a failure is reported below
+			queries.Go(func() { responses[i], _ = c.fetchEpochs(ctx, o.BrokerAddress) }) // a failure is reported below
 		}
 	}
-	asking.Wait()
+	queries.Wait()
 	var logs []replicaLog
 	var missing []string
 	for i, o := range all {
@@ -274,8 +274,9 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 		return logs, nil
 	}
 	slices.Sort(missing)
-	return nil, fmt.Errorf("no response from replica %s, which may have messages that this one lacks; start it, or, if it is gone for good, "+
-		"accept the risk with: mqadmin cleanBrokerMetadata -a CONTROLLER -c %s -bn %s -b ID", strings.Join(missing, ", "), c.Config.Get().BrokerClusterName, c.Config.Get().BrokerName)
+	return nil, fmt.Errorf("no response from replica %s, which may have messages that this one lacks; start it, or, "+
+		"if it is gone for good, accept the risk with: mqadmin cleanBrokerMetadata -a CONTROLLER -c %s -bn %s -b ID",
+		strings.Join(missing, ", "), c.Config.Get().BrokerClusterName, c.Config.Get().BrokerName)
 }
 
 func (r *replicasManager) fetchEpochs(ctx context.Context, addr string) (*protocol.EpochEntryCache, error) {
@@ -305,7 +306,8 @@ func (r *replicasManager) allowsUncleanElection(ctx context.Context) bool {
 }
 
 func (r *replicasManager) replicasInfo(ctx context.Context) (*protocol.ReplicasInfo, error) {
-	resp, err := r.callLeader(ctx, protocol.CodeControllerGetSyncStateData, nil, protocol.Marshal([]string{r.Config.Get().BrokerName}), nil)
+	resp, err := r.callLeader(ctx, protocol.CodeControllerGetSyncStateData, nil,
+		protocol.Marshal([]string{r.Config.Get().BrokerName}), nil)
 	var all protocol.BrokerReplicasInfo
 	if err == nil {
 		err = protocol.Unmarshal(resp.Body, &all)

@@ -71,13 +71,13 @@ func (r *replicasManager) disconnect() {
 // awaitRole waits, for at most limit, until the broker has its first role and may act in it. It waits longer
 // while the broker's id is in use, perhaps by an earlier process that the controllers still consider alive.
 func (r *replicasManager) awaitRole(limit time.Duration) error {
-	began, over := time.Now(), time.After(limit)
+	began, timeout := time.Now(), time.After(limit)
 	for waits := true; waits; {
 		select {
 		case err := <-r.fatal:
 			return err
-		case <-over:
-			waits, over = r.duplicateID.Load(), time.After(controllerRetryDelay)
+		case <-timeout:
+			waits, timeout = r.duplicateID.Load(), time.After(controllerRetryDelay)
 		case <-r.assigned:
 			waits = false
 		case <-r.Stop:
@@ -96,34 +96,36 @@ const controllerRetryDelay = 200 * time.Millisecond
 func (r *replicasManager) run() {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
-	registered, complaint := false, ""
-	single := time.Now() // the last time without a sign of another broker with this id
+	registered, lastError := false, ""
+	lastUnique := time.Now() // the last time without a sign of another broker with this id
 	for {
 		var err error
-		asked := time.Now()
+		sentAt := time.Now()
 		if !registered {
 			err = r.register(ctx)
 			registered = err == nil
 		} else {
 			err = r.poll(ctx)
 			registered = !errors.Is(err, errDuplicateID) &&
-				!protocol.IsResponseError(err, protocol.RespControllerBrokerMetadataNotExist, protocol.RespControllerBrokerNeedToBeRegistered)
+				!protocol.IsResponseError(err, protocol.RespControllerBrokerMetadataNotExist,
+					protocol.RespControllerBrokerNeedToBeRegistered)
 		}
 		r.duplicateID.Store(errors.Is(err, errDuplicateID))
 		if !r.duplicateID.Load() {
-			single = asked
-		} else if asked.Sub(single) > r.expiryTime() {
+			lastUnique = sentAt
+		} else if sentAt.Sub(lastUnique) > r.expiryTime() {
 			r.Log.Error("the controllers permanently reject this broker", "err", err)
 			r.fatal <- fmt.Errorf("%w: %w", ErrTopology, err)
 			return
 		}
 		pause := protocol.Millis(r.Config.Get().SyncBrokerMetadataPeriod)
 		if err == nil {
-			r.lease.Confirm(asked)
+			r.lease.Confirm(sentAt)
 		} else {
-			pause = controllerRetryDelay + rand.N(controllerRetryDelay) // jitter, so that replicas that start together do not stay in step
-			if text := err.Error(); text != complaint && ctx.Err() == nil {
-				complaint = text
+			// Jitter, so that replicas that start together do not stay in step.
+			pause = controllerRetryDelay + rand.N(controllerRetryDelay)
+			if text := err.Error(); text != lastError && ctx.Err() == nil {
+				lastError = text
 				r.Log.Warn("controllers do not give this broker a role", "err", err)
 			}
 		}
@@ -146,7 +148,9 @@ var errNoController = errors.New("no controller in controllerAddr has responded 
 
 // callLeader sends a request to the leader of the controllers, and decodes the response's header into result
 // unless that is nil.
-func (r *replicasManager) callLeader(ctx context.Context, code protocol.RequestCode, header protocol.Header, body []byte, result protocol.HeaderDecoder) (*protocol.Command, error) {
+func (r *replicasManager) callLeader(
+	ctx context.Context, code protocol.RequestCode, header protocol.Header, body []byte, result protocol.HeaderDecoder,
+) (*protocol.Command, error) {
 	addr := r.leaderAddr()
 	if addr == "" {
 		return nil, errNoController
@@ -203,7 +207,8 @@ func (r *replicasManager) register(ctx context.Context) error {
 		return r.explainUnknownID(fmt.Errorf("register: %w", err))
 	}
 	if protocol.IsResponseError(err, protocol.RespControllerBrokerIDInvalid) {
-		return fmt.Errorf("register: %w: %w; if that is not an earlier process of this broker, one of the two has a copy of the other's store directory: stop one of them, "+
+		return fmt.Errorf("register: %w: %w; if that is not an earlier process of this broker, "+
+			"one of the two has a copy of the other's store directory: stop one of them, "+
 			"or start this one with an empty directory, into which it copies everything from the master", errDuplicateID, err)
 	}
 	if err != nil {
@@ -220,7 +225,8 @@ func (r *replicasManager) register(ctx context.Context) error {
 		return r.followOrElect(ctx)
 	}
 	return r.applyRole(&protocol.MasterInfo{
-		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch, SyncStateSetEpoch: out.SyncStateSetEpoch,
+		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch,
+		SyncStateSetEpoch: out.SyncStateSetEpoch,
 	}, decodeSyncStateSet(resp.Body))
 }
 
@@ -228,9 +234,11 @@ func (r *replicasManager) register(ctx context.Context) error {
 // its log has seen. Only an administrator can then decide which log is right.
 func (r *replicasManager) explainUnknownID(err error) error {
 	cfg := r.Config.Get()
-	return fmt.Errorf("%w; %s says that this broker has the id %d, but the controllers do not know that: if controllerAddr (%s) names controllers of another cluster, correct it; "+
+	return fmt.Errorf("%w; %s says that this broker has the id %d, but the controllers do not know that: "+
+		"if controllerAddr (%s) names controllers of another cluster, correct it; "+
 		"if they have lost their metadata, restore it; if that is not possible, "+
-		"stop the replicas, delete this file and %s at the one with the longest log, start that one first, and the others with their store directories moved away",
+		"stop the replicas, delete this file and %s at the one with the longest log, start that one first, "+
+		"and the others with their store directories moved away",
 		err, r.Identity.path, r.Identity.ID(), cfg.ControllerAddr, cfg.EpochFile(cfg.StorePathRootDir))
 }
 
@@ -244,7 +252,8 @@ func (r *replicasManager) applyForID(ctx context.Context) error {
 	if id == 0 {
 		var next protocol.GetNextBrokerIDResponseHeader
 		if _, err := r.callLeader(ctx, protocol.CodeControllerGetNextBrokerID,
-			&protocol.GetNextBrokerIDRequestHeader{ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName}, nil, &next); err != nil {
+			&protocol.GetNextBrokerIDRequestHeader{ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName},
+			nil, &next); err != nil {
 			return fmt.Errorf("request a broker id: %w", err)
 		}
 		id, code = next.NextBrokerID, fmt.Sprintf("%s;%d", r.Addr, time.Now().UnixMilli())
@@ -290,7 +299,8 @@ func (r *replicasManager) propose(ctx context.Context, id int64, designate bool)
 	cfg := r.Config.Get()
 	var out protocol.MasterInfo
 	resp, err := r.callLeader(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{
-		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: designate, InvokeTime: time.Now().UnixMilli(),
+		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: designate,
+		InvokeTime: time.Now().UnixMilli(),
 	}, nil, &out)
 	if err != nil && !protocol.IsResponseError(err, protocol.RespControllerMasterStillExist) {
 		return fmt.Errorf("elect a master: %w", err)
@@ -335,13 +345,15 @@ func (r *replicasManager) poll(ctx context.Context) error {
 // fetchMaster queries the controllers for the master. Its id is 0 if there is none.
 func (r *replicasManager) fetchMaster(ctx context.Context) (*protocol.MasterInfo, *protocol.SyncStateSet, error) {
 	var out protocol.GetReplicaInfoResponseHeader
-	resp, err := r.callLeader(ctx, protocol.CodeControllerGetReplicaInfo, &protocol.GetReplicaInfoRequestHeader{BrokerName: r.Config.Get().BrokerName}, nil, &out)
+	resp, err := r.callLeader(ctx, protocol.CodeControllerGetReplicaInfo,
+		&protocol.GetReplicaInfoRequestHeader{BrokerName: r.Config.Get().BrokerName}, nil, &out)
 	if err != nil {
 		return nil, nil, fmt.Errorf("query the master: %w", err)
 	}
 	set := decodeSyncStateSet(resp.Body)
 	return &protocol.MasterInfo{
-		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch, SyncStateSetEpoch: set.SyncStateSetEpoch,
+		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch,
+		SyncStateSetEpoch: set.SyncStateSetEpoch,
 	}, set, nil
 }
 
@@ -416,7 +428,8 @@ func (r *replicasManager) changeSyncStateSet(want []int64) error {
 func (r *replicasManager) alterSyncStateSet(ctx context.Context, masterEpoch int32, want *protocol.SyncStateSet) (int32, error) {
 	var out protocol.AlterSyncStateSetResponseHeader
 	_, err := r.callLeader(ctx, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{
-		BrokerName: r.Config.Get().BrokerName, MasterBrokerID: r.Identity.ID(), MasterEpoch: masterEpoch, InvokeTime: time.Now().UnixMilli(),
+		BrokerName: r.Config.Get().BrokerName, MasterBrokerID: r.Identity.ID(), MasterEpoch: masterEpoch,
+		InvokeTime: time.Now().UnixMilli(),
 	}, protocol.Marshal(want), &out)
 	return out.NewSyncStateSetEpoch, err
 }
@@ -429,12 +442,12 @@ func (r *replicasManager) epochEntries() *protocol.EpochEntryCache {
 		all = append(all, protocol.EpochEntry{Epoch: e.Epoch, StartOffset: e.Start, EndOffset: e.End})
 	}
 	return &protocol.EpochEntryCache{
-		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: r.Identity.ID(), EpochList: all, MaxOffset: r.Store.MaxPhysical(),
+		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: r.Identity.ID(),
+		EpochList: all, MaxOffset: r.Store.MaxPhysical(),
 	}
 }
 
-// lastEpoch returns the epoch of the last record in the log, which controllers compare
-// in elections.
+// lastEpoch returns the epoch of the last record in the log, which controllers compare in elections.
 func (r *replicasManager) lastEpoch() int32 {
 	all := r.ha.Epochs()
 	if len(all) == 0 {

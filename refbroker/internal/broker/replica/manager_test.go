@@ -133,7 +133,7 @@ func answerWith(s *remoting.Server, headers map[protocol.RequestCode]protocol.He
 
 // underJava starts a broker whose controller and master is a server that responds as Java's do.
 // asked becomes true when the broker asks for an election.
-func underJava(t *testing.T) (b *testBroker, asked *atomic.Bool) {
+func underJava(t *testing.T) (b *testBroker, sentAt *atomic.Bool) {
 	t.Helper()
 	java := remoting.NewServer(remoting.ServerOptions{})
 	at, err := java.Listen("127.0.0.1:0")
@@ -150,9 +150,9 @@ func underJava(t *testing.T) (b *testBroker, asked *atomic.Bool) {
 		protocol.CodeControllerGetReplicaInfo:  &protocol.GetReplicaInfoResponseHeader{MasterBrokerID: 1, MasterAddress: at.String(), MasterEpoch: 1},
 	})
 	java.Handle(protocol.CodeGetBrokerHAStatus, func(r *remoting.Request) { r.ReplyJSON(&protocol.HARuntimeInfo{Master: true}) })
-	asked = new(atomic.Bool)
+	sentAt = new(atomic.Bool)
 	java.Handle(protocol.CodeControllerElectMaster, func(r *remoting.Request) {
-		asked.Store(true)
+		sentAt.Store(true)
 		r.Error(protocol.RespControllerElectMasterFailed, "")
 	})
 	java.Handle(protocol.CodeControllerAlterSyncStateSet, func(r *remoting.Request) {
@@ -160,16 +160,16 @@ func underJava(t *testing.T) (b *testBroker, asked *atomic.Bool) {
 	})
 	cfg := testConfig(storetest.TempDir(t))
 	cfg.EnableControllerMode, cfg.ControllerAddr = true, at.String()
-	return startBroker(t, cfg, slog.New(slog.DiscardHandler)), asked
+	return startBroker(t, cfg, slog.New(slog.DiscardHandler)), sentAt
 }
 
 // TestUnheardMaster: after a restart, Java's controllers name no master until they have its next
 // heartbeat, and elect any broker that asks. A replica that starts then does not ask.
 func TestUnheardMaster(t *testing.T) {
 	t.Parallel()
-	b, asked := underJava(t)
-	eventually(t, "a role", func() bool { return b.replica.HasRole() || asked.Load() })
-	if asked.Load() {
+	b, sentAt := underJava(t)
+	eventually(t, "a role", func() bool { return b.replica.HasRole() || sentAt.Load() })
+	if sentAt.Load() {
 		t.Error("it asks to be master beside a living one")
 	}
 }

@@ -81,8 +81,7 @@ type Service struct {
 	manager *replicasManager // nil without controllers
 }
 
-// New returns a Service. Once the store has started, call OpenReplication, CheckTopology
-// and Start, in this order.
+// New returns a Service. Once the store has started, call OpenReplication, CheckTopology and Start, in this order.
 func New(d Deps) *Service {
 	n := &node{Deps: d}
 	slave := &slaveSync{node: n}
@@ -188,9 +187,7 @@ func (s *Service) timerCheckPoint(r *remoting.Request) {
 	if !s.Role.IsMaster() { // from a returning master: the messages delivered in its place are on other brokers
 		c = s.Timer.Progress()
 	}
-	resp := r.Response()
-	resp.Body = c.Append(nil)
-	r.Reply(resp)
+	r.Reply(&protocol.Command{Body: c.Append(nil)})
 }
 
 // timerMetrics handles GET_TIMER_METRICS.
@@ -199,9 +196,7 @@ func (s *Service) timerMetrics(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, "The timer message store is null")
 		return
 	}
-	resp := r.Response()
-	resp.Body = s.Timer.Metrics().JSON()
-	r.Reply(resp)
+	r.Reply(&protocol.Command{Body: s.Timer.Metrics().JSON()})
 }
 
 // ErrClosing is returned by Transitions once the broker is shutting down.
@@ -297,37 +292,37 @@ func (n *node) haInfo(flushOffset int64) *protocol.ExchangeHAInfoRequestHeader {
 }
 
 // roleChanged handles NOTIFY_BROKER_ROLE_CHANGED.
-func (s *Service) roleChanged(q *remoting.Request) {
+func (s *Service) roleChanged(r *remoting.Request) {
 	var m protocol.MasterInfo
-	if err := protocol.DecodeHeader(q.Fields, &m); err != nil {
-		q.Error(protocol.RespSystemError, err.Error())
+	if err := protocol.DecodeHeader(r.Fields, &m); err != nil {
+		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
 	if s.manager == nil {
-		q.Error(protocol.RespSystemError, "enableControllerMode is false: this broker's role does not change")
+		r.Error(protocol.RespSystemError, "enableControllerMode is false: this broker's role does not change")
 		return
 	}
 	// The request is unsigned, so with access control anyone may have sent it. And a replica that has just
 	// started may have to verify its log first. In these cases, query the controllers.
 	if s.ACL.Enabled() || !s.manager.hasRole() || s.manager.Identity.unverified.Load() {
 		task.Notify(s.manager.wakeup)
-		q.Reply(q.Response())
+		r.Reply(r.Response())
 		return
 	}
-	if err := s.manager.applyRole(&m, decodeSyncStateSet(q.Body)); err != nil && !errors.Is(err, ErrClosing) {
+	if err := s.manager.applyRole(&m, decodeSyncStateSet(r.Body)); err != nil && !errors.Is(err, ErrClosing) {
 		s.Log.Error("role could not be changed, will try again", "master", m.MasterAddress, "epoch", m.MasterEpoch, "err", err)
 		task.Notify(s.manager.wakeup)
 	}
-	q.Reply(q.Response())
+	r.Reply(r.Response())
 }
 
 // epochCache handles GET_BROKER_EPOCH_CACHE.
-func (s *Service) epochCache(q *remoting.Request) {
+func (s *Service) epochCache(r *remoting.Request) {
 	if s.manager == nil {
-		q.Error(protocol.RespSystemError, "this broker has no epochs: enableControllerMode is false")
+		r.Error(protocol.RespSystemError, "this broker has no epochs: enableControllerMode is false")
 		return
 	}
-	q.ReplyJSON(s.manager.epochEntries())
+	r.ReplyJSON(s.manager.epochEntries())
 }
 
 // resetMasterFlushOffset handles RESET_MASTER_FLUSH_OFFSET of mqadmin.

@@ -30,19 +30,19 @@ const (
 func (s *slaveSync) stayConnected(stop <-chan struct{}) {
 	ctx, cancel := task.Until(stop)
 	defer cancel()
-	pause, complaint := minConnectDelay, ""
+	pause, lastError := minConnectDelay, ""
 	for {
 		var err error
 		connected := s.ha.Status().Client.Activated
 		s.Role.Master().SetConnected(connected)
 		if connected && s.Role.Master().VerifiedAddr() != "" {
-			pause, complaint = maxConnectDelay, ""
+			pause, lastError = maxConnectDelay, ""
 		} else {
 			err = s.connect(ctx)
 			pause = min(2*pause, maxConnectDelay)
 		}
-		if err != nil && ctx.Err() == nil && err.Error() != complaint {
-			complaint = err.Error()
+		if err != nil && ctx.Err() == nil && err.Error() != lastError {
+			lastError = err.Error()
 			s.Log.Warn("not replicating", "err", err)
 		}
 		select {
@@ -55,8 +55,7 @@ func (s *slaveSync) stayConnected(stop <-chan struct{}) {
 	}
 }
 
-// findMaster returns the master's address for requests, and its HA address. Either is "" if
-// it is not known.
+// findMaster returns the master's address for requests, and its HA address. Either is "" if it is not known.
 func (s *slaveSync) findMaster(ctx context.Context) (addr, haAddr string) {
 	cfg := s.Config.Get()
 	addr, haAddr = s.Role.Master().Addrs()
@@ -118,8 +117,7 @@ func (s *slaveSync) verifyHAAddress(ctx context.Context, leader, haAddr string) 
 	return s.checkSameGroup(guess, resp.Body)
 }
 
-// brokerAddrOf guesses the address for requests from the HA address. By default its port
-// is one lower.
+// brokerAddrOf guesses the address for requests from the HA address. By default its port is one lower.
 func brokerAddrOf(haAddr string) string {
 	host, port, err := net.SplitHostPort(haAddr)
 	n, notNumber := strconv.Atoi(port)
@@ -129,8 +127,7 @@ func brokerAddrOf(haAddr string) string {
 	return net.JoinHostPort(host, strconv.Itoa(n-1))
 }
 
-// verifyMaster makes sure, before anything is copied, that a master belongs to the
-// slave's own group.
+// verifyMaster makes sure, before anything is copied, that a master belongs to the slave's own group.
 func (s *slaveSync) verifyMaster(ctx context.Context, addr string) error {
 	if s.Role.Master().VerifiedAddr() == addr {
 		return nil
@@ -196,14 +193,14 @@ func (s *slaveSync) checkMasterCluster(ctx context.Context) error {
 // checkDuplicateMaster returns an error if the group already has another master that responds. The name servers
 // would alternate between the two, and each would get half of the messages.
 func (s *slaveSync) checkDuplicateMaster(ctx context.Context) error {
-	rivals := make(chan string)
+	masters := make(chan string)
 	servers := s.Registrar.Addresses()
 	for _, ns := range servers {
-		go func() { rivals <- s.findOtherMaster(ctx, ns) }()
+		go func() { masters <- s.findOtherMaster(ctx, ns) }()
 	}
 	found := ""
 	for range servers {
-		if addr := <-rivals; addr != "" {
+		if addr := <-masters; addr != "" {
 			found = addr
 		}
 	}

@@ -61,13 +61,13 @@ func (s *slaveSync) progressTables() []progressTable {
 	return all
 }
 
-func applyJSON[T any](take func(*T)) func([]byte) error {
+func applyJSON[T any](apply func(*T)) func([]byte) error {
 	return func(body []byte) error {
 		var table T
 		if err := protocol.Unmarshal(body, &table); err != nil {
 			return err
 		}
-		take(&table)
+		apply(&table)
 		return nil
 	}
 }
@@ -79,25 +79,23 @@ func applyJSON[T any](take func(*T)) func([]byte) error {
 func (s *slaveSync) syncLoop(stop <-chan struct{}) {
 	ctx, cancel := task.Until(stop)
 	defer cancel()
-	complaint := ""
+	lastError := ""
 	for {
 		pause := protocol.Millis(s.Config.Get().SlaveSyncInterval)
 		addr := s.Role.Master().VerifiedAddr()
 		if addr == "" || s.Role.ActingMaster() || !s.ha.Status().Client.Activated {
 			pause = minConnectDelay
 		} else if err := s.syncFrom(ctx, addr); err == nil {
-			complaint = ""
+			lastError = ""
 		} else if ctx.Err() == nil {
 			pause = min(pause, maxConnectDelay)
-			if err.Error() != complaint {
-				complaint = err.Error()
+			if err.Error() != lastError {
+				lastError = err.Error()
 				s.Log.Warn("not all of the master's tables could be copied", "err", err)
 			}
 		}
-		select {
-		case <-stop:
+		if !task.Sleep(stop, pause) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }
@@ -145,16 +143,12 @@ func (s *slaveSync) awaitLog(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
 	for end := time.Now().Add(logCatchUpTimeout); s.Store.MaxPhysical() < master.MasterCommitLogMaxOffset; {
 		if time.Now().After(end) {
 			return errors.New("the log is behind the master's; offsets are copied later")
 		}
-		select {
-		case <-ctx.Done():
+		if !task.Sleep(ctx.Done(), 5*time.Millisecond) {
 			return ctx.Err()
-		case <-tick.C:
 		}
 	}
 	return nil
@@ -171,14 +165,14 @@ func (s *slaveSync) applyTimerCheckpoint(body []byte) error {
 // applyTopics replaces the topics by the master's. It deletes the queues of the topics in known that the master
 // no longer has, and rebuilds queues of the wrong type.
 func (s *slaveSync) applyTopics(f *protocol.TopicConfigTable, known map[string]bool) {
-	gone, turned := s.Topics.SyncFromMaster(f, known)
+	deleted, retyped := s.Topics.SyncFromMaster(f, known)
 	s.Topics.SyncMappings(f)
-	for _, name := range gone {
+	for _, name := range deleted {
 		if err := s.Store.DeleteTopic(name); err != nil {
 			s.Log.Error("queues of a deleted topic cannot be deleted", "topic", name, "err", err)
 		}
 	}
-	for _, name := range turned {
+	for _, name := range retyped {
 		if err := s.Store.RebuildQueues(name); err != nil {
 			s.Log.Error("cannot rebuild consume queues of the wrong type", "topic", name, "err", err)
 		}
@@ -331,7 +325,7 @@ func (s *slaveSync) fetchTopicConfig(topic string) {
 // recreateMissingTopics creates the unresolved topics that have messages. They get as many queues as have
 // messages, but at least the default number.
 func (s *slaveSync) recreateMissingTopics() {
-	var made []protocol.TopicConfig
+	var configs []protocol.TopicConfig
 	for _, name := range s.Topics.TakeUnresolved() {
 		queues := s.Store.Queues(name)
 		if len(queues) == 0 || s.Topics.Get(name) != nil {
@@ -343,10 +337,10 @@ func (s *slaveSync) recreateMissingTopics() {
 		}
 		c := protocol.NewTopicConfig(name)
 		c.ReadQueueNums, c.WriteQueueNums = n, n
-		made = append(made, c)
+		configs = append(configs, c)
 		s.Log.Warn("a topic's config is lost; recreating it with the defaults", "topic", name, "queues", n)
 	}
-	s.Topics.Update(made...)
+	s.Topics.Update(configs...)
 }
 
 // orphanTopics returns the topics that have messages but no config.

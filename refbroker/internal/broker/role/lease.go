@@ -90,10 +90,10 @@ const maxElectionTime = time.Second
 
 // Grant records a controller's response to a heartbeat; until comes from BeforeHeartbeat. It reports whether
 // the role must be confirmed by querying the controllers.
-func (l *Lease) Grant(addr string, until time.Time, leads bool) (ask bool) {
+func (l *Lease) Grant(addr string, until time.Time, fromLeader bool) (confirm bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.grants[addr] = grant{until, leads}
+	l.grants[addr] = grant{until, fromLeader}
 	if l.doubtSince.IsZero() && l.expiry.Load() > 0 && !l.Valid() {
 		l.doubtSince = time.Now()
 	}
@@ -103,13 +103,13 @@ func (l *Lease) Grant(addr string, until time.Time, leads bool) (ask bool) {
 
 // Confirm records that the broker has the role that the controllers named in response to a query sent at the
 // given time.
-func (l *Lease) Confirm(asked time.Time) {
+func (l *Lease) Confirm(sentAt time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if asked.Sub(l.lostAt) > maxElectionTime {
+	if sentAt.Sub(l.lostAt) > maxElectionTime {
 		l.needsAllAcks.Store(false)
 	}
-	if asked.After(l.doubtSince) {
+	if sentAt.After(l.doubtSince) {
 		l.doubtSince = time.Time{}
 		l.renew()
 	}

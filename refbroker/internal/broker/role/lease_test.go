@@ -70,12 +70,12 @@ func TestLeaseInDoubt(t *testing.T) {
 		if answered() || !l.Valid() {
 			t.Fatal("a first lease is in doubt")
 		}
-		asked := time.Now()
+		sentAt := time.Now()
 		time.Sleep(time.Minute)
 		if !answered() || l.Valid() {
 			t.Error("the lease is back without a question")
 		}
-		if l.Confirm(asked); l.Valid() {
+		if l.Confirm(sentAt); l.Valid() {
 			t.Error("an answer from before the pause brought it back")
 		}
 		time.Sleep(time.Second)

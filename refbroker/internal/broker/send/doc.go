@@ -1,6 +1,5 @@
 // Package send serves the requests that store a client's message: sends and batches, replies, messages that
-// consumers send back, and recalls (Java: SendMessageProcessor, ReplyMessageProcessor and
-// RecallMessageProcessor).
+// consumers send back, and recalls (Java: SendMessageProcessor, ReplyMessageProcessor and RecallMessageProcessor).
 //
 // A send runs in the connection's reader. It is validated and staged there, and all sends that were read
 // together are written with one system call. The response waits for the disk and the replicas through

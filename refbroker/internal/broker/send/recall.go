@@ -46,8 +46,7 @@ func (p *Processor) recall(r *remoting.Request) {
 	p.Writer.WhenDurable(&res, &c)
 }
 
-// Stored responds. A replication timeout counts as success, unless a replica that lacks the marker may become
-// master.
+// Stored responds. A replication timeout counts as success, unless a replica that lacks the marker may become master.
 func (c *recallCall) Stored(s store.Status) {
 	if !c.p.Role.CanAck(s) {
 		c.fail()

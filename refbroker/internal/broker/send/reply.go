@@ -80,12 +80,12 @@ func (c *replyCall) push() string {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), replyTimeout)
 	defer cancel()
-	answer, err := conn.Invoke(ctx, c.pushCommand())
+	resp, err := conn.Invoke(ctx, c.pushCommand())
 	switch {
 	case err != nil:
 		c.p.Log.Warn("reply cannot be pushed to the client", "client", id, "err", err)
-	case answer.Status != protocol.RespSuccess:
-		c.p.Log.Warn("client rejected a reply", "client", id, "code", answer.Status, "remark", answer.Remark)
+	case resp.Status != protocol.RespSuccess:
+		c.p.Log.Warn("client rejected a reply", "client", id, "code", resp.Status, "remark", resp.Remark)
 	default:
 		return ""
 	}

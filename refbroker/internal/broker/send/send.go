@@ -155,8 +155,7 @@ func (c *sendCall) checkQueue() (protocol.ResponseCode, string) {
 	return protocol.RespSuccess, ""
 }
 
-// topicNameRemark is meta.TopicNameRemark, but accepts existing retry topics, because those of POP may contain
-// a "+".
+// topicNameRemark is meta.TopicNameRemark, but accepts existing retry topics, because those of POP may contain a "+".
 func (c *sendCall) topicNameRemark() string {
 	if c.topic != nil && meta.IsRetryTopic(c.h.Topic) && store.IsValidDirName(c.h.Topic) {
 		return ""
@@ -168,7 +167,8 @@ func (c *sendCall) topicNameRemark() string {
 func (c *sendCall) createTopic() (protocol.ResponseCode, string) {
 	flag := int32(0)
 	retry := meta.IsRetryTopic(c.h.Topic)
-	if c.p.Topics.Count() >= config.MaxAutoTopics && (!retry || c.p.Groups.Get(strings.TrimPrefix(c.h.Topic, protocol.PrefixRetry)) == nil) {
+	if c.p.Topics.Count() >= config.MaxAutoTopics &&
+		(!retry || c.p.Groups.Get(strings.TrimPrefix(c.h.Topic, protocol.PrefixRetry)) == nil) {
 		return protocol.RespTopicNotExist, "topic " + c.h.Topic + ": " + meta.ErrTopicLimit.Error()
 	}
 	if c.h.UnitMode {
@@ -289,7 +289,8 @@ func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, strin
 	group, _, _ := strings.Cut(strings.TrimPrefix(m.Topic, protocol.PrefixRetry), "+")
 	g := c.p.Groups.GetOrCreate(group)
 	if g == nil {
-		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(group, "subscription group not exist, "+group+" "+meta.SeeFAQ)
+		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(group,
+			"subscription group not exist, "+group+" "+meta.SeeFAQ)
 	}
 	limit := g.RetryMaxTimes
 	if c.r.Version >= versionMaxReconsume && c.h.HasMaxReconsumeTimes {
@@ -309,8 +310,7 @@ func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, strin
 // versionMaxReconsume is V3_4_9. From this version on, clients send their own maximum of attempts.
 const versionMaxReconsume = 121
 
-// storeResult converts the store's status to a response code. RespSuccess means that the
-// messages are in the log.
+// storeResult converts the store's status to a response code. RespSuccess means that the messages are in the log.
 func (c *sendCall) storeResult() (protocol.ResponseCode, string) {
 	if _, ok := put.StoredCode(c.res.Status); ok {
 		return protocol.RespSuccess, ""
@@ -349,8 +349,7 @@ func (c *sendCall) batchIDs() string {
 	return protocol.UnsafeString(ids)
 }
 
-// reject responds with an error. The header still has the fields that clients read before
-// they look at the code.
+// reject responds with an error. The header still has the fields that clients read before they look at the code.
 func (c *sendCall) reject(code protocol.ResponseCode, remark string) {
 	c.unpinMapping()
 	cfg := c.p.Config.Get()
@@ -456,3 +455,53 @@ func (c *sendCall) respond() {
 }
 
 var ErrQueueLimit = fmt.Errorf("the broker has reached its limit of %d queues with messages; delete unused topics", config.MaxStoreQueues)
+
+// toPart directs a message for a logical queue to its last part. If the producer leaves the
+// choice to the broker, it is a queue that the broker leads.
+func (c *sendCall) toPart() (protocol.ResponseCode, string) {
+	if meta.PhysicalOnly(c.r.Fields) {
+		return protocol.RespSuccess, ""
+	}
+	if c.pinMapping(); c.mapping == nil { // it was deleted meanwhile
+		return protocol.RespTopicNotExist, meta.NoTopicRemark(c.h.Topic)
+	}
+	c.logical = c.h.QueueID
+	history := statictopic.LedHistory(&c.mapping.Mapping, c.logical)
+	if c.logical < 0 {
+		for id := range c.mapping.HostedQueues {
+			if history = statictopic.LedHistory(&c.mapping.Mapping, id); history != nil {
+				c.logical = id
+				break
+			}
+		}
+	}
+	if history == nil {
+		return meta.NotLeader(c.mapping, c.logical)
+	}
+	c.part = &history[len(history)-1]
+	c.h.QueueID = c.part.QueueID
+	return protocol.RespSuccess, ""
+}
+
+// pinMapping counts the send as pending under the current mapping, until unpinMapping. An update replaces the
+// mapping and then reads the count; pinMapping counts and then checks that the mapping is still current. So the
+// update misses no send.
+func (c *sendCall) pinMapping() {
+	for c.topic != nil && c.topic.Mapping != nil {
+		m := c.topic.Mapping
+		m.AddPendingSends(1)
+		if c.topic = c.p.Topics.Get(c.h.Topic); c.topic != nil && c.topic.Mapping == m {
+			c.mapping, c.counted = m, m
+			return
+		}
+		m.AddPendingSends(-1)
+	}
+}
+
+// unpinMapping is called once the message is in the log, or has been rejected.
+func (c *sendCall) unpinMapping() {
+	if c.counted != nil {
+		c.counted.AddPendingSends(-1)
+		c.counted = nil
+	}
+}

@@ -91,10 +91,11 @@ type sendBackCall struct {
 
 // run stores the message. The response has to wait for res, unless that is nil.
 func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, remark string) {
-	b, cfg := c.p, c.p.Config.Get()
-	g := b.Groups.GetOrCreate(c.group)
+	p, cfg := c.p, c.p.Config.Get()
+	g := p.Groups.GetOrCreate(c.group)
 	if g == nil {
-		return nil, protocol.RespSubscriptionGroupNotExist, b.Groups.MissingRemark(c.group, "subscription group not exist, "+c.group+" "+meta.SeeFAQ)
+		return nil, protocol.RespSubscriptionGroupNotExist, p.Groups.MissingRemark(c.group,
+			"subscription group not exist, "+c.group+" "+meta.SeeFAQ)
 	}
 	if cfg.BrokerPermission&protocol.PermWrite == 0 {
 		return nil, protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] sending message is forbidden"
@@ -109,11 +110,11 @@ func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, 
 	if !store.IsValidDirName(name) { // otherwise the message would be lost when its delay is over
 		return nil, protocol.RespSystemError, fmt.Sprintf("the name of the group[%s] can be part of no topic", g.GroupName)
 	}
-	t, _ := b.Topics.EnsureRetryTopic(g, c.isOrdered(name), meta.UnitSysFlag(false, c.unit))
+	t, _ := p.Topics.EnsureRetryTopic(g, c.isOrdered(name), meta.UnitSysFlag(false, c.unit))
 	if t.Perm&protocol.PermWrite == 0 {
 		return nil, protocol.RespNoPermission, fmt.Sprintf("the topic[%s] sending message is forbidden", name)
 	}
-	_, m, err := b.ACL.ResolveOffset(b.Store, c.r, c.offset, acl.ReadBy(c.group))
+	_, m, err := p.ACL.ResolveOffset(p.Store, c.r, c.offset, acl.ReadBy(c.group))
 	if no := auth.Error(""); errors.As(err, &no) {
 		return nil, protocol.RespNoPermission, string(no)
 	}
@@ -124,15 +125,15 @@ func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, 
 		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d: %v", c.offset, err)
 	}
 	c.rewrite(m, t, g)
-	put := b.Store.Append(m)
+	put := p.Store.Append(m)
 	if put.Status != store.PutOK {
 		return nil, protocol.RespSystemError, put.Status.String()
 	}
-	b.Writer.CountStored(m.Topic, &put)
+	p.Writer.CountStored(m.Topic, &put)
 	origin := protocol.TopicGroup{Topic: c.origin, Group: g.GroupName}
-	b.Stats.CountSendBack(origin)
+	p.Stats.CountSendBack(origin)
 	if c.dead {
-		b.Metrics.CountDeadLetter(origin)
+		p.Metrics.CountDeadLetter(origin)
 	}
 	return &put, protocol.RespSuccess, ""
 }

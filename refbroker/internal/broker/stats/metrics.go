@@ -76,8 +76,10 @@ func NewMetrics(isSystem func(topic string) bool) *Metrics {
 			protocol.SysFlagCommit:   counter("commit_messages_total", "Transactions committed.", "topic"),
 			protocol.SysFlagRollback: counter("rollback_messages_total", "Transactions rolled back.", "topic"),
 		},
-		commits:     histogram("finish_message_latency_milliseconds", "Time from a half message to its commit, in seconds despite the name.", commitBuckets, "topic"),
-		deadLetters: counter("send_to_dlq_messages_total", "Messages that went to the dead letter queue of a group.", "topic", "consumer_group", "is_system"),
+		commits: histogram("finish_message_latency_milliseconds",
+			"Time from a half message to its commit, in seconds despite the name.", commitBuckets, "topic"),
+		deadLetters: counter("send_to_dlq_messages_total", "Messages that went to the dead letter queue of a group.",
+			"topic", "consumer_group", "is_system"),
 		popIn: counter("pop_revive_in_message_total", "Checkpoints and acknowledgements of pops that were stored.",
 			"consumer_group", "topic", "revive_message_type", "put_status"),
 		popOut: counter("pop_revive_out_message_total", "Checkpoints and acknowledgements of pops that were read.",
@@ -114,13 +116,13 @@ func (m *Metrics) ObserveResponse(r *remoting.Request, code protocol.ResponseCod
 }
 
 // CountTransactionEnd counts a commit or rollback of a half message that is age ms old.
-func (m *Metrics) CountTransactionEnd(topic string, verdict int32, age int64) {
-	if m == nil || m.ended[verdict] == nil {
+func (m *Metrics) CountTransactionEnd(topic string, decision int32, age int64) {
+	if m == nil || m.ended[decision] == nil {
 		return
 	}
 	topic = strings.Clone(topic)
-	m.ended[verdict].WithLabelValues(topic).Inc()
-	if verdict == protocol.SysFlagCommit {
+	m.ended[decision].WithLabelValues(topic).Inc()
+	if decision == protocol.SysFlagCommit {
 		observeSeconds(m.commits, age, topic)
 	}
 }
@@ -141,8 +143,7 @@ func (m *Metrics) CountTimerDequeue(topic string) {
 	}
 }
 
-// observeSeconds records a duration in whole seconds. As in Java, it drops negative ones, which come from clock
-// skew.
+// observeSeconds records a duration in whole seconds. As in Java, it drops negative ones, which come from clock skew.
 func observeSeconds(h *prometheus.HistogramVec, ms int64, labels ...string) {
 	if s := ms / 1000; s >= 0 {
 		h.WithLabelValues(labels...).Observe(float64(s))

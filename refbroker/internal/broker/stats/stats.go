@@ -1,12 +1,15 @@
 package stats
 
 import (
+	"fmt"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -69,10 +72,9 @@ func (s *Stats) findMeter(name, key string, t *Topic) *meter {
 
 // Stats counts what producers put and consumers get.
 type Stats struct {
-	put, get          meter // messages of the whole broker
-	userPut, userGet  meter // without those of system topics
-	checkpoints, acks meter // checkpoints of pops, and messages acknowledged
-	putBytes          atomic.Int64
+	put, get          meter        // messages of the whole broker
+	userPut, userGet  meter        // without those of system topics
+	checkpoints, acks meter        // checkpoints of pops, and messages acknowledged
 	getFound, getMiss atomic.Int64 // pulls with and without messages
 	getMax            atomic.Int64 // longest store read of a pull, ns
 
@@ -103,7 +105,6 @@ func (s *Stats) CountPut(topic string, t *Topic, nums, bytes int64) {
 	if !s.isSystem(topic) {
 		s.userPut.add(nums)
 	}
-	s.putBytes.Add(bytes)
 	t.puts.add(nums)
 	t.bytes.add(bytes)
 }
@@ -204,8 +205,7 @@ type history struct {
 	taken int // total number of samples
 }
 
-// Sample records the counters for the rates of RuntimeInfo. Call it every second, with the store's
-// PutDistribution.
+// Sample records the counters for the rates of RuntimeInfo. Call it every second, with the store's PutDistribution.
 func (s *Stats) Sample(now time.Time, times putTimes) {
 	put, get := s.put.sum.Load(), s.get.sum.Load()
 	s.days.rollOver(now, s.userPut.sum.Load(), s.userGet.sum.Load())
@@ -216,8 +216,7 @@ func (s *Stats) Sample(now time.Time, times putTimes) {
 	h.taken++
 }
 
-// rate returns the events per second of a counter over the last seconds, or over fewer if
-// there are fewer samples.
+// rate returns the events per second of a counter over the last seconds, or over fewer if there are fewer samples.
 func (h *history) rate(seconds int, counter func(*sample) int64) float64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -317,3 +316,83 @@ func (s *Stats) EachConsumed(f func(k protocol.TopicGroup, messages, bytes int64
 		f(k, g.nums.sum.Load(), g.bytes.sum.Load())
 	}
 }
+
+// RuntimeInfo returns the traffic entries of GET_BROKER_RUNTIME_INFO.
+func (s *Stats) RuntimeInfo(st *store.Stats) map[string]string {
+	h := &s.history
+	today, yesterday := s.days.dayStarts()
+	times := h.putTimes()
+	average := 0.0
+	if st.PutMessages > 0 {
+		average = float64(st.PutBytes) / float64(st.PutMessages)
+	}
+	return map[string]string{
+		"putTps":                      h.formatRates(func(x *sample) int64 { return x.put }),
+		"getFoundTps":                 h.formatRates(func(x *sample) int64 { return x.found }),
+		"getMissTps":                  h.formatRates(func(x *sample) int64 { return x.miss }),
+		"getTotalTps":                 h.formatRates(func(x *sample) int64 { return x.found + x.miss }),
+		"getTransferredTps":           h.formatRates(func(x *sample) int64 { return x.transferred }),
+		"msgPutTotalYesterdayMorning": fmt.Sprint(yesterday.put),
+		"msgPutTotalTodayMorning":     fmt.Sprint(today.put),
+		"msgPutTotalTodayNow":         fmt.Sprint(s.userPut.sum.Load()),
+		"msgGetTotalYesterdayMorning": fmt.Sprint(yesterday.get),
+		"msgGetTotalTodayMorning":     fmt.Sprint(today.get),
+		"msgGetTotalTodayNow":         fmt.Sprint(s.userGet.sum.Load()),
+		"putMessageTimesTotal":        fmt.Sprint(st.PutMessages),
+		"putMessageFailedTimes":       fmt.Sprint(st.PutFailed),
+		"putMessageSizeTotal":         fmt.Sprint(st.PutBytes),
+		"putMessageAverageSize":       strconv.FormatFloat(average, 'f', -1, 64),
+		"putMessageEntireTimeMax":     fmt.Sprint(st.PutMaxMillis),
+		"putMessageDistributeTime":    times.String(),
+		"putLatency99":                fmt.Sprintf("%.2f", times.quantile(0.99)),
+		"putLatency999":               fmt.Sprintf("%.2f", times.quantile(0.999)),
+		"getMessageEntireTimeMax":     fmt.Sprint(s.getMax.Load() / int64(time.Millisecond)),
+		"dispatchMaxBuffer":           "0", // always 0 in Java too, but monitoring tools expect the key
+	}
+}
+
+// formatRates writes the events per second of the last 10, 60 and 600 seconds.
+func (h *history) formatRates(counter func(*sample) int64) string {
+	return formatRate(h.rate(10, counter)) + " " + formatRate(h.rate(60, counter)) + " " + formatRate(h.rate(600, counter))
+}
+
+// putTimes counts appends by their duration, see store.Stats.PutDistribution.
+type putTimes [len(putBuckets)]int64
+
+// putBuckets are the buckets by Java's names, with their upper bounds in ms.
+var putBuckets = [...]struct {
+	name string
+	most float64
+}{
+	{"[<=0ms]", 0}, {"[0~10ms]", 10}, {"[10~50ms]", 50}, {"[50~100ms]", 100}, {"[100~200ms]", 200}, {"[200~500ms]", 500},
+	{"[500ms~1s]", 1000}, {"[1~2s]", 2000}, {"[2~3s]", 3000}, {"[3~4s]", 4000}, {"[4~5s]", 5000}, {"[5~10s]", 10_000},
+	{"[10s~]", 10_000},
+}
+
+// String formats the counts as Java does. Monitoring tools split the text at each space.
+func (p putTimes) String() string {
+	var text strings.Builder
+	for i, n := range p {
+		fmt.Fprintf(&text, "%s:%d ", putBuckets[i].name, n)
+	}
+	return text.String()
+}
+
+// quantile returns a quantile of the append times, in ms. As in Java, it interpolates linearly within a bucket.
+func (p putTimes) quantile(share float64) float64 {
+	var total int64
+	for _, n := range p {
+		total += n
+	}
+	rank, low := int64(float64(total)*share), 0.0
+	for i, n := range p {
+		upper := putBuckets[i].most
+		if rank <= n {
+			return low + (upper-low)*float64(rank)/float64(max(n, 1))
+		}
+		rank, low = rank-n, upper
+	}
+	return low
+}
+
+func formatRate(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }

@@ -15,6 +15,7 @@ import (
 	"rmqbench/refbroker/internal/broker/put"
 	"rmqbench/refbroker/internal/broker/stats"
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -41,13 +42,7 @@ const (
 
 // runChecks checks the half messages periodically, until stop is closed.
 func (s *Service) runChecks(stop <-chan struct{}) {
-	for {
-		interval := protocol.Millis(max(s.Config.Get().TransactionCheckInterval, 1))
-		select {
-		case <-stop:
-			return
-		case <-time.After(interval):
-		}
+	for task.Sleep(stop, protocol.Millis(max(s.Config.Get().TransactionCheckInterval, 1))) {
 		s.CheckNow(stop)
 	}
 }
@@ -73,12 +68,11 @@ type checkRun struct {
 	began time.Time
 	stop  <-chan struct{}
 
-	half, op   int64           // the saved offsets in both topics
-	nextOp     int64           // next op message to read
-	removed    map[int64]int64 // offset of an ended half message → offset of its op message
-	remaining  map[int64]int   // offset of an op message → how many of its half messages the check has not passed
-	done       []int64         // op messages that are no longer needed
-	lastOpBorn int64           // born time of the last op message read, ms
+	half, op  int64           // the saved offsets in both topics
+	nextOp    int64           // next op message to read
+	removed   map[int64]int64 // offset of an ended half message → offset of its op message
+	remaining map[int64]int   // offset of an op message → how many of its half messages the check has not passed
+	done      []int64         // op messages that are no longer needed
 }
 
 var errCheckLater = errors.New("not due for a check yet")
@@ -92,11 +86,8 @@ func (c *checkRun) run() error {
 	at := c.half
 	var err error
 	for end := c.began.Add(maxCheckTime); time.Now().Before(end) && err == nil; {
-		select {
-		case <-c.stop:
-			err = errCheckLater
-			continue
-		default:
+		if task.Stopped(c.stop) {
+			break
 		}
 		if by, ok := c.removed[at]; ok {
 			c.markPassed(at, by)
@@ -125,8 +116,7 @@ func (c *checkRun) savedOffset(topic string) int64 {
 	return max(at, c.s.Store.MinOffset(topic, c.queue))
 }
 
-// readAllOps writes the pending op messages, and then reads them all. Transactions that end later are in
-// Service.ended.
+// readAllOps writes the pending op messages, and then reads them all. Transactions that end later are in Service.ended.
 func (c *checkRun) readAllOps() error {
 	t := c.s
 	if err := t.WriteOps(0); err != nil {
@@ -148,13 +138,9 @@ func (c *checkRun) readAllOps() error {
 
 // awaitDispatch waits until all records before a physical offset are in their queues.
 func (c *checkRun) awaitDispatch(before int64) error {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
 	for end := time.Now().Add(dispatchTimeout); c.s.Store.Stats().Dispatched < before; {
-		select {
-		case <-c.stop:
+		if !task.Sleep(c.stop, 5*time.Millisecond) {
 			return errCheckLater
-		case <-tick.C:
 		}
 		if time.Now().After(end) {
 			return errors.New("the consume queues are behind the log; transactions are checked later")
@@ -169,8 +155,8 @@ func (c *checkRun) readOps() (n int, err error) {
 	for ; n < opBatchReads; n++ {
 		phys, _, _, ok := s.ConsumeQueueUnit(protocol.TopicOpHalf, c.queue, c.nextOp)
 		if !ok {
-			if least := s.MinOffset(protocol.TopicOpHalf, c.queue); c.nextOp < least {
-				c.nextOp = least
+			if first := s.MinOffset(protocol.TopicOpHalf, c.queue); c.nextOp < first {
+				c.nextOp = first
 				continue
 			}
 			return n, nil
@@ -192,7 +178,6 @@ func (c *checkRun) readOp(record []byte) error {
 	if _, err := protocol.DecodeMessage(record, &m); err != nil {
 		return err
 	}
-	c.lastOpBorn = m.BornTimestamp
 	tag, _ := protocol.Property(m.Properties, protocol.PropTags)
 	if tag == OpTag {
 		for word := range strings.SplitSeq(string(m.Body), ",") {
@@ -231,14 +216,14 @@ func (c *checkRun) commitProgress(at int64) {
 		}
 	}
 	if at != c.half || op != c.op {
-		b := c.s
-		b.Offsets.RequireLogFlush() // the copies and commits must be on disk before these offsets
+		c.s.Offsets.RequireLogFlush() // the copies and commits must be on disk before these offsets
 		if at != c.half {
-			b.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicHalf, Group: SystemGroup}, c.queue, at)
-			meta.LogUnsaved(b.Log, "consumer offsets", b.Offsets.Save(b.Store.Flush)) // at once: after a crash, Java would check messages again that were put back
+			c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicHalf, Group: SystemGroup}, c.queue, at)
+			// At once: after a crash, Java would check messages again that were put back.
+			meta.LogUnsaved(c.s.Log, "consumer offsets", c.s.Offsets.Save(c.s.Store.Flush))
 		}
 		if op != c.op { // after the save: with this offset and the old half offset, ended transactions would seem open
-			b.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicOpHalf, Group: SystemGroup}, c.queue, op)
+			c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicOpHalf, Group: SystemGroup}, c.queue, op)
 		}
 	}
 	c.s.forgetPassed(c.queue, at)
@@ -266,8 +251,8 @@ func (c *checkRun) checkHalf(at int64) (int64, error) {
 	s := c.s.Store
 	phys, _, _, ok := s.ConsumeQueueUnit(protocol.TopicHalf, c.queue, at)
 	if !ok {
-		if least := s.MinOffset(protocol.TopicHalf, c.queue); at < least {
-			return least, nil
+		if first := s.MinOffset(protocol.TopicHalf, c.queue); at < first {
+			return first, nil
 		}
 		return at, errCheckLater
 	}
@@ -309,14 +294,14 @@ func (s *Service) wasResolved(half *protocol.Message) bool {
 		return m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagCommit
 	}
 	return s.hasMessage(topic, uniq, half, committed) ||
-		s.hasMessage(meta.TopicTimer, uniq, half, committed) || s.hasMessage(protocol.TopicSchedule, uniq, half, committed) || // committed as a delayed message
+		s.hasMessage(meta.TopicTimer, uniq, half, committed) || // committed as a delayed message
+		s.hasMessage(protocol.TopicSchedule, uniq, half, committed) ||
 		s.hasMessage(protocol.TopicHalf, uniq, half, func(m *protocol.Message) bool {
 			return m.QueueID == half.QueueID && m.PhysicalOffset > half.PhysicalOffset
 		})
 }
 
-// hasMessage reports whether a topic has a message with the key of a half message for which
-// follows is true.
+// hasMessage reports whether a topic has a message with the key of a half message for which follows is true.
 func (s *Service) hasMessage(topic, uniq string, half *protocol.Message, follows func(*protocol.Message) bool) bool {
 	const margin = 2000 // times in the index are in seconds
 	found := false
@@ -332,17 +317,14 @@ func (s *Service) hasMessage(topic, uniq string, half *protocol.Message, follows
 	return found
 }
 
-// decide decides what to do with a half message that has not ended. It checks the conditions
-// in Java's order.
+// decide decides what to do with a half message that has not ended. It checks the conditions in Java's order.
 func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
 	cfg, now := c.s.Config.Get(), time.Now().UnixMilli()
 	age := now - protocol.ClampMillis(m.BornTimestamp)
 	times, _ := protocol.Property(m.Properties, protocol.PropTransactionChecks)
-	checks := 0
-	if times != "" {
-		if n, err := strconv.Atoi(times); err == nil {
-			checks = n
-		}
+	checks, err := strconv.Atoi(times)
+	if err != nil {
+		checks = 0
 	}
 	if times != "" && checks >= cfg.TransactionCheckMax || age > int64(cfg.FileReservedTime)*3600*1000 {
 		return at + 1, c.discard(m)
@@ -466,18 +448,17 @@ func (s *Service) CheckProducer(half *protocol.Message) {
 
 // discard moves a half message that was checked too often, or is too old, to TRANS_CHECK_MAX_TIME_TOPIC.
 func (c *checkRun) discard(m *protocol.Message) error {
-	b := c.s
-	topic, _ := b.Topics.Ensure(protocol.TopicMaxChecks, 1, protocol.PermRead|protocol.PermWrite, false, 0)
+	topic, _ := c.s.Topics.Ensure(protocol.TopicMaxChecks, 1, protocol.PermRead|protocol.PermWrite, false, 0)
 	moved := *m
 	moved.Topic, moved.QueueID = topic.TopicName, 0
-	res := b.Store.Append(&moved)
+	res := c.s.Store.Append(&moved)
 	if _, ok := put.StoredCode(res.Status); !ok {
 		return fmt.Errorf("move a half message to %s: %s", topic.TopicName, res.Status)
 	}
-	real, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
-	c.s.Counts.Add(real, -1, time.Now().UnixMilli())
-	b.Log.Warn("half message discarded", "topic", real, "queueOffset", m.QueueOffset, "storedIn", topic.TopicName)
-	b.Writer.CountPut(moved.Topic, stats.TypeTransaction, &res)
+	original, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
+	c.s.Counts.Add(original, -1, time.Now().UnixMilli())
+	c.s.Log.Warn("half message discarded", "topic", original, "queueOffset", m.QueueOffset, "storedIn", topic.TopicName)
+	c.s.Writer.CountPut(moved.Topic, stats.TypeTransaction, &res)
 	return nil
 }
 
@@ -504,8 +485,8 @@ func (s *Service) resumeCheck(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, "Put message back to RMQ_SYS_TRANS_HALF_TOPIC failed. "+res.Status.String())
 		return
 	}
-	real, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
-	s.Counts.Add(real, 1, time.Now().UnixMilli())
+	original, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
+	s.Counts.Add(original, 1, time.Now().UnixMilli())
 	s.Writer.CountPut(m.Topic, stats.TypeTransaction, &res)
 	r.Reply(r.Response())
 }

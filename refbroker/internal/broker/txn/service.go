@@ -95,14 +95,14 @@ const (
 )
 
 // New returns a Service, and reads the counts of open transactions.
-func New(b Deps) *Service {
+func New(d Deps) *Service {
 	t := &Service{
-		Deps: b, ops: map[int32]*opBatch{}, ended: map[halfKey]struct{}{}, moved: map[halfKey]*int64{}, wakeup: make(chan struct{}, 1),
+		Deps: d, ops: map[int32]*opBatch{}, ended: map[halfKey]struct{}{}, moved: map[halfKey]*int64{}, wakeup: make(chan struct{}, 1),
 	}
 	var err error
-	t.Counts, err = timer.OpenCounts(b.FS, filepath.Join(b.Config.Get().ConfigDir(), "transactionMetrics"), "transactionCount")
+	t.Counts, err = timer.OpenCounts(d.FS, filepath.Join(d.Config.Get().ConfigDir(), "transactionMetrics"), "transactionCount")
 	if err != nil {
-		b.Log.Warn("transaction metrics cannot be read and begin at 0", "err", err)
+		d.Log.Warn("transaction metrics cannot be read and begin at 0", "err", err)
 	}
 	return t
 }
@@ -158,8 +158,7 @@ type endCall struct {
 	fromCheck bool // the request follows a check
 }
 
-// endTransaction handles END_TRANSACTION. As in Java, a request that says neither commit
-// nor rollback gets no response.
+// endTransaction handles END_TRANSACTION. As in Java, a request that says neither commit nor rollback gets no response.
 func (s *Service) endTransaction(r *remoting.Request) {
 	var h protocol.EndTransactionRequestHeader
 	if r.FailOn(h.Decode(r.Fields)) {
@@ -219,9 +218,9 @@ func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remar
 // while the first one still waits for replicas.
 func (c *endCall) endOnce(half *protocol.Message) (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
-	alone := &c.s.endLocks[uint64(protocol.TagsCode(uniq))%uint64(len(c.s.endLocks))]
-	alone.Lock()
-	defer alone.Unlock()
+	lock := &c.s.endLocks[uint64(protocol.TagsCode(uniq))%uint64(len(c.s.endLocks))]
+	lock.Lock()
+	defer lock.Unlock()
 	key := halfKey{half.QueueID, c.offset}
 	if c.s.hasEnded(key) {
 		return &store.PutResult{End: c.s.Store.MaxPhysical(), Pending: true}, protocol.RespSuccess, ""
@@ -240,8 +239,7 @@ func (c *endCall) endOnce(half *protocol.Message) (res *store.PutResult, code pr
 }
 
 // readHalf reads the half message at a physical offset from its consume queue, even if the
-// replicas do not have it yet. errNoHalf means that there is none. After another error there
-// may be one.
+// replicas do not have it yet. errNoHalf means that there is none. After another error there may be one.
 func (s *Service) readHalf(phys int64, m *protocol.Message) error {
 	err := s.Store.LookupUnconfirmed(phys, func(record []byte) error {
 		if _, err := protocol.DecodeMessage(slices.Clone(record), m); err != nil {
@@ -397,14 +395,9 @@ func (s *Service) runOpWriter(stop <-chan struct{}) {
 		case <-s.wakeup:
 		case <-time.After(interval):
 		}
-		s.logOpError(s.WriteOps(interval))
-	}
-}
-
-// logOpError logs an error of WriteOps, which will be retried.
-func (s *Service) logOpError(err error) {
-	if err != nil {
-		s.Log.Error("cannot write op messages; will retry", "err", err)
+		if err := s.WriteOps(interval); err != nil {
+			s.Log.Error("cannot write op messages; will retry", "err", err)
+		}
 	}
 }
 
