@@ -105,11 +105,11 @@ var (
 	// seconds of its start, and then every thirty seconds.
 	ErrNoBroker = errors.New("the name server knows no master")
 	// ErrNotLeader means that a controller cannot respond because it is not the leader.
-	ErrNotLeader = errors.New("the controller does not lead")
+	ErrNotLeader = errors.New("the controller is not the leader")
 	// ErrUnauthenticated means that the access key is missing or unknown, or the secret key is wrong.
-	ErrUnauthenticated = errors.New("access control does not know this client")
+	ErrUnauthenticated = errors.New("authentication failed")
 	// ErrForbidden means that the user is authenticated but lacks a permission.
-	ErrForbidden = errors.New("access control does not allow this")
+	ErrForbidden = errors.New("permission denied by access control")
 )
 
 // Queue names one queue of a topic.
