@@ -8,7 +8,7 @@
 // The package prints nothing and renders no report; progress goes to an [Observer]. A missed threshold
 // or an invalid measurement is part of the record, not an error. Brokers are reached only through a driver.
 //
-// A Job is immutable, and may run concurrently with itself if each run has its own directory.
+// A Job does not change after Prepare, and can be run repeatedly. Each run starts a target of its own.
 package runner
 
 import (

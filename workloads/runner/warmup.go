@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -19,6 +20,8 @@ import (
 // their median latency fell from 300 ms to 0.5 ms. The time depends on the machine and the workload, so the
 // nodes get the workload's load until their compiler threads are idle.
 const (
+	measuresJIT       = runtime.GOOS == "linux" // the CPU time of threads is read from /proc
+	fixedWarmUp       = 90 * time.Second        // used without it
 	maxWarmUp         = 5 * time.Minute
 	jitSampleInterval = 5 * time.Second
 	jitIdleShare      = 0.1 // share of one core that idle compilers may use
@@ -39,6 +42,9 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 	defer func() { _ = admin.Close() }()
 	defer func() { _ = client.Close() }()
 	r.observer.Note("Warming up the Java nodes until their JIT compilers are idle …")
+	if !measuresJIT {
+		r.observer.Note("Measuring JIT activity needs Linux, so the warm-up takes a fixed " + fixedWarmUp.String() + ".")
+	}
 	began := time.Now()
 	idle := true
 	for i, plan := range r.Plan.WarmUp(maxWarmUp) {
@@ -72,8 +78,12 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 func loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Cluster) (idle bool, err error) {
 	warming, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	spent := func() time.Duration { return compileTime(cluster.Nodes()) }
+	if began := time.Now(); !measuresJIT {
+		spent = func() time.Duration { return min(time.Since(began), fixedWarmUp) }
+	}
 	watch := func() {
-		if awaitJITIdle(warming, func() time.Duration { return compileTime(cluster.Nodes()) }, jitSampleInterval) {
+		if awaitJITIdle(warming, spent, jitSampleInterval) {
 			cancel(errWarm)
 		}
 	}
