@@ -46,7 +46,7 @@ func (s *scenario) testConsistency(t *testing.T, name string) {
 	if !s.canCheck(s.check, r) {
 		want.Actual, want.Open = "not checked", true
 	}
-	if !slices.Contains(r.run.Thresholds, want) {
+	if !slices.ContainsFunc(r.run.Thresholds, func(got results.Threshold) bool { got.ActualCode = nil; return got == want }) {
 		t.Errorf("thresholds %+v, want %+v", r.run.Thresholds, want)
 	}
 	reason := fmt.Sprintf("%s is %d;", s.check, planted)

@@ -38,7 +38,8 @@ type Headline struct {
 	Bad                bool
 }
 
-type Fact struct{ Name, Value string }
+// Fact is a name with its value. It is an alias, so that other packages may write it as a plain pair.
+type Fact = struct{ Name, Value string }
 
 // Section is one part of a report.
 type Section struct {
