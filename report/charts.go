@@ -60,8 +60,6 @@ func anySamples(cols []timeline.LatencyColumn) bool {
 	return slices.ContainsFunc(cols, func(c timeline.LatencyColumn) bool { return c.Count > 0 })
 }
 
-func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
-
 // maxMarkers is the number of events that a chart labels. More labels would hide its lines.
 const maxMarkers = 12
 
@@ -239,7 +237,7 @@ func (g runReport) percentileChart() *chart.Chart {
 func (g runReport) markers() []chart.Marker {
 	var out []chart.Marker
 	for _, f := range g.Record.Run.Faults {
-		out = append(out, chart.Marker{present.FaultName(g.Lang, &f), float64(f.AtMillis) / 1000})
+		out = append(out, chart.Marker{Label: present.FaultName(g.Lang, &f), At: float64(f.AtMillis) / 1000})
 	}
 	events := g.Record.Run.Events
 	if len(events) > maxEvents {
@@ -272,7 +270,7 @@ func (g runReport) rejectedBands() []chart.Band {
 		if last := len(out) - 1; n > 0 && last >= 0 && from <= out[last].To+1e-6 {
 			out[last].To = to
 		} else if n > 0 {
-			out = append(out, chart.Band{g.Lang.Sprintf("rejected"), from, to})
+			out = append(out, chart.Band{Label: g.Lang.Sprintf("rejected"), From: from, To: to})
 		}
 	}
 	return out
@@ -283,7 +281,8 @@ func (g runReport) backlogChart() *chart.Chart {
 		return nil
 	}
 	c := g.newTimeChart("backlog", g.Lang.Sprintf("Backlog: acknowledged and not yet received"))
-	c.Series = []chart.Series{{Label: g.Lang.Sprintf("backlog"), Points: chart.Points(g.Columns, func(p timeline.Column) (float64, float64) { return p.Time, float64(p.Backlog) })}}
+	c.Series = []chart.Series{{Label: g.Lang.Sprintf("backlog"),
+		Points: chart.Points(g.Columns, func(p timeline.Column) (float64, float64) { return p.Time, float64(p.Backlog) })}}
 	_, high := chart.Range(c.Series)
 	if high == 0 {
 		return nil
@@ -303,7 +302,7 @@ func (g runReport) rejectionsChart() *chart.Chart {
 			names[name] = names[name] || n > 0
 		}
 	}
-	for i, name := range SortedKeys(names) {
+	for i, name := range slices.Sorted(maps.Keys(names)) {
 		if names[name] && i < maxSeries {
 			pts := chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {
 				return p.Time, float64(p.Rejections[name]) / max(p.Span, 1e-3)

@@ -20,12 +20,10 @@ import (
 	"rmqbench/results"
 )
 
-// TestPlots holds each drawing of each run to: it is XML, it names what it
-// shows and its lines, and every colour in it has a class that a dark screen
-// can replace.
+// Every chart is well-formed XML, names its subject and series, and gives each colour a class for dark screens.
 func TestPlots(t *testing.T) {
 	t.Parallel()
-	look := os.Getenv("REPORT_LOOK") // a directory to leave the drawings in, for eyes
+	look := os.Getenv("REPORT_LOOK") // a directory in which to save the charts for inspection
 	for name, m := range runs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -98,8 +96,7 @@ func TestChartsOfARun(t *testing.T) {
 	}
 }
 
-// TestStallIsVisible holds the plot to its purpose: the stall of the synthetic run
-// stands out by its size, at its time, in words too.
+// The stall of the synthetic run shows in the chart and in its description.
 func TestStallIsVisible(t *testing.T) {
 	t.Parallel()
 	for _, f := range newRunReport(locale.English, runs()["stalled"].Open(t, "stalled")).charts() {
@@ -123,7 +120,7 @@ func TestStallIsVisible(t *testing.T) {
 	t.Fatal("no latency plot")
 }
 
-// TestAxesAreShared: plots of like runs can be laid side by side.
+// Similar runs get the same axes.
 func TestAxesAreShared(t *testing.T) {
 	t.Parallel()
 	axes := func(slower float64) (all []string) {
@@ -137,8 +134,7 @@ func TestAxesAreShared(t *testing.T) {
 	}
 }
 
-// TestLongRunKeepsItsPeak makes a run of 500 intervals with one bad one: the
-// columns are few, the counts are whole, the peak is there.
+// Downsampling 500 intervals keeps the counts and the one peak.
 func TestLongRunKeepsItsPeak(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -38,10 +38,12 @@ func diskFacts(l locale.Language, e *results.Environment) (facts []doc.Fact) {
 		if d.Rotational { // virtual disks often report this regardless of their hardware
 			kind = l.Sprintf("rotating")
 		}
-		facts = append(facts, doc.Fact{l.Sprintf("Disk of the nodes' data"), locale.Clean(strings.TrimSpace(d.Device + " " + d.Model))}, doc.Fact{l.Sprintf("Reported disk type"), kind})
+		facts = append(facts, doc.Fact{l.Sprintf("Disk of the nodes' data"), locale.Clean(strings.TrimSpace(d.Device + " " + d.Model))},
+			doc.Fact{l.Sprintf("Reported disk type"), kind})
 	}
 	for _, f := range []doc.Fact{
-		{l.Sprintf("I/O scheduler"), d.Scheduler}, {l.Sprintf("Disk write cache"), d.WriteCache}, {l.Sprintf("Mount options"), strings.ReplaceAll(d.Mount, ",", ", ")}, {l.Sprintf("Transparent huge pages"), e.HugePages},
+		{l.Sprintf("I/O scheduler"), d.Scheduler}, {l.Sprintf("Disk write cache"), d.WriteCache}, {l.Sprintf("Mount options"),
+			strings.ReplaceAll(d.Mount, ",", ", ")}, {l.Sprintf("Transparent huge pages"), e.HugePages},
 	} {
 		if f.Value != "" {
 			facts = append(facts, doc.Fact{f.Name, locale.Clean(f.Value)})
@@ -110,16 +112,19 @@ func settingsText(nodes []results.Node) string {
 func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 	e := run.Environment
 	s := &doc.Section{ID: "environment", Title: l.Sprintf("Environment and settings"), Facts: []doc.Fact{
-		{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)}, {l.Sprintf("CPU"), present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
-		{l.Sprintf("Memory"), locale.Bytes(e.MemoryBytes)}, {l.Sprintf("Filesystem of the nodes' data"), present.OrUnknown(l, e.Filesystem)}, {l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
+		{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)}, {l.Sprintf("CPU"),
+			present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
+		{l.Sprintf("Memory"), locale.Bytes(e.MemoryBytes)}, {l.Sprintf("Filesystem of the nodes' data"),
+			present.OrUnknown(l, e.Filesystem)}, {l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
 		{"rmqbench", present.OrUnknown(l, describeBinary(&run.Tool))}, {"Go", present.OrUnknown(l, run.Tool.Go)},
-		{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)}, {l.Sprintf("SHA-256 of the workload"), present.OrUnknown(l, present.ShortHash(run.Workload.SHA256))},
+		{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)}, {l.Sprintf("SHA-256 of the workload"),
+			present.OrUnknown(l, present.ShortHash(run.Workload.SHA256))},
 		{l.Sprintf("Seed"), strconv.FormatUint(run.Workload.Seed, 10)},
 	}}
 	s.Facts = append(s.Facts, machineFacts(l, &e)...)
 	t := doc.Table{Caption: l.Sprintf("Settings of the target"), TextColumns: 2, Head: l.Headings("Setting", "Value")}
 	var own []string // settings of individual nodes, such as ports and directories
-	for _, k := range SortedKeys(run.Profile.Settings) {
+	for _, k := range slices.Sorted(maps.Keys(run.Profile.Settings)) {
 		node, _, _ := strings.Cut(k, ".")
 		if slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return n.Name == node }) {
 			own = append(own, locale.Clean(k)+"="+locale.Clean(run.Profile.Settings[k]))
@@ -139,7 +144,8 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 
 func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
 	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("How to reproduce this run"), Code: []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}}}
-	s.Lead = []string{l.Sprintf("The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.", strconv.FormatUint(run.Workload.Seed, 10))}
+	s.Lead = []string{l.Sprintf("The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.",
+		strconv.FormatUint(run.Workload.Seed, 10))}
 	if run.Workload.Text != "" {
 		s.Code = append(s.Code, doc.Code{Title: l.Sprintf("The workload as it ran"), Text: cleanLines(run.Workload.Text), Collapsed: true})
 	}

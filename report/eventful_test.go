@@ -51,7 +51,7 @@ func eventful() reporttest.Spec {
 	m.Edit = func(r *results.Run) {
 		withOperations(r)
 		withEvents(r)
-		withRefusals(r)
+		withRejections(r)
 		withMachine(r)
 		withLedger(r)
 	}
@@ -97,7 +97,7 @@ func withEvents(r *results.Run) {
 	}
 }
 
-func withRefusals(r *results.Run) {
+func withRejections(r *results.Run) {
 	r.Rejections = []results.Rejection{
 		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Count: 240, First: 18_200, Last: 20_940,
 			Remark:  "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: 203ms, size of queue: 872",
@@ -127,7 +127,6 @@ func withLedger(r *results.Run) {
 	}
 }
 
-// TestEventfulReport holds every form to what such a run has to say.
 func TestEventfulReport(t *testing.T) {
 	t.Parallel()
 	rec := eventful().Open(t, "eventful")
@@ -160,7 +159,7 @@ func TestEventfulReport(t *testing.T) {
 	}
 }
 
-// TestSmallSamplesHaveNoTail holds all forms to it that 200 messages have no p99.9.
+// No format shows a p99.9 of 200 messages.
 func TestSmallSamplesHaveNoTail(t *testing.T) {
 	t.Parallel()
 	rec := eventful().Open(t, "eventful")
@@ -176,7 +175,7 @@ func TestSmallSamplesHaveNoTail(t *testing.T) {
 	if err := few.RecordValues(5_000, 200); err != nil {
 		t.Fatal(err)
 	}
-	if c := timeline.NewLatencyColumn(0, few); c.Percentile(99.9) == c.Percentile(99.9) || c.Percentile(99) < 5_000 { // a gap is not itself
+	if c := timeline.NewLatencyColumn(0, few); c.Percentile(99.9) == c.Percentile(99.9) || c.Percentile(99) < 5_000 { // a gap is NaN
 		t.Errorf("a column of 200 samples: %v", c.Micros)
 	}
 	for failed, end := range map[int64]float64{0: 99.5, 200: 50} {
@@ -224,8 +223,7 @@ func TestReportOfOlderRun(t *testing.T) {
 	}
 }
 
-// TestExternalNodes: nothing is made up of nodes that the run did not start, and
-// what is of single nodes does not hide the settings of all.
+// External nodes have no resource usage, and settings of individual nodes are listed apart from common ones.
 func TestExternalNodes(t *testing.T) {
 	t.Parallel()
 	run := results.Run{Nodes: []results.Node{{Name: "broker-a", Role: "broker", Address: "10.0.0.1:10911"}}}
@@ -240,7 +238,7 @@ func TestExternalNodes(t *testing.T) {
 	}
 }
 
-// TestSendsOfBatches: the limit of a loopback is one of sends, not of messages.
+// The loopback limit applies to send requests, not to messages.
 func TestSendsOfBatches(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

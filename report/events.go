@@ -54,7 +54,8 @@ func eventSubject(l locale.Language, e results.Event) string {
 }
 
 func rewindTable(l locale.Language, events []results.Event) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Rewinds"), TextColumns: 1, Head: l.Headings("Group", "At", "Queues", "Exact", "History", "Replayed", "Not replayed", "First replay after")}
+	t := doc.Table{Caption: l.Sprintf("Rewinds"), TextColumns: 1,
+		Head: l.Headings("Group", "At", "Queues", "Exact", "History", "Replayed", "Not replayed", "First replay after")}
 	for _, e := range events {
 		r := e.Rewind
 		if r == nil {

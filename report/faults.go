@@ -23,7 +23,8 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 	s := &doc.Section{ID: "faults", Title: l.Sprintf("Faults"), Brief: true}
-	gaps := doc.Table{Caption: l.Sprintf("Duration of the outage"), TextColumns: 2, Head: l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing")}
+	gaps := doc.Table{Caption: l.Sprintf("Duration of the outage"), TextColumns: 2,
+		Head: l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing")}
 	parts := doc.Table{Caption: l.Sprintf("What the producers waited for"), TextColumns: 1, Head: append(l.Headings("Fault"), partHeads(l)...)}
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
@@ -144,7 +145,8 @@ func longestPart(l locale.Language, f *results.Fault, parts []string) string {
 
 // missingTable lists the acknowledged messages that were missing after a fault.
 func missingTable(l locale.Language, faults []results.Fault) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Acknowledged before a fault, and missing afterwards"), TextColumns: 2, Head: l.Headings("Fault", "Queue", "Offset", "Producer", "Sequence", "Consumed")}
+	t := doc.Table{Caption: l.Sprintf("Acknowledged before a fault, and missing afterwards"), TextColumns: 2,
+		Head: l.Headings("Fault", "Queue", "Offset", "Producer", "Sequence", "Consumed")}
 	for i := range faults {
 		for _, m := range faults[i].Missing {
 			if len(t.Rows) == maxFaultRows {

@@ -11,7 +11,7 @@ import (
 	"rmqbench/report/tty"
 )
 
-// TestFaultReport: the report says whose part each second was, and names what is gone.
+// The report attributes the gap to cluster and clients, and lists the missing messages.
 func TestFaultReport(t *testing.T) {
 	t.Parallel()
 	rec := reporttest.Failover().Open(t, "failover")

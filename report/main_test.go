@@ -7,7 +7,7 @@ import (
 	"rmqbench/report/internal/reporttest"
 )
 
-// runs are the synthetic runs that every form of report is held to.
+// runs returns the synthetic runs that every format is tested with.
 func runs() map[string]reporttest.Spec {
 	onePhase := reporttest.Healthy()
 	onePhase.Phases, onePhase.Groups = []reporttest.Phase{{Name: "only", Seconds: 12, From: 150, To: 150}}, nil

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -80,7 +81,8 @@ func groupTables(l locale.Language, run *results.Run, op, caption, planned strin
 				want = doc.NoValue // only the broker can evaluate the group's filter
 			}
 			t.AddIf(bad > 0, phaseName(l, p), locale.Clean(o.Group), want, doc.Count(o.Count), doc.Count(bad), offeredRate(p, &o), ratePerSecond(o.Rate))
-			times.Add(phaseName(l, p), locale.Clean(o.Group), present.Latency(l, &o.Latency, "p50"), present.Latency(l, &o.Latency, "p99"), present.Latency(l, &o.Latency, "p99.9"))
+			times.Add(phaseName(l, p), locale.Clean(o.Group), present.Latency(l, &o.Latency, "p50"),
+				present.Latency(l, &o.Latency, "p99"), present.Latency(l, &o.Latency, "p99.9"))
 		}
 	}
 	if op == results.OpReceive { // deliveries have no errors
@@ -166,7 +168,8 @@ func describeEarliness(l locale.Language, h *hdrhistogram.Histogram) string {
 }
 
 func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
-	t := doc.Table{Caption: l.Sprintf("Backlogs at the start of a phase"), TextColumns: 1, Head: l.Headings("Phase", "Backlog", "Caught up", "Received", "Drained/s", "Sent/s")}
+	t := doc.Table{Caption: l.Sprintf("Backlogs at the start of a phase"), TextColumns: 1,
+		Head: l.Headings("Phase", "Backlog", "Caught up", "Received", "Drained/s", "Sent/s")}
 	for _, p := range run.Phases {
 		c := p.CatchUp
 		if c == nil {
@@ -252,7 +255,8 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	s.Caveats = warnClosedLoops(l, run.Phases)
 	if run.RatesByDueTime {
 		s.Lead = s.Lead[1:]
-		s.Caveats = append(s.Caveats, l.Sprintf("An older rmqbench recorded this run. Its rates count a message in the phase in which it was due, however late the response was, so they are not throughput."))
+		s.Caveats = append(s.Caveats,
+			l.Sprintf("An older rmqbench recorded this run. Its rates count a message in the phase in which it was due, however late the response was, so they are not throughput."))
 	}
 	if negative > 0 {
 		s.Caveats = append(s.Caveats, l.Sprintf("%s excluded from all latencies: the clock was set back.", l.Plural(negative, "negative duration")))
@@ -282,7 +286,7 @@ func addErrorKinds(l locale.Language, t *doc.Table, p results.Phase, o *results.
 	outcomes := map[results.Outcome]string{
 		results.OutcomeFailed: l.Sprintf("Failed"), results.OutcomeUnknown: l.Sprintf("Unknown"), results.OutcomeDropped: l.Sprintf("Dropped"), "": locale.None,
 	}
-	for _, k := range SortedKeys(o.Errors) {
+	for _, k := range slices.Sorted(maps.Keys(o.Errors)) {
 		if n := o.Errors[k]; n > 0 {
 			t.Add(phaseName(l, p), outcomes[results.OutcomeOf(k)], l.Term(k), doc.Count(n), doc.Percent(float64(n)/float64(max(o.Planned, n))))
 		}

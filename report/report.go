@@ -91,7 +91,6 @@ func newDocument(g runReport) *doc.Document {
 		v.Thresholds, v.Failed = nil, false
 		v.Summary = l.Sprintf("The thresholds apply to the whole load: `rmqbench merge` evaluates them.")
 	}
-	v.Failures = doc.BadRows(v.Thresholds)
 	if v.Status == results.Valid && (v.Failed || lostHeadline(l, rec).Bad) { // green would suggest that all is well
 		v.Status = doc.StatusNeutral
 	}

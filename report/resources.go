@@ -16,7 +16,8 @@ func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 		l.Sprintf("How accurately the generator followed its schedule. Lateness is the time of the actual call minus the intended time. Latencies from the intended time include it.")}}
 	t := doc.Table{Caption: l.Sprintf("Lateness of sends"), TextColumns: 1, Head: l.Headings("Samples", "p50", "p90", "p99", "p99.9", "Max")}
 	if late := g.Lateness; late.Count > 0 {
-		t.Add(doc.Count(late.Count), present.OptionalMicros(late.P50), present.OptionalMicros(late.P90), present.OptionalMicros(late.P99), present.OptionalMicros(late.P999), doc.Micros(late.Max))
+		t.Add(doc.Count(late.Count), present.OptionalMicros(late.P50), present.OptionalMicros(late.P90),
+			present.OptionalMicros(late.P99), present.OptionalMicros(late.P999), doc.Micros(late.Max))
 		s.Tables = []doc.Table{t}
 	}
 	if g.MaxProcs == 0 {
@@ -103,7 +104,8 @@ func isMonitored(n *results.Node) bool {
 }
 
 func replicationTable(l locale.Language, brokers []results.Replication) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Replication lag: commit log that a slave had not acknowledged"), TextColumns: 1, Head: l.Headings("Broker", "Samples", "p50", "p99", "Max", "Catch-up after an outage")}
+	t := doc.Table{Caption: l.Sprintf("Replication lag: commit log that a slave had not acknowledged"), TextColumns: 1,
+		Head: l.Headings("Broker", "Samples", "p50", "p99", "Max", "Catch-up after an outage")}
 	size := func(n *int64) doc.Cell {
 		if n == nil {
 			return doc.NoValue

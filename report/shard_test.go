@@ -12,8 +12,6 @@ import (
 	"rmqbench/results"
 )
 
-// TestShardDoesNotJudgeThresholds holds the report of one generator of several to it
-// that it judges nothing that only the whole can tell.
 func TestShardDoesNotJudgeThresholds(t *testing.T) {
 	t.Parallel()
 	rec := reporttest.Stalled().Open(t, "stalled")
@@ -42,7 +40,7 @@ func TestShardDoesNotJudgeThresholds(t *testing.T) {
 	}
 }
 
-// TestMergedWithMissingShards: what the generators received of which there is no ledger is neither lost, nor left.
+// Messages that a shard without a ledger may have received are neither lost nor unconsumed.
 func TestMergedWithMissingShards(t *testing.T) {
 	t.Parallel()
 	rec := runs()["healthy"].Open(t, "healthy")
@@ -56,7 +54,6 @@ func TestMergedWithMissingShards(t *testing.T) {
 	}
 }
 
-// TestUnknownLossIsNotZero: what nobody can know is not told as nothing lost.
 func TestUnknownLossIsNotZero(t *testing.T) {
 	t.Parallel()
 	rec := runs()["healthy"].Open(t, "healthy")
@@ -82,7 +79,7 @@ func TestLine(t *testing.T) {
 	}
 }
 
-// TestKilledRunWithALedger says as of when the accounts are, and loses nothing.
+// The report says when the ledger was saved, and counts nothing as lost.
 func TestKilledRunWithALedger(t *testing.T) {
 	t.Parallel()
 	rec := runs()["killed"].Open(t, "killed")

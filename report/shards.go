@@ -21,12 +21,14 @@ func shardsSection(l locale.Language, run *results.Run) *doc.Section {
 	}
 	t := doc.Table{Caption: l.Sprintf("Shards"), TextColumns: 2, Head: l.Headings("Shard", "Host", "Target's clock offset", "Started")}
 	for _, s := range all {
-		t.Add(strconv.Itoa(s.Index)+"/"+strconv.Itoa(s.Of), present.OrUnknown(l, s.Host), clockOffset(l, s), doc.Number(s.Start.UTC().Format("15:04:05.000"), float64(s.Start.UnixMilli())))
+		t.Add(strconv.Itoa(s.Index)+"/"+strconv.Itoa(s.Of), present.OrUnknown(l, s.Host), clockOffset(l, s),
+			doc.Number(s.Start.UTC().Format("15:04:05.000"), float64(s.Start.UnixMilli())))
 	}
 	s := &doc.Section{ID: "shards", Title: l.Sprintf("Generators"), Brief: true, Tables: []doc.Table{t}, Lead: []string{lead}}
 	if apart := maxClockSkew(all); apart > 0 {
-		s.Caveats = append(s.Caveats, l.Sprintf("Where one generator received what another had sent, end-to-end latency includes the difference of their clocks: %s at most.",
-			locale.Micros(apart)))
+		s.Caveats = append(s.Caveats,
+			l.Sprintf("Where one generator received what another had sent, end-to-end latency includes the difference of their clocks: %s at most.",
+				locale.Micros(apart)))
 	}
 	return s
 }

@@ -75,7 +75,11 @@ func headlines(l locale.Language, rec *results.Record) []doc.Headline {
 	p, o := present.BusiestPhase(&rec.Run)
 	if o == nil {
 		nothing := l.Sprintf("no message was sent")
-		return []doc.Headline{{l.Sprintf("p99 send latency"), locale.None, nothing, false}, {l.Sprintf("Acknowledged rate"), locale.None, nothing, false}, lostHeadline(l, rec)}
+		return []doc.Headline{
+			{Label: l.Sprintf("p99 send latency"), Value: locale.None, Note: nothing},
+			{Label: l.Sprintf("Acknowledged rate"), Value: locale.None, Note: nothing},
+			lostHeadline(l, rec),
+		}
 	}
 	latency := doc.Headline{Label: l.Sprintf("p99 send latency"), Value: present.Latency(l, &o.Latency, "p99").Text,
 		Note: l.Sprintf("busiest phase, %s, from the intended time", locale.Clean(p.Name))}

@@ -35,8 +35,7 @@ func TestText(t *testing.T) {
 	}
 }
 
-// TestTrendWithoutPercentiles: intervals with too few samples for a percentile have
-// none, and so no greatest of 0 µs.
+// Intervals with too few samples have no percentile, so the maximum is not 0 µs.
 func TestTrendWithoutPercentiles(t *testing.T) {
 	t.Parallel()
 	g := newRunReport(locale.English, runs()["one phase"].Open(t, "one phase"))
@@ -55,7 +54,7 @@ func TestTrendWithoutPercentiles(t *testing.T) {
 	}
 }
 
-// checkWidths holds every line to the width, with and without colours.
+// checkWidths checks that every line fits the terminal, with and without colours.
 func checkWidths(t *testing.T, g runReport) {
 	t.Helper()
 	for _, w := range []int{40, 60, 80, 120, 200} {
@@ -115,8 +114,7 @@ func TestSentences(t *testing.T) {
 	}
 }
 
-// TestMissingByGroup: what a group got of which nobody knows what it was to get is not
-// what another lacks.
+// Deliveries to a group with an unknown expected count do not offset what another group is missing.
 func TestMissingByGroup(t *testing.T) {
 	t.Parallel()
 	s := endToEndSection(locale.English, &results.Run{Phases: []results.Phase{{Name: "rush", Operations: []results.Operation{
@@ -127,18 +125,18 @@ func TestMissingByGroup(t *testing.T) {
 	}
 }
 
-// TestThresholdsOfAnIncompleteRun: only what cannot change any more has failed.
+// Only a threshold whose result is final can fail.
 func TestThresholdsOfAnIncompleteRun(t *testing.T) {
 	t.Parallel()
 	run := &results.Run{Verdict: results.Verdict{Status: results.Incomplete}, Thresholds: []results.Threshold{
 		{Expression: "send.p99 <= 50ms", Passed: true}, {Expression: "receive.p99 <= 50ms"}, {Expression: "lost == 0", Open: true},
 	}}
 	got, sentence, failed := thresholdTable(locale.English, run)
-	if failed || doc.BadRows(got) != nil || !strings.Contains(sentence, "not evaluated") || got.Rows[0].Cells[0].Text != "– passing so far" || got.Rows[2].Cells[0].Text != "– failing so far" {
+	if failed || (&doc.Document{Thresholds: got}).Failures() != nil || !strings.Contains(sentence, "not evaluated") || got.Rows[0].Cells[0].Text != "– passing so far" || got.Rows[2].Cells[0].Text != "– failing so far" {
 		t.Errorf("%s %+v", sentence, got.Rows)
 	}
 	run.Thresholds[2].Open = false // a message is lost
-	if got, _, failed := thresholdTable(locale.English, run); !failed || len(doc.BadRows(got).Rows) != 1 {
+	if got, _, failed := thresholdTable(locale.English, run); !failed || len((&doc.Document{Thresholds: got}).Failures().Rows) != 1 {
 		t.Errorf("%+v", got.Rows)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"rmqbench/results"
 )
 
-// TestChineseMeasured: what was measured for a threshold is in words now and then.
+// A measured value is translated by its code. Without one it stays English.
 func TestChineseMeasured(t *testing.T) {
 	t.Parallel()
 	actual := results.Msg("actual.window", "%s in the %s until %s", results.Msg("actual.noSamples", "no samples"), "10s", "40s")
@@ -23,12 +23,11 @@ func TestChineseMeasured(t *testing.T) {
 	}
 }
 
-// TestChineseReportHasNoEnglish writes every synthetic run in Chinese and looks for what
-// is still English: two words of small letters side by side.
+// No synthetic run's Chinese report has two English words in a row.
 func TestChineseReportHasNoEnglish(t *testing.T) {
 	t.Parallel()
 	english := regexp.MustCompile(`\b[a-z]{2,} [a-z]{2,}\b`)
-	names := regexp.MustCompile("`[^`]*`|step number|" + // and what synthetic runs say beyond what the engine does
+	names := regexp.MustCompile("`[^`]*`|step number|" + // and the uncoded texts of the synthetic runs
 		"(queues were spread|Find what|nothing was taken|set to 10 s ago|the process could|A send waited|send threads wait|broker busy|not available now|The generator was late).*")
 	for name, m := range runs() {
 		if name == "hostile" {
@@ -50,7 +49,7 @@ func TestChineseReportHasNoEnglish(t *testing.T) {
 	}
 }
 
-// allTexts returns what people read of a view, the code to copy apart.
+// allTexts returns every text of a document except its code blocks.
 func allTexts(v *doc.Document) []string {
 	out := slices.Concat([]string{v.Title, v.Verdict, v.Sentence, v.Summary, v.Footer}, v.Reasons)
 	add := func(all []doc.Fact) {

@@ -1,6 +1,8 @@
 package report
 
 import (
+	"math"
+
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/timeline"
@@ -18,7 +20,7 @@ func writeTrends(w *doc.TextWriter, g runReport) {
 	draw := func(name string, values []float64, unit func(float64) string) {
 		top, highest := locale.None, 0.0 // stays None if every interval has too few samples
 		for _, v := range values {
-			if v == v { // not a gap
+			if !math.IsNaN(v) {
 				highest = max(highest, v)
 				top = unit(highest)
 			}
@@ -46,7 +48,7 @@ func writeTrends(w *doc.TextWriter, g runReport) {
 func percentileByColumn(g *timeline.Timeline, cols []timeline.LatencyColumn, q float64) []float64 {
 	at := map[float64]float64{}
 	for _, c := range cols {
-		if v := c.Percentile(q); v == v { // not a gap
+		if v := c.Percentile(q); !math.IsNaN(v) {
 			at[c.Time] = v
 		}
 	}

@@ -73,7 +73,8 @@ func verdict(l locale.Language, c *results.Capacity) (status results.Status, mar
 	case "max":
 		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at %s, the highest rate that was allowed.", phase, rate)
 	case "unmeasurable":
-		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at %s; at %s nothing could be measured.", phase, rate, locale.Rate(a.Unmeasurable))
+		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at %s; at %s nothing could be measured.",
+			phase, rate, locale.Rate(a.Unmeasurable))
 	case "none":
 		return results.Invalid, "✗", l.Sprintf("No rate"), l.Sprintf("In %s, the objectives are missed even at %s.", phase, locale.Rate(a.Missed))
 	case "blind":
@@ -143,7 +144,8 @@ func latencyName(l locale.Language, of results.CapacityLatency) string {
 // stepsSection lists every run, including invalid ones.
 func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 	of := c.LimitingLatency()
-	t := doc.Table{Caption: l.Sprintf("All runs in chronological order, with their %s", latencyName(l, of)), TextColumns: 1, Head: l.Headings("Run", "Offered", "Throughput", "p50", "", "Result")}
+	t := doc.Table{Caption: l.Sprintf("All runs in chronological order, with their %s", latencyName(l, of)), TextColumns: 1,
+		Head: l.Headings("Run", "Offered", "Throughput", "p50", "", "Result")}
 	t.Head[4] = locale.Clean(of.Metric)
 	if of.Metric == "p50" {
 		t.Head[4] = "p90"
@@ -164,7 +166,8 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 }
 
 func outcomeText(l locale.Language, s results.CapacityStep) string {
-	word := map[string]string{stepMet: l.Sprintf("✓ met"), stepMissed: l.Sprintf("✗ missed"), stepInvalid: l.Sprintf("– invalid"), stepShort: l.Sprintf("– too short")}[s.Outcome]
+	word := map[string]string{stepMet: l.Sprintf("✓ met"), stepMissed: l.Sprintf("✗ missed"), stepInvalid: l.Sprintf("– invalid"),
+		stepShort: l.Sprintf("– too short")}[s.Outcome]
 	if s.Reason == "" {
 		return word
 	}

@@ -53,8 +53,8 @@ func TestTextAndMarkdown(t *testing.T) {
 	reporttest.Golden(t, "capacity.txt", Text(c, tty.Options{Width: 100}))
 	reporttest.Golden(t, "capacity.md", Markdown(c, locale.English))
 	for _, l := range strings.Split(Text(c, tty.Options{Width: 60}), "\n") {
-		if tty.TextWidth(l) > 60 {
-			t.Errorf("a line of %d columns: %s", tty.TextWidth(l), l)
+		if tty.Width(l) > 60 {
+			t.Errorf("a line of %d columns: %s", tty.Width(l), l)
 		}
 	}
 	c.Steps = c.Steps[:2]
@@ -63,7 +63,6 @@ func TestTextAndMarkdown(t *testing.T) {
 	}
 }
 
-// Whatever a search came to, there is a page of it.
 func TestPageOfEveryOutcome(t *testing.T) {
 	t.Parallel()
 	changed := func(f func(c *results.Capacity)) *results.Capacity {

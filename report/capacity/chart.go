@@ -78,7 +78,8 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 		}
 	}
 	if of.Bound > 0 {
-		ch.Series = append(ch.Series, chart.Series{Label: l.Sprintf("limit on %s", locale.Clean(of.Metric)), Style: 3, Points: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}}})
+		ch.Series = append(ch.Series, chart.Series{Label: l.Sprintf("limit on %s", locale.Clean(of.Metric)), Style: 3,
+			Points: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}}})
 	}
 	if c.Result.Rate > 0 {
 		ch.Title = l.Sprintf("%s by offered rate; the vertical line is at %s", latencyName(l, of), locale.Rate(c.Result.Rate))

@@ -180,9 +180,11 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 		return []planItem{{name: l.Sprintf("Disk"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: the brokers did not report how much they stored")}}
 	}
 	size := locale.Bytes(int64(p.StoredBytes))
-	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Dir), locale.Bytes(int64(m.Use.StoredBytes)))
+	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Dir),
+		locale.Bytes(int64(m.Use.StoredBytes)))
 	if c.Profile.Kind == "external" { // the commit log also has other users' messages
-		stored = l.Sprintf("run %s: the commit logs grew by %s for each message of this run, including what others stored meanwhile; less may be enough", locale.Clean(m.Dir), locale.Bytes(int64(m.Use.StoredBytes)))
+		stored = l.Sprintf("run %s: the commit logs grew by %s for each message of this run, including what others stored meanwhile; less may be enough",
+			locale.Clean(m.Dir), locale.Bytes(int64(m.Use.StoredBytes)))
 	}
 	all := l.Sprintf("the rate is constant over the retention period")
 	each := l.Sprintf("%s ÷ %s × %s per message × %s", locale.Rate(p.Target), l.Plural(int64(p.Needed), "broker"), size, kept)
@@ -198,7 +200,8 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 func planMemory(l locale.Language, c *results.Capacity) []planItem {
 	p, m := c.Plan, c.PlanStep()
 	if m == nil || p.AnonBytes == 0 {
-		return []planItem{{name: l.Sprintf("Memory of a broker"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: the brokers' processes were not monitored")}}
+		return []planItem{{name: l.Sprintf("Memory of a broker"), value: l.Sprintf("not known"),
+			measured: l.Sprintf("nothing: the brokers' processes were not monitored")}}
 	}
 	return []planItem{{l.Sprintf("Memory of a broker"), locale.Bytes(int64(p.AnonBytes + p.CacheBytes)),
 		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.AnonBytes)), locale.Bytes(int64(p.CacheBytes))),
@@ -211,7 +214,8 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 		return nil
 	}
 	if p.DrainRate == 0 || d == nil {
-		return []planItem{{name: l.Sprintf("Time to drain a backlog"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: no backlog was drained in this search")}}
+		return []planItem{{name: l.Sprintf("Time to drain a backlog"), value: l.Sprintf("not known"),
+			measured: l.Sprintf("nothing: no backlog was drained in this search")}}
 	}
 	speed, target := locale.Rate(p.DrainRate), locale.Rate(p.Target)
 	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(d.Dir), locale.Count(d.Backlog), locale.Count(int64(d.Rate)))
@@ -234,8 +238,10 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 	if ask.Backlog > 0 {
 		size := locale.Count(int64(ask.Backlog))
 		all = append(all,
-			planItem{l.Sprintf("To drain %s messages while nothing arrives", size), formatPlanTime(l, p.BacklogIdle), l.Sprintf("%s ÷ %s", size, speed), from, scaled(ask.Backlog)},
-			planItem{l.Sprintf("To drain %s messages while others arrive", size), formatPlanTime(l, p.BacklogBusy), l.Sprintf("%s ÷ (%s − %s)", size, speed, target), from, busy(ask.Backlog)})
+			planItem{l.Sprintf("To drain %s messages while nothing arrives", size), formatPlanTime(l, p.BacklogIdle),
+				l.Sprintf("%s ÷ %s", size, speed), from, scaled(ask.Backlog)},
+			planItem{l.Sprintf("To drain %s messages while others arrive", size), formatPlanTime(l, p.BacklogBusy),
+				l.Sprintf("%s ÷ (%s − %s)", size, speed, target), from, busy(ask.Backlog)})
 	}
 	if ask.Outage > 0 {
 		away := formatPlanTime(l, ask.Outage)

@@ -30,7 +30,8 @@ func (c *Comparison) charts() []*chart.Chart {
 			func(_, high float64) chart.Scale { return chart.CountScale(high, 5) }),
 		c.overlayChart("compare-cpu", c.l.Sprintf("Total CPU usage of the nodes, in cores"), nodeSum(func(n results.NodePoint) float64 { return n.CPU }),
 			present.Cores(c.l), func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.ShortCount) }),
-		c.overlayChart("compare-memory", c.l.Sprintf("Total anonymous RSS of the nodes"), nodeSum(func(n results.NodePoint) float64 { return float64(n.AnonBytes) / (1 << 20) }),
+		c.overlayChart("compare-memory", c.l.Sprintf("Total anonymous RSS of the nodes"),
+			nodeSum(func(n results.NodePoint) float64 { return float64(n.AnonBytes) / (1 << 20) }),
 			chart.MiB, func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.MiB) }),
 		c.percentileChart(),
 	})
@@ -85,10 +86,8 @@ func (c *Comparison) runsChart() *chart.Chart {
 // overlayChart draws one series for every run.
 func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline) plotter.XYs, unit func(float64) string, axis func(low, high float64) chart.Scale) *chart.Chart {
 	end := 0.0
-	for _, s := range c.variants {
-		for _, r := range s.runs {
-			end = max(end, r.End)
-		}
+	for _, r := range c.runs() {
+		end = max(end, r.End)
 	}
 	ch := &chart.Chart{Name: name, Title: title, Bands: c.variants[0].countedRuns()[0].Bands(), Series: c.seriesOfRuns(of),
 		X: func(ticks int) chart.Scale { return chart.TimeScale(end, ticks) }}

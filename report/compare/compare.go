@@ -155,7 +155,8 @@ func (c *Comparison) Differences() []Difference {
 func (c *Comparison) difference(s *variant, m results.Metric) Difference {
 	first := c.variants[0]
 	base, other := first.values[m.Name], s.values[m.Name]
-	d := Difference{Metric: m, Variant: s.label, BaseRuns: base, Runs: other, BaseTotal: len(first.countedRuns()), Total: len(s.countedRuns()), Effect: c.effect(base, other, m.Better)}
+	d := Difference{Metric: m, Variant: s.label, BaseRuns: base, Runs: other, BaseTotal: len(first.countedRuns()),
+		Total: len(s.countedRuns()), Effect: c.effect(base, other, m.Better)}
 	if first.lacks(m) || s.lacks(m) {
 		d.Result = stats.TooFew
 	}

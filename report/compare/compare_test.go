@@ -52,9 +52,9 @@ func compareRuns(t *testing.T, variants ...testRun) *Comparison {
 	return c
 }
 
-// TestTimedOutPercentileIsWorse: a variant that lacks a percentile because too many of its messages had errors is
+// TestUnboundedPercentileIsWorse: a variant that lacks a percentile because too many of its messages had errors is
 // worse than one that has it, and a comparison says so first.
-func TestTimedOutPercentileIsWorse(t *testing.T) {
+func TestUnboundedPercentileIsWorse(t *testing.T) {
 	t.Parallel()
 	row := regexp.MustCompile(`(?m)^\| Send p99 ↓ \| [0-9.]+ .s \| n/a \(errors\) \| – \|( ▼ worse \|)?$`)
 	var variants []testRun
@@ -73,8 +73,8 @@ func TestTimedOutPercentileIsWorse(t *testing.T) {
 	}
 }
 
-// TestHeadlineTimedOutEverywhere: a metric that was asked for exists, even if no variant has an answer.
-func TestHeadlineTimedOutEverywhere(t *testing.T) {
+// A requested metric exists even if it is unbounded in every variant.
+func TestHeadlineUnboundedEverywhere(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{testRun{"a", 1, 0, reporttest.FailHalfOfRush}.open(t), testRun{"b", 1, 1, reporttest.FailHalfOfRush}.open(t)}
 	c, err := New(recs, Options{Metric: "rush.send.p99"})
@@ -173,8 +173,7 @@ func TestVariantNames(t *testing.T) {
 	}
 }
 
-// alternatingRuns makes runs of two targets that take turns; the factors are those of
-// their latencies.
+// alternatingRuns returns interleaved runs of two targets, with the given latency factors.
 func alternatingRuns(a, b string, slowA, slowB []float64) []testRun {
 	var all []testRun
 	for i := range slowA {
@@ -187,8 +186,7 @@ func alternatingRuns(a, b string, slowA, slowB []float64) []testRun {
 	return all
 }
 
-// TestResults: a target that is twice as slow is found to be so,
-// one that is not is not, and one run of each proves nothing.
+// A doubled latency is detected, an equal one is not, and single runs prove nothing.
 func TestResults(t *testing.T) {
 	t.Parallel()
 	steady := []float64{1, 1.02, 0.98, 1.01, 0.99}
@@ -232,8 +230,8 @@ func TestResults(t *testing.T) {
 	}
 }
 
-// TestCompareWarnings changes one thing of the last run in each row: what makes
-// runs incomparable is refused, and said when that is forced.
+// Each row changes one property of the last run. Incomparable runs are rejected unless forced, and then warned
+// about.
 func TestCompareWarnings(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -387,8 +385,7 @@ func matrixRuns(t *testing.T) []*results.Record {
 	return recs[:7]
 }
 
-// TestNamesOfSettings: a variant that leaves a setting as it is says so in the
-// language of the page, and no name is markup in a pull request.
+// A default setting is translated, and no name becomes Markdown markup.
 func TestNamesOfSettings(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{
@@ -459,8 +456,7 @@ func TestMatrix(t *testing.T) {
 	}
 }
 
-// checkAgainstFirst: a page without ratios beside its medians has those of each variant,
-// with what they amount to, until somebody wants to see them out of sight.
+// checkAgainstFirst checks that the ratios which a matrix omits are in collapsed tables.
 func checkAgainstFirst(t *testing.T, c *Comparison) {
 	t.Helper()
 	v := c.document()
@@ -503,8 +499,7 @@ func TestMetricLabels(t *testing.T) {
 	}
 }
 
-// TestMetricsThatRunsLack: runs that never caught up with a backlog do not leave the
-// good ones to speak for their variant.
+// If some runs never caught up with a backlog, the others do not represent their variant.
 func TestMetricsThatRunsLack(t *testing.T) {
 	t.Parallel()
 	caughtUp := func(millis int64) func(*results.Run) {
@@ -524,7 +519,7 @@ func TestMetricsThatRunsLack(t *testing.T) {
 	}
 }
 
-// TestUnreadableRuns: what is missing of every run is said once.
+// A problem that all runs share is listed once.
 func TestUnreadableRuns(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{testRun{"a", 1, 0, nil}.open(t), testRun{"b", 1, 1, nil}.open(t), testRun{"b", 1, 2, nil}.open(t)}
@@ -543,7 +538,7 @@ func TestUnreadableRuns(t *testing.T) {
 	}
 }
 
-// TestUnreceivedMessagesAreShown: who delivers only what is quick is not shown as the quicker one alone.
+// A variant that delivers only its fast messages is not simply shown as faster.
 func TestUnreceivedMessagesAreShown(t *testing.T) {
 	t.Parallel()
 	var variants []testRun
@@ -571,7 +566,7 @@ func difference(t *testing.T, all []Difference, name string) Difference {
 	return all[i]
 }
 
-// TestRunsWithoutABacklog have caught up at once: they speak for their variant.
+// A run without a backlog counts with a catch-up time of 0.
 func TestRunsWithoutABacklog(t *testing.T) {
 	t.Parallel()
 	behind := func(millis int64) func(*results.Run) {
@@ -586,7 +581,7 @@ func TestRunsWithoutABacklog(t *testing.T) {
 	}
 }
 
-// TestRatioOfOneRun has no interval: the runs of the other variant know nothing of its noise.
+// A single run gives no interval, however many runs the other variant has.
 func TestRatioOfOneRun(t *testing.T) {
 	t.Parallel()
 	e := stats.Effect{Base: 1, Other: 2, Ratio: 2, Low: 1.5, High: 2.5}
@@ -599,7 +594,7 @@ func TestRatioOfOneRun(t *testing.T) {
 		t.Errorf("a ratio to nothing is %q", got)
 	}
 	table := compareRuns(t, testRun{"a", 1, 0, reporttest.FailHalfOfRush}, testRun{"b", 1, 1, nil}).CSV()
-	for _, want := range []string{`rush\.send\.p50,rush,us,lower,1,[\d.]+,[\d.]+,,,1,`, `rush\.send\.p99,rush,us,lower,1,[\d.]+,,,,1,`} { // p99: a has no answer
+	for _, want := range []string{`rush\.send\.p50,rush,us,lower,1,[\d.]+,[\d.]+,,,1,`, `rush\.send\.p99,rush,us,lower,1,[\d.]+,,,,1,`} { // p99 of a is unbounded
 		if !regexp.MustCompile("(?m)^b,b," + want + "too few runs,").MatchString(table) {
 			t.Errorf("no %s in\n%s", want, table)
 		}
@@ -633,7 +628,6 @@ func TestLossesOverrideSpeed(t *testing.T) {
 	}
 }
 
-// TestMetricFallback: runs that were made for a metric which none of them has are compared in another.
 func TestMetricFallback(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{testRun{"a", 1, 0, nil}.open(t), testRun{"b", 2, 1, nil}.open(t)}
@@ -671,7 +665,6 @@ func TestNoisyComparisonIsInconclusive(t *testing.T) {
 	}
 }
 
-// TestNodeSumExcludesGenerators: what all nodes used has no generator in it, also if there were several.
 func TestNodeSumExcludesGenerators(t *testing.T) {
 	t.Parallel()
 	g := &timeline.Timeline{Columns: []timeline.Column{{Nodes: map[string]results.NodePoint{
@@ -691,7 +684,7 @@ func TestCompareText(t *testing.T) {
 	reporttest.Golden(t, "compare-groups.txt", many.Text(tty.Options{Width: 100}))
 }
 
-// TestNamesStayWhole: long names of variants take two lines, and cost no metric its name.
+// Long variant names wrap instead of truncating the names of metrics.
 func TestNamesStayWhole(t *testing.T) {
 	t.Parallel()
 	var variants []testRun
@@ -709,7 +702,7 @@ func TestNamesStayWhole(t *testing.T) {
 			t.Errorf("in %d columns:\n%s", width, tables)
 		}
 		for l := range strings.Lines(text) {
-			if tty.TextWidth(strings.TrimSuffix(l, "\n")) > width {
+			if tty.Width(strings.TrimSuffix(l, "\n")) > width {
 				t.Errorf("more than %d columns: %s", width, l)
 			}
 		}

@@ -19,7 +19,8 @@ func (c *Comparison) CSV() string {
 	for _, f := range c.dimensions {
 		head = append(head, f.name)
 	}
-	lines := [][]string{append(results.Cells(head...), "metric", "phase", "unit", "better", "runs", "median", "ratio", "ratioLow", "ratioHigh", "p", "result", "detectable", "values")}
+	lines := [][]string{append(results.Cells(head...), "metric", "phase", "unit", "better", "runs", "median", "ratio", "ratioLow",
+		"ratioHigh", "p", "result", "detectable", "values")}
 	for _, m := range c.metrics {
 		for _, s := range c.variants {
 			if len(s.values[m.Name]) > 0 {

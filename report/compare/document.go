@@ -26,7 +26,8 @@ func (c *Comparison) document() *doc.Document {
 	run := c.variants[0].runs[0].Record.Run
 	v := &doc.Document{
 		Lang: c.l, Kind: c.l.Sprintf("rmqbench comparison"), Title: titleOf(c.l, labels), Chart: "compare-runs", Reasons: slices.Concat(c.blockers, c.warnings),
-		Facts: []doc.Fact{{c.l.Sprintf("Compared with"), labels[0]}, {c.l.Sprintf("Workload"), locale.Clean(run.Workload.Name)}, {c.l.Sprintf("Runs"), c.runsFact()}, {c.l.Sprintf("Started"), c.formatStart()}},
+		Facts: []doc.Fact{{c.l.Sprintf("Compared with"), labels[0]}, {c.l.Sprintf("Workload"), locale.Clean(run.Workload.Name)},
+			{c.l.Sprintf("Runs"), c.runsFact()}, {c.l.Sprintf("Started"), c.runs()[0].Record.Run.Started.UTC().Format("2006-01-02 15:04 UTC")}},
 	}
 	if varied := c.variedSettings(); varied != "" {
 		v.Facts = append(v.Facts, doc.Fact{c.l.Sprintf("Varied"), varied})
@@ -95,18 +96,6 @@ func (c *Comparison) runsFact() string {
 	return c.l.List(counts)
 }
 
-func (c *Comparison) formatStart() string {
-	first := c.variants[0].runs[0].Record.Run.Started
-	for _, s := range c.variants {
-		for _, g := range s.runs {
-			if t := g.Record.Run.Started; t.Before(first) {
-				first = t
-			}
-		}
-	}
-	return first.UTC().Format("2006-01-02 15:04 UTC")
-}
-
 // conclusion returns the headline finding. Lost and corrupt messages take precedence over any metric.
 func (c *Comparison) conclusion() (mark, word, sentence string) {
 	mark, word, sentence = c.metricConclusion()
@@ -152,7 +141,8 @@ func describeDifference(l locale.Language, base string, d Difference) string {
 		return l.Sprintf("%s's %s is %s and that of %s %s, from too few runs to tell a difference from chance.",
 			d.Variant, name, present.MetricValue(d.Metric, d.Other), base, present.MetricValue(d.Metric, d.Base))
 	case d.Result == stats.Inconclusive:
-		return l.Sprintf("%s's %s is %s times that of %s: the runs neither show a difference nor rule one out%s.", d.Variant, name, formatInterval(d.Effect), base, describeDetectable(l, d.Detectable))
+		return l.Sprintf("%s's %s is %s times that of %s: the runs neither show a difference nor rule one out%s.", d.Variant, name,
+			formatInterval(d.Effect), base, describeDetectable(l, d.Detectable))
 	case d.Result == stats.NoDifference:
 		return l.Sprintf("No difference between %s and %s was shown in %s%s.", d.Variant, base, name, describeDetectable(l, d.Detectable))
 	case d.Base == 0 || d.Other == 0:
@@ -347,11 +337,13 @@ func labelInPhase(l locale.Language, m results.Metric) string {
 }
 
 func (c *Comparison) explainRatios() string {
-	return c.l.Sprintf("Ratios are relative to %s, with their 95%% confidence interval, which needs four runs per variant. “Better” and “worse” require that the interval excludes 1, that the Mann-Whitney test is significant, and a change of at least %s. “=” means that the interval rules out such a change, “inconclusive” that it does not.", c.variants[0].label, locale.Percent(c.opt.MinEffect))
+	return c.l.Sprintf("Ratios are relative to %s, with their 95%% confidence interval, which needs four runs per variant. “Better” and “worse” require that the interval excludes 1, that the Mann-Whitney test is significant, and a change of at least %s. “=” means that the interval rules out such a change, “inconclusive” that it does not.",
+		c.variants[0].label, locale.Percent(c.opt.MinEffect))
 }
 
 func (c *Comparison) phaseSections() []doc.Section {
-	s := doc.Section{ID: "phases", Title: c.l.Sprintf("Phases"), Brief: true, Charts: []string{"compare-p99", "compare-rate", "compare-p50", "compare-percentiles", "compare-lag"}}
+	s := doc.Section{ID: "phases", Title: c.l.Sprintf("Phases"), Brief: true,
+		Charts: []string{"compare-p99", "compare-rate", "compare-p50", "compare-percentiles", "compare-lag"}}
 	s.Lead = []string{c.l.Sprintf("Medians over the runs. Latencies count from the intended time unless the name says otherwise. ↓ lower is better, ↑ higher is better.")}
 	if len(c.variants) < manyVariants {
 		s.Lead = append(s.Lead, c.explainRatios())
@@ -419,16 +411,11 @@ func reportURL(dir, run string) string {
 }
 
 func (c *Comparison) describePauses() string {
-	var all []results.Run
-	for _, s := range c.variants {
-		for _, g := range s.runs {
-			all = append(all, g.Record.Run)
-		}
-	}
-	slices.SortFunc(all, func(a, b results.Run) int { return a.Started.Compare(b.Started) })
+	all := c.runs()
 	var rests []float64
 	for i := range all[1:] {
-		if rest := all[i+1].Started.Sub(all[i].Finished); !all[i].Finished.IsZero() && rest >= 0 && rest < time.Hour {
+		finished := all[i].Record.Run.Finished
+		if rest := all[i+1].Record.Run.Started.Sub(finished); !finished.IsZero() && rest >= 0 && rest < time.Hour {
 			rests = append(rests, float64(rest.Microseconds()))
 		}
 	}
@@ -457,7 +444,8 @@ func (c *Comparison) otherMetricsSection() []doc.Section {
 		}
 	}
 	if n > 0 {
-		s.Lead = []string{c.l.Sprintf("%s were compared on this page. Up to one in twenty will differ by chance alone, so trust a pattern, or a metric that you chose in advance, rather than a single surprise.", c.l.Plural(int64(n), "metric"))}
+		s.Lead = []string{c.l.Sprintf("%s were compared on this page. Up to one in twenty will differ by chance alone, so trust a pattern, or a metric that you chose in advance, rather than a single surprise.",
+			c.l.Plural(int64(n), "metric"))}
 	}
 	return []doc.Section{s}
 }

@@ -66,7 +66,7 @@ func (c *Comparison) hasGap(kind, gap string) bool {
 // were no faults.
 func (c *Comparison) faultsSection() []doc.Section {
 	s := doc.Section{ID: "faults", Title: c.l.Sprintf("Faults"), Brief: true, Lead: []string{
-		c.l.Sprintf("The duration of the outage, as medians over the runs. A run with several faults of one kind counts with their median. The indented rows are the parts of the producers' outage. New clients fetch the route and connect for every attempt, so their outage is due to the cluster alone.")}}
+		c.l.Sprintf("The duration of the outage, as medians over the runs. A run with several faults of one kind counts with their median. The rows that begin with “…” are the parts of the producers' outage. New clients fetch the route and connect for every attempt, so their outage is due to the cluster alone.")}}
 	for _, kind := range c.faultKinds() {
 		s.Tables = append(s.Tables, c.faultTable(kind))
 	}

@@ -21,8 +21,7 @@ func TestUnobservedGapIsNotZero(t *testing.T) {
 	}
 }
 
-// TestGapThatDidNotEnd: clients that were not served again had no answer, however long
-// that was watched.
+// A gap that did not end is unbounded, however long it was observed.
 func TestGapThatDidNotEnd(t *testing.T) {
 	t.Parallel()
 	other := reporttest.Failover()
@@ -44,7 +43,7 @@ func TestGapThatDidNotEnd(t *testing.T) {
 	}
 }
 
-// TestCompareFaults: faults of a kind are compared by the medians of the runs: one run has no interval, whatever was done in it.
+// Faults of one kind are compared by the median of each run, so one run gives no interval.
 func TestCompareFaults(t *testing.T) {
 	t.Parallel()
 	index := func(profile string, server ...int64) reporttest.Spec {
@@ -58,7 +57,7 @@ func TestCompareFaults(t *testing.T) {
 					Steps: []results.FaultStep{{Name: "served", AfterMicros: ms * 1000, Source: "new client"}},
 				})
 			}
-			r.Faults = append(r.Faults, results.Fault{Action: "died", Target: "broker-a", Gap: map[string]int64{}}) // nobody watched it
+			r.Faults = append(r.Faults, results.Fault{Action: "died", Target: "broker-a", Gap: map[string]int64{}}) // not observed
 		}
 		return m
 	}

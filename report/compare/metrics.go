@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agnivade/levenshtein"
+
 	"rmqbench/report/locale"
 	"rmqbench/report/stats"
 	"rmqbench/results"
@@ -20,18 +22,9 @@ func CheckMetric(name string, metrics []results.Metric) error {
 	if slices.ContainsFunc(metrics, func(m results.Metric) bool { return m.Name == name }) {
 		return nil
 	}
-	alike := func(m results.Metric) (n int) { // length of the common prefix and suffix
-		short := min(len(name), len(m.Name))
-		for n < short && name[n] == m.Name[n] {
-			n++
-		}
-		for i := 1; i <= short-n && name[len(name)-i] == m.Name[len(m.Name)-i]; i++ {
-			n++
-		}
-		return n
-	}
+	distance := func(m results.Metric) int { return levenshtein.ComputeDistance(name, m.Name) }
 	all := slices.Clone(metrics)
-	slices.SortStableFunc(all, func(a, b results.Metric) int { return alike(b) - alike(a) })
+	slices.SortStableFunc(all, func(a, b results.Metric) int { return distance(a) - distance(b) })
 	var near []string
 	for _, m := range all[:min(3, len(all))] {
 		near = append(near, locale.Clean(m.Name))

@@ -19,9 +19,11 @@ func (c *Comparison) noiseFloorConclusion(m results.Metric) (mark, word, sentenc
 	runs := min(len(d.BaseRuns), len(d.Runs))
 	switch {
 	case math.IsInf(d.Detectable, 1) || d.Result == stats.TooFew:
-		return "?", c.l.Sprintf("Too few runs"), c.l.Sprintf("With %s per variant, no difference in %s can be detected, however large.", c.l.Plural(int64(runs), "run"), locale.Clean(m.Name))
+		return "?", c.l.Sprintf("Too few runs"), c.l.Sprintf("With %s per variant, no difference in %s can be detected, however large.",
+			c.l.Plural(int64(runs), "run"), locale.Clean(m.Name))
 	case !d.Result.Differs():
-		return "=", c.l.Sprintf("Noise floor"), c.l.Sprintf("With %d runs per variant, the minimum detectable change in %s on this machine is %s.", runs, locale.Clean(m.Name), locale.Percent(d.Detectable))
+		return "=", c.l.Sprintf("Noise floor"), c.l.Sprintf("With %d runs per variant, the minimum detectable change in %s on this machine is %s.",
+			runs, locale.Clean(m.Name), locale.Percent(d.Detectable))
 	}
 	return "≠", c.l.Sprintf("Unstable"), c.l.Sprintf("The same target differs from itself in %s (%s times): the machine changed during the measurement. Use a quieter machine or longer runs.",
 		locale.Clean(m.Name), formatInterval(d.Effect))

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"rmqbench/report"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
 	"rmqbench/report/stats"
@@ -60,7 +59,7 @@ func changedSettings(variants []*variant) (all []dimension) {
 			return nil
 		}
 	}
-	for _, key := range report.SortedKeys(inForce) {
+	for _, key := range slices.Sorted(maps.Keys(inForce)) {
 		f := dimension{key, key, true, func(r *results.Run) string { return cmp.Or(r.EffectiveSettings()[key], unset) }}
 		if len(f.values(variants)) > 1 {
 			all = append(all, f)
@@ -242,11 +241,9 @@ func (c *Comparison) splitRuns(all []*timeline.Timeline) error {
 				ErrNotComparable, locale.Clean(all[0].Record.Run.ID), locale.Clean(g.Record.Run.ID))
 		}
 	}
-	inOrder := slices.Clone(all)
-	slices.SortStableFunc(inOrder, func(a, b *timeline.Timeline) int { return a.Record.Run.Started.Compare(b.Record.Run.Started) })
 	name := locale.Clean(all[0].Record.Run.Profile.Name)
 	c.variants = []*variant{{label: name + " (A)"}, {label: name + " (A again)"}}
-	for i, g := range inOrder {
+	for i, g := range slices.SortedStableFunc(slices.Values(all), byStart) {
 		s := c.variants[(i+1)/2%2]
 		s.runs = append(s.runs, g)
 	}
@@ -315,3 +312,14 @@ func (s *variant) countStatus(status results.Status) (n int, why results.Message
 	}
 	return n, why
 }
+
+// runs returns the runs of all variants in chronological order.
+func (c *Comparison) runs() (all []*timeline.Timeline) {
+	for _, s := range c.variants {
+		all = append(all, s.runs...)
+	}
+	slices.SortStableFunc(all, byStart)
+	return all
+}
+
+func byStart(a, b *timeline.Timeline) int { return a.Record.Run.Started.Compare(b.Record.Run.Started) }

@@ -53,13 +53,11 @@ func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
 // describeFailedThresholds says in which runs each threshold failed. It returns "" if none did.
 func (c *Comparison) describeFailedThresholds() string {
 	var known, out []string
-	for _, s := range c.variants {
-		for _, g := range s.runs {
-			for _, text := range failedThresholds(&g.Record.Run) {
-				if !slices.Contains(known, text) {
-					where := c.listRunsWhere(func(r *results.Run) bool { return slices.Contains(failedThresholds(r), text) })
-					known, out = append(known, text), append(out, c.l.Sprintf("The threshold %s failed in %s.", locale.Clean(text), where))
-				}
+	for _, g := range c.runs() {
+		for _, text := range failedThresholds(&g.Record.Run) {
+			if !slices.Contains(known, text) {
+				where := c.listRunsWhere(func(r *results.Run) bool { return slices.Contains(failedThresholds(r), text) })
+				known, out = append(known, text), append(out, c.l.Sprintf("The threshold %s failed in %s.", locale.Clean(text), where))
 			}
 		}
 	}

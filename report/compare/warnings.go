@@ -3,10 +3,10 @@ package compare
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
-	"rmqbench/report"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
@@ -16,7 +16,8 @@ import (
 
 func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
 	c.blockers = listBlockers(c.l, all)
-	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), warnRatesByDueTime(c.l, all), c.warnSaturatedCPU(), c.warnFewRuns(len(all)), c.warnDifferentSettings(all), c.warnIgnoredSettings(all))
+	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), warnRatesByDueTime(c.l, all), c.warnSaturatedCPU(),
+		c.warnFewRuns(len(all)), c.warnDifferentSettings(all), c.warnIgnoredSettings(all))
 	var whole []*timeline.Timeline
 	for _, s := range c.variants {
 		whole = append(whole, s.countedRuns()...)
@@ -47,7 +48,7 @@ func listReadProblems(l locale.Language, all []*timeline.Timeline) (out []string
 			runs[p] = append(runs[p], locale.Clean(g.Record.Run.ID))
 		}
 	}
-	for _, p := range report.SortedKeys(runs) {
+	for _, p := range slices.Sorted(maps.Keys(runs)) {
 		of := l.List(runs[p])
 		if len(runs[p]) == len(all) {
 			of = l.Sprintf("Every run")
@@ -78,9 +79,12 @@ func checkComparable(all []*timeline.Timeline) error {
 func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
 	started := slices.DeleteFunc(slices.Clone(all), func(g *timeline.Timeline) bool { return g.Record.Run.Environment.Cores == 0 })
 	out := slices.Concat(
-		warnIfDifferent(l, all, l.Sprintf("The workloads differ"), l.Sprintf("the runs did not apply the same load"), func(r *results.Run) string { return r.Workload.Name }),
-		warnIfDifferent(l, all, l.Sprintf("The seeds differ"), l.Sprintf("arrivals, sizes and keys are not the same"), func(r *results.Run) string { return fmt.Sprint(r.Workload.Seed) }),
-		warnIfDifferent(l, started, l.Sprintf("The machines differ"), l.Sprintf("the ratios also reflect the machines"), func(r *results.Run) string { return Machine(r.Environment) }),
+		warnIfDifferent(l, all, l.Sprintf("The workloads differ"), l.Sprintf("the runs did not apply the same load"),
+			func(r *results.Run) string { return r.Workload.Name }),
+		warnIfDifferent(l, all, l.Sprintf("The seeds differ"), l.Sprintf("arrivals, sizes and keys are not the same"),
+			func(r *results.Run) string { return fmt.Sprint(r.Workload.Seed) }),
+		warnIfDifferent(l, started, l.Sprintf("The machines differ"), l.Sprintf("the ratios also reflect the machines"),
+			func(r *results.Run) string { return Machine(r.Environment) }),
 	)
 	out = append(out, warnDifferentLoads(l, all)...)
 	for i, g := range all {
@@ -101,7 +105,8 @@ func warnDifferentLoads(l locale.Language, all []*timeline.Timeline) []string {
 		for _, before := range all[:i] {
 			o := &before.Record.Run
 			if what, a, b := o.Workload.Diff(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.WorkloadSets(), g.Record.Run.WorkloadSets()) {
-				return []string{l.Sprintf("%s (%s): %s.", l.Sprintf("The workloads differ"), locale.Clean(a)+" / "+locale.Clean(b), l.Sprintf("the runs did not apply the same load"))}
+				return []string{l.Sprintf("%s (%s): %s.", l.Sprintf("The workloads differ"), locale.Clean(a)+" / "+locale.Clean(b),
+					l.Sprintf("the runs did not apply the same load"))}
 			}
 		}
 	}
@@ -206,41 +211,29 @@ func (c *Comparison) warnFewRuns(runs int) []string {
 
 // areInterleaved reports whether no variant ended before another began.
 func areInterleaved(variants []*variant) bool {
-	type span struct{ first, last int64 }
-	spans := make([]span, len(variants))
-	for i, s := range variants {
-		for j, r := range s.runs {
-			t := r.Record.Run.Started.UnixNano()
-			if j == 0 || t < spans[i].first {
-				spans[i].first = t
-			}
-			if j == 0 || t > spans[i].last {
-				spans[i].last = t
-			}
-		}
+	var firsts, lasts []*timeline.Timeline
+	for _, s := range variants {
+		firsts, lasts = append(firsts, slices.MinFunc(s.runs, byStart)), append(lasts, slices.MaxFunc(s.runs, byStart))
 	}
-	for i, a := range spans {
-		for j, b := range spans {
-			if i != j && a.last < b.first {
-				return false
-			}
-		}
-	}
-	return true
+	return byStart(slices.MaxFunc(firsts, byStart), slices.MinFunc(lasts, byStart)) <= 0
 }
 
 // listDifferences lists incidental differences between the runs.
 func listDifferences(l locale.Language, all []*timeline.Timeline) []string {
 	return slices.Concat(
-		warnIfDifferent(l, all, l.Sprintf("The drivers differ"), l.Sprintf("the ratios also reflect the client libraries"), func(r *results.Run) string { return r.Driver }),
-		warnIfDifferent(l, all, l.Sprintf("The filesystems of the nodes' data differ"), l.Sprintf("flushing does not cost the same on each"), func(r *results.Run) string { return r.Environment.Filesystem }),
-		warnIfDifferent(l, all, l.Sprintf("The frequency governors differ"), l.Sprintf("the CPUs did not run equally fast"), func(r *results.Run) string { return r.Environment.Governor }),
+		warnIfDifferent(l, all, l.Sprintf("The drivers differ"), l.Sprintf("the ratios also reflect the client libraries"),
+			func(r *results.Run) string { return r.Driver }),
+		warnIfDifferent(l, all, l.Sprintf("The filesystems of the nodes' data differ"),
+			l.Sprintf("flushing does not cost the same on each"), func(r *results.Run) string { return r.Environment.Filesystem }),
+		warnIfDifferent(l, all, l.Sprintf("The frequency governors differ"), l.Sprintf("the CPUs did not run equally fast"),
+			func(r *results.Run) string { return r.Environment.Governor }),
 		warnIfDifferent(l, all, l.Sprintf("The versions of rmqbench differ"), l.Sprintf("the measuring code is not the same"), func(r *results.Run) string {
 			return strings.TrimSpace(r.Tool.Version + " " + r.Tool.Commit)
 		}),
-		warnIfDifferent(l, all, l.Sprintf("The generators had different numbers of threads (GOMAXPROCS)"), l.Sprintf("that alone may have made one slower"), func(r *results.Run) string {
-			return fmt.Sprint(r.Generator.MaxProcs)
-		}),
+		warnIfDifferent(l, all, l.Sprintf("The generators had different numbers of threads (GOMAXPROCS)"),
+			l.Sprintf("that alone may have made one slower"), func(r *results.Run) string {
+				return fmt.Sprint(r.Generator.MaxProcs)
+			}),
 	)
 }
 
@@ -258,9 +251,10 @@ func (c *Comparison) warnDifferentSettings(all []*timeline.Timeline) []string {
 		}
 		compared := slices.ContainsFunc(c.dimensions, func(f dimension) bool { return f.name == key })
 		if !compared && !slices.ContainsFunc(all, unstated) {
-			out = append(out, warnIfDifferent(c.l, all, c.l.Sprintf("The setting %s differs", key), c.l.Sprintf("the brokers did not give the same guarantees"), func(r *results.Run) string {
-				return r.Profile.Settings[key]
-			})...)
+			out = append(out, warnIfDifferent(c.l, all, c.l.Sprintf("The setting %s differs", key),
+				c.l.Sprintf("the brokers did not give the same guarantees"), func(r *results.Run) string {
+					return r.Profile.Settings[key]
+				})...)
 		}
 	}
 	return out
@@ -295,7 +289,7 @@ func listMissingPhases(l locale.Language, all []*timeline.Timeline) []string {
 		}
 	}
 	var out []string
-	for _, p := range report.SortedKeys(missing) {
+	for _, p := range slices.Sorted(maps.Keys(missing)) {
 		out = append(out, l.Sprintf("Phase %s is not in every run; without it: %s.", locale.Clean(p), l.List(missing[p])))
 	}
 	return out

@@ -17,7 +17,8 @@ import (
 func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 	l, w := o.Lang, &doc.TextWriter{Options: o}
 	if old == nil {
-		w.Paragraph(l.Sprintf("New baseline for %s on %s with %s: %s from %s.", locale.Clean(now.Workload.Name), locale.Clean(now.Target.Profile), locale.Clean(now.Target.Driver),
+		w.Paragraph(l.Sprintf("New baseline for %s on %s with %s: %s from %s.", locale.Clean(now.Workload.Name),
+			locale.Clean(now.Target.Profile), locale.Clean(now.Target.Driver),
 			l.Plural(int64(len(now.Metrics)), "metric"), l.Plural(int64(len(now.Runs)), "run")), "")
 		return w.String()
 	}

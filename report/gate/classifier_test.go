@@ -16,11 +16,9 @@ import (
 	"rmqbench/results"
 )
 
-// The gate as a classifier. Series are made up from the noise of real runs
-// (testdata/noise.json: steady.yaml against go-single on a busy machine): each
-// run takes how all metrics of a real one stood to their medians, so that tails
-// are as heavy and metrics move together as they do. To this come a drift that
-// runs through both sides, and now and then a run that went wrong.
+// simulation generates series from the noise of real runs (testdata/noise.json: steady.yaml against go-single
+// on a busy machine). Each run copies the deviations of all metrics of one real run, which preserves heavy
+// tails and correlations. A slow drift and occasional outliers are added.
 type simulation struct {
 	noise      *results.Baseline
 	deviations [][]float64 // logarithms, by real run and metric
@@ -77,7 +75,7 @@ func (s *simulation) runs(n int, spread, slower float64) (base, now *results.Bas
 	return both[0], both[1]
 }
 
-// fill makes up one run.
+// fill generates one run.
 func (s *simulation) fill(b *results.Baseline, run int, spread, drift float64) {
 	real, wrong := s.deviations[s.random.IntN(len(s.deviations))], 0.0
 	if s.random.IntN(20) == 0 {
@@ -93,7 +91,7 @@ func (s *simulation) fill(b *results.Baseline, run int, spread, drift float64) {
 	}
 }
 
-// countFailures counts the gates that fail, of trials.
+// countFailures returns the number of trials in which the gate fails.
 func (s *simulation) countFailures(trials, n int, spread, slower float64) (failed int) {
 	for range trials {
 		base, now := s.runs(n, spread, slower)

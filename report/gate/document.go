@@ -62,7 +62,6 @@ func (g *Gate) document(everything bool) *doc.Document {
 	}
 	v.Status, v.Mark, v.Verdict, v.Sentence = g.verdict()
 	v.Thresholds, v.Summary, v.Failed = g.thresholdTable()
-	v.Failures = doc.BadRows(v.Thresholds)
 	v.Sections = g.sections(everything)
 	return v
 }
@@ -136,8 +135,9 @@ func (g *Gate) headlines() []doc.Headline {
 	}
 	top := doc.Headline{Label: g.l.Sprintf("Largest change for the worse"), Value: "0%", Note: g.l.Sprintf("no metric")}
 	if change > 0 {
-		top.Value, top.Bad = worst.change(g.l).Text, worst.effect.Result == stats.Worse
-		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name), present.MetricOrError(g.l, worst.definition(), worst.effect.Other), present.MetricValue(worst.definition(), worst.effect.Base))
+		top.Value, top.Bad = describeChange(g.l, worst.effect).Text, worst.effect.Result == stats.Worse
+		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name), present.MetricOrError(g.l, definition(&worst.BaselineMetric),
+			worst.effect.Other), present.MetricValue(definition(&worst.BaselineMetric), worst.effect.Base))
 		switch {
 		case worst.effect.Result == stats.TooFew:
 			top.Note = g.l.Sprintf("%s; too few runs to distinguish it from noise", top.Note)
@@ -153,7 +153,8 @@ func (g *Gate) headlines() []doc.Headline {
 		top.Value = locale.None
 	}
 	bad := len(g.regressions())
-	regressions := doc.Headline{Label: g.l.Sprintf("Regressions"), Value: count(bad), Note: g.l.Sprintf("of %s", g.l.Plural(int64(len(g.metrics)), "metric")), Bad: bad > 0}
+	regressions := doc.Headline{Label: g.l.Sprintf("Regressions"), Value: count(bad),
+		Note: g.l.Sprintf("of %s", g.l.Plural(int64(len(g.metrics)), "metric")), Bad: bad > 0}
 	if open := len(g.inconclusiveMetrics()); open > 0 {
 		regressions.Note = g.l.Sprintf("%s; %d inconclusive", regressions.Note, open)
 	}
@@ -168,7 +169,8 @@ func (g *Gate) detectableHeadline() doc.Headline {
 	n := doc.Headline{Label: g.l.Sprintf("Minimum detectable change"), Value: locale.None}
 	if all := g.byDetectable(); len(all) > 0 && !math.IsInf(g.medianDetectable, 1) {
 		n.Value = present.Change(g.l, 1+g.medianDetectable).Text
-		n.Note = g.l.Sprintf("in half of the metrics, with 80%% power; in the noisiest, %s, %s", locale.Clean(all[len(all)-1].Name), formatDetectable(g.l, all[len(all)-1].effect))
+		n.Note = g.l.Sprintf("in half of the metrics, with 80%% power; in the noisiest, %s, %s", locale.Clean(all[len(all)-1].Name),
+			formatDetectable(g.l, all[len(all)-1].effect))
 	}
 	return n
 }
@@ -202,14 +204,16 @@ func (g *Gate) sections(everything bool) []doc.Section {
 	}
 	add := func(id, title string, metrics []metric, mind ...string) {
 		if len(metrics) > 0 {
-			all = append(all, doc.Section{ID: id, Title: title, Brief: true, Caveats: mind, Tables: []doc.Table{g.table(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics)}})
+			all = append(all, doc.Section{ID: id, Title: title, Brief: true, Caveats: mind,
+				Tables: []doc.Table{g.table(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics)}})
 		}
 	}
 	add("worse", g.l.Sprintf("Worse than the baseline"), g.regressions())
 	if len(g.blockers) == 0 {
 		add("inconclusive", g.l.Sprintf("Inconclusive"), g.inconclusiveMetrics())
 	}
-	add("better", g.l.Sprintf("Better than the baseline"), g.withResult(stats.Better), g.l.Sprintf("To keep this improvement, make these runs the new baseline with `rmqbench gate --update`."))
+	add("better", g.l.Sprintf("Better than the baseline"), g.withResult(stats.Better),
+		g.l.Sprintf("To keep this improvement, make these runs the new baseline with `rmqbench gate --update`."))
 	if everything {
 		moving, still := g.nonZeroMetrics()
 		add("metrics", g.l.Sprintf("All metrics"), moving, still...)
@@ -256,15 +260,17 @@ func (g *Gate) result(m metric) string {
 func (g *Gate) table(caption string, metrics []metric) doc.Table {
 	t := doc.Table{Caption: caption, TextColumns: 1, Head: g.l.Headings("Metric", "Before", "Now", "Change", "Interval", "Each run", "Result")}
 	for _, m := range metrics {
-		e, of := m.effect, m.definition()
+		e, of := m.effect, definition(&m.BaselineMetric)
 		change, interval, word := doc.NoValue, doc.NoValue, "? "+g.l.Sprintf("not measured")
 		if present.AnyMeasured(m.Numbers()) && present.AnyMeasured(m.now) {
-			change, interval, word = m.change(g.l), doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low), g.result(m)
+			change, interval, word = describeChange(g.l,
+				m.effect), doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low), g.result(m)
 		}
 		if math.IsInf(e.High, 1) { // unbounded, a change from zero, or too few runs
 			interval = doc.NoValue
 		}
-		t.AddIf(e.Result == stats.Worse, locale.Clean(m.Name), present.Median(g.l, of, m.Numbers()), present.Median(g.l, of, m.now), change, interval, doc.Spark(m.spark()), doc.Prose(word))
+		t.AddIf(e.Result == stats.Worse, locale.Clean(m.Name), present.Median(g.l, of, m.Numbers()), present.Median(g.l, of, m.now),
+			change, interval, doc.Spark(m.spark()), doc.Prose(word))
 	}
 	return t
 }
@@ -311,7 +317,7 @@ func (g *Gate) chart() *chart.Chart {
 		}
 		now = append(now, plotter.XY{X: float64(len(before) + i + 1), Y: v})
 	}
-	return present.RunsChart(g.l, "gate", locale.Clean(worst.Name), worst.definition(), []chart.Series{
+	return present.RunsChart(g.l, "gate", locale.Clean(worst.Name), definition(&worst.BaselineMetric), []chart.Series{
 		{Label: g.l.Sprintf("baseline"), Style: 0, Points: before, Dots: true}, {Label: g.l.Sprintf("these runs"), Style: 1, Points: now, Dots: true},
 	})
 }
@@ -338,7 +344,8 @@ func (g *Gate) inconclusiveReason(l locale.Language) string {
 	for _, m := range g.inconclusiveMetrics() {
 		names = append(names, locale.Clean(m.Name))
 	}
-	return l.Sprintf("A regression cannot be ruled out in %s. Add runs, use a quieter machine, or raise --min-effect or the minEffect of these metrics in the baseline.", abridgedList(l, names))
+	return l.Sprintf("A regression cannot be ruled out in %s. Add runs, use a quieter machine, or raise --min-effect or the minEffect of these metrics in the baseline.",
+		abridgedList(l, names))
 }
 
 // abridgedList lists the first few names, and counts the others.
@@ -378,18 +385,22 @@ func (t *threshold) describe(l locale.Language) string {
 
 func (m *metric) describe(l locale.Language) string {
 	if math.IsInf(m.effect.Other, 1) {
-		return l.Sprintf("%s is worse than the baseline: it has no value, because %s; it was %s.", locale.Clean(m.Name), locale.NoValueReason(l, m.definition()), present.MetricValue(m.definition(), m.effect.Base))
+		return l.Sprintf("%s is worse than the baseline: it has no value, because %s; it was %s.", locale.Clean(m.Name),
+			locale.NoValueReason(l, definition(&m.BaselineMetric)), present.MetricValue(definition(&m.BaselineMetric), m.effect.Base))
 	}
 	if math.IsInf(m.effect.High, 1) { // a change from zero has no ratio
-		return l.Sprintf("%s is worse than the baseline: %s, it was %s.", locale.Clean(m.Name), present.MetricValue(m.definition(), m.effect.Other), present.MetricValue(m.definition(), m.effect.Base))
+		return l.Sprintf("%s is worse than the baseline: %s, it was %s.", locale.Clean(m.Name),
+			present.MetricValue(definition(&m.BaselineMetric), m.effect.Other), present.MetricValue(definition(&m.BaselineMetric), m.effect.Base))
 	}
 	return l.Sprintf("%s is worse than the baseline: %s, it was %s (%s, from %s to %s).", locale.Clean(m.Name),
-		present.MetricValue(m.definition(), m.effect.Other), present.MetricValue(m.definition(), m.effect.Base), present.Change(l, m.effect.Ratio), present.Change(l, m.effect.Low), present.Change(l, m.effect.High))
+		present.MetricValue(definition(&m.BaselineMetric), m.effect.Other), present.MetricValue(definition(&m.BaselineMetric),
+			m.effect.Base), present.Change(l, m.effect.Ratio), present.Change(l, m.effect.Low), present.Change(l, m.effect.High))
 }
 
-func (m *metric) change(l locale.Language) doc.Cell {
-	if math.IsInf(m.effect.Other, 1) {
+// describeChange formats the change of a median.
+func describeChange(l locale.Language, e stats.Effect) doc.Cell {
+	if math.IsInf(e.Other, 1) {
 		return doc.Plain(l.Sprintf("n/a (errors)"))
 	}
-	return present.Change(l, m.effect.Ratio)
+	return present.Change(l, e.Ratio)
 }

@@ -75,7 +75,7 @@ type metric struct {
 	effect stats.Effect
 }
 
-func (m *metric) definition() results.Metric {
+func definition(m *results.BaselineMetric) results.Metric {
 	return results.Metric{Name: m.Name, Unit: m.Unit, Better: m.Direction()}
 }
 

@@ -20,8 +20,7 @@ import (
 	"rmqbench/results"
 )
 
-// seriesOfRuns are n short synthetic runs whose latencies are those of the made one
-// times slower, and a little noise.
+// seriesOfRuns returns n short runs with a little noise, whose latencies are multiplied by slower.
 func seriesOfRuns(t *testing.T, n int, slower float64, edit func(i int, r *results.Run)) []*results.Record {
 	t.Helper()
 	var recs []*results.Record
@@ -86,7 +85,7 @@ func TestGateDecides(t *testing.T) {
 	strange := other
 	strange.Metrics = []results.BaselineMetric{base.Metrics[0]}
 	strange.Metrics[0].Name = "pause.send.p99"
-	older := *base // than the settings in force
+	older := *base // recorded no effective settings
 	older.Target.InForce = nil
 	quick := func(_ int, r *results.Run) { // too quick for percentiles
 		for i := range r.Phases[2].Operations {
@@ -187,8 +186,8 @@ func TestGateDecides(t *testing.T) {
 	}
 }
 
-// checkJUnit reads the file as a CI server does: the sums have to be right, and
-// failures stand in it exactly when the gate failed.
+// checkJUnit parses the file as a CI server does. The totals must be right, and it has failures if and only if
+// the gate failed.
 func checkJUnit(t *testing.T, g *Gate) {
 	t.Helper()
 	var b bytes.Buffer
@@ -285,7 +284,7 @@ func TestBaselineDiff(t *testing.T) {
 	}
 }
 
-// TestGateNotes: what is no reason to refuse a baseline is said all the same.
+// Differences that do not invalidate a baseline are still reported.
 func TestGateNotes(t *testing.T) {
 	t.Parallel()
 	own := seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Environment.Filesystem = "ext4" })

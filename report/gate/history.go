@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/report/stats"
@@ -79,7 +78,8 @@ func NewHistory(recs []*results.Record, o HistoryOptions) (*History, error) {
 	for _, runs := range groups {
 		if more := len(runs) - maxRuns; more > 0 {
 			h.skipped = append(h.skipped, func(l locale.Language) string {
-				return l.Sprintf("%s of %s are excluded: only the newest %s are analysed.", l.Plural(int64(more), "older run"), locale.Clean(runs[0].Run.Workload.Name), count(maxRuns))
+				return l.Sprintf("%s of %s are excluded: only the newest %s are analysed.", l.Plural(int64(more), "older run"),
+					locale.Clean(runs[0].Run.Workload.Name), count(maxRuns))
 			})
 			runs = runs[more:]
 		}
@@ -196,17 +196,6 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 
 func (c *historyChange) isRegression() bool {
 	return (c.Ratio > 1) == (c.metric.Direction() == results.Lower)
-}
-
-func (c *historyChange) size(l locale.Language) doc.Cell {
-	if math.IsInf(c.Other, 1) {
-		return doc.Plain(l.Sprintf("n/a (errors)"))
-	}
-	return present.Change(l, c.Ratio)
-}
-
-func (c *historyChange) definition() results.Metric {
-	return results.Metric{Name: c.metric.Name, Unit: c.metric.Unit, Better: c.metric.Direction()}
 }
 
 // JSON writes every value and every change.

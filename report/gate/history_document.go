@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"gonum.org/v1/plot/plotter"
 
@@ -71,7 +72,7 @@ func (h *History) document() *doc.Document {
 	}
 	last := doc.Headline{Label: h.l.Sprintf("Newest change"), Value: h.l.Sprintf("none")}
 	if newest != nil {
-		last = doc.Headline{h.l.Sprintf("Newest change"), newest.size(h.l).Text, locale.Clean(newest.metric.Name), newest.isRegression()}
+		last.Value, last.Note, last.Bad = describeChange(h.l, newest.Effect).Text, locale.Clean(newest.metric.Name), newest.isRegression()
 	}
 	v.Headlines = []doc.Headline{
 		{Label: h.l.Sprintf("Runs"), Value: count(runs), Note: h.l.Sprintf("in %s", formatSeriesCount(h.l, len(h.series)))},
@@ -109,23 +110,18 @@ func (s *historySeries) name() string {
 }
 
 func (h *History) facts(runs int) []doc.Fact {
-	first, last := h.series[0].Runs[0].Started, h.series[0].Runs[0].Started
+	var starts []time.Time
 	for _, s := range h.series {
-		for _, r := range s.Runs {
-			if r.Started.Before(first) {
-				first = r.Started
-			}
-			if r.Started.After(last) {
-				last = r.Started
-			}
-		}
+		starts = append(starts, s.Runs[0].Started, s.Runs[len(s.Runs)-1].Started)
 	}
+	first, last := slices.MinFunc(starts, time.Time.Compare), slices.MaxFunc(starts, time.Time.Compare)
 	const day = "2006-01-02 15:04"
 	return []doc.Fact{{h.l.Sprintf("Runs"), count(runs)}, {h.l.Sprintf("From"), first.UTC().Format(day)}, {h.l.Sprintf("To"), last.UTC().Format(day)}}
 }
 
 func (c *historyChange) describe(s *historySeries) string {
-	return s.l.Sprintf("Since %s, %s is %s; it was %s.", formatRun(s.Runs[c.At]), locale.Clean(c.metric.Name), present.MetricOrError(s.l, c.definition(), c.Other), present.MetricOrError(s.l, c.definition(), c.Base))
+	return s.l.Sprintf("Since %s, %s is %s; it was %s.", formatRun(s.Runs[c.At]), locale.Clean(c.metric.Name),
+		present.MetricOrError(s.l, definition(c.metric), c.Other), present.MetricOrError(s.l, definition(c.metric), c.Base))
 }
 
 // formatRun names a run by its time and, where it is known, its commit.
@@ -140,17 +136,20 @@ func formatRun(r results.BaselineRun) string {
 func (s *historySeries) section(i int) doc.Section {
 	out := doc.Section{ID: fmt.Sprintf("series-%d", i+1), Title: s.name(), Brief: true}
 	if len(s.Runs) < s.minRuns {
-		out.Caveats = append(out.Caveats, s.l.Sprintf("%s cannot show a change: with %s, at least %s are needed.", s.l.Plural(int64(len(s.Runs)), "run"), s.l.Plural(int64(len(s.Metrics)), "metric"), count(s.minRuns)))
+		out.Caveats = append(out.Caveats, s.l.Sprintf("%s cannot show a change: with %s, at least %s are needed.",
+			s.l.Plural(int64(len(s.Runs)), "run"), s.l.Plural(int64(len(s.Metrics)), "metric"), count(s.minRuns)))
 	} else if len(s.inconclusive) > 0 {
 		out.Caveats = append(out.Caveats, s.l.Sprintf("Inconclusive, because a change cannot be ruled out: %s.", locale.Clean(s.l.List(s.inconclusive))))
 	}
-	changes := doc.Table{Caption: s.l.Sprintf("Changes, newest first"), TextColumns: 2, Head: s.l.Headings("Since", "Metric", "Before", "After change", "Change", "Result")}
+	changes := doc.Table{Caption: s.l.Sprintf("Changes, newest first"), TextColumns: 2,
+		Head: s.l.Headings("Since", "Metric", "Before", "After change", "Change", "Result")}
 	for _, c := range s.changes {
 		word := stats.Better
 		if c.isRegression() {
 			word = stats.Worse
 		}
-		changes.AddIf(c.isRegression(), formatRun(s.Runs[c.At]), locale.Clean(c.metric.Name), present.MetricOrError(s.l, c.definition(), c.Base), present.MetricOrError(s.l, c.definition(), c.Other), c.size(s.l), doc.Prose(present.ResultText(s.l, word)))
+		changes.AddIf(c.isRegression(), formatRun(s.Runs[c.At]), locale.Clean(c.metric.Name), present.MetricOrError(s.l, definition(c.metric), c.Base),
+			present.MetricOrError(s.l, definition(c.metric), c.Other), describeChange(s.l, c.Effect), doc.Prose(present.ResultText(s.l, word)))
 	}
 	if len(changes.Rows) > 0 {
 		out.Tables = append(out.Tables, changes)
@@ -166,7 +165,8 @@ func (s *historySeries) section(i int) doc.Section {
 
 // table has every metric with a bar for each run.
 func (s *historySeries) table() doc.Table {
-	t := doc.Table{Caption: s.l.Sprintf("Every metric, a bar for each run, from zero"), TextColumns: 1, Head: s.l.Headings("Metric", "Min", "Median", "Max", "Newest", "Runs")}
+	t := doc.Table{Caption: s.l.Sprintf("Every metric, a bar for each run, from zero"), TextColumns: 1,
+		Head: s.l.Headings("Metric", "Min", "Median", "Max", "Newest", "Runs")}
 	for _, m := range s.Metrics {
 		all := m.Numbers()
 		of := results.Metric{Name: m.Name, Unit: m.Unit}
@@ -177,7 +177,8 @@ func (s *historySeries) table() doc.Table {
 			}
 		}
 		newest := present.Median(s.l, of, all[len(all)-1:]) // a dash, where that run has none
-		t.Add(locale.Clean(m.Name), present.MetricValue(of, low), present.MetricValue(of, stats.Median(all)), present.MetricValue(of, high), newest, tty.Sparkline(tty.Downsample(all, 30)))
+		t.Add(locale.Clean(m.Name), present.MetricValue(of, low), present.MetricValue(of, stats.Median(all)),
+			present.MetricValue(of, high), newest, tty.Sparkline(tty.Downsample(all, 30)))
 	}
 	return t
 }
@@ -209,13 +210,14 @@ func (s *historySeries) chart(name string, m *results.BaselineMetric) *chart.Cha
 	for i, v := range m.Numbers() {
 		all.Points = append(all.Points, plotter.XY{X: float64(i + 1), Y: v})
 	}
-	c := present.RunsChart(s.l, name, s.l.Sprintf("%s of every run, in chronological order", locale.Clean(m.Name)), results.Metric{Name: m.Name, Unit: m.Unit}, []chart.Series{all})
+	c := present.RunsChart(s.l, name, s.l.Sprintf("%s of every run, in chronological order", locale.Clean(m.Name)),
+		results.Metric{Name: m.Name, Unit: m.Unit}, []chart.Series{all})
 	if c == nil {
 		return nil
 	}
 	for _, ch := range s.changes {
 		if ch.metric == m {
-			c.Markers = append(c.Markers, chart.Marker{Label: ch.size(s.l).Text, At: float64(ch.At) + 0.5})
+			c.Markers = append(c.Markers, chart.Marker{Label: describeChange(s.l, ch.Effect).Text, At: float64(ch.At) + 0.5})
 		}
 	}
 	return c

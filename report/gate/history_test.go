@@ -22,14 +22,14 @@ func TestHistory(t *testing.T) {
 		recs = append(recs, seriesOfRuns(t, 10, slower, func(n int, r *results.Run) {
 			r.ID, r.Started = fmt.Sprintf("run-%d", 10*i+n), r.Started.Add(time.Duration(i)*24*time.Hour)
 			r.Tool.Commit = "abcdef012345"
-			r.Profile.Settings["new"] = fmt.Sprint(i) // a setting may be why it is another since
+			r.Profile.Settings["new"] = fmt.Sprint(i) // a changed setting may be the cause, so it does not split the series
 		})...)
 	}
 	other := seriesOfRuns(t, 2, 1, func(_ int, r *results.Run) { r.Driver = "wire" })
 	other[1].Run.Phases[2].Operations[0].Latency.P99 = nil
 	broken := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Verdict.Status = "broken", results.Invalid })
 	shard := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Shard = "part", &results.Shard{Of: 2} })
-	slices.Reverse(recs) // the order of time is not that of directories
+	slices.Reverse(recs) // directories need not be in chronological order
 	h, err := NewHistory(slices.Concat(other, recs, broken, shard, recs[17:]), HistoryOptions{Unreadable: []results.Message{{Text: "Left out: x."}}})
 	if err != nil {
 		t.Fatal(err)

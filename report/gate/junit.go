@@ -4,6 +4,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"time"
 
@@ -85,15 +86,11 @@ func (g *Gate) JUnit(w io.Writer) error {
 	if len(all.Suites) == 0 { // a workload without thresholds, and no baseline
 		add("runs", []junitCase{{Name: "something is checked", Error: &junitOutcome{Message: g.inconclusiveReason(locale.English), Type: "inconclusive"}}})
 	}
-	if _, err := io.WriteString(w, xml.Header); err != nil {
-		return fmt.Errorf("write the JUnit file: %w", err)
+	body, err := xml.MarshalIndent(all, "", "  ")
+	if err == nil {
+		_, err = fmt.Fprintf(w, "%s%s\n", xml.Header, body)
 	}
-	enc := xml.NewEncoder(w)
-	enc.Indent("", "  ")
-	if err := enc.Encode(all); err != nil {
-		return fmt.Errorf("write the JUnit file: %w", err)
-	}
-	if _, err := io.WriteString(w, "\n"); err != nil {
+	if err != nil {
 		return fmt.Errorf("write the JUnit file: %w", err)
 	}
 	return nil
@@ -150,11 +147,11 @@ func (m *metric) formatValues() string {
 	text := func(all []float64) string {
 		var out []string
 		for _, v := range all {
-			if v != v { // this run has none
+			if math.IsNaN(v) {
 				out = append(out, locale.None)
 				continue
 			}
-			out = append(out, present.MetricOrError(locale.English, m.definition(), v).Text)
+			out = append(out, present.MetricOrError(locale.English, definition(&m.BaselineMetric), v).Text)
 		}
 		return strings.Join(out, ", ")
 	}

@@ -4,10 +4,12 @@
 package live
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -164,7 +166,7 @@ func (l *View) headLine(s results.Snapshot, o tty.Options) string {
 	if left := s.Duration - s.Elapsed; left > 0 {
 		times += ", about " + formatTimeLeft(left) + " left"
 	}
-	room := o.Columns() - 1 - tty.TextWidth(times) - 2
+	room := o.Columns() - 1 - tty.Width(times) - 2
 	return o.Paint(tty.Bold, tty.Pad(tty.Truncate(l.o.Title, room), room)) + "  " + times
 }
 
@@ -190,7 +192,7 @@ func phaseLine(s results.Snapshot, o tty.Options) string {
 	}
 	after := fmt.Sprintf(" %3.0f%%  %s left", share*100, locale.Clock(s.PhaseDuration-s.PhaseElapsed))
 	name = tty.Truncate(name, max(10, o.Columns()/3))
-	room := o.Columns() - 1 - labelWidth - tty.TextWidth(name) - 1 - tty.TextWidth(after)
+	room := o.Columns() - 1 - labelWidth - tty.Width(name) - 1 - tty.Width(after)
 	return label("phase") + o.Paint(tty.Bold, name) + " " + progressBar(share, min(room, 60)) + after
 }
 
@@ -204,7 +206,7 @@ func progressBar(share float64, n int) string {
 	if rest := eighths % 8; rest > 0 {
 		s += string([]rune(" ▏▎▍▌▋▊▉")[rest])
 	}
-	return s + strings.Repeat("░", n-tty.TextWidth(s))
+	return s + strings.Repeat("░", n-tty.Width(s))
 }
 
 func rateLine(s results.Snapshot, o tty.Options) string {
@@ -264,10 +266,7 @@ func errorLine(s results.Snapshot, o tty.Options) string {
 // formatErrorCounts writes errors by name, the most frequent first.
 func formatErrorCounts(errors map[string]int64) string {
 	names := slices.SortedFunc(maps.Keys(errors), func(a, b string) int {
-		if d := errors[b] - errors[a]; d != 0 {
-			return int(max(-1, min(1, d)))
-		}
-		return strings.Compare(a, b)
+		return cmp.Or(cmp.Compare(errors[b], errors[a]), strings.Compare(a, b))
 	})
 	var parts []string
 	for _, n := range names {
@@ -321,13 +320,13 @@ func plainLine(s results.Snapshot) string {
 // formatSampled formats percentile q of an interval, or a dash if there are too few samples. A value of 0 also
 // means none: requests count as sends, but have no send latency.
 func formatSampled(us int64, q float64, samples int64) string {
-	if us == 0 || samples < results.MinSamples(q) {
+	if math.IsNaN(sampledOrGap(us, q, samples)) {
 		return locale.None
 	}
 	return locale.Micros(us)
 }
 
-// sampledOrGap is formatSampled for a sparkline.
+// sampledOrGap returns percentile q of an interval, or a gap.
 func sampledOrGap(us int64, q float64, samples int64) float64 {
 	if us == 0 || samples < results.MinSamples(q) {
 		return chart.Gap
@@ -383,8 +382,7 @@ func perSecond(n, spanMillis int64) float64 {
 const maxHistory = 200
 
 func appendBounded(s []float64, v float64) []float64 {
-	s = append(s, v)
-	return tail(s, maxHistory)
+	return tail(append(s, v), maxHistory)
 }
 
 func tail(s []float64, n int) []float64 { return s[max(0, len(s)-n):] }

@@ -201,8 +201,7 @@ func TestTimeLeft(t *testing.T) {
 	}
 }
 
-// TestLiveNeedsSamples holds every form of the live view to it that an interval
-// of 200 messages has no p99.9, however the snapshot came by a number.
+// No format shows a p99.9 for an interval of 200 messages, even if the snapshot has one.
 func TestLiveNeedsSamples(t *testing.T) {
 	t.Parallel()
 	few := snapshot(1)

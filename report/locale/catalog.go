@@ -16,7 +16,7 @@ type catalog struct {
 	Texts      map[string]string                                  // by the English format; in lower case once loaded
 	Terms      map[string]string                                  // by a word that runs store, such as the action of a fault
 	Messages   map[string]string                                  // by results.Message.Code; every verb is %s
-	Rejections map[string]struct{ Meaning, Setting, Help string } // by results.Refusal.Explanation
+	Rejections map[string]struct{ Meaning, Setting, Help string } // by results.Rejection.Explanation
 }
 
 //go:embed zh.json

@@ -23,19 +23,19 @@ import (
 	"rmqbench/workloads/driver/rocketmq"
 )
 
-// sourceScan are what the source of this package says.
+// sourceScan collects the texts in the source of the report packages.
 type sourceScan struct {
 	t     *testing.T
 	set   *token.FileSet
 	at    map[string]string // English text → its place
-	known map[ast.Node]bool // literals that are said, or are no text of a report
+	known map[ast.Node]bool // literals that are translated, or need no translation
 }
 
-// otherTexts are files without a text of a report: theirs are for logs and programs, or no words.
+// otherTexts are the files whose literals are for logs and programs.
 var otherTexts = []string{"language.go", "catalog.go", "live.go", "junit.go", "html.go", "svg.go", "chart.go", "generated.go"}
 
-// sourceTexts returns the English texts that the source says, with the place of each, and
-// refuses those that it writes without saying them.
+// sourceTexts returns the English texts that the source translates, with their positions, and fails for those
+// that it does not.
 func sourceTexts(t *testing.T) map[string]string {
 	t.Helper()
 	found := sourceScan{t: t, set: token.NewFileSet(), at: map[string]string{}, known: map[ast.Node]bool{}}
@@ -62,18 +62,18 @@ func sourceTexts(t *testing.T) map[string]string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range regexp.MustCompile(`say ("[^"]*")`).FindAllStringSubmatch(string(b), -1) {
+		for _, m := range regexp.MustCompile(`translate ("[^"]*")`).FindAllStringSubmatch(string(b), -1) {
 			s, _ := strconv.Unquote(m[1])
 			found.at[s] = name
 		}
 		if rest := regexp.MustCompile(`(?s)\{\{.*?\}\}|<.*?>`).ReplaceAllString(string(b), ""); hasWords(rest) {
-			t.Errorf("%s has text that is not said: %q", name, strings.Join(strings.Fields(rest), " "))
+			t.Errorf("%s has text that is not translated: %q", name, strings.Join(strings.Fields(rest), " "))
 		}
 	}
 	return found.at
 }
 
-// collect finds the texts of the calls that say them.
+// collect finds the literals that are passed to translating calls.
 func (f sourceScan) collect(n ast.Node) bool {
 	call, ok := n.(*ast.CallExpr)
 	if !ok {
@@ -107,12 +107,12 @@ func (f sourceScan) collect(n ast.Node) bool {
 	return true
 }
 
-// checkUntranslated finds texts for people that nobody says, and calls whose text is not written in them.
+// checkUntranslated finds prose that is not translated, and formats that are not literals.
 func (f sourceScan) checkUntranslated(n ast.Node) bool {
 	switch n := n.(type) {
 	case *ast.CallExpr:
 		if called(n) == "Sprintf" && !f.known[n.Args[0]] {
-			f.t.Errorf("%s: say wants the text itself", f.set.Position(n.Pos()))
+			f.t.Errorf("%s: the format must be a literal", f.set.Position(n.Pos()))
 		}
 	case *ast.KeyValueExpr:
 		if k, ok := n.Key.(*ast.Ident); ok && slices.Contains(textFields, k.Name) {
@@ -121,15 +121,15 @@ func (f sourceScan) checkUntranslated(n ast.Node) bool {
 	}
 	s, ok := literal(n)
 	if ok && !f.known[n] && forPeople.MatchString(s) && !alike.MatchString(s) {
-		f.t.Errorf("%s: %q is not said", f.set.Position(n.Pos()), s)
+		f.t.Errorf("%s: %q is not translated", f.set.Position(n.Pos()), s)
 	}
 	return !ok
 }
 
-// forPeople is a word with a capital, or two words side by side.
+// forPeople matches a capitalised word, or two words in a row.
 var forPeople = regexp.MustCompile(`\b[A-Z][a-z]+\b|\b[a-z]{2,},? [a-z]{2,}\b`)
 
-// textFields are what people read: there, a single small word is a text too.
+// textFields are shown to readers, so even a single lower-case word in them needs a translation.
 var textFields = []string{"Kind", "Verdict", "Sentence", "Summary", "Footer", "Title", "Lead", "Caveats", "Caption", "Head", "Label", "Value", "Note", "title", "label"}
 
 func (f sourceScan) within(value ast.Expr) {
@@ -139,7 +139,7 @@ func (f sourceScan) within(value ast.Expr) {
 		}
 		s, ok := literal(n)
 		if ok && hasWords(s) {
-			f.t.Errorf("%s: %q is not said", f.set.Position(n.Pos()), s)
+			f.t.Errorf("%s: %q is not translated", f.set.Position(n.Pos()), s)
 		}
 		return !ok
 	})
@@ -179,8 +179,7 @@ func hasWords(s string) bool {
 	return !alike.MatchString(s) && regexp.MustCompile(`[A-Za-z]{2}`).MatchString(verb.ReplaceAllString(s, ""))
 }
 
-// TestChineseIsComplete finds each text of the source that has no Chinese, Chinese that has other
-// arguments than the English, and Chinese that nobody says any more.
+// Every text has a translation with the same arguments, and no translation is unused.
 func TestChineseIsComplete(t *testing.T) {
 	t.Parallel()
 	said, c := sourceTexts(t), chineseCatalog()

@@ -8,7 +8,7 @@ import (
 	"rmqbench/results"
 )
 
-func TestBreaks(t *testing.T) {
+func TestFindChangePoints(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(11, 12))
 	row := func(parts ...float64) (all []float64) {
@@ -50,8 +50,8 @@ func TestBreaks(t *testing.T) {
 	}
 }
 
-// Of rows without a change, few may be found to have one.
-func TestBreaksFalseAlarms(t *testing.T) {
+// Few series without a change may be found to have one.
+func TestChangePointFalseAlarms(t *testing.T) {
 	t.Parallel()
 	random, alarms := rand.New(rand.NewPCG(21, 22)), 0
 	const rows = 300
@@ -66,8 +66,8 @@ func TestBreaksFalseAlarms(t *testing.T) {
 	}
 }
 
-// TestLeastRuns: a change as clear as can be is found in so many runs, and not in three fewer.
-func TestLeastRuns(t *testing.T) {
+// A perfect separation is found in MinSeriesLength runs, and not in three fewer.
+func TestMinSeriesLength(t *testing.T) {
 	t.Parallel()
 	for _, metrics := range []float64{1, 11, 200} {
 		o := Options{Confidence: 1 - 0.05/metrics}

@@ -33,51 +33,27 @@ func rangePValue(samples [][]float64, o Options) float64 {
 	for i, s := range samples {
 		all, of = append(all, s...), append(of, slices.Repeat([]int{i}, len(s))...)
 	}
-	m := rankedGroups{rank(Metric{Base: all}, len(all)), make([]groupMedian, len(samples))}
-	truth := m.medianRange(of)
+	m, medians := rank(Metric{Base: all}, len(all)), make([]sampleMedian, len(samples))
+	truth := m.medianRange(of, medians)
 	random := rand.New(rand.NewPCG(o.Seed, uint64(len(all))))
 	above, total := 1, 1
 	for ; total <= maxPermutations && float64(above) <= o.alpha()*(maxPermutations+1); total++ {
 		random.Shuffle(len(of), func(i, j int) { of[i], of[j] = of[j], of[i] })
-		if m.medianRange(of) >= truth-1e-9 {
+		if m.medianRange(of, medians) >= truth-1e-9 {
 			above++
 		}
 	}
 	return float64(above) / float64(total)
 }
 
-// rankedGroups holds the sorted runs of many samples, and a buffer for their medians.
-type rankedGroups struct {
-	ranked
-	groups []groupMedian
-}
-
-type groupMedian struct {
-	runs, seen int
-	median     float64
-}
-
-// medianRange is ranked.distance for the two samples that are furthest apart.
-func (m rankedGroups) medianRange(of []int) float64 {
-	clear(m.groups)
-	for _, run := range m.runs {
-		m.groups[of[run]].runs++
-	}
-	for i, run := range m.runs {
-		s := &m.groups[of[run]]
-		if s.seen == (s.runs-1)/2 {
-			s.median += m.values[i] / 2
+// medianRange is distance for the two samples that are furthest apart. It overwrites samples.
+func (r ranked) medianRange(sampleOf []int, samples []sampleMedian) float64 {
+	clear(samples)
+	spread, low, high := r.medians(sampleOf, samples), math.Inf(1), math.Inf(-1)
+	for _, s := range samples {
+		if s.runs > 0 {
+			low, high = min(low, s.median), max(high, s.median)
 		}
-		if s.seen == s.runs/2 {
-			s.median += m.values[i] / 2
-		}
-		s.seen++
 	}
-	spread, low, high := 0.0, math.Inf(1), math.Inf(-1)
-	for i, run := range m.runs {
-		middle := m.groups[of[run]].median
-		spread += math.Abs(m.values[i] - middle)
-		low, high = min(low, middle), max(high, middle)
-	}
-	return (high - low) / (spread/float64(len(m.runs)) + spreadFloor)
+	return (high - low) / spread
 }

@@ -9,10 +9,9 @@ import (
 	"rmqbench/results"
 )
 
-// TestAmongAsClassifier: of many samples, the best and the worst are said to differ in
-// one of twenty cases at most when all are the same, and mostly when one of
-// them is slower by far.
-func TestAmongAsClassifier(t *testing.T) {
+// The extremes of many equal samples differ in at most 5% of the trials, and a much slower sample is usually
+// found.
+func TestCompareExtremesErrorRates(t *testing.T) {
 	t.Parallel()
 	const trials = 200
 	for _, c := range []struct{ sides, runs int }{{3, 5}, {4, 6}, {8, 5}} {

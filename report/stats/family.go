@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"gonum.org/v1/gonum/stat/combin"
+
 	"rmqbench/results"
 )
 
@@ -63,10 +65,7 @@ const maxPermutations = 2000
 // counts the observed one too. It stops early once no metric can be significant (Besag and Clifford, Sequential
 // Monte Carlo p-values, 1991).
 func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float64 {
-	other := make([]bool, runs[0]+runs[1])
-	for i := runs[0]; i < len(other); i++ {
-		other[i] = true
-	}
+	other := slices.Concat(make([]int, runs[0]), slices.Repeat([]int{1}, runs[1])) // the sample of each run
 	out := make([]float64, len(all))
 	var ranks []ranked
 	large := map[int]float64{} // test statistics of the changes that reach the minimum effect
@@ -85,7 +84,7 @@ func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float
 		return out
 	}
 	above, total := make([]int, len(all)), 0
-	forEachPermutation(other, runs[1], o.Seed, func(other []bool) bool {
+	forEachPermutation(other, runs[1], o.Seed, func(other []int) bool {
 		total++
 		up, down := 0.0, 0.0
 		for _, r := range ranks {
@@ -109,9 +108,15 @@ func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float
 
 // forEachPermutation calls f with assignments of n runs to the other sample: all of them if there are few, else
 // the observed one and then random ones until f returns false. f must not keep its argument.
-func forEachPermutation(truth []bool, n int, seed uint64, f func(other []bool) bool) {
+func forEachPermutation(truth []int, n int, seed uint64, f func(other []int) bool) {
 	if minP(len(truth)-n, n)/2 >= 1.0/(maxPermutations+1) {
-		forEachSubset(make([]bool, len(truth)), 0, n, func(other []bool) { f(other) })
+		for _, subset := range combin.Combinations(len(truth), n) {
+			other := make([]int, len(truth))
+			for _, run := range subset {
+				other[run] = 1
+			}
+			f(other)
+		}
 		return
 	}
 	random := rand.New(rand.NewPCG(seed, uint64(len(truth))))
@@ -119,19 +124,6 @@ func forEachPermutation(truth []bool, n int, seed uint64, f func(other []bool) b
 	for more, i := f(truth), 0; more && i < maxPermutations; i++ {
 		random.Shuffle(len(other), func(i, j int) { other[i], other[j] = other[j], other[i] })
 		more = f(other)
-	}
-}
-
-// forEachSubset calls f with every way to set n elements of places[at:].
-func forEachSubset(places []bool, at, n int, f func([]bool)) {
-	if n == 0 {
-		f(places)
-		return
-	}
-	for i := at; i <= len(places)-n; i++ {
-		places[i] = true
-		forEachSubset(places, i+1, n-1, f)
-		places[i] = false
 	}
 }
 
@@ -195,40 +187,41 @@ func finiteLimit(m Metric) float64 {
 // spreadFloor is added to the spread, so that runs which agree by chance do not inflate the statistic.
 const spreadFloor = 0.005
 
-// distance is the test statistic: the difference of the medians, divided by the mean absolute deviation of the
-// runs from the median of their sample.
-func (r ranked) distance(other []bool) float64 {
-	n := [2]int{}
-	for _, run := range r.runs {
-		n[sampleIndex(other[run])]++
-	}
-	if n[0] == 0 || n[1] == 0 {
+// distance is the test statistic: the difference of the medians, in units of the spread.
+func (r ranked) distance(sampleOf []int) float64 {
+	var samples [2]sampleMedian
+	spread := r.medians(sampleOf, samples[:])
+	if samples[0].runs == 0 || samples[1].runs == 0 {
 		return 0
 	}
-	var middles [2]float64
-	seen := [2]int{}
-	for i, run := range r.runs {
-		s := sampleIndex(other[run])
-		if seen[s] == (n[s]-1)/2 {
-			middles[s] += r.values[i] / 2
-		}
-		if seen[s] == n[s]/2 {
-			middles[s] += r.values[i] / 2
-		}
-		seen[s]++
-	}
-	spread := 0.0
-	for i, run := range r.runs {
-		spread += math.Abs(r.values[i] - middles[sampleIndex(other[run])])
-	}
-	return (middles[1] - middles[0]) / (spread/float64(len(r.runs)) + spreadFloor)
+	return (samples[1].median - samples[0].median) / spread
 }
 
-func sampleIndex(other bool) int {
-	if other {
-		return 1
+type sampleMedian struct {
+	runs, seen int
+	median     float64
+}
+
+// medians fills in the zeroed samples for an assignment of runs. It returns the mean absolute
+// deviation of the runs from the median of their sample, plus spreadFloor.
+func (r ranked) medians(sampleOf []int, samples []sampleMedian) (spread float64) {
+	for _, run := range r.runs {
+		samples[sampleOf[run]].runs++
 	}
-	return 0
+	for i, run := range r.runs {
+		s := &samples[sampleOf[run]]
+		if s.seen == (s.runs-1)/2 {
+			s.median += r.values[i] / 2
+		}
+		if s.seen == s.runs/2 {
+			s.median += r.values[i] / 2
+		}
+		s.seen++
+	}
+	for i, run := range r.runs {
+		spread += math.Abs(r.values[i] - samples[sampleOf[run]].median)
+	}
+	return spread/float64(len(r.runs)) + spreadFloor
 }
 
 // MinRunsAgainst returns the number of runs that CompareAll needs to show a difference from a base of the given

@@ -8,7 +8,7 @@ import (
 	"rmqbench/results"
 )
 
-func TestJudge(t *testing.T) {
+func TestCompareAll(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	noise := func(n int, factor float64) []float64 { return runs(random, n, 100*factor, 0.03) }
@@ -71,9 +71,9 @@ func TestDistance(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	for range 200 {
 		m := Metric{Base: runs(random, 2+random.IntN(7), 50, 0.3), Other: runs(random, 2+random.IntN(7), 60, 0.3)}
-		of := make([]bool, len(m.Base)+len(m.Other))
+		of := make([]int, len(m.Base)+len(m.Other))
 		for i := range m.Other {
-			of[len(m.Base)+i] = true
+			of[len(m.Base)+i] = 1
 		}
 		spread := 0.0
 		for _, s := range [][]float64{m.Base, m.Other} {
@@ -96,7 +96,7 @@ func logMedian(values []float64) float64 {
 	return Median(logs)
 }
 
-func TestEnoughAgainst(t *testing.T) {
+func TestMinRunsAgainst(t *testing.T) {
 	t.Parallel()
 	for base, want := range map[int]int{1: 0, 2: 13, 3: 7, 5: 4, 10: 3} {
 		if got := MinRunsAgainst(base, 0.99); got != want {

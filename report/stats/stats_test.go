@@ -86,9 +86,9 @@ func runs(random *rand.Rand, n int, centre, spread float64) []float64 {
 	return out
 }
 
-// The interval of 95 per cent has to hold the truth about as often; so often is a
-// change found that is said to be detectable; and none is found where none is.
-func TestIntervalHoldsTheTruth(t *testing.T) {
+// The 95% interval covers the true ratio about as often, a detectable change is detected, and false alarms are
+// rare.
+func TestErrorRates(t *testing.T) {
 	t.Parallel()
 	const trials, truth = 200, 1.1
 	for _, n := range []int{4, 5, 10} {
@@ -121,7 +121,7 @@ func TestIntervalHoldsTheTruth(t *testing.T) {
 	}
 }
 
-func TestEnough(t *testing.T) {
+func TestMinRuns(t *testing.T) {
 	t.Parallel()
 	for confidence, want := range map[float64]int{0: 4, 0.9: 3, 0.95: 4, 0.99: 5, 0.999: 7} {
 		if got := MinRuns(confidence); got != want {
@@ -133,8 +133,8 @@ func TestEnough(t *testing.T) {
 	}
 }
 
-// On a quiet machine the smallest effect decides. A change of just that size is measured as a
-// smaller one half of the time, so it is not the one that is found four times in five.
+// With little noise the minimum effect decides. A change of exactly that size is underestimated half of the
+// time, so the detectable change is larger.
 func TestDetectableWithLittleNoise(t *testing.T) {
 	t.Parallel()
 	const trials = 200

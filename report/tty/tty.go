@@ -47,7 +47,7 @@ const (
 
 // Paint applies one of the styles to s, if colours are enabled.
 func (o Options) Paint(style, s string) string {
-	if !o.Color || s == "" {
+	if !o.Color || s == "" || style == "" {
 		return s
 	}
 	return o.CSI(style+"m") + s + o.CSI("0m")
@@ -55,15 +55,6 @@ func (o Options) Paint(style, s string) string {
 
 // CSI returns an ANSI control sequence.
 func (o Options) CSI(command string) string { return "\x1b" + o.ControlTag + "[" + command }
-
-// TextWidth returns how many columns of a terminal s takes.
-func TextWidth(s string) int {
-	n := 0
-	for _, r := range s {
-		n += RuneWidth(r)
-	}
-	return n
-}
 
 // RuneWidth returns the number of columns that r takes.
 func RuneWidth(r rune) int {
@@ -106,14 +97,14 @@ func Truncate(s string, n int) string {
 // TruncateMiddle shortens a name to n columns and keeps its end, where names such as rush.send.p50 and
 // rush.send.p99 differ.
 func TruncateMiddle(name string, n int) string {
-	if TextWidth(name) <= n {
+	if Width(name) <= n {
 		return name
 	}
 	end := []rune(name)
-	for TextWidth(string(end)) > max(4, n/3) {
+	for Width(string(end)) > max(4, n/3) {
 		end = end[1:]
 	}
-	return Truncate(name, n-TextWidth(string(end))) + string(end)
+	return Truncate(name, n-Width(string(end))) + string(end)
 }
 
 // Width returns the number of columns that s takes, ignoring ANSI styles.

@@ -36,8 +36,7 @@ func TestRateScale(t *testing.T) {
 	}
 }
 
-// TestAxes holds axes to: the data is inside, ticks rise, and there are enough
-// labels to read a value from but not so many that they touch.
+// The data lies within each axis, ticks ascend, and there are neither too few labels nor too many.
 func TestAxes(t *testing.T) {
 	t.Parallel()
 	check := func(name string, s Scale, low, high float64) {
@@ -102,8 +101,7 @@ func TestAxes(t *testing.T) {
 	}
 }
 
-// TestContrast holds every ink to WCAG AA on the paper and on the bands of its
-// screen: 4.5 to 1 for text and lines.
+// Every colour has the WCAG AA contrast of 4.5 to 1 with the background and the bands.
 func TestContrast(t *testing.T) {
 	t.Parallel()
 	for _, i := range append([]palette{inkText, inkMuted}, inkSeries...) {
@@ -117,7 +115,6 @@ func TestContrast(t *testing.T) {
 	}
 }
 
-// TestSeriesStylesDiffer: sides of a comparison can be told apart, however many there are.
 func TestSeriesStylesDiffer(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
@@ -166,7 +163,7 @@ func TestLinesBreakAtGaps(t *testing.T) {
 	}
 }
 
-// TestLongLegend: the names of many sides leave the plot its height, on a phone too.
+// A long legend does not shrink the plot, even on a phone.
 func TestLongLegend(t *testing.T) {
 	t.Parallel()
 	axis := LinearScale(1, 5, ShortCount)
@@ -185,8 +182,7 @@ func TestLongLegend(t *testing.T) {
 	}
 }
 
-// TestLabelsDoNotTouch holds the strip of phase names to it, whatever their
-// number: in each row they are apart, and inside the drawing.
+// Phase labels neither overlap nor leave the chart, however many there are.
 func TestLabelsDoNotTouch(t *testing.T) {
 	t.Parallel()
 	st := textStyle(inkMuted, fontTick)

@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -51,14 +52,7 @@ func RoundTop(high float64) float64 {
 	if high <= 0 || math.IsNaN(high) || math.IsInf(high, 0) {
 		return high
 	}
-	high *= Headroom
-	power := math.Pow(10, math.Floor(math.Log10(high)))
-	for _, m := range []float64{1, 2, 3, 5} {
-		if m*power >= high*(1-1e-9) {
-			return m * power / Headroom
-		}
-	}
-	return 10 * power / Headroom
+	return roundUp(high*Headroom, 1, 2, 3, 5) / Headroom
 }
 
 // steppedScale is LinearScale with a function that rounds the tick distance up.
@@ -75,16 +69,20 @@ func steppedScale(top float64, n int, name func(float64) string, round func(floa
 	return s
 }
 
-// niceStep rounds v up to 1, 2, 2.5 or 5 times a power of ten.
-func niceStep(v float64) float64 {
-	power := math.Pow(10, math.Floor(math.Log10(v)))
-	for _, m := range []float64{1, 2, 2.5, 5} {
-		if m*power >= v*(1-1e-9) {
-			return m * power
+// roundUp returns the smallest of the ascending multiples of a power of ten that is at least v.
+func roundUp(v float64, multiples ...float64) float64 {
+	for _, m := range multiples {
+		if m*decadeOf(v) >= v*(1-1e-9) {
+			return m * decadeOf(v)
 		}
 	}
-	return 10 * power
+	return 10 * decadeOf(v)
 }
+
+// decadeOf rounds v down to a power of ten.
+func decadeOf(v float64) float64 { return math.Pow(10, math.Floor(math.Log10(v))) }
+
+func niceStep(v float64) float64 { return roundUp(v, 1, 2, 2.5, 5) }
 
 // LatencyScale returns an axis for microseconds, which is logarithmic if the range exceeds a factor of ten.
 func LatencyScale(low, high float64) Scale {
@@ -92,12 +90,12 @@ func LatencyScale(low, high float64) Scale {
 	if high <= 10*low {
 		return LinearScale(high, 5, tickMicros)
 	}
-	s := Scale{Log: true, Min: logFloor(low), Max: logCeil(high), Format: locale.Micros[float64]}
+	s := Scale{Log: true, Min: logFloor(low), Max: roundUp(high, 1, 2, 5), Format: locale.Micros[float64]}
 	wide := math.Log10(s.Max/s.Min) > 3
 	if wide { // only decades are labelled, so end the axis on decades
-		s.Min, s.Max = math.Pow(10, math.Floor(math.Log10(s.Min))), math.Pow(10, math.Ceil(math.Log10(s.Max)))
+		s.Min, s.Max = decadeOf(s.Min), math.Pow(10, math.Ceil(math.Log10(s.Max)))
 	}
-	for decade := math.Pow(10, math.Floor(math.Log10(s.Min))); decade <= s.Max; decade *= 10 {
+	for decade := decadeOf(s.Min); decade <= s.Max; decade *= 10 {
 		for m := 1.0; m < 10; m++ {
 			v := decade * m
 			if v < s.Min*0.999 || v > s.Max*1.001 {
@@ -119,25 +117,15 @@ func SharedLatencyScale(low, high float64) Scale {
 	return LatencyScale(min(low, 100), max(high, 1e6))
 }
 
-// logFloor and logCeil return the next of 1, 2 and 5 times a power of ten.
+// logFloor rounds v down to 1, 2 or 5 times a power of ten.
 func logFloor(v float64) float64 {
-	power := math.Pow(10, math.Floor(math.Log10(v)))
+	power := decadeOf(v)
 	for _, m := range []float64{5, 2} {
 		if m*power <= v {
 			return m * power
 		}
 	}
 	return power
-}
-
-func logCeil(v float64) float64 {
-	power := math.Pow(10, math.Floor(math.Log10(v)))
-	for _, m := range []float64{1, 2, 5} {
-		if m*power >= v {
-			return m * power
-		}
-	}
-	return 10 * power
 }
 
 // timeSteps are distances of ticks on a time axis, in seconds.
@@ -166,14 +154,12 @@ func formatTimeTick(v, end float64) string {
 	case n == 0:
 		return "0"
 	case end > 7200:
-		return strconv.Itoa(n/3600) + ":" + pad2(n/60%60) + " h"
+		return fmt.Sprintf("%d:%02d h", n/3600, n/60%60)
 	case end > 180:
-		return strconv.Itoa(n/60) + ":" + pad2(n%60) + " min"
+		return fmt.Sprintf("%d:%02d min", n/60, n%60)
 	}
 	return strconv.Itoa(n) + " s"
 }
-
-func pad2(n int) string { return string([]byte{'0' + byte(n/10%10), '0' + byte(n%10)}) }
 
 // PercentileX returns the position of percentile q (0 to 100) on an axis on which each additional nine is
 // equally wide.
@@ -197,45 +183,45 @@ func PercentileScale(n int64) Scale {
 	return s
 }
 
-// tickMicros formats a time without trailing zeros.
+// formatTick formats three significant digits without trailing zeros.
+func formatTick(v float64) string { return strconv.FormatFloat(locale.Round3(v), 'f', -1, 64) }
+
 func tickMicros(us float64) string {
-	for _, u := range []struct {
-		size float64
-		name string
-	}{{1e6, " s"}, {1e3, " ms"}} {
-		if us >= u.size {
-			return strconv.FormatFloat(locale.Round3(us/u.size), 'f', -1, 64) + u.name
-		}
+	switch {
+	case us >= 1e6:
+		return formatTick(us/1e6) + " s"
+	case us >= 1e3:
+		return formatTick(us/1e3) + " ms"
 	}
-	return strconv.FormatFloat(locale.Round3(us), 'f', -1, 64) + " µs"
+	return formatTick(us) + " µs"
 }
 
 // ShortCount formats the number of a tick: "500", "20k", "1.5M".
 func ShortCount(v float64) string {
 	switch {
 	case v >= 1e9:
-		return strconv.FormatFloat(locale.Round3(v/1e9), 'f', -1, 64) + "G"
+		return formatTick(v/1e9) + "G"
 	case v >= 1e6:
-		return strconv.FormatFloat(locale.Round3(v/1e6), 'f', -1, 64) + "M"
+		return formatTick(v/1e6) + "M"
 	case v >= 1e4:
-		return strconv.FormatFloat(locale.Round3(v/1e3), 'f', -1, 64) + "k"
+		return formatTick(v/1e3) + "k"
 	case v >= 1e3:
 		return locale.Count(int64(v))
 	}
-	return strconv.FormatFloat(locale.Round3(v), 'f', -1, 64)
+	return formatTick(v)
 }
 
 func ShortRate(v float64) string { return ShortCount(v) + "/s" }
 
 // KiB formats a tick of an axis whose values are KiB.
-func KiB(v float64) string { return strconv.FormatFloat(locale.Round3(v), 'f', -1, 64) + " KiB" }
+func KiB(v float64) string { return formatTick(v) + " KiB" }
 
 // MiB formats a tick of an axis whose values are MiB.
 func MiB(v float64) string {
 	if v >= 1024 {
-		return strconv.FormatFloat(locale.Round3(v/1024), 'f', -1, 64) + " GiB"
+		return formatTick(v/1024) + " GiB"
 	}
-	return strconv.FormatFloat(locale.Round3(v), 'f', -1, 64) + " MiB"
+	return formatTick(v) + " MiB"
 }
 
 // RateScale returns an axis of rates, which is logarithmic if the range exceeds a factor of four.
@@ -249,7 +235,7 @@ func RateScale(from, to float64, n int) Scale {
 		return s
 	}
 	few := math.Log10(to/from) > float64(n)/3
-	for power := math.Pow(10, math.Floor(math.Log10(from))); power <= to; power *= 10 {
+	for power := decadeOf(from); power <= to; power *= 10 {
 		for _, m := range []float64{1, 2, 5} {
 			if v := m * power; v >= from && v <= to {
 				t := plot.Tick{Value: v}

@@ -113,7 +113,7 @@ func writeToken(out *bytes.Buffer, tok xml.Token) {
 		out.WriteString("<" + t.Name.Local)
 		for _, a := range expandStyle(t.Attr) {
 			out.WriteString(" " + a.Name.Local + `="`)
-			escape(out, a.Value)
+			_ = xml.EscapeText(out, []byte(a.Value)) // a bytes.Buffer does not fail
 			out.WriteByte('"')
 		}
 		out.WriteByte('>')
@@ -121,14 +121,9 @@ func writeToken(out *bytes.Buffer, tok xml.Token) {
 		out.WriteString("</" + t.Name.Local + ">\n")
 	case xml.CharData:
 		if s := strings.TrimSpace(string(t)); s != "" {
-			escape(out, s)
+			_ = xml.EscapeText(out, []byte(s)) // a bytes.Buffer does not fail
 		}
 	}
-}
-
-func escape(out *bytes.Buffer, s string) {
-	// A bytes.Buffer takes every write, and EscapeText has no other error.
-	_ = xml.EscapeText(out, []byte(s))
 }
 
 // expandStyle turns a style attribute into attributes of their own, which any

@@ -23,7 +23,6 @@ type Document struct {
 	Sentence   string
 	Reasons    []string
 	Thresholds *Table
-	Failures   *Table // those of Thresholds that failed
 	Summary    string // "All 2 thresholds passed."
 	Failed     bool
 	Headlines  []Headline
@@ -114,15 +113,12 @@ func isProseColumn(t Table, i int) bool {
 	return slices.ContainsFunc(t.Rows, func(r Row) bool { return r.Cells[i].Style == StyleProse })
 }
 
-// BadRows returns the rows of t that need attention, nil when there are none.
-func BadRows(t *Table) *Table {
-	if t == nil {
+// Failures returns the table of the thresholds that failed, or nil if none did.
+func (v *Document) Failures() *Table {
+	if v.Thresholds == nil || !slices.ContainsFunc(v.Thresholds.Rows, func(r Row) bool { return r.Bad }) {
 		return nil
 	}
-	out := *t
-	out.Rows = slices.DeleteFunc(slices.Clone(t.Rows), func(r Row) bool { return !r.Bad })
-	if len(out.Rows) == 0 {
-		return nil
-	}
-	return &out
+	failed := *v.Thresholds
+	failed.Rows = slices.DeleteFunc(slices.Clone(failed.Rows), func(r Row) bool { return !r.Bad })
+	return &failed
 }

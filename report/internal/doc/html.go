@@ -2,6 +2,7 @@ package doc
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"embed"
 	"encoding/base64"
@@ -12,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"unicode"
 
 	"rmqbench/report/internal/chart"
@@ -21,34 +21,29 @@ import (
 	"rmqbench/results"
 )
 
-//go:embed page.css page.js *.tmpl
-var assets embed.FS
+var (
+	//go:embed *.tmpl
+	assets embed.FS
+	//go:embed page.css
+	styleSheet string
+	//go:embed page.js
+	script string
+)
 
 // templates returns the templates in a language. They are valid XML too, with every
 // element closed and no named entities, so that a test can check them.
 func templates(l locale.Language) *template.Template {
-	if l == locale.Chinese {
-		return chineseTemplates()
-	}
-	return englishTemplates()
-}
-
-var (
-	englishTemplates = sync.OnceValue(func() *template.Template { return parseTemplates(locale.English) })
-	chineseTemplates = sync.OnceValue(func() *template.Template { return parseTemplates(locale.Chinese) })
-)
-
-func parseTemplates(l locale.Language) *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
-		"broad":     isWide,
-		"left":      isTextColumn,
+		"isWide":    isWide,
+		"isText":    isTextColumn,
 		"cellClass": cellClass,
 		"sortKey":   sortKey,
 		"prose":     proseHTML,
-		"cell":      cellHTML, "breakable": breakableHTML,
-		"say":     l.Sprintf,
-		"foreign": l.IsUntranslated,
-		"tongue":  func() string { return map[locale.Language]string{locale.English: "en", locale.Chinese: "zh-CN"}[l] },
+		"cell":      cellHTML,
+		"breakable": breakableHTML,
+		"translate": l.Sprintf,
+		"isEnglish": l.IsUntranslated,
+		"lang":      func() string { return cmp.Or(map[locale.Language]string{locale.Chinese: "zh-CN"}[l], "en") },
 	}).ParseFS(assets, "*.tmpl"))
 }
 
@@ -136,7 +131,7 @@ func isWide(t Table) bool {
 	return n > 6 || n > 4 && isProseColumn(t, n-1) && slices.ContainsFunc(t.Rows, func(r Row) bool { return isLongText(r.Cells[n-1]) })
 }
 
-func isLongText(c Cell) bool { return tty.TextWidth(c.Text) > 28 }
+func isLongText(c Cell) bool { return tty.Width(c.Text) > 28 }
 
 // page is what the templates are given.
 type page struct {
@@ -174,14 +169,6 @@ func inlineCharts(charts []*chart.Chart) (map[string]inlineChart, error) {
 	return out, nil
 }
 
-func styleSheet() (template.CSS, error) {
-	css, err := assets.ReadFile("page.css")
-	if err != nil {
-		return "", fmt.Errorf("style sheet: %w", err)
-	}
-	return template.CSS(css) + chart.ThemeCSS(), nil
-}
-
 // WritePage writes a document and its charts as one self-contained page. Its script only adds sorting and
 // tooltips.
 func WritePage(w io.Writer, v *Document, tool results.Tool, charts []*chart.Chart) error {
@@ -189,26 +176,16 @@ func WritePage(w io.Writer, v *Document, tool results.Tool, charts []*chart.Char
 	if err != nil {
 		return err
 	}
-	css, err := styleSheet()
-	if err != nil {
-		return err
+	hash := sha256.Sum256([]byte(script)) // the content security policy allows this script and no other
+	p := page{
+		Document: v, Tool: strings.TrimSpace("rmqbench " + locale.Clean(tool.Version)), Inlined: drawn,
+		CSS:    template.CSS(styleSheet) + chart.ThemeCSS(),
+		Script: template.JS(script), ScriptHash: "sha256-" + base64.StdEncoding.EncodeToString(hash[:]),
 	}
-	code, hash, err := pageScript()
-	if err != nil {
-		return fmt.Errorf("script of the report: %w", err)
-	}
-	p := page{Document: v, Tool: toolName(tool), CSS: css, Script: code, ScriptHash: hash, Inlined: drawn}
 	if err := templates(v.Lang).ExecuteTemplate(w, "run", p); err != nil {
 		return fmt.Errorf("write the report: %w", err)
 	}
 	return nil
-}
-
-func toolName(t results.Tool) string {
-	if t.Version == "" {
-		return "rmqbench"
-	}
-	return "rmqbench " + locale.Clean(t.Version)
 }
 
 // SavePage writes the page, and each chart as NAME.svg, into dir. It returns the path of the page.
@@ -231,15 +208,4 @@ func SavePage(dir string, v *Document, tool results.Tool, charts []*chart.Chart)
 		return "", fmt.Errorf("save the report: %w", err)
 	}
 	return path, nil
-}
-
-// pageScript returns the script of every page. The hash allows the browser to run it, and no
-// other.
-func pageScript() (code template.JS, hash string, err error) {
-	b, err := assets.ReadFile("page.js")
-	if err != nil {
-		return "", "", err
-	}
-	sum := sha256.Sum256(b)
-	return template.JS(b), "sha256-" + base64.StdEncoding.EncodeToString(sum[:]), nil
 }

@@ -44,18 +44,10 @@ func writeMarkdownSection(b *strings.Builder, s Section) {
 		fmt.Fprintf(b, "%s:\n\n", EscapeMarkdown(t.Caption))
 		WriteMarkdownTable(b, t)
 	}
-	for _, f := range s.Facts {
-		fmt.Fprintf(b, "- %s: %s\n", EscapeMarkdown(f.Name), EscapeMarkdown(f.Value))
-	}
-	if len(s.Facts) > 0 {
-		b.WriteByte('\n')
-	}
+	writeMarkdownFacts(b, s.Facts)
 	for _, n := range s.Notes {
 		fmt.Fprintf(b, "**%s**\n\n", EscapeMarkdown(n.Title))
-		for _, f := range n.Facts {
-			fmt.Fprintf(b, "- %s: %s\n", EscapeMarkdown(f.Name), EscapeMarkdown(f.Value))
-		}
-		b.WriteByte('\n')
+		writeMarkdownFacts(b, n.Facts)
 	}
 	for _, c := range s.Code {
 		if !c.Collapsed {
@@ -68,6 +60,16 @@ func writeMarkdownSection(b *strings.Builder, s Section) {
 	}
 }
 
+func writeMarkdownFacts(b *strings.Builder, facts []Fact) {
+	for _, f := range facts {
+		fmt.Fprintf(b, "- %s: %s\n", EscapeMarkdown(f.Name), EscapeMarkdown(f.Value))
+	}
+	if len(facts) > 0 {
+		b.WriteByte('\n')
+	}
+}
+
+// WriteMarkdownTable writes a table without its caption.
 func WriteMarkdownTable(b *strings.Builder, t Table) {
 	write := func(cells []string) {
 		for _, c := range cells {

@@ -12,11 +12,7 @@ import (
 // TestPageContrast is TestContrast for the colours of the style sheet.
 func TestPageContrast(t *testing.T) {
 	t.Parallel()
-	css, err := assets.ReadFile("page.css")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for n, vars := range cssVars(string(css)) {
+	for n, vars := range cssVars(styleSheet) {
 		for _, p := range [][2]string{{"ink", "paper"}, {"muted", "paper"}, {"muted", "card"}, {"ink", "card"}, {"link", "paper"}, {"good", "paper"}, {"bad", "paper"},
 			{"bad", "card"}, {"good", "goodbg"}, {"bad", "badbg"}, {"warn", "warnbg"}, {"ink", "goodbg"}, {"ink", "badbg"}, {"ink", "warnbg"}} {
 			if r := reporttest.Contrast(t, vars[p[0]], vars[p[1]]); r < 4.5 {

@@ -41,7 +41,7 @@ func (w *TextWriter) Line(s string) { w.b.WriteString(strings.TrimRight(s, " ") 
 
 // Paragraph writes s in lines of the terminal's width, each after indent.
 func (w *TextWriter) Paragraph(s, indent string) {
-	w.hangingIndent(indent, s, tty.TextWidth(indent))
+	w.hangingIndent(indent, s, tty.Width(indent))
 }
 
 // hangingIndent writes a head and, beside it, a text. All lines of the text begin at the same
@@ -73,14 +73,10 @@ func StatusStyle(s results.Status) string {
 
 func (w *TextWriter) writeHeader(v *Document) {
 	w.Line(w.Options.Paint(tty.Bold, tty.Truncate(v.Title, w.Options.Columns())))
-	var facts []string
-	for _, f := range v.Facts {
-		facts = append(facts, w.Options.Lang.Lower(f.Name)+" "+f.Value)
-	}
-	w.Paragraph(strings.Join(facts, " · "), "")
+	w.writeFacts(v.Facts, "")
 	w.Line("")
 	word := v.Mark + " " + v.Verdict + "  "
-	w.hangingIndent(w.Options.Paint(StatusStyle(v.Status), word), v.Sentence, tty.TextWidth(word))
+	w.hangingIndent(w.Options.Paint(StatusStyle(v.Status), word), v.Sentence, tty.Width(word))
 	for _, r := range v.Reasons {
 		w.Paragraph(locale.Clean(r), "  ")
 	}
@@ -103,10 +99,18 @@ func (w *TextWriter) writeHeader(v *Document) {
 	w.writeHeadlines(v.Headlines)
 }
 
+func (w *TextWriter) writeFacts(facts []Fact, indent string) {
+	var parts []string
+	for _, f := range facts {
+		parts = append(parts, w.Options.Lang.Lower(f.Name)+" "+f.Value)
+	}
+	w.Paragraph(strings.Join(parts, " · "), indent)
+}
+
 func (w *TextWriter) writeHeadlines(all []Headline) {
 	label, value := 0, 0
 	for _, n := range all {
-		label, value = max(label, tty.TextWidth(n.Label)), max(value, tty.TextWidth(n.Value))
+		label, value = max(label, tty.Width(n.Label)), max(value, tty.Width(n.Value))
 	}
 	for _, n := range all {
 		style := tty.Bold
@@ -136,11 +140,7 @@ func (w *TextWriter) writeSection(s Section) {
 		w.Table(t, true)
 	}
 	if len(s.Facts) > 0 {
-		var parts []string
-		for _, f := range s.Facts {
-			parts = append(parts, w.Options.Lang.Lower(f.Name)+" "+f.Value)
-		}
-		w.Paragraph(strings.Join(parts, " · "), "  ")
+		w.writeFacts(s.Facts, "  ")
 	}
 	for _, n := range s.Notes {
 		w.Paragraph(w.Options.Paint(tty.Bold, n.Title), "  ")

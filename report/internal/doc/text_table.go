@@ -45,19 +45,19 @@ func (w *TextWriter) writeRow(t Table, cells []string, widths []int, style strin
 			}
 			b.WriteString("  " + tty.Pad(text, n))
 		}
-		w.writeStyled(strings.TrimRight(b.String(), " "), style)
+		w.Line(w.Options.Paint(style, strings.TrimRight(b.String(), " ")))
 	}
 }
 
 // wrapCell breaks a cell into lines of at most n columns, also after the = of a setting. A name that
 // is longer than a line keeps its end, in which it differs from others.
 func wrapCell(cell string, n int) []string {
-	if tty.TextWidth(cell) <= n {
+	if tty.Width(cell) <= n {
 		return []string{cell}
 	}
 	all := strings.Fields(bindArrows.Replace(cell))
 	for i, word := range all {
-		if key, value, ok := strings.Cut(word, "="); ok && tty.TextWidth(word) > n {
+		if key, value, ok := strings.Cut(word, "="); ok && tty.Width(word) > n {
 			all[i] = tty.TruncateMiddle(key+"=", n) + " " + tty.TruncateMiddle(value, n)
 		} else if len(tty.SplitAtBreaks(word)) == 1 {
 			all[i] = tty.TruncateMiddle(word, n)
@@ -73,13 +73,6 @@ var (
 	bindArrows   = strings.NewReplacer(" ↑", "_↑", " ↓", "_↓")
 	unbindArrows = strings.NewReplacer("_↑", " ↑", "_↓", " ↓")
 )
-
-func (w *TextWriter) writeStyled(line, style string) {
-	if style != "" {
-		line = w.Options.Paint(style, line)
-	}
-	w.Line(line)
-}
 
 // writeStacked writes each row as its name and, below, the rest with their heads.
 func (w *TextWriter) writeStacked(t Table) {
@@ -102,13 +95,13 @@ func fitColumns(t Table, head bool, room int) (widths []int, ok bool) {
 	body, minWidths := make([]int, len(t.Head)), make([]int, len(t.Head))
 	for _, r := range t.Rows {
 		for i, c := range r.Texts() {
-			body[i], minWidths[i] = max(body[i], tty.TextWidth(c)), max(minWidths[i], longestUnbreakable(c))
+			body[i], minWidths[i] = max(body[i], tty.Width(c)), max(minWidths[i], longestUnbreakable(c))
 		}
 	}
 	widths = slices.Clone(body)
 	for i, h := range t.Head {
 		if head {
-			widths[i], body[i], minWidths[i] = max(body[i], tty.TextWidth(h)), max(body[i], longestUnbreakable(h)), max(minWidths[i], longestUnbreakable(h))
+			widths[i], body[i], minWidths[i] = max(body[i], tty.Width(h)), max(body[i], longestUnbreakable(h)), max(minWidths[i], longestUnbreakable(h))
 		}
 		if !isTextColumn(t, i) {
 			minWidths[i] = body[i]
@@ -136,7 +129,7 @@ func fitColumns(t Table, head bool, room int) (widths []int, ok bool) {
 func longestUnbreakable(cell string) (n int) {
 	for word := range strings.FieldsSeq(strings.Replace(bindArrows.Replace(cell), "=", "= ", 1)) {
 		for _, part := range tty.SplitAtBreaks(word) {
-			n = max(n, tty.TextWidth(part))
+			n = max(n, tty.Width(part))
 		}
 	}
 	return min(n, maxWordWidth)

@@ -65,6 +65,9 @@ func CheckPage(t *testing.T, name string, b []byte) string {
 			}
 		}
 	}
+	if cell := regexp.MustCompile(`data-sort="1.79[^>]*>[−+≥▲▼ ]*\d[^<]*`).FindString(body); cell != "" {
+		t.Errorf("%s: a numeric cell does not carry its number: %s", name, cell)
+	}
 	for _, want := range []string{`<html lang="en">`, `name="viewport"`, "prefers-color-scheme:dark", "@media print"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("%s: no %s", name, want)

@@ -87,7 +87,9 @@ func Read(l locale.Language, rec *results.Record) *Timeline {
 	for _, p := range rec.Run.Phases {
 		g.End = max(g.End, float64(p.EndMillis)/1000)
 	}
-	g.Columns = g.pointColumns()
+	for part := range slices.Chunk(rec.Points, max(1, (len(rec.Points)+MaxColumns-1)/MaxColumns)) {
+		g.Columns = append(g.Columns, mergePoints(part))
+	}
 	g.Send = g.readLog(results.LogSend)
 	g.Receive = g.readLog(results.LogReceive)
 	g.Reply = g.readLog(results.LogReply)
@@ -96,15 +98,14 @@ func Read(l locale.Language, rec *results.Record) *Timeline {
 	return g
 }
 
-func (g *Timeline) intervalsPerColumn() int {
-	return max(1, (len(g.Record.Points)+MaxColumns-1)/MaxColumns)
-}
-
 // readLog returns the columns of a log and keeps its total.
 func (g *Timeline) readLog(name string) []LatencyColumn {
 	total := results.NewHistogram()
 	g.Totals[name] = total
-	warm := warmupPhases(g.Record.Run)
+	warm := map[string]bool{}
+	for _, p := range g.Record.Run.Phases {
+		warm[p.Name] = warm[p.Name] || p.Warmup
+	}
 	sums := map[int]*hdrhistogram.Histogram{}
 	at := map[int]float64{}
 	err := g.Record.Intervals(name, func(i results.Interval) error {
@@ -155,26 +156,9 @@ func sortedColumns(sums map[int]*hdrhistogram.Histogram, at map[int]float64) []L
 	return out
 }
 
-func warmupPhases(run results.Run) map[string]bool {
-	warm := map[string]bool{}
-	for _, p := range run.Phases {
-		if p.Warmup {
-			warm[p.Name] = true
-		}
-	}
-	return warm
-}
-
-func (g *Timeline) pointColumns() []Column {
-	var out []Column
-	for part := range slices.Chunk(g.Record.Points, g.intervalsPerColumn()) {
-		out = append(out, mergePoints(part))
-	}
-	return out
-}
-
 func mergePoints(part []results.Point) Column {
-	c := Column{Ops: map[string]results.OpPoint{}, Lag: map[string]int64{}, SlaveLag: map[string]int64{}, Nodes: map[string]results.NodePoint{}, Rejections: map[string]int64{}}
+	c := Column{Ops: map[string]results.OpPoint{}, Lag: map[string]int64{}, SlaveLag: map[string]int64{},
+		Nodes: map[string]results.NodePoint{}, Rejections: map[string]int64{}}
 	from := float64(part[0].EndMillis-part[0].SpanMillis) / 1000
 	to := float64(part[len(part)-1].EndMillis) / 1000
 	c.Time, c.Span = (from+to)/2, to-from
@@ -185,7 +169,9 @@ func mergePoints(part []results.Point) Column {
 			c.Ops[name] = sum
 		}
 		for name, n := range p.Lag {
-			c.Lag[name] = max(n, valueOr(c.Lag, name, -1))
+			if old, ok := c.Lag[name]; !ok || n > old { // -1 is unknown
+				c.Lag[name] = n
+			}
 		}
 		for name, n := range p.Behind {
 			c.SlaveLag[name] = max(n, c.SlaveLag[name])
@@ -208,18 +194,11 @@ func mergeNode(sum, n results.NodePoint, share float64) results.NodePoint {
 	return sum
 }
 
-func valueOr(m map[string]int64, k string, otherwise int64) int64 {
-	if v, ok := m[k]; ok {
-		return v
-	}
-	return otherwise
-}
-
 // Bands returns the phases as the time axis shows them, from the summary.
 func (g *Timeline) Bands() []chart.Band {
 	var out []chart.Band
 	for _, p := range g.Record.Run.Phases {
-		out = append(out, chart.Band{locale.Clean(p.Name), float64(p.StartMillis) / 1000, float64(p.EndMillis) / 1000})
+		out = append(out, chart.Band{Label: locale.Clean(p.Name), From: float64(p.StartMillis) / 1000, To: float64(p.EndMillis) / 1000})
 	}
 	return out
 }
