@@ -17,8 +17,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// guarded starts a broker with authentication and authorization. Its superuser is root.
-func guarded(c *Config) {
+// withACL enables authentication and authorization, with the superuser root.
+func withACL(c *Config) {
 	c.Access.Authentication, c.Access.Authorization = true, true
 	c.Access.InitUser = `{"username":"root","password":"root-secret"}`
 	c.Access.InnerClient = `{"accessKey":"node","secretKey":"node-secret"}`
@@ -27,21 +27,21 @@ func guarded(c *Config) {
 // as returns a peer whose requests are signed by a user.
 func (p *peer) as(name string) *peer {
 	other := *p
-	other.c = remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute,
+	other.Conn = remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute,
 		Credentials: &protocol.Credentials{AccessKey: name, SecretKey: name + "-secret"}})
-	p.t.Cleanup(other.c.Close)
+	p.T.Cleanup(other.Conn.Close)
 	return &other
 }
 
-// TestAccess: an administrator creates a user, whose requests are allowed or rejected by his
-// rights, on both ports.
+// TestAccess: an administrator creates a user, whose requests are allowed or rejected by its ACL, on both
+// ports.
 func TestAccess(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded)
+	p := startPeer(t, withACL)
 	root, alice := p.as("root"), p.as("alice")
 	refused := func(p *peer, code protocol.ResponseCode, want string) {
 		t.Helper()
-		got := p.trySend(sendHeader("T", 0, ""), "m")
+		got := p.TrySend(SendHeader("T", 0, ""), "m")
 		if got.Status != code || !strings.Contains(got.Remark, want) {
 			t.Errorf("code %d %s, want %d %s", got.Status, got.Remark, code, want)
 		}
@@ -49,17 +49,17 @@ func TestAccess(t *testing.T) {
 	refused(p, protocol.RespNoPermission, "username cannot be null.")
 	refused(alice, protocol.RespNoPermission, "User:alice is not found.")
 	user := &protocol.UserInfo{Password: "alice-secret"}
-	root.ok(protocol.CodeAuthCreateUser, fields("username", "alice"), user)
+	root.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), user)
 	refused(alice, protocol.RespNoPermission, "User:alice has no permission to access Topic:T from 127.0.0.1, no matched policies.")
 	list := &protocol.ACLInfo{Subject: "User:alice", Policies: []protocol.PolicyInfo{{Entries: []protocol.PolicyEntryInfo{
 		{Resource: "Topic:T", Actions: []string{"Pub", "Get"}, Decision: "Allow"}, {Resource: "Cluster:*", Actions: []string{"All"}, Decision: "Allow"},
 		{Resource: "Group:g", Actions: []string{"Sub"}, Decision: "Allow"},
 	}}}}
-	root.ok(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), list)
-	own, others := alice.send("T", 0, "m", ""), root.send("Other", 0, "m", "")
+	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), list)
+	own, others := alice.Send("T", 0, "m", ""), root.Send("Other", 0, "m", "")
 	rollBack := func(topic string) protocol.Fields {
-		h := root.half(topic, "half")
-		return endFields("P", h.QueueOffset, p.place(h), protocol.SysFlagRollback, false)
+		h := root.sendHalf(topic, "half")
+		return endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagRollback, false)
 	}
 	place := func(id string) string {
 		_, at, err := protocol.ParseOffsetMsgID(id)
@@ -70,7 +70,7 @@ func TestAccess(t *testing.T) {
 	}
 	const withheld = "User:alice has no permission to access Topic:Other from 127.0.0.1, no matched policies."
 	vip := fmt.Sprintf("127.0.0.1:%d", p.b.listen.Port()-2)
-	if a, err := p.c.Invoke(t.Context(), vip, &protocol.Command{Code: protocol.CodeGetBrokerRuntimeInfo}); err != nil || a.Status != protocol.RespNoPermission {
+	if a, err := p.Conn.Invoke(t.Context(), vip, &protocol.Command{Code: protocol.CodeGetBrokerRuntimeInfo}); err != nil || a.Status != protocol.RespNoPermission {
 		t.Errorf("the other port: %+v, %v", a, err)
 	}
 	for _, tt := range []struct {
@@ -106,38 +106,38 @@ func TestAccess(t *testing.T) {
 		{root, protocol.CodeAuthDeleteACL, fields("subject", "User:alice", "resource", "Topic:T"), nil, 0, ""},
 		{root, protocol.CodeUpdateBrokerConfig, nil, []byte("authenticationEnabled=false\n"), protocol.RespInvalidParameter, "do not change at run time"},
 	} {
-		got := tt.by.call(tt.code, tt.f, tt.body)
+		got := tt.by.Call(tt.code, tt.f, tt.body)
 		if said := got.Remark + string(got.Body); got.Status != tt.want || !strings.Contains(said, tt.said) || tt.said == "" && said != "" {
 			t.Errorf("%s %v: code %d %s, want %d %s", tt.code.Name(), tt.f, got.Status, said, tt.want, tt.said)
 		}
 	}
 	refused(alice, protocol.RespNoPermission, "no matched policies.")
-	if shown := string(root.ok(protocol.CodeGetBrokerConfig, nil, nil).Body); strings.Contains(shown, "-secret") || !strings.Contains(shown, "authenticationEnabled=true\n") {
+	if shown := string(root.MustCall(protocol.CodeGetBrokerConfig, nil, nil).Body); strings.Contains(shown, "-secret") || !strings.Contains(shown, "authenticationEnabled=true\n") {
 		t.Errorf("settings:\n%s", shown)
 	}
-	root.ok(protocol.CodeAuthDeleteUser, fields("username", "alice"), nil)
+	root.MustCall(protocol.CodeAuthDeleteUser, fields("username", "alice"), nil)
 	refused(alice, protocol.RespNoPermission, "User:alice is not found.")
-	checkFree(t, p.b.server)
+	checkUnprotectedRequests(t, p.b.server)
 }
 
-// TestUsersOfOpenBroker: a broker without authentication tells a proxy, which checks clients itself,
-// the passwords that it needs for that.
+// TestUsersOfOpenBroker: a broker without authentication gives passwords to a proxy, which authenticates
+// clients itself.
 func TestUsersOfOpenBroker(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.ok(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
+	p.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
 	for _, by := range []*peer{p, p.as("node")} {
 		for _, code := range []protocol.RequestCode{protocol.CodeAuthGetUser, protocol.CodeAuthListUser} {
-			if got := string(by.ok(code, fields("username", "alice"), nil).Body); !strings.Contains(got, `"password":"alice-secret"`) {
+			if got := string(by.MustCall(code, fields("username", "alice"), nil).Body); !strings.Contains(got, `"password":"alice-secret"`) {
 				t.Errorf("%s: %s", code.Name(), got)
 			}
 		}
 	}
 }
 
-// checkFree lists the requests that need no permission. A new request needs a rule, or
-// an entry here.
-func checkFree(t *testing.T, s *remoting.Server) {
+// checkUnprotectedRequests lists the requests that need no permission. A new request needs a rule, or an entry
+// here.
+func checkUnprotectedRequests(t *testing.T, s *remoting.Server) {
 	t.Helper()
 	nobody := func(context.Context, string) (*auth.User, error) { return nil, nil }
 	gate := auth.NewGate(&auth.Settings{Authorization: true}, "C", nobody, slog.New(slog.DiscardHandler))
@@ -165,30 +165,31 @@ func checkFree(t *testing.T, s *remoting.Server) {
 // can still notify it.
 func TestAccessOfNodes(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, func(c *controller.Config) { c.ScanInterval = 100 })
-	hour := func(c *Config) { c.SyncBrokerMetadataPeriod = 3_600_000 } // so that only the controller can tell
-	first := startWith(t, g.join(guarded, hour))
-	second := startWith(t, g.join(guarded, hour))
-	first.inSync(2)
-	first.as("node").send("T", 0, "m", "")
+	g := StartGroup(t, func(c *controller.Config) { c.ScanInterval = 100 })
+	hour := func(c *Config) { c.SyncBrokerMetadataPeriod = 3_600_000 } // so that only the controller's notification changes the role
+	first := startWith(t, g.ReplicaConfig(withACL, hour))
+	second := startWith(t, g.ReplicaConfig(withACL, hour))
+	first.awaitInSync(2)
+	first.as("node").Send("T", 0, "m", "")
 	eventually(t, "the topic at the slave", func() bool { return second.b.tables.Topics.Get("T") != nil })
 	first.kill()
-	eventually(t, "another master", func() bool { return second.leads() })
-	second.as("node").holds([]string{"m"})
+	eventually(t, "another master", func() bool { return second.isMaster() })
+	second.as("node").WantBodies([]string{"m"})
 }
 
-// TestQueryOfOthers: the index knows only a hash, which messages of other topics may have too. "Aa" and "BB" have the same one.
-func TestQueryOfOthers(t *testing.T) {
+// TestQueryWithHashCollision: the index stores only a hash, which keys of other topics may share. "Aa" and "BB"
+// collide.
+func TestQueryWithHashCollision(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded)
+	p := startPeer(t, withACL)
 	root, alice := p.as("root"), p.as("alice")
-	root.ok(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
-	root.ok(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), &protocol.ACLInfo{Policies: []protocol.PolicyInfo{{
+	root.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
+	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), &protocol.ACLInfo{Policies: []protocol.PolicyInfo{{
 		Entries: []protocol.PolicyEntryInfo{{Resource: "Topic:Aa", Actions: []string{"Sub"}, Decision: "Allow"}},
 	}}})
-	root.send("BB", 0, "m", props(protocol.PropKeys, "k"))
+	root.Send("BB", 0, "m", props(protocol.PropKeys, "k"))
 	query := func(by *peer, topic string) protocol.ResponseCode {
-		return by.call(protocol.CodeQueryMessage, fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Status
+		return by.Call(protocol.CodeQueryMessage, fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Status
 	}
 	eventually(t, "message in the index", func() bool { return query(root, "BB") == protocol.RespSuccess })
 	if code := query(alice, "Aa"); code != protocol.RespQueryNotFound {

@@ -10,8 +10,8 @@ import (
 	"rmqbench/refbroker/internal/store/storetest"
 )
 
-// TestSettingsOfJava: a broker starts with the settings of a Java broker.
-func TestSettingsOfJava(t *testing.T) {
+// TestJavaSettings: a broker starts with the settings of a Java broker.
+func TestJavaSettings(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
 	cfg.BrokerName, cfg.BrokerClusterName = "mq1.example.com", "all.of.us"
@@ -42,8 +42,8 @@ func TestSettingsOfJava(t *testing.T) {
 	}
 }
 
-// TestHidden: a broker that advertises a loopback address to other hosts logs a warning.
-func TestHidden(t *testing.T) {
+// TestLoopbackAddressWarning: a broker that advertises a loopback address to other hosts logs a warning.
+func TestLoopbackAddressWarning(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
 	for bind, want := range map[string]bool{"127.0.0.1": false, "0.0.0.0": true} {

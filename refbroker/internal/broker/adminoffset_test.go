@@ -20,13 +20,13 @@ func TestResetOffset(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for range 4 {
-		p.send("T", 1, "m", "")
+		p.Send("T", 1, "m", "")
 	}
-	all := p.pullAll("T", 1, 4)
+	all := p.PullAll("T", 1, 4)
 	p.b.tables.Groups.GetOrCreate("g")
-	other := p.goPull(pullHeader("h", "T", 1, 4, time.Minute, "*")) // of a group that no reset is about
+	other := p.goPull(PullHeader("h", "T", 1, 4, time.Minute, "*")) // of a group that is not reset
 	reset := func(kv ...string) *protocol.Command {
-		return p.call(protocol.CodeInvokeBrokerToResetOffset, fields(append([]string{"topic", "T", "group", "g", "isForce", "true"}, kv...)...), nil)
+		return p.Call(protocol.CodeInvokeBrokerToResetOffset, fields(append([]string{"topic", "T", "group", "g", "isForce", "true"}, kv...)...), nil)
 	}
 	for _, tc := range []struct {
 		name string
@@ -38,8 +38,8 @@ func TestResetOffset(t *testing.T) {
 		{"by time", []string{"timestamp", strconv.FormatInt(all[3].StoreTimestamp+1000, 10)}, 4},
 		{"one queue", []string{"timestamp", "0", "queueId", "1", "offset", "3"}, 3},
 	} {
-		waiting := p.goPull(pullHeader("g", "T", 1, 4, time.Minute, "*"))
-		p.held(2)
+		waiting := p.goPull(PullHeader("g", "T", 1, 4, time.Minute, "*"))
+		p.awaitHeldPulls(2)
 		resp := reset(tc.kv...)
 		var body protocol.ResetOffsetBody
 		if err := protocol.Unmarshal(resp.Body, &body); err != nil || resp.Status != 0 {
@@ -48,17 +48,17 @@ func TestResetOffset(t *testing.T) {
 		if got := body.OffsetTable[protocol.MessageQueue{Topic: "T", BrokerName: "broker-t", QueueID: 1}]; got != tc.want {
 			t.Errorf("%s: answer says %d, want %d", tc.name, got, tc.want)
 		}
-		if got := <-waiting; got.code != 21 || got.h.NextBeginOffset != tc.want {
-			t.Errorf("%s: waiting pull got code %d, next %d; want 21, %d", tc.name, got.code, got.h.NextBeginOffset, tc.want)
+		if got := <-waiting; got.Code != 21 || got.Header.NextBeginOffset != tc.want {
+			t.Errorf("%s: waiting pull got code %d, next %d; want 21, %d", tc.name, got.Code, got.Header.NextBeginOffset, tc.want)
 		}
 		if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 1); at != tc.want {
 			t.Errorf("%s: committed %d, want %d", tc.name, at, tc.want)
 		}
 	}
-	p.held(1)
-	p.send("T", 1, "m", "")
-	if got := <-other; got.code != 0 {
-		t.Errorf("pull of another group got code %d", got.code)
+	p.awaitHeldPulls(1)
+	p.Send("T", 1, "m", "")
+	if got := <-other; got.Code != 0 {
+		t.Errorf("pull of another group got code %d", got.Code)
 	}
 	for name, tc := range map[string]struct {
 		f    protocol.Fields
@@ -69,21 +69,21 @@ func TestResetOffset(t *testing.T) {
 		"offset": {fields("topic", "T", "group", "g", "timestamp", "0", "queueId", "1", "offset", "9"), 1},
 		"time":   {fields("topic", "T", "group", "g"), 1},
 	} {
-		if resp := p.call(protocol.CodeInvokeBrokerToResetOffset, tc.f, nil); resp.Status != tc.code {
+		if resp := p.Call(protocol.CodeInvokeBrokerToResetOffset, tc.f, nil); resp.Status != tc.code {
 			t.Errorf("bad %s: code %d %s, want %d", name, resp.Status, resp.Remark, tc.code)
 		}
 	}
 }
 
-// TestResetOnTheClientsSide tells the consumers that are online.
-func TestResetOnTheClientsSide(t *testing.T) {
+// TestClientSideReset: a client-side reset is sent to the consumers that are online.
+func TestClientSideReset(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.UseServerSideResetOffset = false })
-	p.send("T", 0, "m", "")
-	p.pullAll("T", 0, 1)
+	p.Send("T", 0, "m", "")
+	p.PullAll("T", 0, 1)
 	p.b.tables.Groups.GetOrCreate("g")
 	f := fields("topic", "T", "group", "g", "timestamp", "-1", "isForce", "true")
-	if resp := p.call(protocol.CodeInvokeBrokerToResetOffset, f, nil); resp.Status != protocol.RespConsumerNotOnline {
+	if resp := p.Call(protocol.CodeInvokeBrokerToResetOffset, f, nil); resp.Status != protocol.RespConsumerNotOnline {
 		t.Errorf("nobody online: code %d %s", resp.Status, resp.Remark)
 	}
 	told := make(chan string, 1)
@@ -96,14 +96,14 @@ func TestResetOnTheClientsSide(t *testing.T) {
 		}
 		told <- string(r.Body)
 	})
-	p.beat(c, "a", "g", "CLUSTERING")
-	p.ok(protocol.CodeInvokeBrokerToResetOffset, f, nil)
+	p.heartbeat(c, "a", "g", "CLUSTERING")
+	p.MustCall(protocol.CodeInvokeBrokerToResetOffset, f, nil)
 	if got := <-told; !strings.Contains(got, `{"brokerName":"broker-t","queueId":0,"topic":"T"}:1`) {
 		t.Errorf("consumer was told %s", got)
 	}
 	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "g"}, 0, 0)
 	f.Set("isForce", "false")
-	p.ok(protocol.CodeInvokeBrokerToResetOffset, f, nil)
+	p.MustCall(protocol.CodeInvokeBrokerToResetOffset, f, nil)
 	if got := <-told; !strings.Contains(got, `"queueId":0,"topic":"T"}:0`) {
 		t.Errorf("without isForce, a consumer that would skip a message was told %s", got)
 	}
@@ -113,13 +113,13 @@ func TestConsumeStats(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for range 5 {
-		p.send("T", 0, "m", "")
+		p.Send("T", 0, "m", "")
 	}
-	all := p.pullAll("T", 0, 5)
-	p.pull(pullHeader("g", "T", 0, 0, 0, "*"))
-	p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
+	all := p.PullAll("T", 0, 5)
+	p.Pull(PullHeader("g", "T", 0, 0, 0, "*"))
+	p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
 	var stats protocol.ConsumeStats
-	if err := protocol.Unmarshal(p.ok(protocol.CodeGetConsumeStats, fields("consumerGroup", "g"), nil).Body, &stats); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumeStats, fields("consumerGroup", "g"), nil).Body, &stats); err != nil {
 		t.Fatal(err)
 	}
 	q := protocol.MessageQueue{Topic: "T", BrokerName: "broker-t"}
@@ -128,7 +128,7 @@ func TestConsumeStats(t *testing.T) {
 		t.Errorf("%d queues; %s", len(stats.OffsetTable), diff)
 	}
 	var list protocol.ConsumeStatsList
-	if err := protocol.Unmarshal(p.ok(protocol.CodeGetBrokerConsumeStats, fields("isOrder", "false"), nil).Body, &list); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetBrokerConsumeStats, fields("isOrder", "false"), nil).Body, &list); err != nil {
 		t.Fatal(err)
 	}
 	if list.TotalDiff != 3 || list.TotalInflightDiff != 3 || list.BrokerAddr != p.b.Addr() {
@@ -136,7 +136,7 @@ func TestConsumeStats(t *testing.T) {
 	}
 	p.b.tables.Topics.Get("T").Stats.SampleMeters(time.Now())
 	var topics protocol.TopicStatsTable
-	if err := protocol.Unmarshal(p.ok(protocol.CodeGetTopicStatsInfo, fields("topic", "T"), nil).Body, &topics); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetTopicStatsInfo, fields("topic", "T"), nil).Body, &topics); err != nil {
 		t.Fatal(err)
 	}
 	wantTopic := protocol.TopicOffset{MaxOffset: 5, LastUpdateTimestamp: all[4].StoreTimestamp}
@@ -147,7 +147,7 @@ func TestConsumeStats(t *testing.T) {
 		t.Error("no rate of the messages that were sent")
 	}
 	var span protocol.ConsumeTimeSpanBody
-	if err := protocol.Unmarshal(p.ok(protocol.CodeQueryConsumeTimeSpan, fields("topic", "T", "group", "g"), nil).Body, &span); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeQueryConsumeTimeSpan, fields("topic", "T", "group", "g"), nil).Body, &span); err != nil {
 		t.Fatal(err)
 	}
 	if s := span.ConsumeTimeSpanSet[0]; s.ConsumeTimeStamp != all[1].StoreTimestamp || s.MaxTimeStamp != all[4].StoreTimestamp || s.DelayTime < 0 {
@@ -158,17 +158,17 @@ func TestConsumeStats(t *testing.T) {
 		protocol.CodeQueryConsumeQueue: `"maxQueueIndex":5`, protocol.CodeQueryCorrectionOffset: `"0":2`,
 	} {
 		f := fields("topic", "T", "group", "g", "queueId", "0", "index", "0", "count", "3", "compareGroup", "g")
-		if got := string(p.ok(code, f, nil).Body); !strings.Contains(got, want) {
+		if got := string(p.MustCall(code, f, nil).Body); !strings.Contains(got, want) {
 			t.Errorf("request %d: %s has no %s", code, got, want)
 		}
 	}
 	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "behind"}, 0, -1)
-	correction := p.ok(protocol.CodeQueryCorrectionOffset, fields("topic", "T", "compareGroup", "behind"), nil)
+	correction := p.MustCall(protocol.CodeQueryCorrectionOffset, fields("topic", "T", "compareGroup", "behind"), nil)
 	if want := `"0":9223372036854775807`; !strings.Contains(string(correction.Body), want) {
 		t.Errorf("correction for a group that is behind: %s has no %s", correction.Body, want)
 	}
 	for _, code := range []protocol.RequestCode{protocol.CodeGetTopicStatsInfo, protocol.CodeQueryConsumeTimeSpan, protocol.CodeGetTopicConfig} {
-		if resp := p.call(code, fields("topic", "nowhere", "group", "g"), nil); resp.Status != protocol.RespTopicNotExist {
+		if resp := p.Call(code, fields("topic", "nowhere", "group", "g"), nil); resp.Status != protocol.RespTopicNotExist {
 			t.Errorf("request %d for an unknown topic: code %d", code, resp.Status)
 		}
 	}
@@ -177,11 +177,11 @@ func TestConsumeStats(t *testing.T) {
 		{"T", "1", "1@T is not exist!"}, // no message yet
 	} {
 		f := fields("topic", row.topic, "queueId", row.queue, "index", "0", "count", "3")
-		if resp := p.call(protocol.CodeQueryConsumeQueue, f, nil); resp.Status != protocol.RespSystemError || resp.Remark != row.want {
+		if resp := p.Call(protocol.CodeQueryConsumeQueue, f, nil); resp.Status != protocol.RespSystemError || resp.Remark != row.want {
 			t.Errorf("queue %s of %s: code %d %q, want %q", row.queue, row.topic, resp.Status, resp.Remark, row.want)
 		}
 	}
-	p.ok(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "copy", "topic", "T", "offline", "true"), nil)
+	p.MustCall(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "copy", "topic", "T", "offline", "true"), nil)
 	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "copy"}, 0); at != 2 {
 		t.Errorf("copied offset %d, want 2", at)
 	}
@@ -193,15 +193,15 @@ func TestTopicsOfConsumeStats(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for _, topic := range []string{"Left", "Heard", "Pulled"} {
-		p.send(topic, 0, "m", "")
+		p.Send(topic, 0, "m", "")
 		p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: topic, Group: "g"}, 0, 1)
 	}
-	p.pull(pullHeader("g", "Pulled", 0, 0, 0, "*"))
+	p.Pull(PullHeader("g", "Pulled", 0, 0, 0, "*"))
 	m := p.member()
 	check := func(what string, f protocol.Fields, want ...string) {
 		t.Helper()
 		var stats protocol.ConsumeStats
-		if err := protocol.Unmarshal(p.ok(protocol.CodeGetConsumeStats, f, nil).Body, &stats); err != nil {
+		if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumeStats, f, nil).Body, &stats); err != nil {
 			t.Fatal(err)
 		}
 		topics := map[string]bool{}
@@ -214,33 +214,33 @@ func TestTopicsOfConsumeStats(t *testing.T) {
 	}
 	all := fields("consumerGroup", "g")
 	check("nobody is online", all, "Heard", "Left", "Pulled")
-	p.beat(m.c, "a", "g", "CLUSTERING")
+	p.heartbeat(m.c, "a", "g", "CLUSTERING")
 	check("no subscriptions", all, "Heard", "Left", "Pulled")
-	p.beat(m.c, "a", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "Heard", SubString: "*", SubVersion: 1})
+	p.heartbeat(m.c, "a", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "Heard", SubString: "*", SubVersion: 1})
 	check("subscriptions", all, "Heard", "Pulled")
 	check("a topic that was left", fields("consumerGroup", "g", "topic", "Left"))
 	check("a topic that is pulled", fields("consumerGroup", "g", "topic", "Pulled"), "Pulled")
 	check("a list", fields("consumerGroup", "g", "topicList", "Left;Heard"), "Heard", "Left")
 	for offline, want := range map[string]int64{"false": -1, "true": 1} {
-		p.call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", offline, "topic", "Left", "offline", offline), nil)
+		p.Call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", offline, "topic", "Left", "offline", offline), nil)
 		if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "Left", Group: offline}, 0); at != want {
 			t.Errorf("offset of a topic that was left, copied with offline=%s: %d, want %d", offline, at, want)
 		}
 	}
 }
 
-// TestDeleteTopic takes the queues and offsets of a topic with it.
+// TestDeleteTopic: deleting a topic also deletes its queues and offsets.
 func TestDeleteTopic(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	retry := protocol.PopTopic(protocol.PopRetryV1, "T", "g")
 	for _, clear := range []string{"false", "true"} {
-		p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("clearRetryTopicWhenDeleteTopic="+clear))
-		p.send("T", 0, "m", "")
-		p.send(retry, 0, "m", "")
-		p.pullAll("T", 0, 1)
+		p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("clearRetryTopicWhenDeleteTopic="+clear))
+		p.Send("T", 0, "m", "")
+		p.Send(retry, 0, "m", "")
+		p.PullAll("T", 0, 1)
 		p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "g"}, 0, 1)
-		p.ok(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
+		p.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
 		if gone := p.b.tables.Topics.Get(retry) == nil; gone != (clear == "true") {
 			t.Errorf("with clearRetryTopicWhenDeleteTopic=%s the retry topic is gone: %t", clear, gone)
 		}
@@ -249,12 +249,12 @@ func TestDeleteTopic(t *testing.T) {
 		t.Error("something of the topic is left")
 	}
 	for _, name := range []string{"", "TBW102", "rmq_sys_x"} {
-		if resp := p.call(protocol.CodeDeleteTopicInBroker, fields("topic", name), nil); resp.Status != protocol.RespInvalidParameter {
+		if resp := p.Call(protocol.CodeDeleteTopicInBroker, fields("topic", name), nil); resp.Status != protocol.RespInvalidParameter {
 			t.Errorf("delete %q: code %d", name, resp.Status)
 		}
 	}
-	p.send("T", 0, "again", "")
-	if got := p.pullAll("T", 0, 1); string(got[0].Body) != "again" || got[0].QueueOffset != 0 {
+	p.Send("T", 0, "again", "")
+	if got := p.PullAll("T", 0, 1); string(got[0].Body) != "again" || got[0].QueueOffset != 0 {
 		t.Errorf("after deletion: %s at %d", got[0].Body, got[0].QueueOffset)
 	}
 }
@@ -263,7 +263,7 @@ func TestTopicAttributes(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	update := func(attributes string) *protocol.Command {
-		return p.call(protocol.CodeUpdateAndCreateTopic, fields("topic", "T", "readQueueNums", "1", "writeQueueNums", "1",
+		return p.Call(protocol.CodeUpdateAndCreateTopic, fields("topic", "T", "readQueueNums", "1", "writeQueueNums", "1",
 			"perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false", "attributes", attributes), nil)
 	}
 	for _, tc := range []struct {
@@ -297,7 +297,7 @@ func TestTopicAttributes(t *testing.T) {
 	list := func(attributes string) protocol.ResponseCode {
 		body := `{"topicConfigList":[{"attributes":{` + attributes + `},"order":false,"perm":6,"readQueueNums":2,` +
 			`"topicFilterType":"SINGLE_TAG","topicName":"T","topicSysFlag":0,"writeQueueNums":2}]}`
-		return p.call(protocol.CodeUpdateAndCreateTopicList, nil, []byte(body)).Status
+		return p.Call(protocol.CodeUpdateAndCreateTopicList, nil, []byte(body)).Status
 	}
 	if code := list(`"+message.type":"FIFO"`); code != 0 {
 		t.Errorf("list: code %d", code)
@@ -311,7 +311,7 @@ func TestTopicAttributes(t *testing.T) {
 			t.Errorf("list with %s: code %d, want %d", change, got, code)
 		}
 	}
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("enableMixedMessageType=true\n"))
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("enableMixedMessageType=true\n"))
 	if resp := update("+message.type=MIXED"); resp.Status != 0 {
 		t.Errorf("enableMixedMessageType: code %d %s", resp.Status, resp.Remark)
 	}
@@ -322,15 +322,15 @@ func TestTopicList(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for _, list := range []string{`{"topicName":"A"}`, `{"topicName":"A"},{"topicName":"B"}`} {
-		p.ok(protocol.CodeUpdateAndCreateTopicList, nil, []byte(`{"topicConfigList":[`+list+`]}`))
+		p.MustCall(protocol.CodeUpdateAndCreateTopicList, nil, []byte(`{"topicConfigList":[`+list+`]}`))
 	}
 	if p.b.tables.Topics.Get("B") == nil {
 		t.Error("B is missing")
 	}
 }
 
-// TestNotBuilt sends requests for features that are off by default in Java's broker.
-func TestNotBuilt(t *testing.T) {
+// TestUnsupportedRequests sends requests for features that are off by default in Java's broker.
+func TestUnsupportedRequests(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	cold := func(table string) string {
@@ -358,7 +358,7 @@ func TestNotBuilt(t *testing.T) {
 		{code: protocol.CodeUpdateAndCreateTopic, f: topicFields("TAG"), want: 1, wantRemark: "topicFilterType = [TAG] value invalid"},
 		{code: protocol.CodeUpdateAndCreateTopic, f: topicFields("MULTI_TAG")},
 	} {
-		got := p.call(row.code, row.f, []byte(row.body))
+		got := p.Call(row.code, row.f, []byte(row.body))
 		if got.Status != row.want || !strings.Contains(got.Remark, row.wantRemark) || string(got.Body) != row.wantBody {
 			t.Errorf("%s: code %d %q %s, want %+v", row.code.Name(), got.Status, got.Remark, got.Body, row)
 		}
@@ -375,7 +375,7 @@ func TestGroupNames(t *testing.T) {
 	p := startPeer(t)
 	for name, want := range map[string]protocol.ResponseCode{"a.b": 0, "a b": 0, "a/../b": 1, "a\tb": 1, "": 1, strings.Repeat("n", 256): 1} {
 		c := protocol.NewSubscriptionGroupConfig(name)
-		resp := p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &c)
+		resp := p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &c)
 		if resp.Status != want || (p.b.tables.Groups.Get(name) != nil) != (want == 0) {
 			t.Errorf("%q: code %d %s, want %d", name, resp.Status, resp.Remark, want)
 		}
@@ -392,7 +392,7 @@ func TestGroupAttributes(t *testing.T) {
 	for code, body := range map[protocol.RequestCode]any{
 		protocol.CodeUpdateAndCreateSubscriptionGroup: &odd, protocol.CodeUpdateAndCreateSubscriptionGroupList: &list,
 	} {
-		resp := p.call(code, nil, body)
+		resp := p.Call(code, nil, body)
 		if resp.Status != protocol.RespSystemError || resp.Remark != "unsupported key: a" {
 			t.Errorf("%s: code %d %q", code.Name(), resp.Status, resp.Remark)
 		}
@@ -406,8 +406,8 @@ func TestGroupAttributes(t *testing.T) {
 func TestRelay(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	sent := p.send("T", 0, "wanted", "")
-	p.pullAll("T", 0, 1)
+	sent := p.Send("T", 0, "wanted", "")
+	p.PullAll("T", 0, 1)
 	c := p.member().c
 	c.Handle(protocol.CodeConsumeMessageDirectly, func(r *remoting.Request) {
 		var m protocol.Message
@@ -424,17 +424,17 @@ func TestRelay(t *testing.T) {
 		resp.Body = []byte(`{"messageQueueTable":{{"brokerName":"broker-t","queueId":0,"topic":"T"}:7}}`)
 		r.Reply(resp)
 	})
-	p.beat(c, "a", "g", "CLUSTERING")
-	p.beat(p.member().c, "knows no such request", "g", "CLUSTERING")
-	resp := p.ok(protocol.CodeConsumeMessageDirectly, fields("consumerGroup", "g", "clientId", "a", "msgId", sent.MsgID, "topic", "T"), nil)
+	p.heartbeat(c, "a", "g", "CLUSTERING")
+	p.heartbeat(p.member().c, "knows no such request", "g", "CLUSTERING")
+	resp := p.MustCall(protocol.CodeConsumeMessageDirectly, fields("consumerGroup", "g", "clientId", "a", "msgId", sent.MsgID, "topic", "T"), nil)
 	if string(resp.Body) != "wanted at broker-t" {
 		t.Errorf("consumer answered %s", resp.Body)
 	}
-	resp = p.ok(protocol.CodeInvokeBrokerToGetConsumerStatus, fields("topic", "T", "group", "g"), nil)
+	resp = p.MustCall(protocol.CodeInvokeBrokerToGetConsumerStatus, fields("topic", "T", "group", "g"), nil)
 	if want := `{"consumerTable":{"a":{{"brokerName":"broker-t","queueId":0,"topic":"T"}:7}}}`; string(resp.Body) != want {
 		t.Errorf("status %s, want %s", resp.Body, want)
 	}
-	resp = p.call(protocol.CodeGetConsumerRunningInfo, fields("consumerGroup", "g", "clientId", "b"), nil)
+	resp = p.Call(protocol.CodeGetConsumerRunningInfo, fields("consumerGroup", "g", "clientId", "b"), nil)
 	if resp.Status != 1 || resp.Remark != "The Consumer <g> <b> not online" {
 		t.Errorf("offline consumer: code %d %s", resp.Status, resp.Remark)
 	}
@@ -444,35 +444,34 @@ func TestConnections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	m := p.member()
-	p.beat(m.c, "a", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "A", SubVersion: 3})
+	p.heartbeat(m.c, "a", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "A", SubVersion: 3})
 	var body protocol.ConsumerConnection
-	if err := protocol.Unmarshal(p.ok(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "g"), nil).Body, &body); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "g"), nil).Body, &body); err != nil {
 		t.Fatal(err)
 	}
 	if len(body.ConnectionSet) != 1 || body.ConnectionSet[0].ClientID != "a" || body.ConnectionSet[0].Language != protocol.LanguageGo ||
 		body.SubscriptionTable["T"].SubString != "A" || body.MessageModel != "CLUSTERING" || body.ConsumeType != clients.ConsumePassively {
 		t.Errorf("%+v", body)
 	}
-	if resp := p.call(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "nobody"), nil); resp.Status != protocol.RespConsumerNotOnline {
+	if resp := p.Call(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "nobody"), nil); resp.Status != protocol.RespConsumerNotOnline {
 		t.Errorf("nobody: code %d", resp.Status)
 	}
-	p.ok(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
-	if got := string(p.ok(protocol.CodeGetProducerConnectionList, fields("producerGroup", "P"), nil).Body); !strings.Contains(got, `"clientId":"p"`) {
+	p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
+	if got := string(p.MustCall(protocol.CodeGetProducerConnectionList, fields("producerGroup", "P"), nil).Body); !strings.Contains(got, `"clientId":"p"`) {
 		t.Errorf("producers %s", got)
 	}
-	if got := string(p.ok(protocol.CodeGetAllProducerInfo, nil, nil).Body); !strings.Contains(got, `"P":[{"clientId":"p"`) {
+	if got := string(p.MustCall(protocol.CodeGetAllProducerInfo, nil, nil).Body); !strings.Contains(got, `"P":[{"clientId":"p"`) {
 		t.Errorf("all producers %s", got)
 	}
 }
 
-// TestMostQueues: a topic cannot have two billion queues, because some responses have an
-// entry for each queue.
-func TestMostQueues(t *testing.T) {
+// TestMaxQueues: a topic cannot have two billion queues, because some responses have an entry for each queue.
+func TestMaxQueues(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for n, want := range map[string]protocol.ResponseCode{"65536": protocol.RespSuccess, "2147483647": protocol.RespInvalidParameter} {
 		f := fields("topic", "Wide", "defaultTopic", "TBW102", "readQueueNums", n, "writeQueueNums", n, "perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false")
-		if resp := p.call(protocol.CodeUpdateAndCreateTopic, f, nil); resp.Status != want {
+		if resp := p.Call(protocol.CodeUpdateAndCreateTopic, f, nil); resp.Status != want {
 			t.Errorf("%s queues: code %d %s, want %d", n, resp.Status, resp.Remark, want)
 		}
 	}
@@ -482,11 +481,11 @@ func TestMostQueues(t *testing.T) {
 func TestOffsetsStayInOrder(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
-	p.ok(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, map[string]any{"groupName": "g"})
+	p.Send("T", 0, "m", "")
+	p.MustCall(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, map[string]any{"groupName": "g"})
 	commit := func(offset int) {
 		t.Helper()
-		err := p.c.Oneway(p.b.Addr(), &protocol.Command{Code: protocol.CodeUpdateConsumerOffset,
+		err := p.Conn.Oneway(p.b.Addr(), &protocol.Command{Code: protocol.CodeUpdateConsumerOffset,
 			Fields: fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", strconv.Itoa(offset))})
 		if err != nil {
 			t.Fatal(err)
@@ -496,7 +495,7 @@ func TestOffsetsStayInOrder(t *testing.T) {
 		for offset := 9; offset >= 0; offset-- {
 			commit(offset)
 		}
-		resp := p.ok(protocol.CodeQueryConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0"), nil)
+		resp := p.MustCall(protocol.CodeQueryConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0"), nil)
 		if at, _ := resp.Fields.Get("offset"); at != "0" {
 			t.Fatalf("the group is at %s", at)
 		}

@@ -9,11 +9,11 @@ import (
 	"rmqbench/refbroker/internal/store"
 )
 
-// TestSQLPullAllocates nothing for the messages that it looks at.
+// TestSQLPullAllocates checks that a SQL pull does not allocate per filtered message.
 func TestSQLPullAllocates(t *testing.T) {
 	p := startPeer(t, withSQL)
 	p.sendNumbers("T", 50)
-	p.beat(p.c, "c", "g", "CLUSTERING", sqlSub("T", "n > 100 AND x IS NULL", 5))
+	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n > 100 AND x IS NULL", 5))
 	f := &meta.SQLFilter{Topic: "T", Data: p.b.tables.Filters.Get("T", "g"), Filters: p.b.tables.Filters}
 	var res store.GetResult
 	n := testing.AllocsPerRun(100, func() {

@@ -53,7 +53,7 @@ func benchSend(b *testing.B, addr string, clients []*remoting.Client, inFlight, 
 		}
 		wg.Go(func() {
 			slots := make(chan struct{}, inFlight)
-			h := sendHeader("Bench", int32(i%4), "")
+			h := SendHeader("Bench", int32(i%4), "")
 			cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: h, Body: body}
 			done := func(resp *protocol.Command, err error) {
 				if err != nil || resp.Status != 0 {
@@ -103,7 +103,7 @@ func BenchmarkPull(b *testing.B) {
 		}
 		done <- len(resp.Body)
 	}
-	h := pullHeader("g", "Bench", 0, 0, 0, "*")
+	h := PullHeader("g", "Bench", 0, 0, 0, "*")
 	cmd := &protocol.Command{Code: protocol.CodePullMessage, Header: h}
 	b.ReportAllocs()
 	b.SetBytes(32 << 10)
@@ -135,7 +135,7 @@ func BenchmarkPop(b *testing.B) {
 	c := remoting.NewClient(remoting.ClientOptions{})
 	defer c.Close()
 	benchSend(b, br.Addr(), []*remoting.Client{c}, 16, b.N, make([]byte, 1024))
-	pop := &protocol.Command{Code: protocol.CodePopMessage, Fields: popFields("g", "Bench", "pollTime", "10000")}
+	pop := &protocol.Command{Code: protocol.CodePopMessage, Fields: PopFields("g", "Bench", "pollTime", "10000")}
 	acks := make(chan error, 32)
 	acked := func(resp *protocol.Command, err error) {
 		if err == nil && resp.Status != 0 {
@@ -159,7 +159,7 @@ func BenchmarkPop(b *testing.B) {
 			n++
 			info, err := h.Info(m, br.Name())
 			if err == nil {
-				err = c.Go(br.Addr(), &protocol.Command{Code: protocol.CodeAckMessage, Fields: ackFields("g", "Bench", &info)}, acked)
+				err = c.Go(br.Addr(), &protocol.Command{Code: protocol.CodeAckMessage, Fields: AckFields("g", "Bench", &info)}, acked)
 			}
 			return err
 		})

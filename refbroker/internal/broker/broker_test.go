@@ -37,27 +37,27 @@ func testConfig(dir string) Config {
 	c.NamesrvAddr, c.StorePathRootDir = "", dir
 	c.MappedFileSizeCommitLog, c.MappedFileSizeConsumeQueue = 8<<20, 20*1000
 	c.MaxHashSlotNum, c.MaxIndexNum = 100, 400
-	c.SyncFlushTimeout, c.SlaveTimeout, c.OSPageCacheBusyTimeOutMills = 120_000, 120_000, 120_000 // a busy machine is no failure
+	c.SyncFlushTimeout, c.SlaveTimeout, c.OSPageCacheBusyTimeOutMills = 120_000, 120_000, 120_000 // a busy machine must not fail a test
 	c.BrokerFastFailureEnable = false
 	return c
 }
 
-// ownAddress gives a broker the usual ports, on an address that no other test has. So they
+// OwnAddress gives a broker the usual ports, on an address that no other test has. So they
 // are free when it starts again.
-func ownAddress(c *Config) {
-	host := ownHost()
+func OwnAddress(c *Config) {
+	host := OwnHost()
 	c.BindAddress, c.BrokerIP1, c.BrokerIP2, c.ListenPort = host, host, host, 10911
 }
 
-func ownHost() string {
+func OwnHost() string {
 	return fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(250), rand.IntN(250), 2+rand.IntN(250))
 }
 
 // peer is a broker and a client that is connected to it.
 type peer struct {
-	t *testing.T
-	b *Broker
-	c *remoting.Client
+	T    *testing.T
+	b    *Broker
+	Conn *remoting.Client
 }
 
 // startPeer starts a broker; change may adjust its settings.
@@ -80,7 +80,7 @@ func startWith(t *testing.T, cfg Config) *peer {
 		t.Fatal(err)
 	}
 	p := newPeer(t, b)
-	if b.role.ControllerMode() { // the start does not wait for it forever
+	if b.role.ControllerMode() { // Start waits for a role only for a limited time
 		eventually(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
 	}
 	return p
@@ -88,15 +88,15 @@ func startWith(t *testing.T, cfg Config) *peer {
 
 // newPeer connects a client to a started broker, and closes both at the end of the test.
 func newPeer(t *testing.T, b *Broker) *peer {
-	p := &peer{t: t, b: b, c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
+	p := &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
 	t.Cleanup(p.close)
 	return p
 }
 
 func (p *peer) close() {
-	p.c.Close()
+	p.Conn.Close()
 	if err := p.b.Close(); err != nil {
-		p.t.Error(err)
+		p.T.Error(err)
 	}
 }
 
@@ -123,9 +123,9 @@ func fields(kv ...string) protocol.Fields {
 	return f
 }
 
-// call sends a request on the client's connection and returns the response.
-func (p *peer) call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
-	p.t.Helper()
+// Call sends a request on the client's connection and returns the response.
+func (p *peer) Call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
+	p.T.Helper()
 	cmd := &protocol.Command{Code: code, Language: protocol.LanguageGo, Version: protocol.Version, Fields: f}
 	switch v := body.(type) {
 	case nil:
@@ -134,61 +134,61 @@ func (p *peer) call(code protocol.RequestCode, f protocol.Fields, body any) *pro
 	default:
 		cmd.Body = protocol.Marshal(v)
 	}
-	return p.invoke(cmd)
+	return p.Invoke(cmd)
 }
 
-func (p *peer) invoke(cmd *protocol.Command) *protocol.Command {
-	p.t.Helper()
-	resp, err := p.c.Invoke(context.Background(), p.b.Addr(), cmd)
+func (p *peer) Invoke(cmd *protocol.Command) *protocol.Command {
+	p.T.Helper()
+	resp, err := p.Conn.Invoke(context.Background(), p.b.Addr(), cmd)
 	if err != nil {
-		p.t.Fatalf("code %d: %v", cmd.Code, err)
+		p.T.Fatalf("code %d: %v", cmd.Code, err)
 	}
 	return resp
 }
 
-// ok is call for requests that must succeed.
-func (p *peer) ok(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
-	p.t.Helper()
-	resp := p.call(code, f, body)
+// MustCall is call for requests that must succeed.
+func (p *peer) MustCall(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
+	p.T.Helper()
+	resp := p.Call(code, f, body)
 	if resp.Status != protocol.RespSuccess {
-		p.t.Fatalf("request %d: code %d, %s", code, resp.Status, resp.Remark)
+		p.T.Fatalf("request %d: code %d, %s", code, resp.Status, resp.Remark)
 	}
 	return resp
 }
 
-// sendHeader is a send of body to a queue of a topic.
-func sendHeader(topic string, queue int32, props string) *protocol.SendMessageRequestHeader {
+// SendHeader is a send of body to a queue of a topic.
+func SendHeader(topic string, queue int32, props string) *protocol.SendMessageRequestHeader {
 	return &protocol.SendMessageRequestHeader{
 		ProducerGroup: "P", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
 		QueueID: queue, BornTimestamp: time.Now().UnixMilli(), Properties: props,
 	}
 }
 
-func (p *peer) trySend(h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
-	p.t.Helper()
-	return p.invoke(&protocol.Command{
+func (p *peer) TrySend(h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
+	p.T.Helper()
+	return p.Invoke(&protocol.Command{
 		Code: protocol.CodeSendMessageV2, Language: protocol.LanguageGo, Version: protocol.Version,
 		Header: h, Body: []byte(body),
 	})
 }
 
-// send returns when consumers see the message, which is a moment after its acknowledgement.
-func (p *peer) send(topic string, queue int32, body, props string) protocol.SendMessageResponseHeader {
-	p.t.Helper()
-	resp := p.trySend(sendHeader(topic, queue, props), body)
+// Send returns when consumers see the message, which is a moment after its acknowledgement.
+func (p *peer) Send(topic string, queue int32, body, props string) protocol.SendMessageResponseHeader {
+	p.T.Helper()
+	resp := p.TrySend(SendHeader(topic, queue, props), body)
 	if resp.Status != protocol.RespSuccess {
-		p.t.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
+		p.T.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
 	}
-	eventually(p.t, "message in its queue", func() bool { return p.b.store.Stats().DispatchBehind == 0 })
+	eventually(p.T, "message in its queue", func() bool { return p.b.store.Stats().DispatchBehind == 0 })
 	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return h
 }
 
-// pullHeader pulls all messages with the expression, waiting for wait.
-func pullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
+// PullHeader pulls all messages with the expression, waiting for wait.
+func PullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
 	h := &protocol.PullMessageRequestHeader{
 		ConsumerGroup: group, Topic: topic, QueueID: queue, QueueOffset: offset, MaxMsgNums: 32,
 		SysFlag: protocol.PullSubscription, Subscription: expression, ExpressionType: protocol.ExpressionTag,
@@ -200,28 +200,28 @@ func pullHeader(group, topic string, queue int32, offset int64, wait time.Durati
 	return h
 }
 
-// pulled is the response to a pull.
-type pulled struct {
-	code     protocol.ResponseCode
-	remark   string
-	h        protocol.PullMessageResponseHeader
-	messages []protocol.Message
+// PullResult is the response to a pull.
+type PullResult struct {
+	Code     protocol.ResponseCode
+	Remark   string
+	Header   protocol.PullMessageResponseHeader
+	Messages []protocol.Message
 }
 
-func (m *pulled) bodies() []string {
+func (m *PullResult) Bodies() []string {
 	var all []string
-	for i := range m.messages {
-		all = append(all, string(m.messages[i].Body))
+	for i := range m.Messages {
+		all = append(all, string(m.Messages[i].Body))
 	}
 	return all
 }
 
-func decodePulled(t *testing.T, resp *protocol.Command) *pulled {
+func DecodePull(t *testing.T, resp *protocol.Command) *PullResult {
 	t.Helper()
-	p := &pulled{code: resp.Status, remark: resp.Remark}
-	p.h.Decode(resp.Fields) //nolint:errcheck // errors have no header
+	p := &PullResult{Code: resp.Status, Remark: resp.Remark}
+	p.Header.Decode(resp.Fields) //nolint:errcheck // errors have no header
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-		p.messages = append(p.messages, *m)
+		p.Messages = append(p.Messages, *m)
 		return nil
 	})
 	if err != nil {
@@ -230,30 +230,30 @@ func decodePulled(t *testing.T, resp *protocol.Command) *pulled {
 	return p
 }
 
-func (p *peer) pull(h *protocol.PullMessageRequestHeader) *pulled {
-	p.t.Helper()
-	return decodePulled(p.t, p.invoke(&protocol.Command{
+func (p *peer) Pull(h *protocol.PullMessageRequestHeader) *PullResult {
+	p.T.Helper()
+	return DecodePull(p.T, p.Invoke(&protocol.Command{
 		Code: protocol.CodePullMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h,
 	}))
 }
 
-// pullAll pulls a queue from offset until it has n messages.
-func (p *peer) pullAll(topic string, queue int32, n int) []protocol.Message {
-	p.t.Helper()
+// PullAll pulls a queue from offset until it has n messages.
+func (p *peer) PullAll(topic string, queue int32, n int) []protocol.Message {
+	p.T.Helper()
 	var all []protocol.Message
 	var at int64
 	for len(all) < n {
-		got := p.pull(pullHeader("reader", topic, queue, at, time.Minute, "*"))
-		if len(got.messages) == 0 {
-			p.t.Fatalf("%s-%d has %d messages, want %d: code %d %s", topic, queue, len(all), n, got.code, got.remark)
+		got := p.Pull(PullHeader("reader", topic, queue, at, time.Minute, "*"))
+		if len(got.Messages) == 0 {
+			p.T.Fatalf("%s-%d has %d messages, want %d: code %d %s", topic, queue, len(all), n, got.Code, got.Remark)
 		}
-		all = append(all, got.messages...)
-		at = got.h.NextBeginOffset
+		all = append(all, got.Messages...)
+		at = got.Header.NextBeginOffset
 	}
 	return all
 }
 
-// eventually waits for a condition.
+// eventually polls a condition, and fails the test after a minute.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
@@ -275,8 +275,8 @@ func props(kv ...string) string {
 func TestSendAndPull(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	first := p.send("T", 1, "one", props("TAGS", "A", "KEYS", "k1"))
-	second := p.send("T", 1, "two", "")
+	first := p.Send("T", 1, "one", props("TAGS", "A", "KEYS", "k1"))
+	second := p.Send("T", 1, "two", "")
 	if first.QueueID != 1 || first.QueueOffset != 0 || second.QueueOffset != 1 {
 		t.Errorf("queue offsets %d, %d of queue %d; want 0, 1 of 1", first.QueueOffset, second.QueueOffset, first.QueueID)
 	}
@@ -287,7 +287,7 @@ func TestSendAndPull(t *testing.T) {
 	if err != nil || host.String() != p.b.Addr() {
 		t.Errorf("message id %s: host %s, %v; want %s", first.MsgID, host, err, p.b.Addr())
 	}
-	all := p.pullAll("T", 1, 2)
+	all := p.PullAll("T", 1, 2)
 	m := &all[0]
 	if string(m.Body) != "one" || m.PhysicalOffset != at || m.Topic != "T" {
 		t.Errorf("first message %+v", m)
@@ -308,38 +308,38 @@ func TestRestart(t *testing.T) {
 	cfg := testConfig(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	for i := range 5 {
-		p.send("T", 0, fmt.Sprint("m", i), "")
+		p.Send("T", 0, fmt.Sprint("m", i), "")
 	}
-	p.pullAll("T", 0, 5)
-	p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "0", "commitOffset", "3"), nil)
+	p.PullAll("T", 0, 5)
+	p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "0", "commitOffset", "3"), nil)
 	p.close()
 
 	p = startWith(t, cfg)
 	if c := p.b.tables.Topics.Get("T"); c == nil || c.WriteQueueNums != 4 {
 		t.Fatalf("topic after restart: %+v", c)
 	}
-	resp := p.ok(protocol.CodeQueryConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "0"), nil)
+	resp := p.MustCall(protocol.CodeQueryConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "0"), nil)
 	if at, _ := resp.Fields.Get("offset"); at != "3" {
 		t.Errorf("offset after restart %s, want 3", at)
 	}
-	for i, m := range p.pullAll("T", 0, 5) {
+	for i, m := range p.PullAll("T", 0, 5) {
 		if want := fmt.Sprint("m", i); string(m.Body) != want {
 			t.Errorf("message %d is %s, want %s", i, m.Body, want)
 		}
 	}
-	if next := p.send("T", 0, "m5", ""); next.QueueOffset != 5 {
+	if next := p.Send("T", 0, "m5", ""); next.QueueOffset != 5 {
 		t.Errorf("next offset %d, want 5", next.QueueOffset)
 	}
 }
 
-// TestBackupOfTopics deletes topics.json. The broker uses the backup. Without that it makes the
-// topics again that have messages.
-func TestBackupOfTopics(t *testing.T) {
+// TestTopicsBackup: without topics.json the broker uses the backup. Without that, it recreates the topics that
+// have messages.
+func TestTopicsBackup(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
 	p := startWith(t, cfg)
-	p.send("T", 0, "m", "")
-	p.send("U", 0, "m", "")
+	p.Send("T", 0, "m", "")
+	p.Send("U", 0, "m", "")
 	p.close()
 	path := filepath.Join(cfg.ConfigDir(), "topics.json")
 	if err := p.b.fs.Remove(path); err != nil {
@@ -385,11 +385,11 @@ func (s *startingFS) MkdirAll(path string) error {
 	return s.FS.MkdirAll(path)
 }
 
-// TestRefusesWhileItStarts: clients that know a broker do not wait for its recovery.
-func TestRefusesWhileItStarts(t *testing.T) {
+// TestRejectsConnectionsDuringStart: clients do not wait for a broker's recovery.
+func TestRejectsConnectionsDuringStart(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
-	ownAddress(&cfg)
+	OwnAddress(&cfg)
 	b, err := New(cfg, testLog(t))
 	if err != nil {
 		t.Fatal(err)
@@ -445,7 +445,7 @@ func TestClosesWhileClientsWait(t *testing.T) {
 func TestPorts(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
+	p.Send("T", 0, "m", "")
 	vip := "127.0.0.1:" + strconv.Itoa(int(p.b.listen.Port())-2)
 	for _, tc := range []struct {
 		code protocol.RequestCode
@@ -455,7 +455,7 @@ func TestPorts(t *testing.T) {
 		{protocol.CodePullMessage, protocol.RespRequestCodeNotSupported},
 		{31999, protocol.RespRequestCodeNotSupported},
 	} {
-		resp, err := p.c.Invoke(context.Background(), vip, &protocol.Command{
+		resp, err := p.Conn.Invoke(context.Background(), vip, &protocol.Command{
 			Code: tc.code, Fields: fields("topic", "T", "queueId", "0"),
 		})
 		if err != nil {

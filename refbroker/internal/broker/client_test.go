@@ -26,12 +26,12 @@ func (p *peer) member() *member {
 		group, _ := r.Fields.Get("consumerGroup")
 		m.changed <- strings.Clone(group)
 	})
-	p.t.Cleanup(m.c.Close)
+	p.T.Cleanup(m.c.Close)
 	return m
 }
 
-// told waits for one notification.
-func (m *member) told(t *testing.T, group string) {
+// awaitNotification waits for one NOTIFY_CONSUMER_IDS_CHANGED.
+func (m *member) awaitNotification(t *testing.T, group string) {
 	t.Helper()
 	select {
 	case got := <-m.changed:
@@ -44,14 +44,14 @@ func (m *member) told(t *testing.T, group string) {
 }
 
 func (p *peer) consumers(group string) []string {
-	p.t.Helper()
-	resp := p.call(protocol.CodeGetConsumerListByGroup, fields("consumerGroup", group), nil)
+	p.T.Helper()
+	resp := p.Call(protocol.CodeGetConsumerListByGroup, fields("consumerGroup", group), nil)
 	if resp.Status != 0 {
 		return nil
 	}
 	var list protocol.ConsumerList
 	if err := protocol.Unmarshal(resp.Body, &list); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return list.ConsumerIDList
 }
@@ -67,31 +67,31 @@ func TestMembership(t *testing.T) {
 		}
 		return all
 	}
-	p.beat(a.c, "a", "g", "CLUSTERING", sub("T")...)
-	a.told(t, "g")
-	p.beat(b.c, "b", "g", "CLUSTERING", sub("T")...)
-	a.told(t, "g")
-	b.told(t, "g")
+	p.heartbeat(a.c, "a", "g", "CLUSTERING", sub("T")...)
+	a.awaitNotification(t, "g")
+	p.heartbeat(b.c, "b", "g", "CLUSTERING", sub("T")...)
+	a.awaitNotification(t, "g")
+	b.awaitNotification(t, "g")
 	if got := p.consumers("g"); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("consumers %v", got)
 	}
 	if c := p.b.tables.Topics.Get("%RETRY%g"); c == nil || c.ReadQueueNums != 1 {
 		t.Errorf("retry topic %+v", c)
 	}
-	p.beat(b.c, "b", "g", "CLUSTERING", sub("T")...) // nothing new: nobody is told
-	p.beat(b.c, "b", "g", "CLUSTERING", sub("T", "U")...)
-	a.told(t, "g")
-	b.told(t, "g")
+	p.heartbeat(b.c, "b", "g", "CLUSTERING", sub("T")...) // no change, so no notification
+	p.heartbeat(b.c, "b", "g", "CLUSTERING", sub("T", "U")...)
+	a.awaitNotification(t, "g")
+	b.awaitNotification(t, "g")
 
 	b.c.Close()
-	a.told(t, "g")
+	a.awaitNotification(t, "g")
 	eventually(t, "b gone", func() bool { return slices.Equal(p.consumers("g"), []string{"a"}) })
 
 	cmd := &protocol.Command{Code: protocol.CodeUnregisterClient, Fields: fields("clientID", "a", "consumerGroup", "g")}
 	if resp, err := a.c.Invoke(t.Context(), p.b.Addr(), cmd); err != nil || resp.Status != 0 {
 		t.Fatal(resp, err)
 	}
-	if resp := p.call(protocol.CodeGetConsumerListByGroup, fields("consumerGroup", "g"), nil); resp.Status != 1 {
+	if resp := p.Call(protocol.CodeGetConsumerListByGroup, fields("consumerGroup", "g"), nil); resp.Status != 1 {
 		t.Errorf("list of an empty group: code %d", resp.Status)
 	}
 	select {
@@ -101,38 +101,38 @@ func TestMembership(t *testing.T) {
 	}
 }
 
-// TestGatheredNotices: consumers are told once of several changes.
-func TestGatheredNotices(t *testing.T) {
+// TestNotificationsAreCoalesced: several changes cause one notification.
+func TestNotificationsAreCoalesced(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.RealTimeNotifyChange = false })
 	a, b := p.member(), p.member()
-	p.beat(a.c, "a", "g", "CLUSTERING")
-	p.beat(b.c, "b", "g", "CLUSTERING")
+	p.heartbeat(a.c, "a", "g", "CLUSTERING")
+	p.heartbeat(b.c, "b", "g", "CLUSTERING")
 	p.b.clients.FlushNotifications()
-	a.told(t, "g")
-	b.told(t, "g")
-	p.beat(a.c, "a", "h", "CLUSTERING")
+	a.awaitNotification(t, "g")
+	b.awaitNotification(t, "g")
+	p.heartbeat(a.c, "a", "h", "CLUSTERING")
 	p.b.clients.FlushNotifications()
-	a.told(t, "h") // and nothing before it
+	a.awaitNotification(t, "h") // and nothing before it
 }
 
-// TestBroadcastIsNotTold leaves broadcast consumers in peace.
-func TestBroadcastIsNotTold(t *testing.T) {
+// TestBroadcastIsNotNotified: broadcasting consumers are not notified of membership changes.
+func TestBroadcastIsNotNotified(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	a, b := p.member(), p.member()
-	p.beat(a.c, "a", "bc", clients.ModelBroadcasting)
-	p.beat(b.c, "b", "bc", clients.ModelBroadcasting)
-	p.beat(a.c, "a", "g", "CLUSTERING")
-	a.told(t, "g") // and nothing before it
+	p.heartbeat(a.c, "a", "bc", clients.ModelBroadcasting)
+	p.heartbeat(b.c, "b", "bc", clients.ModelBroadcasting)
+	p.heartbeat(a.c, "a", "g", "CLUSTERING")
+	a.awaitNotification(t, "g") // and nothing before it
 }
 
-// TestHeartbeatFingerprint tells a client whether its subscriptions are needed again.
+// TestHeartbeatFingerprint: the response says whether the client must send its subscriptions again.
 func TestHeartbeatFingerprint(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	beat := func(fingerprint int32, withoutSub bool, subs ...protocol.SubscriptionData) string {
-		resp := p.ok(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{
+		resp := p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{
 			ClientID: "a", HeartbeatFingerprint: fingerprint, WithoutSub: withoutSub,
 			ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g", ConsumeType: clients.ConsumePassively, MessageModel: "CLUSTERING", SubscriptionDataSet: subs}},
 		})
@@ -158,7 +158,7 @@ func TestHeartbeatExpiry(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	a := p.member()
-	p.beat(a.c, "a", "g", "CLUSTERING")
+	p.heartbeat(a.c, "a", "g", "CLUSTERING")
 	p.b.clients.Registry.Expire(time.Now().Add(-3 * time.Minute))
 	if got := p.consumers("g"); len(got) != 1 {
 		t.Fatalf("expired too early: %v", got)
@@ -169,14 +169,15 @@ func TestHeartbeatExpiry(t *testing.T) {
 	}
 }
 
-// TestEndedConsumer: a process has ended one of its consumers without a word. The others keep their connection.
-func TestEndedConsumer(t *testing.T) {
+// TestSilentConsumerExpires: a process has stopped one of its consumers without unregistering it. The others
+// keep their connection.
+func TestSilentConsumerExpires(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	a := p.member()
-	p.beat(a.c, "a", "ended", "CLUSTERING")
+	p.heartbeat(a.c, "a", "ended", "CLUSTERING")
 	conn, between := p.b.clients.Registry.Consumers("ended")[0].Conn, time.Now()
-	p.beat(a.c, "a", "g", "CLUSTERING")
+	p.heartbeat(a.c, "a", "g", "CLUSTERING")
 	p.b.clients.Registry.Expire(between)
 	if ended, left := p.consumers("ended"), p.consumers("g"); len(ended) != 0 || len(left) != 1 || conn.Closed() {
 		t.Errorf("members %v of the group whose consumer has ended, %v of the other; closed: %t", ended, left, conn.Closed())
@@ -224,7 +225,7 @@ func TestLockRequests(t *testing.T) {
 	p := startPeer(t)
 	queues := []protocol.MessageQueue{{Topic: "T", BrokerName: "broker-t", QueueID: 0}, {Topic: "T", BrokerName: "broker-t", QueueID: 1}}
 	lock := func(code protocol.RequestCode, client string) []protocol.MessageQueue {
-		resp := p.ok(code, nil, &protocol.LockBatchBody{ConsumerGroup: "g", ClientID: client, MQSet: queues})
+		resp := p.MustCall(code, nil, &protocol.LockBatchBody{ConsumerGroup: "g", ClientID: client, MQSet: queues})
 		var result protocol.LockBatchResult
 		if len(resp.Body) > 0 {
 			if err := protocol.Unmarshal(resp.Body, &result); err != nil {
@@ -248,15 +249,15 @@ func TestLockRequests(t *testing.T) {
 // TestStrictLocks: with lockInStrictMode, a consumer needs the locks of most replicas.
 func TestStrictLocks(t *testing.T) {
 	t.Parallel()
-	names := startNames(t)
+	names := StartNameServer(t)
 	strict := func(c *Config) { c.LockInStrictMode, c.TotalReplicas = true, 2 }
-	master := startPeer(t, of(names, strict))
-	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); strict(c) }))
+	master := startPeer(t, WithNameServer(names, strict))
+	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); strict(c) }))
 	eventually(t, "the name server to know both", func() bool { return len(master.b.registrar.OtherReplicas(t.Context())) == 1 })
 	ask := func(p *peer, code protocol.RequestCode, client string, alone bool) int {
 		var result protocol.LockBatchResult
 		body := protocol.LockBatchBody{ConsumerGroup: "g", ClientID: client, OnlyThisBroker: alone, MQSet: []protocol.MessageQueue{{Topic: "T", BrokerName: "broker-t"}}}
-		if resp := p.ok(code, nil, &body); len(resp.Body) > 0 {
+		if resp := p.MustCall(code, nil, &body); len(resp.Body) > 0 {
 			if err := protocol.Unmarshal(resp.Body, &result); err != nil {
 				t.Fatal(err)
 			}
@@ -276,10 +277,10 @@ func TestStrictLocks(t *testing.T) {
 func TestQueryAssignment(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
+	p.Send("T", 0, "m", "")
 	a, b := p.member(), p.member()
 	askFor := func(topic, client, model string) string {
-		resp := p.ok(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
+		resp := p.MustCall(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
 			Topic: topic, ConsumerGroup: "g", ClientID: client, StrategyName: "AVG", MessageModel: model,
 		})
 		return string(resp.Body)
@@ -288,8 +289,8 @@ func TestQueryAssignment(t *testing.T) {
 	if got := ask("a", "CLUSTERING"); got != "{}" {
 		t.Errorf("nobody is online, but: %s", got)
 	}
-	p.beat(a.c, "a", "g", "CLUSTERING")
-	p.beat(b.c, "b", "g", "CLUSTERING")
+	p.heartbeat(a.c, "a", "g", "CLUSTERING")
+	p.heartbeat(b.c, "b", "g", "CLUSTERING")
 	for client, want := range map[string]int{"a": 2, "b": 2} {
 		if got := strings.Count(ask(client, "CLUSTERING"), `"mode":"PULL"`); got != want {
 			t.Errorf("%s got %d queues, want %d", client, got, want)
@@ -302,32 +303,32 @@ func TestQueryAssignment(t *testing.T) {
 	if got := strings.Count(ask("a", clients.ModelBroadcasting), `"queueId"`); got != 4 {
 		t.Errorf("broadcast got %d queues, want 4", got)
 	}
-	p.ok(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: meta.ModePop, PopShareQueueNum: -1})
+	p.MustCall(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: meta.ModePop, PopShareQueueNum: -1})
 	if got := ask("a", "CLUSTERING"); !strings.Contains(got, `"queueId":-1`) || !strings.Contains(got, `"mode":"POP"`) {
 		t.Errorf("pop: %s", got)
 	}
-	resp := p.call(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "%RETRY%g", ConsumerGroup: "g", Mode: meta.ModePop})
+	resp := p.Call(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "%RETRY%g", ConsumerGroup: "g", Mode: meta.ModePop})
 	if resp.Status != protocol.RespNoPermission {
 		t.Errorf("retry topic: code %d", resp.Status)
 	}
-	p.send("U", 0, "m", "")
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("namesrvAddr=127.0.0.1:1\n")) // where nobody listens, and no test can
+	p.Send("U", 0, "m", "")
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("namesrvAddr=127.0.0.1:1\n")) // a port that no test can listen on
 	if got := askFor("U", "a", clients.ModelBroadcasting); got != "{}" {
 		t.Errorf("nobody knows where else the topic is, but: %s", got)
 	}
 }
 
-// TestHeartbeatOfClientCPP has a consumer join whose heartbeat names nothing: enums are numbers, and a number is text.
-func TestHeartbeatOfClientCPP(t *testing.T) {
+// TestCPPClientHeartbeat: the C++ client sends enums as numbers, and a number as a string.
+func TestCPPClientHeartbeat(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.ok(protocol.CodeHeartBeat, nil, []byte(`{"clientID":"cpp","consumerDataSet":[{"consumeFromWhere":0,"consumeType":1,"groupName":"g",`+
+	p.MustCall(protocol.CodeHeartBeat, nil, []byte(`{"clientID":"cpp","consumerDataSet":[{"consumeFromWhere":0,"consumeType":1,"groupName":"g",`+
 		`"messageModel":0,"subscriptionDataSet":[{"subString":"*","subVersion":"1700000000123","topic":"T"}]}]}`))
 	if got := p.consumers("g"); !slices.Equal(got, []string{"cpp"}) {
 		t.Errorf("consumers %v", got)
 	}
 	var got protocol.ConsumerConnection
-	if err := protocol.Unmarshal(p.ok(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "g"), nil).Body, &got); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "g"), nil).Body, &got); err != nil {
 		t.Fatal(err)
 	}
 	names := []string{got.ConsumeType, got.MessageModel, got.ConsumeFromWhere}
@@ -336,14 +337,14 @@ func TestHeartbeatOfClientCPP(t *testing.T) {
 	}
 }
 
-// TestFiltersOfClients marks a group's filters as dead when its last member goes.
+// TestFiltersOfClients: a group's filters are marked dead when its last member leaves.
 func TestFiltersOfClients(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	a, b := p.member(), p.member()
 	for _, model := range []string{"CLUSTERING", clients.ModelBroadcasting} {
-		p.beat(a.c, "a", model, model, sqlSub("T", "a > 1", 5))
-		p.beat(b.c, "b", model, model, sqlSub("T", "a > 1", 5))
+		p.heartbeat(a.c, "a", model, model, sqlSub("T", "a > 1", 5))
+		p.heartbeat(b.c, "b", model, model, sqlSub("T", "a > 1", 5))
 	}
 	dead := func(group string) bool { return p.b.tables.Filters.Get("T", group).Dead }
 	leave := fields("clientID", "a", "consumerGroup", "CLUSTERING")

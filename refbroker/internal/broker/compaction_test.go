@@ -15,19 +15,19 @@ func TestCompactedTopic(t *testing.T) {
 		c.CompactionScheduleInternal, c.CompactionMappedFileSize, c.CompactionCqMappedFileSize = 1, 1, 920
 		c.FlushCommitLogLeastPages = 0 // few bytes are flushed soon, too
 	})
-	p.ok(protocol.CodeUpdateAndCreateTopic, fields("topic", "C", "readQueueNums", "1", "writeQueueNums", "1", "perm", "6",
+	p.MustCall(protocol.CodeUpdateAndCreateTopic, fields("topic", "C", "readQueueNums", "1", "writeQueueNums", "1", "perm", "6",
 		"attributes", "+cleanup.policy=COMPACTION"), nil)
 	const keys, sent = 5, 60
 	for i := range sent {
-		p.send("C", 0, fmt.Sprint("value ", i), props("KEYS", fmt.Sprint("k", i%keys)))
+		p.Send("C", 0, fmt.Sprint("value ", i), props("KEYS", fmt.Sprint("k", i%keys)))
 	}
 	var got []protocol.Message
 	eventually(t, "compaction", func() bool {
 		got = nil
 		for at := int64(0); at < sent; {
-			answer := p.pull(pullHeader("reader", "C", 0, at, 0, "*"))
-			got = append(got, answer.messages...)
-			at = answer.h.NextBeginOffset
+			response := p.Pull(PullHeader("reader", "C", 0, at, 0, "*"))
+			got = append(got, response.Messages...)
+			at = response.Header.NextBeginOffset
 		}
 		return len(got) <= keys+19
 	})

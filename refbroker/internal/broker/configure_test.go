@@ -13,9 +13,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestRefusedSettings: settings with which a broker could not start are also rejected at run
+// TestRejectedSettings: settings with which a broker could not start are also rejected at run
 // time, and not written to its file.
-func TestRefusedSettings(t *testing.T) {
+func TestRejectedSettings(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(storetest.TempDir(t), "broker.conf")
 	p := startPeer(t, func(c *Config) { c.BrokerConfigPath = path })
@@ -34,7 +34,7 @@ func TestRefusedSettings(t *testing.T) {
 		{"slaveSyncInterval=0", "slaveSyncInterval is 0, want at least 1"},
 		{"timerFlushIntervalMs=0", "timerFlushIntervalMs is 0, want at least 1"},
 	} {
-		resp := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("traceOn=false\n"+tc.setting+"\n"))
+		resp := p.Call(protocol.CodeUpdateBrokerConfig, nil, []byte("traceOn=false\n"+tc.setting+"\n"))
 		if resp.Status != protocol.RespInvalidParameter || !strings.Contains(resp.Remark, tc.remark) {
 			t.Errorf("%s: code %d %s", tc.setting, resp.Status, resp.Remark)
 		}
@@ -48,10 +48,10 @@ func TestRefusedSettings(t *testing.T) {
 func TestTimerPrecisionAtRunTime(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("timerPrecisionMs=0\n"))
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("timerPrecisionMs=0\n"))
 	at := time.Now().UnixMilli()/1000*1000 + 60_900
-	p.send("T", 0, "m", props(protocol.PropTimerDeliverMs, strconv.FormatInt(at, 10)))
-	m := p.pullAll(meta.TopicTimer, 0, 1)[0]
+	p.Send("T", 0, "m", props(protocol.PropTimerDeliverMs, strconv.FormatInt(at, 10)))
+	m := p.PullAll(meta.TopicTimer, 0, 1)[0]
 	if out, _ := protocol.Property(m.Properties, protocol.PropTimerOutMs); out != strconv.FormatInt(at-900, 10) {
 		t.Errorf("message for %d has the slot %s", at, out)
 	}

@@ -15,7 +15,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// usedFS is a file system that says how full it is.
+// usedFS is a file system whose usage the test sets.
 type usedFS struct {
 	vfs.FS
 	used atomic.Int64 // of 1000
@@ -48,7 +48,7 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p := &peer{t: t, b: b, c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
+	p := &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
 	t.Cleanup(p.close)
 	return p, fsys
 }
@@ -58,7 +58,7 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 func TestFullDiskRemark(t *testing.T) {
 	t.Parallel()
 	p, fsys := startUsed(t)
-	send := func() *protocol.Command { return p.trySend(sendHeader("T", 0, ""), "x") }
+	send := func() *protocol.Command { return p.TrySend(SendHeader("T", 0, ""), "x") }
 	until := func(code protocol.ResponseCode) *protocol.Command {
 		t.Helper()
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
@@ -77,7 +77,7 @@ func TestFullDiskRemark(t *testing.T) {
 	if want := before + "CL:  0.95 CQ:  0.95 INDEX: -1.00" + after; remark != want {
 		t.Errorf("remark %q, want %q", remark, want)
 	}
-	// The figures are those of the moment, whenever the cleaner looked last.
+	// The remark has the current usage, not that of the cleaner's last run.
 	if err := os.Mkdir(filepath.Join(p.b.cfg.Get().StorePathRootDir, "index"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func TestDiskInfo(t *testing.T) {
 	p, fsys := startUsed(t)
 	fsys.used.Store(1000)
 	var table protocol.KVTable
-	if err := protocol.Unmarshal(p.ok(protocol.CodeGetBrokerRuntimeInfo, nil, nil).Body, &table); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetBrokerRuntimeInfo, nil, nil).Body, &table); err != nil {
 		t.Fatal(err)
 	}
 	for key, want := range map[string]string{
@@ -108,8 +108,8 @@ func TestDiskInfo(t *testing.T) {
 	}
 }
 
-// TestDeleteByHand: the requests that mqadmin deleteExpiredCommitLog and cleanExpiredCQ send.
-func TestDeleteByHand(t *testing.T) {
+// TestManualCleanup sends the requests of mqadmin deleteExpiredCommitLog and cleanExpiredCQ.
+func TestManualCleanup(t *testing.T) {
 	t.Parallel()
 	p, _ := startUsed(t)
 	eventually := func(what string, is func() bool) {
@@ -120,23 +120,23 @@ func TestDeleteByHand(t *testing.T) {
 			}
 		}
 	}
-	p.send("Old", 0, "x", "")
+	p.Send("Old", 0, "x", "")
 	idle, busy := protocol.TopicGroup{Topic: "Old", Group: "G"}, protocol.TopicGroup{Topic: "T", Group: "G"}
 	p.b.tables.Offsets.Commit(idle, 0, 1)
 	p.b.tables.Offsets.Commit(busy, 0, 7)
 	for range 40 {
-		p.send("T", 0, strings.Repeat("x", 8<<10), "")
+		p.Send("T", 0, strings.Repeat("x", 8<<10), "")
 	}
-	p.ok(protocol.CodeCleanExpiredConsumeQueue, nil, nil)
+	p.MustCall(protocol.CodeCleanExpiredConsumeQueue, nil, nil)
 	if st := p.b.store.Stats(); st.CommitLogMin != 0 || !slices.Contains(p.b.store.Topics(), "Old") {
 		t.Errorf("nobody has asked to delete, the log begins at %d, topics %v", st.CommitLogMin, p.b.store.Topics())
 	}
-	// The files of the log are flushed every 10 ms, and flushed ones may go.
+	// The commit log is flushed every 10 ms, and only flushed files are deleted.
 	eventually("the log is not deleted", func() bool {
-		p.ok(protocol.CodeDeleteExpiredCommitLog, nil, nil)
+		p.MustCall(protocol.CodeDeleteExpiredCommitLog, nil, nil)
 		return p.b.store.Stats().CommitLogMin >= 3*64<<10
 	})
-	p.ok(protocol.CodeCleanExpiredConsumeQueue, nil, nil)
+	p.MustCall(protocol.CodeCleanExpiredConsumeQueue, nil, nil)
 	if topics := p.b.store.Topics(); slices.Contains(topics, "Old") || !slices.Contains(topics, "T") {
 		t.Errorf("topics %v", topics)
 	}

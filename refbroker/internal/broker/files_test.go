@@ -123,7 +123,7 @@ func TestJavaFiles(t *testing.T) {
 	}
 }
 
-// TestBadConfigFile rejects to start on a file that cannot be read and has no copy.
+// TestBadConfigFile: the broker does not start if a file is unreadable and has no backup.
 func TestBadConfigFile(t *testing.T) {
 	t.Parallel()
 	for name := range javaFiles {
@@ -145,7 +145,7 @@ func TestBadConfigFile(t *testing.T) {
 	}
 }
 
-func TestSettingsThatCannotWork(t *testing.T) {
+func TestInvalidSettings(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Config){
 		"brokerRole":            func(c *Config) { c.BrokerRole = "KING" },
@@ -170,7 +170,7 @@ func TestSettingsThatCannotWork(t *testing.T) {
 	}
 }
 
-// TestFilterSettings rejects a bloom filter that cannot be, as Java does.
+// TestFilterSettings: invalid bloom filter settings are rejected, as in Java.
 func TestFilterSettings(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))

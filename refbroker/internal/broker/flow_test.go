@@ -16,8 +16,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// startHanging starts a broker the log of which cannot be written between
-// hold.Store(true) and the end of release.
+// startHanging starts a broker whose commit log writes block from hold.Store(true) until release is closed.
 func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release chan struct{}) {
 	t.Helper()
 	hold, release = new(atomic.Bool), make(chan struct{})
@@ -34,7 +33,7 @@ func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p = &peer{t: t, b: b, c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
+	p = &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
 	t.Cleanup(p.close)
 	return p, hold, release
 }
@@ -46,12 +45,12 @@ func TestBusyDisk(t *testing.T) {
 	cfg := testConfig(storetest.TempDir(t))
 	cfg.OSPageCacheBusyTimeOutMills, cfg.BrokerFastFailureEnable = 20, false
 	p, hold, release := startHanging(t, cfg)
-	p.send("T", 0, "first", "")
+	p.Send("T", 0, "first", "")
 	hold.Store(true)
 	hung := make(chan string, 1)
 	other := remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute})
 	defer other.Close()
-	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: sendHeader("T", 0, ""), Body: []byte("hangs")}
+	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: SendHeader("T", 0, ""), Body: []byte("hangs")}
 	err := other.Go(p.b.Addr(), cmd, func(resp *protocol.Command, err error) {
 		if err != nil || resp.Status != 0 {
 			hung <- fmt.Sprint(err, resp)
@@ -62,11 +61,11 @@ func TestBusyDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
-	if resp := p.trySend(sendHeader("T", 0, ""), "refused"); resp.Status != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
+	if resp := p.TrySend(SendHeader("T", 0, ""), "refused"); resp.Status != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 	back := fields("group", "g", "offset", "0", "delayLevel", "0")
-	if resp := p.call(protocol.CodeConsumerSendMsgBack, back, nil); resp.Status != 2 || !strings.HasPrefix(resp.Remark, "[REJECTREQUEST]") {
+	if resp := p.Call(protocol.CodeConsumerSendMsgBack, back, nil); resp.Status != 2 || !strings.HasPrefix(resp.Remark, "[REJECTREQUEST]") {
 		t.Errorf("sent back: code %d %q", resp.Status, resp.Remark)
 	}
 	hold.Store(false)
@@ -74,9 +73,9 @@ func TestBusyDisk(t *testing.T) {
 	if problem := <-hung; problem != "" {
 		t.Errorf("the send that hung: %s", problem)
 	}
-	p.send("T", 0, "after", "")
+	p.Send("T", 0, "after", "")
 	var bodies []string
-	for _, m := range p.pullAll("T", 0, 3) {
+	for _, m := range p.PullAll("T", 0, 3) {
 		bodies = append(bodies, string(m.Body))
 	}
 	if got := strings.Join(bodies, " "); got != "first hangs after" {
@@ -92,16 +91,16 @@ func TestHangingDiskAndConsumers(t *testing.T) {
 	cfg.OSPageCacheBusyTimeOutMills, cfg.ConsumerManageThreads = 20, 1
 	p, hold, release := startHanging(t, cfg)
 	defer close(release)
-	p.send("T", 0, "m", "")
+	p.Send("T", 0, "m", "")
 	hold.Store(true)
-	if err := p.c.Oneway(p.b.Addr(), &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: fields("group", "g", "offset", "0", "delayLevel", "0")}); err != nil {
+	if err := p.Conn.Oneway(p.b.Addr(), &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: fields("group", "g", "offset", "0", "delayLevel", "0")}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	cmd := &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields("consumerGroup", "g", "topic", "T", "queueId", "0")}
-	if resp, err := p.c.Invoke(ctx, p.b.Addr(), cmd); err != nil || resp.Status != protocol.RespSuccess {
+	if resp, err := p.Conn.Invoke(ctx, p.b.Addr(), cmd); err != nil || resp.Status != protocol.RespSuccess {
 		t.Error(resp, err)
 	}
 }
@@ -134,11 +133,11 @@ func TestFlowControl(t *testing.T) {
 			}
 			p, hold, release := startHanging(t, cfg)
 			if tc.busy {
-				eventually(t, "the first message", func() bool { return p.trySend(sendHeader("T", 0, ""), "first").Status == protocol.RespSuccess })
+				eventually(t, "the first message", func() bool { return p.TrySend(SendHeader("T", 0, ""), "first").Status == protocol.RespSuccess })
 				hold.Store(true)
-				cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: sendHeader("T", 0, ""), Body: []byte("hangs")}
+				cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: SendHeader("T", 0, ""), Body: []byte("hangs")}
 				eventually(t, "the disk is busy", func() bool { // on a busy machine flow control may reject the first ones
-					if err := p.c.Oneway(p.b.Addr(), cmd); err != nil {
+					if err := p.Conn.Oneway(p.b.Addr(), cmd); err != nil {
 						t.Fatal(err)
 					}
 					return p.b.store.IsPageCacheBusy()
@@ -161,8 +160,8 @@ func TestFlowControl(t *testing.T) {
 	}
 }
 
-// TestPoolOfBuffersEmpty: with transientStorePoolEnable sends are rejected when no buffer is left.
-func TestPoolOfBuffersEmpty(t *testing.T) {
+// TestTransientStorePoolEmpty: with transientStorePoolEnable sends are rejected when no buffer is left.
+func TestTransientStorePoolEmpty(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) {
 		c.MappedFileSizeCommitLog = 64 << 10
@@ -181,7 +180,7 @@ func TestPoolOfBuffersEmpty(t *testing.T) {
 	}
 	resp := &protocol.Command{}
 	for i := 0; i < 200 && resp.Status == 0; i++ {
-		resp = p.trySend(sendHeader("T", 0, ""), strings.Repeat("x", 1000))
+		resp = p.TrySend(SendHeader("T", 0, ""), strings.Repeat("x", 1000))
 	}
 	left("0")
 	if got := p.runtimeInfo()["remainHowManyDataToCommit"]; !strings.HasSuffix(got, " KiB") {
@@ -209,14 +208,14 @@ func TestPipelinedSendsShareAWrite(t *testing.T) {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p := &peer{t: t, b: b, c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
+	p := &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
 	t.Cleanup(p.close)
-	p.send("T", 0, "first", "")
+	p.Send("T", 0, "first", "")
 	const n = 10
 	var frames []byte
 	for i := range n {
 		frames, err = protocol.AppendCommand(frames, &protocol.Command{
-			Code: protocol.CodeSendMessageV2, Opaque: int32(i), Header: sendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i),
+			Code: protocol.CodeSendMessageV2, Opaque: int32(i), Header: SendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i),
 		}, protocol.MaxFrame)
 		if err != nil {
 			t.Fatal(err)
@@ -231,7 +230,7 @@ func TestPipelinedSendsShareAWrite(t *testing.T) {
 	if _, err := nc.Write(frames); err != nil {
 		t.Fatal(err)
 	}
-	for i, m := range p.pullAll("T", 0, n+1)[1:] {
+	for i, m := range p.PullAll("T", 0, n+1)[1:] {
 		if want := fmt.Sprint("m", i); string(m.Body) != want {
 			t.Errorf("message %d is %s", i, m.Body)
 		}

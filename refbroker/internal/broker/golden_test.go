@@ -19,8 +19,8 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// testdata/java-config holds the directories config of two Java brokers, one of them
-// with enableLmq, which TestConfigFiles in test/ had write every file there is.
+// testdata/java-config holds the config directories of two Java brokers, one of them with enableLmq.
+// TestConfigFiles in test/ made them write all their files.
 const goldenConfigs = "testdata/java-config"
 
 // goldenConfig is the settings of a broker on a copy of such a directory, with as
@@ -32,7 +32,7 @@ func goldenConfig(t *testing.T, which string) Config {
 	cfg.FilterDataCleanTimeSpan = 1 << 50 // filters of a day ago are not forgotten
 	p := startWith(t, cfg)
 	for range 3 {
-		p.send("T", 0, "x", "DELAY\x011\x02")
+		p.Send("T", 0, "x", "DELAY\x011\x02")
 	}
 	p.close()
 	if err := os.RemoveAll(cfg.ConfigDir()); err != nil {
@@ -60,13 +60,13 @@ func readJSON(t *testing.T, path string) (v any) {
 	return v
 }
 
-// change has a broker write every file that it writes, with something new in it.
-func (p *peer) change() {
-	p.t.Helper()
+// changeAllTables makes a broker rewrite all its files with new entries.
+func (p *peer) changeAllTables() {
+	p.T.Helper()
 	b := p.b
 	b.tables.Topics.Update(protocol.NewTopicConfig("New"))
 	if _, err := b.tables.Topics.SetMapping(protocol.NewTopicConfig("NewStatic"), &statictopic.Mapping{}, false); err != nil {
-		p.t.Error(err)
+		p.T.Error(err)
 	}
 	b.tables.Groups.Update(protocol.NewSubscriptionGroupConfig("New"))
 	b.tables.Groups.SetReadable("New", "T", false)
@@ -75,19 +75,18 @@ func (p *peer) change() {
 	b.delay.AdvanceTo(&protocol.DelayOffsetTable{OffsetTable: map[int32]int64{18: 1}})
 	b.delay.SyncFromMaster(&protocol.DelayOffsetTable{OffsetTable: map[int32]int64{18: 0}}) // as before, but unsaved
 	if err := b.tables.Modes.Set(protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "New", Mode: meta.ModePop}); err != nil {
-		p.t.Error(err)
+		p.T.Error(err)
 	}
 }
 
-// TestJavaFilesLoseNothing runs a broker on the files of a Java broker, and
-// changes them: all that was in them has to be there afterwards, and the
-// content before in the .bak.
+// TestJavaFilesLoseNothing runs a broker on the files of a Java broker and changes them. They must keep all
+// their content, and the .bak files must have the previous version.
 func TestJavaFilesLoseNothing(t *testing.T) {
 	t.Parallel()
 	for _, which := range []string{"plain", "lmq"} {
 		cfg := goldenConfig(t, which)
 		p := startWith(t, cfg)
-		p.change()
+		p.changeAllTables()
 		p.close()
 		golden, err := filepath.Glob(filepath.Join(goldenConfigs, which, "*"))
 		if err != nil || len(golden) < 10 {
@@ -100,12 +99,12 @@ func TestJavaFilesLoseNothing(t *testing.T) {
 				continue
 			}
 			before, after := readJSON(t, file), readJSON(t, filepath.Join(cfg.ConfigDir(), name))
-			for _, what := range lost(before, after, "$") {
+			for _, what := range missingPaths(before, after, "$") {
 				t.Errorf("%s/%s lost %s", which, name, what)
 			}
 			if !cmp.Equal(before, after) {
 				rewritten++
-				if bak := lost(before, readJSON(t, filepath.Join(cfg.ConfigDir(), name+".bak")), "$"); bak != nil {
+				if bak := missingPaths(before, readJSON(t, filepath.Join(cfg.ConfigDir(), name+".bak")), "$"); bak != nil {
 					t.Errorf("%s/%s.bak lost %s", which, name, bak)
 				}
 			}
@@ -116,9 +115,9 @@ func TestJavaFilesLoseNothing(t *testing.T) {
 	}
 }
 
-// lost returns where b lacks something that is in a. Versions may be newer. The list of
-// groups with offsets for a topic may be missing, because it follows from the offsets.
-func lost(a, b any, path string) (all []string) {
+// missingPaths returns the JSON paths that are in a but not in b. Versions may be newer. The list of groups
+// with offsets for a topic may be missing, because it follows from the offsets.
+func missingPaths(a, b any, path string) (all []string) {
 	was, ok := a.(map[string]any)
 	is, still := b.(map[string]any)
 	if !ok || !still {
@@ -135,13 +134,13 @@ func lost(a, b any, path string) (all []string) {
 				all = append(all, fmt.Sprintf("the version: %v became %v", x, y))
 			}
 		default:
-			all = append(all, lost(was[k], is[k], path+"."+k)...)
+			all = append(all, missingPaths(was[k], is[k], path+"."+k)...)
 		}
 	}
 	return all
 }
 
-// version returns the parts of a version in the order in which they count.
+// version returns the parts of a DataVersion, most significant first.
 func version(v any) []float64 {
 	var parts []float64
 	for _, k := range []string{"stateVersion", "counter", "timestamp"} {
@@ -197,7 +196,7 @@ func TestBackups(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				p := &peer{t: t, b: b}
+				p := &peer{T: t, b: b}
 				err = b.Start()
 				if !row.starts {
 					if err == nil || !strings.Contains(err.Error(), name) || strings.Contains(err.Error(), "\n") {
@@ -208,7 +207,7 @@ func TestBackups(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				p.change()
+				p.changeAllTables()
 				if err := b.Close(); err != nil {
 					t.Error(err)
 				}
@@ -216,7 +215,7 @@ func TestBackups(t *testing.T) {
 				if row.content {
 					was = readJSON(t, filepath.Join(goldenConfigs, "plain", name))
 				}
-				if what := lost(was, readJSON(t, path), "$"); what != nil {
+				if what := missingPaths(was, readJSON(t, path), "$"); what != nil {
 					t.Errorf("lost %v", what)
 				}
 				if _, err := os.Stat(path + ".broken"); (err == nil) != (row.file == torn) {

@@ -20,11 +20,11 @@ func TestInnerBatch(t *testing.T) {
 		for i := range n {
 			body = protocol.AppendBatchItem(body, 0, []byte(fmt.Sprint("item ", i)), "")
 		}
-		h := sendHeader("B", 0, "")
+		h := SendHeader("B", 0, "")
 		if h.Batch = true; uniq != "" {
 			h.Properties = props("UNIQ_KEY", uniq)
 		}
-		resp := p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
+		resp := p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 		var out protocol.SendMessageResponseHeader
 		if err := out.Decode(resp.Fields); resp.Status != protocol.RespSuccess || err != nil {
 			t.Fatalf("code %d %s, %v", resp.Status, resp.Remark, err)
@@ -45,7 +45,7 @@ func TestInnerBatch(t *testing.T) {
 			ConsumerGroup: "TOOLS_CONSUMER", Topic: "B", QueueOffset: offset, MaxMsgNums: 1,
 			SysFlag: protocol.PullSubscription | protocol.PullSuspend, SuspendTimeoutMillis: 10_000, Subscription: "*",
 		}
-		resp := p.invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
+		resp := p.Invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
 		if err := out.Decode(resp.Fields); err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +74,7 @@ func TestInnerBatch(t *testing.T) {
 	if n, err := protocol.BatchCount(m.Body); n != 4 || err != nil {
 		t.Errorf("its body holds %d messages, %v", n, err)
 	}
-	refused := p.trySend(sendHeader("B", 0, props("INNER_NUM", "2")), "b")
+	refused := p.TrySend(SendHeader("B", 0, props("INNER_NUM", "2")), "b")
 	if refused.Status != protocol.RespMessageIllegal {
 		t.Errorf("a single message that claims to be two: code %d", refused.Status)
 	}

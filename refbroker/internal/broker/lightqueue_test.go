@@ -17,10 +17,10 @@ func TestLightQueueOffsets(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
 	commit := func(p *peer, group, topic, offset string) protocol.ResponseCode {
-		return p.call(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", topic, "queueId", "0", "commitOffset", offset), nil).Status
+		return p.Call(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", topic, "queueId", "0", "commitOffset", offset), nil).Status
 	}
 	p := startWith(t, cfg)
-	p.send("T", 0, "x", "")
+	p.Send("T", 0, "x", "")
 	p.b.tables.Groups.GetOrCreate("G")
 	commit(p, "G", "T", "1")
 	if code := commit(p, "%LMQ%g", "%LMQ%a", "7"); code != protocol.RespSubscriptionGroupNotExist {
@@ -35,7 +35,7 @@ func TestLightQueueOffsets(t *testing.T) {
 			t.Errorf("commit %v: code %d", c, code)
 		}
 	}
-	if resp := p.trySend(sendHeader("%LMQ%a/b", 0, ""), "x"); resp.Status != protocol.RespInvalidParameter {
+	if resp := p.TrySend(SendHeader("%LMQ%a/b", 0, ""), "x"); resp.Status != protocol.RespInvalidParameter {
 		t.Errorf("send to a queue without a possible name: code %d", resp.Status)
 	}
 	p.b.tables.Topics.Update(protocol.NewTopicConfig("%LMQ%a"))

@@ -14,11 +14,11 @@ func TestTagsAreTrimmedAsInJava(t *testing.T) {
 	p := startPeer(t)
 	tags := []string{"sale", "sale\u3000", "\u00a0", "\u0085sale"}
 	for _, tag := range tags {
-		p.send("T", 0, tag, props(protocol.PropTags, tag))
+		p.Send("T", 0, tag, props(protocol.PropTags, tag))
 	}
 	for _, tag := range tags {
 		expression := "\x1f " + tag + "\t || other"
-		if got := p.pull(pullHeader("g", "T", 0, 0, 0, expression)).bodies(); !slices.Equal(got, []string{tag}) {
+		if got := p.Pull(PullHeader("g", "T", 0, 0, 0, expression)).Bodies(); !slices.Equal(got, []string{tag}) {
 			t.Errorf("%q selects %q", expression, got)
 		}
 	}
@@ -39,24 +39,24 @@ func TestExtremeTimes(t *testing.T) {
 		{protocol.PropTimerDeliverMs, huge, 13},
 		{protocol.PropTimerDelaySec, "-9223372036854776", 0},
 	} {
-		if resp := p.trySend(sendHeader("Timed", 0, props(tc.name, tc.value)), "m"); resp.Status != tc.want {
+		if resp := p.TrySend(SendHeader("Timed", 0, props(tc.name, tc.value)), "m"); resp.Status != tc.want {
 			t.Errorf("%s=%s: code %d, want %d", tc.name, tc.value, resp.Status, tc.want)
 		}
 	}
-	p.send("T", 0, "m", "")
-	if got := p.pop("g", "T", "invisibleTime", huge); got.code != 13 {
-		t.Errorf("pop with the largest invisible time: code %d", got.code)
+	p.Send("T", 0, "m", "")
+	if got := p.Pop("g", "T", "invisibleTime", huge); got.Code != 13 {
+		t.Errorf("pop with the largest invisible time: code %d", got.Code)
 	}
-	got := p.pop("g", "T", "pollTime", huge, "bornTime", "-"+huge)
-	if got.code != protocol.RespPollingTimeout && len(got.messages) == 0 {
-		t.Errorf("pop with extreme poll times: code %d", got.code)
+	got := p.Pop("g", "T", "pollTime", huge, "bornTime", "-"+huge)
+	if got.Code != protocol.RespPollingTimeout && len(got.Messages) == 0 {
+		t.Errorf("pop with extreme poll times: code %d", got.Code)
 	}
-	info := p.pop("h", "T").info[0]
-	if resp := p.call(protocol.CodeChangeMessageInvisibleTime, ackFields("h", "T", &info, "invisibleTime", huge), nil); resp.Status != 13 {
+	info := p.Pop("h", "T").Info[0]
+	if resp := p.Call(protocol.CodeChangeMessageInvisibleTime, AckFields("h", "T", &info, "invisibleTime", huge), nil); resp.Status != 13 {
 		t.Errorf("change to the largest invisible time: code %d", resp.Status)
 	}
-	p.pop("ordered", "T", "order", "true", "invisibleTime", huge)
-	if got := p.pop("ordered", "T", "order", "true"); len(got.messages) > 0 {
+	p.Pop("ordered", "T", "order", "true", "invisibleTime", huge)
+	if got := p.Pop("ordered", "T", "order", "true"); len(got.Messages) > 0 {
 		t.Error("a message that is held for ever is delivered again at once")
 	}
 }
@@ -64,12 +64,12 @@ func TestExtremeTimes(t *testing.T) {
 func TestLargestReconsumeTimes(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	h := sendHeader("T", 0, "")
+	h := SendHeader("T", 0, "")
 	h.ReconsumeTimes = math.MaxInt32
-	p.trySend(h, "m")
-	at := p.pullAll("T", 0, 1)[0].PhysicalOffset
-	p.ok(protocol.CodeConsumerSendMsgBack, fields("group", "g", "offset", number(at), "delayLevel", "0"), nil)
-	if got := p.pullAll("%DLQ%g", 0, 1)[0].ReconsumeTimes; got != math.MaxInt32 {
+	p.TrySend(h, "m")
+	at := p.PullAll("T", 0, 1)[0].PhysicalOffset
+	p.MustCall(protocol.CodeConsumerSendMsgBack, fields("group", "g", "offset", number(at), "delayLevel", "0"), nil)
+	if got := p.PullAll("%DLQ%g", 0, 1)[0].ReconsumeTimes; got != math.MaxInt32 {
 		t.Errorf("the dead letter was consumed %d times", got)
 	}
 }

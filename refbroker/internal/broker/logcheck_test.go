@@ -18,7 +18,7 @@ import (
 
 // outage is a group of replicas that acknowledge together, for tests that stop all of them.
 type outage struct {
-	*group
+	*Group
 	configs []Config
 	peers   []*peer
 	half    int64 // the end of the log after half of the messages
@@ -29,17 +29,17 @@ const outageMessages = 10
 // newOutage starts n replicas, of which the first is master, and sends outageMessages.
 func newOutage(t *testing.T, n int) *outage {
 	t.Parallel()
-	o := &outage{group: startGroup(t, func(c *controller.Config) { c.ConfigStorePath = filepath.Join(t.TempDir(), "controller.properties") })}
+	o := &outage{Group: StartGroup(t, func(c *controller.Config) { c.ConfigStorePath = filepath.Join(t.TempDir(), "controller.properties") })}
 	for i := range n {
-		o.configs = append(o.configs, o.join(ownAddress, func(c *Config) { c.SyncBrokerMetadataPeriod = 50 }))
+		o.configs = append(o.configs, o.ReplicaConfig(OwnAddress, func(c *Config) { c.SyncBrokerMetadataPeriod = 50 }))
 		o.peers = append(o.peers, startWith(t, o.configs[i]))
 	}
-	o.peers[0].inSync(n)
-	for i, body := range numbered(0, outageMessages) {
+	o.peers[0].awaitInSync(n)
+	for i, body := range NumberedBodies(0, outageMessages) {
 		if i == outageMessages/2 {
 			o.half = o.peers[0].b.store.MaxPhysical()
 		}
-		o.peers[0].send("T", 0, body, "")
+		o.peers[0].Send("T", 0, body, "")
 	}
 	for _, p := range o.peers {
 		eventually(t, "the topic on each replica", func() bool { return p.b.tables.Topics.Get("T") != nil })
@@ -56,7 +56,7 @@ func (o *outage) crash(replicas ...int) {
 	for _, i := range replicas {
 		o.peers[i].kill()
 		if err := os.WriteFile(o.path(i, "abort"), nil, 0o600); err != nil {
-			o.t.Fatal(err)
+			o.T.Fatal(err)
 		}
 	}
 }
@@ -65,28 +65,28 @@ func (o *outage) crash(replicas ...int) {
 func (o *outage) crashAll() {
 	for _, p := range o.peers[1:] {
 		p.b.replica.MuteHeartbeats() // no more heartbeats, so that it is not elected; it still replicates
-		eventually(o.t, "a slave is considered dead", func() bool {
+		eventually(o.T, "a slave is considered dead", func() bool {
 			p.b.replica.Disconnect()
 			return !slices.ContainsFunc(o.info(p).InSyncReplicas, func(r protocol.ReplicaIdentity) bool { return r.Alive && r.BrokerAddress == p.b.addr })
 		})
 	}
 	o.crash(0)
-	eventually(o.t, "no master", func() bool { return o.info(o.peers[1]).MasterBrokerID == nil })
+	eventually(o.T, "no master", func() bool { return o.info(o.peers[1]).MasterBrokerID == nil })
 	for i := range o.peers[1:] {
 		o.crash(i + 1)
 	}
 }
 
 func (o *outage) info(p *peer) protocol.ReplicasInfo {
-	o.t.Helper()
-	resp, err := p.c.Invoke(o.t.Context(), o.controller.Addr().String(),
+	o.T.Helper()
+	resp, err := p.Conn.Invoke(o.T.Context(), o.Controller.Addr().String(),
 		&protocol.Command{Code: protocol.CodeControllerGetSyncStateData, Body: protocol.Marshal([]string{p.b.Name()})})
 	var all protocol.BrokerReplicasInfo
 	if err == nil {
 		err = protocol.Unmarshal(resp.Body, &all)
 	}
 	if err != nil {
-		o.t.Fatal(err)
+		o.T.Fatal(err)
 	}
 	return all.ReplicasInfoTable[p.b.Name()]
 }
@@ -121,39 +121,39 @@ func (w warnings) Handle(_ context.Context, r slog.Record) error {
 
 // restart starts a replica again. It returns when the replica has a role, or has decided to wait.
 func (o *outage) restart(i int) *peer {
-	o.t.Helper()
+	o.T.Helper()
 	waits := warnings{slog.DiscardHandler, "this replica may have lost messages and cannot be elected yet", make(chan struct{}, 1)}
 	b, err := New(o.configs[i], slog.New(waits))
 	if err != nil {
-		o.t.Fatal(err)
+		o.T.Fatal(err)
 	}
 	b.roleWait = 0
 	if err := b.Start(); err != nil {
-		o.t.Fatal(err)
+		o.T.Fatal(err)
 	}
-	o.peers[i] = newPeer(o.t, b)
-	eventually(o.t, "a role, or a reason to wait", func() bool {
+	o.peers[i] = newPeer(o.T, b)
+	eventually(o.T, "a role, or a reason to wait", func() bool {
 		return b.replica.HasRole() || len(waits.seen) > 0 || b.identity.ID() > int64(len(o.configs)) // a new id is not in the set
 	})
 	return o.peers[i]
 }
 
-// recovered waits until all replicas are in sync again, and checks that the master has every message.
-func (o *outage) recovered() {
-	o.t.Helper()
+// awaitRecovery waits until all replicas are in sync again, and checks that the master has every message.
+func (o *outage) awaitRecovery() {
+	o.T.Helper()
 	var master *peer
-	eventually(o.t, "a master with all replicas in sync", func() bool {
+	eventually(o.T, "a master with all replicas in sync", func() bool {
 		for _, p := range o.peers {
-			if set, _ := p.b.ha.SyncStateSet(); p.leads() && len(set) == len(o.peers) {
+			if set, _ := p.b.ha.SyncStateSet(); p.isMaster() && len(set) == len(o.peers) {
 				master = p
 			}
 		}
 		return master != nil
 	})
 	if n := master.b.store.MaxOffset("T", 0); n != outageMessages {
-		o.t.Fatalf("the master has %d of %d acknowledged messages", n, outageMessages)
+		o.T.Fatalf("the master has %d of %d acknowledged messages", n, outageMessages)
 	}
-	master.holds(numbered(0, outageMessages))
+	master.WantBodies(NumberedBodies(0, outageMessages))
 }
 
 // TestOutageWithDataLoss: the replicas that have lost data start first after a full outage.
@@ -186,14 +186,14 @@ func TestOutageWithDataLoss(t *testing.T) {
 				if err := tc.damage(o, i); err != nil {
 					t.Fatal(err)
 				}
-				if o.restart(i).leads() {
+				if o.restart(i).isMaster() {
 					t.Fatalf("replica %d has lost data and is master", i)
 				}
 			}
 			for _, i := range tc.intact {
 				o.restart(i)
 			}
-			o.recovered()
+			o.awaitRecovery()
 		})
 	}
 }
@@ -203,30 +203,30 @@ func TestOutageWithDataLoss(t *testing.T) {
 func TestLastReplicaStandingLosesData(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1)
-	o.peers[0].inSync(1)
+	o.peers[0].awaitInSync(1)
 	o.awaitFlushMark(o.peers[0])
 	o.crash(0)
 	if err := o.loseTail(0); err != nil {
 		t.Fatal(err)
 	}
 	o.restart(0).close()
-	if o.restart(0).leads() {
+	if o.restart(0).isMaster() {
 		t.Fatal("the replica has lost data and is master")
 	}
 	o.restart(1)
-	o.recovered()
+	o.awaitRecovery()
 }
 
 // TestLastReplicaStandingRestarts: a crash does not make the only member wait for former members.
 func TestLastReplicaStandingRestarts(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1)
-	o.peers[0].inSync(1)
+	o.peers[0].awaitInSync(1)
 	o.awaitFlushMark(o.peers[0])
 	o.crash(0)
 	o.peers = o.peers[:1]
 	o.restart(0)
-	o.recovered()
+	o.awaitRecovery()
 }
 
 // TestReplicaNeverReturns: the operator ends the wait for a replica that is gone for good.
@@ -243,21 +243,21 @@ func TestReplicaNeverReturns(t *testing.T) {
 			o.crashAll()
 			o.peers = o.peers[:1]
 			p := o.restart(0)
-			if p.leads() {
+			if p.isMaster() {
 				t.Fatal("the replica is master without having seen the other log")
 			}
-			resp, err := p.c.Invoke(t.Context(), o.controller.Addr().String(), request)
+			resp, err := p.Conn.Invoke(t.Context(), o.Controller.Addr().String(), request)
 			if err != nil || resp.Err() != nil {
 				t.Fatal(resp, err)
 			}
-			o.recovered()
+			o.awaitRecovery()
 		})
 	}
 }
 
 func (o *outage) awaitFlushMark(p *peer) {
 	_, epoch := p.b.ha.SyncStateSet()
-	eventually(o.t, "the flush mark", func() bool {
+	eventually(o.T, "the flush mark", func() bool {
 		text, _ := os.ReadFile(filepath.Join(p.b.cfg.Get().StorePathRootDir, "syncStateSetCheckpoint"))
 		return strings.Contains(string(text), fmt.Sprintf(`"syncStateSetEpoch":%d,`, epoch)) ||
 			strings.Contains(string(text), fmt.Sprintf(`"syncStateSetEpoch":%d}`, epoch))

@@ -18,9 +18,9 @@ func withSmallBudget(c *Config) { c.Memory.MaxRequestMemory = smallBudget }
 
 // flood sends n copies of a request on a connection of its own. The channel gets the response codes.
 func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan protocol.ResponseCode) {
-	p.t.Helper()
+	p.T.Helper()
 	c, codes := remoting.NewClient(remoting.ClientOptions{DialTimeout: 2 * time.Minute}), make(chan protocol.ResponseCode, n)
-	p.t.Cleanup(func() { c.Close() })
+	p.T.Cleanup(func() { c.Close() })
 	for range n {
 		err := c.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(resp *protocol.Command, err error) {
 			if err == nil {
@@ -28,7 +28,7 @@ func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan proto
 			}
 		})
 		if err != nil {
-			p.t.Fatal(err)
+			p.T.Fatal(err)
 		}
 	}
 	return c, codes
@@ -40,23 +40,23 @@ func (p *peer) heldPolls() int {
 
 // wantReleased closes the peer's client, and waits until nothing is left in the budget.
 func (p *peer) wantReleased() {
-	p.t.Helper()
-	p.c.Close()
-	eventually(p.t, "an unused budget", func() bool { return p.b.transport.Budget.Used() == 0 && p.heldPolls() == 0 })
+	p.T.Helper()
+	p.Conn.Close()
+	eventually(p.T, "an unused budget", func() bool { return p.b.transport.Budget.Used() == 0 && p.heldPolls() == 0 })
 }
 
 func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 	t.Parallel()
-	body, pop := make([]byte, 1000), popFields("g", "T", "queueId", "1", "pollTime", "3600000")
+	body, pop := make([]byte, 1000), PopFields("g", "T", "queueId", "1", "pollTime", "3600000")
 	for name, cmd := range map[string]*protocol.Command{
-		"pull":         {Code: protocol.CodePullMessage, Header: pullHeader("g", "T", 1, 0, time.Hour, "*"), Body: body},
+		"pull":         {Code: protocol.CodePullMessage, Header: PullHeader("g", "T", 1, 0, time.Hour, "*"), Body: body},
 		"pop":          {Code: protocol.CodePopMessage, Fields: pop, Body: body},
 		"notification": {Code: protocol.CodeNotification, Fields: pop, Body: body},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := startPeer(t, withSmallBudget)
-			p.send("T", 0, "m", "")
+			p.Send("T", 0, "m", "")
 			const n = 100
 			abuser, codes := p.flood(1, cmd)
 			eventually(t, "the first poll held", func() bool { return p.heldPolls() == 1 })
@@ -68,7 +68,7 @@ func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 			if used := p.b.transport.Budget.Used(); used > smallBudget/2 || len(codes) > 0 {
 				t.Errorf("%d bytes are used; the first poll was answered: %t", used, len(codes) > 0)
 			}
-			p.send("T", 0, "another client is served", "")
+			p.Send("T", 0, "another client is served", "")
 			abuser.Close()
 			p.wantReleased()
 		})
@@ -78,9 +78,9 @@ func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
+	p.Send("T", 0, "m", "")
 	const n = 4 * pull.CrowdedQueue
-	_, codes := p.flood(n, &protocol.Command{Code: protocol.CodePullMessage, Header: pullHeader("g", "T", 1, 0, time.Hour, "never")})
+	_, codes := p.flood(n, &protocol.Command{Code: protocol.CodePullMessage, Header: PullHeader("g", "T", 1, 0, time.Hour, "never")})
 	eventually(t, "pulls held or refused", func() bool { return len(codes)+p.heldPolls() == n })
 	held := p.heldPolls()
 	if most := pull.CrowdedQueue + p.b.cfg.Get().PullThreads; held < pull.CrowdedQueue || held > most {
@@ -89,11 +89,11 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	if code := <-codes; code != protocol.RespSystemBusy {
 		t.Errorf("the others get code %d", code)
 	}
-	other := p.goPull(pullHeader("other", "T", 1, 0, time.Hour, "*"))
-	p.held(int64(held) + 1)
-	p.send("T", 1, "m", "")
-	if got := <-other; got.code != protocol.RespSuccess {
-		t.Errorf("another client's pull of that queue gets code %d", got.code)
+	other := p.goPull(PullHeader("other", "T", 1, 0, time.Hour, "*"))
+	p.awaitHeldPulls(int64(held) + 1)
+	p.Send("T", 1, "m", "")
+	if got := <-other; got.Code != protocol.RespSuccess {
+		t.Errorf("another client's pull of that queue gets code %d", got.Code)
 	}
 	if left := p.heldPolls(); left != 0 {
 		t.Errorf("%d pulls stay in a crowded queue, whose filters every message would evaluate", left)
@@ -104,13 +104,13 @@ func TestBatchReservesWhatItDecodesTo(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withSmallBudget)
 	batch := func(count int, shared string) *protocol.Command {
-		h := sendHeader("T", 0, props("shared", shared))
+		h := SendHeader("T", 0, props("shared", shared))
 		h.Batch = true
 		var body []byte
 		for range count {
 			body = protocol.AppendBatchItem(body, 0, []byte("m"), "")
 		}
-		return p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
+		return p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 	}
 	if resp := batch(100, strings.Repeat("x", 30_000)); !strings.Contains(resp.Remark, "maxRequestMemoryBytes") {
 		t.Errorf("a batch of 32 KB that grows to 3 MB: code %d, %s", resp.Status, resp.Remark)
@@ -128,12 +128,12 @@ func TestGroupMembershipCountsAgainstTheBudget(t *testing.T) {
 	for i := range clients.MaxGroupsPerConn + 1 {
 		beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: "group-" + strconv.Itoa(i)})
 	}
-	if resp := p.call(protocol.CodeHeartBeat, nil, &beat); resp.Status != protocol.RespSystemError {
+	if resp := p.Call(protocol.CodeHeartBeat, nil, &beat); resp.Status != protocol.RespSystemError {
 		t.Errorf("too many groups: code %d", resp.Status)
 	}
 	beat.ProducerDataSet = beat.ProducerDataSet[:1000]
-	p.ok(protocol.CodeHeartBeat, nil, &beat)
-	p.beat(p.c, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: strings.Repeat("x", 100_000)})
+	p.MustCall(protocol.CodeHeartBeat, nil, &beat)
+	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: strings.Repeat("x", 100_000)})
 	conn := p.b.clients.Registry.ReplyConn("c")
 	eventually(t, "only the groups charged", func() bool { return conn.Unanswered() == 0 && conn.Account().Held() < 1<<20 })
 	if held := conn.Account().Held(); held < 1000*clients.MemberCost+100_000 {
@@ -149,7 +149,7 @@ func TestBudgetSettingIsChecked(t *testing.T) {
 	if _, err := New(cfg, testLog(t)); err == nil || !strings.Contains(err.Error(), "maxRequestMemoryBytes is 256") {
 		t.Errorf("a budget of 256 bytes: %v", err)
 	}
-	if resp := startPeer(t).call(protocol.CodeUpdateBrokerConfig, nil, []byte("maxRequestMemoryBytes=2000000")); resp.Status != protocol.RespInvalidParameter {
+	if resp := startPeer(t).Call(protocol.CodeUpdateBrokerConfig, nil, []byte("maxRequestMemoryBytes=2000000")); resp.Status != protocol.RespInvalidParameter {
 		t.Errorf("a change at run time: code %d", resp.Status)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// notOffered are Java's metrics that this broker does not have, see docs/differences.md.
-var notOffered = []string{
+// unsupportedMetrics are Java's metrics that this broker does not have, see docs/differences.md.
+var unsupportedMetrics = []string{
 	"rocketmq_pop_buffer_scan_time", "rocketmq_timer_message_snapshot", "rocketmq_timer_dequeue_lag",
 	"rocketmq_topic_create_execution_time", "rocketmq_consumer_group_create_execution_time",
 }
@@ -25,40 +25,40 @@ var notOffered = []string{
 func TestMetricsAreNamedAsInJava(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
-	p.beat(p.c, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "orders", SubString: "*"})
-	p.ok(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
-	p.send("orders", 0, "one", "")
-	p.send("orders", 0, "two", protocol.PropShardingKey+"\x01k\x02")
-	p.pullAll("orders", 0, 2) // they are in the queue
-	p.pull(pullHeader("G", "orders", 0, 0, 0, "*"))
-	exportertest.Fetch(t, p.b.exporter.Addr()).SameAsJava(t, "testdata/metrics-5.3.3.txt", notOffered...)
+	p.heartbeat(p.Conn, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "orders", SubString: "*"})
+	p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
+	p.Send("orders", 0, "one", "")
+	p.Send("orders", 0, "two", protocol.PropShardingKey+"\x01k\x02")
+	p.PullAll("orders", 0, 2) // they are in the queue
+	p.Pull(PullHeader("G", "orders", 0, 0, 0, "*"))
+	exportertest.Fetch(t, p.b.exporter.Addr()).SameAsJava(t, "testdata/metrics-5.3.3.txt", unsupportedMetrics...)
 }
 
 func TestMetricsCount(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.Metrics.Type, c.Metrics.Port, c.Metrics.Label = "2", 0, "room:b12" })
-	p.beat(p.c, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "orders", SubString: "*"})
+	p.heartbeat(p.Conn, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "orders", SubString: "*"})
 	for range 5 {
-		p.send("orders", 0, "body", "")
+		p.Send("orders", 0, "body", "")
 	}
-	p.send("orders", 1, "body", protocol.PropShardingKey+"\x01k\x02")
-	p.end(p.half("orders", "half"), protocol.SysFlagCommit)
-	p.half("orders", "open")
-	p.send("later", 0, "body", props(protocol.PropTimerDelaySec, "3600"))
+	p.Send("orders", 1, "body", protocol.PropShardingKey+"\x01k\x02")
+	p.endTransaction(p.sendHalf("orders", "half"), protocol.SysFlagCommit)
+	p.sendHalf("orders", "open")
+	p.Send("later", 0, "body", props(protocol.PropTimerDelaySec, "3600"))
 	eventually(t, "the timer to know its message", func() bool { return p.b.timer.Metrics().Get("later") == 1 })
-	p.send("soon", 0, "body", props(protocol.PropTimerDelayMs, "300"))
-	p.until("soon", 1)
+	p.Send("soon", 0, "body", props(protocol.PropTimerDelayMs, "300"))
+	p.awaitMessages("soon", 1)
 	eventually(t, "the timer to forget the other one", func() bool { return p.b.timer.Metrics().Get("soon") == 0 })
-	failed := p.pullAll("orders", 0, 6)[0] // they are in the queues
-	p.pullAll("orders", 1, 1)
+	failed := p.PullAll("orders", 0, 6)[0] // they are in the queues
+	p.PullAll("orders", 1, 1)
 	p.sendBack(&failed, "G", -1)
-	ordered := sendHeader("%RETRY%G", 0, "") // so a consumer in order gives up a message
+	ordered := SendHeader("%RETRY%G", 0, "") // as an orderly consumer does when it gives up a message
 	ordered.ReconsumeTimes = 17
-	p.trySend(ordered, "body")
+	p.TrySend(ordered, "body")
 	for _, queue := range []string{"0", "1"} { // without an offset, a group is not behind
-		p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "G", "topic", "orders", "queueId", queue, "commitOffset", "0"), nil)
+		p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "G", "topic", "orders", "queueId", queue, "commitOffset", "0"), nil)
 	}
-	p.pull(pullHeader("G", "orders", 0, 0, 0, "*"))
+	p.Pull(PullHeader("G", "orders", 0, 0, 0, "*"))
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, c := range []struct {
 		name   string
@@ -98,15 +98,15 @@ func TestMetricsCount(t *testing.T) {
 // topic that it was sent to.
 func TestMetricsOfGroups(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, quickTimer, byHand, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
-	p.send("T", 0, "one", "")
-	p.send("T", 0, "two", "")
-	p.beat(p.c, "c1", "B", clients.ModelBroadcasting, protocol.SubscriptionData{Topic: "T", SubString: "*"}, protocol.SubscriptionData{Topic: "%RETRY%B", SubString: "*"})
+	p := startPeer(t, WithFastRevive, withManualRevive, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	p.Send("T", 0, "one", "")
+	p.Send("T", 0, "two", "")
+	p.heartbeat(p.Conn, "c1", "B", clients.ModelBroadcasting, protocol.SubscriptionData{Topic: "T", SubString: "*"}, protocol.SubscriptionData{Topic: "%RETRY%B", SubString: "*"})
 	p.b.awaitDispatch()
-	p.popAll("G", "T", 2, func(*protocol.Message, *protocol.PopInfo) {}, "queueId", "0", "invisibleTime", "1")
-	p.revived("%RETRY%G_T", 2)
-	if again := p.pop("G", "T"); len(again.messages) != 2 {
-		t.Fatalf("%q come again, want both", again.bodies())
+	p.PopAll("G", "T", 2, func(*protocol.Message, *protocol.PopInfo) {}, "queueId", "0", "invisibleTime", "1")
+	p.reviveUntil("%RETRY%G_T", 2)
+	if again := p.Pop("G", "T"); len(again.Messages) != 2 {
+		t.Fatalf("%q come again, want both", again.Bodies())
 	}
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, c := range []struct {
@@ -134,18 +134,18 @@ func TestMetricsOfGroups(t *testing.T) {
 	}
 }
 
-// TestMetricsOfAnyName: a message may name its topic with any bytes, when it comes back and in the
-// topic of the timer. That does not end the broker.
+// TestMetricsOfAnyName: a sent-back or timer message may have any bytes as its topic name. That must not crash
+// the broker.
 func TestMetricsOfAnyName(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
-	p.send("orders", 0, "body", props(protocol.PropRetryTopic, "\xff"))
-	failed := p.pullAll("orders", 0, 1)[0]
+	p.Send("orders", 0, "body", props(protocol.PropRetryTopic, "\xff"))
+	failed := p.PullAll("orders", 0, 1)[0]
 	if resp := p.sendBack(&failed, "G", -1); resp.Status != protocol.RespSuccess {
 		t.Errorf("send back: %d %s", resp.Status, resp.Remark)
 	}
 	in := strconv.FormatInt(time.Now().Add(time.Hour).Truncate(time.Second).UnixMilli(), 10)
-	p.send(meta.TopicTimer, 0, "body", props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))
+	p.Send(meta.TopicTimer, 0, "body", props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))
 	eventually(t, "the timer to know its message", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, name := range []string{"rocketmq_send_to_dlq_messages_total", "rocketmq_timing_messages", "rocketmq_timer_enqueue_total"} {
@@ -160,12 +160,12 @@ func TestLagOfSubscribedTags(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.MappedFileSizeConsumeQueue = 20 * 10 })
 	for i := range 25 { // the consume queue has two files and a half
-		p.send("T", 0, "m", props(protocol.PropTags, []string{"a", "b", "b", "b", "b"}[i%5]))
+		p.Send("T", 0, "m", props(protocol.PropTags, []string{"a", "b", "b", "b", "b"}[i%5]))
 	}
-	p.pullAll("T", 0, 25)
-	p.beat(p.c, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "a", TagsSet: []string{"a"}})
+	p.PullAll("T", 0, 25)
+	p.heartbeat(p.Conn, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "a", TagsSet: []string{"a"}})
 	lag := func(settings string) int64 {
-		p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte(settings))
+		p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte(settings))
 		return p.b.admin.EstimateMatches(protocol.TopicGroup{Topic: "T", Group: "G"}, 0, 0, 25)
 	}
 	for _, tc := range []struct {
@@ -185,8 +185,8 @@ func TestCollectorGetsMetrics(t *testing.T) {
 	t.Parallel()
 	c := exportertest.NewCollector(t)
 	p := startPeer(t, func(cfg *Config) { cfg.Metrics.Type, cfg.Metrics.Target, cfg.Metrics.Interval = "OTLP_GRPC", c.URL, 20 })
-	p.send("orders", 0, "one", "")
-	p.send("orders", 0, "two", "")
+	p.Send("orders", 0, "one", "")
+	p.Send("orders", 0, "two", "")
 	got := c.Next()
 	for got.Value("rocketmq_messages_in_total") != 2 {
 		got = c.Next()

@@ -6,12 +6,12 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestNothingToChange: requests that cannot have their effect do not report success.
-func TestNothingToChange(t *testing.T) {
+// TestNoOpRequestsFail: requests that cannot have their effect do not report success.
+func TestNoOpRequestsFail(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
-	p.send("T", 0, "m", "")
-	p.ok(protocol.CodeAuthCreateUser, fields("username", "ann"), &protocol.UserInfo{Password: "1"})
+	p.Send("T", 0, "m", "")
+	p.MustCall(protocol.CodeAuthCreateUser, fields("username", "ann"), &protocol.UserInfo{Password: "1"})
 	acl := func(policy string, resources ...string) *protocol.ACLInfo {
 		list := &protocol.ACLInfo{Subject: "User:ann", Policies: []protocol.PolicyInfo{{PolicyType: policy}}}
 		for _, r := range resources {
@@ -19,8 +19,8 @@ func TestNothingToChange(t *testing.T) {
 		}
 		return list
 	}
-	p.ok(protocol.CodeAuthCreateACL, nil, acl("Default", "Topic:a", "Topic:b"))
-	p.ok(protocol.CodeAuthDeleteACL, fields("subject", "User:ann", "resource", "Topic:a"), nil) // as Java's mqadmin sends it
+	p.MustCall(protocol.CodeAuthCreateACL, nil, acl("Default", "Topic:a", "Topic:b"))
+	p.MustCall(protocol.CodeAuthDeleteACL, fields("subject", "User:ann", "resource", "Topic:a"), nil) // as Java's mqadmin sends it
 	ann, _ := p.b.User(t.Context(), "ann")
 	if left := ann.Policies[0].Entries; len(left) != 1 {
 		t.Errorf("entries of the default policy after one of two was deleted: %v", left)
@@ -50,7 +50,7 @@ func TestNothingToChange(t *testing.T) {
 		{protocol.CodeUpdateAndCreateTopic, fields("topic", "%LMQ%t", "readQueueNums", "4", "writeQueueNums", "4", "perm", "6"), nil},
 		{protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &light},
 	} {
-		if got := p.call(tt.code, tt.f, tt.body); got.Status == protocol.RespSuccess || got.Remark == "" {
+		if got := p.Call(tt.code, tt.f, tt.body); got.Status == protocol.RespSuccess || got.Remark == "" {
 			t.Errorf("%s %v %+v: code %d %q", tt.code.Name(), tt.f, tt.body, got.Status, got.Remark)
 		}
 	}

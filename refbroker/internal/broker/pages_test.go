@@ -10,8 +10,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// numberedTopics returns topics T0, T1 and so on, from one number up to another.
-func numberedTopics(from, to int) map[string]protocol.TopicConfig {
+// NumberedTopics returns topics T0, T1 and so on, from one number up to another.
+func NumberedTopics(from, to int) map[string]protocol.TopicConfig {
 	all := map[string]protocol.TopicConfig{}
 	for i := from; i < to; i++ {
 		name := "T" + strconv.Itoa(i)
@@ -23,10 +23,10 @@ func numberedTopics(from, to int) map[string]protocol.TopicConfig {
 // TestManyTopics: a slave gets a table of more than one page from its master.
 func TestManyTopics(t *testing.T) {
 	t.Parallel()
-	names := startNames(t)
-	master := startPeer(t, of(names, func(*Config) {}))
-	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); c.SlaveSyncInterval = 20 }))
-	many := numberedTopics(0, meta.PageSize)
+	names := StartNameServer(t)
+	master := startPeer(t, WithNameServer(names, func(*Config) {}))
+	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); c.SlaveSyncInterval = 20 }))
+	many := NumberedTopics(0, meta.PageSize)
 	master.b.tables.Topics.Update(slices.Collect(maps.Values(many))...)
 	eventually(t, "all topics on the slave", func() bool {
 		known := slave.b.tables.Topics.Names()
@@ -40,7 +40,7 @@ func TestPageTotal(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for want, request := range map[string]protocol.Fields{"": nil, number(p.b.tables.Topics.Count()): fields("topicSeq", "1")} {
-		if total, _ := p.ok(protocol.CodeGetAllTopicConfig, request, nil).Fields.Get("totalTopicNum"); total != want {
+		if total, _ := p.MustCall(protocol.CodeGetAllTopicConfig, request, nil).Fields.Get("totalTopicNum"); total != want {
 			t.Errorf("%v: total %q, want %q", request, total, want)
 		}
 	}

@@ -14,8 +14,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// relay is a proxy to an address. After it is cut, nothing passes any more, but the
-// connections stay open.
+// relay is a TCP proxy. After it is cut, it forwards nothing, but the connections stay open.
 type relay struct {
 	addr string
 	cut  atomic.Bool
@@ -49,8 +48,8 @@ func startRelay(t *testing.T, to string) *relay {
 				continue
 			}
 			keep(out)
-			r.wg.Go(func() { r.pass(in, out) })
-			r.wg.Go(func() { r.pass(out, in) })
+			r.wg.Go(func() { r.forward(in, out) })
+			r.wg.Go(func() { r.forward(out, in) })
 		}
 	})
 	t.Cleanup(func() {
@@ -65,8 +64,8 @@ func startRelay(t *testing.T, to string) *relay {
 	return r
 }
 
-// pass copies one way; what comes after the cut is swallowed, an end as well.
-func (r *relay) pass(from io.Reader, to io.WriteCloser) {
+// forward copies one direction. After the cut it discards data and EOF.
+func (r *relay) forward(from io.Reader, to io.WriteCloser) {
 	b := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(b)
@@ -91,21 +90,21 @@ func (r *relay) pass(from io.Reader, to io.WriteCloser) {
 // keeps it from acknowledging messages that its successor lacks.
 func TestPartition(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, func(c *controller.Config) { c.Notify = false }) // that way is cut, too
-	between := startRelay(t, g.controller.Addr().String())
+	g := StartGroup(t, func(c *controller.Config) { c.Notify = false }) // notifications would be cut off too
+	between := startRelay(t, g.Controller.Addr().String())
 	quick := func(c *Config) {
 		c.AllAckInSyncStateSet, c.ControllerHeartbeatTimeout, c.BrokerHeartbeatInterval, c.SyncBrokerMetadataPeriod = false, 10_000, 100, 200
 	}
-	old := startWith(t, g.join(quick, func(c *Config) { c.ControllerAddr = between.addr }))
-	next := startWith(t, g.join(quick))
-	old.inSync(2)
+	old := startWith(t, g.ReplicaConfig(quick, func(c *Config) { c.ControllerAddr = between.addr }))
+	next := startWith(t, g.ReplicaConfig(quick))
+	old.awaitInSync(2)
 
 	var acked []string
 	between.cut.Store(true)
 	refused := 0
-	for i := 0; !next.leads(); i++ {
+	for i := 0; !next.isMaster(); i++ {
 		body := fmt.Sprint("m", i)
-		if resp := old.trySend(sendHeader("T", 0, ""), body); resp.Status == protocol.RespSuccess {
+		if resp := old.TrySend(SendHeader("T", 0, ""), body); resp.Status == protocol.RespSuccess {
 			acked = append(acked, body)
 		} else {
 			refused++
@@ -116,7 +115,7 @@ func TestPartition(t *testing.T) {
 		}
 	}
 	for i := range 20 { // the old one does not know yet
-		if resp := old.trySend(sendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
+		if resp := old.TrySend(SendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
 			t.Errorf("message %d was acknowledged after another master was elected", i)
 		}
 		refused++
@@ -125,25 +124,25 @@ func TestPartition(t *testing.T) {
 		t.Errorf("%d acknowledged and %d refused, want some of both", len(acked), refused)
 	}
 	var stored []string
-	for _, m := range next.pullAll("T", 0, len(acked)) {
+	for _, m := range next.PullAll("T", 0, len(acked)) {
 		stored = append(stored, string(m.Body))
 	}
 	for _, body := range acked {
-		if _, ok := slices.BinarySearchFunc(stored, body, inOrder); !ok {
+		if _, ok := slices.BinarySearchFunc(stored, body, compareNumbered); !ok {
 			t.Errorf("%s was acknowledged and is not there", body)
 		}
 	}
 	between.cut.Store(false)
-	for i := 0; old.leads(); i++ { // its controller answers heartbeats again, before it says who is master
-		if resp := old.trySend(sendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
+	for i := 0; old.isMaster(); i++ { // its controller answers heartbeats again, before it says who is master
+		if resp := old.TrySend(SendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
 			t.Fatalf("message %d after the partition was acknowledged by the old master", i)
 		}
 	}
 	t.Logf("%d acknowledged, %d refused, %d stored", len(acked), refused, len(stored))
 }
 
-// inOrder compares m2 with m10 as numbers.
-func inOrder(a, b string) int {
+// compareNumbered orders m2 before m10.
+func compareNumbered(a, b string) int {
 	if len(a) != len(b) {
 		return len(a) - len(b)
 	}

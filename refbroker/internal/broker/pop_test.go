@@ -11,14 +11,14 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// quickTimer makes unacknowledged messages visible again soon.
-func quickTimer(c *Config) {
+// WithFastRevive makes unacknowledged messages visible again soon.
+func WithFastRevive(c *Config) {
 	c.TimerPrecisionMs, c.ReviveInterval = 100, 20
 }
 
-// popFields returns the fields of a pop from any queue, from the first message on. more has
+// PopFields returns the fields of a pop from any queue, from the first message on. more has
 // keys and values that replace them.
-func popFields(group, topic string, more ...string) protocol.Fields {
+func PopFields(group, topic string, more ...string) protocol.Fields {
 	f := fields("consumerGroup", group, "topic", topic, "queueId", "-1", "maxMsgNums", "32", "invisibleTime", "60000",
 		"pollTime", "0", "bornTime", "0", "initMode", "0")
 	for i := 0; i < len(more); i += 2 {
@@ -28,77 +28,77 @@ func popFields(group, topic string, more ...string) protocol.Fields {
 	return f
 }
 
-// popped is the response to a pop.
-type popped struct {
-	code     protocol.ResponseCode
-	remark   string
-	h        protocol.PopMessageResponseHeader
-	messages []protocol.Message
-	info     []protocol.PopInfo
+// PopResult is the response to a pop.
+type PopResult struct {
+	Code     protocol.ResponseCode
+	Remark   string
+	Header   protocol.PopMessageResponseHeader
+	Messages []protocol.Message
+	Info     []protocol.PopInfo
 }
 
-func (m *popped) bodies() []string {
-	all := make([]string, len(m.messages))
-	for i := range m.messages {
-		all[i] = string(m.messages[i].Body)
+func (m *PopResult) Bodies() []string {
+	all := make([]string, len(m.Messages))
+	for i := range m.Messages {
+		all[i] = string(m.Messages[i].Body)
 	}
 	slices.Sort(all)
 	return all
 }
 
-func (p *peer) pop(group, topic string, more ...string) *popped {
-	p.t.Helper()
-	return p.popped(p.call(protocol.CodePopMessage, popFields(group, topic, more...), nil))
+func (p *peer) Pop(group, topic string, more ...string) *PopResult {
+	p.T.Helper()
+	return p.DecodePop(p.Call(protocol.CodePopMessage, PopFields(group, topic, more...), nil))
 }
 
-func (p *peer) popped(resp *protocol.Command) *popped {
-	p.t.Helper()
-	got := &popped{code: resp.Status, remark: resp.Remark}
-	if err := got.h.Decode(resp.Fields); err != nil {
-		p.t.Fatal(err)
+func (p *peer) DecodePop(resp *protocol.Command) *PopResult {
+	p.T.Helper()
+	got := &PopResult{Code: resp.Status, Remark: resp.Remark}
+	if err := got.Header.Decode(resp.Fields); err != nil {
+		p.T.Fatal(err)
 	}
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-		info, err := got.h.Info(m, p.b.Name())
-		got.messages, got.info = append(got.messages, *m), append(got.info, info)
+		info, err := got.Header.Info(m, p.b.Name())
+		got.Messages, got.Info = append(got.Messages, *m), append(got.Info, info)
 		return err
 	})
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return got
 }
 
-// ackFields name a popped message.
-func ackFields(group, topic string, info *protocol.PopInfo, more ...string) protocol.Fields {
+// AckFields name a popped message.
+func AckFields(group, topic string, info *protocol.PopInfo, more ...string) protocol.Fields {
 	return append(fields("consumerGroup", group, "topic", info.Topic(topic, group), "queueId", number(info.QueueID),
 		"offset", number(info.QueueOffset), "extraInfo", info.String()), fields(more...)...)
 }
 
-// popAll pops until it has as many messages as n, and gives each to f.
-func (p *peer) popAll(group, topic string, n int, f func(m *protocol.Message, info *protocol.PopInfo), more ...string) {
-	p.t.Helper()
+// PopAll pops until it has as many messages as n, and gives each to f.
+func (p *peer) PopAll(group, topic string, n int, f func(m *protocol.Message, info *protocol.PopInfo), more ...string) {
+	p.T.Helper()
 	more = append([]string{"pollTime", "60000"}, more...)
 	for n > 0 {
-		got := p.pop(group, topic, more...)
-		if got.code != 0 || len(got.messages) > n {
-			p.t.Fatalf("code %d %s, %q; want %d messages more", got.code, got.remark, got.bodies(), n)
+		got := p.Pop(group, topic, more...)
+		if got.Code != 0 || len(got.Messages) > n {
+			p.T.Fatalf("code %d %s, %q; want %d messages more", got.Code, got.Remark, got.Bodies(), n)
 		}
-		for i := range got.messages {
-			f(&got.messages[i], &got.info[i])
+		for i := range got.Messages {
+			f(&got.Messages[i], &got.Info[i])
 		}
-		n -= len(got.messages)
+		n -= len(got.Messages)
 	}
 }
 
-// sendAll sends messages to the queues of a topic in turns, and waits until they can be read.
-func (p *peer) sendAll(topic string, bodies ...string) {
-	p.t.Helper()
+// SendAll sends messages to the queues of a topic in turns, and waits until they can be read.
+func (p *peer) SendAll(topic string, bodies ...string) {
+	p.T.Helper()
 	sent := map[int32]int64{}
 	for i, body := range bodies {
-		h := p.send(topic, int32(i%4), body, props("TAGS", body[:1], "size", strconv.Itoa(len(body))))
+		h := p.Send(topic, int32(i%4), body, props("TAGS", body[:1], "size", strconv.Itoa(len(body))))
 		sent[h.QueueID] = h.QueueOffset + 1
 	}
-	eventually(p.t, "messages in their queues", func() bool {
+	eventually(p.T, "messages in their queues", func() bool {
 		for queue, end := range sent {
 			if p.b.store.MaxOffset(topic, queue) < end {
 				return false
@@ -108,39 +108,39 @@ func (p *peer) sendAll(topic string, bodies ...string) {
 	})
 }
 
-// goPop starts a pop and returns where its response goes.
-func (p *peer) goPop(f protocol.Fields) <-chan *popped {
-	p.t.Helper()
-	answer := make(chan *popped, 1)
-	err := p.c.GoTimeout(p.b.Addr(), &protocol.Command{Code: protocol.CodePopMessage, Fields: f}, 2*time.Minute, func(resp *protocol.Command, err error) {
+// GoPop starts a pop and returns where its response goes.
+func (p *peer) GoPop(f protocol.Fields) <-chan *PopResult {
+	p.T.Helper()
+	response := make(chan *PopResult, 1)
+	err := p.Conn.GoTimeout(p.b.Addr(), &protocol.Command{Code: protocol.CodePopMessage, Fields: f}, 2*time.Minute, func(resp *protocol.Command, err error) {
 		if err != nil {
-			p.t.Error(err)
-			close(answer)
+			p.T.Error(err)
+			close(response)
 			return
 		}
-		answer <- p.popped(kept(resp))
+		response <- p.DecodePop(CloneResponse(resp))
 	})
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	return answer
+	return response
 }
 
-func (p *peer) popsWait(n int64) {
-	p.t.Helper()
-	eventually(p.t, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
+func (p *peer) awaitHeldPops(n int64) {
+	p.T.Helper()
+	eventually(p.T, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
 }
 
-// byHand leaves the only revive queue to the test.
-func byHand(c *Config) { c.ReviveInterval, c.ReviveQueueNum = time.Hour.Milliseconds(), 1 }
+// withManualRevive configures one revive queue, which only the test processes.
+func withManualRevive(c *Config) { c.ReviveInterval, c.ReviveQueueNum = time.Hour.Milliseconds(), 1 }
 
-// revived runs the reviver until a retry topic has n messages. Messages that were
-// acknowledged before are not among them, however long that took.
-func (p *peer) revived(topic string, n int64) {
-	p.t.Helper()
-	eventually(p.t, fmt.Sprint(n, " messages that come again"), func() bool {
+// reviveUntil runs the reviver until a retry topic has n messages. Messages that were acknowledged before are
+// not among them, however long that took.
+func (p *peer) reviveUntil(topic string, n int64) {
+	p.T.Helper()
+	eventually(p.T, fmt.Sprint(n, " messages that come again"), func() bool {
 		if err := p.b.pop.ReviveNow(0); err != nil {
-			p.t.Error(err)
+			p.T.Error(err)
 		}
 		p.b.awaitDispatch()
 		return p.b.store.MaxOffset(topic, 0) >= n
@@ -152,23 +152,23 @@ func (p *peer) revived(topic string, n int64) {
 func TestPopThreshold(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.PopThresholdEnable, c.PopThreshold = true, 1 })
-	p.sendAll("T", "a", "-", "-", "-", "b")
-	held := p.pop("G", "T", "queueId", "0")
-	p.sendAll("T", "c")
-	waiting := p.goPop(popFields("G", "T", "queueId", "0", "pollTime", "60000"))
-	p.popsWait(1)
-	p.ok(protocol.CodeAckMessage, ackFields("G", "T", &held.info[0]), nil)
+	p.SendAll("T", "a", "-", "-", "-", "b")
+	held := p.Pop("G", "T", "queueId", "0")
+	p.SendAll("T", "c")
+	waiting := p.GoPop(PopFields("G", "T", "queueId", "0", "pollTime", "60000"))
+	p.awaitHeldPops(1)
+	p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", &held.Info[0]), nil)
 	if p.b.pop.HeldCount() > 0 {
 		t.Fatal("the pop waits on")
 	}
-	if got := <-waiting; fmt.Sprint(got.bodies()) != "[c]" {
-		t.Errorf("code %d %s, %q", got.code, got.remark, got.bodies())
+	if got := <-waiting; fmt.Sprint(got.Bodies()) != "[c]" {
+		t.Errorf("code %d %s, %q", got.Code, got.Remark, got.Bodies())
 	}
-	p.sendAll("T", "d")
+	p.SendAll("T", "d")
 	if err := errors.Join(p.b.BecomeSlave(0, 1, ""), p.b.BecomeMaster(0, func() {})); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.pop("G", "T", "queueId", "0"); fmt.Sprint(got.bodies()) != "[d]" {
-		t.Errorf("master again: code %d %s, %q", got.code, got.remark, got.bodies())
+	if got := p.Pop("G", "T", "queueId", "0"); fmt.Sprint(got.Bodies()) != "[d]" {
+		t.Errorf("master again: code %d %s, %q", got.Code, got.Remark, got.Bodies())
 	}
 }

@@ -11,13 +11,13 @@ func TestSlowGroups(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.ConsumerFallBehindThreshold = 1000 })
 	for range 20 {
-		p.send("T", 0, "a message", "")
+		p.Send("T", 0, "a message", "")
 	}
-	p.pullAll("T", 0, 20)
+	p.PullAll("T", 0, 20)
 	for group, at := range map[string]string{"slow": "1", "quick": "19"} {
 		p.b.tables.Groups.GetOrCreate(group)
-		p.beat(p.c, "c-"+group, group, "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*"})
-		p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", "T", "queueId", "0", "commitOffset", at), nil)
+		p.heartbeat(p.Conn, "c-"+group, group, "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*"})
+		p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", "T", "queueId", "0", "commitOffset", at), nil)
 	}
 	may := func() [2]bool {
 		return [2]bool{p.b.tables.Groups.Get("slow").ConsumeEnable, p.b.tables.Groups.Get("quick").ConsumeEnable}
@@ -25,7 +25,7 @@ func TestSlowGroups(t *testing.T) {
 	if p.b.pull.DisableSlowGroups(); may() != [2]bool{true, true} {
 		t.Error("groups are stopped without the setting")
 	}
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("disableConsumeIfConsumerReadSlowly=true\n"))
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("disableConsumeIfConsumerReadSlowly=true\n"))
 	if p.b.pull.DisableSlowGroups(); may() != [2]bool{false, true} {
 		t.Errorf("slow and quick may consume: %v", may())
 	}

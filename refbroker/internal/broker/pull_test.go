@@ -19,9 +19,9 @@ func TestPullOutcomes(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for range 3 {
-		p.send("T", 0, "m", props("TAGS", "A"))
+		p.Send("T", 0, "m", props("TAGS", "A"))
 	}
-	p.pullAll("T", 0, 3)
+	p.PullAll("T", 0, 3)
 	for _, tc := range []struct {
 		name       string
 		queue      int32
@@ -41,31 +41,31 @@ func TestPullOutcomes(t *testing.T) {
 		{"empty queue", 1, 0, "*", 19, "NO_MESSAGE_IN_QUEUE", 0, 0},
 		{"empty queue, offset", 1, 7, "*", 21, "NO_MESSAGE_IN_QUEUE", 0, 0},
 	} {
-		got := p.pull(pullHeader("g", "T", tc.queue, tc.offset, 0, tc.expression))
-		if got.code != tc.code || got.remark != tc.remark || got.h.NextBeginOffset != tc.next || len(got.messages) != tc.messages {
+		got := p.Pull(PullHeader("g", "T", tc.queue, tc.offset, 0, tc.expression))
+		if got.Code != tc.code || got.Remark != tc.remark || got.Header.NextBeginOffset != tc.next || len(got.Messages) != tc.messages {
 			t.Errorf("%s: code %d %s, next %d, %d messages; want %d %s, %d, %d",
-				tc.name, got.code, got.remark, got.h.NextBeginOffset, len(got.messages), tc.code, tc.remark, tc.next, tc.messages)
+				tc.name, got.Code, got.Remark, got.Header.NextBeginOffset, len(got.Messages), tc.code, tc.remark, tc.next, tc.messages)
 		}
 	}
 }
 
-// TestPullRefusals compares the codes of rejected pulls with Java's.
-func TestPullRefusals(t *testing.T) {
+// TestPullRejections compares the codes of rejected pulls with Java's.
+func TestPullRejections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
+	p.Send("T", 0, "m", "")
 	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "W", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 2})
 	off := protocol.NewSubscriptionGroupConfig("off")
 	off.ConsumeEnable = false
 	p.b.tables.Groups.Update(off)
-	p.beat(p.c, "c1", "joined", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 5})
+	p.heartbeat(p.Conn, "c1", "joined", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 5})
 	p.b.tables.Groups.SetReadable("joined", "U", false)
 	sub := func(group, topic string, version int64) *protocol.PullMessageRequestHeader {
-		h := pullHeader(group, topic, 0, 0, 0, "")
+		h := PullHeader(group, topic, 0, 0, 0, "")
 		h.SysFlag, h.SubVersion = 0, version
 		return h
 	}
-	sql := pullHeader("g", "T", 0, 0, 0, "a > 1")
+	sql := PullHeader("g", "T", 0, 0, 0, "a > 1")
 	sql.ExpressionType = protocol.ExpressionSQL92
 	for _, tc := range []struct {
 		name      string
@@ -73,24 +73,24 @@ func TestPullRefusals(t *testing.T) {
 		code      protocol.ResponseCode
 		forbidden int32
 	}{
-		{"illegal group", pullHeader("a b", "T", 0, 0, 0, "*"), 26, 0},
-		{"group off", pullHeader("off", "T", 0, 0, 0, "*"), 16, 2},
-		{"unknown topic", pullHeader("g", "nowhere", 0, 0, 0, "*"), 17, 0},
-		{"write only topic", pullHeader("g", "W", 0, 0, 0, "*"), 16, 3},
-		{"queue too high", pullHeader("g", "T", 4, 0, 0, "*"), 29, 0},
-		{"negative queue", pullHeader("g", "T", -1, 0, 0, "*"), 29, 0},
+		{"illegal group", PullHeader("a b", "T", 0, 0, 0, "*"), 26, 0},
+		{"group off", PullHeader("off", "T", 0, 0, 0, "*"), 16, 2},
+		{"unknown topic", PullHeader("g", "nowhere", 0, 0, 0, "*"), 17, 0},
+		{"write only topic", PullHeader("g", "W", 0, 0, 0, "*"), 16, 3},
+		{"queue too high", PullHeader("g", "T", 4, 0, 0, "*"), 29, 0},
+		{"negative queue", PullHeader("g", "T", -1, 0, 0, "*"), 29, 0},
 		{"group without heartbeat", sub("nobody", "T", 0), 24, 0},
 		{"topic not subscribed", sub("joined", "TBW102", 0), 24, 0},
 		{"old subscription", sub("joined", "T", 6), 25, 0},
 		{"SQL92", sql, 1, 0},
 	} {
-		got := p.pull(tc.h)
-		if got.code != tc.code || got.h.ForbiddenType != tc.forbidden || got.remark == "" {
-			t.Errorf("%s: code %d, forbidden type %d, %q; want %d, %d", tc.name, got.code, got.h.ForbiddenType, got.remark, tc.code, tc.forbidden)
+		got := p.Pull(tc.h)
+		if got.Code != tc.code || got.Header.ForbiddenType != tc.forbidden || got.Remark == "" {
+			t.Errorf("%s: code %d, forbidden type %d, %q; want %d, %d", tc.name, got.Code, got.Header.ForbiddenType, got.Remark, tc.code, tc.forbidden)
 		}
 	}
-	if got := p.pull(sub("joined", "T", 5)); got.code != 0 {
-		t.Errorf("subscribed by heartbeat: code %d %s", got.code, got.remark)
+	if got := p.Pull(sub("joined", "T", 5)); got.Code != 0 {
+		t.Errorf("subscribed by heartbeat: code %d %s", got.Code, got.Remark)
 	}
 }
 
@@ -99,31 +99,31 @@ func TestPullRefusals(t *testing.T) {
 func TestPullFields(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
-	p.pullAll("T", 0, 1)
+	p.Send("T", 0, "m", "")
+	p.PullAll("T", 0, 1)
 	required := []string{"consumerGroup", "g", "topic", "T", "queueId", "0", "queueOffset", "0", "maxMsgNums", "1", "sysFlag", "4"}
-	if resp := p.call(protocol.CodePullMessage, fields(required...), nil); resp.Status != 0 {
+	if resp := p.Call(protocol.CodePullMessage, fields(required...), nil); resp.Status != 0 {
 		t.Errorf("without the optional fields: code %d %s", resp.Status, resp.Remark)
 	}
 	for i := 0; i < len(required); i += 2 {
 		left := append(append([]string(nil), required[:i]...), required[i+2:]...)
-		if resp := p.call(protocol.CodePullMessage, fields(left...), nil); resp.Status != 1 || !strings.Contains(resp.Remark, required[i]) {
+		if resp := p.Call(protocol.CodePullMessage, fields(left...), nil); resp.Status != 1 || !strings.Contains(resp.Remark, required[i]) {
 			t.Errorf("without %s: code %d %q", required[i], resp.Status, resp.Remark)
 		}
 	}
 	for _, bad := range []string{"queueId=2147483648", "queueId=abc", "queueOffset=", "maxMsgNums=x", "sysFlag=1.5",
 		"commitOffset=abc", "suspendTimeoutMillis=9223372036854775808", "subVersion=-"} {
 		key, value, _ := strings.Cut(bad, "=")
-		resp := p.call(protocol.CodePullMessage, fields(append(required[:len(required):len(required)], key, value)...), nil)
+		resp := p.Call(protocol.CodePullMessage, fields(append(required[:len(required):len(required)], key, value)...), nil)
 		if resp.Status != 1 || !strings.Contains(resp.Remark, key) {
 			t.Errorf("%s: code %d %q", bad, resp.Status, resp.Remark)
 		}
 	}
 }
 
-// beat sends a heartbeat of a consumer.
-func (p *peer) beat(c *remoting.Client, id, group, model string, subs ...protocol.SubscriptionData) *protocol.Command {
-	p.t.Helper()
+// heartbeat sends a heartbeat of a consumer.
+func (p *peer) heartbeat(c *remoting.Client, id, group, model string, subs ...protocol.SubscriptionData) *protocol.Command {
+	p.T.Helper()
 	resp, err := c.Invoke(context.Background(), p.b.Addr(), &protocol.Command{
 		Code: protocol.CodeHeartBeat, Version: protocol.Version, Language: protocol.LanguageGo,
 		Body: protocol.Marshal(&protocol.HeartbeatData{ClientID: id, ConsumerDataSet: []protocol.ConsumerData{{
@@ -131,32 +131,32 @@ func (p *peer) beat(c *remoting.Client, id, group, model string, subs ...protoco
 		}}}),
 	})
 	if err != nil || resp.Status != 0 {
-		p.t.Fatalf("heartbeat of %s: %v, %+v", id, err, resp)
+		p.T.Fatalf("heartbeat of %s: %v, %+v", id, err, resp)
 	}
 	return resp
 }
 
 // goPull starts a pull and returns where its response goes.
-func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *pulled {
-	p.t.Helper()
-	answer := make(chan *pulled, 1)
+func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *PullResult {
+	p.T.Helper()
+	response := make(chan *PullResult, 1)
 	cmd := &protocol.Command{Code: protocol.CodePullMessage, Header: h}
-	err := p.c.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(resp *protocol.Command, err error) {
+	err := p.Conn.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(resp *protocol.Command, err error) {
 		if err != nil {
-			p.t.Error(err)
-			close(answer)
+			p.T.Error(err)
+			close(response)
 			return
 		}
-		answer <- decodePulled(p.t, kept(resp))
+		response <- DecodePull(p.T, CloneResponse(resp))
 	})
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	return answer
+	return response
 }
 
-// kept copies a response: its memory is the connection's again when a callback returns.
-func kept(resp *protocol.Command) *protocol.Command {
+// CloneResponse copies a response: its memory is the connection's again when a callback returns.
+func CloneResponse(resp *protocol.Command) *protocol.Command {
 	own := *resp
 	own.Remark, own.Body, own.Fields = strings.Clone(resp.Remark), bytes.Clone(resp.Body), slices.Clone(resp.Fields)
 	for i, f := range own.Fields {
@@ -165,84 +165,84 @@ func kept(resp *protocol.Command) *protocol.Command {
 	return &own
 }
 
-// held waits until the broker holds n pulls.
-func (p *peer) held(n int64) {
-	p.t.Helper()
-	eventually(p.t, "pulls held", func() bool { return p.b.pull.HeldCount() == n })
+// awaitHeldPulls waits until the broker holds n pulls.
+func (p *peer) awaitHeldPulls(n int64) {
+	p.T.Helper()
+	eventually(p.T, "pulls held", func() bool { return p.b.pull.HeldCount() == n })
 }
 
-// TestLongPoll holds a pull until its message comes, whatever else comes.
+// TestLongPoll: a held pull completes when a matching message arrives, and not for other messages.
 func TestLongPoll(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m0", props("TAGS", "A"))
-	p.pullAll("T", 0, 1)
-	all := p.goPull(pullHeader("g", "T", 0, 1, time.Minute, "*"))
-	tagged := p.goPull(pullHeader("g2", "T", 0, 1, time.Minute, "B"))
-	other := p.goPull(pullHeader("g", "T", 1, 0, time.Minute, "*"))
-	p.held(3)
+	p.Send("T", 0, "m0", props("TAGS", "A"))
+	p.PullAll("T", 0, 1)
+	all := p.goPull(PullHeader("g", "T", 0, 1, time.Minute, "*"))
+	tagged := p.goPull(PullHeader("g2", "T", 0, 1, time.Minute, "B"))
+	other := p.goPull(PullHeader("g", "T", 1, 0, time.Minute, "*"))
+	p.awaitHeldPulls(3)
 	began := time.Now()
-	p.send("T", 0, "m1", props("TAGS", "A"))
-	if got := <-all; got.code != 0 || got.bodies()[0] != "m1" {
-		t.Errorf("code %d %s, %v", got.code, got.remark, got.bodies())
+	p.Send("T", 0, "m1", props("TAGS", "A"))
+	if got := <-all; got.Code != 0 || got.Bodies()[0] != "m1" {
+		t.Errorf("code %d %s, %v", got.Code, got.Remark, got.Bodies())
 	}
-	p.held(2)
-	p.send("T", 0, "m2", props("TAGS", "B"))
-	if got := <-tagged; got.code != 0 || len(got.messages) != 1 || got.bodies()[0] != "m2" {
-		t.Errorf("by tag: code %d %s, %v", got.code, got.remark, got.bodies())
+	p.awaitHeldPulls(2)
+	p.Send("T", 0, "m2", props("TAGS", "B"))
+	if got := <-tagged; got.Code != 0 || len(got.Messages) != 1 || got.Bodies()[0] != "m2" {
+		t.Errorf("by tag: code %d %s, %v", got.Code, got.Remark, got.Bodies())
 	}
 	if d := time.Since(began); d > 30*time.Second { // half of what they would be held for
 		t.Errorf("woken after %s, want at once", d)
 	}
-	p.send("T", 1, "m3", "")
-	if got := <-other; got.code != 0 {
-		t.Errorf("other queue: code %d %s", got.code, got.remark)
+	p.Send("T", 1, "m3", "")
+	if got := <-other; got.Code != 0 {
+		t.Errorf("other queue: code %d %s", got.Code, got.Remark)
 	}
 }
 
-// TestLongPollTimeout lets the time of a held pull run out.
+// TestLongPollTimeout: a held pull gets a response at its deadline.
 func TestLongPollTimeout(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
-	p.pullAll("T", 0, 1)
+	p.Send("T", 0, "m", "")
+	p.PullAll("T", 0, 1)
 	began := time.Now()
-	got := <-p.goPull(pullHeader("g", "T", 0, 1, 150*time.Millisecond, "*"))
-	if d := time.Since(began); got.code != 19 || d < 150*time.Millisecond {
-		t.Errorf("code %d after %s, want 19 after 150 ms", got.code, d)
+	got := <-p.goPull(PullHeader("g", "T", 0, 1, 150*time.Millisecond, "*"))
+	if d := time.Since(began); got.Code != 19 || d < 150*time.Millisecond {
+		t.Errorf("code %d after %s, want 19 after 150 ms", got.Code, d)
 	}
 }
 
-// TestStopAnswersHeldPulls stops a broker that holds a pull.
-func TestStopAnswersHeldPulls(t *testing.T) {
+// TestStopCompletesHeldPulls stops a broker that holds a pull.
+func TestStopCompletesHeldPulls(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
-	p.pullAll("T", 0, 1)
-	answer := p.goPull(pullHeader("g", "T", 0, 1, 20*time.Second, "*"))
-	p.held(1)
+	p.Send("T", 0, "m", "")
+	p.PullAll("T", 0, 1)
+	response := p.goPull(PullHeader("g", "T", 0, 1, 20*time.Second, "*"))
+	p.awaitHeldPulls(1)
 	if err := p.b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-answer; got != nil && got.code != 19 {
-		t.Errorf("held pull got code %d", got.code)
+	if got := <-response; got != nil && got.Code != 19 {
+		t.Errorf("held pull got code %d", got.Code)
 	}
 }
 
 func TestPiggyBackCommit(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
-	p.pullAll("T", 0, 1)
+	p.Send("T", 0, "m", "")
+	p.PullAll("T", 0, 1)
 	k := protocol.TopicGroup{Topic: "T", Group: "g"}
-	h := pullHeader("g", "T", 0, 0, 0, "*")
+	h := PullHeader("g", "T", 0, 0, 0, "*")
 	h.CommitOffset = 1
-	p.pull(h)
+	p.Pull(h)
 	if at := p.b.tables.Offsets.Query(k, 0); at != -1 {
 		t.Errorf("committed %d without being asked to", at)
 	}
 	h.SysFlag |= protocol.PullCommitOffset
-	p.pull(h)
+	p.Pull(h)
 	if at := p.b.tables.Offsets.Query(k, 0); at != 1 {
 		t.Errorf("committed %d, want 1", at)
 	}
@@ -251,69 +251,69 @@ func TestPiggyBackCommit(t *testing.T) {
 	}
 }
 
-// TestResetIsPulledOnce answers the next pull with the offset of a reset.
+// TestResetIsPulledOnce: only the next pull gets the reset offset.
 func TestResetIsPulledOnce(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for range 3 {
-		p.send("T", 0, "m", "")
+		p.Send("T", 0, "m", "")
 	}
-	p.pullAll("T", 0, 3)
+	p.PullAll("T", 0, 3)
 	k := protocol.TopicGroup{Topic: "T", Group: "g"}
 	p.b.tables.Groups.GetOrCreate("g")
 	p.b.tables.Offsets.SetReset(k, 0, 1)
-	commit := p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "3"), nil)
+	commit := p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "3"), nil)
 	if commit.Remark != "Offset has been previously reset" {
 		t.Errorf("commit during a reset: %q", commit.Remark)
 	}
-	first := pullHeader("g", "T", 0, 3, 0, "*")
+	first := PullHeader("g", "T", 0, 3, 0, "*")
 	first.SysFlag, first.CommitOffset = first.SysFlag|protocol.PullCommitOffset, 3
-	if got := p.pull(first); got.code != 21 || got.remark != "OFFSET_RESET" || got.h.NextBeginOffset != 1 {
-		t.Errorf("first pull: code %d %s, next %d", got.code, got.remark, got.h.NextBeginOffset)
+	if got := p.Pull(first); got.Code != 21 || got.Remark != "OFFSET_RESET" || got.Header.NextBeginOffset != 1 {
+		t.Errorf("first pull: code %d %s, next %d", got.Code, got.Remark, got.Header.NextBeginOffset)
 	}
 	if at := p.b.tables.Offsets.Query(k, 0); at != 1 {
 		t.Errorf("after the first pull the group is at %d: what it had consumed before the reset counts", at)
 	}
-	if got := p.pull(pullHeader("g", "T", 0, 1, 0, "*")); got.code != 0 || len(got.messages) != 2 {
-		t.Errorf("second pull: code %d %s, %d messages", got.code, got.remark, len(got.messages))
+	if got := p.Pull(PullHeader("g", "T", 0, 1, 0, "*")); got.Code != 0 || len(got.Messages) != 2 {
+		t.Errorf("second pull: code %d %s, %d messages", got.Code, got.Remark, len(got.Messages))
 	}
 }
 
-// TestTopicMadeAgain: a topic is deleted and created again while a consumer pulls. The
+// TestRecreatedTopic: a topic is deleted and created again while a consumer pulls. The
 // consumer gets all messages of the new topic, and its offsets of the old one are ignored.
-func TestTopicMadeAgain(t *testing.T) {
+func TestRecreatedTopic(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.beat(p.c, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 1})
+	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 1})
 	for range 3 {
-		p.send("T", 0, "old", "")
+		p.Send("T", 0, "old", "")
 	}
-	p.pullAll("T", 0, 3)
-	next := p.pull(pullHeader("g", "T", 0, 0, 0, "*")).h.NextBeginOffset
-	p.ok(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
-	p.send("T", 0, "new", "")
-	p.pullAll("T", 0, 1)
-	p.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", number(next)), nil)
-	if got := p.pull(pullHeader("g", "T", 0, next, 0, "*")); got.code != 21 || got.h.NextBeginOffset != 0 {
-		t.Errorf("pull from %d: code %d %s, next %d, want 0", next, got.code, got.remark, got.h.NextBeginOffset)
+	p.PullAll("T", 0, 3)
+	next := p.Pull(PullHeader("g", "T", 0, 0, 0, "*")).Header.NextBeginOffset
+	p.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
+	p.Send("T", 0, "new", "")
+	p.PullAll("T", 0, 1)
+	p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", number(next)), nil)
+	if got := p.Pull(PullHeader("g", "T", 0, next, 0, "*")); got.Code != 21 || got.Header.NextBeginOffset != 0 {
+		t.Errorf("pull from %d: code %d %s, next %d, want 0", next, got.Code, got.Remark, got.Header.NextBeginOffset)
 	}
 	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 0); at > 0 {
 		t.Errorf("the group is at %d of the new topic", at)
 	}
 }
 
-// TestQueryOffset answers for groups that are new.
+// TestQueryOffset checks the responses for groups without an offset.
 func TestQueryOffset(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
-	p.pullAll("T", 0, 1)
+	p.Send("T", 0, "m", "")
+	p.PullAll("T", 0, 1)
 	base := []string{"consumerGroup", "new", "topic", "T", "queueId", "0"}
-	resp := p.call(protocol.CodeQueryConsumerOffset, fields(base...), nil)
+	resp := p.Call(protocol.CodeQueryConsumerOffset, fields(base...), nil)
 	if at, _ := resp.Fields.Get("offset"); resp.Status != 0 || at != "0" {
 		t.Errorf("code %d, offset %s; want 0, 0", resp.Status, at)
 	}
-	resp = p.call(protocol.CodeQueryConsumerOffset, fields(append(base, "setZeroIfNotFound", "false")...), nil)
+	resp = p.Call(protocol.CodeQueryConsumerOffset, fields(append(base, "setZeroIfNotFound", "false")...), nil)
 	if resp.Status != protocol.RespQueryNotFound || resp.Fields == nil {
 		t.Errorf("code %d, fields %#v; want 22 and an empty object", resp.Status, resp.Fields)
 	}
@@ -325,20 +325,20 @@ func TestQueryOffset(t *testing.T) {
 		"unknown topic": {fields("consumerGroup", "reader", "topic", "U", "queueId", "0", "commitOffset", "1"), 17},
 		"no offset":     {fields("consumerGroup", "reader", "topic", "T", "queueId", "0"), 29},
 	} {
-		if resp := p.call(protocol.CodeUpdateConsumerOffset, tc.f, nil); resp.Status != tc.code {
+		if resp := p.Call(protocol.CodeUpdateConsumerOffset, tc.f, nil); resp.Status != tc.code {
 			t.Errorf("commit of %s: code %d %s, want %d", name, resp.Status, resp.Remark, tc.code)
 		}
 	}
 }
 
-// TestOffsetsOfQueues asks for the bounds of a queue and for offsets by time.
-func TestOffsetsOfQueues(t *testing.T) {
+// TestQueueOffsets queries the min and max offset of a queue, and offsets by time.
+func TestQueueOffsets(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for range 3 {
-		p.send("T", 0, "m", "")
+		p.Send("T", 0, "m", "")
 	}
-	all := p.pullAll("T", 0, 3)
+	all := p.PullAll("T", 0, 3)
 	queue := []string{"topic", "T", "queueId", "0"}
 	last := strconv.FormatInt(all[2].StoreTimestamp, 10)
 	later := strconv.FormatInt(all[2].StoreTimestamp+1000, 10)
@@ -356,7 +356,7 @@ func TestOffsetsOfQueues(t *testing.T) {
 		{"later", protocol.CodeSearchOffsetByTimestamp, []string{"timestamp", later}, "offset", "3"},
 		{"upper", protocol.CodeSearchOffsetByTimestamp, []string{"timestamp", last, "boundaryType", "upper"}, "offset", "2"},
 	} {
-		resp := p.ok(tc.code, fields(append(queue[:4:4], tc.extra...)...), nil)
+		resp := p.MustCall(tc.code, fields(append(queue[:4:4], tc.extra...)...), nil)
 		if got, _ := resp.Fields.Get(tc.key); got != tc.want {
 			t.Errorf("%s: %s, want %s", tc.name, got, tc.want)
 		}
@@ -366,26 +366,26 @@ func TestOffsetsOfQueues(t *testing.T) {
 func TestQueries(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	sent := p.send("T", 0, "wanted", props("KEYS", "k1 k2"))
-	p.pullAll("T", 0, 1)
+	sent := p.Send("T", 0, "wanted", props("KEYS", "k1 k2"))
+	p.PullAll("T", 0, 1)
 	query := func(key string, extra ...string) *protocol.Command {
 		f := fields(append([]string{"topic", "T", "key", key, "maxNum", "5", "beginTimestamp", "0", "endTimestamp", "9999999999999"}, extra...)...)
-		return p.call(protocol.CodeQueryMessage, f, nil)
+		return p.Call(protocol.CodeQueryMessage, f, nil)
 	}
 	for _, key := range []string{"k1", "k2", sent.TransactionID} {
-		if got := decodePulled(t, query(key)); got.code != 0 || len(got.messages) != 1 {
-			t.Errorf("key %s: code %d, %d messages", key, got.code, len(got.messages))
+		if got := DecodePull(t, query(key)); got.Code != 0 || len(got.Messages) != 1 {
+			t.Errorf("key %s: code %d, %d messages", key, got.Code, len(got.Messages))
 		}
 	}
 	if resp := query("k3"); resp.Status != protocol.RespQueryNotFound || !strings.Contains(resp.Remark, "can not find message") {
 		t.Errorf("unknown key: code %d %s", resp.Status, resp.Remark)
 	}
 	_, at, _ := protocol.ParseOffsetMsgID(sent.MsgID)
-	got := decodePulled(t, p.call(protocol.CodeViewMessageByID, fields("offset", strconv.FormatInt(at, 10)), nil))
-	if got.code != 0 || len(got.messages) != 1 || got.bodies()[0] != "wanted" {
-		t.Errorf("by id: code %d, %v", got.code, got.bodies())
+	got := DecodePull(t, p.Call(protocol.CodeViewMessageByID, fields("offset", strconv.FormatInt(at, 10)), nil))
+	if got.Code != 0 || len(got.Messages) != 1 || got.Bodies()[0] != "wanted" {
+		t.Errorf("by id: code %d, %v", got.Code, got.Bodies())
 	}
-	if resp := p.call(protocol.CodeViewMessageByID, fields("offset", "123456"), nil); resp.Status != 1 {
+	if resp := p.Call(protocol.CodeViewMessageByID, fields("offset", "123456"), nil); resp.Status != 1 {
 		t.Errorf("no message there: code %d", resp.Status)
 	}
 }

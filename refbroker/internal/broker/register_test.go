@@ -21,13 +21,13 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-func startNames(t *testing.T) *namesrv.NameServer {
+func StartNameServer(t *testing.T) *namesrv.NameServer {
 	t.Helper()
-	return startNamesAt(t, "127.0.0.1", 0)
+	return StartNameServerAt(t, "127.0.0.1", 0)
 }
 
-// startNamesAt starts a name server on a port, 0 for any.
-func startNamesAt(t *testing.T, host string, port int) *namesrv.NameServer {
+// StartNameServerAt starts a name server on a port, 0 for any.
+func StartNameServerAt(t *testing.T, host string, port int) *namesrv.NameServer {
 	t.Helper()
 	cfg := namesrv.DefaultConfig()
 	cfg.BindAddress, cfg.ListenPort = host, port
@@ -41,10 +41,10 @@ func startNamesAt(t *testing.T, host string, port int) *namesrv.NameServer {
 	return n
 }
 
-// route asks a name server for the brokers of a topic.
+// route returns the queues that a name server has for a topic.
 func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol.QueueData) {
-	p.t.Helper()
-	resp, err := p.c.Invoke(context.Background(), names.Addr().String(), &protocol.Command{
+	p.T.Helper()
+	resp, err := p.Conn.Invoke(context.Background(), names.Addr().String(), &protocol.Command{
 		Code: protocol.CodeGetRouteInfoByTopic, Version: protocol.Version, Fields: fields("topic", topic),
 	})
 	if err != nil || resp.Status != protocol.RespSuccess {
@@ -52,10 +52,10 @@ func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol
 	}
 	var data protocol.TopicRouteData
 	if err := protocol.Unmarshal(resp.Body, &data); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	if len(data.BrokerDatas) == 1 && data.BrokerDatas[0].BrokerAddrs[0] != p.b.Addr() {
-		p.t.Errorf("name server says the broker is at %v, want %s", data.BrokerDatas[0].BrokerAddrs, p.b.Addr())
+		p.T.Errorf("name server says the broker is at %v, want %s", data.BrokerDatas[0].BrokerAddrs, p.b.Addr())
 	}
 	return data.QueueDatas
 }
@@ -63,10 +63,10 @@ func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol
 // TestRegistration follows topics to two name servers.
 func TestRegistration(t *testing.T) {
 	t.Parallel()
-	one, two := startNames(t), startNames(t)
+	one, two := StartNameServer(t), StartNameServer(t)
 	began := time.Now()
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = one.Addr().String() + ";" + two.Addr().String() })
-	knows := func(topic string, limit time.Duration) { // when the broker responds, unless it has waited for as long as it does
+	knows := func(topic string, limit time.Duration) { // by the time the broker responds, unless its wait has timed out
 		t.Helper()
 		gaveUp := time.Since(began) >= limit
 		for i, n := range []*namesrv.NameServer{one, two} {
@@ -78,9 +78,9 @@ func TestRegistration(t *testing.T) {
 		began = time.Now()
 	}
 	knows(protocol.TopicAutoCreate, startupTimeout)
-	p.send("T", 0, "m", "")
+	p.Send("T", 0, "m", "")
 	knows("T", peers.RouteWait)
-	p.ok(protocol.CodeUpdateAndCreateTopic, fields("topic", "U", "defaultTopic", "TBW102", "readQueueNums", "3",
+	p.MustCall(protocol.CodeUpdateAndCreateTopic, fields("topic", "U", "defaultTopic", "TBW102", "readQueueNums", "3",
 		"writeQueueNums", "5", "perm", "4", "topicFilterType", "SINGLE_TAG", "order", "false"), nil)
 	knows("U", admin.RouteWait)
 	want := protocol.QueueData{BrokerName: "broker-t", ReadQueueNums: 3, WriteQueueNums: 5, Perm: 4}
@@ -90,7 +90,7 @@ func TestRegistration(t *testing.T) {
 		}
 	}
 	p.close()
-	p = &peer{t: t, b: p.b, c: p.member().c}
+	p = &peer{T: t, b: p.b, Conn: p.member().c}
 	eventually(t, "broker unregistered", func() bool { return p.route(one, "T") == nil && p.route(two, "T") == nil })
 }
 
@@ -98,11 +98,11 @@ func TestRegistration(t *testing.T) {
 // environment, so it runs before the parallel tests.
 func TestZone(t *testing.T) {
 	t.Setenv("ROCKETMQ_ZONE", "a")
-	names := startNames(t)
+	names := StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
 	eventually(t, "the broker in the routes", func() bool { return p.route(names, protocol.TopicAutoCreate) != nil })
 	for zone, want := range map[string]int{"a": 1, "b": 0} {
-		resp, err := p.c.Invoke(t.Context(), names.Addr().String(), &protocol.Command{
+		resp, err := p.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{
 			Code: protocol.CodeGetRouteInfoByTopic, Fields: fields("topic", protocol.TopicAutoCreate, "__ZONE_MODE", "true", "__ZONE_NAME", zone),
 		})
 		if err != nil {
@@ -115,23 +115,23 @@ func TestZone(t *testing.T) {
 	}
 }
 
-// TestLateNameServer registers soon with a name server that was not there when
-// the broker started, and again when it was started again.
+// TestLateNameServer: a broker registers soon with a name server that starts after it, and again when that
+// restarts.
 func TestLateNameServer(t *testing.T) {
 	t.Parallel()
 	var own Config
-	ownAddress(&own) // where no other test listens
+	OwnAddress(&own) // where no other test listens
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = fmt.Sprintf("%s:%d", own.BindAddress, own.ListenPort) })
-	p.send("T", 0, "m", "")
-	names := startNamesAt(t, own.BindAddress, own.ListenPort)
+	p.Send("T", 0, "m", "")
+	names := StartNameServerAt(t, own.BindAddress, own.ListenPort)
 	eventually(t, "late name server knows the topic", func() bool { return p.route(names, "T") != nil })
 	if err := names.Close(); err != nil {
 		t.Fatal(err)
 	}
-	names = startNamesAt(t, own.BindAddress, own.ListenPort)
+	names = StartNameServerAt(t, own.BindAddress, own.ListenPort)
 	began := time.Now()
 	eventually(t, "restarted name server knows the topic", func() bool { return p.route(names, "T") != nil })
-	if d := time.Since(began); d > 25*time.Second { // by itself it would take 30
+	if d := time.Since(began); d > 25*time.Second { // the periodic registration would take 30
 		t.Errorf("registered after %s", d)
 	}
 }
@@ -145,11 +145,11 @@ func TestBlackHoleNameServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer hole.Close() //nolint:errcheck // of no use
-	good := startNames(t)
+	good := StartNameServer(t)
 	began := time.Now()
 	p := startPeer(t, func(c *Config) {
 		c.NamesrvAddr = hole.Addr().String() + ";" + good.Addr().String()
-		c.RegisterBrokerTimeoutMills = 600_000 // who waits for the hole is late for everything below
+		c.RegisterBrokerTimeoutMills = 600_000 // so that any wait for it fails the test
 	})
 	if d := time.Since(began); d > startupTimeout+time.Minute {
 		t.Errorf("started after %s", d)
@@ -159,7 +159,7 @@ func TestBlackHoleNameServer(t *testing.T) {
 	defer cancel()
 	ask := func(code protocol.RequestCode, body any) string {
 		t.Helper()
-		resp, err := p.c.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: code, Version: protocol.Version, Body: protocol.Marshal(body)})
+		resp, err := p.Conn.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: code, Version: protocol.Version, Body: protocol.Marshal(body)})
 		if err != nil || resp.Status != protocol.RespSuccess {
 			t.Fatal(resp, err)
 		}
@@ -174,12 +174,12 @@ func TestBlackHoleNameServer(t *testing.T) {
 		t.Errorf("members of the last group: %v", got)
 	}
 	q := &protocol.QueryAssignmentBody{Topic: "%RETRY%g0", ConsumerGroup: "g0", ClientID: "a", StrategyName: "AVG", MessageModel: "CLUSTERING"}
-	for ask(protocol.CodeQueryAssignment, q) == "{}" { // until the good one was asked
+	for ask(protocol.CodeQueryAssignment, q) == "{}" { // until the working name server has been queried
 	}
 }
 
-// hangUp listens at an address, and ends each connection at once.
-func hangUp(t *testing.T) string {
+// StartClosingServer listens at an address, and ends each connection at once.
+func StartClosingServer(t *testing.T) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -201,10 +201,10 @@ func hangUp(t *testing.T) string {
 // TestOtherNameServers changes namesrvAddr while the broker runs.
 func TestOtherNameServers(t *testing.T) {
 	t.Parallel()
-	old, kept, added := startNames(t), startNames(t), startNames(t)
+	old, kept, added := StartNameServer(t), StartNameServer(t), StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = old.Addr().String() + ";" + kept.Addr().String() })
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "namesrvAddr=%s;%s\n", kept.Addr(), added.Addr()))
-	p.send("T", 0, "m", "")
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "namesrvAddr=%s;%s\n", kept.Addr(), added.Addr()))
+	p.Send("T", 0, "m", "")
 	eventually(t, "the name servers of now know the topic", func() bool { return p.route(kept, "T") != nil && p.route(added, "T") != nil })
 	if p.route(old, "T") != nil {
 		t.Error("the one that is left out is told of new topics")
@@ -214,7 +214,7 @@ func TestOtherNameServers(t *testing.T) {
 // TestNameServersOfAddressServer follows a list of name servers that changes.
 func TestNameServersOfAddressServer(t *testing.T) {
 	t.Parallel()
-	one, two := startNames(t), startNames(t)
+	one, two := StartNameServer(t), StartNameServer(t)
 	var list atomic.Value
 	list.Store("")
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -257,12 +257,12 @@ func TestAddressServer(t *testing.T) {
 // TestRegisteredPermission: topics are registered without the rights that the broker does not have.
 func TestRegisteredPermission(t *testing.T) {
 	t.Parallel()
-	names := startNames(t)
+	names := StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
-	p.send("T", 0, "m", "")
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerPermission=4\n"))
+	p.Send("T", 0, "m", "")
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerPermission=4\n"))
 	eventually(t, "a route with perm 4", func() bool { got := p.route(names, "T"); return len(got) == 1 && got[0].Perm == 4 })
-	if resp := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerConfigPath=/x\n")); resp.Status != protocol.RespNoPermission {
+	if resp := p.Call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerConfigPath=/x\n")); resp.Status != protocol.RespNoPermission {
 		t.Errorf("blacklisted key: code %d", resp.Status)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // capture returns a request of the broker to another node, as an impostor at that address receives it.
 func (p *peer) capture(cmd *protocol.Command) *protocol.Command {
-	p.t.Helper()
+	p.T.Helper()
 	impostor, got := remoting.NewServer(remoting.ServerOptions{}), make(chan *protocol.Command, 1)
 	defer impostor.Close()
 	impostor.HandleDefault(func(r *remoting.Request) {
@@ -20,10 +20,10 @@ func (p *peer) capture(cmd *protocol.Command) *protocol.Command {
 	})
 	addr, err := impostor.Listen("127.0.0.1:0")
 	if err == nil {
-		_, err = p.b.client.Invoke(p.t.Context(), addr.String(), cmd)
+		_, err = p.b.client.Invoke(p.T.Context(), addr.String(), cmd)
 	}
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return <-got
 }
@@ -32,9 +32,9 @@ func (p *peer) capture(cmd *protocol.Command) *protocol.Command {
 // yields no password even if it asks for one.
 func TestReplayedNodeRequest(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded)
+	p := startPeer(t, withACL)
 	captured := p.capture(&protocol.Command{Code: protocol.CodeGetAllTopicConfig})
-	if got := p.invoke(captured); got.Status != protocol.RespSuccess {
+	if got := p.Invoke(captured); got.Status != protocol.RespSuccess {
 		t.Fatalf("the request itself: code %d %s", got.Status, got.Remark)
 	}
 	renamed := slices.Clone(captured.Fields) // keys are not signed
@@ -44,11 +44,11 @@ func TestReplayedNodeRequest(t *testing.T) {
 		}
 	}
 	for _, f := range []protocol.Fields{captured.Fields, renamed} {
-		if got := p.call(protocol.CodeAuthListUser, f, nil); got.Status != protocol.RespNoPermission {
+		if got := p.Call(protocol.CodeAuthListUser, f, nil); got.Status != protocol.RespNoPermission {
 			t.Errorf("replayed as listUser with %q: code %d %s", f, got.Status, got.Body)
 		}
 	}
-	got := p.invoke(p.capture(&protocol.Command{Code: protocol.CodeAuthGetUser, Fields: fields("username", "root")}))
+	got := p.Invoke(p.capture(&protocol.Command{Code: protocol.CodeAuthGetUser, Fields: fields("username", "root")}))
 	if strings.Contains(string(got.Body), "root-secret") {
 		t.Errorf("a replayed getUser shows the password: %s", got.Body)
 	}
@@ -58,17 +58,18 @@ func TestReplayedNodeRequest(t *testing.T) {
 	}
 }
 
-// TestPasswordsNeedProof: a request on the whitelist is not authenticated, so it is not a superuser's, whatever it says.
-func TestPasswordsNeedProof(t *testing.T) {
+// TestPasswordsNeedAuthentication: a whitelisted request is not authenticated, so it never counts as a
+// superuser's.
+func TestPasswordsNeedAuthentication(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded, func(c *Config) {
+	p := startPeer(t, withACL, func(c *Config) {
 		c.Access.Authorization, c.Access.AuthenticationWhitelist = false, number(int32(protocol.CodeAuthListUser))+","+number(int32(protocol.CodeAuthCreateUser))
 	})
 	for _, f := range []protocol.Fields{nil, fields(protocol.FieldAccessKey, "root")} {
-		if got := string(p.ok(protocol.CodeAuthListUser, f, nil).Body); strings.Contains(got, "-secret") {
+		if got := string(p.MustCall(protocol.CodeAuthListUser, f, nil).Body); strings.Contains(got, "-secret") {
 			t.Errorf("listUser with %v: %s", f, got)
 		}
-		if p.call(protocol.CodeAuthCreateUser, append(f, fields("username", "eve")...), &protocol.UserInfo{Password: "x", UserType: "Super"}).Status == protocol.RespSuccess {
+		if p.Call(protocol.CodeAuthCreateUser, append(f, fields("username", "eve")...), &protocol.UserInfo{Password: "x", UserType: "Super"}).Status == protocol.RespSuccess {
 			t.Errorf("createUser with %v creates a superuser", f)
 		}
 	}
@@ -77,30 +78,30 @@ func TestPasswordsNeedProof(t *testing.T) {
 // TestSignatureIsNotRelayed: a consumer does not get the signature of the administrator who asks about it.
 func TestSignatureIsNotRelayed(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded)
+	p := startPeer(t, withACL)
 	eve := p.tenant("eve", "Allow Sub Group:g")
 	seen := make(chan protocol.Fields, 1)
-	eve.c.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) {
+	eve.Conn.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) {
 		seen <- r.Fields
 		r.Reply(r.Response())
 	})
-	eve.ok(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}}})
-	p.as("root").ok(protocol.CodeGetConsumerRunningInfo, fields("consumerGroup", "g", "clientId", "c"), nil)
-	if got := p.call(protocol.CodeAuthListUser, <-seen, nil); got.Status != protocol.RespNoPermission {
+	eve.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}}})
+	p.as("root").MustCall(protocol.CodeGetConsumerRunningInfo, fields("consumerGroup", "g", "clientId", "c"), nil)
+	if got := p.Call(protocol.CodeAuthListUser, <-seen, nil); got.Status != protocol.RespNoPermission {
 		t.Errorf("replayed as listUser: code %d %s", got.Status, got.Body)
 	}
 }
 
-// TestRequireBinding: with the setting, a plain signature of a superuser, which Java's nodes make, is worthless.
+// TestRequireBinding: with the setting, a superuser's plain signature, which Java's nodes send, is rejected.
 func TestRequireBinding(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded, func(c *Config) { c.Access.RequireBinding = true })
-	if got := p.as("node").call(protocol.CodeAuthListUser, nil, nil); got.Status != protocol.RespNoPermission {
+	p := startPeer(t, withACL, func(c *Config) { c.Access.RequireBinding = true })
+	if got := p.as("node").Call(protocol.CodeAuthListUser, nil, nil); got.Status != protocol.RespNoPermission {
 		t.Errorf("a plain signature: code %d %s", got.Status, got.Body)
 	}
 	create := &protocol.Command{Code: protocol.CodeAuthCreateUser, Fields: fields("username", "alice", "empty", ""), Body: []byte(`{"password":"alice-secret"}`)}
-	if got := p.invoke(p.capture(create)); got.Status != protocol.RespSuccess {
+	if got := p.Invoke(p.capture(create)); got.Status != protocol.RespSuccess {
 		t.Errorf("a bound signature: code %d %s", got.Status, got.Remark)
 	}
-	p.as("alice").ok(protocol.CodeGetBrokerRuntimeInfo, nil, nil)
+	p.as("alice").MustCall(protocol.CodeGetBrokerRuntimeInfo, nil, nil)
 }

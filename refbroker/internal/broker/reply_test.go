@@ -26,19 +26,19 @@ type requester struct {
 // requester makes a client with producers of the groups, which answers every
 // reply with a code.
 func (p *peer) requester(id string, code protocol.ResponseCode, groups ...string) *requester {
-	p.t.Helper()
+	p.T.Helper()
 	q := &requester{peer: p, c: p.member().c, pushes: make(chan *protocol.Command, 10)}
 	q.c.Handle(protocol.CodePushReplyMessageToClient, func(r *remoting.Request) {
 		push := &protocol.Command{Code: r.Code, Fields: append(protocol.Fields{}, r.Fields...), Body: append([]byte{}, r.Body...)}
 		q.pushes <- push
 		r.Error(code, "of the test")
 	})
-	q.beat(id, groups...)
+	q.heartbeat(id, groups...)
 	return q
 }
 
-func (q *requester) beat(id string, groups ...string) {
-	q.t.Helper()
+func (q *requester) heartbeat(id string, groups ...string) {
+	q.T.Helper()
 	data := protocol.HeartbeatData{ClientID: id}
 	for _, g := range groups {
 		data.ProducerDataSet = append(data.ProducerDataSet, protocol.ProducerData{GroupName: g})
@@ -47,29 +47,29 @@ func (q *requester) beat(id string, groups ...string) {
 }
 
 func (q *requester) do(code protocol.RequestCode, f protocol.Fields, body []byte) {
-	q.t.Helper()
+	q.T.Helper()
 	resp, err := q.c.Invoke(context.Background(), q.b.Addr(), &protocol.Command{
 		Code: code, Version: protocol.Version, Language: protocol.LanguageGo, Fields: f, Body: body,
 	})
 	if err != nil || resp.Status != 0 {
-		q.t.Fatalf("request %d: %v, %+v", code, err, resp)
+		q.T.Fatalf("request %d: %v, %+v", code, err, resp)
 	}
 }
 
 // reply sends a reply in one of the two forms.
 func (p *peer) reply(v2 bool, h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
-	p.t.Helper()
+	p.T.Helper()
 	cmd := &protocol.Command{
 		Code: protocol.CodeSendReplyMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h.V1(), Body: []byte(body),
 	}
 	if v2 {
 		cmd.Code, cmd.Header = protocol.CodeSendReplyMessageV2, h
 	}
-	return p.invoke(cmd)
+	return p.Invoke(cmd)
 }
 
 func replyHeader(to string, more ...string) *protocol.SendMessageRequestHeader {
-	return sendHeader(replyTopic, 0, props(append([]string{protocol.PropMessageType, protocol.ReplyMessageType, protocol.PropReplyToClient, to}, more...)...))
+	return SendHeader(replyTopic, 0, props(append([]string{protocol.PropMessageType, protocol.ReplyMessageType, protocol.PropReplyToClient, to}, more...)...))
 }
 
 // TestReply: a reply is pushed to the client that waits for it, and stored.
@@ -85,7 +85,7 @@ func TestReply(t *testing.T) {
 		if err := out.Decode(resp.Fields); err != nil || resp.Status != 0 || resp.Remark != "" {
 			t.Fatalf("%d %q, %v", resp.Status, resp.Remark, err)
 		}
-		stored := p.pullAll(replyTopic, 0, n+1)[n]
+		stored := p.PullAll(replyTopic, 0, n+1)[n]
 		want := protocol.SendMessageResponseHeader{
 			MsgID: protocol.OffsetMsgID(p.b.storeHost, stored.PhysicalOffset), QueueOffset: int64(n), Region: "DefaultRegion", TraceOn: true,
 		}
@@ -113,8 +113,8 @@ func TestReply(t *testing.T) {
 	}
 }
 
-// TestReplyAnswers sends replies that reach no client, or cannot be stored.
-func TestReplyAnswers(t *testing.T) {
+// TestReplyFailures sends replies that reach no client, or cannot be stored.
+func TestReplyFailures(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	p.requester("takes", 0, "P")
@@ -122,7 +122,7 @@ func TestReplyAnswers(t *testing.T) {
 	leaves := p.requester("leaves", 0, "P", "Q")
 	leaves.do(protocol.CodeUnregisterClient, fields("clientID", "leaves", "producerGroup", "P"), nil)
 	renamed := p.requester("renamed", 0, "P")
-	renamed.beat("other", "P")
+	renamed.heartbeat("other", "P")
 	gone := p.requester("gone", 0, "P")
 	gone.c.Close()
 	eventually(t, "its connection is gone", func() bool { return p.b.clients.Registry.ReplyConn("gone") == nil })
@@ -140,7 +140,7 @@ func TestReplyAnswers(t *testing.T) {
 		{"under its old id", "b", replyHeader("renamed"), 1, "push reply message fail, channel of <renamed> not found.", true},
 		{"offline", "b", replyHeader("gone"), 1, "push reply message fail, channel of <gone> not found.", true},
 		{"not taken", "b", replyHeader("refuses"), 1, "push reply message to refusesfail.", true},
-		{"to nobody", "b", sendHeader(replyTopic, 0, ""), 1, "reply message properties[REPLY_TO_CLIENT] is null", true},
+		{"to nobody", "b", SendHeader(replyTopic, 0, ""), 1, "reply message properties[REPLY_TO_CLIENT] is null", true},
 		{"later", "b", replyHeader("takes", protocol.PropDelay, "99"), 0, "", true},
 		{"too large for the log", string(large), replyHeader("takes"), 0, "", false},
 		{"too late for the timer", "b", replyHeader("takes", protocol.PropTimerDelaySec, "999999999"), 0, "", false},

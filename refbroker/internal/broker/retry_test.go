@@ -17,28 +17,28 @@ import (
 
 // sendBack sends a message back for a group.
 func (p *peer) sendBack(m *protocol.Message, group string, level int, more ...string) *protocol.Command {
-	p.t.Helper()
+	p.T.Helper()
 	f := fields(append([]string{
 		"group", group, "offset", strconv.FormatInt(m.PhysicalOffset, 10), "delayLevel", strconv.Itoa(level), "unitMode", "false",
 	}, more...)...)
-	return p.call(protocol.CodeConsumerSendMsgBack, f, nil)
+	return p.Call(protocol.CodeConsumerSendMsgBack, f, nil)
 }
 
-// quick makes all delay levels short.
-func quick(c *Config) { c.MessageDelayLevel = "1s 1s 1s 1s 1s" }
+// withShortDelays makes all delay levels one second.
+func withShortDelays(c *Config) { c.MessageDelayLevel = "1s 1s 1s 1s 1s" }
 
 // TestSendBack takes a message through a retry into the dead letter queue.
 func TestSendBack(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, quick)
-	sent := p.send("T", 0, "hard", props("TAGS", "A", "WAIT", "true"))
-	m := p.pullAll("T", 0, 1)[0]
+	p := startPeer(t, withShortDelays)
+	sent := p.Send("T", 0, "hard", props("TAGS", "A", "WAIT", "true"))
+	m := p.PullAll("T", 0, 1)[0]
 
 	began := time.Now()
 	if resp := p.sendBack(&m, "g", 1, "maxReconsumeTimes", "1"); resp.Status != 0 {
 		t.Fatalf("send back: code %d %s", resp.Status, resp.Remark)
 	}
-	again := p.pullAll("%RETRY%g", 0, 1)[0]
+	again := p.PullAll("%RETRY%g", 0, 1)[0]
 	if d := time.Since(began); d < 950*time.Millisecond {
 		t.Errorf("retried after %s, want 1 s", d)
 	}
@@ -60,7 +60,7 @@ func TestSendBack(t *testing.T) {
 	if resp := p.sendBack(&again, "g", 0, "maxReconsumeTimes", "1"); resp.Status != 0 {
 		t.Fatalf("send back again: code %d %s", resp.Status, resp.Remark)
 	}
-	dead := p.pullAll("%DLQ%g", 0, 1)[0]
+	dead := p.PullAll("%DLQ%g", 0, 1)[0]
 	topic, _ := protocol.Property(dead.Properties, "RETRY_TOPIC")
 	delay, _ := protocol.Property(dead.Properties, "DELAY")
 	if dead.ReconsumeTimes != 2 || topic != "T" || delay != "0" {
@@ -72,18 +72,18 @@ func TestSendBack(t *testing.T) {
 
 	g := protocol.NewSubscriptionGroupConfig("g")
 	g.RetryQueueNums = 4
-	p.ok(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &g)
+	p.MustCall(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &g)
 	p.sendBack(&m, "g", 1)
 	if c := p.b.tables.Topics.Get("%RETRY%g"); c.ReadQueueNums != 4 || c.WriteQueueNums != 4 {
 		t.Errorf("a group of four retry queues has %+v", c.TopicConfig)
 	}
 	g.RetryQueueNums = admin.MaxQueues + 1
-	if resp := p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &g); resp.Status == 0 {
+	if resp := p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &g); resp.Status == 0 {
 		t.Error("a group has more retry queues than a topic may have")
 	}
 }
 
-func TestSendBackRefusals(t *testing.T) {
+func TestSendBackRejections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.AutoCreateSubscription = false })
 	none := protocol.NewSubscriptionGroupConfig("none")
@@ -91,8 +91,8 @@ func TestSendBackRefusals(t *testing.T) {
 	long := strings.Repeat("g", protocol.MaxGroupName-len(protocol.PrefixRetry))
 	p.b.tables.Groups.Update(none, protocol.NewSubscriptionGroupConfig(long), protocol.NewSubscriptionGroupConfig("g"), protocol.NewSubscriptionGroupConfig("reader"),
 		protocol.NewSubscriptionGroupConfig("of/Java")) // which checks no name
-	p.send("T", 0, "m", "")
-	m := p.pullAll("T", 0, 1)[0]
+	p.Send("T", 0, "m", "")
+	m := p.PullAll("T", 0, 1)[0]
 	if resp := p.sendBack(&m, "unknown", 0); resp.Status != 26 {
 		t.Errorf("unknown group: code %d", resp.Status)
 	}
@@ -108,52 +108,52 @@ func TestSendBackRefusals(t *testing.T) {
 	if resp := p.sendBack(&m, "g", -1); resp.Status != 0 {
 		t.Errorf("negative level: code %d %s", resp.Status, resp.Remark)
 	}
-	p.pullAll("%DLQ%g", 0, 1)
+	p.PullAll("%DLQ%g", 0, 1)
 	if resp := p.sendBack(&m, long, -1); resp.Status != 0 {
 		t.Fatalf("group with the longest name: code %d %s", resp.Status, resp.Remark)
 	}
-	p.pullAll(meta.DLQTopic(long), 0, 1)
+	p.PullAll(meta.DLQTopic(long), 0, 1)
 }
 
-// TestSendToRetryTopic goes to the dead letter queue when tried too often, or
-// at once for ordered consumers.
+// TestSendToRetryTopic: a message goes to the dead letter queue after too many attempts, or at once for orderly
+// consumers.
 func TestSendToRetryTopic(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	h := sendHeader("%RETRY%g", 0, props("DELAY", "2", "TAGS", "A"))
+	h := SendHeader("%RETRY%g", 0, props("DELAY", "2", "TAGS", "A"))
 	h.ReconsumeTimes, h.MaxReconsumeTimes, h.HasMaxReconsumeTimes = 4, 3, true
-	if resp := p.trySend(h, "often"); resp.Status != 0 {
+	if resp := p.TrySend(h, "often"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
-	p.ok(protocol.CodeLockBatchMQ, nil, &protocol.LockBatchBody{ConsumerGroup: "ordered", ClientID: "c1", MQSet: []protocol.MessageQueue{{Topic: "T"}}})
-	h = sendHeader("%RETRY%ordered", 0, "")
-	if resp := p.trySend(h, "ordered"); resp.Status != 0 {
+	p.MustCall(protocol.CodeLockBatchMQ, nil, &protocol.LockBatchBody{ConsumerGroup: "ordered", ClientID: "c1", MQSet: []protocol.MessageQueue{{Topic: "T"}}})
+	h = SendHeader("%RETRY%ordered", 0, "")
+	if resp := p.TrySend(h, "ordered"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
-	dead := p.pullAll("%DLQ%g", 0, 1)[0]
+	dead := p.PullAll("%DLQ%g", 0, 1)[0]
 	if delay, _ := protocol.Property(dead.Properties, "DELAY"); delay != "-1" || string(dead.Body) != "often" {
 		t.Errorf("dead letter %s with DELAY %s", dead.Body, delay)
 	}
-	p.pullAll("%DLQ%ordered", 0, 1)
+	p.PullAll("%DLQ%ordered", 0, 1)
 }
 
-// TestDelayLevels delivers not too early, in order, with Java's properties. That it
-// is on time TestDeliveryTimes shows, on a clock of its own.
+// TestDelayLevels: messages are delivered in order, not early, and with Java's properties.
+// delay.TestDeliveryTimes checks on a fake clock that they are not late.
 func TestDelayLevels(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	began := time.Now()
 	for i := range 3 {
-		resp := p.send("T", 2, fmt.Sprint("m", i), props("DELAY", "1", "TIMER_DELAY_SEC", "9"))
+		resp := p.Send("T", 2, fmt.Sprint("m", i), props("DELAY", "1", "TIMER_DELAY_SEC", "9"))
 		if resp.QueueID != 2 {
 			t.Errorf("answer names queue %d, want 2", resp.QueueID)
 		}
 	}
-	got := p.pull(pullHeader("g", "SCHEDULE_TOPIC_XXXX", 0, 0, 5*time.Second, "*"))
-	if len(got.messages) == 0 || got.messages[0].Topic != "SCHEDULE_TOPIC_XXXX" {
-		t.Fatalf("schedule topic: code %d %s", got.code, got.remark)
+	got := p.Pull(PullHeader("g", "SCHEDULE_TOPIC_XXXX", 0, 0, 5*time.Second, "*"))
+	if len(got.Messages) == 0 || got.Messages[0].Topic != "SCHEDULE_TOPIC_XXXX" {
+		t.Fatalf("schedule topic: code %d %s", got.Code, got.Remark)
 	}
-	all := p.pullAll("T", 2, 3)
+	all := p.PullAll("T", 2, 3)
 	if d := time.Since(began); d < 990*time.Millisecond {
 		t.Errorf("delivered after %s", d)
 	}
@@ -175,9 +175,9 @@ func TestDelayLevels(t *testing.T) {
 
 func TestDelayAboveTheHighestLevel(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, quick)
-	p.send("T", 0, "m", props("DELAY", "99"))
-	m := p.pullAll("T", 0, 1)[0]
+	p := startPeer(t, withShortDelays)
+	p.Send("T", 0, "m", props("DELAY", "99"))
+	m := p.PullAll("T", 0, 1)[0]
 	if v, _ := protocol.Property(m.Properties, "DELAY"); v != "5" {
 		t.Errorf("DELAY %s, want 5", v)
 	}
@@ -193,14 +193,14 @@ func TestDelayAcrossRestart(t *testing.T) {
 	cfg := testConfig(storetest.TempDir(t))
 	cfg.MessageDelayLevel = "1s 2s"
 	p := startWith(t, cfg)
-	p.send("T", 0, "before", props("DELAY", "1"))
-	p.pullAll("T", 0, 1)
-	p.send("T", 0, "waits", props("DELAY", "2"))
+	p.Send("T", 0, "before", props("DELAY", "1"))
+	p.PullAll("T", 0, 1)
+	p.Send("T", 0, "waits", props("DELAY", "2"))
 	eventually(t, "message scheduled", func() bool { return p.b.store.MaxOffset(protocol.TopicSchedule, 1) == 1 })
 	p.close()
 
 	p = startWith(t, cfg)
-	all := p.pullAll("T", 0, 2)
+	all := p.PullAll("T", 0, 2)
 	if string(all[0].Body) != "before" || string(all[1].Body) != "waits" {
 		t.Errorf("got %s, %s", all[0].Body, all[1].Body)
 	}

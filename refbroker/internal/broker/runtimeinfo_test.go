@@ -15,8 +15,8 @@ import (
 func TestRuntimeInfo(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
-	p.pullAll("T", 0, 1)
+	p.Send("T", 0, "m", "")
+	p.PullAll("T", 0, 1)
 	table := p.runtimeInfo()
 	const size = `[\d.]+ ([KMGTPE]i)?B`
 	for pattern, keys := range map[string][]string{
@@ -56,10 +56,10 @@ func TestRuntimeInfo(t *testing.T) {
 }
 
 func (p *peer) runtimeInfo() map[string]string {
-	p.t.Helper()
+	p.T.Helper()
 	var table protocol.KVTable
-	if err := protocol.Unmarshal(p.ok(protocol.CodeGetBrokerRuntimeInfo, nil, nil).Body, &table); err != nil {
-		p.t.Fatal(err)
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetBrokerRuntimeInfo, nil, nil).Body, &table); err != nil {
+		p.T.Fatal(err)
 	}
 	return table.Table
 }
@@ -68,7 +68,7 @@ func (p *peer) runtimeInfo() map[string]string {
 func TestSettingsForTools(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.File, _ = conf.Parse("f", []byte("useTLS=false")); c.Enable = "true" })
-	got, err := conf.Parse("answer", p.ok(protocol.CodeGetBrokerConfig, nil, nil).Body)
+	got, err := conf.Parse("answer", p.MustCall(protocol.CodeGetBrokerConfig, nil, nil).Body)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,9 +10,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestSendRefusals compares the codes and remarks of rejected sends with Java's. If a row
+// TestSendRejections compares the codes and remarks of rejected sends with Java's. If a row
 // breaks two rules, the response is that for the one which Java checks first.
-func TestSendRefusals(t *testing.T) {
+func TestSendRejections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.MaxMessageSize = 1 << 20 })
 	p.b.tables.Topics.Update(
@@ -29,27 +29,27 @@ func TestSendRefusals(t *testing.T) {
 		code   protocol.ResponseCode
 		remark string
 	}{
-		{"no body", sendHeader("", 0, ""), "", 1, "body"},
-		{"blank topic", sendHeader(" ", 0, ""), "b", 29, "The specified topic is blank."},
-		{"illegal topic", sendHeader("a b", 0, ""), "b", 29, "contains illegal characters"},
-		{"long topic", sendHeader(long, 0, ""), "b", 29, "longer than topic max length"},
-		{"schedule topic", sendHeader("SCHEDULE_TOPIC_XXXX", 99, ""), "b", 16, "Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden."},
-		{"half topic", sendHeader("RMQ_SYS_TRANS_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
-		{"op topic", sendHeader("RMQ_SYS_TRANS_OP_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
-		{"max checks topic", sendHeader("TRANS_CHECK_MAX_TIME_TOPIC", 0, ""), "b", 16, "is forbidden"},
-		{"self test topic", sendHeader("SELF_TEST_TOPIC", 0, ""), "b", 16, "is forbidden"},
-		{"moved topic", sendHeader("OFFSET_MOVED_EVENT", 0, ""), "b", 16, "is forbidden"},
+		{"no body", SendHeader("", 0, ""), "", 1, "body"},
+		{"blank topic", SendHeader(" ", 0, ""), "b", 29, "The specified topic is blank."},
+		{"illegal topic", SendHeader("a b", 0, ""), "b", 29, "contains illegal characters"},
+		{"long topic", SendHeader(long, 0, ""), "b", 29, "longer than topic max length"},
+		{"schedule topic", SendHeader("SCHEDULE_TOPIC_XXXX", 99, ""), "b", 16, "Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden."},
+		{"half topic", SendHeader("RMQ_SYS_TRANS_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
+		{"op topic", SendHeader("RMQ_SYS_TRANS_OP_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
+		{"max checks topic", SendHeader("TRANS_CHECK_MAX_TIME_TOPIC", 0, ""), "b", 16, "is forbidden"},
+		{"self test topic", SendHeader("SELF_TEST_TOPIC", 0, ""), "b", 16, "is forbidden"},
+		{"moved topic", SendHeader("OFFSET_MOVED_EVENT", 0, ""), "b", 16, "is forbidden"},
 		{"no template", withTemplate("NoTemplate"), "b", 17, "topic[new] not exist, apply first please!"},
 		{"unknown template", withTemplate("nowhere"), "b", 17, "not exist"},
-		{"queue too high", sendHeader("C", 1, ""), "b", 29, "request queueId[1] is illegal, TopicConfig [topicName=C, readQueueNums=1, writeQueueNums=1, perm=RW-"},
-		{"no queue to choose", sendHeader("Closed", -1, ""), "b", 1, "has no queue to write to"},
-		{"compaction without key", sendHeader("C", 0, ""), "b", 13, "Required message key is missing"},
-		{"body too big", sendHeader("Big", 0, ""), big, 13, "msg body length limit 1048576B, msg properties length limit 32KB."},
-		{"properties too big", sendHeader("Big", 0, props("p", strings.Repeat("v", 32760))), "b", 13, "limit 32KB"},
-		{"retry of an illegal group", sendHeader("%RETRY%", 0, ""), "b", 26, "subscription group not exist"},
+		{"queue too high", SendHeader("C", 1, ""), "b", 29, "request queueId[1] is illegal, TopicConfig [topicName=C, readQueueNums=1, writeQueueNums=1, perm=RW-"},
+		{"no queue to choose", SendHeader("Closed", -1, ""), "b", 1, "has no queue to write to"},
+		{"compaction without key", SendHeader("C", 0, ""), "b", 13, "Required message key is missing"},
+		{"body too big", SendHeader("Big", 0, ""), big, 13, "msg body length limit 1048576B, msg properties length limit 32KB."},
+		{"properties too big", SendHeader("Big", 0, props("p", strings.Repeat("v", 32760))), "b", 13, "limit 32KB"},
+		{"retry of an illegal group", SendHeader("%RETRY%", 0, ""), "b", 26, "subscription group not exist"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			resp := p.trySend(tc.h, tc.body)
+			resp := p.TrySend(tc.h, tc.body)
 			if resp.Status != tc.code || !strings.Contains(resp.Remark, tc.remark) {
 				t.Errorf("code %d %q, want %d %q", resp.Status, resp.Remark, tc.code, tc.remark)
 			}
@@ -66,7 +66,7 @@ func TestSendRefusals(t *testing.T) {
 }
 
 func withTemplate(name string) *protocol.SendMessageRequestHeader {
-	h := sendHeader("new", 0, "")
+	h := SendHeader("new", 0, "")
 	h.DefaultTopic = name
 	return h
 }
@@ -74,7 +74,7 @@ func withTemplate(name string) *protocol.SendMessageRequestHeader {
 func TestSendBeforeAllowed(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.StartAcceptSendRequest = time.Now().Add(time.Hour).UnixMilli() })
-	if resp := p.trySend(sendHeader("T", 0, ""), "b"); resp.Status != 1 || !strings.HasPrefix(resp.Remark, "broker unable to service, until ") {
+	if resp := p.TrySend(SendHeader("T", 0, ""), "b"); resp.Status != 1 || !strings.HasPrefix(resp.Remark, "broker unable to service, until ") {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 }
@@ -85,10 +85,10 @@ func TestReadOnlyBroker(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerPermission = protocol.PermRead })
 	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "Ord", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Order: true})
-	if resp := p.trySend(sendHeader("Ord", 0, ""), "b"); resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
+	if resp := p.TrySend(SendHeader("Ord", 0, ""), "b"); resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
 		t.Errorf("ordered topic: code %d %q", resp.Status, resp.Remark)
 	}
-	p.send("Any", 0, "b", "")
+	p.Send("Any", 0, "b", "")
 }
 
 func TestAutoCreatedTopics(t *testing.T) {
@@ -104,9 +104,9 @@ func TestAutoCreatedTopics(t *testing.T) {
 		{"cluster", "DefaultCluster", 99, 16},
 		{"broker", "broker-t", 99, 1},
 	} {
-		h := sendHeader(tc.topic, -1, "")
+		h := SendHeader(tc.topic, -1, "")
 		h.DefaultTopic, h.DefaultTopicQueueNums = tc.template, tc.asked
-		p.trySend(h, "b")
+		p.TrySend(h, "b")
 		c := p.b.tables.Topics.Get(tc.topic)
 		if c == nil || c.WriteQueueNums != tc.queues || c.ReadQueueNums != tc.queues || c.Perm != 6 {
 			t.Errorf("%s: %+v, want %d queues", tc.topic, c, tc.queues)
@@ -117,10 +117,10 @@ func TestAutoCreatedTopics(t *testing.T) {
 func TestNoAutoCreation(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.AutoCreateTopicEnable = false })
-	if resp := p.trySend(sendHeader("T", 0, ""), "b"); resp.Status != protocol.RespTopicNotExist {
+	if resp := p.TrySend(SendHeader("T", 0, ""), "b"); resp.Status != protocol.RespTopicNotExist {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
-	p.send("%RETRY%g", 0, "b", "") // always there
+	p.Send("%RETRY%g", 0, "b", "") // always there
 }
 
 // TestStoredProperties checks which of a client's properties reach the log.
@@ -134,8 +134,8 @@ func TestStoredProperties(t *testing.T) {
 		{"broker's replaced", props("MSG_REGION", "x", "POP_CK", "y", "a", "1", "CLUSTER", "z"), props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
 	} {
 		topic := fmt.Sprint("T", i)
-		p.send(topic, 0, "b", tc.sent)
-		got := p.pullAll(topic, 0, 1)[0].Properties
+		p.Send(topic, 0, "b", tc.sent)
+		got := p.PullAll(topic, 0, 1)[0].Properties
 		want := tc.want
 		if strings.Contains(want, "*") {
 			key, _ := protocol.Property(got, protocol.PropUniqKey)
@@ -154,10 +154,10 @@ func TestBatch(t *testing.T) {
 	for i := range 3 {
 		body = protocol.AppendBatchItem(body, int32(i), fmt.Append(nil, "m", i), props("TAGS", fmt.Sprint("t", i)))
 	}
-	h := sendHeader("T", 2, props("b", "common"))
+	h := SendHeader("T", 2, props("b", "common"))
 	h.Batch = true
 	send := func(h *protocol.SendMessageRequestHeader, body []byte) *protocol.Command {
-		return p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
+		return p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
 	}
 	resp := send(h, body)
 	var got protocol.SendMessageResponseHeader
@@ -165,7 +165,7 @@ func TestBatch(t *testing.T) {
 		t.Fatalf("code %d %s, %v", resp.Status, resp.Remark, err)
 	}
 	ids := strings.Split(got.MsgID, ",")
-	all := p.pullAll("T", 2, 3)
+	all := p.PullAll("T", 2, 3)
 	for i := range all {
 		m := &all[i]
 		_, at, err := protocol.ParseOffsetMsgID(ids[i])
@@ -178,9 +178,9 @@ func TestBatch(t *testing.T) {
 			t.Errorf("message %d: %+v", i, m)
 		}
 	}
-	retry := sendHeader("%RETRY%g", 0, "")
+	retry := SendHeader("%RETRY%g", 0, "")
 	retry.Batch = true
-	delayed := sendHeader("T", 0, props("DELAY", "1"))
+	delayed := SendHeader("T", 0, props("DELAY", "1"))
 	delayed.Batch = true
 	for name, resp := range map[string]*protocol.Command{"retry topic": send(retry, body), "delay": send(delayed, body)} {
 		if resp.Status != protocol.RespMessageIllegal {
@@ -192,7 +192,7 @@ func TestBatch(t *testing.T) {
 	for len(many) < 4<<20-100 {
 		many = protocol.AppendBatchItem(many, 0, nil, "")
 	}
-	wide := sendHeader("T", 0, props("b", strings.Repeat("x", 30_000)))
+	wide := SendHeader("T", 0, props("b", strings.Repeat("x", 30_000)))
 	wide.Batch = true
 	if resp := send(wide, many); resp.Status != protocol.RespMessageIllegal {
 		t.Errorf("gigabytes of properties: code %d %s, want 13", resp.Status, resp.Remark)
@@ -211,12 +211,12 @@ func TestBatchIDs(t *testing.T) {
 	for _, id := range []string{"first", "second"} {
 		body = protocol.AppendBatchItem(body, 0, []byte("m"), props("UNIQ_KEY", id))
 	}
-	h := sendHeader("T", 1, props("UNIQ_KEY", "all", "WAIT", "true"))
+	h := SendHeader("T", 1, props("UNIQ_KEY", "all", "WAIT", "true"))
 	h.Batch = true
-	if resp := p.invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}); resp.Status != 0 {
+	if resp := p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
-	all := p.pullAll("T", 1, 2)
+	all := p.PullAll("T", 1, 2)
 	for i, want := range []string{"first", "second"} {
 		id, _ := protocol.Property(all[i].Properties, "UNIQ_KEY")
 		if wait, _ := protocol.Property(all[i].Properties, "WAIT"); id != want || wait != "true" {
@@ -230,12 +230,12 @@ func TestBatchIDs(t *testing.T) {
 func TestSyncFlush(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.FlushDiskType = "SYNC_FLUSH" })
-	p.send("T", 0, "first", "")
+	p.Send("T", 0, "first", "")
 	const n = 200
 	done := make(chan string, n)
 	for i := range n {
-		cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: sendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i)}
-		err := p.c.Go(p.b.Addr(), cmd, func(resp *protocol.Command, err error) {
+		cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: SendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i)}
+		err := p.Conn.Go(p.b.Addr(), cmd, func(resp *protocol.Command, err error) {
 			switch {
 			case err != nil:
 				done <- err.Error()
@@ -254,7 +254,7 @@ func TestSyncFlush(t *testing.T) {
 			t.Fatal(problem)
 		}
 	}
-	for i, m := range p.pullAll("T", 0, n+1)[1:] {
+	for i, m := range p.PullAll("T", 0, n+1)[1:] {
 		if want := fmt.Sprint("m", i); string(m.Body) != want {
 			t.Fatalf("message %d is %s: order of one connection is lost", i, m.Body)
 		}
@@ -277,12 +277,12 @@ func TestWaitProperty(t *testing.T) {
 func TestOnewaySend(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "first", "")
-	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: sendHeader("T", 0, ""), Body: []byte("quiet")}
-	if err := p.c.Oneway(p.b.Addr(), cmd); err != nil {
+	p.Send("T", 0, "first", "")
+	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: SendHeader("T", 0, ""), Body: []byte("quiet")}
+	if err := p.Conn.Oneway(p.b.Addr(), cmd); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.pullAll("T", 0, 2); string(got[1].Body) != "quiet" {
+	if got := p.PullAll("T", 0, 2); string(got[1].Body) != "quiet" {
 		t.Errorf("second message %s", got[1].Body)
 	}
 }

@@ -19,26 +19,26 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// of returns settings of a broker that is known to a name server.
-func of(names *namesrv.NameServer, change func(*Config)) func(*Config) {
+// WithNameServer returns settings of a broker that is known to a name server.
+func WithNameServer(names *namesrv.NameServer, change func(*Config)) func(*Config) {
 	return func(c *Config) {
 		c.NamesrvAddr = names.Addr().String()
 		change(c)
 	}
 }
 
-func slaveOf(c *Config) { c.BrokerRole, c.BrokerID, c.SlaveReadEnable = RoleSlave, 1, true }
+func AsSlave(c *Config) { c.BrokerRole, c.BrokerID, c.SlaveReadEnable = RoleSlave, 1, true }
 
 // TestSlave follows topics, groups, messages and offsets to a slave, which is
 // read from, also when its master is gone.
 func TestSlave(t *testing.T) {
 	t.Parallel()
-	names := startNames(t)
-	master := startPeer(t, of(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
-	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); c.SlaveSyncInterval = 20 }))
+	names := StartNameServer(t)
+	master := startPeer(t, WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
+	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); c.SlaveSyncInterval = 20 }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	for _, body := range []string{"one", "two", "three"} {
-		master.send("T", 1, body, "")
+		master.Send("T", 1, body, "")
 	}
 	if _, err := master.b.tables.Topics.SetMapping(protocol.NewTopicConfig("Static"), &statictopic.Mapping{}, false); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestSlave(t *testing.T) {
 		static := slave.b.tables.Topics.Get("Static")
 		return static != nil && static.Mapping != nil
 	})
-	master.pullAll("T", 1, 3)
+	master.PullAll("T", 1, 3)
 	eventually(t, "messages from the master", func() bool {
 		records, next, err := slave.b.replica.FetchCompacted("T", 1, 1)
 		size, _ := protocol.RecordSize(records)
@@ -56,49 +56,49 @@ func TestSlave(t *testing.T) {
 	if records, next, err := slave.b.replica.FetchCompacted("T", 1, 3); len(records) > 0 || next != store.NoLimit || err != nil {
 		t.Errorf("after the last message: %d bytes, go on at %d, %v", len(records), next, err)
 	}
-	master.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "1", "commitOffset", "2"), nil)
-	master.send("T2", 0, "m", "")
-	master.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T2", "queueId", "0", "commitOffset", "1"), nil)
+	master.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "1", "commitOffset", "2"), nil)
+	master.Send("T2", 0, "m", "")
+	master.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T2", "queueId", "0", "commitOffset", "1"), nil)
 	eventually(t, "offsets on the slave", func() bool {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "reader"}, 1) == 2 && slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == 1
 	})
-	master.ok(protocol.CodeDeleteTopicInBroker, fields("topic", "T2"), nil)
+	master.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T2"), nil)
 	eventually(t, "no offset of a deleted topic on the slave", func() bool {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == -1
 	})
-	if got := slave.trySend(sendHeader("T", 1, ""), "four"); got.Status != protocol.RespSystemBusy {
+	if got := slave.TrySend(SendHeader("T", 1, ""), "four"); got.Status != protocol.RespSystemBusy {
 		t.Errorf("a send to the slave: code %d %s", got.Status, got.Remark)
 	}
 	if !master.b.ha.Status().Master || slave.b.ha.Status().Master {
 		t.Error("who is master?")
 	}
 	eventually(t, "a consumer that is ahead of the slave is sent to the master", func() bool {
-		return slave.pull(pullHeader("reader", "T", 1, 9, 0, "*")).code == protocol.RespPullRetryImmediately
+		return slave.Pull(PullHeader("reader", "T", 1, 9, 0, "*")).Code == protocol.RespPullRetryImmediately
 	})
-	if got := slave.pull(pullHeader("reader", "T", 1, 3, time.Millisecond, "*")); got.code != protocol.RespPullNotFound {
-		t.Errorf("a consumer that has read everything gets code %d, want it to wait", got.code)
+	if got := slave.Pull(PullHeader("reader", "T", 1, 3, time.Millisecond, "*")); got.Code != protocol.RespPullNotFound {
+		t.Errorf("a consumer that has read everything gets code %d, want it to wait", got.Code)
 	}
 	master.close()
-	if got := slave.pullAll("T", 1, 3); string(got[2].Body) != "three" {
+	if got := slave.PullAll("T", 1, 3); string(got[2].Body) != "three" {
 		t.Errorf("the slave has %s", got[2].Body)
 	}
-	slave.correctsNoOffset()
-	if m, s := master.inMemory(), slave.inMemory(); m <= 0 || m/40 != s/30 {
+	slave.checkNoOffsetCorrection()
+	if m, s := master.bytesInMemory(), slave.bytesInMemory(); m <= 0 || m/40 != s/30 {
 		t.Errorf("taken to be in memory: %d of the master, %d of the slave, want 40 to 30", m, s)
 	}
 }
 
-// inMemory returns how many bytes at the end of the log are taken to be in memory.
-func (p *peer) inMemory() int {
+// bytesInMemory returns how many bytes at the end of the log count as in memory.
+func (p *peer) bytesInMemory() int {
 	end := p.b.store.MaxPhysical()
 	return sort.Search(1<<50, func(n int) bool { return !p.b.store.InMemory(end - int64(n)) }) - 1
 }
 
-// correctsNoOffset asks a slave for messages that it lacks, of T with three in
-// queue 1 and none in queue 2. Its master may have them.
-func (p *peer) correctsNoOffset() {
-	p.t.Helper()
-	eventually(p.t, "the master's end", func() bool { return !p.b.role.MasterReachable() })
+// checkNoOffsetCorrection pulls messages that a slave lacks and its master may have. T has three in queue 1 and
+// none in queue 2.
+func (p *peer) checkNoOffsetCorrection() {
+	p.T.Helper()
+	eventually(p.T, "the master's end", func() bool { return !p.b.role.MasterReachable() })
 	for _, row := range []struct {
 		queue    int32
 		at, next int64
@@ -110,24 +110,24 @@ func (p *peer) correctsNoOffset() {
 		{1, 9, 3, protocol.RespPullOffsetMoved, "true"},
 		{2, 5, 0, protocol.RespPullOffsetMoved, "true"},
 	} {
-		p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("offsetCheckInSlave="+row.check+"\n"))
-		got := p.pull(pullHeader("reader", "T", row.queue, row.at, 0, "*"))
-		if got.code != row.code || got.h.NextBeginOffset != row.next {
-			p.t.Errorf("%+v: code %d, next %d", row, got.code, got.h.NextBeginOffset)
+		p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("offsetCheckInSlave="+row.check+"\n"))
+		got := p.Pull(PullHeader("reader", "T", row.queue, row.at, 0, "*"))
+		if got.Code != row.code || got.Header.NextBeginOffset != row.next {
+			p.T.Errorf("%+v: code %d, next %d", row, got.Code, got.Header.NextBeginOffset)
 		}
 	}
 }
 
-// TestForgottenTopic: a slave has made queues from records of a topic that its master has
+// TestSlaveDeletesOrphanQueues: a slave has made queues from records of a topic that its master has
 // deleted meanwhile. It deletes these queues, and no others.
-func TestForgottenTopic(t *testing.T) {
+func TestSlaveDeletesOrphanQueues(t *testing.T) {
 	t.Parallel()
-	names := startNames(t)
-	master := startPeer(t, of(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
-	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); c.SlaveSyncInterval = 20 }))
+	names := StartNameServer(t)
+	master := startPeer(t, WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
+	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); c.SlaveSyncInterval = 20 }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
-	master.send("T", 0, "stays", "")
-	master.send("T", 0, "later", props("DELAY", "18"))
+	master.Send("T", 0, "stays", "")
+	master.Send("T", 0, "later", props("DELAY", "18"))
 	m := &protocol.Message{Topic: "Gone", Body: []byte("m"), BornHost: master.b.storeHost, StoreHost: master.b.storeHost}
 	if res := master.b.store.Append(m); res.Status != store.PutOK { // as of a topic whose settings are deleted
 		t.Fatal(res.Status)
@@ -143,15 +143,15 @@ func TestForgottenTopic(t *testing.T) {
 // offsets that only it still has.
 func TestMasterWithoutItsStore(t *testing.T) {
 	t.Parallel()
-	names := startNames(t)
+	names := StartNameServer(t)
 	cfg := testConfig(storetest.TempDir(t))
-	ownAddress(&cfg)
+	OwnAddress(&cfg)
 	cfg.NamesrvAddr, cfg.BrokerRole, cfg.InSyncReplicas = names.Addr().String(), config.RoleSyncMaster, 2
 	master := startWith(t, cfg)
-	slave := startPeer(t, of(names, func(c *Config) { slaveOf(c); c.SlaveSyncInterval = 20 }))
+	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); c.SlaveSyncInterval = 20 }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
-	master.send("T", 0, "m", "")
-	master.ok(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
+	master.Send("T", 0, "m", "")
+	master.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
 	offset := func() int64 {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0)
 	}
@@ -182,23 +182,23 @@ func TestMasterWithoutItsStore(t *testing.T) {
 func TestSyncMasterAlone(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 50 })
-	if got := p.trySend(sendHeader("T", 0, ""), "alone"); got.Status != protocol.RespFlushSlaveTimeout {
+	if got := p.TrySend(SendHeader("T", 0, ""), "alone"); got.Status != protocol.RespFlushSlaveTimeout {
 		t.Errorf("code %d %s, want %d", got.Status, got.Remark, protocol.RespFlushSlaveTimeout)
 	}
-	p.send("T", 0, "does not wait", props(protocol.PropWait, "false"))
-	got := p.pullAll("T", 0, 2)
+	p.Send("T", 0, "does not wait", props(protocol.PropWait, "false"))
+	got := p.PullAll("T", 0, 2)
 	if string(got[0].Body) != "alone" {
 		t.Errorf("stored %s", got[0].Body)
 	}
 	if got := p.sendBack(&got[0], "g", 3); got.Status != protocol.RespSuccess {
 		t.Errorf("sent back: code %d %s, and the consumer stores it once more", got.Status, got.Remark)
 	}
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC_MASTER\n"))
-	p.send("T", 0, "asynchronous", "")
-	if got := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC\n")); got.Status != protocol.RespInvalidParameter {
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC_MASTER\n"))
+	p.Send("T", 0, "asynchronous", "")
+	if got := p.Call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC\n")); got.Status != protocol.RespInvalidParameter {
 		t.Errorf("a role that is none: code %d", got.Status)
 	}
-	if got := p.call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=SLAVE\n")); got.Status != protocol.RespInvalidParameter {
+	if got := p.Call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=SLAVE\n")); got.Status != protocol.RespInvalidParameter {
 		t.Errorf("a master becomes slave by a setting: code %d %s", got.Status, got.Remark)
 	}
 }
@@ -207,15 +207,15 @@ func TestSyncMasterAlone(t *testing.T) {
 // because that one may be its successor.
 func TestLeavingMaster(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t)
-	p := startWith(t, g.join(func(c *Config) { c.AllAckInSyncStateSet, c.SlaveTimeout, c.RecallMessageEnable = false, 50, true }))
-	other := startWith(t, g.join())
-	p.inSync(2)
-	p.send("T", 0, "m", "")
+	g := StartGroup(t)
+	p := startWith(t, g.ReplicaConfig(func(c *Config) { c.AllAckInSyncStateSet, c.SlaveTimeout, c.RecallMessageEnable = false, 50, true }))
+	other := startWith(t, g.ReplicaConfig())
+	p.awaitInSync(2)
+	p.Send("T", 0, "m", "")
 	end := p.b.store.MaxPhysical()
 	eventually(t, "the message on a replica", func() bool { return other.b.store.MaxPhysical() >= end })
 	set, epoch := p.b.ha.SyncStateSet()
-	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // who leads already, and copies nothing any more
+	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // a replica that is already master, and no longer replicates
 	p.b.role.BeginHandover()
 	kept := make(put.StatusChan, 1)
 	p.b.ha.AwaitAcks(end, p.b.role.EffectiveAcks(0), kept)
@@ -225,7 +225,7 @@ func TestLeavingMaster(t *testing.T) {
 	if p.b.role.CanAck(store.FlushSlaveTimeout) {
 		t.Error("the successor may lack a recall, and it is acknowledged")
 	}
-	if got := p.call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); got.Status != protocol.RespServiceNotAvailable {
+	if got := p.Call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); got.Status != protocol.RespServiceNotAvailable {
 		t.Errorf("a recall: code %d %s", got.Status, got.Remark)
 	}
 }
@@ -234,25 +234,25 @@ func TestLeavingMaster(t *testing.T) {
 // nor a recall blocks the only worker. The consumer is answered before it gives up.
 func TestSendBackHoldsNoWorker(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, fine, func(c *Config) {
+	p := startPeer(t, withFineTimer, func(c *Config) {
 		c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout, c.SendMessageThreads = config.RoleSyncMaster, 2, 600_000, 1
 		c.RecallMessageEnable, c.BrokerFastFailureEnable = true, false
 	})
-	timed := p.send("T", 0, "timed", props(protocol.PropWait, "false", protocol.PropTimerDelaySec, "1000"))
-	p.send("T", 0, "m", props(protocol.PropWait, "false"))
-	m := p.pullAll("T", 0, 1)[0]
+	timed := p.Send("T", 0, "timed", props(protocol.PropWait, "false", protocol.PropTimerDelaySec, "1000"))
+	p.Send("T", 0, "m", props(protocol.PropWait, "false"))
+	m := p.PullAll("T", 0, 1)[0]
 	back := fields("group", "g", "offset", number(m.PhysicalOffset), "delayLevel", "3")
 	for _, cmd := range []*protocol.Command{
 		{Code: protocol.CodeRecallMessage, Fields: fields("topic", "T", "recallHandle", timed.RecallHandle)},
 		{Code: protocol.CodeConsumerSendMsgBack, Fields: back},
 	} {
-		if err := p.c.Oneway(p.b.Addr(), cmd); err != nil {
+		if err := p.Conn.Oneway(p.b.Addr(), cmd); err != nil {
 			t.Fatal(err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	resp, err := p.c.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: back})
+	resp, err := p.Conn.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: back})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
@@ -263,8 +263,8 @@ func TestSendBackHoldsNoWorker(t *testing.T) {
 // one has stopped.
 func TestSecondMaster(t *testing.T) {
 	t.Parallel()
-	names := startNames(t)
-	first := startPeer(t, of(names, func(*Config) {}))
+	names := StartNameServer(t)
+	first := startPeer(t, WithNameServer(names, func(*Config) {}))
 	eventually(t, "the name server knows it", func() bool { return first.b.Known(t.Context()) })
 	cfg := testConfig(storetest.TempDir(t))
 	cfg.NamesrvAddr = names.Addr().String()
@@ -284,11 +284,11 @@ func TestSecondMaster(t *testing.T) {
 // with its name belongs to another cluster.
 func TestSlaveOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	names := startNames(t)
-	master := startPeer(t, of(names, ownAddress))
+	names := StartNameServer(t)
+	master := startPeer(t, WithNameServer(names, OwnAddress))
 	eventually(t, "the name server knows it", func() bool { return master.b.Known(t.Context()) })
 	cfg := testConfig(storetest.TempDir(t))
-	slaveOf(&cfg)
+	AsSlave(&cfg)
 	cfg.NamesrvAddr, cfg.BrokerClusterName = names.Addr().String(), "another"
 	foreign, err := New(cfg, testLog(t))
 	if err != nil {

@@ -19,17 +19,17 @@ func sqlSub(topic, expression string, version int64) protocol.SubscriptionData {
 	return protocol.SubscriptionData{Topic: topic, SubString: expression, SubVersion: version, ExpressionType: protocol.ExpressionSQL92}
 }
 
-// heard is a pull that uses the subscription from the heartbeats.
-func heard(group, topic string, offset, version int64, wait time.Duration) *protocol.PullMessageRequestHeader {
-	h := pullHeader(group, topic, 0, offset, wait, "")
+// heartbeatPull is a pull that uses the subscription from the heartbeats.
+func heartbeatPull(group, topic string, offset, version int64, wait time.Duration) *protocol.PullMessageRequestHeader {
+	h := PullHeader(group, topic, 0, offset, wait, "")
 	h.SysFlag &^= protocol.PullSubscription
 	h.SubVersion = version
 	return h
 }
 
-// inline is a pull with its own expression.
-func inline(topic, expression string) *protocol.PullMessageRequestHeader {
-	h := pullHeader("g", topic, 0, 0, 0, expression)
+// inlinePull is a pull with its own expression.
+func inlinePull(topic, expression string) *protocol.PullMessageRequestHeader {
+	h := PullHeader("g", topic, 0, 0, 0, expression)
 	h.ExpressionType = protocol.ExpressionSQL92
 	return h
 }
@@ -37,9 +37,9 @@ func inline(topic, expression string) *protocol.PullMessageRequestHeader {
 // sendNumbers sends messages m0, m1, … with the property n.
 func (p *peer) sendNumbers(topic string, n int) {
 	for i := range n {
-		p.send(topic, 0, "m"+strconv.Itoa(i), props("n", strconv.Itoa(i)))
+		p.Send(topic, 0, "m"+strconv.Itoa(i), props("n", strconv.Itoa(i)))
 	}
-	p.pullAll(topic, 0, n)
+	p.PullAll(topic, 0, n)
 }
 
 // TestSQLPull filters by the expression of heartbeats and by that of the pull.
@@ -47,10 +47,10 @@ func TestSQLPull(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withSQL)
 	p.sendNumbers("T", 6)
-	p.beat(p.c, "c", "joined", "CLUSTERING", sqlSub("T", "n > 3 OR n = 0", 5))
-	p.beat(p.c, "c", "broken", "CLUSTERING", sqlSub("T", "n >", 5))
-	p.beat(p.c, "c", "other", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "x", SubVersion: 5, ExpressionType: "FOO"})
-	unknown := inline("T", "n = 1")
+	p.heartbeat(p.Conn, "c", "joined", "CLUSTERING", sqlSub("T", "n > 3 OR n = 0", 5))
+	p.heartbeat(p.Conn, "c", "broken", "CLUSTERING", sqlSub("T", "n >", 5))
+	p.heartbeat(p.Conn, "c", "other", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "x", SubVersion: 5, ExpressionType: "FOO"})
+	unknown := inlinePull("T", "n = 1")
 	unknown.ExpressionType = "FOO"
 	for _, tc := range []struct {
 		name   string
@@ -58,25 +58,25 @@ func TestSQLPull(t *testing.T) {
 		code   protocol.ResponseCode
 		bodies string
 	}{
-		{"heartbeat", heard("joined", "T", 0, 5, 0), 0, "m0 m4 m5"},
-		{"heartbeat, later", heard("joined", "T", 2, 5, 0), 0, "m4 m5"},
-		{"heartbeat, older pull", heard("joined", "T", 0, 4, 0), 0, "m0 m4 m5"},
-		{"heartbeat, newer pull", heard("joined", "T", 0, 6, 0), 25, ""},
-		{"bad expression", heard("broken", "T", 0, 5, 0), 27, ""},
-		{"unknown type", heard("other", "T", 0, 5, 0), 27, ""},
-		{"inline", inline("T", "n BETWEEN 1 AND 2"), 0, "m1 m2"},
-		{"inline, nothing", inline("T", "n IS NULL"), 20, ""},
-		{"inline, errors", inline("T", "UNIQ_KEY > 1.0"), 20, ""},
-		{"inline, bad expression", inline("T", "n ="), 0, "m0 m1 m2 m3 m4 m5"},
+		{"heartbeat", heartbeatPull("joined", "T", 0, 5, 0), 0, "m0 m4 m5"},
+		{"heartbeat, later", heartbeatPull("joined", "T", 2, 5, 0), 0, "m4 m5"},
+		{"heartbeat, older pull", heartbeatPull("joined", "T", 0, 4, 0), 0, "m0 m4 m5"},
+		{"heartbeat, newer pull", heartbeatPull("joined", "T", 0, 6, 0), 25, ""},
+		{"bad expression", heartbeatPull("broken", "T", 0, 5, 0), 27, ""},
+		{"unknown type", heartbeatPull("other", "T", 0, 5, 0), 27, ""},
+		{"inline", inlinePull("T", "n BETWEEN 1 AND 2"), 0, "m1 m2"},
+		{"inline, nothing", inlinePull("T", "n IS NULL"), 20, ""},
+		{"inline, errors", inlinePull("T", "UNIQ_KEY > 1.0"), 20, ""},
+		{"inline, bad expression", inlinePull("T", "n ="), 0, "m0 m1 m2 m3 m4 m5"},
 		{"inline, unknown type", unknown, 0, "m0 m1 m2 m3 m4 m5"},
-		{"inline, empty", inline("T", ""), 23, ""},
-		{"tags that are none", pullHeader("g", "T", 0, 0, 0, "||"), 23, ""},
-		{"tags that are none, twice", pullHeader("g", "T", 0, 0, 0, "||||"), 23, ""},
-		{"a tag", pullHeader("g", "T", 0, 0, 0, "|||"), 20, ""},
+		{"inline, empty", inlinePull("T", ""), 23, ""},
+		{"tags that are none", PullHeader("g", "T", 0, 0, 0, "||"), 23, ""},
+		{"tags that are none, twice", PullHeader("g", "T", 0, 0, 0, "||||"), 23, ""},
+		{"a tag", PullHeader("g", "T", 0, 0, 0, "|||"), 20, ""},
 	} {
-		got := p.pull(tc.h)
-		if bodies := strings.Join(got.bodies(), " "); got.code != tc.code || bodies != tc.bodies {
-			t.Errorf("%s: code %d %s, %q; want %d, %q", tc.name, got.code, got.remark, bodies, tc.code, tc.bodies)
+		got := p.Pull(tc.h)
+		if bodies := strings.Join(got.Bodies(), " "); got.Code != tc.code || bodies != tc.bodies {
+			t.Errorf("%s: code %d %s, %q; want %d, %q", tc.name, got.Code, got.Remark, bodies, tc.code, tc.bodies)
 		}
 	}
 	for _, s := range []protocol.SubscriptionData{sqlSub("T", "((", 100), sqlSub("T", "n > 1", 4)} { // removes the filter, then adds an old one
@@ -84,21 +84,21 @@ func TestSQLPull(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := p.pull(heard("joined", "T", 0, 5, 0)); got.code != protocol.RespFilterDataNotLatest {
-		t.Errorf("filter of an older version: code %d %s, want 28", got.code, got.remark)
+	if got := p.Pull(heartbeatPull("joined", "T", 0, 5, 0)); got.Code != protocol.RespFilterDataNotLatest {
+		t.Errorf("filter of an older version: code %d %s, want 28", got.Code, got.Remark)
 	}
 }
 
-// TestSQLOff rejects expressions with the settings as they are by default.
+// TestSQLOff: SQL expressions are rejected with the default settings.
 func TestSQLOff(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
-	p.beat(p.c, "c", "g", "CLUSTERING", sqlSub("T", "n > 3", 5))
+	p.Send("T", 0, "m", "")
+	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n > 3", 5))
 	const remark = "The broker does not support consumer to filter message by SQL92"
-	for _, h := range []*protocol.PullMessageRequestHeader{heard("g", "T", 0, 5, 0), inline("T", "n > 3"), inline("T", "n >")} {
-		if got := p.pull(h); got.code != 1 || got.remark != remark {
-			t.Errorf("code %d, %q", got.code, got.remark)
+	for _, h := range []*protocol.PullMessageRequestHeader{heartbeatPull("g", "T", 0, 5, 0), inlinePull("T", "n > 3"), inlinePull("T", "n >")} {
+		if got := p.Pull(h); got.Code != 1 || got.Remark != remark {
+			t.Errorf("code %d, %q", got.Code, got.Remark)
 		}
 	}
 }
@@ -121,17 +121,17 @@ func TestCheckClientConfig(t *testing.T) {
 		{off, tag, 0, ""},
 		{off, sqlSub("T", "a > 1", 1), 1, "The broker does not support consumer to filter message by SQL92"},
 	} {
-		resp := tc.p.call(protocol.CodeCheckClientConfig, nil, &protocol.CheckClientBody{ClientID: "c", Group: "g", SubscriptionData: &tc.sub})
+		resp := tc.p.Call(protocol.CodeCheckClientConfig, nil, &protocol.CheckClientBody{ClientID: "c", Group: "g", SubscriptionData: &tc.sub})
 		if resp.Status != tc.code || resp.Remark != tc.remark {
 			t.Errorf("%s: code %d, %q; want %d, %q", tc.sub.SubString, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
 	for _, body := range []any{nil, &protocol.CheckClientBody{ClientID: "c"}} {
-		if resp := on.call(protocol.CodeCheckClientConfig, nil, body); resp.Status != 0 {
+		if resp := on.Call(protocol.CodeCheckClientConfig, nil, body); resp.Status != 0 {
 			t.Errorf("no subscription in %v: code %d %s", body, resp.Status, resp.Remark)
 		}
 	}
-	if resp := on.call(protocol.CodeCheckClientConfig, nil, []byte("{")); resp.Status != 1 {
+	if resp := on.Call(protocol.CodeCheckClientConfig, nil, []byte("{")); resp.Status != 1 {
 		t.Errorf("half a body: code %d", resp.Status)
 	}
 }
@@ -144,16 +144,16 @@ func TestSQLLongPoll(t *testing.T) {
 			t.Parallel()
 			p := startPeer(t, withSQL, func(c *Config) { c.EnableCalcFilterBitMap, c.EnableConsumeQueueExt = bits, bits })
 			p.sendNumbers("T", 1)
-			p.beat(p.c, "c", "g", "CLUSTERING", sqlSub("T", "n = 2", 5))
-			answer := p.goPull(heard("g", "T", 1, 5, time.Minute))
-			p.held(1)
-			p.send("T", 0, "m1", props("n", "1"))
-			p.pullAll("T", 0, 2) // dispatch has told of it
-			p.held(1)
+			p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n = 2", 5))
+			response := p.goPull(heartbeatPull("g", "T", 1, 5, time.Minute))
+			p.awaitHeldPulls(1)
+			p.Send("T", 0, "m1", props("n", "1"))
+			p.PullAll("T", 0, 2) // dispatch has notified the held pulls
+			p.awaitHeldPulls(1)
 			began := time.Now()
-			p.send("T", 0, "m2", props("n", "2"))
-			if got := <-answer; got.code != 0 || !slices.Equal(got.bodies(), []string{"m2"}) {
-				t.Errorf("code %d %s, %v", got.code, got.remark, got.bodies())
+			p.Send("T", 0, "m2", props("n", "2"))
+			if got := <-response; got.Code != 0 || !slices.Equal(got.Bodies(), []string{"m2"}) {
+				t.Errorf("code %d %s, %v", got.Code, got.Remark, got.Bodies())
 			}
 			if d := time.Since(began); d > 30*time.Second {
 				t.Errorf("woken after %s, want at once", d)
@@ -162,20 +162,20 @@ func TestSQLLongPoll(t *testing.T) {
 	}
 }
 
-// TestBitMapsOfPulls has dispatch compute the bits of groups, and pulls go by them.
+// TestBitMapsOfPulls: dispatch computes the groups' filter bits, and pulls use them.
 func TestBitMapsOfPulls(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withSQL, func(c *Config) { c.EnableCalcFilterBitMap, c.EnableConsumeQueueExt = true, true })
-	p.beat(p.c, "c", "even", "CLUSTERING", sqlSub("T", "n IN ('0', '2')", 5))
-	p.beat(p.c, "c", "odd", "CLUSTERING", sqlSub("T", "n IN ('1', '3')", 5))
+	p.heartbeat(p.Conn, "c", "even", "CLUSTERING", sqlSub("T", "n IN ('0', '2')", 5))
+	p.heartbeat(p.Conn, "c", "odd", "CLUSTERING", sqlSub("T", "n IN ('1', '3')", 5))
 	born := max(p.b.tables.Filters.Get("T", "even").BornTime, p.b.tables.Filters.Get("T", "odd").BornTime)
 	eventually(t, "a later millisecond", func() bool { return time.Now().UnixMilli() > born+1 })
 	p.sendNumbers("T", 4)
 	for group, want := range map[string][]string{"even": {"m0", "m2"}, "odd": {"m1", "m3"}} {
-		if got := p.pull(heard(group, "T", 0, 5, 0)); !slices.Equal(got.bodies(), want) {
-			t.Errorf("%s: code %d, %v, want %v", group, got.code, got.bodies(), want)
+		if got := p.Pull(heartbeatPull(group, "T", 0, 5, 0)); !slices.Equal(got.Bodies(), want) {
+			t.Errorf("%s: code %d, %v, want %v", group, got.Code, got.Bodies(), want)
 		}
-		// The bits alone say so, too: a filter that lets every record through.
+		// The bits alone give the same result: use a filter that accepts every record.
 		d := *p.b.tables.Filters.Get("T", group)
 		d.Compiled, _ = filter.Compile("TRUE")
 		f := &meta.SQLFilter{Topic: "T", Data: &d, Filters: p.b.tables.Filters}
@@ -185,17 +185,17 @@ func TestBitMapsOfPulls(t *testing.T) {
 			t.Errorf("%s: the bits let %d messages through, want 2", group, res.Messages)
 		}
 		res.Release()
-		p.tellsUnits(group, want)
+		p.checkQueryConsumeQueue(group, want)
 	}
 }
 
-// tellsUnits checks that QUERY_CONSUME_QUEUE shows a group's filter, and which units match it.
-func (p *peer) tellsUnits(group string, want []string) {
-	p.t.Helper()
+// checkQueryConsumeQueue checks that QUERY_CONSUME_QUEUE shows a group's filter, and which units match it.
+func (p *peer) checkQueryConsumeQueue(group string, want []string) {
+	p.T.Helper()
 	var body protocol.ConsumeQueueBody
-	resp := p.ok(protocol.CodeQueryConsumeQueue, fields("topic", "T", "queueId", "0", "index", "0", "count", "9", "consumerGroup", group), nil)
+	resp := p.MustCall(protocol.CodeQueryConsumeQueue, fields("topic", "T", "queueId", "0", "index", "0", "count", "9", "consumerGroup", group), nil)
 	if err := protocol.Unmarshal(resp.Body, &body); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	var wanted []string
 	for i, u := range body.QueueData {
@@ -204,7 +204,7 @@ func (p *peer) tellsUnits(group string, want []string) {
 		}
 	}
 	if !slices.Equal(wanted, want) || !strings.Contains(body.FilterData, `"bitPos"`) || !strings.Contains(body.FilterData, "n IN (") {
-		p.t.Errorf("%s wants units %v, want %v; filter %s", group, wanted, want, body.FilterData)
+		p.T.Errorf("%s wants units %v, want %v; filter %s", group, wanted, want, body.FilterData)
 	}
 }
 
@@ -214,18 +214,18 @@ func TestFilterOfRetries(t *testing.T) {
 	t.Parallel()
 	for _, retry := range []bool{false, true} {
 		p := startPeer(t, withSQL, func(c *Config) { c.FilterSupportRetry = retry })
-		p.beat(p.c, "c", "g", "CLUSTERING", sqlSub("T", "n = 1", 5), sqlSub("%RETRY%g", "n IS NOT NULL", 5))
+		p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n = 1", 5), sqlSub("%RETRY%g", "n IS NOT NULL", 5))
 		for i := range 3 {
-			p.send("%RETRY%g", 0, "m"+strconv.Itoa(i), props("n", strconv.Itoa(i), "RETRY_TOPIC", "T"))
+			p.Send("%RETRY%g", 0, "m"+strconv.Itoa(i), props("n", strconv.Itoa(i), "RETRY_TOPIC", "T"))
 		}
-		p.send("%RETRY%g", 0, "other", props("n", "7", "RETRY_TOPIC", "U"))
-		p.pullAll("%RETRY%g", 0, 4)
+		p.Send("%RETRY%g", 0, "other", props("n", "7", "RETRY_TOPIC", "U"))
+		p.PullAll("%RETRY%g", 0, 4)
 		want := []string{"m0", "m1", "m2", "other"}
 		if retry {
 			want = []string{"m1", "other"} // there is no filter for U
 		}
-		if got := p.pull(heard("g", "%RETRY%g", 0, 5, 0)); !slices.Equal(got.bodies(), want) {
-			t.Errorf("filterSupportRetry=%v: code %d %s, %v, want %v", retry, got.code, got.remark, got.bodies(), want)
+		if got := p.Pull(heartbeatPull("g", "%RETRY%g", 0, 5, 0)); !slices.Equal(got.Bodies(), want) {
+			t.Errorf("filterSupportRetry=%v: code %d %s, %v, want %v", retry, got.Code, got.Remark, got.Bodies(), want)
 		}
 	}
 	for topic, want := range map[string]string{

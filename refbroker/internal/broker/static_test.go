@@ -23,7 +23,7 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// pair are two brokers with a static topic T.
+// pair is two brokers with a static topic T.
 type pair struct {
 	t       *testing.T
 	names   *namesrv.NameServer
@@ -34,10 +34,10 @@ type pair struct {
 // startPair starts them. broker-a leads both queues of T.
 func startPair(t *testing.T) (s *pair, a, b *peer) {
 	t.Helper()
-	s = &pair{t: t, names: startNames(t), peers: map[string]*peer{}, brokers: statictopic.Brokers{}}
+	s = &pair{t: t, names: StartNameServer(t), peers: map[string]*peer{}, brokers: statictopic.Brokers{}}
 	for _, name := range []string{"broker-a", "broker-b"} {
-		s.peers[name] = startPeer(t, of(s.names, func(c *Config) {
-			c.BrokerName, c.PullThreads, c.ConsumerManageThreads, c.AdminThreads = name, 1, 1, 1 // whoever blocks one blocks them all
+		s.peers[name] = startPeer(t, WithNameServer(s.names, func(c *Config) {
+			c.BrokerName, c.PullThreads, c.ConsumerManageThreads, c.AdminThreads = name, 1, 1, 1 // so that one blocked worker blocks the pool
 		}))
 	}
 	p, err := s.brokers.Grow("T", 2, []string{"broker-a"}, time.Now().UnixMilli())
@@ -45,22 +45,22 @@ func startPair(t *testing.T) (s *pair, a, b *peer) {
 		t.Fatal(err)
 	}
 	p.AddBrokers("broker-b")
-	s.tell("broker-a", "broker-b")
+	s.sendMappings("broker-a", "broker-b")
 	return s, s.peers["broker-a"], s.peers["broker-b"]
 }
 
-// tell tells brokers what they have to know of T.
-func (s *pair) tell(names ...string) {
+// sendMappings sends the mappings of T to the named brokers.
+func (s *pair) sendMappings(names ...string) {
 	s.t.Helper()
 	for _, name := range names {
 		c := s.brokers[name]
-		s.peers[name].ok(protocol.CodeUpdateAndCreateStaticTopic, fields("topic", "T", "defaultTopic", "TBW102", "topicFilterType", "SINGLE_TAG", "perm", "6",
+		s.peers[name].MustCall(protocol.CodeUpdateAndCreateStaticTopic, fields("topic", "T", "defaultTopic", "TBW102", "topicFilterType", "SINGLE_TAG", "perm", "6",
 			"readQueueNums", number(c.ReadQueueNums), "writeQueueNums", number(c.WriteQueueNums), "order", "false"), c.MappingDetail)
 	}
 }
 
-// move plans to have broker-b lead all queues.
-func (s *pair) move() *statictopic.Plan {
+// planMove plans to make broker-b the leader of all queues.
+func (s *pair) planMove() *statictopic.Plan {
 	s.t.Helper()
 	p, err := s.brokers.Move("T", []string{"broker-b"}, time.Now().UnixMilli())
 	if err != nil {
@@ -69,21 +69,21 @@ func (s *pair) move() *statictopic.Plan {
 	return p
 }
 
-// place decides where the new parts begin.
-func (s *pair) place(p *statictopic.Plan) {
+// setLogicalOffsets decides where the new parts begin.
+func (s *pair) setLogicalOffsets(p *statictopic.Plan) {
 	s.t.Helper()
 	err := p.AssignOffsets(func(part *statictopic.Part) (int64, error) {
-		return s.peers[part.BrokerName].figure(protocol.CodeGetMaxOffset, "queueId", number(part.QueueID), "lo", "false"), nil
+		return s.peers[part.BrokerName].queryNumber(protocol.CodeGetMaxOffset, "queueId", number(part.QueueID), "lo", "false"), nil
 	})
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// figure asks for a number about a queue of T.
-func (p *peer) figure(code protocol.RequestCode, about ...string) int64 {
-	p.t.Helper()
-	resp := p.ok(code, fields(append([]string{"topic", "T", "consumerGroup", "g"}, about...)...), nil)
+// queryNumber requests an offset or a time of a queue of T.
+func (p *peer) queryNumber(code protocol.RequestCode, about ...string) int64 {
+	p.T.Helper()
+	resp := p.MustCall(code, fields(append([]string{"topic", "T", "consumerGroup", "g"}, about...)...), nil)
 	key := "offset"
 	if code == protocol.CodeGetEarliestMsgStoreTime {
 		key = "timestamp"
@@ -91,7 +91,7 @@ func (p *peer) figure(code protocol.RequestCode, about ...string) int64 {
 	text, _ := resp.Fields.Get(key)
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return n
 }
@@ -101,61 +101,61 @@ func TestStaticTopic(t *testing.T) {
 	t.Parallel()
 	s, a, b := startPair(t)
 	for want := range int64(3) {
-		if got := a.send("T", 1, "old", ""); got.QueueID != 1 || got.QueueOffset != want {
+		if got := a.Send("T", 1, "old", ""); got.QueueID != 1 || got.QueueOffset != want {
 			t.Errorf("sent to %d of queue %d, want %d of 1", got.QueueOffset, got.QueueID, want)
 		}
 	}
-	half := a.half("T", "half")
-	a.pull(pullHeader("idle", "T", 0, 0, 0, "*"))
-	a.ok(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", "idle", "queueId", "0", "commitOffset", "0"), nil)
+	half := a.sendHalf("T", "half")
+	a.Pull(PullHeader("idle", "T", 0, 0, 0, "*"))
+	a.MustCall(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", "idle", "queueId", "0", "commitOffset", "0"), nil)
 	refused := func(p *peer, when string) {
 		t.Helper()
-		if got := p.trySend(sendHeader("T", 1, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
+		if got := p.TrySend(SendHeader("T", 1, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
 			t.Errorf("%s: a send is answered with %d %s", when, got.Status, got.Remark)
 		}
-		if got := p.pull(pullHeader("g", "T", 1, 0, 0, "*")); got.code != protocol.RespNotLeaderForQueue {
-			t.Errorf("%s: a pull is answered with %d %s", when, got.code, got.remark)
+		if got := p.Pull(PullHeader("g", "T", 1, 0, 0, "*")); got.Code != protocol.RespNotLeaderForQueue {
+			t.Errorf("%s: a pull is answered with %d %s", when, got.Code, got.Remark)
 		}
 	}
 	pulled := func(offset int64, code protocol.ResponseCode, next int64, delta int64, bodies int) {
 		t.Helper()
-		got := b.pull(pullHeader("g", "T", 1, offset, 0, "*"))
-		if got.code != code || got.h.NextBeginOffset != next || got.h.OffsetDelta != delta || len(got.messages) != bodies {
-			t.Errorf("pull from %d: code %d %s, %d messages, %+v", offset, got.code, got.remark, len(got.messages), got.h)
+		got := b.Pull(PullHeader("g", "T", 1, offset, 0, "*"))
+		if got.Code != code || got.Header.NextBeginOffset != next || got.Header.OffsetDelta != delta || len(got.Messages) != bodies {
+			t.Errorf("pull from %d: code %d %s, %d messages, %+v", offset, got.Code, got.Remark, len(got.Messages), got.Header)
 		}
 	}
 	refused(b, "before")
-	p := s.move()
-	s.tell("broker-b")
-	if got := b.send("T", 1, "new", ""); got.QueueID != 1 || got.QueueOffset != -1 {
+	p := s.planMove()
+	s.sendMappings("broker-b")
+	if got := b.Send("T", 1, "new", ""); got.QueueID != 1 || got.QueueOffset != -1 {
 		t.Errorf("sent to %d of queue %d, want -1 of 1 while it is not decided where the part begins", got.QueueOffset, got.QueueID)
 	}
 	pulled(0, protocol.RespSuccess, 3, 0, 3)
 	pulled(3, protocol.RespPullNotFound, 3, 0, 0)
-	early := b.goPull(pullHeader("g", "T", 1, 3, time.Hour, "*"))
-	waits := a.goPull(pullHeader("g", "T", 1, 3, time.Hour, "*"))
-	a.held(1)
-	s.tell("broker-a")
-	if got := <-waits; got.code != protocol.RespPullNotFound {
-		t.Errorf("a consumer that waits at the old leader gets %d %s", got.code, got.remark)
+	early := b.goPull(PullHeader("g", "T", 1, 3, time.Hour, "*"))
+	waits := a.goPull(PullHeader("g", "T", 1, 3, time.Hour, "*"))
+	a.awaitHeldPulls(1)
+	s.sendMappings("broker-a")
+	if got := <-waits; got.Code != protocol.RespPullNotFound {
+		t.Errorf("a consumer that waits at the old leader gets %d %s", got.Code, got.Remark)
 	}
 	refused(a, "after")
-	s.place(p)
-	s.tell("broker-b")
-	if got := <-early; got.code != protocol.RespPullRetryImmediately || got.h.NextBeginOffset != 10_000 {
-		t.Errorf("a consumer that came too early is answered with %d %s: %+v", got.code, got.remark, got.h)
+	s.setLogicalOffsets(p)
+	s.sendMappings("broker-b")
+	if got := <-early; got.Code != protocol.RespPullRetryImmediately || got.Header.NextBeginOffset != 10_000 {
+		t.Errorf("a consumer that came too early is answered with %d %s: %+v", got.Code, got.Remark, got.Header)
 	}
 	pulled(0, protocol.RespSuccess, 3, 0, 3)
 	pulled(3, protocol.RespPullRetryImmediately, 10_000, 0, 0)
 	pulled(10_000, protocol.RespSuccess, 10_001, 10_000, 1)
-	s.checkFigures(a, b)
-	s.checkLate(a, b, half)
+	s.checkOffsets(a, b)
+	s.checkLateMessages(a, b, half)
 	b.b.pull.CleanMappings()
 	m := &b.b.tables.Topics.Get("T").Mapping.Mapping
 	if len(statictopic.LedHistory(m, 0)) != 1 || len(statictopic.LedHistory(m, 1)) != 2 {
 		t.Errorf("after cleaning %+v, want one part of queue 0, whose first part has no messages, and both of queue 1", m.HostedQueues)
 	}
-	if got := b.figure(protocol.CodeQueryConsumerOffset, "queueId", "0", "consumerGroup", "idle"); got != 10_000 {
+	if got := b.queryNumber(protocol.CodeQueryConsumerOffset, "queueId", "0", "consumerGroup", "idle"); got != 10_000 {
 		t.Errorf("a group that was in the forgotten part is at %d, want 10000", got)
 	}
 	if err := s.names.Close(); err != nil {
@@ -165,14 +165,14 @@ func TestStaticTopic(t *testing.T) {
 	pulled(0, protocol.RespSuccess, 3, 0, 3)
 }
 
-// TestSilentPart: while a broker waits for another one that has a part, it answers requests about
-// other topics.
-func TestSilentPart(t *testing.T) {
+// TestUnresponsivePartOwner: while a broker waits for the owner of a part, it serves requests about other
+// topics.
+func TestUnresponsivePartOwner(t *testing.T) {
 	t.Parallel()
 	s, _, b := startPair(t)
-	s.move()
-	s.tell("broker-b")
-	b.send("O", 0, "m", "")
+	s.planMove()
+	s.sendMappings("broker-b")
+	b.Send("O", 0, "m", "")
 	asked := make(chan *remoting.Request, 1)
 	silent := remoting.NewServer(remoting.ServerOptions{})
 	silent.HandleDefault(func(r *remoting.Request) { asked <- r })
@@ -187,12 +187,12 @@ func TestSilentPart(t *testing.T) {
 	for _, code := range []protocol.RequestCode{protocol.CodePullMessage, protocol.CodeQueryConsumerOffset, protocol.CodeGetMinOffset} {
 		eventually(t, fmt.Sprintf("request %d while another one waits", code), func() bool {
 			b.b.routes.CacheMaster("broker-a", addr.String(), time.Now().Add(time.Hour))
-			answer := make(chan protocol.ResponseCode, 1)
-			go func() { answer <- b.call(code, about("T"), nil).Status }()
+			response := make(chan protocol.ResponseCode, 1)
+			go func() { response <- b.Call(code, about("T"), nil).Status }()
 			r := <-asked
-			b.call(code, about("O"), nil)
+			b.Call(code, about("O"), nil)
 			r.Reply(&protocol.Command{Fields: fields("offset", "0", "nextBeginOffset", "0", "minOffset", "0", "maxOffset", "0", "suggestWhichBrokerId", "0")})
-			return <-answer == protocol.RespSuccess // the other one may also have waited until this one was given up
+			return <-response == protocol.RespSuccess // the other one may also have waited until this one was given up
 		})
 	}
 }
@@ -205,15 +205,15 @@ func TestQueuesOfStaticTopic(t *testing.T) {
 	if _, err := s.brokers.Grow("T", 3, []string{"broker-b"}, time.Now().UnixMilli()); err != nil {
 		t.Fatal(err)
 	}
-	s.tell("broker-a", "broker-b")
-	a.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("enableRemoteEscape=true\n"))
+	s.sendMappings("broker-a", "broker-b")
+	a.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("enableRemoteEscape=true\n"))
 	if addr, queue, err := a.b.writer.EscapeTarget(t.Context(), &protocol.Message{Topic: "T"}); addr != b.b.Addr() || queue != 2 || err != nil {
 		t.Errorf("a message for another broker goes to queue %d of %s, want 2 of %s: %v", queue, addr, b.b.Addr(), err)
 	}
-	a.ok(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "pops", Mode: meta.ModePop, PopShareQueueNum: -1})
+	a.MustCall(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "pops", Mode: meta.ModePop, PopShareQueueNum: -1})
 	for group, want := range map[string]string{"pulls": statictopic.LogicalBroker, "pops": "broker-a"} {
 		eventually(t, "queues of "+want, func() bool {
-			resp := a.ok(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
+			resp := a.MustCall(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
 				Topic: "T", ConsumerGroup: group, ClientID: "c", StrategyName: "AVG", MessageModel: clients.ModelBroadcasting,
 			})
 			return strings.Contains(string(resp.Body), want)
@@ -247,19 +247,19 @@ func TestMappingFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	p = startWith(t, cfg)
-	if got := p.trySend(sendHeader("T", 0, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
+	if got := p.TrySend(SendHeader("T", 0, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
 		t.Errorf("a message for another broker's queue is answered with %d %s", got.Status, got.Remark)
 	}
 }
 
-// checkLate: messages that the old leader kept back while their queue moved go to the new one.
-func (s *pair) checkLate(a, b *peer, half protocol.SendMessageResponseHeader) {
+// checkLateMessages checks that messages which the old leader held back during the move go to the new leader.
+func (s *pair) checkLateMessages(a, b *peer, half protocol.SendMessageResponseHeader) {
 	s.t.Helper()
 	late := protocol.Message{Topic: "T", QueueID: 1, Body: []byte("delayed"), BornHost: a.b.storeHost, BornTimestamp: time.Now().UnixMilli()}
 	if res := a.b.writer.Bridge().Append(&late); res.Status != store.PutOK {
 		s.t.Errorf("a delayed message: %s", res.Status)
 	}
-	if resp := a.end(half, protocol.SysFlagCommit); resp.Status != protocol.RespSuccess {
+	if resp := a.endTransaction(half, protocol.SysFlagCommit); resp.Status != protocol.RespSuccess {
 		s.t.Errorf("a transaction: code %d %s", resp.Status, resp.Remark)
 	}
 	for _, c := range []struct {
@@ -267,18 +267,18 @@ func (s *pair) checkLate(a, b *peer, half protocol.SendMessageResponseHeader) {
 		offset int64
 		body   string
 	}{{1, 10_001, "delayed"}, {0, 10_000, "half"}} {
-		if got := b.pull(pullHeader("g", "T", c.queue, c.offset, time.Minute, "*")); !slices.Equal(got.bodies(), []string{c.body}) {
-			s.t.Errorf("the new leader has %v at %d of queue %d, want %s", got.bodies(), c.offset, c.queue, c.body)
+		if got := b.Pull(PullHeader("g", "T", c.queue, c.offset, time.Minute, "*")); !slices.Equal(got.Bodies(), []string{c.body}) {
+			s.t.Errorf("the new leader has %v at %d of queue %d, want %s", got.Bodies(), c.offset, c.queue, c.body)
 		}
 	}
 }
 
-// checkFigures asks the new leader about queue 1, and checks where offsets are committed.
-func (s *pair) checkFigures(a, b *peer) {
+// checkOffsets queries the new leader about queue 1, and checks where offsets are committed.
+func (s *pair) checkOffsets(a, b *peer) {
 	s.t.Helper()
 	const search = protocol.CodeSearchOffsetByTimestamp
 	later := number(time.Now().Add(time.Hour).UnixMilli())
-	began := b.figure(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false") // of the new part: it has the same number
+	began := b.queryNumber(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false") // of the new part: it has the same number
 	for _, c := range []struct {
 		name  string
 		code  protocol.RequestCode
@@ -287,17 +287,17 @@ func (s *pair) checkFigures(a, b *peer) {
 	}{
 		{"end", protocol.CodeGetMaxOffset, nil, 10_001},
 		{"begin", protocol.CodeGetMinOffset, nil, 0},
-		{"first time", protocol.CodeGetEarliestMsgStoreTime, nil, a.figure(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false")},
+		{"first time", protocol.CodeGetEarliestMsgStoreTime, nil, a.queryNumber(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false")},
 		{"before all", search, []string{"timestamp", "1"}, 0},
 		{"the new part", search, []string{"timestamp", number(began)}, 10_000},
 		{"after all", search, []string{"timestamp", later}, 10_001},
 		{"the last message", search, []string{"timestamp", later, "boundaryType", "UPPER"}, 10_000},
 	} {
-		if got := b.figure(c.code, append(c.about, "queueId", "1")...); got != c.want {
+		if got := b.queryNumber(c.code, append(c.about, "queueId", "1")...); got != c.want {
 			s.t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
-	if got := b.call(protocol.CodeQueryConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1"), nil); got.Status != protocol.RespQueryNotFound {
+	if got := b.Call(protocol.CodeQueryConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1"), nil); got.Status != protocol.RespQueryNotFound {
 		s.t.Errorf("offset of a new group: code %d %v", got.Status, got.Fields)
 	}
 	for _, c := range []struct {
@@ -305,18 +305,18 @@ func (s *pair) checkFigures(a, b *peer) {
 		at       *peer
 		physical int64
 	}{{2, a, 2}, {10_001, b, 1}} {
-		b.ok(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1", "commitOffset", number(c.offset)), nil)
+		b.MustCall(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1", "commitOffset", number(c.offset)), nil)
 		if got := c.at.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 1); got != c.physical {
 			s.t.Errorf("%s has offset %d, want %d", c.at.b.Name(), got, c.physical)
 		}
-		if got := b.figure(protocol.CodeQueryConsumerOffset, "queueId", "1"); got != c.offset {
+		if got := b.queryNumber(protocol.CodeQueryConsumerOffset, "queueId", "1"); got != c.offset {
 			s.t.Errorf("committed %d, and the answer is %d", c.offset, got)
 		}
 	}
 }
 
-// TestSendsWhileQueueMoves: before the old leader answers that it leads a queue no more, all that
-// it acknowledges comes into the queue.
+// TestSendsWhileQueueMoves: every message that the old leader acknowledges is in the queue before it confirms
+// the move.
 func TestSendsWhileQueueMoves(t *testing.T) {
 	t.Parallel()
 	s, a, _ := startPair(t)
@@ -325,8 +325,8 @@ func TestSendsWhileQueueMoves(t *testing.T) {
 	for range 8 {
 		senders.Go(func() {
 			for {
-				resp, err := a.c.Invoke(context.Background(), a.b.Addr(), &protocol.Command{
-					Code: protocol.CodeSendMessageV2, Version: protocol.Version, Header: sendHeader("T", 0, ""), Body: []byte("m"),
+				resp, err := a.Conn.Invoke(context.Background(), a.b.Addr(), &protocol.Command{
+					Code: protocol.CodeSendMessageV2, Version: protocol.Version, Header: SendHeader("T", 0, ""), Body: []byte("m"),
 				})
 				if err != nil || resp.Status != protocol.RespSuccess {
 					return
@@ -336,7 +336,7 @@ func TestSendsWhileQueueMoves(t *testing.T) {
 		})
 	}
 	eventually(t, "some messages", func() bool { return acked.Load() > 100 })
-	s.move()
+	s.planMove()
 	next := s.brokers["broker-a"]
 	old, err := a.b.tables.Topics.SetMapping(next.TopicConfig, next.MappingDetail, false)
 	if err != nil || !a.b.admin.AwaitDispatch(old) {

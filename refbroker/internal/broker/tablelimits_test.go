@@ -12,24 +12,24 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-func wantRefusal(t *testing.T, what string, resp *protocol.Command, limit error) {
+func wantRejection(t *testing.T, what string, resp *protocol.Command, limit error) {
 	t.Helper()
 	if resp.Status == protocol.RespSuccess || !strings.Contains(resp.Remark, limit.Error()) {
 		t.Errorf("%s: code %d, remark %q, want %q", what, resp.Status, resp.Remark, limit)
 	}
 }
 
-func TestFullTablesRefuseOnlyNewEntries(t *testing.T) {
+func TestFullTablesRejectOnlyNewEntries(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
+	p.Send("T", 0, "m", "")
 	p.b.tables.Groups.GetOrCreate("g")
 	p.b.tables.Groups.GetOrCreate("h")
 	commit := func(group, queue string) *protocol.Command {
-		return p.call(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", group, "queueId", queue, "commitOffset", "1"), nil)
+		return p.Call(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", group, "queueId", queue, "commitOffset", "1"), nil)
 	}
 	pull := func(group string) *protocol.Command {
-		return p.invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: pullHeader(group, "T", 0, 0, 0, "*")})
+		return p.Invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: PullHeader(group, "T", 0, 0, 0, "*")})
 	}
 	for queue, want := range map[string]protocol.ResponseCode{"0": 0, "-1": protocol.RespInvalidParameter, "999": protocol.RespInvalidParameter} {
 		if resp := commit("g", queue); resp.Status != want {
@@ -41,10 +41,10 @@ func TestFullTablesRefuseOnlyNewEntries(t *testing.T) {
 	if n := len(p.b.tables.Offsets.GroupsOf("X")); n != config.MaxOffsetPairs+1 {
 		t.Errorf("%d of another broker's offsets were copied", n)
 	}
-	wantRefusal(t, "commit", commit("h", "0"), meta.ErrOffsetLimit)
-	wantRefusal(t, "pull", pull("h"), meta.ErrOffsetLimit)
-	if got := p.pop("h", "T"); got.code != protocol.RespSystemError {
-		t.Errorf("pop: code %d", got.code)
+	wantRejection(t, "commit", commit("h", "0"), meta.ErrOffsetLimit)
+	wantRejection(t, "pull", pull("h"), meta.ErrOffsetLimit)
+	if got := p.Pop("h", "T"); got.Code != protocol.RespSystemError {
+		t.Errorf("pop: code %d", got.Code)
 	}
 	if a, b := commit("g", "0"), pull("g"); a.Status != 0 || b.Status != 0 {
 		t.Errorf("existing offset: commit %q, pull %q", a.Remark, b.Remark)
@@ -52,32 +52,32 @@ func TestFullTablesRefuseOnlyNewEntries(t *testing.T) {
 	undo()
 
 	p.fillGroups(config.MaxAutoGroups)
-	wantRefusal(t, "pull of a new group", pull("new"), meta.ErrGroupLimit)
+	wantRejection(t, "pull of a new group", pull("new"), meta.ErrGroupLimit)
 	beat := protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "new"}, {GroupName: "g"}}}
-	wantRefusal(t, "heartbeat", p.call(protocol.CodeHeartBeat, nil, &beat), meta.ErrGroupLimit)
+	wantRejection(t, "heartbeat", p.Call(protocol.CodeHeartBeat, nil, &beat), meta.ErrGroupLimit)
 	if len(p.b.clients.Registry.ConsumerIDs("g")) != 1 {
 		t.Error("the refused heartbeat has not joined its existing group")
 	}
 
 	p.fillTopics(config.MaxAutoTopics)
-	wantRefusal(t, "send", p.trySend(sendHeader("New", 0, ""), "m"), meta.ErrTopicLimit)
-	wantRefusal(t, "send to a retry topic", p.trySend(sendHeader("%RETRY%new", 0, ""), "m"), meta.ErrTopicLimit)
-	p.send("T", 0, "m", "")
-	p.send("%RETRY%h", 0, "m", "")
+	wantRejection(t, "send", p.TrySend(SendHeader("New", 0, ""), "m"), meta.ErrTopicLimit)
+	wantRejection(t, "send to a retry topic", p.TrySend(SendHeader("%RETRY%new", 0, ""), "m"), meta.ErrTopicLimit)
+	p.Send("T", 0, "m", "")
+	p.Send("%RETRY%h", 0, "m", "")
 
 	lock := protocol.LockBatchBody{ConsumerGroup: "g", ClientID: strings.Repeat("c", 1<<20)}
 	for id := range int32(config.MaxLockBytes >> 20) {
 		lock.MQSet = append(lock.MQSet, protocol.MessageQueue{Topic: "T", QueueID: id})
 	}
-	p.ok(protocol.CodeLockBatchMQ, nil, &lock)
+	p.MustCall(protocol.CodeLockBatchMQ, nil, &lock)
 	lock.ConsumerGroup = "h"
-	wantRefusal(t, "lock", p.call(protocol.CodeLockBatchMQ, nil, &lock), clients.ErrLockLimit)
+	wantRejection(t, "lock", p.Call(protocol.CodeLockBatchMQ, nil, &lock), clients.ErrLockLimit)
 }
 
 func TestAdminLimits(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
-	p.send("T", 0, "m", "")
+	p.Send("T", 0, "m", "")
 	p.b.tables.Groups.GetOrCreate("g")
 	p.b.tables.Groups.GetOrCreate("h")
 	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "g"}, 0, 1)
@@ -87,29 +87,29 @@ func TestAdminLimits(t *testing.T) {
 	topic.Attributes = map[string]string{"+reserve.time": long}
 	group.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Expression: long}}
 	list := protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{topic}}
-	wantRefusal(t, "long attribute", p.call(protocol.CodeUpdateAndCreateTopicList, nil, &list), meta.ErrTopicTableFull)
-	wantRefusal(t, "long subscription", p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
+	wantRejection(t, "long attribute", p.Call(protocol.CodeUpdateAndCreateTopicList, nil, &list), meta.ErrTopicTableFull)
+	wantRejection(t, "long subscription", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
 	mode := protocol.MessageRequestMode{Topic: protocol.PrefixLMQ + long, ConsumerGroup: "g", Mode: meta.ModePop}
-	wantRefusal(t, "request mode", p.call(protocol.CodeSetMessageRequestMode, nil, &mode), meta.ErrModeLimit)
+	wantRejection(t, "request mode", p.Call(protocol.CodeSetMessageRequestMode, nil, &mode), meta.ErrModeLimit)
 	mapping := protocol.TopicQueueMappingDetail{TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: "T", BrokerName: p.b.Name(), Scope: long}}
 	topicFields := func(name string) protocol.Fields {
 		return fields("topic", name, "readQueueNums", "4", "writeQueueNums", "4", "perm", "6")
 	}
-	wantRefusal(t, "mapping", p.call(protocol.CodeUpdateAndCreateStaticTopic, topicFields("T"), &mapping), meta.ErrTopicTableFull)
+	wantRejection(t, "mapping", p.Call(protocol.CodeUpdateAndCreateStaticTopic, topicFields("T"), &mapping), meta.ErrTopicTableFull)
 
 	undo := p.fillOffsets()
-	wantRefusal(t, "reset", p.call(protocol.CodeInvokeBrokerToResetOffset, fields("topic", "T", "group", "h", "timestamp", "0"), nil), meta.ErrOffsetLimit)
-	wantRefusal(t, "clone", p.call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "h", "offline", "true"), nil), meta.ErrOffsetLimit)
-	wantRefusal(t, "pop from further queues", p.call(protocol.CodePopMessage, popFields("g", "T"), nil), meta.ErrOffsetLimit)
+	wantRejection(t, "reset", p.Call(protocol.CodeInvokeBrokerToResetOffset, fields("topic", "T", "group", "h", "timestamp", "0"), nil), meta.ErrOffsetLimit)
+	wantRejection(t, "clone", p.Call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "h", "offline", "true"), nil), meta.ErrOffsetLimit)
+	wantRejection(t, "pop from further queues", p.Call(protocol.CodePopMessage, PopFields("g", "T"), nil), meta.ErrOffsetLimit)
 	undo()
 
-	p.pop("g", "T")
+	p.Pop("g", "T")
 	p.fillTopics(config.MaxTopics)
 	group = protocol.NewSubscriptionGroupConfig("new")
-	wantRefusal(t, "topic", p.call(protocol.CodeUpdateAndCreateTopic, topicFields("New"), nil), meta.ErrTopicTableFull)
-	wantRefusal(t, "group without room for its retry topic", p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrTopicTableFull)
-	wantRefusal(t, "first pop", p.call(protocol.CodePopMessage, popFields("h", "T"), nil), meta.ErrTopicTableFull)
-	if got := p.pop("g", "T"); got.code == protocol.RespSystemError {
+	wantRejection(t, "topic", p.Call(protocol.CodeUpdateAndCreateTopic, topicFields("New"), nil), meta.ErrTopicTableFull)
+	wantRejection(t, "group without room for its retry topic", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrTopicTableFull)
+	wantRejection(t, "first pop", p.Call(protocol.CodePopMessage, PopFields("h", "T"), nil), meta.ErrTopicTableFull)
+	if got := p.Pop("g", "T"); got.Code == protocol.RespSystemError {
 		t.Error("a group that has popped before is rejected")
 	}
 	if err := p.b.tables.Topics.Admit(nil, protocol.NewTopicConfig("T")); err != nil {
@@ -118,8 +118,8 @@ func TestAdminLimits(t *testing.T) {
 
 	p.b.tables.Groups.SetReadable("g", long, false)
 	p.fillGroups(config.MaxTableGroups)
-	wantRefusal(t, "group", p.call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
-	wantRefusal(t, "forbid", p.call(protocol.CodeUpdateAndGetGroupForbidden, fields("group", "g", "topic", "T", "readable", "false"), nil), meta.ErrGroupTableFull)
+	wantRejection(t, "group", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
+	wantRejection(t, "forbid", p.Call(protocol.CodeUpdateAndGetGroupForbidden, fields("group", "g", "topic", "T", "readable", "false"), nil), meta.ErrGroupTableFull)
 	if err := p.b.tables.Groups.Admit(0, protocol.NewSubscriptionGroupConfig("g")); err != nil {
 		t.Errorf("existing group: %v", err)
 	}
@@ -128,19 +128,19 @@ func TestAdminLimits(t *testing.T) {
 func TestQueueLimit(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.send("T", 0, "m", "")
-	p.send("T", 1, "m", "DELAY\x0118\x02")
+	p.Send("T", 0, "m", "")
+	p.Send("T", 1, "m", "DELAY\x0118\x02")
 	for i := int32(0); p.b.store.QueueCount() < config.MaxStoreQueues; i++ {
 		p.b.store.ReserveQueue("other", i)
 	}
-	wantRefusal(t, "new queue", p.trySend(sendHeader("T", 2, ""), "m"), send.ErrQueueLimit)
-	wantRefusal(t, "delayed message for a new queue", p.trySend(sendHeader("T", 2, "DELAY\x0118\x02"), "m"), send.ErrQueueLimit)
-	p.send("T", 0, "m", "")
-	p.send("T", 1, "m", "")
+	wantRejection(t, "new queue", p.TrySend(SendHeader("T", 2, ""), "m"), send.ErrQueueLimit)
+	wantRejection(t, "delayed message for a new queue", p.TrySend(SendHeader("T", 2, "DELAY\x0118\x02"), "m"), send.ErrQueueLimit)
+	p.Send("T", 0, "m", "")
+	p.Send("T", 1, "m", "")
 	if err := p.b.store.DeleteTopic("other"); err != nil {
 		t.Fatal(err)
 	}
-	p.send("T", 2, "m", "")
+	p.Send("T", 2, "m", "")
 }
 
 // fillTopics, fillGroups and fillOffsets grow a table as a master's table would, which no limit stops.

@@ -15,40 +15,40 @@ import (
 // tenant creates a user and returns a peer that signs as that user. Each entry has the form
 // "Allow Pub,Sub Topic:a".
 func (p *peer) tenant(name string, entries ...string) *peer {
-	p.t.Helper()
+	p.T.Helper()
 	var policy protocol.PolicyInfo
 	for _, text := range entries {
 		parts := strings.Fields(text)
 		policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{Decision: parts[0], Actions: strings.Split(parts[1], ","), Resource: parts[2]})
 	}
 	root := p.as("root")
-	root.ok(protocol.CodeAuthCreateUser, fields("username", name), &protocol.UserInfo{Password: name + "-secret"})
-	root.ok(protocol.CodeAuthCreateACL, fields("subject", "User:"+name), &protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}})
+	root.MustCall(protocol.CodeAuthCreateUser, fields("username", name), &protocol.UserInfo{Password: name + "-secret"})
+	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:"+name), &protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}})
 	return p.as(name)
 }
 
 // joinProducers adds the peer to producer group P. The channel gets the headers of the transaction checks that it receives.
 func (p *peer) joinProducers(clientID string) <-chan protocol.Fields {
-	p.t.Helper()
+	p.T.Helper()
 	checks := make(chan protocol.Fields, 100)
-	p.c.Handle(protocol.CodeCheckTransactionState, func(r *remoting.Request) {
+	p.Conn.Handle(protocol.CodeCheckTransactionState, func(r *remoting.Request) {
 		checks <- r.Fields
 		r.Ignore()
 	})
-	p.ok(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: clientID, ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
+	p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: clientID, ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
 	return checks
 }
 
-// askAbout sends a transaction check for a half message, as the periodic check does.
-func (p *peer) askAbout(h protocol.SendMessageResponseHeader) {
-	p.t.Helper()
+// sendCheck sends a transaction check for a half message, as the periodic check does.
+func (p *peer) sendCheck(h protocol.SendMessageResponseHeader) {
+	p.T.Helper()
 	var half protocol.Message
-	err := p.b.store.Lookup(p.place(h), func(record []byte) error {
+	err := p.b.store.Lookup(p.physicalOffset(h), func(record []byte) error {
 		_, err := protocol.DecodeMessage(slices.Clone(record), &half)
 		return err
 	})
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	p.b.txn.CheckProducer(&half)
 }
@@ -57,41 +57,41 @@ func (p *peer) askAbout(h protocol.SendMessageResponseHeader) {
 // END_TRANSACTION. That is the real topic here, and the half topic if a Java broker has asked.
 func TestCheckedTransactionNeedsOnlyPub(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded)
+	p := startPeer(t, withACL)
 	alice := p.tenant("alice", "Allow Pub Topic:pay")
 	checks := alice.joinProducers("alice")
-	first, second := alice.half("pay", "first"), alice.half("pay", "second")
-	p.askAbout(first)
+	first, second := alice.sendHalf("pay", "first"), alice.sendHalf("pay", "second")
+	p.sendCheck(first)
 	topic, _ := (<-checks).Get("topic")
 	if topic != "pay" {
 		t.Errorf("the check names topic %q, want pay", topic)
 	}
 	commit := func(h protocol.SendMessageResponseHeader, topic string) {
-		f := append(endFields("P", h.QueueOffset, p.place(h), protocol.SysFlagCommit, true), fields("topic", topic)...)
-		alice.ok(protocol.CodeEndTransaction, f, nil)
+		f := append(endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, true), fields("topic", topic)...)
+		alice.MustCall(protocol.CodeEndTransaction, f, nil)
 	}
 	commit(first, topic)
 	commit(second, protocol.TopicHalf)
-	p.as("root").until("pay", 2)
+	p.as("root").awaitMessages("pay", 2)
 }
 
 // forge sends a message to the peer's own topic whose body is the given record, with the physical
 // offset at which that body is stored. extra enlarges the record's body beyond the carrier's, over what follows in the log.
 func (p *peer) forge(topic string, m *protocol.Message, extra int) (phys int64) {
-	p.t.Helper()
+	p.T.Helper()
 	m.Body = make([]byte, 1+extra)
 	record := protocol.AppendMessage(nil, m)
 	const bodyAt = 88 // in a record with IPv4 hosts
 	phys = p.b.store.MaxPhysical() + bodyAt
 	protocol.PatchMessage(record, m.QueueOffset, phys, m.BornTimestamp)
 	if extra == 0 {
-		p.send(topic, 0, string(record), "")
+		p.Send(topic, 0, string(record), "")
 		return phys
 	}
-	p.send(topic, 0, string(record[:bodyAt+1]), "")
-	p.as("root").send("secret", 0, "confidential", "")
+	p.Send(topic, 0, string(record[:bodyAt+1]), "")
+	p.as("root").Send("secret", 0, "confidential", "")
 	gap := phys + bodyAt + int64(len(m.Body)) - (p.b.store.MaxPhysical() + bodyAt)
-	p.send(topic, 0, string(make([]byte, gap))+string(record[bodyAt+len(m.Body):]), "")
+	p.Send(topic, 0, string(make([]byte, gap))+string(record[bodyAt+len(m.Body):]), "")
 	return phys
 }
 
@@ -110,9 +110,9 @@ func (p *peer) byOffset(queueOffset, phys int64) map[protocol.RequestCode]protoc
 // TestForgedRecord: a body that is laid out as a record is no record, whatever it claims to be.
 func TestForgedRecord(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded)
+	p := startPeer(t, withACL)
 	eve, bob := p.tenant("eve", "Allow All Topic:own", "Allow Sub Group:g"), p.tenant("bob", "Allow Pub Topic:pay")
-	pending := bob.half("pay", "payment")
+	pending := bob.sendHalf("pay", "payment")
 	for name, extra := range map[string]int{"within its carrier": 0, "over later messages": 1000} {
 		for _, topic := range []string{protocol.TopicHalf, "own"} {
 			phys := eve.forge("own", &protocol.Message{
@@ -123,15 +123,15 @@ func TestForgedRecord(t *testing.T) {
 				t.Fatalf("%s: the forgery does not look like a record: %v", name, err)
 			}
 			for code, f := range p.byOffset(pending.QueueOffset, phys) {
-				if got := eve.call(code, f, nil); got.Status != protocol.RespSystemError || strings.Contains(got.Remark, "not online") {
+				if got := eve.Call(code, f, nil); got.Status != protocol.RespSystemError || strings.Contains(got.Remark, "not online") {
 					t.Errorf("%s of a forged record of %s %s: code %d %s", code.Name(), topic, name, got.Status, got.Remark)
 				}
 			}
 		}
 	}
-	bob.end(pending, protocol.SysFlagCommit)
-	bob.send("pay", 0, "next", "")
-	if got := string(p.as("root").until("pay", 1)[0].Body); got != "payment" {
+	bob.endTransaction(pending, protocol.SysFlagCommit)
+	bob.Send("pay", 0, "next", "")
+	if got := string(p.as("root").awaitMessages("pay", 1)[0].Body); got != "payment" {
 		t.Errorf("the first message is %q: the transaction was not committed", got)
 	}
 }
@@ -139,31 +139,31 @@ func TestForgedRecord(t *testing.T) {
 // TestRecordOfOtherTenant: a real record is authorized on its real topic, also while it waits in an internal one.
 func TestRecordOfOtherTenant(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded)
+	p := startPeer(t, withACL)
 	eve, root := p.tenant("eve", "Allow All Topic:*", "Deny All Topic:pay", "Allow All Group:*"), p.as("root")
-	half := root.half("pay", "m")
-	for code, f := range p.byOffset(half.QueueOffset, p.place(half)) {
-		if got := eve.call(code, f, nil); got.Status != protocol.RespNoPermission {
+	half := root.sendHalf("pay", "m")
+	for code, f := range p.byOffset(half.QueueOffset, p.physicalOffset(half)) {
+		if got := eve.Call(code, f, nil); got.Status != protocol.RespNoPermission {
 			t.Errorf("%s: code %d %s", code.Name(), got.Status, got.Remark)
 		}
 	}
 	for _, topic := range []string{protocol.TopicHalf, protocol.TopicSchedule, protocol.TopicMaxChecks, meta.TopicTimer} {
-		pull := &protocol.Command{Code: protocol.CodePullMessage, Header: pullHeader("g", topic, 0, 0, 0, "*")}
-		if got := eve.invoke(pull); got.Status != protocol.RespNoPermission {
+		pull := &protocol.Command{Code: protocol.CodePullMessage, Header: PullHeader("g", topic, 0, 0, 0, "*")}
+		if got := eve.Invoke(pull); got.Status != protocol.RespNoPermission {
 			t.Errorf("pull from %s: code %d %s", topic, got.Status, got.Remark)
 		}
 	}
 	skip := fields("topic", protocol.TopicHalf, "consumerGroup", txn.SystemGroup, "queueId", "0", "commitOffset", "1")
-	if got := eve.call(protocol.CodeUpdateConsumerOffset, skip, nil); got.Status != protocol.RespNoPermission {
+	if got := eve.Call(protocol.CodeUpdateConsumerOffset, skip, nil); got.Status != protocol.RespNoPermission {
 		t.Errorf("moving the offset of the transaction check: code %d %s", got.Status, got.Remark)
 	}
 }
 
-// TestProducerGroupOfOtherTenant: whoever joins another tenant's producer group under its client id
-// gets neither its transaction checks nor its replies.
+// TestProducerGroupOfOtherTenant: a client that joins another tenant's producer group under its client id gets
+// neither its transaction checks nor its replies.
 func TestProducerGroupOfOtherTenant(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, guarded)
+	p := startPeer(t, withACL)
 	bob, eve := p.tenant("bob", "Allow Pub Topic:pay"), p.tenant("eve", "Allow Pub Topic:own")
 	own := bob.joinProducers("bob")
 	conn := p.b.clients.Registry.ReplyConn("bob")
@@ -171,9 +171,9 @@ func TestProducerGroupOfOtherTenant(t *testing.T) {
 	if p.b.clients.Registry.ReplyConn("bob") != conn {
 		t.Error("replies go to the other tenant")
 	}
-	half := bob.half("pay", "m")
+	half := bob.sendHalf("pay", "m")
 	for range 30 { // the producer is chosen at random
-		p.askAbout(half)
+		p.sendCheck(half)
 		select {
 		case <-own:
 		case <-stolen:
@@ -185,22 +185,22 @@ func TestProducerGroupOfOtherTenant(t *testing.T) {
 // TestPropertiesThatNameOtherMessages: a producer cannot refer to another tenant's message in the properties of its own.
 func TestPropertiesThatNameOtherMessages(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, fine)
-	p.half("own", "m", protocol.PropPreparedQueueOffset, "7")
-	if origin, ok := protocol.Property(p.until(protocol.TopicHalf, 1)[0].Properties, protocol.PropPreparedQueueOffset); ok {
+	p := startPeer(t, withFineTimer)
+	p.sendHalf("own", "m", protocol.PropPreparedQueueOffset, "7")
+	if origin, ok := protocol.Property(p.awaitMessages(protocol.TopicHalf, 1)[0].Properties, protocol.PropPreparedQueueOffset); ok {
 		t.Errorf("the half message passes for a copy of the one at offset %s", origin)
 	}
 	for {
 		at := time.Now().Add(300 * time.Millisecond).UnixMilli()
 		due := func(kv ...string) string { return props(append(kv, protocol.PropTimerDeliverMs, number(at))...) }
 		topic := "pay" + number(at)
-		p.send(topic, 0, "payment", due(protocol.PropUniqKey, "id"))
-		if p.trySend(sendHeader("own", 0, due(protocol.PropTimerDelUniqKey, topic+"+id")), "m").Status != protocol.RespSuccess {
+		p.Send(topic, 0, "payment", due(protocol.PropUniqKey, "id"))
+		if p.TrySend(SendHeader("own", 0, due(protocol.PropTimerDelUniqKey, topic+"+id")), "m").Status != protocol.RespSuccess {
 			continue // the time has passed on a busy machine
 		}
-		p.send(topic, 0, "next", props(protocol.PropTimerDeliverMs, number(at+200)))
-		if got := string(p.until(topic, 1)[0].Body); got != "payment" {
-			p.until(topic, 2) // on a busy machine the second message may have skipped the timer
+		p.Send(topic, 0, "next", props(protocol.PropTimerDeliverMs, number(at+200)))
+		if got := string(p.awaitMessages(topic, 1)[0].Body); got != "payment" {
+			p.awaitMessages(topic, 2) // on a busy machine the second message may have skipped the timer
 		}
 		return
 	}

@@ -8,17 +8,17 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// TestLaterOverFailover: a master gets delayed messages and delivers some of them. Its
-// successor delivers the others, and none twice.
-func TestLaterOverFailover(t *testing.T) {
+// TestDelayedMessagesAcrossFailover: a master gets delayed messages and delivers some of them. Its successor
+// delivers the others, and none twice.
+func TestDelayedMessagesAcrossFailover(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t)
+	g := StartGroup(t)
 	soon := func(c *Config) { c.MessageDelayLevel, c.SlaveSyncInterval = "1s 8s", 20 }
-	master, slave := startWith(t, g.join(soon)), startWith(t, g.join(soon))
-	master.inSync(2)
+	master, slave := startWith(t, g.ReplicaConfig(soon)), startWith(t, g.ReplicaConfig(soon))
+	master.awaitInSync(2)
 	send := func(when, level string, after time.Duration) {
-		master.send("T", 0, "delayed "+when, props("DELAY", level))
-		master.send("T", 0, "timed "+when, props("TIMER_DELIVER_MS", number(time.Now().Add(after).UnixMilli()), "UNIQ_KEY", protocol.NewUniqKey()))
+		master.Send("T", 0, "delayed "+when, props("DELAY", level))
+		master.Send("T", 0, "timed "+when, props("TIMER_DELIVER_MS", number(time.Now().Add(after).UnixMilli()), "UNIQ_KEY", protocol.NewUniqKey()))
 	}
 	send("early", "1", time.Second)
 	want := []string{"delayed early", "delayed late", "timed early", "timed late"}
@@ -29,11 +29,11 @@ func TestLaterOverFailover(t *testing.T) {
 	})
 	send("late", "2", 8*time.Second)
 	master.kill()
-	eventually(t, "another master", slave.leads)
+	eventually(t, "another master", slave.isMaster)
 	eventually(t, "the late ones", func() bool { return slave.b.store.MaxOffset("T", 0) >= 4 })
-	time.Sleep(100 * time.Millisecond) // for what must not come
+	time.Sleep(100 * time.Millisecond) // time for duplicates to arrive
 	var got []string
-	for _, m := range slave.pull(pullHeader("reader", "T", 0, 0, 0, "*")).messages {
+	for _, m := range slave.Pull(PullHeader("reader", "T", 0, 0, 0, "*")).Messages {
 		got = append(got, string(m.Body))
 	}
 	slices.Sort(got)

@@ -10,20 +10,20 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// fine makes steps of the timer of 100 ms.
-func fine(c *Config) { c.TimerPrecisionMs = 100 }
+// withFineTimer sets the timer's precision to 100 ms.
+func withFineTimer(c *Config) { c.TimerPrecisionMs = 100 }
 
-// until waits for n messages of queue 0 of a topic.
-func (p *peer) until(topic string, n int) []protocol.Message {
-	p.t.Helper()
-	eventually(p.t, "delivery of "+strconv.Itoa(n)+" messages to "+topic, func() bool { return p.b.store.MaxOffset(topic, 0) >= int64(n) })
-	return p.pullAll(topic, 0, n)
+// awaitMessages waits for n messages in queue 0 of a topic.
+func (p *peer) awaitMessages(topic string, n int) []protocol.Message {
+	p.T.Helper()
+	eventually(p.T, "delivery of "+strconv.Itoa(n)+" messages to "+topic, func() bool { return p.b.store.MaxOffset(topic, 0) >= int64(n) })
+	return p.PullAll(topic, 0, n)
 }
 
 // TestTimer sends messages with each kind of time.
 func TestTimer(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, fine)
+	p := startPeer(t, withFineTimer)
 	at := time.Now().Add(4 * time.Second).UnixMilli()
 	for _, tc := range []struct {
 		body, name string
@@ -32,13 +32,13 @@ func TestTimer(t *testing.T) {
 		{"passed", protocol.PropTimerDeliverMs, at - 10_000}, {"last", protocol.PropTimerDelaySec, 8},
 		{"first", protocol.PropTimerDelayMs, 250}, {"second", protocol.PropTimerDeliverMs, at},
 	} {
-		out := p.send("T", 0, tc.body, props(tc.name, strconv.FormatInt(tc.value, 10), protocol.PropTags, "A", protocol.PropWait, "true"))
+		out := p.Send("T", 0, tc.body, props(tc.name, strconv.FormatInt(tc.value, 10), protocol.PropTags, "A", protocol.PropWait, "true"))
 		if (out.RecallHandle == "") != (tc.body == "passed") {
 			t.Errorf("%s: recall handle %q", tc.body, out.RecallHandle)
 		}
 	}
 	sent := time.Now()
-	ms := p.until("T", 4)
+	ms := p.awaitMessages("T", 4)
 	var bodies []string
 	for i := range ms {
 		m := &ms[i]
@@ -66,10 +66,10 @@ func TestTimer(t *testing.T) {
 	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
-// TestTimerRefusals checks the responses to messages that the timer does not take.
-func TestTimerRefusals(t *testing.T) {
+// TestTimerRejections checks the responses to messages that the timer does not take.
+func TestTimerRejections(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, fine, func(c *Config) { c.TimerMaxDelaySec = 100; c.TimerCongestNumEachSlot = 2 })
+	p := startPeer(t, withFineTimer, func(c *Config) { c.TimerMaxDelaySec = 100; c.TimerCongestNumEachSlot = 2 })
 	off := startPeer(t, func(c *Config) { c.TimerWheelEnable = false })
 	past := strconv.FormatInt(time.Now().UnixMilli()-1000, 10)
 	const illegal = "timer message illegal, the delay time should not be bigger than the max delay 100000ms; " +
@@ -89,64 +89,64 @@ func TestTimerRefusals(t *testing.T) {
 		{"off, with a level", off, props(protocol.PropTimerDelaySec, "1", protocol.PropDelay, "1"), 0, ""},
 		{"been through it", off, props(protocol.PropTimerDelaySec, "1", protocol.PropTimerOutMs, "5"), 0, ""},
 	} {
-		resp := tc.p.trySend(sendHeader("T", 0, tc.props), "b")
+		resp := tc.p.TrySend(SendHeader("T", 0, tc.props), "b")
 		if resp.Status != tc.code || resp.Remark != tc.remark {
 			t.Errorf("%s: %d %q, want %d %q", tc.name, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=false\n"))
-	resp := p.trySend(sendHeader("T", 0, props(protocol.PropTimerDelaySec, "1")), "b")
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=false\n"))
+	resp := p.TrySend(SendHeader("T", 0, props(protocol.PropTimerDelaySec, "1")), "b")
 	if resp.Status != 1 || resp.Remark != "accurate timer message is not enabled, timerWheelEnable is false" {
 		t.Errorf("turned off while it runs: %d %q", resp.Status, resp.Remark)
 	}
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=true\n"))
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=true\n"))
 	at := strconv.FormatInt((time.Now().UnixMilli()+50_000)/100*100, 10)
 	for n := int64(1); n <= 5; n++ { // the fourth and the fifth may be rejected, by chance
-		p.trySend(sendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
+		p.TrySend(SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
 	for p.b.timer.State().Waiting < 4 {
-		p.trySend(sendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
+		p.TrySend(SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
-	resp = p.trySend(sendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
+	resp = p.TrySend(SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 	const congested = "timer message is under flow control, max num limit is 4 or the current value is greater than 2 and less than 4, trigger random flow control"
 	if resp.Status != 1 || resp.Remark != congested {
 		t.Errorf("full slot: %d %q", resp.Status, resp.Remark)
 	}
 }
 
-// TestRecall takes one of two messages back.
+// TestRecall recalls one of two messages.
 func TestRecall(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, fine, func(c *Config) { c.RecallMessageEnable = true })
+	p := startPeer(t, withFineTimer, func(c *Config) { c.RecallMessageEnable = true })
 	at := strconv.FormatInt(time.Now().UnixMilli()+5000, 10)
 	var handles []string
 	for _, body := range []string{"stays", "goes"} {
-		out := p.send("T", 0, body, props(protocol.PropTimerDeliverMs, at))
+		out := p.Send("T", 0, body, props(protocol.PropTimerDeliverMs, at))
 		handles = append(handles, out.RecallHandle)
 	}
 	h, err := protocol.ParseRecallHandle(handles[1])
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp := p.ok(protocol.CodeRecallMessage, fields("topic", "T", "producerGroup", "G", "recallHandle", handles[1]), nil)
+	resp := p.MustCall(protocol.CodeRecallMessage, fields("topic", "T", "producerGroup", "G", "recallHandle", handles[1]), nil)
 	if id, _ := resp.Fields.Get("msgId"); id != h.MessageID || id == "" {
 		t.Errorf("answer has msgId %q, the message %q", id, h.MessageID)
 	}
-	p.send("T", 0, "after", props(protocol.PropTimerDelayMs, "5300"))
-	ms := p.until("T", 2)
+	p.Send("T", 0, "after", props(protocol.PropTimerDelayMs, "5300"))
+	ms := p.awaitMessages("T", 2)
 	if string(ms[0].Body) != "stays" || string(ms[1].Body) != "after" || p.b.store.MaxOffset("T", 0) != 2 {
 		t.Errorf("delivered %q and %q", ms[0].Body, ms[1].Body)
 	}
 	eventually(t, "no message to wait", func() bool { return p.b.timer.Metrics().Get("T") == 0 })
 }
 
-// TestRecallRefusals checks the responses to requests that recall nothing.
-func TestRecallRefusals(t *testing.T) {
+// TestRecallRejections checks the responses to requests that recall nothing.
+func TestRecallRejections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.RecallMessageEnable = true })
-	p.send("T", 0, "b", "")
+	p.Send("T", 0, "b", "")
 	future, past := strconv.FormatInt(time.Now().UnixMilli()+60_000, 10), "1000"
 	handle := func(topic, broker, at string) string {
 		h := protocol.RecallHandle{Topic: topic, BrokerName: broker, Time: at, MessageID: "id"}
@@ -167,7 +167,7 @@ func TestRecallRefusals(t *testing.T) {
 		{"T", handle("T", name, "x"), 604, "recall failed, timestamp invalid"},
 		{"T", handle("T", name, future), 0, ""},
 	} {
-		resp := p.call(protocol.CodeRecallMessage, fields("topic", tc.topic, "recallHandle", tc.handle), nil)
+		resp := p.Call(protocol.CodeRecallMessage, fields("topic", tc.topic, "recallHandle", tc.handle), nil)
 		if resp.Status != tc.code || resp.Remark != tc.remark {
 			t.Errorf("%+v: %d %q", tc, resp.Status, resp.Remark)
 		}
@@ -176,7 +176,7 @@ func TestRecallRefusals(t *testing.T) {
 		}
 	}
 	closed := startPeer(t)
-	if resp := closed.call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); resp.Status != 16 {
+	if resp := closed.Call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); resp.Status != 16 {
 		t.Errorf("without recallMessageEnable: %d %q", resp.Status, resp.Remark)
 	}
 }
@@ -186,14 +186,14 @@ func TestTimerRestart(t *testing.T) {
 	t.Parallel()
 	dir := storetest.TempDir(t)
 	cfg := testConfig(dir)
-	fine(&cfg)
+	withFineTimer(&cfg)
 	p := startWith(t, cfg)
-	p.send("T", 0, "early", props(protocol.PropTimerDelayMs, "200"))
-	p.send("T", 0, "late", props(protocol.PropTimerDelayMs, "1500"))
-	p.until("T", 1)
+	p.Send("T", 0, "early", props(protocol.PropTimerDelayMs, "200"))
+	p.Send("T", 0, "late", props(protocol.PropTimerDelayMs, "1500"))
+	p.awaitMessages("T", 1)
 	p.close()
 	q := startWith(t, cfg)
-	ms := q.until("T", 2)
+	ms := q.awaitMessages("T", 2)
 	if string(ms[0].Body) != "early" || string(ms[1].Body) != "late" {
 		t.Errorf("got %q, %q", ms[0].Body, ms[1].Body)
 	}
@@ -201,11 +201,11 @@ func TestTimerRestart(t *testing.T) {
 	if n := q.b.store.MaxOffset("T", 0); n != 2 {
 		t.Errorf("%d messages were delivered", n)
 	}
-	resp := q.ok(protocol.CodeGetTimerCheckPoint, nil, nil)
+	resp := q.MustCall(protocol.CodeGetTimerCheckPoint, nil, nil)
 	if len(resp.Body) != 56 {
 		t.Errorf("checkpoint of %d bytes", len(resp.Body))
 	}
-	resp = q.ok(protocol.CodeGetTimerMetrics, nil, nil)
+	resp = q.MustCall(protocol.CodeGetTimerMetrics, nil, nil)
 	if !strings.Contains(string(resp.Body), `"timingCount":{"T":{"count":0,"timeStamp":`) {
 		t.Errorf("metrics %s", resp.Body)
 	}

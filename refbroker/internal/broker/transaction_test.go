@@ -19,26 +19,26 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// half sends a half message of group P.
-func (p *peer) half(topic, body string, more ...string) protocol.SendMessageResponseHeader {
-	p.t.Helper()
-	return p.send(topic, 0, body, props(append([]string{protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"}, more...)...))
+// sendHalf sends a half message of group P.
+func (p *peer) sendHalf(topic, body string, more ...string) protocol.SendMessageResponseHeader {
+	p.T.Helper()
+	return p.Send(topic, 0, body, props(append([]string{protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"}, more...)...))
 }
 
-// place returns where a half message is in the log.
-func (p *peer) place(h protocol.SendMessageResponseHeader) int64 {
-	p.t.Helper()
+// physicalOffset returns where a half message is in the commit log.
+func (p *peer) physicalOffset(h protocol.SendMessageResponseHeader) int64 {
+	p.T.Helper()
 	_, at, err := protocol.ParseOffsetMsgID(h.MsgID)
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return at
 }
 
-// end ends the transaction of a half message.
-func (p *peer) end(h protocol.SendMessageResponseHeader, verdict int32) *protocol.Command {
-	p.t.Helper()
-	return p.call(protocol.CodeEndTransaction, endFields("P", h.QueueOffset, p.place(h), verdict, false), nil)
+// endTransaction ends the transaction of a half message.
+func (p *peer) endTransaction(h protocol.SendMessageResponseHeader, verdict int32) *protocol.Command {
+	p.T.Helper()
+	return p.Call(protocol.CodeEndTransaction, endFields("P", h.QueueOffset, p.physicalOffset(h), verdict, false), nil)
 }
 
 func endFields(group string, offset, phys int64, verdict int32, checked bool) protocol.Fields {
@@ -50,8 +50,8 @@ func endFields(group string, offset, phys int64, verdict int32, checked bool) pr
 func TestTransaction(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.TransactionOpBatchInterval = 10 })
-	first := p.half("T", "first", protocol.PropTags, "A", protocol.PropUniqKey, "uniq")
-	second := p.half("T", "second")
+	first := p.sendHalf("T", "first", protocol.PropTags, "A", protocol.PropUniqKey, "uniq")
+	second := p.sendHalf("T", "second")
 	if first.TransactionID != "uniq" || first.QueueID != 0 || second.QueueOffset != 1 {
 		t.Errorf("answers %+v, %+v", first, second)
 	}
@@ -62,13 +62,13 @@ func TestTransaction(t *testing.T) {
 		h       protocol.SendMessageResponseHeader
 		verdict int32
 	}{{first, protocol.SysFlagCommit}, {first, protocol.SysFlagCommit}, {second, protocol.SysFlagRollback}} {
-		if resp := p.end(step.h, step.verdict); resp.Status != 0 {
+		if resp := p.endTransaction(step.h, step.verdict); resp.Status != 0 {
 			t.Errorf("end: %d %s", resp.Status, resp.Remark)
 		}
 	}
-	m := p.until("T", 1)[0]
+	m := p.awaitMessages("T", 1)[0]
 	tags, _ := protocol.Property(m.Properties, protocol.PropTags)
-	if string(m.Body) != "first" || tags != "A" || m.SysFlag&protocol.SysFlagTransaction != protocol.SysFlagCommit || m.PreparedTransactionOffset != p.place(first) {
+	if string(m.Body) != "first" || tags != "A" || m.SysFlag&protocol.SysFlagTransaction != protocol.SysFlagCommit || m.PreparedTransactionOffset != p.physicalOffset(first) {
 		t.Errorf("committed %q %q, system flags %x, prepared at %d", m.Body, tags, m.SysFlag, m.PreparedTransactionOffset)
 	}
 	for _, name := range []string{protocol.PropRealTopic, protocol.PropRealQueueID, protocol.PropTransactionPrepared, protocol.PropTransactionID} {
@@ -76,14 +76,14 @@ func TestTransaction(t *testing.T) {
 			t.Errorf("the committed message lacks %s", name)
 		}
 	}
-	half := p.until(protocol.TopicHalf, 2)[0]
+	half := p.awaitMessages(protocol.TopicHalf, 2)[0]
 	if half.SysFlag&protocol.SysFlagTransaction != 0 || string(half.Body) != "first" {
 		t.Errorf("half message %q has system flags %x", half.Body, half.SysFlag)
 	}
 	var ends string
 	eventually(t, "records of both ends", func() bool {
 		ends = ""
-		for _, m := range p.pullAll(protocol.TopicOpHalf, 0, int(max(p.b.store.MaxOffset(protocol.TopicOpHalf, 0), 1))) {
+		for _, m := range p.PullAll(protocol.TopicOpHalf, 0, int(max(p.b.store.MaxOffset(protocol.TopicOpHalf, 0), 1))) {
 			if tag, _ := protocol.Property(m.Properties, protocol.PropTags); tag == txn.OpTag {
 				ends += string(m.Body)
 			}
@@ -111,11 +111,11 @@ func TestEndBeforeReplicas(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	p.b.store.SetConfirmOffset(0)
-	if resp := p.end(p.half("T", "quick"), protocol.SysFlagCommit); resp.Status != 0 {
+	if resp := p.endTransaction(p.sendHalf("T", "quick"), protocol.SysFlagCommit); resp.Status != 0 {
 		t.Errorf("end: %d %s", resp.Status, resp.Remark)
 	}
 	p.b.store.SetConfirmOffset(store.NoLimit)
-	p.until("T", 1)
+	p.awaitMessages("T", 1)
 }
 
 // TestEndTwiceAtOnce: a client whose commit waits for a replica gives up and sends
@@ -123,40 +123,40 @@ func TestEndBeforeReplicas(t *testing.T) {
 func TestEndTwiceAtOnce(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 1000 })
-	h := p.half("T", "once", protocol.PropWait, "false")
+	h := p.sendHalf("T", "once", protocol.PropWait, "false")
 	first := make(chan protocol.ResponseCode, 1)
-	go func() { first <- p.end(h, protocol.SysFlagCommit).Status }()
+	go func() { first <- p.endTransaction(h, protocol.SysFlagCommit).Status }()
 	eventually(t, "the commit", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
-	if again, code := p.end(h, protocol.SysFlagCommit).Status, <-first; again != 0 || code != 0 {
+	if again, code := p.endTransaction(h, protocol.SysFlagCommit).Status, <-first; again != 0 || code != 0 {
 		t.Errorf("codes %d and %d", code, again)
 	}
-	p.send("T", 0, "the next", props(protocol.PropWait, "false"))
-	if got := p.until("T", 2); string(got[1].Body) != "the next" {
+	p.Send("T", 0, "the next", props(protocol.PropWait, "false"))
+	if got := p.awaitMessages("T", 2); string(got[1].Body) != "the next" {
 		t.Errorf("committed again: %q", got[1].Body)
 	}
 }
 
-// TestCheckBesideCommits checks open transactions while commits wait for a replica without
+// TestCheckDuringCommits checks open transactions while commits wait for a replica without
 // blocking a worker. The offset of the check is saved only after the messages that it has
 // put back are on disk.
-func TestCheckBesideCommits(t *testing.T) {
+func TestCheckDuringCommits(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) {
 		c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 600_000
 		c.TransactionTimeOut, c.TransactionCheckInterval, c.EndTransactionThreads = 1, 3_600_000, 1
 		c.FlushConsumerOffsetInterval = 3_600_000 // only the check saves how far it got
 	})
-	asks, h := p.half("T", "waits for an answer", protocol.PropWait, "false"), p.half("T", "waits", protocol.PropWait, "false")
-	p.half("T", "open", protocol.PropWait, "false")
+	asks, h := p.sendHalf("T", "waits for an answer", protocol.PropWait, "false"), p.sendHalf("T", "waits", protocol.PropWait, "false")
+	p.sendHalf("T", "open", protocol.PropWait, "false")
 	commit := func(h protocol.SendMessageResponseHeader) *protocol.Command {
-		return &protocol.Command{Code: protocol.CodeEndTransaction, Fields: endFields("P", h.QueueOffset, p.place(h), protocol.SysFlagCommit, false)}
+		return &protocol.Command{Code: protocol.CodeEndTransaction, Fields: endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false)}
 	}
-	err := p.c.Go(p.b.Addr(), commit(asks), func(resp *protocol.Command, err error) {
+	err := p.Conn.Go(p.b.Addr(), commit(asks), func(resp *protocol.Command, err error) {
 		if err == nil { // the client is closed at the end
 			t.Errorf("answered before the replica has the commit: %+v", resp)
 		}
 	})
-	if err := errors.Join(err, p.c.Oneway(p.b.Addr(), commit(h))); err != nil {
+	if err := errors.Join(err, p.Conn.Oneway(p.b.Addr(), commit(h))); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the commits", func() bool { return p.b.store.MaxOffset("T", 0) == 2 })
@@ -169,18 +169,18 @@ func TestCheckBesideCommits(t *testing.T) {
 	}
 }
 
-// TestTransactionLater commits delayed messages.
-func TestTransactionLater(t *testing.T) {
+// TestDelayedTransaction commits delayed messages.
+func TestDelayedTransaction(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, quick, fine)
+	p := startPeer(t, withShortDelays, withFineTimer)
 	for _, tc := range [][]string{{protocol.PropDelay, "1"}, {protocol.PropTimerDelayMs, "900"}} {
-		h := p.half("T", tc[0], tc...)
+		h := p.sendHalf("T", tc[0], tc...)
 		n := int(p.b.store.MaxOffset("T", 0))
 		begin := time.Now()
-		if resp := p.end(h, protocol.SysFlagCommit); resp.Status != 0 {
+		if resp := p.endTransaction(h, protocol.SysFlagCommit); resp.Status != 0 {
 			t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 		}
-		ms := p.until("T", n+1)
+		ms := p.awaitMessages("T", n+1)
 		if took := time.Since(begin); took < 800*time.Millisecond || string(ms[n].Body) != tc[0] {
 			t.Errorf("%s was delivered as %q after %v", tc[0], ms[n].Body, took)
 		}
@@ -190,15 +190,15 @@ func TestTransactionLater(t *testing.T) {
 // TestFewerQueues: a message for a queue that no longer exists is delivered to another one.
 func TestFewerQueues(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, quick, fine)
-	p.send("T", 0, "makes the topic", "")
+	p := startPeer(t, withShortDelays, withFineTimer)
+	p.Send("T", 0, "makes the topic", "")
 	c := p.b.tables.Topics.Get("T").TopicConfig
-	c.ReadQueueNums = 2 // four are written still; nothing can come due before this
+	c.ReadQueueNums = 2 // four are still writable; nothing is due before this
 	p.b.tables.Topics.Update(c)
-	p.send("T", 3, "delayed", props(protocol.PropDelay, "1"))
-	p.send("T", 3, "timed", props(protocol.PropTimerDelayMs, "900"))
-	h := p.send("T", 3, "committed", props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"))
-	p.end(h, protocol.SysFlagCommit)
+	p.Send("T", 3, "delayed", props(protocol.PropDelay, "1"))
+	p.Send("T", 3, "timed", props(protocol.PropTimerDelayMs, "900"))
+	h := p.Send("T", 3, "committed", props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"))
+	p.endTransaction(h, protocol.SysFlagCommit)
 	eventually(t, "all three messages", func() bool {
 		return p.b.store.MaxOffset("T", 1)+p.b.store.MaxOffset("T", 3) == 3
 	})
@@ -207,60 +207,60 @@ func TestFewerQueues(t *testing.T) {
 	}
 }
 
-// TestEndRefusals checks the responses to wrong END_TRANSACTION requests.
-func TestEndRefusals(t *testing.T) {
+// TestEndTransactionRejections checks the responses to wrong END_TRANSACTION requests.
+func TestEndTransactionRejections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.TransactionTimeOut = 0 })
-	h := p.half("T", "b")
-	old := sendHeader("T", 0, props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", protocol.PropCheckImmunityTime, "0"))
+	h := p.sendHalf("T", "b")
+	old := SendHeader("T", 0, props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", protocol.PropCheckImmunityTime, "0"))
 	old.BornTimestamp = time.Now().UnixMilli() - 1000
 	var immune protocol.SendMessageResponseHeader
-	if err := immune.Decode(p.trySend(old, "b").Fields); err != nil {
+	if err := immune.Decode(p.TrySend(old, "b").Fields); err != nil {
 		t.Fatal(err)
 	}
-	plain := p.send("T", 0, "plain", props(protocol.PropProducerGroup, "P"))
+	plain := p.Send("T", 0, "plain", props(protocol.PropProducerGroup, "P"))
 	for _, tc := range []struct {
 		name   string
 		f      protocol.Fields
 		code   protocol.ResponseCode
 		remark string
 	}{
-		{"other group", endFields("Q", h.QueueOffset, p.place(h), protocol.SysFlagCommit, false), 1, "The producer group wrong"},
-		{"other offset", endFields("P", h.QueueOffset+1, p.place(h), protocol.SysFlagCommit, false), 1, "The transaction state table offset wrong"},
+		{"other group", endFields("Q", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false), 1, "The producer group wrong"},
+		{"other offset", endFields("P", h.QueueOffset+1, p.physicalOffset(h), protocol.SysFlagCommit, false), 1, "The transaction state table offset wrong"},
 		{"nothing there", endFields("P", h.QueueOffset, 5, protocol.SysFlagRollback, false), 1, "Find prepared transaction message failed"},
-		{"no half message", endFields("P", 0, p.place(plain), protocol.SysFlagCommit, false), 1, "Find prepared transaction message failed"},
-		{"too late", endFields("P", immune.QueueOffset, p.place(immune), protocol.SysFlagCommit, false), 604, ""},
-		{"too late, but asked", endFields("P", immune.QueueOffset, p.place(immune), protocol.SysFlagRollback, true), 0, ""},
+		{"no half message", endFields("P", 0, p.physicalOffset(plain), protocol.SysFlagCommit, false), 1, "Find prepared transaction message failed"},
+		{"too late", endFields("P", immune.QueueOffset, p.physicalOffset(immune), protocol.SysFlagCommit, false), 604, ""},
+		{"too late, but asked", endFields("P", immune.QueueOffset, p.physicalOffset(immune), protocol.SysFlagRollback, true), 0, ""},
 		{"no offset", fields("producerGroup", "P", "commitLogOffset", "1", "commitOrRollback", "8"), 1, "tranStateTableOffset"},
 	} {
-		resp := p.call(protocol.CodeEndTransaction, tc.f, nil)
+		resp := p.Call(protocol.CodeEndTransaction, tc.f, nil)
 		if resp.Status != tc.code || !strings.Contains(resp.Remark, tc.remark) {
 			t.Errorf("%s: %d %q, want %d %q", tc.name, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
 	closed := startPeer(t, func(c *Config) { c.RejectTransactionMessage = true })
-	resp := closed.trySend(sendHeader("T", 0, props(protocol.PropTransactionPrepared, "true")), "b")
+	resp := closed.TrySend(SendHeader("T", 0, props(protocol.PropTransactionPrepared, "true")), "b")
 	if resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending transaction message is forbidden" {
 		t.Errorf("rejectTransactionMessage: %d %q", resp.Status, resp.Remark)
 	}
 }
 
-// producer answers for group P; decide says what becomes of a message, by its body.
+// producer responds to the transaction checks of group P. decide returns the outcome for a message body.
 func (p *peer) producer(decide func(body string) int32) (asked chan string) {
-	p.t.Helper()
+	p.T.Helper()
 	asked = make(chan string, 1000)
 	c := p.member().c
 	c.Handle(protocol.CodeCheckTransactionState, func(r *remoting.Request) {
 		var m protocol.Message
 		if _, err := protocol.DecodeMessage(r.Body, &m); err != nil {
-			p.t.Errorf("asked about a message that is none: %v", err)
+			p.T.Errorf("asked about a message that is none: %v", err)
 			return
 		}
 		var h protocol.CheckTransactionStateRequestHeader
 		err := h.Decode(r.Fields)
 		offset, phys := h.TranStateTableOffset, h.CommitLogOffset
 		if err != nil || m.Topic != "T" || m.QueueOffset != offset || m.PhysicalOffset != phys {
-			p.t.Errorf("asked with %v about %s, offset %d at %d", r.Fields, m.Topic, m.QueueOffset, m.PhysicalOffset)
+			p.T.Errorf("asked with %v about %s, offset %d at %d", r.Fields, m.Topic, m.QueueOffset, m.PhysicalOffset)
 		}
 		body := string(m.Body)
 		verdict := decide(body)
@@ -279,38 +279,38 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 		Body: protocol.Marshal(&protocol.HeartbeatData{ClientID: "producer", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}}),
 	})
 	if err != nil || resp.Status != 0 {
-		p.t.Fatalf("heartbeat: %v, %+v", err, resp)
+		p.T.Fatalf("heartbeat: %v, %+v", err, resp)
 	}
 	return asked
 }
 
-// checkedByTest stops the broker's own checks of transactions. The test calls check
-// instead, so that no response comes too late for the next check.
-func checkedByTest(c *Config) {
+// withManualChecks disables the periodic transaction check. The test calls checkTransactions instead, so that
+// no response is too late for the next check.
+func withManualChecks(c *Config) {
 	c.TransactionTimeOut, c.TransactionCheckInterval, c.TransactionOpBatchInterval = 1, time.Hour.Milliseconds(), 10
 }
 
-// check looks at the open transactions, once.
-func (p *peer) check() {
+// checkTransactions runs one transaction check.
+func (p *peer) checkTransactions() {
 	time.Sleep(3 * time.Millisecond) // younger ones are left for the next time
 	p.b.txn.CheckNow(nil)
 	p.b.awaitDispatch()
 }
 
-// givenUp checks until n half messages are given up, and returns them.
-func (p *peer) givenUp(n int) []protocol.Message {
-	p.t.Helper()
-	eventually(p.t, "the last check", func() bool {
-		p.check()
+// checkUntilDiscarded checks until n half messages have been discarded, and returns them.
+func (p *peer) checkUntilDiscarded(n int) []protocol.Message {
+	p.T.Helper()
+	eventually(p.T, "the last check", func() bool {
+		p.checkTransactions()
 		return p.b.store.MaxOffset(protocol.TopicMaxChecks, 0) >= int64(n)
 	})
-	return p.pullAll(protocol.TopicMaxChecks, 0, n)
+	return p.PullAll(protocol.TopicMaxChecks, 0, n)
 }
 
 // TestTransactionCheck: a producer is asked about transactions that it has not ended.
 func TestTransactionCheck(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, checkedByTest, func(c *Config) { c.TransactionCheckMax = 4 })
+	p := startPeer(t, withManualChecks, func(c *Config) { c.TransactionCheckMax = 4 })
 	asked := p.producer(func(body string) int32 {
 		switch body {
 		case "commits":
@@ -321,16 +321,16 @@ func TestTransactionCheck(t *testing.T) {
 		return 0
 	})
 	for _, body := range []string{"commits", "rolls back", "never knows"} {
-		p.half("T", body)
+		p.sendHalf("T", body)
 	}
-	p.check()
+	p.checkTransactions()
 	eventually(t, "the end of two transactions", func() bool { return p.b.txn.Counts.Get("T") == 1 })
-	given := p.givenUp(1)[0]
+	given := p.checkUntilDiscarded(1)[0]
 	times, _ := protocol.Property(given.Properties, protocol.PropTransactionChecks)
 	if string(given.Body) != "never knows" || times != "4" {
 		t.Errorf("given up: %q after %s checks", given.Body, times)
 	}
-	if got := p.until("T", 1); string(got[0].Body) != "commits" {
+	if got := p.awaitMessages("T", 1); string(got[0].Body) != "commits" {
 		t.Errorf("committed %q", got[0].Body)
 	}
 	counts := map[string]int{}
@@ -342,46 +342,46 @@ func TestTransactionCheck(t *testing.T) {
 		}
 		return counts["never knows"] == 4 && counts["commits"] == 1 && counts["rolls back"] == 1
 	})
-	p.settled()
+	p.checkUntilSettled()
 	if n := p.b.store.MaxOffset("T", 0); n != 1 {
 		t.Errorf("%d messages were committed", n)
 	}
 	if n := p.b.txn.Counts.Get("T"); n != 0 {
 		t.Errorf("%d transactions are open", n)
 	}
-	p.resumed(&given, asked)
+	p.resumeCheck(&given, asked)
 }
 
-// resumed resumes the checks of a half message that was given up.
-func (p *peer) resumed(given *protocol.Message, asked <-chan string) {
-	p.t.Helper()
+// resumeCheck resumes the checks of a discarded half message.
+func (p *peer) resumeCheck(given *protocol.Message, asked <-chan string) {
+	p.T.Helper()
 	resume := func(m *protocol.Message) *protocol.Command {
 		id := protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset)
-		return p.call(protocol.CodeResumeCheckHalfMessage, fields("topic", protocol.TopicMaxChecks, "msgId", id), nil)
+		return p.Call(protocol.CodeResumeCheckHalfMessage, fields("topic", protocol.TopicMaxChecks, "msgId", id), nil)
 	}
 	if resp := resume(given); resp.Status != 0 {
-		p.t.Fatalf("resume: code %d %s", resp.Status, resp.Remark)
+		p.T.Fatalf("resume: code %d %s", resp.Status, resp.Remark)
 	}
-	again := p.givenUp(2)[1]
+	again := p.checkUntilDiscarded(2)[1]
 	for range 4 {
 		select {
 		case body := <-asked:
 			if body != string(given.Body) {
-				p.t.Errorf("asked about %q", body)
+				p.T.Errorf("asked about %q", body)
 			}
 		case <-time.After(time.Minute):
-			p.t.Fatal("nobody is asked")
+			p.T.Fatal("nobody is asked")
 		}
 	}
 	if times, _ := protocol.Property(again.Properties, protocol.PropTransactionChecks); times != "4" {
-		p.t.Errorf("given up again after %s checks", times)
+		p.T.Errorf("given up again after %s checks", times)
 	}
-	p.settled()
+	p.checkUntilSettled()
 	if n := p.b.txn.Counts.Get("T"); n != 0 {
-		p.t.Errorf("%d transactions are open after another check", n)
+		p.T.Errorf("%d transactions are open after another check", n)
 	}
-	if resp := resume(&p.until("T", 1)[0]); resp.Status != protocol.RespSystemError {
-		p.t.Errorf("resume a committed message: code %d", resp.Status)
+	if resp := resume(&p.awaitMessages("T", 1)[0]); resp.Status != protocol.RespSystemError {
+		p.T.Errorf("resume a committed message: code %d", resp.Status)
 	}
 }
 
@@ -389,28 +389,28 @@ func (p *peer) resumed(given *protocol.Message, asked <-chan string) {
 // of checks does not hold up the messages after it.
 func TestNoRoomForChecks(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, checkedByTest)
+	p := startPeer(t, withManualChecks)
 	p.producer(func(string) int32 { return protocol.SysFlagCommit })
 	for n := 32_767; ; n -= 10 {
 		full := props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", "filler", strings.Repeat("x", n))
-		if p.trySend(sendHeader("T", 0, full), "full").Status == 0 {
+		if p.TrySend(SendHeader("T", 0, full), "full").Status == 0 {
 			break
 		}
 	}
-	p.half("T", "the next")
-	p.check()
-	p.until("T", 2)
-	if given := p.until(protocol.TopicMaxChecks, 1); string(given[0].Body) != "full" {
+	p.sendHalf("T", "the next")
+	p.checkTransactions()
+	p.awaitMessages("T", 2)
+	if given := p.awaitMessages(protocol.TopicMaxChecks, 1); string(given[0].Body) != "full" {
 		t.Errorf("given up: %q", given[0].Body)
 	}
 }
 
-// settled runs checks until all half messages and all end records are passed.
-func (p *peer) settled() {
-	p.t.Helper()
+// checkUntilSettled checks until all half messages and op records have been processed.
+func (p *peer) checkUntilSettled() {
+	p.T.Helper()
 	for _, topic := range []string{protocol.TopicHalf, protocol.TopicOpHalf} {
-		eventually(p.t, "the check to get through "+topic, func() bool {
-			p.check()
+		eventually(p.T, "the check to get through "+topic, func() bool {
+			p.checkTransactions()
 			return p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: topic, Group: txn.SystemGroup}, 0) == p.b.store.MaxOffset(topic, 0)
 		})
 	}
@@ -420,17 +420,17 @@ func (p *peer) settled() {
 // commit is accepted once.
 func TestImmunity(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, checkedByTest, func(c *Config) { c.TransactionCheckMax = 2 })
+	p := startPeer(t, withManualChecks, func(c *Config) { c.TransactionCheckMax = 2 })
 	asked := p.producer(func(string) int32 { return protocol.SysFlagCommit })
-	h := p.half("T", "slow", protocol.PropCheckImmunityTime, "600")
+	h := p.sendHalf("T", "slow", protocol.PropCheckImmunityTime, "600")
 	for range 5 {
-		p.check()
+		p.checkTransactions()
 	}
-	if resp := p.end(h, protocol.SysFlagCommit); resp.Status != 0 {
+	if resp := p.endTransaction(h, protocol.SysFlagCommit); resp.Status != 0 {
 		t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 	}
-	p.end(h, protocol.SysFlagCommit) // and once more, as a client does that got no response
-	p.settled()
+	p.endTransaction(h, protocol.SysFlagCommit) // and once more, as a client does that got no response
+	p.checkUntilSettled()
 	if n := p.b.store.MaxOffset("T", 0); n != 1 || len(asked) != 0 || p.b.store.MaxOffset(protocol.TopicMaxChecks, 0) != 0 {
 		t.Errorf("%d commits, asked %d times, %d given up", n, len(asked), p.b.store.MaxOffset(protocol.TopicMaxChecks, 0))
 	}
@@ -444,29 +444,29 @@ func TestTransactionsAfterKill(t *testing.T) {
 	cfg.TransactionOpBatchInterval, cfg.TransactionCheckInterval = 3_600_000, 3_600_000
 	p := startWith(t, cfg)
 	for _, done := range []protocol.SendMessageResponseHeader{
-		p.half("T", "committed", protocol.PropUniqKey, "twice"), p.half("T", "delayed", protocol.PropDelay, "18"), p.half("T", "timed", protocol.PropTimerDelaySec, "3600"),
+		p.sendHalf("T", "committed", protocol.PropUniqKey, "twice"), p.sendHalf("T", "delayed", protocol.PropDelay, "18"), p.sendHalf("T", "timed", protocol.PropTimerDelaySec, "3600"),
 	} {
-		if resp := p.end(done, protocol.SysFlagCommit); resp.Status != 0 {
+		if resp := p.endTransaction(done, protocol.SysFlagCommit); resp.Status != 0 {
 			t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 		}
 	}
-	p.half("T", "open", protocol.PropUniqKey, "twice") // another message all the same
-	p.until("T", 1)
+	p.sendHalf("T", "open", protocol.PropUniqKey, "twice") // a different message with the same key
+	p.awaitMessages("T", 1)
 	var image Config
 	eventually(t, "a copy of the store", func() bool {
 		image = testConfig(storetest.TempDir(t))
 		err := os.CopyFS(image.StorePathRootDir, os.DirFS(cfg.StorePathRootDir))
-		if err != nil && !errors.Is(err, os.ErrNotExist) { // a file that was being saved has got its name meanwhile
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // a temporary file has been renamed meanwhile
 			t.Fatal(err)
 		}
 		return err == nil
 	})
-	checkedByTest(&image)
+	withManualChecks(&image)
 	q := startWith(t, image)
 	asked := q.producer(func(string) int32 { return protocol.SysFlagCommit })
-	q.check()
-	ms := q.until("T", 2)
-	q.settled()
+	q.checkTransactions()
+	ms := q.awaitMessages("T", 2)
+	q.checkUntilSettled()
 	if n := q.b.store.MaxOffset("T", 0); string(ms[1].Body) != "open" || n != 2 {
 		t.Errorf("%d messages, the last of two %q", n, ms[1].Body)
 	}
@@ -475,19 +475,19 @@ func TestTransactionsAfterKill(t *testing.T) {
 	}
 }
 
-// TestLostLog: somebody has removed the messages, but not the offsets. The producers of new
-// transactions are asked, and popped messages are redelivered.
+// TestLostLog: the messages were removed, but not the offsets. New transactions are still checked, and popped
+// messages are redelivered.
 func TestLostLog(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
-	checkedByTest(&cfg)
+	withManualChecks(&cfg)
 	p := startWith(t, cfg)
 	for _, k := range []protocol.TopicGroup{{Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}, {Topic: p.b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}} {
 		p.b.tables.Offsets.Commit(k, 0, 5000)
 	}
 	p.close()
-	for _, folder := range []string{"commitlog", "consumequeue", "index"} {
-		if err := os.RemoveAll(filepath.Join(cfg.StorePathRootDir, folder)); err != nil {
+	for _, dir := range []string{"commitlog", "consumequeue", "index"} {
+		if err := os.RemoveAll(filepath.Join(cfg.StorePathRootDir, dir)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -496,7 +496,7 @@ func TestLostLog(t *testing.T) {
 		t.Errorf("popped messages count as done up to %d", at)
 	}
 	p.producer(func(string) int32 { return protocol.SysFlagCommit })
-	p.half("T", "open")
-	p.check()
-	p.until("T", 1)
+	p.sendHalf("T", "open")
+	p.checkTransactions()
+	p.awaitMessages("T", 1)
 }

@@ -10,7 +10,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// TestHeartbeatAllocates no list of the group's members if nobody has to be told.
+// TestHeartbeatAllocates checks that no member list is built if nobody has to be notified.
 func TestHeartbeatAllocates(t *testing.T) {
 	conn := &remoting.Conn{}
 	c := newRegistry(time.Now, func(string, []*remoting.Conn) {})

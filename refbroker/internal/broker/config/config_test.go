@@ -9,7 +9,7 @@ import (
 
 func TestChosenAddress(t *testing.T) {
 	t.Parallel()
-	for all, want := range map[string]string{ // the addresses of other interfaces follow a stroke
+	for all, want := range map[string]string{ // the addresses of other interfaces follow a slash
 		"127.0.0.1 ::1 169.254.20.10 fe80::1":         "127.0.0.1",
 		"::1 fe80::1 fd00::5 2001:db8::1":             "fd00::5",
 		"fd00::5 10.0.0.5 192.168.0.5":                "10.0.0.5",

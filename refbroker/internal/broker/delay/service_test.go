@@ -17,8 +17,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// fakeStore is a store of scheduled messages of level 1, in a bubble of
-// synctest. Its clock begins at midnight, 2000.
+// fakeStore is a store of scheduled messages of level 1, for use in a synctest bubble. Its clock begins at
+// midnight, 2000.
 type fakeStore struct {
 	mu       sync.Mutex // of due and records
 	due      []time.Time
@@ -151,8 +151,8 @@ func TestFailedDelivery(t *testing.T) {
 	}
 }
 
-// TestRefusedForGood: a level waits at a message that the store rejects.
-func TestRefusedForGood(t *testing.T) {
+// TestPermanentRejection: a level waits at a message that the store rejects.
+func TestPermanentRejection(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeStore{refuse: slices.Repeat([]store.Status{store.ServiceNotAvailable}, 1000)}

@@ -196,8 +196,8 @@ func TestFilterFileByJava(t *testing.T) {
 	}
 }
 
-// TestFiltersAreForgotten drops groups that are dead for too long.
-func TestFiltersAreForgotten(t *testing.T) {
+// TestDeadFiltersExpire drops groups that are dead for too long.
+func TestDeadFiltersExpire(t *testing.T) {
 	t.Parallel()
 	f := newTestFilters(t, storetest.TempDir(t), func(c *config.Config) { c.FilterDataCleanTimeSpan = 1000 })
 	f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 1", 5), sqlSub("U", "a > 1", 5)})
@@ -219,9 +219,9 @@ func TestFiltersAreForgotten(t *testing.T) {
 	}
 }
 
-// TestFilterIsBornWhenItIsThere: between the time of a filter and its place in the table there is
-// none for a message, whose bits would else say that the filter rejects it.
-func TestFilterIsBornWhenItIsThere(t *testing.T) {
+// TestFilterBirthIsAtomic: no message may be dispatched between a filter's born time and its insertion into the
+// table. That message's bits would wrongly say that the filter rejects it.
+func TestFilterBirthIsAtomic(t *testing.T) {
 	t.Parallel()
 	f := newTestFilters(t, storetest.TempDir(t))
 	f.now = func() time.Time {

@@ -42,8 +42,8 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	t.Fatalf("not in time: %s", what)
 }
 
-// numberedTopics returns topics T0, T1 and so on, from one number up to another.
-func numberedTopics(from, to int) map[string]protocol.TopicConfig {
+// NumberedTopics returns topics T0, T1 and so on, from one number up to another.
+func NumberedTopics(from, to int) map[string]protocol.TopicConfig {
 	all := map[string]protocol.TopicConfig{}
 	for i := from; i < to; i++ {
 		name := "T" + strconv.Itoa(i)

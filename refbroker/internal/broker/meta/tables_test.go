@@ -58,9 +58,9 @@ func TestTopicsInRocksDB(t *testing.T) {
 	}
 }
 
-// TestOffsetsAreSavedInTurn: the check of transactions saves the offsets, too. Whoever saves last,
-// the file has what was committed last.
-func TestOffsetsAreSavedInTurn(t *testing.T) {
+// TestConcurrentOffsetSaves: the transaction check also saves the offsets. In any order of saves, the file ends
+// up with the last commit.
+func TestConcurrentOffsetSaves(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
 	if err := vfs.OS.MkdirAll(cfg.ConfigDir()); err != nil {
@@ -179,7 +179,7 @@ func TestPage(t *testing.T) {
 			t.Parallel()
 			var h protocol.GetAllTopicConfigRequestHeader
 			_ = h.Decode(tc.request)
-			if diff := cmp.Diff(numberedTopics(tc.from, tc.to), Page(h, version, numberedTopics(0, 7))); diff != "" {
+			if diff := cmp.Diff(NumberedTopics(tc.from, tc.to), Page(h, version, NumberedTopics(0, 7))); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -213,7 +213,7 @@ func TestCreateTogether(t *testing.T) {
 	table.onChange = func(names ...string) { told = append(told, names) }
 	var clients sync.WaitGroup
 	table.changing.Lock()
-	for name, c := range numberedTopics(0, 20) {
+	for name, c := range NumberedTopics(0, 20) {
 		clients.Go(func() {
 			if table.Update(c); table.Get(name) == nil {
 				t.Errorf("%s is not there when update returns", name)
@@ -234,7 +234,7 @@ func TestCreateTogether(t *testing.T) {
 func BenchmarkCreateTopics(b *testing.B) {
 	cfg := testConfig(storetest.TempDir(b))
 	t := newTopics(vfs.OS, func() *config.Config { return &cfg }, slog.Default(), func(...string) {})
-	t.Update(slices.Collect(maps.Values(numberedTopics(0, 5000)))...)
+	t.Update(slices.Collect(maps.Values(NumberedTopics(0, 5000)))...)
 	b.ResetTimer()
 	var wg sync.WaitGroup
 	for client := range 100 {

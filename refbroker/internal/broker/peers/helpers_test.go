@@ -34,13 +34,13 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	t.Fatalf("not in time: %s", what)
 }
 
-func startNames(t *testing.T) *namesrv.NameServer {
+func StartNameServer(t *testing.T) *namesrv.NameServer {
 	t.Helper()
-	return startNamesAt(t, "127.0.0.1", 0)
+	return StartNameServerAt(t, "127.0.0.1", 0)
 }
 
-// startNamesAt starts a name server on a port, 0 for any.
-func startNamesAt(t *testing.T, host string, port int) *namesrv.NameServer {
+// StartNameServerAt starts a name server on a port, 0 for any.
+func StartNameServerAt(t *testing.T, host string, port int) *namesrv.NameServer {
 	t.Helper()
 	cfg := namesrv.DefaultConfig()
 	cfg.BindAddress, cfg.ListenPort = host, port
@@ -54,8 +54,8 @@ func startNamesAt(t *testing.T, host string, port int) *namesrv.NameServer {
 	return n
 }
 
-// hangUp listens at an address, and ends each connection at once.
-func hangUp(t *testing.T) string {
+// StartClosingServer listens at an address, and ends each connection at once.
+func StartClosingServer(t *testing.T) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -43,7 +43,7 @@ func newTestRegistrar(t *testing.T, nameServer string) (n *Registrar, all *meta.
 // Without a name server the cached ones stay.
 func TestRouteCache(t *testing.T) {
 	t.Parallel()
-	server := startNames(t)
+	server := StartNameServer(t)
 	n, all := newTestRegistrar(t, server.Addr().String())
 	n.Refresh()
 	n.AnnounceRole()
@@ -85,18 +85,18 @@ func TestRouteCache(t *testing.T) {
 	}
 }
 
-// TestNameServerHangsUp: a name server that ends each connection is not called again without a pause.
-func TestNameServerHangsUp(t *testing.T) {
+// TestNameServerClosesConnections: a name server that ends each connection is not called again without a pause.
+func TestNameServerClosesConnections(t *testing.T) {
 	t.Parallel()
 	client := remoting.NewClient(remoting.ClientOptions{})
 	n := &Registrar{Deps: Deps{Client: Client{client}}, timeout: time.Minute, request: func([]string) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeRegisterBroker}
 	}}
-	l := &nameServerLink{registrar: n, addr: hangUp(t), wakeup: make(chan struct{}, 1), all: true}
+	l := &nameServerLink{registrar: n, addr: StartClosingServer(t), wakeup: make(chan struct{}, 1), all: true}
 	if err := l.register(t.Context()); err == nil {
 		t.Error("it has registered the broker")
 	}
-	client.Close() // waits until all have learned of the end of the connection
+	client.Close() // waits until all OnClose callbacks have run
 	if len(l.wakeup) > 0 {
 		t.Error("the next attempt comes at once")
 	}
@@ -124,7 +124,7 @@ func TestNameServersOfDNS(t *testing.T) {
 		{"names:9876", true, []string{"10.0.0.1:9876", "[fd00::5]:9876"}},
 		{"none:9876;names:9876;gone:9876", true, []string{"10.0.0.1:9876", "[fd00::5]:9876", "10.0.0.2:9876"}},
 		{"gone:9876", true, []string{"10.0.0.2:9876"}},
-		{"none:9876", true, []string{"10.0.0.2:9876"}}, // those of before
+		{"none:9876", true, []string{"10.0.0.2:9876"}}, // the previous addresses
 	} {
 		c := config.Config{NamesrvAddr: tc.named, LocateSettings: config.LocateSettings{ByDNS: tc.dns}}
 		n.Config = conf.NewLive(&c, nil)

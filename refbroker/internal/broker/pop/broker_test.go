@@ -7,7 +7,7 @@ import (
 	"rmqbench/refbroker/internal/broker/pop"
 )
 
-// Only an external test package may import the broker, so it lends the start to the internal tests.
+// Only an external test package may import the broker, so it passes the start function to the internal tests.
 func init() {
 	pop.StartBroker = func(cfg broker.Config, log *slog.Logger) (pop.Broker, *pop.Processor, error) {
 		b, err := broker.New(cfg, log)

@@ -77,9 +77,9 @@ func testConfig(dir string) config.Config {
 
 // peer is a broker and a client that is connected to it.
 type peer struct {
-	t *testing.T
-	b *testBroker
-	c *remoting.Client
+	T    *testing.T
+	b    *testBroker
+	Conn *remoting.Client
 }
 
 // startPeer starts a broker; change may adjust its settings.
@@ -99,15 +99,15 @@ func startWith(t *testing.T, cfg config.Config) *peer {
 
 // newPeer connects a client to a started broker, and closes both at the end of the test.
 func newPeer(t *testing.T, b *testBroker) *peer {
-	p := &peer{t: t, b: b, c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
+	p := &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
 	t.Cleanup(p.close)
 	return p
 }
 
 func (p *peer) close() {
-	p.c.Close()
+	p.Conn.Close()
 	if err := p.b.Close(); err != nil {
-		p.t.Error(err)
+		p.T.Error(err)
 	}
 }
 
@@ -124,9 +124,9 @@ func fields(kv ...string) protocol.Fields {
 	return f
 }
 
-// call sends a request on the client's connection and returns the response.
-func (p *peer) call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
-	p.t.Helper()
+// Call sends a request on the client's connection and returns the response.
+func (p *peer) Call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
+	p.T.Helper()
 	cmd := &protocol.Command{Code: code, Language: protocol.LanguageGo, Version: protocol.Version, Fields: f}
 	switch v := body.(type) {
 	case nil:
@@ -135,61 +135,61 @@ func (p *peer) call(code protocol.RequestCode, f protocol.Fields, body any) *pro
 	default:
 		cmd.Body = protocol.Marshal(v)
 	}
-	return p.invoke(cmd)
+	return p.Invoke(cmd)
 }
 
-func (p *peer) invoke(cmd *protocol.Command) *protocol.Command {
-	p.t.Helper()
-	resp, err := p.c.Invoke(context.Background(), p.b.Addr(), cmd)
+func (p *peer) Invoke(cmd *protocol.Command) *protocol.Command {
+	p.T.Helper()
+	resp, err := p.Conn.Invoke(context.Background(), p.b.Addr(), cmd)
 	if err != nil {
-		p.t.Fatalf("code %d: %v", cmd.Code, err)
+		p.T.Fatalf("code %d: %v", cmd.Code, err)
 	}
 	return resp
 }
 
-// ok is call for requests that must succeed.
-func (p *peer) ok(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
-	p.t.Helper()
-	resp := p.call(code, f, body)
+// MustCall is call for requests that must succeed.
+func (p *peer) MustCall(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
+	p.T.Helper()
+	resp := p.Call(code, f, body)
 	if resp.Status != protocol.RespSuccess {
-		p.t.Fatalf("request %d: code %d, %s", code, resp.Status, resp.Remark)
+		p.T.Fatalf("request %d: code %d, %s", code, resp.Status, resp.Remark)
 	}
 	return resp
 }
 
-// sendHeader is a send of body to a queue of a topic.
-func sendHeader(topic string, queue int32, props string) *protocol.SendMessageRequestHeader {
+// SendHeader is a send of body to a queue of a topic.
+func SendHeader(topic string, queue int32, props string) *protocol.SendMessageRequestHeader {
 	return &protocol.SendMessageRequestHeader{
 		ProducerGroup: "P", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
 		QueueID: queue, BornTimestamp: time.Now().UnixMilli(), Properties: props,
 	}
 }
 
-func (p *peer) trySend(h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
-	p.t.Helper()
-	return p.invoke(&protocol.Command{
+func (p *peer) TrySend(h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
+	p.T.Helper()
+	return p.Invoke(&protocol.Command{
 		Code: protocol.CodeSendMessageV2, Language: protocol.LanguageGo, Version: protocol.Version,
 		Header: h, Body: []byte(body),
 	})
 }
 
-// send returns when consumers see the message, which is a moment after its acknowledgement.
-func (p *peer) send(topic string, queue int32, body, props string) protocol.SendMessageResponseHeader {
-	p.t.Helper()
-	resp := p.trySend(sendHeader(topic, queue, props), body)
+// Send returns when consumers see the message, which is a moment after its acknowledgement.
+func (p *peer) Send(topic string, queue int32, body, props string) protocol.SendMessageResponseHeader {
+	p.T.Helper()
+	resp := p.TrySend(SendHeader(topic, queue, props), body)
 	if resp.Status != protocol.RespSuccess {
-		p.t.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
+		p.T.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
 	}
-	eventually(p.t, "message in its queue", func() bool { return p.b.store.Stats().DispatchBehind == 0 })
+	eventually(p.T, "message in its queue", func() bool { return p.b.store.Stats().DispatchBehind == 0 })
 	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return h
 }
 
-// pullHeader pulls all messages with the expression, waiting for wait.
-func pullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
+// PullHeader pulls all messages with the expression, waiting for wait.
+func PullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
 	h := &protocol.PullMessageRequestHeader{
 		ConsumerGroup: group, Topic: topic, QueueID: queue, QueueOffset: offset, MaxMsgNums: 32,
 		SysFlag: protocol.PullSubscription, Subscription: expression, ExpressionType: protocol.ExpressionTag,
@@ -201,28 +201,28 @@ func pullHeader(group, topic string, queue int32, offset int64, wait time.Durati
 	return h
 }
 
-// pulled is the response to a pull.
-type pulled struct {
-	code     protocol.ResponseCode
-	remark   string
-	h        protocol.PullMessageResponseHeader
-	messages []protocol.Message
+// PullResult is the response to a pull.
+type PullResult struct {
+	Code     protocol.ResponseCode
+	Remark   string
+	Header   protocol.PullMessageResponseHeader
+	Messages []protocol.Message
 }
 
-func (m *pulled) bodies() []string {
+func (m *PullResult) Bodies() []string {
 	var all []string
-	for i := range m.messages {
-		all = append(all, string(m.messages[i].Body))
+	for i := range m.Messages {
+		all = append(all, string(m.Messages[i].Body))
 	}
 	return all
 }
 
-func decodePulled(t *testing.T, resp *protocol.Command) *pulled {
+func DecodePull(t *testing.T, resp *protocol.Command) *PullResult {
 	t.Helper()
-	p := &pulled{code: resp.Status, remark: resp.Remark}
-	p.h.Decode(resp.Fields) //nolint:errcheck // errors have no header
+	p := &PullResult{Code: resp.Status, Remark: resp.Remark}
+	p.Header.Decode(resp.Fields) //nolint:errcheck // errors have no header
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-		p.messages = append(p.messages, *m)
+		p.Messages = append(p.Messages, *m)
 		return nil
 	})
 	if err != nil {
@@ -231,25 +231,25 @@ func decodePulled(t *testing.T, resp *protocol.Command) *pulled {
 	return p
 }
 
-func (p *peer) pull(h *protocol.PullMessageRequestHeader) *pulled {
-	p.t.Helper()
-	return decodePulled(p.t, p.invoke(&protocol.Command{
+func (p *peer) Pull(h *protocol.PullMessageRequestHeader) *PullResult {
+	p.T.Helper()
+	return DecodePull(p.T, p.Invoke(&protocol.Command{
 		Code: protocol.CodePullMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h,
 	}))
 }
 
-// pullAll pulls a queue from offset until it has n messages.
-func (p *peer) pullAll(topic string, queue int32, n int) []protocol.Message {
-	p.t.Helper()
+// PullAll pulls a queue from offset until it has n messages.
+func (p *peer) PullAll(topic string, queue int32, n int) []protocol.Message {
+	p.T.Helper()
 	var all []protocol.Message
 	var at int64
 	for len(all) < n {
-		got := p.pull(pullHeader("reader", topic, queue, at, time.Minute, "*"))
-		if len(got.messages) == 0 {
-			p.t.Fatalf("%s-%d has %d messages, want %d: code %d %s", topic, queue, len(all), n, got.code, got.remark)
+		got := p.Pull(PullHeader("reader", topic, queue, at, time.Minute, "*"))
+		if len(got.Messages) == 0 {
+			p.T.Fatalf("%s-%d has %d messages, want %d: code %d %s", topic, queue, len(all), n, got.Code, got.Remark)
 		}
-		all = append(all, got.messages...)
-		at = got.h.NextBeginOffset
+		all = append(all, got.Messages...)
+		at = got.Header.NextBeginOffset
 	}
 	return all
 }
@@ -289,18 +289,18 @@ func (p *peer) member() *member {
 		group, _ := r.Fields.Get("consumerGroup")
 		m.changed <- strings.Clone(group)
 	})
-	p.t.Cleanup(m.c.Close)
+	p.T.Cleanup(m.c.Close)
 	return m
 }
 
-// quickTimer makes unacknowledged messages visible again soon.
-func quickTimer(c *config.Config) {
+// WithFastRevive makes unacknowledged messages visible again soon.
+func WithFastRevive(c *config.Config) {
 	c.TimerPrecisionMs, c.ReviveInterval = 100, 20
 }
 
-// popFields returns the fields of a pop from any queue, from the first message on. more has
+// PopFields returns the fields of a pop from any queue, from the first message on. more has
 // keys and values that replace them.
-func popFields(group, topic string, more ...string) protocol.Fields {
+func PopFields(group, topic string, more ...string) protocol.Fields {
 	f := fields("consumerGroup", group, "topic", topic, "queueId", "-1", "maxMsgNums", "32", "invisibleTime", "60000",
 		"pollTime", "0", "bornTime", "0", "initMode", "0")
 	for i := 0; i < len(more); i += 2 {
@@ -310,77 +310,77 @@ func popFields(group, topic string, more ...string) protocol.Fields {
 	return f
 }
 
-// popped is the response to a pop.
-type popped struct {
-	code     protocol.ResponseCode
-	remark   string
-	h        protocol.PopMessageResponseHeader
-	messages []protocol.Message
-	info     []protocol.PopInfo
+// PopResult is the response to a pop.
+type PopResult struct {
+	Code     protocol.ResponseCode
+	Remark   string
+	Header   protocol.PopMessageResponseHeader
+	Messages []protocol.Message
+	Info     []protocol.PopInfo
 }
 
-func (m *popped) bodies() []string {
-	all := make([]string, len(m.messages))
-	for i := range m.messages {
-		all[i] = string(m.messages[i].Body)
+func (m *PopResult) Bodies() []string {
+	all := make([]string, len(m.Messages))
+	for i := range m.Messages {
+		all[i] = string(m.Messages[i].Body)
 	}
 	slices.Sort(all)
 	return all
 }
 
-func (p *peer) pop(group, topic string, more ...string) *popped {
-	p.t.Helper()
-	return p.popped(p.call(protocol.CodePopMessage, popFields(group, topic, more...), nil))
+func (p *peer) Pop(group, topic string, more ...string) *PopResult {
+	p.T.Helper()
+	return p.DecodePop(p.Call(protocol.CodePopMessage, PopFields(group, topic, more...), nil))
 }
 
-func (p *peer) popped(resp *protocol.Command) *popped {
-	p.t.Helper()
-	got := &popped{code: resp.Status, remark: resp.Remark}
-	if err := got.h.Decode(resp.Fields); err != nil {
-		p.t.Fatal(err)
+func (p *peer) DecodePop(resp *protocol.Command) *PopResult {
+	p.T.Helper()
+	got := &PopResult{Code: resp.Status, Remark: resp.Remark}
+	if err := got.Header.Decode(resp.Fields); err != nil {
+		p.T.Fatal(err)
 	}
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-		info, err := got.h.Info(m, p.b.Name())
-		got.messages, got.info = append(got.messages, *m), append(got.info, info)
+		info, err := got.Header.Info(m, p.b.Name())
+		got.Messages, got.Info = append(got.Messages, *m), append(got.Info, info)
 		return err
 	})
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return got
 }
 
-// ackFields name a popped message.
-func ackFields(group, topic string, info *protocol.PopInfo, more ...string) protocol.Fields {
+// AckFields name a popped message.
+func AckFields(group, topic string, info *protocol.PopInfo, more ...string) protocol.Fields {
 	return append(fields("consumerGroup", group, "topic", info.Topic(topic, group), "queueId", number(info.QueueID),
 		"offset", number(info.QueueOffset), "extraInfo", info.String()), fields(more...)...)
 }
 
-// popAll pops until it has as many messages as n, and gives each to f.
-func (p *peer) popAll(group, topic string, n int, f func(m *protocol.Message, info *protocol.PopInfo), more ...string) {
-	p.t.Helper()
+// PopAll pops until it has as many messages as n, and gives each to f.
+func (p *peer) PopAll(group, topic string, n int, f func(m *protocol.Message, info *protocol.PopInfo), more ...string) {
+	p.T.Helper()
 	more = append([]string{"pollTime", "60000"}, more...)
 	for n > 0 {
-		got := p.pop(group, topic, more...)
-		if got.code != 0 || len(got.messages) > n {
-			p.t.Fatalf("code %d %s, %q; want %d messages more", got.code, got.remark, got.bodies(), n)
+		got := p.Pop(group, topic, more...)
+		if got.Code != 0 || len(got.Messages) > n {
+			p.T.Fatalf("code %d %s, %q; want %d messages more", got.Code, got.Remark, got.Bodies(), n)
 		}
-		for i := range got.messages {
-			f(&got.messages[i], &got.info[i])
+		for i := range got.Messages {
+			f(&got.Messages[i], &got.Info[i])
 		}
-		n -= len(got.messages)
+		n -= len(got.Messages)
 	}
 }
 
-// sendAll sends messages to the queues of a topic in turns, and waits until they can be read.
-func (p *peer) sendAll(topic string, bodies ...string) {
-	p.t.Helper()
+// SendAll sends messages to the queues of a topic in turns, and waits until they can be read.
+func (p *peer) SendAll(topic string, bodies ...string) {
+	p.T.Helper()
 	sent := map[int32]int64{}
 	for i, body := range bodies {
-		h := p.send(topic, int32(i%4), body, props("TAGS", body[:1], "size", strconv.Itoa(len(body))))
+		h := p.Send(topic, int32(i%4), body, props("TAGS", body[:1], "size", strconv.Itoa(len(body))))
 		sent[h.QueueID] = h.QueueOffset + 1
 	}
-	eventually(p.t, "messages in their queues", func() bool {
+	eventually(p.T, "messages in their queues", func() bool {
 		for queue, end := range sent {
 			if p.b.store.MaxOffset(topic, queue) < end {
 				return false
@@ -390,47 +390,49 @@ func (p *peer) sendAll(topic string, bodies ...string) {
 	})
 }
 
-// goPop starts a pop and returns where its response goes.
-func (p *peer) goPop(f protocol.Fields) <-chan *popped {
-	p.t.Helper()
-	answer := make(chan *popped, 1)
-	err := p.c.GoTimeout(p.b.Addr(), &protocol.Command{Code: protocol.CodePopMessage, Fields: f}, 2*time.Minute, func(resp *protocol.Command, err error) {
+// GoPop starts a pop and returns where its response goes.
+func (p *peer) GoPop(f protocol.Fields) <-chan *PopResult {
+	p.T.Helper()
+	response := make(chan *PopResult, 1)
+	err := p.Conn.GoTimeout(p.b.Addr(), &protocol.Command{Code: protocol.CodePopMessage, Fields: f}, 2*time.Minute, func(resp *protocol.Command, err error) {
 		if err != nil {
-			p.t.Error(err)
-			close(answer)
+			p.T.Error(err)
+			close(response)
 			return
 		}
-		answer <- p.popped(kept(resp))
+		response <- p.DecodePop(CloneResponse(resp))
 	})
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	return answer
+	return response
 }
 
-func (p *peer) popsWait(n int64) {
-	p.t.Helper()
-	eventually(p.t, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
+func (p *peer) awaitHeldPops(n int64) {
+	p.T.Helper()
+	eventually(p.T, "pops that wait", func() bool { return p.b.pop.HeldCount() == n })
 }
 
-// byHand leaves the only revive queue to the test.
-func byHand(c *config.Config) { c.ReviveInterval, c.ReviveQueueNum = time.Hour.Milliseconds(), 1 }
+// withManualRevive configures one revive queue, which only the test processes.
+func withManualRevive(c *config.Config) {
+	c.ReviveInterval, c.ReviveQueueNum = time.Hour.Milliseconds(), 1
+}
 
-// revived runs the reviver until a retry topic has n messages. Messages that were
-// acknowledged before are not among them, however long that took.
-func (p *peer) revived(topic string, n int64) {
-	p.t.Helper()
-	eventually(p.t, fmt.Sprint(n, " messages that come again"), func() bool {
+// reviveUntil runs the reviver until a retry topic has n messages. Messages that were acknowledged before are
+// not among them, however long that took.
+func (p *peer) reviveUntil(topic string, n int64) {
+	p.T.Helper()
+	eventually(p.T, fmt.Sprint(n, " messages that come again"), func() bool {
 		if err := p.b.pop.ReviveNow(0); err != nil {
-			p.t.Error(err)
+			p.T.Error(err)
 		}
 		p.b.awaitDispatch()
 		return p.b.store.MaxOffset(topic, 0) >= n
 	})
 }
 
-// kept copies a response: its memory is the connection's again when a callback returns.
-func kept(resp *protocol.Command) *protocol.Command {
+// CloneResponse copies a response: its memory is the connection's again when a callback returns.
+func CloneResponse(resp *protocol.Command) *protocol.Command {
 	own := *resp
 	own.Remark, own.Body, own.Fields = strings.Clone(resp.Remark), bytes.Clone(resp.Body), slices.Clone(resp.Fields)
 	for i, f := range own.Fields {

@@ -17,8 +17,8 @@ import (
 type popModel struct {
 	mu     sync.Mutex
 	left   map[string]bool // not acknowledged
-	late   map[string]bool // acknowledged or postponed when they were on their way again, maybe
-	killed bool            // acknowledged ones may are redelivered
+	late   map[string]bool // acknowledged or postponed when they may already have been revived
+	killed bool            // acknowledged messages may be redelivered
 	wrong  []string
 }
 
@@ -34,7 +34,7 @@ func TestPopModel(t *testing.T) {
 			t.Logf("seed %d", seed)
 			random := rand.New(rand.NewPCG(seed, 0))
 			cfg := testConfig(storetest.TempDir(t))
-			quickTimer(&cfg)
+			WithFastRevive(&cfg)
 			cfg.FlushConsumerOffsetInterval = 100
 			m := &popModel{left: map[string]bool{}, late: map[string]bool{}}
 			for life := range 4 {
@@ -42,7 +42,7 @@ func TestPopModel(t *testing.T) {
 				for i := range 60 {
 					body := fmt.Sprint("m", life*60+i)
 					m.left[body] = true
-					p.send("T", int32(i%4), body, "")
+					p.Send("T", int32(i%4), body, "")
 				}
 				var members sync.WaitGroup
 				for range 4 {
@@ -52,7 +52,7 @@ func TestPopModel(t *testing.T) {
 				members.Wait()
 				if kill && life < 3 {
 					m.killed = true
-					p.c.Close()
+					p.Conn.Close()
 					if err := p.b.Kill(); err != nil {
 						t.Fatal(err)
 					}
@@ -67,10 +67,10 @@ func TestPopModel(t *testing.T) {
 	}
 }
 
-// consume is a member: for some pops, or until nothing is left.
+// consume acts as one member, for a few pops or until nothing is left.
 func (m *popModel) consume(p *peer, r *rand.Rand, toTheEnd bool) {
-	own := &peer{t: p.t, b: p.b, c: p.member().c}
-	defer own.c.Close()
+	own := &peer{T: p.T, b: p.b, Conn: p.member().c}
+	defer own.Conn.Close()
 	for i := 0; i < 12 || toTheEnd; i++ {
 		m.mu.Lock()
 		done := toTheEnd && len(m.left) == 0
@@ -78,9 +78,9 @@ func (m *popModel) consume(p *peer, r *rand.Rand, toTheEnd bool) {
 		if done {
 			return
 		}
-		got := own.pop("G", "T", "maxMsgNums", number(r.IntN(8)+1), "invisibleTime", number(r.IntN(1000)+1), "pollTime", "200")
-		for j := range got.messages {
-			m.handle(own, string(got.messages[j].Body), &got.info[j], r.IntN(10))
+		got := own.Pop("G", "T", "maxMsgNums", number(r.IntN(8)+1), "invisibleTime", number(r.IntN(1000)+1), "pollTime", "200")
+		for j := range got.Messages {
+			m.handle(own, string(got.Messages[j].Body), &got.Info[j], r.IntN(10))
 		}
 	}
 }
@@ -89,11 +89,11 @@ func (m *popModel) consume(p *peer, r *rand.Rand, toTheEnd bool) {
 func (m *popModel) handle(p *peer, body string, info *protocol.PopInfo, dice int) {
 	switch {
 	case dice < 7:
-		if resp := p.call(protocol.CodeAckMessage, ackFields("G", "T", info), nil); resp.Status != 0 {
-			p.t.Errorf("ack of %s: code %d %s", body, resp.Status, resp.Remark)
+		if resp := p.Call(protocol.CodeAckMessage, AckFields("G", "T", info), nil); resp.Status != 0 {
+			p.T.Errorf("ack of %s: code %d %s", body, resp.Status, resp.Remark)
 		}
 	case dice < 8:
-		p.call(protocol.CodeChangeMessageInvisibleTime, ackFields("G", "T", info, "invisibleTime", "300"), nil)
+		p.Call(protocol.CodeChangeMessageInvisibleTime, AckFields("G", "T", info, "invisibleTime", "300"), nil)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

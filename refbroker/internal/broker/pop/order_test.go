@@ -16,30 +16,30 @@ func TestPopInOrder(t *testing.T) {
 	cfg := testConfig(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	for i := range 4 {
-		p.send("T", 1, fmt.Sprint("m", i), "")
+		p.Send("T", 1, fmt.Sprint("m", i), "")
 	}
-	p.pullAll("T", 1, 4)
-	pop := func(more ...string) *popped {
+	p.PullAll("T", 1, 4)
+	pop := func(more ...string) *PopResult {
 		t.Helper()
-		return p.pop("G", "T", append([]string{"order", "true", "maxMsgNums", "2", "queueId", "1"}, more...)...)
+		return p.Pop("G", "T", append([]string{"order", "true", "maxMsgNums", "2", "queueId", "1"}, more...)...)
 	}
 	first := pop("attemptId", "one")
-	if fmt.Sprint(first.bodies(), first.h.ReviveQueueID, " ", first.h.OrderCountInfo) != "[m0 m1] 999 0 1 0" {
-		t.Fatalf("first pop: %q, %+v", first.bodies(), first.h)
+	if fmt.Sprint(first.Bodies(), first.Header.ReviveQueueID, " ", first.Header.OrderCountInfo) != "[m0 m1] 999 0 1 0" {
+		t.Fatalf("first pop: %q, %+v", first.Bodies(), first.Header)
 	}
-	if got := pop("attemptId", "two"); got.code != protocol.RespPollingTimeout {
-		t.Errorf("while they are held: code %d, %q", got.code, got.bodies())
+	if got := pop("attemptId", "two"); got.Code != protocol.RespPollingTimeout {
+		t.Errorf("while they are held: code %d, %q", got.Code, got.Bodies())
 	}
 	again := pop("attemptId", "one")
-	if fmt.Sprint(again.bodies(), " ", again.h.OrderCountInfo) != "[m0 m1] 0 1 0" {
-		t.Errorf("the same attempt: %q, %+v", again.bodies(), again.h)
+	if fmt.Sprint(again.Bodies(), " ", again.Header.OrderCountInfo) != "[m0 m1] 0 1 0" {
+		t.Errorf("the same attempt: %q, %+v", again.Bodies(), again.Header)
 	}
-	p.ok(protocol.CodeAckMessage, ackFields("G", "T", &first.info[0]), nil) // of a pop that was made again: nothing happens
+	p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", &first.Info[0]), nil) // of a superseded pop: no effect
 	q := p.b.pop.queues.queue(QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 1})
-	q.mu.Lock() // as somebody does who pops and waits for the disk: no connection waits with him
+	q.mu.Lock() // like a pop that waits for the disk; no connection may block on it
 	slow := time.AfterFunc(time.Minute, q.mu.Unlock)
-	p.ok(protocol.CodeAckMessage, ackFields("G", "T", &again.info[0]), nil)
-	p.ok(protocol.CodeChangeMessageInvisibleTime, ackFields("G", "T", &again.info[1], "invisibleTime", "60000"), nil)
+	p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", &again.Info[0]), nil)
+	p.MustCall(protocol.CodeChangeMessageInvisibleTime, AckFields("G", "T", &again.Info[1], "invisibleTime", "60000"), nil)
 	if !slow.Stop() {
 		t.Fatal("an acknowledgement in order held up its connection")
 	}
@@ -49,30 +49,30 @@ func TestPopInOrder(t *testing.T) {
 	}
 	p.close()
 
-	p = startWith(t, cfg) // knows what is held
-	if got := pop(); got.code != protocol.RespPollingTimeout {
-		t.Errorf("after a restart: code %d, %q", got.code, got.bodies())
+	p = startWith(t, cfg) // remembers the unacknowledged messages
+	if got := pop(); got.Code != protocol.RespPollingTimeout {
+		t.Errorf("after a restart: code %d, %q", got.Code, got.Bodies())
 	}
-	waiting := p.goPop(popFields("G", "T", "order", "true", "pollTime", "60000", "maxMsgNums", "2", "queueId", "1"))
-	p.popsWait(1)
-	p.ok(protocol.CodeChangeMessageInvisibleTime, ackFields("G", "T", &again.info[1], "invisibleTime", "300"), nil)
+	waiting := p.GoPop(PopFields("G", "T", "order", "true", "pollTime", "60000", "maxMsgNums", "2", "queueId", "1"))
+	p.awaitHeldPops(1)
+	p.MustCall(protocol.CodeChangeMessageInvisibleTime, AckFields("G", "T", &again.Info[1], "invisibleTime", "300"), nil)
 	got := <-waiting
-	if fmt.Sprint(got.bodies(), " ", got.h.OrderCountInfo) != "[m1 m2] 0 qo1%1 1;0 1 0" {
-		t.Errorf("when its time is over: %q, %+v", got.bodies(), got.h)
+	if fmt.Sprint(got.Bodies(), " ", got.Header.OrderCountInfo) != "[m1 m2] 0 qo1%1 1;0 1 0" {
+		t.Errorf("when its time is over: %q, %+v", got.Bodies(), got.Header)
 	}
-	waiting = p.goPop(popFields("G", "T", "order", "true", "pollTime", "60000"))
-	p.popsWait(1)
-	for i := range got.info {
-		p.ok(protocol.CodeAckMessage, ackFields("G", "T", &got.info[i]), nil)
+	waiting = p.GoPop(PopFields("G", "T", "order", "true", "pollTime", "60000"))
+	p.awaitHeldPops(1)
+	for i := range got.Info {
+		p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", &got.Info[i]), nil)
 	}
-	if got := <-waiting; fmt.Sprint(got.bodies()) != "[m3]" {
-		t.Errorf("when they are done: %q", got.bodies())
+	if got := <-waiting; fmt.Sprint(got.Bodies()) != "[m3]" {
+		t.Errorf("when they are done: %q", got.Bodies())
 	}
-	p.ok(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
-	p.send("T", 1, "anew", "")
+	p.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
+	p.Send("T", 1, "anew", "")
 	p.b.awaitDispatch()
-	if got := pop(); fmt.Sprint(got.bodies()) != "[anew]" {
-		t.Errorf("from a topic that was deleted and made again: %q", got.bodies())
+	if got := pop(); fmt.Sprint(got.Bodies()) != "[anew]" {
+		t.Errorf("from a topic that was deleted and made again: %q", got.Bodies())
 	}
 }
 
@@ -82,23 +82,23 @@ func TestPopInOrderElsewhere(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	for i := range 8 {
-		p.send("T", 1, fmt.Sprint("m", i), "")
+		p.Send("T", 1, fmt.Sprint("m", i), "")
 	}
-	p.pullAll("T", 1, 8)
+	p.PullAll("T", 1, 8)
 	k := QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 1}
-	pop := func(want string) *popped {
+	pop := func(want string) *PopResult {
 		t.Helper()
-		got := p.pop("G", "T", "order", "true", "maxMsgNums", "3", "queueId", "1")
-		if fmt.Sprint(got.bodies()) != want {
-			t.Fatalf("code %d %s, %q; want %s", got.code, got.remark, got.bodies(), want)
+		got := p.Pop("G", "T", "order", "true", "maxMsgNums", "3", "queueId", "1")
+		if fmt.Sprint(got.Bodies()) != want {
+			t.Fatalf("code %d %s, %q; want %s", got.Code, got.Remark, got.Bodies(), want)
 		}
 		return got
 	}
-	ack := func(got *popped, i int, want int64) {
+	ack := func(got *PopResult, i int, want int64) {
 		t.Helper()
-		p.ok(protocol.CodeAckMessage, ackFields("G", "T", &got.info[i]), nil)
+		p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", &got.Info[i]), nil)
 		if at := p.b.tables.Offsets.Query(k.TopicGroup, 1); at != want {
-			t.Errorf("the group is at %d after %s, want %d", at, got.messages[i].Body, want)
+			t.Errorf("the group is at %d after %s, want %d", at, got.Messages[i].Body, want)
 		}
 	}
 	got := pop("[m0 m1 m2]")
@@ -118,7 +118,7 @@ func TestPopInOrderElsewhere(t *testing.T) {
 		defer p.b.pop.orders.mu.Unlock()
 		p.b.pop.orders.table[k] = &order
 	}
-	remember(old) // master again, it has its own of last time
+	remember(old) // master again, it has a stale entry of its own
 	got = pop("[m3 m4 m5]")
 	old.Offsets = []int64{3, 1, 2}
 	remember(old) // or of one that was popped again since

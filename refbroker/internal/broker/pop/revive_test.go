@@ -19,18 +19,18 @@ import (
 // popDue pops n messages of queue 0 of T, whose invisible time is over at once. It returns
 // the reviver that has to deliver them again.
 func (p *peer) popDue(n int) *reviver {
-	p.t.Helper()
+	p.T.Helper()
 	p.b.awaitDispatch()
-	if got := p.pop("G", "T", "queueId", "0", "invisibleTime", "1"); len(got.messages) != n {
-		p.t.Fatalf("popped %q, want %d messages", got.bodies(), n)
+	if got := p.Pop("G", "T", "queueId", "0", "invisibleTime", "1"); len(got.Messages) != n {
+		p.T.Fatalf("popped %q, want %d messages", got.Bodies(), n)
 	}
 	p.b.awaitDispatch()
 	return p.b.pop.newReviver(0)
 }
 
-// checkpoints returns those that wait for their time.
+// checkpoints returns the checkpoints that are not due yet.
 func (p *peer) checkpoints() []protocol.PopCheckpoint {
-	p.t.Helper()
+	p.T.Helper()
 	p.b.awaitDispatch()
 	var res store.GetResult
 	defer res.Release()
@@ -42,7 +42,7 @@ func (p *peer) checkpoints() []protocol.PopCheckpoint {
 			return all[len(all)-1].Decode([]byte(string(m.Body)))
 		})
 		if err != nil {
-			p.t.Fatal(err)
+			p.T.Fatal(err)
 		}
 	}
 	return all
@@ -53,17 +53,17 @@ func (p *peer) checkpoints() []protocol.PopCheckpoint {
 func TestReviveQueues(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
-	byHand(&cfg)
+	withManualRevive(&cfg)
 	p := startWith(t, cfg)
-	p.send("first", 0, "a", "") // so that topics.json is written
+	p.Send("first", 0, "a", "") // so that topics.json is written
 	p.close()
 	cfg.ReviveQueueNum = 2
 	p = startWith(t, cfg)
-	p.sendAll("T", "a", "b")
+	p.SendAll("T", "a", "b")
 	for queue := range 2 {
-		got := p.pop("G", "T", "queueId", number(queue), "invisibleTime", "1")
-		if len(got.messages) != 1 {
-			t.Fatalf("popped %q from queue %d", got.bodies(), queue)
+		got := p.Pop("G", "T", "queueId", number(queue), "invisibleTime", "1")
+		if len(got.Messages) != 1 {
+			t.Fatalf("popped %q from queue %d", got.Bodies(), queue)
 		}
 	}
 	p.b.awaitDispatch()
@@ -77,15 +77,15 @@ func TestReviveQueues(t *testing.T) {
 	}
 }
 
-// TestReviveInSpite revives messages whose group was deleted, or that have no body. One
-// that cannot be stored does not delay the others.
-func TestReviveInSpite(t *testing.T) {
+// TestReviveOddMessages revives messages whose group was deleted, or that have no body. One that cannot be
+// stored does not delay the others.
+func TestReviveOddMessages(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
-	byHand(&cfg)
+	withManualRevive(&cfg)
 	p := startWith(t, cfg)
 	full := props("k", strings.Repeat("x", protocol.MaxPropertiesLen-3)) // leaves no room for a checksum
-	p.send("T", 0, "first", "")
+	p.Send("T", 0, "first", "")
 	p.b.store.Append(&protocol.Message{Topic: "T", Body: []byte("x"), Properties: full, BornHost: p.b.storeHost})
 	p.b.store.Append(&protocol.Message{Topic: "T", Body: []byte{}, BornHost: p.b.storeHost})
 	p.b.store.Append(&protocol.Message{Topic: "T", Body: []byte("y"), Properties: full, BornHost: p.b.storeHost})
@@ -98,7 +98,7 @@ func TestReviveInSpite(t *testing.T) {
 	if err := p.b.pop.newReviver(0).run(math.MaxInt64, nil); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.pullAll("%RETRY%G_T", 0, 2); string(got[0].Body) != "first" || len(got[1].Body) != 0 {
+	if got := p.PullAll("%RETRY%G_T", 0, 2); string(got[0].Body) != "first" || len(got[1].Body) != 0 {
 		t.Errorf("%q and %q come again", got[0].Body, got[1].Body)
 	}
 	all := p.checkpoints()
@@ -115,8 +115,8 @@ func TestReviveInSpite(t *testing.T) {
 // TestReviveUnreadable: a message that the disk cannot read is redelivered later.
 func TestReviveUnreadable(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, byHand)
-	p.send("T", 0, strings.Repeat("x", 50_000), "")
+	p := startPeer(t, withManualRevive)
+	p.Send("T", 0, strings.Repeat("x", 50_000), "")
 	v := p.popDue(1)
 	if _, err := v.readNew(nil); err != nil {
 		t.Fatal(err)
@@ -133,10 +133,10 @@ func TestReviveUnreadable(t *testing.T) {
 // TestReviveStops ends a term between two checkpoints. The next term continues after the first one.
 func TestReviveStops(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, byHand)
-	p.send("T", 0, "one", "")
+	p := startPeer(t, withManualRevive)
+	p.Send("T", 0, "one", "")
 	p.popDue(1)
-	p.send("T", 0, "two", "")
+	p.Send("T", 0, "two", "")
 	v := p.popDue(1)
 	stop := make(chan struct{})
 	own, err := meta.New(vfs.OS, p.b.cfg.Get, testLog(t), func(...string) { close(stop) }) // by the retry topic of the first message
@@ -163,11 +163,11 @@ func TestReviveStops(t *testing.T) {
 func TestReviveInParts(t *testing.T) {
 	t.Parallel()
 	const count = 60
-	p := startPeer(t, byHand)
+	p := startPeer(t, withManualRevive)
 	begun := time.Now().Add(-time.Hour).UnixMilli()
 	var note reviveRecord
 	for i := range int64(count) {
-		p.send("T", 0, fmt.Sprint(i), "")
+		p.Send("T", 0, fmt.Sprint(i), "")
 		ck := protocol.PopCheckpoint{BrokerName: p.b.Name(), Group: "G", Topic: "T", StartOffset: i, Num: 1, PopTime: begun + i*1000, InvisibleTime: 1}
 		if status := p.b.pop.putCheckpoint(&note, 0, &ck); status != store.PutOK {
 			t.Fatal(status)
@@ -191,8 +191,8 @@ func TestReviveInParts(t *testing.T) {
 			t.Errorf("%d of %d records were read at once", v.next, end)
 		}
 	}
-	// The last even one is acknowledged by nobody.
-	for _, m := range p.pullAll("%RETRY%G_T", 0, count/2+1) {
+	// The last even one is never acknowledged.
+	for _, m := range p.PullAll("%RETRY%G_T", 0, count/2+1) {
 		if body := string(m.Body); body != "58" && (body[len(body)-1]-'0')%2 == 0 {
 			t.Errorf("%s was acknowledged, and comes again", body)
 		}
@@ -203,8 +203,8 @@ func TestReviveInParts(t *testing.T) {
 // gets all new messages, once.
 func TestPopFromDeleted(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, byHand)
-	p.send("T", 0, "old", "")
+	p := startPeer(t, withManualRevive)
+	p.Send("T", 0, "old", "")
 	p.popDue(1)
 	old, k := p.b.tables.Topics.Get("T"), QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 0}
 	q := p.b.pop.queues.queue(k)
@@ -212,7 +212,7 @@ func TestPopFromDeleted(t *testing.T) {
 	deleted := make(chan struct{})
 	go func() {
 		defer close(deleted)
-		p.ok(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
+		p.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
 	}()
 	eventually(t, "the topic gone", func() bool { return p.b.pop.queues.find(k) == nil })
 	p.b.tables.Offsets.Commit(k.TopicGroup, 0, 7)
@@ -226,7 +226,7 @@ func TestPopFromDeleted(t *testing.T) {
 		t.Errorf("the group is at %d of a topic that does not exist", at)
 	}
 
-	p.send("T", 0, "new", "")
+	p.Send("T", 0, "new", "")
 	v := p.popDue(1)
 	if err := v.run(math.MaxInt64, nil); err != nil {
 		t.Fatal(err)

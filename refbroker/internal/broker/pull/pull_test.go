@@ -22,8 +22,8 @@ type duringRead func()
 
 func (duringRead) MatchUnit(int64, *store.ExtUnit) bool { return true }
 
-func (query duringRead) MatchRecord([]byte) bool {
-	query()
+func (f duringRead) MatchRecord([]byte) bool {
+	f()
 	return true
 }
 
@@ -58,8 +58,8 @@ func TestCommitDuringPull(t *testing.T) {
 	}
 }
 
-// TestColdLimitsAdapt plays what a group reads, period by period. It may read 100 bytes, and all
-// groups together 1000.
+// TestColdLimitsAdapt simulates a group's reads, period by period. It may read 100 bytes, and all groups
+// together 1000.
 func TestColdLimitsAdapt(t *testing.T) {
 	t.Parallel()
 	const nothing = -1

@@ -79,22 +79,22 @@ func testConfig(dir string) config.Config {
 	return c
 }
 
-// ownAddress gives a broker the usual ports, on an address that no other test has. So they
+// OwnAddress gives a broker the usual ports, on an address that no other test has. So they
 // are free when it starts again.
-func ownAddress(c *config.Config) {
-	host := ownHost()
+func OwnAddress(c *config.Config) {
+	host := OwnHost()
 	c.BindAddress, c.BrokerIP1, c.BrokerIP2, c.ListenPort = host, host, host, 10911
 }
 
-func ownHost() string {
+func OwnHost() string {
 	return fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(250), rand.IntN(250), 2+rand.IntN(250))
 }
 
 // peer is a broker and a client that is connected to it.
 type peer struct {
-	t *testing.T
-	b *testBroker
-	c *remoting.Client
+	T    *testing.T
+	b    *testBroker
+	Conn *remoting.Client
 }
 
 // startPeer starts a broker; change may adjust its settings.
@@ -111,7 +111,7 @@ func startWith(t *testing.T, cfg config.Config) *peer {
 	t.Helper()
 	b := startBroker(t, cfg, testLog(t))
 	p := newPeer(t, b)
-	if b.role.ControllerMode() { // the start does not wait for it forever
+	if b.role.ControllerMode() { // Start waits for a role only for a limited time
 		eventually(t, "a role", func() bool { return b.replica.HasRole() && (!b.role.IsMaster() || b.role.Lease().Valid()) })
 	}
 	return p
@@ -119,15 +119,15 @@ func startWith(t *testing.T, cfg config.Config) *peer {
 
 // newPeer connects a client to a started broker, and closes both at the end of the test.
 func newPeer(t *testing.T, b *testBroker) *peer {
-	p := &peer{t: t, b: b, c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
+	p := &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
 	t.Cleanup(p.close)
 	return p
 }
 
 func (p *peer) close() {
-	p.c.Close()
+	p.Conn.Close()
 	if err := p.b.Close(); err != nil {
-		p.t.Error(err)
+		p.T.Error(err)
 	}
 }
 
@@ -144,9 +144,9 @@ func fields(kv ...string) protocol.Fields {
 	return f
 }
 
-// call sends a request on the client's connection and returns the response.
-func (p *peer) call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
-	p.t.Helper()
+// Call sends a request on the client's connection and returns the response.
+func (p *peer) Call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
+	p.T.Helper()
 	cmd := &protocol.Command{Code: code, Language: protocol.LanguageGo, Version: protocol.Version, Fields: f}
 	switch v := body.(type) {
 	case nil:
@@ -155,61 +155,61 @@ func (p *peer) call(code protocol.RequestCode, f protocol.Fields, body any) *pro
 	default:
 		cmd.Body = protocol.Marshal(v)
 	}
-	return p.invoke(cmd)
+	return p.Invoke(cmd)
 }
 
-func (p *peer) invoke(cmd *protocol.Command) *protocol.Command {
-	p.t.Helper()
-	resp, err := p.c.Invoke(context.Background(), p.b.Addr(), cmd)
+func (p *peer) Invoke(cmd *protocol.Command) *protocol.Command {
+	p.T.Helper()
+	resp, err := p.Conn.Invoke(context.Background(), p.b.Addr(), cmd)
 	if err != nil {
-		p.t.Fatalf("code %d: %v", cmd.Code, err)
+		p.T.Fatalf("code %d: %v", cmd.Code, err)
 	}
 	return resp
 }
 
-// ok is call for requests that must succeed.
-func (p *peer) ok(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
-	p.t.Helper()
-	resp := p.call(code, f, body)
+// MustCall is call for requests that must succeed.
+func (p *peer) MustCall(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
+	p.T.Helper()
+	resp := p.Call(code, f, body)
 	if resp.Status != protocol.RespSuccess {
-		p.t.Fatalf("request %d: code %d, %s", code, resp.Status, resp.Remark)
+		p.T.Fatalf("request %d: code %d, %s", code, resp.Status, resp.Remark)
 	}
 	return resp
 }
 
-// sendHeader is a send of body to a queue of a topic.
-func sendHeader(topic string, queue int32, props string) *protocol.SendMessageRequestHeader {
+// SendHeader is a send of body to a queue of a topic.
+func SendHeader(topic string, queue int32, props string) *protocol.SendMessageRequestHeader {
 	return &protocol.SendMessageRequestHeader{
 		ProducerGroup: "P", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
 		QueueID: queue, BornTimestamp: time.Now().UnixMilli(), Properties: props,
 	}
 }
 
-func (p *peer) trySend(h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
-	p.t.Helper()
-	return p.invoke(&protocol.Command{
+func (p *peer) TrySend(h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
+	p.T.Helper()
+	return p.Invoke(&protocol.Command{
 		Code: protocol.CodeSendMessageV2, Language: protocol.LanguageGo, Version: protocol.Version,
 		Header: h, Body: []byte(body),
 	})
 }
 
-// send returns when consumers see the message, which is a moment after its acknowledgement.
-func (p *peer) send(topic string, queue int32, body, props string) protocol.SendMessageResponseHeader {
-	p.t.Helper()
-	resp := p.trySend(sendHeader(topic, queue, props), body)
+// Send returns when consumers see the message, which is a moment after its acknowledgement.
+func (p *peer) Send(topic string, queue int32, body, props string) protocol.SendMessageResponseHeader {
+	p.T.Helper()
+	resp := p.TrySend(SendHeader(topic, queue, props), body)
 	if resp.Status != protocol.RespSuccess {
-		p.t.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
+		p.T.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
 	}
-	eventually(p.t, "message in its queue", func() bool { return p.b.store.Stats().DispatchBehind == 0 })
+	eventually(p.T, "message in its queue", func() bool { return p.b.store.Stats().DispatchBehind == 0 })
 	var h protocol.SendMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return h
 }
 
-// pullHeader pulls all messages with the expression, waiting for wait.
-func pullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
+// PullHeader pulls all messages with the expression, waiting for wait.
+func PullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
 	h := &protocol.PullMessageRequestHeader{
 		ConsumerGroup: group, Topic: topic, QueueID: queue, QueueOffset: offset, MaxMsgNums: 32,
 		SysFlag: protocol.PullSubscription, Subscription: expression, ExpressionType: protocol.ExpressionTag,
@@ -221,20 +221,20 @@ func pullHeader(group, topic string, queue int32, offset int64, wait time.Durati
 	return h
 }
 
-// pulled is the response to a pull.
-type pulled struct {
-	code     protocol.ResponseCode
-	remark   string
-	h        protocol.PullMessageResponseHeader
-	messages []protocol.Message
+// PullResult is the response to a pull.
+type PullResult struct {
+	Code     protocol.ResponseCode
+	Remark   string
+	Header   protocol.PullMessageResponseHeader
+	Messages []protocol.Message
 }
 
-func decodePulled(t *testing.T, resp *protocol.Command) *pulled {
+func DecodePull(t *testing.T, resp *protocol.Command) *PullResult {
 	t.Helper()
-	p := &pulled{code: resp.Status, remark: resp.Remark}
-	p.h.Decode(resp.Fields) //nolint:errcheck // errors have no header
+	p := &PullResult{Code: resp.Status, Remark: resp.Remark}
+	p.Header.Decode(resp.Fields) //nolint:errcheck // errors have no header
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-		p.messages = append(p.messages, *m)
+		p.Messages = append(p.Messages, *m)
 		return nil
 	})
 	if err != nil {
@@ -243,25 +243,25 @@ func decodePulled(t *testing.T, resp *protocol.Command) *pulled {
 	return p
 }
 
-func (p *peer) pull(h *protocol.PullMessageRequestHeader) *pulled {
-	p.t.Helper()
-	return decodePulled(p.t, p.invoke(&protocol.Command{
+func (p *peer) Pull(h *protocol.PullMessageRequestHeader) *PullResult {
+	p.T.Helper()
+	return DecodePull(p.T, p.Invoke(&protocol.Command{
 		Code: protocol.CodePullMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h,
 	}))
 }
 
-// pullAll pulls a queue from offset until it has n messages.
-func (p *peer) pullAll(topic string, queue int32, n int) []protocol.Message {
-	p.t.Helper()
+// PullAll pulls a queue from offset until it has n messages.
+func (p *peer) PullAll(topic string, queue int32, n int) []protocol.Message {
+	p.T.Helper()
 	var all []protocol.Message
 	var at int64
 	for len(all) < n {
-		got := p.pull(pullHeader("reader", topic, queue, at, time.Minute, "*"))
-		if len(got.messages) == 0 {
-			p.t.Fatalf("%s-%d has %d messages, want %d: code %d %s", topic, queue, len(all), n, got.code, got.remark)
+		got := p.Pull(PullHeader("reader", topic, queue, at, time.Minute, "*"))
+		if len(got.Messages) == 0 {
+			p.T.Fatalf("%s-%d has %d messages, want %d: code %d %s", topic, queue, len(all), n, got.Code, got.Remark)
 		}
-		all = append(all, got.messages...)
-		at = got.h.NextBeginOffset
+		all = append(all, got.Messages...)
+		at = got.Header.NextBeginOffset
 	}
 	return all
 }
@@ -279,8 +279,8 @@ func eventually(t *testing.T, what string, ok func() bool) {
 
 func number[T int | int32 | int64](n T) string { return strconv.FormatInt(int64(n), 10) }
 
-// numberedTopics returns topics T0, T1 and so on, from one number up to another.
-func numberedTopics(from, to int) map[string]protocol.TopicConfig {
+// NumberedTopics returns topics T0, T1 and so on, from one number up to another.
+func NumberedTopics(from, to int) map[string]protocol.TopicConfig {
 	all := map[string]protocol.TopicConfig{}
 	for i := from; i < to; i++ {
 		name := "T" + strconv.Itoa(i)
@@ -289,13 +289,13 @@ func numberedTopics(from, to int) map[string]protocol.TopicConfig {
 	return all
 }
 
-func startNames(t *testing.T) *namesrv.NameServer {
+func StartNameServer(t *testing.T) *namesrv.NameServer {
 	t.Helper()
-	return startNamesAt(t, "127.0.0.1", 0)
+	return StartNameServerAt(t, "127.0.0.1", 0)
 }
 
-// startNamesAt starts a name server on a port, 0 for any.
-func startNamesAt(t *testing.T, host string, port int) *namesrv.NameServer {
+// StartNameServerAt starts a name server on a port, 0 for any.
+func StartNameServerAt(t *testing.T, host string, port int) *namesrv.NameServer {
 	t.Helper()
 	cfg := namesrv.DefaultConfig()
 	cfg.BindAddress, cfg.ListenPort = host, port
@@ -309,8 +309,8 @@ func startNamesAt(t *testing.T, host string, port int) *namesrv.NameServer {
 	return n
 }
 
-// hangUp listens at an address, and ends each connection at once.
-func hangUp(t *testing.T) string {
+// StartClosingServer listens at an address, and ends each connection at once.
+func StartClosingServer(t *testing.T) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -329,40 +329,40 @@ func hangUp(t *testing.T) string {
 	return listener.Addr().String()
 }
 
-// group is a controller, a name server and replicas of one broker name.
-type group struct {
-	t          *testing.T
-	names      *namesrv.NameServer
-	settings   controller.Config
-	controller *controller.Controller
+// Group is a controller, a name server and replicas of one broker name.
+type Group struct {
+	T          *testing.T
+	NameServer *namesrv.NameServer
+	Settings   controller.Config
+	Controller *controller.Controller
 }
 
-func startGroup(t *testing.T, change ...func(*controller.Config)) *group {
+func StartGroup(t *testing.T, change ...func(*controller.Config)) *Group {
 	t.Helper()
-	g := &group{t: t, names: startNames(t), settings: controller.DefaultConfig()}
-	cfg := &g.settings
+	g := &Group{T: t, NameServer: StartNameServer(t), Settings: controller.DefaultConfig()}
+	cfg := &g.Settings
 	cfg.BindAddress, cfg.Peers, cfg.SelfID, cfg.StorePath = "127.0.0.1", "n0-127.0.0.1:0", "n0", storetest.TempDir(t)
 	for _, f := range change {
 		f(cfg)
 	}
-	g.startController()
+	g.StartController()
 	return g
 }
 
-func (g *group) startController() {
-	g.t.Helper()
-	c := controller.New(g.settings, testLog(g.t))
+func (g *Group) StartController() {
+	g.T.Helper()
+	c := controller.New(g.Settings, testLog(g.T))
 	if err := c.Start(); err != nil {
-		g.t.Fatal(err)
+		g.T.Fatal(err)
 	}
-	g.t.Cleanup(func() { c.Close() }) //nolint:errcheck // closed twice in some tests
-	g.controller = c
+	g.T.Cleanup(func() { c.Close() }) //nolint:errcheck // closed twice in some tests
+	g.Controller = c
 }
 
-// join returns the settings of a replica.
-func (g *group) join(change ...func(*config.Config)) config.Config {
-	cfg := testConfig(storetest.TempDir(g.t))
-	cfg.EnableControllerMode, cfg.ControllerAddr, cfg.NamesrvAddr = true, g.controller.Addr().String(), g.names.Addr().String()
+// ReplicaConfig returns the settings of a replica.
+func (g *Group) ReplicaConfig(change ...func(*config.Config)) config.Config {
+	cfg := testConfig(storetest.TempDir(g.T))
+	cfg.EnableControllerMode, cfg.ControllerAddr, cfg.NamesrvAddr = true, g.Controller.Addr().String(), g.NameServer.Addr().String()
 	cfg.AllAckInSyncStateSet, cfg.SlaveSyncInterval, cfg.SlaveTimeout = true, 50, 60_000
 	for _, f := range change {
 		f(&cfg)
@@ -370,50 +370,50 @@ func (g *group) join(change ...func(*config.Config)) config.Config {
 	return cfg
 }
 
-func (p *peer) leads() bool { return p.b.role.IsMaster() }
+func (p *peer) isMaster() bool { return p.b.role.IsMaster() }
 
-// inSync waits until the master's set has n replicas.
-func (p *peer) inSync(n int) {
-	p.t.Helper()
-	eventually(p.t, fmt.Sprint(n, " replicas in sync"), func() bool {
+// awaitInSync waits until the broker is master and its SyncStateSet has n replicas.
+func (p *peer) awaitInSync(n int) {
+	p.T.Helper()
+	eventually(p.T, fmt.Sprint(n, " replicas in sync"), func() bool {
 		set, _ := p.b.ha.SyncStateSet()
-		return p.leads() && len(set) == n
+		return p.isMaster() && len(set) == n
 	})
 }
 
-func numbered(from, to int) (all []string) {
+func NumberedBodies(from, to int) (all []string) {
 	for i := range to - from {
 		all = append(all, fmt.Sprint("m", from+i))
 	}
 	return all
 }
 
-func (p *peer) holds(want []string) {
-	p.t.Helper()
+func (p *peer) WantBodies(want []string) {
+	p.T.Helper()
 	var got []string
-	for _, m := range p.pullAll("T", 0, len(want)) {
+	for _, m := range p.PullAll("T", 0, len(want)) {
 		got = append(got, string(m.Body))
 	}
 	if !slices.Equal(got, want) {
-		p.t.Errorf("%s has %q, want %q", p.b.Addr(), got, want)
+		p.T.Errorf("%s has %q, want %q", p.b.Addr(), got, want)
 	}
 }
 
 func (p *peer) kill() {
-	p.c.Close()
+	p.Conn.Close()
 	if err := p.b.Kill(); err != nil {
-		p.t.Error(err)
+		p.T.Error(err)
 	}
 }
 
-// of returns settings of a broker that is known to a name server.
-func of(names *namesrv.NameServer, change func(*config.Config)) func(*config.Config) {
+// WithNameServer returns settings of a broker that is known to a name server.
+func WithNameServer(names *namesrv.NameServer, change func(*config.Config)) func(*config.Config) {
 	return func(c *config.Config) {
 		c.NamesrvAddr = names.Addr().String()
 		change(c)
 	}
 }
 
-func slaveOf(c *config.Config) {
+func AsSlave(c *config.Config) {
 	c.BrokerRole, c.BrokerID, c.SlaveReadEnable = config.RoleSlave, 1, true
 }

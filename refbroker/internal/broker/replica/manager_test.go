@@ -28,32 +28,32 @@ import (
 // ownController gives the controller a fixed port on an address that no other test has, so that it
 // can start again.
 func ownController(c *controller.Config) {
-	c.BindAddress = ownHost()
+	c.BindAddress = OwnHost()
 	c.Peers = "n0-" + c.BindAddress + ":9878"
 }
 
-// unheard ends a master without its controller noticing: its last heartbeat has come over a
-// connection that stays open.
-func (p *peer) unheard(other *peer) {
-	p.t.Helper()
+// killUnnoticed kills a master without its controller noticing: its last heartbeat came over a connection that
+// stays open.
+func (p *peer) killUnnoticed(other *peer) {
+	p.T.Helper()
 	link := p.b.replica.manager.links[0]
 	link.mu.Lock()
 	go func() {
 		<-p.b.replica.Stop
 		link.mu.Unlock()
 	}()
-	conn, err := other.c.Dial(p.t.Context(), link.addr)
+	conn, err := other.Conn.Dial(p.T.Context(), link.addr)
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	if _, err := link.heartbeat(p.t.Context(), conn); err != nil {
-		p.t.Fatal(err)
+	if _, err := link.heartbeat(p.T.Context(), conn); err != nil {
+		p.T.Fatal(err)
 	}
 	p.kill()
 }
 
-// lose makes a directory that of a crash that has cost the end of the log.
-func lose(t *testing.T, dir string, from int64) {
+// loseTail makes a store look as if a crash had lost the end of its log.
+func loseTail(t *testing.T, dir string, from int64) {
 	t.Helper()
 	log, err := os.OpenFile(filepath.Join(dir, "commitlog", fmt.Sprintf("%020d", 0)), os.O_WRONLY, 0)
 	if err == nil {
@@ -65,35 +65,35 @@ func lose(t *testing.T, dir string, from int64) {
 	}
 }
 
-// TestResetMachine: a master is back before the controllers have missed it, or together with them,
-// and its log may lack what it acknowledged: the replica that has everything leads.
-func TestResetMachine(t *testing.T) {
+// TestMachineReset: a master restarts before the controllers have missed it, or together with them. Its log may
+// lack acknowledged messages, so the replica that has all of them must become master.
+func TestMachineReset(t *testing.T) {
 	t.Parallel()
 	for _, both := range []bool{false, true} {
 		t.Run(fmt.Sprint("controller=", both), func(t *testing.T) {
 			t.Parallel()
-			g := startGroup(t, ownController)
-			cfg := g.join(ownAddress)
+			g := StartGroup(t, ownController)
+			cfg := g.ReplicaConfig(OwnAddress)
 			old := startWith(t, cfg)
-			next := startWith(t, g.join(func(c *config.Config) { c.BrokerHeartbeatInterval = 60_000 })) // a new controller hears of it late
-			old.inSync(2)
-			old.send("T", 0, "m0", "")
+			next := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerHeartbeatInterval = 60_000 })) // a new controller gets its heartbeat late
+			old.awaitInSync(2)
+			old.Send("T", 0, "m0", "")
 			end := old.b.store.MaxPhysical()
-			old.send("T", 0, "m1", "")
+			old.Send("T", 0, "m1", "")
 			if both {
-				if err := g.controller.Close(); err != nil {
+				if err := g.Controller.Close(); err != nil {
 					t.Fatal(err)
 				}
 				old.kill()
-				g.startController()
+				g.StartController()
 			} else {
-				old.unheard(next)
+				old.killUnnoticed(next)
 			}
-			lose(t, cfg.StorePathRootDir, end)
+			loseTail(t, cfg.StorePathRootDir, end)
 			again := startWith(t, cfg)
-			eventually(t, "the complete replica leads", next.leads)
-			next.holds(numbered(0, 2))
-			eventually(t, "the other one follows", func() bool { return !again.leads() })
+			eventually(t, "the complete replica leads", next.isMaster)
+			next.WantBodies(NumberedBodies(0, 2))
+			eventually(t, "the other one follows", func() bool { return !again.isMaster() })
 		})
 	}
 }
@@ -102,26 +102,26 @@ func TestResetMachine(t *testing.T) {
 // elect another one. Its slave finds it.
 func TestMasterMoves(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, ownController)
-	cfg := g.join(ownAddress)
-	master, slave := startWith(t, cfg), startWith(t, g.join(func(c *config.Config) { c.SyncBrokerMetadataPeriod = 50 }))
-	master.inSync(2)
-	if err := g.controller.Close(); err != nil {
+	g := StartGroup(t, ownController)
+	cfg := g.ReplicaConfig(OwnAddress)
+	master, slave := startWith(t, cfg), startWith(t, g.ReplicaConfig(func(c *config.Config) { c.SyncBrokerMetadataPeriod = 50 }))
+	master.awaitInSync(2)
+	if err := g.Controller.Close(); err != nil {
 		t.Fatal(err)
 	}
 	master.kill()
-	g.startController()
-	ownAddress(&cfg)
+	g.StartController()
+	OwnAddress(&cfg)
 	master = startWith(t, cfg)
-	master.send("T", 0, "m0", "")
+	master.Send("T", 0, "m0", "")
 	eventually(t, "the slave has the message", func() bool { return slave.b.store.MaxOffset("T", 0) == 1 })
-	if !master.leads() {
+	if !master.isMaster() {
 		t.Error("another master was elected")
 	}
 }
 
-// answerWith sets the headers with which a server answers requests, by their codes.
-func answerWith(s *remoting.Server, headers map[protocol.RequestCode]protocol.Header) {
+// respondWith sets a server's response headers, by request code.
+func respondWith(s *remoting.Server, headers map[protocol.RequestCode]protocol.Header) {
 	for code, header := range headers {
 		s.Handle(code, func(r *remoting.Request) {
 			resp := r.Response()
@@ -131,9 +131,9 @@ func answerWith(s *remoting.Server, headers map[protocol.RequestCode]protocol.He
 	}
 }
 
-// underJava starts a broker whose controller and master is a server that responds as Java's do.
-// asked becomes true when the broker asks for an election.
-func underJava(t *testing.T) (b *testBroker, sentAt *atomic.Bool) {
+// startWithJavaController starts a broker whose controller and master is a server that responds as Java's do.
+// The flag is set when the broker requests an election.
+func startWithJavaController(t *testing.T) (b *testBroker, requested *atomic.Bool) {
 	t.Helper()
 	java := remoting.NewServer(remoting.ServerOptions{})
 	at, err := java.Listen("127.0.0.1:0")
@@ -141,7 +141,7 @@ func underJava(t *testing.T) (b *testBroker, sentAt *atomic.Bool) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { java.Close() })
-	answerWith(java, map[protocol.RequestCode]protocol.Header{
+	respondWith(java, map[protocol.RequestCode]protocol.Header{
 		protocol.CodeBrokerHeartbeat:           nil,
 		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{IsLeader: true},
 		protocol.CodeControllerGetNextBrokerID: &protocol.GetNextBrokerIDResponseHeader{NextBrokerID: 2},
@@ -150,9 +150,9 @@ func underJava(t *testing.T) (b *testBroker, sentAt *atomic.Bool) {
 		protocol.CodeControllerGetReplicaInfo:  &protocol.GetReplicaInfoResponseHeader{MasterBrokerID: 1, MasterAddress: at.String(), MasterEpoch: 1},
 	})
 	java.Handle(protocol.CodeGetBrokerHAStatus, func(r *remoting.Request) { r.ReplyJSON(&protocol.HARuntimeInfo{Master: true}) })
-	sentAt = new(atomic.Bool)
+	requested = new(atomic.Bool)
 	java.Handle(protocol.CodeControllerElectMaster, func(r *remoting.Request) {
-		sentAt.Store(true)
+		requested.Store(true)
 		r.Error(protocol.RespControllerElectMasterFailed, "")
 	})
 	java.Handle(protocol.CodeControllerAlterSyncStateSet, func(r *remoting.Request) {
@@ -160,25 +160,25 @@ func underJava(t *testing.T) (b *testBroker, sentAt *atomic.Bool) {
 	})
 	cfg := testConfig(storetest.TempDir(t))
 	cfg.EnableControllerMode, cfg.ControllerAddr = true, at.String()
-	return startBroker(t, cfg, slog.New(slog.DiscardHandler)), sentAt
+	return startBroker(t, cfg, slog.New(slog.DiscardHandler)), requested
 }
 
-// TestUnheardMaster: after a restart, Java's controllers name no master until they have its next
-// heartbeat, and elect any broker that asks. A replica that starts then does not ask.
-func TestUnheardMaster(t *testing.T) {
+// TestNoElectionBeforeMasterHeartbeat: after a restart, Java's controllers name no master until its next
+// heartbeat, and elect any broker that requests it. A replica that starts then must not request it.
+func TestNoElectionBeforeMasterHeartbeat(t *testing.T) {
 	t.Parallel()
-	b, sentAt := underJava(t)
+	b, sentAt := startWithJavaController(t)
 	eventually(t, "a role", func() bool { return b.replica.HasRole() || sentAt.Load() })
 	if sentAt.Load() {
 		t.Error("it asks to be master beside a living one")
 	}
 }
 
-// TestLostAnswer: the controllers have the wanted SyncStateSet already. If that is news, an earlier
-// request has succeeded, and its replicas go on acknowledging.
-func TestLostAnswer(t *testing.T) {
+// TestLostAlterResponse: the controllers already have the wanted SyncStateSet. If the master did not know that,
+// an earlier request has succeeded, and its replicas must keep acknowledging.
+func TestLostAlterResponse(t *testing.T) {
 	t.Parallel()
-	b, _ := underJava(t)
+	b, _ := startWithJavaController(t)
 	b.ha.SetSyncStateSet([]int64{2}, 1)
 	for _, want := range [][]int64{{2}, {1, 2}} {
 		if err := b.replica.manager.changeSyncStateSet(want); err == nil || errors.Is(err, ha.ErrRejected) != (len(want) == 1) {
@@ -191,7 +191,7 @@ func TestLostAnswer(t *testing.T) {
 // before it asks the leader for an election.
 func TestElectionWithADeadController(t *testing.T) {
 	t.Parallel()
-	r := startWith(t, startGroup(t).join()).b.replica.manager
+	r := startWith(t, StartGroup(t).ReplicaConfig()).b.replica.manager
 	dead := &controllerLink{r: r, addr: "127.0.0.1:1"}
 	dead.mu.Lock() // a heartbeat is on its way
 	r.mu.Lock()
@@ -214,19 +214,19 @@ func TestElectionWithADeadController(t *testing.T) {
 // as long as it responds.
 func TestControllersOfDNS(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t)
-	p := startWith(t, g.join(func(c *config.Config) {
+	g := StartGroup(t)
+	p := startWith(t, g.ReplicaConfig(func(c *config.Config) {
 		c.ControllersByDNS, c.LocateInterval = true, time.Hour.Milliseconds()
-		c.ControllerAddr = fmt.Sprintf("localhost:%d", g.controller.Addr().Port())
+		c.ControllerAddr = fmt.Sprintf("localhost:%d", g.Controller.Addr().Port())
 	}))
-	r, here := p.b.replica.manager, g.controller.Addr().String()
+	r, here := p.b.replica.manager, g.Controller.Addr().String()
 	known := func() (all []string) {
 		for _, l := range r.currentLinks() {
 			all = append(all, l.addr)
 		}
 		return all
 	}
-	if got := known(); !slices.Equal(got, []string{here}) || !p.leads() {
+	if got := known(); !slices.Equal(got, []string{here}) || !p.isMaster() {
 		t.Fatalf("the controllers are %v, want %s", got, here)
 	}
 	r.setControllers([]string{"127.0.0.1:1"})
@@ -250,7 +250,7 @@ func TestControllersOfDNS(t *testing.T) {
 // service of Kubernetes does.
 func TestServiceOfControllers(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t)
+	g := StartGroup(t)
 	follower := remoting.NewServer(remoting.ServerOptions{})
 	service, err := follower.Listen("127.0.0.1:0")
 	own, err2 := follower.Listen("127.0.0.1:0")
@@ -258,12 +258,12 @@ func TestServiceOfControllers(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { follower.Close() }) //nolint:errcheck // of no use
-	answerWith(follower, map[protocol.RequestCode]protocol.Header{
+	respondWith(follower, map[protocol.RequestCode]protocol.Header{
 		protocol.CodeBrokerHeartbeat:           nil,
-		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.controller.Addr(), own)},
+		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.Controller.Addr(), own)},
 	})
-	p := startWith(t, g.join(func(c *config.Config) { c.ControllerAddr, c.LocateInterval = service.String(), 10 }))
-	p.send("T", 0, "m", "")
+	p := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.ControllerAddr, c.LocateInterval = service.String(), 10 }))
+	p.Send("T", 0, "m", "")
 	eventually(t, "only the controllers themselves get heartbeats", func() bool {
 		return !slices.ContainsFunc(p.b.replica.manager.currentLinks(), func(l *controllerLink) bool { return l.addr == service.String() })
 	})
@@ -272,24 +272,24 @@ func TestServiceOfControllers(t *testing.T) {
 // TestOtherControllers changes controllerAddr while the broker runs.
 func TestOtherControllers(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t)
-	p := startWith(t, g.join(func(c *config.Config) { c.LocateInterval = 10 }))
-	p.ok(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "controllerAddr=127.0.0.1:1;%s\n", g.controller.Addr()))
+	g := StartGroup(t)
+	p := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.LocateInterval = 10 }))
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "controllerAddr=127.0.0.1:1;%s\n", g.Controller.Addr()))
 	eventually(t, "heartbeats to both", func() bool { return len(p.b.replica.manager.currentLinks()) == 2 })
 }
 
-// TestControllerHangsUp: a controller that ends each connection is not called again without a pause.
-func TestControllerHangsUp(t *testing.T) {
+// TestControllerClosesConnections: a controller that ends each connection is not called again without a pause.
+func TestControllerClosesConnections(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(storetest.TempDir(t))
-	cfg.EnableControllerMode, cfg.ControllerAddr = true, hangUp(t)
+	cfg.EnableControllerMode, cfg.ControllerAddr = true, StartClosingServer(t)
 	live, client := conf.NewLive(&cfg, nil), remoting.NewClient(remoting.ClientOptions{})
 	r := New(Deps{Config: live, Role: role.New(live), Client: peers.Client{Client: client}, Identity: newIdentity(vfs.OS, &cfg)}).manager
 	l := &controllerLink{r: r, addr: cfg.ControllerAddr, wakeup: make(chan struct{}, 1)}
 	if err := l.poll(t.Context()); err == nil {
 		t.Error("it has answered")
 	}
-	client.Close() // waits until all have learned of the end of the connection
+	client.Close() // waits until all OnClose callbacks have run
 	if len(l.wakeup) > 0 || len(r.wakeup) > 0 {
 		t.Error("the next heartbeat comes at once")
 	}
@@ -298,21 +298,21 @@ func TestControllerHangsUp(t *testing.T) {
 // TestRestartInTurn: a master that is stopped right after its replica has come back lets it catch up.
 func TestRestartInTurn(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t)
-	old, next := startWith(t, g.join()), startWith(t, g.join())
-	old.send("T", 0, "m0", "")
+	g := StartGroup(t)
+	old, next := startWith(t, g.ReplicaConfig()), startWith(t, g.ReplicaConfig())
+	old.Send("T", 0, "m0", "")
 	eventually(t, "a replica connects", func() bool { return len(old.b.ha.Status().Connections) > 0 })
 	old.b.replica.manager.handoverTimeout = time.Minute // the replica may be slow to catch up
 	old.close()
-	eventually(t, "another master", next.leads)
-	next.holds(numbered(0, 1))
+	eventually(t, "another master", next.isMaster)
+	next.WantBodies(NumberedBodies(0, 1))
 }
 
 // TestForgottenReplica: controllers that do not know a replica have lost their
 // metadata, or are others; the broker names the files that are concerned.
 func TestForgottenReplica(t *testing.T) {
 	t.Parallel()
-	p := startWith(t, startGroup(t).join())
+	p := startWith(t, StartGroup(t).ReplicaConfig())
 	r := p.b.replica.manager
 	r.Identity.id.Store(77)
 	unknown := r.register(t.Context())

@@ -19,9 +19,9 @@ import (
 // store, and begun again at the same address.
 func TestOldMasterWithoutItsStore(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t)
-	p, empty := startWith(t, g.join()), startWith(t, g.join(func(c *config.Config) { c.BrokerName = "broker-e" }))
-	p.send("T", 0, "m", "")
+	g := StartGroup(t)
+	p, empty := startWith(t, g.ReplicaConfig()), startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerName = "broker-e" }))
+	p.Send("T", 0, "m", "")
 	eventually(t, "the message", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
 	u := p.b.replica.slave
 	u.Role.Master().SetVerified(empty.b.Addr())
@@ -35,25 +35,25 @@ func TestOldMasterWithoutItsStore(t *testing.T) {
 // the address of the master seems wrong, the slave starts.
 func TestForeignMaster(t *testing.T) {
 	t.Parallel()
-	names := startNames(t)
-	master := startPeer(t, of(names, ownAddress))
+	names := StartNameServer(t)
+	master := startPeer(t, WithNameServer(names, OwnAddress))
 	eventually(t, "the name server knows it", func() bool { return master.b.registrar.RegisteredMaster(t.Context()) != "" })
-	master.send("T", 0, "m", "")
-	resp, err := master.c.Invoke(t.Context(), names.Addr().String(), &protocol.Command{ // as if it had another one's address by now
+	master.Send("T", 0, "m", "")
+	resp, err := master.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{ // as if it had another one's address by now
 		Code: protocol.CodeRegisterBroker, Version: protocol.Version,
 		Fields: fields("clusterName", "DefaultCluster", "brokerName", "gone", "brokerAddr", master.b.Addr(), "brokerId", "0", "haServerAddr", master.b.role.HAAddr()),
 	})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
-	startPeer(t, of(names, func(c *config.Config) { c.BrokerName = "own" }))
+	startPeer(t, WithNameServer(names, func(c *config.Config) { c.BrokerName = "own" }))
 	slaves := []*peer{
-		startPeer(t, of(names, func(c *config.Config) { slaveOf(c); c.BrokerName, c.HaMasterAddress = "own", master.b.role.HAAddr() })),
+		startPeer(t, WithNameServer(names, func(c *config.Config) { AsSlave(c); c.BrokerName, c.HaMasterAddress = "own", master.b.role.HAAddr() })),
 		startPeer(t, func(c *config.Config) {
-			slaveOf(c)
+			AsSlave(c)
 			c.BrokerClusterName, c.HaMasterAddress = "another", master.b.role.HAAddr()
 		}),
-		startPeer(t, of(names, func(c *config.Config) { slaveOf(c); c.BrokerName = "gone" })),
+		startPeer(t, WithNameServer(names, func(c *config.Config) { AsSlave(c); c.BrokerName = "gone" })),
 	}
 	for _, slave := range slaves {
 		eventually(t, "the word that the master is another group's", func() bool {
@@ -61,7 +61,7 @@ func TestForeignMaster(t *testing.T) {
 			return err != nil && strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster, this slave is of ")
 		})
 	}
-	time.Sleep(50 * time.Millisecond) // what must not happen has time to
+	time.Sleep(50 * time.Millisecond) // time for a wrong copy to happen
 	for _, slave := range slaves {
 		if end := slave.b.store.MaxPhysical(); end != 0 || slave.b.tables.Topics.Get("T") != nil {
 			t.Errorf("the slave has copied %d bytes", end)
@@ -69,10 +69,10 @@ func TestForeignMaster(t *testing.T) {
 	}
 }
 
-// sentPage is a response of a master with topics from one number up to another.
+// sentPage is a master's response with the topics numbered from to to.
 type sentPage struct{ version, total, from, to int }
 
-// scriptedMaster sends these pages, and notes after how many topics each was asked for.
+// scriptedMaster responds with these pages, and records the start index of each request.
 func scriptedMaster(t *testing.T, pages []sentPage, skips *[]string) string {
 	s := remoting.NewServer(remoting.ServerOptions{})
 	s.Handle(protocol.CodeGetAllTopicConfig, func(r *remoting.Request) {
@@ -83,7 +83,7 @@ func scriptedMaster(t *testing.T, pages []sentPage, skips *[]string) string {
 		if p.total > 0 {
 			answer = fields("totalTopicNum", strconv.Itoa(p.total))
 		}
-		respond(r, answer, &protocol.TopicConfigTable{DataVersion: protocol.DataVersion{Counter: int64(p.version)}, TopicConfigTable: numberedTopics(p.from, p.to)})
+		respond(r, answer, &protocol.TopicConfigTable{DataVersion: protocol.DataVersion{Counter: int64(p.version)}, TopicConfigTable: NumberedTopics(p.from, p.to)})
 	})
 	at, err := s.Listen("127.0.0.1:0")
 	if err != nil {

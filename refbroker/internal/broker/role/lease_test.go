@@ -8,7 +8,7 @@ import (
 	"rmqbench/refbroker/internal/broker/config"
 )
 
-// TestLease plays the responses of three controllers, second by second.
+// TestLease simulates the responses of three controllers, second by second.
 func TestLease(t *testing.T) {
 	t.Parallel()
 	type answer struct {
@@ -57,9 +57,9 @@ func TestLease(t *testing.T) {
 	}
 }
 
-// TestLeaseInDoubt: once a lease has run out, answered heartbeats do not bring it
-// back before the controllers have been asked again who is master.
-func TestLeaseInDoubt(t *testing.T) {
+// TestExpiredLease: heartbeat responses do not renew an expired lease until the controllers have confirmed the
+// master.
+func TestExpiredLease(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cfg := config.Default()

@@ -50,7 +50,7 @@ func TestMeter(t *testing.T) {
 	})
 }
 
-// TestDays turns the totals over at midnight.
+// TestDays: the daily totals roll over at midnight.
 func TestDays(t *testing.T) {
 	t.Parallel()
 	var d dailyTotals
@@ -75,7 +75,7 @@ func TestLightQueuesCountTogether(t *testing.T) {
 	}
 }
 
-// TestLatenciesInSeconds: whole ones, and none below zero.
+// TestLatenciesInSeconds: they are whole seconds, and never negative.
 func TestLatenciesInSeconds(t *testing.T) {
 	t.Parallel()
 	m := NewMetrics(nil)
