@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker/internal/auth"
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/controller"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -41,7 +42,7 @@ func TestAccess(t *testing.T) {
 	root, alice := p.as("root"), p.as("alice")
 	refused := func(p *peer, code protocol.ResponseCode, want string) {
 		t.Helper()
-		got := p.TrySend(SendHeader("T", 0, ""), "m")
+		got := p.TrySend(brokertest.SendHeader("T", 0, ""), "m")
 		if got.Status != code || !strings.Contains(got.Remark, want) {
 			t.Errorf("code %d %s, want %d %s", got.Status, got.Remark, code, want)
 		}
@@ -165,7 +166,7 @@ func checkUnprotectedRequests(t *testing.T, s *remoting.Server) {
 // can still notify it.
 func TestAccessOfNodes(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t, func(c *controller.Config) { c.ScanInterval = 100 })
+	g := brokertest.StartGroup(t, func(c *controller.Config) { c.ScanInterval = 100 })
 	hour := func(c *Config) { c.SyncBrokerMetadataPeriod = 3_600_000 } // so that only the controller's notification changes the role
 	first := startWith(t, g.ReplicaConfig(withACL, hour))
 	second := startWith(t, g.ReplicaConfig(withACL, hour))

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/role"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -17,19 +18,19 @@ import (
 // delivers them to another broker. When the master is back, it does not deliver them again.
 func TestActingMaster(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
+	names := brokertest.StartNameServer(t)
 	acting := func(c *Config) {
 		c.EnableSlaveActingMaster, c.EnableRemoteEscape = true, true
 		c.SyncBrokerMemberGroupPeriod, c.SlaveSyncInterval, c.BrokerHeartbeatInterval = 50, 20, 50
 		c.TransactionTimeOut, c.TransactionCheckInterval, c.TransactionCheckMax = 100, 100, 10_000
 		c.MessageDelayLevel, c.TimerFlushIntervalMs = "15s", 20 // the slave must have their offsets before the master dies
 	}
-	other := startPeer(t, WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u" }))
+	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u" }))
 	other.Send("T", 0, "first", "")
-	cfg := testConfig(storetest.TempDir(t))
-	WithNameServer(names, acting)(&cfg)
+	cfg := brokertest.Config(storetest.TempDir(t))
+	brokertest.WithNameServer(names, acting)(&cfg)
 	master := startWith(t, cfg)
-	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); acting(c) }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); acting(c) }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 
 	due := time.Now().Add(15 * time.Second)
@@ -53,7 +54,7 @@ func TestActingMaster(t *testing.T) {
 	eventually(t, fmt.Sprint(want, " on the other broker"), func() bool {
 		got = nil
 		for q := range int32(4) {
-			for _, m := range other.Pull(PullHeader("reader", "T", q, 0, 0, "*")).Messages {
+			for _, m := range other.Pull(brokertest.PullHeader("reader", "T", q, 0, 0, "*")).Messages {
 				got = append(got, string(m.Body))
 			}
 		}
@@ -68,7 +69,7 @@ func TestActingMaster(t *testing.T) {
 		return slices.ContainsFunc([]int32{0, 1, 2, 3}, func(q int32) bool { return other.b.store.MaxOffset("Only", q) == 1 })
 	})
 	eventually(t, "the half message on the other broker", func() bool { return other.b.store.MaxOffset(protocol.TopicHalf, 0) >= 1 })
-	if resp := slave.TrySend(SendHeader("T", 0, ""), "m"); resp.Status != protocol.RespServiceNotAvailable {
+	if resp := slave.TrySend(brokertest.SendHeader("T", 0, ""), "m"); resp.Status != protocol.RespServiceNotAvailable {
 		t.Errorf("a send to the acting slave: code %d %s", resp.Status, resp.Remark)
 	}
 
@@ -91,12 +92,12 @@ func TestActingMaster(t *testing.T) {
 // slave holds long polls and keeps consumer offsets, although it still replicates.
 func TestNameServersLoseMaster(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
+	names := brokertest.StartNameServer(t)
 	acting := func(c *Config) {
 		c.EnableSlaveActingMaster, c.SyncBrokerMemberGroupPeriod, c.SlaveSyncInterval = true, 20, 20
 	}
-	master := startPeer(t, WithNameServer(names, acting))
-	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); acting(c) }))
+	master := startPeer(t, brokertest.WithNameServer(names, acting))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); acting(c) }))
 	master.Send("T", 0, "one", "")
 	master.b.tables.Groups.GetOrCreate("reader")
 	eventually(t, "the slave has it all", func() bool {
@@ -108,7 +109,7 @@ func TestNameServersLoseMaster(t *testing.T) {
 	eventually(t, "the slave acts", func() bool { return slave.b.role.ActingMaster() })
 
 	slave.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
-	if got := slave.Pull(PullHeader("reader", "T", 0, 1, 500*time.Millisecond, "*")); got.Code != protocol.RespPullNotFound {
+	if got := slave.Pull(brokertest.PullHeader("reader", "T", 0, 1, 500*time.Millisecond, "*")); got.Code != protocol.RespPullNotFound {
 		t.Errorf("a pull after the last message: code %d", got.Code)
 	}
 	if at := slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "reader"}, 0); at != 1 {
@@ -121,7 +122,7 @@ func TestNameServersLoseMaster(t *testing.T) {
 
 // withFastActingMaster makes a slave act as master soon after its master has died.
 func withFastActingMaster(c *Config) {
-	WithFastRevive(c)
+	brokertest.WithFastRevive(c)
 	c.EnableSlaveActingMaster, c.SlaveReadEnable = true, true
 	c.SyncBrokerMemberGroupPeriod, c.SlaveSyncInterval, c.BrokerHeartbeatInterval = 50, 20, 50
 }
@@ -130,18 +131,18 @@ func withFastActingMaster(c *Config) {
 // container has the checkpoints, and delivers again what was not acknowledged.
 func TestPopActingMaster(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
+	names := brokertest.StartNameServer(t)
 	acting := func(c *Config) { withFastActingMaster(c); withManualRevive(c) }
-	other := startPeer(t, WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u"; WithFastRevive(c); withManualRevive(c) }))
+	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u"; brokertest.WithFastRevive(c); withManualRevive(c) }))
 	other.SendAll("T", "first")
 	other.PopAll("G", "T", 1, func(_ *protocol.Message, info *protocol.PopInfo) {
-		other.MustCall(protocol.CodeAckMessage, AckFields("G", "T", info), nil)
+		other.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil)
 	})
-	cfg := testConfig(storetest.TempDir(t))
-	WithNameServer(names, acting)(&cfg)
+	cfg := brokertest.Config(storetest.TempDir(t))
+	brokertest.WithNameServer(names, acting)(&cfg)
 	master := startWith(t, cfg)
-	slave := startPeer(t, WithNameServer(names, func(c *Config) {
-		AsSlave(c)
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		brokertest.AsSlave(c)
 		acting(c)
 		c.Beside = func() []string { return []string{other.b.Addr()} }
 	}))
@@ -156,7 +157,7 @@ func TestPopActingMaster(t *testing.T) {
 
 	slave.PopAll("G", "T", 4, func(m *protocol.Message, info *protocol.PopInfo) {
 		if m.Body[0] == 'a' {
-			slave.MustCall(protocol.CodeAckMessage, AckFields("G", "T", info), nil)
+			slave.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil)
 		}
 	}, "invisibleTime", "1000")
 	other.reviveUntil("%RETRY%G_T", 2)
@@ -171,15 +172,15 @@ func TestPopActingMaster(t *testing.T) {
 // was not acknowledged is redelivered on a broker that has it.
 func TestPopActingMasterOfOtherTopics(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
-	other := startPeer(t, WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u"; withFastActingMaster(c) }))
-	third := startPeer(t, WithNameServer(names, func(c *Config) { c.BrokerName = "broker-v"; withFastActingMaster(c) }))
+	names := brokertest.StartNameServer(t)
+	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u"; withFastActingMaster(c) }))
+	third := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-v"; withFastActingMaster(c) }))
 	third.Send("T", 0, "first", "")
-	cfg := testConfig(storetest.TempDir(t))
-	WithNameServer(names, withFastActingMaster)(&cfg)
+	cfg := brokertest.Config(storetest.TempDir(t))
+	brokertest.WithNameServer(names, withFastActingMaster)(&cfg)
 	master := startWith(t, cfg)
-	slave := startPeer(t, WithNameServer(names, func(c *Config) {
-		AsSlave(c)
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		brokertest.AsSlave(c)
 		withFastActingMaster(c)
 		c.Beside = func() []string { return []string{other.b.Addr()} }
 	}))
@@ -215,18 +216,18 @@ func TestAckDuringPromotion(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer names.Close() //nolint:errcheck // the test is over
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	p.SendAll("T", "a")
 	got := p.Pop("G", "T")
 	p.close()
 
-	AsSlave(&cfg)
+	brokertest.AsSlave(&cfg)
 	cfg.NamesrvAddr, cfg.EnableSlaveActingMaster, cfg.EnableRemoteEscape = at.String(), true, true
 	p = startWith(t, cfg)
 	p.b.role.SetMemberGroup(1, 1)
 	acked := make(chan error, 1)
-	ack := &protocol.Command{Code: protocol.CodeAckMessage, Fields: AckFields("G", "T", &got.Info[0])}
+	ack := &protocol.Command{Code: protocol.CodeAckMessage, Fields: brokertest.AckFields("G", "T", &got.Info[0])}
 	err = p.Conn.GoTimeout(p.b.Addr(), ack, time.Minute, func(_ *protocol.Command, err error) { acked <- err })
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -17,7 +18,7 @@ import (
 func BenchmarkSend(b *testing.B) {
 	for _, shape := range []struct{ conns, inFlight int }{{1, 1}, {8, 32}} {
 		b.Run(fmt.Sprintf("%dx%d", shape.conns, shape.inFlight), func(b *testing.B) {
-			cfg := testConfig(storetest.TempDir(b))
+			cfg := brokertest.Config(storetest.TempDir(b))
 			cfg.MappedFileSizeCommitLog = 1 << 30
 			br, err := New(cfg, slog.New(slog.NewTextHandler(io.Discard, nil)))
 			if err != nil {
@@ -53,7 +54,7 @@ func benchSend(b *testing.B, addr string, clients []*remoting.Client, inFlight, 
 		}
 		wg.Go(func() {
 			slots := make(chan struct{}, inFlight)
-			h := SendHeader("Bench", int32(i%4), "")
+			h := brokertest.SendHeader("Bench", int32(i%4), "")
 			cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: h, Body: body}
 			done := func(resp *protocol.Command, err error) {
 				if err != nil || resp.Status != 0 {
@@ -78,7 +79,7 @@ func benchSend(b *testing.B, addr string, clients []*remoting.Client, inFlight, 
 
 func benchBroker(b *testing.B) *Broker {
 	b.Helper()
-	br, err := New(testConfig(storetest.TempDir(b)), slog.New(slog.NewTextHandler(io.Discard, nil)))
+	br, err := New(brokertest.Config(storetest.TempDir(b)), slog.New(slog.NewTextHandler(io.Discard, nil)))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -103,7 +104,7 @@ func BenchmarkPull(b *testing.B) {
 		}
 		done <- len(resp.Body)
 	}
-	h := PullHeader("g", "Bench", 0, 0, 0, "*")
+	h := brokertest.PullHeader("g", "Bench", 0, 0, 0, "*")
 	cmd := &protocol.Command{Code: protocol.CodePullMessage, Header: h}
 	b.ReportAllocs()
 	b.SetBytes(32 << 10)
@@ -122,7 +123,7 @@ func BenchmarkPull(b *testing.B) {
 // BenchmarkPop pops 1 KiB messages, 32 at a time, and acknowledges each: one
 // operation is one message. Most of the memory is the client's.
 func BenchmarkPop(b *testing.B) {
-	cfg := testConfig(storetest.TempDir(b))
+	cfg := brokertest.Config(storetest.TempDir(b))
 	cfg.MappedFileSizeCommitLog, cfg.MappedFileSizeConsumeQueue, cfg.BrokerFastFailureEnable = 1<<30, 6_000_000, false
 	br, err := New(cfg, slog.New(slog.NewTextHandler(io.Discard, nil)))
 	if err != nil {
@@ -135,7 +136,7 @@ func BenchmarkPop(b *testing.B) {
 	c := remoting.NewClient(remoting.ClientOptions{})
 	defer c.Close()
 	benchSend(b, br.Addr(), []*remoting.Client{c}, 16, b.N, make([]byte, 1024))
-	pop := &protocol.Command{Code: protocol.CodePopMessage, Fields: PopFields("g", "Bench", "pollTime", "10000")}
+	pop := &protocol.Command{Code: protocol.CodePopMessage, Fields: brokertest.PopFields("g", "Bench", "pollTime", "10000")}
 	acks := make(chan error, 32)
 	acked := func(resp *protocol.Command, err error) {
 		if err == nil && resp.Status != 0 {
@@ -159,7 +160,7 @@ func BenchmarkPop(b *testing.B) {
 			n++
 			info, err := h.Info(m, br.Name())
 			if err == nil {
-				err = c.Go(br.Addr(), &protocol.Command{Code: protocol.CodeAckMessage, Fields: AckFields("g", "Bench", &info)}, acked)
+				err = c.Go(br.Addr(), &protocol.Command{Code: protocol.CodeAckMessage, Fields: brokertest.AckFields("g", "Bench", &info)}, acked)
 			}
 			return err
 		})

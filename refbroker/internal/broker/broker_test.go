@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
-	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"strconv"
@@ -17,11 +14,11 @@ import (
 
 	"go.uber.org/goleak"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/leaktest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/remoting"
 )
 
 // Raft leaves some requests of the controllers without a response, as in package controller.
@@ -30,40 +27,19 @@ func TestMain(m *testing.M) {
 	leaktest.Main(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }
 
-// testConfig is a broker on free ports of 127.0.0.1 with small files in dir.
-func testConfig(dir string) Config {
-	c := DefaultConfig()
-	c.BrokerName, c.BrokerIP1, c.BrokerIP2, c.BindAddress, c.ListenPort = "broker-t", "127.0.0.1", "127.0.0.1", "127.0.0.1", 0
-	c.NamesrvAddr, c.StorePathRootDir = "", dir
-	c.MappedFileSizeCommitLog, c.MappedFileSizeConsumeQueue = 8<<20, 20*1000
-	c.MaxHashSlotNum, c.MaxIndexNum = 100, 400
-	c.SyncFlushTimeout, c.SlaveTimeout, c.OSPageCacheBusyTimeOutMills = 120_000, 120_000, 120_000 // a busy machine must not fail a test
-	c.BrokerFastFailureEnable = false
-	return c
-}
-
-// OwnAddress gives a broker the usual ports, on an address that no other test has. So they
-// are free when it starts again.
-func OwnAddress(c *Config) {
-	host := OwnHost()
-	c.BindAddress, c.BrokerIP1, c.BrokerIP2, c.ListenPort = host, host, host, 10911
-}
-
-func OwnHost() string {
-	return fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(250), rand.IntN(250), 2+rand.IntN(250))
-}
+// Short names for the most frequent helpers.
+var fields, props, eventually = brokertest.Fields, brokertest.Props, brokertest.Eventually
 
 // peer is a broker and a client that is connected to it.
 type peer struct {
-	T    *testing.T
-	b    *Broker
-	Conn *remoting.Client
+	brokertest.Client
+	b *Broker
 }
 
 // startPeer starts a broker; change may adjust its settings.
 func startPeer(t *testing.T, change ...func(*Config)) *peer {
 	t.Helper()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -72,7 +48,7 @@ func startPeer(t *testing.T, change ...func(*Config)) *peer {
 
 func startWith(t *testing.T, cfg Config) *peer {
 	t.Helper()
-	b, err := New(cfg, testLog(t))
+	b, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +64,7 @@ func startWith(t *testing.T, cfg Config) *peer {
 
 // newPeer connects a client to a started broker, and closes both at the end of the test.
 func newPeer(t *testing.T, b *Broker) *peer {
-	p := &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
+	p := &peer{brokertest.NewClient(t, b, b.store), b}
 	t.Cleanup(p.close)
 	return p
 }
@@ -98,178 +74,6 @@ func (p *peer) close() {
 	if err := p.b.Close(); err != nil {
 		p.T.Error(err)
 	}
-}
-
-// testLog writes the broker's warnings to the log of its test.
-func testLog(t *testing.T) *slog.Logger {
-	return slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: slog.LevelError}))
-}
-
-type testWriter struct{ t *testing.T }
-
-func (w testWriter) Write(p []byte) (int, error) {
-	w.t.Logf("%s", p)
-	return len(p), nil
-}
-
-var _ io.Writer = testWriter{}
-
-// fields makes fields of keys and values.
-func fields(kv ...string) protocol.Fields {
-	var f protocol.Fields
-	for i := 0; i < len(kv); i += 2 {
-		f = append(f, protocol.Field{Key: kv[i], Value: kv[i+1]})
-	}
-	return f
-}
-
-// Call sends a request on the client's connection and returns the response.
-func (p *peer) Call(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
-	p.T.Helper()
-	cmd := &protocol.Command{Code: code, Language: protocol.LanguageGo, Version: protocol.Version, Fields: f}
-	switch v := body.(type) {
-	case nil:
-	case []byte:
-		cmd.Body = v
-	default:
-		cmd.Body = protocol.Marshal(v)
-	}
-	return p.Invoke(cmd)
-}
-
-func (p *peer) Invoke(cmd *protocol.Command) *protocol.Command {
-	p.T.Helper()
-	resp, err := p.Conn.Invoke(context.Background(), p.b.Addr(), cmd)
-	if err != nil {
-		p.T.Fatalf("code %d: %v", cmd.Code, err)
-	}
-	return resp
-}
-
-// MustCall is call for requests that must succeed.
-func (p *peer) MustCall(code protocol.RequestCode, f protocol.Fields, body any) *protocol.Command {
-	p.T.Helper()
-	resp := p.Call(code, f, body)
-	if resp.Status != protocol.RespSuccess {
-		p.T.Fatalf("request %d: code %d, %s", code, resp.Status, resp.Remark)
-	}
-	return resp
-}
-
-// SendHeader is a send of body to a queue of a topic.
-func SendHeader(topic string, queue int32, props string) *protocol.SendMessageRequestHeader {
-	return &protocol.SendMessageRequestHeader{
-		ProducerGroup: "P", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
-		QueueID: queue, BornTimestamp: time.Now().UnixMilli(), Properties: props,
-	}
-}
-
-func (p *peer) TrySend(h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
-	p.T.Helper()
-	return p.Invoke(&protocol.Command{
-		Code: protocol.CodeSendMessageV2, Language: protocol.LanguageGo, Version: protocol.Version,
-		Header: h, Body: []byte(body),
-	})
-}
-
-// Send returns when consumers see the message, which is a moment after its acknowledgement.
-func (p *peer) Send(topic string, queue int32, body, props string) protocol.SendMessageResponseHeader {
-	p.T.Helper()
-	resp := p.TrySend(SendHeader(topic, queue, props), body)
-	if resp.Status != protocol.RespSuccess {
-		p.T.Fatalf("send to %s: code %d, %s", topic, resp.Status, resp.Remark)
-	}
-	eventually(p.T, "message in its queue", func() bool { return p.b.store.Stats().DispatchBehind == 0 })
-	var h protocol.SendMessageResponseHeader
-	if err := h.Decode(resp.Fields); err != nil {
-		p.T.Fatal(err)
-	}
-	return h
-}
-
-// PullHeader pulls all messages with the expression, waiting for wait.
-func PullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
-	h := &protocol.PullMessageRequestHeader{
-		ConsumerGroup: group, Topic: topic, QueueID: queue, QueueOffset: offset, MaxMsgNums: 32,
-		SysFlag: protocol.PullSubscription, Subscription: expression, ExpressionType: protocol.ExpressionTag,
-	}
-	if wait > 0 {
-		h.SysFlag |= protocol.PullSuspend
-		h.SuspendTimeoutMillis = wait.Milliseconds()
-	}
-	return h
-}
-
-// PullResult is the response to a pull.
-type PullResult struct {
-	Code     protocol.ResponseCode
-	Remark   string
-	Header   protocol.PullMessageResponseHeader
-	Messages []protocol.Message
-}
-
-func (m *PullResult) Bodies() []string {
-	var all []string
-	for i := range m.Messages {
-		all = append(all, string(m.Messages[i].Body))
-	}
-	return all
-}
-
-func DecodePull(t *testing.T, resp *protocol.Command) *PullResult {
-	t.Helper()
-	p := &PullResult{Code: resp.Status, Remark: resp.Remark}
-	p.Header.Decode(resp.Fields) //nolint:errcheck // errors have no header
-	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
-		p.Messages = append(p.Messages, *m)
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return p
-}
-
-func (p *peer) Pull(h *protocol.PullMessageRequestHeader) *PullResult {
-	p.T.Helper()
-	return DecodePull(p.T, p.Invoke(&protocol.Command{
-		Code: protocol.CodePullMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h,
-	}))
-}
-
-// PullAll pulls a queue from offset until it has n messages.
-func (p *peer) PullAll(topic string, queue int32, n int) []protocol.Message {
-	p.T.Helper()
-	var all []protocol.Message
-	var at int64
-	for len(all) < n {
-		got := p.Pull(PullHeader("reader", topic, queue, at, time.Minute, "*"))
-		if len(got.Messages) == 0 {
-			p.T.Fatalf("%s-%d has %d messages, want %d: code %d %s", topic, queue, len(all), n, got.Code, got.Remark)
-		}
-		all = append(all, got.Messages...)
-		at = got.Header.NextBeginOffset
-	}
-	return all
-}
-
-// eventually polls a condition, and fails the test after a minute.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
-		if ok() {
-			return
-		}
-	}
-	t.Fatalf("not in time: %s", what)
-}
-
-func props(kv ...string) string {
-	var p []byte
-	for i := 0; i < len(kv); i += 2 {
-		p = protocol.AppendProperty(p, kv[i], kv[i+1])
-	}
-	return string(p)
 }
 
 func TestSendAndPull(t *testing.T) {
@@ -305,7 +109,7 @@ func TestSendAndPull(t *testing.T) {
 // TestRestart stops a broker cleanly. After the next start everything is still there.
 func TestRestart(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	for i := range 5 {
 		p.Send("T", 0, fmt.Sprint("m", i), "")
@@ -336,7 +140,7 @@ func TestRestart(t *testing.T) {
 // have messages.
 func TestTopicsBackup(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	p.Send("T", 0, "m", "")
 	p.Send("U", 0, "m", "")
@@ -362,9 +166,9 @@ func TestTopicsBackup(t *testing.T) {
 func TestBusyPort(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.ListenPort = int(p.b.listen.Port())
-	b, err := New(cfg, testLog(t))
+	b, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -388,9 +192,9 @@ func (s *startingFS) MkdirAll(path string) error {
 // TestRejectsConnectionsDuringStart: clients do not wait for a broker's recovery.
 func TestRejectsConnectionsDuringStart(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
-	OwnAddress(&cfg)
-	b, err := New(cfg, testLog(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
+	brokertest.OwnAddress(t)(&cfg)
+	b, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -404,7 +208,7 @@ func TestRejectsConnectionsDuringStart(t *testing.T) {
 	b.fs = &startingFS{FS: b.fs, call: func() {
 		for _, port := range []int{cfg.ListenPort, cfg.ListenPort - 2} {
 			if err := dial(port); !errors.Is(err, syscall.ECONNREFUSED) {
-				t.Errorf("port %d of a broker that recovers: %v, want a refusal", port, err)
+				t.Errorf("port %d of a broker that recovers: %v, want a refused connection", port, err)
 			}
 		}
 	}}
@@ -417,8 +221,8 @@ func TestRejectsConnectionsDuringStart(t *testing.T) {
 // keep it from closing its ports.
 func TestClosesWhileClientsWait(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
-	b, err := New(cfg, testLog(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
+	b, err := New(cfg, brokertest.Log(t))
 	if err == nil {
 		err = b.bind(&cfg)
 	}

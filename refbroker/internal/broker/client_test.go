@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/protocol"
@@ -137,7 +138,7 @@ func TestHeartbeatFingerprint(t *testing.T) {
 			ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g", ConsumeType: clients.ConsumePassively, MessageModel: "CLUSTERING", SubscriptionDataSet: subs}},
 		})
 		if v, _ := resp.Fields.Get("IS_SUPPORT_HEART_BEAT_V2"); v != "true" || resp.Version != protocol.Version {
-			t.Errorf("answer %v, version %d", resp.Fields, resp.Version)
+			t.Errorf("response %v, version %d", resp.Fields, resp.Version)
 		}
 		changed, _ := resp.Fields.Get("IS_SUB_CHANGE")
 		return changed
@@ -249,10 +250,10 @@ func TestLockRequests(t *testing.T) {
 // TestStrictLocks: with lockInStrictMode, a consumer needs the locks of most replicas.
 func TestStrictLocks(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
+	names := brokertest.StartNameServer(t)
 	strict := func(c *Config) { c.LockInStrictMode, c.TotalReplicas = true, 2 }
-	master := startPeer(t, WithNameServer(names, strict))
-	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); strict(c) }))
+	master := startPeer(t, brokertest.WithNameServer(names, strict))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); strict(c) }))
 	eventually(t, "the name server to know both", func() bool { return len(master.b.registrar.OtherReplicas(t.Context())) == 1 })
 	ask := func(p *peer, code protocol.RequestCode, client string, alone bool) int {
 		var result protocol.LockBatchResult

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -24,7 +25,7 @@ func TestColdReads(t *testing.T) {
 	p.heartbeat(p.Conn, "c", "pushed", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 1})
 	pull := func(group string, code protocol.ResponseCode, messages int) {
 		t.Helper()
-		if got := p.Pull(PullHeader(group, "T", 0, 0, 0, "*")); got.Code != code || len(got.Messages) != messages {
+		if got := p.Pull(brokertest.PullHeader(group, "T", 0, 0, 0, "*")); got.Code != code || len(got.Messages) != messages {
 			t.Errorf("%s: code %d %s, %d messages; want %d, %d", group, got.Code, got.Remark, len(got.Messages), code, messages)
 		}
 	}
@@ -34,14 +35,14 @@ func TestColdReads(t *testing.T) {
 	pull("TOOLS_CONSUMER", protocol.RespSuccess, 3)
 	pull("pulled", protocol.RespSuccess, 3)
 	began := time.Now()
-	got := p.Pull(PullHeader("pulled", "T", 0, 0, 0, "*"))
+	got := p.Pull(brokertest.PullHeader("pulled", "T", 0, 0, 0, "*"))
 	if time.Since(began) < time.Second || got.Code != protocol.RespSuccess || len(got.Messages) != 1 {
 		t.Errorf("after the wait: %+v, want one message", got)
 	}
 	p.MustCall(protocol.CodeUpdateColdDataFlowCtrConfig, nil, []byte("pulled=1000000\n"))
 	pull("pulled", protocol.RespSuccess, 3)
 
-	picky := PullHeader("picky", "T", 0, 0, 0, "a > 1") // reads all messages and gets none
+	picky := brokertest.PullHeader("picky", "T", 0, 0, 0, "a > 1") // reads all messages and gets none
 	picky.ExpressionType = protocol.ExpressionSQL92
 	p.Pull(picky)
 	var info protocol.ColdReadInfo
@@ -53,5 +54,30 @@ func TestColdReads(t *testing.T) {
 	}
 	if diff := cmp.Diff(map[string]int64{"pulled": 1000000}, info.ConfigTable); diff != "" {
 		t.Errorf("limits: %s", diff)
+	}
+}
+
+// TestSlowGroups: with disableConsumeIfConsumerReadSlowly, groups that are far behind are stopped.
+func TestSlowGroups(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, func(c *Config) { c.ConsumerFallBehindThreshold = 1000 })
+	for range 20 {
+		p.Send("T", 0, "a message", "")
+	}
+	p.PullAll("T", 0, 20)
+	for group, at := range map[string]string{"slow": "1", "quick": "19"} {
+		p.b.tables.Groups.GetOrCreate(group)
+		p.heartbeat(p.Conn, "c-"+group, group, "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*"})
+		p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", "T", "queueId", "0", "commitOffset", at), nil)
+	}
+	may := func() [2]bool {
+		return [2]bool{p.b.tables.Groups.Get("slow").ConsumeEnable, p.b.tables.Groups.Get("quick").ConsumeEnable}
+	}
+	if p.b.pull.DisableSlowGroups(); may() != [2]bool{true, true} {
+		t.Error("groups are stopped without the setting")
+	}
+	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("disableConsumeIfConsumerReadSlowly=true\n"))
+	if p.b.pull.DisableSlowGroups(); may() != [2]bool{false, true} {
+		t.Errorf("slow and quick may consume: %v", may())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -25,7 +26,7 @@ func TestCompactedTopic(t *testing.T) {
 	eventually(t, "compaction", func() bool {
 		got = nil
 		for at := int64(0); at < sent; {
-			response := p.Pull(PullHeader("reader", "C", 0, at, 0, "*"))
+			response := p.Pull(brokertest.PullHeader("reader", "C", 0, at, 0, "*"))
 			got = append(got, response.Messages...)
 			at = response.Header.NextBeginOffset
 		}

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/remoting"
 )
 
 // usedFS is a file system whose usage the test sets.
@@ -32,13 +32,13 @@ func (u *usedFS) Usage(path string) (vfs.Usage, error) {
 // startUsed starts a broker whose cleaner runs all the time on a disk that the test fills.
 func startUsed(t *testing.T) (*peer, *usedFS) {
 	t.Helper()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.CleanResourceInterval, cfg.FlushIntervalCommitLog = 1, 10
 	cfg.MappedFileSizeCommitLog, cfg.FileReservedTime, cfg.DeleteWhen = 64<<10, 0, ""
 	cfg.DeleteCommitLogFilesInterval, cfg.DeleteConsumeQueueFilesInterval = 0, 0
 	cfg.MaxMessageSize = 16 << 10
 	cfg.MessageIndexEnable = false
-	b, err := New(cfg, testLog(t))
+	b, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,8 +48,7 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p := &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
-	t.Cleanup(p.close)
+	p := newPeer(t, b)
 	return p, fsys
 }
 
@@ -58,7 +57,7 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 func TestFullDiskRemark(t *testing.T) {
 	t.Parallel()
 	p, fsys := startUsed(t)
-	send := func() *protocol.Command { return p.TrySend(SendHeader("T", 0, ""), "x") }
+	send := func() *protocol.Command { return p.TrySend(brokertest.SendHeader("T", 0, ""), "x") }
 	until := func(code protocol.ResponseCode) *protocol.Command {
 		t.Helper()
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {

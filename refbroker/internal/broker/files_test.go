@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -75,7 +76,7 @@ var javaFiles = map[string]string{
 // TestJavaFiles starts on the files of a Java broker and again on its own.
 func TestJavaFiles(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	if err := os.MkdirAll(cfg.ConfigDir(), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -127,14 +128,14 @@ func TestJavaFiles(t *testing.T) {
 func TestBadConfigFile(t *testing.T) {
 	t.Parallel()
 	for name := range javaFiles {
-		cfg := testConfig(storetest.TempDir(t))
+		cfg := brokertest.Config(storetest.TempDir(t))
 		if err := os.MkdirAll(cfg.ConfigDir(), 0o755); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.WriteFile(filepath.Join(cfg.ConfigDir(), name), []byte(`{"broken":`), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		b, err := New(cfg, testLog(t))
+		b, err := New(cfg, brokertest.Log(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -158,9 +159,9 @@ func TestInvalidSettings(t *testing.T) {
 		"messageDelayLevel":     func(c *Config) { c.MessageDelayLevel = "1s 2x" },
 		"defaultTopicQueueNums": func(c *Config) { c.DefaultTopicQueueNums = 0 },
 	} {
-		cfg := testConfig(storetest.TempDir(t))
+		cfg := brokertest.Config(storetest.TempDir(t))
 		change(&cfg)
-		b, err := New(cfg, testLog(t))
+		b, err := New(cfg, brokertest.Log(t))
 		if err == nil {
 			b.client.Close()
 			t.Errorf("%s: accepted", name)
@@ -173,7 +174,7 @@ func TestInvalidSettings(t *testing.T) {
 // TestFilterSettings: invalid bloom filter settings are rejected, as in Java.
 func TestFilterSettings(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	if err := cfg.Validate(); err != nil || cfg.BitMapLengthConsumeQueueExt != 112 {
 		t.Errorf("%v, bitMapLengthConsumeQueueExt=%d, want 112", err, cfg.BitMapLengthConsumeQueueExt)
 	}
@@ -182,7 +183,7 @@ func TestFilterSettings(t *testing.T) {
 		func(c *Config) { c.MaxErrorRateOfBloomFilter = 100 },
 		func(c *Config) { c.ExpectConsumerNumUseFilter = 0 },
 	} {
-		cfg := testConfig(storetest.TempDir(t))
+		cfg := brokertest.Config(storetest.TempDir(t))
 		change(&cfg)
 		if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), "maxErrorRateOfBloomFilter") {
 			t.Errorf("%v", err)

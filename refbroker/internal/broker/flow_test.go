@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/internal/vfs/vfstest"
@@ -20,7 +21,7 @@ import (
 func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release chan struct{}) {
 	t.Helper()
 	hold, release = new(atomic.Bool), make(chan struct{})
-	b, err := New(cfg, testLog(t))
+	b, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,8 +34,7 @@ func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p = &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
-	t.Cleanup(p.close)
+	p = newPeer(t, b)
 	return p, hold, release
 }
 
@@ -42,7 +42,7 @@ func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release
 // answered when it ends.
 func TestBusyDisk(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.OSPageCacheBusyTimeOutMills, cfg.BrokerFastFailureEnable = 20, false
 	p, hold, release := startHanging(t, cfg)
 	p.Send("T", 0, "first", "")
@@ -50,7 +50,7 @@ func TestBusyDisk(t *testing.T) {
 	hung := make(chan string, 1)
 	other := remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute})
 	defer other.Close()
-	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: SendHeader("T", 0, ""), Body: []byte("hangs")}
+	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: []byte("hangs")}
 	err := other.Go(p.b.Addr(), cmd, func(resp *protocol.Command, err error) {
 		if err != nil || resp.Status != 0 {
 			hung <- fmt.Sprint(err, resp)
@@ -61,7 +61,7 @@ func TestBusyDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
-	if resp := p.TrySend(SendHeader("T", 0, ""), "refused"); resp.Status != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
+	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "refused"); resp.Status != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 	back := fields("group", "g", "offset", "0", "delayLevel", "0")
@@ -87,7 +87,7 @@ func TestBusyDisk(t *testing.T) {
 // cannot be written.
 func TestHangingDiskAndConsumers(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.OSPageCacheBusyTimeOutMills, cfg.ConsumerManageThreads = 20, 1
 	p, hold, release := startHanging(t, cfg)
 	defer close(release)
@@ -126,16 +126,18 @@ func TestFlowControl(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			cfg := testConfig(storetest.TempDir(t))
+			cfg := brokertest.Config(storetest.TempDir(t))
 			cfg.OSPageCacheBusyTimeOutMills, cfg.BrokerFastFailureEnable = 1, true
 			if tc.change != nil {
 				tc.change(&cfg)
 			}
 			p, hold, release := startHanging(t, cfg)
 			if tc.busy {
-				eventually(t, "the first message", func() bool { return p.TrySend(SendHeader("T", 0, ""), "first").Status == protocol.RespSuccess })
+				eventually(t, "the first message", func() bool {
+					return p.TrySend(brokertest.SendHeader("T", 0, ""), "first").Status == protocol.RespSuccess
+				})
 				hold.Store(true)
-				cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: SendHeader("T", 0, ""), Body: []byte("hangs")}
+				cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: []byte("hangs")}
 				eventually(t, "the disk is busy", func() bool { // on a busy machine flow control may reject the first ones
 					if err := p.Conn.Oneway(p.b.Addr(), cmd); err != nil {
 						t.Fatal(err)
@@ -180,7 +182,7 @@ func TestTransientStorePoolEmpty(t *testing.T) {
 	}
 	resp := &protocol.Command{}
 	for i := 0; i < 200 && resp.Status == 0; i++ {
-		resp = p.TrySend(SendHeader("T", 0, ""), strings.Repeat("x", 1000))
+		resp = p.TrySend(brokertest.SendHeader("T", 0, ""), strings.Repeat("x", 1000))
 	}
 	left("0")
 	if got := p.runtimeInfo()["remainHowManyDataToCommit"]; !strings.HasSuffix(got, " KiB") {
@@ -195,7 +197,7 @@ func TestTransientStorePoolEmpty(t *testing.T) {
 func TestPipelinedSendsShareAWrite(t *testing.T) {
 	t.Parallel()
 	var writes atomic.Int64
-	b, err := New(testConfig(storetest.TempDir(t)), testLog(t))
+	b, err := New(brokertest.Config(storetest.TempDir(t)), brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,14 +210,13 @@ func TestPipelinedSendsShareAWrite(t *testing.T) {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p := &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute})}
-	t.Cleanup(p.close)
+	p := newPeer(t, b)
 	p.Send("T", 0, "first", "")
 	const n = 10
 	var frames []byte
 	for i := range n {
 		frames, err = protocol.AppendCommand(frames, &protocol.Command{
-			Code: protocol.CodeSendMessageV2, Opaque: int32(i), Header: SendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i),
+			Code: protocol.CodeSendMessageV2, Opaque: int32(i), Header: brokertest.SendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i),
 		}, protocol.MaxFrame)
 		if err != nil {
 			t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -27,7 +28,7 @@ const goldenConfigs = "testdata/java-config"
 // many delayed messages in the log as the Java broker had delivered.
 func goldenConfig(t *testing.T, which string) Config {
 	t.Helper()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.EnableLmq, cfg.BrokerName, cfg.EnablePropertyFilter = which == "lmq", "broker-a", true
 	cfg.FilterDataCleanTimeSpan = 1 << 50 // filters of a day ago are not forgotten
 	p := startWith(t, cfg)
@@ -110,7 +111,7 @@ func TestJavaFilesLoseNothing(t *testing.T) {
 			}
 		}
 		if rewritten < 5 {
-			t.Errorf("%s: only %d files were written anew", which, rewritten)
+			t.Errorf("%s: only %d files were rewritten", which, rewritten)
 		}
 	}
 }
@@ -192,11 +193,11 @@ func TestBackups(t *testing.T) {
 				}
 				damage(path, row.file)
 				damage(path+".bak", row.bak)
-				b, err := New(cfg, testLog(t))
+				b, err := New(cfg, brokertest.Log(t))
 				if err != nil {
 					t.Fatal(err)
 				}
-				p := &peer{T: t, b: b}
+				p := &peer{brokertest.Client{T: t}, b}
 				err = b.Start()
 				if !row.starts {
 					if err == nil || !strings.Contains(err.Error(), name) || strings.Contains(err.Error(), "\n") {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -15,7 +16,7 @@ import (
 // others, in the file that Java keeps them in.
 func TestLightQueueOffsets(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	commit := func(p *peer, group, topic, offset string) protocol.ResponseCode {
 		return p.Call(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", topic, "queueId", "0", "commitOffset", offset), nil).Status
 	}
@@ -35,7 +36,7 @@ func TestLightQueueOffsets(t *testing.T) {
 			t.Errorf("commit %v: code %d", c, code)
 		}
 	}
-	if resp := p.TrySend(SendHeader("%LMQ%a/b", 0, ""), "x"); resp.Status != protocol.RespInvalidParameter {
+	if resp := p.TrySend(brokertest.SendHeader("%LMQ%a/b", 0, ""), "x"); resp.Status != protocol.RespInvalidParameter {
 		t.Errorf("send to a queue without a possible name: code %d", resp.Status)
 	}
 	p.b.tables.Topics.Update(protocol.NewTopicConfig("%LMQ%a"))

@@ -3,8 +3,15 @@ package broker
 import (
 	"math"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/broker/send"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -18,7 +25,7 @@ func TestTagsAreTrimmedAsInJava(t *testing.T) {
 	}
 	for _, tag := range tags {
 		expression := "\x1f " + tag + "\t || other"
-		if got := p.Pull(PullHeader("g", "T", 0, 0, 0, expression)).Bodies(); !slices.Equal(got, []string{tag}) {
+		if got := p.Pull(brokertest.PullHeader("g", "T", 0, 0, 0, expression)).Bodies(); !slices.Equal(got, []string{tag}) {
 			t.Errorf("%q selects %q", expression, got)
 		}
 	}
@@ -39,7 +46,7 @@ func TestExtremeTimes(t *testing.T) {
 		{protocol.PropTimerDeliverMs, huge, 13},
 		{protocol.PropTimerDelaySec, "-9223372036854776", 0},
 	} {
-		if resp := p.TrySend(SendHeader("Timed", 0, props(tc.name, tc.value)), "m"); resp.Status != tc.want {
+		if resp := p.TrySend(brokertest.SendHeader("Timed", 0, props(tc.name, tc.value)), "m"); resp.Status != tc.want {
 			t.Errorf("%s=%s: code %d, want %d", tc.name, tc.value, resp.Status, tc.want)
 		}
 	}
@@ -52,7 +59,7 @@ func TestExtremeTimes(t *testing.T) {
 		t.Errorf("pop with extreme poll times: code %d", got.Code)
 	}
 	info := p.Pop("h", "T").Info[0]
-	if resp := p.Call(protocol.CodeChangeMessageInvisibleTime, AckFields("h", "T", &info, "invisibleTime", huge), nil); resp.Status != 13 {
+	if resp := p.Call(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("h", "T", &info, "invisibleTime", huge), nil); resp.Status != 13 {
 		t.Errorf("change to the largest invisible time: code %d", resp.Status)
 	}
 	p.Pop("ordered", "T", "order", "true", "invisibleTime", huge)
@@ -64,7 +71,7 @@ func TestExtremeTimes(t *testing.T) {
 func TestLargestReconsumeTimes(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	h := SendHeader("T", 0, "")
+	h := brokertest.SendHeader("T", 0, "")
 	h.ReconsumeTimes = math.MaxInt32
 	p.TrySend(h, "m")
 	at := p.PullAll("T", 0, 1)[0].PhysicalOffset
@@ -72,4 +79,164 @@ func TestLargestReconsumeTimes(t *testing.T) {
 	if got := p.PullAll("%DLQ%g", 0, 1)[0].ReconsumeTimes; got != math.MaxInt32 {
 		t.Errorf("the dead letter was consumed %d times", got)
 	}
+}
+
+func wantRejection(t *testing.T, what string, resp *protocol.Command, limit error) {
+	t.Helper()
+	if resp.Status == protocol.RespSuccess || !strings.Contains(resp.Remark, limit.Error()) {
+		t.Errorf("%s: code %d, remark %q, want %q", what, resp.Status, resp.Remark, limit)
+	}
+}
+
+func TestFullTablesRejectOnlyNewEntries(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	p.Send("T", 0, "m", "")
+	p.b.tables.Groups.GetOrCreate("g")
+	p.b.tables.Groups.GetOrCreate("h")
+	commit := func(group, queue string) *protocol.Command {
+		return p.Call(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", group, "queueId", queue, "commitOffset", "1"), nil)
+	}
+	pull := func(group string) *protocol.Command {
+		return p.Invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader(group, "T", 0, 0, 0, "*")})
+	}
+	for queue, want := range map[string]protocol.ResponseCode{"0": 0, "-1": protocol.RespInvalidParameter, "999": protocol.RespInvalidParameter} {
+		if resp := commit("g", queue); resp.Status != want {
+			t.Errorf("commit to queue %s: code %d, want %d", queue, resp.Status, want)
+		}
+	}
+
+	undo := p.fillOffsets()
+	if n := len(p.b.tables.Offsets.GroupsOf("X")); n != config.MaxOffsetPairs+1 {
+		t.Errorf("%d of another broker's offsets were copied", n)
+	}
+	wantRejection(t, "commit", commit("h", "0"), meta.ErrOffsetLimit)
+	wantRejection(t, "pull", pull("h"), meta.ErrOffsetLimit)
+	if got := p.Pop("h", "T"); got.Code != protocol.RespSystemError {
+		t.Errorf("pop: code %d", got.Code)
+	}
+	if a, b := commit("g", "0"), pull("g"); a.Status != 0 || b.Status != 0 {
+		t.Errorf("existing offset: commit %q, pull %q", a.Remark, b.Remark)
+	}
+	undo()
+
+	p.fillGroups(config.MaxAutoGroups)
+	wantRejection(t, "pull of a new group", pull("new"), meta.ErrGroupLimit)
+	beat := protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "new"}, {GroupName: "g"}}}
+	wantRejection(t, "heartbeat", p.Call(protocol.CodeHeartBeat, nil, &beat), meta.ErrGroupLimit)
+	if len(p.b.clients.Registry.ConsumerIDs("g")) != 1 {
+		t.Error("the rejected heartbeat has not joined its existing group")
+	}
+
+	p.fillTopics(config.MaxAutoTopics)
+	wantRejection(t, "send", p.TrySend(brokertest.SendHeader("New", 0, ""), "m"), meta.ErrTopicLimit)
+	wantRejection(t, "send to a retry topic", p.TrySend(brokertest.SendHeader("%RETRY%new", 0, ""), "m"), meta.ErrTopicLimit)
+	p.Send("T", 0, "m", "")
+	p.Send("%RETRY%h", 0, "m", "")
+
+	lock := protocol.LockBatchBody{ConsumerGroup: "g", ClientID: strings.Repeat("c", 1<<20)}
+	for id := range int32(config.MaxLockBytes >> 20) {
+		lock.MQSet = append(lock.MQSet, protocol.MessageQueue{Topic: "T", QueueID: id})
+	}
+	p.MustCall(protocol.CodeLockBatchMQ, nil, &lock)
+	lock.ConsumerGroup = "h"
+	wantRejection(t, "lock", p.Call(protocol.CodeLockBatchMQ, nil, &lock), clients.ErrLockLimit)
+}
+
+func TestAdminLimits(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
+	p.Send("T", 0, "m", "")
+	p.b.tables.Groups.GetOrCreate("g")
+	p.b.tables.Groups.GetOrCreate("h")
+	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "g"}, 0, 1)
+	long := strings.Repeat("x", config.MaxDetailBytes+1)
+
+	topic, group := protocol.NewTopicConfig("T"), protocol.NewSubscriptionGroupConfig("g")
+	topic.Attributes = map[string]string{"+reserve.time": long}
+	group.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Expression: long}}
+	list := protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{topic}}
+	wantRejection(t, "long attribute", p.Call(protocol.CodeUpdateAndCreateTopicList, nil, &list), meta.ErrTopicTableFull)
+	wantRejection(t, "long subscription", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
+	mode := protocol.MessageRequestMode{Topic: protocol.PrefixLMQ + long, ConsumerGroup: "g", Mode: meta.ModePop}
+	wantRejection(t, "request mode", p.Call(protocol.CodeSetMessageRequestMode, nil, &mode), meta.ErrModeLimit)
+	mapping := protocol.TopicQueueMappingDetail{TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: "T", BrokerName: p.b.Name(), Scope: long}}
+	topicFields := func(name string) protocol.Fields {
+		return fields("topic", name, "readQueueNums", "4", "writeQueueNums", "4", "perm", "6")
+	}
+	wantRejection(t, "mapping", p.Call(protocol.CodeUpdateAndCreateStaticTopic, topicFields("T"), &mapping), meta.ErrTopicTableFull)
+
+	undo := p.fillOffsets()
+	wantRejection(t, "reset", p.Call(protocol.CodeInvokeBrokerToResetOffset, fields("topic", "T", "group", "h", "timestamp", "0"), nil), meta.ErrOffsetLimit)
+	wantRejection(t, "clone", p.Call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "h", "offline", "true"), nil), meta.ErrOffsetLimit)
+	wantRejection(t, "pop from further queues", p.Call(protocol.CodePopMessage, brokertest.PopFields("g", "T"), nil), meta.ErrOffsetLimit)
+	undo()
+
+	p.Pop("g", "T")
+	p.fillTopics(config.MaxTopics)
+	group = protocol.NewSubscriptionGroupConfig("new")
+	wantRejection(t, "topic", p.Call(protocol.CodeUpdateAndCreateTopic, topicFields("New"), nil), meta.ErrTopicTableFull)
+	wantRejection(t, "group without room for its retry topic", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrTopicTableFull)
+	wantRejection(t, "first pop", p.Call(protocol.CodePopMessage, brokertest.PopFields("h", "T"), nil), meta.ErrTopicTableFull)
+	if got := p.Pop("g", "T"); got.Code == protocol.RespSystemError {
+		t.Error("a group that has popped before is rejected")
+	}
+	if err := p.b.tables.Topics.Admit(nil, protocol.NewTopicConfig("T")); err != nil {
+		t.Errorf("existing topic: %v", err)
+	}
+
+	p.b.tables.Groups.SetReadable("g", long, false)
+	p.fillGroups(config.MaxTableGroups)
+	wantRejection(t, "group", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
+	wantRejection(t, "forbid", p.Call(protocol.CodeUpdateAndGetGroupForbidden, fields("group", "g", "topic", "T", "readable", "false"), nil), meta.ErrGroupTableFull)
+	if err := p.b.tables.Groups.Admit(0, protocol.NewSubscriptionGroupConfig("g")); err != nil {
+		t.Errorf("existing group: %v", err)
+	}
+}
+
+func TestQueueLimit(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	p.Send("T", 0, "m", "")
+	p.Send("T", 1, "m", "DELAY\x0118\x02")
+	for i := int32(0); p.b.store.QueueCount() < config.MaxStoreQueues; i++ {
+		p.b.store.ReserveQueue("other", i)
+	}
+	wantRejection(t, "new queue", p.TrySend(brokertest.SendHeader("T", 2, ""), "m"), send.ErrQueueLimit)
+	wantRejection(t, "delayed message for a new queue", p.TrySend(brokertest.SendHeader("T", 2, "DELAY\x0118\x02"), "m"), send.ErrQueueLimit)
+	p.Send("T", 0, "m", "")
+	p.Send("T", 1, "m", "")
+	if err := p.b.store.DeleteTopic("other"); err != nil {
+		t.Fatal(err)
+	}
+	p.Send("T", 2, "m", "")
+}
+
+// fillTopics, fillGroups and fillOffsets grow a table as a master's table would, which no limit stops.
+func (p *peer) fillTopics(n int) {
+	all, version := p.b.tables.Topics.Snapshot()
+	for i := 0; len(all) < n; i++ {
+		all[strconv.Itoa(i)] = all["T"]
+	}
+	version.Counter++
+	p.b.tables.Topics.SyncFromMaster(&protocol.TopicConfigTable{DataVersion: version, TopicConfigTable: all}, nil)
+}
+
+func (p *peer) fillGroups(n int) {
+	table := p.b.tables.Groups.Snapshot()
+	all := table.SubscriptionGroupTable
+	for i := 0; len(all) < n; i++ {
+		all[strconv.Itoa(i)] = all["g"]
+	}
+	table.DataVersion.Counter++
+	p.b.tables.Groups.SyncFromMaster(&table)
+}
+
+func (p *peer) fillOffsets() (undo func()) {
+	master := protocol.ConsumerOffsetTable{OffsetTable: map[string]map[int32]int64{}}
+	for i := range config.MaxOffsetPairs + 1 {
+		master.OffsetTable["X@"+strconv.Itoa(i)] = map[int32]int64{0: 1}
+	}
+	p.b.tables.Offsets.Merge(&master)
+	return func() { p.b.tables.Offsets.Drop(func(k protocol.TopicGroup) bool { return k.Topic == "X" }) }
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/controller"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
@@ -18,7 +19,7 @@ import (
 
 // outage is a group of replicas that acknowledge together, for tests that stop all of them.
 type outage struct {
-	*Group
+	*brokertest.Group
 	configs []Config
 	peers   []*peer
 	half    int64 // the end of the log after half of the messages
@@ -29,13 +30,13 @@ const outageMessages = 10
 // newOutage starts n replicas, of which the first is master, and sends outageMessages.
 func newOutage(t *testing.T, n int) *outage {
 	t.Parallel()
-	o := &outage{Group: StartGroup(t, func(c *controller.Config) { c.ConfigStorePath = filepath.Join(t.TempDir(), "controller.properties") })}
+	o := &outage{Group: brokertest.StartGroup(t, func(c *controller.Config) { c.ConfigStorePath = filepath.Join(t.TempDir(), "controller.properties") })}
 	for i := range n {
-		o.configs = append(o.configs, o.ReplicaConfig(OwnAddress, func(c *Config) { c.SyncBrokerMetadataPeriod = 50 }))
+		o.configs = append(o.configs, o.ReplicaConfig(brokertest.OwnAddress(t), func(c *Config) { c.SyncBrokerMetadataPeriod = 50 }))
 		o.peers = append(o.peers, startWith(t, o.configs[i]))
 	}
 	o.peers[0].awaitInSync(n)
-	for i, body := range NumberedBodies(0, outageMessages) {
+	for i, body := range brokertest.NumberedBodies(0, outageMessages) {
 		if i == outageMessages/2 {
 			o.half = o.peers[0].b.store.MaxPhysical()
 		}
@@ -153,7 +154,7 @@ func (o *outage) awaitRecovery() {
 	if n := master.b.store.MaxOffset("T", 0); n != outageMessages {
 		o.T.Fatalf("the master has %d of %d acknowledged messages", n, outageMessages)
 	}
-	master.WantBodies(NumberedBodies(0, outageMessages))
+	master.WantBodies(brokertest.NumberedBodies(0, outageMessages))
 }
 
 // TestOutageWithDataLoss: the replicas that have lost data start first after a full outage.

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/pull"
 	"rmqbench/refbroker/protocol"
@@ -47,9 +48,9 @@ func (p *peer) wantReleased() {
 
 func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 	t.Parallel()
-	body, pop := make([]byte, 1000), PopFields("g", "T", "queueId", "1", "pollTime", "3600000")
+	body, pop := make([]byte, 1000), brokertest.PopFields("g", "T", "queueId", "1", "pollTime", "3600000")
 	for name, cmd := range map[string]*protocol.Command{
-		"pull":         {Code: protocol.CodePullMessage, Header: PullHeader("g", "T", 1, 0, time.Hour, "*"), Body: body},
+		"pull":         {Code: protocol.CodePullMessage, Header: brokertest.PullHeader("g", "T", 1, 0, time.Hour, "*"), Body: body},
 		"pop":          {Code: protocol.CodePopMessage, Fields: pop, Body: body},
 		"notification": {Code: protocol.CodeNotification, Fields: pop, Body: body},
 	} {
@@ -64,9 +65,9 @@ func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 				abuser.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(*protocol.Command, error) {})
 			}
 			conn, _ := abuser.Conn(p.b.Addr())
-			eventually(t, "polls held or refused", func() bool { return conn.InFlight() < 10 && conn.InFlight() == p.heldPolls() })
+			eventually(t, "polls held or rejected", func() bool { return conn.InFlight() < 10 && conn.InFlight() == p.heldPolls() })
 			if used := p.b.transport.Budget.Used(); used > smallBudget/2 || len(codes) > 0 {
-				t.Errorf("%d bytes are used; the first poll was answered: %t", used, len(codes) > 0)
+				t.Errorf("%d bytes are used; the first poll got a response: %t", used, len(codes) > 0)
 			}
 			p.Send("T", 0, "another client is served", "")
 			abuser.Close()
@@ -80,8 +81,8 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	const n = 4 * pull.CrowdedQueue
-	_, codes := p.flood(n, &protocol.Command{Code: protocol.CodePullMessage, Header: PullHeader("g", "T", 1, 0, time.Hour, "never")})
-	eventually(t, "pulls held or refused", func() bool { return len(codes)+p.heldPolls() == n })
+	_, codes := p.flood(n, &protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader("g", "T", 1, 0, time.Hour, "never")})
+	eventually(t, "pulls held or rejected", func() bool { return len(codes)+p.heldPolls() == n })
 	held := p.heldPolls()
 	if most := pull.CrowdedQueue + p.b.cfg.Get().PullThreads; held < pull.CrowdedQueue || held > most {
 		t.Fatalf("%d pulls are held, want %d to %d", held, pull.CrowdedQueue, most)
@@ -89,7 +90,7 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	if code := <-codes; code != protocol.RespSystemBusy {
 		t.Errorf("the others get code %d", code)
 	}
-	other := p.goPull(PullHeader("other", "T", 1, 0, time.Hour, "*"))
+	other := p.goPull(brokertest.PullHeader("other", "T", 1, 0, time.Hour, "*"))
 	p.awaitHeldPulls(int64(held) + 1)
 	p.Send("T", 1, "m", "")
 	if got := <-other; got.Code != protocol.RespSuccess {
@@ -104,7 +105,7 @@ func TestBatchReservesWhatItDecodesTo(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withSmallBudget)
 	batch := func(count int, shared string) *protocol.Command {
-		h := SendHeader("T", 0, props("shared", shared))
+		h := brokertest.SendHeader("T", 0, props("shared", shared))
 		h.Batch = true
 		var body []byte
 		for range count {
@@ -146,7 +147,7 @@ func TestBudgetSettingIsChecked(t *testing.T) {
 	t.Parallel()
 	cfg := DefaultConfig()
 	cfg.Memory.MaxRequestMemory = 256
-	if _, err := New(cfg, testLog(t)); err == nil || !strings.Contains(err.Error(), "maxRequestMemoryBytes is 256") {
+	if _, err := New(cfg, brokertest.Log(t)); err == nil || !strings.Contains(err.Error(), "maxRequestMemoryBytes is 256") {
 		t.Errorf("a budget of 256 bytes: %v", err)
 	}
 	if resp := startPeer(t).Call(protocol.CodeUpdateBrokerConfig, nil, []byte("maxRequestMemoryBytes=2000000")); resp.Status != protocol.RespInvalidParameter {

@@ -9,6 +9,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/exporter/exportertest"
@@ -30,7 +31,7 @@ func TestMetricsAreNamedAsInJava(t *testing.T) {
 	p.Send("orders", 0, "one", "")
 	p.Send("orders", 0, "two", protocol.PropShardingKey+"\x01k\x02")
 	p.PullAll("orders", 0, 2) // they are in the queue
-	p.Pull(PullHeader("G", "orders", 0, 0, 0, "*"))
+	p.Pull(brokertest.PullHeader("G", "orders", 0, 0, 0, "*"))
 	exportertest.Fetch(t, p.b.exporter.Addr()).SameAsJava(t, "testdata/metrics-5.3.3.txt", unsupportedMetrics...)
 }
 
@@ -52,13 +53,13 @@ func TestMetricsCount(t *testing.T) {
 	failed := p.PullAll("orders", 0, 6)[0] // they are in the queues
 	p.PullAll("orders", 1, 1)
 	p.sendBack(&failed, "G", -1)
-	ordered := SendHeader("%RETRY%G", 0, "") // as an orderly consumer does when it gives up a message
+	ordered := brokertest.SendHeader("%RETRY%G", 0, "") // as an orderly consumer does when it gives up a message
 	ordered.ReconsumeTimes = 17
 	p.TrySend(ordered, "body")
 	for _, queue := range []string{"0", "1"} { // without an offset, a group is not behind
 		p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "G", "topic", "orders", "queueId", queue, "commitOffset", "0"), nil)
 	}
-	p.Pull(PullHeader("G", "orders", 0, 0, 0, "*"))
+	p.Pull(brokertest.PullHeader("G", "orders", 0, 0, 0, "*"))
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
 	for _, c := range []struct {
 		name   string
@@ -98,7 +99,7 @@ func TestMetricsCount(t *testing.T) {
 // topic that it was sent to.
 func TestMetricsOfGroups(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, WithFastRevive, withManualRevive, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	p := startPeer(t, brokertest.WithFastRevive, withManualRevive, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
 	p.Send("T", 0, "one", "")
 	p.Send("T", 0, "two", "")
 	p.heartbeat(p.Conn, "c1", "B", clients.ModelBroadcasting, protocol.SubscriptionData{Topic: "T", SubString: "*"}, protocol.SubscriptionData{Topic: "%RETRY%B", SubString: "*"})
@@ -207,9 +208,9 @@ func TestBadMetricSettings(t *testing.T) {
 		"metricsGrpcExporterTarget is \"x://y\"": func(c *Config) { c.Metrics.Target = "x://y" },
 		"metricGrpcExporterIntervalInMills is 0": func(c *Config) { c.Metrics.Interval = 0 },
 	} {
-		cfg := testConfig(storetest.TempDir(t))
+		cfg := brokertest.Config(storetest.TempDir(t))
 		change(&cfg)
-		if _, err := New(cfg, testLog(t)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := New(cfg, brokertest.Log(t)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q in it", err, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/controller"
 	"rmqbench/refbroker/protocol"
 )
@@ -90,7 +91,7 @@ func (r *relay) forward(from io.Reader, to io.WriteCloser) {
 // keeps it from acknowledging messages that its successor lacks.
 func TestPartition(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t, func(c *controller.Config) { c.Notify = false }) // notifications would be cut off too
+	g := brokertest.StartGroup(t, func(c *controller.Config) { c.Notify = false }) // notifications would be cut off too
 	between := startRelay(t, g.Controller.Addr().String())
 	quick := func(c *Config) {
 		c.AllAckInSyncStateSet, c.ControllerHeartbeatTimeout, c.BrokerHeartbeatInterval, c.SyncBrokerMetadataPeriod = false, 10_000, 100, 200
@@ -104,7 +105,7 @@ func TestPartition(t *testing.T) {
 	refused := 0
 	for i := 0; !next.isMaster(); i++ {
 		body := fmt.Sprint("m", i)
-		if resp := old.TrySend(SendHeader("T", 0, ""), body); resp.Status == protocol.RespSuccess {
+		if resp := old.TrySend(brokertest.SendHeader("T", 0, ""), body); resp.Status == protocol.RespSuccess {
 			acked = append(acked, body)
 		} else {
 			refused++
@@ -115,13 +116,13 @@ func TestPartition(t *testing.T) {
 		}
 	}
 	for i := range 20 { // the old one does not know yet
-		if resp := old.TrySend(SendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
+		if resp := old.TrySend(brokertest.SendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
 			t.Errorf("message %d was acknowledged after another master was elected", i)
 		}
 		refused++
 	}
 	if len(acked) == 0 || refused == 0 {
-		t.Errorf("%d acknowledged and %d refused, want some of both", len(acked), refused)
+		t.Errorf("%d acknowledged and %d rejected, want some of both", len(acked), refused)
 	}
 	var stored []string
 	for _, m := range next.PullAll("T", 0, len(acked)) {
@@ -134,11 +135,11 @@ func TestPartition(t *testing.T) {
 	}
 	between.cut.Store(false)
 	for i := 0; old.isMaster(); i++ { // its controller answers heartbeats again, before it says who is master
-		if resp := old.TrySend(SendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
+		if resp := old.TrySend(brokertest.SendHeader("T", 0, ""), "late"); resp.Status == protocol.RespSuccess {
 			t.Fatalf("message %d after the partition was acknowledged by the old master", i)
 		}
 	}
-	t.Logf("%d acknowledged, %d refused, %d stored", len(acked), refused, len(stored))
+	t.Logf("%d acknowledged, %d rejected, %d stored", len(acked), refused, len(stored))
 }
 
 // compareNumbered orders m2 before m10.

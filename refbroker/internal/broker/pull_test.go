@@ -1,14 +1,13 @@
 package broker
 
 import (
-	"bytes"
 	"context"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -41,7 +40,7 @@ func TestPullOutcomes(t *testing.T) {
 		{"empty queue", 1, 0, "*", 19, "NO_MESSAGE_IN_QUEUE", 0, 0},
 		{"empty queue, offset", 1, 7, "*", 21, "NO_MESSAGE_IN_QUEUE", 0, 0},
 	} {
-		got := p.Pull(PullHeader("g", "T", tc.queue, tc.offset, 0, tc.expression))
+		got := p.Pull(brokertest.PullHeader("g", "T", tc.queue, tc.offset, 0, tc.expression))
 		if got.Code != tc.code || got.Remark != tc.remark || got.Header.NextBeginOffset != tc.next || len(got.Messages) != tc.messages {
 			t.Errorf("%s: code %d %s, next %d, %d messages; want %d %s, %d, %d",
 				tc.name, got.Code, got.Remark, got.Header.NextBeginOffset, len(got.Messages), tc.code, tc.remark, tc.next, tc.messages)
@@ -61,11 +60,11 @@ func TestPullRejections(t *testing.T) {
 	p.heartbeat(p.Conn, "c1", "joined", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*", SubVersion: 5})
 	p.b.tables.Groups.SetReadable("joined", "U", false)
 	sub := func(group, topic string, version int64) *protocol.PullMessageRequestHeader {
-		h := PullHeader(group, topic, 0, 0, 0, "")
+		h := brokertest.PullHeader(group, topic, 0, 0, 0, "")
 		h.SysFlag, h.SubVersion = 0, version
 		return h
 	}
-	sql := PullHeader("g", "T", 0, 0, 0, "a > 1")
+	sql := brokertest.PullHeader("g", "T", 0, 0, 0, "a > 1")
 	sql.ExpressionType = protocol.ExpressionSQL92
 	for _, tc := range []struct {
 		name      string
@@ -73,12 +72,12 @@ func TestPullRejections(t *testing.T) {
 		code      protocol.ResponseCode
 		forbidden int32
 	}{
-		{"illegal group", PullHeader("a b", "T", 0, 0, 0, "*"), 26, 0},
-		{"group off", PullHeader("off", "T", 0, 0, 0, "*"), 16, 2},
-		{"unknown topic", PullHeader("g", "nowhere", 0, 0, 0, "*"), 17, 0},
-		{"write only topic", PullHeader("g", "W", 0, 0, 0, "*"), 16, 3},
-		{"queue too high", PullHeader("g", "T", 4, 0, 0, "*"), 29, 0},
-		{"negative queue", PullHeader("g", "T", -1, 0, 0, "*"), 29, 0},
+		{"illegal group", brokertest.PullHeader("a b", "T", 0, 0, 0, "*"), 26, 0},
+		{"group off", brokertest.PullHeader("off", "T", 0, 0, 0, "*"), 16, 2},
+		{"unknown topic", brokertest.PullHeader("g", "nowhere", 0, 0, 0, "*"), 17, 0},
+		{"write only topic", brokertest.PullHeader("g", "W", 0, 0, 0, "*"), 16, 3},
+		{"queue too high", brokertest.PullHeader("g", "T", 4, 0, 0, "*"), 29, 0},
+		{"negative queue", brokertest.PullHeader("g", "T", -1, 0, 0, "*"), 29, 0},
 		{"group without heartbeat", sub("nobody", "T", 0), 24, 0},
 		{"topic not subscribed", sub("joined", "TBW102", 0), 24, 0},
 		{"old subscription", sub("joined", "T", 6), 25, 0},
@@ -137,9 +136,9 @@ func (p *peer) heartbeat(c *remoting.Client, id, group, model string, subs ...pr
 }
 
 // goPull starts a pull and returns where its response goes.
-func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *PullResult {
+func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *brokertest.PullResult {
 	p.T.Helper()
-	response := make(chan *PullResult, 1)
+	response := make(chan *brokertest.PullResult, 1)
 	cmd := &protocol.Command{Code: protocol.CodePullMessage, Header: h}
 	err := p.Conn.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(resp *protocol.Command, err error) {
 		if err != nil {
@@ -147,22 +146,12 @@ func (p *peer) goPull(h *protocol.PullMessageRequestHeader) <-chan *PullResult {
 			close(response)
 			return
 		}
-		response <- DecodePull(p.T, CloneResponse(resp))
+		response <- brokertest.DecodePull(p.T, brokertest.CloneResponse(resp))
 	})
 	if err != nil {
 		p.T.Fatal(err)
 	}
 	return response
-}
-
-// CloneResponse copies a response: its memory is the connection's again when a callback returns.
-func CloneResponse(resp *protocol.Command) *protocol.Command {
-	own := *resp
-	own.Remark, own.Body, own.Fields = strings.Clone(resp.Remark), bytes.Clone(resp.Body), slices.Clone(resp.Fields)
-	for i, f := range own.Fields {
-		own.Fields[i] = protocol.Field{Key: strings.Clone(f.Key), Value: strings.Clone(f.Value)}
-	}
-	return &own
 }
 
 // awaitHeldPulls waits until the broker holds n pulls.
@@ -177,9 +166,9 @@ func TestLongPoll(t *testing.T) {
 	p := startPeer(t)
 	p.Send("T", 0, "m0", props("TAGS", "A"))
 	p.PullAll("T", 0, 1)
-	all := p.goPull(PullHeader("g", "T", 0, 1, time.Minute, "*"))
-	tagged := p.goPull(PullHeader("g2", "T", 0, 1, time.Minute, "B"))
-	other := p.goPull(PullHeader("g", "T", 1, 0, time.Minute, "*"))
+	all := p.goPull(brokertest.PullHeader("g", "T", 0, 1, time.Minute, "*"))
+	tagged := p.goPull(brokertest.PullHeader("g2", "T", 0, 1, time.Minute, "B"))
+	other := p.goPull(brokertest.PullHeader("g", "T", 1, 0, time.Minute, "*"))
 	p.awaitHeldPulls(3)
 	began := time.Now()
 	p.Send("T", 0, "m1", props("TAGS", "A"))
@@ -207,7 +196,7 @@ func TestLongPollTimeout(t *testing.T) {
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
 	began := time.Now()
-	got := <-p.goPull(PullHeader("g", "T", 0, 1, 150*time.Millisecond, "*"))
+	got := <-p.goPull(brokertest.PullHeader("g", "T", 0, 1, 150*time.Millisecond, "*"))
 	if d := time.Since(began); got.Code != 19 || d < 150*time.Millisecond {
 		t.Errorf("code %d after %s, want 19 after 150 ms", got.Code, d)
 	}
@@ -219,7 +208,7 @@ func TestStopCompletesHeldPulls(t *testing.T) {
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
-	response := p.goPull(PullHeader("g", "T", 0, 1, 20*time.Second, "*"))
+	response := p.goPull(brokertest.PullHeader("g", "T", 0, 1, 20*time.Second, "*"))
 	p.awaitHeldPulls(1)
 	if err := p.b.Close(); err != nil {
 		t.Fatal(err)
@@ -235,7 +224,7 @@ func TestPiggyBackCommit(t *testing.T) {
 	p.Send("T", 0, "m", "")
 	p.PullAll("T", 0, 1)
 	k := protocol.TopicGroup{Topic: "T", Group: "g"}
-	h := PullHeader("g", "T", 0, 0, 0, "*")
+	h := brokertest.PullHeader("g", "T", 0, 0, 0, "*")
 	h.CommitOffset = 1
 	p.Pull(h)
 	if at := p.b.tables.Offsets.Query(k, 0); at != -1 {
@@ -266,7 +255,7 @@ func TestResetIsPulledOnce(t *testing.T) {
 	if commit.Remark != "Offset has been previously reset" {
 		t.Errorf("commit during a reset: %q", commit.Remark)
 	}
-	first := PullHeader("g", "T", 0, 3, 0, "*")
+	first := brokertest.PullHeader("g", "T", 0, 3, 0, "*")
 	first.SysFlag, first.CommitOffset = first.SysFlag|protocol.PullCommitOffset, 3
 	if got := p.Pull(first); got.Code != 21 || got.Remark != "OFFSET_RESET" || got.Header.NextBeginOffset != 1 {
 		t.Errorf("first pull: code %d %s, next %d", got.Code, got.Remark, got.Header.NextBeginOffset)
@@ -274,7 +263,7 @@ func TestResetIsPulledOnce(t *testing.T) {
 	if at := p.b.tables.Offsets.Query(k, 0); at != 1 {
 		t.Errorf("after the first pull the group is at %d: what it had consumed before the reset counts", at)
 	}
-	if got := p.Pull(PullHeader("g", "T", 0, 1, 0, "*")); got.Code != 0 || len(got.Messages) != 2 {
+	if got := p.Pull(brokertest.PullHeader("g", "T", 0, 1, 0, "*")); got.Code != 0 || len(got.Messages) != 2 {
 		t.Errorf("second pull: code %d %s, %d messages", got.Code, got.Remark, len(got.Messages))
 	}
 }
@@ -289,12 +278,12 @@ func TestRecreatedTopic(t *testing.T) {
 		p.Send("T", 0, "old", "")
 	}
 	p.PullAll("T", 0, 3)
-	next := p.Pull(PullHeader("g", "T", 0, 0, 0, "*")).Header.NextBeginOffset
+	next := p.Pull(brokertest.PullHeader("g", "T", 0, 0, 0, "*")).Header.NextBeginOffset
 	p.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
 	p.Send("T", 0, "new", "")
 	p.PullAll("T", 0, 1)
 	p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", number(next)), nil)
-	if got := p.Pull(PullHeader("g", "T", 0, next, 0, "*")); got.Code != 21 || got.Header.NextBeginOffset != 0 {
+	if got := p.Pull(brokertest.PullHeader("g", "T", 0, next, 0, "*")); got.Code != 21 || got.Header.NextBeginOffset != 0 {
 		t.Errorf("pull from %d: code %d %s, next %d, want 0", next, got.Code, got.Remark, got.Header.NextBeginOffset)
 	}
 	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 0); at > 0 {
@@ -373,7 +362,7 @@ func TestQueries(t *testing.T) {
 		return p.Call(protocol.CodeQueryMessage, f, nil)
 	}
 	for _, key := range []string{"k1", "k2", sent.TransactionID} {
-		if got := DecodePull(t, query(key)); got.Code != 0 || len(got.Messages) != 1 {
+		if got := brokertest.DecodePull(t, query(key)); got.Code != 0 || len(got.Messages) != 1 {
 			t.Errorf("key %s: code %d, %d messages", key, got.Code, len(got.Messages))
 		}
 	}
@@ -381,7 +370,7 @@ func TestQueries(t *testing.T) {
 		t.Errorf("unknown key: code %d %s", resp.Status, resp.Remark)
 	}
 	_, at, _ := protocol.ParseOffsetMsgID(sent.MsgID)
-	got := DecodePull(t, p.Call(protocol.CodeViewMessageByID, fields("offset", strconv.FormatInt(at, 10)), nil))
+	got := brokertest.DecodePull(t, p.Call(protocol.CodeViewMessageByID, fields("offset", strconv.FormatInt(at, 10)), nil))
 	if got.Code != 0 || len(got.Messages) != 1 || got.Bodies()[0] != "wanted" {
 		t.Errorf("by id: code %d, %v", got.Code, got.Bodies())
 	}

@@ -14,32 +14,12 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/broker/admin"
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/peers"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/namesrv"
-	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 )
-
-func StartNameServer(t *testing.T) *namesrv.NameServer {
-	t.Helper()
-	return StartNameServerAt(t, "127.0.0.1", 0)
-}
-
-// StartNameServerAt starts a name server on a port, 0 for any.
-func StartNameServerAt(t *testing.T, host string, port int) *namesrv.NameServer {
-	t.Helper()
-	cfg := namesrv.DefaultConfig()
-	cfg.BindAddress, cfg.ListenPort = host, port
-	dir := storetest.TempDir(t)
-	cfg.KVConfigPath, cfg.ConfigStorePath = dir+"/kvConfig.json", dir+"/namesrv.properties"
-	n := namesrv.New(cfg, testLog(t))
-	if err := n.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { n.Close() }) //nolint:errcheck // closed twice in some tests
-	return n
-}
 
 // route returns the queues that a name server has for a topic.
 func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol.QueueData) {
@@ -63,7 +43,7 @@ func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol
 // TestRegistration follows topics to two name servers.
 func TestRegistration(t *testing.T) {
 	t.Parallel()
-	one, two := StartNameServer(t), StartNameServer(t)
+	one, two := brokertest.StartNameServer(t), brokertest.StartNameServer(t)
 	began := time.Now()
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = one.Addr().String() + ";" + two.Addr().String() })
 	knows := func(topic string, limit time.Duration) { // by the time the broker responds, unless its wait has timed out
@@ -71,7 +51,7 @@ func TestRegistration(t *testing.T) {
 		gaveUp := time.Since(began) >= limit
 		for i, n := range []*namesrv.NameServer{one, two} {
 			if !gaveUp && p.route(n, topic) == nil {
-				t.Errorf("name server %d does not know %s although the broker has answered", i, topic)
+				t.Errorf("name server %d does not know %s although the broker has responded", i, topic)
 			}
 			eventually(t, "the route of "+topic, func() bool { return p.route(n, topic) != nil })
 		}
@@ -90,7 +70,7 @@ func TestRegistration(t *testing.T) {
 		}
 	}
 	p.close()
-	p = &peer{T: t, b: p.b, Conn: p.member().c}
+	p = &peer{p.WithConn(p.member().c), p.b}
 	eventually(t, "broker unregistered", func() bool { return p.route(one, "T") == nil && p.route(two, "T") == nil })
 }
 
@@ -98,7 +78,7 @@ func TestRegistration(t *testing.T) {
 // environment, so it runs before the parallel tests.
 func TestZone(t *testing.T) {
 	t.Setenv("ROCKETMQ_ZONE", "a")
-	names := StartNameServer(t)
+	names := brokertest.StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
 	eventually(t, "the broker in the routes", func() bool { return p.route(names, protocol.TopicAutoCreate) != nil })
 	for zone, want := range map[string]int{"a": 1, "b": 0} {
@@ -120,15 +100,15 @@ func TestZone(t *testing.T) {
 func TestLateNameServer(t *testing.T) {
 	t.Parallel()
 	var own Config
-	OwnAddress(&own) // where no other test listens
+	brokertest.OwnAddress(t)(&own) // where no other test listens
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = fmt.Sprintf("%s:%d", own.BindAddress, own.ListenPort) })
 	p.Send("T", 0, "m", "")
-	names := StartNameServerAt(t, own.BindAddress, own.ListenPort)
+	names := brokertest.StartNameServerAt(t, own.BindAddress, own.ListenPort)
 	eventually(t, "late name server knows the topic", func() bool { return p.route(names, "T") != nil })
 	if err := names.Close(); err != nil {
 		t.Fatal(err)
 	}
-	names = StartNameServerAt(t, own.BindAddress, own.ListenPort)
+	names = brokertest.StartNameServerAt(t, own.BindAddress, own.ListenPort)
 	began := time.Now()
 	eventually(t, "restarted name server knows the topic", func() bool { return p.route(names, "T") != nil })
 	if d := time.Since(began); d > 25*time.Second { // the periodic registration would take 30
@@ -145,7 +125,7 @@ func TestBlackHoleNameServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer hole.Close() //nolint:errcheck // of no use
-	good := StartNameServer(t)
+	good := brokertest.StartNameServer(t)
 	began := time.Now()
 	p := startPeer(t, func(c *Config) {
 		c.NamesrvAddr = hole.Addr().String() + ";" + good.Addr().String()
@@ -178,30 +158,10 @@ func TestBlackHoleNameServer(t *testing.T) {
 	}
 }
 
-// StartClosingServer listens at an address, and ends each connection at once.
-func StartClosingServer(t *testing.T) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { listener.Close() }) //nolint:errcheck // of no use
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			conn.Close() //nolint:errcheck // of no use
-		}
-	}()
-	return listener.Addr().String()
-}
-
 // TestOtherNameServers changes namesrvAddr while the broker runs.
 func TestOtherNameServers(t *testing.T) {
 	t.Parallel()
-	old, kept, added := StartNameServer(t), StartNameServer(t), StartNameServer(t)
+	old, kept, added := brokertest.StartNameServer(t), brokertest.StartNameServer(t), brokertest.StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = old.Addr().String() + ";" + kept.Addr().String() })
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "namesrvAddr=%s;%s\n", kept.Addr(), added.Addr()))
 	p.Send("T", 0, "m", "")
@@ -214,7 +174,7 @@ func TestOtherNameServers(t *testing.T) {
 // TestNameServersOfAddressServer follows a list of name servers that changes.
 func TestNameServersOfAddressServer(t *testing.T) {
 	t.Parallel()
-	one, two := StartNameServer(t), StartNameServer(t)
+	one, two := brokertest.StartNameServer(t), brokertest.StartNameServer(t)
 	var list atomic.Value
 	list.Store("")
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -257,7 +217,7 @@ func TestAddressServer(t *testing.T) {
 // TestRegisteredPermission: topics are registered without the rights that the broker does not have.
 func TestRegisteredPermission(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
+	names := brokertest.StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
 	p.Send("T", 0, "m", "")
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerPermission=4\n"))

@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/google/go-cmp/cmp"
-
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -69,7 +69,7 @@ func (p *peer) reply(v2 bool, h *protocol.SendMessageRequestHeader, body string)
 }
 
 func replyHeader(to string, more ...string) *protocol.SendMessageRequestHeader {
-	return SendHeader(replyTopic, 0, props(append([]string{protocol.PropMessageType, protocol.ReplyMessageType, protocol.PropReplyToClient, to}, more...)...))
+	return brokertest.SendHeader(replyTopic, 0, props(append([]string{protocol.PropMessageType, protocol.ReplyMessageType, protocol.PropReplyToClient, to}, more...)...))
 }
 
 // TestReply: a reply is pushed to the client that waits for it, and stored.
@@ -90,7 +90,7 @@ func TestReply(t *testing.T) {
 			MsgID: protocol.OffsetMsgID(p.b.storeHost, stored.PhysicalOffset), QueueOffset: int64(n), Region: "DefaultRegion", TraceOn: true,
 		}
 		if d := cmp.Diff(want, out, cmpopts.EquateComparable(netip.AddrPort{})); d != "" {
-			t.Errorf("answer: %s", d)
+			t.Errorf("response: %s", d)
 		}
 		push := <-asks.pushes
 		var got protocol.ReplyMessageRequestHeader
@@ -140,7 +140,7 @@ func TestReplyFailures(t *testing.T) {
 		{"under its old id", "b", replyHeader("renamed"), 1, "push reply message fail, channel of <renamed> not found.", true},
 		{"offline", "b", replyHeader("gone"), 1, "push reply message fail, channel of <gone> not found.", true},
 		{"not taken", "b", replyHeader("refuses"), 1, "push reply message to refusesfail.", true},
-		{"to nobody", "b", SendHeader(replyTopic, 0, ""), 1, "reply message properties[REPLY_TO_CLIENT] is null", true},
+		{"to nobody", "b", brokertest.SendHeader(replyTopic, 0, ""), 1, "reply message properties[REPLY_TO_CLIENT] is null", true},
 		{"later", "b", replyHeader("takes", protocol.PropDelay, "99"), 0, "", true},
 		{"too large for the log", string(large), replyHeader("takes"), 0, "", false},
 		{"too late for the timer", "b", replyHeader("takes", protocol.PropTimerDelaySec, "999999999"), 0, "", false},
@@ -154,7 +154,7 @@ func TestReplyFailures(t *testing.T) {
 			t.Errorf("%s: %d %q, id %q, want %d %q", tc.name, resp.Status, resp.Remark, id, tc.code, tc.remark)
 		}
 		if region, _ := resp.Fields.Get(protocol.PropMsgRegion); region != "DefaultRegion" {
-			t.Errorf("%s: answer %v", tc.name, resp.Fields)
+			t.Errorf("%s: response %v", tc.name, resp.Fields)
 		}
 	}
 	other := replyHeader("takes")

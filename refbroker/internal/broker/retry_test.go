@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/broker/admin"
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/broker/put"
 	"rmqbench/refbroker/internal/store"
@@ -120,13 +121,13 @@ func TestSendBackRejections(t *testing.T) {
 func TestSendToRetryTopic(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	h := SendHeader("%RETRY%g", 0, props("DELAY", "2", "TAGS", "A"))
+	h := brokertest.SendHeader("%RETRY%g", 0, props("DELAY", "2", "TAGS", "A"))
 	h.ReconsumeTimes, h.MaxReconsumeTimes, h.HasMaxReconsumeTimes = 4, 3, true
 	if resp := p.TrySend(h, "often"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
 	p.MustCall(protocol.CodeLockBatchMQ, nil, &protocol.LockBatchBody{ConsumerGroup: "ordered", ClientID: "c1", MQSet: []protocol.MessageQueue{{Topic: "T"}}})
-	h = SendHeader("%RETRY%ordered", 0, "")
+	h = brokertest.SendHeader("%RETRY%ordered", 0, "")
 	if resp := p.TrySend(h, "ordered"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
@@ -146,10 +147,10 @@ func TestDelayLevels(t *testing.T) {
 	for i := range 3 {
 		resp := p.Send("T", 2, fmt.Sprint("m", i), props("DELAY", "1", "TIMER_DELAY_SEC", "9"))
 		if resp.QueueID != 2 {
-			t.Errorf("answer names queue %d, want 2", resp.QueueID)
+			t.Errorf("response names queue %d, want 2", resp.QueueID)
 		}
 	}
-	got := p.Pull(PullHeader("g", "SCHEDULE_TOPIC_XXXX", 0, 0, 5*time.Second, "*"))
+	got := p.Pull(brokertest.PullHeader("g", "SCHEDULE_TOPIC_XXXX", 0, 0, 5*time.Second, "*"))
 	if len(got.Messages) == 0 || got.Messages[0].Topic != "SCHEDULE_TOPIC_XXXX" {
 		t.Fatalf("schedule topic: code %d %s", got.Code, got.Remark)
 	}
@@ -190,7 +191,7 @@ func TestDelayAboveTheHighestLevel(t *testing.T) {
 // once, and nothing that was delivered before.
 func TestDelayAcrossRestart(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.MessageDelayLevel = "1s 2s"
 	p := startWith(t, cfg)
 	p.Send("T", 0, "before", props("DELAY", "1"))
@@ -245,5 +246,15 @@ func TestDelayedBeforeReplicas(t *testing.T) {
 	res := p.b.store.Append(&protocol.Message{Topic: protocol.TopicSchedule, Body: []byte("x"), BornHost: p.b.storeHost})
 	if err := p.b.writer.Bridge().Lookup(res.PhysicalOffset, func([]byte) error { return nil }); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestGroupNameWithAt: the offset of such a group in its retry topic survives the key topic@group.
+func TestGroupNameWithAt(t *testing.T) {
+	t.Parallel()
+	for _, want := range []protocol.TopicGroup{{Topic: "%RETRY%a@b", Group: "a@b"}, {Topic: "%RETRY%a@b_T", Group: "a@b"}, {Topic: "%DLQ%a@b", Group: "a@b"}, {Topic: "%RETRY%a", Group: "b@c"}, {Topic: "T", Group: "a@b"}} {
+		if topic, group, _ := protocol.CutOffsetKey(want.String()); (protocol.TopicGroup{Topic: topic, Group: group}) != want {
+			t.Errorf("%s is read as topic %s and group %s", want, topic, group)
+		}
 	}
 }

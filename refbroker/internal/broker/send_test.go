@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/put"
 	"rmqbench/refbroker/protocol"
 )
@@ -29,24 +30,24 @@ func TestSendRejections(t *testing.T) {
 		code   protocol.ResponseCode
 		remark string
 	}{
-		{"no body", SendHeader("", 0, ""), "", 1, "body"},
-		{"blank topic", SendHeader(" ", 0, ""), "b", 29, "The specified topic is blank."},
-		{"illegal topic", SendHeader("a b", 0, ""), "b", 29, "contains illegal characters"},
-		{"long topic", SendHeader(long, 0, ""), "b", 29, "longer than topic max length"},
-		{"schedule topic", SendHeader("SCHEDULE_TOPIC_XXXX", 99, ""), "b", 16, "Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden."},
-		{"half topic", SendHeader("RMQ_SYS_TRANS_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
-		{"op topic", SendHeader("RMQ_SYS_TRANS_OP_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
-		{"max checks topic", SendHeader("TRANS_CHECK_MAX_TIME_TOPIC", 0, ""), "b", 16, "is forbidden"},
-		{"self test topic", SendHeader("SELF_TEST_TOPIC", 0, ""), "b", 16, "is forbidden"},
-		{"moved topic", SendHeader("OFFSET_MOVED_EVENT", 0, ""), "b", 16, "is forbidden"},
+		{"no body", brokertest.SendHeader("", 0, ""), "", 1, "body"},
+		{"blank topic", brokertest.SendHeader(" ", 0, ""), "b", 29, "The specified topic is blank."},
+		{"illegal topic", brokertest.SendHeader("a b", 0, ""), "b", 29, "contains illegal characters"},
+		{"long topic", brokertest.SendHeader(long, 0, ""), "b", 29, "longer than topic max length"},
+		{"schedule topic", brokertest.SendHeader("SCHEDULE_TOPIC_XXXX", 99, ""), "b", 16, "Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden."},
+		{"half topic", brokertest.SendHeader("RMQ_SYS_TRANS_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
+		{"op topic", brokertest.SendHeader("RMQ_SYS_TRANS_OP_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
+		{"max checks topic", brokertest.SendHeader("TRANS_CHECK_MAX_TIME_TOPIC", 0, ""), "b", 16, "is forbidden"},
+		{"self test topic", brokertest.SendHeader("SELF_TEST_TOPIC", 0, ""), "b", 16, "is forbidden"},
+		{"moved topic", brokertest.SendHeader("OFFSET_MOVED_EVENT", 0, ""), "b", 16, "is forbidden"},
 		{"no template", withTemplate("NoTemplate"), "b", 17, "topic[new] not exist, apply first please!"},
 		{"unknown template", withTemplate("nowhere"), "b", 17, "not exist"},
-		{"queue too high", SendHeader("C", 1, ""), "b", 29, "request queueId[1] is illegal, TopicConfig [topicName=C, readQueueNums=1, writeQueueNums=1, perm=RW-"},
-		{"no queue to choose", SendHeader("Closed", -1, ""), "b", 1, "has no queue to write to"},
-		{"compaction without key", SendHeader("C", 0, ""), "b", 13, "Required message key is missing"},
-		{"body too big", SendHeader("Big", 0, ""), big, 13, "msg body length limit 1048576B, msg properties length limit 32KB."},
-		{"properties too big", SendHeader("Big", 0, props("p", strings.Repeat("v", 32760))), "b", 13, "limit 32KB"},
-		{"retry of an illegal group", SendHeader("%RETRY%", 0, ""), "b", 26, "subscription group not exist"},
+		{"queue too high", brokertest.SendHeader("C", 1, ""), "b", 29, "request queueId[1] is illegal, TopicConfig [topicName=C, readQueueNums=1, writeQueueNums=1, perm=RW-"},
+		{"no queue to choose", brokertest.SendHeader("Closed", -1, ""), "b", 1, "has no queue to write to"},
+		{"compaction without key", brokertest.SendHeader("C", 0, ""), "b", 13, "Required message key is missing"},
+		{"body too big", brokertest.SendHeader("Big", 0, ""), big, 13, "msg body length limit 1048576B, msg properties length limit 32KB."},
+		{"properties too big", brokertest.SendHeader("Big", 0, props("p", strings.Repeat("v", 32760))), "b", 13, "limit 32KB"},
+		{"retry of an illegal group", brokertest.SendHeader("%RETRY%", 0, ""), "b", 26, "subscription group not exist"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			resp := p.TrySend(tc.h, tc.body)
@@ -60,13 +61,13 @@ func TestSendRejections(t *testing.T) {
 	}
 	for _, topic := range []string{"Tx", "Ti", "Big"} {
 		if end := p.b.store.MaxOffset(topic, 0); end != 0 {
-			t.Errorf("%s holds %d refused messages", topic, end)
+			t.Errorf("%s holds %d rejected messages", topic, end)
 		}
 	}
 }
 
 func withTemplate(name string) *protocol.SendMessageRequestHeader {
-	h := SendHeader("new", 0, "")
+	h := brokertest.SendHeader("new", 0, "")
 	h.DefaultTopic = name
 	return h
 }
@@ -74,7 +75,7 @@ func withTemplate(name string) *protocol.SendMessageRequestHeader {
 func TestSendBeforeAllowed(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.StartAcceptSendRequest = time.Now().Add(time.Hour).UnixMilli() })
-	if resp := p.TrySend(SendHeader("T", 0, ""), "b"); resp.Status != 1 || !strings.HasPrefix(resp.Remark, "broker unable to service, until ") {
+	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "b"); resp.Status != 1 || !strings.HasPrefix(resp.Remark, "broker unable to service, until ") {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 }
@@ -85,7 +86,7 @@ func TestReadOnlyBroker(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerPermission = protocol.PermRead })
 	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "Ord", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Order: true})
-	if resp := p.TrySend(SendHeader("Ord", 0, ""), "b"); resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
+	if resp := p.TrySend(brokertest.SendHeader("Ord", 0, ""), "b"); resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
 		t.Errorf("ordered topic: code %d %q", resp.Status, resp.Remark)
 	}
 	p.Send("Any", 0, "b", "")
@@ -104,7 +105,7 @@ func TestAutoCreatedTopics(t *testing.T) {
 		{"cluster", "DefaultCluster", 99, 16},
 		{"broker", "broker-t", 99, 1},
 	} {
-		h := SendHeader(tc.topic, -1, "")
+		h := brokertest.SendHeader(tc.topic, -1, "")
 		h.DefaultTopic, h.DefaultTopicQueueNums = tc.template, tc.asked
 		p.TrySend(h, "b")
 		c := p.b.tables.Topics.Get(tc.topic)
@@ -117,7 +118,7 @@ func TestAutoCreatedTopics(t *testing.T) {
 func TestNoAutoCreation(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.AutoCreateTopicEnable = false })
-	if resp := p.TrySend(SendHeader("T", 0, ""), "b"); resp.Status != protocol.RespTopicNotExist {
+	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "b"); resp.Status != protocol.RespTopicNotExist {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 	p.Send("%RETRY%g", 0, "b", "") // always there
@@ -154,7 +155,7 @@ func TestBatch(t *testing.T) {
 	for i := range 3 {
 		body = protocol.AppendBatchItem(body, int32(i), fmt.Append(nil, "m", i), props("TAGS", fmt.Sprint("t", i)))
 	}
-	h := SendHeader("T", 2, props("b", "common"))
+	h := brokertest.SendHeader("T", 2, props("b", "common"))
 	h.Batch = true
 	send := func(h *protocol.SendMessageRequestHeader, body []byte) *protocol.Command {
 		return p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
@@ -178,9 +179,9 @@ func TestBatch(t *testing.T) {
 			t.Errorf("message %d: %+v", i, m)
 		}
 	}
-	retry := SendHeader("%RETRY%g", 0, "")
+	retry := brokertest.SendHeader("%RETRY%g", 0, "")
 	retry.Batch = true
-	delayed := SendHeader("T", 0, props("DELAY", "1"))
+	delayed := brokertest.SendHeader("T", 0, props("DELAY", "1"))
 	delayed.Batch = true
 	for name, resp := range map[string]*protocol.Command{"retry topic": send(retry, body), "delay": send(delayed, body)} {
 		if resp.Status != protocol.RespMessageIllegal {
@@ -192,7 +193,7 @@ func TestBatch(t *testing.T) {
 	for len(many) < 4<<20-100 {
 		many = protocol.AppendBatchItem(many, 0, nil, "")
 	}
-	wide := SendHeader("T", 0, props("b", strings.Repeat("x", 30_000)))
+	wide := brokertest.SendHeader("T", 0, props("b", strings.Repeat("x", 30_000)))
 	wide.Batch = true
 	if resp := send(wide, many); resp.Status != protocol.RespMessageIllegal {
 		t.Errorf("gigabytes of properties: code %d %s, want 13", resp.Status, resp.Remark)
@@ -211,7 +212,7 @@ func TestBatchIDs(t *testing.T) {
 	for _, id := range []string{"first", "second"} {
 		body = protocol.AppendBatchItem(body, 0, []byte("m"), props("UNIQ_KEY", id))
 	}
-	h := SendHeader("T", 1, props("UNIQ_KEY", "all", "WAIT", "true"))
+	h := brokertest.SendHeader("T", 1, props("UNIQ_KEY", "all", "WAIT", "true"))
 	h.Batch = true
 	if resp := p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body}); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
@@ -234,7 +235,7 @@ func TestSyncFlush(t *testing.T) {
 	const n = 200
 	done := make(chan string, n)
 	for i := range n {
-		cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: SendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i)}
+		cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i)}
 		err := p.Conn.Go(p.b.Addr(), cmd, func(resp *protocol.Command, err error) {
 			switch {
 			case err != nil:
@@ -278,11 +279,84 @@ func TestOnewaySend(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	p.Send("T", 0, "first", "")
-	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: SendHeader("T", 0, ""), Body: []byte("quiet")}
+	cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: []byte("quiet")}
 	if err := p.Conn.Oneway(p.b.Addr(), cmd); err != nil {
 		t.Fatal(err)
 	}
 	if got := p.PullAll("T", 0, 2); string(got[1].Body) != "quiet" {
 		t.Errorf("second message %s", got[1].Body)
+	}
+}
+
+// TestInnerBatch sends batches to a topic with batch consume queues, and pulls from an
+// offset inside one.
+func TestInnerBatch(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	p.b.tables.Topics.Update(protocol.TopicConfig{
+		TopicName: "B", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Attributes: map[string]string{"queue.type": "BatchCQ"},
+	})
+	send := func(uniq string, n int) protocol.SendMessageResponseHeader {
+		var body []byte
+		for i := range n {
+			body = protocol.AppendBatchItem(body, 0, []byte(fmt.Sprint("item ", i)), "")
+		}
+		h := brokertest.SendHeader("B", 0, "")
+		if h.Batch = true; uniq != "" {
+			h.Properties = props("UNIQ_KEY", uniq)
+		}
+		resp := p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})
+		var out protocol.SendMessageResponseHeader
+		if err := out.Decode(resp.Fields); resp.Status != protocol.RespSuccess || err != nil {
+			t.Fatalf("code %d %s, %v", resp.Status, resp.Remark, err)
+		}
+		return out
+	}
+	if got := send("first", 3); got.QueueOffset != 0 || got.BatchUniqID != "first" || got.TransactionID != "first" {
+		t.Errorf("first batch: %+v", got)
+	}
+	if got := send("", 2); got.QueueOffset != 3 || got.BatchUniqID != "" {
+		t.Errorf("batch of single records: %+v", got)
+	}
+	if got := send("last", 4); got.QueueOffset != 5 || got.BatchUniqID != "last" {
+		t.Errorf("last batch: %+v", got)
+	}
+	pull := func(offset int64) (out protocol.PullMessageResponseHeader, m protocol.Message) {
+		h := &protocol.PullMessageRequestHeader{
+			ConsumerGroup: "TOOLS_CONSUMER", Topic: "B", QueueOffset: offset, MaxMsgNums: 1,
+			SysFlag: protocol.PullSubscription | protocol.PullSuspend, SuspendTimeoutMillis: 10_000, Subscription: "*",
+		}
+		resp := p.Invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
+		if err := out.Decode(resp.Fields); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := protocol.DecodeMessage(resp.Body, &m); err != nil {
+			t.Fatalf("pull from %d: code %d %s, %v", offset, resp.Status, resp.Remark, err)
+		}
+		return out, m
+	}
+	var offsets []int64
+	for at := int64(0); at < 9; { // each waits for its message
+		out, m := pull(at)
+		offsets, at = append(offsets, m.QueueOffset), out.NextBeginOffset
+	}
+	if fmt.Sprint(offsets) != "[0 3 4 5]" {
+		t.Errorf("records at %v", offsets)
+	}
+	out, m := pull(6)
+	if out.NextBeginOffset != 9 || out.MaxOffset != 9 {
+		t.Errorf("pull from inside a batch: %+v", out)
+	}
+	base, _ := protocol.Property(m.Properties, protocol.PropInnerBase)
+	num, _ := protocol.Property(m.Properties, protocol.PropInnerNum)
+	if m.QueueOffset != 5 || m.SysFlag != 0xC0 || base != "5" || num != "4" {
+		t.Errorf("record %+v", m)
+	}
+	if n, err := protocol.BatchCount(m.Body); n != 4 || err != nil {
+		t.Errorf("its body holds %d messages, %v", n, err)
+	}
+	refused := p.TrySend(brokertest.SendHeader("B", 0, props("INNER_NUM", "2")), "b")
+	if refused.Status != protocol.RespMessageIllegal {
+		t.Errorf("a single message that claims to be two: code %d", refused.Status)
 	}
 }

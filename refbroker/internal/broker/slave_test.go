@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"slices"
 	"sort"
@@ -10,32 +11,23 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/broker/put"
-	"rmqbench/refbroker/internal/namesrv"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/statictopic"
 )
 
-// WithNameServer returns settings of a broker that is known to a name server.
-func WithNameServer(names *namesrv.NameServer, change func(*Config)) func(*Config) {
-	return func(c *Config) {
-		c.NamesrvAddr = names.Addr().String()
-		change(c)
-	}
-}
-
-func AsSlave(c *Config) { c.BrokerRole, c.BrokerID, c.SlaveReadEnable = RoleSlave, 1, true }
-
 // TestSlave follows topics, groups, messages and offsets to a slave, which is
 // read from, also when its master is gone.
 func TestSlave(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
-	master := startPeer(t, WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
-	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); c.SlaveSyncInterval = 20 }))
+	names := brokertest.StartNameServer(t)
+	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); c.SlaveSyncInterval = 20 }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	for _, body := range []string{"one", "two", "three"} {
 		master.Send("T", 1, body, "")
@@ -66,16 +58,16 @@ func TestSlave(t *testing.T) {
 	eventually(t, "no offset of a deleted topic on the slave", func() bool {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == -1
 	})
-	if got := slave.TrySend(SendHeader("T", 1, ""), "four"); got.Status != protocol.RespSystemBusy {
+	if got := slave.TrySend(brokertest.SendHeader("T", 1, ""), "four"); got.Status != protocol.RespSystemBusy {
 		t.Errorf("a send to the slave: code %d %s", got.Status, got.Remark)
 	}
 	if !master.b.ha.Status().Master || slave.b.ha.Status().Master {
 		t.Error("who is master?")
 	}
 	eventually(t, "a consumer that is ahead of the slave is sent to the master", func() bool {
-		return slave.Pull(PullHeader("reader", "T", 1, 9, 0, "*")).Code == protocol.RespPullRetryImmediately
+		return slave.Pull(brokertest.PullHeader("reader", "T", 1, 9, 0, "*")).Code == protocol.RespPullRetryImmediately
 	})
-	if got := slave.Pull(PullHeader("reader", "T", 1, 3, time.Millisecond, "*")); got.Code != protocol.RespPullNotFound {
+	if got := slave.Pull(brokertest.PullHeader("reader", "T", 1, 3, time.Millisecond, "*")); got.Code != protocol.RespPullNotFound {
 		t.Errorf("a consumer that has read everything gets code %d, want it to wait", got.Code)
 	}
 	master.close()
@@ -111,7 +103,7 @@ func (p *peer) checkNoOffsetCorrection() {
 		{2, 5, 0, protocol.RespPullOffsetMoved, "true"},
 	} {
 		p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("offsetCheckInSlave="+row.check+"\n"))
-		got := p.Pull(PullHeader("reader", "T", row.queue, row.at, 0, "*"))
+		got := p.Pull(brokertest.PullHeader("reader", "T", row.queue, row.at, 0, "*"))
 		if got.Code != row.code || got.Header.NextBeginOffset != row.next {
 			p.T.Errorf("%+v: code %d, next %d", row, got.Code, got.Header.NextBeginOffset)
 		}
@@ -122,9 +114,9 @@ func (p *peer) checkNoOffsetCorrection() {
 // deleted meanwhile. It deletes these queues, and no others.
 func TestSlaveDeletesOrphanQueues(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
-	master := startPeer(t, WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
-	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); c.SlaveSyncInterval = 20 }))
+	names := brokertest.StartNameServer(t)
+	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); c.SlaveSyncInterval = 20 }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.Send("T", 0, "stays", "")
 	master.Send("T", 0, "later", props("DELAY", "18"))
@@ -143,12 +135,12 @@ func TestSlaveDeletesOrphanQueues(t *testing.T) {
 // offsets that only it still has.
 func TestMasterWithoutItsStore(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
-	cfg := testConfig(storetest.TempDir(t))
-	OwnAddress(&cfg)
+	names := brokertest.StartNameServer(t)
+	cfg := brokertest.Config(storetest.TempDir(t))
+	brokertest.OwnAddress(t)(&cfg)
 	cfg.NamesrvAddr, cfg.BrokerRole, cfg.InSyncReplicas = names.Addr().String(), config.RoleSyncMaster, 2
 	master := startWith(t, cfg)
-	slave := startPeer(t, WithNameServer(names, func(c *Config) { AsSlave(c); c.SlaveSyncInterval = 20 }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); c.SlaveSyncInterval = 20 }))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.Send("T", 0, "m", "")
 	master.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
@@ -182,7 +174,7 @@ func TestMasterWithoutItsStore(t *testing.T) {
 func TestSyncMasterAlone(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 50 })
-	if got := p.TrySend(SendHeader("T", 0, ""), "alone"); got.Status != protocol.RespFlushSlaveTimeout {
+	if got := p.TrySend(brokertest.SendHeader("T", 0, ""), "alone"); got.Status != protocol.RespFlushSlaveTimeout {
 		t.Errorf("code %d %s, want %d", got.Status, got.Remark, protocol.RespFlushSlaveTimeout)
 	}
 	p.Send("T", 0, "does not wait", props(protocol.PropWait, "false"))
@@ -207,7 +199,7 @@ func TestSyncMasterAlone(t *testing.T) {
 // because that one may be its successor.
 func TestLeavingMaster(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig(func(c *Config) { c.AllAckInSyncStateSet, c.SlaveTimeout, c.RecallMessageEnable = false, 50, true }))
 	other := startWith(t, g.ReplicaConfig())
 	p.awaitInSync(2)
@@ -220,7 +212,7 @@ func TestLeavingMaster(t *testing.T) {
 	kept := make(put.StatusChan, 1)
 	p.b.ha.AwaitAcks(end, p.b.role.EffectiveAcks(0), kept)
 	if got := <-kept; got != store.FlushSlaveTimeout {
-		t.Errorf("the successor lacks the message, and it is answered with %s", got)
+		t.Errorf("the successor lacks the message, and it gets the response %s", got)
 	}
 	if p.b.role.CanAck(store.FlushSlaveTimeout) {
 		t.Error("the successor may lack a recall, and it is acknowledged")
@@ -263,12 +255,12 @@ func TestSendBackHoldsNoWorker(t *testing.T) {
 // one has stopped.
 func TestSecondMaster(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
-	first := startPeer(t, WithNameServer(names, func(*Config) {}))
+	names := brokertest.StartNameServer(t)
+	first := startPeer(t, brokertest.WithNameServer(names, func(*Config) {}))
 	eventually(t, "the name server knows it", func() bool { return first.b.Known(t.Context()) })
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.NamesrvAddr = names.Addr().String()
-	second, err := New(cfg, testLog(t))
+	second, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -284,18 +276,44 @@ func TestSecondMaster(t *testing.T) {
 // with its name belongs to another cluster.
 func TestSlaveOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
-	master := startPeer(t, WithNameServer(names, OwnAddress))
+	names := brokertest.StartNameServer(t)
+	master := startPeer(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
 	eventually(t, "the name server knows it", func() bool { return master.b.Known(t.Context()) })
-	cfg := testConfig(storetest.TempDir(t))
-	AsSlave(&cfg)
+	cfg := brokertest.Config(storetest.TempDir(t))
+	brokertest.AsSlave(&cfg)
 	cfg.NamesrvAddr, cfg.BrokerClusterName = names.Addr().String(), "another"
-	foreign, err := New(cfg, testLog(t))
+	foreign, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	foreign.topologyWait = time.Minute
 	if err := foreign.Start(); !errors.Is(err, ErrTopology) || !strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster") {
 		t.Errorf("started: %v", err)
+	}
+}
+
+// TestManyTopics: a slave gets a table of more than one page from its master.
+func TestManyTopics(t *testing.T) {
+	t.Parallel()
+	names := brokertest.StartNameServer(t)
+	master := startPeer(t, brokertest.WithNameServer(names, func(*Config) {}))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); c.SlaveSyncInterval = 20 }))
+	many := brokertest.NumberedTopics(0, meta.PageSize)
+	master.b.tables.Topics.Update(slices.Collect(maps.Values(many))...)
+	eventually(t, "all topics on the slave", func() bool {
+		known := slave.b.tables.Topics.Names()
+		maps.DeleteFunc(many, func(name string, _ protocol.TopicConfig) bool { return known[name] })
+		return len(many) == 0
+	})
+}
+
+// TestPageTotal: only a request for a page gets the size of the table.
+func TestPageTotal(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	for want, request := range map[string]protocol.Fields{"": nil, number(p.b.tables.Topics.Count()): fields("topicSeq", "1")} {
+		if total, _ := p.MustCall(protocol.CodeGetAllTopicConfig, request, nil).Fields.Get("totalTopicNum"); total != want {
+			t.Errorf("%v: total %q, want %q", request, total, want)
+		}
 	}
 }

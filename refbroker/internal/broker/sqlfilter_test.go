@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/filter"
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
@@ -21,7 +22,7 @@ func sqlSub(topic, expression string, version int64) protocol.SubscriptionData {
 
 // heartbeatPull is a pull that uses the subscription from the heartbeats.
 func heartbeatPull(group, topic string, offset, version int64, wait time.Duration) *protocol.PullMessageRequestHeader {
-	h := PullHeader(group, topic, 0, offset, wait, "")
+	h := brokertest.PullHeader(group, topic, 0, offset, wait, "")
 	h.SysFlag &^= protocol.PullSubscription
 	h.SubVersion = version
 	return h
@@ -29,7 +30,7 @@ func heartbeatPull(group, topic string, offset, version int64, wait time.Duratio
 
 // inlinePull is a pull with its own expression.
 func inlinePull(topic, expression string) *protocol.PullMessageRequestHeader {
-	h := PullHeader("g", topic, 0, 0, 0, expression)
+	h := brokertest.PullHeader("g", topic, 0, 0, 0, expression)
 	h.ExpressionType = protocol.ExpressionSQL92
 	return h
 }
@@ -70,9 +71,9 @@ func TestSQLPull(t *testing.T) {
 		{"inline, bad expression", inlinePull("T", "n ="), 0, "m0 m1 m2 m3 m4 m5"},
 		{"inline, unknown type", unknown, 0, "m0 m1 m2 m3 m4 m5"},
 		{"inline, empty", inlinePull("T", ""), 23, ""},
-		{"tags that are none", PullHeader("g", "T", 0, 0, 0, "||"), 23, ""},
-		{"tags that are none, twice", PullHeader("g", "T", 0, 0, 0, "||||"), 23, ""},
-		{"a tag", PullHeader("g", "T", 0, 0, 0, "|||"), 20, ""},
+		{"tags that are none", brokertest.PullHeader("g", "T", 0, 0, 0, "||"), 23, ""},
+		{"tags that are none, twice", brokertest.PullHeader("g", "T", 0, 0, 0, "||||"), 23, ""},
+		{"a tag", brokertest.PullHeader("g", "T", 0, 0, 0, "|||"), 20, ""},
 	} {
 		got := p.Pull(tc.h)
 		if bodies := strings.Join(got.Bodies(), " "); got.Code != tc.code || bodies != tc.bodies {

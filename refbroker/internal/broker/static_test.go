@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/namesrv"
@@ -34,9 +35,9 @@ type pair struct {
 // startPair starts them. broker-a leads both queues of T.
 func startPair(t *testing.T) (s *pair, a, b *peer) {
 	t.Helper()
-	s = &pair{t: t, names: StartNameServer(t), peers: map[string]*peer{}, brokers: statictopic.Brokers{}}
+	s = &pair{t: t, names: brokertest.StartNameServer(t), peers: map[string]*peer{}, brokers: statictopic.Brokers{}}
 	for _, name := range []string{"broker-a", "broker-b"} {
-		s.peers[name] = startPeer(t, WithNameServer(s.names, func(c *Config) {
+		s.peers[name] = startPeer(t, brokertest.WithNameServer(s.names, func(c *Config) {
 			c.BrokerName, c.PullThreads, c.ConsumerManageThreads, c.AdminThreads = name, 1, 1, 1 // so that one blocked worker blocks the pool
 		}))
 	}
@@ -106,20 +107,20 @@ func TestStaticTopic(t *testing.T) {
 		}
 	}
 	half := a.sendHalf("T", "half")
-	a.Pull(PullHeader("idle", "T", 0, 0, 0, "*"))
+	a.Pull(brokertest.PullHeader("idle", "T", 0, 0, 0, "*"))
 	a.MustCall(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", "idle", "queueId", "0", "commitOffset", "0"), nil)
 	refused := func(p *peer, when string) {
 		t.Helper()
-		if got := p.TrySend(SendHeader("T", 1, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
-			t.Errorf("%s: a send is answered with %d %s", when, got.Status, got.Remark)
+		if got := p.TrySend(brokertest.SendHeader("T", 1, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
+			t.Errorf("%s: a send gets the response %d %s", when, got.Status, got.Remark)
 		}
-		if got := p.Pull(PullHeader("g", "T", 1, 0, 0, "*")); got.Code != protocol.RespNotLeaderForQueue {
-			t.Errorf("%s: a pull is answered with %d %s", when, got.Code, got.Remark)
+		if got := p.Pull(brokertest.PullHeader("g", "T", 1, 0, 0, "*")); got.Code != protocol.RespNotLeaderForQueue {
+			t.Errorf("%s: a pull gets the response %d %s", when, got.Code, got.Remark)
 		}
 	}
 	pulled := func(offset int64, code protocol.ResponseCode, next int64, delta int64, bodies int) {
 		t.Helper()
-		got := b.Pull(PullHeader("g", "T", 1, offset, 0, "*"))
+		got := b.Pull(brokertest.PullHeader("g", "T", 1, offset, 0, "*"))
 		if got.Code != code || got.Header.NextBeginOffset != next || got.Header.OffsetDelta != delta || len(got.Messages) != bodies {
 			t.Errorf("pull from %d: code %d %s, %d messages, %+v", offset, got.Code, got.Remark, len(got.Messages), got.Header)
 		}
@@ -132,8 +133,8 @@ func TestStaticTopic(t *testing.T) {
 	}
 	pulled(0, protocol.RespSuccess, 3, 0, 3)
 	pulled(3, protocol.RespPullNotFound, 3, 0, 0)
-	early := b.goPull(PullHeader("g", "T", 1, 3, time.Hour, "*"))
-	waits := a.goPull(PullHeader("g", "T", 1, 3, time.Hour, "*"))
+	early := b.goPull(brokertest.PullHeader("g", "T", 1, 3, time.Hour, "*"))
+	waits := a.goPull(brokertest.PullHeader("g", "T", 1, 3, time.Hour, "*"))
 	a.awaitHeldPulls(1)
 	s.sendMappings("broker-a")
 	if got := <-waits; got.Code != protocol.RespPullNotFound {
@@ -143,7 +144,7 @@ func TestStaticTopic(t *testing.T) {
 	s.setLogicalOffsets(p)
 	s.sendMappings("broker-b")
 	if got := <-early; got.Code != protocol.RespPullRetryImmediately || got.Header.NextBeginOffset != 10_000 {
-		t.Errorf("a consumer that came too early is answered with %d %s: %+v", got.Code, got.Remark, got.Header)
+		t.Errorf("a consumer that came too early gets the response %d %s: %+v", got.Code, got.Remark, got.Header)
 	}
 	pulled(0, protocol.RespSuccess, 3, 0, 3)
 	pulled(3, protocol.RespPullRetryImmediately, 10_000, 0, 0)
@@ -225,7 +226,7 @@ func TestQueuesOfStaticTopic(t *testing.T) {
 // written is written with the next change.
 func TestMappingFile(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	path := filepath.Join(p.b.cfg.Get().ConfigDir(), "topicQueueMapping.json")
 	if err := os.Mkdir(path, 0o755); err != nil {
@@ -247,8 +248,8 @@ func TestMappingFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	p = startWith(t, cfg)
-	if got := p.TrySend(SendHeader("T", 0, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
-		t.Errorf("a message for another broker's queue is answered with %d %s", got.Status, got.Remark)
+	if got := p.TrySend(brokertest.SendHeader("T", 0, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
+		t.Errorf("a message for another broker's queue gets the response %d %s", got.Status, got.Remark)
 	}
 }
 
@@ -267,7 +268,7 @@ func (s *pair) checkLateMessages(a, b *peer, half protocol.SendMessageResponseHe
 		offset int64
 		body   string
 	}{{1, 10_001, "delayed"}, {0, 10_000, "half"}} {
-		if got := b.Pull(PullHeader("g", "T", c.queue, c.offset, time.Minute, "*")); !slices.Equal(got.Bodies(), []string{c.body}) {
+		if got := b.Pull(brokertest.PullHeader("g", "T", c.queue, c.offset, time.Minute, "*")); !slices.Equal(got.Bodies(), []string{c.body}) {
 			s.t.Errorf("the new leader has %v at %d of queue %d, want %s", got.Bodies(), c.offset, c.queue, c.body)
 		}
 	}
@@ -310,7 +311,7 @@ func (s *pair) checkOffsets(a, b *peer) {
 			s.t.Errorf("%s has offset %d, want %d", c.at.b.Name(), got, c.physical)
 		}
 		if got := b.queryNumber(protocol.CodeQueryConsumerOffset, "queueId", "1"); got != c.offset {
-			s.t.Errorf("committed %d, and the answer is %d", c.offset, got)
+			s.t.Errorf("committed %d, and the response is %d", c.offset, got)
 		}
 	}
 }
@@ -326,7 +327,7 @@ func TestSendsWhileQueueMoves(t *testing.T) {
 		senders.Go(func() {
 			for {
 				resp, err := a.Conn.Invoke(context.Background(), a.b.Addr(), &protocol.Command{
-					Code: protocol.CodeSendMessageV2, Version: protocol.Version, Header: SendHeader("T", 0, ""), Body: []byte("m"),
+					Code: protocol.CodeSendMessageV2, Version: protocol.Version, Header: brokertest.SendHeader("T", 0, ""), Body: []byte("m"),
 				})
 				if err != nil || resp.Status != protocol.RespSuccess {
 					return

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/broker/txn"
 	"rmqbench/refbroker/protocol"
@@ -148,7 +149,7 @@ func TestRecordOfOtherTenant(t *testing.T) {
 		}
 	}
 	for _, topic := range []string{protocol.TopicHalf, protocol.TopicSchedule, protocol.TopicMaxChecks, meta.TopicTimer} {
-		pull := &protocol.Command{Code: protocol.CodePullMessage, Header: PullHeader("g", topic, 0, 0, 0, "*")}
+		pull := &protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader("g", topic, 0, 0, 0, "*")}
 		if got := eve.Invoke(pull); got.Status != protocol.RespNoPermission {
 			t.Errorf("pull from %s: code %d %s", topic, got.Status, got.Remark)
 		}
@@ -195,7 +196,7 @@ func TestPropertiesThatNameOtherMessages(t *testing.T) {
 		due := func(kv ...string) string { return props(append(kv, protocol.PropTimerDeliverMs, number(at))...) }
 		topic := "pay" + number(at)
 		p.Send(topic, 0, "payment", due(protocol.PropUniqKey, "id"))
-		if p.TrySend(SendHeader("own", 0, due(protocol.PropTimerDelUniqKey, topic+"+id")), "m").Status != protocol.RespSuccess {
+		if p.TrySend(brokertest.SendHeader("own", 0, due(protocol.PropTimerDelUniqKey, topic+"+id")), "m").Status != protocol.RespSuccess {
 			continue // the time has passed on a busy machine
 		}
 		p.Send(topic, 0, "next", props(protocol.PropTimerDeliverMs, number(at+200)))

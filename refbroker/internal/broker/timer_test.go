@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 )
@@ -89,27 +90,27 @@ func TestTimerRejections(t *testing.T) {
 		{"off, with a level", off, props(protocol.PropTimerDelaySec, "1", protocol.PropDelay, "1"), 0, ""},
 		{"been through it", off, props(protocol.PropTimerDelaySec, "1", protocol.PropTimerOutMs, "5"), 0, ""},
 	} {
-		resp := tc.p.TrySend(SendHeader("T", 0, tc.props), "b")
+		resp := tc.p.TrySend(brokertest.SendHeader("T", 0, tc.props), "b")
 		if resp.Status != tc.code || resp.Remark != tc.remark {
 			t.Errorf("%s: %d %q, want %d %q", tc.name, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
 	}
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=false\n"))
-	resp := p.TrySend(SendHeader("T", 0, props(protocol.PropTimerDelaySec, "1")), "b")
+	resp := p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDelaySec, "1")), "b")
 	if resp.Status != 1 || resp.Remark != "accurate timer message is not enabled, timerWheelEnable is false" {
 		t.Errorf("turned off while it runs: %d %q", resp.Status, resp.Remark)
 	}
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("timerWheelEnable=true\n"))
 	at := strconv.FormatInt((time.Now().UnixMilli()+50_000)/100*100, 10)
 	for n := int64(1); n <= 5; n++ { // the fourth and the fifth may be rejected, by chance
-		p.TrySend(SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
+		p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
 	for p.b.timer.State().Waiting < 4 {
-		p.TrySend(SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
+		p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
-	resp = p.TrySend(SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
+	resp = p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
 	const congested = "timer message is under flow control, max num limit is 4 or the current value is greater than 2 and less than 4, trigger random flow control"
 	if resp.Status != 1 || resp.Remark != congested {
 		t.Errorf("full slot: %d %q", resp.Status, resp.Remark)
@@ -132,7 +133,7 @@ func TestRecall(t *testing.T) {
 	}
 	resp := p.MustCall(protocol.CodeRecallMessage, fields("topic", "T", "producerGroup", "G", "recallHandle", handles[1]), nil)
 	if id, _ := resp.Fields.Get("msgId"); id != h.MessageID || id == "" {
-		t.Errorf("answer has msgId %q, the message %q", id, h.MessageID)
+		t.Errorf("response has msgId %q, the message %q", id, h.MessageID)
 	}
 	p.Send("T", 0, "after", props(protocol.PropTimerDelayMs, "5300"))
 	ms := p.awaitMessages("T", 2)
@@ -185,7 +186,7 @@ func TestRecallRejections(t *testing.T) {
 func TestTimerRestart(t *testing.T) {
 	t.Parallel()
 	dir := storetest.TempDir(t)
-	cfg := testConfig(dir)
+	cfg := brokertest.Config(dir)
 	withFineTimer(&cfg)
 	p := startWith(t, cfg)
 	p.Send("T", 0, "early", props(protocol.PropTimerDelayMs, "200"))

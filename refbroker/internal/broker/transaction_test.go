@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/pop"
 	"rmqbench/refbroker/internal/broker/txn"
@@ -53,7 +54,7 @@ func TestTransaction(t *testing.T) {
 	first := p.sendHalf("T", "first", protocol.PropTags, "A", protocol.PropUniqKey, "uniq")
 	second := p.sendHalf("T", "second")
 	if first.TransactionID != "uniq" || first.QueueID != 0 || second.QueueOffset != 1 {
-		t.Errorf("answers %+v, %+v", first, second)
+		t.Errorf("responses %+v, %+v", first, second)
 	}
 	if n := p.b.txn.Counts.Get("T"); n != 2 {
 		t.Errorf("%d transactions are open, want 2", n)
@@ -153,7 +154,7 @@ func TestCheckDuringCommits(t *testing.T) {
 	}
 	err := p.Conn.Go(p.b.Addr(), commit(asks), func(resp *protocol.Command, err error) {
 		if err == nil { // the client is closed at the end
-			t.Errorf("answered before the replica has the commit: %+v", resp)
+			t.Errorf("responded before the replica has the commit: %+v", resp)
 		}
 	})
 	if err := errors.Join(err, p.Conn.Oneway(p.b.Addr(), commit(h))); err != nil {
@@ -212,7 +213,7 @@ func TestEndTransactionRejections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.TransactionTimeOut = 0 })
 	h := p.sendHalf("T", "b")
-	old := SendHeader("T", 0, props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", protocol.PropCheckImmunityTime, "0"))
+	old := brokertest.SendHeader("T", 0, props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", protocol.PropCheckImmunityTime, "0"))
 	old.BornTimestamp = time.Now().UnixMilli() - 1000
 	var immune protocol.SendMessageResponseHeader
 	if err := immune.Decode(p.TrySend(old, "b").Fields); err != nil {
@@ -239,7 +240,7 @@ func TestEndTransactionRejections(t *testing.T) {
 		}
 	}
 	closed := startPeer(t, func(c *Config) { c.RejectTransactionMessage = true })
-	resp := closed.TrySend(SendHeader("T", 0, props(protocol.PropTransactionPrepared, "true")), "b")
+	resp := closed.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTransactionPrepared, "true")), "b")
 	if resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending transaction message is forbidden" {
 		t.Errorf("rejectTransactionMessage: %d %q", resp.Status, resp.Remark)
 	}
@@ -334,7 +335,7 @@ func TestTransactionCheck(t *testing.T) {
 		t.Errorf("committed %q", got[0].Body)
 	}
 	counts := map[string]int{}
-	eventually(t, "all answers", func() bool {
+	eventually(t, "all responses", func() bool {
 		select {
 		case body := <-asked:
 			counts[body]++
@@ -393,7 +394,7 @@ func TestNoRoomForChecks(t *testing.T) {
 	p.producer(func(string) int32 { return protocol.SysFlagCommit })
 	for n := 32_767; ; n -= 10 {
 		full := props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", "filler", strings.Repeat("x", n))
-		if p.TrySend(SendHeader("T", 0, full), "full").Status == 0 {
+		if p.TrySend(brokertest.SendHeader("T", 0, full), "full").Status == 0 {
 			break
 		}
 	}
@@ -440,7 +441,7 @@ func TestImmunity(t *testing.T) {
 // it wrote a record of what had ended.
 func TestTransactionsAfterKill(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.TransactionOpBatchInterval, cfg.TransactionCheckInterval = 3_600_000, 3_600_000
 	p := startWith(t, cfg)
 	for _, done := range []protocol.SendMessageResponseHeader{
@@ -454,7 +455,7 @@ func TestTransactionsAfterKill(t *testing.T) {
 	p.awaitMessages("T", 1)
 	var image Config
 	eventually(t, "a copy of the store", func() bool {
-		image = testConfig(storetest.TempDir(t))
+		image = brokertest.Config(storetest.TempDir(t))
 		err := os.CopyFS(image.StorePathRootDir, os.DirFS(cfg.StorePathRootDir))
 		if err != nil && !errors.Is(err, os.ErrNotExist) { // a temporary file has been renamed meanwhile
 			t.Fatal(err)
@@ -479,7 +480,7 @@ func TestTransactionsAfterKill(t *testing.T) {
 // messages are redelivered.
 func TestLostLog(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	withManualChecks(&cfg)
 	p := startWith(t, cfg)
 	for _, k := range []protocol.TopicGroup{{Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}, {Topic: p.b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}} {

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
@@ -36,7 +37,7 @@ type fakeStore struct {
 func (f *fakeStore) Flush() error { return f.broken }
 
 func (f *fakeStore) add(body, topic string, due time.Time) {
-	m := &protocol.Message{Topic: protocol.TopicSchedule, Body: []byte(body), Properties: props("REAL_TOPIC", topic, "REAL_QID", "0", "DELAY", "1")}
+	m := &protocol.Message{Topic: protocol.TopicSchedule, Body: []byte(body), Properties: brokertest.Props("REAL_TOPIC", topic, "REAL_QID", "0", "DELAY", "1")}
 	f.mu.Lock()
 	f.records = append(f.records, protocol.AppendMessage(nil, m))
 	f.due = append(f.due, due)
@@ -101,9 +102,9 @@ func (f *fakeStore) AwaitFlush(end int64, w store.Waiter) {
 // runSchedule runs level 1, of one second, on f for as long as run says.
 func runSchedule(t *testing.T, f *fakeStore, run time.Duration) {
 	t.Helper()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.MessageDelayLevel = "1s"
-	s, err := New(vfs.OS, &cfg, testLog(t), f, func(string, *store.PutResult) {})
+	s, err := New(vfs.OS, &cfg, brokertest.Log(t), f, func(string, *store.PutResult) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,8 +126,8 @@ func TestFailedDelivery(t *testing.T) {
 		want   []string
 	}{
 		{"fine", nil, -1, []string{"m0 to T", "m1 to T", "m2 to T"}},
-		{"first refused", []store.Status{full, full, full}, -1, []string{"m0 to T", "m1 to T", "m2 to T"}},
-		{"second refused", []store.Status{store.PutOK, full, store.PageCacheBusy, full, full}, -1, []string{"m0 to T", "m1 to T", "m2 to T"}},
+		{"first rejected", []store.Status{full, full, full}, -1, []string{"m0 to T", "m1 to T", "m2 to T"}},
+		{"second rejected", []store.Status{store.PutOK, full, store.PageCacheBusy, full, full}, -1, []string{"m0 to T", "m1 to T", "m2 to T"}},
 		{"never acceptable", []store.Status{store.PutOK, illegal}, -1, []string{"m0 to T", "m2 to T"}},
 		{"gone from the log", nil, 1, []string{"m0 to T", "m2 to T"}},
 	} {
@@ -259,12 +260,12 @@ func TestRestoreOfForeignRecords(t *testing.T) {
 		props string
 		ok    bool
 	}{
-		{props("REAL_TOPIC", "T", "REAL_QID", "3"), true},
-		{props("REAL_TOPIC", "T"), false},
-		{props("REAL_QID", "3"), false},
-		{props("REAL_TOPIC", "T", "REAL_QID", "-1"), false},
-		{props("REAL_TOPIC", protocol.TopicHalf, "REAL_QID", "0"), false},
-		{props("REAL_TOPIC", protocol.TopicSchedule, "REAL_QID", "0"), false},
+		{brokertest.Props("REAL_TOPIC", "T", "REAL_QID", "3"), true},
+		{brokertest.Props("REAL_TOPIC", "T"), false},
+		{brokertest.Props("REAL_QID", "3"), false},
+		{brokertest.Props("REAL_TOPIC", "T", "REAL_QID", "-1"), false},
+		{brokertest.Props("REAL_TOPIC", protocol.TopicHalf, "REAL_QID", "0"), false},
+		{brokertest.Props("REAL_TOPIC", protocol.TopicSchedule, "REAL_QID", "0"), false},
 	} {
 		m := protocol.Message{Topic: protocol.TopicSchedule, Properties: tc.props}
 		if got := restoreTopic(&m); got != tc.ok || got && (m.Topic != "T" || m.QueueID != 3) {

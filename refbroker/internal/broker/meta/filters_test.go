@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker/filter"
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
@@ -30,7 +31,7 @@ type testFilters struct {
 
 func newTestFilters(t *testing.T, dir string, change ...func(*config.Config)) *testFilters {
 	t.Helper()
-	cfg := testConfig(dir)
+	cfg := brokertest.Config(dir)
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -39,7 +40,7 @@ func newTestFilters(t *testing.T, dir string, change ...func(*config.Config)) *t
 	}
 	f := &testFilters{cfg: &cfg, clock: time.UnixMilli(1_700_000_000_000)}
 	var err error
-	if f.Filters, err = newConsumerFilters(vfs.OS, func() *config.Config { return f.cfg }, testLog(t)); err != nil {
+	if f.Filters, err = newConsumerFilters(vfs.OS, func() *config.Config { return f.cfg }, brokertest.Log(t)); err != nil {
 		t.Fatal(err)
 	}
 	f.now = func() time.Time { return f.clock }
@@ -267,8 +268,8 @@ func TestBitMap(t *testing.T) {
 
 func TestFilterLimit(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t.TempDir())
-	f, err := newConsumerFilters(vfs.OS, func() *config.Config { return &cfg }, testLog(t))
+	cfg := brokertest.Config(t.TempDir())
+	f, err := newConsumerFilters(vfs.OS, func() *config.Config { return &cfg }, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -294,7 +295,7 @@ func TestFilterLimit(t *testing.T) {
 // TestMatchUnit trusts bits only where dispatch had computed them for the group.
 func TestMatchUnit(t *testing.T) {
 	t.Parallel()
-	filters, err := newConsumerFilters(nil, func() *config.Config { c := config.Default(); return &c }, testLog(t))
+	filters, err := newConsumerFilters(nil, func() *config.Config { c := config.Default(); return &c }, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -341,4 +342,8 @@ func TestMatchUnit(t *testing.T) {
 			t.Errorf("%s: %v", tc.name, got)
 		}
 	}
+}
+
+func sqlSub(topic, expression string, version int64) protocol.SubscriptionData {
+	return protocol.SubscriptionData{Topic: topic, SubString: expression, SubVersion: version, ExpressionType: protocol.ExpressionSQL92}
 }

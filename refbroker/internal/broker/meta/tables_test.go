@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/task"
@@ -29,7 +30,7 @@ import (
 // until Java has exported them. A topics.json from before that time does not count.
 func TestTopicsInRocksDB(t *testing.T) {
 	t.Parallel()
-	for _, folder := range []string{"topics", "rdb"} {
+	for _, dbDir := range []string{"topics", "rdb"} {
 		dir := storetest.TempDir(t)
 		write := func(name string) {
 			path := filepath.Join(dir, name)
@@ -38,22 +39,22 @@ func TestTopicsInRocksDB(t *testing.T) {
 			}
 		}
 		if err := checkNoRocksDB(vfs.OS, dir); err != nil {
-			t.Errorf("a new folder: %v", err)
+			t.Errorf("a new directory: %v", err)
 		}
-		write(filepath.Join(folder, "CURRENT"))
+		write(filepath.Join(dbDir, "CURRENT"))
 		if err := checkNoRocksDB(vfs.OS, dir); !errors.Is(err, vfs.ErrRepairable) || !strings.Contains(err.Error(), "in RocksDB") {
-			t.Errorf("%s: %v", folder, err)
+			t.Errorf("%s: %v", dbDir, err)
 		}
 		write("topics.json")
 		if err := checkNoRocksDB(vfs.OS, dir); err != nil {
-			t.Errorf("%s, exported: %v", folder, err)
+			t.Errorf("%s, exported: %v", dbDir, err)
 		}
 		before := time.Now().Add(-time.Hour)
 		if err := os.Chtimes(filepath.Join(dir, "topics.json"), before, before); err != nil {
 			t.Fatal(err)
 		}
 		if err := checkNoRocksDB(vfs.OS, dir); !errors.Is(err, vfs.ErrRepairable) {
-			t.Errorf("%s, with files from before: %v", folder, err)
+			t.Errorf("%s, with files from before: %v", dbDir, err)
 		}
 	}
 }
@@ -62,7 +63,7 @@ func TestTopicsInRocksDB(t *testing.T) {
 // up with the last commit.
 func TestConcurrentOffsetSaves(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	if err := vfs.OS.MkdirAll(cfg.ConfigDir()); err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +93,7 @@ func TestConcurrentOffsetSaves(t *testing.T) {
 // TestCommitDuringCopy: a commit waits until one entry of the table is copied, not until all are.
 func TestCommitDuringCopy(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t.TempDir())
+	cfg := brokertest.Config(t.TempDir())
 	o, first, committed := newOffsets(vfs.OS, &cfg), protocol.TopicGroup{Topic: "T", Group: "1"}, make(chan struct{})
 	o.Commit(first, 0, 1)
 	o.Commit(protocol.TopicGroup{Topic: "T", Group: "2"}, 0, 1)
@@ -127,7 +128,7 @@ func TestOffsetLimits(t *testing.T) {
 		"pulls":   {config.MaxQueueOffsets, func(o *Offsets, i int) { o.SetPullOffset(known, int32(i), 1) }},
 		"light":   {config.MaxOffsetPairs, func(o *Offsets, i int) { o.Commit(protocol.TopicGroup{Topic: strconv.Itoa(i), Group: "%LMQ%g"}, 0, 1) }},
 	} {
-		cfg := testConfig(t.TempDir())
+		cfg := brokertest.Config(t.TempDir())
 		cfg.EnableLmq = true
 		o := newOffsets(vfs.OS, &cfg)
 		o.Commit(known, 0, 1)
@@ -166,20 +167,20 @@ func TestPage(t *testing.T) {
 		from, to int
 	}{
 		{"an old slave", nil, 0, 7},
-		{"an old slave that signs", fields("AccessKey", "a"), 0, 7},
-		{"the first page", fields("topicSeq", "0", "maxTopicNum", "3", "dataVersion", ""), 0, 3},
-		{"the next one", fields("topicSeq", "3", "maxTopicNum", "2", "dataVersion", same), 3, 5},
-		{"one topic would be left", fields("topicSeq", "3", "maxTopicNum", "3", "dataVersion", same), 3, 7},
-		{"the table has changed", fields("topicSeq", "3", "maxTopicNum", "2", "dataVersion", other), 0, 2},
-		{"any number", fields("topicSeq", "0"), 0, 7},
-		{"after the end", fields("topicSeq", "9", "maxTopicNum", "3", "dataVersion", same), 7, 7},
-		{"nonsense", fields("topicSeq", "-9", "maxTopicNum", "-3", "dataVersion", same), 0, 1},
+		{"an old slave that signs", brokertest.Fields("AccessKey", "a"), 0, 7},
+		{"the first page", brokertest.Fields("topicSeq", "0", "maxTopicNum", "3", "dataVersion", ""), 0, 3},
+		{"the next one", brokertest.Fields("topicSeq", "3", "maxTopicNum", "2", "dataVersion", same), 3, 5},
+		{"one topic would be left", brokertest.Fields("topicSeq", "3", "maxTopicNum", "3", "dataVersion", same), 3, 7},
+		{"the table has changed", brokertest.Fields("topicSeq", "3", "maxTopicNum", "2", "dataVersion", other), 0, 2},
+		{"any number", brokertest.Fields("topicSeq", "0"), 0, 7},
+		{"after the end", brokertest.Fields("topicSeq", "9", "maxTopicNum", "3", "dataVersion", same), 7, 7},
+		{"nonsense", brokertest.Fields("topicSeq", "-9", "maxTopicNum", "-3", "dataVersion", same), 0, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			var h protocol.GetAllTopicConfigRequestHeader
 			_ = h.Decode(tc.request)
-			if diff := cmp.Diff(NumberedTopics(tc.from, tc.to), Page(h, version, NumberedTopics(0, 7))); diff != "" {
+			if diff := cmp.Diff(brokertest.NumberedTopics(tc.from, tc.to), Page(h, version, brokertest.NumberedTopics(0, 7))); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -190,7 +191,7 @@ func TestPage(t *testing.T) {
 // the mappings of static topics.
 func TestKnownTopics(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t.TempDir())
+	cfg := brokertest.Config(t.TempDir())
 	own := newTopics(vfs.OS, func() *config.Config { return &cfg }, slog.Default(), func(...string) {})
 	next := own.version
 	next.Next(0, next.Timestamp)
@@ -208,19 +209,19 @@ func TestKnownTopics(t *testing.T) {
 // TestCreateTogether: topics that are created while the file is being written share the next write.
 func TestCreateTogether(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t.TempDir())
+	cfg := brokertest.Config(t.TempDir())
 	table, told := newTopics(vfs.OS, func() *config.Config { return &cfg }, slog.Default(), func(...string) {}), [][]string{}
 	table.onChange = func(names ...string) { told = append(told, names) }
 	var clients sync.WaitGroup
 	table.changing.Lock()
-	for name, c := range NumberedTopics(0, 20) {
+	for name, c := range brokertest.NumberedTopics(0, 20) {
 		clients.Go(func() {
 			if table.Update(c); table.Get(name) == nil {
 				t.Errorf("%s is not there when update returns", name)
 			}
 		})
 	}
-	eventually(t, "all clients wait", func() bool {
+	brokertest.Eventually(t, "all clients wait", func() bool {
 		return table.changing.Len() == 20
 	})
 	table.changing.Unlock()
@@ -232,9 +233,9 @@ func TestCreateTogether(t *testing.T) {
 
 // BenchmarkCreateTopics has 100 clients create topics at the same time, in a broker with 5,000.
 func BenchmarkCreateTopics(b *testing.B) {
-	cfg := testConfig(storetest.TempDir(b))
+	cfg := brokertest.Config(storetest.TempDir(b))
 	t := newTopics(vfs.OS, func() *config.Config { return &cfg }, slog.Default(), func(...string) {})
-	t.Update(slices.Collect(maps.Values(NumberedTopics(0, 5000)))...)
+	t.Update(slices.Collect(maps.Values(brokertest.NumberedTopics(0, 5000)))...)
 	b.ResetTimer()
 	var wg sync.WaitGroup
 	for client := range 100 {
@@ -249,7 +250,7 @@ func BenchmarkCreateTopics(b *testing.B) {
 
 // BenchmarkCommitDuringCopy commits offsets while a table of 50,000 pairs of topic and group is copied for its file.
 func BenchmarkCommitDuringCopy(b *testing.B) {
-	cfg := testConfig(storetest.TempDir(b))
+	cfg := brokertest.Config(storetest.TempDir(b))
 	o := newOffsets(vfs.OS, &cfg)
 	for i := range 50_000 {
 		o.Commit(protocol.TopicGroup{Topic: "T", Group: fmt.Sprint("group-", i)}, 0, 1)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/broker/role"
@@ -19,15 +20,15 @@ import (
 // newTestRegistrar returns a Registrar that has not registered yet, and its topics.
 func newTestRegistrar(t *testing.T, nameServer string) (n *Registrar, all *meta.Topics) {
 	t.Helper()
-	cfg, stop := testConfig(t.TempDir()), make(chan struct{})
+	cfg, stop := brokertest.Config(t.TempDir()), make(chan struct{})
 	cfg.NamesrvAddr = nameServer
 	live, client := conf.NewLive(&cfg, nil), remoting.NewClient(remoting.ClientOptions{})
-	tabs, err := meta.New(vfs.OS, live.Get, testLog(t), func(names ...string) { n.RegisterTopics(names...) })
+	tabs, err := meta.New(vfs.OS, live.Get, brokertest.Log(t), func(names ...string) { n.RegisterTopics(names...) })
 	if err != nil || tabs.Load() != nil {
 		t.Fatal("no tables: ", err)
 	}
 	n = NewRegistrar(Deps{
-		Config: live, Log: testLog(t), Client: Client{client}, Topics: tabs.Topics, Role: role.New(live), Addr: "127.0.0.1:1", Stop: stop,
+		Config: live, Log: brokertest.Log(t), Client: Client{client}, Topics: tabs.Topics, Role: role.New(live), Addr: "127.0.0.1:1", Stop: stop,
 	})
 	n.Role.SetTenure(role.NewTenure(true, protocol.MasterID))
 	n.Role.SetReplication(nil, "127.0.0.1:2")
@@ -43,7 +44,7 @@ func newTestRegistrar(t *testing.T, nameServer string) (n *Registrar, all *meta.
 // Without a name server the cached ones stay.
 func TestRouteCache(t *testing.T) {
 	t.Parallel()
-	server := StartNameServer(t)
+	server := brokertest.StartNameServer(t)
 	n, all := newTestRegistrar(t, server.Addr().String())
 	n.Refresh()
 	n.AnnounceRole()
@@ -52,7 +53,7 @@ func TestRouteCache(t *testing.T) {
 		c := protocol.NewTopicConfig("T")
 		c.ReadQueueNums, c.WriteQueueNums = queues, queues
 		all.Update(c)
-		eventually(t, "the queues at the name server", func() bool {
+		brokertest.Eventually(t, "the queues at the name server", func() bool {
 			route, _ := cache.Fetch(t.Context(), "T")
 			return len(readableQueues("T", route)) == int(queues)
 		})
@@ -70,12 +71,12 @@ func TestRouteCache(t *testing.T) {
 		return loading != nil, len(cache.Queues("T", false))
 	}
 	resize(4)
-	eventually(t, "the queues", func() bool { _, queues := get(0); return queues == 4 })
+	brokertest.Eventually(t, "the queues", func() bool { _, queues := get(0); return queues == 4 })
 	resize(9)
 	if waits, queues := get(0); waits || queues != 4 {
 		t.Errorf("fetched just now: waits %t, %d queues", waits, queues)
 	}
-	eventually(t, "the current queues after an hour", func() bool { waits, queues := get(time.Hour); return waits && queues == 9 })
+	brokertest.Eventually(t, "the current queues after an hour", func() bool { waits, queues := get(time.Hour); return waits && queues == 9 })
 	if waits, queues := get(40 * time.Second); waits || queues != 9 {
 		t.Errorf("fetched 40 s ago: waits %t, %d queues", waits, queues)
 	}
@@ -92,7 +93,7 @@ func TestNameServerClosesConnections(t *testing.T) {
 	n := &Registrar{Deps: Deps{Client: Client{client}}, timeout: time.Minute, request: func([]string) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeRegisterBroker}
 	}}
-	l := &nameServerLink{registrar: n, addr: StartClosingServer(t), wakeup: make(chan struct{}, 1), all: true}
+	l := &nameServerLink{registrar: n, addr: brokertest.StartClosingServer(t), wakeup: make(chan struct{}, 1), all: true}
 	if err := l.register(t.Context()); err == nil {
 		t.Error("it has registered the broker")
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 )
@@ -33,8 +34,8 @@ func TestPopModel(t *testing.T) {
 			seed := rand.Uint64()
 			t.Logf("seed %d", seed)
 			random := rand.New(rand.NewPCG(seed, 0))
-			cfg := testConfig(storetest.TempDir(t))
-			WithFastRevive(&cfg)
+			cfg := brokertest.Config(storetest.TempDir(t))
+			brokertest.WithFastRevive(&cfg)
 			cfg.FlushConsumerOffsetInterval = 100
 			m := &popModel{left: map[string]bool{}, late: map[string]bool{}}
 			for life := range 4 {
@@ -69,7 +70,7 @@ func TestPopModel(t *testing.T) {
 
 // consume acts as one member, for a few pops or until nothing is left.
 func (m *popModel) consume(p *peer, r *rand.Rand, toTheEnd bool) {
-	own := &peer{T: p.T, b: p.b, Conn: p.member().c}
+	own := &peer{p.WithConn(p.member().c), p.b}
 	defer own.Conn.Close()
 	for i := 0; i < 12 || toTheEnd; i++ {
 		m.mu.Lock()
@@ -89,11 +90,11 @@ func (m *popModel) consume(p *peer, r *rand.Rand, toTheEnd bool) {
 func (m *popModel) handle(p *peer, body string, info *protocol.PopInfo, dice int) {
 	switch {
 	case dice < 7:
-		if resp := p.Call(protocol.CodeAckMessage, AckFields("G", "T", info), nil); resp.Status != 0 {
+		if resp := p.Call(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil); resp.Status != 0 {
 			p.T.Errorf("ack of %s: code %d %s", body, resp.Status, resp.Remark)
 		}
 	case dice < 8:
-		p.Call(protocol.CodeChangeMessageInvisibleTime, AckFields("G", "T", info, "invisibleTime", "300"), nil)
+		p.Call(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("G", "T", info, "invisibleTime", "300"), nil)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 )
@@ -13,13 +14,13 @@ import (
 // acknowledged.
 func TestPopInOrder(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	for i := range 4 {
 		p.Send("T", 1, fmt.Sprint("m", i), "")
 	}
 	p.PullAll("T", 1, 4)
-	pop := func(more ...string) *PopResult {
+	pop := func(more ...string) *brokertest.PopResult {
 		t.Helper()
 		return p.Pop("G", "T", append([]string{"order", "true", "maxMsgNums", "2", "queueId", "1"}, more...)...)
 	}
@@ -34,12 +35,12 @@ func TestPopInOrder(t *testing.T) {
 	if fmt.Sprint(again.Bodies(), " ", again.Header.OrderCountInfo) != "[m0 m1] 0 1 0" {
 		t.Errorf("the same attempt: %q, %+v", again.Bodies(), again.Header)
 	}
-	p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", &first.Info[0]), nil) // of a superseded pop: no effect
+	p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", &first.Info[0]), nil) // of a superseded pop: no effect
 	q := p.b.pop.queues.queue(QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 1})
 	q.mu.Lock() // like a pop that waits for the disk; no connection may block on it
 	slow := time.AfterFunc(time.Minute, q.mu.Unlock)
-	p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", &again.Info[0]), nil)
-	p.MustCall(protocol.CodeChangeMessageInvisibleTime, AckFields("G", "T", &again.Info[1], "invisibleTime", "60000"), nil)
+	p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", &again.Info[0]), nil)
+	p.MustCall(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("G", "T", &again.Info[1], "invisibleTime", "60000"), nil)
 	if !slow.Stop() {
 		t.Fatal("an acknowledgement in order held up its connection")
 	}
@@ -53,17 +54,17 @@ func TestPopInOrder(t *testing.T) {
 	if got := pop(); got.Code != protocol.RespPollingTimeout {
 		t.Errorf("after a restart: code %d, %q", got.Code, got.Bodies())
 	}
-	waiting := p.GoPop(PopFields("G", "T", "order", "true", "pollTime", "60000", "maxMsgNums", "2", "queueId", "1"))
+	waiting := p.GoPop(brokertest.PopFields("G", "T", "order", "true", "pollTime", "60000", "maxMsgNums", "2", "queueId", "1"))
 	p.awaitHeldPops(1)
-	p.MustCall(protocol.CodeChangeMessageInvisibleTime, AckFields("G", "T", &again.Info[1], "invisibleTime", "300"), nil)
+	p.MustCall(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("G", "T", &again.Info[1], "invisibleTime", "300"), nil)
 	got := <-waiting
 	if fmt.Sprint(got.Bodies(), " ", got.Header.OrderCountInfo) != "[m1 m2] 0 qo1%1 1;0 1 0" {
 		t.Errorf("when its time is over: %q, %+v", got.Bodies(), got.Header)
 	}
-	waiting = p.GoPop(PopFields("G", "T", "order", "true", "pollTime", "60000"))
+	waiting = p.GoPop(brokertest.PopFields("G", "T", "order", "true", "pollTime", "60000"))
 	p.awaitHeldPops(1)
 	for i := range got.Info {
-		p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", &got.Info[i]), nil)
+		p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", &got.Info[i]), nil)
 	}
 	if got := <-waiting; fmt.Sprint(got.Bodies()) != "[m3]" {
 		t.Errorf("when they are done: %q", got.Bodies())
@@ -86,7 +87,7 @@ func TestPopInOrderElsewhere(t *testing.T) {
 	}
 	p.PullAll("T", 1, 8)
 	k := QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 1}
-	pop := func(want string) *PopResult {
+	pop := func(want string) *brokertest.PopResult {
 		t.Helper()
 		got := p.Pop("G", "T", "order", "true", "maxMsgNums", "3", "queueId", "1")
 		if fmt.Sprint(got.Bodies()) != want {
@@ -94,9 +95,9 @@ func TestPopInOrderElsewhere(t *testing.T) {
 		}
 		return got
 	}
-	ack := func(got *PopResult, i int, want int64) {
+	ack := func(got *brokertest.PopResult, i int, want int64) {
 		t.Helper()
-		p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", &got.Info[i]), nil)
+		p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", &got.Info[i]), nil)
 		if at := p.b.tables.Offsets.Query(k.TopicGroup, 1); at != want {
 			t.Errorf("the group is at %d after %s, want %d", at, got.Messages[i].Body, want)
 		}

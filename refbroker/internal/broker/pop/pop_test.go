@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
@@ -31,7 +32,7 @@ func TestPop(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			p := startPeer(t, WithFastRevive, withManualRevive, row.set)
+			p := startPeer(t, brokertest.WithFastRevive, withManualRevive, row.set)
 			p.SendAll("T", "a1", "a2", "b3", "b4", "c5", "c6")
 			begun := time.Now()
 			p.PopAll("G", "T", 6, func(m *protocol.Message, info *protocol.PopInfo) {
@@ -39,7 +40,7 @@ func TestPop(t *testing.T) {
 					t.Errorf("%s: topic %s, delivered %d times before, %s", m.Body, m.Topic, m.ReconsumeTimes, info)
 				}
 				if m.Body[0] == 'a' {
-					p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", info), nil)
+					p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil)
 				}
 			}, "invisibleTime", "1000")
 			if got := p.Pop("G", "T"); got.Code != protocol.RespPollingTimeout || got.Remark != "NO_MESSAGE_IN_QUEUE" {
@@ -56,7 +57,7 @@ func TestPop(t *testing.T) {
 				if m.Topic != "T" || m.ReconsumeTimes != 1 || info.Topic("T", "G") != row.topic || first == "" || m.Body[0] == 'a' {
 					t.Errorf("%s comes again: topic %s, delivered %d times before, %s, first at %q", m.Body, m.Topic, m.ReconsumeTimes, info, first)
 				}
-				p.MustCall(protocol.CodeAckMessage, AckFields("G", "T", info), nil)
+				p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil)
 			})
 			if took := time.Since(begun); len(again) != 4 || took < time.Second {
 				t.Errorf("%v come again after %s", again, took)
@@ -81,7 +82,7 @@ func TestPopRejections(t *testing.T) {
 	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "W", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 2})
 	got := p.Pop("g", "T")
 	ack := func(more ...string) protocol.Fields {
-		f := AckFields("g", "T", &got.Info[0])
+		f := brokertest.AckFields("g", "T", &got.Info[0])
 		for i := 0; i < len(more); i += 2 {
 			at := slices.IndexFunc(f, func(one protocol.Field) bool { return one.Key == more[i] })
 			f[at].Value = more[i+1]
@@ -94,19 +95,19 @@ func TestPopRejections(t *testing.T) {
 		f    protocol.Fields
 		want protocol.ResponseCode
 	}{
-		{"too many messages", protocol.CodePopMessage, PopFields("g", "T", "maxMsgNums", "33"), 29},
-		{"no messages", protocol.CodePopMessage, PopFields("g", "T", "maxMsgNums", "0"), 29},
-		{"long over", protocol.CodePopMessage, PopFields("g", "T", "bornTime", "1000"), 210},
-		{"unknown topic", protocol.CodePopMessage, PopFields("g", "nowhere"), 17},
-		{"write only topic", protocol.CodePopMessage, PopFields("g", "W"), 16},
-		{"queue too high", protocol.CodePopMessage, PopFields("g", "T", "queueId", "4"), 29},
-		{"group off", protocol.CodePopMessage, PopFields("off", "T"), 16},
-		{"bad filter", protocol.CodePopMessage, PopFields("g", "T", "expType", "SQL92", "exp", "a >"), 23},
-		{"names too long", protocol.CodePopMessage, PopFields(strings.Repeat("g", 250), "T"), 29},
-		{"held for longer than the timer can", protocol.CodePopMessage, PopFields("h", "T", "invisibleTime", "999999999999"), 13},
-		{"peek at an unknown topic", protocol.CodePeekMessage, PopFields("g", "nowhere"), 17},
+		{"too many messages", protocol.CodePopMessage, brokertest.PopFields("g", "T", "maxMsgNums", "33"), 29},
+		{"no messages", protocol.CodePopMessage, brokertest.PopFields("g", "T", "maxMsgNums", "0"), 29},
+		{"long over", protocol.CodePopMessage, brokertest.PopFields("g", "T", "bornTime", "1000"), 210},
+		{"unknown topic", protocol.CodePopMessage, brokertest.PopFields("g", "nowhere"), 17},
+		{"write only topic", protocol.CodePopMessage, brokertest.PopFields("g", "W"), 16},
+		{"queue too high", protocol.CodePopMessage, brokertest.PopFields("g", "T", "queueId", "4"), 29},
+		{"group off", protocol.CodePopMessage, brokertest.PopFields("off", "T"), 16},
+		{"bad filter", protocol.CodePopMessage, brokertest.PopFields("g", "T", "expType", "SQL92", "exp", "a >"), 23},
+		{"names too long", protocol.CodePopMessage, brokertest.PopFields(strings.Repeat("g", 250), "T"), 29},
+		{"held for longer than the timer can", protocol.CodePopMessage, brokertest.PopFields("h", "T", "invisibleTime", "999999999999"), 13},
+		{"peek at an unknown topic", protocol.CodePeekMessage, brokertest.PopFields("g", "nowhere"), 17},
 		{"notification without topic", protocol.CodeNotification, fields("consumerGroup", "g"), 1},
-		{"polls of a queue too high", protocol.CodePollingInfo, PopFields("g", "T", "queueId", "4"), 29},
+		{"polls of a queue too high", protocol.CodePollingInfo, brokertest.PopFields("g", "T", "queueId", "4"), 29},
 		{"ack of an unknown topic", protocol.CodeAckMessage, ack("topic", "nowhere"), 17},
 		{"ack of a queue too high", protocol.CodeAckMessage, ack("queueId", "4"), 13},
 		{"ack of an offset too high", protocol.CodeAckMessage, ack("offset", "7"), 208},
@@ -122,7 +123,7 @@ func TestPopRejections(t *testing.T) {
 		}
 	}
 	if got := p.Pop("h", "T"); len(got.Messages) != 1 {
-		t.Errorf("after a pop whose checkpoint was refused: %d %s", got.Code, got.Remark)
+		t.Errorf("after a pop whose checkpoint was rejected: %d %s", got.Code, got.Remark)
 	}
 }
 
@@ -138,13 +139,13 @@ func TestPopFewerQueues(t *testing.T) {
 		c.ReadQueueNums = 2
 		p.b.tables.Topics.Update(c)
 		last := held[3]
-		changed := p.MustCall(protocol.CodeChangeMessageInvisibleTime, AckFields("G"+order, "T", &last, "invisibleTime", "60000"), nil)
+		changed := p.MustCall(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("G"+order, "T", &last, "invisibleTime", "60000"), nil)
 		var h protocol.ChangeInvisibleTimeResponseHeader
 		if err := h.Decode(changed.Fields); err != nil {
 			t.Fatal(err)
 		}
 		last.PopTime, last.InvisibleTime = h.PopTime, h.InvisibleTime
-		p.MustCall(protocol.CodeAckMessage, AckFields("G"+order, "T", &last), nil)
+		p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G"+order, "T", &last), nil)
 		c.ReadQueueNums = 4
 		p.b.tables.Topics.Update(c)
 	}
@@ -162,12 +163,12 @@ func TestPopWaits(t *testing.T) {
 		p.PopAll(group, "T", 4, func(*protocol.Message, *protocol.PopInfo) {})
 	}
 	wait := []string{"pollTime", "60000"}
-	any := p.GoPop(PopFields("G", "T", wait...))
-	queue := p.GoPop(PopFields("H", "T", append(wait, "queueId", "2")...))
-	tagged := p.GoPop(PopFields("I", "T", append(wait, "exp", "b")...))
-	sized := p.GoPop(PopFields("J", "T", append(wait, "exp", "size > 5", "expType", "SQL92")...))
+	any := p.GoPop(brokertest.PopFields("G", "T", wait...))
+	queue := p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "2")...))
+	tagged := p.GoPop(brokertest.PopFields("I", "T", append(wait, "exp", "b")...))
+	sized := p.GoPop(brokertest.PopFields("J", "T", append(wait, "exp", "size > 5", "expType", "SQL92")...))
 	p.awaitHeldPops(4)
-	if resp := p.MustCall(protocol.CodePollingInfo, PopFields("G", "T"), nil); resp.Fields[0].Value != "1" {
+	if resp := p.MustCall(protocol.CodePollingInfo, brokertest.PopFields("G", "T"), nil); resp.Fields[0].Value != "1" {
 		t.Errorf("pops that wait: %v", resp.Fields)
 	}
 	p.Send("T", 1, "a4", props("TAGS", "a", "size", "2"))
@@ -176,7 +177,7 @@ func TestPopWaits(t *testing.T) {
 	}
 	p.awaitHeldPops(3)
 	p.Send("T", 2, "b5", props("TAGS", "b", "size", "2"))
-	for what, c := range map[string]<-chan *PopResult{"queue": queue, "tagged": tagged} {
+	for what, c := range map[string]<-chan *brokertest.PopResult{"queue": queue, "tagged": tagged} {
 		if got := <-c; got.Code != 0 || got.Bodies()[0] != "b5" || len(got.Messages) != 1 {
 			t.Errorf("%s: code %d %s, %v", what, got.Code, got.Remark, got.Bodies())
 		}
@@ -186,7 +187,7 @@ func TestPopWaits(t *testing.T) {
 	if got := <-sized; got.Code != 0 || got.Bodies()[0] != "a6" {
 		t.Errorf("sized: code %d %s, %v", got.Code, got.Remark, got.Bodies())
 	}
-	first, second := p.GoPop(PopFields("H", "T", append(wait, "queueId", "0")...)), p.GoPop(PopFields("H", "T", append(wait, "queueId", "0")...))
+	first, second := p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "0")...)), p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "0")...))
 	p.awaitHeldPops(2)
 	if got := p.Pop("H", "T", append(wait, "queueId", "0")...); got.Code != protocol.RespPollingFull {
 		t.Errorf("one more than popPollingSize: code %d %s", got.Code, got.Remark)
@@ -198,9 +199,9 @@ func TestPopWaits(t *testing.T) {
 	if err := p.b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []<-chan *PopResult{first, second} {
+	for _, c := range []<-chan *brokertest.PopResult{first, second} {
 		if got := <-c; got == nil || got.Code != protocol.RespPollingTimeout {
-			t.Errorf("a broker that stops answers %+v", got)
+			t.Errorf("a broker that stops responds %+v", got)
 		}
 	}
 }
@@ -250,7 +251,7 @@ func TestPopLarge(t *testing.T) {
 		p.b.store.Append(&protocol.Message{Topic: "T", QueueID: queue, Body: make([]byte, 4<<20), BornHost: p.b.storeHost})
 	}
 	p.b.awaitDispatch()
-	peeked := DecodePull(t, p.MustCall(protocol.CodePeekMessage, PopFields("G", "T"), nil))
+	peeked := brokertest.DecodePull(t, p.MustCall(protocol.CodePeekMessage, brokertest.PopFields("G", "T"), nil))
 	first, second := p.Pop("G", "T"), p.Pop("G", "T")
 	if len(peeked.Messages) != 3 || len(first.Messages) != 3 || first.Header.RestNum != 1 || len(second.Messages) != 1 {
 		t.Errorf("%d messages, %d left, then %d; %d were seen before", len(first.Messages), first.Header.RestNum, len(second.Messages), len(peeked.Messages))
@@ -288,19 +289,19 @@ func TestPeekAndNotification(t *testing.T) {
 	p := startPeer(t)
 	p.SendAll("T", "a", "b")
 	notice := func(wait string) string {
-		resp := p.MustCall(protocol.CodeNotification, PopFields("G", "T", "pollTime", wait), nil)
+		resp := p.MustCall(protocol.CodeNotification, brokertest.PopFields("G", "T", "pollTime", wait), nil)
 		has, _ := resp.Fields.Get("hasMsg")
 		return has
 	}
 	if has := notice("0"); has != "true" {
 		t.Errorf("two messages: hasMsg %s", has)
 	}
-	got := DecodePull(t, p.MustCall(protocol.CodePeekMessage, PopFields("G", "T"), nil))
+	got := brokertest.DecodePull(t, p.MustCall(protocol.CodePeekMessage, brokertest.PopFields("G", "T"), nil))
 	if bodies := got.Bodies(); len(bodies) != 2 {
 		t.Errorf("peek: %q", bodies)
 	}
 	p.PopAll("G", "T", 2, func(*protocol.Message, *protocol.PopInfo) {})
-	if resp := p.Call(protocol.CodePeekMessage, PopFields("G", "T"), nil); resp.Status != protocol.RespPullNotFound {
+	if resp := p.Call(protocol.CodePeekMessage, brokertest.PopFields("G", "T"), nil); resp.Status != protocol.RespPullNotFound {
 		t.Errorf("peek after the last message: code %d %s", resp.Status, resp.Remark)
 	}
 	if has := notice("0"); has != "false" {
@@ -318,7 +319,7 @@ func TestPeekAndNotification(t *testing.T) {
 // TestChangeInvisibleTime changes when messages are redelivered, and acknowledges others in one request.
 func TestChangeInvisibleTime(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, WithFastRevive, withManualRevive)
+	p := startPeer(t, brokertest.WithFastRevive, withManualRevive)
 	p.SendAll("T", "later", "sooner", "done", "with")
 	due := int64(0)
 	var batch protocol.BatchAckBody
@@ -336,7 +337,7 @@ func TestChangeInvisibleTime(t *testing.T) {
 			})
 			return
 		}
-		resp := p.MustCall(protocol.CodeChangeMessageInvisibleTime, AckFields("G", "T", info, "invisibleTime", after), nil)
+		resp := p.MustCall(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("G", "T", info, "invisibleTime", after), nil)
 		if at, _ := resp.Fields.Get("popTime"); at <= number(info.PopTime) {
 			t.Errorf("%s is known by time %s, popped at %d", m.Body, at, info.PopTime)
 		}
@@ -381,7 +382,7 @@ func TestHeldPopsSeeConfigChanges(t *testing.T) {
 	c := protocol.NewTopicConfig("T")
 	c.ReadQueueNums, c.WriteQueueNums = 1, 1
 	p.b.tables.Topics.Update(c)
-	waiting, off := p.GoPop(PopFields("G", "T", "pollTime", "60000")), p.GoPop(PopFields("off", "T", "pollTime", "60000"))
+	waiting, off := p.GoPop(brokertest.PopFields("G", "T", "pollTime", "60000")), p.GoPop(brokertest.PopFields("off", "T", "pollTime", "60000"))
 	p.awaitHeldPops(2)
 	c.ReadQueueNums, c.WriteQueueNums = 2, 2
 	p.b.tables.Topics.Update(c)
@@ -419,7 +420,7 @@ func TestPopFromAnyQueue(t *testing.T) {
 func TestSharedRetryTopic(t *testing.T) {
 	t.Parallel()
 	const shared = "%RETRY%bill_eu_pay"
-	p := startPeer(t, WithFastRevive, withManualRevive, func(c *config.Config) { c.MessageDelayLevel = "0s" })
+	p := startPeer(t, brokertest.WithFastRevive, withManualRevive, func(c *config.Config) { c.MessageDelayLevel = "0s" })
 	for group, topic := range map[string]string{"bill": "eu_pay", "bill_eu": "pay"} {
 		p.Send(topic, 0, "of "+group, "")
 		p.Pop(group, topic, "invisibleTime", "1")
@@ -430,13 +431,13 @@ func TestSharedRetryTopic(t *testing.T) {
 	p.MustCall(protocol.CodeConsumerSendMsgBack, fields("group", "bill_eu_pay", "offset", number(at), "delayLevel", "1"), nil)
 	eventually(t, "the message that was sent back", func() bool { return p.b.store.MaxOffset(shared, 0) == 3 })
 
-	if got := p.Pull(PullHeader("bill_eu_pay", shared, 0, 0, 0, "*")).Bodies(); !slices.Equal(got, []string{"of bill_eu_pay"}) {
+	if got := p.Pull(brokertest.PullHeader("bill_eu_pay", shared, 0, 0, 0, "*")).Bodies(); !slices.Equal(got, []string{"of bill_eu_pay"}) {
 		t.Errorf("bill_eu_pay pulls %q", got)
 	}
-	if got := p.Pull(PullHeader("TOOLS_CONSUMER", shared, 0, 0, 0, "*")).Bodies(); len(got) != 3 {
+	if got := p.Pull(brokertest.PullHeader("TOOLS_CONSUMER", shared, 0, 0, 0, "*")).Bodies(); len(got) != 3 {
 		t.Errorf("mqadmin sees %q", got)
 	}
-	peeked := DecodePull(t, p.Call(protocol.CodePeekMessage, PopFields("bill", "eu_pay"), nil))
+	peeked := brokertest.DecodePull(t, p.Call(protocol.CodePeekMessage, brokertest.PopFields("bill", "eu_pay"), nil))
 	if got := peeked.Bodies(); !slices.Equal(got, []string{"of bill"}) {
 		t.Errorf("bill peeks %q", got)
 	}
@@ -455,7 +456,7 @@ func TestSharedRetryTopic(t *testing.T) {
 
 // BenchmarkPopWaits has a message wake a pop of each group. Then all wait again.
 func BenchmarkPopWaits(b *testing.B) {
-	br := startBroker(b, testConfig(storetest.TempDir(b)), slog.New(slog.DiscardHandler))
+	br := startBroker(b, brokertest.Config(storetest.TempDir(b)), slog.New(slog.DiscardHandler))
 	for _, groups := range []int{1000, 5000} {
 		b.Run(fmt.Sprint(groups), func(b *testing.B) {
 			w := newWaitTable(br.pop, false)

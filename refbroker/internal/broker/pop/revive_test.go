@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
@@ -52,7 +53,7 @@ func (p *peer) checkpoints() []protocol.PopCheckpoint {
 // are redelivered, although topics.json keeps the old number.
 func TestReviveQueues(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	withManualRevive(&cfg)
 	p := startWith(t, cfg)
 	p.Send("first", 0, "a", "") // so that topics.json is written
@@ -81,7 +82,7 @@ func TestReviveQueues(t *testing.T) {
 // stored does not delay the others.
 func TestReviveOddMessages(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	withManualRevive(&cfg)
 	p := startWith(t, cfg)
 	full := props("k", strings.Repeat("x", protocol.MaxPropertiesLen-3)) // leaves no room for a checksum
@@ -139,7 +140,7 @@ func TestReviveStops(t *testing.T) {
 	p.Send("T", 0, "two", "")
 	v := p.popDue(1)
 	stop := make(chan struct{})
-	own, err := meta.New(vfs.OS, p.b.cfg.Get, testLog(t), func(...string) { close(stop) }) // by the retry topic of the first message
+	own, err := meta.New(vfs.OS, p.b.cfg.Get, brokertest.Log(t), func(...string) { close(stop) }) // by the retry topic of the first message
 	if err != nil || own.Load() != nil {
 		t.Fatal("no tables: ", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/broker/stats"
@@ -31,16 +32,16 @@ func (f duringRead) MatchRecord([]byte) bool {
 // is still reading. The later offset stays.
 func TestCommitDuringPull(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	live, host := conf.NewLive(&cfg, nil), netip.MustParseAddrPort("127.0.0.1:1")
-	tabs, err := meta.New(vfs.OS, live.Get, testLog(t), nil)
-	s, openErr := store.Open(cfg.Storage, store.Options{Log: testLog(t), Host: host})
+	tabs, err := meta.New(vfs.OS, live.Get, brokertest.Log(t), nil)
+	s, openErr := store.Open(cfg.Storage, store.Options{Log: brokertest.Log(t), Host: host})
 	if err != nil || openErr != nil || s.Start() != nil {
 		t.Fatal("no store: ", err, openErr)
 	}
 	defer s.Close() //nolint:errcheck // the test is over
 	s.Append(&protocol.Message{Topic: "T", Body: []byte("m"), BornHost: host})
-	eventually(t, "dispatch", func() bool { return s.MaxOffset("T", 0) == 1 })
+	brokertest.Eventually(t, "dispatch", func() bool { return s.MaxOffset("T", 0) == 1 })
 
 	k, committed := protocol.TopicGroup{Topic: "T", Group: "g"}, tabs.Offsets
 	c := pullCall{h: protocol.PullMessageRequestHeader{MaxMsgNums: 1, SysFlag: protocol.PullCommitOffset, CommitOffset: 1}}

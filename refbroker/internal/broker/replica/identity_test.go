@@ -5,16 +5,17 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 )
 
 func TestIdentity(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	i := newIdentity(vfs.OS, &cfg)
 	if id, err := i.load(); id != 0 || err != nil {
-		t.Fatalf("of a new folder: %d, %v", id, err)
+		t.Fatalf("of a new directory: %d, %v", id, err)
 	}
 	if err := i.saveApplication(3, "127.0.0.1:1;17"); err != nil {
 		t.Fatal(err)

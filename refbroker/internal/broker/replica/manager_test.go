@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/peers"
 	"rmqbench/refbroker/internal/broker/role"
@@ -27,9 +28,11 @@ import (
 
 // ownController gives the controller a fixed port on an address that no other test has, so that it
 // can start again.
-func ownController(c *controller.Config) {
-	c.BindAddress = OwnHost()
-	c.Peers = "n0-" + c.BindAddress + ":9878"
+func ownController(t *testing.T) func(*controller.Config) {
+	return func(c *controller.Config) {
+		c.BindAddress = brokertest.OwnHost(t)
+		c.Peers = "n0-" + c.BindAddress + ":9878"
+	}
 }
 
 // killUnnoticed kills a master without its controller noticing: its last heartbeat came over a connection that
@@ -72,8 +75,8 @@ func TestMachineReset(t *testing.T) {
 	for _, both := range []bool{false, true} {
 		t.Run(fmt.Sprint("controller=", both), func(t *testing.T) {
 			t.Parallel()
-			g := StartGroup(t, ownController)
-			cfg := g.ReplicaConfig(OwnAddress)
+			g := brokertest.StartGroup(t, ownController(t))
+			cfg := g.ReplicaConfig(brokertest.OwnAddress(t))
 			old := startWith(t, cfg)
 			next := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerHeartbeatInterval = 60_000 })) // a new controller gets its heartbeat late
 			old.awaitInSync(2)
@@ -91,9 +94,9 @@ func TestMachineReset(t *testing.T) {
 			}
 			loseTail(t, cfg.StorePathRootDir, end)
 			again := startWith(t, cfg)
-			eventually(t, "the complete replica leads", next.isMaster)
-			next.WantBodies(NumberedBodies(0, 2))
-			eventually(t, "the other one follows", func() bool { return !again.isMaster() })
+			brokertest.Eventually(t, "the complete replica leads", next.isMaster)
+			next.WantBodies(brokertest.NumberedBodies(0, 2))
+			brokertest.Eventually(t, "the other one follows", func() bool { return !again.isMaster() })
 		})
 	}
 }
@@ -102,8 +105,8 @@ func TestMachineReset(t *testing.T) {
 // elect another one. Its slave finds it.
 func TestMasterMoves(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t, ownController)
-	cfg := g.ReplicaConfig(OwnAddress)
+	g := brokertest.StartGroup(t, ownController(t))
+	cfg := g.ReplicaConfig(brokertest.OwnAddress(t))
 	master, slave := startWith(t, cfg), startWith(t, g.ReplicaConfig(func(c *config.Config) { c.SyncBrokerMetadataPeriod = 50 }))
 	master.awaitInSync(2)
 	if err := g.Controller.Close(); err != nil {
@@ -111,10 +114,10 @@ func TestMasterMoves(t *testing.T) {
 	}
 	master.kill()
 	g.StartController()
-	OwnAddress(&cfg)
+	brokertest.OwnAddress(t)(&cfg)
 	master = startWith(t, cfg)
 	master.Send("T", 0, "m0", "")
-	eventually(t, "the slave has the message", func() bool { return slave.b.store.MaxOffset("T", 0) == 1 })
+	brokertest.Eventually(t, "the slave has the message", func() bool { return slave.b.store.MaxOffset("T", 0) == 1 })
 	if !master.isMaster() {
 		t.Error("another master was elected")
 	}
@@ -158,7 +161,7 @@ func startWithJavaController(t *testing.T) (b *testBroker, requested *atomic.Boo
 	java.Handle(protocol.CodeControllerAlterSyncStateSet, func(r *remoting.Request) {
 		r.Error(protocol.RespControllerAlterSyncStateSetFailed, "The newSyncStateSet is equal with oldSyncStateSet")
 	})
-	cfg := testConfig(storetest.TempDir(t))
+	cfg := brokertest.Config(storetest.TempDir(t))
 	cfg.EnableControllerMode, cfg.ControllerAddr = true, at.String()
 	return startBroker(t, cfg, slog.New(slog.DiscardHandler)), requested
 }
@@ -168,7 +171,7 @@ func startWithJavaController(t *testing.T) (b *testBroker, requested *atomic.Boo
 func TestNoElectionBeforeMasterHeartbeat(t *testing.T) {
 	t.Parallel()
 	b, sentAt := startWithJavaController(t)
-	eventually(t, "a role", func() bool { return b.replica.HasRole() || sentAt.Load() })
+	brokertest.Eventually(t, "a role", func() bool { return b.replica.HasRole() || sentAt.Load() })
 	if sentAt.Load() {
 		t.Error("it asks to be master beside a living one")
 	}
@@ -191,7 +194,7 @@ func TestLostAlterResponse(t *testing.T) {
 // before it asks the leader for an election.
 func TestElectionWithADeadController(t *testing.T) {
 	t.Parallel()
-	r := startWith(t, StartGroup(t).ReplicaConfig()).b.replica.manager
+	r := startWith(t, brokertest.StartGroup(t).ReplicaConfig()).b.replica.manager
 	dead := &controllerLink{r: r, addr: "127.0.0.1:1"}
 	dead.mu.Lock() // a heartbeat is on its way
 	r.mu.Lock()
@@ -214,7 +217,7 @@ func TestElectionWithADeadController(t *testing.T) {
 // as long as it responds.
 func TestControllersOfDNS(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig(func(c *config.Config) {
 		c.ControllersByDNS, c.LocateInterval = true, time.Hour.Milliseconds()
 		c.ControllerAddr = fmt.Sprintf("localhost:%d", g.Controller.Addr().Port())
@@ -234,7 +237,7 @@ func TestControllersOfDNS(t *testing.T) {
 		t.Errorf("with another address there are %v", got)
 	}
 	r.setControllers([]string{here})
-	eventually(t, "the address that does not answer is forgotten", func() bool { return slices.Equal(known(), []string{here}) })
+	brokertest.Eventually(t, "the address that does not respond is forgotten", func() bool { return slices.Equal(known(), []string{here}) })
 
 	find := func(_ context.Context, host string) ([]string, error) {
 		return map[string][]string{"both": {"fd00::1", "10.0.0.2", "10.0.0.1"}, "new": {"fd00::1"}}[host], nil
@@ -250,7 +253,7 @@ func TestControllersOfDNS(t *testing.T) {
 // service of Kubernetes does.
 func TestServiceOfControllers(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	follower := remoting.NewServer(remoting.ServerOptions{})
 	service, err := follower.Listen("127.0.0.1:0")
 	own, err2 := follower.Listen("127.0.0.1:0")
@@ -264,7 +267,7 @@ func TestServiceOfControllers(t *testing.T) {
 	})
 	p := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.ControllerAddr, c.LocateInterval = service.String(), 10 }))
 	p.Send("T", 0, "m", "")
-	eventually(t, "only the controllers themselves get heartbeats", func() bool {
+	brokertest.Eventually(t, "only the controllers themselves get heartbeats", func() bool {
 		return !slices.ContainsFunc(p.b.replica.manager.currentLinks(), func(l *controllerLink) bool { return l.addr == service.String() })
 	})
 }
@@ -272,22 +275,22 @@ func TestServiceOfControllers(t *testing.T) {
 // TestOtherControllers changes controllerAddr while the broker runs.
 func TestOtherControllers(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.LocateInterval = 10 }))
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "controllerAddr=127.0.0.1:1;%s\n", g.Controller.Addr()))
-	eventually(t, "heartbeats to both", func() bool { return len(p.b.replica.manager.currentLinks()) == 2 })
+	brokertest.Eventually(t, "heartbeats to both", func() bool { return len(p.b.replica.manager.currentLinks()) == 2 })
 }
 
 // TestControllerClosesConnections: a controller that ends each connection is not called again without a pause.
 func TestControllerClosesConnections(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(storetest.TempDir(t))
-	cfg.EnableControllerMode, cfg.ControllerAddr = true, StartClosingServer(t)
+	cfg := brokertest.Config(storetest.TempDir(t))
+	cfg.EnableControllerMode, cfg.ControllerAddr = true, brokertest.StartClosingServer(t)
 	live, client := conf.NewLive(&cfg, nil), remoting.NewClient(remoting.ClientOptions{})
 	r := New(Deps{Config: live, Role: role.New(live), Client: peers.Client{Client: client}, Identity: newIdentity(vfs.OS, &cfg)}).manager
 	l := &controllerLink{r: r, addr: cfg.ControllerAddr, wakeup: make(chan struct{}, 1)}
 	if err := l.poll(t.Context()); err == nil {
-		t.Error("it has answered")
+		t.Error("it has responded")
 	}
 	client.Close() // waits until all OnClose callbacks have run
 	if len(l.wakeup) > 0 || len(r.wakeup) > 0 {
@@ -298,21 +301,21 @@ func TestControllerClosesConnections(t *testing.T) {
 // TestRestartInTurn: a master that is stopped right after its replica has come back lets it catch up.
 func TestRestartInTurn(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	old, next := startWith(t, g.ReplicaConfig()), startWith(t, g.ReplicaConfig())
 	old.Send("T", 0, "m0", "")
-	eventually(t, "a replica connects", func() bool { return len(old.b.ha.Status().Connections) > 0 })
+	brokertest.Eventually(t, "a replica connects", func() bool { return len(old.b.ha.Status().Connections) > 0 })
 	old.b.replica.manager.handoverTimeout = time.Minute // the replica may be slow to catch up
 	old.close()
-	eventually(t, "another master", next.isMaster)
-	next.WantBodies(NumberedBodies(0, 1))
+	brokertest.Eventually(t, "another master", next.isMaster)
+	next.WantBodies(brokertest.NumberedBodies(0, 1))
 }
 
 // TestForgottenReplica: controllers that do not know a replica have lost their
 // metadata, or are others; the broker names the files that are concerned.
 func TestForgottenReplica(t *testing.T) {
 	t.Parallel()
-	p := startWith(t, StartGroup(t).ReplicaConfig())
+	p := startWith(t, brokertest.StartGroup(t).ReplicaConfig())
 	r := p.b.replica.manager
 	r.Identity.id.Store(77)
 	unknown := r.register(t.Context())

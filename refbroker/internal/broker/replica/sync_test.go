@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/broker/peers"
@@ -19,10 +20,10 @@ import (
 // store, and begun again at the same address.
 func TestOldMasterWithoutItsStore(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	p, empty := startWith(t, g.ReplicaConfig()), startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerName = "broker-e" }))
 	p.Send("T", 0, "m", "")
-	eventually(t, "the message", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
+	brokertest.Eventually(t, "the message", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
 	u := p.b.replica.slave
 	u.Role.Master().SetVerified(empty.b.Addr())
 	u.syncFromOldMaster()
@@ -35,28 +36,31 @@ func TestOldMasterWithoutItsStore(t *testing.T) {
 // the address of the master seems wrong, the slave starts.
 func TestForeignMaster(t *testing.T) {
 	t.Parallel()
-	names := StartNameServer(t)
-	master := startPeer(t, WithNameServer(names, OwnAddress))
-	eventually(t, "the name server knows it", func() bool { return master.b.registrar.RegisteredMaster(t.Context()) != "" })
+	names := brokertest.StartNameServer(t)
+	master := startPeer(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
+	brokertest.Eventually(t, "the name server knows it", func() bool { return master.b.registrar.RegisteredMaster(t.Context()) != "" })
 	master.Send("T", 0, "m", "")
 	resp, err := master.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{ // as if it had another one's address by now
 		Code: protocol.CodeRegisterBroker, Version: protocol.Version,
-		Fields: fields("clusterName", "DefaultCluster", "brokerName", "gone", "brokerAddr", master.b.Addr(), "brokerId", "0", "haServerAddr", master.b.role.HAAddr()),
+		Fields: brokertest.Fields("clusterName", "DefaultCluster", "brokerName", "gone", "brokerAddr", master.b.Addr(), "brokerId", "0", "haServerAddr", master.b.role.HAAddr()),
 	})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
-	startPeer(t, WithNameServer(names, func(c *config.Config) { c.BrokerName = "own" }))
+	startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) { c.BrokerName = "own" }))
 	slaves := []*peer{
-		startPeer(t, WithNameServer(names, func(c *config.Config) { AsSlave(c); c.BrokerName, c.HaMasterAddress = "own", master.b.role.HAAddr() })),
+		startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) {
+			brokertest.AsSlave(c)
+			c.BrokerName, c.HaMasterAddress = "own", master.b.role.HAAddr()
+		})),
 		startPeer(t, func(c *config.Config) {
-			AsSlave(c)
+			brokertest.AsSlave(c)
 			c.BrokerClusterName, c.HaMasterAddress = "another", master.b.role.HAAddr()
 		}),
-		startPeer(t, WithNameServer(names, func(c *config.Config) { AsSlave(c); c.BrokerName = "gone" })),
+		startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) { brokertest.AsSlave(c); c.BrokerName = "gone" })),
 	}
 	for _, slave := range slaves {
-		eventually(t, "the word that the master is another group's", func() bool {
+		brokertest.Eventually(t, "the word that the master is another group's", func() bool {
 			err := slave.b.replica.slave.connect(t.Context())
 			return err != nil && strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster, this slave is of ")
 		})
@@ -81,9 +85,9 @@ func scriptedMaster(t *testing.T, pages []sentPage, skips *[]string) string {
 		*skips = append(*skips, strings.Clone(skip))
 		var answer protocol.Fields
 		if p.total > 0 {
-			answer = fields("totalTopicNum", strconv.Itoa(p.total))
+			answer = brokertest.Fields("totalTopicNum", strconv.Itoa(p.total))
 		}
-		respond(r, answer, &protocol.TopicConfigTable{DataVersion: protocol.DataVersion{Counter: int64(p.version)}, TopicConfigTable: NumberedTopics(p.from, p.to)})
+		respond(r, answer, &protocol.TopicConfigTable{DataVersion: protocol.DataVersion{Counter: int64(p.version)}, TopicConfigTable: brokertest.NumberedTopics(p.from, p.to)})
 	})
 	at, err := s.Listen("127.0.0.1:0")
 	if err != nil {
@@ -146,7 +150,7 @@ func TestOlderIn(t *testing.T) {
 		{protocol.RespPullOffsetMoved, 8, 9, 8},
 		{protocol.RespPullOffsetMoved, 0, 0, store.NoLimit},
 	} {
-		resp := &protocol.Command{Status: row.code, Fields: fields("suggestWhichBrokerId", "0", "minOffset", "0",
+		resp := &protocol.Command{Status: row.code, Fields: brokertest.Fields("suggestWhichBrokerId", "0", "minOffset", "0",
 			"nextBeginOffset", number(row.next), "maxOffset", number(row.most))}
 		if _, next, err := decodeCompacted(resp, 7); next != row.want || err != nil {
 			t.Errorf("%+v: goes on at %d, %v", row, next, err)

@@ -11,22 +11,22 @@ import (
 // TestLease simulates the responses of three controllers, second by second.
 func TestLease(t *testing.T) {
 	t.Parallel()
-	type answer struct {
+	type response struct {
 		from  string
 		leads bool
 	}
 	for _, tc := range []struct {
-		name    string
-		answers [][]answer // by second
-		want    int        // seconds that the lease holds after them
+		name      string
+		responses [][]response // by second
+		want      int          // seconds that the lease holds after them
 	}{
-		{"no answer", nil, 0},
-		{"only the leader", [][]answer{{{"a", true}}}, 0},
-		{"a majority without the leader", [][]answer{{{"b", false}, {"c", false}}}, 0},
-		{"a majority with the leader", [][]answer{{{"a", true}, {"b", false}}}, 9},
-		{"then the leader alone", [][]answer{{{"a", true}, {"b", false}}, {{"a", true}}, {{"a", true}}}, 7},
-		{"then the others alone", [][]answer{{{"a", true}, {"b", false}, {"c", false}}, {{"b", false}, {"c", false}}}, 8},
-		{"another leads", [][]answer{{{"a", true}, {"b", false}}, {{"a", false}, {"b", true}}}, 9},
+		{"no response", nil, 0},
+		{"only the leader", [][]response{{{"a", true}}}, 0},
+		{"a majority without the leader", [][]response{{{"b", false}, {"c", false}}}, 0},
+		{"a majority with the leader", [][]response{{{"a", true}, {"b", false}}}, 9},
+		{"then the leader alone", [][]response{{{"a", true}, {"b", false}}, {{"a", true}}, {{"a", true}}}, 7},
+		{"then the others alone", [][]response{{{"a", true}, {"b", false}, {"c", false}}, {{"b", false}, {"c", false}}}, 8},
+		{"another leads", [][]response{{{"a", true}, {"b", false}}, {{"a", false}, {"b", true}}}, 9},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -36,7 +36,7 @@ func TestLease(t *testing.T) {
 				l.SetControllerCount(5, false)
 				l.SetControllerCount(3, false) // the settings have changed
 				l.SetControllerCount(1, true)  // DNS leaves out the others
-				for i, second := range tc.answers {
+				for i, second := range tc.responses {
 					if i > 0 {
 						time.Sleep(time.Second)
 					}
@@ -76,7 +76,7 @@ func TestExpiredLease(t *testing.T) {
 			t.Error("the lease is back without a question")
 		}
 		if l.Confirm(sentAt); l.Valid() {
-			t.Error("an answer from before the pause brought it back")
+			t.Error("a response from before the pause brought it back")
 		}
 		time.Sleep(time.Second)
 		if l.Confirm(time.Now()); !l.Valid() {

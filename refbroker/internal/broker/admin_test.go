@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -24,7 +25,7 @@ func TestResetOffset(t *testing.T) {
 	}
 	all := p.PullAll("T", 1, 4)
 	p.b.tables.Groups.GetOrCreate("g")
-	other := p.goPull(PullHeader("h", "T", 1, 4, time.Minute, "*")) // of a group that is not reset
+	other := p.goPull(brokertest.PullHeader("h", "T", 1, 4, time.Minute, "*")) // of a group that is not reset
 	reset := func(kv ...string) *protocol.Command {
 		return p.Call(protocol.CodeInvokeBrokerToResetOffset, fields(append([]string{"topic", "T", "group", "g", "isForce", "true"}, kv...)...), nil)
 	}
@@ -38,7 +39,7 @@ func TestResetOffset(t *testing.T) {
 		{"by time", []string{"timestamp", strconv.FormatInt(all[3].StoreTimestamp+1000, 10)}, 4},
 		{"one queue", []string{"timestamp", "0", "queueId", "1", "offset", "3"}, 3},
 	} {
-		waiting := p.goPull(PullHeader("g", "T", 1, 4, time.Minute, "*"))
+		waiting := p.goPull(brokertest.PullHeader("g", "T", 1, 4, time.Minute, "*"))
 		p.awaitHeldPulls(2)
 		resp := reset(tc.kv...)
 		var body protocol.ResetOffsetBody
@@ -46,7 +47,7 @@ func TestResetOffset(t *testing.T) {
 			t.Fatalf("%s: code %d %s, %v", tc.name, resp.Status, resp.Remark, err)
 		}
 		if got := body.OffsetTable[protocol.MessageQueue{Topic: "T", BrokerName: "broker-t", QueueID: 1}]; got != tc.want {
-			t.Errorf("%s: answer says %d, want %d", tc.name, got, tc.want)
+			t.Errorf("%s: response says %d, want %d", tc.name, got, tc.want)
 		}
 		if got := <-waiting; got.Code != 21 || got.Header.NextBeginOffset != tc.want {
 			t.Errorf("%s: waiting pull got code %d, next %d; want 21, %d", tc.name, got.Code, got.Header.NextBeginOffset, tc.want)
@@ -116,7 +117,7 @@ func TestConsumeStats(t *testing.T) {
 		p.Send("T", 0, "m", "")
 	}
 	all := p.PullAll("T", 0, 5)
-	p.Pull(PullHeader("g", "T", 0, 0, 0, "*"))
+	p.Pull(brokertest.PullHeader("g", "T", 0, 0, 0, "*"))
 	p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
 	var stats protocol.ConsumeStats
 	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumeStats, fields("consumerGroup", "g"), nil).Body, &stats); err != nil {
@@ -196,7 +197,7 @@ func TestTopicsOfConsumeStats(t *testing.T) {
 		p.Send(topic, 0, "m", "")
 		p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: topic, Group: "g"}, 0, 1)
 	}
-	p.Pull(PullHeader("g", "Pulled", 0, 0, 0, "*"))
+	p.Pull(brokertest.PullHeader("g", "Pulled", 0, 0, 0, "*"))
 	m := p.member()
 	check := func(what string, f protocol.Fields, want ...string) {
 		t.Helper()
@@ -428,7 +429,7 @@ func TestRelay(t *testing.T) {
 	p.heartbeat(p.member().c, "knows no such request", "g", "CLUSTERING")
 	resp := p.MustCall(protocol.CodeConsumeMessageDirectly, fields("consumerGroup", "g", "clientId", "a", "msgId", sent.MsgID, "topic", "T"), nil)
 	if string(resp.Body) != "wanted at broker-t" {
-		t.Errorf("consumer answered %s", resp.Body)
+		t.Errorf("consumer responded %s", resp.Body)
 	}
 	resp = p.MustCall(protocol.CodeInvokeBrokerToGetConsumerStatus, fields("topic", "T", "group", "g"), nil)
 	if want := `{"consumerTable":{"a":{{"brokerName":"broker-t","queueId":0,"topic":"T"}:7}}}`; string(resp.Body) != want {
@@ -498,6 +499,56 @@ func TestOffsetsStayInOrder(t *testing.T) {
 		resp := p.MustCall(protocol.CodeQueryConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0"), nil)
 		if at, _ := resp.Fields.Get("offset"); at != "0" {
 			t.Fatalf("the group is at %s", at)
+		}
+	}
+}
+
+// TestNoOpRequestsFail: requests that cannot have their effect do not report success.
+func TestNoOpRequestsFail(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
+	p.Send("T", 0, "m", "")
+	p.MustCall(protocol.CodeAuthCreateUser, fields("username", "ann"), &protocol.UserInfo{Password: "1"})
+	acl := func(policy string, resources ...string) *protocol.ACLInfo {
+		list := &protocol.ACLInfo{Subject: "User:ann", Policies: []protocol.PolicyInfo{{PolicyType: policy}}}
+		for _, r := range resources {
+			list.Policies[0].Entries = append(list.Policies[0].Entries, protocol.PolicyEntryInfo{Resource: r, Actions: []string{"Pub"}, Decision: "Deny"})
+		}
+		return list
+	}
+	p.MustCall(protocol.CodeAuthCreateACL, nil, acl("Default", "Topic:a", "Topic:b"))
+	p.MustCall(protocol.CodeAuthDeleteACL, fields("subject", "User:ann", "resource", "Topic:a"), nil) // as Java's mqadmin sends it
+	ann, _ := p.b.User(t.Context(), "ann")
+	if left := ann.Policies[0].Entries; len(left) != 1 {
+		t.Errorf("entries of the default policy after one of two was deleted: %v", left)
+	}
+	light := protocol.NewSubscriptionGroupConfig("%LMQ%g")
+	for _, tt := range []struct {
+		code protocol.RequestCode
+		f    protocol.Fields
+		body any
+	}{
+		{protocol.CodeAuthDeleteACL, fields("subject", "User:ann", "resource", "Topic:c"), nil},
+		{protocol.CodeAuthDeleteACL, fields("subject", "User:ann", "resource", "Topic:b", "policyType", "Custom"), nil},
+		{protocol.CodeAuthDeleteUser, fields("username", "anne"), nil},
+		{protocol.CodeAuthCreateACL, nil, acl("Fallback", "Topic:a")},
+		{protocol.CodeAuthCreateACL, nil, acl("", "Topic:*-secret")},
+		{protocol.CodeAuthCreateACL, nil, acl("", "Topic:app-*-public*")},
+		{protocol.CodeAuthCreateACL, nil, acl("", "Topic:")},
+		{protocol.CodeUpdateBrokerConfig, nil, []byte("fileReservedTimes=1\n")},
+		{protocol.CodeCloneGroupOffset, fields("srcGroup", "typo", "destGroup", "g", "topic", "T"), nil},
+		{protocol.CodeInvokeBrokerToResetOffset, fields("topic", "T", "group", "TOOLS_CONSUMER", "timestamp", "0", "queueId", "99", "offset", "0"), nil},
+		{protocol.CodeResetMasterFlushOffset, fields("masterFlushOffset", "5"), nil},
+		{protocol.CodeUpdateColdDataFlowCtrConfig, nil, []byte("g=many\n")},
+		{protocol.CodeRemoveColdDataFlowCtrConfig, nil, []byte("typo")},
+		{protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "typo", ConsumerGroup: "g", Mode: "POP"}},
+		{protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "no group", Mode: "POP"}},
+		{protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: "PUSH"}},
+		{protocol.CodeUpdateAndCreateTopic, fields("topic", "%LMQ%t", "readQueueNums", "4", "writeQueueNums", "4", "perm", "6"), nil},
+		{protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &light},
+	} {
+		if got := p.Call(tt.code, tt.f, tt.body); got.Status == protocol.RespSuccess || got.Remark == "" {
+			t.Errorf("%s %v %+v: code %d %q", tt.code.Name(), tt.f, tt.body, got.Status, got.Remark)
 		}
 	}
 }

@@ -14,57 +14,13 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/internal/controller"
-	"rmqbench/refbroker/internal/namesrv"
+	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store"
-	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/remoting"
 	"rmqbench/refbroker/statictopic"
 )
-
-// Group is a controller, a name server and replicas of one broker name.
-type Group struct {
-	T          *testing.T
-	NameServer *namesrv.NameServer
-	Settings   controller.Config
-	Controller *controller.Controller
-}
-
-func StartGroup(t *testing.T, change ...func(*controller.Config)) *Group {
-	t.Helper()
-	g := &Group{T: t, NameServer: StartNameServer(t), Settings: controller.DefaultConfig()}
-	cfg := &g.Settings
-	cfg.BindAddress, cfg.Peers, cfg.SelfID, cfg.StorePath = "127.0.0.1", "n0-127.0.0.1:0", "n0", storetest.TempDir(t)
-	for _, f := range change {
-		f(cfg)
-	}
-	g.StartController()
-	return g
-}
-
-func (g *Group) StartController() {
-	g.T.Helper()
-	c := controller.New(g.Settings, testLog(g.T))
-	if err := c.Start(); err != nil {
-		g.T.Fatal(err)
-	}
-	g.T.Cleanup(func() { c.Close() }) //nolint:errcheck // closed twice in some tests
-	g.Controller = c
-}
-
-// ReplicaConfig returns the settings of a replica.
-func (g *Group) ReplicaConfig(change ...func(*Config)) Config {
-	cfg := testConfig(storetest.TempDir(g.T))
-	cfg.EnableControllerMode, cfg.ControllerAddr, cfg.NamesrvAddr = true, g.Controller.Addr().String(), g.NameServer.Addr().String()
-	cfg.AllAckInSyncStateSet, cfg.SlaveSyncInterval, cfg.SlaveTimeout = true, 50, 60_000
-	for _, f := range change {
-		f(&cfg)
-	}
-	return cfg
-}
 
 func (p *peer) isMaster() bool { return p.b.role.IsMaster() }
 
@@ -77,29 +33,11 @@ func (p *peer) awaitInSync(n int) {
 	})
 }
 
-func NumberedBodies(from, to int) (all []string) {
-	for i := range to - from {
-		all = append(all, fmt.Sprint("m", from+i))
-	}
-	return all
-}
-
-func (p *peer) WantBodies(want []string) {
-	p.T.Helper()
-	var got []string
-	for _, m := range p.PullAll("T", 0, len(want)) {
-		got = append(got, string(m.Body))
-	}
-	if !slices.Equal(got, want) {
-		p.T.Errorf("%s has %q, want %q", p.b.Addr(), got, want)
-	}
-}
-
 // TestFailover kills and stops masters. Each time another replica has all acknowledged
 // messages, and an old master that comes back follows it.
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	configs := []Config{g.ReplicaConfig(), g.ReplicaConfig()}
 	peers := []*peer{startWith(t, configs[0]), nil}
 	peers[1] = startWith(t, configs[1])
@@ -129,7 +67,7 @@ func TestFailover(t *testing.T) {
 		took := time.Since(began)
 		ending.Wait()
 		t.Logf("kill=%v: another master after %s", kill, took.Round(time.Millisecond))
-		next.WantBodies(NumberedBodies(0, sent))
+		next.WantBodies(brokertest.NumberedBodies(0, sent))
 		if at := next.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0); at != int64(sent) && (kill || took < 200*time.Millisecond) { // otherwise the new master's request may have timed out
 			t.Errorf("kill=%v: the group's offset is %d, want %d", kill, at, sent)
 		}
@@ -156,7 +94,7 @@ func (p *peer) kill() {
 // does not count as being in sync.
 func TestMasterWithoutADisk(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	b, err := New(g.ReplicaConfig(func(c *Config) { c.FlushDiskType = store.SyncFlush }), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -171,18 +109,18 @@ func TestMasterWithoutADisk(t *testing.T) {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	old := &peer{T: t, b: b, Conn: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute})}
+	old := &peer{brokertest.NewClient(t, b, b.store), b}
 	t.Cleanup(func() { old.Conn.Close(); b.Close() }) //nolint:errcheck // its store cannot be closed cleanly
 	next := startWith(t, g.ReplicaConfig())
 	old.awaitInSync(2)
 	old.Send("T", 0, "m0", "")
 	broken.Store(true)
-	if code := old.TrySend(SendHeader("T", 1, ""), "lost").Status; code == protocol.RespSuccess {
+	if code := old.TrySend(brokertest.SendHeader("T", 1, ""), "lost").Status; code == protocol.RespSuccess {
 		t.Error("a message was acknowledged that is not on the disk")
 	}
 	eventually(t, "another master", next.isMaster)
 	eventually(t, "the old one follows", func() bool { return !b.role.IsMaster() })
-	next.WantBodies(NumberedBodies(0, 1))
+	next.WantBodies(brokertest.NumberedBodies(0, 1))
 	next.Send("T", 0, "m1", "")
 	next.awaitInSync(1)
 }
@@ -191,11 +129,11 @@ func TestMasterWithoutADisk(t *testing.T) {
 // possible successor has, and later none.
 func TestFence(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig(func(c *Config) {
 		c.ControllerHeartbeatTimeout, c.SlaveTimeout, c.AllAckInSyncStateSet = 60_000, 50, false
 	}))
-	eventually(t, "a lease", func() bool { return p.TrySend(SendHeader("T", 0, ""), "m0").Status == protocol.RespSuccess })
+	eventually(t, "a lease", func() bool { return p.TrySend(brokertest.SendHeader("T", 0, ""), "m0").Status == protocol.RespSuccess })
 	m := p.PullAll("T", 0, 1)[0]
 	if err := g.Controller.Close(); err != nil {
 		t.Fatal(err)
@@ -203,7 +141,7 @@ func TestFence(t *testing.T) {
 	set, epoch := p.b.ha.SyncStateSet()
 	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // a replica that never responds
 	eventually(t, "no acknowledgement", func() bool {
-		code := p.TrySend(SendHeader("T", 0, ""), "m").Status
+		code := p.TrySend(brokertest.SendHeader("T", 0, ""), "m").Status
 		if code == protocol.RespServiceNotAvailable {
 			t.Fatal("the master acknowledged alone for as long as its lease went on")
 		}
@@ -214,7 +152,7 @@ func TestFence(t *testing.T) {
 	}
 	p.b.role.Lease().BeforeHeartbeat(0) // the lease has expired
 	eventually(t, "the fence", func() bool {
-		resp := p.TrySend(SendHeader("T", 0, ""), "m")
+		resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "m")
 		return resp.Status == protocol.RespServiceNotAvailable && strings.Contains(resp.Remark, "lost its controllers")
 	})
 }
@@ -223,7 +161,7 @@ func TestFence(t *testing.T) {
 // broker, or if its log cannot be compared with the master's. The rejection does not remove the abort file.
 func TestRejectedStoreDirectories(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	for name, tc := range map[string]struct {
 		file, text string // the new content of a file; "" deletes it
 		want       string
@@ -247,7 +185,7 @@ func TestRejectedStoreDirectories(t *testing.T) {
 			if err := errors.Join(err, os.WriteFile(abort, nil, 0o600)); err != nil {
 				t.Fatal(err)
 			}
-			b, err := New(cfg, testLog(t))
+			b, err := New(cfg, brokertest.Log(t))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -268,7 +206,7 @@ func TestRejectedStoreDirectories(t *testing.T) {
 // would be master.
 func TestCopiedStoreDirectory(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	master := startWith(t, g.ReplicaConfig())
 	cfg := g.ReplicaConfig(func(c *Config) { c.ControllerHeartbeatTimeout = 100 })
 	if err := os.WriteFile(filepath.Join(cfg.StorePathRootDir, "brokerIdentity"), []byte("DefaultCluster#broker-t#1"), 0o600); err != nil {
@@ -290,7 +228,7 @@ func TestCopiedStoreDirectory(t *testing.T) {
 // stopped before it has a role.
 func TestUncleanMarkSurvivesStop(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	cfg := g.ReplicaConfig()
 	startWith(t, cfg).close()
 	if err := os.WriteFile(filepath.Join(cfg.StorePathRootDir, "abort"), nil, 0o600); err != nil {
@@ -298,7 +236,7 @@ func TestUncleanMarkSurvivesStop(t *testing.T) {
 	}
 	busy := cfg
 	busy.HAListenPort = int(g.Controller.Addr().Port())
-	b, err := New(busy, testLog(t))
+	b, err := New(busy, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -322,7 +260,7 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 	for _, heard := range []bool{true, false} {
 		t.Run(fmt.Sprint("heard=", heard), func(t *testing.T) {
 			t.Parallel()
-			g := StartGroup(t)
+			g := brokertest.StartGroup(t)
 			never := func(c *Config) { c.SlaveSyncInterval = time.Hour.Milliseconds() }
 			configs := []Config{g.ReplicaConfig(never), g.ReplicaConfig(never)}
 			old := startWith(t, configs[0])
@@ -364,7 +302,7 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 // TestSlaveLeaves: no send fails when a slave stops or dies, even with allAckInSyncStateSet.
 func TestSlaveLeaves(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	master := startWith(t, g.ReplicaConfig())
 	cfg := g.ReplicaConfig()
 	for _, kill := range []bool{false, true} {
@@ -398,7 +336,7 @@ func TestSlaveLeaves(t *testing.T) {
 // sync have it under its own topic.
 func TestDeliveryWaitsForReplicas(t *testing.T) {
 	t.Parallel()
-	g := StartGroup(t)
+	g := brokertest.StartGroup(t)
 	master := startWith(t, g.ReplicaConfig())
 	startWith(t, g.ReplicaConfig())
 	master.awaitInSync(2)
@@ -415,4 +353,38 @@ func TestDeliveryWaitsForReplicas(t *testing.T) {
 	master.b.ha.SetSyncStateSet(set, epoch+2)
 	eventually(t, "the end of the delivery", func() bool { next, _ := master.b.delay.Progress(1); return next == 1 })
 	master.WantBodies([]string{"later"})
+}
+
+// TestDelayedMessagesAcrossFailover: a master gets delayed messages and delivers some of them. Its successor
+// delivers the others, and none twice.
+func TestDelayedMessagesAcrossFailover(t *testing.T) {
+	t.Parallel()
+	g := brokertest.StartGroup(t)
+	soon := func(c *Config) { c.MessageDelayLevel, c.SlaveSyncInterval = "1s 8s", 20 }
+	master, slave := startWith(t, g.ReplicaConfig(soon)), startWith(t, g.ReplicaConfig(soon))
+	master.awaitInSync(2)
+	send := func(when, level string, after time.Duration) {
+		master.Send("T", 0, "delayed "+when, props("DELAY", level))
+		master.Send("T", 0, "timed "+when, props("TIMER_DELIVER_MS", number(time.Now().Add(after).UnixMilli()), "UNIQ_KEY", protocol.NewUniqKey()))
+	}
+	send("early", "1", time.Second)
+	want := []string{"delayed early", "delayed late", "timed early", "timed late"}
+	eventually(t, "the early ones", func() bool { return master.b.store.MaxOffset("T", 0) == 2 })
+	eventually(t, "the slave knows that", func() bool {
+		next, _ := slave.b.delay.Progress(0)
+		return next == 1 && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
+	})
+	send("late", "2", 8*time.Second)
+	master.kill()
+	eventually(t, "another master", slave.isMaster)
+	eventually(t, "the late ones", func() bool { return slave.b.store.MaxOffset("T", 0) >= 4 })
+	time.Sleep(100 * time.Millisecond) // time for duplicates to arrive
+	var got []string
+	for _, m := range slave.Pull(brokertest.PullHeader("reader", "T", 0, 0, 0, "*")).Messages {
+		got = append(got, string(m.Body))
+	}
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		t.Errorf("delivered %q, want %q", got, want)
+	}
 }
