@@ -114,7 +114,7 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 	s := &doc.Section{ID: "environment", Title: l.Sprintf("Environment and settings"), Facts: []doc.Fact{
 		{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)}, {l.Sprintf("CPU"),
 			present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
-		{l.Sprintf("Memory"), locale.Bytes(e.MemoryBytes)}, {l.Sprintf("Filesystem of the nodes' data"),
+		{l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)}, {l.Sprintf("Filesystem of the nodes' data"),
 			present.OrUnknown(l, e.Filesystem)}, {l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
 		{"rmqbench", present.OrUnknown(l, describeBinary(&run.Tool))}, {"Go", present.OrUnknown(l, run.Tool.Go)},
 		{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)}, {l.Sprintf("SHA-256 of the workload"),

@@ -180,7 +180,7 @@ func machineSection(l locale.Language, c *results.Capacity) *doc.Section {
 		return nil
 	}
 	return &doc.Section{ID: "machine", Title: l.Sprintf("Machine"), Facts: []doc.Fact{
-		{l.Sprintf("CPU"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"), locale.Bytes(e.MemoryBytes)},
+		{l.Sprintf("CPU"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)},
 		{l.Sprintf("System"), locale.Clean(e.OS)}, {l.Sprintf("Kernel"), locale.Clean(e.Kernel)}, {l.Sprintf("File system"), present.OrUnknown(l, e.Filesystem)},
 	}}
 }

@@ -115,7 +115,7 @@ func warnDifferentLoads(l locale.Language, all []*timeline.Timeline) []string {
 
 // Machine describes a machine. Runs are comparable only if their descriptions are equal.
 func Machine(e results.Environment) string {
-	return fmt.Sprintf("%s, %s, %s, %s", e.CPU, results.CoresOf(e.Cores, e.CPULimit), locale.Bytes(e.MemoryBytes), e.Kernel)
+	return fmt.Sprintf("%s, %s, %s, %s", e.CPU, results.CoresOf(e.Cores, e.CPULimit), present.Memory(locale.English, e.MemoryBytes), e.Kernel)
 }
 
 // warnIfDifferent returns a sentence when of is not the same for all runs.

@@ -144,3 +144,11 @@ func shellQuote(s string) string {
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
+
+// Memory formats the memory of a machine, which is 0 where it cannot be measured.
+func Memory(l locale.Language, bytes int64) string {
+	if bytes == 0 {
+		return l.Sprintf("not measured")
+	}
+	return locale.Bytes(bytes)
+}
