@@ -12,47 +12,53 @@ import (
 	"testing"
 )
 
-// Imports go one way: a package matched by from imports, of this module, only
-// what to matches. The first rule that matches a package counts; a name with
-// /... stands for everything below it too. See docs/design.md, section 2.
-var importRules = []struct {
-	from string
-	to   []string
-}{
-	{"cmd/...", []string{"..."}},
-	{"test/...", []string{"..."}},
-	{"results/...", []string{"results/..."}},
-	{"report/...", []string{"report/...", "results"}},
-	{"profiles", []string{"profiles/faults"}},
-	{"profiles/faults", nil},
-	{"profiles/profilestest", []string{"profiles"}},
-	{"workloads", []string{"profiles/faults"}},
-	{"workloads/judge", []string{"workloads", "results"}},
-	{"workloads/load/...", []string{"workloads", "workloads/driver", "workloads/judge", "profiles", "profiles/faults", "results"}},
-	{"workloads/capacity", []string{"results"}},
-	{"workloads/calibrate", []string{"workloads/load", "workloads/driver", "workloads/driver/wire", "refbroker/protocol", "refbroker/remoting", "results"}},
-	{"workloads/driver", nil},
-	{"workloads/driver/wire/...", []string{"workloads/driver", "refbroker/protocol", "refbroker/remoting"}},
-	{"workloads/driver/clientgo/...", []string{"workloads/driver"}},
-	{"refbroker/protocol", nil},
-	{"refbroker/internal/budget", nil},
-	{"refbroker/remoting", []string{"refbroker/internal/budget", "refbroker/internal/conf", "refbroker/protocol"}},
-	{"refbroker/filter", nil},
-	{"refbroker/statictopic", []string{"refbroker/protocol"}},
-	{"refbroker/internal/vfs", nil},
-	{"refbroker/internal/conf", []string{"refbroker/protocol"}},
-	{"refbroker/internal/compact", []string{"refbroker/internal/vfs", "refbroker/protocol"}},
-	{"refbroker/internal/store/...", []string{"refbroker/internal/store/...", "refbroker/internal/compact", "refbroker/internal/vfs", "refbroker/internal/conf", "refbroker/protocol"}},
-	{"refbroker/internal/timer", []string{"refbroker/internal/store", "refbroker/internal/vfs", "refbroker/internal/conf", "refbroker/protocol"}},
-	{"refbroker/internal/ha/...", []string{"refbroker/internal/store", "refbroker/internal/vfs", "refbroker/internal/conf", "refbroker/protocol", "refbroker/remoting"}},
-	{"refbroker/internal/broker/...", []string{"refbroker/internal/broker/...", "refbroker/internal/budget", "refbroker/internal/auth", "refbroker/internal/exporter", "refbroker/filter", "refbroker/internal/timer", "refbroker/internal/ha", "refbroker/internal/store", "refbroker/internal/vfs", "refbroker/internal/conf", "refbroker/protocol", "refbroker/remoting", "refbroker/statictopic"}},
-	{"refbroker/internal/controller", []string{"refbroker/internal/budget", "refbroker/internal/exporter", "refbroker/internal/vfs", "refbroker/internal/conf", "refbroker/protocol", "refbroker/remoting"}},
-	{"refbroker/internal/proxy/v2", nil},
-	{"refbroker/internal/proxy/...", []string{"refbroker/internal/budget", "refbroker/internal/proxy/v2", "refbroker/internal/auth", "refbroker/internal/exporter", "refbroker/internal/conf", "refbroker/protocol", "refbroker/remoting", "refbroker/statictopic"}},
-	{"refbroker/internal/...", []string{"refbroker/internal/budget", "refbroker/internal/vfs", "refbroker/internal/conf", "refbroker/protocol", "refbroker/remoting"}},
-	{"refbroker/cli", []string{"refbroker/internal/...", "refbroker/protocol", "refbroker/remoting"}},
-	{"refbroker", []string{"refbroker/internal/..."}},
+// importRules are the walls of docs/design.md. A package that matches from may import, of this
+// module, only the packages that match one of the space-separated patterns in to. The first
+// matching rule applies, and a pattern that ends in /... also matches everything below it.
+var importRules = []struct{ from, to string }{
+	{"cmd/...", "..."},
+	{"test/...", "..."},
+	{"results/...", "results/..."},
+	{"report/...", "report/... results"},
+
+	{"profiles/faults", ""},
+	{"profiles/strictyaml", ""},
+	{"profiles/internal/rocketmq", "profiles/... " + clientPackages},
+	{"profiles/...", "profiles/... refbroker/admin"},
+
+	// The engine knows no protocol: it reaches a cluster through a driver.
+	{"workloads", "profiles/faults profiles/strictyaml"},
+	{"workloads/driver/wire", "workloads workloads/driver workloads/driver/rocketmq " + clientPackages},
+	{"workloads/driver/...", "workloads workloads/driver workloads/driver/rocketmq"},
+	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger profiles profiles/faults " + enginePackages},
+	{"workloads/runner", "workloads/... profiles/... results/... refbroker/filter"},
+	{"workloads/capacity", "workloads/... profiles results"},
+	{"workloads/calibrate", "workloads/... results " + clientPackages},
+	{"workloads/...", enginePackages},
+
+	{"refbroker", "refbroker/internal/... " + clientPackages},
+	{"refbroker/cli", "refbroker/internal/... " + clientPackages},
+	{"refbroker/remoting", basePackages},
+	{"refbroker/internal/broker", "refbroker/internal/broker/... " + brokerPackages},
+	{"refbroker/internal/broker/...", "refbroker/internal/broker/*/... " + brokerPackages},
+	{"refbroker/internal/controller", nodePackages},
+	{"refbroker/internal/namesrv", nodePackages},
+	{"refbroker/internal/proxy/...", "refbroker/internal/proxy/v2 " + nodePackages},
+	{"refbroker/internal/store/...", "refbroker/internal/store/... refbroker/internal/compact " + basePackages},
+	{"refbroker/internal/timer", "refbroker/internal/store " + basePackages},
+	{"refbroker/internal/ha", "refbroker/internal/store " + basePackages},
+	{"refbroker/internal/...", basePackages},
+	{"refbroker/...", "refbroker/protocol/..."},
 }
+
+const (
+	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting"
+	enginePackages = "workloads workloads/driver workloads/payload workloads/internal/... results"
+	basePackages   = "refbroker/protocol/... refbroker/internal/budget refbroker/internal/conf refbroker/internal/jsonfile " +
+		"refbroker/internal/task refbroker/internal/vfs refbroker/internal/vnet"
+	nodePackages   = basePackages + " " + clientPackages + " refbroker/statictopic refbroker/internal/auth refbroker/internal/exporter"
+	brokerPackages = nodePackages + " refbroker/filter refbroker/internal/ha refbroker/internal/store refbroker/internal/timer"
+)
 
 type goPackage struct {
 	ImportPath string
@@ -90,8 +96,12 @@ func packages(t *testing.T) []goPackage {
 	return all
 }
 
-// matches reports whether a package path, relative to the module, is named by pattern.
+// matches reports whether pattern matches a package path that is relative to the module. A
+// pattern that ends in /*/... matches only the packages below a directory.
 func matches(pattern, path string) bool {
+	if parent, ok := strings.CutSuffix(pattern, "*/..."); ok {
+		return strings.HasPrefix(path, parent)
+	}
 	if below, ok := strings.CutSuffix(pattern, "..."); ok {
 		return path == strings.TrimSuffix(below, "/") || strings.HasPrefix(path, below)
 	}
@@ -108,7 +118,7 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 		for _, imported := range imports {
 			path, ours := strings.CutPrefix(imported, "rmqbench/")
 			allowed := func(pattern string) bool { return matches(pattern, path) }
-			if ours && !slices.ContainsFunc(rule.to, allowed) {
+			if ours && !slices.ContainsFunc(strings.Fields(rule.to), allowed) {
 				bad = append(bad, path)
 			}
 		}
@@ -135,7 +145,7 @@ func TestImportsGoOneWay(t *testing.T) {
 	}
 }
 
-// The rules find what they are there to find.
+// TestImportRules checks that the rules reject what they are meant to.
 func TestImportRules(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
@@ -151,6 +161,9 @@ func TestImportRules(t *testing.T) {
 		{"workloads/load", "rmqbench/profiles", false},
 		{"workloads/load", "rmqbench/refbroker/remoting", true},
 		{"workloads/load", "rmqbench/workloads/driver/wire", true},
+		{"workloads/ledger", "rmqbench/refbroker/protocol", true},
+		{"workloads/runner", "rmqbench/refbroker/protocol", true},
+		{"workloads/runner", "rmqbench/report", true},
 		{"workloads/calibrate", "rmqbench/workloads/load", false},
 		{"workloads/calibrate", "rmqbench/profiles", true},
 		{"workloads/driver/wire", "rmqbench/refbroker/remoting", false},
@@ -159,6 +172,8 @@ func TestImportRules(t *testing.T) {
 		{"refbroker/internal/store", "rmqbench/refbroker/internal/vfs", false},
 		{"refbroker/internal/store", "rmqbench/refbroker/remoting", true},
 		{"refbroker/internal/broker", "rmqbench/refbroker/internal/store", false},
+		{"refbroker/internal/broker/pop", "rmqbench/refbroker/internal/broker", true},
+		{"refbroker/internal/broker/pop", "rmqbench/refbroker/internal/broker/meta", false},
 		{"refbroker/internal/namesrv", "rmqbench/refbroker/internal/broker", true},
 		{"refbroker/protocol", "rmqbench/refbroker/remoting", true},
 		{"refbroker", "rmqbench/workloads", true},
@@ -189,7 +204,7 @@ func TestTopLevel(t *testing.T) {
 	t.Parallel()
 	allowed := []string{
 		"cmd", "refbroker", "workloads", "report", "profiles", "results", "test", "docs", ".ci", ".github",
-		"go.mod", "go.sum", "README.md", "LICENSE", "Makefile", ".gitignore", ".golangci.yml",
+		"go.mod", "go.sum", "README.md", "README.zh-CN.md", "LICENSE", "Makefile", ".gitignore", ".golangci.yml",
 	}
 	for _, file := range tracked(t) {
 		top, _, _ := strings.Cut(file, "/")
