@@ -46,7 +46,7 @@ var javaClasses = map[string]any{
 	"body.ConsumerConnection": protocol.ConsumerConnection{}, "body.ProducerConnection": protocol.ProducerConnection{},
 	"body.ResetOffsetBody": protocol.ResetOffsetBody{}, "body.ConsumerRunningInfo": protocol.ConsumerRunningInfo{},
 	"body.BrokerStatsData": protocol.BrokerStatsData{}, "body.ConsumeStatsList": protocol.ConsumeStatsList{}, "body.HARuntimeInfo": protocol.HARuntimeInfo{},
-	"body.SubscriptionGroupList": protocol.SubscriptionGroupList{}, "body.UserInfo": protocol.UserInfo{}, "body.ACLInfo": protocol.ACLInfo{},
+	"body.SubscriptionGroupList": protocol.SubscriptionGroupList{}, "body.UserInfo": protocol.UserInfo{}, "body.AclInfo": protocol.ACLInfo{},
 }
 
 // oracle collects files for Java to read.
