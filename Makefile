@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build test test-java race lint bench failover compare-java soak fuzz-short images clean
+.PHONY: build test test-java cross portable race lint bench failover compare-java soak fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -17,6 +17,15 @@ JAVA_TESTS = $(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(JAVA_FILES) | cut -d 
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools; needs Java
 	@$(GO) test -tags java -p 1 -timeout 20m -run '^($(JAVA_TESTS))$$' $(sort $(dir $(JAVA_FILES)))
 
+# vet needs only the types of dependencies, so they are compiled without optimization.
+cross: ## vet for the platforms that are compiled but not tested
+	for platform in darwin/arm64 darwin/amd64 linux/arm64; do \
+	  GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) vet -gcflags='all=-N -l -dwarf=false' ./... || exit; \
+	done
+
+portable: ## the short tests on Linux, with the code that replaces Linux-only calls on macOS
+	$(GO) test -tags portable -short ./...
+
 race: ## the short tests under the race detector
 	$(GO) test -race -short -timeout 15m ./...
 
@@ -29,7 +38,7 @@ bin/golangci-lint: .ci/tools/go.mod .ci/tools/go.sum
 bench: ## Go against Java, alternating, medians and ratios; needs Java, takes some minutes
 	$(GO) run ./test/bench
 
-failover: build ## Go against Java, twelve faults of each kind by either driver; needs Java, takes some hours, goes on where it was
+failover: build ## Go against Java, twelve faults of each kind with both drivers; needs Java, takes hours, resumes
 	bin/rmqbench run failover.yaml --profile go-controller,java-controller --driver client-go,wire --repeat 4 --out results/runs/failover --resume \
 	  --set stop=63s --set freeze=127s --set round=190s --set length=570s
 
@@ -37,7 +46,7 @@ ONLY ?= *
 REPEAT ?= 5
 SCALE ?= 1
 FOR ?= 0s
-compare-java: build ## the page docs/java.md: workloads and bench on Go and on Java; goes on where it was; ONLY=flashsale REPEAT=4 FOR=50m make less of it
+compare-java: build ## the page docs/java.md: workloads and bench on Go and on Java; resumes; ONLY=flashsale REPEAT=4 FOR=50m shorten it
 	$(GO) run ./test/bench page -only '$(ONLY)' -repeat $(REPEAT) -scale $(SCALE) -for $(FOR)
 
 soak: ## the long tests, which print what they counted; needs Java

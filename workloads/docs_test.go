@@ -14,6 +14,7 @@ import (
 )
 
 const (
+	reference      = "../docs/workload-keys.md"
 	manual         = "../docs/workloads.md"
 	migrationGuide = "../docs/other-benchmarks.md"
 )
@@ -65,7 +66,6 @@ func TestDocumentation(t *testing.T) {
 			t.Errorf("%v\nin:\n%s", err, text)
 		}
 	}
-	text, _, _ := strings.Cut(raw, "## Reference")
 	words := slices.Concat(distNames(), kinds("content"), kinds("keys"), opMetrics, ledgerMetrics, phaseMetrics, ops, comparisons, placeholders, faultActions)
 	for _, gap := range gapMetrics { // ordinary words: they have to be there as names
 		words = append(words, "`"+gap+"`")
@@ -77,7 +77,7 @@ func TestDocumentation(t *testing.T) {
 		words = append(words, e.Name)
 	}
 	for _, word := range words {
-		if !strings.Contains(text, word) {
+		if !strings.Contains(raw, word) {
 			t.Errorf("docs/workloads.md says nothing about %q", word)
 		}
 	}
@@ -99,26 +99,26 @@ const (
 	referenceEnd   = "<!-- reference: end -->\n"
 )
 
-// TestDocsReference checks that the tables at the end of the manual match the schema.
+// TestDocsReference checks that the tables of the reference match the schema.
 func TestDocsReference(t *testing.T) {
-	raw, err := os.ReadFile(manual)
+	raw, err := os.ReadFile(reference)
 	if err != nil {
 		t.Fatal(err)
 	}
 	before, rest, ok := strings.Cut(string(raw), referenceBegin)
 	was, after, ok2 := strings.Cut(rest, referenceEnd)
 	if !ok || !ok2 {
-		t.Fatal("docs/workloads.md has lost the marks around its reference")
+		t.Fatal("docs/workload-keys.md has lost the marks around its reference")
 	}
 	want := "\n" + referenceTables()
 	if *update {
-		if err := os.WriteFile(manual, []byte(before+referenceBegin+want+referenceEnd+after), 0o644); err != nil {
+		if err := os.WriteFile(reference, []byte(before+referenceBegin+want+referenceEnd+after), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
 	if diff := cmp.Diff(want, was); diff != "" {
-		t.Errorf("the reference is not that of the schema (-schema +manual); write it with -update:\n%s", diff)
+		t.Errorf("the reference is not that of the schema (-schema +reference); write it with -update:\n%s", diff)
 	}
 }
 
@@ -127,7 +127,7 @@ func referenceTables() string {
 	var b strings.Builder
 	for _, name := range append([]string{""}, objects()...) {
 		def := definition(name)
-		fmt.Fprintf(&b, "### %s\n%s\n\n| key | value | default | |\n|---|---|---|---|\n", heading(def.at("title").text()), def.at("description").text())
+		fmt.Fprintf(&b, "## %s\n%s\n\n| key | value | default | |\n|---|---|---|---|\n", heading(def.at("title").text()), def.at("description").text())
 		for _, key := range keysOf(name) {
 			p := def.at("properties", key)
 			text := p.at("description").text()
@@ -138,7 +138,7 @@ func referenceTables() string {
 		}
 		b.WriteString("\n")
 	}
-	b.WriteString("### Values in the reference\n\n| | |\n|---|---|\n")
+	b.WriteString("## Values in the reference\n\n| | |\n|---|---|\n")
 	for _, name := range schemaRoot().at("$defs").keys {
 		if def := definition(name); len(keysOf(name)) == 0 && def.at("description") != nil {
 			fmt.Fprintf(&b, "| %s | %s |\n", def.at("title").text(), cell(def.at("description").text()))

@@ -29,7 +29,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, race]
+        target: [lint, race, portable]
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
