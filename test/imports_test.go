@@ -40,6 +40,7 @@ var importRules = []struct{ from, to string }{
 	{"refbroker/cli", "refbroker/internal/... " + clientPackages},
 	{"refbroker/remoting", basePackages},
 	{"refbroker/internal/broker", "refbroker/internal/broker/... " + brokerPackages},
+	{"refbroker/internal/broker/brokertest", "refbroker/internal/... " + clientPackages},
 	{"refbroker/internal/broker/...", "refbroker/internal/broker/*/... " + brokerPackages},
 	{"refbroker/internal/controller", nodePackages},
 	{"refbroker/internal/namesrv", nodePackages},
