@@ -17,7 +17,6 @@ import (
 // errInterrupted means that a compaction gave way to Truncate, Close or its context.
 var errInterrupted = errors.New("compaction was interrupted")
 
-// errUnreadable means that no message in the files to compact is readable.
 var errUnreadable = errors.New("no message can be read")
 
 // Compact rewrites all segments but the last, dropping messages that have a newer one with the same KEYS, and
@@ -138,7 +137,6 @@ const (
 	switchFile = "switch" // in the records' directory
 )
 
-// staging returns the directories for new files.
 func (f *Dirs) staging() Dirs {
 	to := *f
 	to.Records, to.Units = filepath.Join(f.Records, stagingDir), filepath.Join(f.Units, stagingDir)
@@ -224,8 +222,7 @@ func (f *Dirs) installStaged(dir string, end, boundary int64) error {
 		}
 	}
 	from := filepath.Join(dir, stagingDir)
-	entries, err = f.FS.ReadDir(from)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if entries, err = vfs.ListDir(f.FS, from); err != nil {
 		return err
 	}
 	for _, e := range entries {

@@ -2,8 +2,6 @@ package compact
 
 import (
 	"cmp"
-	"errors"
-	"io/fs"
 	"log/slog"
 	"math"
 	"path/filepath"
@@ -68,8 +66,8 @@ func (f *Dirs) hasJavaLeftovers() (bool, error) {
 		if err != nil || len(old) > 0 {
 			return len(old) > 0, err
 		}
-		entries, err := f.FS.ReadDir(filepath.Join(dir, javaTempDir))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		entries, err := vfs.ListDir(f.FS, filepath.Join(dir, javaTempDir))
+		if err != nil {
 			return false, err
 		}
 		waiting[i] = len(entries)
@@ -79,8 +77,8 @@ func (f *Dirs) hasJavaLeftovers() (bool, error) {
 
 // listJavaOld returns the files in dir that Java has renamed for deletion.
 func (f *Dirs) listJavaOld(dir string) (old []string, _ error) {
-	entries, err := f.FS.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	entries, err := vfs.ListDir(f.FS, dir)
+	if err != nil {
 		return nil, err
 	}
 	for _, e := range entries {

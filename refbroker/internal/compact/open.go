@@ -109,16 +109,12 @@ func (f *Dirs) listPairs() ([]int64, error) {
 
 // list returns the base offsets of the files in dir. key names the setting of their size.
 func (f *Dirs) list(dir string, size int64, key string) ([]int64, error) {
-	entries, err := f.FS.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	entries, err := vfs.ListDir(f.FS, dir)
 	if err != nil {
 		return nil, err
 	}
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
-		return e.IsDir() ||
-			strings.HasSuffix(e.Name(), javaOldSuffix)
+		return e.IsDir() || strings.HasSuffix(e.Name(), javaOldSuffix)
 	})
 	var bases []int64
 	for i, e := range entries {
@@ -149,7 +145,7 @@ func (f *Dirs) remove(base int64) error {
 		if err := vfs.RemoveAll(f.FS, filePath(dir, base)); err != nil {
 			return err
 		}
-		if err := f.FS.SyncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := vfs.IgnoreNotExist(f.FS.SyncDir(dir)); err != nil {
 			return err
 		}
 	}

@@ -196,8 +196,7 @@ func (f *Dirs) find(s *segment, offset int64) (int64, error) {
 			err = failed
 			return true
 		}
-		u := decodeUnit(b[:])
-		return u.offset >= offset
+		return decodeUnit(b[:]).offset >= offset
 	})
 	return int64(n), err
 }

@@ -1,6 +1,7 @@
 package ha
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -26,9 +27,9 @@ type Config struct {
 	CheckSyncStateSetPeriod  int64 `conf:"checkSyncStateSetPeriod"`  // how often the master checks that
 
 	SlaveTimeout             int64 `conf:"slaveTimeout"`             // timeout of AwaitAcks
-	InSyncReplicas           int   `conf:"inSyncReplicas"`           // how many replicas, including the master, have to store a message
+	InSyncReplicas           int   `conf:"inSyncReplicas"`           // replicas that must store a message, master included
 	MinInSyncReplicas        int   `conf:"minInSyncReplicas"`        // with fewer in sync, messages are rejected
-	AllAckInSyncStateSet     bool  `conf:"allAckInSyncStateSet"`     // auto-switch: all members of the SyncStateSet have to store it
+	AllAckInSyncStateSet     bool  `conf:"allAckInSyncStateSet"`     // auto-switch: the whole SyncStateSet must store it
 	EnableAutoInSyncReplicas bool  `conf:"enableAutoInSyncReplicas"` // acting masters: require only live replicas
 
 	HaFlowControlEnable       bool  `conf:"haFlowControlEnable"`
@@ -75,10 +76,7 @@ func (c *Config) Check() error {
 
 // EpochFile returns the path of the epoch file for the store directory root.
 func (c *Config) EpochFile(root string) string {
-	if c.StorePathEpochFile != "" {
-		return c.StorePathEpochFile
-	}
-	return filepath.Join(root, "epochFileCheckpoint")
+	return cmp.Or(c.StorePathEpochFile, filepath.Join(root, "epochFileCheckpoint"))
 }
 
 // HasEpochs reports whether the store in root was ever replicated with auto-switch HA.

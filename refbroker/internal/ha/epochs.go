@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"math"
 	"path/filepath"
 	"slices"
@@ -50,11 +49,8 @@ func openEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 
 func readEpochs(fsys vfs.FS, path string) ([]Epoch, error) {
 	b, err := vfs.ReadFile(fsys, path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
 	if err != nil {
-		return nil, err
+		return nil, vfs.IgnoreNotExist(err)
 	}
 	all, err := parseEpochs(b)
 	if err != nil {
@@ -98,11 +94,11 @@ func clip(b []byte) []byte { return b[:min(len(b), 40)] }
 func checksum(b []byte) uint32 { return crc32.ChecksumIEEE(b) & math.MaxInt32 }
 
 func formatEpochs(all []Epoch) []byte {
-	var b strings.Builder
+	var lines []byte
 	for _, e := range all {
-		fmt.Fprintf(&b, "%d-%d\n", e.Epoch, e.Start)
+		lines = fmt.Appendf(lines, "%d-%d\n", e.Epoch, e.Start)
 	}
-	return fmt.Appendf(nil, "%d\n%d\n%s", len(all), checksum([]byte(b.String())), b.String())
+	return fmt.Appendf(nil, "%d\n%d\n%s", len(all), checksum(lines), lines)
 }
 
 // list returns the epochs with their ends. end is the end of the log.
@@ -143,10 +139,10 @@ func (e *epochCache) set(all []Epoch) error {
 	if len(all) > 0 {
 		err = vfs.WriteFile(e.fs, e.path, formatEpochs(all), true)
 	} else {
-		err = e.remove(e.path)
+		err = vfs.IgnoreNotExist(e.fs.Remove(e.path))
 	}
 	if err == nil {
-		err = e.remove(e.path + ".bak") // it has older epochs
+		err = vfs.IgnoreNotExist(e.fs.Remove(e.path + ".bak")) // it has older epochs
 	}
 	if err == nil {
 		err = e.fs.SyncDir(filepath.Dir(e.path))
@@ -155,13 +151,6 @@ func (e *epochCache) set(all []Epoch) error {
 		return fmt.Errorf("write epochs: %w", err)
 	}
 	e.all = all
-	return nil
-}
-
-func (e *epochCache) remove(path string) error {
-	if err := e.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
 	return nil
 }
 

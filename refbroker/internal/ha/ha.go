@@ -62,7 +62,7 @@ type Options struct {
 	// ID returns the id that the controller gave the broker. With AutoSwitch the node
 	// calls it whenever a role begins.
 	ID func() int64
-	// Settings returns the current settings. With nil they are always those of New.
+	// Settings returns the current settings. If it is nil, those passed to New stay in force.
 	Settings func() *Config
 	// AlterSyncStateSet requests a new SyncStateSet from the controller, and passes the response to
 	// SetSyncStateSet before it returns. An auto-switch master calls it when a slave has caught up, fallen
@@ -166,7 +166,6 @@ func (n *Node) open(cfg *Config) (err error) {
 	return n.st.BecomeSlave()
 }
 
-// notifyLinks wakes all senders after the log has grown.
 func (n *Node) notifyLinks() {
 	for _, l := range *n.links.Load() {
 		l.wake.Notify()
@@ -189,11 +188,11 @@ func (n *Node) RequiredAcks(alive int) (acks int, enough bool) {
 	if alive <= 0 {
 		return acks, true
 	}
-	there := min(alive, 1+n.countInSync())
+	inSync := min(alive, 1+n.countInSync())
 	if cfg.EnableAutoInSyncReplicas {
-		acks = max(min(acks, there), cfg.MinInSyncReplicas)
+		acks = max(min(acks, inSync), cfg.MinInSyncReplicas)
 	}
-	return acks, acks <= there
+	return acks, acks <= inSync
 }
 
 // AwaitAcks calls w.Stored once, from any goroutine. It calls it with PutOK when acks

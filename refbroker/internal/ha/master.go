@@ -51,7 +51,6 @@ type link struct {
 	inWindow  int64
 }
 
-// accept accepts connections until the listener is closed.
 func (n *Node) accept(listener net.Listener) {
 	for {
 		conn, err := listener.Accept()
@@ -211,8 +210,8 @@ func (l *link) chooseStart(end int64) error {
 			"the slave has a copy of another log, or this master has lost records; "+
 			"if this master is right, delete the slave's store", end, masterEnd)
 	case from < begin:
-		return fmt.Errorf("the slave's log ends at %d, before the beginning of this master's at %d, because files have expired here: "+
-			"delete the slave's store, so that it copies the log again", end, begin)
+		return fmt.Errorf("the slave's log ends at %d, before the beginning of this master's at %d, "+
+			"because files have expired here: delete the slave's store, so that it copies the log again", end, begin)
 	}
 	l.next.Store(from)
 	l.n.log.Info("replicating to a slave", "slave", l.addr, "id", l.slave.id, "from", from, "behind", masterEnd-from)
@@ -378,13 +377,13 @@ func (n *Node) ackedOffset(acks int) int64 {
 	}
 	acked := int64(-1)
 	for _, l := range links {
-		ack, as := l.ack.Load(), 1
+		ack, replicas := l.ack.Load(), 1
 		for _, other := range links {
 			if other.ack.Load() >= ack {
-				as++
+				replicas++
 			}
 		}
-		if as >= acks {
+		if replicas >= acks {
 			acked = max(acked, ack)
 		}
 	}
@@ -484,7 +483,6 @@ func (r *reportReader) fill() error {
 	return err
 }
 
-// bytes returns the next n bytes.
 func (r *reportReader) bytes(n int) ([]byte, error) {
 	for r.to-r.from < n {
 		if err := r.fill(); err != nil {

@@ -50,7 +50,6 @@ func (n *Node) startFollower(master string) *follower {
 	return f
 }
 
-// close stops the follower and waits for it.
 func (f *follower) close() {
 	f.stop()
 	<-f.done
@@ -246,7 +245,8 @@ func (n *Node) truncateToMaster(w *handshakeResponse) error {
 	}
 	same, ok := findConsistentPoint(n.epochs.list(end), withEnds(w.epochs, w.end))
 	if !ok && len(w.epochs) > 0 && w.epochs[0].Start > end {
-		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: the part between has expired on the master; "+
+		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: "+
+			"the part between has expired on the master; "+
 			"delete this broker's store, so that it copies the log again", w.epochs[0].Start, end)
 	}
 	if !ok {
@@ -255,8 +255,8 @@ func (n *Node) truncateToMaster(w *handshakeResponse) error {
 	}
 	if same < end {
 		if err := n.st.Truncate(same); err != nil {
-			return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, and cannot be truncated there: %w",
-				end, same, err)
+			return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, "+
+				"and cannot be truncated there: %w", end, same, err)
 		}
 		if n.opt.OnTruncated != nil {
 			n.opt.OnTruncated(same)
@@ -405,7 +405,6 @@ func errWrongOffset(err error) error {
 	return fmt.Errorf("the master sent another part of the log than this broker requested: %w", err)
 }
 
-// beginFrame handles a frame header.
 func (s *stream) beginFrame(f *frame) error {
 	s.left = f.size
 	if f.size > 0 {

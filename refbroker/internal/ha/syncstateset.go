@@ -54,7 +54,6 @@ func (s *syncStateSet) set(ids []int64, epoch int32) bool {
 	return true
 }
 
-// get returns the current set and its epoch.
 func (s *syncStateSet) get() ([]int64, int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -238,7 +237,8 @@ func (n *Node) wantedSet(began time.Time) []int64 {
 // the controller rejects a whole set if it does not know one member or considers it dead.
 func (n *Node) nextToJoin(now time.Time, set []int64) (next *link) {
 	for _, l := range *n.links.Load() {
-		if l.canJoin(now) && !slices.Contains(set, l.slave.id) && (next == nil || l.joinRequestedAt.Before(next.joinRequestedAt)) {
+		if l.canJoin(now) && !slices.Contains(set, l.slave.id) &&
+			(next == nil || l.joinRequestedAt.Before(next.joinRequestedAt)) {
 			next = l
 		}
 	}

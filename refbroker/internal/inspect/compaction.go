@@ -8,7 +8,6 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// checkCompaction checks the record and unit files of all compacted queues.
 func (v *verifier) checkCompaction() error {
 	root := v.f.path("compaction", "compactionLog")
 	queues, err := filepath.Glob(filepath.Join(root, "*", "*"))

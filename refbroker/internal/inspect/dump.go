@@ -26,7 +26,6 @@ type Dump struct {
 	Body  bool   // print bodies too
 }
 
-// printer writes lines up to a limit.
 type printer struct {
 	to   io.Writer
 	json bool
@@ -66,7 +65,6 @@ func ignoreStop(err error) error {
 	return err
 }
 
-// formatMillis formats a time in ms as UTC.
 func formatMillis(ms int64) string {
 	if ms <= 0 {
 		return strconv.FormatInt(ms, 10)
@@ -74,7 +72,6 @@ func formatMillis(ms int64) string {
 	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-// recordLine is a record as it is printed.
 type recordLine struct {
 	At             int64             `json:"physicalOffset"`
 	Size           int32             `json:"size"`
@@ -230,7 +227,6 @@ func (p *printer) unit(q *queueFiles, u Unit) error {
 	return p.line(&l, l.text)
 }
 
-// entryLine is an index entry.
 type entryLine struct {
 	File string `json:"file"`
 	Entry
@@ -243,23 +239,11 @@ func (l *entryLine) text() string {
 
 // Index prints index entries, oldest first, those of Key only if it is given.
 func (d *Dump) Index(f *Directory, to io.Writer) error {
-	paths, err := f.indexes()
-	if err != nil {
-		return err
-	}
 	p := d.printer(to)
-	for _, path := range paths {
-		x, err := f.openIndex(path)
-		if err != nil {
-			return err
-		}
-		err = d.entries(f, x, p)
-		x.file.Close()
-		if err != nil {
-			return ignoreStop(err)
-		}
-	}
-	return nil
+	return ignoreStop(f.eachIndex(func(x *IndexFile, _ bool) error {
+		defer x.file.Close()
+		return d.entries(f, x, p)
+	}))
 }
 
 func (d *Dump) entries(f *Directory, x *IndexFile, p *printer) error {

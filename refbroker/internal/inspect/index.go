@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -44,19 +45,26 @@ type Entry struct {
 	Prev    int32 `json:"previous"`
 }
 
-// indexes returns the paths of the index files, oldest first.
-func (f *Directory) indexes() ([]string, error) {
-	entries, err := os.ReadDir(f.path("index"))
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, err
+// eachIndex calls fn with each index file, oldest first. fn must close the file.
+func (f *Directory) eachIndex(fn func(x *IndexFile, last bool) error) error {
+	entries, err := vfs.ListDir(vfs.OS, f.path("index"))
+	if err != nil {
+		return err
 	}
-	var paths []string
-	for _, e := range entries {
-		if _, err := strconv.ParseInt(e.Name(), 10, 64); err == nil && !e.IsDir() {
-			paths = append(paths, f.path("index", e.Name()))
+	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool {
+		_, err := strconv.ParseInt(e.Name(), 10, 64)
+		return err != nil || e.IsDir()
+	})
+	for i, e := range entries {
+		x, err := f.openIndex(f.path("index", e.Name()))
+		if err == nil {
+			err = fn(x, i == len(entries)-1)
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return paths, nil
+	return nil
 }
 
 func (f *Directory) openIndex(path string) (*IndexFile, error) {
@@ -76,7 +84,6 @@ func (f *Directory) openIndex(path string) (*IndexFile, error) {
 	return x, nil
 }
 
-// entry reads an entry by its number.
 func (x *IndexFile) entry(n int64) (Entry, error) {
 	if n < x.first || n >= x.first+int64(len(x.buf)/indexUnit) {
 		if x.buf == nil {
@@ -111,27 +118,16 @@ type indexCheck struct {
 
 func (v *verifier) loadIndex() error {
 	v.index = &indexCheck{next: 1, begin: -1, matched: map[int32]bool{}}
-	paths, err := v.f.indexes()
-	if err != nil {
+	return v.f.eachIndex(func(x *IndexFile, last bool) error {
+		ok, err := v.checkIndexFile(x, last)
+		if !ok {
+			x.file.Close()
+			return err
+		}
+		v.index.files = append(v.index.files, x)
+		v.index.begin, v.index.end = v.index.files[0].BeginPhys, x.EndPhys
 		return err
-	}
-	for i, path := range paths {
-		x, err := v.f.openIndex(path)
-		if err != nil {
-			return err
-		}
-		ok, err := v.checkIndexFile(x, i == len(paths)-1)
-		if err != nil {
-			return err
-		}
-		if ok {
-			v.index.files = append(v.index.files, x)
-		}
-	}
-	if files := v.index.files; len(files) > 0 {
-		v.index.begin, v.index.end = files[0].BeginPhys, files[len(files)-1].EndPhys
-	}
-	return nil
+	})
 }
 
 // checkIndexFile checks a file's size, header and chains, and reports whether it is usable.
@@ -200,8 +196,8 @@ func (v *verifier) checkSlots(x *IndexFile, heads []int32) error {
 				n = 0
 			}
 			if n != heads[at+i] {
-				v.addFinding(Error, x.Path, indexHeader+4*(at+i), "slot %d links to entry %d, but its newest is %d: queries miss keys",
-					at+i, n, heads[at+i])
+				v.addFinding(Error, x.Path, indexHeader+4*(at+i),
+					"slot %d links to entry %d, but its newest is %d: queries miss keys", at+i, n, heads[at+i])
 			}
 		}
 	}
@@ -250,9 +246,9 @@ func (v *verifier) checkIndexed(rec *Record, p *properties) error {
 // because Java's recovery can index a file's last record twice.
 func (v *verifier) expectKey(rec *Record, key string) {
 	x := v.index
-	hash, met := keyHash(rec.Topic, key), len(x.entryHashes)
+	hash, before := keyHash(rec.Topic, key), len(x.entryHashes)
 	x.entryHashes = slices.DeleteFunc(x.entryHashes, func(h int32) bool { return h == hash })
-	if len(x.entryHashes) < met || x.matched[hash] {
+	if len(x.entryHashes) < before || x.matched[hash] {
 		x.matched[hash] = true
 		v.report.Keys++
 		return
@@ -289,8 +285,8 @@ func (v *verifier) collectEntries(rec *Record) error {
 			x.entryHashes = append(x.entryHashes, e.Hash)
 			v.checkEntryTime(file, e, rec)
 		case e.Phys >= v.f.log.first():
-			v.addFinding(Error, file.Path, file.entryOffset(x.next), "entry %d points to byte %d of the log, where no record starts",
-				x.next, e.Phys)
+			v.addFinding(Error, file.Path, file.entryOffset(x.next),
+				"entry %d points to byte %d of the log, where no record starts", x.next, e.Phys)
 		}
 		x.next++
 	}

@@ -25,6 +25,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -89,8 +90,7 @@ func Open(cfg Settings) (*Directory, error) {
 	}
 	if _, err := os.Stat(dirs[0]); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w in %s: it has no %s; pass the directory that storePathRootDir names, "+
-			"or the broker's config file with -c",
-			ErrNoStore, f.Root, dirs[0])
+			"or the broker's config file with -c", ErrNoStore, f.Root, dirs[0])
 	}
 	if f.log, err = openSequence(dirs...); err != nil {
 		return nil, err
@@ -149,8 +149,12 @@ type seqFile struct {
 
 // anomaly is a file that is misplaced or malformed.
 type anomaly struct {
+	level      Level
 	path, what string
-	fatal      bool // no broker can open the store
+}
+
+func (s *sequence) addAnomaly(level Level, path, format string, args ...any) {
+	s.anomalies = append(s.anomalies, anomaly{level, path, fmt.Sprintf(format, args...)})
 }
 
 // openSequence lists the files of a sequence, which may span several directories. Missing directories count as
@@ -159,8 +163,8 @@ func openSequence(dirs ...string) (sequence, error) {
 	var s sequence
 	sizes := map[string]int64{}
 	for _, dir := range dirs {
-		entries, err := os.ReadDir(dir)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		entries, err := vfs.ListDir(vfs.OS, dir)
+		if err != nil {
 			return s, err
 		}
 		for _, e := range entries {
@@ -183,7 +187,7 @@ const maxBase = 1 << 60
 func (s *sequence) addFile(path string, e fs.DirEntry, sizes map[string]int64) error {
 	base, err := strconv.ParseInt(e.Name(), 10, 64)
 	if err != nil || base < 0 || base > maxBase {
-		s.anomalies = append(s.anomalies, anomaly{path, "its name is not an offset: it does not belong here; move it away", true})
+		s.addAnomaly(Error, path, "its name is not an offset: it does not belong here; move it away")
 		return nil //nolint:nilerr // reported, not returned
 	}
 	info, err := e.Info()
@@ -200,17 +204,17 @@ func (s *sequence) addFile(path string, e fs.DirEntry, sizes map[string]int64) e
 // of another size and gaps.
 func (s *sequence) checkSizes(sizes map[string]int64) {
 	if n := len(s.files); n > 0 && sizes[s.files[n-1].path] == 0 {
-		s.anomalies = append(s.anomalies, anomaly{s.files[n-1].path, "it is empty: a broker deletes it when it starts", false})
+		s.addAnomaly(Warning, s.files[n-1].path, "it is empty: a broker deletes it when it starts")
 		s.files = s.files[:n-1]
 	}
 	for i, p := range s.files {
 		if sizes[p.path] != s.size {
-			what := fmt.Sprintf("it has %d bytes, but other files here have %d: no broker can open it", sizes[p.path], s.size)
-			s.anomalies = append(s.anomalies, anomaly{p.path, what, true})
+			s.addAnomaly(Error, p.path, "it has %d bytes, but other files here have %d: no broker can open it",
+				sizes[p.path], s.size)
 		}
 		if i > 0 && p.base != s.files[i-1].base+s.size {
-			s.anomalies = append(s.anomalies, anomaly{p.path, fmt.Sprintf("it does not follow %s: %d bytes are missing between them",
-				filepath.Base(s.files[i-1].path), p.base-s.files[i-1].base-s.size), true})
+			s.addAnomaly(Error, p.path, "it does not follow %s: %d bytes are missing between them",
+				filepath.Base(s.files[i-1].path), p.base-s.files[i-1].base-s.size)
 		}
 	}
 }
@@ -259,10 +263,7 @@ func (s *sequence) read(b []byte, at int64) (int, error) {
 	defer file.Close()
 	n := min(int64(len(b)), p.base+s.size-at)
 	k, err := file.ReadAt(b[:n], at-p.base)
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, io.EOF) {
 		return k, fmt.Errorf("read at byte %d: %w", at-p.base, err)
 	}
 	return k, nil

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 
+	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/protocol/fastjson"
 )
@@ -24,11 +25,8 @@ type Checkpoint struct {
 // Checkpoint reads the checkpoint file; a missing one is all zero.
 func (f *Directory) Checkpoint() (c Checkpoint, err error) {
 	b, err := os.ReadFile(f.path("checkpoint"))
-	if errors.Is(err, os.ErrNotExist) {
-		return c, nil
-	}
 	if err != nil {
-		return c, err
+		return c, vfs.IgnoreNotExist(err)
 	}
 	if len(b) < 40 {
 		return c, fmt.Errorf("%s has %d bytes, want 4096: "+
@@ -58,8 +56,9 @@ func (v *verifier) checkCheckpoint() error {
 
 // configFiles are the JSON files in the config directory. All are optional.
 var configFiles = []string{
-	"topics.json", "subscriptionGroup.json", "consumerOffset.json", "lmqConsumerOffset.json", "delayOffset.json", "consumerFilter.json",
-	"consumerOrderInfo.json", "topicQueueMapping.json", "messageRequestMode.json", "timermetrics", "transactionMetrics",
+	"topics.json", "subscriptionGroup.json", "consumerOffset.json", "lmqConsumerOffset.json", "delayOffset.json",
+	"consumerFilter.json", "consumerOrderInfo.json", "topicQueueMapping.json", "messageRequestMode.json",
+	"timermetrics", "transactionMetrics",
 }
 
 func (v *verifier) checkConfigs() error {

@@ -1,13 +1,12 @@
 package inspect
 
 import (
-	"errors"
-	"io/fs"
 	"math"
 	"os"
 	"strconv"
 	"strings"
 
+	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -42,14 +41,13 @@ func (u Unit) valid() bool { return u.Phys >= 0 && u.Size > 0 && u.Offset >= 0 &
 func (u Unit) blank() bool { return u.Phys == 0 && u.Size == math.MaxInt32 }
 func (u Unit) end() int64  { return u.Phys + int64(u.Size) }
 
-// queueFiles are the files of one queue.
 type queueFiles struct {
-	topic string
-	id    int32
-	dir   string
-	unit  int64 // bytes of a unit
-	seq   sequence
-	ext   sequence
+	queueKey
+	kind string // plainQueues or batchQueues
+	dir  string
+	unit int64 // bytes of a unit
+	seq  sequence
+	ext  sequence
 
 	buf []byte
 	at  int64 // byte in the sequence that buf starts at
@@ -57,10 +55,9 @@ type queueFiles struct {
 
 func (q *queueFiles) batch() bool { return q.unit == batchUnit }
 
-// openQueue opens a queue of one kind.
 func (f *Directory) openQueue(kind, topic string, id int32) (*queueFiles, error) {
 	name := strconv.Itoa(int(id))
-	q := &queueFiles{topic: topic, id: id, dir: f.path(kind, topic, name), unit: plainUnit}
+	q := &queueFiles{queueKey: queueKey{topic, id}, kind: kind, dir: f.path(kind, topic, name), unit: plainUnit}
 	if kind == batchQueues {
 		q.unit = batchUnit
 	}
@@ -85,10 +82,10 @@ func (f *Directory) findQueue(topic string, id int32, kinds ...string) (*queueFi
 }
 
 // eachQueue calls fn for every queue that has a directory.
-func (f *Directory) eachQueue(fn func(kind, topic string, id int32) error) error {
+func (f *Directory) eachQueue(fn func(*queueFiles) error) error {
 	for _, kind := range []string{plainQueues, batchQueues} {
-		topics, err := os.ReadDir(f.path(kind))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		topics, err := vfs.ListDir(vfs.OS, f.path(kind))
+		if err != nil {
 			return err
 		}
 		for _, topic := range topics {
@@ -100,17 +97,18 @@ func (f *Directory) eachQueue(fn func(kind, topic string, id int32) error) error
 	return nil
 }
 
-func (f *Directory) eachQueueOf(kind, topic string, fn func(kind, topic string, id int32) error) error {
-	dirs, err := os.ReadDir(f.path(kind, topic))
-	if err != nil {
-		return nil //nolint:nilerr // a plain file, which brokers ignore
-	}
+func (f *Directory) eachQueueOf(kind, topic string, fn func(*queueFiles) error) error {
+	dirs, _ := os.ReadDir(f.path(kind, topic)) // fails for a plain file, which brokers ignore
 	for _, dir := range dirs {
 		id, err := strconv.ParseInt(dir.Name(), 10, 32)
 		if err != nil || !dir.IsDir() {
 			continue
 		}
-		if err := fn(kind, topic, int32(id)); err != nil {
+		q, err := f.openQueue(kind, topic, int32(id))
+		if err == nil {
+			err = fn(q)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -134,7 +132,7 @@ func (q *queueFiles) nth(n int64) (Unit, bool, error) {
 	if at+q.unit > q.at+int64(len(q.buf)) {
 		return Unit{}, false, nil
 	}
-	u := q.decode(q.buf[at-q.at:], n)
+	u := decodeUnit(q.buf[at-q.at:], n, q.batch())
 	return u, u.valid(), nil
 }
 
@@ -147,8 +145,6 @@ func (q *queueFiles) fill(at int64) error {
 	q.buf = q.buf[:int64(k)/q.unit*q.unit]
 	return err
 }
-
-func (q *queueFiles) decode(b []byte, n int64) Unit { return decodeUnit(b, n, q.batch()) }
 
 // decodeUnit reads unit n of a queue. Compacted queues have the units of batch queues.
 func decodeUnit(b []byte, n int64, batch bool) Unit {
@@ -184,18 +180,14 @@ type queueCheck struct {
 func (v *verifier) loadQueues() error {
 	v.queues = map[queueKey]*queueCheck{}
 	v.orphans, v.lost, v.topics = map[string]int64{}, map[queueKey]int64{}, map[string]int64{}
-	return v.f.eachQueue(func(kind, topic string, id int32) error {
-		files, err := v.f.openQueue(kind, topic, id)
-		if err != nil {
-			return err
-		}
-		if _, twice := v.queues[queueKey{topic, id}]; twice {
+	return v.f.eachQueue(func(files *queueFiles) error {
+		if v.queues[files.queueKey] != nil {
 			v.addFinding(Error, files.dir, -1, "topic %s has a directory under both %s and %s, which no broker can open; "+
-				"move away the one that its queue.type does not name", topic, plainQueues, batchQueues)
+				"move away the one that its queue.type does not name", files.topic, plainQueues, batchQueues)
 			return nil
 		}
 		q := &queueCheck{queueFiles: files}
-		v.queues[queueKey{topic, id}] = q
+		v.queues[q.queueKey] = q
 		v.reportAnomalies(q.seq.anomalies)
 		v.reportAnomalies(q.ext.anomalies)
 		return v.scanUnits(q)
@@ -231,9 +223,6 @@ func (v *verifier) scanUnits(q *queueCheck) error {
 		}
 	}
 	q.last, q.lastEnd = n, max(before.end(), 0)
-	if before.Phys < 0 {
-		q.lastEnd = 0
-	}
 	return v.checkQueueTail(q)
 }
 
@@ -243,8 +232,8 @@ func (v *verifier) checkUnitOrder(q *queueCheck, n int64, before, u Unit) {
 		v.addFinding(Error, path, at, "unit points to byte %d of the log, the one before it to %d: units must follow the log",
 			u.Phys, before.Phys)
 	}
-	if q.batch() && before.Offset >= 0 && u.Offset != before.Offset+int64(before.Count) {
-		v.addFinding(Error, path, at, "batch unit starts at queue offset %d, want %d", u.Offset, before.Offset+int64(before.Count))
+	if want := before.Offset + int64(before.Count); q.batch() && before.Offset >= 0 && u.Offset != want {
+		v.addFinding(Error, path, at, "batch unit starts at queue offset %d, want %d", u.Offset, want)
 	}
 	if u.end() > v.f.log.end() {
 		v.addFinding(v.crashLevel(), path, at, "unit points to bytes %d to %d of the log, which ends at %d",
@@ -411,7 +400,6 @@ type Ext struct {
 	Bits      []byte `json:"bitMap,omitempty"`
 }
 
-// extUnit reads the extension's unit at an address.
 func (q *queueFiles) extUnit(address int64) (e Ext, ok bool, err error) {
 	at := address - math.MinInt64
 	head := make([]byte, 20)

@@ -59,8 +59,11 @@ type GroupStats struct {
 func (f *Directory) Stats() (*Stats, error) {
 	s := &Stats{Dir: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), LogFiles: len(f.log.files)}
 	topics, ends := map[string]*TopicStats{}, map[queueKey]int64{}
-	err := f.eachQueue(func(kind, topic string, id int32) error {
-		return s.addQueue(f, topics, ends, kind, topic, id)
+	err := f.eachQueue(func(q *queueFiles) error {
+		if topics[q.topic] == nil {
+			topics[q.topic] = &TopicStats{Topic: q.topic, Kind: q.kind}
+		}
+		return s.addQueue(f, q, topics[q.topic], ends)
 	})
 	if err != nil {
 		return nil, err
@@ -73,7 +76,12 @@ func (f *Directory) Stats() (*Stats, error) {
 		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Topic, b.Topic))
 	})
 	s.addGroups(f, ends)
-	if err := s.addIndexes(f); err != nil {
+	err = f.eachIndex(func(x *IndexFile, _ bool) error {
+		x.Path = f.rel(x.Path)
+		s.Indexes = append(s.Indexes, x)
+		return x.file.Close()
+	})
+	if err != nil {
 		return nil, err
 	}
 	s.addDiskUsage(f)
@@ -81,16 +89,7 @@ func (f *Directory) Stats() (*Stats, error) {
 	return s, err
 }
 
-func (s *Stats) addQueue(f *Directory, topics map[string]*TopicStats, ends map[queueKey]int64, kind, topic string, id int32) error {
-	q, err := f.openQueue(kind, topic, id)
-	if err != nil {
-		return err
-	}
-	t := topics[topic]
-	if t == nil {
-		t = &TopicStats{Topic: topic, Kind: kind}
-		topics[topic] = t
-	}
+func (s *Stats) addQueue(f *Directory, q *queueFiles, t *TopicStats, ends map[queueKey]int64) error {
 	t.Queues++
 	var first, last Unit
 	n, end := q.bounds()
@@ -111,11 +110,11 @@ func (s *Stats) addQueue(f *Directory, topics map[string]*TopicStats, ends map[q
 		t.Bytes += int64(u.Size)
 		last = u
 	}
-	ends[queueKey{topic, id}] = last.Offset + int64(max(last.Count, 1))
 	if last.Size == 0 {
-		delete(ends, queueKey{topic, id})
+		delete(ends, q.queueKey)
 		return nil
 	}
+	ends[q.queueKey] = last.Offset + int64(max(last.Count, 1))
 	s.End = max(s.End, last.end())
 	t.First, t.Last = earlier(t.First, f.storeTime(first)), max(t.Last, f.storeTime(last))
 	return nil
@@ -149,23 +148,6 @@ func (s *Stats) addGroups(f *Directory, ends map[queueKey]int64) {
 	slices.SortFunc(s.Groups, func(a, b GroupStats) int {
 		return cmp.Or(cmp.Compare(b.Lag, a.Lag), cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic))
 	})
-}
-
-func (s *Stats) addIndexes(f *Directory) error {
-	paths, err := f.indexes()
-	if err != nil {
-		return err
-	}
-	for _, path := range paths {
-		x, err := f.openIndex(path)
-		if err != nil {
-			return err
-		}
-		x.file.Close()
-		x.Path = f.rel(x.Path)
-		s.Indexes = append(s.Indexes, x)
-	}
-	return nil
 }
 
 // addDiskUsage sums the files of each part of the store. The log may be elsewhere, and both may be reached
@@ -202,14 +184,12 @@ func (d *usages) add(part, path string) {
 	if err != nil {
 		return
 	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if ok {
-		id := fmt.Sprint(st.Dev, " ", st.Ino)
-		if d.seen[id] {
-			return
-		}
-		d.seen[id] = true
+	st := info.Sys().(*syscall.Stat_t)
+	id := fmt.Sprint(st.Dev, " ", st.Ino)
+	if d.seen[id] {
+		return
 	}
+	d.seen[id] = true
 	u := d.parts[part]
 	if u == nil {
 		u = &Usage{Part: part}
@@ -217,7 +197,5 @@ func (d *usages) add(part, path string) {
 	}
 	u.Files++
 	u.Length += info.Size()
-	if ok {
-		u.Blocks += st.Blocks * 512
-	}
+	u.Blocks += st.Blocks * 512
 }

@@ -1,8 +1,9 @@
 package inspect
 
 import (
-	"errors"
 	"os"
+
+	"rmqbench/refbroker/internal/vfs"
 )
 
 // Sizes in the timer's files (Java: TimerWheel and TimerLog).
@@ -62,7 +63,6 @@ func timerAt(b []byte, at int64) (Timer, bool) {
 	return t, be.Uint32(b) == timerUnit && t.Magic|timerMagic == timerMagic && t.Magic != 0
 }
 
-// checkTimer checks the timer log and the wheel.
 func (v *verifier) checkTimer() error {
 	seq, err := openSequence(v.f.path("timerlog"))
 	if err != nil {
@@ -72,8 +72,8 @@ func (v *verifier) checkTimer() error {
 	end, err := v.f.Timers(func(t Timer) error {
 		p, _ := seq.find(t.At)
 		if t.Prev >= t.At {
-			v.addFinding(v.crashLevel(), p.path, t.At-p.base, "timer unit links to byte %d of the timer log, which is not before it",
-				t.Prev)
+			v.addFinding(v.crashLevel(), p.path, t.At-p.base,
+				"timer unit links to byte %d of the timer log, which is not before it", t.Prev)
 		}
 		if t.Phys+int64(t.Size) > v.report.End {
 			v.addFinding(v.crashLevel(), p.path, t.At-p.base,
@@ -92,11 +92,8 @@ func (v *verifier) checkTimer() error {
 func (v *verifier) checkWheel(first, end int64) error {
 	path := v.f.path("timerwheel")
 	b, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return vfs.IgnoreNotExist(err)
 	}
 	if len(b) != 0 && len(b) != wheelSize {
 		v.addFinding(Error, path, -1, "it has %d bytes, want %d: no broker can open it; "+

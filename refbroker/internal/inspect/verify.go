@@ -120,7 +120,8 @@ func (v *verifier) crashLevel() Level {
 
 func (v *verifier) checkState() error {
 	if v.f.Running {
-		v.addFinding(Warning, v.f.path("lock"), -1, "a broker has the store open: what it writes meanwhile may look wrong; stop it first")
+		v.addFinding(Warning, v.f.path("lock"), -1,
+			"a broker has the store open: what it writes meanwhile may look wrong; stop it first")
 	} else if v.f.Crashed {
 		v.addFinding(Note, v.f.path("abort"), -1, "the store was not shut down cleanly: the next start recovers it")
 	}
@@ -128,13 +129,9 @@ func (v *verifier) checkState() error {
 	return nil
 }
 
-func (v *verifier) reportAnomalies(odd []anomaly) {
-	for _, o := range odd {
-		level := Warning
-		if o.fatal {
-			level = Error
-		}
-		v.addFinding(level, o.path, -1, "%s", o.what)
+func (v *verifier) reportAnomalies(all []anomaly) {
+	for _, a := range all {
+		v.addFinding(a.level, a.path, -1, "%s", a.what)
 	}
 }
 
@@ -235,7 +232,6 @@ func (v *verifier) checkTail(end int64) error {
 
 func firstNonZero(b []byte) int { return slices.IndexFunc(b, func(c byte) bool { return c != 0 }) }
 
-// checkRecord checks one record against queues and index.
 func (v *verifier) checkRecord(rec *Record) error {
 	v.report.Records++
 	v.report.Bytes += int64(rec.StoreSize)

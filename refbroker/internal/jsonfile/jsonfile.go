@@ -52,7 +52,8 @@ func LoadBytes(fsys vfs.FS, path string, decode func([]byte) error) error {
 	case second == nil && isAbsent(first), isAbsent(first) && isAbsent(second):
 		return nil
 	case second == nil:
-		slog.Warn("config file cannot be read: using its .bak and renaming the damaged file", "kept", path+".broken", "err", first)
+		slog.Warn("config file cannot be read: using its .bak and renaming the damaged file",
+			"kept", path+".broken", "err", first)
 		if err := fsys.Rename(path, path+".broken"); err != nil {
 			return fmt.Errorf("rename damaged config file %s: %w", path, err)
 		}
@@ -100,7 +101,7 @@ func Save(fsys vfs.FS, path string, v any) error {
 // synced before the rename, because a power loss could otherwise leave an empty file.
 func SaveBytes(fsys vfs.FS, path string, b []byte) error {
 	old, err := vfs.ReadFile(fsys, path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if vfs.IgnoreNotExist(err) != nil {
 		return fmt.Errorf("save %s: %w", path, err)
 	}
 	if len(old) > 0 {

@@ -19,7 +19,6 @@ const maxRetryTopic = 255
 // recordSlack is how much a record may exceed maxMessageSize.
 const recordSlack = 64 << 10
 
-// buffers pools the buffers that records are encoded into.
 var buffers = sync.Pool{New: func() any { return &buffer{make([]byte, 0, 4<<10)} }}
 
 type buffer struct{ b []byte }
@@ -150,8 +149,7 @@ func (s *Store) validate(m *protocol.Message) Status {
 	return PutOK
 }
 
-// IsPageCacheBusy reports whether the current write has taken longer than osPageCacheBusyTimeOutMills, which
-// means that the disk cannot keep up.
+// IsPageCacheBusy reports whether the current write has taken longer than osPageCacheBusyTimeOutMills.
 func (s *Store) IsPageCacheBusy() bool {
 	since := s.log.writeStartedAt.Load()
 	return since != 0 && nowMillis()-since > s.settings().OSPageCacheBusyTimeOutMills
@@ -244,11 +242,11 @@ func (s *Store) logAppendError(err error, about ...any) {
 }
 
 func statusForError(err error) Status {
-	var noFile createFileError
+	_, noFile := errors.AsType[createFileError](err)
 	switch {
 	case errors.Is(err, ErrClosed), errors.Is(err, ErrSlave), errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return ServiceNotAvailable
-	case errors.As(err, &noFile):
+	case noFile:
 		return CreateMappedFileFailed
 	}
 	return UnknownError

@@ -69,8 +69,8 @@ func isEndOfFile(b []byte) bool {
 
 func newCommitLog(cfg *Config, fsys vfs.FS, logger *slog.Logger) *commitLog {
 	l := &commitLog{
-		fs: fsys, logger: logger, paths: newLogPaths(cfg), fileSize: cfg.MappedFileSizeCommitLog, onWrite: func() {}, clock: time.Now,
-		maxFree: maxFreeBatches,
+		fs: fsys, logger: logger, paths: newLogPaths(cfg), fileSize: cfg.MappedFileSizeCommitLog,
+		onWrite: func() {}, clock: time.Now, maxFree: maxFreeBatches,
 	}
 	l.writeDone.L = &l.mu
 	l.files.Store(&[]*segment{})
@@ -415,9 +415,7 @@ func (l *commitLog) FileEnd() int64 {
 
 // isEndOfFileAt reports whether an end-of-file marker starts at a physical offset.
 func (l *commitLog) isEndOfFileAt(at int64) (blank bool) {
-	l.view(at, l.writeOffset.Load(), func(b []byte) {
-		blank = isEndOfFile(b)
-	})
+	l.view(at, l.writeOffset.Load(), func(b []byte) { blank = isEndOfFile(b) })
 	return blank
 }
 
@@ -456,10 +454,7 @@ func (s *Store) MinPhysical() int64 { return s.log.minOffset() }
 func (s *Store) MaxPhysical() int64 { return s.log.writeOffset.Load() }
 
 // LastStoreTime returns the store time of the last appended or recovered message, in ms.
-func (s *Store) LastStoreTime() int64 {
-	_, t := s.log.position()
-	return t
-}
+func (s *Store) LastStoreTime() int64 { return s.log.writeTime.Load() }
 
 // ClockSlack is how far store times may run ahead of the wall clock. Delays and time searches depend on store
 // times, so they follow a clock that is set back, as in Java. For a step smaller than ClockSlack they stay

@@ -3,9 +3,7 @@ package store
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -33,7 +31,6 @@ type segment struct {
 	residency      atomic.Pointer[residencySample]
 }
 
-// fileName returns the name of the file that starts at offset base.
 func fileName(base int64) string { return fmt.Sprintf("%020d", base) }
 
 // openSegment maps a segment, creating it as a sparse file if it is missing.
@@ -229,10 +226,7 @@ type foundFile struct {
 func findFiles(fsys vfs.FS, size int64, key string, dirs ...string) ([]foundFile, error) {
 	var files []foundFile
 	for _, dir := range dirs {
-		entries, err := fsys.ReadDir(dir)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
+		entries, err := vfs.ListDir(fsys, dir)
 		if err != nil {
 			return nil, err
 		}
@@ -284,18 +278,8 @@ func (f *foundFile) sizeError(has, size int64, key string) error {
 		"or move the file away if it does not belong to this store", f.path, has, key, size)
 }
 
-// fileSizeKeys maps each queue directory to the setting of its file size.
-var fileSizeKeys = map[string]string{
-	"consumequeue": "mappedFileSizeConsumeQueue", "consumequeue_ext": "mappedFileSizeConsumeQueueExt",
-	"batchconsumequeue": "mapperFileSizeBatchConsumeQueue",
-}
-
-// listFiles is findFiles for the directory of one queue.
-func listFiles(fsys vfs.FS, dir string, size int64) ([]foundFile, error) {
-	return findFiles(fsys, size, fileSizeKeys[filepath.Base(filepath.Dir(filepath.Dir(dir)))], dir)
-}
-
 func gapError(before, after foundFile, size int64) error {
-	return vfs.Repairablef("%s is missing between %s and %s; restore it from a backup, or move away the files on one side of the gap",
+	return vfs.Repairablef("%s is missing between %s and %s; restore it from a backup, "+
+		"or move away the files on one side of the gap",
 		filepath.Join(filepath.Dir(before.path), fileName(before.base+size)), fileName(before.base), fileName(after.base))
 }

@@ -5,11 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"math"
 	"math/rand/v2"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -75,21 +73,14 @@ type compactionPositions struct {
 	QueueOffsetMap map[string]int64 `json:"queueOffsetMap"`
 }
 
-func (c *compaction) positionsPath() string {
-	return c.s.path(filepath.Join(compactionDir, "position-checkpoint"))
-}
+func (c *compaction) positionsPath() string { return c.s.path(compactionDir, "position-checkpoint") }
 
 func (c *compaction) load() error {
 	if c.topics == nil {
 		return nil
 	}
-	err := jsonfile.LoadBytes(c.s.fs, c.positionsPath(), func(text []byte) error {
-		var file compactionPositions
-		if err := protocol.Unmarshal(text, &file); err != nil {
-			return err
-		}
+	err := jsonfile.Load(c.s.fs, c.positionsPath(), func(file *compactionPositions) {
 		maps.Copy(c.compactedTo, file.QueueOffsetMap)
-		return nil
 	})
 	if err != nil { // the file is only an optimization
 		c.s.logger.Warn("cannot read the compaction positions: the next compaction reads all messages", "err", err)
@@ -110,8 +101,8 @@ func (c *compaction) load() error {
 // restoreQueues recreates the queues of a topic that have only compacted messages left. This happens when the
 // consume queues were deleted and the log has no record to rebuild them from.
 func (c *compaction) restoreQueues(topic string) error {
-	dirs, err := c.s.fs.ReadDir(filepath.Join(c.s.cfg.StorePathRootDir, compactionLogDir, topic))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	dirs, err := vfs.ListDir(c.s.fs, c.s.path(compactionLogDir, topic))
+	if err != nil {
 		return err
 	}
 	for _, dir := range dirs {
@@ -142,7 +133,8 @@ func (c *compaction) resumeQueue(q *queue) error {
 }
 
 func (c *compaction) openFiles(q *queue) (*compact.Log, error) {
-	dirs := compact.Dirs{FS: c.s.fs, Records: c.dir(compactionLogDir, q), Units: c.dir(compactionQueueDir, q)}
+	dirs := compact.Dirs{FS: c.s.fs}
+	dirs.Records, dirs.Units = q.dirIn(c.s.path(compactionLogDir)), q.dirIn(c.s.path(compactionQueueDir))
 	dirs.RecordsSize, dirs.UnitsSize = compact.Sizes(c.s.cfg.CompactionMappedFileSize, c.s.cfg.CompactionCqMappedFileSize)
 	compacted, err := compact.Open(dirs, c.s.logger)
 	if errors.Is(err, compact.ErrFiles) {
@@ -178,10 +170,6 @@ func (c *compaction) logOf(q *queue) (*compact.Log, error) {
 	}
 	q.compacted.Store(compacted)
 	return compacted, nil
-}
-
-func (c *compaction) dir(name string, q *queue) string {
-	return filepath.Join(c.s.cfg.StorePathRootDir, name, q.topic, strconv.Itoa(int(q.id)))
 }
 
 // start runs ingestion and periodic compaction until ctx is done.

@@ -49,7 +49,7 @@ type Config struct {
 	// With transientStorePoolEnable a message is acknowledged from memory, and is written to the log and
 	// visible to readers slightly later. As in Java, killing the process then loses unwritten messages.
 	TransientStorePoolEnable        bool  `conf:"transientStorePoolEnable"`
-	TransientStorePoolSize          int   `conf:"transientStorePoolSize"`        // buffers of mappedFileSizeCommitLog, allocated on demand
+	TransientStorePoolSize          int   `conf:"transientStorePoolSize"`        // buffers of one segment each
 	FastFailIfNoBufferInStorePool   bool  `conf:"fastFailIfNoBufferInStorePool"` // fail instead of waiting for a commit
 	CommitIntervalCommitLog         int64 `conf:"commitIntervalCommitLog"`
 	CommitCommitLogLeastPages       int   `conf:"commitCommitLogLeastPages"`       // pages of 4 KiB

@@ -81,7 +81,8 @@ type queueKind struct {
 var (
 	simpleQueue = &queueKind{name: "SimpleCQ", dirName: "consumequeue", size: cqUnitSize, encode: appendUnit, decode: unitAt}
 	batchQueue  = &queueKind{
-		name: "BatchCQ", dirName: "batchconsumequeue", size: bcqUnitSize, batch: true, encode: appendBatchUnit, decode: batchUnitAt,
+		name: "BatchCQ", dirName: "batchconsumequeue", size: bcqUnitSize, batch: true,
+		encode: appendBatchUnit, decode: batchUnitAt,
 	}
 )
 
@@ -155,18 +156,24 @@ func (u *unitFiles) filePosition(n int64) (path string, off int64) {
 	return filepath.Join(u.dir, fileName(at/u.fileSize*u.fileSize)), at % u.fileSize
 }
 
+// fileSizeKeys maps each queue directory to the setting of its file size.
+var fileSizeKeys = map[string]string{
+	"consumequeue": "mappedFileSizeConsumeQueue", "consumequeue_ext": "mappedFileSizeConsumeQueueExt",
+	"batchconsumequeue": "mapperFileSizeBatchConsumeQueue",
+}
+
 // list finds the files. An empty file that is not the last one, left by a failed sync and a power loss, is
 // resized. lost is the first unit of the first such file, or math.MaxInt64.
 func (u *unitFiles) list() (lost int64, _ error) {
 	lost = math.MaxInt64
-	found, err := listFiles(u.fs, u.dir, u.fileSize)
+	root := filepath.Dir(filepath.Dir(u.dir))
+	found, err := findFiles(u.fs, u.fileSize, fileSizeKeys[filepath.Base(root)], u.dir)
 	if err != nil {
 		return lost, err
 	}
 	for i, f := range found {
 		if f.base%u.fileSize != 0 || i > 0 && f.base != found[i-1].base+u.fileSize {
-			return lost, vfs.Repairablef("%s does not follow the previous file; move it away, or %s",
-				f.path, rebuildAdvice(filepath.Dir(filepath.Dir(u.dir))))
+			return lost, vfs.Repairablef("%s does not follow the previous file; move it away, or %s", f.path, rebuildAdvice(root))
 		}
 		u.files = append(u.files, &cqFile{base: f.base, owner: u})
 		if f.empty {
@@ -495,7 +502,7 @@ func (d *dirSet) add(dirs ...string) {
 func (d *dirSet) sync(fsys vfs.FS) error {
 	slices.Sort(d.dirs)
 	return forEachParallel(0, slices.Compact(d.dirs), func(dir string) error {
-		if err := fsys.SyncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := vfs.IgnoreNotExist(fsys.SyncDir(dir)); err != nil {
 			return fmt.Errorf("flush consume queue: %w", err)
 		}
 		return nil

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"path/filepath"
 	"slices"
@@ -94,7 +93,8 @@ func (t *queueTable) get(topic string, id int32) *queue {
 }
 
 func (t *queueTable) create(kind *queueKind, topic string, id int32) *queue {
-	q := &queue{topic: topic, id: id, kind: kind, log: t.log, hash: protocol.JavaHash(topic + "#"), createdAtPhys: t.deleted[topic]}
+	q := &queue{topic: topic, id: id, kind: kind, log: t.log, createdAtPhys: t.deleted[topic]}
+	q.hash = protocol.JavaHash(topic + "#")
 	fileSize := t.cfg.MappedFileSizeConsumeQueue
 	if kind.batch {
 		fileSize = t.cfg.MapperFileSizeBatchConsumeQueue
@@ -109,9 +109,14 @@ func (t *queueTable) create(kind *queueKind, topic string, id int32) *queue {
 	return q
 }
 
+// dirIn returns the queue's directory below one of queueTable.dirs.
+func (q *queue) dirIn(root string) string {
+	return filepath.Join(root, q.topic, strconv.Itoa(int(q.id)))
+}
+
 func (t *queueTable) initFiles(u *unitFiles, dir string, q *queue, unitSize, fileSize int64) {
 	u.fs, u.opened, u.onSyncError = t.fs, t.opened, t.onSyncError
-	u.dir = filepath.Join(dir, q.topic, strconv.Itoa(int(q.id)))
+	u.dir = q.dirIn(dir)
 	u.unitSize, u.fileSize = unitSize, fileSize
 }
 
@@ -145,8 +150,8 @@ func (t *queueTable) load(clean bool) error {
 
 // list creates the queues of one kind that have a directory.
 func (t *queueTable) list(kind *queueKind) ([]*queue, error) {
-	topics, err := t.fs.ReadDir(t.dir(kind))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	topics, err := vfs.ListDir(t.fs, t.dir(kind))
+	if err != nil {
 		return nil, err
 	}
 	var queues []*queue
@@ -262,14 +267,19 @@ func (t *queueTable) removeTopic(topic string, end int64) []*queue {
 	var gone []*queue
 	for key, q := range t.queues {
 		if key.topic == topic {
-			q.deleted = true
+			t.remove(q)
 			gone = append(gone, q)
-			delete(t.queues, key)
 		}
 	}
-	t.count.Store(int64(len(t.queues)))
 	t.deleted[strings.Clone(topic)] = end
 	return gone
+}
+
+// remove takes q out of the table. The caller holds the append lock and mu.
+func (t *queueTable) remove(q *queue) {
+	q.deleted = true
+	delete(t.queues, queueKey{q.topic, q.id})
+	t.count.Store(int64(len(t.queues)))
 }
 
 func (t *queueTable) close() {

@@ -105,7 +105,6 @@ func (d *dispatcher) isBehind() bool {
 	return d.offset.Load() < limit && limit != d.partialLimit.Load()
 }
 
-// drain dispatches up to the limit.
 func (d *dispatcher) drain(ctx context.Context) {
 	for d.isBehind() && ctx.Err() == nil {
 		d.runRound(ctx)
@@ -159,7 +158,7 @@ func (d *dispatcher) finishRound(ctx context.Context) error {
 }
 
 // endsInRecord reports whether the next record extends past limit. A slave's log and the confirm offset advance
-// by bytes, not by records.
+// by bytes.
 func (d *dispatcher) endsInRecord(limit int64) (short bool) {
 	d.log.view(d.next, limit, func(b []byte) {
 		if len(b) < blankSize {
@@ -346,7 +345,8 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 		return nil
 	}
 	a := Arrival{
-		Topic: q.topic, Queue: q.id, Offset: q.pendingMax, TagsCode: u.tags, StoreTime: m.StoreTimestamp, Properties: m.Properties,
+		Topic: q.topic, Queue: q.id, Offset: q.pendingMax, TagsCode: u.tags,
+		StoreTime: m.StoreTimestamp, Properties: m.Properties,
 	}
 	if ext != nil && ext.BitMap != nil {
 		a.Ext = &ExtUnit{Tags: ext.Tags, StoreTime: ext.StoreTime, BitMap: ext.BitMap}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -78,9 +77,10 @@ func (f *flusher) runSync(ctx context.Context) {
 func (f *flusher) runAsync(ctx context.Context) {
 	interval := time.NewTicker(ms(f.settings().FlushIntervalCommitLog))
 	defer interval.Stop()
-	thorough, hurried := time.Now(), false
+	thorough := time.Now()
 	for {
 		cfg := f.settings()
+		minPages := cfg.FlushCommitLogLeastPages
 		woken := f.wakeup.Arm(!cfg.FlushCommitLogTimed && (cfg.WakeFlushWhenPutMessage || f.log.pool != nil))
 		select {
 		case <-ctx.Done():
@@ -89,11 +89,7 @@ func (f *flusher) runAsync(ctx context.Context) {
 			interval.Reset(ms(cfg.FlushIntervalCommitLog))
 		case <-woken:
 		case <-f.flushNow:
-			hurried = true
-		}
-		minPages := cfg.FlushCommitLogLeastPages
-		if hurried {
-			minPages, hurried = 0, false
+			minPages = 0
 		}
 		if time.Since(thorough) >= ms(cfg.FlushCommitLogThoroughInterval) {
 			minPages, thorough = 0, time.Now()
@@ -271,17 +267,13 @@ func (s *Store) rereadAfterFailedFlush() error {
 
 // dropCaches drops the cached pages of all files below dir.
 func dropCaches(fsys vfs.FS, dir string) error {
-	entries, err := fsys.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	entries, err := vfs.ListDir(fsys, dir)
 	for _, e := range entries {
-		path := filepath.Join(dir, e.Name())
+		drop := dropCache
 		if e.IsDir() {
-			err = errors.Join(err, dropCaches(fsys, path))
-			continue
+			drop = dropCaches
 		}
-		err = errors.Join(err, dropCache(fsys, path))
+		err = errors.Join(err, drop(fsys, filepath.Join(dir, e.Name())))
 	}
 	return err
 }

@@ -19,7 +19,8 @@ const maxGetBytes = 128 << 20
 // segments stay valid until the next Release.
 func (s *Store) Get(q GetQuery, res *GetResult) {
 	res.Release()
-	*res = GetResult{Segments: res.Segments, Offsets: res.Offsets, files: res.files, units: res.units, ext: res.ext, Status: NoMessageInQueue}
+	*res = GetResult{Segments: res.Segments, Offsets: res.Offsets, files: res.files, units: res.units, ext: res.ext}
+	res.Status = NoMessageInQueue
 	defer s.countGet(res)
 	cq := s.queues.find(q.Topic, q.Queue)
 	if cq == nil || s.getCompacted(&q, cq, res) {
@@ -61,7 +62,7 @@ type getter struct {
 	query    *GetQuery
 	res      *GetResult
 	units    int64 // end of the queue, read before end
-	end      int64 // new end of the log
+	end      int64 // the confirm offset
 	skipTo   int64 // records before this offset are in an expired segment
 	lastPhys int64
 	cq       *queue

@@ -95,14 +95,6 @@ func (r *recovery) dropUnits(phys int64) error {
 	})
 }
 
-// handleMissingLog moves the queues and the index out of the store if the log is missing. Java deletes them.
-func (s *Store) handleMissingLog() error {
-	if err := s.moveOrphanedDirs(append(s.queues.dirs(), s.path("index"))); err != nil {
-		return fmt.Errorf("move away the queues and index of a missing commit log: %w", err)
-	}
-	return nil
-}
-
 // prepare repairs the queues and the index, and chooses where to start; see chooseStart.
 func (r *recovery) prepare() (trusted, first *segment, _ error) {
 	if err := r.s.checkCheckpoint(); err != nil {
@@ -499,8 +491,6 @@ type progress struct {
 	at, total  atomic.Int64
 	stop       <-chan struct{} // Options.Stop
 }
-
-func newProgress(logger *slog.Logger) *progress { return &progress{logger: logger, began: time.Now()} }
 
 // checkStopped returns ErrStopped if Open must abort. It is called only at points where aborting is no worse
 // than a kill, from which the next Open recovers.

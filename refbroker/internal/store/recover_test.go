@@ -527,7 +527,7 @@ func TestProgressEverySecond(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log, text := logged()
-		p := newProgress(log)
+		p := &progress{logger: log, began: time.Now()}
 		p.begin("scanning the log", "byte", 4000)
 		for i := range int64(26) {
 			p.set(100 * i)

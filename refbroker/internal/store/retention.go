@@ -168,7 +168,7 @@ func (s *Store) partitionSize(log []pathUsage) int64 {
 func (c *cleaner) removeOldestSegment(reason string) error {
 	log := c.s.log
 	f := (*log.files.Load())[0]
-	if err := log.fs.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := vfs.IgnoreNotExist(log.fs.Remove(f.path)); err != nil {
 		return err
 	}
 	// A crash may persist unsynced removals in any order, so sync each before the next.
@@ -274,7 +274,7 @@ func (s *Store) deleteExpiredQueue(q *queue, start int64, gone func(string, int3
 	q.close()
 	s.logger.Info("expired queue deleted", "topic", q.topic, "queue", q.id, "logBegins", start)
 	for _, dir := range s.queues.dirs() {
-		if err := vfs.RemoveAll(s.fs, filepath.Join(dir, q.topic, strconv.Itoa(int(q.id)))); err != nil {
+		if err := vfs.RemoveAll(s.fs, q.dirIn(dir)); err != nil {
 			return err
 		}
 	}
@@ -290,8 +290,7 @@ func (s *Store) dropQueue(q *queue) bool {
 	}
 	s.queues.mu.Lock()
 	defer s.queues.mu.Unlock()
-	q.deleted = true
-	delete(s.queues.queues, queueKey{q.topic, q.id})
+	s.queues.remove(q)
 	return true
 }
 

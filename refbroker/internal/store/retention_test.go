@@ -385,6 +385,7 @@ func TestDeleteExpiredQueues(t *testing.T) {
 	equal(t, s.DeleteExpiredQueues(keep, note), nil)
 	equal(t, s.Topics(), []string{"System", "T"})
 	equal(t, gone, []string{"Old0"})
+	equal(t, s.QueueCount(), len(s.queues.all()))
 	equal(t, s.names("consumequeue/Old"), nil)
 	m := message("Old", 0, "new", protocol.PropKeys, "k")
 	s.put(m)

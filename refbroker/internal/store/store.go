@@ -116,8 +116,7 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	if err := s.takeLock(); err != nil {
 		return nil, err
 	}
-	s.cleaner, s.progress = newCleaner(s, opt), newProgress(s.logger)
-	s.progress.stop = opt.Stop
+	s.cleaner, s.progress = newCleaner(s, opt), &progress{logger: s.logger, began: time.Now(), stop: opt.Stop}
 	s.requireConfirm = opt.RequireConfirm
 	s.build(&opt)
 	if err := s.load(); err != nil {
@@ -127,7 +126,9 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	return s, nil
 }
 
-func (s *Store) path(name string) string { return filepath.Join(s.cfg.StorePathRootDir, name) }
+func (s *Store) path(names ...string) string {
+	return filepath.Join(s.cfg.StorePathRootDir, filepath.Join(names...))
+}
 
 func (s *Store) takeLock() error {
 	if err := vfs.MakeDirs(s.fs, s.cfg.StorePathRootDir); err != nil {
@@ -210,8 +211,8 @@ func (s *Store) load() (err error) {
 		return err
 	}
 	if len(*s.log.files.Load()) == 0 {
-		if err := s.handleMissingLog(); err != nil {
-			return err
+		if err := s.moveOrphanedDirs(); err != nil {
+			return fmt.Errorf("move away the queues and index of a missing commit log: %w", err)
 		}
 	}
 	if err := s.queues.load(clean); err != nil {
@@ -226,7 +227,8 @@ func (s *Store) load() (err error) {
 		return err
 	}
 	end := s.log.writeOffset.Load()
-	s.stoppedCleanly = clean && end >= recorded.logOffset && (end > 0 || recorded.logTime == 0) // Java's checkpoint has only the time
+	// Java's checkpoint has only the time.
+	s.stoppedCleanly = clean && end >= recorded.logOffset && (end > 0 || recorded.logTime == 0)
 	if err := s.compaction.load(); err != nil {
 		return err
 	}

@@ -19,9 +19,8 @@ import (
 // store. While dispatch waits for disk space, Truncate fails at once and may be retried, because the cleaner
 // needs the same locks.
 func (s *Store) Truncate(end int64) error {
-	c := s.cleaner
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	s.cleaner.mu.Lock()
+	defer s.cleaner.mu.Unlock()
 	s.flushMu.Lock()
 	defer s.flushMu.Unlock()
 	if !s.dispatcher.mu.lockUnlessBlocked() {
@@ -161,7 +160,7 @@ func (c *truncatedTail) saveDiverged() error {
 //	    consumequeue, index, …   directories whose commit log was missing
 //
 // No broker reads it. Java leaves such bytes in place to be overwritten.
-const truncatedDir = "cut"
+const truncatedDir, truncatedTimeLayout = "cut", "20060102T150405.000Z"
 
 // Limits on the saved tails. The newest one is exempt, but all expire after fileReservedTime.
 const (
@@ -173,7 +172,7 @@ const (
 // removes it.
 type truncatedTail struct {
 	s      *Store
-	end    int64  // confirmed end of the log
+	end    int64  // new end of the log
 	reason string // for README.txt
 
 	parts       []truncatedPart
@@ -286,7 +285,8 @@ func (c *truncatedTail) saveDamaged(clean bool) error {
 		level = s.logger.Error
 	}
 	if c.records > 0 {
-		level, msg = s.logger.Error, "MESSAGES WERE TRUNCATED: the log is damaged, and the readable records after the damage were removed"
+		level = s.logger.Error
+		msg = "MESSAGES WERE TRUNCATED: the log is damaged, and the readable records after the damage were removed"
 	}
 	if err != nil && c.records > 0 {
 		return fmt.Errorf("the log is damaged at offset %d (%s), and the %d readable messages after it "+
@@ -303,7 +303,7 @@ func (c *truncatedTail) saveDamaged(clean bool) error {
 
 // newTruncatedDir returns the path for saving a tail that starts at end.
 func (s *Store) newTruncatedDir(end int64) string {
-	return s.path(filepath.Join(truncatedDir, fmt.Sprintf("%s-%s", time.Now().UTC().Format("20060102T150405.000Z"), fileName(end))))
+	return s.path(truncatedDir, time.Now().UTC().Format(truncatedTimeLayout)+"-"+fileName(end))
 }
 
 // endFile returns the path of the segment in which the log ends.
@@ -385,22 +385,22 @@ func writeSparseFile(fsys vfs.FS, path string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// moveOrphanedDirs moves the nonempty directories of a missing commit log into truncatedDir.
-func (s *Store) moveOrphanedDirs(dirs []string) error {
-	var there []string
-	for _, dir := range dirs {
+// moveOrphanedDirs moves the queues and the index of a missing commit log into truncatedDir. Java deletes them.
+func (s *Store) moveOrphanedDirs() error {
+	var orphans []string
+	for _, dir := range append(s.queues.dirs(), s.path("index")) {
 		if treeSize(s.fs, dir) > 0 {
-			there = append(there, dir)
+			orphans = append(orphans, dir)
 		}
 	}
-	if len(there) == 0 {
+	if len(orphans) == 0 {
 		return nil
 	}
 	cut := s.newTruncatedDir(0)
 	if err := s.fs.MkdirAll(cut); err != nil {
 		return err
 	}
-	for _, dir := range there {
+	for _, dir := range orphans {
 		if err := s.fs.Rename(dir, filepath.Join(cut, filepath.Base(dir))); err != nil {
 			return err
 		}
@@ -425,9 +425,9 @@ func (s *Store) savedTails() []savedTail {
 	}
 	var all []savedTail
 	for _, e := range entries {
-		dir := s.path(filepath.Join(truncatedDir, e.Name()))
+		dir := s.path(truncatedDir, e.Name())
 		at, _, _ := strings.Cut(e.Name(), "-")
-		made, err := time.Parse("20060102T150405.000Z", at)
+		made, err := time.Parse(truncatedTimeLayout, at)
 		if err == nil && e.IsDir() {
 			all = append(all, savedTail{dir, made, treeSize(s.fs, dir)})
 		}
@@ -462,10 +462,7 @@ func treeSize(fsys vfs.FS, path string) int64 {
 	if !info.IsDir() {
 		return info.Size()
 	}
-	entries, err := fsys.ReadDir(path)
-	if err != nil {
-		return 0
-	}
+	entries, _ := fsys.ReadDir(path) // an unreadable directory counts as empty
 	n := int64(0)
 	for _, e := range entries {
 		n += treeSize(fsys, filepath.Join(path, e.Name()))

@@ -57,7 +57,6 @@ func (l *Waiters) arm(d time.Duration) {
 	l.timer.Reset(d)
 }
 
-// expire completes the waiters that have timed out.
 func (l *Waiters) expire() {
 	now := time.Now()
 	l.Complete(l.TimeoutStatus, func(w *WaitEntry) bool { return !w.deadline.After(now) })

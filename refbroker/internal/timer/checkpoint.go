@@ -46,28 +46,24 @@ type checkpointFile struct {
 	durable bool // written is on disk
 }
 
-// openCheckpointFile opens or creates the file, and returns its content.
-func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, Checkpoint, error) {
-	var c Checkpoint
+// openCheckpointFile opens or creates the file, and reads its content into written.
+func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, error) {
 	f, err := fsys.Create(path)
 	if err != nil {
-		return nil, c, err
+		return nil, err
 	}
+	c := &checkpointFile{file: f, durable: true}
 	size, err := f.Size()
 	if err == nil && size < checkpointFileSize {
 		err = f.Truncate(checkpointFileSize)
 	}
-	b := make([]byte, checkpointSize)
 	if err == nil {
-		_, err = f.ReadAt(b, 0)
+		err = binary.Read(io.NewSectionReader(f, 0, checkpointSize), be, &c.written)
 	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, c, errors.Join(fmt.Errorf("read %s: %w", path, err), f.Close())
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("read %s: %w", path, err), f.Close())
 	}
-	if c, err = ParseCheckpoint(b); err != nil {
-		return nil, c, errors.Join(err, f.Close())
-	}
-	return &checkpointFile{file: f, written: c, durable: true}, c, nil
+	return c, nil
 }
 
 // write replaces the checkpoint and, if sync is set, makes it durable.

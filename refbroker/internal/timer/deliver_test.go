@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"unsafe"
 
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/vfs"
@@ -306,5 +307,22 @@ func TestCountsSurvivePowerLoss(t *testing.T) {
 	c, unread = OpenCounts(disk, path, "timingCount")
 	if err := errors.Join(err, unread); err != nil || c.Get("T") != 2 {
 		t.Errorf("%d messages wait, want 2 (%v)", c.Get("T"), err)
+	}
+}
+
+// TestCountsCopyTopic: a topic may alias a buffer that is reused later, also if the topic is already counted.
+func TestCountsCopyTopic(t *testing.T) {
+	t.Parallel()
+	c, err := OpenCounts(vfstest.NewDisk(1, 0), "/timermetrics", "timingCount")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		buf := []byte("Orders")
+		c.Add(unsafe.String(&buf[0], len(buf)), 1, 5)
+		clear(buf)
+	}
+	if c.Get("Orders") != 2 {
+		t.Errorf("the counts are %q, want 2 for Orders", c.JSON())
 	}
 }

@@ -347,7 +347,8 @@ func (c *request) parse() error {
 		return fmt.Errorf("%w: its destination is %q, queue %q", errNotTimerMessage, c.realTopic, queue)
 	}
 	c.deliverAt, c.slot, c.realQueue = ms, ms, int32(id)
-	if c.deleteKey != "" && !strings.HasPrefix(c.deleteKey, deleteKey(c.realTopic, "")) { // its sender is authorized for that topic only
+	// The sender of a deletion is authorized for that topic only.
+	if c.deleteKey != "" && !strings.HasPrefix(c.deleteKey, deleteKey(c.realTopic, "")) {
 		c.deleteKey = deleteKey(c.realTopic, c.deleteKey)
 	}
 	return nil

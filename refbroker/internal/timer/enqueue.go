@@ -129,7 +129,6 @@ func (t *Timer) enqueueMessage(phys int64, size int32, generation int, last *pen
 	return nil
 }
 
-// routeRequest is enqueueMessage for a parsed message.
 func (t *Timer) routeRequest(c *request, phys int64, size int32, generation int, last *pendingAck) error {
 	if !t.position().slave && t.rolledBefore(c) {
 		return nil

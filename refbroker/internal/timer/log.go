@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"rmqbench/refbroker/internal/vfs"
@@ -108,16 +109,9 @@ func (l *unitLog) minPos() int64 {
 }
 
 func (l *unitLog) find(pos int64) *unitFile {
-	if len(l.files) == 0 || pos < l.files[0].base {
-		return nil
-	}
-	i := (pos - l.files[0].base) / l.fileSize
-	for i = min(i, int64(len(l.files)-1)); i >= 0; i-- {
-		if f := l.files[i]; pos >= f.base {
-			if pos < f.base+l.fileSize {
-				return f
-			}
-			return nil
+	for _, f := range slices.Backward(l.files) {
+		if f.base <= pos && pos < f.base+l.fileSize {
+			return f
 		}
 	}
 	return nil

@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"strings"
 	"sync"
 	"unicode/utf16"
+	"unique"
 
 	"rmqbench/refbroker/internal/jsonfile"
 	"rmqbench/refbroker/internal/vfs"
@@ -37,33 +37,9 @@ type Count struct {
 // returns the error along with empty, usable counts.
 func OpenCounts(fsys vfs.FS, path, field string) (*Counts, error) {
 	c := &Counts{fs: fsys, path: path, field: field, table: map[string]Count{}}
-	err := jsonfile.LoadBytes(fsys, path, func(b []byte) (err error) {
-		version, table, err := c.parse(b)
-		if err == nil {
-			c.version, c.table = version, table
-		}
-		return err
-	})
+	err := jsonfile.LoadBytes(fsys, path, c.Replace)
+	c.dirty = false
 	return c, err
-}
-
-func (c *Counts) parse(b []byte) (version protocol.DataVersion, table map[string]Count, err error) {
-	var parts map[string]json.RawMessage
-	if err := protocol.Unmarshal(b, &parts); err != nil {
-		return version, nil, err
-	}
-	table = map[string]Count{}
-	for name, into := range map[string]any{"dataVersion": &version, c.field: &table} {
-		if text := parts[name]; text != nil {
-			if err := protocol.Unmarshal(text, into); err != nil {
-				return version, nil, err
-			}
-		}
-	}
-	if table == nil { // the JSON was null
-		table = map[string]Count{}
-	}
-	return version, table, nil
 }
 
 func (c *Counts) clear() {
@@ -76,11 +52,8 @@ func (c *Counts) clear() {
 func (c *Counts) Add(topic string, n, now int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	old, ok := c.table[topic]
-	if !ok {
-		topic = strings.Clone(topic) // it may alias a request or a record
-	}
-	c.table[topic] = Count{Count: old.Count + n, TimeStamp: now}
+	// topic may alias a request or a record, and an assignment also replaces the key of an existing entry.
+	c.table[unique.Make(topic).Value()] = Count{Count: c.table[topic].Count + n, TimeStamp: now}
 	c.version.Next(0, now)
 	c.dirty = true
 }
@@ -104,7 +77,7 @@ func (c *Counts) JSON() []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := protocol.AppendJSON([]byte(`{"dataVersion":`), &c.version)
-	b = append(append(append(b, `,"`...), c.field...), `":`...)
+	b = fmt.Appendf(b, `,"%s":`, c.field)
 	return append(protocol.AppendJSON(b, c.table), '}')
 }
 
@@ -128,11 +101,23 @@ func escape(b []byte) []byte {
 	return out
 }
 
-// Replace replaces the counts with those in another broker's JSON.
+// Replace replaces the counts with those in text, which has the file's format.
 func (c *Counts) Replace(text []byte) error {
-	version, table, err := c.parse(text)
-	if err != nil {
+	var parts map[string]json.RawMessage
+	if err := protocol.Unmarshal(text, &parts); err != nil {
 		return err
+	}
+	var version protocol.DataVersion
+	var table map[string]Count
+	for name, into := range map[string]any{"dataVersion": &version, c.field: &table} {
+		if part := parts[name]; part != nil {
+			if err := protocol.Unmarshal(part, into); err != nil {
+				return err
+			}
+		}
+	}
+	if table == nil { // missing or null
+		table = map[string]Count{}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

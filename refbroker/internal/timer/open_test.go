@@ -19,11 +19,11 @@ import (
 // goldenStop is a time at which the Java broker of testdata had stopped, before
 // anything else was due.
 func goldenStop(t *testing.T, dir string) int64 {
-	_, c, err := openCheckpointFile(vfs.OS, filepath.Join(dir, "config", "timercheck"))
+	f, err := openCheckpointFile(vfs.OS, filepath.Join(dir, "config", "timercheck"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c.LastReadTimeMs + 1000
+	return f.written.LastReadTimeMs + 1000
 }
 
 // openGolden opens Java's timer files with the clock *now.

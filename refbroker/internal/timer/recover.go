@@ -40,7 +40,8 @@ func (t *Timer) recover(fresh bool) error {
 	if err := t.loadUnits(from); err != nil {
 		return err
 	}
-	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, delivered, c.DataVersion.Timestamp) // the clock may have been set back since
+	// The clock may have been set back since the checkpoint.
+	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, delivered, c.DataVersion.Timestamp)
 	t.loadedFrom = t.floor(c.LastReadTimeMs)
 	t.readTime = t.wheel.next(t.loadedFrom, t.writeTime)
 	t.evictedBefore = t.readTime

@@ -153,14 +153,15 @@ func (t *Timer) open(set *Settings) (err error) {
 	if err = t.opt.FS.MkdirAll(config); err != nil {
 		return err
 	}
-	if t.checkpointFile, t.checkpoint, err = openCheckpointFile(t.opt.FS, filepath.Join(config, "timercheck")); err != nil {
+	if t.checkpointFile, err = openCheckpointFile(t.opt.FS, filepath.Join(config, "timercheck")); err != nil {
 		return err
 	}
+	t.checkpoint = t.checkpointFile.written
 	var uncounted error
 	t.counts, uncounted = OpenCounts(t.opt.FS, filepath.Join(config, "timermetrics"), "timingCount")
 	var fresh bool
-	if t.wheel, fresh, err = openWheel(t.opt.FS, filepath.Join(t.opt.Root,
-		"timerwheel"), t.precision, cmp.Or(t.opt.slots, wheelSlots)); err != nil {
+	slots := cmp.Or(t.opt.slots, wheelSlots)
+	if t.wheel, fresh, err = openWheel(t.opt.FS, filepath.Join(t.opt.Root, "timerwheel"), t.precision, slots); err != nil {
 		return err
 	}
 	if t.units, err = openLog(t.opt.FS, filepath.Join(t.opt.Root, "timerlog"), set.MappedFileSizeTimerLog); err != nil {
@@ -327,7 +328,8 @@ func (t *Timer) capture() (Checkpoint, bool) {
 	moved := t.delivered || c.MasterTimerQueueOffset != t.next || t.units.writePos > t.flushed
 	t.delivered = false
 	if !t.slave && (c.LastReadTimeMs != t.readTime || c.MasterTimerQueueOffset != t.next) {
-		c.DataVersion.Next(0, max(t.now(), t.checkDuplicatesUntil)) // tells the next start or master how far to check for duplicates
+		// The time tells the next start or master how far to check for duplicates.
+		c.DataVersion.Next(0, max(t.now(), t.checkDuplicatesUntil))
 	}
 	c.LastReadTimeMs, c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.readTime, t.next, t.next
 	return c, moved

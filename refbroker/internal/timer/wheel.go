@@ -280,8 +280,5 @@ func (w *wheel) write(changes []dirtyChunk, lock sync.Locker) error {
 // laterThan reports whether the slot for ms, whatever time it holds, has a unit at or after pos.
 func (w *wheel) laterThan(ms, pos int64) bool {
 	b := w.raw(ms)
-	if b == nil || be.Uint64(b) == 0 {
-		return false
-	}
-	return decodeSlot(b).last >= pos
+	return b != nil && be.Uint64(b) != 0 && decodeSlot(b).last >= pos
 }

@@ -140,6 +140,20 @@ func MakeDirs(fsys FS, path string) error {
 	return nil
 }
 
+// ListDir is FS.ReadDir, except that a missing directory counts as empty.
+func ListDir(fsys FS, path string) ([]fs.DirEntry, error) {
+	entries, err := fsys.ReadDir(path)
+	return entries, IgnoreNotExist(err)
+}
+
+// IgnoreNotExist returns err, or nil if it says that a file does not exist.
+func IgnoreNotExist(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
 // ReadFile reads a whole small file.
 func ReadFile(fsys FS, path string) ([]byte, error) {
 	f, err := fsys.Open(path)
@@ -152,10 +166,7 @@ func ReadFile(fsys FS, path string) ([]byte, error) {
 		return nil, err
 	}
 	b := make([]byte, n)
-	if err := ReadFull(f, b, 0); err != nil {
-		return nil, err
-	}
-	return b, nil
+	return b, ReadFull(f, b, 0)
 }
 
 // ReadFull fills b from offset off. It returns io.EOF only if the file ends before b is full.
@@ -196,11 +207,8 @@ func writeNew(fsys FS, path string, b []byte, sync bool) error {
 // RemoveAll deletes a directory tree. A missing path is not an error.
 func RemoveAll(fsys FS, path string) error {
 	info, err := fsys.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return IgnoreNotExist(err)
 	}
 	if info.IsDir() {
 		entries, err := fsys.ReadDir(path)
@@ -213,10 +221,7 @@ func RemoveAll(fsys FS, path string) error {
 			}
 		}
 	}
-	if err := fsys.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return IgnoreNotExist(fsys.Remove(path))
 }
 
 // NextData returns the offset of the first data at or after off, or size if only a hole follows. If f cannot

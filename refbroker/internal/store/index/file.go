@@ -248,7 +248,7 @@ func (f *indexFile) slot(i int32) (int32, error) {
 	return int32(binary.BigEndian.Uint32(b[:])), err
 }
 
-// entry returns entry n. The caller holds mu.
+// entry reads entry n. The caller holds mu.
 func (f *indexFile) entry(n int32) (entry, error) {
 	if n >= f.written && int(n-f.written+1)*entrySize <= len(f.tail) {
 		return entryAt(f.tail[(n-f.written)*entrySize:]), nil

@@ -12,7 +12,6 @@ package index
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -73,10 +72,7 @@ func New(log Log, opt Options) *Index { return &Index{opt: opt, log: log} }
 
 // Load opens the existing files. As in Java, it skips names that are not numbers.
 func (x *Index) Load() error {
-	entries, err := x.opt.FS.ReadDir(x.opt.Dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	entries, err := vfs.ListDir(x.opt.FS, x.opt.Dir)
 	if err != nil {
 		return fmt.Errorf("load index: %w", err)
 	}
@@ -338,7 +334,7 @@ func (x *Index) DeleteExpired(start int64) error {
 		f := x.files[0]
 		err := x.opt.FS.Remove(f.path)
 		if err == nil {
-			x.files = append([]*indexFile(nil), x.files[1:]...)
+			x.files = slices.Clone(x.files[1:])
 		}
 		x.mu.Unlock()
 		if err != nil {

@@ -115,7 +115,7 @@ func (x *Index) repair() error {
 	for x.last() != nil {
 		last := x.last()
 		last.progress = x.opt.Progress
-		if err := last.rebuild(x.previousHeader(last).EndPhys, x.log.FileEnd(), x.log); err != nil {
+		if err := last.rebuild(x.previousHeader().EndPhys, x.log.FileEnd(), x.log); err != nil {
 			return fmt.Errorf("repair index: %w", err)
 		}
 		if n := last.header.Count; n > 1 {
@@ -125,7 +125,7 @@ func (x *Index) repair() error {
 				return fmt.Errorf("repair index: %w", err)
 			}
 			x.nextPhys = newest.phys + 1
-			return last.writeRebuilt(x.log, x.previousHeader(last))
+			return last.writeRebuilt(x.log, x.previousHeader())
 		}
 		if err := x.removeLast(); err != nil {
 			return err
@@ -137,11 +137,11 @@ func (x *Index) repair() error {
 // truncateFrom removes the entries of records at or after the physical offset end.
 func (x *Index) truncateFrom(end int64) error {
 	for last := x.last(); last != nil && last.header.EndPhys >= end && last.header.Count > 1; last = x.last() {
-		if err := last.rebuild(x.previousHeader(last).EndPhys, end, nil); err != nil {
+		if err := last.rebuild(x.previousHeader().EndPhys, end, nil); err != nil {
 			return err
 		}
 		if last.header.Count > 1 {
-			if err := last.writeRebuilt(x.log, x.previousHeader(last)); err != nil {
+			if err := last.writeRebuilt(x.log, x.previousHeader()); err != nil {
 				return err
 			}
 			break
@@ -182,7 +182,7 @@ func (x *Index) removeLast() error {
 }
 
 // previousHeader returns the header of the second to last file.
-func (x *Index) previousHeader(last *indexFile) header {
+func (x *Index) previousHeader() header {
 	if n := len(x.files); n > 1 {
 		return x.files[n-2].header
 	}

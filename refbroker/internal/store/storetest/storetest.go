@@ -16,12 +16,11 @@ import (
 // Unpack extracts a .tar.zst archive into dir. It writes sparse files, like a broker's.
 func Unpack(t testing.TB, archive, dir string) {
 	t.Helper()
-	f, err := os.Open(archive)
+	compressed, err := os.ReadFile(archive)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
-	z, err := zstd.NewReader(f)
+	z, err := zstd.NewReader(bytes.NewReader(compressed))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -140,7 +140,7 @@ func (d *Disk) Kill() {
 	defer d.mu.Unlock()
 	d.restart()
 	for _, n := range d.all() {
-		n.evictSome(d.random)
+		n.evictDropped(func() bool { return d.random.IntN(2) == 0 })
 	}
 }
 
@@ -170,7 +170,7 @@ func (d *Disk) losePower(lose func(*node)) {
 			return
 		}
 		lose(n)
-		d.used += n.usedBytes()
+		d.used += markedBytes(n.blocks)
 	})
 }
 
@@ -273,9 +273,19 @@ func (d *Disk) do(op, path string, f func(dying bool) error) error {
 	return pathError(op, path, err)
 }
 
+// doAtEntry is do for an operation on a directory entry. n is the entry's node, or nil.
+func (d *Disk) doAtEntry(op, path string, f func(k dirEntry, n *node, dying bool) error) error {
+	return d.do(op, path, func(dying bool) error {
+		k, err := d.entryOf(path)
+		if err != nil {
+			return err
+		}
+		return f(k, k.dir.names[k.name], dying)
+	})
+}
+
 func pathError(op, path string, err error) error {
-	var has *fs.PathError
-	if err == nil || errors.As(err, &has) {
+	if _, ok := errors.AsType[*fs.PathError](err); ok || err == nil {
 		return err
 	}
 	return &fs.PathError{Op: op, Path: path, Err: err}
@@ -329,10 +339,9 @@ func (d *Disk) persistDir(dir *node) {
 	d.persistNames(func(*nameChange) bool { i++; return picked[i] })
 }
 
-// find resolves a path.
 func (d *Disk) find(path string) (*node, error) {
 	n := d.root
-	for _, name := range split(path) {
+	for _, name := range strings.FieldsFunc(filepath.Clean("/"+path), func(r rune) bool { return r == '/' }) {
 		if !n.isDir() {
 			return nil, syscall.ENOTDIR
 		}
@@ -341,10 +350,6 @@ func (d *Disk) find(path string) (*node, error) {
 		}
 	}
 	return n, nil
-}
-
-func split(path string) []string {
-	return strings.FieldsFunc(filepath.Clean("/"+path), func(r rune) bool { return r == '/' })
 }
 
 // entryOf returns the directory and base name of a path.
@@ -369,19 +374,12 @@ func (d *Disk) set(c nameChange) {
 func (d *Disk) String() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return fmt.Sprintf("disk after %d operations in %d generations, down %v, %d names and %d bytes unsynced",
-		d.ops, d.generation+1, d.down, len(d.changes), d.dirtyBytes())
-}
-
-func (d *Disk) dirtyBytes() (n int) {
-	for _, node := range d.all() {
-		for _, dirty := range node.dirty {
-			if dirty {
-				n += pageSize
-			}
-		}
+	dirty := int64(0)
+	for _, n := range d.all() {
+		dirty += markedBytes(n.dirty)
 	}
-	return n
+	return fmt.Sprintf("disk after %d operations in %d generations, down %v, %d names and %d bytes unsynced",
+		d.ops, d.generation+1, d.down, len(d.changes), dirty)
 }
 
 // Create opens a file, creating it if it is missing.
@@ -389,12 +387,8 @@ func (d *Disk) Create(path string) (vfs.File, error) {
 	if f, err := d.Open(path); err == nil {
 		return f, nil
 	}
-	err := d.do("create", path, func(dying bool) error {
-		k, err := d.entryOf(path)
-		if err != nil {
-			return err
-		}
-		if n := k.dir.names[k.name]; n != nil {
+	err := d.doAtEntry("create", path, func(k dirEntry, n *node, dying bool) error {
+		if n != nil {
 			return syscall.EISDIR
 		}
 		if !d.skipsOp(dying) {
@@ -442,18 +436,11 @@ func (d *Disk) MkdirAll(path string) error {
 			return err
 		}
 	}
-	return d.do("mkdir", path, func(dying bool) error {
-		k, err := d.entryOf(path)
-		if err != nil {
-			return err
-		}
-		if n := k.dir.names[k.name]; n != nil {
-			if n.isDir() {
-				return nil
-			}
+	return d.doAtEntry("mkdir", path, func(k dirEntry, n *node, dying bool) error {
+		if n != nil && !n.isDir() {
 			return syscall.ENOTDIR
 		}
-		if !d.skipsOp(dying) {
+		if n == nil && !d.skipsOp(dying) {
 			d.set(nameChange{[]dirEntry{k}, []*node{newDir()}})
 		}
 		return nil
@@ -521,18 +508,13 @@ func (d *Disk) Rename(from, to string) error {
 
 func (d *Disk) free(n *node) {
 	if n != nil {
-		d.used -= n.usedBytes()
+		d.used -= markedBytes(n.blocks)
 	}
 }
 
 // Remove deletes a file or an empty directory.
 func (d *Disk) Remove(path string) error {
-	return d.do("remove", path, func(dying bool) error {
-		k, err := d.entryOf(path)
-		if err != nil {
-			return err
-		}
-		n := k.dir.names[k.name]
+	return d.doAtEntry("remove", path, func(k dirEntry, n *node, dying bool) error {
 		switch {
 		case n == nil:
 			return fs.ErrNotExist

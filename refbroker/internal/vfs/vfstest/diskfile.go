@@ -37,8 +37,9 @@ func (n *fileNode) clone() fileNode {
 	return c
 }
 
-func (n *fileNode) usedBytes() (bytes int64) {
-	for _, b := range n.blocks {
+// markedBytes returns the total size of the marked pages.
+func markedBytes(marks []bool) (bytes int64) {
+	for _, b := range marks {
 		if b {
 			bytes += pageSize
 		}
@@ -128,7 +129,6 @@ func (n *fileNode) writeBackSome(r *rand.Rand) {
 	}
 }
 
-// failSync models a failed Sync.
 func (n *fileNode) failSync(r *rand.Rand) {
 	n.writeBackSome(r)
 	for p, dirty := range n.dirty {
@@ -137,29 +137,17 @@ func (n *fileNode) failSync(r *rand.Rand) {
 	}
 }
 
-// evictSome evicts a random subset of the dropped pages.
-func (n *fileNode) evictSome(r *rand.Rand) {
-	for p, given := range n.dropped {
-		if given && r.IntN(2) == 0 {
-			n.reread(p)
+// evictDropped evicts the dropped pages for which pick returns true, so that they are reread from the medium.
+func (n *fileNode) evictDropped(pick func() bool) {
+	for p, dropped := range n.dropped {
+		if !dropped || !pick() {
+			continue
 		}
-	}
-}
-
-// evictDropped evicts all dropped pages.
-func (n *fileNode) evictDropped() {
-	for p, given := range n.dropped {
-		if given {
-			n.reread(p)
+		if at := p * pageSize; at < len(n.data) {
+			copy(n.data[at:], n.stored(p))
 		}
+		n.dropped[p] = false
 	}
-}
-
-func (n *fileNode) reread(p int) {
-	if at := p * pageSize; at < len(n.data) {
-		copy(n.data[at:], n.stored(p))
-	}
-	n.dropped[p] = false
 }
 
 // crash loses some of what is not on the medium.
@@ -245,27 +233,24 @@ func (f *diskFile) alive() error {
 	return nil
 }
 
-// readOp runs a read-only operation.
-func (f *diskFile) readOp(op string, see func() error) error {
+func (f *diskFile) readOp(op string, read func() error) error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	err := f.alive()
 	if err == nil {
-		err = see()
+		err = read()
 	}
 	return pathError(op, f.path, err)
 }
 
 func (f *diskFile) ReadAt(b []byte, off int64) (n int, err error) {
-	eof := false
 	err = f.readOp("read", func() error {
 		if off < int64(len(f.node.data)) {
 			n = copy(b, f.node.data[off:])
 		}
-		eof = n < len(b)
 		return nil
 	})
-	if err == nil && eof {
+	if err == nil && n < len(b) {
 		err = io.EOF
 	}
 	return n, err
@@ -387,7 +372,10 @@ func (f *diskFile) failSync() {
 }
 
 func (f *diskFile) DropCache() error {
-	return f.readOp("fadvise", func() error { f.node.evictDropped(); return nil })
+	return f.readOp("fadvise", func() error {
+		f.node.evictDropped(func() bool { return true })
+		return nil
+	})
 }
 
 func (f *diskFile) Size() (size int64, err error) {

@@ -87,26 +87,20 @@ func (f *faultyFS) Create(path string) (vfs.File, error) {
 	if _, err := f.FS.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		op = OpCreate
 	}
+	return f.open(op, path, f.FS.Create)
+}
+
+func (f *faultyFS) Open(path string) (vfs.File, error) { return f.open(OpOpen, path, f.FS.Open) }
+
+func (f *faultyFS) open(op Op, path string, open func(string) (vfs.File, error)) (vfs.File, error) {
 	if err := f.check(op, path); err != nil {
 		return nil, err
 	}
-	return f.wrap(path)(f.FS.Create(path))
-}
-
-func (f *faultyFS) Open(path string) (vfs.File, error) {
-	if err := f.check(OpOpen, path); err != nil {
+	file, err := open(path)
+	if err != nil {
 		return nil, err
 	}
-	return f.wrap(path)(f.FS.Open(path))
-}
-
-func (f *faultyFS) wrap(path string) func(vfs.File, error) (vfs.File, error) {
-	return func(file vfs.File, err error) (vfs.File, error) {
-		if err != nil {
-			return nil, err
-		}
-		return &faultyFile{file, f, path}, nil
-	}
+	return &faultyFile{file, f, path}, nil
 }
 
 func (f *faultyFS) MkdirAll(path string) error {
@@ -158,8 +152,7 @@ func (f *faultyFile) WriteAt(b []byte, off int64) (int, error) {
 		return f.File.WriteAt(b, off)
 	}
 	n := len(b) / 2
-	var torn Torn
-	if errors.As(err, &torn) {
+	if torn, ok := errors.AsType[Torn](err); ok {
 		n = min(torn.N, len(b))
 	}
 	n, _ = f.File.WriteAt(b[:n], off)
@@ -198,6 +191,4 @@ func (f *faultyFile) Map(n int64) (vfs.Mapping, error) {
 	return f.File.Map(n)
 }
 
-func (f *faultyFile) Lock() error {
-	return f.fs.run(OpLock, f.path, func() error { return f.File.Lock() })
-}
+func (f *faultyFile) Lock() error { return f.fs.run(OpLock, f.path, f.File.Lock) }
