@@ -206,6 +206,14 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.bind(cfg); err != nil {
 		return err
 	}
+	if err := b.loadTables(cfg); err != nil {
+		return err
+	}
+	delayOffsets, delayErr := delay.LoadOffsets(b.fs, cfg)
+	orderInfo, orderErr := pop.LoadOrderInfo(b.fs, cfg)
+	if err := errors.Join(delayErr, orderErr); err != nil {
+		return err
+	}
 	if err := b.openStore(ctx, cfg); err != nil {
 		return err
 	}
@@ -215,9 +223,8 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.createParts(cfg); err != nil {
 		return err
 	}
-	if err := errors.Join(b.delay.Load(), b.pop.LoadOrderInfo()); err != nil {
-		return err
-	}
+	b.delay.Restore(&delayOffsets)
+	b.pop.RestoreOrderInfo(&orderInfo)
 	b.setHandlers()
 	if err := b.store.Start(); err != nil {
 		return err
@@ -233,16 +240,18 @@ func (b *Broker) start(ctx context.Context) error {
 	return b.startRole(cfg)
 }
 
-// openStore reads the tables and recovers the store, which accepts no writes yet.
-func (b *Broker) openStore(ctx context.Context, cfg *Config) (err error) {
+// loadTables reads the broker's identity, tables and users.
+func (b *Broker) loadTables(cfg *Config) (err error) {
 	if cfg.EnableControllerMode {
 		if b.identity, err = replica.LoadIdentity(b.fs, cfg); err != nil {
 			return err
 		}
 	}
-	if err := cmp.Or(b.tables.Load(), b.acl.Load(cfg)); err != nil { // without a directory, both would fail
-		return err
-	}
+	return cmp.Or(b.tables.Load(), b.acl.Load(cfg)) // one error: without a directory, both would fail
+}
+
+// openStore recovers the store, which accepts no writes yet.
+func (b *Broker) openStore(ctx context.Context, cfg *Config) (err error) {
 	settings := cfg.Storage
 	settings.AccessMessageInMemoryMaxRatio = cfg.InMemoryRatio()
 	b.store, err = store.Open(settings, store.Options{

@@ -190,3 +190,27 @@ func TestFilterSettings(t *testing.T) {
 		}
 	}
 }
+
+// TestDamagedFileStopsStart: the start ends before the store is opened, which would change its files.
+func TestDamagedFileStopsStart(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"topics.json", "delayOffset.json", "consumerOrderInfo.json"} {
+		cfg := brokertest.Config(storetest.TempDir(t))
+		if err := os.MkdirAll(cfg.ConfigDir(), 0o750); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(cfg.ConfigDir(), name), []byte("{"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		b, err := New(cfg, brokertest.Log(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := b.Start(); err == nil || !strings.Contains(err.Error(), name) {
+			t.Fatalf("%s: Start returned %v", name, err)
+		}
+		if entries, err := os.ReadDir(cfg.StorePathRootDir); err != nil || len(entries) != 1 {
+			t.Errorf("%s: the store has %v (%v), want only config", name, entries, err)
+		}
+	}
+}

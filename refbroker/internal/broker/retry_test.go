@@ -258,3 +258,19 @@ func TestGroupNameWithAt(t *testing.T) {
 		}
 	}
 }
+
+// TestSendBackMalformedNumber: a malformed maxReconsumeTimes counts as 0, but a required field must be a number.
+func TestSendBackMalformedNumber(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	p.Send("T", 0, "m", "")
+	m := p.PullAll("T", 0, 1)[0]
+	if resp := p.sendBack(&m, "g", 1, "maxReconsumeTimes", "many"); resp.Status != protocol.RespSuccess {
+		t.Fatalf("code %d, %s", resp.Status, resp.Remark)
+	}
+	p.PullAll(protocol.PrefixDLQ+"g", 0, 1)
+	resp := p.Call(protocol.CodeConsumerSendMsgBack, fields("group", "g", "offset", "first", "delayLevel", "1"), nil)
+	if resp.Status != protocol.RespSystemError {
+		t.Errorf("malformed offset: code %d, %s", resp.Status, resp.Remark)
+	}
+}

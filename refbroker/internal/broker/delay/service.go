@@ -71,7 +71,7 @@ const (
 )
 
 // New returns a Service for messageDelayLevel, or an error if that is malformed. It calls count with each
-// delivered message. Call Load before Run.
+// delivered message. Call Restore before Run.
 func New(
 	fs vfs.FS, cfg *config.Config, log *slog.Logger, messages Store, count func(topic string, res *store.PutResult),
 ) (*Service, error) {
@@ -80,7 +80,7 @@ func New(
 		return nil, err
 	}
 	s := &Service{
-		fs: fs, path: filepath.Join(cfg.ConfigDir(), "delayOffset.json"), log: log, store: messages, count: count,
+		fs: fs, path: offsetsPath(cfg), log: log, store: messages, count: count,
 		versionStep: max(cfg.DelayOffsetVersionStep, 1), levels: make([]level, len(delays)),
 		version: protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}
@@ -348,19 +348,20 @@ func (s *Service) Save() error {
 	})
 }
 
-// Load reads delayOffset.json.
-func (s *Service) Load() error {
-	return jsonfile.Load(s.fs, s.path, func(f *protocol.DelayOffsetTable) {
-		s.loaded = f.OffsetTable
-		for n, at := range f.OffsetTable {
-			if n >= 1 && int(n) <= len(s.levels) {
-				s.levels[n-1].next.Store(at)
-			}
-		}
-		if f.DataVersion != nil {
-			s.version = *f.DataVersion
-		}
-	})
+// LoadOffsets reads delayOffset.json. It needs no store, so that a damaged file stops the start before recovery.
+func LoadOffsets(fs vfs.FS, cfg *config.Config) (saved protocol.DelayOffsetTable, err error) {
+	err = jsonfile.Load(fs, offsetsPath(cfg), func(f *protocol.DelayOffsetTable) { saved = *f })
+	return saved, err
+}
+
+func offsetsPath(cfg *config.Config) string {
+	return filepath.Join(cfg.ConfigDir(), "delayOffset.json")
+}
+
+// Restore sets the offsets that LoadOffsets has read.
+func (s *Service) Restore(f *protocol.DelayOffsetTable) {
+	s.SyncFromMaster(f)
+	s.loaded, s.dirty = f.OffsetTable, false
 }
 
 // SyncFromMaster sets the offsets of the delay levels to the master's.

@@ -36,8 +36,7 @@ const orderInfoTTL = 24 * time.Hour
 
 func newOrderInfoTable(fs vfs.FS, cfg *config.Config, exists func(QueueKey) bool, onExpired func(QueueKey)) *orderInfoTable {
 	return &orderInfoTable{
-		fs: fs, path: filepath.Join(cfg.ConfigDir(), "consumerOrderInfo.json"), now: time.Now,
-		exists: exists, onExpired: onExpired,
+		fs: fs, path: orderInfoPath(cfg), now: time.Now, exists: exists, onExpired: onExpired,
 		table: map[QueueKey]*protocol.PopOrder{}, timers: map[QueueKey]*time.Timer{},
 	}
 }
@@ -275,19 +274,28 @@ func (o *orderInfoTable) snapshot() *protocol.PopOrderTable {
 	return f
 }
 
-func (o *orderInfoTable) load() error {
-	return jsonfile.Load(o.fs, o.path, func(f *protocol.PopOrderTable) {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		for name, queues := range f.Table {
-			key, ok := protocol.ParseTopicGroup(name)
-			for queue, p := range queues {
-				if ok && p != nil && len(p.Offsets) > 0 && len(p.Offsets) <= 64 {
-					k := QueueKey{key, queue}
-					o.table[k] = p
-					o.armTimer(k, p)
-				}
+// LoadOrderInfo reads consumerOrderInfo.json. It needs no store, so that a damaged file stops the start before
+// recovery.
+func LoadOrderInfo(fs vfs.FS, cfg *config.Config) (saved protocol.PopOrderTable, err error) {
+	err = jsonfile.Load(fs, orderInfoPath(cfg), func(f *protocol.PopOrderTable) { saved = *f })
+	return saved, err
+}
+
+func orderInfoPath(cfg *config.Config) string {
+	return filepath.Join(cfg.ConfigDir(), "consumerOrderInfo.json")
+}
+
+func (o *orderInfoTable) restore(f *protocol.PopOrderTable) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for name, queues := range f.Table {
+		key, ok := protocol.ParseTopicGroup(name)
+		for queue, p := range queues {
+			if ok && p != nil && len(p.Offsets) > 0 && len(p.Offsets) <= 64 {
+				k := QueueKey{key, queue}
+				o.table[k] = p
+				o.armTimer(k, p)
 			}
 		}
-	})
+	}
 }

@@ -54,7 +54,7 @@ type Processor struct {
 	revivers          atomic.Pointer[[]*reviver] // nil while another broker reads the revive topic
 }
 
-// New returns a Processor. Call LoadOrderInfo before it serves requests.
+// New returns a Processor. Call RestoreOrderInfo before it serves requests.
 func New(d Deps) *Processor {
 	p := &Processor{Deps: d, queues: newQueueTable(d.Config.Get())}
 	p.heldPops, p.heldNotifications = newWaitTable(p, false), newWaitTable(p, true)
@@ -81,8 +81,8 @@ func (p *Processor) Start(tenure *role.Tenure) {
 	tenure.Go(p.runRevive)
 }
 
-// LoadOrderInfo reads consumerOrderInfo.json.
-func (p *Processor) LoadOrderInfo() error { return p.orders.load() }
+// RestoreOrderInfo sets the order info that LoadOrderInfo has read.
+func (p *Processor) RestoreOrderInfo(f *protocol.PopOrderTable) { p.orders.restore(f) }
 
 // SaveOrderInfo writes consumerOrderInfo.json if it has changed.
 func (p *Processor) SaveOrderInfo() error { return p.orders.save() }

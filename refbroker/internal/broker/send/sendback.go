@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -21,16 +22,9 @@ import (
 // The message is stored once more for its group and delivered later. After enough attempts
 // it goes to the group's dead letter queue.
 func (p *Processor) sendBack(r *remoting.Request) {
-	var h protocol.ConsumerSendMsgBackRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
+	call := sendBackCall{p: p, r: r}
+	if r.FailOn(call.decodeHeader()) {
 		return
-	}
-	call := sendBackCall{
-		p: p, r: r, group: h.Group, offset: h.Offset, level: int(h.DelayLevel),
-		unit: h.UnitMode,
-	}
-	if h.MaxReconsumeTimes.Set && r.Version >= versionMaxReconsume {
-		call.limit, call.hasLimit = h.MaxReconsumeTimes.Value, true
 	}
 	if remark := p.Role.FenceReason(); remark != "" {
 		r.Error(protocol.RespServiceNotAvailable, remark)
@@ -74,28 +68,30 @@ func (c *sendBackCall) Stored(s store.Status) {
 
 // sendBackCall is a message that a consumer sends back.
 type sendBackCall struct {
-	p      *Processor
-	r      *remoting.Request
-	group  string
-	offset int64
-	level  int // delay level; 0: depends on the number of attempts; negative: dead letter
-	unit   bool
-	origin string // topic that the message was first sent to
-	dead   bool   // it goes to the dead letter queue
-
-	limit    int32 // how many attempts are allowed
-	hasLimit bool  // the client has set limit
-
+	p         *Processor
+	r         *remoting.Request
+	h         protocol.ConsumerSendMsgBackRequestHeader
+	origin    string // topic that the message was first sent to
+	dead      bool   // it goes to the dead letter queue
 	responded atomic.Bool
+}
+
+// decodeHeader accepts a malformed maxReconsumeTimes, which counts as 0. Java does not reject it either.
+func (c *sendBackCall) decodeHeader() error {
+	if c.h.Decode(c.r.Fields) == nil {
+		return nil
+	}
+	others := slices.DeleteFunc(slices.Clone(c.r.Fields), func(f protocol.Field) bool { return f.Key == "maxReconsumeTimes" })
+	return new(protocol.ConsumerSendMsgBackRequestHeader).Decode(others)
 }
 
 // run stores the message. The response has to wait for res, unless that is nil.
 func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	p, cfg := c.p, c.p.Config.Get()
-	g := p.Groups.GetOrCreate(c.group)
+	g := p.Groups.GetOrCreate(c.h.Group)
 	if g == nil {
-		return nil, protocol.RespSubscriptionGroupNotExist, p.Groups.MissingRemark(c.group,
-			"subscription group not exist, "+c.group+" "+meta.SeeFAQ)
+		return nil, protocol.RespSubscriptionGroupNotExist, p.Groups.MissingRemark(c.h.Group,
+			"subscription group not exist, "+c.h.Group+" "+meta.SeeFAQ)
 	}
 	if cfg.BrokerPermission&protocol.PermWrite == 0 {
 		return nil, protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] sending message is forbidden"
@@ -103,26 +99,24 @@ func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, 
 	if g.RetryQueueNums <= 0 {
 		return nil, protocol.RespSuccess, ""
 	}
-	if !c.hasLimit {
-		c.limit = g.RetryMaxTimes
-	}
+
 	name := meta.RetryTopic(g.GroupName)
 	if !store.IsValidDirName(name) { // otherwise the message would be lost when its delay is over
 		return nil, protocol.RespSystemError, fmt.Sprintf("the name of the group[%s] can be part of no topic", g.GroupName)
 	}
-	t, _ := p.Topics.EnsureRetryTopic(g, c.isOrdered(name), meta.UnitSysFlag(false, c.unit))
+	t, _ := p.Topics.EnsureRetryTopic(g, c.isOrdered(name), meta.UnitSysFlag(false, c.h.UnitMode))
 	if t.Perm&protocol.PermWrite == 0 {
 		return nil, protocol.RespNoPermission, fmt.Sprintf("the topic[%s] sending message is forbidden", name)
 	}
-	_, m, err := p.ACL.ResolveOffset(p.Store, c.r, c.offset, acl.ReadBy(c.group))
+	_, m, err := p.ACL.ResolveOffset(p.Store, c.r, c.h.Offset, acl.ReadBy(c.h.Group))
 	if no := auth.Error(""); errors.As(err, &no) {
 		return nil, protocol.RespNoPermission, string(no)
 	}
 	if errors.Is(err, store.ErrNotFound) {
-		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d", c.offset)
+		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d", c.h.Offset)
 	}
 	if err != nil {
-		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d: %v", c.offset, err)
+		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d: %v", c.h.Offset, err)
 	}
 	c.rewrite(m, t, g)
 	put := p.Store.Append(m)
@@ -155,8 +149,11 @@ func (c *sendBackCall) rewrite(m *protocol.Message, t *meta.Topic, g *protocol.S
 	if id, ok := protocol.Property(props, protocol.PropOriginMessageID); !ok || protocol.IsBlank(id) {
 		props = protocol.SetProperty(props, protocol.PropOriginMessageID, protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset))
 	}
-	c.dead = m.ReconsumeTimes >= c.limit || c.level < 0
-	level := c.level
+	limit, level := g.RetryMaxTimes, int(c.h.DelayLevel)
+	if c.r.Version >= versionMaxReconsume {
+		limit = c.h.MaxReconsumeTimes.Or(limit)
+	}
+	c.dead = m.ReconsumeTimes >= limit || level < 0
 	if level == 0 {
 		level = 3 + int(m.ReconsumeTimes)
 	}
