@@ -363,28 +363,28 @@ func (b *Broker) onArrival(a store.Arrival) {
 func (b *Broker) startTasks(cfg *Config) {
 	b.wg.Go(b.pull.Run)
 	b.wg.Go(b.dropOrphanedPolls)
-	b.every(protocol.Millis(max(cfg.FlushConsumerOffsetInterval, 1)),
-		func() { meta.LogUnsaved(b.log, "consumer offsets", b.tables.Offsets.Save(b.store.Flush)) })
-	b.every(protocol.Millis(max(cfg.FlushDelayOffsetInterval, 1)), func() { meta.LogUnsaved(b.log, "delay offsets", b.delay.Save()) })
-	b.every(meta.FilterSaveInterval, func() {
-		meta.LogUnsaved(b.log, "consumer filters", b.tables.Filters.Save())
-		meta.LogUnsaved(b.log, "pops in order", b.pop.SaveOrderInfo())
-	})
+	saveEvery := func(ms int64, what string, save func() error) {
+		b.every(protocol.Millis(max(ms, 1)), func() { meta.LogUnsaved(b.log, what, save()) })
+	}
+	saveEvery(cfg.FlushConsumerOffsetInterval, "consumer offsets", b.saveOffsets)
+	saveEvery(cfg.FlushDelayOffsetInterval, "delay offsets", b.delay.Save)
+	saveEvery(cfg.TransactionMetricInterval, "transaction metrics", b.txn.Counts.Save)
+	saveEvery(meta.FilterSaveInterval.Milliseconds(), "consumer filters", b.tables.Filters.Save)
+	saveEvery(meta.FilterSaveInterval.Milliseconds(), "ordered pops", b.pop.SaveOrderInfo)
 	b.every(time.Hour, b.pop.CleanOrderInfo)
 	b.every(clients.NotifyInterval, b.clients.FlushNotifications)
 	b.every(10*time.Second, func() {
 		b.clients.Registry.Expire(time.Now().Add(-protocol.Millis(b.cfg.Get().ChannelExpiredTimeout)))
 	})
 	b.every(time.Second, func() { b.stats.Sample(time.Now(), b.store.Stats().PutDistribution) })
-	b.every(protocol.Millis(max(cfg.TransactionMetricInterval, 1)), func() {
-		meta.LogUnsaved(b.log, "transaction metrics", b.txn.Counts.Save())
-	})
 	b.every(stats.MeterInterval, func() {
 		now := time.Now()
 		b.stats.SampleMeters(now)
 		b.tables.Topics.Each(func(t *meta.Topic) { t.Stats.SampleMeters(now) })
 	})
 }
+
+func (b *Broker) saveOffsets() error { return b.tables.Offsets.Save(b.store.Flush) }
 
 // every calls f at an interval until the broker stops.
 func (b *Broker) every(interval time.Duration, f func()) {
@@ -495,7 +495,7 @@ func (b *Broker) closeStore() error {
 	}
 	var err error
 	if b.running {
-		err = errors.Join(b.tables.Offsets.Save(b.store.Flush), b.delay.Save(), b.tables.Filters.Save(), b.pop.SaveOrderInfo())
+		err = errors.Join(b.saveOffsets(), b.delay.Save(), b.tables.Filters.Save(), b.pop.SaveOrderInfo())
 	}
 	if b.identity != nil && b.identity.Unverified() {
 		b.store.KeepAbortFile()

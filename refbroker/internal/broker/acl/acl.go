@@ -38,14 +38,14 @@ func (a *Manager) Handlers() map[protocol.RequestCode]remoting.Handler {
 	return map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeAuthCreateUser: a.createUser,
 		protocol.CodeAuthUpdateUser: a.updateUser,
-		protocol.CodeAuthDeleteUser: a.deleteUser,
-		protocol.CodeAuthGetUser:    a.getUser,
-		protocol.CodeAuthListUser:   a.listUsers,
-		protocol.CodeAuthCreateACL:  a.grant,
-		protocol.CodeAuthUpdateACL:  a.grant,
-		protocol.CodeAuthDeleteACL:  a.revoke,
-		protocol.CodeAuthGetACL:     a.getACL,
-		protocol.CodeAuthListACL:    a.listACLs,
+		protocol.CodeAuthDeleteUser: remoting.LenientHandler(a.deleteUser),
+		protocol.CodeAuthGetUser:    remoting.LenientHandler(a.getUser),
+		protocol.CodeAuthListUser:   remoting.LenientHandler(a.listUsers),
+		protocol.CodeAuthCreateACL:  remoting.LenientHandler(a.grant),
+		protocol.CodeAuthUpdateACL:  remoting.LenientHandler(a.grant),
+		protocol.CodeAuthDeleteACL:  remoting.LenientHandler(a.revoke),
+		protocol.CodeAuthGetACL:     remoting.LenientHandler(a.getACL),
+		protocol.CodeAuthListACL:    remoting.LenientHandler(a.listACLs),
 	}
 }
 
@@ -146,11 +146,11 @@ func (a *Manager) MayCheckTransaction(user string, addr netip.Addr, topic string
 
 // RejectIfDenied responds with NO_PERMISSION if err is an auth.Error, and reports whether it did.
 func RejectIfDenied(r *remoting.Request, err error) bool {
-	no := auth.Error("")
-	if !errors.As(err, &no) {
+	var denied auth.Error
+	if !errors.As(err, &denied) {
 		return false
 	}
-	r.Error(protocol.RespNoPermission, string(no))
+	r.Error(protocol.RespNoPermission, string(denied))
 	return true
 }
 
@@ -210,9 +210,7 @@ func (a *Manager) decodeUser(r *remoting.Request, notSuper string) (info protoco
 }
 
 // deleteUser handles AUTH_DELETE_USER.
-func (a *Manager) deleteUser(r *remoting.Request) {
-	var h protocol.UserRequestHeader
-	_ = h.Decode(r.Fields)
+func (a *Manager) deleteUser(r *remoting.Request, h *protocol.UserRequestHeader) {
 	if old := a.users.Find(h.Username); old != nil && old.IsSuper() && !a.isFromSuperuser(r) {
 		a.respond(r, superOnly)
 		return
@@ -222,12 +220,11 @@ func (a *Manager) deleteUser(r *remoting.Request) {
 
 // respond responds to a request that changes users or ACLs, given the result of the change.
 func (a *Manager) respond(r *remoting.Request, err error) {
-	var refused auth.Error
+
 	switch {
 	case err == nil:
 		r.Reply(r.Response())
-	case errors.As(err, &refused):
-		r.Error(protocol.RespNoPermission, string(refused))
+	case RejectIfDenied(r, err):
 	default:
 		a.log.Error("users could not be changed", "err", err)
 		r.Error(protocol.RespSystemError, "An system error occurred, please try again later.")
@@ -248,18 +245,14 @@ func (a *Manager) replyUsers(r *remoting.Request, users []protocol.UserInfo, bod
 	}
 	resp := r.Response()
 	resp.Body = protocol.Marshal(body)
-	if _, bound := r.BoundAt(); bound && reader != nil {
-		if r.FailOn(resp.Seal(reader.Password)) {
-			return
-		}
+	if _, bound := r.BoundAt(); bound && reader != nil && r.FailOn(resp.Seal(reader.Password)) {
+		return
 	}
 	r.Reply(resp)
 }
 
 // getUser handles AUTH_GET_USER. The response for a user who does not exist is empty.
-func (a *Manager) getUser(r *remoting.Request) {
-	var h protocol.UserRequestHeader
-	_ = h.Decode(r.Fields)
+func (a *Manager) getUser(r *remoting.Request, h *protocol.UserRequestHeader) {
 	user := a.users.Find(h.Username)
 	switch {
 	case protocol.IsBlank(h.Username):
@@ -273,9 +266,7 @@ func (a *Manager) getUser(r *remoting.Request) {
 }
 
 // listUsers handles AUTH_LIST_USER.
-func (a *Manager) listUsers(r *remoting.Request) {
-	var h protocol.ListUsersRequestHeader
-	_ = h.Decode(r.Fields)
+func (a *Manager) listUsers(r *remoting.Request, h *protocol.ListUsersRequestHeader) {
 	var all []protocol.UserInfo
 	for _, user := range a.users.List(h.Filter.Or("")) {
 		all = append(all, user.UserInfo)
@@ -288,9 +279,7 @@ func (a *Manager) listUsers(r *remoting.Request) {
 }
 
 // grant handles AUTH_CREATE_ACL and AUTH_UPDATE_ACL, which do the same.
-func (a *Manager) grant(r *remoting.Request) {
-	var h protocol.ACLRequestHeader
-	_ = h.Decode(r.Fields)
+func (a *Manager) grant(r *remoting.Request, h *protocol.ACLRequestHeader) {
 	var list protocol.ACLInfo
 	if err := protocol.UnmarshalRequest(r.Body, &list); err != nil || len(list.Policies) == 0 {
 		r.Error(protocol.RespSystemError, "The body of acl is null")
@@ -303,16 +292,12 @@ func (a *Manager) grant(r *remoting.Request) {
 }
 
 // revoke handles AUTH_DELETE_ACL.
-func (a *Manager) revoke(r *remoting.Request) {
-	var h protocol.DeleteACLRequestHeader
-	_ = h.Decode(r.Fields)
+func (a *Manager) revoke(r *remoting.Request, h *protocol.DeleteACLRequestHeader) {
 	a.respond(r, a.users.Revoke(h.Subject, h.PolicyType, h.Resource))
 }
 
 // getACL handles AUTH_GET_ACL.
-func (a *Manager) getACL(r *remoting.Request) {
-	var h protocol.ACLRequestHeader
-	_ = h.Decode(r.Fields)
+func (a *Manager) getACL(r *remoting.Request, h *protocol.ACLRequestHeader) {
 	list, err := a.users.ACL(h.Subject)
 	if err != nil || list == nil {
 		a.respond(r, err)
@@ -322,9 +307,7 @@ func (a *Manager) getACL(r *remoting.Request) {
 }
 
 // listACLs handles AUTH_LIST_ACL.
-func (a *Manager) listACLs(r *remoting.Request) {
-	var h protocol.ListACLsRequestHeader
-	_ = h.Decode(r.Fields)
+func (a *Manager) listACLs(r *remoting.Request, h *protocol.ListACLsRequestHeader) {
 	if all := a.users.ACLs(h.SubjectFilter.Or(""), h.ResourceFilter.Or("")); len(all) > 0 {
 		r.ReplyJSON(all)
 		return

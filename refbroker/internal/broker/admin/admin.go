@@ -73,48 +73,48 @@ func (p *Processor) allRequestModes(r *remoting.Request) {
 // Handlers returns the request handlers by code.
 func (p *Processor) Handlers() map[protocol.RequestCode]remoting.Handler {
 	return map[protocol.RequestCode]remoting.Handler{
-		protocol.CodeUpdateAndCreateTopic:                 p.updateTopic,
-		protocol.CodeUpdateAndCreateTopicList:             p.updateTopicList,
-		protocol.CodeDeleteTopicInBroker:                  p.deleteTopic,
-		protocol.CodeGetAllTopicConfig:                    p.allTopics,
-		protocol.CodeGetTopicConfig:                       p.topicConfig,
+		protocol.CodeUpdateAndCreateTopic:                 remoting.HeaderHandler(p.updateTopic),
+		protocol.CodeUpdateAndCreateTopicList:             remoting.BodyHandler(p.updateTopicList),
+		protocol.CodeDeleteTopicInBroker:                  remoting.LenientHandler(p.deleteTopic),
+		protocol.CodeGetAllTopicConfig:                    remoting.LenientHandler(p.allTopics),
+		protocol.CodeGetTopicConfig:                       remoting.LenientHandler(p.topicConfig),
 		protocol.CodeGetSystemTopicListFromBroker:         p.systemTopicList,
-		protocol.CodeUpdateAndCreateSubscriptionGroup:     p.updateGroup,
-		protocol.CodeUpdateAndCreateSubscriptionGroupList: p.updateGroupList,
-		protocol.CodeGetAllSubscriptionGroupConfig:        p.allGroups,
-		protocol.CodeGetSubscriptionGroupConfig:           p.groupConfig,
-		protocol.CodeDeleteSubscriptionGroup:              p.deleteGroup,
-		protocol.CodeUpdateAndGetGroupForbidden:           p.forbidGroup,
+		protocol.CodeUpdateAndCreateSubscriptionGroup:     remoting.BodyHandler(p.updateGroup),
+		protocol.CodeUpdateAndCreateSubscriptionGroupList: remoting.BodyHandler(p.updateGroupList),
+		protocol.CodeGetAllSubscriptionGroupConfig:        remoting.LenientHandler(p.allGroups),
+		protocol.CodeGetSubscriptionGroupConfig:           remoting.LenientHandler(p.groupConfig),
+		protocol.CodeDeleteSubscriptionGroup:              remoting.HeaderHandler(p.deleteGroup),
+		protocol.CodeUpdateAndGetGroupForbidden:           remoting.HeaderHandler(p.forbidGroup),
 		protocol.CodeGetAllConsumerOffset:                 p.allOffsets,
 		protocol.CodeGetAllDelayOffset:                    p.allDelayOffsets,
 		protocol.CodeGetConsumerRunningInfo:               p.consumerRunningInfo,
-		protocol.CodeConsumeMessageDirectly:               p.consumeDirectly,
-		protocol.CodeInvokeBrokerToGetConsumerStatus:      p.consumerStatus,
-		protocol.CodeInvokeBrokerToResetOffset:            p.resetOffset,
-		protocol.CodeCloneGroupOffset:                     p.cloneOffset,
+		protocol.CodeConsumeMessageDirectly:               remoting.LenientHandler(p.consumeDirectly),
+		protocol.CodeInvokeBrokerToGetConsumerStatus:      remoting.LenientHandler(p.consumerStatus),
+		protocol.CodeInvokeBrokerToResetOffset:            remoting.HeaderHandler(p.resetOffset),
+		protocol.CodeCloneGroupOffset:                     remoting.HeaderHandler(p.cloneOffset),
 		protocol.CodeCleanUnusedTopic:                     p.cleanUnusedTopics,
 		protocol.CodeCleanExpiredConsumeQueue:             p.cleanExpiredQueues,
 		protocol.CodeDeleteExpiredCommitLog:               p.deleteExpiredLog,
 		protocol.CodeGetBrokerRuntimeInfo:                 p.runtimeInfo,
-		protocol.CodeViewBrokerStatsData:                  p.brokerStats,
-		protocol.CodeGetTopicStatsInfo:                    p.topicStats,
-		protocol.CodeGetConsumeStats:                      p.consumeStats,
-		protocol.CodeGetBrokerConsumeStats:                p.brokerConsumeStats,
-		protocol.CodeQueryConsumeTimeSpan:                 p.consumeTimeSpan,
-		protocol.CodeQueryTopicConsumeByWho:               p.groupsOfTopic,
-		protocol.CodeQueryTopicsByConsumer:                p.topicsOfGroup,
-		protocol.CodeQuerySubscriptionByConsumer:          p.subscriptionOfGroup,
-		protocol.CodeQueryCorrectionOffset:                p.correctionOffsets,
-		protocol.CodeQueryConsumeQueue:                    p.consumeQueue,
-		protocol.CodeGetConsumerConnectionList:            p.consumerConnections,
-		protocol.CodeGetProducerConnectionList:            p.producerConnections,
+		protocol.CodeViewBrokerStatsData:                  remoting.LenientHandler(p.brokerStats),
+		protocol.CodeGetTopicStatsInfo:                    remoting.LenientHandler(p.topicStats),
+		protocol.CodeGetConsumeStats:                      remoting.HeaderHandler(p.consumeStats),
+		protocol.CodeGetBrokerConsumeStats:                remoting.LenientHandler(p.brokerConsumeStats),
+		protocol.CodeQueryConsumeTimeSpan:                 remoting.LenientHandler(p.consumeTimeSpan),
+		protocol.CodeQueryTopicConsumeByWho:               remoting.LenientHandler(p.groupsOfTopic),
+		protocol.CodeQueryTopicsByConsumer:                remoting.LenientHandler(p.topicsOfGroup),
+		protocol.CodeQuerySubscriptionByConsumer:          remoting.LenientHandler(p.subscriptionOfGroup),
+		protocol.CodeQueryCorrectionOffset:                remoting.HeaderHandler(p.correctionOffsets),
+		protocol.CodeQueryConsumeQueue:                    remoting.HeaderHandler(p.consumeQueue),
+		protocol.CodeGetConsumerConnectionList:            remoting.LenientHandler(p.consumerConnections),
+		protocol.CodeGetProducerConnectionList:            remoting.LenientHandler(p.producerConnections),
 		protocol.CodeGetAllProducerInfo:                   p.allProducers,
-		protocol.CodeUpdateAndCreateStaticTopic:           p.updateStaticTopic,
+		protocol.CodeUpdateAndCreateStaticTopic:           remoting.HeaderHandler(p.updateStaticTopic),
 		protocol.CodeUpdateBrokerConfig:                   p.updateConfig,
 		protocol.CodeGetBrokerConfig:                      p.getConfig,
 		protocol.CodeGetAllMessageRequestMode:             p.allRequestModes,
-		protocol.CodeQueryMessage:                         p.queryMessage,
-		protocol.CodeViewMessageByID:                      p.viewMessage,
+		protocol.CodeQueryMessage:                         remoting.HeaderHandler(p.queryMessage),
+		protocol.CodeViewMessageByID:                      remoting.HeaderHandler(p.viewMessage),
 		protocol.CodeCheckRocksDBCQWriteProgress:          checkRocksDB,
 		protocol.CodeExportRocksDBConfigToJSON:            exportRocksDB,
 		protocol.CodePopRollback:                          exportPops,
@@ -122,10 +122,7 @@ func (p *Processor) Handlers() map[protocol.RequestCode]remoting.Handler {
 }
 
 // allOffsets handles GET_ALL_CONSUMER_OFFSET.
-func (p *Processor) allOffsets(r *remoting.Request) {
-	f := p.Offsets.Snapshot()
-	r.ReplyJSON(&f)
-}
+func (p *Processor) allOffsets(r *remoting.Request) { r.ReplyJSON(new(p.Offsets.Snapshot())) }
 
 // allDelayOffsets handles GET_ALL_DELAY_OFFSET.
 func (p *Processor) allDelayOffsets(r *remoting.Request) {
@@ -157,11 +154,15 @@ func (p *Processor) cleanExpiredQueues(r *remoting.Request) {
 
 // restartQueue resets the groups' offsets in a queue that starts at offset 0 again.
 func (p *Processor) restartQueue(topic string, queue int32) {
-	var online []string
-	if p.Config.Get().UseServerSideResetOffset {
-		online = p.Clients.GroupsOf(topic)
+	p.Offsets.RestartQueue(topic, queue, p.resettableGroups(topic))
+}
+
+// resettableGroups returns the online groups of a topic, if the broker may reset their offsets.
+func (p *Processor) resettableGroups(topic string) []string {
+	if !p.Config.Get().UseServerSideResetOffset {
+		return nil
 	}
-	p.Offsets.RestartQueue(topic, queue, online)
+	return p.Clients.GroupsOf(topic)
 }
 
 // deleteExpiredLog handles DELETE_EXPIRED_COMMITLOG: the cleaner runs soon, without waiting for
@@ -231,8 +232,7 @@ func (p *Processor) updateConfig(r *remoting.Request) {
 // getConfig handles GET_BROKER_CONFIG.
 func (p *Processor) getConfig(r *remoting.Request) {
 	version := protocol.DataVersion{Counter: p.configVersion.Load(), Timestamp: p.Started.UnixMilli()}
-	resp := r.Response()
-	resp.Header = &protocol.GetBrokerConfigResponseHeader{Version: string(protocol.Marshal(&version))}
+	resp := protocol.NewResponse(&protocol.GetBrokerConfigResponseHeader{Version: string(protocol.Marshal(&version))})
 	resp.Body = []byte(p.Config.Lines() + toolSettings(p.Config.Get()))
 	r.Reply(resp)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -14,9 +15,7 @@ import (
 )
 
 // consumerConnections handles GET_CONSUMER_CONNECTION_LIST.
-func (p *Processor) consumerConnections(r *remoting.Request) {
-	var h protocol.GetConsumerConnectionListRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) consumerConnections(r *remoting.Request, h *protocol.GetConsumerConnectionListRequestHeader) {
 	body, ok := p.Clients.ConsumerConnection(h.ConsumerGroup)
 	if !ok {
 		r.Error(protocol.RespConsumerNotOnline, "the consumer group["+h.ConsumerGroup+"] not online")
@@ -26,9 +25,7 @@ func (p *Processor) consumerConnections(r *remoting.Request) {
 }
 
 // producerConnections handles GET_PRODUCER_CONNECTION_LIST.
-func (p *Processor) producerConnections(r *remoting.Request) {
-	var h protocol.GetProducerConnectionListRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) producerConnections(r *remoting.Request, h *protocol.GetProducerConnectionListRequestHeader) {
 	members := p.Clients.ProducerConnections(h.ProducerGroup)
 	if len(members) == 0 {
 		r.Error(protocol.RespSystemError, "the producer group["+h.ProducerGroup+"] not exist")
@@ -54,9 +51,7 @@ func (p *Processor) consumerRunningInfo(r *remoting.Request) {
 }
 
 // consumeDirectly handles CONSUME_MESSAGE_DIRECTLY: a consumer gets one message, and reports the result.
-func (p *Processor) consumeDirectly(r *remoting.Request) {
-	var h protocol.ConsumeMessageDirectlyResultRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) consumeDirectly(r *remoting.Request, h *protocol.ConsumeMessageDirectlyResultRequestHeader) {
 	fields := slices.Clone(r.Fields) // the consumer also gets fields that this broker does not know
 	fields.Set("brokerName", p.Config.Get().BrokerName)
 	if t := p.Topics.Get(h.Topic); t != nil {
@@ -101,18 +96,14 @@ func (p *Processor) relay(r *remoting.Request, fields protocol.Fields, body []by
 	case err != nil:
 		r.Error(protocol.RespSystemError, fmt.Sprintf("invoke consumer <%s> <%s> Exception: %v", group, id, err))
 	default:
-		resp := r.Response()
-		resp.Status, resp.Remark, resp.Fields, resp.Body = reply.Status, reply.Remark, reply.Fields, reply.Body
-		r.Reply(resp)
+		r.Reply(&protocol.Command{Status: reply.Status, Remark: reply.Remark, Fields: reply.Fields, Body: reply.Body})
 	}
 }
 
 // consumerStatus handles INVOKE_BROKER_TO_GET_CONSUMER_STATUS. It queries the offsets of one or all consumers
 // of a group, and omits those that do not respond.
-func (p *Processor) consumerStatus(r *remoting.Request) {
-	var h protocol.GetConsumerStatusRequestHeader
-	_ = h.Decode(r.Fields)
-	topic, group, only := h.Topic, h.Group, h.ClientAddr
+func (p *Processor) consumerStatus(r *remoting.Request, h *protocol.GetConsumerStatusRequestHeader) {
+	topic, group := h.Topic, h.Group
 	members := p.Clients.Consumers(group)
 	if len(members) == 0 {
 		r.Error(protocol.RespSystemError, "No Any Consumer online in the consumer group: ["+group+"]")
@@ -120,7 +111,7 @@ func (p *Processor) consumerStatus(r *remoting.Request) {
 	}
 	body := protocol.ConsumerStatusBody{ConsumerTable: map[string]map[protocol.MessageQueue]int64{}}
 	for _, c := range members {
-		if only != "" && only != c.ID {
+		if h.ClientAddr != "" && h.ClientAddr != c.ID {
 			continue
 		}
 		table, err := fetchConsumerStatus(c.Conn, topic, group)
@@ -152,11 +143,7 @@ func fetchConsumerStatus(conn *remoting.Conn, topic, group string) (map[protocol
 // resetOffset handles INVOKE_BROKER_TO_RESET_OFFSET. The group's next pull starts at the new offsets, and held
 // pulls run again at once. With useServerSideResetOffset=false, the broker sends the offsets to the online
 // consumers instead.
-func (p *Processor) resetOffset(r *remoting.Request) {
-	var h protocol.ResetOffsetRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) resetOffset(r *remoting.Request, h *protocol.ResetOffsetRequestHeader) {
 	q := resetQuery{
 		k: protocol.TopicGroup{Topic: h.Topic, Group: h.Group}, time: h.Timestamp,
 		queue: h.QueueID.Or(-1), offset: h.Offset.Or(-1),
@@ -285,29 +272,24 @@ func resetForC(body *protocol.ResetOffsetBody) *protocol.ResetOffsetBodyForC {
 
 // cloneOffset handles CLONE_GROUP_OFFSET. It skips topics that an online group no longer
 // subscribes to, unless the administrator says that the group is offline.
-func (p *Processor) cloneOffset(r *remoting.Request) {
-	var h protocol.CloneGroupOffsetRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) cloneOffset(r *remoting.Request, h *protocol.CloneGroupOffsetRequestHeader) {
 	from, to, only := h.SrcGroup, h.DestGroup, h.Topic
 	topics := []string{only}
 	if only == "" {
-		topics = nil
-		for name := range p.Offsets.OfGroup(from) {
-			topics = append(topics, name)
-		}
+		topics = slices.Collect(maps.Keys(p.Offsets.OfGroup(from)))
 	}
 	copied := false
 	for _, name := range topics {
-		if p.Topics.Get(name) != nil && (h.Offline || p.Clients.MayConsume(protocol.TopicGroup{Topic: name, Group: from})) {
-			for queue := range p.Offsets.Committed(protocol.TopicGroup{Topic: name, Group: from}) {
-				if r.FailOn(p.Offsets.Admit(protocol.TopicGroup{Topic: name, Group: to}, queue)) {
-					return
-				}
-			}
-			copied = p.Offsets.Clone(name, from, to) || copied
+		source := protocol.TopicGroup{Topic: name, Group: from}
+		if p.Topics.Get(name) == nil || !h.Offline && !p.Clients.MayConsume(source) {
+			continue
 		}
+		for queue := range p.Offsets.Committed(source) {
+			if r.FailOn(p.Offsets.Admit(protocol.TopicGroup{Topic: name, Group: to}, queue)) {
+				return
+			}
+		}
+		copied = p.Offsets.Clone(name, from, to) || copied
 	}
 	if !copied {
 		r.Error(protocol.RespQueryNotFound, "Group "+from+" has no offsets to clone")

@@ -15,9 +15,7 @@ import (
 )
 
 // topicStats handles GET_TOPIC_STATS_INFO.
-func (p *Processor) topicStats(r *remoting.Request) {
-	var h protocol.TopicRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) topicStats(r *remoting.Request, h *protocol.TopicRequestHeader) {
 	t := p.topicOrError(r, h.Topic)
 	if t == nil {
 		return
@@ -51,11 +49,7 @@ func (p *Processor) messageQueue(t *meta.Topic, id int32) protocol.MessageQueue 
 
 // consumeStats handles GET_CONSUME_STATS: the progress of a group on one topic, on a list
 // of topics, or on all topics for which it has offsets.
-func (p *Processor) consumeStats(r *remoting.Request) {
-	var h protocol.GetConsumeStatsRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) consumeStats(r *remoting.Request, h *protocol.GetConsumeStatsRequestHeader) {
 	stats := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
 	for _, name := range p.statsTopics(h.ConsumerGroup, h.Topic, h.TopicList) {
 		if t := p.Topics.Get(name); t != nil {
@@ -97,9 +91,7 @@ func (p *Processor) addConsumeStats(stats *protocol.ConsumeStats, group string, 
 }
 
 // brokerConsumeStats handles GET_BROKER_CONSUME_STATS: every group on every topic.
-func (p *Processor) brokerConsumeStats(r *remoting.Request) {
-	var h protocol.GetConsumeStatsInBrokerHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) brokerConsumeStats(r *remoting.Request, h *protocol.GetConsumeStatsInBrokerHeader) {
 	list := protocol.ConsumeStatsList{BrokerAddr: p.Addr, ConsumeStatsList: []map[string][]protocol.ConsumeStats{}}
 	for _, group := range slices.Sorted(slices.Values(p.Groups.Names())) {
 		all := []protocol.ConsumeStats{}
@@ -122,9 +114,7 @@ func (p *Processor) brokerConsumeStats(r *remoting.Request) {
 }
 
 // consumeTimeSpan handles QUERY_CONSUME_TIME_SPAN.
-func (p *Processor) consumeTimeSpan(r *remoting.Request) {
-	var h protocol.QueryConsumeTimeSpanRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) consumeTimeSpan(r *remoting.Request, h *protocol.QueryConsumeTimeSpanRequestHeader) {
 	t := p.topicOrError(r, h.Topic)
 	if t == nil {
 		return
@@ -151,26 +141,20 @@ func (p *Processor) consumeTimeSpan(r *remoting.Request) {
 }
 
 // groupsOfTopic handles QUERY_TOPIC_CONSUME_BY_WHO: groups that are online or have offsets.
-func (p *Processor) groupsOfTopic(r *remoting.Request) {
-	var h protocol.TopicRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) groupsOfTopic(r *remoting.Request, h *protocol.TopicRequestHeader) {
 	groups := append(p.Clients.GroupsOf(h.Topic), p.Offsets.GroupsOf(h.Topic)...)
 	slices.Sort(groups)
 	r.ReplyJSON(&protocol.GroupList{GroupList: slices.Compact(groups)})
 }
 
 // topicsOfGroup handles QUERY_TOPICS_BY_CONSUMER.
-func (p *Processor) topicsOfGroup(r *remoting.Request) {
-	var h protocol.QueryTopicsByConsumerRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) topicsOfGroup(r *remoting.Request, h *protocol.QueryTopicsByConsumerRequestHeader) {
 	topics := slices.Sorted(maps.Keys(p.Offsets.OfGroup(h.Group)))
 	r.ReplyJSON(&protocol.TopicList{TopicList: topics, BrokerAddr: p.Addr})
 }
 
 // subscriptionOfGroup handles QUERY_SUBSCRIPTION_BY_CONSUMER.
-func (p *Processor) subscriptionOfGroup(r *remoting.Request) {
-	var h protocol.QuerySubscriptionByConsumerRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) subscriptionOfGroup(r *remoting.Request, h *protocol.QuerySubscriptionByConsumerRequestHeader) {
 	body := protocol.SubscriptionBody{Group: h.Group, Topic: h.Topic}
 	if s, _, _ := p.Clients.Subscription(body.Group, body.Topic); s != nil {
 		body.SubscriptionData = &s.SubscriptionData
@@ -181,11 +165,7 @@ func (p *Processor) subscriptionOfGroup(r *remoting.Request) {
 // correctionOffsets handles QUERY_CORRECTION_OFFSET. For each queue it returns the smallest offset among the
 // groups that the request does not exclude. As in Java, the result is MaxInt64 if compareGroup is already
 // behind that offset.
-func (p *Processor) correctionOffsets(r *remoting.Request) {
-	var h protocol.QueryCorrectionOffsetHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) correctionOffsets(r *remoting.Request, h *protocol.QueryCorrectionOffsetHeader) {
 	topic, compare := h.Topic, h.CompareGroup
 	excluded := strings.Split(h.FilterGroups, ",")
 	lowest := map[int32]int64{}
@@ -211,11 +191,7 @@ func (p *Processor) correctionOffsets(r *remoting.Request) {
 const maxUnits = 10_000
 
 // consumeQueue handles QUERY_CONSUME_QUEUE. A queue exists from its first message on.
-func (p *Processor) consumeQueue(r *remoting.Request) {
-	var h protocol.QueryConsumeQueueRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) consumeQueue(r *remoting.Request, h *protocol.QueryConsumeQueueRequestHeader) {
 	topic, queue := h.Topic, h.QueueID
 	end := p.Store.MaxOffset(topic, queue)
 	if end == 0 {

@@ -14,20 +14,12 @@ import (
 )
 
 // updateGroup handles UPDATE_AND_CREATE_SUBSCRIPTIONGROUP.
-func (p *Processor) updateGroup(r *remoting.Request) {
-	var c protocol.SubscriptionGroupConfig
-	if r.FailOn(protocol.UnmarshalRequest(r.Body, &c)) {
-		return
-	}
-	p.storeGroups(r, c)
+func (p *Processor) updateGroup(r *remoting.Request, c *protocol.SubscriptionGroupConfig) {
+	p.storeGroups(r, *c)
 }
 
 // updateGroupList handles UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST.
-func (p *Processor) updateGroupList(r *remoting.Request) {
-	var list protocol.SubscriptionGroupList
-	if r.FailOn(protocol.UnmarshalRequest(r.Body, &list)) {
-		return
-	}
+func (p *Processor) updateGroupList(r *remoting.Request, list *protocol.SubscriptionGroupList) {
 	p.storeGroups(r, list.GroupConfigList...)
 }
 
@@ -68,22 +60,18 @@ func checkGroup(c *protocol.SubscriptionGroupConfig) string {
 }
 
 // allGroups handles GET_ALL_SUBSCRIPTIONGROUP_CONFIG.
-func (p *Processor) allGroups(r *remoting.Request) {
-	var h protocol.GetAllSubscriptionGroupRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) allGroups(r *remoting.Request, h *protocol.GetAllSubscriptionGroupRequestHeader) {
 	table, resp := p.Groups.Snapshot(), r.Response()
 	all := table.SubscriptionGroupTable
 	if h.Seq.Set {
 		resp.Header = &protocol.GetAllSubscriptionGroupResponseHeader{TotalNum: int32(len(all))}
 	}
-	table.SubscriptionGroupTable = meta.Page(protocol.GetAllTopicConfigRequestHeader(h), table.DataVersion, all)
+	table.SubscriptionGroupTable = meta.Page(protocol.GetAllTopicConfigRequestHeader(*h), table.DataVersion, all)
 	r.Reply(resp.WithJSON(&table))
 }
 
 // groupConfig handles GET_SUBSCRIPTIONGROUP_CONFIG.
-func (p *Processor) groupConfig(r *remoting.Request) {
-	var h protocol.GetSubscriptionGroupConfigRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) groupConfig(r *remoting.Request, h *protocol.GetSubscriptionGroupConfigRequestHeader) {
 	g := p.Groups.GetOrCreate(h.Group)
 	if g == nil {
 		r.Error(protocol.RespSubscriptionGroupNotExist, p.Groups.MissingRemark(h.Group, "No group in this broker. group: "+h.Group))
@@ -93,38 +81,29 @@ func (p *Processor) groupConfig(r *remoting.Request) {
 }
 
 // deleteGroup handles DELETE_SUBSCRIPTIONGROUP.
-func (p *Processor) deleteGroup(r *remoting.Request) {
-	var h protocol.DeleteSubscriptionGroupRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) deleteGroup(r *remoting.Request, h *protocol.DeleteSubscriptionGroupRequestHeader) {
 	name := h.GroupName
+	ofGroup := func(k protocol.TopicGroup) bool { return k.Group == name }
 	p.Groups.Remove(name)
 	p.Locks.DropGroup(name)
-	p.Pop.DropQueues(func(k protocol.TopicGroup) bool { return k.Group == name })
+	p.Pop.DropQueues(ofGroup)
 	if h.CleanOffset {
-		p.Offsets.Drop(func(k protocol.TopicGroup) bool { return k.Group == name })
-		p.Pop.DropOrderInfo(func(k protocol.TopicGroup) bool { return k.Group == name })
+		p.Offsets.Drop(ofGroup)
+		p.Pop.DropOrderInfo(ofGroup)
 	}
 	if p.Config.Get().AutoDeleteUnusedStats {
-		p.Stats.Drop(func(k protocol.TopicGroup) bool { return k.Group == name })
+		p.Stats.Drop(ofGroup)
 	}
 	p.Log.Info("subscription group deleted", "group", name, "by", r.Conn.Remote())
 	r.Reply(r.Response())
 }
 
 // forbidGroup handles UPDATE_AND_GET_GROUP_FORBIDDEN.
-func (p *Processor) forbidGroup(r *remoting.Request) {
-	var h protocol.UpdateGroupForbiddenRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) forbidGroup(r *remoting.Request, h *protocol.UpdateGroupForbiddenRequestHeader) {
 	group, topic := h.Group, h.Topic
 	if h.Readable.Set {
-		if !h.Readable.Value && p.Groups.MayRead(group, topic) {
-			if r.FailOn(p.Groups.Admit(config.PairSize(topic, group))) {
-				return
-			}
+		if !h.Readable.Value && p.Groups.MayRead(group, topic) && r.FailOn(p.Groups.Admit(config.PairSize(topic, group))) {
+			return
 		}
 		p.Groups.SetReadable(strings.Clone(group), strings.Clone(topic), h.Readable.Value)
 	}

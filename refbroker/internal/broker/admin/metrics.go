@@ -48,9 +48,12 @@ func (s scrape) gauge(name, help string, value int64, labels ...string) {
 	s.write(prometheus.GaugeValue, name, help, float64(value), labels...)
 }
 
+// disk are the labels of the gauges about the store and the timer.
+var disk = []string{"storage_type", "local", "storage_medium", "disk"}
+
 func (s scrape) store() {
 	st := s.p.Store.Stats()
-	disk := []string{"storage_type", "local", "storage_medium", "disk"}
+
 	if u, err := s.p.FS.Usage(s.p.Config.Get().StorePathRootDir); err == nil {
 		s.gauge("storage_size_bytes", "Bytes used on the store's partition.", u.Used, disk...)
 	}
@@ -65,8 +68,7 @@ func (s scrape) store() {
 func (s scrape) node() {
 	p := s.p.Pools
 	s.gauge("broker_permission", "Permission bits: 2 write, 4 read.", int64(s.p.Config.Get().BrokerPermission))
-	topics, _ := s.p.Topics.Snapshot()
-	s.gauge("topic_number", "Topics.", int64(len(topics)))
+	s.gauge("topic_number", "Topics.", int64(s.p.Topics.Count()))
 	s.gauge("consumer_group_number", "Subscription groups.", int64(len(s.p.Groups.Names())))
 	for name, pool := range map[string]*remoting.Pool{
 		"send": nil, "async_put": nil, "ack": nil, // handled as they are read, so none ever waits
@@ -145,14 +147,14 @@ func (s scrape) timer() {
 		return
 	}
 	st := s.p.Timer.State()
-	disk := []string{"storage_type", "local", "storage_medium", "disk"}
+
 	s.gauge("timer_enqueue_lag", "Messages not yet enqueued in the timer wheel.", st.QueueBehind, disk...)
 	s.gauge("timer_enqueue_latency_milliseconds", "Age of the last message enqueued in the timer wheel.",
 		st.EnqueueBehind.Milliseconds(), disk...)
 	s.gauge("timer_dequeue_latency_milliseconds", "How far timer delivery is behind, in seconds despite the name.",
 		int64(st.ReadBehind/time.Second), disk...)
 	for topic, n := range s.p.Timer.Metrics().All() {
-		s.gauge("timing_messages", "Messages that wait for their time.", n.Count, append(disk, "topic", topic)...)
+		s.gauge("timing_messages", "Messages that wait for their time.", n.Count, append([]string{"topic", topic}, disk...)...)
 	}
 }
 

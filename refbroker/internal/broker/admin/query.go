@@ -13,11 +13,7 @@ import (
 const maxQueryBytes = protocol.MaxFrame - 64<<10
 
 // queryMessage handles QUERY_MESSAGE: the messages of a topic with a key, by the index.
-func (p *Processor) queryMessage(r *remoting.Request) {
-	var h protocol.QueryMessageRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) queryMessage(r *remoting.Request, h *protocol.QueryMessageRequestHeader) {
 	limit := int(h.MaxNum)
 	if h.UniqueKeyQuery == "true" {
 		limit = p.Config.Get().DefaultQueryMaxNum
@@ -40,11 +36,7 @@ func (p *Processor) queryMessage(r *remoting.Request) {
 }
 
 // viewMessage handles VIEW_MESSAGE_BY_ID: the message at an offset of the log.
-func (p *Processor) viewMessage(r *remoting.Request) {
-	var h protocol.ViewMessageRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) viewMessage(r *remoting.Request, h *protocol.ViewMessageRequestHeader) {
 	record, _, err := p.ACL.ResolveOffset(p.Store, r, h.Offset, acl.ReadBy(""))
 	switch {
 	case acl.RejectIfDenied(r, err):

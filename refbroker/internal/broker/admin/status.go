@@ -15,9 +15,7 @@ import (
 )
 
 // brokerStats handles VIEW_BROKER_STATS_DATA.
-func (p *Processor) brokerStats(r *remoting.Request) {
-	var h protocol.ViewBrokerStatsDataRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) brokerStats(r *remoting.Request, h *protocol.ViewBrokerStatsDataRequestHeader) {
 	var topic *stats.Topic
 	if t := p.Topics.Get(h.StatsKey); t != nil {
 		topic = t.Stats
@@ -33,9 +31,10 @@ func (p *Processor) brokerStats(r *remoting.Request) {
 // runtimeInfo handles GET_BROKER_RUNTIME_INFO, whose response mqadmin brokerStatus shows.
 func (p *Processor) runtimeInfo(r *remoting.Request) {
 	st := p.Store.Stats()
-	table := map[string]string{}
-	for _, part := range []map[string]string{p.identityInfo(), p.Stats.RuntimeInfo(&st), p.storeInfo(&st),
-		p.poolInfo(), p.scheduleInfo(), p.timerInfo()} {
+	table := p.Stats.RuntimeInfo(&st)
+	for _, part := range []map[string]string{
+		p.identityInfo(), p.storeInfo(&st), p.diskInfo(), p.poolInfo(), p.scheduleInfo(), p.timerInfo(),
+	} {
 		maps.Copy(table, part)
 	}
 	r.ReplyJSON(&protocol.KVTable{Table: table})
@@ -72,7 +71,6 @@ func (p *Processor) storeInfo(st *store.Stats) map[string]string {
 	if staged, pooled := p.Store.UncommittedBytes(); pooled {
 		info["remainHowManyDataToCommit"] = formatBytes(staged)
 	}
-	maps.Copy(info, p.diskInfo())
 	return info
 }
 

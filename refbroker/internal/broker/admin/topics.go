@@ -16,12 +16,9 @@ import (
 
 // updateTopic handles UPDATE_AND_CREATE_TOPIC. It responds when the name servers know the
 // topic, unless they cannot be reached.
-func (p *Processor) updateTopic(r *remoting.Request) {
-	c, ok := p.decodeTopic(r, new(protocol.CreateTopicRequestHeader))
-	if !ok {
-		return
-	}
-	if r.FailOn(p.Topics.Admit(nil, c)) {
+func (p *Processor) updateTopic(r *remoting.Request, h *protocol.CreateTopicRequestHeader) {
+	c, ok := p.topicConfigOf(r, h)
+	if !ok || r.FailOn(p.Topics.Admit(nil, c)) {
 		return
 	}
 	p.Topics.Update(c)
@@ -30,19 +27,14 @@ func (p *Processor) updateTopic(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// decodeTopic decodes the request's header into h, and returns the topic that it describes. If that is not
-// valid, it responds with an error and ok is false.
-func (p *Processor) decodeTopic(r *remoting.Request, h *protocol.CreateTopicRequestHeader) (c protocol.TopicConfig, ok bool) {
-	if r.FailOn(h.Decode(r.Fields)) {
-		return c, false
-	}
-	c = protocol.NewTopicConfig(h.Topic)
-	c.ReadQueueNums, c.WriteQueueNums = h.ReadQueueNums, h.WriteQueueNums
-	c.Perm, c.TopicSysFlag = h.Perm, h.TopicSysFlag
-	c.TopicFilterType = h.TopicFilterType
-	c.Order = h.Order
+// topicConfigOf returns the topic that h describes. If that is not valid, it responds with an error and returns false.
+func (p *Processor) topicConfigOf(r *remoting.Request, h *protocol.CreateTopicRequestHeader) (protocol.TopicConfig, bool) {
+	c := protocol.NewTopicConfig(h.Topic)
+	c.ReadQueueNums, c.WriteQueueNums, c.Perm = h.ReadQueueNums, h.WriteQueueNums, h.Perm
+	c.TopicSysFlag, c.TopicFilterType, c.Order = h.TopicSysFlag, h.TopicFilterType, h.Order
 	c.Attributes = attributeChanges(h.Attributes.Or(""))
-	if c.TopicFilterType != protocol.SingleTag && c.TopicFilterType != protocol.MultiTag { // Java's name servers cannot read other types
+	// Java's name servers cannot read other types.
+	if c.TopicFilterType != protocol.SingleTag && c.TopicFilterType != protocol.MultiTag {
 		r.Error(protocol.RespSystemError, "topicFilterType = ["+c.TopicFilterType+"] value invalid")
 		return c, false
 	}
@@ -50,10 +42,8 @@ func (p *Processor) decodeTopic(r *remoting.Request, h *protocol.CreateTopicRequ
 		r.Error(code, remark)
 		return c, false
 	}
-	if r.FailOn(p.alterAttributes(&c)) {
-		return c, false
-	}
-	return c, true
+	ok := !r.FailOn(p.alterAttributes(&c))
+	return c, ok
 }
 
 // RouteWait limits how long an admin request waits for the name servers to learn of its change.
@@ -152,11 +142,7 @@ func (p *Processor) alterAttributes(c *protocol.TopicConfig) error {
 
 // updateTopicList handles UPDATE_AND_CREATE_TOPIC_LIST. Unlike Java's, it does not drop the whole list if one
 // topic is unchanged.
-func (p *Processor) updateTopicList(r *remoting.Request) {
-	var body protocol.TopicConfigList
-	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
-		return
-	}
+func (p *Processor) updateTopicList(r *remoting.Request, body *protocol.TopicConfigList) {
 	for i := range body.TopicConfigList {
 		if code, remark := p.checkTopic(&body.TopicConfigList[i]); code != protocol.RespSuccess {
 			r.Error(code, remark)
@@ -178,9 +164,7 @@ func (p *Processor) updateTopicList(r *remoting.Request) {
 
 // deleteTopic handles DELETE_TOPIC_IN_BROKER. It succeeds if there is no such topic, because Java's
 // mqadmin sends it to all masters of a cluster and stops at the first error. So does deleteGroup.
-func (p *Processor) deleteTopic(r *remoting.Request) {
-	var h protocol.TopicRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) deleteTopic(r *remoting.Request, h *protocol.TopicRequestHeader) {
 	name := h.Topic
 	switch {
 	case protocol.IsBlank(name):
@@ -219,27 +203,22 @@ func (p *Processor) dropTopic(name string) error {
 	if !p.Topics.Remove(name) {
 		return nil
 	}
-	p.Pop.DropQueues(func(k protocol.TopicGroup) bool { return k.Topic == name })
-	var online []string
-	if p.Config.Get().UseServerSideResetOffset {
-		online = p.Clients.GroupsOf(name)
-	}
-	p.Offsets.DropTopic(name, online)
-	p.Pop.DropOrderInfo(func(k protocol.TopicGroup) bool { return k.Topic == name })
+	ofTopic := func(k protocol.TopicGroup) bool { return k.Topic == name }
+	p.Pop.DropQueues(ofTopic)
+	p.Offsets.DropTopic(name, p.resettableGroups(name))
+	p.Pop.DropOrderInfo(ofTopic)
 	if p.Config.Get().AutoDeleteUnusedStats {
-		p.Stats.Drop(func(k protocol.TopicGroup) bool { return k.Topic == name })
+		p.Stats.Drop(ofTopic)
 	}
 	return p.Store.DeleteTopic(name)
 }
 
 // allTopics handles GET_ALL_TOPIC_CONFIG.
-func (p *Processor) allTopics(r *remoting.Request) {
+func (p *Processor) allTopics(r *remoting.Request, h *protocol.GetAllTopicConfigRequestHeader) {
 	// Before the topics: a slave checks this version only once, and must have the topics by then.
 	mappings, mappingVersion := p.Topics.Mappings()
 	all, version := p.Topics.Snapshot()
-	var h protocol.GetAllTopicConfigRequestHeader
-	_ = h.Decode(r.Fields)
-	page := meta.Page(h, version, all)
+	page := meta.Page(*h, version, all)
 	maps.DeleteFunc(mappings, func(name string, _ protocol.TopicQueueMappingDetail) bool { _, has := page[name]; return !has })
 	resp := r.Response()
 	if h.Seq.Set {
@@ -251,9 +230,7 @@ func (p *Processor) allTopics(r *remoting.Request) {
 }
 
 // topicConfig handles GET_TOPIC_CONFIG.
-func (p *Processor) topicConfig(r *remoting.Request) {
-	var h protocol.GetTopicConfigRequestHeader
-	_ = h.Decode(r.Fields)
+func (p *Processor) topicConfig(r *remoting.Request, h *protocol.GetTopicConfigRequestHeader) {
 	t := p.Topics.Get(h.Topic)
 	if t == nil {
 		r.Error(protocol.RespTopicNotExist, "No topic in this broker. topic: "+h.Topic)
@@ -273,9 +250,8 @@ func (p *Processor) systemTopicList(r *remoting.Request) {
 
 // updateStaticTopic handles UPDATE_AND_CREATE_STATIC_TOPIC. It responds after all messages sent under the old
 // mapping are dispatched, so a consumer that reaches the end of a part has seen all of it.
-func (p *Processor) updateStaticTopic(r *remoting.Request) {
-	var h protocol.CreateTopicRequestHeader
-	c, ok := p.decodeTopic(r, &h)
+func (p *Processor) updateStaticTopic(r *remoting.Request, h *protocol.CreateTopicRequestHeader) {
+	c, ok := p.topicConfigOf(r, h)
 	if !ok {
 		return
 	}

@@ -89,7 +89,8 @@ func (c *Client) PopAll(group, topic string, n int, f func(m *protocol.Message, 
 func (c *Client) GoPop(f protocol.Fields) <-chan *PopResult {
 	c.T.Helper()
 	response := make(chan *PopResult, 1)
-	err := c.Conn.GoTimeout(c.broker.Addr(), &protocol.Command{Code: protocol.CodePopMessage, Fields: f}, 2*time.Minute, func(resp *protocol.Command, err error) {
+	cmd := &protocol.Command{Code: protocol.CodePopMessage, Fields: f}
+	err := c.Conn.GoTimeout(c.broker.Addr(), cmd, 2*time.Minute, func(resp *protocol.Command, err error) {
 		if err != nil {
 			c.T.Error(err)
 			close(response)

@@ -12,43 +12,28 @@ import (
 )
 
 // setRequestMode handles SET_MESSAGE_REQUEST_MODE.
-func (m *Manager) setRequestMode(r *remoting.Request) {
-	var mode protocol.MessageRequestMode
-	if r.FailOn(protocol.UnmarshalRequest(r.Body, &mode)) {
-		return
-	}
-	if meta.IsRetryTopic(mode.Topic) {
+func (m *Manager) setRequestMode(r *remoting.Request, mode *protocol.MessageRequestMode) {
+	switch {
+	case meta.IsRetryTopic(mode.Topic):
 		r.Error(protocol.RespNoPermission, "retry topic is not allowed to set mode")
-		return
-	}
-	if mode.Mode != meta.ModePull && mode.Mode != meta.ModePop {
+	case mode.Mode != meta.ModePull && mode.Mode != meta.ModePop:
 		r.Error(protocol.RespInvalidParameter, "the mode is neither PULL nor POP")
-		return
-	}
-	if m.Topics.Get(mode.Topic) == nil {
+	case m.Topics.Get(mode.Topic) == nil:
 		r.Error(protocol.RespTopicNotExist, "topic["+mode.Topic+"] not exist")
-		return
+	case m.Groups.GetOrCreate(mode.ConsumerGroup) == nil:
+		r.Error(protocol.RespSubscriptionGroupNotExist,
+			m.Groups.MissingRemark(mode.ConsumerGroup, "subscription group does not exist"))
+	case !r.FailOn(m.Modes.Set(*mode)):
+		r.Reply(r.Response())
 	}
-	if m.Groups.GetOrCreate(mode.ConsumerGroup) == nil {
-		r.Error(protocol.RespSubscriptionGroupNotExist, m.Groups.MissingRemark(mode.ConsumerGroup, "subscription group does not exist"))
-		return
-	}
-	if r.FailOn(m.Modes.Set(mode)) {
-		return
-	}
-	r.Reply(r.Response())
 }
 
 // queryAssignment handles QUERY_ASSIGNMENT, the broker-side rebalance. If the topic's queues are not cached,
 // the request waits for the name servers without blocking a worker.
-func (m *Manager) queryAssignment(r *remoting.Request) {
-	var q protocol.QueryAssignmentBody
-	if r.FailOn(protocol.UnmarshalRequest(r.Body, &q)) {
-		return
-	}
+func (m *Manager) queryAssignment(r *remoting.Request, q *protocol.QueryAssignmentBody) {
 	loading := m.Routes.Refresh(q.Topic)
 	if loading == nil {
-		m.replyAssignment(r, &q)
+		m.replyAssignment(r, q)
 		return
 	}
 	go func() {
@@ -56,7 +41,7 @@ func (m *Manager) queryAssignment(r *remoting.Request) {
 		case <-loading:
 		case <-time.After(routeLookupWait):
 		}
-		m.replyAssignment(r, &q)
+		m.replyAssignment(r, q)
 	}()
 }
 
@@ -124,12 +109,8 @@ func allocateAveragely(member string, queues []protocol.MessageQueue, members []
 		return nil
 	}
 	each, rest := len(queues)/len(members), len(queues)%len(members)
-	from := at*each + min(at, rest)
-	size := each
-	if at < rest {
-		size++
-	}
-	return slices.Clone(queues[from : from+size])
+	start := func(i int) int { return i*each + min(i, rest) }
+	return slices.Clone(queues[start(at):start(at+1)])
 }
 
 // allocateByCircle assigns the queues round robin.
@@ -151,14 +132,14 @@ func allocatePop(
 	allocate allocator, member string, queues []protocol.MessageQueue, members []string, sharing int,
 ) []protocol.MessageQueue {
 	if sharing <= 0 || sharing >= len(members)-1 {
-		var any []protocol.MessageQueue
+		var perBroker []protocol.MessageQueue
 		for _, q := range queues {
 			q.QueueID = -1
-			if !slices.Contains(any, q) {
-				any = append(any, q)
+			if !slices.Contains(perBroker, q) {
+				perBroker = append(perBroker, q)
 			}
 		}
-		return any
+		return perBroker
 	}
 	at := slices.Index(members, member)
 	if at < 0 {

@@ -140,11 +140,7 @@ func (l *QueueLocks) DropGroup(group string) {
 }
 
 // lockQueues handles LOCK_BATCH_MQ: it responds with the queues that the client holds now.
-func (m *Manager) lockQueues(r *remoting.Request) {
-	var body protocol.LockBatchBody
-	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
-		return
-	}
+func (m *Manager) lockQueues(r *remoting.Request, body *protocol.LockBatchBody) {
 	got, err := m.Locks.lock(body.ConsumerGroup, body.ClientID, body.MQSet)
 	if err != nil && len(got) == 0 { // otherwise the client has to learn which locks it holds
 		r.Error(protocol.RespSystemError, err.Error())
@@ -152,7 +148,7 @@ func (m *Manager) lockQueues(r *remoting.Request) {
 	}
 	held := append([]protocol.MessageQueue{}, got...) // never null in JSON
 	if m.Config.Get().LockInStrictMode && !body.OnlyThisBroker {
-		held = m.lockOnQuorum(body, held)
+		held = m.lockOnQuorum(*body, held)
 	}
 	r.ReplyJSON(&protocol.LockBatchResult{LockOKMQSet: held})
 }
@@ -199,14 +195,10 @@ func (m *Manager) lockAt(ctx context.Context, addr string, body *protocol.LockBa
 }
 
 // unlockQueues handles UNLOCK_BATCH_MQ.
-func (m *Manager) unlockQueues(r *remoting.Request) {
-	var body protocol.LockBatchBody
-	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
-		return
-	}
+func (m *Manager) unlockQueues(r *remoting.Request, body *protocol.LockBatchBody) {
 	m.Locks.unlock(body.ConsumerGroup, body.ClientID, body.MQSet)
 	if m.Config.Get().LockInStrictMode && !body.OnlyThisBroker {
-		m.unlockOthers(body)
+		m.unlockOthers(*body)
 	}
 	r.Reply(r.Response())
 }

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -49,13 +50,13 @@ func New(d Deps) *Manager {
 func (m *Manager) Handlers() map[protocol.RequestCode]remoting.Handler {
 	return map[protocol.RequestCode]remoting.Handler{
 		protocol.CodeHeartBeat:              m.heartbeat,
-		protocol.CodeUnregisterClient:       m.unregisterClient,
+		protocol.CodeUnregisterClient:       remoting.LenientHandler(m.unregisterClient),
 		protocol.CodeCheckClientConfig:      m.checkClientConfig,
-		protocol.CodeGetConsumerListByGroup: m.consumerList,
-		protocol.CodeQueryAssignment:        m.queryAssignment,
-		protocol.CodeSetMessageRequestMode:  m.setRequestMode,
-		protocol.CodeLockBatchMQ:            m.lockQueues,
-		protocol.CodeUnlockBatchMQ:          m.unlockQueues,
+		protocol.CodeGetConsumerListByGroup: remoting.LenientHandler(m.consumerList),
+		protocol.CodeQueryAssignment:        remoting.BodyHandler(m.queryAssignment),
+		protocol.CodeSetMessageRequestMode:  remoting.BodyHandler(m.setRequestMode),
+		protocol.CodeLockBatchMQ:            remoting.BodyHandler(m.lockQueues),
+		protocol.CodeUnlockBatchMQ:          remoting.BodyHandler(m.unlockQueues),
 	}
 }
 
@@ -119,11 +120,10 @@ func (m *Manager) joinConsumers(
 	if g == nil {
 		return changed, false, m.Groups.LimitError(c.GroupName)
 	}
-	ordered := false
-	for i := range c.SubscriptionDataSet {
-		t := m.Topics.Get(c.SubscriptionDataSet[i].Topic)
-		ordered = ordered || t != nil && t.Order
-	}
+	ordered := slices.ContainsFunc(c.SubscriptionDataSet, func(s protocol.SubscriptionData) bool {
+		t := m.Topics.Get(s.Topic)
+		return t != nil && t.Order
+	})
 	_, created = m.Topics.EnsureRetryTopic(g, ordered, meta.UnitSysFlag(false, c.UnitMode))
 	notify := g.NotifyConsumerIDsChangedEnable
 	if !keep { // before the subscriptions, because pulls with a subscription look for its filter
@@ -136,18 +136,13 @@ func (m *Manager) joinConsumers(
 }
 
 // unregisterClient handles UNREGISTER_CLIENT.
-func (m *Manager) unregisterClient(r *remoting.Request) {
-	var h protocol.UnregisterClientRequestHeader
-	_ = h.Decode(r.Fields)
+func (m *Manager) unregisterClient(r *remoting.Request, h *protocol.UnregisterClientRequestHeader) {
 	if group := h.ProducerGroup; group != "" {
 		m.Registry.unregisterProducer(group, r.Conn)
 	}
 	if group := h.ConsumerGroup; group != "" {
-		notify := true
-		if g := m.Groups.GetOrCreate(group); g != nil {
-			notify = g.NotifyConsumerIDsChangedEnable
-		}
-		m.Registry.unregister(group, r.Conn, notify)
+		g := m.Groups.GetOrCreate(group)
+		m.Registry.unregister(group, r.Conn, g == nil || g.NotifyConsumerIDsChangedEnable)
 	}
 	r.Reply(r.Response())
 }
@@ -155,10 +150,8 @@ func (m *Manager) unregisterClient(r *remoting.Request) {
 // checkClientConfig handles CHECK_CLIENT_CONFIG.
 func (m *Manager) checkClientConfig(r *remoting.Request) {
 	var body protocol.CheckClientBody
-	if len(r.Body) > 0 {
-		if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
-			return
-		}
+	if len(r.Body) > 0 && r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
+		return
 	}
 	s := body.SubscriptionData
 	switch {
@@ -214,9 +207,7 @@ func (m *Manager) sendNotifications(group string, conns []*remoting.Conn) {
 }
 
 // consumerList handles GET_CONSUMER_LIST_BY_GROUP.
-func (m *Manager) consumerList(r *remoting.Request) {
-	var h protocol.GetConsumerListByGroupRequestHeader
-	_ = h.Decode(r.Fields)
+func (m *Manager) consumerList(r *remoting.Request, h *protocol.GetConsumerListByGroupRequestHeader) {
 	ids := m.Registry.ConsumerIDs(h.ConsumerGroup)
 	if len(ids) == 0 {
 		r.Error(protocol.RespSystemError, "no consumer for this group, "+h.ConsumerGroup)

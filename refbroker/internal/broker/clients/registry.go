@@ -53,7 +53,7 @@ type consumerGroup struct {
 type Registry struct {
 	now          func() time.Time
 	notify       func(group string, conns []*remoting.Conn)
-	onGroupEmpty func(group string) // called when a group has lost its last member; may be nil
+	onGroupEmpty func(group string) // called when a group has lost its last member
 
 	mu            sync.RWMutex
 	consumers     map[string]*consumerGroup
@@ -91,7 +91,7 @@ const MaxGroupsPerConn = 10_000
 
 func newRegistry(now func() time.Time, notify func(string, []*remoting.Conn)) *Registry {
 	return &Registry{
-		now: now, notify: notify, consumers: map[string]*consumerGroup{},
+		now: now, notify: notify, onGroupEmpty: func(string) {}, consumers: map[string]*consumerGroup{},
 		producers: map[string]map[*remoting.Conn]*Member{}, replies: map[string]*Member{},
 		lastHeartbeat: map[*remoting.Conn]time.Time{}, memberships: map[*remoting.Conn]map[membership]int64{},
 		producing: map[producerID]int{},
@@ -285,15 +285,12 @@ func (t *Registry) unregister(group string, conn *remoting.Conn, notify bool) {
 	t.mu.Lock()
 	g := t.consumers[group]
 	conns, removed := t.leaveConsumers(g, conn)
-	model := ""
-	if g != nil {
-		model = g.messageModel
-	}
+	notify = notify && removed && g.messageModel != ModelBroadcasting
 	t.mu.Unlock()
 	if removed && len(conns) == 0 {
-		t.notifyEmpty(group)
+		t.onGroupEmpty(group)
 	}
-	if removed && notify && model != ModelBroadcasting {
+	if notify {
 		t.notify(group, conns)
 	}
 }
@@ -361,19 +358,11 @@ func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 		}
 	}
 	t.mu.Unlock()
-	t.notifyEmpty(emptied...)
+	for _, group := range emptied {
+		t.onGroupEmpty(group)
+	}
 	for _, c := range changes {
 		t.notify(c.group, c.left)
-	}
-}
-
-// notifyEmpty calls onGroupEmpty for groups that have lost their last member.
-func (t *Registry) notifyEmpty(groups ...string) {
-	if t.onGroupEmpty == nil {
-		return
-	}
-	for _, group := range groups {
-		t.onGroupEmpty(group)
 	}
 }
 
@@ -420,15 +409,8 @@ func appendExpired(expired []*remoting.Conn, members map[*remoting.Conn]*Member,
 }
 
 // ConsumerIDs returns the client ids of a consumer group, sorted.
-func (t *Registry) ConsumerIDs(group string) []string {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	g := t.consumers[group]
-	if g == nil {
-		return nil
-	}
-	var ids []string
-	for _, c := range g.clients {
+func (t *Registry) ConsumerIDs(group string) (ids []string) {
+	for _, c := range t.Consumers(group) {
 		ids = append(ids, c.ID)
 	}
 	slices.SortFunc(ids, protocol.CompareUTF16)
@@ -436,14 +418,10 @@ func (t *Registry) ConsumerIDs(group string) []string {
 }
 
 // FindConsumer returns the member of a consumer group with a client id.
-func (t *Registry) FindConsumer(group, id string) (c Member, ok bool) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	if g := t.consumers[group]; g != nil {
-		for _, c := range g.clients {
-			if c.ID == id {
-				return *c, true
-			}
+func (t *Registry) FindConsumer(group, id string) (Member, bool) {
+	for _, c := range t.Consumers(group) {
+		if c.ID == id {
+			return c, true
 		}
 	}
 	return Member{}, false

@@ -23,13 +23,13 @@ type RoleSettings struct {
 	EnableControllerMode       bool   `conf:"enableControllerMode" important:"true"`
 	ControllerAddr             string `conf:"controllerAddr" important:"true"` // host:port, separated by ;
 	ControllerHeartbeatTimeout int64  `conf:"controllerHeartBeatTimeoutMills"` // after this, controllers consider a broker dead
-	BrokerHeartbeatInterval    int64  `conf:"brokerHeartbeatInterval"`         // between heartbeats to controllers, and with acting masters to name servers
+	BrokerHeartbeatInterval    int64  `conf:"brokerHeartbeatInterval"`         // to controllers, or to name servers with acting masters
 	SyncBrokerMetadataPeriod   int64  `conf:"syncBrokerMetadataPeriod"`        // between queries to the controller for the master
 	BrokerElectionPriority     int32  `conf:"brokerElectionPriority"`          // among equal candidates the lowest wins
 	StorePathBrokerIdentity    string `conf:"storePathBrokerIdentity"`         // default <root>/brokerIdentity
 
 	EnableSlaveActingMaster     bool  `conf:"enableSlaveActingMaster"`
-	EnableRemoteEscape          bool  `conf:"enableRemoteEscape"` // an acting master stores its messages on other brokers, not only on those in its container
+	EnableRemoteEscape          bool  `conf:"enableRemoteEscape"` // an acting master may use brokers outside its container
 	SkipPreOnline               bool  `conf:"skipPreOnline"`      // a returning master does not sync from the acting master
 	BrokerNotActiveTimeout      int64 `conf:"brokerNotActiveTimeoutMillis"`
 	SyncBrokerMemberGroupPeriod int64 `conf:"syncBrokerMemberGroupPeriod"` // between queries to the name servers for the live replicas
@@ -85,8 +85,9 @@ func (c *Config) InMemoryRatio() int {
 // validateRole returns an error for the first invalid setting about roles.
 func (c *Config) validateRole() error {
 	if c.EnableDLegerCommitLog {
-		return fmt.Errorf("enableDLegerCommitLog is true: this version does not replicate with DLedger, so the broker would have no replicas; " +
-			"remove it, and set either enableControllerMode=true and controllerAddr for automatic failover, or brokerRole and brokerId")
+		return fmt.Errorf("enableDLegerCommitLog is true: this version does not replicate with DLedger, " +
+			"so the broker would have no replicas; remove it, and set either enableControllerMode=true " +
+			"and controllerAddr for automatic failover, or brokerRole and brokerId")
 	}
 	if err := c.Replication.Check(); err != nil {
 		return err

@@ -146,7 +146,7 @@ func (t *Filters) fits(group string, s *protocol.SubscriptionData) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	growth := FilterSize(s.Topic, group, s.SubString) - t.topics[s.Topic][group].size()
-	return growth <= 0 || t.size+growth <= config.MaxFilterBytes
+	return !config.Exceeds(t.size, growth, config.MaxFilterBytes)
 }
 
 // registerOne stores the filter of a subscription, unless there is one with a newer version. An
@@ -197,17 +197,16 @@ func (t *Filters) Unregister(group string) {
 // markDead marks filters of a group as dead. The caller holds changes.
 func (t *Filters) markDead(group string, which func(topic string) bool) {
 	t.mu.RLock()
-	var dead []*FilterData
+	var dead []FilterData
 	for topic, groups := range t.topics {
 		if d := groups[group]; d != nil && !d.Dead && which(topic) {
-			dead = append(dead, d)
+			dead = append(dead, *d)
 		}
 	}
 	t.mu.RUnlock()
 	for _, d := range dead {
-		again := *d
-		again.Dead, again.DeadTime = true, t.now().UnixMilli()
-		t.set(d.Topic, group, &again)
+		d.Dead, d.DeadTime = true, t.now().UnixMilli()
+		t.set(d.Topic, group, &d)
 	}
 }
 

@@ -109,9 +109,7 @@ func (g *Groups) change(f func() bool) {
 
 func (g *Groups) save() {
 	table := g.Snapshot()
-	if err := jsonfile.Save(g.fs, g.path, &table); err != nil {
-		LogUnsaved(g.log, "subscription groups", err)
-	}
+	LogUnsaved(g.log, "subscription groups", jsonfile.Save(g.fs, g.path, &table))
 }
 
 // Update creates or replaces groups.

@@ -9,25 +9,21 @@ import (
 
 var (
 	ErrTopicLimit = fmt.Errorf("the broker has reached its limit of %d topics for automatic creation; "+
-		"delete unused topics, or create this one with updateTopic",
-		config.MaxAutoTopics)
+		"delete unused topics, or create this one with updateTopic", config.MaxAutoTopics)
 	ErrGroupLimit = fmt.Errorf("the broker has reached its limit of %d groups for automatic creation; "+
-		"delete unused groups, or create this one with updateSubGroup",
-		config.MaxAutoGroups)
+		"delete unused groups, or create this one with updateSubGroup", config.MaxAutoGroups)
 	ErrOffsetLimit = fmt.Errorf("the broker has reached its limit of %d topic-group pairs or %d consumer offsets; "+
 		"delete unused topics, or unused groups with their offsets",
 		config.MaxOffsetPairs, config.MaxQueueOffsets)
 	ErrTopicTableFull = fmt.Errorf("the broker has reached its limit of %d topics, "+
-		"or %d MiB for their attributes and mappings; delete unused topics",
-		config.MaxTopics, config.MaxDetailBytes>>20)
+		"or %d MiB for their attributes and mappings; delete unused topics", config.MaxTopics, config.MaxDetailBytes>>20)
 	ErrGroupTableFull = fmt.Errorf("the broker has reached its limit of %d groups, or %d MiB for their subscriptions, "+
 		"retry policies and forbidden topics; delete unused groups",
 		config.MaxTableGroups, config.MaxDetailBytes>>20)
 	ErrModeLimit   = fmt.Errorf("the broker has reached its limit of %d MiB for request modes", config.MaxDetailBytes>>20)
 	errPairName    = fmt.Errorf("the names of topic and group are longer than %d bytes together", config.MaxPairName)
 	errFilterLimit = fmt.Errorf("the broker has reached its limit of %d MiB for SQL filters; "+
-		"those of offline groups expire after filterDataCleanTimeSpan",
-		config.MaxFilterBytes>>20)
+		"those of offline groups expire after filterDataCleanTimeSpan", config.MaxFilterBytes>>20)
 )
 
 // Count returns the number of topics.

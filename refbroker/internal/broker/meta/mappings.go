@@ -2,7 +2,6 @@ package meta
 
 import (
 	"fmt"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -29,10 +28,6 @@ type mappingFile struct {
 	path    string
 	version protocol.DataVersion
 	unsaved bool
-}
-
-func newMappings(cfg *config.Config) mappingFile {
-	return mappingFile{path: filepath.Join(cfg.ConfigDir(), "topicQueueMapping.json")}
 }
 
 // changed gives the file a new version.
@@ -91,12 +86,10 @@ func (t *Topics) saveMappings() {
 		return
 	}
 	all, version := t.Mappings()
-	if err := jsonfile.Save(t.fs, t.mappings.path,
-		&protocol.TopicQueueMappingTable{DataVersion: version, TopicQueueMappingInfoMap: all}); err != nil {
-		LogUnsaved(t.log, "mappings of static topics", err)
-		return
-	}
-	t.mappings.unsaved = false
+	file := protocol.TopicQueueMappingTable{DataVersion: version, TopicQueueMappingInfoMap: all}
+	err := jsonfile.Save(t.fs, t.mappings.path, &file)
+	LogUnsaved(t.log, "mappings of static topics", err)
+	t.mappings.unsaved = err != nil
 }
 
 // loadMappings reads the file. The topics must have been loaded before.

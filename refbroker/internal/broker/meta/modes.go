@@ -80,9 +80,7 @@ func (m *RequestModes) SyncFromMaster(f *protocol.MessageRequestModeTable) {
 		return
 	}
 	m.table = f.MessageRequestModeMap
-	if err := m.save(); err != nil {
-		LogUnsaved(m.log, "request modes", err)
-	}
+	LogUnsaved(m.log, "request modes", m.save())
 }
 
 func newRequestModes(fs vfs.FS, cfg *config.Config, log *slog.Logger) *RequestModes {

@@ -59,7 +59,8 @@ func newTopics(fs vfs.FS, cfg func() *config.Config, log *slog.Logger, changed f
 		fs: fs, path: filepath.Join(cfg().ConfigDir(), "topics.json"), cfg: cfg,
 		onChange: changed, revive: prefixReviveLog + cfg().BrokerClusterName, log: log,
 		table: map[string]*Topic{}, system: map[string]bool{},
-		version: protocol.DataVersion{Timestamp: time.Now().UnixMilli()}, mappings: newMappings(cfg()),
+		version:  protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
+		mappings: mappingFile{path: filepath.Join(cfg().ConfigDir(), "topicQueueMapping.json")},
 	}
 	t.addSystemTopics()
 	return t
@@ -349,9 +350,7 @@ func (t *Topics) save() {
 	t.saveMappings()
 	all, version := t.Snapshot()
 	file := protocol.TopicConfigTable{DataVersion: version, TopicConfigTable: all}
-	if err := jsonfile.Save(t.fs, t.path, &file); err != nil {
-		LogUnsaved(t.log, "topics", err)
-	}
+	LogUnsaved(t.log, "topics", jsonfile.Save(t.fs, t.path, &file))
 }
 
 func (t *Topics) load() error {

@@ -206,6 +206,13 @@ func (l *nameServerLink) addWaiter(done chan<- struct{}) {
 	l.waiting = append(l.waiting, waiter{l.requested, done})
 }
 
+// requestAll makes the next registration a full one.
+func (l *nameServerLink) requestAll() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.all = true
+}
+
 func (l *nameServerLink) run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -216,9 +223,7 @@ func (l *nameServerLink) run(ctx context.Context) {
 			return
 		case <-l.wakeup:
 		case <-timer.C:
-			l.mu.Lock()
-			l.all = true
-			l.mu.Unlock()
+			l.requestAll()
 		}
 		if l.registrar.suspended.Load() {
 			continue
@@ -238,7 +243,7 @@ func (l *nameServerLink) logResult(err error, failing *bool) {
 	switch {
 	case err != nil && !*failing && !errors.Is(err, context.Canceled):
 		l.registrar.Log.Warn("registration with name server failed, will try again", "address", l.addr, "err", err)
-	case err == nil && l.takeJoined() || *failing && err == nil:
+	case err == nil && (l.takeJoined() || *failing):
 		l.registrar.Log.Info("registered with name server",
 			"address", l.addr, "broker", fmt.Sprint(l.registrar.Config.Get().BrokerName, "/", l.registrar.Role.BrokerID()))
 	}
@@ -257,11 +262,10 @@ func (l *nameServerLink) takeJoined() bool {
 // register sends the changes since the last successful registration.
 func (l *nameServerLink) register(ctx context.Context) error {
 	l.mu.Lock()
-	names, change := l.names, l.requested
-	if l.all {
+	names, change, whole := l.names, l.requested, l.all
+	if whole {
 		names = nil
 	}
-	whole := l.all
 	l.all, l.names = false, nil
 	l.mu.Unlock()
 	if !whole && len(names) == 0 {
@@ -328,9 +332,7 @@ func (l *nameServerLink) send(ctx context.Context, cmd *protocol.Command) error 
 		return fmt.Errorf("register with %s: rejected with %w", l.addr, err)
 	}
 	l.watcher.Watch(conn, func() {
-		l.mu.Lock()
-		l.all = true
-		l.mu.Unlock()
+		l.requestAll()
 		task.Notify(l.wakeup)
 	})
 	l.registrar.handleResponse(resp)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -70,7 +69,7 @@ func (t *Routes) Refresh(topic string) <-chan struct{} {
 		known = &cachedRoute{}
 		t.cache[topic] = known
 	}
-	age, interval := time.Now().Sub(known.fetched), protocol.Millis(cfg.LoadBalancePollInterval)
+	age, interval := time.Since(known.fetched), protocol.Millis(cfg.LoadBalancePollInterval)
 	if known.loading == nil && (age >= interval || known.queues == nil) {
 		known.loading = make(chan struct{})
 		go t.load(topic, known)
@@ -219,7 +218,7 @@ func (t *Routes) CallPartOwner(topic string, p *statictopic.Part, cmd *protocol.
 	if err != nil {
 		return nil, err
 	}
-	cmd.Fields.Set("lo", strconv.FormatBool(false))
+	cmd.Fields.Set("lo", "false")
 	cmd.Fields.Set("bname", p.BrokerName)
 	resp, err := t.registrar.Client.Call(context.Background(), addr, cmd)
 	if resp == nil {

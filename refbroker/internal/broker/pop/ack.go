@@ -115,8 +115,7 @@ func (c *ackCall) Finish() {
 func (c *ackCall) Stored(store.Status) {
 	switch {
 	case c.status != store.PutOK:
-		code, remark := c.p.Writer.Rejection(c.status)
-		c.r.Error(code, remark)
+		c.r.Error(c.p.Writer.Rejection(c.status))
 	case !c.p.Role.MayAck():
 		c.r.Error(protocol.RespServiceNotAvailable, c.p.Role.FenceReason())
 	default:

@@ -234,8 +234,8 @@ func (w *waitTable) wakeFirst(list *waitList, matches func(*waiter) bool) {
 			passed++
 			continue
 		}
-		removed := x.poller.request().Conn.Closed()
-		if w.wakeAt(list, i); !removed {
+		orphaned := x.poller.request().Conn.Closed()
+		if w.wakeAt(list, i); !orphaned {
 			return
 		}
 	}

@@ -110,19 +110,14 @@ func appendDeliveryCounts(text []byte, k QueueKey, p *protocol.PopOrder) []byte 
 			first = n
 		}
 		if n > 0 {
-			text = appendNumber(append(appendPopMark(text), " qo"...), 0, int64(k.Queue))
+			if len(text) > 0 {
+				text = append(text, ';')
+			}
+			text = appendNumber(append(text, "0 qo"...), 0, int64(k.Queue)) // 0: not from a retry topic
 			text = appendNumber(appendNumber(text, '%', at), ' ', int64(n))
 		}
 	}
 	return appendNumber(appendPopQueue(text, protocol.PopNormal, k.Queue), ' ', int64(first))
-}
-
-// appendPopMark begins an entry for a message from the topic itself, not from a retry topic.
-func appendPopMark(text []byte) []byte {
-	if len(text) > 0 {
-		text = append(text, ';')
-	}
-	return append(text, '0')
 }
 
 // Results of ack that are not an offset.
@@ -174,18 +169,16 @@ func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64) {
 	if p == nil || p.PopTime != popTime {
 		return
 	}
-	known := false
 	for i := range p.Offsets {
-		known = known || p.Offset(i) == offset
+		if p.Offset(i) != offset {
+			continue
+		}
+		if p.NextVisible == nil {
+			p.NextVisible = map[int64]int64{}
+		}
+		p.NextVisible[offset], o.dirty = at, true
+		o.armTimer(k, p)
 	}
-	if !known {
-		return
-	}
-	if p.NextVisible == nil {
-		p.NextVisible = map[int64]int64{}
-	}
-	p.NextVisible[offset], o.dirty = at, true
-	o.armTimer(k, p)
 }
 
 // forget removes the last pop of a queue, so that the next one starts at the group's offset.

@@ -120,8 +120,7 @@ func (p *Processor) notification(r *remoting.Request) {
 // Wake responds, or continues to wait.
 func (c *notificationCall) Wake() {
 	c.runs++
-	has := c.probe.hasMessages()
-	full := false
+	has, full := c.probe.hasMessages(), false
 	if !has {
 		code := c.probe.p.heldNotifications.hold(c, c.probe, c.deadline, c.runs)
 		if code == protocol.RespSuccess {

@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -53,10 +54,8 @@ func (p *Processor) admitRetryTopic(k protocol.TopicGroup, queue int32) error {
 func decodeHeader(h *protocol.PopMessageRequestHeader, fields protocol.Fields, now int64) error {
 	err := h.Decode(fields)
 	h.QueueID = max(h.QueueID, -1)
-	h.InvisibleTime, h.PollTime, h.BornTime = protocol.ClampMillis(h.InvisibleTime), protocol.ClampMillis(h.PollTime), protocol.ClampMillis(h.BornTime)
-	if h.BornTime == 0 {
-		h.BornTime = now
-	}
+	h.InvisibleTime, h.PollTime = protocol.ClampMillis(h.InvisibleTime), protocol.ClampMillis(h.PollTime)
+	h.BornTime = cmp.Or(protocol.ClampMillis(h.BornTime), now)
 	if h.Expression == "" { // all messages, whatever the type of the expression
 		h.ExpressionType = ""
 	}
@@ -298,8 +297,7 @@ func (c *popCall) run() {
 	}
 	c.body.release()
 	if c.status != store.PutOK {
-		code, remark := c.p.Writer.Rejection(c.status)
-		c.reply(code, remark)
+		c.reply(c.p.Writer.Rejection(c.status))
 		return
 	}
 	probe := messageProbe{p: c.p, k: c.key(), queue: c.h.QueueID, order: c.h.Order, attempt: c.h.AttemptID}
@@ -343,7 +341,7 @@ func (p *Processor) rejectReason() string {
 	case p.Role.IsMaster():
 		return p.Role.FenceReason()
 	case !p.Writer.CanEscape() || !p.Role.ActingMaster():
-		return "this broker is a slave, which hands out no messages by POP"
+		return "this broker is a slave, which does not serve POP requests"
 	}
 	return ""
 }
@@ -410,7 +408,8 @@ func (c *popCall) replyFound() {
 	if c.out.RestNum > 0 {
 		c.p.heldPops.wakeOne(QueueKey{c.key(), c.h.QueueID})
 	}
-	c.out.StartOffsetInfo, c.out.MsgOffsetInfo, c.out.OrderCountInfo = protocol.UnsafeString(c.starts), protocol.UnsafeString(c.offsets), protocol.UnsafeString(c.counts)
+	c.out.StartOffsetInfo, c.out.MsgOffsetInfo = protocol.UnsafeString(c.starts), protocol.UnsafeString(c.offsets)
+	c.out.OrderCountInfo = protocol.UnsafeString(c.counts)
 	resp := c.r.Response()
 	resp.Remark, resp.Header = store.Found.String(), &c.out
 	c.body.reply(c.r, resp)

@@ -49,7 +49,7 @@ type reviver struct {
 	byKey      map[reviveKey]*pendingCheckpoint
 	res        store.GetResult
 	text       []byte
-	note       reviveRecord
+	record     reviveRecord
 
 	read   atomic.Int64 // a copy of next for the metrics
 	behind atomic.Int64 // how long the first checkpoint is overdue, ms
@@ -306,7 +306,7 @@ func (v *reviver) postpone(ck *protocol.PopCheckpoint, cause error) error {
 	wait := reviveDelays[min(attempts, len(reviveDelays)-1)]
 	later.InvisibleTime = time.Now().Add(wait).UnixMilli() - ck.PopTime
 	later.ReviveTime = later.Due()
-	if status := p.putCheckpoint(&v.note, v.queue, &later); status != store.PutOK {
+	if status := p.putCheckpoint(&v.record, v.queue, &later); status != store.PutOK {
 		return fmt.Errorf("%w; store a new checkpoint: %s", cause, status)
 	}
 	p.Log.Warn("cannot redeliver unacknowledged messages; will retry", about...)

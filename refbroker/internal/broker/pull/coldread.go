@@ -259,9 +259,8 @@ func (c *coldReads) getInfo(r *remoting.Request) {
 
 // setReadAhead handles SET_COMMITLOG_READ_MODE. Only mode 0 exists, in which the operating system
 // decides how far it reads ahead. Mode 1, no reading ahead, is not supported.
-func setReadAhead(r *remoting.Request) {
-	var h protocol.SetCommitLogReadModeRequestHeader
-	switch _ = h.Decode(r.Fields); h.Mode {
+func setReadAhead(r *remoting.Request, h *protocol.SetCommitLogReadModeRequestHeader) {
+	switch h.Mode {
 	case "0":
 		r.Reply(&protocol.Command{Remark: "set commitlog readahead mode success, mode: 0"})
 	case "1":

@@ -64,7 +64,7 @@ func (p *Processor) Handlers() map[protocol.RequestCode]remoting.Handler {
 		protocol.CodeUpdateColdDataFlowCtrConfig: p.cold.updateLimits,
 		protocol.CodeRemoveColdDataFlowCtrConfig: p.cold.removeLimit,
 		protocol.CodeGetColdDataFlowCtrInfo:      p.cold.getInfo,
-		protocol.CodeSetCommitLogReadMode:        setReadAhead,
+		protocol.CodeSetCommitLogReadMode:        remoting.LenientHandler(setReadAhead),
 	}
 }
 

@@ -187,10 +187,9 @@ func offsetIn(resp *protocol.Command, err error) (int64, error) {
 
 // commitRemote forwards a commit to the broker that has the part, and responds.
 func (p *Processor) commitRemote(r *remoting.Request, k protocol.TopicGroup, part *statictopic.Part, offset int64) {
-	if r.FailOn(p.commitIn(k, part, offset)) {
-		return
+	if !r.FailOn(p.commitIn(k, part, offset)) {
+		r.Reply(r.Response())
 	}
-	r.Reply(r.Response())
 }
 
 // commitIn commits an offset of a group in a part, in the part's offsets.

@@ -61,12 +61,13 @@ func (w *Writer) Rejection(s store.Status) (protocol.ResponseCode, string) {
 func timerRejection(cfg *config.Config, s store.Status) (protocol.ResponseCode, string) {
 	switch s {
 	case store.WheelTimerMsgIllegal:
-		return protocol.RespMessageIllegal, fmt.Sprintf("timer message illegal, the delay time should not be bigger than the max delay %dms; "+
+		return protocol.RespMessageIllegal, fmt.Sprintf("timer message illegal, "+
+			"the delay time should not be bigger than the max delay %dms; "+
 			"or if set del msg, the delay time should be bigger than the current time", cfg.TimerMaxDelaySec*1000)
 	case store.WheelTimerFlowControl:
 		n := cfg.TimerCongestNumEachSlot
-		return protocol.RespSystemError, fmt.Sprintf("timer message is under flow control, max num limit is %d or the current value is greater than %d "+
-			"and less than %d, trigger random flow control", 2*n, n, 2*n)
+		return protocol.RespSystemError, fmt.Sprintf("timer message is under flow control, max num limit is %d "+
+			"or the current value is greater than %d and less than %d, trigger random flow control", 2*n, n, 2*n)
 	case store.WheelTimerNotEnable:
 		return protocol.RespSystemError, fmt.Sprintf("accurate timer message is not enabled, timerWheelEnable is %t", cfg.TimerWheelEnable)
 	}

@@ -73,9 +73,9 @@ func (r *replicasManager) setControllers(listed []string) {
 // link is no longer needed.
 func (l *controllerLink) expandAddress(ctx context.Context, conn *remoting.Conn) bool {
 	l.r.mu.Lock()
-	lastUnique := slices.Equal(l.r.listed, []string{l.addr})
+	isOnlyAddress := slices.Equal(l.r.listed, []string{l.addr})
 	l.r.mu.Unlock()
-	if !lastUnique || l.r.Config.Get().ControllersByDNS {
+	if !isOnlyAddress || l.r.Config.Get().ControllersByDNS {
 		return false
 	}
 	m, err := fetchMetadata(ctx, conn)
@@ -134,7 +134,7 @@ func (l *controllerLink) run() {
 	}
 }
 
-// poll sends a heartbeat, if the broker id assigned, and queries which controller is the leader.
+// poll sends a heartbeat, if the broker has an id, and queries which controller is the leader.
 func (l *controllerLink) poll(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

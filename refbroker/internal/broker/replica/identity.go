@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -28,10 +29,7 @@ type Identity struct {
 }
 
 func newIdentity(fsys vfs.FS, cfg *config.Config) *Identity {
-	path := cfg.StorePathBrokerIdentity
-	if path == "" {
-		path = filepath.Join(cfg.StorePathRootDir, "brokerIdentity")
-	}
+	path := cmp.Or(cfg.StorePathBrokerIdentity, filepath.Join(cfg.StorePathRootDir, "brokerIdentity"))
 	return &Identity{fs: fsys, path: path, cluster: cfg.BrokerClusterName, name: cfg.BrokerName}
 }
 

@@ -105,7 +105,7 @@ func (s *Service) Handlers() map[protocol.RequestCode]remoting.Handler {
 		protocol.CodeNotifyBrokerRoleChanged: s.roleChanged,
 		protocol.CodeGetBrokerEpochCache:     s.epochCache,
 		protocol.CodeNotifyMinBrokerIDChange: s.acting.minBrokerIDChanged,
-		protocol.CodeResetMasterFlushOffset:  s.slave.resetMasterFlushOffset,
+		protocol.CodeResetMasterFlushOffset:  remoting.HeaderHandler(s.slave.resetMasterFlushOffset),
 	}
 }
 
@@ -294,8 +294,7 @@ func (n *node) haInfo(flushOffset int64) *protocol.ExchangeHAInfoRequestHeader {
 // roleChanged handles NOTIFY_BROKER_ROLE_CHANGED.
 func (s *Service) roleChanged(r *remoting.Request) {
 	var m protocol.MasterInfo
-	if err := protocol.DecodeHeader(r.Fields, &m); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.DecodeHeader(r.Fields, &m)) {
 		return
 	}
 	if s.manager == nil {
@@ -326,11 +325,7 @@ func (s *Service) epochCache(r *remoting.Request) {
 }
 
 // resetMasterFlushOffset handles RESET_MASTER_FLUSH_OFFSET of mqadmin.
-func (s *slaveSync) resetMasterFlushOffset(r *remoting.Request) {
-	var h protocol.ResetMasterFlushOffsetHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (s *slaveSync) resetMasterFlushOffset(r *remoting.Request, h *protocol.ResetMasterFlushOffsetHeader) {
 	if s.Role.IsMaster() {
 		r.Error(protocol.RespSystemError, "this broker is a master; only slaves keep a master flush offset")
 		return

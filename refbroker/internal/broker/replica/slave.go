@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,9 +17,7 @@ import (
 )
 
 // slaveSync finds a slave's master and copies its tables.
-type slaveSync struct {
-	*node
-}
+type slaveSync struct{ *node }
 
 const (
 	minConnectDelay = 20 * time.Millisecond // between attempts to find the master
@@ -112,7 +111,7 @@ func (s *slaveSync) verifyHAAddress(ctx context.Context, leader, haAddr string) 
 	}
 	resp, err := s.Client.Call(ctx, guess, &protocol.Command{Code: protocol.CodeGetBrokerConfig})
 	if err != nil {
-		return nil //nolint:nilerr // without a response, the setting is believed
+		return nil //nolint:nilerr // without a response, the setting is trusted
 	}
 	return s.checkSameGroup(guess, resp.Body)
 }
@@ -200,9 +199,7 @@ func (s *slaveSync) checkDuplicateMaster(ctx context.Context) error {
 	}
 	found := ""
 	for range servers {
-		if addr := <-masters; addr != "" {
-			found = addr
-		}
+		found = cmp.Or(<-masters, found)
 	}
 	if found == "" {
 		return nil

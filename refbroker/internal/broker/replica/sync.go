@@ -345,7 +345,5 @@ func (s *slaveSync) recreateMissingTopics() {
 
 // orphanTopics returns the topics that have messages but no config.
 func (s *slaveSync) orphanTopics() []string {
-	return slices.DeleteFunc(s.Store.Topics(), func(name string) bool {
-		return !s.Topics.IsOrphan(name)
-	})
+	return slices.DeleteFunc(s.Store.Topics(), func(name string) bool { return !s.Topics.IsOrphan(name) })
 }

@@ -131,13 +131,13 @@ func (s *State) CanAck(status store.Status) bool {
 func (s *State) FenceReason() string {
 	switch {
 	case !s.IsMaster() && s.cfg.Get().EnableSlaveActingMaster:
-		return "this broker is a slave, which takes no messages also when it acts as master"
+		return "this broker is a slave, which accepts no messages even while it acts as master"
 	case !s.elected || !s.IsMaster():
 		return ""
 	case s.handover.Load():
-		return "this master is shutting down and hands over to another"
+		return "this master is shutting down and handing over to a replica"
 	case !s.lease.Valid():
-		return "this master has lost its controllers, which may have elected another; it serves again when they answer"
+		return "this master has lost its controllers, which may have elected another; it serves again when they respond"
 	}
 	return ""
 }

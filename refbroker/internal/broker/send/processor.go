@@ -55,7 +55,7 @@ func (p *Processor) Handlers() map[protocol.RequestCode]remoting.Handler {
 		protocol.CodeSendMessageV2:       p.send,
 		protocol.CodeSendBatchMessage:    p.send,
 		protocol.CodeConsumerSendMsgBack: p.sendBack,
-		protocol.CodeRecallMessage:       p.recall,
+		protocol.CodeRecallMessage:       remoting.HeaderHandler(p.recall),
 		protocol.CodeSendReplyMessage:    p.sendReply,
 		protocol.CodeSendReplyMessageV2:  p.sendReply,
 	}

@@ -28,11 +28,7 @@ func (p *Processor) recallHandle(topic, uniqKey string, out int64) string {
 
 // recall handles RECALL_MESSAGE. It puts a marker into the timer slot of the message to be recalled, and the
 // timer drops both when they are due.
-func (p *Processor) recall(r *remoting.Request) {
-	var h protocol.RecallMessageRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
+func (p *Processor) recall(r *remoting.Request, h *protocol.RecallMessageRequestHeader) {
 	c := recallCall{p: p, r: r, topic: h.Topic, group: h.ProducerGroup, rawHandle: h.RecallHandle}
 	if code, remark := c.validate(); code != protocol.RespSuccess {
 		c.respond(code, remark)
@@ -107,9 +103,7 @@ func (c *recallCall) validate() (code protocol.ResponseCode, remark string) {
 // put stores the recalling message, and reports whether it is in the log.
 func (c *recallCall) put() (res store.PutResult, ok bool) {
 	now := time.Now().UnixMilli()
-	m := &protocol.Message{
-		Topic: c.handle.Topic, BornTimestamp: now, BornHost: c.r.Conn.Peer(), Body: []byte("0"),
-	}
+	m := &protocol.Message{Topic: c.handle.Topic, BornTimestamp: now, BornHost: c.r.Conn.Peer(), Body: []byte("0")}
 	var text []byte
 	for _, p := range [][2]string{
 		{protocol.PropTags, recallTag},

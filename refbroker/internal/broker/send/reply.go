@@ -34,9 +34,7 @@ func (p *Processor) sendReply(r *remoting.Request) {
 }
 
 // replyCall is the state of one reply.
-type replyCall struct {
-	sendCall
-}
+type replyCall struct{ sendCall }
 
 // prepare checks the reply like a send, and makes the message.
 func (c *replyCall) prepare() (code protocol.ResponseCode, remark string) {
@@ -54,17 +52,12 @@ func (c *replyCall) prepare() (code protocol.ResponseCode, remark string) {
 	c.out.QueueID = c.m.QueueID
 	c.props.Parse(c.h.Properties)
 	if c.props.InvalidDelay {
-		return protocol.RespSystemError, "the property DELAY is no number, want the level of a delay"
+		return protocol.RespSystemError, remarkInvalidDelay
 	}
-	c.addProperties()
-	return protocol.RespSuccess, ""
-}
-
-// addProperties adds the properties that all replies get.
-func (c *replyCall) addProperties() {
 	cfg := c.p.Config.Get()
 	c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropMsgRegion, cfg.RegionID)
 	c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropTraceOn, strconv.FormatBool(cfg.TraceOn))
+	return protocol.RespSuccess, ""
 }
 
 // push sends the reply to the client that waits for it, and waits for the client's response.
@@ -99,9 +92,7 @@ func (c *replyCall) pushCommand() *protocol.Command {
 		SendMessageRequestHeader: c.h, BornHost: c.r.Conn.Peer().String(), StoreHost: c.p.StoreHost.String(), StoreTimestamp: now,
 	}
 	h.Properties = protocol.SetProperty(h.Properties, protocol.PropPushReplyTime, strconv.FormatInt(now, 10))
-	return &protocol.Command{
-		Code: protocol.CodePushReplyMessageToClient, Header: h, Body: c.r.Body,
-	}
+	return &protocol.Command{Code: protocol.CodePushReplyMessageToClient, Header: h, Body: c.r.Body}
 }
 
 // put stores the reply, and reports whether it is in the log.
@@ -111,13 +102,13 @@ func (c *replyCall) put() bool {
 		c.h.Properties = protocol.SetProperty(c.h.Properties, protocol.PropDelay, strconv.Itoa(c.props.DelayLevel))
 	}
 	c.text = append(c.text, c.h.Properties...)
-	if code, remark := c.divert(&c.m); code != protocol.RespSuccess {
-		c.p.Log.Warn("reply is not stored", "topic", c.h.Topic, "code", code, "remark", remark)
-		return false
+	code, remark := c.divert(&c.m)
+	if code == protocol.RespSuccess {
+		c.m.Properties = protocol.UnsafeString(c.text)
+		c.res = c.p.Store.Append(&c.m)
+		code, remark = c.storeResult()
 	}
-	c.m.Properties = protocol.UnsafeString(c.text)
-	c.res = c.p.Store.Append(&c.m)
-	if code, remark := c.storeResult(); code != protocol.RespSuccess {
+	if code != protocol.RespSuccess {
 		c.p.Log.Warn("reply is not stored", "topic", c.h.Topic, "code", code, "remark", remark)
 		return false
 	}

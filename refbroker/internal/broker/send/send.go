@@ -65,7 +65,7 @@ type sendState struct {
 	mapping *meta.Mapping // of a static topic; nil for others, and if the message is for a physical queue
 	counted *meta.Mapping // the mapping that counts this send as pending, if any
 	part    *statictopic.Part
-	logical int32 // queue
+	logical int32 // the logical queue that part belongs to
 }
 
 // send handles SEND_MESSAGE, SEND_MESSAGE_V2 and SEND_BATCH_MESSAGE. It runs in the reader
@@ -220,7 +220,7 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 		return protocol.RespNoPermission, "the broker[" + cfg.BrokerIP1 + "] sending transaction message is forbidden"
 	}
 	if c.props.InvalidDelay && !c.half {
-		return protocol.RespSystemError, "the property DELAY is no number, want the level of a delay"
+		return protocol.RespSystemError, remarkInvalidDelay
 	}
 	c.props.CapDelay(c.p.Delay.MaxLevel())
 	c.text = c.props.AppendStored(c.text[:0], cfg)
@@ -306,6 +306,8 @@ func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, strin
 	c.props.DelayLevel = -1
 	return protocol.RespSuccess, ""
 }
+
+const remarkInvalidDelay = "the property DELAY is no number, want the level of a delay"
 
 // versionMaxReconsume is V3_4_9. From this version on, clients send their own maximum of attempts.
 const versionMaxReconsume = 121

@@ -102,15 +102,15 @@ func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, 
 
 	name := meta.RetryTopic(g.GroupName)
 	if !store.IsValidDirName(name) { // otherwise the message would be lost when its delay is over
-		return nil, protocol.RespSystemError, fmt.Sprintf("the name of the group[%s] can be part of no topic", g.GroupName)
+		return nil, protocol.RespSystemError, fmt.Sprintf("the name of the group[%s] is not valid in a topic name", g.GroupName)
 	}
 	t, _ := p.Topics.EnsureRetryTopic(g, c.isOrdered(name), meta.UnitSysFlag(false, c.h.UnitMode))
 	if t.Perm&protocol.PermWrite == 0 {
 		return nil, protocol.RespNoPermission, fmt.Sprintf("the topic[%s] sending message is forbidden", name)
 	}
 	_, m, err := p.ACL.ResolveOffset(p.Store, c.r, c.h.Offset, acl.ReadBy(c.h.Group))
-	if no := auth.Error(""); errors.As(err, &no) {
-		return nil, protocol.RespNoPermission, string(no)
+	if denied := auth.Error(""); errors.As(err, &denied) {
+		return nil, protocol.RespNoPermission, string(denied)
 	}
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d", c.h.Offset)

@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,8 +61,7 @@ func appendReading(all []reading, r reading, step time.Duration, kept int) []rea
 		return all
 	}
 	if n == kept {
-		copy(all, all[1:])
-		all = all[:kept-1]
+		all = slices.Delete(all, 0, 1)
 	}
 	return append(all, r)
 }

@@ -2,6 +2,7 @@ package stats
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"sync"
@@ -27,47 +28,22 @@ func statsKey(k protocol.TopicGroup) protocol.TopicGroup {
 
 // findMeter returns the meter for one of Java's statistics, or nil if there is none.
 func (s *Stats) findMeter(name, key string, t *Topic) *meter {
-	switch name {
-	case "BROKER_PUT_NUMS":
-		return &s.put
-	case "BROKER_GET_NUMS":
-		return &s.get
-	case "BROKER_PUT_NUMS_WITHOUT_SYSTEM_TOPIC":
-		return &s.userPut
-	case "BROKER_GET_NUMS_WITHOUT_SYSTEM_TOPIC":
-		return &s.userGet
-	case "BROKER_CK_NUMS":
-		return &s.checkpoints
-	case "BROKER_ACK_NUMS":
-		return &s.acks
-	case "TOPIC_PUT_NUMS", "TOPIC_PUT_SIZE":
-		switch {
-		case t == nil:
-			return nil
-		case name == "TOPIC_PUT_SIZE":
-			return &t.bytes
-		}
-		return &t.puts
+	meters := map[string]*meter{
+		"BROKER_PUT_NUMS": &s.put, "BROKER_PUT_NUMS_WITHOUT_SYSTEM_TOPIC": &s.userPut,
+		"BROKER_GET_NUMS": &s.get, "BROKER_GET_NUMS_WITHOUT_SYSTEM_TOPIC": &s.userGet,
+		"BROKER_CK_NUMS": &s.checkpoints, "BROKER_ACK_NUMS": &s.acks,
+	}
+	if t != nil {
+		meters["TOPIC_PUT_NUMS"], meters["TOPIC_PUT_SIZE"] = &t.puts, &t.bytes
 	}
 	k, ok := protocol.ParseTopicGroup(key)
-	if !ok {
-		return nil
+	if g := s.findGroupStats(k); ok && g != nil {
+		maps.Copy(meters, map[string]*meter{
+			"GROUP_GET_NUMS": &g.nums, "GROUP_GET_SIZE": &g.bytes, "SNDBCK_PUT_NUMS": &g.sendBacks,
+			"GROUP_CK_NUMS": &g.checkpoints, "GROUP_ACK_NUMS": &g.acks,
+		})
 	}
-	g := s.findGroupStats(k)
-	switch {
-	case g == nil:
-	case name == "GROUP_GET_NUMS":
-		return &g.nums
-	case name == "GROUP_GET_SIZE":
-		return &g.bytes
-	case name == "SNDBCK_PUT_NUMS":
-		return &g.sendBacks
-	case name == "GROUP_CK_NUMS":
-		return &g.checkpoints
-	case name == "GROUP_ACK_NUMS":
-		return &g.acks
-	}
-	return nil
+	return meters[name]
 }
 
 // Stats counts what producers put and consumers get.
@@ -185,11 +161,7 @@ func (s *Stats) ConsumeTPS(k protocol.TopicGroup) float64 {
 func (s *Stats) Drop(match func(protocol.TopicGroup) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for k := range s.groups {
-		if match(k) {
-			delete(s.groups, k)
-		}
-	}
+	maps.DeleteFunc(s.groups, func(k protocol.TopicGroup, _ *groupStats) bool { return match(k) })
 }
 
 // sample is the state of the counters at one moment.
@@ -361,8 +333,8 @@ type putTimes [len(putBuckets)]int64
 
 // putBuckets are the buckets by Java's names, with their upper bounds in ms.
 var putBuckets = [...]struct {
-	name string
-	most float64
+	name  string
+	upper float64
 }{
 	{"[<=0ms]", 0}, {"[0~10ms]", 10}, {"[10~50ms]", 50}, {"[50~100ms]", 100}, {"[100~200ms]", 200}, {"[200~500ms]", 500},
 	{"[500ms~1s]", 1000}, {"[1~2s]", 2000}, {"[2~3s]", 3000}, {"[3~4s]", 4000}, {"[4~5s]", 5000}, {"[5~10s]", 10_000},
@@ -386,7 +358,7 @@ func (p putTimes) quantile(share float64) float64 {
 	}
 	rank, low := int64(float64(total)*share), 0.0
 	for i, n := range p {
-		upper := putBuckets[i].most
+		upper := putBuckets[i].upper
 		if rank <= n {
 			return low + (upper-low)*float64(rank)/float64(max(n, 1))
 		}

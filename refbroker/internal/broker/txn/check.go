@@ -3,6 +3,7 @@ package txn
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -85,10 +86,7 @@ func (c *checkRun) run() error {
 	}
 	at := c.half
 	var err error
-	for end := c.began.Add(maxCheckTime); time.Now().Before(end) && err == nil; {
-		if task.Stopped(c.stop) {
-			break
-		}
+	for end := c.began.Add(maxCheckTime); time.Now().Before(end) && err == nil && !task.Stopped(c.stop); {
 		if by, ok := c.removed[at]; ok {
 			c.markPassed(at, by)
 			at++
@@ -161,7 +159,7 @@ func (c *checkRun) readOps() (n int, err error) {
 			}
 			return n, nil
 		}
-		err := s.Lookup(phys, func(record []byte) error { return c.readOp(record) })
+		err := s.Lookup(phys, c.readOp)
 		if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, protocol.ErrBadRecord) {
 			return n, fmt.Errorf("read op messages: %w", err)
 		}
@@ -233,16 +231,8 @@ func (c *checkRun) commitProgress(at int64) {
 func (s *Service) forgetPassed(queue int32, before int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, at := range s.moved {
-		if key.queue == queue && *at < before {
-			delete(s.moved, key)
-		}
-	}
-	for key := range s.ended {
-		if key.queue == queue && key.offset < before {
-			delete(s.ended, key)
-		}
-	}
+	maps.DeleteFunc(s.moved, func(key halfKey, at *int64) bool { return key.queue == queue && *at < before })
+	maps.DeleteFunc(s.ended, func(key halfKey, _ struct{}) bool { return key.queue == queue && key.offset < before })
 }
 
 // checkHalf checks the half message at an offset, which no op message lists. It returns the offset to continue
@@ -464,9 +454,7 @@ func (c *checkRun) discard(m *protocol.Message) error {
 
 // resumeCheck handles RESUME_CHECK_HALF_MESSAGE: it puts a discarded half message back, with a check count of
 // 0.
-func (s *Service) resumeCheck(r *remoting.Request) {
-	var h protocol.ResumeCheckHalfMessageRequestHeader
-	_ = h.Decode(r.Fields)
+func (s *Service) resumeCheck(r *remoting.Request, h *protocol.ResumeCheckHalfMessageRequestHeader) {
 	_, m, err := s.ACL.ResolveMsgID(s.Store, r, h.MsgID, auth.ResumeCheck)
 	if acl.RejectIfDenied(r, err) {
 		return

@@ -90,8 +90,8 @@ type opBatch struct {
 }
 
 const (
-	SystemGroup = "CID_RMQ_SYS_TRANS"
-	OpTag       = "d"
+	SystemGroup = "CID_RMQ_SYS_TRANS" // owns the offsets in the half topic and the op topic
+	OpTag       = "d"                 // the tag of op messages
 )
 
 // New returns a Service, and reads the counts of open transactions.
@@ -110,8 +110,8 @@ func New(d Deps) *Service {
 // Handlers returns the request handlers by code.
 func (s *Service) Handlers() map[protocol.RequestCode]remoting.Handler {
 	return map[protocol.RequestCode]remoting.Handler{
-		protocol.CodeEndTransaction:         s.endTransaction,
-		protocol.CodeResumeCheckHalfMessage: s.resumeCheck,
+		protocol.CodeEndTransaction:         remoting.HeaderHandler(s.endTransaction),
+		protocol.CodeResumeCheckHalfMessage: remoting.LenientHandler(s.resumeCheck),
 	}
 }
 
@@ -149,25 +149,14 @@ func DivertHalf(m *protocol.Message, properties []byte, uniqKey string) []byte {
 
 // endCall is one END_TRANSACTION.
 type endCall struct {
-	s         *Service
-	r         *remoting.Request
-	group     string
-	offset    int64 // queue offset of the half message
-	phys      int64 // its physical offset
-	decision  int32
-	fromCheck bool // the request follows a check
+	s *Service
+	r *remoting.Request
+	h *protocol.EndTransactionRequestHeader
 }
 
 // endTransaction handles END_TRANSACTION. As in Java, a request that says neither commit nor rollback gets no response.
-func (s *Service) endTransaction(r *remoting.Request) {
-	var h protocol.EndTransactionRequestHeader
-	if r.FailOn(h.Decode(r.Fields)) {
-		return
-	}
-	c := endCall{
-		s: s, r: r, group: h.ProducerGroup, offset: h.TranStateTableOffset,
-		phys: h.CommitLogOffset, decision: h.CommitOrRollback, fromCheck: h.FromTransactionCheck,
-	}
+func (s *Service) endTransaction(r *remoting.Request, h *protocol.EndTransactionRequestHeader) {
+	c := endCall{s, r, h}
 	if !s.Role.IsMaster() {
 		r.Error(protocol.RespSlaveNotAvailable, "")
 		return
@@ -176,7 +165,7 @@ func (s *Service) endTransaction(r *remoting.Request) {
 		r.Error(protocol.RespServiceNotAvailable, remark)
 		return
 	}
-	if c.decision != protocol.SysFlagCommit && c.decision != protocol.SysFlagRollback {
+	if c.h.CommitOrRollback != protocol.SysFlagCommit && c.h.CommitOrRollback != protocol.SysFlagRollback {
 		r.Ignore()
 		return
 	}
@@ -198,12 +187,12 @@ func (c *endCall) Stored(store.Status) { c.r.Reply(c.r.Response()) }
 func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	c.s.ending.RLock()
 	defer c.s.ending.RUnlock()
-	_, half, err := c.s.ACL.ResolveOffset(c.s.Store, c.r, c.phys, auth.EndTransaction)
-	if no := auth.Error(""); errors.As(err, &no) {
-		return nil, protocol.RespNoPermission, string(no)
+	_, half, err := c.s.ACL.ResolveOffset(c.s.Store, c.r, c.h.CommitLogOffset, auth.EndTransaction)
+	if denied := auth.Error(""); errors.As(err, &denied) {
+		return nil, protocol.RespNoPermission, string(denied)
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
-		c.s.Log.Warn("half message cannot be read", "physical", c.phys, "err", err)
+		c.s.Log.Warn("half message cannot be read", "physical", c.h.CommitLogOffset, "err", err)
 	}
 	if err != nil || half.Topic != protocol.TopicHalf {
 		return nil, protocol.RespSystemError, "Find prepared transaction message failed"
@@ -221,19 +210,19 @@ func (c *endCall) endOnce(half *protocol.Message) (res *store.PutResult, code pr
 	lock := &c.s.endLocks[uint64(protocol.TagsCode(uniq))%uint64(len(c.s.endLocks))]
 	lock.Lock()
 	defer lock.Unlock()
-	key := halfKey{half.QueueID, c.offset}
+	key := halfKey{half.QueueID, c.h.TranStateTableOffset}
 	if c.s.hasEnded(key) {
 		return &store.PutResult{End: c.s.Store.MaxPhysical(), Pending: true}, protocol.RespSuccess, ""
 	}
-	if c.decision == protocol.SysFlagCommit {
-		if res, code, remark = c.s.commit(half, c.phys); code != protocol.RespSuccess {
+	if c.h.CommitOrRollback == protocol.SysFlagCommit {
+		if res, code, remark = c.s.commit(half, c.h.CommitLogOffset); code != protocol.RespSuccess {
 			return nil, code, remark
 		}
 	}
 	topic, _ := protocol.Property(half.Properties, protocol.PropRealTopic)
 	now := time.Now().UnixMilli()
 	c.s.Counts.Add(topic, -1, now)
-	c.s.Metrics.CountTransactionEnd(topic, c.decision, now-half.BornTimestamp)
+	c.s.Metrics.CountTransactionEnd(topic, c.h.CommitOrRollback, now-half.BornTimestamp)
 	c.s.markEnded(key)
 	return res, protocol.RespSuccess, ""
 }
@@ -256,20 +245,20 @@ func (s *Service) readHalf(phys int64, m *protocol.Message) error {
 	return err
 }
 
-var errNoHalf = errors.New("no half message is there")
+var errNoHalf = errors.New("no half message at that offset")
 
 // validate runs Java's checks in Java's order.
 func (c *endCall) validate(half *protocol.Message) (protocol.ResponseCode, string) {
 	age := time.Now().UnixMilli() - half.BornTimestamp
 	immunity, _ := protocol.Property(half.Properties, protocol.PropCheckImmunityTime)
-	if !c.fromCheck && immunity != "" && age > immunityTime(immunity, c.s.Config.Get().TransactionTimeOut) {
+	if !c.h.FromTransactionCheck && immunity != "" && age > immunityTime(immunity, c.s.Config.Get().TransactionTimeOut) {
 		return protocol.RespIllegalOperation, ""
 	}
 	group, _ := protocol.Property(half.Properties, protocol.PropProducerGroup)
 	switch {
-	case group != c.group:
+	case group != c.h.ProducerGroup:
 		return protocol.RespSystemError, "The producer group wrong"
-	case half.QueueOffset != c.offset:
+	case half.QueueOffset != c.h.TranStateTableOffset:
 		return protocol.RespSystemError, "The transaction state table offset wrong"
 	}
 	return protocol.RespSuccess, ""
