@@ -157,7 +157,7 @@ func (c *container) add(path string) (id brokerIdentity, err error) {
 	if err != nil {
 		return id, err
 	}
-	cfg.Beside = c.masters
+	cfg.ContainerMasters = c.masters
 	cfg.HAListenPort = 0 // listenPort + 1: many files have the default port, which only one broker can use
 	id = brokerIdentity{cfg.BrokerClusterName, cfg.BrokerName, cfg.BrokerID}
 	if cfg.BrokerRole != broker.RoleSlave {

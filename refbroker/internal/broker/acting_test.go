@@ -144,7 +144,7 @@ func TestPopActingMaster(t *testing.T) {
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		acting(c)
-		c.Beside = func() []string { return []string{other.b.Addr()} }
+		c.ContainerMasters = func() []string { return []string{other.b.Addr()} }
 	}))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.b.tables.Groups.GetOrCreate("G")
@@ -182,7 +182,7 @@ func TestPopActingMasterOfOtherTopics(t *testing.T) {
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		withFastActingMaster(c)
-		c.Beside = func() []string { return []string{other.b.Addr()} }
+		c.ContainerMasters = func() []string { return []string{other.b.Addr()} }
 	}))
 	master.b.tables.Groups.GetOrCreate("G")
 	master.Send("T", 0, "again", "")

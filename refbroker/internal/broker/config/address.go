@@ -56,9 +56,9 @@ func isRoutable(flags net.Flags, bridge bool) bool {
 // AdvertisesLoopback reports whether the broker listens on external addresses but advertises a loopback
 // address, which other hosts cannot use.
 func (c *Config) AdvertisesLoopback() bool {
-	told, err := netip.ParseAddr(BareHost(c.BrokerIP1))
-	listens, _ := netip.ParseAddr(BareHost(c.BindAddress)) // a host name does not count as loopback
-	return err == nil && told.IsLoopback() && !listens.IsLoopback()
+	advertised, err := netip.ParseAddr(BareHost(c.BrokerIP1))
+	bound, _ := netip.ParseAddr(BareHost(c.BindAddress)) // a host name does not count as loopback
+	return err == nil && advertised.IsLoopback() && !bound.IsLoopback()
 }
 
 func addressesOf(link *net.Interface) []netip.Addr {

@@ -160,24 +160,24 @@ type Config struct {
 	LoadBalanceThreads       int `conf:"loadBalanceProcessorThreadPoolNums"`
 	LoadBalanceQueueCapacity int `conf:"loadBalanceThreadPoolQueueCapacity"`
 
-	Zone   string           // from $ROCKETMQ_ZONE: clients with $ROCKETMQ_ZONE_MODE find the brokers of their zone
-	File   *conf.Properties // the file given with -c; its unknown keys are kept and shown
-	Hooks  remoting.Hooks   // the network, and interceptors for tests
-	Beside func() []string  // the addresses of the masters in the same container; nil outside of one
+	Zone             string           // from $ROCKETMQ_ZONE: clients with $ROCKETMQ_ZONE_MODE find the brokers of their zone
+	File             *conf.Properties // the file given with -c; its unknown keys are kept and shown
+	Hooks            remoting.Hooks   // the network, and interceptors for tests
+	ContainerMasters func() []string  // the addresses of the masters in the same container; nil outside of one
 }
 
 // ContainerPeers returns the addresses of the masters in the same broker container, if there is one.
 func (c *Config) ContainerPeers() []string {
-	if c.Beside == nil {
+	if c.ContainerMasters == nil {
 		return nil
 	}
-	return c.Beside()
+	return c.ContainerMasters()
 }
 
 // LagSettings say how the metrics count the messages that a group with a filter has not consumed.
 type LagSettings struct {
 	EstimateAccumulation bool  `conf:"estimateAccumulation"` // false: count messages that the filter drops, too
-	MaxConsumeQueueScan  int64 `conf:"maxConsumeQueueScan"`  // most messages of a queue to sample
+	MaxConsumeQueueScan  int64 `conf:"maxConsumeQueueScan"`  // max messages of a queue to sample
 	SampleCountThreshold int64 `conf:"sampleCountThreshold"` // sampling stops after this many matches
 }
 
