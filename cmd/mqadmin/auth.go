@@ -330,7 +330,8 @@ func updateACLConfig(c *invocation) error {
 		DefaultTopicPerm: c.options["i"], DefaultGroupPerm: c.options["u"], TopicPerms: c.options["t"], GroupPerms: c.options["g"],
 	})
 	err := c.sendToTargets(true, "create or update plain access config to %s success.\n", request)
-	return c.confirm(err, "PlainAccessConfig{accessKey='%s', whiteRemoteAddress='%s', admin=%t, defaultTopicPerm='%s', defaultGroupPerm='%s', topicPerms=%s, groupPerms=%s}",
+	return c.confirm(err, "PlainAccessConfig{accessKey='%s', whiteRemoteAddress='%s', admin=%t, "+
+		"defaultTopicPerm='%s', defaultGroupPerm='%s', topicPerms=%s, groupPerms=%s}",
 		c.options["a"], c.valueOr("w", "null"), c.bool("m", false), c.valueOr("i", "null"), c.valueOr("u", "null"),
 		formatList(c.commaList("t")), formatList(c.commaList("g")))
 }

@@ -334,7 +334,8 @@ func queryConsumeQueue(c *invocation) error {
 	}
 	c.printf("Queue data: \nmax: %d, min: %d\n"+separatorLine, queue.MaxQueueIndex, queue.MinQueueIndex)
 	for i, d := range queue.QueueData {
-		c.printf("idx: %d\nConsumeQueueData{physicOffset=%d, physicSize=%d, tagsCode=%d, extendDataJson='%s', bitMap='%s', eval=%t, msg='%s'}\n"+separatorLine,
+		c.printf("idx: %d\nConsumeQueueData{physicOffset=%d, physicSize=%d, tagsCode=%d, "+
+			"extendDataJson='%s', bitMap='%s', eval=%t, msg='%s'}\n"+separatorLine,
 			index+int64(i), d.PhysicOffset, d.PhysicSize, d.TagsCode, cmp.Or(d.ExtendDataJSON, "null"),
 			cmp.Or(d.BitMap, "null"), d.Eval, cmp.Or(d.Msg, "null"))
 	}

@@ -101,11 +101,11 @@ func (f flags) parse(args []string) (options, error) {
 		}
 		value = protocol.Trim(value)
 		last = value
-		switch {
+		switch want, ok := fl.checkValue(value); {
 		case value == "" && fl.kind&(noValue|allowEmpty) == 0:
 			return g, usagef("-%s needs a value", fl.short)
-		case !fl.accepts(value):
-			return g, usagef("-%s %s: want %s", fl.short, value, fl.valueFormat())
+		case !ok:
+			return g, usagef("-%s %s: want %s", fl.short, value, want)
 		}
 		if !g.has(fl.short) {
 			g[fl.short] = value
@@ -161,37 +161,24 @@ func (f flags) matchAttached(arg string) (fl flag, value string, hasValue bool, 
 	return fl, "", false, usagef("there is no flag %s", arg)
 }
 
-func (fl *flag) accepts(value string) bool {
+// checkValue reports whether the flag accepts a value, and describes the values that it accepts.
+func (fl *flag) checkValue(value string) (want string, ok bool) {
 	switch {
 	case fl.kind&noValue != 0:
-		return value == ""
+		return "no value", value == ""
 	case fl.kind&int64Value != 0:
 		_, err := strconv.ParseInt(value, 10, 64)
-		return err == nil
+		return "a whole number", err == nil
 	case fl.kind&int32Value != 0:
 		_, err := strconv.ParseInt(value, 10, 32)
-		return err == nil
+		return "a whole number of 32 bits", err == nil
 	case fl.kind&boolValue != 0:
-		return strings.EqualFold(value, "true") || strings.EqualFold(value, "false")
+		return "true or false", strings.EqualFold(value, "true") || strings.EqualFold(value, "false")
 	case fl.kind&timeValue != 0:
 		_, ok := parseTime(value)
-		return ok
+		return "now, ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", ok
 	}
-	return true
-}
-
-func (fl *flag) valueFormat() string {
-	switch {
-	case fl.kind&noValue != 0:
-		return "no value"
-	case fl.kind&int64Value != 0:
-		return "a whole number"
-	case fl.kind&int32Value != 0:
-		return "a whole number of 32 bits"
-	case fl.kind&timeValue != 0:
-		return "now, ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS"
-	}
-	return "true or false"
+	return "any text", true
 }
 
 // checkRequired returns an error if required flags are missing.

@@ -111,7 +111,8 @@ func (c *invocation) slowNode(addr string, timeout time.Duration) admin.Client {
 var successOnly = map[protocol.ResponseCode]string{protocol.RespSuccess: ""}
 
 // invoke sends a request to one node. A response code that is not in expected yields a *protocol.ResponseError.
-func (c *invocation) invoke(ctx context.Context, addr string, cmd *protocol.Command, expected map[protocol.ResponseCode]string) (*protocol.Command, error) {
+func (c *invocation) invoke(ctx context.Context, addr string, cmd *protocol.Command,
+	expected map[protocol.ResponseCode]string) (*protocol.Command, error) {
 	_ = c.out.Flush() // show the output so far while waiting; a write error is reported at the end
 	resp, err := c.client.Invoke(ctx, addr, cmd)
 	if err != nil {

@@ -185,8 +185,7 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 		UniqueKeyQuery: strconv.FormatBool(s.unique),
 	})
 	var all []message
-	slices.SortFunc(route.BrokerDatas, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
-	err = forEach(route.BrokerDatas, func(b protocol.BrokerData) error {
+	err = forEach(sortedBrokers(route.BrokerDatas), func(b protocol.BrokerData) error {
 		if !light && s.cluster != "" && s.cluster != b.Cluster {
 			return nil
 		}

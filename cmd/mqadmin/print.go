@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,8 +23,9 @@ func (c *invocation) updateSetting(addr string, kind admin.NodeKind) error {
 	}
 	all, err := c.node(addr).Config(c.ctx, kind)
 	now, has := all[key]
+	secret := strings.HasSuffix(key, "Password") || key == "metricsGrpcExporterHeader" // it cannot be read back
 	switch {
-	case err != nil || strings.EqualFold(now, value) || strings.HasSuffix(key, "Password") || key == "metricsGrpcExporterHeader": // secrets cannot be read back
+	case err != nil || secret || strings.EqualFold(now, value):
 		return err
 	case !has:
 		return fmt.Errorf("%s shows no setting %s", addr, key)
@@ -122,10 +124,10 @@ func formatList(list []string) string {
 }
 
 // formatMap is Java's Map.toString, sorted by key.
-func formatMap(table map[string]string) string {
+func formatMap[K cmp.Ordered](table map[K]string) string {
 	var all []string
 	for _, key := range slices.Sorted(maps.Keys(table)) {
-		all = append(all, key+"="+table[key])
+		all = append(all, fmt.Sprintf("%v=%s", key, table[key]))
 	}
 	return "{" + strings.Join(all, ", ") + "}"
 }

@@ -342,8 +342,8 @@ func (c *invocation) reportProgress(group string, all *protocol.ConsumeStats) er
 				late = max(late, newest[q].LastUpdateTimestamp-o.LastTimestamp)
 			}
 		}
-		c.logMonitor("reportUndoneMsgs: UndoneMsgs [consumerGroup=%s, topic=%s, undoneMsgsTotal=%d, undoneMsgsSingleMQ=%d, undoneMsgsDelayTimeMills=%d]",
-			group, topic, total, limit, late)
+		c.logMonitor("reportUndoneMsgs: UndoneMsgs [consumerGroup=%s, topic=%s, undoneMsgsTotal=%d, "+
+			"undoneMsgsSingleMQ=%d, undoneMsgsDelayTimeMills=%d]", group, topic, total, limit, late)
 	}
 	return failed
 }
@@ -384,6 +384,7 @@ func (c *invocation) reportEvent(m *message) {
 		c.logMonitor("reportDeleteMsgsEvent: %v", err)
 		return
 	}
-	c.logMonitor("reportDeleteMsgsEvent: DeleteMsgsEvent [offsetMovedEvent=OffsetMovedEvent [consumerGroup=%s, messageQueue=%s, offsetRequest=%d, offsetNew=%d], eventTimestamp=%d]",
+	c.logMonitor("reportDeleteMsgsEvent: DeleteMsgsEvent [offsetMovedEvent=OffsetMovedEvent [consumerGroup=%s, "+
+		"messageQueue=%s, offsetRequest=%d, offsetNew=%d], eventTimestamp=%d]",
 		moved.ConsumerGroup, queue{MessageQueue: moved.MessageQueue}, moved.OffsetRequest, moved.OffsetNew, m.StoreTimestamp)
 }

@@ -182,27 +182,20 @@ func (c *invocation) showMessage(m *message, text func(body []byte) string) erro
 // printAttributes prints the attributes of a message, and saves its body to a file.
 func (c *invocation) printAttributes(m *message, suffix string) error {
 	path, err := saveBody(m, suffix)
-	for _, line := range []struct {
-		name  string
-		value any
-	}{
-		{"Topic:", m.Topic},
-		{"Tags:", "[" + m.property(protocol.PropTags) + "]"},
-		{"Keys:", "[" + m.property(protocol.PropKeys) + "]"},
-		{"Queue ID:", m.QueueID},
-		{"Queue Offset:", m.QueueOffset},
-		{"CommitLog Offset:", m.PhysicalOffset},
-		{"Reconsume Times:", m.ReconsumeTimes},
-		{"Born Timestamp:", time.UnixMilli(m.BornTimestamp).Format(dateTimeMillis)},
-		{"Store Timestamp:", time.UnixMilli(m.StoreTimestamp).Format(dateTimeMillis)},
-		{"Born Host:", m.BornHost},
-		{"Store Host:", m.StoreHost},
-		{"System Flag:", m.SysFlag},
-		{"Properties:", m.formatProperties()},
-		{"Message Body Path:", path},
-	} {
-		c.printf(attributeRow, line.name, line.value)
-	}
+	c.printf(attributeRow, "Topic:", m.Topic)
+	c.printf(attributeRow, "Tags:", "["+m.property(protocol.PropTags)+"]")
+	c.printf(attributeRow, "Keys:", "["+m.property(protocol.PropKeys)+"]")
+	c.printf(attributeRow, "Queue ID:", m.QueueID)
+	c.printf(attributeRow, "Queue Offset:", m.QueueOffset)
+	c.printf(attributeRow, "CommitLog Offset:", m.PhysicalOffset)
+	c.printf(attributeRow, "Reconsume Times:", m.ReconsumeTimes)
+	c.printf(attributeRow, "Born Timestamp:", time.UnixMilli(m.BornTimestamp).Format(dateTimeMillis))
+	c.printf(attributeRow, "Store Timestamp:", time.UnixMilli(m.StoreTimestamp).Format(dateTimeMillis))
+	c.printf(attributeRow, "Born Host:", m.BornHost)
+	c.printf(attributeRow, "Store Host:", m.StoreHost)
+	c.printf(attributeRow, "System Flag:", m.SysFlag)
+	c.printf(attributeRow, "Properties:", m.formatProperties())
+	c.printf(attributeRow, "Message Body Path:", path)
 	return err
 }
 

@@ -197,21 +197,14 @@ func (c *invocation) targetBrokers(slaves bool) ([]string, error) {
 // brokersOfTopic returns one address for each broker name in the route of a topic.
 func (c *invocation) brokersOfTopic(topic string) ([]string, error) {
 	route, err := c.namesrv().Route(c.ctx, topic)
-	if group, ok := strings.CutPrefix(topic, protocol.PrefixRetry); ok && protocol.IsResponseError(err, protocol.RespTopicNotExist) {
-		return nil, fmt.Errorf("the clients of group %s cannot be located, because it has no retry topic (groups that consume through gRPC have none; "+
-			"`consumerConnection -b` queries a proxy or broker directly): %w", group, err)
-	}
-	if err != nil {
+	addrs := preferredAddrs(route.BrokerDatas)
+	switch group, isRetry := strings.CutPrefix(topic, protocol.PrefixRetry); {
+	case isRetry && protocol.IsResponseError(err, protocol.RespTopicNotExist):
+		return nil, fmt.Errorf("the clients of group %s cannot be located, because it has no retry topic (groups that "+
+			"consume through gRPC have none; `consumerConnection -b` queries a proxy or broker directly): %w", group, err)
+	case err != nil:
 		return nil, fmt.Errorf("route of topic %s: %w", topic, err)
-	}
-	slices.SortFunc(route.BrokerDatas, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
-	var addrs []string
-	for _, b := range route.BrokerDatas {
-		if addr := preferredAddr(b); addr != "" {
-			addrs = append(addrs, addr)
-		}
-	}
-	if len(addrs) == 0 {
+	case len(addrs) == 0:
 		return nil, fmt.Errorf("no broker has topic %s", topic)
 	}
 	return addrs, nil
@@ -241,14 +234,26 @@ func (c *invocation) routeTopic(topic string) string {
 }
 
 // addrPerBrokerName returns one address for each broker name that the name servers know.
-func (c *invocation) addrPerBrokerName() (addrs []string, _ error) {
+func (c *invocation) addrPerBrokerName() ([]string, error) {
 	info, err := c.namesrv().ClusterInfo(c.ctx)
-	for _, name := range slices.Sorted(maps.Keys(info.BrokerAddrTable)) {
-		if addr := preferredAddr(info.BrokerAddrTable[name]); addr != "" {
+	return preferredAddrs(slices.Collect(maps.Values(info.BrokerAddrTable))), err
+}
+
+// sortedBrokers returns brokers sorted by name.
+func sortedBrokers(all []protocol.BrokerData) []protocol.BrokerData {
+	return slices.SortedFunc(slices.Values(all), func(a, b protocol.BrokerData) int {
+		return cmp.Compare(a.BrokerName, b.BrokerName)
+	})
+}
+
+// preferredAddrs returns the preferredAddr of each broker name that has one, in the order of the names.
+func preferredAddrs(all []protocol.BrokerData) (addrs []string) {
+	for _, b := range sortedBrokers(all) {
+		if addr := preferredAddr(b); addr != "" {
 			addrs = append(addrs, addr)
 		}
 	}
-	return addrs, err
+	return addrs
 }
 
 func masterOf(info *protocol.ClusterInfo, name string) (string, error) {

@@ -41,18 +41,13 @@ func newMessage(properties, body []byte) *message {
 	return &message{Message: protocol.Message{Properties: string(properties), Body: body}}
 }
 
-// send sends a new message, once.
-func (c *invocation) send(to queue, group string, properties, body []byte) (*sendResult, error) {
-	return c.sendExisting(to, group, newMessage(properties, body))
-}
-
 // sendToAny sends a message to a random queue. If that fails, it tries up to two other brokers, as Java's
 // producer does.
 func (c *invocation) sendToAny(queues []queue, group string, m *message) (*sendResult, error) {
 	var failed error
 	for range 3 {
 		to := queues[rand.IntN(len(queues))]
-		s, err := c.sendExisting(to, group, m)
+		s, err := c.send(to, group, m)
 		if err == nil {
 			return s, nil
 		}
@@ -65,8 +60,8 @@ func (c *invocation) sendToAny(queues []queue, group string, m *message) (*sendR
 	return nil, failed
 }
 
-// sendExisting sends a message unchanged, including its UNIQ_KEY.
-func (c *invocation) sendExisting(to queue, group string, m *message) (*sendResult, error) {
+// send sends a message unchanged, including its UNIQ_KEY.
+func (c *invocation) send(to queue, group string, m *message) (*sendResult, error) {
 	request := protocol.NewRequest(protocol.CodeSendMessageV2, &protocol.SendMessageRequestHeader{
 		ProducerGroup: group, Topic: to.Topic, QueueID: to.QueueID, BrokerName: to.BrokerName,
 		DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: autoCreateQueueNums,
@@ -101,7 +96,7 @@ func (c *invocation) brokerSender(broker, group string) (send func() (*sendResul
 	next := 0
 	return func() (*sendResult, error) {
 		next++
-		return c.send(queues[next%len(queues)], group, nil, body)
+		return c.send(queues[next%len(queues)], group, newMessage(nil, body))
 	}, err
 }
 
@@ -152,7 +147,7 @@ func checkMsgSendRT(c *invocation) error {
 	for i := range amount {
 		q := queues[i%int64(len(queues))]
 		begin := time.Now()
-		_, err := c.send(q, producerGroup, nil, body)
+		_, err := c.send(q, producerGroup, newMessage(nil, body))
 		took := time.Since(begin)
 		if i > 0 { // the first send opens the connection
 			sum += took

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -76,26 +75,16 @@ func topicRoute(c *invocation) error {
 	for _, q := range route.QueueDatas {
 		queues[q.BrokerName] = q
 	}
-	slices.SortFunc(route.BrokerDatas, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
 	var reads, writes int32
 	c.printf(routeRow, "#ClusterName", "#BrokerName", "#BrokerAddrs", "#ReadQueue", "#WriteQueue", "#Perm")
-	for _, b := range route.BrokerDatas {
+	for _, b := range sortedBrokers(route.BrokerDatas) {
 		q := queues[b.BrokerName]
 		reads, writes = reads+q.ReadQueueNums, writes+q.WriteQueueNums
-		c.printf(routeRow, b.Cluster, b.BrokerName, formatAddrs(b.BrokerAddrs), q.ReadQueueNums, q.WriteQueueNums, q.Perm)
+		c.printf(routeRow, b.Cluster, b.BrokerName, formatMap(b.BrokerAddrs), q.ReadQueueNums, q.WriteQueueNums, q.Perm)
 	}
 	c.printf("%s\n", strings.Repeat("-", 158))
 	c.printf(routeRow, "Total:", len(queues), "", reads, writes, "")
 	return nil
-}
-
-// formatAddrs is Java's text of a map of addresses.
-func formatAddrs(addrs map[int64]string) string {
-	var all []string
-	for _, id := range slices.Sorted(maps.Keys(addrs)) {
-		all = append(all, fmt.Sprintf("%d=%s", id, addrs[id]))
-	}
-	return "{" + strings.Join(all, ", ") + "}"
 }
 
 func topicStatus(c *invocation) error {
@@ -262,7 +251,8 @@ func formatTopic(t *protocol.CreateTopicRequestHeader) string {
 		}
 	}
 	changes, _ := parseAttributes(t.Attributes.Value) // validated by the caller
-	return fmt.Sprintf("TopicConfig [topicName=%s, readQueueNums=%d, writeQueueNums=%d, perm=%s, topicFilterType=SINGLE_TAG, topicSysFlag=%d, order=%t, attributes=%s]",
+	return fmt.Sprintf("TopicConfig [topicName=%s, readQueueNums=%d, writeQueueNums=%d, perm=%s, "+
+		"topicFilterType=SINGLE_TAG, topicSysFlag=%d, order=%t, attributes=%s]",
 		t.Topic, t.ReadQueueNums, t.WriteQueueNums, perm, t.TopicSysFlag, t.Order, formatMap(changes))
 }
 

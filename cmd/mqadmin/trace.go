@@ -110,8 +110,8 @@ func (c *invocation) sendTrace(s *sendResult, begin time.Time) error {
 	}, traceFieldSeparator) + traceEnd
 	queues, err := c.writableQueues(queueFilter{topic: protocol.TopicTrace})
 	if err == nil {
-		keys := protocol.Trim(s.id + " " + c.options["k"])
-		_, err = c.send(queues[0], producerGroup, protocol.AppendProperty(nil, protocol.PropKeys, keys), []byte(line))
+		keys := protocol.AppendProperty(nil, protocol.PropKeys, protocol.Trim(s.id+" "+c.options["k"]))
+		_, err = c.send(queues[0], producerGroup, newMessage(keys, []byte(line)))
 	}
 	if err != nil {
 		return fmt.Errorf("the message is stored, its trace is not: %w", err)

@@ -85,7 +85,8 @@ func decodeBody[T any](resp *protocol.Command, err error) (zero T, _ error) {
 }
 
 // queryHeader sends a request, and decodes the header of the response into result.
-func (c Client) queryHeader(ctx context.Context, code protocol.RequestCode, header protocol.Header, result protocol.HeaderDecoder) (*protocol.Command, error) {
+func (c Client) queryHeader(ctx context.Context, code protocol.RequestCode, header protocol.Header,
+	result protocol.HeaderDecoder) (*protocol.Command, error) {
 	resp, err := c.Do(ctx, protocol.NewRequest(code, header))
 	if err != nil {
 		return nil, err

@@ -33,7 +33,8 @@ func (c Client) SyncStateSets(ctx context.Context, brokers ...string) (map[strin
 }
 
 // ElectMaster starts an election, and returns the new master and its group.
-func (c Client) ElectMaster(ctx context.Context, h *protocol.ElectMasterRequestHeader) (master protocol.MasterInfo, group protocol.ElectMasterBody, err error) {
+func (c Client) ElectMaster(ctx context.Context, h *protocol.ElectMasterRequestHeader) (
+	master protocol.MasterInfo, group protocol.ElectMasterBody, err error) {
 	group, err = decodeBody[protocol.ElectMasterBody](c.queryHeader(ctx, protocol.CodeControllerElectMaster, h, &master))
 	return master, group, err
 }

@@ -130,7 +130,7 @@ type monthSpan struct {
 var processKeys = sync.OnceValue(func() *uniqKeys {
 	var seed [4]byte
 	rand.Read(seed[:])
-	return newUniqKeys(localIPv4(), os.Getpid(), binary.BigEndian.Uint32(seed[:]))
+	return newUniqKeys(LocalIPv4(), os.Getpid(), binary.BigEndian.Uint32(seed[:]))
 })
 
 func newUniqKeys(ip netip.Addr, pid int, number uint32) *uniqKeys {
@@ -188,8 +188,8 @@ func (k *uniqKeys) monthOf(ms int64) *monthSpan {
 	return m
 }
 
-// localIPv4 returns an address of this host, the loopback address if there is no other.
-func localIPv4() netip.Addr {
+// LocalIPv4 returns an address of this host, the loopback address if there is no other.
+func LocalIPv4() netip.Addr {
 	addrs, _ := net.InterfaceAddrs() // on error, fall back to loopback
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Is4() && !p.Addr().IsLoopback() {

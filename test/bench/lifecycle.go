@@ -17,7 +17,6 @@ import (
 // recoveryState is what the recovery stage remembers about a target.
 type recoveryState struct {
 	emptyBoot  time.Duration
-	messages   int64
 	checkpoint []byte
 	took       []time.Duration // by round
 }
@@ -40,17 +39,13 @@ const (
 // prepareRecovery fills a broker with a GiB and kills it. It saves the checkpoint file, so that every round
 // recovers from the same state.
 func prepareRecovery(ctx context.Context, _ *bench, t *target) error {
-	if err := t.start(ctx); err != nil {
+	if err := t.startWithTopic(ctx, benchTopic); err != nil {
 		return err
 	}
 	t.recovery.emptyBoot = t.broker.Boot
-	if err := t.createTopic(ctx, benchTopic, benchQueues); err != nil {
-		return err
-	}
 	if err := t.fill(ctx, benchTopic, recoveryMessages, recoverySize, true); err != nil {
 		return err
 	}
-	t.recovery.messages = recoveryMessages
 	if err := t.kill(); err != nil {
 		return err
 	}
@@ -88,18 +83,18 @@ func measureRecovery(ctx context.Context, _ *bench, t *target, _ int) (sample, e
 		return sample{}, err
 	}
 	ready := time.Now()
-	if err := t.awaitReadable(ctx, benchTopic, benchQueues, t.recovery.messages); err != nil {
+	if err := t.awaitReadable(ctx, benchTopic, benchQueues, recoveryMessages); err != nil {
 		return sample{}, err
 	}
 	took := t.broker.Boot + time.Since(ready)
 	t.recovery.took = append(t.recovery.took, took)
-	s := sample{value: recoveryRate(t, took), note: fmt.Sprintf("%.2f s, ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
+	s := sample{value: recoveryRate(took), note: fmt.Sprintf("%.2f s, ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
 	return s, t.kill()
 }
 
-func recoveryRate(t *target, took time.Duration) float64 {
+func recoveryRate(took time.Duration) float64 {
 	m := protocol.Message{Topic: benchTopic, Body: make([]byte, recoverySize), Properties: "KEYS\x01kxxxx\x02WAIT\x01true\x02"}
-	return float64(t.recovery.messages) * float64(m.Size()) / 1e9 / took.Seconds()
+	return float64(recoveryMessages) * float64(m.Size()) / 1e9 / took.Seconds()
 }
 
 // measureNetRecovery is the recovery of the same round, minus the start time of an empty broker.
@@ -109,7 +104,7 @@ func measureNetRecovery(_ context.Context, _ *bench, t *target, _ int) (sample, 
 		return sample{}, errors.New("this row depends on the row recovery: select both")
 	}
 	net := max(time.Millisecond, took[len(took)-1]-t.recovery.emptyBoot)
-	return sample{value: recoveryRate(t, net), note: fmt.Sprintf("empty %.2f s", t.recovery.emptyBoot.Seconds())}, nil
+	return sample{value: recoveryRate(net), note: fmt.Sprintf("empty %.2f s", t.recovery.emptyBoot.Seconds())}, nil
 }
 
 // fillMillion sends a million messages.

@@ -359,8 +359,8 @@ func (d *document) writeOmissions(b *strings.Builder, s *pageJob) {
 	}
 	b.WriteString("- `chaos` is not compared: its faults come faster than Java's brokers restart. " +
 		"`failover` has the same kinds of fault, with time between them.\n")
-	fmt.Fprintf(b, "- The tables show the busiest phase of each workload and the whole run. What Java wins in other phases is under \"Where Java is ahead\". "+
-		"All values are in [%s](%[1]s). "+
+	fmt.Fprintf(b, "- The tables show the busiest phase of each workload and the whole run. "+
+		"What Java wins in other phases is under \"Where Java is ahead\". All values are in [%s](%[1]s). "+
 		"After a measurement of your own, the pages `compare.html` of the runs are below `%s` and in `%s`.\n",
 		filepath.Base(s.sectionsFile()), s.runsDir, s.failover)
 }

@@ -70,15 +70,15 @@ func (t *target) runLoops(ctx context.Context, loops []requestLoop, length time.
 	if length == 0 {
 		phase.Store(measuring)
 	}
-	var askers []*loopRunner
+	var runners []*loopRunner
 	for _, l := range loops {
-		askers = append(askers, &loopRunner{
+		runners = append(runners, &loopRunner{
 			requestLoop: l, addr: t.broker.Address, phase: &phase, hist: newHistogram(), done: make(chan error, 1),
 			client: remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary}),
 		})
 	}
 	began := time.Now()
-	for _, a := range askers {
+	for _, a := range runners {
 		a.step()
 	}
 	var err error
@@ -91,7 +91,7 @@ func (t *target) runLoops(ctx context.Context, loops []requestLoop, length time.
 	}
 	took := time.Since(began)
 	total, got := newHistogram(), int64(0)
-	for _, a := range askers {
+	for _, a := range runners {
 		err = errors.Join(err, <-a.done)
 		a.client.Close()
 		total.Merge(a.hist)
@@ -119,20 +119,17 @@ const (
 // prepareBacklog fills the broker, restarts it, and warms it up with pulls. In between it drops the log from
 // the page cache, which is only possible for pages that no process has mapped.
 func prepareBacklog(ctx context.Context, b *bench, t *target) error {
-	if err := t.start(ctx); err != nil {
+	if err := t.startWithTopic(ctx, coldTopic); err != nil {
 		return err
 	}
-	for _, topic := range []struct {
-		name     string
-		messages int64
-		keys     bool
-	}{{coldTopic, coldMessages, false}, {warmTopic, warmMessages, true}} {
-		if err := t.createTopic(ctx, topic.name, benchQueues); err != nil {
-			return err
-		}
-		if err := t.fill(ctx, topic.name, topic.messages, backlogSize, topic.keys); err != nil {
-			return err
-		}
+	if err := t.fill(ctx, coldTopic, coldMessages, backlogSize, false); err != nil {
+		return err
+	}
+	if err := t.createTopic(ctx, warmTopic, benchQueues); err != nil {
+		return err
+	}
+	if err := t.fill(ctx, warmTopic, warmMessages, backlogSize, true); err != nil {
+		return err
 	}
 	if err := t.stop(); err != nil {
 		return err
@@ -140,10 +137,7 @@ func prepareBacklog(ctx context.Context, b *bench, t *target) error {
 	if err := dropCache(t.dir); err != nil {
 		return err
 	}
-	if err := t.start(ctx); err != nil {
-		return err
-	}
-	if err := t.createTopic(ctx, warmTopic, benchQueues); err != nil { // waits until the broker has registered
+	if err := t.startWithTopic(ctx, warmTopic); err != nil {
 		return err
 	}
 	if _, err := t.pullRound(ctx, b.warmUpTime(t)/2); err != nil {
@@ -251,7 +245,8 @@ func lookupLoop() requestLoop {
 		},
 		count: func(resp *protocol.Command) (int64, error) {
 			if resp.Status != protocol.RespSuccess || len(resp.Body) < backlogSize {
-				return 0, fmt.Errorf("look-up of key %s: the broker responded with %d %s with %d bytes", header.Key, resp.Status, resp.Remark, len(resp.Body))
+				return 0, fmt.Errorf("look-up of key %s: the broker responded with %d %s with %d bytes",
+					header.Key, resp.Status, resp.Remark, len(resp.Body))
 			}
 			return 1, nil
 		},

@@ -151,7 +151,8 @@ func collect(workers []*worker, l load, took time.Duration, err error) (sample, 
 		}
 		err = errors.Join(err, w.producer.Close(context.Background()))
 		if last := w.lastErr.Load(); last != nil {
-			err = errors.Join(err, fmt.Errorf("%d sends failed, the last with %s (code %d %s)", w.failed.Load(), last.Outcome, last.Code, last.Remark))
+			err = errors.Join(err, fmt.Errorf("%d sends failed, the last with %s (code %d %s)",
+				w.failed.Load(), last.Outcome, last.Code, last.Remark))
 		}
 		total.Merge(w.hist)
 		acked += w.acked
@@ -169,10 +170,7 @@ func (s *sample) setLatency(h *hdrhistogram.Histogram) {
 
 // warmUpSends starts the broker and warms it up, for Java's JIT compiler.
 func warmUpSends(ctx context.Context, b *bench, t *target) error {
-	if err := t.start(ctx); err != nil {
-		return err
-	}
-	if err := t.createTopic(ctx, benchTopic, benchQueues); err != nil {
+	if err := t.startWithTopic(ctx, benchTopic); err != nil {
 		return err
 	}
 	_, err := t.measureSends(ctx, warmUpLoad, b.warmUpTime(t))
@@ -236,7 +234,8 @@ func (t *target) fill(ctx context.Context, topic string, messages int64, size in
 				continue
 			}
 			n := int(min(batch, messages-at))
-			*m = driver.Message{Topic: topic, Batch: batchOf(body, n, key(at)), Queue: int32(at / batch % benchQueues), Sequence: at, Called: time.Now()}
+			*m = driver.Message{Topic: topic, Batch: batchOf(body, n, key(at)), Queue: int32(at / batch % benchQueues),
+				Sequence: at, Called: time.Now()}
 			p.Send(m)
 		}
 	}

@@ -15,32 +15,24 @@ import (
 	"rmqbench/report/stats"
 )
 
-func median[T float64 | time.Duration](values []T) T {
-	numbers := make([]float64, len(values))
-	for i, v := range values {
-		numbers[i] = float64(v)
-	}
-	return T(stats.Median(numbers))
-}
-
-func each[T any](samples []sample, f func(sample) T) []T {
-	var out []T
+// each returns one value of each sample.
+func each(samples []sample, f func(sample) float64) (all []float64) {
 	for _, s := range samples {
-		out = append(out, f(s))
+		all = append(all, f(s))
 	}
-	return out
+	return all
 }
 
 func (l *line) value(target string) float64 {
-	return median(each(l.samples[target], func(s sample) float64 { return s.value }))
+	return stats.Median(each(l.samples[target], func(s sample) float64 { return s.value }))
 }
 
 func (l *line) p50(target string) time.Duration {
-	return median(each(l.samples[target], func(s sample) time.Duration { return s.p50 }))
+	return time.Duration(stats.Median(each(l.samples[target], func(s sample) float64 { return float64(s.p50) })))
 }
 
 func (l *line) p99(target string) time.Duration {
-	return median(each(l.samples[target], func(s sample) time.Duration { return s.p99 }))
+	return time.Duration(stats.Median(each(l.samples[target], func(s sample) float64 { return float64(s.p99) })))
 }
 
 // headings are the columns of the table.
@@ -74,18 +66,18 @@ func (l *line) note() string {
 	}
 	for _, name := range []string{"go", "java"} {
 		var rejected int64
-		output, off := "", math.Inf(1)
+		note, distance := "", math.Inf(1)
 		for _, s := range l.samples[name] {
 			rejected += s.rejected
-			if d := math.Abs(s.value - l.value(name)); d < off || s.note != "" && output == "" {
-				output, off = s.note, d // of the sample nearest to the median
+			if d := math.Abs(s.value - l.value(name)); d < distance || s.note != "" && note == "" {
+				note, distance = s.note, d // of the sample nearest to the median
 			}
 		}
 		if rejected > 0 {
 			notes = append(notes, fmt.Sprintf("%s rejected %d", name, rejected))
 		}
-		if output != "" {
-			notes = append(notes, name+" "+output)
+		if note != "" {
+			notes = append(notes, name+" "+note)
 		}
 	}
 	return strings.Join(notes, "; ")

@@ -61,6 +61,14 @@ func (t *target) start(ctx context.Context) error {
 	return t.connect(t.cluster.NameServers())
 }
 
+// startWithTopic starts the broker, and returns when a topic of benchQueues queues is in its route.
+func (t *target) startWithTopic(ctx context.Context, topic string) error {
+	if err := t.start(ctx); err != nil {
+		return err
+	}
+	return t.createTopic(ctx, topic, benchQueues)
+}
+
 func (t *target) connect(names []string) (err error) {
 	t.client = remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary, Timeout: time.Minute})
 	if t.driver, err = wire.New(wire.Options{NameServers: names}); err != nil {
@@ -84,9 +92,9 @@ func (t *target) stop() error {
 	if t.cluster == nil {
 		return nil
 	}
-	stopErr, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
-	err := t.cluster.Stop(stopErr)
+	err := t.cluster.Stop(ctx)
 	t.cluster = nil
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"rmqbench/refbroker/protocol"
 )
@@ -54,8 +56,8 @@ type recorder struct {
 	mu    sync.Mutex
 	kept  []golden
 	count map[string]int
-	label string // of the client that opens connections now
-	work  string // the session's directory, which is replaced by home in frames
+	label atomic.Value // string; of the client that opens connections now
+	work  string       // the session's directory, which is replaced by home in frames
 	home  string
 }
 
@@ -67,18 +69,6 @@ func newRecorder(work string) *recorder {
 // placeholderHome replaces the session's directory. It is truncated or padded to the same length, so that
 // length fields stay correct.
 const placeholderHome = "/home/rocketmq"
-
-func (r *recorder) setLabel(label string) {
-	r.mu.Lock()
-	r.label = label
-	r.mu.Unlock()
-}
-
-func (r *recorder) getLabel() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.label
-}
 
 // add keeps a frame unless there are enough of its kind. Frames with and without a body are different kinds.
 func (r *recorder) add(g golden, frame []byte, hasBody bool) {
@@ -130,7 +120,6 @@ type proxy struct {
 	name   string // of the server that it forwards to
 	target string
 	rec    *recorder
-	wg     sync.WaitGroup
 }
 
 // serve accepts until l is closed.
@@ -145,9 +134,9 @@ func (p *proxy) serve(l net.Listener) {
 			client.Close()
 			continue
 		}
-		c := &conversation{proxy: p, client: p.rec.getLabel(), pending: [2]map[int32]protocol.RequestCode{{}, {}}}
-		p.wg.Go(func() { c.pump(client, server, 0) })
-		p.wg.Go(func() { c.pump(server, client, 1) })
+		c := &conversation{proxy: p, client: p.rec.label.Load().(string), pending: [2]map[int32]protocol.RequestCode{{}, {}}}
+		go c.pump(client, server, 0)
+		go c.pump(server, client, 1)
 	}
 }
 
@@ -163,19 +152,12 @@ type conversation struct {
 func (c *conversation) pump(from, to net.Conn, direction int) {
 	defer from.Close()
 	defer to.Close()
-	var length [4]byte
 	for {
-		if _, err := io.ReadFull(from, length[:]); err != nil {
-			return
-		}
-		n, err := protocol.FrameSize(length[:], protocol.MaxFrame)
-		if err != nil {
+		frame, err := readFrame(from)
+		if errors.Is(err, protocol.ErrBadFrame) {
 			fmt.Fprintln(os.Stderr, c.client, c.name, err)
-			return
 		}
-		frame := make([]byte, 4+n)
-		copy(frame, length[:])
-		if _, err := io.ReadFull(from, frame[4:]); err != nil {
+		if err != nil {
 			return
 		}
 		c.record(frame, direction)
@@ -183,6 +165,21 @@ func (c *conversation) pump(from, to net.Conn, direction int) {
 			return
 		}
 	}
+}
+
+// readFrame reads one frame, including its length field.
+func readFrame(r io.Reader) ([]byte, error) {
+	frame := make([]byte, 4)
+	if _, err := io.ReadFull(r, frame); err != nil {
+		return nil, err
+	}
+	n, err := protocol.FrameSize(frame, protocol.MaxFrame)
+	if err != nil {
+		return nil, err
+	}
+	frame = append(frame, make([]byte, n)...)
+	_, err = io.ReadFull(r, frame[4:])
+	return frame, err
 }
 
 func (c *conversation) record(frame []byte, direction int) {

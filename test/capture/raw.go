@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	_ "embed"
-	"encoding/binary"
 	"fmt"
-	"io"
 	"net"
 	"time"
 
@@ -30,16 +28,11 @@ func call(addr string, c *protocol.Command) (*protocol.Command, error) {
 	if _, err := conn.Write(frame); err != nil {
 		return nil, err
 	}
-	var length [4]byte
-	if _, err := io.ReadFull(conn, length[:]); err != nil {
-		return nil, err
-	}
-	frame = make([]byte, binary.BigEndian.Uint32(length[:]))
-	if _, err := io.ReadFull(conn, frame); err != nil {
+	if frame, err = readFrame(conn); err != nil {
 		return nil, err
 	}
 	response := new(protocol.Command)
-	return response, protocol.DecodeCommand(frame, response)
+	return response, protocol.DecodeCommand(frame[4:], response)
 }
 
 // registered reports whether the name server knows the broker and its topics.

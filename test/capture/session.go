@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -30,7 +31,7 @@ type session struct {
 
 func (s *session) run(ctx context.Context) error {
 	defer s.stop()
-	s.rec.setLabel("java broker")
+	s.rec.label.Store("java broker")
 	if err := s.startNamesrv(ctx); err != nil {
 		return err
 	}
@@ -51,7 +52,7 @@ func (s *session) run(ctx context.Context) error {
 	}
 	for _, step := range steps {
 		fmt.Println(s.encoding, step.label)
-		s.rec.setLabel(step.label)
+		s.rec.label.Store(step.label)
 		if err := step.do(ctx); err != nil {
 			return fmt.Errorf("%s: %w", step.label, err)
 		}
@@ -105,15 +106,11 @@ func (s *session) startProxy(name, target, addr string) (string, error) {
 
 // startNode starts a Java server and waits for its ready line.
 func (s *session) startNode(ctx context.Context, name, conf string) error {
-	dir := filepath.Join(s.work, name)
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	file, err := s.writeFile(name, name+".conf", []byte(conf))
+	if err != nil {
 		return err
 	}
-	file := filepath.Join(dir, name+".conf")
-	if err := os.WriteFile(file, []byte(conf), 0o644); err != nil {
-		return err
-	}
-	cmd := s.java(ctx, dir, nil, javadist.MainClass(name), "-c", file)
+	cmd := s.java(ctx, filepath.Dir(file), nil, javadist.MainClass(name), "-c", file)
 	ready := &readyWriter{to: s.log, line: "boot success", done: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = ready, s.log
 	if err := cmd.Start(); err != nil {
@@ -142,19 +139,21 @@ func (s *session) java(ctx context.Context, dir string, options []string, args .
 
 // runDriver runs Driver.java in a mode.
 func (s *session) runDriver(ctx context.Context, mode string, options ...string) error {
-	dir := filepath.Join(s.work, "driver")
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	source := filepath.Join(dir, "Driver.java")
-	if err := os.WriteFile(source, driverSource, 0o644); err != nil {
+	source, err := s.writeFile("driver", "Driver.java", driverSource)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
-	cmd := s.java(ctx, dir, options, source, mode, s.namesrv, s.broker)
+	cmd := s.java(ctx, filepath.Dir(source), options, source, mode, s.namesrv, s.broker)
 	cmd.Stdout, cmd.Stderr = s.log, s.log
 	return cmd.Run()
+}
+
+// writeFile writes a file in a subdirectory of the session, and returns its path.
+func (s *session) writeFile(dir, name string, content []byte) (string, error) {
+	path := filepath.Join(s.work, dir, name)
+	return path, errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644))
 }
 
 func (s *session) stop() {

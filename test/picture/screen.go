@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"html"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -33,14 +34,14 @@ func (s *screen) write(b []byte) {
 		if b[0] == '\x1b' {
 			n := s.applyEscape(b)
 			if n == 0 {
-				s.rest = append([]byte(nil), b...)
+				s.rest = slices.Clone(b)
 				return
 			}
 			b = b[n:]
 			continue
 		}
 		if !utf8.FullRune(b) {
-			s.rest = append([]byte(nil), b...)
+			s.rest = slices.Clone(b)
 			return
 		}
 		r, n := utf8.DecodeRune(b)
@@ -107,18 +108,23 @@ func (s *screen) visible(rows int) []line {
 	last := s.lines[max(0, len(s.lines)-rows):]
 	out := make([]line, len(last))
 	for i, l := range last {
-		out[i] = append(line(nil), l...)
+		out[i] = slices.Clone(l)
 	}
 	return out
+}
+
+func (l line) String() string {
+	var b strings.Builder
+	for _, c := range l {
+		b.WriteRune(c.char)
+	}
+	return b.String()
 }
 
 func text(lines []line) string {
 	var b strings.Builder
 	for _, l := range lines {
-		for _, c := range l {
-			b.WriteRune(c.char)
-		}
-		b.WriteByte('\n')
+		b.WriteString(l.String() + "\n")
 	}
 	return b.String()
 }
@@ -138,7 +144,8 @@ var colours = map[string]string{"31": "#ff7b72", "32": "#56d364", "33": "#e3b341
 func svg(lines []line, columns int) []byte {
 	width, height := float64(columns)*cellWidth+2*margin, len(lines)*lineHeight+2*margin
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %d" width="%.0f" height="%d" role="img" font-family="ui-monospace,SFMono-Regular,Menlo,Consolas,'DejaVu Sans Mono',monospace" font-size="%d">`+"\n",
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %d" width="%.0f" height="%d" role="img" `+
+		`font-family="ui-monospace,SFMono-Regular,Menlo,Consolas,'DejaVu Sans Mono',monospace" font-size="%d">`+"\n",
 		width, height, width, height, fontSize)
 	fmt.Fprintf(&b, "<title>rmqbench on a terminal</title>\n<desc>%s</desc>\n", html.EscapeString(text(lines)))
 	fmt.Fprintf(&b, `<rect width="%.0f" height="%d" rx="8" fill="#0d1117"/>`+"\n", width, height)
@@ -160,11 +167,7 @@ func svg(lines []line, columns int) []byte {
 // span draws cells of one style. Its length is stated, so that columns stay in
 // line whatever font the viewer has.
 func span(b *strings.Builder, cells line, column, y int) {
-	var s strings.Builder
-	for _, c := range cells {
-		s.WriteRune(c.char)
-	}
-	if strings.TrimSpace(s.String()) == "" {
+	if strings.TrimSpace(cells.String()) == "" {
 		return
 	}
 	style := cells[0].style
@@ -177,5 +180,5 @@ func span(b *strings.Builder, cells line, column, y int) {
 		weight = ` font-weight="bold"`
 	}
 	fmt.Fprintf(b, `<text xml:space="preserve" x="%.1f" y="%d" textLength="%.1f" lengthAdjust="spacingAndGlyphs" fill="%s"%s>%s</text>`+"\n",
-		margin+float64(column)*cellWidth, y, float64(len(cells))*cellWidth, fill, weight, html.EscapeString(s.String()))
+		margin+float64(column)*cellWidth, y, float64(len(cells))*cellWidth, fill, weight, html.EscapeString(cells.String()))
 }

@@ -81,14 +81,14 @@ func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait
 	defer rig.Close()
 	target := rig.target
 	o := outage{target, map[message]int64{}}
-	watch := startStallMeter()
+	stopMeter := startStallMeter()
 	r, err := load.Run(t.Context(), load.Config{
 		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet, RunID: fmt.Sprintf("outage-%s-%d", name, time.Now().UnixNano()), Faults: o,
 		Nodes: func() []profiles.Node {
 			return []profiles.Node{{Name: "one", Role: profiles.RoleBroker, Address: target.addr, PID: os.Getpid()}}
 		},
 	})
-	wait = watch.end()
+	wait = stopMeter()
 	if err != nil {
 		t.Fatal(err)
 	}

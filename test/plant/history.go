@@ -8,7 +8,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/payload"
 )
 
 // history is everything that a queue acknowledged, and everything that it served to the consumer group, in order. The
@@ -22,8 +21,8 @@ type entry struct {
 }
 
 func entryOf(body []byte, offset int64) entry {
-	id, _ := payload.ReadIdentity(body) // it is valid even if the content is corrupt
-	return entry{message{id.Producer, id.Sequence}, offset}
+	id, _ := messageOf(body) // it is valid even if the content is corrupt
+	return entry{id, offset}
 }
 
 // position is an offset of a queue.

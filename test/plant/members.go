@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -25,7 +27,7 @@ func (t *target) join(group, client string, conn *remoting.Conn) {
 		t.members[group] = map[string]*remoting.Conn{}
 	}
 	if retry := protocol.PrefixRetry + group; t.topics[retry] == nil {
-		t.topics[retry] = newTopic(retry, 1)
+		t.topics[retry] = newQueues(retry, 1)
 	}
 	if t.members[group][client] == nil {
 		t.members[group][client] = conn
@@ -50,15 +52,12 @@ func (t *target) unregister(r *remoting.Request, h *protocol.UnregisterClientReq
 }
 
 func (t *target) consumerList(r *remoting.Request, h *protocol.GetConsumerListByGroupRequestHeader) {
-	list := protocol.ConsumerList{}
-	for client := range t.members[h.ConsumerGroup] {
-		list.ConsumerIDList = append(list.ConsumerIDList, client)
-	}
-	if len(list.ConsumerIDList) == 0 {
+	ids := slices.Collect(maps.Keys(t.members[h.ConsumerGroup]))
+	if len(ids) == 0 {
 		r.Error(protocol.RespSystemError, "no consumer for this group")
 		return
 	}
-	r.Reply(&protocol.Command{Body: protocol.Marshal(&list)})
+	replyJSON(r, &protocol.ConsumerList{ConsumerIDList: ids})
 }
 
 func offsetKey(group, topic string, queue int32) string {
@@ -95,14 +94,14 @@ func (t *target) maxOffset(r *remoting.Request, h *protocol.TopicQueueRequestHea
 }
 
 func (t *target) consumeStats(r *remoting.Request, h *protocol.GetConsumeStatsRequestHeader) {
-	group, name := h.ConsumerGroup, h.Topic
-	stats := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}
-	if topic := t.topics[name]; topic != nil {
-		for i, q := range topic.queues {
-			stats.OffsetTable[protocol.MessageQueue{Topic: name, BrokerName: brokerName, QueueID: int32(i)}] = protocol.OffsetWrapper{
-				BrokerOffset: int64(len(q.slots)), ConsumerOffset: t.offsets[offsetKey(group, name, int32(i))],
-			}
-		}
+	table := map[protocol.MessageQueue]protocol.OffsetWrapper{}
+	for _, q := range t.topics[h.Topic] {
+		committed := t.offsets[offsetKey(h.ConsumerGroup, h.Topic, q.number)]
+		table[q.id()] = protocol.OffsetWrapper{BrokerOffset: int64(len(q.slots)), ConsumerOffset: committed}
 	}
-	r.Reply(&protocol.Command{Body: protocol.Marshal(&stats)})
+	replyJSON(r, &protocol.ConsumeStats{OffsetTable: table})
+}
+
+func (q *queue) id() protocol.MessageQueue {
+	return protocol.MessageQueue{Topic: q.topic, BrokerName: brokerName, QueueID: q.number}
 }

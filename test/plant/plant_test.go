@@ -226,9 +226,9 @@ func TestClosedLoopOmits(t *testing.T) {
 	s := latencyScenarios(true)[1]
 	eachDriver(t, func(t *testing.T, name string) {
 		expectExact(t, timedAttempts, func() (diffs []string, stall time.Duration) {
-			watch := startStallMeter()
+			stopMeter := startStallMeter()
 			l, err := s.closedLoop(t.Context(), name)
-			stall = watch.end()
+			stall = stopMeter()
 			if err != nil {
 				t.Fatal(err)
 			}

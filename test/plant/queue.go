@@ -7,10 +7,6 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-type topic struct {
-	queues []*queue
-}
-
 // queue assigns slots in order of arrival, but a slot may be filled after the next one.
 type queue struct {
 	topic  string
@@ -35,21 +31,19 @@ type heldPull struct {
 	until  time.Time
 }
 
-func newTopic(name string, queues int) *topic {
-	t := &topic{}
-	for i := range queues {
-		t.queues = append(t.queues, &queue{topic: name, number: int32(i)})
+func newQueues(topic string, n int) (all []*queue) {
+	for i := range n {
+		all = append(all, &queue{topic: topic, number: int32(i)})
 	}
-	return t
+	return all
 }
 
 // queue returns a queue, or nil if it does not exist.
-func (t *target) queue(name string, number int32) *queue {
-	topic := t.topics[name]
-	if topic == nil || number < 0 || int(number) >= len(topic.queues) {
+func (t *target) queue(topic string, number int32) *queue {
+	if number < 0 || int(number) >= len(t.topics[topic]) {
 		return nil
 	}
-	return topic.queues[number]
+	return t.topics[topic][number]
 }
 
 func (q *queue) reserve() int64 {

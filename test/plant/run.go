@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync"
 	"time"
 
 	"rmqbench/results"
@@ -66,12 +65,12 @@ func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 		return nil, err
 	}
 	defer rig.Close()
-	watch := startStallMeter()
+	stopMeter := startStallMeter()
 	r, err := load.Run(ctx, load.Config{
 		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet,
 		RunID: fmt.Sprintf("plant-%s-%s-%d", s.name, name, time.Now().UnixNano()),
 	})
-	wait := watch.end()
+	wait := stopMeter()
 	if err != nil {
 		return nil, fmt.Errorf("%s by %s: %w", s.name, name, err)
 	}
@@ -109,43 +108,25 @@ func (r *report) latencies(op string) (intended, call *results.Latency, err erro
 	return nil, nil, fmt.Errorf("the report has no operation %s in the phase %s", op, loadPhase)
 }
 
-// stallMeter measures the machine's stalls, as the worst wakeup delay of an otherwise idle goroutine.
-type stallMeter struct {
-	stop  chan struct{}
-	loop  sync.WaitGroup
-	worst time.Duration // valid after the loop has ended
-}
-
 const (
 	stallSampleInterval = time.Millisecond
 	timerGrain          = 2 * time.Millisecond // lateness of Go's timers on a quiet machine
 )
 
-func startStallMeter() *stallMeter {
-	h := &stallMeter{stop: make(chan struct{})}
-	h.loop.Go(h.run)
-	return h
-}
-
-func (h *stallMeter) run() {
-	tick := time.NewTimer(stallSampleInterval)
-	defer tick.Stop()
-	for due := time.Now().Add(stallSampleInterval); ; {
-		select {
-		case <-tick.C:
-		case <-h.stop:
-			return
+// startStallMeter measures the machine's stalls, as the worst wakeup delay of an otherwise idle goroutine. stop
+// returns the longest stall beyond timerGrain.
+func startStallMeter() (stop func() time.Duration) {
+	result := make(chan time.Duration)
+	go func() {
+		for worst := timerGrain; ; {
+			due := time.Now().Add(stallSampleInterval)
+			select {
+			case <-time.After(stallSampleInterval):
+				worst = max(worst, time.Since(due))
+			case result <- worst - timerGrain:
+				return
+			}
 		}
-		now := time.Now()
-		h.worst = max(h.worst, now.Sub(due))
-		due = now.Add(stallSampleInterval)
-		tick.Reset(stallSampleInterval)
-	}
-}
-
-// end returns the longest stall beyond timerGrain.
-func (h *stallMeter) end() time.Duration {
-	close(h.stop)
-	h.loop.Wait()
-	return max(0, h.worst-timerGrain)
+	}()
+	return func() time.Duration { return <-result }
 }

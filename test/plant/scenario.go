@@ -185,7 +185,9 @@ func (s *scenario) plan() *workloads.Plan {
 		Limits: workloads.Limits{LatenessP99: time.Minute, DropShare: 1, Interval: 500 * time.Millisecond},
 	}
 	if s.op != results.OpSend {
-		p.Consumers = []workloads.Consumer{{Name: groupName, Topic: topicName, Members: 1, Tags: "*", Mode: workloads.Push, Threads: 1, PullBatch: 32}}
+		p.Consumers = []workloads.Consumer{{
+			Name: groupName, Topic: topicName, Members: 1, Tags: "*", Mode: workloads.Push, Threads: 1, PullBatch: 32,
+		}}
 		p.Phases = append(p.Phases, workloads.Phase{Name: "drain", Duration: drainTimeout, Drain: true})
 	}
 	if s.change != nil {

@@ -29,7 +29,7 @@ type target struct {
 	wake   chan struct{} // signals that a send is held
 
 	mu      sync.Mutex
-	topics  map[string]*topic
+	topics  map[string][]*queue
 	members map[string]map[string]*remoting.Conn // group → client → connection
 	groups  map[string]protocol.SubscriptionGroupConfig
 	offsets map[string]int64 // group|topic|queue
@@ -48,7 +48,7 @@ var host = netip.MustParseAddrPort("127.0.0.1:10911")
 func startTarget(f fault) (*target, error) {
 	t := &target{
 		fault: f, stop: make(chan struct{}), wake: make(chan struct{}, 1),
-		topics: map[string]*topic{}, members: map[string]map[string]*remoting.Conn{},
+		topics: map[string][]*queue{}, members: map[string]map[string]*remoting.Conn{},
 		groups: map[string]protocol.SubscriptionGroupConfig{}, offsets: map[string]int64{},
 		swaps: map[string]*pendingSwap{},
 	}
@@ -122,6 +122,8 @@ func withHeader[H any, P interface {
 
 func replyOK(r *remoting.Request) { r.Reply(&protocol.Command{}) }
 
+func replyJSON(r *remoting.Request, body any) { r.Reply(protocol.NewResponse(nil).WithJSON(body)) }
+
 func replyError(r *remoting.Request, err error) { r.Error(protocol.RespSystemError, err.Error()) }
 
 func (t *target) broker() protocol.BrokerData {
@@ -129,12 +131,11 @@ func (t *target) broker() protocol.BrokerData {
 }
 
 func (t *target) route(r *remoting.Request, h *protocol.GetRouteInfoRequestHeader) {
-	topic := t.topics[h.Topic]
-	if topic == nil {
+	n := int32(len(t.topics[h.Topic]))
+	if n == 0 {
 		r.Error(protocol.RespTopicNotExist, "no route")
 		return
 	}
-	n := int32(len(topic.queues))
 	data := protocol.TopicRouteData{
 		QueueDatas:  []protocol.QueueData{{BrokerName: brokerName, ReadQueueNums: n, WriteQueueNums: n, Perm: 6}},
 		BrokerDatas: []protocol.BrokerData{t.broker()},
@@ -143,27 +144,24 @@ func (t *target) route(r *remoting.Request, h *protocol.GetRouteInfoRequestHeade
 }
 
 func (t *target) cluster(r *remoting.Request) {
-	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{
+	replyJSON(r, &protocol.ClusterInfo{
 		BrokerAddrTable:  map[string]protocol.BrokerData{brokerName: t.broker()},
 		ClusterAddrTable: map[string][]string{clusterName: {brokerName}},
-	})})
+	})
 }
 
 func (t *target) runtimeInfo(r *remoting.Request) {
-	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.KVTable{Table: map[string]string{
+	replyJSON(r, &protocol.KVTable{Table: map[string]string{
 		"brokerVersionDesc": protocol.VersionDesc, "brokerVersion": strconv.Itoa(int(protocol.Version)),
-	}})})
+	}})
 }
 
 func (t *target) topicStats(r *remoting.Request, h *protocol.TopicRequestHeader) {
-	name := h.Topic
-	table := protocol.TopicStatsTable{OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{}}
-	if topic := t.topics[name]; topic != nil {
-		for _, q := range topic.queues {
-			table.OffsetTable[protocol.MessageQueue{Topic: name, BrokerName: brokerName, QueueID: q.number}] = protocol.TopicOffset{MaxOffset: int64(len(q.slots))}
-		}
+	table := map[protocol.MessageQueue]protocol.TopicOffset{}
+	for _, q := range t.topics[h.Topic] {
+		table[q.id()] = protocol.TopicOffset{MaxOffset: int64(len(q.slots))}
 	}
-	r.Reply(&protocol.Command{Body: protocol.Marshal(&table)})
+	replyJSON(r, &protocol.TopicStatsTable{OffsetTable: table})
 }
 
 func (t *target) createTopic(r *remoting.Request, h *protocol.CreateTopicRequestHeader) {
@@ -173,7 +171,7 @@ func (t *target) createTopic(r *remoting.Request, h *protocol.CreateTopicRequest
 		return
 	}
 	if name := h.Topic; t.topics[name] == nil {
-		t.topics[name] = newTopic(name, int(n))
+		t.topics[name] = newQueues(name, int(n))
 	}
 	replyOK(r)
 }
@@ -189,7 +187,7 @@ func (t *target) createGroup(r *remoting.Request) {
 }
 
 func (t *target) allGroups(r *remoting.Request) {
-	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.SubscriptionGroupTable{SubscriptionGroupTable: t.groups})})
+	replyJSON(r, &protocol.SubscriptionGroupTable{SubscriptionGroupTable: t.groups})
 }
 
 // sweep times out held pulls.
@@ -200,8 +198,8 @@ func (t *target) sweep() {
 		select {
 		case now := <-tick.C:
 			t.mu.Lock()
-			for _, topic := range t.topics {
-				for _, q := range topic.queues {
+			for _, queues := range t.topics {
+				for _, q := range queues {
 					q.expire(now)
 				}
 			}
@@ -218,8 +216,8 @@ func (t *target) GroundTruth() groundTruth {
 	b := t.truth
 	b.Planted = sorted(b.Planted)
 	b.Anomalies = map[string][]position{}
-	for _, topic := range t.topics {
-		for _, q := range topic.queues {
+	for _, queues := range t.topics {
+		for _, q := range queues {
 			b.Reordered = append(b.Reordered, q.reordered()...)
 			q.findAnomalies(b.Anomalies)
 		}

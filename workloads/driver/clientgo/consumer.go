@@ -52,16 +52,6 @@ type consumer struct {
 	expected atomic.Pointer[[]primitive.MessageQueue] // result of the last allocation
 }
 
-// member is what the driver needs from the client's push and pull consumers.
-type member interface {
-	// queues returns the queues that the client works on, and whether it holds their locks.
-	queues() map[primitive.MessageQueue]bool
-	// pause ends the client's pulls after the current ones. A pull that returns
-	// messages while the client shuts down can panic.
-	pause()
-	Shutdown() error
-}
-
 // checkSupported returns why this driver cannot run a consumer with these settings, or nil. See also Capabilities.
 func checkSupported(cfg *driver.ConsumerConfig) error {
 	switch {
@@ -70,7 +60,8 @@ func checkSupported(cfg *driver.ConsumerConfig) error {
 	case cfg.Mode == driver.Pull && cfg.SQL != "":
 		return errors.New("client-go's pull consumer sends an SQL expression as a tag and gets nothing; use push, or the driver wire")
 	case cfg.Mode == driver.Orderly && cfg.Broadcast:
-		return errors.New("client-go's orderly consumers lock their queues even when broadcasting, so that only one member gets any; use push, or the driver wire")
+		return errors.New("client-go's orderly consumers lock their queues even when broadcasting, " +
+			"so that only one member gets any; use push, or the driver wire")
 	}
 	return nil
 }
@@ -312,7 +303,7 @@ func (c *consumer) close(ctx context.Context) error {
 	pause(ctx, shutdownGrace)
 	shut := make(chan error, 1)
 	go func() {
-		shut <- errors.Join(c.client.Shutdown(), c.reply.Shutdown())
+		shut <- errors.Join(c.client.shutdown(), c.reply.Shutdown())
 		close(c.shutDown)
 	}()
 	select {
@@ -333,9 +324,7 @@ func pause(ctx context.Context, d time.Duration) {
 // awaitHandlers waits for all handlers, by taking every slot.
 func (c *consumer) awaitHandlers(ctx context.Context) error {
 	for range cap(c.slots) {
-		select {
-		case c.slots <- struct{}{}:
-		case <-ctx.Done():
+		if !c.acquireSlot(ctx.Done()) {
 			return fmt.Errorf("handlers are still running: %w", ctx.Err())
 		}
 	}

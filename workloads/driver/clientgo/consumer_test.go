@@ -84,7 +84,7 @@ func (f *fakeMember) Shutdown() error {
 
 func testConsumer(t *testing.T, cfg driver.ConsumerConfig, f *fakeMember) *consumer {
 	c := newConsumer(cfg)
-	c.client = f
+	c.client = member{queues: f.queues, pause: f.pause, shutdown: f.Shutdown}
 	c.ctx, c.cancel = context.WithCancel(t.Context())
 	return c
 }

@@ -10,16 +10,15 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// pushMember adapts the client's push consumer to member.
-type pushMember struct {
-	running  func() map[primitive.MessageQueue]bool
-	suspend  func()
+// member is what the driver needs from the client's push and pull consumers.
+type member struct {
+	// queues returns the queues that the client works on, and whether it holds their locks.
+	queues func() map[primitive.MessageQueue]bool
+	// pause ends the client's pulls after the current ones. A pull that returns messages while the client shuts
+	// down can panic.
+	pause    func()
 	shutdown func() error
 }
-
-func (p pushMember) queues() map[primitive.MessageQueue]bool { return p.running() }
-func (p pushMember) pause()                                  { p.suspend() }
-func (p pushMember) Shutdown() error                         { return p.shutdown() }
 
 func (c *consumer) startPush(d *Driver) (member, error) {
 	pc, err := client.NewPushConsumer(append(c.options(d),
@@ -33,16 +32,16 @@ func (c *consumer) startPush(d *Driver) (member, error) {
 		err = pc.Start()
 	}
 	if err != nil {
-		return nil, err
+		return member{}, err
 	}
-	running := func() map[primitive.MessageQueue]bool {
+	queues := func() map[primitive.MessageQueue]bool {
 		all := map[primitive.MessageQueue]bool{}
 		for q, state := range pc.GetConsumerRunningInfo(false).MQTable {
 			all[q] = state.Locked
 		}
 		return all
 	}
-	return pushMember{running: running, suspend: pc.Suspend, shutdown: pc.Shutdown}, nil
+	return member{queues: queues, pause: pc.Suspend, shutdown: pc.Shutdown}, nil
 }
 
 // consume is called by the client with one message. It takes a slot, because the client bounds handlers separately for
@@ -53,12 +52,7 @@ func (c *consumer) consume(_ context.Context, msgs ...*primitive.MessageExt) (cl
 		return client.ConsumeSuccess, nil
 	}
 	defer c.releaseSlot()
-	for _, m := range msgs {
-		if err := c.handle(m); err != nil {
-			return c.failureResult(), nil
-		}
-	}
-	return client.ConsumeSuccess, nil
+	return c.handleFetch(msgs), nil
 }
 
 // failureResult returns what the client is told when a handler failed. A broadcast message is not tried again, so the
@@ -75,27 +69,6 @@ func (c *consumer) failureResult() client.ConsumeResult {
 
 const pollTimeout = time.Second // between checks whether the consumer is closed
 
-// pullMember adapts the client's pull consumer to member.
-type pullMember struct {
-	running     func() map[primitive.MessageQueue]bool
-	commit      func(ctx context.Context, topic string) error
-	unsubscribe func(topic string) error
-	shutdown    func() error
-	topics      []string
-}
-
-func (p pullMember) queues() map[primitive.MessageQueue]bool { return p.running() }
-func (p pullMember) Shutdown() error                         { return p.shutdown() }
-
-// pause removes the subscriptions, which makes the pulls stop: this consumer has no Suspend. It commits first, because
-// a rebalance would now drop the queues of a topic without a subscription, and forget their offsets.
-func (p pullMember) pause() {
-	_ = p.commit(context.Background(), "") // of all topics
-	for _, topic := range p.topics {
-		_ = p.unsubscribe(topic)
-	}
-}
-
 // startPull starts the client's pull consumer and its poll loops. Only with Poll and ACK do members share a
 // topic and commit offsets. Pull queries the offset each time and blocks for 20 s on an empty queue, and
 // PullFrom and UpdateOffset commit nothing unless the queue is also pulled for Poll.
@@ -108,20 +81,26 @@ func (c *consumer) startPull(d *Driver) (member, error) {
 		err = pc.Start()
 	}
 	if err != nil {
-		return nil, err
+		return member{}, err
 	}
 	for range cap(c.slots) {
 		go c.poll(pc)
 	}
-	running := func() map[primitive.MessageQueue]bool {
+	queues := func() map[primitive.MessageQueue]bool {
 		all := map[primitive.MessageQueue]bool{}
 		for q, state := range pc.GetConsumerRunningInfo(false).MQTable {
 			all[q] = state.Locked
 		}
 		return all
 	}
-	topics := []string{c.cfg.Topic, retryPrefix + c.cfg.Group}
-	return pullMember{running: running, commit: pc.PersistOffset, unsubscribe: pc.Unsubscribe, shutdown: pc.Shutdown, topics: topics}, nil
+	// This consumer has no Suspend, but its pulls stop without subscriptions. Commit first, because a rebalance
+	// would then drop the queues and forget their offsets.
+	pause := func() {
+		_ = pc.PersistOffset(context.Background(), "") // of all topics
+		_ = pc.Unsubscribe(c.cfg.Topic)
+		_ = pc.Unsubscribe(retryPrefix + c.cfg.Group)
+	}
+	return member{queues: queues, pause: pause, shutdown: pc.Shutdown}, nil
 }
 
 // poller is the part of the client's pull consumer that the loops use.
@@ -140,8 +119,8 @@ func (c *consumer) poll(pc poller) {
 	}
 }
 
-// handleFetch handles the messages of a fetch. The client can only send back a whole fetch. So after a failure the
-// messages before it come again too, and those after it are not handled now.
+// handleFetch handles messages until one fails. The client can only send back a whole fetch, so the messages
+// before that one are redelivered too.
 func (c *consumer) handleFetch(msgs []*primitive.MessageExt) client.ConsumeResult {
 	for _, m := range msgs {
 		if err := c.handle(m); err != nil {

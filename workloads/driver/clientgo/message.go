@@ -21,8 +21,8 @@ const (
 	anyQueue = -2 // the client chooses one
 )
 
-// outgoing is a send in the client's types. The selector writes the chosen queue to
-// place, so that the queue of a failed send is known as well.
+// outgoing is a send in the client's types. The selector writes the chosen queue to queue, so that the queue of
+// a failed send is known as well.
 type outgoing struct {
 	messages []*primitive.Message
 	queue    *primitive.MessageQueue

@@ -3,6 +3,7 @@ package clientgo
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -27,9 +28,9 @@ type sender interface {
 func newSender(cfg *driver.ProducerConfig, opts ...client.Option) (sender, error) {
 	switch {
 	case cfg.Transaction && cfg.Request:
-		return nil, fmt.Errorf("a message cannot be both a request and part of a transaction")
+		return nil, errors.New("a message cannot be both a request and part of a transaction")
 	case cfg.Transaction:
-		return newTransactional(opts...)
+		return newTransactionSender(opts...)
 	}
 	p, err := client.NewDefaultProducer(opts...)
 	if err == nil {
@@ -50,7 +51,7 @@ func newSender(cfg *driver.ProducerConfig, opts ...client.Option) (sender, error
 // plainSender sends single messages and batches.
 type plainSender struct{ syncClient }
 
-// syncClient is the part of the client's producer that plain uses.
+// syncClient is the part of the client's producer that plainSender uses.
 type syncClient interface {
 	SendSync(ctx context.Context, msgs ...*primitive.Message) (*primitive.SendResult, error)
 	Shutdown() error
@@ -92,9 +93,7 @@ type replyCallback = func(ctx context.Context, reply *primitive.Message, err err
 
 func (r *requestSender) Shutdown() error { return r.shutdown() }
 
-func (r *requestSender) fetchRoute(ctx context.Context, topic string) { r.probe(ctx, topic) }
-
-func (r *requestSender) probe(ctx context.Context, topic string) {
+func (r *requestSender) fetchRoute(ctx context.Context, topic string) {
 	_ = r.request(ctx, r.timeout, func(context.Context, *primitive.Message, error) {}, probe(topic))
 }
 
@@ -104,7 +103,7 @@ const noTopic = "rmqbench-no-such-topic"
 // announce makes the client send its first heartbeat. Without it the broker does not know the producer, and cannot pass
 // replies to it. Normally the client sends a heartbeat a second after the start; it sends one at once when it looks up
 // a topic that the name server does not know.
-func (r *requestSender) announce(ctx context.Context) { r.probe(ctx, noTopic) }
+func (r *requestSender) announce(ctx context.Context) { r.fetchRoute(ctx, noTopic) }
 
 func (r *requestSender) send(ctx context.Context, m *driver.Message) driver.Result {
 	if !m.Request || len(m.Batch) > 0 || m.Transaction != driver.TxNone {
@@ -192,13 +191,13 @@ type transactionSender struct {
 	client   halfClient
 }
 
-// halfClient is the part of the client's transaction producer that transactional uses.
+// halfClient is the part of the client's transaction producer that transactionSender uses.
 type halfClient interface {
 	SendMessageInTransaction(ctx context.Context, msg *primitive.Message) (*primitive.TransactionSendResult, error)
 	Shutdown() error
 }
 
-func newTransactional(opts ...client.Option) (sender, error) {
+func newTransactionSender(opts ...client.Option) (sender, error) {
 	t := &transactionSender{listener: &listener{}}
 	p, err := client.NewTransactionProducer(t.listener, opts...)
 	if err == nil {

@@ -143,7 +143,7 @@ var explanations = []explanation{
 	{11, "", "", "the message is stored, but no slave was available or close enough to replicate it",
 		"brokerRole (SYNC_MASTER asks for a slave), haMaxGapNotInSync (268435456 bytes)", "bring the slave back, or let it catch up"},
 	{12, "", "", "the message is stored, but the slave did not acknowledge it in time",
-		"slaveTimeout (3000)", "check the slave's disk and at the network between them"},
+		"slaveTimeout (3000)", "check the slave's disk and the network between them"},
 
 	// 13 MESSAGE_ILLEGAL
 	{13, "timer message illegal", "timer delay", "the delivery time of a timer message is too far away",

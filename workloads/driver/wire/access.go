@@ -25,7 +25,8 @@ func (a Access) Client() *remoting.Client {
 // The remarks with which brokers reject unknown users and users without permission. From 5.3 on they come with
 // NO_PERMISSION; older brokers (aclEnable) send the text of an exception.
 var (
-	unauthenticatedRemark = regexp.MustCompile(`(?i)username cannot be null|^User:.* (is not found|not found|is disabled)|check signature failed|authentication failed` +
+	unauthenticatedRemark = regexp.MustCompile(`(?i)username cannot be null|^User:.* (is not found|not found|is disabled)` +
+		`|check signature failed|authentication failed` +
 		`|No accessKey is configured|No acl config for|No PlainAccessResource for`)
 	forbiddenRemark = regexp.MustCompile(`has no permission to access|No (default )?permission for|Need admin permission`)
 )

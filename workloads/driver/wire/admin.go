@@ -41,6 +41,7 @@ var _ interface {
 	driver.DeadLetterReader
 	driver.ClockReader
 	driver.ReplicationReader
+	driver.Prober
 } = (*Admin)(nil)
 
 // NewAdmin returns an Admin. Nothing is connected yet.
@@ -89,15 +90,13 @@ func (a *Admin) CreateTopic(ctx context.Context, topic string, queues int) (exis
 func (a *Admin) awaitRoute(ctx context.Context, topic string, masters map[string]string) error {
 	ctx, cancel := context.WithTimeout(ctx, routeAwaitTimeout)
 	defer cancel()
-	tick := time.NewTicker(routePoll)
-	defer tick.Stop()
 	for {
 		r, err := a.nameServers.route(ctx, topic)
 		if err == nil && coversAll(r, masters) {
 			return nil
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(routePoll):
 		case <-ctx.Done():
 			return fmt.Errorf("topic %s was created, but the name server does not show it on every master: %w", topic,
 				errors.Join(ctx.Err(), err))
@@ -108,16 +107,11 @@ func (a *Admin) awaitRoute(ctx context.Context, topic string, masters map[string
 // coversAll reports whether a route has queues on all masters. Read-only queues count too, as on a broker that
 // is being drained with brokerPermission.
 func coversAll(r *route, masters map[string]string) bool {
-	seen := map[string]bool{}
+	missing := maps.Clone(masters)
 	for _, q := range slices.Concat(r.writable, r.readable) {
-		seen[q.BrokerName] = true
+		delete(missing, q.BrokerName)
 	}
-	for name := range masters {
-		if !seen[name] {
-			return false
-		}
-	}
-	return true
+	return len(missing) == 0
 }
 
 // DeleteTopic removes a topic from every master and name server.

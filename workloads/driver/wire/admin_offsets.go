@@ -12,25 +12,19 @@ import (
 
 // Positions returns the position of the group in each queue of topic.
 func (a *Admin) Positions(ctx context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
-	out, err := a.positions(ctx, group, topic)
+	out := map[driver.Queue]driver.Position{}
+	r, err := a.nameServers.route(ctx, topic)
+	if err == nil {
+		err = a.eachQueue(ctx, r, func(q routedQueue, e protocol.TopicOffset) error {
+			at, err := a.committedOffset(ctx, q, group)
+			out[queueOf(q.MessageQueue)] = driver.Position{Min: e.MinOffset, Max: e.MaxOffset, Committed: at}
+			return err
+		})
+	}
 	if err != nil {
 		return nil, fmt.Errorf("positions of group %s in topic %s: %w", group, topic, err)
 	}
 	return out, nil
-}
-
-func (a *Admin) positions(ctx context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
-	r, err := a.nameServers.route(ctx, topic)
-	if err != nil {
-		return nil, err
-	}
-	out := map[driver.Queue]driver.Position{}
-	err = a.eachQueue(ctx, r, func(q routedQueue, e protocol.TopicOffset) error {
-		at, err := a.committedOffset(ctx, q, group)
-		out[queueOf(q.MessageQueue)] = driver.Position{Min: e.MinOffset, Max: e.MaxOffset, Committed: at}
-		return err
-	})
-	return out, err
 }
 
 func queueOf(q protocol.MessageQueue) driver.Queue {

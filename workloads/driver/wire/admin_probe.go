@@ -9,8 +9,6 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-var _ driver.Prober = (*Admin)(nil)
-
 const probeGroup = "rmqbench_scout"
 
 // Master returns the address of a broker name's master according to the route of topic, or "" if it has none.
@@ -73,10 +71,10 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 	}
 	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header,
 		Body: []byte("rmqbench: is anybody there?")})
-	if err != nil {
-		return fmt.Errorf("sending to %s: %w", addr, err)
+	if err == nil {
+		err = responseError(resp)
 	}
-	if err := responseError(resp); err != nil {
+	if err != nil {
 		return fmt.Errorf("sending to %s: %w", addr, err)
 	}
 	return nil

@@ -287,9 +287,7 @@ func (c *consumer) leave(ctx context.Context) error {
 	var failed error
 	owned := c.pullers()
 	for _, p := range owned {
-		if err := p.commitNow(ctx); err != nil {
-			failed = errors.Join(failed, err)
-		}
+		failed = errors.Join(failed, p.commitNow(ctx))
 	}
 	c.unlock(ctx, owned)
 	header := &protocol.UnregisterClientRequestHeader{ClientID: c.id, ConsumerGroup: c.cfg.Group}

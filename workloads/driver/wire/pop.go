@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -142,7 +143,7 @@ func (b *popBatch) read(resp *protocol.Command) error {
 	if err := header.Decode(resp.Fields); err != nil {
 		return err
 	}
-	err := protocol.DecodeMessages([]byte(string(resp.Body)), func(m *protocol.Message) error {
+	err := protocol.DecodeMessages(bytes.Clone(resp.Body), func(m *protocol.Message) error {
 		info, err := header.Info(m, b.p.broker)
 		b.msgs, b.info = append(b.msgs, *m), append(b.info, info)
 		return err
@@ -179,15 +180,7 @@ func (p *popper) handleFailure(err error) bool {
 	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
 		signal(p.c.needRebalance)
 	}
-	t := time.NewTimer(pullBackoff)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-p.stop:
-	case <-p.c.stop:
-	}
-	return false
+	return p.c.pause(pullBackoff, p.stop)
 }
 
 // begin reports whether a message may still be handled. Like Java's client, it skips messages whose invisible

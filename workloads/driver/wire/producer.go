@@ -122,8 +122,6 @@ func (p *producer) requestRoute() { signal(p.needRoute) }
 func (p *producer) routeLoop() {
 	look := newTicker(routeInterval, p.cfg.Stagger)
 	defer look.Stop()
-	retry := time.NewTimer(0)
-	defer retry.Stop()
 	for {
 		select {
 		case <-p.stop:
@@ -135,9 +133,8 @@ func (p *producer) routeLoop() {
 			if p.cfg.Transaction || p.cfg.Request {
 				signal(p.needHeartbeat)
 			}
-			retry.Reset(routeRetry)
 			select {
-			case <-retry.C:
+			case <-time.After(routeRetry):
 			case <-p.stop:
 				return
 			}

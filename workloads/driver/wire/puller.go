@@ -105,14 +105,15 @@ func (p *puller) stopped() bool {
 }
 
 // pause waits for d. It returns false if the puller has been stopped.
-func (p *puller) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
+func (p *puller) pause(d time.Duration) bool { return p.c.pause(d, p.stop) }
+
+// pause waits for d. It returns false if stop or the consumer is closed first.
+func (c *consumer) pause(d time.Duration, stop <-chan struct{}) bool {
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
-	case <-p.stop:
-	case <-p.c.stop:
+	case <-stop:
+	case <-c.stop:
 	}
 	return false
 }

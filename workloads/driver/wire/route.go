@@ -145,8 +145,6 @@ func (m brokerLastSeen) missing(queues []routedQueue, now time.Time) map[string]
 	return missing
 }
 
-var _ driver.Consumer = (*consumer)(nil)
-
 // header returns the request header that names q.
 func (q routedQueue) header() *protocol.TopicQueueRequestHeader {
 	return &protocol.TopicQueueRequestHeader{Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName}

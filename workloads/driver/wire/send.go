@@ -65,7 +65,7 @@ func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessage
 	case driver.Acked, driver.FlushDiskTimeout, driver.FlushSlaveTimeout, driver.SlaveNotAvailable:
 		if err := response.Decode(resp.Fields); err == nil {
 			res.Queue, res.Offset = response.QueueID, response.QueueOffset
-			if c.m.DelayLevel > 0 || !c.m.DeliverAt.IsZero() {
+			if c.m.IsDelayed() {
 				res.Offset = -1 // the response has the offset in the delay queue
 			}
 		}

@@ -18,7 +18,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"time"
 
 	"rmqbench/refbroker/admin"
@@ -121,15 +120,4 @@ func nodeAt(cl *remoting.Client, addr string) admin.Client {
 
 // clientID returns the name of a client in the form of RocketMQ's clients:
 // address@instance.
-func clientID(instance string) string {
-	ip := "127.0.0.1"
-	if addrs, err := net.InterfaceAddrs(); err == nil {
-		for _, a := range addrs {
-			if n, ok := a.(*net.IPNet); ok && n.IP.To4() != nil && !n.IP.IsLoopback() {
-				ip = n.IP.String()
-				break
-			}
-		}
-	}
-	return ip + "@" + instance
-}
+func clientID(instance string) string { return protocol.LocalIPv4().String() + "@" + instance }
