@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -156,4 +158,84 @@ func (t *target) memory() (anon, file float64, err error) {
 	}
 	status, err := p.NewStatus()
 	return float64(status.RssAnon) / 1e6, float64(status.RssFile) / 1e6, err
+}
+
+// startLimit starts the echo server, which acknowledges without storing, as a separate process.
+func startLimit(ctx context.Context, _ *bench) (*target, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	echo, err := calibrate.StartEcho(ctx, []string{self, "limit"})
+	if err != nil {
+		return nil, err
+	}
+	t := &target{name: limitName, stopLimit: echo.Close}
+	return t, t.connect([]string{echo.Address})
+}
+
+// runLimit runs the echo server until standard input ends.
+func runLimit() int {
+	if err := calibrate.ServeEcho(os.Stdin, os.Stdout); err != nil {
+		fmt.Fprintln(os.Stderr, "limit:", err)
+		return 1
+	}
+	return 0
+}
+
+// diskFileSize is the size of the file that bareDisk overwrites repeatedly.
+const diskFileSize = 256 << 20
+
+// bareDisk is the upper limit for SYNC_FLUSH: a loop of pwrite and fdatasync without a broker. Each write holds
+// the records of all requests in flight, like a perfect group commit. The file is written in advance, because
+// growing a file costs more.
+func bareDisk(_ context.Context, b *bench) (*target, error) {
+	f, err := os.Create(filepath.Join(b.dir, "disk"))
+	if err != nil {
+		return nil, err
+	}
+	t := &target{name: limitName, stopLimit: func() { f.Close(); os.Remove(f.Name()) }}
+	zeros := make([]byte, 1<<20)
+	for at := int64(0); at < diskFileSize && err == nil; at += int64(len(zeros)) {
+		_, err = f.WriteAt(zeros, at)
+	}
+	if err = errors.Join(err, f.Sync()); err != nil {
+		t.stopLimit()
+		return nil, err
+	}
+	at := int64(0)
+	t.measureLimit = func(ctx context.Context, l load, length time.Duration) (sample, error) {
+		inFlight := l.conns * l.window * max(1, l.batch)
+		buf := make([]byte, inFlight*recordSize(l.size))
+		for i := range buf {
+			buf[i] = byte(i * 7)
+		}
+		hist, syncs := newHistogram(), 0
+		began := time.Now()
+		for time.Since(began) < length && ctx.Err() == nil {
+			one := time.Now()
+			if at+int64(len(buf)) > diskFileSize {
+				at = 0
+			}
+			if _, err := f.WriteAt(buf, at); err != nil {
+				return sample{}, err
+			}
+			if err := syncData(f); err != nil {
+				return sample{}, fmt.Errorf("fdatasync: %w", err)
+			}
+			at += int64(len(buf))
+			syncs++
+			hist.RecordValue(int64(time.Since(one))) //nolint:errcheck // a minute is more than a sync may take
+		}
+		s := sample{value: float64(syncs*inFlight) / time.Since(began).Seconds()}
+		s.setLatency(hist)
+		return s, ctx.Err()
+	}
+	return t, nil
+}
+
+// recordSize returns the size of a benchmark message in the commit log.
+func recordSize(body int) int {
+	m := protocol.Message{Topic: benchTopic, Body: make([]byte, body), Properties: "WAIT\x01true\x02"}
+	return m.Size()
 }

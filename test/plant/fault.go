@@ -1,13 +1,256 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/payload"
 )
+
+// pendingSend is a send that has not been processed yet.
+type pendingSend struct {
+	r         *remoting.Request
+	at        time.Duration // since the first send
+	releaseAt time.Time
+}
+
+// pendingSwap is a message that waits to be swapped with the next one of its key.
+type pendingSwap struct {
+	q      *queue
+	offset int64
+	m      protocol.Message
+	id     message
+}
+
+// send processes a send at once, or queues it while the fault holds it. Sends never overtake each other.
+func (t *target) send(r *remoting.Request) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	if t.firstSend.IsZero() {
+		t.firstSend = now
+	}
+	w := &pendingSend{r: r, at: now.Sub(t.firstSend)}
+	var hold time.Duration
+	if t.fault.hold != nil {
+		hold = t.fault.hold(w.at)
+	}
+	if hold <= 0 && len(t.heldSends) == 0 {
+		t.process(w)
+		return
+	}
+	w.releaseAt = now.Add(hold)
+	if t.heldSends = append(t.heldSends, w); len(t.heldSends) == 1 {
+		select {
+		case t.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// serveHeldSends processes the held sends, each at its time.
+func (t *target) serveHeldSends() {
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for {
+		select {
+		case <-t.wake:
+		case <-timer.C:
+		case <-t.stop:
+			return
+		}
+		if wait, more := t.serveDue(); more {
+			timer.Reset(wait)
+		}
+	}
+}
+
+// serveDue processes the sends that are due, and returns the time until the next.
+func (t *target) serveDue() (wait time.Duration, more bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for len(t.heldSends) > 0 {
+		if wait = time.Until(t.heldSends[0].releaseAt); wait > 0 {
+			return wait, true
+		}
+		t.process(t.heldSends[0])
+		t.heldSends = t.heldSends[1:]
+	}
+	return 0, false
+}
+
+// process stores and acknowledges a send, unless the fault applies to it.
+func (t *target) process(w *pendingSend) {
+	var h protocol.SendMessageRequestHeader
+	if err := h.DecodeOf(w.r.Code, w.r.Fields); err != nil {
+		replyError(w.r, err)
+		return
+	}
+	q := t.queue(h.Topic, h.QueueID)
+	if q == nil {
+		w.r.Error(protocol.RespTopicNotExist, "no such queue")
+		return
+	}
+	if t.isClosed != nil && t.isClosed(h.Topic, h.QueueID) {
+		w.r.Error(rejectionCode, rejectionRemark)
+		return
+	}
+	t.truth.Sends++
+	m := protocol.Message{
+		Body: bytes.Clone(w.r.Body), Properties: strings.Clone(h.Properties), BornTimestamp: h.BornTimestamp,
+		SysFlag: h.SysFlag, Flag: h.Flag,
+	}
+	id, ours := messageOf(m.Body)
+	if ours && t.fault.chosen(id) {
+		t.applyFault(w, q, m, id)
+		return
+	}
+	if !t.postpone(w, q, m, 0) {
+		w.reply(q, t.store(q, m))
+	}
+}
+
+// reply acknowledges a send and adds it to the history.
+func (w *pendingSend) reply(q *queue, offset int64) {
+	q.history.acked = append(q.history.acked, entryOf(w.r.Body, offset))
+	w.replyUnrecorded(q, offset)
+}
+
+// replyUnrecorded acknowledges a send whose offset is not in q.
+func (w *pendingSend) replyUnrecorded(q *queue, offset int64) {
+	resp := w.r.Response()
+	resp.Header = &protocol.SendMessageResponseHeader{
+		StoreHost: host, PhysicalOffset: offset<<16 | int64(q.number), QueueID: q.number, QueueOffset: offset, TraceOn: true,
+	}
+	w.r.Reply(resp)
+}
+
+// store appends a message, or completes the pending swap of its key.
+func (t *target) store(q *queue, m protocol.Message) int64 {
+	key := swapKey(q, &m)
+	s := t.swaps[key]
+	if s == nil {
+		return q.append(m)
+	}
+	delete(t.swaps, key)
+	offset := q.reserve()
+	q.fill(s.offset, m, false)
+	q.fill(offset, s.m, false)
+	return offset
+}
+
+func swapKey(q *queue, m *protocol.Message) string {
+	key, _ := protocol.Property(m.Properties, protocol.PropKeys)
+	return fmt.Sprintf("%s|%d|%s", q.topic, q.number, key)
+}
+
+// applyFault applies the fault to a message.
+func (t *target) applyFault(w *pendingSend, q *queue, m protocol.Message, id message) {
+	switch t.fault.anomaly {
+	case swap:
+		if t.swaps[swapKey(q, &m)] != nil { // it is the other half of a swap
+			w.reply(q, t.store(q, m))
+			return
+		}
+		s := &pendingSwap{q: q, offset: q.reserve(), m: m, id: id}
+		t.swaps[swapKey(q, &m)] = s
+		w.reply(q, s.offset)
+	case lose:
+		offset := q.reserve()
+		q.fill(offset, m, true)
+		w.reply(q, offset)
+	case misreport:
+		w.reply(q, t.store(q, m)+misreportBy)
+	case overwrite:
+		w.reply(q, int64(len(q.slots)))
+	case overtake, vanish:
+		offset := q.reserve()
+		q.slots[offset].late, q.slots[offset].once = t.fault.anomaly == overtake, t.fault.anomaly == vanish
+		q.fill(offset, m, false)
+		w.reply(q, offset)
+	case loseAck:
+		t.store(q, m)
+		w.r.Ignore()
+	case duplicate:
+		w.reply(q, t.storeTwice(q, m, len(t.truth.Planted)%2 == 1))
+	case corrupt:
+		m.Body[payload.IdentitySize+(len(m.Body)-payload.IdentitySize)/2] ^= 0x10
+		w.reply(q, t.store(q, m))
+	case reject:
+		w.r.Error(rejectionCode, rejectionRemark)
+	case shift:
+		if !t.postpone(w, q, m, t.fault.shift) {
+			w.reply(q, t.store(q, m))
+			return // not delayed, so nothing was planted
+		}
+	}
+	t.truth.plant(id, w.at)
+}
+
+// storeTwice stores a message twice, the second time at once or a second later.
+func (t *target) storeTwice(q *queue, m protocol.Message, later bool) int64 {
+	offset := t.store(q, m)
+	if later {
+		t.after(time.Second, func() { q.append(m) })
+	} else {
+		q.append(m)
+	}
+	return offset
+}
+
+// after calls f with t.mu held, after d.
+func (t *target) after(d time.Duration, f func()) {
+	time.AfterFunc(d, func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		f()
+	})
+}
+
+var delayLevels = payload.DelayLevels("")
+
+// postpone acknowledges a delayed message and stores it miss after it is due. It returns false for any other message.
+func (t *target) postpone(w *pendingSend, q *queue, m protocol.Message, miss time.Duration) bool {
+	due, delayed := dueIn(m.Properties, time.Now())
+	if !delayed {
+		return false
+	}
+	t.truth.Delayed++
+	w.replyUnrecorded(q, int64(t.truth.Delayed-1)) // its offset in the schedule topic
+	for _, name := range []string{protocol.PropDelay, protocol.PropTimerDeliverMs, protocol.PropTimerDelayMs, protocol.PropTimerDelaySec} {
+		m.Properties = protocol.RemoveProperty(m.Properties, name)
+	}
+	t.after(due+miss, func() { t.store(q, m) })
+	return true
+}
+
+// dueIn returns the delay that a message's properties specify, if any.
+func dueIn(properties string, now time.Time) (due time.Duration, delayed bool) {
+	value := func(name string) int64 {
+		text, _ := protocol.Property(properties, name)
+		n, _ := strconv.ParseInt(text, 10, 64) // an invalid number means no delay
+		return n
+	}
+	if level := value(protocol.PropDelay); level > 0 {
+		return delayLevels[min(int(level), len(delayLevels)-1)], true
+	}
+	if at := value(protocol.PropTimerDeliverMs); at > 0 {
+		return time.UnixMilli(at).Sub(now), true
+	}
+	if d := time.Duration(value(protocol.PropTimerDelayMs)) * time.Millisecond; d > 0 {
+		return d, true
+	}
+	d := time.Duration(value(protocol.PropTimerDelaySec)) * time.Second
+	return d, d > 0
+}
 
 // anomaly is what the target does wrong with a chosen message.
 type anomaly uint8
