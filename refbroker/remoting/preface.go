@@ -104,18 +104,33 @@ func (f *frameReader) readProxyHeader() (source netip.AddrPort, err error) {
 	if err != nil {
 		return source, err
 	}
-	h, err := proxyproto.Read(bufio.NewReader(bytes.NewReader(f.buf[f.start : f.start+size])))
+	header := f.buf[f.start : f.start+size]
+	f.start += size
+	if hasNoProxyAddress(header) {
+		return source, nil
+	}
+	h, err := proxyproto.Read(bufio.NewReader(bytes.NewReader(header)))
 	if err == nil {
 		_, err = h.TLVs()
 	}
 	if err != nil {
 		return source, fmt.Errorf("%w: %w", errBadProxy, err)
 	}
-	f.start += size
 	if tcp, ok := h.SourceAddr.(*net.TCPAddr); ok && h.Command.IsProxy() {
 		source = addrPort(tcp)
 	}
 	return source, nil
+}
+
+// hasNoProxyAddress reports whether a version 2 header has the command LOCAL or an unspecified address family.
+// The specification lets a receiver ignore the rest of such a header, which proxyproto may reject.
+func hasNoProxyAddress(header []byte) bool {
+	rest, isV2 := bytes.CutPrefix(header, proxyV2Start)
+	if !isV2 {
+		return false
+	}
+	command, family := proxyproto.ProtocolVersionAndCommand(rest[0]), rest[1]>>4
+	return command == proxyproto.LOCAL || command == proxyproto.PROXY && family == 0
 }
 
 // bufferProxyHeader reads until the whole header is buffered, and returns its length. proxyproto would
