@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/netip"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -230,12 +228,8 @@ func (c *Cluster) startProxy(ctx context.Context) error {
 
 // applySettings sets the fields of target that settings name, and returns an error that lists the others.
 func applySettings(field string, settings map[string]string, target any) error {
-	p := &conf.Properties{Name: "Config." + field}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		p.Set(key, settings[key])
-	}
 	var texts []string
-	for _, problem := range conf.Apply(p, target) {
+	for _, problem := range conf.Apply(conf.FromMap("Config."+field, settings), target) {
 		texts = append(texts, problem.Error())
 	}
 	if len(texts) > 0 {

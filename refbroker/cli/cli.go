@@ -49,11 +49,11 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 // Run returns the exit code: 0 on success, 1 if the command failed, and 2 for an error that the user can fix:
 // wrong flags or settings, a port in use, a directory without permission.
 func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	endings := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
-		endings = append(endings, syscall.SIGHUP)
+		signals = append(signals, syscall.SIGHUP)
 	}
-	ctx, stop := signal.NotifyContext(ctx, endings...)
+	ctx, stop := signal.NotifyContext(ctx, signals...)
 	var heap sync.WaitGroup
 	heap.Go(func() { budget.ManageHeap(ctx) })
 	defer heap.Wait()
@@ -95,23 +95,23 @@ clients and mqadmin of Apache RocketMQ work with it unchanged.`,
 			}
 			return nil
 		},
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cmd.Help()
-		},
+		RunE: showHelp,
 	}
 	root.AddCommand(namesrvCommand(), brokerCommand(), controllerCommand(), proxyCommand(), containerCommand(), storeCommand())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if no := (*pflag.InvalidValueError)(nil); errors.As(err, &no) {
+		if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 			want := "a whole number"
-			if no.GetFlag().Value.Type() == "bool" {
+			if invalid.GetFlag().Value.Type() == "bool" {
 				want = "true or false"
 			}
-			err = fmt.Errorf("--%s %s: want %s", no.GetFlag().Name, no.GetValue(), want)
+			err = fmt.Errorf("--%s %s: want %s", invalid.GetFlag().Name, invalid.GetValue(), want)
 		}
 		return usagef("%w; see %s --help", err, cmd.CommandPath())
 	})
 	return root
 }
+
+func showHelp(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 
 // version returns the version of the module, with the commit if the Go tool knew it.
 func version() string {
@@ -137,7 +137,7 @@ func nodeArgs(cmd *cobra.Command, args []string) error {
 		return noArgs(cmd, args[settings:])
 	}
 	for _, word := range args {
-		fmt.Fprintf(cmd.ErrOrStderr(), "refbroker: %s has no effect here: put settings in the file given with -c\n", word) //nolint:errcheck // see Run
+		cmd.PrintErrf("refbroker: %s has no effect here: put settings in the file given with -c\n", word)
 	}
 	return nil
 }

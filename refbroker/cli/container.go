@@ -251,6 +251,6 @@ func (c *container) showConfig(r *remoting.Request) {
 }
 
 func (c *container) updateConfig(r *remoting.Request) {
-	black := conf.BlackList(c.live.Get().ConfigBlackList, "rocketmqHome", "configBlackList", "brokerConfigPaths")
-	r.Reply(c.live.ServeUpdate(c.log, r.Conn.Remote(), r.Body, c.path, black))
+	blacklist := conf.BlackList(c.live.Get().ConfigBlackList, "rocketmqHome", "configBlackList", "brokerConfigPaths")
+	r.Reply(c.live.ServeUpdate(c.log, r.Conn.Remote(), r.Body, c.path, blacklist))
 }

@@ -62,18 +62,9 @@ func (f *nodeFlags) runNamesrv(cmd *cobra.Command, log *slog.Logger) (err error)
 		return serve(cmd, ns, ready)
 	}
 	if _, err = fmt.Fprintln(cmd.OutOrStdout(), ready); err == nil {
-		err = runEmbeddedController(cmd, control, log)
+		err = serveController(cmd, control, log, "The ControllerManager")
 	}
 	return errors.Join(err, ns.Close())
-}
-
-// runEmbeddedController runs a controller in the process of a name server.
-func runEmbeddedController(cmd *cobra.Command, cfg controller.Config, log *slog.Logger) error {
-	c, err := startController(cfg, log)
-	if err != nil {
-		return err
-	}
-	return serve(cmd, c, "The ControllerManager boot success. serializeType="+serializeType())
 }
 
 func controllerCommand() *cobra.Command {
@@ -106,20 +97,16 @@ func (f *nodeFlags) runController(cmd *cobra.Command, log *slog.Logger) (err err
 		_, err := io.WriteString(cmd.OutOrStdout(), conf.Format(nil, &cfg))
 		return err
 	}
-	c, err := startController(cfg, log)
-	if err != nil {
-		return err
-	}
-	return serve(cmd, c, "The Controller Server boot success. serializeType="+serializeType())
+	return serveController(cmd, cfg, log, "The Controller Server")
 }
 
-// startController starts a controller, and adds advice to errors that the user can fix.
-func startController(cfg controller.Config, log *slog.Logger) (*controller.Controller, error) {
+// serveController runs a controller, alone or in a name server's process. node is its name in the ready line.
+func serveController(cmd *cobra.Command, cfg controller.Config, log *slog.Logger, node string) error {
 	c := controller.New(cfg, log)
 	if err := c.Start(); err != nil {
-		return nil, errors.Join(controllerStartError(err), c.Close())
+		return errors.Join(controllerStartError(err), c.Close())
 	}
-	return c, nil
+	return serve(cmd, c, bootLine(node, ""))
 }
 
 func controllerStartError(err error) error {

@@ -68,11 +68,8 @@ func expandShortFlags(args []string) []string {
 	}
 	long := slices.Clone(args)
 	for i, arg := range long {
-		name, value, given := strings.Cut(arg, "=")
-		if of := shortFlags[name]; of != "" && given {
-			long[i] = of + "=" + value
-		} else if of != "" {
-			long[i] = of
+		if short, _, _ := strings.Cut(arg, "="); shortFlags[short] != "" {
+			long[i] = shortFlags[short] + arg[len(short):]
 		}
 	}
 	return long

@@ -3,8 +3,6 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
 	"rmqbench/refbroker/internal/broker"
 	"rmqbench/refbroker/internal/conf"
@@ -45,11 +43,7 @@ func (Schema) Effective(role string, settings map[string]string) (map[string]str
 	if cfg == nil {
 		return nil, fmt.Errorf("there is no role %q", role)
 	}
-	var file conf.Properties
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		file.Set(key, settings[key])
-	}
-	conf.Apply(&file, cfg) // CheckValue reports the problems
+	conf.Apply(conf.FromMap("", settings), cfg) // CheckValue reports the problems
 	if err := check(); err != nil {
 		return nil, err
 	}

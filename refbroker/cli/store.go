@@ -39,7 +39,7 @@ broker; the files of a running one may change while they are read.`,
   refbroker store dump records ~/store --topic Orders --limit 10
   refbroker store stats ~/store`,
 		Args: noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		RunE: showHelp,
 	}
 	cmd.PersistentFlags().StringVarP(&f.configFile, "configFile", "c", "",
 		"the broker's configuration `FILE`; needed if it moves the commit log or changes the index sizes")
@@ -84,12 +84,18 @@ func atMostOneDir(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// interruptible wraps run so that the command returns as soon as its context ends, even during a read: a store
-// may be large, and reading needs no cleanup.
-func interruptible(run func(*cobra.Command, []string) error) func(*cobra.Command, []string) error {
+// withStore returns a RunE that opens the store and calls run. It returns as soon as the command's context ends,
+// even during a read: a store may be large, and reading needs no cleanup.
+func (f *storeFlags) withStore(run func(*cobra.Command, *inspect.Directory) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		done := make(chan error, 1)
-		go func() { done <- run(cmd, args) }()
+		go func() {
+			dir, err := f.open(args)
+			if err == nil {
+				err = run(cmd, dir)
+			}
+			done <- err
+		}()
 		select {
 		case err := <-done:
 			if errors.Is(err, syscall.EPIPE) { // the reader of the output has exited, as head does
@@ -111,11 +117,7 @@ func verifyCommand(f *storeFlags) *cobra.Command {
 		Example: `  refbroker store verify ~/store
   refbroker store verify -c broker.conf --json`,
 		Args: atMostOneDir,
-		RunE: interruptible(func(cmd *cobra.Command, args []string) error {
-			dir, err := f.open(args)
-			if err != nil {
-				return err
-			}
+		RunE: f.withStore(func(cmd *cobra.Command, dir *inspect.Directory) error {
 			report, err := inspect.Verify(cmd.Context(), dir, progressTo(cmd.ErrOrStderr()))
 			if err != nil {
 				return fmt.Errorf("verify %s: %w", dir.Root, err)
@@ -163,16 +165,23 @@ func printReport(w io.Writer, r *inspect.Report) error {
 	return err
 }
 
+type dumpFunc func(d *inspect.Dump, dir *inspect.Directory, out, errs io.Writer) error
+
+// toStdout adapts a dump that writes nothing to standard error.
+func toStdout(dump func(*inspect.Dump, *inspect.Directory, io.Writer) error) dumpFunc {
+	return func(d *inspect.Dump, dir *inspect.Directory, out, _ io.Writer) error { return dump(d, dir, out) }
+}
+
 // dumpKinds are the subcommands of dump.
 var dumpKinds = []struct {
 	use, short, example string
-	run                 func(d *inspect.Dump, f *inspect.Directory, out, errs io.Writer) error
+	run                 dumpFunc
 }{
 	{"records", "Print commit log records; --from is a physical offset", "--from 1024 --limit 20 --body", dumpRecords},
 	{"queue", "Print consume queue entries; --from is a queue offset", "--topic Orders --queue 0", dumpQueue},
-	{"index", "Print index entries; --from is an entry number", "--key 'Orders#42'", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Index(f, out) }},
-	{"checkpoint", "Print the checkpoint", "", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Checkpoint(f, out) }},
-	{"timer", "Print timer log entries; --from is a byte offset", "", func(d *inspect.Dump, f *inspect.Directory, out, _ io.Writer) error { return d.Timer(f, out) }},
+	{"index", "Print index entries; --from is an entry number", "--key 'Orders#42'", toStdout((*inspect.Dump).Index)},
+	{"checkpoint", "Print the checkpoint", "", toStdout((*inspect.Dump).Checkpoint)},
+	{"timer", "Print timer log entries; --from is a byte offset", "", toStdout((*inspect.Dump).Timer)},
 }
 
 func dumpCommand(f *storeFlags) *cobra.Command {
@@ -183,7 +192,7 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 		Example: `  refbroker store dump records ~/store --topic Orders --limit 10
   refbroker store dump queue ~/store --topic Orders --queue 0`,
 		Args: noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		RunE: showHelp,
 	}
 	flags := dump.PersistentFlags()
 	flags.Int64Var(&d.From, "from", 0, "position to start from")
@@ -196,13 +205,10 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 		dump.AddCommand(&cobra.Command{
 			Use: kind.use + " [DIR]", Short: kind.short, Args: atMostOneDir,
 			Example: strings.TrimRight("  refbroker store dump "+kind.use+" ~/store "+kind.example, " "),
-			RunE: interruptible(func(cmd *cobra.Command, args []string) error {
-				dir, err := f.open(args)
-				if err != nil {
-					return err
-				}
+			RunE: f.withStore(func(cmd *cobra.Command, dir *inspect.Directory) error {
 				if d.From < 0 || d.Limit < 0 || d.Queue < -1 || d.Key != "" && !strings.Contains(d.Key, "#") {
-					return usagef("--from is %d, --limit is %d, --queue is %d and --key is %q: numbers are not negative, a key is TOPIC#KEY; see %s --help",
+					return usagef("--from is %d, --limit is %d, --queue is %d and --key is %q: "+
+						"numbers are not negative, a key is TOPIC#KEY; see %s --help",
 						d.From, d.Limit, d.Queue, d.Key, cmd.CommandPath())
 				}
 				d.JSON = f.json
@@ -238,11 +244,7 @@ func statsCommand(f *storeFlags) *cobra.Command {
 		Example: `  refbroker store stats ~/store
   refbroker store stats ~/store --json`,
 		Args: atMostOneDir,
-		RunE: interruptible(func(cmd *cobra.Command, args []string) error {
-			dir, err := f.open(args)
-			if err != nil {
-				return err
-			}
+		RunE: f.withStore(func(cmd *cobra.Command, dir *inspect.Directory) error {
 			stats, err := dir.Stats()
 			if err != nil {
 				return fmt.Errorf("count %s: %w", dir.Root, err)
@@ -260,7 +262,8 @@ func printStats(w io.Writer, s *inspect.Stats) error {
 	if s.Running {
 		state = "open in a broker"
 	}
-	fmt.Fprintf(w, "%s: %s; commit log %d to %d in %d files, %d messages in queues\n\n", s.Dir, state, s.Begin, s.End, s.LogFiles, s.Messages) //nolint:errcheck // Flush returns it
+	fmt.Fprintf(w, "%s: %s; commit log %d to %d in %d files, %d messages in queues\n\n", //nolint:errcheck // Flush returns it
+		s.Dir, state, s.Begin, s.End, s.LogFiles, s.Messages)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	printRow(t, "PART", "FILES", "LENGTH", "ON DISK")
 	for _, u := range s.Disk {

@@ -3,6 +3,7 @@ package filter
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/twmb/murmur3"
 )
@@ -46,15 +47,8 @@ func (b Bloom) Of(key string) []int32 {
 
 // Valid reports whether size and positions fit these dimensions.
 func (b Bloom) Valid(size int, positions []int32) bool {
-	if size != b.Bits || len(positions) != b.Positions {
-		return false
-	}
-	for _, p := range positions {
-		if p < 0 || int(p) >= size {
-			return false
-		}
-	}
-	return true
+	outside := func(p int32) bool { return p < 0 || int(p) >= size }
+	return size == b.Bits && len(positions) == b.Positions && !slices.ContainsFunc(positions, outside)
 }
 
 // Set sets valid positions in a bit map of b.Bits/8 bytes.

@@ -21,11 +21,10 @@ const (
 
 // notConverted returns Java's message for a string that cannot be parsed as kind k.
 func notConverted(s string, k kind) string {
-	if k != double {
-		return notNumber(s)
-	}
-	if s = strings.TrimFunc(s, func(r rune) bool { return r <= ' ' }); s == "" {
-		return "empty String"
+	if k == double {
+		if s = javaTrim(s); s == "" {
+			return "empty String"
+		}
 	}
 	return notNumber(s)
 }
@@ -112,7 +111,7 @@ func (l *lexer) illegal(start int) *Error {
 }
 
 // unfinished returns the error for an unterminated string or comment.
-func (l *lexer) unfinished(start, end int) *Error { return l.lexicalErrorAt(start, end-1) }
+func (l *lexer) unfinished(start int) *Error { return l.lexicalErrorAt(start, len(l.text)-1) }
 
 // lexicalErrorAt returns the error for a token that starts at one byte offset and fails at another.
 func (l *lexer) lexicalErrorAt(start, last int) *Error {

@@ -48,7 +48,7 @@ func Compile(expression string) (*Filter, error) {
 	if !utf8.ValidString(expression) {
 		expression = strings.ToValidUTF8(expression, "\uFFFD")
 	}
-	p := parser{lexer: lexer{text: expression}}
+	p := parser{lexer: lexer{text: expression}, program: program{propertyIndex: map[string]int{}}}
 	if err := catch(func() { must(p.requireBoolean(p.or())) }); err != nil {
 		if len(err.Message) > maxMessage {
 			err.Message = strings.ToValidUTF8(err.Message[:maxMessage], "")
@@ -64,34 +64,17 @@ func Compile(expression string) (*Filter, error) {
 // Match reports whether the expression is true for a message with these properties, encoded as in a record:
 // name \x01 value \x02 name …
 func (f *Filter) Match(properties string) bool {
-	return f.evaluate(properties) == isTrue
+	return f.run(properties).isBool(true)
 }
 
 // Properties returns the names of the properties that the expression reads.
 func (f *Filter) Properties() []string { return f.properties }
 
-// outcome is a value of three-valued logic, or an error.
-type outcome byte
-
-const (
-	isFalse outcome = iota
-	isTrue
-	isUnknown
-	isError
-)
-
-func (f *Filter) evaluate(properties string) outcome {
+// run returns the value of the expression: a boolean, null if it is unknown, or failed.
+func (f *Filter) run(properties string) value {
 	m := f.machines.Get().(*machine)
 	v := m.run(properties)
 	m.reset()
 	f.machines.Put(m)
-	switch {
-	case v.kind == failed:
-		return isError
-	case v.kind == null:
-		return isUnknown
-	case v.isBool(true):
-		return isTrue
-	}
-	return isFalse
+	return v
 }

@@ -319,3 +319,25 @@ func FuzzCompile(f *testing.F) {
 		}
 	})
 }
+
+// outcome is a value of three-valued logic, or an error.
+type outcome byte
+
+const (
+	isFalse outcome = iota
+	isTrue
+	isUnknown
+	isError
+)
+
+func (f *Filter) evaluate(properties string) outcome {
+	switch v := f.run(properties); {
+	case v.kind == failed:
+		return isError
+	case v.kind == null:
+		return isUnknown
+	case v.isBool(true):
+		return isTrue
+	}
+	return isFalse
+}

@@ -75,7 +75,7 @@ func (l *lexer) next() (token, *Error) {
 	case c == '\'':
 		end := stringEnd(l.text, l.at)
 		if end < 0 {
-			return token{}, l.unfinished(t.start, len(l.text))
+			return token{}, l.unfinished(t.start)
 		}
 		t.kind, t.end = tokString, end
 	default:
@@ -118,7 +118,7 @@ func (l *lexer) skipSpace() *Error {
 			}
 			n := strings.Index(l.text[l.at+2:], "*/")
 			if n < 0 {
-				return l.unfinished(l.at, len(l.text))
+				return l.unfinished(l.at)
 			}
 			l.at += 2 + n + 2
 		default:

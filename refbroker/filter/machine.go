@@ -47,7 +47,7 @@ type program struct {
 	constants     []value
 	properties    []string
 	lists         []inList
-	propertyIndex map[string]int // index into properties, if there are many
+	propertyIndex map[string]int // index into properties; finish drops it if there are few
 	depth         int            // maximum depth of the stack
 }
 
@@ -96,14 +96,11 @@ func (p *parser) emitProperty(name string) operand {
 	if p.dry {
 		return operand{}
 	}
-	at, ok := p.names[name]
+	at, ok := p.propertyIndex[name]
 	if !ok {
-		if p.names == nil {
-			p.names = map[string]int{}
-		}
 		name = strings.Clone(name)
 		at = len(p.properties)
-		p.names[name] = at
+		p.propertyIndex[name] = at
 		p.properties = append(p.properties, name)
 	}
 	start := p.emit(opProperty, at)
@@ -172,11 +169,8 @@ const maxLinearProperties = 8
 
 // finish prepares a parsed program for running.
 func (p *program) finish() {
-	if len(p.properties) > maxLinearProperties {
-		p.propertyIndex = make(map[string]int, len(p.properties))
-		for i, name := range p.properties {
-			p.propertyIndex[name] = i
-		}
+	if len(p.properties) <= maxLinearProperties {
+		p.propertyIndex = nil
 	}
 	depth := 0
 	for _, in := range p.code {

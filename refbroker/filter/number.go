@@ -82,10 +82,13 @@ func digitOf(r rune) int {
 	return -1
 }
 
+// javaTrim is Java's String.trim.
+func javaTrim(s string) string { return strings.TrimFunc(s, func(r rune) bool { return r <= ' ' }) }
+
 // javaDouble is Java's Double.parseDouble: white space around it, NaN,
 // Infinity, decimal and hexadecimal numbers, a suffix d or f.
 func javaDouble(s string) (float64, bool) {
-	s = strings.TrimFunc(s, func(r rune) bool { return r <= ' ' })
+	s = javaTrim(s)
 	unsigned := s
 	if s != "" && (s[0] == '-' || s[0] == '+') {
 		unsigned = s[1:]

@@ -26,7 +26,6 @@ type parser struct {
 	dry         bool     // checks only the grammar: no code, no type checks
 	checkedUpTo int      // offset up to which a dry run has checked the grammar
 	depth       int      // nesting, see nested
-	names       map[string]int
 }
 
 // must aborts parsing if err is not nil. As in go/parser, the first error unwinds the recursion by a

@@ -99,15 +99,7 @@ func (t *callTable) takeExpired(now int64) []call {
 	return late
 }
 
-func (t *callTable) takeAll() []call {
-	var all []call
-	for i := range t.slots {
-		if s, ok := t.take(t.slots[i].opaque); ok {
-			all = append(all, s)
-		}
-	}
-	return all
-}
+func (t *callTable) takeAll() []call { return t.takeExpired(math.MaxInt64) }
 
 // start sends a request whose response goes to done, and returns its opaque. A timeout of 0 means none.
 func (c *Conn) start(cmd *protocol.Command, timeout time.Duration, done Callback, keep bool) (int32, error) {
@@ -178,8 +170,7 @@ func signCommand(cmd *protocol.Command, by *protocol.Credentials) *protocol.Comm
 	if by == nil {
 		return cmd
 	}
-	proven := by.Sign(*cmd)
-	return &proven
+	return new(by.Sign(*cmd))
 }
 
 // outgoingRequest returns a copy of cmd with the flag, and with the default language and version if it has none.

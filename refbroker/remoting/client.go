@@ -220,20 +220,16 @@ func (cl *Client) dial(c *Conn) (net.Conn, error) {
 	defer cancel()
 	nc, err := vnet.OrTCP(cl.opts.Network).Dial(ctx, c.target)
 	if err == nil && cl.opts.TLS != nil {
-		nc, err = dialTLS(ctx, nc, cl.opts.TLS)
+		tc := tls.Client(nc, cl.opts.TLS)
+		if err = tc.HandshakeContext(ctx); err != nil {
+			err = errors.Join(err, nc.Close())
+		}
+		nc = tc
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConnect, err)
 	}
 	return nc, nil
-}
-
-func dialTLS(ctx context.Context, nc net.Conn, config *tls.Config) (net.Conn, error) {
-	tc := tls.Client(nc, config)
-	if err := tc.HandshakeContext(ctx); err != nil {
-		return nil, errors.Join(err, nc.Close())
-	}
-	return tc, nil
 }
 
 func (cl *Client) removeConn(c *Conn) {

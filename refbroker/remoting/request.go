@@ -69,7 +69,7 @@ func (r *Request) Response() *protocol.Command {
 
 // Reply sends the status, remark, fields, header and body of resp as the response to r, and fills in opaque, flag,
 // encoding, language and version. It copies everything before it returns. For a one-way request it sends nothing.
-func (r *Request) Reply(resp *protocol.Command) { r.reply(resp, nil, nil) }
+func (r *Request) Reply(resp *protocol.Command) { r.ReplySegments(resp, nil, nil) }
 
 // ReplyJSON responds with success and the JSON form of body.
 func (r *Request) ReplyJSON(body any) {
@@ -81,7 +81,25 @@ func (r *Request) ReplyJSON(body any) {
 // ReplySegments is Reply with a body made of segs. Large segments are written without a copy. release, if not
 // nil, is called after they are written or the connection has closed; until then segs must not change.
 func (r *Request) ReplySegments(resp *protocol.Command, segs [][]byte, release func()) {
-	r.reply(resp, segs, release)
+	claimed := r.claim()
+	if observe := r.Conn.routes.onResponse; observe != nil && claimed {
+		observe(r, resp.Status)
+	}
+	if !claimed || r.IsOneway() {
+		if release != nil {
+			release()
+		}
+	} else {
+		out := &r.response
+		if out != resp {
+			*out = *resp
+		}
+		r.fillResponse(out)
+		r.Conn.send(out, bodyPart{segs: segs, release: release, heap: r.heapSegments})
+	}
+	if claimed {
+		r.finish()
+	}
 }
 
 // Error replies to r with an error code and a remark.
@@ -102,28 +120,6 @@ func (r *Request) FailOn(err error) bool {
 // Ignore ends r without a response, even if the peer expects one.
 func (r *Request) Ignore() {
 	if r.claim() {
-		r.finish()
-	}
-}
-
-func (r *Request) reply(resp *protocol.Command, segs [][]byte, release func()) {
-	claimed := r.claim()
-	if observe := r.Conn.routes.onResponse; observe != nil && claimed {
-		observe(r, resp.Status)
-	}
-	if !claimed || r.IsOneway() {
-		if release != nil {
-			release()
-		}
-	} else {
-		out := &r.response
-		if out != resp {
-			*out = *resp
-		}
-		r.fillResponse(out)
-		r.Conn.send(out, bodyPart{segs: segs, release: release, heap: r.heapSegments})
-	}
-	if claimed {
 		r.finish()
 	}
 }

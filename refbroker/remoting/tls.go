@@ -80,7 +80,8 @@ func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 // WarnIgnored warns if one of the paths to certificates is set. Test mode, which is on by default, ignores them.
 func WarnIgnored(log *slog.Logger, paths ...string) {
 	if path := cmp.Or(paths...); path != "" {
-		log.Warn("TLS is in test mode, which ignores certificates; to use them, set tls.test.mode.enable=false (for a proxy, tlsTestModeEnable)", "ignored", path)
+		log.Warn("TLS is in test mode, which ignores certificates; "+
+			"to use them, set tls.test.mode.enable=false (for a proxy, tlsTestModeEnable)", "ignored", path)
 	}
 }
 
@@ -138,10 +139,7 @@ func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*t
 // tls.server.mode=enforcing. The other properties may also be in the file named by tls.config.file, by default
 // /etc/rocketmq/tls.properties. It fails if a named file is unusable.
 func ToolTLSConfig(properties map[string]string) (*tls.Config, error) {
-	own := &conf.Properties{}
-	for key, value := range properties {
-		own.Set(key, value)
-	}
+	own := conf.FromMap("", properties)
 	s, log := DefaultTLSSettings(), slog.New(slog.DiscardHandler)
 	if conf.Apply(own, &s); !s.UsesTLS(s.Mode) {
 		return nil, nil
@@ -263,11 +261,12 @@ func newVerifier(log *slog.Logger, setting, path string, use x509.ExtKeyUsage) (
 		if len(state.PeerCertificates) == 0 {
 			return nil
 		}
-		between := x509.NewCertPool()
+		intermediates := x509.NewCertPool()
 		for _, cert := range state.PeerCertificates[1:] {
-			between.AddCert(cert)
+			intermediates.AddCert(cert)
 		}
-		_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: trusted(), Intermediates: between, KeyUsages: []x509.ExtKeyUsage{use}})
+		options := x509.VerifyOptions{Roots: trusted(), Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{use}}
+		_, err := state.PeerCertificates[0].Verify(options)
 		return err
 	}, nil
 }

@@ -88,7 +88,8 @@ func (b Brokers) checkComplete(found map[int32]History, total int32) ([]History,
 		for i := range h {
 			physical := protocol.MessageQueue{BrokerName: h[i].BrokerName, QueueID: h[i].QueueID}
 			home := b[physical.BrokerName]
-			if home == nil || physical.QueueID >= home.WriteQueueNums || home.ReadQueueNums < home.WriteQueueNums || h[i].StartOffset != 0 || used[physical] {
+			if home == nil || physical.QueueID >= home.WriteQueueNums || home.ReadQueueNums < home.WriteQueueNums ||
+				h[i].StartOffset != 0 || used[physical] {
 				return nil, fmt.Errorf("queue %d has an invalid part: %+v", id, h[i])
 			}
 			used[physical] = true
@@ -109,15 +110,9 @@ func (b Brokers) Grow(topic string, total int32, targets []string, now int64) (*
 	case total > maxQueues:
 		return nil, fmt.Errorf("a static topic can have %d queues at most", maxQueues)
 	}
-	led := map[string]int{}
-	for _, name := range slices.Concat(targets, slices.Collect(maps.Keys(b))) {
-		led[name] = 0
-	}
-	for _, h := range queues {
-		led[h.Leader()]++
-	}
+	led, names := countLed(queues), slices.Concat(targets, slices.Collect(maps.Keys(b)))
 	for id := int32(len(queues)); id < total; id++ {
-		name := slices.MinFunc(slices.Collect(maps.Keys(led)), func(x, y string) int {
+		name := slices.MinFunc(names, func(x, y string) int {
 			return cmp.Or(cmp.Compare(led[x], led[y]), cmp.Compare(x, y))
 		})
 		led[name]++
@@ -156,12 +151,18 @@ func (b Brokers) Move(topic string, targets []string, now int64) (*Plan, error) 
 	return b.finish(p, int32(len(queues)), now)
 }
 
-// quotas returns how many queues each target is to lead. The remainder goes to those that lead the most now.
-func quotas(queues []History, targets []string) map[string]int {
+// countLed returns how many queues each broker leads.
+func countLed(queues []History) map[string]int {
 	led := map[string]int{}
 	for _, h := range queues {
 		led[h.Leader()]++
 	}
+	return led
+}
+
+// quotas returns how many queues each target is to lead. The remainder goes to those that lead the most now.
+func quotas(queues []History, targets []string) map[string]int {
+	led := countLed(queues)
 	targets = slices.Compact(slices.Sorted(slices.Values(targets)))
 	slices.SortStableFunc(targets, func(x, y string) int { return cmp.Compare(led[y], led[x]) })
 	quota := map[string]int{}

@@ -60,7 +60,8 @@ type Signature struct {
 
 // CheckCall returns nil if a gRPC call is allowed, else the reason. name is the full name of its request type.
 func (g *Gate) CheckCall(ctx context.Context, name string, p *Signature, from netip.Addr, required []Permission) error {
-	user, err := g.authenticate(ctx, p.User, g.authnWhitelist[name], func(s *protocol.Secret) bool { return isDateTime(p.Text) && s.Signed(p.Text, p.Sum) })
+	signed := func(s *protocol.Secret) bool { return isDateTime(p.Text) && s.Signed(p.Text, p.Sum) }
+	user, err := g.authenticate(ctx, p.User, g.authnWhitelist[name], signed)
 	if err == nil && g.settings.Authorization && !g.authzWhitelist[name] {
 		err = user.authorize(p.User, required, from)
 	}
@@ -68,7 +69,7 @@ func (g *Gate) CheckCall(ctx context.Context, name string, p *Signature, from ne
 }
 
 // isDateTime reports whether a text has only the characters of a timestamp. Both protocols sign with the
-// same key, so with any text allowed, the signature of a remoting request would be a valid Proof.
+// same key, so with any text allowed, the signature of a remoting request would be a valid Signature.
 func isDateTime(text string) bool { return strings.Trim(text, "0123456789TZ:.+-") == "" }
 
 // Check returns nil if a remoting request is allowed, else the reason.

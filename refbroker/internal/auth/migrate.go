@@ -47,7 +47,8 @@ func (v *verbatim) UnmarshalYAML(read func(any) error) error {
 // migrate creates the users of ACL 1.0 that do not exist yet. home is RocketMQ's installation directory.
 func (u *Users) migrate(home string) error {
 	if home == "" {
-		return errors.New("migrateAuthFromV1Enabled is true: set the environment variable ROCKETMQ_HOME to the directory that contains conf/plain_acl.yml")
+		return errors.New("migrateAuthFromV1Enabled is true: " +
+			"set the environment variable ROCKETMQ_HOME to the directory that contains conf/plain_acl.yml")
 	}
 	var files []string
 	err := filepath.WalkDir(filepath.Join(home, "conf", "acl"), func(path string, d fs.DirEntry, err error) error {

@@ -88,7 +88,8 @@ func (s *Settings) Credentials() (*protocol.Credentials, error) {
 		SecretKey     string `json:"secretKey"`
 		SecurityToken string `json:"securityToken"`
 	}
-	if err := protocol.Unmarshal([]byte(s.InnerClient), &inner); err != nil || protocol.IsBlank(inner.AccessKey) || protocol.IsBlank(inner.SecretKey) {
+	err := protocol.Unmarshal([]byte(s.InnerClient), &inner)
+	if err != nil || protocol.IsBlank(inner.AccessKey) || protocol.IsBlank(inner.SecretKey) {
 		return nil, fmt.Errorf(`innerClientAuthenticationCredentials cannot be used, want {"accessKey":"…","secretKey":"…"}`)
 	}
 	return &protocol.Credentials{AccessKey: inner.AccessKey, SecretKey: inner.SecretKey, SecurityToken: inner.SecurityToken, Bound: true}, nil

@@ -123,8 +123,7 @@ func (u *Users) change(name string, f func(old *Account) (*Account, error)) erro
 	next := maps.Clone(u.all())
 	var old *Account
 	if user := next[name]; user != nil {
-		own := user.Account
-		old = &own
+		old = new(user.Account)
 	}
 	a, err := f(old)
 	if err != nil {
@@ -406,7 +405,8 @@ func (u *Users) ACLs(subject, resource string) []protocol.ACLInfo {
 		}
 		list := protocol.ACLInfo{Subject: key}
 		for _, p := range user.Policies {
-			p.Entries = slices.DeleteFunc(slices.Clone(p.Entries), func(e protocol.PolicyEntryInfo) bool { return !strings.Contains(e.Resource, resource) })
+			other := func(e protocol.PolicyEntryInfo) bool { return !strings.Contains(e.Resource, resource) }
+			p.Entries = slices.DeleteFunc(slices.Clone(p.Entries), other)
 			if len(p.Entries) > 0 {
 				list.Policies = append(list.Policies, p)
 			}

@@ -140,9 +140,9 @@ func (l *Live[T]) Lines() string {
 
 // values returns the settings of Lines with the passwords. The caller holds mu.
 func (l *Live[T]) values() map[string]string {
-	next, values := *l.current.Load(), maps.Clone(l.extra)
-	for key, fields := range indexFields([]any{&next}) {
-		if value := fields[0].String(); l.explicit[key] || value != "" && !strings.HasPrefix(key, "tls.") {
+	values := maps.Clone(l.extra)
+	for key, value := range Values(l.Get()) {
+		if l.explicit[key] || value != "" && !strings.HasPrefix(key, "tls.") {
 			values[key] = value
 		}
 	}

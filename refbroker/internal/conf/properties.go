@@ -34,9 +34,9 @@ func (p *Properties) Get(key string) (string, bool) {
 	if p == nil {
 		return "", false
 	}
-	for i := len(p.Entries) - 1; i >= 0; i-- {
-		if p.Entries[i].Key == key {
-			return p.Entries[i].Value, true
+	for _, e := range slices.Backward(p.Entries) {
+		if e.Key == key {
+			return e.Value, true
 		}
 	}
 	return "", false
@@ -45,6 +45,15 @@ func (p *Properties) Get(key string) (string, bool) {
 // Set adds an entry, which overrides earlier ones with the same key.
 func (p *Properties) Set(key, value string) {
 	p.Entries = append(p.Entries, Entry{Key: key, Value: value})
+}
+
+// FromMap returns settings as entries, sorted by key.
+func FromMap(name string, settings map[string]string) *Properties {
+	p := &Properties{Name: name}
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		p.Set(key, settings[key])
+	}
+	return p
 }
 
 // Load reads a file.
@@ -63,8 +72,7 @@ func Parse(name string, data []byte) (*Properties, error) {
 		return nil, fmt.Errorf("%s: more than %d bytes or %d lines of settings", name, maxPropertiesSize, maxPropertiesLines)
 	}
 	p := &Properties{Name: name}
-	lines := logicalLines(decodeText(data))
-	for _, l := range lines {
+	for _, l := range logicalLines(decodeText(data)) {
 		key, value := splitEntry(l.text)
 		k, err1 := unescape(key)
 		v, err2 := unescape(value)
@@ -156,6 +164,9 @@ func splitEntry(l string) (key, value string) {
 	return key, value
 }
 
+// The control characters that have an escape sequence, and its letters.
+const controls, controlLetters = "\t\n\r\f", "tnrf"
+
 // unescape undoes \t \n \r \f \uXXXX; any other escaped character stands for itself.
 func unescape(s string) (string, error) {
 	if strings.IndexByte(s, '\\') < 0 {
@@ -171,16 +182,9 @@ func unescape(s string) (string, error) {
 			}
 			r, n = utf8.DecodeRuneInString(s[i:])
 			i += n
-			switch r {
-			case 't':
-				r = '\t'
-			case 'n':
-				r = '\n'
-			case 'r':
-				r = '\r'
-			case 'f':
-				r = '\f'
-			case 'u':
+			if at := strings.IndexRune(controlLetters, r); at >= 0 {
+				r = rune(controls[at])
+			} else if r == 'u' {
 				if len(s) < i+4 {
 					return "", strconv.ErrSyntax
 				}
@@ -202,9 +206,9 @@ func unescape(s string) (string, error) {
 func escape(s string, key bool) string {
 	var b strings.Builder
 	for i, r := range s {
-		switch at := strings.IndexRune("\t\n\r\f", r); {
+		switch at := strings.IndexRune(controls, r); {
 		case at >= 0:
-			b.WriteString(`\` + `tnrf`[at:at+1])
+			b.WriteString(`\` + controlLetters[at:at+1])
 		case r == '\\', r == ' ' && (key || i == 0), key && strings.ContainsRune("=:#!", r):
 			b.WriteString(`\` + string(r))
 		case r < ' ' || r > '~':

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -90,10 +91,7 @@ const (
 
 // storePath returns the directory that the controllers on this machine share.
 func (c *Config) storePath() string {
-	if c.StorePath != "" {
-		return c.StorePath
-	}
-	return filepath.Join(conf.Home(), c.Type+"Controller")
+	return cmp.Or(c.StorePath, filepath.Join(conf.Home(), c.Type+"Controller"))
 }
 
 // Errors of Start that the user can fix. The errors that wrap them say how.
@@ -194,8 +192,8 @@ func (c *Config) groupOfJRaft() (*group, peerKeys, error) {
 	keys := peerKeys{"jRaftInitConf", "jRaftServerId", c.JRaftSelf}
 	peers, addrs := strings.Split(c.JRaftPeers, ","), strings.Split(c.JRaftAddrs, ",")
 	if len(peers) != len(addrs) {
-		return nil, keys, configErrorf("jRaftInitConf has %d addresses and jRaftControllerRPCAddr %d: each controller needs one in both, in the same order",
-			len(peers), len(addrs))
+		return nil, keys, configErrorf("jRaftInitConf has %d addresses and jRaftControllerRPCAddr %d: "+
+			"each controller needs one in both, in the same order", len(peers), len(addrs))
 	}
 	g := &group{name: c.JRaftGroup}
 	for i := range peers {

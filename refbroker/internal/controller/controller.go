@@ -72,8 +72,8 @@ func New(cfg Config, log *slog.Logger) *Controller {
 		abstainFor: abstainPeriod,
 	}
 	g, err := cfg.group()
-	if wrong := errors.Join(cfg.Metrics.Check(), cfg.Memory.Check()); err == nil && wrong != nil {
-		err = configErrorf("%w", wrong)
+	if invalid := errors.Join(cfg.Metrics.Check(), cfg.Memory.Check()); err == nil && invalid != nil {
+		err = configErrorf("%w", invalid)
 	}
 	if err != nil {
 		c.err = err
@@ -123,7 +123,7 @@ func (c *Controller) Start() error {
 	if err := c.startExporter(); err != nil {
 		return err
 	}
-	c.scanMasters() // this controller may have become leader before c.votes was set
+	c.scanMasters() // this controller may have become leader before c.consensus was set
 	c.wg.Go(c.watch)
 	c.log.Info("controller started", "id", c.group().self.id, "addr", c.addr, "group", c.group().name, "dir", f.path)
 	return nil
@@ -192,8 +192,7 @@ func (c *Controller) Close() error {
 	}
 	c.client.Close()
 	c.wg.Wait()
-	err = errors.Join(err, c.exporter.Close())
-	if err != nil {
+	if err = errors.Join(err, c.exporter.Close()); err != nil {
 		return fmt.Errorf("stop controller: %w", err)
 	}
 	return nil
@@ -245,7 +244,7 @@ func (c *Controller) propose(e *event) (applyResult, error) {
 // registerHandlers runs heartbeats in the reader, and gives reads a pool of their own. So neither waits behind
 // changes, which wait for the disks of a majority.
 func (c *Controller) registerHandlers(cfg Config) {
-	c.server.Handle(protocol.CodeBrokerHeartbeat, c.heartbeat, remoting.Inline())
+	c.server.Handle(protocol.CodeBrokerHeartbeat, remoting.WithHeader(c.heartbeat).Handle, remoting.Inline())
 	c.handleOn(remoting.NewPool("reads", cfg.Threads, cfg.QueueCapacity), handlers{
 		protocol.CodeControllerGetMetadataInfo:  c.metadata,
 		protocol.CodeControllerGetReplicaInfo:   remoting.WithHeader(c.replicaInfo),

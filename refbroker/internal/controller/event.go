@@ -60,8 +60,8 @@ func (a *applyIDEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	case s == nil:
 		s = &syncStateInfo{Cluster: a.Cluster, NextID: firstID}
 	case s.Cluster != a.Cluster:
-		return s, rejected(protocol.RespControllerBrokerIDInvalid, "brokers of this name are of cluster %s, not %s; fix brokerClusterName or brokerName",
-			s.Cluster, a.Cluster)
+		return s, rejected(protocol.RespControllerBrokerIDInvalid,
+			"brokers of this name are of cluster %s, not %s; fix brokerClusterName or brokerName", s.Cluster, a.Cluster)
 	}
 	if has, taken := s.Replicas[a.ID]; taken {
 		if has.CheckCode == a.CheckCode {
@@ -243,7 +243,8 @@ func (e *electEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 		s = s.clone()
 		s.dropMaster()
 	}
-	return s, rejected(protocol.RespControllerMasterNotAvailable, "the master is gone and no live broker can replace it; the SyncStateSet is %v", s.InSync)
+	return s, rejected(protocol.RespControllerMasterNotAvailable,
+		"the master is gone and no live broker can replace it; the SyncStateSet is %v", s.InSync)
 }
 
 // choose returns the id of the best master, or 0 if there is none. The very first master is the requesting

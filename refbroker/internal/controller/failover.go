@@ -31,7 +31,7 @@ const (
 func (c *Controller) watch() {
 	cfg := c.config.Get()
 	interval := max(min(watchInterval, time.Duration(cfg.ScanInterval)*time.Millisecond), time.Millisecond)
-	last, reviewed := time.Now(), time.Now()
+	last, scanned := time.Now(), time.Now()
 	task.Every(c.stop, interval, func() {
 		now := time.Now()
 		if pause := now.Sub(last) - interval; pause > stallThreshold {
@@ -40,8 +40,8 @@ func (c *Controller) watch() {
 		}
 		last = now
 		c.handleLosses(c.live.expire())
-		if now.Sub(reviewed) >= time.Duration(c.config.Get().ScanMasterInterval)*time.Millisecond {
-			reviewed = now
+		if now.Sub(scanned) >= time.Duration(c.config.Get().ScanMasterInterval)*time.Millisecond {
+			scanned = now
 			c.scanMasters()
 		}
 	})

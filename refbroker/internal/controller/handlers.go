@@ -24,7 +24,7 @@ func consensusError(err error) *protocol.Command {
 	if errors.Is(err, errNotLeader) {
 		return fail(protocol.RespControllerNotLeader, "this controller is not the leader; any controller's metadata names the leader")
 	}
-	return fail(protocol.RespSystemError, err.Error())
+	return systemError(err)
 }
 
 // newResponse returns a response with a status. header and body may be nil.
@@ -37,25 +37,18 @@ func newResponse(v status, header protocol.Header, body any) *protocol.Command {
 }
 
 // heartbeat records that a broker is alive.
-func (c *Controller) heartbeat(r *remoting.Request) {
-	var h protocol.BrokerHeartbeatRequestHeader
-	if err := protocol.DecodeHeader(r.Fields, &h); err != nil {
-		r.Reply(systemError(err))
-		return
-	}
+func (c *Controller) heartbeat(r *remoting.Request, h *protocol.BrokerHeartbeatRequestHeader) *protocol.Command {
 	if h.BrokerID == 0 {
-		r.Error(protocol.RespControllerInvalidRequest, "a heartbeat needs the broker id that a controller assigned")
-		return
+		return fail(protocol.RespControllerInvalidRequest, "a heartbeat needs the broker id that a controller assigned")
 	}
 	who := identity{h.ClusterName, h.BrokerName, h.BrokerID, h.BrokerAddr}
 	if err := c.admitHeartbeat(who); err != nil {
-		r.Error(protocol.RespControllerInvalidRequest, err.Error())
-		return
+		return fail(protocol.RespControllerInvalidRequest, err.Error())
 	}
-	if c.live.recordHeartbeat(&h, r.Conn) {
+	if c.live.recordHeartbeat(h, r.Conn) {
 		c.onBrokerAlive(who)
 	}
-	r.Reply(r.Response())
+	return r.Response()
 }
 
 // metadata lists the controllers and names the leader. Followers serve it too.
@@ -85,7 +78,9 @@ func (c *Controller) nextBrokerID(_ *remoting.Request, q *protocol.GetNextBroker
 	if s := cons.fsm.get(q.BrokerName); s != nil {
 		next = s.NextID
 	}
-	return newResponse(statusOK, &protocol.GetNextBrokerIDResponseHeader{ClusterName: q.ClusterName, BrokerName: q.BrokerName, NextBrokerID: next}, nil)
+	return newResponse(statusOK, &protocol.GetNextBrokerIDResponseHeader{
+		ClusterName: q.ClusterName, BrokerName: q.BrokerName, NextBrokerID: next,
+	}, nil)
 }
 
 // readableConsensus returns the Raft node, and an error if it must not serve reads.

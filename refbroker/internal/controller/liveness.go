@@ -75,22 +75,22 @@ func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, con
 
 // removeConn removes and returns the brokers whose connection has closed.
 func (l *liveness) removeConn(conn *remoting.Conn) []brokerLoss {
-	return l.remove(causeDisconnected, func(_ identity, p *lastHeartbeat) bool { return p.conn == conn })
+	return l.remove(causeDisconnected, func(p *lastHeartbeat) bool { return p.conn == conn })
 }
 
 // expire removes and returns the brokers whose heartbeat has timed out.
 func (l *liveness) expire() []brokerLoss {
 	now := time.Now()
-	return l.remove(causeHeartbeatTimeout, func(_ identity, p *lastHeartbeat) bool { return now.Sub(p.last) > p.timeout })
+	return l.remove(causeHeartbeatTimeout, func(p *lastHeartbeat) bool { return now.Sub(p.last) > p.timeout })
 }
 
-func (l *liveness) remove(cause string, dead func(identity, *lastHeartbeat) bool) []brokerLoss {
+func (l *liveness) remove(cause string, dead func(*lastHeartbeat) bool) []brokerLoss {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []brokerLoss
 	for who, p := range l.live {
-		if dead(who, p) {
+		if dead(p) {
 			lost := brokerLoss{who, cause, now.Sub(p.last), now, p.timeout}
 			l.lost[who] = lost
 			delete(l.live, who)

@@ -91,7 +91,8 @@ func createStorage(storePath, path string, want *owner) error {
 	for _, java := range []string{"dledger-" + want.ID, "raft_meta"} { // what Java's controllers leave there
 		java = filepath.Join(storePath, java)
 		if _, err := os.Stat(java); err == nil {
-			return storeErrorf("%s was written by a controller in Java, whose data cannot be read: move it away to start empty, or set controllerStorePath", java)
+			return storeErrorf("%s was written by a controller in Java, whose data cannot be read: "+
+				"move it away to start empty, or set controllerStorePath", java)
 		}
 	}
 	draftPath := path + draftSuffix
@@ -153,8 +154,8 @@ func checkOwner(path string, want *owner) error {
 		return storeErrorf("%s belongs to controller %s of group %q, not to %s of %q; fix the settings, or set controllerStorePath",
 			path, o.ID, o.Group, want.ID, want.Group)
 	case !slices.Equal(o.Peers, want.Peers):
-		return storeErrorf("%s was made for the controllers %v, the settings name %v; fix the settings, or move the directories of all controllers away to start empty",
-			path, o.Peers, want.Peers)
+		return storeErrorf("%s was made for the controllers %v, the settings name %v; "+
+			"fix the settings, or move the directories of all controllers away to start empty", path, o.Peers, want.Peers)
 	}
 	return nil
 }

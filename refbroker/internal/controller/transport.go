@@ -299,8 +299,15 @@ func (s *raftStream) checkHandshake(g *handshake) string {
 // alreadyRunning is a controller's response to another one with the same id.
 func alreadyRunning(id string) string { return "controller " + id + " runs already" }
 
-// lookupTimeout limits a nested handshake, during which another controller waits for its response.
-func (s *raftStream) lookupTimeout() time.Duration { return s.probeTimeout / 2 }
+// lookUp returns a peer's response to a handshake. Its timeout is short, because another controller may be
+// waiting for the response to its own handshake meanwhile.
+func (s *raftStream) lookUp(addr string, g handshake) (string, error) {
+	nc, resp, err := s.dialAndHandshake(addr, g, s.probeTimeout/2)
+	if err == nil {
+		nc.Close() //nolint:errcheck // only the handshake was needed
+	}
+	return resp, err
+}
 
 // checkDuplicateID returns the reason for a rejection if another controller has the caller's id, else "". That is
 // possible if the caller's address is not the one in the settings here. The handshake is then forwarded to the
@@ -313,10 +320,7 @@ func (s *raftStream) checkDuplicateID(g *handshake) string {
 	}
 	forward := *g
 	forward.To = g.From
-	nc, resp, err := s.dialAndHandshake(has.raft, forward, s.lookupTimeout())
-	if err == nil {
-		nc.Close() //nolint:errcheck // only the handshake was needed
-	}
+	resp, err := s.lookUp(has.raft, forward)
 	switch {
 	case err == nil && resp == "":
 		return ""
@@ -336,10 +340,7 @@ func (s *raftStream) anyPeerHasLog() bool {
 		go func() {
 			query := s.newHandshake(p.id)
 			query.QueryLog = true
-			nc, resp, err := s.dialAndHandshake(p.raft, query, s.lookupTimeout())
-			if err == nil {
-				nc.Close() //nolint:errcheck // only the handshake was needed
-			}
+			resp, _ := s.lookUp(p.raft, query)
 			results <- resp == hasLogResponse
 		}()
 	}

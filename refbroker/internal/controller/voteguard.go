@@ -40,10 +40,9 @@ func (n *voteGuard) run(from <-chan raft.RPC) {
 	for {
 		select {
 		case rpc := <-from:
-			if n.rejectVote(&rpc) {
-				continue
+			if !n.rejectVote(&rpc) {
+				n.forward(rpc)
 			}
-			n.forward(rpc)
 		case <-n.stop:
 			return
 		}

@@ -68,15 +68,15 @@ func (s *Settings) Check() error {
 		return fmt.Errorf("metricsPromExporterPort is %d, want 0 to 65535", s.Port)
 	}
 	for _, t := range []struct {
-		key       string
-		is, least int64
+		key            string
+		value, minimum int64
 	}{
 		{"metricGrpcExporterTimeOutInMills", s.Timeout, 0},
 		{"metricGrpcExporterIntervalInMills", s.Interval, 1},
 		{"metricLoggingExporterIntervalInMills", s.LogEvery, 1},
 	} {
-		if t.is < t.least {
-			return fmt.Errorf("%s is %d, want at least %d", t.key, t.is, t.least)
+		if t.value < t.minimum {
+			return fmt.Errorf("%s is %d, want at least %d", t.key, t.value, t.minimum)
 		}
 	}
 	_, labelErr := s.labels()
@@ -99,7 +99,7 @@ func (s *Settings) kind() int {
 func (s *Settings) Enabled() bool { return s.kind() > 0 && (s.kind() != otlpGRPC || s.Target != "") }
 
 var (
-	labelName  = regexp.MustCompile(`.`)                 // any, as in Java: see notInNames
+	labelName  = regexp.MustCompile(`.`)                 // any, as in Java: see illegalInLabelName
 	headerName = regexp.MustCompile(`^[a-zA-Z0-9_.-]+$`) // of gRPC
 )
 
@@ -165,10 +165,7 @@ func Start(s *Settings, host string, labels prometheus.Labels, log *slog.Logger,
 	if s.kind() != prom {
 		return s.push(labels[scopeLabel], metrics, log)
 	}
-	if s.Host != "" {
-		host = s.Host
-	}
-	l, err := vnet.OrTCP(s.Network).Listen(net.JoinHostPort(host, strconv.Itoa(s.Port)))
+	l, err := vnet.OrTCP(s.Network).Listen(net.JoinHostPort(cmp.Or(s.Host, host), strconv.Itoa(s.Port)))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrListen, err)
 	}
@@ -183,8 +180,9 @@ const (
 
 func serve(l net.Listener, metrics prometheus.Gatherer, log *slog.Logger) *Exporter {
 	addr, served := l.Addr().String(), make(chan error, 1)
+	options := promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: maxScrapes}
 	server := &http.Server{
-		Handler:     promhttp.HandlerFor(metrics, promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: maxScrapes}), // any path, as in Java
+		Handler:     promhttp.HandlerFor(metrics, options), // any path, as in Java
 		ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, MaxHeaderBytes: 8 << 10,
 	}
 	go func() { served <- server.Serve(netutil.LimitListener(l, maxConns)) }()

@@ -120,7 +120,7 @@ func (p *pusher) exportOnce(ctx context.Context) error {
 
 // toLog writes metrics into the log, as JSON.
 func (p *pusher) toLog(_ context.Context, all *otlp.ResourceMetrics) error {
-	text, err := protojson.MarshalOptions{UseEnumNumbers: true}.Marshal(all) // numbers: https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding
+	text, err := protojson.MarshalOptions{UseEnumNumbers: true}.Marshal(all) // as OTLP's JSON encoding requires
 	if err == nil {
 		p.log.Info("metrics", "otlp", json.RawMessage(text))
 	}
@@ -153,7 +153,8 @@ func (s *Settings) toCollector() (func(context.Context, *otlp.ResourceMetrics) e
 		}
 		defer conn.Close() //nolint:errcheck // nothing is under way
 		ctx = metadata.NewOutgoingContext(ctx, metadata.New(headers))
-		if _, err = collector.NewMetricsServiceClient(conn).Export(ctx, &collector.ExportMetricsServiceRequest{ResourceMetrics: []*otlp.ResourceMetrics{all}}); err != nil {
+		request := &collector.ExportMetricsServiceRequest{ResourceMetrics: []*otlp.ResourceMetrics{all}}
+		if _, err = collector.NewMetricsServiceClient(conn).Export(ctx, request); err != nil {
 			return fmt.Errorf("%s: %w", to, err)
 		}
 		return nil

@@ -58,13 +58,13 @@ func (n *NameServer) getRoute(r *remoting.Request) *protocol.Command {
 // filterByZone removes the brokers of other zones from a route. It keeps broker names without a master, because
 // anybody may read from their slaves.
 func filterByZone(zone string, d *protocol.TopicRouteData) {
-	far := map[string]bool{}
+	remote := map[string]bool{}
 	d.BrokerDatas = slices.DeleteFunc(d.BrokerDatas, func(b protocol.BrokerData) bool {
-		_, led := b.BrokerAddrs[masterID]
-		far[b.BrokerName] = led && !protocol.EqualsIgnoreCase(b.ZoneName, zone)
-		return far[b.BrokerName]
+		_, hasMaster := b.BrokerAddrs[masterID]
+		remote[b.BrokerName] = hasMaster && !protocol.EqualsIgnoreCase(b.ZoneName, zone)
+		return remote[b.BrokerName]
 	})
-	d.QueueDatas = slices.DeleteFunc(d.QueueDatas, func(q protocol.QueueData) bool { return far[q.BrokerName] })
+	d.QueueDatas = slices.DeleteFunc(d.QueueDatas, func(q protocol.QueueData) bool { return remote[q.BrokerName] })
 }
 
 // escapeNonASCII makes JSON plain ASCII, as fastjson's BrowserCompatible does.
@@ -250,26 +250,17 @@ func (n *NameServer) systemTopics(*remoting.Request) *protocol.Command {
 	return topicList(n.table.systemTopics())
 }
 
-func (n *NameServer) unitTopics(*remoting.Request) *protocol.Command {
-	return n.listByFlag(func(flag int32) bool { return flag&flagUnit != 0 })
-}
-
-func (n *NameServer) unitSubTopics(*remoting.Request) *protocol.Command {
-	return n.listByFlag(func(flag int32) bool { return flag&flagUnitSub != 0 })
-}
-
-func (n *NameServer) unitSubPlainTopics(*remoting.Request) *protocol.Command {
-	return n.listByFlag(func(flag int32) bool { return flag&(flagUnit|flagUnitSub) == flagUnitSub })
-}
-
-// listByFlag lists the topics by the flag of any one of their brokers, as Java does.
-func (n *NameServer) listByFlag(match func(flag int32) bool) *protocol.Command {
-	return n.list(n.config.Get().EnableTopicList, func(queues map[string]*protocol.QueueData) bool {
-		for _, q := range queues {
-			return match(q.TopicSysFlag)
-		}
-		return false
-	})
+// topicsByFlags returns a handler that lists the topics whose topicSysFlag has the bits want within mask. As in
+// Java, any one broker of a topic decides.
+func (n *NameServer) topicsByFlags(mask, want int32) remoting.Responder {
+	return func(*remoting.Request) *protocol.Command {
+		return n.list(n.config.Get().EnableTopicList, func(queues map[string]*protocol.QueueData) bool {
+			for _, q := range queues {
+				return q.TopicSysFlag&mask == want
+			}
+			return false
+		})
+	}
 }
 
 func (n *NameServer) list(enabled bool, keep func(map[string]*protocol.QueueData) bool) *protocol.Command {

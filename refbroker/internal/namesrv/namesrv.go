@@ -11,7 +11,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -102,7 +101,7 @@ func (n *NameServer) Kill() error { return errors.Join(n.server.Close(), n.Close
 func (n *NameServer) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	err := n.server.Shutdown(ctx)
+	n.server.Shutdown(ctx) //nolint:errcheck // only the timeout, after which it has closed the connections
 	if task.Stopped(n.stop) {
 		return nil
 	}
@@ -113,9 +112,6 @@ func (n *NameServer) Close() error {
 	}
 	if n.remoteEnv != nil {
 		n.remoteEnv.client.Close()
-	}
-	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("stop name server: %w", err)
 	}
 	return nil
 }
@@ -196,9 +192,9 @@ func (n *NameServer) registerHandlers(cfg Config) {
 		protocol.CodeRegisterTopicInNamesrv:        remoting.WithHeader(n.registerTopic),
 		protocol.CodeGetTopicsByCluster:            remoting.WithHeader(n.topicsByCluster),
 		protocol.CodeGetSystemTopicListFromNS:      n.systemTopics,
-		protocol.CodeGetUnitTopicList:              n.unitTopics,
-		protocol.CodeGetHasUnitSubTopicList:        n.unitSubTopics,
-		protocol.CodeGetHasUnitSubUnunitTopicList:  n.unitSubPlainTopics,
+		protocol.CodeGetUnitTopicList:              n.topicsByFlags(flagUnit, flagUnit),
+		protocol.CodeGetHasUnitSubTopicList:        n.topicsByFlags(flagUnitSub, flagUnitSub),
+		protocol.CodeGetHasUnitSubUnunitTopicList:  n.topicsByFlags(flagUnit|flagUnitSub, flagUnitSub),
 		protocol.CodeUpdateNamesrvConfig:           n.updateConfig,
 		protocol.CodeGetNamesrvConfig:              n.getConfig,
 	} {
@@ -220,8 +216,8 @@ type Config struct {
 
 	ClusterTest           bool   `conf:"clusterTest"`
 	ProductEnvName        string `conf:"productEnvName"`
-	AddressServerDomain   string `conf:"rmqAddressServerDomain"`   // the address server of clusterTest
-	AddressServerSubGroup string `conf:"rmqAddressServerSubGroup"` //
+	AddressServerDomain   string `conf:"rmqAddressServerDomain"` // the address server of clusterTest
+	AddressServerSubGroup string `conf:"rmqAddressServerSubGroup"`
 	OrderMessageEnable    bool   `conf:"orderMessageEnable"`
 	ReturnOrderConfig     bool   `conf:"returnOrderTopicConfigToBroker"`
 	EnableAllTopicList    bool   `conf:"enableAllTopicList"`

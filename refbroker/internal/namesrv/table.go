@@ -204,12 +204,8 @@ func (t *routeTable) deleteTopic(topic, cluster string) {
 
 // deleteQueues removes a topic from one broker name.
 func (t *routeTable) deleteQueues(topic, name string) {
-	queues, ok := t.topics[topic]
-	if !ok {
-		return
-	}
-	delete(queues, name)
-	if len(queues) == 0 {
+	delete(t.topics[topic], name)
+	if len(t.topics[topic]) == 0 {
 		delete(t.topics, topic)
 	}
 }
@@ -234,8 +230,7 @@ func (t *routeTable) version(key brokerKey) *protocol.DataVersion {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if l := t.live[key]; l != nil {
-		v := l.version
-		return &v
+		return new(l.version)
 	}
 	return nil
 }

@@ -62,7 +62,8 @@ func (p *Proxy) fetchUser(ctx context.Context, name string) (*auth.User, error) 
 		if rt.anyAddr(broker) == "" {
 			continue
 		}
-		resp, addr, failed := p.invokeBroker(ctx, rt, broker, protocol.NewRequest(protocol.CodeAuthGetUser, &protocol.UserRequestHeader{Username: name}))
+		cmd := protocol.NewRequest(protocol.CodeAuthGetUser, &protocol.UserRequestHeader{Username: name})
+		resp, addr, failed := p.invokeBroker(ctx, rt, broker, cmd)
 		switch {
 		case failed == nil && len(resp.Body) > 0:
 			return p.fetchACL(ctx, addr, name, resp)
@@ -163,8 +164,8 @@ func (p *Proxy) authorizeFor(ctx context.Context, request any, required []auth.P
 
 // toUnauthorized gives an auth.Error the code UNAUTHORIZED.
 func toUnauthorized(err error) error {
-	if no := auth.Error(""); errors.As(err, &no) {
-		return statusErrorf(v2.Code_UNAUTHORIZED, "%s", no)
+	if reason, ok := errors.AsType[auth.Error](err); ok {
+		return statusErrorf(v2.Code_UNAUTHORIZED, "%s", reason)
 	}
 	return err
 }

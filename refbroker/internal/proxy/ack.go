@@ -80,11 +80,11 @@ const maxConcurrentRequests = 32
 // runConcurrently calls f with 0 to n-1, maxConcurrentRequests at a time, and waits for all.
 func (p *Proxy) runConcurrently(n int, f func(i int)) {
 	var wg sync.WaitGroup
-	turns := make(chan struct{}, maxConcurrentRequests)
+	slots := make(chan struct{}, maxConcurrentRequests)
 	for i := range n {
-		turns <- struct{}{}
+		slots <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-turns }()
+			defer func() { <-slots }()
 			p.runRecovered(func() { f(i) })
 		})
 	}
@@ -156,7 +156,9 @@ func (p *Proxy) checkInvisible(d, minimum time.Duration) error {
 }
 
 // ForwardMessageToDeadLetterQueue moves a message to the group's dead letter queue.
-func (p *Proxy) ForwardMessageToDeadLetterQueue(ctx context.Context, r *v2.ForwardMessageToDeadLetterQueueRequest) (*v2.ForwardMessageToDeadLetterQueueResponse, error) {
+func (p *Proxy) ForwardMessageToDeadLetterQueue(
+	ctx context.Context, r *v2.ForwardMessageToDeadLetterQueueRequest,
+) (*v2.ForwardMessageToDeadLetterQueueResponse, error) {
 	c, err := callerOf(ctx)
 	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup())); err == nil {
 		topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
@@ -206,7 +208,7 @@ func (p *Proxy) makeVisibleSoon(ctx context.Context, h *receiptHandle, topic, gr
 // offset of the message.
 type receiptHandle struct {
 	protocol.PopInfo
-	physicalOffset int64 // the physical offset; -1: unknown
+	physicalOffset int64 // -1: unknown
 }
 
 func (h *receiptHandle) String() string {

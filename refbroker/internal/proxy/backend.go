@@ -55,7 +55,9 @@ func (p *Proxy) refreshRoutesOnError(err error, names ...string) {
 
 // staleRouteCodes are the response codes that may mean that a request belongs on another broker.
 // A master that has become a slave rejects sends with SYSTEM_BUSY.
-var staleRouteCodes = []protocol.ResponseCode{protocol.RespSystemBusy, protocol.RespServiceNotAvailable, protocol.RespSlaveNotAvailable, protocol.RespNotLeaderForQueue}
+var staleRouteCodes = []protocol.ResponseCode{
+	protocol.RespSystemBusy, protocol.RespServiceNotAvailable, protocol.RespSlaveNotAvailable, protocol.RespNotLeaderForQueue,
+}
 
 // relayRoute returns the route of a topic for a remoting client. If a broker has no master in it,
 // one may be elected at any moment, so the route is refreshed for the next request. No error would

@@ -34,7 +34,10 @@ const maxNegativeEntries = 1000
 
 // newCache returns a cache. refresh and expire are in seconds.
 func newCache[V any](p *Proxy, what string, fetch func(context.Context, string) (V, error), refresh, expire int64, limit int) cache[V] {
-	return cache[V]{what: what, fetch: fetch, isNotFound: isNotFound, spawn: p.spawn, refresh: seconds(refresh), expire: seconds(expire), maxEntries: limit}
+	return cache[V]{
+		what: what, fetch: fetch, isNotFound: isNotFound, spawn: p.spawn,
+		refresh: seconds(refresh), expire: seconds(expire), maxEntries: limit,
+	}
 }
 
 // cacheEntry is the entry of a name. cache.mu guards its fields.
@@ -52,24 +55,25 @@ func (c *cache[V]) get(ctx context.Context, name string) (V, error) {
 	now := time.Now()
 	e := c.entry(name, now)
 	if e.loading != nil && (e.fetched.IsZero() || c.strict && now.Sub(e.fetched) > c.refresh) {
-		if err := c.wait(ctx, e.loading); err != nil {
-			var none V
-			return none, err
-		}
+		return c.wait(ctx, e)
 	}
 	return e.value, e.err
 }
 
-// wait waits for a fetch to end. The caller holds c.mu, which is unlocked meanwhile.
-func (c *cache[V]) wait(ctx context.Context, response chan struct{}) error {
+// wait returns the result of e after its running fetch. The caller holds c.mu, which is unlocked meanwhile.
+func (c *cache[V]) wait(ctx context.Context, e *cacheEntry[V]) (none V, err error) {
+	loading := e.loading
 	c.mu.Unlock()
-	defer c.mu.Lock()
 	select {
-	case <-response:
-		return nil
+	case <-loading:
 	case <-ctx.Done():
-		return ctx.Err()
+		err = ctx.Err()
 	}
+	c.mu.Lock()
+	if err != nil {
+		return none, err
+	}
+	return e.value, e.err
 }
 
 // entry finds or adds the entry of a name, and starts a fetch if it needs one. The caller holds c.mu.
@@ -179,10 +183,7 @@ func (c *cache[V]) reload(ctx context.Context, name string) (V, error) {
 	e := c.entry(name, time.Now())
 	if e.err == nil {
 		c.startLoad(name, e)
-		if err := c.wait(ctx, e.loading); err != nil {
-			var none V
-			return none, err
-		}
+		return c.wait(ctx, e)
 	}
 	return e.value, e.err
 }

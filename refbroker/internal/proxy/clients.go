@@ -248,7 +248,7 @@ const maxClientID = 512
 // callerOf returns the client of a call. It fails if the client has no valid id, or if access control has
 // rejected the request.
 func callerOf(ctx context.Context) (caller, error) {
-	if err, rejection := ctx.Value(authErrorKey{}).(error); rejection {
+	if err, rejected := ctx.Value(authErrorKey{}).(error); rejected {
 		return caller{}, err
 	}
 	fields, _ := metadata.FromIncomingContext(ctx)

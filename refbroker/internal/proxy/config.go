@@ -153,7 +153,8 @@ func (c *Config) Check() error {
 	case c.RemotingListenPort > 65535:
 		return fmt.Errorf("remotingListenPort is %d, want 0 to 65535, or -1 for none", c.RemotingListenPort)
 	case c.EnableACL:
-		return errors.New("enableACL is set, which is access control as it was before RocketMQ 5.3, and this proxy would serve everybody; set authenticationEnabled and authorizationEnabled")
+		return errors.New("enableACL is set, which is access control as it was before RocketMQ 5.3, " +
+			"and this proxy would serve everybody; set authenticationEnabled and authorizationEnabled")
 	case len(c.nameServers()) == 0 && c.NamesrvDomain == "":
 		return fmt.Errorf("no name server is configured; give one with -n, namesrvAddr or $NAMESRV_ADDR")
 	case c.ConsumerMinPolling > c.ConsumerMaxPolling:

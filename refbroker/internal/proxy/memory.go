@@ -58,7 +58,7 @@ type meteredConn struct {
 	mu        sync.Mutex
 	streams   map[uint32]int64 // cost by stream id; nil after Close
 	lastID    uint32
-	responses int64 // charged for encoded responses, see response
+	responses int64 // charged for encoded responses, see addResponse
 }
 
 func newMeteredConn(nc net.Conn, account *budget.Account) *meteredConn {

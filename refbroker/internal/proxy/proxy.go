@@ -55,7 +55,7 @@ type Proxy struct {
 	producer  *remoting.Client // for the connection on which brokers know the proxy as a producer, see heartbeatProducers
 	server    *grpc.Server
 	listener  net.Listener
-	ended     chan struct{} // closed when served is set
+	ended     chan struct{} // closed when serveErr is set
 	serveErr  error
 	exporter  *exporter.Exporter
 	transport *transportCredentials
@@ -98,7 +98,8 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 	cfg.Metrics.Network = cfg.Hooks.Network
 	p := &Proxy{
 		config: cfg, log: log, budget: cfg.Memory.New(), ended: make(chan struct{}),
-		requestTimeout: cmp.Or(cfg.RequestTimeout, requestTimeout), relayTimeout: cmp.Or(cfg.RequestTimeout, relayTimeout), popDrainTimeout: popDrainTimeout, isolationPeriod: isolationPeriod,
+		requestTimeout: cmp.Or(cfg.RequestTimeout, requestTimeout), relayTimeout: cmp.Or(cfg.RequestTimeout, relayTimeout),
+		popDrainTimeout: popDrainTimeout, isolationPeriod: isolationPeriod,
 		newProducer: make(chan struct{}, 1), registered: map[string]map[string]bool{},
 		halfMessages: halfMessages{ttl: ms(cfg.TransactionDataExpire), maxPerTransaction: cfg.TransactionDataMaxNum},
 	}
@@ -131,8 +132,10 @@ func (p *Proxy) Start() error {
 	}
 	credentials, _ := p.config.Access.Credentials() // validated by New
 	network := vnet.OrTCP(p.config.Hooks.Network)
-	p.client = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, Conns: p.config.ClientNum, TLS: clientTLS, Credentials: credentials})
-	p.producer = remoting.NewClient(remoting.ClientOptions{Network: network, Log: p.log, TLS: clientTLS, Credentials: credentials})
+	options := remoting.ClientOptions{Network: network, Log: p.log, TLS: clientTLS, Credentials: credentials}
+	pooled := options
+	pooled.Conns = p.config.ClientNum
+	p.client, p.producer = remoting.NewClient(pooled), remoting.NewClient(options)
 	p.producer.Handle(protocol.CodeCheckTransactionState, p.checkTransaction)
 	if len(p.config.nameServers()) == 0 {
 		p.findNameServers()
@@ -148,7 +151,7 @@ func (p *Proxy) Start() error {
 	if p.listener, err = network.Listen(addr); err != nil {
 		return fmt.Errorf("listen on %s: %w", addr, err)
 	}
-	if err := errors.Join(p.startRelay(clientTLS, credentials), p.startExporter()); err != nil {
+	if err := errors.Join(p.startRelay(options), p.startExporter()); err != nil {
 		return err
 	}
 	go func() {
@@ -172,11 +175,11 @@ func (p *Proxy) every(period time.Duration, f func()) {
 
 // removeExpired removes inactive clients and expired half messages.
 func (p *Proxy) removeExpired() {
-	silent := p.clients.removeInactive(time.Now().Add(-ms(p.config.ChannelExpired)))
-	for _, m := range silent {
+	inactive := p.clients.removeInactive(time.Now().Add(-ms(p.config.ChannelExpired)))
+	for _, m := range inactive {
 		p.log.Info("removed inactive client", "client", m.from.clientID)
 	}
-	p.releaseHeld(releaseTimeout, silent...)
+	p.releaseHeld(releaseTimeout, inactive...)
 	p.halfMessages.removeExpired()
 }
 
@@ -221,9 +224,9 @@ func (p *Proxy) close() error {
 	if p.listener != nil {
 		err = p.stopServing()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), relayShutdownTimeout)
-	defer cancel()
-	err = errors.Join(err, p.relay.close(ctx))
+	if p.relay != nil {
+		p.relay.close()
+	}
 	all := p.clients.removeInactive(time.Now().Add(time.Hour))
 	for _, m := range all {
 		maps.DeleteFunc(m.held, func(_ heldKey, one *heldMessage) bool { return one.neverRenewed() })

@@ -298,7 +298,8 @@ func (p *Proxy) filterPopped(q *popRequest, messages []poppedMessage) []poppedMe
 		}
 		p.spawn(func() {
 			if err := remove(context.Background()); err != nil {
-				p.log.Warn("filtered message could not be acknowledged and will be redelivered", "topic", q.Topic, "group", q.ConsumerGroup, "err", err)
+				p.log.Warn("filtered message could not be acknowledged and will be redelivered",
+					"topic", q.Topic, "group", q.ConsumerGroup, "err", err)
 			}
 		})
 		return true

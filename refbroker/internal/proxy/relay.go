@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -64,17 +63,18 @@ const (
 	clientResponseTimeout = 5 * time.Minute
 )
 
-// startRelay serves remoting clients. clientTLS and credentials are for the connections to brokers. Without
+// startRelay serves remoting clients. upstream is for the connections to brokers. Without
 // credentials, requests are forwarded with the client's signature.
-func (p *Proxy) startRelay(clientTLS *tls.Config, credentials *protocol.Credentials) error {
+func (p *Proxy) startRelay(upstream remoting.ClientOptions) error {
 	if p.config.RemotingListenPort < 0 {
 		return nil
 	}
-	options := remoting.ServerOptions{Hooks: p.config.Hooks, Log: p.log, TLS: p.transport.mode, TLSConfig: p.transport.config.Clone(), Budget: p.budget}
+	options := remoting.ServerOptions{Hooks: p.config.Hooks, Log: p.log, Budget: p.budget}
+	options.TLS, options.TLSConfig = p.transport.mode, p.transport.config.Clone()
 	if options.TLSConfig != nil {
 		options.TLSConfig.NextProtos = nil // "h2" is for the gRPC port
 	}
-	upstream := remoting.ClientOptions{Network: p.config.Hooks.Network, Log: p.log, TLS: clientTLS, Credentials: credentials, Budget: p.budget}
+	upstream.Budget = p.budget
 	r := &relay{p: p, server: remoting.NewServer(options), client: remoting.NewClient(upstream)}
 	p.relay = r
 	all := remoting.NewPool("relay", relayWorkers, 10_000)
@@ -136,16 +136,11 @@ func (r *relay) timeout(cmd *protocol.Command) time.Duration {
 // RemotingAddr returns the address for remoting clients, host:port.
 func (p *Proxy) RemotingAddr() string { return p.relay.addr.String() }
 
-func (r *relay) close(ctx context.Context) error {
-	if r == nil {
-		return nil
-	}
-	err := r.server.Shutdown(ctx)
+func (r *relay) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), relayShutdownTimeout)
+	defer cancel()
+	r.server.Shutdown(ctx) //nolint:errcheck // only the timeout; clients repeat their long polls elsewhere
 	r.client.Close()
-	if errors.Is(err, context.DeadlineExceeded) { // clients repeat their long polls elsewhere
-		return nil
-	}
-	return err
 }
 
 func (r *relay) startSession(down *remoting.Conn) {
@@ -377,7 +372,7 @@ func (s *session) send(ctx context.Context, r *remoting.Request) {
 	}
 	if r.Code != protocol.CodeSendBatchMessage && h.Topic != "" {
 		err := s.p.checkType(ctx, h.Topic, typeOf(h.Properties))
-		if rejection := (*statusError)(nil); errors.As(err, &rejection) {
+		if rejection, ok := errors.AsType[*statusError](err); ok {
 			r.Error(protocol.RespMessageIllegal, rejection.message)
 			return
 		}
@@ -399,8 +394,7 @@ func (s *session) lock(ctx context.Context, r *remoting.Request) {
 // a broker of the topic in its body. The broker is chosen at random, as the client would choose it.
 func (s *session) queryAssignment(ctx context.Context, r *remoting.Request) {
 	var body protocol.QueryAssignmentBody
-	if err := protocol.UnmarshalRequest(r.Body, &body); err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(protocol.UnmarshalRequest(r.Body, &body)) {
 		return
 	}
 	rt, err := s.p.routes.get(ctx, body.Topic)
@@ -450,12 +444,11 @@ func (s *session) forwardToAll(ctx context.Context, r *remoting.Request) {
 	s.addSubscribedBrokers(ctx, r)
 	responses, err := s.invokeAll(ctx, r)
 	s.rememberHeartbeat(r)
-	if err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(err) {
 		return
 	}
-	agreed := slices.IndexFunc(responses, func(a *protocol.Command) bool { return a.Status == protocol.RespSuccess })
-	response := responses[max(agreed, 0)]
+	succeeded := slices.IndexFunc(responses, func(a *protocol.Command) bool { return a.Status == protocol.RespSuccess })
+	response := responses[max(succeeded, 0)]
 	// A broker's response fields allow later heartbeats to omit the subscriptions. Another broker that restarts
 	// would then not get them.
 	response.Fields = nil
@@ -485,8 +478,7 @@ func (s *session) invokeAll(ctx context.Context, r *remoting.Request) ([]*protoc
 // one. It is the union over the client's brokers, because a broker that only some members use knows only those.
 func (s *session) consumerList(ctx context.Context, r *remoting.Request) {
 	responses, err := s.invokeAll(ctx, r)
-	if err != nil {
-		r.Error(protocol.RespSystemError, err.Error())
+	if r.FailOn(err) {
 		return
 	}
 	var ids []string
@@ -566,13 +558,11 @@ func (s *session) route(ctx context.Context, r *remoting.Request) {
 	var h protocol.GetRouteInfoRequestHeader
 	_ = h.Decode(r.Fields) // no field is required, and a malformed one counts as absent
 	rt, err := s.p.relayRoute(ctx, h.Topic)
-	var received *protocol.ResponseError
-	switch {
-	case errors.As(err, &received):
-		r.Error(received.Code, received.Remark)
+	if rejection, ok := errors.AsType[*protocol.ResponseError](err); ok {
+		r.Error(rejection.Code, rejection.Remark)
 		return
-	case err != nil:
-		r.Error(protocol.RespSystemError, err.Error())
+	}
+	if r.FailOn(err) {
 		return
 	}
 	s.addKnownBrokers(rt)
@@ -614,15 +604,14 @@ func (s *session) forwardToClient(r *remoting.Request) {
 		r.Ignore()
 		return
 	}
-	gone := func() { r.Error(protocol.RespSystemError, "the client of the proxy does not respond") }
-	err := s.down.Go(&r.Command, clientResponseTimeout, func(response *protocol.Command, err error) {
+	reply := func(response *protocol.Command, err error) {
 		if err != nil {
-			gone()
+			r.Error(protocol.RespSystemError, "the client of the proxy does not respond")
 			return
 		}
 		r.Reply(response)
-	})
-	if err != nil {
-		gone()
+	}
+	if err := s.down.Go(&r.Command, clientResponseTimeout, reply); err != nil {
+		reply(nil, err)
 	}
 }

@@ -305,7 +305,7 @@ func acceptedTypes(kind string) []v2.MessageType {
 
 // appendQueues appends a broker's queues of a topic: first the read-only ones, then the
 // write-only ones, then the others. They are numbered in this order.
-func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, like *v2.MessageQueue) []*v2.MessageQueue {
+func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, template *v2.MessageQueue) []*v2.MessageQueue {
 	reads, writes := min(max(q.ReadQueueNums, 0), maxQueues), min(max(q.WriteQueueNums, 0), maxQueues)
 	counts := map[v2.Permission]int32{}
 	switch permission := permissionOf(q.Perm); permission {
@@ -323,7 +323,7 @@ func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, like *v2.Messag
 	for _, permission := range []v2.Permission{v2.Permission_READ, v2.Permission_WRITE, v2.Permission_READ_WRITE, v2.Permission_NONE} {
 		for range counts[permission] {
 			all = append(all, &v2.MessageQueue{
-				Topic: like.Topic, Id: id, Permission: permission, Broker: like.Broker, AcceptMessageTypes: like.AcceptMessageTypes,
+				Topic: template.Topic, Id: id, Permission: permission, Broker: template.Broker, AcceptMessageTypes: template.AcceptMessageTypes,
 			})
 			id++
 		}
@@ -389,16 +389,14 @@ func (p *Proxy) assignments(ctx context.Context, r *v2.QueryAssignmentRequest) (
 		if q.Perm&protocol.PermRead == 0 || q.ReadQueueNums <= 0 || addr == "" {
 			continue
 		}
-		like := v2.MessageQueue{
-			Topic: r.GetTopic(), Permission: permissionOf(q.Perm),
-			Broker: &v2.Broker{Name: q.BrokerName, Endpoints: p.endpoints(r.GetEndpoints(), addr)},
-		}
+		broker := &v2.Broker{Name: q.BrokerName, Endpoints: p.endpoints(r.GetEndpoints(), addr)}
 		first, end := int32(-1), int32(0)
 		if group.ConsumeMessageOrderly {
 			first, end = 0, min(q.ReadQueueNums, maxQueues)
 		}
 		for id := first; id < end; id++ {
-			all = append(all, &v2.Assignment{MessageQueue: &v2.MessageQueue{Topic: like.Topic, Id: id, Permission: like.Permission, Broker: like.Broker}})
+			queue := &v2.MessageQueue{Topic: r.GetTopic(), Id: id, Permission: permissionOf(q.Perm), Broker: broker}
+			all = append(all, &v2.Assignment{MessageQueue: queue})
 		}
 	}
 	if len(all) == 0 {

@@ -135,7 +135,8 @@ func (p *Proxy) newTransportCredentials() (*transportCredentials, error) {
 		if err != nil {
 			return nil, fmt.Errorf("tlsCertPath %q and tlsKeyPath %q: %w", p.config.TLSCertPath, p.config.TLSKeyPath, err)
 		}
-		f.config = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return cert(), nil }, MinVersion: tls.VersionTLS12}
+		f.config = &tls.Config{MinVersion: tls.VersionTLS12}
+		f.config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return cert(), nil }
 	}
 	f.config.NextProtos = []string{"h2"}
 	return f, nil
@@ -152,19 +153,19 @@ func (authInfo) AuthType() string { return "rocketmq" }
 // ServerHandshake implements credentials.TransportCredentials. When the proxy is closed, so are the connections
 // that have not yet sent the HTTP/2 preface. gRPC would wait for them before it sends GOAWAY to the others.
 func (f *transportCredentials) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	begun := context.AfterFunc(f.running, func() { nc.Close() })
+	prefaceDone := context.AfterFunc(f.running, func() { nc.Close() })
 	account := f.budget.Open(grpcConnCost, func() {
 		f.log.Warn("connection closed", "remote", nc.RemoteAddr(), "err", budget.ErrEvicted)
 		nc.Close() //nolint:errcheck // gRPC sees the error
 	})
 	inner, err := remoting.Unwrap(nc, f.mode, f.config)
 	if err != nil {
-		begun()
+		prefaceDone()
 		account.Close()
 		return nil, nil, err
 	}
 	conn := newMeteredConn(inner, account)
-	return &prefaceConn{conn, prefaceBytes, begun}, authInfo{conn: conn}, nil
+	return &prefaceConn{conn, prefaceBytes, prefaceDone}, authInfo{conn: conn}, nil
 }
 
 // prefaceBytes are the preface of HTTP/2 and the header of the first frame.

@@ -35,35 +35,29 @@ func (p *Proxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 	defer p.clients.detachStream(c.id, commands)
 	go func() { ended <- p.receiveTelemetry(s, &c, commands, responses) }() // ends when this method returns, at the latest
 	for {
+		var next *v2.TelemetryCommand
 		select {
-		case command := <-commands:
-			if err := s.Send(command); err != nil {
-				return err
-			}
-		case response := <-responses:
-			if err := s.Send(response); err != nil {
-				return err
-			}
+		case next = <-commands:
+		case next = <-responses:
 		case err := <-ended:
 			return errors.Join(err, sendQueued(s, commands))
 		case <-p.running.Done():
 			return grpcstatus.Error(codes.Unavailable, errStopping.Error())
+		}
+		if err := s.Send(next); err != nil {
+			return err
 		}
 	}
 }
 
 // sendQueued sends the waiting commands to a client that has stopped sending.
 func sendQueued(s v2.MessagingService_TelemetryServer, commands chan *v2.TelemetryCommand) error {
-	for {
-		select {
-		case command := <-commands:
-			if err := s.Send(command); err != nil {
-				return err
-			}
-		default:
-			return nil
+	for len(commands) > 0 { // there is no other receiver
+		if err := s.Send(<-commands); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 // receiveTelemetry reads what a client sends until the stream ends.

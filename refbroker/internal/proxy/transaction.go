@@ -93,7 +93,9 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 	if err != nil {
 		return statusErrorf(v2.Code_BAD_REQUEST, "the broker of the transaction: %v", err)
 	}
-	end := map[v2.TransactionResolution]int32{v2.TransactionResolution_COMMIT: protocol.SysFlagCommit, v2.TransactionResolution_ROLLBACK: protocol.SysFlagRollback}
+	end := map[v2.TransactionResolution]int32{
+		v2.TransactionResolution_COMMIT: protocol.SysFlagCommit, v2.TransactionResolution_ROLLBACK: protocol.SysFlagRollback,
+	}
 	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
 		Topic: topic, ProducerGroup: topic, TranStateTableOffset: h.queueOffset, CommitLogOffset: h.logOffset,
 		CommitOrRollback: end[r.GetResolution()], FromTransactionCheck: r.GetSource() == v2.TransactionSource_SOURCE_SERVER_CHECK,
@@ -159,7 +161,8 @@ func (p *Proxy) heartbeatProducers(ctx context.Context) {
 				beat.ProducerDataSet = append(beat.ProducerDataSet, protocol.ProducerData{GroupName: topic})
 				p.registered[addr][topic] = true
 			}
-			if err := p.invokeAsProducer(ctx, addr, &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)}); err != nil && ctx.Err() == nil {
+			cmd := &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)}
+			if err := p.invokeAsProducer(ctx, addr, cmd); err != nil && ctx.Err() == nil {
 				p.log.Warn("cannot register at a broker for transaction checks", "broker", addr, "err", err)
 			}
 		}
