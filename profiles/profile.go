@@ -1,6 +1,7 @@
 package profiles
 
 import (
+	"cmp"
 	"embed"
 	"errors"
 	"fmt"
@@ -66,9 +67,7 @@ func (p *Profile) SetReplicas(n int) error {
 
 // expandReplicas returns the nodes for an entry, named NAME-1 and so on.
 func expandReplicas(n NodeSpec, count int) []NodeSpec {
-	if n.Entry == "" {
-		n.Entry = n.Name
-	}
+	n.Entry = cmp.Or(n.Entry, n.Name)
 	all := make([]NodeSpec, count)
 	for i := range all {
 		all[i] = n
@@ -99,11 +98,7 @@ func Load(nameOrFile string) (*Profile, error) {
 	if err != nil {
 		return nil, err
 	}
-	label := file
-	if label == "" {
-		label = nameOrFile + " (library)"
-	}
-	p, err := parse(label, text)
+	p, err := parse(cmp.Or(file, nameOrFile+" (library)"), text)
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,7 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 	}
 	var all []Arrivals
 	o.eachNamed("arrivals", "rates", func(name string, at span, n *node) {
-		if _, found := d.producerAt[name]; !found {
+		if !slices.Contains(d.producerNames(), name) {
 			if !d.incomplete {
 				d.Report(at, path+"."+name, fmt.Sprintf("there is no producer group %s", quote(name)), didYouMean(name, d.producerNames()))
 			}
@@ -56,17 +56,12 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 // isKeyedByProducer reports whether the keys of `arrivals` are names of producer groups, and not
 // keys of the language.
 func (d *decoder) isKeyedByProducer(n *node) bool {
-	for _, e := range n.Entries {
-		if _, found := d.producerAt[e.Key]; found {
-			return true
-		}
+	if slices.ContainsFunc(d.producerNames(), func(name string) bool { return n.Get(name) != nil }) {
+		return true
 	}
-	for _, e := range n.Entries {
-		if nearest(e.Key, keysOf("demand")) != "" {
-			return false
-		}
-	}
-	return len(n.Entries) > 0 && !slices.ContainsFunc(n.Entries, func(e entry) bool { return e.Value.Kind != mapNode })
+	return len(n.Entries) > 0 && !slices.ContainsFunc(n.Entries, func(e entry) bool {
+		return e.Value.Kind != mapNode || nearest(e.Key, keysOf("demand")) != ""
+	})
 }
 
 func (d *decoder) producerNames() []string {
@@ -80,13 +75,12 @@ func (d *decoder) producerNames() []string {
 // assignToSoleProducer gives the arrivals to the producer group. It is an error if there are several.
 func (d *decoder) assignToSoleProducer(n *node, path string, a Arrivals) []Arrivals {
 	names := d.producerNames()
+	for _, name := range names {
+		d.hasArrivals[name] = true // with several, this avoids a second error about unused groups
+	}
 	if len(names) == 1 {
-		d.hasArrivals[names[0]] = true
 		a.Producer = names[0]
 		return []Arrivals{a}
-	}
-	for _, name := range names {
-		d.hasArrivals[name] = true // avoids a second error about unused groups
 	}
 	if len(names) > 1 {
 		d.Report(n.At, path, fmt.Sprintf("there are %d producer groups, so `arrivals` must name the group", len(names)),
@@ -166,7 +160,7 @@ func (d *decoder) readRamp(n *node, path string, length time.Duration) []RatePoi
 // readSteps gives each rate an equal part of the phase.
 func (d *decoder) readSteps(n *node, path string, length time.Duration) []RatePoint {
 	if n.Kind != listNode || len(n.Items) == 0 {
-		d.Report(n.At, path, fmt.Sprintf("`steps` must be a list of rates, found %s", n.Describe()), "for example `steps: [500/s, 1000/s, 2000/s]`")
+		d.reportWrongKind(n, path, "`steps`", "a list of rates", "for example `steps: [500/s, 1000/s, 2000/s]`")
 		return nil
 	}
 	if len(n.Items) > maxPoints {
@@ -189,7 +183,7 @@ func (d *decoder) readSteps(n *node, path string, length time.Duration) []RatePo
 func (d *decoder) readPoints(n *node, path string, length time.Duration) []RatePoint {
 	const hint = "for example `points: [{at: 0s, rate: 100/s}, {at: 10s, rate: 2000/s}]`"
 	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxPoints {
-		d.Report(n.At, path, fmt.Sprintf("`points` must be a list of times and rates, found %s", n.Describe()), hint)
+		d.reportWrongKind(n, path, "`points`", "a list of times and rates", hint)
 		return nil
 	}
 	var points []RatePoint

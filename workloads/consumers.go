@@ -77,10 +77,9 @@ func (d *decoder) readFail(o *object) Fail {
 	if n.Kind == scalarNode {
 		return Fail{Share: d.readQuantity(n, o.pathTo("fail"), "fail", shares, 0, 0, 1), Attempts: 1}
 	}
-	f := d.object(n, o.pathTo("fail"), "`fail`", "failForm")
-	f.required("share", "for example `fail: {share: 1%, attempts: 2}`")
+	f := o.nested("fail", "failForm")
 	out := Fail{Attempts: 1}
-	if v := f.fields["share"]; v != nil && v.Kind != nullNode {
+	if f.required("share", "for example `fail: {share: 1%, attempts: 2}`") != nil {
 		out.Share = f.quantity("share", shares, 0, 0, 1)
 	}
 	if v := f.value("attempts"); v != nil && v.Text == "always" {
@@ -93,35 +92,29 @@ func (d *decoder) readFail(o *object) Fail {
 
 // readEvery reads `{every: 10s, for: 2s}`.
 func (d *decoder) readEvery(o *object, key string) Every {
-	n := o.value(key)
-	if n == nil {
+	if o.value(key) == nil {
 		return Every{}
 	}
 	hint := fmt.Sprintf("for example `%s: {every: 10s, for: 2s}`", key)
-	f := d.object(n, o.pathTo(key), quote(key), "every")
-	f.required("every", hint)
-	f.required("for", hint)
-	e := Every{Period: f.requiredDuration("every", time.Millisecond, maxPhase), For: f.requiredDuration("for", time.Millisecond, maxPhase)}
+	f := o.nested(key, "every")
+	duration := func(key string) time.Duration {
+		if f.required(key, hint) == nil {
+			return 0
+		}
+		return f.duration(key, 0, time.Millisecond, maxPhase)
+	}
+	e := Every{Period: duration("every"), For: duration("for")}
 	if e.Period > 0 && e.For >= e.Period {
 		d.Report(f.fields["for"].At, f.pathTo("for"), fmt.Sprintf("%s is not shorter than the period of %s", quote(f.fields["for"].Text), e.Period), hint)
 	}
 	return e
 }
 
-// requiredDuration reads a duration after a call of required. It returns 0 if the value is missing.
-func (o *object) requiredDuration(key string, minimum, maximum time.Duration) time.Duration {
-	if n := o.fields[key]; n == nil || n.Kind == nullNode {
-		return 0
-	}
-	return o.duration(key, 0, minimum, maximum)
-}
-
 func (d *decoder) readSlow(o *object) Slow {
-	n := o.value("slow")
-	if n == nil {
+	if o.value("slow") == nil {
 		return Slow{}
 	}
-	f := d.object(n, o.pathTo("slow"), "`slow`", "slow")
+	f := o.nested("slow", "slow")
 	return Slow{Members: f.integer("members", 1, 1, maxInstances), Factor: f.quantity("factor", numbers, defaultSlow, 1, 1e6)}
 }
 
@@ -129,9 +122,8 @@ func (d *decoder) readSlow(o *object) Slow {
 func (d *decoder) readConsumedTopic(o *object) string {
 	topic := d.readGroupTopic(o)
 	if topic != "" && !d.hasProducer[topic] && !d.incomplete && !d.hasProducer[""] {
-		n := o.fields["topic"]
 		at := o.at
-		if n != nil {
+		if n := o.fields["topic"]; n != nil {
 			at = n.At
 		}
 		d.Report(at, o.pathTo("topic"), fmt.Sprintf("no producer group writes to topic %s", quote(topic)),
@@ -143,6 +135,7 @@ func (d *decoder) readConsumedTopic(o *object) string {
 // readSQL reads an SQL92 filter. It checks the expression now, because a broker would reject it only during the
 // run, and the group would receive nothing.
 func (d *decoder) readSQL(o *object) string {
+	const hint = "for example `sql: \"region = 'cn' AND amount > 100\"`"
 	text, n := o.text("sql")
 	if n == nil {
 		return ""
@@ -150,12 +143,12 @@ func (d *decoder) readSQL(o *object) string {
 	text = strings.TrimSpace(text)
 	switch message := findUnbalanced(text); {
 	case text == "":
-		o.reject("sql", "`sql` is empty", "for example `sql: \"region = 'cn' AND amount > 100\"`")
+		o.reject("sql", "`sql` is empty", hint)
 	case message != "":
-		d.Report(n.At, o.pathTo("sql"), message, "for example `sql: \"region = 'cn' AND amount > 100\"`")
+		d.Report(n.At, o.pathTo("sql"), message, hint)
 	case d.checkSQL != nil:
 		if err := d.checkSQL(text); err != nil {
-			d.Report(n.At, o.pathTo("sql"), "brokers reject this expression: "+err.Error(), "for example `sql: \"region = 'cn' AND amount > 100\"`")
+			d.Report(n.At, o.pathTo("sql"), "brokers reject this expression: "+err.Error(), hint)
 		}
 	}
 	return text
@@ -220,7 +213,7 @@ func (d *decoder) readSubscription(o *object) string {
 	case listNode:
 		for _, item := range n.Items {
 			if item.Kind != scalarNode {
-				d.Report(item.At, o.pathTo("tags"), fmt.Sprintf("a tag must be a single value, found %s", item.Describe()), "for example `[created, paid]`")
+				d.reportWrongKind(item, o.pathTo("tags"), "a tag", "a single value", "for example `[created, paid]`")
 				continue
 			}
 			check(item.Text, item.At)

@@ -9,19 +9,21 @@ import (
 )
 
 // readVariant reads a value that is either the name of a kind or a mapping with `kind`, and returns the kind
-// and the mapping, if any. The schema has a definition for each kind.
+// and the mapping, which is empty after a name and nil without a value.
+// The schema has a definition for each kind.
 func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 	names := kinds(key)
 	n := o.value(key)
 	if n == nil {
 		return def, nil
 	}
+	empty := d.newObject(n, o.pathTo(key), quote(key))
 	if n.Kind == scalarNode {
-		return o.word(key, def, names...), nil
+		return o.word(key, def, names...), empty
 	}
 	if n.Kind != mapNode {
 		d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s cannot be %s", quote(key), n.Describe()), oneOf(names))
-		return def, nil
+		return def, empty
 	}
 	ending := strings.ToUpper(key[:1]) + key[1:]
 	var all []string
@@ -31,9 +33,7 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 	if k := n.Get("kind"); k != nil && slices.Contains(names, k.Text) {
 		all = keysOf(k.Text + ending)
 	}
-	all = slices.Clone(all)
-	slices.Sort(all)
-	f := d.objectOf(n, o.pathTo(key), quote(key), slices.Compact(all))
+	f := d.objectOf(n, o.pathTo(key), quote(key), slices.Compact(slices.Sorted(slices.Values(all))))
 	if f.required("kind", oneOf(names)) == nil {
 		return def, f
 	}
@@ -45,16 +45,11 @@ func (d *decoder) readContent(o *object, keys Keys) Content {
 	c := Content{Kind: ContentKind(kind)}
 	switch c.Kind {
 	case ContentCompressible:
-		c.Ratio = defaultRatio
-		if f != nil {
-			c.Ratio = f.quantity("ratio", shares, defaultRatio, 0.05, 1)
-		}
+		c.Ratio = f.quantity("ratio", shares, defaultRatio, 0.05, 1)
 	case ContentJSON:
 		c.Template = defaultTemplate
-		if f != nil && f.has("template") {
-			if text, n := f.text("template"); n != nil && d.checkTemplate(text, keys, n, f.pathTo("template")) {
-				c.Template = strings.TrimSpace(text)
-			}
+		if text, n := f.text("template"); n != nil && d.checkTemplate(text, keys, n, f.pathTo("template")) {
+			c.Template = strings.TrimSpace(text)
 		}
 	case ContentFile:
 		d.readFileContent(o, f, &c)
@@ -65,14 +60,9 @@ func (d *decoder) readContent(o *object, keys Keys) Content {
 // readFileContent reads the file from which bodies are taken.
 func (d *decoder) readFileContent(o, f *object, c *Content) {
 	const hint = "for example `content: {kind: file, path: payload.bin}`"
-	if f == nil {
-		d.Report(o.fields["content"].At, o.pathTo("content"), "`file` needs a `path`", hint)
-		return
-	}
-	if f.required("path", hint) == nil {
-		return
-	}
-	if _, n := f.text("path"); n != nil {
+	if n := o.fields["content"]; n.Kind == scalarNode {
+		d.Report(n.At, f.path, "`file` needs a `path`", hint)
+	} else if _, n := f.requiredText("path", hint); n != nil {
 		c.Data = d.readContentFile(f, n)
 		c.Path = n.Text // as it is in the merged text
 	}
@@ -110,7 +100,8 @@ func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bo
 	if d.ErrorCount() > before {
 		return false
 	}
-	filled := strings.NewReplacer(FieldKey, keys.Prefix+"1", FieldSequence, "1", FieldProducer, "1", FieldStep, "step").Replace(strings.TrimSpace(text))
+	example := strings.NewReplacer(FieldKey, keys.Prefix+"1", FieldSequence, "1", FieldProducer, "1", FieldStep, "step")
+	filled := example.Replace(strings.TrimSpace(text))
 	if json.Valid([]byte(filled)) && !strings.HasPrefix(filled, "{") {
 		d.Report(n.At, path, "the template is JSON, but not an object", "for example '"+defaultTemplate+"'")
 		return false

@@ -3,6 +3,7 @@ package workloads
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -21,10 +22,7 @@ var curveLevels = []rune(" ▁▂▃▄▅▆▇█")
 func (p *Plan) Curve(width, height int) string {
 	width, height = min(max(width, 20), 500), min(max(height, 2), 100)
 	mean, high := p.columnRates(width)
-	top := 0.
-	for _, v := range high {
-		top = max(top, v)
-	}
+	top := slices.Max(high)
 	gutter := len(formatRate(top))
 	var b strings.Builder
 	for row := height; row > 0; row-- {
@@ -182,11 +180,8 @@ func (p *Plan) timeAxis(width int) string {
 func (p *Plan) closedLoopNote() string {
 	var names []string
 	for _, ph := range p.Phases {
-		for _, a := range ph.Arrivals {
-			if a.Process == Closed {
-				names = append(names, ph.Name)
-				break
-			}
+		if ph.hasClosedLoop() {
+			names = append(names, ph.Name)
 		}
 	}
 	if len(names) == 0 {

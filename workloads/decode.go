@@ -43,7 +43,6 @@ type decoder struct {
 	topicNames          []string            // declared names, including those of broken sections
 	sentTags            map[string][]string // topic → tags that producers set; nil value: some set none
 	phaseAt             map[string]span
-	producerAt          map[string]span
 	hasArrivals         map[string]bool // producers with arrivals
 	hasProducer         map[string]bool // topics with a producer
 	hasRequests         map[string]bool // topics with a producer of requests
@@ -68,6 +67,11 @@ func (d *decoder) object(n *node, path, what, name string) *object {
 	return d.objectOf(n, path, what, keysOf(name))
 }
 
+// reportWrongKind reports that n, the value of what, is not of the kind that is expected.
+func (d *decoder) reportWrongKind(n *node, path, what, expected, hint string) {
+	d.Report(n.At, path, fmt.Sprintf("%s must be %s, found %s", what, expected, n.Describe()), hint)
+}
+
 // newObject returns an object without keys.
 func (d *decoder) newObject(n *node, path, what string) *object {
 	return &object{d: d, path: path, label: what, at: n.At, fields: map[string]*node{}, keySpans: map[string]span{}}
@@ -80,7 +84,7 @@ func (d *decoder) objectOf(n *node, path, what string, allowed []string) *object
 	}
 	if n.Kind != mapNode {
 		o.malformed = true
-		d.Report(n.At, path, fmt.Sprintf("%s must be a mapping, found %s", what, n.Describe()), "its keys are "+strings.Join(quoteAll(allowed), ", "))
+		d.reportWrongKind(n, path, what, "a mapping", "its keys are "+strings.Join(quoteAll(allowed), ", "))
 		return o
 	}
 	for _, e := range n.Entries {
@@ -113,6 +117,11 @@ func (o *object) pathTo(key string) string {
 	return o.path + "." + key
 }
 
+// nested returns the object under key, whose definition in the schema has the given name. The key must have a value.
+func (o *object) nested(key, name string) *object {
+	return o.d.object(o.fields[key], o.pathTo(key), quote(key), name)
+}
+
 // has reports whether the key was written, with or without a value.
 func (o *object) has(key string) bool { return o.fields[key] != nil }
 
@@ -131,12 +140,17 @@ func (o *object) value(key string) *node {
 // required is like value, but a missing key is an error.
 func (o *object) required(key, hint string) *node {
 	if !o.has(key) {
-		if !o.d.incomplete && !o.malformed {
-			o.d.Report(o.at, o.pathTo(key), fmt.Sprintf("%s has no %s", o.label, quote(key)), hint)
-		}
+		o.reportMissing(o.pathTo(key), fmt.Sprintf("%s has no %s", o.label, quote(key)), hint)
 		return nil
 	}
 	return o.value(key)
+}
+
+// reportMissing reports an error at o about something that it lacks, unless that may be in text that could not be read.
+func (o *object) reportMissing(path, message, hint string) {
+	if !o.d.incomplete && !o.malformed {
+		o.d.Report(o.at, path, message, hint)
+	}
 }
 
 // eachNamed calls f for each entry of a mapping whose keys are names.
@@ -166,6 +180,14 @@ func (o *object) eachNamed(key, noun string, f func(name string, at span, n *nod
 // maxEntries bounds the number of phases, of topics, of groups, of tags and of thresholds.
 const maxEntries = 200
 
+// requiredText is like text, but a missing key is an error.
+func (o *object) requiredText(key, hint string) (string, *node) {
+	if o.required(key, hint) == nil {
+		return "", nil
+	}
+	return o.text(key)
+}
+
 // text returns the scalar under key.
 func (o *object) text(key string) (string, *node) {
 	n := o.value(key)
@@ -173,7 +195,7 @@ func (o *object) text(key string) (string, *node) {
 		return "", nil
 	}
 	if n.Kind != scalarNode {
-		o.d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s must be %s, found %s", quote(key), scalarNode, n.Describe()), "")
+		o.d.reportWrongKind(n, o.pathTo(key), quote(key), "a single value", "")
 		return "", nil
 	}
 	return n.Text, n
@@ -208,7 +230,7 @@ func (o *object) quantity(key string, m measure, def, minimum, maximum float64) 
 // readQuantity reads a scalar as a quantity between minimum and maximum. After an error it returns def.
 func (d *decoder) readQuantity(n *node, path, key string, m measure, def, minimum, maximum float64) float64 {
 	if n.Kind != scalarNode {
-		d.Report(n.At, path, fmt.Sprintf("%s must be %s, found %s", quote(key), m.name, n.Describe()), "for example "+m.example)
+		d.reportWrongKind(n, path, quote(key), m.name, "for example "+m.example)
 		return def
 	}
 	called := m

@@ -12,13 +12,7 @@ import (
 )
 
 // distNames returns the allowed values of `distribution`.
-func distNames() []string {
-	var all []string
-	for _, form := range definition("distribution").at("anyOf").items {
-		all = append(all, resolveRef(form).at("properties", "distribution", "const").text())
-	}
-	return all
-}
+func distNames() []string { return formConstants("distribution", "distribution") }
 
 // readDist reads a single value or a distribution, whose parameters must be between minimum and maximum.
 func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, maximum float64) Dist {
@@ -38,8 +32,7 @@ func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, 
 	}
 	f := d.object(n, o.pathTo(key), fmt.Sprintf("%s (%s)", quote(key), kind), kind+"Distribution")
 	required := func(name string, def float64) float64 {
-		f.required(name, fmt.Sprintf("a %s distribution needs it, for example %s", kind, m.example))
-		if n := f.fields[name]; n == nil || n.Kind == nullNode {
+		if f.required(name, fmt.Sprintf("a %s distribution needs it, for example %s", kind, m.example)) == nil {
 			return def
 		}
 		return f.quantity(name, m, def, minimum, maximum)
@@ -73,10 +66,10 @@ func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) 
 		return nil
 	}
 	var all []Weighted
-	path, sum := f.pathTo("values"), 0.
+	path := f.pathTo("values")
 	switch {
 	case n.Kind == scalarNode || len(n.Entries)+len(n.Items) == 0:
-		d.Report(n.At, path, fmt.Sprintf("`values` must be a mapping from values to shares, found %s", n.Describe()), hint)
+		d.reportWrongKind(n, path, "`values`", "a mapping from values to shares", hint)
 		return nil
 	case len(n.Entries)+len(n.Items) > maxEntries:
 		d.Report(n.At, path, fmt.Sprintf("more than %d values", maxEntries), "")
@@ -89,10 +82,7 @@ func (d *decoder) readEmpirical(f *object, m measure, minimum, maximum float64) 
 		value := d.readQuantity(&node{Kind: scalarNode, At: e.At, Text: e.Key}, path, "values", m, minimum, minimum, maximum)
 		all = append(all, Weighted{value, d.readWeight(e, path, "value")})
 	}
-	for _, w := range all {
-		sum += w.Weight
-	}
-	if sum == 0 {
+	if !slices.ContainsFunc(all, func(w Weighted) bool { return w.Weight > 0 }) {
 		d.Report(n.At, path, "no value has a share", "give at least one a weight above 0")
 	}
 	return all
@@ -117,8 +107,7 @@ func (d *decoder) readDistKind(n *node, path, key string, m measure) string {
 		if e.Value.Kind == scalarNode && slices.Contains(distNames(), e.Value.Text) {
 			return e.Value.Text
 		}
-		at := e.Value.At
-		d.Report(at, path+".distribution", fmt.Sprintf("there is no distribution %s", e.Value.Describe()), didYouMean(e.Value.Text, distNames()))
+		d.Report(e.Value.At, path+".distribution", fmt.Sprintf("there is no distribution %s", e.Value.Describe()), didYouMean(e.Value.Text, distNames()))
 		return ""
 	}
 	for _, t := range distributionKeys {

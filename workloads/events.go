@@ -20,7 +20,7 @@ func (d *decoder) readEvents(o *object, p *Phase) {
 	}
 	const hint = "for example `events: [{at: 5s, members: {fulfilment: 4}}]`"
 	if n.Kind != listNode {
-		d.Report(n.At, o.pathTo("events"), fmt.Sprintf("`events` must be a list, found %s", n.Describe()), hint)
+		d.reportWrongKind(n, o.pathTo("events"), "`events`", "a list", hint)
 		return
 	}
 	if len(n.Items) > maxEntries {
@@ -40,9 +40,7 @@ func (d *decoder) readEvent(n *node, path string, p *Phase) []Event {
 	times := d.readEventTimes(o, path, p)
 	action := o.exclusiveKey(actions...)
 	if action == "" {
-		if !d.incomplete && !o.malformed {
-			d.Report(o.at, path, "the event has no action", oneOf(actions))
-		}
+		o.reportMissing(path, "the event has no action", oneOf(actions))
 		return nil
 	}
 	e, ok := d.readAction(o, action, p)
@@ -80,7 +78,7 @@ func (d *decoder) readAction(o *object, action string, p *Phase) (e Event, ok bo
 func (d *decoder) readMembers(n *node, path string) map[string]int {
 	const hint = "for example `members: {fulfilment: 4}`"
 	if n.Kind != mapNode || len(n.Entries) == 0 {
-		d.Report(n.At, path, fmt.Sprintf("`members` must be a mapping from consumer groups to numbers, found %s", n.Describe()), hint)
+		d.reportWrongKind(n, path, "`members`", "a mapping from consumer groups to numbers", hint)
 		return nil
 	}
 	o := d.newObject(n, path, "`members`")
@@ -129,10 +127,7 @@ func (d *decoder) consumerNames() []string {
 
 // readEventGroup reads the consumer group of an event.
 func (d *decoder) readEventGroup(o *object, hint string) *Consumer {
-	if o.required("group", hint) == nil {
-		return nil
-	}
-	name, n := o.text("group")
+	name, n := o.requiredText("group", hint)
 	if n == nil {
 		return nil
 	}
@@ -144,8 +139,8 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 	o := d.object(n, path, "`rewind`", "rewind")
 	group := d.readEventGroup(o, hint)
 	position := o.exclusiveKey(without(keysOf("rewind"), "group")...)
-	if position == "" && !d.incomplete && !o.malformed {
-		d.Report(o.at, path, "`rewind` has no destination", "one of `to`, `offset`, `back` and `phase`; "+hint)
+	if position == "" {
+		o.reportMissing(path, "`rewind` has no destination", "one of `to`, `offset`, `back` and `phase`; "+hint)
 	}
 	if group == nil || position == "" || o.value(position) == nil {
 		return nil
@@ -161,8 +156,7 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 		to := o.word("to", "first", choices("rewind", "to")...)
 		r.First, r.Last = to == "first", to == "last"
 	case "offset":
-		offset := int64(o.integer("offset", 0, 0, 1<<53))
-		r.Offset = &offset
+		r.Offset = new(int64(o.integer("offset", 0, 0, 1<<53)))
 	case "back":
 		r.Back = d.scaled(o.duration("back", time.Second, time.Millisecond, maxPhase))
 	case "phase":

@@ -38,9 +38,7 @@ func (d *decoder) readFault(n *node, path string) *faults.Fault {
 	o := d.object(n, path, "`fault`", "fault")
 	f := &faults.Fault{Action: faults.Action(o.exclusiveKey(faultActions...))}
 	if f.Action == "" {
-		if !d.incomplete && !o.malformed {
-			d.Report(o.at, path, "`fault` has no action", faultHint)
-		}
+		o.reportMissing(path, "`fault` has no action", faultHint)
 		return nil
 	}
 	f.Target = d.readFaultTarget(o, string(f.Action))

@@ -11,6 +11,7 @@ package workloads
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -114,11 +115,5 @@ func baseName(file string) string {
 		return '-'
 	}, base)
 	name = strings.Trim(name, "-_")
-	if len(name) > 64 {
-		name = name[:64]
-	}
-	if name == "" {
-		return "workload"
-	}
-	return name
+	return cmp.Or(name[:min(len(name), maxName)], "workload")
 }

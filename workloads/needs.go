@@ -34,10 +34,7 @@ type Need struct {
 func (p *Plan) Needs() []Need {
 	var all []Need
 	add := func(wanted bool, f Feature, who string) {
-		for _, n := range all {
-			wanted = wanted && n.Feature != f
-		}
-		if wanted {
+		if wanted && !slices.ContainsFunc(all, func(n Need) bool { return n.Feature == f }) {
 			all = append(all, Need{f, who})
 		}
 	}

@@ -9,18 +9,16 @@ import (
 )
 
 func (d *decoder) readProducers(o *object) {
-	d.sentTags, d.producerAt, d.hasProducer, d.hasRequests = map[string][]string{}, map[string]span{}, map[string]bool{}, map[string]bool{}
+	d.sentTags, d.hasProducer, d.hasRequests = map[string][]string{}, map[string]bool{}, map[string]bool{}
 	o.eachNamed("producers", "producer groups", func(name string, at span, n *node) {
 		path := "producers." + name
 		d.checkName(name, at, path, "a producer group's name", plainName)
 		if slices.Contains(keysOf("demand"), name) {
 			d.Report(at, path, fmt.Sprintf("a producer group cannot be called %s", quote(name)), "the word has a meaning in `arrivals`; choose another")
 		}
-		d.producerAt[name] = at
 		d.plan.Producers = append(d.plan.Producers, d.readProducer(name, path, n))
 	})
 	if n := o.fields["producers"]; n == nil || n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0 {
-		d.producerAt[defaultProducer] = o.at
 		d.plan.Producers = []Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{At: o.at})}
 	}
 }
@@ -119,7 +117,7 @@ func (d *decoder) readDelay(o *object) Delay {
 	if n.Kind == scalarNode {
 		return Delay{Share: 1, After: Dist{Kind: DistFixed, A: d.readQuantity(n, o.pathTo("delay"), "delay", times, minimum, minimum, maximum)}}
 	}
-	f := d.object(n, o.pathTo("delay"), "`delay`", "delayForm")
+	f := o.nested("delay", "delayForm")
 	out := Delay{Share: f.quantity("share", shares, 1, 0, 1)}
 	switch f.exclusiveKey("level", "after") {
 	case "level":
@@ -144,13 +142,13 @@ func (d *decoder) readTransaction(o *object) Transaction {
 		}
 		return Transaction{}
 	}
-	f := d.object(n, o.pathTo("transaction"), "`transaction`", "transactionForm")
+	f := o.nested("transaction", "transactionForm")
 	weight := func(f *object, key string) float64 { return f.quantity(key, shares, 0, 0, 1e6) }
 	t := Transaction{Commit: weight(f, "commit"), Rollback: weight(f, "rollback"), Unknown: weight(f, "unknown")}
 	sum := t.Commit + t.Rollback + t.Unknown
 	if sum == 0 {
-		if !d.incomplete && !f.malformed && !d.HasErrorIn(f.path) {
-			d.Report(f.at, f.path, "no outcome of `transaction` has a share", "for example `transaction: {commit: 90%, rollback: 10%}`")
+		if !d.HasErrorIn(f.path) {
+			f.reportMissing(f.path, "no outcome of `transaction` has a share", "for example `transaction: {commit: 90%, rollback: 10%}`")
 		}
 		return Transaction{}
 	}
@@ -161,12 +159,12 @@ func (d *decoder) readTransaction(o *object) Transaction {
 	if c := f.value("check"); c != nil && t.Unknown == 0 {
 		f.reject("check", "`check` applies to `unknown` transactions, and there are none", "give `unknown` a share, or leave out `check`")
 	} else if c != nil {
-		g := d.object(c, f.pathTo("check"), "`check`", "check")
+		g := f.nested("check", "check")
 		commit, rollback := weight(g, "commit"), weight(g, "rollback")
-		if commit+rollback == 0 && !d.incomplete && !g.malformed && !d.HasErrorIn(g.path) {
-			d.Report(g.at, g.path, "no outcome of `check` has a share", "for example `check: {commit: 50%, rollback: 50%}`")
-		} else if commit+rollback > 0 {
+		if commit+rollback > 0 {
 			t.CheckCommit = commit / (commit + rollback)
+		} else if !d.HasErrorIn(g.path) {
+			g.reportMissing(g.path, "no outcome of `check` has a share", "for example `check: {commit: 50%, rollback: 50%}`")
 		}
 	}
 	return t
@@ -196,29 +194,26 @@ func (d *decoder) readWeighted(n *node, path, what, example string, check func(n
 		}
 		tags = append(tags, Tag{Name: name, Weight: weight})
 	}
-	switch n.Kind {
-	case scalarNode:
-		add(n.Text, n.At, 1)
-	case listNode:
-		if len(n.Items) > maxEntries {
-			break // reported below
-		}
-		for _, item := range n.Items {
-			if item.Kind != scalarNode {
-				d.Report(item.At, path, fmt.Sprintf("a %s must be a single value, found %s", what, item.Describe()), example)
-				continue
-			}
-			add(item.Text, item.At, 1)
-		}
-	case mapNode:
-		if len(n.Entries) > maxEntries {
-			break
-		}
-		for _, e := range n.Entries {
-			add(e.Key, e.At, d.readWeight(e, path, what))
-		}
+	if max(len(n.Items), len(n.Entries)) > maxEntries {
+		d.Report(n.At, path, fmt.Sprintf("more than %d %ss", maxEntries, what), "")
+		return nil
 	}
-	d.checkWeights(tags, n, path, what)
+	if n.Kind == scalarNode {
+		add(n.Text, n.At, 1)
+	}
+	for _, item := range n.Items {
+		if item.Kind != scalarNode {
+			d.reportWrongKind(item, path, "a "+what, "a single value", example)
+			continue
+		}
+		add(item.Text, item.At, 1)
+	}
+	for _, e := range n.Entries {
+		add(e.Key, e.At, d.readWeight(e, path, what))
+	}
+	if len(tags) > 0 && !slices.ContainsFunc(tags, func(t Tag) bool { return t.Weight > 0 }) {
+		d.Report(n.At, path, fmt.Sprintf("no %s has a share", what), "give at least one a weight above 0")
+	}
 	return tags
 }
 
@@ -229,19 +224,6 @@ func (d *decoder) readWeight(e entry, path, what string) float64 {
 		return 1
 	}
 	return d.readQuantity(e.Value, path+"."+e.Key, e.Key, shares, 1, 0, 1e6)
-}
-
-func (d *decoder) checkWeights(tags []Tag, n *node, path, what string) {
-	sum := 0.
-	for _, t := range tags {
-		sum += t.Weight
-	}
-	if len(tags) > 0 && sum == 0 {
-		d.Report(n.At, path, fmt.Sprintf("no %s has a share", what), "give at least one a weight above 0")
-	}
-	if max(len(n.Items), len(n.Entries)) > maxEntries {
-		d.Report(n.At, path, fmt.Sprintf("more than %d %ss", maxEntries, what), "")
-	}
 }
 
 var propertyName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]{0,63}$`)
@@ -264,8 +246,7 @@ func (d *decoder) readProperties(o *object) []Property {
 		return nil
 	}
 	if n.Kind != mapNode {
-		d.Report(n.At, o.pathTo("properties"), fmt.Sprintf("`properties` must be a mapping from names to values, found %s", n.Describe()),
-			"for example `properties: {region: [cn, us]}`")
+		d.reportWrongKind(n, o.pathTo("properties"), "`properties`", "a mapping from names to values", "for example `properties: {region: [cn, us]}`")
 		return nil
 	}
 	if len(n.Entries) > maxProperties {
@@ -314,28 +295,20 @@ func (d *decoder) readKeys(o *object) Keys {
 		return k
 	}
 	k.Prefix = defaultPrefix
-	if f != nil {
-		if prefix, n := f.text("prefix"); n != nil {
-			if !keyPrefix.MatchString(prefix) {
-				d.Report(n.At, f.pathTo("prefix"), fmt.Sprintf("a key cannot begin with %s", quote(prefix)), "use letters, digits and `._:/-`, at most 64")
-			}
-			k.Prefix = prefix
+	if prefix, n := f.text("prefix"); n != nil {
+		if !keyPrefix.MatchString(prefix) {
+			d.Report(n.At, f.pathTo("prefix"), fmt.Sprintf("a key cannot begin with %s", quote(prefix)), "use letters, digits and `._:/-`, at most 64")
 		}
+		k.Prefix = prefix
 	}
 	switch k.Kind {
-	case KeyUniform, KeyZipf:
-		k.Count = defaultKeys
-		if f != nil {
-			k.Count = f.integer("count", defaultKeys, 1, maxKeys)
-		}
+	case KeyUniform:
+		k.Count = f.integer("count", defaultKeys, 1, maxKeys)
+	case KeyZipf:
+		k.Count = f.integer("count", defaultKeys, 1, maxKeys)
+		k.S = f.quantity("exponent", numbers, defaultExponent, 0.01, 10)
 	case KeyFlow:
 		d.readFlow(o, f, &k)
-	}
-	if k.Kind == KeyZipf {
-		k.S = defaultExponent
-		if f != nil {
-			k.S = f.quantity("exponent", numbers, defaultExponent, 0.01, 10)
-		}
 	}
 	return k
 }
@@ -343,8 +316,8 @@ func (d *decoder) readKeys(o *object) Keys {
 // readFlow reads the steps that each key goes through.
 func (d *decoder) readFlow(o, f *object, k *Keys) {
 	const hint = "for example `keys: {kind: flow, steps: [created, paid, shipped, received]}`"
-	if f == nil {
-		d.Report(o.fields["keys"].At, o.pathTo("keys"), "`flow` needs `steps`", hint)
+	if n := o.fields["keys"]; n.Kind == scalarNode {
+		d.Report(n.At, f.path, "`flow` needs `steps`", hint)
 		return
 	}
 	k.Open = f.integer("open", defaultOpen, 1, maxKeys)
@@ -353,13 +326,13 @@ func (d *decoder) readFlow(o, f *object, k *Keys) {
 		return
 	}
 	if n.Kind != listNode || len(n.Items) == 0 || len(n.Items) > maxEntries {
-		d.Report(n.At, f.pathTo("steps"), fmt.Sprintf("`steps` must be a list of names, found %s", n.Describe()), hint)
+		d.reportWrongKind(n, f.pathTo("steps"), "`steps`", "a list of names", hint)
 		return
 	}
 	for _, item := range n.Items {
 		switch {
 		case item.Kind != scalarNode:
-			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("a step must be a single value, found %s", item.Describe()), hint)
+			d.reportWrongKind(item, f.pathTo("steps"), "a step", "a single value", hint)
 		case !tagName.MatchString(item.Text):
 			d.Report(item.At, f.pathTo("steps"), fmt.Sprintf("a step cannot be %s", quote(item.Text)),
 				"it is the tag of its messages: use letters, digits and `._-`, at most 64")

@@ -104,10 +104,12 @@ func keysOf(name string) []string {
 func choices(name, key string) []string { return allowedWords(definition(name).at("properties", key)) }
 
 // kinds lists the values of `kind` in the forms of a definition.
-func kinds(name string) []string {
-	var all []string
+func kinds(name string) []string { return formConstants(name, "kind") }
+
+// formConstants lists the constant values that a key has in the forms of a definition.
+func formConstants(name, key string) (all []string) {
 	for _, form := range definition(name).at("anyOf").items {
-		if kind := resolveRef(form).at("properties", "kind", "const"); kind != nil {
+		if kind := resolveRef(form).at("properties", key, "const"); kind != nil {
 			all = append(all, kind.text())
 		}
 	}

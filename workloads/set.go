@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -123,10 +124,7 @@ func (s *setter) inArrivals(k int) bool {
 
 // expandShorthand turns a shorthand into the mapping it stands for.
 func (s *setter) expandShorthand(n *node, k int) {
-	key := shorthands[s.parts[k-1]]
-	if key == "" {
-		key = "rate"
-	}
+	key := cmp.Or(shorthands[s.parts[k-1]], "rate")
 	old := *n
 	*n = node{Kind: mapNode, At: old.At}
 	if key == "value" {

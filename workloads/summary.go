@@ -15,7 +15,7 @@ import (
 // and volume.
 func (p *Plan) Summary() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s", p.Name)
+	b.WriteString(p.Name)
 	if p.Description != "" {
 		fmt.Fprintf(&b, ": %s", p.Description)
 	}

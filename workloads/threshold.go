@@ -70,7 +70,7 @@ func (d *decoder) readThresholdList(a thresholdList) {
 		return
 	}
 	if n.Kind != listNode {
-		d.Report(n.At, a.path, fmt.Sprintf("`thresholds` must be a list, found %s", n.Describe()), "for example `- rush.send.p99 <= 50ms`")
+		d.reportWrongKind(n, a.path, "`thresholds`", "a list", "for example `- rush.send.p99 <= 50ms`")
 		return
 	}
 	if len(n.Items)+len(d.plan.Thresholds) > maxEntries {
@@ -80,7 +80,7 @@ func (d *decoder) readThresholdList(a thresholdList) {
 	for i, item := range n.Items {
 		path := fmt.Sprintf("%s.%d", a.path, i)
 		if item.Kind != scalarNode {
-			d.Report(item.At, path, fmt.Sprintf("a threshold must be a single line, found %s", item.Describe()), "for example `- rush.send.p99 <= 50ms`")
+			d.reportWrongKind(item, path, "a threshold", "a single line", "for example `- rush.send.p99 <= 50ms`")
 			continue
 		}
 		if item.Broken {
@@ -93,7 +93,7 @@ func (d *decoder) readThresholdList(a thresholdList) {
 	}
 }
 
-// readThreshold reads one line, `[phase.][group.][cutOperation.]metric <= value [per
+// readThreshold reads one line, `[phase.][group.][operation.]metric <= value [per
 // window]` or `fault.gap <= time`. In a phase the line is about that phase.
 func (d *decoder) readThreshold(n *node, path, phase string) (Threshold, bool) {
 	t := Threshold{Text: strings.Join(strings.Fields(n.Text), " "), Phase: phase}
@@ -253,8 +253,7 @@ func (t Threshold) IsWorse(v, than float64) bool {
 	return math.Abs(v-t.Value) > math.Abs(than-t.Value)
 }
 
-// FormatValue formats a measured value in the unit of the threshold. An infinite time means that a backlog was
-// never cleared, or that a gap did not end.
+// FormatValue formats a finite value in the unit of the threshold; judge.FormatValue also handles +Inf.
 func (t Threshold) FormatValue(v float64) string {
 	switch {
 	case t.Unit == "us":
@@ -453,10 +452,7 @@ func (s *subject) checkGroup() bool {
 		return false
 	}
 	if s.isGroup(t.Group) {
-		kind, what := "consumer group", t.Metric
-		if t.Op != "" {
-			what = t.Op
-		}
+		kind, what := "consumer group", cmp.Or(t.Op, t.Metric)
 		if s.isProducerSide() {
 			kind = "producer group"
 		}

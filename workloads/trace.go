@@ -19,15 +19,8 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration) []ti
 	const hint = "for example `trace: {file: arrivals.csv, speed: 10}`"
 	o := d.object(n, path, "`trace`", "trace")
 	speed := o.quantity("speed", numbers, 1, 1e-6, 1e6)
-	if o.required("file", hint) == nil {
-		return nil
-	}
-	_, file := o.text("file")
+	_, file := o.requiredText("file", hint)
 	if file == nil {
-		return nil
-	}
-	reject := func(message, hint string) []time.Duration {
-		d.Report(file.At, o.pathTo("file"), message, hint)
 		return nil
 	}
 	f := d.openData(o, "file", file, hint)
@@ -38,10 +31,10 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration) []ti
 	times, err := readTrace(f, speed, length)
 	switch {
 	case err != nil:
-		return reject(fmt.Sprintf("%s: %s", quote(file.Text), err),
+		d.Report(file.At, o.pathTo("file"), fmt.Sprintf("%s: %s", quote(file.Text), err),
 			"write one time per line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1")
 	case len(times) == 0 && length > 0:
-		return reject(fmt.Sprintf("%s has no arrivals within the phase", quote(file.Text)), "")
+		d.Report(file.At, o.pathTo("file"), fmt.Sprintf("%s has no arrivals within the phase", quote(file.Text)), "")
 	}
 	return times
 }

@@ -47,7 +47,7 @@ type resolver struct {
 func (v *resolver) declare(n *node) {
 	v.at = map[string]span{}
 	if n.Kind != mapNode && n.Kind != nullNode {
-		v.d.Report(n.At, "vars", fmt.Sprintf("`vars` must be a mapping from names to values, found %s", n.Describe()), "for example `vars: {peak: 2000/s}`")
+		v.d.reportWrongKind(n, "vars", "`vars`", "a mapping from names to values", "for example `vars: {peak: 2000/s}`")
 		v.d.incomplete = true
 		return
 	}

@@ -62,7 +62,9 @@ var (
 	tagName    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 	keyPrefix  = regexp.MustCompile(`^[A-Za-z0-9._:/-]{0,64}$`)
 	brokerKey  = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.]{0,127}$`)
-	systemName = regexp.MustCompile(`(?i)^(TBW102|SCHEDULE_TOPIC_XXXX|BenchmarkTest|SELF_TEST_TOPIC|OFFSET_MOVED_EVENT|DefaultCluster|DefaultHeartBeatSyncerTopic|TRANS_CHECK_MAX_TIME_TOPIC|RMQ_SYS_.*|rmq_sys_.*|CID_.*|DEFAULT_CONSUMER|DEFAULT_PRODUCER|TOOLS_CONSUMER|FILTERSRV_CONSUMER|SELF_TEST_C_GROUP|SELF_TEST_P_GROUP|CLIENT_INNER_PRODUCER)$`)
+	systemName = regexp.MustCompile(`(?i)^(TBW102|SCHEDULE_TOPIC_XXXX|BenchmarkTest|SELF_TEST_TOPIC|OFFSET_MOVED_EVENT|` +
+		`DefaultCluster|DefaultHeartBeatSyncerTopic|TRANS_CHECK_MAX_TIME_TOPIC|RMQ_SYS_.*|CID_.*|DEFAULT_CONSUMER|` +
+		`DEFAULT_PRODUCER|TOOLS_CONSUMER|FILTERSRV_CONSUMER|SELF_TEST_C_GROUP|SELF_TEST_P_GROUP|CLIENT_INNER_PRODUCER)$`)
 )
 
 // readWorkload reads the whole tree into d.plan.
@@ -150,8 +152,7 @@ func (d *decoder) readBroker(o *object) {
 		return
 	}
 	if n.Kind != mapNode {
-		d.Report(n.At, "broker", fmt.Sprintf("`broker` must be a mapping from settings to values, found %s", n.Describe()),
-			"for example `broker: {flushDiskType: SYNC_FLUSH}`")
+		d.reportWrongKind(n, "broker", "`broker`", "a mapping from settings to values", "for example `broker: {flushDiskType: SYNC_FLUSH}`")
 		return
 	}
 	for _, e := range n.Entries {

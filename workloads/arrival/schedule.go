@@ -140,7 +140,7 @@ const poissonSigmas = 12
 // multiple of the group's Count, so that producer p still sends the numbers p mod Count.
 func FirstClosed(plan *workloads.Plan, g int) int64 {
 	batch := float64(BatchSize(plan, g))
-	most := 0.
+	bound := 0.
 	for i := range plan.Phases {
 		p := &plan.Phases[i]
 		a := InPhase(plan, g, p)
@@ -148,13 +148,13 @@ func FirstClosed(plan *workloads.Plan, g int) int64 {
 			continue
 		}
 		sends := a.Planned(p.Duration) / batch
-		most += math.Ceil(sends) + 1
+		bound += math.Ceil(sends) + 1
 		if a.Process == workloads.Poisson {
-			most += poissonSigmas * (math.Sqrt(sends) + poissonSigmas)
+			bound += poissonSigmas * (math.Sqrt(sends) + poissonSigmas)
 		}
 	}
 	count := int64(max(1, plan.Producers[g].Count))
-	return (int64(most)/count + 1) * count
+	return (int64(bound)/count + 1) * count
 }
 
 // setRate builds the segments. The first rate also holds before its point, and the last one after it.

@@ -18,7 +18,7 @@ const (
 	syncEvery  = time.Second
 	syncSize   = 4 << 10
 	syncFile   = 16 << 20 // size of the file that is repeatedly overwritten
-	// At most 1/spare of the free space is used.
+	// At most 1/freeSpaceDivisor of the free space is used.
 	freeSpaceDivisor = 4
 )
 

@@ -406,9 +406,8 @@ func (q *queueState) holes(consumedAll bool) iter.Seq2[int64, int64] {
 		end -= maxOvertaking
 	}
 	var between, explained SequenceSet
-	for lowest := range q.received.Ranges() {
+	if lowest := q.lowest(); lowest >= 0 {
 		between.AddRange(lowest, end)
-		break
 	}
 	for _, s := range []*SequenceSet{&q.received, &q.foreign, &q.skipped} {
 		explained.Union(s)

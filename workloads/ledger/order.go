@@ -48,10 +48,9 @@ func (o *keyOrder) check(seq int64, r *driver.Received) bool {
 	inOrder := seq > last.sequence
 	last.n++
 	last.sequence = max(last.sequence, seq)
-	switch {
-	case r.Key != "" && last.n == o.messagesPerKey:
+	if r.Key != "" && last.n == o.messagesPerKey {
 		delete(o.young, key)
-	default:
+	} else {
 		o.young[key] = last
 		o.rotate()
 	}

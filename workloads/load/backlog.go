@@ -37,10 +37,10 @@ func (f *catchUpTracker) observe(i int, now time.Duration, l *results.Ledger, ou
 	lastSecond := l.Acked - f.acked[f.samples%len(f.acked)]
 	f.acked[f.samples%len(f.acked)] = l.Acked
 	f.samples++
-	onTheWay := max(inTransitAllowance, lastSecond)
+	inTransit := max(inTransitAllowance, lastSecond)
 	if i != f.phase {
 		f.phase, f.from, f.receivedAtStart = i, now, l.Received
-		if outstanding >= minBacklog && outstanding > onTheWay {
+		if outstanding >= minBacklog && outstanding > inTransit {
 			f.phases[i] = &results.CatchUp{Backlog: outstanding, Millis: -1}
 		}
 	}
@@ -52,7 +52,7 @@ func (f *catchUpTracker) observe(i int, now time.Duration, l *results.Ledger, ou
 	if d := now - f.from; d > 0 {
 		c.Rate = results.PerSecond(c.Received, d)
 	}
-	if outstanding <= onTheWay {
+	if outstanding <= inTransit {
 		c.Millis = (now - f.from).Milliseconds()
 	}
 }

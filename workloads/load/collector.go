@@ -12,9 +12,7 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
-const (
-	lagTimeout = 2 * time.Second
-)
+const lagTimeout = 2 * time.Second
 
 // collector merges the recorder's stripes into one results.Point per interval, passes that to the sink and to
 // Config.Progress, and owns engine.totals until it ends.

@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -280,10 +281,8 @@ func (e *engine) runActions(ctx context.Context) {
 }
 
 func (e *engine) startDelay() time.Duration {
-	for _, c := range e.plan.Consumers {
-		if c.Members > 1 {
-			return startLead + rebalanceLead
-		}
+	if slices.ContainsFunc(e.plan.Consumers, func(c workloads.Consumer) bool { return c.Members > 1 }) {
+		return startLead + rebalanceLead
 	}
 	return startLead
 }

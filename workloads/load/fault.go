@@ -47,7 +47,8 @@ func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.
 			return results.Message{}, results.Errorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
 		}
 		target, err := e.chooseTarget(ctx, f)
-		for begin := e.elapsed(); err != nil && f.ByRole() && e.elapsed()-begin < failoverReadyTimeout && e.waitUntil(e.elapsed()+faultPollInterval); {
+		deadline := e.elapsed() + failoverReadyTimeout
+		for err != nil && f.ByRole() && e.elapsed() < deadline && e.waitUntil(e.elapsed()+faultPollInterval) {
 			target, err = e.chooseTarget(ctx, f) // there may be no master at the moment
 		}
 		if err != nil {
@@ -165,10 +166,8 @@ func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) resul
 	begin := e.elapsed()
 	for e.elapsed()-begin < failoverReadyTimeout && ctx.Err() == nil {
 		ready, alone := e.faultMonitor.CountInSyncSlaves(ctx, a)
-		if a.InSyncSlaves = ready; ready > 0 || alone {
-			break
-		}
-		if !e.waitUntil(e.elapsed() + faultPollInterval) {
+		a.InSyncSlaves = ready
+		if ready > 0 || alone || !e.waitUntil(e.elapsed()+faultPollInterval) {
 			break
 		}
 	}

@@ -98,6 +98,12 @@ func (g *consumerGroup) start(ctx context.Context) error {
 // describes the change.
 func (g *consumerGroup) setMembers(ctx context.Context, n int) (results.Message, error) {
 	text, joined, err := g.resize(ctx, n)
+	return g.awaitJoined(ctx, text, joined, err)
+}
+
+// awaitJoined completes a membership change, whose result is text and err, by waiting until the new members own
+// their queues. It is not an error if the run ends first.
+func (g *consumerGroup) awaitJoined(ctx context.Context, text results.Message, joined []*member, err error) (results.Message, error) {
 	if err == nil {
 		err = awaitReady(ctx, joined)
 	}
@@ -232,13 +238,16 @@ func (g *consumerGroup) leave(m *member) error {
 // awaitReady waits until members own their queues. During the load a broker may be down, and clients then take
 // up to a minute to find the new master.
 func awaitReady(ctx context.Context, members []*member) error {
-	limit := readyTimeout
-	if len(members) > 0 && (members[0].g.spec.Mode == workloads.Orderly || !members[0].g.e.start.IsZero()) {
+	if len(members) == 0 {
+		return nil
+	}
+	g, limit := members[0].g, readyTimeout
+	if g.spec.Mode == workloads.Orderly || !g.e.start.IsZero() {
 		limit = slowReadyTimeout
 	}
 	var rejected <-chan struct{} // nil during the load, when a fault may cause temporary rejections
-	if len(members) > 0 && members[0].g.e.start.IsZero() {
-		rejected = members[0].g.e.clientErrors.persistent
+	if g.e.start.IsZero() {
+		rejected = g.e.clientErrors.persistent
 	}
 	timeout := time.NewTimer(limit)
 	defer timeout.Stop()
@@ -272,9 +281,8 @@ func (g *consumerGroup) churn(ctx context.Context) {
 	every := g.spec.Churn
 	for k, at := 0, g.e.measuredFrom()+g.firstChurn; at < g.e.loadEnd() && g.e.waitUntil(at); k, at = k+1, at+every.Period {
 		if k%g.e.shards() == g.e.cfg.Shard.Index {
-			doing.Go(func() {
-				g.e.runEvent(at, results.Event{What: "churn", Group: g.spec.Name}, func() (results.Message, error) { return g.replace(ctx, every.For) })
-			})
+			replace := func() (results.Message, error) { return g.replace(ctx, every.For) }
+			doing.Go(func() { g.e.runEvent(at, results.Event{What: "churn", Group: g.spec.Name}, replace) })
 			continue
 		}
 		g.expectRedelivery()
@@ -287,19 +295,13 @@ func (g *consumerGroup) churn(ctx context.Context) {
 
 // replace is replaceOldest, followed by the wait for the new member's queues.
 func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (results.Message, error) {
-	text, n, err := g.replaceOldest(ctx, d)
-	if err == nil && n != nil {
-		err = awaitReady(ctx, []*member{n})
-	}
-	if err != nil && isClosed(g.e.stopLoad) {
-		return text.And(results.Msg("members.unassigned", "the run ended before the new members had queues")), nil
-	}
-	return text, err
+	text, joined, err := g.replaceOldest(ctx, d)
+	return g.awaitJoined(ctx, text, joined, err)
 }
 
 // replaceOldest closes the oldest member and starts another after d. joined is nil if the group was resized
 // meanwhile and needs no replacement.
-func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text results.Message, joined *member, err error) {
+func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text results.Message, joined []*member, err error) {
 	m, left := g.removeOldest()
 	if m == nil {
 		return results.Msg("churn.empty", "there was no member to leave"), nil, nil
@@ -318,7 +320,7 @@ func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (tex
 		return results.Msg("churn.left", "%s left", m.name), nil, err
 	}
 	return results.Msg("churn.replaced", "%s left, and %s joined %s later", m.name, n.name, d).
-		And(g.describeCommitFailure(m, left)), n, nil
+		And(g.describeCommitFailure(m, left)), []*member{n}, nil
 }
 
 // removeOldest closes the oldest member and returns it, nil if there is none. After an error the

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"slices"
 	"time"
 
 	"rmqbench/workloads/arrival"
@@ -70,15 +71,10 @@ func (p *pacer) run() {
 // canShareBody reports whether body and key are no longer needed once Send returns. All messages can then use
 // one array, which stays in the CPU cache.
 func (p *pacer) canShareBody() bool {
-	if p.batch > 1 || p.sequencer != nil {
-		return false
-	}
-	for _, i := range p.instances {
-		if _, copies := i.producer.(driver.Copier); !copies {
-			return false
-		}
-	}
-	return true
+	return p.batch == 1 && p.sequencer == nil && !slices.ContainsFunc(p.instances, func(i *producerInstance) bool {
+		_, copies := i.producer.(driver.Copier)
+		return !copies
+	})
 }
 
 // awaitDue flushes and then waits until the time at of the run. It returns false if the run has stopped.

@@ -124,10 +124,7 @@ func (e *engine) awaitTarget(ctx context.Context) error {
 	defer cancel()
 	for {
 		err := e.admin.pinger.Ping(ctx)
-		if !errors.Is(err, driver.ErrNoBroker) {
-			return err
-		}
-		if !sleep(setupPollInterval, ctx.Done()) {
+		if !errors.Is(err, driver.ErrNoBroker) || !sleep(setupPollInterval, ctx.Done()) {
 			return err
 		}
 	}
@@ -193,15 +190,15 @@ func (e *engine) awaitReplicas(ctx context.Context) error {
 // awaitTopics returns when the replica at addr has the run's topics, or turns out to be down.
 func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Time) error {
 	e.log.Info("waiting for a replica to copy the topics", "address", addr)
-	for unanswered := 0; ; {
+	for failures := 0; ; {
 		has, err := e.faultMonitor.HasTopics(ctx, addr)
-		if unanswered++; err == nil {
-			unanswered = 0
+		if failures++; err == nil {
+			failures = 0
 		}
 		switch {
 		case has:
 			return nil
-		case unanswered == maxFailedQueries:
+		case failures == maxFailedQueries:
 			e.log.Warn("not waiting for a replica that does not respond", "address", addr, "error", err)
 			return nil
 		case e.clock.Now().After(deadline):

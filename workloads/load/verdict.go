@@ -6,6 +6,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/arrival"
@@ -340,10 +341,5 @@ func shareOfLimit(rate, limit float64) float64 {
 }
 
 func (e *engine) isLocalTarget() bool {
-	for _, n := range e.nodes() {
-		if n.PID > 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(e.nodes(), func(n profiles.Node) bool { return n.PID > 0 })
 }

@@ -41,9 +41,9 @@ const maxPooledBody = 16 << 10
 
 // randomPool is larger than deflate's window.
 var randomPool = sync.OnceValue(func() []byte {
-	store, s := make([]byte, 64<<10), random.NewStream(random.PurposePadding)
-	fillRandom(store, &s)
-	return store
+	pool, s := make([]byte, 64<<10), random.NewStream(random.PurposePadding)
+	fillRandom(pool, &s)
+	return pool
 })
 
 // copyCyclic fills b with data from a random position on, wrapping around at its end.
@@ -105,7 +105,7 @@ const (
 	costRun      = 3.0 // the zeros of one chunk
 	costFixed    = 1.055
 	costCodes    = 75     // the table of dynamic codes
-	costOwn      = 1.0125 // a random byte with dynamic codes; costFixed with fixed ones
+	costDynamic  = 1.0125 // a random byte with dynamic codes; costFixed with fixed ones
 )
 
 // randomBytesFor returns how many bytes after the identity must be random, so that a body of
@@ -116,7 +116,7 @@ func randomBytesFor(size int, ratio float64) int {
 		return max(0, rest)
 	}
 	left := ratio*float64(size) - costIdentity - costWrap - costRun*float64((rest+chunk-1)/chunk)
-	n := max(left/costFixed, (left-costCodes)/costOwn)
+	n := max(left/costFixed, (left-costCodes)/costDynamic)
 	return int(min(max(n, 0), float64(rest)))
 }
 
@@ -193,17 +193,17 @@ func (t *template) append(b []byte, of *placeholders, size int, s *random.Stream
 			b = append(b, of.step...)
 		}
 	}
-	const open, shut = `,"pad":"`, `"}`
+	const prefix, suffix = `,"pad":"`, `"}`
 	rest := size - (len(b) - start)
-	if rest < len(open)+len(shut) {
+	if rest < len(prefix)+len(suffix) {
 		for ; rest > 1; rest-- {
 			b = append(b, ' ')
 		}
 		return append(b, '}')
 	}
-	b = append(b, open...)
-	b = t.pad(b, rest-len(open)-len(shut), s)
-	return append(b, shut...)
+	b = append(b, prefix...)
+	b = t.pad(b, rest-len(prefix)-len(suffix), s)
+	return append(b, suffix...)
 }
 
 // pad appends n random letters.

@@ -41,13 +41,13 @@ func (d *Dist) Sample(s *Stream) float64 {
 
 // UpperBound returns the maximum sample or, for an unbounded distribution, the value that one in 10⁹ samples exceeds.
 func (d *Dist) UpperBound() float64 {
-	const greater = 1e-9
+	const tailShare = 1e-9
 	v := max(d.A, d.B)
 	switch d.Kind {
 	case workloads.DistExponential:
-		v = d.Min - d.A*math.Log(greater)
+		v = d.Min - d.A*math.Log(tailShare)
 	case workloads.DistLogNormal:
-		v = math.Exp(d.mu + d.B*math.Sqrt2*math.Erfinv(1-2*greater))
+		v = math.Exp(d.mu + d.B*math.Sqrt2*math.Erfinv(1-2*tailShare))
 	case workloads.DistEmpirical:
 		for _, one := range d.Values {
 			v = max(v, one.Value)

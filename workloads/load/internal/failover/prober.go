@@ -2,6 +2,8 @@ package failover
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -117,10 +119,7 @@ func (l *prober) probeSends(ctx context.Context) {
 		l.obs.recordNoMaster(now, now)
 	}
 	l.mu.Lock()
-	var all []string
-	for addr := range l.inFlight {
-		all = append(all, addr)
-	}
+	all := slices.Collect(maps.Keys(l.inFlight))
 	l.mu.Unlock()
 	for _, addr := range all {
 		if addr != "" {

@@ -43,7 +43,7 @@ func NewRejections(p driver.Protocol) *Rejections {
 }
 
 type rejection struct {
-	label       string // in Point.Refusals
+	label       string // in results.Point.Rejections
 	count       int64
 	interval    int64 // part of count since the last Take
 	first, last time.Duration

@@ -10,6 +10,7 @@ import (
 // Measure is one kind of time that is recorded.
 type Measure uint8
 
+// The measures. A latency counts from the intended time, a service time from the call of the driver.
 const (
 	SendLatency Measure = iota
 	SendService
@@ -23,6 +24,7 @@ const (
 	numMeasures
 )
 
+// LogNames has the name of the interval log of each Measure.
 var LogNames = [numMeasures]string{
 	results.LogSend, results.LogSendService, results.LogSendError, results.LogReply, results.LogReplyService,
 	results.LogReceive, results.LogDelivery, results.LogEarly, results.LogLateness,
