@@ -137,7 +137,8 @@ func (d *decoder) checkProfile(root *yamlNode) {
 		failIf(n.Address == "", "node %s: an external profile starts no nodes: "+
 			"give the address of a running one, or set kind to go or java", n.Name)
 		// A fault could be injected into the wrong one of two nodes with the same address.
-		failIf(n.Address != "" && nodeAt[n.Address] != "", "nodes %s and %s have the same address, %s", nodeAt[n.Address], n.Name, n.Address)
+		failIf(n.Address != "" && nodeAt[n.Address] != "", "nodes %s and %s have the same address, %s", nodeAt[n.Address],
+			n.Name, n.Address)
 		nodeAt[n.Address] = n.Name
 		failIf(n.Heap != "" || n.Kind != "" || n.Entry != "" || len(n.Settings) > 0,
 			"node %s: in an external profile a node has only a name, a role, an address and commands", n.Name)

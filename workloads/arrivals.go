@@ -33,7 +33,8 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 	o.eachNamed("arrivals", "rates", func(name string, at span, n *node) {
 		if !slices.Contains(d.producerNames(), name) {
 			if !d.incomplete {
-				d.Report(at, path+"."+name, fmt.Sprintf("there is no producer group %s", quote(name)), didYouMean(name, d.producerNames()))
+				d.Report(at, path+"."+name, fmt.Sprintf("there is no producer group %s", quote(name)),
+					didYouMean(name, d.producerNames()))
 			}
 			if near := nearest(name, d.producerNames()); near != "" {
 				d.hasArrivals[near] = true
@@ -141,7 +142,8 @@ func (d *decoder) readArrivalForm(o *object, form string, n *node, a *Arrivals, 
 func (d *decoder) readRate(n *node, path, key string) float64 {
 	v := d.readQuantity(n, path, key, rates, 0, 0, maxRate) * d.intensity
 	if v > maxRate {
-		d.Report(n.At, path, fmt.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.intensity, formatRate(v), formatRate(maxRate)), "")
+		d.Report(n.At, path, fmt.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.intensity, formatRate(v),
+			formatRate(maxRate)), "")
 	}
 	return v
 }
@@ -195,10 +197,12 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []RateP
 		}
 		p := RatePoint{At: d.readPhaseTime(o, "at"), PerSecond: d.readRate(rate, o.pathTo("rate"), "rate")}
 		if length > 0 && p.At > length {
-			d.Report(at.At, o.pathTo("at"), fmt.Sprintf("%s is after the end of the phase (%s)", quote(at.Text), d.unscaled(length)), "")
+			d.Report(at.At, o.pathTo("at"),
+				fmt.Sprintf("%s is after the end of the phase (%s)", quote(at.Text), d.unscaled(length)), "")
 		}
 		if len(points) > 0 && p.At < points[len(points)-1].At {
-			d.Report(at.At, o.pathTo("at"), fmt.Sprintf("%s is before the point above it", quote(at.Text)), "write the points in the order of their times")
+			d.Report(at.At, o.pathTo("at"), fmt.Sprintf("%s is before the point above it", quote(at.Text)),
+				"write the points in the order of their times")
 		}
 		points = append(points, p)
 	}
@@ -289,7 +293,8 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []RateP
 	width := d.scaled(o.duration("for", time.Millisecond, time.Millisecond, maxPhase))
 	switch {
 	case width >= period:
-		d.Report(duration.At, o.pathTo("for"), fmt.Sprintf("%s is not shorter than the period of %s", quote(duration.Text), d.unscaled(period)), hint)
+		d.Report(duration.At, o.pathTo("for"),
+			fmt.Sprintf("%s is not shorter than the period of %s", quote(duration.Text), d.unscaled(period)), hint)
 		return nil
 	case length/period > maxSegments/4:
 		d.Report(every.At, o.pathTo("every"), fmt.Sprintf("the phase has more than %s bursts", formatCount(maxSegments/4)),
@@ -347,7 +352,8 @@ func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoi
 		d.Report(high.At, o.pathTo("high"), "`low` is greater than `high`", hint)
 	case length.Seconds()/w.day*segmentsPerDay > maxSegments:
 		d.Report(o.fields["day"].At, o.pathTo("day"),
-			fmt.Sprintf("the phase has more than %s days", formatCount(maxSegments/segmentsPerDay)), "make the day longer, or the phase shorter")
+			fmt.Sprintf("the phase has more than %s days", formatCount(maxSegments/segmentsPerDay)),
+			"make the day longer, or the phase shorter")
 	default:
 		return w.points(length)
 	}

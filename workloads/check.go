@@ -88,13 +88,15 @@ func (d *decoder) checkLoad(root *node) {
 func (d *decoder) checkGroups(root *node) {
 	for _, c := range d.plan.Consumers {
 		if c.Members == 0 && !d.everJoins(c.Name) {
-			d.Report(spanOf(root, "consumers", c.Name), "consumers."+c.Name, fmt.Sprintf("consumer group %s never has a member", quote(c.Name)),
+			d.Report(spanOf(root, "consumers", c.Name), "consumers."+c.Name,
+				fmt.Sprintf("consumer group %s never has a member", quote(c.Name)),
 				"give it `members`, or a phase with `members: {"+c.Name+": 1}`")
 		}
 	}
 	for _, p := range d.plan.Producers {
 		at, path := spanOf(root, "producers", p.Name), "producers."+p.Name
-		if p.Request && !slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == p.Topic && c.Reply.Kind != "" }) {
+		replies := func(c Consumer) bool { return c.Topic == p.Topic && c.Reply.Kind != "" }
+		if p.Request && !slices.ContainsFunc(d.plan.Consumers, replies) {
 			d.Report(at, path, fmt.Sprintf("no consumer group replies to the requests of producer group %s", quote(p.Name)),
 				"give a consumer group of topic "+quote(p.Topic)+" a `reply`, for example `reply: 128B`")
 		}
@@ -107,8 +109,9 @@ func (d *decoder) checkConcurrency(p Producer, at span, path string) {
 	for _, ph := range d.plan.Phases {
 		for _, a := range ph.Arrivals {
 			if a.Producer == p.Name && a.Concurrency > p.Count*p.MaxInFlight {
-				d.Report(at, path, fmt.Sprintf("phase %s needs %s senders, but producer group %s allows only %s in flight", quote(ph.Name),
-					formatCount(float64(a.Concurrency)), quote(p.Name), formatCount(float64(p.Count*p.MaxInFlight))),
+				d.Report(at, path,
+					fmt.Sprintf("phase %s needs %s senders, but producer group %s allows only %s in flight", quote(ph.Name),
+						formatCount(float64(a.Concurrency)), quote(p.Name), formatCount(float64(p.Count*p.MaxInFlight))),
 					"raise `count` or `maxInFlight`, or lower `closedLoop`")
 				return
 			}
@@ -168,9 +171,11 @@ func (f planFeatures) explainMissing(t Threshold) (message, hint string) {
 		return fmt.Sprintf("%s needs transactions, and no producer group has any", quote(t.Metric)),
 			"write `transaction: {commit: 90%, rollback: 10%}` in a producer group, or leave out the threshold"
 	case !f.requests && in("reply"):
-		return "`reply` needs requests, and no producer group sends any", "write `request: true` in a producer group, or leave out the threshold"
+		return "`reply` needs requests, and no producer group sends any",
+			"write `request: true` in a producer group, or leave out the threshold"
 	case !f.rewinds && in("replayed", "notReplayed"):
-		return fmt.Sprintf("%s needs a rewind, and no phase has one", quote(t.Metric)), "add one to the `events` of a phase, or leave out the threshold"
+		return fmt.Sprintf("%s needs a rewind, and no phase has one", quote(t.Metric)),
+			"add one to the `events` of a phase, or leave out the threshold"
 	}
 	return "", ""
 }
@@ -193,7 +198,8 @@ func (d *decoder) explainUnmeasurable(t Threshold) (message, hint string) {
 	}
 	for _, p := range d.plan.Phases {
 		if p.Name == t.Phase && p.Warmup {
-			return fmt.Sprintf("%s is a warm-up phase, which thresholds do not apply to", quote(t.Phase)), "name another phase; " + oneOf(d.measuredPhases())
+			return fmt.Sprintf("%s is a warm-up phase, which thresholds do not apply to", quote(t.Phase)),
+				"name another phase; " + oneOf(d.measuredPhases())
 		}
 	}
 	if planned, _, known := d.plannedSamples(t); t.Op != "" && known && planned == 0 {
@@ -237,7 +243,8 @@ func (d *decoder) explainNoSamples(t Threshold) (message, hint string) {
 			return fmt.Sprintf("no message of group %s is sent in %s, so %s has no value there", quote(t.Group), t.describeScope(),
 				quote(t.Metric)), "name another phase or group"
 		}
-		return fmt.Sprintf("nothing is sent in %s, so %s has no value there", t.describeScope(), quote(t.Metric)), oneOf(d.measuredPhases())
+		return fmt.Sprintf("nothing is sent in %s, so %s has no value there", t.describeScope(), quote(t.Metric)),
+			oneOf(d.measuredPhases())
 	}
 	kind, op := "requests", "reply"
 	if t.Op == "receive" {

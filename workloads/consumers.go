@@ -58,7 +58,8 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 	case c.Broadcast && o.has("fail"):
 		o.reject("fail", "`broadcast` and `fail` exclude each other: a broadcast message that fails is not delivered again", either)
 	case c.Broadcast && o.has("churn"):
-		o.reject("churn", "`broadcast` and `churn` exclude each other: broadcast offsets are local, so what an absent member misses is not known", either)
+		o.reject("churn", "`broadcast` and `churn` exclude each other: broadcast offsets are local, "+
+			"so what an absent member misses is not known", either)
 	case c.Mode == Pull && o.has("fail"):
 		o.reject("fail", "`mode: pull` and `fail` exclude each other: a pull consumer does not send failed messages back for a retry",
 			"use `mode: push`, or leave out `fail`")
@@ -105,7 +106,8 @@ func (d *decoder) readEvery(o *object, key string) Every {
 	}
 	e := Every{Period: duration("every"), For: duration("for")}
 	if e.Period > 0 && e.For >= e.Period {
-		d.Report(f.fields["for"].At, f.pathTo("for"), fmt.Sprintf("%s is not shorter than the period of %s", quote(f.fields["for"].Text), e.Period), hint)
+		d.Report(f.fields["for"].At, f.pathTo("for"),
+			fmt.Sprintf("%s is not shorter than the period of %s", quote(f.fields["for"].Text), e.Period), hint)
 	}
 	return e
 }
@@ -202,7 +204,8 @@ func (d *decoder) readSubscription(o *object) string {
 		}
 		sent, known := d.sentTags[topic]
 		if name != "*" && known && !d.incomplete && !slices.Contains(sent, name) {
-			d.Report(at, o.pathTo("tags"), fmt.Sprintf("no producer group of topic %s sets the tag %s", quote(topic), quote(name)), tagHint(name, sent))
+			d.Report(at, o.pathTo("tags"),
+				fmt.Sprintf("no producer group of topic %s sets the tag %s", quote(topic), quote(name)), tagHint(name, sent))
 		}
 	}
 	switch n.Kind {
@@ -219,7 +222,8 @@ func (d *decoder) readSubscription(o *object) string {
 			check(item.Text, item.At)
 		}
 	case mapNode:
-		d.Report(n.At, o.pathTo("tags"), "`tags` of a consumer group is a list, not a mapping", "for example `[created, paid]`, or `\"*\"` for all")
+		d.Report(n.At, o.pathTo("tags"), "`tags` of a consumer group is a list, not a mapping",
+			"for example `[created, paid]`, or `\"*\"` for all")
 	}
 	if len(names) == 0 || slices.Contains(names, "*") {
 		return "*"

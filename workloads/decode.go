@@ -278,7 +278,8 @@ func (o *object) exclusiveKey(keys ...string) string {
 		}
 	}
 	if len(found) > 1 {
-		o.d.Report(o.keySpans[found[1]], o.pathTo(found[1]), fmt.Sprintf("%s exclude each other", strings.Join(quoteAll(found), " and ")), "keep one")
+		o.d.Report(o.keySpans[found[1]], o.pathTo(found[1]),
+			fmt.Sprintf("%s exclude each other", strings.Join(quoteAll(found), " and ")), "keep one")
 	}
 	if len(found) == 0 {
 		return ""

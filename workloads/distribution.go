@@ -23,7 +23,8 @@ func (d *decoder) readDist(o *object, key string, m measure, def Dist, minimum, 
 	case n.Kind == scalarNode:
 		return Dist{Kind: DistFixed, A: d.readQuantity(n, o.pathTo(key), key, m, def.A, minimum, maximum)}
 	case n.Kind != mapNode:
-		d.Report(n.At, o.pathTo(key), fmt.Sprintf("%s must be %s or a distribution, found %s", quote(key), m.name, n.Describe()), distHint(m))
+		d.Report(n.At, o.pathTo(key),
+			fmt.Sprintf("%s must be %s or a distribution, found %s", quote(key), m.name, n.Describe()), distHint(m))
 		return def
 	}
 	kind := d.readDistKind(n, o.pathTo(key), key, m)
@@ -107,7 +108,8 @@ func (d *decoder) readDistKind(n *node, path, key string, m measure) string {
 		if e.Value.Kind == scalarNode && slices.Contains(distNames(), e.Value.Text) {
 			return e.Value.Text
 		}
-		d.Report(e.Value.At, path+".distribution", fmt.Sprintf("there is no distribution %s", e.Value.Describe()), didYouMean(e.Value.Text, distNames()))
+		d.Report(e.Value.At, path+".distribution", fmt.Sprintf("there is no distribution %s", e.Value.Describe()),
+			didYouMean(e.Value.Text, distNames()))
 		return ""
 	}
 	for _, t := range distributionKeys {

@@ -90,7 +90,8 @@ func (d *decoder) readMembers(n *node, path string) map[string]int {
 		}
 		o.fields[e.Key], o.keySpans[e.Key] = e.Value, e.At
 		if group.Broadcast {
-			o.reject(e.Key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets locally, and their number cannot change", quote(e.Key)), "set `members` only in the group itself")
+			o.reject(e.Key, fmt.Sprintf("consumer group %s is broadcast: its members keep their offsets locally, "+
+				"and their number cannot change", quote(e.Key)), "set `members` only in the group itself")
 			continue
 		}
 		all[e.Key] = o.integer(e.Key, 1, 0, maxInstances)

@@ -73,7 +73,8 @@ func (d *decoder) readFaultTarget(o *object, key string) string {
 func (d *decoder) readLink(o *object, f *faults.Fault) {
 	for _, key := range []string{"from", "way"} {
 		if o.has(key) && f.Action.Kind() != faults.Link {
-			o.reject(key, fmt.Sprintf("%s applies to network faults, not to `%s`", quote(key), f.Action), "it applies to `partition`, `delay` and `loss`")
+			o.reject(key, fmt.Sprintf("%s applies to network faults, not to `%s`", quote(key), f.Action),
+				"it applies to `partition`, `delay` and `loss`")
 			return
 		}
 	}

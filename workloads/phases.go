@@ -31,13 +31,15 @@ func (d *decoder) readPhases(o *object) {
 		path := "phases." + name
 		d.checkName(name, at, path, "a phase's name", phaseName)
 		if name == "send" || name == "receive" {
-			d.Report(at, path, fmt.Sprintf("a phase cannot be called %s", quote(name)), "the word has a meaning in thresholds; choose another")
+			d.Report(at, path, fmt.Sprintf("a phase cannot be called %s", quote(name)),
+				"the word has a meaning in thresholds; choose another")
 		}
 		d.phaseAt[name] = at
 		d.plan.Phases = append(d.plan.Phases, d.readPhase(name, path, n))
 	})
 	if n := o.fields["phases"]; !d.incomplete && (n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0) {
-		d.Report(o.keySpans["phases"], "phases", "there are no phases", "for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`")
+		d.Report(o.keySpans["phases"], "phases", "there are no phases",
+			"for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`")
 	}
 	d.checkPhaseOrder()
 	d.addDrain()
@@ -94,7 +96,8 @@ func (d *decoder) checkPhaseOrder() {
 // at the end would count as lost, and active faults would end early.
 func (d *decoder) addDrain() {
 	n := len(d.plan.Phases)
-	if n == 0 || len(d.plan.Consumers)+len(d.plan.Faults()) == 0 || slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Drain }) {
+	if n == 0 || len(d.plan.Consumers)+len(d.plan.Faults()) == 0 ||
+		slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Drain }) {
 		return
 	}
 	name := "drain"

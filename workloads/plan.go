@@ -301,7 +301,7 @@ type Threshold struct {
 	Group  string        // producer or consumer group; empty: all together
 	Op     string        // send, receive, reply, delivery; empty for a metric of the ledger or of a phase
 	Fault  string        // kill, stop, …: the threshold applies to the gaps of all faults of that kind; or empty
-	Metric string        // p50 p90 p99 p99.9 p99.99 max mean rate errorRate count; lost duplicated …; catchUp drainRate; server read client consume
+	Metric string        // of an operation (p99, rate), the ledger (lost), a phase (catchUp) or a fault (server)
 	Cmp    string        // < <= > >= == !=
 	Value  float64       // microseconds for a time, per second for a rate, a share for a percentage
 	Unit   string        // "us", "/s", "ratio" or ""

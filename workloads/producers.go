@@ -15,7 +15,8 @@ func (d *decoder) readProducers(o *object) {
 		path := "producers." + name
 		d.checkName(name, at, path, "a producer group's name", plainName)
 		if slices.Contains(keysOf("demand"), name) {
-			d.Report(at, path, fmt.Sprintf("a producer group cannot be called %s", quote(name)), "the word has a meaning in `arrivals`; choose another")
+			d.Report(at, path, fmt.Sprintf("a producer group cannot be called %s", quote(name)),
+				"the word has a meaning in `arrivals`; choose another")
 		}
 		d.plan.Producers = append(d.plan.Producers, d.readProducer(name, path, n))
 	})
@@ -75,7 +76,8 @@ func (p *Producer) effectiveTags() []Tag {
 // checkCompatible reports features that RocketMQ cannot combine.
 func (d *decoder) checkCompatible(o *object, p *Producer) {
 	if p.Ordered && p.Keys.Kind == KeyNone && !d.incomplete && !o.malformed && !d.HasErrorIn(o.pathTo("keys")) {
-		o.reject("ordered", "`ordered` keeps the messages of a key in order, and the group has no keys", "write `keys`, for example `keys: uniform`")
+		o.reject("ordered", "`ordered` keeps the messages of a key in order, and the group has no keys",
+			"write `keys`, for example `keys: uniform`")
 	}
 	set := map[string]bool{
 		"batch": p.Batch > 1, "ordered": p.Ordered, "request": p.Request, "transaction": p.Transaction.Enabled(),
@@ -93,7 +95,8 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 		{"ordered", "delay", "delayed messages do not keep their order"},
 	} {
 		if set[c.key] && set[c.with] {
-			o.reject(c.with, fmt.Sprintf("%s and %s exclude each other: %s", quote(c.key), quote(c.with), c.why), "keep one, or make two producer groups")
+			o.reject(c.with, fmt.Sprintf("%s and %s exclude each other: %s", quote(c.key), quote(c.with), c.why),
+				"keep one, or make two producer groups")
 			return
 		}
 	}
@@ -116,7 +119,8 @@ func (d *decoder) readDelay(o *object) Delay {
 	const minimum = 1e3 // one millisecond
 	maximum := float64(maxTimer) / 1e3
 	if n.Kind == scalarNode {
-		return Delay{Share: 1, After: Dist{Kind: DistFixed, A: d.readQuantity(n, o.pathTo("delay"), "delay", times, minimum, minimum, maximum)}}
+		return Delay{Share: 1,
+			After: Dist{Kind: DistFixed, A: d.readQuantity(n, o.pathTo("delay"), "delay", times, minimum, minimum, maximum)}}
 	}
 	f := o.nested("delay", "delayForm")
 	out := Delay{Share: f.quantity("share", shares, 1, 0, 1)}
@@ -149,7 +153,8 @@ func (d *decoder) readTransaction(o *object) Transaction {
 	sum := t.Commit + t.Rollback + t.Unknown
 	if sum == 0 {
 		if !d.HasErrorIn(f.path) {
-			f.reportMissing(f.path, "no outcome of `transaction` has a share", "for example `transaction: {commit: 90%, rollback: 10%}`")
+			f.reportMissing(f.path, "no outcome of `transaction` has a share",
+				"for example `transaction: {commit: 90%, rollback: 10%}`")
 		}
 		return Transaction{}
 	}
@@ -158,7 +163,8 @@ func (d *decoder) readTransaction(o *object) Transaction {
 		t.CheckCommit = 1
 	}
 	if c := f.value("check"); c != nil && t.Unknown == 0 {
-		f.reject("check", "`check` applies to `unknown` transactions, and there are none", "give `unknown` a share, or leave out `check`")
+		f.reject("check", "`check` applies to `unknown` transactions, and there are none",
+			"give `unknown` a share, or leave out `check`")
 	} else if c != nil {
 		g := f.nested("check", "check")
 		commit, rollback := weight(g, "commit"), weight(g, "rollback")
@@ -247,7 +253,8 @@ func (d *decoder) readProperties(o *object) []Property {
 		return nil
 	}
 	if n.Kind != mapNode {
-		d.reportWrongKind(n, o.pathTo("properties"), "`properties`", "a mapping from names to values", "for example `properties: {region: [cn, us]}`")
+		d.reportWrongKind(n, o.pathTo("properties"), "`properties`", "a mapping from names to values",
+			"for example `properties: {region: [cn, us]}`")
 		return nil
 	}
 	if len(n.Entries) > maxProperties {
@@ -298,7 +305,8 @@ func (d *decoder) readKeys(o *object) Keys {
 	k.Prefix = defaultPrefix
 	if prefix, n := f.text("prefix"); n != nil {
 		if !keyPrefix.MatchString(prefix) {
-			d.Report(n.At, f.pathTo("prefix"), fmt.Sprintf("a key cannot begin with %s", quote(prefix)), "use letters, digits and `._:/-`, at most 64")
+			d.Report(n.At, f.pathTo("prefix"), fmt.Sprintf("a key cannot begin with %s", quote(prefix)),
+				"use letters, digits and `._:/-`, at most 64")
 		}
 		k.Prefix = prefix
 	}

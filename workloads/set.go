@@ -20,7 +20,8 @@ var shorthands = map[string]string{
 
 // namedSections are the sections whose keys are the user's names. --set can change
 // their entries, but not add new ones.
-var namedSections = map[string]string{"topics": "topic", "producers": "producer group", "consumers": "consumer group", "phases": "phase"}
+var namedSections = map[string]string{"topics": "topic", "producers": "producer group", "consumers": "consumer group",
+	"phases": "phase"}
 
 // applySets changes the tree by every --set. It reports those whose path does not exist.
 func (d *decoder) applySets(root *node) {
@@ -128,7 +129,8 @@ func (s *setter) expandShorthand(n *node, k int) {
 	old := *n
 	*n = node{Kind: mapNode, At: old.At}
 	if key == "value" {
-		n.Entries = append(n.Entries, entry{Key: "distribution", At: old.At, Value: &node{Kind: scalarNode, At: old.At, Text: string(DistFixed)}})
+		n.Entries = append(n.Entries,
+			entry{Key: "distribution", At: old.At, Value: &node{Kind: scalarNode, At: old.At, Text: string(DistFixed)}})
 	}
 	n.Entries = append(n.Entries, entry{Key: key, At: old.At, Value: &old})
 }
@@ -137,7 +139,8 @@ func (s *setter) expandShorthand(n *node, k int) {
 func (s *setter) intoMapping(n *node, k int) {
 	part := s.parts[k]
 	if k == 1 && namedSections[s.parts[0]] != "" && n.Index(part) < 0 && len(n.Entries) > 0 {
-		s.d.Report(s.partSpan(k), s.path(k), fmt.Sprintf("there is no %s %s", namedSections[s.parts[0]], quote(part)), didYouMean(part, n.Keys()))
+		s.d.Report(s.partSpan(k), s.path(k), fmt.Sprintf("there is no %s %s", namedSections[s.parts[0]], quote(part)),
+			didYouMean(part, n.Keys()))
 		return
 	}
 	if isArrivalForm(part) && s.inArrivals(k) {

@@ -176,7 +176,8 @@ func mergeNodes(under, over *node, key string) *node {
 	}
 	out := &node{Kind: mapNode, At: over.At, Entries: slices.Clone(under.Entries)}
 	if i := slices.IndexFunc(over.Entries, func(e entry) bool { return isArrivalForm(e.Key) }); key == "arrivals" && i >= 0 {
-		out.Entries = slices.DeleteFunc(out.Entries, func(e entry) bool { return over.Index(e.Key) < 0 && excludes(over.Entries[i].Key, e.Key) })
+		out.Entries = slices.DeleteFunc(out.Entries,
+			func(e entry) bool { return over.Index(e.Key) < 0 && excludes(over.Entries[i].Key, e.Key) })
 	}
 	next := -1 // index for the next new key; not known yet
 	for _, e := range over.Entries {
@@ -226,7 +227,8 @@ func excludes(form, key string) bool {
 
 // hasUserKeys reports whether the keys below key are chosen by the user, and not by the language.
 func hasUserKeys(key string) bool {
-	return namedSections[key] != "" || slices.Contains([]string{"vars", "broker", "arrivals", "members", "properties", "tags", "values"}, key)
+	return namedSections[key] != "" ||
+		slices.Contains([]string{"vars", "broker", "arrivals", "members", "properties", "tags", "values"}, key)
 }
 
 // insertionIndex returns where a new key goes: at the end or, for a phase, before the drain.

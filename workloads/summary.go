@@ -66,7 +66,8 @@ func (p *Plan) writePhaseTable(b *strings.Builder) (messages, bytes, peak float6
 		}
 		messages += n
 		peak = max(peak, at)
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", phase.Name, phase.formatDuration(), phase.formatMessageCount(n), phase.describeArrivals(arrivals))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", phase.Name, phase.formatDuration(), phase.formatMessageCount(n),
+			phase.describeArrivals(arrivals))
 	}
 	_ = w.Flush() // cannot fail: it writes to memory
 	return messages, bytes, peak
@@ -183,7 +184,8 @@ func (p *Plan) writeGroups(b *strings.Builder) {
 			plural(queues[g.Topic], "queue"), strings.Join(g.traits(), ", "))
 	}
 	for _, c := range p.Consumers {
-		fmt.Fprintf(b, "consumer group %s: %s of %s, %s\n", c.Name, plural(c.Members, "member"), c.Topic, strings.Join(c.traits(), ", "))
+		fmt.Fprintf(b, "consumer group %s: %s of %s, %s\n", c.Name, plural(c.Members, "member"), c.Topic,
+			strings.Join(c.traits(), ", "))
 	}
 	b.WriteString("\n")
 }

@@ -156,7 +156,8 @@ func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
 		return reject(fmt.Sprintf("a window of %s is not a multiple of the interval of %s", quote(text), every),
 			"results are recorded once per `limits.interval`; use a multiple of it")
 	case t.Window > d.durationOf(t.Phase) && !d.incomplete:
-		return reject(fmt.Sprintf("a window of %s is longer than the time that the threshold covers", quote(text)), "use a shorter one, or leave out `per`")
+		return reject(fmt.Sprintf("a window of %s is longer than the time that the threshold covers", quote(text)),
+			"use a shorter one, or leave out `per`")
 	}
 	return true
 }
@@ -336,7 +337,8 @@ func (s *subject) splitGap(before []string) bool {
 	case len(before) == 0:
 		return s.fail(t.Metric, fmt.Sprintf("%s needs a kind of fault", quote(t.Metric)), "for example "+example)
 	case len(before) > 1 || s.inPhaseSection:
-		return s.fail(s.text, "the gaps of faults are judged over the whole run", "write "+example+" in the `thresholds` of the workload")
+		return s.fail(s.text, "the gaps of faults are judged over the whole run",
+			"write "+example+" in the `thresholds` of the workload")
 	case t.Cmp != "<" && t.Cmp != "<=":
 		return s.fail(s.text, "a gap can only have an upper limit", "write "+example)
 	case d.incomplete || d.HasErrorIn("phases"):
@@ -358,7 +360,8 @@ func (s *subject) cutOperation(parts []string) []string {
 	}
 	last := parts[len(parts)-1]
 	known := s.d.isPhase(last) || s.isGroup(last)
-	if slices.Contains(ops, last) && !(known && s.hasNoOperation()) || !known && (len(parts) > 1 && !s.hasNoOperation() || nearest(last, ops) != "") {
+	if slices.Contains(ops, last) && !(known && s.hasNoOperation()) ||
+		!known && (len(parts) > 1 && !s.hasNoOperation() || nearest(last, ops) != "") {
 		s.t.Op = last
 		return parts[:len(parts)-1]
 	}
@@ -412,7 +415,8 @@ func (s *subject) checkMetric() bool {
 		return s.fail(t.Op, fmt.Sprintf("%s belongs to a phase, not to an operation", quote(t.Metric)),
 			fmt.Sprintf("write `%s.%s %s …`", cmp.Or(t.Phase, "drain"), t.Metric, t.Cmp))
 	case slices.Contains(phaseMetrics, t.Metric) && t.Phase == "":
-		return s.fail(t.Metric, fmt.Sprintf("%s needs a phase", quote(t.Metric)), fmt.Sprintf("for example `drain.%s %s …`", t.Metric, t.Cmp))
+		return s.fail(t.Metric, fmt.Sprintf("%s needs a phase", quote(t.Metric)),
+			fmt.Sprintf("for example `drain.%s %s …`", t.Metric, t.Cmp))
 	case slices.Contains(phaseMetrics, t.Metric) && t.Group != "":
 		return s.fail(t.Group, fmt.Sprintf("%s applies to all consumer groups together", quote(t.Metric)),
 			fmt.Sprintf("write `%s.%s %s …`", t.Phase, t.Metric, t.Cmp))
@@ -421,7 +425,8 @@ func (s *subject) checkMetric() bool {
 			return s.fail(t.Metric, fmt.Sprintf("%s is counted over the whole run", quote(t.Metric)),
 				fmt.Sprintf("write `%s.%s %s …`", t.Group, t.Metric, t.Cmp))
 		}
-		return s.fail(t.Metric, fmt.Sprintf("%s is counted over the whole run", quote(t.Metric)), fmt.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
+		return s.fail(t.Metric, fmt.Sprintf("%s is counted over the whole run", quote(t.Metric)),
+			fmt.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
 	case known && t.Op == "":
 		return s.fail(t.Metric, fmt.Sprintf("%s needs an operation", quote(t.Metric)),
 			fmt.Sprintf("write `%ssend.%s` or `%sreceive.%s`", lead, t.Metric, lead, t.Metric))
@@ -443,7 +448,8 @@ func (s *subject) checkGroup() bool {
 		return true
 	}
 	if t.Op == "" && !slices.Contains(groupMetrics, t.Metric) {
-		return s.fail(t.Group, fmt.Sprintf("%s is not counted by group", quote(t.Metric)), fmt.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
+		return s.fail(t.Group, fmt.Sprintf("%s is not counted by group", quote(t.Metric)),
+			fmt.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
 	}
 	if slices.Contains(s.groups(), t.Group) {
 		return true
@@ -456,7 +462,8 @@ func (s *subject) checkGroup() bool {
 		if s.isProducerSide() {
 			kind = "producer group"
 		}
-		return s.fail(t.Group, fmt.Sprintf("%s applies to a %s, which %s is not", quote(what), kind, quote(t.Group)), didYouMean(t.Group, s.groups()))
+		return s.fail(t.Group, fmt.Sprintf("%s applies to a %s, which %s is not", quote(what), kind, quote(t.Group)),
+			didYouMean(t.Group, s.groups()))
 	}
 	return s.fail(t.Group, fmt.Sprintf("there is no group %s", quote(t.Group)), didYouMean(t.Group, s.groups()))
 }

@@ -125,22 +125,26 @@ func (m measure) factor(text, number, name string, value float64) (float64, *qua
 		return 1, nil
 	}
 	if name == "" {
-		return 0, &quantityError{fmt.Sprintf("%s needs a unit: %s", m.name, quote(text)), "did you mean `" + number + m.defaultUnit + "`?"}
+		return 0, &quantityError{fmt.Sprintf("%s needs a unit: %s", m.name, quote(text)),
+			"did you mean `" + number + m.defaultUnit + "`?"}
 	}
 	var names []string
 	for _, u := range m.units {
-		if strings.EqualFold(u.name, name) || slices.Contains(u.misspellings, strings.ToLower(name)) || slices.Contains(u.misspellings, name) {
+		if strings.EqualFold(u.name, name) || slices.Contains(u.misspellings, strings.ToLower(name)) ||
+			slices.Contains(u.misspellings, name) {
 			if u.name == "" {
 				break
 			}
-			return 0, &quantityError{fmt.Sprintf("%s is not a unit of %s", quote(name), m.name), "did you mean `" + number + u.name + "`?"}
+			return 0, &quantityError{fmt.Sprintf("%s is not a unit of %s", quote(name), m.name),
+				"did you mean `" + number + u.name + "`?"}
 		}
 		if u.name != "" {
 			names = append(names, u.name)
 		}
 	}
 	if len(names) == 0 {
-		return 0, &quantityError{fmt.Sprintf("%s is a number without a unit, found %s", m.name, quote(text)), "did you mean `" + number + "`?"}
+		return 0, &quantityError{fmt.Sprintf("%s is a number without a unit, found %s", m.name, quote(text)),
+			"did you mean `" + number + "`?"}
 	}
 	return 0, &quantityError{fmt.Sprintf("%s is not a unit of %s", quote(name), m.name), oneOf(names)}
 }

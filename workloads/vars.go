@@ -29,7 +29,8 @@ func (d *decoder) substituteVariables(root *node) {
 	v.walk(root, "")
 	for _, name := range v.names {
 		if at := v.at[name]; !v.used[name] && !v.values[name].Broken && !d.incomplete && at.File == 0 {
-			d.Report(at, "vars."+name, fmt.Sprintf("variable %s is not used", quote(name)), "write `${"+name+"}` where its value is needed, or leave it out")
+			d.Report(at, "vars."+name, fmt.Sprintf("variable %s is not used", quote(name)),
+				"write `${"+name+"}` where its value is needed, or leave it out")
 		}
 	}
 }
@@ -54,7 +55,8 @@ func (v *resolver) declare(n *node) {
 	for _, e := range n.Entries {
 		path := "vars." + e.Key
 		if !varName.MatchString(e.Key) {
-			v.d.Report(e.At, path, fmt.Sprintf("a variable cannot be called %s", quote(e.Key)), "use letters, digits, `-` and `_`, at most 64")
+			v.d.Report(e.At, path, fmt.Sprintf("a variable cannot be called %s", quote(e.Key)),
+				"use letters, digits, `-` and `_`, at most 64")
 			continue
 		}
 		v.names = append(v.names, e.Key)
@@ -63,7 +65,8 @@ func (v *resolver) declare(n *node) {
 		if e.Value.Kind == scalarNode {
 			continue
 		}
-		v.d.Report(e.At, path, fmt.Sprintf("variable %s must be a single value, found %s", quote(e.Key), e.Value.Describe()), "for example `peak: 2000/s`")
+		v.d.Report(e.At, path, fmt.Sprintf("variable %s must be a single value, found %s", quote(e.Key), e.Value.Describe()),
+			"for example `peak: 2000/s`")
 		v.values[e.Key] = &node{Kind: scalarNode, At: e.At, Broken: true}
 	}
 }

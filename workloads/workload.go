@@ -152,7 +152,8 @@ func (d *decoder) readBroker(o *object) {
 		return
 	}
 	if n.Kind != mapNode {
-		d.reportWrongKind(n, "broker", "`broker`", "a mapping from settings to values", "for example `broker: {flushDiskType: SYNC_FLUSH}`")
+		d.reportWrongKind(n, "broker", "`broker`", "a mapping from settings to values",
+			"for example `broker: {flushDiskType: SYNC_FLUSH}`")
 		return
 	}
 	for _, e := range n.Entries {

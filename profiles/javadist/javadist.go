@@ -54,7 +54,8 @@ func FindVersion(ctx context.Context, version string, notice func(string)) (*Dis
 		return nil, err
 	}
 	if d.Version != version {
-		notice(fmt.Sprintf("ROCKETMQ_HOME has Apache RocketMQ %s, which is run instead of %s; unset it to run that one", d.Version, version))
+		notice(fmt.Sprintf("ROCKETMQ_HOME has Apache RocketMQ %s, which is run instead of %s; unset it to run that one",
+			d.Version, version))
 	}
 	return d, nil
 }
@@ -108,7 +109,8 @@ func (d *Distribution) findJava(ctx context.Context) error {
 		path, err = filepath.Abs(path) // nodes run in other working directories
 	}
 	if err != nil {
-		return fmt.Errorf("%w: found no java (%w); install a JDK, 8 or newer, "+"put it on PATH or set JAVA_HOME, or use --profile go-single, which needs none", ErrNoJava, err)
+		return fmt.Errorf("%w: found no java (%w); install a JDK, 8 or newer, "+
+			"put it on PATH or set JAVA_HOME, or use --profile go-single, which needs none", ErrNoJava, err)
 	}
 	d.Java = path
 	out, err := proc.Run(ctx, d.Java, []string{"-version"})
@@ -153,7 +155,8 @@ func (d *Distribution) ModuleFlags() []string {
 func (d *Distribution) useHome(home string) error {
 	jars, _ := filepath.Glob(filepath.Join(home, "lib", "rocketmq-broker-*.jar"))
 	if len(jars) == 0 {
-		return fmt.Errorf("%w: ROCKETMQ_HOME=%s has no lib/rocketmq-broker-*.jar; "+"point it at an unpacked binary distribution, or unset it and let Maven resolve the jars", ErrNoJava, home)
+		return fmt.Errorf("%w: ROCKETMQ_HOME=%s has no lib/rocketmq-broker-*.jar; "+
+			"point it at an unpacked binary distribution, or unset it and let Maven resolve the jars", ErrNoJava, home)
 	}
 	name := strings.TrimSuffix(filepath.Base(jars[0]), ".jar")
 	d.Version = strings.TrimPrefix(name, "rocketmq-broker-")
@@ -234,7 +237,8 @@ func (d *Distribution) pom() []byte {
 func (d *Distribution) download(ctx context.Context, lib string) error {
 	mvn, err := exec.LookPath("mvn")
 	if err != nil {
-		return fmt.Errorf("%w: found no mvn, which fetches the jars of Apache RocketMQ %s; "+"install Maven, or set ROCKETMQ_HOME to an unpacked distribution, or use --profile go-single", ErrNoJava, d.Version)
+		return fmt.Errorf("%w: found no mvn, which fetches the jars of Apache RocketMQ %s; "+
+			"install Maven, or set ROCKETMQ_HOME to an unpacked distribution, or use --profile go-single", ErrNoJava, d.Version)
 	}
 	work := filepath.Join(d.Home, "fetch") // a process that was killed may have left it, with jars
 	if err := errors.Join(os.RemoveAll(work), os.Mkdir(work, 0o755)); err != nil {

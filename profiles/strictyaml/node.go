@@ -110,7 +110,8 @@ func (n *Node) writeValue(b *strings.Builder, indent string) {
 var yamlSyntax = regexp.MustCompile(`^([-?]( |$)|---|\.\.\.|<<$|(~|null|Null|NULL)$)|:( |$)`)
 
 func formatScalar(s string, quoted bool) string {
-	if quoted || s == "" || strings.ContainsAny(s, "\n\t\"'#&*!|>{}[]%@`\\,") || yamlSyntax.MatchString(s) || strings.TrimSpace(s) != s {
+	if quoted || s == "" || strings.ContainsAny(s, "\n\t\"'#&*!|>{}[]%@`\\,") || yamlSyntax.MatchString(s) ||
+		strings.TrimSpace(s) != s {
 		return strconv.Quote(s)
 	}
 	return s

@@ -29,7 +29,8 @@ func measureDisk(ctx context.Context, dir string, size effort, c *results.Calibr
 	}
 	usable := int64(st.Bavail) * int64(st.Bsize) / freeSpaceDivisor //nolint:unconvert // the type of Bsize depends on the system
 	if usable < 2*syncFile {
-		return fmt.Errorf("the disk of %s has only %d MB free: free some space, or pass another directory with --data", dir, usable*freeSpaceDivisor>>20)
+		return fmt.Errorf("the disk of %s has only %d MB free: free some space, or pass another directory with --data", dir,
+			usable*freeSpaceDivisor>>20)
 	}
 	f, err := os.CreateTemp(dir, "calibrate-")
 	if err != nil {

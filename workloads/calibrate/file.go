@@ -51,7 +51,8 @@ func Machine(dir string) string { return machine(results.Probe(dir)) }
 
 func machine(e results.Environment) string {
 	const unknown = "unknown"
-	return fmt.Sprintf("%d cores, %s, kernel %s, %s", e.Cores, cmp.Or(e.CPU, unknown), cmp.Or(e.Kernel, unknown), cmp.Or(e.Filesystem, unknown))
+	return fmt.Sprintf("%d cores, %s, kernel %s, %s", e.Cores, cmp.Or(e.CPU, unknown), cmp.Or(e.Kernel, unknown),
+		cmp.Or(e.Filesystem, unknown))
 }
 
 // Load returns the calibration in file for this machine and the disk of dir. If there is no usable one, it
@@ -67,11 +68,12 @@ func Load(file, dir string, now time.Time) (c *results.Calibration, why string) 
 	this := Machine(dir)
 	found, ok := all.Machines[this]
 	if !ok {
-		return nil, fmt.Sprintf("the calibration is of another machine or disk, not of this one (%s): run `rmqbench calibrate --data %s`", this, dir)
+		return nil, fmt.Sprintf("the calibration is of another machine or disk, not of this one (%s): "+
+			"run `rmqbench calibrate --data %s`", this, dir)
 	}
 	if age := now.Sub(found.Measured); age > MaxAge || age < -time.Hour {
-		return nil, fmt.Sprintf("the limits of this machine were measured on %s, which is too long ago or in the future: run `rmqbench calibrate` again",
-			found.Measured.Format(time.DateOnly))
+		return nil, fmt.Sprintf("the limits of this machine were measured on %s, which is too long ago or in the future: "+
+			"run `rmqbench calibrate` again", found.Measured.Format(time.DateOnly))
 	}
 	return &found, ""
 }

@@ -176,7 +176,8 @@ func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) result
 	case t.Metric != "lost":
 		return out
 	}
-	if open := l.GroupsWithUnknownTotal(); t.Group != "" && slices.Contains(open, t.Group) || len(open) > 0 && len(open) == len(l.Groups) {
+	if open := l.GroupsWithUnknownTotal(); t.Group != "" && slices.Contains(open, t.Group) ||
+		len(open) > 0 && len(open) == len(l.Groups) {
 		return unknown
 	}
 	return c.openIfUnreached(out, t, "left")
@@ -189,9 +190,11 @@ func (c *Case) openIfUnreached(out results.Threshold, t workloads.Threshold, oth
 	if open > 0 && !t.Holds(float64(known+open)) {
 		out.Passed, out.Open = false, true
 		if t.Metric == "notReplayed" {
-			return out.WithActual(results.Msg("actual.notReplayed", "%s, but %d had not been replayed when the run ended", out.Message(), open))
+			return out.WithActual(results.Msg("actual.notReplayed", "%s, but %d had not been replayed when the run ended",
+				out.Message(), open))
 		}
-		return out.WithActual(results.Msg("actual.unconsumed", "%s, but %d had not been consumed when the run ended", out.Message(), open))
+		return out.WithActual(results.Msg("actual.unconsumed", "%s, but %d had not been consumed when the run ended",
+			out.Message(), open))
 	}
 	return out
 }
@@ -276,7 +279,8 @@ func (s *Sum) Format(t workloads.Threshold, v float64) results.Message {
 		return results.Msg("actual.errors", "n/a: %s of the messages had errors", share)
 	}
 	if t.Metric == "rate" && s.Offered > 0 {
-		return results.Msg("actual.ofOffered", "%s of %s offered", t.FormatValue(v), t.FormatValue(results.PerSecond(s.Offered, s.Span)))
+		return results.Msg("actual.ofOffered", "%s of %s offered", t.FormatValue(v),
+			t.FormatValue(results.PerSecond(s.Offered, s.Span)))
 	}
 	return FormatValue(t, v)
 }

@@ -278,7 +278,8 @@ func decodeState(b []byte) (*state, error) {
 	version := int(b[len(fileMagicPrefix)]) - '0'
 	switch {
 	case version < oldestVersion || version > fileVersion:
-		return nil, fmt.Errorf("%w: its format is %q, and this one reads versions %d to %d; use the rmqbench that wrote it", errBadFile, b[:len(fileMagic)], oldestVersion, fileVersion)
+		return nil, fmt.Errorf("%w: its format is %q, and this one reads versions %d to %d; use the rmqbench that wrote it",
+			errBadFile, b[:len(fileMagic)], oldestVersion, fileVersion)
 	case crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):
 		return nil, fmt.Errorf("%w: its checksum does not match", errBadFile)
 	}

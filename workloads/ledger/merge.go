@@ -341,7 +341,8 @@ func Join(recs []*results.Record) (whole results.Ledger, notes []results.Message
 	for _, r := range recs {
 		state, err := readState(r.Dir)
 		if err != nil {
-			notes = append(notes, results.Msg("shard.noLedger", "shard %d has no ledger, so its messages are not accounted for: %v", r.Run.Shard.Index, err))
+			notes = append(notes, results.Msg("shard.noLedger",
+				"shard %d has no ledger, so its messages are not accounted for: %v", r.Run.Shard.Index, err))
 			continue
 		}
 		if r.Recovered {
@@ -360,11 +361,10 @@ func Join(recs []*results.Record) (whole results.Ledger, notes []results.Message
 	}
 	whole, _ = state.summarizeAsSaved()
 	for i := range whole.Groups { // the file does not store Unordered
-		for _, r := range recs {
-			if slices.ContainsFunc(r.Run.Ledger.Groups, func(g results.GroupLedger) bool { return g.Name == whole.Groups[i].Name && g.Unordered }) {
-				whole.Groups[i].Unordered = true
-			}
-		}
+		unordered := func(g results.GroupLedger) bool { return g.Name == whole.Groups[i].Name && g.Unordered }
+		whole.Groups[i].Unordered = slices.ContainsFunc(recs, func(r *results.Record) bool {
+			return slices.ContainsFunc(r.Run.Ledger.Groups, unordered)
+		})
 	}
 	if known < recs[0].Run.Shard.Of {
 		markLostAsUnreached(&whole)

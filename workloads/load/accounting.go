@@ -82,7 +82,8 @@ func (c *Config) matcher(group *workloads.Consumer) func(tag string, properties 
 	}
 	for _, name := range selector.SystemProperties() {
 		setsIt := func(p workloads.Producer) bool {
-			return p.Topic == group.Topic && slices.ContainsFunc(p.Properties, func(q workloads.Property) bool { return q.Name == name })
+			return p.Topic == group.Topic &&
+				slices.ContainsFunc(p.Properties, func(q workloads.Property) bool { return q.Name == name })
 		}
 		if !slices.ContainsFunc(c.Plan.Producers, setsIt) {
 			return nil

@@ -44,7 +44,8 @@ func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.
 	ev := results.Event{What: string(f.Action), Target: f.Target}
 	e.startEvent(at, ev, func() (results.Message, error) {
 		if e.cfg.Faults == nil {
-			return results.Message{}, results.Errorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
+			return results.Message{},
+				results.Errorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
 		}
 		target, err := e.chooseTarget(ctx, f)
 		deadline := e.elapsed() + failoverReadyTimeout

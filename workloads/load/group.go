@@ -258,7 +258,8 @@ func awaitReady(ctx context.Context, members []*member) error {
 		case <-rejected:
 			return m.g.e.clientErrors.firstBlocking()
 		case <-timeout.C:
-			err := fmt.Errorf("consumer %s was assigned no queues within %s: is the broker reachable under the address it registered?", m.name, limit)
+			err := fmt.Errorf("consumer %s was assigned no queues within %s: "+
+				"is the broker reachable under the address it registered?", m.name, limit)
 			for _, k := range m.g.e.clientErrors.matching(func(k *errorKind) bool { return m.g.e.clock.Since(k.last) < limit }) {
 				err = fmt.Errorf("%w; %s", err, k.note())
 			}

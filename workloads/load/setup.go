@@ -241,7 +241,8 @@ func (e *engine) removeCreated() (leftovers results.Message) {
 			"still need them; remove them when all shards have ended: %s", strings.Join(left, ", "))
 	}
 	topics := slices.Concat(e.created.topics, e.popRetryTopics())
-	left = append(e.removeAll(topics, e.admin.provisioner.DeleteTopic), e.removeAll(e.created.groups, e.admin.provisioner.DeleteGroup)...)
+	left = append(e.removeAll(topics, e.admin.provisioner.DeleteTopic),
+		e.removeAll(e.created.groups, e.admin.provisioner.DeleteGroup)...)
 	if len(left) == 0 {
 		return results.Message{}
 	}

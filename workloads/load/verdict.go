@@ -65,7 +65,8 @@ func (e *engine) invalidatingReasons(t *recorder.Tally, run *results.Run) []resu
 	for _, ev := range e.events.events {
 		if ev.Failed {
 			add(results.Msg("event.failed", "event \"%s\" on %s at %s failed: %s",
-				results.Term(ev.What), results.Term(ev.Group+ev.Target), roundDuration(time.Duration(ev.AtMillis)*time.Millisecond), ev.Message()))
+				results.Term(ev.What), results.Term(ev.Group+ev.Target),
+				roundDuration(time.Duration(ev.AtMillis)*time.Millisecond), ev.Message()))
 		}
 	}
 	return out
@@ -86,24 +87,25 @@ func (e *engine) isMeasured(at time.Duration) bool {
 	return !p.Warmup && !p.Drain
 }
 
+func roundLateness(micros int64) time.Duration {
+	return (time.Duration(micros) * time.Microsecond).Round(100 * time.Microsecond)
+}
+
 func tooLate(h *hdrhistogram.Histogram, limit time.Duration) results.Message {
 	if limit <= 0 || h == nil || h.TotalCount() == 0 {
 		return results.Message{}
 	}
-	rounded := func(us int64) time.Duration {
-		return (time.Duration(us) * time.Microsecond).Round(100 * time.Microsecond)
-	}
-	at := func(q float64) time.Duration { return rounded(results.ValueAtPercentile(h, q)) }
+	at := func(q float64) time.Duration { return roundLateness(results.ValueAtPercentile(h, q)) }
 	if time.Duration(results.ValueAtPercentile(h, 99))*time.Microsecond <= limit {
 		return results.Message{}
 	}
 	late := results.Msg("generator.late",
 		"the generator could not keep its schedule: 1%% of the messages were sent more than %s late, the worst %s (limit %s)",
-		at(99), rounded(h.Max()), limit)
+		at(99), roundLateness(h.Max()), limit)
 	if h.TotalCount() >= results.MinSamples(99.9) {
 		late = results.Msg("generator.lateTail", "the generator could not keep its schedule: "+
 			"1%% of the messages were sent more than %s late, 0.1%% more than %s, the worst %s (limit %s)",
-			at(99), at(99.9), rounded(h.Max()), limit)
+			at(99), at(99.9), roundLateness(h.Max()), limit)
 	}
 	return late.Advise("advice.generator", "lower the rate, use --driver wire, or give the generator more CPU")
 }
@@ -175,14 +177,16 @@ func (e *engine) notes(run *results.Run, rejected bool) []results.Message {
 func (e *engine) notesOnPhase(i int) []results.Message {
 	var out []results.Message
 	p, t := &e.phases[i], recorder.SumTallies(e.totals.Phase(i))
-	if n := t.Outcomes[driver.Acked]; sumCounters(e.planned.Phase(i)) > 0 && n > 0 && n+t.Errors() < results.MinSamples(99) && !e.sharded() {
+	if n := t.Outcomes[driver.Acked]; sumCounters(e.planned.Phase(i)) > 0 && n > 0 && n+t.Errors() < results.MinSamples(99) &&
+		!e.sharded() {
 		out = append(out, results.Msg("phase.fewSamples",
 			"phase %s has only %d acknowledged messages, too few for p99 and above", p.Name, n))
 	}
-	if late := t.Hist[recorder.Lateness].Export(); !tooLate(late, e.limits.LatenessP99).IsZero() && late.TotalCount() >= results.MinSamples(99) {
+	if late := t.Hist[recorder.Lateness].Export(); !tooLate(late, e.limits.LatenessP99).IsZero() &&
+		late.TotalCount() >= results.MinSamples(99) {
 		out = append(out, results.Msg("phase.generatorLate",
 			"the latencies of phase %s include generator lateness: 1%% of its messages were sent more than %s late (limit %s)",
-			p.Name, (time.Duration(results.ValueAtPercentile(late, 99))*time.Microsecond).Round(100*time.Microsecond), e.limits.LatenessP99))
+			p.Name, roundLateness(results.ValueAtPercentile(late, 99)), e.limits.LatenessP99))
 	}
 	if hasClosedLoop(&p.Phase, "") {
 		out = append(out, results.Msg("phase.closedLoop",

@@ -113,7 +113,8 @@ func ReadIdentity(body []byte) (Identity, error) {
 	if len(body) < end {
 		return Identity{}, ErrNoIdentity
 	}
-	if _, err := hex.Decode(raw[:], body[len(IdentityJSONPrefix):end]); err != nil || string(raw[:len(identityMagic)]) != identityMagic {
+	if _, err := hex.Decode(raw[:], body[len(IdentityJSONPrefix):end]); err != nil ||
+		string(raw[:len(identityMagic)]) != identityMagic {
 		return Identity{}, ErrNoIdentity
 	}
 	return decodeIdentity(raw[:], identityChecksum(&raw), body[end:])

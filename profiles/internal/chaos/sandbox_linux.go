@@ -68,9 +68,11 @@ func Unsupported(a faults.Action) string {
 		return fmt.Sprintf("each node needs its own network namespace, which this user may not create (%v): "+
 			"run rmqbench as root or under `unshare --user --map-root-user`; other faults need neither", errors.Unwrap(probeNetwork()))
 	case a == faults.FullDisk && probeFullDisk() != nil:
-		return fmt.Sprintf("a broker needs its own small file system, which only root can mount (%v); other faults do not", probeFullDisk())
+		return fmt.Sprintf("a broker needs its own small file system, which only root can mount (%v); other faults do not",
+			probeFullDisk())
 	case a == faults.SlowDisk && probeSlowDisk() != nil:
-		return fmt.Sprintf("the kernel does not allow delaying system calls with seccomp (%v); other faults do not need that", probeSlowDisk())
+		return fmt.Sprintf("the kernel does not allow delaying system calls with seccomp (%v); other faults do not need that",
+			probeSlowDisk())
 	}
 	return ""
 }

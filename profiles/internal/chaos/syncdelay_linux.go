@@ -17,7 +17,9 @@ var syncCalls = []uint32{unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_MSYNC, uni
 
 // auditArch is the kernel's identifier of this architecture (linux/audit.h). Calls with another
 // calling convention (32 bits) are not delayed.
-var auditArch = map[string]uint32{"amd64": 0xc000003e, "arm64": 0xc00000b7, "riscv64": 0xc00000f3, "loong64": 0xc0000102}[runtime.GOARCH]
+var auditArch = map[string]uint32{
+	"amd64": 0xc000003e, "arm64": 0xc00000b7, "riscv64": 0xc00000f3, "loong64": 0xc0000102,
+}[runtime.GOARCH]
 
 // interceptSyncCalls delays the sync calls of the calling thread, and of all processes that it starts,
 // by d. It installs a seccomp filter with user notification (Linux 5.0). That needs no privileges,
@@ -59,7 +61,8 @@ func syncFilter() []unix.SockFilter {
 	for i, call := range syncCalls {
 		program = append(program, unix.SockFilter{Code: equal, K: call, Jt: n - uint8(i)})
 	}
-	return append(program, unix.SockFilter{Code: ret, K: unix.SECCOMP_RET_ALLOW}, unix.SockFilter{Code: ret, K: unix.SECCOMP_RET_USER_NOTIF})
+	return append(program, unix.SockFilter{Code: ret, K: unix.SECCOMP_RET_ALLOW},
+		unix.SockFilter{Code: ret, K: unix.SECCOMP_RET_USER_NOTIF})
 }
 
 // notification and notificationResponse are struct seccomp_notif and seccomp_notif_resp.

@@ -157,7 +157,8 @@ func (v *inspector) Pending(ctx context.Context, started []target.Node) string {
 		}
 	}
 	if len(brokers) == 0 {
-		if slices.ContainsFunc(started, func(n target.Node) bool { return n.Role == target.RoleController }) && v.findLeader(ctx) == "" {
+		isController := func(n target.Node) bool { return n.Role == target.RoleController }
+		if slices.ContainsFunc(started, isController) && v.findLeader(ctx) == "" {
 			return "the controllers have no leader yet"
 		}
 		return ""

@@ -106,7 +106,8 @@ func joinOverlapping(all []interval) interval {
 	if len(all) == 0 {
 		return interval{}
 	}
-	longest := slices.MaxFunc(all, func(a, b interval) int { return cmp.Or(cmp.Compare(a.length(), b.length()), cmp.Compare(a.to, b.to)) })
+	longest := slices.MaxFunc(all,
+		func(a, b interval) int { return cmp.Or(cmp.Compare(a.length(), b.length()), cmp.Compare(a.to, b.to)) })
 	one := interval{from: longest.begin(), to: longest.to, requested: longest.begin(), called: longest.called}
 	for _, s := range all {
 		if 2*s.length() >= longest.length() && s.begin() < longest.to && s.to > longest.begin() {
@@ -161,7 +162,8 @@ func (s *observations) addParts(f *results.Fault, g *gaps) {
 	connected := transition{
 		seen: g.newProducers.length() > 0 && g.newProducers.begin() < gap.to, at: min(g.newProducers.to, gap.to),
 	}
-	marks := []transition{s.detected, s.elected, s.switched, s.published, connected, {seen: true, at: gap.called}, {seen: true, at: gap.to}}
+	marks := []transition{s.detected, s.elected, s.switched, s.published, connected, {seen: true, at: gap.called},
+		{seen: true, at: gap.to}}
 	at := gap.begin()
 	for i, m := range marks {
 		if !m.seen || m.at > gap.to && m.notBefore >= gap.to { // a step after the gap did not prolong it
