@@ -19,7 +19,7 @@ func parse(t *testing.T, text string, set ...string) *Plan {
 	t.Helper()
 	p, err := Parse("test.yaml", []byte(text), set)
 	if err != nil {
-		t.Fatalf("unexpected mistakes:\n%v", err)
+		t.Fatalf("unexpected errors:\n%v", err)
 	}
 	return p
 }

@@ -11,7 +11,7 @@ func TestParseThreshold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, tt := range []struct{ text, want, mistake string }{
+	for _, tt := range []struct{ text, want, wantErr string }{
 		{"rush.send.p99<=20ms", "rush.send.p99 <= 20ms", ""},
 		{"  lost==0 ", "lost == 0", ""},
 		{"rush.send.p99<=50ms per 10s", "rush.send.p99 <= 50ms per 10s", ""},
@@ -28,10 +28,10 @@ func TestParseThreshold(t *testing.T) {
 	} {
 		got, err := plan.ParseThreshold(tt.text)
 		switch {
-		case tt.mistake == "" && (err != nil || got.Text != tt.want):
+		case tt.wantErr == "" && (err != nil || got.Text != tt.want):
 			t.Errorf("%q is read as %q, %v", tt.text, got.Text, err)
-		case tt.mistake != "" && (err == nil || !strings.Contains(err.Error(), tt.mistake) || strings.Contains(err.Error(), "\x1b")):
-			t.Errorf("%q: %v, wanted %q", tt.text, err, tt.mistake)
+		case tt.wantErr != "" && (err == nil || !strings.Contains(err.Error(), tt.wantErr) || strings.Contains(err.Error(), "\x1b")):
+			t.Errorf("%q: %v, wanted %q", tt.text, err, tt.wantErr)
 		}
 	}
 }

@@ -86,11 +86,11 @@ func TestMeasureFails(t *testing.T) {
 		opt  Options
 		want string
 	}{
-		"no folder":   {t.Context(), Options{Dir: "/nonexistent/x", Command: echo()}, "pass an existing directory with --data"},
-		"no command":  {t.Context(), Options{Dir: t.TempDir()}, "no command is given"},
-		"bad command": {t.Context(), Options{Dir: t.TempDir(), Command: []string{"/nonexistent/x"}}, "starting the echo server"},
-		"mute server": {t.Context(), Options{Dir: t.TempDir(), Command: []string{os.Args[0], "mute"}}, "did not start"},
-		"interrupted": {gone, Options{Dir: t.TempDir(), Command: echo()}, "interrupted: enough"},
+		"no directory": {t.Context(), Options{Dir: "/nonexistent/x", Command: echo()}, "pass an existing directory with --data"},
+		"no command":   {t.Context(), Options{Dir: t.TempDir()}, "no command is given"},
+		"bad command":  {t.Context(), Options{Dir: t.TempDir(), Command: []string{"/nonexistent/x"}}, "starting the echo server"},
+		"mute server":  {t.Context(), Options{Dir: t.TempDir(), Command: []string{os.Args[0], "mute"}}, "did not start"},
+		"interrupted":  {gone, Options{Dir: t.TempDir(), Command: echo()}, "interrupted: enough"},
 	} {
 		if _, err := measure(tt.ctx, tt.opt, tiny); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", name, err, tt.want)
@@ -151,13 +151,13 @@ func TestLoad(t *testing.T) {
 	file := filepath.Join(dir, "new", "calibration.json")
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	c := &results.Calibration{Measured: now, LoopbackPerSec: 5, Dir: dir, Cores: 2}
-	refused := func(name string, file, dir string, now time.Time, want string) {
+	wantUnusable := func(name string, file, dir string, now time.Time, want string) {
 		t.Helper()
 		if got, why := Load(file, dir, now); got != nil || !strings.Contains(why, want) {
 			t.Errorf("%s: %+v, %q, want %q", name, got, why, want)
 		}
 	}
-	refused("no file", file, dir, now, "were never measured: run `rmqbench calibrate` once")
+	wantUnusable("no file", file, dir, now, "were never measured: run `rmqbench calibrate` once")
 	if err := Save(file, c); err != nil {
 		t.Fatal(err)
 	}
@@ -167,20 +167,20 @@ func TestLoad(t *testing.T) {
 			t.Errorf("at %s: %q, %s", at, why, diff)
 		}
 	}
-	refused("old", file, dir, now.Add(MaxAge+time.Second), "measured on 2026-03-01, which is too long ago")
-	refused("of the future", file, dir, now.Add(-2*time.Hour), "in the future")
-	refused("other filesystem", file, "/proc", now, "of another machine or disk, not of this one")
+	wantUnusable("old", file, dir, now.Add(MaxAge+time.Second), "measured on 2026-03-01, which is too long ago")
+	wantUnusable("of the future", file, dir, now.Add(-2*time.Hour), "in the future")
+	wantUnusable("other filesystem", file, "/proc", now, "of another machine or disk, not of this one")
 	if err := os.WriteFile(file, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refused("broken", file, dir, now, "is not a calibration")
+	wantUnusable("broken", file, dir, now, "is not a calibration")
 	if err := Save(file, c); err == nil || !strings.Contains(err.Error(), file+" is not a calibration") {
 		t.Errorf("a file with something else was replaced: %v", err)
 	}
 	if err := os.WriteFile(file, []byte(`{"schema":"rmqbench.calibration/v9"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refused("of another version", file, dir, now, "not a calibration of this version")
+	wantUnusable("of another version", file, dir, now, "not a calibration of this version")
 	if err := Save(file, c); err != nil { // a file of another version is replaced
 		t.Fatal(err)
 	}

@@ -64,7 +64,7 @@ func TestLedgerFile(t *testing.T) {
 		t.Errorf("%d files are there after one was saved", len(files))
 	}
 	if _, err := readState(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("of a folder that is not there: %v", err)
+		t.Errorf("of a directory that is not there: %v", err)
 	}
 }
 

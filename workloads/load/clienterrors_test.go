@@ -44,9 +44,9 @@ func TestClientErrors(t *testing.T) {
 		status      results.Status
 		want, lacks string
 	}{
-		{"refused to the end", rejected, time.Hour, true, results.Incomplete, "(pull) keep failing: NO_PERMISSION: pulling is [2J forbidden", moreTime},
-		{"refused for a while", rejected, 4 * time.Second, true, results.Valid, "failed client requests (pull): 2;", "keep failing"},
-		{"refused without harm", rejected, time.Hour, false, results.Valid, "failed client requests (pull)", "keep failing"},
+		{"rejected to the end", rejected, time.Hour, true, results.Incomplete, "(pull) keep failing: NO_PERMISSION: pulling is [2J forbidden", moreTime},
+		{"rejected for a while", rejected, 4 * time.Second, true, results.Valid, "failed client requests (pull): 2;", "keep failing"},
+		{"rejected without harm", rejected, time.Hour, false, results.Valid, "failed client requests (pull)", "keep failing"},
 		{"no connection", driver.ClientError{Op: driver.OpPull, Text: "no route to host"}, time.Hour, true, results.Incomplete, "no route to host", moreTime},
 		{"flow control", driver.ClientError{Op: driver.OpPull, Code: 2, Text: "busy"}, time.Hour, false, results.Valid, "", "busy"},
 	} {

@@ -43,7 +43,7 @@ func TestTimelineHasRejections(t *testing.T) {
 	}
 	run(t, cfg, tg, func(r *results.Run) {
 		if n := operation(t, r, "rush", results.OpSend).Errors["SERVICE_NOT_AVAILABLE"]; n == 0 || n != told {
-			t.Errorf("%d refused, %d on the timeline", n, told)
+			t.Errorf("%d rejected, %d on the timeline", n, told)
 		}
 		if o := operation(t, r, "rush", results.OpReply); o.Latency.Failed != failed || o.Planned != requested {
 			t.Errorf("%d of %d requests failed, on the timeline %d of %d", o.Latency.Failed, o.Planned, failed, requested)

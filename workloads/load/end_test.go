@@ -93,7 +93,7 @@ func TestNotYetDueIsNotLost(t *testing.T) {
 		fail        workloads.Fail
 		broker      map[string]string
 		held        time.Duration // POP invisible time
-		refused     bool          // another send is rejected
+		rejected    bool          // another send is rejected
 		unread      error         // of dead letters
 		lost        int64
 	}{
@@ -106,11 +106,11 @@ func TestNotYetDueIsNotLost(t *testing.T) {
 		"half":                             {transaction: unknown},
 		"half, asked at once":              {transaction: unknown, broker: map[string]string{"transactionTimeOut": "500", "transactionCheckInterval": "500"}, lost: 1},
 		"committed":                        {transaction: commit, lost: 1},
-		"committed to a broker that fails": {transaction: commit, refused: true},
+		"committed to a broker that fails": {transaction: commit, rejected: true},
 		"failed twice":                     {fail: workloads.Fail{Share: 1, Attempts: 2}},
 		"failed, soon again":               {fail: workloads.Fail{Share: 1, Attempts: -1}, broker: map[string]string{"messageDelayLevel": "1s"}, lost: 100},
 		"failed, dead letters not read": {
-			fail: workloads.Fail{Share: 1, Attempts: -1}, broker: map[string]string{"messageDelayLevel": "1s"}, unread: errors.New("no answer"),
+			fail: workloads.Fail{Share: 1, Attempts: -1}, broker: map[string]string{"messageDelayLevel": "1s"}, unread: errors.New("no response"),
 		},
 		"popped for 2 s":  {held: 2 * time.Second, lost: 1},
 		"popped for 20 s": {held: 20 * time.Second},
@@ -124,7 +124,7 @@ func TestNotYetDueIsNotLost(t *testing.T) {
 			plan.Thresholds = []workloads.Threshold{{Text: "delivery.errorRate <= 0%", Op: results.OpDelivery, Metric: "errorRate", Cmp: "<=", Unit: "ratio"}}
 			tg.deadLettersErr = c.unread
 			deeds := map[int64]anomaly{40: lose}
-			if c.refused {
+			if c.rejected {
 				deeds[60] = reject
 			}
 			tg.plant = every(deeds)

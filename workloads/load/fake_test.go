@@ -343,7 +343,7 @@ func (a fakeAdmin) Lag(ctx context.Context, group, _ string) (int64, error) {
 	a.t.mu.Lock()
 	defer a.t.mu.Unlock()
 	if a.t.lagging < 0 {
-		return 0, errors.New("no answer")
+		return 0, errors.New("no response")
 	}
 	return a.t.lagging, nil
 }

@@ -50,7 +50,7 @@ func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error)
 // A node that is down has no role, so "any slave" chooses one that is up.
 func TestChooseTarget(t *testing.T) {
 	t.Parallel()
-	a, silent := []string{"a:1", "a:2", "a:3"}, errors.New("no answer")
+	a, silent := []string{"a:1", "a:2", "a:3"}, errors.New("no response")
 	for _, tt := range []struct {
 		target string
 		err    error // returned by Roles
@@ -61,7 +61,7 @@ func TestChooseTarget(t *testing.T) {
 		{"master of broker-b", nil, failover.Target{Name: "broker-b", Address: "b:1", Role: "master", Broker: "broker-b", Master: "b:1", Replicas: []string{"b:1"}, Controller: "c:1"}, ""},
 		{"controller follower", nil, failover.Target{Name: "controller-3", Address: "c:3", Role: "controller follower", Broker: "broker-a", Master: "a:1", Replicas: a, Controller: "c:1"}, ""},
 		{"broker-b", silent, failover.Target{Name: "broker-b", Address: "b:1"}, ""},
-		{"any master", silent, failover.Target{}, "looking for any master: no answer"},
+		{"any master", silent, failover.Target{}, "looking for any master: no response"},
 		{"slave of broker-b", nil, failover.Target{}, "there is no slave of broker-b now; there are controller-1 controller leader, controller-2, " +
 			"controller-3 controller follower, broker-a-1 master, broker-a-2, broker-a-3 slave, broker-b master"},
 	} {
@@ -89,7 +89,7 @@ func TestTargetFollowsSeed(t *testing.T) {
 			faulted[first.Name] = true
 		}
 		if len(faulted) != 2 {
-			t.Errorf("20 seeds strike only %v", faulted)
+			t.Errorf("20 seeds choose only %v", faulted)
 		}
 	})
 }

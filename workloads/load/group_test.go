@@ -53,7 +53,7 @@ func TestSlowMembersComeBack(t *testing.T) {
 func TestLeavingWithoutCommit(t *testing.T) {
 	t.Parallel()
 	tg, plan := newTarget(), simplePlan(10, 2*time.Second)
-	tg.closeErr = errors.New("no answer")
+	tg.closeErr = errors.New("no response")
 	plan.Consumers[0].Members = 3
 	plan.Phases[0].Events = []workloads.Event{{At: time.Second, Members: map[string]int{"billing": 1}}}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {

@@ -36,7 +36,7 @@ func run(t *testing.T, cfg Config, tg *target, check func(*results.Run)) {
 		foretold := PossibleMetrics(cfg.Plan)
 		for _, m := range (&results.Record{Run: *r}).Metrics() {
 			if !slices.ContainsFunc(foretold, func(f results.Metric) bool { return f.Name == m.Name }) {
-				t.Errorf("the run has a figure %s, and its plan cannot have one", m.Name)
+				t.Errorf("the run has a metric %s, and its plan cannot have one", m.Name)
 			}
 		}
 	})

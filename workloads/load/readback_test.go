@@ -43,7 +43,7 @@ func TestFaultsWithinFaults(t *testing.T) {
 		ended, faulted = append(ended, f.Action), append(faulted, listed[i].Action)
 	}
 	if ended[0] != "kill" || ended[1] != "partition" || faulted[0] != "partition" || faulted[1] != "kill" {
-		t.Errorf("over %v, struck %v", ended, faulted)
+		t.Errorf("over %v, faulted %v", ended, faulted)
 	}
 }
 

@@ -85,7 +85,7 @@ func TestSetupAwaitsReplicas(t *testing.T) {
 func TestLeftoversAreReported(t *testing.T) {
 	t.Parallel()
 	tg := newTarget()
-	tg.deleteGroupErr = errors.New("no answer")
+	tg.deleteGroupErr = errors.New("no response")
 	cfg := configOf(tg, simplePlan(10, time.Second))
 	cfg.Isolate = true
 	run(t, cfg, tg, func(r *results.Run) {

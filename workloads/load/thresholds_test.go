@@ -121,9 +121,9 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 		outcome driver.Outcome
 		n       int64
 	}{{10, driver.Acked, 1000}, {15, driver.Acked, 999}, {20, driver.Timeout, 1}, {25, driver.Acked, 0}} {
-		answers := recorder.Tally{Used: true}
-		answers.Outcomes[until.outcome] = until.n
-		w.add(1, 0, &answers)
+		responses := recorder.Tally{Used: true}
+		responses.Outcomes[until.outcome] = until.n
+		w.add(1, 0, &responses)
 		w.end(until.seconds*time.Second, until.seconds == 25)
 	}
 	if got, want := w.result(), (results.Threshold{Actual: "0.1% in the 5s until 15s", Passed: true}); got.Actual != want.Actual || got.Passed != want.Passed {
@@ -136,8 +136,8 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 func TestWindowsWithoutSuccesses(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		acked, refused int // in the second window
-		want           results.Threshold
+		acked, rejected int // in the second window
+		want            results.Threshold
 	}{
 		{0, 100, results.Threshold{Actual: "n/a: 100% of the messages had errors in the 4s until 13s"}},
 		{9, 91, results.Threshold{Actual: "n/a: 91% of the messages had errors in the 4s until 13s"}},
@@ -149,21 +149,21 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 		e.plan.Producers[1].Request = true
 		w := e.newWindows()[0]
 		requested := recorder.Tally{Used: true, Outcomes: [driver.NumOutcomes]int64{driver.Acked: 50, driver.Rejected: 50}} // is in no latency of sends
-		for i, n := range []struct{ acked, refused int }{{100, 0}, {c.acked, c.refused}, {100, 0}} {
+		for i, n := range []struct{ acked, rejected int }{{100, 0}, {c.acked, c.rejected}, {100, 0}} {
 			var s recorder.Tally
 			for range n.acked {
 				s.Record(recorder.SendLatency, time.Millisecond, 1)
 			}
-			for range n.refused {
+			for range n.rejected {
 				s.Record(recorder.SendError, time.Millisecond, 1)
 			}
-			s.Outcomes[driver.Acked], s.Outcomes[driver.Rejected] = int64(n.acked), int64(n.refused)
+			s.Outcomes[driver.Acked], s.Outcomes[driver.Rejected] = int64(n.acked), int64(n.rejected)
 			w.add(1, 0, &s)
 			w.add(1, 1, &requested)
 			w.end(time.Duration(9+4*i)*time.Second, false)
 		}
 		if got := w.result(); got.Actual != c.want.Actual || got.Passed != c.want.Passed {
-			t.Errorf("%d acknowledged, %d refused: %+v, want %+v", c.acked, c.refused, got, c.want)
+			t.Errorf("%d acknowledged, %d rejected: %+v, want %+v", c.acked, c.rejected, got, c.want)
 		}
 	}
 }

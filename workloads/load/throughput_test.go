@@ -55,7 +55,7 @@ func TestThroughputByCompletionTime(t *testing.T) {
 			[]string{"rush.send.count == 3000", "send.rate >= 399/s"},
 			[]string{"rush.send.rate >= 590/s", "send.rate >= 402/s", "rush.receive.rate >= 590/s"},
 		},
-		"answers after the last phase": {
+		"responses after the last phase": {
 			400, "phases: {rush: {duration: 5s, arrivals: 600/s}}", rates{"rush.send": 400}, nil, []string{"send.rate >= 402/s"},
 		},
 		"a later phase works off the queue": {

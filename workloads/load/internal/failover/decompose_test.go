@@ -72,13 +72,13 @@ func (p *scenario) observe() *observations {
 	at := time.Unix(1000, 0)
 	s := newObservations(at, 100*ms)
 	s.targetAddr, s.master, s.readers = oldMaster, oldMaster, map[string][]int{"orders": {0}}
-	type answer struct {
+	type response struct {
 		at   time.Duration
 		told func()
 	}
-	var answers []answer // in the order in which they come
+	var responses []response // in the order in which they come
 	stored := int64(0)
-	tell := func(at time.Duration, told func()) { answers = append(answers, answer{at, told}) }
+	tell := func(at time.Duration, told func()) { responses = append(responses, response{at, told}) }
 	for requested, n := -100*ms, 0; requested < p.end; requested, n = requested+step, n+1 {
 		now := requested + trip
 		tell(now, func() { s.recordRoute(requested, now, p.routed(now)) })
@@ -104,8 +104,8 @@ func (p *scenario) observe() *observations {
 		}
 		p.client(s, at, requested, n, tell)
 	}
-	slices.SortStableFunc(answers, func(a, b answer) int { return int(a.at - b.at) })
-	for _, a := range answers {
+	slices.SortStableFunc(responses, func(a, b response) int { return int(a.at - b.at) })
+	for _, a := range responses {
 		if a.at < p.end {
 			a.told()
 		}

@@ -33,7 +33,7 @@ func TestRejections(t *testing.T) {
 		t.Error(diff)
 	}
 	if got := r.Take(); got != nil {
-		t.Errorf("nothing was refused: %v", got)
+		t.Errorf("nothing was rejected: %v", got)
 	}
 	got := r.List()
 	for i := range got {

@@ -31,7 +31,7 @@ func TestUsageFollowsRestarts(t *testing.T) {
 		t.Errorf("a node that is down: %+v, %v CPU seconds after %v", points["broker-a"], p.cpu(), before)
 	}
 	if n := u.Nodes()[0]; n.RSSBytes == 0 || n.CPUSeconds != before {
-		t.Errorf("the figures of a node that is down: %+v", n)
+		t.Errorf("the metrics of a node that is down: %+v", n)
 	}
 	node.PID = os.Getppid()
 	points := u.Sample(true)
@@ -39,7 +39,7 @@ func TestUsageFollowsRestarts(t *testing.T) {
 		t.Errorf("process %+v, point %+v", p, points["broker-a"])
 	}
 	if points[results.GeneratorNode].RSSBytes == 0 {
-		t.Errorf("no figures of the generator: %v", points)
+		t.Errorf("no metrics of the generator: %v", points)
 	}
 }
 
@@ -119,6 +119,6 @@ func TestCPUUsage(t *testing.T) {
 	}
 	var none CPUUsage
 	if none.BusyShare() != 0 || none.StealShare() != 0 {
-		t.Error("figures without an interval")
+		t.Error("metrics without an interval")
 	}
 }
