@@ -2,6 +2,7 @@ package report
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -11,16 +12,13 @@ import (
 	"gonum.org/v1/plot/plotter"
 
 	"rmqbench/report/internal/chart"
+	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
+	"rmqbench/report/tty"
 	"rmqbench/results"
 )
-
-var latencyPercentiles = []struct {
-	name string
-	q    float64
-}{{"p50", 50}, {"p99", 99}, {"p99.9", 99.9}}
 
 // maxSeries is the number of series that a chart can distinguish by colour and marker.
 const maxSeries = 8
@@ -50,10 +48,6 @@ func seriesByName[V any](cols []timeline.Column, of func(timeline.Column) map[st
 		out = append(out, chart.Series{Label: locale.Clean(name), Style: i, Points: pts})
 	}
 	return out
-}
-
-func hasPositive(pts plotter.XYs) bool {
-	return slices.ContainsFunc(pts, func(p plotter.XY) bool { return p.Y > 0 })
 }
 
 func anySamples(cols []timeline.LatencyColumn) bool {
@@ -92,13 +86,12 @@ func (g runReport) latencyChart(name, title string, cols []timeline.LatencyColum
 		return nil
 	}
 	c := g.newTimeChart(name, title)
-	for i, p := range latencyPercentiles {
-		pts := chart.Points(cols, func(l timeline.LatencyColumn) (float64, float64) { return l.Time, l.Percentile(p.q) })
-		if chart.HasValue(pts) {
-			c.Series = append(c.Series, chart.Series{Label: p.name, Style: i, Points: pts})
+	for i, q := range []float64{50, 99, 99.9} {
+		if pts := timeline.LatencyCurve(cols, q); chart.HasValue(pts) {
+			c.Series = append(c.Series, chart.Series{Label: fmt.Sprint("p", q), Style: i, Points: pts})
 		}
 	}
-	top := chart.Points(cols, func(l timeline.LatencyColumn) (float64, float64) { return l.Time, l.Percentile(100) })
+	top := timeline.LatencyCurve(cols, 100)
 	c.Series = append(c.Series, chart.Series{Label: g.Lang.Sprintf("max"), Style: 3, Points: top, Dots: true})
 	c.Y = chart.SharedLatencyScale(chart.Range(c.Series))
 	c.Description = chart.Describe(g.Lang, c.Series, locale.Micros) + g.describePeak(top)
@@ -123,19 +116,16 @@ func (g runReport) describePeak(top plotter.XYs) string {
 
 func (g runReport) rateChart() *chart.Chart {
 	c := g.newTimeChart("rate", g.Lang.Sprintf("Messages per second, planned and achieved"))
-	rate := func(op string, n func(results.OpPoint) int64) plotter.XYs {
-		return chart.Points(g.Columns, func(p timeline.Column) (float64, float64) { return p.Time, float64(n(p.Ops[op])) / max(p.Span, 1e-3) })
-	}
 	for i, l := range []struct {
-		label, op string
-		n         func(results.OpPoint) int64
+		label string
+		count func(timeline.Column) int64
 	}{
-		{g.Lang.Sprintf("planned"), results.OpSend, func(o results.OpPoint) int64 { return o.Planned }},
-		{g.Lang.Sprintf("acknowledged"), results.OpSend, func(o results.OpPoint) int64 { return o.Count }},
-		{g.Lang.Sprintf("received"), results.OpReceive, func(o results.OpPoint) int64 { return o.Count }},
-		{g.Lang.Sprintf("failed"), results.OpSend, func(o results.OpPoint) int64 { return o.Errors }},
+		{g.Lang.Sprintf("planned"), timeline.Column.Planned},
+		{g.Lang.Sprintf("acknowledged"), timeline.Column.Acked},
+		{g.Lang.Sprintf("received"), func(c timeline.Column) int64 { return c.Ops[results.OpReceive].Count }},
+		{g.Lang.Sprintf("failed"), func(c timeline.Column) int64 { return c.Ops[results.OpSend].Errors }},
 	} {
-		if pts := rate(l.op, l.n); i < 2 || hasPositive(pts) {
+		if pts := g.RateCurve(l.count); i < 2 || slices.ContainsFunc(pts, func(p plotter.XY) bool { return p.Y > 0 }) {
 			c.Series = append(c.Series, chart.Series{Label: l.label, Style: i, Points: pts})
 		}
 	}
@@ -191,18 +181,18 @@ func (g runReport) memoryChart() *chart.Chart {
 	return g.finishLinearChart(c, 100, chart.MiB, chart.MiB)
 }
 
-// replicationChart draws the replication lag of each broker.
 func (g runReport) replicationChart() *chart.Chart {
 	unit, name := 1024.0, chart.KiB
 	for _, p := range g.Columns {
-		for _, n := range p.SlaveLag {
+		for _, n := range p.Behind {
 			if n >= 1<<20 {
 				unit, name = 1<<20, chart.MiB
 			}
 		}
 	}
 	c := g.newTimeChart("replication", g.Lang.Sprintf("Maximum replication lag of each master's slaves"))
-	c.Series = seriesByName(g.Columns, func(p timeline.Column) map[string]int64 { return p.SlaveLag }, func(n int64) float64 { return float64(n) / unit })
+	lags := func(p timeline.Column) map[string]int64 { return p.Behind }
+	c.Series = seriesByName(g.Columns, lags, func(n int64) float64 { return float64(n) / unit })
 	return g.finishLinearChart(c, 0, name, name)
 }
 
@@ -236,16 +226,13 @@ func (g runReport) percentileChart() *chart.Chart {
 // labelled.
 func (g runReport) markers() []chart.Marker {
 	var out []chart.Marker
-	for _, f := range g.Record.Run.Faults {
+	for _, f := range g.Run.Faults {
 		out = append(out, chart.Marker{Label: present.FaultName(g.Lang, &f), At: float64(f.AtMillis) / 1000})
 	}
-	events := g.Record.Run.Events
-	if len(events) > maxEvents {
-		events = events[:maxEvents]
-	}
+	events := g.Run.Events[:min(len(g.Run.Events), maxEvents)]
 	named := map[string]bool{}
 	for _, e := range events {
-		if slices.ContainsFunc(g.Record.Run.Faults, func(f results.Fault) bool { return f.Action == e.What && f.Target == e.Target }) {
+		if slices.ContainsFunc(g.Run.Faults, func(f results.Fault) bool { return f.Action == e.What && f.Target == e.Target }) {
 			continue // already marked as a fault
 		}
 		m := chart.Marker{At: float64(e.AtMillis) / 1000}
@@ -277,12 +264,12 @@ func (g runReport) rejectedBands() []chart.Band {
 }
 
 func (g runReport) backlogChart() *chart.Chart {
-	if !slices.ContainsFunc(g.Record.Run.Phases, func(p results.Phase) bool { return p.CatchUp != nil }) {
+	if !slices.ContainsFunc(g.Run.Phases, func(p results.Phase) bool { return p.CatchUp != nil }) {
 		return nil
 	}
 	c := g.newTimeChart("backlog", g.Lang.Sprintf("Backlog: acknowledged and not yet received"))
 	c.Series = []chart.Series{{Label: g.Lang.Sprintf("backlog"),
-		Points: chart.Points(g.Columns, func(p timeline.Column) (float64, float64) { return p.Time, float64(p.Backlog) })}}
+		Points: g.Curve(func(p timeline.Column) float64 { return float64(p.Backlog) })}}
 	_, high := chart.Range(c.Series)
 	if high == 0 {
 		return nil
@@ -304,9 +291,7 @@ func (g runReport) rejectionsChart() *chart.Chart {
 	}
 	for i, name := range slices.Sorted(maps.Keys(names)) {
 		if names[name] && i < maxSeries {
-			pts := chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {
-				return p.Time, float64(p.Rejections[name]) / max(p.Span, 1e-3)
-			})
+			pts := g.RateCurve(func(p timeline.Column) int64 { return p.Rejections[name] })
 			c.Series = append(c.Series, chart.Series{Label: g.rejectionLabel(name), Style: i, Points: pts})
 		}
 	}
@@ -321,10 +306,57 @@ func (g runReport) rejectionsChart() *chart.Chart {
 
 // rejectionLabel returns the display name for a rejection's key in the timeline.
 func (g runReport) rejectionLabel(key string) string {
-	for _, r := range g.Record.Run.Rejections {
+	for _, r := range g.Run.Rejections {
 		if r.Key() == key && r.Name != "" {
 			return rejectionName(g.Lang, r)
 		}
 	}
 	return g.Lang.Sprintf("code %s", key)
+}
+
+func writeTrends(w *doc.TextWriter, g runReport) {
+	room := w.Options.Columns() - 44
+	if room < 8 || len(g.Columns) == 0 {
+		return
+	}
+	w.Line("")
+	draw := func(name string, values []float64, unit func(float64) string) {
+		top, highest := locale.None, 0.0 // stays None if every interval has too few samples
+		for _, v := range values {
+			if !math.IsNaN(v) {
+				highest = max(highest, v)
+				top = unit(highest)
+			}
+		}
+		bars := tty.Pad(tty.Sparkline(tty.Downsample(values, room)), room)
+		w.Line(tty.Truncate(tty.Pad(name, 22)+bars+g.Lang.Sprintf("  max %s", top), w.Options.Columns()))
+	}
+	w.Line(w.Options.Paint(tty.Bold, g.Lang.Sprintf("Over time")) + g.Lang.Sprintf(" (each row from zero to its maximum)"))
+	draw(g.Lang.Sprintf("rate planned"), chart.YValues(g.RateCurve(timeline.Column.Planned)), locale.Rate)
+	draw(g.Lang.Sprintf("rate achieved"), chart.YValues(g.RateCurve(timeline.Column.Acked)), locale.Rate)
+	if anySamples(g.Send) {
+		draw(g.Lang.Sprintf("send p99"), percentileByColumn(g.Timeline, g.Send, 99), locale.Micros)
+		draw(g.Lang.Sprintf("send max"), percentileByColumn(g.Timeline, g.Send, 100), locale.Micros)
+	}
+	if c := g.lagChart(); c != nil {
+		for _, l := range c.Series[:min(len(c.Series), 3)] {
+			draw(g.Lang.Sprintf("lag %s", tty.Truncate(l.Label, 17)), chart.YValues(l.Points), chart.ShortCount)
+		}
+	}
+}
+
+// percentileByColumn returns percentile q for each column of the timeline, or a gap.
+func percentileByColumn(g *timeline.Timeline, cols []timeline.LatencyColumn, q float64) []float64 {
+	at := map[float64]float64{}
+	for _, c := range cols {
+		if v := c.Percentile(q); !math.IsNaN(v) {
+			at[c.Time] = v
+		}
+	}
+	return chart.YValues(g.Curve(func(p timeline.Column) float64 {
+		if v, ok := at[p.Time]; ok {
+			return v
+		}
+		return chart.Gap
+	}))
 }

@@ -25,11 +25,6 @@ func describeBinary(t *results.Tool) string {
 	return name
 }
 
-// machineFacts returns facts about the machine that older runs do not have.
-func machineFacts(l locale.Language, e *results.Environment) []doc.Fact {
-	return append(diskFacts(l, e), resourceLimitFacts(l, e)...)
-}
-
 // diskFacts describes the nodes' disk, as far as it was recorded.
 func diskFacts(l locale.Language, e *results.Environment) (facts []doc.Fact) {
 	d := &e.Disk
@@ -41,15 +36,10 @@ func diskFacts(l locale.Language, e *results.Environment) (facts []doc.Fact) {
 		facts = append(facts, doc.Fact{l.Sprintf("Disk of the nodes' data"), locale.Clean(strings.TrimSpace(d.Device + " " + d.Model))},
 			doc.Fact{l.Sprintf("Reported disk type"), kind})
 	}
-	for _, f := range []doc.Fact{
-		{l.Sprintf("I/O scheduler"), d.Scheduler}, {l.Sprintf("Disk write cache"), d.WriteCache}, {l.Sprintf("Mount options"),
-			strings.ReplaceAll(d.Mount, ",", ", ")}, {l.Sprintf("Transparent huge pages"), e.HugePages},
-	} {
-		if f.Value != "" {
-			facts = append(facts, doc.Fact{f.Name, locale.Clean(f.Value)})
-		}
-	}
-	return facts
+	return append(facts, doc.KnownFacts([]doc.Fact{
+		{l.Sprintf("I/O scheduler"), d.Scheduler}, {l.Sprintf("Disk write cache"), d.WriteCache},
+		{l.Sprintf("Mount options"), strings.ReplaceAll(d.Mount, ",", ", ")}, {l.Sprintf("Transparent huge pages"), e.HugePages},
+	})...)
 }
 
 // resourceLimitFacts returns the container's limits and the swap space.
@@ -112,16 +102,17 @@ func settingsText(nodes []results.Node) string {
 func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 	e := run.Environment
 	s := &doc.Section{ID: "environment", Title: l.Sprintf("Environment and settings"), Facts: []doc.Fact{
-		{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)}, {l.Sprintf("CPU"),
-			present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
-		{l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)}, {l.Sprintf("Filesystem of the nodes' data"),
-			present.OrUnknown(l, e.Filesystem)}, {l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
+		{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)},
+		{l.Sprintf("CPU"), present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
+		{l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)},
+		{l.Sprintf("Filesystem of the nodes' data"), present.OrUnknown(l, e.Filesystem)},
+		{l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
 		{"rmqbench", present.OrUnknown(l, describeBinary(&run.Tool))}, {"Go", present.OrUnknown(l, run.Tool.Go)},
-		{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)}, {l.Sprintf("SHA-256 of the workload"),
-			present.OrUnknown(l, present.ShortHash(run.Workload.SHA256))},
+		{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)},
+		{l.Sprintf("SHA-256 of the workload"), present.OrUnknown(l, present.ShortHash(run.Workload.SHA256))},
 		{l.Sprintf("Seed"), strconv.FormatUint(run.Workload.Seed, 10)},
 	}}
-	s.Facts = append(s.Facts, machineFacts(l, &e)...)
+	s.Facts = slices.Concat(s.Facts, diskFacts(l, &e), resourceLimitFacts(l, &e))
 	t := doc.Table{Caption: l.Sprintf("Settings of the target"), TextColumns: 2, Head: l.Headings("Setting", "Value")}
 	var own []string // settings of individual nodes, such as ports and directories
 	for _, k := range slices.Sorted(maps.Keys(run.Profile.Settings)) {
@@ -132,9 +123,7 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 			t.Add(locale.Clean(k), locale.Clean(run.Profile.Settings[k]))
 		}
 	}
-	if len(t.Rows) > 0 {
-		s.Tables = []doc.Table{t}
-	}
+	s.AddTables(t)
 	if len(own) > 0 {
 		s.Code = []doc.Code{{Title: l.Sprintf("Settings of individual nodes"), Text: strings.Join(own, "\n"), Collapsed: true}}
 	}

@@ -104,11 +104,8 @@ func rejectionName(l locale.Language, r results.Rejection) string {
 
 func rejectionNote(l locale.Language, r results.Rejection) doc.Note {
 	r = l.Rejection(r)
-	n := doc.Note{Title: rejectionName(l, r)}
-	for _, f := range []doc.Fact{{l.Sprintf("Meaning"), r.Meaning}, {l.Sprintf("Setting"), r.Setting}, {l.Sprintf("Remedy"), r.Help}, {l.Sprintf("Remark"), r.Remark}} {
-		if f.Value != "" {
-			n.Facts = append(n.Facts, doc.Fact{f.Name, locale.Clean(f.Value)})
-		}
-	}
-	return n
+	return doc.Note{Title: rejectionName(l, r), Facts: doc.KnownFacts([]doc.Fact{
+		{l.Sprintf("Meaning"), r.Meaning}, {l.Sprintf("Setting"), r.Setting},
+		{l.Sprintf("Remedy"), r.Help}, {l.Sprintf("Remark"), r.Remark},
+	})}
 }

@@ -2,9 +2,12 @@ package report
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
+	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
@@ -43,9 +46,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		s.Tables = append(s.Tables, parts)
 		s.Lead = []string{l.Sprintf("A new client fetches the route and connects for every attempt, so its gap is due to the cluster alone. The workload's producers and consumers must also notice the change. Each part lasts from the end of the previous part until its own step was observed.")}
 	}
-	if gone := missingTable(l, run.Faults); len(gone.Rows) > 0 {
-		s.Tables = append(s.Tables, gone)
-	}
+	s.AddTables(missingTable(l, run.Faults))
 	return s
 }
 
@@ -182,4 +183,88 @@ func stepsSection(l locale.Language, run *results.Run) *doc.Section {
 	}
 	return &doc.Section{ID: "fault-steps", Title: l.Sprintf("Steps after each fault"), Tables: []doc.Table{t}, Lead: []string{
 		l.Sprintf("All times are by the clock of the generator, which polls name servers, controllers and brokers. A step may have happened at any time since the previous poll. The last column says how much earlier that was.")}}
+}
+
+// maxQueueRows bounds the rows of a fault's chart for the producers' queues, and again for the consumers'.
+const maxQueueRows = 16
+
+func faultChartName(i int) string { return fmt.Sprintf("fault-%d", i+1) }
+
+func faultChart(l locale.Language, f *results.Fault) *chart.Chart {
+	if len(f.Steps) == 0 {
+		return nil
+	}
+	c := &chart.Chart{Title: l.Sprintf("%s at %s: which clients waited, and for what", present.FaultName(l, f), doc.Millis(f.AtMillis))}
+	addStepBars(c, l, f)
+	addQueueBars(c, l, f, false)
+	addQueueBars(c, l, f, true)
+	if len(c.Bars) == 0 {
+		return nil
+	}
+	last := 0.
+	for _, b := range c.Bars {
+		last = max(last, b.To)
+	}
+	c.X = func(ticks int) chart.Scale { return chart.ElapsedScale(last, max(3, ticks/2)) }
+	c.Y = chart.RowScale(c.Rows)
+	c.Description = l.Paragraph(describeFault(l, f)...)
+	return c
+}
+
+// addStepBars adds the gaps of a new producer and consumer, and then the consecutive parts of the workload's
+// gap: first the cluster's, then the clients'.
+func addStepBars(c *chart.Chart, l locale.Language, f *results.Fault) {
+	if silent, served := f.Step(results.StepSilent), f.Step(results.StepServed); silent != nil && served != nil {
+		c.AddBar(l.Sprintf("a new producer"), silent.AfterMicros, served.AfterMicros, 0)
+	}
+	if readable := f.Step(results.StepReadable); readable != nil {
+		c.AddBar(l.Sprintf("a new consumer"), readable.AfterMicros-f.Gap[results.GapRead]*1000, readable.AfterMicros, 0)
+	}
+	end := f.Step(results.StepAcknowledged)
+	if end == nil || !producersWaited(f) {
+		return
+	}
+	at := end.AfterMicros - f.Gap[results.GapClient]*1000
+	for i, part := range results.GapParts {
+		style := 0
+		if i >= clusterParts {
+			style = 1
+		}
+		if ms := f.Gap[part]; ms > 0 {
+			c.AddBar(l.Lower(partHeads(l)[i]), at, at+ms*1000, style)
+			at += ms * 1000
+		}
+	}
+}
+
+// addQueueBars adds the longest gaps of individual queues, of either the producers or the consumers.
+func addQueueBars(c *chart.Chart, l locale.Language, f *results.Fault, consumers bool) {
+	all := slices.DeleteFunc(slices.Clone(f.Queues), func(q results.QueueGap) bool { return (q.Group != "") != consumers })
+	slices.SortStableFunc(all, func(a, b results.QueueGap) int { return cmp.Compare(b.Millis(), a.Millis()) })
+	all = all[:min(len(all), maxQueueRows)]
+	slices.SortStableFunc(all, func(a, b results.QueueGap) int {
+		return cmp.Or(strings.Compare(a.Group, b.Group), cmp.Compare(len(a.Queue), len(b.Queue)), strings.Compare(a.Queue, b.Queue))
+	})
+	for _, q := range all {
+		row, style := l.Sprintf("sent to %s", locale.Clean(q.Queue)), 2
+		if consumers {
+			row, style = l.Sprintf("%s from %s", locale.Clean(q.Group), locale.Clean(q.Queue)), 3
+		}
+		c.AddBar(row, q.FromMicros, q.ToMicros, style)
+		if last := &c.Bars[len(c.Bars)-1]; q.Open {
+			last.Label = "≥ " + last.Label
+		}
+	}
+}
+
+// faultCharts draws, for each fault in the tables, which clients waited for what.
+func (g runReport) faultCharts() []*chart.Chart {
+	var out []*chart.Chart
+	for i := range g.Run.Faults[:min(len(g.Run.Faults), maxFaultRows)] {
+		if c := faultChart(g.Lang, &g.Run.Faults[i]); c != nil {
+			c.Name = faultChartName(i)
+			out = append(out, c)
+		}
+	}
+	return out
 }

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
@@ -28,22 +26,14 @@ func warnClosedLoops(l locale.Language, phases []results.Phase) []string {
 
 // groupOperations returns the per-group operations with a name.
 func groupOperations(p results.Phase, name string) []results.Operation {
-	var out []results.Operation
-	for _, o := range p.Operations {
-		if o.Name == name && o.Group != "" {
-			out = append(out, o)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(p.Operations), func(o results.Operation) bool { return o.Name != name || o.Group == "" })
 }
 
 func groupNames(run *results.Run, name string) []string {
 	var out []string
-	for _, p := range run.Phases {
-		for _, o := range groupOperations(p, name) {
-			if !slices.Contains(out, o.Group) {
-				out = append(out, o.Group)
-			}
+	for _, o := range run.Operations {
+		if o.Name == name && o.Group != "" && !slices.Contains(out, o.Group) {
+			out = append(out, o.Group)
 		}
 	}
 	return out
@@ -75,7 +65,7 @@ func groupTables(l locale.Language, run *results.Run, op, caption, planned strin
 	t.Head[2] = planned
 	for _, p := range run.Phases {
 		for _, o := range groupOperations(p, op) {
-			bad := sumOf(o.Errors)
+			bad := o.Failures()
 			want := doc.Count(o.Planned)
 			if o.Planned == 0 && o.Count > 0 {
 				want = doc.NoValue // only the broker can evaluate the group's filter
@@ -114,7 +104,7 @@ func replySection(l locale.Language, run *results.Run) *doc.Section {
 }
 
 func deliverySection(g runReport) *doc.Section {
-	l, run := g.Lang, &g.Record.Run
+	l, run := g.Lang, &g.Run
 	s := &doc.Section{ID: "delivery", Title: l.Sprintf("Precision of delayed messages"), Brief: true, Charts: []string{"delivery"}, Lead: []string{
 		l.Sprintf("Lateness is the time from when a message was due until the consumer received it. Early messages are counted separately and excluded from the percentiles.")}}
 	t := doc.Table{Caption: l.Sprintf("How late messages were delivered"), TextColumns: 2,
@@ -138,8 +128,9 @@ func deliverySection(g runReport) *doc.Section {
 	}
 	if early = max(early, run.Ledger.Early); early > 0 {
 		s.Caveats = append(s.Caveats, l.Sprintf("%s arrived too early.", l.Plural(early, "message")))
-		if by := describeEarliness(l, g.Record.Histogram(results.LogEarly, nil)); by != "" {
-			s.Caveats = append(s.Caveats, by)
+		if by := results.LatencyOf(g.Histogram(results.LogEarly, nil)); by.Count > 0 {
+			s.Caveats = append(s.Caveats, l.Sprintf("They were early by %s at most, p50 %s, p99 %s.",
+				locale.Micros(by.Max), present.OptionalMicros(by.P50), present.OptionalMicros(by.P99)))
 		}
 	}
 	s.Tables = []doc.Table{t}
@@ -158,14 +149,6 @@ func addDelivery(t *doc.Table, phase, group string, o *results.Operation) {
 
 // countEarly counts the deliveries that arrived before they were due, and so have no lateness.
 func countEarly(o *results.Operation) int64 { return max(o.NegativeTime, o.Count-o.Latency.Count, 0) }
-
-func describeEarliness(l locale.Language, h *hdrhistogram.Histogram) string {
-	by := results.LatencyOf(h)
-	if by.Count == 0 {
-		return ""
-	}
-	return l.Sprintf("They were early by %s at most, p50 %s, p99 %s.", locale.Micros(by.Max), present.OptionalMicros(by.P50), present.OptionalMicros(by.P99))
-}
 
 func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 	t := doc.Table{Caption: l.Sprintf("Backlogs at the start of a phase"), TextColumns: 1,
@@ -229,7 +212,7 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 		if o == nil {
 			continue
 		}
-		bad := sumOf(o.Errors)
+		bad := o.Failures()
 		sent.AddIf(bad > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(bad), ratePerSecond(present.OfferedRate(p, o)), ratePerSecond(o.Rate))
 		addLatency(l, &intended, p, o.Latency)
 		addLatency(l, &service, p, o.ServiceTime)
@@ -261,25 +244,13 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	if negative > 0 {
 		s.Caveats = append(s.Caveats, l.Sprintf("%s excluded from all latencies: the clock was set back.", l.Plural(negative, "negative duration")))
 	}
-	for _, t := range []doc.Table{sent, kind, intended, service, failed} {
-		if len(t.Rows) > 0 {
-			s.Tables = append(s.Tables, t)
-		}
-	}
+	s.AddTables(sent, kind, intended, service, failed)
 	return s
 }
 
 // ratePerSecond returns a rate without its unit, for a column whose heading has it.
 func ratePerSecond(v float64) doc.Cell {
 	return doc.Number(strings.TrimSuffix(locale.Rate(v), "/s"), v)
-}
-
-func sumOf(m map[string]int64) int64 {
-	var n int64
-	for _, v := range m {
-		n += v
-	}
-	return n
 }
 
 func addErrorKinds(l locale.Language, t *doc.Table, p results.Phase, o *results.Operation) {

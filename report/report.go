@@ -74,7 +74,7 @@ func problemsSection(l locale.Language, problems []string) *doc.Section {
 }
 
 func newDocument(g runReport) *doc.Document {
-	l, rec, run := g.Lang, g.Record, &g.Record.Run
+	l, rec, run := g.Lang, g.Record, &g.Run
 	v := &doc.Document{
 		Lang: l, Kind: l.Sprintf("rmqbench report"),
 		Title: l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name)),
@@ -96,9 +96,9 @@ func newDocument(g runReport) *doc.Document {
 	}
 	for _, s := range []*doc.Section{
 		thresholdsSection(l, v.Thresholds), phasesSection(l, rec), groupsSection(l, run), replySection(l, run), endToEndSection(l, run),
-		deliverySection(g), catchUpSection(l, run), percentileSection(g), ledgerSection(l, rec), faultsSection(l, run), stepsSection(l, run), eventsSection(l, run),
-		rejectionsSection(l, run), limitsSection(l, run), generatorSection(l, run), shardsSection(l, run), nodesSection(l, rec),
-		environmentSection(l, run), reproduceSection(l, run), problemsSection(l, g.Problems),
+		deliverySection(g), catchUpSection(l, run), percentileSection(g), ledgerSection(l, rec), faultsSection(l, run),
+		stepsSection(l, run), eventsSection(l, run), rejectionsSection(l, run), limitsSection(l, run), generatorSection(l, run),
+		shardsSection(l, run), nodesSection(l, rec), environmentSection(l, run), reproduceSection(l, run), problemsSection(l, g.Problems),
 	} {
 		if s != nil {
 			v.Sections = append(v.Sections, *s)

@@ -3,6 +3,7 @@ package report
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
@@ -88,13 +89,7 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 			s.Code = append(s.Code, doc.Code{Title: l.Sprintf("How %s was started", locale.Clean(n.Name)), Text: locale.Clean(n.Command), Collapsed: true})
 		}
 	}
-	if used {
-		s.Tables = append(s.Tables, t)
-	}
-	if len(run.Replication) > 0 {
-		s.Tables = append(s.Tables, replicationTable(l, run.Replication))
-	}
-	s.Tables = append(s.Tables, where)
+	s.AddTables(t, replicationTable(l, run.Replication), where)
 	return s
 }
 
@@ -117,11 +112,164 @@ func replicationTable(l locale.Language, brokers []results.Replication) doc.Tabl
 		if c := b.CaughtUp; c != nil {
 			back = doc.Number(l.Sprintf("%s in %s", locale.Bytes(c.Bytes), doc.Millis(c.Millis)), float64(c.Bytes))
 		}
-		most := doc.NoValue
+		peak := doc.NoValue
 		if b.Samples > 0 {
-			most = doc.Bytes(b.Max)
+			peak = doc.Bytes(b.Max)
 		}
-		t.Add(locale.Clean(b.Broker), doc.Count(b.Samples), size(b.P50), size(b.P99), most, back)
+		t.Add(locale.Clean(b.Broker), doc.Count(b.Samples), size(b.P50), size(b.P99), peak, back)
 	}
 	return t
+}
+
+// shardsSection lists the generators that shared the load.
+func shardsSection(l locale.Language, run *results.Run) *doc.Section {
+	all := run.Merged
+	lead := l.Sprintf("This run was merged from the runs of several generators: histograms were added, no percentile was averaged.")
+	if run.Shard != nil {
+		all, lead = []results.Shard{*run.Shard}, l.Sprintf("One of several generators; `rmqbench merge` merges their runs.")
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	t := doc.Table{Caption: l.Sprintf("Shards"), TextColumns: 2, Head: l.Headings("Shard", "Host", "Target's clock offset", "Started")}
+	for _, s := range all {
+		t.Add(strconv.Itoa(s.Index)+"/"+strconv.Itoa(s.Of), present.OrUnknown(l, s.Host), clockOffset(l, s),
+			doc.Number(s.Start.UTC().Format("15:04:05.000"), float64(s.Start.UnixMilli())))
+	}
+	s := &doc.Section{ID: "shards", Title: l.Sprintf("Generators"), Brief: true, Tables: []doc.Table{t}, Lead: []string{lead}}
+	if apart := maxClockSkew(all); apart > 0 {
+		s.Caveats = append(s.Caveats,
+			l.Sprintf("Where one generator received what another had sent, end-to-end latency includes the difference of their clocks: %s at most.",
+				locale.Micros(apart)))
+	}
+	return s
+}
+
+// clockOffset returns the offset of the target's clock from a generator's, with the uncertainty that the round
+// trip causes.
+func clockOffset(l locale.Language, s results.Shard) doc.Cell {
+	if s.ClockUncertain <= 0 {
+		return doc.Plain(l.Sprintf("not measured"))
+	}
+	return doc.Number(locale.Micros(s.ClockAheadUs)+" ± "+locale.Micros(s.ClockUncertain), float64(s.ClockAheadUs))
+}
+
+// maxClockSkew returns an upper bound on the difference between any two generators' clocks, in microseconds. It
+// is 0 unless all offsets were measured.
+func maxClockSkew(all []results.Shard) int64 {
+	var low, high int64
+	for i, s := range all {
+		if s.ClockUncertain <= 0 {
+			return 0
+		}
+		if a, b := s.ClockAheadUs-s.ClockUncertain, s.ClockAheadUs+s.ClockUncertain; i == 0 {
+			low, high = a, b
+		} else {
+			low, high = min(low, a), max(high, b)
+		}
+	}
+	if len(all) < 2 {
+		return 0
+	}
+	return high - low
+}
+
+func limitsSection(l locale.Language, run *results.Run) *doc.Section {
+	s := &doc.Section{ID: "limits", Title: l.Sprintf("Limits of the machine"), Brief: true}
+	c := run.Calibration
+	if c == nil {
+		s.Lead = []string{l.Sprintf("The limits were not measured. Run `rmqbench calibrate` once, and later reports will show how close a run came to them.")}
+		return s
+	}
+	t := doc.Table{Caption: l.Sprintf("This run compared with the limits"), TextColumns: 1, Head: l.Headings("", "Limit", "This run", "Share")}
+	p, o := peakPhase(run)
+	if o != nil {
+		addRateLimits(l, &t, run, p, o)
+		addLatencyLimits(l, &t, run, c, o)
+	}
+	if late := run.Generator.Lateness.P999; late != nil && c.TimerP999 > 0 {
+		addLatencyLimit(&t, l.Sprintf("Timer delay p99.9 (this run: lateness)"), c.TimerP999, *late)
+	}
+	s.AddTables(t)
+	s.Lead = []string{l.Sprintf("The limits of this machine, measured without a broker: an echo server, and appends to a file. A rate near its limit says more about the machine than about the target.")}
+	if n := run.Environment.Cores; n > 0 && c.Cores > 0 && n != c.Cores {
+		s.Caveats = append(s.Caveats, l.Sprintf("The limits were measured with %d cores, the run had %d: measure them again with `rmqbench calibrate`.", c.Cores, n))
+	}
+	s.Facts = limitFacts(l, c)
+	return s
+}
+
+func limitFacts(l locale.Language, c *results.Calibration) []doc.Fact {
+	return []doc.Fact{
+		{l.Sprintf("Measured"), c.Measured.UTC().Format("2006-01-02 15:04 UTC")},
+		{l.Sprintf("Directory"), present.OrUnknown(l, c.Dir)}, {l.Sprintf("Cores"), strconv.Itoa(c.Cores)},
+		{l.Sprintf("Round trip p50 and p99"), l.Sprintf("%s and %s", locale.Micros(c.LoopbackP50), locale.Micros(c.LoopbackP99))},
+		{l.Sprintf("Append and sync p50 and p99"), l.Sprintf("%s and %s", locale.Micros(c.SyncP50), locale.Micros(c.SyncP99))},
+		{l.Sprintf("Syncs"), locale.Rate(c.SyncsPerSec)},
+		{l.Sprintf("Timer delay p50 and p99.9"), l.Sprintf("%s and %s", locale.Micros(c.TimerP50), locale.Micros(c.TimerP999))},
+		{l.Sprintf("Recording one message"), formatNanos(c.RecordNanos)},
+	}
+}
+
+func formatNanos(n float64) string {
+	if n < 0 {
+		return locale.None
+	}
+	return locale.Decimal(n) + " ns"
+}
+
+// peakPhase returns the phase with the highest throughput.
+func peakPhase(run *results.Run) (results.Phase, *results.Operation) {
+	var best results.Phase
+	var op *results.Operation
+	for _, p := range run.Phases {
+		if o := present.Operation(p, results.OpSend); o != nil && o.Count > 0 && (op == nil || o.Rate > op.Rate) {
+			best, op = p, o
+		}
+	}
+	return best, op
+}
+
+func addRateLimits(l locale.Language, t *doc.Table, run *results.Run, p results.Phase, o *results.Operation) {
+	c, where := run.Calibration, locale.Clean(p.Name)
+	if sends := sendRate(run, o); c.LoopbackPerSec > 0 && sends > 0 {
+		t.Add(l.Sprintf("Sends over loopback (this run: %s)", where), doc.Rate(c.LoopbackPerSec), doc.Rate(sends), doc.Percent(sends/c.LoopbackPerSec))
+	}
+	if bytes := o.ByteRate(); c.AppendBytesSec > 0 && bytes > 0 {
+		t.Add(l.Sprintf("Appended to the disk (this run: %s)", where), doc.ByteRate(c.AppendBytesSec), doc.ByteRate(bytes), doc.Percent(bytes/c.AppendBytesSec))
+	}
+	if c.RecordNanos > 0 {
+		share := c.RecordNanos * o.Rate / 1e9
+		t.Add(l.Sprintf("Recording, share of one core (this run: %s)", where), doc.Percent(1), doc.Percent(share), doc.Percent(share))
+	}
+}
+
+// sendRate returns the acknowledged send requests per second, counting a batch once. It is 0 for an older run
+// with batches, which did not count requests.
+func sendRate(run *results.Run, o *results.Operation) float64 {
+	switch {
+	case o.Sends > 0:
+		return o.SendRate()
+	case strings.Contains(run.Workload.Text, "batch:"):
+		return 0
+	}
+	return o.Rate
+}
+
+func addLatencyLimit(t *doc.Table, name string, limit, measured int64) {
+	t.Add(name, doc.Micros(limit), doc.Micros(measured), doc.Ratio(float64(measured)/float64(limit)))
+}
+
+// addLatencyLimits compares the service time with a bare round trip and, under SYNC_FLUSH, with a bare sync.
+func addLatencyLimits(l locale.Language, t *doc.Table, run *results.Run, c *results.Calibration, o *results.Operation) {
+	call := o.ServiceTime.P50
+	if call == nil {
+		return
+	}
+	if c.LoopbackP50 > 0 {
+		addLatencyLimit(t, l.Sprintf("Round trip p50 (this run: send service time)"), c.LoopbackP50, *call)
+	}
+	if run.Profile.Settings["flushDiskType"] == "SYNC_FLUSH" && c.SyncP50 > 0 {
+		addLatencyLimit(t, l.Sprintf("Append and sync p50 (this run: send service time)"), c.SyncP50, *call)
+	}
 }

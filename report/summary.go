@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"slices"
 
 	"rmqbench/report/internal/doc"
@@ -60,11 +61,8 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 		took = locale.LongDuration(run.Finished.Sub(run.Started))
 	}
 	kind := map[string]string{"go": l.Sprintf("Go nodes"), "java": l.Sprintf("Java nodes"), "external": l.Sprintf("external cluster")}[run.Profile.Kind]
-	if kind == "" {
-		kind = locale.Clean(run.Profile.Kind)
-	}
 	return []doc.Fact{
-		{l.Sprintf("Target"), kind},
+		{l.Sprintf("Target"), cmp.Or(kind, locale.Clean(run.Profile.Kind))},
 		{l.Sprintf("Driver"), locale.Clean(run.Driver)},
 		{l.Sprintf("Started"), run.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
 		{l.Sprintf("Duration"), took},
@@ -133,8 +131,12 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	for _, c := range []struct {
 		text string
 		n    int64
-	}{{l.Sprintf(", %s duplicated", locale.Count(sum.Duplicated)), sum.Duplicated}, {l.Sprintf(", %s out of order", locale.Count(sum.OutOfOrder)), sum.OutOfOrder},
-		{l.Sprintf(", %s corrupt", locale.Count(sum.Corrupt)), sum.Corrupt}, {l.Sprintf(", %s unknown", locale.Count(sum.Unknown)), sum.Unknown}} {
+	}{
+		{l.Sprintf(", %s duplicated", locale.Count(sum.Duplicated)), sum.Duplicated},
+		{l.Sprintf(", %s out of order", locale.Count(sum.OutOfOrder)), sum.OutOfOrder},
+		{l.Sprintf(", %s corrupt", locale.Count(sum.Corrupt)), sum.Corrupt},
+		{l.Sprintf(", %s unknown", locale.Count(sum.Unknown)), sum.Unknown},
+	} {
 		if c.n > 0 {
 			n.Note += c.text
 		}

@@ -174,11 +174,9 @@ func (r *Run) isInformative(m Metric) bool {
 // Warm-ups do not count.
 func (r *Run) highestOffered() (name string) {
 	top := 0.
-	for _, p := range r.Phases {
-		for _, o := range p.Operations {
-			if rate := PerSecond(o.Planned, p.Length()); o.Name == OpSend && !p.Warmup && !p.Closed && rate > top {
-				name, top = p.Name, rate
-			}
+	for p, o := range r.Operations {
+		if rate := PerSecond(o.Planned, p.Length()); o.Name == OpSend && !p.Warmup && !p.Closed && rate > top {
+			name, top = p.Name, rate
 		}
 	}
 	return name

@@ -129,16 +129,17 @@ func (p *Phase) FailedCount(o *Operation, from string) int64 {
 	if from == OfErrors || o.Name != OpSend && o.Name != OpReply {
 		return 0
 	}
-	n := o.failures()
+	n := o.Failures()
 	for i := range p.Operations {
 		if r := &p.Operations[i]; o.Name == OpSend && r.Name == OpReply && r.Group == o.Group {
-			n -= r.failures()
+			n -= r.Failures()
 		}
 	}
 	return n
 }
 
-func (o *Operation) failures() (n int64) {
+// Failures returns the number of errors of all kinds.
+func (o *Operation) Failures() (n int64) {
 	for _, of := range o.Errors {
 		n += of
 	}

@@ -86,13 +86,18 @@ func (r *Run) KeptUp(name string) bool {
 // generator: the messages of a shard go to the consumers of all shards.
 func (r *Run) KnowsBacklog() bool { return r.HasConsumers() && r.Shard == nil && len(r.Merged) == 0 }
 
-func (o *Operation) metrics(p *Phase) (all []Metric) {
-	name := p.Name + "." + o.Name + "."
+// Metric returns a metric of the operation in phase p, named PHASE[.GROUP].OPERATION.SUFFIX.
+func (o *Operation) Metric(p *Phase, suffix string, v float64, unit string, better Direction) Metric {
+	name := o.Name + "." + suffix
 	if o.Group != "" {
-		name = p.Name + "." + o.Group + "." + o.Name + "."
+		name = o.Group + "." + name
 	}
+	return Metric{p.Name + "." + name, p.Name, v, unit, better, o.Group, o.Name, suffix}
+}
+
+func (o *Operation) metrics(p *Phase) (all []Metric) {
 	add := func(suffix string, v float64, unit string, better Direction) {
-		all = append(all, Metric{name + suffix, p.Name, v, unit, better, o.Group, o.Name, suffix})
+		all = append(all, o.Metric(p, suffix, v, unit, better))
 	}
 	o.Latency.metrics(func(q string, v float64) { add(q, v, "us", Lower) })
 	o.ServiceTime.metrics(func(q string, v float64) { add("serviceTime."+q, v, "us", Lower) })
@@ -106,7 +111,7 @@ func (o *Operation) metrics(p *Phase) (all []Metric) {
 	if o.Name == OpReceive || o.Name == OpDelivery {
 		failed, of = p.Missing(o.Name, o.Group)
 	}
-	failed += o.failures()
+	failed += o.Failures()
 	if of > 0 {
 		add("errorRate", float64(failed)/float64(of), "ratio", Lower)
 	}
@@ -312,9 +317,7 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 func (r *Record) highestLag() int64 {
 	top := int64(-1)
 	for p := range r.measuredPoints {
-		for _, n := range p.Lag {
-			top = max(top, n)
-		}
+		top = max(top, p.MaxLag())
 	}
 	return top
 }

@@ -27,9 +27,7 @@ func (r *Record) PhaseSamples() []Sample {
 		whole.Add(i.Tag, i.Histogram)
 		return nil
 	})
-	if err != nil {
-		r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", LogPhases, err)
-	}
+	r.AddLogError(LogPhases, err)
 	parts := map[string]Histograms{} // log → phase → sum, of runs without that log
 	var all []Sample
 	for _, p := range r.Run.Phases {

@@ -88,13 +88,17 @@ func (r *Record) AddProblem(code, format string, args ...any) {
 	}
 }
 
+// AddLogError adds an error of Intervals to Problems, unless it is nil.
+func (r *Record) AddLogError(name string, err error) {
+	if err != nil {
+		r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", name, err)
+	}
+}
+
 // Logs returns the names of the interval logs of the run, in order.
 func (r *Record) Logs() []string {
 	paths, _ := fs.Glob(os.DirFS(r.Dir), "*.hlog") // fails only for a bad pattern, so Dir is kept out of it
-	names := make([]string, 0, len(paths))
-	for _, p := range paths {
-		names = append(names, strings.TrimSuffix(p, ".hlog"))
-	}
+	names := mapSlice(paths, func(p string) string { return strings.TrimSuffix(p, ".hlog") })
 	slices.Sort(names)
 	return names
 }
@@ -103,11 +107,9 @@ func (r *Record) Logs() []string {
 // too.
 func (r *Record) CheckLogs(whole bool) {
 	have, want := r.Logs(), map[string]bool{}
-	for _, p := range r.Run.Phases {
-		for _, o := range p.Operations {
-			if o.Group == "" && o.Latency.Count > 0 {
-				want[o.Name] = true
-			}
+	for _, o := range r.Run.Operations {
+		if o.Group == "" && o.Latency.Count > 0 {
+			want[o.Name] = true
 		}
 	}
 	if whole && len(want) > 0 {
@@ -162,9 +164,7 @@ func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhi
 		}
 		return nil
 	})
-	if err != nil {
-		r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", LogPhases, err)
-	}
+	r.AddLogError(LogPhases, err)
 	switch {
 	case err == nil && written: // a phase without successful messages has no line
 		return sum
@@ -181,9 +181,7 @@ func (r *Record) byPhase(name string) Histograms {
 		sums.Add(r.PhaseOf(i), i.Histogram)
 		return nil
 	})
-	if err != nil {
-		r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", name, err)
-	}
+	r.AddLogError(name, err)
 	return sums
 }
 

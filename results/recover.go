@@ -157,7 +157,7 @@ func (r *Record) recoverRejections() {
 	slices.SortFunc(r.Run.Rejections, CompareRejections)
 }
 
-// Key returns the key of the rejection in Point.Refusals: "2 [TIMEOUT_CLEAN_QUEUE]".
+// Key returns the key of the rejection in Point.Rejections: "2 [TIMEOUT_CLEAN_QUEUE]".
 func (f Rejection) Key() string {
 	return strings.TrimSpace(strconv.Itoa(int(f.Code)) + " " + f.Kind)
 }

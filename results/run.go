@@ -191,6 +191,17 @@ type Phase struct {
 	CatchUp     *CatchUp    `json:"catchUp,omitempty"` // when consumers began the phase with a backlog
 }
 
+// Operations yields each operation of the run with its phase.
+func (r *Run) Operations(yield func(*Phase, *Operation) bool) {
+	for i := range r.Phases {
+		for k := range r.Phases[i].Operations {
+			if !yield(&r.Phases[i], &r.Phases[i].Operations[k]) {
+				return
+			}
+		}
+	}
+}
+
 // CatchUp describes how consumers drained the backlog that a phase began with.
 type CatchUp struct {
 	Backlog  int64   `json:"backlog"`  // acknowledged, due and not received, at the start of the phase

@@ -68,8 +68,8 @@ func (r *Run) EffectiveSettings() map[string]string {
 		controlled = controlled || key(name) == "enableControllerMode" && value == "true"
 	}
 	maps.DeleteFunc(all, func(name, _ string) bool {
-		return slices.Contains(annotationKeys, name) || slices.Contains(locationSettings,
-			key(name)) || controlled && slices.Contains(Elected, key(name))
+		return slices.Contains(annotationKeys, name) || slices.Contains(locationSettings, key(name)) ||
+			controlled && slices.Contains(Elected, key(name))
 	})
 	return all
 }

@@ -60,7 +60,7 @@ func (r *Record) readTimeline() {
 	var next []Point
 	_ = r.EachPoint(func(p Point) error { // the callback never fails
 		if len(next) > 0 && (len(next) == perPoint || next[0].Phase != p.Phase) {
-			r.Points = append(r.Points, joinPoints(next))
+			r.Points = append(r.Points, JoinPoints(next))
 			next = next[:0]
 		}
 		next = append(next, p)
@@ -71,7 +71,7 @@ func (r *Record) readTimeline() {
 		return nil
 	})
 	if len(next) > 0 {
-		r.Points = append(r.Points, joinPoints(next))
+		r.Points = append(r.Points, JoinPoints(next))
 	}
 }
 
@@ -84,14 +84,15 @@ func halvePoints(points []Point) []Point {
 			pair = points[i : i+2]
 			i++
 		}
-		out = append(out, joinPoints(pair))
+		out = append(out, JoinPoints(pair))
 	}
 	clear(points[len(out):])
 	return out
 }
 
-// joinPoints combines consecutive points: it adds counts, takes the maximum of gauges, and averages shares.
-func joinPoints(part []Point) Point {
+// JoinPoints combines one or more consecutive points: it adds counts, takes the maximum of gauges, and averages
+// shares. Percentiles are lost. A single point is returned as it is.
+func JoinPoints(part []Point) Point {
 	if len(part) == 1 {
 		return part[0]
 	}
@@ -183,6 +184,24 @@ func (s *Snapshot) Anomalies() map[string]int64 {
 // HasLateness reports whether LateMicros is a measurement: some send was due in the interval.
 func (p *Point) HasLateness() bool { return p.LateMicros > 0 || p.Ops[OpSend].Planned > 0 }
 
+// MaxLag returns the lag of the consumer group that is furthest behind, or -1 if no lag is known.
+func (p *Point) MaxLag() int64 {
+	top := int64(-1)
+	for _, n := range p.Lag {
+		top = max(top, n)
+	}
+	return top
+}
+
+// SignificantOps returns a copy of Ops without the percentiles that have too few samples.
+func (p *Point) SignificantOps() map[string]OpPoint {
+	ops := make(map[string]OpPoint, len(p.Ops))
+	for name, op := range p.Ops {
+		ops[name] = op.Significant()
+	}
+	return ops
+}
+
 // Significant returns p with 0 for percentiles that have too few samples (see MinSamples).
 func (p OpPoint) Significant() OpPoint {
 	for _, c := range []struct {
@@ -215,7 +234,7 @@ type Point struct {
 	Nodes      map[string]NodePoint `json:"nodes"` // "generator" is one of them
 	LateMicros int64                `json:"late"`  // greatest lateness of the generator in the interval
 
-	Rejections map[string]int64 `json:"refusals,omitempty"` // Refusal.Key → rejected sends
+	Rejections map[string]int64 `json:"refusals,omitempty"` // Rejection.Key → rejected sends
 	Steal      float64          `json:"steal,omitempty"`    // share of the interval that the hypervisor gave to others
 	Backlog    int64            `json:"backlog,omitempty"`  // acknowledged, due and not yet received
 	Behind     map[string]int64 `json:"behind,omitempty"`   // broker → most bytes that a slave of it had not confirmed

@@ -120,9 +120,8 @@ func conflictingFile(dir string) string {
 		return ""
 	}
 	for _, e := range entries {
-		switch name := e.Name(); {
-		case slices.Contains([]string{TimelineFile, ReportFile, LedgerFile, LogFile}, name), slices.Contains([]string{".svg",
-			".hlog"}, filepath.Ext(name)):
+		name, ext := e.Name(), filepath.Ext(e.Name())
+		if ext == ".svg" || ext == ".hlog" || slices.Contains([]string{TimelineFile, ReportFile, LedgerFile, LogFile}, name) {
 			return name
 		}
 	}

@@ -33,8 +33,7 @@ func newCalibrate(s *state) *cobra.Command {
 			"each limit they used: a run that reaches one has measured the machine, not the broker. Keep the\n" +
 			"machine idle meanwhile.\n\n" +
 			"The result is valid for 30 days. Runs look for it in the user's cache directory, or in the file\n" +
-			"that " +
-			calibrate.FileEnv + " names. --file writes it elsewhere.",
+			"that " + calibrate.FileEnv + " names. --file writes it elsewhere.",
 		Example: "  rmqbench calibrate\n  rmqbench calibrate --data /var/lib/rocketmq",
 		Args:    noArguments,
 		RunE:    func(*cobra.Command, []string) error { return s.calibrate(f) },
@@ -87,11 +86,9 @@ func (s *state) calibrate(f calibrateFlags) error {
 		return err
 	}
 	if f.json {
-		err = s.printJSON(c)
-	} else {
-		err = printLimits(s.stdout, c, time.Since(began), file, file == found)
+		return s.printJSON(c)
 	}
-	return err
+	return printLimits(s.stdout, c, time.Since(began), file, file == found)
 }
 
 // busyLoad is the load per core above which other work distorts the measurement.

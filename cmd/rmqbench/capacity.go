@@ -228,8 +228,7 @@ func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags)
 	case f.markdown:
 		return cmp.Or(unsaved, s.printf("%s", capacityreport.Markdown(c, s.language())))
 	}
-	screen, _ := s.terminalOptions(s.stdout)
-	text := "\n" + capacityreport.Text(c, screen) + "\n"
+	text := "\n" + capacityreport.Text(c, s.screen()) + "\n"
 	if unsaved == nil {
 		text += "Report: " + page + "\n"
 	}

@@ -208,7 +208,8 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 		}
 		fault.Share = percent / 100
 	}
-	partial := slices.IndexFunc(f.from, func(peer string) bool { return slices.Contains([]string{"master", "slave", "any", "controller"}, peer) })
+	roleWords := []string{"master", "slave", "any", "controller"}
+	partial := slices.IndexFunc(f.from, func(peer string) bool { return slices.Contains(roleWords, peer) })
 	switch { // errors that name flags, which CheckFields cannot
 	case partial >= 0 && len(args) > 2 && !fault.ByRole(): // the rest of the role is among the arguments
 		return fault, fmt.Errorf("--from %s: put the words of a role in quotes, for example --from 'master of broker-a'", f.from[partial])
@@ -216,8 +217,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 		return fault, fmt.Errorf("%s needs --by, for example --by 50ms", fault.Action)
 	case fault.Action == faults.Loss && f.share == "":
 		return fault, errors.New("loss needs --share, for example --share 5%")
-	}
-	if f.wait && f.duration == 0 && slices.Contains(lastingActions, fault.Action) {
+	case f.wait && f.duration == 0 && slices.Contains(lastingActions, fault.Action):
 		return fault, errors.New("--wait would wait forever: add --for, so that the fault ends")
 	}
 	return fault, profiles.CheckFaultFields(fault)
@@ -320,8 +320,8 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 func (s *state) clusterUp(name, dir string, f *upFlags) error {
 	for _, set := range f.set {
 		if path, _, _ := strings.Cut(set, "="); path != "accessKey" && results.ConcealSet(set) != set {
-			return usageError(fmt.Errorf("--set %s: all users could read it in the process list while the cluster is up: "+
-				"put a secret key into %s, and other secrets into a profile file", path, runner.SecretKeyEnv))
+			return usagef("--set %s: all users could read it in the process list while the cluster is up: "+
+				"put a secret key into %s, and other secrets into a profile file", path, runner.SecretKeyEnv)
 		}
 	}
 	o, err := s.baseOptions()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -218,17 +219,13 @@ func explainNotFound(name string, err error) error {
 	return usagef("%s is neither a run nor a workload: name a WORKLOAD (see `rmqbench list`), or the directories of at least two runs", name)
 }
 
-// compareRuns compares finished runs.
 func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options) error {
 	recs, skipped, err := openRuns(args)
 	if err != nil {
 		return usageError(err)
 	}
 	opt.Notes = supersededNotes(skipped)
-	out := f.out
-	if out == "" {
-		out = compareFile
-	}
+	out := cmp.Or(f.out, compareFile)
 	if err := checkPage(out); err != nil {
 		return usageError(err)
 	}
@@ -272,8 +269,7 @@ func (s *state) renderComparison(c *compare.Comparison, f *compareFlags) string 
 	case f.quiet:
 		return c.Conclusion() + "\n"
 	}
-	screen, _ := s.terminalOptions(s.stdout)
-	return c.Text(screen) + "\n"
+	return c.Text(s.screen()) + "\n"
 }
 
 const compareFile = "compare.html"

@@ -124,20 +124,9 @@ func missedThresholds(run *results.Run) (missed []string) {
 // worseOutcome returns the more severe outcome, or a if they are equal. A failure ranks above a missed
 // threshold, and that above an invalid run.
 func worseOutcome(a, b error) error {
-	if severity(b) > severity(a) {
+	severity := map[int]int{exitOK: 0, exitInvalid: 1, exitThreshold: 2, exitFailed: 3, exitUsage: 3}
+	if severity[exitCode(b)] > severity[exitCode(a)] {
 		return b
 	}
 	return a
-}
-
-func severity(err error) int {
-	switch exitCode(err) {
-	case exitOK:
-		return 0
-	case exitInvalid:
-		return 1
-	case exitThreshold:
-		return 2
-	}
-	return 3
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -126,8 +125,7 @@ func (s *state) gate(args []string, f *gateFlags) error {
 }
 
 func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
-	screen, _ := s.terminalOptions(s.stdout)
-	text := g.Text(screen)
+	text := g.Text(s.screen())
 	if f.markdown == toStdout {
 		text = g.Markdown()
 	}
@@ -180,14 +178,13 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(cmp.Or(filepath.Dir(f.baseline), "."), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(f.baseline), 0o755); err != nil {
 		return usagef("creating the directory of the baseline: %w", err)
 	}
 	if err := results.ReplaceFile(f.baseline, body); err != nil {
 		return usagef("writing the baseline: %w", err)
 	}
-	screen, _ := s.terminalOptions(s.stdout)
-	return s.printf("%s\nBaseline: %s\n", gate.BaselineDiff(old, now, screen), f.baseline)
+	return s.printf("%s\nBaseline: %s\n", gate.BaselineDiff(old, now, s.screen()), f.baseline)
 }
 
 // newBaseline builds a baseline from runs that pass the gate. It inherits the choice of metrics and their
@@ -205,8 +202,8 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 	}
 	now := g.Baseline()
 	if old != nil && old.Subject() != now.Subject() && !f.opt.Force {
-		return nil, usageError(fmt.Errorf("%s is the baseline of %s, but these are runs of %s: name another file, or replace it with --force",
-			f.baseline, old.Subject(), now.Subject()))
+		return nil, usagef("%s is the baseline of %s, but these are runs of %s: name another file, or replace it with --force",
+			f.baseline, old.Subject(), now.Subject())
 	}
 	if len(now.Runs) < 2 {
 		return nil, usagef("%w: make a series with run … --repeat 10 --out DIR and name DIR", gate.ErrSmallBaseline)

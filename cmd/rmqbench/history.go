@@ -66,17 +66,13 @@ func (s *state) history(args []string, f *historyFlags) error {
 			return usagef("writing --out: %w", err)
 		}
 	}
-	screen, _ := s.terminalOptions(s.stdout)
 	switch {
 	case f.json:
-		err = h.JSON(s.stdout)
+		return h.JSON(s.stdout)
 	case f.markdown:
-		err = s.printf("%s", h.Markdown())
-	default:
-		err = s.printf("%s", h.Text(screen))
-		if err == nil && f.out != "" {
-			err = s.printf("\nHistory: %s\n", f.out)
-		}
+		return s.printf("%s", h.Markdown())
+	case f.out != "":
+		return s.printf("%s\nHistory: %s\n", h.Text(s.screen()), f.out)
 	}
-	return err
+	return s.printf("%s", h.Text(s.screen()))
 }

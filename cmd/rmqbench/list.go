@@ -74,10 +74,7 @@ func newSchema(s *state) *cobra.Command {
 		Example: "  rmqbench schema > workload.schema.json",
 		Args:    noArguments,
 		RunE: func(*cobra.Command, []string) error {
-			if _, err := s.stdout.Write(workloads.Schema); err != nil {
-				return err
-			}
-			return nil
+			return s.printf("%s", workloads.Schema)
 		},
 	}
 }

@@ -64,6 +64,7 @@ func TestCommands(t *testing.T) {
 		{[]string{"completion", "bash"}, 0, "rmqbench", ""},
 		{[]string{"completion"}, 0, "zsh", ""},
 		{[]string{"completion", "foo"}, 2, "", `unknown command "foo"`},
+		{[]string{"50%d"}, 2, "", `unknown command "50%d"`},
 		{[]string{"workloads"}, 0, "flashsale.yaml", ""},
 		{[]string{"list"}, 0, "go-single", ""},
 		{[]string{"list", "--json"}, 0, `"profiles":[{"name":"external"`, ""},

@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path/filepath"
 	"sync"
 
-	"rmqbench/cmd/internal/terminal"
 	"rmqbench/report"
 	"rmqbench/report/live"
 	"rmqbench/results"
@@ -67,8 +64,7 @@ func (p *runPrinter) printResult(rec *results.Record, kept bool) error {
 			Run   *results.Run `json:"run"`
 		}{"result", rec.Dir, &rec.Run})
 	case p.flags.quiet, p.brief:
-		screen, _ := p.s.terminalOptions(p.s.stdout)
-		return p.s.printf("%s · %s\n", report.Line(rec, screen), filepath.Join(rec.Dir, results.ReportFile))
+		return p.s.printf("%s · %s\n", report.Line(rec, p.s.screen()), filepath.Join(rec.Dir, results.ReportFile))
 	case kept:
 		p.s.logf("%s is complete and is kept.\n", rec.Dir)
 	default:
@@ -101,15 +97,10 @@ func (p *runPrinter) newView(title string) *liveView {
 		opt.Mode, w = live.JSON, s.stdout
 	case isTerminal:
 		opt.Mode, opt.Color, w = live.Terminal, screen.Color, s.stdout
-		opt.Width, opt.ControlTag = widthFunc(w), screen.ControlTag
+		opt.ControlTag = screen.ControlTag
+		opt.Width = func() int { return s.screen().Width } // the window may be resized
 	}
 	return &liveView{live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint}
-}
-
-// widthFunc returns a function for the terminal's current width, which changes when the window is resized.
-func widthFunc(w io.Writer) func() int {
-	f := terminal.Unwrap(w).(*os.File)
-	return func() int { return terminalWidth(f) }
 }
 
 func (v *liveView) LoadStarting(run *results.Run) {

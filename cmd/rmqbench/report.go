@@ -68,10 +68,9 @@ func (s *state) report(arg string, asJSON, asMarkdown bool) error {
 
 // printReport prints the text report of a run, and the path of its HTML page if that exists.
 func (s *state) printReport(rec *results.Record) error {
-	screen, _ := s.terminalOptions(s.stdout)
 	more := ""
 	if page := filepath.Join(rec.Dir, results.ReportFile); isFile(page) && rec.Archive == "" {
 		more = "\nReport: " + page + "\n"
 	}
-	return s.printf("\n%s%s", report.Text(rec, screen), more)
+	return s.printf("\n%s%s", report.Text(rec, s.screen()), more)
 }

@@ -57,11 +57,11 @@ func newRoot(s *state) *cobra.Command {
 		"disable colors; they are also off if NO_COLOR is set or the output is not a terminal")
 	root.PersistentFlags().Var(&s.lang, "lang", "`LANGUAGE` of reports: en or zh (default from LC_ALL or LANG)")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if no := (*pflag.InvalidValueError)(nil); errors.As(err, &no) && flagValues[no.GetFlag().Value.Type()] != "" {
-			err = fmt.Errorf("--%s %s: want %s", no.GetFlag().Name, no.GetValue(), flagValues[no.GetFlag().Value.Type()])
+		if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok && flagValues[e.GetFlag().Value.Type()] != "" {
+			err = flagError(e.GetFlag().Name, e.GetValue(), nil, flagValues[e.GetFlag().Value.Type()])
 		}
-		if no := (*pflag.NotExistError)(nil); errors.As(err,
-			&no) && cmd.Flag("profile") != nil && slices.Contains(nameServerFlags, no.GetSpecifiedName()) {
+		e, unknown := errors.AsType[*pflag.NotExistError](err)
+		if unknown && cmd.Flag("profile") != nil && slices.Contains(nameServerFlags, e.GetSpecifiedName()) {
 			err = fmt.Errorf("%w: give the address of your cluster with --profile external --set namesrv=HOST:PORT", err)
 		}
 		return usagef("%w; `%s --help` lists the flags", err, cmd.CommandPath())
@@ -110,7 +110,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		text += "; did you mean " + near[0] + "?"
 	}
-	return usagef(text + "\nType `rmqbench help` for a list of commands")
+	return usagef("%s\nType `rmqbench help` for a list of commands", text)
 }
 
 // version returns the module version and the commit of this binary.

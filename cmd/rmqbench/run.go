@@ -120,7 +120,7 @@ func (s *state) baseOptions() (runner.Options, error) {
 	return runner.Options{
 		Credentials: runner.Credentials{SecretKey: s.getenv(runner.SecretKeyEnv)}, Calibration: calibration,
 		NodeCommand: node, NodeSchema: cli.Schema{}, Download: s.mayDownload, Notice: s.note,
-		Abort: s.stop.abort.Done(), BeforeExit: s.stop.beforeExit,
+		Abort: s.stop.abort, BeforeExit: s.stop.beforeExit,
 	}, err
 }
 
@@ -188,8 +188,7 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 		lines = append(lines, j.Unchecked.Error())
 	}
 	const curveHeight = 10 // lines
-	screen, _ := s.terminalOptions(s.stdout)
-	return s.printf("%s\n%s\n%sNothing was started.\n", j.Plan.Summary(), j.Plan.Curve(min(screen.Width, 100)-12, curveHeight), asLines(lines))
+	return s.printf("%s\n%s\n%sNothing was started.\n", j.Plan.Summary(), j.Plan.Curve(min(s.screen().Width, 100)-12, curveHeight), asLines(lines))
 }
 
 // asLines ends each text with a newline.

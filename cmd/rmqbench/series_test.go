@@ -137,7 +137,7 @@ func TestInterruptedComparison(t *testing.T) {
 			t.Errorf("with a complete run %t: exit code %d: %s", begun, code, output.String())
 		}
 		if begun && !strings.Contains(output.String(), "Interrupted in round 1 of 2: ") {
-			t.Errorf("the round passes for whole: %s", output.String())
+			t.Errorf("the round is shown as complete: %s", output.String())
 		}
 	}
 }

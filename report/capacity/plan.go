@@ -1,6 +1,7 @@
 package capacity
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -52,13 +53,9 @@ func resourceName(l locale.Language, name string) string {
 		"broker CPU": l.Sprintf("CPU of the busiest broker"), "machine CPU": l.Sprintf("CPU of this machine"), "loopback": l.Sprintf("Loopback network"),
 		"generator": l.Sprintf("Generator, lateness (p99)"), "consumers": l.Sprintf("Threads of the workload's consumers"),
 	}
-	if full, ok := names[name]; ok {
-		return full
-	}
-	return locale.Clean(name)
+	return cmp.Or(names[name], locale.Clean(name))
 }
 
-// resourceCell formats an amount of a resource.
 func resourceCell(l locale.Language, v float64, unit string) doc.Cell {
 	switch unit {
 	case "cores":
@@ -116,16 +113,11 @@ type planItem struct {
 }
 
 func (p planItem) note(l locale.Language) doc.Note {
-	n := doc.Note{Title: l.Sprintf("%s: %s", p.name, p.value)}
-	for _, f := range []doc.Fact{{l.Sprintf("Formula"), p.formula}, {l.Sprintf("Measured"), p.measured}, {l.Sprintf("Assumed"), p.extrapolated}} {
-		if f.Value != "" {
-			n.Facts = append(n.Facts, f)
-		}
-	}
-	return n
+	return doc.Note{Title: l.Sprintf("%s: %s", p.name, p.value), Facts: doc.KnownFacts([]doc.Fact{
+		{l.Sprintf("Formula"), p.formula}, {l.Sprintf("Measured"), p.measured}, {l.Sprintf("Assumed"), p.extrapolated},
+	})}
 }
 
-// planSection shows the sizing plan.
 func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 	p := c.Plan
 	if p == nil {
@@ -209,8 +201,8 @@ func planMemory(l locale.Language, c *results.Capacity) []planItem {
 }
 
 func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
-	p, ask, d := c.Plan, c.Inputs, c.Drain
-	if ask.Backlog == 0 && ask.Outage == 0 {
+	p, in, d := c.Plan, c.Inputs, c.Drain
+	if in.Backlog == 0 && in.Outage == 0 {
 		return nil
 	}
 	if p.DrainRate == 0 || d == nil {
@@ -235,16 +227,16 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 	busy := func(messages float64) string {
 		return l.Sprintf("%s; consumers are as fast while messages arrive", scaled(messages))
 	}
-	if ask.Backlog > 0 {
-		size := locale.Count(int64(ask.Backlog))
+	if in.Backlog > 0 {
+		size := locale.Count(int64(in.Backlog))
 		all = append(all,
 			planItem{l.Sprintf("To drain %s messages while nothing arrives", size), formatPlanTime(l, p.BacklogIdle),
-				l.Sprintf("%s ÷ %s", size, speed), from, scaled(ask.Backlog)},
+				l.Sprintf("%s ÷ %s", size, speed), from, scaled(in.Backlog)},
 			planItem{l.Sprintf("To drain %s messages while others arrive", size), formatPlanTime(l, p.BacklogBusy),
-				l.Sprintf("%s ÷ (%s − %s)", size, speed, target), from, busy(ask.Backlog)})
+				l.Sprintf("%s ÷ (%s − %s)", size, speed, target), from, busy(in.Backlog)})
 	}
-	if ask.Outage > 0 {
-		away := formatPlanTime(l, ask.Outage)
+	if in.Outage > 0 {
+		away := formatPlanTime(l, in.Outage)
 		all = append(all, planItem{l.Sprintf("To catch up after a consumer outage of %s", away), formatPlanTime(l, p.OutageBusy),
 			l.Sprintf("%s × %s ÷ (%s − %s)", target, away, speed, target), from, busy(p.OutageBacklog)})
 	}

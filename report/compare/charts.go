@@ -17,22 +17,23 @@ import (
 // charts overlays the runs on the same axes. The runs of a variant share a style
 // and one entry of the legend.
 func (c *Comparison) charts() []*chart.Chart {
+	linear := func(tick func(float64) string) func(low, high float64) chart.Scale {
+		return func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, tick) }
+	}
+	acked := func(g *timeline.Timeline) plotter.XYs { return g.RateCurve(timeline.Column.Acked) }
 	return chart.NonNil([]*chart.Chart{
 		c.runsChart(),
-		c.overlayChart("compare-p99", c.l.Sprintf("p99 send latency over time, from the intended time"), sendPercentile(99), locale.Micros, chart.LatencyScale),
-		c.overlayChart("compare-p50", c.l.Sprintf("Median send latency over time, from the intended time"), sendPercentile(50), locale.Micros, chart.LatencyScale),
-		c.overlayChart("compare-rate", c.l.Sprintf("Acknowledged messages per second"), func(g *timeline.Timeline) plotter.XYs {
-			return chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {
-				return p.Time, float64(p.Ops[results.OpSend].Count) / max(p.Span, 1e-3)
-			})
-		}, locale.Rate, func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.ShortRate) }),
+		c.overlayChart("compare-p99", c.l.Sprintf("p99 send latency over time, from the intended time"),
+			sendPercentile(99), locale.Micros, chart.LatencyScale),
+		c.overlayChart("compare-p50", c.l.Sprintf("Median send latency over time, from the intended time"),
+			sendPercentile(50), locale.Micros, chart.LatencyScale),
+		c.overlayChart("compare-rate", c.l.Sprintf("Acknowledged messages per second"), acked, locale.Rate, linear(chart.ShortRate)),
 		c.overlayChart("compare-lag", c.l.Sprintf("Lag of the consumer group that is furthest behind"), maxLag, formatCount,
 			func(_, high float64) chart.Scale { return chart.CountScale(high, 5) }),
-		c.overlayChart("compare-cpu", c.l.Sprintf("Total CPU usage of the nodes, in cores"), nodeSum(func(n results.NodePoint) float64 { return n.CPU }),
-			present.Cores(c.l), func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.ShortCount) }),
+		c.overlayChart("compare-cpu", c.l.Sprintf("Total CPU usage of the nodes, in cores"),
+			nodeSum(func(n results.NodePoint) float64 { return n.CPU }), present.Cores(c.l), linear(chart.ShortCount)),
 		c.overlayChart("compare-memory", c.l.Sprintf("Total anonymous RSS of the nodes"),
-			nodeSum(func(n results.NodePoint) float64 { return float64(n.AnonBytes) / (1 << 20) }),
-			chart.MiB, func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, chart.MiB) }),
+			nodeSum(func(n results.NodePoint) float64 { return float64(n.AnonBytes) / (1 << 20) }), chart.MiB, linear(chart.MiB)),
 		c.percentileChart(),
 	})
 }
@@ -45,22 +46,22 @@ func (c *Comparison) runsChart() *chart.Chart {
 		return nil
 	}
 	type dot struct {
-		side  int
-		at    time.Time
-		value float64
-		valid bool
+		variant int
+		at      time.Time
+		value   float64
+		valid   bool
 	}
 	var all []dot
 	for i, s := range c.variants {
 		for _, g := range s.countedRuns() {
-			for _, own := range g.Record.Metrics() {
+			for _, own := range g.Metrics() {
 				if own.Name != m.Name {
 					continue
 				}
 				if math.IsInf(own.Value, 1) { // unbounded
 					own.Value = chart.Gap
 				}
-				all = append(all, dot{i, g.Record.Run.Started, own.Value, g.Record.Run.Verdict.Status == results.Valid})
+				all = append(all, dot{i, g.Run.Started, own.Value, g.Run.Verdict.Status == results.Valid})
 			}
 		}
 	}
@@ -72,7 +73,7 @@ func (c *Comparison) runsChart() *chart.Chart {
 	}
 	for n, d := range all {
 		at := plotter.XY{X: float64(n + 1), Y: d.value}
-		lines[d.side].Points = append(lines[d.side].Points, at)
+		lines[d.variant].Points = append(lines[d.variant].Points, at)
 		if !d.valid {
 			framed.Points = append(framed.Points, at)
 		}
@@ -84,7 +85,8 @@ func (c *Comparison) runsChart() *chart.Chart {
 }
 
 // overlayChart draws one series for every run.
-func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline) plotter.XYs, unit func(float64) string, axis func(low, high float64) chart.Scale) *chart.Chart {
+func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline) plotter.XYs,
+	unit func(float64) string, axis func(low, high float64) chart.Scale) *chart.Chart {
 	end := 0.0
 	for _, r := range c.runs() {
 		end = max(end, r.End)
@@ -117,38 +119,32 @@ func (c *Comparison) seriesOfRuns(of func(*timeline.Timeline) plotter.XYs) []cha
 func formatCount(v float64) string { return locale.Count(int64(math.Round(v))) }
 
 func sendPercentile(q float64) func(*timeline.Timeline) plotter.XYs {
-	return func(g *timeline.Timeline) plotter.XYs {
-		return chart.Points(g.Send, func(l timeline.LatencyColumn) (float64, float64) { return l.Time, l.Percentile(q) })
-	}
+	return func(g *timeline.Timeline) plotter.XYs { return timeline.LatencyCurve(g.Send, q) }
 }
 
 func maxLag(g *timeline.Timeline) plotter.XYs {
-	return chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {
-		top := int64(-1)
-		for _, n := range p.Lag {
-			top = max(top, n)
+	return g.Curve(func(p timeline.Column) float64 {
+		if lag := p.MaxLag(); lag >= 0 {
+			return float64(lag)
 		}
-		if top < 0 {
-			return p.Time, chart.Gap
-		}
-		return p.Time, float64(top)
+		return chart.Gap
 	})
 }
 
 // nodeSum returns a function that sums a value over all processes except the generators.
 func nodeSum(of func(results.NodePoint) float64) func(*timeline.Timeline) plotter.XYs {
 	return func(g *timeline.Timeline) plotter.XYs {
-		return chart.Points(g.Columns, func(p timeline.Column) (float64, float64) {
-			sum, any := 0.0, false
+		return g.Curve(func(p timeline.Column) float64 {
+			sum, found := 0.0, false
 			for name, n := range p.Nodes {
 				if !results.IsGenerator(name) {
-					sum, any = sum+of(n), true
+					sum, found = sum+of(n), true
 				}
 			}
-			if !any {
-				return p.Time, chart.Gap
+			if !found {
+				return chart.Gap
 			}
-			return p.Time, sum
+			return sum
 		})
 	}
 }

@@ -11,7 +11,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
+	"strings"
+
+	"github.com/agnivade/levenshtein"
 
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
@@ -96,7 +100,7 @@ func (c *Comparison) collectMetrics() {
 	for _, s := range c.variants {
 		s.values = map[string][]float64{}
 		for _, g := range s.countedRuns() {
-			for _, m := range g.Record.Metrics() {
+			for _, m := range g.Metrics() {
 				s.values[m.Name] = append(s.values[m.Name], m.Value)
 				if !known[m.Name] {
 					known[m.Name] = true
@@ -109,7 +113,7 @@ func (c *Comparison) collectMetrics() {
 	for _, m := range c.metrics {
 		for _, s := range c.variants {
 			for _, g := range s.countedRuns() {
-				if g.Record.Run.KeptUp(m.Name) {
+				if g.Run.KeptUp(m.Name) {
 					s.values[m.Name] = append(s.values[m.Name], 0)
 				}
 			}
@@ -120,7 +124,7 @@ func (c *Comparison) collectMetrics() {
 // InvalidVariants returns the names of the variants that have no valid run.
 func (c *Comparison) InvalidVariants() (variants []string) {
 	for _, s := range c.variants {
-		if !slices.ContainsFunc(s.runs, func(g *timeline.Timeline) bool { return g.Record.Run.Verdict.Status == results.Valid }) {
+		if !slices.ContainsFunc(s.runs, func(g *timeline.Timeline) bool { return g.Run.Verdict.Status == results.Valid }) {
 			variants = append(variants, s.label)
 		}
 	}
@@ -163,7 +167,6 @@ func (c *Comparison) difference(s *variant, m results.Metric) Difference {
 	return d
 }
 
-// median returns the median over a variant's runs.
 func (c *Comparison) median(s *variant, m results.Metric) doc.Cell {
 	return medianCell(c.l, m, s.values[m.Name], len(s.countedRuns()))
 }
@@ -191,18 +194,16 @@ func (c *Comparison) Markdown() string { return doc.Markdown(c.document()) }
 
 // HTML writes the comparison as one self-contained page.
 func (c *Comparison) HTML(w io.Writer) error {
-	return doc.WritePage(w, c.document(), c.variants[0].runs[0].Record.Run.Tool, c.charts())
+	return doc.WritePage(w, c.document(), c.variants[0].runs[0].Run.Tool, c.charts())
 }
 
 // commonPhases returns the measured phases that all runs have, in the order of
 // the first.
 func (c *Comparison) commonPhases() []string {
 	var names []string
-	for _, p := range c.variants[0].countedRuns()[0].Record.Run.Phases {
-		if p.Warmup {
-			continue
-		}
-		if c.everyRun(func(g *timeline.Timeline) bool { return hasPhase(g, p.Name) }) {
+	all := c.countedRuns()
+	for _, p := range all[0].Run.Phases {
+		if !p.Warmup && !slices.ContainsFunc(all, func(g *timeline.Timeline) bool { return !hasPhase(g, p.Name) }) {
 			names = append(names, p.Name)
 		}
 	}
@@ -210,13 +211,15 @@ func (c *Comparison) commonPhases() []string {
 }
 
 func hasPhase(g *timeline.Timeline, phase string) bool {
-	return slices.ContainsFunc(g.Record.Run.Phases, func(p results.Phase) bool { return p.Name == phase })
+	return slices.ContainsFunc(g.Run.Phases, func(p results.Phase) bool { return p.Name == phase })
 }
 
-func (c *Comparison) everyRun(f func(*timeline.Timeline) bool) bool {
-	return !slices.ContainsFunc(c.variants, func(s *variant) bool {
-		return slices.ContainsFunc(s.countedRuns(), func(g *timeline.Timeline) bool { return !f(g) })
-	})
+// countedRuns returns the runs that contribute values, variant by variant.
+func (c *Comparison) countedRuns() (all []*timeline.Timeline) {
+	for _, s := range c.variants {
+		all = append(all, s.countedRuns()...)
+	}
+	return all
 }
 
 // BusiestPhase returns the common phase with the highest offered rate, or "" if there is none.
@@ -229,10 +232,92 @@ func (c *Comparison) BusiestPhase() string {
 }
 
 func (c *Comparison) offeredRateIn(phase string) float64 {
-	for _, p := range c.variants[0].countedRuns()[0].Record.Run.Phases {
+	for _, p := range c.variants[0].countedRuns()[0].Run.Phases {
 		if o := present.Operation(p, results.OpSend); p.Name == phase && o != nil {
 			return present.OfferedRate(p, o)
 		}
 	}
 	return 0
+}
+
+// ErrNoMetric reports a metric that the runs do not have.
+var ErrNoMetric = errors.New("no run has this metric")
+
+// CheckMetric returns an ErrNoMetric that suggests similar names, unless metrics contains name.
+func CheckMetric(name string, metrics []results.Metric) error {
+	if slices.ContainsFunc(metrics, func(m results.Metric) bool { return m.Name == name }) {
+		return nil
+	}
+	distance := func(m results.Metric) int { return levenshtein.ComputeDistance(name, m.Name) }
+	all := slices.Clone(metrics)
+	slices.SortStableFunc(all, func(a, b results.Metric) int { return distance(a) - distance(b) })
+	var near []string
+	for _, m := range all[:min(3, len(all))] {
+		near = append(near, locale.Clean(m.Name))
+	}
+	return fmt.Errorf("%w: %s; similar names are %s", ErrNoMetric, locale.Clean(name), locale.English.List(near))
+}
+
+// withDirection appends an arrow that points in the better direction.
+func withDirection(l locale.Language, label string, better results.Direction) string {
+	switch better {
+	case results.Lower:
+		return l.Sprintf("%s ↓", label)
+	case results.Higher:
+		return l.Sprintf("%s ↑", label)
+	}
+	return label
+}
+
+// principalMetrics are the metrics of a phase that every format shows.
+var principalMetrics = []string{
+	"send.p50", "send.p99", "send.p99.9", "send.serviceTime.p99", "send.rate", "send.offeredRate", "send.errorRate",
+	"receive.p50", "receive.p99", "reply.p50", "reply.p99", "delivery.p99", "catchUp", "drainRate",
+}
+
+func isPrincipal(m results.Metric) bool {
+	return m.Phase == "" || slices.Contains(principalMetrics, strings.TrimPrefix(m.Name, m.Phase+"."))
+}
+
+// headlineMetric returns the requested metric if possible, else the outage of new producers if there were
+// faults, else the send latency in the busiest phase.
+func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
+	busy := c.BusiestPhase()
+	for _, fits := range []func(results.Metric) bool{
+		func(m results.Metric) bool { return m.Name == c.opt.Metric },
+		func(m results.Metric) bool { return m.Name == "kill."+results.GapServer },
+		func(m results.Metric) bool { return strings.HasSuffix(m.Name, "."+results.GapServer) && m.Phase == "" },
+		func(m results.Metric) bool { return m.Name == busy+".send.p99" },
+		func(m results.Metric) bool { return m.Name == busy+".send.p50" },
+		func(m results.Metric) bool { return m.Name == busy+".send.rate" },
+		func(results.Metric) bool { return true },
+	} {
+		i := slices.IndexFunc(c.metrics, func(m results.Metric) bool { return fits(m) && c.allVariantsHave(m.Name) })
+		if i >= 0 {
+			return c.metrics[i], true
+		}
+	}
+	return results.Metric{}, false
+}
+
+// allVariantsHave reports whether every variant has the metric, and at least one has a finite median.
+func (c *Comparison) allVariantsHave(name string) bool {
+	unbounded := 0
+	for _, s := range c.variants {
+		if len(s.values[name]) == 0 {
+			return false
+		}
+		if math.IsInf(stats.Median(s.values[name]), 1) {
+			unbounded++
+		}
+	}
+	return unbounded < len(c.variants)
+}
+
+func (c *Comparison) metric(name string) (results.Metric, bool) {
+	i := slices.IndexFunc(c.metrics, func(m results.Metric) bool { return m.Name == name })
+	if i < 0 {
+		return results.Metric{}, false
+	}
+	return c.metrics[i], true
 }

@@ -348,7 +348,7 @@ func TestNoiseFloor(t *testing.T) {
 	var order []string
 	for _, s := range c.variants {
 		for _, r := range s.runs {
-			order = append(order, r.Record.Run.ID)
+			order = append(order, r.Run.ID)
 		}
 	}
 	if got := strings.Join(order, " "); got != "go-0 go-3 go-4 go-7 go-1 go-2 go-5 go-6" {
@@ -667,9 +667,9 @@ func TestNoisyComparisonIsInconclusive(t *testing.T) {
 
 func TestNodeSumExcludesGenerators(t *testing.T) {
 	t.Parallel()
-	g := &timeline.Timeline{Columns: []timeline.Column{{Nodes: map[string]results.NodePoint{
+	g := &timeline.Timeline{Columns: []timeline.Column{{Point: results.Point{Nodes: map[string]results.NodePoint{
 		"broker-a": {CPU: 1}, "broker-b": {CPU: 2}, "generator": {CPU: 9}, "generator 0": {CPU: 9}, "generator 12": {CPU: 9},
-	}}}}
+	}}}}}
 	if got := nodeSum(func(n results.NodePoint) float64 { return n.CPU })(g)[0].Y; got != 3 {
 		t.Errorf("the nodes used %v cores, want 3", got)
 	}

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"encoding/csv"
 	"errors"
 	"math"
 	"net/url"
@@ -23,11 +24,12 @@ func (c *Comparison) document() *doc.Document {
 	for _, s := range c.variants {
 		labels = append(labels, s.label)
 	}
-	run := c.variants[0].runs[0].Record.Run
+	run := c.variants[0].runs[0].Run
 	v := &doc.Document{
-		Lang: c.l, Kind: c.l.Sprintf("rmqbench comparison"), Title: titleOf(c.l, labels), Chart: "compare-runs", Reasons: slices.Concat(c.blockers, c.warnings),
+		Lang: c.l, Kind: c.l.Sprintf("rmqbench comparison"), Title: titleOf(c.l, labels), Chart: "compare-runs",
+		Reasons: slices.Concat(c.blockers, c.warnings),
 		Facts: []doc.Fact{{c.l.Sprintf("Compared with"), labels[0]}, {c.l.Sprintf("Workload"), locale.Clean(run.Workload.Name)},
-			{c.l.Sprintf("Runs"), c.runsFact()}, {c.l.Sprintf("Started"), c.runs()[0].Record.Run.Started.UTC().Format("2006-01-02 15:04 UTC")}},
+			{c.l.Sprintf("Runs"), c.runsFact()}, {c.l.Sprintf("Started"), c.runs()[0].Run.Started.UTC().Format("2006-01-02 15:04 UTC")}},
 	}
 	if varied := c.variedSettings(); varied != "" {
 		v.Facts = append(v.Facts, doc.Fact{c.l.Sprintf("Varied"), varied})
@@ -82,15 +84,12 @@ func (c *Comparison) variedSettings() string {
 	return strings.Join(names, ", ")
 }
 
-// runsFact formats the number of runs of each variant.
 func (c *Comparison) runsFact() string {
 	var counts []string
-	same := true
 	for _, s := range c.variants {
 		counts = append(counts, strconv.Itoa(len(s.runs)))
-		same = same && counts[0] == counts[len(counts)-1]
 	}
-	if same {
+	if slices.Min(counts) == slices.Max(counts) {
 		return c.l.Sprintf("%s of each", counts[0])
 	}
 	return c.l.List(counts)
@@ -128,25 +127,26 @@ func (c *Comparison) metricConclusion() (mark, word, sentence string) {
 // go-single."
 func describeDifference(l locale.Language, base string, d Difference) string {
 	name := locale.Clean(d.Metric.Name)
+	baseValue, value := present.MetricOrError(l, d.Metric, d.Base), present.MetricOrError(l, d.Metric, d.Other)
 	switch {
 	case d.Result == stats.TooFew && d.Base == d.Other:
 		return l.Sprintf("%s's %s is the same as that of %s, in too few runs to tell a difference from chance.", d.Variant, name, base)
 	case d.Result != stats.NoDifference && math.IsInf(d.Other, 1):
-		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", d.Variant, name, locale.NoValueReason(l, d.Metric), base, present.MetricValue(d.Metric, d.Base))
+		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", d.Variant, name, locale.NoValueReason(l, d.Metric), base, baseValue)
 	case d.Result != stats.NoDifference && math.IsInf(d.Base, 1):
-		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", base, name, locale.NoValueReason(l, d.Metric), d.Variant, present.MetricValue(d.Metric, d.Other))
+		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", base, name, locale.NoValueReason(l, d.Metric), d.Variant, value)
 	case d.Result == stats.TooFew && d.Base != 0:
 		return l.Sprintf("%s's %s is %s times that of %s, from too few runs to tell a difference from chance.", d.Variant, name, formatFactor(d.Ratio), base)
 	case d.Result == stats.TooFew:
 		return l.Sprintf("%s's %s is %s and that of %s %s, from too few runs to tell a difference from chance.",
-			d.Variant, name, present.MetricValue(d.Metric, d.Other), base, present.MetricValue(d.Metric, d.Base))
+			d.Variant, name, value, base, baseValue)
 	case d.Result == stats.Inconclusive:
 		return l.Sprintf("%s's %s is %s times that of %s: the runs neither show a difference nor rule one out%s.", d.Variant, name,
 			formatInterval(d.Effect), base, describeDetectable(l, d.Detectable))
 	case d.Result == stats.NoDifference:
 		return l.Sprintf("No difference between %s and %s was shown in %s%s.", d.Variant, base, name, describeDetectable(l, d.Detectable))
 	case d.Base == 0 || d.Other == 0:
-		return l.Sprintf("%s's %s is %s, and that of %s is %s.", d.Variant, name, present.MetricValue(d.Metric, d.Other), base, present.MetricValue(d.Metric, d.Base))
+		return l.Sprintf("%s's %s is %s, and that of %s is %s.", d.Variant, name, value, base, baseValue)
 	}
 	return l.Sprintf("%s's %s is %s times that of %s.", d.Variant, name, formatInterval(d.Effect), base)
 }
@@ -206,7 +206,8 @@ func (d Difference) Label() string { return locale.MetricLabel(locale.English, d
 
 // Texts returns both medians with their units, and their ratio with its interval.
 func (d Difference) Texts() (base, other, ratio string) {
-	return medianCell(locale.English, d.Metric, d.BaseRuns, d.BaseTotal).Text, medianCell(locale.English, d.Metric, d.Runs, d.Total).Text, d.ratio(locale.English).Text
+	l := locale.English
+	return medianCell(l, d.Metric, d.BaseRuns, d.BaseTotal).Text, medianCell(l, d.Metric, d.Runs, d.Total).Text, d.ratio(l).Text
 }
 
 func (d Difference) ratio(l locale.Language) doc.Cell {
@@ -227,7 +228,9 @@ func (c *Comparison) headlines() []doc.Headline {
 		return c.rankHeadlines(m)
 	}
 	var out []doc.Headline
-	for _, name := range []string{m.Name, m.Phase + ".send.rate", c.BusiestPhase() + ".send.p99", c.BusiestPhase() + ".send.rate", "nodes.cpuPerMessage", "nodes.peakAnonBytes", "lost"} {
+	busy := c.BusiestPhase()
+	for _, name := range []string{m.Name, m.Phase + ".send.rate", busy + ".send.p99", busy + ".send.rate",
+		"nodes.cpuPerMessage", "nodes.peakAnonBytes", "lost"} {
 		m, ok := c.metric(name)
 		label := locale.MetricLabel(c.l, name)
 		if !ok || len(out) == 3 || slices.ContainsFunc(out, func(n doc.Headline) bool { return n.Label == label }) {
@@ -370,26 +373,26 @@ func (c *Comparison) runsSection() doc.Section {
 	t := doc.Table{Caption: c.l.Sprintf("What was compared"), TextColumns: 3, Head: append(c.l.Headings("Variant", "Run", "Verdict"), locale.Clean(m.Name))}
 	for _, s := range c.variants {
 		for _, g := range s.runs {
-			_, word, _ := present.Verdict(c.l, &g.Record.Run)
+			_, word, _ := present.Verdict(c.l, &g.Run)
 			value := doc.NoValue
-			for _, own := range g.Record.Metrics() {
+			for _, own := range g.Metrics() {
 				if own.Name == m.Name {
 					value = present.MetricOrError(c.l, m, own.Value)
 				}
 			}
-			id := doc.Cell{Text: locale.Clean(g.Record.Run.ID), Link: reportURL(c.opt.Dir, g.Record.Dir)}
-			lost := g.Record.Run.Ledger.Lost > 0 && !g.Record.Run.Shared()
+			id := doc.Cell{Text: locale.Clean(g.Run.ID), Link: reportURL(c.opt.Dir, g.Dir)}
+			lost := g.Run.Ledger.Lost > 0 && !g.Run.Shared()
 			if lost {
-				word = c.l.Sprintf("%s, %s lost", word, locale.Count(g.Record.Run.Ledger.Lost))
+				word = c.l.Sprintf("%s, %s lost", word, locale.Count(g.Run.Ledger.Lost))
 			}
-			t.AddIf(g.Record.Run.Verdict.Status != results.Valid || lost, s.label, id, word, value)
+			t.AddIf(g.Run.Verdict.Status != results.Valid || lost, s.label, id, word, value)
 		}
 	}
-	mind := c.remarks
+	caveats := slices.Clone(c.remarks)
 	if pause := c.describePauses(); pause != "" {
-		mind = append(mind[:len(mind):len(mind)], pause)
+		caveats = append(caveats, pause)
 	}
-	return doc.Section{ID: "runs", Title: c.l.Sprintf("Runs"), Brief: true, Caveats: mind, Tables: []doc.Table{t}}
+	return doc.Section{ID: "runs", Title: c.l.Sprintf("Runs"), Brief: true, Caveats: caveats, Tables: []doc.Table{t}}
 }
 
 // reportURL returns the URL of a run's report relative to dir. It is "" if the report does not exist, or is
@@ -414,8 +417,8 @@ func (c *Comparison) describePauses() string {
 	all := c.runs()
 	var rests []float64
 	for i := range all[1:] {
-		finished := all[i].Record.Run.Finished
-		if rest := all[i+1].Record.Run.Started.Sub(finished); !finished.IsZero() && rest >= 0 && rest < time.Hour {
+		finished := all[i].Run.Finished
+		if rest := all[i+1].Run.Started.Sub(finished); !finished.IsZero() && rest >= 0 && rest < time.Hour {
 			rests = append(rests, float64(rest.Microseconds()))
 		}
 	}
@@ -448,4 +451,113 @@ func (c *Comparison) otherMetricsSection() []doc.Section {
 			c.l.Plural(int64(n), "metric"))}
 	}
 	return []doc.Section{s}
+}
+
+// noiseFloorConclusion concludes an A/A comparison, in which all differences are noise. Their size gives the
+// minimum detectable change of an A/B comparison.
+
+func (c *Comparison) noiseFloorConclusion(m results.Metric) (mark, word, sentence string) {
+	d := c.difference(c.variants[1], m)
+	runs := min(len(d.BaseRuns), len(d.Runs))
+	switch {
+	case math.IsInf(d.Detectable, 1) || d.Result == stats.TooFew:
+		return "?", c.l.Sprintf("Too few runs"), c.l.Sprintf("With %s per variant, no difference in %s can be detected, however large.",
+			c.l.Plural(int64(runs), "run"), locale.Clean(m.Name))
+	case !d.Result.Differs():
+		return "=", c.l.Sprintf("Noise floor"), c.l.Sprintf("With %d runs per variant, the minimum detectable change in %s on this machine is %s.",
+			runs, locale.Clean(m.Name), locale.Percent(d.Detectable))
+	}
+	return "≠", c.l.Sprintf("Unstable"), c.l.Sprintf("The same target differs from itself in %s (%s times): the machine changed during the measurement. Use a quieter machine or longer runs.",
+		locale.Clean(m.Name), formatInterval(d.Effect))
+}
+
+// noiseFloorSection lists the minimum detectable change of each metric.
+func (c *Comparison) noiseFloorSection() []doc.Section {
+	if !c.opt.NoiseFloor {
+		return nil
+	}
+	t := doc.Table{Caption: c.l.Sprintf("Minimum detectable changes"), TextColumns: 1, Head: c.l.Headings("", "Median", "Ratio of A to A", "Detectable", "Result")}
+	alarms := 0
+	for _, m := range c.metrics {
+		if !isPrincipal(m) {
+			continue
+		}
+		d := c.difference(c.variants[1], m)
+		if len(d.BaseRuns) == 0 || len(d.Runs) == 0 {
+			continue
+		}
+		from := doc.Plain(c.l.Sprintf("never"))
+		if !math.IsInf(d.Detectable, 1) {
+			from = doc.Percent(d.Detectable)
+		}
+		alarm := d.Result.Differs()
+		word := c.l.Sprintf("= as expected")
+		if alarm {
+			alarms++
+			word = c.l.Sprintf("≠ differs from itself")
+		} else if d.Result == stats.TooFew {
+			word = present.MarkedResult(c.l, d.Result)
+		}
+		t.AddIf(alarm, locale.MetricLabel(c.l, m.Name), present.Median(c.l, m, slices.Concat(d.BaseRuns, d.Runs)), d.ratio(c.l), from, doc.Prose(word))
+	}
+	lead := c.l.Sprintf("Both variants are the same target. “Detectable” is the smallest change that this number of runs detects with 80%% power. %d of %d metrics differ from themselves; up to one in twenty does so by chance.", alarms, len(t.Rows))
+	return []doc.Section{{ID: "floor", Title: c.l.Sprintf("Noise floor"), Brief: true, Caveats: []string{lead}, Tables: []doc.Table{t}}}
+}
+
+// CSV returns one line for every metric of every variant, with the median, the values of the runs, and the
+// comparison with the base.
+func (c *Comparison) CSV() string {
+	var b strings.Builder
+	w := csv.NewWriter(&b)
+	head := []string{"side"}
+	for _, f := range c.dimensions {
+		head = append(head, f.name)
+	}
+	lines := [][]string{append(results.Cells(head...), "metric", "phase", "unit", "better", "runs", "median", "ratio", "ratioLow",
+		"ratioHigh", "p", "result", "detectable", "values")}
+	for _, m := range c.metrics {
+		for _, s := range c.variants {
+			if len(s.values[m.Name]) > 0 {
+				lines = append(lines, c.csvLine(m, s))
+			}
+		}
+	}
+	_ = w.WriteAll(lines) // a strings.Builder does not fail
+	return b.String()
+}
+
+func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
+	line := []string{s.label}
+	for _, f := range c.dimensions {
+		line = append(line, f.value(s))
+	}
+	of := s.values[m.Name]
+	better := map[results.Direction]string{results.Lower: "lower", results.Higher: "higher"}[m.Better]
+	line = results.Cells(append(line, m.Name, m.Phase, m.Unit, better, strconv.Itoa(len(of)), csvNumber(stats.Median(of)))...)
+	if s == c.variants[0] || len(c.variants[0].values[m.Name]) == 0 {
+		line = append(line, "", "", "", "", "", "")
+	} else {
+		d := c.difference(s, m)
+		ratio, low, high := csvNumber(d.Ratio), csvNumber(d.Low), csvNumber(d.High)
+		switch {
+		case math.IsInf(max(d.Base, d.Other), 1): // unbounded
+			ratio, low, high = "", "", ""
+		case !d.HasInterval():
+			low, high = "", ""
+		}
+		line = append(line, ratio, low, high, csvNumber(d.P), d.Result.String(), csvNumber(d.Detectable))
+	}
+	var values []string
+	for _, v := range of {
+		values = append(values, strconv.FormatFloat(v, 'g', 10, 64)) // may be +Inf
+	}
+	return append(line, strings.Join(values, " "))
+}
+
+// csvNumber formats a number for spreadsheets, which have no infinity.
+func csvNumber(v float64) string {
+	if math.IsInf(v, 0) {
+		return ""
+	}
+	return strconv.FormatFloat(v, 'g', 10, 64)
 }

@@ -32,7 +32,7 @@ func faultKind(l locale.Language, f *results.Fault) string {
 	return present.FaultName(l, f)
 }
 
-// faultKinds lists the kinds of all runs, in the order in which they came.
+// faultKinds lists the kinds of faults in all runs, in order of appearance.
 func (c *Comparison) faultKinds() []string {
 	var kinds []string
 	for _, s := range c.variants {
@@ -47,8 +47,8 @@ func (c *Comparison) faultKinds() []string {
 
 // observedFaults returns the faults of a kind that have observed steps. The empty kind matches all.
 func observedFaults(g *timeline.Timeline, kind string) (all []*results.Fault) {
-	for i := range g.Record.Run.Faults {
-		if f := &g.Record.Run.Faults[i]; len(f.Steps) > 0 && (kind == "" || faultKind(g.Lang, f) == kind) {
+	for i := range g.Run.Faults {
+		if f := &g.Run.Faults[i]; len(f.Steps) > 0 && (kind == "" || faultKind(g.Lang, f) == kind) {
 			all = append(all, f)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
@@ -32,11 +33,11 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	all := []dimension{
 		{"Target", l.Sprintf("Target"), false, func(r *results.Run) string { return r.Profile.Name }},
 		{"Driver", l.Sprintf("Driver"), false, func(r *results.Run) string { return r.Driver }},
-		{"Version", l.Sprintf("Version"), false, func(r *results.Run) string { return strings.TrimSpace(r.Tool.Version + " " + r.Tool.Commit) }},
+		{"Version", l.Sprintf("Version"), false, versionOf},
 	}
 	var keys []string
 	for _, s := range variants {
-		for _, set := range s.runs[0].Record.Run.Workload.Set {
+		for _, set := range s.runs[0].Run.Workload.Set {
 			if key, _, _ := strings.Cut(set, "="); key != "thresholds" && !slices.Contains(keys, key) { // thresholds do not change the load
 				keys = append(keys, key)
 			}
@@ -49,12 +50,14 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	return slices.DeleteFunc(all, func(f dimension) bool { return len(f.values(variants)) < 2 })
 }
 
+func versionOf(r *results.Run) string { return strings.TrimSpace(r.Tool.Version + " " + r.Tool.Commit) }
+
 // changedSettings returns the effective settings in which the variants differ, or none if those of any variant
 // are unknown.
 func changedSettings(variants []*variant) (all []dimension) {
 	inForce := map[string]string{}
 	for _, s := range variants {
-		own := s.runs[0].Record.Run.EffectiveSettings()
+		own := s.runs[0].Run.EffectiveSettings()
 		if maps.Copy(inForce, own); len(own) == 0 {
 			return nil
 		}
@@ -89,7 +92,7 @@ func (f dimension) values(variants []*variant) []string {
 	return all
 }
 
-func (f dimension) value(s *variant) string { return locale.Clean(f.of(&s.runs[0].Record.Run)) }
+func (f dimension) value(s *variant) string { return locale.Clean(f.of(&s.runs[0].Run)) }
 
 func formatValue(l locale.Language, value string) string {
 	if value == unset {
@@ -109,15 +112,10 @@ func (c *Comparison) nameVariants() {
 	if len(series) == len(c.variants) && len(c.variants[0].runs) > 1 {
 		names = append(names, func(s *variant) string { return target(s) + " " + filepath.Base(seriesDir(s.runs[0])) })
 	}
-	names = append(names,
-		func(s *variant) string {
-			return target(s) + " " + s.runs[0].Record.Run.Started.UTC().Format("15:04:05")
-		},
-		func(s *variant) string {
-			return target(s) + " " + s.runs[0].Record.Run.Started.UTC().Format("2006-01-02 15:04:05")
-		},
-		func(s *variant) string { return s.runs[0].Record.Run.ID },
-	)
+	for _, layout := range []string{time.TimeOnly, time.DateTime} {
+		names = append(names, func(s *variant) string { return target(s) + " " + s.runs[0].Run.Started.UTC().Format(layout) })
+	}
+	names = append(names, func(s *variant) string { return s.runs[0].Run.ID })
 	for _, name := range names {
 		seen := map[string]bool{}
 		for _, s := range c.variants {
@@ -133,10 +131,10 @@ func (c *Comparison) nameVariants() {
 	}
 }
 
-func target(s *variant) string { return s.runs[0].Record.Run.Profile.Name }
+func target(s *variant) string { return s.runs[0].Run.Profile.Name }
 
 // seriesDir returns the parent of a run's directory or archive.
-func seriesDir(g *timeline.Timeline) string { return filepath.Dir(filepath.Clean(g.Record.Source())) }
+func seriesDir(g *timeline.Timeline) string { return filepath.Dir(filepath.Clean(g.Source())) }
 
 // isSelfExplanatory reports whether a value is clear without its key: SYNC_FLUSH and 1KiB
 // are, 8 and true are not.
@@ -150,11 +148,7 @@ func isSelfExplanatory(value string) bool {
 // first, unless the variants differ in settings only.
 func (c *Comparison) nameByDimensions(s *variant) string {
 	var parts []string
-	onlySettings := len(c.dimensions) > 0
-	for _, f := range c.dimensions {
-		onlySettings = onlySettings && f.setting
-	}
-	if !onlySettings {
+	if len(c.dimensions) == 0 || slices.ContainsFunc(c.dimensions, func(f dimension) bool { return !f.setting }) {
 		parts = append(parts, target(s))
 	}
 	for _, f := range c.dimensions {
@@ -187,8 +181,8 @@ func runKey(r *results.Run, version string) string {
 func versionKeys() func(*timeline.Timeline) string {
 	bySeries := map[string]string{}
 	return func(g *timeline.Timeline) string {
-		own := g.Record.Run.Tool.Version + " " + g.Record.Run.Tool.Commit
-		if _, err := strconv.Atoi(filepath.Base(g.Record.Dir)); err != nil {
+		own := versionOf(&g.Run)
+		if _, err := strconv.Atoi(filepath.Base(g.Dir)); err != nil {
 			return own
 		}
 		if _, known := bySeries[seriesDir(g)]; !known {
@@ -215,13 +209,13 @@ func (c *Comparison) groupRuns(all []*timeline.Timeline) {
 		return variants
 	}
 	version := versionKeys()
-	c.variants = by(func(g *timeline.Timeline) string { return runKey(&g.Record.Run, version(g)) })
+	c.variants = by(func(g *timeline.Timeline) string { return runKey(&g.Run, version(g)) })
 	alike := len(c.variants) == 1
 	if alike {
 		c.variants = by(seriesDir)
 	}
 	if alike && (len(c.variants) == 1 || len(c.variants) == len(all)) {
-		c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprint(g.Record.Run.EffectiveSettings()) })
+		c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprint(g.Run.EffectiveSettings()) })
 		if c.dimensions = changedSettings(c.variants); len(c.dimensions) == 0 {
 			c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprintf("%p", g) })
 		}
@@ -236,12 +230,12 @@ func (c *Comparison) groupRuns(all []*timeline.Timeline) {
 func (c *Comparison) splitRuns(all []*timeline.Timeline) error {
 	version := versionKeys()
 	for _, g := range all[1:] {
-		if runKey(&g.Record.Run, version(g)) != runKey(&all[0].Record.Run, version(all[0])) {
+		if runKey(&g.Run, version(g)) != runKey(&all[0].Run, version(all[0])) {
 			return fmt.Errorf("%w: an A/A comparison needs runs of one target with the same settings, and %s and %s differ",
-				ErrNotComparable, locale.Clean(all[0].Record.Run.ID), locale.Clean(g.Record.Run.ID))
+				ErrNotComparable, locale.Clean(all[0].Run.ID), locale.Clean(g.Run.ID))
 		}
 	}
-	name := locale.Clean(all[0].Record.Run.Profile.Name)
+	name := locale.Clean(all[0].Run.Profile.Name)
 	c.variants = []*variant{{label: name + " (A)"}, {label: name + " (A again)"}}
 	for i, g := range slices.SortedStableFunc(slices.Values(all), byStart) {
 		s := c.variants[(i+1)/2%2]
@@ -253,7 +247,7 @@ func (c *Comparison) splitRuns(all []*timeline.Timeline) error {
 // countedRuns returns the runs that contribute values. An incomplete run has truncated phases, so it counts
 // only if there is no complete run.
 func (s *variant) countedRuns() []*timeline.Timeline {
-	whole := slices.DeleteFunc(slices.Clone(s.runs), func(g *timeline.Timeline) bool { return g.Record.Run.Verdict.Status == results.Incomplete })
+	whole := slices.DeleteFunc(slices.Clone(s.runs), func(g *timeline.Timeline) bool { return g.Run.Verdict.Status == results.Incomplete })
 	if len(whole) == 0 {
 		return s.runs
 	}
@@ -293,7 +287,7 @@ func (s *variant) gaps(kind, gap string) []float64 {
 // count returns the number of runs that satisfy a predicate.
 func (s *variant) count(is func(*results.Run) bool) (n int) {
 	for _, g := range s.runs {
-		if is(&g.Record.Run) {
+		if is(&g.Run) {
 			n++
 		}
 	}
@@ -303,7 +297,7 @@ func (s *variant) count(is func(*results.Run) bool) (n int) {
 // countStatus counts the runs of a status, and returns the first reason.
 func (s *variant) countStatus(status results.Status) (n int, why results.Message) {
 	for _, g := range s.runs {
-		if v := g.Record.Run.Verdict; v.Status == status {
+		if v := g.Run.Verdict; v.Status == status {
 			n++
 			if all := v.Messages(); why.IsZero() && len(all) > 0 {
 				why = all[0]
@@ -322,4 +316,4 @@ func (c *Comparison) runs() (all []*timeline.Timeline) {
 	return all
 }
 
-func byStart(a, b *timeline.Timeline) int { return a.Record.Run.Started.Compare(b.Record.Run.Started) }
+func byStart(a, b *timeline.Timeline) int { return a.Run.Started.Compare(b.Run.Started) }

@@ -18,10 +18,7 @@ func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
 	c.blockers = listBlockers(c.l, all)
 	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), warnRatesByDueTime(c.l, all), c.warnSaturatedCPU(),
 		c.warnFewRuns(len(all)), c.warnDifferentSettings(all), c.warnIgnoredSettings(all))
-	var whole []*timeline.Timeline
-	for _, s := range c.variants {
-		whole = append(whole, s.countedRuns()...)
-	}
+	whole := c.countedRuns()
 	c.remarks = slices.Concat(listReadProblems(c.l, all), listDifferences(c.l, whole), listMissingPhases(c.l, whole))
 }
 
@@ -29,8 +26,8 @@ func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
 func warnRatesByDueTime(l locale.Language, all []*timeline.Timeline) []string {
 	var ids []string
 	for _, g := range all {
-		if g.Record.Run.RatesByDueTime {
-			ids = append(ids, locale.Clean(g.Record.Run.ID))
+		if g.Run.RatesByDueTime {
+			ids = append(ids, locale.Clean(g.Run.ID))
 		}
 	}
 	if len(ids) == 0 {
@@ -45,7 +42,7 @@ func listReadProblems(l locale.Language, all []*timeline.Timeline) (out []string
 	runs := map[string][]string{}
 	for _, g := range all {
 		for _, p := range g.Problems {
-			runs[p] = append(runs[p], locale.Clean(g.Record.Run.ID))
+			runs[p] = append(runs[p], locale.Clean(g.Run.ID))
 		}
 	}
 	for _, p := range slices.Sorted(maps.Keys(runs)) {
@@ -77,7 +74,7 @@ func checkComparable(all []*timeline.Timeline) error {
 
 // listBlockers returns the reasons why the runs are not comparable.
 func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
-	started := slices.DeleteFunc(slices.Clone(all), func(g *timeline.Timeline) bool { return g.Record.Run.Environment.Cores == 0 })
+	started := slices.DeleteFunc(slices.Clone(all), func(g *timeline.Timeline) bool { return g.Run.Environment.Cores == 0 })
 	out := slices.Concat(
 		warnIfDifferent(l, all, l.Sprintf("The workloads differ"), l.Sprintf("the runs did not apply the same load"),
 			func(r *results.Run) string { return r.Workload.Name }),
@@ -88,11 +85,11 @@ func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
 	)
 	out = append(out, warnDifferentLoads(l, all)...)
 	for i, g := range all {
-		if g.Record.Run.Shard != nil {
-			out = append(out, l.Sprintf("Run %s is one shard of a load: merge the shards with `rmqbench merge`, and compare the result.", locale.Clean(g.Record.Run.ID)))
+		if g.Run.Shard != nil {
+			out = append(out, l.Sprintf("Run %s is one shard of a load: merge the shards with `rmqbench merge`, and compare the result.", locale.Clean(g.Run.ID)))
 		}
-		if slices.ContainsFunc(all[:i], func(o *timeline.Timeline) bool { return o.Record.Run.Same(&g.Record.Run) }) {
-			out = append(out, l.Sprintf("Run %s was given twice.", locale.Clean(g.Record.Run.ID)))
+		if slices.ContainsFunc(all[:i], func(o *timeline.Timeline) bool { return o.Run.Same(&g.Run) }) {
+			out = append(out, l.Sprintf("Run %s was given twice.", locale.Clean(g.Run.ID)))
 		}
 	}
 	return out
@@ -101,10 +98,10 @@ func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
 // warnDifferentLoads finds workloads that differ although their names and --set values are equal.
 func warnDifferentLoads(l locale.Language, all []*timeline.Timeline) []string {
 	for i, g := range all {
-		w := &g.Record.Run.Workload
+		w := &g.Run.Workload
 		for _, before := range all[:i] {
-			o := &before.Record.Run
-			if what, a, b := o.Workload.Diff(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.WorkloadSets(), g.Record.Run.WorkloadSets()) {
+			o := &before.Run
+			if what, a, b := o.Workload.Diff(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.WorkloadSets(), g.Run.WorkloadSets()) {
 				return []string{l.Sprintf("%s (%s): %s.", l.Sprintf("The workloads differ"), locale.Clean(a)+" / "+locale.Clean(b),
 					l.Sprintf("the runs did not apply the same load"))}
 			}
@@ -122,7 +119,7 @@ func Machine(e results.Environment) string {
 func warnIfDifferent(l locale.Language, all []*timeline.Timeline, what, means string, of func(*results.Run) string) []string {
 	var values []string
 	for _, g := range all {
-		if v := present.OrUnknown(l, of(&g.Record.Run)); !slices.Contains(values, v) {
+		if v := present.OrUnknown(l, of(&g.Run)); !slices.Contains(values, v) {
 			values = append(values, v)
 		}
 	}
@@ -227,9 +224,9 @@ func listDifferences(l locale.Language, all []*timeline.Timeline) []string {
 			l.Sprintf("flushing does not cost the same on each"), func(r *results.Run) string { return r.Environment.Filesystem }),
 		warnIfDifferent(l, all, l.Sprintf("The frequency governors differ"), l.Sprintf("the CPUs did not run equally fast"),
 			func(r *results.Run) string { return r.Environment.Governor }),
-		warnIfDifferent(l, all, l.Sprintf("The versions of rmqbench differ"), l.Sprintf("the measuring code is not the same"), func(r *results.Run) string {
-			return strings.TrimSpace(r.Tool.Version + " " + r.Tool.Commit)
-		}),
+		warnIfDifferent(l, all, l.Sprintf("The versions of rmqbench differ"), l.Sprintf("the measuring code is not the same"), versionOf),
+		warnIfDifferent(l, all, l.Sprintf("The generators had different numbers of threads (GOMAXPROCS)"),
+			l.Sprintf("that alone may have made one slower"), func(r *results.Run) string { return fmt.Sprint(r.Generator.MaxProcs) }),
 		warnIfDifferent(l, all, l.Sprintf("The generators had different numbers of threads (GOMAXPROCS)"),
 			l.Sprintf("that alone may have made one slower"), func(r *results.Run) string {
 				return fmt.Sprint(r.Generator.MaxProcs)
@@ -246,25 +243,24 @@ func (c *Comparison) warnDifferentSettings(all []*timeline.Timeline) []string {
 	var out []string
 	for _, key := range guaranteeSettings {
 		unstated := func(g *timeline.Timeline) bool { // a broker in Go has no heap
-			_, ok := g.Record.Run.Profile.Settings[key]
+			_, ok := g.Run.Profile.Settings[key]
 			return !ok
 		}
 		compared := slices.ContainsFunc(c.dimensions, func(f dimension) bool { return f.name == key })
 		if !compared && !slices.ContainsFunc(all, unstated) {
 			out = append(out, warnIfDifferent(c.l, all, c.l.Sprintf("The setting %s differs", key),
-				c.l.Sprintf("the brokers did not give the same guarantees"), func(r *results.Run) string {
-					return r.Profile.Settings[key]
-				})...)
+				c.l.Sprintf("the brokers did not give the same guarantees"),
+				func(r *results.Run) string { return r.Profile.Settings[key] })...)
 		}
 	}
 	return out
 }
 
-// warnIgnoredSettings names the settings that brokers did not take. Java's say nothing of a value that they
-// cannot read, and go on with their own.
+// warnIgnoredSettings names the settings that brokers did not take. Java brokers silently ignore a value that
+// they cannot parse.
 func (c *Comparison) warnIgnoredSettings(all []*timeline.Timeline) (out []string) {
 	for _, g := range all {
-		for _, set := range g.Record.Run.Profile.Ignored {
+		for _, set := range g.Run.Profile.Ignored {
 			s := c.l.Sprintf("The brokers ignored a setting: %s is %s instead of %s.", locale.Clean(set.Key), locale.Clean(set.Effective), locale.Clean(set.Requested))
 			if set.Unknown {
 				s = c.l.Sprintf("The brokers do not know the setting %s.", locale.Clean(set.Key))
@@ -280,9 +276,9 @@ func (c *Comparison) warnIgnoredSettings(all []*timeline.Timeline) (out []string
 func listMissingPhases(l locale.Language, all []*timeline.Timeline) []string {
 	missing := map[string][]string{}
 	for _, a := range all {
-		for _, p := range a.Record.Run.Phases {
+		for _, p := range a.Run.Phases {
 			for _, b := range all {
-				if id := locale.Clean(b.Record.Run.ID); !hasPhase(b, p.Name) && !slices.Contains(missing[p.Name], id) {
+				if id := locale.Clean(b.Run.ID); !hasPhase(b, p.Name) && !slices.Contains(missing[p.Name], id) {
 					missing[p.Name] = append(missing[p.Name], id)
 				}
 			}
@@ -298,4 +294,91 @@ func listMissingPhases(l locale.Language, all []*timeline.Timeline) []string {
 // firstSentence returns the first sentence of a reason, or "" if it is empty.
 func firstSentence(l locale.Language, reason results.Message) string {
 	return append(l.Sentences([]results.Message{reason}), "")[0]
+}
+
+// describeViolations reports lost messages, corrupt messages and failed consistency checks in any run,
+// including invalid and incomplete ones. Medians would hide them: one lossy run in five leaves the median at 0,
+// and a variant may be faster only because it loses messages.
+func (c *Comparison) describeViolations() (out []string) {
+	if where := c.sumByVariant(lostOf); where != "" {
+		out = append(out, c.l.Sprintf("Acknowledged messages were lost: %s.", where))
+	}
+	if where := c.sumByVariant(func(l *results.Ledger) int64 { return l.Corrupt }); where != "" {
+		out = append(out, c.l.Sprintf("Messages arrived corrupt: %s.", where))
+	}
+	if where := c.sumByVariant(anomaliesOf); where != "" {
+		out = append(out, c.l.Sprintf("Consistency checks failed: %s.", where))
+	}
+	return out
+}
+
+func lostOf(l *results.Ledger) int64 { return l.Lost }
+
+func anomaliesOf(l *results.Ledger) (n int64) {
+	for _, check := range results.ConsistencyChecks {
+		n += present.OrZero(l.Count(check))
+	}
+	return n
+}
+
+// sumByVariant lists a ledger count for each variant in which it is not 0: "526 in 1 of 4 runs of a".
+func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
+	var parts []string
+	for _, s := range c.variants {
+		sum, runs := int64(0), 0
+		for _, g := range s.runs {
+			if n := count(&g.Run.Ledger); n > 0 && !g.Run.Shared() { // else another generator may have received them
+				sum, runs = sum+n, runs+1
+			}
+		}
+		if runs > 0 {
+			parts = append(parts, c.l.Sprintf("%[1]s in %[2]s", locale.Count(sum), c.formatRunCount(s, runs)))
+		}
+	}
+	return c.l.List(parts)
+}
+
+// describeFailedThresholds says in which runs each threshold failed. It returns "" if none did.
+func (c *Comparison) describeFailedThresholds() string {
+	var known, out []string
+	for _, g := range c.runs() {
+		for _, text := range failedThresholds(&g.Run) {
+			if !slices.Contains(known, text) {
+				where := c.listRunsWhere(func(r *results.Run) bool { return slices.Contains(failedThresholds(r), text) })
+				known, out = append(known, text), append(out, c.l.Sprintf("The threshold %s failed in %s.", locale.Clean(text), where))
+			}
+		}
+	}
+	return c.l.Paragraph(out...)
+}
+
+// failedThresholds returns the thresholds that a run has failed. Those of a shard are for the whole load.
+func failedThresholds(r *results.Run) (all []string) {
+	for _, t := range r.Thresholds {
+		if !t.Passed && r.IsConclusive(t) && r.Shard == nil {
+			all = append(all, t.Expression)
+		}
+	}
+	return all
+}
+
+// listRunsWhere lists the runs that satisfy a predicate: "1 of 4 runs of a and 4 of 4 runs of b", or "" if none
+// does. With many variants it gives only the total.
+func (c *Comparison) listRunsWhere(is func(*results.Run) bool) string {
+	var parts []string
+	found, all := 0, 0
+	for _, s := range c.variants {
+		n := s.count(is)
+		if found, all = found+n, all+len(s.runs); n > 0 {
+			parts = append(parts, c.formatRunCount(s, n))
+		}
+	}
+	if len(parts) >= manyVariants {
+		return c.l.Sprintf("%d of %d runs", found, all)
+	}
+	return c.l.List(parts)
+}
+
+func (c *Comparison) formatRunCount(s *variant, n int) string {
+	return c.l.Sprintf("%d of %d runs of %s", n, len(s.runs), s.label)
 }

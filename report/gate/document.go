@@ -32,9 +32,9 @@ func (g *Gate) Markdown() string {
 	b.WriteString(doc.Markdown(g.document(false)))
 	if len(g.metrics) > 0 {
 		fmt.Fprintf(&b, "<details><summary>%s</summary>\n\n", g.l.Plural(int64(len(g.metrics)), "metric"))
-		moving, still := g.nonZeroMetrics()
-		doc.WriteMarkdownTable(&b, g.table(g.l.Sprintf("All metrics"), moving))
-		for _, s := range still {
+		nonZero, zeros := g.nonZeroMetrics()
+		doc.WriteMarkdownTable(&b, g.table(g.l.Sprintf("All metrics"), nonZero))
+		for _, s := range zeros {
 			fmt.Fprintf(&b, "%s\n\n", doc.EscapeMarkdown(s))
 		}
 		b.WriteString("</details>\n")
@@ -44,14 +44,11 @@ func (g *Gate) Markdown() string {
 
 // HTML writes the decision as one self-contained page.
 func (g *Gate) HTML(w io.Writer) error {
-	return doc.WritePage(w, g.document(true), g.tool(), chart.NonNil([]*chart.Chart{g.chart()}))
-}
-
-func (g *Gate) tool() results.Tool {
-	if len(g.recs) == 0 {
-		return results.Tool{}
+	var tool results.Tool
+	if len(g.recs) > 0 {
+		tool = g.recs[0].Run.Tool
 	}
-	return g.recs[0].Run.Tool
+	return doc.WritePage(w, g.document(true), tool, chart.NonNil([]*chart.Chart{g.chart()}))
 }
 
 func (g *Gate) document(everything bool) *doc.Document {
@@ -136,8 +133,9 @@ func (g *Gate) headlines() []doc.Headline {
 	top := doc.Headline{Label: g.l.Sprintf("Largest change for the worse"), Value: "0%", Note: g.l.Sprintf("no metric")}
 	if change > 0 {
 		top.Value, top.Bad = describeChange(g.l, worst.effect).Text, worst.effect.Result == stats.Worse
-		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name), present.MetricOrError(g.l, definition(&worst.BaselineMetric),
-			worst.effect.Other), present.MetricValue(definition(&worst.BaselineMetric), worst.effect.Base))
+		of := definition(&worst.BaselineMetric)
+		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name),
+			present.MetricOrError(g.l, of, worst.effect.Other), present.MetricValue(of, worst.effect.Base))
 		switch {
 		case worst.effect.Result == stats.TooFew:
 			top.Note = g.l.Sprintf("%s; too few runs to distinguish it from noise", top.Note)
@@ -202,9 +200,9 @@ func (g *Gate) sections(everything bool) []doc.Section {
 	if len(g.metrics) == 0 {
 		return all
 	}
-	add := func(id, title string, metrics []metric, mind ...string) {
+	add := func(id, title string, metrics []metric, caveats ...string) {
 		if len(metrics) > 0 {
-			all = append(all, doc.Section{ID: id, Title: title, Brief: true, Caveats: mind,
+			all = append(all, doc.Section{ID: id, Title: title, Brief: true, Caveats: caveats,
 				Tables: []doc.Table{g.table(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics)}})
 		}
 	}
@@ -215,8 +213,8 @@ func (g *Gate) sections(everything bool) []doc.Section {
 	add("better", g.l.Sprintf("Better than the baseline"), g.withResult(stats.Better),
 		g.l.Sprintf("To keep this improvement, make these runs the new baseline with `rmqbench gate --update`."))
 	if everything {
-		moving, still := g.nonZeroMetrics()
-		add("metrics", g.l.Sprintf("All metrics"), moving, still...)
+		nonZero, zeros := g.nonZeroMetrics()
+		add("metrics", g.l.Sprintf("All metrics"), nonZero, zeros...)
 	}
 	all = append(all, doc.Section{ID: "how", Title: g.l.Sprintf("How this is decided"), Lead: []string{g.l.Sprintf(
 		"A change counts if it is at least %s, its confidence interval excludes “no change”, and a permutation test over all metrics together gives it a p-value below %s.",
@@ -228,7 +226,7 @@ func (g *Gate) sections(everything bool) []doc.Section {
 
 // nonZeroMetrics returns the metrics that get a row, and a sentence with those that are zero in
 // every run.
-func (g *Gate) nonZeroMetrics() (metrics []metric, still []string) {
+func (g *Gate) nonZeroMetrics() (metrics []metric, zeros []string) {
 	var names []string
 	for _, m := range g.metrics {
 		if m.effect.Result != stats.TooFew && !slices.ContainsFunc(slices.Concat(m.Numbers(), m.now), func(v float64) bool { return v != 0 }) {
@@ -238,9 +236,9 @@ func (g *Gate) nonZeroMetrics() (metrics []metric, still []string) {
 		metrics = append(metrics, m)
 	}
 	if len(names) > 0 {
-		still = []string{g.l.Sprintf("Zero in every run, before and now: %s.", g.l.List(names))}
+		zeros = []string{g.l.Sprintf("Zero in every run, before and now: %s.", g.l.List(names))}
 	}
-	return metrics, still
+	return metrics, zeros
 }
 
 // result is the verdict on a metric, short enough for a column.
@@ -263,8 +261,8 @@ func (g *Gate) table(caption string, metrics []metric) doc.Table {
 		e, of := m.effect, definition(&m.BaselineMetric)
 		change, interval, word := doc.NoValue, doc.NoValue, "? "+g.l.Sprintf("not measured")
 		if present.AnyMeasured(m.Numbers()) && present.AnyMeasured(m.now) {
-			change, interval, word = describeChange(g.l,
-				m.effect), doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low), g.result(m)
+			change, word = describeChange(g.l, e), g.result(m)
+			interval = doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low)
 		}
 		if math.IsInf(e.High, 1) { // unbounded, a change from zero, or too few runs
 			interval = doc.NoValue
@@ -384,23 +382,83 @@ func (t *threshold) describe(l locale.Language) string {
 }
 
 func (m *metric) describe(l locale.Language) string {
-	if math.IsInf(m.effect.Other, 1) {
-		return l.Sprintf("%s is worse than the baseline: it has no value, because %s; it was %s.", locale.Clean(m.Name),
-			locale.NoValueReason(l, definition(&m.BaselineMetric)), present.MetricValue(definition(&m.BaselineMetric), m.effect.Base))
+	e, name, of := m.effect, locale.Clean(m.Name), definition(&m.BaselineMetric)
+	was, is := present.MetricValue(of, e.Base), present.MetricOrError(l, of, e.Other)
+	switch {
+	case math.IsInf(e.Other, 1):
+		return l.Sprintf("%s is worse than the baseline: it has no value, because %s; it was %s.", name, locale.NoValueReason(l, of), was)
+	case math.IsInf(e.High, 1): // a change from zero has no ratio
+		return l.Sprintf("%s is worse than the baseline: %s, it was %s.", name, is, was)
 	}
-	if math.IsInf(m.effect.High, 1) { // a change from zero has no ratio
-		return l.Sprintf("%s is worse than the baseline: %s, it was %s.", locale.Clean(m.Name),
-			present.MetricValue(definition(&m.BaselineMetric), m.effect.Other), present.MetricValue(definition(&m.BaselineMetric), m.effect.Base))
-	}
-	return l.Sprintf("%s is worse than the baseline: %s, it was %s (%s, from %s to %s).", locale.Clean(m.Name),
-		present.MetricValue(definition(&m.BaselineMetric), m.effect.Other), present.MetricValue(definition(&m.BaselineMetric),
-			m.effect.Base), present.Change(l, m.effect.Ratio), present.Change(l, m.effect.Low), present.Change(l, m.effect.High))
+	return l.Sprintf("%s is worse than the baseline: %s, it was %s (%s, from %s to %s).",
+		name, is, was, present.Change(l, e.Ratio), present.Change(l, e.Low), present.Change(l, e.High))
 }
 
-// describeChange formats the change of a median.
 func describeChange(l locale.Language, e stats.Effect) doc.Cell {
 	if math.IsInf(e.Other, 1) {
 		return doc.Plain(l.Sprintf("n/a (errors)"))
 	}
 	return present.Change(l, e.Ratio)
+}
+
+// BaselineDiff returns the changes between two baselines, for a reviewer: one line for each
+// metric, the largest change first. If there is no old baseline, old is nil.
+func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
+	l, w := o.Lang, &doc.TextWriter{Options: o}
+	if old == nil {
+		w.Paragraph(l.Sprintf("New baseline for %s on %s with %s: %s from %s.", locale.Clean(now.Workload.Name),
+			locale.Clean(now.Target.Profile), locale.Clean(now.Target.Driver),
+			l.Plural(int64(len(now.Metrics)), "metric"), l.Plural(int64(len(now.Runs)), "run")), "")
+		return w.String()
+	}
+	for _, d := range now.Diff(old) {
+		w.Paragraph(l.Sprintf("The old baseline does not match these runs: %s.", l.Message(d)), "")
+	}
+	for _, s := range describeChangedSettings(l, now, old) {
+		w.Paragraph(s, "")
+	}
+	if len(now.Runs) < len(old.Runs) {
+		w.Paragraph(l.Sprintf("It has %d runs instead of %d, so it detects fewer changes.", len(now.Runs), len(old.Runs)), "")
+	}
+	w.Table(baselineTable(l, old, now), true)
+	return w.String()
+}
+
+func baselineTable(l locale.Language, old, now *results.Baseline) doc.Table {
+	t := doc.Table{Caption: l.Sprintf("Differences"), TextColumns: 1, Head: l.Headings("Metric", "Before", "Now", "Change")}
+	type change struct {
+		cells []any
+		by    float64
+	}
+	var all []change
+	middle := func(b *results.Baseline, name string) (text doc.Cell, v float64, ok bool) {
+		i := slices.IndexFunc(b.Metrics, func(m results.BaselineMetric) bool { return m.Name == name })
+		if i < 0 {
+			return doc.NoValue, 0, false
+		}
+		m := &b.Metrics[i]
+		v = stats.Median(m.Numbers())
+		return present.Median(l, results.Metric{Name: m.Name, Unit: m.Unit}, m.Numbers()), v, present.AnyMeasured(m.Numbers())
+	}
+	for _, m := range now.Metrics {
+		was, before, known := middle(old, m.Name)
+		is, after, _ := middle(now, m.Name)
+		ratio := stats.Ratio(before, after)
+		text := present.Change(l, ratio)
+		if !known {
+			text = doc.Plain(l.Sprintf("added"))
+		}
+		all = append(all, change{[]any{locale.Clean(m.Name), was, is, text}, stats.Change(ratio)})
+	}
+	slices.SortStableFunc(all, func(a, b change) int { return cmp.Compare(b.by, a.by) })
+	for _, c := range all {
+		t.Add(c.cells...)
+	}
+	for _, m := range old.Metrics {
+		if !slices.ContainsFunc(now.Metrics, func(n results.BaselineMetric) bool { return n.Name == m.Name }) {
+			was, _, _ := middle(old, m.Name)
+			t.Add(locale.Clean(m.Name), was, locale.None, l.Sprintf("removed"))
+		}
+	}
+	return t
 }

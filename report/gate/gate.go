@@ -382,12 +382,7 @@ func (g *Gate) withResult(word stats.Result) []metric {
 
 // filter returns the metrics that keep accepts, the largest change first.
 func (g *Gate) filter(keep func(metric) bool) []metric {
-	var all []metric
-	for _, m := range g.metrics {
-		if keep(m) {
-			all = append(all, m)
-		}
-	}
+	all := slices.DeleteFunc(slices.Clone(g.metrics), func(m metric) bool { return !keep(m) })
 	slices.SortStableFunc(all, func(a, b metric) int {
 		return cmp.Compare(stats.Change(b.effect.Ratio), stats.Change(a.effect.Ratio))
 	})

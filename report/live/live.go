@@ -144,8 +144,8 @@ func (l *View) redraw(lines []string) error {
 func (l *View) Block(s results.Snapshot) []string {
 	o := l.options()
 	lines := []string{
-		l.headLine(s, o), phaseLine(s, o), rateLine(s, o), sendLine(s, o),
-		lagLine(s, o), errorLine(s, o), ledgerLine(s, o),
+		l.headLine(s, o), phaseLine(s, o), rateLine(s, o), sendLine(s),
+		lagLine(s), errorLine(s, o), ledgerLine(s, o),
 	}
 	if room := o.Columns() - 2*(labelWidth+3); room >= 20 {
 		lines = append(lines, label("trend")+"rate "+tty.Sparkline(tail(l.rates, room/2))+
@@ -225,7 +225,7 @@ func rateLine(s results.Snapshot, o tty.Options) string {
 	return line + ", received " + locale.Rate(perSecond(s.Point.Ops[results.OpReceive].Count, span))
 }
 
-func sendLine(s results.Snapshot, _ tty.Options) string {
+func sendLine(s results.Snapshot) string {
 	p := s.Point.Ops[results.OpSend]
 	if p.Count == 0 {
 		return label("send") + "no responses in this interval"
@@ -238,7 +238,7 @@ func sendLine(s results.Snapshot, _ tty.Options) string {
 	return line
 }
 
-func lagLine(s results.Snapshot, _ tty.Options) string {
+func lagLine(s results.Snapshot) string {
 	if len(s.Point.Lag) == 0 {
 		return label("lag") + "no consumers"
 	}
@@ -302,13 +302,9 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 // plainLine is one line for logs; its order never changes.
 func plainLine(s results.Snapshot) string {
 	send, span := s.Point.Ops[results.OpSend], s.Point.SpanMillis
-	lag := int64(-1) // unknown
-	for _, n := range s.Point.Lag {
-		lag = max(lag, n)
-	}
 	behind, received := locale.None, locale.None
 	if s.HasConsumers() {
-		behind, received = lagText(lag), locale.Count(s.Ledger.Received)
+		behind, received = lagText(s.Point.MaxLag()), locale.Count(s.Ledger.Received)
 	}
 	return fmt.Sprintf("%s %s (%d/%d) planned %s achieved %s p50 %s p99 %s p99.9 %s errors %s lag %s sent %s acked %s received %s",
 		locale.Clock(s.Elapsed), locale.Clean(s.Phase), s.PhaseIndex+1, s.Phases,
@@ -354,28 +350,16 @@ func liveEvent(s results.Snapshot) event {
 	if s.HasConsumers() {
 		ledger["received"], ledger["outstanding"] = l.Received, l.Lost
 	}
+	s.Point.Ops = s.Point.SignificantOps()
 	return event{
 		Event: "interval", Phase: s.Phase, PhaseIndex: s.PhaseIndex, Phases: s.Phases,
 		ElapsedMillis: s.Elapsed.Milliseconds(), TotalMillis: s.Duration.Milliseconds(),
-		Draining: s.Draining, Point: dropUnsupportedPercentiles(s.Point), Errors: s.Outcomes, Ledger: ledger,
+		Draining: s.Draining, Point: s.Point, Errors: s.Outcomes, Ledger: ledger,
 	}
-}
-
-// dropUnsupportedPercentiles removes the percentiles that have too few samples.
-func dropUnsupportedPercentiles(p results.Point) results.Point {
-	ops := make(map[string]results.OpPoint, len(p.Ops))
-	for name, op := range p.Ops {
-		ops[name] = op.Significant()
-	}
-	p.Ops = ops
-	return p
 }
 
 func perSecond(n, spanMillis int64) float64 {
-	if spanMillis <= 0 {
-		return 0
-	}
-	return float64(n) * 1000 / float64(spanMillis)
+	return results.PerSecond(n, time.Duration(spanMillis)*time.Millisecond)
 }
 
 // maxHistory bounds the values kept for the sparklines.

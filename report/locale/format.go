@@ -81,7 +81,7 @@ func Rate(perSecond float64) string {
 	case perSecond == 0 || perSecond >= 99.95:
 		return Count(int64(math.Round(perSecond))) + "/s"
 	}
-	return formatDigits(Round3(perSecond)) + "/s"
+	return Decimal(perSecond) + "/s"
 }
 
 // Bytes returns a size as text: "512 B", "1.50 GiB".
@@ -92,11 +92,11 @@ func Bytes(n int64) string {
 	v := float64(n)
 	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
 		if v < 1000 {
-			return formatDigits(Round3(v)) + " " + unit
+			return Decimal(v) + " " + unit
 		}
 		v /= 1024
 	}
-	return formatDigits(Round3(v)) + " TiB"
+	return Decimal(v) + " TiB"
 }
 
 // Percent returns a share as text: "12.3%". A share just above zero is "<0.01%", not "0%".
@@ -111,7 +111,7 @@ func Percent(share float64) string {
 	case p >= 99.95 && p < 100:
 		return strconv.FormatFloat(p, 'f', 2, 64) + "%"
 	default:
-		return formatDigits(Round3(p)) + "%"
+		return Decimal(p) + "%"
 	}
 }
 
@@ -123,7 +123,7 @@ func Ratio(r float64) string {
 	if r > 0 && r < 0.01 {
 		return "<0.01×"
 	}
-	return formatDigits(Round3(r)) + "×"
+	return Decimal(r) + "×"
 }
 
 // formatDigits formats a result of Round3: "1.20", "12.3", "123", "1,230". Whole numbers below ten have no
@@ -146,11 +146,11 @@ func Round3(v float64) float64 {
 		return v
 	}
 	exp := 2 - math.Floor(math.Log10(math.Abs(v)))
-	if scale := math.Pow(10, math.Abs(exp)); exp < 0 {
-		return math.Round(v/scale) * scale // a power of ten above one is exact
-	} else {
-		return math.Round(v*scale) / scale
+	scale := math.Pow(10, math.Abs(exp)) // a power of ten above one is exact
+	if exp < 0 {
+		return math.Round(v/scale) * scale
 	}
+	return math.Round(v*scale) / scale
 }
 
 // Decimal formats v with three significant digits.

@@ -9,12 +9,13 @@ import (
 // wholeRunLabels returns the labels of the metrics that belong to no phase.
 func wholeRunLabels(l Language) map[string]string {
 	return map[string]string{
-		"lost": l.Sprintf("Messages lost"), "duplicated": l.Sprintf("Messages duplicated"), "outOfOrder": l.Sprintf("Messages out of order"), "corrupt": l.Sprintf("Messages corrupt"),
+		"lost": l.Sprintf("Messages lost"), "duplicated": l.Sprintf("Messages duplicated"),
+		"outOfOrder": l.Sprintf("Messages out of order"), "corrupt": l.Sprintf("Messages corrupt"),
 		"failed": l.Sprintf("Sends failed"), "unknown": l.Sprintf("Sends without a response"), "acked": l.Sprintf("Sends acknowledged"),
 		"nodes.cpuPerMessage": l.Sprintf("CPU of the nodes per message"), "nodes.peakAnonBytes": l.Sprintf("Peak anonymous RSS of the nodes"),
-		"replication.p50": l.Sprintf("Replication lag p50"), "replication.p99": l.Sprintf("Replication lag p99"), "replication.max": l.Sprintf("Replication lag max"),
-		"replication.catchUp": l.Sprintf("Slave catch-up time after an outage"),
-		"lag.max":             l.Sprintf("Max consumer lag"), "generator.lateness.p99": l.Sprintf("Generator lateness p99"),
+		"replication.p50": l.Sprintf("Replication lag p50"), "replication.p99": l.Sprintf("Replication lag p99"),
+		"replication.max": l.Sprintf("Replication lag max"), "replication.catchUp": l.Sprintf("Slave catch-up time after an outage"),
+		"lag.max": l.Sprintf("Max consumer lag"), "generator.lateness.p99": l.Sprintf("Generator lateness p99"),
 	}
 }
 

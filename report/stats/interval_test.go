@@ -64,3 +64,30 @@ func TestIntervalCoverage(t *testing.T) {
 		}
 	}
 }
+
+func TestMannWhitney(t *testing.T) {
+	t.Parallel()
+	sequence := func(from, n int) (values []float64) {
+		for i := range n {
+			values = append(values, float64(from+i))
+		}
+		return values
+	}
+	for _, c := range []struct {
+		name string
+		a, b []float64
+		want float64
+	}{
+		{"separated", sequence(0, 4), sequence(4, 4), 2.0 / 70},
+		{"one pair out of order", []float64{1, 2, 3, 5}, []float64{4, 6, 7, 8}, 4.0 / 70},
+		{"all equal", []float64{1, 1}, []float64{1, 1, 1}, 1},
+		{"two tied groups", []float64{1, 1, 1, 1}, make([]float64, 6), 2.0 / 210},
+		{"normal approximation", sequence(0, 60), sequence(10, 60), 0.003920},
+	} {
+		for _, got := range []float64{mannWhitney(c.a, c.b), mannWhitney(c.b, c.a)} {
+			if math.Abs(got-c.want) > 1e-5 {
+				t.Errorf("%s: p = %f, want %f", c.name, got, c.want)
+			}
+		}
+	}
+}

@@ -5,9 +5,11 @@
 package export
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -29,11 +31,12 @@ func CSV(w io.Writer, recs []*results.Record) error {
 	names := runNames(recs)
 	for i, r := range recs {
 		head := []string{
-			names[i], r.Run.Started.UTC().Format(time.RFC3339Nano), r.Run.Workload.Name, r.Run.Profile.Name, r.Run.Driver, string(r.Run.Verdict.Status),
+			names[i], r.Run.Started.UTC().Format(time.RFC3339Nano), r.Run.Workload.Name, r.Run.Profile.Name, r.Run.Driver,
+			string(r.Run.Verdict.Status),
 		}
 		for _, m := range slices.Concat(operationCounts(r), finiteMetrics(r)) {
 			rows = append(rows, results.Cells(append(slices.Clone(head), m.Phase, m.Group, m.Operation, m.Suffix,
-				formatNumber(m.Value), unitOf(m), m.Name)...))
+				formatNumber(m.Value), cmp.Or(m.Unit, "count"), m.Name)...))
 		}
 	}
 	if err := out.WriteAll(rows); err != nil {
@@ -43,13 +46,6 @@ func CSV(w io.Writer, recs []*results.Record) error {
 }
 
 func formatNumber(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
-
-func unitOf(m results.Metric) string {
-	if m.Unit == "" {
-		return "count"
-	}
-	return m.Unit
-}
 
 // runNames returns a unique name for each run: its ID, with a number if several share it.
 func runNames(recs []*results.Record) []string {
@@ -72,30 +68,104 @@ func finiteMetrics(r *results.Record) []results.Metric {
 // operationCounts returns the raw counts behind the metrics of operations. They are exported, but never
 // compared between runs.
 func operationCounts(r *results.Record) (all []results.Metric) {
-	for _, p := range r.Run.Phases {
+	for p, o := range r.Run.Operations {
 		if p.Warmup {
 			continue
 		}
-		for _, o := range p.Operations {
-			name := p.Name + "." + o.Name + "."
-			if o.Group != "" {
-				name = p.Name + "." + o.Group + "." + o.Name + "."
-			}
-			add := func(suffix string, n int64, unit string) {
-				all = append(all, results.Metric{
-					Name: name + suffix, Phase: p.Name, Group: o.Group, Operation: o.Name, Suffix: suffix, Value: float64(n), Unit: unit,
-				})
-			}
-			add("planned", o.Planned, "")
-			add("count", o.Count, "")
-			if !r.Run.RatesByDueTime {
-				add("completed", o.Completed, "")
-			}
-			add("bytes", o.Bytes, "bytes")
-			for _, kind := range sortedKeys(o.Errors) {
-				add("errors."+kind, o.Errors[kind], "")
-			}
+		add := func(suffix string, n int64, unit string) {
+			all = append(all, o.Metric(p, suffix, float64(n), unit, results.Neither))
+		}
+		add("planned", o.Planned, "")
+		add("count", o.Count, "")
+		if !r.Run.RatesByDueTime {
+			add("completed", o.Completed, "")
+		}
+		add("bytes", o.Bytes, "bytes")
+		for _, kind := range sortedKeys(o.Errors) {
+			add("errors."+kind, o.Errors[kind], "")
 		}
 	}
 	return all
+}
+
+func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+// Columns of a timeline: one row for each interval and value. time is the end of the interval; about is a
+// group, a node or a kind of rejection.
+var timelineColumns = []string{"run", "time", "seconds", "span", "phase", "operation", "about", "metric", "value", "unit"}
+
+// reading is one value of an interval.
+type reading struct {
+	operation, about, metric string
+	value                    float64
+	unit                     string
+}
+
+// TimelineCSV writes every interval of runs, as they were measured.
+func TimelineCSV(w io.Writer, recs []*results.Record) error {
+	out := csv.NewWriter(w)
+	err := out.Write(timelineColumns)
+	names := runNames(recs)
+	for i, r := range recs {
+		if err != nil {
+			break
+		}
+		err = r.EachPoint(func(p results.Point) error {
+			at := time.Duration(p.EndMillis) * time.Millisecond
+			head := []string{names[i], r.Run.Started.Add(at).UTC().Format("2006-01-02T15:04:05.000Z"), formatNumber(at.Seconds()),
+				formatNumber(float64(p.SpanMillis) / 1000), p.Phase}
+			for _, s := range readings(&p, r.Run.KnowsBacklog()) {
+				if err := out.Write(results.Cells(append(head[:5:5], s.operation, s.about, s.metric, formatNumber(s.value), s.unit)...)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	out.Flush()
+	if err = cmp.Or(err, out.Error()); err != nil {
+		return fmt.Errorf("write the timeline: %w", err)
+	}
+	return nil
+}
+
+// readings returns the values of an interval, without unknown lags and percentiles that have too few samples.
+func readings(p *results.Point, backlog bool) (all []reading) {
+	add := func(operation, about, metric string, n int64, unit string) {
+		all = append(all, reading{operation, about, metric, float64(n), unit})
+	}
+	for _, name := range sortedKeys(p.Ops) {
+		op := p.Ops[name].Significant()
+		add(name, "", "planned", op.Planned, "count")
+		add(name, "", "count", op.Count, "count")
+		add(name, "", "errors", op.Errors, "count")
+		for i, us := range []int64{op.P50, op.P99, op.P999, op.Max} {
+			if us > 0 {
+				add(name, "", []string{"p50", "p99", "p99.9", "max"}[i], us, "us")
+			}
+		}
+	}
+	for _, group := range sortedKeys(p.Lag) {
+		if n := p.Lag[group]; n >= 0 {
+			add("", group, "lag", n, "count")
+		}
+	}
+	for _, name := range sortedKeys(p.Nodes) {
+		n := p.Nodes[name]
+		all = append(all, reading{"", name, "cpu", n.CPU, "cores"})
+		add("", name, "rss", n.RSSBytes, "bytes")
+		add("", name, "anon", n.AnonBytes, "bytes")
+		add("", name, "read", n.ReadBytes, "bytes")
+		add("", name, "write", n.WriteBytes, "bytes")
+	}
+	for _, key := range sortedKeys(p.Rejections) {
+		add("", key, "refused", p.Rejections[key], "count")
+	}
+	if backlog {
+		add("", "", "backlog", p.Backlog, "count")
+	}
+	if p.HasLateness() {
+		add("", "", "lateness", p.LateMicros, "us")
+	}
+	return append(all, reading{"", "", "steal", p.Steal, "ratio"})
 }

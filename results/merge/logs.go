@@ -61,9 +61,7 @@ func (m *merger) mergeWholePhases(w *results.Writer, out *mergedLogs) error {
 			out.wholePhases.Add(line.Tag, line.Histogram)
 			return nil
 		})
-		if err != nil {
-			r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", results.LogPhases, err)
-		}
+		r.AddLogError(results.LogPhases, err)
 	}
 	for _, tag := range sortedKeys(out.wholePhases) {
 		h := out.wholePhases[tag]
@@ -139,8 +137,8 @@ func (m *merger) logOf(shard int, name string) iter.Seq[slotted] {
 			}
 			return nil
 		})
-		if err != nil && !errors.Is(err, errStop) {
-			r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", name, err)
+		if !errors.Is(err, errStop) {
+			r.AddLogError(name, err)
 		}
 	}
 }
@@ -160,7 +158,8 @@ func (m *merger) writeSlot(w *results.Writer, name string, slot int, sums result
 	}
 	if all.TotalCount() > 0 {
 		out.points[name][slot] = results.OpPoint{
-			P50: results.ValueAtPercentile(all, 50), P99: results.ValueAtPercentile(all, 99), P999: results.ValueAtPercentile(all, 99.9), Max: all.Max(),
+			P50: results.ValueAtPercentile(all, 50), P99: results.ValueAtPercentile(all, 99),
+			P999: results.ValueAtPercentile(all, 99.9), Max: all.Max(),
 		}
 	}
 	return nil

@@ -1,9 +1,16 @@
 package capacity
 
 import (
+	"context"
+	"fmt"
 	"math"
+	"slices"
+	"strings"
+	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/runner"
 )
 
 // Assumptions of a plan.
@@ -69,4 +76,137 @@ func planDrain(p *results.CapacityPlan, c *results.Capacity) {
 		return messages / left
 	}
 	p.BacklogIdle, p.BacklogBusy, p.OutageBusy = c.Inputs.Backlog/p.DrainRate, took(c.Inputs.Backlog), took(p.OutageBacklog)
+}
+
+// measureDrain measures the drain rate if the plan needs it. It runs the workload at the rate that was found,
+// with the consumers stopped from the reference phase until after the last arrivals.
+func (s *Search) measureDrain(ctx context.Context) error {
+	c := s.record
+	found := slices.Contains([]string{string(Found), string(MaxReached), string(Unmeasurable)}, c.Result.End)
+	away, back := memberOverrides(s.job.Plan)
+	if !found || c.Drain != nil || !s.needsDrain() {
+		return nil
+	}
+	step := Step{Rate: c.Result.Rate, Length: 1}
+	if time.Since(s.began)+s.maxStepTime(step) > s.config.MaxTime {
+		s.notef("No time is left to measure the drain rate: raise --max-time, and continue with --resume.")
+		return nil
+	}
+	if err := runner.CheckSameMachine(s.dir, c.Environment); err != nil {
+		s.notef("The drain rate is not measured: %v", err)
+		return nil
+	}
+	s.observer.DrainStarting(c.Phase, step.Rate)
+	last := s.lastSendingPhase()
+	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), []string{
+		"thresholds=[]", "limits.interval=100ms",
+		fmt.Sprintf("phases.%s.members={%s}", c.Phase, strings.Join(away, ", ")),
+		fmt.Sprintf("phases.%s.events=[{at: %s, members: {%s}}]", last.Name, s.unscaled(last.Duration), strings.Join(back, ", ")),
+	})
+	if err != nil {
+		return err
+	}
+	if rec == nil {
+		c.Result.End = string(Interrupted)
+		return nil
+	}
+	switch c.Drain = drainOf(rec, s.job.Plan); {
+	case c.Drain != nil:
+		s.notef("  %.0f deliveries per second", c.Drain.Rate)
+	case rec.Run.Verdict.Status == results.Incomplete:
+		s.notef("  not measured, because the run did not finish: %s", rec.Run.Verdict.Cause())
+	default:
+		s.notef("  no backlog was left to drain")
+	}
+	return nil
+}
+
+// needsDrain reports whether the plan needs the drain rate.
+func (s *Search) needsDrain() bool {
+	away, _ := memberOverrides(s.job.Plan)
+	return len(away) > 0 && (s.record.Inputs.Outage > 0 || s.record.Inputs.Backlog > 0)
+}
+
+// memberOverrides returns the "group: members" entries that stop and restart the consumer groups. Broadcasting
+// groups keep running.
+func memberOverrides(plan *workloads.Plan) (away, back []string) {
+	for _, c := range plan.Consumers {
+		if !c.Broadcast {
+			away = append(away, c.Name+": 0")
+			back = append(back, fmt.Sprintf("%s: %d", c.Name, max(1, c.Members)))
+		}
+	}
+	return away, back
+}
+
+func (s *Search) lastSendingPhase() *workloads.Phase {
+	var last *workloads.Phase
+	for i := range s.job.Plan.Phases {
+		if p := &s.job.Plan.Phases[i]; len(p.Arrivals) > 0 {
+			last = p
+		}
+	}
+	return last
+}
+
+// unscaled returns a duration as it must be written in the workload, before its scale is applied.
+func (s *Search) unscaled(d time.Duration) time.Duration {
+	return time.Duration(float64(d) / s.job.Plan.Scale).Truncate(time.Microsecond)
+}
+
+// minBacklog is the smallest number of deliveries that counts as a backlog, rather than as messages in flight.
+const minBacklog = 100
+
+// drainOf returns how fast the backlog drained in the last phase, in which nothing is sent. It returns nil
+// without a backlog, and for an incomplete run, whose consumers may not have restarted. PerMessage excludes
+// broadcasting groups, which never stopped.
+func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
+	run := &rec.Run
+	if run.Verdict.Status == results.Incomplete || len(run.Phases) == 0 || run.Ledger.Acked == 0 {
+		return nil
+	}
+	d := &results.CapacityDrain{Dir: runDirName(rec), Done: run.Ledger.Left == 0}
+	var worked []results.Point
+	for _, p := range rec.Points {
+		if n := p.Ops[results.OpReceive].Count; p.Phase == run.Phases[len(run.Phases)-1].Name && n > 0 && p.SpanMillis > 0 {
+			worked = append(worked, p)
+			d.Backlog, d.Seconds = d.Backlog+n, d.Seconds+float64(p.SpanMillis)/1e3
+		}
+	}
+	if d.Backlog < minBacklog {
+		return nil
+	}
+	d.Rate = drainRate(worked, d.Backlog)
+	for _, g := range run.Ledger.Groups {
+		wanted := g.Expected
+		if wanted < 0 { // the expected number is unknown
+			wanted = g.Received
+		}
+		if !slices.ContainsFunc(plan.Consumers, func(c workloads.Consumer) bool { return c.Name == g.Name && c.Broadcast }) {
+			d.PerMessage += float64(wanted) / float64(run.Ledger.Acked)
+		}
+	}
+	return d
+}
+
+// drainRate returns the mean deliveries per second until 99% of the backlog was drained; the rest may be
+// retries that come much later. A median would be wrong for several groups, because deliveries drop when the
+// fastest is done, while the backlog lasts until the slowest is.
+//
+// The first and the last interval are only partly used, so they count only if there are no others. The first
+// one also counts if it raises the rate, because a fast group may have done all its work in it.
+func drainRate(worked []results.Point, backlog int64) float64 {
+	var done, count, millis, all int64
+	for i, p := range worked {
+		n := p.Ops[results.OpReceive].Count
+		done, all = done+n, all+p.SpanMillis
+		if i > 0 && float64(done) < 0.99*float64(backlog) {
+			count, millis = count+n, millis+p.SpanMillis
+		}
+	}
+	if millis == 0 {
+		return float64(backlog) * 1e3 / float64(all)
+	}
+	first := worked[0]
+	return 1e3 * max(float64(count)/float64(millis), float64(count+first.Ops[results.OpReceive].Count)/float64(millis+first.SpanMillis))
 }

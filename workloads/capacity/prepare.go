@@ -275,12 +275,7 @@ func (s *Search) stepLength(rate float64) float64 {
 }
 
 // objectivePhase returns the phase that an objective names, or else the reference phase.
-func (s *Search) objectivePhase(o objective) string {
-	if o.Phase == "" {
-		return s.record.Phase
-	}
-	return o.Phase
-}
+func (s *Search) objectivePhase(o objective) string { return cmp.Or(o.Phase, s.record.Phase) }
 
 // plannedMessages returns how many messages a threshold covers in the workload as written.
 func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
@@ -341,10 +336,8 @@ type dryRun struct {
 
 // simulate returns the cost of a search against a target that meets the objectives up to limit.
 func (s *Search) simulate(limit float64) dryRun {
-	var (
-		done []Result
-		took time.Duration
-	)
+	var done []Result
+	var took time.Duration
 	for {
 		step, at := Next(s.options, done)
 		if at.End != Running {

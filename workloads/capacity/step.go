@@ -14,11 +14,9 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 	run := &rec.Run
 	result := &results.CapacityStep{Dir: runDirName(rec), Rate: step.Rate, Length: step.Length, Hold: step.Hold}
 	result.Use = s.resourceUsage(rec, monitor)
-	for _, p := range run.Phases {
-		for _, o := range p.Operations {
-			if p.Name == s.record.Phase && o.Name == results.OpSend && o.Group == "" {
-				result.Achieved, result.Latency = o.Rate, o.Latency
-			}
+	for p, o := range run.Operations {
+		if p.Name == s.record.Phase && o.Name == results.OpSend && o.Group == "" {
+			result.Achieved, result.Latency = o.Rate, o.Latency
 		}
 	}
 	result.Latencies = map[string]results.Latency{}
@@ -66,9 +64,9 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 			miss(t, false)
 		}
 	}
+	died := slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action == results.Died })
 	switch {
-	case run.Verdict.Status == results.Incomplete && slices.ContainsFunc(run.Faults,
-		func(f results.Fault) bool { return f.Action == results.Died }):
+	case run.Verdict.Status == results.Incomplete && died:
 		return Missed, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
 	case run.Verdict.Status == results.Incomplete: // for example a full disk, which any rate would cause eventually
 		return Invalid, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
@@ -132,12 +130,9 @@ func (s *Search) evaluateErrorRate(rec *results.Record, group string) results.Th
 // reach.
 func (s *Search) targetOverloaded(run *results.Run) bool {
 	g := &run.Generator
-	for _, e := range run.Events {
-		if e.Failed {
-			return false
-		}
-	}
-	return g.Dropped > 0 && g.Lateness.P99 != nil && !s.generatorLate(g) && g.MachineCPU < 0.9 && g.StealShare < 0.05
+	eventFailed := slices.ContainsFunc(run.Events, func(e results.Event) bool { return e.Failed })
+	return !eventFailed && g.Dropped > 0 && g.Lateness.P99 != nil && !s.generatorLate(g) &&
+		g.MachineCPU < 0.9 && g.StealShare < 0.05
 }
 
 // generatorLate reports whether the generator fell behind its schedule, or stalled for too long.

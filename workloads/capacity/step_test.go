@@ -21,7 +21,7 @@ func TestLagBounded(t *testing.T) {
 	for phase, want := range map[string]results.Threshold{
 		"rush": {Actual: "+200 messages per second (+10.00% of arrivals)"}, "calm": {Actual: "+0 messages per second (+0.00% of arrivals)", Passed: true},
 	} {
-		got, short := new(Search).evaluateLag(rec, objective{lag: true, Threshold: workloads.Threshold{Phase: phase}})
+		got, short := (&Search{record: &results.Capacity{}}).evaluateLag(rec, objective{lag: true, Threshold: workloads.Threshold{Phase: phase}})
 		if got.ActualCode = nil; got != want || short.Text != "" {
 			t.Errorf("%s: %+v, %s; want %+v", phase, got, short, want)
 		}

@@ -136,11 +136,9 @@ func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 // minSendLatency returns the lowest latency of a send or request in a phase, or 0 if none completed.
 func minSendLatency(run *results.Run, phase string) time.Duration {
 	var all []int64
-	for _, p := range run.Phases {
-		for _, o := range p.Operations {
-			if p.Name == phase && (o.Name == results.OpSend || o.Name == results.OpReply) && o.Latency.Count > 0 {
-				all = append(all, o.Latency.Min)
-			}
+	for p, o := range run.Operations {
+		if p.Name == phase && (o.Name == results.OpSend || o.Name == results.OpReply) && o.Latency.Count > 0 {
+			all = append(all, o.Latency.Min)
 		}
 	}
 	if len(all) == 0 {

@@ -77,7 +77,8 @@ func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupporte
 	var warnings []results.Message
 	for _, action := range slices.Sorted(maps.Keys(of)) {
 		plan.RemoveFaults(action)
-		warnings = append(warnings, results.Msg("fault.omitted", "%d of %d faults were omitted, because %s is not possible here: %s", of[action], len(all), results.Term(string(action)), why[action]))
+		warnings = append(warnings, results.Msg("fault.omitted",
+			"%d of %d faults were omitted, because %s is not possible here: %s", of[action], len(all), results.Term(string(action)), why[action]))
 	}
 	return warnings
 }

@@ -13,6 +13,7 @@ package runner
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -72,8 +73,8 @@ type Options struct {
 	// Notice is called when such a download begins. It may be nil.
 	Notice func(string)
 
-	// Abort stops the target immediately when it is closed. To end a run cleanly, cancel its context.
-	Abort <-chan struct{}
+	// Abort, if set, stops the target at once when it is canceled. To end a run cleanly, cancel the run's own context.
+	Abort context.Context
 	// BeforeExit registers a cleanup that must finish even if the process exits right after Abort: it
 	// undoes the faults of an external target. It may be nil.
 	BeforeExit func(cleanup func())
@@ -98,6 +99,7 @@ type Job struct {
 // Errors in the input wrap ErrUsage; those in the workload file also wrap *workloads.Errors.
 func Prepare(o Options) (*Job, error) {
 	o.Profile, o.Driver = cmp.Or(o.Profile, profiles.DefaultName), cmp.Or(o.Driver, DefaultDriver)
+	o.Abort = cmp.Or(o.Abort, context.Background())
 	if err := checkDriver(o.Driver); err != nil {
 		return nil, err
 	}

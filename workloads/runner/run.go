@@ -38,32 +38,10 @@ type nopObserver struct{}
 func (nopObserver) Note(string)               {}
 func (nopObserver) Progress(results.Snapshot) {}
 
-// abortContext is a context that is canceled when Options.Abort is closed.
-type abortContext struct {
-	context.Context
-	abort <-chan struct{}
-}
-
-func (c abortContext) Done() <-chan struct{} { return c.abort }
-
-func (c abortContext) Err() error {
-	select {
-	case <-c.abort:
-		return context.Canceled
-	default:
-		return nil
-	}
-}
-
-func (j *Job) abortContext() context.Context {
-	return abortContext{context.Background(), j.Options.Abort}
-}
-
 // run is one execution of a Job.
 type run struct {
 	*Job
 	observer Observer
-	abort    context.Context
 	shared   *sharedTarget // keeps the target up for other workloads; nil if the run owns its target
 
 	dir           string
@@ -88,7 +66,7 @@ func (j *Job) newRun(observer Observer, shared *sharedTarget) *run {
 	if observer == nil {
 		observer = nopObserver{}
 	}
-	return &run{Job: j, observer: observer, abort: j.abortContext(), shared: shared, suffix: fmt.Sprintf("%06x", rand.N(1<<24))}
+	return &run{Job: j, observer: observer, shared: shared, suffix: fmt.Sprintf("%06x", rand.N(1<<24))}
 }
 
 func (r *run) execute(ctx context.Context) (*results.Record, error) {
@@ -174,12 +152,12 @@ func (r *run) measure(ctx context.Context) (err error) {
 		return results.Errorf("target.startFailed", "the target could not be started: %w", err)
 	}
 	if external && r.Options.BeforeExit != nil { // nothing else would restart the nodes that a fault has stopped
-		r.Options.BeforeExit(func() { _ = cluster.Stop(r.abort) })
+		r.Options.BeforeExit(func() { _ = cluster.Stop(r.Options.Abort) })
 	}
 	// An abort stops the nodes during the load, which also unblocks everything that waits for them.
-	defer context.AfterFunc(r.abort, func() { _ = cluster.Stop(r.abort) })()
+	defer context.AfterFunc(r.Options.Abort, func() { _ = cluster.Stop(r.Options.Abort) })()
 	defer func() {
-		if serr := cluster.Stop(r.abort); serr != nil {
+		if serr := cluster.Stop(r.Options.Abort); serr != nil {
 			err = errors.Join(err, results.Errorf("target.stopFailed", "stopping the target: %w", serr))
 		}
 	}()
@@ -199,7 +177,6 @@ func (r *run) measure(ctx context.Context) (err error) {
 	return r.runLoad(ctx, cluster)
 }
 
-// startTarget starts the target, or connects to it.
 func (r *run) startTarget(ctx context.Context, opt profiles.Options) (profiles.Cluster, error) {
 	if r.Profile.Kind != profiles.External {
 		for _, dir := range dirlock.RemoveAbandoned(cmp.Or(r.Options.Data, os.TempDir())) {
@@ -256,12 +233,11 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	}
 	r.inspect(ctx, cluster)
 	measured, err := load.Run(ctx, load.Config{
-		Plan: r.Plan, Driver: client, Admin: admin, RunID: r.targetRunID(), Isolate: r.Profile.Kind == profiles.External || r.shared != nil,
-		Out: r.writer, Progress: r.observer.Progress, Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Log: r.log,
-		Broker: firstBrokerSettings(r.result.Nodes), Shard: load.Shard{Index: r.Options.Shard.Index, Of: r.Options.Shard.Of},
-		Start: r.Options.Shard.Start, Calibration: r.result.Calibration,
-		Ledger:     filepath.Join(r.dir, results.LedgerFile),
-		CompileSQL: compileSQL,
+		Plan: r.Plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: firstBrokerSettings(r.result.Nodes),
+		RunID: r.targetRunID(), Isolate: r.Profile.Kind == profiles.External || r.shared != nil,
+		Shard: load.Shard{Index: r.Options.Shard.Index, Of: r.Options.Shard.Of}, Start: r.Options.Shard.Start,
+		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Calibration: r.result.Calibration,
+		Out: r.writer, Ledger: filepath.Join(r.dir, results.LedgerFile), Progress: r.observer.Progress, Log: r.log,
 	})
 	if err != nil {
 		return loadStartError(explainAuthError(err, &r.Profile.Access), exits.firstExit(exitGrace))

@@ -2,8 +2,10 @@ package runner
 
 import (
 	"errors"
-	"github.com/google/go-cmp/cmp"
+	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
@@ -59,5 +61,74 @@ func TestVerifySettings(t *testing.T) {
 	}
 	if got := a.recordedSettings(written, nodes)["brokerRole"]; got != "SYNC_MASTER" {
 		t.Errorf("the record has the role %q, want the elected one", got)
+	}
+}
+
+func TestParseOverrides(t *testing.T) {
+	t.Parallel()
+	got, err := parseOverrides([]string{
+		"phases.rush.duration=1s", "broker.flushDiskType=SYNC_FLUSH", "namesrv=h:1", "java.heap=1g", "maxProcs=2", "seed", "cluster=c",
+	}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := overrides{
+		workload: []string{"phases.rush.duration=1s", "seed", "cluster=c"}, // the workload parser reports the second
+		broker:   map[string]string{"flushDiskType": "SYNC_FLUSH"},
+		target:   map[string]string{"namesrv": "h:1", "java.heap": "1g", "maxProcs": "2"},
+	}
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(overrides{})); diff != "" {
+		t.Error(diff)
+	}
+	if got, err := parseOverrides([]string{"cluster=c"}, true); err != nil || got.target["cluster"] != "c" || got.workload != nil {
+		t.Errorf("the cluster of an external target: %+v, %v", got, err)
+	}
+	for _, bad := range []string{"broker.flushDiskType", "namesrv=", "broker.namesrvAddr=h:1", "broker.a b=1"} {
+		if _, err := parseOverrides([]string{bad}, true); err == nil {
+			t.Errorf("%q was accepted", bad)
+		}
+	}
+}
+
+func TestProfileSets(t *testing.T) {
+	t.Parallel()
+	tests := []struct {
+		profile, key, value string
+		want                string // in the error; none when empty
+		check               func(*profiles.Profile) bool
+	}{
+		{"java-single", "java.heap", "1g", "", func(p *profiles.Profile) bool { return p.Java.Heap == "1g" }},
+		{"java-single", "java.version", "5.5.0", "", func(p *profiles.Profile) bool { return p.Java.Version == "5.5.0" }},
+		{"java-single", "java.heap", "1 gig", "not a heap size", nil},
+		{"java-single", "java.warmUp", "false", "", func(p *profiles.Profile) bool { return p.Java.Cold }},
+		{"java-single", "java.warmUp", "no", "want true or false", nil},
+		{"java-single", "java.hip", "1g", "unknown key java.hip", nil},
+		{"go-single", "maxProcs", "1", "", func(p *profiles.Profile) bool { return p.MaxProcs == 1 }},
+		{"go-single", "maxProcs", "many", "whole number", nil},
+		{"go-single", "namesrv", "h:1", "applies only to external targets", nil},
+		{"external", "namesrv", "a:1;b:2", "", func(p *profiles.Profile) bool { return len(p.NameServers) == 2 }},
+		{"java-single", "maxProcs", "1", "", func(p *profiles.Profile) bool { return p.MaxProcs == 1 }},
+		{"external", "maxProcs", "1", "applies only to targets that rmqbench starts", nil},
+		{"go-single", "java.heap", "1g", "applies only to profiles with Java nodes", nil},
+		{"mixed-go-controllers", "java.heap", "3g", "", func(p *profiles.Profile) bool { return p.Java.Heap == "3g" }},
+		{"mixed-controller", "java.heap", "3g", "sets its own heap", nil},
+		{"go-controller", "replicas", "3", "", func(p *profiles.Profile) bool { return p.Groups()["broker-a"] == 3 }},
+		{"go-2m-2s-sync", "replicas", "3", "a profile with controllers", nil},
+		{"go-controller", "replicas", "99", "want 1 to 9 replicas", nil},
+		{"external", "maxDisk", "full", "not a share of a disk", nil},
+		{"external", "namesrv", "a", "not an address", nil},
+		{"go-single", "tls", "true", "", func(p *profiles.Profile) bool { return p.Access.TLS }},
+		{"go-single", "tls", "yes", "want true or false", nil},
+		{"external", "cluster", "blue", "needs the address", nil}, // and nothing else
+		{"go-single", "cluster", "blue", "applies only to external targets", nil},
+	}
+	for _, tt := range tests {
+		p, err := overrides{target: map[string]string{tt.key: tt.value}}.runnableProfile(tt.profile)
+		switch {
+		case tt.want == "" && (err != nil || !tt.check(p)):
+			t.Errorf("%s %s=%s: %v, %+v", tt.profile, tt.key, tt.value, err, p)
+		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
+			t.Errorf("%s %s=%s: %v", tt.profile, tt.key, tt.value, err)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
+	"rmqbench/results"
 	"rmqbench/workloads"
 )
 
@@ -62,5 +63,18 @@ func TestResolveShard(t *testing.T) {
 		if _, err := tt.shard.resolve(tt.plan, tt.profile); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: got %v, want %q", tt.shard, err, tt.want)
 		}
+	}
+}
+
+// A windowed threshold must hold for each generator.
+func TestThresholdByShard(t *testing.T) {
+	t.Parallel()
+	const window = "x"
+	pass := &results.Record{Run: results.Run{Thresholds: []results.Threshold{{Expression: "x", Actual: "1ms", Passed: true}}}}
+	if got := thresholdByShard(window, []*results.Record{pass, pass}); !got.Passed || got.Actual != "by shard: 1ms; 1ms" {
+		t.Errorf("%+v", got)
+	}
+	if got := thresholdByShard(window, []*results.Record{pass, {}}); got.Passed || got.Actual != "by shard: 1ms; not evaluated" {
+		t.Errorf("%+v", got)
 	}
 }

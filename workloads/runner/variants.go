@@ -106,7 +106,6 @@ func combinations(all []axis) [][]string {
 	return out
 }
 
-// parseAxes parses Matrix.Vary.
 func parseAxes(workload string, set, vary []string) ([]axis, error) {
 	var all []axis
 	variants := 1

@@ -49,9 +49,8 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 	idle := true
 	for i, plan := range r.Plan.WarmUp(maxWarmUp) {
 		cfg := load.Config{
-			Plan: plan, Driver: client, Admin: admin, RunID: fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1), Isolate: true,
-			Exits: exits.forward, Log: r.log,
-			CompileSQL: compileSQL,
+			Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Exits: exits.forward, Log: r.log,
+			RunID: fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1), Isolate: true,
 		}
 		warm, err := loadUntilJITIdle(ctx, cfg, cluster)
 		if ctx.Err() != nil {

@@ -59,6 +59,7 @@ type Size struct {
 	ticks         int // on the horizontal axis
 }
 
+// The sizes for desktops and for phones.
 var (
 	Wide   = Size{860, 380, 12}
 	Narrow = Size{360, 320, 5}

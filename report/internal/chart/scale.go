@@ -211,6 +211,7 @@ func ShortCount(v float64) string {
 	return formatTick(v)
 }
 
+// ShortRate is ShortCount for a rate.
 func ShortRate(v float64) string { return ShortCount(v) + "/s" }
 
 // KiB formats a tick of an axis whose values are KiB.

@@ -1,6 +1,7 @@
 package doc
 
 import (
+	"slices"
 	"strings"
 
 	"rmqbench/report/locale"
@@ -20,6 +21,7 @@ func (v *Document) Text(o tty.Options, more func(*TextWriter)) string {
 	return w.String()
 }
 
+// Sections writes the brief sections of a document.
 func (w *TextWriter) Sections(v *Document) {
 	for _, s := range v.Sections {
 		if s.Brief {
@@ -37,6 +39,7 @@ type TextWriter struct {
 // String returns what was written.
 func (w *TextWriter) String() string { return w.b.String() }
 
+// Line writes one line, without trailing spaces.
 func (w *TextWriter) Line(s string) { w.b.WriteString(strings.TrimRight(s, " ") + "\n") }
 
 // Paragraph writes s in lines of the terminal's width, each after indent.
@@ -59,6 +62,7 @@ func (w *TextWriter) hangingIndent(head, text string, column int) {
 	}
 }
 
+// StatusStyle returns the terminal style of a verdict.
 func StatusStyle(s results.Status) string {
 	switch s {
 	case results.Valid:
@@ -148,4 +152,140 @@ func (w *TextWriter) writeSection(s Section) {
 			w.hangingIndent("    "+w.Options.Lang.Lower(f.Name), f.Value, 16)
 		}
 	}
+}
+
+// Table writes a table. If the terminal is too narrow, headings and text cells wrap; if that is not enough,
+// each row becomes a paragraph.
+func (w *TextWriter) Table(t Table, head bool) {
+	widths, ok := fitColumns(t, head, w.Options.Columns())
+	if !ok {
+		w.writeStacked(t)
+		return
+	}
+	if head {
+		w.writeRow(t, t.Head, widths, tty.Faint)
+	}
+	for _, r := range t.Rows {
+		style := ""
+		if r.Bad {
+			style = tty.Warn
+		}
+		w.writeRow(t, r.Texts(), widths, style)
+	}
+}
+
+func (w *TextWriter) writeRow(t Table, cells []string, widths []int, style string) {
+	lines, height := make([][]string, len(cells)), 0
+	for i, c := range cells {
+		lines[i] = wrapCell(c, widths[i])
+		height = max(height, len(lines[i]))
+	}
+	for at := range height {
+		var b strings.Builder
+		for i, own := range lines {
+			text, n := "", widths[i]
+			if at < len(own) {
+				text = own[at]
+			}
+			if !isTextColumn(t, i) {
+				n = -n
+			}
+			b.WriteString("  " + tty.Pad(text, n))
+		}
+		w.Line(w.Options.Paint(style, strings.TrimRight(b.String(), " ")))
+	}
+}
+
+// wrapCell breaks a cell into lines of at most n columns, also after the = of a setting. A name that
+// is longer than a line keeps its end, in which it differs from others.
+func wrapCell(cell string, n int) []string {
+	if tty.Width(cell) <= n {
+		return []string{cell}
+	}
+	all := strings.Fields(bindArrows.Replace(cell))
+	for i, word := range all {
+		if key, value, ok := strings.Cut(word, "="); ok && tty.Width(word) > n {
+			all[i] = tty.TruncateMiddle(key+"=", n) + " " + tty.TruncateMiddle(value, n)
+		} else if len(tty.SplitAtBreaks(word)) == 1 {
+			all[i] = tty.TruncateMiddle(word, n)
+		}
+	}
+	all = tty.Wrap(strings.Join(all, " "), n)
+	all[len(all)-1] = unbindArrows.Replace(all[len(all)-1])
+	return all
+}
+
+// The arrow that says which way is better stays with the word before it.
+var (
+	bindArrows   = strings.NewReplacer(" ↑", "_↑", " ↓", "_↓")
+	unbindArrows = strings.NewReplacer("_↑", " ↑", "_↓", " ↓")
+)
+
+// writeStacked writes each row as its name and, below, the rest with their heads.
+func (w *TextWriter) writeStacked(t Table) {
+	for _, r := range t.Rows {
+		w.Paragraph(r.Cells[0].Text, "  ")
+		var parts []string
+		for i := 1; i < len(r.Cells); i++ {
+			parts = append(parts, w.Options.Lang.Lower(t.Head[i])+" "+r.Cells[i].Text)
+		}
+		w.Paragraph(strings.Join(parts, " · "), "    ")
+	}
+}
+
+// maxWordWidth bounds the words for which a column makes room. Longer ones are cut.
+const maxWordWidth = 24
+
+// fitColumns returns column widths that fit into room, if there are any. Headings shrink first, then the widest
+// text column.
+func fitColumns(t Table, head bool, room int) (widths []int, ok bool) {
+	body, minWidths := make([]int, len(t.Head)), make([]int, len(t.Head))
+	for _, r := range t.Rows {
+		for i, c := range r.Texts() {
+			body[i], minWidths[i] = max(body[i], tty.Width(c)), max(minWidths[i], longestUnbreakable(c))
+		}
+	}
+	widths = slices.Clone(body)
+	for i, h := range t.Head {
+		if head {
+			widths[i], body[i], minWidths[i] = max(body[i], tty.Width(h)), max(body[i], longestUnbreakable(h)), max(minWidths[i], longestUnbreakable(h))
+		}
+		if !isTextColumn(t, i) {
+			minWidths[i] = body[i]
+		}
+	}
+	if totalWidth(widths) > room {
+		widths = body
+	}
+	for totalWidth(widths) > room {
+		widest := -1
+		for i, n := range widths {
+			if n > max(8, minWidths[i]) && (widest < 0 || n > widths[widest]) {
+				widest = i
+			}
+		}
+		if widest < 0 {
+			return nil, false
+		}
+		widths[widest]--
+	}
+	return widths, true
+}
+
+// longestUnbreakable returns the columns of the longest part of a cell that stays on one line.
+func longestUnbreakable(cell string) (n int) {
+	for word := range strings.FieldsSeq(strings.Replace(bindArrows.Replace(cell), "=", "= ", 1)) {
+		for _, part := range tty.SplitAtBreaks(word) {
+			n = max(n, tty.Width(part))
+		}
+	}
+	return min(n, maxWordWidth)
+}
+
+// totalWidth returns the columns that a table takes.
+func totalWidth(widths []int) (total int) {
+	for _, n := range widths {
+		total += n + 2
+	}
+	return total
 }

@@ -23,16 +23,16 @@ const MaxColumns = 180
 
 // Timeline is a record with its downsampled time series.
 type Timeline struct {
+	*results.Record
 	Lang     locale.Language // of all texts
-	Record   *results.Record
-	End      float64 // of the run, in seconds since its start
+	End      float64         // of the run, in seconds since its start
 	Columns  []Column
 	Send     []LatencyColumn
 	Receive  []LatencyColumn
 	Reply    []LatencyColumn
 	Delivery []LatencyColumn
 	Totals   map[string]*hdrhistogram.Histogram // by log, without warm-up
-	Problems []string
+	Problems []string                           // those of Record, and of reading its logs, in Lang
 }
 
 // columnPercentiles are the percentiles that a column keeps instead of its histogram,
@@ -46,6 +46,7 @@ type LatencyColumn struct {
 	Micros []float64 // by columnPercentiles; a gap where the sample is too small
 }
 
+// NewLatencyColumn summarizes h for the column whose middle is at the given second.
 func NewLatencyColumn(at float64, h *hdrhistogram.Histogram) LatencyColumn {
 	c := LatencyColumn{Time: at, Count: h.TotalCount()}
 	for _, q := range columnPercentiles {
@@ -64,15 +65,9 @@ func (c LatencyColumn) Percentile(q float64) float64 {
 
 // Column is one time bucket of the timeline.
 type Column struct {
-	Time     float64 // its middle, in seconds
-	Span     float64 // in seconds
-	Ops      map[string]results.OpPoint
-	Lag      map[string]int64
-	SlaveLag map[string]int64 // maximum replication lag in bytes, by broker
-	Nodes    map[string]results.NodePoint
-
-	Rejections map[string]int64
-	Backlog    int64
+	results.Point
+	Time float64 // its middle, in seconds
+	Span float64 // in seconds
 }
 
 // Read reads timeline and logs once.
@@ -88,7 +83,9 @@ func Read(l locale.Language, rec *results.Record) *Timeline {
 		g.End = max(g.End, float64(p.EndMillis)/1000)
 	}
 	for part := range slices.Chunk(rec.Points, max(1, (len(rec.Points)+MaxColumns-1)/MaxColumns)) {
-		g.Columns = append(g.Columns, mergePoints(part))
+		p := results.JoinPoints(part)
+		from, to := float64(p.EndMillis-p.SpanMillis)/1000, float64(p.EndMillis)/1000
+		g.Columns = append(g.Columns, Column{Point: p, Time: (from + to) / 2, Span: to - from})
 	}
 	g.Send = g.readLog(results.LogSend)
 	g.Receive = g.readLog(results.LogReceive)
@@ -103,13 +100,13 @@ func (g *Timeline) readLog(name string) []LatencyColumn {
 	total := results.NewHistogram()
 	g.Totals[name] = total
 	warm := map[string]bool{}
-	for _, p := range g.Record.Run.Phases {
+	for _, p := range g.Run.Phases {
 		warm[p.Name] = warm[p.Name] || p.Warmup
 	}
 	sums := map[int]*hdrhistogram.Histogram{}
 	at := map[int]float64{}
-	err := g.Record.Intervals(name, func(i results.Interval) error {
-		if !warm[g.Record.PhaseOf(i)] {
+	err := g.Intervals(name, func(i results.Interval) error {
+		if !warm[g.PhaseOf(i)] {
 			total.Merge(i.Histogram)
 		}
 		n, middle := g.columnAt(i.Offset.Seconds() + i.End.Sub(i.Start).Seconds()/2)
@@ -156,48 +153,31 @@ func sortedColumns(sums map[int]*hdrhistogram.Histogram, at map[int]float64) []L
 	return out
 }
 
-func mergePoints(part []results.Point) Column {
-	c := Column{Ops: map[string]results.OpPoint{}, Lag: map[string]int64{}, SlaveLag: map[string]int64{},
-		Nodes: map[string]results.NodePoint{}, Rejections: map[string]int64{}}
-	from := float64(part[0].EndMillis-part[0].SpanMillis) / 1000
-	to := float64(part[len(part)-1].EndMillis) / 1000
-	c.Time, c.Span = (from+to)/2, to-from
-	for _, p := range part {
-		for name, op := range p.Ops {
-			sum := c.Ops[name]
-			sum.Planned, sum.Count, sum.Errors = sum.Planned+op.Planned, sum.Count+op.Count, sum.Errors+op.Errors
-			c.Ops[name] = sum
-		}
-		for name, n := range p.Lag {
-			if old, ok := c.Lag[name]; !ok || n > old { // -1 is unknown
-				c.Lag[name] = n
-			}
-		}
-		for name, n := range p.Behind {
-			c.SlaveLag[name] = max(n, c.SlaveLag[name])
-		}
-		for name, n := range p.Rejections {
-			c.Rejections[name] += n
-		}
-		c.Backlog = max(c.Backlog, p.Backlog)
-		for name, n := range p.Nodes {
-			c.Nodes[name] = mergeNode(c.Nodes[name], n, float64(p.SpanMillis)/1000/max(c.Span, 1e-3))
-		}
-	}
-	return c
+// Curve returns a value of each column over time.
+func (g *Timeline) Curve(value func(Column) float64) plotter.XYs {
+	return chart.Points(g.Columns, func(c Column) (float64, float64) { return c.Time, value(c) })
 }
 
-// mergeNode adds an interval to the mean CPU usage of a column, and keeps the peak memory.
-func mergeNode(sum, n results.NodePoint, share float64) results.NodePoint {
-	sum.CPU += n.CPU * share
-	sum.RSSBytes, sum.AnonBytes = max(sum.RSSBytes, n.RSSBytes), max(sum.AnonBytes, n.AnonBytes)
-	return sum
+// RateCurve returns a count of each column, per second, over time.
+func (g *Timeline) RateCurve(count func(Column) int64) plotter.XYs {
+	return g.Curve(func(c Column) float64 { return float64(count(c)) / max(c.Span, 1e-3) })
+}
+
+// Planned returns the sends that were due in the column.
+func (c Column) Planned() int64 { return c.Ops[results.OpSend].Planned }
+
+// Acked returns the sends that were acknowledged in the column.
+func (c Column) Acked() int64 { return c.Ops[results.OpSend].Count }
+
+// LatencyCurve returns one of columnPercentiles over time.
+func LatencyCurve(cols []LatencyColumn, q float64) plotter.XYs {
+	return chart.Points(cols, func(c LatencyColumn) (float64, float64) { return c.Time, c.Percentile(q) })
 }
 
 // Bands returns the phases as the time axis shows them, from the summary.
 func (g *Timeline) Bands() []chart.Band {
 	var out []chart.Band
-	for _, p := range g.Record.Run.Phases {
+	for _, p := range g.Run.Phases {
 		out = append(out, chart.Band{Label: locale.Clean(p.Name), From: float64(p.StartMillis) / 1000, To: float64(p.EndMillis) / 1000})
 	}
 	return out
@@ -216,7 +196,7 @@ func (g *Timeline) FailedSends(log string) (n int64) {
 	if log != results.LogSend && log != results.LogSendService {
 		return 0
 	}
-	for _, p := range g.Record.Run.Phases {
+	for _, p := range g.Run.Phases {
 		if o := present.Operation(p, results.OpSend); o != nil && !p.Warmup {
 			n += o.Latency.Failed
 		}
