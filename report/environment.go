@@ -132,7 +132,8 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 }
 
 func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
-	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("How to reproduce this run"), Code: []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}}}
+	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("How to reproduce this run"),
+		Code: []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}}}
 	s.Lead = []string{l.Sprintf("The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.",
 		strconv.FormatUint(run.Workload.Seed, 10))}
 	if run.Workload.Text != "" {

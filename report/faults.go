@@ -115,17 +115,21 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	case !observed:
 		text = append(text, l.Sprintf("%s: the producers' outage was not measured.", what))
 	case slices.Contains(f.Open, results.GapClient):
-		text = append(text, l.Sprintf("%s: the producers were still not served after %s, when they last tried.", what, locale.Micros(f.Gap[results.GapClient]*1000)))
+		text = append(text, l.Sprintf("%s: the producers were still not served after %s, when they last tried.",
+			what, locale.Micros(f.Gap[results.GapClient]*1000)))
 	case !producersWaited(f):
-		text = append(text, l.Sprintf("%s: the producers were not interrupted for longer than %s.", what, locale.Micros(max(1, f.Gap[results.GapClient])*1000)))
+		text = append(text, l.Sprintf("%s: the producers were not interrupted for longer than %s.", what,
+			locale.Micros(max(1, f.Gap[results.GapClient])*1000)))
 	case cluster > 0:
 		text = append(text, l.Sprintf("%s: the producers were not served for %s. The cluster needed %s, mostly to %s; then the clients needed %s to recover.",
 			what, gapCell(f, results.GapClient), locale.Micros(cluster*1000), longestPart(l, f, results.GapParts[:clusterParts]), locale.Micros(own*1000)))
 	default:
-		text = append(text, l.Sprintf("%s: the producers were not served for %s, none of which was due to the cluster.", what, gapCell(f, results.GapClient)))
+		text = append(text, l.Sprintf("%s: the producers were not served for %s, none of which was due to the cluster.",
+			what, gapCell(f, results.GapClient)))
 	}
 	if again := f.Step(results.StepAgain); again != nil {
-		text = append(text, l.Sprintf("%s after the fault they were not served for another %s.", locale.Micros(again.AfterMicros), gapCell(f, results.GapAgain)))
+		text = append(text, l.Sprintf("%s after the fault they were not served for another %s.",
+			locale.Micros(again.AfterMicros), gapCell(f, results.GapAgain)))
 	}
 	switch f.MissingCount {
 	case 0:
@@ -139,7 +143,8 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 
 func longestPart(l locale.Language, f *results.Fault, parts []string) string {
 	return map[string]string{
-		results.GapDetect: l.Sprintf("detect the failure"), results.GapElect: l.Sprintf("elect another master"), results.GapSwitch: l.Sprintf("switch its role"),
+		results.GapDetect: l.Sprintf("detect the failure"), results.GapElect: l.Sprintf("elect another master"),
+		results.GapSwitch:  l.Sprintf("switch its role"),
 		results.GapPublish: l.Sprintf("update the name servers"), results.GapConnect: l.Sprintf("serve again"),
 	}[slices.MaxFunc(parts, func(a, b string) int { return cmp.Compare(f.Gap[a], f.Gap[b]) })]
 }
@@ -169,7 +174,8 @@ func missingTable(l locale.Language, faults []results.Fault) doc.Table {
 
 // stepsSection lists every observed step with its uncertainty. Only the HTML page shows it.
 func stepsSection(l locale.Language, run *results.Run) *doc.Section {
-	t := doc.Table{Caption: l.Sprintf("Steps observed after each fault"), TextColumns: 3, Head: l.Headings("Fault", "Step", "Observed by", "After", "Uncertainty")}
+	t := doc.Table{Caption: l.Sprintf("Steps observed after each fault"), TextColumns: 3,
+		Head: l.Headings("Fault", "Step", "Observed by", "After", "Uncertainty")}
 	for i := range run.Faults {
 		f := &run.Faults[i]
 		for _, step := range f.Steps {

@@ -196,7 +196,8 @@ func violationTable(l locale.Language, all []results.Violation) doc.Table {
 		t.Head = append(t.Head, l.Sprintf("Contradicts"))
 	}
 	for _, v := range all {
-		cells := []any{l.Term(v.Kind), locale.Clean(v.Group), locale.Clean(v.Broker), queueName(l, v), doc.Count(v.Offset), doc.Int(v.Producer), doc.Count(v.Sequence)}
+		cells := []any{l.Term(v.Kind), locale.Clean(v.Group), locale.Clean(v.Broker), queueName(l, v),
+			doc.Count(v.Offset), doc.Int(v.Producer), doc.Count(v.Sequence)}
 		if withEarlier {
 			cells = append(cells, describeEarlier(l, v))
 		}

@@ -87,7 +87,8 @@ func groupTables(l locale.Language, run *results.Run, op, caption, planned strin
 func replySection(l locale.Language, run *results.Run) *doc.Section {
 	s := &doc.Section{ID: "replies", Title: l.Sprintf("Requests and replies"), Brief: true, Charts: []string{"reply"}, Lead: []string{
 		l.Sprintf("From the intended time of a request until its reply arrived. This includes both trips through the broker and the work of the consumer that replied.")}}
-	got := doc.Table{Caption: l.Sprintf("Requests"), TextColumns: 1, Head: l.Headings("Phase", "Requested", "Replied", "No reply", "Offered/s", "Replies/s")}
+	got := doc.Table{Caption: l.Sprintf("Requests"), TextColumns: 1,
+		Head: l.Headings("Phase", "Requested", "Replied", "No reply", "Offered/s", "Replies/s")}
 	lat := latencyTable(l, l.Sprintf("Reply latency, from the intended time of the request"))
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpReply); o != nil {
@@ -171,8 +172,9 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(t.Rows) == 0 {
 		return nil
 	}
-	return &doc.Section{ID: "catch-up", Title: l.Sprintf("Catching up"), Brief: true, Tables: []doc.Table{t}, Charts: []string{"backlog"}, Lead: []string{
-		l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")}}
+	return &doc.Section{ID: "catch-up", Title: l.Sprintf("Catching up"), Brief: true, Tables: []doc.Table{t},
+		Charts: []string{"backlog"}, Lead: []string{
+			l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")}}
 }
 
 // offeredRate returns the offered rate without its unit. It is unknown for a group whose filter only the broker
@@ -213,7 +215,8 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 			continue
 		}
 		bad := o.Failures()
-		sent.AddIf(bad > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(bad), ratePerSecond(present.OfferedRate(p, o)), ratePerSecond(o.Rate))
+		sent.AddIf(bad > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(bad),
+			ratePerSecond(present.OfferedRate(p, o)), ratePerSecond(o.Rate))
 		addLatency(l, &intended, p, o.Latency)
 		addLatency(l, &service, p, o.ServiceTime)
 		if o.ErrorLatency.Count > 0 {
@@ -255,7 +258,8 @@ func ratePerSecond(v float64) doc.Cell {
 
 func addErrorKinds(l locale.Language, t *doc.Table, p results.Phase, o *results.Operation) {
 	outcomes := map[results.Outcome]string{
-		results.OutcomeFailed: l.Sprintf("Failed"), results.OutcomeUnknown: l.Sprintf("Unknown"), results.OutcomeDropped: l.Sprintf("Dropped"), "": locale.None,
+		results.OutcomeFailed: l.Sprintf("Failed"), results.OutcomeUnknown: l.Sprintf("Unknown"),
+		results.OutcomeDropped: l.Sprintf("Dropped"), "": locale.None,
 	}
 	for _, k := range slices.Sorted(maps.Keys(o.Errors)) {
 		if n := o.Errors[k]; n > 0 {
@@ -278,7 +282,8 @@ func addLatency(l locale.Language, t *doc.Table, p results.Phase, of results.Lat
 
 func endToEndSection(l locale.Language, run *results.Run) *doc.Section {
 	s := &doc.Section{ID: "end-to-end", Title: l.Sprintf("End to end"), Brief: true, Charts: []string{"end-to-end", "lag"}}
-	got := doc.Table{Caption: l.Sprintf("Received"), TextColumns: 1, Head: l.Headings("Phase", "Expected", "Received", "Not received", "Offered/s", "Received/s")}
+	got := doc.Table{Caption: l.Sprintf("Received"), TextColumns: 1,
+		Head: l.Headings("Phase", "Expected", "Received", "Not received", "Offered/s", "Received/s")}
 	lat := latencyTable(l, l.Sprintf("From the intended send time to the consumer"))
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpReceive); o != nil {

@@ -72,7 +72,8 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 	if len(run.Nodes) == 0 {
 		return s
 	}
-	t := doc.Table{Caption: l.Sprintf("Resource usage"), TextColumns: 1, Head: l.Headings("Node", "CPU time", "CPU per message", "Anonymous RSS", "Peak", "Mapped files")}
+	t := doc.Table{Caption: l.Sprintf("Resource usage"), TextColumns: 1,
+		Head: l.Headings("Node", "CPU time", "CPU per message", "Anonymous RSS", "Peak", "Mapped files")}
 	where := doc.Table{Caption: l.Sprintf("Nodes"), TextColumns: 4, Head: l.Headings("Node", "Role", "Address", "Version")}
 	for _, n := range run.Nodes {
 		each := doc.NoValue
@@ -236,7 +237,8 @@ func addRateLimits(l locale.Language, t *doc.Table, run *results.Run, p results.
 		t.Add(l.Sprintf("Sends over loopback (this run: %s)", where), doc.Rate(c.LoopbackPerSec), doc.Rate(sends), doc.Percent(sends/c.LoopbackPerSec))
 	}
 	if bytes := o.ByteRate(); c.AppendBytesSec > 0 && bytes > 0 {
-		t.Add(l.Sprintf("Appended to the disk (this run: %s)", where), doc.ByteRate(c.AppendBytesSec), doc.ByteRate(bytes), doc.Percent(bytes/c.AppendBytesSec))
+		t.Add(l.Sprintf("Appended to the disk (this run: %s)", where), doc.ByteRate(c.AppendBytesSec),
+			doc.ByteRate(bytes), doc.Percent(bytes/c.AppendBytesSec))
 	}
 	if c.RecordNanos > 0 {
 		share := c.RecordNanos * o.Rate / 1e9

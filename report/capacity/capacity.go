@@ -47,7 +47,8 @@ func Save(c *results.Capacity, dir string, l locale.Language) (string, error) {
 
 func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 	v := &doc.Document{
-		Lang: l, Kind: l.Sprintf("rmqbench capacity"), Title: l.Sprintf("Capacity of %s for %s", locale.Clean(c.Profile.Name), locale.Clean(c.Workload.Name)),
+		Lang: l, Kind: l.Sprintf("rmqbench capacity"),
+		Title: l.Sprintf("Capacity of %s for %s", locale.Clean(c.Profile.Name), locale.Clean(c.Workload.Name)),
 		Facts: []doc.Fact{
 			{l.Sprintf("Objectives"), locale.Clean(strings.Join(c.Objectives, " · "))},
 			{l.Sprintf("Driver"), locale.Clean(c.Driver)},
@@ -75,7 +76,8 @@ func verdict(l locale.Language, c *results.Capacity) (status results.Status, mar
 	rate := locale.Rate(a.Rate)
 	switch a.End {
 	case "found":
-		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at up to %s, and missed at %s.", phase, rate, locale.Rate(a.Missed))
+		return results.Valid, "✓", l.Sprintf("Found"),
+			l.Sprintf("In %s, the objectives are met at up to %s, and missed at %s.", phase, rate, locale.Rate(a.Missed))
 	case "max":
 		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at %s, the highest rate that was allowed.", phase, rate)
 	case "unmeasurable":
@@ -84,14 +86,16 @@ func verdict(l locale.Language, c *results.Capacity) (status results.Status, mar
 	case "none":
 		return results.Invalid, "✗", l.Sprintf("No rate"), l.Sprintf("In %s, the objectives are missed even at %s.", phase, locale.Rate(a.Missed))
 	case "blind":
-		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("In %s, nothing could be measured even at %s.", phase, locale.Rate(a.Unmeasurable))
+		return results.Invalid, "✗", l.Sprintf("Not measured"),
+			l.Sprintf("In %s, nothing could be measured even at %s.", phase, locale.Rate(a.Unmeasurable))
 	case "short":
 		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("No step can be long enough to evaluate the objectives.")
 	}
 	if a.Rate == 0 {
 		return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was aborted before any rate met the objectives.")
 	}
-	return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was aborted: in %s, the objectives have been met at %s so far.", phase, rate)
+	return results.Incomplete, "…", l.Sprintf("Incomplete"),
+		l.Sprintf("The search was aborted: in %s, the objectives have been met at %s so far.", phase, rate)
 }
 
 func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
@@ -187,7 +191,8 @@ func machineSection(l locale.Language, c *results.Capacity) *doc.Section {
 	}
 	return &doc.Section{ID: "machine", Title: l.Sprintf("Machine"), Facts: []doc.Fact{
 		{l.Sprintf("CPU"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)},
-		{l.Sprintf("System"), locale.Clean(e.OS)}, {l.Sprintf("Kernel"), locale.Clean(e.Kernel)}, {l.Sprintf("File system"), present.OrUnknown(l, e.Filesystem)},
+		{l.Sprintf("System"), locale.Clean(e.OS)}, {l.Sprintf("Kernel"), locale.Clean(e.Kernel)},
+		{l.Sprintf("File system"), present.OrUnknown(l, e.Filesystem)},
 	}}
 }
 

@@ -32,14 +32,16 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 	case "page cache":
 		return l.Sprintf("The bottleneck was the page cache: brokers read %s per second from disk to serve consumers.", locale.Bytes(int64(r.Used)))
 	case "consumers":
-		return l.Sprintf("The bottleneck was the workload's consumers: the threads of %s were busy %s of the time.", locale.Clean(r.About), locale.Percent(r.Used))
+		return l.Sprintf("The bottleneck was the workload's consumers: the threads of %s were busy %s of the time.",
+			locale.Clean(r.About), locale.Percent(r.Used))
 	case "disk":
 		if r.Unit == "share" {
 			return l.Sprintf("The bottleneck was the disk: processes waited for it %s of the time.", locale.Percent(r.Used))
 		}
 	case "machine CPU":
 		if c.NodeCores == 0 {
-			return l.Sprintf("The bottleneck was the CPU of the generator's machine: %s of %s cores were busy.", locale.Decimal(r.Used), locale.Decimal(r.Limit))
+			return l.Sprintf("The bottleneck was the CPU of the generator's machine: %s of %s cores were busy.",
+				locale.Decimal(r.Used), locale.Decimal(r.Limit))
 		}
 		return l.Sprintf("The bottleneck was the CPU of this machine, which nodes and generator share: %s of %s cores were busy, %s of them with nodes and generator.",
 			locale.Decimal(r.Used), locale.Decimal(r.Limit), locale.Decimal(r.UsedByRun))
@@ -169,7 +171,8 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	p, kept, m := c.Plan, formatPlanTime(l, c.Inputs.Retention), c.PlanStep()
 	if p.StoredBytes == 0 || m == nil {
-		return []planItem{{name: l.Sprintf("Disk"), value: l.Sprintf("not known"), measured: l.Sprintf("nothing: the brokers did not report how much they stored")}}
+		return []planItem{{name: l.Sprintf("Disk"), value: l.Sprintf("not known"),
+			measured: l.Sprintf("nothing: the brokers did not report how much they stored")}}
 	}
 	size := locale.Bytes(int64(p.StoredBytes))
 	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Dir),
@@ -185,7 +188,8 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	}
 	return []planItem{
 		{l.Sprintf("Disk of a broker"), locale.Bytes(int64(p.DiskBytes)), each, stored, all},
-		{l.Sprintf("Disks of the cluster"), locale.Bytes(int64(p.DiskTotal)), l.Sprintf("%s × %d nodes", locale.Bytes(int64(p.DiskBytes)), p.Nodes), stored, all},
+		{l.Sprintf("Disks of the cluster"), locale.Bytes(int64(p.DiskTotal)),
+			l.Sprintf("%s × %d nodes", locale.Bytes(int64(p.DiskBytes)), p.Nodes), stored, all},
 	}
 }
 
@@ -196,8 +200,10 @@ func planMemory(l locale.Language, c *results.Capacity) []planItem {
 			measured: l.Sprintf("nothing: the brokers' processes were not monitored")}}
 	}
 	return []planItem{{l.Sprintf("Memory of a broker"), locale.Bytes(int64(p.AnonBytes + p.CacheBytes)),
-		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.AnonBytes)), locale.Bytes(int64(p.CacheBytes))),
-		l.Sprintf("run %s: the peak anonymous RSS of a broker", locale.Clean(m.Dir)), l.Sprintf("memory does not grow with more topics, queues and connections")}}
+		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.AnonBytes)),
+			locale.Bytes(int64(p.CacheBytes))),
+		l.Sprintf("run %s: the peak anonymous RSS of a broker", locale.Clean(m.Dir)),
+		l.Sprintf("memory does not grow with more topics, queues and connections")}}
 }
 
 func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
@@ -210,7 +216,8 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 			measured: l.Sprintf("nothing: no backlog was drained in this search")}}
 	}
 	speed, target := locale.Rate(p.DrainRate), locale.Rate(p.Target)
-	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(d.Dir), locale.Count(d.Backlog), locale.Count(int64(d.Rate)))
+	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(d.Dir),
+		locale.Count(d.Backlog), locale.Count(int64(d.Rate)))
 	if !d.Done {
 		from = l.Sprintf("%s; some were left at its end", from)
 	}

@@ -163,7 +163,8 @@ func (c *Comparison) percentileChart() *chart.Chart {
 	if len(lines) == 0 {
 		return nil
 	}
-	ch := &chart.Chart{Name: "compare-percentiles", Title: c.l.Sprintf("Send latency by percentile, from the intended time, without warm-up"), Series: lines,
+	ch := &chart.Chart{Name: "compare-percentiles",
+		Title: c.l.Sprintf("Send latency by percentile, from the intended time, without warm-up"), Series: lines,
 		X: func(int) chart.Scale { return chart.PercentileScale(most) }}
 	ch.Y = chart.LatencyScale(chart.Range(lines))
 	ch.Description = chart.Describe(c.l, lines, locale.Micros)

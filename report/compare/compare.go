@@ -89,7 +89,8 @@ func New(recs []*results.Record, opt Options) (*Comparison, error) {
 		case err != nil && !opt.MetricFallback:
 			return nil, err
 		case !c.allVariantsHave(opt.Metric):
-			c.warnings = slices.Insert(c.warnings, 0, c.l.Sprintf("Not every variant has %s, so the conclusion is about another metric.", locale.Clean(opt.Metric)))
+			c.warnings = slices.Insert(c.warnings, 0,
+				c.l.Sprintf("Not every variant has %s, so the conclusion is about another metric.", locale.Clean(opt.Metric)))
 		}
 	}
 	return c, nil

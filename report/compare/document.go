@@ -136,7 +136,8 @@ func describeDifference(l locale.Language, base string, d Difference) string {
 	case d.Result != stats.NoDifference && math.IsInf(d.Base, 1):
 		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", base, name, locale.NoValueReason(l, d.Metric), d.Variant, value)
 	case d.Result == stats.TooFew && d.Base != 0:
-		return l.Sprintf("%s's %s is %s times that of %s, from too few runs to tell a difference from chance.", d.Variant, name, formatFactor(d.Ratio), base)
+		return l.Sprintf("%s's %s is %s times that of %s, from too few runs to tell a difference from chance.",
+			d.Variant, name, formatFactor(d.Ratio), base)
 	case d.Result == stats.TooFew:
 		return l.Sprintf("%s's %s is %s and that of %s %s, from too few runs to tell a difference from chance.",
 			d.Variant, name, value, base, baseValue)
@@ -370,7 +371,8 @@ func (c *Comparison) wholeRunSection() doc.Section {
 // runsSection lists every run with its value of the headline metric.
 func (c *Comparison) runsSection() doc.Section {
 	m, _ := c.headlineMetric()
-	t := doc.Table{Caption: c.l.Sprintf("What was compared"), TextColumns: 3, Head: append(c.l.Headings("Variant", "Run", "Verdict"), locale.Clean(m.Name))}
+	t := doc.Table{Caption: c.l.Sprintf("What was compared"), TextColumns: 3,
+		Head: append(c.l.Headings("Variant", "Run", "Verdict"), locale.Clean(m.Name))}
 	for _, s := range c.variants {
 		for _, g := range s.runs {
 			_, word, _ := present.Verdict(c.l, &g.Run)
@@ -467,8 +469,9 @@ func (c *Comparison) noiseFloorConclusion(m results.Metric) (mark, word, sentenc
 		return "=", c.l.Sprintf("Noise floor"), c.l.Sprintf("With %d runs per variant, the minimum detectable change in %s on this machine is %s.",
 			runs, locale.Clean(m.Name), locale.Percent(d.Detectable))
 	}
-	return "≠", c.l.Sprintf("Unstable"), c.l.Sprintf("The same target differs from itself in %s (%s times): the machine changed during the measurement. Use a quieter machine or longer runs.",
-		locale.Clean(m.Name), formatInterval(d.Effect))
+	return "≠", c.l.Sprintf("Unstable"),
+		c.l.Sprintf("The same target differs from itself in %s (%s times): the machine changed during the measurement. Use a quieter machine or longer runs.",
+			locale.Clean(m.Name), formatInterval(d.Effect))
 }
 
 // noiseFloorSection lists the minimum detectable change of each metric.
@@ -476,7 +479,8 @@ func (c *Comparison) noiseFloorSection() []doc.Section {
 	if !c.opt.NoiseFloor {
 		return nil
 	}
-	t := doc.Table{Caption: c.l.Sprintf("Minimum detectable changes"), TextColumns: 1, Head: c.l.Headings("", "Median", "Ratio of A to A", "Detectable", "Result")}
+	t := doc.Table{Caption: c.l.Sprintf("Minimum detectable changes"), TextColumns: 1,
+		Head: c.l.Headings("", "Median", "Ratio of A to A", "Detectable", "Result")}
 	alarms := 0
 	for _, m := range c.metrics {
 		if !isPrincipal(m) {

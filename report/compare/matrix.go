@@ -59,7 +59,8 @@ func (c *Comparison) matrixSections() []doc.Section {
 // worthMatrix excludes metrics that have no better direction, or are equal in all variants.
 func (c *Comparison) worthMatrix(m results.Metric) bool {
 	inOrder := c.rankVariants(m)
-	return m.Better != results.Neither && len(inOrder) > 1 && stats.Median(inOrder[0].values[m.Name]) != stats.Median(inOrder[len(inOrder)-1].values[m.Name])
+	return m.Better != results.Neither && len(inOrder) > 1 &&
+		stats.Median(inOrder[0].values[m.Name]) != stats.Median(inOrder[len(inOrder)-1].values[m.Name])
 }
 
 func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension) doc.Table {

@@ -261,7 +261,8 @@ func (c *Comparison) warnDifferentSettings(all []*timeline.Timeline) []string {
 func (c *Comparison) warnIgnoredSettings(all []*timeline.Timeline) (out []string) {
 	for _, g := range all {
 		for _, set := range g.Run.Profile.Ignored {
-			s := c.l.Sprintf("The brokers ignored a setting: %s is %s instead of %s.", locale.Clean(set.Key), locale.Clean(set.Effective), locale.Clean(set.Requested))
+			s := c.l.Sprintf("The brokers ignored a setting: %s is %s instead of %s.", locale.Clean(set.Key),
+				locale.Clean(set.Effective), locale.Clean(set.Requested))
 			if set.Unknown {
 				s = c.l.Sprintf("The brokers do not know the setting %s.", locale.Clean(set.Key))
 			}

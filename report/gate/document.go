@@ -193,7 +193,8 @@ func (g *Gate) sections(everything bool) []doc.Section {
 	if len(g.differences)+len(g.skipped)+len(g.notes) > 0 {
 		s := doc.Section{ID: "mind", Title: g.l.Sprintf("Notes"), Brief: true, Caveats: slices.Concat(g.l.All(g.skipped), g.notes)}
 		for _, d := range g.differences {
-			s.Caveats = append(s.Caveats, g.l.Sprintf("The baseline does not match these runs, and was used because of --force. %s.", locale.Capitalize(g.l.Message(d))))
+			s.Caveats = append(s.Caveats, g.l.Sprintf("The baseline does not match these runs, and was used because of --force. %s.",
+				locale.Capitalize(g.l.Message(d))))
 		}
 		all = append(all, s)
 	}

@@ -283,10 +283,13 @@ func (h *History) document() *doc.Document {
 			}
 		}
 	}
-	v := &doc.Document{Lang: h.l, Kind: h.l.Sprintf("rmqbench history"), Title: h.title(), Facts: h.facts(runs), Chart: chartName(0, 0), Reasons: h.l.All(h.skipped)}
-	v.Status, v.Mark, v.Verdict, v.Sentence = doc.StatusNeutral, "=", h.l.Sprintf("No change"), h.l.Sprintf("These runs show no lasting change in any metric.")
+	v := &doc.Document{Lang: h.l, Kind: h.l.Sprintf("rmqbench history"), Title: h.title(), Facts: h.facts(runs),
+		Chart: chartName(0, 0), Reasons: h.l.All(h.skipped)}
+	v.Status, v.Mark, v.Verdict, v.Sentence = doc.StatusNeutral, "=", h.l.Sprintf("No change"),
+		h.l.Sprintf("These runs show no lasting change in any metric.")
 	if slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.inconclusive) > 0 }) {
-		v.Mark, v.Verdict, v.Sentence = "?", h.l.Sprintf("Inconclusive"), h.l.Sprintf("No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
+		v.Mark, v.Verdict, v.Sentence = "?", h.l.Sprintf("Inconclusive"),
+			h.l.Sprintf("No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
 	}
 	if !slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.Runs) >= s.minRuns }) {
 		v.Mark, v.Verdict, v.Sentence = "?", h.l.Sprintf("Too few runs"), h.l.Sprintf("No series is long enough to show a change.")

@@ -218,5 +218,6 @@ type Bar struct {
 // AddBar adds a row with a bar between two times in microseconds.
 func (c *Chart) AddBar(row string, from, to int64, style int) {
 	c.Rows = append(c.Rows, row)
-	c.Bars = append(c.Bars, Bar{row: len(c.Rows) - 1, from: float64(max(0, from)), To: float64(max(0, to)), style: style, Label: locale.Micros(to - from)})
+	c.Bars = append(c.Bars, Bar{row: len(c.Rows) - 1, from: float64(max(0, from)), To: float64(max(0, to)),
+		style: style, Label: locale.Micros(to - from)})
 }

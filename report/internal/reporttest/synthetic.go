@@ -124,7 +124,8 @@ func (m Spec) writeTo(dir string) error {
 	k := &specWriter{Spec: m, rnd: rand.New(rand.NewPCG(m.seed, 1)), run: &results.Run{
 		Started: Epoch, Driver: "client-go",
 		Tool: results.Tool{Version: "v0.1.0", Commit: "0123abc", Go: "go1.26.8"},
-		Workload: results.Workload{Name: m.Workload, File: m.Workload + ".yaml", SHA256: strings.Repeat("5e", 32), FilesSHA256: strings.Repeat("a", 64), Seed: m.seed,
+		Workload: results.Workload{Name: m.Workload, File: m.Workload + ".yaml", SHA256: strings.Repeat("5e", 32),
+			FilesSHA256: strings.Repeat("a", 64), Seed: m.seed,
 			Set: []string{"phases.rush.rate=2000"}, Text: "name: " + m.Workload + "\nphases:\n  - name: calm\n"},
 		Profile: results.Profile{Name: m.Profile, Kind: "go", Settings: map[string]string{
 			"flushDiskType": "ASYNC_FLUSH", "brokerRole": "ASYNC_MASTER", "defaultTopicQueueNums": "8"}},
@@ -337,7 +338,8 @@ func Failover() Spec {
 	m.stallAt = 24
 	m.Edit = func(r *results.Run) {
 		f := results.Fault{
-			Action: "kill", Target: "master of broker-a", AtMillis: 24_000, Node: "broker-a-1", Broker: "broker-a", Role: "master", ForMillis: 10_000, Ready: 1,
+			Action: "kill", Target: "master of broker-a", AtMillis: 24_000, Node: "broker-a-1", Broker: "broker-a",
+			Role: "master", ForMillis: 10_000, Ready: 1,
 			Gap: map[string]int64{
 				"detect": 201, "elect": 50, "switch": 50, "publish": 100, "connect": 1, "learn": 14_488, "acknowledge": 10,
 				"server": 402, "read": 431, "client": 14_900, "consume": 15_213, "total": 14_890,
@@ -378,7 +380,8 @@ func RunsWithP99(profile string, day int, p99s ...float64) (recs []*results.Reco
 		recs = append(recs, &results.Record{Run: results.Run{
 			ID: fmt.Sprint(profile, day, "-", i), Started: time.Date(2025, 1, day, 0, i, 0, 0, time.UTC),
 			Profile: results.Profile{Name: profile}, Verdict: results.Verdict{Status: results.Valid},
-			Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Latency: latency}}}},
+			Phases: []results.Phase{{Name: "rush", EndMillis: 1000,
+				Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Latency: latency}}}},
 		}})
 	}
 	return recs
