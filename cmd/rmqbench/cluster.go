@@ -210,7 +210,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	}
 	roleWords := []string{"master", "slave", "any", "controller"}
 	partial := slices.IndexFunc(f.from, func(peer string) bool { return slices.Contains(roleWords, peer) })
-	switch { // errors that name flags, which CheckFields cannot
+	switch { // checked here so that the errors can name the flags
 	case partial >= 0 && len(args) > 2 && !fault.ByRole(): // the rest of the role is among the arguments
 		return fault, fmt.Errorf("--from %s: put the words of a role in quotes, for example --from 'master of broker-a'", f.from[partial])
 	case fault.By <= 0 && (fault.Action == faults.Delay || fault.Action == faults.SlowDisk):

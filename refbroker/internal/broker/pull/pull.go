@@ -13,7 +13,7 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// Values of PullMessageResponse.ForbiddenType.
+// Values of PullMessageResponseHeader.ForbiddenType.
 const (
 	forbiddenBroker       int32 = 1
 	forbiddenGroup        int32 = 2
