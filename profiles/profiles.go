@@ -22,7 +22,7 @@ import (
 	"rmqbench/refbroker/admin"
 )
 
-// These types are shared with the adapters; see package target.
+//nolint:revive // these types are shared with the adapters, and documented in package target
 type (
 	Kind         = target.Kind
 	NodeSpec     = target.NodeSpec
@@ -38,9 +38,13 @@ type (
 
 // The kinds of target and the roles of nodes; see package target.
 const (
-	Go, Java, External = target.Go, target.Java, target.External
+	Go       = target.Go
+	Java     = target.Java
+	External = target.External
 
-	RoleNameServer, RoleBroker, RoleController = target.RoleNameServer, target.RoleBroker, target.RoleController
+	RoleNameServer = target.RoleNameServer
+	RoleBroker     = target.RoleBroker
+	RoleController = target.RoleController
 )
 
 // Exit reports that the process of a node has exited unexpectedly.

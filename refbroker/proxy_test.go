@@ -95,9 +95,9 @@ func receiveOne(t *testing.T, client v2.MessagingServiceClient, topic, group *v2
 			InvisibleDuration: durationpb.New(time.Minute), LongPollingTimeout: durationpb.New(5 * time.Second),
 		})
 		for err == nil {
-			var answer *v2.ReceiveMessageResponse
-			if answer, err = stream.Recv(); answer.GetMessage() != nil {
-				return answer.GetMessage()
+			var resp *v2.ReceiveMessageResponse
+			if resp, err = stream.Recv(); resp.GetMessage() != nil {
+				return resp.GetMessage()
 			}
 		}
 		if !errors.Is(err, io.EOF) {

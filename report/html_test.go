@@ -78,7 +78,7 @@ func TestSave(t *testing.T) {
 	}
 	rec.Dir = filepath.Join(rec.Dir, "not there")
 	if _, err := Save(rec, locale.English); err == nil {
-		t.Error("saving into a folder that is not there works")
+		t.Error("saving into a directory that is not there works")
 	}
 }
 

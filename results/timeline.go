@@ -2,7 +2,6 @@ package results
 
 import (
 	"bufio"
-	_ "embed"
 	"encoding/json"
 	"errors"
 	"io"

@@ -187,10 +187,10 @@ func (s *filterScript) pull(h *protocol.PullMessageRequestHeader) {
 	s.t.Helper()
 	h.MaxMsgNums = 32
 	resp := s.invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
-	var answer protocol.PullMessageResponseHeader
-	answer.Decode(resp.Fields) //nolint:errcheck // refusals have none
+	var header protocol.PullMessageResponseHeader
+	header.Decode(resp.Fields) //nolint:errcheck // refusals have none
 	s.record("pull %s %s %s %q version %d: code %d %q next %d %s", h.Topic, h.ConsumerGroup, h.ExpressionType, h.Subscription, h.SubVersion,
-		resp.Status, resp.Remark, answer.NextBeginOffset, pulledBodies(s.t, resp))
+		resp.Status, resp.Remark, header.NextBeginOffset, pulledBodies(s.t, resp))
 }
 
 func pulledBodies(t *testing.T, resp *protocol.Command) []string {
@@ -223,11 +223,11 @@ func (s *filterScript) longPoll() {
 			s.record("long poll: code %d %v", resp.Status, bodies)
 			return
 		}
-		var answer protocol.PullMessageResponseHeader
-		if err := answer.Decode(resp.Fields); err != nil {
+		var header protocol.PullMessageResponseHeader
+		if err := header.Decode(resp.Fields); err != nil {
 			s.t.Fatal(err)
 		}
-		h.QueueOffset = answer.NextBeginOffset
+		h.QueueOffset = header.NextBeginOffset
 	}
 }
 

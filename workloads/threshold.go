@@ -256,12 +256,12 @@ func (t Threshold) IsWorse(v, than float64) bool {
 
 // FormatValue formats a finite value in the unit of the threshold; judge.FormatValue also handles +Inf.
 func (t Threshold) FormatValue(v float64) string {
-	switch {
-	case t.Unit == "us":
+	switch t.Unit {
+	case "us":
 		return (time.Duration(v) * time.Microsecond).String()
-	case t.Unit == "/s":
+	case "/s":
 		return fmt.Sprintf("%.1f/s", v)
-	case t.Unit == "ratio":
+	case "ratio":
 		short, _ := strconv.ParseFloat(strconv.FormatFloat(100*v, 'g', 4, 64), 64)
 		return strconv.FormatFloat(short, 'f', -1, 64) + "%" // never 5e-05%
 	}

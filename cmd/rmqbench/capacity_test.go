@@ -202,7 +202,7 @@ func TestCapacityDryRun(t *testing.T) {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
 	if isDir(out) {
-		t.Error("it has made its folder")
+		t.Error("it has made its directory")
 	}
 }
 

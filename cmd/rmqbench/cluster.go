@@ -395,8 +395,11 @@ func (s *state) detach(client daemon.Client) error {
 	if err != nil {
 		return fmt.Errorf("starting rmqbench in the background: %w", err)
 	}
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
+	exited := make(chan struct{})
+	go func() {
+		_ = cmd.Wait() // the exit code is read from ProcessState
+		close(exited)
+	}()
 	s.stop.setNote(func(string) { s.note("Stopping.") })
 	defer context.AfterFunc(s.stop.listen(), func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
 	for tick := time.Tick(20 * time.Millisecond); client.PID() != cmd.Process.Pid; {

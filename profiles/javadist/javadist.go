@@ -189,7 +189,7 @@ func (d *Distribution) useCache(ctx context.Context, download bool, notice func(
 	if err != nil {
 		return fmt.Errorf("locking %s: %w", d.Home, err)
 	}
-	defer lock.Close()
+	defer lock.Close() //nolint:errcheck // only releases the lock
 	if isDir(lib) {
 		return nil // another process was first
 	}

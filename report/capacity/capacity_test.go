@@ -15,10 +15,10 @@ import (
 
 // sampleSearch is a capacity search with every kind of step.
 func sampleSearch() *results.Capacity {
-	step := func(folder string, rate float64, outcome, reason string, p99 int64) results.CapacityStep {
+	step := func(dir string, rate float64, outcome, reason string, p99 int64) results.CapacityStep {
 		p50 := p99 / 8
 		sends := results.Latency{Count: 1e5, P50: &p50, P99: &p99}
-		return results.CapacityStep{Dir: folder, Rate: rate, Achieved: rate, Outcome: outcome, Reason: reason, Length: 1,
+		return results.CapacityStep{Dir: dir, Rate: rate, Achieved: rate, Outcome: outcome, Reason: reason, Length: 1,
 			Latency: sends, Latencies: map[string]results.Latency{"rush.send.p99 <= 20ms": sends},
 			Use: results.StepUse{BodyBytes: 1100, StoredBytes: 1304, PeakAnonBytes: 80 << 20}}
 	}

@@ -301,12 +301,12 @@ func TestInvalidInput(t *testing.T) {
 	}
 	other := testRun{"java", 1, 1, nil}.open(t)
 	if _, err := New([]*results.Record{rec, other}, Options{Metric: "rsh.send.p99"}); !errors.Is(err, ErrNoMetric) || !strings.Contains(err.Error(), "rush.send.p99") {
-		t.Errorf("a figure that is not there: %v", err)
+		t.Errorf("a metric that is not there: %v", err)
 	}
 	calm := testRun{"java", 1, 2, func(r *results.Run) { r.Phases = r.Phases[:2] }}.open(t)
 	c, err := New([]*results.Record{rec, calm}, Options{Metric: "rush.send.p99"})
 	if err != nil || !strings.Contains(c.Text(tty.Options{Width: 200}), "Not every variant has rush.send.p99") {
-		t.Errorf("a figure that one side has: %v", err)
+		t.Errorf("a metric that one side has: %v", err)
 	}
 	if _, err := New([]*results.Record{rec, other}, Options{NoiseFloor: true}); !errors.Is(err, ErrNotComparable) {
 		t.Errorf("A against B as A against A: %v", err)
@@ -363,7 +363,7 @@ func TestNoiseFloor(t *testing.T) {
 	recs = append(recs, testRun{"go", 1, 8, nil}.open(t), testRun{"go", 1, 9, func(r *results.Run) { r.Phases[2].Operations[0].Latency.P99 = nil }}.open(t))
 	c, err = New(recs, Options{NoiseFloor: true, Metric: "rush.send.p99"})
 	if err != nil || !strings.Contains(c.Conclusion(), "With 4 runs per variant, no difference in rush.send.p99 can be detected") {
-		t.Errorf("one run lacks the figure: %v", err)
+		t.Errorf("one run lacks the metric: %v", err)
 	}
 }
 

@@ -151,19 +151,19 @@ func TestGateDecides(t *testing.T) {
 		{"a baseline of one run", seriesOfRuns(t, 6, 1, nil), &single, Options{}, 0, ErrSmallBaseline, "--repeat 10"},
 		{"no run", nil, base, Options{}, 0, ErrNoSamples, "no runs"},
 		{"no samples", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Phases = nil }), base, Options{}, 0, ErrNoSamples, "after its warm-up"},
-		{"a figure that is gone", seriesOfRuns(t, 6, 1, quick), base, Options{}, NotJudged, nil, "The baseline has metrics that many of these runs lack: rush."},
-		{"a figure that two of six runs lack", seriesOfRuns(t, 6, 1, two), base, Options{}, NotJudged, nil, "many of these runs lack: rush."},
-		{"a figure that is gone on another machine", seriesOfRuns(t, 6, 1, elsewhere), base, Options{Force: true}, NotJudged, nil, "many of these runs lack: rush."},
-		{"no figure of another workload", seriesOfRuns(t, 6, 1, nil), &strange, Options{Force: true}, NotJudged, nil, "many of these runs lack: pause.send.p99."},
+		{"a metric that is gone", seriesOfRuns(t, 6, 1, quick), base, Options{}, NotJudged, nil, "The baseline has metrics that many of these runs lack: rush."},
+		{"a metric that two of six runs lack", seriesOfRuns(t, 6, 1, two), base, Options{}, NotJudged, nil, "many of these runs lack: rush."},
+		{"a metric that is gone on another machine", seriesOfRuns(t, 6, 1, elsewhere), base, Options{Force: true}, NotJudged, nil, "many of these runs lack: rush."},
+		{"no metric of another workload", seriesOfRuns(t, 6, 1, nil), &strange, Options{Force: true}, NotJudged, nil, "many of these runs lack: pause.send.p99."},
 		{"two runs without a backlog", seriesOfRuns(t, 6, 1, behind(2)), drained, Options{}, Passed, nil, "No regression was found."},
 		{"no backlog any more", seriesOfRuns(t, 6, 1, nil), drained, Options{}, Passed, nil, "Better than the baseline"},
-		{"no answer any more", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { reporttest.FailHalfOfRush(r) }), base, Options{}, Failed, nil,
+		{"no value any more", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { reporttest.FailHalfOfRush(r) }), base, Options{}, Failed, nil,
 			"rush.send.p99 is worse than the baseline: it has no value, because too many messages had errors; it was 2.72 ms."},
 		{"errors where there were none", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) {
 			o := &r.Phases[2].Operations[0]
 			o.Errors = map[string]int64{"SYSTEM_BUSY": o.Planned / 50}
 		}), base, Options{}, Failed, nil, "rush.send.errorRate is worse than the baseline: 2%, it was 0%."},
-		{"a figure that is gone has no value", seriesOfRuns(t, 6, 1, quick), base, Options{}, NotJudged, nil, "| rush.send.p99 | 2.72 ms | – | – | – | ██████│       | ? not measured |"},
+		{"a metric that is gone has no value", seriesOfRuns(t, 6, 1, quick), base, Options{}, NotJudged, nil, "| rush.send.p99 | 2.72 ms | – | – | – | ██████│       | ? not measured |"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

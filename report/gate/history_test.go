@@ -74,7 +74,7 @@ func TestHistory(t *testing.T) {
 	}
 	other[0].Run.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{results.GapServer: 60}}}
 	if h, err = NewHistory(append(other, recs...), HistoryOptions{Metric: "kill."}); err != nil || len(h.series) != 1 {
-		t.Errorf("only one series has the figure that was asked for: %+v, %v", h, err)
+		t.Errorf("only one series has the metric that was asked for: %+v, %v", h, err)
 	}
 	if _, err := NewHistory(broken, HistoryOptions{}); !errors.Is(err, ErrNoHistory) {
 		t.Errorf("only invalid runs gave %v", err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"unicode"
+	"unicode/utf8"
 
 	"rmqbench/results"
 )
@@ -115,12 +116,13 @@ func tidyChinese(s string) string {
 	}, s)
 }
 
-// Lower returns a name in lower case, for use within a line. Chinese is left alone.
+// Lower returns a name without its initial capital, for use within a line. Acronyms and Chinese are left alone.
 func (l Language) Lower(name string) string {
-	if l == Chinese {
+	first, size := utf8.DecodeRuneInString(name)
+	if second, _ := utf8.DecodeRuneInString(name[size:]); l == Chinese || !unicode.IsUpper(first) || unicode.IsUpper(second) {
 		return name
 	}
-	return strings.ToLower(name)
+	return string(unicode.ToLower(first)) + name[size:]
 }
 
 // catalog is the content of zh.json.

@@ -45,10 +45,10 @@ func TestCompare(t *testing.T) {
 		{"none", nil, base, results.Lower, TooFew, 1},
 		{"none at all", nil, nil, results.Lower, TooFew, 1},
 		{"no numbers", []float64{math.NaN(), math.Inf(-1)}, base, results.Lower, TooFew, 1},
-		{"no answer", base, []float64{inf, inf, inf, inf, inf}, results.Lower, Worse, inf},
-		{"mostly no answer", base, []float64{150, inf, inf, 160, inf}, results.Lower, Worse, inf},
-		{"an answer at last", []float64{150, inf, inf, 160, inf}, base, results.Lower, Better, 0},
-		{"no answer on either side", []float64{inf, inf, inf, inf}, []float64{inf, inf, inf, inf}, results.Lower, NoDifference, 1},
+		{"no value", base, []float64{inf, inf, inf, inf, inf}, results.Lower, Worse, inf},
+		{"mostly no value", base, []float64{150, inf, inf, 160, inf}, results.Lower, Worse, inf},
+		{"a value at last", []float64{150, inf, inf, 160, inf}, base, results.Lower, Better, 0},
+		{"no value on either side", []float64{inf, inf, inf, inf}, []float64{inf, inf, inf, inf}, results.Lower, NoDifference, 1},
 		{"a number among others", append(times(1), math.NaN()), times(1.2), results.Lower, Worse, 1.2},
 		{"huge spread", []float64{1e-300, 1, 1e300, 5, 1e9}, []float64{1e-200, 3, 1e301, 2, 1e5}, results.Lower, Inconclusive, 0.6},
 		{"the largest", []float64{math.MaxFloat64, math.MaxFloat64}, []float64{math.MaxFloat64, 1}, results.Lower, TooFew, 0.5},
@@ -61,7 +61,7 @@ func TestCompare(t *testing.T) {
 			}
 			for _, v := range []float64{e.Base, e.Other, e.Ratio, e.Low, e.High, e.P, e.Detectable} {
 				if math.IsNaN(v) || v < 0 {
-					t.Errorf("a figure that is none: %+v", e)
+					t.Errorf("a metric that is none: %+v", e)
 				}
 			}
 			if e.Low > e.High || e.Result == TooFew && !math.IsInf(e.Detectable, 1) {

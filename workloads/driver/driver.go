@@ -204,6 +204,7 @@ type Fetch struct {
 // Mode is how a consumer gets its messages.
 type Mode uint8
 
+// The modes of consumption.
 const (
 	Push    Mode = iota // the client pulls, and handles several messages of a queue at once
 	Orderly             // queues are locked at the broker and processed one message at a time

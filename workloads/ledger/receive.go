@@ -13,6 +13,7 @@ import (
 // Delivery classifies a received message.
 type Delivery uint8
 
+// The kinds of delivery.
 const (
 	Foreign     Delivery = iota // not of this run, unidentifiable, or not subscribed to
 	First                       // the first delivery

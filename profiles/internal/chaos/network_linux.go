@@ -93,8 +93,9 @@ func ListeningPorts(pid int) map[int]bool {
 	if err != nil {
 		return nil // the process has exited
 	}
-	v4, _ := dir.NetTCP()  // fails if it exits now
-	v6, _ := dir.NetTCP6() // also fails without IPv6
+	// Both fail if the process exits now, and the second without IPv6.
+	v4, _ := dir.NetTCP()  //nolint:staticcheck // netlink, its replacement, sees only the caller's namespace
+	v6, _ := dir.NetTCP6() //nolint:staticcheck // the same
 	ports := map[int]bool{}
 	for _, socket := range append(v4, v6...) {
 		if socket.St == unix.BPF_TCP_LISTEN {

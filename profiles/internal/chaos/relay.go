@@ -92,7 +92,7 @@ func (r *Relay) SetPortOpen(node *Sandbox, port int, open bool) error {
 		switch {
 		case from == node || (l != nil) == open || open && r.closed:
 		case !open:
-			l.Close()
+			_ = l.Close()
 			delete(r.listeners, key)
 		default:
 			l, err := from.listen(port)
@@ -299,7 +299,7 @@ func (r *Relay) Close() {
 	defer r.mu.Unlock()
 	r.closed = true
 	for _, l := range r.listeners {
-		l.Close()
+		_ = l.Close()
 	}
 	for c := range r.conns {
 		reset(c.client, c.server)

@@ -158,7 +158,7 @@ func checkUnprotectedRequests(t *testing.T, s *remoting.Server) {
 		"POP_ROLLBACK",
 	}
 	if diff := cmp.Diff(want, free); diff != "" {
-		t.Errorf("free are (-want +got):\n%s", diff)
+		t.Errorf("requests that need no permission (-want +got); add a new request to requestRules in package auth:\n%s", diff)
 	}
 }
 

@@ -134,7 +134,11 @@ func (o *outage) restart(i int) *peer {
 	}
 	o.peers[i] = newPeer(o.T, b)
 	eventually(o.T, "a role, or a reason to wait", func() bool {
-		return b.replica.HasRole() || len(waits.seen) > 0 || b.identity.ID() > int64(len(o.configs)) // a new id is not in the set
+		// A replica outside the SyncStateSet silently waits for a master. That is the case with a new id, and if
+		// a heartbeat that was in flight during crashAll got another replica elected.
+		id := b.identity.ID()
+		isSelf := func(r protocol.ReplicaIdentity) bool { return r.BrokerID == id }
+		return b.replica.HasRole() || len(waits.seen) > 0 || id != 0 && !slices.ContainsFunc(o.info(o.peers[i]).InSyncReplicas, isSelf)
 	})
 	return o.peers[i]
 }

@@ -2,14 +2,14 @@
 "use strict";
 function each(list, f) { Array.prototype.forEach.call(list, f); }
 
-// A column of figures has its numbers in data-sort; any other is sorted as text.
+// A numeric column has its numbers in data-sort; any other is sorted as text.
 function sortBy(body, column, down) {
   var keys = Array.prototype.map.call(body.rows, function (r) {
-    var c = r.cells[column], figure = c.getAttribute("data-sort");
-    return {row: r, figure: figure === null ? NaN : Number(figure), text: c.textContent};
+    var c = r.cells[column], value = c.getAttribute("data-sort");
+    return {row: r, value: value === null ? NaN : Number(value), text: c.textContent};
   });
   keys.sort(function (a, b) {
-    var d = isNaN(a.figure) ? a.text.localeCompare(b.text, undefined, {numeric: true}) : a.figure - b.figure;
+    var d = isNaN(a.value) ? a.text.localeCompare(b.text, undefined, {numeric: true}) : a.value - b.value;
     return down ? -d : d;
   });
   keys.forEach(function (k) { body.appendChild(k.row); });

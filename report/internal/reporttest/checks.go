@@ -132,6 +132,7 @@ func checkInside(t *testing.T, name string, el xml.StartElement) {
 	}
 }
 
+// Update is the flag that rewrites golden files instead of comparing with them.
 var Update = flag.Bool("update", false, "rewrite the golden texts in testdata")
 
 // Golden compares got with a file in testdata, or rewrites the file with -update.

@@ -34,6 +34,7 @@ type Spec struct {
 	Extra             func(*results.Writer) error // logs beside those of every run
 }
 
+// Phase is one phase of a synthetic run.
 type Phase struct {
 	Name     string
 	Seconds  int
@@ -41,18 +42,22 @@ type Phase struct {
 	warmup   bool
 }
 
+// FlashSale has the phases of a short flash sale.
 var FlashSale = []Phase{
 	{"warm-up", 2, 100, 100, true}, {"calm", 8, 120, 120, false}, {"countdown", 8, 120, 600, false},
 	{"spike", 2, 1600, 1600, false}, {"rush", 10, 800, 800, false}, {"cool-down", 5, 600, 120, false},
 	{"drain", 2, 0, 0, false},
 }
 
+// Epoch is the start time of synthetic runs.
 var Epoch = time.Date(2025, 11, 11, 0, 0, 0, 0, time.UTC)
 
+// Healthy describes a valid run without errors.
 func Healthy() Spec {
 	return Spec{Workload: "flashsale", Profile: "go-single", seed: 42, Phases: FlashSale, Groups: []string{"orders", "audit"}}
 }
 
+// Stalled describes an invalid run with a frozen broker, a failed threshold and lost messages.
 func Stalled() Spec {
 	m := Healthy()
 	m.stallAt = 24
@@ -77,6 +82,7 @@ var (
 	written sync.Map // name → func() error
 )
 
+// Main is the TestMain of packages that use synthetic runs.
 func Main(m *testing.M) {
 	var err error
 	if runsDir, err = os.MkdirTemp("", "report-test-*"); err != nil {
@@ -387,8 +393,11 @@ func RunsWithP99(profile string, day int, p99s ...float64) (recs []*results.Reco
 	return recs
 }
 
+// QuietP99s are the p99 values of six runs with little noise.
 var QuietP99s = []float64{10, 10.1, 9.9, 10.05, 9.95, 10}
 
+// NoisyP99s are the p99 values of six runs with much noise.
 var NoisyP99s = []float64{5, 42, 82, 9, 20, 14}
 
-var SlowerP99s = []float64{6, 206, 18, 95, 44, 31} // than NoisyP99s, by 121% in the median
+// SlowerP99s are as noisy as NoisyP99s, with a median that is 121% higher.
+var SlowerP99s = []float64{6, 206, 18, 95, 44, 31}

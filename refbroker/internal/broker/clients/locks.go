@@ -215,5 +215,6 @@ func (m *Manager) unlockOthers(body protocol.LockBatchBody) {
 	}
 }
 
+// ErrLockLimit means that the table of queue locks is full.
 var ErrLockLimit = fmt.Errorf("the broker has reached its limit of %d MiB for queue locks; "+
 	"retry when unused locks have expired", config.MaxLockBytes>>20)

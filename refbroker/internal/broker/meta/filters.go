@@ -19,7 +19,8 @@ import (
 const (
 	consumerFilterFile = "consumerFilter.json"
 
-	FilterSaveInterval = 10 * time.Second // as Java
+	// FilterSaveInterval is how often the filters are persisted, as in Java.
+	FilterSaveInterval = 10 * time.Second
 	deadSinceLoad      = 30 * time.Second // loaded filters count as dead for this long
 )
 

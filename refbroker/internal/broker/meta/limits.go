@@ -7,6 +7,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
+// The errors of requests that would add to a full table; package config has the limits.
 var (
 	ErrTopicLimit = fmt.Errorf("the broker has reached its limit of %d topics for automatic creation; "+
 		"delete unused topics, or create this one with updateTopic", config.MaxAutoTopics)

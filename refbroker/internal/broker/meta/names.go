@@ -8,6 +8,7 @@ import (
 )
 
 const (
+	// TopicTimer is the topic in which timer messages wait.
 	TopicTimer      = timer.Topic
 	prefixReviveLog = "rmq_sys_REVIVE_LOG_"
 )

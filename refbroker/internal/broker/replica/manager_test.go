@@ -200,10 +200,10 @@ func TestElectionWithADeadController(t *testing.T) {
 	r.mu.Lock()
 	r.links = append(slices.Clone(r.links), dead)
 	r.mu.Unlock()
-	answer := make(chan error, 1)
-	go func() { answer <- r.elect(t.Context()) }()
+	result := make(chan error, 1)
+	go func() { result <- r.elect(t.Context()) }()
 	select {
-	case err := <-answer:
+	case err := <-result:
 		if err != nil {
 			t.Error(err)
 		}

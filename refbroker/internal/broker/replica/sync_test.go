@@ -83,11 +83,11 @@ func scriptedMaster(t *testing.T, pages []sentPage, skips *[]string) string {
 		skip, _ := r.Fields.Get("topicSeq")
 		p := pages[min(len(*skips), len(pages)-1)]
 		*skips = append(*skips, strings.Clone(skip))
-		var answer protocol.Fields
+		var result protocol.Fields
 		if p.total > 0 {
-			answer = brokertest.Fields("totalTopicNum", strconv.Itoa(p.total))
+			result = brokertest.Fields("totalTopicNum", strconv.Itoa(p.total))
 		}
-		respond(r, answer, &protocol.TopicConfigTable{DataVersion: protocol.DataVersion{Counter: int64(p.version)}, TopicConfigTable: brokertest.NumberedTopics(p.from, p.to)})
+		respond(r, result, &protocol.TopicConfigTable{DataVersion: protocol.DataVersion{Counter: int64(p.version)}, TopicConfigTable: brokertest.NumberedTopics(p.from, p.to)})
 	})
 	at, err := s.Listen("127.0.0.1:0")
 	if err != nil {

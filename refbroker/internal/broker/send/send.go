@@ -456,6 +456,7 @@ func (c *sendCall) respond() {
 	c.r.Reply(resp)
 }
 
+// ErrQueueLimit means that a message would start a queue beyond config.MaxStoreQueues.
 var ErrQueueLimit = fmt.Errorf("the broker has reached its limit of %d queues with messages; delete unused topics", config.MaxStoreQueues)
 
 // toPart directs a message for a logical queue to its last part. If the producer leaves the

@@ -89,6 +89,7 @@ type opBatch struct {
 	wrote time.Time // when the last record was written
 }
 
+// The names that Java uses for transaction records.
 const (
 	SystemGroup = "CID_RMQ_SYS_TRANS" // owns the offsets in the half topic and the op topic
 	OpTag       = "d"                 // the tag of op messages

@@ -68,7 +68,7 @@ func (s *script) step(r *rand.Rand) {
 		info, err := s.fsys.Stat(path)
 		s.logf("stat %s %s", name, reason(err))
 		if err == nil {
-			s.logf("%d bytes, folder %v", info.Size(), info.IsDir())
+			s.logf("%d bytes, directory %v", info.Size(), info.IsDir())
 		}
 	default:
 		s.inFile(r, name)
@@ -241,13 +241,13 @@ func TestCrashLosesWhatIsNotSynced(t *testing.T) {
 			mustWrite(t, f, []byte("new"), 0)
 			must(t, f.Sync())
 		}, []string{"f=old", "", "f=new"}},
-		{"a folder takes its files along", func(t *testing.T, d *Disk) {
+		{"a directory takes its files along", func(t *testing.T, d *Disk) {
 			must(t, d.MkdirAll("/d"))
 			f := create(t, d, "/d/f")
 			mustWrite(t, f, []byte("data"), 0)
 			must(t, f.Sync(), d.SyncDir("/d"))
 		}, []string{"", "d/f=data"}},
-		{"a folder is synced, another one is not", func(t *testing.T, d *Disk) {
+		{"a directory is synced, another one is not", func(t *testing.T, d *Disk) {
 			must(t, d.MkdirAll("/d"), d.MkdirAll("/e"), d.SyncDir("/"))
 			must(t, create(t, d, "/e/lost").Sync(), d.Remove("/e/lost"))
 			must(t, create(t, d, "/d/f").Sync(), d.SyncDir("/d"))
