@@ -327,12 +327,12 @@ func nodeAddress(t *testing.T, c *command) string {
 
 func TestBusyPort(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port := strconv.Itoa(brokerPort(t)) // the broker's other two ports are free
+	l, err := net.Listen("tcp", "127.0.0.1:"+port)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	port := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 	c := rmqbench(t, smoke("--out", "one", "--set", "broker.listenPort="+port)...)
 	c.run(t, 1)
 	c.wantStderrLine(t, "port "+port+" is in use by another process", "let free ports be chosen")
