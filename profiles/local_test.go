@@ -289,14 +289,19 @@ func TestLostRaceForPort(t *testing.T) {
 
 func TestBusyPort(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port, err := ReservePort(RoleBroker) // so that the broker's other ports are free
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ReleasePort(RoleBroker, port)
+	busy := port - 2
+	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", busy))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	busy := l.Addr().(*net.TCPAddr).Port
 	_, err = start(t, "node", func(_ *Profile, o *Options) {
-		o.Overrides = map[string]string{"listenPort": strconv.Itoa(busy + 2)} // its VIP port is the busy one
+		o.Overrides = map[string]string{"listenPort": strconv.Itoa(port)} // its VIP port is the busy one
 	})
 	if want := fmt.Sprintf("port %d is in use by another process; stop that one", busy); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q in it", err, want)
