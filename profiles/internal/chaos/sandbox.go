@@ -63,7 +63,7 @@ func (s *Sandbox) InjectDiskFault(f faults.Fault) (undo func() error, err error)
 	case s != nil && f.Action == faults.FullDisk && s.opt.DiskDir != "":
 		return s.fillDisk()
 	}
-	return nil, errors.New("its disk was not prepared for this fault: request that when the cluster starts (only brokers have disk faults)")
+	return nil, errors.New("its disk was not prepared for this fault: use `cluster up --disks` (only brokers have disk faults)")
 }
 
 func (s *Sandbox) fillDisk() (undo func() error, err error) {
