@@ -205,8 +205,8 @@ func tracked(t *testing.T) []string {
 func TestTopLevel(t *testing.T) {
 	t.Parallel()
 	allowed := []string{
-		"cmd", "refbroker", "workloads", "report", "profiles", "results", "test", "docs", ".ci", ".github",
-		"go.mod", "go.sum", "README.md", "README.zh-CN.md", "LICENSE", "Makefile", ".gitignore", ".golangci.yml",
+		"cmd", "refbroker", "workloads", "report", "profiles", "results", "test", "docs", "deploy", ".ci", ".github",
+		"go.mod", "go.sum", "README.md", "README.zh-CN.md", "CHANGELOG.md", "LICENSE", "Makefile", ".gitignore", ".golangci.yml",
 	}
 	for _, file := range tracked(t) {
 		top, _, _ := strings.Cut(file, "/")

@@ -1,0 +1,18 @@
+# The image of generators, their coordinator and refbroker's nodes. From the top of the repository:
+#   docker build -f deploy/Dockerfile -t rmqbench .
+# Go takes the version from Git, so build from the commit of the rmqbench that will use the image.
+FROM --platform=$BUILDPLATFORM golang:1.26.8 AS build
+ARG TARGETARCH
+WORKDIR /src
+RUN --mount=type=bind --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache \
+    CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -ldflags='-s -w' -o /image/usr/local/bin/ \
+        ./cmd/rmqbench ./cmd/refbroker ./cmd/mqadmin && \
+    install -D -m 644 -t /image/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt && \
+    install -d -m 1777 /image/tmp
+
+FROM scratch
+COPY --from=build /image /
+ENV PATH=/usr/local/bin HOME=/tmp
+USER 65532:65532
+WORKDIR /tmp
+ENTRYPOINT ["rmqbench"]

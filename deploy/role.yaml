@@ -1,0 +1,14 @@
+# The rights that --on kubernetes needs, in the namespace of the generators. The pods themselves need none.
+#   kubectl apply -f deploy/role.yaml
+#   kubectl create rolebinding rmqbench --role rmqbench --user NAME
+# Whoever may create Jobs can mount every Secret of the namespace, so prefer a namespace without others' Secrets.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: rmqbench}
+rules:
+  - {apiGroups: [batch], resources: [jobs], verbs: [create, get, delete]}
+  - {apiGroups: [""], resources: [secrets, services], verbs: [create]}
+  - {apiGroups: [""], resources: [pods], verbs: [get, list, watch]}
+  - {apiGroups: [""], resources: [pods/attach], verbs: [create, get]}
+  - {apiGroups: [""], resources: [pods/log], verbs: [get]}
+  - {apiGroups: [""], resources: [events], verbs: [list]}
