@@ -6,9 +6,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: rmqbench}
 rules:
-  - {apiGroups: [batch], resources: [jobs], verbs: [create, get, delete]}
-  - {apiGroups: [""], resources: [secrets, services], verbs: [create]}
+  - {apiGroups: [batch], resources: [jobs], verbs: [create, get, patch, delete]}
+  - {apiGroups: [""], resources: [secrets], verbs: [create]} # deleted with the Job that owns them
   - {apiGroups: [""], resources: [pods], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [pods/attach], verbs: [create, get]}
-  - {apiGroups: [""], resources: [pods/log], verbs: [get]}
   - {apiGroups: [""], resources: [events], verbs: [list]}

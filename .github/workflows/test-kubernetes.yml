@@ -1,0 +1,17 @@
+# Real pods on a cluster that the test starts itself, which needs root.
+name: test-kubernetes
+on:
+  schedule: [{cron: "17 3 * * *"}]
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with: {go-version-file: go.mod}
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo apt-get update && sudo env "PATH=$PATH" make test-kubernetes
