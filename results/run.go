@@ -18,23 +18,24 @@ const (
 
 // Run is the content of run.json.
 type Run struct {
-	Schema      string        `json:"schema"`
-	ID          string        `json:"id"` // <UTC time>-<workload>-<profile>, and a suffix where needed to make it unique
-	Tool        Tool          `json:"tool"`
-	Workload    Workload      `json:"workload"`
-	Profile     Profile       `json:"profile"`
-	Driver      string        `json:"driver"`
-	Environment Environment   `json:"environment"`
-	Started     time.Time     `json:"started"`
-	Finished    time.Time     `json:"finished"`
-	Verdict     Verdict       `json:"verdict"`
-	Thresholds  []Threshold   `json:"thresholds"`
-	Phases      []Phase       `json:"phases"`
-	Ledger      Ledger        `json:"ledger"`
-	Faults      []Fault       `json:"faults"`
-	Nodes       []Node        `json:"nodes"`
-	Replication []Replication `json:"replication,omitempty"` // of the brokers that had slaves
-	Generator   Generator     `json:"generator"`
+	Schema      string           `json:"schema"`
+	ID          string           `json:"id"` // <UTC time>-<workload>-<profile>, and a suffix where needed to make it unique
+	Tool        Tool             `json:"tool"`
+	Workload    Workload         `json:"workload"`
+	Profile     Profile          `json:"profile"`
+	Driver      string           `json:"driver"`
+	Environment Environment      `json:"environment"`
+	Started     time.Time        `json:"started"`
+	Finished    time.Time        `json:"finished"`
+	Verdict     Verdict          `json:"verdict"`
+	Thresholds  []Threshold      `json:"thresholds"`
+	Phases      []Phase          `json:"phases"`
+	Ledger      Ledger           `json:"ledger"`
+	Faults      []Fault          `json:"faults"`
+	Nodes       []Node           `json:"nodes"`
+	Replication []Replication    `json:"replication,omitempty"` // of the brokers that had slaves
+	Generator   Generator        `json:"generator"`             // of a distributed run: all Generators together
+	Generators  []GeneratorShare `json:"generators,omitempty"`  // of a distributed run, by index
 
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
 	Rejections  []Rejection  `json:"refusals"`              // what brokers rejected, most frequent first
@@ -300,6 +301,19 @@ type Shard struct {
 	ClockUncertain int64     `json:"clockUncertain"` // µs
 	Host           string    `json:"host"`
 	Dir            string    `json:"folder"`
+}
+
+// GeneratorShare is one generator of a distributed run.
+type GeneratorShare struct {
+	Index int    `json:"index"` // from 0
+	Host  string `json:"host"`  // the name of its pod or machine
+	// ClockOffsetMicros is how far its clock was ahead of the coordinator's before the load, give or take
+	// ClockUncertaintyMicros. Its times are corrected by an offset that exceeds the uncertainty.
+	ClockOffsetMicros      int64 `json:"clockOffsetMicros"`
+	ClockUncertaintyMicros int64 `json:"clockUncertaintyMicros"`
+	// ClockDriftMicros is by how much the offset had grown after the load. It and Usage are nil if the generator died.
+	ClockDriftMicros *int64     `json:"clockDriftMicros,omitempty"`
+	Usage            *Generator `json:"usage,omitempty"`
 }
 
 // Node is one process of the target.

@@ -43,6 +43,7 @@ type engine struct {
 	topics map[string]*topicSet // by their name in the plan
 	runID  uint64
 
+	remotes  []*remote // the generators, if this engine is their coordinator
 	admin    admin
 	protocol driver.Protocol
 
@@ -121,7 +122,7 @@ func newEngine(cfg Config) (*engine, error) {
 	if cfg.Plan == nil || cfg.Driver == nil {
 		return nil, i18n.Errorf("load: Plan and Driver are required")
 	}
-	if err := driver.CheckNeeds(cfg.Plan.Needs(), driver.AdminCapabilities(cfg.Admin)); err != nil {
+	if err := driver.CheckNeeds(cfg.Plan.Needs(), driver.AdminCapabilities(cfg.Admin)); err != nil && cfg.Shard.Of == 0 {
 		return nil, err
 	}
 	if cfg.Log == nil {
@@ -139,6 +140,9 @@ func newEngine(cfg Config) (*engine, error) {
 	}
 	if e.limits.Interval <= 0 {
 		e.limits.Interval = time.Second
+	}
+	for i, g := range cfg.Generators {
+		e.remotes = append(e.remotes, &remote{Generator: g, index: i})
 	}
 	e.topics = newTopicSets(cfg.Plan, e.names)
 	e.admin, e.protocol = newAdmin(cfg.Admin), protocolOf(cfg.Driver)

@@ -55,8 +55,9 @@ type Config struct {
 	// Broker has the effective broker settings, by Java's names. Missing ones have their default.
 	Broker map[string]string
 
-	// Shard makes this run one of several generators that share a load. All of them
-	// have the same RunID and Start. With Of 0 or 1 it is the only generator.
+	// Generators, if there are any, make the load, and Run coordinates them. Driver then starts no clients.
+	Generators []Generator
+	// Shard is the part of the load that Serve generates. It is zero for Run.
 	Shard Shard
 	// Start is when the load begins; zero: as soon as everything is ready.
 	Start time.Time
