@@ -152,6 +152,11 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 	_, isTerminal := s.terminalOptions(s.stdout)
 	p := &stepPrinter{runPrinter{s: s, flags: &runFlags{quiet: f.run.quiet || f.run.json}, brief: !isTerminal, silent: true}, f.run.json}
 	ctx := s.stop.listen()
+	stop, err := s.startFleet(ctx, f.run.fleet, search.Job())
+	if err != nil {
+		return err
+	}
+	defer stop()
 	c, problem := search.Run(ctx, p)
 	if c == nil {
 		return problem

@@ -102,7 +102,9 @@ func (s *state) completeCompared(cmd *cobra.Command, args []string, toComplete s
 }
 
 // newRunFlags do not apply to a comparison of finished runs.
-var newRunFlags = []string{"profile", "namesrv", "endpoint", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down"}
+var newRunFlags = []string{
+	"profile", "namesrv", "endpoint", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down", "on", "generators",
+}
 
 func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) error {
 	effect, err := parseEffect(f.minEffect)

@@ -22,7 +22,7 @@ func writeTwoSeries(t *testing.T, edit func(target string, run int, r *results.R
 		for run := range 5 {
 			p50 := int64(1000*(1+i) + 10*run)
 			r := results.Run{
-				Started: shardNow.Add(time.Duration(2*run+(i+run)%2) * time.Minute), Driver: "wire", Profile: results.Profile{Name: target, Kind: "go"},
+				Started: testNow.Add(time.Duration(2*run+(i+run)%2) * time.Minute), Driver: "wire", Profile: results.Profile{Name: target, Kind: "go"},
 				Workload:    results.Workload{Name: "w", SHA256: strings.Repeat("ab", 32), Seed: 1},
 				Environment: results.Environment{Cores: 2, CPU: "x"}, Verdict: results.Verdict{Status: results.Valid},
 				Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Rate: 200,

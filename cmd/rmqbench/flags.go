@@ -196,6 +196,7 @@ func (p *percentiles) Type() string   { return "string" }
 // registerRunFlags adds the flags that mean the same in every command that makes runs. Call it after the others.
 func (s *state) registerRunFlags(cmd *cobra.Command, f *runFlags) {
 	registerAddressFlags(cmd.Flags())
+	f.fleet = registerFleetFlags(cmd.Flags())
 	s.completeTarget(cmd)
 	cmd.Flags().StringVar(&f.data, "data", "",
 		"parent `DIR` of the brokers' temporary data, which each run removes afterwards (default TMPDIR)")

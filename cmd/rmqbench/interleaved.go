@@ -25,9 +25,6 @@ const (
 	busyBaseCPU = 0.25
 )
 
-var errInterleavedShard = i18n.Errorf("interleaved runs start one after the other and are not sharded: omit --start, "+
-	"%s and %s", envStart, envIndex)
-
 // interleavedSeries is the comparison of one workload's variants. Each variant has a series of runs in a
 // directory below out. It serves both `compare`, and `run` with several targets or drivers.
 type interleavedSeries struct {
@@ -71,15 +68,12 @@ func (s *state) runInterleaved(workload string, f *runFlags) error {
 
 // newInterleavedSeries checks the input for all variants. It starts nothing.
 func (s *state) newInterleavedSeries(workload string, f *runFlags, vary []string) (*interleavedSeries, error) {
-	if f.shard.shard != "" || f.shard.shards > 0 || f.metrics != "" || f.json {
-		return nil, usagef("interleaved runs do not work with --shard, --metrics or --json")
+	if f.metrics != "" || f.json {
+		return nil, usagef("interleaved runs do not work with --metrics or --json")
 	}
 	base, err := s.runOptions(workload, f)
 	if err != nil {
 		return nil, err
-	}
-	if !base.Shard.Start.IsZero() {
-		return nil, usageError(errInterleavedShard)
 	}
 	jobs, err := runner.Matrix{Profiles: commaList(f.profile), Drivers: commaList(f.driver), Vary: vary}.Prepare(base)
 	return &interleavedSeries{s: s, flags: f, out: f.out, jobs: jobs}, err
@@ -172,6 +166,11 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 	progress.stdout = s.stderr
 	p := &runPrinter{s: &progress, flags: f, brief: true, silent: f.quiet}
 	ctx := s.stop.listen()
+	stop, err := s.startFleet(ctx, f.fleet, jobs...)
+	if err != nil {
+		return err
+	}
+	defer stop()
 	for round, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume,
 		CoolDown: all[0].coolDown, Observer: p}) {
 		if errors.Is(err, runner.ErrUsage) || err != nil && ctx.Err() == nil {

@@ -80,9 +80,9 @@ func newRoot(s *state) *cobra.Command {
 		return usagef("%w; `%s --help` lists the flags", err, cmd.CommandPath())
 	})
 	root.SetHelpCommand(newHelp())
-	root.AddCommand(newRun(s), newInit(s), newImport(s), newValidate(s), newReport(s), newCompare(s), newMerge(s), newExport(s), newList(s),
+	root.AddCommand(newRun(s), newInit(s), newImport(s), newValidate(s), newReport(s), newCompare(s), newExport(s), newList(s),
 		newSchema(s), newCalibrate(s), newCluster(s),
-		newNode(s), newEcho(s), newCapacity(s), newGate(s), newHistory(s), newUI(s), newVersion(s))
+		newNode(s), newGenerator(s), newEcho(s), newCapacity(s), newGate(s), newHistory(s), newUI(s), newVersion(s))
 	rejectUnknownShells(root)
 	return root
 }

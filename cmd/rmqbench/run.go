@@ -26,7 +26,7 @@ type runFlags struct {
 	resume                     bool
 	metrics                    string
 	page                       runPage
-	shard                      shardFlags
+	fleet                      *fleetFlags // shared by the copies of a comparison's workloads
 }
 
 func newRun(s *state) *cobra.Command {
@@ -45,9 +45,8 @@ func newRun(s *state) *cobra.Command {
 			"A target with access control needs accessKey=NAME, and that user's secret key in the\n" +
 			"environment variable " + runner.SecretKeyEnv + ", because command lines are visible to all users.\n" +
 			"tls=true connects with TLS; tlsCA=FILE verifies the target's certificates.\n\n" +
-			"Several generators share one load with --shard INDEX/COUNT and the same --start; in the\n" +
-			"pods of a Kubernetes Indexed Job, --shards COUNT is enough. `rmqbench merge` then merges\n" +
-			"their runs. --resume continues an interrupted series of --repeat.\n\n" +
+			"--generators N shares the load among N processes, on this machine or, with --on kubernetes,\n" +
+			"in pods. --resume continues an interrupted series of --repeat.\n\n" +
 			"Several targets or drivers, separated by commas, are interleaved and compared.\n\n" +
 			"Ctrl-C ends the run cleanly and keeps what was measured; a second Ctrl-C aborts it.",
 		Example: "  rmqbench run flashsale.yaml\n" +
@@ -59,8 +58,7 @@ func newRun(s *state) *cobra.Command {
 			"  rmqbench run steady.yaml --set broker.flushDiskType=SYNC_FLUSH --repeat 3\n" +
 			"  rmqbench run failover.yaml --profile go-controller,java-controller --repeat 10 --out failover --resume\n" +
 			"  rmqbench run flashsale.yaml --dry-run\n" +
-			"  START=$(date -u -d '+3 minutes' +%Y-%m-%dT%H:%M:%SZ)   # once, for all shards\n" +
-			"  rmqbench run my.yaml --namesrv 10.0.0.1:9876 --shard 0/4 --start $START",
+			"  rmqbench run my.yaml --namesrv rocketmq-namesrv:9876 --on kubernetes --generators 8",
 		Args: cobra.MatchAll(rejectUIAddress,
 			wantArguments(cobra.MaximumNArgs(1), i18n.Sprintf("WORKLOAD only once; `rmqbench compare` runs several"))),
 		ValidArgsFunction: s.completeWorkload,
@@ -93,7 +91,6 @@ func newRun(s *state) *cobra.Command {
 	flags.StringVar(&f.metrics, "metrics", "", "serve the live run to Prometheus at `ADDR`, for example 127.0.0.1:9464, or port 0 for a free one")
 	flags.StringVar(&f.page.address, "ui", "", "show the run live in a browser until it ends; --ui=`HOST:PORT` chooses the address")
 	flags.Lookup("ui").NoOptDefVal = defaultUIAddress
-	f.shard.register(flags)
 	s.registerRunFlags(cmd, f)
 	return cmd
 }
@@ -125,6 +122,11 @@ func (s *state) run(workload string, f *runFlags) error {
 		p.Note(i18n.Sprintf("Metrics: http://%s/metrics", p.endpoint.Address))
 	}
 	ctx := s.stop.listen()
+	stop, err := s.startFleet(ctx, f.fleet, job)
+	if err != nil {
+		return err
+	}
+	defer stop()
 	for _, err := range runner.Series(ctx, []*runner.Job{job}, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume, Observer: p}) {
 		if p.worst = worseOutcome(p.worst, err); endsSeries(p.worst) || p.last != nil && ctx.Err() != nil {
 			break
@@ -155,17 +157,14 @@ func (s *state) runOptions(workload string, f *runFlags) (runner.Options, error)
 	}
 	o.Workload, o.Profile, o.Driver, o.Out, o.Data, o.Set = workload, f.profile, f.driver, f.out, f.data, f.set
 	o.Created, o.DryRun = f.page.follow, f.dryRun
-	if o.Shard, err = f.shard.parse(s.getenv, time.Now()); err == nil {
-		err = f.check(o.Shard)
-	}
-	if err != nil {
+	if err := cmp.Or(f.check(), f.fleet.configure(&o)); err != nil {
 		return o, usageError(err)
 	}
 	return o, nil
 }
 
 // check rejects invalid values, and flags that exclude each other.
-func (f *runFlags) check(shard runner.Shard) error {
+func (f *runFlags) check() error {
 	switch {
 	case f.profile == "" || f.driver == "": // probably an unset shell variable
 		return i18n.Errorf("--profile and --driver want a name")
@@ -175,12 +174,6 @@ func (f *runFlags) check(shard runner.Shard) error {
 		return i18n.Errorf("--resume continues a series: add --repeat N and the --out of the series")
 	case f.metrics != "" && !isAddress(f.metrics):
 		return i18n.Errorf("--metrics %s: want HOST:PORT, for example 127.0.0.1:9464", f.metrics)
-	case !shard.Start.IsZero() && strings.Contains(f.profile+f.driver, ","):
-		return errInterleavedShard
-	case shard.Of > 1 && f.repeat > 1:
-		return i18n.Errorf("--repeat is for one generator: after the first run, shards would not start at the same time")
-	case !shard.Start.IsZero() && f.repeat > 1:
-		return i18n.Errorf("--start is for one run, and the later runs of --repeat would miss it: start them one by one, or omit --start")
 	}
 	return nil
 }
@@ -196,18 +189,15 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 	}
 	if f.json {
 		return s.printJSON(struct {
-			Plan   any            `json:"plan"`
-			Target string         `json:"target"`
-			Out    string         `json:"out"`
-			Shard  *results.Shard `json:"shard,omitempty"`
-		}{j.Plan, describeTarget(j).Text, out.Text, j.Describe().Shard})
+			Plan       any    `json:"plan"`
+			Target     string `json:"target"`
+			Out        string `json:"out"`
+			Generators int    `json:"generators"`
+		}{j.Plan, describeTarget(j).Text, out.Text, f.fleet.generators})
 	}
-	lines, shard := []i18n.Message{i18n.Sprintf("Target: %s", describeTarget(j)), i18n.Sprintf("Results: %s", out)}, j.Options.Shard
-	if shard.Of > 1 {
-		lines = append(lines, i18n.Sprintf("Shard: %d of %d (from 0) of run %s", shard.Index, shard.Of, shard.RunID))
-	}
-	if !shard.Start.IsZero() {
-		lines = append(lines, i18n.Sprintf("Start: %s", shard.Start.UTC().Format(time.RFC3339)))
+	lines := []i18n.Message{i18n.Sprintf("Target: %s", describeTarget(j)), i18n.Sprintf("Results: %s", out)}
+	if f.fleet.distributed() {
+		lines = append(lines, i18n.Sprintf("Generators: %d (%s)", f.fleet.generators, f.fleet.on))
 	}
 	if lines = append(lines, j.Warnings...); j.Unchecked != nil {
 		lines = append(lines, i18n.MessageOf(j.Unchecked))

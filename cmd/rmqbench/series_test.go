@@ -22,8 +22,8 @@ func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) st
 	root := t.TempDir()
 	for i, edit := range edits {
 		run := base
-		run.Started = shardNow
-		run.Finished = shardNow.Add(time.Second)
+		run.Started = testNow
+		run.Finished = testNow.Add(time.Second)
 		run.Verdict.Status = results.Valid
 		if edit != nil {
 			edit(&run)
@@ -61,7 +61,7 @@ func writeFirstRound(t *testing.T, workload, drivers, out string) {
 	}
 	for i, one := range jobs {
 		run := one.Describe()
-		run.Started, run.Verdict.Status = shardNow.Add(time.Duration(i)*time.Minute), results.Valid
+		run.Started, run.Verdict.Status = testNow.Add(time.Duration(i)*time.Minute), results.Valid
 		run.Finished = run.Started.Add(time.Second)
 		run.Phases = []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 9, Count: 9, Rate: 9}}}}
 		w, err := results.Create(filepath.Join(out, one.Options.Out, "1"), run)
@@ -241,7 +241,7 @@ func TestUnsavedResultIsPrinted(t *testing.T) {
 	p := &runPrinter{s: &state{getenv: func(string) string { return "" }, stdout: &out, stderr: &out}, flags: &runFlags{}}
 	p.view = p.newView("t")
 	rec := &results.Record{Dir: filepath.Join(t.TempDir(), "gone"), Run: results.Run{
-		Started: shardNow, Finished: shardNow.Add(time.Second), Verdict: results.Verdict{Status: results.Valid},
+		Started: testNow, Finished: testNow.Add(time.Second), Verdict: results.Verdict{Status: results.Valid},
 		Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}},
 	}}
 	p.RunEnded(runner.Result{Record: rec, Err: errors.New("disk full")})
@@ -249,3 +249,5 @@ func TestUnsavedResultIsPrinted(t *testing.T) {
 		t.Errorf("%v; the summary: %s", p.worst, p.s.summary)
 	}
 }
+
+var testNow = time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)

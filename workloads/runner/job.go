@@ -2,8 +2,8 @@
 // and stops the target. It is the library behind `rmqbench run` and `rmqbench compare`.
 //
 // [Prepare] does every check that needs no running target, so that bad input starts nothing and
-// creates no file. [Job.Run] makes one run, and [Series] repeats and interleaves runs. [Open] and
-// [Merge] read and combine the runs on disk.
+// creates no file. [Job.Run] makes one run, and [Series] repeats and interleaves runs. [Open] reads
+// a run from disk. With a [Fleet], other processes generate the load.
 //
 // The package prints nothing and renders no report; progress goes to an [Observer]. A missed threshold
 // or an invalid measurement is part of the record, not an error. Brokers are reached only through a driver.
@@ -17,6 +17,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"runtime"
@@ -60,10 +61,12 @@ type Options struct {
 	Out         string   // directory of the run; default a new one below results.DefaultRoot
 	Data        string   // parent of the nodes' temporary data directory; default os.TempDir
 	Set         []string // path=value overrides of the workload, the profile and broker settings
-	Shard       Shard
 	Credentials Credentials
 	Calibration string // file written by `rmqbench calibrate`; optional
 	Verbose     bool   // the observer gets the errors of clients as notes
+
+	// Fleet, if set, generates the load in place of this process.
+	Fleet *Fleet
 
 	// Claims is shared by jobs that run one after the other on the same existing groups; default: the job's own.
 	Claims *Claims
@@ -149,7 +152,7 @@ func Prepare(o Options) (*Job, error) {
 		return nil, err
 	}
 	j.Warnings = append(j.Warnings, ofFiles...)
-	if j.Options.Shard, err = o.Shard.resolve(plan, j.Profile); err != nil {
+	if err := o.Fleet.checkPlan(plan); err != nil {
 		return nil, UsageError(err)
 	}
 	return j, nil
@@ -255,18 +258,13 @@ func (j *Job) Describe() *results.Run {
 	if j.Profile.Kind == profiles.External { // a series that ended on full disks may be resumed with another limit
 		set = slices.DeleteFunc(set, func(s string) bool { return strings.HasPrefix(s, "maxDisk=") })
 	}
-	tool := Tool()
-	if tool.Commit == "" || tool.Modified {
-		tool.SHA256 = binaryHash()
-	}
 	return &results.Run{
-		Schema: results.Schema, Driver: j.Options.Driver, Tool: tool,
+		Schema: results.Schema, Driver: j.Options.Driver, Tool: identifyTool(),
 		Workload: load.Workload(j.Plan, set),
 		Profile: results.Profile{
 			Name: j.Profile.Name, File: j.Profile.File, Kind: string(j.Profile.Kind), Settings: map[string]string{},
 			ClientOnly: j.Profile.ClientOnly(),
 		},
-		Shard: j.Options.Shard.record(),
 	}
 }
 
@@ -307,6 +305,20 @@ func Tool() results.Tool {
 		}
 	}
 	return t
+}
+
+// identifyTool is Tool with the hash of the binary, if no commit says what it was built from.
+func identifyTool() results.Tool {
+	tool := Tool()
+	if tool.Commit == "" || tool.Modified {
+		tool.SHA256 = binaryHash()
+	}
+	return tool
+}
+
+// describeBuild returns the version of a tool, and enough of its hash or commit to tell it from another build.
+func describeBuild(t results.Tool) string {
+	return fmt.Sprintf("%s (%.12s)", t.Version, cmp.Or(t.SHA256, t.Commit))
 }
 
 // binaryHash returns the SHA-256 of this binary, or "" if it cannot be read.

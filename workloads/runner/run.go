@@ -288,7 +288,6 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
 		Proxied: r.Profile.UsesProxy(), DiscardsCommits: r.discardsCommits,
 		Namespace: r.Profile.Namespace, ClientOnly: r.clientOnlyConfig(), Preflight: preflight,
-		Shard: load.Shard{Index: r.Options.Shard.Index, Of: r.Options.Shard.Of}, Start: r.Options.Shard.Start,
 		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Calibration: r.result.Calibration,
 		Out: r.writer, Ledger: filepath.Join(r.dir, results.LedgerFile), Progress: r.observer.Progress, Log: r.log,
 		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors,
@@ -331,9 +330,6 @@ func loadStartError(err error, exit *profiles.Exit) error {
 
 // targetRunID names the run's topics and groups on the target, and marks its messages.
 func (r *run) targetRunID() string {
-	if r.Options.Shard.RunID != "" {
-		return r.Options.Shard.RunID
-	}
 	return r.result.Started.Format("20060102T150405") + "-" + r.suffix
 }
 
@@ -344,10 +340,6 @@ func (r *run) adoptMeasured(measured *results.Run) {
 	measured.Profile, measured.Driver, measured.Environment, measured.Calibration = known.Profile, known.Driver,
 		known.Environment, known.Calibration
 	measured.Nodes = mergeNodeSettings(measured.Nodes, known.Nodes)
-	if known.Shard != nil && measured.Shard != nil {
-		known.Shard.ClockAheadUs, known.Shard.ClockUncertain = measured.Shard.ClockAheadUs, measured.Shard.ClockUncertain
-	}
-	measured.Shard = known.Shard
 	measured.Verdict.AddReasons(slices.Concat(r.Warnings, r.found)...)
 	r.result = measured
 }

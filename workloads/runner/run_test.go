@@ -17,7 +17,7 @@ import (
 // A result that cannot be saved is still returned.
 func TestUnsavedResult(t *testing.T) {
 	t.Parallel()
-	begun := &results.Run{Started: shardNow}
+	begun := &results.Run{Started: testNow}
 	dir := filepath.Join(t.TempDir(), "run")
 	w, err := results.Create(dir, begun)
 	if err != nil {
@@ -28,7 +28,7 @@ func TestUnsavedResult(t *testing.T) {
 		t.Fatal(err)
 	}
 	measured := *begun
-	measured.Finished, measured.Verdict.Status = shardNow.Add(time.Second), results.Valid
+	measured.Finished, measured.Verdict.Status = testNow.Add(time.Second), results.Valid
 	measured.Phases = []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}}
 	rec, err := (&run{dir: dir, result: &measured, writer: w}).finish(nil)
 	if err == nil || !strings.Contains(err.Error(), "saving the result in "+dir) || rec == nil || rec.Run.Phases[0].Operations[0].Count != 4321 {

@@ -15,7 +15,7 @@ import (
 	"rmqbench/results"
 )
 
-var shardNow = time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)
+var testNow = time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)
 
 // writeSeries writes runs into the subdirectories 1, 2, … of a new directory.
 func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) string {
@@ -23,8 +23,8 @@ func writeSeries(t *testing.T, base results.Run, edits ...func(*results.Run)) st
 	root := t.TempDir()
 	for i, edit := range edits {
 		run := base
-		run.Started = shardNow
-		run.Finished = shardNow.Add(time.Second)
+		run.Started = testNow
+		run.Finished = testNow.Add(time.Second)
 		run.Verdict.Status = results.Valid
 		if edit != nil {
 			edit(&run)

@@ -49,11 +49,15 @@ type Conn struct {
 	lastID   uint64
 }
 
-// New starts a connection, which closes stream when it ends.
-func New(stream io.ReadWriteCloser) *Conn {
+// New starts a connection, which closes stream when it ends. It calls setup before it reads, so that the first request
+// finds its handler.
+func New(stream io.ReadWriteCloser, setup ...func(*Conn)) *Conn {
 	c := &Conn{out: make(chan frame), handlers: map[string]func([]byte) ([]byte, error){}, calls: map[uint64]chan frame{}}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	context.AfterFunc(c.ctx, func() { _ = stream.Close() }) // unblocks read and write
+	for _, f := range setup {
+		f(c)
+	}
 	go c.read(stream)
 	go c.write(stream)
 	return c

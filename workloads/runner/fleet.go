@@ -1,0 +1,231 @@
+package runner
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"math/big"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/load"
+)
+
+// The environment of a generator process.
+const (
+	TokenEnv = "RMQBENCH_TOKEN"       // the secret that it shares with its coordinator
+	IndexEnv = "JOB_COMPLETION_INDEX" // its index, from 0; Kubernetes sets it in the pods of an Indexed Job
+)
+
+// MaxGenerators is the largest size of a Fleet.
+const MaxGenerators = 1000
+
+// exitTimeout is how long a generator may take to stop once its coordinator is gone.
+const exitTimeout = 3 * time.Second
+
+// Fleet is a set of generator processes that share the load of runs, one run at a time. The process that holds it is
+// their coordinator. Jobs can be prepared for a new Fleet, and run once StartLocal or Await has succeeded.
+//
+// A generator lives as long as its connection, so none outlives the coordinator. One that is lost is not replaced.
+type Fleet struct {
+	generators []load.Generator // by index
+	children   []child
+}
+
+// child is a generator process of StartLocal.
+type child struct {
+	process *os.Process
+	exited  chan struct{}
+}
+
+// NewFleet returns a fleet of n generators, none of which is connected yet.
+func NewFleet(n int) *Fleet { return &Fleet{generators: make([]load.Generator, n)} }
+
+// checkPlan returns an error if a generator would have no share of a phase that ends by count. f may be nil.
+func (f *Fleet) checkPlan(plan *workloads.Plan) error {
+	if f == nil {
+		return nil
+	}
+	n := len(f.generators)
+	for _, ph := range plan.Phases {
+		few := func(a workloads.Arrivals) bool { return a.Concurrency > 0 && a.Concurrency < n }
+		if ph.OpenEnded() && (ph.Messages < int64(n) || slices.ContainsFunc(ph.Arrivals, few)) {
+			return i18n.Errorf("phase %s has fewer messages or senders than there are generators (%d): use fewer generators", ph.Name, n)
+		}
+	}
+	return nil
+}
+
+// StartLocal starts the generators as child processes, and waits until they have connected. command must call
+// ServeGenerator with the address that is appended to it, TokenEnv and IndexEnv. Close the fleet also after an error.
+func (f *Fleet) StartLocal(ctx context.Context, command []string) error {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return i18n.Errorf("listening for generators: %w", err)
+	}
+	defer listener.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	token := rand.Text()
+	for i := range f.generators {
+		cmd := exec.Command(command[0], slices.Concat(command[1:], []string{listener.Addr().String()})...)
+		cmd.Env = append(os.Environ(), TokenEnv+"="+token, IndexEnv+"="+strconv.Itoa(i))
+		cmd.Stderr = os.Stderr                                // for a crash; its log goes to that of the run
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the coordinator, which stops the load in order
+		if err := cmd.Start(); err != nil {
+			return i18n.Errorf("starting generator %d: %w", i, err)
+		}
+		exited := make(chan struct{})
+		f.children = append(f.children, child{cmd.Process, exited})
+		go func() {
+			defer close(exited)
+			_ = cmd.Wait() // ProcessState has the result
+			cancel(i18n.Errorf("generator %d ended before the run began: %s", i, cmd.ProcessState.String()))
+		}()
+	}
+	return f.Await(ctx, listener, token)
+}
+
+// hello is the first request of a generator.
+type hello struct {
+	Index int
+	Host  string
+	Tool  results.Tool
+}
+
+const helloMethod rpc.Method[hello, rpc.None] = "hello"
+
+// Await accepts connections until all generators have connected, and then closes the listener. It ignores peers that
+// do not have the token, and fails for a generator that is another build of rmqbench, or with the cause of ctx.
+func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) error {
+	defer listener.Close()
+	config, err := fleetTLS(token)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	type arrival struct {
+		hello
+		conn *rpc.Conn
+	}
+	arrivals := make(chan arrival)
+	go func() {
+		for {
+			stream, err := listener.Accept()
+			if err != nil {
+				cancel(i18n.Errorf("listening for generators: %w", err))
+				return
+			}
+			rpc.New(tls.Server(stream, config), func(conn *rpc.Conn) {
+				helloMethod.Handle(conn, func(_ context.Context, h hello) (rpc.None, error) {
+					select {
+					case arrivals <- arrival{h, conn}:
+					case <-ctx.Done():
+						conn.Close()
+					}
+					return rpc.None{}, nil
+				})
+			})
+		}
+	}()
+	for range f.generators {
+		select {
+		case a := <-arrivals:
+			if err := f.admit(a.hello, a.conn); err != nil {
+				a.conn.Close()
+				return err
+			}
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
+	switch own := identifyTool(); {
+	case h.Tool != own:
+		return usagef("generator %d on %s is rmqbench %s, but the coordinator is %s: use the same build for both",
+			h.Index, h.Host, describeBuild(h.Tool), describeBuild(own))
+	case h.Index < 0 || h.Index >= len(f.generators) || f.generators[h.Index].Conn != nil:
+		return i18n.Errorf("generator %d on %s was not expected: each index from 0 to %d may connect once", h.Index, h.Host, len(f.generators)-1)
+	}
+	f.generators[h.Index] = load.Generator{Conn: conn, Host: h.Host}
+	return nil
+}
+
+// fleetTLS returns the TLS configuration of both ends of a connection. They derive the same key from the token and
+// trust no other, so the token is never sent, and the target's credentials are sent encrypted.
+func fleetTLS(token string) (*tls.Config, error) {
+	if token == "" {
+		return nil, usagef("%s is not set: this command is for the processes that `rmqbench run --generators` starts", TokenEnv)
+	}
+	const name = "rmqbench"
+	seed := sha256.Sum256([]byte(token))
+	key := ed25519.NewKeyFromSeed(seed[:])
+	cert := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{name}, NotAfter: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
+	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
+	if err == nil {
+		cert, err = x509.ParseCertificate(der)
+	}
+	if err != nil {
+		return nil, err
+	}
+	trusted := x509.NewCertPool()
+	trusted.AddCert(cert)
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+		ServerName: name, RootCAs: trusted, ClientCAs: trusted, ClientAuth: tls.RequireAndVerifyClientCert,
+	}, nil
+}
+
+// callAll calls all generators concurrently, and returns the error of the first one that failed.
+func (f *Fleet) callAll(call func(index int, conn *rpc.Conn) error) error {
+	errs := make([]error, len(f.generators))
+	var all sync.WaitGroup
+	for i, g := range f.generators {
+		all.Go(func() { errs[i] = call(i, g.Conn) })
+	}
+	all.Wait()
+	for i, err := range errs {
+		if err != nil {
+			return i18n.Errorf("generator %d on %s: %w", i, f.generators[i].Host, err)
+		}
+	}
+	return nil
+}
+
+// checkConnected returns an error if a generator has been lost. f may be nil.
+func (f *Fleet) checkConnected() error {
+	if f == nil {
+		return nil
+	}
+	return f.callAll(func(_ int, conn *rpc.Conn) error { return context.Cause(conn.Context()) })
+}
+
+// Close ends the generators, and waits for those that are child processes.
+func (f *Fleet) Close() {
+	for _, g := range f.generators {
+		if g.Conn != nil {
+			g.Conn.Close()
+		}
+	}
+	for _, c := range f.children {
+		_ = c.process.Kill() // it has nothing to save, and may have exited already
+		<-c.exited
+	}
+}
