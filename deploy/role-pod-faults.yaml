@@ -4,4 +4,4 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: rmqbench-pod-faults}
 rules:
-  - {apiGroups: [""], resources: [pods], verbs: [get, list, delete]}
+  - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
