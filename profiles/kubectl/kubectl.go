@@ -8,7 +8,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -44,8 +46,7 @@ func (c Client) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// Run runs kubectl with the input, and returns its output, also if it fails. The error is then kubectl's own
-// message, or the cause of ctx.
+// Run runs kubectl with the input, and returns its output. The error is kubectl's own message, or the cause of ctx.
 func (c Client) Run(ctx context.Context, input []byte, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, i18n.Errorf("kubectl %s: no response from the API server within %s", args[0], timeout))
 	defer cancel()
@@ -61,29 +62,51 @@ func (c Client) Run(ctx context.Context, input []byte, args ...string) ([]byte, 
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	}
-	return out, i18n.Errorf("kubectl %s: %s", args[0], cmp.Or(LastLine(stderr.String()), err.Error()))
+	return nil, i18n.Errorf("kubectl %s: %s", args[0], cmp.Or(Message(stderr.String()), err.Error()))
 }
 
-// LastLine returns the last line of a program's output. kubectl prints its error there, after logs and warnings.
-func LastLine(output string) string {
-	output = strings.TrimSpace(output)
-	return strings.TrimPrefix(output[strings.LastIndexByte(output, '\n')+1:], "error: ")
+// noise matches what kubectl prints around its error: log lines, warnings and the prefix.
+var noise = regexp.MustCompile(`(?m)^([IWEF]\d{4} .*|Warning: .*|error: )`)
+
+// Message returns the error in kubectl's standard error, as one line.
+func Message(stderr string) string {
+	return strings.Join(strings.Fields(noise.ReplaceAllString(stderr, "")), " ")
 }
 
-// List returns the objects that `kubectl get` lists for the arguments.
-func List[T any](ctx context.Context, c Client, args ...string) ([]T, error) {
-	out, err := c.Run(ctx, nil, append([]string{"get", "--output=json"}, args...)...)
+// Decode is Run for a subcommand that can print JSON.
+func Decode[T any](ctx context.Context, c Client, input []byte, args ...string) (object T, err error) {
+	out, err := c.Run(ctx, input, append(args, "--output=json")...)
 	if err != nil {
-		return nil, err
+		return object, err
 	}
-	var list struct{ Items []T }
-	if err := json.Unmarshal(out, &list); err != nil {
-		return nil, i18n.Errorf("kubectl %s: %s", "get", err)
+	if err := json.Unmarshal(out, &object); err != nil {
+		return object, i18n.Errorf("kubectl %s: %s", args[0], err)
 	}
-	return list.Items, nil
+	return object, nil
 }
 
 // Pods returns the pods that match a label selector.
 func (c Client) Pods(ctx context.Context, selector string) ([]Pod, error) {
-	return List[Pod](ctx, c, "pods", "--selector="+selector)
+	list, err := Decode[struct{ Items []Pod }](ctx, c, nil, "get", "pods", "--selector="+selector)
+	return list.Items, err
+}
+
+// Resolve returns c with the current values of the kubeconfig in its empty fields, so that a later
+// `kubectl config use-context` does not redirect it. It does not contact the cluster.
+func (c Client) Resolve(ctx context.Context) (Client, error) {
+	type namedContext struct {
+		Name    string
+		Context struct{ Namespace string }
+	}
+	config, err := Decode[struct{ Contexts [1]namedContext }](ctx, c, nil, "config", "view", "--minify")
+	switch {
+	case err == nil:
+		current := config.Contexts[0]
+		return Client{current.Name, cmp.Or(c.Namespace, current.Context.Namespace, "default")}, nil
+	case errors.Is(err, ErrNotInstalled) || ctx.Err() != nil:
+		return c, err
+	case c.Context == "" && c.Namespace != "" && os.Getenv("KUBERNETES_SERVICE_HOST") != "":
+		return c, nil // in a pod, kubectl uses the pod's service account
+	}
+	return c, i18n.Errorf("no Kubernetes cluster is selected: set KUBECONFIG, or name one of the kubeconfig's contexts with --context (%w)", err)
 }

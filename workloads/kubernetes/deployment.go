@@ -1,0 +1,154 @@
+// Package kubernetes runs the coordinator and the generators of a distributed run as Jobs, and connects this process
+// to the coordinator through the API server. The pods have no rights in the cluster.
+//
+// The coordinator starts first, so that a wrong image costs one pod and the generators can be given its IP address.
+//
+// Nothing stays in the cluster, even if this process is killed. The coordinator's Job owns all other objects, and
+// Kubernetes deletes it soon after it has ended. It ends at its deadline until this process has attached, and from
+// then on when the connection does.
+package kubernetes
+
+import (
+	"context"
+	"crypto/rand"
+	"io"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/profiles/kubectl"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/runner"
+)
+
+// deleteTimeout bounds Delete, after which Kubernetes is left to clean up.
+const deleteTimeout = 20 * time.Second
+
+// Options describe the pods. Error messages name them by the flags of `rmqbench run`.
+type Options struct {
+	kubectl.Client
+	Generators   int
+	Image        string            // has the same build of rmqbench on its PATH
+	CPU, Memory  string            // of each pod, as Kubernetes quantities
+	PodPatch     string            // file with a strategic merge patch of each pod; may be empty
+	StartTimeout time.Duration     // for the coordinator, and again for the generators
+	Secrets      map[string]string // environment variables of the pods
+	Note         func(i18n.Message)
+}
+
+// Coordinator is this process's end of the connection to the coordinator. *runner.Remote implements it.
+type Coordinator interface {
+	// Attach checks the version of the coordinator at the other end of the stream.
+	Attach(ctx context.Context, stream io.ReadWriteCloser) error
+	// Await returns when all generators have connected, or with the cause of ctx.
+	Await(ctx context.Context) error
+}
+
+// Deployment is the set of objects that serve one command. Only Explain may be called concurrently.
+type Deployment struct {
+	o        Options
+	name     string            // of the Secret, and the prefix of the Jobs
+	env      map[string]string // the content of the Secret
+	created  bool              // the coordinator's Job may exist
+	ownerUID string            // of that Job
+	stream   *attachment
+}
+
+// New returns a Deployment of which nothing has been created.
+func New(o Options) *Deployment {
+	d := &Deployment{o: o, name: "rmqbench-" + strings.ToLower(rand.Text()[:8]), env: map[string]string{runner.TokenEnv: rand.Text()}}
+	maps.Copy(d.env, o.Secrets)
+	return d
+}
+
+// Start creates the objects, and returns when all generators have connected to c. Errors in the kubeconfig, the
+// rights and the patch wrap runner.ErrUsage. Call Delete also after an error.
+func (d *Deployment) Start(ctx context.Context, c Coordinator) (err error) {
+	if d.o.Client, err = d.o.Resolve(ctx); ctx.Err() != nil {
+		return context.Cause(ctx)
+	} else if err != nil {
+		return runner.UsageError(err)
+	}
+	if err := checkRights(ctx, d.o.Client); err != nil {
+		return err
+	}
+	pod, err := d.startCoordinator(ctx)
+	if err != nil {
+		return err
+	}
+	if d.stream, err = attach(d.o.Client, pod.Metadata.Name); err != nil {
+		return err
+	}
+	if err := c.Attach(ctx, d.stream); err != nil {
+		return err
+	}
+	const removeDeadline = `--patch={"spec":{"activeDeadlineSeconds":null}}`
+	if _, err := d.o.Run(ctx, nil, "patch", "job", d.jobName(coordinator), removeDeadline); err != nil {
+		return err
+	}
+	return d.startGenerators(ctx, c, pod.Status.PodIP)
+}
+
+// startCoordinator returns the coordinator's pod once it runs.
+func (d *Deployment) startCoordinator(ctx context.Context) (pod kubectl.Pod, err error) {
+	job, err := d.coordinatorJob(ctx)
+	if err != nil {
+		return pod, err
+	}
+	d.o.Note(i18n.Sprintf("Starting the Jobs %s-* in namespace %s of context %q.", d.name, d.o.Namespace, d.o.Context))
+	d.created = true
+	// A request that is interrupted could take effect after Delete.
+	if d.ownerUID, err = d.create(context.WithoutCancel(ctx), job); err != nil {
+		return pod, err
+	}
+	if _, err := d.create(ctx, d.secret()); err != nil {
+		return pod, err
+	}
+	err = d.supervise(ctx, coordinator, 1, func(pods []kubectl.Pod) bool {
+		pod = pods[0]
+		return true
+	})
+	return pod, err
+}
+
+func (d *Deployment) startGenerators(ctx context.Context, c Coordinator, coordinatorIP string) error {
+	job, err := d.generatorJob(ctx, coordinatorIP)
+	if err != nil {
+		return err
+	}
+	if _, err := d.create(ctx, job); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var supervisor sync.WaitGroup
+	supervisor.Go(func() { cancel(d.supervise(ctx, generator, d.o.Generators, func([]kubectl.Pod) bool { return false })) })
+	defer supervisor.Wait()
+	defer cancel(nil)
+	return c.Await(ctx)
+}
+
+// create creates an object, and returns its UID.
+func (d *Deployment) create(ctx context.Context, manifest object) (string, error) {
+	uid, err := d.o.Run(ctx, []byte(toJSON(manifest)), "create", "--filename=-", "--output=jsonpath={.metadata.uid}")
+	return string(uid), err
+}
+
+// Delete ends the connection and deletes the objects, without waiting for the pods to terminate. Its error has the
+// command that deletes them.
+func (d *Deployment) Delete() error {
+	if d.stream != nil {
+		d.stream.close()
+	}
+	if !d.created {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), deleteTimeout)
+	defer cancel()
+	args := []string{"delete", "job", d.jobName(coordinator), d.jobName(generator), "--ignore-not-found"}
+	if _, err := d.o.Run(ctx, nil, append(args, "--wait=false")...); err != nil {
+		return i18n.Errorf("the Jobs could not be deleted (%w). Kubernetes deletes them within minutes; to do it now: kubectl %s",
+			err, strings.Join(d.o.Args(args...), " "))
+	}
+	return nil
+}

@@ -1,0 +1,147 @@
+package kubernetes
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+	"encoding/json"
+	"maps"
+	"net"
+	"strconv"
+	"text/template"
+	"time"
+
+	"github.com/goccy/go-yaml"
+
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/runner"
+)
+
+// component is the kind of a pod: its label, and the subcommand that it runs.
+type component string
+
+const (
+	coordinator component = "coordinator"
+	generator   component = "generator"
+)
+
+const (
+	container       = "rmqbench" // see pod.yaml
+	coordinatorPort = "7070"
+	instanceLabel   = "app.kubernetes.io/instance"
+	componentLabel  = "app.kubernetes.io/component"
+	indexLabel      = "batch.kubernetes.io/job-completion-index"
+
+	// finishedTTL is how long Kubernetes keeps the objects after the coordinator has exited, so that Explain finds its pod.
+	finishedTTL = time.Minute
+)
+
+//go:embed pod.yaml
+var podYAML string
+
+var podTemplate = template.Must(template.New("pod").Funcs(template.FuncMap{"json": toJSON}).Parse(podYAML))
+
+// object is a Kubernetes object, or a part of one.
+type object = map[string]any
+
+// toJSON encodes values that have only strings, numbers and containers of them, which cannot fail.
+func toJSON(value any) string {
+	text, _ := json.Marshal(value)
+	return string(text)
+}
+
+// Manifests returns as YAML what Start would create, without contacting the cluster. Secret values are concealed,
+// and those that Kubernetes assigns are placeholders.
+func Manifests(ctx context.Context, o Options) (string, error) {
+	d := New(o)
+	d.ownerUID = "UID_OF_THE_COORDINATOR_JOB"
+	for key := range d.env {
+		d.env[key] = results.Concealed
+	}
+	owner, err := d.coordinatorJob(ctx)
+	if err != nil {
+		return "", err
+	}
+	generators, err := d.generatorJob(ctx, "IP_OF_THE_COORDINATOR_POD")
+	if err != nil {
+		return "", err
+	}
+	var out bytes.Buffer
+	encoder := yaml.NewEncoder(&out)
+	for _, manifest := range []object{owner, d.secret(), generators} {
+		if err := encoder.Encode(manifest); err != nil {
+			return "", err
+		}
+	}
+	return out.String(), nil
+}
+
+func (d *Deployment) jobName(c component) string { return d.name + "-" + string(c) }
+
+func (d *Deployment) selector(c component) string {
+	return instanceLabel + "=" + d.name + "," + componentLabel + "=" + string(c)
+}
+
+func (d *Deployment) labels(c component) object {
+	return object{"app.kubernetes.io/name": "rmqbench", instanceLabel: d.name, componentLabel: string(c)}
+}
+
+func (d *Deployment) metadata(name string, c component) object {
+	metadata := object{"name": name, "labels": d.labels(c)}
+	if d.o.Namespace != "" {
+		metadata["namespace"] = d.o.Namespace
+	}
+	if owner := d.jobName(coordinator); name != owner {
+		metadata["ownerReferences"] = []object{{"apiVersion": "batch/v1", "kind": "Job", "name": owner, "uid": d.ownerUID}}
+	}
+	return metadata
+}
+
+func (d *Deployment) secret() object {
+	return object{"apiVersion": "v1", "kind": "Secret", "metadata": d.metadata(d.name, coordinator), "immutable": true, "stringData": d.env}
+}
+
+// coordinatorJob returns the owner of all other objects. Its deadline ends it if this process dies while the pod
+// cannot start, and is removed once the coordinator can notice that by itself.
+func (d *Deployment) coordinatorJob(ctx context.Context) (object, error) {
+	spec := object{
+		"ttlSecondsAfterFinished": int(finishedTTL.Seconds()),
+		"activeDeadlineSeconds":   int((d.o.StartTimeout + time.Minute).Seconds()),
+	}
+	return d.job(ctx, coordinator, 1, spec, "--listen", ":"+coordinatorPort, "--generators", strconv.Itoa(d.o.Generators))
+}
+
+func (d *Deployment) generatorJob(ctx context.Context, coordinatorIP string) (object, error) {
+	return d.job(ctx, generator, d.o.Generators, object{}, "--coordinator", net.JoinHostPort(coordinatorIP, coordinatorPort))
+}
+
+// job returns an Indexed Job whose pods all run at once. A pod that fails is not replaced, and the others go on.
+func (d *Deployment) job(ctx context.Context, c component, pods int, spec object, args ...string) (object, error) {
+	pod, err := d.pod(ctx, c, args)
+	maps.Copy(spec, object{"completionMode": "Indexed", "completions": pods, "parallelism": pods, "backoffLimitPerIndex": 0, "template": pod})
+	return object{"apiVersion": "batch/v1", "kind": "Job", "metadata": d.metadata(d.jobName(c), c), "spec": spec}, err
+}
+
+// pod returns the pod template of a component, with the user's patch.
+func (d *Deployment) pod(ctx context.Context, c component, args []string) (pod object, err error) {
+	var text bytes.Buffer
+	err = podTemplate.Execute(&text, object{
+		"Labels": d.labels(c), "Image": d.o.Image, "CPU": d.o.CPU, "Memory": d.o.Memory, "Secret": d.name,
+		"Command": append([]string{"rmqbench", string(c)}, args...), "Stdin": c == coordinator,
+	})
+	if err != nil {
+		return nil, err
+	}
+	manifest := text.Bytes()
+	if d.o.PodPatch != "" {
+		manifest, err = d.o.Run(ctx, manifest, "patch", "--local", "--filename=-", "--patch-file="+d.o.PodPatch, "--output=json")
+		if err != nil {
+			return nil, runner.UsageError(i18n.Errorf("--pod-patch %s: %w", d.o.PodPatch, err))
+		}
+	}
+	err = yaml.Unmarshal(manifest, &pod)
+	delete(pod, "apiVersion")
+	delete(pod, "kind")
+	return pod, err
+}
