@@ -8,6 +8,6 @@ metadata: {name: rmqbench}
 rules:
   - {apiGroups: [batch], resources: [jobs], verbs: [create, get, patch, delete]}
   - {apiGroups: [""], resources: [secrets], verbs: [create]} # deleted with the Job that owns them
-  - {apiGroups: [""], resources: [pods], verbs: [get, list, watch]}
+  - {apiGroups: [""], resources: [pods], verbs: [get, list]}
   - {apiGroups: [""], resources: [pods/attach], verbs: [create, get]}
   - {apiGroups: [""], resources: [events], verbs: [list]}

@@ -34,6 +34,7 @@ var importRules = []struct{ from, to string }{
 	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger profiles profiles/faults " + enginePackages},
 	{"workloads/runner", "workloads/... profiles/... results/... refbroker/filter"},
 	{"workloads/capacity", "workloads/... profiles results"},
+	{"workloads/kubernetes", "workloads/runner profiles/kubectl results"},
 	{"workloads/calibrate", "workloads/... results " + clientPackages},
 	{"workloads/...", enginePackages},
 
