@@ -4,15 +4,11 @@ import (
 	"context"
 	"errors"
 	"net"
-	"os"
-	"os/exec"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"rmqbench/profiles/faults"
-	"rmqbench/profiles/internal/proc"
 	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
 )
@@ -24,9 +20,9 @@ const (
 	recoveryPoll    = 100 * time.Millisecond
 )
 
-// ErrUnmanaged is returned for a fault in an external cluster whose profile has no commands.
+// ErrUnmanaged is returned for a fault in an external cluster whose profile has neither pods nor commands.
 var ErrUnmanaged = i18n.Errorf("the nodes of an external target were not started by this program, which cannot restart, " +
-	"kill or freeze them: use a profile whose nodes it starts, or one with commands for them")
+	"kill or freeze them: use a profile whose nodes it starts, or one with pods.selector or commands for them")
 
 // externalCluster is a cluster that was already running. Its faults are injected by the shell commands
 // in the profile. Once such a command has been started the fault is always undone, even if the
@@ -34,7 +30,8 @@ var ErrUnmanaged = i18n.Errorf("the nodes of an external target were not started
 type externalCluster struct {
 	profile   *Profile
 	inspector target.Inspector
-	nodes     []*externalNode // those of the profile
+	operator  Operator
+	nodes     []Node // those of the profile
 	exits     chan Exit
 	stopping  chan struct{} // closed by Stop, under mu
 	aborted   chan struct{} // closed when Stop must not wait for nodes to recover
@@ -42,13 +39,8 @@ type externalCluster struct {
 	faults    sync.WaitGroup // those that are not undone yet
 
 	mu      sync.Mutex
-	undoErr error // faults that could not be undone
-}
-
-type externalNode struct {
-	Node
-	commands map[faults.Action]string
-	faultMu  sync.Mutex // held during a fault
+	active  map[string]bool // by name: the nodes that have a fault
+	undoErr error           // faults that could not be undone
 }
 
 // attachExternal checks that a name server accepts connections, and that the masters have disk space.
@@ -71,14 +63,20 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 		endpoints.Controllers = append(endpoints.Controllers, p.Nodes[i].Address)
 	}
 	c := &externalCluster{
-		profile: p, inspector: p.adapter(opt).Inspector(endpoints),
-		exits: make(chan Exit), stopping: make(chan struct{}), aborted: make(chan struct{}),
+		profile: p, inspector: p.adapter(opt).Inspector(endpoints), operator: opt.Operator,
+		exits: make(chan Exit), stopping: make(chan struct{}), aborted: make(chan struct{}), active: map[string]bool{},
+	}
+	if c.operator == nil {
+		c.operator = &LocalOperator{Profile: p}
 	}
 	if opt.Admin == nil || p.ClientOnly() {
 		return c, nil
 	}
 	if err := errors.Join(c.resolveNodes(ctx), c.checkDisks(ctx, p.maxDisk()-diskReserve)); err != nil {
 		return nil, err
+	}
+	if p.HasPods() && len(opt.Faults) > 0 { // other runs need no rights in Kubernetes
+		return attachPods(ctx, c, opt)
 	}
 	return c, nil
 }
@@ -111,7 +109,7 @@ func (c *externalCluster) resolveNodes(ctx context.Context) error {
 			return i18n.Errorf("the name servers know no broker at %s, the address of %s: use its registered address, or start it",
 				n.Address, n.Name)
 		}
-		c.nodes = append(c.nodes, &externalNode{Node: n, commands: spec.Commands})
+		c.nodes = append(c.nodes, n)
 	}
 	return nil
 }
@@ -133,10 +131,8 @@ func (c *externalCluster) FetchOffsets(ctx context.Context, r *Roles) {
 	c.inspector.FetchOffsets(ctx, r)
 }
 
-func (c *externalCluster) Nodes() (all []Node) {
-	for _, n := range c.nodes {
-		all = append(all, n.Node)
-	}
+func (c *externalCluster) Nodes() []Node {
+	all := slices.Clone(c.nodes)
 	for _, address := range c.profile.NameServers {
 		if !slices.ContainsFunc(all, func(n Node) bool { return n.Address == address }) {
 			all = append(all, Node{Name: address, Role: RoleNameServer, Kind: External, Address: address})
@@ -179,23 +175,25 @@ func undoCommand(a faults.Action) faults.Action {
 }
 
 // findNode returns the node with a name, or the first node that has a role now.
-func (c *externalCluster) findNode(ctx context.Context, nameOrRole string) (_ *externalNode, err error) {
+func findNode(ctx context.Context, c Cluster, nameOrRole string) (_ Node, err error) {
 	roles := new(Roles)
 	wanted, isRole := faults.ParseRole(nameOrRole)
 	if isRole {
 		if roles, err = c.Roles(ctx); err != nil {
-			return nil, err
+			return Node{}, err
 		}
 	}
-	for _, n := range c.nodes {
-		if n.Name == nameOrRole || wanted.Includes(roles.Of(n.Node)) {
+	var names []string
+	for _, n := range c.Nodes() {
+		if n.Name == nameOrRole || wanted.Includes(roles.Of(n)) {
 			return n, nil
 		}
+		names = append(names, n.Name)
 	}
 	if !isRole {
-		return nil, c.profile.unknownNodeError(nameOrRole)
+		return Node{}, unknownNodeError(nameOrRole, names)
 	}
-	return nil, i18n.Errorf("no node of the profile has that role now")
+	return Node{}, i18n.Errorf("no node of the profile has that role now")
 }
 
 func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error) {
@@ -205,31 +203,25 @@ func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, e
 	if err := CheckFaultFields(f); err != nil {
 		return nil, err
 	}
-	n, err := c.findNode(ctx, f.Target)
-	switch {
-	case err != nil:
-	case n.commands[injectCommand(f.Action)] == "":
-		err = i18n.Errorf("%s has no command for it in the profile", n.Name)
-	case !n.faultMu.TryLock():
-		err = errFaultActive(n.Name)
-	case !c.beginFault():
-		n.faultMu.Unlock()
-		err = errStopped
+	n, err := findNode(ctx, c, f.Target)
+	if err == nil {
+		_, err = c.profile.command(n.Name, injectCommand(f.Action))
+	}
+	if err == nil {
+		err = c.beginFault(n)
 	}
 	if err != nil {
 		return nil, i18n.Errorf("%s: %w", f, err)
 	}
 	e := newEffect(f)
-	e.Nodes, e.At = []Node{n.Node}, time.Now()
-	injectErr := n.runCommand(injectCommand(f.Action))
+	e.Nodes, e.At = []Node{n}, time.Now()
+	injectErr := c.apply(n, injectCommand(f.Action))
+	e.Uncertainty = time.Since(e.At)
 	go func() {
-		defer c.faults.Done()
 		if injectErr == nil {
 			_ = e.awaitEnd(nil, c.stopping) // it is undone in any case
 		}
-		e.err = c.undo(n, f)
-		n.faultMu.Unlock()
-		close(e.done)
+		c.endFault(e, c.undo(n, f))
 	}()
 	if injectErr != nil { // it may have taken effect all the same
 		<-e.done
@@ -238,45 +230,60 @@ func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, e
 	return e, nil
 }
 
-// beginFault adds to the faults that Stop waits for, unless Stop was called.
-func (c *externalCluster) beginFault() bool {
+// apply runs a command to its end, so that the command that undoes it cannot overtake it.
+func (c *externalCluster) apply(n Node, a faults.Action) error {
+	return c.operator.Apply(context.Background(), Operation{Action: a, Node: n.Name})
+}
+
+// beginFault adds to the faults that Stop waits for, unless Stop was called or the node has one.
+func (c *externalCluster) beginFault(n Node) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if isClosed(c.stopping) {
-		return false
+	switch {
+	case c.active[n.Name]:
+		return errFaultActive(n.Name)
+	case isClosed(c.stopping):
+		return errStopped
 	}
+	c.active[n.Name] = true
 	c.faults.Add(1)
-	return true
+	return nil
 }
 
-// undo ends a fault and waits until the node serves again. Stop returns its error as well, so that
+// endFault records that a fault is over, or why its node is not back. Stop returns that error as well, so that
 // nobody overlooks a node that is still down.
-func (c *externalCluster) undo(n *externalNode, f faults.Fault) error {
-	err := n.runCommand(undoCommand(f.Action))
-	if err == nil {
-		err = c.awaitRecovery(n)
-	}
-	if err == nil {
-		return nil
-	}
-	err = i18n.Errorf("%s is not undone: %w", f, err)
+func (c *externalCluster) endFault(e *Effect, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.undoErr = errors.Join(c.undoErr, err)
-	return err
+	if err != nil {
+		e.err = i18n.Errorf("%s is not undone: %w", e.Fault, err)
+		c.undoErr = errors.Join(c.undoErr, e.err)
+	}
+	delete(c.active, e.Nodes[0].Name)
+	close(e.done)
+	c.faults.Done()
 }
 
-func (c *externalCluster) awaitRecovery(n *externalNode) error {
+// undo ends a fault and waits until the node serves again.
+func (c *externalCluster) undo(n Node, f faults.Fault) error {
+	if err := c.apply(n, undoCommand(f.Action)); err != nil {
+		return err
+	}
+	return c.awaitRecovery(n, recoveryPoll, func() (pending, fatal error) { return c.checkServing(n), nil })
+}
+
+// awaitRecovery calls check until nothing is pending, or until waiting longer is of no use.
+func (c *externalCluster) awaitRecovery(n Node, interval time.Duration, check func() (pending, fatal error)) error {
 	for start := time.Now(); ; {
-		err := c.checkServing(n)
-		if err == nil {
-			return nil
+		pending, fatal := check()
+		if pending == nil {
+			return fatal
 		}
 		if time.Since(start) > recoveryTimeout {
-			return i18n.Errorf("%s is not back within %s: %w", n.Name, recoveryTimeout, err)
+			return i18n.Errorf("%s is not back within %s: %w", n.Name, recoveryTimeout, pending)
 		}
 		select {
-		case <-time.After(recoveryPoll):
+		case <-time.After(interval):
 		case <-c.aborted:
 			return nil
 		}
@@ -285,7 +292,7 @@ func (c *externalCluster) awaitRecovery(n *externalNode) error {
 
 // checkServing returns an error if a node does not accept connections, or is a broker that has not
 // registered yet, which the next run would not find.
-func (c *externalCluster) checkServing(n *externalNode) error {
+func (c *externalCluster) checkServing(n Node) error {
 	if err := dialAny(context.Background(), n.Address); err != nil || n.Role != RoleBroker {
 		return err
 	}
@@ -294,30 +301,4 @@ func (c *externalCluster) checkServing(n *externalNode) error {
 		err = i18n.Errorf("the name servers do not know it")
 	}
 	return err
-}
-
-// runCommand runs a command of the node in the shell. The command survives this process and writes
-// to a file, so it can finish undoing a fault after the user has killed us. It has no terminal, so
-// Ctrl-C does not reach it and a password prompt fails at once.
-func (n *externalNode) runCommand(a faults.Action) error {
-	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", n.commands[a])
-	outputPath := ""
-	if output, err := os.CreateTemp("", "rmqbench-command-"); err == nil { // a full TMPDIR must not keep a node down
-		defer output.Close()
-		defer os.Remove(output.Name()) //nolint:errcheck // a small file in TMPDIR
-		cmd.Stdout, cmd.Stderr, outputPath = output, output, output.Name()
-	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	err := cmd.Run()
-	if ctx.Err() != nil {
-		return i18n.Errorf("the command %s of %s did not end within %s", a, n.Name, commandTimeout)
-	}
-	if err != nil {
-		output, _ := os.ReadFile(outputPath)
-		return i18n.Errorf("the command %s of %s failed: %w: %s", a, n.Name, err, proc.LastLines(string(output), 1))
-	}
-	return nil
 }

@@ -12,6 +12,7 @@ namesrv: []                     # host:port of each name server
 # maxDisk: 83%                  # a run ends when the disk of a master is fuller, and begins only 3% below
 # provision: false              # client-only: use the workload's topics and groups as they are, and send no admin request
 # allowSharedGroups: true       # client-only: consume even in groups that have other members or a backlog
+# pods: {selector: app=rocketmq, namespace: mq}   # with --allow-pod-faults, faults delete these pods in Kubernetes
 # namespace: shop               # topics and groups are named shop%NAME
 # accessKey: bench              # the user, for a cluster with access control; set the password in RMQBENCH_SECRET_KEY, or as secretKey here
 # tls: true                     # for encrypted connections; tlsCA: FILE also checks the certificates

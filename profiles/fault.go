@@ -23,6 +23,10 @@ type Effect struct {
 	Fault faults.Fault `json:"fault"`
 	Nodes []Node       `json:"nodes"` // the affected nodes, as they were just before
 	At    time.Time    `json:"at"`    // when it took effect, with a monotonic clock reading
+	// Uncertainty is how long the command or kubectl took, from At on, to inject a fault into an external cluster.
+	Uncertainty time.Duration `json:"-"`
+	// DeletedPod means that the fault lasts until Kubernetes has replaced the node's pod, and not for Fault.For.
+	DeletedPod bool `json:"-"`
 
 	once sync.Once
 	undo chan struct{} // closed by Undo
@@ -134,6 +138,9 @@ func (p *Profile) Unsupported(feature string) i18n.Message {
 	switch {
 	case p.Kind != External:
 		return i18n.Or(chaos.Unsupported(action), p.adapter(Options{}).Unsupported(feature))
+	case p.HasPods() && action.Kind() != 0 && action != faults.Kill && injectCommand(action) != faults.Stop:
+		return i18n.Sprintf("pods can only be deleted, by kill, stop or restart")
+	case p.HasPods():
 	case len(p.Nodes) == 0 && (feature == "faults" || action.Kind() != 0):
 		return i18n.MessageOf(ErrUnmanaged)
 	case action.Kind() != 0 && !slices.ContainsFunc(p.Nodes, hasCommand):
@@ -146,11 +153,15 @@ func (p *Profile) Unsupported(feature string) i18n.Message {
 func (p *Profile) checkFaultTarget(nameOrRole string) error {
 	seeList := i18n.Sprintf("; `rmqbench list` shows other profiles")
 	role, isRole := faults.ParseRole(nameOrRole)
+	var names []string
+	for _, n := range p.Nodes {
+		names = append(names, n.Name)
+	}
 	switch {
-	case slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.Name == nameOrRole }):
+	case slices.Contains(names, nameOrRole), p.HasPods(): // only the running cluster knows its pods
 		return nil
 	case !isRole:
-		return p.unknownNodeError(nameOrRole)
+		return unknownNodeError(nameOrRole, names)
 	case p.Kind == External: // only the running cluster knows its roles
 		return nil
 	}
@@ -168,12 +179,8 @@ func (p *Profile) checkFaultTarget(nameOrRole string) error {
 	return i18n.Errorf("%s has no %s%s", p.Name, role, seeList)
 }
 
-func (p *Profile) unknownNodeError(name string) error {
+func unknownNodeError(name string, names []string) error {
 	roles := i18n.Sprintf("master of GROUP, slave of GROUP, any master, any slave, controller leader, controller follower")
-	var names []string
-	for _, n := range p.Nodes {
-		names = append(names, n.Name)
-	}
 	return i18n.Errorf("there is no node %q; this target has %s, and roles such as %s%s",
 		name, strings.Join(names, ", "), roles, didYouMean(name, names))
 }

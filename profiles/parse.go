@@ -86,6 +86,12 @@ func (d *decoder) decodeProfile(root *yamlNode) {
 		"namespace": func(n *yamlNode) { d.checked(n, p.SetNamespace) },
 		"provision": func(n *yamlNode) { p.Provision = new(d.choice(n, "true", "false") == "true") },
 
+		"pods": func(n *yamlNode) {
+			d.mapping(n, fields{
+				"selector":  func(n *yamlNode) { d.checked(n, p.SetPodSelector) },
+				"namespace": func(n *yamlNode) { p.Pods.Namespace = d.text(n) },
+			})
+		},
 		"allowSharedGroups": func(n *yamlNode) { p.AllowSharedGroups = d.choice(n, "true", "false") == "true" },
 	})
 }
@@ -167,6 +173,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 	hasJava := p.Java.Version != "" || p.Java.Heap != "" || len(p.Java.Options) > 0 || p.Java.Cold
 	if p.Kind == External {
 		failIf(len(p.Settings)+len(p.ProxySettings) > 0 || p.MaxProcs != 0 || hasJava, "settings, proxy, maxProcs and java have no effect on an external cluster")
+		failIf(p.HasPods() && len(p.Nodes) > 0, "a profile has either pods or nodes with commands: remove one of them")
 		failIf(p.ACL != "", "acl has no effect on an external cluster")
 		return
 	}
@@ -174,6 +181,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 	failIf(len(p.Endpoints) > 0, "endpoint: applies only to kind external; here a proxy is one of the nodes")
 	failIf(p.Cluster != "", "cluster: applies only to kind external; here all nodes form one cluster")
 	failIf(p.ClientOnly() || p.AllowSharedGroups, "provision and allowSharedGroups: apply only to kind external; a new cluster has no topics")
+	failIf(p.Pods != target.Pods{}, "pods: applies only to kind external; here the nodes are local processes")
 	failIf(p.MaxDisk != 0, "maxDisk: applies only to kind external; here the nodes use the local disk")
 	runsJava := p.spec().Runs(Java)
 	failIf(runsJava && (p.Java.Version == "" || p.Java.Heap == ""),

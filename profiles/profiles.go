@@ -106,9 +106,11 @@ type Options struct {
 	// Admin carries requests to nodes. With it, Start waits until all brokers are registered, have a master
 	// and are in sync. Without it, nodes cannot be found by their roles.
 	Admin admin.Invoker
-	// Faults lists the network and disk faults that will be injected. Preparing for them makes the
-	// cluster a little slower. Process faults need no preparation.
+	// Faults lists the faults that will be injected. Preparing for those of networks and disks makes the
+	// cluster a little slower. Process faults need to be listed only for a profile with pods.
 	Faults []faults.Action
+	// Operator carries out the faults of an external cluster; nil: a LocalOperator that may not delete pods.
+	Operator Operator
 	// Temporary, if not nil, is called with the temporary directory while that is still empty.
 	Temporary func(dir string)
 	// Notice, if not nil, is called with a sentence about each step that takes long.

@@ -18,11 +18,11 @@ func IsTargetKey(path string, external bool) bool {
 // targetKeys apply to every target, as do the keys java.* and proxy.*; externalKeys only to external ones.
 var (
 	targetKeys   = []string{"namesrv", "endpoint", "maxProcs", "replicas", "accessKey", "secretKey", "tls", "tlsCA", "namespace", "provision", "allowSharedGroups"}
-	externalKeys = []string{"cluster", "maxDisk"}
+	externalKeys = []string{"cluster", "maxDisk", "pods.selector", "pods.namespace"}
 )
 
 // locatorKeys are the target keys that do not affect what is measured.
-var locatorKeys = []string{"namesrv", "endpoint", "cluster", "tlsCA", "maxDisk", "namespace"}
+var locatorKeys = []string{"namesrv", "endpoint", "cluster", "tlsCA", "maxDisk", "namespace", "pods.selector", "pods.namespace"}
 
 // isTargetSet reports whether a --set changed the target, not the workload.
 func (r *Run) isTargetSet(set string) bool {

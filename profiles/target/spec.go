@@ -54,6 +54,7 @@ type Spec struct {
 	Endpoints   []string   // external only: addresses of proxies, through which the load goes
 	Cluster     string     // external only: its name, if the name servers know several
 	MaxDisk     int        // external only: limit for the disk usage of masters, in percent; 0: the default
+	Pods        Pods       // external only: the pods that faults may delete
 	Access      Access     // for every client
 	Namespace   string     // clients put it before the names of topics and groups: "namespace%name"
 
@@ -70,6 +71,12 @@ type Spec struct {
 	AdminAccess      Access   // the user for admin requests, if it is not that of Access
 	Producers        ProducerDefaults
 	Ignored          []string // keys of the file that have no effect
+}
+
+// Pods selects pods in Kubernetes.
+type Pods struct {
+	Selector  string // a label selector; empty: no pods
+	Namespace string // empty: that of the kubeconfig
 }
 
 // ProducerDefaults has the fields of workloads.ProducerDefaults.

@@ -98,6 +98,8 @@ type Endpoints struct{ NameServers, Controllers []string }
 type Inspector interface {
 	// Groups returns the registered brokers, without what only the controllers know.
 	Groups(context.Context) ([]Group, error)
+	// FindControllers returns the addresses of the controllers that the brokers are configured with.
+	FindControllers(context.Context, []Group) []string
 	// Roles returns the current roles, without offsets. With an error it returns a partial result.
 	Roles(context.Context) (*Roles, error)
 	// FetchOffsets sets Offset in all replicas.

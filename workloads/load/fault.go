@@ -23,7 +23,9 @@ type FaultInjector interface {
 
 // Effect is a fault that has taken effect.
 type Effect struct {
-	At time.Time
+	At          time.Time
+	Uncertainty time.Duration // it may have taken effect up to this much later
+	DeletedPod  bool          // it lasts until Kubernetes has replaced the pod, whatever duration it was given
 	// Over blocks until the fault has ended and the node is back.
 	Over func(context.Context) error
 }

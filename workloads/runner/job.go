@@ -68,6 +68,9 @@ type Options struct {
 	// Fleet, if set, generates the load in place of this process.
 	Fleet *Fleet
 
+	AllowPodFaults bool   // faults may delete the pods that the profile selects
+	KubeContext    string // the kubeconfig's context for those pods; default the current one
+
 	// Claims is shared by jobs that run one after the other on the same existing groups; default: the job's own.
 	Claims *Claims
 
@@ -107,6 +110,7 @@ type Job struct {
 	// Unchecked is set if the settings of Java nodes were not validated, because the jars are missing.
 	Unchecked error
 
+	operator    profiles.Operator // carries out the faults of an external target
 	overrides   overrides
 	access      wire.Access // for the load
 	adminAccess wire.Access // for all other requests
@@ -152,10 +156,18 @@ func Prepare(o Options) (*Job, error) {
 		return nil, err
 	}
 	j.Warnings = append(j.Warnings, ofFiles...)
+	if j.Profile.HasPods() && len(plan.Faults()) > 0 && !o.AllowPodFaults {
+		return nil, UsageError(profiles.ErrPodFaultsNotAllowed)
+	}
+	j.operator = j.localOperator()
 	if err := o.Fleet.checkPlan(plan); err != nil {
 		return nil, UsageError(err)
 	}
 	return j, nil
+}
+
+func (j *Job) localOperator() *profiles.LocalOperator {
+	return &profiles.LocalOperator{Profile: j.Profile, Context: j.Options.KubeContext, AllowPodFaults: j.Options.AllowPodFaults}
 }
 
 func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {

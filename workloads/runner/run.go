@@ -158,6 +158,7 @@ func (r *run) measure(ctx context.Context) (err error) {
 	opt := profiles.Options{
 		Dir: filepath.Join(r.dir, "nodes"), Temp: r.Options.Data, Notice: r.observer.Note,
 		Command: r.Options.NodeCommand, Admin: r.adminAccess, Faults: faultActions(r.Plan), Temporary: r.claimData,
+		Operator: r.operator,
 	}
 	if !external {
 		opt.Overrides = brokerOverrides(r.Plan, r.overrides)

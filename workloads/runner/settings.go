@@ -328,6 +328,8 @@ var targetSettings = []struct {
 	{"endpoint", externalTarget, func(p *profiles.Profile, value string) error { return setAddresses(&p.Endpoints, value) }},
 	{"cluster", externalTarget, func(p *profiles.Profile, value string) error { p.Cluster = value; return nil }},
 	{"maxDisk", externalTarget, (*profiles.Profile).SetMaxDisk},
+	{"pods.selector", externalTarget, (*profiles.Profile).SetPodSelector},
+	{"pods.namespace", externalTarget, func(p *profiles.Profile, value string) error { p.Pods.Namespace = value; return nil }},
 	{"provision", externalTarget, func(p *profiles.Profile, value string) error {
 		provision, err := parseBool(value)
 		p.Provision = &provision

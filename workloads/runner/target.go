@@ -57,10 +57,10 @@ func (r *run) watchDisks(ctx context.Context, cluster profiles.Cluster, cancel c
 	}
 }
 
-// newFaultInjector returns nil for an external target whose profile has no fault commands.
+// newFaultInjector returns nil for an external target whose profile has neither pods nor fault commands.
 func (r *run) newFaultInjector(cluster profiles.Cluster) load.FaultInjector {
 	external := r.Profile.Kind == profiles.External
-	if external && len(r.Profile.Nodes) == 0 {
+	if external && len(r.Profile.Nodes) == 0 && !r.Profile.HasPods() {
 		return nil
 	}
 	return faultInjector{cluster, external}
@@ -77,7 +77,7 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 	if err != nil {
 		return load.Effect{}, err
 	}
-	return load.Effect{At: effect.At, Over: func(ctx context.Context) error {
+	return load.Effect{At: effect.At, Uncertainty: effect.Uncertainty, DeletedPod: effect.DeletedPod, Over: func(ctx context.Context) error {
 		undoCtx := ctx
 		if c.external { // the node must be back, so that the run can delete its topics
 			undoCtx = context.WithoutCancel(ctx)

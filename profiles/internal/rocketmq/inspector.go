@@ -83,6 +83,20 @@ func (v *inspector) Groups(ctx context.Context) (groups []target.Group, errs err
 	return nil, errs
 }
 
+// FindControllers uses the first broker that responds.
+func (v *inspector) FindControllers(ctx context.Context, groups []target.Group) []string {
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			if config, err := v.at(r.Address).Config(ctx, admin.Broker); config["enableControllerMode"] == "true" {
+				return strings.FieldsFunc(config["controllerAddr"], func(c rune) bool { return c == ';' })
+			} else if err == nil {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
 // findLeader queries all controllers concurrently. The leader's own response takes precedence, because
 // the others may still report an earlier leader. It also cancels the requests to them: they may be frozen.
 func (v *inspector) findLeader(ctx context.Context) (leader string) {

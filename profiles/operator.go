@@ -1,0 +1,152 @@
+package profiles
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"sync"
+	"syscall"
+
+	"rmqbench/profiles/faults"
+	"rmqbench/profiles/internal/proc"
+	"rmqbench/profiles/kubectl"
+	"rmqbench/results/i18n"
+)
+
+// Operator does the part of an external cluster's faults that needs the user's shell or kubeconfig. Its arguments
+// and results are plain data, so that a run in a pod can forward the calls to the user's machine.
+type Operator interface {
+	// Pods returns the pods that match the profile's selector.
+	Pods(context.Context) ([]kubectl.Pod, error)
+	// Apply runs a command of the profile, or deletes a pod. After an error it may have taken effect all the same.
+	Apply(context.Context, Operation) error
+}
+
+// Operation is an action on one node of an external cluster.
+type Operation struct {
+	Action faults.Action // Kill or Stop; with commands also Freeze, Start or Thaw
+	Node   string        // its name in the profile, or that of its pod
+	IP     string        // the pod is deleted only if it still has this address
+}
+
+// ErrPodFaultsNotAllowed is returned for a fault of a pod without the user's consent.
+var ErrPodFaultsNotAllowed = i18n.Errorf("the workload's faults delete pods: add --allow-pod-faults if that is intended")
+
+// LocalOperator is the Operator on this machine. Whatever it is asked, it runs only the commands of its profile, and
+// deletes only pods within the selector. It is safe for concurrent use.
+type LocalOperator struct {
+	Profile        *Profile
+	Context        string // of the kubeconfig; empty: the current one
+	AllowPodFaults bool
+
+	applying sync.RWMutex // held by Apply for reading, so that Restore waits for it
+	undo     sync.Map     // by the name of a node with a fault: the faults.Action that ends it
+	checked  sync.Once    // the right to delete pods
+}
+
+func (o *LocalOperator) client() kubectl.Client {
+	return kubectl.Client{Context: o.Context, Namespace: o.Profile.Pods.Namespace}
+}
+
+// Pods implements Operator. The first call also fails if the user may not delete pods, which a run thus learns before
+// its load.
+func (o *LocalOperator) Pods(ctx context.Context) ([]kubectl.Pod, error) {
+	pods, err := o.client().Pods(ctx, o.Profile.Pods.Selector)
+	if err != nil {
+		return nil, i18n.Errorf("listing the pods %s: %w", o.Profile.Pods.Selector, err)
+	}
+	o.checked.Do(func() {
+		if out, _ := o.client().Run(ctx, nil, "auth", "can-i", "delete", "pods"); bytes.HasPrefix(out, []byte("no")) {
+			err = i18n.Errorf("you may not delete the pods %s: ask for a Role with the verbs list and delete on pods", o.Profile.Pods.Selector)
+		}
+	})
+	return pods, err
+}
+
+// Apply implements Operator. A command that has been started runs to its end, even if ctx ends.
+func (o *LocalOperator) Apply(ctx context.Context, op Operation) error {
+	o.applying.RLock()
+	defer o.applying.RUnlock()
+	if o.Profile.HasPods() {
+		return o.deletePod(ctx, op)
+	}
+	if op.Action.Kind() == faults.Repair {
+		o.undo.Delete(op.Node)
+	} else {
+		o.undo.Store(op.Node, undoCommand(op.Action))
+	}
+	return o.runCommand(op.Node, op.Action)
+}
+
+// Restore ends the faults that a run has left behind, because the connection to it broke.
+func (o *LocalOperator) Restore() (errs error) {
+	o.applying.Lock()
+	defer o.applying.Unlock()
+	for node, action := range o.undo.Range {
+		errs = errors.Join(errs, o.runCommand(node.(string), action.(faults.Action)))
+	}
+	o.undo.Clear()
+	return errs
+}
+
+// command returns the shell command that the profile has for an action on a node.
+func (p *Profile) command(node string, a faults.Action) (string, error) {
+	for _, n := range p.Nodes {
+		if n.Name == node && n.Commands[a] != "" {
+			return n.Commands[a], nil
+		}
+	}
+	return "", i18n.Errorf("%s has no command for it in the profile", node)
+}
+
+// runCommand runs a command of a node in the shell. The command survives this process and writes
+// to a file, so it can finish undoing a fault after the user has killed us. It has no terminal, so
+// Ctrl-C does not reach it and a password prompt fails at once.
+func (o *LocalOperator) runCommand(node string, a faults.Action) error {
+	command, err := o.Profile.command(node, a)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
+	outputPath := ""
+	if output, err := os.CreateTemp("", "rmqbench-command-"); err == nil { // a full TMPDIR must not keep a node down
+		defer output.Close()
+		defer os.Remove(output.Name()) //nolint:errcheck // a small file in TMPDIR
+		cmd.Stdout, cmd.Stderr, outputPath = output, output, output.Name()
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	err = cmd.Run()
+	if ctx.Err() != nil {
+		return i18n.Errorf("the command %s of %s did not end within %s", a, node, commandTimeout)
+	}
+	if err != nil {
+		output, _ := os.ReadFile(outputPath)
+		return i18n.Errorf("the command %s of %s failed: %w: %s", a, node, err, proc.LastLines(string(output), 1))
+	}
+	return nil
+}
+
+// deletePod leaves it to the API server to check that the pod has the selector's labels and the address now. It never
+// forces a deletion, after which the old process and its replacement could use one volume at the same time.
+func (o *LocalOperator) deletePod(ctx context.Context, op Operation) error {
+	if !o.AllowPodFaults {
+		return ErrPodFaultsNotAllowed
+	}
+	args := []string{
+		"delete", "pods", "--selector=" + o.Profile.Pods.Selector,
+		"--field-selector=metadata.name=" + op.Node + ",status.podIP=" + op.IP, "--wait=false", "--output=name",
+	}
+	if op.Action == faults.Kill {
+		args = append(args, "--grace-period=1") // the shortest
+	}
+	deleted, err := o.client().Run(ctx, nil, args...)
+	if err == nil && !bytes.HasPrefix(deleted, []byte("pod/")) {
+		err = i18n.Errorf("no pod %s with the address %s matches %s any more", op.Node, op.IP, o.Profile.Pods.Selector)
+	}
+	return err
+}
