@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist test test-java test-browser cross portable race lint bench failover compare-java soak fuzz-short images clean
+.PHONY: build dist test test-java test-browser test-kubernetes cross portable race lint bench failover compare-java soak fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -28,6 +28,10 @@ test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients
 
 test-browser: ## the pages in headless Chromium, which must be on the PATH or named by CHROMIUM
 	$(GO) test -tags browser -count 1 ./test/browser
+
+test-kubernetes: ## deploy/ and --on kubernetes with real pods; needs Linux, root, micromamba and apt-get
+	@test "$$(uname)" = Linux || { echo "these tests start a kubelet, which needs Linux"; exit 1; }
+	$(GO) test -tags kubernetes -count 1 -timeout 40m -v ./test/kubernetes
 
 # vet needs only the types of dependencies, so they are compiled without optimization.
 cross: ## vet for the platforms that are compiled but not tested
