@@ -158,11 +158,8 @@ func reproduceCommand(run *results.Run) string {
 	for _, s := range run.Workload.Set {
 		args = append(args, "--set", s)
 	}
-	switch { // each shard needs its index and a common start time
-	case run.Shard != nil:
-		args = append(args, "--shard", fmt.Sprintf("%d/%d", run.Shard.Index, run.Shard.Of), "--start", "TIME")
-	case len(run.Merged) > 0:
-		args = append(args, "--shard", fmt.Sprintf("INDEX/%d", run.Merged[0].Of), "--start", "TIME")
+	if n := len(run.Generators); n > 0 {
+		args = append(args, "--generators", strconv.Itoa(n))
 	}
 	return present.Command(args)
 }

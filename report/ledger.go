@@ -21,9 +21,6 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 		s.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not been received by then may have been in flight, and do not count as lost.",
 			rec.LedgerAsOf.UTC().Format("15:04:05 UTC"))}
 	}
-	if rec.Run.Shard != nil {
-		s.Caveats = append(s.Caveats, l.Sprintf("Messages of this generator may have gone to consumers of another one: `rmqbench merge` joins all ledgers."))
-	}
 	t := doc.Table{Caption: l.Sprintf("Every message, warm-up included"), TextColumns: 1, Head: l.Headings("", "Messages", "Meaning")}
 	for _, r := range ledgerRows(l) {
 		r.violation = r.violation && !(r.metric == "foreign" && rec.Run.Profile.ClientOnly) // others may use the topics

@@ -297,10 +297,7 @@ func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 		if o := present.Operation(p, results.OpReceive); o != nil {
 			n, _ := p.Missing(o.Name, "")
 			missing := doc.Count(n)
-			switch {
-			case run.Shared():
-				n, missing = 0, doc.NoValue
-			case n == 0 && o.Count > o.Planned: // the expected count is incomplete
+			if n == 0 && o.Count > o.Planned { // the expected count is incomplete
 				missing = doc.NoValue
 			}
 			got.AddIf(n > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), missing, offeredRate(p, o),

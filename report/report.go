@@ -118,7 +118,7 @@ func newDocument(g runReport) *doc.Document {
 		rejectionsSection(l, run), catchUpSection(l, run), replySection(l, rec), deliverySection(g), endToEndSection(l, rec),
 		percentileSection(g), brokersSection(l, rec), groupsSection(l, rec), ledgerSection(l, rec),
 		nodesSection(l, rec), generatorSection(l, run),
-		shardsSection(l, run), limitsSection(l, run), environmentSection(l, run), reproduceSection(l, run), problemsSection(l, g.Problems))
+		fleetSection(l, run), limitsSection(l, run), environmentSection(l, run), reproduceSection(l, run), problemsSection(l, g.Problems))
 	if i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == lead.section }); i > 0 {
 		v.Sections = slices.Concat(v.Sections[i:i+1], v.Sections[:i], v.Sections[i+1:])
 	}

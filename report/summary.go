@@ -15,9 +15,6 @@ import (
 // not pass.
 func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence string, failed bool) {
 	all, early := run.Thresholds, run.Verdict.Status == results.Incomplete
-	if run.Shard != nil { // a shard sends only part of the load, and may receive other shards' messages
-		return nil, l.Sprintf("The thresholds apply to the whole load: `rmqbench merge` evaluates them."), false
-	}
 	if len(all) == 0 {
 		return nil, l.Sprintf("The workload sets no thresholds."), false
 	}
@@ -43,8 +40,6 @@ func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence
 		return t, l.Sprintf("The threshold failed."), true
 	case bad > 0:
 		return t, l.Sprintf("%d of %s failed.", bad, l.Plural(int64(len(all)), "threshold")), true
-	case early && len(run.Merged) > 0:
-		return t, l.Sprintf("The thresholds were not evaluated, because parts of the load are missing."), false
 	case early:
 		return t, l.Sprintf("The thresholds were not evaluated, because the run did not finish."), false
 	case run.Verdict.Status == results.Invalid:
@@ -137,8 +132,6 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was lost with the generator")}
 	case rec.Recovered:
 		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was last saved some time before the generator was killed")}
-	case rec.Run.Shard != nil:
-		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("one of several shards: `rmqbench merge` joins their ledgers")}
 	case !rec.Run.HasConsumers():
 		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("the workload has no consumer group")}
 	case sum.Sent == 0:
@@ -150,7 +143,7 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	case sum.Left > 0 && sum.Lost == 0:
 		n.Value = unknown
 		n.Note = l.Sprintf("%s had not been consumed when the run ended, ", locale.Count(sum.Left))
-		if len(rec.Run.Merged) > 0 && rec.Run.Verdict.Status == results.Incomplete { // a shard without a ledger may have received them
+		if len(rec.Run.Generators) > 0 && rec.Run.Verdict.Status == results.Incomplete { // a generator that died may have received them
 			n.Note = l.Sprintf("the outcome of %s is not known, ", locale.Count(sum.Left))
 		}
 	}

@@ -27,8 +27,6 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 		v.Style, v.Mark = results.Invalid, "✗"
 	case v.Result == results.ResultInvalid:
 		v.Mark, v.Sentence = "!", l.Sprintf("The measurement itself failed: do not rely on these results.")
-	case len(run.Merged) > 0: // the shards that are present may all have finished
-		v.Sentence = l.Sprintf("Parts of the load are missing: these results cover the rest.")
 	default:
 		v.Sentence = l.Sprintf("The run did not finish: these results cover what was measured until it stopped.")
 	}

@@ -148,7 +148,7 @@ func (b *Baseline) Names() (names []string) {
 // BaselineOf returns a baseline that identifies the workload, target and machine of a
 // run, without values.
 func BaselineOf(run *Run) *Baseline {
-	return &Baseline{
+	b := &Baseline{
 		Schema:   BaselineSchema,
 		Workload: run.Workload.identity(),
 		Target:   BaselineTarget{Profile: run.Profile.Name, Driver: run.Driver, Settings: run.targetSettings(), InForce: run.EffectiveSettings()},
@@ -156,6 +156,10 @@ func BaselineOf(run *Run) *Baseline {
 			int(math.Round(float64(run.Environment.MemoryBytes) / (1 << 30))), run.Environment.CPULimit},
 		System: map[string]string{"kernel": run.Environment.Kernel, "filesystem": run.Environment.Filesystem, "governor": run.Environment.Governor},
 	}
+	if n := run.GeneratorCount(); n > 1 {
+		b.System["generators"] = strconv.Itoa(n)
+	}
+	return b
 }
 
 // isGated reports whether a baseline keeps a metric by default, because its change says something about the target.

@@ -59,16 +59,7 @@ func normalize(run Run) Run {
 		makeFinite(&c.LoopbackPerSec, &c.AppendBytesSec, &c.SyncsPerSec, &c.RecordNanos)
 		run.Calibration = &c
 	}
-	if run.Shard != nil {
-		run.Shard = new(normalizeShard(*run.Shard))
-	}
-	run.Merged = mapSlice(run.Merged, normalizeShard)
 	return run
-}
-
-func normalizeShard(s Shard) Shard {
-	s.Start = s.Start.UTC()
-	return s
 }
 
 func normalizePhase(p Phase) Phase {
@@ -143,6 +134,7 @@ func Decode(body []byte, run *Run) error {
 			Version string `json:"version"`
 			Commit  string `json:"commit"`
 		} `json:"tool"`
+		Shard *struct{} `json:"shard"` // of earlier versions, in which each generator saved a run of its own
 	}
 	if err := json.Unmarshal(body, &head); err != nil && head.Schema == "" {
 		return i18n.Errorf("%w: %w", ErrSchema, describeJSONError(err))
@@ -162,6 +154,10 @@ func Decode(body []byte, run *Run) error {
 	}
 	*run = normalize(*run)
 	upgrade(run, version)
+	if head.Shard != nil {
+		run.Verdict.Status, run.Verdict.Result, run.Thresholds = Incomplete, ResultIncomplete, nil
+		run.Verdict.AddReasons(Msg("run.oneShard", "this is one shard of a load: other generators may have received what it counts as lost"))
+	}
 	return nil
 }
 

@@ -310,8 +310,6 @@ func (r *Run) Coverage(group, metric string) Coverage {
 			return NotChecked
 		}
 		return Checked
-	case metric == "lost" && r.Shared() && r.HasConsumers():
-		return NotKnown // the consumers of another generator may have received them
 	case count(metric) > 0:
 		return Checked
 	case !r.HasConsumers():

@@ -45,11 +45,6 @@ func (r *Record) Metrics() []Metric {
 			all = append(all, p.metrics()...)
 		}
 	}
-	if r.Run.Shared() {
-		all = slices.DeleteFunc(all, func(m Metric) bool {
-			return m.Suffix == "errorRate" && (m.Operation == OpReceive || m.Operation == OpDelivery)
-		})
-	}
 	if r.Run.RatesByDueTime {
 		all = slices.DeleteFunc(all, func(m Metric) bool { return m.Suffix == "rate" || m.Suffix == "byteRate" })
 	}
@@ -76,16 +71,12 @@ func (p *Phase) metrics() []Metric {
 }
 
 // KeptUp reports whether a run lacks the named catch-up time because it had no backlog, so that a comparison
-// should count it as 0. That is false if nothing was received, and for shards, which do not know their backlog.
+// should count it as 0. That is false if nothing was received.
 func (r *Run) KeptUp(name string) bool {
 	phase, ok := strings.CutSuffix(name, ".catchUp")
-	return ok && r.KnowsBacklog() && r.Ledger.Received > 0 && slices.ContainsFunc(r.Phases,
+	return ok && r.HasConsumers() && r.Ledger.Received > 0 && slices.ContainsFunc(r.Phases,
 		func(p Phase) bool { return p.Name == phase && p.CatchUp == nil })
 }
-
-// KnowsBacklog reports whether the run measured a backlog. That takes consumers, and a single
-// generator: the messages of a shard go to the consumers of all shards.
-func (r *Run) KnowsBacklog() bool { return r.HasConsumers() && r.Shard == nil && len(r.Merged) == 0 }
 
 // Metric returns a metric of the operation in phase p, named PHASE[.GROUP].OPERATION[@BROKER].SUFFIX.
 func (o *Operation) Metric(p *Phase, suffix string, v float64, unit string, better Direction) Metric {
@@ -286,12 +277,6 @@ func (p *Phase) Missing(op, group string) (missing, expected int64) {
 		}
 	}
 	return missing, expected
-}
-
-// Shared reports whether other generators may have received messages of this run: it is one
-// shard of a load, or was merged without all of them.
-func (r *Run) Shared() bool {
-	return r.Shard != nil || len(r.Merged) > 0 && len(r.Merged) < r.Merged[0].Of
 }
 
 // measuredPoints returns the points outside warm-ups.

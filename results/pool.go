@@ -65,9 +65,6 @@ func Pool(recs []*Record) (*Record, error) {
 		if slices.ContainsFunc(recs[:i], func(o *Record) bool { return o.Run.Same(&r.Run) }) {
 			return nil, i18n.Errorf("%w: %s is given twice", ErrNoPool, r.Source())
 		}
-		if r.Run.Shard != nil {
-			return nil, i18n.Errorf("%w: %s is one shard of a load: combine the shards with `rmqbench merge`", ErrNoPool, r.Source())
-		}
 		if err := out.pool(r); err != nil {
 			return nil, err
 		}

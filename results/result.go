@@ -28,10 +28,10 @@ func (r *Run) Result() Result {
 }
 
 // MissedThresholds returns the thresholds that failed. An invalid run can miss only thresholds on ledger counts,
-// because a lost message is not noise. A shard misses none, because merging evaluates the whole load.
+// because a lost message is not noise.
 func (r *Run) MissedThresholds() []Threshold {
 	return slices.DeleteFunc(slices.Clone(r.Thresholds), func(t Threshold) bool {
-		return t.Passed || r.Shard != nil || !r.IsConclusive(t)
+		return t.Passed || !r.IsConclusive(t)
 	})
 }
 

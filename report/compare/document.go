@@ -384,7 +384,7 @@ func (c *Comparison) runsSection() *doc.Section {
 			if c.opt.Link != nil {
 				id.Link = c.opt.Link(g.Dir)
 			}
-			lost := g.Run.Ledger.Lost > 0 && !g.Run.Shared()
+			lost := g.Run.Ledger.Lost > 0
 			if lost {
 				word = c.l.Sprintf("%s, %s lost", word, locale.Count(g.Run.Ledger.Lost))
 			}

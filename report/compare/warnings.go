@@ -87,9 +87,6 @@ func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
 	)
 	out = append(out, warnDifferentLoads(l, all)...)
 	for i, g := range all {
-		if g.Run.Shard != nil {
-			out = append(out, l.Sprintf("Run %s is one shard of a load: merge the shards with `rmqbench merge`, and compare the result.", locale.Clean(g.Run.ID)))
-		}
 		if slices.ContainsFunc(all[:i], func(o *timeline.Timeline) bool { return o.Run.Same(&g.Run) }) {
 			out = append(out, l.Sprintf("Run %s was given twice.", locale.Clean(g.Run.ID)))
 		}
@@ -227,6 +224,8 @@ func listDifferences(l locale.Language, all []*timeline.Timeline) []string {
 		warnIfDifferent(l, all, l.Sprintf("The frequency governors differ"), l.Sprintf("the CPUs did not run equally fast"),
 			func(r *results.Run) string { return r.Environment.Governor }),
 		warnIfDifferent(l, all, l.Sprintf("The versions of rmqbench differ"), l.Sprintf("the measuring code is not the same"), versionOf),
+		warnIfDifferent(l, all, l.Sprintf("The numbers of generators differ"), l.Sprintf("so do the connections to the target"),
+			func(r *results.Run) string { return fmt.Sprint(r.GeneratorCount()) }),
 		warnIfDifferent(l, all, l.Sprintf("The generators had different numbers of threads (GOMAXPROCS)"),
 			l.Sprintf("that alone may have made one slower"), func(r *results.Run) string { return fmt.Sprint(r.Generator.MaxProcs) }),
 	)
@@ -326,7 +325,7 @@ func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
 	for _, s := range c.variants {
 		sum, runs := int64(0), 0
 		for _, g := range s.runs {
-			if n := count(&g.Run.Ledger); n > 0 && !g.Run.Shared() { // else another generator may have received them
+			if n := count(&g.Run.Ledger); n > 0 {
 				sum, runs = sum+n, runs+1
 			}
 		}

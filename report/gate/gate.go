@@ -85,7 +85,6 @@ var (
 	ErrSmallBaseline    = i18n.Errorf("a baseline needs at least two runs")
 	ErrNoSamples        = i18n.Errorf("nothing was measured")
 	ErrDuplicateRun     = i18n.Errorf("a run is given twice")
-	ErrShard            = i18n.Errorf("a shard is only part of a run")
 )
 
 // New judges runs of one workload on one target. Without a baseline (nil), only the
@@ -117,9 +116,6 @@ func (g *Gate) selectRuns(recs []*results.Record) error {
 		if slices.ContainsFunc(recs[:i], func(o *results.Record) bool { return o.Run.Same(&r.Run) }) {
 			return i18n.Errorf("%w: %s", ErrDuplicateRun, r.Source())
 		}
-		if r.Run.Shard != nil {
-			return i18n.Errorf("%w: merge %s with the other shards using `rmqbench merge`, and gate the result", ErrShard, r.Source())
-		}
 		if v := r.Run.Verdict; v.Status != results.Valid {
 			if v.Status == results.Invalid {
 				g.invalid = append(g.invalid, r)
@@ -149,8 +145,6 @@ func explainSkippedRun(run *results.Run) results.Message {
 	why := i18n.Sprintf("it did not finish")
 	if run.Verdict.Status == results.Invalid {
 		why = i18n.Sprintf("it is an invalid measurement")
-	} else if len(run.Merged) > 0 {
-		why = i18n.Sprintf("parts of its load are missing")
 	}
 	if len(run.Verdict.Reasons) > 0 {
 		why = i18n.Sprintf("%s: %s", why, run.Verdict.Cause().Map(func(text string) string { return strings.TrimSuffix(text, ".") }))

@@ -114,11 +114,6 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 			h.skipped = append(h.skipped, i18n.Sprintf("%s is %s and is excluded.", r.Run.ID, results.Term(string(s))))
 			continue
 		}
-		if r.Run.Shard != nil {
-			h.skipped = append(h.skipped,
-				i18n.Sprintf("%s is one shard of a load and is excluded: `rmqbench merge` combines the shards into one run.", r.Run.ID))
-			continue
-		}
 		this := results.BaselineOf(&r.Run)
 		i := slices.IndexFunc(of, func(b *results.Baseline) bool { return len(b.Diff(this)) == 0 })
 		if i < 0 {

@@ -123,7 +123,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 			}
 		}
 		_ = r.EachPoint(func(p results.Point) error { // it fails only with err
-			for _, s := range readings(&p, r.Run.KnowsBacklog()) {
+			for _, s := range readings(&p, r.Run.HasConsumers()) {
 				write(time.Duration(p.EndMillis)*time.Millisecond, time.Duration(p.SpanMillis)*time.Millisecond, p.Phase, s)
 			}
 			return err

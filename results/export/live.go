@@ -72,10 +72,7 @@ func (m *Endpoint) Begin(run *results.Run) {
 	defer m.mu.Unlock()
 	m.last, m.rejections, m.latencies = nil, map[string]int64{}, map[string]buckets{}
 	m.events, m.outages, m.nodes = map[[3]string]time.Time{}, map[string]int64{}, nil
-	m.run = prometheus.Labels{"run": run.ID, "workload": run.Workload.Name, "profile": run.Profile.Name, "driver": run.Driver, "shard": ""}
-	if s := run.Shard; s != nil {
-		m.run["shard"] = fmt.Sprintf("%d/%d", s.Index, s.Of)
-	}
+	m.run = prometheus.Labels{"run": run.ID, "workload": run.Workload.Name, "profile": run.Profile.Name, "driver": run.Driver}
 }
 
 // Update replaces the snapshot.
@@ -104,7 +101,7 @@ func (m *Endpoint) Update(s results.Snapshot) {
 
 // The live metrics. Other programs rely on their names and labels; docs/metrics.md lists them.
 var (
-	descInfo     = desc("run_info", "Identity of the run; always 1.", "run", "workload", "profile", "driver", "shard")
+	descInfo     = desc("run_info", "Identity of the run; always 1.", "run", "workload", "profile", "driver")
 	descPhase    = desc("phase", "The current phase; always 1.", "phase")
 	descPhases   = desc("phase_index", "Number of the phase, from 1.")
 	descElapsed  = desc("elapsed_seconds", "Time since the load began.")
@@ -177,15 +174,14 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	defer m.mu.Unlock()
 	out := sink(ch)
 	if m.run != nil {
-		out.gauge(descInfo, 1, m.run["run"], m.run["workload"], m.run["profile"], m.run["driver"], m.run["shard"])
+		out.gauge(descInfo, 1, m.run["run"], m.run["workload"], m.run["profile"], m.run["driver"])
 	}
 	if m.last == nil {
 		return
 	}
 	out.progress(m.last)
 	out.messages(m.last)
-	// A shard does not know its backlog: its messages go to the consumers of all shards.
-	intervalGauges(&m.last.Point, m.last.HasConsumers() && m.run["shard"] == "", out.gauge)
+	intervalGauges(&m.last.Point, m.last.HasConsumers(), out.gauge)
 	for key, n := range m.rejections {
 		code, kind, _ := strings.Cut(key, " ")
 		out.counter(descRejected, n, code, kind)

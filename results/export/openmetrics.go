@@ -196,7 +196,7 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 	}
 	for i, name := range runNames(recs) {
 		run := &recs[i].Run
-		knowsBacklog := run.KnowsBacklog()
+		knowsBacklog := run.HasConsumers()
 		_ = recs[i].EachPoint(func(p results.Point) error { // the callback never fails
 			at := run.Started.Add(time.Duration(p.EndMillis) * time.Millisecond)
 			intervalGauges(&p, knowsBacklog, func(d *description, v float64, values ...string) {

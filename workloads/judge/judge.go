@@ -1,6 +1,5 @@
 // Package judge evaluates a run against the thresholds of its workload. It is a pure function of the plan, the
-// run's summary and its histograms, so the result is the same at the end of a run, after merging shards, and in
-// a capacity search.
+// run's summary and its histograms, so the result is the same at the end of a run and in a capacity search.
 //
 // Per-window thresholds are evaluated by package load during the run, because windows are not stored.
 package judge
@@ -122,7 +121,7 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 // countNeverReceived returns how many messages have no latency because no consumer received them, except for those that
 // a rewind skipped.
 func (c *Case) countNeverReceived(t workloads.Threshold, group string) (n int64) {
-	if c.Run.Shared() || t.Broker != "" { // another shard may have received them, and their broker is not known
+	if t.Broker != "" { // their broker is not known
 		return 0
 	}
 	for i := range c.Run.Phases {
@@ -172,19 +171,14 @@ func GroupName(plan *workloads.Plan, op, group string) string {
 //
 //   - a ledger count that had nothing to check (see results.Coverage);
 //   - lost or notReplayed, if it would fail once the unreached messages were added, or if it is unknown which
-//     messages a group should receive;
-//   - a backlog metric in a sharded run, because no shard knows what the others received;
-//   - the share not received, until all shards are merged.
+//     messages a group should receive.
 func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) results.Threshold {
 	unknown := Unknown(out.Expression)
-	l, shared := &c.Run.Ledger, c.Run.Shard != nil || len(c.Run.Merged) > 0
+	l := &c.Run.Ledger
 	switch {
 	case c.Run.NeedsAdmin(t.Metric):
 		return results.Threshold{Expression: out.Expression, Open: true}.
 			WithActual(results.Msg("actual.needsAdmin", "not measured (needs admin rights)"))
-	case shared && (t.Metric == "catchUp" || t.Metric == "drainRate"),
-		c.Run.Shared() && t.Metric == "errorRate" && (t.Op == results.OpReceive || t.Op == results.OpDelivery):
-		return unknown
 	case t.Op != "" || !out.Passed && !slices.Contains(results.ConsistencyChecks, t.Metric): // those have no value unless checked
 		return out
 	case t.Fault == "" && t.Phase == "" && c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
