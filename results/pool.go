@@ -1,7 +1,6 @@
 package results
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -113,11 +112,9 @@ func (r *Record) pool(other *Record) error {
 				return i18n.Errorf("%w: the histograms of %s are missing or damaged, in phase %s", ErrNoPool, other.Source(), p.Name)
 			}
 		}
-		sum := r.Run.SumOf(p)
-		start, end := sum.StartMillis, sum.EndMillis+p.EndMillis-p.StartMillis
-		p.CatchUp = nil // catch-up times cannot be combined
-		sum.Add(p)
-		sum.StartMillis, sum.EndMillis = start, end
+		sum := r.Run.sumOf(p) // without a catch-up time, because those cannot be combined
+		sum.EndMillis += p.EndMillis - p.StartMillis
+		sum.addCounts(p)
 	}
 	for _, n := range other.Run.Nodes {
 		i := slices.IndexFunc(r.Run.Nodes, func(o Node) bool { return o.Name == n.Name })
@@ -138,8 +135,8 @@ func (r *Record) pool(other *Record) error {
 	return nil
 }
 
-// SumOf returns the phase that sums up those with the name of p. It begins as an empty one.
-func (r *Run) SumOf(p Phase) *Phase {
+// sumOf returns the phase that sums up those with the name of p. It begins as an empty one.
+func (r *Run) sumOf(p Phase) *Phase {
 	if i := slices.IndexFunc(r.Phases, func(q Phase) bool { return q.Name == p.Name }); i >= 0 {
 		return &r.Phases[i]
 	}
@@ -148,13 +145,8 @@ func (r *Run) SumOf(p Phase) *Phase {
 	return &r.Phases[len(r.Phases)-1]
 }
 
-// Add adds the counts of a phase that ran concurrently, in another shard. The length is that of the longer one:
-// clock skew must not stretch it, or rates would be too low. Call Finish afterwards.
-func (sum *Phase) Add(p Phase) {
-	length := max(sum.EndMillis-sum.StartMillis, p.EndMillis-p.StartMillis)
-	sum.StartMillis = min(sum.StartMillis, p.StartMillis)
-	sum.EndMillis = sum.StartMillis + length
-	sum.CatchUp = addCatchUp(sum.CatchUp, p.CatchUp)
+// addCounts adds the counts of the same phase of another run. Call Finish afterwards.
+func (sum *Phase) addCounts(p Phase) {
 	for o := range p.allOperations {
 		s := sum.operation(o.Name, o.Group, o.Broker)
 		s.Planned, s.Count, s.Bytes = s.Planned+o.Planned, s.Count+o.Count, s.Bytes+o.Bytes
@@ -187,19 +179,4 @@ func (a Latency) Plus(b Latency) Latency {
 		Count: n, Failed: a.Failed + b.Failed, Min: min(a.Min, b.Min), Max: max(a.Max, b.Max),
 		Mean: (a.Mean*float64(a.Count) + b.Mean*float64(b.Count)) / float64(max(1, n)),
 	}
-}
-
-// addCatchUp merges the times to catch up: the merged run has caught up when the last
-// shard has.
-func addCatchUp(a, b *CatchUp) *CatchUp {
-	if a == nil || b == nil {
-		return cmp.Or(a, b)
-	}
-	sum := &CatchUp{Backlog: a.Backlog + b.Backlog, Millis: max(a.Millis, b.Millis), Received: a.Received + b.Received, Rate: a.Rate + b.Rate}
-	if a.Millis < 0 || b.Millis < 0 {
-		sum.Millis = -1
-	} else if sum.Millis > 0 {
-		sum.Rate = PerSecond(sum.Received, millis(sum.Millis))
-	}
-	return sum
 }

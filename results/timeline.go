@@ -129,8 +129,8 @@ func JoinPoints(part []Point) Point {
 	return sum
 }
 
-// Add combines what is combined alike over time and over shards: it adds the operations, also those of brokers, and
-// the rejections, and takes the greater lags and lateness. Percentiles and means are lost.
+// Add adds the operations of another interval, also those of brokers, and its rejections, and takes the greater lags
+// and lateness. Percentiles and means are lost.
 func (p *Point) Add(other *Point) {
 	p.Lag, p.Behind, p.LateMicros = MaxByKey(p.Lag, other.Lag), MaxByKey(p.Behind, other.Behind), max(p.LateMicros, other.LateMicros)
 	for key, n := range other.Rejections {

@@ -33,9 +33,6 @@ const (
 // MaxGenerators is the largest size of a Fleet.
 const MaxGenerators = 1000
 
-// exitTimeout is how long a generator may take to stop once its coordinator is gone.
-const exitTimeout = 3 * time.Second
-
 // Fleet is a set of generator processes that share the load of runs, one run at a time. The process that holds it is
 // their coordinator. Jobs can be prepared for a new Fleet, and run once StartLocal or Await has succeeded.
 //

@@ -284,7 +284,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	if r.Options.Verbose {
 		showErrors = r.observer.Note
 	}
-	measured, err := load.Run(ctx, load.Config{
+	measured, err := r.generate(ctx, cluster, load.Config{
 		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: firstBrokerSettings(r.result.Nodes),
 		RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
 		Proxied: r.Profile.UsesProxy(), DiscardsCommits: r.discardsCommits,

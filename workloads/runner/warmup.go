@@ -54,7 +54,7 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 			RunID: fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1), Isolate: true,
 			Namespace: r.Profile.Namespace, Proxied: r.Profile.UsesProxy(),
 		}
-		warm, err := loadUntilJITIdle(ctx, cfg, cluster)
+		warm, err := r.loadUntilJITIdle(ctx, cfg, cluster)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -75,7 +75,7 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 }
 
 // loadUntilJITIdle runs a load until the compilers are idle. idle is false if the load ends first.
-func loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Cluster) (idle bool, err error) {
+func (r *run) loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Cluster) (idle bool, err error) {
 	warming, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	spent := func() time.Duration { return compileTime(cluster.Nodes()) }
@@ -89,7 +89,7 @@ func loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Clu
 	}
 	var loaded sync.Once // the compilers are also idle before the load
 	cfg.Progress = func(results.Snapshot) { loaded.Do(func() { go watch() }) }
-	_, err = load.Run(warming, cfg)
+	_, err = r.generate(warming, cluster, cfg)
 	return errors.Is(context.Cause(warming), errWarm), err
 }
 
