@@ -19,7 +19,7 @@ import (
 )
 
 // eventful is a run with everything that a workload can do: groups, requests,
-// delayed messages, a backlog, events, refusals, a closed loop, three shards and
+// delayed messages, a backlog, events, refusals, a closed loop, three generators and
 // a machine whose limits are known.
 func eventful() reporttest.Spec {
 	m := reporttest.Healthy()
@@ -113,7 +113,11 @@ func withMachine(r *results.Run) {
 	r.Generator.GCMaxPauseMillis, r.Generator.GCCycles, r.Generator.MachineCPU = 0.31, 27, 0.734
 	r.Generator.StealShare, r.Generator.PeakBytes = 0.0021, 96<<20
 	for i, host := range []string{"load-0", "load-1", "load-2"} {
-		r.Merged = append(r.Merged, results.Shard{Index: i, Of: 3, Run: "sale", Start: reporttest.Epoch, Host: host, ClockAheadUs: int64(120*i - 90), ClockUncertain: 40})
+		g := results.GeneratorShare{Index: i, Host: host, ClockOffsetMicros: int64(120*i - 90), ClockUncertaintyMicros: 40}
+		if i < 2 { // the last one has died
+			g.ClockDriftMicros, g.Usage = new(int64(7-12*i)), new(r.Generator)
+		}
+		r.Generators = append(r.Generators, g)
 	}
 }
 

@@ -49,10 +49,15 @@ func normalize(run Run) Run {
 	run.Faults = mapSlice(run.Faults, func(f Fault) Fault { f.Gap = nonNilMap(f.Gap); return f })
 	run.Nodes = mapSlice(run.Nodes, func(n Node) Node { n.CPUSeconds = finite(n.CPUSeconds); return n })
 	run.Environment.CPULimit = finite(run.Environment.CPULimit)
-	g := &run.Generator
-	makeFinite(&g.CPUSeconds, &g.GCPauseMillis, &g.GCMaxPauseMillis, &g.MachineCPU, &g.StealShare, &g.Lateness.Mean)
+	run.Generator = normalizeGenerator(run.Generator)
 	run.Events, run.Rejections = nonNilSlice(run.Events), nonNilSlice(run.Rejections)
 	run.Ledger.Groups, run.Ledger.NotChecked = nonNilSlice(run.Ledger.Groups), run.uncheckedCounts()
+	run.Generators = mapSlice(run.Generators, func(g GeneratorShare) GeneratorShare {
+		if g.Usage != nil {
+			g.Usage = new(normalizeGenerator(*g.Usage))
+		}
+		return g
+	})
 	if run.Calibration != nil {
 		c := *run.Calibration
 		c.Measured = c.Measured.UTC()
@@ -60,6 +65,11 @@ func normalize(run Run) Run {
 		run.Calibration = &c
 	}
 	return run
+}
+
+func normalizeGenerator(g Generator) Generator {
+	makeFinite(&g.CPUSeconds, &g.GCPauseMillis, &g.GCMaxPauseMillis, &g.MachineCPU, &g.StealShare, &g.Lateness.Mean)
+	return g
 }
 
 func normalizePhase(p Phase) Phase {

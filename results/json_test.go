@@ -34,7 +34,7 @@ func TestDecodeOlderRun(t *testing.T) {
 	if run.Events == nil || run.Rejections == nil || run.Ledger.Groups == nil {
 		t.Error("a list that the old run does not have is nil, not empty")
 	}
-	if run.Calibration != nil || run.Shard != nil || run.Merged != nil || op.Group != "" || run.Phases[0].CatchUp != nil {
+	if run.Calibration != nil || run.Generators != nil || op.Group != "" || run.Phases[0].CatchUp != nil {
 		t.Errorf("something was made up: %+v", run)
 	}
 	again, err := Encode(&run)
@@ -224,5 +224,17 @@ func TestIgnoredSettingsOfV1(t *testing.T) {
 	want := []IgnoredSetting{{Key: "a", Requested: "much", Effective: "64"}, {Key: "b", Requested: "x", Unknown: true}}
 	if p := run.Profile; !slices.Equal(p.Ignored, want) || !maps.Equal(p.Settings, map[string]string{"a": "64", "c": "1"}) {
 		t.Errorf("%+v", p)
+	}
+}
+
+// Earlier versions saved a run for each shard, and one that merged them.
+func TestDecodeOlderShards(t *testing.T) {
+	t.Parallel()
+	const valid = `{"schema": "` + Schema + `", "finished": "2026-01-02T03:04:05Z", "verdict": {"status": "valid"}, `
+	for rest, want := range map[string]Result{`"shard": {"index": 1, "of": 2}}`: ResultIncomplete, `"merged": [{"of": 1}]}`: ResultPass} {
+		var run Run
+		if err := Decode([]byte(valid+rest), &run); err != nil || run.Result() != want {
+			t.Errorf("%s: %s, want %s; %v", rest, run.Result(), want, err)
+		}
 	}
 }

@@ -55,15 +55,6 @@ func TestMetrics(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	one := Shard{Of: 2} // the other may have received what this one lacks
-	for _, part := range []Run{{Shard: &one}, {Merged: []Shard{one}}} {
-		rec.Run.Shard, rec.Run.Merged = part.Shard, part.Merged
-		for _, m := range rec.Metrics() {
-			if m.Name == "lost" || m.Suffix == "errorRate" && m.Operation != OpSend {
-				t.Errorf("one of several generators tells %s", m.Name)
-			}
-		}
-	}
 }
 
 // A run that could not detect a loss has no metric "lost".

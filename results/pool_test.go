@@ -88,11 +88,9 @@ func TestPool(t *testing.T) {
 	plain.Run.Profile.Settings, edited.Run.Profile.Settings = map[string]string{"flushDiskType": "ASYNC_FLUSH"}, map[string]string{"flushDiskType": "SYNC_FLUSH"}
 	other.Run.Workload.SHA256 = "another"
 	flushed.Run.Workload.Set = []string{"broker.flushDiskType=SYNC_FLUSH"}
-	shard := recorded("7", 1, 1)
-	shard.Run.Shard = &Shard{Of: 2}
 	moved := recorded("8", 1, 1)
 	moved.Run.Environment.CPU = "another"
-	for _, recs := range [][]*Record{nil, {fast, shard}, {fast, moved}, {fast, fast}, {fast, other}, {fast, flushed}, {plain, edited}} {
+	for _, recs := range [][]*Record{nil, {fast, moved}, {fast, fast}, {fast, other}, {fast, flushed}, {plain, edited}} {
 		if _, err := Pool(recs); !errors.Is(err, ErrNoPool) {
 			t.Errorf("%d runs: %v", len(recs), err)
 		}

@@ -64,7 +64,7 @@ func TestChineseOutput(t *testing.T) {
 	for _, line := range []string{
 		"", "list", "version", "help run", "rnu", "help rnu", "completion foo", "completion bash x", "list x", "run", "init",
 		"run --rate abc", "run --size 1kb", "run --ui :1", "run --rat 1", "run -x", "run ---x", "run --repeat x", "run --repeat 0 smoke", "run --set", "report --json --markdown x",
-		"run flashsal", "run smoke --profile go-singel", "run smoke --driver x", "run smoke --shard 5/2", "run smoke --set replicas=0",
+		"run flashsal", "run smoke --profile go-singel", "run smoke --driver x", "run smoke --generators 0", "run smoke --set replicas=0",
 		"run smoke --set broker.flushDiskTyp=1", "run smoke --set phases.x.duration=1s", "run pop --driver client-go",
 		"run smoke --driver grpc", "run failover --profile go-single --dry-run", "run smoke --namesrv x", "run smoke --set tlsCA=x",
 		"run flashsale --dry-run", "run smoke --driver wire,client-go --dry-run", "capacity smoke --dry-run",

@@ -88,11 +88,11 @@ func TestCommands(t *testing.T) {
 		{[]string{"run", "smoke.yaml", "--profile", "go-single", "--set", "namesrv=10.0.0.1:9876"}, 2, "", "namesrv applies only to external targets (--profile external), not to profile go-single"},
 		{[]string{"run", "smoke.yaml", "--repeat", "x"}, 2, "", "--repeat x: want a whole number; `rmqbench run --help`"},
 		{[]string{"run", "smoke.yaml", "--data", "main.go"}, 2, "", "--data main.go is a file"},
-		{[]string{"run", "smoke.yaml", "--shard", "0/3/4"}, 2, "", "INDEX/COUNT"},
+		{[]string{"run", "smoke.yaml", "--on", "docker"}, 2, "", "local or kubernetes"},
 		{[]string{"run", "smoke.yaml", "--repeat", "0"}, 2, "", "--repeat wants"},
 		{[]string{"run", "smoke.yaml", "--resume"}, 2, "", "--repeat N and the --out"},
 		{[]string{"run", "smoke.yaml", "--driver", "x"}, 2, "", "want one of client-go, client-grpc, grpc, wire"},
-		{[]string{"run", "smoke.yaml", "--shard", "4/4"}, 2, "", "from 0 to 3"},
+		{[]string{"run", "smoke.yaml", "--generators", "0"}, 2, "", "from 1 to 1000"},
 		{[]string{"run", "smoke.yaml", "--start", "2999-01-01T00:00:00Z"}, 2, "", "24 hours"},
 		{[]string{"run", "smoke.yaml", "--metrics", "nowhere:x"}, 2, "", "--metrics nowhere:x"},
 		{[]string{"run", "smoke.yaml", "--dry-run", "--metrics", "foo"}, 2, "", "--metrics foo: want HOST:PORT"},
@@ -108,7 +108,7 @@ func TestCommands(t *testing.T) {
 		{[]string{"run", "smoke.yaml", "--start", "+90s", "--repeat", "2"}, 2, "", "--start is for one run"},
 		{[]string{"validate", "smoke.yaml", "--profile", "external", "--driver", "wire"}, 0, "fulfilment", ""},
 		{[]string{"validate", "smoke.yaml", "--driver", "x"}, 2, "", "no driver"},
-		{[]string{"merge"}, 2, "", "the RUNs of all shards"},
+		{[]string{"generator"}, 2, "", "JOB_COMPLETION_INDEX is not set"},
 		{[]string{"merge", "/nonexistent"}, 2, "", "/nonexistent"},
 		{[]string{"__complete", "run", "fl"}, 0, "flashsale.yaml\t", "Completion ended"},
 		{[]string{"__complete", "run", "smoke.yaml", "--driver", ""}, 0, "client-go\nclient-grpc\ngrpc\nwire\n", "Completion ended"},
@@ -195,10 +195,6 @@ func TestVerdictError(t *testing.T) {
 		if code != tt.code {
 			t.Errorf("%s with %d missed thresholds: exit code %d, want %d", tt.status, len(tt.missed), code, tt.code)
 		}
-	}
-	share := &results.Run{Verdict: results.Verdict{Status: results.Valid}, Thresholds: missed, Shard: &results.Shard{Of: 4}}
-	if err := verdictError(share); err != nil {
-		t.Errorf("a shard is held to what only the whole can meet: %v", err)
 	}
 }
 

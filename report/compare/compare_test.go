@@ -251,7 +251,7 @@ func TestCompareWarnings(t *testing.T) {
 		{"files", "The workloads differ (aaaaaaaaaaaa / bbbbbbbbbbbb)", true, func(r *results.Run) { r.Workload.FilesSHA256 = strings.Repeat("b", 64) }},
 		{"files of an older run", "one run of each", false, func(r *results.Run) { r.Workload.FilesSHA256 = "" }},
 		{"faults", "The workloads differ (none / partition)", true, func(r *results.Run) { r.Workload.LeftOut = []string{"partition"} }},
-		{"shard", "is one shard of a load", true, func(r *results.Run) { r.Shard = &results.Shard{Of: 2} }},
+		{"generators", "The numbers of generators differ (1 / 2)", false, func(r *results.Run) { r.Generators = make([]results.GeneratorShare, 2) }},
 		{"seed", "The seeds differ (42 / 7)", true, func(r *results.Run) { r.Workload.Seed = 7 }},
 		{"machine", "The machines differ", true, func(r *results.Run) { r.Environment.Cores = 64 }},
 		{"limit of a container", "1.5 of 2 cores", true, func(r *results.Run) { r.Environment.CPULimit = 1.5 }},

@@ -130,7 +130,6 @@ func TestGateDecides(t *testing.T) {
 		{"messages that an invalid run did not reach", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), both(miss(0, 1), open))), nil, Options{Spare: 1}, Passed, nil, "lost == 0"},
 		{"an invalid run, slow as it may be", seriesOfRuns(t, 1, 1, both(status(results.Invalid, 1), miss(1, 1))), nil, Options{}, NotJudged, nil, "an invalid measurement"},
 		{"a run given twice", slices.Concat(seriesOfRuns(t, 6, 1, nil), seriesOfRuns(t, 1, 1, nil)), base, Options{}, 0, ErrDuplicateRun, "given twice"},
-		{"shards of one load", seriesOfRuns(t, 6, 1, func(i int, r *results.Run) { r.Shard = &results.Shard{Index: i, Of: 6} }), base, Options{}, 0, ErrShard, "`rmqbench merge`"},
 		{"runs of one name", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.ID = "merged" }), base, Options{}, Passed, nil, "No regression was found."},
 		{"an incomplete run", seriesOfRuns(t, 6, 9, status(results.Incomplete, 1)), base, Options{}, NotJudged, nil, "did not finish"},
 		{"a node that did not start", seriesOfRuns(t, 1, 1, func(_ int, r *results.Run) {

@@ -31,15 +31,14 @@ func TestHistory(t *testing.T) {
 	other := seriesOfRuns(t, 2, 1, func(_ int, r *results.Run) { r.Driver = "wire" })
 	other[1].Run.Phases[2].Operations[0].Latency.P99 = nil
 	broken := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Verdict.Status = "broken", results.Invalid })
-	shard := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Shard = "part", &results.Shard{Of: 2} })
 	slices.Reverse(recs) // directories need not be in chronological order
-	h, err := NewHistory(slices.Concat(other, recs, broken, shard, recs[17:]), HistoryOptions{Unreadable: []results.Message{{Text: "Left out: x."}}})
+	h, err := NewHistory(slices.Concat(other, recs, broken, recs[17:]), HistoryOptions{Unreadable: []results.Message{{Text: "Left out: x."}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := h.Text(tty.Options{Width: 160})
 	for _, want := range []string{
-		"Since 2025-11-12 00:00 (abcdef01)", "broken is invalid and is excluded.", "part is one shard", "Left out: x.", "in 2 series", "+40",
+		"Since 2025-11-12 00:00 (abcdef01)", "broken is invalid and is excluded.", "Left out: x.", "in 2 series", "+40",
 		"2 runs cannot show a change", "flashsale against go-single with wire",
 	} {
 		if !strings.Contains(text, want) {

@@ -186,20 +186,6 @@ func TestTimeline(t *testing.T) {
 	}
 }
 
-// Shards do not know their backlog, so none is exported.
-func TestTimelineOfShards(t *testing.T) {
-	t.Parallel()
-	shard, merged := open(t, "before-identity"), open(t, "before-identity")
-	shard.Run.Shard, merged.Run.Merged = &results.Shard{Of: 2}, []results.Shard{{Of: 2}, {Of: 2, Index: 1}}
-	var table, text bytes.Buffer
-	if err := errors.Join(TimelineCSV(&table, []*results.Record{shard, merged}), TimelineOpenMetrics(&text, []*results.Record{shard, merged})); err != nil {
-		t.Fatal(err)
-	}
-	if strings.Contains(table.String(), ",backlog,") || strings.Contains(text.String(), "rmqbench_backlog") {
-		t.Error("there is a backlog that nobody knows")
-	}
-}
-
 // TestPythonReads has the parser that OpenMetrics calls its reference, and pandas,
 // read what we write, where they are installed.
 func TestPythonReads(t *testing.T) {

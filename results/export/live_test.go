@@ -39,7 +39,7 @@ func TestMetrics(t *testing.T) {
 	if text := scrape(t, m); strings.Contains(text, "rmqbench_") {
 		t.Errorf("before any run: %s", text)
 	}
-	m.Begin(&results.Run{ID: "r1", Driver: "wire", Workload: results.Workload{Name: "w"}, Profile: results.Profile{Name: "p"}, Shard: &results.Shard{Index: 1, Of: 4}})
+	m.Begin(&results.Run{ID: "r1", Driver: "wire", Workload: results.Workload{Name: "w"}, Profile: results.Profile{Name: "p"}})
 	s := results.Snapshot{Phase: "rush", PhaseIndex: 2, Elapsed: 3 * time.Second, Duration: time.Minute, Outcomes: map[string]int64{"timeout": 6},
 		Ledger: results.Ledger{Sent: 100, Acked: 90, Received: 80, Lost: 10, Duplicated: 1},
 		Point: results.Point{SpanMillis: 500, LateMicros: 250, Backlog: 12, Lag: map[string]int64{"g": 7, "unknown": -1},
@@ -54,7 +54,7 @@ func TestMetrics(t *testing.T) {
 	m.Update(s)
 	text := scrape(t, m)
 	for _, want := range []string{
-		`rmqbench_run_info{driver="wire",profile="p",run="r1",shard="1/4",workload="w"} 1`,
+		`rmqbench_run_info{driver="wire",profile="p",run="r1",workload="w"} 1`,
 		`rmqbench_phase{phase="rush"} 1`, "rmqbench_phase_index 3", "rmqbench_elapsed_seconds 3", "rmqbench_duration_seconds 60",
 		"rmqbench_messages_sent_total 100", "rmqbench_messages_acked_total 90", "rmqbench_messages_received_total 80", "rmqbench_messages_outstanding 10",
 		`rmqbench_messages_unknown_total{outcome="timeout"} 6`, `rmqbench_messages_wrong_total{kind="duplicated"} 1`,
@@ -71,7 +71,7 @@ func TestMetrics(t *testing.T) {
 			t.Errorf("no %s", want)
 		}
 	}
-	for _, forbidden := range []string{`quantile="0.999"`, "0.077777", `group="unknown"`, `operation="receive",quantile="0.99"`, "rmqbench_backlog"} {
+	for _, forbidden := range []string{`quantile="0.999"`, "0.077777", `group="unknown"`, `operation="receive",quantile="0.99"`} {
 		if strings.Contains(text, forbidden) {
 			t.Errorf("%s is there, and is not known", forbidden)
 		}
@@ -80,12 +80,12 @@ func TestMetrics(t *testing.T) {
 		t.Log(text)
 	}
 	m.Begin(&results.Run{ID: "r2"})
-	if text := scrape(t, m); !strings.Contains(text, `run="r2",shard=""`) || strings.Contains(text, "refused") {
+	if text := scrape(t, m); !strings.Contains(text, `run="r2"`) || strings.Contains(text, "refused") {
 		t.Errorf("a new run begins with what the last one had: %s", text)
 	}
 	m.Update(s)
 	if text := scrape(t, m); !strings.Contains(text, "rmqbench_backlog_messages 12\n") {
-		t.Errorf("a run of one generator has no backlog: %s", text)
+		t.Errorf("the run has no backlog: %s", text)
 	}
 	if err := m.Close(); err != nil {
 		t.Error(err)

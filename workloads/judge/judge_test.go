@@ -78,13 +78,11 @@ func TestNeverReceived(t *testing.T) {
 	for _, tt := range []struct {
 		op         string
 		lost, left int64
-		shard      *results.Shard
 		want       int64
 	}{
-		{"receive", 10, 10, nil, 15}, {"delivery", 10, 10, nil, 5}, {"receive", 2, 1, nil, 3}, {"receive", 0, 0, nil, 0},
-		{"receive", 10, 10, &results.Shard{Of: 2}, 0},
+		{"receive", 10, 10, 15}, {"delivery", 10, 10, 5}, {"receive", 2, 1, 3}, {"receive", 0, 0, 0},
 	} {
-		run := &results.Run{Phases: phases, Shard: tt.shard, Ledger: results.Ledger{Lost: tt.lost, Left: tt.left}}
+		run := &results.Run{Phases: phases, Ledger: results.Ledger{Lost: tt.lost, Left: tt.left}}
 		c := Case{Plan: &workloads.Plan{}, Run: run, Samples: none}
 		if s := c.Sum(workloads.Threshold{Op: tt.op, Metric: "p99"}); s.Failed != tt.want {
 			t.Errorf("%+v: %d", tt, s.Failed)
@@ -165,34 +163,5 @@ func TestUnreached(t *testing.T) {
 	}
 	if got := c.Threshold(workloads.Threshold{Metric: "lost", Cmp: "=="}); got.Actual != "1" || got.Open {
 		t.Errorf("one that failed: %+v", got)
-	}
-}
-
-// TestSharedBacklog: none of several generators knows when the consumers of all had caught up.
-func TestSharedBacklog(t *testing.T) {
-	t.Parallel()
-	phases := []results.Phase{{Name: "drain"}}
-	for name, run := range map[string]*results.Run{
-		"the only one": {Phases: phases, Ledger: results.Ledger{Received: 1}},
-		"one of them":  {Phases: phases, Shard: &results.Shard{Of: 2}},
-		"all of them":  {Phases: phases, Merged: make([]results.Shard, 2)},
-	} {
-		c := Case{Run: run}
-		got := c.Threshold(workloads.Threshold{Phase: "drain", Metric: "catchUp", Unit: "us", Cmp: "<="})
-		if want := name == "the only one"; got.Passed != want || got.Open == want {
-			t.Errorf("%s: %+v", name, got)
-		}
-	}
-}
-
-// TestSharedLoss: without all generators, nobody knows how much was not received.
-func TestSharedLoss(t *testing.T) {
-	t.Parallel()
-	phases := []results.Phase{{Name: "rush", Operations: []results.Operation{{Name: "receive", Planned: 10, Count: 5}}}}
-	for of, open := range map[int]bool{1: false, 2: true} {
-		c := Case{Plan: &workloads.Plan{}, Run: &results.Run{Phases: phases, Merged: []results.Shard{{Of: of}}}}
-		if got := c.Threshold(workloads.Threshold{Phase: "rush", Op: "receive", Metric: "errorRate", Cmp: "<="}); got.Passed || got.Open != open {
-			t.Errorf("one of %d: %+v", of, got)
-		}
 	}
 }
