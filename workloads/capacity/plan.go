@@ -92,7 +92,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 		s.notef("No time is left to measure the drain rate: raise --max-time, and continue with --resume.")
 		return nil
 	}
-	if err := runner.CheckSameMachine(s.dir, c.Environment); err != nil {
+	if err := s.config.Run.CheckSameMachine(s.dir, c.Environment); err != nil {
 		s.notef("The drain rate is not measured: %v", err)
 		return nil
 	}

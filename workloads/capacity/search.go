@@ -122,7 +122,7 @@ func (s *Search) resume(saved *results.Capacity) error {
 	if _, at := Next(s.options, s.stepResults()); at.End != "" { // a finished search can get a new plan on any machine
 		return nil
 	}
-	return runner.CheckSameMachine(s.dir, saved.Environment)
+	return s.config.Run.CheckSameMachine(s.dir, saved.Environment)
 }
 
 func (s *Search) stepResults() []Result {

@@ -71,11 +71,11 @@ func driversFor(protocol profiles.Protocol) i18n.Message {
 }
 
 // chooseDriver resolves AutoDriver. It asks the first endpoint of an external target that responds. A dry run
-// connects to nothing, and goes by the default port of gRPC proxies.
+// and a job for a Remote connect to nothing, and go by the default port of gRPC proxies.
 func (j *Job) chooseDriver() string {
 	onlyGRPC := j.Profile.ServesOnlyGRPC()
 	for _, address := range j.Profile.Endpoints {
-		if j.Options.DryRun {
+		if j.Options.DryRun || j.Options.Remote != nil {
 			onlyGRPC = strings.HasSuffix(address, ":8081")
 		} else if service, _, err := new(wire.Access).Identify(j.Options.Abort, address, false); err == nil {
 			onlyGRPC = service == wire.ServiceGRPC

@@ -67,6 +67,8 @@ type Options struct {
 
 	// Fleet, if set, generates the load in place of this process.
 	Fleet *Fleet
+	// Remote, if set, makes the runs with a Fleet of its own. The target must be external.
+	Remote *Remote
 
 	AllowPodFaults bool   // faults may delete the pods that the profile selects
 	KubeContext    string // the kubeconfig's context for those pods; default the current one
@@ -114,6 +116,8 @@ type Job struct {
 	overrides   overrides
 	access      wire.Access // for the load
 	adminAccess wire.Access // for all other requests
+
+	guessedDriver bool // the Remote resolves AutoDriver again, because only it can connect to the target
 }
 
 // Prepare loads the workload and the profile, and checks that they and the driver fit together.
@@ -121,6 +125,9 @@ type Job struct {
 func Prepare(o Options) (*Job, error) {
 	o.Profile, o.Driver = cmp.Or(o.Profile, profiles.DefaultName), cmp.Or(o.Driver, AutoDriver)
 	o.Abort, o.Claims = cmp.Or(o.Abort, context.Background()), cmp.Or(o.Claims, new(Claims))
+	if o.Remote != nil {
+		o.Fleet = o.Remote.fleet
+	}
 	if err := checkDriver(o.Driver); err != nil {
 		return nil, err
 	}
@@ -136,7 +143,7 @@ func Prepare(o Options) (*Job, error) {
 		return nil, UsageError(err)
 	}
 	if o.Driver == AutoDriver {
-		j.Options.Driver = j.chooseDriver()
+		j.Options.Driver, j.guessedDriver = j.chooseDriver(), o.Remote != nil
 	}
 	if j.Profile.Access.CA != "" && j.Options.Driver == clientgo.Name {
 		return nil, usagef("tlsCA: the driver client-go does not verify certificates; omit tlsCA, or use --driver wire")
@@ -151,6 +158,9 @@ func Prepare(o Options) (*Job, error) {
 	}
 	if j.adminAccess, err = adminAccess(j.Profile); err != nil {
 		return nil, UsageError(err)
+	}
+	if err := o.Remote.admit(j.Profile); err != nil {
+		return nil, err
 	}
 	if j.Warnings, err = checkCompatible(plan, j.Profile, j.Options.Driver); err != nil {
 		return nil, err

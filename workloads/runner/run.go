@@ -48,6 +48,7 @@ type run struct {
 	shared   *sharedTarget // keeps the target up for other workloads; nil if the run owns its target
 
 	dir             string
+	id              string       // if a Remote has chosen it
 	suffix          string       // random; distinguishes runs that start in the same second
 	result          *results.Run // what is known so far
 	writer          *results.Writer
@@ -83,19 +84,28 @@ func (r *run) execute(ctx context.Context) (*results.Record, error) {
 	if err := r.createRecord(); err != nil {
 		return nil, UsageError(err)
 	}
-	logFile, err := os.Create(filepath.Join(r.dir, results.LogFile))
-	if err != nil {
-		return nil, usagef("creating the log of the run: %w", errors.Join(err, r.writer.Close()))
+	measure := r.measure
+	if r.Options.Remote != nil {
+		measure = r.measureRemotely
 	}
-	defer logFile.Close()
-	r.log = slog.New(slog.NewTextHandler(logFile, nil))
-	problem := r.measure(ctx)
+	problem := r.withLog(ctx, measure)
 	_ = r.owner.Close() // its directory is gone
 	if problem != nil {
 		r.result.Verdict.Status = results.Incomplete // as the exit code says
 		r.result.Verdict.AddReasons(results.MessageOf(problem))
 	}
 	return r.finish(problem)
+}
+
+// withLog calls measure while r.log is open.
+func (r *run) withLog(ctx context.Context, measure func(context.Context) error) error {
+	logFile, err := os.Create(filepath.Join(r.dir, results.LogFile))
+	if err != nil {
+		return usagef("creating the log of the run: %w", err)
+	}
+	defer logFile.Close()
+	r.log = slog.New(slog.NewTextHandler(logFile, nil))
+	return measure(ctx)
 }
 
 // createRecord creates the run's directory and run.json, so that an unwritable directory is found
@@ -105,7 +115,7 @@ func (r *run) createRecord() (err error) {
 	r.result.Started = time.Now().UTC()
 	id := results.ID(r.result.Started, r.Plan.Name, r.Profile.Name)
 	if r.dir = r.Options.Out; r.dir != "" { // no directory reserves the ID, and baselines and exports identify runs by it
-		r.result.ID = id + "-" + r.suffix
+		r.result.ID = cmp.Or(r.id, id+"-"+r.suffix)
 	} else if r.dir, err = results.NewDir(id); err != nil {
 		return err
 	}
@@ -123,9 +133,8 @@ func (r *run) finish(problem error) (*results.Record, error) {
 	}
 	if problem != nil && len(r.result.Phases) == 0 {
 		problem = i18n.Errorf("%w\nNothing was measured; logs are in %s", problem, r.dir)
-		if driver.IsSetupError(problem) || errors.Is(problem, load.ErrGroupInUse) || errors.Is(problem, errNotEffective) ||
-			errors.Is(problem, workloads.ErrUnknownBroker) {
-			problem = UsageError(problem) // every other run would fail too
+		if isSetupProblem(problem) {
+			problem = UsageError(problem)
 		}
 		return nil, problem
 	}
@@ -143,6 +152,12 @@ func (r *run) finish(problem error) (*results.Record, error) {
 		return nil, errors.Join(problem, i18n.Errorf("reading the result back: %w", err))
 	}
 	return rec, problem
+}
+
+// isSetupProblem reports whether an error that has prevented a run would prevent every other one too.
+func isSetupProblem(err error) bool {
+	return driver.IsSetupError(err) || errors.Is(err, load.ErrGroupInUse) || errors.Is(err, errNotEffective) ||
+		errors.Is(err, workloads.ErrUnknownBroker)
 }
 
 // measure starts the target, drives the load and stops the target. r.result is filled in as far as possible,

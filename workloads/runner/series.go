@@ -116,7 +116,7 @@ type series struct {
 // no variant runs in vain because another one cannot.
 func (s *series) prepare(ctx context.Context, jobs []*Job) (err error) {
 	for _, j := range jobs {
-		if s.kept[j], err = s.keptRuns(j.Options.Out, j.Describe()); err != nil {
+		if s.kept[j], err = s.keptRuns(&j.Options, j.Describe()); err != nil {
 			return UsageError(err)
 		}
 	}
@@ -263,10 +263,11 @@ func readCPUTimes() (busy, total float64, err error) {
 // says so, and that file is replaced atomically when the run ends. A series can therefore be resumed wherever
 // the generator was killed.
 
-// keptRuns returns the rounds whose runs in out are complete, and renames the incomplete ones. own describes
-// the runs of this series; nothing is renamed if out holds a run of another one. Without Resume, any run in out
+// keptRuns returns the rounds whose runs in job.Out are complete, and renames the incomplete ones. own describes
+// the runs of this series; nothing is renamed if it holds a run of another one. Without Resume, any run there
 // is an error.
-func (o *SeriesOptions) keptRuns(out string, own *results.Run) (map[int]bool, error) {
+func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, error) {
+	out := job.Out
 	if !o.Resume {
 		for i := range o.Repeat {
 			if dir := o.Dir(out, i); o.Repeat > 1 && isFile(filepath.Join(dir, results.RunFile)) {
@@ -302,7 +303,7 @@ func (o *SeriesOptions) keptRuns(out string, own *results.Run) (map[int]bool, er
 			continue
 		}
 		kept[i] = true
-		otherMachine = cmp.Or(otherMachine, CheckSameMachine(dir, rec.Run.Environment))
+		otherMachine = cmp.Or(otherMachine, job.CheckSameMachine(dir, rec.Run.Environment))
 	}
 	if len(kept) < o.Repeat && otherMachine != nil {
 		return nil, otherMachine
@@ -334,10 +335,10 @@ func SeriesDiff(own, kept *results.Run) i18n.Message {
 
 // CheckSameMachine returns an error if the runs in dir, whose environment is kept, were made on another
 // machine, because new runs would not be comparable with them. The zero Environment, of runs that never
-// started, is accepted.
-func CheckSameMachine(dir string, kept results.Environment) error {
+// started, is accepted, and so is any with a Remote, whose machines Kubernetes chooses.
+func (o *Options) CheckSameMachine(dir string, kept results.Environment) error {
 	there, here := describeMachine(kept), describeMachine(results.Probe(dir))
-	if kept.Cores == 0 || there == here {
+	if kept.Cores == 0 || o.Remote != nil || there == here {
 		return nil
 	}
 	return i18n.Errorf("%s was made on another machine (%s; this one is %s): continue there, "+

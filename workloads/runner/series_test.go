@@ -125,7 +125,7 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 			t.Errorf("something was moved before the series was rejected: %s", listDir(t, root))
 		}
 	}
-	if _, err := (&SeriesOptions{Repeat: 2}).keptRuns(writeSeries(t, own, nil, nil), &own); err == nil || !strings.Contains(err.Error(), "--resume") {
+	if _, err := (&SeriesOptions{Repeat: 2}).keptRuns(&Options{Out: writeSeries(t, own, nil, nil)}, &own); err == nil || !strings.Contains(err.Error(), "--resume") {
 		t.Errorf("a series that is there, without --resume: %v", err)
 	}
 	root := t.TempDir()
@@ -175,7 +175,7 @@ func TestIdleWaiter(t *testing.T) {
 }
 
 func resume(out string, repeat int, own *results.Run) (map[int]bool, error) {
-	return (&SeriesOptions{Repeat: repeat, Resume: true}).keptRuns(out, own)
+	return (&SeriesOptions{Repeat: repeat, Resume: true}).keptRuns(&Options{Out: out}, own)
 }
 
 // The variants alternate in order, and the workloads of one variant follow each other.

@@ -1,0 +1,254 @@
+package runner
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/internal/rpc"
+)
+
+// Remote is a coordinator in another process, which can reach a target that this one cannot; see ServeCoordinator.
+// It makes one run at a time. The run's directory, observer and callbacks stay in this process, and so do the
+// commands that inject faults.
+//
+// Prepare all jobs first, start the coordinator with Secrets in its environment, and then call Attach and Await.
+type Remote struct {
+	// Explain returns why the generator with an index is gone or, for -1, the coordinator. It returns nil if it does
+	// not know. It may be nil.
+	Explain func(ctx context.Context, generator int) error
+
+	fleet   *Fleet // never connected: it has the size of the coordinator's, for checking and describing jobs
+	secrets []string
+	conn    *rpc.Conn
+}
+
+// theCoordinator stands for the coordinator where an index would name a generator.
+const theCoordinator = -1
+
+// NewRemote returns a Remote with n generators. It connects to nothing.
+func NewRemote(n int) *Remote { return &Remote{fleet: NewFleet(n)} }
+
+// admit returns an error if the coordinator cannot run against p, and otherwise remembers p's secret keys. c may be nil.
+func (c *Remote) admit(p *profiles.Profile) error {
+	if c == nil {
+		return nil
+	}
+	if p.Kind != profiles.External {
+		return usagef("profile %s starts its nodes on this machine, where pods cannot reach them: "+
+			"name a running cluster with --namesrv or --endpoint, or use --on local", p.Name)
+	}
+	for _, key := range secretKeys(p) {
+		if !slices.Contains(c.secrets, *key) {
+			c.secrets = append(c.secrets, *key)
+		}
+	}
+	return nil
+}
+
+// secretKeys returns the secret keys that p has. In a job that is sent, each is replaced by the name of its variable.
+func secretKeys(p *profiles.Profile) []*string {
+	return slices.DeleteFunc([]*string{&p.Access.SecretKey, &p.AdminAccess.SecretKey}, func(key *string) bool { return *key == "" })
+}
+
+func secretVariable(i int) string { return fmt.Sprintf("%s_%d", SecretKeyEnv, i) }
+
+// Secrets returns the environment variables that the coordinator needs for the jobs that were prepared so far.
+func (c *Remote) Secrets() map[string]string {
+	all := map[string]string{}
+	for i, key := range c.secrets {
+		all[secretVariable(i)] = key
+	}
+	return all
+}
+
+// Attach connects through the coordinator's standard input and output, and checks that it is the same build of
+// rmqbench. The stream is closed by Close, or after an error.
+func (c *Remote) Attach(ctx context.Context, stream io.ReadWriteCloser) error {
+	own := identifyTool()
+	other, rest, err := exchangeVersions(ctx, stream, true, rpc.IdleTimeout)
+	switch {
+	case err == nil && other == own:
+		c.conn = rpc.New(rest)
+		return nil
+	case err == nil:
+		err = usagef("the image has rmqbench %s, but this is %s: name an image of the same build with --image",
+			describeBuild(other), describeBuild(own))
+	case ctx.Err() == nil:
+		err = i18n.Errorf("the coordinator did not respond (%w): check that the image has rmqbench %s",
+			c.explain(ctx, theCoordinator, err), describeBuild(own))
+	}
+	_ = stream.Close() // err says what matters
+	return err
+}
+
+// exchangeVersions writes and reads one line of JSON, and returns the rest of the stream. It precedes the rpc protocol,
+// so that any two versions understand it. The coordinator reads first, because what a container writes before
+// somebody attaches is lost.
+func exchangeVersions(ctx context.Context, stream io.ReadWriteCloser, first bool, timeout time.Duration) (
+	results.Tool, io.ReadWriteCloser, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, i18n.Errorf("nothing was received for %s", timeout))
+	defer cancel()
+	var other results.Tool
+	in, done := bufio.NewReader(stream), make(chan error, 1)
+	steps := []func() error{
+		func() error {
+			line, err := in.ReadSlice('\n')
+			return cmp.Or(err, json.Unmarshal(line, &other))
+		},
+		func() error { return json.NewEncoder(stream).Encode(identifyTool()) },
+	}
+	if first {
+		slices.Reverse(steps)
+	}
+	go func() { // closing standard input does not end a read
+		err := steps[0]()
+		if err == nil {
+			err = steps[1]()
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return other, struct {
+			io.Reader
+			io.WriteCloser
+		}{in, stream}, err
+	case <-ctx.Done():
+		return results.Tool{}, nil, context.Cause(ctx)
+	}
+}
+
+// Await returns when all generators have connected to the coordinator, or with the cause of ctx.
+func (c *Remote) Await(ctx context.Context) error {
+	end, err := awaitMethod.Call(ctx, c.conn, rpc.None{})
+	if err != nil {
+		return c.explainBroken(ctx, err)
+	}
+	return end.err()
+}
+
+// Close ends the connection. The coordinator then stops its run, deletes the run's topics, and exits.
+func (c *Remote) Close() {
+	if c.conn != nil {
+		c.conn.Close()
+	}
+}
+
+// explain returns why a process is gone, or err if that is not known.
+func (c *Remote) explain(ctx context.Context, generator int, err error) error {
+	if c.Explain == nil {
+		return err
+	}
+	return cmp.Or(c.Explain(ctx, generator), err)
+}
+
+// explainBroken explains the error of a call if the connection has ended by itself.
+func (c *Remote) explainBroken(ctx context.Context, err error) error {
+	if !errors.Is(err, rpc.ErrClosed) || ctx.Err() != nil {
+		return err
+	}
+	return c.explain(ctx, theCoordinator, results.Errorf("coordinator.lost", "the connection to the coordinator was lost: %w", err))
+}
+
+// measureRemotely takes the place of measure. If the connection ends first, r.result is the last run.json that was
+// mirrored, and Open recovers the rest as for a run that was killed.
+func (r *run) measureRemotely(ctx context.Context) (err error) {
+	remote, abort, operator := r.Options.Remote, r.Options.Abort, r.localOperator()
+	serveOperator(remote.conn, operator)
+	restore := sync.OnceValue(operator.Restore) // the coordinator undoes its faults only while it is connected
+	defer func() { err = errors.Join(err, restore()) }()
+	if r.Options.BeforeExit != nil {
+		r.Options.BeforeExit(func() { _ = restore() })
+	}
+	copies := &mirror{dir: r.dir, appended: map[string]*os.File{}}
+	end, err := r.followRemote(ctx, copies)
+	if err != nil {
+		remote.Close() // the load must not go on unobserved
+		if abort.Err() != nil {
+			err = cmp.Or(context.Cause(ctx), err)
+		}
+		err = remote.explainBroken(abort, err)
+	} else {
+		err = end.err()
+	}
+	mirrored, unread := results.ReadRun(os.DirFS(r.dir), r.dir)
+	if unread = errors.Join(unread, copies.close()); unread != nil {
+		return errors.Join(err, unread)
+	}
+	if r.result = &mirrored; mirrored.Finished.IsZero() {
+		mirrored.Verdict = results.Verdict{} // err is the reason, not that the run is unfinished
+		if copies.appended[results.TimelineFile] == nil {
+			mirrored.Phases = nil // they are only planned
+		}
+	}
+	switch v := &mirrored.Verdict; {
+	case end.Lost == nil:
+	case err != nil:
+		return remote.explain(abort, *end.Lost, err)
+	case v.Status == results.Incomplete:
+		reasons := v.Messages()
+		reasons[0] = results.MessageOf(remote.explain(abort, *end.Lost, reasons[0].Err()))
+		v.Reasons, v.ReasonCodes = nil, nil
+		v.AddReasons(reasons...)
+	}
+	return err
+}
+
+// followRemote starts the run, and then copies its files and relays its events until it ends.
+func (r *run) followRemote(ctx context.Context, copies *mirror) (outcome, error) {
+	remote, abort := r.Options.Remote, r.Options.Abort
+	job, err := r.pack()
+	if err != nil {
+		return outcome{}, err
+	}
+	for _, key := range secretKeys(&job.Profile) {
+		*key = secretVariable(slices.Index(remote.secrets, *key))
+	}
+	request := startRequest{Job: job, ID: r.result.ID, AutoDriver: r.guessedDriver, Inspect: r.Options.Inspect != nil}
+	if _, err := startMethod.Call(abort, remote.conn, request); err != nil {
+		return outcome{}, err
+	}
+	defer context.AfterFunc(ctx, func() {
+		_, _ = stopMethod.Call(abort, remote.conn, results.MessageOf(context.Cause(ctx))) // the poll fails too
+	})()
+	for {
+		u, err := pollMethod.Call(abort, remote.conn, rpc.None{})
+		if err == nil {
+			err = copies.apply(u.Files)
+		}
+		if err != nil {
+			return outcome{}, err
+		}
+		for _, e := range u.Events {
+			if e.End != nil {
+				return *e.End, nil
+			}
+			r.relay(e)
+		}
+	}
+}
+
+func (r *run) relay(e event) {
+	switch o, followsLoad := r.observer.(LoadObserver); {
+	case e.Progress != nil:
+		r.observer.Progress(e.Progress.unpack())
+	case e.Brokers != nil:
+		r.Options.Inspect(*e.Brokers)
+	case e.LoadStarting == nil:
+		r.observer.Note(e.Note)
+	case followsLoad:
+		o.LoadStarting(e.LoadStarting)
+	}
+}

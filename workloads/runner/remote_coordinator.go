@@ -1,0 +1,250 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/load"
+)
+
+// The calls of a Remote. After starting a run it polls until it gets the event End.
+const (
+	awaitMethod rpc.Method[rpc.None, outcome]      = "remote.await"
+	startMethod rpc.Method[startRequest, rpc.None] = "remote.start"
+	stopMethod  rpc.Method[i18n.Message, rpc.None] = "remote.stop"
+	pollMethod  rpc.Method[rpc.None, update]       = "remote.poll"
+)
+
+type startRequest struct {
+	Job        packedJob
+	ID         string
+	AutoDriver bool // the job's driver is only a guess
+	Inspect    bool
+}
+
+// update is what has happened since the last poll. The files are at least as new as the events.
+type update struct {
+	Events []event
+	Files  []fileChange
+}
+
+// event has one of its fields set.
+type event struct {
+	Note         i18n.Message
+	LoadStarting *results.Run
+	Progress     *packedSnapshot
+	Brokers      *BrokerState
+	End          *outcome
+}
+
+// outcome is an error with its class, which rpc does not carry.
+type outcome struct {
+	Error i18n.Message
+	Usage bool
+	Lost  *int // the index of a generator that is gone, or theCoordinator if that was told to exit
+}
+
+func outcomeOf(err error) outcome {
+	if err == nil {
+		return outcome{}
+	}
+	return outcome{Error: i18n.MessageOf(err), Usage: errors.Is(err, ErrUsage)}
+}
+
+func (o outcome) err() error {
+	switch {
+	case o.Error.IsZero():
+		return nil
+	case o.Usage:
+		return UsageError(o.Error.Err())
+	}
+	return o.Error.Err()
+}
+
+// packedSnapshot has the histograms of a snapshot's operations in a form that survives JSON.
+type packedSnapshot struct {
+	results.Snapshot
+	Latencies map[string][]byte
+}
+
+func packSnapshot(s results.Snapshot) *packedSnapshot {
+	p := &packedSnapshot{s, map[string][]byte{}}
+	for op := range s.Point.Ops {
+		if h := s.Latencies[op]; h != nil {
+			p.Latencies[op], _ = h.Encode(hdrhistogram.V2CompressedEncodingCookieBase) // it writes to memory
+		}
+	}
+	return p
+}
+
+func (p *packedSnapshot) unpack() results.Snapshot {
+	p.Snapshot.Latencies = results.Histograms{}
+	for op, encoded := range p.Latencies {
+		p.Snapshot.Latencies[op], _ = hdrhistogram.Decode(encoded) // the same build has encoded it
+	}
+	return p.Snapshot
+}
+
+// attachTimeout is how long a coordinator waits for its Remote, whose process may have been killed meanwhile.
+const attachTimeout = 2 * time.Minute
+
+// ServeCoordinator makes the runs that a Remote requests through stream, with n generators that connect to the address
+// listen and know the token. It returns once the stream has ended and the last run has deleted its topics. Canceling
+// ctx stops the runs, but keeps the stream open for their results.
+func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listen, token string, n int) error {
+	listener, err := net.Listen("tcp", listen)
+	if err != nil {
+		return i18n.Errorf("listening for generators: %w", err)
+	}
+	defer listener.Close()
+	dir, err := os.MkdirTemp("", "rmqbench-coordinator-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
+	if _, stream, err = exchangeVersions(ctx, stream, false, attachTimeout); err != nil {
+		return i18n.Errorf("no rmqbench has attached to the coordinator: %w", err)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	c := &coordinator{fleet: NewFleet(n), dir: dir}
+	defer c.fleet.Close()
+	await := sync.OnceValue(func() error { return c.fleet.Await(ctx, listener, token) })
+	go await() //nolint:errcheck // awaitMethod returns it
+	conn := rpc.New(stream, func(conn *rpc.Conn) {
+		awaitMethod.Handle(conn, func(context.Context, rpc.None) (outcome, error) { return outcomeOf(await()), nil })
+		startMethod.Handle(conn, func(_ context.Context, request startRequest) (rpc.None, error) {
+			return rpc.None{}, c.start(ctx, conn, request)
+		})
+	})
+	<-conn.Context().Done()
+	cancel(context.Cause(conn.Context()))
+	c.running.Lock() // for good
+	_ = await()
+	return nil
+}
+
+// coordinator is the other end of a Remote.
+type coordinator struct {
+	fleet   *Fleet
+	claims  Claims
+	dir     string     // holds the files of the latest run only
+	running sync.Mutex // held during a run
+}
+
+// start begins a run, and serves its methods.
+func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRequest) error {
+	for _, key := range secretKeys(&request.Job.Profile) {
+		*key = os.Getenv(*key)
+	}
+	job, err := request.Job.unpack(c.dir)
+	if err != nil {
+		return err
+	}
+	events := &eventQueue{make(chan event, 1024), conn.Context()}
+	o := &job.Options
+	o.Out, o.Fleet, o.Claims, o.Abort = filepath.Join(c.dir, "run"), c.fleet, &c.claims, conn.Context()
+	job.operator = forwardedOperator{conn}
+	if err := os.RemoveAll(o.Out); err != nil {
+		return err
+	}
+	if request.Inspect {
+		o.Inspect = func(s BrokerState) { events.push(event{Brokers: &s}) }
+	}
+	runCtx, cancel := context.WithCancelCause(ctx)
+	stopMethod.Handle(conn, func(_ context.Context, cause i18n.Message) (rpc.None, error) {
+		cancel(cause.Err())
+		return rpc.None{}, nil
+	})
+	files := &mirrorSource{dir: o.Out, sent: map[string]os.FileInfo{}}
+	pollMethod.Handle(conn, func(context.Context, rpc.None) (u update, err error) {
+		u.Events = events.popAll()
+		u.Files, err = files.changes()
+		return u, err
+	})
+	c.running.Lock()
+	go func() {
+		defer c.running.Unlock()
+		defer cancel(nil)
+		r := job.newRun(events, nil)
+		err := r.measureForRemote(runCtx, request)
+		end := outcomeOf(err)
+		if i := slices.IndexFunc(c.fleet.generators, func(g load.Generator) bool { return g.Conn.Context().Err() != nil }); ctx.Err() != nil {
+			end.Lost = new(theCoordinator)
+		} else if i >= 0 {
+			end.Lost = &i
+		}
+		events.push(event{End: &end})
+	}()
+	return nil
+}
+
+// measureForRemote is execute without its last step, finish, which is left to the Remote.
+func (r *run) measureForRemote(ctx context.Context, request startRequest) (err error) {
+	if request.AutoDriver {
+		if name := r.chooseDriver(); name != r.Options.Driver {
+			r.observer.Note(i18n.Sprintf("The endpoint needs the driver %s.", name))
+			r.Options.Driver = name
+			if r.Warnings, err = checkCompatible(r.Plan, r.Profile, name); err != nil {
+				return err
+			}
+		}
+	}
+	r.id = request.ID
+	if err := r.createRecord(); err != nil {
+		return err
+	}
+	if err = r.withLog(ctx, r.measure); len(r.result.Phases) == 0 && isSetupProblem(err) {
+		err = UsageError(err)
+	}
+	return errors.Join(err, r.writer.Save(r.result), r.writer.Close())
+}
+
+// eventQueue is the LoadObserver of a coordinator's run. It drops progress rather than let a slow stream delay the run.
+type eventQueue struct {
+	events chan event
+	ctx    context.Context // of the connection
+}
+
+func (q *eventQueue) push(e event) {
+	select {
+	case q.events <- e:
+	case <-q.ctx.Done():
+	}
+}
+
+// popAll waits for at least one event.
+func (q *eventQueue) popAll() (all []event) {
+	for len(all) == 0 || len(q.events) > 0 {
+		select {
+		case e := <-q.events:
+			all = append(all, e)
+		case <-q.ctx.Done():
+			return nil
+		}
+	}
+	return all
+}
+
+func (q *eventQueue) Note(text i18n.Message) { q.push(event{Note: text}) }
+
+func (q *eventQueue) LoadStarting(run *results.Run) {
+	q.push(event{LoadStarting: new(results.WithoutSecrets(*run))})
+}
+
+func (q *eventQueue) Progress(s results.Snapshot) {
+	if len(q.events) < cap(q.events)/2 {
+		q.push(event{Progress: packSnapshot(s)})
+	}
+}

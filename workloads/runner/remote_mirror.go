@@ -1,0 +1,103 @@
+package runner
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+)
+
+// replacedFiles are the files of a run that are replaced as a whole. The others only grow.
+var replacedFiles = []string{results.RunFile, results.LedgerFile}
+
+// fileChange is the new content of one of replacedFiles, or the bytes that were appended to another file.
+type fileChange struct {
+	Name string
+	Data []byte
+}
+
+// mirrorSource finds the changes in the directory of a run in progress.
+type mirrorSource struct {
+	dir  string
+	sent map[string]fs.FileInfo // the files as they were last read
+}
+
+// changes returns what has changed since the last call. run.json is read first and comes last, so a mirror whose
+// run.json says that the run has finished is complete.
+func (m *mirrorSource) changes() (all []fileChange, err error) {
+	for _, pattern := range append(slices.Clone(replacedFiles), results.TimelineFile, results.LogFile, "*.hlog") {
+		names, _ := fs.Glob(os.DirFS(m.dir), pattern) // only fails on a bad pattern
+		for _, name := range names {
+			if data, err := m.readChange(name); err != nil {
+				return nil, err
+			} else if len(data) > 0 {
+				all = append(all, fileChange{name, data})
+			}
+		}
+	}
+	slices.Reverse(all)
+	return all, nil
+}
+
+func (m *mirrorSource) readChange(name string) ([]byte, error) {
+	f, err := os.Open(filepath.Join(m.dir, name))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	var from int64
+	if last := m.sent[name]; last != nil && (!slices.Contains(replacedFiles, name) ||
+		os.SameFile(last, info) && last.ModTime().Equal(info.ModTime()) && last.Size() == info.Size()) {
+		from = last.Size()
+	}
+	m.sent[name] = info
+	return io.ReadAll(io.NewSectionReader(f, from, info.Size()-from))
+}
+
+// mirror is the local copy of a mirrorSource.
+type mirror struct {
+	dir      string
+	appended map[string]*os.File
+}
+
+func (m *mirror) apply(changes []fileChange) error {
+	for _, c := range changes {
+		if err := m.write(c); err != nil {
+			return i18n.Errorf("copying %s from the coordinator: %w", c.Name, err)
+		}
+	}
+	return nil
+}
+
+func (m *mirror) write(c fileChange) (err error) {
+	path, f := filepath.Join(m.dir, c.Name), m.appended[c.Name]
+	switch {
+	case !filepath.IsLocal(c.Name):
+		return fs.ErrInvalid
+	case slices.Contains(replacedFiles, c.Name):
+		return results.ReplaceFileUnsynced(path, c.Data)
+	case f == nil:
+		if f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644); err != nil {
+			return err
+		}
+		m.appended[c.Name] = f
+	}
+	_, err = f.Write(c.Data)
+	return err
+}
+
+func (m *mirror) close() (err error) {
+	for _, f := range m.appended {
+		err = errors.Join(err, f.Sync(), f.Close())
+	}
+	return err
+}
