@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"net"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -22,12 +23,17 @@ func newCoordinator(s *state) *cobra.Command {
 			if generators < 1 || generators > runner.MaxGenerators {
 				return usagef("--generators wants a number from 1 to %d", runner.MaxGenerators)
 			}
+			listener, err := net.Listen("tcp", listen)
+			if err != nil {
+				return i18n.Errorf("listening for generators: %w", err)
+			}
+			defer listener.Close()
 			s.stop.setNote(func(i18n.Message) {}) // the user is at the other end of the stream
 			stream := struct {
 				io.ReadCloser
 				io.Writer
-			}{os.Stdin, s.stdout}
-			return runner.ServeCoordinator(s.stop.listen(), stream, listen, s.getenv(runner.TokenEnv), generators)
+			}{os.Stdin, os.Stdout} // s.stdout would escape control characters
+			return runner.ServeCoordinator(s.stop.listen(), stream, listener, s.getenv(runner.TokenEnv), generators)
 		},
 	}
 	cmd.Flags().StringVar(&listen, "listen", "", "`HOST:PORT` to which the generators connect")

@@ -100,15 +100,10 @@ func (p *packedSnapshot) unpack() results.Snapshot {
 // attachTimeout is how long a coordinator waits for its Remote, whose process may have been killed meanwhile.
 const attachTimeout = 2 * time.Minute
 
-// ServeCoordinator makes the runs that a Remote requests through stream, with n generators that connect to the address
-// listen and know the token. It returns once the stream has ended and the last run has deleted its topics. Canceling
+// ServeCoordinator makes the runs that a Remote requests through stream, with n generators that connect to
+// listener and know the token. It returns once the stream has ended and the last run has deleted its topics. Canceling
 // ctx stops the runs, but keeps the stream open for their results.
-func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listen, token string, n int) error {
-	listener, err := net.Listen("tcp", listen)
-	if err != nil {
-		return i18n.Errorf("listening for generators: %w", err)
-	}
-	defer listener.Close()
+func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener net.Listener, token string, n int) error {
 	dir, err := os.MkdirTemp("", "rmqbench-coordinator-")
 	if err != nil {
 		return err
