@@ -10,7 +10,6 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/runner"
 )
 
 // Assumptions of a plan.
