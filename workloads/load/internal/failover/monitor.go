@@ -38,17 +38,24 @@ type Config struct {
 	Groups     []string
 	Readers    map[string][]int     // by topic: the groups that should receive all of its messages
 	IsEmpty    func(group int) bool // reports whether a group has no members at the moment
+	// Fetch calls Export of all generators, and returns nil for those that fail. It is nil unless this process is
+	// their coordinator.
+	Fetch func(more bool) ([][]byte, error)
 }
 
 // Monitor passes the results of sends and deliveries to the faults that are being watched. It is safe for
 // concurrent use, and takes no lock while no fault is watched.
 type Monitor struct {
 	cfg      Config
-	watching atomic.Int32 // len(watches)
+	watching atomic.Bool // there are watches, or a sampler
 	mu       sync.Mutex
 	watches  []*observations
 	acks     recentAcks
 	latest   *Watch
+	sampler  *sampler // in a generator, while its coordinator watches a fault
+
+	fetchMu sync.Mutex // is taken before mu
+	pending []sample   // of generators that are ahead of the others
 }
 
 // NewMonitor returns a monitor that watches nothing yet.
@@ -76,14 +83,18 @@ func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch
 	watch := &Watch{monitor: w, broker: target.Broker, obs: seen, logs: nodeLogs(w.cfg.Nodes())}
 	ctx, watch.cancel = context.WithCancel(ctx)
 	w.mu.Lock()
-	defer w.mu.Unlock()
 	if w.latest != nil {
 		w.latest.superseded.Store(true)
 	}
 	w.latest, w.watches = watch, append(w.watches, seen)
-	w.watching.Store(int32(len(w.watches)))
+	w.watching.Store(true)
+	w.mu.Unlock()
 	if target.Broker != "" {
 		watch.probing.Go(func() { (&prober{cfg: &w.cfg, obs: seen, target: &target}).run(ctx) })
+	}
+	if w.cfg.Fetch != nil {
+		w.fetch(nil) // the generators must observe before the fault is injected
+		watch.probing.Go(func() { w.fetchUntilDone(ctx) })
 	}
 	return watch
 }
@@ -93,10 +104,11 @@ func (w *Watch) Stop() {
 	w.cancel()
 	w.probing.Wait()
 	m := w.monitor
+	m.fetch(w.obs)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.watches = slices.DeleteFunc(m.watches, func(other *observations) bool { return other == w.obs })
-	m.watching.Store(int32(len(m.watches)))
+	m.watching.Store(len(m.watches) > 0)
 }
 
 // Superseded reports whether a later fault is being watched, which may be the cause of what happens now.
@@ -116,9 +128,18 @@ func (w *Watch) MasterPublished() bool {
 func (w *Watch) Decompose(f *results.Fault, injectedAt time.Time) {
 	w.obs.refine(w.logs, w.broker)
 	w.obs.decompose(f, injectedAt.Sub(w.obs.dueAt), w.now(), func(g int) string { return w.monitor.cfg.Groups[g] })
+	w.obs.addReplayNotes(f)
 }
 
-func (w *Watch) now() time.Duration { return w.monitor.cfg.Now().Sub(w.obs.dueAt) }
+// now returns the time up to which the load has been observed.
+func (w *Watch) now() time.Duration {
+	if w.monitor.cfg.Fetch == nil {
+		return w.monitor.cfg.Now().Sub(w.obs.dueAt)
+	}
+	w.obs.mu.Lock()
+	defer w.obs.mu.Unlock()
+	return w.obs.replayed.until
+}
 
 // Locate returns where a message was stored, if it is among the latest that were acknowledged while a fault
 // was watched. The offset is -1 if the acknowledgement had none.
@@ -130,13 +151,16 @@ func (w *Monitor) Locate(producer int, sequence int64) (q driver.Queue, offset i
 
 // RecordResult records the result of a send.
 func (w *Monitor) RecordResult(m *driver.Message, r *driver.Result, now time.Time) {
-	if w.watching.Load() == 0 {
+	if !w.watching.Load() {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if r.Outcome == driver.Acked {
 		w.acks.add(m, r)
+	}
+	if w.sampler != nil {
+		w.sampler.addResult(m, r, w.cfg.Readers[m.Topic], now)
 	}
 	for _, s := range w.watches {
 		s.recordResult(m, r, now)
@@ -145,11 +169,14 @@ func (w *Monitor) RecordResult(m *driver.Message, r *driver.Result, now time.Tim
 
 // RecordDelivery records a first delivery; intended is in Unix nanoseconds.
 func (w *Monitor) RecordDelivery(group int, intended int64, r *driver.Received, now time.Time) {
-	if w.watching.Load() == 0 {
+	if !w.watching.Load() {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.sampler != nil {
+		w.sampler.addDelivery(group, intended, r, now)
+	}
 	for _, s := range w.watches {
 		s.recordDelivery(group, intended, r, now)
 	}

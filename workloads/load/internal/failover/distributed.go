@@ -1,0 +1,205 @@
+package failover
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/gob"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+// In a distributed run the coordinator probes the cluster, but only the generators see the load. Their gaps cannot be
+// merged afterwards, because a queue is served as long as any generator is, and a message is acknowledged at one
+// generator and delivered at another. So while a fault is watched, generators sample their results and deliveries,
+// and the coordinator replays the samples of all in the order of time, as if they were its own.
+//
+// To bound the coordinator's work, a stream keeps only the first and the last of the samples within the resolution.
+// A longer gap still has the samples at both of its ends, so it is measured exactly.
+
+const (
+	fetchInterval = 100 * time.Millisecond
+	// Samples per second, of one generator and of all together.
+	maxSampleRate, maxTotalSampleRate = 20_000, 200_000
+)
+
+// stream is one kind of sample in one queue.
+type stream struct {
+	Queue     driver.Queue
+	Delivered bool           // else the samples are results of sends
+	Group     int            // that received the messages; for sends, the first group that reads their topic, or -1
+	Outcome   driver.Outcome // of sends
+}
+
+// sample is a result or a delivery. Times are in Unix nanoseconds of the coordinator's clock.
+type sample struct {
+	At, Intended, Called, Offset int64
+	stream                       *streamSamples // set by the coordinator
+}
+
+type streamSamples struct {
+	Stream  stream
+	Topic   string // of sends: one of those with the same readers
+	Samples []sample
+	first   int // index of the sample with which the current period of the resolution began
+}
+
+// export is what a generator has observed since its last one.
+type export struct {
+	Streams    []*streamSamples
+	Until      int64         // later exports have only later samples
+	Resolution time.Duration // the longest within which samples were dropped; 0 if none were
+}
+
+// sampler collects the next export of a generator. Monitor.mu guards it.
+type sampler struct {
+	streams    map[stream]*streamSamples
+	rate       int           // samples per second
+	resolution time.Duration // see export
+}
+
+func (s *sampler) add(key stream, topic string, one sample) {
+	t := s.streams[key]
+	if t == nil {
+		key.Queue.Broker = strings.Clone(key.Queue.Broker) // the name may alias a frame
+		t = &streamSamples{Stream: key, Topic: topic}
+		s.streams[key] = t
+	}
+	resolution := time.Duration(2*len(s.streams)) * time.Second / time.Duration(s.rate)
+	switch n := len(t.Samples); {
+	case n == 0 || time.Duration(one.At-t.Samples[t.first].At) >= resolution:
+		t.first = n
+	case n == t.first+2:
+		dropped := t.Samples[n-1]
+		one.Called, one.Offset = min(one.Called, dropped.Called), max(one.Offset, dropped.Offset)
+		if key.Outcome != driver.Acked { // its wait counts, whenever it ended
+			one.Intended = min(one.Intended, dropped.Intended)
+		}
+		t.Samples, s.resolution = t.Samples[:n-1], resolution
+	}
+	t.Samples = append(t.Samples, one)
+}
+
+func (s *sampler) addResult(m *driver.Message, r *driver.Result, readers []int, now time.Time) {
+	key := stream{Queue: driver.Queue{Broker: r.Broker, ID: r.Queue}, Group: -1, Outcome: r.Outcome}
+	if len(readers) > 0 {
+		key.Group = readers[0]
+	}
+	s.add(key, m.Topic, sample{At: now.UnixNano(), Intended: m.Intended.UnixNano(), Called: m.Called.UnixNano(), Offset: r.Offset})
+}
+
+func (s *sampler) addDelivery(group int, intended int64, r *driver.Received, now time.Time) {
+	if !r.Retry {
+		key := stream{Queue: driver.Queue{Broker: r.Broker, ID: r.Queue}, Delivered: true, Group: group}
+		s.add(key, "", sample{At: now.UnixNano(), Intended: intended, Offset: r.Offset})
+	}
+}
+
+// Export returns what one of several generators has observed since the last call, for Config.Fetch of the
+// coordinator. The monitor observes from a call with more until one without.
+func (w *Monitor) Export(generators int, more bool) ([]byte, error) {
+	w.mu.Lock()
+	s := cmp.Or(w.sampler, &sampler{streams: map[stream]*streamSamples{}, rate: max(1, min(maxSampleRate, maxTotalSampleRate/generators))})
+	out := export{Until: w.cfg.Now().UnixNano(), Resolution: s.resolution}
+	for _, t := range s.streams {
+		if len(t.Samples) > 0 {
+			out.Streams = append(out.Streams, &streamSamples{Stream: t.Stream, Topic: t.Topic, Samples: slices.Clone(t.Samples)})
+			t.Samples = t.Samples[:0]
+		}
+	}
+	if w.sampler = nil; more {
+		w.sampler = s
+	}
+	w.watching.Store(more)
+	w.mu.Unlock()
+	var encoded bytes.Buffer
+	err := gob.NewEncoder(&encoded).Encode(out)
+	return encoded.Bytes(), err
+}
+
+// fetch replays the generators' samples up to the time that all of them have reached, and keeps the later ones for the
+// next call. The generators go on observing unless there is no watch besides ending, which may be nil.
+func (w *Monitor) fetch(ending *observations) {
+	if w.cfg.Fetch == nil {
+		return
+	}
+	w.fetchMu.Lock()
+	defer w.fetchMu.Unlock()
+	w.mu.Lock()
+	watches := slices.Clone(w.watches)
+	w.mu.Unlock()
+	more := slices.ContainsFunc(watches, func(s *observations) bool { return s != ending })
+	until, resolution := w.cfg.Now().UnixNano(), time.Duration(0)
+	exports, err := w.cfg.Fetch(more)
+	for _, encoded := range exports {
+		var one export
+		if failed := gob.NewDecoder(bytes.NewReader(encoded)).Decode(&one); failed != nil {
+			err = cmp.Or(err, failed)
+			continue
+		}
+		until, resolution = min(until, one.Until), max(resolution, one.Resolution)
+		for _, t := range one.Streams {
+			for _, s := range t.Samples {
+				s.stream = t
+				w.pending = append(w.pending, s)
+			}
+		}
+	}
+	slices.SortFunc(w.pending, func(a, b sample) int { return cmp.Compare(a.At, b.At) })
+	due, _ := slices.BinarySearchFunc(w.pending, until+1, func(s sample, at int64) int { return cmp.Compare(s.At, at) })
+	for _, s := range watches {
+		s.replay(w.pending[:due])
+		s.mu.Lock()
+		s.replayed = replayState{time.Unix(0, until).Sub(s.dueAt), max(resolution, s.replayed.resolution), cmp.Or(s.replayed.err, err)}
+		s.mu.Unlock()
+	}
+	if w.pending = slices.Delete(w.pending, 0, due); !more {
+		w.pending = nil
+	}
+}
+
+func (w *Monitor) fetchUntilDone(ctx context.Context) {
+	for {
+		select {
+		case <-time.After(fetchInterval):
+			w.fetch(nil)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// replayState says how much of the generators' observations a watch has.
+type replayState struct {
+	until, resolution time.Duration
+	err               error // why some are missing
+}
+
+func (s *observations) addReplayNotes(f *results.Fault) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.replayed
+	if r.resolution > probeInterval {
+		f.AddNotes(results.Msg("fault.sampled", "the generators sampled their messages, so the clients' gaps are exact only above %s",
+			r.resolution.Round(time.Millisecond)))
+	}
+	if r.err != nil {
+		f.AddNotes(results.Msg("fault.unobserved", "the clients' gaps lack the observations of %v", r.err))
+	}
+}
+
+func (s *observations) replay(samples []sample) {
+	for _, one := range samples {
+		key, at := &one.stream.Stream, time.Unix(0, one.At)
+		if key.Delivered {
+			s.recordDelivery(key.Group, one.Intended, &driver.Received{Broker: key.Queue.Broker, Queue: key.Queue.ID, Offset: one.Offset}, at)
+			continue
+		}
+		s.recordResult(&driver.Message{Topic: one.stream.Topic, Intended: time.Unix(0, one.Intended), Called: time.Unix(0, one.Called)},
+			&driver.Result{Outcome: key.Outcome, Broker: key.Queue.Broker, Queue: key.Queue.ID, Offset: one.Offset}, at)
+	}
+}
