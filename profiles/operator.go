@@ -2,6 +2,7 @@ package profiles
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -38,31 +39,39 @@ var ErrPodFaultsNotAllowed = i18n.Errorf("the workload's faults delete pods: add
 // deletes only pods within the selector. It is safe for concurrent use.
 type LocalOperator struct {
 	Profile        *Profile
-	Context        string // of the kubeconfig; empty: the current one
+	Kubectl        kubectl.Client // its namespace applies unless the profile has one
 	AllowPodFaults bool
 
 	applying sync.RWMutex // held by Apply for reading, so that Restore waits for it
 	undo     sync.Map     // by the name of a node with a fault: the faults.Action that ends it
-	checked  sync.Once    // the right to delete pods
+
+	connect    sync.Once
+	connectErr error
 }
 
-func (o *LocalOperator) client() kubectl.Client {
-	return kubectl.Client{Context: o.Context, Namespace: o.Profile.Pods.Namespace}
-}
-
-// Pods implements Operator. The first call also fails if the user may not delete pods, which a run thus learns before
-// its load.
-func (o *LocalOperator) Pods(ctx context.Context) ([]kubectl.Pod, error) {
-	pods, err := o.client().Pods(ctx, o.Profile.Pods.Selector)
-	if err != nil {
-		return nil, i18n.Errorf("listing the pods %s: %w", o.Profile.Pods.Selector, err)
-	}
-	o.checked.Do(func() {
-		if out, _ := o.client().Run(ctx, nil, "auth", "can-i", "delete", "pods"); bytes.HasPrefix(out, []byte("no")) {
-			err = i18n.Errorf("you may not delete the pods %s: ask for a Role with the verbs list and delete on pods", o.Profile.Pods.Selector)
+// client pins the kubeconfig's context at its first call, so that switching it cannot send a fault to another cluster.
+// It fails if the user may not delete pods, which a run thus learns before its load.
+func (o *LocalOperator) client(ctx context.Context) (kubectl.Client, error) {
+	o.connect.Do(func() {
+		o.Kubectl.Namespace = cmp.Or(o.Profile.Pods.Namespace, o.Kubectl.Namespace)
+		if o.Kubectl, o.connectErr = o.Kubectl.Resolve(ctx); o.connectErr != nil {
+			return
+		}
+		if out, _ := o.Kubectl.Run(ctx, nil, "auth", "can-i", "delete", "pods"); bytes.HasPrefix(out, []byte("no")) {
+			o.connectErr = i18n.Errorf("you may not delete pods in the namespace %s: ask for the Role in deploy/role-pod-faults.yaml",
+				o.Kubectl.Namespace)
 		}
 	})
-	return pods, err
+	return o.Kubectl, o.connectErr
+}
+
+// Pods implements Operator.
+func (o *LocalOperator) Pods(ctx context.Context) ([]kubectl.Pod, error) {
+	client, err := o.client(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return client.Pods(ctx, o.Profile.Pods.Selector)
 }
 
 // Apply implements Operator. A command that has been started runs to its end, even if ctx ends.
@@ -137,6 +146,10 @@ func (o *LocalOperator) deletePod(ctx context.Context, op Operation) error {
 	if !o.AllowPodFaults {
 		return ErrPodFaultsNotAllowed
 	}
+	client, err := o.client(ctx)
+	if err != nil {
+		return err
+	}
 	args := []string{
 		"delete", "pods", "--selector=" + o.Profile.Pods.Selector,
 		"--field-selector=metadata.name=" + op.Node + ",status.podIP=" + op.IP, "--wait=false", "--output=name",
@@ -144,7 +157,7 @@ func (o *LocalOperator) deletePod(ctx context.Context, op Operation) error {
 	if op.Action == faults.Kill {
 		args = append(args, "--grace-period=1") // the shortest
 	}
-	deleted, err := o.client().Run(ctx, nil, args...)
+	deleted, err := client.Run(ctx, nil, args...)
 	if err == nil && !bytes.HasPrefix(deleted, []byte("pod/")) {
 		err = i18n.Errorf("no pod %s with the address %s matches %s any more", op.Node, op.IP, o.Profile.Pods.Selector)
 	}

@@ -104,6 +104,7 @@ func (s *state) completeCompared(cmd *cobra.Command, args []string, toComplete s
 // newRunFlags do not apply to a comparison of finished runs.
 var newRunFlags = []string{
 	"profile", "namesrv", "endpoint", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down", "on", "generators",
+	"allow-pod-faults",
 }
 
 func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) error {

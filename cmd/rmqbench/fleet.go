@@ -21,9 +21,10 @@ const (
 
 // fleetFlags say how many generators share the load, and where they run.
 type fleetFlags struct {
-	on         string
-	generators int
-	given      func(flag string) bool
+	on             string
+	generators     int
+	allowPodFaults bool
+	given          func(flag string) bool
 
 	local *runner.Fleet // one for the whole command, however often configure is called
 }
@@ -32,6 +33,7 @@ func registerFleetFlags(flags *pflag.FlagSet) *fleetFlags {
 	f := &fleetFlags{given: flags.Changed}
 	flags.IntVar(&f.generators, "generators", 1, "share the load among `N` generator processes")
 	flags.StringVar(&f.on, "on", onLocal, "`WHERE` the generators run: local (child processes) or kubernetes")
+	flags.BoolVar(&f.allowPodFaults, "allow-pod-faults", false, "let faults delete the pods that match the profile's pods.selector")
 	return f
 }
 
@@ -40,6 +42,7 @@ func (f *fleetFlags) distributed() bool { return f.given("on") || f.given("gener
 
 // configure checks the flags, and makes the jobs that are prepared with o use the generators. It starts nothing.
 func (f *fleetFlags) configure(o *runner.Options) error {
+	o.AllowPodFaults = f.allowPodFaults
 	switch {
 	case !f.distributed():
 	case f.generators < 1 || f.generators > runner.MaxGenerators:

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"sync"
@@ -9,6 +10,8 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/failover"
 )
@@ -30,6 +33,25 @@ type Effect struct {
 	Over func(context.Context) error
 }
 
+// qualify records how a fault differed from what the workload asked for. lasted is the time until Over returned.
+func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
+	if ef.Uncertainty > maxUnstatedUncertainty {
+		f.AddNotes(results.Msg("fault.uncertain", "injecting the fault took %s, so its steps may seem that much later than they were; "+
+			"the gaps do not depend on it", ef.Uncertainty.Round(time.Millisecond)))
+	}
+	if !ef.DeletedPod {
+		return
+	}
+	if f.Action == string(faults.Kill) {
+		f.AddNotes(results.Msg("fault.podKilled", "the pod was deleted, which is no crash: Kubernetes sends SIGTERM, and SIGKILL 1 to 2 s later"))
+	}
+	if f.ForMillis > 0 {
+		f.AddNotes(results.Msg("fault.podReplaced", "Kubernetes replaces a deleted pod at once, so the fault lasted %s and not %s",
+			roundDuration(lasted), time.Duration(f.ForMillis)*time.Millisecond))
+	}
+	f.ForMillis = lasted.Milliseconds()
+}
+
 const (
 	probeTopic = "scout"
 	faultLead  = 500 * time.Millisecond // how long before a fault the cluster is watched
@@ -38,6 +60,8 @@ const (
 	// failoverReadyTimeout bounds the wait for an in-sync slave before a fault of a master.
 	failoverReadyTimeout = time.Minute
 	faultPollInterval    = 50 * time.Millisecond
+	// maxUnstatedUncertainty is about the uncertainty of the probes, which the steps of a fault state anyway.
+	maxUnstatedUncertainty = 10 * time.Millisecond
 )
 
 // scheduleFault chooses a node and injects the fault in the background. It is called faultLead before the fault is due.
@@ -96,6 +120,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 	if err = effect.Over(ctx); err == nil {
 		e.live.undoFault(live, e.elapsed())
 	}
+	lasted := e.clock.Since(effect.At)
 	e.expectRedelivery()
 	e.events.running.Go(func() {
 		e.awaitRecovery(watch)
@@ -106,6 +131,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 			Node: target.Name, Broker: target.Broker, Role: target.Role, ForMillis: f.For.Milliseconds(),
 			Ready: target.InSyncSlaves,
 		}
+		effect.qualify(&result, lasted)
 		if err != nil {
 			result.AddNotes(results.MessageOf(err))
 		}
@@ -215,5 +241,40 @@ func (e *engine) newFaultMonitor() *failover.Monitor {
 			}
 		}
 	}
+	if e.coordinates() {
+		c.Fetch = func(more bool) ([][]byte, error) { return broadcast(context.Background(), e, observeMethod, more) }
+	}
 	return failover.NewMonitor(c)
+}
+
+// The methods of a generator around faults.
+const (
+	observeMethod rpc.Method[bool, []byte]            = "fault.observe" // see failover.Monitor.Export
+	locateMethod  rpc.Method[messageID, *storedPlace] = "fault.locate"
+)
+
+type messageID struct {
+	Producer int
+	Sequence int64
+}
+
+type storedPlace struct {
+	Queue  driver.Queue
+	Offset int64
+}
+
+func (e *engine) handleFaultCalls(conn *rpc.Conn) {
+	observeMethod.Handle(conn, func(_ context.Context, more bool) ([]byte, error) {
+		return e.faultMonitor.Export(e.now(), e.shards(), more)
+	})
+	locateMethod.Handle(conn, func(ctx context.Context, id messageID) (*storedPlace, error) { return e.locateAck(ctx, id), nil })
+}
+
+// locateAck returns where a message was stored that was acknowledged around a fault, or nil if that is not known.
+func (e *engine) locateAck(ctx context.Context, id messageID) *storedPlace {
+	if q, offset, ok := e.faultMonitor.Locate(id.Producer, id.Sequence); ok && q.Broker != "" {
+		return &storedPlace{q, offset}
+	}
+	places, _ := broadcast(ctx, e, locateMethod, id) // a generator that fails has ended the run already
+	return cmp.Or(places...)
 }

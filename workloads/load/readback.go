@@ -57,7 +57,7 @@ func (e *engine) readBack(ctx context.Context) {
 			continue
 		}
 		for p := range found {
-			e.recordMissing(f, p, &found[p])
+			e.recordMissing(ctx, f, p, &found[p])
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (e *engine) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
 
 // recordMissing records the messages of a producer that were acknowledged by the end of the fault and are not in found.
 // It adds them to found, so that later faults are not blamed for them as well.
-func (e *engine) recordMissing(f *watchedFault, producer int, found *ledger.SequenceSet) {
+func (e *engine) recordMissing(ctx context.Context, f *watchedFault, producer int, found *ledger.SequenceSet) {
 	if !e.storesDirectly(producer) {
 		return
 	}
@@ -146,7 +146,7 @@ func (e *engine) recordMissing(f *watchedFault, producer int, found *ledger.Sequ
 		for seq := from; seq < to; seq++ {
 			f.MissingCount++
 			if len(f.Missing) < results.MaxViolations {
-				f.Missing = append(f.Missing, e.locateMissing(producer, seq))
+				f.Missing = append(f.Missing, e.locateMissing(ctx, producer, seq))
 			}
 		}
 	}
@@ -156,6 +156,7 @@ func (e *engine) recordMissing(f *watchedFault, producer int, found *ledger.Sequ
 // storesDirectly reports whether the broker stores a producer's messages in their topic at
 // once. Delayed messages and half messages are stored elsewhere first.
 func (e *engine) storesDirectly(producer int) bool {
+	producer %= len(e.ledgerProducers()) / e.shards() // each generator has the same producers
 	for g := range e.plan.Producers {
 		p := &e.plan.Producers[g]
 		if producer -= max(1, p.Count); producer < 0 {
@@ -165,10 +166,10 @@ func (e *engine) storesDirectly(producer int) bool {
 	return false
 }
 
-func (e *engine) locateMissing(producer int, seq int64) results.Missing {
+func (e *engine) locateMissing(ctx context.Context, producer int, seq int64) results.Missing {
 	m := e.ledger.Locate(producer, seq)
-	if q, offset, ok := e.faultMonitor.Locate(producer, seq); ok && q.Broker != "" {
-		m.Broker, m.Queue, m.Offset = q.Broker, int(q.ID), offset
+	if at := e.locateAck(ctx, messageID{producer, seq}); at != nil {
+		m.Broker, m.Queue, m.Offset = at.Queue.Broker, int(at.Queue.ID), at.Offset
 	}
 	return m
 }

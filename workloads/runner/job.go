@@ -29,6 +29,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/kubectl"
 	"rmqbench/profiles/target"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
@@ -72,6 +73,7 @@ type Options struct {
 
 	AllowPodFaults bool   // faults may delete the pods that the profile selects
 	KubeContext    string // the kubeconfig's context for those pods; default the current one
+	KubeNamespace  string // their namespace, unless the profile has one; default that of the context
 
 	// Claims is shared by jobs that run one after the other on the same existing groups; default: the job's own.
 	Claims *Claims
@@ -177,7 +179,8 @@ func Prepare(o Options) (*Job, error) {
 }
 
 func (j *Job) localOperator() *profiles.LocalOperator {
-	return &profiles.LocalOperator{Profile: j.Profile, Context: j.Options.KubeContext, AllowPodFaults: j.Options.AllowPodFaults}
+	client := kubectl.Client{Context: j.Options.KubeContext, Namespace: j.Options.KubeNamespace}
+	return &profiles.LocalOperator{Profile: j.Profile, Kubectl: client, AllowPodFaults: j.Options.AllowPodFaults}
 }
 
 func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {

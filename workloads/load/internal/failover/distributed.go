@@ -101,10 +101,10 @@ func (s *sampler) addDelivery(group int, intended int64, r *driver.Received, now
 
 // Export returns what one of several generators has observed since the last call, for Config.Fetch of the
 // coordinator. The monitor observes from a call with more until one without.
-func (w *Monitor) Export(generators int, more bool) ([]byte, error) {
+func (w *Monitor) Export(now time.Time, generators int, more bool) ([]byte, error) {
 	w.mu.Lock()
 	s := cmp.Or(w.sampler, &sampler{streams: map[stream]*streamSamples{}, rate: max(1, min(maxSampleRate, maxTotalSampleRate/generators))})
-	out := export{Until: w.cfg.Now().UnixNano(), Resolution: s.resolution}
+	out := export{Until: now.UnixNano(), Resolution: s.resolution}
 	for _, t := range s.streams {
 		if len(t.Samples) > 0 {
 			out.Streams = append(out.Streams, &streamSamples{Stream: t.Stream, Topic: t.Topic, Samples: slices.Clone(t.Samples)})
@@ -122,17 +122,11 @@ func (w *Monitor) Export(generators int, more bool) ([]byte, error) {
 }
 
 // fetch replays the generators' samples up to the time that all of them have reached, and keeps the later ones for the
-// next call. The generators go on observing unless there is no watch besides ending, which may be nil.
-func (w *Monitor) fetch(ending *observations) {
-	if w.cfg.Fetch == nil {
-		return
-	}
+// next call. It is the last one for the watch ending, which may be nil. It returns the number of samples.
+func (w *Monitor) fetch(ending *observations) int {
 	w.fetchMu.Lock()
 	defer w.fetchMu.Unlock()
-	w.mu.Lock()
-	watches := slices.Clone(w.watches)
-	w.mu.Unlock()
-	more := slices.ContainsFunc(watches, func(s *observations) bool { return s != ending })
+	watches, more := w.endWatch(ending)
 	until, resolution := w.cfg.Now().UnixNano(), time.Duration(0)
 	exports, err := w.cfg.Fetch(more)
 	for _, encoded := range exports {
@@ -160,13 +154,14 @@ func (w *Monitor) fetch(ending *observations) {
 	if w.pending = slices.Delete(w.pending, 0, due); !more {
 		w.pending = nil
 	}
+	return due
 }
 
 func (w *Monitor) fetchUntilDone(ctx context.Context) {
-	for {
+	for samples := 0; ; {
 		select {
-		case <-time.After(fetchInterval):
-			w.fetch(nil)
+		case <-time.After(max(fetchInterval, time.Duration(samples)*time.Second/maxTotalSampleRate)): // a fetch has every stream
+			samples = w.fetch(nil)
 		case <-ctx.Done():
 			return
 		}

@@ -103,12 +103,21 @@ func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch
 func (w *Watch) Stop() {
 	w.cancel()
 	w.probing.Wait()
-	m := w.monitor
-	m.fetch(w.obs)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.watches = slices.DeleteFunc(m.watches, func(other *observations) bool { return other == w.obs })
-	m.watching.Store(len(m.watches) > 0)
+	if w.monitor.cfg.Fetch != nil {
+		w.monitor.fetch(w.obs)
+	} else {
+		w.monitor.endWatch(w.obs)
+	}
+}
+
+// endWatch returns the watches before it has removed s, and whether any remain.
+func (w *Monitor) endWatch(s *observations) (before []*observations, more bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before = slices.Clone(w.watches)
+	w.watches = slices.DeleteFunc(w.watches, func(other *observations) bool { return other == s })
+	w.watching.Store(len(w.watches) > 0)
+	return before, len(w.watches) > 0
 }
 
 // Superseded reports whether a later fault is being watched, which may be the cause of what happens now.
