@@ -5,7 +5,6 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"math/bits"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 //
 // Integers are zigzag varints, lists and strings are prefixed with their length (uvarint), booleans are the integer 1
 // or 0, and sets are as appendSet writes them. Version 3 lacks resends, and version 2 also the consistency checks.
+// Fields that are coded from new(...) are no longer used.
 const (
 	oldestVersion   = 2
 	fileMagicPrefix = "RMQBLDG"
@@ -38,6 +38,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // A coder visits every field of a state in file order. writer and reader implement it, so the format is defined once.
 type coder interface {
 	number(*int64)
+	relative(v, base int64) int64 // codes v as its distance from base, and returns it
 	text(*string)
 	set(*SequenceSet)
 	length(n int) int // writes or reads the length of a list
@@ -48,6 +49,10 @@ type coder interface {
 type writer struct{ b []byte }
 
 func (w *writer) number(v *int64) { w.b = binary.AppendVarint(w.b, *v) }
+func (w *writer) relative(v, base int64) int64 {
+	w.b = binary.AppendVarint(w.b, v-base)
+	return v
+}
 func (w *writer) text(s *string) {
 	w.b = append(binary.AppendUvarint(w.b, uint64(len(*s))), *s...)
 }
@@ -59,9 +64,10 @@ func (w *writer) length(n int) int {
 	return n
 }
 
-func (c *reader) number(v *int64) { *v = c.varint() }
-func (c *reader) failed() bool    { return c.err != nil }
-func (c *reader) has(v int) bool  { return c.version >= v }
+func (c *reader) number(v *int64)              { *v = c.varint() }
+func (c *reader) relative(_, base int64) int64 { return base + c.varint() }
+func (c *reader) failed() bool                 { return c.err != nil }
+func (c *reader) has(v int) bool               { return c.version >= v }
 
 // codeList codes the items of l with f. The reader grows the list item by item, so a corrupt length allocates nothing.
 func codeList[T any](c coder, l *[]T, f func(*T)) {
@@ -142,7 +148,7 @@ func (v *subscriber) code(c coder) {
 		c.text(&v.topic)
 		codeBool(c, &v.contiguous)
 	}
-	codeInts(c, &v.replayed, &v.redelivered, &v.duplicated, &v.explained)
+	codeInts(c, new(int64), new(int64), new(int64), new(int64))
 	codePointers(c, &v.queues, func(q *queueState) { q.code(c) })
 }
 
@@ -160,7 +166,7 @@ func (q *queueState) code(c coder) {
 	}
 	codeList(c, &q.windows, func(w *redeliveryWindow) {
 		codeInts(c, &w.event, &w.lo, &w.hi, &w.growUntil)
-		codeSets(c, &w.used, &w.before)
+		codeSets(c, &w.used, new(SequenceSet))
 	})
 	codeList(c, &q.rewinds, func(r *rewind) {
 		codeInts(c, &r.event, &r.from, &r.to)
@@ -172,7 +178,7 @@ func (q *queueState) code(c coder) {
 func (a *account) code(c coder, subscribers int) {
 	a.Lock()
 	defer a.Unlock()
-	codeBool(c, &a.local)
+	codeBool(c, &a.sendsKnown)
 	next := a.next.Load()
 	codeInts(c, &a.producer, &next, &a.gaps, &a.failedReceived, &a.unknownReceived, &a.visible, &a.corrupt, &a.early)
 	a.next.CompareAndSwap(0, next) // sets it only when reading
@@ -187,8 +193,8 @@ func (a *account) code(c coder, subscribers int) {
 	}
 	a.locations.code(c)
 	codeList(c, &a.subs, func(v *subscription) {
-		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, &v.deferred)
-		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, &v.secondRetryAllowed, &v.pendingRetries, &v.firstSeenAsRetry, &v.dead)
+		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, new(int64))
+		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, &v.secondRetryAllowed, &v.pendingRetries, new(SequenceSet), &v.dead)
 		if c.has(4) {
 			codeList(c, (*[]SequenceSet)(&v.copies), c.set)
 		}
@@ -250,15 +256,6 @@ func (s *state) Save(path string, now time.Time) error {
 		return i18n.Errorf("save the ledger: %w", err)
 	}
 	return nil
-}
-
-// readState reads a saved ledger; path is the file or the run's directory. Errors wrap errBadFile or come from
-// the file system.
-func readState(path string) (*state, error) {
-	if filepath.Base(path) == results.LedgerFile {
-		path = filepath.Dir(path)
-	}
-	return readStateFS(os.DirFS(path), path)
 }
 
 // readStateFS reads the ledger in files. dir is their name in errors.

@@ -10,10 +10,10 @@
 //   - Memory depends on what is in flight or missing, not on what was sent (SequenceSet).
 //   - Recording a message does not allocate in the steady state.
 //   - A message is lost only if that is proven; otherwise it is counted as not reached.
-//   - Merging the saved ledgers of several generators gives the counts that one generator would have had,
-//     except that order is checked per generator.
+//   - In a distributed run the generators only keep a journal (export.go), from which the coordinator's ledger gets
+//     the counts that a single generator would have had (import.go).
 //
-// A Ledger is safe for concurrent use. Lock order: Ledger.eventMu, subscriber, queueState, account, topicRings, state.
+// A Ledger is safe for concurrent use. Lock order: Ledger.eventMu or importer, subscriber, queueState, account, topicRings, state.
 package ledger
 
 import (
@@ -49,16 +49,27 @@ type Config struct {
 	// SharedTopics means that others send to the topics too. Their messages are counted, but are no violations.
 	SharedTopics bool
 
+	// Generators is the number of generators of a distributed run, or else 0. The ledger is then the coordinator's,
+	// unless Journal is set.
+	Generators int
+	// Journal makes it the ledger of a generator, which needs Now: the time by the coordinator's clock.
+	Journal bool
+	Now     func() time.Time
+
+	// OnReplay, if not nil, is called by a coordinator's ledger for each replayed message, with the time at which a
+	// generator received it (Unix nanoseconds). The calls are not in order of time.
+	OnReplay func(group int, at int64)
+
 	// OnExpected, if not nil, is called for each delivery that a group should get, once the message is
 	// acknowledged or was received without an acknowledgement. intended is in Unix nanoseconds. It is called
-	// with locks held, and must not call the ledger.
+	// with locks held, and must not call the ledger. In a distributed run the sending generator calls it for
+	// acknowledged messages, and the coordinator for the others.
 	OnExpected func(group int, intended int64, delayed bool)
 }
 
 // Producer describes one producer instance.
 type Producer struct {
-	Topic  string
-	Remote bool // it belongs to another generator, so its sends are not recorded here
+	Topic string
 	// Unordered exempts its messages from the order check.
 	Unordered bool
 	// MessagesPerKey is the number of messages after which a key can be forgotten, or 0 if unknown. With 1
@@ -86,12 +97,14 @@ type Group struct {
 	MaySkip bool
 }
 
-// Ledger is the live ledger of one generator. For each send, call RecordSend and then RecordResult. Deliveries
+// Ledger is the live ledger of a run. For each send, call RecordSend and then RecordResult. Deliveries
 // may be recorded at any time after RecordSend.
 type Ledger struct {
 	state
 
-	unsharded    bool // there is only one generator
+	exporter *exporter // only in a generator of a distributed run
+	importer *importer // only in its coordinator
+
 	sharedTopics bool
 	groups       []Group
 	byGroup      [][]int // indices of each group's subscribers
@@ -106,7 +119,13 @@ type Ledger struct {
 
 // New returns an empty ledger.
 func New(c Config) *Ledger {
-	l := &Ledger{unsharded: true, sharedTopics: c.SharedTopics, groups: c.Groups, state: state{run: c.Run}}
+	l := &Ledger{sharedTopics: c.SharedTopics, groups: c.Groups, state: state{run: c.Run}}
+	switch {
+	case c.Journal:
+		l.exporter = &exporter{now: c.Now, generators: max(1, c.Generators)}
+	case c.Generators > 0:
+		l.importer = &importer{reportedUntil: make([]int64, c.Generators), onReplay: c.OnReplay}
+	}
 	l.brokerNames.Store(new([]string))
 	l.topics, l.ringShift = map[string]*topicRings{}, ringShift(c.Queues)
 	for i := range c.Groups {
@@ -143,11 +162,14 @@ func (l *Ledger) addSubscribers(g *Group, onExpected func(int, int64, bool)) {
 }
 
 func (l *Ledger) addAccount(number int, p *Producer, c Config) {
-	l.unsharded = l.unsharded && !p.Remote
 	n := len(c.Producers)
 	a := &account{
-		producer: int64(number), local: !p.Remote, topic: l.ringsOf(p.Topic),
+		producer: int64(number), sendsKnown: c.Generators == 0, topic: l.ringsOf(p.Topic),
 		locations: newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)),
+	}
+	maxEarly := maxLocations
+	if l.importer != nil { // half of all deliveries are imported before their results; see setSample
+		maxEarly = a.locations.maxOverflow
 	}
 	for g, subscribers := range l.byGroup {
 		for _, i := range subscribers {
@@ -159,7 +181,7 @@ func (l *Ledger) addAccount(number int, p *Producer, c Config) {
 			a.subIndex = append(a.subIndex, len(a.subs))
 			a.subs = append(a.subs, subscription{
 				subscriberIndex: int64(i), subscriber: v, filterUnknown: v.filterUnknown, highest: -1,
-				early: newLocationTable(max(4, earlyLocations/n), maxLocations),
+				early: newLocationTable(max(4, earlyLocations/n), maxEarly),
 			})
 			a.filtered = a.filtered || v.filter != nil || v.match != nil
 			if perKey := v.messagesPerKey(p); c.Ordered && !p.Unordered && perKey != 1 {
@@ -211,17 +233,21 @@ func (l *Ledger) RecordSend(m *driver.Message) {
 	n := int64(m.Messages())
 	a.recordSend(m.Sequence, n)
 	if a.filtered {
-		a.applyFilters(m, n)
+		l.applyFilters(a, m, n)
 	}
 }
 
 // applyFilters records which subscribers should not receive the messages of m.
-func (a *account) applyFilters(m *driver.Message, n int64) {
+func (l *Ledger) applyFilters(a *account, m *driver.Message, n int64) {
 	a.Lock()
 	defer a.Unlock()
 	for k := range a.subs {
 		for i := range n {
-			if !a.wants(k, m, i) {
+			switch {
+			case a.wants(k, m, i):
+			case l.exporter != nil:
+				a.subs[k].journalFiltered(m.Sequence + i)
+			default:
 				a.filterOut(k, m.Sequence+i)
 			}
 		}
@@ -255,62 +281,105 @@ func (a *account) filterOut(k int, seq int64) {
 	}
 }
 
+// outcome is what became of a send.
+type outcome uint8
+
+const (
+	outcomeAcked outcome = iota
+	outcomeRolledBack
+	outcomeUnknown
+	outcomeFailed
+)
+
+// sendResult is the result of sending one message.
+type sendResult struct {
+	sequence int64
+	intended int64 // Unix nanoseconds
+	at       location
+	outcome  outcome
+	delayed  bool
+}
+
 // RecordResult records the result of sending a message or a batch. It returns how many
 // deliveries are expected: one for each group, and for each member of a broadcast group.
 func (l *Ledger) RecordResult(m *driver.Message, r *driver.Result) (expected int) {
+	s := sendResult{sequence: m.Sequence, intended: m.Intended.UnixNano(), at: noLocation, delayed: m.IsDelayed()}
+	switch broker := l.brokerIndex(r.Broker); {
+	case r.Outcome == driver.Acked && m.RollsBack():
+		s.outcome = outcomeRolledBack
+	case r.Outcome == driver.Acked:
+		s.at = location{Offset: r.Offset, Broker: broker, Queue: r.Queue}
+	case r.Outcome.Unknown():
+		s.outcome = outcomeUnknown
+	default:
+		s.outcome = outcomeFailed
+	}
 	a := l.accounts[m.Producer]
-	n := int64(m.Messages())
-	broker := l.brokerIndex(r.Broker)
 	a.Lock()
-	for i := range n {
-		at := noLocation
-		switch {
-		case r.Outcome == driver.Acked && m.RollsBack():
-			if k := a.recordUnexpected(&a.rolledBack, m, i, &a.visible); k >= 0 {
-				l.addViolation(a.subs[k].subscriber.messageViolation(results.KindVisible, m.Producer, m.Sequence+i))
+	for i := range int64(m.Messages()) {
+		expects := func(k int) bool { return !a.filtered || a.expects(k, m, i) }
+		if a.messagesWith(s.outcome).Add(s.sequence) {
+			if l.exporter != nil {
+				a.results = append(a.results, s)
+			} else {
+				l.applyResult(a, &s, expects)
 			}
-		case r.Outcome == driver.Acked:
-			at = location{Offset: r.Offset, Broker: broker, Queue: r.Queue}
-			if at.Offset >= 0 {
-				at.Offset += i
-				l.checkConflict(a, m.Sequence+i, at, "", false)
+			for k := range a.subs {
+				if v := &a.subs[k]; s.outcome == outcomeAcked && !v.filterUnknown && expects(k) {
+					expected++
+					v.notifyExpected(s.intended, s.delayed)
+				}
 			}
-			expected += a.recordAck(m, i, at)
-		case r.Outcome.Unknown():
-			a.recordUnexpected(&a.unknown, m, i, &a.unknownReceived)
-		default:
-			a.recordUnexpected(&a.failed, m, i, &a.failedReceived)
 		}
-		if m.Sequence+i < a.earlyUntil {
-			l.compareEarlyDeliveries(a, m.Sequence+i, at)
-		}
+		s.sequence++
+		s.at.Offset += boolToInt(s.at.Offset >= 0)
 	}
 	a.Unlock()
 	return expected
 }
 
-func (a *account) recordAck(m *driver.Message, i int64, at location) (expected int) {
-	seq := m.Sequence + i
-	if !a.acked.Add(seq) {
-		return 0
+func (a *account) messagesWith(o outcome) *SequenceSet {
+	return [...]*SequenceSet{&a.acked, &a.rolledBack, &a.unknown, &a.failed}[o]
+}
+
+// applyResult compares a new result with the deliveries so far. expects reports whether subscription k should
+// receive the message. The caller holds a's lock.
+func (l *Ledger) applyResult(a *account, s *sendResult, expects func(k int) bool) {
+	switch s.outcome {
+	case outcomeAcked:
+		if s.at.Offset >= 0 {
+			l.checkConflict(a, s.sequence, s.at, "", false)
+		}
+		a.recordAck(s, expects)
+	case outcomeRolledBack:
+		if k := a.recordUnexpected(s, expects, &a.visible); k >= 0 {
+			l.addViolation(a.subs[k].subscriber.messageViolation(results.KindVisible, int(a.producer), s.sequence))
+		}
+	case outcomeUnknown:
+		a.recordUnexpected(s, expects, &a.unknownReceived)
+	case outcomeFailed:
+		a.recordUnexpected(s, expects, &a.failedReceived)
 	}
+	if s.sequence < a.earlyUntil && a.tracksLocation(s.sequence) {
+		l.compareEarlyDeliveries(a, s.sequence, s.at)
+	}
+}
+
+func (a *account) recordAck(s *sendResult, expects func(k int) bool) {
 	missing := false
 	for k := range a.subs {
-		if a.subs[k].filterUnknown || a.filtered && !a.expects(k, m, i) {
+		if a.subs[k].filterUnknown || a.filtered && !expects(k) {
 			continue
 		}
-		expected++
 		a.subs[k].expected++
-		a.subs[k].notifyExpected(m.Intended.UnixNano(), m.IsDelayed())
-		if a.isMissing(k, seq) {
+		if a.isMissing(k, s.sequence) {
 			a.outstanding++
 			missing = true
 		}
 	}
-	if missing {
-		a.locations.Put(seq, at)
+	if missing && a.tracksLocation(s.sequence) {
+		a.locations.Put(s.sequence, s.at)
 	}
-	return expected
 }
 
 func (v *subscription) notifyExpected(intended int64, delayed bool) {
@@ -323,20 +392,16 @@ func (a *account) isMissing(k int, seq int64) bool {
 	return seq > a.subs[k].highest || !a.subs[k].seen.Has(seq)
 }
 
-// recordUnexpected adds a failed, unknown or rolled back message to set. If a subscriber has already received
+// recordUnexpected accounts for a failed, unknown or rolled back message. If a subscriber has already received
 // it, it increments received and returns the index of that subscription; otherwise it returns -1.
-func (a *account) recordUnexpected(set *SequenceSet, m *driver.Message, i int64, received *int64) int {
-	seq := m.Sequence + i
-	if !set.Add(seq) {
-		return -1
-	}
+func (a *account) recordUnexpected(s *sendResult, expects func(k int) bool, received *int64) int {
 	first := -1
 	for k := range a.subs {
-		if !a.subs[k].seen.Has(seq) || !a.expects(k, m, i) { // seen includes filtered messages
+		if !a.subs[k].seen.Has(s.sequence) || !expects(k) { // seen includes filtered messages
 			continue
 		}
-		a.subs[k].notifyExpected(m.Intended.UnixNano(), m.IsDelayed())
-		if a.stored.Add(seq) {
+		a.subs[k].notifyExpected(s.intended, s.delayed)
+		if a.stored.Add(s.sequence) {
 			*received++
 			first = k
 		}

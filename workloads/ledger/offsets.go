@@ -41,6 +41,16 @@ const (
 	earlyLocations = 1 << 12
 )
 
+// sampleBlock is the number of consecutive messages that are sampled together. A sample of single messages would
+// always meet the same queues, because producers use them in turn.
+const sampleBlock = 64
+
+// tracksLocation reports whether a message's location is remembered and compared. That holds for all messages, except
+// in a coordinator that imports more of them at once than it can remember (see Ledger.Export).
+func (a *account) tracksLocation(seq int64) bool { return inSample(seq, a.sampleMask) }
+
+func inSample(seq, mask int64) bool { return seq/sampleBlock&mask == 0 }
+
 // offsetRing remembers which message was first observed at each of the latest offsets of a queue. It is safe for
 // concurrent use without a lock: a slot is one word, and is only ever replaced by an offset of a later lap.
 type offsetRing struct {
@@ -244,9 +254,8 @@ func (l *Ledger) checkFetch(v *subscriber, q *queueState, id payload.Identity, r
 	if f.Gap > 0 && v.contiguous {
 		q.fetchGaps.AddRange(r.Offset-f.Gap, r.Offset)
 	}
-	// Every event of the group opens a window. The rewind of another generator may take
-	// effect before this one has opened its window.
-	if r.Offset > f.Previous || f.Moved && (!l.unsharded || len(q.windows) > 0 && !duplicate) {
+	// Every event of the group opens a window.
+	if r.Offset > f.Previous || f.Moved && len(q.windows) > 0 && !duplicate {
 		return
 	}
 	q.backwardSteps++
@@ -266,7 +275,7 @@ func (l *Ledger) NeedsOffsetRanges(group int) (needs bool) {
 		if !v.contiguous || q.retry {
 			return
 		}
-		needs = needs || !l.unsharded || q.fetchGaps.Len() > 0 || q.received.Len() > 0 && q.received.Len() <= q.highest-q.lowest()
+		needs = needs || q.fetchGaps.Len() > 0 || q.received.Len() > 0 && q.received.Len() <= q.highest-q.lowest()
 	})
 	return needs
 }
@@ -323,7 +332,7 @@ func (s *state) conflictsOf(q topicQueue) *SequenceSet {
 }
 
 // reportReplaced records a conflict for a missing message whose offset the subscriber did receive. This finds
-// conflicts that no single generator saw.
+// conflicts beyond the ring.
 func (f *summarizer) reportReplaced(sub *subscriber, missing results.Violation) {
 	q := topicQueue{sub.topic, missing.Broker, int64(missing.Queue)}
 	if f.conflicts[q] == nil {
@@ -344,7 +353,7 @@ func (f *summarizer) countConsistency() {
 	}
 	c.OffsetConflicts = ifChecked(conflicts, f.offsetsObserved)
 	c.OffsetMismatches = ifChecked(f.mismatches, c.OffsetsCompared > 0)
-	c.Disappeared = ifChecked(f.disappeared, f.readBack && f.allShards)
+	c.Disappeared = ifChecked(f.disappeared, f.readBack && f.complete)
 	for i := range f.out.Groups {
 		c.ConsumerOrder.Add(&f.out.Groups[i].ConsumerOrder)
 	}
@@ -359,7 +368,7 @@ func (f *summarizer) consumerOrder(sub int, q *queueState) (c results.ConsumerOr
 	}
 	var skipped SequenceSet
 	skipped.Union(&q.fetchGaps)
-	if f.allShards { // otherwise another generator may have received the rest
+	if f.complete { // otherwise a generator that died may have received the rest
 		union(&skipped, q.holes(f.consumed[sub]))
 	}
 	end := q.maxOffset
@@ -374,7 +383,7 @@ func (f *summarizer) consumerOrder(sub int, q *queueState) (c results.ConsumerOr
 		}
 		n += max(0, to-from)
 	}
-	c.SkippedOffsets = ifChecked(n, f.allShards)
+	c.SkippedOffsets = ifChecked(n, f.complete)
 	return c
 }
 
@@ -398,23 +407,4 @@ func (q *queueState) holes(consumedAll bool) iter.Seq2[int64, int64] {
 		explained.Union(s)
 	}
 	return between.Minus(&explained)
-}
-
-func (s *state) mergeConsistency(t *state) {
-	s.offsetsObserved = s.offsetsObserved || t.offsetsObserved
-	s.readBack = s.readBack && t.readBack
-	for _, c := range t.conflicts {
-		s.conflictsOf(c.topicQueue).Union(&c.Offsets)
-	}
-}
-
-// sameAnomaly reports whether two generators found the same anomaly, in a check that counts each only once.
-func sameAnomaly(a, b *results.Violation) bool {
-	switch {
-	case a.Kind != b.Kind:
-		return false
-	case a.Kind == results.KindOffsetConflict:
-		return a.Broker == b.Broker && a.Queue == b.Queue && a.Offset == b.Offset
-	}
-	return a.Kind == results.KindDisappeared && a.Producer == b.Producer && a.Sequence == b.Sequence
 }

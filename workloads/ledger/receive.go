@@ -49,7 +49,7 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queu
 			broker: (*l.brokerNames.Load())[broker], id: int64(number), retry: retry, highest: -1,
 		}
 		if v.rebalanceUntil > l.now.Load() {
-			q.openWindow(v.event, -1, v.rebalanceUntil, l.unsharded)
+			q.openWindow(v.event, -1, v.rebalanceUntil)
 		}
 		if v.pendingRewind > 0 && !retry {
 			q.rewinds = []rewind{{event: v.pendingRewind, pending: true}}
@@ -73,17 +73,29 @@ func (l *Ledger) RecordDelivery(sub int, r *driver.Received) (id payload.Identit
 	default:
 		return id, l.recordOwn(sub, r, id, errors.Is(err, payload.ErrCorrupt))
 	}
+	l.recordUnwanted(kind, v, named, r)
+	return id, Foreign
+}
+
+// recordUnwanted is recordForeign for a caller that holds no lock.
+func (l *Ledger) recordUnwanted(kind string, v *subscriber, id payload.Identity, r *driver.Received) {
+	if l.exporter != nil {
+		l.journalForeign(kind, v, id, r)
+		return
+	}
 	q := l.queueOfDelivery(v, r)
 	if q != nil {
 		q.Lock()
 		defer q.Unlock()
 	}
-	l.recordForeign(kind, v, q, named, r)
-	return id, Foreign
+	l.recordForeign(kind, v, q, id, r)
 }
 
 // recordOwn records the delivery of a message of this run.
 func (l *Ledger) recordOwn(sub int, r *driver.Received, id payload.Identity, corrupt bool) Delivery {
+	if l.exporter != nil {
+		return l.journalDelivery(sub, r, id, corrupt)
+	}
 	v := l.subscribers[sub]
 	a := l.accounts[id.Producer]
 	q := l.queueOfDelivery(v, r)
@@ -103,7 +115,7 @@ func (l *Ledger) recordOwn(sub int, r *driver.Received, id payload.Identity, cor
 func (l *Ledger) recordLocked(a *account, v *subscriber, q *queueState, id payload.Identity, r *driver.Received, corrupt bool) Delivery {
 	k, seq := a.subIndex[v.index], id.Sequence
 	switch {
-	case k < 0 || seq < 0 || a.local && seq >= a.next.Load(): // never sent, or to another topic
+	case k < 0 || seq < 0 || a.sendsKnown && seq >= a.next.Load(): // never sent, or to another topic
 		l.recordForeign(results.KindForeign, v, q, a.identity(seq), r)
 		return Foreign
 	case v.match != nil && a.subs[k].filtered.Has(seq):
@@ -141,15 +153,12 @@ func (l *Ledger) recordFirst(a *account, k int, id *payload.Identity, r *driver.
 	v, seq := &a.subs[k], id.Sequence
 	v.received++
 	v.highest = max(v.highest, seq)
-	if !l.unsharded && (r.Retry || r.Attempt > 0) {
-		v.firstSeenAsRetry.Add(seq)
-	}
 	if a.filtered && seq < MaxReadBack {
 		a.readFiltered.Add(seq)
 	}
 	acked, located := a.ackedLocation(seq)
 	switch {
-	case at.Offset < 0:
+	case at.Offset < 0 || !occupied && !a.tracksLocation(seq):
 	case located && acked == at && !occupied: // the acknowledgement already went through the ring
 		a.offsetsCompared++
 	default:
@@ -164,10 +173,14 @@ func (l *Ledger) recordFirst(a *account, k int, id *payload.Identity, r *driver.
 	case !v.filterUnknown:
 		a.outstanding--
 	}
-	if o := v.order; o != nil && !o.check(seq, r) {
-		v.outOfOrder++
-		l.reportViolation(results.KindOutOfOrder, v.subscriber, a.identity(seq), r)
+	if o := v.order; o != nil && l.importer == nil && !o.check(seq, r) { // journals have no keys
+		l.recordOutOfOrder(v, a.identity(seq), r)
 	}
+}
+
+func (l *Ledger) recordOutOfOrder(v *subscription, id payload.Identity, r *driver.Received) {
+	v.outOfOrder++
+	l.reportViolation(results.KindOutOfOrder, v.subscriber, id, r)
 }
 
 func (a *account) identity(seq int64) payload.Identity {
@@ -192,7 +205,7 @@ func (l *Ledger) recordUnacked(a *account, k int, id payload.Identity, r *driver
 		}
 		l.reportViolation(results.KindVisible, a.subs[k].subscriber, a.identity(seq), r)
 	default: // its outcome is not known yet
-		if a.local {
+		if a.tracksLocation(seq) {
 			a.subs[k].early.Put(seq, at)
 			a.earlyUntil = max(a.earlyUntil, seq+1)
 		}
@@ -204,6 +217,9 @@ func (l *Ledger) recordUnacked(a *account, k int, id payload.Identity, r *driver
 // ackedLocation returns the acknowledged location of a received message, if known. It forgets the location once
 // every subscriber has received the message.
 func (a *account) ackedLocation(seq int64) (at location, ok bool) {
+	if !a.tracksLocation(seq) {
+		return at, false
+	}
 	for k := range a.subs {
 		if len(a.subs) > 1 && !a.subs[k].filterUnknown && a.isMissing(k, seq) {
 			return a.locations.Get(seq)
@@ -219,12 +235,7 @@ func (l *Ledger) recordRepeat(a *account, k int, q *queueState, seq int64, r *dr
 		a.pendingRetries--
 	}
 	retry := r.Retry || r.Attempt > 0
-	switch {
-	case !before && !retry && !l.unsharded && q != nil:
-		v.deferred++
-		a.recordCopy(k, seq)
-		return Duplicated
-	case v.retryAllowed.Has(seq) && (!before || retry):
+	if v.retryAllowed.Has(seq) && (!before || retry) {
 		return recordRetry(v, seq)
 	}
 	if before {

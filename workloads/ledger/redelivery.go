@@ -85,7 +85,7 @@ func (q *queueState) extendWindows(offset int64) (inProgress bool) {
 
 // openWindow opens a window of the offsets after lo, which grows until a time (Unix nanoseconds). It returns
 // false if the queue already has the event's window, because it was first read during the event.
-func (q *queueState) openWindow(event, lo, until int64, unsharded bool) bool {
+func (q *queueState) openWindow(event, lo, until int64) bool {
 	n := len(q.windows)
 	if n > 0 && q.windows[n-1].event == event {
 		return false
@@ -93,12 +93,7 @@ func (q *queueState) openWindow(event, lo, until int64, unsharded bool) bool {
 	if n == MaxEvents {
 		q.windows = append(q.windows[:0], q.windows[1:]...)
 	}
-	w := redeliveryWindow{event: event, lo: lo, hi: q.position, growUntil: until}
-	if !unsharded {
-		w.hi = q.highest
-		union(&w.before, q.received.RangesFrom(lo+1))
-	}
-	q.windows = append(q.windows, w)
+	q.windows = append(q.windows, redeliveryWindow{event: event, lo: lo, hi: q.position, growUntil: until})
 	q.countGrowing()
 	return true
 }
@@ -112,11 +107,11 @@ func (q *queueState) countGrowing() {
 	}
 }
 
-// tick closes expired windows and takes a checkpoint once per checkpointInterval.
-func (q *queueState) tick(now int64) {
+// tick closes the windows that expired before recordedUntil, and takes a checkpoint once per checkpointInterval.
+func (q *queueState) tick(now, recordedUntil int64) {
 	if q.growing > 0 {
 		for i := range q.windows {
-			if q.windows[i].growUntil < now {
+			if q.windows[i].growUntil < recordedUntil {
 				q.windows[i].growUntil = 0
 			}
 		}
@@ -168,20 +163,27 @@ func (l *Ledger) forEachQueue(group int, f func(v *subscriber, q *queueState)) {
 
 // Tick advances the ledger's clock. Call it about once a second.
 func (l *Ledger) Tick(now time.Time) {
-	l.now.Store(now.UnixNano())
+	recordedUntil := now.UnixNano()
+	if l.importer != nil {
+		recordedUntil = l.releaseHeld(recordedUntil)
+	}
+	l.now.Store(max(l.now.Load(), recordedUntil))
 	for g := range l.groups {
-		l.forEachQueue(g, func(_ *subscriber, q *queueState) { q.tick(now.UnixNano()) })
+		l.forEachQueue(g, func(_ *subscriber, q *queueState) { q.tick(now.UnixNano(), recordedUntil) })
 	}
 }
 
 // ExpectRedelivery records an event, such as a rebalance or a restart, after which the group may receive
-// uncommitted messages once more.
+// uncommitted messages once more. In a distributed run, only the call on the coordinator has an effect.
 func (l *Ledger) ExpectRedelivery(group int, now time.Time) {
+	if l.exporter != nil {
+		return
+	}
 	l.eventMu.Lock()
 	defer l.eventMu.Unlock()
 	l.beginEvent(group, now, now.Add(RebalanceWindow).UnixNano(), false)
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
-		q.openWindow(v.event, q.committedFloor(now.UnixNano()), now.Add(RebalanceWindow).UnixNano(), l.unsharded)
+		q.openWindow(v.event, q.committedFloor(now.UnixNano()), now.Add(RebalanceWindow).UnixNano())
 	})
 }
 
@@ -226,6 +228,10 @@ func (l *Ledger) RecordHandlerFailure(sub int, id payload.Identity) {
 	a.Lock()
 	defer a.Unlock()
 	v := &a.subs[k]
+	if l.exporter != nil {
+		v.receipts = append(v.receipts, receipt{flags: handlerFailed, sequence: id.Sequence, at: l.exporter.now().UnixNano()})
+		return
+	}
 	v.allowRetry(id.Sequence)
 	if v.pendingRetries.Add(id.Sequence) && !v.dead.Has(id.Sequence) {
 		a.pendingRetries++
@@ -270,13 +276,17 @@ func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) bool {
 
 // RecordEarly records that a delayed message was delivered before it was due.
 func (l *Ledger) RecordEarly(sub int, id payload.Identity, r *driver.Received) {
-	a, _ := l.accountOf(sub, id)
+	a, k := l.accountOf(sub, id)
 	if a == nil {
 		return
 	}
 	a.Lock()
+	defer a.Unlock()
+	if l.exporter != nil {
+		a.subs[k].receipts = append(a.subs[k].receipts, l.newReceipt(cameEarly, id, r))
+		return
+	}
 	a.early++
-	a.Unlock()
 	l.reportViolation(results.KindEarly, l.subscribers[sub], id, r)
 }
 
@@ -288,7 +298,7 @@ const undecided = Duplicated + 1
 func (q *queueState) takeCause(offset int64) Delivery {
 	for i := len(q.rewinds) - 1; i >= 0; i-- {
 		r := &q.rewinds[i]
-		if r.from <= offset && offset < r.to && !r.fresh.Has(offset) && !r.blocked.Has(offset) && r.replayed.Add(offset) {
+		if r.from <= offset && offset < r.to && !r.fresh.Has(offset) && r.replayed.Add(offset) {
 			if r.pending {
 				return undecided
 			}
@@ -296,7 +306,7 @@ func (q *queueState) takeCause(offset int64) Delivery {
 		}
 	}
 	for i := range q.windows {
-		if w := &q.windows[i]; w.lo < offset && offset <= w.hi && !w.blocked.Has(offset) && w.used.Add(offset) {
+		if w := &q.windows[i]; w.lo < offset && offset <= w.hi && w.used.Add(offset) {
 			return Redelivered
 		}
 	}
@@ -306,12 +316,13 @@ func (q *queueState) takeCause(offset int64) Delivery {
 // BeginRewind records that the group's offsets are about to be reset. Call it before the request to the broker,
 // because the replay may begin before the response arrives, and call EndRewind afterwards.
 func (l *Ledger) BeginRewind(group int, now time.Time) {
+	l.releaseAllHeld() // they precede the rewind
 	l.eventMu.Lock()
 	defer l.eventMu.Unlock()
 	until := now.Add(rewindWindow).UnixNano()
 	l.beginEvent(group, now, until, true)
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
-		q.openRewindWindow(v.event, until, l.unsharded)
+		q.openRewindWindow(v.event, until)
 		n := len(q.rewinds)
 		if q.retry || n > 0 && q.rewinds[n-1].event == v.event {
 			return // not rewound, or first read during the rewind
@@ -326,9 +337,9 @@ func (l *Ledger) BeginRewind(group int, now time.Time) {
 
 // openRewindWindow opens the window for the messages that were in progress at a rewind. They are first received
 // after it, and may have lower offsets than messages that are done.
-func (q *queueState) openRewindWindow(event, until int64, unsharded bool) {
+func (q *queueState) openRewindWindow(event, until int64) {
 	lo := max(-1, q.highest-maxOvertaking)
-	if !q.openWindow(event, lo, until, unsharded) {
+	if !q.openWindow(event, lo, until) {
 		return
 	}
 	w := &q.windows[len(q.windows)-1]
@@ -362,11 +373,9 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 		}
 		q.completeRewind(to)
 		q.resetPosition(to, l.now.Load())
-		from := to // the previous position; only the broker knows it if another generator reads the queue
+		from := q.highest + 1 // the previous position
 		if p, known := was[at]; known && p.Committed >= 0 {
 			from = p.Committed
-		} else if l.unsharded {
-			from = q.highest + 1
 		}
 		for offset := range eachNumber(copyWithin(&q.skipped, to, math.MaxInt64)) { // skipped by an earlier rewind
 			q.skipped.Remove(offset)

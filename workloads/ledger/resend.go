@@ -4,8 +4,8 @@ import "rmqbench/workloads/driver"
 
 // A client that repeats a send on its own may store the message once for each attempt. Each resend therefore explains
 // one repeated delivery to each subscriber, if it comes from an offset of its own and has no other cause. Such repeats
-// are recorded as duplicates and reclassified when the ledger is summarized, because in a sharded run only the
-// producer's generator knows of the resend.
+// are recorded as duplicates and reclassified when they are counted, because a coordinator may learn of the delivery
+// before the resend.
 
 // maxMultiplicity bounds how often a multiset holds one number. Clients make three attempts by default.
 const maxMultiplicity = 64
@@ -26,14 +26,6 @@ func (m *multiset) add(seq int64) (before int) {
 	return before
 }
 
-func (m *multiset) addAll(o multiset) {
-	for i := range o {
-		for seq := range eachNumber(o[i].Ranges()) {
-			m.add(seq)
-		}
-	}
-}
-
 // common returns the size of the intersection of m and o.
 func (m multiset) common(o multiset) (n int64) {
 	for i := range min(len(m), len(o)) {
@@ -50,9 +42,17 @@ func (l *Ledger) RecordResend(m *driver.Message) {
 	a.Lock()
 	defer a.Unlock()
 	for i := range int64(m.Messages()) {
-		a.resends++
-		a.resent.add(m.Sequence + i)
+		if l.exporter != nil {
+			a.newResends = append(a.newResends, m.Sequence+i)
+		} else {
+			a.recordResend(m.Sequence + i)
+		}
 	}
+}
+
+func (a *account) recordResend(seq int64) {
+	a.resends++
+	a.resent.add(seq)
 }
 
 // recordCopy records that subscription k received a message again from a new offset, and reports whether a resend

@@ -587,6 +587,14 @@ func (s *SequenceSet) Union(t *SequenceSet) (twice int64) {
 	return twice
 }
 
+// union adds ranges to s and returns how many numbers were new.
+func union(s *SequenceSet, ranges iter.Seq2[int64, int64]) (added int64) {
+	for from, to := range ranges {
+		added += s.AddRange(from, to)
+	}
+	return added
+}
+
 // eachNumber yields the numbers in ranges one by one.
 func eachNumber(ranges iter.Seq2[int64, int64]) iter.Seq[int64] {
 	return func(yield func(int64) bool) {

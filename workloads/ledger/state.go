@@ -16,7 +16,7 @@ import (
 // maxOvertaking is how far a consumer may get ahead in a queue while an earlier message is still in progress.
 const maxOvertaking = 2000
 
-// state is the part of a ledger that is saved and merged. mu guards brokers and the fields from foreign on;
+// state is the part of a ledger that is saved. mu guards brokers and the fields from foreign on;
 // subscribers, queues and accounts have their own locks.
 type state struct {
 	mu          sync.Mutex
@@ -55,10 +55,6 @@ type redeliveryWindow struct {
 	lo, hi    int64
 	growUntil int64 // Unix nanoseconds until which hi grows; 0 if it is final
 	used      SequenceSet
-	// before has the offsets above lo that were delivered before the event. Only sharded runs need it, for merging.
-	before SequenceSet
-
-	blocked SequenceSet // while merging: offsets that both generators received before the event
 }
 
 // rewind is a reset of one queue. The offsets from ≤ o < to that were delivered before should be delivered again.
@@ -68,8 +64,6 @@ type rewind struct {
 	pending  bool // from is not known yet
 	replayed SequenceSet
 	fresh    SequenceSet // first delivered after the rewind, including offsets beyond to
-
-	blocked SequenceSet // while merging: offsets that both generators received before the rewind
 }
 
 func (v *subscription) allowRetry(sequence int64) {
@@ -137,7 +131,7 @@ func (c *kindCounts) appendTo(list []results.Violation, v results.Violation) []r
 
 // subscriber is whoever should receive each message exactly once: a consumer group, or one member of a broadcast group.
 type subscriber struct {
-	sync.Mutex // guards queues
+	sync.Mutex // guards queues and foreignReceipts
 	groupName  string
 	topic      string
 	member     int64 // index in a broadcast group; otherwise -1 or popMember
@@ -149,9 +143,6 @@ type subscriber struct {
 	consumedAll bool
 	queues      []*queueState
 
-	replayed, redelivered, duplicated int64 // found by merging
-	explained                         int64 // how many of subscription.deferred have a cause, found by merging
-
 	// The fields above are saved in the file; those below exist only during a run.
 
 	index      int
@@ -160,6 +151,8 @@ type subscriber struct {
 	filter     tagFilter
 	match      func(tag string, properties []driver.Property) bool
 	queueTable queueTable[queueState]
+
+	foreignReceipts []receipt // in a generator: since the last export
 
 	onExpected func(group int, intended int64, delayed bool) // see Config
 
@@ -177,7 +170,8 @@ type subscriber struct {
 type account struct {
 	sync.Mutex
 	producer int64
-	local    bool // its sends were recorded here, so next is known
+	// sendsKnown means that next covers every send so far. A coordinator knows that only after the final imports.
+	sendsKnown bool
 	// next is one past the last sequence number sent, and gaps counts the unsent numbers below it. next is the
 	// only field that the lock does not guard.
 	next atomic.Int64
@@ -210,6 +204,11 @@ type account struct {
 	// readFiltered has the received messages below MaxReadBack. It is kept only if filtered is set, because
 	// seen then includes messages that were not received.
 	readFiltered SequenceSet
+	sampleMask   int64 // see tracksLocation
+
+	// In a generator: since the last export.
+	results    []sendResult
+	newResends []int64
 }
 
 // subscription is what one subscriber received from one producer.
@@ -221,14 +220,10 @@ type subscription struct {
 	retryAllowed       SequenceSet // the handler failed, so one retry may arrive
 	secondRetryAllowed SequenceSet // it failed again before that retry arrived
 	pendingRetries     SequenceSet // the handler failed, and nothing has arrived since
-	firstSeenAsRetry   SequenceSet // the handler failed on another generator
 	dead               SequenceSet // found in the dead letter queue
 	copies             multiset    // repeats that count as duplicates unless account.resent explains them
 
 	expected, received, duplicated, outOfOrder, retried int64
-	// deferred counts repeats from an offset that is new here, in a sharded run. Only another generator may
-	// know their cause; without one they are duplicates.
-	deferred int64
 
 	// The fields above are saved in the file; those below exist only during a run.
 
@@ -241,6 +236,8 @@ type subscription struct {
 
 	allowedRedeliveries SequenceSet // POP messages revived after the event that ends at allowedUntil
 	allowedUntil        int64
+
+	receipts []receipt // in a generator: since the last export
 }
 
 // queueState is what a subscriber received from one queue.
@@ -359,13 +356,6 @@ func (p *locationTable) Get(sequence int64) (at location, ok bool) {
 	}
 	at, ok = p.overflow[sequence]
 	return at, ok
-}
-
-func (p *locationTable) Len() (n int) {
-	for range p.All() {
-		n++
-	}
-	return n
 }
 
 // All yields the entries in no particular order.

@@ -15,7 +15,8 @@ type remainder struct {
 
 // summarize computes the result. A message is lost if it was acknowledged and never received, or failed by the handler
 // and neither retried nor dead, provided that its subscriber had consumed everything or was well past it in its queue.
-// Otherwise it counts as not reached. consumed reports whether a subscriber had consumed everything.
+// Otherwise it counts as not reached. consumed reports whether a subscriber had consumed everything. Nothing is
+// lost if part of a journal is missing, because its generator may have received any message.
 func (s *state) summarize(consumed func(sub int) bool) (results.Ledger, remainder) {
 	f := newSummarizer(s, consumed)
 	defer f.lockQueues()()
@@ -52,7 +53,7 @@ type summarizer struct {
 	conflicts                 map[topicQueue]*SequenceSet
 	mismatches, disappeared   int64
 	offsetsObserved, readBack bool
-	allShards                 bool // the state has the final ledger of every generator
+	complete                  bool // no part of a journal is missing
 }
 
 type queueKey struct {
@@ -62,7 +63,8 @@ type queueKey struct {
 }
 
 func newSummarizer(s *state, consumed func(sub int) bool) *summarizer {
-	f := &summarizer{s: s, conflicts: map[topicQueue]*SequenceSet{}, allShards: true}
+	f := &summarizer{s: s, conflicts: map[topicQueue]*SequenceSet{}}
+	f.complete = !slices.ContainsFunc(s.accounts, func(a *account) bool { return !a.sendsKnown })
 	s.mu.Lock()
 	f.out.Foreign, f.out.Corrupt = s.foreign, s.corrupt
 	f.out.Violations = append([]results.Violation{}, s.violations...)
@@ -153,7 +155,6 @@ func (f *summarizer) addAccount(a *account) {
 	f.out.OffsetsCompared += a.offsetsCompared
 	f.mismatches += a.mismatched.Len()
 	f.disappeared += a.disappeared.Len()
-	f.allShards = f.allShards && a.local
 	f.rest.InFlight += a.inFlight()
 	for k := range a.subs {
 		f.addSubscription(a, &a.subs[k])
@@ -184,15 +185,15 @@ func (f *summarizer) addSubscription(a *account, v *subscription) {
 		g.Expected += v.expected
 	}
 	g.Received += v.received
-	g.Duplicated += v.duplicated + v.deferred
+	g.Duplicated += v.duplicated
 	g.Copies += v.copies.common(a.resent)
 	g.OutOfOrder += v.outOfOrder
 	g.Retried += v.retried
 	g.Dead += v.dead.Len()
-	if a.local { // messages that were never sent can be recognized only after merging
-		never := v.seen.CountBetween(a.next.Load(), math.MaxInt64)
-		g.Received -= never
-		f.out.Foreign += never
+	if a.sendsKnown { // a coordinator can recognize messages that were never sent only now
+		unsent := v.seen.CountBetween(a.next.Load(), math.MaxInt64)
+		g.Received -= unsent
+		f.out.Foreign += unsent
 	}
 	if !f.s.subscribers[v.subscriberIndex].filterUnknown {
 		for seq := range eachNumber(a.acked.Minus(&v.seen)) {
@@ -231,7 +232,7 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 		f.rest.Skipped++
 		return
 	}
-	if !passed && !f.consumed[v.subscriberIndex] {
+	if !f.complete || !passed && !f.consumed[v.subscriberIndex] {
 		g.Left++
 		return
 	}
@@ -245,9 +246,6 @@ func (f *summarizer) addViolation(v results.Violation) {
 
 func (f *summarizer) addQueues(sub int, v *subscriber) {
 	g := &f.out.Groups[f.group[sub]]
-	g.Replayed += v.replayed
-	g.Redelivered += v.redelivered
-	g.Duplicated += v.duplicated - v.explained
 	for _, q := range f.queues[sub] {
 		g.Replayed += q.replayed
 		g.Redelivered += q.redelivered
@@ -255,9 +253,12 @@ func (f *summarizer) addQueues(sub int, v *subscriber) {
 		g.NotReplayed += q.notReplayed
 		g.ConsumerOrder.Add(new(f.consumerOrder(sub, q)))
 		for i := range q.rewinds {
-			missed := q.countNotReplayed(i, f.consumed[sub], func(offset int64) {
-				f.addViolation(v.offsetViolation(results.KindNotReplayed, q, offset))
-			})
+			var missed int64
+			if f.complete {
+				missed = q.countNotReplayed(i, f.consumed[sub], func(offset int64) {
+					f.addViolation(v.offsetViolation(results.KindNotReplayed, q, offset))
+				})
+			}
 			g.NotReplayed += missed
 			g.NotReached += q.countNotReplayed(i, true, nil) - missed
 		}
@@ -314,7 +315,6 @@ func (f *summarizer) finish() {
 	splitQueueIDs(f.out.Violations)
 	for i := range f.out.Groups {
 		g := &f.out.Groups[i]
-		g.Copies = min(g.Copies, g.Duplicated) // merging may have found another cause
 		g.Duplicated -= g.Copies
 		f.out.Copies += g.Copies
 		f.out.Received += g.Received
@@ -329,7 +329,7 @@ func (f *summarizer) finish() {
 		f.out.Left += g.Left
 		f.out.NotReached += g.NotReached
 	}
-	if f.out.Duplicated == 0 { // merging names copies too
+	if f.out.Duplicated == 0 { // a copy is named if it is imported before its resend
 		f.out.Violations = slices.DeleteFunc(f.out.Violations, func(v results.Violation) bool { return v.Kind == results.KindDuplicated })
 	}
 }
@@ -338,11 +338,11 @@ func (f *summarizer) finish() {
 type Pending struct {
 	Sends      int64 // sends without a result
 	Deliveries int64 // expected deliveries of acknowledged messages
-	Retries    int64 // messages that a handler failed, and that are neither retried nor dead
+	Retries    int64 // messages that a handler failed, and that are neither retried nor dead; and repeats not classified yet
 }
 
-// Counts returns the running totals. Lost has all deliveries that are still pending, which in a sharded run
-// includes those that went to other generators.
+// Counts returns the running totals. Lost has all deliveries that are still pending. A generator of a
+// distributed run counts only its sends.
 func (l *Ledger) Counts() (results.Ledger, Pending) {
 	out, st := l.Progress()
 	for g := range l.groups {
@@ -360,6 +360,9 @@ func (l *Ledger) Counts() (results.Ledger, Pending) {
 func (l *Ledger) Progress() (results.Ledger, Pending) {
 	var out results.Ledger
 	var st Pending
+	if l.importer != nil {
+		st.Retries = l.importer.heldCount.Load()
+	}
 	for _, a := range l.accounts {
 		a.Lock()
 		a.addOutcomes(&out)
@@ -368,7 +371,7 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 			out.Received += v.received
 			copies := v.copies.common(a.resent)
 			out.Copies += copies
-			out.Duplicated += v.duplicated + v.deferred - copies
+			out.Duplicated += v.duplicated - copies
 			out.OutOfOrder += v.outOfOrder
 			out.Retried += v.retried
 			out.Dead += v.dead.Len()
@@ -396,6 +399,7 @@ func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
 
 // finish is Finish with consumedAll given by subscriber.
 func (l *Ledger) finish(consumedAll func(sub int) bool) (results.Ledger, remainder) {
+	l.releaseAllHeld()
 	for i, v := range l.subscribers {
 		all := consumedAll(i)
 		v.Lock()

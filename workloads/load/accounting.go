@@ -15,10 +15,10 @@ import (
 func (e *engine) ledgerProducers() []ledger.Producer {
 	var all []ledger.Producer
 	ordered := slices.ContainsFunc(e.plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
-	for shard := range e.shards() {
+	for range e.shards() {
 		for g := range e.plan.Producers {
 			p := &e.plan.Producers[g]
-			one := ledger.Producer{Topic: p.Topic, Remote: shard != e.cfg.Shard.Index, Unordered: ordered && !p.Ordered}
+			one := ledger.Producer{Topic: p.Topic, Unordered: ordered && !p.Ordered}
 			one.MessagesPerKey, one.Steps = messagesPerKey(p)
 			for range max(1, p.Count) {
 				all = append(all, one)
