@@ -16,6 +16,7 @@ import (
 type exporter struct {
 	now        func() time.Time
 	generators int
+	exportedAt int64 // Unix nanoseconds
 	// phaseTimes has a time in each phase. Receipts carry it instead of their own, which would take several bytes.
 	phaseTimes [256]atomic.Int64
 }
@@ -83,17 +84,10 @@ func (v *subscription) journalFiltered(seq int64) {
 
 // Export returns a generator's journal since the last call, for Import, and forgets it. final says that nothing more
 // will be recorded. Recording may continue meanwhile, but only one Export may run at a time.
-//
-// If the generator has more results than its share of maxLocations, the journal has the locations of only a sample.
 func (l *Ledger) Export(final bool) []byte {
 	h := journalHeader{at: l.exporter.now().UnixNano(), final: final}
-	sent := 0
-	for _, a := range l.accounts {
-		a.Lock()
-		sent += len(a.results)
-		a.Unlock()
-	}
-	h.sampleMask = 1<<bits.Len(uint(sent*l.exporter.generators/maxLocations)) - 1
+	h.sampleMask = l.chooseSample(time.Duration(h.at - l.exporter.exportedAt))
+	l.exporter.exportedAt = h.at
 	body := new(writer)
 	for _, a := range l.accounts {
 		a.export(body, h.sampleMask)
@@ -108,6 +102,22 @@ func (l *Ledger) Export(final bool) []byte {
 	head := new(writer)
 	h.code(head)
 	return slices.Concat(head.b, body.b)
+}
+
+// maxLocationRate bounds the acknowledged locations per second that all generators together export. Remembering and
+// comparing them is the coordinator's most expensive work.
+const maxLocationRate = 1 << 18
+
+// chooseSample returns the mask that keeps the results of the last d within this generator's share of maxLocationRate.
+func (l *Ledger) chooseSample(d time.Duration) int64 {
+	n := 0
+	for _, a := range l.accounts {
+		a.Lock()
+		n += len(a.results)
+		a.Unlock()
+	}
+	d = min(max(d, time.Second/10), time.Second) // a short burst is no high rate, and a long journal needs memory
+	return 1<<bits.Len(uint(results.PerSecond(int64(n*l.exporter.generators), d)/maxLocationRate)) - 1
 }
 
 func (a *account) export(w *writer, sampleMask int64) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"rmqbench/results"
 	"rmqbench/results/i18n"
@@ -21,7 +22,7 @@ import (
 // and are then applied in order of time. The windows of events close by the watermark too.
 //
 // Two checks are weaker than with a single generator. Order is checked among the deliveries of each generator, so not
-// across the move of a queue to another one. And at high rates only a sample of the locations is compared (Ledger.Export).
+// across the move of a queue to another one. And at high rates only a sample of the locations is compared (maxLocationRate).
 
 // maxHeld bounds the held receipts. Beyond it they are applied without waiting for the watermark.
 const maxHeld = 1 << 19
@@ -118,6 +119,16 @@ func (l *Ledger) Abandon(generator int) {
 	defer im.mu.Unlock()
 	im.abandoned = im.abandoned || im.reportedUntil[generator] != never
 	im.reportedUntil[generator] = never
+}
+
+// RecordedUntil reports whether the ledger has everything up to t that it will ever get. Only a coordinator's lags.
+func (l *Ledger) RecordedUntil(t time.Time) bool {
+	if l.importer == nil {
+		return true
+	}
+	l.importer.mu.Lock()
+	defer l.importer.mu.Unlock()
+	return slices.Min(l.importer.reportedUntil) >= t.UnixNano()
 }
 
 // translate replaces the journal's index of a broker by the ledger's.

@@ -46,7 +46,7 @@ const (
 const sampleBlock = 64
 
 // tracksLocation reports whether a message's location is remembered and compared. That holds for all messages, except
-// in a coordinator that imports more of them at once than it can remember (see Ledger.Export).
+// in a coordinator that imports more than maxLocationRate of them.
 func (a *account) tracksLocation(seq int64) bool { return inSample(seq, a.sampleMask) }
 
 func inSample(seq, mask int64) bool { return seq/sampleBlock&mask == 0 }

@@ -10,7 +10,15 @@ import (
 	"rmqbench/workloads/ledger"
 )
 
-// ledgerProducers lists the producer instances of all generators, shard by shard. If some producer groups are
+func (e *engine) newLedger() *ledger.Ledger {
+	return ledger.New(ledger.Config{
+		Run: e.runID, Producers: e.ledgerProducers(), Groups: ledgerGroups(&e.cfg), Ordered: checksOrder(e.plan),
+		Queues: totalQueues(e.plan), SharedTopics: e.cfg.ClientOnly != nil, OnExpected: e.countExpected, OnReplay: e.recordReplay,
+		Generators: max(len(e.cfg.Generators), e.cfg.Shard.Of), Journal: e.serves(), Now: func() time.Time { return e.clock.Now() },
+	})
+}
+
+// ledgerProducers lists the producer instances of all generators, one after the other. If some producer groups are
 // ordered, only those are checked for order.
 func (e *engine) ledgerProducers() []ledger.Producer {
 	var all []ledger.Producer

@@ -142,7 +142,11 @@ func (e *engine) trackNotYetDue(m *driver.Message, n int, now time.Time) {
 
 // backlog returns the number of deliveries that are due and outstanding.
 func (e *engine) backlog(st ledger.Pending) int64 {
-	return max(0, st.Deliveries-e.notYetDue.count(e.clock.Now()))
+	notYetDue := e.notYetDue.count(e.clock.Now())
+	for _, r := range e.remotes {
+		notYetDue += r.journal.notYetDue.Load()
+	}
+	return max(0, st.Deliveries-notYetDue)
 }
 
 // countExpected implements ledger.Config.OnExpected.

@@ -17,7 +17,8 @@ type Generator struct {
 // remote is what the coordinator knows about a generator.
 type remote struct {
 	Generator
-	index int
+	index   int
+	journal journalSync
 }
 
 // coordinates reports whether generators make the load, so that this engine has no clients of its own.

@@ -157,10 +157,7 @@ func newEngine(cfg Config) (*engine, error) {
 	e.brokers = map[string]*measured{}
 	e.totals = &e.at("").totals
 	e.rec = recorder.New(4*runtime.NumCPU(), phases, producers, producers+consumers)
-	e.ledger = ledger.New(ledger.Config{
-		Run: e.runID, Producers: e.ledgerProducers(), Groups: ledgerGroups(&cfg), Ordered: checksOrder(cfg.Plan),
-		Queues: totalQueues(cfg.Plan), OnExpected: e.countExpected, SharedTopics: cfg.ClientOnly != nil,
-	})
+	e.ledger = e.newLedger()
 	e.delayLevels = payload.DelayLevels(cfg.Broker["messageDelayLevel"])
 	e.faultMonitor = e.newFaultMonitor()
 	e.setupBegan = e.clock.Now()

@@ -157,6 +157,9 @@ func setTo(place results.Message, queues int) results.Message {
 func (g *consumerGroup) rewind(ctx context.Context, to driver.Place, before map[driver.Queue]driver.Position) (map[driver.Queue]int64, error) {
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
+	if err := g.e.prepareReplay(ctx, g.index); err != nil {
+		return nil, err
+	}
 	g.firstReplayAt.Store(0)
 	g.e.ledger.BeginRewind(g.index, g.e.clock.Now())
 	set, err := g.e.resetOffsets(ctx, g.spec, to, g.size() > 0)

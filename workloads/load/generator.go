@@ -19,5 +19,6 @@ func Serve(conn *rpc.Conn, cfg Config) (stop func(), err error) {
 
 // handleCalls registers the methods that the coordinator calls.
 func (e *engine) handleCalls(conn *rpc.Conn) {
+	e.handleLedgerCalls(conn)
 	e.handleFaultCalls(conn)
 }

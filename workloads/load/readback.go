@@ -103,7 +103,7 @@ func (e *engine) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
 		return nil, errNoTopicReader
 	}
 	total, _ := e.ledger.Progress()
-	if n := total.Acked * int64(e.shards()); n > ledger.MaxReadBack || e.ledger.ExceedsReadBack() {
+	if n := total.Acked; n > ledger.MaxReadBack || e.ledger.ExceedsReadBack() {
 		return nil, i18n.Errorf("%d messages are too many to be read back", max(n, total.Sent))
 	}
 	ctx, cancel := context.WithTimeout(ctx, readBackTimeout)
@@ -157,6 +157,7 @@ func (e *engine) recordMissing(ctx context.Context, f *watchedFault, producer in
 // once. Delayed messages and half messages are stored elsewhere first.
 func (e *engine) storesDirectly(producer int) bool {
 	producer %= len(e.ledgerProducers()) / e.shards() // each generator has the same producers
+	producer %= len(e.ledgerProducers()) / e.shards() // each generator has the same instances
 	for g := range e.plan.Producers {
 		p := &e.plan.Producers[g]
 		if producer -= max(1, p.Count); producer < 0 {
