@@ -34,6 +34,9 @@ const waitTimeout = 5 * time.Minute
 var program string
 
 func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) == "kubectl" {
+		fakeKubectl()
+	}
 	dir, err := os.MkdirTemp("", "rmqbench-test-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

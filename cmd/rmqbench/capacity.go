@@ -146,6 +146,9 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 	if err != nil {
 		return s.workloadError(err, f.run.json)
 	}
+	if err := s.printManifests(&f.run); err != nil {
+		return err
+	}
 	if f.run.dryRun {
 		return s.dryRunSearch(search, config)
 	}

@@ -161,6 +161,9 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 		all = append(all, t)
 	}
 	groupBySettings(all)
+	if err := s.printManifests(&f.runFlags); err != nil {
+		return err
+	}
 	if f.dryRun {
 		for _, t := range all {
 			if err := t.dryRun(); err != nil {

@@ -49,6 +49,9 @@ func (s *state) runInterleaved(workload string, f *runFlags) error {
 	if err := t.checkComparable(); err != nil {
 		return usageError(err)
 	}
+	if err := s.printManifests(f); err != nil {
+		return err
+	}
 	if f.dryRun {
 		return t.dryRun()
 	}

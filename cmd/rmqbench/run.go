@@ -108,6 +108,9 @@ func (s *state) run(workload string, f *runFlags) error {
 	if err != nil {
 		return s.workloadError(err, f.json)
 	}
+	if err := s.printManifests(f); err != nil {
+		return err
+	}
 	if f.dryRun {
 		return s.dryRun(job, f)
 	}

@@ -11,7 +11,6 @@ package kubernetes
 import (
 	"context"
 	"crypto/rand"
-	"io"
 	"maps"
 	"strings"
 	"sync"
@@ -22,7 +21,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// deleteTimeout bounds Delete, after which Kubernetes is left to clean up.
+// deleteTimeout bounds Close, after which Kubernetes is left to clean up.
 const deleteTimeout = 20 * time.Second
 
 // Options describe the pods. Error messages name them by the flags of `rmqbench run`.
@@ -37,15 +36,7 @@ type Options struct {
 	Note         func(i18n.Message)
 }
 
-// Coordinator is this process's end of the connection to the coordinator. *runner.Remote implements it.
-type Coordinator interface {
-	// Attach checks the version of the coordinator at the other end of the stream.
-	Attach(ctx context.Context, stream io.ReadWriteCloser) error
-	// Await returns when all generators have connected, or with the cause of ctx.
-	Await(ctx context.Context) error
-}
-
-// Deployment is the set of objects that serve one command. Only Explain may be called concurrently.
+// Deployment is the set of objects that serve one command.
 type Deployment struct {
 	o        Options
 	name     string            // of the Secret, and the prefix of the Jobs
@@ -62,9 +53,9 @@ func New(o Options) *Deployment {
 	return d
 }
 
-// Start creates the objects, and returns when all generators have connected to c. Errors in the kubeconfig, the
-// rights and the patch wrap runner.ErrUsage. Call Delete also after an error.
-func (d *Deployment) Start(ctx context.Context, c Coordinator) (err error) {
+// Start creates the objects, and returns when all generators have connected to the coordinator. Errors in the kubeconfig, the
+// rights and the patch wrap runner.ErrUsage. Call Close also after an error.
+func (d *Deployment) Start(ctx context.Context, remote *runner.Remote) (err error) {
 	if d.o.Client, err = d.o.Resolve(ctx); ctx.Err() != nil {
 		return context.Cause(ctx)
 	} else if err != nil {
@@ -80,14 +71,15 @@ func (d *Deployment) Start(ctx context.Context, c Coordinator) (err error) {
 	if d.stream, err = attach(d.o.Client, pod.Metadata.Name); err != nil {
 		return err
 	}
-	if err := c.Attach(ctx, d.stream); err != nil {
+	remote.Explain = d.explain
+	if err := remote.Attach(ctx, d.stream); err != nil {
 		return err
 	}
 	const removeDeadline = `--patch={"spec":{"activeDeadlineSeconds":null}}`
 	if _, err := d.o.Run(ctx, nil, "patch", "job", d.jobName(coordinator), removeDeadline); err != nil {
 		return err
 	}
-	return d.startGenerators(ctx, c, pod.Status.PodIP)
+	return d.startGenerators(ctx, remote, pod.Status.PodIP)
 }
 
 // startCoordinator returns the coordinator's pod once it runs.
@@ -98,7 +90,7 @@ func (d *Deployment) startCoordinator(ctx context.Context) (pod kubectl.Pod, err
 	}
 	d.o.Note(i18n.Sprintf("Starting the Jobs %s-* in namespace %s of context %q.", d.name, d.o.Namespace, d.o.Context))
 	d.created = true
-	// A request that is interrupted could take effect after Delete.
+	// A request that is interrupted could take effect after Close.
 	if d.ownerUID, err = d.create(context.WithoutCancel(ctx), job); err != nil {
 		return pod, err
 	}
@@ -112,7 +104,7 @@ func (d *Deployment) startCoordinator(ctx context.Context) (pod kubectl.Pod, err
 	return pod, err
 }
 
-func (d *Deployment) startGenerators(ctx context.Context, c Coordinator, coordinatorIP string) error {
+func (d *Deployment) startGenerators(ctx context.Context, remote *runner.Remote, coordinatorIP string) error {
 	job, err := d.generatorJob(ctx, coordinatorIP)
 	if err != nil {
 		return err
@@ -125,7 +117,7 @@ func (d *Deployment) startGenerators(ctx context.Context, c Coordinator, coordin
 	supervisor.Go(func() { cancel(d.supervise(ctx, generator, d.o.Generators, func([]kubectl.Pod) bool { return false })) })
 	defer supervisor.Wait()
 	defer cancel(nil)
-	return c.Await(ctx)
+	return remote.Await(ctx)
 }
 
 // create creates an object, and returns its UID.
@@ -134,9 +126,9 @@ func (d *Deployment) create(ctx context.Context, manifest object) (string, error
 	return string(uid), err
 }
 
-// Delete ends the connection and deletes the objects, without waiting for the pods to terminate. Its error has the
+// Close ends the connection and deletes the objects, without waiting for the pods to terminate. Its error has the
 // command that deletes them.
-func (d *Deployment) Delete() error {
+func (d *Deployment) Close() error {
 	if d.stream != nil {
 		d.stream.close()
 	}

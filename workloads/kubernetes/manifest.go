@@ -33,7 +33,7 @@ const (
 	componentLabel  = "app.kubernetes.io/component"
 	indexLabel      = "batch.kubernetes.io/job-completion-index"
 
-	// finishedTTL is how long Kubernetes keeps the objects after the coordinator has exited, so that Explain finds its pod.
+	// finishedTTL is how long Kubernetes keeps the objects after the coordinator has exited, so that explain finds its pod.
 	finishedTTL = time.Minute
 )
 
@@ -53,9 +53,8 @@ func toJSON(value any) string {
 
 // Manifests returns as YAML what Start would create, without contacting the cluster. Secret values are concealed,
 // and those that Kubernetes assigns are placeholders.
-func Manifests(ctx context.Context, o Options) (string, error) {
-	d := New(o)
-	d.ownerUID = "UID_OF_THE_COORDINATOR_JOB"
+func (d *Deployment) Manifests(ctx context.Context) (string, error) {
+	d = &Deployment{o: d.o, name: d.name, env: maps.Clone(d.env), ownerUID: "UID_OF_THE_COORDINATOR_JOB"}
 	for key := range d.env {
 		d.env[key] = results.Concealed
 	}

@@ -14,13 +14,12 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Variables, so that tests can shorten them.
-var (
+const (
 	pollInterval = time.Second
 	// errorGrace is how long an error may last that Kubernetes retries. A registry may throttle many pods at once,
 	// the pods of the previous command may still count against a quota, and a pod may start before its Secret exists.
 	errorGrace = 30 * time.Second
-	// explainTimeout is how long Explain waits for the kubelet to report the end of a pod.
+	// explainTimeout is how long explain waits for the kubelet to report the end of a pod.
 	explainTimeout = 10 * time.Second
 )
 
@@ -195,9 +194,9 @@ func lastText(log string) string {
 	return strings.Join(strings.Fields(log), " ")
 }
 
-// Explain says why the connection to a generator has ended, or that to the coordinator if index is negative. It
+// explain says why the connection to a generator has ended, or that to the coordinator if index is negative. It
 // waits some seconds for the status of the pod, and returns nil if Kubernetes knows no reason.
-func (d *Deployment) Explain(ctx context.Context, index int) error {
+func (d *Deployment) explain(ctx context.Context, index int) error {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 	if index < 0 {
