@@ -139,8 +139,16 @@ func TestKubernetesInterruptedStart(t *testing.T) {
 // quickRun returns a run in the cluster k, against a new broker.
 func (k *fakeCluster) quickRun(t *testing.T, duration string) *command {
 	t.Helper()
-	broker := NEWBROKER
-	return k.command(t, "run", "--rate", "100/s", "--duration", duration, "--driver", "wire", "--namesrv", NAMESRV, "--out", "run",
+	cluster, err := refbroker.Start(t.Context(), refbroker.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := cluster.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return k.command(t, "run", "--rate", "100/s", "--duration", duration, "--driver", "wire", "--namesrv", cluster.NameServer(), "--out", "run",
 		"--set", "limits.lateness=1m", "--set", "limits.drops=100%")
 }
 
