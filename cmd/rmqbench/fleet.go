@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/kubernetes"
 	"rmqbench/workloads/runner"
 )
 
@@ -24,9 +25,12 @@ type fleetFlags struct {
 	on             string
 	generators     int
 	allowPodFaults bool
+	kubernetes     kubernetes.Options
 	given          func(flag string) bool
 
-	local *runner.Fleet // one for the whole command, however often configure is called
+	// One of these serves the whole command, however often configure is called.
+	local  *runner.Fleet
+	remote *runner.Remote
 }
 
 func registerFleetFlags(flags *pflag.FlagSet) *fleetFlags {
@@ -34,6 +38,7 @@ func registerFleetFlags(flags *pflag.FlagSet) *fleetFlags {
 	flags.IntVar(&f.generators, "generators", 1, "share the load among `N` generator processes")
 	flags.StringVar(&f.on, "on", onLocal, "`WHERE` the generators run: local (child processes) or kubernetes")
 	flags.BoolVar(&f.allowPodFaults, "allow-pod-faults", false, "let faults delete the pods that match the profile's pods.selector")
+	registerKubernetesFlags(flags, &f.kubernetes)
 	return f
 }
 
@@ -42,7 +47,7 @@ func (f *fleetFlags) distributed() bool { return f.given("on") || f.given("gener
 
 // configure checks the flags, and makes the jobs that are prepared with o use the generators. It starts nothing.
 func (f *fleetFlags) configure(o *runner.Options) error {
-	o.AllowPodFaults = f.allowPodFaults
+	o.AllowPodFaults, o.KubeContext, o.KubeNamespace = f.allowPodFaults, f.kubernetes.Context, f.kubernetes.Namespace
 	switch {
 	case !f.distributed():
 	case f.generators < 1 || f.generators > runner.MaxGenerators:
@@ -50,10 +55,13 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 	case f.on == onLocal:
 		f.local = cmp.Or(f.local, runner.NewFleet(f.generators))
 		o.Fleet = f.local
+	case f.on == onKubernetes:
+		f.remote = cmp.Or(f.remote, runner.NewRemote(f.generators))
+		o.Remote = f.remote
 	default:
 		return flagError("on", f.on, nil, i18n.Sprintf("local or kubernetes"))
 	}
-	return nil
+	return f.checkKubernetes()
 }
 
 // startFleet starts the generators of a command, if it has any. jobs are those that they will run.
@@ -61,6 +69,9 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 func (s *state) startFleet(ctx context.Context, f *fleetFlags, jobs ...*runner.Job) (stop func(), err error) {
 	if !f.distributed() {
 		return func() {}, nil
+	}
+	if f.on == onKubernetes {
+		return s.startPods(ctx, f)
 	}
 	command, err := selfCommand("generator", "--wait", "0s", "--coordinator")
 	if err != nil {
