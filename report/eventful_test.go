@@ -140,7 +140,7 @@ func TestEventfulReport(t *testing.T) {
 		"By group", "newsletter", "Requests and replies", "Precision of delayed messages", "Early", "Catching up", "✗ not in this phase",
 		"queues were spread again", "7 of 8", "4,308", "✗ failed: the process could not be stopped",
 		"SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]", "waitTimeMillsInSendQueue", "41,200/s", "Closed loop (calm)", "max 310 µs, in 27 cycles",
-		"73.4% busy", "0/3", "−90 µs ± 40 µs", "320 µs at most", "Dead letters", "Not replayed",
+		"73.4% busy", "load-2", "−90 µs ± 40 µs", "−5 µs", "Dead letters", "Not replayed",
 	} {
 		for form, text := range map[string]string{"page": html, "Markdown": plain, "text": strings.Join(strings.Fields(Text(rec, tty.Options{Width: 200})), " ")} {
 			if !strings.Contains(text, want) {

@@ -29,6 +29,7 @@ type Capacity struct {
 	Workload    Workload     `json:"workload"` // as written; each step overrides its rates
 	Profile     Profile      `json:"profile"`
 	Driver      string       `json:"driver"`
+	Generators  int          `json:"generators,omitempty"` // of a distributed search
 	Environment Environment  `json:"environment"`
 	Calibration *Calibration `json:"calibration,omitempty"`
 	Started     time.Time    `json:"started"`
@@ -125,11 +126,14 @@ type StepUse struct {
 	BrokerCPU    float64 `json:"brokerCPU"`    // cores that the busiest broker used
 	NodesCPU     float64 `json:"nodesCPU"`     // cores of all nodes together
 	GeneratorCPU float64 `json:"generatorCPU"` // cores
-	MachineCPU   float64 `json:"machineCPU"`   // share of all cores that was busy
-	StealShare   float64 `json:"stealShare"`   // over the whole step
-	Lateness     *int64  `json:"lateness"`     // p99 of the generator, µs, over the whole step
-	Dropped      int64   `json:"dropped"`      // over the whole step
-	Late         bool    `json:"late"`         // the generator could not keep its schedule
+	// GeneratorCores is the number of cores of all generators, if they ran on other machines than the search.
+	GeneratorCores int `json:"generatorCores,omitempty"`
+
+	MachineCPU float64 `json:"machineCPU"` // share of all cores that was busy
+	StealShare float64 `json:"stealShare"` // over the whole step
+	Lateness   *int64  `json:"lateness"`   // p99 of the generator, µs, over the whole step
+	Dropped    int64   `json:"dropped"`    // over the whole step
+	Late       bool    `json:"late"`       // the generator could not keep its schedule
 
 	WriteBytesSec float64  `json:"writeBytesSec"` // of brokers, to their disk
 	ReadBytesSec  float64  `json:"readBytesSec"`  // of brokers, from their disk

@@ -32,7 +32,7 @@ func TestNoArguments(t *testing.T) {
 
 func TestHelp(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"run", "validate", "report", "compare", "list", "merge"} {
+	for _, name := range []string{"run", "validate", "report", "compare", "list"} {
 		c := rmqbench(t, name, "--help")
 		c.run(t, 0)
 		if !strings.Contains(c.stdout.String(), "Examples:\n  rmqbench "+name) {

@@ -3,6 +3,7 @@ package capacity
 import (
 	"cmp"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -105,7 +106,7 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 }
 
 func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
-	u, cores := &s.Use, coresOf(&c.Environment)
+	u, cores := &s.Use, cmp.Or(float64(s.Use.GeneratorCores), coresOf(&c.Environment))
 	if u.ConsumerBusy > 0 { // listed first: the workload fixes their processing time, so no other machine would help
 		threads := results.ResourceUse{Name: ConsumerCPU, Used: min(u.ConsumerBusy, 1), Limit: 1, Unit: "share",
 			GeneratorSide: true, About: u.Consumer}
@@ -172,6 +173,8 @@ func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) result
 		Dropped: run.Generator.Dropped, Late: s.generatorLate(&run.Generator), Rejected: map[string]int{},
 		SyncFlush: usesSyncFlush(run.Profile.Settings),
 	}
+	own, _ := os.Hostname() // without one, generators count as remote
+	u.GeneratorCores = remoteCores(run.Generators, own)
 	for _, r := range run.Rejections {
 		u.Rejected[strings.TrimSpace(r.Name+" "+r.Kind)] += int(r.Count)
 	}
@@ -188,6 +191,16 @@ func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) result
 	addNodeUsage(rec, s.record.Phase, &u)
 	s.addConsumerUsage(run, &u)
 	return u
+}
+
+// remoteCores adds up the cores of the generators that ran on other hosts than own, each in a pod of its own.
+func remoteCores(all []results.GeneratorShare, own string) (cores int) {
+	for _, g := range all {
+		if g.Host != own && g.Usage != nil {
+			cores += g.Usage.MaxProcs
+		}
+	}
+	return cores
 }
 
 // usesSyncFlush reports whether a broker acknowledges only what is on its disk.

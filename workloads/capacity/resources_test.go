@@ -45,6 +45,8 @@ func TestExhaustedResource(t *testing.T) {
 		{"page cache", Missed, results.StepUse{ReadBytesSec: 50e6, DeliveredSec: 100_000, BodyBytes: 1000}, PageCache, false},
 		{"broker alone", Missed, results.StepUse{BrokerCPU: 7.5, NodesCPU: 7.5}, BrokerCPU, false},
 		{"machine", Missed, results.StepUse{BrokerCPU: 4, NodesCPU: 4, GeneratorCPU: 3.5}, MachineCPU, true},
+		{"pods with cores to spare", Missed, results.StepUse{GeneratorCPU: 20, GeneratorCores: 64}, "", false},
+		{"busy pods", Missed, results.StepUse{GeneratorCPU: 60, GeneratorCores: 64}, MachineCPU, true},
 		{"loopback", Missed, results.StepUse{SendsSec: 390_000}, Loopback, true},
 		{"consumers", Missed, results.StepUse{ConsumerBusy: 0.97, Consumer: "slow"}, ConsumerCPU, true},
 		{"consumers on a busy machine", Missed, results.StepUse{ConsumerBusy: 1.04, Consumer: "slow", MachineCPU: 1}, ConsumerCPU, true},

@@ -102,8 +102,11 @@ func (s *Search) openDir() (err error) {
 // resume continues a saved search, provided that its workload, target and objectives are the same.
 func (s *Search) resume(saved *results.Capacity) error {
 	own := s.record
-	why := runner.SeriesDiff(&results.Run{Workload: own.Workload, Profile: own.Profile, Driver: own.Driver},
-		&results.Run{Workload: saved.Workload, Profile: saved.Profile, Driver: saved.Driver})
+	asRun := func(c *results.Capacity) *results.Run {
+		generators := make([]results.GeneratorShare, min(max(0, c.Generators), runner.MaxGenerators))
+		return &results.Run{Workload: c.Workload, Profile: c.Profile, Driver: c.Driver, Generators: generators}
+	}
+	why := runner.SeriesDiff(asRun(own), asRun(saved))
 	if why.IsZero() && !slices.Equal(own.Objectives, saved.Objectives) {
 		why = i18n.Sprintf("its objectives (%s, requested %s)", strings.Join(saved.Objectives, ", "), strings.Join(own.Objectives, ", "))
 	}
@@ -156,7 +159,7 @@ func (s *Search) runSteps(ctx context.Context) error {
 		}
 		s.record.Finished = time.Time{}
 		result, err := s.runStep(ctx, step)
-		if err != nil && !errors.Is(err, runner.ErrUsage) && failures == 0 && ctx.Err() == nil {
+		if err != nil && !errors.Is(err, runner.ErrUsage) && failures == 0 && ctx.Err() == nil && s.job.Options.Fleet.Err() == nil {
 			failures++
 			s.notef("  could not start, retrying · %v", err)
 			continue
@@ -205,9 +208,12 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 	if rec, err = runner.Open(o.Out); err != nil { // a run that measured nothing has a verdict too
 		return nil, nil, errors.Join(problem, err)
 	}
-	if ctx.Err() != nil && rec.Run.Verdict.Status == results.Incomplete {
+	if (ctx.Err() != nil || job.Options.Fleet.Err() != nil) && rec.Run.Verdict.Status == results.Incomplete { // says nothing about the rate
 		cause := rec.Run.Verdict.Cause()
 		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{Dir: runDirName(rec), Reason: cause.Text, ReasonCode: &cause})
+		if ctx.Err() == nil {
+			return nil, nil, cause.Err()
+		}
 		return nil, nil, nil
 	}
 	if len(rec.Run.Phases) == 0 {

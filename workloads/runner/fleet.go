@@ -40,6 +40,7 @@ const MaxGenerators = 1000
 type Fleet struct {
 	generators []load.Generator // by index
 	children   []child
+	lost       error // for the fleet that stands for that of a Remote: why a process there is gone
 }
 
 // child is a generator process of StartLocal.
@@ -156,10 +157,10 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 	switch own := identifyTool(); {
 	case h.Tool != own:
-		return usagef("generator %d on %s is rmqbench %s, but the coordinator is %s: use the same build for both",
+		return usagef("generator %d (%s) is rmqbench %s, but the coordinator is %s: use the same build for both",
 			h.Index, h.Host, describeBuild(h.Tool), describeBuild(own))
 	case h.Index < 0 || h.Index >= len(f.generators) || f.generators[h.Index].Conn != nil:
-		return i18n.Errorf("generator %d on %s was not expected: each index from 0 to %d may connect once", h.Index, h.Host, len(f.generators)-1)
+		return i18n.Errorf("generator %d (%s) was not expected: each index from 0 to %d may connect once", h.Index, h.Host, len(f.generators)-1)
 	}
 	f.generators[h.Index] = load.Generator{Conn: conn, Host: h.Host}
 	return nil
@@ -200,18 +201,33 @@ func (f *Fleet) callAll(call func(index int, conn *rpc.Conn) error) error {
 	all.Wait()
 	for i, err := range errs {
 		if err != nil {
-			return i18n.Errorf("generator %d on %s: %w", i, f.generators[i].Host, err)
+			return i18n.Errorf("generator %d (%s): %w", i, f.generators[i].Host, err)
 		}
 	}
 	return nil
 }
 
-// checkConnected returns an error if a generator has been lost. f may be nil.
-func (f *Fleet) checkConnected() error {
+// Err returns an error once a generator has been lost, after which no run can succeed. f may be nil.
+func (f *Fleet) Err() error {
 	if f == nil {
 		return nil
 	}
-	return f.callAll(func(_ int, conn *rpc.Conn) error { return context.Cause(conn.Context()) })
+	for i, g := range f.generators {
+		if g.Conn != nil && g.Conn.Context().Err() != nil {
+			return i18n.Errorf("generator %d (%s): %w", i, g.Host, context.Cause(g.Conn.Context()))
+		}
+	}
+	return f.lost
+}
+
+// describe returns the generators as far as they are known before a run. f may be nil.
+func (f *Fleet) describe() (all []results.GeneratorShare) {
+	if f != nil {
+		for i, g := range f.generators {
+			all = append(all, results.GeneratorShare{Index: i, Host: g.Host})
+		}
+	}
+	return all
 }
 
 // Close ends the generators, and waits for those that are child processes.

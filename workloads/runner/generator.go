@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/gob"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -41,16 +42,17 @@ func ServeGenerator(ctx context.Context, o GeneratorOptions) error {
 	if err != nil {
 		return err
 	}
-	stream, err := dialCoordinator(ctx, o)
+	stream, err := dialCoordinator(ctx, o, config)
 	if err != nil {
 		return i18n.Errorf("connecting to the coordinator: %w", err)
 	}
 	g := &generator{index: o.Index}
-	conn := rpc.New(tls.Client(stream, config), g.handleCalls)
+	conn := rpc.New(stream, g.handleCalls)
 	defer conn.Close()
 	host, _ := os.Hostname() // only for messages
-	if _, err := helloMethod.Call(ctx, conn, hello{o.Index, host, identifyTool()}); err != nil {
-		return i18n.Errorf("connecting to the coordinator: %w", err)
+	// A coordinator that rejects the generator reports why, and closes the connection.
+	if _, err := helloMethod.Call(ctx, conn, hello{o.Index, host, identifyTool()}); err != nil && !errors.Is(err, rpc.ErrClosed) {
+		return err
 	}
 	select {
 	case <-conn.Context().Done():
@@ -100,8 +102,8 @@ func (g *generator) endRun() {
 }
 
 // dialCoordinator retries all errors, because the name of a pod resolves only once the pod has started.
-func dialCoordinator(ctx context.Context, o GeneratorOptions) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: 5 * time.Second}
+func dialCoordinator(ctx context.Context, o GeneratorOptions, config *tls.Config) (net.Conn, error) {
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: rpc.IdleTimeout}, Config: config}
 	for deadline := time.Now().Add(o.Wait); ; time.Sleep(time.Second / 2) {
 		stream, err := dialer.DialContext(ctx, "tcp", o.Coordinator)
 		if err == nil || ctx.Err() != nil || !time.Now().Before(deadline) {

@@ -284,7 +284,7 @@ func (j *Job) Describe() *results.Run {
 		set = slices.DeleteFunc(set, func(s string) bool { return strings.HasPrefix(s, "maxDisk=") })
 	}
 	return &results.Run{
-		Schema: results.Schema, Driver: j.Options.Driver, Tool: identifyTool(),
+		Schema: results.Schema, Driver: j.Options.Driver, Tool: identifyTool(), Generators: j.Options.Fleet.describe(),
 		Workload: load.Workload(j.Plan, set),
 		Profile: results.Profile{
 			Name: j.Profile.Name, File: j.Profile.File, Kind: string(j.Profile.Kind), Settings: map[string]string{},

@@ -180,6 +180,7 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 			err = cmp.Or(context.Cause(ctx), err)
 		}
 		err = remote.explainBroken(abort, err)
+		remote.fleet.lost = err
 	} else {
 		err = end.err()
 	}
@@ -196,10 +197,12 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 	switch v := &mirrored.Verdict; {
 	case end.Lost == nil:
 	case err != nil:
-		return remote.explain(abort, *end.Lost, err)
+		remote.fleet.lost = remote.explain(abort, *end.Lost, err)
+		return remote.fleet.lost
 	case v.Status == results.Incomplete:
 		reasons := v.Messages()
-		reasons[0] = results.MessageOf(remote.explain(abort, *end.Lost, reasons[0].Err()))
+		remote.fleet.lost = remote.explain(abort, *end.Lost, reasons[0].Err())
+		reasons[0] = results.MessageOf(remote.fleet.lost)
 		v.Reasons, v.ReasonCodes = nil, nil
 		v.AddReasons(reasons...)
 	}

@@ -77,7 +77,7 @@ type Round struct {
 //
 // A failed run is one of the round's Results, and does not end the series. An error is yielded last,
 // with the runs of its round so far: if the series cannot begin, if a run's error wraps ErrUsage, or if ctx
-// is canceled while runs remain in the round.
+// is canceled or a generator is lost while runs remain in the round.
 func Series(ctx context.Context, jobs []*Job, o SeriesOptions) iter.Seq2[Round, error] {
 	if o.Observer == nil {
 		o.Observer = nopObserver{}
@@ -158,6 +158,9 @@ func (s *series) runVariant(ctx context.Context, jobs []*Job, round *Round) erro
 		if result.Kept {
 			result.Record, result.Err = Open(dir)
 		} else {
+			if err := j.Options.Fleet.Err(); err != nil {
+				return i18n.Errorf("the series cannot go on: %w; --resume makes the runs that are missing", err)
+			}
 			if result.Noisy = !s.awaitIdle(ctx); ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
@@ -327,6 +330,8 @@ func SeriesDiff(own, kept *results.Run) i18n.Message {
 		return i18n.Sprintf("its target (%s, requested %s)", kept.Profile.Name, own.Profile.Name)
 	case own.Driver != kept.Driver:
 		return i18n.Sprintf("its driver (%s, requested %s)", kept.Driver, own.Driver)
+	case own.GeneratorCount() != kept.GeneratorCount():
+		return i18n.Sprintf("its number of generators (%d, requested %d)", kept.GeneratorCount(), own.GeneratorCount())
 	case !sameSets(own.Workload.Set, kept.Workload.Set):
 		return i18n.Sprintf("its settings (%s, requested %s)", settingsText(kept.Workload.Set), settingsText(own.Workload.Set))
 	}

@@ -1,0 +1,79 @@
+package runner
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"rmqbench/workloads/internal/rpc"
+)
+
+// awaitFleet starts to await n generators with the token "secret", and returns the address and the result.
+func awaitFleet(t *testing.T, n int) (*Fleet, string, <-chan error) {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	fleet, done := NewFleet(n), make(chan error, 1)
+	t.Cleanup(fleet.Close)
+	go func() { done <- fleet.Await(t.Context(), listener, "secret") }()
+	return fleet, listener.Addr().String(), done
+}
+
+func TestFleetAdmitsOnlyItsToken(t *testing.T) {
+	t.Parallel()
+	fleet, address, awaited := awaitFleet(t, 1)
+	if err := ServeGenerator(t.Context(), GeneratorOptions{Coordinator: address, Token: "guess"}); err == nil {
+		t.Fatal("a generator with another token was admitted")
+	}
+	served := make(chan error)
+	go func() { served <- ServeGenerator(t.Context(), GeneratorOptions{Coordinator: address, Token: "secret"}) }()
+	if err := errors.Join(<-awaited, fleet.Err()); err != nil {
+		t.Fatal(err)
+	}
+	fleet.Close()
+	if err := <-served; err != nil || fleet.Err() == nil {
+		t.Errorf("after the end the generator says %v, and the fleet %v", err, fleet.Err())
+	}
+}
+
+func TestFleetRejectsGenerators(t *testing.T) {
+	t.Parallel()
+	own, older := identifyTool(), identifyTool()
+	older.Version = "v0.0.1"
+	for want, hellos := range map[string][]hello{
+		"generator 0 (pod) is rmqbench v0.0.1":  {{0, "pod", older}},
+		"generator 2 (pod) was not expected":    {{2, "pod", own}},
+		"generator 1 (second) was not expected": {{1, "first", own}, {1, "second", own}},
+	} {
+		_, address, awaited := awaitFleet(t, 2)
+		config, err := fleetTLS("secret")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, h := range hellos {
+			stream, err := tls.Dial("tcp", address, config)
+			if err != nil {
+				t.Fatal(err)
+			}
+			conn := rpc.New(stream)
+			t.Cleanup(conn.Close)
+			_, _ = helloMethod.Call(t.Context(), conn, h) // it is the coordinator that reports the error
+		}
+		if err := <-awaited; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestLocalGeneratorThatExits(t *testing.T) {
+	t.Parallel()
+	fleet := NewFleet(2)
+	defer fleet.Close()
+	if err := fleet.StartLocal(t.Context(), []string{"sh", "-c", "exit 3"}); err == nil || !strings.Contains(err.Error(), "exit status 3") {
+		t.Errorf("got %v", err)
+	}
+}
