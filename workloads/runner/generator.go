@@ -1,25 +1,20 @@
 package runner
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
-	"encoding/gob"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"rmqbench/profiles"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/load"
 )
@@ -76,14 +71,11 @@ type generator struct {
 }
 
 func (g *generator) handleCalls(conn *rpc.Conn) {
-	beginMethod.Handle(conn, func(_ context.Context, encoded []byte) (_ rpc.None, err error) {
+	beginMethod.Handle(conn, func(_ context.Context, a assignment) (_ rpc.None, err error) {
 		g.endRun() // the coordinator may have stopped waiting for that
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		var a assignment
-		if err = gob.NewDecoder(bytes.NewReader(encoded)).Decode(&a); err == nil {
-			g.stop, err = a.serve(conn, g.index)
-		}
+		g.stop, err = a.serve(conn, g.index)
 		return rpc.None{}, err
 	})
 	endMethod.Handle(conn, func(context.Context, rpc.None) (rpc.None, error) {
@@ -125,40 +117,32 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 			release()
 		}
 	}()
-	out := startForwarder(conn)
-	undo = append(undo, out.close)
-	if a.Access.CA != "" {
-		dir, err := os.MkdirTemp("", "rmqbench-generator-")
-		if err != nil {
+	var dir string
+	if a.Job.CA != nil { // the only file of a job
+		if dir, err = os.MkdirTemp("", "rmqbench-generator-"); err != nil {
 			return nil, err
 		}
 		undo = append(undo, func() { _ = os.RemoveAll(dir) })
-		a.Access.CA = filepath.Join(dir, "ca.pem")
-		if err := os.WriteFile(a.Access.CA, a.CA, 0o600); err != nil {
-			return nil, err
-		}
 	}
-	access, err := wire.NewAccess(a.Access.AccessKey, a.Access.SecretKey, a.Access.TLS, a.Access.CA)
+	job, err := a.Job.unpack(dir)
 	if err != nil {
 		return nil, err
 	}
-	profile := new(profiles.Profile)
-	profile.Access, profile.Namespace, profile.Cluster = a.Access, a.Namespace, a.Cluster
-	client, err := drivers[a.Driver].create(driverOptions{a.Addresses, profile, access, out.log})
+	out := startLogForwarder(conn)
+	undo = append(undo, out.close)
+	log := slog.New(slog.NewTextHandler(out, nil))
+	client, err := drivers[job.Options.Driver].create(driverOptions{a.Addresses, job.Profile, job.access, log})
 	if err != nil {
 		return nil, err
 	}
 	undo = append(undo, func() { _ = client.Close() })
 	cfg := load.Config{
-		Plan: a.Plan, Driver: client, CompileSQL: compileSQL, Broker: a.Broker, RunID: a.RunID, Isolate: a.Isolate,
-		Proxied: a.Proxied, DiscardsCommits: a.DiscardsCommits, Namespace: a.Namespace,
-		Shard: load.Shard{Index: index, Of: a.Generators}, Log: out.log,
+		Plan: job.Plan, Driver: client, CompileSQL: compileSQL, Log: log, Shard: load.Shard{Index: index, Of: a.Generators},
+		RunID: a.RunID, Isolate: a.Isolate, DiscardsCommits: a.DiscardsCommits, Broker: a.Broker,
+		Proxied: job.Profile.UsesProxy(), Namespace: job.Profile.Namespace,
 	}
-	if a.ClientOnly {
+	if job.Profile.ClientOnly() {
 		cfg.ClientOnly = new(load.ClientOnly) // what it allows is checked by the coordinator
-	}
-	if a.Verbose {
-		cfg.ShowErrors = func(m i18n.Message) { out.send(output{Error: m}) }
 	}
 	stopLoad, err := load.Serve(conn, cfg)
 	if err != nil {
@@ -168,45 +152,38 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 	return release, nil
 }
 
-// forwarder sends a generator's output to the coordinator. It drops output rather than delay the load.
-type forwarder struct {
-	log     *slog.Logger
-	queue   chan output // never closed, because a client library may log after it was closed; the zero output ends it
+// logForwarder sends the lines of a generator's log to the coordinator. It drops lines rather than delay the load.
+type logForwarder struct {
+	lines   chan string // ended by "" and not closed, because a client library may log after it was closed
 	done    chan struct{}
 	dropped atomic.Int64
 }
 
-func startForwarder(conn *rpc.Conn) *forwarder {
-	f := &forwarder{queue: make(chan output, 1000), done: make(chan struct{})}
-	f.log = slog.New(slog.NewTextHandler(f, nil))
+func startLogForwarder(conn *rpc.Conn) *logForwarder {
+	f := &logForwarder{lines: make(chan string, 1000), done: make(chan struct{})}
 	go func() {
 		defer close(f.done)
-		for o := <-f.queue; o.Line != "" || !o.Error.IsZero(); o = <-f.queue {
-			_, _ = outputMethod.Call(conn.Context(), conn, o) // fails only if nobody is left to tell
+		for line := <-f.lines; line != ""; line = <-f.lines {
+			_, _ = logMethod.Call(conn.Context(), conn, line) // fails only if nobody is left to tell
 		}
 	}()
 	return f
 }
 
-// Write sends one line of the log.
-func (f *forwarder) Write(line []byte) (int, error) {
-	f.send(output{Line: strings.TrimSpace(string(line))})
-	return len(line), nil
-}
-
-func (f *forwarder) send(o output) {
+func (f *logForwarder) Write(line []byte) (int, error) {
 	select {
-	case f.queue <- o:
+	case f.lines <- strings.TrimSpace(string(line)):
 	default:
 		f.dropped.Add(1)
 	}
+	return len(line), nil
 }
 
-// close returns when the output so far has been sent.
-func (f *forwarder) close() {
+// close returns when the lines so far have been sent.
+func (f *logForwarder) close() {
 	if n := f.dropped.Load(); n > 0 {
-		f.queue <- output{Line: fmt.Sprintf("%d lines of output were dropped", n)}
+		f.lines <- fmt.Sprintf("%d lines of the log were dropped", n)
 	}
-	f.queue <- output{}
+	f.lines <- ""
 	<-f.done
 }

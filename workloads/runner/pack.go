@@ -28,15 +28,16 @@ type packedJob struct {
 	Warnings []results.Message
 }
 
-func (j *Job) pack() (p packedJob, err error) {
+// pack packs the job with a plan: its own, or one that was derived from it.
+func (j *Job) pack(plan *workloads.Plan) (p packedJob, err error) {
 	p = packedJob{
-		Plan: j.Plan, Notes: j.Plan.Notes, Profile: *j.Profile, Warnings: j.Warnings,
+		Plan: plan, Notes: plan.Notes, Profile: *j.Profile, Warnings: j.Warnings,
 		Driver: j.Options.Driver, Set: RedactSets(j.Options.Set), Verbose: j.Options.Verbose,
 	}
-	for _, producer := range j.Plan.Producers {
+	for _, producer := range plan.Producers {
 		p.Bodies = append(p.Bodies, producer.Content.Data)
 	}
-	for _, phase := range j.Plan.Phases {
+	for _, phase := range plan.Phases {
 		for _, arrivals := range phase.Arrivals {
 			p.Traces = append(p.Traces, arrivals.Times)
 		}

@@ -212,7 +212,7 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 // followRemote starts the run, and then copies its files and relays its events until it ends.
 func (r *run) followRemote(ctx context.Context, copies *mirror) (outcome, error) {
 	remote, abort := r.Options.Remote, r.Options.Abort
-	job, err := r.pack()
+	job, err := r.pack(r.Plan)
 	if err != nil {
 		return outcome{}, err
 	}

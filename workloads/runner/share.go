@@ -1,54 +1,35 @@
 package runner
 
 import (
-	"bytes"
 	"context"
-	"encoding/gob"
-	"os"
 	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
-	"rmqbench/workloads"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/load"
 )
 
-// assignment is what a generator needs for one run. It has the compiled plan, so a generator reads no file. It is
-// encoded with gob, because the JSON of a plan omits bodies and traces.
+// assignment is what a generator needs for one run: the job, and what the coordinator has found out about the target.
 type assignment struct {
-	Plan            *workloads.Plan
+	Job        packedJob
+	Addresses  []string // see driverOptions
+	Generators int
+
+	// These are as in load.Config.
 	RunID           string
 	Isolate         bool
-	Proxied         bool
 	DiscardsCommits bool
-	Namespace       string
-	ClientOnly      bool
 	Broker          map[string]string
-	Generators      int
-	Verbose         bool
-
-	Driver    string
-	Addresses []string // see driverOptions
-	Cluster   string
-	Access    profiles.Access
-	CA        []byte // the content of Access.CA
 }
 
 // The coordinator brackets each run with begin and end. In between, the engines talk to each other, and the generator
-// sends its output.
+// sends its log.
 const (
-	beginMethod  rpc.Method[[]byte, rpc.None]   = "generator.begin" // with an assignment
-	endMethod    rpc.Method[rpc.None, rpc.None] = "generator.end"
-	outputMethod rpc.Method[output, rpc.None]   = "generator.output"
+	beginMethod rpc.Method[assignment, rpc.None] = "generator.begin"
+	endMethod   rpc.Method[rpc.None, rpc.None]   = "generator.end"
+	logMethod   rpc.Method[string, rpc.None]     = "generator.log"
 )
-
-// output is a line of a generator's log, or a client error for Options.Verbose.
-type output struct {
-	Line  string
-	Error i18n.Message
-}
 
 // endTimeout bounds the wait for generators to close their clients.
 const endTimeout = 30 * time.Second
@@ -59,14 +40,22 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 	if fleet == nil {
 		return load.Run(ctx, cfg)
 	}
-	encoded, err := r.encodeAssignment(cluster, &cfg)
+	job, err := r.pack(cfg.Plan)
 	if err != nil {
 		return nil, err
 	}
+	job.Profile.AdminAccess = profiles.Access{} // generators send no admin requests
+	a := assignment{
+		Job: job, Addresses: r.entryPoints(cluster), Generators: len(fleet.generators),
+		RunID: cfg.RunID, Isolate: cfg.Isolate, DiscardsCommits: cfg.DiscardsCommits, Broker: cfg.Broker,
+	}
 	defer r.endGenerators()
 	if err := fleet.callAll(func(index int, conn *rpc.Conn) error {
-		r.receiveOutput(index, conn)
-		_, err := beginMethod.Call(ctx, conn, encoded)
+		logMethod.Handle(conn, func(_ context.Context, line string) (rpc.None, error) {
+			r.log.Info(line, "generator", index)
+			return rpc.None{}, nil
+		})
+		_, err := beginMethod.Call(ctx, conn, a)
 		return err
 	}); err != nil {
 		return nil, err
@@ -84,32 +73,4 @@ func (r *run) endGenerators() {
 	}); err != nil {
 		r.log.Warn("ending the run on the generators", "error", err)
 	}
-}
-
-func (r *run) encodeAssignment(cluster profiles.Cluster, cfg *load.Config) (_ []byte, err error) {
-	a := assignment{
-		Plan: cfg.Plan, RunID: cfg.RunID, Isolate: cfg.Isolate, Proxied: cfg.Proxied, DiscardsCommits: cfg.DiscardsCommits,
-		Namespace: cfg.Namespace, ClientOnly: cfg.ClientOnly != nil, Broker: cfg.Broker,
-		Generators: len(r.Options.Fleet.generators), Verbose: cfg.ShowErrors != nil,
-		Driver: r.Options.Driver, Addresses: r.entryPoints(cluster), Cluster: r.Profile.Cluster, Access: r.Profile.Access,
-	}
-	if a.Access.CA != "" {
-		if a.CA, err = os.ReadFile(a.Access.CA); err != nil {
-			return nil, i18n.Errorf("tlsCA: %w", err)
-		}
-	}
-	var encoded bytes.Buffer
-	err = gob.NewEncoder(&encoded).Encode(a)
-	return encoded.Bytes(), err
-}
-
-func (r *run) receiveOutput(index int, conn *rpc.Conn) {
-	outputMethod.Handle(conn, func(_ context.Context, o output) (rpc.None, error) {
-		if o.Error.IsZero() {
-			r.log.Info(o.Line, "generator", index)
-		} else {
-			r.observer.Note(i18n.Sprintf("generator %d: %s", index, o.Error))
-		}
-		return rpc.None{}, nil
-	})
 }
