@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"sync"
@@ -49,6 +50,9 @@ type LocalOperator struct {
 	connectErr error
 }
 
+const mayDeletePods = `{"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
+	"spec": {"resourceAttributes": {"namespace": %q, "verb": "delete", "resource": "pods"}}}`
+
 // client pins the kubeconfig's context at its first call, so that switching it cannot send a fault to another cluster.
 // It fails if the user may not delete pods, which a run thus learns before its load.
 func (o *LocalOperator) client(ctx context.Context) (kubectl.Client, error) {
@@ -57,7 +61,9 @@ func (o *LocalOperator) client(ctx context.Context) (kubectl.Client, error) {
 		if o.Kubectl, o.connectErr = o.Kubectl.Resolve(ctx); o.connectErr != nil {
 			return
 		}
-		if out, _ := o.Kubectl.Run(ctx, nil, "auth", "can-i", "delete", "pods"); bytes.HasPrefix(out, []byte("no")) {
+		review, err := kubectl.Decode[struct{ Status struct{ Allowed bool } }](ctx, o.Kubectl,
+			fmt.Appendf(nil, mayDeletePods, o.Kubectl.Namespace), "create", "--filename=-", "--validate=false")
+		if o.connectErr = err; err == nil && !review.Status.Allowed {
 			o.connectErr = i18n.Errorf("you may not delete pods in the namespace %s: ask for the Role in deploy/role-pod-faults.yaml",
 				o.Kubectl.Namespace)
 		}

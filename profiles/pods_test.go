@@ -132,7 +132,8 @@ func TestDeletePod(t *testing.T) {
 	script := `#!/bin/sh
 case "$*" in
 *"config view"*) echo '{"contexts":[{"name":"staging"}]}';;
-*namespace=prod*can-i*) echo no; exit 1;;
+*namespace=prod*create*) echo '{"status":{"allowed":false}}';;
+*create*) echo '{"status":{"allowed":true}}';;
 *name=mq-0,*) echo "$*" >"$0.args"; echo pod/mq-0;;
 esac`
 	if err := os.WriteFile(filepath.Join(dir, "kubectl"), []byte(script), 0o755); err != nil {
