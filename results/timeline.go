@@ -283,6 +283,9 @@ type Point struct {
 	Ledger  map[string]int64 `json:"ledger,omitempty"`  // since the start; see Snapshot.LedgerCounts
 	Errors  map[string]int64 `json:"errors,omitempty"`  // of sends since the start, by name
 
+	// Generators has each generator of a distributed run, or nil if it was not measured. Nodes has their sum.
+	Generators []*NodePoint `json:"generators,omitempty"`
+
 	// Brokers has Ops for each broker, from the first interval in which it had the operation; see Phase.Brokers.
 	Brokers map[string]map[string]OpPoint `json:"brokers,omitempty"`
 }

@@ -226,6 +226,14 @@ func (m Message) Problem() Message {
 	return m
 }
 
+// WithProblem returns another problem with the advice of m, if m has one.
+func (m Message) WithProblem(problem Message) Message {
+	if m.Code == "advice" && len(m.Args) > 1 {
+		return problem.Advise(m.Args[1].Code, m.Args[1].Text)
+	}
+	return problem
+}
+
 // codedMessage is Message without its JSON methods.
 type codedMessage Message
 

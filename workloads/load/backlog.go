@@ -57,18 +57,15 @@ func (f *catchUpTracker) observe(i int, now time.Duration, l *results.Ledger, ou
 	}
 }
 
-// trackProgress samples the backlog and ticks the ledger once a second. A shard cannot know the backlog,
-// because the consumers of other shards receive some of its messages.
+// trackProgress samples the backlog and ticks the ledger once a second.
 func (e *engine) trackProgress() {
 	now := e.elapsed()
 	if now < 0 || len(e.plan.Consumers) == 0 || len(e.phases) == 0 {
 		return
 	}
-	if !e.sharded() {
-		e.expectRedeliveryAfterDisconnect(now)
-		l, st := e.ledger.Progress()
-		e.catchUp.observe(e.phaseAt(now), now, &l, e.backlog(st))
-	}
+	e.expectRedeliveryAfterDisconnect(now)
+	l, st := e.ledger.Progress()
+	e.catchUp.observe(e.phaseAt(now), now, &l, e.backlog(st))
 	if e.ticks++; e.ticks%int(time.Second/progressInterval) == 0 {
 		e.ledger.Tick(e.clock.Now())
 	}
@@ -127,9 +124,6 @@ func (k *notYetDue) count(now time.Time) int64 {
 // trackNotYetDue counts the n deliveries of a message that the broker holds back: a delayed message until it is
 // due, and an undecided half message until the broker must have checked it.
 func (e *engine) trackNotYetDue(m *driver.Message, n int, now time.Time) {
-	if e.sharded() {
-		return
-	}
 	switch due := payload.DueTime(m, e.delayLevels); {
 	case m.DelayLevel > 0:
 		e.notYetDue.add(due, n)

@@ -45,10 +45,10 @@ type clientErrors struct {
 // errorKind counts the errors with one Op and Code. Text is that of the first error in the latest series.
 type errorKind struct {
 	driver.ClientError
-	codeName    string
-	rejected    bool // by a broker, for a reason that is not transient
-	count       int64
-	since, last time.Time // of the latest series
+	CodeName    string
+	Rejected    bool // by a broker, for a reason that is not transient
+	Count       int64
+	Since, Last time.Time // of the latest series
 }
 
 func newClientErrors(log *slog.Logger, protocol driver.Protocol) *clientErrors {
@@ -67,19 +67,47 @@ func (c *clientErrors) add(err driver.ClientError, now time.Time) {
 	}
 	if i < 0 {
 		i, c.kinds = len(c.kinds), append(c.kinds, errorKind{
-			codeName: recorder.CodeName(c.protocol, err.Code), rejected: err.Code != 0 && !c.protocol.IsTransient(err.Code),
+			CodeName: recorder.CodeName(c.protocol, err.Code), Rejected: err.Code != 0 && !c.protocol.IsTransient(err.Code),
 		})
 	}
 	k := &c.kinds[i]
-	if now.Sub(k.last) > errorGap {
-		k.ClientError, k.since = driver.ClientError{Op: err.Op, Code: err.Code, Text: recorder.CleanRemark(err.Text)}, now
+	if now.Sub(k.Last) > errorGap {
+		k.ClientError, k.Since = driver.ClientError{Op: err.Op, Code: err.Code, Text: recorder.CleanRemark(err.Text)}, now
 		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
 	}
-	k.count++
-	k.last = now
-	if k.persists() && k.rejected && c.blocked == nil {
+	k.Count++
+	k.Last = now
+	if k.persists() && k.Rejected && c.blocked == nil {
 		c.blocked = k.failure().Err()
 		close(c.persistent)
+	}
+}
+
+// merge adds the errors that a generator has had in the whole run.
+func (c *clientErrors) merge(kinds []errorKind) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, other := range kinds {
+		i := slices.IndexFunc(c.kinds, func(k errorKind) bool { return k.Op == other.Op && k.Code == other.Code })
+		if i < 0 {
+			c.kinds = append(c.kinds, other)
+			continue
+		}
+		k := &c.kinds[i]
+		if other.Last.After(k.Last) {
+			*k, other = other, *k
+		}
+		if k.Count += other.Count; other.Since.Before(k.Since) && k.Since.Sub(other.Last) <= errorGap { // one series
+			k.Since = other.Since
+		}
+	}
+}
+
+// watchClientErrors has the driver report the errors that its clients retry or skip.
+func (e *engine) watchClientErrors() {
+	if reporter, ok := e.cfg.Driver.(driver.ErrorReporter); ok {
+		failures, clock := e.clientErrors, e.clock // the driver may outlive the run, and must not retain the engine
+		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, clock.Now()) })
 	}
 }
 
@@ -109,7 +137,7 @@ func (c *clientErrors) matching(keep func(*errorKind) bool) []errorKind {
 // fails until the broker knows the group.
 func (k *errorKind) persists() bool {
 	other := []driver.Op{driver.OpMembership, driver.OpReply, driver.OpEndTransaction, opSend, opRetriedSend, opQueryLag, opDeadLetters}
-	return !slices.Contains(other, k.Op) && k.last.Sub(k.since) >= persistentAfter
+	return !slices.Contains(other, k.Op) && k.Last.Sub(k.Since) >= persistentAfter
 }
 
 // reason returns the error as the broker or the client gave it.
@@ -117,7 +145,7 @@ func (k *errorKind) reason() results.Message {
 	if k.Code == 0 {
 		return describeError("", k.Text)
 	}
-	return describeError(k.codeName, k.Text)
+	return describeError(k.CodeName, k.Text)
 }
 
 func (k *errorKind) failure() results.Message {
@@ -125,7 +153,7 @@ func (k *errorKind) failure() results.Message {
 }
 
 func (k *errorKind) note() results.Message {
-	return results.Msg("client.errors", "failed client requests (%s): %d; the error was: %s", k.Op, k.count, k.reason())
+	return results.Msg("client.errors", "failed client requests (%s): %d; the error was: %s", k.Op, k.Count, k.reason())
 }
 
 // requestFailed records the error of one of the engine's own requests.
@@ -139,14 +167,14 @@ func (e *engine) requestFailed(op driver.Op, err error) {
 func (e *engine) judgeClientErrors(run *results.Run) (incomplete results.Message, notes []results.Message) {
 	behind := run.Ledger.Lost > 0 || slices.Contains(e.end.consumedAll, false)
 	faults, end := len(e.plan.Faults()) > 0, e.start.Add(e.end.drainEnd)
-	for _, k := range e.clientErrors.matching(func(k *errorKind) bool { return !k.last.Before(e.start) }) {
-		explains := behind && end.Sub(k.last) <= errorGap
-		byFault := faults && k.since.Sub(e.start) > persistentAfter
+	for _, k := range e.clientErrors.matching(func(k *errorKind) bool { return !k.Last.Before(e.start) }) {
+		explains := behind && end.Sub(k.Last) <= errorGap
+		byFault := faults && k.Since.Sub(e.start) > persistentAfter
 		switch {
-		case explains && k.persists() && (k.rejected || run.Ledger.Received == 0) && !byFault && incomplete.IsZero():
+		case explains && k.persists() && (k.Rejected || run.Ledger.Received == 0) && !byFault && incomplete.IsZero():
 			incomplete = k.failure()
 		case k.Op == driver.OpMembership && !explains:
-		case k.Op == opRetriedSend, explains && k.Op != opSend, !byFault && (k.rejected || k.Op == opSend):
+		case k.Op == opRetriedSend, explains && k.Op != opSend, !byFault && (k.Rejected || k.Op == opSend):
 			notes = append(notes, k.note())
 		}
 	}

@@ -33,10 +33,12 @@ var ErrGroupInUse = i18n.Errorf("rmqbench would take messages that are meant for
 // FoundGroupInUse reports whether a client-only run was stopped so as not to take messages from others.
 func FoundGroupInUse(run *results.Run) bool {
 	code := run.Verdict.Cause().Code
-	return code == "group.joined" || code == "group.backlog"
+	return code == "group.joined" || code == backlogCode
 }
 
 const (
+	backlogCode = "group.backlog"
+
 	// memberLinger is how long a broker may still list the members of an earlier run.
 	memberLinger   = 3 * time.Second
 	memberInterval = time.Second // between checks for other members
@@ -67,9 +69,12 @@ func (e *engine) eachGroup(f func(*consumerGroup) error) error {
 	return all.Wait()
 }
 
+// seesGroups reports whether the run has checked the members and backlogs of its groups at the brokers.
+func (e *engine) seesGroups() bool { return e.admin.groups != nil || e.coordinatorSeesGroups }
+
 func (g *consumerGroup) name() string { return g.e.names.of(g.spec.Name) }
 
-// runMark is the end of the names of all members of the run, in every shard.
+// runMark is the end of the names of all members of the run, in every generator.
 func (e *engine) runMark() string { return fmt.Sprintf("-%08x", uint32(e.runID)) }
 
 // listMembers returns the members that do not belong to the run, and whether any does.
@@ -221,7 +226,7 @@ func (g *consumerGroup) takeForeign(r *driver.Received) bool {
 	if old {
 		g.sharing.received.Add(1)
 	}
-	if e.admin.groups != nil || e.cfg.ClientOnly.AllowBacklog || g.spec.Broadcast || loading && !old {
+	if e.seesGroups() || e.cfg.ClientOnly.AllowBacklog || g.spec.Broadcast || loading && !old {
 		return true
 	}
 	if loading {
@@ -245,7 +250,7 @@ func (e *engine) awaitBacklogs(ctx context.Context) error {
 		if g.spec.Broadcast {
 			want *= int64(g.size())
 		}
-		for seen, progress := int64(0), began; seen < want || e.admin.groups == nil; {
+		for seen, progress := int64(0), began; seen < want || !e.seesGroups(); {
 			if !sleep(progressInterval, ctx.Done()) {
 				return context.Cause(ctx)
 			}
@@ -284,7 +289,7 @@ func (g *consumerGroup) settleGroup() (consumedAll bool, err error) {
 				offsets[q] = r.Offset + 1
 			}
 		})
-		if len(offsets) > 0 && !e.sharded() {
+		if len(offsets) > 0 {
 			commitCtx, cancel := context.WithTimeout(context.Background(), cleanupTimeout) // also what was read before a timeout
 			err = errors.Join(err, e.admin.groups.Commit(commitCtx, g.name(), topic, offsets))
 			cancel()

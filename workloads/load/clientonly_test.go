@@ -51,7 +51,7 @@ func TestTinyMessageIsOwn(t *testing.T) {
 	e := clientOnlyEngine(t, "producers: {p: {size: 1B, request: true}}\nconsumers: {c: {reply: 64B}}", groups)
 	var m driver.Message
 	payload.NewGenerator(e.plan, 0).Fill(&m, 0, 1)
-	payload.StampMessage(&m, e.runID, nil, 0)
+	payload.StampMessage(&m, e.runID, nil)
 	groups.uncommitted = &driver.Received{Body: m.Body, Identity: m.Properties[0].Value}
 	if consumedAll, err := e.groups[0].settleGroup(); consumedAll || err != nil {
 		t.Errorf("consumed all: %v, %v", consumedAll, err)

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/workloads/driver"
@@ -28,6 +29,29 @@ func (preciseClock) SleepUntil(t time.Time, done <-chan struct{}) {
 	if d := time.Until(t); d > 0 {
 		nanosleep(d)
 	}
+}
+
+// shiftedClock is a generator's clock, set to that of its coordinator.
+type shiftedClock struct {
+	base  Clock
+	shift atomic.Int64 // nanoseconds
+}
+
+func (c *shiftedClock) by() time.Duration               { return time.Duration(c.shift.Load()) }
+func (c *shiftedClock) Now() time.Time                  { return c.base.Now().Add(c.by()) }
+func (c *shiftedClock) Since(t time.Time) time.Duration { return c.base.Since(t) + c.by() }
+
+func (c *shiftedClock) SleepUntil(t time.Time, done <-chan struct{}) {
+	c.base.SleepUntil(t.Add(-c.by()), done)
+}
+
+// isReal reports whether c is not the clock of a test.
+func isReal(c Clock) bool {
+	if shifted, ok := c.(*shiftedClock); ok {
+		c = shifted.base
+	}
+	_, precise := c.(preciseClock)
+	return precise
 }
 
 // sleep waits for d on an ordinary timer. It returns false if done is closed first.
@@ -84,7 +108,7 @@ const maxSleepers = 32 // pacers that have a P of their own
 // holds a P of the Go scheduler while it sleeps, so that it need not queue behind receivers when it wakes up.
 // GOMAXPROCS is therefore raised by the number of pacers plus one.
 func (e *engine) tuneRuntime() (undo func()) {
-	if _, real := e.clock.(preciseClock); !real {
+	if !isReal(e.clock) || e.coordinates() {
 		return func() {}
 	}
 	sleepers := min(len(e.plan.Producers), maxSleepers)
@@ -129,16 +153,13 @@ func (t *runtimeTuning) add(runs, sleepers int) {
 
 // targetClock describes how the target's clocks differ from this machine's.
 type targetClock struct {
-	ahead, uncertainty time.Duration // of the first master
+	ahead time.Duration // of the first master
 	// skew is added to the delivery time of timer messages. A message that arrives up to tolerance early counts
 	// as on time.
 	skew, tolerance time.Duration
-	// shared is added to the due times in identities in a sharded run, so that all generators use the target's clock.
-	shared time.Duration
 }
 
-// compareClocks measures the target's clocks, if the admin client can. Shards compare their own clocks through
-// the first master.
+// compareClocks measures the target's clocks, if the admin client can.
 func (e *engine) compareClocks(ctx context.Context) (c targetClock) {
 	if e.admin.clocks == nil {
 		return c
@@ -150,11 +171,8 @@ func (e *engine) compareClocks(ctx context.Context) (c targetClock) {
 		e.log.Info("cannot read the target's clock", "error", err)
 	}
 	if len(clocks) > 0 {
-		c.ahead, c.uncertainty = clocks[0].Ahead, clocks[0].Uncertain
+		c.ahead = clocks[0].Ahead
 		c.skew, c.tolerance = timerSkew(clocks)
-	}
-	if e.sharded() { // the sending shard's clock is as uncertain as ours
-		c.shared, c.tolerance = c.ahead, c.tolerance+2*c.uncertainty
 	}
 	return c
 }

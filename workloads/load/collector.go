@@ -60,6 +60,7 @@ func (c *collector) run() {
 		select {
 		case <-timer.C:
 			now := c.e.elapsed()
+			c.e.pullReports(reportRequest{At: now, EndsInterval: now >= next || next == 0})
 			if next == 0 { // discard the time before the load began
 				c.e.usage.Sample(false)
 				next = interval
@@ -93,19 +94,24 @@ func (c *collector) nextWakeup(at time.Duration) time.Duration {
 
 // collect empties the stripes and ends the windows that are over.
 func (c *collector) collect(now time.Duration, last bool) {
-	c.e.rec.Collect(c.add)
-	for phase := range c.e.phases {
-		for g := range c.e.plan.Consumers {
-			delayed := c.e.delayed.At(phase, g).Swap(0) // first, because these are a subset of the expected ones
-			if n := c.e.expected.At(phase, g).Swap(0); n > 0 || delayed > 0 {
-				c.add(phase, len(c.e.plan.Producers)+g, results.Unattributed, &recorder.Tally{Expected: n, Delayed: delayed, Used: true})
-			}
-		}
-	}
+	c.e.collectTallies(c.add)
 	for _, w := range c.windows {
 		if w != nil {
 			w.align(c.e)
 			w.end(now, last)
+		}
+	}
+}
+
+// collectTallies passes everything recorded since the last call to add; see recorder.Recorder.Collect.
+func (e *engine) collectTallies(add func(phase, stream int, broker string, t *recorder.Tally)) {
+	e.rec.Collect(add)
+	for phase := range e.phases {
+		for g := range e.plan.Consumers {
+			delayed := e.delayed.At(phase, g).Swap(0) // first, because these are a subset of the expected ones
+			if n := e.expected.At(phase, g).Swap(0); n > 0 || delayed > 0 {
+				add(phase, len(e.plan.Producers)+g, results.Unattributed, &recorder.Tally{Expected: n, Delayed: delayed, Used: true})
+			}
 		}
 	}
 }
@@ -123,6 +129,9 @@ func (c *collector) add(phase, stream int, broker string, t *recorder.Tally) {
 		if w != nil {
 			w.add(phase, stream, broker, t)
 		}
+	}
+	if q := c.e.phases[phase].quota; q != nil && c.e.coordinates() { // for estimateLength
+		q.pending.Add(-countOutcomes(t))
 	}
 }
 
@@ -203,8 +212,10 @@ func (c *collector) point(logs results.Histograms, end time.Duration) results.Po
 			}
 		}
 	}
-	p.Steal = c.e.usage.Steal()
-	if len(c.e.plan.Consumers) > 0 && !c.e.sharded() {
+	if p.Steal = c.e.usage.Steal(); c.e.coordinates() {
+		c.e.addGeneratorUsage(&p)
+	}
+	if len(c.e.plan.Consumers) > 0 {
 		_, st := c.e.ledger.Progress()
 		p.Backlog = c.e.backlog(st)
 	}
@@ -302,11 +313,14 @@ type plannedCounter struct {
 }
 
 func newPlannedCounter(e *engine, g int) *plannedCounter {
+	if e.coordinates() {
+		return &plannedCounter{due: e.scheduled[g].Load}
+	}
 	d := &plannedCounter{schedule: e.schedule(g)}
 	d.next, d.more = d.schedule.Next()
 	name := e.plan.Producers[g].Name
 	closedLoop := slices.ContainsFunc(e.phases, func(p phaseSpan) bool { return hasClosedLoop(&p.Phase, name) || p.quota != nil })
-	if closedLoop || e.sharded() && e.plan.Producers[g].Ordered {
+	if closedLoop || e.shards() > 1 && e.plan.Producers[g].Ordered {
 		d.due = func() (n int64) {
 			for i := range e.phases {
 				n += e.planned.At(i, g).Load()

@@ -9,13 +9,12 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
-	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/payload"
 )
 
 const (
 	drainLinger        = 250 * time.Millisecond // how long nothing must be pending before the drain ends
-	shardedDrainLinger = 3 * time.Second        // how long no group may lag, in a sharded run
+	idleAfter          = 3 * time.Second        // without a delivery, after which consumers count as idle
 	deadLetterTimeout  = 10 * time.Second
 	deadLetterInterval = time.Second // between reads of the dead letter queues
 
@@ -56,16 +55,13 @@ func (e *engine) checkDrain(d *drain) (at time.Duration, ok bool) {
 	if st.Deliveries == 0 && st.Retries > 0 {
 		e.pollDeadLetters()
 	}
-	if st.Sends > 0 || e.hasPendingDeliveries(st, d, l.Foreign > 0) || !e.eventsDone.Load() {
+	if st.Sends > 0 || st.Deliveries > 0 || st.Retries > 0 || !e.eventsDone.Load() {
 		d.settled = time.Time{}
 	} else if d.settled.IsZero() {
 		d.settled = e.clock.Now()
 	}
-	now, linger := e.elapsed(), drainLinger
-	if e.sharded() {
-		linger = max(shardedDrainLinger, e.scaled(lagInterval)+lagTimeout) // the lag must be sampled again
-	}
-	if !d.settled.IsZero() && e.clock.Now().Sub(d.settled) >= linger {
+	now := e.elapsed()
+	if !d.settled.IsZero() && e.clock.Now().Sub(d.settled) >= drainLinger && e.ledger.RecordedUntil(d.settled) {
 		return now, true
 	}
 	d.addWaitTime(now)
@@ -83,28 +79,6 @@ func (d *drain) addWaitTime(now time.Duration) {
 		d.waited += min(now-d.lastCheck, maxDrainStep)
 	}
 	d.lastCheck = now
-}
-
-// hasPendingDeliveries reports whether consumers still have work. A shard's ledger cannot know that, so there
-// the groups' lag decides or, if others keep sending, whether messages of the run still arrive.
-func (e *engine) hasPendingDeliveries(st ledger.Pending, d *drain, foreign bool) bool {
-	if !e.sharded() {
-		return st.Deliveries > 0 || st.Retries > 0
-	}
-	for i := range e.plan.Consumers {
-		if e.elapsed() < e.loadEnd()+e.maxHiddenTime(&e.plan.Consumers[i]) {
-			return true
-		}
-	}
-	if foreign {
-		return e.elapsed()-d.lastDelivery < shardedDrainLinger
-	}
-	for _, lag := range e.collector.lag.values() {
-		if lag != 0 {
-			return true
-		}
-	}
-	return false
 }
 
 // maxHiddenTime is how long a message can be pending without showing in the group's lag: while it is delayed, a

@@ -43,15 +43,18 @@ type engine struct {
 	topics map[string]*topicSet // by their name in the plan
 	runID  uint64
 
-	remotes  []*remote // the generators, if this engine is their coordinator
-	admin    admin
-	protocol driver.Protocol
+	remotes               []*remote // the generators, if this engine is their coordinator
+	admin                 admin
+	protocol              driver.Protocol
+	coordinatorSeesGroups bool // see seesGroups
 
 	phases      []phaseSpan
 	edges       atomic.Pointer[[]time.Duration] // when each phase begins, and the last one ends
 	sendWindows recorder.Grid[*sendWindow]      // by phase and producer group; nil without `arrivals: max`
 	cpus        int                             // that the generator may use
 	planned     recorder.Grid[atomic.Int64]     // messages that came due, by phase and producer group
+
+	scheduled []atomic.Int64 // of a coordinator: what the generators' plannedCounters have counted, by producer group
 
 	expected  recorder.Grid[atomic.Int64] // expected deliveries since the last collection, by phase and consumer group
 	delayed   recorder.Grid[atomic.Int64] // the delayed messages among them
@@ -94,6 +97,8 @@ type engine struct {
 	// These are closed in order: when sending must stop, when no more results arrive, and when no more
 	// deliveries arrive.
 	stopLoad, producersClosed, clientsClosed chan struct{}
+	untilStop                                context.Context // ends with stopLoad
+	cancelUntilStop                          context.CancelFunc
 	stopOnce                                 sync.Once
 	end                                      endState
 }
@@ -104,7 +109,7 @@ type endState struct {
 	abortedAt     time.Duration   // valid if abortReason is set
 	nodeDeath     *results.Fault
 	drainEnd      time.Duration
-	consumersIdle bool // no delivery in the last shardedDrainLinger of the drain
+	consumersIdle bool // no delivery in the last idleAfter of the drain
 
 	interference sysmon.Interference
 	consumedAll  []bool // by consumer group: it had no lag left
@@ -138,6 +143,7 @@ func newEngine(cfg Config) (*engine, error) {
 		names: nameMapper{isolate: cfg.Isolate, run: cfg.RunID, namespace: cfg.Namespace}, limits: cfg.Plan.Limits,
 		stopLoad: make(chan struct{}), producersClosed: make(chan struct{}), clientsClosed: make(chan struct{}),
 	}
+	e.untilStop, e.cancelUntilStop = context.WithCancel(context.Background())
 	if e.limits.Interval <= 0 {
 		e.limits.Interval = time.Second
 	}
@@ -152,7 +158,7 @@ func newEngine(cfg Config) (*engine, error) {
 	e.catchUp = newCatchUpTracker(len(e.phases))
 	phases, producers, consumers := len(e.phases), len(cfg.Plan.Producers), len(cfg.Plan.Consumers)
 	e.sendWindows, e.cpus = recorder.NewGrid[*sendWindow](phases, producers), runtime.GOMAXPROCS(0)
-	e.planned = recorder.NewGrid[atomic.Int64](phases, producers)
+	e.planned, e.scheduled = recorder.NewGrid[atomic.Int64](phases, producers), make([]atomic.Int64, producers)
 	e.expected, e.delayed = recorder.NewGrid[atomic.Int64](phases, consumers), recorder.NewGrid[atomic.Int64](phases, consumers)
 	e.brokers = map[string]*measured{}
 	e.totals = &e.at("").totals
@@ -196,17 +202,14 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 			err = i18n.Errorf("%w; %s", err, leftovers)
 		}
 	}()
-	if reporter, ok := e.cfg.Driver.(driver.ErrorReporter); ok {
-		failures, clock := e.clientErrors, e.clock // the driver may outlive the run, and must not retain the engine
-		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, clock.Now()) })
-	}
+	e.watchClientErrors()
 	if err := e.setupUnlessNodeDies(ctx); err != nil {
 		e.closeClients()
 		return nil, err
 	}
 	pacers := e.pacers()
 	e.usage = sysmon.New(e.nodes)
-	if err := e.setStart(); err != nil {
+	if err := e.setStart(ctx); err != nil {
 		e.closeClients()
 		return nil, err
 	}
@@ -214,11 +217,8 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	e.loading.Store(true)
 	var collecting, sending, acting sync.WaitGroup
 	collecting.Go(e.collector.run)
-	for _, p := range pacers {
-		sending.Go(p.run)
-	}
-	for _, o := range e.sequencers {
-		acting.Go(func() { o.run(e.producersClosed) })
+	if e.startSending(pacers, &sending, &acting); e.coordinates() {
+		e.followGenerators(&sending)
 	}
 	acting.Go(func() { e.runActions(ctx) })
 	e.awaitEnd(ctx, &sending)
@@ -233,32 +233,28 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	return e.summary(), nil
 }
 
-// setStart sets when the load begins: at Config.Start, or else as soon as possible.
-func (e *engine) setStart() error {
-	now := e.clock.Now()
-	e.start = now.Add(e.startDelay())
-	if e.cfg.Start.IsZero() {
-		return nil
+// setStart sets when the load begins, here and in all generators.
+func (e *engine) setStart(ctx context.Context) error {
+	e.start = e.clock.Now().Add(e.startDelay())
+	_, err := broadcast(ctx, e, startMethod, e.start)
+	return err
+}
+
+// startSending starts the pacers, and the sequencers, which run until the producers are closed.
+func (e *engine) startSending(pacers []*pacer, sending, acting *sync.WaitGroup) {
+	for _, p := range pacers {
+		sending.Go(p.run)
 	}
-	if late := e.start.Sub(e.cfg.Start); late > 0 {
-		return i18n.Errorf("the common start %s was missed by %s: this generator was not ready; agree on a later one",
-			e.cfg.Start.UTC().Format(time.RFC3339), late.Round(time.Millisecond))
+	for _, o := range e.sequencers {
+		acting.Go(func() { o.run(e.producersClosed) })
 	}
-	e.start = now.Add(e.cfg.Start.Sub(now)) // exact, so that all shards agree on each message's phase
-	return nil
 }
 
 // runActions runs events and churn, and returns when they are over.
 func (e *engine) runActions(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() {
-		select {
-		case <-e.stopLoad:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
+	defer context.AfterFunc(e.untilStop, cancel)()
 	var acting sync.WaitGroup
 	for _, g := range e.groups {
 		if e.admin.groups != nil {
@@ -277,6 +273,9 @@ func (e *engine) runActions(ctx context.Context) {
 func (e *engine) startDelay() time.Duration {
 	if slices.ContainsFunc(e.plan.Consumers, func(c workloads.Consumer) bool { return c.Members > 1 }) {
 		return startLead + rebalanceLead
+	}
+	if e.coordinates() {
+		return startLead + commonStartLead
 	}
 	return startLead
 }
@@ -318,7 +317,7 @@ func (e *engine) awaitEnd(ctx context.Context, pacers *sync.WaitGroup) {
 			if !ok {
 				continue
 			}
-			e.end.drainEnd, e.end.consumersIdle = over, over-d.lastDelivery >= shardedDrainLinger
+			e.end.drainEnd, e.end.consumersIdle = over, over-d.lastDelivery >= idleAfter
 		}
 		e.stop()
 		<-sent
@@ -348,6 +347,7 @@ func (e *engine) abort(why results.Message) {
 
 func (e *engine) signalStop() {
 	close(e.stopLoad)
+	e.cancelUntilStop()
 	for i := range e.phases {
 		if q := e.phases[i].quota; q != nil {
 			q.end()
@@ -414,6 +414,7 @@ func (e *engine) maxSendTimeout() time.Duration {
 // closeClients closes producers, then consumers, all within a bounded time.
 // What a producer still has in flight comes back as Broken.
 func (e *engine) closeClients() {
+	e.stopGenerators()
 	e.clientErrors.close()
 	ctx, cancel := context.WithTimeout(context.Background(), e.closeGrace())
 	defer cancel()
@@ -452,12 +453,14 @@ func (e *engine) instanceOf(number int) *producerInstance {
 	return e.instances[number-e.cfg.Shard.Index*len(e.instances)]
 }
 
-func (e *engine) sharded() bool { return e.cfg.Shard.Of > 1 }
+// shards returns how many generators share the load.
+func (e *engine) shards() int { return max(1, e.cfg.Shard.Of, len(e.remotes)) }
 
-func (e *engine) shards() int { return max(1, e.cfg.Shard.Of) }
-
-// shardShare returns this generator's part of n items that are distributed round-robin.
+// shardShare returns this generator's part of n items that are distributed round-robin. A coordinator has all.
 func (e *engine) shardShare(n int) int {
+	if !e.serves() {
+		return n
+	}
 	return (n + e.shards() - 1 - e.cfg.Shard.Index) / e.shards()
 }
 

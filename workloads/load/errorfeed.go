@@ -21,16 +21,20 @@ const maxFeedKinds = 5
 type errorFeed struct {
 	protocol driver.Protocol
 
-	mu     sync.Mutex
-	kinds  []feedKind // since the last output
-	others int64
+	mu        sync.Mutex
+	feedBatch // since the last output
+}
+
+type feedBatch struct {
+	Kinds  []feedKind
+	Others int64
 }
 
 // feedKind counts the errors with one Op, Code and outcome. Text is that of the first one.
 type feedKind struct {
 	driver.ClientError
-	outcome string // of a send
-	count   int64
+	Outcome string // of a send
+	Count   int64
 }
 
 func (f *errorFeed) add(err driver.ClientError, outcome string) {
@@ -42,15 +46,42 @@ func (f *errorFeed) add(err driver.ClientError, outcome string) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	i := slices.IndexFunc(f.kinds, func(k feedKind) bool { return k.Op == err.Op && k.Code == err.Code && k.outcome == outcome })
+	f.count(feedKind{err, outcome, 1})
+}
+
+func (b *feedBatch) count(n feedKind) {
+	i := slices.IndexFunc(b.Kinds, func(k feedKind) bool { return k.Op == n.Op && k.Code == n.Code && k.Outcome == n.Outcome })
 	switch {
 	case i >= 0:
-		f.kinds[i].count++
-	case len(f.kinds) == maxFeedKinds:
-		f.others++
+		b.Kinds[i].Count += n.Count
+	case len(b.Kinds) == maxFeedKinds:
+		b.Others += n.Count
 	default:
-		text := strings.Clone(recorder.CleanRemark(err.Text)) // a remark may be part of a driver's buffer
-		f.kinds = append(f.kinds, feedKind{driver.ClientError{Op: err.Op, Code: err.Code, Text: text}, outcome, 1})
+		text := strings.Clone(recorder.CleanRemark(n.Text)) // a remark may be part of a driver's buffer
+		b.Kinds = append(b.Kinds, feedKind{driver.ClientError{Op: n.Op, Code: n.Code, Text: text}, n.Outcome, n.Count})
+	}
+}
+
+// take returns the errors since the last call.
+func (f *errorFeed) take() (b feedBatch) {
+	if f != nil {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		b, f.feedBatch = f.feedBatch, b
+	}
+	return b
+}
+
+// merge adds the errors of a generator.
+func (f *errorFeed) merge(b feedBatch) {
+	if f == nil {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.Others += b.Others
+	for _, k := range b.Kinds {
+		f.count(k)
 	}
 }
 
@@ -83,18 +114,15 @@ func describeError(outcome, remark string) i18n.Message {
 }
 
 func (f *errorFeed) flush(show func(i18n.Message)) {
-	f.mu.Lock()
-	kinds, others := f.kinds, f.others
-	f.kinds, f.others = nil, 0
-	f.mu.Unlock()
+	b := f.take()
 	now := time.Now().Format(time.TimeOnly)
-	for _, k := range kinds {
+	for _, k := range b.Kinds {
 		if k.Code != 0 {
-			k.outcome = recorder.CodeName(f.protocol, k.Code)
+			k.Outcome = recorder.CodeName(f.protocol, k.Code)
 		}
-		show(i18n.Sprintf("%s client error (%s) ×%d: %s", now, k.Op, k.count, describeError(k.outcome, k.Text)))
+		show(i18n.Sprintf("%s client error (%s) ×%d: %s", now, k.Op, k.Count, describeError(k.Outcome, k.Text)))
 	}
-	if others > 0 {
-		show(i18n.Sprintf("%s other client errors ×%d", now, others))
+	if b.Others > 0 {
+		show(i18n.Sprintf("%s other client errors ×%d", now, b.Others))
 	}
 }

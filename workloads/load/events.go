@@ -101,7 +101,9 @@ func (e *engine) groupOf(name string) *consumerGroup {
 
 func (e *engine) pauseGroup(at time.Duration, p *workloads.Pause) {
 	g := e.groupOf(p.Group)
-	g.pausedUntil.Store(max(g.pausedUntil.Load(), e.start.Add(at+p.For).UnixNano())) // a longer pause may still be in effect
+	g.pauseUntil(at + p.For)
+	// The call fails only if the load has stopped, or if a generator has died, which stops it.
+	e.events.running.Go(func() { _, _ = broadcast(e.untilStop, e, pauseMethod, groupPause{g.index, at + p.For}) })
 	ev := results.Event{AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds()}
 	ev.SetResult(results.Msg("event.paused", "consumed nothing for %s", p.For))
 	e.events.add(ev)

@@ -15,7 +15,8 @@ import (
 	"rmqbench/workloads/internal/random"
 )
 
-// consumerGroup runs the members of one consumer group.
+// consumerGroup runs the members of one consumer group. That of a coordinator has all members, with a remoteConsumer
+// each; that of a generator only starts and closes those that are placed there.
 type consumerGroup struct {
 	e      *engine
 	index  int // of the plan
@@ -37,7 +38,7 @@ type consumerGroup struct {
 	started  int  // members ever started
 	slow     int  // number of slow members
 	closed   bool // the run is over: no member joins any more
-	want     int  // members in all generators together
+	want     int  // members that it should have
 }
 
 func newGroup(e *engine, index int) *consumerGroup {
@@ -87,18 +88,16 @@ func (g *consumerGroup) start(ctx context.Context) error {
 	g.initialMembers = g.membersAtStart()
 	g.want = g.initialMembers
 	defer func() { g.initialMembers = 0 }()
-	n := g.e.shardShare(g.initialMembers)
-	errs := make([]error, n)
+	errs := make([]error, g.want)
 	var wg sync.WaitGroup
-	for i := range n {
+	for i := range errs {
 		wg.Go(func() { _, errs[i] = g.join(ctx) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
 }
 
-// setMembers resizes the group to n members over all generators, waits until the new ones own their queues, and
-// describes the change.
+// setMembers resizes the group to n members, waits until the new ones own their queues, and describes the change.
 func (g *consumerGroup) setMembers(ctx context.Context, n int) (results.Message, error) {
 	text, joined, err := g.resize(ctx, n)
 	return g.awaitJoined(ctx, text, joined, err)
@@ -122,19 +121,18 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text results.Message
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
 	have := g.size()
-	want := g.e.shardShare(n)
 	for range max(1, n-g.want, g.want-n) { // each join or leave is a rebalance
 		g.expectRedelivery()
 	}
 	g.want = n
 	var uncommitted results.Message
-	for g.size() > want {
+	for g.size() > n {
 		g.mu.Lock()
 		m := g.members[len(g.members)-1]
 		g.mu.Unlock()
 		uncommitted = uncommitted.And(g.describeCommitFailure(m, g.leave(m)))
 	}
-	for range want - g.size() {
+	for range n - g.size() {
 		m, err := g.joinWithRetry(ctx)
 		if err != nil {
 			return results.Msg("members.resized", "%d members now, %d before", g.size(), have), nil, err
@@ -155,12 +153,22 @@ func (g *consumerGroup) describeCommitFailure(m *member, err error) results.Mess
 // join starts one member, without waiting until it owns queues.
 func (g *consumerGroup) join(ctx context.Context) (*member, error) {
 	m := g.newNextMember()
-	consumer, err := g.e.cfg.Driver.NewConsumer(ctx, g.config(m))
-	if err != nil {
-		g.remove(m)
+	if err := g.startMember(ctx, m); err != nil {
 		return nil, i18n.Errorf("starting consumer %s: %w", m.name, err)
 	}
-	m.consumer = consumer
+	return m, nil
+}
+
+func (g *consumerGroup) startMember(ctx context.Context, m *member) (err error) {
+	if g.e.coordinates() {
+		m.consumer, err = g.placeMember(ctx, m)
+	} else {
+		m.consumer, err = g.e.cfg.Driver.NewConsumer(ctx, g.config(m))
+	}
+	if err != nil {
+		g.remove(m)
+		return err
+	}
 	g.mu.Lock()
 	over := g.closed
 	if !over {
@@ -168,9 +176,9 @@ func (g *consumerGroup) join(ctx context.Context) (*member, error) {
 	}
 	g.mu.Unlock()
 	if over {
-		return nil, errors.Join(errRunEnded, g.leave(m))
+		return errors.Join(errRunEnded, g.leave(m))
 	}
-	return m, nil
+	return nil
 }
 
 // joinWithRetry retries join until the run ends, because a broker may be down during the load.
@@ -187,8 +195,9 @@ func (g *consumerGroup) newNextMember() *member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := newMember(g, g.started)
+	m.together = g.initialMembers
 	g.started++
-	if g.slow < g.e.shardShare(g.spec.Slow.Members) {
+	if g.slow < g.spec.Slow.Members {
 		g.slow++
 		m.slowdown = g.spec.Slow.Factor
 	}
@@ -211,14 +220,14 @@ func (g *consumerGroup) sharedConfig() driver.ConsumerConfig {
 	c := g.spec
 	return driver.ConsumerConfig{
 		Group: g.e.names.of(c.Name), Topic: g.topics.name, TopicCount: g.topics.count, Tags: c.Tags, SQL: c.SQL,
-		Mode: modes[c.Mode], Together: g.initialMembers, Broadcast: c.Broadcast, FromLast: c.FromLast, Threads: max(1, c.Threads),
+		Mode: modes[c.Mode], Broadcast: c.Broadcast, FromLast: c.FromLast, Threads: max(1, c.Threads),
 		PullBatch: c.PullBatch, MaxReconsume: c.MaxReconsume, Invisible: c.Invisible,
 	}
 }
 
 func (g *consumerGroup) config(m *member) driver.ConsumerConfig {
 	cfg := g.sharedConfig()
-	cfg.Instance, cfg.Handle, cfg.Stagger = m.name, m.handle, m.stagger
+	cfg.Instance, cfg.Handle, cfg.Stagger, cfg.Together = m.name, m.handle, m.stagger, m.together
 	if g.spec.Reply.Kind != "" {
 		cfg.Reply = m.reply
 	}
@@ -250,6 +259,9 @@ func awaitReady(ctx context.Context, members []*member) error {
 		return nil
 	}
 	g, limit := members[0].g, members[0].g.e.scaled(readyTimeout)
+	if g.e.coordinates() {
+		return g.e.awaitRemoteMembers(ctx, members)
+	}
 	if g.spec.Mode == workloads.Orderly || !g.e.start.IsZero() {
 		limit = max(limit, slowReadyTimeout)
 	}
@@ -268,7 +280,7 @@ func awaitReady(ctx context.Context, members []*member) error {
 		case <-timeout.C:
 			err := i18n.Errorf("consumer %s was assigned no queues within %s: "+
 				"is the broker reachable under the address it registered?", m.name, limit)
-			for _, k := range m.g.e.clientErrors.matching(func(k *errorKind) bool { return m.g.e.clock.Since(k.last) < limit }) {
+			for _, k := range m.g.e.clientErrors.matching(func(k *errorKind) bool { return m.g.e.clock.Since(k.Last) < limit }) {
 				err = i18n.Errorf("%w; %s", err, k.note())
 			}
 			return err
@@ -279,15 +291,15 @@ func awaitReady(ctx context.Context, members []*member) error {
 	return nil
 }
 
-// expectRedelivery tells the ledger about a rebalance. Every generator calls it, also for the members of other shards.
+// expectRedelivery tells the ledger about a rebalance.
 func (g *consumerGroup) expectRedelivery() {
 	now := g.e.clock.Now()
 	g.hiddenUntil.Store(now.Add(g.e.cfg.invisibleTime(g.spec)).UnixNano())
 	g.e.ledger.ExpectRedelivery(g.index, now)
 }
 
-// churn makes one member leave every Period and another join after For, until the load ends. Shards do so in
-// rotation. It returns when the last replacement has joined.
+// churn makes one member leave every Period and another join after For, until the load ends. It returns when
+// the last replacement has joined.
 func (g *consumerGroup) churn(ctx context.Context) {
 	var doing sync.WaitGroup
 	defer doing.Wait()
@@ -296,17 +308,9 @@ func (g *consumerGroup) churn(ctx context.Context) {
 		return at < g.e.loadEnd() && g.e.waitUntil(at) && at < g.e.loadEnd()
 	}
 	g.e.awaitLayout(g.e.firstMeasured())
-	for k, at := 0, g.e.measuredFrom()+g.firstChurn; isDue(at); k, at = k+1, at+every.Period {
-		if k%g.e.shards() == g.e.cfg.Shard.Index {
-			replace := func() (results.Message, error) { return g.replace(ctx, every.For) }
-			doing.Go(func() { g.e.runEvent(at, results.Event{What: "churn", Group: g.spec.Name}, replace) })
-			continue
-		}
-		g.expectRedelivery()
-		doing.Go(func() {
-			g.e.waitUntil(at + every.For)
-			g.expectRedelivery()
-		})
+	replace := func() (results.Message, error) { return g.replace(ctx, every.For) }
+	for at := g.e.measuredFrom() + g.firstChurn; isDue(at); at += every.Period {
+		doing.Go(func() { g.e.runEvent(at, results.Event{What: "churn", Group: g.spec.Name}, replace) })
 	}
 }
 
@@ -328,7 +332,7 @@ func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (tex
 	}
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
-	if g.size() >= g.e.shardShare(g.want) {
+	if g.size() >= g.want {
 		return results.Msg("churn.resized", "%s left; no replacement was needed, because the group was resized", m.name), nil, nil
 	}
 	g.expectRedelivery()
@@ -363,6 +367,9 @@ func (g *consumerGroup) close(ctx context.Context) {
 	g.closed = true
 	members := slices.Clone(g.members)
 	g.mu.Unlock()
+	if g.e.coordinates() { // stopGenerators has closed them
+		return
+	}
 	var wg sync.WaitGroup
 	for _, m := range members {
 		wg.Go(func() {

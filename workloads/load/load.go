@@ -13,6 +13,8 @@
 // goroutine the driver calls from, in the ledger and in the recorder's stripes. Once per interval the collector
 // merges the stripes and passes the result to the Sink. Events, churn and faults run in goroutines of their
 // own. The summary is computed after all of them have ended.
+//
+// Several processes can share one load; coordinator.go describes how.
 package load
 
 import (
@@ -59,8 +61,6 @@ type Config struct {
 	Generators []Generator
 	// Shard is the part of the load that Serve generates. It is zero for Run.
 	Shard Shard
-	// Start is when the load begins; zero: as soon as everything is ready.
-	Start time.Time
 
 	// Ledger is the path at which the ledger is saved during the run (see ledger.Recover), or empty.
 	Ledger   string

@@ -67,7 +67,7 @@ func (m *member) recordLatency(id payload.Identity, r *driver.Received, now time
 		m.lane.RecordReceive(phase, completedIn, r, now.Sub(e.start)-at)
 		return
 	}
-	late := now.Sub(e.start) - time.Duration(id.Due*int64(time.Millisecond)-e.start.UnixNano()) + e.targetClock.shared
+	late := now.Sub(e.start) - time.Duration(id.Due*int64(time.Millisecond)-e.start.UnixNano())
 	if late < -e.targetClock.tolerance {
 		e.ledger.RecordEarly(m.subscriber, id, r)
 	}
@@ -107,6 +107,13 @@ func (m *member) awaitResume() {
 	}
 }
 
+// pauseUntil pauses the group until a time of the run, unless a longer pause is in effect.
+func (g *consumerGroup) pauseUntil(at time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pausedUntil.Store(max(g.pausedUntil.Load(), g.e.start.Add(at).UnixNano()))
+}
+
 // remainingPause returns how much longer the group is paused, by an event or by its regular pauses.
 func (g *consumerGroup) remainingPause(now time.Time) time.Duration {
 	d := time.Unix(0, g.pausedUntil.Load()).Sub(now)
@@ -123,10 +130,12 @@ func (g *consumerGroup) remainingPause(now time.Time) time.Duration {
 
 type member struct {
 	g           *consumerGroup
+	number      int // in the order in which the group started its members
 	subscriber  int // index in the ledger
 	name        string
 	slowdown    float64 // factor of its processing time
 	stagger     float64 // see driver.ConsumerConfig
+	together    int     // likewise
 	lane        recorder.Lane
 	workers     chan *worker
 	consumer    driver.Consumer
@@ -140,18 +149,18 @@ func newMember(g *consumerGroup, n int) *member {
 	e, c := g.e, g.spec
 	threads := max(1, c.Threads)
 	m := &member{
-		g: g, subscriber: e.ledger.SubscriberOf(g.index, e.globalIndex(n)),
-		name: fmt.Sprintf("%s-%d%s", c.Name, e.globalIndex(n), e.runMark()), slowdown: 1,
-		lane: e.rec.Lane(n+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads),
+		g: g, number: n, subscriber: e.ledger.SubscriberOf(g.index, n),
+		name: fmt.Sprintf("%s-%d%s", c.Name, n, e.runMark()), slowdown: 1,
+		lane: e.rec.Lane(n/e.shards()+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads),
 		leaving: make(chan struct{}),
-		stagger: random.Stagger(g.index*c.Members + e.globalIndex(n)),
+		stagger: random.Stagger(g.index*c.Members + n),
 	}
 	if c.Reply.Kind != "" {
-		seed := random.NewStream(e.plan.Seed, random.PurposeReplies, uint64(g.index), uint64(e.globalIndex(n)))
+		seed := random.NewStream(e.plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
 		m.replies = random.NewSampler(c.Reply, uint64(seed))
 	}
 	for t := range threads {
-		seed := uint64(random.NewStream(e.plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(e.globalIndex(n)), uint64(t)))
+		seed := uint64(random.NewStream(e.plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(n), uint64(t)))
 		w := &worker{sampler: random.NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
 		w.timer.Stop()
 		m.workers <- w

@@ -50,15 +50,15 @@ func (e *engine) pacers() []*pacer {
 // schedule returns this generator's part of the arrivals of a group. If keys are kept in
 // order, it returns all arrivals: the generator then picks those whose keys it owns.
 func (e *engine) schedule(g int) *arrival.Schedule {
-	if e.sharded() && !e.plan.Producers[g].Ordered {
+	if e.shards() > 1 && !e.plan.Producers[g].Ordered {
 		return arrival.NewShardSchedule(e.plan, g, e.cfg.Shard.Index, e.cfg.Shard.Of)
 	}
 	return arrival.NewSchedule(e.plan, g)
 }
 
 func (p *pacer) run() {
-	if c, ok := p.e.clock.(preciseClock); ok {
-		defer c.pin()()
+	if isReal(p.e.clock) {
+		defer preciseClock{}.pin()()
 	}
 	p.startUsers(&p.e.users)
 	defer p.flush()

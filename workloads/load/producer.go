@@ -194,7 +194,7 @@ func (e *engine) routesByKey(g int) bool {
 // ownsMessage reports whether this generator sends a message. In an ordered group, all messages of a key belong
 // to one shard.
 func (s *source) ownsMessage(index int64) bool {
-	if s.sequencer == nil || !s.e.sharded() {
+	if s.sequencer == nil || s.e.shards() == 1 {
 		return true
 	}
 	s.mu.Lock()
@@ -227,7 +227,7 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 	}
 	m.Topic, m.Producer, m.Sequence, m.Phase, m.Token = i.topics.names[m.TopicIndex], i.number, i.sequence, a.Phase, token
 	i.sequence += int64(m.Messages())
-	payload.StampMessage(m, s.e.runID, s.e.delayLevels, s.e.targetClock.shared)
+	payload.StampMessage(m, s.e.runID, s.e.delayLevels)
 	if !m.DeliverAt.IsZero() {
 		m.DeliverAt = m.DeliverAt.Add(s.e.targetClock.skew)
 	}

@@ -46,9 +46,6 @@ func (e *engine) readBack(ctx context.Context) {
 	if err == nil && len(e.plan.Consumers) > 0 {
 		e.ledger.RecordReadBack(found)
 	}
-	if e.sharded() {
-		return
-	}
 	// In order of their end, so that a short fault within a long one is blamed for what was missing at its end.
 	for i := range e.events.faults {
 		f := &e.events.faults[i]

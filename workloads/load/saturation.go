@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"sync"
 	"syscall"
 	"time"
@@ -111,7 +112,7 @@ func (p *pacer) saturate(k int) {
 	w.max = w.size * max(1, e.plan.Producers[p.group].MaxInFlight)
 	*e.sendWindows.At(k, p.group) = w
 	cpu, began := processCPU(), e.elapsed()
-	if _, real := e.clock.(preciseClock); real {
+	if isReal(e.clock) {
 		defer func() { w.cpu = (processCPU() - cpu).Seconds() / max(time.Millisecond, e.elapsed()-began).Seconds() }()
 	}
 	defer p.flush()
@@ -152,6 +153,31 @@ func (p *pacer) saturate(k int) {
 	}
 }
 
+// windowReport has what limitNote needs of a generator's sendWindow.
+type windowReport struct {
+	Phase, Group, Max, ByTarget, ByGenerator, ByMax int
+	CPU                                             float64
+}
+
+func (e *engine) reportWindows() (all []windowReport) {
+	e.sendWindows.Each(func(phase, group int, cell **sendWindow) {
+		if w := *cell; w != nil {
+			all = append(all, windowReport{phase, group, w.max, w.byTarget, w.byGenerator, w.byMax, w.cpu})
+		}
+	})
+	return all
+}
+
+// addWindows adds the windows of a generator to the coordinator's, which stand for all of them.
+func (e *engine) addWindows(all []windowReport) {
+	for _, r := range all {
+		cell := e.sendWindows.At(r.Phase, r.Group)
+		w := cmp.Or(*cell, new(sendWindow))
+		w.byTarget, w.byGenerator, w.byMax = w.byTarget+r.ByTarget, w.byGenerator+r.ByGenerator, w.byMax+r.ByMax
+		*cell, w.max, w.cpu = w, w.max+r.Max, w.cpu+r.CPU
+	}
+}
+
 func processCPU() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // it fails only for an invalid argument
@@ -166,7 +192,7 @@ func (w *sendWindow) limitNote(phase, group string, cpus int, crowding bool) res
 		return results.Msg("max.generatorLimit",
 			"in phase %s the generator (%.1f of %d cores) limited the rate of producer group %s; the target may take more",
 			phase, w.cpu, cpus, group).
-			Advise("advice.maxGenerator", "use --driver wire (or grpc), more producer groups, or several generators (--shard)")
+			Advise("advice.maxGenerator", "use --driver wire (or grpc), more producer groups, or several generators (--generators)")
 	case w.byMax > w.byTarget+w.byGenerator:
 		return results.Msg("max.inFlightLimit",
 			"in phase %s the limit of %d sends in flight limited the rate of producer group %s; the target may take more",

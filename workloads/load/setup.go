@@ -16,6 +16,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/internal/rpc"
 )
 
 const (
@@ -125,7 +126,18 @@ func (e *engine) setup(ctx context.Context) error {
 		}
 	}
 	e.targetClock = e.compareClocks(ctx)
+	if err := e.prepareGenerators(ctx); err != nil {
+		return err
+	}
 	if err := e.startConsumers(ctx); err != nil {
+		return err
+	}
+	return e.startProducersAfterBacklogs(ctx)
+}
+
+func (e *engine) startProducersAfterBacklogs(ctx context.Context) error {
+	if e.coordinates() {
+		_, err := broadcast(ctx, e, startProducersMethod, rpc.None{})
 		return err
 	}
 	if err := e.awaitBacklogs(ctx); err != nil {
@@ -264,16 +276,11 @@ func (e *engine) skipToEnd(ctx context.Context) error {
 // because the run's context may have ended. Topics go first, because brokers find POP retry topics through the
 // groups that have offsets in a topic.
 func (e *engine) removeCreated() (leftovers results.Message) {
-	left := slices.Concat(e.created.topics, e.created.groups)
-	switch {
-	case !e.names.isolate || len(left) == 0:
+	if !e.names.isolate || len(e.created.topics)+len(e.created.groups) == 0 {
 		return results.Message{}
-	case e.sharded(): // other generators may still need them
-		return results.Msg("cleanup.shared", "the topics and groups of this run stay on the cluster, because other shards may "+
-			"still need them; remove them when all shards have ended: %s", listNames(left))
 	}
 	topics := slices.Concat(e.created.topics, e.popRetryTopics())
-	left = append(e.removeAll(topics, e.admin.provisioner.DeleteTopic),
+	left := append(e.removeAll(topics, e.admin.provisioner.DeleteTopic),
 		e.removeAll(e.created.groups, e.admin.provisioner.DeleteGroup)...)
 	if len(left) == 0 {
 		return results.Message{}

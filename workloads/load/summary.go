@@ -1,7 +1,6 @@
 package load
 
 import (
-	"os"
 	"time"
 
 	"rmqbench/results"
@@ -13,7 +12,7 @@ import (
 func (e *engine) summary() *results.Run {
 	run := &results.Run{
 		Started: e.start.UTC().Round(0), Finished: e.start.Add(e.collector.last).UTC().Round(0),
-		Phases: []results.Phase{}, Rejections: e.rejections.List(), Shard: e.shardResult(),
+		Phases: []results.Phase{}, Rejections: e.rejections.List(),
 	}
 	for i := range e.phases {
 		if p, ok := e.phaseResult(i); ok {
@@ -30,6 +29,9 @@ func (e *engine) summary() *results.Run {
 	}
 	run.Nodes, run.Replication = e.usage.Nodes(), e.collector.slaves.summary()
 	run.Generator, e.end.interference = e.usage.Generator(), e.usage.Interference()
+	if e.coordinates() {
+		e.sumGenerators(run)
+	}
 	all, judged := e.sumPhases()
 	run.Generator.Lateness = results.LatencyOf(all.Hist[recorder.Lateness].Export())
 	run.Generator.Dropped = all.Outcomes[driver.Dropped]
@@ -183,16 +185,4 @@ func (e *engine) streamsOf(op, group string) []bool {
 		out = append(out, has && (group == "" || group == e.plan.Consumers[i].Name))
 	}
 	return out
-}
-
-// shardResult identifies this shard, or returns nil if the run is not sharded.
-func (e *engine) shardResult() *results.Shard {
-	if !e.sharded() {
-		return nil
-	}
-	host, _ := os.Hostname()
-	return &results.Shard{
-		Index: e.cfg.Shard.Index, Of: e.cfg.Shard.Of, Run: e.cfg.RunID, Start: e.start.UTC().Round(0), Host: host,
-		ClockAheadUs: e.targetClock.ahead.Microseconds(), ClockUncertain: e.targetClock.uncertainty.Microseconds(),
-	}
 }

@@ -11,8 +11,8 @@ import (
 
 // Phases follow each other without a break. An open-ended phase (workloads.Phase.OpenEnded) ends when its last message
 // has a result, which moves all later phases forward. Until then it counts with its upper bound, so a time that has
-// passed never changes its phase. Whoever waits for a time in a phase calls awaitLayout first. Each shard has a
-// timeline of its own.
+// passed never changes its phase. Whoever waits for a time in a phase calls awaitLayout first. In a distributed
+// run the coordinator ends the phase, when all generators have used up their quotas.
 
 // phaseSpan is a phase of the run.
 type phaseSpan struct {
@@ -25,7 +25,8 @@ type phaseSpan struct {
 // quota counts down this generator's messages of an open-ended phase.
 type quota struct {
 	total           int64
-	unsent, pending atomic.Int64 // pending: without a result, sent or not
+	unsent, pending atomic.Int64  // pending: without a result, sent or not
+	settled         chan struct{} // closed when nothing is pending, in a generator
 	end             context.CancelFunc
 }
 
@@ -41,7 +42,7 @@ func (e *engine) layOutPhases() {
 		span := phaseSpan{Phase: p, plannedFrom: edges[i], over: e.stopLoad}
 		if p.OpenEnded() {
 			over, end := context.WithCancel(context.Background())
-			span.over, span.quota = over.Done(), &quota{total: int64(e.shardShare(int(p.Messages))), end: end}
+			span.over, span.quota = over.Done(), &quota{total: int64(e.shardShare(int(p.Messages))), settled: make(chan struct{}), end: end}
 			span.quota.unsent.Store(span.quota.total)
 			span.quota.pending.Store(span.quota.total)
 		}
@@ -89,14 +90,34 @@ func (e *engine) settle(i, n int) {
 	if q == nil || q.pending.Add(-int64(n)) > 0 {
 		return
 	}
+	if e.serves() {
+		close(q.settled)
+		return
+	}
+	e.endPhase(i, e.elapsed()+1)
+}
+
+// awaitQuota returns when this generator's messages of open-ended phase i have a result, or the phase is over.
+func (e *engine) awaitQuota(i int) {
+	if q := e.phases[i].quota; q.total > 0 {
+		select {
+		case <-q.settled:
+		case <-time.After(e.to(i) - e.elapsed()):
+		case <-e.stopLoad:
+		}
+	}
+}
+
+// endPhase ends open-ended phase i at a time of the run, unless it is over by then.
+func (e *engine) endPhase(i int, end time.Duration) {
 	edges := slices.Clone(*e.edges.Load())
-	end := max(e.elapsed()+1, edges[i]+time.Millisecond) // results count in milliseconds
+	end = max(end, edges[i]+time.Millisecond) // results count in milliseconds
 	if saved := edges[i+1] - end; saved > 0 && !isClosed(e.stopLoad) {
 		for k := i + 1; k < len(edges); k++ {
 			edges[k] -= saved
 		}
 		e.edges.Store(&edges)
-		q.end()
+		e.phases[i].quota.end()
 	}
 }
 

@@ -106,7 +106,7 @@ func TestDeliveryKeepsTheSendersPhase(t *testing.T) {
 	e.start = time.Now()
 	m := driver.Message{Body: make([]byte, 64), Intended: e.start.Add(time.Minute)}
 	for m.Phase = range 2 {
-		payload.StampMessage(&m, e.runID, nil, 0)
+		payload.StampMessage(&m, e.runID, nil)
 		id, _ := payload.ReadIdentity(m.Body)
 		newMember(e.groups[0], 0).recordLatency(id, &driver.Received{Body: m.Body}, m.Intended)
 	}

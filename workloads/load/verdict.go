@@ -33,7 +33,7 @@ func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdi
 		v.Status = results.Incomplete
 		v.AddReasons(rejected)
 	}
-	faults, notes := e.judgeMachine(tooLate(judged.Hist[recorder.Lateness].Export(), e.limits.LatenessP99))
+	faults, notes := e.judgeMachine(e.judgeLateness(judged))
 	for _, reason := range append(e.invalidatingReasons(judged, run), faults...) {
 		if v.Status == results.Valid {
 			v.Status = results.Invalid
@@ -54,7 +54,7 @@ func (e *engine) invalidatingReasons(t *recorder.Tally, run *results.Run) []resu
 			out = append(out, reason)
 		}
 	}
-	if late := tooLate(t.Hist[recorder.Lateness].Export(), e.limits.LatenessP99); !late.IsZero() {
+	if late := e.judgeLateness(t); !late.IsZero() {
 		add(late)
 	} else {
 		out = append(out, e.missedByGeneratorLag(run)...) // it may have been late for a short time
@@ -71,6 +71,14 @@ func (e *engine) invalidatingReasons(t *recorder.Tally, run *results.Run) []resu
 		}
 	}
 	return out
+}
+
+// judgeLateness returns a reason if the generator was too late. Each of several generators must keep its own schedule.
+func (e *engine) judgeLateness(judged *recorder.Tally) results.Message {
+	if late := e.generatorReasons(func(f *finalReport) []results.Message { return []results.Message{f.Late} }); len(late) > 0 {
+		return late[0]
+	}
+	return tooLate(judged.Hist[recorder.Lateness].Export(), e.limits.LatenessP99)
 }
 
 func (e *engine) plannedJudged() (n int64) {
@@ -146,21 +154,19 @@ func (e *engine) notes(run *results.Run, rejected bool) []results.Message {
 		}
 	}
 	for _, t := range e.plan.Thresholds {
-		if t.Op == "" || e.sharded() { // all generators together may have enough samples
+		if t.Op == "" {
 			continue
 		}
 		if reason := fewSamplesNote(t.Text, t.Metric, e.judgeCase(run).Sum(t).Samples()); !reason.IsZero() {
 			out = append(out, reason)
 		}
 	}
-	if l := &run.Ledger; l.Left > 0 && !e.sharded() && !rejected { // for shards this is known only after merging
+	if l := &run.Ledger; l.Left > 0 && !rejected {
 		out = append(out, results.Msg("ledger.unconsumed",
 			"%d acknowledged messages had not been consumed when the run ended; they are not counted as lost; give "+
 				"the drain phase more time to find out", l.Left))
 	}
-	if !e.sharded() { // the merged run has them for all generators
-		out = append(out, run.Ledger.FailedChecks()...)
-	}
+	out = append(out, run.Ledger.FailedChecks()...)
 	if err := e.end.readBackErr; err != nil && e.checksDisappeared() {
 		out = append(out, results.Msg("readBack.failed", "the check for missing messages failed: %v", err))
 	}
@@ -176,8 +182,7 @@ func (e *engine) notes(run *results.Run, rejected bool) []results.Message {
 func (e *engine) notesOnPhase(i int) []results.Message {
 	var out []results.Message
 	p, t := &e.phases[i], recorder.SumTallies(e.totals.Phase(i))
-	if n := t.Outcomes[driver.Acked]; sumCounters(e.planned.Phase(i)) > 0 && n > 0 && n+t.Errors() < results.MinSamples(99) &&
-		!e.sharded() {
+	if n := t.Outcomes[driver.Acked]; sumCounters(e.planned.Phase(i)) > 0 && n > 0 && n+t.Errors() < results.MinSamples(99) {
 		out = append(out, results.Msg("phase.fewSamples",
 			"phase %s has only %d acknowledged messages, too few for p99 and above", p.Name, n))
 	}
@@ -251,7 +256,10 @@ func (e *engine) judgeMachine(late results.Message) (faults, notes []results.Mes
 			notes = append(notes, reason)
 		}
 	}
-	if _, real := e.clock.(preciseClock); real {
+	if e.coordinates() {
+		faults = e.generatorReasons(func(f *finalReport) []results.Message { return f.Faults })
+		notes = e.generatorReasons(func(f *finalReport) []results.Message { return f.Notes })
+	} else if isReal(e.clock) {
 		m := &e.end.interference.CPU
 		put(gcPauseReason(e.end.interference.GC, e.end.interference.Span, e.limits.LatenessP99), !e.saturates())
 		put(saturationReason(m), !late.IsZero())

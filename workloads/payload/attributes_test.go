@@ -161,7 +161,7 @@ func TestDelays(t *testing.T) {
 		if after < time.Second-time.Millisecond || after > 5*time.Second+time.Millisecond || m.DeliverAt.Nanosecond()%1e6 != 0 || m.DelayLevel != 0 {
 			t.Fatalf("message %d is due at %s, level %d", i, m.DeliverAt, m.DelayLevel)
 		}
-		StampMessage(&m, 1, usualLevels, 0)
+		StampMessage(&m, 1, usualLevels)
 		if id, err := ReadIdentity(m.Body); err != nil || id.Due != m.DeliverAt.UnixMilli() || id.Hidden != m.RollsBack() {
 			t.Fatalf("identity %+v, %v", id, err)
 		}
@@ -198,7 +198,7 @@ func TestBatchItems(t *testing.T) {
 		if m.Messages() != 3 || len(m.Body) != 0 || m.Key != "" || m.Tag != "" || len(m.Properties) != 0 {
 			t.Errorf("a batch is %+v", m)
 		}
-		StampMessage(&m, 9, usualLevels, 0)
+		StampMessage(&m, 9, usualLevels)
 		for i, item := range m.Batch {
 			id, err := ReadIdentity(item.Body)
 			if err != nil || id.Sequence != index+int64(i) || id.Producer != 2 || id.Run != 9 {
@@ -344,7 +344,7 @@ func TestFillAllocatesNothingWithAll(t *testing.T) {
 		g := generatorOf(p, 1)
 		m := driver.Message{Intended: time.Unix(1, 0)}
 		i := int64(0)
-		one := func() { g.Fill(&m, i, n); StampMessage(&m, 1, usualLevels, 0); i += int64(n) }
+		one := func() { g.Fill(&m, i, n); StampMessage(&m, 1, usualLevels); i += int64(n) }
 		for range 5000 {
 			one()
 		}

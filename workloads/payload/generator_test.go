@@ -221,7 +221,7 @@ func TestOtherContent(t *testing.T) {
 	}
 	generatorOf(workloads.Producer{Size: fixed(1)}, 1).Fill(&m, 3, 1)
 	m.Sequence = 7
-	StampMessage(&m, 9, nil, 0)
+	StampMessage(&m, 9, nil)
 	r := driver.Received{Body: m.Body, Identity: m.Properties[0].Value}
 	if id, err := IdentityOf(&r); len(m.Body) != 1 || err != nil || id.Run != 9 || id.Sequence != 7 {
 		t.Errorf("a body of 1 byte has %d, and the identity %+v: %v", len(m.Body), id, err)

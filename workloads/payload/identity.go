@@ -188,15 +188,14 @@ func isJSON(body []byte) bool {
 	return len(body) >= len(IdentityJSONPrefix) && strings.HasPrefix(string(body[:len(IdentityJSONPrefix)]), IdentityJSONPrefix)
 }
 
-// StampMessage stamps each message of m. levels is as DelayLevels returns it. shared is added to due times, to
-// express them in a clock that all generators share.
-func StampMessage(m *driver.Message, run uint64, levels []time.Duration, shared time.Duration) {
+// StampMessage stamps each message of m. levels is as DelayLevels returns it.
+func StampMessage(m *driver.Message, run uint64, levels []time.Duration) {
 	id := Identity{
 		Run: run, Producer: m.Producer, Sequence: m.Sequence, Intended: m.Intended.UnixNano(), Hidden: m.RollsBack(),
 		Phase: uint8(m.Phase),
 	}
 	if due := DueTime(m, levels); !due.IsZero() {
-		id.Due = due.Add(shared).UnixMilli()
+		id.Due = due.UnixMilli()
 	}
 	if len(m.Batch) == 0 {
 		stampItem(m.Body, m.Properties, id)

@@ -1,6 +1,5 @@
 // Package recorder counts outcomes and latencies by phase, stream and broker, where a stream is a producer group or a
 // consumer group. A sample is recorded once, under its broker; totals are added up by whoever collects them.
-// consumer group.
 //
 // Any goroutine may record through a Lane, without allocation in the steady state. Lanes are spread over
 // stripes to limit contention, and one collector goroutine drains the stripes with Recorder.Collect. No sample
@@ -83,11 +82,13 @@ func (s *stripe) swap() *Grid[[]*Tally] {
 type Recorder struct {
 	stripes []*stripe
 	pacers  []*stripe
+	staged  *stripe // see Stage
 }
 
 // New returns a recorder. The first streams are the producer groups, and the rest are the consumer groups.
 func New(stripes, phases, producers, streams int) *Recorder {
-	r, brokers := &Recorder{}, newBrokerTable()
+	brokers := newBrokerTable()
+	r := &Recorder{staged: newStripe(phases, streams, brokers)}
 	for range stripes {
 		r.stripes = append(r.stripes, newStripe(phases, streams, brokers))
 	}

@@ -52,16 +52,47 @@ type rejection struct {
 
 // Add counts n messages that were rejected at a time of the run, with the broker's code and remark.
 func (r *Rejections) Add(at time.Duration, code int32, remark string, n int64) {
-	key := rejectionKey{code, r.protocol.RejectionKind(code, remark)}
+	r.add(RejectionDelta{code, r.protocol.RejectionKind(code, remark), remark, n, at, at})
+}
+
+// RejectionDelta counts the rejections of one kind between two times of the run.
+type RejectionDelta struct {
+	Code         int32
+	Kind, Remark string
+	Count        int64
+	First, Last  time.Duration
+}
+
+func (r *Rejections) add(d RejectionDelta) {
+	key := rejectionKey{d.Code, d.Kind}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	one := r.kinds[key]
 	if one == nil {
-		one = r.addKind(key, at, remark)
+		one = r.addKind(key, d.First, d.Remark)
 	}
-	one.count += n
-	one.interval += n
-	one.first, one.last = min(one.first, at), max(one.last, at)
+	one.count += d.Count
+	one.interval += d.Count
+	one.first, one.last = min(one.first, d.First), max(one.last, d.Last)
+}
+
+// Export is Take for a generator, whose coordinator passes the result to Import.
+func (r *Rejections) Export() (all []RejectionDelta) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for key, one := range r.kinds {
+		if one.interval > 0 {
+			all, one.interval = append(all, RejectionDelta{key.code, key.kind, one.remark, one.interval, one.first, one.last}), 0
+		}
+	}
+	return all
+}
+
+// Import adds the rejections of a generator.
+func (r *Rejections) Import(all []RejectionDelta) {
+	for _, d := range all {
+		r.add(d)
+	}
 }
 
 // addKind adds a new kind. It copies the key, which may be part of a remark.
