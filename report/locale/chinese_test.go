@@ -317,7 +317,7 @@ func TestMessage(t *testing.T) {
 		want string
 	}{
 		{back, "broker-a-1 已恢复"},
-		{results.Msg("shards", "reworded %s: %s", "0, 1", back), "压测端 0, 1：broker-a-1 已恢复"},
+		{results.Msg("step.aborted", "reworded: %s", back), "压测中断：broker-a-1 已恢复"},
 		{results.Msg("rewind.done", "reset to %s in %d queues", results.Msg("rewind.last", "the end"), 8), "8 个队列已重置到末尾"},
 		{results.Msg("clock.stepped", "stepped by %s", "1s").Advise("advice.dedicated", "x"), "本机时钟跳变，最多 1s。请使用独占 CPU 的机器"},
 		{results.MessageOf(results.Errorf("target.stopFailed", "stopping: %w", errors.New("exit\x1b 1"))), "停止目标时出错：exit? 1"},
