@@ -136,6 +136,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 			result.AddNotes(results.MessageOf(err))
 		}
 		watch.Decompose(&result, effect.At)
+		e.awaitJournals()
 		e.events.addFault(result, e.ledger.SnapshotAcked())
 	})
 	return err
