@@ -144,6 +144,10 @@ func Prepare(o Options) (*Job, error) {
 	if j.Profile, err = sets.runnableProfile(o.Profile); err != nil {
 		return nil, UsageError(err)
 	}
+	if o.Remote != nil && j.Profile.Kind != profiles.External {
+		return nil, usagef("profile %s starts its nodes on this machine, where pods cannot reach them: "+
+			"name a running cluster with --namesrv or --endpoint, or use --on local", j.Profile.Name)
+	}
 	if o.Driver == AutoDriver {
 		j.Options.Driver, j.guessedDriver = j.chooseDriver(), o.Remote != nil
 	}
@@ -161,9 +165,7 @@ func Prepare(o Options) (*Job, error) {
 	if j.adminAccess, err = adminAccess(j.Profile); err != nil {
 		return nil, UsageError(err)
 	}
-	if err := o.Remote.admit(j.Profile); err != nil {
-		return nil, err
-	}
+	o.Remote.addSecrets(j.Profile)
 	if j.Warnings, err = checkCompatible(plan, j.Profile, j.Options.Driver); err != nil {
 		return nil, err
 	}

@@ -1,17 +1,15 @@
 package runner
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
-	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/results"
@@ -40,21 +38,13 @@ const theCoordinator = -1
 // NewRemote returns a Remote with n generators. It connects to nothing.
 func NewRemote(n int) *Remote { return &Remote{fleet: NewFleet(n)} }
 
-// admit returns an error if the coordinator cannot run against p, and otherwise remembers p's secret keys. c may be nil.
-func (c *Remote) admit(p *profiles.Profile) error {
-	if c == nil {
-		return nil
-	}
-	if p.Kind != profiles.External {
-		return usagef("profile %s starts its nodes on this machine, where pods cannot reach them: "+
-			"name a running cluster with --namesrv or --endpoint, or use --on local", p.Name)
-	}
+// addSecrets remembers the secret keys of p. c may be nil.
+func (c *Remote) addSecrets(p *profiles.Profile) {
 	for _, key := range secretKeys(p) {
-		if !slices.Contains(c.secrets, *key) {
+		if c != nil && !slices.Contains(c.secrets, *key) {
 			c.secrets = append(c.secrets, *key)
 		}
 	}
-	return nil
 }
 
 // secretKeys returns the secret keys that p has. In a job that is sent, each is replaced by the name of its variable.
@@ -74,60 +64,21 @@ func (c *Remote) Secrets() map[string]string {
 }
 
 // Attach connects through the coordinator's standard input and output, and checks that it is the same build of
-// rmqbench. The stream is closed by Close, or after an error.
+// rmqbench. Close closes the stream, and must be called also after an error.
 func (c *Remote) Attach(ctx context.Context, stream io.ReadWriteCloser) error {
-	own := identifyTool()
-	other, rest, err := exchangeVersions(ctx, stream, true, rpc.IdleTimeout)
-	switch {
-	case err == nil && other == own:
-		c.conn = rpc.New(rest)
-		return nil
-	case err == nil:
-		err = usagef("the image has rmqbench %s, but this is %s: name an image of the same build with --image",
+	c.conn = rpc.New(stream)
+	other, err := versionMethod.Call(ctx, c.conn, rpc.None{})
+	switch own := identifyTool(); {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case err != nil:
+		return c.explain(ctx, theCoordinator,
+			i18n.Errorf("the coordinator did not respond (%w): check that the image has rmqbench %s", err, describeBuild(own)))
+	case other != own:
+		return usagef("the image has rmqbench %s, but this is %s: name an image of the same build with --image",
 			describeBuild(other), describeBuild(own))
-	case ctx.Err() == nil:
-		err = i18n.Errorf("the coordinator did not respond (%w): check that the image has rmqbench %s",
-			c.explain(ctx, theCoordinator, err), describeBuild(own))
 	}
-	_ = stream.Close() // err says what matters
-	return err
-}
-
-// exchangeVersions writes and reads one line of JSON, and returns the rest of the stream. It precedes the rpc protocol,
-// so that any two versions understand it. The coordinator reads first, because what a container writes before
-// somebody attaches is lost.
-func exchangeVersions(ctx context.Context, stream io.ReadWriteCloser, first bool, timeout time.Duration) (
-	results.Tool, io.ReadWriteCloser, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, i18n.Errorf("nothing was received for %s", timeout))
-	defer cancel()
-	var other results.Tool
-	in, done := bufio.NewReader(stream), make(chan error, 1)
-	steps := []func() error{
-		func() error {
-			line, err := in.ReadSlice('\n')
-			return cmp.Or(err, json.Unmarshal(line, &other))
-		},
-		func() error { return json.NewEncoder(stream).Encode(identifyTool()) },
-	}
-	if first {
-		slices.Reverse(steps)
-	}
-	go func() { // closing standard input does not end a read
-		err := steps[0]()
-		if err == nil {
-			err = steps[1]()
-		}
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return other, struct {
-			io.Reader
-			io.WriteCloser
-		}{in, stream}, err
-	case <-ctx.Done():
-		return results.Tool{}, nil, context.Cause(ctx)
-	}
+	return nil
 }
 
 // Await returns when all generators have connected to the coordinator, or with the cause of ctx.
@@ -172,8 +123,7 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 	if r.Options.BeforeExit != nil {
 		r.Options.BeforeExit(func() { _ = restore() })
 	}
-	copies := &mirror{dir: r.dir, appended: map[string]*os.File{}}
-	end, err := r.followRemote(ctx, copies)
+	end, err := r.followRemote(ctx)
 	if err != nil {
 		remote.Close() // the load must not go on unobserved
 		if abort.Err() != nil {
@@ -185,18 +135,18 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 		err = end.err()
 	}
 	mirrored, unread := results.ReadRun(os.DirFS(r.dir), r.dir)
-	if unread = errors.Join(unread, copies.close()); unread != nil {
+	if unread != nil {
 		return errors.Join(err, unread)
 	}
 	if r.result = &mirrored; mirrored.Finished.IsZero() {
 		mirrored.Verdict = results.Verdict{} // err is the reason, not that the run is unfinished
-		if copies.appended[results.TimelineFile] == nil {
+		if timeline, err := os.Stat(filepath.Join(r.dir, results.TimelineFile)); err != nil || timeline.Size() == 0 {
 			mirrored.Phases = nil // they are only planned
 		}
 	}
 	switch v := &mirrored.Verdict; {
 	case end.Lost == nil:
-	case err != nil:
+	case err != nil && len(mirrored.Phases) == 0:
 		remote.fleet.lost = remote.explain(abort, *end.Lost, err)
 		return remote.fleet.lost
 	case v.Status == results.Incomplete:
@@ -210,7 +160,7 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 }
 
 // followRemote starts the run, and then copies its files and relays its events until it ends.
-func (r *run) followRemote(ctx context.Context, copies *mirror) (outcome, error) {
+func (r *run) followRemote(ctx context.Context) (outcome, error) {
 	remote, abort := r.Options.Remote, r.Options.Abort
 	job, err := r.pack(r.Plan)
 	if err != nil {
@@ -229,7 +179,7 @@ func (r *run) followRemote(ctx context.Context, copies *mirror) (outcome, error)
 	for {
 		u, err := pollMethod.Call(abort, remote.conn, rpc.None{})
 		if err == nil {
-			err = copies.apply(u.Files)
+			err = applyChanges(r.dir, u.Files)
 		}
 		if err != nil {
 			return outcome{}, err

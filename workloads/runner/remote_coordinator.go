@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"io"
@@ -21,10 +22,11 @@ import (
 
 // The calls of a Remote. After starting a run it polls until it gets the event End.
 const (
-	awaitMethod rpc.Method[rpc.None, outcome]      = "remote.await"
-	startMethod rpc.Method[startRequest, rpc.None] = "remote.start"
-	stopMethod  rpc.Method[i18n.Message, rpc.None] = "remote.stop"
-	pollMethod  rpc.Method[rpc.None, update]       = "remote.poll"
+	versionMethod rpc.Method[rpc.None, results.Tool] = "remote.version" // must stay the same in all versions
+	awaitMethod   rpc.Method[rpc.None, outcome]      = "remote.await"
+	startMethod   rpc.Method[startRequest, rpc.None] = "remote.start"
+	stopMethod    rpc.Method[i18n.Message, rpc.None] = "remote.stop"
+	pollMethod    rpc.Method[rpc.None, update]       = "remote.poll"
 )
 
 type startRequest struct {
@@ -109,7 +111,7 @@ func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener n
 		return err
 	}
 	defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
-	if _, stream, err = exchangeVersions(ctx, stream, false, attachTimeout); err != nil {
+	if stream, err = awaitAttach(ctx, stream); err != nil {
 		return i18n.Errorf("no rmqbench has attached to the coordinator: %w", err)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -118,6 +120,7 @@ func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener n
 	await := sync.OnceValue(func() error { return c.fleet.Await(ctx, listener, token) })
 	go await() //nolint:errcheck // awaitMethod returns it
 	conn := rpc.New(stream, func(conn *rpc.Conn) {
+		versionMethod.Handle(conn, func(context.Context, rpc.None) (results.Tool, error) { return identifyTool(), nil })
 		awaitMethod.Handle(conn, func(context.Context, rpc.None) (outcome, error) { return outcomeOf(await()), nil })
 		startMethod.Handle(conn, func(_ context.Context, request startRequest) (rpc.None, error) {
 			return rpc.None{}, c.start(ctx, conn, request)
@@ -128,6 +131,23 @@ func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener n
 	c.running.Lock() // for good
 	_ = await()
 	return nil
+}
+
+// awaitAttach returns the stream once it has something to read. What a container writes before then is lost.
+func awaitAttach(ctx context.Context, stream io.ReadWriteCloser) (io.ReadWriteCloser, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, attachTimeout, i18n.Errorf("nothing was received for %s", attachTimeout))
+	defer cancel()
+	in, peeked := bufio.NewReader(stream), make(chan error, 1)
+	go func() { _, err := in.Peek(1); peeked <- err }() // closing standard input would not end the read
+	select {
+	case err := <-peeked:
+		return struct {
+			io.Reader
+			io.WriteCloser
+		}{in, stream}, err
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
 }
 
 // coordinator is the other end of a Remote.
@@ -175,7 +195,8 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 		r := job.newRun(events, nil)
 		err := r.measureForRemote(runCtx, request)
 		end := outcomeOf(err)
-		if i := slices.IndexFunc(c.fleet.generators, func(g load.Generator) bool { return g.Conn.Context().Err() != nil }); ctx.Err() != nil {
+		gone := func(g load.Generator) bool { return g.Conn.Context().Err() != nil }
+		if i := slices.IndexFunc(c.fleet.generators, gone); ctx.Err() != nil {
 			end.Lost = new(theCoordinator)
 		} else if i >= 0 {
 			end.Lost = &i

@@ -63,41 +63,30 @@ func (m *mirrorSource) readChange(name string) ([]byte, error) {
 	return io.ReadAll(io.NewSectionReader(f, from, info.Size()-from))
 }
 
-// mirror is the local copy of a mirrorSource.
-type mirror struct {
-	dir      string
-	appended map[string]*os.File
-}
-
-func (m *mirror) apply(changes []fileChange) error {
+// applyChanges updates the copy of a run in dir.
+func applyChanges(dir string, changes []fileChange) error {
 	for _, c := range changes {
-		if err := m.write(c); err != nil {
+		var err error
+		switch path := filepath.Join(dir, c.Name); {
+		case !filepath.IsLocal(c.Name):
+			err = fs.ErrInvalid
+		case slices.Contains(replacedFiles, c.Name):
+			err = results.ReplaceFile(path, c.Data)
+		default:
+			err = appendFile(path, c.Data)
+		}
+		if err != nil {
 			return i18n.Errorf("copying %s from the coordinator: %w", c.Name, err)
 		}
 	}
 	return nil
 }
 
-func (m *mirror) write(c fileChange) (err error) {
-	path, f := filepath.Join(m.dir, c.Name), m.appended[c.Name]
-	switch {
-	case !filepath.IsLocal(c.Name):
-		return fs.ErrInvalid
-	case slices.Contains(replacedFiles, c.Name):
-		return results.ReplaceFileUnsynced(path, c.Data)
-	case f == nil:
-		if f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644); err != nil {
-			return err
-		}
-		m.appended[c.Name] = f
+func appendFile(path string, data []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
 	}
-	_, err = f.Write(c.Data)
-	return err
-}
-
-func (m *mirror) close() (err error) {
-	for _, f := range m.appended {
-		err = errors.Join(err, f.Sync(), f.Close())
-	}
-	return err
+	_, err = f.Write(data)
+	return errors.Join(err, f.Sync(), f.Close())
 }
