@@ -299,7 +299,7 @@ phases:
   replay: {duration: 2s, arrivals: {trace: {file: arrivals.csv}}}`)
 	job := must(Prepare(Options{Workload: workload, Profile: "external", Driver: wire.Name, Set: []string{"namesrv=h:1", "tls=true", "tlsCA=" + ca}}))
 	var packed packedJob
-	if err := errors.Join(json.Unmarshal(must(json.Marshal(must(job.pack()))), &packed), os.RemoveAll(dir)); err != nil {
+	if err := errors.Join(json.Unmarshal(must(json.Marshal(must(job.pack(job.Plan)))), &packed), os.RemoveAll(dir)); err != nil {
 		t.Fatal(err)
 	}
 	got := must(packed.unpack(t.TempDir()))
