@@ -18,10 +18,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/profiles"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/admin"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/rpc"
 )
@@ -305,6 +307,20 @@ phases:
 	got := must(packed.unpack(t.TempDir()))
 	if !reflect.DeepEqual(got.Plan, job.Plan) || !reflect.DeepEqual(got.Describe(), job.Describe()) || got.access.TLS.VerifyConnection == nil {
 		t.Errorf("got %+v, want %+v", got.Plan, job.Plan)
+	}
+}
+
+func TestPackedLibrary(t *testing.T) {
+	t.Parallel()
+	for _, entry := range workloads.Library() {
+		plan := must(workloads.Load(entry.Name, workloads.Options{}))
+		var packed packedJob
+		if err := json.Unmarshal(must(json.Marshal(must((&Job{Profile: new(profiles.Profile)}).pack(plan)))), &packed); err != nil {
+			t.Fatal(err)
+		}
+		if got := must(packed.unpack(t.TempDir())).Plan; !reflect.DeepEqual(got, plan) {
+			t.Errorf("%s: got %+v, want %+v", entry.Name, got, plan)
+		}
 	}
 }
 

@@ -161,7 +161,7 @@ func (s *series) runVariant(ctx context.Context, jobs []*Job, round *Round) erro
 			if err := j.Options.Fleet.Err(); err != nil {
 				return i18n.Errorf("the series cannot go on: %w; --resume makes the runs that are missing", err)
 			}
-			if result.Noisy = !s.awaitIdle(ctx); ctx.Err() != nil {
+			if result.Noisy = j.Options.Remote == nil && !s.awaitIdle(ctx); ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
 			result.Record, result.Err = j.WithOut(dir).newRun(s.Observer.RunStarting(j), shared).execute(ctx)
