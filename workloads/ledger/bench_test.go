@@ -151,6 +151,41 @@ func BenchmarkLedgerParallel(b *testing.B) {
 	}
 }
 
+// BenchmarkImport measures what one message costs the coordinator: its result and its delivery to one group. Each
+// iteration is a tenth of a second of load. The generators' part is not timed.
+func BenchmarkImport(b *testing.B) {
+	for _, c := range []struct{ generators, rate int }{{4, 200_000}, {200, 200_000}, {200, 10_000_000}} {
+		b.Run(fmt.Sprintf("generators=%d,rate=%d", c.generators, c.rate), func(b *testing.B) {
+			f, n := newBusyFleet(b, c.generators), c.rate/c.generators/10
+			f.importAll(f.interval(n))
+			var cpu time.Duration
+			size := 0
+			for range b.N {
+				b.StopTimer()
+				journals := f.interval(n)
+				runtime.GC()
+				before := cpuTime(b)
+				b.StartTimer()
+				f.importAll(journals)
+				cpu += cpuTime(b) - before
+				for _, journal := range journals {
+					size += len(journal)
+				}
+			}
+			b.StopTimer()
+			messages := float64(b.N * n * c.generators)
+			b.ReportMetric(float64(cpu)/messages, "cpu-ns/message")
+			b.ReportMetric(float64(size)/messages, "bytes/message")
+			if got := f.finish(); got.Received != got.Sent || got.Duplicated != 0 {
+				b.Errorf("ledger %+v", got)
+			}
+			f.generators = nil
+			b.ReportMetric(float64(heapInUse())/(1<<20), "MiB")
+			runtime.KeepAlive(f)
+		})
+	}
+}
+
 // BenchmarkLedgerMemory reports what the ledger holds after messages that came
 // over eight queues, with one in 10,000 missing: run it with -benchtime 100000000x.
 func BenchmarkLedgerMemory(b *testing.B) {

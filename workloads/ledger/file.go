@@ -64,10 +64,9 @@ func (w *writer) length(n int) int {
 	return n
 }
 
-func (c *reader) number(v *int64)              { *v = c.varint() }
-func (c *reader) relative(_, base int64) int64 { return base + c.varint() }
-func (c *reader) failed() bool                 { return c.err != nil }
-func (c *reader) has(v int) bool               { return c.version >= v }
+func (c *reader) number(v *int64) { *v = c.varint() }
+func (c *reader) failed() bool    { return c.err != nil }
+func (c *reader) has(v int) bool  { return c.version >= v }
 
 // codeList codes the items of l with f. The reader grows the list item by item, so a corrupt length allocates nothing.
 func codeList[T any](c coder, l *[]T, f func(*T)) {
@@ -402,6 +401,18 @@ func (c *reader) uvarint() uint64 {
 func (c *reader) varint() int64 {
 	u := c.uvarint()
 	return int64(u>>1) ^ -int64(u&1) // zigzag
+}
+
+// relative decodes the usual one or two bytes itself, because a coordinator reads millions of them a second.
+func (c *reader) relative(_, base int64) int64 {
+	b := c.b
+	if len(b) < 3 || b[0]&b[1] >= 0x80 {
+		return base + c.varint()
+	}
+	more := int64(b[0] >> 7)
+	u := int64(b[0]&0x7f) | int64(b[1])<<7&-more
+	c.b = b[1+more:]
+	return base + (u>>1 ^ -(u & 1))
 }
 
 // length reads the count of items that take at least one byte each.

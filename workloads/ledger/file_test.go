@@ -17,9 +17,17 @@ import (
 	"rmqbench/workloads/driver"
 )
 
+// readState reads a saved ledger; path is the file or the run's directory.
+func readState(path string) (*state, error) {
+	if filepath.Base(path) == results.LedgerFile {
+		path = filepath.Dir(path)
+	}
+	return readStateFS(os.DirFS(path), path)
+}
+
 // sampleState has something of everything.
 func sampleState() *state {
-	a := &account{local: true, locations: newLocationTable(8, 8), subs: []subscription{{expected: 5, received: 4}}}
+	a := &account{sendsKnown: true, locations: newLocationTable(8, 8), subs: []subscription{{expected: 5, received: 4}}}
 	a.recordSend(0, 7)
 	a.acked.AddRange(0, 5)
 	a.failed.Add(5)

@@ -55,9 +55,9 @@ type journalReader struct {
 	held    []heldReceipt
 
 	// These are reused for each entry.
-	entry    receipt
-	result   sendResult
-	received driver.Received
+	coded, entry receipt // before and after translate
+	result       sendResult
+	received     driver.Received
 }
 
 var errJournal = i18n.Errorf("an entry refers to an unknown producer or broker")
@@ -132,22 +132,21 @@ func (l *Ledger) RecordedUntil(t time.Time) bool {
 }
 
 // translate replaces the journal's index of a broker by the ledger's.
-func (j *journalReader) translate(at location) location {
-	if uint(at.Broker) < uint(len(j.indices)) {
-		at.Broker = j.indices[at.Broker]
-	} else {
+func (j *journalReader) translate(broker int32) int32 {
+	if uint(broker) >= uint(len(j.indices)) {
 		j.fail(errJournal)
+		return 0
 	}
-	return at
+	return j.indices[broker]
 }
 
 // receipts yields the entries of a list.
 func (j *journalReader) receipts(yield func(*receipt) bool) {
-	j.entry = receipt{}
+	j.coded = receipt{}
 	for range j.length(0) {
-		j.entry.code(&j.reader, &j.entry)
-		if !j.entry.flags.has(filteredOut | handlerFailed) { // they have no location
-			j.entry.place = j.translate(j.entry.place)
+		j.coded.code(&j.reader, &j.coded)
+		if j.entry = j.coded; !j.entry.flags.has(filteredOut | handlerFailed) { // they have no location
+			j.entry.place.Broker = j.translate(j.coded.place.Broker)
 		}
 		if j.err != nil || !yield(&j.entry) {
 			return
@@ -239,7 +238,7 @@ func (l *Ledger) importSends(j *journalReader, a *account) {
 	expects := func(k int) bool { return !a.subs[k].filtered.Has(s.sequence) }
 	for *s = (sendResult{}); n > 0; n-- {
 		if s.code(&j.reader, s, j.sampleMask); s.at != noLocation {
-			s.at = j.translate(s.at)
+			s.at.Broker = j.translate(s.at.Broker)
 		}
 		if j.err != nil {
 			return

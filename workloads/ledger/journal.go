@@ -41,9 +41,8 @@ type receipt struct {
 	previous, gap int64 // see driver.Fetch
 }
 
-type receiptFlags int64
+type receiptFlags uint16
 
-// The most common flags come first, to fit into one byte.
 const (
 	fetchKnown receiptFlags = 1 << iota
 	isDelayed
@@ -72,36 +71,41 @@ func (f receiptFlags) has(oneOf receiptFlags) bool { return f&oneOf != 0 }
 
 func (f receiptFlags) when(set bool) receiptFlags { return f * receiptFlags(boolToInt(set)) }
 
-// code codes e, which follows last. A reader may pass e itself as last.
+// codeSequence codes a sequence number that follows last, and one more bit.
+func codeSequence(c coder, sequence *int64, last int64, bit bool) bool {
+	n := c.relative((*sequence-last)<<1|boolToInt(bit), 0)
+	*sequence = last + n>>1
+	return n&1 != 0
+}
+
+// code codes e, which follows last, and omits the fields that rarely change if they have not. A reader passes e
+// itself as last.
 func (e *receipt) code(c coder, last *receipt) {
-	e.flags = receiptFlags(c.relative(int64(e.flags), 0))
-	e.sequence = c.relative(e.sequence, last.sequence)
-	e.intended = c.relative(e.intended, last.intended)
-	e.place.code(c, last.place)
+	changed := e.flags != last.flags || e.intended != last.intended || e.place.Broker != last.place.Broker
+	if codeSequence(c, &e.sequence, last.sequence, changed) {
+		e.flags = receiptFlags(c.relative(int64(e.flags), 0))
+		e.intended = c.relative(e.intended, last.intended)
+		e.place.Broker = int32(c.relative(int64(e.place.Broker), 0))
+	}
+	e.place.Queue = int32(c.relative(int64(e.place.Queue), int64(last.place.Queue)))
+	e.place.Offset = c.relative(e.place.Offset, last.place.Offset)
 	if e.flags.has(detailed) {
 		codeInts(c, &e.at, &e.producer, &e.previous, &e.gap)
 	}
 }
 
-func (p *location) code(c coder, last location) {
-	p.Offset = c.relative(p.Offset, last.Offset)
-	p.Broker = int32(c.relative(int64(p.Broker), 0))
-	p.Queue = int32(c.relative(int64(p.Queue), int64(last.Queue)))
-}
-
-// code codes s, which follows last, without what the coordinator does not need. A reader may pass s itself as last.
+// code codes s, which follows last, without what the coordinator does not need. A reader passes s itself as last.
 func (s *sendResult) code(c coder, last *sendResult, sampleMask int64) {
-	s.sequence = c.relative(s.sequence, last.sequence)
-	s.outcome = outcome(c.relative(int64(s.outcome), 0) & 3)
-	switch {
-	case s.outcome != outcomeAcked:
+	switch unacked := codeSequence(c, &s.sequence, last.sequence, s.outcome != outcomeAcked); {
+	case unacked:
+		s.outcome, s.at = outcome(c.relative(int64(s.outcome), 0)&3), noLocation
 		c.number(&s.intended)
 		codeBool(c, &s.delayed)
-		s.at = noLocation
 	case inSample(s.sequence, sampleMask):
-		s.at.code(c, last.at)
+		s.outcome, s.at.Offset = outcomeAcked, c.relative(s.at.Offset, last.at.Offset)
+		s.at.Broker, s.at.Queue = int32(c.relative(int64(s.at.Broker), 0)), int32(c.relative(int64(s.at.Queue), 0))
 	default:
-		s.at = noLocation
+		s.outcome, s.at = outcomeAcked, noLocation
 	}
 }
 

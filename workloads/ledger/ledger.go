@@ -167,9 +167,9 @@ func (l *Ledger) addAccount(number int, p *Producer, c Config) {
 		producer: int64(number), sendsKnown: c.Generators == 0, topic: l.ringsOf(p.Topic),
 		locations: newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)),
 	}
-	maxEarly := maxLocations
-	if l.importer != nil { // half of all deliveries are imported before their results; see setSample
-		maxEarly = a.locations.maxOverflow
+	early := newLocationTable(max(4, earlyLocations/n), maxLocations)
+	if l.importer != nil { // half of all deliveries are imported before their results
+		early = a.locations
 	}
 	for g, subscribers := range l.byGroup {
 		for _, i := range subscribers {
@@ -181,7 +181,7 @@ func (l *Ledger) addAccount(number int, p *Producer, c Config) {
 			a.subIndex = append(a.subIndex, len(a.subs))
 			a.subs = append(a.subs, subscription{
 				subscriberIndex: int64(i), subscriber: v, filterUnknown: v.filterUnknown, highest: -1,
-				early: newLocationTable(max(4, earlyLocations/n), maxEarly),
+				early: early,
 			})
 			a.filtered = a.filtered || v.filter != nil || v.match != nil
 			if perKey := v.messagesPerKey(p); c.Ordered && !p.Unordered && perKey != 1 {
@@ -339,7 +339,15 @@ func (l *Ledger) RecordResult(m *driver.Message, r *driver.Result) (expected int
 }
 
 func (a *account) messagesWith(o outcome) *SequenceSet {
-	return [...]*SequenceSet{&a.acked, &a.rolledBack, &a.unknown, &a.failed}[o]
+	switch o {
+	case outcomeAcked:
+		return &a.acked
+	case outcomeRolledBack:
+		return &a.rolledBack
+	case outcomeUnknown:
+		return &a.unknown
+	}
+	return &a.failed
 }
 
 // applyResult compares a new result with the deliveries so far. expects reports whether subscription k should

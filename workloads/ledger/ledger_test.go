@@ -416,3 +416,10 @@ func TestFindsPlantedAnomalies(t *testing.T) {
 		t.Errorf("ledger (-want +got):\n%s", diff)
 	}
 }
+
+func (p *locationTable) Len() (n int) {
+	for range p.All() {
+		n++
+	}
+	return n
+}

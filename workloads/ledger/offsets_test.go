@@ -236,39 +236,26 @@ func TestRewindForwardOverMessagesWithoutOffset(t *testing.T) {
 	}
 }
 
-// Two generators have one producer each. The merge finds what only both together show, and counts once what
-// both saw.
-func TestConsistencyOfShards(t *testing.T) {
+// Two generators have one producer each. The coordinator finds what only both together show.
+func TestConsistencyAcrossGenerators(t *testing.T) {
 	t.Parallel()
-	var shards [2]*Ledger
-	for i := range shards {
-		shards[i] = New(Config{
-			Run: 1, Producers: []Producer{{Topic: "t", Remote: i != 0}, {Topic: "t", Remote: i != 1}},
-			Groups: []Group{{Name: "g", Topic: "t"}},
-		})
-	}
-	a, b := offsetHistory{shards[0], 0}, offsetHistory{shards[1], 1}
+	f := twoGenerators(t)
+	a, b := offsetHistory{f.generators[0], 0}, offsetHistory{f.generators[1], 1}
 	a.ackAll(6)
 	a.receiveAll(0, 4)
-	offsetHistory{shards[1], 0}.receiveAll(1, 5) // 2 is skipped
-	b.ack(0, 3)                                  // and 3 is replaced
+	offsetHistory{b.l, 0}.receiveAll(1, 5) // 2 is skipped
+	b.ack(0, 3)                            // and 3 is replaced
 	b.receiveAt(0, 3)
+	b.ack(1, 7)
+	offsetHistory{a.l, 1}.receiveAt(1, 6) // not where it was acknowledged
+	f.syncAll(true)
 	var stored [2]SequenceSet
 	stored[0].AddRange(0, 5) // 5 has disappeared
-	stored[1].Add(0)
-	for i, want := range []string{"0 0 - - -", "0 0 - - 1 disappeared@5"} {
-		shards[i].RecordReadBack(stored[:])
-		if got, _ := shards[i].finish(func(int) bool { return true }); consistencyOf(&got) != want {
-			t.Errorf("shard %d: %q, want %q", i, consistencyOf(&got), want)
-		}
-	}
-	merged, err := mergeStates(reloaded(t, shards[0]), reloaded(t, shards[1]))
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, _ := merged.summarizeAsSaved()
-	if want := "0 1 1 - 1 disappeared@5 offsetConflicts@3 skippedOffsets@2"; consistencyOf(&got) != want {
-		t.Errorf("merged: %q, want %q", consistencyOf(&got), want)
+	stored[1].AddRange(0, 2)
+	f.coordinator.RecordReadBack(stored[:])
+	got, _ := f.coordinator.finish(consumedAll)
+	if want := "1 1 1 - 1 offsetConflicts@3 offsetMismatches@6 disappeared@5 skippedOffsets@2"; consistencyOf(&got) != want {
+		t.Errorf("%q, want %q", consistencyOf(&got), want)
 	}
 }
 

@@ -458,8 +458,8 @@ func TestOrder(t *testing.T) {
 		"lives end":      {Producer{Topic: "t", MessagesPerKey: 3}, "*", 1, []got{{0, "a", 0, false}, {2, "a", 0, false}, {1, "a", 0, true}, {3, "b", 0, false}}},
 		"part of a life": {Producer{Topic: "t", MessagesPerKey: 3, Steps: []string{"x", "y", "z"}}, "x || z", 0, []got{{0, "a", 0, false}, {2, "a", 0, false}}},
 	} {
-		c.producer.Remote = true
 		l := New(Config{Run: 1, Producers: []Producer{c.producer}, Groups: []Group{{Name: "g", Topic: "t", Tags: c.tags}}, Ordered: true})
+		l.accounts[0].recordSend(0, 10)
 		for i, m := range c.in {
 			before, _ := l.Counts()
 			r := &driver.Received{Key: m.key, Tag: "x", Broker: "b", Queue: m.queue, Offset: int64(i)}

@@ -1,10 +1,8 @@
 package ledger
 
 import (
-	"path/filepath"
 	"testing"
 
-	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/payload"
 )
@@ -30,13 +28,12 @@ func TestResendsExplainCopies(t *testing.T) {
 		"on both generators":       {2, 2, []delivery{{0, 0}, {1, 1}, {1, 2}}, 2, 0},
 		"on both, and a duplicate": {2, 1, []delivery{{0, 0}, {1, 1}, {1, 2}}, 1, 1},
 	} {
-		var shards []*Ledger
-		for i := range c.shards {
-			shards = append(shards, New(Config{
-				Run: 1, Producers: []Producer{{Topic: "t", Remote: i != 0}, {Topic: "t", Remote: i != c.shards-1}},
-				Groups: []Group{{Name: "g", Topic: "t"}},
-			}))
+		f := newFleet(t, Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t"}}}, c.shards)
+		if c.shards == 1 {
+			f.coordinator = oneLedger("*")
+			f.generators[0] = f.coordinator
 		}
+		shards := f.generators
 		m := &driver.Message{Topic: "t"}
 		shards[0].RecordSend(m)
 		for range c.resends {
@@ -46,27 +43,16 @@ func TestResendsExplainCopies(t *testing.T) {
 			shards[d.shard].recordOwn(0, &driver.Received{Topic: "t", Broker: "b", Offset: d.offset}, payload.Identity{Run: 1}, false)
 		}
 		shards[0].RecordResult(m, &driver.Result{Offset: -1})
-		var states []*state
-		for _, l := range shards {
-			l.finish(consumedAll)
-			path := filepath.Join(t.TempDir(), results.LedgerFile)
-			saved(t, l, path)
-			s, err := readState(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			states = append([]*state{s}, states...) // the producer's generator comes last
+		if c.shards > 1 {
+			f.syncAll(true)
 		}
-		merged, err := mergeStates(states...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		got, _ := merged.summarizeAsSaved()
+		f.coordinator.finish(consumedAll)
+		got, _ := reloaded(t, f.coordinator).summarizeAsSaved()
 		if got.Sent != 1 || got.Received != 1 || got.Resent != int64(c.resends) || got.Copies != c.copies ||
 			got.Duplicated != c.duplicated || got.Groups[0].Copies != c.copies || (len(got.Violations) > 0) != (c.duplicated > 0) {
 			t.Errorf("%s: want %d copies and %d duplicated: %+v", name, c.copies, c.duplicated, got)
 		}
-		if live, _ := shards[0].Counts(); c.shards == 1 && (live.Copies != c.copies || live.Duplicated != c.duplicated) {
+		if live, _ := f.coordinator.Counts(); live.Copies != c.copies || live.Duplicated != c.duplicated {
 			t.Errorf("%s: running totals: %+v", name, live)
 		}
 	}

@@ -90,7 +90,7 @@ func (s *SequenceSet) Add(i int64) bool {
 
 // Has reports whether i is in s.
 func (s *SequenceSet) Has(i int64) bool {
-	if i < 0 {
+	if i < 0 || s.n == 0 {
 		return false
 	}
 	page := i >> pageShift
