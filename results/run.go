@@ -40,7 +40,6 @@ type Run struct {
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
 	Rejections  []Rejection  `json:"refusals"`              // what brokers rejected, most frequent first
 	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, when they were measured
-	Shard       *Shard       `json:"-"`
 
 	// RatesByDueTime marks a run of schema v1. Its Operation.Rate and Completed count a message in
 	// the phase in which it was due, however late it completed, so they are not throughput.
@@ -291,18 +290,6 @@ type Rejection struct {
 	Help    string `json:"help"`    // what usually helps
 	// Explanation identifies Meaning, Setting and Help, for their translation.
 	Explanation string `json:"explanation,omitempty"`
-}
-
-// Shard is one of several generators that make one load together.
-type Shard struct {
-	Index          int       `json:"index"` // from 0
-	Of             int       `json:"of"`
-	Run            string    `json:"run"`            // the run ID that the shards share
-	Start          time.Time `json:"start"`          // common start
-	ClockAheadUs   int64     `json:"clockAheadUs"`   // of the target's clock, against this machine's
-	ClockUncertain int64     `json:"clockUncertain"` // µs
-	Host           string    `json:"host"`
-	Dir            string    `json:"folder"`
 }
 
 // GeneratorShare is one generator of a distributed run.

@@ -58,10 +58,7 @@ func TestNotYetDue(t *testing.T) {
 		}
 	}
 	keep() // acknowledged when they were due
-	late := len(e.notYetDue.due)
-	e.notYetDue, e.cfg.Shard.Of = newNotYetDue(at(0)), 2
-	keep() // a sharded run does not track them
-	if late+len(e.notYetDue.due) != 0 {
-		t.Errorf("%d and %d are left", late, len(e.notYetDue.due))
+	if late := len(e.notYetDue.due); late != 0 {
+		t.Errorf("%d are left", late)
 	}
 }

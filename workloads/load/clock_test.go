@@ -9,7 +9,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/load/internal/recorder"
 	"rmqbench/workloads/payload"
 )
 
@@ -109,37 +108,6 @@ func TestClocksOfSeveralMasters(t *testing.T) {
 		}
 		if skew, tolerance := timerSkew(clocks); skew != c.skew || tolerance != c.blur {
 			t.Errorf("%v ahead: %v more, give or take %v", c.ahead, skew, tolerance)
-		}
-	}
-}
-
-// TestClocksOfGenerators: whether a message is late or early does not depend on how far the
-// clock of the generator that sent it is from that of the one that receives it.
-func TestClocksOfGenerators(t *testing.T) {
-	t.Parallel()
-	start := time.Unix(1000, 0)
-	generator := func(index int, ahead time.Duration) *engine {
-		tg := newTarget()
-		tg.ahead = ahead
-		cfg := configOf(tg, simplePlan(1, time.Second))
-		cfg.Shard = Shard{Index: index, Of: 2}
-		e, err := newEngine(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		e.start, e.targetClock = start, e.compareClocks(context.Background())
-		return e
-	}
-	for _, ahead := range []time.Duration{100 * ms, -100 * ms} {
-		from, to := generator(0, ahead), generator(1, 0)
-		m := driver.Message{Intended: start, DelayLevel: 1, Body: make([]byte, payload.IdentitySize)}
-		payload.StampMessage(&m, from.runID, from.delayLevels, from.targetClock.shared)
-		id, err := payload.ReadIdentity(m.Body)
-		newMember(to.groups[0], 0).recordLatency(id, &driver.Received{Body: m.Body}, start.Add(time.Second+ahead)) // on time, by the target's clock
-		var got recorder.Tally
-		to.rec.Collect(func(_, _ int, _ string, part *recorder.Tally) { got.Add(part) })
-		if late := got.Hist[recorder.DeliveryError]; err != nil || late.Count() != 1 || late.Max() != 0 {
-			t.Errorf("%s ahead: %v, %d came, up to %d µs late, %d early", ahead, err, late.Count(), late.Max(), got.Negative[recorder.DeliveryError])
 		}
 	}
 }

@@ -15,38 +15,36 @@ import (
 )
 
 // TestSlowMembersComeBack: a group keeps its number of slow members while members leave and
-// others come. That is the number in all generators together.
+// others come.
 func TestSlowMembersComeBack(t *testing.T) {
 	t.Parallel()
-	for index, want := range []int{1, 0} { // by generator
-		synctest.Test(t, func(t *testing.T) {
-			plan := simplePlan(10, time.Second)
-			plan.Consumers[0].Members, plan.Consumers[0].Slow = 4, workloads.Slow{Members: 1, Factor: 10}
-			cfg := configOf(newTarget(), plan)
-			cfg.Shard = Shard{Index: index, Of: 2}
-			e, err := newEngine(cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
-			g := e.groups[0]
-			err = g.start(context.Background())
-			for range 3 {
-				slow := 0
-				for _, m := range g.members {
-					if m.slowdown > 1 {
-						slow++
-					}
+	const want = 1
+	synctest.Test(t, func(t *testing.T) {
+		plan := simplePlan(10, time.Second)
+		plan.Consumers[0].Members, plan.Consumers[0].Slow = 4, workloads.Slow{Members: 1, Factor: 10}
+		cfg := configOf(newTarget(), plan)
+		e, err := newEngine(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		g := e.groups[0]
+		err = g.start(context.Background())
+		for range 3 {
+			slow := 0
+			for _, m := range g.members {
+				if m.slowdown > 1 {
+					slow++
 				}
-				if err != nil || slow != want {
-					t.Errorf("%d of %d members are slow, want %d: %v", slow, g.size(), want, err)
-				}
-				_, left := g.removeOldest()
-				_, joined := g.join(context.Background())
-				err = errors.Join(left, joined)
 			}
-			g.close(context.Background())
-		})
-	}
+			if err != nil || slow != want {
+				t.Errorf("%d of %d members are slow, want %d: %v", slow, g.size(), want, err)
+			}
+			_, left := g.removeOldest()
+			_, joined := g.join(context.Background())
+			err = errors.Join(left, joined)
+		}
+		g.close(context.Background())
+	})
 }
 
 // TestLeavingWithoutCommit: members leave when the plan says so, even if they cannot commit.

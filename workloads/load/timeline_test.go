@@ -19,7 +19,7 @@ func hasReason(r *results.Run, part string) bool {
 	return strings.Contains(strings.Join(r.Verdict.Reasons, "\n"), part)
 }
 
-// A phase sends exactly its messages, in all shards together, and so does the one after it.
+// A phase sends exactly its messages, also with several generators, and so does the one after it.
 func TestExactCount(t *testing.T) {
 	t.Parallel()
 	trace := filepath.Join(t.TempDir(), "trace.csv")
@@ -43,24 +43,15 @@ func TestExactCount(t *testing.T) {
 	} {
 		text := fmt.Sprintf(`producers: {a: {count: 2, batch: 4}, b: {count: 3, ordered: true, keys: uniform}}
 phases: {first: {messages: 211, arrivals: {a: %s, b: %s}}, next: {messages: 21, arrivals: {a: 100/s}}}`, c.a, c.b)
-		for _, shards := range []int{1, 3} {
-			var first, next int64
-			for i := range shards {
-				tg := newTarget()
-				cfg := configOf(tg, parsePlan(t, text))
-				cfg.Shard = Shard{i, shards}
-				run(t, cfg, tg, func(r *results.Run) {
-					first += operation(t, r, "first", "send").Count
-					next += operation(t, r, "next", "send").Count
-					a, b := r.Phases[0], r.Phases[1]
-					if c.millis != 0 && a.EndMillis != c.millis || a.EndMillis > 3000 || b.StartMillis != a.EndMillis ||
-						b.EndMillis-b.StartMillis != 210 || r.Verdict.Status != results.Valid {
-						t.Errorf("%s: phases end at %d and %d ms, %+v", name, a.EndMillis, b.EndMillis, r.Verdict)
-					}
-				})
+		for _, generators := range []int{0, 3} {
+			r := (&testFleet{size: generators}).run(t, configOf(newTarget(), parsePlan(t, text)), nil)
+			a, b := r.Phases[0], r.Phases[1]
+			if c.millis != 0 && a.EndMillis != c.millis || a.EndMillis > 3000 || b.StartMillis != a.EndMillis ||
+				b.EndMillis-b.StartMillis != 210 || r.Verdict.Status != results.Valid {
+				t.Errorf("%s: phases end at %d and %d ms, %+v", name, a.EndMillis, b.EndMillis, r.Verdict)
 			}
-			if first != 211 || next != 21 {
-				t.Errorf("%s: %d shards sent %d and %d messages", name, shards, first, next)
+			if first, next := operation(t, r, "first", "send").Count, operation(t, r, "next", "send").Count; first != 211 || next != 21 {
+				t.Errorf("%s: %d generators sent %d and %d messages", name, generators, first, next)
 			}
 		}
 	}
@@ -96,7 +87,7 @@ phases:
 	})
 }
 
-// A delivery counts for the phase in which it was sent, also if that had ended by then in the receiving shard.
+// A delivery counts for the phase in which it was sent, also if that had ended by then in the receiving generator.
 func TestDeliveryKeepsTheSendersPhase(t *testing.T) {
 	t.Parallel()
 	e, err := newEngine(configOf(newTarget(), parsePlan(t, "consumers: {c: }\nphases: {a: {duration: 1s, arrivals: max}}")))

@@ -1,12 +1,10 @@
 package load
 
 import (
-	"context"
 	"fmt"
 	"runtime/debug"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -213,10 +211,6 @@ func TestVerdict(t *testing.T) {
 		{"threshold without samples for it", func(p *workloads.Plan, _ *Config) {
 			p.Thresholds = []workloads.Threshold{{Text: "rush.send.p99.9 <= 5ms", Phase: "rush", Op: "send", Metric: "p99.9"}}
 		}, func(e *engine) { *e.totals.At(1, 0) = *acked(200, 0) }, results.Valid, "was not evaluated: p99.9 needs 1000 samples and there are 200"},
-		{"too few samples in a share of the load", func(p *workloads.Plan, c *Config) {
-			p.Thresholds = []workloads.Threshold{{Text: "rush.send.p99.9 <= 5ms", Phase: "rush", Op: "send", Metric: "p99.9"}}
-			c.Shard = Shard{Index: 0, Of: 2}
-		}, func(e *engine) { e.planned.At(1, 0).Store(50); *e.totals.At(1, 0) = *acked(50, 0) }, results.Valid, ""},
 		{"failed messages are samples", nil, func(e *engine) {
 			e.planned.At(1, 0).Store(100)
 			*e.totals.At(1, 0) = *acked(99, 0)
@@ -254,35 +248,6 @@ func TestVerdict(t *testing.T) {
 			}
 		})
 	}
-}
-
-// TestCommonStart: generators that agreed on a start begin then to the
-// nanosecond, or a message between two phases would be in another one for each.
-func TestCommonStart(t *testing.T) {
-	t.Parallel()
-	agreed := time.Now().Add(time.Hour).Truncate(time.Second)
-	for range 1000 {
-		e := judgedEngine(t, func(_ *workloads.Plan, c *Config) { c.Clock, c.Start = nil, agreed })
-		if err := e.setStart(); err != nil || e.start.UnixNano() != agreed.UnixNano() {
-			t.Fatalf("begins %s after the start, %v", e.start.Sub(agreed), err)
-		}
-	}
-}
-
-// What the machine did before the start is not measured.
-func TestWaitForTheStart(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		cfg := configOf(newTarget(), simplePlan(10, time.Second))
-		cfg.Start = time.Now().Add(time.Hour)
-		e, err := newEngine(cfg)
-		if err == nil {
-			_, err = e.run(context.Background())
-		}
-		if err != nil || e.end.interference.Span > 2*time.Second {
-			t.Errorf("%v, a load of a second has %s of measured time", err, e.end.interference.Span)
-		}
-	})
 }
 
 // TestUnknownFilterIsNoted: the verdict names the groups of which only the broker knows what they should
