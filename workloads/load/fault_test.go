@@ -4,13 +4,18 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
+	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/failover"
 )
 
@@ -92,4 +97,87 @@ func TestTargetFollowsSeed(t *testing.T) {
 			t.Errorf("20 seeds choose only %v", faulted)
 		}
 	})
+}
+
+// deletedPod is a fault that loses the last three messages, and makes the target unreachable for 700 ms. As the
+// target's admin client it reads back the others.
+type deletedPod struct {
+	fakeAdmin
+	until  time.Time
+	stored []*driver.Received // by offset; nil if lost
+}
+
+func (p *deletedPod) plant(m *driver.Message) anomaly {
+	if time.Now().Before(p.until) {
+		return unsent
+	}
+	p.stored = append(p.stored, &driver.Received{Body: slices.Clone(m.Body)})
+	return noAnomaly
+}
+
+func (*deletedPod) Roles(context.Context) (*profiles.Roles, error) { return new(profiles.Roles), nil }
+
+func (p *deletedPod) Fault(context.Context, faults.Fault) (Effect, error) {
+	p.t.mu.Lock()
+	defer p.t.mu.Unlock()
+	clear(p.stored[len(p.stored)-3:])
+	p.until = time.Now().Add(700 * time.Millisecond)
+	return Effect{At: time.Now(), Uncertainty: 80 * time.Millisecond, DeletedPod: true, Over: func(context.Context) error {
+		time.Sleep(2 * time.Second)
+		return nil
+	}}, nil
+}
+
+func (p *deletedPod) Messages(_ context.Context, _ string, f func(*driver.Received)) error {
+	for _, r := range p.stored {
+		if r != nil {
+			f(r)
+		}
+	}
+	return nil
+}
+
+// Generators with different clocks see the gaps, the live events and the missing messages that one process sees.
+func TestFaultWithGenerators(t *testing.T) {
+	t.Parallel()
+	measure := func(generators int) (f results.Fault, live []results.LiveEvent) {
+		tg := newTarget()
+		pod := &deletedPod{fakeAdmin: fakeAdmin{t: tg}}
+		cfg := configOf(tg, parsePlan(t, `
+producers: {a: {}}
+consumers: {c: {members: 3}}
+phases:
+  only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: mq-0, for: 10s}}]}
+`))
+		tg.plant, cfg.Admin, cfg.Faults = pod.plant, pod, pod
+		cfg.Nodes = func() []profiles.Node { return []profiles.Node{{Name: "mq-0"}} }
+		sink := &memorySink{}
+		cfg.Out = sink
+		r := (&testFleet{size: generators, adjust: func(i int, cfg *Config) {
+			clock := new(skewedClock)
+			clock.ahead.Store(int64(time.Duration(i-1) * time.Minute))
+			cfg.Clock, cfg.Out = clock, nil
+		}}).run(t, cfg, nil)
+		if len(r.Faults) != 1 {
+			t.Fatalf("faults %+v, events %+v", r.Faults, r.Events)
+		}
+		f = r.Faults[0]
+		for i := range f.Missing { // each generator has producers of its own
+			f.Missing[i].Producer, f.Missing[i].Sequence = 0, 0
+		}
+		slices.SortFunc(f.Missing, func(a, b results.Missing) int { return int(a.Offset - b.Offset) })
+		for _, p := range sink.points {
+			live = append(live, p.Events...)
+		}
+		return f, live
+	}
+	want, wantLive := measure(0)
+	got, gotLive := measure(3)
+	if diff := cmp.Diff(want, got) + cmp.Diff(wantLive, gotLive); diff != "" {
+		t.Errorf("(-one process +generators):\n%s", diff)
+	}
+	if got.Gap[results.GapClient] < 700 || got.Gap[results.GapConsume] < 700 || got.MissingCount != 3 || got.Missing[0].Broker != "broker-a" ||
+		got.ForMillis != 2000 || len(got.Notes) != 3 || len(gotLive) < 4 {
+		t.Errorf("%+v\n%+v", got, gotLive)
+	}
 }
