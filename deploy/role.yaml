@@ -9,5 +9,5 @@ rules:
   - {apiGroups: [batch], resources: [jobs], verbs: [create, get, patch, delete]}
   - {apiGroups: [""], resources: [secrets], verbs: [create]} # deleted with the Job that owns them
   - {apiGroups: [""], resources: [pods], verbs: [get, list]}
-  - {apiGroups: [""], resources: [pods/attach], verbs: [create, get]}
+  - {apiGroups: [""], resources: [pods/attach], verbs: [create, get]} # a WebSocket begins with GET
   - {apiGroups: [""], resources: [events], verbs: [list]}

@@ -8,10 +8,11 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    container: {image: "buildpack-deps:bookworm", options: --privileged} # the test unpacks packages of Debian 12
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with: {go-version-file: go.mod}
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo apt-get update && sudo env "PATH=$PATH" make test-kubernetes
+      - run: git config --global --add safe.directory "$PWD" && apt-get update && make test-kubernetes

@@ -1,0 +1,46 @@
+package kubernetes
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/goccy/go-yaml"
+)
+
+// The Role grants every required right, and nothing else.
+func TestRoleIsMinimal(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../deploy/role.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var role struct {
+		Rules []struct {
+			Groups    []string `yaml:"apiGroups"`
+			Resources []string
+			Verbs     []string
+		}
+	}
+	if err := yaml.Unmarshal(text, &role); err != nil {
+		t.Fatal(err)
+	}
+	missing := append(slices.Clone(requiredRights), right{"get", "", "pods", "attach"}) // optional: kubectl's WebSocket
+	for _, rule := range role.Rules {
+		if len(rule.Groups) != 1 || len(rule.Resources) != 1 {
+			t.Fatalf("want one resource in each rule: %v", rule)
+		}
+		resource, subresource, _ := strings.Cut(rule.Resources[0], "/")
+		for _, verb := range rule.Verbs {
+			granted := right{verb, rule.Groups[0], resource, subresource}
+			if !slices.Contains(missing, granted) {
+				t.Errorf("the Role grants %v, which is not required", granted)
+			}
+			missing = slices.DeleteFunc(missing, func(r right) bool { return r == granted })
+		}
+	}
+	if len(missing) > 0 {
+		t.Errorf("the Role lacks %v", missing)
+	}
+}
