@@ -155,7 +155,7 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 	_, isTerminal := s.terminalOptions(s.stdout)
 	p := &stepPrinter{runPrinter{s: s, flags: &runFlags{quiet: f.run.quiet || f.run.json}, brief: !isTerminal, silent: true}, f.run.json}
 	ctx := s.stop.listen()
-	stop, err := s.startFleet(ctx, f.run.fleet, search.Job())
+	stop, err := s.startFleet(ctx, f.run.fleet)
 	if err != nil {
 		return err
 	}

@@ -260,12 +260,13 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// An interrupt during a step keeps the earlier steps, and the search can be resumed.
+// An interrupt during a step keeps the earlier steps, and the search can be resumed with as many generators.
 func TestCapacityInterrupted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	out := filepath.Join(dir, "search")
-	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--slo", "lost==0", "--max-rate", "300/s"}
+	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--slo", "lost==0", "--max-rate", "300/s",
+		"--generators", "2"}
 	var stderr bytes.Buffer
 	var code int
 	c := undisturbedSearch(t, out, func() {
@@ -289,6 +290,10 @@ func TestCapacityInterrupted(t *testing.T) {
 	}
 	if !strings.Contains(stderr.String(), "rush at 200/s has met the objectives so far; continue with --resume") {
 		t.Errorf("standard error: %s", stderr.String())
+	}
+	_, errs, code := execute(t, append(args, "--resume", "--generators", "1")...)
+	if code != exitUsage || !strings.Contains(errs, "its number of generators (2, requested 1)") {
+		t.Errorf("going on with one generator: exit code %d\n%s", code, errs)
 	}
 	text, errs, code := execute(t, append(args, "--resume", "--outage", "0")...)
 	if code != exitOK || !strings.Contains(text, "confirmed by a longer run") {

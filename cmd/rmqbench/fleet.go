@@ -64,9 +64,9 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 	return f.checkKubernetes()
 }
 
-// startFleet starts the generators of a command, if it has any. jobs are those that they will run.
+// startFleet starts the generators of a command, if it has any. All jobs must have been prepared.
 // Unless there is an error, the caller must call stop.
-func (s *state) startFleet(ctx context.Context, f *fleetFlags, jobs ...*runner.Job) (stop func(), err error) {
+func (s *state) startFleet(ctx context.Context, f *fleetFlags) (stop func(), err error) {
 	if !f.distributed() {
 		return func() {}, nil
 	}

@@ -169,7 +169,7 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 	progress.stdout = s.stderr
 	p := &runPrinter{s: &progress, flags: f, brief: true, silent: f.quiet}
 	ctx := s.stop.listen()
-	stop, err := s.startFleet(ctx, f.fleet, jobs...)
+	stop, err := s.startFleet(ctx, f.fleet)
 	if err != nil {
 		return err
 	}

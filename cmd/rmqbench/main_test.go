@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "node" {
 		os.Exit(cli.Run(context.Background(), os.Args[2:], os.Stdout, os.Stderr))
 	}
-	if len(os.Args) > 1 && slices.Contains([]string{"echo", "cluster", "report"}, os.Args[1]) {
+	if len(os.Args) > 1 && slices.Contains([]string{"echo", "cluster", "generator", "report"}, os.Args[1]) {
 		os.Exit(processState().main(context.Background()))
 	}
 	code := m.Run()

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"rmqbench/results"
 )
 
 // Output never replaces a pipe or a link. Otherwise root would lose /dev/null to --out /dev/null.
@@ -118,4 +120,21 @@ func TestNohup(t *testing.T) {
 func writeAll(w io.Writer) error {
 	_, err := io.WriteString(w, "all")
 	return err
+}
+
+// Where both streams go to one file, as on a terminal, the summary comes last, and replaces the error.
+func TestSummaryIsLast(t *testing.T) {
+	t.Parallel()
+	f, err := os.Create(filepath.Join(t.TempDir(), "output"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	invalid := writeSeries(t, results.Run{}, func(r *results.Run) { r.Verdict.Status = results.Invalid })
+	s := &state{args: []string{"gate", invalid}, getenv: func(string) string { return "" }, stdout: f, stderr: f}
+	code := s.main(t.Context())
+	out, err := os.ReadFile(f.Name())
+	if err != nil || code != exitInvalid || s.summary == "" || string(out) != "\n"+s.summary {
+		t.Errorf("exit code %d, %v:\n%s", code, err, out)
+	}
 }

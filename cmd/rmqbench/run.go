@@ -125,7 +125,7 @@ func (s *state) run(workload string, f *runFlags) error {
 		p.Note(i18n.Sprintf("Metrics: http://%s/metrics", p.endpoint.Address))
 	}
 	ctx := s.stop.listen()
-	stop, err := s.startFleet(ctx, f.fleet, job)
+	stop, err := s.startFleet(ctx, f.fleet)
 	if err != nil {
 		return err
 	}
