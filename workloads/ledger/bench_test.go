@@ -157,6 +157,7 @@ func BenchmarkImport(b *testing.B) {
 	for _, c := range []struct{ generators, rate int }{{4, 200_000}, {200, 200_000}, {200, 10_000_000}} {
 		b.Run(fmt.Sprintf("generators=%d,rate=%d", c.generators, c.rate), func(b *testing.B) {
 			f, n := newBusyFleet(b, c.generators), c.rate/c.generators/10
+			f.importAll(f.interval(n)) // so that the sample is chosen
 			f.importAll(f.interval(n))
 			var cpu time.Duration
 			size := 0

@@ -137,6 +137,11 @@ func (a *account) export(w *writer, sampleMask int64) {
 	}
 	w.number(&a.gaps)
 	codeList(w, &a.newResends, w.number)
+	var plain SequenceSet
+	a.results = slices.DeleteFunc(a.results, func(s sendResult) bool {
+		return s.outcome == outcomeAcked && !a.filtered && !inSample(s.sequence, sampleMask) && plain.Add(s.sequence)
+	})
+	w.set(&plain)
 	w.length(len(a.results))
 	last := new(sendResult)
 	for i := range a.results {

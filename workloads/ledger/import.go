@@ -233,8 +233,11 @@ func (l *Ledger) importSends(j *journalReader, a *account) {
 	for range j.length(0) {
 		a.recordResend(j.varint())
 	}
+	var plain SequenceSet
+	j.set(&plain)
+	a.recordAcks(&plain)
 	n, s := j.length(0), &j.result
-	a.setSample(j.sampleMask, n)
+	a.setSample(j.sampleMask, n+int(plain.Len()))
 	expects := func(k int) bool { return !a.subs[k].filtered.Has(s.sequence) }
 	for *s = (sendResult{}); n > 0; n-- {
 		if s.code(&j.reader, s, j.sampleMask); s.at != noLocation {
@@ -249,6 +252,19 @@ func (l *Ledger) importSends(j *journalReader, a *account) {
 		for k := 0; a.filtered && k < len(a.subs); k++ {
 			if v := &a.subs[k]; v.subscriber.match == nil {
 				v.filtered.Remove(s.sequence)
+			}
+		}
+	}
+}
+
+// recordAcks is recordAck for many messages that are neither filtered nor in the sample.
+func (a *account) recordAcks(all *SequenceSet) {
+	a.acked.Union(all)
+	for k := range a.subs {
+		if v := &a.subs[k]; !v.filterUnknown {
+			v.expected += all.Len()
+			for from, to := range all.Minus(&v.seen) {
+				a.outstanding += to - from
 			}
 		}
 	}

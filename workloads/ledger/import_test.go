@@ -503,6 +503,9 @@ func TestHighRate(t *testing.T) {
 		t.Errorf("the heap grew by %d bytes", grown)
 	}
 	const sent, lost = generators * perInterval * intervals, perInterval * intervals / 1000
+	if _, pending := f.coordinator.Progress(); pending != (Pending{Deliveries: lost}) {
+		t.Errorf("pending: %+v", pending)
+	}
 	got := f.finish()
 	if got.Acked != sent || got.Lost != lost || *got.SkippedOffsets != lost || *got.OffsetMismatches+*got.OffsetConflicts != 0 ||
 		got.OffsetsCompared < sent/4 || got.OffsetsCompared > sent*3/4 {

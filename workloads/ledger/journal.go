@@ -11,8 +11,8 @@ import (
 // coded like the file, with most numbers relative to those of the previous entry:
 //
 //	header    the time of the export, whether it is the last, the sample mask, and the names of the brokers
-//	accounts  for each one with news: its number; the receipts of each subscription; next, gaps, resends and results
-//	          and then -1
+//	accounts  for each one with news: its number; the receipts of each subscription; next, gaps and resends; the
+//	          set of acknowledged messages that need no more than their number; the other results. Then -1.
 //	foreign   the receipts of each subscriber that belong to no account
 
 type journalHeader struct {
