@@ -125,6 +125,9 @@ func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewi
 		if err != nil {
 			return results.Message{}, results.Errorf("rewind.queryFailed", "querying the group's offsets: %w", err)
 		}
+		if err := e.prepareReplay(ctx, g.index); err != nil {
+			return results.Message{}, err
+		}
 		to, place := e.rewindTarget(r, at)
 		begin := e.clock.Now()
 		set, err := g.rewind(ctx, to, before)
@@ -159,9 +162,6 @@ func setTo(place results.Message, queues int) results.Message {
 func (g *consumerGroup) rewind(ctx context.Context, to driver.Place, before map[driver.Queue]driver.Position) (map[driver.Queue]int64, error) {
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
-	if err := g.e.prepareReplay(ctx, g.index); err != nil {
-		return nil, err
-	}
 	g.firstReplayAt.Store(0)
 	g.e.ledger.BeginRewind(g.index, g.e.clock.Now())
 	set, err := g.e.resetOffsets(ctx, g.spec, to, g.size() > 0)
@@ -212,9 +212,10 @@ const (
 
 // awaitReplay waits until the rewound messages have been replayed, and records when the first one arrived.
 func (e *engine) awaitReplay(g *consumerGroup, r *results.Rewind, begin time.Time) {
-	noteFirst := func() { // only once: a later rewind resets firstReplayAt
-		if at := g.firstReplayAt.Load(); at != 0 && r.FirstMillis < 0 {
-			r.FirstMillis = (at - begin.UnixNano()) / int64(time.Millisecond)
+	noteFirst := func() { // the earliest counts: generators report in any order, and a later rewind resets firstReplayAt
+		at := g.firstReplayAt.Load()
+		if after := max(0, at-begin.UnixNano()) / int64(time.Millisecond); at != 0 && (r.FirstMillis < 0 || after < r.FirstMillis) {
+			r.FirstMillis = after
 		}
 	}
 	noteFirst()
