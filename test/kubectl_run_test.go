@@ -89,6 +89,10 @@ func TestKubernetesStartErrors(t *testing.T) {
 			k: fakeCluster{Fail: map[string]string{"patch": "bad YAML"}}, args: []string{"--pod-patch", "p.yaml"},
 			code: 2, want: "--pod-patch p.yaml: kubectl patch: bad YAML",
 		},
+		"invalid patch": {
+			k: fakeCluster{Patched: `{"spec": {"nodeselector": {}}}`}, args: []string{"--pod-patch", "p.yaml"},
+			code: 2, want: `--pod-patch p.yaml: kubectl create: (BadRequest) unknown field "spec.template.spec.nodeselector"`,
+		},
 		"quota":   {k: fakeCluster{Pods: coordinator(""), Refusal: "exceeded quota"}, code: 1, want: "--pod-patch): exceeded quota"},
 		"pending": {k: fakeCluster{Pods: coordinator(unschedulable)}, code: 1, want: "pod p is Pending: 0/3 nodes are available"},
 		"image": {

@@ -30,6 +30,7 @@ type fakeCluster struct {
 	Fail    map[string]string // standard error of the subcommands that fail
 	Denied  []string          // resources to which the user has no rights
 	Pods    map[string]string // the pods of a component as JSON, in place of running ones
+	Patched string            // the output of patch --local
 	Refusal string            // the message of an event FailedCreate
 }
 
@@ -128,6 +129,8 @@ func (k *fakeCluster) serve(args []string) error {
 			pods = podJSON(`"podIP": "127.0.0.1", "containerStatuses": [{"name": "rmqbench", "state": {"running": {}}}]`)
 		}
 		fmt.Printf(`{"items": [%s]}`, pods)
+	case strings.HasPrefix(line, "patch --local"):
+		fmt.Print(k.Patched)
 	case strings.HasPrefix(line, "delete job"):
 		_, _ = k.kill("generator-0"), k.kill("generator-1") // they may not exist
 	case !strings.HasPrefix(line, "patch job"):
@@ -169,7 +172,10 @@ func (k *fakeCluster) create() error {
 		err = decodeStrictly(string(text), job)
 		name = job.Labels["app.kubernetes.io/component"]
 	}
-	err = errors.Join(err, os.WriteFile(k.path(name), text, 0o600))
+	if err != nil {
+		return fmt.Errorf("(BadRequest) %w", err)
+	}
+	err = os.WriteFile(k.path(name), text, 0o600)
 	if _, given := k.Pods[name]; err == nil && name == "generator" && !given {
 		for i := range int(*job.Spec.Parallelism) {
 			err = errors.Join(err, k.startPod(name, i, func(cmd *exec.Cmd) (int, error) {

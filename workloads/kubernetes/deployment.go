@@ -12,6 +12,7 @@ import (
 	"context"
 	"crypto/rand"
 	"maps"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -120,9 +121,15 @@ func (d *Deployment) startGenerators(ctx context.Context, remote *runner.Remote,
 	return remote.Await(ctx)
 }
 
+// invalidObject matches the API server's refusal of a manifest, of which kubectl gives only the text.
+var invalidObject = regexp.MustCompile(`\(BadRequest\)| is invalid: `)
+
 // create creates an object, and returns its UID.
 func (d *Deployment) create(ctx context.Context, manifest object) (string, error) {
 	uid, err := d.o.Run(ctx, []byte(toJSON(manifest)), "create", "--filename=-", "--output=jsonpath={.metadata.uid}")
+	if err != nil && d.o.PodPatch != "" && invalidObject.MatchString(err.Error()) {
+		err = d.patchError(err)
+	}
 	return string(uid), err
 }
 
@@ -135,7 +142,8 @@ func (d *Deployment) Close() error {
 	if !d.created {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), deleteTimeout)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), deleteTimeout,
+		i18n.Errorf("kubectl %s: no response from the API server within %s", "delete", deleteTimeout))
 	defer cancel()
 	args := []string{"delete", "job", d.jobName(coordinator), d.jobName(generator), "--ignore-not-found"}
 	if _, err := d.o.Run(ctx, nil, append(args, "--wait=false")...); err != nil {

@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	_ "embed"
 	"encoding/json"
@@ -136,11 +137,15 @@ func (d *Deployment) pod(ctx context.Context, c component, args []string) (pod o
 	if d.o.PodPatch != "" {
 		manifest, err = d.o.Run(ctx, manifest, "patch", "--local", "--filename=-", "--patch-file="+d.o.PodPatch, "--output=json")
 		if err != nil {
-			return nil, runner.UsageError(i18n.Errorf("--pod-patch %s: %w", d.o.PodPatch, err))
+			return nil, cmp.Or(context.Cause(ctx), d.patchError(err))
 		}
 	}
 	err = yaml.Unmarshal(manifest, &pod)
 	delete(pod, "apiVersion")
 	delete(pod, "kind")
 	return pod, err
+}
+
+func (d *Deployment) patchError(err error) error {
+	return runner.UsageError(i18n.Errorf("--pod-patch %s: %w", d.o.PodPatch, err))
 }

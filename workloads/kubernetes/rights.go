@@ -36,8 +36,8 @@ func checkRights(ctx context.Context, c kubectl.Client) error {
 	case err != nil && ctx.Err() == nil:
 		return i18n.Errorf("cannot use the Kubernetes cluster of context %q: %w", c.Context, err)
 	case len(denied) > 0:
-		return runner.UsageError(i18n.Errorf("you lack these rights in namespace %s: %s; ask for the Role in deploy/role.yaml, or choose another --namespace",
-			c.Namespace, strings.TrimSuffix(string(denied), ", ")))
+		return runner.UsageError(i18n.Errorf("you lack these rights in namespace %s: %s; "+
+			"ask for the Role in deploy/role.yaml, or choose another --namespace", c.Namespace, strings.TrimSuffix(string(denied), ", ")))
 	}
 	return err
 }
