@@ -27,7 +27,7 @@ type FaultInjector interface {
 // Effect is a fault that has taken effect.
 type Effect struct {
 	At          time.Time
-	Uncertainty time.Duration // it may have taken effect up to this much later
+	Uncertainty time.Duration // how long it took to inject, from At on
 	DeletedPod  bool          // it lasts until Kubernetes has replaced the pod, whatever duration it was given
 	// Over blocks until the fault has ended and the node is back.
 	Over func(context.Context) error
@@ -36,8 +36,8 @@ type Effect struct {
 // qualify records how a fault differed from what the workload asked for. lasted is the time until Over returned.
 func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 	if ef.Uncertainty > maxUnstatedUncertainty {
-		f.AddNotes(results.Msg("fault.uncertain", "injecting the fault took %s, so its steps may seem that much later than they were; "+
-			"the gaps do not depend on it", ef.Uncertainty.Round(time.Millisecond)))
+		f.AddNotes(results.Msg("fault.uncertain", "injecting the fault took %s, which the times of its steps include, but not its gaps",
+			ef.Uncertainty.Round(time.Millisecond)))
 	}
 	if !ef.DeletedPod {
 		return

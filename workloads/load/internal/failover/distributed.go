@@ -16,7 +16,8 @@ import (
 // In a distributed run the coordinator probes the cluster, but only the generators see the load. Their gaps cannot be
 // merged afterwards, because a queue is served as long as any generator is, and a message is acknowledged at one
 // generator and delivered at another. So while a fault is watched, generators sample their results and deliveries,
-// and the coordinator replays the samples of all in the order of time, as if they were its own.
+// and the coordinator replays the samples of all in the order of time, as if they were its own. A generator cannot know
+// that another has received a message before, so such a redelivery counts as service here.
 //
 // To bound the coordinator's work, a stream keeps only the first and the last of the samples within the resolution.
 // A longer gap still has the samples at both of its ends, so it is measured exactly.
