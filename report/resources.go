@@ -129,7 +129,7 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Generators) == 0 {
 		return nil
 	}
-	t := doc.Table{Caption: l.Sprintf("Generators"), TextColumns: 2,
+	t := doc.Table{Caption: l.Sprintf("Clocks and load"), TextColumns: 2,
 		Head: l.Headings("Generator", "Host", "Clock offset", "Drift", "Lateness p99", "CPU time")}
 	for _, g := range run.Generators {
 		offset, drift, late, cpu := doc.NoValue, doc.NoValue, doc.NoValue, doc.NoValue

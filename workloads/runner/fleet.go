@@ -192,11 +192,11 @@ func fleetTLS(token string) (*tls.Config, error) {
 }
 
 // callAll calls all generators concurrently, and returns the error of the first one that failed.
-func (f *Fleet) callAll(call func(index int, conn *rpc.Conn) error) error {
+func (f *Fleet) callAll(call func(*rpc.Conn) error) error {
 	errs := make([]error, len(f.generators))
 	var all sync.WaitGroup
 	for i, g := range f.generators {
-		all.Go(func() { errs[i] = call(i, g.Conn) })
+		all.Go(func() { errs[i] = call(g.Conn) })
 	}
 	all.Wait()
 	for i, err := range errs {

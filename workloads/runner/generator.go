@@ -4,12 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -128,9 +126,8 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	out := startLogForwarder(conn)
-	undo = append(undo, out.close)
-	log := slog.New(slog.NewTextHandler(out, nil))
+	log, closeLog := forwardLog(conn, index)
+	undo = append(undo, closeLog)
 	client, err := drivers[job.Options.Driver].create(driverOptions{a.Addresses, job.Profile, job.access, log})
 	if err != nil {
 		return nil, err
@@ -152,38 +149,37 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 	return release, nil
 }
 
-// logForwarder sends the lines of a generator's log to the coordinator. It drops lines rather than delay the load.
-type logForwarder struct {
-	lines   chan string // ended by "" and not closed, because a client library may log after it was closed
-	done    chan struct{}
+// forwardLog returns a logger whose lines go to the log of the coordinator's run, and a function that returns when
+// those so far have been sent.
+func forwardLog(conn *rpc.Conn, index int) (log *slog.Logger, flush func()) {
+	queue, done := &lineQueue{lines: make(chan string, 1000)}, make(chan struct{})
+	log = slog.New(slog.NewTextHandler(queue, nil)).With("generator", index)
+	go func() {
+		defer close(done)
+		for line := <-queue.lines; line != ""; line = <-queue.lines {
+			_, _ = logMethod.Call(conn.Context(), conn, line) // fails only if there is no log left to tell
+			if len(queue.lines) == 0 && queue.dropped.Load() > 0 {
+				log.Warn("lines of the log were dropped", "count", queue.dropped.Swap(0))
+			}
+		}
+	}()
+	return log, func() {
+		queue.lines <- "" // not closed, because a client library may log after it was closed
+		<-done
+	}
+}
+
+// lineQueue is an io.Writer that drops lines rather than delay the load.
+type lineQueue struct {
+	lines   chan string
 	dropped atomic.Int64
 }
 
-func startLogForwarder(conn *rpc.Conn) *logForwarder {
-	f := &logForwarder{lines: make(chan string, 1000), done: make(chan struct{})}
-	go func() {
-		defer close(f.done)
-		for line := <-f.lines; line != ""; line = <-f.lines {
-			_, _ = logMethod.Call(conn.Context(), conn, line) // fails only if nobody is left to tell
-		}
-	}()
-	return f
-}
-
-func (f *logForwarder) Write(line []byte) (int, error) {
+func (q *lineQueue) Write(line []byte) (int, error) {
 	select {
-	case f.lines <- strings.TrimSpace(string(line)):
+	case q.lines <- string(line):
 	default:
-		f.dropped.Add(1)
+		q.dropped.Add(1)
 	}
 	return len(line), nil
-}
-
-// close returns when the lines so far have been sent.
-func (f *logForwarder) close() {
-	if n := f.dropped.Load(); n > 0 {
-		f.lines <- fmt.Sprintf("%d lines of the log were dropped", n)
-	}
-	f.lines <- ""
-	<-f.done
 }

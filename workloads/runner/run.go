@@ -53,6 +53,7 @@ type run struct {
 	result          *results.Run // what is known so far
 	writer          *results.Writer
 	log             *slog.Logger
+	logFile         *os.File          // of log; generators add their lines to it
 	owner           *dirlock.Lock     // held while the nodes have temporary data
 	found           []results.Message // warnings about the running target
 	discardsCommits bool              // see load.Config
@@ -104,7 +105,7 @@ func (r *run) withLog(ctx context.Context, measure func(context.Context) error) 
 		return usagef("creating the log of the run: %w", err)
 	}
 	defer logFile.Close()
-	r.log = slog.New(slog.NewTextHandler(logFile, nil))
+	r.log, r.logFile = slog.New(slog.NewTextHandler(logFile, nil)), logFile
 	return measure(ctx)
 }
 
