@@ -145,13 +145,11 @@ func (s *simulation) collect(b *testing.B) {
 	s.e.collector.flush(s.e.elapsed())
 }
 
-var simulatedRates = []int{1000, 10_000, 50_000}
-
 // BenchmarkCoordinator simulates one second of a run per iteration. The cores include the generators' ends of the
 // connections, but not the preparation of their responses. live-MiB is the heap after a garbage collection, which is
 // about half of its peak.
 func BenchmarkCoordinator(b *testing.B) {
-	for _, rate := range simulatedRates {
+	for _, rate := range []int{1000, 10_000} { // ledger.BenchmarkImport has higher ones
 		b.Run(fmt.Sprintf("200x%d", rate), func(b *testing.B) {
 			s := newSimulation(b, rate)
 			var cpu time.Duration
@@ -159,6 +157,7 @@ func BenchmarkCoordinator(b *testing.B) {
 				for step := range time.Second / ledgerSyncInterval {
 					s.clock.now = s.clock.now.Add(ledgerSyncInterval)
 					s.prepareJournals(false)
+					runtime.GC() // the generators' garbage
 					before := processCPU()
 					s.syncLedgers(b, false)
 					for range ledgerSyncInterval / progressInterval {
@@ -187,7 +186,7 @@ func BenchmarkCoordinator(b *testing.B) {
 // BenchmarkMerge merges one interval of all generators per iteration (3600x is an hour), and then their final journals
 // into the summary. A run does the former as it goes, so only summary-s is left when its load has ended.
 func BenchmarkMerge(b *testing.B) {
-	for _, rate := range simulatedRates {
+	for _, rate := range []int{1000, 50_000} {
 		b.Run(fmt.Sprintf("200x%d", rate), func(b *testing.B) {
 			s := newSimulation(b, rate)
 			s.prepareJournals(true)

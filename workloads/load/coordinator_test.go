@@ -114,7 +114,8 @@ thresholds: [first.send.rate >= 200/s per 1s, next.receive.p99 <= 100ms per 1s, 
 			o.Operations = append(o.Operations, fmt.Sprint(p.Name, op.Name, op.Group, op.Planned, op.Count, op.Errors, op.Latency.Count))
 		}
 		for _, ev := range r.Events {
-			o.Events = append(o.Events, fmt.Sprint(ev.AtMillis, ev.What, ev.Result))
+			_, result, _ := strings.Cut(ev.Result, " ") // without the name: either of the first members may be the oldest
+			o.Events = append(o.Events, fmt.Sprint(ev.AtMillis, ev.What, result))
 		}
 		for _, p := range sink.points {
 			o.Points = append(o.Points, fmt.Sprint(p.Phase, p.Ops[results.OpSend].Planned))
