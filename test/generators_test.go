@@ -65,7 +65,6 @@ type totals struct {
 func totalsOf(r *results.Run) totals {
 	t := totals{map[string]int64{}, map[string]int64{}, map[string]int64{}, r.Ledger}
 	t.Ledger.Violations, t.Ledger.Groups = nil, nil
-	t.Ledger.OffsetsCompared = 0 // a generator compares only the messages that it sent itself
 	for _, p := range r.Phases {
 		for _, o := range p.Operations {
 			name := p.Name + " " + o.Group
@@ -96,6 +95,52 @@ func TestGeneratorsEqualOne(t *testing.T) {
 	for _, g := range got.Generators {
 		if g.ClockUncertaintyMicros <= 0 || g.ClockDriftMicros == nil {
 			t.Errorf("generator %d does not say how far the clocks are apart: %+v", g.Index, g)
+		}
+	}
+}
+
+// A group is rewound while it runs, and another while its members are replaced by those of other generators. No replay
+// is measured as a first delivery.
+func TestRewindAcrossGenerators(t *testing.T) {
+	t.Parallel()
+	const workload = `
+topics:
+  payments: {queues: 6}
+producers:
+  checkout: {timeout: 20s}
+consumers:
+  online: {members: 3}
+  offline: {members: 1}
+phases:
+  history: {duration: 2s, arrivals: 200/s}
+  replay:
+    duration: 3s
+    arrivals: 10/s
+    members: {offline: 0}
+    events:
+      - {at: 1s, rewind: {group: online, to: first}}
+      - {at: 1s, rewind: {group: offline, to: first}}
+      - {at: 2s, members: {offline: 3}}
+  drain: {duration: 60s}
+thresholds: [lost == 0, duplicated == 0, notReplayed == 0]
+limits: {lateness: 1m, drops: 100%}
+`
+	c := rmqbench(t, "run", "rewound.yaml", "--driver", "wire", "--generators", "3", "--out", "one")
+	if err := os.WriteFile(filepath.Join(c.dir, "rewound.yaml"), []byte(workload), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.start(t)
+	c.wait(t, 0)
+	run := &c.record(t, "one").Run
+	for _, g := range run.Ledger.Groups {
+		// Messages that move to another generator at a rebalance are measured again.
+		if n := totalsOf(run).Delivered["history "+g.Name]; n > 400+g.Redelivered {
+			t.Errorf("%d of 400 messages were measured: %+v", n, g)
+		}
+	}
+	for _, ev := range run.Events {
+		if r := ev.Rewind; r != nil && (ev.Failed || r.Replayed != r.Expected || r.Expected > 0 && r.FirstMillis < 0) {
+			t.Errorf("%s: %s", ev.Group, ev.Result)
 		}
 	}
 }
