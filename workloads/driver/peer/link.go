@@ -1,0 +1,83 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
+)
+
+const (
+	// dialTimeout limits the attempt at one address, because a frozen server accepts connections and does not respond.
+	dialTimeout = 10 * time.Second
+	redialPause = 20 * time.Millisecond
+)
+
+// Dial connects to the first of the addresses that accepts, beginning at index first, and returns its index. After an
+// error of which driver.IsSetupError is true it tries no others. The context of dial ends when dial returns.
+func Dial[C any](ctx context.Context, addresses []string, first int, dial func(context.Context, string) (C, error)) (c C, index int, err error) {
+	var errs []error
+	for i := range addresses {
+		index = (first + i) % len(addresses)
+		attempt, cancel := context.WithTimeout(ctx, dialTimeout)
+		c, err = dial(attempt, addresses[index])
+		cancel()
+		if err == nil {
+			return c, index, nil
+		}
+		if errs = append(errs, i18n.Errorf("%s: %w", addresses[index], err)); driver.IsSetupError(err) {
+			break
+		}
+	}
+	return c, index, errors.Join(errs...)
+}
+
+// Link keeps one connection of type C to any of several addresses.
+type Link[C any] struct {
+	Addresses []string
+	Dial      func(ctx context.Context, address string) (C, error)
+	// Serve uses a connection until it fails or ctx ends, and closes it.
+	Serve func(ctx context.Context, c C) error
+	// Report gets the errors of Serve and of later dials, except after Close.
+	Report func(error)
+
+	stop context.CancelFunc
+	done chan error
+}
+
+// Open makes the first connection. Until Close, the link then replaces each that fails, beginning at the next address.
+func (l *Link[C]) Open(ctx context.Context) error {
+	c, index, err := Dial(ctx, l.Addresses, 0, l.Dial)
+	if err != nil {
+		return err
+	}
+	ctx, l.stop = context.WithCancel(context.WithoutCancel(ctx))
+	l.done = make(chan error, 1)
+	go func() {
+		defer close(l.done)
+		for err = l.Serve(ctx, c); ctx.Err() == nil; {
+			l.Report(err)
+			time.Sleep(redialPause)
+			if c, index, err = Dial(ctx, l.Addresses, index+1, l.Dial); err == nil {
+				err = l.Serve(ctx, c)
+			}
+		}
+		if !errors.Is(err, context.Canceled) {
+			l.done <- err
+		}
+	}()
+	return nil
+}
+
+// Close ends the context of Serve, and returns its error. It waits for that at most until ctx ends.
+func (l *Link[C]) Close(ctx context.Context) error {
+	l.stop()
+	select {
+	case err := <-l.done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,125 @@
+package peer
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/workloads/driver"
+)
+
+const defaultTimeout = 3 * time.Second
+
+// Sender is the connection of a Producer.
+type Sender interface {
+	// Write sends m, and returns a function that waits for the response. Both must return soon after ctx ends, and
+	// must not use m afterwards. One goroutine makes all calls of Write; the waits are concurrent.
+	Write(ctx context.Context, m *driver.Message) (wait func() driver.Result)
+	// Serve returns when the connection has failed or ctx has ended, and closes the connection.
+	Serve(ctx context.Context) error
+}
+
+// Failure returns the result of a send whose response did not come: Timeout if ctx, its context, has expired, or else Broken.
+func Failure(ctx context.Context, err error) driver.Result {
+	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
+		return driver.Result{Outcome: driver.Timeout, Offset: -1}
+	}
+	return driver.Result{Outcome: driver.Broken, Remark: err.Error(), Offset: -1}
+}
+
+// Producer implements driver.Producer. It writes messages in the order of Send, each once. A message is Unsent if
+// there is no connection when its turn comes, or if its timeout, which counts from Send, is over by then.
+type Producer struct {
+	cfg     driver.ProducerConfig
+	link    Link[Sender]
+	sender  atomic.Pointer[Sender] // nil between two connections
+	abort   context.CancelFunc     // ends the sends in flight
+	running sync.WaitGroup
+
+	mu     sync.RWMutex // held for writing to close queue
+	closed bool
+	queue  chan send
+}
+
+type send struct {
+	m        *driver.Message
+	deadline time.Time
+}
+
+// NewProducer connects to one of the addresses. Later connection errors go to report.
+func NewProducer(ctx context.Context, cfg driver.ProducerConfig, addresses []string,
+	dial func(context.Context, string) (Sender, error), report func(error),
+) (driver.Producer, error) {
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
+	p := &Producer{cfg: cfg, queue: make(chan send, max(1, cfg.MaxInFlight))}
+	p.link = Link[Sender]{Addresses: addresses, Report: report}
+	p.link.Dial = func(ctx context.Context, address string) (Sender, error) {
+		s, err := dial(ctx, address)
+		if err == nil {
+			p.sender.Store(&s)
+		}
+		return s, err
+	}
+	p.link.Serve = func(ctx context.Context, s Sender) error {
+		defer p.sender.Store(nil)
+		return s.Serve(ctx)
+	}
+	if err := p.link.Open(ctx); err != nil {
+		return nil, err
+	}
+	ctx, p.abort = context.WithCancel(context.Background())
+	p.running.Go(func() {
+		for s := range p.queue {
+			p.write(ctx, s)
+		}
+	})
+	return p, nil
+}
+
+// Send implements driver.Producer.
+func (p *Producer) Send(m *driver.Message) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if p.closed {
+		p.refuse(m, "the producer is closed")
+		return
+	}
+	p.queue <- send{m, time.Now().Add(p.cfg.Timeout)}
+}
+
+func (p *Producer) write(ctx context.Context, s send) {
+	switch sender := p.sender.Load(); {
+	case sender == nil:
+		p.refuse(s.m, "no connection")
+	case ctx.Err() != nil || time.Now().After(s.deadline):
+		p.refuse(s.m, "the connection did not take the message in time")
+	default:
+		ctx, cancel := context.WithDeadline(ctx, s.deadline)
+		wait := (*sender).Write(ctx, s.m)
+		p.running.Go(func() { // responses may come in any order
+			defer cancel()
+			p.cfg.Done(s.m, wait())
+		})
+	}
+}
+
+func (p *Producer) refuse(m *driver.Message, why string) {
+	p.cfg.Done(m, driver.Result{Outcome: driver.Unsent, Remark: why, Offset: -1})
+}
+
+// Close implements driver.Producer.
+func (p *Producer) Close(ctx context.Context) error {
+	defer p.abort()
+	defer context.AfterFunc(ctx, func() { p.abort(); p.link.stop() })()
+	p.mu.Lock()
+	if !p.closed {
+		p.closed = true
+		close(p.queue)
+	}
+	p.mu.Unlock()
+	p.running.Wait()
+	_ = p.link.Close(ctx) // every send has its result
+	return ctx.Err()
+}
