@@ -1,9 +1,13 @@
 package javadist
 
 import (
+	"cmp"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
+
+	"rmqbench/profiles/target"
 )
 
 // Before reports whether a version such as "4.9.7" is older than another. A suffix such as -SNAPSHOT is ignored.
@@ -54,6 +58,36 @@ func (d *Distribution) Flags(role string) []string {
 		if f.used {
 			all = append(all, strings.Fields(f.flags)...)
 		}
+	}
+	return all
+}
+
+// Command returns the command line of a node up to its main class. The profile's options follow flags, and so
+// override them.
+func (d *Distribution) Command(spec *target.Spec, n *target.NodeSpec, dir string, flags ...string) []string {
+	heap := cmp.Or(n.Heap, spec.Java.Heap)
+	argv := append([]string{d.Java, "-Duser.home=" + dir, "-Xms" + heap, "-Xmx" + heap}, flags...)
+	if spec.MaxProcs > 0 {
+		argv = append(argv, "-XX:ActiveProcessorCount="+strconv.Itoa(spec.MaxProcs))
+	}
+	return slices.Concat(argv, spec.Java.Options, []string{"-cp", d.Classpath})
+}
+
+// Settings returns how the JVMs of a profile are started, for target.Launcher.Settings.
+func (d *Distribution) Settings(spec *target.Spec) map[string]string {
+	all := map[string]string{"java.machine": d.JVM, "java.warmUp": "none"}
+	for _, n := range spec.Nodes {
+		if spec.KindOf(&n) != target.Go {
+			all[n.Name+".heap"] = cmp.Or(n.Heap, spec.Java.Heap)
+		}
+	}
+	for _, name := range []string{"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"} { // not on the command line
+		if flags := os.Getenv(name); flags != "" {
+			all["java."+name] = flags
+		}
+	}
+	if len(spec.Java.Options) > 0 {
+		all["java.options"] = strings.Join(spec.Java.Options, " ")
 	}
 	return all
 }

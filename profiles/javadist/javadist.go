@@ -1,8 +1,8 @@
-// Package javadist finds a JDK and the jars of Apache RocketMQ, and reads from the jars which settings
-// that version has.
+// Package javadist finds a JDK and the jars of Apache RocketMQ or of another Product, and reads from
+// RocketMQ's jars which settings that version has.
 //
-// The jars come from ROCKETMQ_HOME if that is set. Otherwise Maven downloads them once into the user's
-// cache directory; a file lock lets any number of processes do that concurrently.
+// Maven downloads jars once into the user's cache directory; a file lock lets any number of processes do that
+// concurrently. RocketMQ's jars come from ROCKETMQ_HOME instead if that is set.
 package javadist
 
 import (
@@ -16,28 +16,26 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
 
-	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/internal/proc"
 	"rmqbench/results/i18n"
 )
 
-// ErrNoJava is wrapped by errors that mean that this machine cannot run Apache RocketMQ. Their text
+// ErrNoJava is wrapped by errors that mean that this machine cannot run a Java server. Their text
 // says what to install or set.
-var ErrNoJava = i18n.Errorf("cannot run Apache RocketMQ")
+var ErrNoJava = i18n.Errorf("cannot run Java nodes")
 
 // DefaultVersion is the release that refbroker is compatible with. (Maven Central lacks parts of 5.3.2.)
 const DefaultVersion = "5.3.3"
 
-// Distribution is an installation of Apache RocketMQ, and the JVM that runs it.
+// Distribution is an installation of Apache RocketMQ or of another Product, and the JVM that runs it.
 type Distribution struct {
 	Java      string // path of the java program
 	JVM       string // the line of java -version that has the version
 	Major     int    // major version of Java: 8, 11, 17, …
 	Home      string // ROCKETMQ_HOME; contains lib and, in a binary distribution, conf
 	Classpath string
-	Version   string // of RocketMQ
+	Version   string // of RocketMQ or the Product
 
 	// rest is DefaultVersion if Maven's repository has only the broker of Version, and otherwise nil.
 	rest *Distribution
@@ -69,7 +67,7 @@ func Find(ctx context.Context) (*Distribution, error) {
 // ROCKETMQ_HOME has another version, that one is used. notice is told of both.
 func FindVersion(ctx context.Context, version string, notice func(i18n.Message)) (*Distribution, error) {
 	d := &Distribution{Version: version}
-	if err := d.findJava(ctx); err != nil {
+	if err := d.findJava(ctx, 8); err != nil {
 		return nil, err
 	}
 	if err := d.findJars(ctx, true, notice); err != nil {
@@ -133,7 +131,7 @@ func (d *Distribution) Run(ctx context.Context, class string, args ...string) (s
 	return out, nil
 }
 
-func (d *Distribution) findJava(ctx context.Context) error {
+func (d *Distribution) findJava(ctx context.Context, minMajor int) error {
 	d.Java = "java"
 	if home := os.Getenv("JAVA_HOME"); home != "" {
 		d.Java = filepath.Join(home, "bin", "java")
@@ -143,8 +141,8 @@ func (d *Distribution) findJava(ctx context.Context) error {
 		path, err = filepath.Abs(path) // nodes run in other working directories
 	}
 	if err != nil {
-		return i18n.Errorf("%w: found no java (%w); install a JDK, 8 or newer, "+
-			"put it on PATH or set JAVA_HOME, or use --profile go-single, which needs none", ErrNoJava, err)
+		return i18n.Errorf("%w: found no java (%w); install a JDK, %d or newer, "+
+			"put it on PATH or set JAVA_HOME, or use --profile go-single, which needs none", ErrNoJava, err, minMajor)
 	}
 	d.Java = path
 	out, err := proc.Run(ctx, d.Java, []string{"-version"})
@@ -156,7 +154,9 @@ func (d *Distribution) findJava(ctx context.Context) error {
 			break
 		}
 	}
-	d.Major = javaMajor(out)
+	if d.Major = javaMajor(out); d.Major > 0 && d.Major < minMajor {
+		return i18n.Errorf("%w: %s is Java %d; install a JDK, %d or newer, and set JAVA_HOME", ErrNoJava, d.Java, d.Major, minMajor)
+	}
 	return nil
 }
 
@@ -203,134 +203,53 @@ func (d *Distribution) useHome(home string) error {
 	return nil
 }
 
-// useCache uses the jars in the user's cache. If there are none, Maven downloads them
-// first, in one process at a time. The directory has another name until it is complete, so
-// a directory named lib is always complete.
+// useCache uses RocketMQ's jars in the user's cache, and with download lets Maven fetch them if there are none.
 func (d *Distribution) useCache(ctx context.Context, download bool, notice func(i18n.Message)) error {
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return i18n.Errorf("finding the directory for cached jars: %w; set XDG_CACHE_HOME or HOME", err)
+	if err := d.setCacheDir("rocketmq-" + d.Version); err != nil {
+		return err
 	}
-	d.Home = filepath.Join(cache, "rmqbench", "rocketmq-"+d.Version)
-	lib := filepath.Join(d.Home, "lib")
-	d.Classpath = filepath.Join(lib, "*")
-	if isDir(lib) {
-		return d.writeLogConfig()
-	}
-	if !download {
+	if !d.isCached() && !download {
 		return i18n.Errorf("%w: the jars of Apache RocketMQ %s are not in the cache", ErrNoJava, d.Version)
 	}
-	if err := os.MkdirAll(d.Home, 0o755); err != nil {
-		return i18n.Errorf("creating the directory for cached jars: %w", err)
-	}
-	lock, err := lockFile(ctx, filepath.Join(d.Home, "lock"))
+	err := d.fillCache(ctx, func() error {
+		notice(i18n.Sprintf("fetching the jars of Apache RocketMQ %s by Maven, once (about 90 MB)", d.Version))
+		return d.download(ctx)
+	})
 	if err != nil {
-		return i18n.Errorf("locking %s: %w", d.Home, err)
+		return err
 	}
-	defer lock.Close() //nolint:errcheck // only releases the lock
-	if isDir(lib) {
-		return nil // another process was first
-	}
-	notice(i18n.Sprintf("fetching the jars of Apache RocketMQ %s by Maven, once (about 90 MB)", d.Version))
-	return d.download(ctx, lib)
+	return d.writeLogConfig()
 }
 
-func isDir(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.IsDir()
-}
-
-// lockFile waits for an exclusive lock, which the kernel releases if its owner dies.
-func lockFile(ctx context.Context, path string) (*dirlock.Lock, error) {
-	for {
-		if lock, err := dirlock.Open(path); !errors.Is(err, dirlock.ErrLocked) {
-			return lock, err
+// download fetches all parts of RocketMQ or, if the repository lacks some, only the broker.
+func (d *Distribution) download(ctx context.Context) error {
+	fetch := func(parts ...string) (cause string, err error) {
+		var artifacts []string
+		for _, part := range parts {
+			artifacts = append(artifacts, "org.apache.rocketmq:rocketmq-"+part+":"+d.Version)
 		}
-		select {
-		case <-ctx.Done():
-			return nil, i18n.Errorf("waiting for another process that downloads the jars: %w", context.Cause(ctx))
-		case <-time.After(100 * time.Millisecond):
-		}
+		return d.runMaven(ctx, artifacts)
 	}
-}
-
-// pom returns a Maven project that depends on parts of RocketMQ.
-func (d *Distribution) pom(artifacts []string) []byte {
-	pom := []byte(`<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion>
-<groupId>rmqbench</groupId><artifactId>javadist</artifactId><version>1</version><packaging>pom</packaging>
-<dependencies>`)
-	for _, name := range artifacts {
-		pom = fmt.Appendf(pom, `
-<dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-%s</artifactId><version>%s</version></dependency>`,
-			name, d.Version)
+	parts := []string{"namesrv", "broker", "tools"}
+	if !d.IsVersion4() {
+		parts = append(parts, "controller", "container", "proxy")
 	}
-	return append(pom, "\n</dependencies></project>\n"...)
-}
-
-// notServed matches Maven's output if the repository lacks an artifact, as opposed to being unreachable.
-var notServed = regexp.MustCompile(`Could not find artifact|was not found in|Failure to find|\b40[34]\b`)
-
-// mavenError matches an error in Maven's output. The first group leaves out the steps that led to a missing artifact.
-var mavenError = regexp.MustCompile(`\[ERROR\] (?:.*?: (Could not (?:find|transfer) .*)|(\S.*))`)
-
-// urlUser matches the credentials in a URL.
-var urlUser = regexp.MustCompile(`//[^/\s]*@`)
-
-// mavenCause returns the reason why Maven failed, or else its last lines.
-func mavenCause(out string) string {
-	out = urlUser.ReplaceAllString(strings.ReplaceAll(out, " -> [Help 1]", ""), "//")
-	if m := mavenError.FindStringSubmatch(out); m != nil {
-		return m[1] + m[2]
+	cause, err := fetch(parts...)
+	if err != nil && d.Version != DefaultVersion && notServed.MatchString(cause) {
+		cause, err = fetch("broker")
 	}
-	return proc.LastLines(out, proc.TailLines)
-}
-
-// download makes Maven copy the jars to a directory next to lib, and then renames that to lib.
-func (d *Distribution) download(ctx context.Context, lib string) error {
-	mvn, err := exec.LookPath("mvn")
-	if err != nil {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, exec.ErrNotFound):
 		return i18n.Errorf("%w: found no mvn, which fetches the jars of Apache RocketMQ %s; "+
 			"install Maven, or set ROCKETMQ_HOME to an unpacked distribution, or use --profile go-single", ErrNoJava, d.Version)
 	}
-	work := filepath.Join(d.Home, "fetch") // a process that was killed may have left it, with jars
-	if err := errors.Join(os.RemoveAll(work), os.Mkdir(work, 0o755)); err != nil {
-		return i18n.Errorf("creating a directory for Maven: %w", err)
+	advice := checkNetwork
+	if notServed.MatchString(cause) && strings.Contains(cause, "org.apache.rocketmq") {
+		advice = i18n.Sprintf("the repository does not have it: choose another java.version, such as %s", DefaultVersion)
 	}
-	defer func() { _ = os.RemoveAll(work) }()
-	fetch := func(artifacts ...string) (string, error) {
-		if err := os.WriteFile(filepath.Join(work, "pom.xml"), d.pom(artifacts), 0o644); err != nil {
-			return "", i18n.Errorf("writing Maven's pom: %w", err)
-		}
-		return proc.Run(ctx, mvn, []string{
-			"-q", "-B", "-f", filepath.Join(work, "pom.xml"),
-			// With only the prefix "dependency", Maven would not say why it cannot reach a repository.
-			"org.apache.maven.plugins:maven-dependency-plugin:copy-dependencies",
-			"-DoutputDirectory=" + filepath.Join(work, "lib"), "-DincludeScope=runtime",
-		})
-	}
-	artifacts := []string{"namesrv", "broker", "tools"}
-	if !d.IsVersion4() {
-		artifacts = append(artifacts, "controller", "container", "proxy")
-	}
-	out, err := fetch(artifacts...)
-	if err != nil && d.Version != DefaultVersion && notServed.MatchString(mavenCause(out)) {
-		out, err = fetch("broker")
-	}
-	if cause := mavenCause(out); err != nil {
-		advice := i18n.Sprintf("check the network, and the mirrors and proxies in Maven's settings.xml")
-		if notServed.MatchString(cause) && strings.Contains(cause, "org.apache.rocketmq") {
-			advice = i18n.Sprintf("the repository does not have it: choose another java.version, such as %s", DefaultVersion)
-		}
-		return i18n.Errorf("fetching Apache RocketMQ %s by Maven failed (%w); %s, or set ROCKETMQ_HOME\n    %s", d.Version,
-			err, advice, cause)
-	}
-	if err := d.writeLogConfig(); err != nil {
-		return err
-	}
-	if err := os.Rename(filepath.Join(work, "lib"), lib); err != nil {
-		return i18n.Errorf("keeping the jars: %w", err)
-	}
-	return nil
+	return i18n.Errorf("fetching Apache RocketMQ %s by Maven failed (%w); %s, or set ROCKETMQ_HOME\n    %s", d.Version, err, advice, cause)
 }
 
 // writeLogConfig writes the logback files without which 4.x does not start, and which only binary

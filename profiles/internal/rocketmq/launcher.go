@@ -1,15 +1,12 @@
 package rocketmq
 
 import (
-	"cmp"
 	"context"
 	"maps"
-	"os"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"rmqbench/profiles/javadist"
@@ -86,22 +83,9 @@ func (l *launcher) Settings() map[string]string {
 	if l.spec.MaxProcs > 0 {
 		all["maxProcs"] = strconv.Itoa(l.spec.MaxProcs)
 	}
-	if l.java == nil {
-		return all
-	}
-	all["java.machine"], all["java.rocketmq"], all["java.warmUp"] = l.java.JVM, l.java.Version, "none"
-	for _, n := range l.spec.Nodes {
-		if l.spec.KindOf(&n) == target.Java {
-			all[n.Name+".heap"] = cmp.Or(n.Heap, l.spec.Java.Heap)
-		}
-	}
-	for _, name := range []string{"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"} { // not on the command line
-		if flags := os.Getenv(name); flags != "" {
-			all["java."+name] = flags
-		}
-	}
-	if len(l.spec.Java.Options) > 0 {
-		all["java.options"] = strings.Join(l.spec.Java.Options, " ")
+	if l.java != nil {
+		maps.Copy(all, l.java.Settings(l.spec))
+		all["java.rocketmq"] = l.java.Version
 	}
 	return all
 }
@@ -207,12 +191,8 @@ func (l *launcher) goLaunch(n *target.NodeSpec, dir string) target.Launch {
 }
 
 func (l *launcher) javaLaunch(n *target.NodeSpec, dir string) target.Launch {
-	java, heap := l.java.For(n.Program()), cmp.Or(n.Heap, l.spec.Java.Heap)
-	argv := append([]string{java.Java, "-Duser.home=" + dir, "-Xms" + heap, "-Xmx" + heap}, java.Flags(n.Program())...)
-	if l.spec.MaxProcs > 0 {
-		argv = append(argv, "-XX:ActiveProcessorCount="+strconv.Itoa(l.spec.MaxProcs))
-	}
-	argv = slices.Concat(argv, l.spec.Java.Options, java.ModuleFlags(), []string{"-cp", java.Classpath, javadist.MainClass(n.Program())})
+	java := l.java.For(n.Program())
+	argv := append(java.Command(l.spec, n, dir, append(java.Flags(n.Program()), java.ModuleFlags()...)...), javadist.MainClass(n.Program()))
 	return target.Launch{
 		Argv: argv, Env: []string{"ROCKETMQ_HOME=" + java.Home}, OwnLogs: "logs/rocketmqlogs/*.log",
 		Version: java.Version, ReadyTimeout: javaReadyTimeout, StopTimeout: javaStopTimeout,
