@@ -70,6 +70,8 @@ type Producer struct {
 	Delay       Delay
 	Transaction Transaction
 	Request     bool // each message is a request, which waits for its reply for at most Timeout
+	// Priority has the weight of each priority, by which it is indexed; nil if the messages have none.
+	Priority []float64 `json:",omitempty"`
 }
 
 // Compression is the algorithm with which a producer compresses bodies of at least CompressFrom bytes; "" for none.
@@ -377,6 +379,7 @@ const (
 	Timers           Feature = "timer messages"
 	Transactions     Feature = "transactions"
 	Requests         Feature = "request-reply"
+	Priorities       Feature = "priorities"
 	OrderlyMode      Feature = "orderly consumers"
 	Broadcasts       Feature = "broadcast consumers"
 	PullMode         Feature = "pull consumers"
@@ -416,6 +419,7 @@ func (p *Plan) Needs() []Need {
 		add(g.Delay.After.Kind != "", Timers, who)
 		add(g.Transaction.Enabled(), Transactions, who)
 		add(g.Request, Requests, who)
+		add(g.Priority != nil, Priorities, who)
 	}
 	for _, c := range p.Consumers {
 		who := i18n.Sprintf("consumer group %s", quote(c.Name))

@@ -45,6 +45,7 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 	}
 	inFlight := min(cmp.Or(d.defaults.MaxInFlight, defaultInFlight), int(maxInFlightBytes/p.Size.Mean()))
 	p.MaxInFlight = o.integer("maxInFlight", inFlight, 1, maxInFlight)
+	p.Priority = d.readPriority(o, p.Topic)
 	p.Content = d.readContent(o, p.Keys)
 	if name := o.word("compression", "none", choices("producer", "compression")...); name != "none" {
 		p.Compression = Compression(name)
@@ -52,7 +53,8 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 	if from := float64(d.defaults.CompressFrom); from > 0 && p.Size.Mean() >= from && !o.has("compression") && p.Batch == 1 {
 		p.Compression = Zlib
 	}
-	if d.defaults.Delay > 0 && !o.has("delay") && p.Batch == 1 && !p.Ordered && !p.Request && !p.Transaction.Enabled() {
+	if d.defaults.Delay > 0 && !o.has("delay") && p.Batch == 1 && !p.Ordered && !p.Request && !p.Transaction.Enabled() &&
+		p.Priority == nil {
 		p.Delay = Delay{Share: 1, After: Dist{Kind: DistFixed, A: micros(d.defaults.Delay)}}
 	}
 	d.checkCompatible(o, &p)
@@ -93,7 +95,7 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 	}
 	set := map[string]bool{
 		"batch": p.Batch > 1, "ordered": p.Ordered, "request": p.Request, "transaction": p.Transaction.Enabled(),
-		"delay": p.Delay.enabled(), "compression": p.Compression != "",
+		"delay": p.Delay.enabled(), "compression": p.Compression != "", "priority": p.Priority != nil,
 	}
 	for _, c := range []struct {
 		key, with string
@@ -109,6 +111,10 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 		{"transaction", "ordered", i18n.Sprintf("a half message cannot be sent to the queue of its key")},
 		{"request", "delay", i18n.Sprintf("a delayed request would time out")},
 		{"ordered", "delay", i18n.Sprintf("delayed messages do not keep their order")},
+		{"batch", "priority", i18n.Sprintf("a batch goes to one queue, and each priority has its own")},
+		{"ordered", "priority", i18n.Sprintf("a message of a higher priority overtakes others")},
+		{"delay", "priority", i18n.Sprintf("a message has only one type")},
+		{"transaction", "priority", i18n.Sprintf("a message has only one type")},
 	} {
 		if set[c.key] && set[c.with] {
 			o.reject(c.with, i18n.Sprintf("%s and %s exclude each other: %s", quote(c.key), quote(c.with), c.why),
@@ -273,7 +279,7 @@ var systemProperties = strings.Fields(`KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOP
 	CHECK_IMMUNITY_TIME_IN_SECONDS TRANSACTION_PREPARED_QUEUE_OFFSET __transactionId__ TRANSACTION_CHECK_TIMES INSTANCE_ID
 	CORRELATION_ID REPLY_TO_CLIENT TTL ARRIVE_TIME PUSH_REPLY_TIME CLUSTER MSG_TYPE POP_CK POP_CK_OFFSET 1ST_POP_TIME __SHARDINGKEY
 	TIMER_DELIVER_MS TIMER_DELAY_SEC TIMER_DELAY_MS TIMER_IN_MS TIMER_OUT_MS TIMER_ENQUEUE_MS TIMER_DEQUEUE_MS TIMER_ROLL_TIMES
-	TIMER_DEL_UNIQKEY TIMER_DELAY_LEVEL TIMER_LOG_ENABLE DLQ_ORIGIN_TOPIC DLQ_ORIGIN_MESSAGE_ID CRC32 __CRC32#`)
+	TIMER_DEL_UNIQKEY TIMER_DELAY_LEVEL TIMER_LOG_ENABLE DLQ_ORIGIN_TOPIC DLQ_ORIGIN_MESSAGE_ID CRC32 __CRC32# _SYS_MSG_PRIORITY_`)
 
 const maxProperties = 32
 

@@ -225,6 +225,7 @@ func (g *Producer) traits() []i18n.Message {
 	add(g.Compression != "", "compressed with %s from %s", g.Compression, formatSize(CompressFrom))
 	add(g.Delay.enabled(), "%s", g.Delay.describe())
 	add(g.Transaction.Enabled(), "%s", g.Transaction.describe())
+	add(g.Priority != nil, "priorities")
 	add(g.Request, "request-reply")
 	return all
 }

@@ -109,6 +109,11 @@ type Message struct {
 	// FIFO makes Key the message group, which marks the message as one for a FIFO topic. It is set behind proxies.
 	FIFO bool
 
+	// Priority counts only with HasPriority. It is at most workloads.MaxPriority, and higher ones are delivered first.
+	// The topic was created with TypePriority.
+	HasPriority bool
+	Priority    uint8
+
 	DelayLevel int32     // 1…18; 0 for none
 	DeliverAt  time.Time // timer message; zero for none
 
@@ -219,6 +224,7 @@ type Received struct {
 	Body     []byte    // decompressed
 	Identity string    // the value of IdentityProperty, or ""
 	Attempt  int       // deliveries before this one, as the broker counts (reconsumeTimes)
+	Priority uint8     // as the message was delivered; 0 if it has none
 	// Retry means that the message came through the group's retry topic, to which Broker, Queue and Offset then refer.
 	Retry bool
 	Fetch Fetch

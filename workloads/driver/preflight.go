@@ -58,6 +58,7 @@ const (
 	TypeFIFO        MessageType = "FIFO"
 	TypeDelay       MessageType = "DELAY"
 	TypeTransaction MessageType = "TRANSACTION"
+	TypePriority    MessageType = "PRIORITY"
 	TypeMixed       MessageType = "MIXED" // of a topic that accepts all others
 )
 
@@ -84,6 +85,8 @@ func MessageTypes(p *workloads.Producer) []MessageType {
 	switch {
 	case p.Transaction.Enabled():
 		return []MessageType{TypeTransaction}
+	case p.Priority != nil:
+		return []MessageType{TypePriority}
 	case p.Ordered:
 		plain = TypeFIFO
 	}

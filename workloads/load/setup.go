@@ -184,7 +184,7 @@ func (e *engine) createTopic(ctx context.Context, t workloads.Topic) error {
 
 // topicType returns the message type with which a topic of the plan is created.
 func (e *engine) topicType(topic string) driver.MessageType {
-	if !e.cfg.Proxied {
+	if !e.cfg.Proxied && !e.plan.HasPriorities(topic) {
 		return ""
 	}
 	return driver.TopicType(e.plan, topic)

@@ -45,6 +45,7 @@ type Generator struct {
 	after            random.Dist
 	transaction      workloads.Transaction
 	request          bool
+	priority         random.Picker
 	scratch          []byte // the key
 }
 
@@ -66,6 +67,7 @@ func NewGenerator(plan *workloads.Plan, g int) *Generator {
 		size: random.NewDist(p.Size), key: newKeyChooser(p.Keys), content: p.Content.Kind, ratio: p.Content.Ratio,
 		data:  p.Content.Data,
 		delay: p.Delay, after: random.NewDist(p.Delay.After), transaction: p.Transaction, request: p.Request,
+		priority: random.NewPicker(p.Priority),
 	}
 	gen.tags, gen.tag = pickerOfTags(p.Tags)
 	for _, q := range p.Properties {
@@ -88,11 +90,11 @@ func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
 }
 
 // Fill turns m into message index of the group or, with n > 1, into a batch of n messages that begins with it. It sets
-// body, key, tag, properties, delay and transaction. The caller has to set m.Intended before, because delivery times
+// body, key, tag, properties, delay, priority and transaction. The caller has to set m.Intended before, because delivery times
 // count from it. Fill reuses the arrays of m when they are large enough. The key and numeric properties share the array
 // of the body: like the body, they are valid until m is filled again.
 func (g *Generator) Fill(m *driver.Message, index int64, n int) {
-	g.setDelayAndTransaction(m, index)
+	g.setDelivery(m, index)
 	if n <= 1 {
 		one := driver.Item{Body: m.Body, Properties: m.Properties}
 		g.fillItem(&one, index)
@@ -201,7 +203,8 @@ func (g *Generator) producerAndSequence(index int64) (producer, sequence int64) 
 	return number % g.count, number/g.count*g.batch + index%g.batch
 }
 
-func (g *Generator) setDelayAndTransaction(m *driver.Message, index int64) {
+// setDelivery sets what decides when and whether a message is delivered.
+func (g *Generator) setDelivery(m *driver.Message, index int64) {
 	m.Request = g.request
 	m.DelayLevel, m.DeliverAt = 0, time.Time{}
 	m.Transaction, m.Check = driver.TxNone, driver.TxNone
@@ -219,6 +222,8 @@ func (g *Generator) setDelayAndTransaction(m *driver.Message, index int64) {
 	if g.transaction.Enabled() {
 		m.Transaction, m.Check = g.drawTransaction(&s)
 	}
+	priority := g.priority.Pick(&s)
+	m.HasPriority, m.Priority = priority >= 0, uint8(max(0, priority))
 }
 
 // drawTransaction draws how a transaction ends, and the response to the broker's check.

@@ -30,6 +30,7 @@ var features = map[string]struct {
 	"request-reply":    {added: "4.6.0", instead: i18n.Sprintf("remove request from the workload")},
 	"timer messages":   {added: "5.0.0", instead: i18n.Sprintf("use a delay level")},
 	"pop consumers":    {added: "5.0.0", instead: i18n.Sprintf("use push consumers")},
+	"priorities":       {added: "5.4.0", instead: i18n.Sprintf("remove priority from the workload")},
 	featureControllers: {added: "5.0.0", instead: i18n.Sprintf("use the profile java-dledger for automatic failover")},
 	featureProxies:     {added: "5.0.0", instead: i18n.Sprintf("use a profile without a proxy")},
 	featureACL1:        {removed: "5.3.3", instead: i18n.Sprintf("set authenticationEnabled and authorizationEnabled (ACL 2.0)")},
