@@ -29,7 +29,7 @@ var ErrUnmanaged = i18n.Errorf("the nodes of an external target were not started
 // command failed or the run is interrupted.
 type externalCluster struct {
 	profile   *Profile
-	inspector target.Inspector
+	inspector target.Registry
 	operator  Operator
 	nodes     []Node // those of the profile
 	exits     chan Exit
@@ -56,18 +56,26 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 		return nil, i18n.Errorf("no name server is reachable; check the address and that it is up: %w", err)
 	}
 	if err := dialAny(ctx, p.Endpoints...); err != nil {
-		return nil, i18n.Errorf("no endpoint is reachable; check the address and that the proxy is up: %w", err)
+		return nil, i18n.Errorf("no endpoint is reachable; check the address and that the server is up: %w", err)
 	}
 	endpoints := target.Endpoints{NameServers: p.NameServers}
 	for _, i := range p.spec().WithRole(RoleController) {
 		endpoints.Controllers = append(endpoints.Controllers, p.Nodes[i].Address)
 	}
 	c := &externalCluster{
-		profile: p, inspector: p.adapter(opt).Inspector(endpoints), operator: opt.Operator,
+		profile: p, operator: opt.Operator,
 		exits: make(chan Exit), stopping: make(chan struct{}), aborted: make(chan struct{}), active: map[string]bool{},
 	}
+	endpoints.Nodes = c.Nodes
+	c.inspector = p.inspector(opt, endpoints)
 	if c.operator == nil {
 		c.operator = &LocalOperator{Profile: p}
+	}
+	if p.IsPeer() { // it has no name servers to look the nodes up in
+		for _, n := range p.Nodes {
+			c.nodes = append(c.nodes, Node{Name: n.Name, Role: n.Role, Kind: External, Address: n.Address, Group: target.PeerGroup})
+		}
+		return c, nil
 	}
 	if opt.Admin == nil || p.ClientOnly() {
 		return c, nil
@@ -133,9 +141,13 @@ func (c *externalCluster) FetchOffsets(ctx context.Context, r *Roles) {
 
 func (c *externalCluster) Nodes() []Node {
 	all := slices.Clone(c.nodes)
-	for _, address := range c.profile.NameServers {
+	addresses, role, group := c.profile.NameServers, RoleNameServer, ""
+	if c.profile.IsPeer() {
+		addresses, role, group = c.profile.Endpoints, RoleBroker, target.PeerGroup
+	}
+	for _, address := range addresses {
 		if !slices.ContainsFunc(all, func(n Node) bool { return n.Address == address }) {
-			all = append(all, Node{Name: address, Role: RoleNameServer, Kind: External, Address: address})
+			all = append(all, Node{Name: address, Role: role, Group: group, Kind: External, Address: address})
 		}
 	}
 	return all
@@ -293,7 +305,7 @@ func (c *externalCluster) awaitRecovery(n Node, interval time.Duration, check fu
 // checkServing returns an error if a node does not accept connections, or is a broker that has not
 // registered yet, which the next run would not find.
 func (c *externalCluster) checkServing(n Node) error {
-	if err := dialAny(context.Background(), n.Address); err != nil || n.Role != RoleBroker {
+	if err := dialAny(context.Background(), n.Address); err != nil || n.Role != RoleBroker || c.profile.IsPeer() {
 		return err
 	}
 	groups, err := c.inspector.Groups(context.Background())

@@ -214,7 +214,7 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		switch {
 		case !s.portReserved || !portTaken || attempt == maxPortAttempts:
 			return err
-		case s.spec.Role == RoleController || c.profile.spec().UsesDLedger(&s.spec):
+		case s.spec.Role == RoleController || c.profile.spec().UsesDLedger(&s.spec) || c.profile.IsPeer():
 			return i18n.Errorf("%w: %w", errPortTaken, err)
 		}
 		if err := c.assignPort(s); err != nil {
@@ -300,7 +300,7 @@ const (
 // awaitHealthy waits until the nodes that were started so far have joined the cluster, and tells the
 // user what it is waiting for.
 func (c *localCluster) awaitHealthy(ctx context.Context) error {
-	if c.opt.Admin == nil {
+	if c.opt.Admin == nil && !c.profile.IsPeer() {
 		return nil
 	}
 	for start, reported := time.Now(), ""; ; {
@@ -379,8 +379,9 @@ func (c *localCluster) Endpoints(protocol Protocol) (all []string) {
 	return all
 }
 
-func (c *localCluster) inspector() target.Inspector {
-	return c.adapter.Inspector(target.Endpoints{NameServers: c.NameServers(), Controllers: c.addresses(RoleController)})
+func (c *localCluster) inspector() target.Registry {
+	return registryOf(c.adapter.Inspector(
+		target.Endpoints{NameServers: c.NameServers(), Controllers: c.addresses(RoleController), Nodes: c.Nodes}))
 }
 
 func (c *localCluster) NameServers() []string                     { return c.addresses(RoleNameServer) }

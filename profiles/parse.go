@@ -55,11 +55,18 @@ type (
 
 func (d *decoder) decodeProfile(root *yamlNode) {
 	p := d.profile
-	if n := root.Get("kind"); n != nil { // first, because it selects the adapter that checks the settings
-		p.Kind = Kind(d.choice(n, string(Go), string(Java), string(External)))
+	if n := root.Get("system"); n != nil { // first, because it selects the adapter that checks the settings
+		if system := System(d.choice(n, systemNames()...)); systems[system].newAdapter != nil {
+			p.System = system
+		}
+	}
+	if n := root.Get("kind"); n != nil {
+		p.Kind = Kind(d.choice(n, append(d.startedKinds(), string(External))...))
 	}
 	d.mapping(root, fields{
+		"system":      func(*yamlNode) {},
 		"kind":        func(*yamlNode) {},
+		"driver":      func(n *yamlNode) { p.Driver = d.name(n) },
 		"name":        func(n *yamlNode) { p.Name = d.name(n) },
 		"description": func(n *yamlNode) { p.Description = d.text(n) },
 		"maxProcs":    func(n *yamlNode) { p.MaxProcs = d.count(n) },
@@ -86,6 +93,11 @@ func (d *decoder) decodeProfile(root *yamlNode) {
 		"namespace": func(n *yamlNode) { d.checked(n, p.SetNamespace) },
 		"provision": func(n *yamlNode) { p.Provision = new(d.choice(n, "true", "false") == "true") },
 
+		"client": func(n *yamlNode) {
+			for _, e := range d.entries(n) {
+				p.SetClientOption(e.Key, d.text(e.Value))
+			}
+		},
 		"pods": func(n *yamlNode) {
 			d.mapping(n, fields{
 				"selector":  func(n *yamlNode) { d.checked(n, p.SetPodSelector) },
@@ -96,13 +108,21 @@ func (d *decoder) decodeProfile(root *yamlNode) {
 	})
 }
 
+// startedKinds returns the kinds that a node of the profile's system can have.
+func (d *decoder) startedKinds() (names []string) {
+	for _, kind := range systems[d.profile.System].kinds {
+		names = append(names, string(kind))
+	}
+	return names
+}
+
 // decodeNode decodes an entry of nodes, and returns one node for each of its replicas.
 func (d *decoder) decodeNode(n *yamlNode) []NodeSpec {
 	spec, replicas := NodeSpec{}, 0
 	known := fields{
 		"name":     func(n *yamlNode) { spec.Name = d.name(n) },
 		"role":     func(n *yamlNode) { spec.Role = d.choice(n, RoleNameServer, RoleBroker, RoleController, RoleProxy) },
-		"kind":     func(n *yamlNode) { spec.Kind = Kind(d.choice(n, string(Go), string(Java))) },
+		"kind":     func(n *yamlNode) { spec.Kind = Kind(d.choice(n, d.startedKinds()...)) },
 		"heap":     func(n *yamlNode) { spec.Heap = d.checked(n, new(target.JavaSettings).SetHeap) },
 		"settings": func(n *yamlNode) { spec.Settings = d.settings(n, false) },
 		"proxy":    func(n *yamlNode) { spec.WithProxy = d.choice(n, "true", "false") == "true" },
@@ -146,6 +166,10 @@ func (d *decoder) checkProfile(root *yamlNode) {
 	}
 	if p.Name == "" || p.Kind == "" {
 		d.failf(root, "a profile needs a name and a kind (go, java or external)")
+		return
+	}
+	if err := p.CheckPeer(); err != nil {
+		d.failf(root, "%v", err)
 		return
 	}
 	names, nodeAt := map[string]bool{}, map[string]string{}

@@ -6,13 +6,14 @@
 //
 // Each node is a child process, so that its CPU time and memory are counted apart from the load
 // generator's, and so that faults are real. No node outlives this process, even if that is killed.
-// What is specific to RocketMQ is behind target.Adapter.
+// What is specific to a messaging system is behind target.Adapter.
 //
 // Process faults work on Linux and macOS. Network and disk faults need Linux.
 package profiles
 
 import (
 	"context"
+	"crypto/tls"
 	"time"
 
 	"rmqbench/profiles/faults"
@@ -24,6 +25,8 @@ import (
 
 //nolint:revive // these types are shared with the adapters, and documented in package target
 type (
+	System       = target.System
+	Durability   = target.Durability
 	Kind         = target.Kind
 	NodeSpec     = target.NodeSpec
 	Access       = target.Access
@@ -106,6 +109,8 @@ type Options struct {
 	// Admin carries requests to nodes. With it, Start waits until all brokers are registered, have a master
 	// and are in sync. Without it, nodes cannot be found by their roles.
 	Admin admin.Invoker
+	// TLS is for the requests to the nodes of a peer; nil: plain connections.
+	TLS *tls.Config
 	// Faults lists the faults that will be injected. Preparing for those of networks and disks makes the
 	// cluster a little slower. Process faults need to be listed only for a profile with pods.
 	Faults []faults.Action
@@ -115,11 +120,6 @@ type Options struct {
 	Temporary func(dir string)
 	// Notice, if not nil, is called with a sentence about each step that takes long.
 	Notice func(i18n.Message)
-}
-
-// adapter returns the adapter for the kind of the profile. So far all kinds are RocketMQ.
-func (p *Profile) adapter(opt Options) target.Adapter {
-	return rocketmq.New(p.spec(), target.Options{Overrides: opt.Overrides, Command: opt.Command, Admin: opt.Admin, Notice: opt.Notice})
 }
 
 // Start starts the nodes and returns when all are ready, or connects to an external cluster. After an
@@ -134,9 +134,12 @@ func (p *Profile) Start(ctx context.Context, opt Options) (Cluster, error) {
 	return startLocal(ctx, p, opt)
 }
 
-// Prepare finds Java and the jars of Apache RocketMQ if the profile needs them, and downloads the jars
-// if necessary. Start does that too; call Prepare to learn early that something is missing.
+// Prepare finds the software that the nodes need, and downloads jars if necessary.
+// Start does that too; call Prepare to learn early that something is missing.
 func (p *Profile) Prepare(ctx context.Context, notice func(i18n.Message)) error {
+	if p.Kind == External {
+		return nil
+	}
 	return p.adapter(Options{Notice: notice}).Install(ctx)
 }
 

@@ -12,12 +12,15 @@ import (
 // external targets: elsewhere the workload may have a variable of that name.
 func IsTargetKey(path string, external bool) bool {
 	return slices.Contains(targetKeys, path) || external && slices.Contains(externalKeys, path) ||
-		strings.HasPrefix(path, "java.") || strings.HasPrefix(path, "proxy.")
+		strings.HasPrefix(path, "java.") || strings.HasPrefix(path, "proxy.") || strings.HasPrefix(path, "client.")
 }
 
-// targetKeys apply to every target, as do the keys java.* and proxy.*; externalKeys only to external ones.
+// targetKeys apply to every target, as do the keys java.*, proxy.* and client.*; externalKeys only to external ones.
 var (
-	targetKeys   = []string{"namesrv", "endpoint", "maxProcs", "replicas", "accessKey", "secretKey", "tls", "tlsCA", "namespace", "provision", "allowSharedGroups"}
+	targetKeys = []string{
+		"namesrv", "endpoint", "maxProcs", "replicas", "durability", "accessKey", "secretKey", "tls", "tlsCA", "namespace", "provision",
+		"allowSharedGroups",
+	}
 	externalKeys = []string{"cluster", "maxDisk", "pods.selector", "pods.namespace"}
 )
 

@@ -384,6 +384,7 @@ const (
 	Broadcasts       Feature = "broadcast consumers"
 	PullMode         Feature = "pull consumers"
 	PopMode          Feature = "pop consumers"
+	TagFilters       Feature = "tag filters"
 	SQLFilters       Feature = "SQL filters"
 	Rewinds          Feature = "rewinds"
 	SendsByBroker    Feature = "the broker of each send"
@@ -427,6 +428,7 @@ func (p *Plan) Needs() []Need {
 		add(c.Broadcast, Broadcasts, who)
 		add(c.Mode == Pull, PullMode, who)
 		add(c.Mode == Pop, PopMode, who)
+		add(c.SQL == "" && c.Tags != "*", TagFilters, who)
 		add(c.SQL != "", SQLFilters, who)
 	}
 	for _, t := range p.Thresholds {

@@ -11,13 +11,29 @@ import (
 	"rmqbench/results/i18n"
 )
 
+// System is a messaging system. Those other than RocketMQ are called peers.
+type System string
+
+// The systems.
+const (
+	RocketMQ System = ""
+	Kafka    System = "kafka"
+	RabbitMQ System = "rabbitmq"
+	ActiveMQ System = "activemq" // Classic
+	Artemis  System = "artemis"
+)
+
+// String returns the name of the system in profiles.
+func (s System) String() string { return cmp.Or(string(s), "rocketmq") }
+
 // Kind says which implementation a node runs, or that the cluster is not started by this program.
 type Kind string
 
 // The kinds of target.
 const (
 	Go       Kind = "go"       // refbroker
-	Java     Kind = "java"     // Apache RocketMQ
+	Java     Kind = "java"     // Apache RocketMQ, or a peer on a JVM
+	Erlang   Kind = "erlang"   // RabbitMQ
 	External Kind = "external" // a cluster that is already running, given by its addresses
 )
 
@@ -43,7 +59,11 @@ type Spec struct {
 	Name        string
 	Description string
 	File        string // the file it was read from; empty for a profile of the library
+	System      System
 	Kind        Kind
+	Driver      string            // for runs that name none; empty: the default of the system
+	Client      map[string]string // options of a peer's driver
+	Durability  Durability        // the promise that was requested; empty: it follows from the settings
 	MaxProcs    int               // CPUs that each node uses (GOMAXPROCS, ActiveProcessorCount); 0: all
 	Settings    map[string]string // of every broker, with Java's keys
 	Java        JavaSettings
@@ -51,7 +71,7 @@ type Spec struct {
 	ACLText     []byte     // its content
 	Nodes       []NodeSpec // the nodes to start; in an external cluster, those that can have faults
 	NameServers []string   // external only: their addresses
-	Endpoints   []string   // external only: addresses of proxies, through which the load goes
+	Endpoints   []string   // external only: addresses of proxies, through which the load goes, or of a peer's brokers
 	Cluster     string     // external only: its name, if the name servers know several
 	MaxDisk     int        // external only: limit for the disk usage of masters, in percent; 0: the default
 	Pods        Pods       // external only: the pods that faults may delete
@@ -95,9 +115,9 @@ type Access struct {
 	CA        string // PEM file with the certificate authorities; empty: certificates are not verified
 }
 
-// JavaSettings select the version of Apache RocketMQ and the options of its JVMs.
+// JavaSettings select the version of the system and the options of its JVMs.
 type JavaSettings struct {
-	Version string   // of RocketMQ
+	Version string   // of the system, not of Java
 	Heap    string   // -Xms and -Xmx of each node that has no heap of its own, "2g"
 	Options []string // further JVM options
 	Cold    bool     // the nodes are not warmed up before a run
@@ -166,9 +186,12 @@ func (n NodeSpec) Program() string {
 	return n.Role
 }
 
+// IsPeer reports whether the system is another one than RocketMQ.
+func (s *Spec) IsPeer() bool { return s.System != RocketMQ }
+
 // UsesProxy reports whether the load goes through proxies.
 func (s *Spec) UsesProxy() bool {
-	return len(s.Endpoints) > 0 || s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy)
+	return !s.IsPeer() && len(s.Endpoints) > 0 || s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy)
 }
 
 // ClientOnly reports whether runs use existing topics and groups, and send only the requests of producers and
@@ -177,7 +200,7 @@ func (s *Spec) ClientOnly() bool {
 	if s.Provision != nil {
 		return !*s.Provision
 	}
-	return len(s.Endpoints) > 0 && len(s.NameServers) == 0
+	return s.UsesProxy() && s.Kind == External && len(s.NameServers) == 0
 }
 
 var namespacePattern = regexp.MustCompile(`^[A-Za-z0-9_|-]{1,64}$`)
@@ -211,7 +234,7 @@ func (s *Spec) UsesDLedger(n *NodeSpec) bool {
 
 // Elects reports whether a node is a broker whose role is decided by elections.
 func (s *Spec) Elects(n *NodeSpec) bool {
-	return n.Role == RoleBroker && s.Controllers() > 0 || s.UsesDLedger(n)
+	return n.Role == RoleBroker && s.Controllers() > 0 || s.UsesDLedger(n) || s.IsPeer() && len(s.Nodes) > 1
 }
 
 // WithRole returns the indexes of the nodes that have a role.

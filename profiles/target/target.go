@@ -1,12 +1,14 @@
 // Package target is the boundary between package profiles, which starts, watches, breaks and stops
 // processes, and the messaging system that those processes run.
 //
-// To support another system, implement Adapter in a package of its own and select it by Kind in
-// profiles. Users of profiles need not import this package: profiles has aliases for its types.
+// To support another system, implement Adapter in a package of its own (see Base), and add it to
+// the table of systems in profiles.
+// Users of profiles need not import this package: profiles has aliases for its types.
 package target
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"slices"
 	"time"
@@ -31,6 +33,10 @@ type Adapter interface {
 	CheckTopology() []error
 	// CheckSettings checks the settings of every node against the implementation that will run it.
 	CheckSettings(context.Context, CheckOptions) error
+	// Tune returns the settings that give a promise, or else the nearest one, or an error with the reason.
+	Tune(Durability) (Tuning, error)
+	// Promise returns what Spec.Client gives together with these broker settings. Those of an external peer are not known.
+	Promise(broker map[string]string) Promise
 	// Install finds the software that the nodes need, and downloads it if necessary.
 	Install(context.Context) error
 	// Launcher checks the options, installs the software, and returns how to start the nodes.
@@ -46,7 +52,8 @@ var ErrNoUser = i18n.Errorf("brokers with authenticationEnabled or aclEnable acc
 type Options struct {
 	Overrides map[string]string
 	Command   []string
-	Admin     admin.Invoker
+	Admin     admin.Invoker // RocketMQ only
+	TLS       *tls.Config   // for the Inspector of a peer; nil: plain connections
 	Notice    func(i18n.Message)
 }
 
@@ -92,20 +99,30 @@ type Launch struct {
 }
 
 // Endpoints are the addresses at which a cluster can be queried.
-type Endpoints struct{ NameServers, Controllers []string }
+type Endpoints struct {
+	NameServers, Controllers []string
+	// Nodes returns the current state of the nodes, with their addresses, logs and data directories. Those of an external
+	// peer are the profile's nodes and endpoints, which have only an address.
+	Nodes func() []Node
+}
 
 // Inspector queries a running cluster. Each request has a short timeout, because nodes may be frozen.
 type Inspector interface {
+	// Roles returns the current roles, without offsets. With an error it returns a partial result, never nil.
+	Roles(context.Context) (*Roles, error)
+	// Pending says what is missing until the started nodes form a healthy cluster; "" if nothing is.
+	Pending(ctx context.Context, started []Node) i18n.Message
+}
+
+// Registry is the Inspector of a system whose brokers register with name servers, and report on their stores.
+type Registry interface {
+	Inspector
 	// Groups returns the registered brokers, without what only the controllers know.
 	Groups(context.Context) ([]Group, error)
 	// FindControllers returns the addresses of the controllers that the brokers are configured with.
 	FindControllers(context.Context, []Group) []string
-	// Roles returns the current roles, without offsets. With an error it returns a partial result.
-	Roles(context.Context) (*Roles, error)
 	// FetchOffsets sets Offset in all replicas.
 	FetchOffsets(context.Context, *Roles)
-	// Pending says what is missing until the started nodes form a healthy cluster; "" if nothing is.
-	Pending(ctx context.Context, started []Node) i18n.Message
 	// DiskUsage returns how full the disks of a broker are, in percent; 0 if it does not respond.
 	DiskUsage(ctx context.Context, address string) float64
 }
@@ -151,7 +168,7 @@ type Replica struct {
 	Address string `json:"address"`
 	ID      int64  `json:"id"`     // the broker ID in routes; the master has 0
 	InSync  bool   `json:"inSync"` // it is in the SyncStateSet; always false without controllers
-	Offset  int64  `json:"offset"` // end of its commit log; -1 if unknown, see Inspector.FetchOffsets
+	Offset  int64  `json:"offset"` // end of its commit log; -1 if unknown, see Registry.FetchOffsets
 }
 
 // Of returns the role of a node. A node that is down has none, even if the cluster has not noticed

@@ -92,6 +92,8 @@ type Capabilities struct {
 	// Unsupported returns why a feature is not available and what to do instead, or "" if it is
 	// available. A nil function means that all features are.
 	Unsupported func(workloads.Feature) i18n.Message
+	// InClient reports whether the driver provides a feature itself, because the server lacks it. It may be nil.
+	InClient func(workloads.Feature) bool
 	// CheckLimits returns an error that states the limit if a plan is too large. It may be nil.
 	CheckLimits func(*workloads.Plan) error
 }

@@ -53,7 +53,7 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 		advice = i18n.Sprintf("add --namesrv HOST:PORT, and use an account with admin rights")
 	}
 	switch {
-	case !p.ClientOnly() && len(p.Endpoints) > 0 && len(p.NameServers) == 0:
+	case !p.ClientOnly() && p.Kind == profiles.External && p.UsesProxy() && len(p.NameServers) == 0:
 		return i18n.Errorf("provision=true needs a name server, because proxies accept no admin requests: add --namesrv HOST:PORT")
 	case !p.ClientOnly() && p.AllowSharedGroups:
 		return i18n.Errorf("allowSharedGroups applies only with provision=false; otherwise a run has groups of its own")

@@ -24,11 +24,15 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 	if err := checkClientOnly(plan, p); err != nil {
 		return nil, UsageError(err)
 	}
+	capabilities, err := driverCapabilities(driverName, p)
+	if err != nil {
+		return nil, UsageError(err)
+	}
 	warnings = omitUnsupportedFaults(plan, p, p.Unsupported)
 	if err := checkProxies(plan, p, driverName); err != nil {
 		return nil, UsageError(err)
 	}
-	if err := driver.CheckPlan(plan, drivers[driverName].capabilities, targetCapabilities(p)); err != nil {
+	if err := driver.CheckPlan(plan, capabilities, targetCapabilities(p)); err != nil {
 		return nil, UsageError(err)
 	}
 	if p.Kind != profiles.External {
@@ -37,7 +41,7 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 		}
 	}
 	for _, g := range plan.Producers { // with any driver, because proxies forward in frames as well
-		if err := wire.CheckSendSize(g.LargestSend()); err != nil {
+		if err := wire.CheckSendSize(g.LargestSend()); err != nil && !p.IsPeer() {
 			return nil, usagef("producer group %s: %w", g.Name, err)
 		}
 	}

@@ -1,12 +1,14 @@
 package runner
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
@@ -19,10 +21,11 @@ import (
 // DefaultDriver is the official Go client, which measures what applications see.
 const DefaultDriver = clientgo.Name
 
-// AutoDriver stands for DefaultDriver or, if the target serves only gRPC, for the driver grpc.
+// AutoDriver stands for the driver that the profile names, or else for that of its system. RocketMQ's is DefaultDriver
+// or, if the target serves only gRPC, the driver grpc.
 const AutoDriver = "auto"
 
-// driverSpec describes a driver. The zero value, for "any driver", supports everything.
+// driverSpec describes a driver for RocketMQ. The zero value, for "any driver", supports everything.
 type driverSpec struct {
 	capabilities driver.Capabilities
 	protocol     profiles.Protocol
@@ -31,7 +34,7 @@ type driverSpec struct {
 
 // driverOptions say how a driver reaches the target.
 type driverOptions struct {
-	addresses []string          // of the proxies, for the driver's protocol; without proxies, of the name servers
+	addresses []string          // of the proxies for the driver's protocol, or else of the name servers or a peer's brokers
 	profile   *profiles.Profile // with the credentials filled in
 	access    wire.Access       // the profile's credentials and TLS settings, ready for use
 	log       *slog.Logger
@@ -44,7 +47,7 @@ func (o *driverOptions) grpcOptions() grpcapi.Options {
 	}
 }
 
-// drivers has all drivers by name.
+// drivers has the drivers for RocketMQ by name; see also peerDrivers.
 var drivers = map[string]driverSpec{
 	wire.Name: {wire.Capabilities, profiles.Remoting, func(o driverOptions) (driver.Driver, error) {
 		return wire.New(wire.Options{NameServers: o.addresses, Log: o.log, Cluster: o.profile.Cluster, Access: o.access})
@@ -61,8 +64,54 @@ var drivers = map[string]driverSpec{
 	}},
 }
 
-// Drivers returns the names of all drivers, sorted.
-func Drivers() []string { return slices.Sorted(maps.Keys(drivers)) }
+// Drivers returns the names of all drivers, RocketMQ's first.
+func Drivers() []string {
+	return append(driversOf(target.RocketMQ), slices.Sorted(maps.Keys(peerDrivers))...)
+}
+
+// driversOf returns the names of the drivers for a system, sorted.
+func driversOf(system profiles.System) []string {
+	if system == target.RocketMQ {
+		return slices.Sorted(maps.Keys(drivers))
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(peerDrivers)), func(name string) bool {
+		return !slices.Contains(peerDrivers[name].systems, system)
+	})
+}
+
+// profileDriver returns the driver that a profile names, the default driver of a peer, or else "".
+func profileDriver(p *profiles.Profile) string {
+	if names := driversOf(p.System); p.IsPeer() && len(names) > 0 {
+		return cmp.Or(p.Driver, names[0])
+	}
+	return p.Driver
+}
+
+// driverCapabilities returns what a driver supports with the client options of p. The error says that it cannot be
+// used with p. "" and AutoDriver stand for profileDriver, and without one for any driver.
+func driverCapabilities(name string, p *profiles.Profile) (driver.Capabilities, error) {
+	if name == "" || name == AutoDriver {
+		name = profileDriver(p)
+	}
+	switch fitting := driversOf(p.System); {
+	case (name != "" || p.IsPeer()) && !slices.Contains(fitting, name):
+		return driver.Capabilities{}, i18n.Errorf("profile %s runs %s, which the driver %s cannot reach: use %s",
+			p.Name, p.System, name, i18n.Join(i18n.Plains(fitting), " or "))
+	case p.IsPeer():
+		return peerDrivers[name].describe((&driverOptions{profile: p}).peerOptions())
+	case len(p.Client) > 0:
+		return driver.Capabilities{}, i18n.Errorf("client: the drivers for RocketMQ have no options; leave it out")
+	}
+	return drivers[name].capabilities, nil
+}
+
+// newDriver returns the driver with a name.
+func newDriver(name string, o driverOptions) (driver.Driver, error) {
+	if o.profile.IsPeer() {
+		return peerDrivers[name].newDriver(o.peerOptions())
+	}
+	return drivers[name].create(o)
+}
 
 // driversFor lists the drivers that speak a protocol, for a message.
 func driversFor(protocol profiles.Protocol) i18n.Message {
@@ -73,6 +122,9 @@ func driversFor(protocol profiles.Protocol) i18n.Message {
 // chooseDriver resolves AutoDriver. It asks the first endpoint of an external target that responds. A dry run
 // and a job for a Remote connect to nothing, and go by the default port of gRPC proxies.
 func (j *Job) chooseDriver() string {
+	if name := profileDriver(j.Profile); name != "" {
+		return name
+	}
 	onlyGRPC := j.Profile.ServesOnlyGRPC()
 	for _, address := range j.Profile.Endpoints {
 		if j.Options.DryRun || j.Options.Remote != nil {
@@ -89,7 +141,7 @@ func (j *Job) chooseDriver() string {
 }
 
 func checkDriver(name string) error {
-	if _, ok := drivers[name]; !ok && name != AutoDriver {
+	if !slices.Contains(Drivers(), name) && name != AutoDriver {
 		return usagef("there is no driver %q: want one of %s", name, strings.Join(Drivers(), ", "))
 	}
 	return nil
@@ -97,17 +149,28 @@ func checkDriver(name string) error {
 
 // entryPoints returns the addresses to which the run's driver connects first.
 func (r *run) entryPoints(cluster profiles.Cluster) []string {
+	if r.Profile.IsPeer() {
+		var addresses []string
+		for _, n := range cluster.Nodes() {
+			addresses = append(addresses, n.Address)
+		}
+		return addresses
+	}
 	if r.Profile.UsesProxy() {
 		return cluster.Endpoints(drivers[r.Options.Driver].protocol)
 	}
 	return cluster.NameServers()
 }
 
-// newClients returns the run's driver and an admin client. That is always the wire driver's, and bypasses proxies.
-// In client-only mode an observer takes its place.
+// newClients returns the run's driver and an admin client. For RocketMQ that is always the wire driver's, and bypasses
+// proxies. In client-only mode an observer takes its place.
 func (r *run) newClients(cluster profiles.Cluster) (client driver.Driver, admin driver.Admin, err error) {
-	admin = noAdmin{}
-	if r.Profile.ClientOnly() {
+	admin, options := noAdmin{}, driverOptions{r.entryPoints(cluster), r.Profile, r.access, r.log}
+	if r.Profile.IsPeer() {
+		if admin, err = peerDrivers[r.Options.Driver].newAdmin(options.peerOptions()); err != nil {
+			return nil, nil, explainAuthError(err, r.Profile)
+		}
+	} else if r.Profile.ClientOnly() {
 		if observer, err := r.newObserver(cluster); err != nil {
 			return nil, nil, err
 		} else if observer != nil {
@@ -119,7 +182,7 @@ func (r *run) newClients(cluster profiles.Cluster) (client driver.Driver, admin 
 			return nil, nil, err
 		}
 	}
-	client, err = drivers[r.Options.Driver].create(driverOptions{r.entryPoints(cluster), r.Profile, r.access, r.log})
+	client, err = newDriver(r.Options.Driver, options)
 	if err != nil {
 		_ = admin.Close()
 		return nil, nil, err

@@ -128,7 +128,7 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 	}
 	log, closeLog := forwardLog(conn, index)
 	undo = append(undo, closeLog)
-	client, err := drivers[job.Options.Driver].create(driverOptions{a.Addresses, job.Profile, job.access, log})
+	client, err := newDriver(job.Options.Driver, driverOptions{a.Addresses, job.Profile, job.access, log})
 	if err != nil {
 		return nil, err
 	}

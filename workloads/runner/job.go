@@ -198,6 +198,9 @@ func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
 	if err != nil {
 		return nil, sets, UsageError(err)
 	}
+	if p.IsPeer() { // the workload's settings are RocketMQ's
+		sets.unused, plan.Broker = requiredOfExternal(plan), nil
+	}
 	return plan, sets, nil
 }
 
@@ -249,7 +252,7 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 	}
 	if len(sets.workload) > 0 {
 		return nil, none, usagef("--set %s: a cluster accepts only broker.KEY, proxy.KEY, replicas, maxProcs, java.heap, java.version, "+
-			"accessKey and tls", sets.workload[0])
+			"durability, accessKey and tls", sets.workload[0])
 	}
 	p, err := sets.loadProfile(o.Profile)
 	if err != nil {
@@ -269,7 +272,7 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 	if err != nil {
 		return nil, none, UsageError(err)
 	}
-	return p, profiles.Options{Overrides: sets.broker, Command: o.NodeCommand, Admin: access, Notice: o.Notice}, nil
+	return p, profiles.Options{Overrides: sets.broker, Command: o.NodeCommand, Admin: access, TLS: access.TLS, Notice: o.Notice}, nil
 }
 
 // WithOut returns a copy of the job that writes to dir.

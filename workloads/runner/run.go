@@ -174,7 +174,7 @@ func (r *run) measure(ctx context.Context) (err error) {
 	opt := profiles.Options{
 		Dir: filepath.Join(r.dir, "nodes"), Temp: r.Options.Data, Notice: r.observer.Note,
 		Command: r.Options.NodeCommand, Admin: r.adminAccess, Faults: faultActions(r.Plan), Temporary: r.claimData,
-		Operator: r.operator,
+		Operator: r.operator, TLS: r.access.TLS,
 	}
 	if !external {
 		opt.Overrides = brokerOverrides(r.Plan, r.overrides)
@@ -182,8 +182,10 @@ func (r *run) measure(ctx context.Context) (err error) {
 		if r.Profile.UsesProxy() && slices.ContainsFunc(r.Plan.Topics, isMixed) {
 			opt.Overrides["enableMixedMessageType"] = cmp.Or(opt.Overrides["enableMixedMessageType"], "true")
 		}
-	} else if err := r.checkPorts(ctx); err != nil {
-		return err
+	} else if !r.Profile.IsPeer() {
+		if err := r.checkPorts(ctx); err != nil {
+			return err
+		}
 	}
 	var cluster profiles.Cluster
 	if r.shared != nil {
@@ -204,12 +206,14 @@ func (r *run) measure(ctx context.Context) (err error) {
 			err = errors.Join(err, results.Errorf("target.stopFailed", "stopping the target: %w", serr))
 		}
 	}()
-	if external {
+	if external && !r.Profile.IsPeer() {
 		if err := r.checkRoutes(ctx); err != nil {
 			return err
 		}
 	}
-	r.result.Profile.Endpoints = cluster.Endpoints(drivers[r.Options.Driver].protocol)
+	if r.Profile.UsesProxy() {
+		r.result.Profile.Endpoints = cluster.Endpoints(drivers[r.Options.Driver].protocol)
+	}
 	if err := r.checkProxyFeatures(ctx, r.result.Profile.Endpoints); err != nil {
 		return err
 	}

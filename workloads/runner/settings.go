@@ -44,6 +44,10 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 			warnings = append(warnings, m)
 		}
 	}
+	if len(sets.unused) > 0 {
+		warn(results.Msg("peer.unusedSettings", "the workload's broker settings are RocketMQ's, so %s runs without them: %s",
+			p.Name, strings.Join(slices.Sorted(maps.Keys(sets.unused)), ", ")))
+	}
 	for _, n := range p.Nodes {
 		if len(n.Replaced) > 0 {
 			warn(results.Msg("conf.replaced", "the nodes get local addresses, ports and directories, so these keys of %s are not used: %s",
@@ -59,7 +63,7 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 		},
 	})
 	switch {
-	case err == nil && p.Kind != profiles.External && p.File == "": // other targets report their limit once they run
+	case err == nil && p.Kind != profiles.External && p.File == "" && !p.IsPeer(): // other targets report their limit once they run
 		return warnings, checkMessageSize(plan, i18n.Sprintf("the brokers"), cmp.Or(brokerOverrides(plan, sets)["maxMessageSize"],
 			strconv.Itoa(workloads.DefaultMaxMessageSize)), false)
 	case err == nil:
@@ -195,7 +199,7 @@ func (r *run) recordedSettings(written map[string]string, nodes []results.Node) 
 	all = foldCommonSettings(all, brokers)
 	recordProducerDefaults(all, r.Profile)
 	recordAccess(all, &r.Profile.Access)
-	if len(r.Profile.Endpoints) > 0 { // so that runs with and without the proxy count as runs on different targets
+	if r.Profile.UsesProxy() && r.Profile.Kind == profiles.External { // so that runs with and without the proxy count as runs on different targets
 		all["throughProxy"] = "true"
 	}
 	return all
@@ -244,6 +248,7 @@ type overrides struct {
 	workload []string          // path=value of the workload
 	broker   map[string]string // settings of the brokers that are started
 	target   map[string]string // keys of the profile, see applyTargetSetting
+	unused   map[string]string // the workload's broker settings, if the target is a peer
 }
 
 // parseOverrides splits path=value entries. external says whether the keys of external targets apply.
@@ -257,9 +262,6 @@ func parseOverrides(all []string, external bool) (overrides, error) {
 		case (ofBroker || ofTarget) && (!found || value == ""):
 			return out, i18n.Errorf("%s: want path=value", i18n.Sprintf("--set %s", s))
 		case ofBroker:
-			if err := profiles.CheckSetting(key); err != nil {
-				return out, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", s), err)
-			}
 			out.broker[key] = value
 		case ofTarget:
 			out.target[path] = value
@@ -276,6 +278,9 @@ func (s overrides) runnableProfile(name string) (*profiles.Profile, error) {
 	if err != nil {
 		return nil, err
 	}
+	if p.Kind == profiles.External && p.IsPeer() && len(p.Endpoints) == 0 {
+		return nil, i18n.Errorf("profile %s needs the address of a broker: add --endpoint HOST:PORT", p.Name)
+	}
 	if p.Kind == profiles.External && len(p.NameServers)+len(p.Endpoints) == 0 {
 		return nil, i18n.Errorf("profile %s needs the address of a name server or a proxy: "+
 			"add --namesrv HOST:PORT or --endpoint HOST:PORT", p.Name)
@@ -283,11 +288,16 @@ func (s overrides) runnableProfile(name string) (*profiles.Profile, error) {
 	return p, nil
 }
 
-// loadProfile loads a profile and applies the overrides.
+// loadProfile loads a profile and applies the overrides. It adds the settings for a requested durability to s.broker.
 func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	p, err := profiles.Load(name)
 	if err != nil {
 		return nil, err
+	}
+	for key, value := range s.broker {
+		if err := p.CheckOverride(key); err != nil {
+			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", results.ConcealSet("broker."+key+"="+value)), err)
+		}
 	}
 	if user, set := s.target["accessKey"]; set && p.Access.AccessKey != "" && user != p.Access.AccessKey {
 		p.Access.SecretKey = "" // it belongs to the profile's user
@@ -299,6 +309,14 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	}
 	if p.Kind == profiles.External && len(s.broker) > 0 {
 		return nil, i18n.Errorf("the broker settings of an external cluster cannot be changed: omit --set broker.…")
+	}
+	if err := p.CheckPeer(); err != nil {
+		return nil, i18n.Errorf("profile %s: %w", p.Name, err)
+	}
+	if p.Durability != "" {
+		if err := s.applyDurability(p); err != nil {
+			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", "durability="+string(p.Durability)), err)
+		}
 	}
 	return p, nil
 }
@@ -339,6 +357,7 @@ var targetSettings = []struct {
 		p.AllowSharedGroups, err = parseBool(value)
 		return err
 	}},
+	{"durability", anyTarget, func(p *profiles.Profile, value string) error { p.Durability = profiles.Durability(value); return nil }},
 	{"namespace", anyTarget, (*profiles.Profile).SetNamespace},
 	{"accessKey", anyTarget, func(p *profiles.Profile, value string) error { p.Access.AccessKey = value; return nil }},
 	{"secretKey", anyTarget, func(p *profiles.Profile, value string) error { p.Access.SecretKey = value; return nil }},
@@ -401,6 +420,10 @@ func TargetSets(profile string) (all []string) {
 func applyTargetSetting(p *profiles.Profile, key, value string) error {
 	if key, ofProxy := strings.CutPrefix(key, "proxy."); ofProxy {
 		return p.SetProxySetting(key, value)
+	}
+	if key, ofClient := strings.CutPrefix(key, "client."); ofClient {
+		p.SetClientOption(key, value)
+		return nil
 	}
 	var others []string
 	for _, s := range targetSettings {

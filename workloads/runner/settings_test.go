@@ -83,9 +83,14 @@ func TestParseOverrides(t *testing.T) {
 	if got, err := parseOverrides([]string{"cluster=c"}, true); err != nil || got.target["cluster"] != "c" || got.workload != nil {
 		t.Errorf("the cluster of an external target: %+v, %v", got, err)
 	}
-	for _, bad := range []string{"broker.flushDiskType", "namesrv=", "broker.namesrvAddr=h:1", "broker.a b=1"} {
+	for _, bad := range []string{"broker.flushDiskType", "namesrv="} {
 		if _, err := parseOverrides([]string{bad}, true); err == nil {
 			t.Errorf("%q was accepted", bad)
+		}
+	}
+	for _, bad := range []string{"namesrvAddr", "a b"} {
+		if _, err := (overrides{broker: map[string]string{bad: "1"}}).loadProfile("go-single"); err == nil {
+			t.Errorf("the broker setting %q was accepted", bad)
 		}
 	}
 }

@@ -200,6 +200,9 @@ func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []res
 	for _, n := range cluster.Nodes() {
 		nodes = append(nodes, results.Node{Name: n.Name, Role: n.Role, Address: n.Address, Version: n.Version, Command: n.Command})
 	}
+	if r.Profile.IsPeer() { // its nodes do not report their settings
+		return nodes
+	}
 	if r.Profile.Kind == profiles.External {
 		nodes = append(nodes, newNodes(nodes, brokerNodes(r.listBrokers(ctx, client, cluster)))...)
 	}
@@ -212,9 +215,10 @@ func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []res
 	return nodes
 }
 
-// nodeStates returns a query for the state of the nodes that describeNodes has found, or nil in client-only mode.
+// nodeStates returns a query for the state of the nodes that describeNodes has found, or nil in client-only mode
+// and for an external peer.
 func (r *run) nodeStates(cluster profiles.Cluster) func(context.Context) []results.NodeState {
-	if r.Profile.ClientOnly() {
+	if r.Profile.ClientOnly() || r.Profile.IsPeer() && r.Profile.Kind == profiles.External {
 		return nil
 	}
 	described := r.result.Nodes

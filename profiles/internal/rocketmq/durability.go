@@ -1,0 +1,70 @@
+package rocketmq
+
+import (
+	"slices"
+	"strconv"
+
+	"rmqbench/profiles/target"
+	"rmqbench/results/i18n"
+)
+
+func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
+	broker, replicated := map[string]string{"flushDiskType": "ASYNC_FLUSH"}, level == target.Replicated
+	if level == target.Fsync {
+		broker["flushDiskType"] = "SYNC_FLUSH"
+	}
+	switch {
+	case slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool { return a.spec.UsesDLedger(&n) }): // always a majority
+	case a.spec.Controllers() > 0 && replicated:
+		broker["allAckInSyncStateSet"], broker["inSyncReplicas"], broker["minInSyncReplicas"] = "true", "2", "2"
+	case a.spec.Controllers() > 0:
+		broker["allAckInSyncStateSet"], broker["inSyncReplicas"] = "false", "1"
+	case replicated:
+		broker["brokerRole"], broker["inSyncReplicas"] = "SYNC_MASTER", "2"
+	default:
+		broker["brokerRole"] = "ASYNC_MASTER"
+	}
+	return target.Tuning{Broker: broker}, nil
+}
+
+// Promise expects the settings that a running master reports, which include its defaults.
+func (a *adapter) Promise(broker map[string]string) target.Promise {
+	if broker["flushDiskType"] == "" {
+		return target.Promise{Note: i18n.Sprintf("no broker reports its settings")}
+	}
+	p := target.Promise{Level: target.Memory, Settings: map[string]string{}}
+	cite := func(keys ...string) {
+		for _, key := range keys {
+			if value, ok := broker[key]; ok {
+				p.Settings[key] = value
+			}
+		}
+	}
+	cite("flushDiskType")
+	if SameValue(broker["flushDiskType"], "SYNC_FLUSH") {
+		p.Level = target.Fsync
+	}
+	isOne := func(key string) bool { n, err := strconv.Atoi(broker[key]); return err == nil && n < 2 } // 4.x has neither key
+	controlled, canShrink := isTrue(broker, "enableControllerMode"), false
+	switch {
+	case a.spec.Kind != target.External && len(a.replicasOf(a.spec.WithRole(target.RoleBroker)[0])) == 1:
+	case isTrue(broker, "enableDLegerCommitLog"):
+		cite("enableDLegerCommitLog")
+		p.Level = target.Replicated
+	case controlled && isTrue(broker, "allAckInSyncStateSet"):
+		cite("allAckInSyncStateSet", "minInSyncReplicas")
+		p.Level, canShrink = target.Replicated, isOne("minInSyncReplicas")
+	case controlled || SameValue(broker["brokerRole"], "SYNC_MASTER"):
+		cite("inSyncReplicas")
+		if !isOne("inSyncReplicas") {
+			p.Level, canShrink = target.Replicated, isTrue(broker, "enableAutoInSyncReplicas") && isOne("minInSyncReplicas")
+		}
+	}
+	if !controlled && !isTrue(broker, "enableDLegerCommitLog") {
+		cite("brokerRole")
+	}
+	if canShrink {
+		p.Note = i18n.Sprintf("while no slave is in sync, the master acknowledges alone")
+	}
+	return p
+}

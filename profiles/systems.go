@@ -1,0 +1,129 @@
+package profiles
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"rmqbench/profiles/internal/rocketmq"
+	"rmqbench/profiles/target"
+	"rmqbench/results/i18n"
+)
+
+// systems has the adapter of each system, and the kinds of its started nodes.
+var systems = map[System]struct {
+	newAdapter func(*target.Spec, target.Options) target.Adapter
+	kinds      []Kind
+}{
+	target.RocketMQ: {rocketmq.New, []Kind{Go, Java}},
+}
+
+// systemNames returns the values of the key system, sorted.
+func systemNames() (names []string) {
+	for s := range systems {
+		names = append(names, s.String())
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (p *Profile) adapter(opt Options) target.Adapter {
+	return systems[p.System].newAdapter(p.spec(),
+		target.Options{Overrides: opt.Overrides, Command: opt.Command, Admin: opt.Admin, TLS: opt.TLS, Notice: opt.Notice})
+}
+
+// CheckOverride returns an error if users may not set a key for all brokers of p.
+func (p *Profile) CheckOverride(key string) error { return p.adapter(Options{}).CheckKey(key, true) }
+
+// IsPeer reports whether the system is another one than RocketMQ.
+func (p *Profile) IsPeer() bool { return p.spec().IsPeer() }
+
+// CheckPeer returns an error if the profile of a peer has keys that only RocketMQ has, or nodes that form no cluster.
+func (p *Profile) CheckPeer() error {
+	if !p.IsPeer() {
+		return nil
+	}
+	given := map[string]bool{
+		"namesrv": len(p.NameServers) > 0, "cluster": p.Cluster != "", "namespace": p.Namespace != "", "maxDisk": p.MaxDisk != 0,
+		"pods": p.Pods != target.Pods{}, "provision": p.ClientOnly(), "allowSharedGroups": p.AllowSharedGroups,
+		"acl": p.ACL != "", "proxy": len(p.ProxySettings) > 0 || slices.ContainsFunc(p.Nodes, NodeSpec.IsProxy),
+		"conf": slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.Conf != "" }),
+	}
+	for _, key := range slices.Sorted(maps.Keys(given)) {
+		if given[key] {
+			return i18n.Errorf("%s applies only to RocketMQ, not to %s: leave it out", key, p.System)
+		}
+	}
+	switch {
+	case len(p.spec().WithRole(RoleBroker)) < len(p.Nodes):
+		return i18n.Errorf("nodes: all nodes of %s have the role broker", p.System)
+	case p.Kind == External:
+		return nil
+	case len(p.Groups()) != 1 || p.Groups()[target.PeerGroup] == 0:
+		return i18n.Errorf("nodes: %s has one entry, with the name %s and optionally replicas", p.System, target.PeerGroup)
+	}
+	return errors.Join(p.adapter(Options{}).CheckTopology()...)
+}
+
+// SetDurability requests a promise, and adds the client options for it to p. It returns the broker settings for it,
+// which belong into Options.Overrides; an external cluster has none. The error says why the promise cannot be given.
+func (p *Profile) SetDurability(level Durability) (broker map[string]string, err error) {
+	if !slices.Contains([]Durability{target.Memory, target.Fsync, target.Replicated}, level) {
+		return nil, i18n.Errorf("want memory, fsync or replicated")
+	}
+	for group, replicas := range p.Groups() {
+		if level == target.Replicated && p.Kind != External && replicas < 2 {
+			return nil, i18n.Errorf("%s has one node in profile %s, so no second one can have a message: "+
+				"choose a profile with replicas (`rmqbench list`)", group, p.Name)
+		}
+	}
+	tuning, err := p.adapter(Options{}).Tune(level)
+	if err != nil {
+		return nil, err
+	}
+	p.Durability = level
+	for key, value := range tuning.Client {
+		p.SetClientOption(key, value)
+	}
+	if p.Kind == External {
+		return nil, nil
+	}
+	return tuning.Broker, nil
+}
+
+// SetClientOption sets an option of the driver.
+func (p *Profile) SetClientOption(key, value string) {
+	if p.Client == nil {
+		p.Client = map[string]string{}
+	}
+	p.Client[key] = value
+}
+
+// Promise returns the durability that p gives if its brokers have these settings in addition to the profile's.
+func (p *Profile) Promise(broker map[string]string) target.Promise {
+	if p.Kind != External {
+		base := target.Base{Spec: p.spec(), Options: target.Options{Overrides: broker}}
+		broker = base.NodeSettings(p.spec().WithRole(RoleBroker)[0])
+	}
+	return p.adapter(Options{}).Promise(broker)
+}
+
+func (p *Profile) inspector(opt Options, at target.Endpoints) target.Registry {
+	return registryOf(p.adapter(opt).Inspector(at))
+}
+
+// registryOf returns the inspector as a target.Registry. That of a peer has nothing to add to the roles.
+func registryOf(inspector target.Inspector) target.Registry {
+	if registry, ok := inspector.(target.Registry); ok {
+		return registry
+	}
+	return rolesOnly{inspector}
+}
+
+type rolesOnly struct{ target.Inspector }
+
+func (rolesOnly) Groups(context.Context) ([]Group, error)           { return nil, nil }
+func (rolesOnly) FindControllers(context.Context, []Group) []string { return nil }
+func (rolesOnly) FetchOffsets(context.Context, *Roles)              {}
+func (rolesOnly) DiskUsage(context.Context, string) float64         { return 0 }

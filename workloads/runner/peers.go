@@ -1,0 +1,26 @@
+package runner
+
+import (
+	"rmqbench/profiles"
+	"rmqbench/workloads/driver"
+)
+
+// peerDriver describes a driver for systems other than RocketMQ.
+type peerDriver struct {
+	systems []profiles.System
+	// describe does no I/O, and gets no addresses and no log. Its error is about a client option.
+	describe  func(driver.Options) (driver.Capabilities, error)
+	newDriver func(driver.Options) (driver.Driver, error)
+	newAdmin  func(driver.Options) (driver.Admin, error)
+}
+
+// peerDrivers has those drivers by name.
+var peerDrivers = map[string]peerDriver{}
+
+func (o *driverOptions) peerOptions() driver.Options {
+	p := o.profile
+	return driver.Options{
+		System: p.System.String(), Addresses: o.addresses, User: p.Access.AccessKey, Password: p.Access.SecretKey,
+		TLS: o.access.TLS, Client: p.Client, Log: o.log,
+	}
+}
