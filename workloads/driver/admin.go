@@ -147,6 +147,10 @@ type GroupConfig struct {
 	RetryMax  int  // retries before a message goes to the dead letter queue
 	Broadcast bool // may be consumed by broadcasting
 	Orderly   bool
+	// The group's subscription, as in ConsumerConfig. A system with a queue for each group keeps messages only from
+	// the time when that queue is bound to the topics.
+	Topics    []string
+	Tags, SQL string
 }
 
 // Slave says how far a slave has copied its master's log, in bytes.

@@ -147,6 +147,14 @@ func (m *Message) BodyBytes() (n int64) {
 // IsDelayed reports whether m has a delay level or a delivery time.
 func (m *Message) IsDelayed() bool { return m.DelayLevel > 0 || !m.DeliverAt.IsZero() }
 
+// DeliveryTime returns when a delayed message is due, for protocols without delay levels; see ProducerConfig.DelayLevels.
+func (m *Message) DeliveryTime(levels []time.Duration) time.Time {
+	if m.DelayLevel > 0 {
+		return m.Called.Add(levels[min(int(m.DelayLevel), len(levels)-1)])
+	}
+	return m.DeliverAt
+}
+
 // RollsBack reports whether m is a half message that will be rolled back, at once or when the broker
 // checks it, so that no consumer may receive it.
 func (m *Message) RollsBack() bool {

@@ -257,7 +257,8 @@ func (l *Ledger) recordRepeat(a *account, k int, q *queueState, seq int64, r *dr
 	if v.retryAllowed.Has(seq) {
 		return recordRetry(v, seq)
 	}
-	if retry && q != nil && a.subs[k].allowRevive(seq, l.now.Load()) {
+	revived := r.Offset < 0 || retry && v.subscriber.invisibleTime > 0
+	if revived && q != nil && v.allowRevive(seq, l.now.Load()) {
 		q.redelivered++
 		return Redelivered
 	}

@@ -27,7 +27,8 @@ import (
 //     event too, for the messages in progress: those of the last maxOvertaking offsets that had not been
 //     received, and those received until the replay begins or rewindWindow is over. In a POP group an ack may
 //     be lost, after which the broker revives the message through the retry topic. Each event allows one such
-//     delivery per message.
+//     delivery per message. Where messages have no offsets, each event allows one repeat of any message within
+//     requeueWindow; a second copy that arrives in that time cannot be told from a redelivery.
 //   - Copied: it comes from another offset, and the client had sent it again (RecordResend).
 //   - Duplicated: none of the above. Any other message that was stored at two offsets is a duplicate.
 //
@@ -37,6 +38,7 @@ const (
 	commitDelay     = 20 * time.Second
 	RebalanceWindow = 5 * time.Second
 	rewindWindow    = 30 * time.Second
+	requeueWindow   = 30 * time.Second
 	reviveDelay     = 10 * time.Second // how late a broker may notice a missing ack
 	replayGrace     = 2 * time.Second  // how long messages in progress may still arrive after a replay has begun
 	MaxEvents       = 16
@@ -187,8 +189,8 @@ func (l *Ledger) ExpectRedelivery(group int, now time.Time) {
 	})
 }
 
-// allowRevive reports whether a lost POP ack at the last event explains a delivery through the retry topic or, in
-// an ordered group, another attempt. It allows one per message.
+// allowRevive reports whether an ack that was lost at the last event explains a repeat without an offset, a POP delivery
+// through the retry topic or, in an ordered POP group, another attempt. It allows one per message.
 func (v *subscription) allowRevive(sequence, now int64) bool {
 	until := v.subscriber.reviveUntil.Load()
 	if now >= until {
@@ -210,6 +212,8 @@ func (l *Ledger) beginEvent(group int, now time.Time, until int64, rewinding boo
 		v.rebalanceUntil = until
 		if v.invisibleTime > 0 {
 			v.reviveUntil.Store(now.Add(v.invisibleTime + reviveDelay).UnixNano())
+		} else {
+			v.reviveUntil.Store(now.Add(requeueWindow).UnixNano())
 		}
 		if rewinding {
 			v.pendingRewind = v.event

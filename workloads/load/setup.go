@@ -197,6 +197,7 @@ func (e *engine) createGroup(ctx context.Context, c *workloads.Consumer) error {
 	name := e.names.of(c.Name)
 	exists, err := e.admin.provisioner.CreateGroup(ctx, driver.GroupConfig{
 		Name: name, RetryMax: c.MaxReconsume, Broadcast: c.Broadcast, Orderly: c.Mode == workloads.Orderly,
+		Topics: e.topics[c.Topic].names, Tags: c.Tags, SQL: c.SQL,
 	})
 	if !exists {
 		e.created.groups = append(e.created.groups, name)

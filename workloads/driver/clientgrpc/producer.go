@@ -83,7 +83,7 @@ func (p *producer) message(m *driver.Message) *client.Message {
 	case m.Transaction != driver.TxNone:
 		out.AddProperty(driver.CheckProperty, cmp.Or(m.Check, driver.TxUnknown).Name())
 	case m.IsDelayed():
-		out.SetDelayTimestamp(grpcapi.DeliveryTime(m, p.cfg.DelayLevels))
+		out.SetDelayTimestamp(m.DeliveryTime(p.cfg.DelayLevels))
 	case m.Queue >= 0: // the proxy chooses the queue by the message group
 		out.SetMessageGroup(m.Key)
 	}

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/grpcapi"
 	"rmqbench/workloads/driver/rocketmq"
 )
 
@@ -58,7 +57,7 @@ func (p *producer) appendSystemProperties(b []byte, m *driver.Message, item *dri
 	case m.Transaction != driver.TxNone:
 		kind = v2.MessageType_TRANSACTION
 	case m.IsDelayed():
-		kind, b = v2.MessageType_DELAY, appendTime(b, 11, grpcapi.DeliveryTime(m, p.cfg.DelayLevels))
+		kind, b = v2.MessageType_DELAY, appendTime(b, 11, m.DeliveryTime(p.cfg.DelayLevels))
 	case m.Queue >= 0: // the proxy chooses the queue by the message group
 		kind, b = v2.MessageType_FIFO, appendString(b, 17, item.Key)
 	}

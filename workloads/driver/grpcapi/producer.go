@@ -2,12 +2,10 @@ package grpcapi
 
 import (
 	"sync"
-	"time"
 
 	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/driver"
 )
 
 // ErrClosed is the error of a send to a producer that is closed.
@@ -48,12 +46,4 @@ func CheckSendSize(settings *v2.Settings, n int) error {
 			"smaller, or raise maxMessageSize in the proxy and the brokers", n, limit)
 	}
 	return nil
-}
-
-// DeliveryTime returns when a delayed message is due. The protocol has no delay levels, so they become times.
-func DeliveryTime(m *driver.Message, levels []time.Duration) time.Time {
-	if m.DelayLevel > 0 {
-		return m.Called.Add(levels[min(int(m.DelayLevel), len(levels)-1)])
-	}
-	return m.DeliverAt
 }

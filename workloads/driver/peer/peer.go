@@ -9,6 +9,9 @@ import (
 	"rmqbench/workloads/driver"
 )
 
+// Broker is the name of a peer's broker group, in profiles and in results.
+const Broker = "broker-a"
+
 // The properties or headers that carry what other systems have no field for.
 const (
 	TagProperty   = "TAGS" // RocketMQ's name, which SQL filters may use

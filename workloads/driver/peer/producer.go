@@ -24,9 +24,9 @@ type Sender interface {
 // Failure returns the result of a send whose response did not come: Timeout if ctx, its context, has expired, or else Broken.
 func Failure(ctx context.Context, err error) driver.Result {
 	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
-		return driver.Result{Outcome: driver.Timeout, Offset: -1}
+		return driver.Result{Outcome: driver.Timeout, Broker: Broker, Offset: -1}
 	}
-	return driver.Result{Outcome: driver.Broken, Remark: err.Error(), Offset: -1}
+	return driver.Result{Outcome: driver.Broken, Broker: Broker, Remark: err.Error(), Offset: -1}
 }
 
 // Producer implements driver.Producer. It writes messages in the order of Send, each once. A message is Unsent if
