@@ -16,6 +16,7 @@ func (o Op) Translatable() i18n.Message { return i18n.Phrase(string(o)) }
 
 // The kinds of request. Their names appear in results.
 const (
+	OpConnect        Op = "connect"
 	OpSubscribe      Op = "subscribe"
 	OpMembership     Op = "heartbeat or rebalance"
 	OpLock           Op = "lock"

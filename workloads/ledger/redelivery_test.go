@@ -386,6 +386,30 @@ func TestLostAcknowledgements(t *testing.T) {
 	s.retry(3, 4, Duplicated)
 }
 
+// Without offsets, an event explains one repeat of each message, for a limited time.
+func TestRedeliveryWithoutOffsets(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, Group{})
+	s.send(0, 3)
+	get := func(seq int64, want Delivery) {
+		t.Helper()
+		_, r := s.at(seq)
+		r.Offset = -1
+		if _, d := s.l.RecordDelivery(0, r); d != want {
+			t.Errorf("message %d is %d, want %d", seq, d, want)
+		}
+	}
+	for seq := range int64(3) {
+		get(seq, First)
+	}
+	get(0, Duplicated)
+	s.l.ExpectRedelivery(0, s.now)
+	get(1, Redelivered)
+	get(1, Duplicated)
+	s.pass(requeueWindow)
+	get(2, Duplicated)
+}
+
 // A replay is pending, not failed, until the group has passed it.
 func TestMissingReplay(t *testing.T) {
 	t.Parallel()

@@ -2,7 +2,9 @@ package runner
 
 import (
 	"rmqbench/profiles"
+	"rmqbench/profiles/target"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/amqp"
 )
 
 // peerDriver describes a driver for systems other than RocketMQ.
@@ -15,7 +17,9 @@ type peerDriver struct {
 }
 
 // peerDrivers has those drivers by name.
-var peerDrivers = map[string]peerDriver{}
+var peerDrivers = map[string]peerDriver{
+	amqp.Name: {[]profiles.System{target.ActiveMQ, target.Artemis}, amqp.Describe, amqp.New, amqp.NewAdmin},
+}
 
 func (o *driverOptions) peerOptions() driver.Options {
 	p := o.profile

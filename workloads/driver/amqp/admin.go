@@ -1,0 +1,106 @@
+package amqp
+
+import (
+	"context"
+	"sync"
+
+	client "github.com/Azure/go-amqp"
+	"golang.org/x/sync/semaphore"
+
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/peer"
+)
+
+// NewAdmin returns an Admin that is a Pinger, a Provisioner and a LagReader. It connects when it is first used.
+func NewAdmin(o driver.Options) (driver.Admin, error) {
+	a := &admin{options: o, turn: semaphore.NewWeighted(1)}
+	if isClassic(&o) {
+		return classicAdmin{a}, nil
+	}
+	return artemisAdmin{a}, nil
+}
+
+// admin exchanges management messages with the active server, one exchange at a time.
+type admin struct {
+	options driver.Options
+	groups  sync.Map // the driver.GroupConfig of each call of CreateGroup, by name
+
+	turn    *semaphore.Weighted // guards the following
+	channel *channel            // nil if not connected
+	first   int                 // the address to dial first
+}
+
+// channel sends requests to any address, and receives their replies from a temporary queue.
+type channel struct {
+	*conn
+	requests *client.Sender
+	replies  *client.Receiver
+}
+
+func (a *admin) dial(ctx context.Context, address string) (ch *channel, err error) {
+	ch = new(channel)
+	ch.conn, err = dial(ctx, &a.options, address, "", func(c *conn) (err error) {
+		if ch.requests, err = c.NewSender(ctx, "", nil); err == nil {
+			ch.replies, err = c.NewReceiver(ctx, "", &client.ReceiverOptions{
+				DynamicAddress: true, SourceCapabilities: []string{"temporary-queue"}, Credit: defaultBatch,
+			})
+		}
+		return err
+	})
+	return ch, err
+}
+
+// exchange calls f with a channel. It does not use that again after an error, because a reply may still come.
+func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error) {
+	if err := a.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer a.turn.Release(1)
+	if a.channel == nil || a.channel.client.Err() != nil {
+		if a.channel, a.first, err = peer.Dial(ctx, a.options.Addresses, a.first, a.dial); err != nil {
+			a.channel, a.first = nil, a.first+1
+			return err
+		}
+	}
+	defer context.AfterFunc(ctx, a.channel.abort)()
+	if err := f(a.channel); err != nil {
+		a.channel.abort()
+		a.channel = nil
+		return classify(err, driver.ErrForbidden)
+	}
+	return nil
+}
+
+func (ch *channel) send(ctx context.Context, to string, m *client.Message) error {
+	m.Properties = &client.MessageProperties{To: &to, ReplyTo: new(ch.replies.Address())}
+	return ch.requests.Send(ctx, m, nil)
+}
+
+func (ch *channel) receive(ctx context.Context) (*client.Message, error) {
+	m, err := ch.replies.Receive(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	return m, ch.replies.AcceptMessage(ctx, m)
+}
+
+// group returns the configuration that CreateGroup got, or one without topics.
+func (a *admin) group(name string) driver.GroupConfig {
+	stored, _ := a.groups.Load(name)
+	g, _ := stored.(driver.GroupConfig)
+	return g
+}
+
+func (a *admin) Ping(ctx context.Context) error {
+	return a.exchange(ctx, func(*channel) error { return nil })
+}
+
+func (a *admin) Close() error {
+	_ = a.turn.Acquire(context.Background(), 1) // fails only with its context
+	defer a.turn.Release(1)
+	if a.channel != nil {
+		_ = a.channel.close() // nothing is pending
+		a.channel = nil
+	}
+	return nil
+}

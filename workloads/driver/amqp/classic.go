@@ -1,0 +1,106 @@
+package amqp
+
+import (
+	"context"
+
+	client "github.com/Azure/go-amqp"
+
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/peer"
+)
+
+// classicAdmin has only what clients can do, because Classic is managed through JMX: a destination is created by its
+// first link, and cannot be deleted. The StatisticsBrokerPlugin, where it is installed, describes destinations.
+type classicAdmin struct{ *admin }
+
+var errNeedsJMX = i18n.Errorf("ActiveMQ Classic lets no AMQP client delete a destination: use its web console")
+
+// size returns how many messages a destination holds. found is false if it does not exist, or the plugin is missing.
+func (a classicAdmin) size(ctx context.Context, scheme, name string) (size int64, found bool, err error) {
+	err = a.exchange(ctx, func(ch *channel) error {
+		// The plugin replies before the request is acknowledged, or never. A marker therefore shows the end of the replies.
+		const marker = "end"
+		for _, to := range []string{scheme + "ActiveMQ.Statistics.Destination." + name, ch.replies.Address()} {
+			if err := ch.send(ctx, to, &client.Message{Value: marker}); err != nil {
+				return err
+			}
+		}
+		for {
+			reply, err := ch.receive(ctx)
+			if err != nil {
+				return err
+			}
+			statistics, ok := reply.Value.(map[string]any)
+			if !ok {
+				return nil
+			}
+			size, found = statistics["size"].(int64)
+		}
+	})
+	return size, found, err
+}
+
+func (a classicAdmin) CreateTopics(ctx context.Context, topics []string, _ int, _ driver.MessageType) (created []string, err error) {
+	for _, topic := range topics {
+		_, exists, err := a.size(ctx, "topic://", virtualTopic(topic))
+		if err == nil && !exists {
+			created = append(created, topic)
+			err = a.exchange(ctx, func(ch *channel) error {
+				link, err := ch.NewSender(ctx, topicAddress(&a.options, topic), nil)
+				if err != nil {
+					return err
+				}
+				return link.Close(ctx)
+			})
+		}
+		if err != nil {
+			return created, err
+		}
+	}
+	return created, nil
+}
+
+func (classicAdmin) DeleteTopic(context.Context, string) error { return errNeedsJMX }
+
+func (a classicAdmin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
+	if a.groups.Store(g.Name, g); g.Broadcast || len(g.Topics) == 0 {
+		return false, nil
+	}
+	if _, exists, err = a.size(ctx, "queue://", consumerQueue(g.Name, g.Topics[0])); exists || err != nil {
+		return exists, err
+	}
+	return false, a.attach(ctx, g, false)
+}
+
+// DeleteGroup can delete a durable subscription, but not a queue.
+func (a classicAdmin) DeleteGroup(ctx context.Context, group string) error {
+	switch g := a.group(group); {
+	case g.Broadcast || len(g.Topics) == 0:
+		return nil
+	case selector(g.Tags, g.SQL) != "":
+		return a.attach(ctx, g, true)
+	}
+	return errNeedsJMX
+}
+
+// attach joins a group and leaves it, without taking a message.
+func (a classicAdmin) attach(ctx context.Context, g driver.GroupConfig, unsubscribe bool) error {
+	s := sourceOf(&a.options, &driver.ConsumerConfig{Group: g.Name, Topic: g.Topics[0], Tags: g.Tags, SQL: g.SQL})
+	s.options.Credit = -1
+	r, _, err := peer.Dial(ctx, a.options.Addresses, 0, func(ctx context.Context, address string) (*receiver, error) {
+		return attachReceiver(ctx, &a.options, address, &s)
+	})
+	if err != nil {
+		return err
+	}
+	return r.close(unsubscribe)
+}
+
+func (a classicAdmin) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
+	size, found, err := a.size(ctx, "queue://", consumerQueue(group, topics[0]))
+	if err == nil && !found {
+		err = i18n.Errorf("ActiveMQ Classic tells the lag only with the StatisticsBrokerPlugin, and only of groups without a filter")
+	}
+	return size, err
+}

@@ -1,0 +1,85 @@
+package amqp
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"strings"
+	"time"
+
+	client "github.com/Azure/go-amqp"
+
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
+)
+
+const (
+	// idleTimeout is how long a server may be silent before it counts as failed. It sends heartbeats more often.
+	idleTimeout  = 15 * time.Second
+	closeTimeout = 5 * time.Second
+)
+
+// conn is a connection with one session.
+type conn struct {
+	*client.Session
+	client *client.Conn
+	socket net.Conn
+}
+
+// dial logs in, and calls attach to add links. The container ID names durable subscriptions; "" is a random one.
+func dial(ctx context.Context, o *driver.Options, address, container string, attach func(*conn) error) (*conn, error) {
+	var dialer interface {
+		DialContext(ctx context.Context, network, address string) (net.Conn, error)
+	} = new(net.Dialer)
+	if o.TLS != nil {
+		dialer = &tls.Dialer{Config: o.TLS}
+	}
+	socket, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	host, _, _ := net.SplitHostPort(address) // it has been dialed
+	options := &client.ConnOptions{ContainerID: container, HostName: host, IdleTimeout: idleTimeout, SASLType: client.SASLTypeAnonymous()}
+	if o.User != "" {
+		options.SASLType = client.SASLTypePlain(o.User, o.Password)
+	}
+	c := &conn{socket: socket}
+	if c.client, err = client.NewConn(ctx, socket, options); err != nil {
+		c.abort()
+		return nil, classify(err, driver.ErrUnauthenticated)
+	}
+	if c.Session, err = c.client.NewSession(ctx, nil); err != nil {
+		c.abort()
+		return nil, classify(err, driver.ErrUnauthenticated)
+	}
+	if err := attach(c); err != nil {
+		c.abort()
+		return nil, classify(err, driver.ErrForbidden)
+	}
+	return c, nil
+}
+
+// classify wraps denied around an error of access control. The client has only a text for a failed SASL exchange.
+func classify(err, denied error) error {
+	remote, ok := errors.AsType[*client.Error](err)
+	switch {
+	case ok && remote.Condition == client.ErrCondUnauthorizedAccess:
+		return i18n.Errorf("%w: %s", denied, remote.Description)
+	case strings.Contains(err.Error(), "auth failed") || strings.Contains(err.Error(), "no supported auth mechanism"):
+		return i18n.Errorf("%w: %s", denied, err.Error())
+	}
+	return err
+}
+
+// abort closes the socket, which ends every call that waits for it.
+func (c *conn) abort() { _ = c.socket.Close() }
+
+// close ends the session first, whose confirmation means that the server has read all acknowledgements.
+func (c *conn) close() error {
+	defer c.abort()
+	defer time.AfterFunc(closeTimeout, c.abort).Stop()
+	err := c.Close(context.Background())
+	_ = c.client.Close() // the server may close the socket first
+	return err
+}
