@@ -88,7 +88,7 @@ func outageHeadline(l locale.Language, run *results.Run, label, gap string) (Hea
 		h.Value = l.Sprintf("not measured")
 	case h.Bad:
 		h.Note = l.Sprintf("not over when the run ended; %s", h.Note)
-	case ms > 0 && len(f.Steps) > 0:
+	case ms > 0 && len(f.Steps) > 0 && f.Probed():
 		share := clusterMillis(f, gap)
 		h.Note = l.Sprintf("cluster %s + client %s; %s", doc.Millis(share), doc.Millis(ms-share), h.Note)
 	}

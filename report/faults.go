@@ -32,7 +32,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		f := &run.Faults[i]
 		gaps.AddIf(f.MissingCount > 0, present.FaultName(l, f), cmp.Or(locale.Clean(f.Node), locale.None), doc.Millis(f.AtMillis),
 			gapCell(f, results.GapServer), gapCell(f, results.GapRead), clientGap(f), gapCell(f, results.GapConsume), missingCell(f))
-		if producersWaited(f) {
+		if producersWaited(f) && f.Probed() {
 			row := []any{present.FaultName(l, f)}
 			for _, part := range results.GapParts {
 				row = append(row, gapCell(f, part))
@@ -52,6 +52,8 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 	s.AddTables(missingTable(l, run.Faults))
 	if steps := stepsTable(l, run); len(steps.Rows) > 0 {
 		s.Tables = append(s.Tables, steps)
+	}
+	if slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Probed() && len(f.Steps) > 0 }) {
 		s.Lead = append(s.Lead, l.Sprintf(
 			"All times are by the clock of the generator, which polls name servers, controllers and brokers. A step may have happened at any time since the previous poll. The last column says how much earlier that was."))
 	}
@@ -128,6 +130,9 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	case !producersWaited(f):
 		text = append(text, l.Sprintf("%s: the producers were not interrupted for longer than %s.", what,
 			locale.Micros(max(1, f.Gap[results.GapClient])*1000)))
+	case !f.Probed():
+		text = append(text, l.Sprintf("%s: the producers were not served for %s. How much of that was due to the cluster was not observed.",
+			what, gapCell(f, results.GapClient)))
 	case cluster > 0:
 		text = append(text, l.Sprintf("%s: the producers were not served for %s. The cluster needed %s, mostly to %s; then the clients needed %s to recover.",
 			what, gapCell(f, results.GapClient), locale.Micros(cluster*1000), longestPart(l, f), locale.Micros(own*1000)))

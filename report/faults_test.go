@@ -49,6 +49,22 @@ func TestFaultReport(t *testing.T) {
 	t.Error("the fault has no plot")
 }
 
+// Without probes, the report blames neither the cluster nor the clients.
+func TestUnprobedFault(t *testing.T) {
+	t.Parallel()
+	rec := reporttest.Failover().Open(t, "unprobed")
+	rec.Run.Faults[0].Gap = map[string]int64{results.GapClient: 14_900, results.GapConsume: 15_000}
+	page := string(pageOf(t, rec))
+	if !strings.Contains(page, "How much of that was due to the cluster was not observed") {
+		t.Error("the page does not say that the cluster's share is unknown")
+	}
+	for _, claim := range []string{"What the producers waited for", "+ client", "outage: client", "polls name servers"} {
+		if strings.Contains(page, claim) {
+			t.Errorf("the page says %q", claim)
+		}
+	}
+}
+
 func TestSimilarQueuesShareARow(t *testing.T) {
 	t.Parallel()
 	rows := func(gaps []results.QueueGap) []string {

@@ -36,8 +36,12 @@ func (g runReport) outages(who string) (all []outage) {
 		if end != nil {
 			from += seconds(end.AfterMicros/1000 - length)
 		}
+		split := math.NaN()
+		if f.Probed() {
+			split = from + seconds(clusterMillis(f, gap))
+		}
 		if length >= noticeableGap {
-			all = append(all, outage{from, from + seconds(clusterMillis(f, gap)), from + seconds(length), slices.Contains(f.Open, gap)})
+			all = append(all, outage{from, split, from + seconds(length), slices.Contains(f.Open, gap)})
 		}
 		if again := f.Step(results.StepAgain); again != nil && who == results.Producers {
 			from = seconds(f.AtMillis + again.AfterMicros/1000)

@@ -65,7 +65,7 @@ var GapParts = []string{GapDetect, GapElect, GapSwitch, GapPublish, GapConnect, 
 
 // Steps that can be seen after a fault.
 const (
-	StepSilent       = "silent"       // the first send of a new client that was not served
+	StepSilent       = "silent"       // the first send that was not served: of a new client if the fault was probed
 	StepDetected     = "detected"     // the controllers consider the node dead
 	StepElected      = "elected"      // the controllers have elected a new master
 	StepSwitched     = "switched"     // the new master acknowledges sends
@@ -145,6 +145,13 @@ func (r *Run) LongestGap(action, gap string) (micros float64, ok bool) {
 		micros, ok = max(micros, length), true
 	}
 	return micros, ok
+}
+
+// Probed reports whether probes observed the cluster. Otherwise there are only the gaps of the workload's clients, and
+// it is unknown how much of them was due to the cluster.
+func (f *Fault) Probed() bool {
+	_, ok := f.Gap[GapServer]
+	return ok
 }
 
 // Step returns the step with a name, nil if it was not seen.

@@ -277,7 +277,7 @@ func isPrincipal(m results.Metric) bool {
 	return m.Phase == "" || slices.Contains(principalMetrics, strings.TrimPrefix(m.Name, m.Phase+"."))
 }
 
-// headlineMetric returns the requested metric if possible, else the outage of new producers if there were
+// headlineMetric returns the requested metric if possible, else the outage of producers if there were
 // faults, else the send latency in the busiest phase or, if that is a closed loop, its throughput.
 func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
 	busy := c.BusiestPhase()
@@ -285,6 +285,8 @@ func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
 		func(m results.Metric) bool { return m.Name == c.opt.Metric },
 		func(m results.Metric) bool { return m.Name == "kill."+results.GapServer },
 		func(m results.Metric) bool { return strings.HasSuffix(m.Name, "."+results.GapServer) && m.Phase == "" },
+		func(m results.Metric) bool { return m.Name == "kill."+results.GapClient },
+		func(m results.Metric) bool { return strings.HasSuffix(m.Name, "."+results.GapClient) && m.Phase == "" },
 		func(m results.Metric) bool { return m.Name == busy+".send.rate" && c.busiestPhase().Closed },
 		func(m results.Metric) bool { return m.Name == busy+".send.p99" },
 		func(m results.Metric) bool { return m.Name == busy+".send.p50" },

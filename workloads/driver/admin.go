@@ -87,8 +87,8 @@ type ReplicationReader interface {
 	Slaves(ctx context.Context) (map[string]Slave, error)
 }
 
-// Prober observes from outside how a cluster recovers. A plan with faults needs it. Each method sends
-// one request, without retries or caching.
+// Prober observes from outside how a cluster recovers. Without it, only the gaps of the load's clients are
+// measured. Each method sends one request, without retries or caching.
 type Prober interface {
 	// Master returns the address of a broker's master in the route of topic, or "" if it has none.
 	Master(ctx context.Context, topic, broker string) (string, error)

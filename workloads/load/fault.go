@@ -60,6 +60,7 @@ const (
 	// failoverReadyTimeout bounds the wait for an in-sync slave before a fault of a master.
 	failoverReadyTimeout = time.Minute
 	faultPollInterval    = 50 * time.Millisecond
+	rolesPollInterval    = 250 * time.Millisecond // a query may take several connections
 	// maxUnstatedUncertainty is about the uncertainty of the probes, which the steps of a fault state anyway.
 	maxUnstatedUncertainty = 10 * time.Millisecond
 )
@@ -194,14 +195,20 @@ func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
 // awaitInSyncSlave delays a fault of a master until an in-sync slave has the run's topics, or until a timeout.
 // It returns a remark for the event's result.
 func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) results.Message {
-	if a.Role != faults.Master || a.Controller == "" {
+	count, interval := e.faultMonitor.CountInSyncSlaves, faultPollInterval
+	switch {
+	case a.Role != faults.Master:
+		return results.Message{}
+	case e.admin.prober == nil && len(a.Replicas) > 1:
+		count, interval = e.countInSyncByRoles, rolesPollInterval
+	case a.Controller == "" || e.admin.prober == nil:
 		return results.Message{}
 	}
 	begin := e.elapsed()
 	for e.elapsed()-begin < failoverReadyTimeout && ctx.Err() == nil {
-		ready, alone := e.faultMonitor.CountInSyncSlaves(ctx, a)
+		ready, alone := count(ctx, a)
 		a.InSyncSlaves = ready
-		if ready > 0 || alone || !e.waitUntil(e.elapsed()+faultPollInterval) {
+		if ready > 0 || alone || !e.waitUntil(e.elapsed()+interval) {
 			break
 		}
 	}
@@ -213,6 +220,19 @@ func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) resul
 			"the fault was injected %s late, once a replica was ready to take over", roundDuration(waited))
 	}
 	return results.Message{}
+}
+
+// countInSyncByRoles is like failover.Monitor.CountInSyncSlaves, for a target without a driver.Prober.
+func (e *engine) countInSyncByRoles(ctx context.Context, a *failover.Target) (ready int, alone bool) {
+	roles, _ := e.cfg.Faults.Roles(ctx) // a replica of which nothing is known is not ready
+	for _, g := range roles.Groups {
+		for _, r := range g.Replicas {
+			if g.Name == a.Broker && r.InSync && r.Address != a.Address {
+				ready++
+			}
+		}
+	}
+	return ready, false
 }
 
 // chooseTarget chooses the node for a fault. Among several with the same role, the plan's seed decides.

@@ -49,11 +49,14 @@ func (e *engine) readBack(ctx context.Context) {
 	// In order of their end, so that a short fault within a long one is blamed for what was missing at its end.
 	for i := range e.events.faults {
 		f := &e.events.faults[i]
-		if f.Unread = err != nil; f.Unread {
+		switch f.Unread = err != nil; {
+		case f.Unread && !errors.Is(err, errNoTopicReader):
 			f.AddNotes(results.Msg("readBack.failed", "the check for missing messages failed: %v", err))
-			continue
+		case f.Unread && i == 0:
+			f.AddNotes(results.Msg("readBack.notOffered",
+				"the topics cannot be read again, so a missing message is noticed only if it never arrives, and then counts as lost"))
 		}
-		for p := range found {
+		for p := range found { // none after an error
 			e.recordMissing(ctx, f, p, &found[p])
 		}
 	}

@@ -116,7 +116,7 @@ func (e *engine) setup(ctx context.Context) error {
 			return err
 		}
 	}
-	if e.cfg.Faults != nil && len(e.plan.Faults()) > 0 {
+	if e.cfg.Faults != nil && len(e.plan.Faults()) > 0 && e.admin.prober != nil {
 		// This topic is created last, so that a replica that has it has copied the groups as well.
 		if err := e.createTopic(ctx, workloads.Topic{Name: probeTopic, Queues: 1}); err != nil {
 			return err

@@ -36,7 +36,10 @@ func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration
 	s.addQueueGaps(f, &g, injectedAt, now, groupName)
 	s.addSteps(f, &g, injectedAt)
 	total, _ := s.anyQueue.mainOutage(now, g.publishedAt)
-	f.Gap[results.GapTotal], f.Gap[results.GapServer] = wholeMillis(total.length()), wholeMillis(g.newProducers.length())
+	f.Gap[results.GapTotal] = wholeMillis(total.length())
+	if !s.unprobed {
+		f.Gap[results.GapServer] = wholeMillis(g.newProducers.length())
+	}
 	if s.readable > 0 {
 		f.Gap[results.GapRead] = wholeMillis(g.newConsumers.length())
 	}
@@ -138,6 +141,7 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 	waited := func(one interval) bool { return one.length() > 0 }
 	over := func(one interval) bool { return waited(one) && !one.open }
 	add(waited(g.newProducers), results.StepSilent, g.newProducers.begin(), g.newProducers.begin()-probeInterval, "new client", "")
+	add(waited(g.sending) && s.unprobed, results.StepSilent, g.sending.begin(), g.sending.begin(), "clients", "")
 	for _, m := range []struct {
 		name, source string
 		transition
@@ -151,7 +155,7 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 	add(waited(g.newProducers) && !g.open, results.StepServed, g.newProducers.to, g.newProducers.called-probeInterval, "new client", "")
 	add(over(g.newConsumers), results.StepReadable, g.newConsumers.to, g.newConsumers.to-probeInterval, "new consumer", "")
 	// g.sending.called is the time of the send that first ended a queue's gap. By then its client knew the new master.
-	add(over(g.sending), results.StepLearned, g.sending.called, g.sending.called, "clients", "")
+	add(over(g.sending) && !s.unprobed, results.StepLearned, g.sending.called, g.sending.called, "clients", "")
 	add(over(g.sending), results.StepAcknowledged, g.sending.to, g.sending.to, "clients", "")
 	add(over(g.consuming), results.StepConsumed, g.consuming.to, g.consuming.to, "clients", "")
 	add(g.later.length() >= stallThreshold, results.StepAgain, g.later.begin(), g.later.begin(), "clients", "")
@@ -159,6 +163,9 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 
 // addParts divides the gap of the load's clients among the steps.
 func (s *observations) addParts(f *results.Fault, g *gaps) {
+	if s.unprobed { // all of it would count as the clients'
+		return
+	}
 	gap := g.sending
 	// A client that is served shows that the cluster works, even if no new client has tried yet.
 	connected := transition{

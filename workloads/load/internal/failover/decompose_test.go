@@ -133,6 +133,46 @@ func (p *scenario) client(s *observations, at time.Time, requested time.Duration
 	})
 }
 
+// Without probes and offsets, the clients' gaps are measured and nothing else is claimed.
+func TestUnprobed(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		sendsFrom, deliveriesFrom time.Duration
+		gap                       map[string]int64
+		steps, open               []string
+	}{
+		"both recover": {time.Second, 2 * time.Second, map[string]int64{"total": 1001, "client": 1001, "consume": 2000},
+			[]string{"silent", "acknowledged", "consumed"}, nil},
+		"only producers recover": {time.Second, never, map[string]int64{"total": 1001, "client": 1001, "consume": 4000},
+			[]string{"silent", "acknowledged"}, []string{"consume"}},
+		"nobody recovers": {never, never, map[string]int64{"total": 2991, "client": 2991, "consume": 2991},
+			[]string{"silent"}, []string{"client", "consume"}},
+	} {
+		at := time.Unix(1000, 0)
+		s := newObservations(at, 100*ms)
+		s.unprobed, s.readers = true, map[string][]int{"orders": {0}}
+		for due := -100 * ms; due < 3*time.Second; due += step {
+			m, r := &driver.Message{Topic: "orders", Intended: at.Add(due), Called: at.Add(due)}, &driver.Result{Broker: "broker-a", Offset: -1}
+			if due >= 0 && due < c.sendsFrom {
+				r.Outcome = driver.Broken
+			}
+			if due < 0 || due >= c.deliveriesFrom { // before its acknowledgement
+				s.recordDelivery(0, m.Intended.UnixNano(), &driver.Received{Broker: "broker-a", Offset: -1}, m.Intended)
+			}
+			s.recordResult(m, r, at.Add(due+trip))
+		}
+		f := results.Fault{Gap: map[string]int64{}}
+		s.decompose(&f, 0, 4*time.Second, func(int) string { return "group" })
+		var steps []string
+		for _, step := range f.Steps {
+			steps = append(steps, step.Name)
+		}
+		if diff := cmp.Diff(c.gap, f.Gap) + cmp.Diff(c.steps, steps) + cmp.Diff(c.open, f.Open); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+}
+
 // The gaps of scenarios with known timing must come out exactly: at the first probe or send that could see
 // them.
 func TestDecompose(t *testing.T) {

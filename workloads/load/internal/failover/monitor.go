@@ -2,8 +2,9 @@
 // steps of the recovery: detection, election, role switch, route update and the clients' reconnection.
 //
 // There are three sources: probes every probeInterval, the results of the load's own messages, and the logs of
-// Go nodes. The result is a pure function of these observations, so tests can feed it scenarios with known
-// results. Durations count from the time at which the fault is due, and may be negative.
+// Go nodes. Without a driver.Prober there is only the second, which gives the clients' gaps but not their parts.
+// The result is a pure function of these observations, so tests can feed it scenarios with known results.
+// Durations count from the time at which the fault is due, and may be negative.
 //
 // A Monitor and its watches are safe for concurrent use.
 package failover
@@ -32,9 +33,9 @@ const stallThreshold = 500 * time.Millisecond // a longer wait is attributed to 
 type Config struct {
 	Now        func() time.Time
 	Nodes      func() []profiles.Node
-	Prober     driver.Prober
-	ProbeTopic string   // has one queue on each broker, and is used only by the prober
-	Topics     []string // of the load
+	Prober     driver.Prober // nil if the target has none
+	ProbeTopic string        // has one queue on each broker, and is used only by the prober
+	Topics     []string      // of the load
 	Groups     []string
 	Readers    map[string][]int     // by topic: the groups that should receive all of its messages
 	IsEmpty    func(group int) bool // reports whether a group has no members at the moment
@@ -77,6 +78,7 @@ type Watch struct {
 func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch {
 	seen := newObservations(at, at.Sub(w.cfg.Now()))
 	seen.master, seen.readers, seen.isEmpty = target.Master, w.cfg.Readers, w.cfg.IsEmpty
+	seen.unprobed = w.cfg.Prober == nil || target.Broker == ""
 	if target.Role == faults.Master || target.Role == faults.Slave {
 		seen.targetAddr = target.Address
 	}
@@ -89,7 +91,7 @@ func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch
 	w.latest, w.watches = watch, append(w.watches, seen)
 	w.watching.Store(true)
 	w.mu.Unlock()
-	if target.Broker != "" {
+	if !seen.unprobed {
 		watch.probing.Go(func() { (&prober{cfg: &w.cfg, obs: seen, target: &target}).run(ctx) })
 	}
 	if w.cfg.Fetch != nil {

@@ -20,6 +20,7 @@ type observations struct {
 	dueAt      time.Time
 	targetAddr string // "" unless the fault hits a replica
 	master     string // address of the master before the fault; "" if unknown
+	unprobed   bool   // only the load is observed
 
 	controllerPoll, routePoll pollState
 	detected, elected         transition
@@ -45,6 +46,7 @@ type observations struct {
 type consumerTracker struct {
 	*outageTracker
 	highestOffset int64
+	newest        time.Duration // the latest intended time of a message that it has received
 }
 
 type groupQueue struct {
@@ -177,9 +179,11 @@ func (s *observations) recordResult(m *driver.Message, r *driver.Result, now tim
 			continue
 		}
 		c := s.consumeTracker(groupQueue{g, queue}, requested)
-		if !acked {
+		// The message may have come before its acknowledgement. Without an offset, only its age can tell.
+		switch {
+		case !acked:
 			c.recordRejected(requested, at) // it would have consumed the message
-		} else if r.Offset > c.highestOffset { // it may have come before its acknowledgement
+		case r.Offset > c.highestOffset, s.unprobed && r.Offset < 0 && requested > c.newest+probeInterval:
 			c.recordWaiting(at)
 		}
 	}
@@ -215,7 +219,7 @@ func (s *observations) consumeTracker(k groupQueue, requested time.Duration) *co
 	c := s.consumed[k]
 	if c == nil {
 		k.queue.Broker = strings.Clone(k.queue.Broker)
-		c = &consumerTracker{newOutageTracker(min(0, requested)), -1}
+		c = &consumerTracker{newOutageTracker(min(0, requested)), -1, -never}
 		s.consumed[k] = c
 	}
 	return c
@@ -231,7 +235,7 @@ func (s *observations) recordDelivery(group int, intended int64, r *driver.Recei
 	requested := time.Unix(0, intended).Sub(s.dueAt)
 	c := s.consumeTracker(groupQueue{group, driver.Queue{Broker: r.Broker, ID: r.Queue}}, requested)
 	c.recordServed(requested, requested, now.Sub(s.dueAt))
-	c.highestOffset = max(c.highestOffset, r.Offset)
+	c.highestOffset, c.newest = max(c.highestOffset, r.Offset), max(c.newest, requested)
 }
 
 // longestWait returns the longest current wait of any producer, consumer or probe.
