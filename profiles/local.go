@@ -278,7 +278,11 @@ func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, er
 
 // awaitReady waits until a process is ready. After an error the process has exited.
 func (c *localCluster) awaitReady(ctx context.Context, s *nodeSlot, p *nodeProcess) error {
-	boot, err := p.AwaitReady(ctx, s.launch.ReadyTimeout, p.reachable)
+	reachable := p.reachable
+	if s.launch.Standby {
+		reachable = nil
+	}
+	boot, err := p.AwaitReady(ctx, s.launch.ReadyTimeout, reachable)
 	if err != nil {
 		p.Kill()
 		return err

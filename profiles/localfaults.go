@@ -43,6 +43,9 @@ func (c *localCluster) createSandboxes() (err error) {
 	return nil
 }
 
+// standbyPollInterval bounds what the relay adds to the time in which a standby node takes over.
+const standbyPollInterval = 50 * time.Millisecond
+
 // relayPorts keeps each port of a process open in the relay for as long as the process listens on
 // it. It closes p.reachable when the ports of clients are first open, and returns when the process exits.
 func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, restart bool) {
@@ -73,6 +76,8 @@ func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, res
 		interval := pollInterval(start, time.Second)
 		if allListening && terminating != nil {
 			interval = time.Second // a serving node rarely changes its ports
+		} else if s.launch.Standby {
+			interval = standbyPollInterval
 		}
 		select {
 		case <-p.Exited():

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"rmqbench/profiles/internal/activemq"
 	"rmqbench/profiles/internal/rocketmq"
 	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
@@ -17,6 +18,8 @@ var systems = map[System]struct {
 	kinds      []Kind
 }{
 	target.RocketMQ: {rocketmq.New, []Kind{Go, Java}},
+	target.ActiveMQ: {activemq.NewClassic, []Kind{Java}},
+	target.Artemis:  {activemq.NewArtemis, []Kind{Java}},
 }
 
 // systemNames returns the values of the key system, sorted.

@@ -94,6 +94,7 @@ type Launch struct {
 	Endpoints    map[Protocol]string // see Node.Endpoints
 	OwnLogs      string              // pattern for the log files that the node writes below Placement.Dir
 	ReadyLine    string              // part of the line that the node prints once it serves
+	Standby      bool                // it listens only while it is the master, which may be long after that line
 	ReadyTimeout time.Duration       // from the start to that line
 	StopTimeout  time.Duration       // from SIGTERM to SIGKILL
 }

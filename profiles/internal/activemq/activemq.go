@@ -1,0 +1,120 @@
+// Package activemq has the target.Adapters for ActiveMQ Classic and Artemis. Each node is one JVM that serves AMQP 1.0
+// on one port.
+//
+// Of a pair of servers only one is active, and is the master. The other does not listen, so the roles of any
+// installation can be seen by connecting.
+package activemq
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/target"
+	"rmqbench/results/i18n"
+)
+
+const (
+	readyTimeout = 5 * time.Minute // a start takes 3 s of CPU time, which can be minutes on a busy machine
+	stopTimeout  = 20 * time.Second
+	dialTimeout  = 500 * time.Millisecond
+
+	logger = "org.slf4j:slf4j-simple:2.0.17"
+)
+
+// server is the part of an adapter and its launcher that both products share.
+type server struct {
+	target.Base
+	product javadist.Product
+	java    *javadist.Distribution // set by Install
+}
+
+func (s *server) Install(ctx context.Context) (err error) {
+	s.java, err = s.product.Fetch(ctx, s.Options.Notice)
+	return err
+}
+
+func (s *server) Settings() map[string]string { return s.java.Settings(s.Spec) }
+func (*server) PortOffsets(int) []int         { return []int{0} }
+func (*server) FixedPort(int) (int, error)    { return 0, nil }
+
+// StartOrder starts one node after the other, so that the first one becomes active.
+func (s *server) StartOrder() (stages [][]int) {
+	for i := range s.Spec.Nodes {
+		stages = append(stages, []int{i})
+	}
+	return stages
+}
+
+// launch returns what the processes of both products have in common. Argv ends before the main class.
+func (s *server) launch(node int, at target.Placement, flags ...string) target.Launch {
+	flags = append(flags, "-XX:+UseG1GC", "-XX:+AlwaysPreTouch", "-Dorg.slf4j.simpleLogger.showDateTime=true",
+		"-Dorg.slf4j.simpleLogger.dateTimeFormat=yyyy-MM-dd HH:mm:ss.SSS")
+	return target.Launch{
+		Argv: s.java.Command(s.Spec, &s.Spec.Nodes[node], at.Dir, flags...), Settings: s.NodeSettings(node),
+		Version: s.java.Version, ReadyTimeout: readyTimeout, StopTimeout: stopTimeout,
+	}
+}
+
+// promise returns the promise of one server that syncs its journal, unless one of the switches has another value.
+func (s *server) promise(broker, switches map[string]string) target.Promise {
+	if s.Spec.Kind == target.External {
+		return target.Promise{Note: i18n.Sprintf("it depends on the configuration of the servers, which clients cannot read")}
+	}
+	p := target.Promise{Level: target.Fsync, Settings: maps.Clone(switches)}
+	for key, syncing := range switches {
+		if value, set := broker[key]; set && !strings.EqualFold(value, syncing) {
+			p.Level, p.Settings[key] = target.Memory, value
+		}
+	}
+	return p
+}
+
+// formatSettings formats the settings that have a prefix, without it, in the order of their keys. The prefix "" selects
+// the keys that have no dot.
+func formatSettings(settings map[string]string, prefix string, format func(key, value string) string) string {
+	var text strings.Builder
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		if name, ok := strings.CutPrefix(key, prefix); ok && (prefix != "" || !strings.Contains(key, ".")) {
+			text.WriteString(format(name, settings[key]))
+		}
+	}
+	return text.String()
+}
+
+// inspector finds the active server.
+type inspector struct {
+	nodes    func() []target.Node
+	isInSync func(target.Node) bool // reports whether a passive server could take over
+}
+
+func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
+	group := target.Group{Name: target.PeerGroup}
+	for i, n := range in.nodes() {
+		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", n.Address)
+		if err == nil {
+			_ = conn.Close()
+			if group.Master == "" {
+				group.Master = n.Address
+			}
+		}
+		inSync := n.Address == group.Master || err != nil && in.isInSync(n)
+		group.Replicas = append(group.Replicas, target.Replica{Address: n.Address, ID: int64(i), InSync: inSync, Offset: -1})
+	}
+	return &target.Roles{Groups: []target.Group{group}}, ctx.Err()
+}
+
+func (in inspector) Pending(ctx context.Context, _ []target.Node) i18n.Message {
+	roles, _ := in.Roles(ctx) // the caller watches ctx
+	switch g := roles.Groups[0]; {
+	case g.Master == "":
+		return i18n.Sprintf("no server is active")
+	case slices.ContainsFunc(g.Replicas, func(r target.Replica) bool { return !r.InSync }):
+		return i18n.Sprintf("the backup is not in sync")
+	}
+	return i18n.None
+}
