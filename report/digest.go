@@ -20,17 +20,17 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	d := newDigest(run, VerdictOf(run, l), o)
 	reasons := run.Verdict.Messages()
 	if run.Verdict.Status != results.Valid {
-		d.Notes(doc.Answer, doc.Detail, mergeReasons(l, reasons)...)
+		d.Notes(doc.Essential, doc.Detail, mergeReasons(l, reasons)...)
 		reasons = nil
 	}
-	answers := Answers(rec, l)
-	all := answers[0].Headlines
-	for _, a := range answers[1:] {
+	conclusions := Conclusions(rec, l)
+	all := conclusions[0].Headlines
+	for _, a := range conclusions[1:] {
 		if a.Question != QuestionLatency { // the phases have it
 			all = append(all, a.Headlines...)
 		}
 	}
-	d.Headlines(all, len(answers[0].Headlines))
+	d.Headlines(all, len(conclusions[0].Headlines))
 	thresholds, _, _ := thresholdTable(l, run)
 	d.Thresholds(thresholds)
 	d.Table(l.Sprintf("Phases"), phaseRows(l, run))
@@ -138,18 +138,18 @@ func ledgerLine(rec *results.Record, o tty.Options) string {
 }
 
 // SeriesSummary is Summary for the repeated runs of one workload: at least one, of the planned number. Its verdict
-// is that of the worst run, or INCOMPLETE if runs are missing. Its answer is that of the median run.
+// is that of the worst run, or INCOMPLETE if runs are missing. Its conclusion is that of the median run.
 func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ...string) string {
 	l, worst := o.Lang, WorstRun(recs)
-	lead := Answers(worst, l)[0]
+	lead := Conclusions(worst, l)[0]
 	runs := &doc.Table{TextColumns: 2, Head: append(l.Headings("Run", "Verdict"), lead.Headlines[0].Label, l.Sprintf("Lost"))}
-	var answers []Answer
+	var conclusions []Conclusion
 	var reasons []results.Message
 	passed, missed := 0, map[string]int{}
 	for _, rec := range recs {
-		value, all := locale.None, Answers(rec, l)
-		if i := slices.IndexFunc(all, func(a Answer) bool { return a.Question == lead.Question }); i >= 0 {
-			value, answers = all[i].Headlines[0].Value, append(answers, all[i])
+		value, all := locale.None, Conclusions(rec, l)
+		if i := slices.IndexFunc(all, func(a Conclusion) bool { return a.Question == lead.Question }); i >= 0 {
+			value, conclusions = all[i].Headlines[0].Value, append(conclusions, all[i])
 		}
 		if rec.Run.Result() == results.ResultPass {
 			passed++
@@ -170,9 +170,9 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 		v.Result, v.Style = results.ResultIncomplete, doc.StatusWarning
 	}
 	d := newDigest(&worst.Run, v, o)
-	slices.SortStableFunc(answers, func(a, b Answer) int { return cmp.Compare(a.Value, b.Value) })
-	median := answers[len(answers)/2].Headlines[0]
-	median.Note = l.Sprintf("median run; from %s to %s", answers[0].Headlines[0].Value, answers[len(answers)-1].Headlines[0].Value)
+	slices.SortStableFunc(conclusions, func(a, b Conclusion) int { return cmp.Compare(a.Value, b.Value) })
+	median := conclusions[len(conclusions)/2].Headlines[0]
+	median.Note = l.Sprintf("median run; from %s to %s", conclusions[0].Headlines[0].Value, conclusions[len(conclusions)-1].Headlines[0].Value)
 	d.Headlines([]Headline{median}, 1)
 	thresholds := doc.NewThresholds(l)
 	for _, t := range worst.Run.Thresholds {

@@ -189,7 +189,7 @@ func TestLeadingQuestion(t *testing.T) {
 	} {
 		rec := sale(2)
 		c.change(&rec.Run)
-		if got := Answers(rec, locale.English)[0].Question; got != c.want {
+		if got := Conclusions(rec, locale.English)[0].Question; got != c.want {
 			t.Errorf("%s leads instead of %s", got, c.want)
 		}
 		wantAll(t, Summary(rec, tty.Options{}), c.text)
@@ -224,7 +224,7 @@ func TestCatchUpInALaterPhase(t *testing.T) {
 			run.Phases = append(run.Phases, results.Phase{StartMillis: int64(i) * 20_000, EndMillis: int64(i+1) * 20_000, CatchUp: c,
 				Operations: []results.Operation{{Name: results.OpSend, Completed: 100_000}}})
 		}
-		h := backlogAnswer(locale.English, &run).Headlines[1]
+		h := backlogConclusion(locale.English, &run).Headlines[1]
 		if got := h.Value + " " + h.Note; got != want || h.Bad != strings.HasPrefix(want, ">") {
 			t.Errorf("got %+v, want %s", h, want)
 		}

@@ -3,7 +3,7 @@
 //
 // A report is a function of a results.Record: nothing is measured here, and nothing is omitted because it looks
 // bad. A value that was not measured is never shown as 0. Every format uses the same order: the
-// verdict, the thresholds, the answer to the run's leading question, lost messages, and then the details. All functions are safe
+// verdict, the thresholds, the conclusion about the run's leading question, lost messages, and then the details. All functions are safe
 // for concurrent use on different records.
 //
 // To show a new metric, add a row or fact to the function that builds its section, and the Chinese text of its
@@ -39,7 +39,7 @@ func HTML(w io.Writer, rec *results.Record, l locale.Language) error {
 	return doc.WritePage(w, newDocument(g), rec.Run.Tool, g.charts())
 }
 
-// Line summarises a run in one line: the verdict, the answer to its leading question, and the lost messages.
+// Line summarises a run in one line: the verdict, the conclusion about its leading question, and the lost messages.
 func Line(rec *results.Record, o tty.Options) string {
 	l, run := o.Lang, &rec.Run
 	v := VerdictOf(run, l)
@@ -97,7 +97,7 @@ var leads = map[Question]struct {
 
 func newDocument(g runReport) *doc.Document {
 	l, rec, run := g.Lang, g.Record, &g.Run
-	lead := leads[Answers(rec, l)[0].Question]
+	lead := leads[Conclusions(rec, l)[0].Question]
 	v := &doc.Document{
 		Lang: l, Kind: l.Sprintf("rmqbench report"),
 		Title: l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name)),

@@ -88,9 +88,9 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 	}
 }
 
-// headlines returns the answer to the run's leading question, and its lost messages.
+// headlines returns the conclusion about the run's leading question, and its lost messages.
 func headlines(l locale.Language, rec *results.Record) []doc.Headline {
-	return append(Answers(rec, l)[0].Headlines, lostHeadline(l, rec))
+	return append(Conclusions(rec, l)[0].Headlines, lostHeadline(l, rec))
 }
 
 // sendHeadlines describes the sends o of a phase, which may be nil.

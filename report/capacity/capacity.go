@@ -36,7 +36,7 @@ func Summary(c *results.Capacity, o tty.Options, footer ...string) string {
 	d := doc.NewDigest(v, o)
 	d.Headlines(v.Headlines, len(v.Headlines))
 	addCurve(d, c)
-	d.Notes(doc.Answer, doc.Answer, append([]string{v.Summary}, v.Reasons...)...)
+	d.Notes(doc.Essential, doc.Essential, append([]string{v.Summary}, v.Reasons...)...)
 	if plan := planSection(o.Lang, c); plan != nil {
 		t := &doc.Table{TextColumns: 1, Head: []string{plan.Title}}
 		for _, n := range plan.Notes {
@@ -349,7 +349,7 @@ func addCurve(d *doc.Digest, c *results.Capacity) {
 		return 1 + int(math.Round(float64(room-1)*math.Log(max(1, us)/low)/math.Log(max(100, high/low))))
 	}
 	d.Block(l.Sprintf("Rates"), true)
-	d.Lines(doc.Answer, o.Paint(tty.Bold, tty.Truncate(title, o.Columns())))
+	d.Lines(doc.Essential, o.Paint(tty.Bold, tty.Truncate(title, o.Columns())))
 	knee, bends := findKnee(all)
 	for _, p := range all {
 		bar, rank := strings.Repeat("█", length(p.at)), doc.Detail
@@ -359,10 +359,10 @@ func addCurve(d *doc.Digest, c *results.Capacity) {
 			bar = tty.Pad(bar, length(of.Bound)) + "┊"
 		}
 		if p.rate == c.Result.Rate {
-			bar, rank = bar+" ← "+l.Lower(l.Sprintf("Highest rate")), doc.Answer
+			bar, rank = bar+" ← "+l.Lower(l.Sprintf("Highest rate")), doc.Essential
 		}
 		if bends && p.rate == knee.rate {
-			bar, rank = bar+" ← "+l.Lower(l.Sprintf("Knee")), doc.Answer
+			bar, rank = bar+" ← "+l.Lower(l.Sprintf("Knee")), doc.Essential
 		}
 		d.Lines(rank, tty.Pad(locale.Rate(p.rate), -11)+tty.Pad(locale.Micros(p.at), -9)+" "+bar)
 	}

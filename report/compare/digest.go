@@ -48,7 +48,7 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 		worse = []string{c.l.Sprintf("Worse in %s: %s.", c.l.Plural(int64(len(worse)), "metric"), c.l.List(worse))}
 	}
 	d.Notes(doc.Failure, doc.Failure, slices.Concat([]string{v.Summary}, worse, c.blockers)...)
-	d.Notes(doc.Answer, doc.Detail, c.warnings...)
+	d.Notes(doc.Essential, doc.Detail, c.warnings...)
 	return d.End(footer...)
 }
 
@@ -121,5 +121,5 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 		legend = append(legend, plotMarks[i:i+1]+" "+s.label)
 	}
 	d.Block(c.l.Sprintf("Plots"), true)
-	d.Lines(doc.Answer, append(lines, tty.Wrap(c.l.Sprintf("%s · * several", strings.Join(legend, " · ")), d.Options.Columns())...)...)
+	d.Lines(doc.Essential, append(lines, tty.Wrap(c.l.Sprintf("%s · * several", strings.Join(legend, " · ")), d.Options.Columns())...)...)
 }

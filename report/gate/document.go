@@ -36,7 +36,7 @@ func (g *Gate) Text(o tty.Options) string {
 		}
 		notes = append(notes, s.Caveats...)
 	}
-	d.Notes(doc.Answer, doc.Failure, g.undecided(g.l)...)
+	d.Notes(doc.Essential, doc.Failure, g.undecided(g.l)...)
 	d.Notes(doc.Detail, doc.Detail, notes...)
 	return d.End()
 }

@@ -1,4 +1,4 @@
-// The state of a page is its URL. Controls change the URL, and the server answers with the parts of the page.
+// The state of a page is its URL. Controls change the URL, and the server responds with the parts of the page.
 (() => {
 "use strict";
 const all = (selector, root = document) => [...root.querySelectorAll(selector)];

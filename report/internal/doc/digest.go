@@ -17,7 +17,7 @@ type Rank int
 const (
 	Detail  Rank = iota
 	Failure      // empty lines go before any of these does
-	Answer
+	Essential
 	Always
 )
 
@@ -97,13 +97,13 @@ func (d *Digest) Notes(first, rest Rank, sentences ...string) {
 	}
 }
 
-// Headlines adds a block of headlines, of which the first n are the answer.
+// Headlines adds a block of headlines, of which the first n are the conclusion.
 func (d *Digest) Headlines(all []Headline, n int) {
 	d.Block(d.Options.Lang.Sprintf("Headlines"), true)
 	for i, h := range all {
 		rank := rankOf(h.Bad)
 		if i < n {
-			rank = Answer
+			rank = Essential
 		}
 		d.Write(rank, func(w *TextWriter) { w.writeHeadline(h, all) })
 	}
@@ -168,7 +168,7 @@ func (d *Digest) End(footer ...string) string {
 			return strings.Join(lines, "\n") + "\n"
 		}
 		switch {
-		case gaps > 2: // the empty lines around the answer are worth more than details
+		case gaps > 2: // the empty lines around the conclusion are worth more than details
 			gaps--
 		case d.omit(rank):
 		case gaps > 0:

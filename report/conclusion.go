@@ -27,23 +27,23 @@ const (
 // Headline is a labelled value with a note, all translated.
 type Headline = doc.Headline
 
-// Answer is a run's answer to one question.
-type Answer struct {
+// Conclusion is a run's conclusion about one question.
+type Conclusion struct {
 	Question  Question
 	Headlines []Headline // one to three, the most important first
 	Value     float64    // of the first headline, in µs, per second or as a count; it orders runs
 }
 
-// Answers returns the answers to the questions that a run's data raise. There is at least one, and the first leads
+// Conclusions returns the conclusions about the questions that a run's data raise. There is at least one, and the first leads
 // every report of the run.
 //
 // What was done on purpose comes before its side effects: a fault before the backlog that it causes, and a closed
 // loop before the backlog of consumers that cannot follow it. A restart is routine, and leads only on its own.
-func Answers(rec *results.Record, l locale.Language) (all []Answer) {
+func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	run := &rec.Run
-	add := func(applies bool, answer func(locale.Language, *results.Run) Answer) {
+	add := func(applies bool, conclusion func(locale.Language, *results.Run) Conclusion) {
 		if applies {
-			all = append(all, answer(l, run))
+			all = append(all, conclusion(l, run))
 		}
 	}
 	outage := slices.ContainsFunc(run.Faults, func(f results.Fault) bool {
@@ -53,21 +53,21 @@ func Answers(rec *results.Record, l locale.Language) (all []Answer) {
 	failure := outage && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action != "restart" })
 	backlog, stopped := largestBacklog(run)
 	closed := slices.ContainsFunc(run.Phases, isMeasuredClosedLoop)
-	add(failure, outageAnswer)
-	add(slices.ContainsFunc(run.Events, func(e results.Event) bool { return e.Rewind != nil }), rewindAnswer)
-	add(stopped, backlogAnswer)
-	add(run.Coverage("", results.KindOutOfOrder) == results.Checked, orderAnswer)
-	add(outage && !failure, outageAnswer)
-	add(closed, throughputAnswer)
-	add(backlog != nil && !stopped, backlogAnswer)
-	add(!closed, latencyAnswer)
+	add(failure, outageConclusion)
+	add(slices.ContainsFunc(run.Events, func(e results.Event) bool { return e.Rewind != nil }), rewindConclusion)
+	add(stopped, backlogConclusion)
+	add(run.Coverage("", results.KindOutOfOrder) == results.Checked, orderConclusion)
+	add(outage && !failure, outageConclusion)
+	add(closed, throughputConclusion)
+	add(backlog != nil && !stopped, backlogConclusion)
+	add(!closed, latencyConclusion)
 	return all
 }
 
-func outageAnswer(l locale.Language, run *results.Run) Answer {
+func outageConclusion(l locale.Language, run *results.Run) Conclusion {
 	producers, length := outageHeadline(l, run, l.Sprintf("Outage for producers"), results.GapClient)
 	consumers, _ := outageHeadline(l, run, l.Sprintf("Outage for consumers"), results.GapConsume)
-	return Answer{Question: QuestionOutage, Value: length, Headlines: []Headline{producers, consumers}}
+	return Conclusion{Question: QuestionOutage, Value: length, Headlines: []Headline{producers, consumers}}
 }
 
 // outageHeadline describes the longest gap of a kind, and returns its length as results.Fault.Length does.
@@ -95,7 +95,7 @@ func outageHeadline(l locale.Language, run *results.Run, label, gap string) (Hea
 	return h, max(0, longest)
 }
 
-func rewindAnswer(l locale.Language, run *results.Run) Answer {
+func rewindConclusion(l locale.Language, run *results.Run) Conclusion {
 	var sum results.Rewind
 	var count, took int64
 	for _, e := range run.Events {
@@ -105,7 +105,7 @@ func rewindAnswer(l locale.Language, run *results.Run) Answer {
 			count, took = count+1, max(took, e.TookMillis)
 		}
 	}
-	return Answer{Question: QuestionRewind, Value: float64(sum.Exact), Headlines: []Headline{
+	return Conclusion{Question: QuestionRewind, Value: float64(sum.Exact), Headlines: []Headline{
 		{Label: l.Sprintf("Queues rewound exactly"), Value: l.Sprintf("%d of %d", sum.Exact, sum.Queues),
 			Note: l.Sprintf("%s of %s messages replayed", locale.Count(sum.Replayed), locale.Count(sum.Expected)),
 			Bad:  sum.Exact < sum.Queues || sum.Replayed < sum.Expected},
@@ -143,7 +143,7 @@ func followBacklog(run *results.Run, first *results.Phase) (highest, last *resul
 	return highest, last, i < len(run.Phases)
 }
 
-func backlogAnswer(l locale.Language, run *results.Run) Answer {
+func backlogConclusion(l locale.Language, run *results.Run) Conclusion {
 	first, _ := largestBacklog(run)
 	p, last, next := followBacklog(run, first)
 	c := p.CatchUp
@@ -156,20 +156,20 @@ func backlogAnswer(l locale.Language, run *results.Run) Answer {
 	default:
 		took.Value, took.Bad = "> "+locale.Micros(1000*(last.EndMillis-p.StartMillis)), true
 	}
-	return Answer{Question: QuestionBacklog, Value: c.Rate, Headlines: []Headline{
+	return Conclusion{Question: QuestionBacklog, Value: c.Rate, Headlines: []Headline{
 		{Label: l.Sprintf("Drain rate"), Value: locale.Rate(c.Rate), Note: l.Sprintf("in %s, new messages included", locale.Clean(p.Name))},
 		took,
 	}}
 }
 
-func orderAnswer(l locale.Language, run *results.Run) Answer {
+func orderConclusion(l locale.Language, run *results.Run) Conclusion {
 	var checked int64
 	for _, g := range run.Ledger.Groups {
 		if !g.Unordered {
 			checked += g.Received
 		}
 	}
-	return Answer{Question: QuestionOrder, Value: float64(run.Ledger.OutOfOrder), Headlines: []Headline{{
+	return Conclusion{Question: QuestionOrder, Value: float64(run.Ledger.OutOfOrder), Headlines: []Headline{{
 		Label: l.Sprintf("Order violations"), Value: locale.Count(run.Ledger.OutOfOrder), Bad: run.Ledger.OutOfOrder > 0,
 		Note: l.Sprintf("per key, among %s received", locale.Count(checked)),
 	}}}
@@ -179,7 +179,7 @@ func isMeasuredClosedLoop(p results.Phase) bool {
 	return p.Closed && !p.Warmup && present.Operation(p, results.OpSend) != nil
 }
 
-func throughputAnswer(l locale.Language, run *results.Run) Answer {
+func throughputConclusion(l locale.Language, run *results.Run) Conclusion {
 	send := func(p results.Phase) *results.Operation { return present.Operation(p, results.OpSend) }
 	closed := slices.DeleteFunc(slices.Clone(run.Phases), func(p results.Phase) bool { return !isMeasuredClosedLoop(p) })
 	p := slices.MaxFunc(closed, func(a, b results.Phase) int { return cmp.Compare(send(a).Rate, send(b).Rate) })
@@ -188,13 +188,13 @@ func throughputAnswer(l locale.Language, run *results.Run) Answer {
 	if v, ok := send(p).ByteRate(); ok {
 		rate.Note = l.Sprintf("%s; %s", locale.ByteRate(v), rate.Note)
 	}
-	return Answer{Question: QuestionThroughput, Value: send(p).Rate, Headlines: []Headline{rate, latency}}
+	return Conclusion{Question: QuestionThroughput, Value: send(p).Rate, Headlines: []Headline{rate, latency}}
 }
 
-func latencyAnswer(l locale.Language, run *results.Run) Answer {
+func latencyConclusion(l locale.Language, run *results.Run) Conclusion {
 	p, o := present.BusiestPhase(run)
 	latency, rate := sendHeadlines(l, p, o)
-	a := Answer{Question: QuestionLatency, Value: math.Inf(1), Headlines: []Headline{latency, rate}}
+	a := Conclusion{Question: QuestionLatency, Value: math.Inf(1), Headlines: []Headline{latency, rate}}
 	if o != nil && o.Latency.P99 != nil {
 		a.Value = float64(*o.Latency.P99)
 	}
