@@ -24,7 +24,7 @@ func TestCannotStart(t *testing.T) {
 	t.Run("no rights", func(t *testing.T) {
 		l := newLaptop(t, nobody)
 		l.start("run", "steady.yaml")
-		l.expectError(exitFailed, "jobs.*secrets.*pods/attach")
+		l.expectError(exitUsage, "jobs.*secrets.*pods/attach")
 	})
 	t.Run("no right to delete pods", func(t *testing.T) {
 		l := newLaptop(t, tester)
@@ -91,6 +91,7 @@ func TestCutShort(t *testing.T) {
 		{"coordinator killed", func(t *testing.T, _ *laptop) { kill(t, coordinator) }, "coordinator.*137"},
 		{"Ctrl-C", func(_ *testing.T, l *laptop) { l.pressCtrlC() }, "interrupted"},
 		{"connection dropped", func(_ *testing.T, l *laptop) { l.api.close() }, "API server"},
+		{"connection silent", func(_ *testing.T, l *laptop) { l.api.silent.Store(true) }, "API server"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
