@@ -29,7 +29,7 @@ func TestCannotStart(t *testing.T) {
 	t.Run("no right to delete pods", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		l.start("run", "peak.yaml", "--allow-pod-faults")
-		l.expectError(exitFailed, "delete.*pods")
+		l.expectError(exitUsage, "delete.*pods")
 	})
 	t.Run("pod faults not allowed", func(t *testing.T) {
 		l := newLaptop(t, faultTester)
@@ -58,7 +58,7 @@ func TestCannotStart(t *testing.T) {
 		l := newLaptop(t, tester)
 		must(t, shared.loadImage("localhost/rmqbench:other", otherBuild(t)))
 		l.start("run", "steady.yaml", "--image", "localhost/rmqbench:other")
-		l.expectError(exitFailed, "version|build")
+		l.expectError(exitUsage, "same build")
 	})
 	t.Run("Ctrl-C while pending", func(t *testing.T) {
 		l := newLaptop(t, tester)
