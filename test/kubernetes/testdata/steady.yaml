@@ -1,5 +1,5 @@
 description: "a light load that lasts until a test ends it"
-vars: {length: 10m}
+vars: {length: 2m}
 topics: {orders: {queues: 4}}
 producers:
   shop: {count: 2, size: 512B}
