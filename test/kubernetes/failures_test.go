@@ -88,7 +88,10 @@ func TestCutShort(t *testing.T) {
 		{"generator evicted", func(t *testing.T, _ *laptop) { evict(t, secondPod) }, "(?i)generator.*evict"},
 		{"generator killed", func(t *testing.T, _ *laptop) { kill(t, secondPod) }, "generator.*137"},
 		{"coordinator evicted", func(t *testing.T, _ *laptop) { evict(t, coordinator) }, "(?i)evict"},
-		{"coordinator killed", func(t *testing.T, _ *laptop) { kill(t, coordinator) }, "coordinator.*137"},
+		{"coordinator killed", func(t *testing.T, l *laptop) {
+			l.leavesTopics = true // only the coordinator can reach the brokers to delete them
+			kill(t, coordinator)
+		}, "coordinator.*137"},
 		{"Ctrl-C", func(_ *testing.T, l *laptop) { l.pressCtrlC() }, "interrupted"},
 		{"connection dropped", func(_ *testing.T, l *laptop) { l.api.close() }, "API server"},
 		{"connection silent", func(_ *testing.T, l *laptop) { l.api.silent.Store(true) }, "API server"},

@@ -44,6 +44,8 @@ type laptop struct {
 	api *relay // the user's own connection to the API server
 	cmd *exec.Cmd
 	end chan struct{} // closed when cmd has exited
+
+	leavesTopics bool // the run's topics are expected to stay
 }
 
 // newLaptop waits until refbroker is whole. When the test ends, it checks that nothing was left in the cluster.
@@ -59,11 +61,11 @@ func newLaptop(t *testing.T, account string) *laptop {
 	kubectl(t, strings.Fields(awaitRefbroker)...)
 	must(t, poll(checkReplicas))
 
-	before, err := inventory()
+	before, err := l.inventory()
 	must(t, err)
 	t.Cleanup(func() {
 		err := poll(func() error {
-			now, err := inventory()
+			now, err := l.inventory()
 			if left := without(now, before); len(left) > 0 {
 				return fmt.Errorf("left in the cluster: %v", left)
 			}
@@ -77,12 +79,12 @@ func newLaptop(t *testing.T, account string) *laptop {
 }
 
 // inventory returns the names of the namespace's objects and of the brokers' topics.
-func inventory() ([]string, error) {
+func (l *laptop) inventory() ([]string, error) {
 	objects, err := output(shared.kubectl("get", "jobs,pods,secrets,configmaps,services", "--output", "name"))
 	topics, topicsErr := mqadmin("topicList")
 	names := strings.Fields(objects)
 	for topic := range strings.FieldsSeq(topics) {
-		if strings.Contains(topic, "orders") {
+		if strings.Contains(topic, "orders") && !l.leavesTopics {
 			names = append(names, "topic/"+topic)
 		}
 	}
