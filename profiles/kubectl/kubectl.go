@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -70,7 +71,9 @@ var noise = regexp.MustCompile(`(?m)^([IWEF]\d{4} .*|Warning: .*|error: )`)
 
 // Message returns the error in kubectl's standard error, as one line.
 func Message(stderr string) string {
-	return strings.Join(strings.Fields(noise.ReplaceAllString(stderr, "")), " ")
+	lines := strings.Split(noise.ReplaceAllString(stderr, ""), "\n")
+	lines = slices.Compact(lines) // kubectl repeats an error for each object
+	return strings.Join(strings.Fields(strings.Join(lines, " ")), " ")
 }
 
 // Decode is Run for a subcommand that can print JSON.

@@ -93,7 +93,7 @@ func TestCutShort(t *testing.T) {
 			kill(t, coordinator)
 		}, "coordinator.*137"},
 		{"Ctrl-C", func(_ *testing.T, l *laptop) { l.pressCtrlC() }, "interrupted"},
-		{"connection dropped", func(_ *testing.T, l *laptop) { l.api.close() }, "API server"},
+		{"connection dropped", func(_ *testing.T, l *laptop) { l.api.close() }, `API server was lost: [\w ]{5}`},
 		{"connection silent", func(_ *testing.T, l *laptop) { l.api.silent.Store(true) }, "API server"},
 	}
 	for _, tt := range tests {

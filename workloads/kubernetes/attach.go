@@ -8,8 +8,10 @@ import (
 	"rmqbench/profiles/kubectl"
 )
 
-// maxMessage is how many bytes at the end of a process's output are kept for an error message.
-const maxMessage = 400
+const (
+	maxMessage = 400      // bytes at the end of a process's output that an error message quotes
+	maxStderr  = 16 << 10 // enough for kubectl's log lines, which are recognized by their beginning
+)
 
 // attachment is the standard input and output of a pod, through `kubectl attach`.
 type attachment struct {
@@ -45,11 +47,11 @@ func (a *attachment) Close() error {
 	return nil
 }
 
-// tail is a writer that keeps the last maxMessage bytes.
+// tail is a writer that keeps the last maxStderr bytes.
 type tail []byte
 
 func (t *tail) Write(p []byte) (int, error) {
 	*t = append(*t, p...)
-	*t = (*t)[max(0, len(*t)-maxMessage):]
+	*t = (*t)[max(0, len(*t)-maxStderr):]
 	return len(p), nil
 }

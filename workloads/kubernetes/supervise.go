@@ -220,7 +220,7 @@ func (d *Deployment) explain(ctx context.Context, index int) error {
 // explainCoordinator tells a coordinator that has died from one that exited because the connection had ended.
 func (d *Deployment) explainCoordinator(ctx context.Context) error {
 	d.stream.close()
-	cause := cmp.Or(kubectl.Message(string(d.stream.stderr)), "kubectl attach: EOF")
+	cause := cmp.Or(lastText(kubectl.Message(string(d.stream.stderr))), "kubectl attach: no response")
 	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
 		pods, err := d.o.Pods(ctx, d.selector(coordinator))
 		if err != nil {
