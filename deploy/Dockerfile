@@ -3,8 +3,9 @@
 # Go takes the version from Git, so build from the commit of the rmqbench that will use the image.
 FROM --platform=$BUILDPLATFORM golang:1.26.8 AS build
 ARG TARGETARCH
+ENV GOCACHE=/cache/build GOMODCACHE=/cache/mod
 WORKDIR /src
-RUN --mount=type=bind --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache \
+RUN --mount=type=bind --mount=type=cache,target=/cache \
     CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -ldflags='-s -w' -o /image/usr/local/bin/ \
         ./cmd/rmqbench ./cmd/refbroker ./cmd/mqadmin && \
     install -D -m 644 -t /image/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt && \
