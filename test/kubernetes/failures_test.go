@@ -24,12 +24,12 @@ func TestCannotStart(t *testing.T) {
 	t.Run("no rights", func(t *testing.T) {
 		l := newLaptop(t, nobody)
 		l.start("run", "steady.yaml")
-		l.expectError(exitFailed, "jobs.*secrets.*pods/attach")
+		l.expectError(exitUsage, "jobs.*secrets.*pods/attach")
 	})
 	t.Run("no right to delete pods", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		l.start("run", "peak.yaml", "--allow-pod-faults")
-		l.expectError(exitFailed, "delete.*pods")
+		l.expectError(exitFailed, "may not delete pods.*role-pod-faults")
 	})
 	t.Run("pod faults not allowed", func(t *testing.T) {
 		l := newLaptop(t, faultTester)
@@ -58,7 +58,7 @@ func TestCannotStart(t *testing.T) {
 		l := newLaptop(t, tester)
 		must(t, shared.loadImage("localhost/rmqbench:other", otherBuild(t)))
 		l.start("run", "steady.yaml", "--image", "localhost/rmqbench:other")
-		l.expectError(exitFailed, "version|build")
+		l.expectError(exitUsage, "same build")
 	})
 	t.Run("Ctrl-C while pending", func(t *testing.T) {
 		l := newLaptop(t, tester)
@@ -88,9 +88,13 @@ func TestCutShort(t *testing.T) {
 		{"generator evicted", func(t *testing.T, _ *laptop) { evict(t, secondPod) }, "(?i)generator.*evict"},
 		{"generator killed", func(t *testing.T, _ *laptop) { kill(t, secondPod) }, "generator.*137"},
 		{"coordinator evicted", func(t *testing.T, _ *laptop) { evict(t, coordinator) }, "(?i)evict"},
-		{"coordinator killed", func(t *testing.T, _ *laptop) { kill(t, coordinator) }, "coordinator.*137"},
+		{"coordinator killed", func(t *testing.T, l *laptop) {
+			l.leavesTopics = true // only the coordinator can reach the brokers to delete them
+			kill(t, coordinator)
+		}, "coordinator.*137"},
 		{"Ctrl-C", func(_ *testing.T, l *laptop) { l.pressCtrlC() }, "interrupted"},
-		{"connection dropped", func(_ *testing.T, l *laptop) { l.api.close() }, "API server"},
+		{"connection dropped", func(_ *testing.T, l *laptop) { l.api.close() }, `API server was lost: [\w ]{5}`},
+		{"connection silent", func(_ *testing.T, l *laptop) { l.api.silent.Store(true) }, "API server"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
