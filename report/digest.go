@@ -47,7 +47,8 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 func newDigest(run *results.Run, v Verdict, o tty.Options) *doc.Digest {
 	l := o.Lang
 	title := l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name))
-	return doc.NewDigest(&doc.Document{Lang: l, Title: title, Facts: headFacts(l, run)[:2],
+	facts := headFacts(l, run)
+	return doc.NewDigest(&doc.Document{Lang: l, Title: title, Facts: facts[:len(facts)-2], // without the start and the duration
 		Status: v.Style, Verdict: string(v.Result), Sentence: v.Sentence}, o)
 }
 

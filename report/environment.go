@@ -111,6 +111,9 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 		{l.Sprintf("SHA-256 of the workload"), present.OrUnknown(l, present.ShortHash(run.Workload.SHA256))},
 		{l.Sprintf("Seed"), strconv.FormatUint(run.Workload.Seed, 10)},
 	}}
+	if d := run.Profile.Durability; d != nil {
+		s.Lead = []string{l.Sprintf("Durability: %s (%s).", present.DurabilityLevel(l, d), present.DurabilityReason(l, d))}
+	}
 	s.Facts = slices.Concat(s.Facts, diskFacts(l, &e), resourceLimitFacts(l, &e))
 	t := doc.Table{Caption: l.Sprintf("Settings of the target"), TextColumns: 2, Head: l.Headings("Setting", "Value")}
 	var own []string // settings of individual nodes, such as ports and directories

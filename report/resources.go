@@ -240,7 +240,7 @@ func addLatencyLimit(t *doc.Table, name string, limit, measured int64) {
 	t.Add(name, doc.Micros(limit), doc.Micros(measured), doc.Ratio(float64(measured)/float64(limit)))
 }
 
-// addLatencyLimits compares the service time with a bare round trip and, under SYNC_FLUSH, with a bare sync.
+// addLatencyLimits compares the service time with a bare round trip and, if brokers sync, with a bare sync.
 func addLatencyLimits(l locale.Language, t *doc.Table, run *results.Run, c *results.Calibration, o *results.Operation) {
 	call := o.ServiceTime.P50
 	if call == nil {
@@ -249,7 +249,7 @@ func addLatencyLimits(l locale.Language, t *doc.Table, run *results.Run, c *resu
 	if c.LoopbackP50 > 0 {
 		addLatencyLimit(t, l.Sprintf("Round trip p50 (this run: send service time)"), c.LoopbackP50, *call)
 	}
-	if run.Profile.Settings["flushDiskType"] == "SYNC_FLUSH" && c.SyncP50 > 0 {
+	if run.Profile.SyncsToDisk() && c.SyncP50 > 0 {
 		addLatencyLimit(t, l.Sprintf("Append and sync p50 (this run: send service time)"), c.SyncP50, *call)
 	}
 }

@@ -68,6 +68,11 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 		kind = l.Sprintf("external cluster, client-only")
 	}
 	kind = cmp.Or(kind, locale.Clean(run.Profile.Kind))
+	if system := present.System(run); run.Profile.System != "" && run.Profile.Kind == "external" {
+		kind += l.Sprintf(" (%s)", system)
+	} else if run.Profile.System != "" {
+		kind = system
+	}
 	var versions []string
 	for _, n := range run.Nodes {
 		if run.Profile.Kind == "external" && n.Role == "broker" && n.Version != "" && !slices.Contains(versions, n.Version) {
@@ -80,12 +85,16 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 	if endpoints := run.Profile.Endpoints; len(endpoints) > 0 {
 		kind = l.Sprintf("%s through proxy %s", kind, locale.Clean(strings.Join(endpoints, ", ")))
 	}
-	return []doc.Fact{
+	facts := []doc.Fact{
 		{l.Sprintf("Target"), kind},
 		{l.Sprintf("Driver"), locale.Clean(run.Driver)},
 		{l.Sprintf("Started"), run.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
 		{l.Sprintf("Duration"), took},
 	}
+	if d := run.Profile.Durability; d != nil {
+		facts = slices.Insert(facts, 2, doc.Fact{l.Sprintf("Durability"), present.DurabilityLevel(l, d)})
+	}
+	return facts
 }
 
 // headlines returns the conclusion about the run's leading question, and its lost messages.

@@ -97,9 +97,12 @@ func (w *Workload) identity() BaselineWorkload {
 // Profile identifies the target of a run and its effective settings.
 type Profile struct {
 	Name     string            `json:"name"`
-	File     string            `json:"file,omitempty"` // as it was given; empty for a built-in profile
-	Kind     string            `json:"kind"`           // go, java or external
+	File     string            `json:"file,omitempty"`   // as it was given; empty for a built-in profile
+	System   string            `json:"system,omitempty"` // empty for RocketMQ
+	Kind     string            `json:"kind"`             // go, java, erlang or external
 	Settings map[string]string `json:"settings"`
+	// Durability is nil if the run ended before its load, or is older than this field.
+	Durability *Durability `json:"durability,omitempty"`
 	// ClientOnly means that the run used existing topics and groups, and sent no admin request; see Run.NeedsAdmin.
 	ClientOnly bool `json:"clientOnly,omitempty"`
 	// Endpoints are the addresses of the proxies through which the load went; none if it went to the brokers.
@@ -107,6 +110,13 @@ type Profile struct {
 	// Ignored lists the settings that a node did not take. A run that finds one ends before its load
 	// begins; runs of schema v1 went on.
 	Ignored []IgnoredSetting `json:"ignored,omitempty"`
+}
+
+// Durability is the promise behind an acknowledgement.
+type Durability struct {
+	Level    string            `json:"level,omitempty"`    // memory, fsync or replicated; empty if it is not known
+	Settings map[string]string `json:"settings,omitempty"` // of brokers and clients, from which it follows
+	Note     Message           `json:"note,omitzero"`      // a limit of the promise, or why it is not known
 }
 
 // IgnoredSetting is a setting whose effective value differs from the requested one.

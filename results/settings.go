@@ -80,6 +80,21 @@ func (r *Run) EffectiveSettings() map[string]string {
 	return all
 }
 
+// SyncsToDisk reports whether a broker is known to acknowledge only what is on its disk.
+func (p *Profile) SyncsToDisk() bool {
+	for key, value := range p.Settings {
+		if strings.HasSuffix(key, "flushDiskType") && value == "SYNC_FLUSH" {
+			return true
+		}
+	}
+	return p.Durability != nil && p.Durability.Level == "fsync"
+}
+
+// SettingsText returns the settings as "key=value, key=value", sorted.
+func (d *Durability) SettingsText() string {
+	return strings.Join(mapSlice(slices.Sorted(maps.Keys(d.Settings)), func(key string) string { return key + "=" + d.Settings[key] }), ", ")
+}
+
 // diffSettings returns the settings that differ between two targets, with both values,
 // and nothing if the settings of one are unknown.
 func diffSettings(a, b map[string]string) (all [][3]string) {

@@ -18,7 +18,7 @@ var addressKeys = []string{"namesrv", "endpoint"}
 func registerAddressFlags(flags *pflag.FlagSet) {
 	flags.StringP("namesrv", "n", "",
 		"`HOST:PORT` of a running cluster's name servers, separated by semicolons (default "+envNameServers+", if no target is named)")
-	flags.String("endpoint", "", "`HOST:PORT` of a running cluster's proxy")
+	flags.String("endpoint", "", "`HOST:PORT` of a running cluster's proxy, or of its brokers with a --profile such as kafka-external")
 }
 
 // hasKey reports whether one of the path=value entries has this path.
@@ -63,8 +63,8 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 	return nil
 }
 
-// lacksAddress reports whether a profile is that of a running cluster, and does not say where it is.
+// lacksAddress reports whether a profile is that of a running RocketMQ cluster, and does not say where it is.
 func lacksAddress(profile string) bool {
 	p, err := profiles.Load(profile)
-	return err == nil && p.Kind == profiles.External && len(p.NameServers)+len(p.Endpoints) == 0
+	return err == nil && p.Kind == profiles.External && !p.IsPeer() && len(p.NameServers)+len(p.Endpoints) == 0
 }

@@ -313,7 +313,7 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.set, "set", nil,
-		"`path=value`: broker.KEY, replicas, maxProcs, java.heap, java.version, accessKey, tls; may be repeated")
+		"`path=value`: broker.KEY, replicas, maxProcs, java.heap, java.version, durability, accessKey, tls; may be repeated")
 	flags.StringVar(&f.data, "data", "", "`DIR` for the nodes' data, which down keeps (default one below --dir, which down removes)")
 	flags.BoolVar(&f.foreground, "foreground", false, "stay in the foreground; Ctrl-C stops the cluster")
 	flags.BoolVar(&f.links, "links", true, "prepare for link faults")
@@ -423,11 +423,23 @@ func (s *state) detach(client daemon.Client) error {
 	if err != nil {
 		return err
 	}
-	target := "--namesrv " + status.NameServers[0]
-	if i := slices.IndexFunc(status.Nodes, func(n daemon.NodeStatus) bool { return n.Endpoints != nil }); i >= 0 {
-		target += " --endpoint " + status.Nodes[i].Endpoints[profiles.GRPC]
-	}
 	return cmp.Or(s.printCluster(status, false),
 		s.printf("\nTo send load to it: rmqbench run flashsale.yaml %s\nLogs: %s\n",
-			target, client.Dir))
+			targetFlags(status), client.Dir))
+}
+
+// targetFlags returns the flags with which a run reaches a cluster that is up.
+func targetFlags(status *daemon.Status) string {
+	if status.System != "" {
+		var brokers []string
+		for _, n := range status.Nodes {
+			brokers = append(brokers, n.Address)
+		}
+		return fmt.Sprintf("--profile %s-external --endpoint %s", status.System, strings.Join(brokers, ","))
+	}
+	flags := "--namesrv " + status.NameServers[0]
+	if i := slices.IndexFunc(status.Nodes, func(n daemon.NodeStatus) bool { return n.Endpoints != nil }); i >= 0 {
+		flags += " --endpoint " + status.Nodes[i].Endpoints[profiles.GRPC]
+	}
+	return flags
 }

@@ -50,7 +50,7 @@ func serveCluster(t *testing.T, dir string) (signals chan<- os.Signal, ended <-c
 	for {
 		select {
 		case line := <-output.seen:
-			if strings.Contains(line, "is up; name server") {
+			if strings.Contains(line, "is up at") {
 				return events, code
 			}
 		case <-over:

@@ -9,6 +9,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -57,6 +58,7 @@ func readEndpoint(dir string) (*endpoint, error) {
 // Status is the current state of a cluster.
 type Status struct {
 	Profile     string         `json:"profile"`
+	System      string         `json:"system,omitempty"` // empty for RocketMQ
 	NameServers []string       `json:"nameServers"`
 	Nodes       []NodeStatus   `json:"nodes"`
 	Faults      []i18n.Message `json:"faults,omitempty"`
@@ -208,7 +210,7 @@ func (s *server) serve(ctx context.Context, dir string, stop func() error) error
 	go func() { _ = httpServer.Serve(l) }()
 	file := filepath.Join(dir, stateFile)
 	if err = s.writeEndpoint(file, l.Addr().String()); err == nil {
-		s.notice(i18n.Sprintf("%s is up; name server %s", s.profile.Name, s.cluster.NameServers()[0]))
+		s.notice(i18n.Sprintf("%s is up at %s", s.profile.Name, cmp.Or(cmp.Or(s.cluster.NameServers()...), s.cluster.Nodes()[0].Address)))
 		<-ctx.Done()
 		err = os.Remove(file)
 	}
@@ -300,7 +302,7 @@ func (s *server) trackFault(e *profiles.Effect) {
 }
 
 func (s *server) handleStatus(w http.ResponseWriter, r *http.Request) {
-	status := Status{Profile: s.profile.Name, NameServers: s.cluster.NameServers()}
+	status := Status{Profile: s.profile.Name, System: string(s.profile.System), NameServers: s.cluster.NameServers()}
 	roles, err := s.cluster.Roles(r.Context())
 	if err != nil {
 		roles, status.Problem = &profiles.Roles{}, i18n.Sprintf("The roles of the nodes are not known: %v", err)

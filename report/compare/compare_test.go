@@ -750,3 +750,25 @@ func TestNamesStayWhole(t *testing.T) {
 		}
 	}
 }
+
+// Systems with their own drivers are one dimension, and unequal promises are named with the conclusion.
+func TestSystems(t *testing.T) {
+	t.Parallel()
+	peer := func(system, level string) func(*results.Run) {
+		return func(r *results.Run) {
+			r.Profile.System, r.Driver = system, system+"-driver"
+			r.Profile.Durability = &results.Durability{Level: level, Settings: map[string]string{"acks": "all"}}
+			r.Verdict.AddReasons(results.Msg(results.CodeInClient, "%s does not offer %s in the server, so the client does that work", system, "x"))
+		}
+	}
+	for level, unequal := range map[string]bool{"memory": false, "fsync": true, "": true} {
+		c := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"k", 2, 1, peer("kafka", "memory")}, testRun{"a", 3, 2, peer("artemis", level)})
+		v := c.document()
+		if strings.Contains(v.Sentence, "The promises are unequal: durability is memory (go and k) and ") != unequal {
+			t.Errorf("%q: %s", level, v.Sentence)
+		}
+		if text := c.Markdown(); strings.Contains(text, "Matrix") || !strings.Contains(text, "acks=all") || !strings.Contains(text, "afka does not offer x") {
+			t.Errorf("%q: %s", level, text)
+		}
+	}
+}

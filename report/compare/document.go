@@ -39,7 +39,7 @@ func (c *Comparison) document() *doc.Document {
 		v.Sentence = c.l.Sprintf("These runs are not comparable, and were compared only because --force was given. %s", v.Sentence)
 	case len(c.describeViolations()) > 0:
 		v.Status = results.Invalid
-	case len(c.warnings) > 0:
+	case len(c.warnings) > 0, c.describeUnequalPromises() != "" && c.variedSettings() == "":
 		v.Status = results.Incomplete
 	default:
 		v.Status = doc.StatusNeutral
@@ -56,7 +56,7 @@ func (c *Comparison) document() *doc.Document {
 	if len(c.variants) >= manyVariants || replaced && !c.opt.NoiseFloor {
 		v.Add(c.againstBaseSection())
 	}
-	v.Add(c.runsSection(), c.otherMetricsSection())
+	v.Add(c.promisesSection(), c.runsSection(), c.otherMetricsSection())
 	return v
 }
 
@@ -96,6 +96,9 @@ func (c *Comparison) runsFact() string {
 // conclusion returns the headline finding. Lost and corrupt messages take precedence over any metric.
 func (c *Comparison) conclusion() (mark, word, sentence string) {
 	mark, word, sentence = c.metricConclusion()
+	if unequal := c.describeUnequalPromises(); unequal != "" {
+		sentence = c.l.Paragraph(sentence, unequal)
+	}
 	if harm := c.describeViolations(); len(harm) > 0 {
 		mark, word, sentence = "✗", c.l.Sprintf("Messages lost"), c.l.Paragraph(append(harm, sentence)...)
 		if c.sumByVariant(lostOf) == "" {

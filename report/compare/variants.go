@@ -37,6 +37,9 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 		{"Driver", l.Sprintf("Driver"), false, func(r *results.Run) string { return r.Driver }},
 		{"Version", l.Sprintf("Version"), false, versionOf},
 	}
+	if driverFollowsSystem(variants) {
+		all = slices.Delete(all, 1, 2)
+	}
 	var keys []string
 	for _, s := range variants {
 		for _, set := range s.runs[0].Run.Workload.Set {
@@ -58,6 +61,9 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 // appliesTo reports whether a key of --set can apply to a variant: java.* only does if it has Java nodes.
 func appliesTo(key string, s *variant) bool {
 	r := &s.runs[0].Run
+	if key == "java.version" && r.Profile.System != "" { // beside RocketMQ, it is RocketMQ's
+		return settingOf(r, key) != unset
+	}
 	return !strings.HasPrefix(key, "java.") || r.Profile.Kind == "java" || r.Profile.Settings["java.rocketmq"] != "" || settingOf(r, key) != unset
 }
 

@@ -171,7 +171,7 @@ func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) result
 	u := results.StepUse{
 		MachineCPU: run.Generator.MachineCPU, StealShare: run.Generator.StealShare, Lateness: run.Generator.Lateness.P99,
 		Dropped: run.Generator.Dropped, Late: s.generatorLate(&run.Generator), Rejected: map[string]int{},
-		SyncFlush: usesSyncFlush(run.Profile.Settings),
+		SyncFlush: run.Profile.SyncsToDisk(),
 	}
 	own, _ := os.Hostname() // without one, generators count as remote
 	u.GeneratorCores = remoteCores(run.Generators, own)
@@ -201,16 +201,6 @@ func remoteCores(all []results.GeneratorShare, own string) (cores int) {
 		}
 	}
 	return cores
-}
-
-// usesSyncFlush reports whether a broker acknowledges only what is on its disk.
-func usesSyncFlush(settings map[string]string) bool {
-	for key, value := range settings {
-		if strings.HasSuffix(key, "flushDiskType") && strings.HasPrefix(value, "SYNC_FLUSH") {
-			return true
-		}
-	}
-	return false
 }
 
 // addMessageUsage fills in the number and the size of messages.

@@ -287,7 +287,7 @@ func (e *engine) removeCreated() (leftovers results.Message) {
 		return results.Message{}
 	}
 	return results.Msg("cleanup.failed",
-		"some topics and groups of this run could not be removed from the cluster; remove them with mqadmin: %s",
+		"some topics and groups of this run could not be removed from the cluster; remove them by hand: %s",
 		listNames(left))
 }
 

@@ -48,6 +48,12 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 	if err := checkFaults(plan, p); err != nil {
 		return nil, err
 	}
+	for _, n := range plan.Needs() {
+		if capabilities.InClient != nil && capabilities.InClient(n.Feature) {
+			warnings = append(warnings, results.Msg(results.CodeInClient, "%s does not offer %s in the server, so the client does that work",
+				p.System.String(), n.Feature))
+		}
+	}
 	return slices.Concat(warnings, warnNoFailover(plan, p), warnIgnored(p)), nil
 }
 

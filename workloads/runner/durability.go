@@ -1,9 +1,12 @@
 package runner
 
 import (
+	"slices"
 	"strings"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/target"
+	"rmqbench/results"
 )
 
 // applyDurability tunes p and s.broker for the durability of p. The user's own overrides take precedence.
@@ -20,4 +23,34 @@ func (s overrides) applyDurability(p *profiles.Profile) error {
 		}
 	}
 	return err
+}
+
+// recordDurability records the promise that the running target gives. One that is weaker than the requested one is an
+// error, and any other difference a warning.
+func (r *run) recordDurability() error {
+	settings := r.overrides.broker
+	if !r.Profile.IsPeer() { // a slave's brokerRole says nothing about its master's
+		isSlave := func(n results.Node) bool {
+			return n.Settings["brokerRole"] == "SLAVE" && n.Settings["enableControllerMode"] != "true"
+		}
+		masters := slices.DeleteFunc(slices.Clone(r.result.Nodes), isSlave)
+		if settings = firstBrokerSettings(masters); settings == nil {
+			settings = firstBrokerSettings(r.result.Nodes) // DLedger's brokers may all report SLAVE
+		}
+	}
+	promise, want := r.Profile.Promise(settings), r.Profile.Durability
+	given := &results.Durability{Level: string(promise.Level), Settings: results.ConcealSettings(promise.Settings), Note: promise.Note}
+	r.result.Profile.Durability = given
+	switch {
+	case want == "" || want == promise.Level:
+	case promise.Level == "":
+		r.warn(results.Msg("durability.unknown", "it is not known whether the target gives durability=%s: %s", string(want), promise.Note))
+	case promise.Level == target.Memory || want == target.Replicated || want == target.Fsync && promise.Settings["flushDiskType"] == "ASYNC_FLUSH":
+		return usagef("the target gives durability=%s (%s), which is less than %s: change these settings, or omit --set durability",
+			given.Level, given.SettingsText(), string(want))
+	default:
+		r.warn(results.Msg("durability.differs", "the target gives durability=%s (%s) instead of %s",
+			given.Level, given.SettingsText(), string(want)))
+	}
+	return nil
 }

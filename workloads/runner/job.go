@@ -220,7 +220,11 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 	case err != nil:
 		err = UsageError(err)
 	case o.Profile == "":
-		if err = driver.CheckPlan(plan, drivers[o.Driver].capabilities); err != nil {
+		var capabilities driver.Capabilities
+		if capabilities, err = driverCapabilities(o.Driver, profile); err == nil {
+			err = driver.CheckPlan(plan, capabilities)
+		}
+		if err != nil {
 			err = UsageError(err)
 		}
 	default:
@@ -292,8 +296,8 @@ func (j *Job) Describe() *results.Run {
 		Schema: results.Schema, Driver: j.Options.Driver, Tool: identifyTool(), Generators: j.Options.Fleet.describe(),
 		Workload: load.Workload(j.Plan, set),
 		Profile: results.Profile{
-			Name: j.Profile.Name, File: j.Profile.File, Kind: string(j.Profile.Kind), Settings: map[string]string{},
-			ClientOnly: j.Profile.ClientOnly(),
+			Name: j.Profile.Name, File: j.Profile.File, System: string(j.Profile.System), Kind: string(j.Profile.Kind),
+			Settings: map[string]string{}, ClientOnly: j.Profile.ClientOnly(),
 		},
 	}
 }

@@ -286,6 +286,9 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		return err
 	}
 	r.result.Profile.Settings = r.recordedSettings(cluster.Settings(), r.result.Nodes)
+	if err := r.recordDurability(); err != nil {
+		return err
+	}
 	if err := r.writer.Save(r.plannedRecord()); err != nil {
 		return err
 	}

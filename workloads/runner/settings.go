@@ -198,6 +198,9 @@ func (r *run) recordedSettings(written map[string]string, nodes []results.Node) 
 	slices.Sort(brokers)
 	all = foldCommonSettings(all, brokers)
 	recordProducerDefaults(all, r.Profile)
+	for key, value := range r.Profile.Client {
+		all["client."+key] = value
+	}
 	recordAccess(all, &r.Profile.Access)
 	if r.Profile.UsesProxy() && r.Profile.Kind == profiles.External { // so that runs with and without the proxy count as runs on different targets
 		all["throughProxy"] = "true"
@@ -399,7 +402,7 @@ func TargetSets(profile string) (all []string) {
 	if err != nil {
 		return nil
 	}
-	if startedTarget.matches(p) {
+	if startedTarget.matches(p) && !p.IsPeer() {
 		all = append(all, "broker.")
 		if p.UsesProxy() {
 			all = append(all, "proxy.")

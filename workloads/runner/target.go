@@ -335,6 +335,10 @@ func (r *run) inspect(ctx context.Context, cluster profiles.Cluster) {
 	if r.Options.Inspect == nil {
 		return
 	}
+	if r.Profile.IsPeer() {
+		r.Options.Inspect(BrokerState{Masters: 1, Replicas: len(cluster.Nodes()), LogBytes: -1})
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	client := wire.NewInspector(r.adminAccess)

@@ -13,7 +13,8 @@ import (
 )
 
 // Matrix lists the variants of a comparison: every combination of a profile, a driver and one value of
-// each varied setting. The settings java.* apply only to the profiles with Java nodes, if there are any.
+// each varied setting. The settings java.* apply only to the profiles with Java nodes, if there are any,
+// and java.version only to those of RocketMQ, if there are any.
 type Matrix struct {
 	Profiles, Drivers []string
 	Vary              []string // KEY=VALUE,VALUE…; KEY is a path of Options.Set, or the plain name of a broker setting
@@ -53,7 +54,7 @@ func isForOthers(set, profile string, all []string) bool {
 	key, _, _ := strings.Cut(set, "=")
 	applies := func(name string) bool {
 		p, err := profiles.Load(name) // Prepare reports the error
-		return err != nil || hasJavaNodes(p) && (key != "java.heap" || p.UsesHeap())
+		return err != nil || hasJavaNodes(p) && (key != "java.heap" || p.UsesHeap()) && (key != "java.version" || !p.IsPeer())
 	}
 	return strings.HasPrefix(key, "java.") && !applies(profile) && slices.ContainsFunc(all, applies)
 }

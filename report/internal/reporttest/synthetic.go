@@ -134,7 +134,8 @@ func (m Spec) writeTo(dir string) error {
 			FilesSHA256: strings.Repeat("a", 64), Seed: m.seed,
 			Set: []string{"phases.rush.rate=2000"}, Text: "name: " + m.Workload + "\nphases:\n  - name: calm\n"},
 		Profile: results.Profile{Name: m.Profile, Kind: "go", Settings: map[string]string{
-			"flushDiskType": "ASYNC_FLUSH", "brokerRole": "ASYNC_MASTER", "defaultTopicQueueNums": "8"}},
+			"flushDiskType": "ASYNC_FLUSH", "brokerRole": "ASYNC_MASTER", "defaultTopicQueueNums": "8"},
+			Durability: &results.Durability{Level: "memory", Settings: map[string]string{"flushDiskType": "ASYNC_FLUSH"}}},
 		Environment: results.Environment{OS: "Some Linux 12 (linux/amd64)", Kernel: "6.1.0", CPU: "Fast CPU @ 3 GHz", Cores: 2,
 			MemoryBytes: 24 << 30, Filesystem: "ext4", Governor: "performance"},
 	}}

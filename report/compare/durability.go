@@ -1,0 +1,79 @@
+package compare
+
+import (
+	"slices"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
+	"rmqbench/report/internal/timeline"
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// promised returns the first run that has recorded its durability, or nil.
+func (s *variant) promised() *results.Run {
+	if i := slices.IndexFunc(s.runs, func(g *timeline.Timeline) bool { return g.Run.Profile.Durability != nil }); i >= 0 {
+		return &s.runs[i].Run
+	}
+	return nil
+}
+
+// describeUnequalPromises returns a sentence if an acknowledgement does not mean the same in all variants, or else "".
+func (c *Comparison) describeUnequalPromises() string {
+	var levels []string
+	labels := map[string][]string{}
+	for _, s := range c.variants {
+		if r := s.promised(); r != nil {
+			level := present.DurabilityLevel(c.l, r.Profile.Durability)
+			if labels[level] == nil {
+				levels = append(levels, level)
+			}
+			labels[level] = append(labels[level], s.label)
+		}
+	}
+	if len(levels) < 2 {
+		return ""
+	}
+	for i, level := range levels {
+		levels[i] += c.l.Sprintf(" (%s)", c.l.List(labels[level]))
+	}
+	return c.l.Sprintf("The promises are unequal: durability is %s.", c.l.List(levels))
+}
+
+// promisesSection shows what an acknowledgement means in each variant, and what clients did in place of a server.
+func (c *Comparison) promisesSection() *doc.Section {
+	section := doc.Section{ID: "durability", Title: c.l.Sprintf("Durability"), Brief: true, Lead: []string{c.l.Sprintf(
+		"An acknowledged message is on one node (memory), synced to the disk of one node (fsync), or on at least two nodes (replicated). " +
+			"--set durability=LEVEL requests the same of all targets.")}}
+	t := doc.Table{Caption: c.l.Sprintf("Promises and their settings"), TextColumns: 5,
+		Head: c.l.Headings("Variant", "Broker", "Driver", "Durability", "Settings")}
+	for _, s := range c.variants {
+		r := s.promised()
+		if r == nil {
+			continue
+		}
+		d := r.Profile.Durability
+		t.Add(s.label, present.System(r), locale.Clean(r.Driver), present.DurabilityLevel(c.l, d), doc.Prose(present.DurabilityReason(c.l, d)))
+		for _, m := range r.Verdict.Messages() {
+			if text := firstSentence(c.l, m); m.Code == results.CodeInClient && !slices.Contains(section.Caveats, text) {
+				section.Caveats = append(section.Caveats, text)
+			}
+		}
+	}
+	section.AddTables(t)
+	return section.With()
+}
+
+// driverFollowsSystem reports whether the variants have different systems, and each system has one driver. The driver
+// then tells no variants apart.
+func driverFollowsSystem(variants []*variant) bool {
+	drivers := map[string]string{}
+	for _, s := range variants {
+		r := &s.runs[0].Run
+		if known, ok := drivers[r.Profile.System]; ok && known != r.Driver {
+			return false
+		}
+		drivers[r.Profile.System] = r.Driver
+	}
+	return len(drivers) > 1
+}
