@@ -203,6 +203,9 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		if err := c.writeConfig(s); err != nil {
 			return err
 		}
+		if err := s.runInit(ctx); err != nil {
+			return err
+		}
 		p, err := c.startProcess(s, false)
 		if err != nil {
 			return err
@@ -221,6 +224,18 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 			return err
 		}
 	}
+}
+
+// runInit runs Launch.Init in the sandbox, which may have its own file system.
+func (s *nodeSlot) runInit(ctx context.Context) (err error) {
+	if len(s.launch.Init) == 0 {
+		return nil
+	}
+	var out string
+	if s.sandbox.Do(func() { out, err = proc.Run(ctx, s.launch.Init[0], s.launch.Init[1:], s.launch.Env...) }); err != nil {
+		return i18n.Errorf("preparing the data directory of %s: %w; %s", s.spec.Name, err, proc.Cause(out))
+	}
+	return nil
 }
 
 // writeConfig creates the data directory and the configuration file of a node.

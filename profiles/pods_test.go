@@ -175,7 +175,9 @@ func TestRestore(t *testing.T) {
 			faults.Freeze: "true", faults.Thaw: "printf " + name + " >>" + log,
 		}})
 	}
-	apply := func(a faults.Action, node string) error { return o.Apply(t.Context(), Operation{Action: a, Node: node}) }
+	apply := func(a faults.Action, node string) error {
+		return o.Apply(t.Context(), Operation{Action: a, Node: node})
+	}
 	err := errors.Join(apply(faults.Freeze, "a"), apply(faults.Freeze, "b"), apply(faults.Thaw, "b"), o.Restore(), o.Restore())
 	if thawed, _ := os.ReadFile(log); err != nil || string(thawed) != "ba" {
 		t.Errorf("thawed %q: %v", thawed, err)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"rmqbench/profiles/internal/activemq"
+	"rmqbench/profiles/internal/kafka"
 	"rmqbench/profiles/internal/rocketmq"
 	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
@@ -20,6 +21,7 @@ var systems = map[System]struct {
 	target.RocketMQ: {rocketmq.New, []Kind{Go, Java}},
 	target.ActiveMQ: {activemq.NewClassic, []Kind{Java}},
 	target.Artemis:  {activemq.NewArtemis, []Kind{Java}},
+	target.Kafka:    {kafka.New, []Kind{Java}},
 }
 
 // systemNames returns the values of the key system, sorted.

@@ -88,6 +88,7 @@ func (p Placement) Address() string { return fmt.Sprintf("%s:%d", Loopback, p.Po
 // Launch describes the process of one node.
 type Launch struct {
 	Argv, Env    []string
+	Init         []string          // a command that prepares Placement.Dir before the first start; optional
 	Files        map[string][]byte // the configuration files, such as Placement.ConfigFile, by path
 	Settings     map[string]string // the keys and values in them
 	Version      string

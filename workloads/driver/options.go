@@ -14,4 +14,6 @@ type Options struct {
 	// Client has the profile's client options, with those that its durability needs. The driver defines the keys.
 	Client map[string]string
 	Log    *slog.Logger
+	// CompileSQL is for drivers that apply SQL filters themselves.
+	CompileSQL func(expression string) (Selector, error)
 }

@@ -5,6 +5,7 @@ import (
 	"rmqbench/profiles/target"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/amqp"
+	"rmqbench/workloads/driver/kafka"
 )
 
 // peerDriver describes a driver for systems other than RocketMQ.
@@ -18,13 +19,14 @@ type peerDriver struct {
 
 // peerDrivers has those drivers by name.
 var peerDrivers = map[string]peerDriver{
-	amqp.Name: {[]profiles.System{target.ActiveMQ, target.Artemis}, amqp.Describe, amqp.New, amqp.NewAdmin},
+	amqp.Name:  {[]profiles.System{target.ActiveMQ, target.Artemis}, amqp.Describe, amqp.New, amqp.NewAdmin},
+	kafka.Name: {[]profiles.System{target.Kafka}, kafka.Describe, kafka.New, kafka.NewAdmin},
 }
 
 func (o *driverOptions) peerOptions() driver.Options {
 	p := o.profile
 	return driver.Options{
 		System: p.System.String(), Addresses: o.addresses, User: p.Access.AccessKey, Password: p.Access.SecretKey,
-		TLS: o.access.TLS, Client: p.Client, Log: o.log,
+		TLS: o.access.TLS, Client: p.Client, Log: o.log, CompileSQL: compileSQL,
 	}
 }

@@ -38,6 +38,16 @@ func (l *Log) addCause(line string) {
 	}
 }
 
+// Cause returns the first line of a program's output that reports a failure, or else its last lines.
+func Cause(output string) string {
+	for line := range strings.Lines(output) {
+		if failure.MatchString(line) {
+			return strings.TrimSpace(line)
+		}
+	}
+	return LastLines(output, TailLines)
+}
+
 // Excerpt returns the cause of a failure, or else the last lines, and the path of the file, for an error message.
 func (l *Log) Excerpt() i18n.Message {
 	l.mu.Lock()

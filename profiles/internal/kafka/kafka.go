@@ -1,0 +1,127 @@
+// Package kafka is the target.Adapter for Apache Kafka. Each node is one JVM that is both broker and controller
+// (KRaft), and its settings are the keys of server.properties. The master is the node that leads the most partitions.
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/profiles/javadist"
+	"rmqbench/profiles/target"
+	"rmqbench/results/i18n"
+)
+
+const (
+	readyTimeout = 5 * time.Minute  // a start takes 10 s of CPU time, which can be minutes on a busy machine
+	stopTimeout  = 10 * time.Second // nodes that stop together wait in vain for a quorum of controllers
+
+	clusterID = "cm1xYmVuY2gtY2x1c3Rlcg" // any 16 bytes in base64
+
+	flushKey, minInSyncKey, replicasKey = "log.flush.interval.messages", "min.insync.replicas", "default.replication.factor"
+)
+
+// jvmFlags are the options for performance that Kafka's start script sets, and those of the log.
+var jvmFlags = []string{
+	"-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent",
+	"-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=yyyy-MM-dd HH:mm:ss.SSS",
+}
+
+// managedKeys are set by this package.
+var managedKeys = []string{
+	"process.roles", "node.id", "log.dirs", "listeners", "controller.listener.names", "inter.broker.listener.name", "controller.quorum.voters",
+}
+
+type adapter struct {
+	target.Base
+	java *javadist.Distribution // set by Install
+}
+
+// New returns the adapter for a profile. It does no I/O.
+func New(spec *target.Spec, opt target.Options) target.Adapter {
+	return &adapter{Base: target.Base{Spec: spec, Options: opt}}
+}
+
+func (*adapter) CheckKey(key string, _ bool) error {
+	if slices.Contains(managedKeys, key) {
+		return i18n.Errorf("%s is set by rmqbench itself: leave it out", key)
+	}
+	return nil
+}
+
+func (*adapter) Tune(level target.Durability) (target.Tuning, error) {
+	switch level {
+	case target.Fsync:
+		return target.Tuning{Broker: map[string]string{flushKey: "1"}, Client: map[string]string{"acks": "1"}}, nil
+	case target.Replicated:
+		return target.Tuning{Broker: map[string]string{minInSyncKey: "2"}, Client: map[string]string{"acks": "all"}}, nil
+	}
+	return target.Tuning{Client: map[string]string{"acks": "1"}}, nil
+}
+
+func (a *adapter) Promise(broker map[string]string) target.Promise {
+	settings := map[string]string{"acks": cmp.Or(a.Spec.Client["acks"], "all")}
+	if a.Spec.Kind == target.External {
+		return target.Promise{Settings: settings, Note: i18n.Sprintf("it depends on the configuration of the brokers and topics")}
+	}
+	number := func(key string, byDefault int64) int64 {
+		settings[key] = cmp.Or(broker[key], strconv.FormatInt(byDefault, 10))
+		n, _ := strconv.ParseInt(settings[key], 10, 64) // a broker does not start with another value
+		return n
+	}
+	level := target.Memory
+	if number(flushKey, 1<<63-1) == 1 {
+		level = target.Fsync
+	}
+	if min(number(minInSyncKey, 1), number(replicasKey, 1)) > 1 && settings["acks"] == "all" {
+		level = target.Replicated
+	}
+	return target.Promise{Level: level, Settings: settings}
+}
+
+func (a *adapter) Install(ctx context.Context) (err error) {
+	version := cmp.Or(a.Spec.Java.Version, "4.4.0")
+	a.java, err = javadist.Product{Name: "Kafka", Version: version, MinJava: 17, Artifacts: []string{
+		"org.slf4j:slf4j-simple:1.7.36", "org.apache.kafka:kafka_2.13:" + version,
+	}}.Fetch(ctx, a.Options.Notice)
+	return err
+}
+
+func (a *adapter) Launcher(ctx context.Context) (target.Launcher, error) { return a, a.Install(ctx) }
+
+func (a *adapter) Settings() map[string]string { return a.java.Settings(a.Spec) }
+func (*adapter) PortOffsets(int) []int         { return []int{0, 1} } // the second is the controller's
+func (*adapter) FixedPort(int) (int, error)    { return 0, nil }
+
+// StartOrder starts all nodes together, because none is ready before a majority has elected a controller.
+func (a *adapter) StartOrder() [][]int { return [][]int{a.Spec.WithRole(target.RoleBroker)} }
+
+func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
+	var voters []string
+	for id, at := range all {
+		voters = append(voters, fmt.Sprintf("%d@%s:%d", id, target.Loopback, at.Port+1))
+	}
+	at, settings := all[node], a.NodeSettings(node)
+	maps.Copy(settings, map[string]string{
+		"process.roles": "broker,controller", "node.id": strconv.Itoa(node), "log.dirs": filepath.Join(at.Dir, "data"),
+		"listeners":                 fmt.Sprintf("BROKER://%s,CONTROLLER://%s:%d", at.Address(), target.Loopback, at.Port+1),
+		"controller.listener.names": "CONTROLLER", "inter.broker.listener.name": "BROKER", "controller.quorum.voters": strings.Join(voters, ","),
+		"listener.security.protocol.map": cmp.Or(settings["listener.security.protocol.map"], "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+	})
+	var file []byte
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		file = fmt.Appendf(file, "%s=%s\n", key, strings.ReplaceAll(settings[key], `\`, `\\`))
+	}
+	java := slices.Clip(a.java.Command(a.Spec, &a.Spec.Nodes[node], at.Dir, jvmFlags...))
+	return target.Launch{
+		Init: append(java, "kafka.tools.StorageTool", "format", "--ignore-formatted", "-t", clusterID, "-c", at.ConfigFile),
+		Argv: append(java, "kafka.Kafka", at.ConfigFile), Files: map[string][]byte{at.ConfigFile: file}, Settings: a.NodeSettings(node),
+		Version: a.java.Version, ReadyLine: "Kafka Server started", ReadyTimeout: readyTimeout, StopTimeout: stopTimeout,
+	}
+}

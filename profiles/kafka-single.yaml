@@ -1,0 +1,14 @@
+# One node of Apache Kafka that is both broker and controller (KRaft). Maven downloads the
+# jars once into the user's cache. Settings are the keys of server.properties.
+name: kafka-single
+description: one node of Apache Kafka; needs Java 17 and Maven
+system: kafka
+kind: java
+java: {version: 4.4.0, heap: 2g}
+settings:
+  message.max.bytes: 4325376    # RocketMQ's 4 MiB, and room for headers
+  group.initial.rebalance.delay.ms: 0
+  offsets.topic.num.partitions: 4
+  offsets.topic.replication.factor: 1
+nodes:
+  - {name: broker-a, role: broker}
