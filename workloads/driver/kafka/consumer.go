@@ -21,6 +21,7 @@ const (
 	fetchMaxWait   = 500 * time.Millisecond // likewise
 	// heartbeatInterval bounds how late a member learns of a rebalance or a rewind.
 	heartbeatInterval   = 500 * time.Millisecond
+	rejoinDelay         = time.Second // in which a rewind can commit; see Admin.evict
 	commitInterval      = time.Second
 	requestTimeout      = 3 * time.Second // as that of a send; the client's 10 s would prolong the outage of a frozen broker
 	defaultMaxReconsume = 16
@@ -74,15 +75,22 @@ func (c *consumer) options() []kgo.Opt {
 	var assigned sync.Once
 	return append(options, kgo.ConsumerGroup(c.cfg.Group), kgo.HeartbeatInterval(heartbeatInterval),
 		kgo.Balancers(kgo.StickyBalancer()), // an eager one, so that the first assignment is complete
-		kgo.BlockRebalanceOnPoll(), kgo.AutoCommitMarks(), kgo.AutoCommitInterval(commitInterval),
+		kgo.WithHooks(c), kgo.BlockRebalanceOnPoll(), kgo.AutoCommitMarks(), kgo.AutoCommitInterval(commitInterval),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { assigned.Do(func() { close(c.ready) }) }),
 		kgo.AutoCommitCallback(func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
 			c.report(driver.OpCommit, err)
 		}))
 }
 
+// OnGroupManageError implements kgo.HookGroupManageError. An evicted member leaves the group empty for a while.
+func (*consumer) OnGroupManageError(err error) {
+	if errors.Is(err, kerr.UnknownMemberID) {
+		time.Sleep(rejoinDelay)
+	}
+}
+
 func (c *consumer) report(op driver.Op, err error) {
-	if !errors.Is(err, context.Canceled) && !errors.Is(err, kgo.ErrClientClosed) && !errors.Is(err, kerr.UnknownMemberID) { // see evict
+	if !errors.Is(err, context.Canceled) && !errors.Is(err, kgo.ErrClientClosed) && !errors.Is(err, kerr.UnknownMemberID) {
 		c.d.Report(op, err)
 	}
 }

@@ -1,0 +1,61 @@
+package kafka
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"rmqbench/workloads/driver"
+)
+
+func TestClientOptions(t *testing.T) {
+	for option, valid := range map[string]bool{
+		"acks=1": true, "acks=0": false, "linger=5ms": true, "linger=5": false, "linger=2m": false, "retries=3": true, "retries=-1": false,
+		"compression=lz4": true, "compression=zip": false, "sasl=PLAIN": true, "sasl=GSSAPI": false, "batch=1": false,
+	} {
+		key, value, _ := strings.Cut(option, "=")
+		c, err := newConfig(driver.Options{Addresses: []string{"127.0.0.1:1"}, Client: map[string]string{key: value}})
+		if err == nil {
+			var client *kgo.Client
+			if client, err = c.newClient(c.producerOptions(&driver.ProducerConfig{})...); err == nil {
+				client.Close()
+			}
+		}
+		if valid != (err == nil) || !valid && !strings.Contains(err.Error(), key+": "+value) {
+			t.Errorf("%s: %v", option, err)
+		}
+	}
+}
+
+// A send may count as failed only if its message cannot have been stored.
+func TestOutcomeOfFailedSend(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		err     error
+		writes  int64
+		stored  int
+		retries bool
+		age     time.Duration
+		want    driver.Outcome
+	}{
+		{name: "too large", err: kerr.MessageTooLarge, want: driver.Rejected},
+		{name: "before the append", err: kerr.NotEnoughReplicas, writes: 1, want: driver.Rejected},
+		{name: "after the append", err: kerr.NotEnoughReplicasAfterAppend, writes: 1, want: driver.Broken},
+		{name: "leader replaced", err: kerr.NotLeaderForPartition, writes: 1, want: driver.Broken},
+		{name: "part of a batch", err: kerr.NotEnoughReplicas, writes: 2, stored: 1, want: driver.Broken},
+		{name: "after another attempt", err: kerr.NotEnoughReplicas, writes: 2, retries: true, want: driver.Broken},
+		{name: "no connection", err: kgo.ErrRecordRetries, want: driver.Unsent},
+		{name: "connection lost", err: kgo.ErrRecordRetries, writes: 1, want: driver.Broken},
+		{name: "no response", err: kgo.ErrRecordRetries, writes: 1, age: time.Hour, want: driver.Timeout},
+		{name: "closed during a write", err: kgo.ErrClientClosed, want: driver.Broken},
+	} {
+		p := &producer{cfg: driver.ProducerConfig{Timeout: time.Hour}, retries: c.retries}
+		p.writes.Store(c.writes)
+		if got, _ := (&send{p: p, err: c.err, stored: c.stored, began: time.Now().Add(-c.age)}).classify(); got != c.want {
+			t.Errorf("%s: %s, want %s", c.name, got, c.want)
+		}
+	}
+}
