@@ -17,12 +17,14 @@ func NewAdmin(o driver.Options) (driver.Admin, error) {
 	if isClassic(&o) {
 		return classicAdmin{a}, nil
 	}
+	a.target = managementAddress
 	return artemisAdmin{a}, nil
 }
 
 // admin exchanges management messages with the active server, one exchange at a time.
 type admin struct {
 	options driver.Options
+	target  string   // of requests; "" if each has its own
 	groups  sync.Map // the driver.GroupConfig of each call of CreateGroup, by name
 
 	turn    *semaphore.Weighted // guards the following
@@ -30,7 +32,7 @@ type admin struct {
 	first   int                 // the address to dial first
 }
 
-// channel sends requests to any address, and receives their replies from a temporary queue.
+// channel sends requests, and receives their replies from a temporary queue.
 type channel struct {
 	*conn
 	requests *client.Sender
@@ -40,7 +42,7 @@ type channel struct {
 func (a *admin) dial(ctx context.Context, address string) (ch *channel, err error) {
 	ch = new(channel)
 	ch.conn, err = dial(ctx, &a.options, address, "", func(c *conn) (err error) {
-		if ch.requests, err = c.NewSender(ctx, "", nil); err == nil {
+		if ch.requests, err = c.NewSender(ctx, a.target, nil); err == nil {
 			ch.replies, err = c.NewReceiver(ctx, "", &client.ReceiverOptions{
 				DynamicAddress: true, SourceCapabilities: []string{"temporary-queue"}, Credit: defaultBatch,
 			})

@@ -15,6 +15,8 @@ import (
 // artemisAdmin uses the management address, for which the user needs the permission manage.
 type artemisAdmin struct{ *admin }
 
+const managementAddress = "activemq.management"
+
 // The codes with which Artemis begins the text of a failed operation.
 const (
 	noSuchQueue   = "AMQ229017"
@@ -39,7 +41,7 @@ func failedWith(err error, code string) bool {
 func (a artemisAdmin) invoke(ctx context.Context, resource, operation string, arguments ...any) (result string, err error) {
 	var reply *client.Message
 	err = a.exchange(ctx, func(ch *channel) (err error) {
-		err = ch.send(ctx, "activemq.management", &client.Message{
+		err = ch.send(ctx, managementAddress, &client.Message{
 			ApplicationProperties: map[string]any{"_AMQ_ResourceName": resource, "_AMQ_OperationName": operation},
 			Value:                 toJSON(append([]any{}, arguments...)),
 		})

@@ -93,7 +93,7 @@ func (p *Producer) write(ctx context.Context, s send) {
 	switch sender := p.sender.Load(); {
 	case sender == nil:
 		p.refuse(s.m, "no connection")
-	case ctx.Err() != nil || time.Now().After(s.deadline):
+	case ctx.Err() != nil || !time.Now().Before(s.deadline):
 		p.refuse(s.m, "the connection did not take the message in time")
 	default:
 		ctx, cancel := context.WithDeadline(ctx, s.deadline)
