@@ -1,0 +1,195 @@
+// Package rabbitmq is the target.Adapter for RabbitMQ, which has to be installed. Settings are the keys of rabbitmq.conf.
+//
+// The child process is the Erlang VM itself, so that faults and measurements reach it, and its helpers end with it.
+// No epmd runs: each node compiles rmqbench_epmd.erl when it first starts, and uses that instead.
+package rabbitmq
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	_ "embed"
+	"fmt"
+	"maps"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/profiles/target"
+	"rmqbench/results/i18n"
+)
+
+//go:embed rmqbench_epmd.erl
+var epmdSource []byte
+
+// The ports of a node, relative to that for AMQP. Only the nodes of a cluster have the management plugin.
+const (
+	distributionOffset = 1
+	managementOffset   = 2
+)
+
+const (
+	queueTypeKey = "queueType"     // a client option
+	readyTimeout = 5 * time.Minute // Erlang starts very slowly on a busy machine
+	stopTimeout  = 30 * time.Second
+)
+
+type adapter struct{ target.Base }
+
+// New returns the adapter for a profile. It does no I/O.
+func New(spec *target.Spec, opt target.Options) target.Adapter {
+	return &adapter{target.Base{Spec: spec, Options: opt}}
+}
+
+func (*adapter) CheckKey(key string, _ bool) error {
+	for _, prefix := range []string{"listeners.tcp.", "distribution.listener.", "cluster_formation.", "management.tcp."} {
+		if strings.HasPrefix(key, prefix) {
+			return i18n.Errorf("%s is set by rmqbench itself: leave it out", key)
+		}
+	}
+	return nil
+}
+
+// Tune chooses the type of queue. A profile with streams keeps them where they give the promise.
+func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
+	queueType := "quorum"
+	switch {
+	case a.Spec.Client[queueTypeKey] == "stream" && a.Promise(nil).Level == level:
+		queueType = "stream"
+	case level == target.Memory:
+		queueType = "classic"
+	}
+	return target.Tuning{Client: map[string]string{queueTypeKey: queueType}}, nil
+}
+
+func (a *adapter) Promise(map[string]string) target.Promise {
+	queueType := cmp.Or(a.Spec.Client[queueTypeKey], "classic")
+	p := target.Promise{Level: target.Memory, Settings: map[string]string{queueTypeKey: queueType}}
+	switch {
+	case queueType == "classic":
+	case a.Spec.Kind == target.External:
+		p.Level, p.Note = "", i18n.Sprintf("a majority of a queue's replicas has each message, but their number is not known")
+	case len(a.Spec.Nodes) > 1 && queueType == "quorum":
+		p.Level, p.Note = target.Replicated, i18n.Sprintf("a majority of the replicas has also synced each message to disk")
+	case len(a.Spec.Nodes) > 1:
+		p.Level = target.Replicated
+	case queueType == "quorum":
+		p.Level = target.Fsync
+	}
+	return p
+}
+
+func (a *adapter) Install(context.Context) error {
+	_, err := findServer()
+	return err
+}
+
+// findServer returns RabbitMQ's own script. What packages put on the PATH is a wrapper that changes the directory or the user.
+func findServer() (string, error) {
+	const name = "rabbitmq-server"
+	path, err := exec.LookPath(name)
+	if err != nil {
+		return "", i18n.Errorf("rabbitmq-server is not on the PATH: install RabbitMQ with `apt-get install rabbitmq-server`, " +
+			"`brew install rabbitmq` or `conda install -c conda-forge rabbitmq-server`")
+	}
+	if path, err = filepath.Abs(path); err != nil {
+		return "", err
+	}
+	if debian, err := exec.LookPath(filepath.Join(path, "../../lib/rabbitmq/bin", name)); err == nil {
+		path = debian
+	}
+	path, err = filepath.EvalSymlinks(path)
+	return filepath.Join(filepath.Dir(path), name), err
+}
+
+type launcher struct {
+	*adapter
+	server, version string
+	cookie          string // the secret that the nodes share
+}
+
+func (a *adapter) Launcher(context.Context) (target.Launcher, error) {
+	server, err := findServer()
+	l := &launcher{adapter: a, server: server, cookie: rand.Text()}
+	if apps, _ := filepath.Glob(filepath.Join(server, "../../plugins/rabbit-*")); len(apps) > 0 {
+		l.version = strings.TrimPrefix(filepath.Base(apps[0]), "rabbit-")
+	}
+	return l, err
+}
+
+func (*launcher) Settings() map[string]string { return map[string]string{} }
+func (*launcher) FixedPort(int) (int, error)  { return 0, nil }
+
+func (l *launcher) PortOffsets(int) []int {
+	if len(l.Spec.Nodes) == 1 {
+		return []int{0, distributionOffset}
+	}
+	return []int{0, distributionOffset, managementOffset}
+}
+
+// StartOrder starts one node first, which the others join.
+func (l *launcher) StartOrder() [][]int {
+	all := l.Spec.WithRole(target.RoleBroker)
+	return [][]int{all[:1], all[1:]}
+}
+
+// nodeName returns the Erlang name of the node with this AMQP port.
+func nodeName(port int) string { return fmt.Sprintf("rabbit_%d@localhost", port+distributionOffset) }
+
+func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
+	self, settings, plugins := all[node], l.NodeSettings(node), "[]."
+	if l.Spec.Client[queueTypeKey] == "stream" { // for rewinds by time
+		settings["message_interceptors.incoming.set_header_timestamp.overwrite"] = "true"
+	}
+	conf := map[string]string{
+		"listeners.tcp.1": self.Address(), "distribution.listener.interface": target.Loopback,
+		"log.console": "true", "log.console.use_colors": "off", "log.file": "false",
+	}
+	conf["default_user"], conf["default_pass"] = l.login()
+	if len(all) > 1 {
+		plugins = "[rabbitmq_management]."
+		maps.Copy(conf, map[string]string{
+			"management.tcp.ip": target.Loopback, "management.tcp.port": strconv.Itoa(self.Port + managementOffset),
+			"management.disable_stats": "true", "management_agent.disable_metrics_collector": "true",
+			"cluster_formation.peer_discovery_backend": "classic_config",
+			"cluster_formation.classic_config.nodes.1": nodeName(all[0].Port),
+			"cluster_formation.classic_config.nodes.2": nodeName(self.Port),
+		})
+	}
+	maps.Copy(conf, settings)
+	var text []byte
+	for _, key := range slices.Sorted(maps.Keys(conf)) {
+		text = fmt.Appendf(text, "%s = %s\n", key, conf[key])
+	}
+	in := func(name string) string { return filepath.Join(self.Dir, name) }
+	// The helper VMs that a node starts inherit these flags.
+	flags := "-noinput -start_epmd false -epmd_module rmqbench_epmd -pa '" + self.Dir + "' " +
+		"-eval 'code:which(rmqbench_epmd) == non_existing andalso compile:file(rmqbench_epmd)'"
+	if l.Spec.MaxProcs > 0 {
+		flags += fmt.Sprintf(" +S %d", l.Spec.MaxProcs)
+	}
+	return target.Launch{
+		Argv: []string{l.server},
+		Env: []string{
+			"RABBITMQ_ALLOW_INPUT=1", // makes the script exec the VM
+			"ERL_AFLAGS=" + flags, "HOME=" + self.Dir, "ERL_CRASH_DUMP_SECONDS=0",
+			"RABBITMQ_NODENAME=" + nodeName(self.Port), "RABBITMQ_DIST_PORT=" + strconv.Itoa(self.Port+distributionOffset),
+			"RABBITMQ_CONFIG_FILE=" + self.ConfigFile, "RABBITMQ_ENABLED_PLUGINS_FILE=" + in("enabled_plugins"),
+			"RABBITMQ_MNESIA_BASE=" + in("data"), "RABBITMQ_LOG_BASE=" + self.Dir,
+			// These do not exist, and keep out the files of a RabbitMQ that the machine runs as a service.
+			"RABBITMQ_CONF_ENV_FILE=" + in("rabbitmq-env.conf"), "RABBITMQ_ADVANCED_CONFIG_FILE=" + in("advanced.config"),
+		},
+		Files: map[string][]byte{
+			self.ConfigFile: text, in("enabled_plugins"): []byte(plugins), in(".erlang.cookie"): []byte(l.cookie),
+			in("rmqbench_epmd.erl"): epmdSource,
+		},
+		Settings: settings, Version: l.version, ReadyLine: "Server startup complete", ReadyTimeout: readyTimeout, StopTimeout: stopTimeout,
+	}
+}
+
+func (a *adapter) login() (user, password string) {
+	return cmp.Or(a.Spec.Access.AccessKey, "guest"), cmp.Or(a.Spec.Access.SecretKey, "guest")
+}

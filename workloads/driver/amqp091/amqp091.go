@@ -1,0 +1,194 @@
+// Package amqp091 is the driver for RabbitMQ, on its official Go client for AMQP 0-9-1.
+//
+// A topic is a topic exchange, and a tag is the routing key. Messages are persistent and mandatory, and count as
+// acknowledged with their publisher confirm. The client option queueType chooses where they are stored:
+//
+//   - classic, quorum: each group has one durable queue for a topic, whatever the topic's number of queues. Its
+//     bindings are the group's tags, and its members compete for the messages; an orderly group has a single active
+//     consumer. Each member of a broadcast group has a queue of its own. What no group selects goes through an
+//     alternate exchange to a queue with the topic's name, so that every confirmed message has been stored.
+//   - stream: the topic is one stream, which all groups read; see stream.go.
+package amqp091
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"slices"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/peer"
+)
+
+// Name is the driver's name on the command line.
+const Name = "amqp091"
+
+const (
+	// heartbeat is the lowest timeout that RabbitMQ advises. It decides when a client leaves a frozen node.
+	heartbeat    = 5 * time.Second
+	closeTimeout = 5 * time.Second
+	// goodbyeTimeout limits a closing handshake that only keeps a warning out of the server's log.
+	goodbyeTimeout = 100 * time.Millisecond
+)
+
+// client has the options that the driver and the Admin share.
+type client struct {
+	driver.Options
+	queueType string
+}
+
+func newClient(o driver.Options) (client, error) {
+	c := client{o, cmp.Or(o.Client["queueType"], amqp.QueueTypeClassic)}
+	for key := range o.Client {
+		if key != "queueType" && key != "vhost" {
+			return c, i18n.Errorf("the driver %s has no client option %q, only queueType and vhost", Name, key)
+		}
+	}
+	if !slices.Contains([]string{amqp.QueueTypeClassic, amqp.QueueTypeQuorum, amqp.QueueTypeStream}, c.queueType) {
+		return c, i18n.Errorf("client option queueType: want classic, quorum or stream, not %q", c.queueType)
+	}
+	return c, nil
+}
+
+func (c *client) usesStreams() bool { return c.queueType == amqp.QueueTypeStream }
+
+// Describe returns the capabilities with the type of queue that o chooses, or an error about a client option.
+func Describe(o driver.Options) (driver.Capabilities, error) {
+	c, err := newClient(o)
+	return driver.Capabilities{
+		Provider:    i18n.Sprintf("the driver %s with %s queues", Name, c.queueType),
+		Unsupported: c.unsupported,
+		InClient:    func(f workloads.Feature) bool { return f == workloads.TagFilters && c.usesStreams() },
+		CheckLimits: c.checkLimits,
+	}, err
+}
+
+func (c *client) unsupported(f workloads.Feature) i18n.Message {
+	switch {
+	case f == workloads.DelayLevels, f == workloads.Timers:
+		return i18n.Sprintf("RabbitMQ delays messages only with a plugin that is not part of it")
+	case f == workloads.SQLFilters:
+		return i18n.Sprintf("RabbitMQ evaluates SQL only for streams that are read over AMQP 1.0; filter by tags")
+	case f == workloads.Batches, f == workloads.ZlibBodies, f == workloads.LZ4AndZstdBodies, f == workloads.Transactions, f == workloads.PopMode:
+		return i18n.Sprintf("AMQP 0-9-1 has no equivalent")
+	case f == workloads.Requests:
+		return i18n.Sprintf("the driver does not implement RabbitMQ's direct reply-to")
+	case f == workloads.Rewinds && !c.usesStreams():
+		return i18n.Sprintf("a queue deletes what has been consumed; use streams, with --set client.queueType=stream")
+	case f == workloads.Priorities && c.queueType != amqp.QueueTypeClassic:
+		return i18n.Sprintf("only classic queues deliver strictly by priority; use --set client.queueType=classic")
+	}
+	return i18n.None
+}
+
+func (c *client) checkLimits(plan *workloads.Plan) error {
+	for _, g := range plan.Consumers {
+		switch {
+		case c.usesStreams() && plan.TopicOf(g.Topic).Count > 0:
+			return i18n.Errorf("consumer group %s: a member reads only one stream; use a topic without a count", g.Name)
+		case !c.usesStreams() && g.Broadcast && g.Churn.Period > 0:
+			return i18n.Errorf("consumer group %s: the queue of a broadcast member ends with it; remove churn, or use streams", g.Name)
+		case c.queueType == amqp.QueueTypeClassic && g.Mode != workloads.Orderly && g.Fail.Share > 0 && g.Fail.Attempts != 1:
+			return i18n.Errorf("consumer group %s: classic queues do not count deliveries, so a message may fail only once; "+
+				"use --set client.queueType=quorum", g.Name)
+		}
+	}
+	return nil
+}
+
+// Driver implements driver.Driver. Each producer and each member has its own connection.
+type Driver struct {
+	client
+	peer.Errors
+}
+
+// New returns a driver. It does no I/O.
+func New(o driver.Options) (driver.Driver, error) {
+	c, err := newClient(o)
+	return &Driver{client: c}, err
+}
+
+// Close implements driver.Driver.
+func (*Driver) Close() error { return nil }
+
+// addressesFrom returns the addresses in the order in which a client tries them, so that clients spread over the nodes.
+func (c *client) addressesFrom(stagger float64) []string {
+	first := int(stagger * float64(len(c.Addresses)))
+	return slices.Concat(c.Addresses[first:], c.Addresses[:first])
+}
+
+// session is a connection with one channel, in confirm mode. The client library takes no contexts, so a call that has
+// to end early is interrupted by closing the socket.
+type session struct {
+	*amqp.Channel
+	conn   *amqp.Connection
+	socket net.Conn
+	closed chan *amqp.Error
+}
+
+func (c *client) dial(ctx context.Context, address string) (_ *session, err error) {
+	s := &session{closed: make(chan *amqp.Error, 1)}
+	if s.socket, err = new(net.Dialer).DialContext(ctx, "tcp", address); err != nil {
+		return nil, err
+	}
+	err = s.run(ctx, func() (err error) {
+		transport := s.socket
+		if c.TLS != nil {
+			config := c.TLS.Clone()
+			host, _, _ := net.SplitHostPort(address)
+			config.ServerName = cmp.Or(config.ServerName, host)
+			secured := tls.Client(s.socket, config)
+			if err := secured.Handshake(); err != nil {
+				return err
+			}
+			transport = secured
+		}
+		login := &amqp.PlainAuth{Username: cmp.Or(c.User, "guest"), Password: cmp.Or(c.Password, "guest")}
+		s.conn, err = amqp.Open(transport, amqp.Config{
+			SASL: []amqp.Authentication{login}, Vhost: cmp.Or(c.Client["vhost"], "/"), Heartbeat: heartbeat, Locale: "en_US",
+		})
+		switch {
+		case errors.Is(err, amqp.ErrCredentials):
+			return i18n.Errorf("%w: %w", driver.ErrUnauthenticated, err)
+		case errors.Is(err, amqp.ErrVhost):
+			return i18n.Errorf("%w: %w", driver.ErrForbidden, err)
+		case err != nil:
+			return err
+		}
+		if s.Channel, err = s.conn.Channel(); err != nil {
+			return err
+		}
+		s.NotifyClose(s.closed)
+		return s.Confirm(false)
+	})
+	return s, err
+}
+
+// run calls f, and interrupts it when ctx ends. After an error the session is closed.
+func (s *session) run(ctx context.Context, f func() error) error {
+	stop := context.AfterFunc(ctx, s.abort)
+	err := f()
+	if !stop() {
+		return context.Cause(ctx)
+	}
+	if err != nil {
+		s.abort()
+	}
+	return err
+}
+
+func (s *session) abort() { _ = s.socket.Close() }
+
+// close closes the channel first, which returns once the server has processed its acknowledgements.
+func (s *session) close() error {
+	defer s.abort()
+	defer time.AfterFunc(closeTimeout, s.abort).Stop()
+	return cmp.Or(s.Close(), s.conn.Close())
+}

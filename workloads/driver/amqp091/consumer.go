@@ -1,0 +1,204 @@
+package amqp091
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"golang.org/x/sync/errgroup"
+
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/peer"
+)
+
+const (
+	defaultPrefetch   = 300 // RabbitMQ advises 100 to 300
+	defaultPullBatch  = 32
+	defaultMaxRetries = 16
+	retryPause        = 100 * time.Millisecond
+	// broadcastExpiry removes the queue of a broadcast member that could not delete it.
+	broadcastExpiry = 10 * time.Minute
+)
+
+// member implements driver.Consumer.
+type member struct {
+	*Driver
+	cfg      driver.ConsumerConfig
+	prefetch int
+	link     peer.Link[*subscription]
+	ready    chan struct{}
+	next     int64 // offset in a stream
+}
+
+// subscription is a session with the messages that it receives.
+type subscription struct {
+	*session
+	deliveries []<-chan amqp.Delivery // of each topic's queue, or of a group's lock
+}
+
+// NewConsumer implements driver.Driver. A member is ready at once, because the server assigns no queues.
+func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
+	m := &member{Driver: d, cfg: cfg, prefetch: max(defaultPrefetch, cfg.Threads), ready: make(chan struct{})}
+	if cfg.Mode == driver.Pull { // RabbitMQ advises against polling with basic.get
+		m.prefetch = cmp.Or(cfg.PullBatch, defaultPullBatch)
+	}
+	subscribe, serve := m.subscribeToQueues, m.consumeQueues
+	if d.usesStreams() {
+		subscribe, serve = m.joinStream, m.consumeStream
+	}
+	m.link = peer.Link[*subscription]{
+		Addresses: d.addressesFrom(cfg.Stagger), Serve: serve, Report: func(err error) { d.Report(peer.OpConnect, err) },
+		Dial: func(ctx context.Context, address string) (*subscription, error) {
+			s, err := d.dial(ctx, address)
+			if err != nil {
+				return nil, err
+			}
+			sub := &subscription{session: s}
+			return sub, s.run(ctx, func() error { return subscribe(sub) })
+		},
+	}
+	if err := m.link.Open(ctx); err != nil {
+		return nil, err
+	}
+	close(m.ready)
+	return m, nil
+}
+
+func (m *member) Ready() <-chan struct{} { return m.ready }
+
+func (m *member) Close(ctx context.Context) error { return m.link.Close(ctx) }
+
+func (m *member) queueOf(topic string) string {
+	if m.cfg.Broadcast {
+		return queueName(m.cfg.Group+"."+m.cfg.Instance, topic)
+	}
+	return queueName(m.cfg.Group, topic)
+}
+
+func (m *member) subscribeToQueues(s *subscription) error {
+	for _, topic := range m.cfg.Topics() {
+		if m.cfg.Broadcast {
+			args := m.queueArguments(m.cfg.MaxReconsume)
+			args[amqp.QueueTTLArg] = broadcastExpiry.Milliseconds()
+			if err := s.declareBound(m.queueOf(topic), args, topic, m.cfg.Tags); err != nil {
+				return err
+			}
+		}
+		deliveries, err := consume(s.Channel, m.queueOf(topic), m.prefetch, nil)
+		if err != nil {
+			return err
+		}
+		s.deliveries = append(s.deliveries, deliveries)
+	}
+	return nil
+}
+
+// consume subscribes to a queue, with the queue's name as the consumer tag.
+func consume(ch *amqp.Channel, queue string, prefetch int, args amqp.Table) (<-chan amqp.Delivery, error) {
+	if err := ch.Qos(prefetch, 0, false); err != nil {
+		return nil, err
+	}
+	return ch.Consume(queue, queue, false, false, false, false, args)
+}
+
+// consumeQueues handles messages until the session fails or ctx ends. It does not cancel its subscriptions: the next
+// active consumer of an orderly group would overtake the prefetched messages, which return only when the channel closes.
+func (m *member) consumeQueues(ctx context.Context, s *subscription) error {
+	defer s.abort()
+	feeds, serving := errgroup.WithContext(ctx)
+	handlers := peer.StartHandlers(serving, &m.cfg, m.prefetch, func(d *amqp.Delivery) {
+		switch r := received(d); {
+		case m.cfg.Mode == driver.Orderly:
+			if m.handleInPlace(serving, r) {
+				m.Report(driver.OpAck, d.Ack(false))
+			}
+		case m.cfg.Handle(r) == nil:
+			m.Report(driver.OpAck, d.Ack(false))
+		default:
+			m.Report(driver.OpSendBack, d.Reject(true))
+		}
+	})
+	for _, deliveries := range s.deliveries {
+		feeds.Go(func() error {
+			for {
+				d, err := s.receive(serving, deliveries)
+				if err != nil {
+					return err
+				}
+				handlers.Add(max(0, header[int32](d, peer.QueueProperty)), d)
+			}
+		})
+	}
+	err := feeds.Wait()
+	handlers.Stop()
+	if ctx.Err() == nil {
+		return err
+	}
+	if m.cfg.Broadcast {
+		defer time.AfterFunc(closeTimeout, s.abort).Stop()
+		for _, topic := range m.cfg.Topics() {
+			if _, err := s.QueueDelete(m.queueOf(topic), false, false, false); err != nil {
+				return err
+			}
+		}
+	}
+	return s.close()
+}
+
+// receive returns the next delivery, or why there will be none.
+func (s *session) receive(ctx context.Context, deliveries <-chan amqp.Delivery) (*amqp.Delivery, error) {
+	select {
+	case d, ok := <-deliveries:
+		if !ok {
+			return nil, s.subscriptionError()
+		}
+		return &d, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+func (s *session) subscriptionError() error {
+	if s.IsClosed() {
+		return cmp.Or(<-s.closed, amqp.ErrClosed)
+	}
+	return i18n.Errorf("the server ended the subscription")
+}
+
+// handleInPlace repeats a handler that fails, for messages that cannot return to their queue. It reports whether the
+// message is finished, which it also is after the last retry.
+func (m *member) handleInPlace(ctx context.Context, r *driver.Received) bool {
+	for ; m.cfg.Handle(r) != nil && r.Attempt < cmp.Or(m.cfg.MaxReconsume, defaultMaxRetries); r.Attempt++ {
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// header returns the zero value if the message has no such header.
+func header[T any](d *amqp.Delivery, name string) T {
+	value, _ := d.Headers[name].(T)
+	return value
+}
+
+func received(d *amqp.Delivery) *driver.Received {
+	r := &driver.Received{
+		Topic: d.Exchange, Tag: d.RoutingKey, Broker: peer.Broker, Offset: -1, Body: d.Body, Priority: d.Priority,
+		Key: header[string](d, peer.KeyProperty), Identity: header[string](d, driver.IdentityProperty),
+	}
+	if offset, ok := d.Headers[streamOffset].(int64); ok {
+		r.Offset = offset
+	}
+	if millis := header[int64](d, storeTime); millis != 0 {
+		r.Stored = time.UnixMilli(millis)
+	}
+	if d.Redelivered {
+		r.Attempt = max(1, int(header[int64](d, "x-delivery-count"))) // only quorum queues count
+	}
+	return r
+}
