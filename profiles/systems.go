@@ -8,6 +8,7 @@ import (
 
 	"rmqbench/profiles/internal/activemq"
 	"rmqbench/profiles/internal/kafka"
+	"rmqbench/profiles/internal/rabbitmq"
 	"rmqbench/profiles/internal/rocketmq"
 	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
@@ -22,6 +23,7 @@ var systems = map[System]struct {
 	target.ActiveMQ: {activemq.NewClassic, []Kind{Java}},
 	target.Artemis:  {activemq.NewArtemis, []Kind{Java}},
 	target.Kafka:    {kafka.New, []Kind{Java}},
+	target.RabbitMQ: {rabbitmq.New, []Kind{target.Erlang}},
 }
 
 // systemNames returns the values of the key system, sorted.

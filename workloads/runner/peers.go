@@ -5,6 +5,7 @@ import (
 	"rmqbench/profiles/target"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/amqp"
+	"rmqbench/workloads/driver/amqp091"
 	"rmqbench/workloads/driver/kafka"
 )
 
@@ -19,8 +20,9 @@ type peerDriver struct {
 
 // peerDrivers has those drivers by name.
 var peerDrivers = map[string]peerDriver{
-	amqp.Name:  {[]profiles.System{target.ActiveMQ, target.Artemis}, amqp.Describe, amqp.New, amqp.NewAdmin},
-	kafka.Name: {[]profiles.System{target.Kafka}, kafka.Describe, kafka.New, kafka.NewAdmin},
+	amqp.Name:    {[]profiles.System{target.ActiveMQ, target.Artemis}, amqp.Describe, amqp.New, amqp.NewAdmin},
+	kafka.Name:   {[]profiles.System{target.Kafka}, kafka.Describe, kafka.New, kafka.NewAdmin},
+	amqp091.Name: {[]profiles.System{target.RabbitMQ}, amqp091.Describe, amqp091.New, amqp091.NewAdmin},
 }
 
 func (o *driverOptions) peerOptions() driver.Options {

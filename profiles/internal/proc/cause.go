@@ -11,8 +11,9 @@ import (
 // maxCauses is the number of lines that an error quotes as the cause.
 const maxCauses = 3
 
-// failure matches a line with which a JVM, RocketMQ, refbroker or Go's runtime reports an error.
-var failure = regexp.MustCompile(`\w(Exception|Error)\b|\bERROR\b|^(Error|Caused by|refbroker|panic|fatal error):`)
+// failure matches a line with which a JVM, RocketMQ, refbroker, Go's runtime or RabbitMQ reports an error.
+var failure = regexp.MustCompile(`\w(Exception|Error)\b|\bERROR\b|^(Error|Caused by|refbroker|panic|fatal error):|` +
+	`\[error\] <[\d.]+> +(- |You)|^Error during startup|^Kernel pid terminated`)
 
 // knownCauses are the failures that need the same remedy whatever the node.
 var knownCauses = []struct {

@@ -156,8 +156,10 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 			"management.disable_stats": "true", "management_agent.disable_metrics_collector": "true",
 			"cluster_formation.peer_discovery_backend": "classic_config",
 			"cluster_formation.classic_config.nodes.1": nodeName(all[0].Port),
-			"cluster_formation.classic_config.nodes.2": nodeName(self.Port),
 		})
+	}
+	if node > 0 {
+		conf["cluster_formation.classic_config.nodes.2"] = nodeName(self.Port)
 	}
 	maps.Copy(conf, settings)
 	var text []byte
@@ -165,8 +167,9 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 		text = fmt.Appendf(text, "%s = %s\n", key, conf[key])
 	}
 	in := func(name string) string { return filepath.Join(self.Dir, name) }
-	// The helper VMs that a node starts inherit these flags.
-	flags := "-noinput -start_epmd false -epmd_module rmqbench_epmd -pa '" + self.Dir + "' " +
+	// The helper VMs that a node starts inherit these flags. RabbitMQ asks the standard module for its own port.
+	distributionPort := strconv.Itoa(self.Port + distributionOffset)
+	flags := "-noinput -start_epmd false -erl_epmd_port " + distributionPort + " -epmd_module rmqbench_epmd -pa '" + self.Dir + "' " +
 		"-eval 'code:which(rmqbench_epmd) == non_existing andalso compile:file(rmqbench_epmd)'"
 	if l.Spec.MaxProcs > 0 {
 		flags += fmt.Sprintf(" +S %d", l.Spec.MaxProcs)
@@ -176,7 +179,7 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 		Env: []string{
 			"RABBITMQ_ALLOW_INPUT=1", // makes the script exec the VM
 			"ERL_AFLAGS=" + flags, "HOME=" + self.Dir, "ERL_CRASH_DUMP_SECONDS=0",
-			"RABBITMQ_NODENAME=" + nodeName(self.Port), "RABBITMQ_DIST_PORT=" + strconv.Itoa(self.Port+distributionOffset),
+			"RABBITMQ_NODENAME=" + nodeName(self.Port), "RABBITMQ_DIST_PORT=" + distributionPort,
 			"RABBITMQ_CONFIG_FILE=" + self.ConfigFile, "RABBITMQ_ENABLED_PLUGINS_FILE=" + in("enabled_plugins"),
 			"RABBITMQ_MNESIA_BASE=" + in("data"), "RABBITMQ_LOG_BASE=" + self.Dir,
 			// These do not exist, and keep out the files of a RabbitMQ that the machine runs as a service.

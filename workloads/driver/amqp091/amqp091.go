@@ -118,6 +118,8 @@ func New(o driver.Options) (driver.Driver, error) {
 // Close implements driver.Driver.
 func (*Driver) Close() error { return nil }
 
+func (d *Driver) reportLink(err error) { d.Report(driver.OpConnect, err) }
+
 // addressesFrom returns the addresses in the order in which a client tries them, so that clients spread over the nodes.
 func (c *client) addressesFrom(stagger float64) []string {
 	first := int(stagger * float64(len(c.Addresses)))
@@ -134,24 +136,17 @@ type session struct {
 }
 
 func (c *client) dial(ctx context.Context, address string) (_ *session, err error) {
+	connect := new(net.Dialer).DialContext
+	if c.TLS != nil {
+		connect = (&tls.Dialer{Config: c.TLS}).DialContext
+	}
 	s := &session{closed: make(chan *amqp.Error, 1)}
-	if s.socket, err = new(net.Dialer).DialContext(ctx, "tcp", address); err != nil {
+	if s.socket, err = connect(ctx, "tcp", address); err != nil {
 		return nil, err
 	}
 	err = s.run(ctx, func() (err error) {
-		transport := s.socket
-		if c.TLS != nil {
-			config := c.TLS.Clone()
-			host, _, _ := net.SplitHostPort(address)
-			config.ServerName = cmp.Or(config.ServerName, host)
-			secured := tls.Client(s.socket, config)
-			if err := secured.Handshake(); err != nil {
-				return err
-			}
-			transport = secured
-		}
 		login := &amqp.PlainAuth{Username: cmp.Or(c.User, "guest"), Password: cmp.Or(c.Password, "guest")}
-		s.conn, err = amqp.Open(transport, amqp.Config{
+		s.conn, err = amqp.Open(s.socket, amqp.Config{
 			SASL: []amqp.Authentication{login}, Vhost: cmp.Or(c.Client["vhost"], "/"), Heartbeat: heartbeat, Locale: "en_US",
 		})
 		switch {

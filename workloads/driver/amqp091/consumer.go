@@ -49,7 +49,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 		subscribe, serve = m.joinStream, m.consumeStream
 	}
 	m.link = peer.Link[*subscription]{
-		Addresses: d.addressesFrom(cfg.Stagger), Serve: serve, Report: func(err error) { d.Report(peer.OpConnect, err) },
+		Addresses: d.addressesFrom(cfg.Stagger), Serve: serve, Report: d.reportLink,
 		Dial: func(ctx context.Context, address string) (*subscription, error) {
 			s, err := d.dial(ctx, address)
 			if err != nil {
@@ -109,15 +109,10 @@ func (m *member) consumeQueues(ctx context.Context, s *subscription) error {
 	defer s.abort()
 	feeds, serving := errgroup.WithContext(ctx)
 	handlers := peer.StartHandlers(serving, &m.cfg, m.prefetch, func(d *amqp.Delivery) {
-		switch r := received(d); {
-		case m.cfg.Mode == driver.Orderly:
-			if m.handleInPlace(serving, r) {
-				m.Report(driver.OpAck, d.Ack(false))
-			}
-		case m.cfg.Handle(r) == nil:
-			m.Report(driver.OpAck, d.Ack(false))
-		default:
+		if orderly := m.cfg.Mode == driver.Orderly; !orderly && m.cfg.Handle(received(d)) != nil {
 			m.Report(driver.OpSendBack, d.Reject(true))
+		} else if !orderly || m.handleInPlace(serving, received(d)) {
+			m.Report(driver.OpAck, d.Ack(false))
 		}
 	})
 	for _, deliveries := range s.deliveries {

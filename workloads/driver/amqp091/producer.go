@@ -23,7 +23,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		returns := s.NotifyReturn(make(chan amqp.Return, max(1, cfg.MaxInFlight)))
 		return &publisher{session: s, returns: returns, returned: map[string]driver.Result{}, headers: amqp.Table{}}, nil
 	}
-	return peer.NewProducer(ctx, cfg, d.addressesFrom(cfg.Stagger), dial, func(err error) { d.Report(peer.OpConnect, err) })
+	return peer.NewProducer(ctx, cfg, d.addressesFrom(cfg.Stagger), dial, d.reportLink)
 }
 
 // publisher implements peer.Sender.
