@@ -50,7 +50,7 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 	}
 	for _, n := range plan.Needs() {
 		if capabilities.InClient != nil && capabilities.InClient(n.Feature) {
-			warnings = append(warnings, results.Msg(results.CodeInClient, "%s does not offer %s in the server, so the client does that work",
+			warnings = append(warnings, results.Msg("driver.inClient", "%s does not offer %s in the server, so the client does that work",
 				p.System.String(), n.Feature))
 		}
 	}
