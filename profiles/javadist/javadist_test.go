@@ -110,6 +110,27 @@ grep -q '<artifactId>rocketmq-namesrv</artifactId>' "$4" && grep -q '<version>5.
 	}
 }
 
+func TestFetchProduct(t *testing.T) {
+	bin, cache := FakeMachine(t)
+	p, notices := Product{Name: "Kafka", Version: "4.4.0", MinJava: 21, Artifacts: []string{"g:a:1"}}, 0
+	fetch := func() (*Distribution, error) { return p.Fetch(t.Context(), func(i18n.Message) { notices++ }) }
+	if _, err := fetch(); !errors.Is(err, ErrNoJava) || !strings.Contains(err.Error(), "is Java 17; install a JDK, 21 or newer") {
+		t.Errorf("an old Java: %v", err)
+	}
+	p.MinJava = 17
+	WriteScript(t, filepath.Join(bin, "mvn"), `for a in "$@"; do case $a in -DoutputDirectory=*) mkdir "${a#*=}";; esac; done
+grep -q '<groupId>g</groupId><artifactId>a</artifactId><version>1<' "$4" || { echo '[ERROR] not served'; exit 1; }`)
+	for range 2 {
+		if d, err := fetch(); err != nil || !strings.HasPrefix(d.Classpath, cache) || notices != 1 {
+			t.Fatalf("%+v, %v, after %d downloads", d, err, notices)
+		}
+	}
+	p.Artifacts = []string{"g:b:1"}
+	if _, err := fetch(); err == nil || !strings.HasSuffix(err.Error(), "not served") {
+		t.Errorf("other artifacts of the same version: %v", err)
+	}
+}
+
 // Files that a failed run of Maven leaves are not used as jars.
 func TestFetchFails(t *testing.T) {
 	bin, _ := FakeMachine(t)

@@ -99,6 +99,44 @@ func TestTargetFollowsSeed(t *testing.T) {
 	})
 }
 
+// lateBackup is a pair of servers whose backup is in sync from a time on.
+type lateBackup struct {
+	deletedPod
+	inSyncAt time.Time
+}
+
+func (p *lateBackup) Roles(context.Context) (*profiles.Roles, error) {
+	return &profiles.Roles{Groups: []profiles.Group{{Name: "broker-a", Master: "a:1", Replicas: []profiles.Replica{
+		{Address: "a:1", InSync: true}, {Address: "a:2", InSync: p.inSyncAt.Before(time.Now())},
+	}}}}, nil
+}
+
+// A target without probes, whose topics cannot be read again, has only the gaps of its clients. Its roles tell when
+// a replica can take over.
+func TestFaultWithoutProber(t *testing.T) {
+	t.Parallel()
+	tg := newTarget()
+	pair := &lateBackup{deletedPod: deletedPod{fakeAdmin: fakeAdmin{t: tg}}}
+	cfg := configOf(tg, parsePlan(t, `
+producers: {a: {}}
+consumers: {c: {}}
+phases:
+  only: {duration: 8s, arrivals: 100/s, events: [{at: 1s, fault: {kill: master of broker-a}}]}
+`))
+	tg.plant, cfg.Faults, cfg.Admin = pair.plant, pair, nil
+	cfg.Nodes = func() []profiles.Node {
+		return []profiles.Node{{Name: "broker-a-1", Group: "broker-a", Address: "a:1", PID: 1}}
+	}
+	pair.inSyncAt = time.Date(2000, 1, 1, 0, 0, 3, 0, time.UTC) // synctest's clock begins at midnight
+	r := new(testFleet).run(t, cfg, nil)
+	if len(r.Faults) != 1 {
+		t.Fatalf("faults %+v, events %+v", r.Faults, r.Events)
+	}
+	if f := r.Faults[0]; f.AtMillis < 2000 || f.Ready != 1 || f.Probed() || !f.Unread || f.Gap[results.GapClient] < 700 {
+		t.Errorf("%+v", f)
+	}
+}
+
 // deletedPod is a fault that loses the last three messages, and makes the target unreachable for 700 ms. As the
 // target's admin client it reads back the others.
 type deletedPod struct {

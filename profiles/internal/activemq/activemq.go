@@ -93,6 +93,11 @@ type inspector struct {
 }
 
 func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
+	group := in.observe(ctx, func(n target.Node) bool { return n.PID != 0 && in.isInSync(n) })
+	return &target.Roles{Groups: []target.Group{group}}, ctx.Err()
+}
+
+func (in inspector) observe(ctx context.Context, isInSync func(target.Node) bool) target.Group {
 	group := target.Group{Name: target.PeerGroup}
 	for i, n := range in.nodes() {
 		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", n.Address)
@@ -102,15 +107,14 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 				group.Master = n.Address
 			}
 		}
-		inSync := n.Address == group.Master || err != nil && in.isInSync(n)
+		inSync := n.Address == group.Master || err != nil && isInSync(n)
 		group.Replicas = append(group.Replicas, target.Replica{Address: n.Address, ID: int64(i), InSync: inSync, Offset: -1})
 	}
-	return &target.Roles{Groups: []target.Group{group}}, ctx.Err()
+	return group
 }
 
 func (in inspector) Pending(ctx context.Context, _ []target.Node) i18n.Message {
-	roles, _ := in.Roles(ctx) // the caller watches ctx
-	switch g := roles.Groups[0]; {
+	switch g := in.observe(ctx, in.isInSync); { // nodes have no PID until the cluster has started
 	case g.Master == "":
 		return i18n.Sprintf("no server is active")
 	case slices.ContainsFunc(g.Replicas, func(r target.Replica) bool { return !r.InSync }):

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"html"
 	"os"
@@ -15,7 +16,10 @@ import (
 	"rmqbench/results/i18n"
 )
 
-type artemis struct{ server }
+type artemis struct {
+	server
+	pairPassword string // with which the servers of a pair log in to each other
+}
 
 // NewArtemis returns the adapter for Artemis. Its settings are the elements of broker.xml below core or, with a
 // prefix, those of the address-setting for all addresses (address.) and of the cluster-connection of a pair (cluster.),
@@ -25,7 +29,7 @@ func NewArtemis(spec *target.Spec, opt target.Options) target.Adapter {
 	product := javadist.Product{Name: "Artemis", Version: version, MinJava: 17, Artifacts: []string{
 		logger, "org.apache.artemis:artemis-server:" + version, "org.apache.artemis:artemis-amqp-protocol:" + version,
 	}}
-	return &artemis{server{Base: target.Base{Spec: spec, Options: opt}, product: product}}
+	return &artemis{server{Base: target.Base{Spec: spec, Options: opt}, product: product}, rand.Text()}
 }
 
 var artemisKey = regexp.MustCompile(`^((address|cluster|acceptor)\.)?[A-Za-z][\w-]*$`)
@@ -78,6 +82,7 @@ const (
 	primaryXML = `<primary><check-for-active-server>true</check-for-active-server></primary>`
 	backupXML  = `<backup><allow-failback>false</allow-failback></backup>`
 	pairXML    = `<connectors><connector name="self">tcp://%s</connector><connector name="other">tcp://%s</connector></connectors>
+<cluster-user>pair</cluster-user><cluster-password>%s</cluster-password>
 <cluster-connections><cluster-connection name="pair"><connector-ref>self</connector-ref>
 %s<static-connectors><connector-ref>other</connector-ref></static-connectors></cluster-connection></cluster-connections>
 <ha-policy><replication>%s</replication></ha-policy>
@@ -96,7 +101,7 @@ func (a *artemis) Configure(node int, all []target.Placement) target.Launch {
 	}
 	var pair, permissions string
 	if len(all) > 1 {
-		pair = fmt.Sprintf(pairXML, at.Address(), all[1-node].Address(), elements("cluster."), []string{primaryXML, backupXML}[node])
+		pair = fmt.Sprintf(pairXML, at.Address(), all[1-node].Address(), a.pairPassword, elements("cluster."), []string{primaryXML, backupXML}[node])
 	}
 	for _, kind := range []string{"send", "consume", "browse", "manage", "createAddress", "deleteAddress",
 		"createDurableQueue", "deleteDurableQueue", "createNonDurableQueue", "deleteNonDurableQueue"} {
@@ -118,10 +123,10 @@ func (*artemis) Inspector(at target.Endpoints) target.Inspector {
 	return inspector{at.Nodes, isBackupInSync}
 }
 
-// isBackupInSync reports whether a server has logged that it is synchronized (AMQ221024) since it last began to start
+// isBackupInSync reports whether a server has logged that it is an announced backup (AMQ221031) since it last began to start
 // (AMQ221000) or became active (AMQ221007). A backup cannot be asked, because it does not listen.
 func isBackupInSync(n target.Node) bool {
 	log, _ := os.ReadFile(n.Log) // an external server has none, and is not known to be in sync
 	last := func(code string) int { return bytes.LastIndex(log, []byte(code)) }
-	return last("AMQ221024") > max(last("AMQ221000"), last("AMQ221007"))
+	return last("AMQ221031") > max(last("AMQ221000"), last("AMQ221007"))
 }

@@ -4,12 +4,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"rmqbench/results/i18n"
 )
 
-// maxCauses is the number of lines that an error quotes as the cause.
-const maxCauses = 3
+// An error quotes as the cause at most maxCauses lines, of maxCauseLength characters.
+const maxCauses, maxCauseLength = 3, 300
 
 // failure matches a line with which a JVM, RocketMQ, refbroker, Go's runtime or RabbitMQ reports an error.
 var failure = regexp.MustCompile(`\w(Exception|Error)\b|\bERROR\b|^(Error|Caused by|refbroker|panic|fatal error):|` +
@@ -33,6 +34,9 @@ func (l *Log) addCause(line string) {
 	isCause := failure.MatchString(line)
 	for _, known := range knownCauses {
 		isCause = isCause || known.line.MatchString(line)
+	}
+	if isCause && utf8.RuneCountInString(line) > maxCauseLength { // an XML parser lists every element that it expected
+		line = string([]rune(line)[:maxCauseLength]) + "…"
 	}
 	if isCause && !slices.Contains(l.causes, line) {
 		l.causes = append(l.causes[:min(len(l.causes), maxCauses-1)], line)
