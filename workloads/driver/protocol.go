@@ -130,13 +130,9 @@ func CheckNeeds(needs []workloads.Need, providers ...Capabilities) error {
 // AdminCapabilities derives capabilities from the optional interfaces that admin implements. admin may be nil.
 func AdminCapabilities(admin Admin) Capabilities {
 	_, rewinds := admin.(Rewinder)
-	_, probes := admin.(Prober)
 	return Capabilities{Provider: i18n.Sprintf("the admin client"), Unsupported: func(f workloads.Feature) i18n.Message {
-		switch {
-		case f == workloads.Rewinds && !rewinds:
+		if f == workloads.Rewinds && !rewinds {
 			return i18n.Sprintf("it cannot reset consumer offsets; remove the rewind events")
-		case f.IsFault() && !probes:
-			return i18n.Sprintf("it cannot probe the cluster during a fault; remove the fault events")
 		}
 		return i18n.None
 	}}

@@ -278,8 +278,7 @@ func (c *fakeConsumer) Close(context.Context) error {
 
 // fakeAdmin is the target's admin client.
 type fakeAdmin struct {
-	driver.Prober // nil: no fault is injected into this target
-	t             *target
+	t *target
 }
 
 func (a fakeAdmin) call(s string) {

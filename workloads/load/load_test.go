@@ -12,7 +12,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -509,16 +508,10 @@ func TestRunWithoutAdmin(t *testing.T) {
 
 func TestPlanNeedsAdmin(t *testing.T) {
 	t.Parallel()
-	for want, ev := range map[string]workloads.Event{
-		"needs rewinds": {Rewind: &workloads.Rewind{Group: "billing", First: true}},
-		"needs faults":  {Fault: &faults.Fault{Action: faults.Freeze, Target: "any master"}},
-		"cannot probe":  {Fault: &faults.Fault{Action: faults.Partition, Target: "any master"}},
-	} {
-		cfg := configOf(newTarget(), simplePlan(100, time.Second))
-		cfg.Admin, cfg.Plan.Phases[0].Events = nil, []workloads.Event{ev}
-		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
+	cfg := configOf(newTarget(), simplePlan(100, time.Second))
+	cfg.Admin, cfg.Plan.Phases[0].Events = nil, []workloads.Event{{Rewind: &workloads.Rewind{Group: "billing", First: true}}}
+	if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "needs rewinds") {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -27,8 +27,10 @@ public class Classic {
         broker.getSystemUsage().getMemoryUsage().setPercentOfJvmHeap(70); // as in the distribution's activemq.xml
         var plugins = new ArrayList<BrokerPlugin>(List.of(new StatisticsBrokerPlugin())); // tells clients the backlog
         if (!System.getenv("ACTIVEMQ_USER").isEmpty()) {
-            var user = new AuthenticationUser(System.getenv("ACTIVEMQ_USER"), System.getenv("ACTIVEMQ_PASSWORD"), "users");
-            plugins.add(new SimpleAuthenticationPlugin(List.of(user)));
+            var login = new SimpleAuthenticationPlugin();
+            login.setUserPasswords(Map.of(System.getenv("ACTIVEMQ_USER"), System.getenv("ACTIVEMQ_PASSWORD")));
+            login.setUserGroups(Map.of(System.getenv("ACTIVEMQ_USER"), Set.of()));
+            plugins.add(login);
         }
         broker.setPlugins(plugins.toArray(BrokerPlugin[]::new));
         broker.start();

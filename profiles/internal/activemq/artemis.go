@@ -43,7 +43,7 @@ func (*artemis) CheckKey(key string, _ bool) error {
 
 func (a *artemis) CheckTopology() []error {
 	if len(a.Spec.Nodes) > 2 {
-		return []error{i18n.Errorf("Artemis replicates to one backup: use at most 2 replicas")} //nolint:staticcheck // a name
+		return []error{i18n.Errorf("Artemis replicates to one backup: use at most 2 replicas")}
 	}
 	return nil
 }
