@@ -53,8 +53,8 @@ func (m *member) consumeStream(ctx context.Context, s *subscription) (err error)
 		}
 		offsets := offsetsName(m.cfg.Group, m.cfg.Topic)
 		last, end, err := s.tail(offsets)
-		if err != nil {
-			return err
+		if err != nil || end == 0 { // it has an entry from the start
+			return cmp.Or(err, i18n.Errorf("the server did not send the last entry of %s", offsets))
 		}
 		m.next = header[int64](&last, offsetHeader)
 		if entries, err = consume(s.Channel, offsets, m.prefetch, amqp.Table{streamOffset: end}); err != nil {
