@@ -386,6 +386,7 @@ const (
 	PopMode          Feature = "pop consumers"
 	TagFilters       Feature = "tag filters"
 	SQLFilters       Feature = "SQL filters"
+	Redelivery       Feature = "redelivery" // of a message whose handler failed
 	Rewinds          Feature = "rewinds"
 	SendsByBroker    Feature = "the broker of each send"
 	NodeFaults       Feature = "faults" // kill, stop, restart and freeze

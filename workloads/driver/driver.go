@@ -187,6 +187,8 @@ type ProducerConfig struct {
 	Compression workloads.Compression // applies to single messages, not to batches
 	Transaction bool                  // messages will have a Transaction
 	Request     bool                  // messages will be requests
+	// TraceTopic, if set, is where the client records its sends. Only the driver client-go does.
+	TraceTopic string
 	// Stagger, in [0, 1), keeps producers that start together out of step. It is the share of the topic's queues that
 	// the round robin skips at first, and the share of a period by which the driver's own periodic requests come early.
 	Stagger float64

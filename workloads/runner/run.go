@@ -163,13 +163,18 @@ func isSetupProblem(err error) bool {
 
 // measure starts the target, drives the load and stops the target. r.result is filled in as far as possible,
 // even with an error.
-func (r *run) measure(ctx context.Context) (err error) {
+func (r *run) measure(ctx context.Context) error {
 	for _, note := range r.Plan.Notes {
 		r.observer.Note(i18n.Sprintf("Note: %s", note))
 	}
 	for _, warning := range r.Warnings {
 		r.observer.Note(warning)
 	}
+	return r.withTarget(ctx, r.runLoad)
+}
+
+// withTarget starts the target or connects to it, calls use, and stops the target.
+func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles.Cluster) error) (err error) {
 	external := r.Profile.Kind == profiles.External
 	opt := profiles.Options{
 		Dir: filepath.Join(r.dir, "nodes"), Temp: r.Options.Data, Notice: r.observer.Note,
@@ -230,7 +235,7 @@ func (r *run) measure(ctx context.Context) (err error) {
 			r.log.Info("this machine is not calibrated", "reason", why)
 		}
 	}
-	return r.runLoad(ctx, cluster)
+	return use(ctx, cluster)
 }
 
 func (r *run) startTarget(ctx context.Context, opt profiles.Options) (profiles.Cluster, error) {

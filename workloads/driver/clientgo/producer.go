@@ -50,11 +50,11 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		compressFrom = workloads.CompressFrom
 	}
 	queues := newSelector(&cfg)
-	s, err := newSender(&cfg,
+	s, err := newSender(&cfg, append(d.traceOptions(cfg.TraceTopic),
 		client.WithNsResolver(d.resolver()), client.WithGroupName(cfg.Group), client.WithInstanceName(cfg.Instance),
 		client.WithRetry(0), client.WithSendMsgTimeout(cfg.Timeout), client.WithCompressMsgBodyOverHowmuch(compressFrom),
 		client.WithQueueSelector(queues), client.WithCredentials(d.credentials),
-	)
+	)...)
 	if err != nil {
 		return nil, i18n.Errorf("client-go: starting producer %s: %w", cfg.Instance, err)
 	}

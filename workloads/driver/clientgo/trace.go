@@ -1,0 +1,27 @@
+package clientgo
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/apache/rocketmq-client-go/v2/primitive"
+	client "github.com/apache/rocketmq-client-go/v2/producer"
+)
+
+// traceResolver has the name servers of the latest producer with a trace. The client sends all traces of a process
+// through one instance, which it never closes, and which refuses a resolver that disagrees with its first one.
+var traceResolver sharedResolver
+
+type sharedResolver struct{ addresses atomic.Pointer[[]string] }
+
+func (r *sharedResolver) Resolve() []string { return slices.Clone(*r.addresses.Load()) }
+func (*sharedResolver) Description() string { return "trace" }
+
+// traceOptions returns the options for ProducerConfig.TraceTopic.
+func (d *Driver) traceOptions(topic string) []client.Option {
+	if topic == "" {
+		return nil
+	}
+	traceResolver.addresses.Store(&d.nameServers)
+	return []client.Option{client.WithTrace(&primitive.TraceConfig{TraceTopic: topic, Resolver: &traceResolver, Credentials: d.credentials})}
+}

@@ -1,0 +1,150 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/clientgo"
+	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/features"
+)
+
+// PrepareFeatures returns a job for each profile, for Job.Features. It ignores o.Workload, o.Profile and o.Driver:
+// RocketMQ is reached by the driver wire, which has all its features.
+func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
+	sets := o.Set
+	o.Workload = "smoke" // is not run; every target supports it
+	for _, o.Profile = range names {
+		o.Set = slices.DeleteFunc(slices.Clone(sets), func(set string) bool { return isForOthers(set, o.Profile, names) })
+		p, err := profiles.Load(o.Profile)
+		if err != nil {
+			return nil, UsageError(err)
+		}
+		if parsed, _ := parseOverrides(o.Set, p.Kind == profiles.External); len(parsed.workload) > 0 {
+			return nil, usagef("--set %s: the experiments have no workload; set only keys of the target", parsed.workload[0])
+		}
+		if o.Driver = AutoDriver; !p.IsPeer() {
+			if o.Driver = wire.Name; p.Kind != profiles.External {
+				o.Set = slices.Insert(o.Set, 0, "broker.enablePropertyFilter=true")
+			}
+		}
+		j, err := Prepare(o)
+		if err != nil {
+			return nil, err
+		}
+		if j.Profile.ClientOnly() {
+			return nil, usagef("the experiments create topics and groups: add --namesrv, and omit provision=false")
+		}
+		jobs = append(jobs, j)
+	}
+	return jobs, nil
+}
+
+// Features starts the target, makes the experiments of package features and stops it. Logs go to dir, and progress to
+// Options.Notice. The result is nil unless all experiments were made.
+func (j *Job) Features(ctx context.Context, dir string) (result *results.FeatureTarget, err error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, UsageError(err)
+	}
+	r := j.newRun(noteObserver(j.Options.notice), nil)
+	r.dir, r.result = dir, &results.Run{Started: time.Now().UTC()}
+	err = r.withLog(ctx, func(ctx context.Context) error {
+		return r.withTarget(ctx, func(ctx context.Context, cluster profiles.Cluster) (err error) {
+			result, err = r.runExperiments(ctx, cluster)
+			return explainAuthError(err, r.Profile)
+		})
+	})
+	_ = r.owner.Close() // its directory is gone
+	if isSetupProblem(err) {
+		err = UsageError(err)
+	}
+	return result, err
+}
+
+type noteObserver func(i18n.Message)
+
+func (f noteObserver) Note(m i18n.Message)     { f(m) }
+func (noteObserver) Progress(results.Snapshot) {}
+
+func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*results.FeatureTarget, error) {
+	client, admin, err := r.newClients(cluster)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _, _ = client.Close(), admin.Close() }()
+	if pinger, ok := admin.(driver.Pinger); ok {
+		if err := pinger.Ping(ctx); err != nil {
+			return nil, i18n.Errorf("reaching the target: %w", err)
+		}
+	}
+	result := &results.FeatureTarget{Profile: r.Profile.Name, Driver: r.Options.Driver}
+	ofDriver, _ := driverCapabilities(r.Options.Driver, r.Profile) // Prepare has checked the options
+	target := &features.Target{
+		Driver: client, Admin: admin.(driver.Provisioner), Prefix: "rmqbench-" + r.targetRunID(), Proxied: r.Profile.UsesProxy(),
+		Elects: r.Profile.Elects(), Brokers: map[string]string{}, Capabilities: []driver.Capabilities{ofDriver, targetCapabilities(r.Profile)},
+	}
+	for _, n := range r.describeNodes(ctx, cluster) {
+		if n.Role == profiles.RoleBroker {
+			target.Brokers[n.Name], result.Version = n.Address, cmp.Or(result.Version, n.Version)
+			target.Capabilities = append(target.Capabilities, r.brokerCapabilities(n))
+		}
+	}
+	target.Capabilities = append(target.Capabilities, driver.AdminCapabilities(admin))
+	if r.Profile.Kind != profiles.External {
+		target.Kill = faultInjector{Cluster: cluster}.killAll
+	}
+	if !r.Profile.IsPeer() && r.Profile.Access.CA == "" { // client-go would not verify the certificate
+		if target.Tracer, err = newDriver(clientgo.Name, driverOptions{cluster.NameServers(), r.Profile, r.access, r.log}); err != nil {
+			return nil, err
+		}
+		defer func() { _ = target.Tracer.Close() }()
+	}
+	result.Experiments, err = features.Run(ctx, target, r.observer.Note)
+	if result.Experiments == nil {
+		return nil, err
+	}
+	return result, err
+}
+
+// brokerCapabilities returns what a broker of an external RocketMQ lacks, by the version and settings that it reports.
+func (r *run) brokerCapabilities(n results.Node) driver.Capabilities {
+	switches := map[workloads.Feature]string{workloads.SQLFilters: "enablePropertyFilter", workloads.Timers: "timerWheelEnable"}
+	return driver.Capabilities{Unsupported: func(f workloads.Feature) i18n.Message {
+		if n.Settings[switches[f]] == "false" {
+			return i18n.Plain(switches[f] + "=false")
+		} else if r.Profile.Kind == profiles.External && n.Version != "" {
+			return profiles.VersionLacks(n.Version, string(f))
+		}
+		return i18n.None
+	}}
+}
+
+// killAll is features.Target.Kill. The nodes restart together, because they may wait for each other.
+func (c faultInjector) killAll(ctx context.Context, nodes ...string) (restart func() error, err error) {
+	var effects []*profiles.Effect
+	for _, node := range nodes {
+		effect, failed := c.Cluster.Fault(ctx, faults.Fault{Action: faults.Kill, Target: node})
+		if err = errors.Join(err, failed); failed == nil {
+			effects = append(effects, effect)
+		}
+	}
+	return func() error {
+		var all errgroup.Group
+		for _, effect := range effects {
+			all.Go(func() error { return effect.Undo(ctx) })
+		}
+		return all.Wait()
+	}, err
+}
