@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist test test-java test-browser test-kubernetes cross portable race lint bench failover compare-java soak fuzz-short images clean
+.PHONY: build dist test test-java test-browser test-kubernetes cross portable race lint bench failover compare-java compare-brokers soak fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -64,6 +64,11 @@ SCALE ?= 1
 FOR ?= 0s
 compare-java: build ## the page docs/java.md: workloads and bench on Go and on Java; resumes; ONLY=flashsale REPEAT=4 FOR=50m shorten it
 	$(GO) run ./test/bench page -only '$(ONLY)' -repeat $(REPEAT) -scale $(SCALE) -for $(FOR)
+
+LENGTH ?= 4s
+compare-brokers: REPEAT = 4
+compare-brokers: build ## the page docs/brokers.md; needs Java and RabbitMQ; resumes; ONLY=load,kafka selects, REPEAT=8 LENGTH=30s lengthen it
+	$(GO) run ./test/bench brokers -only '$(ONLY)' -repeat $(REPEAT) -length $(LENGTH)
 
 soak: ## the long tests, which print what they counted; needs Java
 	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...

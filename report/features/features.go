@@ -2,6 +2,7 @@
 package features
 
 import (
+	"slices"
 	"strings"
 
 	"rmqbench/report/internal/doc"
@@ -11,7 +12,11 @@ import (
 )
 
 // Text returns the table and its evidence for a terminal. Like Markdown and Save, it needs at least one target.
-func Text(f *results.Features, o tty.Options) string { return newDocument(o.Lang, f).Text(o, nil) }
+func Text(f *results.Features, o tty.Options) string {
+	v := newDocument(o.Lang, f)
+	slices.Reverse(v.Sections) // the table stays on the screen
+	return v.Text(o, nil)
+}
 
 // Markdown returns them as GitHub-flavoured Markdown.
 func Markdown(f *results.Features, l locale.Language) string { return doc.Markdown(newDocument(l, f)) }

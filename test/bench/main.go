@@ -6,6 +6,7 @@
 //	go run ./test/bench -rows 'sync*,pull-cold'  some of them
 //	go run ./test/bench -rounds 5 -turn 10s      longer
 //	go run ./test/bench page -only flashsale     run workloads too, and update docs/java.md
+//	go run ./test/bench brokers                  compare with other systems, and update docs/brokers.md
 //
 // Loads are closed loops over the wire driver: every connection keeps a fixed number of requests in flight.
 // That measures the capacity of a broker, not the latency that its users would see, which rmqbench measures.
@@ -47,6 +48,8 @@ func main() {
 	var err error
 	if len(os.Args) > 1 && os.Args[1] == "page" {
 		err = runPage(ctx, os.Args[2:])
+	} else if len(os.Args) > 1 && os.Args[1] == "brokers" {
+		err = runBrokers(ctx, os.Args[2:])
 	} else {
 		err = run(ctx, parse())
 	}

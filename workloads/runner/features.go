@@ -47,6 +47,7 @@ func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
 		if j.Profile.ClientOnly() {
 			return nil, usagef("the experiments create topics and groups: add --namesrv, and omit provision=false")
 		}
+		j.Profile.Java.Cold = true // nothing is timed
 		jobs = append(jobs, j)
 	}
 	return jobs, nil
