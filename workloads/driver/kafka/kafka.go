@@ -60,7 +60,7 @@ func unsupported(f workloads.Feature) i18n.Message {
 }
 
 func inClient(f workloads.Feature) bool {
-	return f == workloads.TagFilters || f == workloads.SQLFilters
+	return f == workloads.TagFilters || f == workloads.SQLFilters || f == workloads.Redelivery
 }
 
 var codecs = map[string]kgo.CompressionCodec{
