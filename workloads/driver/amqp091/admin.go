@@ -63,10 +63,10 @@ func (a *admin) do(ctx context.Context, f func(*session) error) (err error) {
 	}
 	select {
 	case a.idle <- s:
+		return nil
 	default:
-		_ = s.close()
+		return s.close()
 	}
-	return nil
 }
 
 func (a *admin) Close() error {
@@ -100,12 +100,10 @@ func (s *session) exists(name string, exchange bool) (bool, error) {
 func (c *client) queueArguments(maxRetries int) amqp.Table {
 	args := amqp.Table{amqp.QueueTypeArg: c.queueType}
 	if c.queueType == amqp.QueueTypeQuorum {
-		args[deliveryLimit] = cmp.Or(maxRetries, defaultMaxRetries)
+		args["x-delivery-limit"] = cmp.Or(maxRetries, peer.DefaultMaxReconsume)
 	}
 	return args
 }
-
-const deliveryLimit = "x-delivery-limit"
 
 // declareBound declares a durable queue, and binds it to an exchange for a subscription expression.
 func (s *session) declareBound(queue string, args amqp.Table, exchange, tags string) error {
@@ -196,7 +194,7 @@ func (a *admin) createGroupQueue(s *session, g *driver.GroupConfig, topic string
 func (a *admin) createStreamGroup(s *session, g *driver.GroupConfig, topic string) error {
 	offsets, lock := offsetsName(g.Name, topic), lockName(g.Name, topic)
 	_, offsetsErr := s.QueueDeclare(offsets, true, false, false, false, a.queueArguments(0))
-	_, lockErr := s.QueueDeclare(lock, true, false, false, false, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum, deliveryLimit: -1})
+	_, lockErr := s.QueueDeclare(lock, true, false, false, false, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum, "x-delivery-limit": -1})
 	return cmp.Or(offsetsErr, lockErr, s.appendEntry(offsets, typeCommit, 0), s.appendEntry(lock, "", 0))
 }
 

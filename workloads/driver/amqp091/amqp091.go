@@ -8,6 +8,8 @@
 //     consumer. Each member of a broadcast group has a queue of its own. What no group selects goes through an
 //     alternate exchange to a queue with the topic's name, so that every confirmed message has been stored.
 //   - stream: the topic is one stream, which all groups read; see stream.go.
+//
+// SQL filters are applied in the client: RabbitMQ has them only for streams that are read over AMQP 1.0.
 package amqp091
 
 import (
@@ -65,7 +67,9 @@ func Describe(o driver.Options) (driver.Capabilities, error) {
 	return driver.Capabilities{
 		Provider:    i18n.Sprintf("the driver %s with %s queues", Name, c.queueType),
 		Unsupported: c.unsupported,
-		InClient:    func(f workloads.Feature) bool { return f == workloads.TagFilters && c.usesStreams() },
+		InClient: func(f workloads.Feature) bool {
+			return f == workloads.SQLFilters || f == workloads.TagFilters && c.usesStreams()
+		},
 		CheckLimits: c.checkLimits,
 	}, err
 }
@@ -74,8 +78,6 @@ func (c *client) unsupported(f workloads.Feature) i18n.Message {
 	switch {
 	case f == workloads.DelayLevels, f == workloads.Timers:
 		return i18n.Sprintf("RabbitMQ delays messages only with a plugin that is not part of it")
-	case f == workloads.SQLFilters:
-		return i18n.Sprintf("RabbitMQ evaluates SQL only for streams that are read over AMQP 1.0; filter by tags")
 	case f == workloads.Batches, f == workloads.ZlibBodies, f == workloads.LZ4AndZstdBodies, f == workloads.Transactions, f == workloads.PopMode:
 		return i18n.Sprintf("AMQP 0-9-1 has no equivalent")
 	case f == workloads.Requests:

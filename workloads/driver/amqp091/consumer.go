@@ -3,6 +3,7 @@ package amqp091
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -14,10 +15,8 @@ import (
 )
 
 const (
-	defaultPrefetch   = 300 // RabbitMQ advises 100 to 300
-	defaultPullBatch  = 32
-	defaultMaxRetries = 16
-	retryPause        = 100 * time.Millisecond
+	defaultPrefetch  = 300 // RabbitMQ advises 100 to 300
+	defaultPullBatch = 32
 	// broadcastExpiry removes the queue of a broadcast member that could not delete it.
 	broadcastExpiry = 10 * time.Minute
 )
@@ -26,6 +25,8 @@ const (
 type member struct {
 	*Driver
 	cfg      driver.ConsumerConfig
+	tags     []string
+	selector driver.Selector // nil without SQL
 	prefetch int
 	link     peer.Link[*subscription]
 	ready    chan struct{}
@@ -39,8 +40,13 @@ type subscription struct {
 }
 
 // NewConsumer implements driver.Driver. A member is ready at once, because the server assigns no queues.
-func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
-	m := &member{Driver: d, cfg: cfg, prefetch: max(defaultPrefetch, cfg.Threads), ready: make(chan struct{})}
+func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ driver.Consumer, err error) {
+	m := &member{Driver: d, cfg: cfg, tags: peer.Tags(cfg.Tags), prefetch: max(defaultPrefetch, cfg.Threads), ready: make(chan struct{})}
+	if cfg.SQL != "" {
+		if m.selector, err = d.CompileSQL(cfg.SQL); err != nil {
+			return nil, err
+		}
+	}
 	if cfg.Mode == driver.Pull { // RabbitMQ advises against polling with basic.get
 		m.prefetch = cmp.Or(cfg.PullBatch, defaultPullBatch)
 	}
@@ -109,11 +115,17 @@ func (m *member) consumeQueues(ctx context.Context, s *subscription) error {
 	defer s.abort()
 	feeds, serving := errgroup.WithContext(ctx)
 	handlers := peer.StartHandlers(serving, &m.cfg, m.prefetch, func(d *amqp.Delivery) {
-		if orderly := m.cfg.Mode == driver.Orderly; !orderly && m.cfg.Handle(received(d)) != nil {
+		switch {
+		case !m.selects(d):
+		case m.cfg.Mode == driver.Orderly:
+			if !peer.HandleInPlace(serving, &m.cfg, received(d)) {
+				return
+			}
+		case m.cfg.Handle(received(d)) != nil:
 			m.Report(driver.OpSendBack, d.Reject(true))
-		} else if !orderly || m.handleInPlace(serving, received(d)) {
-			m.Report(driver.OpAck, d.Ack(false))
+			return
 		}
+		m.Report(driver.OpAck, d.Ack(false))
 	})
 	for _, deliveries := range s.deliveries {
 		feeds.Go(func() error {
@@ -162,17 +174,16 @@ func (s *session) subscriptionError() error {
 	return i18n.Errorf("the server ended the subscription")
 }
 
-// handleInPlace repeats a handler that fails, for messages that cannot return to their queue. It reports whether the
-// message is finished, which it also is after the last retry.
-func (m *member) handleInPlace(ctx context.Context, r *driver.Received) bool {
-	for ; m.cfg.Handle(r) != nil && r.Attempt < cmp.Or(m.cfg.MaxReconsume, defaultMaxRetries); r.Attempt++ {
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-			return false
-		}
+// selects applies the filters that the server lacks: SQL, and on streams also tags.
+func (m *member) selects(d *amqp.Delivery) bool {
+	if m.selector == nil {
+		return m.tags == nil || slices.Contains(m.tags, d.RoutingKey)
 	}
-	return true
+	var properties []driver.Property
+	for name := range d.Headers {
+		properties = append(properties, driver.Property{Name: name, Value: header[string](d, name)})
+	}
+	return m.selector.Match(d.RoutingKey, properties)
 }
 
 // header returns the zero value if the message has no such header.

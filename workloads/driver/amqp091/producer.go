@@ -58,12 +58,10 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 		MessageId: id, DeliveryMode: amqp.Persistent, Priority: m.Priority, Headers: p.headers, Body: m.Body,
 	})
 	_ = p.socket.SetWriteDeadline(time.Time{})
-	return func() driver.Result {
-		if err != nil {
-			return peer.Failure(ctx, err)
-		}
-		return p.awaitConfirm(ctx, confirm, id)
+	if err != nil {
+		return func() driver.Result { return peer.Failure(ctx, err) }
 	}
+	return func() driver.Result { return p.awaitConfirm(ctx, confirm, id) }
 }
 
 func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConfirmation, id string) driver.Result {
@@ -91,13 +89,12 @@ func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConf
 }
 
 func (p *publisher) Serve(ctx context.Context) error {
+	defer p.abort()
 	select {
 	case err := <-p.closed:
-		p.abort()
 		return cmp.Or(err, amqp.ErrClosed)
 	case <-ctx.Done():
 		_ = p.conn.CloseDeadline(time.Now().Add(goodbyeTimeout))
-		p.abort()
 		return ctx.Err()
 	}
 }

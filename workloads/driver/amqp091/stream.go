@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"slices"
 	"sync"
 	"time"
 
@@ -78,16 +77,20 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 	}
 	defer ch.Close() //nolint:errcheck // it only drops the prefetched messages
 	var pending sync.WaitGroup
-	tags, unlimited := peer.Tags(m.cfg.Tags), context.WithoutCancel(ctx)
-	handlers := peer.StartHandlers(unlimited, &m.cfg, m.prefetch, func(d *amqp.Delivery) {
+	var unfinished sync.Map // offsets; it has some only after ctx has ended
+	handlers := peer.StartHandlers(context.WithoutCancel(ctx), &m.cfg, m.prefetch, func(d *amqp.Delivery) {
 		defer pending.Done()
-		if tags == nil || slices.Contains(tags, d.RoutingKey) {
-			m.handleInPlace(unlimited, received(d))
+		if r := received(d); m.selects(d) && !peer.HandleInPlace(ctx, &m.cfg, r) {
+			unfinished.Store(r.Offset, nil)
 		}
 		_ = d.Ack(false) // only grants credit
 	})
+	settle := func() {
+		pending.Wait()
+		unfinished.Range(func(offset, _ any) bool { m.next = min(m.next, offset.(int64)); return true })
+	}
 	defer handlers.Stop()
-	defer pending.Wait()
+	defer settle()
 	for commits := time.Tick(commitInterval); err == nil; {
 		select {
 		case d, ok := <-deliveries:
@@ -105,7 +108,7 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 				return err
 			}
 		case <-commits:
-			pending.Wait()
+			settle()
 			err = m.commit(s)
 		case <-ctx.Done():
 			return ctx.Err()
@@ -246,8 +249,7 @@ func (a streamAdmin) Stored(ctx context.Context, topic string, _ driver.Queue, o
 
 // Rewind finds a time in two steps, because the server finds only the chunk for a whole second.
 func (a streamAdmin) Rewind(ctx context.Context, group, topic string, to driver.Place, _ bool) (map[driver.Queue]int64, error) {
-	var from any = to.Offset
-	at := to.At.Truncate(time.Millisecond)
+	from, at := any(to.Offset), to.At.Truncate(time.Millisecond)
 	if !at.IsZero() {
 		from = at
 	} else if to.Offset < 0 {

@@ -20,11 +20,10 @@ const (
 	maxPollRecords = 500                    // as in Kafka's Java client
 	fetchMaxWait   = 500 * time.Millisecond // likewise
 	// heartbeatInterval bounds how late a member learns of a rebalance or a rewind.
-	heartbeatInterval   = 500 * time.Millisecond
-	rejoinDelay         = time.Second // in which a rewind can commit; see Admin.evict
-	commitInterval      = time.Second
-	requestTimeout      = 3 * time.Second // as that of a send; the client's 10 s would prolong the outage of a frozen broker
-	defaultMaxReconsume = 16
+	heartbeatInterval = 500 * time.Millisecond
+	rejoinDelay       = time.Second // in which a rewind can commit; see Admin.evict
+	commitInterval    = time.Second
+	requestTimeout    = 3 * time.Second // as that of a send; the client's 10 s would prolong the outage of a frozen broker
 )
 
 // consumer is Kafka's poll loop: it handles the records of a poll on Threads goroutines, marks them for the next
@@ -107,7 +106,7 @@ func (c *consumer) poll(ctx context.Context) {
 	var pending sync.WaitGroup
 	handlers := peer.StartHandlers(context.Background(), &c.cfg, maxPollRecords, func(t *task) {
 		defer pending.Done()
-		t.done = c.handle(ctx, &t.received)
+		t.done = peer.HandleInPlace(ctx, &c.cfg, &t.received)
 	})
 	defer handlers.Stop()
 	for tasks := make([]task, 0, maxPollRecords); ctx.Err() == nil; tasks = tasks[:0] {
@@ -151,16 +150,6 @@ func (c *consumer) selects(t *task) bool {
 		properties[i] = driver.Property{Name: h.Key, Value: string(h.Value)}
 	}
 	return c.selector.Match(t.received.Tag, properties)
-}
-
-// handle calls the handler until it succeeds or MaxReconsume is used up. It returns false if ctx ends first.
-func (c *consumer) handle(ctx context.Context, m *driver.Received) bool {
-	for ; ctx.Err() == nil; m.Attempt++ {
-		if c.cfg.Handle(m) == nil || m.Attempt >= cmp.Or(c.cfg.MaxReconsume, defaultMaxReconsume) {
-			return true
-		}
-	}
-	return false
 }
 
 // mark marks the records of each partition up to the first that is not done. A poll returns them together.

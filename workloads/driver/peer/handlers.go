@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -47,4 +48,18 @@ func (h *Handlers[M]) Stop() {
 		close(lane)
 	}
 	h.running.Wait()
+}
+
+// DefaultMaxReconsume applies if ConsumerConfig.MaxReconsume is 0.
+const DefaultMaxReconsume = 16
+
+// HandleInPlace calls the handler until it succeeds or MaxReconsume is used up, for a message that the server cannot
+// deliver again. It returns false if ctx ends first.
+func HandleInPlace(ctx context.Context, cfg *driver.ConsumerConfig, r *driver.Received) bool {
+	for ; ctx.Err() == nil; r.Attempt++ {
+		if cfg.Handle(r) == nil || r.Attempt >= cmp.Or(cfg.MaxReconsume, DefaultMaxReconsume) {
+			return true
+		}
+	}
+	return false
 }
