@@ -1,0 +1,163 @@
+package peers
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+)
+
+// adminCases check the optional interfaces of an Admin. All of these drivers have a Pinger and a Provisioner.
+var adminCases = []testCase{
+	{name: "what exists is not claimed", run: testExisting},
+	{name: "delete", run: testDelete},
+	{name: "lag", run: testLag},
+	{name: "positions", run: testPositions},
+	{name: "read a topic", run: testReadTopic},
+	{name: "dead letters", run: testDeadLetters},
+	{"rewind by offset", workloads.Rewinds, testRewind(false, false)},
+	{"rewind by time", workloads.Rewinds, testRewind(true, false)},
+	{"rewind online", workloads.Rewinds, testRewind(false, true)},
+}
+
+// testExisting matters on external systems, because a run deletes what its Admin says that it has created.
+func testExisting(f *fixture) {
+	group, p := f.setUp(driver.TypeNormal, driver.ConsumerConfig{}), f.newProducer(driver.ProducerConfig{})
+	m := f.join(group)
+	m.want(p.sendAll("consumed")...)
+	m.leave()
+	p.sendAll("kept")
+	_, stranger := f.login(password)
+	if created, err := stranger.(driver.Provisioner).CreateTopics(f.Context(), []string{f.topic}, 1, driver.TypeNormal); len(created) > 0 || err != nil {
+		f.Errorf("created %q again: %v", created, err)
+	}
+	if exists, err := stranger.(driver.Provisioner).CreateGroup(f.Context(), groupOf(group)); !exists || err != nil {
+		f.Errorf("the group exists: %t, %v", exists, err)
+	}
+	if !f.pops() { // see testCloseCommits
+		f.wantLag(group, 1)
+	}
+}
+
+func testDelete(f *fixture) {
+	group, admin := f.setUp(driver.TypeNormal, driver.ConsumerConfig{}), f.admin.(driver.Provisioner)
+	f.newProducer(driver.ProducerConfig{}).sendAll("m")
+	groupErr, topicErr := admin.DeleteGroup(f.Context(), group.Group), admin.DeleteTopic(f.Context(), f.topic)
+	if f.keepsTopics {
+		if groupErr == nil || topicErr == nil {
+			f.Errorf("what is left behind must be reported: %v, %v", groupErr, topicErr)
+		}
+		return
+	}
+	check(f.T, groupErr)
+	check(f.T, topicErr)
+	eventually(f.T, func() error {
+		if created, err := admin.CreateTopics(f.Context(), []string{f.topic}, 2, driver.TypeNormal); len(created) != 1 || err != nil {
+			return fmt.Errorf("the topic is still there (%v)", err)
+		}
+		return nil
+	})
+	if exists, err := admin.CreateGroup(f.Context(), groupOf(group)); exists || err != nil {
+		f.Errorf("the group is still there (%v)", err)
+	}
+}
+
+func testLag(f *fixture) {
+	optional[driver.LagReader](f)
+	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{})
+	bodies := f.newProducer(driver.ProducerConfig{}).sendAll(numbered("m", 5)...)
+	f.wantLag(group, 5)
+	f.join(group).want(bodies...)
+	f.wantLag(group, 0) // while the member runs
+}
+
+func testPositions(f *fixture) {
+	reader := optional[driver.PositionReader](f)
+	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{})
+	bodies := f.newProducer(driver.ProducerConfig{}).sendAll(numbered("m", 5)...)
+	m := f.join(group)
+	got := m.want(bodies...)
+	m.leave()
+	eventually(f.T, func() error {
+		positions, err := reader.Positions(f.Context(), group.Group, f.topic)
+		for _, r := range got {
+			if p := positions[driver.Queue{Broker: r.Broker, ID: r.Queue}]; r.Offset < p.Min || r.Offset >= p.Max || p.Committed != p.Max {
+				return fmt.Errorf("offset %d of queue %d was consumed, and the positions are %+v (%v)", r.Offset, r.Queue, positions, err)
+			}
+		}
+		return err
+	})
+}
+
+func testReadTopic(f *fixture) {
+	reader := optional[driver.TopicReader](f)
+	f.createTopic(2, driver.TypeNormal)
+	bodies := f.newProducer(driver.ProducerConfig{}).sendAll(numbered("m", 5)...)
+	eventually(f.T, func() error { // a message may become readable after it was acknowledged
+		in := &inbox{t: f.T}
+		check(f.T, reader.Messages(f.Context(), f.topic, in.add))
+		if got := firstDeliveries(in.all()); len(in.all()) != len(bodies) || !slices.Equal(slices.Sorted(slices.Values(got)), bodies) {
+			return fmt.Errorf("read %d messages: %s", len(in.all()), got)
+		}
+		return nil
+	})
+}
+
+func testDeadLetters(f *fixture) {
+	reader := optional[driver.DeadLetterReader](f)
+	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{MaxReconsume: 1, Handle: func(*driver.Received) error { return errHandler }})
+	f.join(group)
+	f.newProducer(driver.ProducerConfig{}).sendAll("m")
+	dead := &inbox{t: f.T}
+	eventually(f.T, func() error {
+		if err := reader.DeadLetters(f.Context(), group.Group, dead.add); err != nil || len(dead.all()) == 0 {
+			return fmt.Errorf("no dead letter (%v)", err)
+		}
+		return nil
+	})
+	dead.want("m")
+}
+
+// testRewind consumes four messages of one queue, and goes back to the third.
+func testRewind(byTime, online bool) func(*fixture) {
+	return func(f *fixture) {
+		rewinder, ok := f.admin.(driver.Rewinder)
+		if !ok {
+			f.Fatal("the driver declares rewinds, and its admin client has none")
+		}
+		f.createTopic(1, driver.TypeNormal)
+		group, p := f.createGroup(driver.ConsumerConfig{}), f.newProducer(driver.ProducerConfig{})
+		m, bodies := f.join(group), p.sendAll("a", "b")
+		time.Sleep(5 * time.Millisecond) // store times are whole milliseconds
+		third := m.want(append(bodies, p.sendAll("c", "d")...)...)["c"]
+		queue, to := driver.Queue{Broker: third.Broker, ID: third.Queue}, driver.Place{Offset: third.Offset}
+		if !online {
+			m.leave()
+		}
+		f.wantLag(group, 0)
+		if byTime {
+			at, found, err := rewinder.Stored(f.Context(), f.topic, queue, third.Offset)
+			if !found || err != nil {
+				f.Fatalf("Stored: %t, %v", found, err)
+			}
+			to = driver.Place{At: at}
+		}
+		before := len(m.all())
+		if offsets, err := rewinder.Rewind(f.Context(), group.Group, f.topic, to, online); err != nil || offsets[queue] != third.Offset {
+			f.Fatalf("rewound to %v, want %d: %v", offsets, third.Offset, err)
+		}
+		if !online {
+			f.join(group).want("c", "d")
+			return
+		}
+		p.sendAll("e") // ends a long poll
+		eventually(f.T, func() error {
+			if got := slices.Sorted(slices.Values(firstDeliveries(m.all()[before:]))); !slices.Equal(got, []string{"c", "d", "e"}) {
+				return fmt.Errorf("after the rewind: %s", got)
+			}
+			return nil
+		})
+	}
+}

@@ -1,0 +1,94 @@
+package peers
+
+import (
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+
+	"rmqbench/refbroker"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/clientgo"
+	"rmqbench/workloads/driver/clientgrpc"
+	"rmqbench/workloads/driver/grpc"
+	"rmqbench/workloads/driver/grpcapi"
+	"rmqbench/workloads/driver/wire"
+)
+
+var quiet = slog.New(slog.DiscardHandler)
+
+func TestWire(t *testing.T) {
+	runOnRefbroker(t, subject{capabilities: wire.Capabilities}, false, func(address, password string) (driver.Driver, error) {
+		return wire.New(wireOptions(address, password))
+	})
+}
+
+func TestClientGo(t *testing.T) {
+	skipUnderRaceDetector(t)
+	runOnRefbroker(t, subject{capabilities: clientgo.Capabilities}, false, func(address, password string) (driver.Driver, error) {
+		return clientgo.New(clientgo.Options{NameServers: []string{address}, Log: quiet, AccessKey: user, SecretKey: password})
+	})
+}
+
+func TestGRPC(t *testing.T) {
+	runOnRefbroker(t, subject{capabilities: grpc.Capabilities}, true, func(address, password string) (driver.Driver, error) {
+		return grpc.New(grpcapi.Options{Endpoints: []string{address}, AccessKey: user, SecretKey: password})
+	})
+}
+
+func TestClientGRPC(t *testing.T) {
+	skipUnderRaceDetector(t)
+	s := subject{capabilities: clientgrpc.Capabilities, resends: true, daemons: []string{"time.Sleep"}}
+	runOnRefbroker(t, s, true, func(address, password string) (driver.Driver, error) {
+		return clientgrpc.New(grpcapi.Options{Endpoints: []string{address}, AccessKey: user, SecretKey: password})
+	})
+}
+
+func skipUnderRaceDetector(t *testing.T) {
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("the official client has data races of its own")
+	}
+}
+
+func wireOptions(nameServer, password string) wire.Options {
+	access := wire.Access{Credentials: &protocol.Credentials{AccessKey: user, SecretKey: password}}
+	return wire.Options{NameServers: []string{nameServer}, Log: quiet, Access: access}
+}
+
+// refbrokerSettings require a login, and shorten the delays of retries, timers and transaction checks.
+var refbrokerSettings = map[string]string{
+	"authenticationEnabled":                "true",
+	"authenticationMetadataProvider":       "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
+	"initAuthenticationUser":               fmt.Sprintf(`{"username":%q,"password":%q}`, user, password),
+	"innerClientAuthenticationCredentials": fmt.Sprintf(`{"accessKey":%q,"secretKey":%q}`, user, password),
+
+	"enablePropertyFilter": "true", "messageDelayLevel": "1s" + strings.Repeat(" 1s", 17), "timerPrecisionMs": "100",
+	"transactionTimeOut": "200", "transactionCheckInterval": "200", "transactionCheckMax": "10000",
+}
+
+// runOnRefbroker runs the suite. newDriver gets the address of the name server or, with viaProxy, of a gRPC proxy.
+func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(address, password string) (driver.Driver, error)) {
+	t.Parallel()
+	network := &relayedNetwork{t: t}
+	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: viaProxy, Network: network, Broker: refbrokerSettings})
+	check(t, err)
+	t.Cleanup(func() { check(t, c.Stop()) })
+	address, sendsTo := c.NameServer(), c.Brokers()[0].Addr
+	if viaProxy {
+		address, sendsTo = c.Proxy(), c.Proxy()
+	}
+	r, _ := network.relays.Load(sendsTo)
+	s.relay = r.(*relay)
+	s.connect = func(password string) (driver.Driver, driver.Admin, error) {
+		d, err := newDriver(address, password)
+		if err != nil {
+			return nil, nil, err
+		}
+		admin, err := wire.NewAdmin(wireOptions(c.NameServer(), password))
+		return d, admin, err
+	}
+	runSuite(t, &s)
+}

@@ -1,0 +1,134 @@
+package peers
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"rmqbench/profiles"
+	"rmqbench/refbroker/filter"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/amqp"
+	"rmqbench/workloads/driver/amqp091"
+	"rmqbench/workloads/driver/kafka"
+	"rmqbench/workloads/driver/rocketmq"
+)
+
+// peer is a system with its driver. Its profiles are SYSTEM-single and SYSTEM-external.
+type peer struct {
+	system    string
+	describe  func(driver.Options) (driver.Capabilities, error)
+	newDriver func(driver.Options) (driver.Driver, error)
+	newAdmin  func(driver.Options) (driver.Admin, error)
+	// variants are the client options with which the driver must pass, by name.
+	variants    map[string]map[string]string
+	keepsTopics bool // see subject
+	// settings make a server require the login, and send its clients to the relay. They may be nil.
+	settings func(relay string) map[string]string
+	// badSetting keeps a server from starting, which then names badValue in its log.
+	badSetting string
+}
+
+const badValue = "nonsense"
+
+var defaults = map[string]map[string]string{"driver": nil}
+
+var peers = []peer{
+	{
+		system: "kafka", describe: kafka.Describe, newDriver: kafka.New, newAdmin: kafka.NewAdmin,
+		variants: defaults, settings: kafkaSettings, badSetting: "num.io.threads",
+	},
+	{
+		system: "rabbitmq", describe: amqp091.Describe, newDriver: amqp091.New, newAdmin: amqp091.NewAdmin, badSetting: "channel_max",
+		variants: map[string]map[string]string{"classic": {"queueType": "classic"}, "quorum": {"queueType": "quorum"}, "stream": {"queueType": "stream"}},
+		settings: func(string) map[string]string { // as in a profile with streams
+			return map[string]string{"message_interceptors.incoming.set_header_timestamp.overwrite": "true"}
+		},
+	},
+	{
+		system: "activemq", describe: amqp.Describe, newDriver: amqp.New, newAdmin: amqp.NewAdmin,
+		variants: defaults, keepsTopics: true, badSetting: "kahadb.journalDiskSyncStrategy",
+	},
+	{system: "artemis", describe: amqp.Describe, newDriver: amqp.New, newAdmin: amqp.NewAdmin, variants: defaults, badSetting: "journal-type"},
+}
+
+func kafkaSettings(relay string) map[string]string {
+	return map[string]string{
+		"advertised.listeners": "BROKER://" + relay, "listener.security.protocol.map": "BROKER:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.inter.broker.protocol": "PLAIN",
+		"listener.name.broker.plain.sasl.jaas.config": fmt.Sprintf(
+			"org.apache.kafka.common.security.plain.PlainLoginModule required username=%[1]q password=%[2]q user_%[1]s=%[2]q;", user, password),
+	}
+}
+
+// eachPeer runs a parallel subtest for each system.
+func eachPeer(t *testing.T, test func(*testing.T, *peer)) {
+	requireServers(t)
+	t.Parallel()
+	for _, p := range peers {
+		t.Run(p.system, func(t *testing.T) {
+			t.Parallel()
+			test(t, &p)
+		})
+	}
+}
+
+// TestPeer starts one server of each system, for the conformance suite and then for its external profile.
+func TestPeer(t *testing.T) {
+	eachPeer(t, func(t *testing.T, p *peer) {
+		r, server := p.start(t)
+		for _, name := range slices.Sorted(maps.Keys(p.variants)) {
+			t.Run(name, func(t *testing.T) { runSuite(t, p.subject(t, r, p.variants[name])) })
+		}
+		t.Run("external", func(t *testing.T) { testExternal(t, p, r) })
+		select {
+		case exit := <-server.Exits():
+			t.Errorf("the server has exited: %v\n%s", exit.Err, exit.Last)
+		default:
+		}
+	})
+}
+
+// start starts the single-node profile with a login, behind a relay.
+func (p *peer) start(t *testing.T) (*relay, profiles.Cluster) {
+	profile, err := profiles.Load(p.system + "-single")
+	check(t, err)
+	profile.Access = profiles.Access{AccessKey: user, SecretKey: password}
+	if profile.Kind == profiles.Java {
+		profile.Java.Heap, profile.Java.Options = smallHeap, []string{quickJIT}
+	}
+	r, options := newRelay(t), profiles.Options{Data: t.TempDir()}
+	if p.settings != nil {
+		options.Overrides = p.settings(r.address())
+	}
+	c, err := profile.Start(t.Context(), options)
+	check(t, err)
+	t.Cleanup(func() { _ = c.Stop(t.Context()) }) // the context has ended, so the server is killed
+	r.server.Store(&c.Nodes()[0].Address)
+	return r, c
+}
+
+// These make a JVM start sooner.
+const smallHeap, quickJIT = "384m", "-XX:TieredStopAtLevel=1"
+
+func (p *peer) subject(t *testing.T, r *relay, client map[string]string) *subject {
+	options := driver.Options{System: p.system, Addresses: []string{r.address()}, User: user, Client: client, Log: quiet, CompileSQL: compileSQL}
+	capabilities, err := p.describe(options)
+	check(t, err)
+	return &subject{capabilities: capabilities, relay: r, keepsTopics: p.keepsTopics, connect: func(password string) (driver.Driver, driver.Admin, error) {
+		o := options
+		o.Password = password
+		d, err := p.newDriver(o)
+		if err != nil {
+			return nil, nil, err
+		}
+		admin, err := p.newAdmin(o)
+		return d, admin, err
+	}}
+}
+
+func compileSQL(expression string) (driver.Selector, error) {
+	f, err := filter.Compile(expression)
+	return rocketmq.NewSelector(f), err
+}
