@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist test test-java test-browser test-kubernetes cross portable race lint bench failover compare-java compare-brokers soak fuzz-short images clean
+.PHONY: build dist test test-java test-peers test-browser test-kubernetes cross portable race lint bench failover compare-java compare-brokers soak fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -25,6 +25,9 @@ JAVA_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build java' .)
 JAVA_TESTS = $(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(JAVA_FILES) | cut -d ' ' -f 2 | paste -sd '|' -)
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools; needs Java
 	@$(GO) test -tags java -p 1 -timeout 20m -run '^($(JAVA_TESTS))$$' $(sort $(dir $(JAVA_FILES)))
+
+test-peers: ## the drivers and profiles of Kafka, RabbitMQ and ActiveMQ; needs Java, and rabbitmq-server on the PATH
+	RMQBENCH_PEERS=1 $(GO) test -count 1 -timeout 20m -run '^TestPeer' ./test/peers
 
 test-browser: ## the pages in headless Chromium, which must be on the PATH or named by CHROMIUM
 	$(GO) test -tags browser -count 1 ./test/browser
@@ -70,7 +73,7 @@ compare-brokers: REPEAT = 4
 compare-brokers: build ## the page docs/brokers.md; needs Java and RabbitMQ; resumes; ONLY=load,kafka selects, REPEAT=8 LENGTH=30s lengthen it
 	$(GO) run ./test/bench brokers -only '$(ONLY)' -repeat $(REPEAT) -length $(LENGTH)
 
-soak: ## the long tests, which print what they counted; needs Java
+soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH_PEERS=1 for those of the peers
 	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...
 
 FUZZTIME ?= 10s

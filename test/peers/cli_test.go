@@ -119,7 +119,7 @@ func newLightRun(t *testing.T, workload, profile string, args ...string) *comman
 	return c
 }
 
-func TestSmoke(t *testing.T) {
+func TestPeerSmoke(t *testing.T) {
 	eachPeer(t, func(t *testing.T, p *peer) {
 		c := newLightRun(t, smokeWorkload, p.system+"-single", "--set", "durability=fsync")
 		c.run(0)
@@ -129,7 +129,7 @@ func TestSmoke(t *testing.T) {
 	})
 }
 
-func TestServerDoesNotStart(t *testing.T) {
+func TestPeerDoesNotStart(t *testing.T) {
 	eachPeer(t, func(t *testing.T, p *peer) {
 		c := newLightRun(t, smokeWorkload, p.system+"-single", "--set", "broker."+p.badSetting+"="+badValue)
 		c.run(1)
@@ -139,7 +139,7 @@ func TestServerDoesNotStart(t *testing.T) {
 	})
 }
 
-func TestServerIsMissing(t *testing.T) {
+func TestPeerIsMissing(t *testing.T) {
 	eachPeer(t, func(t *testing.T, p *peer) {
 		c, hint := newRun(t, smokeWorkload, p.system+"-single"), "Java"
 		if p.system == "rabbitmq" {

@@ -47,7 +47,7 @@ func testOrder(f *fixture) {
 		}
 		defer busy[r.Key].Store(false)
 		time.Sleep(time.Millisecond) // in which another message could overtake
-		if string(r.Body) == "a003" && !failed.Swap(true) {
+		if string(r.Body) == "a003" && !f.overtakes && !failed.Swap(true) {
 			return errHandler
 		}
 		handled.add(r)
@@ -139,7 +139,7 @@ func testTransactions(f *fixture) {
 	}
 	send("rolled back", driver.TxRollback, driver.TxRollback)
 	send("rolled back later", driver.TxUnknown, driver.TxRollback)
-	send("committed", driver.TxCommit, driver.TxCommit)
+	send("committed", driver.TxCommit, driver.TxUnknown) // no check would commit it
 	send("committed later", driver.TxUnknown, driver.TxCommit)
 	m.want("committed", "committed later")
 }

@@ -41,7 +41,7 @@ func TestGRPC(t *testing.T) {
 
 func TestClientGRPC(t *testing.T) {
 	skipUnderRaceDetector(t)
-	s := subject{capabilities: clientgrpc.Capabilities, resends: true, daemons: []string{"time.Sleep"}}
+	s := subject{capabilities: clientgrpc.Capabilities, resends: true, overtakes: true, daemons: []string{"time.Sleep"}}
 	runOnRefbroker(t, s, true, func(address, password string) (driver.Driver, error) {
 		return clientgrpc.New(grpcapi.Options{Endpoints: []string{address}, AccessKey: user, SecretKey: password})
 	})

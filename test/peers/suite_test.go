@@ -29,6 +29,8 @@ type subject struct {
 	daemons []string
 	// resends says that the client cannot be kept from retrying, which the driver's documentation must state.
 	resends bool
+	// overtakes says that the client breaks the order when a handler fails, which the documentation must state too.
+	overtakes bool
 	// keepsTopics says that clients cannot delete topics and groups.
 	keepsTopics bool
 }

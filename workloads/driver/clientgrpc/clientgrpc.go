@@ -8,6 +8,7 @@
 //   - A lost connection is dialed again for up to 5 s by one request at a time, so a send may outlast its timeouts.
 //   - Starting takes 1 to 3 s, and a push consumer asks for its queues a second later.
 //   - A push consumer holds 1,024 messages or 64 MiB, and pauses for 1 s when that is full. The proxy sets its batch size.
+//   - An orderly consumer goes on with the messages that it holds while a failed one waits for its retry, out of order.
 //   - A simple consumer asks one broker for one topic at a time, in at most 20 calls at once.
 //   - Each message is acknowledged by a call of its own, on the goroutine that handled it.
 //

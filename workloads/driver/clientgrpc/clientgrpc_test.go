@@ -200,53 +200,6 @@ func TestPushAndSimpleConsumersFilter(t *testing.T) {
 	}
 }
 
-func TestFIFO(t *testing.T) {
-	r := newRig(t, "FIFO", nil)
-	group := protocol.NewSubscriptionGroupConfig("space%fifo")
-	group.ConsumeMessageOrderly = true
-	if err := r.cluster.CreateGroup(t.Context(), group); err != nil {
-		t.Fatal(err)
-	}
-	got := r.consumer(driver.ConsumerConfig{Group: "fifo", Mode: driver.Orderly, Threads: 4})
-	_, send := r.producer(driver.ProducerConfig{})
-	want := strings.Split("abcdefgh", "")
-	for _, body := range want {
-		r.mustSend(send, driver.Message{Body: []byte(body), Key: "k", Queue: 1})
-	}
-	if _, bodies := receive(got, len(want)); !slices.Equal(bodies, want) {
-		t.Errorf("received %q", bodies)
-	}
-}
-
-func TestDelay(t *testing.T) {
-	r := newRig(t, "DELAY", nil)
-	got := r.consumer(driver.ConsumerConfig{Group: "g", Mode: driver.Pop})
-	_, send := r.producer(driver.ProducerConfig{})
-	due := time.Now().Add(2 * time.Second)
-	r.mustSend(send, driver.Message{Body: []byte("m"), DeliverAt: due})
-	if <-got; time.Until(due) > time.Second { // the precision of the broker's timer
-		t.Errorf("delivered %s early", time.Until(due))
-	}
-}
-
-func TestTransactions(t *testing.T) {
-	r := newRig(t, "TRANSACTION", map[string]string{"transactionTimeOut": "100", "transactionCheckInterval": "200", "transactionCheckMax": "10000"})
-	got := r.consumer(driver.ConsumerConfig{Group: "g", Mode: driver.Pop})
-	_, send := r.producer(driver.ProducerConfig{Transaction: true})
-	r.mustSend(send,
-		driver.Message{Body: []byte("rolled back"), Transaction: driver.TxRollback, Check: driver.TxRollback},
-		driver.Message{Body: []byte("rolled back at the check"), Transaction: driver.TxUnknown, Check: driver.TxRollback},
-		driver.Message{Body: []byte("committed"), Transaction: driver.TxCommit, Check: driver.TxUnknown},
-		driver.Message{Body: []byte("checked"), Transaction: driver.TxUnknown, Check: driver.TxCommit})
-	for missing := map[string]bool{"committed": true, "checked": true}; len(missing) > 0; {
-		body := string((<-got).Body)
-		if strings.HasPrefix(body, "rolled back") {
-			t.Errorf("received %q", body)
-		}
-		delete(missing, body)
-	}
-}
-
 // Close ends a send that gets no response, without a further attempt.
 func TestCloseEndsSends(t *testing.T) {
 	r := newRig(t, "NORMAL", nil)

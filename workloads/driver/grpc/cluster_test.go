@@ -121,24 +121,6 @@ func TestOrderedGroupRetriesInPlace(t *testing.T) {
 	await("next/0") // only if the others were acknowledged
 }
 
-func TestTransactions(t *testing.T) {
-	_, d := startCluster(t)
-	await, send := consume(t, d, driver.ConsumerConfig{Group: "plain", Topic: "TRANSACTION"}), newSender(t, d, "TRANSACTION")
-	for _, m := range []driver.Message{
-		{Body: []byte("hidden"), Transaction: driver.TxRollback, Check: driver.TxRollback},
-		{Body: []byte("hidden"), Transaction: driver.TxUnknown, Check: driver.TxRollback},
-		{Body: []byte("committed"), Transaction: driver.TxCommit}, // no check would commit it
-		{Body: []byte("checked"), Transaction: driver.TxUnknown, Check: driver.TxCommit},
-	} {
-		m.Queue = -1
-		sendUntilAcked(t, send, m)
-	}
-	await("committed")
-	if got := await("checked"); slices.Contains(got, "hidden/0") {
-		t.Errorf("deliveries: %q", got)
-	}
-}
-
 func TestRecoversFromProxyRestart(t *testing.T) {
 	c, d := startCluster(t)
 	reported := make(chan driver.ClientError, 1)
