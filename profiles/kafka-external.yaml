@@ -6,4 +6,4 @@ system: kafka
 kind: external
 # accessKey: bench                # the user; set the password in RMQBENCH_SECRET_KEY, or as secretKey here
 # tls: true                       # tlsCA: FILE also checks the certificates
-# client: {sasl: scram-sha-512}   # options of the driver
+# client: {sasl: SCRAM-SHA-512}   # options of the driver

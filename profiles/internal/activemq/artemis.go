@@ -73,7 +73,7 @@ const (
 <name>%s</name>
 <security-enabled>%t</security-enabled>
 <security-settings><security-setting match="#">%s</security-setting></security-settings>
-<acceptors><acceptor name="all">tcp://%s?protocols=AMQP,CORE%s</acceptor></acceptors>
+<acceptors><acceptor name="all">tcp://%s?protocols=AMQP,CORE;securityDomain=activemq%s</acceptor></acceptors>
 <address-settings><address-setting match="#">
 %s</address-setting></address-settings>
 %s%s</core></configuration>

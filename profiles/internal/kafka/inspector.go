@@ -36,9 +36,9 @@ func (in inspector) fetchMetadata(ctx context.Context) (kadm.Metadata, error) {
 		kgo.RequestTimeoutOverhead(requestTimeout), kgo.RequestRetries(len(seeds)), kgo.RetryBackoffFn(func(int) time.Duration { return 0 }),
 	}
 	if user := (scram.Auth{User: in.Spec.Access.AccessKey, Pass: in.Spec.Access.SecretKey}); user.User != "" {
-		all := []sasl.Mechanism{user.AsSha512Mechanism(), user.AsSha256Mechanism(), plain.Auth{User: user.User, Pass: user.Pass}.AsMechanism()}
+		all := []sasl.Mechanism{plain.Auth{User: user.User, Pass: user.Pass}.AsMechanism(), user.AsSha256Mechanism(), user.AsSha512Mechanism()}
 		chosen := slices.IndexFunc(all, func(m sasl.Mechanism) bool { return m.Name() == in.Spec.Client["sasl"] })
-		options = append(options, kgo.SASL(all[max(0, chosen):]...))
+		options = append(options, kgo.SASL(all[max(0, chosen)]))
 	}
 	client, err := kgo.NewClient(options...)
 	if err != nil {

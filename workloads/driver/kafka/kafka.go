@@ -5,7 +5,7 @@
 // consumers do both themselves, as applications do. Leadership moves, so all partitions are reported as of one broker.
 //
 // The client options of a profile are acks (all or 1), linger (0s), retries (0), compression (none, gzip, snappy, lz4
-// or zstd) and sasl (PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; by default the strongest that the broker offers).
+// or zstd) and sasl (PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512). The first value of each is the default.
 package kafka
 
 import (
@@ -81,7 +81,7 @@ type config struct {
 func newConfig(o driver.Options) (*config, error) {
 	user := scram.Auth{User: o.User, Pass: o.Password}
 	c := &config{Options: o, codec: kgo.NoCompression(), mechanisms: []sasl.Mechanism{
-		user.AsSha512Mechanism(), user.AsSha256Mechanism(), plain.Auth{User: o.User, Pass: o.Password}.AsMechanism(),
+		plain.Auth{User: o.User, Pass: o.Password}.AsMechanism(), user.AsSha256Mechanism(), user.AsSha512Mechanism(),
 	}}
 	for _, key := range slices.Sorted(maps.Keys(o.Client)) {
 		if !c.set(key, o.Client[key]) {
@@ -131,7 +131,7 @@ func (c *config) newClient(options ...kgo.Opt) (*kgo.Client, error) {
 	options = append(options, kgo.SeedBrokers(c.Addresses...), kgo.DialTLSConfig(c.TLS), kgo.DisableClientMetrics(),
 		kgo.MetadataMinAge(backoff), kgo.RetryBackoffFn(func(int) time.Duration { return backoff }))
 	if c.User != "" {
-		options = append(options, kgo.SASL(c.mechanisms...))
+		options = append(options, kgo.SASL(c.mechanisms[0])) // a broker that refuses one closes the connection
 	}
 	return kgo.NewClient(options...)
 }
