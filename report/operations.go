@@ -3,6 +3,7 @@ package report
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"rmqbench/report/internal/doc"
@@ -77,6 +78,21 @@ func groupTables(l locale.Language, rec *results.Record, op, caption, planned st
 		t.DeleteColumns(4, 5)
 	}
 	return []doc.Table{t, times}
+}
+
+// prioritiesSection shows the end-to-end latency of each priority, the highest first.
+func prioritiesSection(l locale.Language, rec *results.Record) *doc.Section {
+	t := latencyTable(l, rec, l.Sprintf("From the intended send time to the consumer"), l.Headings("Priority", "Received")...)
+	t.TextColumns--
+	for _, p := range rec.Run.Phases {
+		if o := present.Operation(p, results.OpReceive); o != nil {
+			for _, one := range slices.Backward(o.Priorities) {
+				addLatency(l, rec, &t, one.Latency, phaseName(l, p), strconv.Itoa(one.Priority), doc.Count(one.Latency.Count))
+			}
+		}
+	}
+	return doc.Section{ID: "priorities", Title: l.Sprintf("By priority"), Brief: true, Lead: []string{
+		l.Sprintf("Priorities take effect only while messages wait in the broker. Messages that were never received have no latency.")}}.With(t)
 }
 
 func replySection(l locale.Language, rec *results.Record) *doc.Section {

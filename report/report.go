@@ -116,7 +116,7 @@ func newDocument(g runReport) *doc.Document {
 	}
 	v.Add(thresholdsSection(l, v.Thresholds), phasesSection(l, rec), faultsSection(l, run), eventsSection(l, run),
 		rejectionsSection(l, run), catchUpSection(l, run), replySection(l, rec), deliverySection(g), endToEndSection(l, rec),
-		percentileSection(g), brokersSection(l, rec), groupsSection(l, rec), ledgerSection(l, rec),
+		prioritiesSection(l, rec), percentileSection(g), brokersSection(l, rec), groupsSection(l, rec), ledgerSection(l, rec),
 		nodesSection(l, rec), generatorSection(l, run),
 		fleetSection(l, run), limitsSection(l, run), environmentSection(l, run), reproduceSection(l, run), problemsSection(l, g.Problems))
 	if i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == lead.section }); i > 0 {

@@ -260,6 +260,14 @@ type Operation struct {
 
 	Broker         string `json:"broker,omitempty"`         // set in Phase.Brokers only
 	CompletedBytes int64  `json:"completedBytes,omitempty"` // of the bodies of Completed; see ByteRate
+
+	Priorities []Priority `json:"priorities,omitempty"` // of receive, in topics with priorities; ascending
+}
+
+// Priority is the latency of the messages that were received with one priority.
+type Priority struct {
+	Priority int     `json:"priority"`
+	Latency  Latency `json:"latency"`
 }
 
 // Event is an event of the workload, such as a change of members.

@@ -87,7 +87,7 @@ func (d *decoder) checkLoad(root *node) {
 	}
 }
 
-// checkGroups reports consumer groups without members, and requests to which nobody replies.
+// checkGroups reports consumer groups without members, requests to which nobody replies, and missing priorities.
 func (d *decoder) checkGroups(root *node) {
 	for _, c := range d.plan.Consumers {
 		if c.Members == 0 && !d.everJoins(c.Name) {
@@ -102,6 +102,10 @@ func (d *decoder) checkGroups(root *node) {
 		if p.Request && !slices.ContainsFunc(d.plan.Consumers, replies) {
 			d.Report(at, path, i18n.Sprintf("no consumer group replies to the requests of producer group %s", quote(p.Name)),
 				i18n.Sprintf("give a consumer group of topic %s a `reply`, for example `reply: 128B`", quote(p.Topic)))
+		}
+		if p.Priority == nil && d.plan.HasPriorities(p.Topic) {
+			d.Report(at, path, i18n.Sprintf("topic %s has priorities, and producer group %s has none", quote(p.Topic), quote(p.Name)),
+				i18n.Sprintf("write `priority: 0` for the lowest"))
 		}
 		d.checkConcurrency(p, at, path)
 	}

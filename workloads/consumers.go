@@ -18,10 +18,14 @@ func (d *decoder) readConsumers(o *object) {
 
 func (d *decoder) readConsumer(name, path string, n *node) Consumer {
 	o := d.object(n, path, i18n.Sprintf("consumer group %s", quote(name)), "consumer")
+	topic, mode := d.readConsumedTopic(o), Push
+	if d.plan.HasPriorities(topic) {
+		mode = Pop
+	}
 	c := Consumer{
-		Name: name, Topic: d.readConsumedTopic(o),
+		Name: name, Topic: topic,
 		Members:      o.integer("members", 1, 0, maxInstances),
-		Mode:         Mode(o.word("mode", string(Push), choices("consumer", "mode")...)),
+		Mode:         Mode(o.word("mode", string(mode), choices("consumer", "mode")...)),
 		Broadcast:    o.flag("broadcast", false),
 		Tags:         d.readSubscription(o),
 		SQL:          d.readSQL(o),
@@ -53,6 +57,12 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 	case o.has("sql") && o.has("tags"):
 		o.reject("sql", i18n.Sprintf("`tags` and `sql` exclude each other"),
 			i18n.Sprintf("test `TAGS` in the expression, or keep only `tags`"))
+	case d.plan.HasPriorities(c.Topic) && c.Mode != Pop:
+		o.reject("mode", i18n.Sprintf("topic %s has priorities, which only POP consumers observe", quote(c.Topic)),
+			i18n.Sprintf("write `mode: pop`, or leave it out"))
+	case d.plan.HasPriorities(c.Topic) && c.Broadcast:
+		o.reject("broadcast", i18n.Sprintf("topic %s has priorities, which only POP consumers observe", quote(c.Topic)),
+			i18n.Sprintf("make a consumer group for each reader"))
 	case o.has("invisible") && c.Mode != Pop:
 		o.reject("invisible", i18n.Sprintf("`invisible` requires `mode: pop`"), i18n.Sprintf("write `mode: pop`, or leave it out"))
 	case c.Broadcast && c.Mode == Pop:

@@ -238,7 +238,7 @@ func TestSummaryOfCountedPhases(t *testing.T) {
 func TestEveryField(t *testing.T) {
 	t.Parallel()
 	dir := writeFiles(t, map[string]string{"a.csv": "1\n", "b.bin": "b"})
-	files := "producers: {p: {content: {kind: file, path: b.bin}}}\nphases: {a: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n"
+	files := "producers: {p: {priority: 1, content: {kind: file, path: b.bin}}}\nphases: {a: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n"
 	seen := map[string]bool{"Plan.LeftOut": true, "Message.Args": true}
 	for _, text := range []string{full, fuller, files, disasters, counted, ombSample + "producerRate: 0"} {
 		p, err := Parse(filepath.Join(dir, "x.yaml"), []byte(text), []string{"seed=3"})

@@ -379,7 +379,7 @@ const (
 	Timers           Feature = "timer messages"
 	Transactions     Feature = "transactions"
 	Requests         Feature = "request-reply"
-	Priorities       Feature = "priorities"
+	Priorities       Feature = "priorities" // in RocketMQ, this includes PopMode
 	OrderlyMode      Feature = "orderly consumers"
 	Broadcasts       Feature = "broadcast consumers"
 	PullMode         Feature = "pull consumers"
@@ -428,7 +428,7 @@ func (p *Plan) Needs() []Need {
 		add(c.Mode == Orderly, OrderlyMode, who)
 		add(c.Broadcast, Broadcasts, who)
 		add(c.Mode == Pull, PullMode, who)
-		add(c.Mode == Pop, PopMode, who)
+		add(c.Mode == Pop && !p.HasPriorities(c.Topic), PopMode, who) // other systems deliver priorities in their own way
 		add(c.SQL == "" && c.Tags != "*", TagFilters, who)
 		add(c.SQL != "", SQLFilters, who)
 	}

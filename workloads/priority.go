@@ -31,11 +31,11 @@ func (d *decoder) readPriority(o *object, topic string) (weights []float64) {
 		weights = append(weights, make([]float64, max(0, priority+1-len(weights)))...)
 		weights[priority] = one.Weight
 	}
-	if queues := d.plan.TopicOf(topic).Queues; len(mix) == 0 {
+	if t := d.plan.TopicOf(topic); len(mix) == 0 {
 		d.Report(n.At, path, i18n.Sprintf("`priority` has no value"), example)
-	} else if queues > 0 && queues < len(weights) && !d.incomplete {
+	} else if t.Queues > 0 && (t.Queues < len(weights) || t.Divided) && !d.incomplete {
 		o.reject("priority", i18n.Sprintf("RocketMQ keeps each priority in the queue of that number, and topic %s has %s",
-			quote(topic), plural(queues, "queue")), i18n.Sprintf("give the topic `queues: %d`", len(weights)))
+			quote(topic), t.describe()), i18n.Sprintf("give the topic at least %s on each broker", plural(len(weights), "queue")))
 	}
 	return weights
 }

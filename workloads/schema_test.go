@@ -118,7 +118,7 @@ var beyondSchema = []string{
 	"too many queues", "too many queues for the clients", "a topic that a count has too",
 	"the members of a broadcast group stay", "samples of groups and windows", "windows of what is on its way", "figures of what is not there", "a variable that is no rate", "more pieces than fit",
 	"thresholds on times that are measured elsewhere", "counts that cannot be reached", "too many queues", "too many queues for the clients", "a topic that a count has too",
-	"gaps of faults", "gaps of faults that are not there",
+	"gaps of faults", "gaps of faults that are not there", "a producer without a priority",
 }
 
 // TestSchemaRejects checks that editors flag the structural errors that Load reports.

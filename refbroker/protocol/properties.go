@@ -65,6 +65,7 @@ const (
 	PropMaxOffset           = "MAX_OFFSET"
 	PropConsumeStartTime    = "CONSUME_START_TIME"
 	PropShardingKey         = "__SHARDINGKEY"
+	PropPriority            = "_SYS_MSG_PRIORITY_"
 	PropBornTimestamp       = "BORN_TIMESTAMP"
 	PropTraceContext        = "TRACE_CONTEXT"
 	PropBornHost            = "__BORNHOST"

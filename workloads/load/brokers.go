@@ -48,7 +48,7 @@ func (e *engine) brokerOperations(i int, of []results.Operation) (out []results.
 		) {
 			if o.Planned+o.Count+o.Completed > 0 &&
 				slices.ContainsFunc(of, func(all results.Operation) bool { return all.Name == o.Name }) {
-				o.Broker, o.ServiceTime, o.ErrorLatency = broker, results.Latency{}, results.Latency{}
+				o.Broker, o.ServiceTime, o.ErrorLatency, o.Priorities = broker, results.Latency{}, results.Latency{}, nil
 				out = append(out, o)
 			}
 		}

@@ -214,3 +214,33 @@ func TestWriteOnlyBroker(t *testing.T) {
 		t.Errorf("got %v, want an error that names brokerPermission", err)
 	}
 }
+
+// Each priority has the latencies of its own messages, and only topics with priorities have any.
+func TestLatencyByPriority(t *testing.T) {
+	t.Parallel()
+	plan, err := workloads.Parse("jobs.yaml", []byte(`
+topics: {jobs: , logs: }
+producers: {low: {topic: jobs, priority: [0, 2], timeout: 1m}, high: {topic: jobs, priority: 7, timeout: 1m}, logger: {topic: logs}}
+consumers: {workers: {topic: jobs}, reader: {topic: logs}}
+phases:
+  rush: {duration: 500ms, arrivals: {low: 200/s, high: 20/s, logger: 20/s}}
+  drain: {duration: 5m}`), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := load.Run(t.Context(), configFor(t, wire.Name, []string{start(t, refbroker.Config{}).NameServer()}, plan))
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := map[int]int64{}
+	for _, o := range r.Phases[0].Operations {
+		for _, p := range o.Priorities {
+			if o.Group != "workers" { // the total, and a group that should have none
+				n[p.Priority] += p.Latency.Count
+			}
+		}
+	}
+	if len(n) != 3 || n[0]+n[2] != 100 || n[7] != 10 {
+		t.Errorf("received by priority: %v", n)
+	}
+}

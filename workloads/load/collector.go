@@ -163,7 +163,7 @@ func exportLogs(t *recorder.Tally, broker string) results.Histograms {
 	logs := results.Histograms{}
 	for m, h := range t.Hist {
 		name := recorder.LogNames[m]
-		if _, isLatency := recorder.Latencies[name]; h.Count() > 0 && (broker == "" || isLatency) {
+		if _, isLatency := recorder.Latencies[name]; h.Count() > 0 && name != "" && (broker == "" || isLatency) {
 			logs[results.BrokerLog(name, broker)] = h.Export()
 		}
 	}

@@ -155,6 +155,7 @@ func newMember(g *consumerGroup, n int) *member {
 		leaving: make(chan struct{}),
 		stagger: random.Stagger(g.index*c.Members + n),
 	}
+	m.lane.ByPriority = e.plan.HasPriorities(c.Topic)
 	if c.Reply.Kind != "" {
 		seed := random.NewStream(e.plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
 		m.replies = random.NewSampler(c.Reply, uint64(seed))

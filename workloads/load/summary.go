@@ -149,6 +149,11 @@ func deliveryOperations(group string, expected int64, t *recorder.Tally) []resul
 		Latency:      results.LatencyOf(t.Hist[recorder.ReceiveLatency].Export()),
 		NegativeTime: t.Negative[recorder.ReceiveLatency],
 	}
+	for priority, h := range t.Hist[recorder.PriorityLatency:] {
+		if h.Count() > 0 {
+			receive.Priorities = append(receive.Priorities, results.Priority{Priority: priority, Latency: results.LatencyOf(h.Export())})
+		}
+	}
 	n, early := t.Hist[recorder.DeliveryError].Count(), t.Negative[recorder.DeliveryError]
 	if t.Delayed+n+early+t.Completed.Delayed == 0 {
 		return []results.Operation{receive}

@@ -237,7 +237,7 @@ func remotingProxyCapabilities(proxy i18n.Message, lacks func(workloads.Feature)
 			switch {
 			case !lacks(f):
 				return i18n.None
-			case f == workloads.PopMode:
+			case f == workloads.PopMode || f == workloads.Priorities:
 				return i18n.Sprintf("use --driver %s with its gRPC port, or run without the proxy", driversFor(profiles.GRPC))
 			}
 			return i18n.Sprintf("run without the proxy")
@@ -256,6 +256,6 @@ func checkProxies(plan *workloads.Plan, p *profiles.Profile, driverName string) 
 		return i18n.Errorf("profile %s cannot serve the driver %s: %s", p.Name, driverName, localModeAdvice())
 	}
 	return driver.CheckNeeds(plan.Needs(), remotingProxyCapabilities(i18n.Sprintf("of %s", p.Name), func(f workloads.Feature) bool {
-		return p.HasJavaProxy() && (f == workloads.PopMode || f == workloads.Requests)
+		return p.HasJavaProxy() && (f == workloads.PopMode || f == workloads.Priorities || f == workloads.Requests)
 	}))
 }

@@ -383,7 +383,7 @@ func TestGroupNames(t *testing.T) {
 	}
 }
 
-// TestGroupAttributes: there are none, and a list with one is rejected as a whole.
+// TestGroupAttributes: a list with an unknown one is rejected as a whole.
 func TestGroupAttributes(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)

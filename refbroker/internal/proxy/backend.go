@@ -129,6 +129,7 @@ const (
 	typeFIFO        = "FIFO"
 	typeDelay       = "DELAY"
 	typeTransaction = "TRANSACTION"
+	typePriority    = "PRIORITY"
 	typeMixed       = "MIXED"
 )
 

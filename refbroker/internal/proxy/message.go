@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"rmqbench/refbroker/internal/proxy/v2"
@@ -19,7 +20,7 @@ import (
 // messageTypes are the message types of clients, by their names in topics.
 var messageTypes = map[string]v2.MessageType{
 	typeNormal: v2.MessageType_NORMAL, typeFIFO: v2.MessageType_FIFO,
-	typeDelay: v2.MessageType_DELAY, typeTransaction: v2.MessageType_TRANSACTION,
+	typeDelay: v2.MessageType_DELAY, typeTransaction: v2.MessageType_TRANSACTION, typePriority: v2.MessageType_PRIORITY,
 }
 
 // toMessage converts a stored message to the form for clients. It copies everything except
@@ -76,6 +77,10 @@ func fromProperties(text string, system *v2.SystemProperties) map[string]string 
 			system.BornHost = value
 		case protocol.PropShardingKey:
 			system.MessageGroup = &value
+		case protocol.PropPriority:
+			if n, err := strconv.ParseUint(value, 10, 31); err == nil {
+				system.Priority = proto.Int32(int32(n))
+			}
 		case protocol.PropTraceContext:
 			system.TraceContext = &value
 		case protocol.PropTimerDelaySec:
@@ -114,7 +119,7 @@ var systemProperties = map[string]bool{
 	protocol.PropTimerDelaySec: true, protocol.PropTimerDeliverMs: true, protocol.PropTimerEnqueueMs: true, protocol.PropTimerDequeueMs: true,
 	protocol.PropTimerRollTimes: true, protocol.PropTimerOutMs: true, protocol.PropTimerDelUniqKey: true, protocol.PropTimerDelayLevel: true,
 	protocol.PropBornHost: true, protocol.PropBornTimestamp: true, protocol.PropDLQOriginTopic: true, protocol.PropDLQOriginMessageID: true,
-	protocol.PropCRC32: true,
+	protocol.PropCRC32: true, protocol.PropPriority: true,
 }
 
 // propertyBuilder builds the properties of a message to be sent.
@@ -136,7 +141,7 @@ func (p *Proxy) propertiesOf(c *caller, m *v2.Message) (string, error) {
 	system := m.GetSystemProperties()
 	if err := cmp.Or(
 		b.addUser(m.GetUserProperties()), b.addTagAndKeys(system), b.addIdentity(system), b.addTransaction(system),
-		b.addDelivery(system), b.addGroup(system), b.addOrigin(system, c.remote),
+		b.addDelivery(system), b.addGroup(system), b.addPriority(system), b.addOrigin(system, c.remote),
 	); err != nil {
 		return "", err
 	}
@@ -265,6 +270,16 @@ func (b *propertyBuilder) addGroup(system *v2.SystemProperties) error {
 	return nil
 }
 
+func (b *propertyBuilder) addPriority(system *v2.SystemProperties) error {
+	if system.GetPriority() < 0 {
+		return statusErrorf(v2.Code_BAD_REQUEST, "the priority %d is negative", system.GetPriority())
+	}
+	if system != nil && system.Priority != nil {
+		b.set(protocol.PropPriority, strconv.Itoa(int(*system.Priority)))
+	}
+	return nil
+}
+
 func (b *propertyBuilder) addOrigin(system *v2.SystemProperties, remote string) error {
 	host, trace := system.GetBornHost(), system.GetTraceContext()
 	if protocol.IsBlank(host) {
@@ -291,8 +306,12 @@ func typeOf(properties string) string {
 		case protocol.PropDelay, protocol.PropTimerDeliverMs, protocol.PropTimerDelaySec, protocol.PropTimerDelayMs:
 			kind = typeDelay
 		case protocol.PropShardingKey:
-			if kind == typeNormal {
+			if kind != typeDelay {
 				kind = typeFIFO
+			}
+		case protocol.PropPriority:
+			if kind == typeNormal {
+				kind = typePriority
 			}
 		}
 		return true

@@ -97,6 +97,9 @@ var Capabilities = driver.Capabilities{Provider: i18n.Sprintf("the driver %s", N
 		if f == workloads.LZ4AndZstdBodies {
 			return i18n.Sprintf("the client has only zlib; use that, or the driver wire")
 		}
+		if f == workloads.Priorities {
+			return i18n.Sprintf("only POP consumers observe them, and client-go has none; use the driver wire")
+		}
 		if f == workloads.PopMode {
 			return noPop
 		}

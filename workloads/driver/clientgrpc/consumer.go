@@ -15,6 +15,7 @@ import (
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/grpcapi"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 const (
@@ -138,7 +139,7 @@ func (c *consumer) handle(m *client.MessageView) bool {
 	}
 	r := driver.Received{
 		Topic: c.cfg.Topic, Offset: m.GetOffset(), Body: m.GetBody(), Attempt: int(max(0, m.GetDeliveryAttempt()-1)),
-		Identity: m.GetProperties()[driver.IdentityProperty],
+		Identity: m.GetProperties()[driver.IdentityProperty], Priority: rocketmq.ParsePriority(m.GetProperties()[priorityProperty]),
 	}
 	if c.cfg.TopicCount > 0 {
 		r.Topic += m.GetTopic()[max(0, strings.LastIndexByte(m.GetTopic(), '-')):] // the name may lack the namespace
@@ -146,7 +147,7 @@ func (c *consumer) handle(m *client.MessageView) bool {
 	if tag := m.GetTag(); tag != nil {
 		r.Tag = *tag
 	}
-	if stored := m.GetBornTimestamp(); stored != nil { // see observedStream.RecvMsg
+	if stored := m.GetBornTimestamp(); stored != nil { // see keepDroppedFields
 		r.Stored = *stored
 	}
 	r.Key = strings.Join(m.GetKeys(), " ")

@@ -84,6 +84,8 @@ func (p *producer) message(m *driver.Message) *client.Message {
 		out.AddProperty(driver.CheckProperty, cmp.Or(m.Check, driver.TxUnknown).Name())
 	case m.IsDelayed():
 		out.SetDelayTimestamp(m.DeliveryTime(p.cfg.DelayLevels))
+	case m.HasPriority:
+		_ = out.SetPriority(int32(m.Priority)) // fails only for a message of another type
 	case m.Queue >= 0: // the proxy chooses the queue by the message group
 		out.SetMessageGroup(m.Key)
 	}

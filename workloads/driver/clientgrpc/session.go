@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -167,9 +168,7 @@ func (o *observedStream) RecvMsg(m any) error {
 	switch m := m.(type) {
 	case *v2.ReceiveMessageResponse:
 		o.s.restoreName(m.GetMessage().GetTopic())
-		if system := m.GetMessage().GetSystemProperties(); system.GetStoreTimestamp() != nil {
-			system.BornTimestamp = system.StoreTimestamp // the client passes on only the born time, and does not use it
-		}
+		keepDroppedFields(m.GetMessage())
 	case *v2.TelemetryCommand:
 		o.s.restoreName(m.GetRecoverOrphanedTransactionCommand().GetMessage().GetTopic())
 		if m.GetSettings() != nil {
@@ -183,6 +182,23 @@ func (o *observedStream) RecvMsg(m any) error {
 		o.ended(o.failed)
 	}
 	return err
+}
+
+// priorityProperty is the user property in which keepDroppedFields passes the priority through the client.
+const priorityProperty = "rmqbench-priority"
+
+// keepDroppedFields moves what the client would drop from a received message into fields that it passes on.
+func keepDroppedFields(m *v2.Message) {
+	system := m.GetSystemProperties()
+	if system.GetStoreTimestamp() != nil {
+		system.BornTimestamp = system.StoreTimestamp // the client does not use the born time
+	}
+	if priority := system.GetPriority(); priority > 0 {
+		if m.UserProperties == nil {
+			m.UserProperties = map[string]string{}
+		}
+		m.UserProperties[priorityProperty] = strconv.Itoa(int(priority))
+	}
 }
 
 func (o *observedStream) fail(err error) {

@@ -211,7 +211,7 @@ func (j *job) fill(r *driver.Received, m *v2.Message) {
 		Topic: j.p.topic, Tag: system.GetTag(), Key: strings.Join(system.GetKeys(), " "),
 		Broker: cmp.Or(broker, j.from.Broker.Name), Queue: system.GetQueueId(), Offset: -1,
 		Stored: system.GetStoreTimestamp().AsTime(), Body: m.Body, Attempt: max(0, int(system.GetDeliveryAttempt())-1), Retry: retry,
-		Identity: m.UserProperties[driver.IdentityProperty], Buffer: r.Buffer,
+		Identity: m.UserProperties[driver.IdentityProperty], Priority: uint8(min(system.GetPriority(), math.MaxUint8)), Buffer: r.Buffer,
 	}
 	if system.GetBodyEncoding() == v2.Encoding_GZIP {
 		r.Buffer = rocketmq.Decompress(r.Buffer[:0], m.Body)

@@ -58,6 +58,8 @@ func (p *producer) appendSystemProperties(b []byte, m *driver.Message, item *dri
 		kind = v2.MessageType_TRANSACTION
 	case m.IsDelayed():
 		kind, b = v2.MessageType_DELAY, appendTime(b, 11, m.DeliveryTime(p.cfg.DelayLevels))
+	case m.HasPriority:
+		kind, b = v2.MessageType_PRIORITY, appendNumber(b, 22, int64(m.Priority))
 	case m.Queue >= 0: // the proxy chooses the queue by the message group
 		kind, b = v2.MessageType_FIFO, appendString(b, 17, item.Key)
 	}

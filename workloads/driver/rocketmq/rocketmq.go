@@ -5,6 +5,7 @@ package rocketmq
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"unsafe"
@@ -118,4 +119,13 @@ func (s *selector) SystemProperties() []string {
 func RotateMembers(members []string, topicIndex int) []string {
 	k := topicIndex % max(1, len(members))
 	return slices.Concat(members[k:], members[:k])
+}
+
+// ParsePriority converts the value of a message's priority property for driver.Received. It does not allocate for "".
+func ParsePriority(text string) uint8 {
+	if text == "" {
+		return 0
+	}
+	n, _ := strconv.ParseUint(text, 10, 8) // 255 if it is higher, and 0 if it is malformed
+	return uint8(n)
 }

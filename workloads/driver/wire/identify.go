@@ -175,7 +175,8 @@ func (i *Inspector) Advertised(ctx context.Context, addr, topic string) (map[str
 // proxyRequests has, for each feature that a proxy's remoting port may lack, a request that only proxies with the
 // feature implement.
 var proxyRequests = map[workloads.Feature]protocol.RequestCode{
-	workloads.PopMode: protocol.CodeQueryAssignment, workloads.Requests: protocol.CodeSendReplyMessageV2,
+	workloads.PopMode: protocol.CodeQueryAssignment, workloads.Priorities: protocol.CodeQueryAssignment,
+	workloads.Requests: protocol.CodeSendReplyMessageV2,
 }
 
 // ProxyLacks reports whether the remoting port of the proxy at addr is known not to offer a feature. The request

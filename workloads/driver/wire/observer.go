@@ -72,6 +72,7 @@ func firstOfEachBroker(queues []routedQueue) []routedQueue {
 var typeProperties = map[driver.MessageType][2]string{
 	driver.TypeNormal: {protocol.PropWait, "true"}, driver.TypeFIFO: {protocol.PropShardingKey, "rmqbench"},
 	driver.TypeDelay: {protocol.PropDelay, "1"}, driver.TypeTransaction: {protocol.PropTransactionPrepared, "true"},
+	driver.TypePriority: {protocol.PropPriority, "0"}, // the broker rejects the queue before it looks at the priority
 }
 
 // CheckSend sends a message to a queue that no topic has. Access control and a proxy's check of the type come first,

@@ -138,13 +138,16 @@ func (f *requestBuffer) fill(c *sendCall) error {
 // properties encodes the properties of a message. It returns nil if defaultProperties will do.
 func (f *requestBuffer) properties(c *sendCall) []byte {
 	m := c.m
-	plain := m.Key == "" && m.Tag == "" && len(m.Properties) == 0 && m.DelayLevel <= 0
+	plain := m.Key == "" && m.Tag == "" && len(m.Properties) == 0 && m.DelayLevel <= 0 && !m.HasPriority
 	if plain && m.DeliverAt.IsZero() && m.Transaction == driver.TxNone && !m.Request {
 		return nil
 	}
 	b := appendProperties(f.props[:0], m.Key, m.Tag)
 	if m.FIFO {
 		b = protocol.AppendProperty(b, protocol.PropShardingKey, m.Key)
+	}
+	if m.HasPriority {
+		b = appendNumber(b, protocol.PropPriority, int64(m.Priority))
 	}
 	if m.DelayLevel > 0 {
 		b = appendNumber(b, protocol.PropDelay, int64(m.DelayLevel))

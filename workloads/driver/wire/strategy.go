@@ -244,6 +244,8 @@ func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 	r.Tag, _ = protocol.Property(m.Properties, protocol.PropTags)
 	r.Key, _ = protocol.Property(m.Properties, protocol.PropKeys)
 	r.Identity, _ = protocol.Property(m.Properties, driver.IdentityProperty)
+	priority, _ := protocol.Property(m.Properties, protocol.PropPriority)
+	r.Priority = rocketmq.ParsePriority(priority)
 	if r.Retry || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
 		if origin, ok := protocol.Property(m.Properties, protocol.PropRetryTopic); ok {
 			r.Topic = origin

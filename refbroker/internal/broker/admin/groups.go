@@ -2,8 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"rmqbench/refbroker/internal/broker/config"
@@ -34,6 +32,9 @@ func (p *Processor) storeGroups(r *remoting.Request, all ...protocol.Subscriptio
 			r.Error(protocol.RespInvalidParameter, "the group["+all[i].GroupName+"] is of a light message queue, and has no settings")
 			return
 		}
+		if r.FailOn(p.alterGroupAttributes(&all[i])) {
+			return
+		}
 	}
 	if r.FailOn(p.Groups.Admit(0, all...)) {
 		return
@@ -43,8 +44,7 @@ func (p *Processor) storeGroups(r *remoting.Request, all ...protocol.Subscriptio
 }
 
 // checkGroup returns why a group cannot be stored, or "". The name only has to be valid in a directory name,
-// because the group's topics contain it; administrators may use names that clients may not. Attributes are
-// changes ("+key", "-key"), and RocketMQ 5.3 defines no keys for groups.
+// because the group's topics contain it; administrators may use names that clients may not.
 func checkGroup(c *protocol.SubscriptionGroupConfig) string {
 	if name := c.GroupName; name == "" || len(name) > protocol.MaxGroupName || !store.IsValidDirName(name) {
 		return "the group name [" + name + "] is blank, too long or cannot be part of a file name"
@@ -53,10 +53,17 @@ func checkGroup(c *protocol.SubscriptionGroupConfig) string {
 		return fmt.Sprintf("the retry topic of the group[%s] would have %d queues, want %d at most",
 			c.GroupName, c.RetryQueueNums, MaxQueues)
 	}
-	if changes := slices.Sorted(maps.Keys(c.Attributes)); len(changes) > 0 {
-		return "unsupported key: " + strings.TrimLeft(changes[0], "+-")
-	}
 	return ""
+}
+
+// alterGroupAttributes replaces the changes in the attributes of c with their result.
+func (p *Processor) alterGroupAttributes(c *protocol.SubscriptionGroupConfig) (err error) {
+	if old := p.Groups.Get(c.GroupName); old != nil {
+		c.Attributes, err = alterAttributes(groupAttributes, old.Attributes, c.Attributes, true)
+	} else {
+		c.Attributes, err = alterAttributes(groupAttributes, nil, c.Attributes, false)
+	}
+	return err
 }
 
 // allGroups handles GET_ALL_SUBSCRIPTIONGROUP_CONFIG.

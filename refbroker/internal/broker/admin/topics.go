@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -43,7 +41,7 @@ func (p *Processor) topicConfigOf(r *remoting.Request, h *protocol.CreateTopicRe
 		r.Error(code, remark)
 		return c, false
 	}
-	ok := !r.FailOn(p.alterAttributes(&c))
+	ok := !r.FailOn(p.alterTopicAttributes(&c))
 	return c, ok
 }
 
@@ -78,67 +76,14 @@ func (p *Processor) checkTopic(c *protocol.TopicConfig) (protocol.ResponseCode, 
 // MaxQueues limits the queues of a topic on one broker, because some responses have an entry for each.
 const MaxQueues = 1 << 16
 
-// topicAttributes are the attributes that topics may have, with their allowed values (nil:
-// any), and whether they may be changed later.
-var topicAttributes = map[string]struct {
-	changeable bool
-	values     []string
-}{
-	"queue.type":     {false, []string{"BatchCQ", "SimpleCQ"}},
-	"cleanup.policy": {false, []string{"DELETE", meta.PolicyCompaction}},
-	"message.type":   {true, []string{"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "MIXED"}},
-	"reserve.time":   {true, nil},
-}
-
-// attributeChanges reads changes that are written "+key=value,-key".
-func attributeChanges(text string) map[string]string {
-	changes := map[string]string{}
-	for item := range strings.SplitSeq(text, ",") {
-		if item = protocol.Trim(item); item != "" {
-			key, value, _ := strings.Cut(item, "=")
-			changes[key] = strings.Clone(value)
-		}
+// alterTopicAttributes replaces the changes in the attributes of c with their result.
+func (p *Processor) alterTopicAttributes(c *protocol.TopicConfig) (err error) {
+	if old := p.Topics.Get(c.TopicName); old != nil {
+		c.Attributes, err = alterAttributes(topicAttributes, old.Attributes, c.Attributes, true)
+	} else {
+		c.Attributes, err = alterAttributes(topicAttributes, nil, c.Attributes, false)
 	}
-	return changes
-}
-
-// alterAttributes applies the changes in the attributes of c ("+key" with a value, or
-// "-key") to the topic's present attributes, and puts the result into c.
-func (p *Processor) alterAttributes(c *protocol.TopicConfig) error {
-	now := map[string]string{}
-	old := p.Topics.Get(c.TopicName)
-	if old != nil {
-		maps.Copy(now, old.Attributes)
-	}
-	for change, value := range c.Attributes {
-		key := strings.TrimLeft(change, "+-")
-		kind, known := topicAttributes[key]
-		_, adds := c.Attributes["+"+key]
-		_, removes := c.Attributes["-"+key]
-		_, has := now[key]
-		switch {
-		case !known:
-			return fmt.Errorf("unsupported key: %s", key)
-		case adds && removes:
-			return fmt.Errorf("alter duplication key. key: %s", key)
-		case removes && !has:
-			return fmt.Errorf("attempt to delete a nonexistent key: %s", key)
-		case old != nil && !kind.changeable:
-			return fmt.Errorf("attempt to update an unchangeable attribute. key: %s", key)
-		case change == "-"+key:
-			delete(now, key)
-		case change != "+"+key:
-			return fmt.Errorf("add/alter/delete attribute should start with + or -: %s", change)
-		case value == "":
-			return fmt.Errorf("add/alter attribute format is wrong: %s", change)
-		case kind.values != nil && !slices.Contains(kind.values, value):
-			return fmt.Errorf("value is not in set: %v", kind.values)
-		default:
-			now[key] = value
-		}
-	}
-	c.Attributes = now
-	return nil
+	return err
 }
 
 // updateTopicList handles UPDATE_AND_CREATE_TOPIC_LIST. Unlike Java's, it does not drop the whole list if one
@@ -151,7 +96,7 @@ func (p *Processor) updateTopicList(r *remoting.Request, body *protocol.TopicCon
 		}
 	}
 	for i := range body.TopicConfigList {
-		if r.FailOn(p.alterAttributes(&body.TopicConfigList[i])) {
+		if r.FailOn(p.alterTopicAttributes(&body.TopicConfigList[i])) {
 			return
 		}
 	}

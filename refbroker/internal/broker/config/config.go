@@ -300,7 +300,9 @@ type PopSettings struct {
 	PopPollingMapSize    int   `conf:"popPollingMapSize"` // group and topic or queue pairs with held requests
 	MaxPopPollingSize    int64 `conf:"maxPopPollingSize"` // held requests in total
 	PopPollingForce      int64 `conf:"popLongPollingForceNotifyInterval"`
-	PopFromRetry         int   `conf:"popFromRetryProbability"` // percent
+	PopFromRetry         int   `conf:"popFromRetryProbability"`            // percent
+	PopFromRetryPriority int   `conf:"popFromRetryProbabilityForPriority"` // percent of the pops that go by priority
+	PriorityOrderAsc     bool  `conf:"priorityOrderAsc"`                   // a higher number is delivered first
 	RetryTopicV2         bool  `conf:"enableRetryTopicV2"`
 	RetrieveV1           bool  `conf:"retrieveMessageFromPopRetryTopicV1"`
 	PopInitInMemory      bool  `conf:"initPopOffsetByCheckMsgInMem"`
@@ -316,7 +318,7 @@ func defaultPopSettings() PopSettings {
 	return PopSettings{
 		PopPollingSize: 1024, PopPollingMapSize: 100_000, MaxPopPollingSize: 100_000, PopPollingForce: 800,
 		PopFromRetry: 20, RetrieveV1: true, PopInitInMemory: true, PopThreshold: 10_000, NotifyAfterPopOrder: true,
-		ReviveInterval: 1000,
+		ReviveInterval: 1000, PriorityOrderAsc: true,
 	}
 }
 

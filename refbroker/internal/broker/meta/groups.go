@@ -5,6 +5,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -207,9 +208,9 @@ func (g *Groups) load() error {
 
 // groupSize estimates the memory of a group's variable-length settings.
 func groupSize(c *protocol.SubscriptionGroupConfig) int {
-	size := 0
+	size := len(c.Attributes[AttributePriorityFactor])
 	if p := c.GroupRetryPolicy.CustomizedRetryPolicy; p != nil {
-		size = 8 * len(p.Next)
+		size += 8 * len(p.Next)
 	}
 	for _, s := range c.SubscriptionDataSet {
 		size += config.EntryCost + len(s.Topic) + len(s.ExpressionType) + len(s.Expression)
@@ -242,4 +243,17 @@ func (g *Groups) SyncFromMaster(f *protocol.SubscriptionGroupTable) {
 	maps.Copy(g.forbidden, f.ForbiddenTable)
 	g.mu.Unlock()
 	g.save()
+}
+
+// AttributePriorityFactor is the attribute of a group that PriorityFactor reads.
+const AttributePriorityFactor = "priority.factor"
+
+// PriorityFactor returns the percentage of a group's pops from a priority topic that go by priority.
+func PriorityFactor(g *protocol.SubscriptionGroupConfig) int {
+	if text, ok := g.Attributes[AttributePriorityFactor]; ok {
+		if n, err := strconv.Atoi(text); err == nil {
+			return n
+		}
+	}
+	return 100
 }

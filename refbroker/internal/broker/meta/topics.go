@@ -25,6 +25,7 @@ type Topic struct {
 	protocol.TopicConfig
 	Compacted bool     // messages need keys
 	BatchCQ   bool     // its queues count the messages inside batches
+	Priority  bool     // its message.type is PRIORITY
 	Mapping   *Mapping // nil: it is not static
 	Stats     *stats.Topic
 }
@@ -77,6 +78,7 @@ func newTopic(c protocol.TopicConfig, stat *stats.Topic) *Topic {
 	return &Topic{
 		TopicConfig: c, Stats: stat,
 		Compacted: c.Attributes["cleanup.policy"] == PolicyCompaction, BatchCQ: c.Attributes["queue.type"] == "BatchCQ",
+		Priority: c.Attributes["message.type"] == "PRIORITY",
 	}
 }
 

@@ -88,6 +88,7 @@ type popState struct {
 	retryFilter meta.RetryFilter
 	deadline    time.Time // of long polling
 	runs        int       // since it last moved an offset
+	byPriority  bool      // this run visits the queues in the order of their priorities
 	out         protocol.PopMessageResponseHeader
 }
 
@@ -360,10 +361,15 @@ func (c *popCall) begin() {
 const orderedReviveQueue int32 = 999
 
 // collect pops from the queues. Retry topics normally come last, but first in popFromRetryProbability percent
-// of the calls, so that they do not starve.
+// of the calls, so that they do not starve. The group's priority factor keeps low priorities from starving in the
+// same way.
 func (c *popCall) collect() {
-	chance := rand.Int32N(100)
-	early := int(chance) < c.p.Config.Get().PopFromRetry
+	cfg, chance := c.p.Config.Get(), rand.Int32N(100)
+	c.byPriority = c.topic.Priority && !c.h.Order && int(chance) < meta.PriorityFactor(c.group)
+	early := int(chance) < cfg.PopFromRetry
+	if c.byPriority {
+		early = int(chance) < cfg.PopFromRetryPriority
+	}
 	if early && !c.h.Order {
 		c.popRetryTopics(chance)
 	}
@@ -395,11 +401,19 @@ func (c *popCall) popRetryTopics(chance int32) {
 	}
 }
 
-// popTopic starts at a random queue, so that a backlog in the first queues does not starve the others.
+// popTopic starts at the queue of the first priority or else at a random one, so that a backlog in the first queues
+// does not starve the others.
 func (c *popCall) popTopic(t *meta.Topic, retry int32) {
-	from := rand.Int32N(max(1, t.ReadQueueNums))
-	for i := range t.ReadQueueNums {
-		c.popQueue(t, (from+i)%t.ReadQueueNums, retry)
+	n := t.ReadQueueNums
+	from, step := rand.Int32N(max(1, n)), int32(1)
+	switch {
+	case c.byPriority && c.p.Config.Get().PriorityOrderAsc:
+		from, step = n-1, -1
+	case c.byPriority:
+		from = 0
+	}
+	for i := range n {
+		c.popQueue(t, (from+i*step)%n, retry)
 	}
 }
 

@@ -19,6 +19,7 @@ type Properties struct {
 	UniqKey      string
 	Keys         string
 	prepared     string
+	priority     string
 	DelayLevel   int  // 0: none
 	InvalidDelay bool // the level is not a number
 	HasTimer     bool // a timer property is set
@@ -54,6 +55,8 @@ func (p *Properties) Parse(properties string) {
 			p.Timer.parse(name, value)
 		case protocol.PropShardingKey:
 			p.sharded = true
+		case protocol.PropPriority:
+			p.priority = value
 		case protocol.PropPopCK, protocol.PropMsgRegion, protocol.PropTraceOn, protocol.PropCluster, protocol.PropPreparedQueueOffset:
 			p.dirty = true
 		}
@@ -77,8 +80,27 @@ func (p *Properties) MessageType() string {
 		return stats.TypeFIFO
 	case p.DelayLevel != 0 || p.HasTimer:
 		return stats.TypeDelay
+	case p.priority != "":
+		return stats.TypePriority
 	}
 	return stats.TypeNormal
+}
+
+// TakePriority returns the priority of a single message, or -1 if it has no valid one. A message of another type
+// loses its priority, and is stored without it.
+func (p *Properties) TakePriority() int32 {
+	if p.priority == "" {
+		return -1
+	}
+	n, err := strconv.ParseInt(p.priority, 10, 32)
+	if err != nil || n < 0 {
+		return -1
+	}
+	if p.MessageType() != stats.TypePriority {
+		p.priority, p.dirty = "", true
+		return -1
+	}
+	return int32(n)
 }
 
 // IsTransactional reports whether the message is a half message.
@@ -93,6 +115,8 @@ func (p *Properties) isStored(name string) bool {
 		return p.DelayLevel <= 0
 	case protocol.PropDelay:
 		return !p.DeadLetter && !p.Capped
+	case protocol.PropPriority:
+		return p.priority != ""
 	case protocol.PropUniqKey: // each message of a batch has its own
 		return !p.ForBatch
 	}

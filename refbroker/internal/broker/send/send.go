@@ -204,8 +204,12 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	cfg := c.p.Config.Get()
 	m := &c.m
 	c.initMessage(m)
-	c.out = protocol.SendMessageResponseHeader{QueueID: m.QueueID}
 	c.props.Parse(c.h.Properties)
+	// Each priority has its own queue, whatever the type of the topic. In a static topic, the mapping chooses the queue.
+	if priority := c.props.TakePriority(); priority >= 0 && c.mapping == nil {
+		m.QueueID = max(0, min(priority, c.topic.WriteQueueNums-1))
+	}
+	c.out = protocol.SendMessageResponseHeader{QueueID: m.QueueID}
 	if !c.setAcks() {
 		return c.p.Writer.Rejection(store.InSyncReplicasNotEnough)
 	}

@@ -55,6 +55,7 @@ const (
 	TypeFIFO        = "fifo"
 	TypeDelay       = "delay"
 	TypeTransaction = "transaction"
+	TypePriority    = "priority"
 )
 
 // NewMetrics returns empty metrics. isSystem supplies the label is_system of a topic.

@@ -483,6 +483,7 @@ const (
 	MessageType_FIFO                     MessageType = 2
 	MessageType_DELAY                    MessageType = 3
 	MessageType_TRANSACTION              MessageType = 4
+	MessageType_PRIORITY                 MessageType = 6
 )
 
 // Enum value maps for MessageType.
@@ -493,6 +494,7 @@ var (
 		2: "FIFO",
 		3: "DELAY",
 		4: "TRANSACTION",
+		6: "PRIORITY",
 	}
 	MessageType_value = map[string]int32{
 		"MESSAGE_TYPE_UNSPECIFIED": 0,
@@ -500,6 +502,7 @@ var (
 		"FIFO":                     2,
 		"DELAY":                    3,
 		"TRANSACTION":              4,
+		"PRIORITY":                 6,
 	}
 )
 
@@ -1288,6 +1291,7 @@ type SystemProperties struct {
 	TraceContext                        *string                `protobuf:"bytes,18,opt,name=trace_context,json=traceContext,proto3,oneof" json:"trace_context,omitempty"`
 	OrphanedTransactionRecoveryDuration *durationpb.Duration   `protobuf:"bytes,19,opt,name=orphaned_transaction_recovery_duration,json=orphanedTransactionRecoveryDuration,proto3,oneof" json:"orphaned_transaction_recovery_duration,omitempty"` // the broker asks after that
 	DeadLetterQueue                     *DeadLetterQueue       `protobuf:"bytes,20,opt,name=dead_letter_queue,json=deadLetterQueue,proto3,oneof" json:"dead_letter_queue,omitempty"`                                                               // where a dead letter came from
+	Priority                            *int32                 `protobuf:"varint,22,opt,name=priority,proto3,oneof" json:"priority,omitempty"`                                                                                                     // from 0 on
 	unknownFields                       protoimpl.UnknownFields
 	sizeCache                           protoimpl.SizeCache
 }
@@ -1460,6 +1464,13 @@ func (x *SystemProperties) GetDeadLetterQueue() *DeadLetterQueue {
 		return x.DeadLetterQueue
 	}
 	return nil
+}
+
+func (x *SystemProperties) GetPriority() int32 {
+	if x != nil && x.Priority != nil {
+		return *x.Priority
+	}
+	return 0
 }
 
 type Message struct {
@@ -4128,7 +4139,7 @@ const file_refbroker_internal_proxy_v2_messaging_proto_rawDesc = "" +
 	"\x0fDeadLetterQueue\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1d\n" +
 	"\n" +
-	"message_id\x18\x02 \x01(\tR\tmessageId\"\xaa\n" +
+	"message_id\x18\x02 \x01(\tR\tmessageId\"\xd8\n" +
 	"\n" +
 	"\x10SystemProperties\x12\x15\n" +
 	"\x03tag\x18\x01 \x01(\tH\x00R\x03tag\x88\x01\x01\x12\x12\n" +
@@ -4155,7 +4166,8 @@ const file_refbroker_internal_proxy_v2_messaging_proto_rawDesc = "" +
 	"\rtrace_context\x18\x12 \x01(\tH\bR\ftraceContext\x88\x01\x01\x12s\n" +
 	"&orphaned_transaction_recovery_duration\x18\x13 \x01(\v2\x19.google.protobuf.DurationH\tR#orphanedTransactionRecoveryDuration\x88\x01\x01\x12S\n" +
 	"\x11dead_letter_queue\x18\x14 \x01(\v2\".rmqbench.proxy.v2.DeadLetterQueueH\n" +
-	"R\x0fdeadLetterQueue\x88\x01\x01B\x06\n" +
+	"R\x0fdeadLetterQueue\x88\x01\x01\x12\x1f\n" +
+	"\bpriority\x18\x16 \x01(\x05H\vR\bpriority\x88\x01\x01B\x06\n" +
 	"\x04_tagB\x12\n" +
 	"\x10_store_timestampB\x15\n" +
 	"\x13_delivery_timestampB\x11\n" +
@@ -4166,7 +4178,8 @@ const file_refbroker_internal_proxy_v2_messaging_proto_rawDesc = "" +
 	"\x0e_message_groupB\x10\n" +
 	"\x0e_trace_contextB)\n" +
 	"'_orphaned_transaction_recovery_durationB\x14\n" +
-	"\x12_dead_letter_queue\"\xbe\x02\n" +
+	"\x12_dead_letter_queueB\v\n" +
+	"\t_priority\"\xbe\x02\n" +
 	"\aMessage\x121\n" +
 	"\x05topic\x18\x01 \x01(\v2\x1b.rmqbench.proxy.v2.ResourceR\x05topic\x12W\n" +
 	"\x0fuser_properties\x18\x02 \x03(\v2..rmqbench.proxy.v2.Message.UserPropertiesEntryR\x0euserProperties\x12P\n" +
@@ -4454,14 +4467,15 @@ const file_refbroker_internal_proxy_v2_messaging_proto_rawDesc = "" +
 	"\x1aADDRESS_SCHEME_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04IPv4\x10\x01\x12\b\n" +
 	"\x04IPv6\x10\x02\x12\x0f\n" +
-	"\vDOMAIN_NAME\x10\x03*]\n" +
+	"\vDOMAIN_NAME\x10\x03*k\n" +
 	"\vMessageType\x12\x1c\n" +
 	"\x18MESSAGE_TYPE_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
 	"\x06NORMAL\x10\x01\x12\b\n" +
 	"\x04FIFO\x10\x02\x12\t\n" +
 	"\x05DELAY\x10\x03\x12\x0f\n" +
-	"\vTRANSACTION\x10\x04*G\n" +
+	"\vTRANSACTION\x10\x04\x12\f\n" +
+	"\bPRIORITY\x10\x06*G\n" +
 	"\n" +
 	"DigestType\x12\x1b\n" +
 	"\x17DIGEST_TYPE_UNSPECIFIED\x10\x00\x12\t\n" +

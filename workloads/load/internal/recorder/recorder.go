@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
@@ -102,13 +103,17 @@ func New(stripes, phases, producers, streams int) *Recorder {
 type Lane struct {
 	stripe *stripe
 	stream int
+	// ByPriority makes RecordReceive record each latency under its priority as well.
+	ByPriority bool
 }
 
 // Lane returns the lane for the n-th client of a stream.
-func (r *Recorder) Lane(n, stream int) Lane { return Lane{r.stripes[n%len(r.stripes)], stream} }
+func (r *Recorder) Lane(n, stream int) Lane {
+	return Lane{stripe: r.stripes[n%len(r.stripes)], stream: stream}
+}
 
 // PacerLane returns the lane of the pacer of producer group g.
-func (r *Recorder) PacerLane(g int) Lane { return Lane{r.pacers[g], g} }
+func (r *Recorder) PacerLane(g int) Lane { return Lane{stripe: r.pacers[g], stream: g} }
 
 // RecordLateness records the lateness of a call for n messages.
 func (l Lane) RecordLateness(phase int, d time.Duration, n int) {
@@ -184,6 +189,9 @@ func (l Lane) recordDelivery(phase, completedIn int, r *driver.Received, m Measu
 	t.Received, t.ReceivedBytes = t.Received+1, t.ReceivedBytes+bytes
 	c.Received, c.ReceivedBytes = c.Received+1, c.ReceivedBytes+bytes
 	t.Record(m, d, 1)
+	if l.ByPriority {
+		t.Record(PriorityLatency+Measure(min(r.Priority, workloads.MaxPriority)), d, 1)
+	}
 	if m == DeliveryError {
 		if c.Delayed++; d < 0 {
 			t.Record(deliveryEarly, -d, 1)

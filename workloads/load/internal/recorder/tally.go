@@ -7,6 +7,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
@@ -24,10 +25,12 @@ const (
 	DeliveryError  // how late delayed messages came
 	deliveryEarly  // how early delayed messages came
 	Lateness
-	numMeasures
+	// PriorityLatency+p is the part of ReceiveLatency that messages of priority p have, in topics with priorities.
+	PriorityLatency
+	numMeasures = PriorityLatency + workloads.MaxPriority + 1
 )
 
-// LogNames has the name of the interval log of each Measure.
+// LogNames has the name of the interval log of each Measure, or "" if it has none.
 var LogNames = [numMeasures]string{
 	results.LogSend, results.LogSendService, results.LogSendError, results.LogReply, results.LogReplyService,
 	results.LogReceive, results.LogDelivery, results.LogEarly, results.LogLateness,
