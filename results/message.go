@@ -25,9 +25,6 @@ func Msg(code, format string, args ...any) Message {
 // Errorf is Msg for an error. MessageOf returns its message.
 func Errorf(code, format string, args ...any) error { return i18n.CodedErrorf(code, format, args...) }
 
-// CodeInClient is the code of the reason which says that the driver has provided a feature in place of the server.
-const CodeInClient = "driver.inClient"
-
 // MessageOf returns the message of an error.
 func MessageOf(err error) Message { return i18n.MessageOf(err) }
 

@@ -39,7 +39,7 @@ func newValidate(s *state) *cobra.Command {
 	}
 	cmd.Flags().StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
 	cmd.Flags().StringVar(&f.profile, "profile", "", "`NAME|FILE` of a target that the workload is for")
-	cmd.Flags().StringVar(&f.driver, "driver", "", "`NAME` of the driver that the workload is for: "+strings.Join(runner.Drivers(), ", "))
+	cmd.Flags().StringVar(&f.driver, "driver", "", "`NAME` of the driver that the workload is for")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
 	registerAddressFlags(cmd.Flags())
 	s.completeTarget(cmd)

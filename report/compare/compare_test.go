@@ -758,7 +758,7 @@ func TestSystems(t *testing.T) {
 		return func(r *results.Run) {
 			r.Profile.System, r.Driver = system, system+"-driver"
 			r.Profile.Durability = &results.Durability{Level: level, Settings: map[string]string{"acks": "all"}}
-			r.Verdict.AddReasons(results.Msg(results.CodeInClient, "%s does not offer %s in the server, so the client does that work", system, "x"))
+			r.Verdict.AddReasons(results.Msg("driver.inClient", "%s does not offer %s in the server, so the client does that work", system, "x"))
 		}
 	}
 	for level, unequal := range map[string]bool{"memory": false, "fsync": true, "": true} {

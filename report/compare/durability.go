@@ -55,7 +55,7 @@ func (c *Comparison) promisesSection() *doc.Section {
 		d := r.Profile.Durability
 		t.Add(s.label, present.System(r), locale.Clean(r.Driver), present.DurabilityLevel(c.l, d), doc.Prose(present.DurabilityReason(c.l, d)))
 		for _, m := range r.Verdict.Messages() {
-			if text := firstSentence(c.l, m); m.Code == results.CodeInClient && !slices.Contains(section.Caveats, text) {
+			if text := firstSentence(c.l, m); m.Code == "driver.inClient" && !slices.Contains(section.Caveats, text) {
 				section.Caveats = append(section.Caveats, text)
 			}
 		}
