@@ -37,7 +37,7 @@ func addThresholds(run *results.Run, n int, passed func(int) bool) {
 func kill(producers, consumers int64) results.Fault {
 	return results.Fault{Action: "kill", Target: "broker-a", Steps: []results.FaultStep{{Name: results.StepServed}}, Gap: map[string]int64{
 		results.GapClient: producers, results.GapDetect: 100, results.GapElect: 20, results.GapLearn: producers - 120,
-		results.GapConsume: consumers, results.GapRead: 200}}
+		results.GapConsume: consumers, results.GapRead: 200, results.GapServer: 120}}
 }
 
 func wantAll(t *testing.T, text string, wanted ...string) {

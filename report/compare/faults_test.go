@@ -16,6 +16,10 @@ func TestUnobservedGapIsNotZero(t *testing.T) {
 	t.Parallel()
 	rec := &results.Record{Run: results.Run{Faults: []results.Fault{{Action: "kill", Steps: make([]results.FaultStep, 1), Gap: map[string]int64{results.GapClient: 5}}}}}
 	s := &variant{runs: []*timeline.Timeline{{Record: rec}}}
+	if part := s.gaps("", results.GapElect); len(part) != 0 {
+		t.Errorf("without probes the election took %v", part)
+	}
+	rec.Run.Faults[0].Gap[results.GapServer] = 5
 	if whole, part := s.gaps("", results.GapConsume), s.gaps("", results.GapElect); len(whole) != 0 || len(part) != 1 {
 		t.Errorf("consumers waited %v, the election took %v", whole, part)
 	}
