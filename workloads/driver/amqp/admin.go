@@ -93,6 +93,12 @@ func (a *admin) group(name string) driver.GroupConfig {
 	return g
 }
 
+// hasQueue reports whether the members of a group share a queue or a subscription.
+func hasQueue(g driver.GroupConfig) bool { return !g.Broadcast && len(g.Topics) > 0 }
+
+// noLag is the lag of a broadcast group, whose members have one each.
+const noLag = -1
+
 func (a *admin) Ping(ctx context.Context) error {
 	return a.exchange(ctx, func(*channel) error { return nil })
 }

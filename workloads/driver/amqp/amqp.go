@@ -11,6 +11,7 @@
 //   - Every message is durable. Whether that means a sync is a setting of the server.
 //   - A message whose handler fails is returned, and comes again at once. After the last retry it is rejected, which
 //     makes it a dead letter. An orderly member retries by itself, because later messages would overtake a returned one.
+//     Artemis does not tell how often it has delivered a large message (over 100 KiB), which is retried without end.
 package amqp
 
 import (

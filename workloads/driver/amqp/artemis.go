@@ -83,7 +83,7 @@ func (a artemisAdmin) DeleteTopic(ctx context.Context, topic string) error {
 
 // CreateGroup creates the group's queue. Artemis gives message groups to a new member only if it rebalances them.
 func (a artemisAdmin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
-	if g.Broadcast || len(g.Topics) == 0 {
+	if a.groups.Store(g.Name, g); !hasQueue(g) {
 		return false, nil
 	}
 	_, err = a.invoke(ctx, "broker", "createQueue", toJSON(map[string]any{
@@ -93,15 +93,13 @@ func (a artemisAdmin) CreateGroup(ctx context.Context, g driver.GroupConfig) (ex
 	}), false)
 	if failedWith(err, queueExists) {
 		return true, nil
-	} else if err == nil {
-		a.groups.Store(g.Name, g)
 	}
 	return false, err
 }
 
-// DeleteGroup deletes the queue that CreateGroup has created, unless it went with its address.
+// DeleteGroup deletes the group's queue, unless it went with its address.
 func (a artemisAdmin) DeleteGroup(ctx context.Context, group string) (err error) {
-	if g := a.group(group); len(g.Topics) > 0 {
+	if g := a.group(group); hasQueue(g) {
 		if _, err = a.invoke(ctx, "broker", "destroyQueue", groupQueue(group, g.Topics[0]), true, false); failedWith(err, noSuchQueue) {
 			return nil
 		}
@@ -111,6 +109,9 @@ func (a artemisAdmin) DeleteGroup(ctx context.Context, group string) (err error)
 
 // Lag counts the messages in the group's queue, with those that are scheduled or not yet acknowledged.
 func (a artemisAdmin) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
+	if a.group(group).Broadcast {
+		return noLag, a.Ping(ctx)
+	}
 	result, err := a.invoke(ctx, "queue."+groupQueue(group, topics[0]), "getMessageCount")
 	var count [1]int64
 	if err == nil {

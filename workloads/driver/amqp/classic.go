@@ -64,7 +64,7 @@ func (a classicAdmin) CreateTopics(ctx context.Context, topics []string, _ int, 
 func (classicAdmin) DeleteTopic(context.Context, string) error { return errNeedsJMX }
 
 func (a classicAdmin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
-	if a.groups.Store(g.Name, g); g.Broadcast || len(g.Topics) == 0 {
+	if a.groups.Store(g.Name, g); !hasQueue(g) {
 		return false, nil
 	}
 	if _, exists, err = a.size(ctx, "queue://", consumerQueue(g.Name, g.Topics[0])); exists || err != nil {
@@ -76,7 +76,7 @@ func (a classicAdmin) CreateGroup(ctx context.Context, g driver.GroupConfig) (ex
 // DeleteGroup can delete a durable subscription, but not a queue.
 func (a classicAdmin) DeleteGroup(ctx context.Context, group string) error {
 	switch g := a.group(group); {
-	case g.Broadcast || len(g.Topics) == 0:
+	case !hasQueue(g):
 		return nil
 	case selector(g.Tags, g.SQL) != "":
 		return a.attach(ctx, g, true)
@@ -98,6 +98,9 @@ func (a classicAdmin) attach(ctx context.Context, g driver.GroupConfig, unsubscr
 }
 
 func (a classicAdmin) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
+	if a.group(group).Broadcast {
+		return noLag, a.Ping(ctx)
+	}
 	size, found, err := a.size(ctx, "queue://", consumerQueue(group, topics[0]))
 	if err == nil && !found {
 		err = i18n.Errorf("ActiveMQ Classic tells the lag only with the StatisticsBrokerPlugin, and only of groups without a filter")
