@@ -14,15 +14,15 @@ import (
 // NewAdmin returns an Admin that is a Pinger, a Provisioner and a LagReader. It connects when it is first used.
 func NewAdmin(o driver.Options) (driver.Admin, error) {
 	a := &admin{options: o, turn: semaphore.NewWeighted(1)}
-	if isClassic(&o) {
-		return classicAdmin{a}, nil
+	if a.server = (classic{a}); !isClassic(&o) {
+		a.server, a.target = artemis{a}, managementAddress
 	}
-	a.target = managementAddress
-	return artemisAdmin{a}, nil
+	return a, nil
 }
 
 // admin exchanges management messages with the active server, one exchange at a time.
 type admin struct {
+	server
 	options driver.Options
 	target  string   // of requests; "" if each has its own
 	groups  sync.Map // the driver.GroupConfig of each call of CreateGroup, by name
@@ -30,6 +30,15 @@ type admin struct {
 	turn    *semaphore.Weighted // guards the following
 	channel *channel            // nil if not connected
 	first   int                 // the address to dial first
+}
+
+// server has the operations in which the products differ. A group has one topic, and does not broadcast.
+type server interface {
+	createTopic(ctx context.Context, topic string) (exists bool, err error)
+	DeleteTopic(ctx context.Context, topic string) error
+	createGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error)
+	deleteGroup(ctx context.Context, g driver.GroupConfig) error
+	lag(ctx context.Context, group, topic string) (int64, error)
 }
 
 // channel sends requests, and receives their replies from a temporary queue.
@@ -86,18 +95,34 @@ func (ch *channel) receive(ctx context.Context) (*client.Message, error) {
 	return m, ch.replies.AcceptMessage(ctx, m)
 }
 
-// group returns the configuration that CreateGroup got, or one without topics.
-func (a *admin) group(name string) driver.GroupConfig {
-	stored, _ := a.groups.Load(name)
-	g, _ := stored.(driver.GroupConfig)
-	return g
+func (a *admin) CreateTopics(ctx context.Context, topics []string, _ int, _ driver.MessageType) ([]string, error) {
+	if exists, err := a.createTopic(ctx, topics[0]); exists || err != nil { // topics with a count are not supported
+		return nil, err
+	}
+	return topics[:1], nil
 }
 
-// hasQueue reports whether the members of a group share a queue or a subscription.
-func hasQueue(g driver.GroupConfig) bool { return !g.Broadcast && len(g.Topics) > 0 }
+func (a *admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
+	if a.groups.Store(g.Name, g); g.Broadcast {
+		return false, nil
+	}
+	return a.createGroup(ctx, g)
+}
 
-// noLag is the lag of a broadcast group, whose members have one each.
-const noLag = -1
+func (a *admin) DeleteGroup(ctx context.Context, group string) error {
+	if g, ok := a.groups.Load(group); ok && !g.(driver.GroupConfig).Broadcast {
+		return a.deleteGroup(ctx, g.(driver.GroupConfig))
+	}
+	return nil
+}
+
+// Lag is -1 for a broadcast group, whose members have one each.
+func (a *admin) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
+	if g, ok := a.groups.Load(group); ok && g.(driver.GroupConfig).Broadcast {
+		return -1, a.Ping(ctx)
+	}
+	return a.lag(ctx, group, topics[0])
+}
 
 func (a *admin) Ping(ctx context.Context) error {
 	return a.exchange(ctx, func(*channel) error { return nil })

@@ -15,9 +15,6 @@
 package amqp
 
 import (
-	"maps"
-	"slices"
-
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -31,7 +28,7 @@ const Name = "amqp"
 func Describe(o driver.Options) (driver.Capabilities, error) {
 	c := driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), Unsupported: unsupported}
 	if len(o.Client) > 0 {
-		return c, i18n.Errorf("the driver %s has no client options: remove %s", Name, slices.Min(slices.Collect(maps.Keys(o.Client))))
+		return c, i18n.Errorf("client: the driver %s has no options; leave it out", Name)
 	}
 	if isClassic(&o) {
 		c.CheckLimits = checkClassicLimits

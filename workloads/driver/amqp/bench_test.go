@@ -31,7 +31,7 @@ func BenchmarkAgainstBareClient(b *testing.B) {
 	}
 	defer func() { check(cluster.Stop(context.Background())) }()
 	o := driver.Options{System: "artemis", Addresses: []string{cluster.Nodes()[0].Address}}
-	admin := must(NewAdmin(o)).(artemisAdmin)
+	admin := must(NewAdmin(o)).(*admin)
 	defer func() { check(admin.Close()) }()
 	must(admin.CreateTopics(b.Context(), []string{topic}, 1, ""))
 	must(admin.CreateGroup(b.Context(), driver.GroupConfig{Name: "g", Topics: []string{topic}}))

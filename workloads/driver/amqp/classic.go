@@ -10,14 +10,14 @@ import (
 	"rmqbench/workloads/driver/peer"
 )
 
-// classicAdmin has only what clients can do, because Classic is managed through JMX: a destination is created by its
+// classic has only what clients can do, because Classic is managed through JMX: a destination is created by its
 // first link, and cannot be deleted. The StatisticsBrokerPlugin, where it is installed, describes destinations.
-type classicAdmin struct{ *admin }
+type classic struct{ *admin }
 
 var errNeedsJMX = i18n.Errorf("ActiveMQ Classic lets no AMQP client delete a destination: use its web console")
 
 // size returns how many messages a destination holds. found is false if it does not exist, or the plugin is missing.
-func (a classicAdmin) size(ctx context.Context, scheme, name string) (size int64, found bool, err error) {
+func (a classic) size(ctx context.Context, scheme, name string) (size int64, found bool, err error) {
 	err = a.exchange(ctx, func(ch *channel) error {
 		// The plugin replies before the request is acknowledged, or never. A marker therefore shows the end of the replies.
 		const marker = "end"
@@ -41,51 +41,36 @@ func (a classicAdmin) size(ctx context.Context, scheme, name string) (size int64
 	return size, found, err
 }
 
-func (a classicAdmin) CreateTopics(ctx context.Context, topics []string, _ int, _ driver.MessageType) (created []string, err error) {
-	for _, topic := range topics {
-		_, exists, err := a.size(ctx, "topic://", virtualTopic(topic))
-		if err == nil && !exists {
-			created = append(created, topic)
-			err = a.exchange(ctx, func(ch *channel) error {
-				link, err := ch.NewSender(ctx, topicAddress(&a.options, topic), nil)
-				if err != nil {
-					return err
-				}
-				return link.Close(ctx)
-			})
-		}
-		if err != nil {
-			return created, err
-		}
+func (a classic) createTopic(ctx context.Context, topic string) (exists bool, err error) {
+	if _, exists, err = a.size(ctx, "topic://", virtualTopic(topic)); exists || err != nil {
+		return exists, err
 	}
-	return created, nil
+	return false, a.exchange(ctx, func(ch *channel) error {
+		_, err := ch.NewSender(ctx, topicAddress(&a.options, topic), nil) // it ends with the channel
+		return err
+	})
 }
 
-func (classicAdmin) DeleteTopic(context.Context, string) error { return errNeedsJMX }
+func (classic) DeleteTopic(context.Context, string) error { return errNeedsJMX }
 
-func (a classicAdmin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
-	if a.groups.Store(g.Name, g); !hasQueue(g) {
-		return false, nil
-	}
+// createGroup cannot tell whether a durable subscription exists.
+func (a classic) createGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
 	if _, exists, err = a.size(ctx, "queue://", consumerQueue(g.Name, g.Topics[0])); exists || err != nil {
 		return exists, err
 	}
 	return false, a.attach(ctx, g, false)
 }
 
-// DeleteGroup can delete a durable subscription, but not a queue.
-func (a classicAdmin) DeleteGroup(ctx context.Context, group string) error {
-	switch g := a.group(group); {
-	case !hasQueue(g):
-		return nil
-	case selector(g.Tags, g.SQL) != "":
-		return a.attach(ctx, g, true)
+// deleteGroup can delete a durable subscription, but not a queue.
+func (a classic) deleteGroup(ctx context.Context, g driver.GroupConfig) error {
+	if selector(g.Tags, g.SQL) == "" {
+		return errNeedsJMX
 	}
-	return errNeedsJMX
+	return a.attach(ctx, g, true)
 }
 
 // attach joins a group and leaves it, without taking a message.
-func (a classicAdmin) attach(ctx context.Context, g driver.GroupConfig, unsubscribe bool) error {
+func (a classic) attach(ctx context.Context, g driver.GroupConfig, unsubscribe bool) error {
 	s := sourceOf(&a.options, &driver.ConsumerConfig{Group: g.Name, Topic: g.Topics[0], Tags: g.Tags, SQL: g.SQL})
 	s.options.Credit = -1
 	r, _, err := peer.Dial(ctx, a.options.Addresses, 0, func(ctx context.Context, address string) (*receiver, error) {
@@ -97,11 +82,8 @@ func (a classicAdmin) attach(ctx context.Context, g driver.GroupConfig, unsubscr
 	return r.close(unsubscribe)
 }
 
-func (a classicAdmin) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
-	if a.group(group).Broadcast {
-		return noLag, a.Ping(ctx)
-	}
-	size, found, err := a.size(ctx, "queue://", consumerQueue(group, topics[0]))
+func (a classic) lag(ctx context.Context, group, topic string) (int64, error) {
+	size, found, err := a.size(ctx, "queue://", consumerQueue(group, topic))
 	if err == nil && !found {
 		err = i18n.Errorf("ActiveMQ Classic tells the lag only with the StatisticsBrokerPlugin, and only of groups without a filter")
 	}

@@ -29,13 +29,11 @@ type conn struct {
 
 // dial logs in, and calls attach to add links. The container ID names durable subscriptions; "" is a random one.
 func dial(ctx context.Context, o *driver.Options, address, container string, attach func(*conn) error) (*conn, error) {
-	var dialer interface {
-		DialContext(ctx context.Context, network, address string) (net.Conn, error)
-	} = new(net.Dialer)
+	connect := new(net.Dialer).DialContext
 	if o.TLS != nil {
-		dialer = &tls.Dialer{Config: o.TLS}
+		connect = (&tls.Dialer{Config: o.TLS}).DialContext
 	}
-	socket, err := dialer.DialContext(ctx, "tcp", address)
+	socket, err := connect(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
@@ -45,11 +43,10 @@ func dial(ctx context.Context, o *driver.Options, address, container string, att
 		options.SASLType = client.SASLTypePlain(o.User, o.Password)
 	}
 	c := &conn{socket: socket}
-	if c.client, err = client.NewConn(ctx, socket, options); err != nil {
-		c.abort()
-		return nil, classify(err, driver.ErrUnauthenticated)
+	if c.client, err = client.NewConn(ctx, socket, options); err == nil {
+		c.Session, err = c.client.NewSession(ctx, nil)
 	}
-	if c.Session, err = c.client.NewSession(ctx, nil); err != nil {
+	if err != nil {
 		c.abort()
 		return nil, classify(err, driver.ErrUnauthenticated)
 	}
