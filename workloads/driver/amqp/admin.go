@@ -95,11 +95,15 @@ func (ch *channel) receive(ctx context.Context) (*client.Message, error) {
 	return m, ch.replies.AcceptMessage(ctx, m)
 }
 
-func (a *admin) CreateTopics(ctx context.Context, topics []string, _ int, _ driver.MessageType) ([]string, error) {
-	if exists, err := a.createTopic(ctx, topics[0]); exists || err != nil { // topics with a count are not supported
-		return nil, err
+func (a *admin) CreateTopics(ctx context.Context, topics []string, _ int, _ driver.MessageType) (created []string, err error) {
+	for _, topic := range topics {
+		if exists, err := a.createTopic(ctx, topic); err != nil {
+			return created, err
+		} else if !exists {
+			created = append(created, topic)
+		}
 	}
-	return topics[:1], nil
+	return created, nil
 }
 
 func (a *admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
