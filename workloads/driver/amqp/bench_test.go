@@ -14,7 +14,7 @@ import (
 
 const (
 	inFlight = 256
-	burst    = 5000
+	burst    = 1000
 	topic    = "bench"
 )
 
@@ -33,7 +33,9 @@ func BenchmarkAgainstBareClient(b *testing.B) {
 	o := driver.Options{System: "artemis", Addresses: []string{cluster.Nodes()[0].Address}}
 	admin := must(NewAdmin(o)).(*admin)
 	defer func() { check(admin.Close()) }()
-	must(admin.CreateTopics(b.Context(), []string{topic}, 1, ""))
+	starting, cancel := context.WithTimeout(b.Context(), time.Minute)
+	defer cancel()
+	must(admin.CreateTopics(starting, []string{topic}, 1, ""))
 	must(admin.CreateGroup(b.Context(), driver.GroupConfig{Name: "g", Topics: []string{topic}}))
 
 	steps := []func(context.Context, driver.Options) time.Duration{sendBare, receiveBare, sendDriver, receiveDriver}
@@ -43,7 +45,9 @@ func BenchmarkAgainstBareClient(b *testing.B) {
 			took[i] += steps[i](b.Context(), o)
 		}
 	}
-	round() // warms up the JVM
+	for range 10 { // warms up the JVM
+		round()
+	}
 	clear(took[:])
 	for b.Loop() {
 		round()

@@ -18,10 +18,14 @@ const (
 // Dial connects to the first of the addresses that accepts, beginning at index first, and returns its index. After an
 // error of which driver.IsSetupError is true it tries no others. The context of dial ends when dial returns.
 func Dial[C any](ctx context.Context, addresses []string, first int, dial func(context.Context, string) (C, error)) (c C, index int, err error) {
+	timeout := dialTimeout
+	if deadline, ok := ctx.Deadline(); ok { // a caller with more time shares it out
+		timeout = max(timeout, time.Until(deadline)/time.Duration(max(1, len(addresses))))
+	}
 	var errs []error
 	for i := range addresses {
 		index = (first + i) % len(addresses)
-		attempt, cancel := context.WithTimeout(ctx, dialTimeout)
+		attempt, cancel := context.WithTimeout(ctx, timeout)
 		c, err = dial(attempt, addresses[index])
 		cancel()
 		if err == nil {
