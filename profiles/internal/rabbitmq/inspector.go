@@ -33,7 +33,8 @@ func (q queue) carriesLoad() bool {
 	return strings.Contains(q.Name, "@") || q.Type == "stream" && !strings.Contains(q.Name, ":")
 }
 
-// Roles calls the node master that leads the most queues. A node is in sync if it responds.
+// Roles calls the node master that leads the most queues. Another node is in sync if it responds and could be
+// elected, for which a majority has to remain without the master.
 func (i *inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	nodes := i.nodes()
 	group := target.Group{Name: target.PeerGroup}
@@ -49,11 +50,17 @@ func (i *inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	for _, q := range queues {
 		led[q.Node]++
 	}
-	most := -1
+	most, followers := -1, -1
 	for _, r := range group.Replicas {
 		if n := led[nodeName(portOf(r.Address))]; r.InSync && n > most || len(nodes) == 1 {
 			group.Master, most = r.Address, n
 		}
+		if r.InSync {
+			followers++
+		}
+	}
+	for k, r := range group.Replicas {
+		group.Replicas[k].InSync = r.InSync && (r.Address == group.Master || followers > len(nodes)/2)
 	}
 	return &target.Roles{Groups: []target.Group{group}}, nil
 }

@@ -70,9 +70,12 @@ func TestMasterLeadsTheLoad(t *testing.T) {
 		nodes, names = append(nodes, target.Node{Address: target.Placement{Port: port}.Address(), PID: 1}), append(names, nodeName(port))
 	}
 	queues = []queue{{"orders", "quorum", names[0]}, {"probe", "quorum", names[0]}, {"shop@orders", "quorum", names[1]}}
-	nodes[2].PID = 0
-	roles, err := New(&target.Spec{}, target.Options{}).Inspector(target.Endpoints{Nodes: func() []target.Node { return nodes }}).Roles(t.Context())
-	if g := roles.Groups[0]; err != nil || g.Master != nodes[1].Address || !g.Replicas[0].InSync || g.Replicas[2].InSync {
-		t.Errorf("got %+v, %v", g, err)
+	inspector := New(&target.Spec{}, target.Options{}).Inspector(target.Endpoints{Nodes: func() []target.Node { return nodes }})
+	for _, canElect := range []bool{true, false} {
+		roles, err := inspector.Roles(t.Context())
+		if g := roles.Groups[0]; err != nil || g.Master != nodes[1].Address || g.Replicas[0].InSync != canElect {
+			t.Errorf("with a majority left %t: got %+v, %v", canElect, g, err)
+		}
+		nodes[2].PID = 0
 	}
 }
