@@ -90,8 +90,9 @@ func (s *sender) encode(m *driver.Message) *client.Message {
 	if m.Key != "" {
 		s.properties[peer.KeyProperty] = m.Key
 	}
-	out := &client.Message{
-		Header: &client.MessageHeader{Durable: true, Priority: m.Priority}, ApplicationProperties: s.properties, Data: [][]byte{m.Body},
+	out := &client.Message{Header: &client.MessageHeader{Durable: true, Priority: m.Priority}, Data: [][]byte{m.Body}}
+	if len(s.properties) > 0 { // the server would decode an empty section
+		out.ApplicationProperties = s.properties
 	}
 	if m.Queue >= 0 {
 		out.Properties = &client.MessageProperties{GroupID: &m.Key}
