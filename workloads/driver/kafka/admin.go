@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,11 +14,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-const (
-	// propagationTimeout is how long brokers may take to learn of a new topic or leader.
-	propagationTimeout = 15 * time.Second
-	topicsPerRequest   = 100 // controllers limit the partitions that one request may create
-)
+const topicsPerRequest = 100 // controllers limit the partitions that one request may create
 
 // Admin administers a cluster. It implements driver.Pinger, Provisioner, LagReader, Rewinder and TopicReader.
 type Admin struct {
@@ -50,23 +45,6 @@ func (a *Admin) Close() error {
 // Ping returns nil if a broker responds.
 func (a *Admin) Ping(ctx context.Context) error { return explain(a.client.Ping(ctx)) }
 
-// retry calls f until it returns no retriable error of Kafka, for up to propagationTimeout.
-func retry(ctx context.Context, f func() error) error {
-	for deadline := time.Now().Add(propagationTimeout); ; time.Sleep(backoff) {
-		if err := f(); !kerr.IsRetriable(err) || ctx.Err() != nil || time.Now().After(deadline) {
-			return explain(err)
-		}
-	}
-}
-
-func describeTopics(ctx context.Context, client *kgo.Client, topics ...string) (details kadm.TopicDetails, err error) {
-	err = retry(ctx, func() error {
-		details, err = kadm.NewClient(client).ListTopics(ctx, topics...)
-		return cmp.Or(err, details.Error())
-	})
-	return details, err
-}
-
 // CreateTopics creates topics with the brokers' default replication factor, whose timestamps are the brokers'.
 func (a *Admin) CreateTopics(ctx context.Context, topics []string, queues int, _ driver.MessageType) (created []string, err error) {
 	existing, err := a.admin.ListTopics(ctx)
@@ -87,7 +65,7 @@ func (a *Admin) CreateTopics(ctx context.Context, topics []string, queues int, _
 			return created, explain(err)
 		}
 	}
-	_, err = a.listOffsets(ctx, a.admin.ListEndOffsets, topics...) // only a leader that is ready responds
+	_, err = listOffsets(ctx, a.admin.ListEndOffsets, topics...) // only a leader that is ready responds
 	return created, err
 }
 

@@ -31,11 +31,8 @@ import (
 // Name is the driver's name on the command line.
 const Name = "kafka"
 
-const (
-	brokerName = "broker-a"
-	// backoff replaces the client's pauses of up to 5 s, which would be measured as part of an outage.
-	backoff = 100 * time.Millisecond
-)
+// backoff replaces the client's pauses of up to 5 s, which would be measured as part of an outage.
+const backoff = 100 * time.Millisecond
 
 // Describe returns what the driver supports, or an error about a client option.
 func Describe(o driver.Options) (driver.Capabilities, error) {

@@ -12,19 +12,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/peer"
 )
 
-// maxEvictions bounds how often a rewind removes members that join again before it has committed.
-const maxEvictions = 5
+const (
+	// propagationTimeout is how long brokers may take to learn of a new topic or leader.
+	propagationTimeout = 15 * time.Second
+	// maxEvictions bounds how often a rewind removes members that join again before it has committed.
+	maxEvictions = 3
+)
 
 type offsetLister func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error)
 
-func (*Admin) listOffsets(ctx context.Context, list offsetLister, topics ...string) (offsets kadm.ListedOffsets, err error) {
-	err = retry(ctx, func() error {
-		offsets, err = list(ctx, topics...)
-		return cmp.Or(err, offsets.Error())
-	})
-	return offsets, err
+// listOffsets calls list until the leader of every partition has responded.
+func listOffsets(ctx context.Context, list offsetLister, topics ...string) (kadm.ListedOffsets, error) {
+	for deadline := time.Now().Add(propagationTimeout); ; time.Sleep(backoff) {
+		offsets, err := list(ctx, topics...)
+		if err = cmp.Or(err, offsets.Error()); !kerr.IsRetriable(err) || ctx.Err() != nil || time.Now().After(deadline) {
+			return offsets, explain(err)
+		}
+	}
 }
 
 // eachPosition calls f for each partition of the topics. Without a group, nothing is committed.
@@ -36,11 +43,11 @@ func (a *Admin) eachPosition(ctx context.Context, group string, topics []string,
 			return explain(err)
 		}
 	}
-	starts, err := a.listOffsets(ctx, a.admin.ListStartOffsets, topics...)
+	starts, err := listOffsets(ctx, a.admin.ListStartOffsets, topics...)
 	if err != nil {
 		return err
 	}
-	ends, err := a.listOffsets(ctx, a.admin.ListEndOffsets, topics...)
+	ends, err := listOffsets(ctx, a.admin.ListEndOffsets, topics...)
 	if err != nil {
 		return err
 	}
@@ -58,7 +65,7 @@ func (a *Admin) eachPosition(ctx context.Context, group string, topics []string,
 func (a *Admin) Positions(ctx context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
 	all := map[driver.Queue]driver.Position{}
 	return all, a.eachPosition(ctx, group, []string{topic}, func(partition int32, p driver.Position) {
-		all[driver.Queue{Broker: brokerName, ID: partition}] = p
+		all[driver.Queue{Broker: peer.Broker, ID: partition}] = p
 	})
 }
 
@@ -73,7 +80,7 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 	positions, err := a.Positions(ctx, "", topic)
 	var byTime kadm.ListedOffsets
 	if err == nil && !to.At.IsZero() {
-		byTime, err = a.listOffsets(ctx, func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+		byTime, err = listOffsets(ctx, func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
 			return a.admin.ListOffsetsAfterMilli(ctx, to.At.UnixMilli(), topics...)
 		}, topic)
 	}

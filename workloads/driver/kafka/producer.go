@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -48,13 +49,13 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (_ 
 	if p.client, err = d.connect(ctx, append(d.producerOptions(&cfg), kgo.WithHooks(p))...); err != nil {
 		return nil, err
 	}
-	details, err := describeTopics(ctx, p.client, topics...)
+	ends, err := listOffsets(ctx, kadm.NewClient(p.client).ListEndOffsets, topics...)
 	if err != nil {
 		p.client.Close()
 		return nil, err
 	}
 	for i, topic := range topics {
-		p.topics[i].partitions = uint32(len(details[topic].Partitions))
+		p.topics[i].partitions = uint32(len(ends[topic]))
 		p.topics[i].next.Store(uint32(cfg.Stagger * float64(p.topics[i].partitions)))
 	}
 	return p, nil
@@ -158,7 +159,7 @@ func (s *send) complete(last *kgo.Record, err error) {
 	if s.stored+s.failed < len(s.records) {
 		return
 	}
-	result := driver.Result{Broker: brokerName, Queue: last.Partition, Offset: -1}
+	result := driver.Result{Broker: peer.Broker, Queue: last.Partition, Offset: -1}
 	if s.err != nil {
 		s.p.client.ForceMetadataRefresh() // the client looks for a new leader only if it retries
 		result.Outcome, result.Code = s.classify()
