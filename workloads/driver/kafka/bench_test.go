@@ -15,7 +15,7 @@ import (
 
 const (
 	benchTopic    = "bench"
-	benchMessages = 500_000
+	benchMessages = 200_000
 	benchSize     = 1024
 	benchInFlight = 32 << 10 // as many as fit into the Java client's buffer.memory
 )
