@@ -68,7 +68,7 @@ func (*adapter) Tune(level target.Durability) (target.Tuning, error) {
 func (a *adapter) Promise(broker map[string]string) target.Promise {
 	settings := map[string]string{"acks": cmp.Or(a.Spec.Client["acks"], "all")}
 	if a.Spec.Kind == target.External {
-		return target.Promise{Settings: settings, Note: i18n.Sprintf("it depends on the configuration of the brokers and topics")}
+		return target.Promise{Settings: settings, Note: i18n.Sprintf("it depends on the settings of the brokers and topics")}
 	}
 	number := func(key string, byDefault int64) int64 {
 		settings[key] = cmp.Or(broker[key], strconv.FormatInt(byDefault, 10))

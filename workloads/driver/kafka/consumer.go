@@ -50,8 +50,12 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 	}
 	requests, abort := context.WithCancel(context.Background())
 	c.abort = abort
-	if c.client, err = d.connect(ctx, append(c.options(), kgo.WithContext(requests))...); err != nil {
+	if c.client, err = d.newClient(append(c.options(), kgo.WithContext(requests))...); err != nil {
 		return nil, err
+	}
+	if err := c.client.Ping(ctx); err != nil {
+		c.client.Close()
+		return nil, explain(err)
 	}
 	ctx, c.stop = context.WithCancel(requests)
 	go c.poll(ctx)

@@ -9,7 +9,6 @@
 package kafka
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -109,19 +108,6 @@ func (c *config) set(key, value string) (ok bool) {
 		ok = len(c.mechanisms) > 0
 	}
 	return ok && err == nil
-}
-
-// connect returns a client that has logged in to a broker.
-func (c *config) connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
-	client, err := c.newClient(options...)
-	if err != nil {
-		return nil, err
-	}
-	if err := client.Ping(ctx); err != nil {
-		client.Close()
-		return nil, explain(err)
-	}
-	return client, nil
 }
 
 func (c *config) newClient(options ...kgo.Opt) (*kgo.Client, error) {

@@ -46,7 +46,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (_ 
 	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
 	topics := cfg.Topics()
 	p := &producer{cfg: cfg, retries: d.retries > 0, topics: make([]roundRobin, len(topics))}
-	if p.client, err = d.connect(ctx, append(d.producerOptions(&cfg), kgo.WithHooks(p))...); err != nil {
+	if p.client, err = d.newClient(append(d.producerOptions(&cfg), kgo.WithHooks(p))...); err != nil {
 		return nil, err
 	}
 	ends, err := listOffsets(ctx, kadm.NewClient(p.client).ListEndOffsets, topics...)
