@@ -27,6 +27,9 @@ func TestLibrary(t *testing.T) {
 		"java-dledger": Java, "java4-master-slave": Java, "java4-acl": Java,
 		"go-proxy": Go, "go-proxy-local": Go, "java-proxy": Java, "java-proxy-local": Java,
 		"mixed-controller": Go, "mixed-go-controllers": Go,
+		"kafka-single": Java, "kafka-3": Java, "rabbitmq-single": "erlang", "rabbitmq-3": "erlang",
+		"activemq-single": Java, "artemis-single": Java, "artemis-ha": Java,
+		"kafka-external": External, "rabbitmq-external": External, "activemq-external": External, "artemis-external": External,
 	}
 	if diff := cmp.Diff(want, kinds); diff != "" {
 		t.Error(diff)
