@@ -49,7 +49,7 @@ phases:
 `
 
 const (
-	objectives = "thresholds: [steady.send.p99 <= 50ms, steady.delivery.p99 <= 50ms, send.errorRate == 0%, lost == 0]\n"
+	objectives = "thresholds: [steady.send.p99 <= 50ms, steady.receive.p99 <= 50ms, send.errorRate == 0%, lost == 0]\n"
 	kills      = ", events: [{at: 1s, every: %s, fault: {kill: master of broker-a, for: 5s}}]"
 )
 

@@ -27,7 +27,7 @@ type figure struct {
 var figures = []figure{
 	{"load", "steady.send.p50", "send p50", locale.Micros[float64]},
 	{"load", "steady.send.p99", "send p99", locale.Micros[float64]},
-	{"load", "steady.store.delivery.p99", "delivery p99", locale.Micros[float64]},
+	{"load", "steady.store.receive.p99", "end-to-end p99", locale.Micros[float64]},
 	{"load", "nodes.cpuPerMessage", "CPU time per message", locale.Micros[float64]},
 	{"load", "nodes.peakAnonBytes", "peak anonymous RSS", locale.Size},
 	{"failover", "kill.server", "failover gap, new client", locale.Micros[float64]},
@@ -118,7 +118,7 @@ func (p brokersPage) markdown() string {
 		fmt.Fprintf(b, "\n## Where %s loses\n\n- %s\n", s.name, cmp.Or(strings.Join(p.losses(s), "\n- "), "In nothing that was measured."))
 	}
 	p.writeFeatures(b)
-	writeSystemsHead(b, "## Load and failover\n\nMessages have 1 KiB. The SLO is a p99 of 50 ms for sends and deliveries, without errors or "+
+	writeSystemsHead(b, "## Load and failover\n\nMessages have 1 KiB. The SLO is a p99 of 50 ms for sends and end to end, without errors or "+
 		"loss; the interval is from the highest rate that met it to the next that missed it. Latency and cost are at "+locale.Rate(rates[0])+
 		" on one node. A failover is a kill -9 of the master at 200/s. Cells have the median, the range and the number of samples. "+
 		"These share one start of the servers, so intervals omit the variation between starts. A JVM's RSS follows its heap setting.")
