@@ -27,7 +27,7 @@ type figure struct {
 var figures = []figure{
 	{"load", "steady.send.p50", "send p50", locale.Micros[float64]},
 	{"load", "steady.send.p99", "send p99", locale.Micros[float64]},
-	{"load", "steady.store.receive.p99", "end-to-end p99", locale.Micros[float64]},
+	{"load", "steady.receive.p99", "end-to-end p99", locale.Micros[float64]},
 	{"load", "nodes.cpuPerMessage", "CPU time per message", locale.Micros[float64]},
 	{"load", "nodes.peakAnonBytes", "peak anonymous RSS", locale.Size},
 	{"failover", "kill.server", "failover gap, new client", locale.Micros[float64]},
