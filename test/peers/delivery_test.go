@@ -129,9 +129,10 @@ func testHandover(f *fixture) {
 func testWrongPassword(f *fixture) {
 	f.createTopic(1, driver.TypeNormal)
 	f.driver, f.admin = f.login("wrong")
-	if err := optional[driver.Pinger](f).Ping(f.Context()); !errors.Is(err, driver.ErrUnauthenticated) {
-		f.Errorf("Ping: %v, want ErrUnauthenticated", err)
-	}
+	eventually(f.T, func() error {
+		err := f.admin.(driver.Pinger).Ping(f.Context())
+		return errorIf(!errors.Is(err, driver.ErrUnauthenticated), fmt.Sprintf("Ping: %v, want ErrUnauthenticated", err))
+	})
 	if p, err := f.tryProducer(driver.ProducerConfig{}); err == nil {
 		if r := p.start(message("m"))(); r.Outcome != driver.Rejected && r.Outcome != driver.Unsent {
 			f.Errorf("%s: %+v", r.Outcome, r)

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -46,11 +48,12 @@ type testCase struct {
 func runSuite(t *testing.T, s *subject) {
 	label := nextName("suite")
 	pprof.Do(t.Context(), pprof.Labels("suite", label), func(context.Context) {
-		var all sync.WaitGroup
-		for _, c := range slices.Concat(deliveryCases, featureCases, adminCases) {
-			all.Go(func() { s.runCase(t, c) })
+		var all errgroup.Group
+		all.SetLimit(12)
+		for _, c := range slices.Concat(adminCases, deliveryCases, featureCases) {
+			all.Go(func() error { s.runCase(t, c); return nil })
 		}
-		all.Wait()
+		_ = all.Wait()
 		for _, c := range networkCases { // one at a time, because they share the relay
 			s.runCase(t, c)
 		}
@@ -128,28 +131,39 @@ func (f *fixture) pops() bool {
 	return pops
 }
 
+// createTopic, like the other steps of a setup, tries again after an error: clients have timeouts that a stall exceeds.
 func (f *fixture) createTopic(queues int, accepts driver.MessageType) {
 	f.Helper()
 	topics := workloads.TopicNames(f.topic, f.topicCount)
-	created, err := f.admin.(driver.Provisioner).CreateTopics(f.Context(), topics, queues, accepts)
-	if slices.Sort(created); err != nil || !slices.Equal(created, topics) {
-		f.Fatalf("created %q of %q: %v", created, topics, err)
+	var created []string
+	eventually(f.T, func() error {
+		more, err := f.admin.(driver.Provisioner).CreateTopics(f.Context(), topics, queues, accepts)
+		created = append(created, more...)
+		return err
+	})
+	if slices.Sort(created); !slices.Equal(slices.Compact(created), topics) {
+		f.Fatalf("created %q of %q", created, topics)
 	}
 }
 
 // createGroup creates a group for the members that c describes, and returns their complete configuration.
 func (f *fixture) createGroup(c driver.ConsumerConfig) driver.ConsumerConfig {
 	f.Helper()
-	c.Group, c.Topic, c.TopicCount, c.Threads = nextName("group"), f.topic, f.topicCount, 4
+	c.Topic, c.TopicCount, c.Threads = f.topic, f.topicCount, 4
 	if c.MaxReconsume == 0 {
 		c.MaxReconsume = 16
 	}
 	if c.Tags == "" && c.SQL == "" {
 		c.Tags = "*"
 	}
-	if exists, err := f.admin.(driver.Provisioner).CreateGroup(f.Context(), groupOf(c)); exists || err != nil {
-		f.Fatalf("a new group exists: %t, %v", exists, err)
-	}
+	eventually(f.T, func() error {
+		c.Group = nextName("group")
+		exists, err := f.admin.(driver.Provisioner).CreateGroup(f.Context(), groupOf(c))
+		if exists && err == nil {
+			f.Fatal("a new group is said to exist")
+		}
+		return err
+	})
 	return c
 }
 
@@ -182,10 +196,12 @@ type call struct {
 	result chan driver.Result
 }
 
-func (f *fixture) newProducer(c driver.ProducerConfig) *producer {
+func (f *fixture) newProducer(c driver.ProducerConfig) (p *producer) {
 	f.Helper()
-	p, err := f.tryProducer(c)
-	check(f.T, err)
+	eventually(f.T, func() (err error) {
+		p, err = f.tryProducer(c)
+		return err
+	})
 	return p
 }
 
@@ -325,9 +341,10 @@ func (f *fixture) start(c driver.ConsumerConfig) *member {
 	if f.pops() || c.Mode == driver.Pop {
 		c.Invisible = 10 * time.Second // the least that proxies accept
 	}
-	var err error
-	m.Consumer, err = f.driver.NewConsumer(f.Context(), c)
-	check(f.T, err)
+	eventually(f.T, func() (err error) {
+		m.Consumer, err = f.driver.NewConsumer(f.Context(), c)
+		return err
+	})
 	m.leave = sync.OnceFunc(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), *waitTimeout)
 		defer cancel()
