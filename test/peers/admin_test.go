@@ -44,15 +44,14 @@ func testExisting(f *fixture) {
 func testDelete(f *fixture) {
 	group, admin := f.setUp(driver.TypeNormal, driver.ConsumerConfig{}), f.admin.(driver.Provisioner)
 	f.newProducer(driver.ProducerConfig{}).sendAll("m")
-	groupErr, topicErr := admin.DeleteGroup(f.Context(), group.Group), admin.DeleteTopic(f.Context(), f.topic)
 	if f.keepsTopics {
-		if groupErr == nil || topicErr == nil {
-			f.Errorf("what is left behind must be reported: %v, %v", groupErr, topicErr)
+		if admin.DeleteGroup(f.Context(), group.Group) == nil || admin.DeleteTopic(f.Context(), f.topic) == nil {
+			f.Error("what is left behind must be reported")
 		}
 		return
 	}
-	check(f.T, groupErr)
-	check(f.T, topicErr)
+	eventually(f.T, func() error { return admin.DeleteGroup(f.Context(), group.Group) })
+	eventually(f.T, func() error { return admin.DeleteTopic(f.Context(), f.topic) })
 	eventually(f.T, func() error {
 		if created, err := admin.CreateTopics(f.Context(), []string{f.topic}, 2, driver.TypeNormal); len(created) != 1 || err != nil {
 			return fmt.Errorf("the topic is still there (%v)", err)

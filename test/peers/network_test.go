@@ -98,7 +98,7 @@ func testLostResponse(cut bool) func(*fixture) {
 // testFrozen checks that neither Send nor Close waits for a server that does not respond.
 func testFrozen(f *fixture) {
 	f.createTopic(1, driver.TypeNormal)
-	p := f.connectedProducer(time.Hour)
+	p := f.connectedProducer(2 * *waitTimeout)
 	f.relay.set(frozen)
 	var results []func() driver.Result
 	for range 16 {

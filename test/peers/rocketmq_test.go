@@ -28,7 +28,9 @@ func TestWire(t *testing.T) {
 
 func TestClientGo(t *testing.T) {
 	skipUnderRaceDetector(t)
-	runOnRefbroker(t, subject{capabilities: clientgo.Capabilities}, false, func(address, password string) (driver.Driver, error) {
+	// See clientgo for what the client leaves behind.
+	s := subject{capabilities: clientgo.Capabilities, daemons: []string{"apache/rocketmq-client-go"}}
+	runOnRefbroker(t, s, false, func(address, password string) (driver.Driver, error) {
 		return clientgo.New(clientgo.Options{NameServers: []string{address}, Log: quiet, AccessKey: user, SecretKey: password})
 	})
 }
