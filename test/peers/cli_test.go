@@ -174,7 +174,7 @@ func testExternal(t *testing.T, p *peer, r *relay) {
 		c.run(0)
 		c.wantDelivered(2)
 	})
-	t.Run("wrong password", func(t *testing.T) { external(t, "wrong", ca).run(1, "authentication failed") })
+	t.Run("wrong password", func(t *testing.T) { external(t, "wrong", ca).run(2, "authentication failed") })
 	t.Run("unknown authority", func(t *testing.T) {
 		_, other := newCertificate(t)
 		external(t, password, other).run(1, "certificate")
