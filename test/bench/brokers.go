@@ -132,6 +132,9 @@ func (j *brokersJob) measure(ctx context.Context, s system, part string) (m meas
 		err = m.addRuns(ctx, o, dir, texts, true)
 	case "failover":
 		o.Profile, o.Set = s.profiles[1], append([]string{"durability=replicated"}, s.set...)
+		if strings.HasSuffix(o.Profile, "-controller") { // like Kafka and RabbitMQ; one survivor could not keep the promise
+			o.Set = append(o.Set, "replicas=3")
+		}
 		text := fmt.Sprintf(brokersWorkload, 200.0, time.Duration(j.repeat)*s.period, fmt.Sprintf(kills, s.period))
 		err = m.addRuns(ctx, o, dir, []string{text + "limits: {lateness: 100ms}\n"}, false)
 	}
