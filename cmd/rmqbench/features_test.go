@@ -38,8 +38,8 @@ func TestFeaturesOfExternalCluster(t *testing.T) {
 		t.Error(err)
 	}
 	var table results.Features
-	if err := json.Unmarshal([]byte(stdout), &table); err != nil || code != exitOK || table.Count(results.NotOffered) != 2 {
-		t.Fatalf("exit code %d, %v; want all to work but failover and persistence:\n%s%s", code, err, stdout, stderr)
+	if err := json.Unmarshal([]byte(stdout), &table); err != nil || code != exitOK || table.Count(results.Works) < 9 {
+		t.Fatalf("exit code %d, %v; want all to work that the version has and that need no kill:\n%s%s", code, err, stdout, stderr)
 	}
 	if !isFile(filepath.Join(out, results.FeaturesFile)) || !isFile(filepath.Join(out, results.ReportFile)) {
 		t.Error("the record or the page is missing")

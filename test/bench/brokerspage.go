@@ -44,10 +44,21 @@ var guideDenies = map[string][]string{
 }
 
 func (f figure) text(v float64) string {
-	if v >= math.MaxFloat64/2 {
+	if math.IsInf(v, 1) {
 		return "unbounded"
 	}
 	return f.format(v)
+}
+
+// samples returns the values of a figure, with the infinities that JSON cannot store.
+func (p brokersPage) samples(s system, f figure) (values []float64) {
+	for _, v := range p[s.name+"/"+f.part].Samples[f.metric] {
+		if v == math.MaxFloat64 {
+			v = math.Inf(1)
+		}
+		values = append(values, v)
+	}
+	return values
 }
 
 // experiments merges the profiles of a system. A failure in any of them counts, and otherwise the best outcome.
@@ -81,10 +92,10 @@ func (p brokersPage) losses(s system) (all []string) {
 			locale.Rate(own.Missed), fastest.name, locale.Rate(best.Met)))
 	}
 	for _, f := range figures {
-		own := p[s.name+"/"+f.part].Samples[f.metric]
+		own := p.samples(s, f)
 		best, name := own, ""
 		for _, o := range systems {
-			if samples := p[o.name+"/"+f.part].Samples[f.metric]; len(samples) > 0 && stats.Median(samples) < stats.Median(best) {
+			if samples := p.samples(o, f); len(samples) > 0 && stats.Median(samples) < stats.Median(best) {
 				best, name = samples, o.name
 			}
 		}
@@ -132,7 +143,7 @@ func (p brokersPage) markdown() string {
 	})
 	for _, f := range figures {
 		writeSystemsRow(b, f.title, func(s system) string {
-			if v := p[s.name+"/"+f.part].Samples[f.metric]; len(v) > 1 {
+			if v := p.samples(s, f); len(v) > 1 {
 				return fmt.Sprintf("%s (%s to %s; %d)", f.text(stats.Median(v)), f.text(slices.Min(v)), f.text(slices.Max(v)), len(v))
 			} else if len(v) == 1 {
 				return f.text(v[0])

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strconv"
@@ -133,7 +132,7 @@ func (t *trial) redelivery() i18n.Message {
 		if failed.Swap(true) {
 			return nil
 		}
-		return errors.New("failed on purpose")
+		return i18n.Errorf("the handler fails on purpose")
 	}}))
 	t.send(all[:1], nil)
 	t.expect(in, all[:1])

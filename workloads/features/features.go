@@ -65,7 +65,7 @@ func Run(ctx context.Context, target *Target, note func(i18n.Message)) (done []r
 }
 
 // errUntestable is returned by an experiment together with the reason why the target cannot show its feature.
-var errUntestable = errors.New("untestable")
+var errUntestable = i18n.Errorf("the target cannot show the feature")
 
 // choose returns the first of some alternatives that the server offers, or else why it lacks the last one.
 func (t *Target) choose(alternatives []workloads.Feature) (_ workloads.Feature, why i18n.Message) {
