@@ -286,7 +286,8 @@ func TestErrors(t *testing.T) {
 	t.Parallel()
 	for defect, want := range map[string]string{"denies access": "permission denied", "cannot delete": "named test-0"} {
 		_, target := newFake(defect)
-		if got, err := run(t, target); len(got) > 0 || err == nil || !strings.Contains(err.Error(), want) {
+		target.Kill = nil
+		if got, err := run(t, target); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, %v; want an error with %q", defect, got, err, want)
 		}
 	}

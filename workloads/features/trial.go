@@ -243,7 +243,7 @@ func (t *trial) cleanUp(ctx context.Context) (err error) {
 	for _, remove := range t.deletions {
 		err = errors.Join(err, remove(ctx))
 	}
-	if err != nil {
+	if err != nil && t.Kill == nil { // a cluster of ours goes away anyway
 		return i18n.Errorf("delete the topics and groups named %s… by hand: %w", t.name, err)
 	}
 	return nil
