@@ -27,7 +27,7 @@ type gaps struct {
 func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration, groupName func(int) string) gaps {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := gaps{publishedAt: never}
+	g := gaps{publishedAt: s.nextFault}
 	if s.published.seen {
 		g.publishedAt = s.published.at
 	}
@@ -92,7 +92,7 @@ func (s *observations) addQueueGaps(f *results.Fault, g *gaps, injectedAt, now t
 	}
 	g.sending = joinOverlapping(sending)
 	for _, u := range s.sends {
-		again = append(again, u.longestAfter(g.sending.to))
+		again = append(again, u.longestBetween(g.sending.to, s.nextFault))
 	}
 	for k, u := range s.consumed {
 		consuming = append(consuming, gapOf(groupName(k.group), k.queue, u.outageTracker)...)

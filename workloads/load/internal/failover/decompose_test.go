@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -170,6 +171,28 @@ func TestUnprobed(t *testing.T) {
 		if diff := cmp.Diff(c.gap, f.Gap) + cmp.Diff(c.steps, steps) + cmp.Diff(c.open, f.Open); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
+	}
+}
+
+// A node may take so long to come back that the next fault is injected meanwhile.
+func TestOutageOfTheNextFault(t *testing.T) {
+	t.Parallel()
+	at := time.Unix(1000, 0)
+	monitor := NewMonitor(Config{Now: func() time.Time { return at }, Nodes: func() []profiles.Node { return nil }})
+	first := monitor.Watch(t.Context(), Target{}, at)
+	defer first.Stop()
+	defer monitor.Watch(t.Context(), Target{}, at.Add(2*time.Second)).Stop()
+	for due := time.Duration(0); due < 6*time.Second; due += step {
+		r := &driver.Result{Broker: "broker-a", Offset: -1}
+		if due >= 100*ms && due < 600*ms || due > 2*time.Second && due < 5*time.Second {
+			r.Outcome = driver.Broken
+		}
+		monitor.RecordResult(&driver.Message{Intended: at.Add(due), Called: at.Add(due)}, r, at.Add(due))
+	}
+	f := results.Fault{Gap: map[string]int64{}}
+	first.obs.decompose(&f, 0, 6*time.Second, nil)
+	if diff := cmp.Diff(map[string]int64{results.GapClient: 500, results.GapTotal: 500}, f.Gap); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
 

@@ -87,6 +87,7 @@ func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch
 	w.mu.Lock()
 	if w.latest != nil {
 		w.latest.superseded.Store(true)
+		w.latest.obs.recordNextFault(at)
 	}
 	w.latest, w.watches = watch, append(w.watches, seen)
 	w.watching.Store(true)

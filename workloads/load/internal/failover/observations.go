@@ -18,9 +18,10 @@ import (
 type observations struct {
 	mu         sync.Mutex
 	dueAt      time.Time
-	targetAddr string // "" unless the fault hits a replica
-	master     string // address of the master before the fault; "" if unknown
-	unprobed   bool   // only the load is observed
+	targetAddr string        // "" unless the fault hits a replica
+	master     string        // address of the master before the fault; "" if unknown
+	unprobed   bool          // only the load is observed
+	nextFault  time.Duration // when the next fault is due, or never
 
 	controllerPoll, routePoll pollState
 	detected, elected         transition
@@ -70,10 +71,17 @@ func (p *pollState) transitionAt(now time.Duration, detail string) transition {
 
 func newObservations(at time.Time, before time.Duration) *observations {
 	return &observations{
-		dueAt: at, lastRejected: map[string]time.Duration{}, newProducers: newOutageTracker(-before),
+		dueAt: at, nextFault: never, lastRejected: map[string]time.Duration{}, newProducers: newOutageTracker(-before),
 		newConsumers: newOutageTracker(-before), anyQueue: newOutageTracker(-before),
 		sends: map[driver.Queue]*outageTracker{}, consumed: map[groupQueue]*consumerTracker{},
 	}
+}
+
+// recordNextFault records that later outages belong to another fault. This one is watched until its node is back.
+func (s *observations) recordNextFault(at time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nextFault = at.Sub(s.dueAt)
 }
 
 func (s *observations) recordReplicas(requested, now time.Duration, r *driver.Replicas) {

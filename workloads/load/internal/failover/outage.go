@@ -146,9 +146,9 @@ func (s *outageTracker) mainOutage(now, publishedAt time.Duration) (one interval
 // minOutage is the shortest wait that counts as long.
 const minOutage = 100 * time.Millisecond
 
-func (s *outageTracker) longestAfter(end time.Duration) (one interval) {
+func (s *outageTracker) longestBetween(from, to time.Duration) (one interval) {
 	for _, candidate := range slices.Concat(s.firstRejected, s.longest) {
-		if candidate.begin() >= end && candidate.length() > one.length() {
+		if candidate.begin() >= from && candidate.begin() < to && candidate.length() > one.length() {
 			one = candidate
 		}
 	}
