@@ -48,7 +48,8 @@ func (in inspector) fetchMetadata(ctx context.Context) (kadm.Metadata, error) {
 	return kadm.NewClient(client).Metadata(ctx)
 }
 
-// Roles lists the brokers that the controller regards as alive. One is in sync if it is so for all of its partitions.
+// Roles lists the brokers that the controller regards as alive. One is in sync if it is so for all of its partitions
+// and could be elected, for which a majority of the controllers has to remain without the master.
 func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	metadata, err := in.fetchMetadata(ctx)
 	led, behind := map[int32]int{}, map[int32]bool{}
@@ -66,6 +67,11 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 		group.Replicas = append(group.Replicas, target.Replica{Address: address, ID: int64(b.NodeID), InSync: !behind[b.NodeID], Offset: -1})
 		if led[b.NodeID] > most {
 			group.Master, most = address, led[b.NodeID]
+		}
+	}
+	if in.Spec.Kind != target.External && len(group.Replicas)-1 <= len(in.nodes())/2 {
+		for i, r := range group.Replicas {
+			group.Replicas[i].InSync = r.InSync && r.Address == group.Master
 		}
 	}
 	return &target.Roles{Groups: []target.Group{group}}, err
