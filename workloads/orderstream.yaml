@@ -48,7 +48,7 @@ phases:
     duration: 25s
     arrivals: {rate: 400/s, process: poisson}
     events:
-      - {at: 5s, fault: {restart: broker-a, for: 1s}}
+      - {at: 5s, fault: {restart: master of broker-a, for: 1s}}
   drain: {duration: 60s}
 
 thresholds:

@@ -65,18 +65,18 @@ func (j *Job) CheckThreshold(t workloads.Threshold) error {
 	return err
 }
 
-// warnNoFailover warns if plan has faults of a master that no replica can replace.
+// warnNoFailover warns if plan has faults of a master that no replica can replace. A restart needs none.
 func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []results.Message {
 	ofMaster := func(f *faults.Fault) bool {
 		role, _ := faults.ParseRole(f.Target)
-		return role.Name == faults.Master
+		return role.Name == faults.Master && f.Action != faults.Restart
 	}
 	if p.Elects() || p.Kind == profiles.External || !slices.ContainsFunc(plan.Faults(), ofMaster) {
 		return nil
 	}
 	return []results.Message{results.Msg("fault.noFailover",
 		"no replica takes over from a master on %s, so its faults only show how long it was down: choose a "+
-			"target with controllers, such as go-controller, to see a failover", p.Name)}
+			"target that elects one, such as go-controller or kafka-3, to see a failover", p.Name)}
 }
 
 // checkFaults reports each fault of plan that names an unknown node, or that this machine does not support.
