@@ -58,7 +58,7 @@ func (r *receiver) close(unsubscribe bool) (err error) {
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := &consumer{d: d, cfg: cfg, source: sourceOf(&d.options, &cfg), ready: make(chan struct{})}
 	c.source.options.Credit = int32(max(pushCredit, cfg.Threads))
-	if cfg.Mode == driver.Pull {
+	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop { // Pop is for priorities, which cannot overtake what is prefetched
 		c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, defaultBatch))
 	}
 	c.Link = peer.Link[*receiver]{

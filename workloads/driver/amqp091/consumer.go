@@ -47,7 +47,8 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 			return nil, err
 		}
 	}
-	if cfg.Mode == driver.Pull { // RabbitMQ advises against polling with basic.get
+	// RabbitMQ advises against polling with basic.get. Pop is the mode for priorities, which cannot overtake what is prefetched.
+	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop {
 		m.prefetch = cmp.Or(cfg.PullBatch, defaultPullBatch)
 	}
 	subscribe, serve := m.subscribeToQueues, m.consumeQueues
