@@ -192,7 +192,7 @@ func (w *sendWindow) limitNote(phase, group string, cpus int, crowding bool) res
 		return results.Msg("max.generatorLimit",
 			"in phase %s the generator (%.1f of %d cores) limited the rate of producer group %s; the target may take more",
 			phase, w.cpu, cpus, group).
-			Advise("advice.maxGenerator", "use --driver wire (or grpc), more producer groups, or several generators (--generators)")
+			Advise("advice.maxGenerator", "use more producer groups, several generators (--generators), or for RocketMQ --driver wire (or grpc)")
 	case w.byMax > w.byTarget+w.byGenerator:
 		return results.Msg("max.inFlightLimit",
 			"in phase %s the limit of %d sends in flight limited the rate of producer group %s; the target may take more",

@@ -214,7 +214,7 @@ func (w *window) explainGeneratorLag() results.Message {
 	return results.Msg("threshold.generatorLate",
 		"threshold %s failed only because the generator was late, by %s (limit %s); the service time would have met it",
 		w.Text, formatTime(late), formatTime(w.limit)).
-		Advise("advice.generator", "lower the rate, use --driver wire (or grpc), or give the generator more CPU")
+		Advise("advice.generator", "lower the rate, give the generator more CPU, or for RocketMQ use --driver wire (or grpc)")
 }
 
 // missedByGeneratorLag lists the thresholds that failed only because of the generator. There are none if the

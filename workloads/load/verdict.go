@@ -114,7 +114,7 @@ func tooLate(h *hdrhistogram.Histogram, limit time.Duration) results.Message {
 			"1%% of the messages were sent more than %s late, 0.1%% more than %s, the worst %s (limit %s)",
 			at(99), at(99.9), i18n.Micros(h.Max()), formatTime(limit))
 	}
-	return late.Advise("advice.generator", "lower the rate, use --driver wire (or grpc), or give the generator more CPU")
+	return late.Advise("advice.generator", "lower the rate, give the generator more CPU, or for RocketMQ use --driver wire (or grpc)")
 }
 
 func tooManyDrops(drops, planned int64, limit float64) results.Message {
@@ -288,7 +288,7 @@ func gcPauseReason(p sysmon.GCPauses, span, limit time.Duration) results.Message
 	return results.Msg("generator.gcPause",
 		"garbage collection paused the generator for up to %s (limit %s; %d collections, %.2f%% of the time)",
 		formatTime(p.Longest), formatTime(limit), p.Cycles, 100*min(1, p.Paused.Seconds()/span.Seconds())).
-		Advise("advice.gc", "give it more memory (GOGC), lower the rate, or use --driver wire (or grpc)")
+		Advise("advice.gc", "give it more memory (GOGC), lower the rate, or for RocketMQ use --driver wire (or grpc)")
 }
 
 func saturationReason(u *sysmon.CPUUsage) results.Message {
