@@ -13,7 +13,10 @@ func TestNoSecretIsWritten(t *testing.T) {
 	t.Parallel()
 	run := &Run{
 		Workload: Workload{
-			Set: []string{"broker.secretKey=hush,hush", "accessKey=hush", "secretKey=hush", "phases.rush.arrivals.rate=5000/s"},
+			Set: []string{
+				"broker.secretKey=hush,hush", "accessKey=hush", "secretKey=hush", "phases.rush.arrivals.rate=5000/s",
+				"broker.default_pass=hush", `broker.listener.name.broker.plain.sasl.jaas.config=Module required user_a="hush";`,
+			},
 			Text: "name: a\nbroker:\n  accessKey: hush,hush}hush\n  secretKey: \"hu\\\"sh\" # mine\n  flushDiskType: SYNC_FLUSH\n" +
 				"more: {password: hush, brokerRole: SLAVE}\ninitAuthenticationUser: '{\"username\":\"hush\"}'\n",
 		},

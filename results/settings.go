@@ -115,9 +115,10 @@ func diffSettings(a, b map[string]string) (all [][3]string) {
 const Concealed = "(hidden)"
 
 // secretNames matches the names of secret settings: those of RocketMQ's access control (accessKey, secretKey,
-// initAuthenticationUser, innerClientAuthenticationCredentials), of exporter headers, proxies and TLS keys, and
-// common synonyms.
-const secretNames = `secret|passw|pwd|credential|access[-_.]?key|api[-_.]?key|token|initAuthenticationUser|exporterHeader|socksProxyConfig`
+// initAuthenticationUser, innerClientAuthenticationCredentials), of exporter headers, proxies and TLS keys, the
+// logins of Kafka and RabbitMQ, and common synonyms.
+const secretNames = `secret|passw|pwd|credential|access[-_.]?key|api[-_.]?key|token|initAuthenticationUser|exporterHeader|socksProxyConfig|` +
+	`jaas\.config|default_pass`
 
 var (
 	secretName = regexp.MustCompile(`(?i)` + secretNames)
