@@ -160,23 +160,22 @@ func (a *admin) DeleteTopic(ctx context.Context, topic string) error {
 }
 
 func (a *admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
-	var created []string
-	err = a.do(ctx, func(s *session) (err error) {
-		for i := 0; i < len(g.Topics) && !g.Broadcast && err == nil; i++ {
-			queues, create := []string{queueName(g.Name, g.Topics[i])}, a.createGroupQueue
-			if a.usesStreams() {
-				queues, create = []string{offsetsName(g.Name, g.Topics[i]), lockName(g.Name, g.Topics[i])}, a.createStreamGroup
-			}
-			if exists, err = s.exists(queues[0], false); err == nil && !exists {
-				created = append(created, queues...)
-				err = create(s, &g, g.Topics[i])
-			}
-		}
-		return err
-	})
-	if exists = exists && created == nil; !exists {
-		a.groups.Store(g.Name, created)
+	if g.Broadcast {
+		a.groups.Store(g.Name, []string{})
+		return false, nil
 	}
+	topic := g.Topics[0]
+	queues, create := []string{queueName(g.Name, topic)}, a.createGroupQueue
+	if a.usesStreams() {
+		queues, create = []string{offsetsName(g.Name, topic), lockName(g.Name, topic)}, a.createStreamGroup
+	}
+	err = a.do(ctx, func(s *session) (err error) {
+		if exists, err = s.exists(queues[0], false); exists || err != nil {
+			return err
+		}
+		a.groups.Store(g.Name, queues)
+		return create(s, &g, topic)
+	})
 	return exists, err
 }
 
@@ -214,20 +213,16 @@ func (a *admin) DeleteGroup(ctx context.Context, group string) error {
 	})
 }
 
-// Lag counts the messages that wait in the group's queues. AMQP does not tell how many its members have prefetched.
-func (a *admin) Lag(ctx context.Context, group string, topics ...string) (lag int64, err error) {
+// Lag counts the messages that wait in the group's queue; AMQP does not tell how many its members have prefetched.
+// It is -1 for a broadcast group, whose members have a queue each.
+func (a *admin) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
 	if a.broadcasts(group) {
-		return 0, nil
+		return -1, a.Ping(ctx)
 	}
-	err = a.do(ctx, func(s *session) error {
-		for _, topic := range topics {
-			q, err := s.QueueDeclarePassive(queueName(group, topic), true, false, false, false, nil)
-			if err != nil {
-				return err
-			}
-			lag += int64(q.Messages)
-		}
-		return nil
+	var q amqp.Queue
+	err := a.do(ctx, func(s *session) (err error) {
+		q, err = s.QueueDeclarePassive(queueName(group, topics[0]), true, false, false, false, nil)
+		return err
 	})
-	return lag, err
+	return int64(q.Messages), err
 }

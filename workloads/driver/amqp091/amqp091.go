@@ -3,7 +3,7 @@
 // A topic is a topic exchange, and a tag is the routing key. Messages are persistent and mandatory, and count as
 // acknowledged with their publisher confirm. The client option queueType chooses where they are stored:
 //
-//   - classic, quorum: each group has one durable queue for a topic, whatever the topic's number of queues. Its
+//   - classic, quorum: each group has one durable queue, whatever the topic's number of queues. Its
 //     bindings are the group's tags, and its members compete for the messages; an orderly group has a single active
 //     consumer. Each member of a broadcast group has a queue of its own. What no group selects goes through an
 //     alternate exchange to a queue with the topic's name, so that every confirmed message has been stored.
@@ -80,8 +80,8 @@ func (c *client) unsupported(f workloads.Feature) i18n.Message {
 		return i18n.Sprintf("RabbitMQ delays messages only with a plugin that is not part of it")
 	case f == workloads.Batches, f == workloads.ZlibBodies, f == workloads.LZ4AndZstdBodies, f == workloads.Transactions, f == workloads.PopMode:
 		return i18n.Sprintf("AMQP 0-9-1 has no equivalent")
-	case f == workloads.Requests:
-		return i18n.Sprintf("the driver does not implement RabbitMQ's direct reply-to")
+	case f == workloads.Requests, f == workloads.TopicCounts:
+		return i18n.Sprintf("that is not implemented for AMQP")
 	case f == workloads.Rewinds && !c.usesStreams():
 		return i18n.Sprintf("a queue deletes what has been consumed; use streams, with --set client.queueType=stream")
 	case f == workloads.Priorities && c.queueType != amqp.QueueTypeClassic:
@@ -93,8 +93,6 @@ func (c *client) unsupported(f workloads.Feature) i18n.Message {
 func (c *client) checkLimits(plan *workloads.Plan) error {
 	for _, g := range plan.Consumers {
 		switch {
-		case c.usesStreams() && plan.TopicOf(g.Topic).Count > 0:
-			return i18n.Errorf("consumer group %s: a member reads only one stream; use a topic without a count", g.Name)
 		case !c.usesStreams() && g.Broadcast && g.Churn.Period > 0:
 			return i18n.Errorf("consumer group %s: the queue of a broadcast member ends with it; remove churn, or use streams", g.Name)
 		case c.queueType == amqp.QueueTypeClassic && g.Mode != workloads.Orderly && g.Fail.Share > 0 && g.Fail.Attempts != 1:
@@ -135,6 +133,8 @@ type session struct {
 	conn   *amqp.Connection
 	socket net.Conn
 	closed chan *amqp.Error
+
+	deliveries <-chan amqp.Delivery // of a member: from its queue, or from its group's lock
 }
 
 func (c *client) dial(ctx context.Context, address string) (_ *session, err error) {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
-	"golang.org/x/sync/errgroup"
 
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
@@ -24,23 +23,18 @@ const (
 // member implements driver.Consumer.
 type member struct {
 	*Driver
+	link     peer.Link[*session]
 	cfg      driver.ConsumerConfig
 	tags     []string
 	selector driver.Selector // nil without SQL
 	prefetch int
-	link     peer.Link[*subscription]
 	ready    chan struct{}
 	next     int64 // offset in a stream
 }
 
-// subscription is a session with the messages that it receives.
-type subscription struct {
-	*session
-	deliveries []<-chan amqp.Delivery // of each topic's queue, or of a group's lock
-}
-
 // NewConsumer implements driver.Driver. A member is ready at once, because the server assigns no queues.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ driver.Consumer, err error) {
+	cfg.Topic = cfg.Topics()[0] // the same, unless the topic has a count of 1
 	m := &member{Driver: d, cfg: cfg, tags: peer.Tags(cfg.Tags), prefetch: max(defaultPrefetch, cfg.Threads), ready: make(chan struct{})}
 	if cfg.SQL != "" {
 		if m.selector, err = d.CompileSQL(cfg.SQL); err != nil {
@@ -51,19 +45,18 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop {
 		m.prefetch = cmp.Or(cfg.PullBatch, defaultPullBatch)
 	}
-	subscribe, serve := m.subscribeToQueues, m.consumeQueues
+	subscribe, serve := m.subscribeToQueue, m.consumeQueue
 	if d.usesStreams() {
 		subscribe, serve = m.joinStream, m.consumeStream
 	}
-	m.link = peer.Link[*subscription]{
+	m.link = peer.Link[*session]{
 		Addresses: d.addressesFrom(cfg.Stagger), Serve: serve, Report: d.reportLink,
-		Dial: func(ctx context.Context, address string) (*subscription, error) {
+		Dial: func(ctx context.Context, address string) (*session, error) {
 			s, err := d.dial(ctx, address)
 			if err != nil {
 				return nil, err
 			}
-			sub := &subscription{session: s}
-			return sub, s.run(ctx, func() error { return subscribe(sub) })
+			return s, s.run(ctx, func() error { return subscribe(s) })
 		},
 	}
 	if err := m.link.Open(ctx); err != nil {
@@ -77,29 +70,23 @@ func (m *member) Ready() <-chan struct{} { return m.ready }
 
 func (m *member) Close(ctx context.Context) error { return m.link.Close(ctx) }
 
-func (m *member) queueOf(topic string) string {
+func (m *member) queue() string {
 	if m.cfg.Broadcast {
-		return queueName(m.cfg.Group+"."+m.cfg.Instance, topic)
+		return queueName(m.cfg.Group+"."+m.cfg.Instance, m.cfg.Topic)
 	}
-	return queueName(m.cfg.Group, topic)
+	return queueName(m.cfg.Group, m.cfg.Topic)
 }
 
-func (m *member) subscribeToQueues(s *subscription) error {
-	for _, topic := range m.cfg.Topics() {
-		if m.cfg.Broadcast {
-			args := m.queueArguments(m.cfg.MaxReconsume)
-			args[amqp.QueueTTLArg] = broadcastExpiry.Milliseconds()
-			if err := s.declareBound(m.queueOf(topic), args, topic, m.cfg.Tags); err != nil {
-				return err
-			}
-		}
-		deliveries, err := consume(s.Channel, m.queueOf(topic), m.prefetch, nil)
-		if err != nil {
+func (m *member) subscribeToQueue(s *session) (err error) {
+	if m.cfg.Broadcast {
+		args := m.queueArguments(m.cfg.MaxReconsume)
+		args[amqp.QueueTTLArg] = broadcastExpiry.Milliseconds()
+		if err := s.declareBound(m.queue(), args, m.cfg.Topic, m.cfg.Tags); err != nil {
 			return err
 		}
-		s.deliveries = append(s.deliveries, deliveries)
 	}
-	return nil
+	s.deliveries, err = consume(s.Channel, m.queue(), m.prefetch, nil)
+	return err
 }
 
 // consume subscribes to a queue, with the queue's name as the consumer tag.
@@ -110,11 +97,11 @@ func consume(ch *amqp.Channel, queue string, prefetch int, args amqp.Table) (<-c
 	return ch.Consume(queue, queue, false, false, false, false, args)
 }
 
-// consumeQueues handles messages until the session fails or ctx ends. It does not cancel its subscriptions: the next
+// consumeQueue handles messages until the session fails or ctx ends. It does not cancel its subscription: the next
 // active consumer of an orderly group would overtake the prefetched messages, which return only when the channel closes.
-func (m *member) consumeQueues(ctx context.Context, s *subscription) error {
+func (m *member) consumeQueue(ctx context.Context, s *session) error {
 	defer s.abort()
-	feeds, serving := errgroup.WithContext(ctx)
+	serving, stop := context.WithCancel(ctx)
 	handlers := peer.StartHandlers(serving, &m.cfg, m.prefetch, func(d *amqp.Delivery) {
 		switch {
 		case !m.selects(d):
@@ -128,37 +115,28 @@ func (m *member) consumeQueues(ctx context.Context, s *subscription) error {
 		}
 		m.Report(driver.OpAck, d.Ack(false))
 	})
-	for _, deliveries := range s.deliveries {
-		feeds.Go(func() error {
-			for {
-				d, err := s.receive(serving, deliveries)
-				if err != nil {
-					return err
-				}
-				handlers.Add(max(0, header[int32](d, peer.QueueProperty)), d)
-			}
-		})
+	d, err := s.receive(ctx)
+	for ; err == nil; d, err = s.receive(ctx) {
+		handlers.Add(queueID(d), d)
 	}
-	err := feeds.Wait()
+	stop()
 	handlers.Stop()
 	if ctx.Err() == nil {
 		return err
 	}
 	if m.cfg.Broadcast {
 		defer time.AfterFunc(closeTimeout, s.abort).Stop()
-		for _, topic := range m.cfg.Topics() {
-			if _, err := s.QueueDelete(m.queueOf(topic), false, false, false); err != nil {
-				return err
-			}
+		if _, err := s.QueueDelete(m.queue(), false, false, false); err != nil {
+			return err
 		}
 	}
 	return s.close()
 }
 
 // receive returns the next delivery, or why there will be none.
-func (s *session) receive(ctx context.Context, deliveries <-chan amqp.Delivery) (*amqp.Delivery, error) {
+func (s *session) receive(ctx context.Context) (*amqp.Delivery, error) {
 	select {
-	case d, ok := <-deliveries:
+	case d, ok := <-s.deliveries:
 		if !ok {
 			return nil, s.subscriptionError()
 		}
@@ -192,6 +170,9 @@ func header[T any](d *amqp.Delivery, name string) T {
 	value, _ := d.Headers[name].(T)
 	return value
 }
+
+// queueID returns the queue of the workload's topic that the producer chose, or 0.
+func queueID(d *amqp.Delivery) int32 { return max(0, header[int32](d, peer.QueueProperty)) }
 
 func received(d *amqp.Delivery) *driver.Received {
 	r := &driver.Received{

@@ -31,10 +31,9 @@ const (
 	emptyAfter = time.Second
 )
 
-func (m *member) joinStream(s *subscription) (err error) {
+func (m *member) joinStream(s *session) (err error) {
 	if !m.cfg.Broadcast {
-		s.deliveries = make([]<-chan amqp.Delivery, 1)
-		s.deliveries[0], err = consume(s.Channel, lockName(m.cfg.Group, m.cfg.Topic), 1, nil)
+		s.deliveries, err = consume(s.Channel, lockName(m.cfg.Group, m.cfg.Topic), 1, nil)
 	} else if m.cfg.FromLast {
 		_, m.next, err = s.tail(m.cfg.Topic)
 		m.cfg.FromLast = err != nil // after a reconnect it continues where it was
@@ -42,12 +41,12 @@ func (m *member) joinStream(s *subscription) (err error) {
 	return err
 }
 
-func (m *member) consumeStream(ctx context.Context, s *subscription) (err error) {
+func (m *member) consumeStream(ctx context.Context, s *session) (err error) {
 	defer s.abort()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(closeTimeout, s.abort) })()
 	var entries <-chan amqp.Delivery // nil for a broadcast member
 	if !m.cfg.Broadcast {
-		if _, err := s.receive(ctx, s.deliveries[0]); err != nil {
+		if _, err := s.receive(ctx); err != nil {
 			return err
 		}
 		offsets := offsetsName(m.cfg.Group, m.cfg.Topic)
@@ -61,12 +60,12 @@ func (m *member) consumeStream(ctx context.Context, s *subscription) (err error)
 		}
 	}
 	for err == nil {
-		err = m.readUntilReset(ctx, s.session, entries)
+		err = m.readUntilReset(ctx, s, entries)
 	}
 	if ctx.Err() == nil {
 		return err
 	}
-	return cmp.Or(m.commit(s.session), s.close())
+	return cmp.Or(m.commit(s), s.close())
 }
 
 // readUntilReset reads the stream from m.next on. It commits and returns only after all messages before m.next are handled.
@@ -99,7 +98,7 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 			}
 			m.next = header[int64](&d, streamOffset) + 1
 			pending.Add(1)
-			handlers.Add(max(0, header[int32](&d, peer.QueueProperty)), &d)
+			handlers.Add(queueID(&d), &d)
 		case entry, ok := <-entries:
 			if !ok {
 				return s.subscriptionError()
@@ -189,15 +188,9 @@ func (a streamAdmin) Positions(ctx context.Context, group, topic string) (positi
 	return positions, err
 }
 
-func (a streamAdmin) Lag(ctx context.Context, group string, topics ...string) (lag int64, err error) {
-	for _, topic := range topics {
-		positions, err := a.Positions(ctx, group, topic)
-		if err != nil {
-			return 0, err
-		}
-		lag += positions[onlyQueue].Lag()
-	}
-	return lag, nil
+func (a streamAdmin) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
+	positions, err := a.Positions(ctx, group, topics[0])
+	return positions[onlyQueue].Lag(), err
 }
 
 // scan calls f for the messages of a stream from a place on, until f returns false. It returns the offset at which it
