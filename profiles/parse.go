@@ -66,7 +66,6 @@ func (d *decoder) decodeProfile(root *yamlNode) {
 	d.mapping(root, fields{
 		"system":      func(*yamlNode) {},
 		"kind":        func(*yamlNode) {},
-		"driver":      func(n *yamlNode) { p.Driver = d.name(n) },
 		"name":        func(n *yamlNode) { p.Name = d.name(n) },
 		"description": func(n *yamlNode) { p.Description = d.text(n) },
 		"maxProcs":    func(n *yamlNode) { p.MaxProcs = d.count(n) },

@@ -61,7 +61,6 @@ type Spec struct {
 	File        string // the file it was read from; empty for a profile of the library
 	System      System
 	Kind        Kind
-	Driver      string            // for runs that name none; empty: the default of the system
 	Client      map[string]string // options of a peer's driver
 	Durability  Durability        // the promise that was requested; empty: it follows from the settings
 	MaxProcs    int               // CPUs that each node uses (GOMAXPROCS, ActiveProcessorCount); 0: all

@@ -1,14 +1,12 @@
 package runner
 
 import (
-	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 
 	"rmqbench/profiles"
-	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
@@ -21,8 +19,8 @@ import (
 // DefaultDriver is the official Go client, which measures what applications see.
 const DefaultDriver = clientgo.Name
 
-// AutoDriver stands for the driver that the profile names, or else for that of its system. RocketMQ's is DefaultDriver
-// or, if the target serves only gRPC, the driver grpc.
+// AutoDriver stands for the driver of the profile's system. RocketMQ's is DefaultDriver or, if the target serves only
+// gRPC, the driver grpc.
 const AutoDriver = "auto"
 
 // driverSpec describes a driver for RocketMQ. The zero value, for "any driver", supports everything.
@@ -65,40 +63,21 @@ var drivers = map[string]driverSpec{
 }
 
 // Drivers returns the names of all drivers, RocketMQ's first.
-func Drivers() []string {
-	return append(driversOf(target.RocketMQ), slices.Sorted(maps.Keys(peerDrivers))...)
-}
-
-// driversOf returns the names of the drivers for a system, sorted.
-func driversOf(system profiles.System) []string {
-	if system == target.RocketMQ {
-		return slices.Sorted(maps.Keys(drivers))
-	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(peerDrivers)), func(name string) bool {
-		return !slices.Contains(peerDrivers[name].systems, system)
-	})
-}
-
-// profileDriver returns the driver that a profile names, the default driver of a peer, or else "".
-func profileDriver(p *profiles.Profile) string {
-	if names := driversOf(p.System); p.IsPeer() && len(names) > 0 {
-		return cmp.Or(p.Driver, names[0])
-	}
-	return p.Driver
-}
+func Drivers() []string { return append(slices.Sorted(maps.Keys(drivers)), peerDriverNames...) }
 
 // driverCapabilities returns what a driver supports with the client options of p. The error says that it cannot be
-// used with p. "" and AutoDriver stand for profileDriver, and without one for any driver.
+// used with p. "" and AutoDriver stand for a peer's driver, and with RocketMQ for any driver.
 func driverCapabilities(name string, p *profiles.Profile) (driver.Capabilities, error) {
-	if name == "" || name == AutoDriver {
-		name = profileDriver(p)
+	fitting := slices.Sorted(maps.Keys(drivers))
+	if p.IsPeer() {
+		fitting = []string{peerDrivers[p.System].name}
 	}
-	switch fitting := driversOf(p.System); {
-	case (name != "" || p.IsPeer()) && !slices.Contains(fitting, name):
+	switch {
+	case name != "" && name != AutoDriver && !slices.Contains(fitting, name):
 		return driver.Capabilities{}, i18n.Errorf("profile %s runs %s, which the driver %s cannot reach: use %s",
 			p.Name, p.System, name, i18n.Join(i18n.Plains(fitting), " or "))
 	case p.IsPeer():
-		return peerDrivers[name].describe((&driverOptions{profile: p}).peerOptions())
+		return peerDrivers[p.System].describe((&driverOptions{profile: p}).peerOptions())
 	case len(p.Client) > 0:
 		return driver.Capabilities{}, i18n.Errorf("client: the drivers for RocketMQ have no options; leave it out")
 	}
@@ -108,7 +87,7 @@ func driverCapabilities(name string, p *profiles.Profile) (driver.Capabilities, 
 // newDriver returns the driver with a name.
 func newDriver(name string, o driverOptions) (driver.Driver, error) {
 	if o.profile.IsPeer() {
-		return peerDrivers[name].newDriver(o.peerOptions())
+		return peerDrivers[o.profile.System].newDriver(o.peerOptions())
 	}
 	return drivers[name].create(o)
 }
@@ -122,8 +101,8 @@ func driversFor(protocol profiles.Protocol) i18n.Message {
 // chooseDriver resolves AutoDriver. It asks the first endpoint of an external target that responds. A dry run
 // and a job for a Remote connect to nothing, and go by the default port of gRPC proxies.
 func (j *Job) chooseDriver() string {
-	if name := profileDriver(j.Profile); name != "" {
-		return name
+	if j.Profile.IsPeer() {
+		return peerDrivers[j.Profile.System].name
 	}
 	onlyGRPC := j.Profile.ServesOnlyGRPC()
 	for _, address := range j.Profile.Endpoints {
@@ -167,7 +146,7 @@ func (r *run) entryPoints(cluster profiles.Cluster) []string {
 func (r *run) newClients(cluster profiles.Cluster) (client driver.Driver, admin driver.Admin, err error) {
 	admin, options := noAdmin{}, driverOptions{r.entryPoints(cluster), r.Profile, r.access, r.log}
 	if r.Profile.IsPeer() {
-		if admin, err = peerDrivers[r.Options.Driver].newAdmin(options.peerOptions()); err != nil {
+		if admin, err = peerDrivers[r.Profile.System].newAdmin(options.peerOptions()); err != nil {
 			return nil, nil, explainAuthError(err, r.Profile)
 		}
 	} else if r.Profile.ClientOnly() {

@@ -9,21 +9,23 @@ import (
 	"rmqbench/workloads/driver/kafka"
 )
 
-// peerDriver describes a driver for systems other than RocketMQ.
+// peerDriver describes the driver of a system other than RocketMQ.
 type peerDriver struct {
-	systems []profiles.System
+	name string
 	// describe does no I/O, and gets no addresses and no log. Its error is about a client option.
 	describe  func(driver.Options) (driver.Capabilities, error)
 	newDriver func(driver.Options) (driver.Driver, error)
 	newAdmin  func(driver.Options) (driver.Admin, error)
 }
 
-// peerDrivers has those drivers by name.
-var peerDrivers = map[string]peerDriver{
-	amqp.Name:    {[]profiles.System{target.ActiveMQ, target.Artemis}, amqp.Describe, amqp.New, amqp.NewAdmin},
-	kafka.Name:   {[]profiles.System{target.Kafka}, kafka.Describe, kafka.New, kafka.NewAdmin},
-	amqp091.Name: {[]profiles.System{target.RabbitMQ}, amqp091.Describe, amqp091.New, amqp091.NewAdmin},
+var peerDrivers = map[profiles.System]peerDriver{
+	target.ActiveMQ: {amqp.Name, amqp.Describe, amqp.New, amqp.NewAdmin},
+	target.Artemis:  {amqp.Name, amqp.Describe, amqp.New, amqp.NewAdmin},
+	target.Kafka:    {kafka.Name, kafka.Describe, kafka.New, kafka.NewAdmin},
+	target.RabbitMQ: {amqp091.Name, amqp091.Describe, amqp091.New, amqp091.NewAdmin},
 }
+
+var peerDriverNames = []string{amqp.Name, amqp091.Name, kafka.Name}
 
 func (o *driverOptions) peerOptions() driver.Options {
 	p := o.profile
