@@ -29,7 +29,7 @@ var ErrUnmanaged = i18n.Errorf("the nodes of an external target were not started
 // command failed or the run is interrupted.
 type externalCluster struct {
 	profile   *Profile
-	inspector target.Registry
+	inspector target.Inspector
 	operator  Operator
 	nodes     []Node // those of the profile
 	exits     chan Exit
@@ -67,7 +67,7 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 		exits: make(chan Exit), stopping: make(chan struct{}), aborted: make(chan struct{}), active: map[string]bool{},
 	}
 	endpoints.Nodes = c.Nodes
-	c.inspector = p.inspector(opt, endpoints)
+	c.inspector = p.adapter(opt).Inspector(endpoints)
 	if c.operator == nil {
 		c.operator = &LocalOperator{Profile: p}
 	}

@@ -398,9 +398,8 @@ func (c *localCluster) Endpoints(protocol Protocol) (all []string) {
 	return all
 }
 
-func (c *localCluster) inspector() target.Registry {
-	return registryOf(c.adapter.Inspector(
-		target.Endpoints{NameServers: c.NameServers(), Controllers: c.addresses(RoleController), Nodes: c.Nodes}))
+func (c *localCluster) inspector() target.Inspector {
+	return c.adapter.Inspector(target.Endpoints{NameServers: c.NameServers(), Controllers: c.addresses(RoleController), Nodes: c.Nodes})
 }
 
 func (c *localCluster) NameServers() []string                     { return c.addresses(RoleNameServer) }

@@ -57,7 +57,7 @@ func attachPods(ctx context.Context, external *externalCluster, opt Options) (Cl
 		return nil, err
 	}
 	c.controllers = c.inspector.FindControllers(ctx, groups)
-	c.inspector = c.profile.inspector(opt, target.Endpoints{NameServers: c.profile.NameServers, Controllers: c.controllers})
+	c.inspector = c.profile.adapter(opt).Inspector(target.Endpoints{NameServers: c.profile.NameServers, Controllers: c.controllers})
 	nodes, err := c.listNodes(ctx, groups)
 	if err != nil {
 		return nil, err

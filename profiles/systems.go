@@ -1,7 +1,6 @@
 package profiles
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -115,22 +114,3 @@ func (p *Profile) Promise(broker map[string]string) target.Promise {
 	}
 	return p.adapter(Options{}).Promise(broker)
 }
-
-func (p *Profile) inspector(opt Options, at target.Endpoints) target.Registry {
-	return registryOf(p.adapter(opt).Inspector(at))
-}
-
-// registryOf returns the inspector as a target.Registry. That of a peer has nothing to add to the roles.
-func registryOf(inspector target.Inspector) target.Registry {
-	if registry, ok := inspector.(target.Registry); ok {
-		return registry
-	}
-	return rolesOnly{inspector}
-}
-
-type rolesOnly struct{ target.Inspector }
-
-func (rolesOnly) Groups(context.Context) ([]Group, error)           { return nil, nil }
-func (rolesOnly) FindControllers(context.Context, []Group) []string { return nil }
-func (rolesOnly) FetchOffsets(context.Context, *Roles)              {}
-func (rolesOnly) DiskUsage(context.Context, string) float64         { return 0 }

@@ -2,7 +2,10 @@ package target
 
 import (
 	"context"
+	"fmt"
 	"maps"
+	"slices"
+	"strings"
 
 	"rmqbench/results/i18n"
 )
@@ -10,11 +13,12 @@ import (
 // PeerGroup is the name of the one broker group of a peer.
 const PeerGroup = "broker-a"
 
-// Base is embedded by the adapters of peers. It has the methods of Adapter for a system that needs no files of the
-// user, lacks nothing, and checks its settings itself when it starts.
+// Base is embedded by the adapters of peers. It has methods of Adapter, Launcher and Inspector for a system that needs
+// no files of the user, lacks nothing, checks its settings itself when it starts, and has no name servers.
 type Base struct {
 	Spec    *Spec
 	Options Options
+	Managed []string // the prefixes of the keys that the adapter sets itself
 }
 
 // NodeSettings returns the settings of a node: the profile's, overridden by the node's own and by Options.Overrides.
@@ -26,9 +30,29 @@ func (b *Base) NodeSettings(node int) map[string]string {
 	return all
 }
 
-func (*Base) CheckKey(string, bool) error                       { return nil }       //nolint:revive // see Adapter
+// CheckKey refuses the managed keys.
+func (b *Base) CheckKey(key string, _ bool) error {
+	if slices.ContainsFunc(b.Managed, func(prefix string) bool { return strings.HasPrefix(key, prefix) }) {
+		return i18n.Errorf("%s is set by rmqbench itself: leave it out", key)
+	}
+	return nil
+}
+
 func (*Base) ReadFiles() []error                                { return nil }       //nolint:revive // see Adapter
 func (*Base) CheckUser() error                                  { return nil }       //nolint:revive // see Adapter
 func (*Base) Unsupported(string) i18n.Message                   { return i18n.None } //nolint:revive // see Adapter
 func (*Base) CheckTopology() []error                            { return nil }       //nolint:revive // see Adapter
 func (*Base) CheckSettings(context.Context, CheckOptions) error { return nil }       //nolint:revive // see Adapter
+func (*Base) FixedPort(int) (int, error)                        { return 0, nil }    //nolint:revive // see Launcher
+func (*Base) Groups(context.Context) ([]Group, error)           { return nil, nil }  //nolint:revive // see Inspector
+func (*Base) FindControllers(context.Context, []Group) []string { return nil }       //nolint:revive // see Inspector
+func (*Base) FetchOffsets(context.Context, *Roles)              {}                   //nolint:revive // see Inspector
+func (*Base) DiskUsage(context.Context, string) float64         { return 0 }         //nolint:revive // see Inspector
+
+// FormatSettings returns a line key=value for each setting, sorted.
+func FormatSettings(settings map[string]string) (text []byte) {
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		text = fmt.Appendf(text, "%s=%s\n", key, settings[key])
+	}
+	return text
+}

@@ -110,21 +110,16 @@ type Endpoints struct {
 
 // Inspector queries a running cluster. Each request has a short timeout, because nodes may be frozen.
 type Inspector interface {
-	// Roles returns the current roles, without offsets. With an error it returns a partial result, never nil.
-	Roles(context.Context) (*Roles, error)
-	// Pending says what is missing until the started nodes form a healthy cluster; "" if nothing is.
-	Pending(ctx context.Context, started []Node) i18n.Message
-}
-
-// Registry is the Inspector of a system whose brokers register with name servers, and report on their stores.
-type Registry interface {
-	Inspector
 	// Groups returns the registered brokers, without what only the controllers know.
 	Groups(context.Context) ([]Group, error)
 	// FindControllers returns the addresses of the controllers that the brokers are configured with.
 	FindControllers(context.Context, []Group) []string
+	// Roles returns the current roles, without offsets. With an error it returns a partial result, never nil.
+	Roles(context.Context) (*Roles, error)
 	// FetchOffsets sets Offset in all replicas.
 	FetchOffsets(context.Context, *Roles)
+	// Pending says what is missing until the started nodes form a healthy cluster; "" if nothing is.
+	Pending(ctx context.Context, started []Node) i18n.Message
 	// DiskUsage returns how full the disks of a broker are, in percent; 0 if it does not respond.
 	DiskUsage(ctx context.Context, address string) float64
 }
@@ -170,7 +165,7 @@ type Replica struct {
 	Address string `json:"address"`
 	ID      int64  `json:"id"`     // the broker ID in routes; the master has 0
 	InSync  bool   `json:"inSync"` // it is in the SyncStateSet; always false without controllers
-	Offset  int64  `json:"offset"` // end of its commit log; -1 if unknown, see Registry.FetchOffsets
+	Offset  int64  `json:"offset"` // end of its commit log; -1 if unknown, see Inspector.FetchOffsets
 }
 
 // Of returns the role of a node. A node that is down has none, even if the cluster has not noticed

@@ -19,28 +19,16 @@ import (
 )
 
 const (
-	readyTimeout = 5 * time.Minute // a start takes 3 s of CPU time, which can be minutes on a busy machine
-	stopTimeout  = 20 * time.Second
-	dialTimeout  = 500 * time.Millisecond
+	dialTimeout = 500 * time.Millisecond
 
-	logger = "org.slf4j:slf4j-simple:2.0.17"
+	logger   = "org.slf4j:slf4j-simple:2.0.17"
+	preTouch = "-XX:+AlwaysPreTouch"
 )
 
 // server is the part of an adapter and its launcher that both products share.
-type server struct {
-	target.Base
-	product javadist.Product
-	java    *javadist.Distribution // set by Install
-}
+type server struct{ javadist.Server }
 
-func (s *server) Install(ctx context.Context) (err error) {
-	s.java, err = s.product.Fetch(ctx, s.Options.Notice)
-	return err
-}
-
-func (s *server) Settings() map[string]string { return s.java.Settings(s.Spec) }
-func (*server) PortOffsets(int) []int         { return []int{0} }
-func (*server) FixedPort(int) (int, error)    { return 0, nil }
+func (*server) PortOffsets(int) []int { return []int{0} }
 
 // StartOrder starts one node after the other, so that the first one becomes active.
 func (s *server) StartOrder() (stages [][]int) {
@@ -48,16 +36,6 @@ func (s *server) StartOrder() (stages [][]int) {
 		stages = append(stages, []int{i})
 	}
 	return stages
-}
-
-// launch returns what the processes of both products have in common. Argv ends before the main class.
-func (s *server) launch(node int, at target.Placement, flags ...string) target.Launch {
-	flags = append(flags, "-XX:+UseG1GC", "-XX:+AlwaysPreTouch", "-Dorg.slf4j.simpleLogger.showDateTime=true",
-		"-Dorg.slf4j.simpleLogger.dateTimeFormat=yyyy-MM-dd HH:mm:ss.SSS")
-	return target.Launch{
-		Argv: s.java.Command(s.Spec, &s.Spec.Nodes[node], at.Dir, flags...), Settings: s.NodeSettings(node),
-		Version: s.java.Version, ReadyTimeout: readyTimeout, StopTimeout: stopTimeout,
-	}
 }
 
 // promise returns the promise of one server that syncs its journal, unless one of the switches has another value.
@@ -74,20 +52,9 @@ func (s *server) promise(broker, switches map[string]string) target.Promise {
 	return p
 }
 
-// formatSettings formats the settings that have a prefix, without it, in the order of their keys. The prefix "" selects
-// the keys that have no dot.
-func formatSettings(settings map[string]string, prefix string, format func(key, value string) string) string {
-	var text strings.Builder
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		if name, ok := strings.CutPrefix(key, prefix); ok && (prefix != "" || !strings.Contains(key, ".")) {
-			text.WriteString(format(name, settings[key]))
-		}
-	}
-	return text.String()
-}
-
 // inspector finds the active server.
 type inspector struct {
+	*target.Base
 	nodes    func() []target.Node
 	isInSync func(target.Node) bool // reports whether a passive server could take over
 }

@@ -7,9 +7,12 @@ import (
 	"crypto/rand"
 	"fmt"
 	"html"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
@@ -29,7 +32,7 @@ func NewArtemis(spec *target.Spec, opt target.Options) target.Adapter {
 	product := javadist.Product{Name: "Artemis", Version: version, MinJava: 17, Artifacts: []string{
 		logger, "org.apache.artemis:artemis-server:" + version, "org.apache.artemis:artemis-amqp-protocol:" + version,
 	}}
-	return &artemis{server{Base: target.Base{Spec: spec, Options: opt}, product: product}, rand.Text()}
+	return &artemis{server{javadist.Server{Base: target.Base{Spec: spec, Options: opt}, Product: product}}, rand.Text()}
 }
 
 var artemisKey = regexp.MustCompile(`^((address|cluster|acceptor)\.)?[A-Za-z][\w-]*$`)
@@ -94,11 +97,9 @@ org.apache.activemq.jaas.properties.user="users" org.apache.activemq.jaas.proper
 func (a *artemis) Configure(node int, all []target.Placement) target.Launch {
 	at, user := all[node], a.Spec.Access
 	etc := func(name string) string { return filepath.Join(at.Dir, "etc", name) }
-	launch := a.launch(node, at, "-XX:+UseStringDeduplication", "-Djava.security.auth.login.config="+etc("login.config"),
+	launch := a.Launch(node, at, preTouch, "-XX:+UseStringDeduplication", "-Djava.security.auth.login.config="+etc("login.config"),
 		"-Dorg.slf4j.simpleLogger.log.org.apache.activemq.audit=off") // it would log every message
-	elements := func(prefix string) string {
-		return formatSettings(launch.Settings, prefix, func(k, v string) string { return "<" + k + ">" + html.EscapeString(v) + "</" + k + ">\n" })
-	}
+	elements := func(prefix string) string { return formatSettings(launch.Settings, prefix, "<%[1]s>%[2]s</%[1]s>\n") }
 	var pair, permissions string
 	if len(all) > 1 {
 		pair = fmt.Sprintf(pairXML, at.Address(), all[1-node].Address(), a.pairPassword, elements("cluster."), []string{primaryXML, backupXML}[node])
@@ -107,7 +108,7 @@ func (a *artemis) Configure(node int, all []target.Placement) target.Launch {
 		"createDurableQueue", "deleteDurableQueue", "createNonDurableQueue", "deleteNonDurableQueue"} {
 		permissions += `<permission type="` + kind + `" roles="users"/>`
 	}
-	parameters := formatSettings(launch.Settings, "acceptor.", func(k, v string) string { return ";" + k + "=" + html.EscapeString(v) })
+	parameters := formatSettings(launch.Settings, "acceptor.", ";%s=%s")
 	config := fmt.Appendf(nil, brokerXML, a.Spec.Nodes[node].Name, user.AccessKey != "", permissions, at.Address(), parameters,
 		elements("address."), pair, elements(""))
 	launch.Files = map[string][]byte{
@@ -115,12 +116,23 @@ func (a *artemis) Configure(node int, all []target.Placement) target.Launch {
 		etc("users"): []byte(user.AccessKey + "=" + user.SecretKey), etc("roles"): []byte("users=" + user.AccessKey),
 	}
 	launch.Argv = append(launch.Argv, "org.apache.activemq.artemis.core.server.embedded.Main", at.Dir)
-	launch.ReadyLine, launch.Standby = " version "+a.java.Version+" [", len(all) > 1 // AMQ221001 if active, else AMQ221109
+	launch.ReadyLine, launch.Standby = " version "+launch.Version+" [", len(all) > 1 // AMQ221001 if active, else AMQ221109
 	return launch
 }
 
-func (*artemis) Inspector(at target.Endpoints) target.Inspector {
-	return inspector{at.Nodes, isBackupInSync}
+// formatSettings formats the settings that have a prefix, without it, in the order of their keys. The prefix "" selects
+// the keys that have no dot.
+func formatSettings(settings map[string]string, prefix, format string) (text string) {
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		if name, ok := strings.CutPrefix(key, prefix); ok && !strings.Contains(name, ".") {
+			text += fmt.Sprintf(format, name, html.EscapeString(settings[key]))
+		}
+	}
+	return text
+}
+
+func (a *artemis) Inspector(at target.Endpoints) target.Inspector {
+	return inspector{&a.Base, at.Nodes, isBackupInSync}
 }
 
 // isBackupInSync reports whether a server has logged that it is an announced backup (AMQ221031) since it last began to start

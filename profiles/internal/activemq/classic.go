@@ -27,7 +27,7 @@ func NewClassic(spec *target.Spec, opt target.Options) target.Adapter {
 	for _, part := range []string{"broker", "kahadb-store", "amqp"} {
 		product.Artifacts = append(product.Artifacts, "org.apache.activemq:activemq-"+part+":"+version)
 	}
-	return &classic{server{Base: target.Base{Spec: spec, Options: opt}, product: product}}
+	return &classic{server{javadist.Server{Base: target.Base{Spec: spec, Options: opt}, Product: product}}}
 }
 
 var classicKey = regexp.MustCompile(`^((kahadb|policy)\.\w+|transport\.[\w.]+|\w+)$`)
@@ -66,17 +66,14 @@ func (c *classic) Launcher(ctx context.Context) (target.Launcher, error) { retur
 
 func (c *classic) Configure(node int, all []target.Placement) target.Launch {
 	at := all[node]
-	launch, source := c.launch(node, at), filepath.Join(at.Dir, "Classic.java")
-	var config []byte
-	for _, prefix := range []string{"", "kahadb.", "policy.", "transport."} {
-		config = append(config, formatSettings(launch.Settings, prefix, func(k, v string) string { return prefix + k + "=" + v + "\n" })...)
-	}
+	launch, source := c.Launch(node, at, preTouch), filepath.Join(at.Dir, "Classic.java")
 	launch.Argv = append(launch.Argv, source, at.ConfigFile, at.Address())
 	launch.Env = []string{"ACTIVEMQ_USER=" + c.Spec.Access.AccessKey, "ACTIVEMQ_PASSWORD=" + c.Spec.Access.SecretKey}
-	launch.Files, launch.ReadyLine = map[string][]byte{source: classicMain, at.ConfigFile: config}, "ActiveMQ is ready"
+	launch.Files = map[string][]byte{source: classicMain, at.ConfigFile: target.FormatSettings(launch.Settings)}
+	launch.ReadyLine = "ActiveMQ is ready"
 	return launch
 }
 
-func (*classic) Inspector(at target.Endpoints) target.Inspector {
-	return inspector{at.Nodes, func(target.Node) bool { return false }}
+func (c *classic) Inspector(at target.Endpoints) target.Inspector {
+	return inspector{&c.Base, at.Nodes, func(target.Node) bool { return false }}
 }

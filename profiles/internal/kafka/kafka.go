@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -19,40 +20,30 @@ import (
 )
 
 const (
-	readyTimeout = 5 * time.Minute  // a start takes 10 s of CPU time, which can be minutes on a busy machine
-	stopTimeout  = 10 * time.Second // nodes that stop together wait in vain for a quorum of controllers
+	stopTimeout = 10 * time.Second // nodes that stop together wait in vain for a quorum of controllers
 
 	clusterID = "cm1xYmVuY2gtY2x1c3Rlcg" // any 16 bytes in base64
 
 	flushKey, minInSyncKey, replicasKey = "log.flush.interval.messages", "min.insync.replicas", "default.replication.factor"
 )
 
-// jvmFlags are the options for performance that Kafka's start script sets, and those of the log.
-var jvmFlags = []string{
-	"-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent",
-	"-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=yyyy-MM-dd HH:mm:ss.SSS",
-}
+// jvmFlags are the options for performance that Kafka's start script sets.
+var jvmFlags = []string{"-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent"}
 
 // managedKeys are set by this package.
 var managedKeys = []string{
 	"process.roles", "node.id", "log.dirs", "listeners", "controller.listener.names", "inter.broker.listener.name", "controller.quorum.voters",
 }
 
-type adapter struct {
-	target.Base
-	java *javadist.Distribution // set by Install
-}
+type adapter struct{ javadist.Server }
 
 // New returns the adapter for a profile. It does no I/O.
 func New(spec *target.Spec, opt target.Options) target.Adapter {
-	return &adapter{Base: target.Base{Spec: spec, Options: opt}}
-}
-
-func (*adapter) CheckKey(key string, _ bool) error {
-	if slices.Contains(managedKeys, key) {
-		return i18n.Errorf("%s is set by rmqbench itself: leave it out", key)
-	}
-	return nil
+	version := cmp.Or(spec.Java.Version, "4.4.0")
+	product := javadist.Product{Name: "Kafka", Version: version, MinJava: 17, Artifacts: []string{
+		"org.slf4j:slf4j-simple:1.7.36", "org.apache.kafka:kafka_2.13:" + version,
+	}}
+	return &adapter{javadist.Server{Base: target.Base{Spec: spec, Options: opt, Managed: managedKeys}, Product: product}}
 }
 
 func (*adapter) Tune(level target.Durability) (target.Tuning, error) {
@@ -85,19 +76,9 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 	return target.Promise{Level: level, Settings: settings}
 }
 
-func (a *adapter) Install(ctx context.Context) (err error) {
-	version := cmp.Or(a.Spec.Java.Version, "4.4.0")
-	a.java, err = javadist.Product{Name: "Kafka", Version: version, MinJava: 17, Artifacts: []string{
-		"org.slf4j:slf4j-simple:1.7.36", "org.apache.kafka:kafka_2.13:" + version,
-	}}.Fetch(ctx, a.Options.Notice)
-	return err
-}
-
 func (a *adapter) Launcher(ctx context.Context) (target.Launcher, error) { return a, a.Install(ctx) }
 
-func (a *adapter) Settings() map[string]string { return a.java.Settings(a.Spec) }
-func (*adapter) PortOffsets(int) []int         { return []int{0, 1} } // the second is the controller's
-func (*adapter) FixedPort(int) (int, error)    { return 0, nil }
+func (*adapter) PortOffsets(int) []int { return []int{0, 1} } // the second is the controller's
 
 // StartOrder starts all nodes together, because none is ready before a majority has elected a controller.
 func (a *adapter) StartOrder() [][]int { return [][]int{a.Spec.WithRole(target.RoleBroker)} }
@@ -114,14 +95,11 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 		"controller.listener.names": "CONTROLLER", "inter.broker.listener.name": "BROKER", "controller.quorum.voters": strings.Join(voters, ","),
 		"listener.security.protocol.map": cmp.Or(settings["listener.security.protocol.map"], "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT"),
 	})
-	var file []byte
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		file = fmt.Appendf(file, "%s=%s\n", key, strings.ReplaceAll(settings[key], `\`, `\\`))
-	}
-	java := slices.Clip(a.java.Command(a.Spec, &a.Spec.Nodes[node], at.Dir, jvmFlags...))
-	return target.Launch{
-		Init: append(java, "kafka.tools.StorageTool", "format", "--ignore-formatted", "-t", clusterID, "-c", at.ConfigFile),
-		Argv: append(java, "kafka.Kafka", at.ConfigFile), Files: map[string][]byte{at.ConfigFile: file}, Settings: a.NodeSettings(node),
-		Version: a.java.Version, ReadyLine: "Kafka Server started", ReadyTimeout: readyTimeout, StopTimeout: stopTimeout,
-	}
+	launch := a.Launch(node, at, jvmFlags...)
+	launch.Init = slices.Concat(launch.Argv,
+		[]string{"kafka.tools.StorageTool", "format", "--ignore-formatted", "-t", clusterID, "-c", at.ConfigFile})
+	launch.Argv = append(launch.Argv, "kafka.Kafka", at.ConfigFile)
+	launch.Files = map[string][]byte{at.ConfigFile: bytes.ReplaceAll(target.FormatSettings(settings), []byte(`\`), []byte(`\\`))}
+	launch.ReadyLine, launch.StopTimeout = "Kafka Server started", stopTimeout
+	return launch
 }

@@ -13,7 +13,6 @@ import (
 	"maps"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -37,20 +36,16 @@ const (
 	stopTimeout  = 30 * time.Second
 )
 
-type adapter struct{ target.Base }
+type adapter struct {
+	target.Base
+	cookie          string // the secret that the nodes share
+	server, version string // set by Install
+}
 
 // New returns the adapter for a profile. It does no I/O.
 func New(spec *target.Spec, opt target.Options) target.Adapter {
-	return &adapter{target.Base{Spec: spec, Options: opt}}
-}
-
-func (*adapter) CheckKey(key string, _ bool) error {
-	for _, prefix := range []string{"listeners.tcp.", "distribution.listener.", "cluster_formation.", "management.tcp."} {
-		if strings.HasPrefix(key, prefix) {
-			return i18n.Errorf("%s is set by rmqbench itself: leave it out", key)
-		}
-	}
-	return nil
+	managed := []string{"listeners.tcp.", "distribution.listener.", "cluster_formation.", "management.tcp."}
+	return &adapter{Base: target.Base{Spec: spec, Options: opt, Managed: managed}, cookie: rand.Text()}
 }
 
 // Tune chooses the type of queue. A profile with streams keeps them where they give the promise.
@@ -82,8 +77,11 @@ func (a *adapter) Promise(map[string]string) target.Promise {
 	return p
 }
 
-func (a *adapter) Install(context.Context) error {
-	_, err := findServer()
+func (a *adapter) Install(context.Context) (err error) {
+	a.server, err = findServer()
+	if apps, _ := filepath.Glob(filepath.Join(a.server, "../../plugins/rabbit-*")); len(apps) > 0 {
+		a.version = strings.TrimPrefix(filepath.Base(apps[0]), "rabbit-")
+	}
 	return err
 }
 
@@ -105,50 +103,36 @@ func findServer() (string, error) {
 	return filepath.Join(filepath.Dir(path), name), err
 }
 
-type launcher struct {
-	*adapter
-	server, version string
-	cookie          string // the secret that the nodes share
-}
+func (a *adapter) Launcher(ctx context.Context) (target.Launcher, error) { return a, a.Install(ctx) }
 
-func (a *adapter) Launcher(context.Context) (target.Launcher, error) {
-	server, err := findServer()
-	l := &launcher{adapter: a, server: server, cookie: rand.Text()}
-	if apps, _ := filepath.Glob(filepath.Join(server, "../../plugins/rabbit-*")); len(apps) > 0 {
-		l.version = strings.TrimPrefix(filepath.Base(apps[0]), "rabbit-")
-	}
-	return l, err
-}
+func (*adapter) Settings() map[string]string { return map[string]string{} }
 
-func (*launcher) Settings() map[string]string { return map[string]string{} }
-func (*launcher) FixedPort(int) (int, error)  { return 0, nil }
-
-func (l *launcher) PortOffsets(int) []int {
-	if len(l.Spec.Nodes) == 1 {
+func (a *adapter) PortOffsets(int) []int {
+	if len(a.Spec.Nodes) == 1 {
 		return []int{0, distributionOffset}
 	}
 	return []int{0, distributionOffset, managementOffset}
 }
 
 // StartOrder starts one node first, which the others join.
-func (l *launcher) StartOrder() [][]int {
-	all := l.Spec.WithRole(target.RoleBroker)
+func (a *adapter) StartOrder() [][]int {
+	all := a.Spec.WithRole(target.RoleBroker)
 	return [][]int{all[:1], all[1:]}
 }
 
 // nodeName returns the Erlang name of the node with this AMQP port.
 func nodeName(port int) string { return fmt.Sprintf("rabbit_%d@localhost", port+distributionOffset) }
 
-func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
-	self, settings, plugins := all[node], l.NodeSettings(node), "[]."
-	if l.Spec.Client[queueTypeKey] == "stream" { // for rewinds by time
+func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
+	self, settings, plugins := all[node], a.NodeSettings(node), "[]."
+	if a.Spec.Client[queueTypeKey] == "stream" { // for rewinds by time
 		settings["message_interceptors.incoming.set_header_timestamp.overwrite"] = "true"
 	}
 	conf := map[string]string{
 		"listeners.tcp.1": self.Address(), "distribution.listener.interface": target.Loopback,
 		"log.console": "true", "log.console.use_colors": "off", "log.file": "false",
 	}
-	conf["default_user"], conf["default_pass"] = l.login()
+	conf["default_user"], conf["default_pass"] = a.login()
 	if len(all) > 1 {
 		plugins = "[rabbitmq_management]."
 		maps.Copy(conf, map[string]string{
@@ -162,20 +146,16 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 		conf["cluster_formation.classic_config.nodes.2"] = nodeName(self.Port)
 	}
 	maps.Copy(conf, settings)
-	var text []byte
-	for _, key := range slices.Sorted(maps.Keys(conf)) {
-		text = fmt.Appendf(text, "%s = %s\n", key, conf[key])
-	}
 	in := func(name string) string { return filepath.Join(self.Dir, name) }
 	// The helper VMs that a node starts inherit these flags. RabbitMQ asks the standard module for its own port.
 	distributionPort := strconv.Itoa(self.Port + distributionOffset)
 	flags := "-noinput -start_epmd false -erl_epmd_port " + distributionPort + " -epmd_module rmqbench_epmd -pa '" + self.Dir + "' " +
 		"-eval 'code:which(rmqbench_epmd) == non_existing andalso compile:file(rmqbench_epmd)'"
-	if l.Spec.MaxProcs > 0 {
-		flags += fmt.Sprintf(" +S %d", l.Spec.MaxProcs)
+	if a.Spec.MaxProcs > 0 {
+		flags += fmt.Sprintf(" +S %d", a.Spec.MaxProcs)
 	}
 	return target.Launch{
-		Argv: []string{l.server},
+		Argv: []string{a.server},
 		Env: []string{
 			"RABBITMQ_ALLOW_INPUT=1", // makes the script exec the VM
 			"ERL_AFLAGS=" + flags, "HOME=" + self.Dir, "ERL_CRASH_DUMP_SECONDS=0",
@@ -186,10 +166,10 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 			"RABBITMQ_CONF_ENV_FILE=" + in("rabbitmq-env.conf"), "RABBITMQ_ADVANCED_CONFIG_FILE=" + in("advanced.config"),
 		},
 		Files: map[string][]byte{
-			self.ConfigFile: text, in("enabled_plugins"): []byte(plugins), in(".erlang.cookie"): []byte(l.cookie),
-			in("rmqbench_epmd.erl"): epmdSource,
+			self.ConfigFile: target.FormatSettings(conf), in("enabled_plugins"): []byte(plugins),
+			in(".erlang.cookie"): []byte(a.cookie), in("rmqbench_epmd.erl"): epmdSource,
 		},
-		Settings: settings, Version: l.version, ReadyLine: "Server startup complete", ReadyTimeout: readyTimeout, StopTimeout: stopTimeout,
+		Settings: settings, Version: a.version, ReadyLine: "Server startup complete", ReadyTimeout: readyTimeout, StopTimeout: stopTimeout,
 	}
 }
 
