@@ -18,7 +18,7 @@ import (
 )
 
 func newFeatures(s *state) *cobra.Command {
-	f, markdown := &runFlags{}, false
+	f := &runFlags{}
 	cmd := &cobra.Command{
 		Use:   "features",
 		Short: "Find out by experiment which features targets have",
@@ -29,7 +29,7 @@ func newFeatures(s *state) *cobra.Command {
 		Example: "  rmqbench features --profiles go-single,java-single,kafka-single\n  rmqbench features --namesrv 10.0.0.1:9876",
 		Args:    noArguments,
 		PreRunE: func(cmd *cobra.Command, _ []string) error { return s.chooseTarget(cmd.Flags(), f, nil) },
-		RunE:    func(*cobra.Command, []string) error { return s.features(f, markdown) },
+		RunE:    func(*cobra.Command, []string) error { return s.features(f) },
 	}
 	flags := cmd.Flags()
 	flags.SetNormalizeFunc(acceptProfiles)
@@ -38,14 +38,13 @@ func newFeatures(s *state) *cobra.Command {
 	flags.StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
 	flags.StringVar(&f.out, "out", "", "directory of the result and the logs (default below results/runs)")
 	flags.BoolVar(&f.json, "json", false, "print JSON")
-	flags.BoolVar(&markdown, "markdown", false, "print Markdown")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check everything and print what would be run; start nothing")
-	cmd.MarkFlagsMutuallyExclusive("json", "markdown", "dry-run")
+	cmd.MarkFlagsMutuallyExclusive("json", "dry-run")
 	s.completeTarget(cmd)
 	return cmd
 }
 
-func (s *state) features(f *runFlags, markdown bool) error {
+func (s *state) features(f *runFlags) error {
 	opt, err := s.baseOptions()
 	if err != nil {
 		return err
@@ -77,7 +76,7 @@ func (s *state) features(f *runFlags, markdown bool) error {
 		}
 	}
 	if len(table.Targets) > 0 {
-		err = errors.Join(err, s.printFeatures(table, f, markdown))
+		err = errors.Join(err, s.printFeatures(table, f))
 	}
 	if failed := table.Count(results.Fails); err == nil && failed > 0 {
 		return &exitError{exitThreshold, i18n.Errorf("experiments that failed: %d; the logs are in %s", failed, f.out)}
@@ -86,17 +85,14 @@ func (s *state) features(f *runFlags, markdown bool) error {
 }
 
 // printFeatures saves the table as JSON and as a page, and prints it.
-func (s *state) printFeatures(table *results.Features, f *runFlags, markdown bool) error {
+func (s *state) printFeatures(table *results.Features, f *runFlags) error {
 	record, err := json.Marshal(table)
 	page, unsaved := features.Save(table, f.out, s.language())
 	if err = cmp.Or(err, unsaved, results.ReplaceFile(filepath.Join(f.out, results.FeaturesFile), record)); err == nil {
 		defer s.logf("%s\n", i18n.Sprintf("Report: %s", page))
 	}
-	switch {
-	case f.json:
+	if f.json {
 		return errors.Join(err, s.printJSON(table))
-	case markdown:
-		return errors.Join(err, s.printf("%s", features.Markdown(table, s.language())))
 	}
 	return errors.Join(err, s.printf("%s", features.Text(table, s.screen())))
 }

@@ -11,15 +11,12 @@ import (
 	"rmqbench/results"
 )
 
-// Text returns the table and its evidence for a terminal. Like Markdown and Save, it needs at least one target.
+// Text returns the table and its evidence for a terminal. Like Save, it needs at least one target.
 func Text(f *results.Features, o tty.Options) string {
 	v := newDocument(o.Lang, f)
 	slices.Reverse(v.Sections) // the table stays on the screen
 	return v.Text(o, nil)
 }
-
-// Markdown returns them as GitHub-flavoured Markdown.
-func Markdown(f *results.Features, l locale.Language) string { return doc.Markdown(newDocument(l, f)) }
 
 // Save writes the HTML page into dir, and returns its path.
 func Save(f *results.Features, dir string, l locale.Language) (string, error) {
