@@ -113,7 +113,7 @@ func (p *peer) start(t *testing.T) (*relay, profiles.Cluster) {
 const smallHeap, quickJIT = "384m", "-XX:TieredStopAtLevel=1"
 
 func (p *peer) subject(t *testing.T, r *relay, client map[string]string) *subject {
-	options := driver.Options{System: p.system, Addresses: []string{r.address()}, User: user, Client: client, Log: quiet, CompileSQL: compileSQL}
+	options := driver.Options{System: p.system, Addresses: []string{r.address()}, User: user, Client: client, CompileSQL: compileSQL}
 	capabilities, err := p.describe(options)
 	check(t, err)
 	return &subject{capabilities: capabilities, relay: r, keepsTopics: p.keepsTopics, connect: func(password string) (driver.Driver, driver.Admin, error) {

@@ -1,9 +1,6 @@
 package driver
 
-import (
-	"crypto/tls"
-	"log/slog"
-)
+import "crypto/tls"
 
 // Options say how the driver and the Admin of a peer, which is a system other than RocketMQ, reach their target.
 type Options struct {
@@ -13,7 +10,6 @@ type Options struct {
 	TLS            *tls.Config // nil: plain connections
 	// Client has the profile's client options, with those that its durability needs. The driver defines the keys.
 	Client map[string]string
-	Log    *slog.Logger
 	// CompileSQL is for drivers that apply SQL filters themselves.
 	CompileSQL func(expression string) (Selector, error)
 }

@@ -12,7 +12,7 @@ import (
 // peerDriver describes the driver of a system other than RocketMQ.
 type peerDriver struct {
 	name string
-	// describe does no I/O, and gets no addresses and no log. Its error is about a client option.
+	// describe does no I/O, and gets no addresses. Its error is about a client option.
 	describe  func(driver.Options) (driver.Capabilities, error)
 	newDriver func(driver.Options) (driver.Driver, error)
 	newAdmin  func(driver.Options) (driver.Admin, error)
@@ -31,6 +31,6 @@ func (o *driverOptions) peerOptions() driver.Options {
 	p := o.profile
 	return driver.Options{
 		System: p.System.String(), Addresses: o.addresses, User: p.Access.AccessKey, Password: p.Access.SecretKey,
-		TLS: o.access.TLS, Client: p.Client, Log: o.log, CompileSQL: compileSQL,
+		TLS: o.access.TLS, Client: p.Client, CompileSQL: compileSQL,
 	}
 }

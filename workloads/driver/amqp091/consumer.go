@@ -22,8 +22,8 @@ const (
 
 // member implements driver.Consumer.
 type member struct {
-	*Driver
-	link     peer.Link[*session]
+	peer.Link[*session]
+	d        *Driver
 	cfg      driver.ConsumerConfig
 	tags     []string
 	selector driver.Selector // nil without SQL
@@ -34,8 +34,7 @@ type member struct {
 
 // NewConsumer implements driver.Driver. A member is ready at once, because the server assigns no queues.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ driver.Consumer, err error) {
-	cfg.Topic = cfg.Topics()[0] // the same, unless the topic has a count of 1
-	m := &member{Driver: d, cfg: cfg, tags: peer.Tags(cfg.Tags), prefetch: max(defaultPrefetch, cfg.Threads), ready: make(chan struct{})}
+	m := &member{d: d, cfg: cfg, tags: peer.Tags(cfg.Tags), prefetch: max(defaultPrefetch, cfg.Threads), ready: make(chan struct{})}
 	if cfg.SQL != "" {
 		if m.selector, err = d.CompileSQL(cfg.SQL); err != nil {
 			return nil, err
@@ -49,7 +48,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 	if d.usesStreams() {
 		subscribe, serve = m.joinStream, m.consumeStream
 	}
-	m.link = peer.Link[*session]{
+	m.Link = peer.Link[*session]{
 		Addresses: d.addressesFrom(cfg.Stagger), Serve: serve, Report: d.reportLink,
 		Dial: func(ctx context.Context, address string) (*session, error) {
 			s, err := d.dial(ctx, address)
@@ -59,7 +58,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 			return s, s.run(ctx, func() error { return subscribe(s) })
 		},
 	}
-	if err := m.link.Open(ctx); err != nil {
+	if err := m.Open(ctx); err != nil {
 		return nil, err
 	}
 	close(m.ready)
@@ -67,8 +66,6 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 }
 
 func (m *member) Ready() <-chan struct{} { return m.ready }
-
-func (m *member) Close(ctx context.Context) error { return m.link.Close(ctx) }
 
 func (m *member) queue() string {
 	if m.cfg.Broadcast {
@@ -79,7 +76,7 @@ func (m *member) queue() string {
 
 func (m *member) subscribeToQueue(s *session) (err error) {
 	if m.cfg.Broadcast {
-		args := m.queueArguments(m.cfg.MaxReconsume)
+		args := m.d.queueArguments(m.cfg.MaxReconsume)
 		args[amqp.QueueTTLArg] = broadcastExpiry.Milliseconds()
 		if err := s.declareBound(m.queue(), args, m.cfg.Topic, m.cfg.Tags); err != nil {
 			return err
@@ -110,10 +107,10 @@ func (m *member) consumeQueue(ctx context.Context, s *session) error {
 				return
 			}
 		case m.cfg.Handle(received(d)) != nil:
-			m.Report(driver.OpSendBack, d.Reject(true))
+			m.d.Report(driver.OpSendBack, d.Reject(true))
 			return
 		}
-		m.Report(driver.OpAck, d.Ack(false))
+		m.d.Report(driver.OpAck, d.Ack(false))
 	})
 	d, err := s.receive(ctx)
 	for ; err == nil; d, err = s.receive(ctx) {
