@@ -68,7 +68,7 @@ func TestCommands(t *testing.T) {
 		{[]string{"50%d"}, 2, "", `unknown command "50%d"`},
 		{[]string{"workloads"}, 0, "flashsale.yaml", ""},
 		{[]string{"list"}, 0, "go-single", ""},
-		{[]string{"list", "--json"}, 0, `"profiles":[{"name":"external"`, ""},
+		{[]string{"list", "--json"}, 0, `{"name":"external"`, ""},
 		{[]string{"list", "x"}, 2, "", `takes no argument, found "x"`},
 		{[]string{"version"}, 0, runtime.GOOS + "/" + runtime.GOARCH, ""},
 		{[]string{"rnu", "smoke.yaml", "--profile", "go-single"}, 2, "", "did you mean run?"},

@@ -15,12 +15,14 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
 )
 
 // lateFollowers is a group without controllers, as with DLedger, whose followers copy the topics
 // at a given time. A follower without a time is down.
 type lateFollowers struct {
 	fakeAdmin
+	driver.Prober
 	FaultInjector
 	copies map[string]time.Time
 }

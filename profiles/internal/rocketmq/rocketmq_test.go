@@ -70,7 +70,7 @@ func TestJavaCommand(t *testing.T) {
 		want  string
 	}{
 		{8, "-XX:ActiveProcessorCount=1 -Xfoo -cp cp org.apache.rocketmq.broker.BrokerStartup -n 127.0.0.1:1 -c b.conf"},
-		{17, "-XX:ActiveProcessorCount=1 -Xfoo --add-exports=java.base/jdk.internal.ref=ALL-UNNAMED"},
+		{17, "--add-opens=java.base/java.lang=ALL-UNNAMED -XX:ActiveProcessorCount=1 -Xfoo -cp cp"},
 	}
 	spec := &target.Spec{
 		Kind: target.Java, MaxProcs: 1, Java: target.JavaSettings{Heap: "2g", Options: []string{"-Xfoo"}},
