@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"sync"
@@ -39,45 +38,39 @@ var ErrPodFaultsNotAllowed = i18n.Errorf("the workload's faults delete pods: add
 // LocalOperator is the Operator on this machine. Whatever it is asked, it runs only the commands of its profile, and
 // deletes only pods within the selector. It is safe for concurrent use.
 type LocalOperator struct {
-	Profile        *Profile
-	Kubectl        kubectl.Client // its namespace applies unless the profile has one
-	AllowPodFaults bool
+	Profile *Profile
 
-	applying sync.RWMutex // held by Apply for reading, so that Restore waits for it
-	undo     sync.Map     // by the name of a node with a fault: the faults.Action that ends it
-
-	connect    sync.Once
-	connectErr error
+	kubectl  *kubectl.Client // nil until AllowPodFaults
+	applying sync.RWMutex    // held by Apply for reading, so that Restore waits for it
+	undo     sync.Map        // by the name of a node with a fault: the faults.Action that ends it
 }
 
-const mayDeletePods = `{"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
-	"spec": {"resourceAttributes": {"namespace": %q, "verb": "delete", "resource": "pods"}}}`
-
-// client pins the kubeconfig's context at its first call, so that switching it cannot send a fault to another cluster.
-// It fails if the user may not delete pods, which a run thus learns before its load.
-func (o *LocalOperator) client(ctx context.Context) (kubectl.Client, error) {
-	o.connect.Do(func() {
-		o.Kubectl.Namespace = cmp.Or(o.Profile.Pods.Namespace, o.Kubectl.Namespace)
-		if o.Kubectl, o.connectErr = o.Kubectl.Resolve(ctx); o.connectErr != nil {
-			return
-		}
-		review, err := kubectl.Decode[struct{ Status struct{ Allowed bool } }](ctx, o.Kubectl,
-			fmt.Appendf(nil, mayDeletePods, o.Kubectl.Namespace), "create", "--filename=-", "--validate=false")
-		if o.connectErr = err; err == nil && !review.Status.Allowed {
-			o.connectErr = i18n.Errorf("you may not delete pods in the namespace %s: ask for the Role in deploy/role-pod-faults.yaml",
-				o.Kubectl.Namespace)
-		}
-	})
-	return o.Kubectl, o.connectErr
+// AllowPodFaults lets the operator list and delete pods through c, whose namespace applies unless the profile has one.
+// It pins the kubeconfig's context, so that switching it cannot send a fault to another cluster, and fails if the user
+// lacks the rights. Call it before the other methods.
+func (o *LocalOperator) AllowPodFaults(ctx context.Context, c kubectl.Client) error {
+	c.Namespace = cmp.Or(o.Profile.Pods.Namespace, c.Namespace)
+	c, err := c.Resolve(ctx)
+	if err != nil {
+		return err
+	}
+	missing, err := c.MissingRights(ctx, []kubectl.Right{{Verb: "list", Resource: "pods"}, {Verb: "delete", Resource: "pods"}})
+	if err != nil {
+		return err
+	}
+	if missing != "" {
+		return i18n.Errorf("you may not %s in the namespace %s: ask for the Role in deploy/role-pod-faults.yaml", missing, c.Namespace)
+	}
+	o.kubectl = &c
+	return nil
 }
 
 // Pods implements Operator.
 func (o *LocalOperator) Pods(ctx context.Context) ([]kubectl.Pod, error) {
-	client, err := o.client(ctx)
-	if err != nil {
-		return nil, err
+	if o.kubectl == nil {
+		return nil, ErrPodFaultsNotAllowed
 	}
-	return client.Pods(ctx, o.Profile.Pods.Selector)
+	return o.kubectl.Pods(ctx, o.Profile.Pods.Selector)
 }
 
 // Apply implements Operator. A command that has been started runs to its end, even if ctx ends.
@@ -149,12 +142,8 @@ func (o *LocalOperator) runCommand(node string, a faults.Action) error {
 // deletePod leaves it to the API server to check that the pod has the selector's labels and the address now. It never
 // forces a deletion, after which the old process and its replacement could use one volume at the same time.
 func (o *LocalOperator) deletePod(ctx context.Context, op Operation) error {
-	if !o.AllowPodFaults {
+	if o.kubectl == nil {
 		return ErrPodFaultsNotAllowed
-	}
-	client, err := o.client(ctx)
-	if err != nil {
-		return err
 	}
 	args := []string{
 		"delete", "pods", "--selector=" + o.Profile.Pods.Selector,
@@ -163,7 +152,7 @@ func (o *LocalOperator) deletePod(ctx context.Context, op Operation) error {
 	if op.Action == faults.Kill {
 		args = append(args, "--grace-period=1") // the shortest
 	}
-	deleted, err := client.Run(ctx, nil, args...)
+	deleted, err := o.kubectl.Run(ctx, nil, args...)
 	if err == nil && !bytes.HasPrefix(deleted, []byte("pod/")) {
 		err = i18n.Errorf("no pod %s with the address %s matches %s any more", op.Node, op.IP, o.Profile.Pods.Selector)
 	}

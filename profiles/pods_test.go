@@ -132,8 +132,7 @@ func TestDeletePod(t *testing.T) {
 	script := `#!/bin/sh
 case "$*" in
 *"config view"*) echo '{"contexts":[{"name":"staging"}]}';;
-*namespace=prod*create*) echo '{"status":{"allowed":false}}';;
-*create*) echo '{"status":{"allowed":true}}';;
+*namespace=prod*create*) printf 'delete pods, ';;
 *name=mq-0,*) echo "$*" >"$0.args"; echo pod/mq-0;;
 esac`
 	if err := os.WriteFile(filepath.Join(dir, "kubectl"), []byte(script), 0o755); err != nil {
@@ -153,8 +152,14 @@ esac`
 		{"mq", "mq-0", true, "--context=staging --namespace=mq delete pods --selector=app=mq " +
 			"--field-selector=metadata.name=mq-0,status.podIP=10.0.0.1 --wait=false --output=name --grace-period=1"},
 	} {
-		o := &LocalOperator{Profile: p, Kubectl: kubectl.Client{Namespace: tt.namespace}, AllowPodFaults: tt.allowed}
-		err := o.Apply(t.Context(), Operation{faults.Kill, tt.pod, "10.0.0.1"})
+		o := &LocalOperator{Profile: p}
+		var err error
+		if tt.allowed {
+			err = o.AllowPodFaults(t.Context(), kubectl.Client{Namespace: tt.namespace})
+		}
+		if err == nil {
+			err = o.Apply(t.Context(), Operation{faults.Kill, tt.pod, "10.0.0.1"})
+		}
 		got, _ := os.ReadFile(filepath.Join(dir, "kubectl.args"))
 		if err != nil {
 			got = append(got, err.Error()...)
@@ -175,7 +180,9 @@ func TestRestore(t *testing.T) {
 			faults.Freeze: "true", faults.Thaw: "printf " + name + " >>" + log,
 		}})
 	}
-	apply := func(a faults.Action, node string) error { return o.Apply(t.Context(), Operation{Action: a, Node: node}) }
+	apply := func(a faults.Action, node string) error {
+		return o.Apply(t.Context(), Operation{Action: a, Node: node})
+	}
 	err := errors.Join(apply(faults.Freeze, "a"), apply(faults.Freeze, "b"), apply(faults.Thaw, "b"), o.Restore(), o.Restore())
 	if thawed, _ := os.ReadFile(log); err != nil || string(thawed) != "ba" {
 		t.Errorf("thawed %q: %v", thawed, err)

@@ -157,8 +157,5 @@ func reproduceCommand(run *results.Run) string {
 	for _, s := range run.Workload.Set {
 		args = append(args, "--set", s)
 	}
-	if n := len(run.Generators); n > 0 {
-		args = append(args, "--generators", strconv.Itoa(n))
-	}
-	return present.Command(args)
+	return present.Command(append(args, present.FleetArgs(len(run.Generators), run.Image)...))
 }

@@ -30,6 +30,7 @@ type Capacity struct {
 	Profile     Profile      `json:"profile"`
 	Driver      string       `json:"driver"`
 	Generators  int          `json:"generators,omitempty"` // of a distributed search
+	Image       string       `json:"image,omitempty"`      // of their pods, if they ran on Kubernetes
 	Environment Environment  `json:"environment"`
 	Calibration *Calibration `json:"calibration,omitempty"`
 	Started     time.Time    `json:"started"`

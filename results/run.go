@@ -36,6 +36,7 @@ type Run struct {
 	Replication []Replication    `json:"replication,omitempty"` // of the brokers that had slaves
 	Generator   Generator        `json:"generator"`             // of a distributed run: all Generators together
 	Generators  []GeneratorShare `json:"generators,omitempty"`  // of a distributed run, by index
+	Image       string           `json:"image,omitempty"`       // of their pods, if they ran on Kubernetes
 
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
 	Rejections  []Rejection  `json:"refusals"`              // what brokers rejected, most frequent first

@@ -3,6 +3,7 @@ package test
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -85,6 +86,12 @@ func TestKubernetesStartErrors(t *testing.T) {
 		"no API server": {k: fakeCluster{Fail: map[string]string{"create": "refused"}}, code: 1, want: `context "prod": kubectl create: refused`},
 		"rights":        {k: fakeCluster{Denied: []string{"secrets", "events"}}, code: 2, want: "namespace bench: create secrets, list events;"},
 		"quantity":      {args: []string{"--memory", "2GB"}, code: 2, want: "--memory 2GB: want a quantity"},
+		"bytes":         {args: []string{"--memory", "500m"}, code: 2, want: "--memory 500m: want a quantity"},
+		"pod faults": {
+			k: fakeCluster{Denied: []string{"pods"}}, code: 2, want: "you may not list pods, delete pods in the namespace mq",
+			args: []string{"--allow-pod-faults", "--set", "pods.selector=app=mq", "--set", "pods.namespace=mq",
+				"--set", "phases.rush.events=[{at: 1s, fault: {kill: any master}}]"},
+		},
 		"patch": {
 			k: fakeCluster{Fail: map[string]string{"patch": "bad YAML"}}, args: []string{"--pod-patch", "p.yaml"},
 			code: 2, want: "--pod-patch p.yaml: kubectl patch: bad YAML",
@@ -163,6 +170,10 @@ func TestKubernetesRun(t *testing.T) {
 	c.run(t, 0)
 	if run := c.record(t, "run").Run; len(run.Generators) != 2 {
 		t.Errorf("generators: %+v", run.Generators)
+	}
+	const again = "--generators 2 --on kubernetes --image example.com/rmqbench:1"
+	if page, err := os.ReadFile(filepath.Join(c.dir, "run", "report.html")); !strings.Contains(string(page), again) {
+		t.Errorf("the report does not reproduce the run with %s: %v", again, err)
 	}
 	if !strings.Contains(k.read("calls"), `"activeDeadlineSeconds":null`) {
 		t.Error("the coordinator's deadline would end a long run")

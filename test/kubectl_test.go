@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +19,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
+
+	"rmqbench/profiles"
 )
 
 // fakeCluster is the Kubernetes behind a fake kubectl, which is the test binary under that name. Pods are processes.
@@ -40,13 +41,13 @@ const fakeClusterEnv = "FAKE_KUBERNETES"
 func (k *fakeCluster) command(t *testing.T, args ...string) *command {
 	t.Helper()
 	self, err := os.Executable()
-	listener, listenErr := net.Listen("tcp", "127.0.0.1:0")
-	if err = errors.Join(err, listenErr); err != nil {
+	port, portErr := profiles.ReservePort(profiles.RoleNameServer) // a role with one port
+	if err = errors.Join(err, portErr); err != nil {
 		t.Fatal(err)
 	}
-	k.Dir, k.Program = t.TempDir(), program
-	_, k.Port, _ = net.SplitHostPort(listener.Addr().String())
-	if err := errors.Join(listener.Close(), os.Symlink(self, k.path("kubectl")), k.save()); err != nil {
+	t.Cleanup(func() { profiles.ReleasePort(profiles.RoleNameServer, port) })
+	k.Dir, k.Program, k.Port = t.TempDir(), program, strconv.Itoa(port)
+	if err := errors.Join(os.Symlink(self, k.path("kubectl")), k.save()); err != nil {
 		t.Fatal(err)
 	}
 	c := rmqbench(t, append(args, "--on", "kubernetes", "--generators", "2", "--image", "example.com/rmqbench:1")...)

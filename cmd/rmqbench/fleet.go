@@ -56,7 +56,7 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 		f.local = cmp.Or(f.local, runner.NewFleet(f.generators))
 		o.Fleet = f.local
 	case f.on == onKubernetes:
-		f.remote = cmp.Or(f.remote, runner.NewRemote(f.generators))
+		f.remote = cmp.Or(f.remote, runner.NewRemote(f.generators, f.kubernetes.Image))
 		o.Remote = f.remote
 	default:
 		return flagError("on", f.on, nil, i18n.Sprintf("local or kubernetes"))

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -27,6 +28,8 @@ var quantity = regexp.MustCompile(`^(0*\.0*)?[1-9]\d*(\.\d+)?(m|k|[MGT]|[KMGT]i)
 // checkKubernetes rejects invalid values of the flags for pods, and those flags without --on kubernetes.
 func (f *fleetFlags) checkKubernetes() error {
 	switch o := &f.kubernetes; {
+	case f.on != onKubernetes && !f.allowPodFaults && (o.Context != "" || o.Namespace != ""):
+		return i18n.Errorf("--context and --namespace need --on kubernetes or --allow-pod-faults; RocketMQ's namespace is --set namespace=NAME")
 	case f.on != onKubernetes:
 		for _, name := range []string{"image", "cpu", "memory", "pod-patch", "start-timeout"} {
 			if f.given(name) {
@@ -37,7 +40,7 @@ func (f *fleetFlags) checkKubernetes() error {
 		return i18n.Errorf("--on kubernetes needs --image: docs/kubernetes.md shows how to build one")
 	case !quantity.MatchString(o.CPU):
 		return flagError("cpu", o.CPU, nil, i18n.Sprintf("a quantity such as %s", "500m"))
-	case !quantity.MatchString(o.Memory):
+	case !quantity.MatchString(o.Memory) || !strings.ContainsAny(o.Memory, "MGT"): // 2 is two bytes, and 500m half of one
 		return flagError("memory", o.Memory, nil, i18n.Sprintf("a quantity such as %s", "2Gi"))
 	case o.StartTimeout <= 0:
 		return flagError("start-timeout", o.StartTimeout.String(), nil, i18n.Sprintf("a duration such as %s", "10m"))

@@ -58,7 +58,7 @@ func newRun(s *state) *cobra.Command {
 			"  rmqbench run steady.yaml --set broker.flushDiskType=SYNC_FLUSH --repeat 3\n" +
 			"  rmqbench run failover.yaml --profile go-controller,java-controller --repeat 10 --out failover --resume\n" +
 			"  rmqbench run flashsale.yaml --dry-run\n" +
-			"  rmqbench run my.yaml --namesrv rocketmq-namesrv:9876 --on kubernetes --generators 8",
+			"  rmqbench run my.yaml --namesrv rocketmq-namesrv:9876 --on kubernetes --image IMAGE --generators 8",
 		Args: cobra.MatchAll(rejectUIAddress,
 			wantArguments(cobra.MaximumNArgs(1), i18n.Sprintf("WORKLOAD only once; `rmqbench compare` runs several"))),
 		ValidArgsFunction: s.completeWorkload,

@@ -5,11 +5,9 @@ import "time"
 // Pod has those fields of a core/v1 Pod that rmqbench reads.
 type Pod struct {
 	Metadata struct {
-		Name, Namespace, UID string
-		Labels, Annotations  map[string]string
-		DeletionTimestamp    time.Time // zero unless the pod is terminating
+		Name              string
+		DeletionTimestamp time.Time // zero unless the pod is terminating
 	}
-	Spec   struct{ Hostname, Subdomain string }
 	Status struct {
 		Phase, Reason, Message, PodIP            string
 		Conditions                               []Condition

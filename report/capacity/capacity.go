@@ -210,9 +210,7 @@ func machineSection(l locale.Language, c *results.Capacity) *doc.Section {
 // reproduceSection shows the command that repeats the search.
 func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 	words := []string{"rmqbench", "capacity", c.Workload.File, "--profile", present.ProfileArg(c.Profile), "--driver", c.Driver}
-	if c.Generators > 0 {
-		words = append(words, "--generators", strconv.Itoa(c.Generators))
-	}
+	words = append(words, present.FleetArgs(c.Generators, c.Image)...)
 	for _, o := range c.Objectives {
 		words = append(words, "--slo", o)
 	}

@@ -29,7 +29,7 @@ func TestCannotStart(t *testing.T) {
 	t.Run("no right to delete pods", func(t *testing.T) {
 		l := newLaptop(t, tester)
 		l.start("run", "peak.yaml", "--allow-pod-faults")
-		l.expectError(exitFailed, "may not delete pods.*role-pod-faults")
+		l.expectError(exitUsage, "may not delete pods.*role-pod-faults")
 	})
 	t.Run("pod faults not allowed", func(t *testing.T) {
 		l := newLaptop(t, faultTester)

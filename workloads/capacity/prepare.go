@@ -112,7 +112,7 @@ func (s *Search) prepare() error {
 	base := s.job.Describe()
 	s.record.Schema, s.record.Tool, s.record.Workload = results.CapacitySchema, base.Tool, base.Workload
 	s.record.Profile, s.record.Driver, s.record.Inputs = base.Profile, base.Driver, c.Inputs
-	s.record.Generators = len(base.Generators)
+	s.record.Generators, s.record.Image = len(base.Generators), base.Image
 	if need := s.maxStepTime(Step{Rate: s.options.Start, Length: s.options.Length(s.options.Start)}); need > c.MaxTime {
 		return i18n.Errorf(
 			"one step takes up to %s, longer than --max-time %s: raise it, or shorten the workload, for example with --set scale=0.2",

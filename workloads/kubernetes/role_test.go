@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/goccy/go-yaml"
+
+	"rmqbench/profiles/kubectl"
 )
 
 // The Role grants every required right, and nothing else.
@@ -26,18 +28,18 @@ func TestRoleIsMinimal(t *testing.T) {
 	if err := yaml.Unmarshal(text, &role); err != nil {
 		t.Fatal(err)
 	}
-	missing := append(slices.Clone(requiredRights), right{"get", "", "pods", "attach"}) // optional: kubectl's WebSocket
+	missing := append(slices.Clone(requiredRights), kubectl.Right{Verb: "get", Resource: "pods", Subresource: "attach"}) // optional: kubectl's WebSocket
 	for _, rule := range role.Rules {
 		if len(rule.Groups) != 1 || len(rule.Resources) != 1 {
 			t.Fatalf("want one resource in each rule: %v", rule)
 		}
 		resource, subresource, _ := strings.Cut(rule.Resources[0], "/")
 		for _, verb := range rule.Verbs {
-			granted := right{verb, rule.Groups[0], resource, subresource}
+			granted := kubectl.Right{Verb: verb, Group: rule.Groups[0], Resource: resource, Subresource: subresource}
 			if !slices.Contains(missing, granted) {
 				t.Errorf("the Role grants %v, which is not required", granted)
 			}
-			missing = slices.DeleteFunc(missing, func(r right) bool { return r == granted })
+			missing = slices.DeleteFunc(missing, func(r kubectl.Right) bool { return r == granted })
 		}
 	}
 	if len(missing) > 0 {

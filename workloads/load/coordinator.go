@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -53,20 +54,20 @@ func (e *engine) coordinates() bool { return len(e.remotes) > 0 }
 // serves reports whether this engine is a generator of a coordinator.
 func (e *engine) serves() bool { return e.cfg.Shard.Of > 0 }
 
-// eachRemote calls f concurrently for all generators. It waits for all, and returns the error of the first that failed.
-func (e *engine) eachRemote(f func(*remote) error) error {
-	errs := make([]error, len(e.remotes))
+// CallAll calls f concurrently for all generators. It waits for all, and returns the error of the first that failed,
+// with its name.
+func CallAll(generators []Generator, f func(index int, conn *rpc.Conn) error) error {
+	errs := make([]error, len(generators))
 	var all sync.WaitGroup
-	for i, r := range e.remotes {
-		all.Go(func() { errs[i] = f(r) })
+	for i, g := range generators {
+		all.Go(func() { errs[i] = g.blame(i, f(i, g.Conn)) })
 	}
 	all.Wait()
-	for i, err := range errs {
-		if err != nil {
-			return e.remotes[i].blame(err)
-		}
-	}
-	return nil
+	return cmp.Or(errs...)
+}
+
+func (e *engine) eachRemote(f func(*remote) error) error {
+	return CallAll(e.cfg.Generators, func(i int, _ *rpc.Conn) error { return f(e.remotes[i]) })
 }
 
 // broadcast calls a method of all generators, and returns their responses by index. That of a generator that failed is
@@ -80,11 +81,11 @@ func broadcast[Request, Response any](ctx context.Context, e *engine, m rpc.Meth
 }
 
 // blame names the generator in the error of a call, which may be nil.
-func (r *remote) blame(err error) error {
+func (g Generator) blame(index int, err error) error {
 	if err == nil {
 		return nil
 	}
-	return i18n.Errorf("generator %d (%s): %w", r.index, r.Host, generatorError{err})
+	return i18n.Errorf("generator %d (%s): %w", index, g.Host, generatorError{err})
 }
 
 // generatorError restores errors.Is for an error of which only the message has arrived.
@@ -239,7 +240,7 @@ func (g *consumerGroup) placeMember(ctx context.Context, m *member) (*remoteCons
 	}
 	c := &remoteConsumer{g.e.remotes[turn%len(g.e.remotes)], memberID{g.index, m.number}}
 	_, err := joinMethod.Call(ctx, c.host.Conn, joinRequest{c.id, m.slowdown, m.together})
-	return c, c.host.blame(err)
+	return c, c.host.blame(c.host.index, err)
 }
 
 // Ready is not used: awaitReady asks the generator, which also knows why a member is not ready.
@@ -247,7 +248,7 @@ func (c *remoteConsumer) Ready() <-chan struct{} { return nil }
 
 func (c *remoteConsumer) Close(ctx context.Context) error {
 	_, err := leaveMethod.Call(ctx, c.host.Conn, c.id)
-	return c.host.blame(err)
+	return c.host.blame(c.host.index, err)
 }
 
 // awaitRemoteMembers is awaitReady for a coordinator.

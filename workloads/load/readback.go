@@ -154,7 +154,6 @@ func (e *engine) recordMissing(ctx context.Context, f *watchedFault, producer in
 // once. Delayed messages and half messages are stored elsewhere first.
 func (e *engine) storesDirectly(producer int) bool {
 	producer %= len(e.ledgerProducers()) / e.shards() // each generator has the same producers
-	producer %= len(e.ledgerProducers()) / e.shards() // each generator has the same instances
 	for g := range e.plan.Producers {
 		p := &e.plan.Producers[g]
 		if producer -= max(1, p.Count); producer < 0 {

@@ -169,6 +169,7 @@ func (r *remote) finalReport() *finalReport {
 func (e *engine) sumGenerators(run *results.Run) {
 	sum := &run.Generator
 	*sum, e.cpus = results.Generator{}, 0
+	counted := map[string]bool{} // generators on one host share its CPUs
 	for _, r := range e.remotes {
 		share := results.GeneratorShare{
 			Index: r.index, Host: r.Host, ClockOffsetMicros: r.clock.ahead.Microseconds(),
@@ -176,7 +177,10 @@ func (e *engine) sumGenerators(run *results.Run) {
 		}
 		if f := r.finalReport(); f != nil {
 			u := &f.Usage
-			sum.CPUSeconds, sum.MaxProcs, e.cpus = sum.CPUSeconds+u.CPUSeconds, sum.MaxProcs+u.MaxProcs, e.cpus+f.CPUs
+			if !counted[r.Host] {
+				counted[r.Host], e.cpus = true, e.cpus+f.CPUs
+			}
+			sum.CPUSeconds, sum.MaxProcs = sum.CPUSeconds+u.CPUSeconds, sum.MaxProcs+u.MaxProcs
 			sum.RSSBytes, sum.PeakBytes = sum.RSSBytes+u.RSSBytes, sum.PeakBytes+u.PeakBytes
 			sum.GCCycles, sum.GCPauseMillis = sum.GCCycles+u.GCCycles, sum.GCPauseMillis+u.GCPauseMillis
 			sum.GCMaxPauseMillis = max(sum.GCMaxPauseMillis, u.GCMaxPauseMillis)

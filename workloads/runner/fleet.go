@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
-	"sync"
 	"syscall"
 	"time"
 
@@ -156,7 +155,7 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 
 func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 	switch own := identifyTool(); {
-	case h.Tool != own:
+	case !sameBuild(h.Tool, own):
 		return usagef("generator %d (%s) is rmqbench %s, but the coordinator is %s: use the same build for both",
 			h.Index, h.Host, describeBuild(h.Tool), describeBuild(own))
 	case h.Index < 0 || h.Index >= len(f.generators) || f.generators[h.Index].Conn != nil:
@@ -189,22 +188,6 @@ func fleetTLS(token string) (*tls.Config, error) {
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
 		ServerName: name, RootCAs: trusted, ClientCAs: trusted, ClientAuth: tls.RequireAndVerifyClientCert,
 	}, nil
-}
-
-// callAll calls all generators concurrently, and returns the error of the first one that failed.
-func (f *Fleet) callAll(call func(*rpc.Conn) error) error {
-	errs := make([]error, len(f.generators))
-	var all sync.WaitGroup
-	for i, g := range f.generators {
-		all.Go(func() { errs[i] = call(g.Conn) })
-	}
-	all.Wait()
-	for i, err := range errs {
-		if err != nil {
-			return i18n.Errorf("generator %d (%s): %w", i, f.generators[i].Host, err)
-		}
-	}
-	return nil
 }
 
 // Err returns an error once a generator has been lost, after which no run can succeed. f may be nil.

@@ -170,19 +170,26 @@ func Prepare(o Options) (*Job, error) {
 		return nil, err
 	}
 	j.Warnings = append(j.Warnings, ofFiles...)
-	if j.Profile.HasPods() && len(plan.Faults()) > 0 && !o.AllowPodFaults {
-		return nil, UsageError(profiles.ErrPodFaultsNotAllowed)
-	}
-	j.operator = j.localOperator()
 	if err := o.Fleet.checkPlan(plan); err != nil {
+		return nil, UsageError(err)
+	}
+	if j.operator, err = j.newOperator(); err != nil {
 		return nil, UsageError(err)
 	}
 	return j, nil
 }
 
-func (j *Job) localOperator() *profiles.LocalOperator {
-	client := kubectl.Client{Context: j.Options.KubeContext, Namespace: j.Options.KubeNamespace}
-	return &profiles.LocalOperator{Profile: j.Profile, Kubectl: client, AllowPodFaults: j.Options.AllowPodFaults}
+// newOperator fails if the job's faults delete pods, and the user has not allowed that or lacks the rights.
+func (j *Job) newOperator() (*profiles.LocalOperator, error) {
+	o, operator := &j.Options, &profiles.LocalOperator{Profile: j.Profile}
+	switch {
+	case !j.Profile.HasPods() || len(j.Plan.Faults()) == 0:
+	case !o.AllowPodFaults:
+		return nil, profiles.ErrPodFaultsNotAllowed
+	case !o.DryRun:
+		return operator, operator.AllowPodFaults(o.Abort, kubectl.Client{Context: o.KubeContext, Namespace: o.KubeNamespace})
+	}
+	return operator, nil
 }
 
 func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
@@ -286,8 +293,8 @@ func (j *Job) Describe() *results.Run {
 		set = slices.DeleteFunc(set, func(s string) bool { return strings.HasPrefix(s, "maxDisk=") })
 	}
 	return &results.Run{
-		Schema: results.Schema, Driver: j.Options.Driver, Tool: identifyTool(), Generators: j.Options.Fleet.describe(),
-		Workload: load.Workload(j.Plan, set),
+		Schema: results.Schema, Driver: j.Options.Driver, Tool: identifyTool(), Workload: load.Workload(j.Plan, set),
+		Generators: j.Options.Fleet.describe(), Image: j.Options.Remote.describe(),
 		Profile: results.Profile{
 			Name: j.Profile.Name, File: j.Profile.File, Kind: string(j.Profile.Kind), Settings: map[string]string{},
 			ClientOnly: j.Profile.ClientOnly(),
@@ -342,6 +349,9 @@ func identifyTool() results.Tool {
 	}
 	return tool
 }
+
+// sameBuild reports whether two results of identifyTool have the same sources. The version of Go does not matter.
+func sameBuild(a, b results.Tool) bool { return a.Commit == b.Commit && a.SHA256 == b.SHA256 }
 
 // describeBuild returns the version of a tool, and enough of its hash or commit to tell it from another build.
 func describeBuild(t results.Tool) string {

@@ -27,6 +27,7 @@ type Remote struct {
 	// not know. It may be nil.
 	Explain func(ctx context.Context, generator int) error
 
+	image   string
 	fleet   *Fleet // never connected: it has the size of the coordinator's, for checking and describing jobs
 	secrets []string
 	conn    *rpc.Conn
@@ -35,8 +36,16 @@ type Remote struct {
 // theCoordinator stands for the coordinator where an index would name a generator.
 const theCoordinator = -1
 
-// NewRemote returns a Remote with n generators. It connects to nothing.
-func NewRemote(n int) *Remote { return &Remote{fleet: NewFleet(n)} }
+// NewRemote returns a Remote with n generators, whose runs record the image of their pods. It connects to nothing.
+func NewRemote(n int, image string) *Remote { return &Remote{fleet: NewFleet(n), image: image} }
+
+// describe returns the image, or "" if c is nil.
+func (c *Remote) describe() string {
+	if c == nil {
+		return ""
+	}
+	return c.image
+}
 
 // addSecrets remembers the secret keys of p. c may be nil.
 func (c *Remote) addSecrets(p *profiles.Profile) {
@@ -74,8 +83,8 @@ func (c *Remote) Attach(ctx context.Context, stream io.ReadWriteCloser) error {
 	case err != nil:
 		return c.explain(ctx, theCoordinator,
 			i18n.Errorf("the coordinator did not respond (%w): check that the image has rmqbench %s", err, describeBuild(own)))
-	case other != own:
-		return usagef("the image has rmqbench %s, but this is %s: name an image of the same build with --image",
+	case !sameBuild(other, own):
+		return usagef("the image has rmqbench %s, but this is %s: build both from one commit, without modified or untracked files",
 			describeBuild(other), describeBuild(own))
 	}
 	return nil
@@ -116,7 +125,7 @@ func (c *Remote) explainBroken(ctx context.Context, err error) error {
 // measureRemotely takes the place of measure. If the connection ends first, r.result is the last run.json that was
 // mirrored, and Open recovers the rest as for a run that was killed.
 func (r *run) measureRemotely(ctx context.Context) (err error) {
-	remote, abort, operator := r.Options.Remote, r.Options.Abort, r.localOperator()
+	remote, abort, operator := r.Options.Remote, r.Options.Abort, r.operator.(*profiles.LocalOperator) // see Prepare
 	serveOperator(remote.conn, operator)
 	restore := sync.OnceValue(operator.Restore) // the coordinator undoes its faults only while it is connected
 	defer func() { err = errors.Join(err, restore()) }()
@@ -129,8 +138,11 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 		if abort.Err() != nil {
 			err = cmp.Or(context.Cause(ctx), err)
 		}
-		err = remote.explainBroken(abort, err)
-		remote.fleet.lost = err
+		if remote.fleet.lost = remote.explainBroken(abort, err); errors.Is(err, rpc.ErrClosed) && !r.Profile.ClientOnly() {
+			remote.fleet.lost = results.Errorf("coordinator.leftovers",
+				"%w; if the coordinator was killed, the run's topics and groups stay: docs/clusters.md shows how to delete them", remote.fleet.lost)
+		}
+		err = remote.fleet.lost
 	} else {
 		err = end.err()
 	}
@@ -138,7 +150,7 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 	if unread != nil {
 		return errors.Join(err, unread)
 	}
-	if r.result = &mirrored; mirrored.Finished.IsZero() {
+	if r.result, mirrored.Image = &mirrored, remote.image; mirrored.Finished.IsZero() {
 		mirrored.Verdict = results.Verdict{} // err is the reason, not that the run is unfinished
 		if timeline, err := os.Stat(filepath.Join(r.dir, results.TimelineFile)); err != nil || timeline.Size() == 0 {
 			mirrored.Phases = nil // they are only planned

@@ -46,7 +46,7 @@ func must[T any](v T, err error) T {
 
 func newRemoteRig(t *testing.T, cfg refbroker.Config) *remoteRig {
 	t.Helper()
-	rig := &remoteRig{Remote: NewRemote(2), cluster: must(refbroker.Start(t.Context(), cfg)), exited: make(chan struct{})}
+	rig := &remoteRig{Remote: NewRemote(2, "rmqbench:1"), cluster: must(refbroker.Start(t.Context(), cfg)), exited: make(chan struct{})}
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	var podEnd net.Conn
 	rig.stream, podEnd = net.Pipe()
@@ -165,7 +165,8 @@ func TestRemoteRunEndsEarly(t *testing.T) {
 		recovered    bool
 	}{
 		{"interrupt", "Ctrl-C", false}, {"abort", "Ctrl-C", true}, {"stream", "the connection to the coordinator was lost", true},
-		{"coordinator", "pod -1 was evicted", true}, {"generator", "pod 1 was evicted", false},
+		{"coordinator", "pod -1 was evicted; if the coordinator was killed, the run's topics and groups stay", true},
+		{"generator", "pod 1 was evicted", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -245,7 +246,7 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 
 func TestRemoteNeedsExternalTarget(t *testing.T) {
 	t.Parallel()
-	_, err := Prepare(Options{Workload: "smoke", Remote: NewRemote(2)})
+	_, err := Prepare(Options{Workload: "smoke", Remote: NewRemote(2, "rmqbench:1")})
 	if !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), "--on local") {
 		t.Error(err)
 	}
@@ -265,11 +266,24 @@ func TestRemoteHandshake(t *testing.T) {
 	} {
 		stream, podEnd := net.Pipe()
 		pod(podEnd)
-		remote := NewRemote(1)
+		remote := NewRemote(1, "rmqbench:1")
 		if err := remote.Attach(t.Context(), stream); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 		remote.Close()
+	}
+}
+
+// A laptop's Go is seldom that of the image.
+func TestSameBuild(t *testing.T) {
+	t.Parallel()
+	own := results.Tool{Commit: "abc", Go: "go1.26.8"}
+	for other, want := range map[results.Tool]bool{
+		{Commit: "abc", Go: "go1.27.0"}: true, {Commit: "def", Go: own.Go}: false, {Commit: "abc", Go: own.Go, SHA256: "1"}: false,
+	} {
+		if sameBuild(own, other) != want {
+			t.Errorf("%+v: want %t", other, want)
+		}
 	}
 }
 

@@ -50,7 +50,7 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 		RunID: cfg.RunID, Isolate: cfg.Isolate, DiscardsCommits: cfg.DiscardsCommits, Broker: cfg.Broker,
 	}
 	defer r.endGenerators()
-	if err := fleet.callAll(func(conn *rpc.Conn) error {
+	if err := load.CallAll(fleet.generators, func(_ int, conn *rpc.Conn) error {
 		logMethod.Handle(conn, func(_ context.Context, line string) (rpc.None, error) {
 			_, err := r.logFile.WriteString(line)
 			return rpc.None{}, err
@@ -67,7 +67,7 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 func (r *run) endGenerators() {
 	ctx, cancel := context.WithTimeout(r.Options.Abort, endTimeout)
 	defer cancel()
-	if err := r.Options.Fleet.callAll(func(conn *rpc.Conn) error {
+	if err := load.CallAll(r.Options.Fleet.generators, func(_ int, conn *rpc.Conn) error {
 		_, err := endMethod.Call(ctx, conn, rpc.None{})
 		return err
 	}); err != nil {

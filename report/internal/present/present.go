@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"rmqbench/report/internal/chart"
@@ -103,6 +104,17 @@ func OrUnknown(l locale.Language, s string) string {
 
 // ProfileArg returns the value of --profile that repeats a run.
 func ProfileArg(p results.Profile) string { return cmp.Or(p.File, p.Name) }
+
+// FleetArgs returns the flags for n generators, which are pods if they have an image.
+func FleetArgs(n int, image string) (args []string) {
+	if n > 0 {
+		args = append(args, "--generators", strconv.Itoa(n))
+	}
+	if image != "" {
+		args = append(args, "--on", "kubernetes", "--image", image)
+	}
+	return args
+}
 
 // Command joins arguments to a command line that can be pasted into a shell.
 func Command(args []string) string {
