@@ -43,7 +43,7 @@ func TestFleetAdmitsOnlyItsToken(t *testing.T) {
 func TestFleetRejectsGenerators(t *testing.T) {
 	t.Parallel()
 	own, older := identifyTool(), identifyTool()
-	older.Version = "v0.0.1"
+	older.Version, older.Commit = "v0.0.1", "abc"
 	for want, hellos := range map[string][]hello{
 		"generator 0 (pod) is rmqbench v0.0.1":  {{0, "pod", older}},
 		"generator 2 (pod) was not expected":    {{2, "pod", own}},
