@@ -28,7 +28,8 @@ func TestRoleIsMinimal(t *testing.T) {
 	if err := yaml.Unmarshal(text, &role); err != nil {
 		t.Fatal(err)
 	}
-	missing := append(slices.Clone(requiredRights), kubectl.Right{Verb: "get", Resource: "pods", Subresource: "attach"}) // optional: kubectl's WebSocket
+	// The last one is optional, for kubectl's WebSocket.
+	missing := append(slices.Clone(requiredRights), kubectl.Right{Verb: "get", Resource: "pods", Subresource: "attach"})
 	for _, rule := range role.Rules {
 		if len(rule.Groups) != 1 || len(rule.Resources) != 1 {
 			t.Fatalf("want one resource in each rule: %v", rule)
