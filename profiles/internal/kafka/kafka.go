@@ -46,9 +46,12 @@ func New(spec *target.Spec, opt target.Options) target.Adapter {
 	return &adapter{javadist.Server{Base: target.Base{Spec: spec, Options: opt, Managed: managedKeys}, Product: product}}
 }
 
-func (*adapter) Tune(level target.Durability) (target.Tuning, error) {
+func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
 	switch level {
 	case target.Fsync:
+		if a.Spec.Kind == target.External { // its brokers are not changed, so acks=1 would only weaken the promise
+			return target.Tuning{}, nil
+		}
 		return target.Tuning{Broker: map[string]string{flushKey: "1"}, Client: map[string]string{"acks": "1"}}, nil
 	case target.Replicated:
 		return target.Tuning{Broker: map[string]string{minInSyncKey: "2"}, Client: map[string]string{"acks": "all"}}, nil
