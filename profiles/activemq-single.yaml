@@ -9,6 +9,7 @@ settings:
   advisorySupport: false              # as the guide to vertical scaling advises
   schedulerSupport: true              # for delayed messages
   kahadb.journalDiskSyncStrategy: always
+  kahadb.concurrentStoreAndDispatchQueues: false # otherwise one thread stores for all queues, and syncs are not shared
   kahadb.preallocationStrategy: zeros # syncs then need not update the file's metadata
   policy.prioritizedMessages: true
   transport.wireFormat.maxFrameSize: 104857600

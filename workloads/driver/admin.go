@@ -39,7 +39,7 @@ type BrokerLister interface {
 // LagReader reports consumer lag. Without it, a message that never arrives counts as lost only if its
 // group has consumed far beyond it.
 type LagReader interface {
-	// Lag returns how many messages of one or more topics the group has not yet committed.
+	// Lag returns how many messages of one or more topics the group has not yet committed, or -1 if the target cannot tell.
 	Lag(ctx context.Context, group string, topics ...string) (int64, error)
 }
 

@@ -86,11 +86,41 @@ func TestRejectedDuringSetup(t *testing.T) {
 	})
 }
 
-// laggingAdmin always reports a lag of one message. Like a real client, it fails once ctx has ended.
-type laggingAdmin struct{ fakeAdmin }
+// laggingAdmin always reports the same lag. Like a real client, it fails once ctx has ended.
+type laggingAdmin struct {
+	fakeAdmin
+	lag int64
+}
 
-func (laggingAdmin) Lag(ctx context.Context, _ string, _ ...string) (int64, error) {
-	return 1, ctx.Err()
+func (a laggingAdmin) Lag(ctx context.Context, _ string, _ ...string) (int64, error) {
+	return a.lag, ctx.Err()
+}
+
+// If the target cannot tell a group's lag, what its idle members have not received is lost.
+func TestLostWithoutLag(t *testing.T) {
+	t.Parallel()
+	for lag, want := range map[int64]int64{unknownLag: 1, 1: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			fake := newTarget()
+			fake.plant = func(m *driver.Message) (a anomaly) {
+				if m.Sequence == 49 {
+					return lose
+				}
+				return a
+			}
+			plan := simplePlan(50, time.Second)
+			plan.Phases[1].Duration = 2 * idleAfter
+			cfg := configOf(fake, plan)
+			cfg.Admin = laggingAdmin{cfg.Admin.(fakeAdmin), lag}
+			run, err := Run(t.Context(), cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if run.Ledger.Lost != want {
+				t.Errorf("with a lag of %d: %d lost, want %d", lag, run.Ledger.Lost, want)
+			}
+		})
+	}
 }
 
 // A lag that remains after the drain, as it may with a tag filter, is not a failed request.
@@ -98,7 +128,7 @@ func TestRemainingLagIsNoClientError(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cfg := configOf(newTarget(), simplePlan(50, time.Second))
-		cfg.Admin = laggingAdmin{cfg.Admin.(fakeAdmin)}
+		cfg.Admin = laggingAdmin{cfg.Admin.(fakeAdmin), 1}
 		run, err := Run(t.Context(), cfg)
 		if err != nil {
 			t.Fatal(err)

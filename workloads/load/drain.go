@@ -197,7 +197,7 @@ func (e *engine) readDeadLetters() (unread []bool) {
 }
 
 // fetchFinalLag determines which groups consumed everything, after their members have committed. It does not query a
-// target that died. A broadcast group keeps its offsets locally, and counts as done if consumers were idle.
+// target that died. A group whose lag the target does not know, as with broadcast, counts as done if consumers were idle.
 func (e *engine) fetchFinalLag() {
 	e.deadLetters.reading.Lock()
 	defer e.deadLetters.reading.Unlock()
@@ -214,7 +214,7 @@ func (e *engine) fetchFinalLag() {
 		}
 		all := lag == 0 // delayed messages are not part of the lag
 		switch group := e.groups[g]; {
-		case c.Broadcast:
+		case c.Broadcast, lag == unknownLag && e.admin.lag != nil:
 			all = e.end.abortReason.IsZero() && e.end.consumersIdle
 		case group.sharing.shared.Load():
 			all = false
@@ -239,7 +239,7 @@ func (e *engine) awaitCommits(c *workloads.Consumer, until time.Time) (lag int64
 		ctx, cancel := context.WithTimeout(context.Background(), e.scaled(lagTimeout))
 		lag, err = e.admin.lag.Lag(ctx, e.names.of(c.Name), e.topics[c.Topic].names...)
 		cancel()
-		if err != nil || lag == 0 || c.Broadcast || !e.end.abortReason.IsZero() || e.clock.Now().After(until) {
+		if err != nil || lag <= 0 || c.Broadcast || !e.end.abortReason.IsZero() || e.clock.Now().After(until) {
 			return lag, err
 		}
 		time.Sleep(commitPollInterval)

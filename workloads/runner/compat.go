@@ -75,8 +75,8 @@ func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []results.Message
 		return nil
 	}
 	return []results.Message{results.Msg("fault.noFailover",
-		"no replica takes over from a master on %s, so its faults only show how long it was down: choose a "+
-			"target that elects one, such as go-controller or kafka-3, to see a failover", p.Name)}
+		"no replica takes over from a master on %s, so its faults only show how long it was down: to see a "+
+			"failover, choose a target that elects a new master (`rmqbench list`)", p.Name)}
 }
 
 // checkFaults reports each fault of plan that names an unknown node, or that this machine does not support.

@@ -137,7 +137,6 @@ func (a *admin) Close() error {
 	defer a.turn.Release(1)
 	if a.channel != nil {
 		_ = a.channel.close() // nothing is pending
-		a.channel = nil
 	}
 	return nil
 }

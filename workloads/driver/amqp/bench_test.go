@@ -68,7 +68,7 @@ func must[T any](v T, err error) T { check(err); return v }
 func sendBare(ctx context.Context, o driver.Options) time.Duration {
 	c := must(dial(ctx, &o, o.Addresses[0], "", func(*conn) error { return nil }))
 	defer func() { check(c.close()) }()
-	link := must(c.NewSender(ctx, topic, &client.SenderOptions{TargetCapabilities: isTopic}))
+	link := must(c.NewSender(ctx, topic, &client.SenderOptions{TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr()}))
 	m := &client.Message{Header: &client.MessageHeader{Durable: true}, Data: [][]byte{body}}
 	receipts, start := make([]client.SendReceipt, inFlight), time.Now()
 	for i := range burst + inFlight {

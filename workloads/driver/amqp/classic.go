@@ -16,8 +16,9 @@ type classic struct{ *admin }
 
 var errNeedsJMX = i18n.Errorf("ActiveMQ Classic lets no AMQP client delete a destination: use its web console")
 
-// size returns how many messages a destination holds. found is false if it does not exist, or the plugin is missing.
-func (a classic) size(ctx context.Context, scheme, name string) (size int64, found bool, err error) {
+// size returns how many messages a destination holds, or -1 if it does not exist, or the plugin is missing.
+func (a classic) size(ctx context.Context, scheme, name string) (size int64, err error) {
+	size = -1
 	err = a.exchange(ctx, func(ch *channel) error {
 		// The plugin replies before the request is acknowledged, or never. A marker therefore shows the end of the replies.
 		const marker = "end"
@@ -35,15 +36,15 @@ func (a classic) size(ctx context.Context, scheme, name string) (size int64, fou
 			if !ok {
 				return nil
 			}
-			size, found = statistics["size"].(int64)
+			size, _ = statistics["size"].(int64)
 		}
 	})
-	return size, found, err
+	return size, err
 }
 
 func (a classic) createTopic(ctx context.Context, topic string) (exists bool, err error) {
-	if _, exists, err = a.size(ctx, "topic://", virtualTopic(topic)); exists || err != nil {
-		return exists, err
+	if size, err := a.size(ctx, "topic://", virtualTopic(topic)); size >= 0 || err != nil {
+		return size >= 0, err
 	}
 	return false, a.exchange(ctx, func(ch *channel) error {
 		_, err := ch.NewSender(ctx, topicAddress(&a.options, topic), nil) // it ends with the channel
@@ -55,8 +56,8 @@ func (classic) DeleteTopic(context.Context, string) error { return errNeedsJMX }
 
 // createGroup cannot tell whether a durable subscription exists.
 func (a classic) createGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
-	if _, exists, err = a.size(ctx, "queue://", consumerQueue(g.Name, g.Topics[0])); exists || err != nil {
-		return exists, err
+	if size, err := a.lag(ctx, g.Name, g.Topics[0]); size >= 0 || err != nil {
+		return size >= 0, err
 	}
 	return false, a.attach(ctx, g, false)
 }
@@ -82,10 +83,7 @@ func (a classic) attach(ctx context.Context, g driver.GroupConfig, unsubscribe b
 	return r.close(unsubscribe)
 }
 
+// lag is -1 for a group with a filter, because the plugin does not describe durable subscriptions.
 func (a classic) lag(ctx context.Context, group, topic string) (int64, error) {
-	size, found, err := a.size(ctx, "queue://", consumerQueue(group, topic))
-	if err == nil && !found {
-		err = i18n.Errorf("ActiveMQ Classic tells the lag only with the StatisticsBrokerPlugin, and only of groups without a filter")
-	}
-	return size, err
+	return a.size(ctx, "queue://", consumerQueue(group, topic))
 }

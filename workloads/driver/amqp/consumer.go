@@ -15,18 +15,15 @@ import (
 )
 
 const (
-	pushCredit     = 1000 // the prefetch of ActiveMQ's own clients
-	defaultBatch   = 32   // the credit in the mode Pull
-	defaultRetries = 16
-	orderlyPause   = time.Second // before an orderly member retries, as in RocketMQ's clients
+	pushCredit   = 1000        // the prefetch of ActiveMQ's own clients
+	defaultBatch = 32          // the credit in the mode Pull
+	orderlyPause = time.Second // before an orderly member retries, as in RocketMQ's clients
 )
 
 type consumer struct {
-	peer.Link[*receiver]
 	d      *Driver
 	cfg    driver.ConsumerConfig
 	source source
-	ready  chan struct{}
 }
 
 // receiver is the connection of a member.
@@ -56,29 +53,25 @@ func (r *receiver) close(unsubscribe bool) (err error) {
 
 // NewConsumer connects, and attaches a link to the group's queue. The member is then ready.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
-	c := &consumer{d: d, cfg: cfg, source: sourceOf(&d.options, &cfg), ready: make(chan struct{})}
+	c := &consumer{d: d, cfg: cfg, source: sourceOf(&d.options, &cfg)}
 	c.source.options.Credit = int32(max(pushCredit, cfg.Threads))
 	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop { // Pop is for priorities, which cannot overtake what is prefetched
 		c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, defaultBatch))
 	}
-	c.Link = peer.Link[*receiver]{
+	link := &peer.Link[*receiver]{
 		Addresses: d.options.Addresses, Serve: c.serve, Report: func(err error) { d.Report(driver.OpConnect, err) },
 		Dial: func(ctx context.Context, address string) (*receiver, error) {
 			return attachReceiver(ctx, &d.options, address, &c.source)
 		},
 	}
-	if err := c.Open(ctx); err != nil {
+	if err := link.Open(ctx); err != nil {
 		return nil, err
 	}
-	close(c.ready)
-	return c, nil
+	return link, nil
 }
-
-func (c *consumer) Ready() <-chan struct{} { return c.ready }
 
 func (c *consumer) serve(member context.Context, r *receiver) error {
 	ctx, stop := context.WithCancel(member)
-	defer stop()
 	handlers := peer.StartHandlers(ctx, &c.cfg, int(c.source.options.Credit), func(m *client.Message) {
 		if err := c.handle(ctx, r.link, m); !errors.Is(err, context.Canceled) {
 			c.d.Report(driver.OpAck, err)
@@ -109,7 +102,7 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 	settle := context.Background() // a message that has been handled is settled, even if the member is leaving
 	for ; c.cfg.Handle(&r) != nil; r.Attempt++ {
 		switch {
-		case r.Attempt >= cmp.Or(c.cfg.MaxReconsume, defaultRetries):
+		case r.Attempt >= cmp.Or(c.cfg.MaxReconsume, peer.DefaultMaxReconsume):
 			return link.RejectMessage(settle, m, nil)
 		case c.cfg.Mode != driver.Orderly:
 			return link.ModifyMessage(settle, m, &client.ModifyMessageOptions{DeliveryFailed: true})

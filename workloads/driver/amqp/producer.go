@@ -21,7 +21,8 @@ const (
 // NewProducer connects, and attaches a link to the topic.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
 	return peer.NewProducer(ctx, cfg, d.options.Addresses, func(ctx context.Context, address string) (_ peer.Sender, err error) {
-		s := &sender{delayLevels: cfg.DelayLevels, failed: make(chan error, 1), properties: map[string]any{}}
+		s := &sender{delayLevels: cfg.DelayLevels, properties: map[string]any{}}
+		s.failed, s.fail = context.WithCancelCause(context.Background())
 		s.conn, err = dial(ctx, &d.options, address, "", func(c *conn) (err error) {
 			s.link, err = c.NewSender(ctx, topicAddress(&d.options, cfg.Topic), &client.SenderOptions{
 				TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr(),
@@ -37,9 +38,12 @@ type sender struct {
 	conn        *conn
 	link        *client.Sender
 	delayLevels []time.Duration
-	failed      chan error     // says that the server has detached the link
+	failed      context.Context // ends when the server has detached the link
+	fail        context.CancelCauseFunc
 	properties  map[string]any // reused by encode
 }
+
+func (*sender) InOrder() bool { return true }
 
 func (s *sender) Serve(ctx context.Context) error {
 	defer s.conn.abort()
@@ -48,17 +52,16 @@ func (s *sender) Serve(ctx context.Context) error {
 		return s.conn.close()
 	case <-s.conn.client.Done():
 		return s.conn.client.Err()
-	case err := <-s.failed:
-		return err
+	case <-s.failed.Done():
+		return context.Cause(s.failed)
 	}
 }
 
 // Write gives up the connection if the message cannot be written in time, because a part of it may have left. The
 // sends before it have timed out by then.
 func (s *sender) Write(ctx context.Context, m *driver.Message) func() driver.Result {
-	cancelAbort := context.AfterFunc(ctx, s.conn.abort)
+	defer context.AfterFunc(ctx, s.conn.abort)()
 	receipt, err := s.link.SendWithReceipt(context.Background(), s.encode(m), nil)
-	cancelAbort()
 	return func() driver.Result {
 		var state client.DeliveryState
 		if err == nil {
@@ -70,10 +73,7 @@ func (s *sender) Write(ctx context.Context, m *driver.Message) func() driver.Res
 			return resultOf(state)
 		}
 		if ctx.Err() == nil {
-			select {
-			case s.failed <- err:
-			default:
-			}
+			s.fail(err)
 		}
 		return peer.Failure(ctx, err)
 	}

@@ -3,6 +3,7 @@ package amqp091
 import (
 	"crypto/rand"
 	"os"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -65,7 +66,8 @@ func (r round) bareSend() time.Duration {
 			r.Fatal("a message was not confirmed")
 		}
 		if i < benchMessages {
-			check(s.Publish(r.name, "", true, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: r.body}))
+			id := strconv.FormatInt(int64(i), 36) // as the driver's, which needs it to recognize a returned message
+			check(s.Publish(r.name, "", true, false, amqp.Publishing{MessageId: id, DeliveryMode: amqp.Persistent, Body: r.body}))
 		}
 	}
 	return time.Since(start)

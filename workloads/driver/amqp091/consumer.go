@@ -28,13 +28,12 @@ type member struct {
 	tags     []string
 	selector driver.Selector // nil without SQL
 	prefetch int
-	ready    chan struct{}
 	next     int64 // offset in a stream
 }
 
 // NewConsumer implements driver.Driver. A member is ready at once, because the server assigns no queues.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ driver.Consumer, err error) {
-	m := &member{d: d, cfg: cfg, tags: peer.Tags(cfg.Tags), prefetch: max(defaultPrefetch, cfg.Threads), ready: make(chan struct{})}
+	m := &member{d: d, cfg: cfg, tags: peer.Tags(cfg.Tags), prefetch: max(defaultPrefetch, cfg.Threads)}
 	if cfg.SQL != "" {
 		if m.selector, err = d.CompileSQL(cfg.SQL); err != nil {
 			return nil, err
@@ -58,14 +57,8 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 			return s, s.run(ctx, func() error { return subscribe(s) })
 		},
 	}
-	if err := m.Open(ctx); err != nil {
-		return nil, err
-	}
-	close(m.ready)
-	return m, nil
+	return m, m.Open(ctx)
 }
-
-func (m *member) Ready() <-chan struct{} { return m.ready }
 
 func (m *member) queue() string {
 	if m.cfg.Broadcast {

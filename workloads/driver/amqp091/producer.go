@@ -38,6 +38,8 @@ type publisher struct {
 	returned map[string]driver.Result // by message ID
 }
 
+func (*publisher) InOrder() bool { return false } // a confirm waits only for the queues of its own message
+
 func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.Result {
 	p.published++
 	id := strconv.FormatUint(p.published, 36)
@@ -51,13 +53,10 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 	if m.Queue >= 0 {
 		p.headers[peer.QueueProperty] = m.Queue
 	}
-	// A server that has stopped reading fails the write at the deadline, and with it the connection.
-	deadline, _ := ctx.Deadline()
-	_ = p.socket.SetWriteDeadline(deadline)
+	defer context.AfterFunc(ctx, p.abort)() // the server has stopped reading, and a part of the message may have left
 	confirm, err := p.PublishWithDeferredConfirm(m.Topic, m.Tag, true, false, amqp.Publishing{
 		MessageId: id, DeliveryMode: amqp.Persistent, Priority: m.Priority, Headers: p.headers, Body: m.Body,
 	})
-	_ = p.socket.SetWriteDeadline(time.Time{})
 	if err != nil {
 		return func() driver.Result { return peer.Failure(ctx, err) }
 	}

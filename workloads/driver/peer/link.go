@@ -38,7 +38,7 @@ func Dial[C any](ctx context.Context, addresses []string, first int, dial func(c
 	return c, index, errors.Join(errs...)
 }
 
-// Link keeps one connection of type C to any of several addresses.
+// Link keeps one connection of type C to any of several addresses. It implements driver.Consumer.
 type Link[C any] struct {
 	Addresses []string
 	Dial      func(ctx context.Context, address string) (C, error)
@@ -47,8 +47,9 @@ type Link[C any] struct {
 	// Report gets the errors of Serve and of later dials, except after Close.
 	Report func(error)
 
-	stop context.CancelFunc
-	done chan error
+	ready chan struct{}
+	stop  context.CancelFunc
+	done  chan error
 }
 
 // Open makes the first connection. Until Close, the link then replaces each that fails, beginning at the next address.
@@ -58,7 +59,8 @@ func (l *Link[C]) Open(ctx context.Context) error {
 		return err
 	}
 	ctx, l.stop = context.WithCancel(context.WithoutCancel(ctx))
-	l.done = make(chan error, 1)
+	l.ready, l.done = make(chan struct{}), make(chan error, 1)
+	close(l.ready)
 	go func() {
 		defer close(l.done)
 		for err = l.Serve(ctx, c); ctx.Err() == nil; {
@@ -74,6 +76,9 @@ func (l *Link[C]) Open(ctx context.Context) error {
 	}()
 	return nil
 }
+
+// Ready is closed once Open has succeeded.
+func (l *Link[C]) Ready() <-chan struct{} { return l.ready }
 
 // Close ends the context of Serve, and returns its error. It waits for that at most until ctx ends.
 func (l *Link[C]) Close(ctx context.Context) error {

@@ -17,7 +17,10 @@ import (
 type fakeSender struct {
 	address string
 	broken  chan struct{}
+	inOrder bool
 }
+
+func (s *fakeSender) InOrder() bool { return s.inOrder }
 
 func (s *fakeSender) Write(ctx context.Context, m *driver.Message) func() driver.Result {
 	if m.Sequence < 0 {
@@ -47,6 +50,15 @@ func (s *fakeSender) Serve(ctx context.Context) error {
 
 func TestProducer(t *testing.T) {
 	t.Parallel()
+	testProducer(t, false)
+}
+
+func TestProducerWithResponsesInOrder(t *testing.T) {
+	t.Parallel()
+	testProducer(t, true)
+}
+
+func testProducer(t *testing.T, inOrder bool) {
 	synctest.Test(t, func(t *testing.T) {
 		results, senders := make(chan driver.Result, 10), make(chan *fakeSender, 10)
 		cfg := driver.ProducerConfig{MaxInFlight: 4, Timeout: 3 * time.Second, Done: func(_ *driver.Message, r driver.Result) { results <- r }}
@@ -54,7 +66,7 @@ func TestProducer(t *testing.T) {
 			if address == "down" {
 				return nil, io.EOF
 			}
-			s := &fakeSender{address, make(chan struct{})}
+			s := &fakeSender{address, make(chan struct{}), inOrder}
 			senders <- s
 			return s, nil
 		}, func(error) {})
@@ -70,10 +82,23 @@ func TestProducer(t *testing.T) {
 			}
 			return r
 		}
+		start := time.Now()
+		if inOrder {
+			send(1)
+			send(9)
+		} else {
+			send(9)
+			send(1)
+		}
+		time.Sleep(time.Second / 2)
 		send(9)
-		send(1)
-		expect("behind a slow response", driver.Acked)
-		expect("without a response", driver.Timeout)
+		expect("with a response", driver.Acked)
+		for _, want := range []time.Duration{cfg.Timeout, cfg.Timeout + time.Second/2} {
+			expect("without a response", driver.Timeout)
+			if took := time.Since(start); took < want || took > want+cfg.Timeout/1000 {
+				t.Errorf("timed out after %v, want %v", took, want)
+			}
+		}
 
 		send(-1)
 		send(0)

@@ -15,8 +15,10 @@ const defaultTimeout = 3 * time.Second
 // Sender is the connection of a Producer.
 type Sender interface {
 	// Write sends m, and returns a function that waits for the response. Both must return soon after ctx ends, and
-	// must not use m afterwards. One goroutine makes all calls of Write; the waits are concurrent.
+	// must not use m afterwards. One goroutine makes all calls of Write.
 	Write(ctx context.Context, m *driver.Message) (wait func() driver.Result)
+	// InOrder reports whether responses come in the order of the writes, so that one goroutine can wait for all.
+	InOrder() bool
 	// Serve returns when the connection has failed or ctx has ended, and closes the connection.
 	Serve(ctx context.Context) error
 }
@@ -46,6 +48,7 @@ type Producer struct {
 type send struct {
 	m        *driver.Message
 	deadline time.Time
+	wait     func() driver.Result // set once m is written
 }
 
 // NewProducer connects to one of the addresses. Later connection errors go to report.
@@ -70,9 +73,11 @@ func NewProducer(ctx context.Context, cfg driver.ProducerConfig, addresses []str
 		return nil, err
 	}
 	ctx, p.abort = context.WithCancel(context.Background())
+	written := make(chan send, cap(p.queue))
+	p.running.Go(func() { p.write(ctx, written) })
 	p.running.Go(func() {
-		for s := range p.queue {
-			p.write(ctx, s)
+		for s := range written {
+			cfg.Done(s.m, s.wait())
 		}
 	})
 	return p, nil
@@ -86,22 +91,29 @@ func (p *Producer) Send(m *driver.Message) {
 		p.refuse(m, "the producer is closed")
 		return
 	}
-	p.queue <- send{m, time.Now().Add(p.cfg.Timeout)}
+	p.queue <- send{m: m, deadline: time.Now().Add(p.cfg.Timeout)}
 }
 
-func (p *Producer) write(ctx context.Context, s send) {
-	switch sender := p.sender.Load(); {
-	case sender == nil:
-		p.refuse(s.m, "no connection")
-	case ctx.Err() != nil || !time.Now().Before(s.deadline):
-		p.refuse(s.m, "the connection did not take the message in time")
-	default:
-		ctx, cancel := context.WithDeadline(ctx, s.deadline)
-		wait := (*sender).Write(ctx, s.m)
-		p.running.Go(func() { // responses may come in any order
-			defer cancel()
-			p.cfg.Done(s.m, wait())
-		})
+// write empties the queue. Sends share a context, and with it a timer, if their deadlines are within 0.1% of the timeout.
+func (p *Producer) write(producer context.Context, written chan<- send) {
+	defer close(written)
+	ctx := producer
+	for s := range p.queue {
+		if expires, _ := ctx.Deadline(); s.deadline.After(expires) {
+			shared, cancel := context.WithDeadline(producer, s.deadline.Add(p.cfg.Timeout/1000))
+			ctx, _ = shared, cancel // its deadline or Close releases it
+		}
+		switch sender := p.sender.Load(); {
+		case sender == nil:
+			p.refuse(s.m, "no connection")
+		case ctx.Err() != nil || time.Until(s.deadline) <= 0:
+			p.refuse(s.m, "the connection did not take the message in time")
+		case (*sender).InOrder():
+			written <- send{m: s.m, wait: (*sender).Write(ctx, s.m)}
+		default:
+			m, wait := s.m, (*sender).Write(ctx, s.m)
+			p.running.Go(func() { p.cfg.Done(m, wait()) })
+		}
 	}
 }
 
