@@ -20,12 +20,12 @@ type Verdict struct {
 func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	v := Verdict{Result: run.Result(), Style: doc.StatusWarning, Mark: "…"}
 	_, v.Sentence, _ = thresholdTable(l, run)
-	switch {
-	case v.Result == results.ResultPass:
+	switch v.Result {
+	case results.ResultPass:
 		v.Style, v.Mark = results.Valid, "✓"
-	case v.Result == results.ResultFail:
+	case results.ResultFail:
 		v.Style, v.Mark = results.Invalid, "✗"
-	case v.Result == results.ResultInvalid:
+	case results.ResultInvalid:
 		v.Mark, v.Sentence = "!", l.Sprintf("The measurement itself failed: do not rely on these results.")
 	default:
 		v.Sentence = l.Sprintf("The run did not finish: these results cover what was measured until it stopped.")

@@ -54,12 +54,12 @@ func testDelete(f *fixture) {
 	eventually(f.T, func() error { return admin.DeleteTopic(f.Context(), f.topic) })
 	eventually(f.T, func() error {
 		if created, err := admin.CreateTopics(f.Context(), []string{f.topic}, 2, driver.TypeNormal); len(created) != 1 || err != nil {
-			return fmt.Errorf("the topic is still there (%v)", err)
+			return fmt.Errorf("the topic is still there (%w)", err)
 		}
 		return nil
 	})
 	if exists, err := admin.CreateGroup(f.Context(), groupOf(group)); exists || err != nil {
-		f.Errorf("the group is still there (%v)", err)
+		f.Errorf("the group is still there (%w)", err)
 	}
 }
 
@@ -83,7 +83,7 @@ func testPositions(f *fixture) {
 		positions, err := reader.Positions(f.Context(), group.Group, f.topic)
 		for _, r := range got {
 			if p := positions[driver.Queue{Broker: r.Broker, ID: r.Queue}]; r.Offset < p.Min || r.Offset >= p.Max || p.Committed != p.Max {
-				return fmt.Errorf("offset %d of queue %d was consumed, and the positions are %+v (%v)", r.Offset, r.Queue, positions, err)
+				return fmt.Errorf("offset %d of queue %d was consumed, and the positions are %+v (%w)", r.Offset, r.Queue, positions, err)
 			}
 		}
 		return err
@@ -112,7 +112,7 @@ func testDeadLetters(f *fixture) {
 	dead := &inbox{t: f.T}
 	eventually(f.T, func() error {
 		if err := reader.DeadLetters(f.Context(), group.Group, dead.add); err != nil || len(dead.all()) == 0 {
-			return fmt.Errorf("no dead letter (%v)", err)
+			return fmt.Errorf("no dead letter (%w)", err)
 		}
 		return nil
 	})
