@@ -58,7 +58,7 @@ func TestCannotStart(t *testing.T) {
 		l := newLaptop(t, tester)
 		must(t, shared.loadImage("localhost/rmqbench:other", otherBuild(t)))
 		l.start("run", "steady.yaml", "--image", "localhost/rmqbench:other")
-		l.expectError(exitUsage, "same build")
+		l.expectError(exitUsage, "build both from one commit")
 	})
 	t.Run("Ctrl-C while pending", func(t *testing.T) {
 		l := newLaptop(t, tester)
