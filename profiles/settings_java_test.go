@@ -16,11 +16,13 @@ func TestSettingsOfRealJars(t *testing.T) {
 	t.Parallel()
 	profilestest.JavaPeer(t)
 	for _, p := range profiles.Library() {
-		if p.Kind != profiles.Java {
+		if p.Kind != profiles.Java || p.IsPeer() {
 			continue
 		}
 		check := func(settings map[string]string) error {
-			return p.CheckSettings(t.Context(), profiles.CheckOptions{Overrides: []profiles.Overrides{{Source: i18n.Plain("test"), Values: settings}}})
+			return p.CheckSettings(t.Context(), profiles.CheckOptions{
+				Overrides: []profiles.Overrides{{Source: i18n.Plain("test"), Values: settings}}, Download: true,
+			})
 		}
 		valid := map[string]string{"transferMsgByHeap": "false", "serverSelectorThreads": "2"}
 		if !strings.HasPrefix(p.Java.Version, "4.") {
