@@ -59,7 +59,7 @@ func testDelete(f *fixture) {
 		return nil
 	})
 	if exists, err := admin.CreateGroup(f.Context(), groupOf(group)); exists || err != nil {
-		f.Errorf("the group is still there (%w)", err)
+		f.Errorf("the group is still there (%v)", err)
 	}
 }
 
