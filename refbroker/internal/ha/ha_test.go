@@ -2,6 +2,7 @@ package ha
 
 import (
 	"testing"
+	"time"
 
 	"rmqbench/refbroker/internal/store"
 )
@@ -97,5 +98,19 @@ func TestReplicationAllocatesNothing(t *testing.T) {
 	}
 	if n := testing.AllocsPerRun(3000, put); n > 0 && !raceEnabled {
 		t.Errorf("%v allocations for a message", n)
+	}
+}
+
+// A slave whose only report had the whole log was caught up at that time. Otherwise the next message would remove
+// it from the SyncStateSet.
+func TestCaughtUpAtFirstReport(t *testing.T) {
+	t.Parallel()
+	master := start(t, replicaOptions{})
+	master.lead(0)
+	l, before := &link{n: master.Node}, time.Now().Truncate(time.Millisecond)
+	l.recordAck(master.st.MaxPhysical())
+	master.put("m", 1)
+	if at := l.caughtUpAt(time.Now()); at.Before(before) {
+		t.Errorf("caught up at %v, before its report at %v", at, before)
 	}
 }

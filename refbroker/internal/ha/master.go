@@ -231,10 +231,12 @@ func (l *link) handleReport(ack int64) error {
 // recordAck records the end of the slave's log, and completes what waits for it.
 func (l *link) recordAck(ack int64) {
 	if now := time.Now().UnixMilli(); ack >= l.mark {
-		if l.markTime > 0 {
-			l.caughtUp.Store(l.markTime)
+		end := l.n.st.MaxPhysical()
+		if ack >= end { // a first report has no earlier mark
+			l.markTime = now
 		}
-		l.mark, l.markTime = l.n.st.MaxPhysical(), now
+		l.caughtUp.Store(l.markTime)
+		l.mark, l.markTime = end, now
 	}
 	l.ack.Store(ack)
 	l.n.acks.completeAcked()
