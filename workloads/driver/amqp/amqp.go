@@ -49,7 +49,7 @@ func unsupported(f workloads.Feature) i18n.Message {
 	case workloads.Rewinds:
 		return i18n.Sprintf("ActiveMQ removes a message from a group's queue once it is acknowledged")
 	case workloads.ZlibBodies, workloads.LZ4AndZstdBodies, workloads.Requests, workloads.TopicCounts:
-		return i18n.Sprintf("that is not implemented for AMQP")
+		return i18n.Sprintf("the driver does not implement it; remove it from the workload, or use a RocketMQ profile")
 	}
 	return i18n.None
 }

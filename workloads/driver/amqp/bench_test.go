@@ -27,7 +27,7 @@ func BenchmarkAgainstBareClient(b *testing.B) {
 	p.Java.Heap = "512m"
 	cluster, err := p.Start(b.Context(), profiles.Options{Dir: b.TempDir(), Overrides: map[string]string{"persistence-enabled": "false"}})
 	if err != nil {
-		b.Skipf("Artemis does not start: %v", err)
+		b.Fatalf("Artemis does not start: %v", err)
 	}
 	defer func() { check(cluster.Stop(context.Background())) }()
 	o := driver.Options{System: "artemis", Addresses: []string{cluster.Nodes()[0].Address}}

@@ -2,7 +2,6 @@ package amqp
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"strings"
@@ -12,11 +11,12 @@ import (
 
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/peer"
 )
 
 const (
-	// idleTimeout is how long a server may be silent before it counts as failed. It sends heartbeats more often.
-	idleTimeout  = 15 * time.Second
+	// idleTimeout is how long a server may be silent before clients leave it. The backup of artemis-ha is active by then.
+	idleTimeout  = 10 * time.Second
 	closeTimeout = 5 * time.Second
 )
 
@@ -29,11 +29,7 @@ type conn struct {
 
 // dial logs in, and calls attach to add links. The container ID names durable subscriptions; "" is a random one.
 func dial(ctx context.Context, o *driver.Options, address, container string, attach func(*conn) error) (*conn, error) {
-	connect := new(net.Dialer).DialContext
-	if o.TLS != nil {
-		connect = (&tls.Dialer{Config: o.TLS}).DialContext
-	}
-	socket, err := connect(ctx, "tcp", address)
+	socket, err := peer.DialSocket(ctx, address, o.TLS)
 	if err != nil {
 		return nil, err
 	}

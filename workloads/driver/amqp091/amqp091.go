@@ -15,7 +15,6 @@ package amqp091
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"slices"
@@ -81,7 +80,7 @@ func (c *client) unsupported(f workloads.Feature) i18n.Message {
 	case f == workloads.Batches, f == workloads.ZlibBodies, f == workloads.LZ4AndZstdBodies, f == workloads.Transactions, f == workloads.PopMode:
 		return i18n.Sprintf("AMQP 0-9-1 has no equivalent")
 	case f == workloads.Requests, f == workloads.TopicCounts:
-		return i18n.Sprintf("that is not implemented for AMQP")
+		return i18n.Sprintf("the driver does not implement it; remove it from the workload, or use a RocketMQ profile")
 	case f == workloads.Rewinds && !c.usesStreams():
 		return i18n.Sprintf("a queue deletes what has been consumed; use streams, with --set client.queueType=stream")
 	case f == workloads.Priorities && c.queueType != amqp.QueueTypeClassic:
@@ -138,12 +137,8 @@ type session struct {
 }
 
 func (c *client) dial(ctx context.Context, address string) (_ *session, err error) {
-	connect := new(net.Dialer).DialContext
-	if c.TLS != nil {
-		connect = (&tls.Dialer{Config: c.TLS}).DialContext
-	}
 	s := &session{closed: make(chan *amqp.Error, 1)}
-	if s.socket, err = connect(ctx, "tcp", address); err != nil {
+	if s.socket, err = peer.DialSocket(ctx, address, c.TLS); err != nil {
 		return nil, err
 	}
 	err = s.run(ctx, func() (err error) {

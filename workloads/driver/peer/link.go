@@ -2,7 +2,9 @@ package peer
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"net"
 	"time"
 
 	"rmqbench/results/i18n"
@@ -14,6 +16,14 @@ const (
 	dialTimeout = 10 * time.Second
 	redialPause = 20 * time.Millisecond
 )
+
+// DialSocket opens a TCP connection, with TLS unless config is nil.
+func DialSocket(ctx context.Context, address string, config *tls.Config) (net.Conn, error) {
+	if config != nil {
+		return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
 
 // Dial connects to the first of the addresses that accepts, beginning at index first, and returns its index. After an
 // error of which driver.IsSetupError is true it tries no others. The context of dial ends when dial returns.
