@@ -12,6 +12,7 @@ settings:
   kahadb.concurrentStoreAndDispatchQueues: false # otherwise one thread stores for all queues, and syncs are not shared
   kahadb.preallocationStrategy: zeros # syncs then need not update the file's metadata
   policy.prioritizedMessages: true
+  transport.transport.tcpNoDelay: true # otherwise a response may wait for the next send, or 40 ms
   transport.wireFormat.maxFrameSize: 104857600
 nodes:
   - {name: broker-a, role: broker}

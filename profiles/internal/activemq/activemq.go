@@ -20,9 +20,7 @@ import (
 
 const (
 	dialTimeout = 500 * time.Millisecond
-
-	logger   = "org.slf4j:slf4j-simple:2.0.17"
-	preTouch = "-XX:+AlwaysPreTouch"
+	logger      = "org.slf4j:slf4j-simple:2.0.17"
 )
 
 // server is the part of an adapter and its launcher that both products share.

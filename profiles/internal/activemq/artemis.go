@@ -97,8 +97,8 @@ org.apache.activemq.jaas.properties.user="users" org.apache.activemq.jaas.proper
 func (a *artemis) Configure(node int, all []target.Placement) target.Launch {
 	at, user := all[node], a.Spec.Access
 	etc := func(name string) string { return filepath.Join(at.Dir, "etc", name) }
-	launch := a.Launch(node, at, preTouch, "-XX:+UseStringDeduplication", "-Djava.security.auth.login.config="+etc("login.config"),
-		"-Dorg.slf4j.simpleLogger.log.org.apache.activemq.audit=off") // it would log every message
+	launch := a.Launch(node, at, "-XX:+AlwaysPreTouch", "-XX:+UseStringDeduplication", // as in artemis.profile
+		"-Djava.security.auth.login.config="+etc("login.config"), "-Dorg.slf4j.simpleLogger.log.org.apache.activemq.audit=off") // it would log every message
 	elements := func(prefix string) string { return formatSettings(launch.Settings, prefix, "<%[1]s>%[2]s</%[1]s>\n") }
 	var pair, permissions string
 	if len(all) > 1 {
