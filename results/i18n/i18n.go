@@ -142,7 +142,8 @@ func (e *formatError) Translatable() Message {
 	return Message{Code: e.code, Args: Sprintf(e.format, e.args...).Args, Text: e.Error()}
 }
 
-// Err returns the message as an error.
+// Err returns the message as an error. It matches, for errors.Is, the errors of Errorf whose codes it contains, so that
+// an error keeps its causes when only its message is sent to another process.
 func (m Message) Err() error { return &messageError{m} }
 
 type messageError struct{ m Message }
@@ -150,6 +151,15 @@ type messageError struct{ m Message }
 func (e *messageError) Error() string { return e.m.Text }
 
 func (e *messageError) Translatable() Message { return e.m }
+
+func (e *messageError) Is(target error) bool {
+	cause, ok := target.(*formatError)
+	return ok && e.m.hasCode(cause.code)
+}
+
+func (m Message) hasCode(code string) bool {
+	return m.Code == code || slices.ContainsFunc(m.Args, func(arg Message) bool { return arg.hasCode(code) })
+}
 
 // MessageOf returns the message of an error. An error type provides it with the method Translatable. The parts
 // of errors.Join are kept, and so is a cause that a foreign error puts at the end of its text.

@@ -16,6 +16,8 @@ import (
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/capacity"
+	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/runner"
 )
 
@@ -36,16 +38,23 @@ var systems = []system{
 	{"ActiveMQ", []string{"activemq-single"}, 0, nil},
 }
 
-// The first rate is that of latency and cost. The others find the throughput.
-var rates = []float64{2000, 3000, 4500, 7000, 10000, 15000, 22000, 33000, 50000, 75000}
+// Rates in messages per second.
+const (
+	latencyRate  = 2000 // at which latency and cost are compared
+	failoverRate = 200
+)
 
+// search finds the throughput at the SLO.
+var search = capacity.Options{Start: 5000, Min: 500, Max: 1e6, Grow: 2.25, Tolerance: 0.25, Hold: 2, MaxSteps: 16}
+
+// With so many sends in flight, a server that is too slow misses the SLO before the generator must drop messages.
 const brokersWorkload = `topics: {orders: {queues: 8}}
-producers: {shop: {count: 2, size: 1KiB, maxInFlight: 1024}}
+producers: {shop: {count: 2, size: 1KiB, maxInFlight: 32768}}
 consumers: {store: {members: 2}}
 phases:
   warm-up: {duration: 1s, arrivals: %[1]g/s}
   steady: {duration: %[2]s, arrivals: %[1]g/s%[3]s}
-  drain: {duration: 20s}
+  drain: {duration: 30s}
 `
 
 const (
@@ -59,7 +68,7 @@ type measurement struct {
 	Features []results.FeatureTarget `json:"features,omitempty"`
 	Samples  map[string][]float64    `json:"samples,omitempty"` // by metric; math.MaxFloat64 means unbounded
 	Met      float64                 `json:"met,omitempty"`     // the highest rate that met the objectives
-	Missed   float64                 `json:"missed,omitempty"`  // the lowest one above it that missed them; 0: none
+	Missed   float64                 `json:"missed,omitempty"`  // the lowest one above it that missed them; 0: none did
 }
 
 // brokersJob produces docs/brokers.md.
@@ -78,7 +87,7 @@ func runBrokers(ctx context.Context, args []string) (failed error) {
 	page := flags.String("page", "docs/brokers.md", "the page")
 	program := flags.String("program", "bin/rmqbench", "the rmqbench that runs Go nodes")
 	flags.StringVar(&j.runsDir, "kept", "results/runs/brokers", "directory in which the runs are stored")
-	flags.IntVar(&j.repeat, "repeat", 4, "runs at the first rate, and kills; fewer than 4 can show no difference")
+	flags.IntVar(&j.repeat, "repeat", 4, "runs for latency and cost, and kills; fewer than 4 can show no difference")
 	flags.DurationVar(&j.length, "length", 4*time.Second, "of the measured phase of a run without faults")
 	_ = flags.Parse(args) // exits after an error
 	node, err := filepath.Abs(*program)
@@ -125,18 +134,16 @@ func (j *brokersJob) measure(ctx context.Context, s system, part string) (m meas
 		err = m.addFeatures(ctx, o, s, dir)
 	case "load":
 		o.Profile, o.Set = s.profiles[0], append([]string{"durability=memory"}, s.set...)
-		var texts []string
-		for _, rate := range append(slices.Repeat(rates[:1], j.repeat), rates[1:]...) {
-			texts = append(texts, fmt.Sprintf(brokersWorkload, rate, j.length, "")+objectives)
+		if o.Profile == "java-single" || o.Profile == "go-single" {
+			o.Driver = wire.Name // client-go would be the bottleneck
 		}
-		err = m.addRuns(ctx, o, dir, texts, true)
+		err = j.measureLoad(ctx, &session{options: o, dir: dir}, &m)
 	case "failover":
 		o.Profile, o.Set = s.profiles[1], append([]string{"durability=replicated"}, s.set...)
 		if strings.HasSuffix(o.Profile, "-controller") { // like Kafka and RabbitMQ; one survivor could not keep the promise
 			o.Set = append(o.Set, "replicas=3")
 		}
-		text := fmt.Sprintf(brokersWorkload, 200.0, time.Duration(j.repeat)*s.period, fmt.Sprintf(kills, s.period))
-		err = m.addRuns(ctx, o, dir, []string{text + "limits: {lateness: 100ms}\n"}, false)
+		err = j.measureFailover(ctx, &session{options: o, dir: dir, cold: true}, s.period, &m)
 	}
 	if err != nil {
 		return m, err
@@ -162,76 +169,99 @@ func (m *measurement) addFeatures(ctx context.Context, o runner.Options, s syste
 	return nil
 }
 
-// addRuns runs workloads on one start of the target, with at most one warm-up of its JVMs.
-func (m *measurement) addRuns(ctx context.Context, o runner.Options, dir string, workloads []string, warmUp bool) error {
-	var jobs []*runner.Job
-	for i, text := range workloads {
-		o.Out = filepath.Join(dir, fmt.Sprint(i+1))
-		o.Workload = o.Out + ".yaml"
-		if err := os.WriteFile(o.Workload, []byte(text), 0o644); err != nil {
-			return err
+// session runs workloads on one start of a target, with at most one warm-up of its JVMs.
+type session struct {
+	runner.SharedTarget
+	options runner.Options
+	dir     string
+	cold    bool // no warm-up is due
+	runs    int
+}
+
+func (s *session) run(ctx context.Context, workload string) (*results.Record, error) {
+	s.runs++
+	o := s.options
+	o.Out = filepath.Join(s.dir, fmt.Sprint(s.runs))
+	o.Workload = o.Out + ".yaml"
+	if err := os.WriteFile(o.Workload, []byte(workload), 0o644); err != nil {
+		return nil, err
+	}
+	job, err := runner.Prepare(o)
+	if err != nil {
+		return nil, err
+	}
+	job.Profile.Java.Cold, s.cold = s.cold, true
+	record, err := s.Run(ctx, job, nil)
+	if record == nil {
+		return nil, err
+	}
+	return record, ctx.Err() // any other error is in the verdict
+}
+
+// measureLoad searches for the throughput as `rmqbench capacity` does. Latency and cost come last, when JVMs are warmest.
+func (j *brokersJob) measureLoad(ctx context.Context, s *session, m *measurement) error {
+	defer s.Close(ctx)
+	runAt := func(rate float64, length time.Duration) (*results.Record, error) {
+		return s.run(ctx, fmt.Sprintf(brokersWorkload, rate, length, "")+objectives)
+	}
+	for done := []capacity.Result{}; ; {
+		step, state := capacity.Next(search, done)
+		if m.Met, m.Missed = state.Rate, state.Missed; state.End != capacity.Running {
+			break
 		}
-		job, err := runner.Prepare(o)
+		r, err := runAt(step.Rate, time.Duration(step.Length*float64(j.length)))
 		if err != nil {
 			return err
 		}
-		job.Profile.Java.Cold = i > 0 || !warmUp
-		jobs = append(jobs, job)
+		done = append(done, capacity.Result{Step: step, Outcome: outcomeOf(&r.Run)})
 	}
-	series, stop := context.WithCancel(ctx)
-	defer stop()
-	for _, err := range runner.Series(series, jobs, runner.SeriesOptions{Repeat: 1, Observer: &ladder{m: m, stop: stop}}) {
-		if err != nil && series.Err() == nil {
+	for valid, tries := 0, 0; valid < j.repeat; tries++ {
+		if tries == 3*j.repeat {
+			return fmt.Errorf("only %d of %d runs are valid: %s", valid, tries, strings.Join(m.Notes, "; "))
+		}
+		r, err := runAt(latencyRate, j.length)
+		if err != nil {
 			return err
 		}
+		if m.add(r) {
+			valid++
+		}
 	}
-	if len(m.Samples) == 0 {
-		return fmt.Errorf("no run is valid: %s", strings.Join(m.Notes, "; "))
-	}
-	return ctx.Err()
+	return nil
 }
 
-// ladder adds runs to a measurement, and stops their series after two higher rates in a row that did not pass.
-type ladder struct {
-	m      *measurement
-	stop   func()
-	misses int
+func outcomeOf(run *results.Run) capacity.Outcome {
+	switch {
+	case run.Verdict.Status != results.Valid:
+		return capacity.Invalid
+	case run.Result() == results.ResultPass:
+		return capacity.Met
+	}
+	return capacity.Missed
 }
 
-func (*ladder) Note(i18n.Message)                       {}
-func (*ladder) RunStarting(*runner.Job) runner.Observer { return nil }
-
-func (l *ladder) RunEnded(r runner.Result) {
-	if r.Record == nil {
-		l.m.Notes = appendUnique(l.m.Notes, "a run failed: "+strings.Split(r.Err.Error(), "\n")[0])
-		return
+func (j *brokersJob) measureFailover(ctx context.Context, s *session, period time.Duration, m *measurement) error {
+	defer s.Close(ctx)
+	workload := fmt.Sprintf(brokersWorkload, float64(failoverRate), time.Duration(j.repeat)*period, fmt.Sprintf(kills, period))
+	r, err := s.run(ctx, workload+"limits: {lateness: 100ms}\n")
+	if err == nil && !m.add(r) {
+		return errors.New(m.Notes[0])
 	}
-	rate := r.Job.Plan.Phases[1].Arrivals[0].Rate[0].PerSecond
-	if l.misses++; l.m.add(r.Record, rate) || rate <= rates[0] {
-		l.misses = 0
-	} else if l.misses == 2 {
-		l.stop()
-	}
+	return err
 }
 
-// add adds a run at a rate, which is at least that of the runs before. It reports whether the run has passed.
-func (m *measurement) add(r *results.Record, rate float64) bool {
+// add adds the samples of a run, and reports whether it is valid. If not, it adds only a note.
+func (m *measurement) add(r *results.Record) bool {
 	run := &r.Run
 	if run.Verdict.Status != results.Valid {
-		m.Notes = appendUnique(m.Notes, fmt.Sprintf("a run at %g/s is left out: %s", rate, run.Verdict.Cause()))
+		m.Notes = append(m.Notes, fmt.Sprintf("a run is left out: %s", run.Verdict.Cause().Problem()))
 		return false
 	}
 	m.addMeasurement(run.Started, run.Environment)
 	m.How = fmt.Sprintf("`%s` %s, driver `%s`, durability %s (%s)", run.Profile.Name, run.Nodes[len(run.Nodes)-1].Version, run.Driver,
 		run.Profile.Durability.Level, run.Profile.Durability.SettingsText())
-	passed := run.Result() == results.ResultPass
-	if passed {
-		m.Met, m.Missed = rate, 0
-	} else if m.Missed == 0 && rate > m.Met {
-		m.Missed = rate
-	}
 	for _, metric := range r.Metrics() {
-		if rate > rates[0] || !slices.ContainsFunc(figures, func(f figure) bool { return f.metric == metric.Name }) {
+		if !slices.ContainsFunc(brokerMetrics, func(b brokerMetric) bool { return b.name == metric.Name }) {
 			continue
 		}
 		values := faultSamples([]*results.Record{r}, metric.Name)
@@ -242,5 +272,5 @@ func (m *measurement) add(r *results.Record, rate float64) bool {
 			m.Samples[metric.Name] = append(m.Samples[metric.Name], min(v, math.MaxFloat64))
 		}
 	}
-	return passed
+	return true
 }

@@ -7,6 +7,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/capacity"
 )
 
 func TestBrokersPageBeginsWithLosses(t *testing.T) {
@@ -38,12 +39,12 @@ func TestBrokersPageBeginsWithLosses(t *testing.T) {
 	}
 }
 
-func TestInvalidRunGivesNoFigure(t *testing.T) {
+func TestInvalidRunGivesNoSample(t *testing.T) {
 	t.Parallel()
 	m := measurement{Samples: map[string][]float64{}}
 	late := &results.Record{Run: results.Run{Verdict: results.Verdict{Status: results.Invalid, Reasons: []string{"late"}},
 		Faults: []results.Fault{{Action: "kill", Gap: map[string]int64{results.GapClient: 5}}}}}
-	if m.add(late, 200) || len(m.Samples) > 0 || m.Met+m.Missed > 0 || len(m.Notes) != 1 {
+	if m.add(late) || outcomeOf(&late.Run) != capacity.Invalid || len(m.Samples) > 0 || len(m.Notes) != 1 {
 		t.Errorf("got %+v", m)
 	}
 }

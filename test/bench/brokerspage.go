@@ -18,13 +18,13 @@ import (
 // brokersPage has the measurements of docs/brokers.md by SYSTEM/PART.
 type brokersPage map[string]measurement
 
-// figure is a row of samples, of which lower ones are better.
-type figure struct {
-	part, metric, title string
-	format              func(float64) string
+// brokerMetric is a row of samples, of which lower ones are better.
+type brokerMetric struct {
+	part, name, title string
+	format            func(float64) string
 }
 
-var figures = []figure{
+var brokerMetrics = []brokerMetric{
 	{"load", "steady.send.p50", "send p50", locale.Micros[float64]},
 	{"load", "steady.send.p99", "send p99", locale.Micros[float64]},
 	{"load", "steady.receive.p99", "end-to-end p99", locale.Micros[float64]},
@@ -43,16 +43,16 @@ var guideDenies = map[string][]string{
 	"RocketMQ": {"priority"},
 }
 
-func (f figure) text(v float64) string {
+func (m brokerMetric) text(v float64) string {
 	if math.IsInf(v, 1) {
 		return "unbounded"
 	}
-	return f.format(v)
+	return m.format(v)
 }
 
-// samples returns the values of a figure, with the infinities that JSON cannot store.
-func (p brokersPage) samples(s system, f figure) (values []float64) {
-	for _, v := range p[s.name+"/"+f.part].Samples[f.metric] {
+// samples returns the values of a metric, with the infinities that JSON cannot store.
+func (p brokersPage) samples(s system, m brokerMetric) (values []float64) {
+	for _, v := range p[s.name+"/"+m.part].Samples[m.name] {
 		if v == math.MaxFloat64 {
 			v = math.Inf(1)
 		}
@@ -78,7 +78,7 @@ func (p brokersPage) experiments(s system) (merged []results.Experiment) {
 	return merged
 }
 
-// losses says where another system is ahead of s. For a figure it names the best one.
+// losses says where another system is ahead of s. For a metric it names the best one.
 func (p brokersPage) losses(s system) (all []string) {
 	for i, e := range p.experiments(s) {
 		works := func(o system) bool { return len(p.experiments(o)) > i && p.experiments(o)[i].Outcome == results.Works }
@@ -91,17 +91,17 @@ func (p brokersPage) losses(s system) (all []string) {
 		all = append(all, fmt.Sprintf("throughput: misses the SLO at %s, and %s meets it at %s",
 			locale.Rate(own.Missed), fastest.name, locale.Rate(best.Met)))
 	}
-	for _, f := range figures {
-		own := p.samples(s, f)
+	for _, m := range brokerMetrics {
+		own := p.samples(s, m)
 		best, name := own, ""
 		for _, o := range systems {
-			if samples := p.samples(o, f); len(samples) > 0 && stats.Median(samples) < stats.Median(best) {
+			if samples := p.samples(o, m); len(samples) > 0 && stats.Median(samples) < stats.Median(best) {
 				best, name = samples, o.name
 			}
 		}
 		if e := stats.Compare(best, own, stats.Options{Better: results.Lower}); name != "" && e.Result != stats.NoDifference {
 			all = append(all, fmt.Sprintf("%s: %s against %s of %s; %s, %s",
-				f.title, f.text(e.Other), f.text(e.Base), name, compare.RatioText(e, len(best), len(own)), e.Result))
+				m.title, m.text(e.Other), m.text(e.Base), name, compare.RatioText(e, len(best), len(own)), e.Result))
 		}
 	}
 	return all
@@ -130,7 +130,8 @@ func (p brokersPage) markdown() string {
 	}
 	p.writeFeatures(b)
 	writeSystemsHead(b, "## Load and failover\n\nMessages have 1 KiB. The SLO is a p99 of 50 ms for sends and end to end, without errors or "+
-		"loss; the interval is from the highest rate that met it to the next that missed it. Latency and cost are at "+locale.Rate(rates[0])+
+		"loss; the interval is from the highest rate that met it to the next that missed it. \"At least\" means that the generator, which shares the "+
+		"CPUs, could not keep a higher rate. Latency and cost are at "+locale.Rate(latencyRate)+
 		" on one node. A failover is a kill -9 of the master at 200/s. Cells have the median, the range and the number of samples. "+
 		"These share one start of the servers, so intervals omit the variation between starts. A JVM's RSS follows its heap setting.")
 	writeSystemsRow(b, "throughput at the SLO", func(s system) string {
@@ -141,12 +142,12 @@ func (p brokersPage) markdown() string {
 		}
 		return ""
 	})
-	for _, f := range figures {
-		writeSystemsRow(b, f.title, func(s system) string {
-			if v := p.samples(s, f); len(v) > 1 {
-				return fmt.Sprintf("%s (%s to %s; %d)", f.text(stats.Median(v)), f.text(slices.Min(v)), f.text(slices.Max(v)), len(v))
+	for _, m := range brokerMetrics {
+		writeSystemsRow(b, m.title, func(s system) string {
+			if v := p.samples(s, m); len(v) > 1 {
+				return fmt.Sprintf("%s (%s to %s; %d)", m.text(stats.Median(v)), m.text(slices.Min(v)), m.text(slices.Max(v)), len(v))
 			} else if len(v) == 1 {
-				return f.text(v[0])
+				return m.text(v[0])
 			}
 			return ""
 		})

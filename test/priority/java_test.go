@@ -1,4 +1,4 @@
-//go:build soak && java
+//go:build java
 
 package priority
 
@@ -10,9 +10,7 @@ import (
 	"rmqbench/profiles/javadist"
 )
 
-// It is not part of `make test-java`, because Java has once popped out of order on a busy machine, for a reason
-// that is not known yet.
-func TestSoakPrioritiesOnJava(t *testing.T) {
+func TestPrioritiesOnJava(t *testing.T) {
 	const version = "5.5.0"
 	if why := profiles.VersionLacks(javadist.VersionToRun(version), "priorities"); !why.IsZero() {
 		t.Skipf("ROCKETMQ_HOME: %s", why)

@@ -3,7 +3,6 @@
 package priority
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,7 +81,7 @@ func testQueue(b broker) {
 				b.t.Errorf("%s: %q is acknowledged in queue %d, want %s", kind, body, queue, c.want)
 			}
 		}
-		for _, m := range b.pop("queue", topic, len(want)) {
+		for _, m := range b.pop("queue", topic, len(want), 1) {
 			priority, _ := protocol.Property(m.Properties, protocol.PropPriority)
 			if got := fmt.Sprint(m.QueueID, "/", priority); got != want[string(m.Body)] {
 				b.t.Errorf("%s: %q is stored as %s, want %s", kind, m.Body, got, want[string(m.Body)])
@@ -121,11 +120,17 @@ func testFactor(b broker) {
 			b.send(kind, 0, "m", fmt.Sprint(i%4), "")
 		}
 	}
-	// Random pops are in order with a probability below 4^-16.
+	// Among random pops, about 22 have a higher priority than the one before. By priority none should have, but Java
+	// skips a queue while a background thread commits its offset (PopBufferMergeService.commitOffset has the lock).
 	wantSorted := func(group, topic string, want bool) {
-		got := slices.IsSortedFunc(b.pop(group, topic, n), func(x, y protocol.Message) int { return cmp.Compare(y.QueueID, x.QueueID) })
-		if got != want {
-			b.t.Errorf("group %s pops from %s by priority: %t", group, topic, got)
+		popped, rises := b.pop(group, topic, n, 1), 0
+		for i := 1; i < n; i++ {
+			if popped[i].QueueID > popped[i-1].QueueID {
+				rises++
+			}
+		}
+		if got := rises <= 5; got != want {
+			b.t.Errorf("group %s pops from %s by priority: %t; the priority rose %d times", group, topic, got, rises)
 		}
 	}
 	wantSorted("fair", "PRIORITY", false)
@@ -250,11 +255,11 @@ func (b broker) awaitOffset(topic string, queue int32, offset int64) {
 	})
 }
 
-// pop pops n messages, one at a time.
-func (b broker) pop(group, topic string, n int) (all []protocol.Message) {
-	for range n {
+// pop pops n messages, at most batch of them with one request.
+func (b broker) pop(group, topic string, n int, batch int32) (all []protocol.Message) {
+	for len(all) < n {
 		resp, err := b.Do(b.t.Context(), protocol.NewRequest(protocol.CodePopMessage, &protocol.PopMessageRequestHeader{
-			ConsumerGroup: group, Topic: topic, QueueID: -1, MaxMsgNums: 1, InvisibleTime: time.Hour.Milliseconds(),
+			ConsumerGroup: group, Topic: topic, QueueID: -1, MaxMsgNums: batch, InvisibleTime: time.Hour.Milliseconds(),
 			BornTime: time.Now().UnixMilli(), PollTime: timeout.Milliseconds(), InitMode: protocol.PopFromMin,
 		}))
 		must(b.t, err)
@@ -265,7 +270,7 @@ func (b broker) pop(group, topic string, n int) (all []protocol.Message) {
 
 func (b broker) wantOrder(group, topic, want string) {
 	var got []string
-	for _, m := range b.pop(group, topic, len(strings.Fields(want))) {
+	for _, m := range b.pop(group, topic, len(strings.Fields(want)), 32) {
 		got = append(got, string(m.Body))
 	}
 	if strings.Join(got, " ") != want {

@@ -3,7 +3,6 @@ package load
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -85,20 +84,7 @@ func (g Generator) blame(index int, err error) error {
 	if err == nil {
 		return nil
 	}
-	return i18n.Errorf("generator %d (%s): %w", index, g.Host, generatorError{err})
-}
-
-// generatorError restores errors.Is for an error of which only the message has arrived.
-type generatorError struct{ error }
-
-func (g generatorError) Unwrap() error { return g.error }
-
-func (g generatorError) Is(target error) bool {
-	return mentions(i18n.MessageOf(g.error), target.Error())
-}
-
-func mentions(m i18n.Message, text string) bool {
-	return m.Text == text || slices.ContainsFunc(m.Args, func(arg i18n.Message) bool { return mentions(arg, text) })
+	return i18n.Errorf("generator %d (%s): %w", index, g.Host, err)
 }
 
 // clockOffset is how far a generator's clock is ahead of the coordinator's, give or take uncertainty.

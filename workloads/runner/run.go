@@ -45,7 +45,7 @@ func (nopObserver) Progress(results.Snapshot) {}
 type run struct {
 	*Job
 	observer Observer
-	shared   *sharedTarget // keeps the target up for other workloads; nil if the run owns its target
+	shared   *SharedTarget // keeps the target up for other workloads; nil if the run owns its target
 
 	dir             string
 	id              string       // if a Remote has chosen it
@@ -74,7 +74,7 @@ func (j *Job) Run(ctx context.Context, observer Observer) (*results.Record, erro
 	return j.newRun(observer, nil).execute(ctx)
 }
 
-func (j *Job) newRun(observer Observer, shared *sharedTarget) *run {
+func (j *Job) newRun(observer Observer, shared *SharedTarget) *run {
 	if observer == nil {
 		observer = nopObserver{}
 	}

@@ -147,10 +147,10 @@ func groupByVariant(jobs []*Job) (variants [][]*Job) {
 
 // runVariant adds one run of each job of a variant to round.
 func (s *series) runVariant(ctx context.Context, jobs []*Job, round *Round) error {
-	var shared *sharedTarget
+	var shared *SharedTarget
 	if len(jobs) > 1 {
-		shared = &sharedTarget{}
-		defer shared.close(jobs[0].Options.Abort)
+		shared = &SharedTarget{}
+		defer shared.Close(jobs[0].Options.Abort)
 	}
 	for _, j := range jobs {
 		dir := s.Dir(j.Options.Out, round.Index)

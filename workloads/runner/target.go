@@ -3,6 +3,7 @@ package runner
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -89,6 +90,9 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 		if stopped := faults.Start.Ends(f.Action); ctx.Err() != nil && (c.external || !stopped) {
 			_ = effect.Undo(undoCtx) // messages in flight can be drained only from a running broker
 		}
+		if errors.Is(err, context.Canceled) {
+			return i18n.Errorf("the run ended before %s was back", f.Target)
+		}
 		return err
 	}}, nil
 }
@@ -104,21 +108,27 @@ func faultActions(plan *workloads.Plan) []faults.Action {
 	return all
 }
 
-// sharedTarget keeps a target running across the runs of several workloads, which saves its start and warm-up.
+// SharedTarget keeps a target running across the runs of several workloads, which saves its start and warm-up.
+// The zero value is ready to use, and must be closed. It is not safe for concurrent use.
 // It restarts the target for a workload that needs other settings or faults.
-type sharedTarget struct {
+type SharedTarget struct {
 	running profiles.Cluster // nil if none is running
 	config  string           // the overrides and faults that it was started with
 	owner   *dirlock.Lock    // held while the nodes have temporary data
 }
 
+// Run is Job.Run, but leaves the target running. All jobs must have the same profile.
+func (h *SharedTarget) Run(ctx context.Context, j *Job, observer Observer) (*results.Record, error) {
+	return j.newRun(observer, h).execute(ctx)
+}
+
 // acquire returns the running target if it fits opt, and otherwise starts a new one.
-func (h *sharedTarget) acquire(ctx context.Context, r *run, opt profiles.Options) (profiles.Cluster, error) {
+func (h *SharedTarget) acquire(ctx context.Context, r *run, opt profiles.Options) (profiles.Cluster, error) {
 	with := fmt.Sprint(opt.Overrides, opt.Faults)
 	if h.running != nil && h.config == with && h.allNodesRunning() {
 		return borrowedCluster{h.running}, nil
 	}
-	h.close(r.Options.Abort)
+	h.Close(r.Options.Abort)
 	up, err := r.startTarget(ctx, opt)
 	if err != nil {
 		return nil, err
@@ -127,11 +137,12 @@ func (h *sharedTarget) acquire(ctx context.Context, r *run, opt profiles.Options
 	return borrowedCluster{up}, nil
 }
 
-func (h *sharedTarget) allNodesRunning() bool {
+func (h *SharedTarget) allNodesRunning() bool {
 	return !slices.ContainsFunc(h.running.Nodes(), func(n profiles.Node) bool { return n.PID == 0 })
 }
 
-func (h *sharedTarget) close(ctx context.Context) {
+// Close stops the target, and kills it if ctx has ended.
+func (h *SharedTarget) Close(ctx context.Context) {
 	if h.running != nil {
 		_ = h.running.Stop(ctx) // its runs are saved already
 		_ = h.owner.Close()
