@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"rmqbench/refbroker/cli"
@@ -83,7 +84,7 @@ type brokersJob struct {
 func runBrokers(ctx context.Context, args []string) (failed error) {
 	var j brokersJob
 	flags := flag.NewFlagSet("brokers", flag.ExitOnError)
-	only := flags.String("only", "*", "which systems or parts (features, load, failover), separated by commas")
+	only := flags.String("only", "*", "a system, a part (features, load, failover), or both with a comma")
 	page := flags.String("page", "docs/brokers.md", "the page")
 	program := flags.String("program", "bin/rmqbench", "the rmqbench that runs Go nodes")
 	flags.StringVar(&j.runsDir, "kept", "results/runs/brokers", "directory in which the runs are stored")
@@ -104,8 +105,8 @@ func runBrokers(ctx context.Context, args []string) (failed error) {
 	}
 	for _, part := range []string{"features", "load", "failover"} {
 		for _, s := range systems {
-			chosen := func(name string) bool { return name == "*" || name == part || strings.EqualFold(name, s.name) }
-			if !slices.ContainsFunc(strings.Split(*only, ","), chosen) || part == "failover" && s.period == 0 || ctx.Err() != nil {
+			other := func(name string) bool { return name != "*" && name != part && !strings.EqualFold(name, s.name) }
+			if slices.ContainsFunc(strings.Split(*only, ","), other) || part == "failover" && s.period == 0 || ctx.Err() != nil {
 				continue
 			}
 			if m, err := j.measure(ctx, s, part); err != nil {
@@ -191,6 +192,7 @@ func (s *session) run(ctx context.Context, workload string) (*results.Record, er
 		return nil, err
 	}
 	job.Profile.Java.Cold, s.cold = s.cold, true
+	syscall.Sync() //nolint:errcheck // the run before may have left gigabytes to write back
 	record, err := s.Run(ctx, job, nil)
 	if record == nil {
 		return nil, err

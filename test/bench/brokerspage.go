@@ -131,7 +131,8 @@ func (p brokersPage) markdown() string {
 	p.writeFeatures(b)
 	writeSystemsHead(b, "## Load and failover\n\nMessages have 1 KiB. The SLO is a p99 of 50 ms for sends and end to end, without errors or "+
 		"loss; the interval is from the highest rate that met it to the next that missed it. \"At least\" means that the generator, which shares the "+
-		"CPUs, could not keep a higher rate. Latency and cost are at "+locale.Rate(latencyRate)+
+		"CPUs, could not keep a higher rate. Each send is one request, except that Kafka's client puts waiting messages into one "+
+		"batch even without linger. Latency and cost are at "+locale.Rate(latencyRate)+
 		" on one node. A failover is a kill -9 of the master at 200/s. Cells have the median, the range and the number of samples. "+
 		"These share one start of the servers, so intervals omit the variation between starts. A JVM's RSS follows its heap setting.")
 	writeSystemsRow(b, "throughput at the SLO", func(s system) string {
