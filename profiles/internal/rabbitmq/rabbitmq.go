@@ -44,7 +44,7 @@ type adapter struct {
 
 // New returns the adapter for a profile. It does no I/O.
 func New(spec *target.Spec, opt target.Options) target.Adapter {
-	managed := []string{"listeners.tcp.", "distribution.listener.", "cluster_formation.", "management.tcp."}
+	managed := []string{"listeners.tcp.", "distribution.listener.", "cluster_formation.", "management.tcp.", "default_pass"}
 	return &adapter{Base: target.Base{Spec: spec, Options: opt, Managed: managed}, cookie: rand.Text()}
 }
 
@@ -128,11 +128,11 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	if a.Spec.Client[queueTypeKey] == "stream" { // for rewinds by time
 		settings["message_interceptors.incoming.set_header_timestamp.overwrite"] = "true"
 	}
+	user, password := a.login()
 	conf := map[string]string{
-		"listeners.tcp.1": self.Address(), "distribution.listener.interface": target.Loopback,
+		"listeners.tcp.1": self.Address(), "distribution.listener.interface": target.Loopback, "default_user": user,
 		"log.console": "true", "log.console.use_colors": "off", "log.file": "false",
 	}
-	conf["default_user"], conf["default_pass"] = a.login()
 	if len(all) > 1 {
 		plugins = "[rabbitmq_management]."
 		maps.Copy(conf, map[string]string{
@@ -157,7 +157,8 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	return target.Launch{
 		Argv: []string{a.server},
 		Env: []string{
-			"RABBITMQ_ALLOW_INPUT=1", // makes the script exec the VM
+			"RABBITMQ_ALLOW_INPUT=1",            // makes the script exec the VM
+			"RABBITMQ_DEFAULT_PASS=" + password, // the config file stays in the run's directory, which gets shared
 			"ERL_AFLAGS=" + flags, "HOME=" + self.Dir, "ERL_CRASH_DUMP_SECONDS=0",
 			"RABBITMQ_NODENAME=" + nodeName(self.Port), "RABBITMQ_DIST_PORT=" + distributionPort,
 			"RABBITMQ_CONFIG_FILE=" + self.ConfigFile, "RABBITMQ_ENABLED_PLUGINS_FILE=" + in("enabled_plugins"),

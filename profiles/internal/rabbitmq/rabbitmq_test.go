@@ -35,6 +35,16 @@ func TestPromiseAfterTune(t *testing.T) {
 	}
 }
 
+func TestPasswordIsInNoFile(t *testing.T) {
+	spec := &target.Spec{Nodes: make([]target.NodeSpec, 1), Access: target.Access{AccessKey: "bench", SecretKey: "hush"}}
+	launch := New(spec, target.Options{}).(*adapter).Configure(0, []target.Placement{{ConfigFile: "a.conf"}})
+	for name, content := range launch.Files {
+		if strings.Contains(string(content), "hush") {
+			t.Errorf("%s has the password", name)
+		}
+	}
+}
+
 func TestFindServer(t *testing.T) {
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {

@@ -77,9 +77,13 @@ func (c *client) unsupported(f workloads.Feature) i18n.Message {
 	switch {
 	case f == workloads.DelayLevels, f == workloads.Timers:
 		return i18n.Sprintf("RabbitMQ delays messages only with a plugin that is not part of it")
-	case f == workloads.Batches, f == workloads.ZlibBodies, f == workloads.LZ4AndZstdBodies, f == workloads.Transactions, f == workloads.PopMode:
-		return i18n.Sprintf("AMQP 0-9-1 has no equivalent")
-	case f == workloads.Requests, f == workloads.TopicCounts:
+	case f == workloads.Batches:
+		return i18n.Sprintf("AMQP 0-9-1 publishes messages one by one; send them without batch")
+	case f == workloads.Transactions:
+		return i18n.Sprintf("RabbitMQ's transactions have no half messages that the broker checks; send without transaction")
+	case f == workloads.PopMode:
+		return i18n.Sprintf("RabbitMQ has no invisible time; in the mode push, members acknowledge each message too")
+	case f == workloads.ZlibBodies, f == workloads.LZ4AndZstdBodies, f == workloads.Requests, f == workloads.TopicCounts:
 		return i18n.Sprintf("the driver does not implement it; remove it from the workload, or use a RocketMQ profile")
 	case f == workloads.Rewinds && !c.usesStreams():
 		return i18n.Sprintf("a queue deletes what has been consumed; use streams, with --set client.queueType=stream")

@@ -1,8 +1,8 @@
 // Package kafka is the driver for Apache Kafka, on github.com/twmb/franz-go.
 //
 // A queue is a partition, and a consumer group is one of the classic protocol. A broadcasting member reads all
-// partitions without a group. Tags and properties are headers. Kafka neither filters nor redelivers single messages, so
-// consumers do both themselves, as applications do. Leadership moves, so all partitions are reported as of one broker.
+// partitions without a group. Tags and properties are headers. Kafka has no filters, and only its share groups redeliver
+// single messages, so consumers do both themselves. Leadership moves, so all partitions are reported as of one broker.
 //
 // The client options of a profile are acks (all or 1), linger (0s), retries (0), compression (none, gzip, snappy, lz4
 // or zstd) and sasl (PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512). The first value of each is the default.
