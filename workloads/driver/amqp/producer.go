@@ -43,8 +43,6 @@ type sender struct {
 	properties  map[string]any // reused by encode
 }
 
-func (*sender) InOrder() bool { return true }
-
 func (s *sender) Serve(ctx context.Context) error {
 	defer s.conn.abort()
 	select {

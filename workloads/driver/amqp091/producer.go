@@ -38,8 +38,6 @@ type publisher struct {
 	returned map[string]driver.Result // by message ID
 }
 
-func (*publisher) InOrder() bool { return false } // a confirm waits only for the queues of its own message
-
 func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.Result {
 	p.published++
 	id := strconv.FormatUint(p.published, 36)

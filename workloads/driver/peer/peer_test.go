@@ -17,10 +17,7 @@ import (
 type fakeSender struct {
 	address string
 	broken  chan struct{}
-	inOrder bool
 }
-
-func (s *fakeSender) InOrder() bool { return s.inOrder }
 
 func (s *fakeSender) Write(ctx context.Context, m *driver.Message) func() driver.Result {
 	if m.Sequence < 0 {
@@ -50,15 +47,6 @@ func (s *fakeSender) Serve(ctx context.Context) error {
 
 func TestProducer(t *testing.T) {
 	t.Parallel()
-	testProducer(t, false)
-}
-
-func TestProducerWithResponsesInOrder(t *testing.T) {
-	t.Parallel()
-	testProducer(t, true)
-}
-
-func testProducer(t *testing.T, inOrder bool) {
 	synctest.Test(t, func(t *testing.T) {
 		results, senders := make(chan driver.Result, 10), make(chan *fakeSender, 10)
 		cfg := driver.ProducerConfig{MaxInFlight: 4, Timeout: 3 * time.Second, Done: func(_ *driver.Message, r driver.Result) { results <- r }}
@@ -66,7 +54,7 @@ func testProducer(t *testing.T, inOrder bool) {
 			if address == "down" {
 				return nil, io.EOF
 			}
-			s := &fakeSender{address, make(chan struct{}), inOrder}
+			s := &fakeSender{address, make(chan struct{})}
 			senders <- s
 			return s, nil
 		}, func(error) {})
@@ -83,13 +71,8 @@ func testProducer(t *testing.T, inOrder bool) {
 			return r
 		}
 		start := time.Now()
-		if inOrder {
-			send(1)
-			send(9)
-		} else {
-			send(9)
-			send(1)
-		}
+		send(9)
+		p.Send(&driver.Message{Sequence: 1, Tag: "other"}) // its response overtakes
 		time.Sleep(time.Second / 2)
 		send(9)
 		expect("with a response", driver.Acked)

@@ -3,6 +3,7 @@ package peer
 import (
 	"cmp"
 	"context"
+	"math/bits"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,8 +18,6 @@ type Sender interface {
 	// Write sends m, and returns a function that waits for the response. Both must return soon after ctx ends, and
 	// must not use m afterwards. One goroutine makes all calls of Write.
 	Write(ctx context.Context, m *driver.Message) (wait func() driver.Result)
-	// InOrder reports whether responses come in the order of the writes, so that one goroutine can wait for all.
-	InOrder() bool
 	// Serve returns when the connection has failed or ctx has ended, and closes the connection.
 	Serve(ctx context.Context) error
 }
@@ -48,7 +47,18 @@ type Producer struct {
 type send struct {
 	m        *driver.Message
 	deadline time.Time
-	wait     func() driver.Result // set once m is written
+}
+
+type written struct {
+	m    *driver.Message
+	wait func() driver.Result
+}
+
+// route groups the messages whose responses come in order, so that one goroutine can wait for them without adding to their
+// latency. The tag selects the queues that have to confirm a message, and RabbitMQ stores those of 4 KiB or more apart.
+type route struct {
+	tag       string
+	sizeClass int
 }
 
 // NewProducer connects to one of the addresses. Later connection errors go to report.
@@ -73,13 +83,7 @@ func NewProducer(ctx context.Context, cfg driver.ProducerConfig, addresses []str
 		return nil, err
 	}
 	ctx, p.abort = context.WithCancel(context.Background())
-	written := make(chan send, cap(p.queue))
-	p.running.Go(func() { p.write(ctx, written) })
-	p.running.Go(func() {
-		for s := range written {
-			cfg.Done(s.m, s.wait())
-		}
-	})
+	p.running.Go(func() { p.write(ctx) })
 	return p, nil
 }
 
@@ -95,9 +99,8 @@ func (p *Producer) Send(m *driver.Message) {
 }
 
 // write empties the queue. Sends share a context, and with it a timer, if their deadlines are within 0.1% of the timeout.
-func (p *Producer) write(producer context.Context, written chan<- send) {
-	defer close(written)
-	ctx := producer
+func (p *Producer) write(producer context.Context) {
+	ctx, waiters := producer, map[route]chan written{}
 	for s := range p.queue {
 		if expires, _ := ctx.Deadline(); s.deadline.After(expires) {
 			shared, cancel := context.WithDeadline(producer, s.deadline.Add(p.cfg.Timeout/1000))
@@ -108,13 +111,25 @@ func (p *Producer) write(producer context.Context, written chan<- send) {
 			p.refuse(s.m, "no connection")
 		case ctx.Err() != nil || time.Until(s.deadline) <= 0:
 			p.refuse(s.m, "the connection did not take the message in time")
-		case (*sender).InOrder():
-			written <- send{m: s.m, wait: (*sender).Write(ctx, s.m)}
 		default:
-			m, wait := s.m, (*sender).Write(ctx, s.m)
-			p.running.Go(func() { p.cfg.Done(m, wait()) })
+			r := route{s.m.Tag, bits.Len(uint(len(s.m.Body)))}
+			if waiters[r] == nil {
+				waiters[r] = p.startWaiter()
+				defer close(waiters[r])
+			}
+			waiters[r] <- written{s.m, (*sender).Write(ctx, s.m)}
 		}
 	}
+}
+
+func (p *Producer) startWaiter() chan written {
+	pending := make(chan written, cap(p.queue))
+	p.running.Go(func() {
+		for w := range pending {
+			p.cfg.Done(w.m, w.wait())
+		}
+	})
+	return pending
 }
 
 func (p *Producer) refuse(m *driver.Message, why string) {
