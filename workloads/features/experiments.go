@@ -257,6 +257,7 @@ func (t *trial) persistence() i18n.Message {
 		return t.untestable(neverKilled)
 	}
 	c := t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{})
+	time.Sleep(2 * time.Second) // this tests messages, not new topics: RabbitMQ records a quorum queue's files with a delay
 	t.send(all, nil)
 	restart := t.kill(slices.Sorted(maps.Keys(t.Brokers))...)
 	restart()
