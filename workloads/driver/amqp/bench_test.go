@@ -53,6 +53,7 @@ func BenchmarkAgainstBareClient(b *testing.B) {
 		round()
 	}
 	b.ReportMetric(float64(2*burst*b.N)/took[2].Seconds(), "sent/s")
+	b.ReportMetric(float64(2*burst*b.N)/took[3].Seconds(), "received/s")
 	b.ReportMetric(100*took[0].Seconds()/took[2].Seconds(), "%bare-send")
 	b.ReportMetric(100*took[1].Seconds()/took[3].Seconds(), "%bare-receive")
 }
