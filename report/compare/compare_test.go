@@ -404,6 +404,21 @@ func TestNamesWithJavaSettings(t *testing.T) {
 	}
 }
 
+func TestSummaryOfFiveSystemsHasARowForEach(t *testing.T) {
+	t.Parallel()
+	names := []string{"go", "java", "kafka", "rabbitmq", "artemis"}
+	var runs []testRun
+	for i, name := range names {
+		runs = append(runs, testRun{name, float64(1 + i), i, func(r *results.Run) { r.Profile.Name = name }})
+	}
+	text := compareRuns(t, runs...).Summary(tty.Options{}, "")
+	for _, name := range names {
+		if !strings.Contains(text, "\n  "+name+"  ") {
+			t.Errorf("no row of %s in\n%s", name, text)
+		}
+	}
+}
+
 func TestNamesOfSettings(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{

@@ -29,9 +29,16 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 	v.Facts = v.Facts[1:] // the title names the base
 	d := doc.NewDigest(v, o)
 	d.Headlines(v.Headlines, 1)
-	c.plotPercentiles(d)
+	if len(c.variants) < manyVariants { // more curves hide each other, and their table needs the lines
+		c.plotPercentiles(d)
+	}
 	first := v.Sections[0]
 	if busiest := c.metricsInPhase(c.BusiestPhase(), true); first.ID == "phases" && len(busiest) > 0 {
+		if len(c.variants) >= manyVariants { // each metric is a column
+			busiest = slices.DeleteFunc(busiest, func(m results.Metric) bool {
+				return !slices.Contains([]string{"send.p50", "send.p99", "receive.p99"}, strings.TrimPrefix(m.Name, m.Phase+"."))
+			})
+		}
 		t := c.table("", busiest)
 		t.Head[0] = cmp.Or(t.Head[0], locale.Clean(c.BusiestPhase()))
 		d.Table(c.l.Sprintf("Metrics"), &t)
@@ -55,7 +62,7 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 // Size of a plot in characters. A column is a tenth of a nine, from p50 to p99.9.
 const (
 	plotRows, plotColumns = 6, 28
-	plotMarks             = "ABCDEF" // by variant
+	plotMarks             = "ABCD" // by variant
 	plotAxis              = "p50   p90       p99    p99.9"
 )
 
@@ -78,7 +85,7 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 		for _, s := range ch.Series {
 			previous := -1
 			for _, p := range s.Points {
-				if x := int(math.Floor(10*p.X)) - 3; x > previous && x < plotColumns && s.Style < len(plotMarks) {
+				if x := int(math.Floor(10*p.X)) - 3; x > previous && x < plotColumns {
 					dots, previous = append(dots, dot{i, x, p.Y, plotMarks[s.Style]}), x
 					low, high = min(low, p.Y), max(high, p.Y)
 				}
@@ -117,7 +124,7 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 		lines[i] = strings.TrimRight(lines[i], " ")
 	}
 	var legend []string
-	for i, s := range c.variants[:min(len(c.variants), len(plotMarks))] {
+	for i, s := range c.variants {
 		legend = append(legend, plotMarks[i:i+1]+" "+s.label)
 	}
 	d.Block(c.l.Sprintf("Plots"), true)

@@ -124,7 +124,8 @@ func writeSystemsHead(b *strings.Builder, introduction string) {
 func (p brokersPage) markdown() string {
 	b := new(strings.Builder)
 	b.WriteString("# RocketMQ against Kafka, RabbitMQ and ActiveMQ\n\n`make compare-brokers` generates this page. " +
-		"Ratios have 95% intervals ([how to read them](compare.md)).\n")
+		"Ratios have 95% intervals ([how to read them](compare.md)). You can also [compare them on your own " +
+		"workload](clusters.md#kafka-rabbitmq-and-activemq).\n")
 	for _, s := range systems[:2] {
 		fmt.Fprintf(b, "\n## Where %s loses\n\n- %s\n", s.name, cmp.Or(strings.Join(p.losses(s), "\n- "), "In nothing that was measured."))
 	}
@@ -164,8 +165,8 @@ func (p brokersPage) markdown() string {
 
 func (p brokersPage) writeFeatures(b *strings.Builder) {
 	writeSystemsHead(b, "## Features\n\n`rmqbench features` ran on one node and on the replicated form; RabbitMQ had classic queues and "+
-		"streams. The guide's claim is in parentheses. \"Not offered\" refers to the driver in use, and with \"here\" says nothing about "+
-		"the product; [brokers.json](brokers.json) has all evidence. SDKs, protocols, configuration and tools are not measured.")
+		"streams. \"Not offered\" refers to the driver in use, which has neither Kafka's share groups nor RabbitMQ's plugins. With "+
+		"\"here\" it says nothing about the product. [brokers.json](brokers.json) has all evidence. SDKs, protocols, configuration and tools are not measured.")
 	longest := slices.MaxFunc(systems, func(a, b system) int { return len(p.experiments(a)) - len(p.experiments(b)) })
 	for i, e := range p.experiments(longest) {
 		writeSystemsRow(b, e.Feature.Text, func(s system) (cell string) {
@@ -174,7 +175,7 @@ func (p brokersPage) writeFeatures(b *strings.Builder) {
 				return ""
 			}
 			if denied, inGuide := guideDenies[s.name]; inGuide {
-				cell = map[bool]string{true: " (no)", false: " (yes)"}[slices.Contains(denied, e.Feature.Text)]
+				cell = map[bool]string{true: " (guide: no)", false: " (guide: yes)"}[slices.Contains(denied, e.Feature.Text)]
 			}
 			return features.Cell(locale.English, own[i]) + cell
 		})
