@@ -298,6 +298,12 @@ func (c *localCluster) awaitReady(ctx context.Context, s *nodeSlot, p *nodeProce
 		reachable = nil
 	}
 	boot, err := p.AwaitReady(ctx, s.launch.ReadyTimeout, reachable)
+	if err == nil && s.launch.CheckLog != nil {
+		var log []byte
+		if log, err = os.ReadFile(p.node.Log); err == nil {
+			err = s.launch.CheckLog(string(log))
+		}
+	}
 	if err != nil {
 		p.Kill()
 		return err

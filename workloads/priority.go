@@ -11,7 +11,7 @@ import (
 const MaxPriority = 9
 
 // readPriority reads `5`, `[0, 7]` or `{0: 90%, 7: 10%}`.
-func (d *decoder) readPriority(o *object, topic string) (weights []float64) {
+func (d *decoder) readPriority(o *object) (weights []float64) {
 	n, path := o.value("priority"), o.pathTo("priority")
 	if n == nil {
 		return nil
@@ -31,11 +31,8 @@ func (d *decoder) readPriority(o *object, topic string) (weights []float64) {
 		weights = append(weights, make([]float64, max(0, priority+1-len(weights)))...)
 		weights[priority] = one.Weight
 	}
-	if t := d.plan.TopicOf(topic); len(mix) == 0 {
+	if len(mix) == 0 {
 		d.Report(n.At, path, i18n.Sprintf("`priority` has no value"), example)
-	} else if t.Queues > 0 && (t.Queues < len(weights) || t.Divided) && !d.incomplete {
-		o.reject("priority", i18n.Sprintf("RocketMQ keeps each priority in the queue of that number, and topic %s has %s",
-			quote(topic), t.describe()), i18n.Sprintf("give the topic at least %s on each broker", plural(len(weights), "queue")))
 	}
 	return weights
 }
@@ -43,4 +40,15 @@ func (d *decoder) readPriority(o *object, topic string) (weights []float64) {
 // HasPriorities reports whether a producer group sends messages with a priority to a topic.
 func (p *Plan) HasPriorities(topic string) bool {
 	return slices.ContainsFunc(p.Producers, func(g Producer) bool { return g.Topic == topic && g.Priority != nil })
+}
+
+// CheckPriorityQueues returns an error if a topic lacks a queue for one of its priorities, which RocketMQ needs.
+func (p *Plan) CheckPriorityQueues() error {
+	for _, g := range p.Producers {
+		if t := p.TopicOf(g.Topic); g.Priority != nil && t.Queues > 0 && (t.Queues < len(g.Priority) || t.Divided) {
+			return i18n.Errorf("RocketMQ keeps each priority in the queue of that number, and topic %s has %s: "+
+				"give the topic at least %s on each broker", quote(g.Topic), t.describe(), plural(len(g.Priority), "queue"))
+		}
+	}
+	return nil
 }

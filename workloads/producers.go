@@ -45,7 +45,7 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 	}
 	inFlight := min(cmp.Or(d.defaults.MaxInFlight, defaultInFlight), int(maxInFlightBytes/p.Size.Mean()))
 	p.MaxInFlight = o.integer("maxInFlight", inFlight, 1, maxInFlight)
-	p.Priority = d.readPriority(o, p.Topic)
+	p.Priority = d.readPriority(o)
 	p.Content = d.readContent(o, p.Keys)
 	if name := o.word("compression", "none", choices("producer", "compression")...); name != "none" {
 		p.Compression = Compression(name)

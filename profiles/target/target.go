@@ -92,12 +92,13 @@ type Launch struct {
 	Files        map[string][]byte // the configuration files, such as Placement.ConfigFile, by path
 	Settings     map[string]string // the keys and values in them
 	Version      string
-	Endpoints    map[Protocol]string // see Node.Endpoints
-	OwnLogs      string              // pattern for the log files that the node writes below Placement.Dir
-	ReadyLine    string              // part of the line that the node prints once it serves
-	Standby      bool                // it listens only while it is the master, which may be long after that line
-	ReadyTimeout time.Duration       // from the start to that line
-	StopTimeout  time.Duration       // from SIGTERM to SIGKILL
+	Endpoints    map[Protocol]string    // see Node.Endpoints
+	OwnLogs      string                 // pattern for the log files that the node writes below Placement.Dir
+	ReadyLine    string                 // part of the line that the node prints once it serves
+	CheckLog     func(log string) error // may refuse a node for what it has printed up to that line; optional
+	Standby      bool                   // it listens only while it is the master, which may be long after that line
+	ReadyTimeout time.Duration          // from the start to that line
+	StopTimeout  time.Duration          // from SIGTERM to SIGKILL
 }
 
 // Endpoints are the addresses at which a cluster can be queried.

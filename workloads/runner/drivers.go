@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/clientgrpc"
@@ -74,14 +76,28 @@ func driverCapabilities(name string, p *profiles.Profile) (driver.Capabilities, 
 	}
 	switch {
 	case name != "" && name != AutoDriver && !slices.Contains(fitting, name):
+		advice, suffix := []string{"--driver " + strings.Join(fitting, "|")}, "-single"
+		if p.Kind == profiles.External {
+			suffix = "-external"
+		}
+		for system, d := range peerDrivers {
+			if d.name == name {
+				advice = append(advice, "--profile "+system.String()+suffix)
+			}
+		}
+		slices.Sort(advice)
 		return driver.Capabilities{}, i18n.Errorf("profile %s runs %s, which the driver %s cannot reach: use %s",
-			p.Name, p.System, name, i18n.Join(i18n.Plains(fitting), " or "))
+			p.Name, p.System, name, i18n.Join(i18n.Plains(advice), " or "))
 	case p.IsPeer():
 		return peerDrivers[p.System].describe((&driverOptions{profile: p}).peerOptions())
 	case len(p.Client) > 0:
 		return driver.Capabilities{}, i18n.Errorf("client: the drivers for RocketMQ have no options; leave it out")
 	}
-	return drivers[name].capabilities, nil
+	c := drivers[name].capabilities
+	c.CheckLimits = func(plan *workloads.Plan) error { // the rule for priorities holds with every driver for RocketMQ
+		return cmp.Or(plan.CheckPriorityQueues(), driver.CheckPlan(plan, drivers[name].capabilities))
+	}
+	return c, nil
 }
 
 // newDriver returns the driver with a name.

@@ -22,7 +22,10 @@ func (s overrides) applyDurability(p *profiles.Profile) error {
 			p.SetClientOption(key, value)
 		}
 	}
-	return err
+	if err != nil || !p.IsPeer() { // RocketMQ's promise follows from what its running brokers report
+		return err
+	}
+	return checkPromise(p.Promise(s.broker), p.Durability)
 }
 
 // recordDurability records the promise that the running target gives. One that is weaker than the requested one is an
@@ -41,16 +44,27 @@ func (r *run) recordDurability() error {
 	promise, want := r.Profile.Promise(settings), r.Profile.Durability
 	given := &results.Durability{Level: string(promise.Level), Settings: results.ConcealSettings(promise.Settings), Note: promise.Note}
 	r.result.Profile.Durability = given
+	if err := checkPromise(promise, want); err != nil {
+		return err
+	}
 	switch {
 	case want == "" || want == promise.Level:
 	case promise.Level == "":
 		r.warn(results.Msg("durability.unknown", "it is not known whether the target gives durability=%s: %s", string(want), promise.Note))
-	case promise.Level == target.Memory || want == target.Replicated || want == target.Fsync && promise.Settings["flushDiskType"] == "ASYNC_FLUSH":
-		return usagef("the target gives durability=%s (%s), which is less than %s: change these settings, or omit --set durability",
-			given.Level, given.SettingsText(), string(want))
 	default:
 		r.warn(results.Msg("durability.differs", "the target gives durability=%s (%s) instead of %s",
 			given.Level, given.SettingsText(), string(want)))
 	}
 	return nil
+}
+
+// checkPromise returns a usage error if a promise is known to be weaker than the requested one.
+func checkPromise(promise target.Promise, want profiles.Durability) error {
+	weaker := promise.Level == target.Memory || want == target.Replicated || want == target.Fsync && promise.Settings["flushDiskType"] == "ASYNC_FLUSH"
+	if !weaker || want == "" || promise.Level == "" || promise.Level == want {
+		return nil
+	}
+	given := results.Durability{Settings: results.ConcealSettings(promise.Settings)}
+	return usagef("the target gives durability=%s (%s), which is less than %s: change these settings, or omit --set durability",
+		string(promise.Level), given.SettingsText(), string(want))
 }

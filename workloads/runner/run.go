@@ -211,10 +211,13 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 			err = errors.Join(err, results.Errorf("target.stopFailed", "stopping the target: %w", serr))
 		}
 	}()
-	if external && !r.Profile.IsPeer() {
-		if err := r.checkRoutes(ctx); err != nil {
-			return err
-		}
+	if external && r.Profile.IsPeer() {
+		err = r.checkHandshake(ctx, cluster)
+	} else if external {
+		err = r.checkRoutes(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	if r.Profile.UsesProxy() {
 		r.result.Profile.Endpoints = cluster.Endpoints(drivers[r.Options.Driver].protocol)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,6 +35,9 @@ var jvmFlags = []string{"-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyP
 var managedKeys = []string{
 	"process.roles", "node.id", "log.dirs", "listeners", "controller.listener.names", "inter.broker.listener.name", "controller.quorum.voters",
 }
+
+// unlistedKeys are valid, but missing from the log: the overrides for one listener, and the keys of the authorizer.
+var unlistedKeys = regexp.MustCompile(`^(listener\.name\..+|super\.users|allow\.everyone\.if\.no\.acl\.found)$`)
 
 type adapter struct{ javadist.Server }
 
@@ -104,5 +108,17 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	launch.Argv = append(launch.Argv, "kafka.Kafka", at.ConfigFile)
 	launch.Files = map[string][]byte{at.ConfigFile: bytes.ReplaceAll(target.FormatSettings(settings), []byte(`\`), []byte(`\\`))}
 	launch.ReadyLine, launch.StopTimeout = "Kafka Server started", stopTimeout
+	launch.CheckLog = func(log string) error { return checkKeys(settings, log) }
 	return launch
+}
+
+// checkKeys refuses the keys that Kafka would ignore silently. It prints those that it knows when it starts.
+func checkKeys(settings map[string]string, log string) error {
+	unknown := slices.DeleteFunc(slices.Sorted(maps.Keys(settings)), func(key string) bool {
+		return strings.Contains(log, "\t"+key+" = ") || unlistedKeys.MatchString(key)
+	})
+	if len(unknown) > 0 {
+		return i18n.Errorf("unknown settings of Kafka: %s; its log lists the known ones after \"KafkaConfig values\"", strings.Join(unknown, ", "))
+	}
+	return nil
 }

@@ -92,3 +92,12 @@ func TestSortKey(t *testing.T) {
 		t.Errorf("a column of text has the key %q", key)
 	}
 }
+
+func TestProseKeepsLongWords(t *testing.T) {
+	const text = "set message_interceptors.incoming.set_header_timestamp.overwrite=true，然后重启服务器"
+	for n := 8; n < 80; n++ {
+		if got := wrapCell(text, n, true); strings.ReplaceAll(strings.Join(got, ""), " ", "") != strings.ReplaceAll(text, " ", "") {
+			t.Errorf("%d columns: %q", n, got)
+		}
+	}
+}

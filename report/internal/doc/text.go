@@ -187,7 +187,7 @@ func (w *TextWriter) writeBody(t Table, r Row, widths []int) {
 func (w *TextWriter) writeRow(t Table, cells []string, widths []int, style string) {
 	lines, height := make([][]string, len(cells)), 0
 	for i, c := range cells {
-		lines[i] = wrapCell(c, widths[i])
+		lines[i] = wrapCell(c, widths[i], isProseColumn(t, i))
 		height = max(height, len(lines[i]))
 	}
 	for at := range height {
@@ -207,14 +207,16 @@ func (w *TextWriter) writeRow(t Table, cells []string, widths []int, style strin
 }
 
 // wrapCell breaks a cell into lines of at most n columns, also after the = of a setting. A name that
-// is longer than a line keeps its end, in which it differs from others.
-func wrapCell(cell string, n int) []string {
+// is longer than a line keeps its end, in which it differs from others; prose loses nothing.
+func wrapCell(cell string, n int, prose bool) []string {
 	if tty.Width(cell) <= n {
 		return []string{cell}
 	}
 	all := strings.Fields(bindArrows.Replace(cell))
 	for i, word := range all {
-		if key, value, ok := strings.Cut(word, "="); ok && tty.Width(word) > n {
+		if prose {
+			all[i] = strings.Join(breakWord(word, n), " ")
+		} else if key, value, ok := strings.Cut(word, "="); ok && tty.Width(word) > n {
 			all[i] = tty.TruncateMiddle(key+"=", n) + " " + tty.TruncateMiddle(value, n)
 		} else if len(tty.SplitAtBreaks(word)) == 1 {
 			all[i] = tty.TruncateMiddle(word, n)
@@ -223,6 +225,18 @@ func wrapCell(cell string, n int) []string {
 	all = tty.Wrap(strings.Join(all, " "), n)
 	all[len(all)-1] = unbindArrows.Replace(all[len(all)-1])
 	return all
+}
+
+// breakWord splits a word that is longer than n columns after punctuation, or else at the end of the line.
+func breakWord(word string, n int) []string {
+	if !slices.ContainsFunc(tty.SplitAtBreaks(word), func(part string) bool { return tty.Width(part) > n }) {
+		return []string{word}
+	}
+	head := strings.TrimSuffix(tty.Truncate(word, max(n, 3)), "…")
+	if at := strings.LastIndexAny(head, ".=/"); at > 0 {
+		head = head[:at+1]
+	}
+	return append([]string{head}, breakWord(word[len(head):], n)...)
 }
 
 // The arrow that says which way is better stays with the word before it.

@@ -3,13 +3,18 @@ package amqp
 import (
 	"context"
 	"sync"
+	"time"
 
 	client "github.com/Azure/go-amqp"
 	"golang.org/x/sync/semaphore"
 
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/peer"
 )
+
+// managementTimeout limits an exchange, because other AMQP 1.0 servers accept the requests and never reply.
+const managementTimeout = 15 * time.Second
 
 // NewAdmin returns an Admin that is a Pinger, a Provisioner and a LagReader. It connects when it is first used.
 func NewAdmin(o driver.Options) (driver.Admin, error) {
@@ -74,7 +79,13 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 		}
 	}
 	defer context.AfterFunc(ctx, a.channel.abort)()
-	if err := f(a.channel); err != nil {
+	timeout := time.AfterFunc(managementTimeout, a.channel.abort)
+	if err = f(a.channel); !timeout.Stop() {
+		err = i18n.Errorf("%s accepted the login, but sent no response to a management request within %s: "+
+			"check that the server is %s, or choose the profile of its system (`rmqbench list`)",
+			a.options.Addresses[a.first], managementTimeout, a.options.System)
+	}
+	if err != nil {
 		a.channel.abort()
 		a.channel = nil
 		return classify(err, driver.ErrForbidden)

@@ -21,7 +21,9 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 			return nil, err
 		}
 		returns := s.NotifyReturn(make(chan amqp.Return, max(1, cfg.MaxInFlight)))
-		return &publisher{session: s, returns: returns, returned: map[string]driver.Result{}, headers: amqp.Table{}}, nil
+		closed := s.NotifyClose(make(chan *amqp.Error, 1))
+		return &publisher{session: s, returns: returns, returned: map[string]driver.Result{}, headers: amqp.Table{},
+			closeReason: sync.OnceValue(func() error { return cmp.Or(<-closed, amqp.ErrClosed) })}, nil
 	}
 	return peer.NewProducer(ctx, cfg, d.addressesFrom(cfg.Stagger), dial, d.reportLink)
 }
@@ -29,8 +31,9 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 // publisher implements peer.Sender.
 type publisher struct {
 	*session
-	published uint64
-	headers   amqp.Table // reused by Write
+	published   uint64
+	headers     amqp.Table   // reused by Write
+	closeReason func() error // waits until the channel is closed; the client's own errors omit the server's reason
 
 	// The server returns a message that no queue takes, and then confirms it all the same.
 	mu       sync.Mutex
@@ -56,6 +59,9 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 		MessageId: id, DeliveryMode: amqp.Persistent, Priority: m.Priority, Headers: p.headers, Body: m.Body,
 	})
 	if err != nil {
+		if p.IsClosed() {
+			err = p.closeReason()
+		}
 		return func() driver.Result { return peer.Failure(ctx, err) }
 	}
 	return func() driver.Result { return p.awaitConfirm(ctx, confirm, id) }
@@ -66,7 +72,7 @@ func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConf
 	case err != nil:
 		return peer.Failure(ctx, err)
 	case !acked && p.IsClosed():
-		return peer.Failure(ctx, amqp.ErrClosed)
+		return peer.Failure(ctx, p.closeReason())
 	case !acked: // the outcome is unknown, because some of the queues may have the message
 		return driver.Result{Outcome: driver.Broken, Remark: "basic.nack: a queue is down or full", Broker: peer.Broker, Offset: -1}
 	}

@@ -1,0 +1,43 @@
+package runner
+
+import (
+	"errors"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"rmqbench/refbroker/cli"
+)
+
+func TestValidateForPeers(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ profile, driver, set, want string }{
+		{"kafka-3", "", "durability=replicated", ""},
+		{"kafka-3", "", "durability=replicated client.acks=1", "less than replicated"},
+		{"rabbitmq-3", "", "durability=replicated client.queueType=classic", "less than replicated"},
+		{"rabbitmq-single", "", "producers.producer.priority=9", ""},
+		{"go-single", "", "producers.producer.priority=9", "at least 10 queues"},
+		{"", "", "producers.producer.priority=9", "at least 10 queues"},
+		{"external", "kafka", "", "--profile kafka-external"},
+		{"go-single", "amqp", "", "--profile artemis-single"},
+	} {
+		_, _, err := Validate(Options{Workload: "quick", Profile: tt.profile, Driver: tt.driver, Set: strings.Fields(tt.set), NodeSchema: cli.Schema{}})
+		if (err == nil) != (tt.want == "") || err != nil && !(errors.Is(err, ErrUsage) && strings.Contains(err.Error(), tt.want)) {
+			t.Errorf("%+v: %v", tt, err)
+		}
+	}
+}
+
+func TestPeerAtWrongPort(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(nil)
+	defer server.Close()
+	address := server.Listener.Addr().String()
+	job, err := Prepare(Options{Workload: "quick", Profile: "artemis-external", Set: []string{"endpoint=" + address}, Out: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := job.Run(t.Context(), nil); err == nil || !strings.Contains(err.Error(), address+" accepts connections") {
+		t.Errorf("got %v", err)
+	}
+}
