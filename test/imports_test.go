@@ -49,6 +49,8 @@ var importRules = []struct{ from, to string }{
 	{"refbroker/internal/proxy/...", "refbroker/internal/proxy/v2 " + nodePackages},
 	{"refbroker/internal/store/...", "refbroker/internal/store/... refbroker/internal/compact " + basePackages},
 	{"refbroker/internal/timer", "refbroker/internal/store " + basePackages},
+	{"refbroker/internal/sim/history", ""},
+	{"refbroker/internal/sim/check", "refbroker/internal/sim/history"},
 	{"refbroker/internal/ha", "refbroker/internal/store " + basePackages},
 	{"refbroker/internal/...", basePackages},
 	{"refbroker/...", "refbroker/protocol/..."},
