@@ -36,6 +36,7 @@ type Options struct {
 	// know only one cluster.
 	Cluster string
 	Access  Access
+	Network remoting.Network // nil: TCP
 }
 
 // Name is what the driver is called on the command line.
@@ -94,7 +95,7 @@ func (o *Options) client(inFlight int) *remoting.Client {
 
 func (o *Options) clientWithEncoding(e protocol.Encoding, inFlight int) *remoting.Client {
 	return remoting.NewClient(remoting.ClientOptions{
-		Log: o.Log, DialTimeout: o.DialTimeout, Encoding: e, MaxInFlight: inFlight,
+		Network: o.Network, Log: o.Log, DialTimeout: o.DialTimeout, Encoding: e, MaxInFlight: inFlight,
 		Credentials: o.Access.Credentials, TLS: o.Access.TLS,
 	})
 }

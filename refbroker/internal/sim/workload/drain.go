@@ -1,0 +1,146 @@
+package workload
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"rmqbench/refbroker/admin"
+	"rmqbench/refbroker/internal/sim/history"
+	"rmqbench/refbroker/protocol"
+)
+
+// Drain ends the load once the faults have ended. The producers go on until every broker name has acknowledged a new
+// message. Drain then waits until the cluster has settled, and records what each replica holds. It gives up after limit.
+func (w *Workload) Drain(limit time.Duration) {
+	healed := w.now()
+	await := func(done func() bool) {
+		for !done() && w.now() < healed+limit {
+			time.Sleep(min(retryPause+(w.now()-healed)/8, healed+limit-w.now()))
+		}
+	}
+	w.draining.Store(true)
+	await(func() bool { return w.isServing(healed) })
+	close(w.stopSending)
+	await(func() bool {
+		w.History.Replicas = nil
+		for _, n := range w.brokers {
+			w.History.Replicas = append(w.History.Replicas, w.readReplica(n))
+		}
+		return w.isReplicated() && w.isDelivered()
+	})
+	w.queryOffsets()
+	w.History.End = w.now()
+}
+
+// isServing reports whether every broker name has acknowledged a send that started after since.
+func (w *Workload) isServing(since history.Time) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	served := map[string]bool{}
+	for i := range w.History.Ops {
+		if op := &w.History.Ops[i]; op.Kind == history.Send && op.Outcome == history.OK && op.Start > since {
+			served[op.Queue.Broker] = true
+		}
+	}
+	return !slices.ContainsFunc(w.brokers, func(n history.Node) bool { return !served[n.Broker] })
+}
+
+// isReplicated reports whether each broker name has one master, and all its replicas hold as many messages.
+func (w *Workload) isReplicated() bool {
+	replicas := w.History.Replicas
+	for i, n := range w.brokers {
+		masters := 0
+		for k, other := range w.brokers {
+			if other.Broker != n.Broker {
+				continue
+			}
+			if replicas[k].Error != "" || len(replicas[k].Messages) != len(replicas[i].Messages) {
+				return false
+			}
+			if replicas[k].Master {
+				masters++
+			}
+		}
+		if masters != 1 {
+			return false
+		}
+	}
+	return true
+}
+
+// isDelivered reports whether every group has processed the messages that the replicas hold, and the acknowledged
+// ones that may still arrive there. Any other message that is missing is lost, and waiting for it would not help.
+func (w *Workload) isDelivered() bool {
+	type delivery struct {
+		group string
+		id    int64
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	expected, processed, rolledBack := map[int64]bool{}, map[delivery]bool{}, map[int64]bool{}
+	for i := range w.History.Ops {
+		switch op := &w.History.Ops[i]; {
+		case op.Kind == history.Send && op.Outcome == history.OK && isDeferred(&op.Messages[0]):
+			expected[op.Messages[0].ID] = true
+		case op.Kind == history.Rollback:
+			rolledBack[op.Messages[0].ID] = true
+		case op.Kind == history.Consume && op.Outcome == history.OK:
+			processed[delivery{op.Group, op.Messages[0].ID}] = true
+		}
+	}
+	for _, r := range w.History.Replicas {
+		for _, m := range r.Messages {
+			expected[m.ID], rolledBack[m.ID] = true, false
+		}
+	}
+	for id := range expected {
+		if !rolledBack[id] && slices.ContainsFunc(w.Mix.Groups, func(g Group) bool { return !processed[delivery{string(g), id}] }) {
+			return false
+		}
+	}
+	return true
+}
+
+func (w *Workload) readReplica(n history.Node) history.Replica {
+	status, err := admin.At(w.direct, n.Addr).HAStatus(w.ctx)
+	r := history.Replica{Addr: n.Addr, Master: status.Master}
+	for queue := int32(0); err == nil && int(queue) < w.Mix.Queues; queue++ {
+		err = w.readQueue(n, queue, &r)
+	}
+	if err != nil {
+		r.Error = err.Error()
+	}
+	return r
+}
+
+// readQueue appends all messages of a queue to r.
+func (w *Workload) readQueue(n history.Node, queue int32, r *history.Replica) error {
+	request := &protocol.PullMessageRequestHeader{
+		ConsumerGroup: "TOOLS_CONSUMER", Topic: Topic, QueueID: queue, MaxMsgNums: 32,
+		SysFlag: protocol.PullSubscription, Subscription: "*",
+	}
+	for {
+		resp, err := w.direct.Invoke(w.ctx, n.Addr, protocol.NewRequest(protocol.CodePullMessage, request))
+		if err != nil {
+			return err
+		}
+		var h protocol.PullMessageResponseHeader
+		if err := h.Decode(resp.Fields); err != nil {
+			return fmt.Errorf("queue %d: %w", queue, cmp.Or(resp.Err(), err))
+		}
+		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
+			r.Messages = append(r.Messages, describeRecord(m, n.Broker, false))
+			return nil
+		})
+		next := max(h.NextBeginOffset, h.MinOffset)
+		switch {
+		case err != nil || next >= h.MaxOffset:
+			return err
+		case next <= request.QueueOffset:
+			return fmt.Errorf("queue %d: no message at offset %d of %d: %s", queue, next, h.MaxOffset, resp.Remark)
+		}
+		request.QueueOffset = next
+	}
+}

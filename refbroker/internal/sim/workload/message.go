@@ -1,0 +1,53 @@
+package workload
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math/rand/v2"
+	"strconv"
+
+	"rmqbench/refbroker/internal/sim/history"
+	"rmqbench/refbroker/protocol"
+)
+
+// maxBodyWords limits a body to 512 bytes, so that a batch fits into a small commit log file.
+const maxBodyWords = 64
+
+// bodyOf returns the body of a message: its ID, and then bytes whose number and values follow from the ID.
+func bodyOf(id int64) []byte {
+	r := rand.NewPCG(uint64(id), 0)
+	words := 2 + r.Uint64()%(maxBodyWords-1)
+	body := binary.BigEndian.AppendUint64(make([]byte, 0, 8*words), uint64(id))
+	for range words - 1 {
+		body = binary.BigEndian.AppendUint64(body, r.Uint64())
+	}
+	return body
+}
+
+// keyOf returns the key of a message, by which brokers index it.
+func keyOf(id int64) string { return strconv.FormatInt(id, 10) }
+
+// idOf returns the ID in a body, or 0 if it is too short.
+func idOf(body []byte) int64 {
+	if len(body) < 8 {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(body))
+}
+
+// identify returns the message that has this body and key, or a corrupt one.
+func identify(body []byte, key string) history.Message {
+	id := idOf(body)
+	return history.Message{ID: id, Offset: history.NoOffset, Corrupt: key != keyOf(id) || !bytes.Equal(body, bodyOf(id))}
+}
+
+// describeRecord returns the message of a record that a broker has served.
+func describeRecord(record *protocol.Message, broker string, retry bool) history.Message {
+	key, _ := protocol.Property(record.Properties, protocol.PropKeys)
+	m := identify(record.Body, key)
+	m.Queue, m.Retry = history.Queue{Topic: Topic, Broker: broker, ID: int(record.QueueID)}, retry
+	if !retry {
+		m.Offset = record.QueueOffset
+	}
+	return m
+}
