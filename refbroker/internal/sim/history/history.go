@@ -77,6 +77,7 @@ const (
 	Pop          OpKind = "pop"           // Messages were received, and are invisible for Invisible
 	Ack          OpKind = "ack"           // of the popped Messages[0]
 	SendBack     OpKind = "send-back"     // the group asks for Messages[0] again
+	Consume      OpKind = "consume"       // the application of Group was given Messages[0]; Fail: it did not process it
 	CommitOffset OpKind = "commit-offset" // Offset is the next one that the group wants
 	QueryOffset  OpKind = "query-offset"  // Offset is the response, or NoOffset
 )
