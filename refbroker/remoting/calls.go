@@ -3,7 +3,6 @@ package remoting
 import (
 	"fmt"
 	"math"
-	"sync"
 	"time"
 
 	"rmqbench/refbroker/protocol"
@@ -236,8 +235,8 @@ type callResult struct {
 	err  error
 }
 
-var waiters = sync.Pool{New: func() any {
+func newWaiter() any {
 	w := &waiter{result: make(chan callResult, 1)}
 	w.complete = func(resp *protocol.Command, err error) { w.result <- callResult{resp, err} }
 	return w
-}}
+}

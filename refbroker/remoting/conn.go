@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/budget"
+	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -45,6 +46,8 @@ type Conn struct {
 	queued  atomic.Int64    // requests that wait in pools, see queueWeight
 	paused  atomic.Bool     // the reader waits for resume, see overShare
 	resume  chan struct{}
+
+	waiters sync.Pool // of *waiter; not global, because a channel must stay in its synctest bubble
 
 	mu      sync.Mutex
 	output  output
@@ -84,6 +87,7 @@ func newConn(log *slog.Logger, routes *routes, l connLimits) *Conn {
 	c.output.space.L = &c.mu
 	c.output.wake = make(chan struct{}, 1)
 	c.calls.limit = l.inFlight
+	c.waiters.New = newWaiter
 	c.addrs.Store(&connAddrs{})
 	c.lastActive = clockTime(time.Now())
 	c.frames.beforeRead, c.frames.afterRead = c.beforeRead, c.afterRead
@@ -196,13 +200,23 @@ func (c *Conn) attach(nc net.Conn) error {
 	c.frames.src = nc
 	peer := addrPort(nc.RemoteAddr())
 	c.addrs.Store(&connAddrs{peer: peer, remote: peer, local: addrPort(nc.LocalAddr())})
-	if tcp, ok := nc.(*net.TCPConn); ok {
-		if c.raw, _ = tcp.SyscallConn(); c.raw != nil && c.target != "" {
+	switch nc := nc.(type) {
+	case *net.TCPConn:
+		if c.raw, _ = nc.SyscallConn(); c.raw != nil && c.target != "" {
 			setUserTimeout(c.raw)
+		}
+	case vnet.UserTimeoutSetter:
+		if c.target != "" {
+			nc.SetUserTimeout(userTimeout)
 		}
 	}
 	return nil
 }
+
+// userTimeout is how long sent data may stay without a TCP acknowledgement before a client's connection fails. By
+// then the peer's machine is down or a middlebox has dropped the connection, and a new one may work; by default TCP
+// retries for 15 minutes. A stalled process does not trigger it, because its kernel still acknowledges.
+const userTimeout = 20 * time.Second
 
 func addrPort(a net.Addr) netip.AddrPort {
 	if tcp, ok := a.(*net.TCPAddr); ok {
@@ -374,8 +388,8 @@ func (c *Conn) Oneway(cmd *protocol.Command) error {
 
 // Invoke sends a request and waits for the response, which the caller may keep.
 func (c *Conn) Invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
-	w := waiters.Get().(*waiter)
-	defer waiters.Put(w)
+	w := c.waiters.Get().(*waiter)
+	defer c.waiters.Put(w)
 	opaque, err := c.start(cmd, 0, w.complete, true)
 	if err != nil {
 		return nil, err

@@ -139,7 +139,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	}
 	credentials, _ := cfg.Access.Credentials() // validated above
 	b := &Broker{
-		cfg: conf.NewLive(&cfg, cfg.File), log: log, fs: vfs.OS,
+		cfg: conf.NewLive(&cfg, cfg.File), log: log, fs: cmp.Or(cfg.FS, vfs.OS),
 		acl: acl.New(&cfg, log), pools: config.NewPools(&cfg), masterRole: cfg.BrokerRole,
 		transport: transport, roleWait: startupTimeout, topologyWait: 500 * time.Millisecond,
 		orphaned: make(chan struct{}, 1), ready: make(chan struct{}), stop: make(chan struct{}),

@@ -12,6 +12,7 @@ import (
 	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
+	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/remoting"
 )
 
@@ -55,6 +56,9 @@ type Config struct {
 	Memory  budget.Settings
 	Metrics exporter.Settings
 
+	FS             vfs.FS         // nil: the operating system's
+	OpenRaftStores OpenRaftStores // nil: bbolt and snapshot files, which need the operating system's FS
+
 	Hooks remoting.Hooks
 	File  *conf.Properties // the file given with -c; its unknown keys are kept and shown
 }
@@ -93,6 +97,8 @@ const (
 func (c *Config) storePath() string {
 	return cmp.Or(c.StorePath, filepath.Join(conf.Home(), c.Type+"Controller"))
 }
+
+func (c *Config) fs() vfs.FS { return cmp.Or(c.FS, vfs.OS) }
 
 // Errors of Start that the user can fix. The errors that wrap them say how.
 var (

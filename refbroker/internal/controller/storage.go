@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -47,9 +47,19 @@ type owner struct {
 // storage is a controller's open directory, which no other process can open.
 type storage struct {
 	path  string
-	logs  *raftboltdb.BoltStore
-	snaps *raft.FileSnapshotStore
+	logs  RaftStore
+	snaps raft.SnapshotStore
 }
+
+// RaftStore holds Raft's log, term and vote. Each change is atomic, and durable when it returns.
+type RaftStore interface {
+	raft.LogStore
+	raft.StableStore
+	io.Closer
+}
+
+// OpenRaftStores opens or creates a RaftStore in the file at path, and the snapshots in that file's directory.
+type OpenRaftStores func(path string) (RaftStore, raft.SnapshotStore, error)
 
 func storeErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrStore, fmt.Errorf(format, args...))
@@ -67,17 +77,17 @@ func openStorage(cfg *Config, g *group) (*storage, error) {
 	name := strings.NewReplacer(":", "_", "/", "_").Replace(g.self.id)
 	path := filepath.Join(cfg.storePath(), "raft-"+name)
 	want := owner{ownerVersion, g.name, g.self.id, g.ids()}
-	_, err := os.Stat(path)
+	_, err := cfg.fs().Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = createStorage(cfg.storePath(), path, &want)
+		err = createStorage(cfg, path, &want)
 	}
 	if err == nil {
-		err = checkOwner(path, &want)
+		err = checkOwner(cfg.fs(), path, &want)
 	}
 	if err != nil {
 		return nil, err
 	}
-	f, err := openRaftFiles(path)
+	f, err := openRaftFiles(cfg, path)
 	if err != nil {
 		return nil, err
 	}
@@ -87,32 +97,33 @@ func openStorage(cfg *Config, g *group) (*storage, error) {
 	return f, nil
 }
 
-func createStorage(storePath, path string, want *owner) error {
+func createStorage(cfg *Config, path string, want *owner) error {
+	fsys, storePath := cfg.fs(), cfg.storePath()
 	for _, java := range []string{"dledger-" + want.ID, "raft_meta"} { // what Java's controllers leave there
 		java = filepath.Join(storePath, java)
-		if _, err := os.Stat(java); err == nil {
+		if _, err := fsys.Stat(java); err == nil {
 			return storeErrorf("%s was written by a controller in Java, whose data cannot be read: "+
 				"move it away to start empty, or set controllerStorePath", java)
 		}
 	}
 	draftPath := path + draftSuffix
-	if err := errors.Join(os.RemoveAll(draftPath), os.MkdirAll(draftPath, 0o755)); err != nil {
+	if err := errors.Join(vfs.RemoveAll(fsys, draftPath), fsys.MkdirAll(draftPath)); err != nil {
 		return fmt.Errorf("create the controller's directory: %w", err)
 	}
 	text, err := json.Marshal(want)
 	if err == nil {
-		err = vfs.WriteFile(vfs.OS, filepath.Join(draftPath, ownerFile), text, true)
+		err = vfs.WriteFile(fsys, filepath.Join(draftPath, ownerFile), text, true)
 	}
 	if err != nil {
 		return fmt.Errorf("create the controller's directory: %w", err)
 	}
-	f, err := openRaftFiles(draftPath)
+	f, err := openRaftFiles(cfg, draftPath)
 	if err != nil {
 		return err
 	}
 	err = errors.Join(f.bootstrap(want), f.close())
 	if err == nil {
-		err = errors.Join(os.Rename(draftPath, path), vfs.OS.SyncDir(storePath))
+		err = errors.Join(fsys.Rename(draftPath, path), fsys.SyncDir(storePath))
 	}
 	if err != nil {
 		return fmt.Errorf("create the controller's directory: %w", err)
@@ -135,8 +146,8 @@ func (f *storage) bootstrap(want *owner) error {
 }
 
 // checkOwner rejects a directory that is not this controller's.
-func checkOwner(path string, want *owner) error {
-	text, err := os.ReadFile(filepath.Join(path, ownerFile))
+func checkOwner(fsys vfs.FS, path string, want *owner) error {
+	text, err := vfs.ReadFile(fsys, filepath.Join(path, ownerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return storeErrorf("%s lacks %s and is not a controller's directory; move it away, or set controllerStorePath", path, ownerFile)
 	}
@@ -163,28 +174,40 @@ func checkOwner(path string, want *owner) error {
 // lockTimeout is how long open waits for an earlier process to end.
 const lockTimeout = time.Second
 
-func openRaftFiles(path string) (f *storage, err error) {
+func openRaftFiles(cfg *Config, path string) (f *storage, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // a truncated file causes a fault
 	defer recoverDamage(path, &err)
 	name := filepath.Join(path, logFile)
-	if info, missing := os.Stat(name); !strings.HasSuffix(path, draftSuffix) && (missing != nil || info.Size() == 0) {
+	if info, missing := cfg.fs().Stat(name); !strings.HasSuffix(path, draftSuffix) && (missing != nil || info.Size() == 0) {
 		return nil, damagedErrorf(path, "it lacks %s, or that is empty", logFile)
 	}
-	logs, err := raftboltdb.New(raftboltdb.Options{Path: name, BoltOptions: &bbolt.Options{Timeout: lockTimeout}})
+	open := cfg.OpenRaftStores
+	if open == nil {
+		open = openBolt
+	}
+	logs, snaps, err := open(name)
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, storeErrorf("%s is in use by another process; stop that controller, or set controllerDLegerSelfId or controllerStorePath", path)
 	}
-	if errors.Is(err, fs.ErrPermission) {
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOSPC) {
 		return nil, fmt.Errorf("open the controller's directory: %w", err)
 	}
 	if err != nil {
 		return nil, damagedErrorf(path, "%s: %w", logFile, err)
 	}
-	snaps, err := raft.NewFileSnapshotStore(path, retainedSnapshots, io.Discard)
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open the controller's directory: %w", err), logs.Close())
-	}
 	return &storage{path, logs, snaps}, nil
+}
+
+func openBolt(path string) (RaftStore, raft.SnapshotStore, error) {
+	logs, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{Timeout: lockTimeout}})
+	if err != nil {
+		return nil, nil, err
+	}
+	snaps, err := raft.NewFileSnapshotStore(filepath.Dir(path), retainedSnapshots, io.Discard)
+	if err != nil {
+		return nil, nil, errors.Join(err, logs.Close())
+	}
+	return logs, snaps, nil
 }
 
 // recoverDamage turns a panic from reading damaged pages into an error.

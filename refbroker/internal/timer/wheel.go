@@ -78,7 +78,8 @@ func openWheel(fsys vfs.FS, path string, precision, slots int64) (w *wheel, fres
 func (w *wheel) load(from, now int64) (damaged int, _ error) {
 	const chunksPerRead = 64
 	buf := make([]byte, min(chunksPerRead, len(w.chunks))*chunkSize)
-	for at := 0; at < len(w.chunks); at += chunksPerRead {
+	skipHole := func(at int) int { return int(vfs.NextData(w.file, int64(at)*chunkSize, w.slots*slotSize) / chunkSize) }
+	for at := skipHole(0); at < len(w.chunks); at = skipHole(at + chunksPerRead) {
 		b := buf[:min(chunksPerRead, len(w.chunks)-at)*chunkSize]
 		if _, err := w.file.ReadAt(b, int64(at)*chunkSize); err != nil {
 			return damaged, fmt.Errorf("read the timer wheel: %w", err)

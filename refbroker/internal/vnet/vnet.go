@@ -5,6 +5,7 @@ package vnet
 import (
 	"context"
 	"net"
+	"time"
 )
 
 // Network opens stream connections. Addresses are host:port, and port 0 lets Listen choose one.
@@ -16,6 +17,9 @@ type Network interface {
 	Listen(addr string) (net.Listener, error)
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
+
+// UserTimeoutSetter is a connection that has the option TCP_USER_TIMEOUT without being a socket.
+type UserTimeoutSetter interface{ SetUserTimeout(time.Duration) }
 
 // OrTCP returns n, or the operating system's TCP if n is nil.
 func OrTCP(n Network) Network {

@@ -18,6 +18,7 @@ import (
 	"rmqbench/refbroker/internal/ha"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/timer"
+	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -163,6 +164,7 @@ type Config struct {
 	Zone             string           // from $ROCKETMQ_ZONE: clients with $ROCKETMQ_ZONE_MODE find the brokers of their zone
 	File             *conf.Properties // the file given with -c; its unknown keys are kept and shown
 	Hooks            remoting.Hooks   // the network, and interceptors for tests
+	FS               vfs.FS           // nil: the operating system's
 	ContainerMasters func() []string  // the addresses of the masters in the same container; nil outside of one
 }
 

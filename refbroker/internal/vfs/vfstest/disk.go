@@ -3,6 +3,7 @@
 package vfstest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -33,6 +34,11 @@ var ErrDown = errors.New("machine is down")
 //
 // All randomness comes from one seed, so a single-goroutine run is reproducible.
 type Disk struct {
+	*device
+	mount *int // the generation that a Disk from Mount belongs to
+}
+
+type device struct {
 	mu      sync.Mutex
 	random  *rand.Rand
 	root    *node
@@ -49,13 +55,25 @@ type Disk struct {
 
 const pageSize = 4096
 
+// DefaultSpace is the capacity of a new Disk, in bytes.
+const DefaultSpace = 1 << 40
+
 // NewDisk returns an empty disk. eager is the probability of a spontaneous write-back after each operation.
 func NewDisk(seed uint64, eager float64) *Disk {
-	return &Disk{
+	return &Disk{device: &device{
 		random: rand.New(rand.NewPCG(seed, 0)), root: newDir(), eager: eager,
-		limit: 1 << 40, opsUntilDown: -1,
-	}
+		limit: DefaultSpace, opsUntilDown: -1,
+	}}
 }
+
+// Mount returns the disk as one process sees it: after the next Kill or Crash, it is down for good.
+func (d *Disk) Mount() vfs.FS {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return &Disk{d.device, new(d.generation)}
+}
+
+func (d *Disk) unreachable() bool { return d.down || d.mount != nil && *d.mount != d.generation }
 
 // node is an inode: a file or a directory.
 type node struct {
@@ -170,7 +188,7 @@ func (d *Disk) losePower(lose func(*node)) {
 			return
 		}
 		lose(n)
-		d.used += markedBytes(n.blocks)
+		d.used += n.allocatedBytes()
 	})
 }
 
@@ -178,8 +196,7 @@ func (d *Disk) restart() {
 	d.generation++
 	d.down, d.opsUntilDown = false, -1
 	for _, n := range d.all() {
-		n.lockedBy = nil
-		n.mapped = 0
+		n.release()
 	}
 }
 
@@ -203,20 +220,63 @@ func (d *Disk) Files() map[string][]byte {
 	files := map[string][]byte{}
 	walk(d.root, "", func(path string, n *node) {
 		if !n.isDir() {
-			files[path] = slices.Clone(n.data)
+			files[path] = make([]byte, n.size)
+			n.read(files[path], 0)
 		}
 	})
 	return files
+}
+
+// WrittenFiles returns the sorted paths of the files that have a byte other than zero.
+func (d *Disk) WrittenFiles() (paths []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	walk(d.root, "", func(path string, n *node) {
+		if len(n.writtenPages()) > 0 {
+			paths = append(paths, path)
+		}
+	})
+	return paths
+}
+
+func (n *node) writtenPages() (written []int) {
+	for i, p := range n.pages {
+		if p.cache != nil && !bytes.Equal(p.cache, zeros) {
+			written = append(written, i)
+		}
+	}
+	return written
+}
+
+// FlipBit inverts a random bit in the written part of a file, both in the cache and on the medium. It returns the
+// offset of the byte.
+func (d *Disk) FlipBit(path string) (int64, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n, err := d.find(path)
+	if err != nil {
+		return 0, pathError("flip", path, err)
+	}
+	written := n.writtenPages()
+	if len(written) == 0 {
+		return 0, pathError("flip", path, syscall.ENXIO)
+	}
+	i := written[d.random.IntN(len(written))]
+	p := &n.pages[i]
+	at, bit := d.random.IntN(len(bytes.TrimRight(p.cache, "\x00"))), byte(1)<<d.random.IntN(8)
+	p.cache[at] ^= bit
+	p.medium.write()[at] ^= bit
+	return int64(i*pageSize + at), nil
 }
 
 // Clone returns an independent copy that has no open files.
 func (d *Disk) Clone() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	c := &Disk{
+	c := &Disk{device: &device{
 		random: rand.New(rand.NewPCG(d.random.Uint64(), 1)),
 		eager:  d.eager, limit: d.limit, used: d.used, opsUntilDown: -1,
-	}
+	}}
 	copies := map[*node]*node{nil: nil}
 	c.root = d.root.clone(copies)
 	for _, old := range d.changes {
@@ -254,7 +314,7 @@ func (n *node) clone(copies map[*node]*node) *node {
 func (d *Disk) do(op, path string, f func(dying bool) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.down {
+	if d.unreachable() {
 		return pathError(op, path, ErrDown)
 	}
 	dying := d.opsUntilDown == 0
@@ -376,7 +436,7 @@ func (d *Disk) String() string {
 	defer d.mu.Unlock()
 	dirty := int64(0)
 	for _, n := range d.all() {
-		dirty += markedBytes(n.dirty)
+		dirty += n.bytesWhere(func(p *page) bool { return p.dirty })
 	}
 	return fmt.Sprintf("disk after %d operations in %d generations, down %v, %d names and %d bytes unsynced",
 		d.ops, d.generation+1, d.down, len(d.changes), dirty)
@@ -419,7 +479,7 @@ func (d *Disk) Open(path string) (vfs.File, error) {
 func (d *Disk) lookup(op, path string) (*node, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.down {
+	if d.unreachable() {
 		return nil, pathError(op, path, ErrDown)
 	}
 	n, err := d.find(path)
@@ -508,7 +568,7 @@ func (d *Disk) Rename(from, to string) error {
 
 func (d *Disk) free(n *node) {
 	if n != nil {
-		d.used -= markedBytes(n.blocks)
+		d.used -= n.allocatedBytes()
 	}
 }
 
@@ -560,7 +620,7 @@ func (n *node) info(name string) fs.FileInfo {
 	if n.isDir() {
 		return diskInfo{name: name, mode: fs.ModeDir | 0o755}
 	}
-	return diskInfo{name, 0o644, int64(len(n.data)), n.modified}
+	return diskInfo{name, 0o644, n.size, n.modified}
 }
 
 type diskInfo struct {

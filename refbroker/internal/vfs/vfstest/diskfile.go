@@ -16,153 +16,193 @@ import (
 // fileNode is the content of a file, in the cache and on the medium. The length is persisted separately from
 // the pages, before or after them.
 type fileNode struct {
-	data     []byte // the cache; its length is the file's
-	disk     []byte // the medium; past its end everything is zero
+	pages    []page // enough for the greatest length since the last power loss
+	size     int64  // the cache is zero beyond it
 	diskSize int64
 	resized  bool   // the length is not on the medium
-	dirty    []bool // pages of data that are not on the medium
-	dropped  []bool // pages that a failed Sync marked clean without writing them
-	blocks   []bool // allocated pages
+	view     []byte // the cache as one piece of memory, once the file has been mapped
 	modified time.Time
 	lockedBy *diskFile
 	mapped   int
 	evicted  [2]int64 // see Disk.Evict
 }
 
-func (n *fileNode) clone() fileNode {
-	c := *n
-	c.data, c.disk = slices.Clone(n.data), slices.Clone(n.disk)
-	c.dirty, c.dropped, c.blocks = slices.Clone(n.dirty), slices.Clone(n.dropped), slices.Clone(n.blocks)
-	c.lockedBy, c.mapped = nil, 0
-	return c
+// page is pageSize bytes of a file. Most of a store's files are holes, which take no memory.
+type page struct {
+	cache, medium block
+	dirty         bool // the cache is not on the medium
+	dropped       bool // a failed Sync marked it clean without writing it
+	allocated     bool
 }
 
-// markedBytes returns the total size of the marked pages.
-func markedBytes(marks []bool) (bytes int64) {
-	for _, b := range marks {
-		if b {
-			bytes += pageSize
-		}
-	}
-	return bytes
-}
+// block is the content of a page; nil is all zeros.
+type block []byte
 
-func pages(size int64) int { return int((size + pageSize - 1) / pageSize) }
+var zeros = make(block, pageSize)
 
-// grown returns s with at least n elements.
-func grown[T any](s []T, n int) []T {
-	if len(s) >= n {
-		return s
-	}
-	return append(s, make([]T, n-len(s))...)
-}
-
-var errGrowsMapped = errors.New("a mapped file grows beyond its memory, which this disk cannot model")
-
-// resize sets the cached length. A range that is truncated and later regrown reads as zeros.
-func (n *fileNode) resize(size int64) error {
-	have := int64(len(n.data))
-	switch {
-	case size == have:
-		return nil
-	case size < have:
-		n.markDirty(size, have-size)
-		clear(n.data[size:])
-		n.data = n.data[:size]
-	case size <= int64(cap(n.data)):
-		n.data = n.data[:size]
-	case n.mapped > 0:
-		return errGrowsMapped
-	default:
-		n.data = append(make([]byte, 0, size), n.data...)[:size]
-	}
-	p := pages(max(size, have))
-	n.dirty, n.dropped, n.blocks = grown(n.dirty, p), grown(n.dropped, p), grown(n.blocks, p)
-	n.resized = true
-	return nil
-}
-
-func (n *fileNode) markDirty(off, count int64) {
-	for p := off / pageSize; p*pageSize < off+count; p++ {
-		n.dirty[p], n.dropped[p] = true, false
-	}
-}
-
-// page returns a copy of a cached page, padded with zeros.
-func (n *fileNode) page(p int) []byte {
-	b := make([]byte, pageSize)
-	if at := p * pageSize; at < len(n.data) {
-		copy(b, n.data[at:])
+func (b block) read() block {
+	if b == nil {
+		return zeros
 	}
 	return b
 }
 
-// stored returns the medium's memory of a page.
-func (n *fileNode) stored(p int) []byte {
-	n.disk = grown(n.disk, (p+1)*pageSize)
-	return n.disk[p*pageSize : (p+1)*pageSize]
+func (b *block) write() block {
+	if *b == nil {
+		*b = make(block, pageSize)
+	}
+	return *b
 }
 
-func (n *fileNode) writeBack(p int) {
-	copy(n.stored(p), n.page(p))
-	n.dirty[p] = false
+// set copies content into b, which keeps its memory because it may be mapped.
+func (b *block) set(content block) {
+	if *b != nil || content != nil {
+		copy(b.write(), content.read())
+	}
+}
+
+func (b block) clone() block {
+	if b == nil || bytes.Equal(b, zeros) {
+		return nil
+	}
+	return slices.Clone(b)
+}
+
+func (n *fileNode) clone() fileNode {
+	c := *n
+	c.pages = slices.Clone(n.pages)
+	for i := range c.pages {
+		c.pages[i].medium = c.pages[i].medium.clone()
+	}
+	c.copyCache()
+	c.lockedBy, c.mapped, c.view = nil, 0, nil
+	return c
+}
+
+// release ends all locks and mappings. The old mappings stay readable, but no longer follow the file.
+func (n *fileNode) release() {
+	if n.view != nil {
+		n.copyCache()
+	}
+	n.lockedBy, n.mapped, n.view = nil, 0, nil
+}
+
+func (n *fileNode) copyCache() {
+	for i := range n.pages {
+		n.pages[i].cache = n.pages[i].cache.clone()
+	}
+}
+
+// bytesWhere returns the total size of the pages that match.
+func (n *fileNode) bytesWhere(match func(*page) bool) (size int64) {
+	for i := range n.pages {
+		if match(&n.pages[i]) {
+			size += pageSize
+		}
+	}
+	return size
+}
+
+func (n *fileNode) allocatedBytes() int64 {
+	return n.bytesWhere(func(p *page) bool { return p.allocated })
+}
+
+func pages(size int64) int { return int((size + pageSize - 1) / pageSize) }
+
+// eachPart calls f for each page that the range [off, end) touches, with the range's bounds within the page.
+func (n *fileNode) eachPart(off, end int64, f func(p *page, from, to int64)) {
+	for off < end {
+		from := off % pageSize
+		to := min(pageSize, from+end-off)
+		f(&n.pages[off/pageSize], from, to)
+		off += to - from
+	}
+}
+
+func (n *fileNode) read(b []byte, off int64) (size int) {
+	n.eachPart(off, min(off+int64(len(b)), n.size), func(p *page, from, to int64) {
+		size += copy(b[size:], p.cache.read()[from:to])
+	})
+	return size
+}
+
+func (n *fileNode) clear(off, end int64) {
+	n.eachPart(off, end, func(p *page, from, to int64) {
+		if p.cache != nil {
+			clear(p.cache[from:to])
+		}
+		p.dirty, p.dropped = true, false
+	})
+}
+
+// resize sets the cached length. A range that is truncated and later regrown reads as zeros.
+func (n *fileNode) resize(size int64) {
+	n.clear(size, n.size)
+	n.pages = append(n.pages, make([]page, max(pages(size)-len(n.pages), 0))...)
+	n.size, n.resized = size, n.resized || size != n.size
+}
+
+func (p *page) writeBack() {
+	p.medium.set(p.cache)
+	p.dirty = false
 }
 
 func (n *fileNode) sync() {
-	for p, dirty := range n.dirty {
-		if dirty {
-			n.writeBack(p)
+	for i := range n.pages {
+		if p := &n.pages[i]; p.dirty {
+			p.writeBack()
 		}
 	}
-	n.diskSize, n.resized = int64(len(n.data)), false
+	n.diskSize, n.resized = n.size, false
 }
 
 // writeBackSome writes back random pages, and possibly the length.
 func (n *fileNode) writeBackSome(r *rand.Rand) {
-	for p, dirty := range n.dirty {
-		if dirty && r.IntN(2) == 0 {
-			n.writeBack(p)
+	for i := range n.pages {
+		if p := &n.pages[i]; p.dirty && r.IntN(2) == 0 {
+			p.writeBack()
 		}
 	}
 	if r.IntN(2) == 0 {
-		n.diskSize, n.resized = int64(len(n.data)), false
+		n.diskSize, n.resized = n.size, false
 	}
 }
 
 func (n *fileNode) failSync(r *rand.Rand) {
 	n.writeBackSome(r)
-	for p, dirty := range n.dirty {
-		n.dropped[p] = n.dropped[p] || dirty
-		n.dirty[p] = false
+	for i := range n.pages {
+		p := &n.pages[i]
+		p.dirty, p.dropped = false, p.dropped || p.dirty
 	}
 }
 
 // evictDropped evicts the dropped pages for which pick returns true, so that they are reread from the medium.
 func (n *fileNode) evictDropped(pick func() bool) {
-	for p, dropped := range n.dropped {
-		if !dropped || !pick() {
+	for i := range n.pages {
+		p := &n.pages[i]
+		if !p.dropped || !pick() {
 			continue
 		}
-		if at := p * pageSize; at < len(n.data) {
-			copy(n.data[at:], n.stored(p))
+		if inFile := min(n.size-int64(i)*pageSize, pageSize); inFile > 0 {
+			copy(p.cache.write()[:inFile], p.medium.read())
 		}
-		n.dropped[p] = false
+		p.dropped = false
 	}
 }
 
 // crash loses some of what is not on the medium.
 func (n *fileNode) crash(r *rand.Rand, keep float64) {
-	for p, dirty := range n.dirty {
-		switch {
-		case !dirty:
+	for i := range n.pages {
+		switch p := &n.pages[i]; {
+		case !p.dirty:
 		case r.IntN(8) == 0:
-			tear(r, n.stored(p), n.page(p))
+			tear(r, p.medium.write(), p.cache.read())
 		case r.Float64() < keep:
-			n.writeBack(p)
+			p.writeBack()
 		}
 	}
 	if n.resized && r.Float64() < keep {
-		n.diskSize = int64(len(n.data))
+		n.diskSize = n.size
 	}
 	n.resetToMedium()
 }
@@ -186,19 +226,16 @@ func tear(r *rand.Rand, old, page []byte) {
 
 // resetToMedium discards the cache.
 func (n *fileNode) resetToMedium() {
-	n.disk = grown(n.disk, int(n.diskSize))
-	clear(n.disk[n.diskSize:])
-	n.data = slices.Clone(n.disk[:n.diskSize])
-	p := pages(n.diskSize)
-	n.dirty, n.dropped = make([]bool, p), make([]bool, p)
-	n.blocks = grown(n.blocks, p)[:p]
-	for i := range n.blocks {
-		n.blocks[i] = n.blocks[i] || !allZero(n.page(i))
+	n.pages = n.pages[:pages(n.diskSize)]
+	if end := n.diskSize % pageSize; end > 0 {
+		clear(n.pages[len(n.pages)-1].medium.write()[end:])
 	}
-	n.resized = false
+	for i, p := range n.pages {
+		cache := p.medium.clone()
+		n.pages[i] = page{cache: cache, medium: p.medium, allocated: p.allocated || cache != nil}
+	}
+	n.size, n.resized, n.view = n.diskSize, false, nil
 }
-
-func allZero(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
 
 // diskFile is an open file of a Disk.
 type diskFile struct {
@@ -225,7 +262,7 @@ func (f *diskFile) do(op string, change func(dying bool) error) error {
 
 func (f *diskFile) alive() error {
 	switch {
-	case f.generation != f.disk.generation || f.disk.down:
+	case f.generation != f.disk.generation || f.disk.unreachable():
 		return ErrDown
 	case f.closed:
 		return syscall.EBADF
@@ -245,9 +282,7 @@ func (f *diskFile) readOp(op string, read func() error) error {
 
 func (f *diskFile) ReadAt(b []byte, off int64) (n int, err error) {
 	err = f.readOp("read", func() error {
-		if off < int64(len(f.node.data)) {
-			n = copy(b, f.node.data[off:])
-		}
+		n = f.node.read(b, off)
 		return nil
 	})
 	if err == nil && n < len(b) {
@@ -275,14 +310,14 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 		fits = max(fits-cut, 0) // a write never ends inside a sector
 	}
 	if fits > 0 {
-		if end := off + fits; end > int64(len(n.data)) {
-			if err := n.resize(end); err != nil {
-				return 0, err
+		n.resize(max(n.size, off+fits))
+		n.eachPart(off, off+fits, func(p *page, from, to int64) {
+			b = b[copy(p.cache.write()[from:to], b):]
+			if !p.allocated {
+				d.used += pageSize
 			}
-		}
-		d.allocate(n, off, fits)
-		copy(n.data[off:off+fits], b)
-		n.markDirty(off, fits)
+			p.dirty, p.dropped, p.allocated = true, false, true
+		})
 		n.modified = time.Now()
 	}
 	if full {
@@ -295,7 +330,7 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 func (d *Disk) spaceFor(n *node, off, count int64) int64 {
 	left := d.limit - d.used
 	for p := off / pageSize; p*pageSize < off+count; p++ {
-		if int(p) < len(n.blocks) && n.blocks[p] {
+		if int(p) < len(n.pages) && n.pages[p].allocated {
 			continue
 		}
 		if left -= pageSize; left < 0 {
@@ -305,31 +340,23 @@ func (d *Disk) spaceFor(n *node, off, count int64) int64 {
 	return count
 }
 
-func (d *Disk) allocate(n *node, off, count int64) {
-	for p := off / pageSize; p*pageSize < off+count; p++ {
-		if !n.blocks[p] {
-			n.blocks[p] = true
-			d.used += pageSize
-		}
-	}
-}
-
 func (f *diskFile) Truncate(size int64) error {
 	return f.do("truncate", func(dying bool) error {
 		if f.disk.skipsOp(dying) {
 			return nil
 		}
 		f.node.modified = time.Now()
-		f.disk.deallocate(f.node, size, int64(len(f.node.data)))
-		return f.node.resize(size)
+		f.disk.deallocate(f.node, size, f.node.size)
+		f.node.resize(size)
+		return nil
 	})
 }
 
 // deallocate frees the whole pages in a byte range.
 func (d *Disk) deallocate(n *node, from, to int64) {
-	for p := pages(from); int64(p+1)*pageSize <= to || p < len(n.blocks) && to >= int64(len(n.data)); p++ {
-		if n.blocks[p] {
-			n.blocks[p] = false
+	for p := pages(from); int64(p+1)*pageSize <= to || p < len(n.pages) && to >= n.size; p++ {
+		if n.pages[p].allocated {
+			n.pages[p].allocated = false
 			d.used -= pageSize
 		}
 	}
@@ -338,15 +365,14 @@ func (d *Disk) deallocate(n *node, from, to int64) {
 func (f *diskFile) PunchHole(off, count int64) error {
 	return f.do("punch", func(dying bool) error {
 		n := f.node
-		end := min(off+count, int64(len(n.data)))
+		end := min(off+count, n.size)
 		if dying && end > off {
 			end = off + f.disk.random.Int64N(end-off+1)
 		}
 		if off >= end {
 			return nil
 		}
-		clear(n.data[off:end])
-		n.markDirty(off, end-off)
+		n.clear(off, end)
 		f.disk.deallocate(n, off, end)
 		n.modified = time.Now()
 		return nil
@@ -368,7 +394,22 @@ func (f *diskFile) Sync() error {
 func (f *diskFile) failSync() {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	f.node.failSync(f.disk.random)
+	if f.alive() == nil {
+		f.node.failSync(f.disk.random)
+	}
+}
+
+// NextData is lseek with SEEK_DATA.
+func (f *diskFile) NextData(off int64) (at int64, err error) {
+	err = f.readOp("seek", func() error {
+		for at = off; at < f.node.size; at += pageSize - at%pageSize {
+			if f.node.pages[at/pageSize].cache != nil {
+				return nil
+			}
+		}
+		return syscall.ENXIO
+	})
+	return at, err
 }
 
 func (f *diskFile) DropCache() error {
@@ -379,7 +420,7 @@ func (f *diskFile) DropCache() error {
 }
 
 func (f *diskFile) Size() (size int64, err error) {
-	err = f.readOp("stat", func() error { size = int64(len(f.node.data)); return nil })
+	err = f.readOp("stat", func() error { size = f.node.size; return nil })
 	return size, err
 }
 
@@ -409,14 +450,32 @@ func (f *diskFile) Close() error {
 // Map returns a view of the cache itself, so that writes show in it at once.
 func (f *diskFile) Map(n int64) (m vfs.Mapping, err error) {
 	err = f.readOp("mmap", func() error {
-		if n <= 0 || n > int64(len(f.node.data)) {
+		if n <= 0 || n > f.node.size {
 			return syscall.EINVAL
 		}
+		if n > int64(len(f.node.view)) {
+			if f.node.mapped > 0 {
+				return errGrowsMapped
+			}
+			f.node.makeView()
+		}
 		f.node.mapped++
-		m = &diskMapping{f, f.node.data[:n:n]}
+		m = &diskMapping{f, f.node.view[:n:n]}
 		return nil
 	})
 	return m, err
+}
+
+var errGrowsMapped = errors.New("a second mapping is longer than the first, which this disk cannot model")
+
+// makeView moves the cache into one piece of memory.
+func (n *fileNode) makeView() {
+	n.view = make([]byte, len(n.pages)*pageSize)
+	for i := range n.pages {
+		cache := n.view[i*pageSize:][:pageSize]
+		copy(cache, n.pages[i].cache)
+		n.pages[i].cache = cache
+	}
 }
 
 type diskMapping struct {

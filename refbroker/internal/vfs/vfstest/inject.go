@@ -3,6 +3,7 @@ package vfstest
 import (
 	"errors"
 	"io/fs"
+	"math"
 
 	"rmqbench/refbroker/internal/vfs"
 )
@@ -32,6 +33,9 @@ var opNames = [...]string{
 	"create", "write", "truncate", "sync", "syncdir", "rename", "remove", "mkdir",
 	"open", "read", "readdir", "stat", "map", "lock",
 }
+
+// Modifies reports whether the operation modifies or syncs.
+func (o Op) Modifies() bool { return o < OpOpen }
 
 func (o Op) String() string { return opNames[o] }
 
@@ -182,6 +186,10 @@ func (f *faultyFile) Sync() error {
 		return err
 	}
 	return f.File.Sync()
+}
+
+func (f *faultyFile) NextData(off int64) (int64, error) {
+	return vfs.NextData(f.File, off, math.MaxInt64), nil
 }
 
 func (f *faultyFile) Map(n int64) (vfs.Mapping, error) {
