@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"math/bits"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -434,10 +435,48 @@ func TestMappingOfDisk(t *testing.T) {
 	if got := string(m.Bytes()); got != "\x00\x00x\x00z\x00\x00\x00\x00\x00" {
 		t.Errorf("mapping has %q", got)
 	}
-	if err := f.Truncate(1 << 20); !errors.Is(err, errGrowsMapped) {
-		t.Errorf("growing a mapped file: %v", err)
+	must(t, f.Truncate(1<<20))
+	if _, err := f.Map(1 << 20); !errors.Is(err, errGrowsMapped) {
+		t.Errorf("a longer mapping: %v", err)
 	}
-	must(t, m.Unmap(), f.Truncate(1<<20))
+	must(t, m.Unmap())
+}
+
+func TestKillFencesMountAndMappings(t *testing.T) {
+	t.Parallel()
+	d := NewDisk(1, 0)
+	old := d.Mount()
+	f, err := old.Create("/f")
+	must(t, err)
+	mustWrite(t, f, []byte("old"), 0)
+	m, err := f.Map(3)
+	must(t, err)
+	d.Kill()
+	_, err = old.Create("/g")
+	if !errors.Is(err, ErrDown) || !errors.Is(old.Remove("/f"), ErrDown) {
+		t.Errorf("the dead process still has its disk: %v, %s", err, summary(d))
+	}
+	mustWrite(t, create(t, d, "/f"), []byte("n"), 0)
+	if got := summary(d); got != "f=nld" || string(m.Bytes()) != "old" {
+		t.Errorf("the disk has %s, the old mapping %q", got, m.Bytes())
+	}
+}
+
+func TestFlipBitSurvivesPowerLoss(t *testing.T) {
+	t.Parallel()
+	d := NewDisk(1, 0)
+	f := create(t, d, "/f")
+	mustWrite(t, f, []byte{0xff}, 5*pageSize)
+	must(t, f.Truncate(9*pageSize), f.Sync(), d.SyncDir("/"))
+	if first, after := vfs.NextData(f, 1, 9*pageSize), vfs.NextData(f, 6*pageSize, 9*pageSize); first != 5*pageSize || after != 9*pageSize {
+		t.Errorf("data at %d and %d", first, after)
+	}
+	at, err := d.FlipBit("/f")
+	must(t, err)
+	d.CrashHard()
+	if b := d.Files()["/f"][5*pageSize]; at != 5*pageSize || bits.OnesCount8(b) != 7 {
+		t.Errorf("flipped at %d, and the byte is %b", at, b)
+	}
 }
 
 // TestSameSeedSameDisk: a run can be repeated.
