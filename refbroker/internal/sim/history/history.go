@@ -9,13 +9,14 @@ type Time = time.Duration
 
 // History is the record of one run. It is not safe for concurrent use.
 type History struct {
-	Config   Config
-	Ops      []Op      // in any order
-	Faults   []Fault   // in any order
-	Events   []Event   // for the timeline; the checker ignores them
-	Replicas []Replica // read after the clients have finished
-	Healed   Time      // when the last fault had ended and every node had been started
-	End      Time      // when the clients finished: all was delivered, or check.RecoveryTime had passed since Healed
+	Config     Config
+	Ops        []Op        // in any order
+	Faults     []Fault     // in any order
+	SyncStates []SyncState // in the order of time
+	Events     []Event     // for the timeline; the checker ignores them
+	Replicas   []Replica   // read after the clients have finished
+	Healed     Time        // when the last fault had ended and every node had been started
+	End        Time        // when the clients finished: all was delivered, or check.RecoveryTime had passed since Healed
 }
 
 // Replication is how the brokers of one broker name copy their log.
@@ -40,8 +41,14 @@ type Config struct {
 	ActingMaster      bool          // enableSlaveActingMaster
 	TransientPool     bool          // transientStorePoolEnable
 	TimerPrecision    time.Duration // timerPrecisionMs
-	Nodes             []Node
-	Subscriptions     []Subscription
+
+	// These are upper bounds while no fault interferes.
+	FlushInterval  time.Duration // until a record is on disk
+	CatchUpTime    time.Duration // until roles are settled and all slaves have a record
+	OffsetInterval time.Duration // until a consumer offset is on disk, on all replicas
+
+	Nodes         []Node
+	Subscriptions []Subscription
 }
 
 // Node is a name server, a controller or a broker.
@@ -76,6 +83,7 @@ const (
 	Pull         OpKind = "pull"          // Messages were read from Offset on
 	Pop          OpKind = "pop"           // Messages were received, and are invisible for Invisible
 	Ack          OpKind = "ack"           // of the popped Messages[0]
+	Consume      OpKind = "consume"       // the application got Messages[0]; unless OK, it must get it again. No Addr
 	SendBack     OpKind = "send-back"     // the group asks for Messages[0] again
 	Consume      OpKind = "consume"       // the application of Group was given Messages[0]; Fail: it did not process it
 	CommitOffset OpKind = "commit-offset" // Offset is the next one that the group wants
@@ -160,7 +168,16 @@ type Fault struct {
 	Detail     string        // for the timeline, such as a file name
 }
 
-// Event is something else that helps to read a timeline, such as a new master.
+// SyncState is what the controllers have decided for a broker name. It is in force until the next one.
+type SyncState struct {
+	At          Time // when the first controller applied it
+	Broker      string
+	Master      string // its address; empty if there is none
+	MasterEpoch int32
+	InSync      []string // the addresses of the SyncStateSet
+}
+
+// Event is something else that helps to read a timeline.
 type Event struct {
 	At   Time
 	Node string

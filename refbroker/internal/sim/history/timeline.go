@@ -26,6 +26,13 @@ func (h *History) Timeline() string {
 	for _, f := range h.Faults {
 		lines = append(lines, Event{f.Start, "FAULT", f.String()})
 	}
+	for _, s := range h.SyncStates {
+		text := fmt.Sprintf("%s has master %s in epoch %d; in sync:", s.Broker, cmp.Or(names[s.Master], "none"), s.MasterEpoch)
+		for _, addr := range s.InSync {
+			text += " " + names[addr]
+		}
+		lines = append(lines, Event{s.At, "CONTROLLERS", text})
+	}
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		lines = append(lines, Event{op.Start, op.Client, op.describe(cmp.Or(names[op.Addr], op.Addr))})

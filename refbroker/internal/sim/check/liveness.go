@@ -1,0 +1,105 @@
+package check
+
+import (
+	"slices"
+
+	"rmqbench/refbroker/internal/sim/history"
+)
+
+// This file has the rules for what must have happened by RecoveryTime after the last fault.
+
+// checkAvailability checks that every broker serves again, and that each broker name has one master, which has
+// acknowledged a new message.
+func (c *checker) checkAvailability() {
+	for _, g := range c.groups {
+		for _, b := range g.brokers {
+			if b.final == nil {
+				c.anomaly(Unavailable, false, "%s cannot be read at the end", b.Name)
+			}
+		}
+		if g.master == nil {
+			c.anomaly(Unavailable, false, "%s does not have exactly one master at the end", g.name)
+		} else if !slices.ContainsFunc(c.ops, func(op *history.Op) bool {
+			return op.Kind == history.Send && op.Outcome == history.OK && c.brokers[op.Addr].group == g && op.Start >= c.Healed && c.isInTime(op)
+		}) {
+			c.anomaly(Unavailable, false, "%s acknowledged no send within %v after the last fault", g.name, RecoveryTime)
+		}
+	}
+}
+
+func (c *checker) isInTime(op *history.Op) bool { return op.End <= c.Healed+RecoveryTime }
+
+// checkDelivery follows each acknowledged message into its queue, to the slaves and to the consumer groups.
+func (c *checker) checkDelivery() {
+	consumed := c.firstConsumed()
+	for _, m := range c.messages {
+		if m.ack == nil || m.rolledBack {
+			continue
+		}
+		r := c.ackedRecord(m.ack)
+		if r.group.master == nil {
+			continue
+		}
+		// An acting master delivers timers to another broker name.
+		i := slices.IndexFunc(c.groups, func(g *group) bool { return g.master == nil || g.master.copies[m.ID] != nil })
+		switch {
+		case i >= 0 && c.groups[i].master != nil:
+			c.checkCopied(m, c.groups[i])
+			c.checkConsumed(m, c.groups[i], consumed)
+		case i >= 0 || m.isDirect(): // reported by checkAvailability or checkDurability
+		case m.Transactional && m.commit == nil:
+			c.anomaly(Undelivered, c.mayLeaveMaster(r), "transaction #%d was never checked after the %s", m.ID, c.describe(m.ack))
+		default:
+			c.anomaly(Undelivered, c.mayLeaveMaster(r), "#%d never reached its queue after the %s", m.ID, c.describe(m.ack))
+		}
+	}
+}
+
+// checkCopied checks that the slaves have a message of their master, unless it was sent after the faults and may
+// still be on its way.
+func (c *checker) checkCopied(m *message, g *group) {
+	for _, b := range g.brokers {
+		if b.final == nil || b.copies[m.ID] != nil || !m.isDirect() || m.ack.End >= c.Healed {
+			continue
+		}
+		// A slave that is ahead of its configured master stops, and an emptied one starts at the master's last file.
+		stuck := b.Slave && c.isMasterErased(record{group: g, end: c.End})
+		c.anomaly(Lagging, stuck || b.mayHaveDamage(c.End), "%s lacks #%d, which master %s has at %v", b.Name, m.ID, g.master.Name, g.master.copies[m.ID][0])
+	}
+}
+
+func (c *checker) checkConsumed(m *message, g *group, consumed map[delivery]int) {
+	at := g.master.copies[m.ID][0]
+	for _, s := range c.Config.Subscriptions {
+		if s.Topic == at.queue.Topic && consumed[delivery{s.Group, m.ID}] == 0 {
+			c.anomaly(Undelivered, c.mayBeSkipped(s.Group, at, m.ID) || c.mayLoseRetry(s.Group, m, g),
+				"group %s never processed #%d, which %s has at %v", s.Group, m.ID, g.master.Name, at)
+		}
+	}
+}
+
+// mayBeSkipped reports whether a group had passed a position before the message was there: it read another message
+// at that offset or a later one, which the log then lost. That loss is judged as a Conflict.
+func (c *checker) mayBeSkipped(group string, at position, id int64) bool {
+	for op, seen := range c.each(history.Pull, history.Pop) {
+		if op.Group != group || seen.Queue != at.queue || seen.Offset < at.offset {
+			continue
+		}
+		b := c.brokers[op.Addr]
+		if b.mayHaveDamage(op.End) || seen.ID != id && b.group.master.log[positionOf(seen)] != seen.ID {
+			return true
+		}
+	}
+	return false
+}
+
+// mayLoseRetry reports whether the copy of a message in a group's retry topic may be lost. A send-back succeeds
+// even if the copy is not replicated in time.
+func (c *checker) mayLoseRetry(group string, m *message, g *group) bool {
+	for op, seen := range c.each(history.SendBack) {
+		if op.Group == group && seen.ID == m.ID && c.mayLeaveMaster(record{group: g, start: op.Start, end: op.End}) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,192 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+
+	"rmqbench/refbroker/internal/sim/history"
+)
+
+// This file has the rules for the log: what was acknowledged or read stays where it was, on all replicas.
+
+// checkDurability finds each acknowledged message in the final logs. Timers and transactions have no position
+// before they are delivered, and are left to checkDelivery.
+func (c *checker) checkDurability() {
+	for op, sent := range c.each(history.Send) {
+		if op.Outcome != history.OK {
+			continue
+		}
+		r := c.ackedRecord(op)
+		mayBeLost := c.mayBeLost(r)
+		c.report.Acknowledged++
+		if !mayBeLost {
+			c.report.Protected++
+		}
+		if r.group.master == nil || !c.byID[sent.ID].isDirect() {
+			continue
+		}
+		at := positionOf(sent)
+		holders := filter(r.group.brokers, func(b *broker) bool { return b.log[at] == sent.ID })
+		switch {
+		case len(holders) == 0:
+			c.anomaly(Lost, mayBeLost, "no replica has #%d at %v, acknowledged to the %s", sent.ID, at, c.describe(op))
+		case !slices.Contains(holders, r.group.master):
+			c.anomaly(Conflict, c.mayLeaveMaster(r), "%s has #%d at %v, acknowledged to the %s, but master %s has %s",
+				holders[0].Name, sent.ID, at, c.describe(op), r.group.master.Name, r.group.master.entry(at))
+		}
+	}
+}
+
+func (b *broker) entry(at position) string {
+	if id, ok := b.log[at]; ok {
+		return fmt.Sprintf("#%d", id)
+	}
+	return "nothing"
+}
+
+// checkReads checks each response to a pull or a pop.
+func (c *checker) checkReads() {
+	var last *history.Op
+	var next int64
+	for op, seen := range c.each(history.Pull, history.Pop) {
+		b := c.brokers[op.Addr]
+		damaged := b.mayHaveDamage(op.End)
+		if op != last {
+			last, next = op, op.Offset
+		}
+		if op.Kind == history.Pull && seen.Offset != history.NoOffset {
+			if seen.Offset != next {
+				c.anomaly(Skipped, damaged, "the %s got %v instead of offset %d", c.describe(op), positionOf(seen), next)
+			}
+			next = seen.Offset + 1
+		}
+		m := c.checkVisible(seen, b, op.End)
+		if m == nil {
+			continue
+		}
+		if early := m.Due - c.Config.TimerPrecision - op.End; early > 0 {
+			c.anomaly(Early, early <= c.clockError(m.sent, op.End), "the %s got #%d, which is due at %.3f", c.describe(op), m.ID, m.Due.Seconds())
+		}
+		at, master := positionOf(seen), b.group.master
+		if seen.Offset != history.NoOffset && master != nil && master.log[at] != m.ID {
+			c.anomaly(Conflict, damaged || c.mayLeaveMaster(c.recordAt(m, at, b.group)), "the %s got #%d at %v, but master %s has %s",
+				c.describe(op), m.ID, at, master.Name, master.entry(at))
+		}
+	}
+}
+
+// checkVisible checks that a message may be in a broker's queue at some time. It returns nil for one that nobody sent.
+func (c *checker) checkVisible(seen history.Message, b *broker, at history.Time) *message {
+	m := c.byID[seen.ID]
+	switch {
+	case seen.Corrupt:
+		c.anomaly(Corrupt, b.mayHaveDamage(at), "at %.3f %s has a corrupt message at %v", at.Seconds(), b.Name, positionOf(seen))
+		return nil
+	case m == nil || m.sent > at || m.attempts == 0:
+		c.anomaly(AbortedRead, false, "at %.3f %s has #%d, which was rejected or not sent", at.Seconds(), b.Name, seen.ID)
+		return nil
+	case m.Transactional && (m.commit == nil || m.commit.Start > at):
+		c.anomaly(Uncommitted, false, "at %.3f %s has #%d, which was not committed", at.Seconds(), b.Name, m.ID)
+	}
+	return m
+}
+
+// mayHaveDamage reports whether a broker's files were damaged before some time, or those of a possible master that
+// it copied from. Brokers do not verify what they serve.
+func (b *broker) mayHaveDamage(at history.Time) bool {
+	return b.isDamaged(0, at) || slices.ContainsFunc(b.group.brokers, func(o *broker) bool {
+		return !o.Slave && occurs(o.faults, 0, at, history.BitFlip)
+	})
+}
+
+// clockError returns how far the jumps during a period can have moved any two wall clocks apart.
+func (c *checker) clockError(from, to history.Time) (sum history.Time) {
+	for _, f := range c.Faults {
+		if f.Start <= to && f.End >= from {
+			sum += f.Jump.Abs()
+		}
+	}
+	return sum
+}
+
+// recordAt returns what is known of the record that has or had a message at a position.
+func (c *checker) recordAt(m *message, at position, g *group) record {
+	if m.ack != nil && positionOf(m.Message) == at {
+		return c.ackedRecord(m.ack)
+	}
+	r := record{group: g, start: m.sent, end: c.End}
+	for _, seen := range m.reads {
+		if positionOf(seen.Message) == at {
+			r.end = min(r.end, seen.op.End)
+		}
+	}
+	return r
+}
+
+// checkReplicas checks each final log by itself, and against its master's.
+func (c *checker) checkReplicas() {
+	for _, replica := range c.Replicas {
+		b := c.brokers[replica.Addr]
+		master, damaged := b.group.master, b.mayHaveDamage(c.End)
+		next := map[history.Queue]int64{}
+		for _, held := range replica.Messages {
+			at := positionOf(held)
+			if want, ok := next[held.Queue]; ok && want != held.Offset {
+				c.anomaly(Skipped, damaged, "%s has %v instead of offset %d", b.Name, at, want)
+			}
+			next[held.Queue] = held.Offset + 1
+			m := c.checkVisible(held, b, c.End)
+			if m == nil {
+				continue
+			}
+			if copies := b.copies[m.ID]; m.isDirect() && len(copies) > m.attempts && at == copies[0] {
+				c.anomaly(Duplicate, damaged, "%s has #%d at %v, but it was sent %d times", b.Name, m.ID, copies, m.attempts)
+			}
+			if master == nil {
+				continue
+			}
+			if id, ok := master.log[at]; ok && id != m.ID {
+				// An elected master makes its slaves truncate what it lacks; a configured one cannot.
+				excused := damaged || b.Slave && c.isMasterErased(c.recordAt(m, at, b.group))
+				c.anomaly(Divergent, excused, "%s has #%d at %v, but master %s has #%d", b.Name, m.ID, at, master.Name, id)
+			}
+		}
+	}
+}
+
+// checkMasters checks that no broker acknowledges a send that began after a later master had acknowledged one.
+func (c *checker) checkMasters() {
+	type term struct {
+		group *group
+		epoch int32
+	}
+	var terms []term
+	firstAck := map[term]*history.Op{}
+	for op := range c.each(history.Send) {
+		if op.Outcome != history.OK {
+			continue
+		}
+		b := c.brokers[op.Addr]
+		own := term{group: b.group}
+		for _, s := range b.group.statesDuring(0, op.End) {
+			if s.Master == b.Addr {
+				own.epoch = s.MasterEpoch
+			}
+		}
+		if b.Slave || own.epoch == 0 && c.Config.Replication == history.Controller {
+			c.anomaly(TwoMasters, false, "the %s was acknowledged by a broker that was never master", c.describe(op))
+			continue
+		}
+		for _, t := range terms {
+			if first := firstAck[t]; t.group == own.group && t.epoch > own.epoch && first.End < op.Start {
+				c.anomaly(TwoMasters, false, "the %s was acknowledged in epoch %d, after the %s in epoch %d",
+					c.describe(op), own.epoch, c.describe(first), t.epoch)
+			}
+		}
+		if first := firstAck[own]; first == nil {
+			terms, firstAck[own] = append(terms, own), op
+		} else if op.End < first.End {
+			firstAck[own] = op
+		}
+	}
+}

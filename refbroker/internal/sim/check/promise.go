@@ -1,0 +1,179 @@
+package check
+
+import (
+	"slices"
+	"time"
+
+	"rmqbench/refbroker/internal/sim/history"
+)
+
+// promise is a row of the table in docs/guarantees.md. It lists the hazards that can lose an acknowledged message;
+// the message survives everything else.
+type promise struct {
+	config  string
+	applies func(*history.Config) bool
+	lostBy  []hazard
+}
+
+// hazard is a combination of faults. threatens reports whether it occurred where and when it could lose a record.
+type hazard struct {
+	text      string
+	threatens func(*checker, record) bool
+}
+
+var (
+	masterErased  = hazard{"its master is erased", (*checker).isMasterErased}
+	copiesErased  = hazard{"`inSyncReplicas` replicas are erased, the master included", (*checker).areCopiesErased}
+	membersErased = hazard{"all members of the SyncStateSet are erased, and at least `minInSyncReplicas`", (*checker).areMembersErased}
+	earlyFailover = hazard{"another master is elected before the slaves have caught up", (*checker).hasEarlyFailover}
+	uncleanMaster = hazard{"a replica is elected that is out of sync or was erased", (*checker).hasUncleanMaster}
+)
+
+// promises is the table. The first row that applies is in force.
+var promises = []promise{
+	{"one broker, or `ASYNC_MASTER`", func(c *history.Config) bool {
+		return c.Replication == history.Single || c.Replication == history.AsyncMaster
+	}, []hazard{masterErased}},
+	{"`SYNC_MASTER`", func(c *history.Config) bool { return c.Replication == history.SyncMaster }, []hazard{copiesErased}},
+	{"controllers, `allAckInSyncStateSet`", func(c *history.Config) bool { return c.AllAck && !c.UncleanElection }, []hazard{membersErased}},
+	{"the same with `enableElectUncleanMaster`", func(c *history.Config) bool { return c.AllAck }, []hazard{membersErased, uncleanMaster}},
+	{"controllers", func(c *history.Config) bool { return !c.UncleanElection }, []hazard{copiesErased, earlyFailover}},
+	{"the same with `enableElectUncleanMaster`", func(*history.Config) bool { return true }, []hazard{copiesErased, earlyFailover, uncleanMaster}},
+}
+
+func promiseOf(c *history.Config) promise {
+	return promises[slices.IndexFunc(promises, func(p promise) bool { return p.applies(c) })]
+}
+
+// record is an entry of a commit log that was written at some time from start to end.
+type record struct {
+	group      *group
+	start, end history.Time
+	ackedBy    *broker // nil if it is only known from a read
+}
+
+func (c *checker) ackedRecord(op *history.Op) record {
+	b := c.brokers[op.Addr]
+	return record{b.group, op.Start, op.End, b}
+}
+
+// mayBeLost reports whether the promise allows that no replica has a record.
+func (c *checker) mayBeLost(r record) bool {
+	return slices.ContainsFunc(c.promise.lostBy, func(h hazard) bool { return h.threatens(c, r) })
+}
+
+// mayLeaveMaster reports whether the final master may lack a record. Nothing copies a record back to a master, so
+// one that is configured does not recover from being erased, and none recovers from damage.
+func (c *checker) mayLeaveMaster(r record) bool {
+	if c.Config.Replication != history.Controller {
+		return c.isMasterErased(r)
+	}
+	if r.ackedBy == nil && !c.Config.UncleanElection { // consumers see only what all members have
+		return c.areMembersErased(r) || r.group.master.isDamaged(r.start, c.End)
+	}
+	return c.mayBeLost(r) || r.group.master.isDamaged(r.start, c.End)
+}
+
+// isErased reports whether a broker may have lost its copy of a record: by damage to its files at any later time,
+// or by losing its memory before the flush.
+func (c *checker) isErased(b *broker, r record) bool {
+	if b.isDamaged(r.start, c.End) {
+		return true
+	}
+	if c.Config.SyncFlush && b == r.ackedBy {
+		return false
+	}
+	flushed := settle(b.faults, r.end, c.Config.FlushInterval)
+	return occurs(b.faults, r.start, flushed, history.PowerCut, history.DiskFailure) ||
+		c.Config.TransientPool && occurs(b.faults, r.start, flushed, history.Kill, history.DiskFull)
+}
+
+func (b *broker) isDamaged(from, to history.Time) bool {
+	return occurs(b.faults, from, to, history.BitFlip, history.DeleteFile)
+}
+
+func (c *checker) erasedBrokers(r record) []*broker {
+	return filter(r.group.brokers, func(b *broker) bool { return c.isErased(b, r) })
+}
+
+func (c *checker) isMasterErased(r record) bool {
+	if r.ackedBy != nil {
+		return c.isErased(r.ackedBy, r)
+	}
+	return slices.ContainsFunc(c.erasedBrokers(r), func(b *broker) bool { return !b.Slave })
+}
+
+func (c *checker) areCopiesErased(r record) bool {
+	return c.isMasterErased(r) && len(c.erasedBrokers(r)) >= c.Config.InSyncReplicas
+}
+
+// areMembersErased considers each SyncStateSet that was in force while the record was written. Only the
+// acknowledgement waits for the minimum size: a record that was merely read may have had a single copy.
+func (c *checker) areMembersErased(r record) bool {
+	erased := c.erasedBrokers(r)
+	if len(erased) == 0 || r.ackedBy != nil && len(erased) < c.Config.MinInSyncReplicas {
+		return false
+	}
+	return slices.ContainsFunc(r.group.statesDuring(r.start, r.end), func(s history.SyncState) bool {
+		return !slices.ContainsFunc(s.InSync, func(addr string) bool { return !slices.Contains(erased, c.brokers[addr]) })
+	})
+}
+
+func (c *checker) hasEarlyFailover(r record) bool {
+	return slices.ContainsFunc(r.group.statesDuring(r.start, c.replicated(r)), func(s history.SyncState) bool {
+		return s.Master != "" && c.brokers[s.Master] != r.ackedBy
+	})
+}
+
+func (c *checker) hasUncleanMaster(r record) bool {
+	states := r.group.states
+	for i := 1; i < len(states); i++ {
+		before, s := states[i-1], states[i]
+		if s.At < r.start || s.Master == "" || s.MasterEpoch == before.MasterEpoch {
+			continue
+		}
+		if !slices.Contains(before.InSync, s.Master) && s.At <= c.replicated(r) || c.isErased(c.brokers[s.Master], r) {
+			return true
+		}
+	}
+	return false
+}
+
+// replicated returns when every replica has a record, whether or not anybody waited for that.
+func (c *checker) replicated(r record) history.Time {
+	return settle(r.group.faults, r.end, c.Config.CatchUpTime)
+}
+
+// statesDuring returns the states that were in force at some time from start to end.
+func (g *group) statesDuring(start, end history.Time) []history.SyncState {
+	states := g.states
+	for len(states) > 1 && states[1].At < start {
+		states = states[1:]
+	}
+	for len(states) > 0 && states[len(states)-1].At > end {
+		states = states[:len(states)-1]
+	}
+	return states
+}
+
+// settle returns when work that begins at from is done, if it needs a time without any of the sorted faults.
+func settle(faults []history.Fault, from history.Time, needs time.Duration) history.Time {
+	done := from + needs
+	for _, f := range faults {
+		if f.Start <= done {
+			done = max(done, f.End+needs)
+		}
+	}
+	return done
+}
+
+// occurs reports whether a fault of one of the kinds, or of any kind if none is given, overlaps a period.
+func occurs(faults []history.Fault, from, to history.Time, kinds ...history.FaultKind) bool {
+	return slices.ContainsFunc(faults, func(f history.Fault) bool {
+		return f.Start <= to && f.End >= from && (len(kinds) == 0 || slices.Contains(kinds, f.Kind))
+	})
+}
+
+func isNetworkFault(f history.Fault) bool {
+	return f.Kind == history.Partition || f.Kind == history.Delay || f.Kind == history.Reset
+}
