@@ -87,7 +87,7 @@ func (s raftLogSink) Accept(_ string, level hclog.Level, msg string, args ...any
 
 // startRaft starts the Raft node. Whenever it has become leader, onLeadership is called on another goroutine.
 func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, abstainFor time.Duration, onLeadership func()) (*consensus, error) {
-	c := &consensus{fsm: newStateMachine(), storage: f, stop: make(chan struct{}), ended: make(chan struct{})}
+	c := &consensus{fsm: newStateMachine(log), storage: f, stop: make(chan struct{}), ended: make(chan struct{})}
 	rc := raftConfig(cfg, s.group.Load(), log)
 	changes := make(chan bool, 16) // Raft blocks when it is full
 	rc.NotifyCh = changes

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -97,11 +98,14 @@ func (s *syncStateInfo) members(name string) *protocol.BrokerMemberGroup {
 
 // stateMachine holds the replicated state of all broker names (Java: ReplicasInfoManager). It implements raft.FSM.
 type stateMachine struct {
+	log  *slog.Logger
 	mu   sync.RWMutex
 	sets map[string]*syncStateInfo
 }
 
-func newStateMachine() *stateMachine { return &stateMachine{sets: map[string]*syncStateInfo{}} }
+func newStateMachine(log *slog.Logger) *stateMachine {
+	return &stateMachine{log: log, sets: map[string]*syncStateInfo{}}
+}
 
 type applyResult struct {
 	before, after *syncStateInfo
@@ -134,8 +138,19 @@ func (t *stateMachine) Apply(l *raft.Log) any {
 		delete(t.sets, e.Broker)
 	} else {
 		t.sets[e.Broker] = o.after
+		t.logApplied(l.Index, e.Broker, o.after)
 	}
 	return o
+}
+
+// logApplied logs at the debug level, because every controller applies an entry, and does so again after each start.
+func (t *stateMachine) logApplied(index uint64, broker string, s *syncStateInfo) {
+	var inSync []string
+	for _, id := range s.InSync {
+		inSync = append(inSync, s.Replicas[id].Addr)
+	}
+	t.log.Debug("entry applied", "index", index, "broker", broker,
+		"master", s.Replicas[s.Master].Addr, "masterEpoch", s.MasterEpoch, "inSync", inSync)
 }
 
 // snapshotData is a snapshot, stored as JSON. It shares the states with the state machine, which is safe
