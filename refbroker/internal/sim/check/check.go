@@ -79,7 +79,7 @@ func Run(h *history.History) Report {
 // checker has the indexes of one history. Maps are only looked up, so that reports are deterministic.
 type checker struct {
 	*history.History
-	promise  promise
+	hazards  []hazard
 	ops      []*history.Op // by Start
 	groups   []*group
 	brokers  map[string]*broker // by address
@@ -139,7 +139,7 @@ func (m *message) isDirect() bool { return m.Due == 0 && !m.Transactional }
 
 func newChecker(h *history.History) *checker {
 	c := &checker{
-		History: h, promise: promiseOf(&h.Config), brokers: map[string]*broker{}, byID: map[int64]*message{},
+		History: h, hazards: hazardsOf(&h.Config), brokers: map[string]*broker{}, byID: map[int64]*message{},
 		report: Report{Excused: map[Kind]int{}}, reported: map[Kind]int{},
 	}
 	c.indexBrokers()

@@ -11,8 +11,8 @@ import (
 // the message survives everything else.
 type promise struct {
 	config  string
-	applies func(*history.Config) bool
 	lostBy  []hazard
+	applies func(*history.Config) bool
 }
 
 // hazard is a combination of faults. threatens reports whether it occurred where and when it could lose a record.
@@ -29,20 +29,29 @@ var (
 	uncleanMaster = hazard{"a replica is elected that is out of sync or was erased", (*checker).hasUncleanMaster}
 )
 
-// promises is the table. The first row that applies is in force.
+// promises is the table. The hazards of all rows that apply add up.
 var promises = []promise{
-	{"one broker, or `ASYNC_MASTER`", func(c *history.Config) bool {
-		return c.Replication == history.Single || c.Replication == history.AsyncMaster
-	}, []hazard{masterErased}},
-	{"`SYNC_MASTER`", func(c *history.Config) bool { return c.Replication == history.SyncMaster }, []hazard{copiesErased}},
-	{"controllers, `allAckInSyncStateSet`", func(c *history.Config) bool { return c.AllAck && !c.UncleanElection }, []hazard{membersErased}},
-	{"the same with `enableElectUncleanMaster`", func(c *history.Config) bool { return c.AllAck }, []hazard{membersErased, uncleanMaster}},
-	{"controllers", func(c *history.Config) bool { return !c.UncleanElection }, []hazard{copiesErased, earlyFailover}},
-	{"the same with `enableElectUncleanMaster`", func(*history.Config) bool { return true }, []hazard{copiesErased, earlyFailover, uncleanMaster}},
+	{"one broker, or `ASYNC_MASTER`", []hazard{masterErased},
+		func(c *history.Config) bool {
+			return c.Replication == history.Single || c.Replication == history.AsyncMaster
+		}},
+	{"`SYNC_MASTER`", []hazard{copiesErased},
+		func(c *history.Config) bool { return c.Replication == history.SyncMaster }},
+	{"controllers, `allAckInSyncStateSet`", []hazard{membersErased},
+		func(c *history.Config) bool { return c.Replication == history.Controller && c.AllAck }},
+	{"controllers without it", []hazard{copiesErased, earlyFailover},
+		func(c *history.Config) bool { return c.Replication == history.Controller && !c.AllAck }},
+	{"in addition, with `enableElectUncleanMaster`", []hazard{uncleanMaster},
+		func(c *history.Config) bool { return c.UncleanElection }},
 }
 
-func promiseOf(c *history.Config) promise {
-	return promises[slices.IndexFunc(promises, func(p promise) bool { return p.applies(c) })]
+func hazardsOf(c *history.Config) (hazards []hazard) {
+	for _, p := range promises {
+		if p.applies(c) {
+			hazards = append(hazards, p.lostBy...)
+		}
+	}
+	return hazards
 }
 
 // record is an entry of a commit log that was written at some time from start to end.
@@ -59,7 +68,7 @@ func (c *checker) ackedRecord(op *history.Op) record {
 
 // mayBeLost reports whether the promise allows that no replica has a record.
 func (c *checker) mayBeLost(r record) bool {
-	return slices.ContainsFunc(c.promise.lostBy, func(h hazard) bool { return h.threatens(c, r) })
+	return slices.ContainsFunc(c.hazards, func(h hazard) bool { return h.threatens(c, r) })
 }
 
 // mayLeaveMaster reports whether the final master may lack a record. Nothing copies a record back to a master, so
