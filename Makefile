@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist test test-java test-peers test-browser test-kubernetes cross portable race lint bench failover compare-java compare-brokers soak fuzz-short images clean
+.PHONY: build dist test test-java test-peers test-browser test-kubernetes cross portable race lint bench failover compare-java compare-brokers soak sim test-sim fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -75,6 +75,15 @@ compare-brokers: build ## the page docs/brokers.md; needs Java and RabbitMQ; res
 
 soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH_PEERS=1 for those of the peers
 	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...
+
+# SEED is a number or a scenario file. SIMFLAGS has the other flags of simrun, such as -keep-going or -logs.
+SIMGO = $(GO) run ./refbroker/internal/sim/simgo $(if $(OVERLAY),-overlay $(OVERLAY))
+sim: ## the cluster in deterministic simulation; FOR=2m, SEEDS=1000, FROM=1 and TWICE=200 select seeds, SEED=7 replays one
+	@$(SIMGO) build -ldflags=-w -o bin/simrun ./refbroker/internal/sim/simrun
+	@bin/simrun -for $(FOR) -seeds $(or $(SEEDS),0) -from $(or $(FROM),1) -twice $(or $(TWICE),0) -seed '$(SEED)' $(SIMFLAGS)
+
+test-sim: ## the tests of the simulator's runtime, and the regression scenarios with exact replay
+	$(SIMGO) test ./refbroker/internal/sim ./refbroker/internal/sim/process
 
 FUZZTIME ?= 10s
 fuzz-short: ## every fuzz target for FUZZTIME
