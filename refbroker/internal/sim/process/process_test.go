@@ -49,7 +49,7 @@ func trace(t *testing.T, seed uint64, collect bool) string {
 				for _, ok := next(); ok; _, ok = next() {
 					time.Sleep(time.Second)
 					if collect {
-						garbage = make([]byte, rand.New(rand.NewPCG(uint64(i), 0)).IntN(4<<20))
+						garbage = make([]byte, i<<14)
 					}
 					runtime.Gosched()
 					n := counters.Get().(*int)
