@@ -206,9 +206,7 @@ func (l *link) chooseStart(end int64) error {
 	case end < 0 || end > maxLogOffset:
 		return fmt.Errorf("%w: a log that ends at %d", errProtocol, end)
 	case from > masterEnd:
-		return fmt.Errorf("the slave's log ends at %d, after the end of this master's at %d: "+
-			"the slave has a copy of another log, or this master has lost records; "+
-			"if this master is right, delete the slave's store", end, masterEnd)
+		return fmt.Errorf("the slave's log ends at %d, after the end of this master's at %d: %w", end, masterEnd, ErrLogMismatch)
 	case from < begin:
 		return fmt.Errorf("the slave's log ends at %d, before the beginning of this master's at %d, "+
 			"because files have expired here: delete the slave's store, so that it copies the log again", end, begin)

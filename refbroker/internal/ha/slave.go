@@ -250,8 +250,8 @@ func (n *Node) truncateToMaster(w *handshakeResponse) error {
 			"delete this broker's store, so that it copies the log again", w.epochs[0].Start, end)
 	}
 	if !ok {
-		return fmt.Errorf("the master's epochs %v and this log's %v have none in common: "+
-			"they are different logs; if the master is right, delete this broker's store", w.epochs, n.epochs.list(end))
+		return fmt.Errorf("the master's epochs %v and this log's %v have none in common: %w",
+			w.epochs, n.epochs.list(end), ErrLogMismatch)
 	}
 	if same < end {
 		if err := n.st.Truncate(same); err != nil {
@@ -444,12 +444,12 @@ func (s *stream) recordEpoch() error {
 // and offset.
 const compareBytes = 64 << 10
 
-// errLogMismatch means that the logs of slave and master differ.
-var errLogMismatch = errors.New("this broker has a copy of another log, or the master has lost records; " +
-	"if the master is right, delete this broker's store")
+// ErrLogMismatch means that the logs of slave and master differ.
+var ErrLogMismatch = errors.New("the slave has a copy of another log, or the master has lost records; " +
+	"if the master is right, delete the slave's store")
 
 func errSlaveAhead(masters, end int64) error {
-	return fmt.Errorf("the master's log ends at %d, and this broker's at %d: %w", masters, end, errLogMismatch)
+	return fmt.Errorf("the master's log ends at %d, and this broker's at %d: %w", masters, end, ErrLogMismatch)
 }
 
 // startComparison selects the range to compare in a log that spans begin to end. The range lies within one
@@ -487,7 +487,7 @@ func (s *stream) compare(at int64, piece []byte) (int, error) {
 		}
 		if !equal {
 			return 0, fmt.Errorf("the master's log differs from this broker's before offset %d: %w",
-				s.verifiedTo+int64(k), errLogMismatch)
+				s.verifiedTo+int64(k), ErrLogMismatch)
 		}
 		s.verifiedTo, rest = s.verifiedTo+int64(k), rest[k:]
 	}
