@@ -213,6 +213,9 @@ func (c *Controller) hasLog() bool {
 	return cons != nil && cons.raft.LastIndex() > firstEntry
 }
 
+// Leads reports whether this controller is the leader.
+func (c *Controller) Leads() bool { return c.leading() != nil }
+
 // leading returns the Raft node if it is the leader, else nil.
 func (c *Controller) leading() *consensus {
 	if cons := c.consensus.Load(); cons != nil && cons.leading.Load() {

@@ -1,0 +1,190 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"rmqbench/refbroker/admin"
+	"rmqbench/refbroker/internal/broker"
+	"rmqbench/refbroker/internal/controller"
+	"rmqbench/refbroker/internal/sim/history"
+	"rmqbench/refbroker/internal/sim/machine"
+	"rmqbench/refbroker/internal/sim/process"
+	"rmqbench/refbroker/internal/task"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
+)
+
+// The operator does only what the documentation or an error message asks for, and only where an injected fault
+// explains the need. Anything else that stops the cluster is left for the checker to find.
+
+const (
+	restartDelay = 500 * time.Millisecond // after a start has failed
+	patience     = 2 * time.Minute        // how long a node may take to start or to stop
+)
+
+// supervise starts a node whenever no fault holds it down, until the run ends.
+func (c *cluster) supervise(n *node) {
+	for p := c.start(n); p != nil; p = c.start(n) {
+		select {
+		case <-p.Started():
+			c.update(func() { c.markServing(n) })
+		case <-p.Ended():
+		case <-c.closing:
+		}
+		select {
+		case <-p.Ended():
+		case <-c.closing:
+			return
+		}
+		c.update(func() { n.process, n.serving = nil, false })
+		if err := p.Err(); err != nil && !c.handleRefusal(n, err) {
+			return
+		}
+	}
+}
+
+// start waits until no fault holds a node down, and returns its new process. It returns nil when the run ends.
+func (c *cluster) start(n *node) (p *machine.Process) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for n.holds > 0 && !task.Stopped(c.closing) {
+		c.changed.Wait()
+	}
+	if task.Stopped(c.closing) {
+		return nil
+	}
+	log := c.newLogger(n, func() bool { return !task.Stopped(p.Ended()) })
+	p = n.machine.Start(func(env machine.Env) (io.Closer, error) { return n.launch(env, log) })
+	n.process, n.excused = p, n.diskFaults > 0
+	c.fire(Start, n)
+	return p
+}
+
+// markServing ends the outages of a node that has started. The caller holds c.mu.
+func (c *cluster) markServing(n *node) {
+	for _, i := range n.outages {
+		c.history.Faults[i].End = max(c.history.Faults[i].End, c.now())
+	}
+	n.serving, n.outages = true, nil
+}
+
+// awaitServers waits until all nodes have started.
+func (c *cluster) awaitServers() {
+	var down []*node
+	for began := time.Now(); time.Since(began) < patience; time.Sleep(100 * time.Millisecond) {
+		c.update(func() { down = filter(c.servers(), func(n *node) bool { return !n.isUp() || !n.serving }) })
+		if len(down) == 0 {
+			return
+		}
+	}
+	c.violate(noStart, "%s is down %v after the last fault", down[0].Name, patience)
+}
+
+// handleRefusal reacts to a start that has failed, and reports whether another is worth trying.
+func (c *cluster) handleRefusal(n *node, err error) (retry bool) {
+	var excused, damaged bool
+	c.update(func() {
+		excused, damaged = n.excused, n.damaged
+		c.note(n, "does not start: "+err.Error())
+	})
+	hasAdvice := errors.Is(err, vfs.ErrRepairable) || errors.Is(err, broker.ErrTopology) || errors.Is(err, controller.ErrStore)
+	switch {
+	case excused:
+	case damaged && hasAdvice:
+		c.wipe(n)
+	case damaged:
+		c.violate(noStart, "%s is damaged, and its error is not marked as one that the operator can fix: %v", n.Name, err)
+		c.wipe(n)
+	default:
+		c.violate(noStart, "%s is not damaged: %v", n.Name, err)
+		return false
+	}
+	return task.Sleep(c.closing, restartDelay)
+}
+
+// handleMismatch reacts to a warning that a slave's log differs from its master's. The caller holds c.mu.
+func (c *cluster) handleMismatch(slave *node) {
+	replicas := c.replicasOf(slave)
+	wrong := filter(replicas, func(n *node) bool { return n.damaged })
+	if len(wrong) == 0 && slave.Slave && replicas[0].lostWrites {
+		wrong = []*node{slave} // without epochs, a slave cannot truncate what its master has lost
+	}
+	for _, n := range wrong {
+		var simulator *process.Process // the caller belongs to a node, which may be paused
+		simulator.Run(func() { c.operator.Go(func() { c.wipe(n) }) })
+	}
+}
+
+// wipe empties the data directory of a node, so that it copies everything from the others.
+func (c *cluster) wipe(n *node) {
+	c.keepDown(history.Fault{Kind: history.DeleteFile, Detail: "everything, by the operator"}, []*node{n}, func(n *node) {
+		c.stop(n, history.Kill, 0)
+		c.update(func() {
+			mustSucceed(n.machine.Remove(dataDir))
+			n.damaged = false
+		})
+	})
+}
+
+// replaceLostMasters watches for a SyncStateSet whose only member has lost its store, and has come back under a new
+// id. No clean election is possible then, so it allows an unclean one.
+func (c *cluster) replaceLostMasters() {
+	task.Every(c.closing, 3*time.Second, func() {
+		var victims []*node
+		c.update(func() { victims = filter(c.ofKind(Broker), func(n *node) bool { return n.victim }) })
+		for _, n := range victims {
+			leader, info := c.querySyncStateSet(n)
+			if len(info.InSyncReplicas) != 1 || !isReplaced(info.InSyncReplicas[0], info.NotInSyncReplicas) {
+				continue
+			}
+			end := c.begin(history.Fault{Kind: history.ElectMaster, Detail: "unclean, by the operator"}, c.replicasOf(n))
+			c.electUnclean(leader, n)
+			end()
+		}
+	})
+}
+
+func isReplaced(member protocol.ReplicaIdentity, others []protocol.ReplicaIdentity) bool {
+	return slices.ContainsFunc(others, func(o protocol.ReplicaIdentity) bool {
+		return o.BrokerAddress == member.BrokerAddress && o.BrokerID > member.BrokerID
+	})
+}
+
+// electUnclean requests one unclean election among the replicas of n.
+func (c *cluster) electUnclean(leader admin.Client, n *node) {
+	const key = "enableElectUncleanMaster"
+	ctx := context.Background()
+	if !c.history.Config.UncleanElection {
+		// Faults may make these requests fail. The caller tries again.
+		_ = leader.UpdateConfig(ctx, admin.Controller, key, "true")
+		defer leader.UpdateConfig(ctx, admin.Controller, key, "false") //nolint:errcheck // see above
+	}
+	_, _, _ = leader.ElectMaster(ctx, &protocol.ElectMasterRequestHeader{
+		ClusterName: clusterName, BrokerName: n.Broker, BrokerID: protocol.AnyBroker,
+	})
+}
+
+// querySyncStateSet returns the leader of the controllers, and what it knows of the replicas of n. That is empty if
+// there is no leader.
+func (c *cluster) querySyncStateSet(n *node) (leader admin.Client, info protocol.ReplicasInfo) {
+	var leaders []*node
+	c.update(func() { leaders = c.candidates(Leader) })
+	for _, l := range leaders {
+		leader = admin.At(c.client, l.Addr)
+		if all, err := leader.SyncStateSets(context.Background(), n.Broker); err == nil {
+			return leader, all[n.Broker]
+		}
+	}
+	return leader, info
+}
+
+// mustSucceed panics if the simulator's own access to a disk has failed, which no fault can cause.
+func mustSucceed(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
