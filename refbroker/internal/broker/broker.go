@@ -86,7 +86,7 @@ type Broker struct {
 	exporter  *exporter.Exporter
 	ha        *ha.Node
 
-	roleMu     sync.Mutex // held while the role changes
+	roleMu     task.Mutex // held while the role changes
 	masterRole string     // the value of brokerRole while the broker is master
 
 	transport remoting.ServerOptions

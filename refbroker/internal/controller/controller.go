@@ -50,7 +50,7 @@ type Controller struct {
 
 	metrics       *metrics // nil if metrics are disabled
 	exporter      *exporter.Exporter
-	electionLocks sync.Map // broker name → *sync.Mutex
+	electionLocks sync.Map // broker name → *task.Mutex
 
 	stop   chan struct{}
 	wg     sync.WaitGroup

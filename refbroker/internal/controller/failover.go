@@ -2,7 +2,6 @@ package controller
 
 import (
 	"errors"
-	"sync"
 	"time"
 
 	"rmqbench/refbroker/internal/task"
@@ -78,8 +77,8 @@ func (c *Controller) scanMasters() {
 // lockElection serializes the elections for a broker name, and returns the function that unlocks. Whoever comes
 // next finds that nothing is left to do.
 func (c *Controller) lockElection(name string) (end func()) {
-	v, _ := c.electionLocks.LoadOrStore(name, new(sync.Mutex))
-	mu := v.(*sync.Mutex)
+	v, _ := c.electionLocks.LoadOrStore(name, new(task.Mutex))
+	mu := v.(*task.Mutex)
 	mu.Lock()
 	return mu.Unlock
 }

@@ -102,7 +102,7 @@ type Node struct {
 	ctx    context.Context
 	stop   context.CancelFunc
 
-	roleMu  sync.Mutex // held while the role changes
+	roleMu  task.Mutex // held while the role changes
 	closed  bool
 	epoch   int32         // epoch of the role
 	setStop chan struct{} // closed to stop runSetLoop

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,7 +22,7 @@ type controllerLink struct {
 	addr   string
 	wakeup chan struct{} // notified to send a heartbeat at once
 
-	mu      sync.Mutex // one heartbeat at a time
+	mu      task.Mutex // one heartbeat at a time
 	conn    atomic.Pointer[remoting.Conn]
 	watcher peers.ConnWatcher
 }

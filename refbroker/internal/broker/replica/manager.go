@@ -32,7 +32,7 @@ type replicasManager struct {
 	listed []string          // controllers from the config or from DNS
 	links  []*controllerLink // copy on write
 
-	roleMu     sync.Mutex // held while the role changes
+	roleMu     task.Mutex // held while the role changes
 	epoch      int32      // of the election that decided the role
 	assigned   chan struct{}
 	assignOnce sync.Once // closes assigned
