@@ -23,6 +23,7 @@ import (
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vnet/vnettest"
+	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
 
@@ -41,6 +42,7 @@ type cluster struct {
 	mu         sync.Mutex // never held while time passes
 	changed    sync.Cond  // signals a change to a node
 	history    *history.History
+	applied    uint64 // the last entry of the controllers' log that the history has
 	violations []check.Violation
 	triggers   map[Trigger]*event // the next of each kind
 }
@@ -132,7 +134,10 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 		Replication: t.Replication, SyncFlush: cfg.FlushDiskType == store.SyncFlush, AllAck: cfg.AllAckInSyncStateSet,
 		InSyncReplicas: cfg.InSyncReplicas, MinInSyncReplicas: cfg.MinInSyncReplicas, UncleanElection: t.UncleanElection,
 		ActingMaster: cfg.EnableSlaveActingMaster, TransientPool: cfg.TransientStorePoolEnable,
-		TimerPrecision: time.Duration(cfg.TimerPrecisionMs) * time.Millisecond,
+		TimerPrecision: protocol.Millis(cfg.TimerPrecisionMs),
+		FlushInterval:  protocol.Millis(cfg.FlushCommitLogThoroughInterval + cfg.FlushIntervalCommitLog + cfg.CommitIntervalCommitLog),
+		CatchUpTime:    protocol.Millis(cfg.HaHousekeepingInterval) + 5*time.Second, // a slave reconnects within 5 s
+		OffsetInterval: protocol.Millis(2*cfg.FlushConsumerOffsetInterval + cfg.SlaveSyncInterval),
 	}
 	for _, n := range c.servers() {
 		c.history.Config.Nodes = append(c.history.Config.Nodes, n.Node)

@@ -413,6 +413,6 @@ func (in *injection) administer() {
 	case "deleteSubGroup":
 		_ = at.DeleteGroup(ctx, name, true)
 	case "updateBrokerConfig":
-		_ = at.UpdateConfig(ctx, admin.Broker, "flushIntervalCommitLog", pick(in.random, "100", "2000"))
+		_ = at.UpdateConfig(ctx, admin.Broker, "flushIntervalCommitLog", pick(in.random, "100", "500"))
 	}
 }

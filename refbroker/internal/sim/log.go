@@ -14,11 +14,14 @@ import (
 	"rmqbench/refbroker/internal/task"
 )
 
-const masterElected = "master elected"
+const (
+	masterElected = "master elected"
+	entryApplied  = "entry applied"
+)
 
 // milestones are the messages of the nodes' logs that a timeline shows.
 var milestones = []string{
-	"controller leads", masterElected, "role changed", "replicas in sync", "log verified", "log truncated to match the master's",
+	"controller leads", "role changed", "log verified", "log truncated to match the master's",
 }
 
 // nodeLog is the slog.Handler of one process. The operator reads it, and it feeds the timeline and the run's log.
@@ -34,7 +37,9 @@ func (c *cluster) newLogger(n *node, alive func() bool) *slog.Logger {
 }
 
 // Enabled does not depend on whether there is a log, so that the history does not either.
-func (l nodeLog) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelInfo }
+func (l nodeLog) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelInfo || l.node.kind == Controller
+}
 
 func (l nodeLog) WithGroup(string) slog.Handler { return l }
 
@@ -47,6 +52,12 @@ func (l nodeLog) Handle(_ context.Context, r slog.Record) (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.alive() || task.Stopped(l.closing) {
+		return nil
+	}
+	if r.Message == entryApplied {
+		l.recordSyncState(&r)
+	}
+	if r.Level < slog.LevelInfo {
 		return nil
 	}
 	if slices.Contains(milestones, r.Message) {
@@ -64,6 +75,20 @@ func (l nodeLog) Handle(_ context.Context, r slog.Record) (err error) {
 		_, err = fmt.Fprintf(l.log, "%8.3f  %-14s %-5s %s\n", l.now().Seconds(), l.node.Name, r.Level, l.format(&r))
 	}
 	return err
+}
+
+// recordSyncState records an entry of the controllers' log when the first of them applies it. The caller holds c.mu.
+func (c *cluster) recordSyncState(r *slog.Record) {
+	values := map[string]slog.Value{}
+	for a := range r.Attrs {
+		values[a.Key] = a.Value
+	}
+	if index := values["index"].Uint64(); index > c.applied {
+		c.applied, c.history.SyncStates = index, append(c.history.SyncStates, history.SyncState{
+			At: c.now(), Broker: values["broker"].String(), Master: values["master"].String(),
+			MasterEpoch: int32(values["masterEpoch"].Int64()), InSync: values["inSync"].Any().([]string),
+		})
+	}
 }
 
 // subject returns the node that a record is about: the one in its attribute addr or slave, or else its writer.

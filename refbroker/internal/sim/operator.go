@@ -141,7 +141,7 @@ func (c *cluster) replaceLostMasters() {
 			if len(info.InSyncReplicas) != 1 || !isReplaced(info.InSyncReplicas[0], info.NotInSyncReplicas) {
 				continue
 			}
-			end := c.begin(history.Fault{Kind: history.ElectMaster, Detail: "unclean, by the operator"}, c.replicasOf(n))
+			end := c.begin(history.Fault{Kind: history.ElectUnclean}, c.replicasOf(n))
 			c.electUnclean(leader, n)
 			end()
 		}

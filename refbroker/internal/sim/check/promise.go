@@ -77,7 +77,7 @@ func (c *checker) mayLeaveMaster(r record) bool {
 	if c.Config.Replication != history.Controller {
 		return c.isMasterErased(r)
 	}
-	if r.ackedBy == nil && !c.Config.UncleanElection { // consumers see only what all members have
+	if r.ackedBy == nil && !c.unclean { // consumers see only what all members have
 		return c.areMembersErased(r) || r.group.master.isDamaged(r.start, c.End)
 	}
 	return c.mayBeLost(r) || r.group.master.isDamaged(r.start, c.End)

@@ -142,21 +142,22 @@ type FaultKind string
 
 // The kinds of faults.
 const (
-	Restart     FaultKind = "restart" // a graceful stop
-	Kill        FaultKind = "kill"
-	PowerCut    FaultKind = "power-cut"
-	Pause       FaultKind = "pause"
-	Partition   FaultKind = "partition"
-	Delay       FaultKind = "delay"
-	Reset       FaultKind = "reset"
-	DiskFull    FaultKind = "disk-full"
-	DiskFailure FaultKind = "disk-failure" // writes or syncs fail
-	SlowDisk    FaultKind = "slow-disk"
-	BitFlip     FaultKind = "bit-flip"
-	DeleteFile  FaultKind = "delete-file" // also a store that the operator empties
-	ClockJump   FaultKind = "clock-jump"
-	ElectMaster FaultKind = "elect-master" // by the operator
-	Admin       FaultKind = "admin"        // any other admin operation
+	Restart      FaultKind = "restart" // a graceful stop
+	Kill         FaultKind = "kill"
+	PowerCut     FaultKind = "power-cut"
+	Pause        FaultKind = "pause"
+	Partition    FaultKind = "partition"
+	Delay        FaultKind = "delay"
+	Reset        FaultKind = "reset"
+	DiskFull     FaultKind = "disk-full"
+	DiskFailure  FaultKind = "disk-failure" // writes or syncs fail
+	SlowDisk     FaultKind = "slow-disk"
+	BitFlip      FaultKind = "bit-flip"
+	DeleteFile   FaultKind = "delete-file" // also a store that the operator empties
+	ClockJump    FaultKind = "clock-jump"
+	ElectMaster  FaultKind = "elect-master"  // by the operator
+	ElectUnclean FaultKind = "elect-unclean" // by the operator, who sets enableElectUncleanMaster for it
+	Admin        FaultKind = "admin"         // any other admin operation
 )
 
 // Fault is a fault as it was injected. An outage of everything is a Kill or PowerCut with all nodes.
