@@ -85,7 +85,6 @@ const (
 	Ack          OpKind = "ack"           // of the popped Messages[0]
 	Consume      OpKind = "consume"       // the application got Messages[0]; unless OK, it must get it again. No Addr
 	SendBack     OpKind = "send-back"     // the group asks for Messages[0] again
-	Consume      OpKind = "consume"       // the application of Group was given Messages[0]; Fail: it did not process it
 	CommitOffset OpKind = "commit-offset" // Offset is the next one that the group wants
 	QueryOffset  OpKind = "query-offset"  // Offset is the response, or NoOffset
 )
