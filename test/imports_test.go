@@ -51,12 +51,16 @@ var importRules = []struct{ from, to string }{
 	{"refbroker/internal/timer", "refbroker/internal/store " + basePackages},
 	{"refbroker/internal/sim/history", ""},
 	{"refbroker/internal/sim/check", "refbroker/internal/sim/history"},
+	{"refbroker/internal/sim/workload", "refbroker/internal/sim/history workloads/driver/... " + clientPackages + " " + basePackages},
+	{simulator, "refbroker/internal/... " + clientPackages},
 	{"refbroker/internal/ha", "refbroker/internal/store " + basePackages},
 	{"refbroker/internal/...", basePackages},
 	{"refbroker/...", "refbroker/protocol/..."},
 }
 
 const (
+	simulator = "refbroker/internal/sim/..." // which no other package may import
+
 	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting"
 	enginePackages = "workloads workloads/driver workloads/payload workloads/internal/... results"
 	basePackages   = "refbroker/protocol/... refbroker/internal/budget refbroker/internal/conf refbroker/internal/jsonfile " +
@@ -122,7 +126,9 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 		}
 		for _, imported := range imports {
 			path, ours := strings.CutPrefix(imported, "rmqbench/")
-			allowed := func(pattern string) bool { return matches(pattern, path) }
+			allowed := func(pattern string) bool {
+				return matches(pattern, path) && (matches(simulator, from) || !matches(simulator, path))
+			}
 			if ours && !(path == "results/i18n" && !matches("refbroker/...", from)) && !slices.ContainsFunc(strings.Fields(rule.to), allowed) {
 				bad = append(bad, path)
 			}
@@ -182,6 +188,7 @@ func TestImportRules(t *testing.T) {
 		{"refbroker/internal/namesrv", "rmqbench/refbroker/internal/broker", true},
 		{"refbroker/protocol", "rmqbench/refbroker/remoting", true},
 		{"refbroker", "rmqbench/workloads", true},
+		{"refbroker", "rmqbench/refbroker/internal/sim/machine", true},
 		{"refbroker", "rmqbench/refbroker/cli", true},
 		{"cmd/rmqbench", "rmqbench/report", false},
 	}

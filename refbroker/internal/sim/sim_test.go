@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
+	"syscall"
 	"testing"
 	"time"
 
@@ -47,5 +49,51 @@ func TestRegressions(t *testing.T) {
 	}
 }
 
-var _ = time.Second
-var _ history.Time
+// Without faults nothing needs an excuse, in any topology.
+func TestNoFaults(t *testing.T) {
+	missing := map[history.Replication]bool{history.Single: true, history.AsyncMaster: true, history.SyncMaster: true, history.Controller: true}
+	for seed := uint64(0); len(missing) > 0; seed++ {
+		s := Draw(seed)
+		if !missing[s.Topology.Replication] {
+			continue
+		}
+		delete(missing, s.Topology.Replication)
+		s.Faults, s.Duration = nil, 8*time.Second
+		if r := mustPass(t, s); r.Protected == 0 || r.Protected != r.Acknowledged || len(r.Excused) > 0 {
+			t.Errorf("seed %d: %+v, want acknowledged messages, all protected, and no excuses", seed, r.Report)
+		}
+	}
+}
+
+func TestScenarioSurvivesJSON(t *testing.T) {
+	for seed := range uint64(20) {
+		var decoded Scenario
+		text, err := json.Marshal(Draw(seed))
+		if err == nil {
+			err = json.Unmarshal(text, &decoded)
+		}
+		if err != nil || !reflect.DeepEqual(decoded, Draw(seed)) {
+			t.Fatalf("seed %d: %v\n%s", seed, err, text)
+		}
+	}
+}
+
+// TestSpeed shows, with -v, the simulated time per CPU time for 3 controllers and 3 replicas under faults. It is no
+// benchmark because a bubble needs a testing.T.
+func TestSpeed(t *testing.T) {
+	cpuTime := func() time.Duration {
+		var usage syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+			t.Fatal(err)
+		}
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	s := Draw(0)
+	for s.Topology.Controllers < 3 || s.Topology.Replicas < 3 {
+		s = Draw(s.Seed + 1)
+	}
+	before := cpuTime()
+	simulated := mustPass(t, s).History.End
+	used := cpuTime() - before
+	t.Logf("seed %d: %v simulated in %v of CPU time: %.0f times real time", s.Seed, simulated, used, simulated.Seconds()/used.Seconds())
+}
