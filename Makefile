@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist test test-java test-peers test-browser test-kubernetes cross portable race lint bench failover compare-java compare-brokers soak sim test-sim fuzz-short images clean
+.PHONY: build dist test test-java test-peers test-browser test-kubernetes cross portable race lint bench failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -77,10 +77,24 @@ soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH
 	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...
 
 # SEED is a number or a scenario file. SIMFLAGS has the other flags of simrun, such as -keep-going or -logs.
-SIMGO = $(GO) run ./refbroker/internal/sim/simgo $(if $(OVERLAY),-overlay $(OVERLAY))
+SIMGO = $(GO) run ./refbroker/internal/sim/simgo
 sim: ## the cluster in deterministic simulation; FOR=2m, SEEDS=1000, FROM=1 and TWICE=200 select seeds, SEED=7 replays one
 	@$(SIMGO) build -ldflags=-w -o bin/simrun ./refbroker/internal/sim/simrun
 	@bin/simrun -for $(FOR) -seeds $(or $(SEEDS),0) -from $(or $(FROM),1) -twice $(or $(TWICE),0) -seed '$(SEED)' $(SIMFLAGS)
+
+sim-defects: ## the planted defects that the simulator must find, into docs/simulation.md; resumes; ONLY=no-lease selects, SEEDS limits
+	@$(SIMGO) -defects build -ldflags=-w -o bin/simrun-defects ./refbroker/internal/sim/simrun
+	@bin/simrun-defects -defects '$(ONLY)' -seeds $(or $(SEEDS),2000) $(SIMFLAGS)
+
+COVERED = store,timer,ha,broker/replica,broker/role,controller,sim/simrun
+sim-coverage: SEEDS ?= 1000
+sim-coverage: ## the recovery and failover code that SEEDS seeds do not reach, into docs/simulation.md
+	@$(SIMGO) build -coverpkg "$$(echo $(COVERED) | sed 's|[^,]*|./refbroker/internal/&|g')" -ldflags=-w \
+	  -o bin/simrun-cover ./refbroker/internal/sim/simrun
+	@rm -rf bin/sim/cover && mkdir -p bin/sim/cover
+	-@GOCOVERDIR=bin/sim/cover bin/simrun-cover -seeds $(SEEDS) -keep-going -shrink 0 $(SIMFLAGS)
+	@$(GO) tool covdata textfmt -i bin/sim/cover -o bin/sim/cover.txt
+	@GOCOVERDIR=bin/sim/cover bin/simrun-cover -coverage bin/sim/cover.txt -seeds $(SEEDS)
 
 test-sim: ## the tests of the simulator's runtime, and the regression scenarios with exact replay
 	$(SIMGO) test ./refbroker/internal/sim ./refbroker/internal/sim/process

@@ -1,10 +1,9 @@
 // Command simgo runs a go command with the runtime that package process needs for exact replay:
 //
-//	go run ./refbroker/internal/sim/simgo [-overlay FILE] build|test|run [ARGUMENTS]
+//	go run ./refbroker/internal/sim/simgo [-defects] build|test|run [ARGUMENTS]
 //
-// It patches copies of some files of the installed Go, and passes them to the go command as an overlay. FILE is an
-// overlay in the go command's format with further replacements, such as a planted defect. Programs that are built this
-// way have predictable hashes and random numbers, and are fit for simulation only.
+// It patches copies of some files of the installed Go, and passes them to the go command as an overlay. Programs that
+// are built this way have predictable hashes and random numbers, and are fit for simulation only.
 package main
 
 import (
@@ -19,19 +18,21 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"rmqbench/refbroker/internal/sim/defect"
 )
 
 //go:embed all:_goroot
 var additions embed.FS
 
 func main() {
-	extra := flag.String("overlay", "", "a `file` with further replacements")
+	defects := flag.Bool("defects", false, "also plant those of package defect")
 	flag.Parse()
 	if flag.NArg() == 0 {
-		fmt.Fprintln(os.Stderr, "usage: simgo [-overlay FILE] build|test|run [ARGUMENTS]")
+		fmt.Fprintln(os.Stderr, "usage: simgo [-defects] build|test|run [ARGUMENTS]")
 		os.Exit(2)
 	}
-	if err := run(*extra, flag.Arg(0), flag.Args()[1:]); err != nil {
+	if err := run(*defects, flag.Arg(0), flag.Args()[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "simgo:", err)
 		os.Exit(1)
 	}
@@ -40,7 +41,7 @@ func main() {
 // overlay is the format of the go command's flag -overlay.
 type overlay struct{ Replace map[string]string }
 
-func run(extra, verb string, args []string) error {
+func run(defects bool, verb string, args []string) error {
 	var env struct{ GOROOT, GOVERSION, GOMODCACHE string }
 	out, err := exec.Command("go", "env", "-json", "GOROOT", "GOVERSION", "GOMODCACHE").Output()
 	if err = errors.Join(err, json.Unmarshal(out, &env)); err != nil {
@@ -50,6 +51,12 @@ func run(extra, verb string, args []string) error {
 	if err != nil {
 		return fmt.Errorf("the simulator's runtime does not fit %s: %w; set GOTOOLCHAIN to the version in go.mod, "+
 			"or adapt refbroker/internal/sim/simgo/edits.go", env.GOVERSION, err)
+	}
+	var planted map[string]string
+	if defects {
+		if planted, err = defect.Plant(os.DirFS(".")); err != nil {
+			return err
+		}
 	}
 	dir, err := os.MkdirTemp("", "simgo")
 	if err != nil {
@@ -65,7 +72,7 @@ func run(extra, verb string, args []string) error {
 			return err
 		}
 	}
-	path, err := writeOverlay(dir, goroot, files, extra)
+	path, err := writeOverlay(dir, goroot, files, planted)
 	if err != nil {
 		return err
 	}
@@ -107,24 +114,17 @@ func patch(src fs.FS, installed string) (map[string]string, error) {
 	})
 }
 
-// writeOverlay writes files into dir, and returns the path of an overlay that has them and the replacements in extra.
-func writeOverlay(dir, goroot string, files map[string]string, extra string) (string, error) {
+// writeOverlay writes the files of the standard library and of the repository into dir, and returns the overlay's path.
+func writeOverlay(dir, goroot string, std, own map[string]string) (string, error) {
 	o := overlay{Replace: map[string]string{}}
-	if extra != "" {
-		text, err := os.ReadFile(extra)
-		if err != nil {
-			return "", err
+	for root, files := range map[string]map[string]string{filepath.Join(goroot, "src"): std, ".": own} {
+		for name, source := range files {
+			path := filepath.Join(dir, strings.ReplaceAll(name, "/", "-"))
+			if err := os.WriteFile(path, []byte(source), 0o600); err != nil {
+				return "", err
+			}
+			o.Replace[filepath.Join(root, name)] = path
 		}
-		if err := json.Unmarshal(text, &o); err != nil {
-			return "", fmt.Errorf("%s: %w", extra, err)
-		}
-	}
-	for name, source := range files {
-		path := filepath.Join(dir, strings.ReplaceAll(name, "/", "-"))
-		if err := os.WriteFile(path, []byte(source), 0o600); err != nil {
-			return "", err
-		}
-		o.Replace[filepath.Join(goroot, "src", name)] = path
 	}
 	text, err := json.Marshal(o)
 	if err != nil {

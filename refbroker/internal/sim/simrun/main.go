@@ -30,6 +30,8 @@ var (
 	shrinkFor = flag.Duration("shrink", time.Minute, "the time for shrinking each kind of failure")
 	out       = flag.String("out", "bin/sim", "the `directory` for failed scenarios, stacks and profiles")
 	profile   = flag.Bool("profile", false, "write CPU and allocation profiles of the first worker")
+	defects   = flag.String("defects", "", "search for the planted defects that match this `pattern`, each with up to -seeds seeds")
+	coverage  = flag.String("coverage", "", "report what this coverage `profile` of -seeds seeds does not reach")
 )
 
 var errViolation = errors.New("the simulation found a violation")
@@ -45,8 +47,13 @@ func main() {
 		os.Exit(2)
 	}
 	run := runSeeds
-	if *seed != "" {
+	switch {
+	case *seed != "":
 		run = replay
+	case *defects != "":
+		run = findDefects
+	case *coverage != "":
+		run = reportCoverage
 	}
 	err := os.MkdirAll(*out, 0o755)
 	if err == nil {

@@ -21,6 +21,7 @@ import (
 
 	"rmqbench/refbroker/internal/sim"
 	"rmqbench/refbroker/internal/sim/check"
+	"rmqbench/refbroker/internal/sim/defect"
 	"rmqbench/refbroker/internal/sim/history"
 )
 
@@ -50,6 +51,7 @@ type response struct {
 // A worker runs scenarios one after the other in a child process, which it starts when needed.
 type worker struct {
 	profileDir string
+	defect     string // the one to activate
 
 	cmd       *exec.Cmd
 	requests  io.WriteCloser
@@ -69,6 +71,7 @@ func (w *worker) start() error {
 	defer theirs.Close()
 	cmd := exec.Command(program)
 	cmd.Env = append(os.Environ(), workerVariable+"=1", profileVariable+"="+w.profileDir, "GOMAXPROCS=1", "TZ=UTC")
+	cmd.Env = append(cmd.Env, defect.Variable+"="+w.defect)
 	w.stderr.Reset()
 	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = os.Stdout, &w.stderr, []*os.File{theirs}
 	if w.requests, err = cmd.StdinPipe(); err == nil {

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"rmqbench/refbroker/internal/sim"
+	"rmqbench/refbroker/internal/sim/check"
+	"rmqbench/refbroker/internal/sim/defect"
+)
+
+// A search looks for one defect, from seed 1 on. Its file lets the same program resume it.
+type search struct {
+	Program string     // the hash of the executable
+	Seeds   uint64     // tried so far
+	Found   check.Kind // by the last of them
+}
+
+// findDefects searches for the defects that -defects selects, and writes the table of all.
+func findDefects() error {
+	executable, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	code, err := os.ReadFile(executable)
+	if err != nil {
+		return err
+	}
+	program := fmt.Sprintf("%x", sha256.Sum256(code))
+	searches, errs := make([]search, len(defect.All)), make([]error, len(defect.All))
+	slots, selected := make(chan struct{}, *workers), 0
+	var wg sync.WaitGroup
+	for i, d := range defect.All {
+		if searches[i], errs[i] = loadSearch(d, program); errs[i] != nil {
+			continue
+		}
+		if ok, _ := path.Match(*defects, d.Name); ok { // a bad pattern selects nothing
+			selected++
+			slots <- struct{}{}
+			wg.Go(func() { errs[i] = searches[i].run(d); <-slots })
+		}
+	}
+	wg.Wait()
+	if selected == 0 {
+		return errors.Join(append(errs, fmt.Errorf("no defect matches %q", *defects))...)
+	}
+	return errors.Join(append(errs, writeSection("defects", formatSearches(searches)))...)
+}
+
+func searchFile(d defect.Defect) string { return filepath.Join(*out, "defect-"+d.Name+".json") }
+
+func loadSearch(d defect.Defect, program string) (s search, err error) {
+	text, err := os.ReadFile(searchFile(d))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return s, err
+	}
+	if json.Unmarshal(text, &s) != nil || s.Program != program {
+		s = search{Program: program}
+	}
+	return s, nil
+}
+
+// run tries seeds until one finds d, and fails if none up to -seeds does.
+func (s *search) run(d defect.Defect) error {
+	faulty, intact := worker{defect: d.Name}, worker{}
+	defer faulty.stop()
+	defer intact.stop()
+	for s.Found == "" && s.Seeds < *seeds {
+		v, err := tryDefect(d, sim.Draw(s.Seeds+1), &faulty, &intact)
+		if err != nil {
+			return err
+		}
+		if s.Seeds, s.Found = s.Seeds+1, v.Kind; s.Found != "" {
+			fmt.Printf("%s: seed %d: %v\n", d.Name, s.Seeds, v)
+		}
+		text, _ := json.Marshal(s) // cannot fail for this type
+		if err := os.WriteFile(searchFile(d), text, 0o644); err != nil {
+			return err
+		}
+	}
+	if s.Found == "" {
+		return fmt.Errorf("%d seeds did not find %s", s.Seeds, d.Name)
+	}
+	return nil
+}
+
+// tryDefect returns a violation of a rule that d breaks, if the scenario has one with d and none at all without it.
+func tryDefect(d defect.Defect, s sim.Scenario, faulty, intact *worker) (v check.Violation, err error) {
+	with, err := faulty.run(request{Scenario: s})
+	i := slices.IndexFunc(with.Violations, func(v check.Violation) bool { return slices.Contains(d.Breaks, v.Kind) })
+	if err != nil || i < 0 {
+		return v, err
+	}
+	without, err := intact.run(request{Scenario: s})
+	if err != nil || len(without.Violations) > 0 {
+		return v, err
+	}
+	return with.Violations[i], nil
+}
+
+func formatSearches(searches []search) string {
+	var b strings.Builder
+	b.WriteString("| defect | effect | seeds | violation |\n|---|---|--:|---|\n")
+	for i, d := range defect.All {
+		s, effect := searches[i], d.Effect
+		if d.Commit != "" {
+			effect += " (fixed in " + d.Commit + ")"
+		}
+		switch {
+		case s.Seeds == 0:
+			s.Found = "**not run**"
+		case s.Found == "":
+			s.Found = "**not found**"
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %d | %s |\n", d.Name, effect, s.Seeds, s.Found)
+	}
+	return b.String()
+}
