@@ -87,6 +87,9 @@ func openStorage(cfg *Config, g *group) (*storage, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := vfs.MakeDirs(cfg.fs(), path); err != nil { // on every start: its creator may have died before this sync
+		return nil, fmt.Errorf("sync the controller's directory: %w", err)
+	}
 	f, err := openRaftFiles(cfg, path)
 	if err != nil {
 		return nil, err
@@ -107,7 +110,7 @@ func createStorage(cfg *Config, path string, want *owner) error {
 		}
 	}
 	draftPath := path + draftSuffix
-	if err := errors.Join(vfs.RemoveAll(fsys, draftPath), fsys.MkdirAll(draftPath)); err != nil {
+	if err := errors.Join(vfs.RemoveAll(fsys, draftPath), vfs.MakeDirs(fsys, draftPath)); err != nil {
 		return fmt.Errorf("create the controller's directory: %w", err)
 	}
 	text, err := json.Marshal(want)
@@ -121,9 +124,9 @@ func createStorage(cfg *Config, path string, want *owner) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(f.bootstrap(want), f.close())
+	err = errors.Join(f.bootstrap(want), f.close(), fsys.SyncDir(draftPath))
 	if err == nil {
-		err = errors.Join(fsys.Rename(draftPath, path), fsys.SyncDir(storePath))
+		err = fsys.Rename(draftPath, path)
 	}
 	if err != nil {
 		return fmt.Errorf("create the controller's directory: %w", err)

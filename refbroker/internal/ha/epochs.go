@@ -35,11 +35,11 @@ func openEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	if err != nil || len(all) == 0 {
 		var bakErr error
 		if all, bakErr = readEpochs(fsys, path+".bak"); bakErr != nil {
-			return nil, fmt.Errorf("read epochs: %w; if the log belongs to this broker, move both files away; "+
+			return nil, vfs.Repairablef("read epochs: %w; if the log belongs to this broker, move both files away; "+
 				"its epochs are then no longer compared with the master's", errors.Join(err, bakErr))
 		}
 		if err != nil && len(all) == 0 {
-			return nil, fmt.Errorf("read epochs: %w; move the file away; "+
+			return nil, vfs.Repairablef("read epochs: %w; move the file away; "+
 				"the log's epochs are then no longer compared with the master's", err)
 		}
 	}
