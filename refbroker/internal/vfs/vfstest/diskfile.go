@@ -234,7 +234,8 @@ func (n *fileNode) resetToMedium() {
 		cache := p.medium.clone()
 		n.pages[i] = page{cache: cache, medium: p.medium, allocated: p.allocated || cache != nil}
 	}
-	n.size, n.resized, n.view = n.diskSize, false, nil
+	n.size, n.resized = n.diskSize, false
+	n.lockedBy, n.mapped, n.view = nil, 0, nil // restart misses a file whose removal the power loss undoes
 }
 
 // diskFile is an open file of a Disk.
