@@ -2,9 +2,12 @@ package profiles
 
 import (
 	"context"
+	"io/fs"
+	"path"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/profiles/faults"
@@ -28,6 +31,8 @@ type Effect struct {
 	// DeletedPod means that the fault lasts until Kubernetes has replaced the node's pod, and not for Fault.For.
 	DeletedPod bool `json:"-"`
 
+	damage atomic.Pointer[[]i18n.Message]
+
 	once sync.Once
 	undo chan struct{} // closed by Undo
 	done chan struct{} // closed when the fault is over; err is set then
@@ -45,8 +50,16 @@ func (e *Effect) affects(nameOrRole string) bool {
 		slices.ContainsFunc(e.Nodes, func(n Node) bool { return n.Name == nameOrRole })
 }
 
+// Damage returns what the fault corrupt has done to the node's files, which is nothing until the node has exited.
+func (e *Effect) Damage() []i18n.Message {
+	if done := e.damage.Load(); done != nil {
+		return *done
+	}
+	return nil
+}
+
 // Wait returns when the fault is over and its nodes serve again, or when ctx ends. The
-// error says why a node does not serve.
+// error says why a node does not serve; see also RecoveryError.
 func (e *Effect) Wait(ctx context.Context) error {
 	select {
 	case <-e.done:
@@ -66,7 +79,7 @@ func (e *Effect) Undo(ctx context.Context) error {
 // closed. It returns errStopped if stopping is closed first.
 func (e *Effect) awaitEnd(exited, stopping <-chan struct{}) error {
 	var after <-chan time.Time // nil, which never fires, if the fault has no duration
-	if e.Fault.For > 0 || e.Fault.Action == faults.Restart {
+	if e.Fault.For > 0 || e.Fault.Action == faults.Restart || e.Fault.Action == faults.Corrupt {
 		timer := time.NewTimer(e.Fault.For)
 		defer timer.Stop()
 		after = timer.C
@@ -106,6 +119,15 @@ func CheckFaultFields(f faults.Fault) error {
 		return i18n.Errorf("%s: delay and slowDisk need an amount such as 50ms, and other faults take none", f.Action)
 	case (f.Action == faults.Loss) != (f.Share > 0) || f.Share > 1 || f.Share != f.Share:
 		return i18n.Errorf("%s: loss needs a share of the packets, above 0 and up to 100%%, and other faults take none", f.Action)
+	case faults.SelectsAll(f.Target) && f.Action != faults.PowerCut && kind != faults.Repair:
+		return i18n.Errorf("%s takes one node: only power-cut applies to %s", f.Action, f.Target)
+	case f.Action != faults.Corrupt && (f.Files != "" || f.Damage != ""):
+		return i18n.Errorf("%s takes no files and no damage: those are for corrupt", f.Action)
+	case !slices.Contains([]faults.Damage{"", faults.BitFlip, faults.Truncate, faults.Delete}, f.Damage):
+		return i18n.Errorf("%s: the damage must be bitflip, truncate or delete, not %q", f.Action, f.Damage)
+	}
+	if _, err := path.Match(f.Files, ""); err != nil || f.Files != "" && !fs.ValidPath(f.Files) {
+		return i18n.Errorf("%s: %q is not a path or pattern within the node's data directory, such as store/config/*.json", f.Action, f.Files)
 	}
 	return nil
 }
@@ -118,8 +140,11 @@ func (p *Profile) CheckFault(f faults.Fault) error {
 	if why := p.Unsupported(string(f.Action)); !why.IsZero() {
 		return i18n.Errorf("%s is not possible on %s: %s", f.Action, p.Name, why)
 	}
+	if f.Action == faults.Corrupt && f.Files == "" && !p.hasCommitLog(f.Target) {
+		return i18n.Errorf("%s: only RocketMQ's brokers have a commit log: name the files to damage", f)
+	}
 	for i, name := range append([]string{f.Target}, f.Peers...) {
-		if name == "" || i > 0 && name == faults.Clients {
+		if name == "" || faults.SelectsAll(f.Target) || i > 0 && name == faults.Clients {
 			continue
 		}
 		if err := p.checkFaultTarget(name); err != nil {
@@ -127,6 +152,13 @@ func (p *Profile) CheckFault(f faults.Fault) error {
 		}
 	}
 	return nil
+}
+
+// hasCommitLog reports whether the node with a name or role has a commit log, if there is such a node.
+func (p *Profile) hasCommitLog(nameOrRole string) bool {
+	role, _ := faults.ParseRole(nameOrRole)
+	return !p.IsPeer() && role.Name != faults.Leader && role.Name != faults.Follower &&
+		!slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.Name == nameOrRole && n.Role != RoleBroker })
 }
 
 // Unsupported returns in one sentence why this profile does not offer a feature on this machine, and

@@ -206,6 +206,9 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		if err := s.runInit(ctx); err != nil {
 			return err
 		}
+		if err := s.sandbox.SyncDisk(); err != nil { // a power cut must take only what the node has written
+			return i18n.Errorf("creating the data directory of %s: %w", s.spec.Name, err)
+		}
 		p, err := c.startProcess(s, false)
 		if err != nil {
 			return err
@@ -251,7 +254,9 @@ func (c *localCluster) writeConfig(s *nodeSlot) error {
 		return i18n.Errorf("creating the data directory of %s: %w", s.spec.Name, err)
 	}
 	for path, content := range s.launch.Files { // they may contain secrets
-		if err := cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o600)); err != nil {
+		var err error
+		s.sandbox.Do(func() { err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o600)) })
+		if err != nil {
 			return i18n.Errorf("writing the config file of %s: %w", s.spec.Name, err)
 		}
 	}

@@ -62,7 +62,11 @@ func runFakeNode(mode string, args []string) int {
 	}
 	term := make(chan os.Signal, 1)
 	signal.Notify(term, syscall.SIGTERM)
+	data, _ := os.ReadFile("store/commitlog/0")
 	switch {
+	case mode == "checksdata" && len(data) > 0 && string(data) != "intact":
+		fmt.Println("ERROR bad checksum")
+		return 1
 	case mode == "fail" && role == RoleBroker:
 		fmt.Println("store is locked by another broker")
 		return 3

@@ -1,6 +1,7 @@
 package profiles
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 
 // createSandboxes creates the sandboxes and the relay that Options.Faults need.
 func (c *localCluster) createSandboxes() (err error) {
-	network := false
+	network, powerCut := false, slices.Contains(c.opt.Faults, faults.PowerCut)
 	for _, a := range c.opt.Faults {
 		if why := c.profile.Unsupported(string(a)); !why.IsZero() {
 			return i18n.Errorf("%s: %s", a, why)
@@ -26,7 +27,7 @@ func (c *localCluster) createSandboxes() (err error) {
 	for _, s := range c.slots {
 		isBroker := s.spec.Role == RoleBroker
 		opt := chaos.Options{Network: network, SlowDisk: isBroker && slices.Contains(c.opt.Faults, faults.SlowDisk)}
-		if isBroker && slices.Contains(c.opt.Faults, faults.FullDisk) {
+		if powerCut || isBroker && slices.Contains(c.opt.Faults, faults.FullDisk) {
 			opt.DiskDir = s.Dir
 		}
 		if opt == (chaos.Options{}) {
@@ -134,6 +135,8 @@ func (c *localCluster) inject(ctx context.Context, e *Effect) (finish func() err
 		return c.repair(ctx, e)
 	case kind == faults.Link && c.relay == nil:
 		return nil, errNoRelay
+	case e.Fault.Action == faults.PowerCut:
+		return c.cutPower(ctx, e)
 	}
 	s, err := c.findSlot(ctx, e.Fault.Target)
 	if err != nil {
@@ -225,6 +228,9 @@ func (c *localCluster) terminate(e *Effect, s *nodeSlot, p *nodeProcess) (finish
 		var killed error
 		if !p.AwaitExit(context.Background(), c.restartGrace) && !isClosed(c.stopping) {
 			killed = i18n.Errorf("it did not end within %s of SIGTERM and was killed", c.restartGrace)
+		}
+		if e.Fault.Action == faults.Corrupt && !isClosed(c.stopping) {
+			return cmp.Or(c.corrupt(e, s), killed)
 		}
 		if err := e.awaitEnd(nil, c.stopping); err != nil {
 			return err

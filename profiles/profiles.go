@@ -8,7 +8,7 @@
 // generator's, and so that faults are real. No node outlives this process, even if that is killed.
 // What is specific to a messaging system is behind target.Adapter.
 //
-// Process faults work on Linux and macOS. Network and disk faults need Linux.
+// Process faults work on Linux and macOS. Network and disk faults, and power cuts, need Linux.
 package profiles
 
 import (
@@ -111,8 +111,8 @@ type Options struct {
 	Admin admin.Invoker
 	// TLS is for the requests to the nodes of a peer; nil: plain connections.
 	TLS *tls.Config
-	// Faults lists the faults that will be injected. Preparing for those of networks and disks makes the
-	// cluster a little slower. Process faults need to be listed only for a profile with pods.
+	// Faults lists the faults that will be injected. Preparing for those of networks and disks, and for power
+	// cuts, makes the cluster a little slower. Other faults need to be listed only for a profile with pods.
 	Faults []faults.Action
 	// Operator carries out the faults of an external cluster; nil: a LocalOperator that may not delete pods.
 	Operator Operator

@@ -85,7 +85,7 @@ func clientGap(f *results.Fault) doc.Cell {
 }
 
 func missingCell(f *results.Fault) doc.Cell {
-	if len(f.Steps) == 0 || f.Unread {
+	if len(f.Steps) == 0 && f.MissingCount == 0 || f.Unread {
 		return doc.NoValue
 	}
 	return doc.Count(f.MissingCount)
@@ -111,7 +111,7 @@ func clusterMillis(f *results.Fault, gap string) int64 {
 // describeFault says how much of a gap was due to the cluster and how much to the clients.
 func describeFault(l locale.Language, f *results.Fault) []string {
 	if len(f.Steps) == 0 {
-		return nil
+		return l.Sentences(f.Messages())
 	}
 	what := locale.Capitalize(present.FaultName(l, f))
 	if f.Node != "" && f.Node != f.Target {

@@ -160,6 +160,13 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	if unread := countUnsubscribed(&sum); unread > 0 {
 		n.Note += l.Sprintf(", at least %s not checked (no group subscribes to them)", locale.Count(unread))
 	}
+	var missing int64 // also those that were consumed before they vanished, which are not "lost"
+	for _, f := range rec.Run.Faults {
+		missing += f.MissingCount
+	}
+	if missing > 0 {
+		n.Bad, n.Note = true, n.Note+" · "+l.Sprintf("%s missing after faults", locale.Count(missing))
+	}
 	for _, name := range []string{"duplicated", "resent", "outOfOrder", "corrupt", "unknown"} {
 		if count, _ := sum.Value("", name); count > 0 {
 			n.Note += " · " + ledgerCount(l, name, locale.Count(count))

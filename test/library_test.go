@@ -36,6 +36,7 @@ func TestLibrary(t *testing.T) {
 		name := strings.TrimSuffix(entry.Name, ".yaml")
 		all[name] = name
 	}
+	delete(all, "power-cut") // see TestPowerCut
 	runConcurrently(t, 6, all, libraryRun) // the runs mostly wait
 }
 

@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -46,13 +47,14 @@ func (d *decoder) readFault(n *node, path string) *faults.Fault {
 	if f.Target == "" {
 		return nil
 	}
-	if f.Action != faults.Kill && f.Action != faults.Restart &&
+	if !slices.Contains([]faults.Action{faults.Kill, faults.Restart, faults.PowerCut, faults.Corrupt}, f.Action) &&
 		o.required("for", i18n.Sprintf("for example `fault: {%s: broker-a, for: 10s}`", f.Action)) == nil {
 		return nil
 	}
 	f.For = o.duration("for", 0, 0, maxPhase)
 	d.readLink(o, f)
 	d.readSeverity(o, f)
+	readDamage(o, f)
 	return f
 }
 
@@ -63,7 +65,11 @@ func (d *decoder) readFaultTarget(o *object, key string) string {
 		return ""
 	}
 	target := strings.Join(strings.Fields(text), " ")
-	if !faults.IsTarget(target) {
+	if faults.SelectsAll(target) && key != string(faults.PowerCut) {
+		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s takes one node: only power-cut applies to %s", quote(key), quote(target)), targetHint)
+		return ""
+	}
+	if !faults.IsTarget(target) && !faults.SelectsAll(target) {
 		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s is neither the name of a node nor a role", quote(text)), targetHint)
 		return ""
 	}
@@ -104,6 +110,18 @@ func (d *decoder) readSeverity(o *object, f *faults.Fault) {
 	}
 }
 
+// readDamage reads `files` and `damage`.
+func readDamage(o *object, f *faults.Fault) {
+	for _, key := range []string{"files", "damage"} {
+		if o.has(key) && f.Action != faults.Corrupt {
+			o.reject(key, i18n.Sprintf("%s has no meaning for `%s`", quote(key), f.Action), i18n.Sprintf("it applies to `corrupt`"))
+			return
+		}
+	}
+	f.Files, _ = o.text("files")
+	f.Damage = faults.Damage(o.word("damage", "", choices("fault", "damage")...))
+}
+
 func describeFault(f *faults.Fault) i18n.Message {
 	after := i18n.Sprintf("started again after %s", f.For)
 	if f.For == 0 {
@@ -120,6 +138,10 @@ func describeFault(f *faults.Fault) i18n.Message {
 		return i18n.Sprintf("%s is frozen for %s", f.Target, f.For)
 	case faults.Kill:
 		return i18n.Sprintf("%s is killed, and %s", f.Target, after)
+	case faults.PowerCut:
+		return i18n.Sprintf("the power of %s is cut for %s", f.Target, f.For)
+	case faults.Corrupt:
+		return i18n.Sprintf("%s is stopped, has files damaged (%s), and is %s", f.Target, cmp.Or(f.Damage, faults.BitFlip), after)
 	case faults.Partition:
 		return i18n.Sprintf("the network %s is cut for %s", link, f.For)
 	case faults.Delay:
@@ -145,6 +167,11 @@ func (p *Plan) Faults() []*faults.Fault {
 		}
 	}
 	return all
+}
+
+// HasFault reports whether the plan has a fault with this action.
+func (p *Plan) HasFault(action faults.Action) bool {
+	return slices.ContainsFunc(p.Faults(), func(f *faults.Fault) bool { return f.Action == action })
 }
 
 // RemoveFaults removes all faults with this action from the plan.

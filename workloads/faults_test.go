@@ -26,6 +26,26 @@ phases:
       - {at: {distribution: uniform, from: 50s, to: 60s}, fault: {freeze: any master, for: 3s}}
 `
 
+func TestStorageFaults(t *testing.T) {
+	t.Parallel()
+	got := parse(t, `
+phases:
+  rush:
+    duration: 10s
+    arrivals: 500/s
+    events:
+      - {at: 1s, fault: {power-cut: all  brokers}}
+      - {at: 2s, fault: {corrupt: any slave, files: store/config/*.json, damage: delete, for: 1s}}
+`).Faults()
+	want := []*faults.Fault{
+		{Action: faults.PowerCut, Target: faults.AllBrokers},
+		{Action: faults.Corrupt, Target: "any slave", Files: "store/config/*.json", Damage: faults.Delete, For: time.Second},
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("faults (-want +got):\n%s", diff)
+	}
+}
+
 // TestFaults reads every kind of fault: single, repeated, and at random times.
 func TestFaults(t *testing.T) {
 	t.Parallel()

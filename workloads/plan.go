@@ -389,7 +389,7 @@ const (
 	Redelivery       Feature = "redelivery" // of a message whose handler failed
 	Rewinds          Feature = "rewinds"
 	SendsByBroker    Feature = "the broker of each send"
-	NodeFaults       Feature = "faults" // kill, stop, restart and freeze
+	NodeFaults       Feature = "faults" // those of the kind faults.Process
 )
 
 // IsFault reports whether f is a kind of fault: NodeFaults, or the action of a network or disk fault.

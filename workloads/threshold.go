@@ -368,7 +368,7 @@ func (s *subject) splitGap(before []string) bool {
 	case d.incomplete || d.HasErrorIn("phases"):
 		return false
 	}
-	if !slices.ContainsFunc(d.plan.Faults(), func(f *faults.Fault) bool { return string(f.Action) == before[0] }) {
+	if !d.plan.HasFault(faults.Action(before[0])) {
 		return s.fail(before[0], i18n.Sprintf("%s needs a fault %s, and no phase has one", quote(s.text), quote(before[0])),
 			i18n.Sprintf("add one to the `events` of a phase, or leave out the threshold"))
 	}

@@ -154,10 +154,11 @@ func newClusterDown(s *state, dir *string) *cobra.Command {
 }
 
 type faultFlags struct {
-	duration, by time.Duration
-	from         []string
-	way, share   string
-	wait, json   bool
+	duration, by  time.Duration
+	from          []string
+	way, share    string
+	files, damage string
+	wait, json    bool
 }
 
 func newClusterFault(s *state, dir *string) *cobra.Command {
@@ -170,10 +171,12 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 			"selects the node that has it at that moment.\n\n" +
 			"  kill, stop, restart      end its process with SIGKILL or SIGTERM; start repairs it\n" +
 			"  freeze                   suspend its process; thaw repairs it\n" +
+			"  power-cut                kill it and discard unsynced data; TARGET may be all brokers or all nodes\n" +
+			"  corrupt                  stop it, damage its --files, and start it again\n" +
 			"  partition, delay, loss   impair its links to all peers, or to those of --from; heal repairs them\n" +
-			"  fullDisk, slowDisk       impair its disk; heal repairs it (needs `cluster up --disks`)\n\n" +
-			"Link and disk faults need Linux. With --for, the fault ends by itself. Without a TARGET, start,\n" +
-			"thaw and heal repair all nodes.",
+			"  fullDisk, slowDisk       impair its disk; heal repairs it\n\n" +
+			"Link faults need Linux, and disk faults and power-cut also `cluster up --disks`. With --for, the\n" +
+			"fault ends by itself. Without a TARGET, start, thaw and heal repair all nodes.",
 		Example: "  rmqbench cluster fault kill master of broker-a --for 5s\n" +
 			"  rmqbench cluster fault partition slave of broker-a --from 'master of broker-a' --for 20s\n" +
 			"  rmqbench cluster fault delay broker-a-1 --by 50ms --way out\n" +
@@ -194,6 +197,8 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 	flags.StringVar(&f.way, "way", "", "direction to impair, `WAY`: out (what the target sends) or in (what it receives); default both")
 	flags.DurationVar(&f.by, "by", 0, "`TIME` that delay and slowDisk add, for example 50ms")
 	flags.StringVar(&f.share, "share", "", "`PERCENT` of the packets that loss drops, for example 5%")
+	flags.StringVar(&f.files, "files", "", "`PATTERN` in the node's data directory for corrupt (default the commit log)")
+	flags.StringVar(&f.damage, "damage", "", "`KIND` of damage that corrupt does to each file: bitflip (default), truncate or delete")
 	flags.BoolVar(&f.wait, "wait", false, "return when the fault is over and the node serves again")
 	flags.BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
@@ -206,7 +211,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	}
 	fault := faults.Fault{
 		Action: faults.Action(args[0]), Target: strings.Join(args[1:], " "),
-		For: f.duration, Peers: f.from, Way: f.way, By: f.by,
+		For: f.duration, Peers: f.from, Way: f.way, By: f.by, Files: f.files, Damage: faults.Damage(f.damage),
 	}
 	if f.share != "" {
 		var percent float64
@@ -232,7 +237,7 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 
 // lastingActions stay in effect until they are repaired.
 var lastingActions = []faults.Action{
-	faults.Kill, faults.Stop, faults.Freeze, faults.Partition, faults.Delay, faults.Loss, faults.FullDisk, faults.SlowDisk,
+	faults.Kill, faults.Stop, faults.Freeze, faults.PowerCut, faults.Partition, faults.Delay, faults.Loss, faults.FullDisk, faults.SlowDisk,
 }
 
 func (s *state) injectFault(ctx context.Context, dir string, fault faults.Fault, f faultFlags) error {
@@ -297,8 +302,8 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 			"PROFILE is a file, or the name of a built-in profile (see `rmqbench list`). The cluster runs\n" +
 			"until `rmqbench cluster down`, or with --foreground until Ctrl-C.\n\n" +
 			"The nodes connect through a relay so that link faults can be injected; --links=false omits it,\n" +
-			"for full speed. --disks prepares disk faults as far as this machine allows. fullDisk needs root,\n" +
-			"to mount a small file system for each broker.",
+			"for full speed. --disks prepares disk faults as far as this machine allows. fullDisk and power-cut\n" +
+			"need root, to mount a small file system for each node.",
 		Example: "  rmqbench cluster up go-controller\n" +
 			"  rmqbench cluster up java-controller --set replicas=3 --set java.heap=1g\n" +
 			"  rmqbench cluster up go-2m-2s-sync --dir /tmp/second --set broker.flushDiskType=SYNC_FLUSH",
@@ -357,7 +362,7 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 func (s *state) preparedFaults(p *profiles.Profile, f *upFlags) []faults.Action {
 	var disks, all []faults.Action
 	if f.disks {
-		disks = []faults.Action{faults.FullDisk, faults.SlowDisk}
+		disks = []faults.Action{faults.FullDisk, faults.SlowDisk, faults.PowerCut}
 	}
 	for _, a := range disks {
 		if why := p.Unsupported(string(a)); !why.IsZero() {

@@ -14,7 +14,7 @@ type Fault struct {
 	Action Action `json:"action"`
 	// Target is the name of a node, or a role such as "master of broker-a", see
 	// ParseRole. The node with that role is looked up when the fault begins. A repair
-	// without a target repairs all nodes.
+	// without a target repairs all nodes. PowerCut also takes AllBrokers and AllNodes.
 	Target string `json:"target,omitempty"`
 	// For is how long the fault lasts. For a node that is stopped, it is the time from
 	// the end of the process to the next start. 0: until a repair ends the fault; in a
@@ -25,7 +25,31 @@ type Fault struct {
 	Way   string        `json:"way,omitempty"`   // links: Both, Out or In
 	By    time.Duration `json:"by,omitempty"`    // Delay: of all data; SlowDisk: of each call that waits for the disk
 	Share float64       `json:"share,omitempty"` // Loss: of the packets, 0 to 1
+
+	// Files is a pattern for the files or directories that Corrupt damages, relative to the node's data directory and
+	// in the syntax of path.Match; empty: the commit log.
+	Files  string `json:"files,omitempty"`
+	Damage Damage `json:"damage,omitempty"`
 }
+
+// Damage is what Corrupt does to each file.
+type Damage string
+
+// The kinds of damage. Written data excludes the zeros at the end of a preallocated file.
+const (
+	BitFlip  Damage = "bitflip"  // one random bit of the written data is inverted; the default
+	Truncate Damage = "truncate" // the file ends at a random place in the written data
+	Delete   Damage = "delete"
+)
+
+// The targets that select several nodes.
+const (
+	AllBrokers = "all brokers"
+	AllNodes   = "all nodes"
+)
+
+// SelectsAll reports whether target is AllBrokers or AllNodes.
+func SelectsAll(target string) bool { return target == AllBrokers || target == AllNodes }
 
 // Clients as a peer means everything that is not a node of the cluster, including the
 // load generator.
@@ -66,6 +90,9 @@ const (
 	Restart Action = "restart" // SIGTERM; the node is started again at once or after For
 	Freeze  Action = "freeze"  // SIGSTOP; SIGCONT when the fault ends
 
+	PowerCut Action = "power-cut" // like Kill, and the node's disk loses what was not synced
+	Corrupt  Action = "corrupt"   // like Restart, and Files are damaged while the node is stopped
+
 	Partition Action = "partition" // all packets are lost
 	Delay     Action = "delay"     // all data arrives By later
 	Loss      Action = "loss"      // Share of the packets are lost; TCP sends them again
@@ -73,14 +100,14 @@ const (
 	FullDisk Action = "fullDisk" // the node's disk has no free space
 	SlowDisk Action = "slowDisk" // each call that waits for the disk takes By longer
 
-	Start Action = "start" // ends kill and stop, and starts a node that has crashed
+	Start Action = "start" // ends kill, stop and power-cut, and starts a node that has crashed
 	Thaw  Action = "thaw"  // ends freeze
 	Heal  Action = "heal"  // ends faults of links and disks
 )
 
 // Actions lists all actions, repairs last.
 func Actions() []Action {
-	return []Action{Kill, Stop, Restart, Freeze, Partition, Delay, Loss, FullDisk, SlowDisk, Start, Thaw, Heal}
+	return []Action{Kill, Stop, Restart, Freeze, PowerCut, Corrupt, Partition, Delay, Loss, FullDisk, SlowDisk, Start, Thaw, Heal}
 }
 
 // Kind says what an action affects.
@@ -97,7 +124,7 @@ const (
 // Kind returns what an action affects, 0 if there is no such action.
 func (a Action) Kind() Kind {
 	switch a {
-	case Kill, Stop, Restart, Freeze:
+	case Kill, Stop, Restart, Freeze, PowerCut, Corrupt:
 		return Process
 	case Partition, Delay, Loss:
 		return Link

@@ -94,6 +94,7 @@ type Launch struct {
 	Version      string
 	Endpoints    map[Protocol]string // see Node.Endpoints
 	OwnLogs      string              // pattern for the log files that the node writes below Placement.Dir
+	CommitLog    string              // pattern for the directory of its commit log below Placement.Dir; optional
 	ReadyLine    string              // part of the line that the node prints once it serves
 	Standby      bool                // it listens only while it is the master, which may be long after that line
 	ReadyTimeout time.Duration       // from the start to that line

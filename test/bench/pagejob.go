@@ -58,8 +58,9 @@ var priority = []string{"flashsale/single", "bench/boot", "bench/sync", "bench/a
 	"flashsale/replicated", "flashsale/elected", "failover/elected", "backlog/single"}
 
 // excluded are the workloads that are not compared. Smoke is for tests. Chaos has a fault every 25 s, which is
-// as long as Java's broker needs to restart; failover has the same faults with more time between them.
-var excluded = []string{"smoke", "chaos"}
+// as long as Java's broker needs to restart; failover has the same faults with more time between them. Power-cut
+// needs root, and measures no speed.
+var excluded = []string{"smoke", "chaos", "power-cut"}
 
 // unscaled are the workloads that keep their length. Most have faults, which a shorter run could not hold.
 // Steady is short already.

@@ -13,10 +13,11 @@ import (
 
 // eventLog records events and faults.
 type eventLog struct {
-	mu      sync.Mutex
-	events  []results.Event
-	faults  []watchedFault // in the order in which they ended
-	running sync.WaitGroup
+	mu       sync.Mutex
+	events   []results.Event
+	faults   []watchedFault    // in the order in which they ended
+	findings []results.Message // about the target, for the verdict; they leave the measurement valid
+	running  sync.WaitGroup
 }
 
 // runEvents starts each event at its time, in its own goroutine, so that a slow event does not delay the next.

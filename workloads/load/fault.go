@@ -3,6 +3,7 @@ package load
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -31,10 +32,16 @@ type Effect struct {
 	DeletedPod  bool          // it lasts until Kubernetes has replaced the pod, whatever duration it was given
 	// Over blocks until the fault has ended and the node is back.
 	Over func(context.Context) error
+	// Damage, if not nil, returns what the fault has done to the node's files.
+	Damage func() []results.Message
 }
 
-// qualify records how a fault differed from what the workload asked for. lasted is the time until Over returned.
+// qualify records what a fault damaged, and how it differed from what the workload asked for. lasted is the time until
+// Over returned.
 func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
+	if ef.Damage != nil {
+		f.AddNotes(ef.Damage()...)
+	}
 	if ef.Uncertainty > maxUnstatedUncertainty {
 		f.AddNotes(results.Msg("fault.uncertain", "injecting the fault took %s, which the times of its steps include, but not its gaps",
 			ef.Uncertainty.Round(time.Millisecond)))
@@ -82,11 +89,25 @@ func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.
 			return results.Message{}, err
 		}
 		waited := e.awaitInSyncSlave(ctx, &target)
-		if err := e.injectFault(ctx, f, target, max(at, e.elapsed()+faultLead/2)); err != nil {
-			return results.Message{}, err
+		err = e.injectFault(ctx, f, target, max(at, e.elapsed()+faultLead/2))
+		if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
+			return e.recordFailedRecovery(ev, err), nil
 		}
-		return results.Msg("fault.recovered", "%s is back", target.Name).And(waited), nil
+		if faults.SelectsAll(f.Target) {
+			return results.Msg("fault.allRecovered", "%s are back", results.Term(f.Target)).And(waited), err
+		}
+		return results.Msg("fault.recovered", "%s is back", target.Name).And(waited), err
 	})
+}
+
+// recordFailedRecovery keeps for the verdict that a node did not start on its damaged data. The run goes on without it.
+func (e *engine) recordFailedRecovery(ev results.Event, err error) results.Message {
+	finding := results.Msg("fault.recoveryFailed", "a node did not recover from %v", err)
+	e.announce(ev, results.Msg("live.staysDown", "a node did not start again"))
+	e.events.mu.Lock()
+	defer e.events.mu.Unlock()
+	e.events.findings = append(e.events.findings, finding)
+	return finding
 }
 
 var errTooLate = results.Errorf("fault.tooLate", "the run ended before the fault was injected")
@@ -197,7 +218,7 @@ func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
 func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) results.Message {
 	count, interval := e.faultMonitor.CountInSyncSlaves, faultPollInterval
 	switch {
-	case a.Role != faults.Master:
+	case a.Role != faults.Master && !faults.SelectsAll(a.Name):
 		return results.Message{}
 	case e.admin.prober == nil && len(a.Replicas) > 1:
 		count, interval = e.countInSyncByRoles, rolesPollInterval

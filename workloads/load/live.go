@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads/load/internal/failover"
 )
@@ -51,7 +52,7 @@ func (e *engine) announce(ev results.Event, text results.Message) {
 
 // beginFault reports a fault, and from then on the steps of the recovery, until endFault.
 func (l *liveLog) beginFault(f *liveFault, role string, at time.Duration) {
-	text := results.Msg("live.fault", "fault injected: %s %s", results.Term(f.action), f.node)
+	text := results.Msg("live.fault", "fault injected: %s %s", results.Term(f.action), results.Term(f.node))
 	if role != "" {
 		text = results.Msg("live.faultOfRole", "fault injected: %s %s (%s)", results.Term(f.action), f.node, results.Term(role))
 	}
@@ -66,9 +67,12 @@ func (l *liveLog) undoFault(f *liveFault, at time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f.undone = true
+	text := results.Msg("live.undone", "fault undone: %s is back after %s", f.node, results.Term(f.action))
+	if faults.SelectsAll(f.node) {
+		text = results.Msg("fault.allRecovered", "%s are back", results.Term(f.node))
+	}
 	l.events = append(l.events, results.LiveEvent{
-		AtMillis: at.Milliseconds(), Kind: results.LiveUndone, Action: f.action, Subject: f.node,
-		Message: results.Msg("live.undone", "fault undone: %s is back after %s", f.node, results.Term(f.action)),
+		AtMillis: at.Milliseconds(), Kind: results.LiveUndone, Action: f.action, Subject: f.node, Message: text,
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
@@ -59,16 +60,29 @@ func (e *engine) readBack(ctx context.Context) {
 		for p := range found { // none after an error
 			e.recordMissing(ctx, f, p, &found[p])
 		}
+		if f.MissingCount > 0 {
+			e.events.findings = append(e.events.findings, results.Msg("fault.missing",
+				"%d acknowledged messages were missing after %s %s", f.MissingCount, results.Term(f.Action), results.Term(f.Target)))
+		}
+		if f.MissingCount > 0 && slices.ContainsFunc(e.events.faults[i+1:], isCorruption) {
+			f.AddNotes(results.Msg("fault.laterCorruption", "a later corruption may have destroyed them"))
+		}
 	}
 }
+
+func isCorruption(f watchedFault) bool { return f.Action == string(faults.Corrupt) }
 
 func (e *engine) checksDisappeared() bool {
 	return slices.ContainsFunc(e.plan.Thresholds, func(t workloads.Threshold) bool { return t.Metric == results.KindDisappeared })
 }
 
 // readOffsetRanges tells the ledger which offsets the queues of a group still have. It returns
-// errExpired if retention has deleted one that the group received.
+// errExpired if retention has deleted one that the group received. After a corruption it does nothing, because
+// retention would become the excuse for what that has destroyed.
 func (e *engine) readOffsetRanges(ctx context.Context, group int) error {
+	if e.plan.HasFault(faults.Corrupt) {
+		return nil
+	}
 	extents, err := e.positions(ctx, &e.plan.Consumers[group])
 	if err == nil && e.ledger.SetOffsetRanges(group, extents) {
 		return errExpired
@@ -94,7 +108,7 @@ func (e *engine) readOffsetRangesForSkips(ctx context.Context) {
 	}
 }
 
-// readStored returns which messages of each producer are in the topics.
+// readStored returns which messages of each producer are in the topics, and intact.
 func (e *engine) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
 	if !e.end.abortReason.IsZero() || e.end.nodeDeath != nil {
 		return nil, errAborted
@@ -111,7 +125,7 @@ func (e *engine) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
 	found := make([]ledger.SequenceSet, len(e.ledgerProducers()))
 	var mu sync.Mutex
 	record := func(r *driver.Received) {
-		if id, own := payload.SentBy(e.runID, r); own && id.Producer >= 0 && id.Producer < len(found) {
+		if id, err := payload.IdentityOf(r); err == nil && id.Run == e.runID && id.Producer >= 0 && id.Producer < len(found) {
 			mu.Lock()
 			defer mu.Unlock()
 			found[id.Producer].Add(id.Sequence)

@@ -166,7 +166,7 @@ func (e *engine) notes(run *results.Run, rejected bool) []results.Message {
 			"%d acknowledged messages had not been consumed when the run ended; they are not counted as lost; give "+
 				"the drain phase more time to find out", l.Left))
 	}
-	out = append(out, run.Ledger.FailedChecks()...)
+	out = slices.Concat(out, e.events.findings, run.Ledger.FailedChecks())
 	if err := e.end.readBackErr; err != nil && e.checksDisappeared() {
 		out = append(out, results.Msg("readBack.failed", "the check for missing messages failed: %v", err))
 	}

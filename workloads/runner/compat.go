@@ -54,6 +54,10 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 				p.System.String(), n.Feature))
 		}
 	}
+	if plan.HasFault(faults.PowerCut) {
+		warnings = append(warnings, results.Msg("fault.privateDisks", "for power-cut, each node keeps its data in an 8 GiB ext4 image "+
+			"on a loop device, which changes disk latencies; unlike in a real power cut, its connections are closed at once"))
+	}
 	return slices.Concat(warnings, warnNoFailover(plan, p), warnIgnored(p)), nil
 }
 
@@ -69,7 +73,7 @@ func (j *Job) CheckThreshold(t workloads.Threshold) error {
 func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []results.Message {
 	ofMaster := func(f *faults.Fault) bool {
 		role, _ := faults.ParseRole(f.Target)
-		return role.Name == faults.Master && f.Action != faults.Restart
+		return role.Name == faults.Master && f.Action != faults.Restart && f.Action != faults.Corrupt
 	}
 	if p.Elects() || p.Kind == profiles.External || !slices.ContainsFunc(plan.Faults(), ofMaster) {
 		return nil
@@ -94,12 +98,14 @@ func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 }
 
 // omitUnsupportedFaults removes the kinds of fault that this machine does not support from plan, and returns a
-// warning for each. It removes nothing if no fault would remain, because the run would be pointless.
+// warning for each. It removes nothing if no fault would remain, because the run would be pointless. Nor does it
+// remove power cuts for lack of privileges, because the run would then suggest that the data survives them.
 func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) i18n.Message) []results.Message {
 	of, why := map[faults.Action]int{}, map[faults.Action]i18n.Message{}
 	all, omitted := plan.Faults(), 0
 	for _, f := range all {
-		if reason := unsupported(string(f.Action)); !reason.IsZero() {
+		required := f.Action == faults.PowerCut && p.Kind != profiles.External
+		if reason := unsupported(string(f.Action)); !reason.IsZero() && !required {
 			of[f.Action]++
 			why[f.Action] = reason
 			omitted++

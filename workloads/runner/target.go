@@ -77,7 +77,7 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 	if err != nil {
 		return load.Effect{}, err
 	}
-	return load.Effect{At: effect.At, Uncertainty: effect.Uncertainty, DeletedPod: effect.DeletedPod, Over: func(ctx context.Context) error {
+	over := func(ctx context.Context) error {
 		undoCtx := ctx
 		if c.external { // the node must be back, so that the run can delete its topics
 			undoCtx = context.WithoutCancel(ctx)
@@ -90,7 +90,8 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 			_ = effect.Undo(undoCtx) // messages in flight can be drained only from a running broker
 		}
 		return err
-	}}, nil
+	}
+	return load.Effect{At: effect.At, Uncertainty: effect.Uncertainty, DeletedPod: effect.DeletedPod, Over: over, Damage: effect.Damage}, nil
 }
 
 // faultActions returns the distinct actions of a plan's faults, for which the target may need preparation.

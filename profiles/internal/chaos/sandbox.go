@@ -1,5 +1,5 @@
-// Package chaos injects network and disk faults into local processes. It needs Linux, and changes
-// nothing outside the namespaces that it creates.
+// Package chaos injects network and disk faults into local processes. Except for Corrupt it needs Linux, and
+// changes nothing outside the namespaces that it creates.
 //
 // Each affected node runs in a Sandbox. A Relay connects the network namespaces of the sandboxes
 // and drops or delays their traffic. All types are safe for concurrent use.
@@ -21,7 +21,7 @@ import (
 // Options select the faults that a sandbox supports.
 type Options struct {
 	Network  bool   // a network namespace, for the faults of a Relay
-	DiskDir  string // a private file system is mounted here, for FullDisk; empty: none
+	DiskDir  string // a private file system is mounted here, for FullDisk and PowerCut; empty: none
 	SlowDisk bool   // sync calls can be delayed
 }
 
@@ -34,6 +34,7 @@ type Sandbox struct {
 	opt       Options
 	work      chan func()
 	syncDelay delay
+	disk      *privateDisk // nil without Options.DiskDir; used only on the thread
 }
 
 // Do runs f on the sandbox's thread and waits for it. On a nil sandbox it calls f directly.
@@ -50,9 +51,30 @@ func (s *Sandbox) Do(f func()) {
 // Close ends the thread. The processes started on it must have exited.
 func (s *Sandbox) Close() {
 	if s != nil {
+		_ = s.onDisk((*privateDisk).close) // the kernel releases it in any case
 		close(s.work)
 	}
 }
+
+// onDisk calls f on the sandbox's thread, if the sandbox has a private disk.
+func (s *Sandbox) onDisk(f func(*privateDisk) error) (err error) {
+	if s.CanCutPower() {
+		s.Do(func() { err = f(s.disk) })
+	}
+	return err
+}
+
+// CanCutPower reports whether the sandbox has a private disk. Without one, the next three methods do nothing.
+func (s *Sandbox) CanCutPower() bool { return s != nil && s.disk != nil }
+
+// SyncDisk makes all that was written to the disk survive a power cut.
+func (s *Sandbox) SyncDisk() error { return s.onDisk((*privateDisk).sync) }
+
+// CutPower keeps whatever is still in the page cache from reaching the disk. All I/O fails until RestorePower.
+func (s *Sandbox) CutPower() error { return s.onDisk((*privateDisk).shutDown) }
+
+// RestorePower drops the page cache, and recovers the file system as a reboot does. Its users must have exited.
+func (s *Sandbox) RestorePower() error { return s.onDisk((*privateDisk).remount) }
 
 // InjectDiskFault makes the disk slow or full, and returns the function that ends the fault.
 func (s *Sandbox) InjectDiskFault(f faults.Fault) (undo func() error, err error) {

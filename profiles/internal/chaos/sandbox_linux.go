@@ -3,6 +3,7 @@
 package chaos
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -31,7 +32,7 @@ func newSandbox(opt Options, diskSize int64) (*Sandbox, error) {
 			err = unshareNetwork()
 		}
 		if err == nil && opt.DiskDir != "" {
-			err = mountPrivateDisk(opt.DiskDir, diskSize)
+			s.disk, err = newPrivateDisk(opt.DiskDir, diskSize)
 		}
 		if err == nil && opt.SlowDisk { // last, because mount could not gain privileges afterwards
 			err = interceptSyncCalls(&s.syncDelay)
@@ -67,9 +68,9 @@ func Unsupported(a faults.Action) i18n.Message {
 	case a.Kind() == faults.Link && probeNetwork() != nil:
 		return i18n.Sprintf("each node needs its own network namespace, which this user may not create (%v): "+
 			"run rmqbench as root or under `unshare --user --map-root-user`; other faults need neither", errors.Unwrap(probeNetwork()))
-	case a == faults.FullDisk && probeFullDisk() != nil:
-		return i18n.Sprintf("a broker needs its own small file system, which only root can mount (%v); other faults do not",
-			probeFullDisk())
+	case (a == faults.FullDisk || a == faults.PowerCut) && probeDisk() != nil:
+		return i18n.Sprintf("a node needs its own file system, which takes root, a loop device and mkfs.ext4 (%v); "+
+			"only fullDisk and power-cut need that", probeDisk())
 	case a == faults.SlowDisk && probeSlowDisk() != nil:
 		return i18n.Sprintf("the kernel does not allow delaying system calls with seccomp (%v); other faults do not need that",
 			probeSlowDisk())
@@ -80,7 +81,7 @@ func Unsupported(a faults.Action) i18n.Message {
 var (
 	probeNetwork  = sync.OnceValue(func() error { return probe(Options{Network: true}) })
 	probeSlowDisk = sync.OnceValue(func() error { return probe(Options{SlowDisk: true}) })
-	probeFullDisk = sync.OnceValue(func() error {
+	probeDisk     = sync.OnceValue(func() error {
 		dir, err := os.MkdirTemp("", "rmqbench-disk-")
 		if err != nil {
 			return err
@@ -92,6 +93,6 @@ var (
 
 func probe(opt Options) error {
 	s, err := newSandbox(opt, 4<<20)
-	s.Close()
-	return err
+	defer s.Close()
+	return cmp.Or(err, s.CutPower(), s.RestorePower())
 }

@@ -10,11 +10,11 @@ import (
 	"rmqbench/results/i18n"
 )
 
-var errNeedsLinux = i18n.Errorf("network and disk faults need Linux; kill, stop, restart and freeze work here")
+var errNeedsLinux = i18n.Errorf("network and disk faults and power cuts need Linux; kill, stop, restart, freeze and corrupt work here")
 
 // Unsupported returns in one sentence why this machine cannot inject a fault, or nothing if it can.
 func Unsupported(a faults.Action) i18n.Message {
-	if a.Kind() == faults.Link || a.Kind() == faults.Disk {
+	if a.Kind() == faults.Link || a.Kind() == faults.Disk || a == faults.PowerCut {
 		return i18n.Sprintf("%s", errNeedsLinux)
 	}
 	return i18n.Message{}
@@ -27,6 +27,13 @@ func NewSandbox(Options) (*Sandbox, error) { return nil, errNeedsLinux }
 func ListeningPorts(int) map[int]bool { return nil }
 
 func (*Sandbox) dial(int) (*net.TCPConn, error) { return nil, errNeedsLinux }
+
+type privateDisk struct{}
+
+func (*privateDisk) sync() error     { return errNeedsLinux }
+func (*privateDisk) shutDown() error { return errNeedsLinux }
+func (*privateDisk) remount() error  { return errNeedsLinux }
+func (*privateDisk) close() error    { return errNeedsLinux }
 
 func allocateFreeSpace(string) error { return errNeedsLinux }
 

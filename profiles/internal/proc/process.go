@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -96,11 +97,15 @@ func Start(c Config) (*Process, error) {
 		runtime.LockOSThread() // see startChild
 		defer runtime.UnlockOSThread()
 		var wait func() error
-		c.OnThread(func() { wait, p.err = startChild(cmd) })
+		var earlier map[string]int64
+		c.OnThread(func() {
+			earlier = fileSizes(c.Dir, c.OwnLogs)
+			wait, p.err = startChild(cmd)
+		})
 		if started <- p.err; p.err == nil {
 			p.err = wait()
 		}
-		log.copyErrors(c.Dir, c.OwnLogs)
+		c.OnThread(func() { log.copyErrors(c.Dir, c.OwnLogs, earlier) }) // Dir may be mounted only there
 		_ = log.file.Close()
 		close(p.exited)
 	}()
@@ -256,8 +261,20 @@ var (
 	exception = regexp.MustCompile(`\w(Exception|Error)\b`)
 )
 
-// copyErrors implements Config.OwnLogs.
-func (l *Log) copyErrors(dir, pattern string) {
+// fileSizes returns the size of each file in dir that matches pattern, by name.
+func fileSizes(dir, pattern string) map[string]int64 {
+	sizes := map[string]int64{}
+	names, _ := fs.Glob(os.DirFS(dir), pattern)
+	for _, name := range names {
+		if info, err := os.Stat(filepath.Join(dir, name)); err == nil {
+			sizes[name] = info.Size()
+		}
+	}
+	return sizes
+}
+
+// copyErrors implements Config.OwnLogs. It skips the bytes that earlier processes have written to each file.
+func (l *Log) copyErrors(dir, pattern string, earlier map[string]int64) {
 	l.mu.Lock()
 	wasReady := !l.readyAt.IsZero()
 	l.mu.Unlock()
@@ -270,6 +287,7 @@ func (l *Log) copyErrors(dir, pattern string) {
 		if err != nil {
 			continue // the exit code is still reported
 		}
+		_, _ = file.Seek(earlier[name], io.SeekStart) // or else it has some errors too many
 		for lines, isError := bufio.NewScanner(file), false; lines.Scan(); {
 			if entry := logEntry.FindStringSubmatch(lines.Text()); entry != nil {
 				isError = entry[1] == "ERROR"

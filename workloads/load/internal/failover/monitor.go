@@ -79,7 +79,7 @@ func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch
 	seen := newObservations(at, at.Sub(w.cfg.Now()))
 	seen.master, seen.readers, seen.isEmpty = target.Master, w.cfg.Readers, w.cfg.IsEmpty
 	seen.unprobed = w.cfg.Prober == nil || target.Broker == ""
-	if target.Role == faults.Master || target.Role == faults.Slave {
+	if target.Role == faults.Master || target.Role == faults.Slave || faults.SelectsAll(target.Name) {
 		seen.targetAddr = target.Address
 	}
 	watch := &Watch{monitor: w, broker: target.Broker, obs: seen, logs: nodeLogs(w.cfg.Nodes())}
@@ -304,7 +304,13 @@ type Target struct {
 }
 
 // ChooseTarget picks one of the nodes that match selector, which is a node's name or a role such as "any master".
+// A selector of all nodes or brokers stands for the master of the first group.
 func ChooseTarget(selector string, nodes []profiles.Node, roles *profiles.Roles, rng *rand.Rand) (Target, error) {
+	if faults.SelectsAll(selector) {
+		all := targetOf(profiles.Node{}, roles)
+		all.Name, all.Address = selector, all.Master
+		return all, nil
+	}
 	wanted, _ := faults.ParseRole(selector)
 	var matches []profiles.Node
 	var all []string
