@@ -45,7 +45,7 @@ func TestPowerCut(t *testing.T) {
 	})
 	t.Run("unsynced", func(t *testing.T) {
 		t.Parallel()
-		run := runPowerCutWorkload(t, 99)
+		run := runPowerCutWorkload(t, 99, "broker.flushIntervalCommitLog=600000")
 		if run.Faults[0].MissingCount == 0 || !hasReason(run, "missing after power-cut all brokers") {
 			t.Errorf("%+v; %q", run.Faults, run.Verdict.Reasons)
 		}

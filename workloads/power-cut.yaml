@@ -3,7 +3,8 @@
 #
 #   rmqbench run power-cut.yaml --driver wire                           ASYNC_FLUSH loses some
 #   rmqbench run power-cut.yaml --driver wire --set durability=fsync    SYNC_FLUSH must lose none
-#   rmqbench run power-cut.yaml --driver wire --profile go-controller --set victim='any master'
+#   rmqbench run power-cut.yaml --driver wire --profile go-controller   does a replica help?
+#   rmqbench run power-cut.yaml --driver wire --profile java-single --set recovery=60s
 #
 # A flipped bit in the master's commit log instead, which needs no privileges:
 #   rmqbench run power-cut.yaml --driver wire --set 'phases.fault.events.0.fault={corrupt: any master}'
@@ -13,7 +14,7 @@
 # counts messages that "fulfilment" had already received, and that are gone.
 name: power-cut
 description: "all brokers lose power at once: which acknowledged messages are gone?"
-vars: {rate: 200/s, victim: all brokers, recovery: 15s}
+vars: {rate: 200/s, recovery: 15s}
 topics: {orders: {queues: 4}}
 producers:
   shop: {topic: orders, size: 512B}
@@ -26,7 +27,7 @@ phases:
     duration: ${recovery}
     arrivals: ${rate}
     events:
-      - {at: 1s, fault: {power-cut: "${victim}", for: 1s}}
+      - {at: 1s, fault: {power-cut: all brokers, for: 1s}}
   after: {duration: 5s, arrivals: "${rate}", members: {audit: 1}}
   drain: {duration: 30s}
 thresholds:

@@ -40,6 +40,7 @@ func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdi
 		}
 		v.AddReasons(reason)
 	}
+	v.AddReasons(e.events.findings...)
 	v.AddReasons(notes...)
 	v.AddReasons(failures...)
 	v.AddReasons(e.notes(run, !rejected.IsZero())...)
@@ -166,7 +167,7 @@ func (e *engine) notes(run *results.Run, rejected bool) []results.Message {
 			"%d acknowledged messages had not been consumed when the run ended; they are not counted as lost; give "+
 				"the drain phase more time to find out", l.Left))
 	}
-	out = slices.Concat(out, e.events.findings, run.Ledger.FailedChecks())
+	out = append(out, run.Ledger.FailedChecks()...)
 	if err := e.end.readBackErr; err != nil && e.checksDisappeared() {
 		out = append(out, results.Msg("readBack.failed", "the check for missing messages failed: %v", err))
 	}
