@@ -26,9 +26,7 @@ phases:
       - {at: {distribution: uniform, from: 50s, to: 60s}, fault: {freeze: any master, for: 3s}}
 `
 
-func TestStorageFaults(t *testing.T) {
-	t.Parallel()
-	got := parse(t, `
+const storageFaults = `
 phases:
   rush:
     duration: 10s
@@ -36,7 +34,11 @@ phases:
     events:
       - {at: 1s, fault: {power-cut: all  brokers}}
       - {at: 2s, fault: {corrupt: any slave, files: store/config/*.json, damage: delete, for: 1s}}
-`).Faults()
+`
+
+func TestStorageFaults(t *testing.T) {
+	t.Parallel()
+	got := parse(t, storageFaults).Faults()
 	want := []*faults.Fault{
 		{Action: faults.PowerCut, Target: faults.AllBrokers},
 		{Action: faults.Corrupt, Target: "any slave", Files: "store/config/*.json", Damage: faults.Delete, For: time.Second},

@@ -112,7 +112,7 @@ var rejectedStores = []struct {
 	want string
 }{
 	{"log file of another size", func(b *badStore) { b.write(firstLog, "short") },
-		"ROOT/" + firstLog + " has 5 bytes, but mappedFileSizeCommitLog is 16384; set mappedFileSizeCommitLog to the size that the files were created with, or move the file away if it does not belong to this store"},
+		"ROOT/" + firstLog + " has 5 bytes, but mappedFileSizeCommitLog is 16384; set mappedFileSizeCommitLog to the size that the files were created with, extend the file with truncate -s if it has lost its end, or move it away if it does not belong to this store"},
 	{"another mappedFileSizeCommitLog", func(b *badStore) { b.conf += "mappedFileSizeCommitLog=32768\n" },
 		"ROOT/" + firstLog + " has 16384 bytes, but mappedFileSizeCommitLog is 32768; set mappedFileSizeCommitLog to the size"},
 	{"another mappedFileSizeConsumeQueue", func(b *badStore) { b.conf += "mappedFileSizeConsumeQueue=2000\n" },

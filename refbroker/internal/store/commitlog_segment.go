@@ -275,7 +275,7 @@ func (f *foundFile) check(fsys vfs.FS, size int64, key string, last bool) (gone 
 
 func (f *foundFile) sizeError(has, size int64, key string) error {
 	return vfs.Repairablef("%s has %d bytes, but %s is %d; set %[3]s to the size that the files were created with, "+
-		"or move the file away if it does not belong to this store", f.path, has, key, size)
+		"extend the file with truncate -s if it has lost its end, or move it away if it does not belong to this store", f.path, has, key, size)
 }
 
 func gapError(before, after foundFile, size int64) error {
