@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -65,14 +66,20 @@ func (a trimmedTopic) Positions(context.Context, string, string) (map[driver.Que
 }
 
 // TestRetentionIsNoDisappearance: a message that retention has deleted has neither disappeared
-// nor been lost by a fault.
+// nor been lost by a fault. After a corruption, retention is no excuse.
 func TestRetentionIsNoDisappearance(t *testing.T) {
 	t.Parallel()
-	for minOffset, want := range []*int64{new(int64(1)), nil} {
+	for _, c := range []struct {
+		action             faults.Action
+		minOffset, missing int64
+		want               *int64
+	}{{faults.Kill, 0, 1, new(int64(1))}, {faults.Kill, 1, 0, nil}, {faults.Corrupt, 1, 1, new(int64(1))}} {
+		minOffset, want := c.minOffset, c.want
 		l := ledger.New(ledger.Config{Run: 1, Producers: []ledger.Producer{{Topic: "t"}}, Groups: []ledger.Group{{Name: "g", Topic: "t"}}})
-		e := &engine{runID: 1, ledger: l, faultMonitor: failover.NewMonitor(failover.Config{}), admin: newAdmin(trimmedTopic{min: int64(minOffset)}), plan: &workloads.Plan{
+		e := &engine{runID: 1, ledger: l, faultMonitor: failover.NewMonitor(failover.Config{}), admin: newAdmin(trimmedTopic{min: minOffset}), plan: &workloads.Plan{
 			Topics: []workloads.Topic{{Name: "t"}}, Producers: []workloads.Producer{{Topic: "t"}}, Consumers: []workloads.Consumer{{Name: "g", Topic: "t"}},
 		}}
+		e.plan.Phases = []workloads.Phase{{Events: []workloads.Event{{Fault: &faults.Fault{Action: c.action}}}}}
 		e.topics = newTopicSets(e.plan, e.names)
 		for seq := range int64(2) {
 			m := &driver.Message{Sequence: seq, Body: make([]byte, payload.IdentitySize)}
@@ -84,10 +91,10 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		e.events.addFault(results.Fault{Action: "kill"}, e.ledger.SnapshotAcked())
 		e.readBack(t.Context())
 		got := l.Finish([]bool{true})
-		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != 1-minOffset {
+		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
 			t.Errorf("queue from %d: %+v", minOffset, got)
 		}
-		if f := &e.events.faults[0]; f.MissingCount != int64(1-minOffset) || f.Unread != (minOffset > 0) {
+		if f := &e.events.faults[0]; f.MissingCount != c.missing || f.Unread != (want == nil) || len(e.events.findings) != int(c.missing) {
 			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
 		}
 	}

@@ -82,3 +82,26 @@ func TestOmitUnsupportedFaults(t *testing.T) {
 		t.Errorf("nothing would remain, and it is left out: %q", warnings)
 	}
 }
+
+// TestPowerCutIsOmittedOnlyIfExternal: on started nodes it stays in the plan, so that checkFaults rejects the run.
+func TestPowerCutIsOmittedOnlyIfExternal(t *testing.T) {
+	t.Parallel()
+	onlyKill := func(feature string) i18n.Message {
+		if feature == "kill" {
+			return i18n.None
+		}
+		return i18n.Plain("not here")
+	}
+	for kind, want := range map[profiles.Kind]int{profiles.Go: 2, profiles.External: 1} {
+		plan, err := workloads.Load("power-cut.yaml", workloads.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		plan.Phases[0].Events = []workloads.Event{{Fault: &faults.Fault{Action: faults.Kill, Target: "any master"}}}
+		p := new(profiles.Profile)
+		p.Kind = kind
+		if omitUnsupportedFaults(plan, p, onlyKill); len(plan.Faults()) != want {
+			t.Errorf("%s: %v are left", kind, plan.Faults())
+		}
+	}
+}
