@@ -228,6 +228,8 @@ func TestEndTransactionRejections(t *testing.T) {
 	}{
 		{"other group", endFields("Q", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false), 1, "The producer group wrong"},
 		{"other offset", endFields("P", h.QueueOffset+1, p.physicalOffset(h), protocol.SysFlagCommit, false), 1, "The transaction state table offset wrong"},
+		{"other transaction", append(endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false), fields("transactionId", "lost")...),
+			1, "Find prepared transaction message failed"},
 		{"nothing there", endFields("P", h.QueueOffset, 5, protocol.SysFlagRollback, false), 1, "Find prepared transaction message failed"},
 		{"no half message", endFields("P", 0, p.physicalOffset(plain), protocol.SysFlagCommit, false), 1, "Find prepared transaction message failed"},
 		{"too late", endFields("P", immune.QueueOffset, p.physicalOffset(immune), protocol.SysFlagCommit, false), 604, ""},

@@ -248,7 +248,8 @@ func (s *Service) readHalf(phys int64, m *protocol.Message) error {
 
 var errNoHalf = errors.New("no half message at that offset")
 
-// validate runs Java's checks in Java's order.
+// validate runs Java's checks in Java's order, and then compares the transaction's id. Java relies on the offsets
+// alone, but after a power cut or a truncation they may belong to another transaction.
 func (c *endCall) validate(half *protocol.Message) (protocol.ResponseCode, string) {
 	age := time.Now().UnixMilli() - half.BornTimestamp
 	immunity, _ := protocol.Property(half.Properties, protocol.PropCheckImmunityTime)
@@ -256,11 +257,14 @@ func (c *endCall) validate(half *protocol.Message) (protocol.ResponseCode, strin
 		return protocol.RespIllegalOperation, ""
 	}
 	group, _ := protocol.Property(half.Properties, protocol.PropProducerGroup)
+	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
 	switch {
 	case group != c.h.ProducerGroup:
 		return protocol.RespSystemError, "The producer group wrong"
 	case half.QueueOffset != c.h.TranStateTableOffset:
 		return protocol.RespSystemError, "The transaction state table offset wrong"
+	case c.h.TransactionID != "" && c.h.TransactionID != uniq && c.h.MsgID != uniq:
+		return protocol.RespSystemError, "Find prepared transaction message failed"
 	}
 	return protocol.RespSuccess, ""
 }
