@@ -160,6 +160,7 @@ func (c *cluster) brokerConfig(s *Scenario) (broker.Config, error) {
 	cfg.CleanFileForciblyEnable, cfg.CleanResourceInterval, cfg.SlaveReadEnable = false, 2000, true
 	cfg.TransactionTimeOut, cfg.TransactionCheckInterval, cfg.TransactionCheckMax = 1000, 1000, 1<<30
 	cfg.MessageDelayLevel = workload.DelayLevels
+	cfg.DefaultTopicQueueNums = int32(s.Mix.Queues) // of a topic whose config was lost
 
 	if problems := conf.Apply(conf.FromMap("Settings", s.Settings), &cfg); len(problems) > 0 {
 		return cfg, problems[0]

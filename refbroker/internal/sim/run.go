@@ -78,6 +78,9 @@ func (c *cluster) run(s *Scenario) error {
 	time.Sleep(max(s.Duration-c.now(), 0))
 	c.awaitServers()
 	c.history.Healed = c.now()
-	load.Drain(check.RecoveryTime)
+	load.Drain(check.RecoveryTime, func() (ok bool) {
+		c.update(func() { ok = len(check.Run(c.history).Violations) == 0 })
+		return ok
+	})
 	return nil
 }

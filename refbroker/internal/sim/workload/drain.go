@@ -11,9 +11,15 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
+// settleTime is how long after the last fault most clusters have delivered all that they ever will.
+const settleTime = 20 * time.Second
+
 // Drain ends the load once the faults have ended. The producers go on until every broker name has acknowledged a new
 // message. Drain then waits until the cluster has settled, and records what each replica holds. It gives up after limit.
-func (w *Workload) Drain(limit time.Duration) {
+//
+// A cluster never settles if it has lost something, which its promise may allow. So after settleTime the wait also ends
+// once acceptable reports that the history is. No client changes the history during that call.
+func (w *Workload) Drain(limit time.Duration, acceptable func() bool) {
 	healed := w.now()
 	await := func(done func() bool) {
 		for !done() && w.now() < healed+limit {
@@ -28,7 +34,10 @@ func (w *Workload) Drain(limit time.Duration) {
 		for _, n := range w.brokers {
 			w.History.Replicas = append(w.History.Replicas, w.readReplica(n))
 		}
-		return w.isReplicated() && w.isDelivered()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.History.End = w.now()
+		return w.isReplicated() && w.isDelivered() || w.now() > healed+settleTime && acceptable()
 	})
 	w.queryOffsets()
 	w.History.End = w.now()
@@ -72,13 +81,12 @@ func (w *Workload) isReplicated() bool {
 
 // isDelivered reports whether every group has processed the messages that the replicas hold, and the acknowledged
 // ones that may still arrive there. Any other message that is missing is lost, and waiting for it would not help.
+// The caller holds w.mu.
 func (w *Workload) isDelivered() bool {
 	type delivery struct {
 		group string
 		id    int64
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	expected, processed, rolledBack := map[int64]bool{}, map[delivery]bool{}, map[int64]bool{}
 	for i := range w.History.Ops {
 		switch op := &w.History.Ops[i]; {
