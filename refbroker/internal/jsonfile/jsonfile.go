@@ -98,7 +98,7 @@ func Save(fsys vfs.FS, path string, v any) error {
 }
 
 // SaveBytes replaces a config file and keeps its previous content as .bak. The new content is
-// synced before the rename, because a power loss could otherwise leave an empty file.
+// durable when it returns, and a power loss before that leaves the old content.
 func SaveBytes(fsys vfs.FS, path string, b []byte) error {
 	old, err := vfs.ReadFile(fsys, path)
 	if vfs.IgnoreNotExist(err) != nil {
@@ -109,7 +109,10 @@ func SaveBytes(fsys vfs.FS, path string, b []byte) error {
 			return fmt.Errorf("save %s.bak: %w", path, err)
 		}
 	}
-	if err := vfs.WriteFile(fsys, path, b, true); err != nil {
+	if err = vfs.WriteFile(fsys, path, b, true); err == nil {
+		err = fsys.SyncDir(filepath.Dir(path))
+	}
+	if err != nil {
 		return fmt.Errorf("save %s: %w", path, err)
 	}
 	return nil

@@ -118,3 +118,15 @@ func must(t *testing.T, err error) {
 		t.Fatal(err)
 	}
 }
+
+func TestSaveSurvivesPowerLoss(t *testing.T) {
+	t.Parallel()
+	disk := vfstest.NewDisk(1, 0)
+	if err := SaveBytes(disk, "/topics.json", []byte("{}")); err != nil {
+		t.Fatal(err)
+	}
+	disk.CrashHard()
+	if text := disk.Files()["/topics.json"]; string(text) != "{}" {
+		t.Errorf("the file has %q", text)
+	}
+}

@@ -155,6 +155,9 @@ func (c *cluster) brokerConfig(s *Scenario) (broker.Config, error) {
 		cfg.BrokerRole = string(history.SyncMaster)
 	}
 	cfg.MaxHashSlotNum, cfg.MaxMessageSize, cfg.ReviveQueueNum = 16, 4<<10, 2
+	if slices.ContainsFunc(s.Faults, func(f Fault) bool { return f.Kind == history.BitFlip || f.Kind == history.DeleteFile }) {
+		cfg.DefaultTopicQueueNums = int32(s.Mix.Queues) // only then may a broker have to recreate the topic
+	}
 
 	// The checker needs every message on every replica, and a decision about every transaction.
 	cfg.CleanFileForciblyEnable, cfg.CleanResourceInterval, cfg.SlaveReadEnable = false, 2000, true
