@@ -415,6 +415,9 @@ func (b *Broker) Close() error {
 const shutdownTimeout = 2 * time.Second
 
 func (b *Broker) close() error {
+	if b.ha != nil {
+		b.ha.AbortPromotion() // it would keep roleMu
+	}
 	complete := b.admin != nil // all parts exist
 	if complete && !b.killed {
 		b.replica.HandOver()

@@ -449,9 +449,13 @@ func (n *Node) SetMaster(address string) {
 	}
 }
 
+// AbortPromotion makes the running and all later calls of BecomeMaster fail instead of waiting for dispatch, which a
+// full or failing disk blocks. A broker calls it first when it stops.
+func (n *Node) AbortPromotion() { n.stop() }
+
 // Close ends the role of the node and closes all connections.
 func (n *Node) Close() error {
-	n.stop()
+	n.AbortPromotion()
 	n.roleMu.Lock()
 	defer n.roleMu.Unlock()
 	if n.closed {
