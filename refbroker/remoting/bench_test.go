@@ -67,7 +67,8 @@ func BenchmarkSweep(b *testing.B) {
 	}
 	pauses := time.Duration(0)
 	for b.Loop() {
-		pauses += cl.sweep(time.Now())
+		pause, _ := cl.sweep(time.Now())
+		pauses += pause
 	}
 	b.ReportMetric(100*float64(b.Elapsed())/float64(pauses), "%core")
 }

@@ -129,6 +129,12 @@ func (c *Conn) deadline(timeout time.Duration) int64 {
 	if timeout <= 0 {
 		return math.MaxInt64
 	}
+	if timeout < maxClientTick {
+		select {
+		case c.shortCall <- struct{}{}:
+		default:
+		}
+	}
 	return int64(time.Since(clockZero) + timeout)
 }
 

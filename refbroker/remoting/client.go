@@ -25,6 +25,8 @@ type Client struct {
 	stop   chan struct{}
 	wg     sync.WaitGroup // connections and the sweeper
 
+	shortCall chan struct{} // wakes the sweeper
+
 	byAddr sync.Map // address → *target
 
 	mu     sync.Mutex
@@ -43,10 +45,12 @@ type endpoint struct {
 }
 
 const (
-	// clientTick is the interval between sweeps for expired calls. With more than 2,000 connections, as in a
+	// clientTick is the min interval between sweeps for expired calls. With more than 2,000 connections, as in a
 	// proxy, the interval is connTick for each connection, which is many times the cost of sweeping one.
 	clientTick = 10 * time.Millisecond
 	connTick   = 5 * time.Microsecond
+	// maxClientTick is the max interval. A call with a shorter timeout wakes the sweeper.
+	maxClientTick = 500 * time.Millisecond
 	// redialDelay keeps a storm of calls to a dead address from becoming a storm of dials.
 	redialDelay = 20 * time.Millisecond
 )
@@ -59,6 +63,8 @@ func NewClient(opts ClientOptions) *Client {
 		routes: newRoutes(NewPool("client", 4, 10000)),
 		stop:   make(chan struct{}),
 		conns:  map[*Conn]struct{}{},
+
+		shortCall: make(chan struct{}, 1),
 	}
 	cl.wg.Go(cl.sweepLoop)
 	return cl
@@ -185,7 +191,7 @@ func (cl *Client) startConn(addr string, onDial func(error)) (*Conn, error) {
 	c := newConn(cl.opts.Log, cl.routes, connLimits{
 		frame: cl.opts.frame, idle: cl.opts.Idle, pending: clientPending, inFlight: cl.opts.MaxInFlight, budget: cl.opts.Budget,
 	})
-	c.encoding, c.target, c.signer = &cl.opts.Encoding, addr, cl.opts.Credentials
+	c.encoding, c.target, c.signer, c.shortCall = &cl.opts.Encoding, addr, cl.opts.Credentials, cl.shortCall
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	if cl.closed {
@@ -244,26 +250,32 @@ func (cl *Client) openConns() []*Conn {
 	return slices.AppendSeq(make([]*Conn, 0, len(cl.conns)), maps.Keys(cl.conns))
 }
 
+// sweepLoop sleeps until the earliest deadline, or until a call starts whose deadline may be earlier.
 func (cl *Client) sweepLoop() {
-	t := time.NewTimer(clientTick)
-	defer t.Stop()
-	for {
-		select {
-		case now := <-t.C:
-			t.Reset(cl.sweep(now))
-		case <-cl.stop:
-			return
+	for pause := clientTick; task.Sleep(cl.stop, pause); {
+		var next time.Duration
+		if pause, next = cl.sweep(time.Now()); next > pause {
+			select {
+			case <-time.After(next - pause):
+			case <-cl.shortCall:
+			case <-cl.stop:
+			}
 		}
 	}
 }
 
-// sweep times out calls and closes idle connections. It returns the time until the next sweep.
-func (cl *Client) sweep(now time.Time) time.Duration {
-	all := cl.openConns()
-	for _, c := range all {
-		c.sweep(clockTime(now))
+// sweep times out calls and closes idle connections. It returns the time that must pass before the next sweep, and
+// the time after which one is needed.
+func (cl *Client) sweep(t time.Time) (pause, next time.Duration) {
+	all, now := cl.openConns(), clockTime(t)
+	if next = maxClientTick; cl.opts.Idle > 0 {
+		next = min(next, cl.opts.Idle/8)
 	}
-	return max(clientTick, time.Duration(len(all))*connTick)
+	earliest := now + int64(next)
+	for _, c := range all {
+		earliest = min(earliest, c.sweep(now))
+	}
+	return max(clientTick, time.Duration(len(all))*connTick), time.Duration(earliest - now)
 }
 
 // Close closes all connections; calls in flight fail with ErrClosed. It must not be called from a callback.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"runtime/debug"
@@ -40,6 +41,7 @@ type Conn struct {
 	draining   atomic.Bool       // no more requests are accepted
 	active     atomic.Bool       // something was read or written since the last sweep
 	lastActive int64             // the last sweep that found it active; sweeper only
+	shortCall  chan<- struct{}   // see Client; nil on a server
 	done       chan struct{}
 
 	account *budget.Account // nil: no budget
@@ -351,20 +353,25 @@ var clockZero = time.Now()
 func clockTime(t time.Time) int64 { return int64(t.Sub(clockZero)) }
 
 // sweep closes the connection if it is idle, and fails calls that have timed out. Only one goroutine calls it.
-// A client's connection is not idle while a call is in flight.
-func (c *Conn) sweep(now int64) {
+// A client's connection is not idle while a call is in flight. No remaining call times out before earliest.
+func (c *Conn) sweep(now int64) (earliest int64) {
+	earliest = math.MaxInt64
 	if c.active.Swap(false) || c.target != "" && c.InFlight() > 0 {
 		c.lastActive = now
 	} else if c.limits.idle > 0 && now-c.lastActive >= int64(c.limits.idle) {
 		c.closeWithError(errIdle)
-		return
+		return earliest
 	}
 	c.mu.Lock()
 	late := c.calls.takeExpired(now)
+	if c.calls.inFlight > 0 {
+		earliest = c.calls.earliest
+	}
 	c.mu.Unlock()
 	for i := range late {
 		late[i].done(nil, c.timeoutError())
 	}
+	return earliest
 }
 
 func (c *Conn) timeoutError() error { return fmt.Errorf("%s: %w", c.name(), ErrTimeout) }
