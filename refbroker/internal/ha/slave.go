@@ -25,6 +25,9 @@ const (
 	bufferSize        = 1 << 20 // bytes of log that are written at once
 )
 
+// buffers keeps a slave that reconnects often from allocating a buffer each time.
+var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
+
 // follower copies a master's log, and reconnects when the connection ends (Java: HAClient).
 type follower struct {
 	n    *Node
@@ -137,7 +140,9 @@ func (f *follower) session(address string) error {
 	}
 	defer end()
 	f.progressed = false
-	s := &stream{f: f, conn: conn, auto: f.n.opt.AutoSwitch, buf: make([]byte, bufferSize)}
+	buf := buffers.Get().(*[bufferSize]byte)
+	defer buffers.Put(buf)
+	s := &stream{f: f, conn: conn, auto: f.n.opt.AutoSwitch, buf: buf[:]}
 	if s.auto {
 		if err := s.handshake(); err != nil {
 			return err

@@ -321,8 +321,8 @@ func (l *unitLog) scan(pos int64, f func(pos int64, u unit) bool) (int64, error)
 }
 
 func (l *unitLog) scanFile(file *unitFile, at int64, f func(pos int64, u unit) bool) (end int64, more bool, err error) {
-	buf := make([]byte, scanUnits*unitSize)
 	fileEnd := file.base + l.fileSize
+	buf := make([]byte, min(scanUnits*unitSize, fileEnd-at))
 	for {
 		b := buf[:min(int64(len(buf)), fileEnd-at)]
 		if _, err := file.file.ReadAt(b, at-file.base); err != nil {
