@@ -72,6 +72,13 @@ var edits = []edit{
 	{"sync/pool.go", "func (p *Pool) Get() any {", "§ if items := p.simItems(); items != nil { return p.simGet(items) }"},
 	{"sync/oncefunc.go", "func OnceValue[", "func sharedOnceValue["},
 
+	// For speed: goroutines start with a stack that rarely has to grow, and scheduling latency is not measured.
+	{"runtime/stack.go", "var startingStackSize uint32 = fixedStack", "var startingStackSize uint32 = 16 << 10"},
+	{"runtime/stack.go", "if debug.adaptivestackstart == 0 {", "if true {"},
+	{"runtime/stack.go", "if debug.gcshrinkstackoff > 0 {", "if true {"},
+	{"runtime/proc.go", "newg = malg(stackMin)", "newg = malg(int32(startingStackSize))"},
+	{"runtime/proc.go", "if !gp.tracking {", "if true {"},
+
 	// Every host looks the same.
 	{"runtime/debug.go", "return int(numCPUStartup)", "return 2"},
 	{"os/exec.go", "return syscall.Getpid()", "return 1000"},

@@ -23,6 +23,12 @@ type simulation struct {
 	choices   simStream // of the runtime: goroutines, select cases, timers that tie
 	values    simStream // of math/rand and crypto/rand
 	locals    map[[2]uintptr]*simLocal
+	lockSites [1021]simLockSite // a cache
+}
+
+type simLockSite struct {
+	pc   uintptr
+	ours bool
 }
 
 // simStream is a SplitMix64 generator.
@@ -132,9 +138,13 @@ func simBeforeLock(caller uintptr) {
 	if s == nil || s.yieldRate == 0 || s.runnable.empty() {
 		return
 	}
-	name := funcname(findfunc(caller))
-	ours := stringslite.HasPrefix(name, "rmqbench/") || stringslite.HasPrefix(name, "github.com/hashicorp/raft.")
-	if ours && s.choices.next()%256 < s.yieldRate {
+	site := &s.lockSites[caller%uintptr(len(s.lockSites))]
+	if site.pc != caller {
+		name := funcname(findfunc(caller))
+		ours := stringslite.HasPrefix(name, "rmqbench/") || stringslite.HasPrefix(name, "github.com/hashicorp/raft.")
+		*site = simLockSite{caller, ours}
+	}
+	if site.ours && s.choices.next()%256 < s.yieldRate {
 		simYield(waitReasonSyncMutexLock)
 	}
 }
