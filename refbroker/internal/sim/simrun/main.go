@@ -28,7 +28,7 @@ var (
 	seed      = flag.String("seed", "", "replay this seed or scenario file, and print its timeline")
 	logs      = flag.Bool("logs", false, "with -seed, also print the logs of the nodes")
 	shrinkFor = flag.Duration("shrink", time.Minute, "the time for shrinking each kind of failure")
-	out       = flag.String("out", "bin/sim", "the `directory` for failed scenarios, stacks and profiles")
+	out       = flag.String("out", "bin/sim", "the `directory` for failed scenarios and profiles")
 	profile   = flag.Bool("profile", false, "write CPU and allocation profiles of the first worker")
 	defects   = flag.String("defects", "", "search for the planted defects that match this `pattern`, each with up to -seeds seeds")
 	coverage  = flag.String("coverage", "", "report what this coverage `profile` of -seeds seeds does not reach")
