@@ -30,6 +30,9 @@ func (w *Workload) Drain(limit time.Duration, acceptable func() bool) {
 	await(func() bool { return w.isServing(healed) })
 	close(w.stopSending)
 	await(func() bool {
+		w.mu.Lock()
+		before := len(w.History.Ops)
+		w.mu.Unlock()
 		w.History.Replicas = nil
 		for _, n := range w.brokers {
 			w.History.Replicas = append(w.History.Replicas, w.readReplica(n))
@@ -37,7 +40,9 @@ func (w *Workload) Drain(limit time.Duration, acceptable func() bool) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.History.End = w.now()
-		return w.isReplicated() && w.isDelivered() || w.now() > healed+settleTime && acceptable()
+		quiet := len(w.History.Ops) == before // otherwise a client may have seen more than the replicas showed
+		w.drained = quiet && (w.isReplicated() && w.isDelivered() || w.now() > healed+settleTime && acceptable())
+		return w.drained
 	})
 	w.queryOffsets()
 	w.History.End = w.now()

@@ -89,8 +89,12 @@ func (c *tappedConn) scan(stream *[]byte, p []byte, handle func(*protocol.Comman
 	*stream = append(*stream, rest...)
 }
 
-// record ends an operation. Reads that have returned nothing are left out. The caller holds w.mu.
+// record ends an operation. Reads are left out if they have returned nothing, or are too late to be compared with
+// the replicas. The caller holds w.mu.
 func (w *Workload) record(op *history.Op) {
+	if w.drained && (op.Kind == history.Pull || op.Kind == history.Pop) {
+		return
+	}
 	if op.End = w.now(); len(op.Messages) > 0 || op.Kind == history.CommitOffset || op.Kind == history.QueryOffset {
 		w.History.Ops = append(w.History.Ops, *op)
 	}

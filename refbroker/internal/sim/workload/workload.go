@@ -103,6 +103,7 @@ type Workload struct {
 	mu      sync.Mutex                 // guards these fields and History.Ops
 	sent    []history.Message          // what its sender knows of each message, at ID-1
 	handles map[string]history.Message // by the names that requests use: UNIQ_KEY, offset message id, POP handle
+	drained bool                       // the replicas have been read for the last time
 }
 
 // Start waits until the cluster is up, creates the topic and the groups, and starts the clients. ctx limits the wait.
