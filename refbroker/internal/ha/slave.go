@@ -219,7 +219,7 @@ func (s *stream) handshake() error {
 	if err := s.conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
-	err = n.truncateToMaster(&w)
+	err = n.truncateToMaster(s.f.ctx, &w)
 	s.confirmed = n.ConfirmOffset()
 	return err
 }
@@ -233,7 +233,7 @@ func handshakeError(err error) error {
 }
 
 // truncateToMaster removes the part of this log that the master, described by w, does not have.
-func (n *Node) truncateToMaster(w *handshakeResponse) error {
+func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error {
 	last, begin, end := n.epochs.last(), n.st.MinPhysical(), n.st.MaxPhysical()
 	if begin == end { // nothing to compare
 		return n.epochs.truncateSuffix(0)
@@ -259,6 +259,11 @@ func (n *Node) truncateToMaster(w *handshakeResponse) error {
 			w.epochs, n.epochs.list(end), ErrLogMismatch)
 	}
 	if same < end {
+		if n.opt.BeforeTruncate != nil {
+			if err := n.opt.BeforeTruncate(ctx); err != nil {
+				return err
+			}
+		}
 		if err := n.st.Truncate(same); err != nil {
 			return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, "+
 				"and cannot be truncated there: %w", end, same, err)

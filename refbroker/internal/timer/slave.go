@@ -28,7 +28,7 @@ func (t *Timer) dropLostUnits() error {
 	}
 	from, err := t.units.searchStart(t.opt.Store.MaxPhysical())
 	if err == nil {
-		t.enqueuedAhead, t.truncated = nil, true
+		t.enqueuedAhead = nil
 		t.checkpoint.LastReadTimeMs = min(t.checkpoint.LastReadTimeMs, t.loadedFrom)
 		err = t.loadUnits(from)
 	}
@@ -51,16 +51,27 @@ func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 			return err
 		}
 	}
-	if t.truncated {
-		if err := t.rewind(master.MasterTimerQueueOffset); err != nil {
-			return err
-		}
+	if err := t.rereadFrom(master.MasterTimerQueueOffset); err != nil {
+		return err
 	}
-	t.truncated, t.masterOffset = false, master.MasterTimerQueueOffset
+	t.masterOffset = master.MasterTimerQueueOffset
+	t.delivered = t.delivered || read > t.readTime // the master's deliveries must be on disk before this time
 	t.readTime, t.writeTime = read, read
 	t.checkpoint.DataVersion = master.DataVersion
 	t.NotifyArrival()
 	return nil
+}
+
+// Rewind moves a slave's progress back to the master's where it is ahead, and makes that durable. Call it before a
+// truncation, which may remove deliveries.
+func (t *Timer) Rewind(master Checkpoint) error {
+	c := t.Progress()
+	c.LastReadTimeMs = min(c.LastReadTimeMs, master.LastReadTimeMs)
+	c.MasterTimerQueueOffset = min(c.MasterTimerQueueOffset, master.MasterTimerQueueOffset)
+	if err := t.SyncCheckpoint(c); err != nil {
+		return err
+	}
+	return t.flush(true)
 }
 
 // BecomeMaster resumes deliveries from the last synced checkpoint.
@@ -90,9 +101,9 @@ func (t *Timer) rebuildSlots(from int64) error {
 	return t.loadUnits(t.units.minPos())
 }
 
-// rewind rereads the timer topic from an offset. This broker delivered some of those messages as master, but
-// the deliveries were truncated, so the next master must repeat them.
-func (t *Timer) rewind(next int64) error {
+// rereadFrom goes back to an offset of the timer topic. An earlier master has delivered some of those messages, but
+// the deliveries may have been truncated, so the next master must repeat them.
+func (t *Timer) rereadFrom(next int64) error {
 	if next = max(next, t.opt.Store.MinOffset(Topic, 0)); next >= t.next {
 		return nil
 	}

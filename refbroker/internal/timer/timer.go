@@ -106,7 +106,6 @@ type Timer struct {
 	delivered            bool    // since the last flush
 	checkpoint           Checkpoint
 	slave                bool
-	truncated            bool  // the commit log was truncated since this broker was master
 	masterOffset         int64 // the master's offset in the timer topic
 
 	slot            *slotWork // used by the dequeue loop only

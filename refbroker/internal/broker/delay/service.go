@@ -368,8 +368,8 @@ func (s *Service) Restore(f *protocol.DelayOffsetTable) {
 func (s *Service) SyncFromMaster(f *protocol.DelayOffsetTable) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for n, at := range f.OffsetTable {
-		if n >= 1 && int(n) <= len(s.levels) && s.levels[n-1].next.Swap(at) != at {
+	for i := range s.levels {
+		if at := f.OffsetTable[int32(i+1)]; s.levels[i].next.Swap(at) != at { // the table omits levels that are at 0
 			s.dirty = true
 		}
 	}

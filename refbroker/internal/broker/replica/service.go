@@ -232,7 +232,7 @@ func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
 	opt := ha.Options{
 		Log: s.Log, FS: s.FS, Network: cfg.Hooks.Network, AutoSwitch: cfg.EnableControllerMode,
 		Settings:    func() *config.Replication { return &s.Config.Get().Replication },
-		OnTruncated: s.onTruncated,
+		OnTruncated: s.onTruncated, BeforeTruncate: s.slave.rewindProgress,
 	}
 	if s.manager != nil {
 		opt.ID, opt.AlterSyncStateSet = s.manager.Identity.id.Load, s.manager.changeSyncStateSet

@@ -17,9 +17,10 @@ import (
 
 // progressTable is a table of offsets that slaves copy from their master.
 type progressTable struct {
-	name  string
-	code  protocol.RequestCode
-	apply func(body []byte) error
+	name   string
+	code   protocol.RequestCode
+	apply  func(body []byte) error
+	rewind func(body []byte) error // see rewindProgress; nil for statistics
 }
 
 // syncConfigs copies topics, groups and request modes, which do not depend on the log. It deletes the topics in
@@ -51,24 +52,37 @@ func (s *slaveSync) syncConfigs(ctx context.Context, addr string, stored []strin
 // progressTables returns the tables with offsets. A slave must have the messages before them.
 func (s *slaveSync) progressTables() []progressTable {
 	all := []progressTable{
-		{"consumer offsets", protocol.CodeGetAllConsumerOffset, applyJSON(s.Offsets.SyncFromMaster)},
-		{"delay offsets", protocol.CodeGetAllDelayOffset, applyJSON(s.Delay.SyncFromMaster)},
+		{"consumer offsets", protocol.CodeGetAllConsumerOffset, applyJSON(s.Offsets.SyncFromMaster), withJSON(s.rewindOffsets)},
+		{"delay offsets", protocol.CodeGetAllDelayOffset, applyJSON(s.Delay.SyncFromMaster), withJSON(s.rewindDelayOffsets)},
 	}
 	if s.Timer != nil {
-		all = append(all, progressTable{"timer metrics", protocol.CodeGetTimerMetrics, s.Timer.Metrics().Replace},
-			progressTable{"timer checkpoint", protocol.CodeGetTimerCheckPoint, s.applyTimerCheckpoint})
+		all = append(all, progressTable{"timer metrics", protocol.CodeGetTimerMetrics, s.Timer.Metrics().Replace, nil},
+			progressTable{"timer checkpoint", protocol.CodeGetTimerCheckPoint, withCheckpoint(s.Timer.SyncCheckpoint), withCheckpoint(s.Timer.Rewind)})
 	}
 	return all
 }
 
 func applyJSON[T any](apply func(*T)) func([]byte) error {
+	return withJSON(func(table *T) error { apply(table); return nil })
+}
+
+func withJSON[T any](apply func(*T) error) func([]byte) error {
 	return func(body []byte) error {
 		var table T
 		if err := protocol.Unmarshal(body, &table); err != nil {
 			return err
 		}
-		apply(&table)
-		return nil
+		return apply(&table)
+	}
+}
+
+func withCheckpoint(apply func(timer.Checkpoint) error) func([]byte) error {
+	return func(body []byte) error {
+		c, err := timer.ParseCheckpoint(body)
+		if err != nil {
+			return err
+		}
+		return apply(c)
 	}
 }
 
@@ -119,12 +133,64 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 	if err := s.awaitLog(ctx, addr); err != nil || s.Role.ActingMaster() {
 		return errors.Join(append(errs, err)...)
 	}
+	s.Offsets.RequireLogFlush() // nor may a power cut leave them without their part of the log
 	for i, c := range progress {
 		if bodies[i] != nil {
 			errs = append(errs, wrapError(c.name, c.apply(bodies[i])))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// rewindProgress lowers the offsets that are ahead of the master's, and saves them. It precedes a truncation, which
+// removes POP checkpoints, retries and deliveries that these offsets count as done. The next sync would correct them
+// too, but this broker may be elected before that sync, or crash before it has saved the result.
+func (s *slaveSync) rewindProgress(ctx context.Context) error {
+	addr := s.Role.Master().VerifiedAddr()
+	if addr == "" {
+		return errNoMaster
+	}
+	var errs []error
+	for _, c := range s.progressTables() {
+		if c.rewind == nil {
+			continue
+		}
+		resp, err := s.Client.Call(ctx, addr, &protocol.Command{Code: c.code})
+		if err == nil {
+			err = c.rewind(resp.Body)
+		}
+		if !protocol.IsResponseError(err) { // a master that does not reveal a table must not stop replication
+			errs = append(errs, wrapError("rewind "+c.name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (s *slaveSync) rewindOffsets(master *protocol.ConsumerOffsetTable) error {
+	own := s.Offsets.Snapshot()
+	for name, queues := range own.OffsetTable {
+		lowerOffsets(queues, master.OffsetTable[name])
+	}
+	s.Offsets.Merge(&own)
+	return s.Offsets.Save(s.Store.Flush)
+}
+
+func (s *slaveSync) rewindDelayOffsets(master *protocol.DelayOffsetTable) error {
+	own := s.Delay.Snapshot()
+	lowerOffsets(own.OffsetTable, master.OffsetTable)
+	s.Delay.SyncFromMaster(&own)
+	return s.Delay.Save()
+}
+
+// lowerOffsets removes the offsets that limits lacks, and caps the others.
+func lowerOffsets(offsets, limits map[int32]int64) {
+	for queue, at := range offsets {
+		if limit, ok := limits[queue]; ok {
+			offsets[queue] = min(at, limit)
+		} else {
+			delete(offsets, queue)
+		}
+	}
 }
 
 func wrapError(what string, err error) error {
@@ -152,14 +218,6 @@ func (s *slaveSync) awaitLog(ctx context.Context, addr string) error {
 		}
 	}
 	return nil
-}
-
-func (s *slaveSync) applyTimerCheckpoint(body []byte) error {
-	c, err := timer.ParseCheckpoint(body)
-	if err != nil {
-		return err
-	}
-	return s.Timer.SyncCheckpoint(c)
 }
 
 // applyTopics replaces the topics by the master's. It deletes the queues of the topics in known that the master
