@@ -238,16 +238,22 @@ func (t *Timer) offsetOf(u *unit) (int64, bool) {
 	return 0, false
 }
 
-// collectEnqueued finds the messages at or after the offset that are already in the timer log.
-func (r *recovery) collectEnqueued() error {
-	t := r.t
-	first, _, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next)
+// physicalStart returns where the messages of the timer topic from an offset on begin in the commit log.
+func (t *Timer) physicalStart(offset int64) int64 {
+	first, _, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, offset)
 	if !ok {
 		// The queue ends here, but the commit log may not: in controller mode, a restarted store dispatches its
 		// unconfirmed records later.
-		phys, size, _, _ := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next-1) // both 0 for an empty queue
+		phys, size, _, _ := t.opt.Store.ConsumeQueueUnit(Topic, 0, offset-1) // both 0 for an empty queue
 		first = phys + int64(size)
 	}
+	return first
+}
+
+// collectEnqueued finds the messages at or after the offset that are already in the timer log.
+func (r *recovery) collectEnqueued() error {
+	t := r.t
+	first := t.physicalStart(t.next)
 	from, err := t.units.searchStart(first)
 	if err != nil {
 		return err

@@ -55,6 +55,9 @@ func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 		return err
 	}
 	t.masterOffset = master.MasterTimerQueueOffset
+	if n := len(t.enqueuedAhead); n > 0 && t.enqueuedAhead[n-1] >= t.physicalStart(t.masterOffset) {
+		read = min(read, t.readTime) // the slots here have messages that the master's lacked when it passed them
+	}
 	t.delivered = t.delivered || read > t.readTime // the master's deliveries must be on disk before this time
 	t.readTime, t.writeTime = read, read
 	t.checkpoint.DataVersion = master.DataVersion
