@@ -148,6 +148,42 @@ func TestHandOver(t *testing.T) {
 	}
 }
 
+// TestSuccessorBehindInTopic: a successor has passed the slot of a message, but has not enqueued the message yet.
+func TestSuccessorBehindInTopic(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.putAt(start+1000, "m", "")
+	w.pass(w.timer)
+	w.timer.Pause()
+	w.now = start + 5000
+	if err := errors.Join(w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: w.now}), w.timer.BecomeMaster()); err != nil {
+		t.Fatal(err)
+	}
+	w.drain()
+	w.check()
+}
+
+// TestRewind: a delivery is truncated, and the broker is elected again before it has synced with its successor.
+func TestRewind(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.putAt(start+1000, "m", "")
+	w.pass(w.timer)
+	before, successor := w.store.end, w.timer.Progress()
+	w.now = start + 5000
+	w.pass(w.timer)
+	w.timer.Pause()
+	if err := w.timer.Rewind(successor); err != nil {
+		t.Fatal(err)
+	}
+	w.store.lose(before)
+	if err := errors.Join(w.timer.HandleTruncation(), w.timer.BecomeMaster()); err != nil {
+		t.Fatal(err)
+	}
+	w.drain()
+	w.check()
+}
+
 // TestSlotOfFormerTerm: a master is deposed in the middle of a slot, and resumes from an earlier slot before
 // its dequeue loop notices. It must deliver what its successor did not.
 func TestSlotOfFormerTerm(t *testing.T) {
