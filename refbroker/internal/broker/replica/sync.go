@@ -156,7 +156,7 @@ func (s *slaveSync) rewindProgress(ctx context.Context) error {
 			continue
 		}
 		resp, err := s.Client.Call(ctx, addr, &protocol.Command{Code: c.code})
-		if err == nil {
+		if err == nil && resp.Body != nil {
 			err = c.rewind(resp.Body)
 		}
 		if !protocol.IsResponseError(err) { // a master that does not reveal a table must not stop replication
