@@ -194,10 +194,12 @@ func (c *consensus) checkReadable(verified bool) error {
 
 // close shuts Raft down. A leader first transfers its leadership.
 func (c *consensus) close() error {
+	stop := sync.OnceFunc(func() { close(c.stop) })
 	if c.leading.Swap(false) {
-		_ = c.raft.LeadershipTransfer().Error() // fails if there is no other controller
+		defer time.AfterFunc(rpcTimeout, stop).Stop() // Raft may be waiting in retryingStableStore
+		_ = c.raft.LeadershipTransfer().Error()       // fails if there is no other controller
 	}
-	close(c.stop)
+	stop()
 	err := c.raft.Shutdown().Error()
 	close(c.ended)
 	c.wg.Wait()

@@ -208,8 +208,7 @@ func (l *link) chooseStart(end int64) error {
 	case from > masterEnd:
 		return fmt.Errorf("the slave's log ends at %d, after the end of this master's at %d: %w", end, masterEnd, ErrLogMismatch)
 	case from < begin:
-		return fmt.Errorf("the slave's log ends at %d, before the beginning of this master's at %d, "+
-			"because files have expired here: delete the slave's store, so that it copies the log again", end, begin)
+		return fmt.Errorf("the slave's log ends at %d, before the beginning of this master's at %d: %w", end, begin, ErrLogGap)
 	}
 	l.next.Store(from)
 	l.n.log.Info("replicating to a slave", "slave", l.addr, "id", l.slave.id, "from", from, "behind", masterEnd-from)

@@ -250,9 +250,7 @@ func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error
 	}
 	same, ok := findConsistentPoint(n.epochs.list(end), withEnds(w.epochs, w.end))
 	if !ok && len(w.epochs) > 0 && w.epochs[0].Start > end {
-		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: "+
-			"the part between has expired on the master; "+
-			"delete this broker's store, so that it copies the log again", w.epochs[0].Start, end)
+		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: %w", w.epochs[0].Start, end, ErrLogGap)
 	}
 	if !ok {
 		return fmt.Errorf("the master's epochs %v and this log's %v have none in common: %w",
@@ -457,6 +455,9 @@ const compareBytes = 64 << 10
 // ErrLogMismatch means that the logs of slave and master differ.
 var ErrLogMismatch = errors.New("the slave has a copy of another log, or the master has lost records; " +
 	"if the master is right, delete the slave's store")
+
+// ErrLogGap means that the master no longer has the part of the log that a slave needs next.
+var ErrLogGap = errors.New("the part between has expired on the master; delete the slave's store, so that it copies the log again")
 
 func errSlaveAhead(masters, end int64) error {
 	return fmt.Errorf("the master's log ends at %d, and this broker's at %d: %w", masters, end, ErrLogMismatch)

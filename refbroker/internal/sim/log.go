@@ -2,14 +2,12 @@ package sim
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"slices"
 	"strings"
 
-	"rmqbench/refbroker/internal/ha"
 	"rmqbench/refbroker/internal/sim/history"
 	"rmqbench/refbroker/internal/task"
 )
@@ -67,8 +65,8 @@ func (l nodeLog) Handle(_ context.Context, r slog.Record) (err error) {
 		l.fire(Failover, l.subject(&r))
 	}
 	for a := range r.Attrs {
-		if cause, ok := a.Value.Any().(error); ok && errors.Is(cause, ha.ErrLogMismatch) {
-			l.handleMismatch(l.subject(&r))
+		if cause, ok := a.Value.Any().(error); ok {
+			l.repairReplication(l.subject(&r), cause)
 		}
 	}
 	if l.log != nil {

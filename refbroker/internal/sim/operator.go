@@ -10,9 +10,11 @@ import (
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/internal/broker"
 	"rmqbench/refbroker/internal/controller"
+	"rmqbench/refbroker/internal/ha"
 	"rmqbench/refbroker/internal/sim/history"
 	"rmqbench/refbroker/internal/sim/machine"
 	"rmqbench/refbroker/internal/sim/process"
+	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
@@ -106,12 +108,18 @@ func (c *cluster) handleRefusal(n *node, err error) (retry bool) {
 	return task.Sleep(c.closing, restartDelay)
 }
 
-// handleMismatch reacts to a warning that a slave's log differs from its master's. The caller holds c.mu.
-func (c *cluster) handleMismatch(slave *node) {
-	replicas := c.replicasOf(slave)
-	wrong := filter(replicas, func(n *node) bool { return n.damaged })
-	if len(wrong) == 0 && slave.Slave && replicas[0].lostWrites {
-		wrong = []*node{slave} // without epochs, a slave cannot truncate what its master has lost
+// repairReplication reacts to a logged error if that says that a slave cannot continue its log. The caller holds c.mu.
+func (c *cluster) repairReplication(slave *node, err error) {
+	var wrong []*node
+	switch {
+	case errors.Is(err, ha.ErrLogMismatch), errors.Is(err, store.ErrNotRecords):
+		replicas := c.replicasOf(slave)
+		wrong = filter(replicas, func(n *node) bool { return n.damaged })
+		if len(wrong) == 0 && slave.Slave && replicas[0].lostWrites {
+			wrong = []*node{slave} // without epochs, a slave cannot truncate what its master has lost
+		}
+	case errors.Is(err, ha.ErrLogGap) && slices.ContainsFunc(c.replicasOf(slave), func(n *node) bool { return n.victim }):
+		wrong = []*node{slave}
 	}
 	for _, n := range wrong {
 		var simulator *process.Process // the caller belongs to a node, which may be paused
