@@ -110,6 +110,7 @@ func drawSettings(r *rand.Rand, t Topology, timeout time.Duration) map[string]st
 	set("flushDelayOffsetInterval", between(r, time.Second, 10*time.Second))
 	set("slaveSyncInterval", between(r, time.Second, 3*time.Second))
 	set("flushCommitLogThoroughInterval", between(r, 300*time.Millisecond, 2*time.Second))
+	set("flushConsumeQueueThoroughInterval", between(r, time.Second, 10*time.Second))
 	set("registerBrokerTimeoutMills", 3*time.Second)
 	return settings
 }
