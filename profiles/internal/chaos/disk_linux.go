@@ -57,11 +57,14 @@ func attachImage(dir string, size int64) (*os.File, error) {
 		return nil, err
 	}
 	defer image.Close()
-	control, err := os.Open("/dev/loop-control")
-	defer control.Close() // also of nil
-	if err := cmp.Or(os.Remove(image.Name()), image.Truncate(size), err); err != nil {
+	if err := cmp.Or(os.Remove(image.Name()), image.Truncate(size)); err != nil {
 		return nil, err
 	}
+	control, err := os.Open("/dev/loop-control")
+	if err != nil {
+		return nil, err
+	}
+	defer control.Close()
 	config := &unix.LoopConfig{Fd: uint32(image.Fd()), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR}}
 	for range 100 { // another process may take the free device first
 		n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)

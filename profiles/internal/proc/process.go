@@ -104,8 +104,8 @@ func Start(c Config) (*Process, error) {
 		})
 		if started <- p.err; p.err == nil {
 			p.err = wait()
+			c.OnThread(func() { log.copyErrors(c.Dir, c.OwnLogs, earlier) }) // Dir may be mounted only there
 		}
-		c.OnThread(func() { log.copyErrors(c.Dir, c.OwnLogs, earlier) }) // Dir may be mounted only there
 		_ = log.file.Close()
 		close(p.exited)
 	}()
