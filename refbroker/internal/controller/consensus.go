@@ -219,6 +219,9 @@ const diskRetryDelay = 100 * time.Millisecond
 // SetUint64 writes a number, and tries again until that succeeds or the controller stops. Then
 // it returns nil, which is safe: votes are written by Set, which still fails.
 func (p *retryingStableStore) SetUint64(key []byte, n uint64) error {
+	if old, err := p.GetUint64(key); err == nil && old == n {
+		return nil // raft.NewRaft writes the term that it has read, and nothing could stop that wait
+	}
 	for tries := 0; ; tries++ {
 		err := p.StableStore.SetUint64(key, n)
 		if err == nil {
