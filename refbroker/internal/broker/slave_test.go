@@ -317,3 +317,19 @@ func TestPageTotal(t *testing.T) {
 		}
 	}
 }
+
+// A former master that has lost its config directory must not tell its successor that there are no topics.
+func TestLostTopicsAreNotServed(t *testing.T) {
+	t.Parallel()
+	cfg := brokertest.Config(storetest.TempDir(t))
+	p := startWith(t, cfg)
+	p.SendAll("T", "kept")
+	p.close()
+	if err := os.RemoveAll(cfg.ConfigDir()); err != nil {
+		t.Fatal(err)
+	}
+	brokertest.AsSlave(&cfg)
+	if resp := startWith(t, cfg).Call(protocol.CodeGetAllTopicConfig, nil, nil); resp.Status != protocol.RespSystemError {
+		t.Errorf("%v: %s", resp.Status, resp.Body)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -208,6 +209,11 @@ func (p *Processor) dropTopicData(name string) error {
 
 // allTopics handles GET_ALL_TOPIC_CONFIG.
 func (p *Processor) allTopics(r *remoting.Request, h *protocol.GetAllTopicConfigRequestHeader) {
+	if p.Topics.IsLost() && slices.ContainsFunc(p.Store.Topics(), p.Topics.IsOrphan) {
+		// A new master asks the old one for its topics, and deletes the queues of those that are not listed.
+		r.Error(protocol.RespSystemError, "this broker has lost topics.json, and has not copied it from another replica yet")
+		return
+	}
 	// Before the topics: a slave checks this version only once, and must have the topics by then.
 	mappings, mappingVersion := p.Topics.Mappings()
 	all, version := p.Topics.Snapshot()

@@ -50,7 +50,7 @@ type Topics struct {
 	unresolved   []string // see MarkUnresolved
 	anyCompacted bool     // there was a topic with cleanup.policy=COMPACTION
 
-	lost atomic.Bool // see TakeLost
+	lost atomic.Bool // see IsLost
 
 	mappings mappingFile // of static topics
 }
@@ -467,8 +467,10 @@ func (t *Topics) IsOrphan(name string) bool {
 	return t.Get(name) == nil && !t.IsSystem(name) && !strings.HasPrefix(name, protocol.PrefixLMQ)
 }
 
-// TakeLost reports, once, that topics.json was missing at startup and that no other broker's
-// table has been copied since.
+// IsLost reports whether topics.json was missing at startup, and no other broker's table has been copied since.
+func (t *Topics) IsLost() bool { return t.lost.Load() }
+
+// TakeLost is IsLost for the caller that restores the table. Afterwards both return false.
 func (t *Topics) TakeLost() bool { return t.lost.Swap(false) }
 
 // HasVersion reports whether the table, and the mappings if v names their version, are up to date.
