@@ -149,6 +149,13 @@ func TestPromises(t *testing.T) {
 			r.elect(11, "b", "b")
 			r.elect(50, "a", "abc")
 		}},
+		{"unclean election that nobody allowed", false, func(r *run) { r.elect(5, "a", "a"); r.elect(11, "b", "b"); r.elect(50, "a", "abc") }},
+		{"unclean election by the operator", true, func(r *run) {
+			r.fault(history.ElectUnclean, 10.5, "abc")
+			r.elect(5, "a", "a")
+			r.elect(11, "b", "b")
+			r.elect(50, "a", "abc")
+		}},
 		{"clean election where unclean ones are allowed", false, func(r *run) {
 			r.Config.UncleanElection = true
 			r.elect(11, "b", "ab")
@@ -188,7 +195,10 @@ func TestRules(t *testing.T) {
 		breach, excuse func(r *run)
 	}{
 		{"only on slaves", Conflict, func(r *run) { r.Replicas[0].Messages = r.Replicas[0].Messages[1:] }, fault(history.DeleteFile, 50, "a")},
-		{"two messages at one offset", Conflict, func(r *run) { unknownSend(r); r.op(history.Pull, 21, "a", at(3, 1)) }, fault(history.PowerCut, 21.5, "abc")},
+		{"two messages at one offset", Conflict, func(r *run) {
+			unknownSend(r)
+			r.op(history.Pull, 21, "a", at(3, 1))
+		}, fault(history.PowerCut, 21.5, "abc")},
 		{"on a slave", Divergent, func(r *run) {
 			unknownSend(r)
 			r.configure(history.AsyncMaster, 1)
@@ -220,7 +230,10 @@ func TestRules(t *testing.T) {
 		{"body", Corrupt, func(r *run) { r.op(history.Pull, 21, "a", at(1, 0)).Messages[0].Corrupt = true }, fault(history.BitFlip, 15, "a")},
 		{"in a pull", Skipped, func(r *run) { r.op(history.Pull, 102, "a", at(2, 1)).Offset = 0 }, fault(history.DeleteFile, 15, "a")},
 		{"in a log", Skipped, func(r *run) { unknownSend(r); r.Replicas[1].Messages = append(r.Replicas[1].Messages, at(3, 5)) }, nil},
-		{"invisible", Redelivered, func(r *run) { r.op(history.Pop, 20, "a", at(1, 0)); r.op(history.Pop, 24, "a", at(1, 0)) }, fault(history.Kill, 21, "a")},
+		{"invisible", Redelivered, func(r *run) {
+			r.op(history.Pop, 20, "a", at(1, 0))
+			r.op(history.Pop, 24, "a", at(1, 0))
+		}, fault(history.Kill, 21, "a")},
 		{"acknowledged", Redelivered, func(r *run) {
 			r.op(history.Pop, 20, "a", at(1, 0))
 			r.op(history.Ack, 21, "a", at(1, 0))
@@ -234,7 +247,10 @@ func TestRules(t *testing.T) {
 		{"dead slave", Unavailable, func(r *run) { r.Replicas[1] = history.Replica{Addr: "b", Error: "refused"} }, nil},
 		{"timer", Undelivered, func(r *run) { r.sendIndirect(30, false) }, fault(history.PowerCut, 20.5, "abc")},
 		{"unchecked transaction", Undelivered, func(r *run) { r.sendIndirect(0, true) }, nil},
-		{"to a group", Undelivered, func(r *run) { r.Ops[2].Outcome = history.Fail; r.op(history.SendBack, 20, "a", at(1, 0)) }, fault(history.PowerCut, 20.5, "abc")},
+		{"to a group", Undelivered, func(r *run) {
+			r.Ops[2].Outcome = history.Fail
+			r.op(history.SendBack, 20, "a", at(1, 0))
+		}, fault(history.PowerCut, 20.5, "abc")},
 		{"slave", Lagging, func(r *run) { r.hold("c") }, fault(history.DeleteFile, 50, "c")},
 	} {
 		t.Run(string(c.kind)+"/"+c.name, func(t *testing.T) {

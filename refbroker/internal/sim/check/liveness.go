@@ -64,7 +64,8 @@ func (c *checker) checkCopied(m *message, g *group) {
 		}
 		// A slave that is ahead of its configured master stops, and an emptied one starts at the master's last file.
 		stuck := b.Slave && c.isMasterErased(record{group: g, end: c.End})
-		c.anomaly(Lagging, stuck || b.mayHaveDamage(c.End), "%s lacks #%d, which master %s has at %v", b.Name, m.ID, g.master.Name, g.master.copies[m.ID][0])
+		c.anomaly(Lagging, stuck || b.mayHaveDamage(c.End), "%s lacks #%d, which master %s has at %v",
+			b.Name, m.ID, g.master.Name, g.master.copies[m.ID][0])
 	}
 }
 

@@ -116,10 +116,16 @@ func (w *Workload) isDelivered() bool {
 	return true
 }
 
+// readReplica reads as many queues as the broker has, which are more if it has recreated the topic after damage.
 func (w *Workload) readReplica(n history.Node) history.Replica {
-	status, err := admin.At(w.direct, n.Addr).HAStatus(w.ctx)
+	broker := admin.At(w.direct, n.Addr)
+	status, err := broker.HAStatus(w.ctx)
+	var topic protocol.TopicConfig
+	if err == nil {
+		topic, err = broker.TopicConfig(w.ctx, Topic)
+	}
 	r := history.Replica{Addr: n.Addr, Master: status.Master}
-	for queue := int32(0); err == nil && int(queue) < w.Mix.Queues; queue++ {
+	for queue := int32(0); err == nil && queue < topic.ReadQueueNums; queue++ {
 		err = w.readQueue(n, queue, &r)
 	}
 	if err != nil {
