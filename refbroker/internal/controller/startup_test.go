@@ -147,7 +147,7 @@ func TestUnfinishedDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "raft-n0")
-	if err := createStorage(dir, path, &owner{}); err == nil { // there is no first entry without voters
+	if err := createStorage(&Config{StorePath: dir}, path, &owner{}); err == nil { // there is no first entry without voters
 		t.Error("a directory without an owner was made")
 	}
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
