@@ -1,6 +1,9 @@
 package test
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -9,19 +12,27 @@ import (
 	"rmqbench/results"
 )
 
-// runPowerCutWorkload runs a short power-cut.yaml, and checks the exit code, which its thresholds decide.
-func runPowerCutWorkload(t *testing.T, code int, sets ...string) *results.Run {
+// storageFaultWorkload has no consumers, so that its drain ends with the fault even if messages are lost.
+const storageFaultWorkload = `
+phases:
+  before: {messages: 20, duration: 5m, arrivals: {closedLoop: 1}}
+  fault: {duration: 1s, arrivals: 0/s, events: [{at: 600ms, fault: %s}]}
+  drain: {duration: 5m}
+consumers: {}
+limits: {lateness: 1m, drops: 100%%}
+broker: {flushDiskType: %s, flushIntervalCommitLog: 600000}
+`
+
+func runStorageFault(t *testing.T, profile, fault, flushDiskType string) *results.Run {
 	t.Helper()
-	args := []string{"run", "power-cut", "--driver", "wire", "--out", "one", "--quiet"}
-	for _, set := range append(sets, "phases.before.duration=1s", "recovery=3s", "phases.after.duration=1s", "phases.drain.duration=10s",
-		"limits.lateness=1m", "limits.drops=100%") {
-		args = append(args, "--set", set)
+	c := rmqbench(t, "run", "fault.yaml", "--profile", profile, "--driver", "wire", "--out", "one", "--quiet")
+	if err := os.WriteFile(filepath.Join(c.dir, "fault.yaml"), fmt.Appendf(nil, storageFaultWorkload, fault, flushDiskType), 0o600); err != nil {
+		t.Fatal(err)
 	}
-	c := rmqbench(t, args...)
-	c.run(t, code)
+	c.run(t, 0)
 	run := &c.record(t, "one").Run
-	if len(run.Faults) != 1 || run.Ledger.Acked == 0 {
-		t.Fatalf("faults %+v, ledger %+v", run.Faults, run.Ledger)
+	if len(run.Faults) != 1 || run.Events[0].Failed || run.Ledger.Acked == 0 {
+		t.Fatalf("faults %+v, events %+v, ledger %+v", run.Faults, run.Events, run.Ledger)
 	}
 	return run
 }
@@ -37,27 +48,24 @@ func TestPowerCut(t *testing.T) {
 	if why := p.Unsupported("power-cut"); !why.IsZero() {
 		t.Skip(why)
 	}
-	t.Run("synced", func(t *testing.T) {
-		t.Parallel()
-		if run := runPowerCutWorkload(t, 0, "durability=fsync"); run.Faults[0].MissingCount > 0 || !hasReason(run, "loop device") {
-			t.Errorf("%+v; %q", run.Faults, run.Verdict.Reasons)
-		}
-	})
-	t.Run("unsynced", func(t *testing.T) {
-		t.Parallel()
-		run := runPowerCutWorkload(t, 99, "broker.flushIntervalCommitLog=600000")
-		if run.Faults[0].MissingCount == 0 || !hasReason(run, "missing after power-cut all brokers") {
-			t.Errorf("%+v; %q", run.Faults, run.Verdict.Reasons)
-		}
-	})
+	for flushDiskType, loses := range map[string]bool{"SYNC_FLUSH": false, "ASYNC_FLUSH": true} {
+		t.Run(flushDiskType, func(t *testing.T) {
+			t.Parallel()
+			run := runStorageFault(t, "go-single", "{power-cut: all brokers}", flushDiskType)
+			f := run.Faults[0]
+			if f.Unread || (f.MissingCount > 0) != loses || hasReason(run, "missing after power-cut") != loses || !hasReason(run, "loop device") {
+				t.Errorf("%+v; %q", f, run.Verdict.Reasons)
+			}
+		})
+	}
 }
 
-// TestNodeDoesNotRecover is a finding of a valid run, with the damage and the cause.
+// TestNodeDoesNotRecover is a finding with the damage and the cause, and not a failure of the run.
 func TestNodeDoesNotRecover(t *testing.T) {
 	t.Parallel()
-	run := runPowerCutWorkload(t, 99, "phases.fault.events.0.fault={corrupt: broker-a, files: store/config/topics.json*, damage: truncate}")
-	if run.Verdict.Status != results.Valid || !hasReason(run, "did not recover") || !hasReason(run, "topics.json") ||
-		!strings.HasPrefix(run.Faults[0].Notes[0], "truncated store/config/topics.json") {
-		t.Errorf("%+v; %q", run.Verdict, run.Faults[0].Notes)
+	run := runStorageFault(t, "go-2m-2s-async", "{corrupt: slave of broker-a, damage: truncate}", "ASYNC_FLUSH")
+	if !hasReason(run, "did not recover") || !hasReason(run, "mappedFileSizeCommitLog") ||
+		!strings.HasPrefix(run.Faults[0].Notes[0], "truncated store/commitlog/") {
+		t.Errorf("%q; %q", run.Verdict.Reasons, run.Faults[0].Notes)
 	}
 }
