@@ -64,7 +64,7 @@ func TestPowerCut(t *testing.T) {
 func TestNodeDoesNotRecover(t *testing.T) {
 	t.Parallel()
 	run := runStorageFault(t, "go-2m-2s-async", "{corrupt: slave of broker-a, damage: truncate}", "ASYNC_FLUSH")
-	if !hasReason(run, "did not recover") || !hasReason(run, "mappedFileSizeCommitLog") ||
+	if !hasReason(run, "did not recover") || !hasReason(run, "refbroker: start broker") ||
 		!strings.HasPrefix(run.Faults[0].Notes[0], "truncated store/commitlog/") {
 		t.Errorf("%q; %q", run.Verdict.Reasons, run.Faults[0].Notes)
 	}
