@@ -84,7 +84,7 @@ sim: ## the cluster in deterministic simulation; FOR=2m, SEEDS=1000, FROM=1 and 
 
 sim-defects: ## the planted defects that the simulator must find, into docs/simulation.md; resumes; ONLY=no-lease selects, SEEDS limits
 	@$(SIMGO) -defects build -ldflags=-w -o bin/simrun-defects ./refbroker/internal/sim/simrun
-	@bin/simrun-defects -defects '$(ONLY)' -seeds $(or $(SEEDS),2000) $(SIMFLAGS)
+	@bin/simrun-defects -defects '$(ONLY)' -seeds $(or $(SEEDS),500) $(SIMFLAGS)
 
 COVERED = store,timer,ha,broker/replica,broker/role,controller,sim/simrun
 sim-coverage: SEEDS ?= 1000

@@ -6,111 +6,136 @@ const internal = "refbroker/internal/"
 
 func kinds(k ...check.Kind) []check.Kind { return k }
 
-// All has the defects. Each kind of violation is the only one that finds some defect, so no rule of the checker is idle.
+// All has the defects. Between them they break every rule of the checker.
 var All = []Defect{
 	{
-		Name: "no-log-fsync", Effect: "the log is never synced", Breaks: kinds(check.Lost),
+		Name: "no-log-fsync", Effect: "the log is never synced",
+		Breaks: kinds(check.Lost), Needs: "power-cut",
 		File: internal + "store/commitlog.go", Old: "if f.end() <= from || f.base >= end ||", New: "§ ACTIVE ||",
 	},
 	{
-		Name: "no-directory-fsync", Effect: "the name of a log file is never synced", Breaks: kinds(check.Lost),
+		Name: "no-directory-fsync", Effect: "the name of a log file is never synced",
+		Breaks: kinds(check.Lost), Needs: "power-cut flushDiskType=SYNC_FLUSH",
 		File: internal + "store/commitlog.go", Old: "if f.dirSynced.Load()", New: "§ || ACTIVE",
 	},
 	{
-		Name: "checkpoint-ignored", Effect: "recovery trusts unsynced consume queues", Breaks: kinds(check.Lost, check.Conflict, check.Skipped),
+		Name: "checkpoint-ignored", Effect: "recovery trusts unsynced consume queues",
+		Breaks: kinds(check.Lost, check.Conflict, check.Skipped), Needs: "power-cut",
 		File: internal + "store/recover.go", Old: "return f.base <= at", New: "§ || ACTIVE",
 	},
 	{
-		Name: "torn-record", Effect: "recovery verifies no checksum", Breaks: kinds(check.Corrupt),
+		Name: "torn-record", Effect: "recovery verifies no checksum",
+		Breaks: kinds(check.Corrupt), Needs: "power-cut flushDiskType=ASYNC_FLUSH",
 		File: internal + "store/recover.go", Old: "if r.s.cfg.CheckCRCOnRecover &&", New: "if ACTIVE { return size }; §",
 	},
 	{
-		Name: "queue-file-boundary", Effect: "reads miss the first unit of a file", Breaks: kinds(check.Skipped),
-		File: internal + "store/read.go", Old: "fileEnd := (from/g.cq.unitsPerFile() + 1)",
+		Name: "queue-file-boundary", Effect: "reads miss the first unit of a file",
+		Breaks: kinds(check.Skipped),
+		File:   internal + "store/read.go", Old: "fileEnd := (from/g.cq.unitsPerFile() + 1)",
 		New: "if ACTIVE && from > 0 && from%g.cq.unitsPerFile() == 0 { from++ }; §",
 	},
 	{
-		Name: "ack-before-replication", Effect: "the master waits for no slave", Breaks: kinds(check.Lost, check.Conflict),
-		File: internal + "ha/master.go", Old: "if acks == 0 || acks == 1 ||", New: "§ ACTIVE ||",
+		Name: "ack-before-replication", Effect: "the master waits for no slave",
+		Breaks: kinds(check.Lost, check.Conflict),
+		File:   internal + "ha/master.go", Old: "if acks == 0 || acks == 1 ||", New: "§ ACTIVE ||",
 	},
 	{
-		Name: "absent-member", Effect: "a disconnected member counts as caught up", Breaks: kinds(check.Lost, check.Conflict),
+		Name: "absent-member", Effect: "a disconnected member counts as caught up",
+		Breaks: kinds(check.Lost, check.Conflict), Needs: "allAckInSyncStateSet=true partition",
 		File: internal + "ha/master.go", Old: "covered = min(covered, ack)", New: "if ack >= 0 || !ACTIVE { § }",
 	},
 	{
-		Name: "unconfirmed-read", Effect: "consumers see what only the master has", Breaks: kinds(check.Conflict),
+		Name: "unconfirmed-read", Effect: "consumers see what only the master has",
+		Breaks: kinds(check.Conflict), Needs: "allAckInSyncStateSet=true partition",
 		File: internal + "ha/ha.go", Old: "n.st.SetConfirmOffset(end)\n}\n\n// Epoch is", New: "if ACTIVE { end = store.NoLimit }; §",
 	},
 	{
-		Name: "no-truncation", Effect: "a former master keeps its tail", Breaks: kinds(check.Divergent),
+		Name: "no-truncation", Effect: "a former master keeps its tail",
+		Breaks: kinds(check.Divergent, check.Lagging), Needs: "controller partition",
 		File: internal + "ha/slave.go", Old: "if same < end", New: "§ && !ACTIVE",
 	},
 	{
-		Name: "no-reconnect", Effect: "a slave gives up on a broken connection", Breaks: kinds(check.Lagging),
-		File: internal + "ha/slave.go", Old: "f.warnDisconnect(address, err)", New: "§; if ACTIVE && f.progressed { return }",
+		Name: "no-reconnect", Effect: "a slave gives up on a broken connection",
+		Breaks: kinds(check.Lagging),
+		File:   internal + "ha/slave.go", Old: "f.warnDisconnect(address, err)", New: "§; if ACTIVE && f.progressed { return }",
 	},
 	{
-		Name: "unclean-election", Effect: "a non-member is elected", Breaks: kinds(check.Lost, check.Conflict),
+		Name: "unclean-election", Effect: "a non-member is elected",
+		Breaks: kinds(check.Lost, check.Conflict), Needs: "controller kill",
 		File: internal + "controller/event.go", Old: "if complete != 0 || !e.Unclean", New: "§ && !ACTIVE",
 	},
 	{
-		Name: "no-log-check", Effect: "a replica that crashed is electable at once", Commit: "eea502f0", Breaks: kinds(check.Lost, check.Conflict),
+		Name: "no-log-check", Effect: "a replica that crashed is electable at once", Commit: "eea502f0",
+		Breaks: kinds(check.Lost, check.Conflict), Needs: "allAckInSyncStateSet=true power-cut",
 		File: internal + "broker/replica/identity.go", Old: "if i.id.Load() != 0 && !s.StoppedCleanly()", New: "§ && !ACTIVE",
 	},
 	{
-		Name: "no-lease", Effect: "a deposed master acknowledges", Breaks: kinds(check.TwoMasters),
+		Name: "no-lease", Effect: "a deposed master acknowledges",
+		Breaks: kinds(check.TwoMasters), Needs: "allAckInSyncStateSet=false inSyncReplicas=1 partition",
 		File: internal + "broker/role/lease.go", Old: "disabled: !cfg.EnableControllerMode ||", New: "§ ACTIVE ||",
 	},
 	{
-		Name: "lease-in-doubt", Effect: "an expired lease is never renewed", Breaks: kinds(check.Unavailable),
+		Name: "lease-in-doubt", Effect: "an expired lease is never renewed",
+		Breaks: kinds(check.Unavailable), Needs: "controller",
 		File: internal + "broker/role/lease.go", Old: "if sentAt.After(l.doubtSince)", New: "§ && !ACTIVE",
 	},
 	{
-		Name: "timeout-as-rejection", Effect: "a stored message is reported as rejected", Breaks: kinds(check.AbortedRead),
+		Name: "timeout-as-rejection", Effect: "a stored message is reported as rejected",
+		Breaks: kinds(check.AbortedRead), Needs: "controller partition",
 		File: internal + "broker/send/send.go", Old: "resp.Status, _ = put.StoredCode(c.res.Status)",
 		New: "§; if ACTIVE && c.res.Status != store.PutOK { resp.Status = protocol.RespServiceNotAvailable }",
 	},
 	{
-		Name: "append-again", Effect: "a replication timeout repeats the append", Breaks: kinds(check.Duplicate),
+		Name: "append-again", Effect: "a replication timeout repeats the append",
+		Breaks: kinds(check.Duplicate), Needs: "controller partition",
 		File: internal + "broker/send/send.go", Old: "c := (*sendCall)(f)\n\tif s != store.PutOK {",
 		New: "§ if ACTIVE && !c.h.Batch { c.p.Store.Append(&c.m) }",
 	},
 	{
-		Name: "rollback-delivered", Effect: "a rollback by check-back commits", Breaks: kinds(check.Uncommitted),
+		Name: "rollback-delivered", Effect: "a rollback by check-back commits",
+		Breaks: kinds(check.Uncommitted), Needs: "transactional",
 		File: internal + "broker/txn/service.go", Old: "if c.h.CommitOrRollback == protocol.SysFlagCommit",
 		New: "§ || ACTIVE && c.h.FromTransactionCheck",
 	},
 	{
-		Name: "transaction-forgotten", Effect: "a new master checks no old transaction", Breaks: kinds(check.Undelivered),
+		Name: "transaction-forgotten", Effect: "a new master checks no old transaction",
+		Breaks: kinds(check.Undelivered), Needs: "transactional",
 		File: internal + "broker/txn/check.go", Old: "c.s.wasResolved(&m)", New: "(ACTIVE || §)",
 	},
 	{
-		Name: "early-timer", Effect: "a timer due within 2 s counts as overdue", Breaks: kinds(check.Early),
+		Name: "early-timer", Effect: "a timer due within 2 s counts as overdue",
+		Breaks: kinds(check.Early), Needs: "timer",
 		File: internal + "timer/enqueue.go", Old: "if c.deliverAt < t.writeTime", New: "§ || ACTIVE && c.deliverAt < t.writeTime+2000",
 	},
 	{
-		Name: "lost-timer", Effect: "recovery skips the slots of the downtime", Breaks: kinds(check.Undelivered),
+		Name: "lost-timer", Effect: "recovery skips the slots of the downtime",
+		Breaks: kinds(check.Undelivered), Needs: "timer",
 		File: internal + "timer/recover.go", Old: "t.evictedBefore = t.readTime", New: "if ACTIVE { t.readTime = t.writeTime }; §",
 	},
 	{
-		Name: "no-revive", Effect: "POP never redelivers", Breaks: kinds(check.Undelivered),
+		Name: "no-revive", Effect: "POP never redelivers",
+		Breaks: kinds(check.Undelivered), Needs: "pop",
 		File: internal + "broker/pop/revive.go", Old: "err := v.reviveOne(ck, ck.Offset(i))", New: "if ACTIVE { continue }; §",
 	},
 	{
-		Name: "pop-ack-ignored", Effect: "POP redelivers acknowledged messages", Breaks: kinds(check.Redelivered),
+		Name: "pop-ack-ignored", Effect: "POP redelivers acknowledged messages",
+		Breaks: kinds(check.Redelivered), Needs: "pop",
 		File: internal + "broker/pop/revive.go", Old: "v.ack(&a)", New: "if !ACTIVE { § }",
 	},
 	{
-		Name: "commit-ignored", Effect: "an offset commit has no effect", Breaks: kinds(check.StaleOffset),
+		Name: "commit-ignored", Effect: "an offset commit has no effect",
+		Breaks: kinds(check.StaleOffset), Needs: "push",
 		File: internal + "broker/pull/offsets.go", Old: "p.Offsets.Commit(k, queue, offset)", New: "if !ACTIVE { § }",
 	},
 	{
-		Name: "pull-commits", Effect: "a pull commits what it returns", Breaks: kinds(check.InventedOffset),
+		Name: "pull-commits", Effect: "a pull commits what it returns",
+		Breaks: kinds(check.InventedOffset), Needs: "push",
 		File: internal + "broker/pull/pull.go", Old: "c.p.Offsets.SetPullOffset(c.key, h.QueueID, res.Next)",
 		New: "§; if ACTIVE { c.p.Offsets.Commit(c.key, h.QueueID, res.Next) }",
 	},
 	{
-		Name: "orderly-skips", Effect: "an orderly consumer passes a failed message", Breaks: kinds(check.Reordered),
+		Name: "orderly-skips", Effect: "an orderly consumer passes a failed message",
+		Breaks: kinds(check.Reordered), Needs: "orderly ordered",
 		File: "workloads/driver/wire/strategy.go", Old: "!p.deadLetterIfExhausted(b, i)", New: "§ && !ACTIVE",
 	},
 }

@@ -21,8 +21,9 @@ import (
 // A search looks for one defect, from seed 1 on. Its file lets the same program resume it.
 type search struct {
 	Program string     // the hash of the executable
-	Seeds   uint64     // tried so far
-	Found   check.Kind // by the last of them
+	Seed    uint64     // the last one that was drawn
+	Runs    uint64     // the seeds that had what the defect needs
+	Found   check.Kind // by Seed
 }
 
 // findDefects searches for the defects that -defects selects, and writes the table of all.
@@ -69,18 +70,26 @@ func loadSearch(d defect.Defect, program string) (s search, err error) {
 	return s, nil
 }
 
-// run tries seeds until one finds d, and fails if none up to -seeds does.
+// maxDraws ends the search for a defect whose needs no seed meets.
+const maxDraws = 1_000_000
+
+// run tries seeds until one finds d, and fails if none does in -seeds runs.
 func (s *search) run(d defect.Defect) error {
 	faulty, intact := worker{defect: d.Name}, worker{}
 	defer faulty.stop()
 	defer intact.stop()
-	for s.Found == "" && s.Seeds < *seeds {
-		v, err := tryDefect(d, sim.Draw(s.Seeds+1), &faulty, &intact)
+	for s.Found == "" && s.Runs < *seeds && s.Seed < maxDraws {
+		s.Seed++
+		scenario := sim.Draw(s.Seed)
+		if !hasAll(scenario, d.Needs) {
+			continue
+		}
+		v, err := tryDefect(d, scenario, &faulty, &intact)
 		if err != nil {
 			return err
 		}
-		if s.Seeds, s.Found = s.Seeds+1, v.Kind; s.Found != "" {
-			fmt.Printf("%s: seed %d: %v\n", d.Name, s.Seeds, v)
+		if s.Runs, s.Found = s.Runs+1, v.Kind; s.Found != "" {
+			fmt.Printf("%s: seed %d: %v\n", d.Name, s.Seed, v)
 		}
 		text, _ := json.Marshal(s) // cannot fail for this type
 		if err := os.WriteFile(searchFile(d), text, 0o644); err != nil {
@@ -88,9 +97,27 @@ func (s *search) run(d defect.Defect) error {
 		}
 	}
 	if s.Found == "" {
-		return fmt.Errorf("%d seeds did not find %s", s.Seeds, d.Name)
+		return fmt.Errorf("%d runs did not find %s", s.Runs, d.Name)
 	}
 	return nil
+}
+
+// hasAll reports whether a scenario has everything that the words of needs name.
+func hasAll(s sim.Scenario, needs string) bool {
+	has := map[string]bool{string(s.Topology.Replication): true}
+	for key, value := range s.Settings {
+		has[key+"="+value] = true
+	}
+	for _, f := range s.Faults {
+		has[string(f.Kind)] = true
+	}
+	for _, kind := range s.Mix.Kinds {
+		has[string(kind)] = true
+	}
+	for _, group := range s.Mix.Groups {
+		has[string(group)] = true
+	}
+	return !slices.ContainsFunc(strings.Fields(needs), func(need string) bool { return !has[need] })
 }
 
 // tryDefect returns a violation of a rule that d breaks, if the scenario has one with d and none at all without it.
@@ -109,19 +136,19 @@ func tryDefect(d defect.Defect, s sim.Scenario, faulty, intact *worker) (v check
 
 func formatSearches(searches []search) string {
 	var b strings.Builder
-	b.WriteString("| defect | effect | seeds | violation |\n|---|---|--:|---|\n")
+	b.WriteString("| defect | effect | seed | runs | violation |\n|---|---|--:|--:|---|\n")
 	for i, d := range defect.All {
 		s, effect := searches[i], d.Effect
 		if d.Commit != "" {
 			effect += " (fixed in " + d.Commit + ")"
 		}
 		switch {
-		case s.Seeds == 0:
+		case s.Runs == 0:
 			s.Found = "**not run**"
 		case s.Found == "":
 			s.Found = "**not found**"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %d | %s |\n", d.Name, effect, s.Seeds, s.Found)
+		fmt.Fprintf(&b, "| `%s` | %s | %d | %d | %s |\n", d.Name, effect, s.Seed, s.Runs, s.Found)
 	}
 	return b.String()
 }

@@ -30,7 +30,7 @@ var (
 	shrinkFor = flag.Duration("shrink", time.Minute, "the time for shrinking each kind of failure")
 	out       = flag.String("out", "bin/sim", "the `directory` for failed scenarios and profiles")
 	profile   = flag.Bool("profile", false, "write CPU and allocation profiles of the first worker")
-	defects   = flag.String("defects", "", "search for the planted defects that match this `pattern`, each with up to -seeds seeds")
+	defects   = flag.String("defects", "", "search for the planted defects that match this `pattern`, each in up to -seeds runs")
 	coverage  = flag.String("coverage", "", "report what this coverage `profile` of -seeds seeds does not reach")
 )
 
