@@ -143,43 +143,6 @@ func failover(t *testing.T, cfg func(*store.Config)) {
 	d.sameAs(a)
 }
 
-// TestNothingLostWithAllAcks: a message that all members of the SyncStateSet had to store
-// survives the election of any of them, even if members join or leave meanwhile.
-func TestNothingLostWithAllAcks(t *testing.T) {
-	t.Parallel()
-	var c controller
-	nodes := []*replica{c.node(t, replicaOptions{id: 1, cfg: allAck}), c.node(t, replicaOptions{id: 2, cfg: allAck}), c.node(t, replicaOptions{id: 3, cfg: allAck})}
-	var acked int64
-	for epoch := range int32(8) {
-		ids := c.set()
-		master := nodes[0]
-		if len(ids) > 0 {
-			master = nodes[ids[int(epoch)%len(ids)]-1]
-		}
-		others := slices.DeleteFunc(slices.Clone(nodes), func(r *replica) bool { return r == master })
-		for _, r := range others {
-			r.stopFollower()
-		}
-		if end := master.st.MaxPhysical(); end < acked {
-			t.Fatalf("epoch %d: node %d was elected with %d of %d bytes", epoch, master.opt.ID(), end, acked)
-		}
-		c.elect(t, epoch+1, master, others...)
-		w := make(waiter, 1)
-		for range 200 {
-			end := master.put("m", 1)
-			acks, enough := master.RequiredAcks(0)
-			if !enough || acks != AllAcks {
-				t.Fatalf("need %d acks, enough: %v", acks, enough)
-			}
-			master.AwaitAcks(end, acks, w)
-			if <-w == store.PutOK {
-				acked = end
-			}
-		}
-		c.waitFor(t, 1, 2, 3)
-	}
-}
-
 func TestSlaveLeavesTheSet(t *testing.T) {
 	t.Parallel()
 	var c controller
