@@ -79,6 +79,9 @@ func (c *campaign) runSeed(w *worker, seed uint64) error {
 	compare := seed-*from < *twice
 	req := request{Scenario: sim.Draw(seed), Timeline: compare}
 	r, err := w.run(req)
+	if os.Getenv("GOCOVERDIR") != "" {
+		w.stop() // a process writes its coverage when it exits, so the crash of a later seed would lose it
+	}
 	if err == nil && compare {
 		err = compareWithNewProcess(req, &r)
 	}
