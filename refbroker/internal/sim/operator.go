@@ -162,7 +162,9 @@ func (c *cluster) replaceLostMasters() {
 // if the group has no master: the other members wait for its log.
 func (c *cluster) forgetReplaced(leader admin.Client, n *node, info *protocol.ReplicasInfo) {
 	var stuck bool
-	c.update(func() { stuck = len(info.InSyncReplicas) > 1 && !slices.ContainsFunc(c.replicasOf(n), (*node).isLeading) })
+	c.update(func() {
+		stuck = len(info.InSyncReplicas) > 1 && !slices.ContainsFunc(c.replicasOf(n), (*node).isLeading)
+	})
 	for _, member := range info.InSyncReplicas {
 		if stuck && isReplaced(member, slices.Concat(info.InSyncReplicas, info.NotInSyncReplicas)) {
 			end := c.begin(history.Fault{Kind: history.Admin, Detail: "cleanBrokerMetadata, by the operator"}, c.replicasOf(n))
