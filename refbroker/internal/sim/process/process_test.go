@@ -47,7 +47,11 @@ func trace(t *testing.T, seed uint64, collect bool) string {
 				next, stop := iter.Pull(slices.Values([]int{1, 2, 3}))
 				defer stop()
 				for _, ok := next(); ok; _, ok = next() {
-					time.Sleep(time.Second)
+					select {
+					case <-time.After(time.Second):
+					case <-time.After(time.Second):
+						record("tie", i)
+					}
 					if collect {
 						garbage = make([]byte, i<<14)
 					}

@@ -52,6 +52,11 @@ var edits = []edit{
 	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {", "//go:linkname simValue runtime.simValue\n" +
 		"func simValue() uint64\n§ for i := range b { b[i] = byte(simValue()) } }\nfunc _(b []byte) {"},
 
+	// A select starts the timers of its channels in the order of their creation, and not of their addresses.
+	{"runtime/chan.go", "bubble   *synctestBubble", "§; simSerial uintptr"},
+	{"runtime/chan.go", "c.elemtype = elem", "§; c.simSerial = simChannels.Add(1)"},
+	{"runtime/select.go", "return uintptr(unsafe.Pointer(c))", "return c.simSerial"},
+
 	// Hashes are the same in every run and on every CPU: runtime.rand is left with nothing but their seeds.
 	{"runtime/rand.go", "func rand() uint64 {", "§ return 0x9e3779b97f4a7c15 }\nfunc unseededRand() uint64 {"},
 	{"runtime/alg.go", "func alginit() {",

@@ -10,6 +10,7 @@
 package runtime
 
 import (
+	"internal/runtime/atomic"
 	"internal/stringslite"
 	"unsafe"
 )
@@ -30,6 +31,9 @@ type simLockSite struct {
 	pc   uintptr
 	ours bool
 }
+
+// simChannels counts the channels that were made.
+var simChannels atomic.Uintptr
 
 // simStream is a SplitMix64 generator.
 type simStream uint64
