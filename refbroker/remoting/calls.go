@@ -3,7 +3,6 @@ package remoting
 import (
 	"fmt"
 	"math"
-	"sync"
 	"time"
 
 	"rmqbench/refbroker/protocol"
@@ -130,6 +129,12 @@ func (c *Conn) deadline(timeout time.Duration) int64 {
 	if timeout <= 0 {
 		return math.MaxInt64
 	}
+	if timeout < maxClientTick {
+		select {
+		case c.shortCall <- struct{}{}:
+		default:
+		}
+	}
 	return int64(time.Since(clockZero) + timeout)
 }
 
@@ -236,8 +241,8 @@ type callResult struct {
 	err  error
 }
 
-var waiters = sync.Pool{New: func() any {
+func newWaiter() any {
 	w := &waiter{result: make(chan callResult, 1)}
 	w.complete = func(resp *protocol.Command, err error) { w.result <- callResult{resp, err} }
 	return w
-}}
+}

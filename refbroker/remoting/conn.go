@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"runtime/debug"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/budget"
+	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -39,12 +41,15 @@ type Conn struct {
 	draining   atomic.Bool       // no more requests are accepted
 	active     atomic.Bool       // something was read or written since the last sweep
 	lastActive int64             // the last sweep that found it active; sweeper only
+	shortCall  chan<- struct{}   // see Client; nil on a server
 	done       chan struct{}
 
 	account *budget.Account // nil: no budget
 	queued  atomic.Int64    // requests that wait in pools, see queueWeight
 	paused  atomic.Bool     // the reader waits for resume, see overShare
 	resume  chan struct{}
+
+	waiters sync.Pool // of *waiter; not global, because a channel must stay in its synctest bubble
 
 	mu      sync.Mutex
 	output  output
@@ -84,6 +89,7 @@ func newConn(log *slog.Logger, routes *routes, l connLimits) *Conn {
 	c.output.space.L = &c.mu
 	c.output.wake = make(chan struct{}, 1)
 	c.calls.limit = l.inFlight
+	c.waiters.New = newWaiter
 	c.addrs.Store(&connAddrs{})
 	c.lastActive = clockTime(time.Now())
 	c.frames.beforeRead, c.frames.afterRead = c.beforeRead, c.afterRead
@@ -196,13 +202,23 @@ func (c *Conn) attach(nc net.Conn) error {
 	c.frames.src = nc
 	peer := addrPort(nc.RemoteAddr())
 	c.addrs.Store(&connAddrs{peer: peer, remote: peer, local: addrPort(nc.LocalAddr())})
-	if tcp, ok := nc.(*net.TCPConn); ok {
-		if c.raw, _ = tcp.SyscallConn(); c.raw != nil && c.target != "" {
+	switch nc := nc.(type) {
+	case *net.TCPConn:
+		if c.raw, _ = nc.SyscallConn(); c.raw != nil && c.target != "" {
 			setUserTimeout(c.raw)
+		}
+	case vnet.UserTimeoutSetter:
+		if c.target != "" {
+			nc.SetUserTimeout(userTimeout)
 		}
 	}
 	return nil
 }
+
+// userTimeout is how long sent data may stay without a TCP acknowledgement before a client's connection fails. By
+// then the peer's machine is down or a middlebox has dropped the connection, and a new one may work; by default TCP
+// retries for 15 minutes. A stalled process does not trigger it, because its kernel still acknowledges.
+const userTimeout = 20 * time.Second
 
 func addrPort(a net.Addr) netip.AddrPort {
 	if tcp, ok := a.(*net.TCPAddr); ok {
@@ -337,20 +353,25 @@ var clockZero = time.Now()
 func clockTime(t time.Time) int64 { return int64(t.Sub(clockZero)) }
 
 // sweep closes the connection if it is idle, and fails calls that have timed out. Only one goroutine calls it.
-// A client's connection is not idle while a call is in flight.
-func (c *Conn) sweep(now int64) {
+// A client's connection is not idle while a call is in flight. No remaining call times out before earliest.
+func (c *Conn) sweep(now int64) (earliest int64) {
+	earliest = math.MaxInt64
 	if c.active.Swap(false) || c.target != "" && c.InFlight() > 0 {
 		c.lastActive = now
 	} else if c.limits.idle > 0 && now-c.lastActive >= int64(c.limits.idle) {
 		c.closeWithError(errIdle)
-		return
+		return earliest
 	}
 	c.mu.Lock()
 	late := c.calls.takeExpired(now)
+	if c.calls.inFlight > 0 {
+		earliest = c.calls.earliest
+	}
 	c.mu.Unlock()
 	for i := range late {
 		late[i].done(nil, c.timeoutError())
 	}
+	return earliest
 }
 
 func (c *Conn) timeoutError() error { return fmt.Errorf("%s: %w", c.name(), ErrTimeout) }
@@ -374,8 +395,8 @@ func (c *Conn) Oneway(cmd *protocol.Command) error {
 
 // Invoke sends a request and waits for the response, which the caller may keep.
 func (c *Conn) Invoke(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
-	w := waiters.Get().(*waiter)
-	defer waiters.Put(w)
+	w := c.waiters.Get().(*waiter)
+	defer c.waiters.Put(w)
 	opaque, err := c.start(cmd, 0, w.complete, true)
 	if err != nil {
 		return nil, err

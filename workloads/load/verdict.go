@@ -40,6 +40,7 @@ func (e *engine) verdict(judged *recorder.Tally, run *results.Run) results.Verdi
 		}
 		v.AddReasons(reason)
 	}
+	v.AddReasons(e.events.findings...)
 	v.AddReasons(notes...)
 	v.AddReasons(failures...)
 	v.AddReasons(e.notes(run, !rejected.IsZero())...)

@@ -86,7 +86,7 @@ type Broker struct {
 	exporter  *exporter.Exporter
 	ha        *ha.Node
 
-	roleMu     sync.Mutex // held while the role changes
+	roleMu     task.Mutex // held while the role changes
 	masterRole string     // the value of brokerRole while the broker is master
 
 	transport remoting.ServerOptions
@@ -139,7 +139,7 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	}
 	credentials, _ := cfg.Access.Credentials() // validated above
 	b := &Broker{
-		cfg: conf.NewLive(&cfg, cfg.File), log: log, fs: vfs.OS,
+		cfg: conf.NewLive(&cfg, cfg.File), log: log, fs: cmp.Or(cfg.FS, vfs.OS),
 		acl: acl.New(&cfg, log), pools: config.NewPools(&cfg), masterRole: cfg.BrokerRole,
 		transport: transport, roleWait: startupTimeout, topologyWait: 500 * time.Millisecond,
 		orphaned: make(chan struct{}, 1), ready: make(chan struct{}), stop: make(chan struct{}),
@@ -415,6 +415,9 @@ func (b *Broker) Close() error {
 const shutdownTimeout = 2 * time.Second
 
 func (b *Broker) close() error {
+	if b.ha != nil {
+		b.ha.AbortPromotion() // it would keep roleMu
+	}
 	complete := b.admin != nil // all parts exist
 	if complete && !b.killed {
 		b.replica.HandOver()

@@ -87,7 +87,7 @@ func (s raftLogSink) Accept(_ string, level hclog.Level, msg string, args ...any
 
 // startRaft starts the Raft node. Whenever it has become leader, onLeadership is called on another goroutine.
 func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, abstainFor time.Duration, onLeadership func()) (*consensus, error) {
-	c := &consensus{fsm: newStateMachine(), storage: f, stop: make(chan struct{}), ended: make(chan struct{})}
+	c := &consensus{fsm: newStateMachine(log), storage: f, stop: make(chan struct{}), ended: make(chan struct{})}
 	rc := raftConfig(cfg, s.group.Load(), log)
 	changes := make(chan bool, 16) // Raft blocks when it is full
 	rc.NotifyCh = changes
@@ -194,10 +194,12 @@ func (c *consensus) checkReadable(verified bool) error {
 
 // close shuts Raft down. A leader first transfers its leadership.
 func (c *consensus) close() error {
+	stop := sync.OnceFunc(func() { close(c.stop) })
 	if c.leading.Swap(false) {
-		_ = c.raft.LeadershipTransfer().Error() // fails if there is no other controller
+		defer time.AfterFunc(rpcTimeout, stop).Stop() // Raft may be waiting in retryingStableStore
+		_ = c.raft.LeadershipTransfer().Error()       // fails if there is no other controller
 	}
-	close(c.stop)
+	stop()
 	err := c.raft.Shutdown().Error()
 	close(c.ended)
 	c.wg.Wait()
@@ -217,6 +219,9 @@ const diskRetryDelay = 100 * time.Millisecond
 // SetUint64 writes a number, and tries again until that succeeds or the controller stops. Then
 // it returns nil, which is safe: votes are written by Set, which still fails.
 func (p *retryingStableStore) SetUint64(key []byte, n uint64) error {
+	if old, err := p.GetUint64(key); err == nil && old == n {
+		return nil // raft.NewRaft writes the term that it has read, and nothing could stop that wait
+	}
 	for tries := 0; ; tries++ {
 		err := p.StableStore.SetUint64(key, n)
 		if err == nil {

@@ -50,7 +50,7 @@ type Controller struct {
 
 	metrics       *metrics // nil if metrics are disabled
 	exporter      *exporter.Exporter
-	electionLocks sync.Map // broker name → *sync.Mutex
+	electionLocks sync.Map // broker name → *task.Mutex
 
 	stop   chan struct{}
 	wg     sync.WaitGroup
@@ -212,6 +212,9 @@ func (c *Controller) hasLog() bool {
 	cons := c.consensus.Load()
 	return cons != nil && cons.raft.LastIndex() > firstEntry
 }
+
+// Leads reports whether this controller is the leader.
+func (c *Controller) Leads() bool { return c.leading() != nil }
 
 // leading returns the Raft node if it is the leader, else nil.
 func (c *Controller) leading() *consensus {

@@ -72,6 +72,9 @@ type Options struct {
 	// error that does not wrap ErrRejected, because the controller may still apply the request. After an error
 	// the node retries within checkSyncStateSetPeriod.
 	AlterSyncStateSet func(want []int64) error
+	// BeforeTruncate is called before a slave truncates its log to match a new master. After an error the log
+	// stays as it is, and the slave connects again. ctx ends with the role.
+	BeforeTruncate func(ctx context.Context) error
 	// OnTruncated is called after a slave has truncated its log at end to match a new master, and before it
 	// writes new records.
 	OnTruncated func(end int64)
@@ -102,7 +105,7 @@ type Node struct {
 	ctx    context.Context
 	stop   context.CancelFunc
 
-	roleMu  sync.Mutex // held while the role changes
+	roleMu  task.Mutex // held while the role changes
 	closed  bool
 	epoch   int32         // epoch of the role
 	setStop chan struct{} // closed to stop runSetLoop
@@ -449,9 +452,13 @@ func (n *Node) SetMaster(address string) {
 	}
 }
 
+// AbortPromotion makes the running and all later calls of BecomeMaster fail instead of waiting for dispatch, which a
+// full or failing disk blocks. A broker calls it first when it stops.
+func (n *Node) AbortPromotion() { n.stop() }
+
 // Close ends the role of the node and closes all connections.
 func (n *Node) Close() error {
-	n.stop()
+	n.AbortPromotion()
 	n.roleMu.Lock()
 	defer n.roleMu.Unlock()
 	if n.closed {

@@ -25,6 +25,9 @@ const (
 	bufferSize        = 1 << 20 // bytes of log that are written at once
 )
 
+// buffers keeps a slave that reconnects often from allocating a buffer each time.
+var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
+
 // follower copies a master's log, and reconnects when the connection ends (Java: HAClient).
 type follower struct {
 	n    *Node
@@ -137,7 +140,9 @@ func (f *follower) session(address string) error {
 	}
 	defer end()
 	f.progressed = false
-	s := &stream{f: f, conn: conn, auto: f.n.opt.AutoSwitch, buf: make([]byte, bufferSize)}
+	buf := buffers.Get().(*[bufferSize]byte)
+	defer buffers.Put(buf)
+	s := &stream{f: f, conn: conn, auto: f.n.opt.AutoSwitch, buf: buf[:]}
 	if s.auto {
 		if err := s.handshake(); err != nil {
 			return err
@@ -214,7 +219,7 @@ func (s *stream) handshake() error {
 	if err := s.conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
-	err = n.truncateToMaster(&w)
+	err = n.truncateToMaster(s.f.ctx, &w)
 	s.confirmed = n.ConfirmOffset()
 	return err
 }
@@ -228,7 +233,7 @@ func handshakeError(err error) error {
 }
 
 // truncateToMaster removes the part of this log that the master, described by w, does not have.
-func (n *Node) truncateToMaster(w *handshakeResponse) error {
+func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error {
 	last, begin, end := n.epochs.last(), n.st.MinPhysical(), n.st.MaxPhysical()
 	if begin == end { // nothing to compare
 		return n.epochs.truncateSuffix(0)
@@ -245,15 +250,18 @@ func (n *Node) truncateToMaster(w *handshakeResponse) error {
 	}
 	same, ok := findConsistentPoint(n.epochs.list(end), withEnds(w.epochs, w.end))
 	if !ok && len(w.epochs) > 0 && w.epochs[0].Start > end {
-		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: "+
-			"the part between has expired on the master; "+
-			"delete this broker's store, so that it copies the log again", w.epochs[0].Start, end)
+		return fmt.Errorf("the master's oldest epoch begins at %d, and this log ends at %d: %w", w.epochs[0].Start, end, ErrLogGap)
 	}
 	if !ok {
-		return fmt.Errorf("the master's epochs %v and this log's %v have none in common: "+
-			"they are different logs; if the master is right, delete this broker's store", w.epochs, n.epochs.list(end))
+		return fmt.Errorf("the master's epochs %v and this log's %v have none in common: %w",
+			w.epochs, n.epochs.list(end), ErrLogMismatch)
 	}
 	if same < end {
+		if n.opt.BeforeTruncate != nil {
+			if err := n.opt.BeforeTruncate(ctx); err != nil {
+				return err
+			}
+		}
 		if err := n.st.Truncate(same); err != nil {
 			return fmt.Errorf("this log ends at %d, but agrees with the master's only up to %d, "+
 				"and cannot be truncated there: %w", end, same, err)
@@ -444,12 +452,15 @@ func (s *stream) recordEpoch() error {
 // and offset.
 const compareBytes = 64 << 10
 
-// errLogMismatch means that the logs of slave and master differ.
-var errLogMismatch = errors.New("this broker has a copy of another log, or the master has lost records; " +
-	"if the master is right, delete this broker's store")
+// ErrLogMismatch means that the logs of slave and master differ.
+var ErrLogMismatch = errors.New("the slave has a copy of another log, or the master has lost records; " +
+	"if the master is right, delete the slave's store")
+
+// ErrLogGap means that the master no longer has the part of the log that a slave needs next.
+var ErrLogGap = errors.New("the part between has expired on the master; delete the slave's store, so that it copies the log again")
 
 func errSlaveAhead(masters, end int64) error {
-	return fmt.Errorf("the master's log ends at %d, and this broker's at %d: %w", masters, end, errLogMismatch)
+	return fmt.Errorf("the master's log ends at %d, and this broker's at %d: %w", masters, end, ErrLogMismatch)
 }
 
 // startComparison selects the range to compare in a log that spans begin to end. The range lies within one
@@ -487,7 +498,7 @@ func (s *stream) compare(at int64, piece []byte) (int, error) {
 		}
 		if !equal {
 			return 0, fmt.Errorf("the master's log differs from this broker's before offset %d: %w",
-				s.verifiedTo+int64(k), errLogMismatch)
+				s.verifiedTo+int64(k), ErrLogMismatch)
 		}
 		s.verifiedTo, rest = s.verifiedTo+int64(k), rest[k:]
 	}

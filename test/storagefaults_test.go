@@ -1,0 +1,71 @@
+package test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+)
+
+// storageFaultWorkload has no consumers, so that its drain ends with the fault even if messages are lost.
+const storageFaultWorkload = `
+phases:
+  before: {messages: 20, duration: 5m, arrivals: {closedLoop: 1}}
+  fault: {duration: 1s, arrivals: 0/s, events: [{at: 600ms, fault: %s}]}
+  drain: {duration: 5m}
+consumers: {}
+limits: {lateness: 1m, drops: 100%%}
+broker: {flushDiskType: %s, flushIntervalCommitLog: 600000}
+`
+
+func runStorageFault(t *testing.T, profile, fault, flushDiskType string) *results.Run {
+	t.Helper()
+	c := rmqbench(t, "run", "fault.yaml", "--profile", profile, "--driver", "wire", "--out", "one", "--quiet")
+	if err := os.WriteFile(filepath.Join(c.dir, "fault.yaml"), fmt.Appendf(nil, storageFaultWorkload, fault, flushDiskType), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.run(t, 0)
+	run := &c.record(t, "one").Run
+	if len(run.Faults) != 1 || run.Events[0].Failed || run.Ledger.Acked == 0 {
+		t.Fatalf("faults %+v, events %+v, ledger %+v", run.Faults, run.Events, run.Ledger)
+	}
+	return run
+}
+
+func hasReason(run *results.Run, text string) bool {
+	return slices.ContainsFunc(run.Verdict.Reasons, func(reason string) bool { return strings.Contains(reason, text) })
+}
+
+// TestPowerCut loses acknowledged messages unless the broker has synced them.
+func TestPowerCut(t *testing.T) {
+	t.Parallel()
+	p, _ := profiles.Load("go-single")
+	if why := p.Unsupported("power-cut"); !why.IsZero() {
+		t.Skip(why)
+	}
+	for flushDiskType, loses := range map[string]bool{"SYNC_FLUSH": false, "ASYNC_FLUSH": true} {
+		t.Run(flushDiskType, func(t *testing.T) {
+			t.Parallel()
+			run := runStorageFault(t, "go-single", "{power-cut: all brokers}", flushDiskType)
+			f := run.Faults[0]
+			if f.Unread || (f.MissingCount > 0) != loses || hasReason(run, "missing after power-cut") != loses || !hasReason(run, "loop device") {
+				t.Errorf("%+v; %q", f, run.Verdict.Reasons)
+			}
+		})
+	}
+}
+
+// TestNodeDoesNotRecover is a finding with the damage and the cause, and not a failure of the run.
+func TestNodeDoesNotRecover(t *testing.T) {
+	t.Parallel()
+	run := runStorageFault(t, "go-2m-2s-async", "{corrupt: slave of broker-a, damage: truncate}", "ASYNC_FLUSH")
+	if !hasReason(run, "did not recover") || !hasReason(run, "refbroker: start broker") ||
+		!strings.HasPrefix(run.Faults[0].Notes[0], "truncated store/commitlog/") {
+		t.Errorf("%q; %q", run.Verdict.Reasons, run.Faults[0].Notes)
+	}
+}
