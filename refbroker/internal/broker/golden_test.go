@@ -73,8 +73,9 @@ func (p *peer) changeAllTables() {
 	b.tables.Groups.SetReadable("New", "T", false)
 	b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "New"}, 0, 1)
 	b.tables.Filters.Register("New", []protocol.SubscriptionData{{Topic: "T", SubString: "a = 'x'", ExpressionType: "SQL92", SubVersion: 2}})
+	delays := b.delay.Snapshot()
 	b.delay.AdvanceTo(&protocol.DelayOffsetTable{OffsetTable: map[int32]int64{18: 1}})
-	b.delay.SyncFromMaster(&protocol.DelayOffsetTable{OffsetTable: map[int32]int64{18: 0}}) // as before, but unsaved
+	b.delay.SyncFromMaster(&delays) // as before, but unsaved
 	if err := b.tables.Modes.Set(protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "New", Mode: meta.ModePop}); err != nil {
 		p.T.Error(err)
 	}
