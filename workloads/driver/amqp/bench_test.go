@@ -14,7 +14,7 @@ import (
 
 const (
 	inFlight = 256
-	burst    = 1000
+	burst    = 5000
 	topic    = "bench"
 )
 
@@ -45,7 +45,7 @@ func BenchmarkAgainstBareClient(b *testing.B) {
 			took[i] += steps[i](b.Context(), o)
 		}
 	}
-	for range 10 { // warms up the JVM
+	for range 4 { // warms up the JVM
 		round()
 	}
 	clear(took[:])
@@ -67,9 +67,10 @@ func check(err error) {
 func must[T any](v T, err error) T { check(err); return v }
 
 func sendBare(ctx context.Context, o driver.Options) time.Duration {
-	c := must(dial(ctx, &o, o.Addresses[0], "", func(*conn) error { return nil }))
-	defer func() { check(c.close()) }()
-	link := must(c.NewSender(ctx, topic, &client.SenderOptions{TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr()}))
+	c := must(client.Dial(ctx, "amqp://"+o.Addresses[0], &client.ConnOptions{SASLType: client.SASLTypeAnonymous()}))
+	defer func() { check(c.Close()) }()
+	session := must(c.NewSession(ctx, nil))
+	link := must(session.NewSender(ctx, topic, &client.SenderOptions{TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr()}))
 	m := &client.Message{Header: &client.MessageHeader{Durable: true}, Data: [][]byte{body}}
 	receipts, start := make([]client.SendReceipt, inFlight), time.Now()
 	for i := range burst + inFlight {

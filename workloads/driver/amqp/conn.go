@@ -39,7 +39,7 @@ func dial(ctx context.Context, o *driver.Options, address, container string, att
 		options.SASLType = client.SASLTypePlain(o.User, o.Password)
 	}
 	c := &conn{socket: socket}
-	if c.client, err = client.NewConn(ctx, socket, options); err == nil {
+	if c.client, err = client.NewConn(ctx, newCoalescingConn(socket), options); err == nil {
 		c.Session, err = c.client.NewSession(ctx, nil)
 	}
 	if err != nil {
