@@ -31,7 +31,7 @@ type system struct {
 }
 
 var systems = []system{
-	{"RocketMQ", []string{"java-single", "java-controller"}, 53 * time.Second, []string{"java.version=5.5.0"}},
+	{"RocketMQ", []string{"java-single", "java-controller"}, 83 * time.Second, []string{"java.version=5.5.0"}},
 	{"refbroker", []string{"go-single", "go-controller"}, 38 * time.Second, nil},
 	{"Kafka", []string{"kafka-single", "kafka-3"}, 28 * time.Second, nil},
 	{"RabbitMQ", []string{"rabbitmq-single", "rabbitmq-3"}, 20 * time.Second, nil},
@@ -246,10 +246,18 @@ func (j *brokersJob) measureFailover(ctx context.Context, s *session, period tim
 	defer s.Close(ctx)
 	workload := fmt.Sprintf(brokersWorkload, float64(failoverRate), time.Duration(j.repeat)*period, fmt.Sprintf(kills, period))
 	r, err := s.run(ctx, workload+"limits: {lateness: 100ms}\n")
-	if err == nil && !m.add(r) {
+	switch {
+	case err != nil:
+		return err
+	case slices.ContainsFunc(r.Run.Faults, func(f results.Fault) bool { return f.Ready < r.Run.Faults[0].Ready }):
+		return fmt.Errorf("a replica was not in sync again %v after a kill; this machine needs a longer period", period)
+	case !m.add(r):
 		return errors.New(m.Notes[0])
 	}
-	return err
+	for _, reason := range r.Run.Verdict.Messages() { // such as saturated CPUs, on which the gaps depend
+		m.Notes = append(m.Notes, reason.Problem().Text)
+	}
+	return nil
 }
 
 // add adds the samples of a run, and reports whether it is valid. If not, it adds only a note.
