@@ -62,6 +62,10 @@ type level struct {
 	delay  time.Duration
 	next   atomic.Int64  // offset in the queue
 	wakeup chan struct{} // signals a new message
+
+	// The messages before cappedEnd are due at cappedAt at the latest; see waitFor. Only runLevel uses them.
+	cappedEnd int64
+	cappedAt  time.Time
 }
 
 const (
@@ -137,6 +141,7 @@ func (s *Service) runLevel(i int, stop <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	failures := 0
+	s.levels[i].cappedEnd = 0
 	for {
 		wait, err := s.deliverDue(i, stop)
 		if err != nil {
@@ -234,7 +239,6 @@ type delivery struct {
 }
 
 func (d *delivery) run() error {
-	delay := d.s.levels[d.level].delay
 	for d.count < maxBatch {
 		phys, size, due, ok := d.s.store.ConsumeQueueUnit(protocol.TopicSchedule, int32(d.level), d.at)
 		if !ok {
@@ -245,9 +249,7 @@ func (d *delivery) run() error {
 			d.wait = idleWait
 			return nil
 		}
-		now := time.Now()
-		// A longer wait means that the clock was set back.
-		if wait := time.UnixMilli(due).Sub(now); wait > 0 && wait <= delay+store.ClockSlack {
+		if wait := d.waitFor(due); wait > 0 {
 			d.wait = wait
 			return nil
 		}
@@ -258,6 +260,20 @@ func (d *delivery) run() error {
 		d.count++
 	}
 	return nil
+}
+
+// waitFor returns how long the next message has to wait, given its delivery time in ms. More than the level's delay
+// means that the clock was set back. The age of the queued messages is then unknown, so they wait for the whole
+// delay on the monotonic clock. Java delivers them at once.
+func (d *delivery) waitFor(due int64) time.Duration {
+	l, wait := &d.s.levels[d.level], time.Until(time.UnixMilli(due))
+	if wait > l.delay && d.at >= l.cappedEnd {
+		l.cappedEnd, l.cappedAt = d.s.store.MaxOffset(protocol.TopicSchedule, int32(d.level)), time.Now().Add(l.delay)
+	}
+	if d.at < l.cappedEnd {
+		return min(wait, time.Until(l.cappedAt))
+	}
+	return wait
 }
 
 // deliver stores one message under its own topic. It skips records that are not valid messages.

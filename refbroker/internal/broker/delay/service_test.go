@@ -169,8 +169,8 @@ func TestPermanentRejection(t *testing.T) {
 }
 
 // TestDeliveryTimes: each message is delivered when it is due, even one that arrives while
-// the level sleeps. After the clock was set back, messages that would wait too long are
-// delivered at once.
+// the level sleeps. After the clock was set back, messages that would wait too long
+// wait for their level's delay, and do so together.
 func TestDeliveryTimes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -179,9 +179,10 @@ func TestDeliveryTimes(t *testing.T) {
 		f.add("past", "T", begin.Add(-time.Hour))
 		f.add("soon", "T", begin.Add(600*time.Millisecond))
 		f.add("turned", "T", begin.Add(time.Hour))
+		f.add("turned too", "T", begin.Add(time.Hour))
 		time.AfterFunc(20*time.Second, func() { f.add("late", "T", time.Now().Add(time.Second)) })
 		runSchedule(t, f, time.Minute)
-		want := []time.Duration{0, 600 * time.Millisecond, 600 * time.Millisecond, 21 * time.Second}
+		want := []time.Duration{0, 600 * time.Millisecond, 1600 * time.Millisecond, 1600 * time.Millisecond, 21 * time.Second}
 		if len(f.at) != len(want) {
 			t.Fatalf("stored %v", f.appended)
 		}
