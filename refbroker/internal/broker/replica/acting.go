@@ -95,13 +95,21 @@ func (a *actingMaster) minBrokerIDChanged(r *remoting.Request) {
 const preOnlineTimeout = 10 * time.Second
 
 // syncFromActingMaster fetches the acting master's progress before a returning master registers, so that it
-// does not deliver those messages again.
+// does not deliver those messages again. It skips a slave with a longer log, whose progress may count deliveries and
+// checkpoints that this master has lost.
 func (a *actingMaster) syncFromActingMaster() {
 	if cfg := a.Config.Get(); !cfg.EnableSlaveActingMaster || cfg.SkipPreOnline {
 		return
 	}
 	a.eachSlave(func(ctx context.Context, addr string) {
-		if err := a.syncProgressFrom(ctx, addr); err != nil {
+		status, err := a.Client.Admin(addr).HAStatus(ctx)
+		if c := status.HAClientRuntimeInfo; c != nil && c.MaxOffset > a.Store.MaxPhysical() {
+			err = errors.New("its log is longer than this master's")
+		}
+		if err == nil {
+			err = a.syncProgressFrom(ctx, addr)
+		}
+		if err != nil {
 			a.Log.Warn("cannot fetch a slave's delivery progress; messages may be delivered twice", "slave", addr, "err", err)
 		}
 	})

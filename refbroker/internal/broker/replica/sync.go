@@ -209,6 +209,9 @@ func (s *slaveSync) awaitLog(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
+	if c := master.HAClientRuntimeInfo; !master.Master && (c == nil || c.MaxOffset == 0 || c.MaxOffset > s.Store.MaxPhysical()) {
+		return errors.New("it is no longer the master, and its log may be longer; its offsets are not copied")
+	}
 	for end := time.Now().Add(logCatchUpTimeout); s.Store.MaxPhysical() < master.MasterCommitLogMaxOffset; {
 		if time.Now().After(end) {
 			return errors.New("the log is behind the master's; offsets are copied later")
