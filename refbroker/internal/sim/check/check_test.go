@@ -240,6 +240,16 @@ func TestRules(t *testing.T) {
 			r.op(history.Pop, 40, "a", at(1, 0))
 		}, fault(history.Kill, 22, "a")},
 		{"went back", StaleOffset, func(r *run) { offsets(r, 1) }, fault(history.Kill, 31, "a")},
+		{"long after damage", Redelivered, func(r *run) {
+			r.fault(history.BitFlip, 5, "a")
+			r.op(history.Pop, 20, "a", at(1, 0))
+			r.op(history.Pop, 24, "a", at(1, 0))
+		}, fault(history.BitFlip, 11, "a")},
+		{"long after damage", StaleOffset, func(r *run) {
+			r.fault(history.BitFlip, 5, "b")
+			offsets(r, 1)
+			r.Ops[len(r.Ops)-1].Addr = "b"
+		}, func(r *run) { r.SyncStates[0].InSync = []string{"a", "c"} }},
 		{"too high", InventedOffset, func(r *run) { offsets(r, 3) }, nil},
 		{"no send", Unavailable, func(r *run) { r.Ops[1].Outcome = history.Unknown }, nil},
 		{"late send", Unavailable, func(r *run) { r.Ops[1].End += RecoveryTime }, nil},

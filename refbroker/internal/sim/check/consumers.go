@@ -83,7 +83,9 @@ func (c *checker) checkPops() {
 			first, again := pops[0].op, pops[i].op
 			visible, ack := first.Start+first.Invisible, acked[delivery{first.Group, m.ID}]
 			if again.Group == first.Group && (again.End < visible-c.Config.TimerPrecision || ack != 0 && ack < visible) {
-				excused := c.isDisturbed(c.brokers[first.Addr].group, first.Start, again.End)
+				g := c.brokers[first.Addr].group
+				damaged := slices.ContainsFunc(g.brokers, func(b *broker) bool { return !b.Slave && b.isDamaged(m.sent, again.End) })
+				excused := damaged || c.isDisturbed(g, first.Start, again.End) // a damaged record may not match its acknowledgement
 				c.anomaly(Redelivered, excused, "the %s got #%d again after the %s", c.describe(again), m.ID, c.describe(first))
 			}
 		}
@@ -92,7 +94,7 @@ func (c *checker) checkPops() {
 
 // isDisturbed reports whether a group of brokers had a fault in a period, or had not yet recovered from one.
 func (c *checker) isDisturbed(g *group, from, to history.Time) bool {
-	return occurs(g.faults, from-c.Config.CatchUpTime, to) || slices.ContainsFunc(g.brokers, func(b *broker) bool { return b.isDamaged(0, to) })
+	return occurs(g.faults, from-c.Config.CatchUpTime, to)
 }
 
 // checkOffsets checks each offset that a broker reported for a group against the group's commits.
@@ -139,7 +141,11 @@ func (c *checker) checkOffset(query *history.Op, commits []*history.Op) {
 	}
 	// Offsets are saved and copied periodically, so the commit is at risk until that has happened without a fault.
 	saved := last.End + c.Config.OffsetInterval
-	excused := query.Addr != last.Addr && (query.Start <= saved || c.brokers[last.Addr].Slave) ||
+	// A replica that damage keeps out of sync copies no offsets.
+	stuck := b.mayHaveDamage(saved) && slices.ContainsFunc(b.group.statesDuring(last.Start, saved), func(s history.SyncState) bool {
+		return !slices.Contains(s.InSync, b.Addr)
+	})
+	excused := query.Addr != last.Addr && (query.Start <= saved || c.brokers[last.Addr].Slave || stuck) ||
 		c.isDisturbed(b.group, last.Start, min(saved, query.End)) || b.isDamaged(last.Start, query.End)
 	c.anomaly(StaleOffset, excused, "the %s got offset %d of %v after the %s had set %d",
 		c.describe(query), query.Offset, query.Queue, c.describe(last), last.Offset)
