@@ -72,9 +72,9 @@ type Options struct {
 	// error that does not wrap ErrRejected, because the controller may still apply the request. After an error
 	// the node retries within checkSyncStateSetPeriod.
 	AlterSyncStateSet func(want []int64) error
-	// BeforeTruncate is called before a slave truncates its log to match a new master. After an error the log
-	// stays as it is, and the slave connects again. ctx ends with the role.
-	BeforeTruncate func(ctx context.Context) error
+	// BeforeTruncate is called before a slave truncates its log at end to match a new master. After an error the
+	// log stays as it is, and the slave connects again. ctx ends with the role.
+	BeforeTruncate func(ctx context.Context, end int64) error
 	// OnTruncated is called after a slave has truncated its log at end to match a new master, and before it
 	// writes new records.
 	OnTruncated func(end int64)

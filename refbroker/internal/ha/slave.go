@@ -258,7 +258,7 @@ func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error
 	}
 	if same < end {
 		if n.opt.BeforeTruncate != nil {
-			if err := n.opt.BeforeTruncate(ctx); err != nil {
+			if err := n.opt.BeforeTruncate(ctx, same); err != nil {
 				return err
 			}
 		}

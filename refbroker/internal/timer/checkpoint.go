@@ -68,7 +68,7 @@ func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, error) {
 
 // write replaces the checkpoint and, if sync is set, makes it durable.
 func (f *checkpointFile) write(c Checkpoint, sync bool) error {
-	if c != f.written {
+	if c != f.written || sync && !f.durable { // a failed sync has dropped the last write
 		f.durable = false
 		if _, err := f.file.WriteAt(c.Append(nil), 0); err != nil {
 			return fmt.Errorf("write the timer's checkpoint: %w", err)
@@ -78,7 +78,7 @@ func (f *checkpointFile) write(c Checkpoint, sync bool) error {
 	if f.durable || !sync {
 		return nil
 	}
-	if err := f.file.Sync(); err != nil {
+	if err := syncFile(f.file); err != nil {
 		return fmt.Errorf("flush the timer's checkpoint: %w", err)
 	}
 	f.durable = true

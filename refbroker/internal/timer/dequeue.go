@@ -90,12 +90,16 @@ func (t *Timer) advanceReadTime(w *slotWork, by int64) bool {
 func (t *Timer) dueUnits() ([]unit, int64, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.incomplete {
+		return nil, t.readTime, errIncomplete
+	}
 	t.followClockBack()
 	t.advanceWriteTime()
+	end := max(t.readTime, min(t.writeTime, t.floor(t.now()))) // after a small step back, closed slots may not be due
 	for {
-		t.readTime = t.wheel.next(t.readTime, t.writeTime)
+		t.readTime = t.wheel.next(t.readTime, end)
 		s, ok := t.wheel.get(t.readTime)
-		if !ok || t.readTime >= t.writeTime {
+		if !ok || t.readTime >= end {
 			return nil, t.readTime, nil
 		}
 		units, err := t.readChain(t.readTime, s)
@@ -106,7 +110,7 @@ func (t *Timer) dueUnits() ([]unit, int64, error) {
 	}
 }
 
-// followClockBack follows a clock that was set back; otherwise every new message would be delivered at once
+// followClockBack follows a clock that was set back; otherwise new messages would have no open slot
 // until the clock had caught up. The slots in between were delivered, and are cleared for reuse. A step of more
 // than half the wheel needs a restart, because old and new slots would collide. The caller holds mu, and no
 // slot is being delivered.
@@ -245,7 +249,8 @@ func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
 		d.matched = true
 		return nil
 	}
-	c.slot, c.roll, c.enqueueMs = w.ms, u.rolls(), u.writeTime
+	// A unit has no checksum, so its message has the last word on whether it is due.
+	c.slot, c.roll, c.enqueueMs = w.ms, u.rolls() || t.floor(c.deliverAt) > w.ms, u.writeTime
 	if !t.deliveredBefore(&c) {
 		w.staged = append(w.staged, delivery{request: c})
 		t.beginDelivery(&w.staged[len(w.staged)-1])

@@ -73,7 +73,7 @@ func (t *Timer) enqueue() (n int, err error) {
 		return 0, errors.Join(err, late)
 	}
 	t.moveTo(&p, next, seen)
-	if errors.Is(err, errRepositioned) {
+	if errors.Is(err, errRepositioned) || errors.Is(err, errNotDue) {
 		err = nil
 	}
 	return n, err
@@ -104,7 +104,7 @@ func (t *Timer) moveTo(p *position, next, phys int64) {
 		return
 	}
 	p.next, t.next = next, next
-	i, _ := slices.BinarySearch(t.enqueuedAhead, phys+1)
+	i, _ := t.searchEnqueued(phys + 1)
 	if t.enqueuedAhead = t.enqueuedAhead[i:]; len(t.enqueuedAhead) == 0 {
 		t.enqueuedAhead = nil
 	}
@@ -152,6 +152,10 @@ const neverEnqueued = 1<<63 - 1
 // days of downtime.
 var errSlotPending = errors.New("the slot still holds undelivered messages from the wheel's previous cycle")
 
+// errNotDue means that a message's slot is closed but not due, because the clock was set back. The message waits
+// until the dequeue loop has followed the clock or, after a small step, until it is due.
+var errNotDue = errors.New("the slot is closed, but not due")
+
 // placement is the result of addToSlot.
 type placement int
 
@@ -169,20 +173,25 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 	if t.generation != generation {
 		return 0, errRepositioned
 	}
-	late := overdue
-	if t.slave {
-		late = overdueOnSlave
+	if t.incomplete {
+		return 0, errIncomplete
 	}
 	t.advanceWriteTime()
-	if c.deliverAt < t.writeTime {
+	late, open := overdue, t.writeTime
+	if t.slave { // the next master may be behind this one, and its deliveries may replace this one's
+		late, open = overdueOnSlave, min(open, max(t.loadedFrom, t.readTime-lookBack))
+	} else if open > c.deliverAt && c.deliverAt >= t.floor(t.now()) {
+		return 0, errNotDue
+	}
+	if c.deliverAt < open {
 		return late, nil
 	}
-	u := unit{magic: magicDefault, writeTime: t.writeTime, phys: phys, size: size, topicHash: protocol.JavaHash(c.realTopic)}
 	at, roll := rollTo(c.deliverAt, t.floor(c.m.StoreTimestamp), t.maxSlotDistance(), t.precision)
-	if at < t.writeTime {
+	if at < open {
 		c.slot, c.roll = at, true
 		return late, nil
 	}
+	u := unit{magic: magicDefault, writeTime: min(t.writeTime, at), phys: phys, size: size, topicHash: protocol.JavaHash(c.realTopic)}
 	if roll {
 		u.magic |= magicRoll
 	}
@@ -196,13 +205,13 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 		t.loadedFrom = t.checkpoint.LastReadTimeMs
 	}
 	s, _ := t.wheel.get(at)
-	u.prev, u.delay = s.last, int32(at-t.writeTime)
+	u.prev, u.delay = s.last, int32(at-u.writeTime)
 	pos, err := t.units.append(&u)
 	if err != nil {
 		return 0, err
 	}
-	i, _ := slices.BinarySearch(t.enqueuedAhead, phys)
-	t.enqueuedAhead = slices.Insert(t.enqueuedAhead, i, phys)
+	i, _ := t.searchEnqueued(phys)
+	t.enqueuedAhead = slices.Insert(t.enqueuedAhead, i, entry{phys, at})
 	t.wheel.add(at, pos, u.deletes())
 	if !t.slave { // a slave copies the master's counts
 		t.addCount(c, u.deletes(), 1)

@@ -180,7 +180,7 @@ func (l *unitLog) syncFrom(pos int64) func() error {
 	l.newFiles = false
 	return func() error {
 		for _, f := range files {
-			if err := f.file.Sync(); err != nil {
+			if err := syncFile(f.file); err != nil {
 				return fmt.Errorf("flush the timer log: %w", err)
 			}
 		}
@@ -207,7 +207,7 @@ func (l *unitLog) truncate(pos int64) error {
 		if err := f.file.PunchHole(pos-f.base, l.fileSize-(pos-f.base)); err != nil {
 			return fmt.Errorf("truncate the timer log: %w", err)
 		}
-		if err := f.file.Sync(); err != nil {
+		if err := syncFile(f.file); err != nil {
 			return fmt.Errorf("flush the truncated timer log: %w", err)
 		}
 	}

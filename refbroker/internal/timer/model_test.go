@@ -169,6 +169,8 @@ type world struct {
 	timer *Timer // nil while it is down
 	set   Settings
 	sent  int
+
+	diskErr error // of the timer's changes to the disk
 }
 
 const start = int64(1_700_000_000_000)
@@ -183,8 +185,14 @@ func newWorld(t *testing.T, seed uint64) *world {
 
 // open starts the timer, which stays nil if the disk goes down meanwhile.
 func (w *world) open() {
+	fsys := vfstest.Inject(w.disk, func(op vfstest.Op, _ string) error {
+		if op.Modifies() {
+			return w.diskErr
+		}
+		return nil
+	})
 	tm, err := Open(Options{
-		FS: w.disk, Log: testLog(w.t), Root: "store", Settings: func() *Settings { return &w.set }, Store: w.store,
+		FS: fsys, Log: testLog(w.t), Root: "store", Settings: func() *Settings { return &w.set }, Store: w.store,
 		Now: func() time.Time { return time.UnixMilli(w.now) }, Retention: func() int64 { return w.store.kept }, slots: 2 * chunkSlots,
 	})
 	if err == nil {

@@ -318,8 +318,8 @@ func checkGolden(t *testing.T, s *store.Store, begin int64, late bool) {
 // time, and those that were delivered already do not come once more, after a restart either.
 func TestClockIsSetBack(t *testing.T) {
 	t.Parallel()
-	for _, flushed := range []bool{false, true} {
-		w := newWorld(t, 1)
+	for i, downtime := range []int64{0, 0, 40_000, 40_000} {
+		w, flushed := newWorld(t, 1), i%2 == 1
 		seconds := func(n int) {
 			for range n {
 				w.pass(w.timer)
@@ -343,11 +343,26 @@ func TestClockIsSetBack(t *testing.T) {
 			flush()
 		}
 		w.disk.Kill()
+		w.now += downtime
 		w.open()
 		seconds(100)
 		if got := strings.Join(w.bodies(), " "); got != "a b c" {
 			t.Errorf("delivered %s", got)
 		}
+		w.check()
+	}
+}
+
+// TestClockIsSetBackBeforeEnqueue: a message arrives for a closed slot before the dequeue loop has seen the step.
+func TestClockIsSetBackBeforeEnqueue(t *testing.T) {
+	t.Parallel()
+	for _, step := range []int64{1000, 60_000} {
+		w := newWorld(t, 1)
+		w.now += step
+		w.pass(w.timer)
+		w.now = start
+		w.putAt(start, "m", "")
+		w.drain()
 		w.check()
 	}
 }

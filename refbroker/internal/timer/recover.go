@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -37,7 +38,7 @@ func (t *Timer) recover(fresh bool) error {
 	if !fresh && damaged == 0 {
 		from = t.recoveryStart(c.LastTimerLogFlushPos)
 	}
-	if err := t.loadUnits(from); err != nil {
+	if err := t.loadUnits(from, t.opt.Store.MaxPhysical()); err != nil {
 		return err
 	}
 	// The clock may have been set back since the checkpoint.
@@ -46,15 +47,18 @@ func (t *Timer) recover(fresh bool) error {
 	t.readTime = t.wheel.next(t.loadedFrom, t.writeTime)
 	t.evictedBefore = t.readTime
 	c.LastReadTimeMs = t.readTime
+	t.forgetPassed()
 	return nil
 }
 
-// loadUnits recovers the slots and the position from the timer log, starting at from.
-func (t *Timer) loadUnits(from int64) error {
+// loadUnits recovers the slots and the position from the timer log, starting at from. It removes the units of
+// messages after logEnd, the end of the commit log.
+func (t *Timer) loadUnits(from, logEnd int64) error {
 	t.generation++
+	t.incomplete = true
 	t.checkDuplicatesUntil, t.rereadBefore = t.opt.Store.LastStoreTime(), t.opt.Store.MaxPhysical()
 	r := recovery{t: t, from: from}
-	if err := r.findEnd(); err != nil {
+	if err := r.findEnd(logEnd); err != nil {
 		return err
 	}
 	if err := r.repairSlots(); err != nil {
@@ -64,7 +68,20 @@ func (t *Timer) loadUnits(from int64) error {
 	t.flushed = min(c.LastTimerLogFlushPos, r.end) // the rest may be in the page cache only
 	t.setOffset(&r)
 	c.LastTimerLogFlushPos, c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.flushed, t.next, t.next
+	t.incomplete = false
 	return r.collectEnqueued()
+}
+
+var errIncomplete = errors.New("the slots have not been rebuilt yet")
+
+// retryRebuild rebuilds the slots if an earlier attempt to load them has failed. The caller holds flushMu.
+func (t *Timer) retryRebuild() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.incomplete {
+		return nil
+	}
+	return t.rebuildSlots(t.readTime)
 }
 
 // rebuildWheel rebuilds the wheel from the whole log after a broken chain was found. A damaged log is
@@ -96,9 +113,8 @@ type recovery struct {
 }
 
 // findEnd truncates the log at the first unit that is invalid, or whose message the commit log has lost.
-func (r *recovery) findEnd() error {
+func (r *recovery) findEnd(limit int64) error {
 	t := r.t
-	limit := t.opt.Store.MaxPhysical()
 	lost, at := 0, int64(-1)
 	var before recovery // the state before the last unit
 	end, err := t.units.scan(r.from, func(pos int64, u unit) bool {
@@ -260,20 +276,33 @@ func (r *recovery) collectEnqueued() error {
 	}
 	_, err = t.units.scan(min(from, r.from), func(_ int64, u unit) bool {
 		if u.phys >= first {
-			t.enqueuedAhead = append(t.enqueuedAhead, u.phys)
+			t.enqueuedAhead = append(t.enqueuedAhead, entry{u.phys, u.due()})
 		}
 		return true
 	})
-	slices.Sort(t.enqueuedAhead)
-	t.enqueuedAhead = slices.Compact(t.enqueuedAhead)
+	slices.SortFunc(t.enqueuedAhead, func(a, b entry) int { return cmp.Compare(a.phys, b.phys) })
 	return err
+}
+
+// entry is a message in the timer log: its physical offset, and the time of its slot.
+type entry struct{ phys, slot int64 }
+
+// searchEnqueued searches enqueuedAhead for a physical offset. The caller holds mu.
+func (t *Timer) searchEnqueued(phys int64) (int, bool) {
+	return slices.BinarySearchFunc(t.enqueuedAhead, phys, func(e entry, phys int64) int { return cmp.Compare(e.phys, phys) })
+}
+
+// forgetPassed has the messages from next on enqueued again if the read time has passed their slots. A checkpoint
+// vouches only for the messages before its offset. The caller holds mu.
+func (t *Timer) forgetPassed() {
+	t.enqueuedAhead = slices.DeleteFunc(t.enqueuedAhead, func(e entry) bool { return e.slot < t.readTime })
 }
 
 // isEnqueued reports whether a message is already in the timer log.
 func (t *Timer) isEnqueued(phys int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_, found := slices.BinarySearch(t.enqueuedAhead, phys)
+	_, found := t.searchEnqueued(phys)
 	return found
 }
 

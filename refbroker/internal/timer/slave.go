@@ -9,33 +9,39 @@ func (t *Timer) Pause() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.slave, t.masterOffset = true, 0
+	t.generation++ // a slot that is half delivered may get more messages
 }
 
-// HandleTruncation pauses the timer and removes the units of messages that were truncated from the commit log.
-// Call it before the log receives new records at those offsets.
-func (t *Timer) HandleTruncation() error {
+// Truncate pauses the timer and durably removes the units of the messages after a physical offset. The commit log
+// must not be truncated there until it has succeeded, because the units would refer to other records.
+func (t *Timer) Truncate(end int64) error {
 	t.Pause()
-	if err := t.dropLostUnits(); err != nil {
+	if err := t.dropUnits(end); err != nil {
 		return err
 	}
 	return t.flush(true)
 }
 
-func (t *Timer) dropLostUnits() error {
+func (t *Timer) dropUnits(end int64) error {
 	defer t.lockAll()()
 	if t.closed {
 		return nil
 	}
-	from, err := t.units.searchStart(t.opt.Store.MaxPhysical())
-	if err == nil {
-		t.enqueuedAhead = nil
-		t.checkpoint.LastReadTimeMs = min(t.checkpoint.LastReadTimeMs, t.loadedFrom)
-		err = t.loadUnits(from)
+	if t.incomplete {
+		return errIncomplete
 	}
+	from, err := t.units.searchStart(end)
 	if err != nil {
-		return t.fail(err)
+		return err
 	}
-	return nil
+	t.enqueuedAhead = nil
+	t.checkpoint.LastReadTimeMs = min(t.checkpoint.LastReadTimeMs, t.loadedFrom)
+	err = t.loadUnits(from, end)
+	for ; ; t.next-- { // overdue messages have no units
+		if phys, _, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, t.next-1); !ok || phys < end {
+			return err
+		}
+	}
 }
 
 // SyncCheckpoint adopts the master's progress on a slave. The local commit log must be a prefix of the
@@ -55,9 +61,6 @@ func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 		return err
 	}
 	t.masterOffset = master.MasterTimerQueueOffset
-	if n := len(t.enqueuedAhead); n > 0 && t.enqueuedAhead[n-1] >= t.physicalStart(t.masterOffset) {
-		read = min(read, t.readTime) // the slots here have messages that the master's lacked when it passed them
-	}
 	t.delivered = t.delivered || read > t.readTime // the master's deliveries must be on disk before this time
 	t.readTime, t.writeTime = read, read
 	t.checkpoint.DataVersion = master.DataVersion
@@ -87,6 +90,7 @@ func (t *Timer) BecomeMaster() error {
 	// The store's time alone is not enough, because a truncation lowers it.
 	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, t.opt.Store.LastStoreTime(), t.checkpoint.DataVersion.Timestamp, t.now())
 	t.rereadBefore = t.opt.Store.MaxPhysical()
+	t.forgetPassed()
 	t.advanceWriteTime()
 	t.NotifyArrival()
 	return nil
@@ -101,7 +105,7 @@ func (t *Timer) rebuildSlots(from int64) error {
 	}
 	t.readTime, t.loadedFrom, t.checkpoint.LastReadTimeMs = from, from, from
 	t.enqueuedAhead = nil
-	return t.loadUnits(t.units.minPos())
+	return t.loadUnits(t.units.minPos(), t.opt.Store.MaxPhysical())
 }
 
 // rereadFrom goes back to an offset of the timer topic. An earlier master has delivered some of those messages, but

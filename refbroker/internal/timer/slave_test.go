@@ -3,10 +3,19 @@ package timer
 import (
 	"errors"
 	"fmt"
+	"syscall"
 	"testing"
 
 	"rmqbench/refbroker/internal/vfs/vfstest"
 )
+
+// truncate truncates the timer and then the commit log, as a slave does.
+func (w *world) truncate(end int64) {
+	if err := w.timer.Truncate(end); err != nil {
+		w.t.Fatal(err)
+	}
+	w.store.lose(end)
+}
 
 // TestRollOnSlave has a slave take over from a master whose message is further
 // away than the window: it is delivered once, whenever the slave read it.
@@ -65,10 +74,7 @@ func TestTruncated(t *testing.T) {
 		if err := w.timer.flush(false); err != nil {
 			t.Fatal(err)
 		}
-		w.store.lose(common)
-		if err := w.timer.HandleTruncation(); err != nil {
-			t.Fatal(err)
-		}
+		w.truncate(common)
 		for i := range 8 {
 			w.putAt(start+15_000, fmt.Sprint(name, i+1), "")
 		}
@@ -127,10 +133,7 @@ func TestHandOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		if cut {
-			w.store.lose(before)
-			if err := w.timer.HandleTruncation(); err != nil {
-				t.Fatal(err)
-			}
+			w.truncate(before)
 		}
 		w.timer.Pause()
 		changes := w.disk.Operations()
@@ -176,8 +179,72 @@ func TestRewind(t *testing.T) {
 	if err := w.timer.Rewind(successor); err != nil {
 		t.Fatal(err)
 	}
-	w.store.lose(before)
-	if err := errors.Join(w.timer.HandleTruncation(), w.timer.BecomeMaster()); err != nil {
+	w.truncate(before)
+	if err := w.timer.BecomeMaster(); err != nil {
+		t.Fatal(err)
+	}
+	w.drain()
+	w.check()
+}
+
+// TestRewindBehindInTopic: a delivery is truncated, and the successor has passed its slot without the message.
+func TestRewindBehindInTopic(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.putAt(start+1000, "m", "")
+	w.pass(w.timer)
+	before := w.store.end
+	w.now = start + 5000
+	w.pass(w.timer)
+	w.timer.Pause()
+	if err := w.timer.Rewind(Checkpoint{LastReadTimeMs: w.now}); err != nil {
+		t.Fatal(err)
+	}
+	w.truncate(before)
+	if err := w.timer.BecomeMaster(); err != nil {
+		t.Fatal(err)
+	}
+	w.drain()
+	w.check()
+}
+
+// TestLateSlave: a slave reads a message after the master has delivered it, and then follows one that has not.
+func TestLateSlave(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.timer.Pause()
+	w.putAt(start+1000, "m", "")
+	w.now = start + 5000
+	for _, read := range []int64{w.now, start} {
+		if err := w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: read, MasterTimerQueueOffset: 1}); err != nil {
+			t.Fatal(err)
+		}
+		w.pass(w.timer)
+	}
+	if err := w.timer.BecomeMaster(); err != nil {
+		t.Fatal(err)
+	}
+	w.drain()
+	w.check()
+}
+
+// TestFailedRebuild: a slave cannot rebuild its slots for a master that is behind, and is then elected.
+func TestFailedRebuild(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.putAt(start+10_000, "m", "")
+	w.pass(w.timer)
+	if err := w.timer.Close(); err != nil {
+		t.Fatal(err)
+	}
+	w.open()
+	w.timer.Pause()
+	w.diskErr = syscall.EIO
+	if err := w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: start - 1000, MasterTimerQueueOffset: 1}); !errors.Is(err, syscall.EIO) {
+		t.Fatal(err)
+	}
+	w.diskErr = nil
+	if err := errors.Join(w.timer.BecomeMaster(), w.timer.flush(false)); err != nil {
 		t.Fatal(err)
 	}
 	w.drain()
@@ -200,10 +267,7 @@ func TestSlotOfFormerTerm(t *testing.T) {
 	if _, err := w.timer.dequeue(); !errors.Is(err, errNotReplicated) {
 		t.Fatal(err)
 	}
-	w.store.lose(before)
-	if err := w.timer.HandleTruncation(); err != nil {
-		t.Fatal(err)
-	}
+	w.truncate(before)
 	if err := w.timer.SyncCheckpoint(successor); err != nil {
 		t.Fatal(err)
 	}

@@ -97,13 +97,14 @@ type Timer struct {
 	units                *unitLog
 	checkDuplicatesUntil int64   // messages due up to this time may have been delivered already
 	rereadBefore         int64   // messages before this physical offset may have been processed already
-	enqueuedAhead        []int64 // sorted physical offsets, from next on, that are already in the timer log
+	enqueuedAhead        []entry // the messages from next on that are already in the timer log, by physical offset
 	readTime             int64   // the next slot to deliver
 	loadedFrom           int64   // slots from this time on are in memory, delivered or not
 	writeTime            int64   // earlier slots accept no messages
 	next                 int64   // offset in the timer topic
 	generation           int     // incremented whenever next is reset
 	delivered            bool    // since the last flush
+	incomplete           bool    // the slots could not be loaded, and must not be used until a flush has rebuilt them
 	checkpoint           Checkpoint
 	slave                bool
 	masterOffset         int64 // the master's offset in the timer topic
@@ -296,6 +297,9 @@ func (t *Timer) flush(final bool) error {
 	if err := t.FatalError(); err != nil {
 		return err
 	}
+	if err := t.retryRebuild(); err != nil {
+		return err
+	}
 	c, moved := t.capture()
 	worked, err := t.flushFiles(moved)
 	if err != nil {
@@ -356,7 +360,7 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 		return false, err // not fatal: a full disk may have space later
 	}
 	if len(slots) > 0 || !t.dirsSynced {
-		if err := t.wheel.file.Sync(); err != nil {
+		if err := syncFile(t.wheel.file); err != nil {
 			return false, t.fail(fmt.Errorf("flush the timer wheel: %w", err))
 		}
 	}
@@ -367,6 +371,14 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 		t.dirsSynced, worked = true, true
 	}
 	return worked || len(slots) > 0, nil
+}
+
+// syncFile makes a file durable. After an error it drops the cached pages, which recovery would consider durable.
+func syncFile(f vfs.File) error {
+	if err := f.Sync(); err != nil {
+		return errors.Join(err, f.DropCache())
+	}
+	return nil
 }
 
 // syncDirs makes the files' directory entries durable.

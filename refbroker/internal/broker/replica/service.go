@@ -232,7 +232,7 @@ func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
 	opt := ha.Options{
 		Log: s.Log, FS: s.FS, Network: cfg.Hooks.Network, AutoSwitch: cfg.EnableControllerMode,
 		Settings:    func() *config.Replication { return &s.Config.Get().Replication },
-		OnTruncated: s.onTruncated, BeforeTruncate: s.slave.rewindProgress,
+		OnTruncated: s.onTruncated, BeforeTruncate: s.beforeTruncate,
 	}
 	if s.manager != nil {
 		opt.ID, opt.AlterSyncStateSet = s.manager.Identity.id.Load, s.manager.changeSyncStateSet
@@ -253,15 +253,17 @@ func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
 	return s.ha, nil
 }
 
+// beforeTruncate durably removes what depends on the records after end.
+func (s *Service) beforeTruncate(ctx context.Context, end int64) error {
+	if err := s.slave.rewindProgress(ctx); err != nil || s.Timer == nil {
+		return err
+	}
+	return wrapError("truncate the timer's files", s.Timer.Truncate(end))
+}
+
 // onTruncated is called after records that the new master lacks were truncated from the log.
 func (s *Service) onTruncated(end int64) {
 	s.Log.Warn("log truncated to match the master's", "event", "truncated", "end", end)
-	if s.Timer == nil {
-		return
-	}
-	if err := s.Timer.HandleTruncation(); err != nil {
-		s.Log.Error("cannot truncate the timer's files to match the log", "err", err)
-	}
 }
 
 // haStatus handles GET_BROKER_HA_STATUS.

@@ -105,7 +105,7 @@ var All = []Defect{
 	{
 		Name: "early-timer", Effect: "a timer due within 2 s counts as overdue",
 		Breaks: kinds(check.Early), Needs: "timer",
-		File: internal + "timer/enqueue.go", Old: "if c.deliverAt < t.writeTime", New: "§ || ACTIVE && c.deliverAt < t.writeTime+2000",
+		File: internal + "timer/enqueue.go", Old: "if c.deliverAt < open", New: "§ || ACTIVE && c.deliverAt < t.writeTime+2000",
 	},
 	{
 		Name: "lost-timer", Effect: "recovery skips the slots of the downtime",
