@@ -42,8 +42,15 @@ func Draw(seed uint64) Scenario {
 	}
 	s.Settings = drawSettings(r, s.Topology, timeout)
 	s.Faults, s.Duration = drawFaults(newRand(seed, faultStream), s.Topology, timeout)
+	if oneIn(r, 10) {
+		s.Duration += calmTime
+	}
 	return s
 }
+
+// calmTime is how long the load of some scenarios goes on after the last fault. A recent fault excuses redeliveries
+// and stale offsets, so it is longer than the recovery and a POP redelivery together.
+const calmTime = 25 * time.Second
 
 func drawTopology(r *rand.Rand) Topology {
 	t := Topology{Replication: history.Controller, BrokerNames: 1, Replicas: pick(r, 2, 3, 3), NameServers: pick(r, 1, 2)}

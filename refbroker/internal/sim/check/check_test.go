@@ -142,6 +142,13 @@ func TestPromises(t *testing.T) {
 		{"too few members", false, func(r *run) { r.Config.MinInSyncReplicas = 2; r.elect(5, "a", "a"); r.fault(powerCut, 10.5, "a") }},
 		{"failover with all acks", false, func(r *run) { r.elect(11, "b", "b"); r.elect(50, "a", "abc") }},
 		{"failover with one ack", true, func(r *run) { r.Config.AllAck = false; r.elect(11, "b", "b"); r.elect(50, "a", "abc") }},
+		{"a deposed master with one ack", false, func(r *run) { r.Config.AllAck = false; r.elect(9, "b", "b"); r.elect(50, "a", "abc") }},
+		{"the operator has deposed it", true, func(r *run) {
+			r.Config.AllAck = false
+			r.fault(history.ElectMaster, 8, "b")
+			r.elect(9, "b", "b")
+			r.elect(50, "a", "abc")
+		}},
 		{"late failover with one ack", false, func(r *run) { r.Config.AllAck = false; r.elect(20, "b", "b"); r.elect(50, "a", "abc") }},
 		{"unclean election", true, func(r *run) {
 			r.Config.UncleanElection = true
@@ -202,7 +209,7 @@ func TestRules(t *testing.T) {
 		{"on a slave", Divergent, func(r *run) {
 			unknownSend(r)
 			r.configure(history.AsyncMaster, 1)
-			r.hold("b", 1, 3)
+			r.hold("b", 1, 3, 2)
 		}, fault(history.PowerCut, 21, "a")},
 		{"stored twice", Duplicate, func(r *run) { r.hold("abc", 1, 2, 1) }, fault(history.BitFlip, 50, "a")},
 		{"in a queue", Reordered, func(r *run) { r.hold("abc", 2, 1); r.Ops[0].Messages[0].Offset, r.Ops[1].Messages[0].Offset = 1, 0 }, nil},
@@ -261,6 +268,7 @@ func TestRules(t *testing.T) {
 			r.Ops[2].Outcome = history.Fail
 			r.op(history.SendBack, 20, "a", at(1, 0))
 		}, fault(history.PowerCut, 20.5, "abc")},
+		{"after the faults", Lagging, func(r *run) { r.hold("c", 1) }, nil},
 		{"slave", Lagging, func(r *run) { r.hold("c") }, fault(history.DeleteFile, 50, "c")},
 	} {
 		t.Run(string(c.kind)+"/"+c.name, func(t *testing.T) {

@@ -55,11 +55,10 @@ func (c *checker) checkDelivery() {
 	}
 }
 
-// checkCopied checks that the slaves have a message of their master, unless it was sent after the faults and may
-// still be on its way.
+// checkCopied checks that the slaves have a message of their master. A timer or a transaction may still be on its way.
 func (c *checker) checkCopied(m *message, g *group) {
 	for _, b := range g.brokers {
-		if b.final == nil || b.copies[m.ID] != nil || !m.isDirect() || m.ack.End >= c.Healed {
+		if b.final == nil || b.copies[m.ID] != nil || !m.isDirect() {
 			continue
 		}
 		// A slave that is ahead of its configured master stops, and an emptied one starts at the master's last file.

@@ -129,9 +129,20 @@ func (c *checker) areMembersErased(r record) bool {
 }
 
 func (c *checker) hasEarlyFailover(r record) bool {
+	if c.isAckedWithoutLease(r) {
+		return false
+	}
 	return slices.ContainsFunc(r.group.statesDuring(r.start, c.replicated(r)), func(s history.SyncState) bool {
 		return s.Master != "" && c.brokers[s.Master] != r.ackedBy
 	})
+}
+
+// isAckedWithoutLease reports whether the master had been replaced before the send began, and had to know it. The
+// controllers wait for the end of its lease, unless its connection breaks or the operator asks for an election.
+func (c *checker) isAckedWithoutLease(r record) bool {
+	isMaster := func(s history.SyncState) bool { return s.Master == r.ackedBy.Addr }
+	return r.ackedBy != nil && !slices.ContainsFunc(r.group.statesDuring(r.start, r.end), isMaster) &&
+		!occurs(r.group.faults, r.start-2*c.Config.CatchUpTime, r.start, history.Reset, history.ElectMaster, history.ElectUnclean)
 }
 
 func (c *checker) hasUncleanMaster(r record) bool {

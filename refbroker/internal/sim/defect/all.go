@@ -15,7 +15,7 @@ var All = []Defect{
 	},
 	{
 		Name: "no-directory-fsync", Effect: "the name of a log file is never synced",
-		Breaks: kinds(check.Lost), Needs: "power-cut flushDiskType=SYNC_FLUSH",
+		Breaks: kinds(check.Lost), Needs: "single power-cut flushDiskType=SYNC_FLUSH",
 		File: internal + "store/commitlog.go", Old: "if f.dirSynced.Load()", New: "§ || ACTIVE",
 	},
 	{
@@ -25,7 +25,7 @@ var All = []Defect{
 	},
 	{
 		Name: "torn-record", Effect: "recovery verifies no checksum",
-		Breaks: kinds(check.Corrupt), Needs: "power-cut flushDiskType=ASYNC_FLUSH",
+		Breaks: kinds(check.Corrupt), Needs: "single power-cut flushDiskType=ASYNC_FLUSH",
 		File: internal + "store/recover.go", Old: "if r.s.cfg.CheckCRCOnRecover &&", New: "if ACTIVE { return size }; §",
 	},
 	{
@@ -71,7 +71,7 @@ var All = []Defect{
 	},
 	{
 		Name: "no-lease", Effect: "a deposed master acknowledges",
-		Breaks: kinds(check.TwoMasters), Needs: "allAckInSyncStateSet=false inSyncReplicas=1 partition",
+		Breaks: kinds(check.TwoMasters, check.Lost), Needs: "allAckInSyncStateSet=false inSyncReplicas=1 partition",
 		File: internal + "broker/role/lease.go", Old: "disabled: !cfg.EnableControllerMode ||", New: "§ ACTIVE ||",
 	},
 	{
@@ -119,7 +119,7 @@ var All = []Defect{
 	},
 	{
 		Name: "pop-ack-ignored", Effect: "POP redelivers acknowledged messages",
-		Breaks: kinds(check.Redelivered), Needs: "pop",
+		Breaks: kinds(check.Redelivered), Needs: "pop calm",
 		File: internal + "broker/pop/revive.go", Old: "v.ack(&a)", New: "if !ACTIVE { § }",
 	},
 	{

@@ -108,6 +108,7 @@ func hasAll(s sim.Scenario, needs string) bool {
 	for key, value := range s.Settings {
 		has[key+"="+value] = true
 	}
+	has["calm"] = !slices.ContainsFunc(s.Faults, func(f sim.Fault) bool { return f.At+f.For >= s.Duration })
 	for _, f := range s.Faults {
 		has[string(f.Kind)] = true
 	}

@@ -5,18 +5,26 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 
 	"rmqbench/refbroker/internal/sim/history"
 	"rmqbench/refbroker/protocol"
 )
 
-// maxBodyWords limits a body to 512 bytes, so that a batch fits into a small commit log file.
-const maxBodyWords = 64
+// Most bodies have up to 512 bytes. One in eight has 1 KiB, so that a power cut can take a whole sector out of it and
+// leave the rest of its record intact. A batch still fits into a small commit log file.
+const (
+	maxBodyWords   = 64
+	largeBodyWords = 128
+)
 
 // bodyOf returns the body of a message: its ID, and then bytes whose number and values follow from the ID.
 func bodyOf(id int64) []byte {
 	r := rand.NewPCG(uint64(id), 0)
 	words := 2 + r.Uint64()%(maxBodyWords-1)
+	if id%8 == 0 {
+		words = largeBodyWords
+	}
 	body := binary.BigEndian.AppendUint64(make([]byte, 0, 8*words), uint64(id))
 	for range words - 1 {
 		body = binary.BigEndian.AppendUint64(body, r.Uint64())
@@ -45,6 +53,7 @@ func identify(body []byte, key string) history.Message {
 func describeRecord(record *protocol.Message, broker string, retry bool) history.Message {
 	key, _ := protocol.Property(record.Properties, protocol.PropKeys)
 	m := identify(record.Body, key)
+	m.Corrupt = m.Corrupt || strings.ContainsRune(record.Properties, 0) // an unwritten sector; nobody sends zeros there
 	m.Queue, m.Retry = history.Queue{Topic: Topic, Broker: broker, ID: int(record.QueueID)}, retry
 	if !retry {
 		m.Offset = record.QueueOffset
