@@ -143,14 +143,23 @@ func (t *stateMachine) Apply(l *raft.Log) any {
 	return o
 }
 
+// Applied is the state of a broker name after an entry of the replicated log. It is logged as one value, so that a
+// slog.Handler can follow elections and SyncStateSets.
+type Applied struct {
+	Index       uint64 // of the entry
+	Broker      string // name
+	Master      string // address; empty if there is none
+	MasterEpoch int32
+	InSync      []string // addresses
+}
+
 // logApplied logs at the debug level, because every controller applies an entry, and does so again after each start.
 func (t *stateMachine) logApplied(index uint64, broker string, s *syncStateInfo) {
-	var inSync []string
+	a := Applied{Index: index, Broker: broker, Master: s.Replicas[s.Master].Addr, MasterEpoch: s.MasterEpoch}
 	for _, id := range s.InSync {
-		inSync = append(inSync, s.Replicas[id].Addr)
+		a.InSync = append(a.InSync, s.Replicas[id].Addr)
 	}
-	t.log.Debug("entry applied", "index", index, "broker", broker,
-		"master", s.Replicas[s.Master].Addr, "masterEpoch", s.MasterEpoch, "inSync", inSync)
+	t.log.Debug("entry applied", "state", a)
 }
 
 // snapshotData is a snapshot, stored as JSON. It shares the states with the state machine, which is safe

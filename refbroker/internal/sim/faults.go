@@ -171,8 +171,8 @@ func (c *cluster) stop(n *node, how history.FaultKind, diskOps int) {
 	switch {
 	case p == nil:
 	case how == history.Restart:
-		if p.Stop(); !endsWithin(p, patience) {
-			c.violate(noStop, "%s still runs %v after the signal", n.Name, patience)
+		if p.Stop(); !endsWithin(p, startStopTimeout) {
+			c.violate(noStop, "%s still runs %v after the signal", n.Name, startStopTimeout)
 		}
 	case diskOps > 0 && how == history.Kill:
 		n.machine.KillAfter(diskOps - 1)

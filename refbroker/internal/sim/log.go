@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -8,16 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/refbroker/internal/controller"
 	"rmqbench/refbroker/internal/sim/history"
 	"rmqbench/refbroker/internal/task"
 )
 
-const (
-	masterElected = "master elected"
-	entryApplied  = "entry applied"
-)
-
-// milestones are the messages of the nodes' logs that a timeline shows.
+// milestones are the messages of the nodes' logs that a timeline shows. Nothing else depends on their text.
 var milestones = []string{
 	"controller leads", "role changed", "log verified", "log truncated to match the master's",
 }
@@ -52,22 +49,19 @@ func (l nodeLog) Handle(_ context.Context, r slog.Record) (err error) {
 	if !l.alive() || task.Stopped(l.closing) {
 		return nil
 	}
-	if r.Message == entryApplied {
-		l.recordSyncState(&r)
+	for a := range r.Attrs {
+		switch v := a.Value.Any().(type) {
+		case controller.Applied:
+			l.recordSyncState(v)
+		case error:
+			l.repairReplication(l.subject(&r), v)
+		}
 	}
 	if r.Level < slog.LevelInfo {
 		return nil
 	}
 	if slices.Contains(milestones, r.Message) {
 		l.note(l.node, l.format(&r))
-	}
-	if r.Message == masterElected {
-		l.fire(Failover, l.subject(&r))
-	}
-	for a := range r.Attrs {
-		if cause, ok := a.Value.Any().(error); ok {
-			l.repairReplication(l.subject(&r), cause)
-		}
 	}
 	if l.log != nil {
 		_, err = fmt.Fprintf(l.log, "%8.3f  %-14s %-5s %s\n", l.now().Seconds(), l.node.Name, r.Level, l.format(&r))
@@ -76,31 +70,38 @@ func (l nodeLog) Handle(_ context.Context, r slog.Record) (err error) {
 }
 
 // recordSyncState records an entry of the controllers' log when the first of them applies it. The caller holds c.mu.
-func (c *cluster) recordSyncState(r *slog.Record) {
-	values := map[string]slog.Value{}
-	for a := range r.Attrs {
-		values[a.Key] = a.Value
+func (c *cluster) recordSyncState(a controller.Applied) {
+	if a.Index <= c.applied {
+		return
 	}
-	if index := values["index"].Uint64(); index > c.applied {
-		c.applied, c.history.SyncStates = index, append(c.history.SyncStates, history.SyncState{
-			At: c.now(), Broker: values["broker"].String(), Master: values["master"].String(),
-			MasterEpoch: int32(values["masterEpoch"].Int64()), InSync: values["inSync"].Any().([]string),
-		})
+	isElection := a.Master != "" && !slices.ContainsFunc(c.history.SyncStates, func(s history.SyncState) bool {
+		return s.Broker == a.Broker && s.MasterEpoch == a.MasterEpoch
+	})
+	if isElection {
+		c.fire(Failover, c.nodeAt(a.Master))
 	}
+	c.applied, c.history.SyncStates = a.Index, append(c.history.SyncStates, history.SyncState{
+		At: c.now(), Broker: a.Broker, Master: a.Master, MasterEpoch: a.MasterEpoch, InSync: a.InSync,
+	})
 }
 
-// subject returns the node that a record is about: the one in its attribute addr or slave, or else its writer.
+// subject returns the node that a record is about: the peer whose net.Addr it has, or else its writer.
 func (l nodeLog) subject(r *slog.Record) *node {
 	for a := range r.Attrs {
-		if a.Key != "addr" && a.Key != "slave" {
-			continue
-		}
-		host, _, _ := net.SplitHostPort(a.Value.String())
-		if i := slices.IndexFunc(l.nodes, func(n *node) bool { return n.ip.String() == host }); i >= 0 {
-			return l.nodes[i]
+		if peer, ok := a.Value.Any().(net.Addr); ok {
+			return cmp.Or(l.nodeAt(peer.String()), l.node)
 		}
 	}
 	return l.node
+}
+
+// nodeAt returns the node that has the host of an address, or nil.
+func (c *cluster) nodeAt(addr string) *node {
+	host, _, _ := net.SplitHostPort(addr)
+	if i := slices.IndexFunc(c.nodes, func(n *node) bool { return n.ip.String() == host }); i >= 0 {
+		return c.nodes[i]
+	}
+	return nil
 }
 
 func (l nodeLog) format(r *slog.Record) string {

@@ -25,8 +25,8 @@ import (
 // explains the need. Anything else that stops the cluster is left for the checker to find.
 
 const (
-	restartDelay = 500 * time.Millisecond // after a start has failed
-	patience     = 2 * time.Minute        // how long a node may take to start or to stop
+	restartDelay     = 500 * time.Millisecond // after a start has failed
+	startStopTimeout = 2 * time.Minute        // how long a node may take to start or to stop
 )
 
 // supervise starts a node whenever no fault holds it down, until the run ends.
@@ -78,13 +78,13 @@ func (c *cluster) markServing(n *node) {
 // awaitServers waits until all nodes have started.
 func (c *cluster) awaitServers() {
 	var down []*node
-	for began := time.Now(); time.Since(began) < patience; time.Sleep(100 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < startStopTimeout; time.Sleep(100 * time.Millisecond) {
 		c.update(func() { down = filter(c.servers(), func(n *node) bool { return !n.isUp() || !n.serving }) })
 		if len(down) == 0 {
 			return
 		}
 	}
-	c.violate(noStart, "%s is down %v after the last fault", down[0].Name, patience)
+	c.violate(noStart, "%s is down %v after the last fault", down[0].Name, startStopTimeout)
 }
 
 // handleRefusal reacts to a start that has failed, and reports whether another is worth trying.
@@ -182,18 +182,23 @@ func isReplaced(member protocol.ReplicaIdentity, others []protocol.ReplicaIdenti
 	})
 }
 
-// electUnclean requests one unclean election among the replicas of n.
+// electUnclean requests one unclean election among the replicas of n. It returns when the controller has its own
+// setting again.
 func (c *cluster) electUnclean(leader admin.Client, n *node) {
-	const key = "enableElectUncleanMaster"
 	ctx := context.Background()
-	if !c.history.Config.UncleanElection {
-		// Faults may make these requests fail. The caller tries again.
-		_ = leader.UpdateConfig(ctx, admin.Controller, key, "true")
-		defer leader.UpdateConfig(ctx, admin.Controller, key, "false") //nolint:errcheck // see above
+	allow := func(unclean bool) error {
+		return leader.UpdateConfig(ctx, admin.Controller, "enableElectUncleanMaster", strconv.FormatBool(unclean))
 	}
-	_, _, _ = leader.ElectMaster(ctx, &protocol.ElectMasterRequestHeader{
-		ClusterName: clusterName, BrokerName: n.Broker, BrokerID: protocol.AnyBroker,
-	})
+	if allow(true) == nil { // the caller tries again if a fault makes a request fail
+		_, _, _ = leader.ElectMaster(ctx, &protocol.ElectMasterRequestHeader{
+			ClusterName: clusterName, BrokerName: n.Broker, BrokerID: protocol.AnyBroker,
+		})
+	}
+	for allow(c.history.Config.UncleanElection) != nil {
+		if !task.Sleep(c.closing, restartDelay) {
+			return
+		}
+	}
 }
 
 // querySyncStateSet returns the leader of the controllers, and what it knows of the replicas of n. That is empty if

@@ -80,7 +80,6 @@ func Run(h *history.History) Report {
 type checker struct {
 	*history.History
 	hazards  []hazard
-	unclean  bool          // unclean elections were allowed at some time
 	ops      []*history.Op // by Start
 	groups   []*group
 	brokers  map[string]*broker // by address
@@ -140,12 +139,9 @@ func (m *message) isDirect() bool { return m.Due == 0 && !m.Transactional }
 
 func newChecker(h *history.History) *checker {
 	c := &checker{
-		History: h, brokers: map[string]*broker{}, byID: map[int64]*message{},
+		History: h, hazards: hazardsOf(&h.Config), brokers: map[string]*broker{}, byID: map[int64]*message{},
 		report: Report{Excused: map[Kind]int{}}, reported: map[Kind]int{},
 	}
-	inForce := h.Config
-	inForce.UncleanElection = inForce.UncleanElection || occurs(h.Faults, 0, h.End, history.ElectUnclean)
-	c.hazards, c.unclean = hazardsOf(&inForce), inForce.UncleanElection
 	c.indexBrokers()
 	c.indexFaults()
 	c.indexOps()

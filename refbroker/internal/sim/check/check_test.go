@@ -163,6 +163,13 @@ func TestPromises(t *testing.T) {
 			r.elect(11, "b", "b")
 			r.elect(50, "a", "abc")
 		}},
+		{"unclean election after the operator's", false, func(r *run) {
+			r.fault(history.ElectUnclean, 1, "abc")
+			r.elect(2, "a", "a")
+			r.elect(5, "a", "a")
+			r.elect(11, "b", "b")
+			r.elect(50, "a", "abc")
+		}},
 		{"clean election where unclean ones are allowed", false, func(r *run) {
 			r.Config.UncleanElection = true
 			r.elect(11, "b", "ab")

@@ -42,7 +42,7 @@ var promises = []promise{
 	{"controllers without it", []hazard{copiesErased, earlyFailover},
 		func(c *history.Config) bool { return c.Replication == history.Controller && !c.AllAck }},
 	{"in addition, with `enableElectUncleanMaster`", []hazard{uncleanMaster},
-		func(c *history.Config) bool { return c.UncleanElection }},
+		func(c *history.Config) bool { return c.Replication == history.Controller }},
 }
 
 func hazardsOf(c *history.Config) (hazards []hazard) {
@@ -77,8 +77,8 @@ func (c *checker) mayLeaveMaster(r record) bool {
 	if c.Config.Replication != history.Controller {
 		return c.isMasterErased(r)
 	}
-	if r.ackedBy == nil && !c.unclean { // consumers see only what all members have
-		return c.areMembersErased(r) || r.group.master.isDamaged(r.start, c.End)
+	if r.ackedBy == nil { // consumers see only what all members have
+		return c.areMembersErased(r) || c.hasUncleanMaster(r) || r.group.master.isDamaged(r.start, c.End)
 	}
 	return c.mayBeLost(r) || r.group.master.isDamaged(r.start, c.End)
 }
@@ -145,11 +145,18 @@ func (c *checker) isAckedWithoutLease(r record) bool {
 		!occurs(r.group.faults, r.start-2*c.Config.CatchUpTime, r.start, history.Reset, history.ElectMaster, history.ElectUnclean)
 }
 
+// hasUncleanMaster considers only the elections that were allowed to be unclean. The operator allows that for a moment,
+// which affects the next election of each broker name.
 func (c *checker) hasUncleanMaster(r record) bool {
 	states := r.group.states
+	var previous history.Time // of the last election
 	for i := 1; i < len(states); i++ {
 		before, s := states[i-1], states[i]
-		if s.At < r.start || s.Master == "" || s.MasterEpoch == before.MasterEpoch {
+		if s.Master == "" || s.MasterEpoch == before.MasterEpoch {
+			continue
+		}
+		allowed := c.Config.UncleanElection || occurs(c.Faults, previous, s.At, history.ElectUnclean)
+		if previous = s.At; !allowed || s.At < r.start {
 			continue
 		}
 		if !slices.Contains(before.InSync, s.Master) && s.At <= c.replicated(r) || c.isErased(c.brokers[s.Master], r) {

@@ -160,7 +160,7 @@ func (m *Machine) drawFault(op vfstest.Op) (latency time.Duration, err error) {
 	errorRate := m.faults.writeErrors
 	if op == vfstest.OpSync || op == vfstest.OpSyncDir {
 		errorRate = m.faults.syncErrors
-		if process.Deterministic() { // elsewhere, time stands still while a goroutine waits for the caller's mutex
+		if process.Deterministic() { // elsewhere, virtual time stalls while a goroutine waits for the caller's mutex
 			latency = time.Duration(m.random.Int64N(int64(healthySyncLatency + m.faults.syncLatency)))
 		}
 	}
