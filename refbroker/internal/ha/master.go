@@ -33,11 +33,13 @@ type link struct {
 	ack    atomic.Int64 // where the slave's log ends; -1 before its first report
 	sent   meter
 
-	// caughtUp is the last time (ms) at which the log held nothing that the slave still lacks. At markTime the
-	// log ended at mark; once the slave reports mark, caughtUp becomes markTime. Only the reader uses mark and
-	// markTime.
-	caughtUp       atomic.Int64
-	mark, markTime int64
+	// caughtUp is the last time at which the log held nothing that the slave still lacks. At markTime the log
+	// ended at mark; once the slave reports mark, caughtUp becomes markTime. Only the reader uses mark and markTime.
+	// Both times count from opened, on the monotonic clock.
+	opened   time.Time
+	caughtUp atomic.Int64
+	mark     int64
+	markTime time.Duration
 
 	joinRequestedAt time.Time // used by runSetLoop only
 
@@ -50,6 +52,9 @@ type link struct {
 	window    time.Time
 	inWindow  int64
 }
+
+// never is the caughtUp of a slave that has not caught up on this link.
+const never = -365 * 24 * time.Hour
 
 func (n *Node) accept(listener net.Listener) {
 	for {
@@ -79,8 +84,9 @@ func (n *Node) admit(conn net.Conn) bool {
 		n.warnSlave(conn.RemoteAddr(), "rejected a slave: too many connections", nil)
 		return false
 	}
-	l := &link{n: n, conn: conn, addr: conn.RemoteAddr().String(), wake: task.NewSignal()}
+	l := &link{n: n, conn: conn, addr: conn.RemoteAddr().String(), wake: task.NewSignal(), opened: time.Now(), markTime: never}
 	l.ack.Store(-1)
+	l.caughtUp.Store(int64(never))
 	n.conns[l] = struct{}{}
 	n.wg.Go(func() {
 		err := l.serve()
@@ -227,12 +233,12 @@ func (l *link) handleReport(ack int64) error {
 
 // recordAck records the end of the slave's log, and completes what waits for it.
 func (l *link) recordAck(ack int64) {
-	if now := time.Now().UnixMilli(); ack >= l.mark {
+	if now := time.Since(l.opened); ack >= l.mark {
 		end := l.n.st.MaxPhysical()
 		if ack >= end { // a first report has no earlier mark
 			l.markTime = now
 		}
-		l.caughtUp.Store(l.markTime)
+		l.caughtUp.Store(int64(l.markTime))
 		l.mark, l.markTime = end, now
 	}
 	l.ack.Store(ack)
@@ -247,7 +253,7 @@ func (l *link) caughtUpAt(now time.Time) time.Time {
 	if ack := l.ack.Load(); ack >= l.n.st.MaxPhysical() {
 		return now
 	}
-	return time.UnixMilli(l.caughtUp.Load())
+	return l.opened.Add(time.Duration(l.caughtUp.Load()))
 }
 
 // confirmPollInterval is how often an idle link checks for a new confirm offset to send, while the slave has

@@ -32,12 +32,12 @@ type puller struct {
 	addr          atomic.Pointer[string]
 	stop          chan struct{}
 	halted        sync.Once
-	located       bool          // the start offset is known; guarded by consumer.mu
-	predecessor   *puller       // the puller that had the queue until its offset was reset, or nil
-	orderlyResult chan bool     // in sequential mode: whether the current message succeeded
-	emptied       chan struct{} // the window became empty
-	locked        chan struct{} // the lock was taken or renewed
-	lockedAt      atomic.Int64  // when the lock was last requested, nanoseconds since 1970
+	located       bool                      // the start offset is known; guarded by consumer.mu
+	predecessor   *puller                   // the puller that had the queue until its offset was reset, or nil
+	orderlyResult chan bool                 // in sequential mode: whether the current message succeeded
+	emptied       chan struct{}             // the window became empty
+	locked        chan struct{}             // the lock was taken or renewed
+	lockedAt      atomic.Pointer[time.Time] // when the lock was last requested; nil until it was granted
 
 	moved     chan struct{} // another master has the queue
 	next      int64         // offset of the next pull; owned by run

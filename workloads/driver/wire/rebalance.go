@@ -386,12 +386,12 @@ func (c *consumer) lockBody(pullers []*puller) []byte {
 // offset.
 func (p *puller) recordLock(held bool, requested time.Time) bool {
 	before := p.lockedAt.Load()
-	if before != 0 && (!held || requested.UnixNano()-before > int64(lockTTL)) {
+	if before != nil && (!held || requested.Sub(*before) > lockTTL) {
 		p.c.dropQueue(p)
 		return false
 	}
 	if held {
-		p.lockedAt.Store(requested.UnixNano())
+		p.lockedAt.Store(&requested)
 		signal(p.locked)
 	}
 	return held
@@ -408,10 +408,15 @@ func (c *consumer) dropQueue(p *puller) {
 	}
 }
 
+func (p *puller) hasValidLock() bool {
+	at := p.lockedAt.Load()
+	return at != nil && time.Since(*at) <= lockValidity
+}
+
 // awaitLock waits until the queue is locked, if it needs a lock. It returns false if
 // the puller has been stopped.
 func (p *puller) awaitLock() bool {
-	for p.c.strategy.locks && time.Now().UnixNano()-p.lockedAt.Load() > int64(lockValidity) {
+	for p.c.strategy.locks && !p.hasValidLock() {
 		select {
 		case <-p.locked:
 		case <-p.stop:

@@ -44,7 +44,7 @@ type deadlines []*pullCall
 
 func (d deadlines) Len() int { return len(d) }
 
-func (d deadlines) Less(i, j int) bool { return d[i].deadline < d[j].deadline }
+func (d deadlines) Less(i, j int) bool { return d[i].deadline.Before(d[j].deadline) }
 
 func (d deadlines) Swap(i, j int) {
 	d[i], d[j] = d[j], d[i]
@@ -109,7 +109,7 @@ func (h *heldPulls) pause(c *pullCall, wait time.Duration) { h.add(c, wait, nil)
 
 // add adds a pull to due and, unless key is nil, to a queue's list. After close it runs the pull at once.
 func (h *heldPulls) add(c *pullCall, wait time.Duration, key *queueKey) {
-	c.deadline = time.Now().Add(wait).UnixNano()
+	c.deadline = time.Now().Add(wait)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed {
@@ -248,8 +248,8 @@ func (h *heldPulls) takeExpired(now time.Time) (expired []*pullCall, next time.D
 	defer h.mu.Unlock()
 	for len(h.due) > 0 {
 		c := h.due[0]
-		if left := c.deadline - now.UnixNano(); left > 0 {
-			return expired, time.Duration(left)
+		if left := c.deadline.Sub(now); left > 0 {
+			return expired, left
 		}
 		h.remove(c)
 		expired = append(expired, c)

@@ -30,7 +30,7 @@ func (h *heldPulls) holdOne(queue int32, wait time.Duration) *pullCall {
 func TestHoldsExpire(t *testing.T) {
 	t.Parallel()
 	w := newTestHolds()
-	var left []int64
+	var left []time.Time
 	for range 1000 {
 		queue := rand.Int32N(10)
 		c := w.holdOne(queue, rand.N(time.Hour))
@@ -40,13 +40,13 @@ func TestHoldsExpire(t *testing.T) {
 			w.remove(c)
 		}
 	}
-	slices.Sort(left)
+	slices.SortFunc(left, time.Time.Compare)
 	for i, deadline := range left {
-		expired, next := w.takeExpired(time.Unix(0, deadline))
-		if len(expired) != 1 || expired[0].deadline != deadline {
-			t.Fatalf("%d pulls are over with the one of %d", len(expired), deadline)
+		expired, next := w.takeExpired(deadline)
+		if len(expired) != 1 || !expired[0].deadline.Equal(deadline) {
+			t.Fatalf("%d pulls are over with the one of %v", len(expired), deadline)
 		}
-		if i+1 < len(left) && int64(next) != left[i+1]-deadline {
+		if i+1 < len(left) && next != left[i+1].Sub(deadline) {
 			t.Fatalf("the next deadline is said to be %s away", next)
 		}
 	}
@@ -63,6 +63,6 @@ func BenchmarkHoldsExpire(b *testing.B) {
 	}
 	for b.Loop() {
 		c := w.holdOne(0, 0)
-		w.takeExpired(time.Unix(0, c.deadline))
+		w.takeExpired(c.deadline)
 	}
 }

@@ -49,9 +49,9 @@ type pullState struct {
 	history statictopic.History // its parts; nil for a physical one
 	part    *statictopic.Part   // the one that is read; h has its queue and offsets
 
-	deadline int64 // ns since 1970, while it is held
-	due      int   // its index in heldPulls.due
-	slot     int   // its index in its list in heldPulls.queues; -1: paused
+	deadline time.Time // while it is held
+	due      int       // its index in heldPulls.due
+	slot     int       // its index in its list in heldPulls.queues; -1: paused
 }
 
 // pullBody holds the result of a Get until it is written to the connection.
