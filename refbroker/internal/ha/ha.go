@@ -499,9 +499,6 @@ func (n *Node) handshakeResponse(id int64) *handshakeResponse {
 	}
 	w.end = n.endAfterCrash
 	w.epochs = slices.DeleteFunc(w.epochs, func(e Epoch) bool { return e.Start > w.end })
-	if k := len(w.epochs); k > 0 {
-		w.last = w.epochs[k-1].Epoch
-	}
 	return w
 }
 
