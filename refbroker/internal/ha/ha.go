@@ -90,7 +90,8 @@ var (
 	ErrClosed = errors.New("replication was shut down")
 )
 
-// AllAcks in place of a number of replicas means all members of the SyncStateSet.
+// AllAcks in place of a number of replicas means all members of the SyncStateSet. Without allAckInSyncStateSet,
+// inSyncReplicas still applies too.
 const AllAcks = -1
 
 // Node replicates the log of one broker for the broker's lifetime. It starts without a role, and the store
@@ -186,7 +187,7 @@ func (n *Node) RequiredAcks(alive int) (acks int, enough bool) {
 		if cfg.AllAckInSyncStateSet {
 			acks = AllAcks
 		}
-		return acks, len(n.set.current.Load().all) >= cfg.MinInSyncReplicas
+		return acks, len(n.set.current.Load().ids) >= cfg.MinInSyncReplicas
 	}
 	if alive <= 0 {
 		return acks, true

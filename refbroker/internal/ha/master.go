@@ -378,6 +378,9 @@ func (l *link) throttle(n int) int {
 func (n *Node) ackedOffset(acks int) int64 {
 	links := *n.links.Load()
 	if acks == AllAcks {
+		if cfg := n.cfg(); !cfg.AllAckInSyncStateSet && cfg.InSyncReplicas > 1 {
+			return min(n.ackedByAll(links), n.ackedOffset(cfg.InSyncReplicas))
+		}
 		return n.ackedByAll(links)
 	}
 	acked := int64(-1)

@@ -104,6 +104,13 @@ func (s *State) RequiredAcks() (acks int, enough bool) {
 	return s.ha.RequiredAcks(alive)
 }
 
+// IsUnderReplicated reports whether the SyncStateSet has fewer members than minInSyncReplicas. It may have shrunk
+// while a message waited for it (Kafka: NOT_ENOUGH_REPLICAS_AFTER_APPEND).
+func (s *State) IsUnderReplicated() bool {
+	_, enough := s.ha.RequiredAcks(0)
+	return !enough
+}
+
 // EffectiveAcks returns how many replicas, including the master, must have a message before it is acknowledged,
 // given the result of RequiredAcks. During a handover, or while the controllers may be electing, that is all
 // members of the SyncStateSet, because each may be the next master.

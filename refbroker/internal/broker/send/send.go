@@ -415,6 +415,8 @@ func (f *replicating) Stored(s store.Status) {
 	c := (*sendCall)(f)
 	if s != store.PutOK {
 		c.res.Status = s
+	} else if c.p.Role.IsUnderReplicated() {
+		c.res.Status = store.FlushSlaveTimeout
 	}
 	c.respondAfterRegistration()
 }
