@@ -147,7 +147,6 @@ func (c *cluster) replaceLostMasters() {
 		c.update(func() { victims = filter(c.ofKind(Broker), func(n *node) bool { return n.victim }) })
 		for _, n := range victims {
 			leader, info := c.querySyncStateSet(n)
-			c.forgetReplaced(leader, n, &info)
 			if len(info.InSyncReplicas) != 1 || !isReplaced(info.InSyncReplicas[0], info.NotInSyncReplicas) {
 				continue
 			}
@@ -156,24 +155,6 @@ func (c *cluster) replaceLostMasters() {
 			end()
 		}
 	})
-}
-
-// forgetReplaced does `mqadmin cleanBrokerMetadata` for a member of the SyncStateSet that has come back under a new id,
-// if the group has no master: the other members wait for its log.
-func (c *cluster) forgetReplaced(leader admin.Client, n *node, info *protocol.ReplicasInfo) {
-	var stuck bool
-	c.update(func() {
-		stuck = len(info.InSyncReplicas) > 1 && !slices.ContainsFunc(c.replicasOf(n), (*node).isLeading)
-	})
-	for _, member := range info.InSyncReplicas {
-		if stuck && isReplaced(member, slices.Concat(info.InSyncReplicas, info.NotInSyncReplicas)) {
-			end := c.begin(history.Fault{Kind: history.Admin, Detail: "cleanBrokerMetadata, by the operator"}, c.replicasOf(n))
-			_ = leader.CleanBrokerData(context.Background(), &protocol.CleanControllerBrokerDataRequestHeader{ // repeated if it fails
-				ClusterName: clusterName, BrokerName: n.Broker, BrokerIDs: strconv.FormatInt(member.BrokerID, 10),
-			})
-			end()
-		}
-	}
 }
 
 func isReplaced(member protocol.ReplicaIdentity, others []protocol.ReplicaIdentity) bool {

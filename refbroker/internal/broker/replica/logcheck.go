@@ -279,6 +279,26 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 		strings.Join(missing, ", "), c.Config.Get().BrokerClusterName, c.Config.Get().BrokerName)
 }
 
+// checkFormerID keeps a replica that has lost its store empty while its former id is in the SyncStateSet. Only its
+// empty log tells otherLogs that this member is gone, and has not just swapped addresses with another replica. The
+// wait ends when the master removes the member, or with the next election.
+func (r *replicasManager) checkFormerID(ctx context.Context) error {
+	if r.Store.MaxPhysical() > 0 {
+		return nil
+	}
+	info, err := r.replicasInfo(ctx)
+	if err != nil {
+		return err
+	}
+	for _, member := range info.InSyncReplicas {
+		if member.BrokerAddress == r.Addr && member.BrokerID < r.Identity.ID() {
+			return fmt.Errorf("this broker has lost the store of replica %d, which is still in the SyncStateSet; if that has no "+
+				"other member, accept the loss with enableElectUncleanMaster=true on the controllers", member.BrokerID)
+		}
+	}
+	return nil
+}
+
 func (r *replicasManager) fetchEpochs(ctx context.Context, addr string) (*protocol.EpochEntryCache, error) {
 	log, err := r.Client.Admin(addr).Epochs(ctx)
 	if err != nil {

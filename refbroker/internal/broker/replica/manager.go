@@ -221,6 +221,9 @@ func (r *replicasManager) register(ctx context.Context) error {
 		}
 		return r.register(ctx) // the master may have changed meanwhile
 	}
+	if err := r.checkFormerID(ctx); err != nil {
+		return err
+	}
 	if out.MasterBrokerID == 0 {
 		return r.followOrElect(ctx)
 	}
