@@ -213,6 +213,12 @@ func TestRules(t *testing.T) {
 			unknownSend(r)
 			r.op(history.Pull, 21, "a", at(3, 1))
 		}, fault(history.PowerCut, 21.5, "abc")},
+		{"read before a failover", Conflict, func(r *run) {
+			unknownSend(r)
+			r.op(history.Pull, 21, "a", at(3, 1))
+			r.elect(22, "b", "b")
+			r.elect(50, "a", "abc")
+		}, func(r *run) { r.Config.AllAck = false }},
 		{"on a slave", Divergent, func(r *run) {
 			unknownSend(r)
 			r.configure(history.AsyncMaster, 1)

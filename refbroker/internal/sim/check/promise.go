@@ -77,10 +77,23 @@ func (c *checker) mayLeaveMaster(r record) bool {
 	if c.Config.Replication != history.Controller {
 		return c.isMasterErased(r)
 	}
-	if r.ackedBy == nil { // consumers see only what all members have
-		return c.areMembersErased(r) || c.hasUncleanMaster(r) || r.group.master.isDamaged(r.start, c.End)
+	switch {
+	case r.group.master.isDamaged(r.start, c.End):
+		return true
+	case r.ackedBy != nil:
+		return c.mayBeLost(r)
 	}
-	return c.mayBeLost(r) || r.group.master.isDamaged(r.start, c.End)
+	// Only with allAckInSyncStateSet are consumers limited to what all members have.
+	return c.areMembersErased(r) || c.hasUncleanMaster(r) || !c.Config.AllAck && c.losesMasterEarly(r)
+}
+
+// losesMasterEarly reports whether the master that wrote a record was erased, or was replaced before the slaves had
+// caught up.
+func (c *checker) losesMasterEarly(r record) bool {
+	states := filter(r.group.statesDuring(r.start, c.replicated(r)), func(s history.SyncState) bool { return s.Master != "" })
+	return slices.ContainsFunc(states, func(s history.SyncState) bool {
+		return s.Master != states[0].Master || c.isErased(c.brokers[s.Master], r)
+	})
 }
 
 // isErased reports whether a broker may have lost its copy of a record: by damage to its files at any later time,
