@@ -107,7 +107,7 @@ func TestCaughtUpAtFirstReport(t *testing.T) {
 	t.Parallel()
 	master := start(t, replicaOptions{})
 	master.lead(0)
-	l, before := &link{n: master.Node}, time.Now().Truncate(time.Millisecond)
+	l, before := &link{n: master.Node, opened: time.Now()}, time.Now()
 	l.recordAck(master.st.MaxPhysical())
 	master.put("m", 1)
 	if at := l.caughtUpAt(time.Now()); at.Before(before) {

@@ -283,9 +283,6 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 // empty log tells otherLogs that this member is gone, and has not just swapped addresses with another replica. The
 // wait ends when the master removes the member, or with the next election.
 func (r *replicasManager) checkFormerID(ctx context.Context) error {
-	if r.Store.MaxPhysical() > 0 {
-		return nil
-	}
 	info, err := r.replicasInfo(ctx)
 	if err != nil {
 		return err

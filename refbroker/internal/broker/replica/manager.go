@@ -221,8 +221,11 @@ func (r *replicasManager) register(ctx context.Context) error {
 		}
 		return r.register(ctx) // the master may have changed meanwhile
 	}
-	if err := r.checkFormerID(ctx); err != nil {
-		return err
+	set := decodeSyncStateSet(resp.Body)
+	if len(set.SyncStateSet) > 0 && r.Store.MaxPhysical() == 0 {
+		if err := r.checkFormerID(ctx); err != nil {
+			return err
+		}
 	}
 	if out.MasterBrokerID == 0 {
 		return r.followOrElect(ctx)
@@ -230,7 +233,7 @@ func (r *replicasManager) register(ctx context.Context) error {
 	return r.applyRole(&protocol.MasterInfo{
 		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch,
 		SyncStateSetEpoch: out.SyncStateSetEpoch,
-	}, decodeSyncStateSet(resp.Body))
+	}, set)
 }
 
 // explainUnknownID adds advice to err for when the controllers do not know the broker's id, or elections that
