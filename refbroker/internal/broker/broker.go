@@ -209,8 +209,8 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.loadTables(cfg); err != nil {
 		return err
 	}
-	delayOffsets, delayErr := delay.LoadOffsets(b.fs, cfg)
-	orderInfo, orderErr := pop.LoadOrderInfo(b.fs, cfg)
+	delayOffsets, delayErr := delay.LoadOffsets(b.fs, cfg, b.log)
+	orderInfo, orderErr := pop.LoadOrderInfo(b.fs, cfg, b.log)
 	if err := errors.Join(delayErr, orderErr); err != nil {
 		return err
 	}
@@ -417,6 +417,7 @@ const shutdownTimeout = 2 * time.Second
 func (b *Broker) close() error {
 	if b.ha != nil {
 		b.ha.AbortPromotion() // it would keep roleMu
+		b.store.AbortWaits()
 	}
 	complete := b.admin != nil // all parts exist
 	if complete && !b.killed {

@@ -21,8 +21,8 @@ import (
 
 // Load decodes a config file, which Java may have written, and passes the content to apply.
 // LoadBytes describes the use of the backup. If neither file exists, apply is not called.
-func Load[T any](fsys vfs.FS, path string, apply func(*T)) error {
-	return LoadBytes(fsys, path, func(text []byte) error {
+func Load[T any](fsys vfs.FS, log *slog.Logger, path string, apply func(*T)) error {
+	return LoadBytes(fsys, log, path, func(text []byte) error {
 		var file T
 		if err := protocol.Unmarshal(text, &file); err != nil {
 			return err
@@ -39,20 +39,20 @@ func Load[T any](fsys vfs.FS, path string, apply func(*T)) error {
 // The error matches vfs.ErrRepairable if a needed .bak cannot be decoded, or if a damaged file has
 // no .bak (Java would start without its content). A damaged file that the .bak replaces is renamed
 // to .broken, because the next save would otherwise copy it over the .bak.
-func LoadBytes(fsys vfs.FS, path string, decode func([]byte) error) error {
+func LoadBytes(fsys vfs.FS, log *slog.Logger, path string, decode func([]byte) error) error {
 	first := loadFile(fsys, path, decode)
 	if first == nil {
 		return nil
 	}
 	second := loadFile(fsys, path+".bak", decode)
 	if errors.Is(first, errEmpty) && isAbsent(second) {
-		slog.Warn("config file is empty and has no .bak: the broker starts without its content", "file", path)
+		log.Warn("config file is empty and has no .bak: the broker starts without its content", "file", path)
 	}
 	switch {
 	case second == nil && isAbsent(first), isAbsent(first) && isAbsent(second):
 		return nil
 	case second == nil:
-		slog.Warn("config file cannot be read: using its .bak and renaming the damaged file",
+		log.Warn("config file cannot be read: using its .bak and renaming the damaged file",
 			"kept", path+".broken", "err", first)
 		if err := fsys.Rename(path, path+".broken"); err != nil {
 			return fmt.Errorf("rename damaged config file %s: %w", path, err)

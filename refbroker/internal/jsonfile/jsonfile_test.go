@@ -2,6 +2,7 @@ package jsonfile
 
 import (
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,7 +39,7 @@ func TestLoadBytes(t *testing.T) {
 				}
 			}
 			got := ""
-			err := LoadBytes(vfs.OS, path, func(b []byte) error {
+			err := LoadBytes(vfs.OS, slog.Default(), path, func(b []byte) error {
 				if string(b) == "bad" {
 					return errors.New("not JSON")
 				}
@@ -104,7 +105,7 @@ func TestSaveBytesSurvivesPowerLoss(t *testing.T) {
 	must(t, disk.SyncDir("/config"))
 	disk.CrashHard()
 	got := ""
-	must(t, LoadBytes(disk, path, func(b []byte) error { got = string(b); return nil }))
+	must(t, LoadBytes(disk, slog.Default(), path, func(b []byte) error { got = string(b); return nil }))
 	if got != "two" {
 		t.Errorf("loaded %q after the crash", got)
 	}

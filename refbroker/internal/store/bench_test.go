@@ -79,7 +79,7 @@ func BenchmarkAppend(b *testing.B) {
 // BenchmarkDispatch measures dispatch of a log that is already there.
 func BenchmarkDispatch(b *testing.B) {
 	s := benchStore(b, AsyncFlush)
-	s.dispatcher.mu.Lock()
+	s.dispatcher.mu.lock()
 	for i := range b.N {
 		s.Append(benchMessage(i % 8))
 	}

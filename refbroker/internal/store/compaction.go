@@ -79,7 +79,7 @@ func (c *compaction) load() error {
 	if c.topics == nil {
 		return nil
 	}
-	err := jsonfile.Load(c.s.fs, c.positionsPath(), func(file *compactionPositions) {
+	err := jsonfile.Load(c.s.fs, c.s.logger, c.positionsPath(), func(file *compactionPositions) {
 		maps.Copy(c.compactedTo, file.QueueOffsetMap)
 	})
 	if err != nil { // the file is only an optimization

@@ -201,7 +201,7 @@ func TestCompactionFollowsQueue(t *testing.T) {
 	s.compaction.ingestAll(ctx)
 	q := s.queues.find("C", 0)
 	compacted := q.compacted.Load()
-	s.dispatcher.mu.Lock()
+	s.dispatcher.mu.lock()
 	err := q.truncate(40)
 	s.dispatcher.mu.Unlock()
 	if err != nil || compacted.Next() != 40 {
@@ -266,7 +266,7 @@ func TestOnlyCompacted(t *testing.T) {
 	s.newReplica(t, func(*testStore, int64) {}).checkNewestValues()
 	s.newReplica(t, func(r *testStore, offset int64) {
 		if offset > 0 { // the topic was deleted and recreated meanwhile
-			r.dispatcher.mu.Lock()
+			r.dispatcher.mu.lock()
 			defer r.dispatcher.mu.Unlock()
 			must(t, r.queues.find("C", 0).truncate(0))
 		}

@@ -318,7 +318,9 @@ func (s *Store) Queues(topic string) []int32 {
 // DeleteTopic removes a topic's consume queues and compacted messages. Its records stay in the log, reachable
 // only by physical offset.
 func (s *Store) DeleteTopic(topic string) error {
-	s.dispatcher.mu.Lock()
+	if !s.dispatcher.mu.lock() {
+		return errDispatchBlocked
+	}
 	defer s.dispatcher.mu.Unlock()
 	s.log.mu.Lock()
 	if err := s.log.drain(); err != nil {
@@ -400,7 +402,9 @@ func (s *Store) RebuildQueues(topic string) error {
 	kind := s.queues.kindOf(topic)
 	s.flushMu.Lock()
 	defer s.flushMu.Unlock()
-	s.dispatcher.mu.Lock()
+	if !s.dispatcher.mu.lock() {
+		return errDispatchBlocked
+	}
 	defer s.dispatcher.mu.Unlock()
 	wrong := s.queues.filter(func(q *queue) bool { return q.topic == topic && q.kind != kind })
 	if len(wrong) == 0 {

@@ -56,21 +56,31 @@ type dispatcher struct {
 	stallErr  atomic.Pointer[error] // why queues or index cannot be written
 }
 
-// roundLock is a mutex whose holder can turn waiters away. A round that has run out of disk space holds the
-// lock until there is space again, and the cleaner, which frees that space, must not block on it.
+// roundLock is a mutex whose holder can turn waiters away. A round that cannot write holds the lock until it can.
+// The cleaner, which frees disk space, must not block on it, and nobody may once the broker stops.
 type roundLock struct {
-	held   chan struct{} // has one element while locked
-	reject chan struct{} // a waiter that receives from it gives up
+	held     chan struct{} // has one element while locked
+	reject   chan struct{} // a waiter that receives from it gives up
+	stopping chan struct{} // closed by Store.AbortWaits
 }
 
 func newRoundLock() roundLock {
-	return roundLock{held: make(chan struct{}, 1), reject: make(chan struct{})}
+	return roundLock{held: make(chan struct{}, 1), reject: make(chan struct{}), stopping: make(chan struct{})}
 }
 
-func (l *roundLock) Lock()   { l.held <- struct{}{} }
 func (l *roundLock) Unlock() { <-l.held }
 
-// lockUnlessBlocked is Lock, but returns false if the holder is in rejectFor.
+// lock waits for the lock. After Store.AbortWaits it behaves like lockUnlessBlocked.
+func (l *roundLock) lock() bool {
+	select {
+	case l.held <- struct{}{}:
+		return true
+	case <-l.stopping:
+		return l.lockUnlessBlocked()
+	}
+}
+
+// lockUnlessBlocked waits for the lock, but returns false if the holder is in rejectFor.
 func (l *roundLock) lockUnlessBlocked() bool {
 	select {
 	case l.held <- struct{}{}:
@@ -112,7 +122,9 @@ func (d *dispatcher) drain(ctx context.Context) {
 }
 
 func (d *dispatcher) runRound(ctx context.Context) {
-	d.mu.Lock()
+	if !d.mu.lock() {
+		return
+	}
 	defer d.mu.Unlock()
 	d.next = d.offset.Load()
 	if f := d.log.find(d.next); f != nil {

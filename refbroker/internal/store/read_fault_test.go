@@ -63,7 +63,7 @@ func TestUnreadablePages(t *testing.T) {
 func TestDispatchOfUnreadablePages(t *testing.T) {
 	t.Parallel()
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: vfs.OS})
-	s.dispatcher.mu.Lock()
+	s.dispatcher.mu.lock()
 	s.put(message("T", 0, strings.Repeat("x", 9000)))
 	s.truncateFirstFile(0)
 	s.dispatcher.mu.Unlock()

@@ -138,7 +138,9 @@ func (s *Store) BecomeMaster(ctx context.Context, begin func(end int64) error) e
 	if err := begin(s.log.writeOffset.Load()); err != nil {
 		return err
 	}
-	s.dispatcher.mu.Lock()
+	if !s.dispatcher.mu.lock() {
+		return errDispatchBlocked
+	}
 	defer s.dispatcher.mu.Unlock()
 	l := s.log
 	l.mu.Lock()
@@ -185,7 +187,9 @@ func (l *commitLog) setDispatchedTime(storeTime int64) {
 
 // truncatePartialRecord removes an incomplete record from the end of a slave's log.
 func (s *Store) truncatePartialRecord() error {
-	s.dispatcher.mu.Lock()
+	if !s.dispatcher.mu.lock() {
+		return errDispatchBlocked
+	}
 	defer s.dispatcher.mu.Unlock()
 	l := s.log
 	l.syncMu.Lock()
@@ -252,7 +256,9 @@ func (s *Store) beginAt(at int64) error {
 		return fmt.Errorf("%w: a log must start at a multiple of the file size %d, not at %d; "+
 			"set mappedFileSizeCommitLog to the master's value", ErrOffsetMismatch, s.log.fileSize, at)
 	}
-	s.dispatcher.mu.Lock()
+	if !s.dispatcher.mu.lock() {
+		return errDispatchBlocked
+	}
 	defer s.dispatcher.mu.Unlock()
 	l := s.log
 	l.mu.Lock()

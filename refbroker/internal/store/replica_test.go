@@ -395,7 +395,7 @@ func TestLimitThatFalls(t *testing.T) {
 	first := s.append(message("T", 0, "first"))
 	s.put(message("T", 0, "second"))
 	s.awaitDispatch()
-	s.dispatcher.mu.Lock()
+	s.dispatcher.mu.lock()
 	defer s.dispatcher.mu.Unlock()
 	s.confirmOffset.Store(first.End)
 	s.dispatcher.offset.Store(first.End) // as just before a round publishes its offset

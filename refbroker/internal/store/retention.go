@@ -265,7 +265,9 @@ func (s *Store) DeleteExpiredQueues(keep func(topic string) bool, gone func(topi
 }
 
 func (s *Store) deleteExpiredQueue(q *queue, start int64, gone func(string, int32)) error {
-	s.dispatcher.mu.Lock()
+	if !s.dispatcher.mu.lock() {
+		return errDispatchBlocked
+	}
 	defer s.dispatcher.mu.Unlock()
 	if q.maxPhys == 0 || q.maxPhys >= start || q.compacted.Load() != nil || !s.dropQueue(q) {
 		return nil

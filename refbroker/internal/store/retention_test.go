@@ -442,12 +442,15 @@ func TestFullQueueDisk(t *testing.T) {
 func TestRoundLock(t *testing.T) {
 	t.Parallel()
 	l := newRoundLock()
-	l.Lock()
+	l.lock()
 	ctx, cancel := context.WithCancel(t.Context())
 	held := make(chan bool)
 	go func() { held <- l.rejectFor(ctx, time.Hour) }()
 	if l.lockUnlessBlocked() {
 		t.Error("two have the lock")
+	}
+	if close(l.stopping); l.lock() {
+		t.Error("two have the lock while the broker stops")
 	}
 	cancel()
 	if <-held {

@@ -294,6 +294,10 @@ func (s *Store) notifyGrowth() {
 	}
 }
 
+// AbortWaits makes running and later operations fail instead of waiting for dispatch, which a full or failing disk
+// blocks. A broker calls it once when it begins to stop, after it has canceled the context of BecomeMaster.
+func (s *Store) AbortWaits() { close(s.dispatcher.mu.stopping) }
+
 // closeTimeout is how long Close waits for dispatch to catch up.
 const closeTimeout = 30 * time.Second
 

@@ -3,6 +3,7 @@ package timer
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"unsafe"
@@ -297,14 +298,14 @@ func TestCountsSurvivePowerLoss(t *testing.T) {
 	t.Parallel()
 	disk, path := vfstest.NewDisk(1, 0), "/config/timermetrics"
 	err := vfs.MakeDirs(disk, "/config")
-	c, unread := OpenCounts(disk, path, "timingCount")
+	c, unread := OpenCounts(disk, slog.Default(), path, "timingCount")
 	for range 2 {
 		c.Add("T", 1, 5)
 		err = errors.Join(err, c.Save())
 	}
 	err = errors.Join(err, unread, disk.SyncDir("/config"))
 	disk.CrashHard()
-	c, unread = OpenCounts(disk, path, "timingCount")
+	c, unread = OpenCounts(disk, slog.Default(), path, "timingCount")
 	if err := errors.Join(err, unread); err != nil || c.Get("T") != 2 {
 		t.Errorf("%d messages wait, want 2 (%v)", c.Get("T"), err)
 	}
@@ -313,7 +314,7 @@ func TestCountsSurvivePowerLoss(t *testing.T) {
 // TestCountsCopyTopic: a topic may alias a buffer that is reused later, also if the topic is already counted.
 func TestCountsCopyTopic(t *testing.T) {
 	t.Parallel()
-	c, err := OpenCounts(vfstest.NewDisk(1, 0), "/timermetrics", "timingCount")
+	c, err := OpenCounts(vfstest.NewDisk(1, 0), slog.Default(), "/timermetrics", "timingCount")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package timer
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
 	"sync"
 	"unicode/utf16"
@@ -35,9 +36,9 @@ type Count struct {
 
 // OpenCounts loads a file or its backup; field is the JSON name of the table. If neither can be read, it
 // returns the error along with empty, usable counts.
-func OpenCounts(fsys vfs.FS, path, field string) (*Counts, error) {
+func OpenCounts(fsys vfs.FS, log *slog.Logger, path, field string) (*Counts, error) {
 	c := &Counts{fs: fsys, path: path, field: field, table: map[string]Count{}}
-	err := jsonfile.LoadBytes(fsys, path, c.Replace)
+	err := jsonfile.LoadBytes(fsys, log, path, c.Replace)
 	c.dirty = false
 	return c, err
 }

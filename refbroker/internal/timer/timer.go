@@ -158,7 +158,7 @@ func (t *Timer) open(set *Settings) (err error) {
 	}
 	t.checkpoint = t.checkpointFile.written
 	var uncounted error
-	t.counts, uncounted = OpenCounts(t.opt.FS, filepath.Join(config, "timermetrics"), "timingCount")
+	t.counts, uncounted = OpenCounts(t.opt.FS, t.opt.Log, filepath.Join(config, "timermetrics"), "timingCount")
 	var fresh bool
 	slots := cmp.Or(t.opt.slots, wheelSlots)
 	if t.wheel, fresh, err = openWheel(t.opt.FS, filepath.Join(t.opt.Root, "timerwheel"), t.precision, slots); err != nil {

@@ -365,8 +365,8 @@ func (s *Service) Save() error {
 }
 
 // LoadOffsets reads delayOffset.json. It needs no store, so that a damaged file stops the start before recovery.
-func LoadOffsets(fs vfs.FS, cfg *config.Config) (saved protocol.DelayOffsetTable, err error) {
-	err = jsonfile.Load(fs, offsetsPath(cfg), func(f *protocol.DelayOffsetTable) { saved = *f })
+func LoadOffsets(fs vfs.FS, cfg *config.Config, log *slog.Logger) (saved protocol.DelayOffsetTable, err error) {
+	err = jsonfile.Load(fs, log, offsetsPath(cfg), func(f *protocol.DelayOffsetTable) { saved = *f })
 	return saved, err
 }
 

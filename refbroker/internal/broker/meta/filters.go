@@ -269,7 +269,7 @@ func (t *Filters) snapshot() *protocol.ConsumerFilterTable {
 
 // load reads the file, unless the bitmap layout has changed. Its filters are dead until their groups return.
 func (t *Filters) load() error {
-	return jsonfile.Load(t.fs, t.path, func(f *protocol.ConsumerFilterTable) {
+	return jsonfile.Load(t.fs, t.log, t.path, func(f *protocol.ConsumerFilterTable) {
 		topics, size := map[string]groupFilters{}, 0
 		for topic, groups := range f.FilterDataByTopic {
 			if groups == nil {

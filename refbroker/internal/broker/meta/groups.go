@@ -192,7 +192,7 @@ func (g *Groups) Snapshot() protocol.SubscriptionGroupTable {
 }
 
 func (g *Groups) load() error {
-	return jsonfile.Load(g.fs, g.path, func(f *protocol.SubscriptionGroupTable) {
+	return jsonfile.Load(g.fs, g.log, g.path, func(f *protocol.SubscriptionGroupTable) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		for name, c := range f.SubscriptionGroupTable {

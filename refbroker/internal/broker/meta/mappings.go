@@ -94,7 +94,7 @@ func (t *Topics) saveMappings() {
 
 // loadMappings reads the file. The topics must have been loaded before.
 func (t *Topics) loadMappings() error {
-	return jsonfile.Load(t.fs, t.mappings.path, func(file *protocol.TopicQueueMappingTable) {
+	return jsonfile.Load(t.fs, t.log, t.mappings.path, func(file *protocol.TopicQueueMappingTable) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.replaceMappings(file.TopicQueueMappingInfoMap, file.DataVersion)

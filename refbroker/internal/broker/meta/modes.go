@@ -65,7 +65,7 @@ func (m *RequestModes) save() error {
 }
 
 func (m *RequestModes) load() error {
-	return jsonfile.Load(m.fs, m.path, func(f *protocol.MessageRequestModeTable) {
+	return jsonfile.Load(m.fs, m.log, m.path, func(f *protocol.MessageRequestModeTable) {
 		if f.MessageRequestModeMap != nil {
 			m.table = f.MessageRequestModeMap
 		}

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"log/slog"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -313,16 +314,16 @@ func (o *Offsets) Save(flushLog func() error) error {
 }
 
 // load reads the file. After enableLmq was turned on, the offsets are still in consumerOffset.json.
-func (o *Offsets) load() error {
-	found, err := o.loadFrom(o.path)
+func (o *Offsets) load(log *slog.Logger) error {
+	found, err := o.loadFrom(log, o.path)
 	if err == nil && !found && o.lmq != nil {
-		_, err = o.loadFrom(filepath.Join(filepath.Dir(o.path), offsetFile))
+		_, err = o.loadFrom(log, filepath.Join(filepath.Dir(o.path), offsetFile))
 	}
 	return err
 }
 
-func (o *Offsets) loadFrom(path string) (found bool, err error) {
-	err = jsonfile.Load(o.fs, path, func(f *protocol.ConsumerOffsetTable) {
+func (o *Offsets) loadFrom(log *slog.Logger, path string) (found bool, err error) {
+	err = jsonfile.Load(o.fs, log, path, func(f *protocol.ConsumerOffsetTable) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		found = true

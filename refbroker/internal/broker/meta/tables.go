@@ -44,7 +44,7 @@ func (t *Tables) Load() error {
 	if err := checkNoRocksDB(fs, dir); err != nil {
 		return err
 	}
-	return errors.Join(t.Topics.load(), t.Groups.load(), t.Offsets.load(), t.Modes.load(), t.Filters.load())
+	return errors.Join(t.Topics.load(), t.Groups.load(), t.Offsets.load(t.Topics.log), t.Modes.load(), t.Filters.load())
 }
 
 // LogUnsaved logs err, unless it is nil, as a failure to write the file with what.

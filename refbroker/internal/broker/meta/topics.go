@@ -364,7 +364,7 @@ func (t *Topics) save() {
 
 func (t *Topics) load() error {
 	t.lost.Store(true)
-	err := jsonfile.Load(t.fs, t.path, func(file *protocol.TopicConfigTable) {
+	err := jsonfile.Load(t.fs, t.log, t.path, func(file *protocol.TopicConfigTable) {
 		t.lost.Store(false)
 		t.mu.Lock()
 		defer t.mu.Unlock()

@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"log/slog"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -269,8 +270,8 @@ func (o *orderInfoTable) snapshot() *protocol.PopOrderTable {
 
 // LoadOrderInfo reads consumerOrderInfo.json. It needs no store, so that a damaged file stops the start before
 // recovery.
-func LoadOrderInfo(fs vfs.FS, cfg *config.Config) (saved protocol.PopOrderTable, err error) {
-	err = jsonfile.Load(fs, orderInfoPath(cfg), func(f *protocol.PopOrderTable) { saved = *f })
+func LoadOrderInfo(fs vfs.FS, cfg *config.Config, log *slog.Logger) (saved protocol.PopOrderTable, err error) {
+	err = jsonfile.Load(fs, log, orderInfoPath(cfg), func(f *protocol.PopOrderTable) { saved = *f })
 	return saved, err
 }
 

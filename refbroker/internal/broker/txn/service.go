@@ -101,7 +101,7 @@ func New(d Deps) *Service {
 		Deps: d, ops: map[int32]*opBatch{}, ended: map[halfKey]struct{}{}, moved: map[halfKey]*int64{}, wakeup: make(chan struct{}, 1),
 	}
 	var err error
-	t.Counts, err = timer.OpenCounts(d.FS, filepath.Join(d.Config.Get().ConfigDir(), "transactionMetrics"), "transactionCount")
+	t.Counts, err = timer.OpenCounts(d.FS, d.Log, filepath.Join(d.Config.Get().ConfigDir(), "transactionMetrics"), "transactionCount")
 	if err != nil {
 		d.Log.Warn("transaction metrics cannot be read and begin at 0", "err", err)
 	}
