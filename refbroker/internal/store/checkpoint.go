@@ -24,11 +24,13 @@ import (
 //	   448     16  copy of the first two fields; if it differs, Java wrote last and the rest is stale
 //	   464      8  the commit log is durable up to this offset
 //	   472      8  units and index entries are durable up to this offset
-//	   480      4  CRC-32 of the preceding 32 bytes
+//	   480      8  the commit log starts at this offset
+//	   488      8  1 from Start to a clean shutdown, in case the abort file is lost
+//	   496      4  CRC-32 of the preceding 48 bytes
 const (
 	checkpointSize = 4096
 	offsetsAt      = 448 // in the same sector as Java's fields, so both are written atomically
-	offsetsSize    = 36
+	offsetsSize    = 52
 )
 
 // checkpointMargin is what Java subtracts from the checkpoint's times, in ms.
@@ -38,6 +40,8 @@ type checkpointData struct {
 	logTime, queueTime, indexTime  int64
 	masterFlushed, confirmPhysical int64
 	logOffset, queueOffset         int64 // durable up to these physical offsets, or unknownOffset
+	logStart                       int64
+	running                        bool
 }
 
 // unknownOffset stands for the offsets that are missing in a checkpoint written by Java.
@@ -60,10 +64,13 @@ func (t *checkpointData) encode() []byte {
 		return b
 	}
 	ours := b[offsetsAt:]
-	for i, v := range []int64{t.logTime, t.queueTime, t.logOffset, t.queueOffset} {
+	for i, v := range []int64{t.logTime, t.queueTime, t.logOffset, t.queueOffset, t.logStart} {
 		binary.BigEndian.PutUint64(ours[8*i:], uint64(v))
 	}
-	binary.BigEndian.PutUint32(ours[32:], crc32.ChecksumIEEE(ours[:32]))
+	if t.running {
+		binary.BigEndian.PutUint64(ours[40:], 1)
+	}
+	binary.BigEndian.PutUint32(ours[48:], crc32.ChecksumIEEE(ours[:48]))
 	return b
 }
 
@@ -73,8 +80,9 @@ func (t *checkpointData) decode(b []byte) {
 	}
 	t.logOffset, t.queueOffset = unknownOffset, unknownOffset
 	ours := b[offsetsAt:]
-	if bytes.Equal(ours[:16], b[:16]) && binary.BigEndian.Uint32(ours[32:]) == crc32.ChecksumIEEE(ours[:32]) {
+	if bytes.Equal(ours[:16], b[:16]) && binary.BigEndian.Uint32(ours[48:]) == crc32.ChecksumIEEE(ours[:48]) {
 		t.logOffset, t.queueOffset = int64(binary.BigEndian.Uint64(ours[16:])), int64(binary.BigEndian.Uint64(ours[24:]))
+		t.logStart, t.running = int64(binary.BigEndian.Uint64(ours[32:])), binary.BigEndian.Uint64(ours[40:]) != 0
 	}
 }
 
@@ -149,6 +157,7 @@ func (c *checkpoint) write() error {
 	if c.written != nil && times == *c.written {
 		return nil
 	}
+	c.written = nil // after a failure, the file may have either version
 	if _, err := c.file.WriteAt(times.encode(), 0); err != nil {
 		return fmt.Errorf("write checkpoint: %w", err)
 	}
@@ -157,6 +166,12 @@ func (c *checkpoint) write() error {
 	}
 	c.written = &times
 	return nil
+}
+
+// setLogStart records that the log starts at an offset, before the earlier segments are removed.
+func (c *checkpoint) setLogStart(start int64) error {
+	c.update(func(t *checkpointData) { t.logStart = start })
+	return c.write()
 }
 
 // checkpointConfirmOffset records the confirm offset in the checkpoint if it is limited, or if always is set.

@@ -325,7 +325,7 @@ func (l *commitLog) dropSpare() {
 	}
 }
 
-// sync makes the log durable up to end.
+// sync makes the log durable up to end. A failure is fatal for the store, and is recorded even during recovery.
 func (l *commitLog) sync(end int64) error {
 	from := l.flushed.Load()
 	for _, f := range *l.files.Load() {
@@ -335,7 +335,9 @@ func (l *commitLog) sync(end int64) error {
 		err := f.sync(l.fs)
 		f.release()
 		if err != nil {
-			return fmt.Errorf("flush commit log: %w", err)
+			err = fmt.Errorf("flush commit log: %w", err)
+			l.onSyncError(err)
+			return err
 		}
 	}
 	l.flushed.Store(end)
@@ -442,7 +444,9 @@ func (l *commitLog) truncate(end int64, remove func(*segment) error) error {
 	}
 	// Truncated data must not reappear behind later records.
 	if err := last.file.Sync(); err != nil {
-		return fmt.Errorf("flush truncated commit log: %w", err)
+		err = fmt.Errorf("flush truncated commit log: %w", err)
+		l.onSyncError(err)
+		return err
 	}
 	return nil
 }

@@ -170,7 +170,7 @@ func (q *queue) truncateFromPhys(phys int64) error {
 	if end > first {
 		last, err := q.unit(end - 1)
 		if err == nil && out(last) {
-			n, _, err = q.search(out)
+			n, err = q.searchTail(out)
 		}
 		if err != nil {
 			return err
@@ -181,6 +181,20 @@ func (q *queue) truncateFromPhys(phys int64) error {
 		err = q.truncate(n)
 	}
 	return err
+}
+
+// searchTail is search for a predicate that accepts the last unit. It passes over a single damaged unit that the
+// predicate accepts, which would otherwise be mistaken for the start of the tail.
+func (q *queue) searchTail(inTail func(unit) bool) (int64, error) {
+	for from, end := q.firstUnit(), q.end.Load(); ; {
+		n, err := q.bisect(from, end, inTail)
+		if from = n + 1; err != nil || from >= end {
+			return n, err
+		}
+		if next, err := q.unit(from); err != nil || inTail(next) {
+			return n, err
+		}
+	}
 }
 
 // setMin sets min to the first message whose record is at or after logMin.

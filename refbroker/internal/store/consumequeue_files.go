@@ -146,6 +146,8 @@ type cqFile struct {
 	file  vfs.File // nil while closed
 	used  atomic.Bool
 	slot  int // in openFiles
+
+	firstRecord atomic.Pointer[int64] // caches queue.firstRecordIn
 }
 
 func (u *unitFiles) unitsPerFile() int64 { return u.fileSize / u.unitSize }
@@ -402,6 +404,7 @@ func (u *unitFiles) truncate(end int64) error {
 	}
 	if n := len(u.files); n > 0 {
 		last := u.files[n-1]
+		last.firstRecord.Store(nil)
 		if err := u.open(last); err != nil {
 			return err
 		}

@@ -318,6 +318,11 @@ func (s *Store) Queues(topic string) []int32 {
 // DeleteTopic removes a topic's consume queues and compacted messages. Its records stay in the log, reachable
 // only by physical offset.
 func (s *Store) DeleteTopic(topic string) error {
+	s.flushMu.Lock()
+	defer s.flushMu.Unlock()
+	if err := s.invalidateManifest(topic); err != nil {
+		return fmt.Errorf("delete topic %s: %w", topic, err)
+	}
 	if !s.dispatcher.mu.lock() {
 		return errDispatchBlocked
 	}

@@ -23,15 +23,14 @@ import (
 // A failed sync is final, because the kernel may have dropped the dirty pages. The store rejects further
 // appends, and waiters get FLUSH_DISK_TIMEOUT.
 type flusher struct {
-	settings    func() *Config
-	log         *commitLog
-	checkpoint  *checkpoint
-	wakeup      task.Signal
-	hasFailed   func() bool
-	onSyncError func(error) // also completes the waiters
-	onFlushed   func()
-	count       atomic.Int64
-	flushNow    chan struct{} // makes ASYNC_FLUSH flush everything at once
+	settings   func() *Config
+	log        *commitLog
+	checkpoint *checkpoint
+	wakeup     task.Signal
+	hasFailed  func() bool
+	onFlushed  func()
+	count      atomic.Int64
+	flushNow   chan struct{} // makes ASYNC_FLUSH flush everything at once
 
 	waiters Waiters
 }
@@ -41,8 +40,7 @@ func (f *flusher) flushOnce() {
 	f.count.Add(1)
 	end, err := f.syncLog()
 	if err != nil {
-		f.onSyncError(err)
-		return
+		return // the store has failed, which completes the waiters
 	}
 	f.waiters.Complete(PutOK, func(w *WaitEntry) bool { return w.End <= end })
 	f.onFlushed()
@@ -212,6 +210,10 @@ func (s *Store) flushQueues(full bool) {
 			s.fail(err)
 			return
 		}
+	}
+	if err := s.writeManifest(dispatched); err != nil {
+		s.logRetryable(err)
+		return
 	}
 	if s.fatalErr.Load() != nil {
 		return // a concurrent sync has failed, so the success of these proves nothing

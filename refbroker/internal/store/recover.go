@@ -43,12 +43,16 @@ type recovery struct {
 
 func (s *Store) recover(clean bool) error {
 	files := *s.log.files.Load()
+	r := &recovery{s: s, clean: clean, confirmed: s.confirmOffset.Load(), firstUnconfirmed: math.MaxInt64}
+	if err := r.markIfShorter(s.log.FileEnd()); err != nil {
+		return err
+	}
+	s.checkpoint.update(func(t *checkpointData) { t.logStart = s.log.minOffset() })
 	if len(files) == 0 {
 		s.checkpoint.update(func(t *checkpointData) { t.logTime, t.queueTime, t.logOffset, t.queueOffset = 0, 0, 0, 0 })
 		return s.checkpoint.write() // a new log must not inherit the lost one's checkpoint
 	}
 	began := time.Now()
-	r := &recovery{s: s, clean: clean, confirmed: s.confirmOffset.Load(), firstUnconfirmed: math.MaxInt64}
 	trusted, first, err := r.prepare()
 	if err != nil {
 		return err
@@ -115,6 +119,9 @@ func (r *recovery) prepare() (trusted, first *segment, _ error) {
 		needed = min(needed, indexNeeds)
 	}
 	if r.clean {
+		if listed := r.checkpoint.queueOffset; listed != unknownOffset && listed < queueEnd {
+			needed = min(needed, listed) // the shutdown could not write the manifest
+		}
 		r.dispatchFrom = min(needed, queueEnd)
 	}
 	trusted, first = r.chooseStart(queueEnd, min(needed, r.confirmed)) // the unconfirmed records must be found
@@ -315,6 +322,9 @@ func (r *recovery) dispatchOne(m *protocol.Message) error {
 // finish makes r.at the end of the log, the queues and the index.
 func (r *recovery) finish() error {
 	s := r.s
+	if err := r.markIfShorter(r.at); err != nil {
+		return err
+	}
 	dispatched := min(r.at, r.firstUnconfirmed)
 	s.checkpoint.update(func(t *checkpointData) { t.clampOffsets(r.at, dispatched) })
 	if err := s.checkpoint.write(); err != nil { // before anything replaces the truncated data
@@ -409,6 +419,11 @@ func (r *recovery) repairQueues() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	deletedFrom, err := r.findDeletedFiles()
+	if err != nil {
+		return 0, err
+	}
+	from = min(from, deletedFrom)
 	var damaged []*queue
 	for _, q := range r.s.queues.all() {
 		if q.damage != nil {
@@ -460,6 +475,15 @@ func (r *recovery) markCrashed() error {
 		return nil
 	}
 	return r.s.writeAbortFile(true)
+}
+
+// markIfShorter calls markCrashed if the log ends before the checkpoint says. Recovery is about to correct the
+// checkpoint, and StoppedCleanly must stay false even if this start does not finish.
+func (r *recovery) markIfShorter(end int64) error {
+	if recorded := r.s.checkpoint.current(); end >= recorded.logOffset && (end > 0 || recorded.logTime == 0) {
+		return nil
+	}
+	return r.markCrashed()
 }
 
 // touchRecord touches recovery's next record and some of what follows.

@@ -266,12 +266,14 @@ func (s *Store) beginAt(at int64) error {
 	if l.mode.Load() != modeSlave || l.closed {
 		return l.notSlaveError()
 	}
-	files := *l.files.Load()
-	l.files.Store(&[]*segment{})
-	for _, f := range files {
-		l.discard(f)
-	}
 	if err := s.dropSpareNow(); err != nil {
+		return err
+	}
+	l.close() // the only segment is empty, and from here on counts as the spare
+	if err := s.dropSpareNow(); err != nil {
+		return err
+	}
+	if err := s.checkpoint.setLogStart(at); err != nil {
 		return err
 	}
 	s.dispatcher.offset.Store(at)

@@ -83,7 +83,8 @@ type Store struct {
 	stoppedCleanly bool
 	keepAbortFile  bool
 	requireConfirm bool
-	flushMu        sync.Mutex // held while queues and index are flushed or truncated
+	flushMu        sync.Mutex      // held while queues and index are flushed or truncated
+	manifest       []manifestEntry // as in manifestFile; guarded by flushMu
 	closed         atomic.Bool
 	started        bool
 	stop           context.CancelFunc
@@ -182,7 +183,7 @@ func (s *Store) build(opt *Options) {
 	s.log.onWrite = s.notifyGrowth
 	s.flusher = &flusher{
 		waiters:  Waiters{TimeoutStatus: FlushDiskTimeout},
-		settings: s.settings, log: s.log, wakeup: task.NewSignal(), onSyncError: s.fail, flushNow: make(chan struct{}, 1),
+		settings: s.settings, log: s.log, wakeup: task.NewSignal(), flushNow: make(chan struct{}, 1),
 		hasFailed: func() bool { return s.fatalErr.Load() != nil },
 		onFlushed: s.wakeDispatch,
 	}
@@ -204,10 +205,14 @@ func (s *Store) load() (err error) {
 	}
 	s.flusher.checkpoint = s.checkpoint
 	recorded := s.checkpoint.current()
+	clean = clean && !recorded.running
 	if s.requireConfirm {
 		s.confirmOffset.Store(max(recorded.confirmPhysical, 0))
 	}
 	if err := s.log.load(); err != nil {
+		return err
+	}
+	if err := s.checkLogStart(recorded); err != nil {
 		return err
 	}
 	if len(*s.log.files.Load()) == 0 {
@@ -238,9 +243,21 @@ func (s *Store) load() (err error) {
 	return nil
 }
 
+// checkLogStart rejects a replica under controllers whose first segments were deleted while it was stopped. It could
+// be elected, and its consumers would then skip messages that the other replicas still have.
+func (s *Store) checkLogStart(recorded checkpointData) error {
+	if !s.requireConfirm || recorded.durableOffset() == unknownOffset || s.log.minOffset() <= recorded.logStart {
+		return nil
+	}
+	return vfs.Repairablef("the commit log file %s is missing, and has not expired; restore it, or move the whole store "+
+		"directory away to copy everything from the master; if you deleted it on purpose, delete %s too",
+		fileName(recorded.logStart), s.path("checkpoint"))
+}
+
 // Start creates the abort file, enables appends and starts the background loops.
 func (s *Store) Start() error {
-	if err := s.writeAbortFile(false); err != nil {
+	s.checkpoint.update(func(t *checkpointData) { t.running = true })
+	if err := errors.Join(s.writeAbortFile(false), s.checkpoint.write()); err != nil {
 		return fmt.Errorf("start store: %w", err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
@@ -318,9 +335,7 @@ func (s *Store) Close() error {
 	} else if err == nil {
 		// What a killed process wrote may be in the page cache only. Any abort file stays, so the next Open
 		// recovers again.
-		if err = s.log.sync(s.log.writeOffset.Load()); err != nil {
-			s.fail(err)
-		}
+		err = s.log.sync(s.log.writeOffset.Load())
 	}
 	return errors.Join(err, s.release())
 }
@@ -356,6 +371,7 @@ func (s *Store) shutDown(unwritten error) error {
 	if err := s.FatalError(); err != nil {
 		return err
 	}
+	s.checkpoint.update(func(t *checkpointData) { t.running = false })
 	if err := s.checkpoint.write(); err != nil || s.keepAbortFile {
 		return err
 	}

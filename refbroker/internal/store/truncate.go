@@ -105,10 +105,14 @@ func (s *Store) rollBackCheckpoint(end int64) error {
 func (s *Store) dropSpareNow() error {
 	l := s.log
 	if spare := l.takeSpare(); spare != nil {
-		l.discard(spare)
+		spare.release()
 	}
-	for _, dir := range l.paths.write {
-		if err := s.fs.SyncDir(dir); err != nil {
+	for _, dir := range l.paths.write { // an earlier failure may have left the file without a segment
+		err := vfs.IgnoreNotExist(s.fs.Remove(filepath.Join(dir, fileName(l.FileEnd()))))
+		if err == nil {
+			err = s.fs.SyncDir(dir)
+		}
+		if err != nil {
 			return fmt.Errorf("truncate commit log: %w", err)
 		}
 	}

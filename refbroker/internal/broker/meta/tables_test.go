@@ -82,7 +82,7 @@ func TestConcurrentOffsetSaves(t *testing.T) {
 	}
 	savers.Wait()
 	saved := newOffsets(vfs.OS, &cfg)
-	if err := saved.load(); err != nil {
+	if err := saved.load(slog.Default()); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := saved.Committed(k), o.Committed(k); !maps.Equal(got, want) {

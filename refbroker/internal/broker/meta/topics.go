@@ -46,6 +46,7 @@ type Topics struct {
 	mu           sync.RWMutex
 	table        map[string]*Topic
 	version      protocol.DataVersion
+	unverified   bool // a replica has read the table from its file, which may be damaged despite its version
 	system       map[string]bool
 	unresolved   []string // see MarkUnresolved
 	anyCompacted bool     // there was a topic with cleanup.policy=COMPACTION
@@ -372,7 +373,7 @@ func (t *Topics) load() error {
 			c.TopicName = name
 			t.place(c)
 		}
-		t.version = file.DataVersion
+		t.version, t.unverified = file.DataVersion, t.cfg().EnableControllerMode || t.cfg().BrokerRole == config.RoleSlave
 	})
 	return errors.Join(err, t.loadMappings())
 }
@@ -477,7 +478,7 @@ func (t *Topics) TakeLost() bool { return t.lost.Swap(false) }
 func (t *Topics) HasVersion(v Versions) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return v.Data == t.version && (v.Mapping == nil || *v.Mapping == t.mappings.version)
+	return !t.unverified && v.Data == t.version && (v.Mapping == nil || *v.Mapping == t.mappings.version)
 }
 
 // SyncFromMaster replaces the table by the master's. known must have been read before f was requested; deleted are
@@ -486,7 +487,7 @@ func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]b
 	t.changing.Lock()
 	defer t.changing.Unlock()
 	t.mu.Lock()
-	if t.version == f.DataVersion || len(f.TopicConfigTable) == 0 {
+	if t.version == f.DataVersion && !t.unverified || len(f.TopicConfigTable) == 0 {
 		t.mu.Unlock()
 		return nil, nil
 	}
@@ -504,7 +505,7 @@ func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]b
 			retyped = append(retyped, name)
 		}
 	}
-	t.version = f.DataVersion
+	t.version, t.unverified = f.DataVersion, false
 	t.mu.Unlock()
 	t.lost.Store(false)
 	t.save()

@@ -1,0 +1,63 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"rmqbench/refbroker/internal/vfs"
+)
+
+// stoppedStore returns the config of a store whose topic T has three queue files, long before the end of the log.
+func stoppedStore(t *testing.T) Config {
+	cfg := smallConfig(t.TempDir())
+	s := open(t, cfg, Options{})
+	for i := range 120 {
+		s.put(message("T", 0, fmt.Sprint(i)))
+	}
+	for range 400 {
+		s.put(message("later", 0, "body"))
+	}
+	must(t, s.Close())
+	return cfg
+}
+
+func TestDeletedQueueFilesAreRebuilt(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"", "0/" + fileName(0), "0/" + fileName(100*cqUnitSize)} {
+		for _, crashed := range []bool{false, true} {
+			cfg := stoppedStore(t)
+			must(t, os.RemoveAll(filepath.Join(cfg.StorePathRootDir, "consumequeue/T", name)))
+			if crashed {
+				touch(t, cfg, "abort")
+			}
+			s := open(t, cfg, Options{})
+			equal(t, len(s.bodies("T", 0, 0)), 120)
+			equal(t, s.append(message("T", 0, "next")).QueueOffset, 120)
+		}
+	}
+}
+
+func TestReplicaRejectsDeletedSegment(t *testing.T) {
+	t.Parallel()
+	cfg := stoppedStore(t)
+	must(t, os.Remove(filepath.Join(cfg.StorePathRootDir, "commitlog", fileName(0))))
+	_, err := Open(cfg, Options{RequireConfirm: true})
+	equal(t, errors.Is(err, vfs.ErrRepairable), true)
+	must(t, os.Remove(filepath.Join(cfg.StorePathRootDir, "checkpoint"))) // as the error advises
+	open(t, cfg, Options{RequireConfirm: true})
+}
+
+func TestLossOutlastsAnUnfinishedStart(t *testing.T) {
+	t.Parallel()
+	cfg := stoppedStore(t)
+	must(t, os.RemoveAll(filepath.Join(cfg.StorePathRootDir, "commitlog")))
+	for range 2 {
+		s, err := Open(cfg, Options{FS: unsynced})
+		must(t, err)
+		equal(t, s.StoppedCleanly(), false)
+		must(t, s.Close())
+	}
+}
