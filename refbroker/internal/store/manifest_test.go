@@ -31,7 +31,7 @@ func TestDeletedQueueFilesAreRebuilt(t *testing.T) {
 			cfg := stoppedStore(t)
 			must(t, os.RemoveAll(filepath.Join(cfg.StorePathRootDir, "consumequeue/T", name)))
 			if crashed {
-				touch(t, cfg, "abort")
+				must(t, os.WriteFile(filepath.Join(cfg.StorePathRootDir, "abort"), nil, 0o600))
 			}
 			s := open(t, cfg, Options{})
 			equal(t, len(s.bodies("T", 0, 0)), 120)

@@ -96,7 +96,10 @@ func (w *worker) stop() (status string) {
 	return status
 }
 
-var numbers = regexp.MustCompile(`0x[0-9a-f]+|[0-9]+`)
+var (
+	crashLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
+	numbers   = regexp.MustCompile(`0x[0-9a-f]+|[0-9]+`)
+)
 
 // run returns a crash of the process as a violation, whose kind is its message without numbers.
 func (w *worker) run(req request) (r response, err error) {
@@ -110,7 +113,7 @@ func (w *worker) run(req request) (r response, err error) {
 	}
 	status := w.stop()
 	r = response{Stacks: cmp.Or(w.stderr.String(), "the worker ended: "+status)}
-	message, _, _ := strings.Cut(r.Stacks, "\n")
+	message, _, _ := strings.Cut(cmp.Or(crashLine.FindString(r.Stacks), r.Stacks), "\n")
 	kind := fmt.Sprintf("%.70s", numbers.ReplaceAllString(message, "N"))
 	r.Violations = []check.Violation{{Kind: check.Kind(kind), Text: message}}
 	return r, nil
