@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -55,7 +56,7 @@ func TestLossOutlastsAnUnfinishedStart(t *testing.T) {
 	cfg := stoppedStore(t)
 	must(t, os.RemoveAll(filepath.Join(cfg.StorePathRootDir, "commitlog")))
 	for range 2 {
-		s, err := Open(cfg, Options{FS: unsynced})
+		s, err := Open(cfg, Options{FS: unsynced, Log: slog.New(slog.DiscardHandler)})
 		must(t, err)
 		equal(t, s.StoppedCleanly(), false)
 		must(t, s.Close())

@@ -119,9 +119,6 @@ func (r *recovery) prepare() (trusted, first *segment, _ error) {
 		needed = min(needed, indexNeeds)
 	}
 	if r.clean {
-		if listed := r.checkpoint.queueOffset; listed != unknownOffset && listed < queueEnd {
-			needed = min(needed, listed) // the shutdown could not write the manifest
-		}
 		r.dispatchFrom = min(needed, queueEnd)
 	}
 	trusted, first = r.chooseStart(queueEnd, min(needed, r.confirmed)) // the unconfirmed records must be found
@@ -480,7 +477,7 @@ func (r *recovery) markCrashed() error {
 // markIfShorter calls markCrashed if the log ends before the checkpoint says. Recovery is about to correct the
 // checkpoint, and StoppedCleanly must stay false even if this start does not finish.
 func (r *recovery) markIfShorter(end int64) error {
-	if recorded := r.s.checkpoint.current(); end >= recorded.logOffset && (end > 0 || recorded.logTime == 0) {
+	if recorded := r.s.checkpoint.current(); end >= recorded.logOffset && (r.s.log.FileEnd() > 0 || recorded.logTime == 0) {
 		return nil
 	}
 	return r.markCrashed()

@@ -371,6 +371,9 @@ func (s *Store) shutDown(unwritten error) error {
 	if err := s.FatalError(); err != nil {
 		return err
 	}
+	if s.checkpoint.current().queueOffset < s.dispatcher.offset.Load() { // flushQueues has logged why
+		return errors.New("the checkpoint does not cover the consume queues")
+	}
 	s.checkpoint.update(func(t *checkpointData) { t.running = false })
 	if err := s.checkpoint.write(); err != nil || s.keepAbortFile {
 		return err
