@@ -97,9 +97,9 @@ func (x *Index) last() *indexFile {
 	return x.files[len(x.files)-1]
 }
 
-// writableFile returns the file for the next entry, a new one if the last is full.
+// writableFile returns the file for the next entry, a new one if the last is full or read-only.
 func (x *Index) writableFile() (*indexFile, error) {
-	if last := x.last(); last != nil && !last.full() {
+	if last := x.last(); last != nil && last.table != nil && !last.full() {
 		return last, nil
 	}
 	return x.rollFile()
