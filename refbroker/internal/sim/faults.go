@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -350,8 +351,8 @@ func (in *injection) damage() {
 	how := pick(in.random, history.Restart, history.Kill)
 	in.keepDown(history.Fault{Kind: how}, []*node{n}, func(n *node) {
 		in.stop(n, how, 0)
-		in.update(func() { in.damageFile(n) })
 		time.Sleep(in.For)
+		in.update(func() { in.damageFile(n) })
 	})
 }
 
@@ -365,18 +366,32 @@ func (in *injection) damageFile(n *node) {
 	if logs := slices.DeleteFunc(files, isNotLog); len(logs) > 0 && oneIn(in.random, 3) {
 		path = pick(in.random, logs...)
 	}
+	f := history.Fault{Kind: in.Kind}
 	if in.Kind == history.BitFlip {
 		at, err := n.machine.FlipBit(path)
 		mustSucceed(err)
-		path = fmt.Sprint(path, " at ", at)
+		f.Part, f.Detail = partOf(path), fmt.Sprint(path, " at ", at)
 	} else {
 		path = pick(in.random, path, path, path, filepath.Dir(path), dataDir)
 		mustSucceed(n.machine.Remove(path))
+		f.Part, f.Detail = partOf(path), path
 	}
-	n.damaged, n.outages = true, append(n.outages, in.record(history.Fault{Kind: in.Kind, Detail: path}, []*node{n}))
+	n.damaged, n.outages = true, append(n.outages, in.record(f, []*node{n}))
 }
 
-func isNotLog(path string) bool { return filepath.Dir(path) != dataDir+"/commitlog" }
+// storeParts has the parts of a broker's store by their name in the data directory.
+var storeParts = map[string]history.StorePart{
+	"": history.WholeStore, "commitlog": history.CommitLog, "consumequeue": history.ConsumeQueues, "config": history.Tables,
+	"timerwheel": history.Timers, "timerlog": history.Timers,
+	"checkpoint": history.Checkpoints, "consumeQueueManifest": history.Checkpoints,
+}
+
+func partOf(path string) history.StorePart {
+	name, _, _ := strings.Cut(strings.TrimLeft(strings.TrimPrefix(path, dataDir), "/"), "/")
+	return storeParts[name]
+}
+
+func isNotLog(path string) bool { return partOf(path) != history.CommitLog }
 
 // electMaster does what `mqadmin electMaster` does. Like any request of the operator it may fail.
 func (in *injection) electMaster() {

@@ -130,7 +130,8 @@ func (c *cluster) repairReplication(slave *node, err error) {
 
 // wipe empties the data directory of a node, so that it copies everything from the others.
 func (c *cluster) wipe(n *node) {
-	c.keepDown(history.Fault{Kind: history.DeleteFile, Detail: "everything, by the operator"}, []*node{n}, func(n *node) {
+	emptied := history.Fault{Kind: history.DeleteFile, Part: history.WholeStore, Detail: "everything, by the operator"}
+	c.keepDown(emptied, []*node{n}, func(n *node) {
 		c.stop(n, history.Kill, 0)
 		c.update(func() {
 			mustSucceed(n.machine.Remove(dataDir))

@@ -102,7 +102,8 @@ type group struct {
 type broker struct {
 	history.Node
 	group  *group
-	faults []history.Fault  // by Start: those of its process and its machine
+	faults []history.Fault // by Start: those of its process and its machine
+	damage []damage
 	final  *history.Replica // nil if it could not be read
 	log    map[position]int64
 	copies map[int64][]position // by message id
@@ -190,6 +191,7 @@ func (c *checker) indexFaults() {
 		})
 		for _, b := range g.brokers {
 			b.faults = filter(faults, func(f history.Fault) bool { return slices.Contains(f.Nodes, b.Name) && !isNetworkFault(f) })
+			b.damage = c.damageOf(b)
 		}
 	}
 }

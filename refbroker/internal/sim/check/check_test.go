@@ -60,6 +60,11 @@ func (r *run) fault(kind history.FaultKind, start float64, nodes string) {
 	r.Faults = append(r.Faults, history.Fault{Kind: kind, Start: seconds(start), End: seconds(start + 2), Nodes: strings.Split(nodes, "")})
 }
 
+func (r *run) damage(kind history.FaultKind, part history.StorePart, start float64, node string) {
+	r.fault(kind, start, node)
+	r.Faults[len(r.Faults)-1].Part = part
+}
+
 func (r *run) elect(start float64, master, inSync string) {
 	r.SyncStates = append(r.SyncStates, history.SyncState{
 		At: seconds(start), Broker: "g", Master: master, MasterEpoch: int32(len(r.SyncStates) + 1), InSync: strings.Split(inSync, ""),
@@ -197,6 +202,9 @@ func TestRules(t *testing.T) {
 	fault := func(kind history.FaultKind, start float64, nodes string) func(*run) {
 		return func(r *run) { r.fault(kind, start, nodes) }
 	}
+	flip := func(part history.StorePart, start float64, node string) func(*run) {
+		return func(r *run) { r.damage(history.BitFlip, part, start, node) }
+	}
 	unknownSend := func(r *run) { r.op(history.Send, 20, "a", at(3, history.NoOffset)).Outcome = history.Unknown }
 	offsets := func(r *run, response int64) {
 		r.op(history.CommitOffset, 20, "a").Offset = 1
@@ -208,7 +216,7 @@ func TestRules(t *testing.T) {
 		kind           Kind
 		breach, excuse func(r *run)
 	}{
-		{"only on slaves", Conflict, func(r *run) { r.Replicas[0].Messages = r.Replicas[0].Messages[1:] }, fault(history.DeleteFile, 50, "a")},
+		{"only on slaves", Conflict, func(r *run) { r.Replicas[0].Messages = r.Replicas[0].Messages[1:] }, flip(history.ConsumeQueues, 50, "a")},
 		{"two messages at one offset", Conflict, func(r *run) {
 			unknownSend(r)
 			r.op(history.Pull, 21, "a", at(3, 1))
@@ -224,7 +232,7 @@ func TestRules(t *testing.T) {
 			r.configure(history.AsyncMaster, 1)
 			r.hold("b", 1, 3, 2)
 		}, fault(history.PowerCut, 21, "a")},
-		{"stored twice", Duplicate, func(r *run) { r.hold("abc", 1, 2, 1) }, fault(history.BitFlip, 50, "a")},
+		{"stored twice", Duplicate, func(r *run) { r.hold("abc", 1, 2, 1) }, flip(history.CommitLog, 50, "a")},
 		{"in a queue", Reordered, func(r *run) { r.hold("abc", 2, 1); r.Ops[0].Messages[0].Offset, r.Ops[1].Messages[0].Offset = 1, 0 }, nil},
 		{"for a group", Reordered, func(r *run) {
 			r.Ops[0].Messages[0].Key, r.Ops[1].Messages[0].Key, r.Ops[2].Start = "k", "k", seconds(104)
@@ -247,8 +255,8 @@ func TestRules(t *testing.T) {
 			r.fault(history.ClockJump, 50, "a")
 			r.Faults[0].Jump = time.Minute
 		}},
-		{"body", Corrupt, func(r *run) { r.op(history.Pull, 21, "a", at(1, 0)).Messages[0].Corrupt = true }, fault(history.BitFlip, 15, "a")},
-		{"in a pull", Skipped, func(r *run) { r.op(history.Pull, 102, "a", at(2, 1)).Offset = 0 }, fault(history.DeleteFile, 15, "a")},
+		{"body", Corrupt, func(r *run) { r.op(history.Pull, 21, "a", at(1, 0)).Messages[0].Corrupt = true }, flip(history.CommitLog, 15, "a")},
+		{"in a pull", Skipped, func(r *run) { r.op(history.Pull, 102, "a", at(2, 1)).Offset = 0 }, flip(history.ConsumeQueues, 15, "a")},
 		{"in a log", Skipped, func(r *run) { unknownSend(r); r.Replicas[1].Messages = append(r.Replicas[1].Messages, at(3, 5)) }, nil},
 		{"invisible", Redelivered, func(r *run) {
 			r.op(history.Pop, 20, "a", at(1, 0))
@@ -261,12 +269,12 @@ func TestRules(t *testing.T) {
 		}, fault(history.Kill, 22, "a")},
 		{"went back", StaleOffset, func(r *run) { offsets(r, 1) }, fault(history.Kill, 31, "a")},
 		{"long after damage", Redelivered, func(r *run) {
-			r.fault(history.BitFlip, 5, "a")
+			r.damage(history.BitFlip, history.CommitLog, 5, "a")
 			r.op(history.Pop, 20, "a", at(1, 0))
 			r.op(history.Pop, 24, "a", at(1, 0))
-		}, fault(history.BitFlip, 11, "a")},
+		}, flip(history.CommitLog, 11, "a")},
 		{"long after damage", StaleOffset, func(r *run) {
-			r.fault(history.BitFlip, 5, "b")
+			r.damage(history.BitFlip, history.CommitLog, 5, "b")
 			offsets(r, 1)
 			r.Ops[len(r.Ops)-1].Addr = "b"
 		}, func(r *run) { r.SyncStates[0].InSync = []string{"a", "c"} }},
@@ -282,7 +290,21 @@ func TestRules(t *testing.T) {
 			r.op(history.SendBack, 20, "a", at(1, 0))
 		}, fault(history.PowerCut, 20.5, "abc")},
 		{"after the faults", Lagging, func(r *run) { r.hold("c", 1) }, nil},
-		{"slave", Lagging, func(r *run) { r.hold("c") }, fault(history.DeleteFile, 50, "c")},
+		{"slave", Lagging, func(r *run) { r.hold("c") }, flip(history.CommitLog, 50, "c")},
+		{"a flip elsewhere", Corrupt, func(r *run) {
+			r.op(history.Pull, 21, "a", at(1, 0)).Messages[0].Corrupt = true
+			r.damage(history.BitFlip, history.Tables, 15, "a")
+			r.damage(history.BitFlip, history.CommitLog, 15, "b")
+		}, func(r *run) { r.elect(18, "b", "abc"); r.elect(19, "a", "abc") }},
+		{"emptied since", Lagging, func(r *run) {
+			r.hold("c")
+			r.damage(history.BitFlip, history.CommitLog, 50, "c")
+			r.damage(history.DeleteFile, history.WholeStore, 60, "c")
+		}, flip(history.CommitLog, 70, "c")},
+		{"a deleted file", Lagging, func(r *run) {
+			r.hold("c")
+			r.damage(history.DeleteFile, history.ConsumeQueues, 50, "c")
+		}, flip(history.Checkpoints, 45, "c")},
 	} {
 		t.Run(string(c.kind)+"/"+c.name, func(t *testing.T) {
 			r := newRun()

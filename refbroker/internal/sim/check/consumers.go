@@ -84,7 +84,7 @@ func (c *checker) checkPops() {
 			visible, ack := first.Start+first.Invisible, acked[delivery{first.Group, m.ID}]
 			if again.Group == first.Group && (again.End < visible-c.Config.TimerPrecision || ack != 0 && ack < visible) {
 				g := c.brokers[first.Addr].group
-				damaged := slices.ContainsFunc(g.brokers, func(b *broker) bool { return !b.Slave && b.isDamaged(m.sent, again.End) })
+				damaged := g.hadDamagedMaster(m.sent, again.End, servedParts...)
 				excused := damaged || c.isDisturbed(g, first.Start, again.End) // a damaged record may not match its acknowledgement
 				c.anomaly(Redelivered, excused, "the %s got #%d again after the %s", c.describe(again), m.ID, c.describe(first))
 			}
@@ -130,7 +130,8 @@ func (c *checker) checkOffset(query *history.Op, commits []*history.Op) {
 	}
 	b := c.brokers[query.Addr]
 	if query.Offset > highest {
-		c.anomaly(InventedOffset, b.mayHaveDamage(query.End), "the %s got offset %d of %v, but group %s committed at most %d",
+		damaged := b.mayHaveDamage(query.Start, query.End, history.Tables)
+		c.anomaly(InventedOffset, damaged, "the %s got offset %d of %v, but group %s committed at most %d",
 			c.describe(query), query.Offset, query.Queue, query.Group, highest)
 		return
 	}
@@ -142,7 +143,7 @@ func (c *checker) checkOffset(query *history.Op, commits []*history.Op) {
 	// Offsets are saved and copied periodically, so the commit is at risk until that has happened without a fault.
 	saved := last.End + c.Config.OffsetInterval
 	// A replica that damage keeps out of sync copies no offsets.
-	stuck := b.mayHaveDamage(saved) && slices.ContainsFunc(b.group.statesDuring(last.Start, saved), func(s history.SyncState) bool {
+	stuck := b.mayHaveDamage(last.Start, saved, history.CommitLog) && slices.ContainsFunc(b.group.statesDuring(last.Start, saved), func(s history.SyncState) bool {
 		return !slices.Contains(s.InSync, b.Addr)
 	})
 	excused := query.Addr != last.Addr && (query.Start <= saved || c.brokers[last.Addr].Slave || stuck) ||

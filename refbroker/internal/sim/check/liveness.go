@@ -62,8 +62,8 @@ func (c *checker) checkCopied(m *message, g *group) {
 			continue
 		}
 		// A slave that is ahead of its configured master stops, and an emptied one starts at the master's last file.
-		stuck := b.Slave && c.isMasterErased(record{group: g, end: c.End})
-		c.anomaly(Lagging, stuck || b.mayHaveDamage(c.End), "%s lacks #%d, which master %s has at %v",
+		stuck := b.Slave && (c.isMasterErased(record{group: g, end: c.End}) || b.isDamaged(0, c.End))
+		c.anomaly(Lagging, stuck || b.mayHaveDamage(c.End, c.End, recordParts...), "%s lacks #%d, which master %s has at %v",
 			b.Name, m.ID, g.master.Name, g.master.copies[m.ID][0])
 	}
 }
@@ -86,7 +86,8 @@ func (c *checker) mayBeSkipped(group string, at position, id int64) bool {
 			continue
 		}
 		b := c.brokers[op.Addr]
-		if b.mayHaveDamage(op.End) || seen.ID != id && b.group.master.log[positionOf(seen)] != seen.ID {
+		damaged := b.mayHaveDamage(op.Start, op.End, servedParts...)
+		if damaged || seen.ID != id && b.group.master.log[positionOf(seen)] != seen.ID {
 			return true
 		}
 	}

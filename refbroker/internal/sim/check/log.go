@@ -50,7 +50,7 @@ func (c *checker) checkReads() {
 	var next int64
 	for op, seen := range c.each(history.Pull, history.Pop) {
 		b := c.brokers[op.Addr]
-		damaged := b.mayHaveDamage(op.End)
+		damaged := b.mayHaveDamage(op.Start, op.End, recordParts...)
 		if op != last {
 			last, next = op, op.Offset
 		}
@@ -60,7 +60,7 @@ func (c *checker) checkReads() {
 			}
 			next = seen.Offset + 1
 		}
-		m := c.checkVisible(seen, b, op.End)
+		m := c.checkVisible(seen, b, op.Start, op.End)
 		if m == nil {
 			continue
 		}
@@ -75,12 +75,14 @@ func (c *checker) checkReads() {
 	}
 }
 
-// checkVisible checks that a message may be in a broker's queue at some time. It returns nil for one that nobody sent.
-func (c *checker) checkVisible(seen history.Message, b *broker, at history.Time) *message {
+// checkVisible checks that a message may be in the response to a read that lasted from start to at. It returns nil for
+// one that nobody sent.
+func (c *checker) checkVisible(seen history.Message, b *broker, start, at history.Time) *message {
 	m := c.byID[seen.ID]
 	switch {
 	case seen.Corrupt:
-		c.anomaly(Corrupt, b.mayHaveDamage(at), "at %.3f %s has a corrupt message at %v", at.Seconds(), b.Name, positionOf(seen))
+		damaged := b.mayHaveDamage(start, at, history.CommitLog)
+		c.anomaly(Corrupt, damaged, "at %.3f %s has a corrupt message at %v", at.Seconds(), b.Name, positionOf(seen))
 		return nil
 	case m == nil || m.sent > at || m.attempts == 0:
 		c.anomaly(AbortedRead, false, "at %.3f %s has #%d, which was rejected or not sent", at.Seconds(), b.Name, seen.ID)
@@ -89,14 +91,6 @@ func (c *checker) checkVisible(seen history.Message, b *broker, at history.Time)
 		c.anomaly(Uncommitted, false, "at %.3f %s has #%d, which was not committed", at.Seconds(), b.Name, m.ID)
 	}
 	return m
-}
-
-// mayHaveDamage reports whether a broker's files were damaged before some time, or those of a possible master that
-// it copied from. Brokers do not verify what they serve.
-func (b *broker) mayHaveDamage(at history.Time) bool {
-	return b.isDamaged(0, at) || slices.ContainsFunc(b.group.brokers, func(o *broker) bool {
-		return !o.Slave && occurs(o.faults, 0, at, history.BitFlip)
-	})
 }
 
 // clockError returns how far the jumps during a period can have moved any two wall clocks apart.
@@ -127,7 +121,7 @@ func (c *checker) recordAt(m *message, at position, g *group) record {
 func (c *checker) checkReplicas() {
 	for _, replica := range c.Replicas {
 		b := c.brokers[replica.Addr]
-		master, damaged := b.group.master, b.mayHaveDamage(c.End)
+		master, damaged := b.group.master, b.mayHaveDamage(c.End, c.End, recordParts...)
 		next := map[history.Queue]int64{}
 		for _, held := range replica.Messages {
 			at := positionOf(held)
@@ -135,7 +129,7 @@ func (c *checker) checkReplicas() {
 				c.anomaly(Skipped, damaged, "%s has %v instead of offset %d", b.Name, at, want)
 			}
 			next[held.Queue] = held.Offset + 1
-			m := c.checkVisible(held, b, c.End)
+			m := c.checkVisible(held, b, c.End, c.End)
 			if m == nil {
 				continue
 			}

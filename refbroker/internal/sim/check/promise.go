@@ -78,7 +78,7 @@ func (c *checker) mayLeaveMaster(r record) bool {
 		return c.isMasterErased(r)
 	}
 	switch {
-	case r.group.master.isDamaged(r.start, c.End):
+	case r.group.hadDamagedMaster(0, c.End, recordParts...), r.group.hadDamagedMaster(r.start, c.End, history.Tables, history.Timers):
 		return true
 	case r.ackedBy != nil:
 		return c.mayBeLost(r)

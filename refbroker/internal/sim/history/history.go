@@ -165,8 +165,22 @@ type Fault struct {
 	Start, End Time          // for a node that was stopped, End is when it ran again
 	Nodes      []string      // the nodes or client hosts that were hit; for a network fault, both ends
 	Jump       time.Duration // of a ClockJump: the wall clock minus the true clock, from Start to End
+	Part       StorePart     // of a broker that a BitFlip or DeleteFile hit; empty if no promise depends on the file
 	Detail     string        // for the timeline, such as a file name
 }
+
+// StorePart is a kind of files in a broker's store.
+type StorePart string
+
+// The parts of a store.
+const (
+	CommitLog     StorePart = "commit log"
+	ConsumeQueues StorePart = "consume queues"
+	Tables        StorePart = "tables"      // the config directory: topics, groups and offsets
+	Timers        StorePart = "timers"      // the timer's wheel and log
+	Checkpoints   StorePart = "checkpoints" // the files that say what the store should contain
+	WholeStore    StorePart = "store"
+)
 
 // SyncState is what the controllers have decided for a broker name. It is in force until the next one.
 type SyncState struct {
