@@ -3,8 +3,10 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"rmqbench/refbroker/internal/broker/role"
@@ -95,17 +97,13 @@ func (a *actingMaster) minBrokerIDChanged(r *remoting.Request) {
 const preOnlineTimeout = 10 * time.Second
 
 // syncFromActingMaster fetches the acting master's progress before a returning master registers, so that it
-// does not deliver those messages again. It skips a slave with a longer log, whose progress may count deliveries and
-// checkpoints that this master has lost.
+// does not deliver those messages again.
 func (a *actingMaster) syncFromActingMaster() {
 	if cfg := a.Config.Get(); !cfg.EnableSlaveActingMaster || cfg.SkipPreOnline {
 		return
 	}
 	a.eachSlave(func(ctx context.Context, addr string) {
-		status, err := a.Client.Admin(addr).HAStatus(ctx)
-		if c := status.HAClientRuntimeInfo; c != nil && c.MaxOffset > a.Store.MaxPhysical() {
-			err = errors.New("its log is longer than this master's")
-		}
+		err := a.checkLogRange(ctx, addr)
 		if err == nil {
 			err = a.syncProgressFrom(ctx, addr)
 		}
@@ -113,6 +111,21 @@ func (a *actingMaster) syncFromActingMaster() {
 			a.Log.Warn("cannot fetch a slave's delivery progress; messages may be delivered twice", "slave", addr, "err", err)
 		}
 	})
+}
+
+// checkLogRange returns an error unless a slave's progress is valid for this master's log. A slave whose log begins
+// later has passed messages without seeing them. One whose log ends later may count deliveries that are lost here.
+func (a *actingMaster) checkLogRange(ctx context.Context, addr string) error {
+	info, err := a.Client.Admin(addr).RuntimeInfo(ctx)
+	if err != nil {
+		return err
+	}
+	begin, noBegin := strconv.ParseInt(info["commitLogMinOffset"], 10, 64)
+	end, noEnd := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
+	if ownBegin, ownEnd := a.Store.MinPhysical(), a.Store.MaxPhysical(); begin > ownBegin || end > ownEnd {
+		return fmt.Errorf("its log spans %d to %d, and this master's %d to %d", begin, end, ownBegin, ownEnd)
+	}
+	return errors.Join(noBegin, noEnd)
 }
 
 // restoreLostConfig copies the tables from the slaves if this master has lost its config directory but not its
