@@ -86,7 +86,7 @@ func (s raftLogSink) Accept(_ string, level hclog.Level, msg string, args ...any
 }
 
 // startRaft starts the Raft node. Whenever it has become leader, onLeadership is called on another goroutine.
-func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, abstainFor time.Duration, onLeadership func()) (*consensus, error) {
+func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, onLeadership func()) (*consensus, error) {
 	c := &consensus{fsm: newStateMachine(log), storage: f, stop: make(chan struct{}), ended: make(chan struct{})}
 	rc := raftConfig(cfg, s.group.Load(), log)
 	changes := make(chan bool, 16) // Raft blocks when it is full
@@ -96,7 +96,7 @@ func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, abstain
 	})
 	var transport raft.Transport = c.transport
 	if f.isNew() && len(s.group.Load().peers) > 1 {
-		n := &voteGuard{c.transport, log, s.anyPeerHasLog, time.Now(), abstainFor, make(chan raft.RPC), c.stop, false}
+		n := &voteGuard{NetworkTransport: c.transport, log: log, queryPeerLogs: s.queryPeerLogs, rpcs: make(chan raft.RPC), stop: c.stop}
 		c.wg.Go(func() { n.run(c.transport.Consumer()) })
 		transport = n
 	}

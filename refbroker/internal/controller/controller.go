@@ -37,16 +37,15 @@ import (
 
 // Controller is one member of a controller group. It is safe for concurrent use after Start has returned.
 type Controller struct {
-	config     *conf.Live[Config]
-	log        *slog.Logger
-	err        error // from invalid settings; Start returns it
-	server     *remoting.Server
-	client     *remoting.Client // to brokers
-	stream     *raftStream
-	live       *liveness
-	abstainFor time.Duration             // abstainPeriod
-	consensus  atomic.Pointer[consensus] // nil until Start has started Raft
-	addr       netip.AddrPort
+	config    *conf.Live[Config]
+	log       *slog.Logger
+	err       error // from invalid settings; Start returns it
+	server    *remoting.Server
+	client    *remoting.Client // to brokers
+	stream    *raftStream
+	live      *liveness
+	consensus atomic.Pointer[consensus] // nil until Start has started Raft
+	addr      netip.AddrPort
 
 	metrics       *metrics // nil if metrics are disabled
 	exporter      *exporter.Exporter
@@ -64,12 +63,11 @@ func New(cfg Config, log *slog.Logger) *Controller {
 	cfg.Metrics.Network = cfg.Hooks.Network
 	clientTLS, tlsErr := cfg.ClientConfig(log)
 	c := &Controller{
-		config:     conf.NewLive(&cfg, cfg.File),
-		log:        log,
-		live:       newLiveness(),
-		client:     remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, TLS: clientTLS}),
-		stop:       make(chan struct{}),
-		abstainFor: abstainPeriod,
+		config: conf.NewLive(&cfg, cfg.File),
+		log:    log,
+		live:   newLiveness(),
+		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, TLS: clientTLS}),
+		stop:   make(chan struct{}),
 	}
 	g, err := cfg.group()
 	if invalid := errors.Join(cfg.Metrics.Check(), cfg.Memory.Check()); err == nil && invalid != nil {
@@ -115,7 +113,7 @@ func (c *Controller) Start() error {
 	if err != nil {
 		return err
 	}
-	cons, err := startRaft(cfg, f, c.stream, c.log, c.abstainFor, c.onLeadership)
+	cons, err := startRaft(cfg, f, c.stream, c.log, c.onLeadership)
 	if err != nil {
 		return errors.Join(err, f.close())
 	}

@@ -332,24 +332,32 @@ func (s *raftStream) checkDuplicateID(g *handshake) string {
 	return ""
 }
 
-// anyPeerHasLog reports whether any reachable controller has a non-empty log.
-func (s *raftStream) anyPeerHasLog() bool {
+// peerLogs is what other controllers have said about their logs.
+type peerLogs struct {
+	nonEmpty bool // at least one has entries
+	unknown  bool // at least one did not respond
+}
+
+// queryPeerLogs queries the other controllers, except the one with an id.
+func (s *raftStream) queryPeerLogs(except string) (logs peerLogs) {
 	g := s.group.Load()
-	results := make(chan bool, len(g.peers))
+	var mu sync.Mutex
+	var queries sync.WaitGroup
 	for _, p := range g.peers {
-		go func() {
+		if p.id == except || p.id == g.self.id {
+			continue
+		}
+		queries.Go(func() {
 			query := s.newHandshake(p.id)
 			query.QueryLog = true
-			resp, _ := s.lookUp(p.raft, query)
-			results <- resp == hasLogResponse
-		}()
+			resp, err := s.lookUp(p.raft, query)
+			mu.Lock()
+			defer mu.Unlock()
+			logs.nonEmpty, logs.unknown = logs.nonEmpty || resp == hasLogResponse, logs.unknown || err != nil
+		})
 	}
-	for range g.peers {
-		if <-results {
-			return true
-		}
-	}
-	return false
+	queries.Wait()
+	return logs
 }
 
 // probe checks that the other controllers accept this one. It ignores those that do not respond, because they

@@ -3,7 +3,6 @@ package controller
 import (
 	"errors"
 	"log/slog"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -12,25 +11,21 @@ import (
 // directory, and with it votes and committed entries that the others rely on. With its vote, a candidate that
 // also lacks these entries could become leader, and the entries would be lost.
 //
-// So it denies its vote to candidates with an empty log, as long as any controller has more. At first it also
-// denies it to the others, so that the controllers with a complete log elect a leader without it. After that
-// leader has brought its log up to date, it votes normally.
+// So it votes only if no controller but the candidate has a log. Otherwise the controllers with a log elect a leader
+// without it, and after that leader has brought its log up to date, it votes normally. A controller that does not
+// respond counts as having a log, except in the first election of a new group.
 type voteGuard struct {
 	*raft.NetworkTransport
 	log           *slog.Logger
-	anyPeerHasLog func() bool
-	started       time.Time
-	abstainFor    time.Duration
+	queryPeerLogs func(except string) peerLogs
 	rpcs          chan raft.RPC // to Raft
 	stop          <-chan struct{}
+	isNewGroup    bool // it has voted while all logs were empty
 	caughtUp      bool
 }
 
-// abstainPeriod is how long a voteGuard leaves elections to the others. If two of three controllers have lost
-// their directories, the third can become leader only after this time.
-const abstainPeriod = 5 * time.Second
-
-var errNotCaughtUp = errors.New("this controller has an empty directory, and does not vote until a leader has sent it the log")
+var errNotCaughtUp = errors.New("this controller has an empty directory, and does not vote while a third one may have a longer log; " +
+	"start all controllers, with an empty directory where the old one is gone for good")
 
 // Consumer returns the requests that pass the filter.
 func (n *voteGuard) Consumer() <-chan raft.RPC { return n.rpcs }
@@ -53,12 +48,12 @@ func (n *voteGuard) run(from <-chan raft.RPC) {
 func (n *voteGuard) rejectVote(rpc *raft.RPC) bool {
 	switch q := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
-		if n.isUnsafeCandidate(q.LastLogIndex) {
+		if n.isUnsafeCandidate(q.ID, q.LastLogIndex) {
 			rpc.Respond(&raft.RequestVoteResponse{}, errNotCaughtUp)
 			return true
 		}
 	case *raft.RequestPreVoteRequest:
-		if n.isUnsafeCandidate(q.LastLogIndex) {
+		if n.isUnsafeCandidate(q.ID, q.LastLogIndex) {
 			rpc.Respond(&raft.RequestPreVoteResponse{}, errNotCaughtUp)
 			return true
 		}
@@ -67,14 +62,13 @@ func (n *voteGuard) rejectVote(rpc *raft.RPC) bool {
 }
 
 // isUnsafeCandidate reports whether a candidate whose log ends at last may lack committed entries.
-func (n *voteGuard) isUnsafeCandidate(last uint64) bool {
-	switch {
-	case n.caughtUp:
+func (n *voteGuard) isUnsafeCandidate(id []byte, last uint64) bool {
+	if n.caughtUp {
 		return false
-	case last > firstEntry:
-		return time.Since(n.started) < n.abstainFor
 	}
-	return n.anyPeerHasLog()
+	others := n.queryPeerLogs(string(id))
+	n.isNewGroup = !others.nonEmpty && (n.isNewGroup || last <= firstEntry)
+	return others.nonEmpty || others.unknown && !n.isNewGroup
 }
 
 // forward passes a request to Raft. The controller has caught up when its log has all entries that the leader

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -15,9 +14,9 @@ import (
 func TestVoteGuard(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		from, stop, othersKnow := make(chan raft.RPC), make(chan struct{}), false
+		from, stop, others := make(chan raft.RPC), make(chan struct{}), peerLogs{}
 		n := &voteGuard{
-			log: slog.New(slog.DiscardHandler), anyPeerHasLog: func() bool { return othersKnow }, started: time.Now(), abstainFor: time.Minute,
+			log: slog.New(slog.DiscardHandler), queryPeerLogs: func(string) peerLogs { return others },
 			rpcs: make(chan raft.RPC), stop: stop,
 		}
 		go n.run(from)
@@ -39,14 +38,15 @@ func TestVoteGuard(t *testing.T) {
 				t.Errorf("%s: %v", what, a.Error)
 			}
 		}
-		query("nobody knows anything", &raft.RequestVoteRequest{LastLogIndex: 1}, true)
-		othersKnow = true
-		query("somebody does, and the candidate does not", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
+		query("only the candidate has a log", &raft.RequestVoteRequest{LastLogIndex: 9}, true)
+		others = peerLogs{unknown: true}
+		query("a third may have a longer one", &raft.RequestVoteRequest{LastLogIndex: 9}, false)
+		query("a new group", &raft.RequestVoteRequest{LastLogIndex: 1}, true)
+		query("its first leader tries again", &raft.RequestVoteRequest{LastLogIndex: 2}, true)
+		others = peerLogs{nonEmpty: true}
+		query("a third has a log, and the candidate has none", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
 		query("the same, before the vote", &raft.RequestPreVoteRequest{LastLogIndex: 1}, false)
-		query("the candidate knows something", &raft.RequestVoteRequest{LastLogIndex: 9}, false)
-		time.Sleep(time.Minute)
-		query("it has waited for others", &raft.RequestPreVoteRequest{LastLogIndex: 9}, true)
-		query("not for those who know nothing", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
+		query("both have a log", &raft.RequestVoteRequest{LastLogIndex: 9}, false)
 		query("some entries", &raft.AppendEntriesRequest{PrevLogEntry: 1, Entries: make([]*raft.Log, 4), LeaderCommitIndex: 9}, true)
 		query("still incomplete", &raft.RequestVoteRequest{LastLogIndex: 1}, false)
 		query("all entries", &raft.AppendEntriesRequest{PrevLogEntry: 5, Entries: make([]*raft.Log, 4), LeaderCommitIndex: 9}, true)
@@ -74,7 +74,6 @@ func TestLostDirectories(t *testing.T) {
 			}
 		}
 		g.nodes[i] = newController(g.cfgs[i], slog.New(g.log).With("controller", i))
-		g.nodes[i].abstainFor = time.Second
 		if err := g.nodes[i].Start(); err != nil {
 			t.Fatal(err)
 		}
