@@ -5,7 +5,7 @@
 // All controllers apply the same events in the same order, through hashicorp/raft. The result of an event is a
 // pure function (event.apply) of the event and the current state, which is immutable and replaced as a whole.
 // Liveness is not replicated: brokers send heartbeats to all controllers, and the leader copies its view into
-// each event. Elections that the controller starts are serialized for each broker name.
+// each event. Elections are serialized for each broker name.
 //
 // Brokers of Java and of refbroker can use these controllers, but the Raft protocol and the stored data are not
 // Java's, so one group cannot mix both kinds.

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"errors"
+	"strings"
 	"time"
 
 	"rmqbench/refbroker/internal/task"
@@ -77,7 +78,10 @@ func (c *Controller) scanMasters() {
 // lockElection serializes the elections for a broker name, and returns the function that unlocks. Whoever comes
 // next finds that nothing is left to do.
 func (c *Controller) lockElection(name string) (end func()) {
-	v, _ := c.electionLocks.LoadOrStore(name, new(task.Mutex))
+	if c.leaderState(name) == nil { // requests with arbitrary names must not fill the map
+		return func() {}
+	}
+	v, _ := c.electionLocks.LoadOrStore(strings.Clone(name), new(task.Mutex))
 	mu := v.(*task.Mutex)
 	mu.Lock()
 	return mu.Unlock

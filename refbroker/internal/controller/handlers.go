@@ -163,6 +163,7 @@ func (c *Controller) aliveIDs(name string) []int64 {
 
 func (c *Controller) electMaster(_ *remoting.Request, q *protocol.ElectMasterRequestHeader) *protocol.Command {
 	since := time.Now()
+	defer c.lockElection(q.BrokerName)()
 	e := &electEvent{ID: q.BrokerID, Designate: q.Designate, Unclean: c.config.Get().Unclean}
 	if s := c.leaderState(q.BrokerName); s != nil {
 		e.Alive = c.live.alive(q.BrokerName, s, false)
@@ -187,6 +188,7 @@ func (c *Controller) electMaster(_ *remoting.Request, q *protocol.ElectMasterReq
 }
 
 func (c *Controller) replicaInfo(_ *remoting.Request, q *protocol.GetReplicaInfoRequestHeader) *protocol.Command {
+	defer c.lockElection(q.BrokerName)() // a master that is being replaced must not renew its lease by this response
 	cons, err := c.readableConsensus()
 	if err != nil {
 		return consensusError(err)
