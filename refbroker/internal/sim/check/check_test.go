@@ -239,6 +239,11 @@ func TestRules(t *testing.T) {
 		}, nil},
 		{"never elected", TwoMasters, func(r *run) { r.Ops[0].Addr = "b" }, nil},
 		{"deposed", TwoMasters, func(r *run) { r.elect(5, "b", "abc"); r.Ops[0].Addr = "b" }, nil},
+		{"deposed by the operator", TwoMasters, func(r *run) {
+			r.fault(history.ElectMaster, 97, "b")
+			r.elect(98, "b", "abc")
+			r.Ops[0].Addr, r.Ops[0].Start, r.Ops[0].End = "b", seconds(99), seconds(99.1)
+		}, func(r *run) { r.Config.AllAck = false }},
 		{"never sent", AbortedRead, func(r *run) { r.op(history.Pull, 21, "a", at(3, 1)) }, nil},
 		{"rejected", AbortedRead, func(r *run) { r.op(history.Send, 20, "a", at(3, 2)).Outcome = history.Fail; r.hold("abc", 1, 2, 3) }, nil},
 		{"rolled back", Uncommitted, func(r *run) {

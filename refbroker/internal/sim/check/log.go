@@ -173,7 +173,9 @@ func (c *checker) checkMasters() {
 		}
 		for _, t := range terms {
 			if first := firstAck[t]; t.group == own.group && t.epoch > own.epoch && first.End < op.Start {
-				c.anomaly(TwoMasters, false, "the %s was acknowledged in epoch %d, after the %s in epoch %d",
+				r := c.ackedRecord(op) // otherwise the old master needs its successor, as a member, for each acknowledgement
+				excused := c.contestedSince(r) < r.start && (!c.Config.AllAck || c.hasUncleanMaster(r))
+				c.anomaly(TwoMasters, excused, "the %s was acknowledged in epoch %d, after the %s in epoch %d",
 					c.describe(op), own.epoch, c.describe(first), t.epoch)
 			}
 		}

@@ -90,7 +90,7 @@ func (c *checker) mayLeaveMaster(r record) bool {
 // losesMasterEarly reports whether the master that wrote a record was erased, or was replaced before the slaves had
 // caught up.
 func (c *checker) losesMasterEarly(r record) bool {
-	states := filter(r.group.statesDuring(r.start, c.replicated(r)), func(s history.SyncState) bool { return s.Master != "" })
+	states := filter(r.group.statesDuring(c.contestedSince(r), c.replicated(r)), func(s history.SyncState) bool { return s.Master != "" })
 	return slices.ContainsFunc(states, func(s history.SyncState) bool {
 		return s.Master != states[0].Master || c.isErased(c.brokers[s.Master], r)
 	})
@@ -150,18 +150,32 @@ func (c *checker) hasEarlyFailover(r record) bool {
 	})
 }
 
-// isAckedWithoutLease reports whether the master had been replaced before the send began, and had to know it. The
-// controllers wait for the end of its lease, unless its connection breaks or the operator asks for an election.
+// isAckedWithoutLease reports whether the master had been replaced before the send began, and had to know it.
 func (c *checker) isAckedWithoutLease(r record) bool {
 	isMaster := func(s history.SyncState) bool { return s.Master == r.ackedBy.Addr }
-	return r.ackedBy != nil && !slices.ContainsFunc(r.group.statesDuring(r.start, r.end), isMaster) &&
-		!occurs(r.group.faults, r.start-2*c.Config.CatchUpTime, r.start, history.Reset, history.ElectMaster, history.ElectUnclean)
+	return r.ackedBy != nil && !slices.ContainsFunc(r.group.statesDuring(c.contestedSince(r), r.end), isMaster)
+}
+
+// contestedSince returns the start of a record, or the earlier time at which its master was replaced, if that master
+// may not have known it yet. The controllers wait for the end of its lease, unless its connection breaks or the
+// operator asks for an election.
+func (c *checker) contestedSince(r record) history.Time {
+	g := r.group
+	for i := 1; i < len(g.states) && g.states[i].At < r.start; i++ {
+		old, s := g.states[i-1].Master, g.states[i]
+		if old != "" && old != s.Master && (r.ackedBy == nil || old == r.ackedBy.Addr) &&
+			r.start <= settle(g.faults, s.At, c.Config.CatchUpTime) &&
+			occurs(g.faults, s.At-c.Config.CatchUpTime, s.At, history.Reset, history.ElectMaster, history.ElectUnclean) {
+			return s.At
+		}
+	}
+	return r.start
 }
 
 // hasUncleanMaster considers only the elections that were allowed to be unclean. The operator allows that for a moment,
 // which affects the next election of each broker name.
 func (c *checker) hasUncleanMaster(r record) bool {
-	states := r.group.states
+	states, since := r.group.states, c.contestedSince(r)
 	var previous history.Time // of the last election
 	for i := 1; i < len(states); i++ {
 		before, s := states[i-1], states[i]
@@ -169,7 +183,7 @@ func (c *checker) hasUncleanMaster(r record) bool {
 			continue
 		}
 		allowed := c.Config.UncleanElection || occurs(c.Faults, previous, s.At, history.ElectUnclean)
-		if previous = s.At; !allowed || s.At < r.start {
+		if previous = s.At; !allowed || s.At < since {
 			continue
 		}
 		if !slices.Contains(before.InSync, s.Master) && s.At <= c.replicated(r) || c.isErased(c.brokers[s.Master], r) {
