@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -260,9 +261,28 @@ func (l *commitLog) returnSpare(f *segment) {
 // discard deletes an unused segment. If it is needed later, it may belong in another log directory.
 func (l *commitLog) discard(f *segment) {
 	f.release()
-	if err := l.fs.Remove(f.path); err != nil {
+	if err := l.removeUnused(f.base); err != nil {
 		l.logger.Warn("cannot delete an unused commit log file", "err", err)
 	}
+}
+
+// removeUnused durably deletes the file at base, and any later ones that a failure has left behind. It begins with
+// the last, so that neither an error nor a crash leaves a gap.
+func (l *commitLog) removeUnused(base int64) error {
+	for _, dir := range l.paths.write {
+		path := filepath.Join(dir, fileName(base))
+		_, err := l.fs.Stat(path)
+		if err == nil {
+			err = l.removeUnused(base + l.fileSize)
+		}
+		if err == nil {
+			err = l.fs.Remove(path)
+		}
+		if err = cmp.Or(vfs.IgnoreNotExist(err), l.fs.SyncDir(dir)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // startSpares creates segments in advance until stop is closed.

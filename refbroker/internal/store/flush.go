@@ -243,7 +243,7 @@ func (s *Store) recordFlushFailure(reason error) {
 		err = errors.Join(err, f.Close())
 	}
 	if err != nil {
-		s.logger.Error("cannot record the failed flush in the abort file; reboot before restarting the broker", "err", err)
+		s.logger.Error("cannot record the failed flush in the abort file; if the broker is killed, reboot before restarting it", "err", err)
 	}
 }
 
@@ -259,6 +259,10 @@ func (s *Store) rereadAfterFailedFlush() error {
 	}
 	s.logger.Error("A FLUSH OF THIS STORE FAILED: data written after the last successful flush may be lost; "+
 		"dropping the store's cached pages; check the disk", "reason", string(bytes.TrimSpace(reason)))
+	return s.dropAllCaches()
+}
+
+func (s *Store) dropAllCaches() error {
 	for _, dir := range append(s.log.paths.all(), s.cfg.StorePathRootDir) {
 		if err := dropCaches(s.fs, dir); err != nil {
 			return fmt.Errorf("drop the store's cached pages after a failed flush: %w", err)

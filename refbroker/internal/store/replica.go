@@ -266,10 +266,7 @@ func (s *Store) beginAt(at int64) error {
 	if l.mode.Load() != modeSlave || l.closed {
 		return l.notSlaveError()
 	}
-	if err := s.dropSpareNow(); err != nil {
-		return err
-	}
-	l.close() // the only segment is empty, and from here on counts as the spare
+	l.close() // it has no records, so all its files are unused
 	if err := s.dropSpareNow(); err != nil {
 		return err
 	}

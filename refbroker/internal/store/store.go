@@ -391,5 +391,9 @@ func (s *Store) release() error {
 	if s.checkpoint != nil {
 		s.checkpoint.file.Close()
 	}
-	return s.lock.Close()
+	var err error
+	if s.fatalErr.Load() != nil { // the disk may have refused recordFlushFailure too
+		err = s.dropAllCaches()
+	}
+	return errors.Join(err, s.lock.Close())
 }

@@ -107,14 +107,8 @@ func (s *Store) dropSpareNow() error {
 	if spare := l.takeSpare(); spare != nil {
 		spare.release()
 	}
-	for _, dir := range l.paths.write { // an earlier failure may have left the file without a segment
-		err := vfs.IgnoreNotExist(s.fs.Remove(filepath.Join(dir, fileName(l.FileEnd()))))
-		if err == nil {
-			err = s.fs.SyncDir(dir)
-		}
-		if err != nil {
-			return fmt.Errorf("truncate commit log: %w", err)
-		}
+	if err := l.removeUnused(l.FileEnd()); err != nil {
+		return fmt.Errorf("truncate commit log: %w", err)
 	}
 	return nil
 }

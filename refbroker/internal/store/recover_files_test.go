@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/protocol"
 )
 
 // stoppedStore returns the config of a store whose topic T has three queue files, long before the end of the log.
@@ -61,4 +62,26 @@ func TestLossOutlastsAnUnfinishedStart(t *testing.T) {
 		equal(t, s.StoppedCleanly(), false)
 		must(t, s.Close())
 	}
+}
+
+func TestLeftoverSpareLeavesNoGap(t *testing.T) {
+	t.Parallel()
+	cfg := stoppedStore(t)
+	s := open(t, cfg, Options{})
+	leftover := fileName(s.log.FileEnd() + cfg.MappedFileSizeCommitLog) // after the spare
+	must(t, os.WriteFile(filepath.Join(cfg.StorePathRootDir, "commitlog", leftover), make([]byte, cfg.MappedFileSizeCommitLog), 0o600))
+	s.log.spare <- <-s.log.spare // waits until it exists
+	must(t, s.Close())
+	open(t, cfg, Options{})
+}
+
+// A kill between creating and sizing the first index file leaves it empty.
+func TestEmptyIndexFileOfAnEmptyLog(t *testing.T) {
+	t.Parallel()
+	cfg := smallConfig(t.TempDir())
+	must(t, os.Mkdir(filepath.Join(cfg.StorePathRootDir, "index"), 0o700))
+	must(t, os.WriteFile(filepath.Join(cfg.StorePathRootDir, "index", "20000101000000000"), nil, 0o600))
+	s := open(t, cfg, Options{})
+	s.put(message("T", 0, "body", protocol.PropKeys, "key"))
+	equal(t, len(s.awaitDispatch().bodies("T", 0, 0)), 1)
 }
