@@ -298,3 +298,17 @@ func TestExpiredLog(t *testing.T) {
 		t.Error("the slave that lacked expired records has copied later ones")
 	}
 }
+
+// A member that is elected before it has a record still makes the former master truncate its log.
+func TestEmptySlaveIsElected(t *testing.T) {
+	t.Parallel()
+	var c controller
+	a, b := c.node(t, replicaOptions{id: 1}), c.node(t, replicaOptions{id: 2})
+	c.elect(t, 1, a, b)
+	c.waitFor(t, 1, 2)
+	c.elect(t, 2, b)
+	a.put("lost", 1)
+	b.put("m", 2)
+	a.follow(2, b)
+	a.sameAs(b)
+}

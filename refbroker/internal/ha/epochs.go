@@ -188,6 +188,20 @@ func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 	return e.set(all)
 }
 
+// adopt gives an empty log the master's epochs that start at or before its end. If the slave is elected before it has
+// a record, the former master still finds a common epoch, and so where to truncate.
+func (e *epochCache) adopt(masters []Epoch, end int64) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	var all []Epoch
+	for _, m := range masters {
+		if m.Start <= end {
+			all = append(all, Epoch{Epoch: m.Epoch, Start: m.Start})
+		}
+	}
+	return e.set(all)
+}
+
 // truncateSuffix removes the epochs that start at or after from.
 func (e *epochCache) truncateSuffix(from int64) error {
 	e.mu.Lock()
@@ -200,7 +214,7 @@ func (e *epochCache) truncatePrefix(begin int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	all := e.all
-	for len(all) > 1 && all[1].Start <= begin {
+	for len(all) > 1 && all[1].Start < begin {
 		all = all[1:]
 	}
 	return e.set(all)

@@ -236,7 +236,7 @@ func handshakeError(err error) error {
 func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error {
 	last, begin, end := n.epochs.last(), n.st.MinPhysical(), n.st.MaxPhysical()
 	if begin == end { // nothing to compare
-		return n.epochs.truncateSuffix(0)
+		return n.epochs.adopt(w.epochs, end)
 	}
 	if last.Epoch < 0 {
 		if w.end < end {
@@ -269,6 +269,9 @@ func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error
 		if n.opt.OnTruncated != nil {
 			n.opt.OnTruncated(same)
 		}
+	}
+	if same == begin {
+		return n.epochs.adopt(w.epochs, same)
 	}
 	return n.epochs.truncateSuffix(same)
 }
