@@ -116,8 +116,8 @@ func (c *cluster) repairReplication(slave *node, err error) {
 	case errors.Is(err, ha.ErrLogMismatch), errors.Is(err, store.ErrNotRecords):
 		replicas := c.replicasOf(slave)
 		wrong = filter(replicas, func(n *node) bool { return n.damaged })
-		if len(wrong) == 0 && slave.Slave && replicas[0].lostWrites {
-			wrong = []*node{slave} // without epochs, a slave cannot truncate what its master has lost
+		if len(wrong) == 0 && (slave.Slave && replicas[0].lostWrites || slices.ContainsFunc(replicas, c.wasElectedEmpty)) {
+			wrong = []*node{slave} // without a common epoch, a slave cannot truncate what its master has lost
 		}
 	case errors.Is(err, ha.ErrLogGap) && slices.ContainsFunc(c.replicasOf(slave), func(n *node) bool { return n.victim }):
 		wrong = []*node{slave}
@@ -126,6 +126,30 @@ func (c *cluster) repairReplication(slave *node, err error) {
 		var simulator *process.Process // the caller belongs to a node, which may be paused
 		simulator.Run(func() { c.operator.Go(func() { c.wipe(n) }) })
 	}
+}
+
+// wasElectedEmpty reports whether a broker was elected after it had lost its store, and before it had joined the
+// SyncStateSet again. Only an unclean election does that. The caller holds c.mu.
+func (c *cluster) wasElectedEmpty(n *node) bool {
+	return slices.ContainsFunc(c.history.Faults, func(f history.Fault) bool {
+		if f.Part != history.WholeStore || !slices.Contains(f.Nodes, n.Name) {
+			return false
+		}
+		var before history.SyncState
+		for _, s := range c.history.SyncStates {
+			if s.Broker != n.Broker {
+				continue
+			}
+			if s.At > f.Start && s.Master == n.Addr && s.MasterEpoch != before.MasterEpoch {
+				return true
+			}
+			if s.At > f.Start && slices.Contains(s.InSync, n.Addr) && !slices.Contains(before.InSync, n.Addr) {
+				return false
+			}
+			before = s
+		}
+		return false
+	})
 }
 
 // wipe empties the data directory of a node, so that it copies everything from the others.
