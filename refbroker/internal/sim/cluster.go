@@ -133,7 +133,7 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 	c.history.Config = history.Config{
 		Replication: t.Replication, SyncFlush: cfg.FlushDiskType == store.SyncFlush, AllAck: cfg.AllAckInSyncStateSet,
 		InSyncReplicas: cfg.InSyncReplicas, MinInSyncReplicas: cfg.MinInSyncReplicas, UncleanElection: t.UncleanElection,
-		ActingMaster: cfg.EnableSlaveActingMaster, TransientPool: cfg.TransientStorePoolEnable,
+		ActingMaster: cfg.EnableSlaveActingMaster, TransientPool: cfg.TransientStorePoolEnable && !cfg.EnableControllerMode,
 		TimerPrecision: protocol.Millis(cfg.TimerPrecisionMs),
 		FlushInterval:  protocol.Millis(cfg.FlushCommitLogThoroughInterval + cfg.FlushIntervalCommitLog + cfg.CommitIntervalCommitLog),
 		CatchUpTime:    protocol.Millis(cfg.HaHousekeepingInterval) + 5*time.Second, // a slave reconnects within 5 s

@@ -76,6 +76,17 @@ func (s *Store) UncommittedBytes() (n int64, pooled bool) {
 	return l.stagedOffset - l.writeOffset.Load(), true
 }
 
+// MaxAppended is MaxPhysical, but includes the records in the transient store pool.
+func (s *Store) MaxAppended() int64 {
+	l := s.log
+	if l.pool == nil {
+		return s.MaxPhysical()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.stagedOffset
+}
+
 // commitAll writes all staged records to the log.
 func (l *commitLog) commitAll() error {
 	l.mu.Lock()

@@ -269,6 +269,9 @@ func (s *Service) onTruncated(end int64) {
 // haStatus handles GET_BROKER_HA_STATUS.
 func (s *Service) haStatus(r *remoting.Request) {
 	status := s.ha.Status()
+	if status.Master { // offsets count the records in the transient store pool, so awaitLog must wait for those too
+		status.End = s.Store.MaxAppended()
+	}
 	status.Client.MasterFlushed = max(status.Client.MasterFlushed, s.Role.Master().FlushOffset())
 	r.ReplyJSON(status)
 }

@@ -213,7 +213,7 @@ func (s *slaveSync) awaitLog(ctx context.Context, addr string) error {
 		return errors.New("it is no longer the master, and its log may be longer; its offsets are not copied")
 	}
 	for end := time.Now().Add(logCatchUpTimeout); s.Store.MaxPhysical() < master.MasterCommitLogMaxOffset; {
-		if time.Now().After(end) {
+		if time.Now().After(end) || !s.ha.Status().Client.Activated { // a master that restarts may lose its last records
 			return errors.New("the log is behind the master's; offsets are copied later")
 		}
 		if !task.Sleep(ctx.Done(), 5*time.Millisecond) {
