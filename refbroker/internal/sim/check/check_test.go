@@ -82,6 +82,12 @@ func (r *run) hold(brokers string, ids ...int64) {
 	}
 }
 
+// dropFirst removes #1 from a broker, and leaves #2 at its offset.
+func (r *run) dropFirst(broker string) {
+	replica := &r.Replicas[broker[0]-'a']
+	replica.Messages = replica.Messages[1:]
+}
+
 // lose removes #1 from some brokers, so that #2 takes its offset.
 func (r *run) lose(brokers string) {
 	r.hold(brokers, 2)
@@ -147,13 +153,6 @@ func TestPromises(t *testing.T) {
 		{"too few members", false, func(r *run) { r.Config.MinInSyncReplicas = 2; r.elect(5, "a", "a"); r.fault(powerCut, 10.5, "a") }},
 		{"failover with all acks", false, func(r *run) { r.elect(11, "b", "b"); r.elect(50, "a", "abc") }},
 		{"failover with one ack", true, func(r *run) { r.Config.AllAck = false; r.elect(11, "b", "b"); r.elect(50, "a", "abc") }},
-		{"a deposed master with one ack", false, func(r *run) { r.Config.AllAck = false; r.elect(9, "b", "b"); r.elect(50, "a", "abc") }},
-		{"the operator has deposed it", true, func(r *run) {
-			r.Config.AllAck = false
-			r.fault(history.ElectMaster, 8, "b")
-			r.elect(9, "b", "b")
-			r.elect(50, "a", "abc")
-		}},
 		{"late failover with one ack", false, func(r *run) { r.Config.AllAck = false; r.elect(20, "b", "b"); r.elect(50, "a", "abc") }},
 		{"unclean election", true, func(r *run) {
 			r.Config.UncleanElection = true
@@ -216,7 +215,7 @@ func TestRules(t *testing.T) {
 		kind           Kind
 		breach, excuse func(r *run)
 	}{
-		{"only on slaves", Conflict, func(r *run) { r.Replicas[0].Messages = r.Replicas[0].Messages[1:] }, flip(history.ConsumeQueues, 50, "a")},
+		{"only on slaves", Conflict, func(r *run) { r.dropFirst("a") }, flip(history.ConsumeQueues, 50, "a")},
 		{"two messages at one offset", Conflict, func(r *run) {
 			unknownSend(r)
 			r.op(history.Pull, 21, "a", at(3, 1))
@@ -294,20 +293,20 @@ func TestRules(t *testing.T) {
 			r.Ops[2].Outcome = history.Fail
 			r.op(history.SendBack, 20, "a", at(1, 0))
 		}, fault(history.PowerCut, 20.5, "abc")},
-		{"after the faults", Lagging, func(r *run) { r.hold("c", 1) }, nil},
-		{"slave", Lagging, func(r *run) { r.hold("c") }, flip(history.CommitLog, 50, "c")},
+		{"after the faults", Lagging, func(r *run) { r.hold("c", 1); flip(history.CommitLog, 50, "c")(r) }, flip(history.CommitLog, 98, "c")},
+		{"slave", Lagging, func(r *run) { r.dropFirst("c") }, flip(history.CommitLog, 50, "c")},
 		{"a flip elsewhere", Corrupt, func(r *run) {
 			r.op(history.Pull, 21, "a", at(1, 0)).Messages[0].Corrupt = true
 			r.damage(history.BitFlip, history.Tables, 15, "a")
 			r.damage(history.BitFlip, history.CommitLog, 15, "b")
 		}, func(r *run) { r.elect(18, "b", "abc"); r.elect(19, "a", "abc") }},
 		{"emptied since", Lagging, func(r *run) {
-			r.hold("c")
+			r.dropFirst("c")
 			r.damage(history.BitFlip, history.CommitLog, 50, "c")
 			r.damage(history.DeleteFile, history.WholeStore, 60, "c")
 		}, flip(history.CommitLog, 70, "c")},
 		{"a deleted file", Lagging, func(r *run) {
-			r.hold("c")
+			r.dropFirst("c")
 			r.damage(history.DeleteFile, history.ConsumeQueues, 50, "c")
 		}, flip(history.Checkpoints, 45, "c")},
 	} {
@@ -321,6 +320,18 @@ func TestRules(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLease(t *testing.T) {
+	r := newRun()
+	r.Config.AllAck = false
+	r.elect(9, "b", "b")
+	r.elect(50, "a", "abc")
+	wantKinds(t, r, nil, nil)
+	r.lose("abc")
+	wantKinds(t, r, []Kind{TwoMasters}, []Kind{Lost})
+	r.fault(history.ElectMaster, 8, "b")
+	wantKinds(t, r, nil, []Kind{Lost, TwoMasters})
 }
 
 func TestDocumentedPromises(t *testing.T) {

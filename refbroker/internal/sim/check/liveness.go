@@ -62,9 +62,10 @@ func (c *checker) checkCopied(m *message, g *group) {
 			continue
 		}
 		// A slave that is ahead of its configured master stops, and an emptied one starts at the master's last file.
+		// That does not explain the lack of a message that was sent after the faults.
 		stuck := b.Slave && (c.isMasterErased(record{group: g, end: c.End}) || b.isDamaged(0, c.End))
-		c.anomaly(Lagging, stuck || b.mayHaveDamage(c.End, c.End, recordParts...), "%s lacks #%d, which master %s has at %v",
-			b.Name, m.ID, g.master.Name, g.master.copies[m.ID][0])
+		excused := (stuck || b.mayHaveDamage(c.End, c.End, recordParts...)) && c.isDisturbed(g, m.sent, c.End)
+		c.anomaly(Lagging, excused, "%s lacks #%d, which master %s has at %v", b.Name, m.ID, g.master.Name, g.master.copies[m.ID][0])
 	}
 }
 

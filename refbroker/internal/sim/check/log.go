@@ -171,6 +171,7 @@ func (c *checker) checkMasters() {
 			c.anomaly(TwoMasters, false, "the %s was acknowledged by a broker that was never master", c.describe(op))
 			continue
 		}
+		c.checkLease(op)
 		for _, t := range terms {
 			if first := firstAck[t]; t.group == own.group && t.epoch > own.epoch && first.End < op.Start {
 				r := c.ackedRecord(op) // otherwise the old master needs its successor, as a member, for each acknowledgement
@@ -184,5 +185,17 @@ func (c *checker) checkMasters() {
 		} else if op.End < first.End {
 			firstAck[own] = op
 		}
+	}
+}
+
+// checkLease checks that no message is lost because a broker acknowledged a send that began after it was replaced.
+func (c *checker) checkLease(send *history.Op) {
+	r, m := c.ackedRecord(send), c.byID[send.Messages[0].ID]
+	if r.group.master == nil || !m.isDirect() || r.group.master.copies[m.ID] != nil {
+		return
+	}
+	isMaster := func(s history.SyncState) bool { return s.Master == send.Addr }
+	if states := r.group.statesDuring(r.start, r.end); len(states) > 0 && !slices.ContainsFunc(states, isMaster) {
+		c.anomaly(TwoMasters, c.contestedSince(r) < r.start, "the %s was acknowledged by a master that had been replaced", c.describe(send))
 	}
 }

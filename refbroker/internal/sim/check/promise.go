@@ -142,18 +142,9 @@ func (c *checker) areMembersErased(r record) bool {
 }
 
 func (c *checker) hasEarlyFailover(r record) bool {
-	if c.isAckedWithoutLease(r) {
-		return false
-	}
 	return slices.ContainsFunc(r.group.statesDuring(r.start, c.replicated(r)), func(s history.SyncState) bool {
 		return s.Master != "" && c.brokers[s.Master] != r.ackedBy
 	})
-}
-
-// isAckedWithoutLease reports whether the master had been replaced before the send began, and had to know it.
-func (c *checker) isAckedWithoutLease(r record) bool {
-	isMaster := func(s history.SyncState) bool { return s.Master == r.ackedBy.Addr }
-	return r.ackedBy != nil && !slices.ContainsFunc(r.group.statesDuring(c.contestedSince(r), r.end), isMaster)
 }
 
 // contestedSince returns the start of a record, or the earlier time at which its master was replaced, if that master

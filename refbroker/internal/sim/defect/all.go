@@ -56,8 +56,8 @@ var All = []Defect{
 	},
 	{
 		Name: "no-reconnect", Effect: "a slave gives up on a broken connection",
-		Breaks: kinds(check.Lagging),
-		File:   internal + "ha/slave.go", Old: "f.warnDisconnect(address, err)", New: "§; if ACTIVE && f.progressed { return }",
+		Breaks: kinds(check.Lagging), Needs: "reset calm",
+		File: internal + "ha/slave.go", Old: "f.warnDisconnect(address, err)", New: "§; if ACTIVE && f.progressed { return }",
 	},
 	{
 		Name: "unclean-election", Effect: "a non-member is elected",
@@ -71,7 +71,7 @@ var All = []Defect{
 	},
 	{
 		Name: "no-lease", Effect: "a deposed master acknowledges",
-		Breaks: kinds(check.TwoMasters, check.Lost), Needs: "allAckInSyncStateSet=false inSyncReplicas=1 partition",
+		Breaks: kinds(check.TwoMasters), Needs: "allAckInSyncStateSet=false inSyncReplicas=1 partition",
 		File: internal + "broker/role/lease.go", Old: "disabled: !cfg.EnableControllerMode ||", New: "§ ACTIVE ||",
 	},
 	{
