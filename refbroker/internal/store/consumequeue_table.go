@@ -315,18 +315,37 @@ func (s *Store) Queues(topic string) []int32 {
 	return ids
 }
 
+// lockQueues takes flushMu and the dispatch lock, unless the broker stops first. It waits for blocked dispatch
+// without flushMu, behind which a truncation would keep the cleaner from freeing space.
+func (s *Store) lockQueues() bool {
+	for {
+		s.flushMu.Lock()
+		if s.dispatcher.mu.lockUnlessBlocked() {
+			return true
+		}
+		s.flushMu.Unlock()
+		if !s.dispatcher.mu.lock() {
+			return false
+		}
+		s.dispatcher.mu.Unlock()
+	}
+}
+
+func (s *Store) unlockQueues() {
+	s.dispatcher.mu.Unlock()
+	s.flushMu.Unlock()
+}
+
 // DeleteTopic removes a topic's consume queues and compacted messages. Its records stay in the log, reachable
 // only by physical offset.
 func (s *Store) DeleteTopic(topic string) error {
-	s.flushMu.Lock()
-	defer s.flushMu.Unlock()
+	if !s.lockQueues() {
+		return errDispatchBlocked
+	}
+	defer s.unlockQueues()
 	if err := s.invalidateManifest(topic); err != nil {
 		return fmt.Errorf("delete topic %s: %w", topic, err)
 	}
-	if !s.dispatcher.mu.lock() {
-		return errDispatchBlocked
-	}
-	defer s.dispatcher.mu.Unlock()
 	s.log.mu.Lock()
 	if err := s.log.drain(); err != nil {
 		s.log.mu.Unlock()
@@ -405,12 +424,10 @@ func (r *recovery) dropMismatchedQueues() (int64, error) {
 // now reports. An error is fatal for the store.
 func (s *Store) RebuildQueues(topic string) error {
 	kind := s.queues.kindOf(topic)
-	s.flushMu.Lock()
-	defer s.flushMu.Unlock()
-	if !s.dispatcher.mu.lock() {
+	if !s.lockQueues() {
 		return errDispatchBlocked
 	}
-	defer s.dispatcher.mu.Unlock()
+	defer s.unlockQueues()
 	wrong := s.queues.filter(func(q *queue) bool { return q.topic == topic && q.kind != kind })
 	if len(wrong) == 0 {
 		return nil

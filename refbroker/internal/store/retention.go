@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +33,7 @@ type cleaner struct {
 	firstDelay     time.Duration // from Start to the first run
 	manualRunsLeft atomic.Int32  // remaining runs that ignore deleteWhen
 
-	mu            sync.Mutex // held during a run
+	mu            task.Mutex // held during a run
 	lastLogMin    int64      // start of the log when queues and index were last cleaned
 	held          []heldFile
 	lastHeldCheck time.Time

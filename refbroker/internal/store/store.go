@@ -83,7 +83,7 @@ type Store struct {
 	stoppedCleanly bool
 	keepAbortFile  bool
 	requireConfirm bool
-	flushMu        sync.Mutex      // held while queues and index are flushed or truncated
+	flushMu        task.Mutex      // held while queues and index are flushed or truncated
 	manifest       []manifestEntry // as in manifestFile; guarded by flushMu
 	closed         atomic.Bool
 	started        bool

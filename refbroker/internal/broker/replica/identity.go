@@ -18,6 +18,9 @@ import (
 // Identity is the file brokerIdentity with the permanent id that the controllers gave a
 // broker (Java's BrokerMetadata). Its content is cluster#name#id. While the broker applies
 // for an id, there is a file brokerIdentity-temp with cluster#name#id#checkcode.
+//
+// The format has no checksum, and a damaged id could be that of another replica. So there is a
+// second file to compare it with, brokerIdentity-copy, which Java does not have.
 type Identity struct {
 	fs            vfs.FS
 	path          string
@@ -36,6 +39,14 @@ func newIdentity(fsys vfs.FS, cfg *config.Config) *Identity {
 // load returns the id, or 0 if there is none yet.
 func (i *Identity) load() (int64, error) {
 	id, _, err := i.read(i.path, 3)
+	if err != nil || id == 0 {
+		return 0, err
+	}
+	copied, _, err := i.read(i.path+"-copy", 3)
+	if err == nil && copied != 0 && copied != id {
+		err = fmt.Errorf("%w: %s has the id %d, and %[2]s-copy has %[4]d; correct the wrong one: mqadmin getSyncStateSet shows the ids",
+			ErrTopology, i.path, id, copied)
+	}
 	return id, err
 }
 
@@ -76,8 +87,10 @@ func (i *Identity) saveApplication(id int64, code string) error {
 
 // saveID stores the id of the broker.
 func (i *Identity) saveID(id int64) error {
-	if err := i.write(i.path, fmt.Sprintf("%s#%s#%d", i.cluster, i.name, id)); err != nil {
-		return err
+	for _, path := range []string{i.path + "-copy", i.path} {
+		if err := i.write(path, fmt.Sprintf("%s#%s#%d", i.cluster, i.name, id)); err != nil {
+			return err
+		}
 	}
 	return i.removeApplication()
 }

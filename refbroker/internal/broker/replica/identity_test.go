@@ -34,6 +34,7 @@ func TestIdentity(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"DefaultCluster#broker-t#3":      "",
+		"DefaultCluster#broker-t#2":      "correct the wrong one",
 		"DefaultCluster#broker-x#3":      "is of broker broker-x in cluster DefaultCluster",
 		"C#broker-t#3":                   "is of broker broker-t in cluster C",
 		"DefaultCluster#broker-t":        "want cluster#name#id",
