@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"syscall"
 	"testing"
 	"time"
 
@@ -76,24 +75,4 @@ func TestScenarioSurvivesJSON(t *testing.T) {
 			t.Fatalf("seed %d: %v\n%s", seed, err, text)
 		}
 	}
-}
-
-// TestSpeed shows, with -v, the simulated time per CPU time for 3 controllers and 3 replicas under faults. It is no
-// benchmark because a bubble needs a testing.T.
-func TestSpeed(t *testing.T) {
-	cpuTime := func() time.Duration {
-		var usage syscall.Rusage
-		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-			t.Fatal(err)
-		}
-		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-	}
-	s := Draw(0)
-	for s.Topology.Controllers < 3 || s.Topology.Replicas < 3 {
-		s = Draw(s.Seed + 1)
-	}
-	before := cpuTime()
-	simulated := mustPass(t, s).History.End
-	used := cpuTime() - before
-	t.Logf("seed %d: %v simulated in %v of CPU time: %.0f times real time", s.Seed, simulated, used, simulated.Seconds()/used.Seconds())
 }

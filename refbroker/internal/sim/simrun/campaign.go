@@ -28,11 +28,28 @@ type campaign struct {
 	mu                      sync.Mutex
 	started, compared       uint64
 	failed                  int
-	simulated, cpu          time.Duration
+	all, full               speed // full: the seeds with 3 controllers and 3 replicas
 	acknowledged, protected int
 	faults                  map[history.FaultKind]int
 	excused                 map[check.Kind]int
 	failures                map[check.Kind][]uint64 // seeds
+}
+
+// speed compares simulated time with the CPU time that it took.
+type speed struct {
+	seeds          int
+	simulated, cpu time.Duration
+}
+
+func (s *speed) add(r *response) {
+	s.seeds, s.simulated, s.cpu = s.seeds+1, s.simulated+r.Simulated, s.cpu+r.CPU
+}
+
+func (s *speed) print(label string) {
+	if s.cpu > 0 {
+		fmt.Printf("%s (%d seeds): %v simulated in %.1f s of CPU time, %.0f times real time on one core\n",
+			label, s.seeds, s.simulated.Round(time.Second), s.cpu.Seconds(), s.simulated.Seconds()/s.cpu.Seconds())
+	}
 }
 
 func newCampaign(count uint64, limit time.Duration) *campaign {
@@ -86,7 +103,7 @@ func (c *campaign) runSeed(w *worker, seed uint64) error {
 		err = compareWithNewProcess(req, &r)
 	}
 	if err == nil {
-		c.add(seed, r, compare)
+		c.add(&req.Scenario, r, compare)
 	}
 	return err
 }
@@ -107,11 +124,13 @@ func compareWithNewProcess(req request, first *response) error {
 		os.WriteFile(path+".second", []byte(second.Timeline+second.Stacks), 0o644))
 }
 
-func (c *campaign) add(seed uint64, r response, compared bool) {
+func (c *campaign) add(s *sim.Scenario, r response, compared bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.simulated += r.Simulated
-	c.cpu += r.CPU
+	c.all.add(&r)
+	if s.Topology.Controllers == 3 && s.Topology.Replicas == 3 {
+		c.full.add(&r)
+	}
 	c.acknowledged += r.Acknowledged
 	c.protected += r.Protected
 	addCounts(c.faults, r.Faults)
@@ -123,19 +142,17 @@ func (c *campaign) add(seed uint64, r response, compared bool) {
 		c.failed++
 	}
 	for _, v := range r.Violations {
-		if !slices.Contains(c.failures[v.Kind], seed) {
-			c.failures[v.Kind] = append(c.failures[v.Kind], seed)
-			fmt.Printf("seed %d: %v\n", seed, v)
+		if !slices.Contains(c.failures[v.Kind], s.Seed) {
+			c.failures[v.Kind] = append(c.failures[v.Kind], s.Seed)
+			fmt.Printf("seed %d: %v\n", s.Seed, v)
 		}
 	}
 }
 
 func (c *campaign) print() {
 	fmt.Printf("%d seeds from %d in %.0f s, %d failed\n", c.started, *from, time.Since(c.start).Seconds(), c.failed)
-	if c.cpu > 0 {
-		fmt.Printf("%v simulated in %.1f s of CPU time: %.0f times real time on one core\n",
-			c.simulated.Round(time.Second), c.cpu.Seconds(), c.simulated.Seconds()/c.cpu.Seconds())
-	}
+	c.all.print("all topologies")
+	c.full.print("3 controllers and 3 replicas")
 	fmt.Println("faults:", formatCounts(c.faults))
 	fmt.Printf("acknowledged messages: %d, of which no fault could excuse the loss: %d\n", c.acknowledged, c.protected)
 	fmt.Println("anomalies within the promise:", formatCounts(c.excused))

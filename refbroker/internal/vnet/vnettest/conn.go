@@ -68,11 +68,9 @@ func (c *conn) Read(b []byte) (int, error) {
 	defer c.net.mu.Unlock()
 	for {
 		now := c.net.now()
-		switch {
-		case c.err != nil:
-			return 0, opError("read", c.peer.local, c.err)
-		case now >= c.readDeadline:
-			return 0, opError("read", c.peer.local, os.ErrDeadlineExceeded)
+		switch err := c.checkUsable(now, c.readDeadline); {
+		case err != nil:
+			return 0, opError("read", c.peer.local, err)
 		case now >= c.nextArrival():
 			return c.receive(b, now)
 		}
@@ -81,6 +79,14 @@ func (c *conn) Read(b []byte) (int, error) {
 		<-c.reader.C
 		c.net.mu.Lock()
 	}
+}
+
+// checkUsable returns the error of an operation with a deadline, or nil if it can go on.
+func (c *conn) checkUsable(now, deadline instant) error {
+	if c.err == nil && now >= deadline {
+		return os.ErrDeadlineExceeded
+	}
+	return c.err
 }
 
 func (c *conn) nextArrival() instant {
@@ -126,11 +132,9 @@ func (c *conn) Write(b []byte) (int, error) {
 	defer c.net.mu.Unlock()
 	for {
 		now := c.net.now()
-		switch {
-		case c.err != nil:
-			return 0, opError("write", c.peer.local, c.err)
-		case now >= c.writeDeadline:
-			return 0, opError("write", c.peer.local, os.ErrDeadlineExceeded)
+		switch err := c.checkUsable(now, c.writeDeadline); {
+		case err != nil:
+			return 0, opError("write", c.peer.local, err)
 		case now >= c.resetAt:
 			return 0, opError("write", c.peer.local, syscall.EPIPE)
 		case c.peer.buffer.Len() < bufferSize:
