@@ -266,7 +266,7 @@ func (d *Disk) FlipBit(path string) (int64, error) {
 	at, bit := d.random.IntN(len(bytes.TrimRight(p.cache, "\x00"))), byte(1)<<d.random.IntN(8)
 	p.cache[at] ^= bit
 	p.medium.write()[at] ^= bit
-	return int64(i*pageSize + at), nil
+	return p.offset + int64(at), nil
 }
 
 // Clone returns an independent copy that has no open files.

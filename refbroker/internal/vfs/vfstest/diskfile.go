@@ -2,6 +2,7 @@ package vfstest
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -16,7 +17,7 @@ import (
 // fileNode is the content of a file, in the cache and on the medium. The length is persisted separately from
 // the pages, before or after them.
 type fileNode struct {
-	pages    []page // enough for the greatest length since the last power loss
+	pages    []page // by offset; those that were neither written nor mapped are missing
 	size     int64  // the cache is zero beyond it
 	diskSize int64
 	resized  bool   // the length is not on the medium
@@ -29,6 +30,7 @@ type fileNode struct {
 
 // page is pageSize bytes of a file. Most of a store's files are holes, which take no memory.
 type page struct {
+	offset        int64
 	cache, medium block
 	dirty         bool // the cache is not on the medium
 	dropped       bool // a failed Sync marked it clean without writing it
@@ -107,23 +109,36 @@ func (n *fileNode) allocatedBytes() int64 {
 	return n.bytesWhere(func(p *page) bool { return p.allocated })
 }
 
-func pages(size int64) int { return int((size + pageSize - 1) / pageSize) }
+// search returns the index of the page that contains off, or else of the next one.
+func (n *fileNode) search(off int64) (i int, found bool) {
+	return slices.BinarySearchFunc(n.pages, off-off%pageSize, func(p page, off int64) int { return cmp.Compare(p.offset, off) })
+}
 
-// eachPart calls f for each page that the range [off, end) touches, with the range's bounds within the page.
+// addPages adds the missing pages of the range [off, end).
+func (n *fileNode) addPages(off, end int64) {
+	for off -= off % pageSize; off < end; off += pageSize {
+		if i, found := n.search(off); !found {
+			n.pages = slices.Insert(n.pages, i, page{offset: off})
+		}
+	}
+}
+
+// eachPart calls f for each page that the range [off, end) touches, with the range's bounds within the page. It skips
+// missing pages.
 func (n *fileNode) eachPart(off, end int64, f func(p *page, from, to int64)) {
-	for off < end {
-		from := off % pageSize
-		to := min(pageSize, from+end-off)
-		f(&n.pages[off/pageSize], from, to)
-		off += to - from
+	for i, _ := n.search(off); i < len(n.pages) && max(n.pages[i].offset, off) < end; i++ {
+		p := &n.pages[i]
+		f(p, max(off-p.offset, 0), min(end-p.offset, pageSize))
 	}
 }
 
 func (n *fileNode) read(b []byte, off int64) (size int) {
-	n.eachPart(off, min(off+int64(len(b)), n.size), func(p *page, from, to int64) {
-		size += copy(b[size:], p.cache.read()[from:to])
+	b = b[:max(min(int64(len(b)), n.size-off), 0)]
+	clear(b)
+	n.eachPart(off, off+int64(len(b)), func(p *page, from, to int64) {
+		copy(b[p.offset+from-off:], p.cache.read()[from:to])
 	})
-	return size
+	return len(b)
 }
 
 func (n *fileNode) clear(off, end int64) {
@@ -138,7 +153,6 @@ func (n *fileNode) clear(off, end int64) {
 // resize sets the cached length. A range that is truncated and later regrown reads as zeros.
 func (n *fileNode) resize(size int64) {
 	n.clear(size, n.size)
-	n.pages = append(n.pages, make([]page, max(pages(size)-len(n.pages), 0))...)
 	n.size, n.resized = size, n.resized || size != n.size
 }
 
@@ -183,7 +197,7 @@ func (n *fileNode) evictDropped(pick func() bool) {
 		if !p.dropped || !pick() {
 			continue
 		}
-		if inFile := min(n.size-int64(i)*pageSize, pageSize); inFile > 0 {
+		if inFile := min(n.size-p.offset, pageSize); inFile > 0 {
 			copy(p.cache.write()[:inFile], p.medium.read())
 		}
 		p.dropped = false
@@ -226,13 +240,13 @@ func tear(r *rand.Rand, old, page []byte) {
 
 // resetToMedium discards the cache.
 func (n *fileNode) resetToMedium() {
-	n.pages = n.pages[:pages(n.diskSize)]
-	if end := n.diskSize % pageSize; end > 0 {
-		clear(n.pages[len(n.pages)-1].medium.write()[end:])
+	n.pages = slices.DeleteFunc(n.pages, func(p page) bool { return p.offset >= n.diskSize })
+	if i, found := n.search(n.diskSize); found {
+		clear(n.pages[i].medium.write()[n.diskSize%pageSize:])
 	}
 	for i, p := range n.pages {
 		cache := p.medium.clone()
-		n.pages[i] = page{cache: cache, medium: p.medium, allocated: p.allocated || cache != nil}
+		n.pages[i] = page{offset: p.offset, cache: cache, medium: p.medium, allocated: p.allocated || cache != nil}
 	}
 	n.size, n.resized = n.diskSize, false
 	n.lockedBy, n.mapped, n.view = nil, 0, nil // restart misses a file whose removal the power loss undoes
@@ -312,6 +326,7 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 	}
 	if fits > 0 {
 		n.resize(max(n.size, off+fits))
+		n.addPages(off, off+fits)
 		n.eachPart(off, off+fits, func(p *page, from, to int64) {
 			b = b[copy(p.cache.write()[from:to], b):]
 			if !p.allocated {
@@ -331,7 +346,7 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 func (d *Disk) spaceFor(n *node, off, count int64) int64 {
 	left := d.limit - d.used
 	for p := off / pageSize; p*pageSize < off+count; p++ {
-		if int(p) < len(n.pages) && n.pages[p].allocated {
+		if i, found := n.search(p * pageSize); found && n.pages[i].allocated {
 			continue
 		}
 		if left -= pageSize; left < 0 {
@@ -355,9 +370,9 @@ func (f *diskFile) Truncate(size int64) error {
 
 // deallocate frees the whole pages in a byte range.
 func (d *Disk) deallocate(n *node, from, to int64) {
-	for p := pages(from); int64(p+1)*pageSize <= to || p < len(n.pages) && to >= n.size; p++ {
-		if n.pages[p].allocated {
-			n.pages[p].allocated = false
+	for i := range n.pages {
+		if p := &n.pages[i]; p.allocated && p.offset >= from && (p.offset+pageSize <= to || to >= n.size) {
+			p.allocated = false
 			d.used -= pageSize
 		}
 	}
@@ -403,8 +418,9 @@ func (f *diskFile) failSync() {
 // NextData is lseek with SEEK_DATA.
 func (f *diskFile) NextData(off int64) (at int64, err error) {
 	err = f.readOp("seek", func() error {
-		for at = off; at < f.node.size; at += pageSize - at%pageSize {
-			if f.node.pages[at/pageSize].cache != nil {
+		first, _ := f.node.search(off)
+		for _, p := range f.node.pages[first:] {
+			if at = max(off, p.offset); at < f.node.size && p.cache != nil {
 				return nil
 			}
 		}
@@ -471,9 +487,10 @@ var errGrowsMapped = errors.New("a second mapping is longer than the first, whic
 
 // makeView moves the cache into one piece of memory.
 func (n *fileNode) makeView() {
-	n.view = make([]byte, len(n.pages)*pageSize)
+	n.addPages(0, n.size)
+	n.view = make([]byte, n.pages[len(n.pages)-1].offset+pageSize)
 	for i := range n.pages {
-		cache := n.view[i*pageSize:][:pageSize]
+		cache := n.view[n.pages[i].offset:][:pageSize]
 		copy(cache, n.pages[i].cache)
 		n.pages[i].cache = cache
 	}
