@@ -73,6 +73,7 @@ var edits = []edit{
 	{"internal/runtime/maps/table.go", "const maxTableCapacity = 1024", "const maxTableCapacity = 8192"},
 
 	// Nothing is left over from earlier seeds.
+	{"sync/pool.go", "type Pool struct {", "§ simBubble uint64; simStack []any"},
 	{"sync/pool.go", "func (p *Pool) Put(x any) {", "§ if items := p.simItems(); items != nil && x != nil { *items = append(*items, x); return }"},
 	{"sync/pool.go", "func (p *Pool) Get() any {", "§ if items := p.simItems(); items != nil { return p.simGet(items) }"},
 	{"sync/oncefunc.go", "func OnceValue[", "func sharedOnceValue["},
@@ -83,6 +84,10 @@ var edits = []edit{
 	{"runtime/stack.go", "if debug.gcshrinkstackoff > 0 {", "if true {"},
 	{"runtime/proc.go", "newg = malg(stackMin)", "newg = malg(int32(startingStackSize))"},
 	{"runtime/proc.go", "if !gp.tracking {", "if true {"},
+	// The heap is made of huge pages and keeps them, and preemption, which only the limits of a worker need, is rare.
+	{"runtime/mem_linux.go", "// Disable huge pages if the GODEBUG for it is set.", "sysHugePageOS(v, n) §"},
+	{"runtime/mgcscavenge.go", "func (s *scavengerState) wake() {", "§ }\nfunc (s *scavengerState) _() {"},
+	{"runtime/proc.go", "const forcePreemptNS = 10 *", "const forcePreemptNS = 200 *"},
 
 	// Every host looks the same.
 	{"runtime/debug.go", "return int(numCPUStartup)", "return 2"},

@@ -24,8 +24,10 @@ type simulation struct {
 	choices   simStream // of the runtime: goroutines, select cases, timers that tie
 	values    simStream // of math/rand and crypto/rand
 	locals    map[[2]uintptr]*simLocal
-	lockSites [1021]simLockSite // a cache
 }
+
+// simLockSites caches whether the callers of Lock may yield.
+var simLockSites [8191]simLockSite
 
 type simLockSite struct {
 	pc   uintptr
@@ -142,7 +144,7 @@ func simBeforeLock(caller uintptr) {
 	if s == nil || s.yieldRate == 0 || s.runnable.empty() {
 		return
 	}
-	site := &s.lockSites[caller%uintptr(len(s.lockSites))]
+	site := &simLockSites[caller%uintptr(len(simLockSites))]
 	if site.pc != caller {
 		name := funcname(findfunc(caller))
 		ours := stringslite.HasPrefix(name, "rmqbench/") || stringslite.HasPrefix(name, "github.com/hashicorp/raft.")
@@ -228,7 +230,17 @@ func simHashPointer(p unsafe.Pointer, h uintptr) uintptr {
 	return memhash64(p, h)
 }
 
-// simLocal replaces the state of a global variable within one bubble or one process.
+// simBubbleID returns 0 outside a seeded bubble. Seeded bubbles must not overlap in time.
+//
+//go:linkname simBubbleID sync.runtime_simBubbleID
+func simBubbleID() uint64 {
+	if s := getg().bubble.simulation(); s != nil {
+		return s.bubble.id
+	}
+	return 0
+}
+
+// simLocal replaces the state of a global variable within one process.
 type simLocal struct {
 	variable unsafe.Pointer // keeps the addresses in the key from being reused
 	process  *SimProcess
@@ -238,15 +250,12 @@ type simLocal struct {
 // simLocalValues returns nil outside a seeded bubble.
 //
 //go:linkname simLocalValues sync.runtime_simLocalValues
-func simLocalValues(variable unsafe.Pointer, perProcess bool) *[]any {
+func simLocalValues(variable unsafe.Pointer) *[]any {
 	s := getg().bubble.simulation()
 	if s == nil {
 		return nil
 	}
-	var p *SimProcess
-	if perProcess {
-		p = getg().simProcess
-	}
+	p := getg().simProcess
 	key := [2]uintptr{uintptr(variable), uintptr(unsafe.Pointer(p))}
 	local := s.locals[key]
 	if local == nil {

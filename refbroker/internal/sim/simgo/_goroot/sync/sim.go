@@ -13,10 +13,22 @@ import (
 func runtime_simBeforeLock(caller uintptr)
 
 //go:linkname runtime_simLocalValues
-func runtime_simLocalValues(variable unsafe.Pointer, perProcess bool) *[]any
+func runtime_simLocalValues(variable unsafe.Pointer) *[]any
+
+//go:linkname runtime_simBubbleID
+func runtime_simBubbleID() uint64
 
 // simItems returns the pool's items in the calling bubble, which the collector never drops, or nil outside one.
-func (p *Pool) simItems() *[]any { return runtime_simLocalValues(unsafe.Pointer(p), false) }
+func (p *Pool) simItems() *[]any {
+	id := runtime_simBubbleID()
+	if id == 0 {
+		return nil
+	}
+	if p.simBubble != id {
+		p.simBubble, p.simStack = id, nil
+	}
+	return &p.simStack
+}
 
 func (p *Pool) simGet(items *[]any) (x any) {
 	if last := len(*items) - 1; last >= 0 {
@@ -35,7 +47,7 @@ func OnceValue[T any](f func() T) func() T {
 	}
 	variable := unsafe.Pointer(new(int))
 	return func() T {
-		local := runtime_simLocalValues(variable, true)
+		local := runtime_simLocalValues(variable)
 		if local == nil {
 			return shared()
 		}
