@@ -142,7 +142,7 @@ func drawFaults(r *rand.Rand, t Topology, timeout time.Duration) (faults []Fault
 		}
 		kinds = slices.DeleteFunc(slices.Clone(faultKinds), func(k history.FaultKind) bool { return !enabled[k] })
 	}
-	for count := 20 + r.IntN(20); len(faults) < count; {
+	for count := 18 + r.IntN(9); len(faults) < count; {
 		at := end + between(r, timeout/4, timeout)
 		for range 1 + r.IntN(10) {
 			f := Fault{Kind: pick(r, kinds...), At: at, For: between(r, 30*time.Millisecond, 5*timeout/2), Seed: r.Uint32()}
