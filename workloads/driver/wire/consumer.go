@@ -42,6 +42,7 @@ type consumer struct {
 	retryTopic    string   // of the group; "" if the mode uses none
 	subVersion    int64    // version of the subscriptions, ms since 1970
 	signsRequests bool
+	backoff       time.Duration // after a failed pull or pop
 
 	ready         chan struct{}
 	stop          chan struct{}
@@ -107,7 +108,7 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 	}
 	c := &consumer{
 		cfg: cfg, nameServers: d.nameServers, id: clientID(cfg.Instance), strategy: strategyFor(&cfg),
-		tags: parseTags(cfg.Tags), signsRequests: d.opts.Access.Credentials != nil,
+		tags: parseTags(cfg.Tags), signsRequests: d.opts.Access.Credentials != nil, backoff: cmp.Or(d.opts.PullBackoff, defaultBackoff),
 		topics: cfg.Topics(), subVersion: time.Now().UnixMilli(), started: time.Now(),
 		ready: make(chan struct{}), stop: make(chan struct{}), needRebalance: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1),
 		work: make(chan workItem, max(1, cfg.Threads)), retryRoute: &route{}, seenBrokers: brokerLastSeen{},

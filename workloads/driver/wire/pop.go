@@ -184,7 +184,7 @@ func (p *popper) handleFailure(err error) bool {
 	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
 		signal(p.c.needRebalance)
 	}
-	return p.c.pause(pullBackoff, p.stop)
+	return p.c.pause(p.c.backoff, p.stop)
 }
 
 // begin reports whether a message may still be handled. Like Java's client, it skips messages whose invisible

@@ -17,7 +17,7 @@ const (
 	defaultPullBatch = 32 // the default limit of brokers
 	pullSuspend      = 15 * time.Second
 	pullTimeout      = 30 * time.Second      // brokers check held pulls only every 5 s
-	pullBackoff      = 20 * time.Millisecond // short, because a late consumer would look like a slow broker
+	defaultBackoff   = 20 * time.Millisecond // see Options.PullBackoff
 )
 
 // errNotMoved is the error for a response that would make the puller repeat the same request forever.
@@ -171,7 +171,7 @@ func (p *puller) locate() bool {
 		}
 		p.c.nameServers.reportError(driver.OpQueryOffset, err)
 		signal(p.c.needRebalance)
-		if !p.pause(pullBackoff) {
+		if !p.pause(p.c.backoff) {
 			return false
 		}
 	}
@@ -324,7 +324,7 @@ func (p *puller) accept(b *pullBatch) (wait time.Duration) {
 	if b.err != nil {
 		p.handleFailure(b.err)
 		b.msgs, b.next = b.msgs[:0], p.next
-		return pullBackoff
+		return p.c.backoff
 	}
 	p.recordFetches(b)
 	p.next = b.next

@@ -43,6 +43,7 @@ type Mix struct {
 	Queues        int           // of the topic on each broker name
 	SendInterval  time.Duration // the mean pause of a sender
 	SendTimeout   time.Duration
+	PullBackoff   time.Duration `json:",omitempty"` // 0: the driver's default
 	InvisibleTime time.Duration // of popped messages
 	FailRate      float64       // the share of first deliveries that a consumer does not process
 }
@@ -59,6 +60,9 @@ func DrawMix(r *rand.Rand) Mix {
 		FailRate:      []float64{0, 0.02, 0.1}[r.IntN(3)],
 	}
 	m.SendInterval = time.Duration(len(m.Kinds)*(200+r.IntN(400))) * time.Millisecond
+	if r.IntN(8) > 0 { // with the default, retries during outages take much of the CPU time of a run
+		m.PullBackoff = time.Duration(100+r.IntN(200)) * time.Millisecond
+	}
 	return m
 }
 
@@ -151,7 +155,10 @@ func (w *Workload) start(ctx context.Context) (err error) {
 }
 
 func (w *Workload) driverOptions(h Host) wire.Options {
-	return wire.Options{NameServers: w.NameServers, Network: tap{h.Network, w, h.Name}, Log: w.Log.With("node", h.Name)}
+	return wire.Options{
+		NameServers: w.NameServers, Network: tap{h.Network, w, h.Name}, Log: w.Log.With("node", h.Name),
+		PullBackoff: w.Mix.PullBackoff,
+	}
 }
 
 // checkMasters returns an error unless every name server knows a master of every broker name.
