@@ -333,3 +333,24 @@ func TestLostTopicsAreNotServed(t *testing.T) {
 		t.Errorf("%v: %s", resp.Status, resp.Body)
 	}
 }
+
+// TestSetShrinksDuringSend: a message is not acknowledged if the slave that it waits for leaves the SyncStateSet, and
+// fewer than minInSyncReplicas remain.
+func TestSetShrinksDuringSend(t *testing.T) {
+	t.Parallel()
+	g := brokertest.StartGroup(t)
+	p := startWith(t, g.ReplicaConfig(func(c *Config) { c.MinInSyncReplicas, c.SlaveTimeout = 2, 600_000 }))
+	p.Send("T", 0, "creates the topic", props(protocol.PropWait, "false"))
+	set, epoch := p.b.ha.SyncStateSet()
+	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1)
+	before := p.b.store.MaxPhysical()
+	go func() {
+		for p.b.store.MaxPhysical() == before && t.Context().Err() == nil {
+			time.Sleep(time.Millisecond)
+		}
+		p.b.ha.SetSyncStateSet(set, epoch+2)
+	}()
+	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "m"); resp.Status != protocol.RespFlushSlaveTimeout {
+		t.Errorf("only the master has the message, and the response is %s %s", resp.Status, resp.Remark)
+	}
+}
