@@ -36,6 +36,10 @@ const logNotElectable = "this replica may have lost messages and cannot be elect
 // errUnverified means that the controllers name an unverified replica as master.
 var errUnverified = errors.New("this replica has not verified its log yet")
 
+// errEpochOpen keeps a master from continuing its epoch after a crash. An absent replica may have records of that epoch
+// which the master has lost, and could never tell them from those that replace them. Without heartbeats, the epoch ends.
+var errEpochOpen = errors.New("a replica does not respond, so the controllers must first end this master's epoch")
+
 // logPosition orders logs: the epoch of the last record first, then the end offset. Of two logs, the
 // greater one has every acknowledged message that the other has.
 type logPosition struct {
@@ -177,7 +181,7 @@ func (c *logCheck) step(ctx context.Context) error {
 	if master.MasterBrokerID != 0 && master.MasterBrokerID != self && c.isServingMaster(ctx, master.MasterAddress) {
 		return c.catchUp(ctx, &master, members, own)
 	}
-	logs, err := c.otherLogs(ctx, info)
+	logs, complete, err := c.otherLogs(ctx, info)
 	if err != nil {
 		return err
 	}
@@ -188,6 +192,9 @@ func (c *logCheck) step(ctx context.Context) error {
 		}
 	}
 	if best == self {
+		if !complete && master.MasterBrokerID == self && master.MasterEpoch == c.lastEpoch() && c.muted.Load() {
+			return errEpochOpen
+		}
 		return nil
 	}
 	if !slices.Contains(members, best) {
@@ -238,9 +245,9 @@ type replicaLog struct {
 	logPosition
 }
 
-// otherLogs returns the logs of the other replicas that respond, members of the SyncStateSet first. It
-// fails if one that may have acknowledged messages does not respond, unless the controllers allow unclean elections.
-func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) ([]replicaLog, error) {
+// otherLogs returns the logs of the other replicas that respond, members of the SyncStateSet first, and whether all
+// do. It fails if one that may have acknowledged messages does not, unless the controllers allow unclean elections.
+func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (logs []replicaLog, complete bool, _ error) {
 	all := slices.Concat(info.InSyncReplicas, info.NotInSyncReplicas)
 	all = slices.DeleteFunc(all, func(o protocol.ReplicaIdentity) bool { return o.BrokerID == c.Identity.ID() })
 	members := idsOf(info.InSyncReplicas)
@@ -258,7 +265,7 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 		}
 	}
 	queries.Wait()
-	var logs []replicaLog
+	complete = true
 	var missing []string
 	for i, o := range all {
 		switch log := responses[i]; {
@@ -268,13 +275,16 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 			// The replica has lost its whole store, and has come back under a new id.
 		case slices.Contains(required, o.BrokerID):
 			missing = append(missing, fmt.Sprintf("%d (%s)", o.BrokerID, o.BrokerAddress))
+			fallthrough
+		default:
+			complete = false
 		}
 	}
 	if len(missing) == 0 || c.allowsUncleanElection(ctx) {
-		return logs, nil
+		return logs, complete, nil
 	}
 	slices.Sort(missing)
-	return nil, fmt.Errorf("no response from replica %s, which may have messages that this one lacks; start it, or, "+
+	return nil, false, fmt.Errorf("no response from replica %s, which may have messages that this one lacks; start it, or, "+
 		"if it is gone for good, accept the risk with: mqadmin cleanBrokerMetadata -a CONTROLLER -c %s -bn %s -b ID",
 		strings.Join(missing, ", "), c.Config.Get().BrokerClusterName, c.Config.Get().BrokerName)
 }
