@@ -93,6 +93,9 @@ func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, onLeade
 	rc.NotifyCh = changes
 	c.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s, MaxPool: 3, Timeout: rpcTimeout, Logger: rc.Logger,
+		// No pipelining: if a follower rejects an entry while the next is being sent, Raft's pipeline blocks
+		// forever, and with it the replication to that follower and the shutdown.
+		MaxRPCsInFlight: 1,
 	})
 	var transport raft.Transport = c.transport
 	if f.isNew() && len(s.group.Load().peers) > 1 {
