@@ -416,11 +416,7 @@ func (in *injection) administer() {
 	defer in.begin(history.Fault{Kind: in.Kind, Detail: operation}, in.targets)()
 	switch operation {
 	case "updateTopic":
-		queues := int32(in.queues)
-		_ = at.CreateTopic(ctx, &protocol.CreateTopicRequestHeader{
-			Topic: pick(in.random, name, workload.Topic), ReadQueueNums: queues, WriteQueueNums: queues,
-			Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
-		})
+		in.updateTopic(at, pick(in.random, name, workload.Topic))
 	case "deleteTopic":
 		_ = at.DeleteTopic(ctx, name)
 	case "updateSubGroup":

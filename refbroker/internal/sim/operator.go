@@ -15,6 +15,7 @@ import (
 	"rmqbench/refbroker/internal/sim/history"
 	"rmqbench/refbroker/internal/sim/machine"
 	"rmqbench/refbroker/internal/sim/process"
+	"rmqbench/refbroker/internal/sim/workload"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vfs"
@@ -171,6 +172,7 @@ func (c *cluster) replaceLostMasters() {
 		var victims []*node
 		c.update(func() { victims = filter(c.ofKind(Broker), func(n *node) bool { return n.victim }) })
 		for _, n := range victims {
+			c.recreateTopic(n)
 			leader, info := c.querySyncStateSet(n)
 			if len(info.InSyncReplicas) != 1 || !isReplaced(info.InSyncReplicas[0], info.NotInSyncReplicas) {
 				continue
@@ -179,6 +181,30 @@ func (c *cluster) replaceLostMasters() {
 			c.electUnclean(leader, n)
 			end()
 		}
+	})
+}
+
+// recreateTopic creates the workload's topic again if the replicas of n have started over with an empty master.
+func (c *cluster) recreateTopic(n *node) {
+	var masters []*node
+	c.update(func() {
+		if replicas := c.replicasOf(n); slices.ContainsFunc(replicas, c.wasElectedEmpty) {
+			masters = filter(replicas, (*node).isLeading)
+		}
+	})
+	for _, m := range masters {
+		at := admin.At(c.client, m.Addr)
+		if _, err := at.TopicMapping(context.Background(), workload.Topic); protocol.IsResponseError(err, protocol.RespTopicNotExist) {
+			c.updateTopic(at, workload.Topic)
+		}
+	}
+}
+
+// updateTopic does what `mqadmin updateTopic` does. The request may fail.
+func (c *cluster) updateTopic(at admin.Client, topic string) {
+	_ = at.CreateTopic(context.Background(), &protocol.CreateTopicRequestHeader{
+		Topic: topic, ReadQueueNums: int32(c.queues), WriteQueueNums: int32(c.queues),
+		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
 	})
 }
 
