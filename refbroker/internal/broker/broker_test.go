@@ -143,7 +143,7 @@ func TestTopicsBackup(t *testing.T) {
 	cfg := brokertest.Config(storetest.TempDir(t))
 	p := startWith(t, cfg)
 	p.Send("T", 0, "m", "")
-	p.Send("U", 0, "m", "")
+	p.Send("%RETRY%G_T", 0, "m", "")
 	p.close()
 	path := filepath.Join(cfg.ConfigDir(), "topics.json")
 	if err := p.b.fs.Remove(path); err != nil {
@@ -152,6 +152,9 @@ func TestTopicsBackup(t *testing.T) {
 	p = startWith(t, cfg)
 	if p.b.tables.Topics.Get("T") == nil {
 		t.Error("topic T is not in the backup")
+	}
+	if p.b.tables.Topics.Get("%RETRY%G_T") == nil {
+		t.Error("the retry topic, which is newer than the backup, was not recreated")
 	}
 	p.close()
 	if err := vfs.RemoveAll(p.b.fs, cfg.ConfigDir()); err != nil {

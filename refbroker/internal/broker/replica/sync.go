@@ -384,10 +384,12 @@ func (s *slaveSync) fetchTopicConfig(topic string) {
 }
 
 // recreateMissingTopics creates the unresolved topics that have messages. They get as many queues as have
-// messages, but at least the default number.
+// messages, but at least the default number. Retry topics count as unresolved whenever their config is missing,
+// because a crash may have prevented its save, and nobody else would notice that their messages are stuck.
 func (s *slaveSync) recreateMissingTopics() {
 	var configs []protocol.TopicConfig
-	for _, name := range s.Topics.TakeUnresolved() {
+	retryTopics := slices.DeleteFunc(s.orphanTopics(), func(name string) bool { return !meta.IsRetryTopic(name) })
+	for _, name := range append(s.Topics.TakeUnresolved(), retryTopics...) {
 		queues := s.Store.Queues(name)
 		if len(queues) == 0 || s.Topics.Get(name) != nil {
 			continue
