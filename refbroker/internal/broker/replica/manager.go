@@ -388,7 +388,9 @@ func (r *replicasManager) applyRole(m *protocol.MasterInfo, set *protocol.SyncSt
 	case m.MasterBrokerID == r.Identity.ID() && r.Identity.unverified.Load():
 		err = errUnverified
 	case m.MasterBrokerID == r.Identity.ID():
-		err = r.Transitions.BecomeMaster(m.MasterEpoch, func() { r.ha.SetSyncStateSet(set.SyncStateSet, m.SyncStateSetEpoch) })
+		if err = r.removeOtherMembers(m, set); err == nil {
+			err = r.Transitions.BecomeMaster(m.MasterEpoch, func() { r.ha.SetSyncStateSet(set.SyncStateSet, m.SyncStateSetEpoch) })
+		}
 	default:
 		err = r.Transitions.BecomeSlave(m.MasterEpoch, r.Identity.ID(), m.MasterAddress)
 	}
@@ -404,6 +406,23 @@ func (r *replicasManager) applyRole(m *protocol.MasterInfo, set *protocol.SyncSt
 		task.Notify(r.setChanged)
 	}
 	r.assignOnce.Do(func() { close(r.assigned) })
+	return nil
+}
+
+// removeOtherMembers shrinks the SyncStateSet of a restarted master to itself, as an election does, and updates m and
+// set. A promotion confirms the whole log, so a member that lacks its end must no longer be electable.
+func (r *replicasManager) removeOtherMembers(m *protocol.MasterInfo, set *protocol.SyncStateSet) error {
+	if len(set.SyncStateSet) <= 1 || !r.Config.Get().AllAckInSyncStateSet || r.Role.IsMaster() {
+		return nil
+	}
+	ctx, cancel := task.Until(r.Stop)
+	defer cancel()
+	alone := protocol.SyncStateSet{SyncStateSet: []int64{r.Identity.ID()}, SyncStateSetEpoch: m.SyncStateSetEpoch}
+	epoch, err := r.alterSyncStateSet(ctx, m.MasterEpoch, &alone)
+	if err != nil {
+		return fmt.Errorf("remove the other replicas from the SyncStateSet: %w", err)
+	}
+	set.SyncStateSet, m.SyncStateSetEpoch = alone.SyncStateSet, epoch
 	return nil
 }
 
