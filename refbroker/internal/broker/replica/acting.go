@@ -137,7 +137,10 @@ func (a *actingMaster) restoreLostConfig() {
 	}
 	a.Log.Warn("topics.json is missing but the log has messages: copying topics, groups and offsets from the reachable slaves")
 	a.eachSlave(func(ctx context.Context, addr string) {
-		if err := errors.Join(a.slave.syncConfigs(ctx, addr, nil, nil), a.syncProgressFrom(ctx, addr)); err != nil {
+		var configs configTables
+		err := a.slave.fetchConfigs(ctx, addr, &configs)
+		a.slave.applyConfigs(&configs)
+		if err = errors.Join(err, a.syncProgressFrom(ctx, addr)); err != nil {
 			a.Log.Warn("not all tables of a slave could be copied", "slave", addr, "err", err)
 		}
 	})

@@ -138,19 +138,15 @@ const (
 	finalSyncTimeout      = time.Second
 )
 
-// syncFromOldMaster syncs the tables once more if the old master still responds. It skips one whose log is
-// shorter: that has lost its store, and its empty tables would delete all queues here.
+// syncFromOldMaster syncs the tables once more if the old master still responds.
 func (s *slaveSync) syncFromOldMaster() {
-	addr, end := s.Role.Master().VerifiedAddr(), s.Store.MaxPhysical()
+	addr := s.Role.Master().VerifiedAddr()
 	if addr == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), oldMasterProbeTimeout)
 	defer cancel()
-	log, err := s.Client.Admin(addr).Epochs(ctx)
-	if err == nil && log.MaxOffset < end {
-		err = fmt.Errorf("its log ends at %d, and this broker's at %d", log.MaxOffset, end)
-	}
+	_, _, err := s.fetchLogEnd(ctx, addr)
 	if err == nil {
 		ctx, cancel = context.WithTimeout(context.Background(), finalSyncTimeout)
 		defer cancel()

@@ -23,30 +23,56 @@ type progressTable struct {
 	rewind func(body []byte) error // see rewindProgress; nil for statistics
 }
 
-// syncConfigs copies topics, groups and request modes, which do not depend on the log. It deletes the topics in
-// known, and the queues of the topics in stored, that the other broker lacks.
-func (s *slaveSync) syncConfigs(ctx context.Context, addr string, stored []string, known map[string]bool) error {
+// configTables are the tables that do not depend on the log. Each is nil if it has not changed, or could not be fetched.
+type configTables struct {
+	topics    *protocol.TopicConfigTable
+	groups    *protocol.SubscriptionGroupTable
+	modes     *protocol.MessageRequestModeTable
+	hasTopics bool // the other broker has responded about them
+
+	// The local topics are listed before the requests, because dispatch may add topics that are newer than the response.
+	stored []string        // those with queues
+	known  map[string]bool // those with configs
+}
+
+// fetchConfigs fills t with another broker's topics, groups and request modes.
+func (s *slaveSync) fetchConfigs(ctx context.Context, addr string, t *configTables) error {
 	topics := pagedTable[protocol.TopicConfigTable]{
 		code: protocol.CodeGetAllTopicConfig, hasVersion: s.Topics.HasVersion,
 		len:   func(f *protocol.TopicConfigTable) int { return len(f.TopicConfigTable) },
-		apply: func(f *protocol.TopicConfigTable) { s.applyTopics(f, known) },
+		apply: func(f *protocol.TopicConfigTable) { t.topics = f },
 	}
 	groups := pagedTable[protocol.SubscriptionGroupTable]{
 		code: protocol.CodeGetAllSubscriptionGroupConfig, hasVersion: s.Groups.HasVersion,
 		len:   func(f *protocol.SubscriptionGroupTable) int { return len(f.SubscriptionGroupTable) },
-		apply: s.Groups.SyncFromMaster,
+		apply: func(f *protocol.SubscriptionGroupTable) { t.groups = f },
 	}
 	noTopics := topics.sync(ctx, s.Client, addr)
-	if noTopics == nil {
-		s.deleteOrphanQueues(stored)
-	}
+	t.hasTopics = noTopics == nil
 	noGroups := groups.sync(ctx, s.Client, addr)
 	var modes protocol.MessageRequestModeTable
 	noModes := s.Client.Query(ctx, addr, protocol.CodeGetAllMessageRequestMode, nil, &modes)
 	if noModes == nil {
-		s.Modes.SyncFromMaster(&modes)
+		t.modes = &modes
 	}
 	return errors.Join(wrapError("topics", noTopics), wrapError("groups", noGroups), wrapError("request modes", noModes))
+}
+
+// applyConfigs replaces the local tables. It deletes the topics in t.known, and the queues of the topics in t.stored,
+// that the other broker lacks.
+func (s *slaveSync) applyConfigs(t *configTables) {
+	if t.topics != nil {
+		s.applyTopics(t.topics, t.known)
+	}
+	if t.hasTopics {
+		s.deleteOrphanQueues(t.stored)
+	}
+	if t.groups != nil {
+		s.Groups.SyncFromMaster(t.groups)
+	}
+	if t.modes != nil {
+		s.Modes.SyncFromMaster(t.modes)
+	}
 }
 
 // progressTables returns the tables with offsets. A slave must have the messages before them.
@@ -127,10 +153,15 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 			bodies[i] = resp.Body
 		}
 	}
-	// Configs are requested after offsets, so that no offset belongs to an unknown topic. The local topics are
-	// listed before that, because dispatch may meanwhile add topics that are newer than the response.
-	errs = append(errs, s.syncConfigs(ctx, addr, s.Store.Topics(), s.Topics.Names()))
-	if err := s.awaitLog(ctx, addr); err != nil || s.Role.ActingMaster() {
+	// Configs are requested after offsets, so that no offset belongs to an unknown topic.
+	configs := configTables{stored: s.Store.Topics(), known: s.Topics.Names()}
+	errs = append(errs, s.fetchConfigs(ctx, addr, &configs))
+	end, isMaster, err := s.fetchLogEnd(ctx, addr)
+	if err == nil {
+		s.applyConfigs(&configs)
+		err = s.awaitLog(ctx, end, isMaster)
+	}
+	if err != nil || s.Role.ActingMaster() {
 		return errors.Join(append(errs, err)...)
 	}
 	s.Offsets.RequireLogFlush() // nor may a power cut leave them without their part of the log
@@ -203,17 +234,32 @@ func wrapError(what string, err error) error {
 // logCatchUpTimeout is how long a lagging slave waits for the log before it starts over.
 const logCatchUpTimeout = 5 * time.Second
 
-// awaitLog waits until the slave has everything that is now in the master's log.
-func (s *slaveSync) awaitLog(ctx context.Context, addr string) error {
-	master, err := s.Client.Admin(addr).HAStatus(ctx)
+// fetchLogEnd returns the end of the log of a broker whose tables were just fetched. It fails if that log is shorter
+// than this one: after a power cut of the master the replication connection seems alive for a while, and meanwhile a
+// broker that has lost its store may respond at that address.
+func (s *slaveSync) fetchLogEnd(ctx context.Context, addr string) (end int64, isMaster bool, err error) {
+	own := s.Store.MaxPhysical()
+	status, err := s.Client.Admin(addr).HAStatus(ctx)
 	if err != nil {
-		return err
+		return 0, false, err
 	}
-	if c := master.HAClientRuntimeInfo; !master.Master && (c == nil || c.MaxOffset == 0 || c.MaxOffset > s.Store.MaxPhysical()) {
-		return errors.New("it is no longer the master, and its log may be longer; its offsets are not copied")
+	end = status.MasterCommitLogMaxOffset
+	if c := status.HAClientRuntimeInfo; !status.Master && c != nil {
+		end = c.MaxOffset
 	}
-	for end := time.Now().Add(logCatchUpTimeout); s.Store.MaxPhysical() < master.MasterCommitLogMaxOffset; {
-		if time.Now().After(end) || !s.ha.Status().Client.Activated { // a master that restarts may lose its last records
+	if end < own || end == 0 && !status.Master {
+		return 0, false, errors.New("it may have lost its log; its tables are not copied")
+	}
+	return end, status.Master, nil
+}
+
+// awaitLog waits until the slave has another broker's log up to end.
+func (s *slaveSync) awaitLog(ctx context.Context, end int64, isMaster bool) error {
+	for deadline := time.Now().Add(logCatchUpTimeout); s.Store.MaxPhysical() < end; {
+		if !isMaster {
+			return errors.New("it is no longer the master, and its log is longer; its offsets are not copied")
+		}
+		if time.Now().After(deadline) || !s.ha.Status().Client.Activated { // a master that restarts may lose its last records
 			return errors.New("the log is behind the master's; offsets are copied later")
 		}
 		if !task.Sleep(ctx.Done(), 5*time.Millisecond) {
