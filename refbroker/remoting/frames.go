@@ -19,7 +19,7 @@ const (
 )
 
 // frameClasses are the sizes of pooled frames; larger ones are not pooled.
-var frameClasses = [...]int{512, 1 << 10, 4 << 10, 64 << 10}
+var frameClasses = [...]int{512, 1 << 10, 4 << 10, 16 << 10, 64 << 10}
 
 // requestPools hold Requests with a frame buffer of their class's size.
 var requestPools [len(frameClasses)]sync.Pool

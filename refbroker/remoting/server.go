@@ -38,7 +38,12 @@ type Server struct {
 	onConnect func(*Conn)
 }
 
-const serverTick = 100 * time.Millisecond
+const (
+	// serverTick is the max interval between sweeps, and so how late a call to a client may time out. It is that of
+	// Java's scanResponseTable.
+	serverTick       = time.Second
+	acceptRetryDelay = 100 * time.Millisecond
+)
 
 // NewServer returns a server without addresses or handlers.
 func NewServer(opts ServerOptions) *Server {
@@ -111,7 +116,7 @@ func (s *Server) acceptLoop(l net.Listener) {
 		}
 		if err != nil { // out of file descriptors, most likely
 			s.opts.Log.Error("accept", "address", l.Addr(), "err", err)
-			task.Sleep(s.stop, serverTick)
+			task.Sleep(s.stop, acceptRetryDelay)
 			continue
 		}
 		s.startConn(nc)

@@ -106,7 +106,7 @@ const emptyBatchMin = -1
 // scan returns the first invalid unit at or after from, and sets maxPhys.
 func (q *queue) scan(from int64) (int64, error) {
 	size := int(q.unitSize)
-	buf := make([]byte, 64<<10/size*size)
+	buf := make([]byte, int(min(64<<10, q.fileSize))/size*size)
 	for n := from; ; {
 		k, err := q.read(buf, n)
 		if err != nil {

@@ -76,7 +76,7 @@ func openWheel(fsys vfs.FS, path string, precision, slots int64) (w *wheel, fres
 // load reads the slots at or after from. It returns the number of slots whose time is implausible at now; their
 // messages must be reread from the timer log.
 func (w *wheel) load(from, now int64) (damaged int, _ error) {
-	const chunksPerRead = 64
+	const chunksPerRead = 8
 	buf := make([]byte, min(chunksPerRead, len(w.chunks))*chunkSize)
 	skipHole := func(at int) int { return int(vfs.NextData(w.file, int64(at)*chunkSize, w.slots*slotSize) / chunkSize) }
 	for at := skipHole(0); at < len(w.chunks); at = skipHole(at + chunksPerRead) {

@@ -111,7 +111,7 @@ func (p *Processor) settledTime(stop <-chan struct{}) int64 {
 	now := time.Now().UnixMilli()
 	p.awaitDispatch(stop)
 	end := p.Store.MaxOffset(meta.TopicTimer, 0)
-	for p.Timer.Progress().LastTimerQueueOffset < end && task.Sleep(stop, 2*time.Millisecond) {
+	for p.Timer.Progress().LastTimerQueueOffset < end && task.Sleep(stop, 20*time.Millisecond) {
 	}
 	read := p.Timer.Progress().LastReadTimeMs
 	p.awaitDispatch(stop)
@@ -120,7 +120,7 @@ func (p *Processor) settledTime(stop <-chan struct{}) int64 {
 
 // awaitDispatch waits until all messages in the log are in their queues.
 func (p *Processor) awaitDispatch(stop <-chan struct{}) {
-	for end := p.Store.MaxPhysical(); p.Store.Stats().Dispatched < end && task.Sleep(stop, 2*time.Millisecond); {
+	for end := p.Store.MaxPhysical(); p.Store.Stats().Dispatched < end && task.Sleep(stop, 20*time.Millisecond); {
 	}
 }
 
