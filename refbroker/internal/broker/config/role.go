@@ -141,3 +141,8 @@ func splitAddresses(list string) []string {
 	}
 	return all
 }
+
+// CanEscape reports whether a slave may store messages on other brokers while it acts as master.
+func (c *Config) CanEscape() bool {
+	return c.EnableSlaveActingMaster && (c.EnableRemoteEscape || len(c.ContainerPeers()) > 0)
+}

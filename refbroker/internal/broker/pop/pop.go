@@ -341,7 +341,7 @@ func (p *Processor) rejectReason() string {
 	switch {
 	case p.Role.IsMaster():
 		return p.Role.FenceReason()
-	case !p.Writer.CanEscape() || !p.Role.ActingMaster():
+	case !p.Config.Get().CanEscape() || !p.Role.ActingMaster():
 		return "this broker is a slave, which does not serve POP requests"
 	}
 	return ""

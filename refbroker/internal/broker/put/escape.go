@@ -49,7 +49,7 @@ func (b EscapeBridge) BeginAppend(m *protocol.Message) store.PutResult {
 		}
 		return b.Store.BeginAppend(m)
 	}
-	if !b.w.CanEscape() {
+	if !b.w.Config.Get().CanEscape() {
 		return store.PutResult{Status: store.ServiceNotAvailable}
 	}
 	if err := b.w.Escape(m); err != nil {
@@ -68,12 +68,6 @@ func (b EscapeBridge) AwaitFlush(end int64, w store.Waiter) {
 		w = &replicaWaiter{b.w, end, w}
 	}
 	b.Store.AwaitFlush(end, w)
-}
-
-// CanEscape reports whether this broker may store messages on others while it acts as master.
-func (w *Writer) CanEscape() bool {
-	cfg := w.Config.Get()
-	return cfg.EnableSlaveActingMaster && (cfg.EnableRemoteEscape || len(cfg.ContainerPeers()) > 0)
 }
 
 // Escape sends a message to another broker that accepts it.

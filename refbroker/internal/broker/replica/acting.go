@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"rmqbench/refbroker/internal/broker/role"
@@ -97,7 +98,7 @@ func (a *actingMaster) minBrokerIDChanged(r *remoting.Request) {
 const preOnlineTimeout = 10 * time.Second
 
 // syncFromActingMaster fetches the acting master's progress before a returning master registers, so that it
-// does not deliver those messages again.
+// does not deliver those messages again. A slave that cannot escape has delivered none, and would only pass on damage.
 func (a *actingMaster) syncFromActingMaster() {
 	if cfg := a.Config.Get(); !cfg.EnableSlaveActingMaster || cfg.SkipPreOnline {
 		return
@@ -105,7 +106,7 @@ func (a *actingMaster) syncFromActingMaster() {
 	a.eachSlave(func(ctx context.Context, addr string) {
 		err := a.checkLogRange(ctx, addr)
 		if err == nil {
-			err = a.syncProgressFrom(ctx, addr)
+			err = a.syncProgressFrom(ctx, addr, a.Config.Get().CanEscape())
 		}
 		if err != nil {
 			a.Log.Warn("cannot fetch a slave's delivery progress; messages may be delivered twice", "slave", addr, "err", err)
@@ -140,7 +141,7 @@ func (a *actingMaster) restoreLostConfig() {
 		var configs configTables
 		err := a.slave.fetchConfigs(ctx, addr, &configs)
 		a.slave.applyConfigs(&configs)
-		if err = errors.Join(err, a.syncProgressFrom(ctx, addr)); err != nil {
+		if err = errors.Join(err, a.syncProgressFrom(ctx, addr, true)); err != nil {
 			a.Log.Warn("not all tables of a slave could be copied", "slave", addr, "err", err)
 		}
 	})
@@ -165,8 +166,8 @@ func (a *actingMaster) eachSlave(visit func(ctx context.Context, addr string)) {
 }
 
 // syncProgressFrom sends a slave this master's address, and copies those of its offsets that are newer than the
-// master's.
-func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string) error {
+// master's: those of clients and, if services is set, those of transaction checks, revival, delay levels and the timer.
+func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string, services bool) error {
 	_, err := a.Client.Call(ctx, addr, protocol.NewRequest(protocol.CodeExchangeBrokerHAInfo, a.haInfo(a.Store.MaxPhysical())))
 	if err != nil {
 		return err
@@ -175,12 +176,19 @@ func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string) error 
 	if err != nil {
 		return err
 	}
+	maps.DeleteFunc(offsets.OffsetTable, func(name string, _ map[int32]int64) bool {
+		k, _ := protocol.ParseTopicGroup(name)
+		return !services && strings.HasPrefix(k.Group, protocol.PrefixSystemGroup)
+	})
 	if own := a.Offsets.Version(); offsets.DataVersion != nil {
 		v := *offsets.DataVersion
 		v.Timestamp, own.Timestamp = 0, 0 // without a file, the local timestamp is the start time
 		if v.Compare(own) >= 0 {
 			a.Offsets.Merge(&offsets)
 		}
+	}
+	if !services {
+		return nil
 	}
 	var delays protocol.DelayOffsetTable
 	if err := a.Client.Query(ctx, addr, protocol.CodeGetAllDelayOffset, nil, &delays); err != nil {

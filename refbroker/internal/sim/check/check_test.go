@@ -283,6 +283,12 @@ func TestRules(t *testing.T) {
 			r.Ops[len(r.Ops)-1].Addr = "b"
 		}, func(r *run) { r.SyncStates[0].InSync = []string{"a", "c"} }},
 		{"too high", InventedOffset, func(r *run) { offsets(r, 3) }, nil},
+		{"from an acting master", InventedOffset, func(r *run) {
+			offsets(r, 3)
+			r.configure(history.AsyncMaster, 1)
+			r.Config.ActingMaster = true
+			r.damage(history.BitFlip, history.Tables, 40, "b")
+		}, fault(history.Restart, 41, "a")},
 		{"no send", Unavailable, func(r *run) { r.Ops[1].Outcome = history.Unknown }, nil},
 		{"late send", Unavailable, func(r *run) { r.Ops[1].End += RecoveryTime }, nil},
 		{"two masters at the end", Unavailable, func(r *run) { r.Replicas[1].Master = true }, nil},

@@ -31,6 +31,18 @@ func (c *checker) damageOf(b *broker) (all []damage) {
 			all = append(all, damage{f.Part, f.Start, c.End})
 		}
 	}
+	return append(all, c.adoptedDamage(b)...)
+}
+
+// adoptedDamage returns the flipped bits in a slave's tables that a configured master may have copied, because it
+// started before they were overwritten, and slaves may act as master.
+func (c *checker) adoptedDamage(b *broker) (all []damage) {
+	for _, f := range b.group.faults {
+		if c.Config.ActingMaster && !b.Slave && f.Kind == history.BitFlip && f.Part == history.Tables &&
+			occurs(b.faults, f.End, settle(b.group.faults, f.End, c.Config.OffsetInterval), history.Restart, history.Kill, history.PowerCut) {
+			all = append(all, damage{f.Part, f.Start, c.End})
+		}
+	}
 	return all
 }
 
