@@ -252,9 +252,11 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 	all = slices.DeleteFunc(all, func(o protocol.ReplicaIdentity) bool { return o.BrokerID == c.Identity.ID() })
 	members := idsOf(info.InSyncReplicas)
 	required := idsOf(all)
+	cfg := c.Config.Get()
+	anyMayAck := !cfg.AllAckInSyncStateSet && cfg.InSyncReplicas > 1 // inSyncReplicas counts non-members too
 	if c.compared != nil { // the hand-over itself changes the set
 		required = c.compared
-	} else if c.mark.SetEpoch == info.SyncStateSetEpoch {
+	} else if c.mark.SetEpoch == info.SyncStateSetEpoch && !anyMayAck {
 		required = members
 	}
 	responses := make([]*protocol.EpochEntryCache, len(all))
@@ -286,7 +288,7 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 	slices.Sort(missing)
 	return nil, false, fmt.Errorf("no response from replica %s, which may have messages that this one lacks; start it, or, "+
 		"if it is gone for good, accept the risk with: mqadmin cleanBrokerMetadata -a CONTROLLER -c %s -bn %s -b ID",
-		strings.Join(missing, ", "), c.Config.Get().BrokerClusterName, c.Config.Get().BrokerName)
+		strings.Join(missing, ", "), cfg.BrokerClusterName, cfg.BrokerName)
 }
 
 // checkFormerID keeps a replica that has lost its store empty while its former id is in the SyncStateSet. Only its
