@@ -19,6 +19,16 @@ var All = []Defect{
 		File: internal + "store/commitlog.go", Old: "if f.dirSynced.Load()", New: "§ || ACTIVE",
 	},
 	{
+		Name: "unsynced-directories", Effect: "new directories are never synced", Commit: "bd5d3efe",
+		Breaks: kinds(check.Lost), Needs: "single power-cut",
+		File: internal + "vfs/vfs.go", Old: "up := filepath.Dir(path)", New: "if ACTIVE { return fsys.MkdirAll(path) }; §",
+	},
+	{
+		Name: "empty-table", Effect: "topics.json is renamed before it is synced", Commit: "214fdbdc",
+		Breaks: kinds("no start", check.Lost), Needs: "power-cut",
+		File: internal + "jsonfile/jsonfile.go", Old: "vfs.WriteFile(fsys, path, b, true)", New: "vfs.WriteFile(fsys, path, b, !ACTIVE)",
+	},
+	{
 		Name: "checkpoint-ignored", Effect: "recovery trusts unsynced consume queues",
 		Breaks: kinds(check.Lost, check.Conflict, check.Skipped), Needs: "power-cut",
 		File: internal + "store/recover.go", Old: "return f.base <= at", New: "§ || ACTIVE",
@@ -70,6 +80,11 @@ var All = []Defect{
 		File: internal + "broker/replica/identity.go", Old: "if i.id.Load() != 0 && !s.StoppedCleanly()", New: "§ && !ACTIVE",
 	},
 	{
+		Name: "deleted-log-file", Effect: "recovery takes a deleted log file for expired", Commit: "2437ab4f",
+		Breaks: kinds(check.Lost, check.Unavailable), Needs: "controller delete-file mappedFileSizeCommitLog=131072",
+		File: internal + "store/store.go", Old: "if !s.requireConfirm || recorded", New: "if ACTIVE { return nil }; §",
+	},
+	{
 		Name: "no-lease", Effect: "a deposed master acknowledges",
 		Breaks: kinds(check.TwoMasters), Needs: "allAckInSyncStateSet=false inSyncReplicas=1 partition",
 		File: internal + "broker/role/lease.go", Old: "disabled: !cfg.EnableControllerMode ||", New: "§ ACTIVE ||",
@@ -111,6 +126,11 @@ var All = []Defect{
 		Name: "lost-timer", Effect: "recovery skips the slots of the downtime",
 		Breaks: kinds(check.Undelivered), Needs: "timer",
 		File: internal + "timer/recover.go", Old: "t.evictedBefore = t.readTime", New: "if ACTIVE { t.readTime = t.writeTime }; §",
+	},
+	{
+		Name: "skipped-slot", Effect: "a returning master skips its own timers", Commit: "0f1a5e5d",
+		Breaks: kinds(check.Undelivered), Needs: "enableSlaveActingMaster=true timer",
+		File: internal + "timer/recover.go", Old: "return e.slot < t.readTime", New: "§ && !ACTIVE",
 	},
 	{
 		Name: "no-revive", Effect: "POP never redelivers",
