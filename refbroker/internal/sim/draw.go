@@ -146,10 +146,13 @@ func drawFaults(r *rand.Rand, t Topology, timeout time.Duration) (faults []Fault
 		at := end + between(r, timeout/4, timeout)
 		for range 1 + r.IntN(10) {
 			f := Fault{Kind: pick(r, kinds...), At: at, For: between(r, 30*time.Millisecond, 5*timeout/2), Seed: r.Uint32()}
+			f.Target, f.After = pick(r, targetsOf(f.Kind, t)...), pick(r, "", "", "", "", "", "", Failover, Start)
 			if (f.Kind == history.Partition || f.Kind == history.Pause) && oneIn(r, 4) {
 				f.For = between(r, 3*timeout/2, 3*timeout) // until a silent master has been replaced
+				if f.Kind == history.Partition && !oneIn(r, 3) {
+					f.Target, f.Isolate = Master, true
+				}
 			}
-			f.Target, f.After = pick(r, targetsOf(f.Kind, t)...), pick(r, "", "", "", "", "", "", Failover, Start)
 			faults, end = append(faults, f), max(end, at+f.For)
 			at += between(r, time.Millisecond, timeout)
 		}

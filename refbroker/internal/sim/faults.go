@@ -266,11 +266,15 @@ func (in *injection) jumpClocks() {
 // disturbNetwork hits the links between the targets and some other hosts: all, those of one kind, or any.
 func (in *injection) disturbNetwork() {
 	r, kind := in.random, pick(in.random, in.nodes...).kind
+	isServer := func(n *node) bool { return n.kind != Client }
 	isPeer := pick(r,
 		func(*node) bool { return true },
-		func(n *node) bool { return n.kind != Client }, // clients still reach a master that the cluster has given up
+		isServer,
 		func(n *node) bool { return n.kind == kind },
 		func(*node) bool { return oneIn(r, 2) })
+	if in.Isolate {
+		isPeer = isServer
+	}
 	peers := filter(in.nodes, func(n *node) bool { return !slices.Contains(in.targets, n) && isPeer(n) })
 	if len(peers) == 0 {
 		return

@@ -35,6 +35,10 @@ type Fault struct {
 	After  Trigger       `json:",omitempty"` // if set, the fault waits a while for such an event
 	For    time.Duration
 	Seed   uint32 // decides the rest: which of several nodes, which file, which direction
+
+	// Isolate makes a partition cut the target off from all servers, while clients still reach it. That tests a
+	// failover hardest, and chance alone rarely produces it.
+	Isolate bool `json:",omitempty"`
 }
 
 // Target selects nodes by the role that they have when a fault is injected.
