@@ -46,8 +46,8 @@ var All = []Defect{
 	},
 	{
 		Name: "ack-before-replication", Effect: "the master waits for no slave",
-		Breaks: kinds(check.Lost, check.Conflict),
-		File:   internal + "ha/master.go", Old: "if acks == 0 || acks == 1 ||", New: "§ ACTIVE ||",
+		Breaks: kinds(check.Lost, check.Conflict), Needs: "allAckInSyncStateSet=true partition",
+		File: internal + "ha/master.go", Old: "if acks == 0 || acks == 1 ||", New: "§ ACTIVE ||",
 	},
 	{
 		Name: "absent-member", Effect: "a disconnected member counts as caught up",
@@ -76,7 +76,7 @@ var All = []Defect{
 	},
 	{
 		Name: "no-log-check", Effect: "a replica that crashed is electable at once", Commit: "eea502f0",
-		Breaks: kinds(check.Lost, check.Conflict), Needs: "allAckInSyncStateSet=true power-cut",
+		Breaks: kinds(check.Lost, check.Conflict), Needs: "allAckInSyncStateSet=true flushDiskType=ASYNC_FLUSH power-cut",
 		File: internal + "broker/replica/identity.go", Old: "if i.id.Load() != 0 && !s.StoppedCleanly()", New: "§ && !ACTIVE",
 	},
 	{
