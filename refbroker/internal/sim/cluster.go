@@ -233,6 +233,7 @@ func (c *cluster) close() {
 		n.machine.Close()
 	}
 	c.network.Close()
+	time.Sleep(time.Minute) // a closed server leaves running handlers to their timeouts, and time ends with the run
 }
 
 func filter(nodes []*node, keep func(*node) bool) []*node {

@@ -177,7 +177,8 @@ func (n *Registrar) AnnounceRole() {
 	n.enqueue(func(l *nameServerLink) { l.all, l.joining = true, true })
 }
 
-// Await waits, for at most limit, until each name server has accepted the changes so far or failed to.
+// Await waits, for at most limit, until each name server has accepted the changes so far or failed to. It
+// returns at once when the broker stops.
 func (n *Registrar) Await(limit time.Duration) {
 	links := n.currentLinks()
 	done := make(chan struct{}, len(links))
@@ -190,6 +191,8 @@ func (n *Registrar) Await(limit time.Duration) {
 		select {
 		case <-done:
 		case <-timer.C:
+			return
+		case <-n.Stop:
 			return
 		}
 	}
