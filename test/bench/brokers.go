@@ -31,7 +31,7 @@ type system struct {
 }
 
 var systems = []system{
-	{"RocketMQ", []string{"java-single", "java-controller"}, 83 * time.Second, []string{"java.version=5.5.0"}},
+	{"RocketMQ", []string{"java-single", "java-controller"}, 53 * time.Second, []string{"java.version=5.5.0"}},
 	{"refbroker", []string{"go-single", "go-controller"}, 38 * time.Second, nil},
 	{"Kafka", []string{"kafka-single", "kafka-3"}, 28 * time.Second, nil},
 	{"RabbitMQ", []string{"rabbitmq-single", "rabbitmq-3"}, 20 * time.Second, nil},
@@ -246,13 +246,22 @@ func (j *brokersJob) measureFailover(ctx context.Context, s *session, period tim
 	defer s.Close(ctx)
 	workload := fmt.Sprintf(brokersWorkload, float64(failoverRate), time.Duration(j.repeat)*period, fmt.Sprintf(kills, period))
 	r, err := s.run(ctx, workload+"limits: {lateness: 100ms}\n")
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case slices.ContainsFunc(r.Run.Faults, func(f results.Fault) bool { return f.Ready < r.Run.Faults[0].Ready }):
-		return fmt.Errorf("a replica was not in sync again %v after a kill; this machine needs a longer period", period)
-	case !m.add(r):
+	}
+	return m.addKills(r)
+}
+
+// addKills adds the samples of a run with kills. It leaves out those that hit a cluster which had not recovered from
+// the previous one, because their gaps measure a restart.
+func (m *measurement) addKills(r *results.Record) error {
+	all := r.Run.Faults
+	r.Run.Faults = slices.DeleteFunc(slices.Clone(all), func(f results.Fault) bool { return f.Ready < all[0].Ready })
+	if !m.add(r) {
 		return errors.New(m.Notes[0])
+	}
+	if early := len(all) - len(r.Run.Faults); early > 0 {
+		m.Notes = append(m.Notes, fmt.Sprintf("%d of %d kills are left out, because a replica was not in sync again", early, len(all)))
 	}
 	for _, reason := range r.Run.Verdict.Messages() { // such as saturated CPUs, on which the gaps depend
 		m.Notes = append(m.Notes, reason.Problem().Text)

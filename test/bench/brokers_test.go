@@ -2,6 +2,7 @@ package main
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,5 +47,20 @@ func TestInvalidRunGivesNoSample(t *testing.T) {
 		Faults: []results.Fault{{Action: "kill", Gap: map[string]int64{results.GapClient: 5}}}}}
 	if m.add(late) || outcomeOf(&late.Run) != capacity.Invalid || len(m.Samples) > 0 || len(m.Notes) != 1 {
 		t.Errorf("got %+v", m)
+	}
+}
+
+func TestKillOfAnUnrecoveredClusterGivesNoSample(t *testing.T) {
+	t.Parallel()
+	kill := func(ready int, gap int64) results.Fault {
+		return results.Fault{Action: "kill", Ready: ready, Gap: map[string]int64{results.GapClient: gap}}
+	}
+	m := measurement{Samples: map[string][]float64{}}
+	err := m.addKills(&results.Record{Run: results.Run{
+		Verdict: results.Verdict{Status: results.Valid}, Nodes: make([]results.Node, 1),
+		Profile: results.Profile{Durability: new(results.Durability)}, Faults: []results.Fault{kill(2, 5), kill(1, 50), kill(2, 7)},
+	}})
+	if err != nil || !slices.Equal(m.Samples["kill.client"], []float64{5000, 7000}) || !strings.HasPrefix(m.Notes[0], "1 of 3 kills") {
+		t.Errorf("got %+v, %v", m, err)
 	}
 }

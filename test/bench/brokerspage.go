@@ -134,9 +134,10 @@ func (p brokersPage) markdown() string {
 		"loss; the interval is from the highest rate that met it to the next that missed it. \"At least\" means that the generator, which shares the "+
 		"CPUs, could not keep a higher rate. Each send is one request, except that Kafka's client puts waiting messages into one "+
 		"batch even without linger. Latency and cost are at "+locale.Rate(latencyRate)+
-		" on one node. A failover is a kill -9 of the master at 200/s. With `minInSyncReplicas=2`, a new RocketMQ master refuses sends "+
-		"until a slave has joined it, and client-go looks for a new master only every 30 s. Only RocketMQ's protocol is probed by a new client. "+
-		"Cells have the median, the range and the number of samples. "+
+		" on one node. A failover is a kill -9 of the master at 200/s. With `minInSyncReplicas=2`, a new RocketMQ master refuses "+
+		"sends until a slave has joined it. Java's slaves may learn its address only at their next registration, and client-go at "+
+		"its next route update; both come every 30 s. Only RocketMQ's protocol is probed by a new client. "+
+		"Cells have the median, the range and the number of samples, unless there is only one. "+
 		"These share one start of the servers, so intervals omit the variation between starts. A JVM's RSS follows its heap setting.")
 	writeSystemsRow(b, "throughput at the SLO", func(s system) string {
 		if m := p[s.name+"/load"]; m.Missed > 0 {
