@@ -86,7 +86,7 @@ var All = []Defect{
 	},
 	{
 		Name: "no-lease", Effect: "a deposed master acknowledges",
-		Breaks: kinds(check.TwoMasters), Needs: "allAckInSyncStateSet=false inSyncReplicas=1 partition",
+		Breaks: kinds(check.TwoMasters), Needs: "allAckInSyncStateSet=false inSyncReplicas=1 partition !reset !elect-master",
 		File: internal + "broker/role/lease.go", Old: "disabled: !cfg.EnableControllerMode ||", New: "§ ACTIVE ||",
 	},
 	{

@@ -22,7 +22,7 @@ type Defect struct {
 	Effect string
 	Commit string       // that fixed it, if it is from the project's history
 	Breaks []check.Kind // only these violations count as finding it
-	Needs  string       // to save time, only seeds with all of these run: replication, faults, calm, messages, groups, key=value
+	Needs  string       // to save time, only seeds with all of these run: replication, fault, !fault, calm, message, group, key=value
 	File   string       // from the top of the repository
 	Old    string       // occurs once in File
 	New    string       // § stands for Old, and ACTIVE for the condition; if that is false, it must do what Old does

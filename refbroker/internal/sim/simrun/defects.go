@@ -102,7 +102,7 @@ func (s *search) run(d defect.Defect) error {
 	return nil
 }
 
-// hasAll reports whether a scenario has everything that the words of needs name.
+// hasAll reports whether a scenario has everything that the words of needs name, and nothing that they name after "!".
 func hasAll(s sim.Scenario, needs string) bool {
 	has := map[string]bool{string(s.Topology.Replication): true}
 	for key, value := range s.Settings {
@@ -118,7 +118,10 @@ func hasAll(s sim.Scenario, needs string) bool {
 	for _, group := range s.Mix.Groups {
 		has[string(group)] = true
 	}
-	return !slices.ContainsFunc(strings.Fields(needs), func(need string) bool { return !has[need] })
+	return !slices.ContainsFunc(strings.Fields(needs), func(need string) bool {
+		name, unwanted := strings.CutPrefix(need, "!")
+		return has[name] == unwanted
+	})
 }
 
 // tryDefect returns a violation of a rule that d breaks, if the scenario has one with d and none at all without it.
