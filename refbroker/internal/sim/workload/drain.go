@@ -93,9 +93,10 @@ func (w *Workload) isDelivered() bool {
 		id    int64
 	}
 	expected, processed, rolledBack := map[int64]bool{}, map[delivery]bool{}, map[int64]bool{}
+	written := w.now() - w.History.Config.FlushInterval // later messages may still be in the transient store pool
 	for i := range w.History.Ops {
 		switch op := &w.History.Ops[i]; {
-		case op.Kind == history.Send && op.Outcome == history.OK && isDeferred(&op.Messages[0]):
+		case op.Kind == history.Send && op.Outcome == history.OK && (isDeferred(&op.Messages[0]) || op.End > written):
 			expected[op.Messages[0].ID] = true
 		case op.Kind == history.Rollback:
 			rolledBack[op.Messages[0].ID] = true
