@@ -268,3 +268,15 @@ func (o *outage) awaitFlushMark(p *peer) {
 			strings.Contains(string(text), fmt.Sprintf(`"syncStateSetEpoch":%d}`, epoch))
 	})
 }
+
+// TestLostConfigWithUnconfirmedLog: a new master finds the topics that it has lost, although it dispatches their
+// messages only during its promotion.
+func TestLostConfigWithUnconfirmedLog(t *testing.T) {
+	o := newOutage(t, 1)
+	o.crash(0)
+	if err := errors.Join(os.RemoveAll(o.path(0, "config")), os.Remove(o.path(0, "checkpoint"))); err != nil {
+		t.Fatal(err)
+	}
+	o.restart(0)
+	o.awaitRecovery()
+}

@@ -471,8 +471,8 @@ func (t *Topics) IsOrphan(name string) bool {
 // IsLost reports whether topics.json was missing at startup, and no other broker's table has been copied since.
 func (t *Topics) IsLost() bool { return t.lost.Load() }
 
-// TakeLost is IsLost for the caller that restores the table. Afterwards both return false.
-func (t *Topics) TakeLost() bool { return t.lost.Swap(false) }
+// ClearLost records that the table is as complete as it will get.
+func (t *Topics) ClearLost() { t.lost.Store(false) }
 
 // HasVersion reports whether the table, and the mappings if v names their version, are up to date.
 func (t *Topics) HasVersion(v Versions) bool {
@@ -519,7 +519,14 @@ func (t *Topics) SetEpoch(epoch int64) {
 	t.mu.Lock()
 	t.version.Next(epoch, time.Now().UnixMilli())
 	t.mu.Unlock()
-	t.save()
+	t.saveUnlessLost()
+}
+
+// saveUnlessLost does not save a slave's incomplete table, because the next start could not tell that it is.
+func (t *Topics) saveUnlessLost() {
+	if !t.IsLost() {
+		t.save()
+	}
 }
 
 // AddFromMaster adds a topic of the master, if it does not exist yet.
@@ -537,7 +544,7 @@ func (t *Topics) AddFromMaster(c *protocol.TopicConfigAndMapping) {
 	}
 	t.mu.Unlock()
 	if isNew {
-		t.save()
+		t.saveUnlessLost()
 	}
 }
 

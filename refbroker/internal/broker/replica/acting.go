@@ -133,7 +133,7 @@ func (a *actingMaster) checkLogRange(ctx context.Context, addr string) error {
 // log. The slaves would otherwise sync its empty tables, and delete all queues and offsets. Topics that no
 // slave has get default configs.
 func (a *actingMaster) restoreLostConfig() {
-	if !a.Topics.TakeLost() || len(a.slave.orphanTopics()) == 0 {
+	if !a.Topics.IsLost() || len(a.slave.orphanTopics()) == 0 {
 		return
 	}
 	a.Log.Warn("topics.json is missing but the log has messages: copying topics, groups and offsets from the reachable slaves")

@@ -156,8 +156,12 @@ func (s *Service) PreparePromotion() {
 }
 
 // RecreateMissingTopics gives default configs to topics that have messages but whose config could
-// not be fetched. A new master calls it before it serves clients.
-func (s *Service) RecreateMissingTopics() { s.slave.recreateMissingTopics() }
+// not be fetched. A new master calls it when it has dispatched its log, and before it serves clients.
+func (s *Service) RecreateMissingTopics() {
+	s.acting.restoreLostConfig() // PreparePromotion has seen only the topics of the confirmed part
+	s.Topics.ClearLost()
+	s.slave.recreateMissingTopics()
+}
 
 // HandOver has another replica elected before a master under controllers shuts down.
 func (s *Service) HandOver() {
