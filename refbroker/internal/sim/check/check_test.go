@@ -271,6 +271,9 @@ func TestRules(t *testing.T) {
 			r.op(history.Ack, 21, "a", at(1, 0))
 			r.op(history.Pop, 40, "a", at(1, 0))
 		}, fault(history.Kill, 22, "a")},
+		{"and its retry at once", Redelivered, func(r *run) {
+			r.op(history.Pop, 40, "a", at(1, 0), history.Message{ID: 1, Queue: queue, Offset: history.NoOffset, Retry: true})
+		}, fault(history.Kill, 11, "a")},
 		{"went back", StaleOffset, func(r *run) { offsets(r, 1) }, fault(history.Kill, 31, "a")},
 		{"long after damage", Redelivered, func(r *run) {
 			r.damage(history.BitFlip, history.CommitLog, 5, "a")

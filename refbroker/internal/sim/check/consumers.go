@@ -84,8 +84,10 @@ func (c *checker) checkPops() {
 			visible, ack := first.Start+first.Invisible, acked[delivery{first.Group, m.ID}]
 			if again.Group == first.Group && (again.End < visible-c.Config.TimerPrecision || ack != 0 && ack < visible) {
 				g := c.brokers[first.Addr].group
-				damaged := g.hadDamagedMaster(m.sent, again.End, servedParts...)
-				excused := damaged || c.isDisturbed(g, first.Start, again.End) // a damaged record may not match its acknowledgement
+				damaged := g.hadDamagedMaster(m.sent, again.End, servedParts...) // a record may not match its acknowledgement
+				// A fault may have undone the offset of a pop that no client saw, whose checkpoint then made a second copy.
+				copied := (pops[0].Retry || pops[i].Retry) && occurs(g.faults, m.sent, first.Start)
+				excused := damaged || copied || c.isDisturbed(g, first.Start, again.End)
 				c.anomaly(Redelivered, excused, "the %s got #%d again after the %s", c.describe(again), m.ID, c.describe(first))
 			}
 		}
