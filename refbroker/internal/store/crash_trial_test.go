@@ -480,13 +480,15 @@ func (c *trial) end() error {
 	return nil
 }
 
-// checkFault: after a failed sync the store must reject appends.
+// checkFault: after a failed sync the store must reject appends, unless its next attempt rewrites the whole file.
 func (c *trial) checkFault() error {
 	if c.fault == nil || !c.fault.hit || c.fault.op != vfstest.OpSync || c.disk.Down() {
 		return nil
 	}
 	last := c.did[len(c.did)-1]
-	if c.s.CheckWritable() == nil && !strings.Contains(strings.Join(c.did, "\n"), "sync of /checkpoint fails") {
+	did := strings.Join(c.did, "\n")
+	rewritten := strings.Contains(did, "sync of /checkpoint fails") || strings.Contains(did, "sync of /"+manifestFile)
+	if c.s.CheckWritable() == nil && !rewritten {
 		return fmt.Errorf("a sync failed and the store goes on; last: %s", last)
 	}
 	return nil
