@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -209,7 +208,7 @@ func (p *Processor) dropTopicData(name string) error {
 
 // allTopics handles GET_ALL_TOPIC_CONFIG.
 func (p *Processor) allTopics(r *remoting.Request, h *protocol.GetAllTopicConfigRequestHeader) {
-	if p.Topics.IsLost() && slices.ContainsFunc(p.Store.Topics(), p.Topics.IsOrphan) {
+	if p.Topics.IsLost() && p.Store.MaxPhysical() > 0 {
 		// A new master asks the old one for its topics, and deletes the queues of those that are not listed.
 		r.Error(protocol.RespSystemError, "this broker has lost topics.json, and has not copied it from another replica yet")
 		return

@@ -157,6 +157,9 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 	configs := configTables{stored: s.Store.Topics(), known: s.Topics.Names()}
 	errs = append(errs, s.fetchConfigs(ctx, addr, &configs))
 	end, isMaster, err := s.fetchLogEnd(ctx, addr)
+	if !isMaster { // it may have restarted with an older table
+		configs.stored, configs.known = nil, nil
+	}
 	if err == nil {
 		s.applyConfigs(&configs)
 		err = s.awaitLog(ctx, end, isMaster)
