@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"sync"
 	"testing"
 	"time"
 
@@ -30,7 +31,7 @@ func startProxy(t testing.TB, names string, change func(*Config), more ...func(*
 	if change != nil {
 		change(&cfg)
 	}
-	p, err := New(cfg, "", slog.New(slog.NewTextHandler(testLog{t}, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	p, err := New(cfg, "", slog.New(slog.NewTextHandler(newTestLog(t), &slog.HandlerOptions{Level: slog.LevelWarn})))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,10 +52,28 @@ func startProxy(t testing.TB, names string, change func(*Config), more ...func(*
 // shortPoll is the shortest time to wait for messages, ms.
 const shortPoll = 300
 
-type testLog struct{ testing.TB }
+// testLog writes to the log of a test until that ends. The eviction of a connection may be logged after Close.
+type testLog struct {
+	mu sync.Mutex
+	t  testing.TB // nil after its end
+}
 
-func (l testLog) Write(b []byte) (int, error) {
-	l.Logf("%s", b)
+func newTestLog(t testing.TB) *testLog {
+	l := &testLog{t: t}
+	t.Cleanup(func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.t = nil
+	})
+	return l
+}
+
+func (l *testLog) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.t != nil {
+		l.t.Logf("%s", b)
+	}
 	return len(b), nil
 }
 

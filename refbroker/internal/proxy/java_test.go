@@ -83,7 +83,7 @@ func tryJavaProxy(t *testing.T, peer *javadist.Distribution, names string) strin
 	args = append(args, "-cp", peer.Classpath, "org.apache.rocketmq.proxy.ProxyStartup", "-n", names, "-pc", config, "-pm", "cluster")
 	cmd := exec.CommandContext(context.Background(), peer.Java, args...)
 	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+t.TempDir())
-	cmd.Stderr = testLog{t}
+	cmd.Stderr = newTestLog(t)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
