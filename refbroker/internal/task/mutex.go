@@ -2,7 +2,7 @@ package task
 
 import "sync"
 
-// Mutex is a lock for cold paths that is held while its holder waits for the network or for time. Unlike a wait for
+// Mutex is a lock that is held while its holder waits for the network or for time. Unlike a wait for
 // a sync.Mutex, a wait for it lets the clock of testing/synctest advance. The zero value is unlocked.
 type Mutex struct {
 	mu       sync.Mutex
@@ -21,6 +21,15 @@ func (m *Mutex) Lock() {
 		m.released.Wait()
 	}
 	m.held = true
+}
+
+// TryLock takes the lock if it is free, and reports whether it was.
+func (m *Mutex) TryLock() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	wasFree := !m.held
+	m.held = true
+	return wasFree
 }
 
 // Unlock releases the lock.

@@ -8,6 +8,7 @@ import (
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store"
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -31,7 +32,7 @@ type QueueKey struct {
 // queueState is a group's state in a queue. mu is held while messages are taken from it, so that no two pops
 // get the same ones.
 type queueState struct {
-	mu       sync.Mutex
+	mu       task.Mutex   // an acting master holds it while it stores a checkpoint on another broker
 	order    sync.Mutex   // guards the order info together with the offset; never held during disk reads
 	inFlight atomic.Int64 // messages that were popped since the start and are not acknowledged
 }
