@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,6 +109,26 @@ func (l *commitLog) load() error {
 		files = append(files, f)
 	}
 	return nil
+}
+
+// removeIfBlank makes a log without records begin at 0. A spare segment whose predecessors are gone would otherwise
+// count as the longest log in an election.
+func (l *commitLog) removeIfBlank() error {
+	files := *l.files.Load()
+	hasData := func(f *segment) bool {
+		var head uint64
+		return vfs.Guard(func() error { head = binary.BigEndian.Uint64(f.data); return nil }) != nil || head != 0
+	}
+	if l.minOffset() == 0 || slices.ContainsFunc(files, hasData) {
+		return nil
+	}
+	l.files.Store(&[]*segment{})
+	var errs []error
+	for _, f := range slices.Backward(files) {
+		f.release()
+		errs = append(errs, l.fs.Remove(f.path), l.fs.SyncDir(filepath.Dir(f.path)))
+	}
+	return errors.Join(errs...)
 }
 
 func (l *commitLog) minOffset() int64 {

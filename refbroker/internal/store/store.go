@@ -215,6 +215,11 @@ func (s *Store) load() (err error) {
 	if err := s.checkLogStart(recorded); err != nil {
 		return err
 	}
+	if s.requireConfirm && recorded.logOffset < s.log.minOffset() {
+		if err := s.log.removeIfBlank(); err != nil {
+			return fmt.Errorf("remove the files of an empty commit log: %w", err)
+		}
+	}
 	if len(*s.log.files.Load()) == 0 {
 		if err := s.moveOrphanedDirs(); err != nil {
 			return fmt.Errorf("move away the queues and index of a missing commit log: %w", err)
