@@ -302,6 +302,10 @@ func TestRules(t *testing.T) {
 			r.Ops[2].Outcome = history.Fail
 			r.op(history.SendBack, 20, "a", at(1, 0))
 		}, fault(history.PowerCut, 20.5, "abc")},
+		{"starts at the last file", Lagging, func(r *run) {
+			r.configure(history.AsyncMaster, 1)
+			r.Replicas[2].Messages = r.Replicas[2].Messages[1:]
+		}, fault(history.Kill, 9, "c")},
 		{"after the faults", Lagging, func(r *run) { r.hold("c", 1); flip(history.CommitLog, 50, "c")(r) }, flip(history.CommitLog, 98, "c")},
 		{"slave", Lagging, func(r *run) { r.dropFirst("c") }, flip(history.CommitLog, 50, "c")},
 		{"a flip elsewhere", Corrupt, func(r *run) {
