@@ -80,9 +80,9 @@ var All = []Defect{
 		File: internal + "broker/replica/identity.go", Old: "if i.id.Load() != 0 && !s.StoppedCleanly()", New: "§ && !ACTIVE",
 	},
 	{
-		Name: "deleted-log-file", Effect: "recovery takes a deleted log file for expired", Commit: "2437ab4f",
-		Breaks: kinds(check.Lost, check.Unavailable), Needs: "controller delete-file mappedFileSizeCommitLog=131072",
-		File: internal + "store/store.go", Old: "if !s.requireConfirm || recorded", New: "if ACTIVE { return nil }; §",
+		Name: "longer-log-ignored", Effect: "a master that crashed resumes with a shorter log", Commit: "802188e8",
+		Breaks: kinds(check.Lost, check.Conflict), Needs: "allAckInSyncStateSet=true flushDiskType=ASYNC_FLUSH power-cut",
+		File: internal + "broker/replica/logcheck.go", Old: "if best == self", New: "§ || ACTIVE",
 	},
 	{
 		Name: "no-lease", Effect: "a deposed master acknowledges",
@@ -126,11 +126,6 @@ var All = []Defect{
 		Name: "lost-timer", Effect: "recovery skips the slots of the downtime",
 		Breaks: kinds(check.Undelivered), Needs: "timer",
 		File: internal + "timer/recover.go", Old: "t.evictedBefore = t.readTime", New: "if ACTIVE { t.readTime = t.writeTime }; §",
-	},
-	{
-		Name: "skipped-slot", Effect: "a returning master skips its own timers", Commit: "0f1a5e5d",
-		Breaks: kinds(check.Undelivered), Needs: "enableSlaveActingMaster=true timer",
-		File: internal + "timer/recover.go", Old: "return e.slot < t.readTime", New: "§ && !ACTIVE",
 	},
 	{
 		Name: "no-revive", Effect: "POP never redelivers",
