@@ -261,6 +261,10 @@ func TestRules(t *testing.T) {
 		}},
 		{"body", Corrupt, func(r *run) { r.op(history.Pull, 21, "a", at(1, 0)).Messages[0].Corrupt = true }, flip(history.CommitLog, 15, "a")},
 		{"in a pull", Skipped, func(r *run) { r.op(history.Pull, 102, "a", at(2, 1)).Offset = 0 }, flip(history.ConsumeQueues, 15, "a")},
+		{"a deleted log file", Skipped, func(r *run) {
+			r.op(history.Pull, 102, "b", at(2, 1)).Offset = 0
+			r.damage(history.DeleteFile, history.CommitLog, 15, "b")
+		}, func(r *run) { r.configure(history.AsyncMaster, 1) }},
 		{"in a log", Skipped, func(r *run) { unknownSend(r); r.Replicas[1].Messages = append(r.Replicas[1].Messages, at(3, 5)) }, nil},
 		{"invisible", Redelivered, func(r *run) {
 			r.op(history.Pop, 20, "a", at(1, 0))

@@ -25,6 +25,8 @@ func (c *checker) damageOf(b *broker) (all []damage) {
 			for i := range all {
 				all[i].end = min(all[i].end, f.Start)
 			}
+		case f.Kind == history.DeleteFile && f.Part == history.CommitLog && c.Config.Replication != history.Controller:
+			all = append(all, damage{f.Part, f.Start, c.End}) // a missing first file counts as expired
 		case f.Kind == history.DeleteFile && slices.Contains(recordParts, f.Part) && !lostTrack:
 			// Its checkpoints tell recovery what is missing.
 		case f.Part != "":
