@@ -183,7 +183,7 @@ func (c *cluster) stop(n *node, how history.FaultKind, diskOps int) {
 		endsWithin(p, 300*time.Millisecond)
 	}
 	if how == history.PowerCut {
-		n.machine.PowerCut()
+		c.update(n.machine.PowerCut) // not in the middle of a removal by the operator
 	}
 	if p != nil {
 		p.Kill()
