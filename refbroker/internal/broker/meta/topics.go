@@ -357,6 +357,9 @@ func (t *Topics) NextVersion() {
 }
 
 func (t *Topics) save() {
+	if t.IsLost() && t.cfg().EnableControllerMode {
+		return // the next start must still know that the table is incomplete, because this broker may then be elected
+	}
 	t.saveMappings()
 	all, version := t.Snapshot()
 	file := protocol.TopicConfigTable{DataVersion: version, TopicConfigTable: all}
@@ -519,14 +522,7 @@ func (t *Topics) SetEpoch(epoch int64) {
 	t.mu.Lock()
 	t.version.Next(epoch, time.Now().UnixMilli())
 	t.mu.Unlock()
-	t.saveUnlessLost()
-}
-
-// saveUnlessLost does not save a slave's incomplete table, because the next start could not tell that it is.
-func (t *Topics) saveUnlessLost() {
-	if !t.IsLost() {
-		t.save()
-	}
+	t.save()
 }
 
 // AddFromMaster adds a topic of the master, if it does not exist yet.
@@ -544,7 +540,7 @@ func (t *Topics) AddFromMaster(c *protocol.TopicConfigAndMapping) {
 	}
 	t.mu.Unlock()
 	if isNew {
-		t.saveUnlessLost()
+		t.save()
 	}
 }
 
