@@ -128,9 +128,9 @@ func (s *State) MayAck() bool {
 }
 
 // CanAck reports whether a stored message may be acknowledged, given the status of its replication. After a
-// timeout it may only if no replica that lacks it can now become master.
+// timeout it may only without controllers, which could elect a member of the SyncStateSet that lacks it.
 func (s *State) CanAck(status store.Status) bool {
-	return s.MayAck() && (status == store.PutOK || s.EffectiveAcks(1) == 1)
+	return s.MayAck() && (status == store.PutOK || !s.elected)
 }
 
 // FenceReason returns why the broker rejects writes although it is, or acts as, master. Otherwise it returns
