@@ -99,6 +99,7 @@ func (p *peer) checkNoOffsetCorrection() {
 	}{
 		{1, 9, 9, protocol.RespPullNotFound, "false"},
 		{2, 5, 5, protocol.RespPullNotFound, "false"},
+		{1, -1, -1, protocol.RespPullNotFound, "false"}, // before the start of the queue
 		{1, 9, 3, protocol.RespPullOffsetMoved, "true"},
 		{2, 5, 0, protocol.RespPullOffsetMoved, "true"},
 	} {

@@ -348,14 +348,13 @@ func (c *pullCall) hold() {
 const remarkTooManyPolls = "[TOO_MANY_POLLS]this connection has too many waiting requests, start flow control for a while"
 
 // slaveResponseCode returns the response code on a slave. The master may have messages that the slave lacks, so
-// the slave corrects a consumer's offset only with offsetCheckInSlave. A consumer that is ahead of the slave is
-// redirected to the master, or held if there is none.
+// the slave corrects a consumer's offset only with offsetCheckInSlave. A consumer that is ahead of the slave, or
+// before the start of its log, is redirected to the master, or held if there is none.
 //
 // A consumer that has caught up is held here. Redirected to a master that has just returned, it would poll this
 // slave in a busy loop until it learns the new route, for up to 30 s.
 func (c *pullCall) slaveResponseCode(res *store.GetResult, code protocol.ResponseCode) protocol.ResponseCode {
-	serves := c.p.Role.MasterReachable()
-	if c.p.Config.Get().OffsetCheckInSlave || !serves && res.Status == store.OffsetTooSmall {
+	if c.p.Config.Get().OffsetCheckInSlave {
 		return code
 	}
 	switch res.Status {
@@ -365,7 +364,7 @@ func (c *pullCall) slaveResponseCode(res *store.GetResult, code protocol.Respons
 	switch {
 	case code != protocol.RespPullOffsetMoved:
 		return code
-	case serves && !res.SuggestSlave:
+	case c.p.Role.MasterReachable() && !res.SuggestSlave:
 		return protocol.RespPullRetryImmediately // the client pulls from the master next
 	}
 	return protocol.RespPullNotFound
