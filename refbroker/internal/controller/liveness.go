@@ -102,13 +102,20 @@ func (l *liveness) remove(cause string, dead func(*lastHeartbeat) bool) []broker
 
 // restartTimeouts is called when this controller becomes leader. A master's lease runs until the timeout of the
 // last heartbeat that the old leader and a majority acknowledged. The new leader may have missed that
-// heartbeat, so it starts all timeouts again. A closed connection still counts at once.
+// heartbeat, so it starts all timeouts again. A connection that has just closed still counts at once. One that
+// closed a timeout ago counts as silence, because the broker may have renewed its lease with the others since.
 func (l *liveness) restartTimeouts() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.since = time.Now()
 	for _, p := range l.live {
 		p.last = l.since
+	}
+	for who, lost := range l.lost {
+		if l.since.Sub(lost.at) > lost.timeout {
+			lost.cause = causeHeartbeatTimeout
+			l.lost[who] = lost
+		}
 	}
 }
 

@@ -65,6 +65,16 @@ func TestLiveness(t *testing.T) {
 			l.restartTimeouts()
 			dead(t, l, one, true)
 		},
+		"a new leader does not trust an old disconnect": func(t *testing.T, l *liveness) {
+			conn := new(remoting.Conn)
+			beat(l, 1, 3*time.Second, conn)
+			l.removeConn(conn)
+			time.Sleep(time.Minute)
+			l.restartTimeouts()
+			dead(t, l, one, false)
+			time.Sleep(3*time.Second + time.Millisecond)
+			dead(t, l, one, true)
+		},
 		"a pause of the controller": func(t *testing.T, l *liveness) {
 			beat(l, 1, 3*time.Second, nil)
 			time.Sleep(time.Minute)
