@@ -112,7 +112,7 @@ func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, 
 	if denied := auth.Error(""); errors.As(err, &denied) {
 		return nil, protocol.RespNoPermission, string(denied)
 	}
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, store.ErrNotFound) || err == nil && c.isForeign(m) {
 		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d", c.h.Offset)
 	}
 	if err != nil {
@@ -130,6 +130,12 @@ func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, 
 		p.Metrics.CountDeadLetter(origin)
 	}
 	return &put, protocol.RespSuccess, ""
+}
+
+// isForeign reports whether m is one of the broker's own records, and not what the consumer has read. After the log
+// was truncated, a POP checkpoint, a timer or an uncommitted message may be at the same offset.
+func (c *sendBackCall) isForeign(m *protocol.Message) bool {
+	return protocol.IsSystemTopic(m.Topic) && c.h.OriginTopic != "" && c.h.OriginTopic != m.Topic
 }
 
 // isOrdered returns whether an existing retry topic is ordered.
