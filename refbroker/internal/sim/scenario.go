@@ -1,8 +1,13 @@
 package sim
 
 import (
+	"errors"
+	"fmt"
+	"slices"
 	"time"
 
+	"rmqbench/refbroker/internal/broker"
+	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/sim/history"
 	"rmqbench/refbroker/internal/sim/workload"
 )
@@ -15,6 +20,26 @@ type Scenario struct {
 	Mix      workload.Mix
 	Duration time.Duration // the least time that the load runs
 	Faults   []Fault       // any subset of them is a valid scenario too
+}
+
+// Validate returns an error if a scenario that was edited by hand cannot run, or has a fault that does not exist.
+func (s *Scenario) Validate() error {
+	if t := s.Topology; min(t.BrokerNames, t.Replicas, t.NameServers) < 1 {
+		return errors.New("the topology needs at least one broker name, replica and name server")
+	}
+	if problems := conf.Apply(conf.FromMap("Settings", s.Settings), new(broker.DefaultConfig())); len(problems) > 0 {
+		return problems[0]
+	}
+	targets := []Target{Master, Slave, Broker, Leader, Controller, NameServer, Client, Replicas, Controllers, Everything}
+	for i, f := range s.Faults {
+		switch {
+		case !slices.Contains(faultKinds, f.Kind):
+			return fmt.Errorf("fault %d: the kind %q is none of %v", i+1, f.Kind, slices.Compact(slices.Clone(faultKinds)))
+		case !slices.Contains(targets, f.Target):
+			return fmt.Errorf("fault %d: the target %q is none of %v", i+1, f.Target, targets)
+		}
+	}
+	return nil
 }
 
 // Topology says which nodes there are. Each has a machine of its own.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"reflect"
 	"regexp"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,7 +71,7 @@ func TestRegressions(t *testing.T) {
 			if err == nil {
 				err = json.Unmarshal(text, &s)
 			}
-			if err != nil {
+			if err = cmp.Or(err, s.Validate()); err != nil {
 				t.Fatal(err)
 			}
 			mustPass(t, s)
@@ -102,6 +104,20 @@ func TestScenarioSurvivesJSON(t *testing.T) {
 		}
 		if err != nil || !reflect.DeepEqual(decoded, Draw(seed)) {
 			t.Fatalf("seed %d: %v\n%s", seed, err, text)
+		}
+	}
+}
+
+func TestValidate(t *testing.T) {
+	for want, edit := range map[string]func(*Scenario){
+		"name server": func(s *Scenario) { s.Topology.NameServers = 0 },
+		"flushType":   func(s *Scenario) { s.Settings["flushType"] = "1" },
+		"fault 2":     func(s *Scenario) { s.Faults[1].Kind = "flood" },
+		`"proxy"`:     func(s *Scenario) { s.Faults[0].Target = "proxy" },
+	} {
+		s := Draw(1)
+		if edit(&s); s.Validate() == nil || !strings.Contains(s.Validate().Error(), want) {
+			t.Errorf("got %v, want an error with %s", s.Validate(), want)
 		}
 	}
 }

@@ -1,5 +1,5 @@
 // Command simrun is `make sim`: it runs seeds of the simulator on all cores, or replays one, and shrinks what fails.
-// It must be built with simgo. It exits with 1 if it has found a violation.
+// It must be built with simgo. It exits with 1 if it has found a violation, and with 2 after wrong usage.
 package main
 
 import (
@@ -34,7 +34,10 @@ var (
 	coverage  = flag.String("coverage", "", "report what this coverage `profile` of -seeds seeds does not reach")
 )
 
-var errViolation = errors.New("the simulation found a violation")
+var (
+	errViolation = errors.New("the simulation found a violation")
+	errSeed      = errors.New("SEED must be a number or a valid scenario file")
+)
 
 func main() {
 	if os.Getenv(workerVariable) != "" {
@@ -61,6 +64,9 @@ func main() {
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "simrun:", err)
+		if errors.Is(err, errSeed) {
+			os.Exit(2)
+		}
 		os.Exit(1)
 	}
 }
@@ -92,7 +98,7 @@ func replay() error {
 	s := sim.Draw(n)
 	if !drawn {
 		if s, err = readScenario(*seed); err != nil {
-			return err
+			return fmt.Errorf("%w: %w", errSeed, err)
 		}
 	}
 	var w worker
@@ -124,7 +130,10 @@ func readScenario(path string) (s sim.Scenario, err error) {
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&s); err != nil {
+	if err = decoder.Decode(&s); err == nil {
+		err = s.Validate()
+	}
+	if err != nil {
 		return s, fmt.Errorf("%s: %w", path, err)
 	}
 	return s, nil
