@@ -344,7 +344,12 @@ func (q *queue) startAt(offset int64) error {
 		q.min.Store(offset)
 		return nil
 	}
-	first := offset / q.unitsPerFile() * q.unitsPerFile()
+	return q.padTo(offset, offset/q.unitsPerFile())
+}
+
+// padTo fills an empty simple queue with blank units, from the start of the file with the given number to offset.
+func (q *queue) padTo(offset, file int64) error {
+	first := file * q.unitsPerFile()
 	blanks := make([]byte, 0, (offset-first)*q.unitSize)
 	for range offset - first {
 		blanks = q.kind.encode(blanks, blankUnit)
@@ -607,7 +612,7 @@ func (q *queue) restoreEnd() error {
 	if q.damage == nil || q.log.minOffset() == 0 || q.end.Load() > 0 || q.kind.batch || q.damage.oldEnd >= maxQueueOffset {
 		return nil
 	}
-	return q.startAt(q.damage.oldEnd)
+	return q.padTo(q.damage.oldEnd, (q.damage.oldEnd-1)/q.unitsPerFile()) // without a file, nothing would record the end
 }
 
 // backToExpired steps back from unit n and returns the unit after the last expired one. A binary search that
