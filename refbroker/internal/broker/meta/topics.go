@@ -367,17 +367,20 @@ func (t *Topics) save() {
 }
 
 func (t *Topics) load() error {
-	t.lost.Store(true)
+	intact := false // a damaged key is still valid JSON
 	err := jsonfile.Load(t.fs, t.log, t.path, func(file *protocol.TopicConfigTable) {
-		t.lost.Store(false)
 		t.mu.Lock()
 		defer t.mu.Unlock()
+		intact = len(file.TopicConfigTable) > 0
 		for name, c := range file.TopicConfigTable {
+			intact = intact && c.TopicName == name
 			c.TopicName = name
 			t.place(c)
 		}
 		t.version, t.unverified = file.DataVersion, t.cfg().EnableControllerMode || t.cfg().BrokerRole == config.RoleSlave
 	})
+	info, absent := t.fs.Stat(t.path) // Load has renamed a damaged file
+	t.lost.Store(!intact || absent != nil || info.Size() == 0)
 	return errors.Join(err, t.loadMappings())
 }
 
@@ -471,7 +474,8 @@ func (t *Topics) IsOrphan(name string) bool {
 	return t.Get(name) == nil && !t.IsSystem(name) && !strings.HasPrefix(name, protocol.PrefixLMQ)
 }
 
-// IsLost reports whether topics.json was missing at startup, and no other broker's table has been copied since.
+// IsLost reports whether topics.json was missing or damaged at startup, and no other broker's table has been copied
+// since. Its .bak is no substitute, because it lacks the last change.
 func (t *Topics) IsLost() bool { return t.lost.Load() }
 
 // ClearLost records that the table is as complete as it will get.

@@ -136,7 +136,7 @@ func (a *actingMaster) restoreLostConfig() {
 	if !a.Topics.IsLost() || len(a.slave.orphanTopics()) == 0 {
 		return
 	}
-	a.Log.Warn("topics.json is missing but the log has messages: copying topics, groups and offsets from the reachable slaves")
+	a.Log.Warn("topics.json was missing or damaged, and queues have no topic: copying topics, groups and offsets from the reachable slaves")
 	a.eachSlave(func(ctx context.Context, addr string) {
 		var configs configTables
 		err := a.slave.fetchConfigs(ctx, addr, &configs)
