@@ -36,7 +36,7 @@ func TestLibrary(t *testing.T) {
 		name := strings.TrimSuffix(entry.Name, ".yaml")
 		all[name] = name
 	}
-	delete(all, "power-cut") // it needs root, and loses messages on purpose
+	delete(all, "power-cut")               // it needs root, and loses messages on purpose
 	runConcurrently(t, 6, all, libraryRun) // the runs mostly wait
 }
 

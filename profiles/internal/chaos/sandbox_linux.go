@@ -93,6 +93,9 @@ var (
 
 func probe(opt Options) error {
 	s, err := newSandbox(opt, 4<<20)
+	if err != nil {
+		return err
+	}
 	defer s.Close()
-	return cmp.Or(err, s.CutPower(), s.RestorePower())
+	return cmp.Or(s.CutPower(), s.RestorePower())
 }

@@ -115,10 +115,12 @@ func (p *Producer) write(producer context.Context) {
 			r := route{s.m.Tag, bits.Len(uint(len(s.m.Body)))}
 			if waiters[r] == nil {
 				waiters[r] = p.startWaiter()
-				defer close(waiters[r])
 			}
 			waiters[r] <- written{s.m, (*sender).Write(ctx, s.m)}
 		}
+	}
+	for _, pending := range waiters {
+		close(pending)
 	}
 }
 

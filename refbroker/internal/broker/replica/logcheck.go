@@ -254,7 +254,7 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 	required := idsOf(all)
 	cfg := c.Config.Get()
 	anyMayAck := !cfg.AllAckInSyncStateSet && cfg.InSyncReplicas > 1 // inSyncReplicas counts non-members too
-	if c.compared != nil { // the hand-over itself changes the set
+	if c.compared != nil {                                           // the hand-over itself changes the set
 		required = c.compared
 	} else if c.mark.SetEpoch == info.SyncStateSetEpoch && !anyMayAck {
 		required = members

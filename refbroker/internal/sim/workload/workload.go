@@ -216,10 +216,10 @@ func (w *Workload) Close() {
 	w.cancel()
 	w.clients.Wait()
 	for _, d := range w.drivers {
-		d.Close()
+		_ = d.Close() // the run is over
 	}
 	if w.admin != nil {
-		w.admin.Close()
+		_ = w.admin.Close()
 	}
 	w.direct.Close()
 }
