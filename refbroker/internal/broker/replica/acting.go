@@ -24,6 +24,8 @@ type actingMaster struct {
 	*node
 	slave  *slaveSync
 	wakeup chan struct{} // signals that the member group has changed
+
+	hadEpochs bool // before the last promotion, so the group is not new
 }
 
 // watchGroup refreshes the member group, and starts and stops acting as master, until stop is closed.
@@ -149,6 +151,20 @@ func (a *actingMaster) restoreLostConfig() {
 		a.Topics.MarkUnresolved(name)
 	}
 	a.slave.recreateMissingTopics()
+}
+
+// restoreEmptyTopics copies the slaves' configs if this master has lost its own, but has no messages that reveal it.
+func (a *actingMaster) restoreEmptyTopics() {
+	if !a.Topics.IsLost() || !a.hadEpochs {
+		return
+	}
+	a.eachSlave(func(ctx context.Context, addr string) {
+		var configs configTables
+		if err := a.slave.fetchConfigs(ctx, addr, &configs); err != nil {
+			a.Log.Warn("not all tables of a slave could be copied", "slave", addr, "err", err)
+		}
+		a.slave.applyConfigs(&configs)
+	})
 }
 
 // eachSlave calls visit with the address of each slave that the name servers know.

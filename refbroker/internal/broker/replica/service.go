@@ -151,6 +151,7 @@ func (s *Service) FollowMaster(stop <-chan struct{}) {
 
 // PreparePromotion fetches the metadata that a slave may lack before it becomes master.
 func (s *Service) PreparePromotion() {
+	s.acting.hadEpochs = len(s.ha.Epochs()) > 0
 	s.slave.syncFromOldMaster()
 	s.acting.restoreLostConfig()
 }
@@ -159,6 +160,7 @@ func (s *Service) PreparePromotion() {
 // not be fetched. A new master calls it when it has dispatched its log, and before it serves clients.
 func (s *Service) RecreateMissingTopics() {
 	s.acting.restoreLostConfig() // PreparePromotion has seen only the topics of the confirmed part
+	s.acting.restoreEmptyTopics()
 	s.Topics.ClearLost()
 	s.slave.recreateMissingTopics()
 }
