@@ -111,6 +111,9 @@ type ElectMasterRequestHeader struct {
 	BrokerID    int64  `field:"brokerId,default=-1"` // the sender, the designated master, or AnyBroker
 	Designate   bool   `field:"designateElect"`
 	InvokeTime  int64  `field:"invokeTime"` // ms since 1970
+
+	// HandoverEpoch is the epoch of a master that requests its own replacement. Java has no such field.
+	HandoverEpoch int32 `field:"handoverEpoch,omitzero"`
 }
 
 // AnyBroker in ElectMasterRequestHeader means that any broker may become master.

@@ -2166,6 +2166,8 @@ func (h *ElectMasterRequestHeader) Decode(fields Fields) error {
 			h.Designate = isTrue(f.Value)
 		case "invokeTime":
 			h.InvokeTime = d.int64(f)
+		case "handoverEpoch":
+			h.HandoverEpoch = d.int32(f)
 		}
 	}
 	return d.err("brokerName")
@@ -2178,6 +2180,9 @@ func (h *ElectMasterRequestHeader) AppendTo(e *FieldEncoder) {
 	e.Int("brokerId", h.BrokerID)
 	e.Bool("designateElect", h.Designate)
 	e.Int("invokeTime", h.InvokeTime)
+	if h.HandoverEpoch != 0 {
+		e.Int("handoverEpoch", int64(h.HandoverEpoch))
+	}
 }
 
 // Decode implements HeaderDecoder.

@@ -166,6 +166,10 @@ func (c *Controller) electMaster(_ *remoting.Request, q *protocol.ElectMasterReq
 	defer c.lockElection(q.BrokerName)()
 	e := &electEvent{ID: q.BrokerID, Designate: q.Designate, Unclean: c.config.Get().Unclean}
 	if s := c.leaderState(q.BrokerName); s != nil {
+		// A request that a partition has delayed must not depose a later master, whose lease is still valid.
+		if q.HandoverEpoch != 0 && q.HandoverEpoch != s.MasterEpoch && s.Master != 0 && s.Master != q.BrokerID {
+			return newResponse(rejected(protocol.RespControllerElectMasterFailed, "epoch %d has ended", q.HandoverEpoch), nil, nil)
+		}
 		e.Alive = c.live.alive(q.BrokerName, s, false)
 		if !e.Designate && s.Master != 0 && !e.isAlive(s.Master) && c.live.mayBeAlive(s.identity(q.BrokerName, s.Master)) {
 			e.Alive = append(e.Alive, candidate{ID: s.Master})

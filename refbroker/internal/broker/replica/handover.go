@@ -108,7 +108,7 @@ func (r *replicasManager) electSuccessor(ctx context.Context, complete []int64) 
 		var out protocol.MasterInfo
 		_, err = r.callLeader(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{
 			ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: true,
-			InvokeTime: time.Now().UnixMilli(),
+			InvokeTime: time.Now().UnixMilli(), HandoverEpoch: r.lastEpoch(),
 		}, nil, &out)
 		if err == nil && out.MasterBrokerID != r.Identity.ID() {
 			return r.awaitSuccessor(ctx, out.MasterAddress)
