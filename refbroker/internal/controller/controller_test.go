@@ -375,6 +375,23 @@ func TestDeadMemberStays(t *testing.T) {
 	g.sync(1, 3)
 }
 
+// TestDelayedHandover: a master's request for a successor is valid only in its own epoch.
+func TestDelayedHandover(t *testing.T) {
+	t.Parallel()
+	g := newTestGroup(t, 1, nil)
+	g.broker(1, 0)
+	g.broker(2, 0)
+	g.broker(3, 0)
+	g.elect(1)
+	for i, want := range []protocol.ResponseCode{protocol.RespSuccess, protocol.RespControllerElectMasterFailed} {
+		g.sync(1, 2, 3)
+		q := protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: int64(2 + i), Designate: true, HandoverEpoch: 1}
+		if code := g.invoke(protocol.CodeControllerElectMaster, &q, nil, nil, nil); code != want {
+			t.Errorf("handover to broker %d: code %d, want %d", q.BrokerID, code, want)
+		}
+	}
+}
+
 // When a master dies or hangs, the replica with the longest log succeeds it, and all
 // replicas are told.
 func TestFailover(t *testing.T) {
