@@ -63,6 +63,7 @@ type node struct {
 	outages    []int                      // indexes in history.Faults of those that end with the next start
 	diskFaults int                        // in force
 	excused    bool                       // the process has met a disk fault, so its start may fail
+	readOnly   bool                       // the process has asked for a restart after a disk error
 	lostWrites bool                       // a fault may have cost it the end of its log
 	victim     bool                       // it is the one among its replicas whose files may be damaged
 	damaged    bool                       // that has happened since its directory was last emptied

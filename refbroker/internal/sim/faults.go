@@ -304,7 +304,7 @@ func (in *injection) disturbNetwork() {
 }
 
 // impairDisk makes a disk full, failing or slow. A failed sync is final for a broker, so the operator restarts the
-// node after it.
+// node after it, and after a failed write if the broker asks for that.
 func (in *injection) impairDisk() {
 	if in.Kind == history.SlowDisk && !process.Deterministic() {
 		return
@@ -328,8 +328,9 @@ func (in *injection) impairDisk() {
 	}
 	in.hold(history.Fault{Detail: detail}, in.targets)
 	undo()
-	in.update(func() { n.diskFaults-- })
-	if failsSyncs {
+	var readOnly bool
+	in.update(func() { n.diskFaults, readOnly = n.diskFaults-1, n.readOnly })
+	if failsSyncs || readOnly && in.Kind == history.DiskFailure {
 		in.keepDown(history.Fault{Kind: history.Restart, Detail: "by the operator"}, in.targets, func(n *node) {
 			in.stop(n, history.Restart, 0)
 		})

@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -11,6 +12,7 @@ import (
 
 	"rmqbench/refbroker/internal/controller"
 	"rmqbench/refbroker/internal/sim/history"
+	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/task"
 )
 
@@ -54,6 +56,7 @@ func (l nodeLog) Handle(_ context.Context, r slog.Record) (err error) {
 		case controller.Applied:
 			l.recordSyncState(v)
 		case error:
+			l.node.readOnly = l.node.readOnly || errors.Is(v, store.ErrFailed)
 			l.repairReplication(l.subject(&r), v)
 		}
 	}

@@ -63,7 +63,7 @@ func (c *cluster) start(n *node) (p *machine.Process) {
 	}
 	log := c.newLogger(n, func() bool { return !task.Stopped(p.Ended()) })
 	p = n.machine.Start(func(env machine.Env) (io.Closer, error) { return n.launch(env, log) })
-	n.process, n.excused = p, n.diskFaults > 0
+	n.process, n.excused, n.readOnly = p, n.diskFaults > 0, false
 	c.fire(Start, n)
 	return p
 }

@@ -292,12 +292,15 @@ func dropCache(fsys vfs.FS, path string) error {
 	return errors.Join(f.DropCache(), f.Close())
 }
 
+// ErrFailed is wrapped by FatalError.
+var ErrFailed = errors.New("the store is read-only after a failed flush")
+
 // fail handles a failed sync. Unflushed data can no longer be made durable, so the store rejects all further
 // appends and fails those that wait for a flush.
 func (s *Store) fail(err error) {
-	err = fmt.Errorf("the store is read-only after a failed flush: %w", err)
+	err = fmt.Errorf("%w: %w", ErrFailed, err)
 	if s.fatalErr.CompareAndSwap(nil, &err) {
-		s.logger.Error("flush failed", "err", err)
+		s.logger.Error("flush failed; repair the disk, and restart the broker", "err", err)
 		s.recordFlushFailure(err)
 		go s.flusher.waiters.Complete(FlushDiskTimeout, AllWaiters) // the callbacks may need a lock that the caller holds
 	}
