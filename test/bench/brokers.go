@@ -65,7 +65,9 @@ const (
 
 // measurement is one part of one column. Only valid runs contribute to it.
 type measurement struct {
-	section
+	provenance
+	How      string                  `json:"how"` // the profile, driver and durability
+	Notes    []string                `json:"notes,omitempty"`
 	Features []results.FeatureTarget `json:"features,omitempty"`
 	Samples  map[string][]float64    `json:"samples,omitempty"` // by metric; math.MaxFloat64 means unbounded
 	Met      float64                 `json:"met,omitempty"`     // the highest rate that met the objectives
@@ -283,7 +285,7 @@ func (m *measurement) add(r *results.Record) bool {
 		if !slices.ContainsFunc(brokerMetrics, func(b brokerMetric) bool { return b.name == metric.Name }) {
 			continue
 		}
-		values := faultSamples([]*results.Record{r}, metric.Name)
+		values := faultSamples(r, metric.Name)
 		if values == nil {
 			values = []float64{metric.Value}
 		}
@@ -292,4 +294,17 @@ func (m *measurement) add(r *results.Record) bool {
 		}
 	}
 	return true
+}
+
+// faultSamples returns a metric for each fault of a run; none if it is not a metric of faults.
+func faultSamples(r *results.Record, name string) (all []float64) {
+	for _, f := range r.Run.Faults {
+		alone := results.Record{Run: results.Run{Faults: []results.Fault{f}}}
+		for _, m := range alone.Metrics() {
+			if m.Name == name {
+				all = append(all, m.Value)
+			}
+		}
+	}
+	return all
 }

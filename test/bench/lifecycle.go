@@ -14,11 +14,27 @@ import (
 	"rmqbench/workloads/driver"
 )
 
+var bootStage = stage{
+	name: "boot", serial: true,
+	rows: []row{{name: "boot", title: "start to `boot success`, empty store", unit: millis, measure: measureBoot}},
+}
+
+var recoveryStage = stage{
+	name: "recovery", serial: true, prepare: prepareRecovery,
+	rows: []row{
+		{name: "recovery", title: "recovery after kill -9 of 1 GiB, start to readable", unit: gigabytes, measure: measureRecovery},
+		{name: "recovery-net", title: "… minus the start time of an empty broker", unit: gigabytes, from: "recovery"},
+	},
+}
+
+var millionStage = memoryStage("million", "1,000,000 messages", fillMillion)
+
+var queuesStage = memoryStage("queues", "5,000 queues", fillQueues)
+
 // recoveryState is what the recovery stage remembers about a target.
 type recoveryState struct {
 	emptyBoot  time.Duration
 	checkpoint []byte
-	took       []time.Duration // by round
 }
 
 // measureBoot starts the broker on an empty directory.
@@ -28,7 +44,7 @@ func measureBoot(ctx context.Context, _ *bench, t *target, _ int) (sample, error
 	}
 	boot := t.broker.Boot
 	err := t.stop()
-	return sample{value: float64(boot.Microseconds()) / 1000}, errors.Join(err, os.RemoveAll(t.dir))
+	return sample{Value: float64(boot.Microseconds()) / 1000}, errors.Join(err, os.RemoveAll(t.dir))
 }
 
 const (
@@ -87,24 +103,15 @@ func measureRecovery(ctx context.Context, _ *bench, t *target, _ int) (sample, e
 		return sample{}, err
 	}
 	took := t.broker.Boot + time.Since(ready)
-	t.recovery.took = append(t.recovery.took, took)
-	s := sample{value: recoveryRate(took), note: fmt.Sprintf("%.2f s, ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
+	s := sample{Value: recoveryRate(took), Note: fmt.Sprintf("%.2f s, ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
+	net := max(time.Millisecond, took-t.recovery.emptyBoot)
+	s.derived = map[string]sample{"recovery-net": {Value: recoveryRate(net), Note: fmt.Sprintf("empty %.2f s", t.recovery.emptyBoot.Seconds())}}
 	return s, t.kill()
 }
 
 func recoveryRate(took time.Duration) float64 {
 	m := protocol.Message{Topic: benchTopic, Body: make([]byte, recoverySize), Properties: "KEYS\x01kxxxx\x02WAIT\x01true\x02"}
 	return float64(recoveryMessages) * float64(m.Size()) / 1e9 / took.Seconds()
-}
-
-// measureNetRecovery is the recovery of the same round, minus the start time of an empty broker.
-func measureNetRecovery(_ context.Context, _ *bench, t *target, _ int) (sample, error) {
-	took := t.recovery.took
-	if len(took) == 0 {
-		return sample{}, errors.New("this row depends on the row recovery: select both")
-	}
-	net := max(time.Millisecond, took[len(took)-1]-t.recovery.emptyBoot)
-	return sample{value: recoveryRate(net), note: fmt.Sprintf("empty %.2f s", t.recovery.emptyBoot.Seconds())}, nil
 }
 
 // fillMillion sends a million messages.
@@ -164,28 +171,22 @@ func (t *target) sendToEachQueue(ctx context.Context, topic string, queues, each
 	return t.awaitReadable(ctx, topic, queues, int64(total))
 }
 
-// measureAnonRSS restarts and fills the broker in each round, because memory use varies between starts.
-func measureAnonRSS(fill func(ctx context.Context, t *target) error) func(context.Context, *bench, *target, int) (sample, error) {
-	return func(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
-		if err := errors.Join(t.stop(), os.RemoveAll(t.dir)); err != nil {
-			return sample{}, err
-		}
+// memoryStage measures the RSS of a broker that fill has filled. Each round starts a new one, because memory use varies
+// between starts. A JVM's RSS is mostly the heap that it was given, so only refbroker's says what it needs.
+func memoryStage(name, content string, fill func(ctx context.Context, t *target) error) stage {
+	measure := func(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+		defer t.remove()
 		if err := t.start(ctx); err != nil {
 			return sample{}, err
 		}
 		if err := fill(ctx, t); err != nil {
 			return sample{}, err
 		}
-		v, _, err := t.memory()
-		return sample{value: v}, err
+		anon, file, err := t.memory()
+		return sample{Value: anon, derived: map[string]sample{name + "-file": {Value: file}}}, err
 	}
-}
-
-// measureFileRSS measures the broker that measureAnonRSS has just filled.
-func measureFileRSS(_ context.Context, _ *bench, t *target, _ int) (sample, error) {
-	if t.cluster == nil {
-		return sample{}, errors.New("this row depends on the row for anonymous RSS: select both")
-	}
-	_, v, err := t.memory()
-	return sample{value: v}, err
+	return stage{name: name, oneJava: true, rows: []row{
+		{name: name + "-anon", title: "anonymous RSS at " + content, unit: megabytes, linux: true, measure: measure},
+		{name: name + "-file", title: "mapped files (RssFile) at " + content, unit: megabytes, linux: true, from: name + "-anon"},
+	}}
 }

@@ -21,6 +21,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -32,7 +33,9 @@ type options struct {
 	rounds   int
 	duration time.Duration
 	warm     time.Duration
-	java     bool
+	java     []string // versions
+	old      string   // commit
+	binary   bool
 	dir      string
 	markdown bool
 
@@ -46,9 +49,7 @@ func main() {
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	var err error
-	if len(os.Args) > 1 && os.Args[1] == "page" {
-		err = runPage(ctx, os.Args[2:])
-	} else if len(os.Args) > 1 && os.Args[1] == "brokers" {
+	if len(os.Args) > 1 && os.Args[1] == "brokers" {
 		err = runBrokers(ctx, os.Args[2:])
 	} else {
 		err = run(ctx, parse())
@@ -62,15 +63,18 @@ func main() {
 
 func parse() options {
 	var o options
-	flag.StringVar(&o.rows, "rows", "*", "which rows, names or patterns separated by commas")
+	flag.StringVar(&o.rows, "rows", "", "which rows, names or patterns separated by commas")
 	flag.BoolVar(&o.list, "list", false, "list the rows and exit")
 	flag.IntVar(&o.rounds, "rounds", 3, "how often each broker is measured at each row")
 	flag.DurationVar(&o.duration, "turn", 3*time.Second, "duration of one measurement, for rows that have no fixed amount of work")
-	flag.DurationVar(&o.warm, "warm", 20*time.Second, "warm-up of the Java broker before the first round")
-	flag.BoolVar(&o.java, "java", true, "compare with the Java broker")
+	flag.DurationVar(&o.warm, "warm", time.Minute, "longest warm-up of a Java broker for one row")
+	java := flag.String("java", "5.3.3,5.5.0", "versions of the Java broker, separated by commas; empty: none")
+	flag.StringVar(&o.old, "old", "", "also measure the refbroker of this commit")
+	flag.BoolVar(&o.binary, "binary", false, "send binary headers instead of JSON")
 	flag.StringVar(&o.dir, "dir", "", "directory for the brokers' data, on the disk to be measured (default: TMPDIR)")
 	flag.BoolVar(&o.markdown, "markdown", false, "print the table as Markdown")
 	flag.Parse()
+	o.java = strings.FieldsFunc(*java, func(r rune) bool { return r == ',' })
 	return o
 }
 

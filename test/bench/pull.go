@@ -29,7 +29,8 @@ type loopRunner struct {
 	phase    *atomic.Int32
 	began    time.Time
 	hist     *hdrhistogram.Histogram
-	messages int64
+	messages int64 // while measuring
+	total    int64 // in all phases
 	done     chan error
 }
 
@@ -57,6 +58,7 @@ func (a *loopRunner) onResponse(resp *protocol.Command, err error) {
 		a.done <- err
 		return
 	}
+	a.total += n
 	if a.phase.Load() == measuring {
 		a.hist.RecordValue(int64(time.Since(a.began))) //nolint:errcheck // the timeout is within its range
 		a.messages += n
@@ -74,35 +76,46 @@ func (t *target) runLoops(ctx context.Context, loops []requestLoop, length time.
 	for _, l := range loops {
 		runners = append(runners, &loopRunner{
 			requestLoop: l, addr: t.broker.Address, phase: &phase, hist: newHistogram(), done: make(chan error, 1),
-			client: remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary}),
+			client: remoting.NewClient(remoting.ClientOptions{Encoding: t.encoding()}),
 		})
 	}
-	began := time.Now()
-	for _, a := range runners {
-		a.step()
-	}
-	var err error
-	if length > 0 {
-		err = sleep(ctx, leadIn)
-		phase.Store(measuring)
-		began = time.Now()
-		err = errors.Join(err, sleep(ctx, length))
-		phase.Store(ending)
-	}
-	took := time.Since(began)
+	var took time.Duration
+	cpu, err := t.measureCPU(ctx, func() (messages int64, err error) {
+		began := time.Now()
+		for _, a := range runners {
+			a.step()
+		}
+		if length > 0 {
+			took, err = runPhases(ctx, &phase, length)
+		}
+		for _, a := range runners {
+			err = errors.Join(err, <-a.done)
+			messages += a.total
+		}
+		if length == 0 {
+			took = time.Since(began)
+		}
+		return messages, err
+	})
 	total, got := newHistogram(), int64(0)
 	for _, a := range runners {
-		err = errors.Join(err, <-a.done)
 		a.client.Close()
 		total.Merge(a.hist)
 		got += a.messages
 	}
-	if length == 0 {
-		took = time.Since(began)
-	}
-	s := sample{value: float64(got) / took.Seconds()}
+	s := sample{Value: float64(got) / took.Seconds(), CPU: cpu}
 	s.setLatency(total)
 	return s, err
+}
+
+// backlogStage has files of 64 MiB, because recovery reads the last three at startup.
+var backlogStage = stage{
+	name: "backlog", settings: map[string]string{"mappedFileSizeCommitLog": fmt.Sprint(64 << 20)}, prepare: prepareBacklog,
+	rows: []row{
+		{name: "pull-cold", title: "pull of a cold backlog, 8 queues", unit: perSecond, goal: goal{value: 2}, linux: true, measure: pullCold},
+		{name: "pull-warm", title: "pull of a warm backlog, 8 queues", unit: perSecond, warm: true, measure: pullWarm},
+		{name: "lookup", title: "look-up by key, 8 at once", unit: queries, warm: true, measure: measureLookup},
+	},
 }
 
 // Topics of the backlog stage. The log starts with the cold one. The warm one fills the end of the log, which
@@ -140,11 +153,8 @@ func prepareBacklog(ctx context.Context, b *bench, t *target) error {
 	if err := t.startWithTopic(ctx, warmTopic); err != nil {
 		return err
 	}
-	if _, err := t.pullRound(ctx, b.warmUpTime(t)/2); err != nil {
-		return err
-	}
-	_, err := t.runLoops(ctx, lookupLoops(), b.warmUpTime(t)/2)
-	return err
+	// A cold read cannot be repeated, so its code is warmed up on the other topic.
+	return b.warmUp(ctx, &row{name: "pull-cold", unit: perSecond, measure: pullWarm}, t)
 }
 
 // pullCold pulls this round's part of the cold topic, once.
@@ -165,7 +175,7 @@ func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, erro
 	}
 	s, err := t.runLoops(ctx, loops, 0)
 	if stayed > 0.1 {
-		s.note = fmt.Sprintf("not cold: %.0f %% of it could not be dropped from the page cache", 100*stayed)
+		s.Note = fmt.Sprintf("not cold: %.0f %% of it could not be dropped from the page cache", 100*stayed)
 	}
 	return s, err
 }
@@ -175,15 +185,11 @@ const coldShare = float64(coldMessages) / (coldMessages + warmMessages)
 
 // pullWarm pulls the warm topic over and over.
 func pullWarm(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-	return t.pullRound(ctx, b.duration)
-}
-
-func (t *target) pullRound(ctx context.Context, length time.Duration) (sample, error) {
 	var loops []requestLoop
 	for q := range int32(benchQueues) {
 		loops = append(loops, pullLoop(warmTopic, q, 0, warmMessages/benchQueues, true))
 	}
-	return t.runLoops(ctx, loops, length)
+	return t.runLoops(ctx, loops, b.duration)
 }
 
 // pullLoop pulls a range of a queue, once or repeatedly.

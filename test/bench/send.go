@@ -15,33 +15,82 @@ import (
 	"rmqbench/workloads/driver"
 )
 
+var asyncStage = stage{
+	name: "async", discards: true, limit: startLimit, prepare: startBroker,
+	rows: []row{ // the first row takes most of the warm-up, which is shortest at a high rate
+		sendRow("async-256", "8 connections × 32 in flight", load{shape: shape{8, 32}, size: 1024}, goal{cpu: 5}),
+		sendRow("async-1", "1 × 1", load{shape: shape{1, 1}, size: 1024}, goal{cpu: 6}),
+		sendRow("async-1000", "1,000 × 1", load{shape: shape{1000, 1}, size: 1024}, goal{cpu: 4}),
+		sendRow("async-16K", "8 × 32, 16 KiB", load{shape: shape{8, 32}, size: 16 << 10}, goal{cpu: 2.5}),
+		sendRow("batch", "8 × 4, batches of 32 × 128 B", load{shape: shape{8, 4}, size: 128, batch: 32}, goal{}),
+	},
+}
+
+// wideStage has brokers of its own, because idle queues would add to the CPU time of other rows.
+var wideStage = stage{
+	name: "wide", discards: true, limit: startLimit, prepare: startBroker,
+	rows: []row{
+		sendRow("async-queues", "8 × 32, 10,000 queues", load{shape: shape{8, 32}, size: 1024, topics: 100, queues: 100}, goal{cpu: 5}),
+	},
+}
+
+var syncStage = stage{
+	name: "sync", settings: map[string]string{"flushDiskType": "SYNC_FLUSH"}, discards: true, limit: bareDisk, prepare: startBroker,
+	rows: []row{
+		sendRow("sync-256", "8 × 32, SYNC_FLUSH", load{shape: shape{8, 32}, size: 1024}, goal{cpu: 6}),
+		sendRow("sync-1", "1 × 1, SYNC_FLUSH", load{shape: shape{1, 1}, size: 1024}, goal{}),
+	},
+}
+
+// sendRow returns a row that measures sends.
+func sendRow(name, title string, l load, g goal) row {
+	return row{name: name, title: "send, " + title, unit: perSecond, goal: g, limited: true, warm: true,
+		measure: func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
+			return t.measureSends(ctx, l, b.duration)
+		}}
+}
+
+// startBroker prepares a stage whose rows share the broker.
+func startBroker(ctx context.Context, _ *bench, t *target) error {
+	return t.startWithTopic(ctx, benchTopic)
+}
+
 // shape is the concurrency: the number of connections, and of requests in flight on each.
 type shape struct{ conns, window int }
 
 // load is what is sent.
 type load struct {
 	shape
-	size  int // bytes of a body
-	batch int // messages of a batch; 0: one by one
+	size   int // bytes of a body
+	batch  int // messages of a batch; 0: one by one
+	topics int // number of topics, to which each connection sends in turn; 0: only benchTopic
+	queues int // of each of these topics
 }
 
 // messages returns the number of messages in one send.
 func (l load) messages() int64 { return int64(max(1, l.batch)) }
 
-// warmUpLoad warms up the brokers.
-var warmUpLoad = load{shape{8, 32}, 1024, 0}
+// topic returns the load's topic, or the common part of the names of its topics. Loads with equally many queues share topics.
+func (l load) topic() string {
+	if l.topics == 0 {
+		return benchTopic
+	}
+	return fmt.Sprintf("%s-q%d", benchTopic, l.queues)
+}
 
 // leadIn is the time for which a load runs before it is measured.
-const leadIn = 500 * time.Millisecond
+const leadIn = 250 * time.Millisecond
 
 // worker is one producer with a window of messages, each of which is sent again as soon as its response
 // arrives. Only done touches its fields, which the driver calls from the connection's reader.
 type worker struct {
 	producer driver.Producer
+	topics   []string
+	next     int // index of the topic of the next send
 	hist     *hdrhistogram.Histogram
-	acked    int64
+	acked    int64 // while measuring
+	total    int64 // acknowledged in all phases
 	busy     int64
-	failed   atomic.Int64
 	lastErr  atomic.Pointer[driver.Result]
 	phase    *atomic.Int32
 	finished chan struct{} // receives when a message of the window stops circulating
@@ -54,16 +103,20 @@ const (
 	ending
 )
 
-func newHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1000, int64(time.Minute), 3) }
+// newHistogram returns a histogram that is precise to 1%, and small enough for one on each of 10,000 connections.
+func newHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1000, int64(time.Minute), 2) }
 
 func (w *worker) done(m *driver.Message, r driver.Result) {
 	phase := w.phase.Load()
+	if r.Outcome == driver.Acked {
+		w.total++
+	}
 	switch {
 	case r.Outcome == driver.Busy: // flow control: Java's broker rejects sends that wait over 200 ms
 		w.busy++
 	case r.Outcome != driver.Acked:
-		w.failed.Add(1)
-		w.lastErr.Store(&r)
+		failure := r // only this copy escapes
+		w.lastErr.Store(&failure)
 		phase = ending // a closed loop over a failing target would only spin
 	case phase == measuring:
 		w.acked++
@@ -73,7 +126,12 @@ func (w *worker) done(m *driver.Message, r driver.Result) {
 		w.finished <- struct{}{}
 		return
 	}
-	m.Called = time.Now()
+	w.next = (w.next + 1) % len(w.topics)
+	w.send(m, w.next)
+}
+
+func (w *worker) send(m *driver.Message, topic int) {
+	m.Topic, m.TopicIndex, m.Called = w.topics[topic], int32(topic), time.Now()
 	w.producer.Send(m)
 }
 
@@ -83,50 +141,80 @@ func (t *target) measureSends(ctx context.Context, l load, length time.Duration)
 		return t.measureLimit(ctx, l, length)
 	}
 	var phase atomic.Int32
-	workers, err := t.startWorkers(ctx, l, &phase)
-	if err == nil {
-		err = sleep(ctx, leadIn)
+	workers, err := t.connectWorkers(ctx, l, &phase)
+	defer func() {
+		for _, w := range workers {
+			w.producer.Close(context.Background()) //nolint:errcheck // nothing is in flight
+		}
+	}()
+	if err != nil {
+		return sample{}, err
+	}
+	var s sample
+	cpu, err := t.measureCPU(ctx, func() (messages int64, err error) {
+		body := make([]byte, l.size)
+		for i, w := range workers {
+			w.next = i * len(w.topics) / len(workers)
+			for k := range l.window {
+				w.send(l.message(body), k%len(w.topics))
+			}
+		}
+		took, err := runPhases(ctx, &phase, length)
+		var failed error
+		s, messages, failed = collect(workers, l, took)
+		return messages, errors.Join(err, failed)
+	})
+	s.CPU = cpu
+	return s, err
+}
+
+// runPhases takes a running load through its lead-in and a measurement of some length, and returns how long that really took.
+func runPhases(ctx context.Context, phase *atomic.Int32, length time.Duration) (time.Duration, error) {
+	defer phase.Store(ending)
+	if err := sleep(ctx, leadIn); err != nil {
+		return 0, err
 	}
 	phase.Store(measuring)
 	began := time.Now()
-	if err == nil {
-		err = sleep(ctx, length)
-	}
-	phase.Store(ending)
-	took := time.Since(began)
-	return collect(workers, l, took, err)
+	err := sleep(ctx, length)
+	return time.Since(began), err
 }
 
-func (t *target) startWorkers(ctx context.Context, l load, phase *atomic.Int32) ([]*worker, error) {
-	var workers []*worker
+// connectWorkers creates the topics of a load, and its workers. With an error it also returns those that are connected.
+func (t *target) connectWorkers(ctx context.Context, l load, phase *atomic.Int32) (workers []*worker, _ error) {
+	cfg := driver.ProducerConfig{Group: "bench", Topic: l.topic(), TopicCount: l.topics, MaxInFlight: l.window, Timeout: sendTimeout}
+	topics := cfg.Topics()
+	if l.topics > 0 && t.cluster != nil {
+		if _, err := t.admin.CreateTopics(ctx, topics, l.queues, ""); err != nil {
+			return nil, err
+		}
+	}
 	for i := range l.conns {
-		w := &worker{hist: newHistogram(), phase: phase, finished: make(chan struct{}, l.window)}
-		p, err := t.producer(ctx, fmt.Sprint("bench-", i), benchTopic, l.window, w.done)
-		if err != nil {
+		w := &worker{topics: topics, hist: newHistogram(), phase: phase, finished: make(chan struct{}, l.window)}
+		cfg.Instance, cfg.Done, cfg.Stagger = fmt.Sprintf("bench-%d-%d", i, rand.Uint32()), w.done, float64(i)/float64(l.conns)
+		var err error
+		if w.producer, err = t.driver.NewProducer(ctx, cfg); err != nil {
 			return workers, err
 		}
-		w.producer = p
 		workers = append(workers, w)
-		for range l.window {
-			p.Send(l.message())
-		}
 	}
 	return workers, nil
 }
 
+const sendTimeout = 30 * time.Second
+
 func (t *target) producer(ctx context.Context, name, topic string, window int, done func(*driver.Message, driver.Result)) (driver.Producer, error) {
 	return t.driver.NewProducer(ctx, driver.ProducerConfig{
 		Group: "bench", Instance: fmt.Sprintf("%s-%d", name, rand.Uint32()), Topic: topic,
-		MaxInFlight: window, Timeout: 30 * time.Second, Done: done,
+		MaxInFlight: window, Timeout: sendTimeout, Done: done,
 	})
 }
 
-func (l load) message() *driver.Message {
-	m := &driver.Message{Topic: benchTopic, Body: make([]byte, l.size), Queue: -1, Called: time.Now()}
+func (l load) message(body []byte) *driver.Message {
 	if l.batch > 0 {
-		m.Batch, m.Body = batchOf(make([]byte, l.size), l.batch, nil), nil
+		return &driver.Message{Batch: batchOf(body, l.batch, nil), Queue: -1}
 	}
-	return m
+	return &driver.Message{Body: body, Queue: -1}
 }
 
 // batchOf returns a batch of n messages with the same body, and with keys unless key is nil.
@@ -141,48 +229,30 @@ func batchOf(body []byte, n int, key func(i int) string) []driver.Item {
 	return batch
 }
 
-func collect(workers []*worker, l load, took time.Duration, err error) (sample, error) {
+// collect waits for the last responses. It returns the sample, and the number of messages in all phases.
+func collect(workers []*worker, l load, took time.Duration) (s sample, messages int64, err error) {
 	total := newHistogram()
-	var s sample
 	var acked int64
 	for _, w := range workers {
 		for range l.window {
 			<-w.finished
 		}
-		err = errors.Join(err, w.producer.Close(context.Background()))
 		if last := w.lastErr.Load(); last != nil {
-			err = errors.Join(err, fmt.Errorf("%d sends failed, the last with %s (code %d %s)",
-				w.failed.Load(), last.Outcome, last.Code, last.Remark))
+			err = fmt.Errorf("a send failed with %s (code %d %s)", last.Outcome, last.Code, last.Remark)
 		}
 		total.Merge(w.hist)
 		acked += w.acked
-		s.rejected += w.busy
+		messages += w.total * l.messages()
+		s.Rejected += w.busy
 	}
-	s.value = float64(acked*l.messages()) / took.Seconds()
+	s.Value = float64(acked*l.messages()) / took.Seconds()
 	s.setLatency(total)
-	return s, err
+	return s, messages, err
 }
 
 func (s *sample) setLatency(h *hdrhistogram.Histogram) {
-	s.p50 = time.Duration(results.ValueAtPercentile(h, 50)).Round(time.Microsecond)
-	s.p99 = time.Duration(results.ValueAtPercentile(h, 99)).Round(time.Microsecond)
-}
-
-// warmUpSends starts the broker and warms it up, for Java's JIT compiler.
-func warmUpSends(ctx context.Context, b *bench, t *target) error {
-	if err := t.startWithTopic(ctx, benchTopic); err != nil {
-		return err
-	}
-	_, err := t.measureSends(ctx, warmUpLoad, b.warmUpTime(t))
-	return err
-}
-
-// warmUpTime returns how long a target is warmed up. Go only needs to create its files.
-func (b *bench) warmUpTime(t *target) time.Duration {
-	if t.name == "java" {
-		return b.warm
-	}
-	return min(b.warm, 2*time.Second)
+	s.P50 = time.Duration(results.ValueAtPercentile(h, 50)).Round(time.Microsecond)
+	s.P99 = time.Duration(results.ValueAtPercentile(h, 99)).Round(time.Microsecond)
 }
 
 // fill sends messages in batches, round robin over the queues, and returns when all are readable.

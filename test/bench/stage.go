@@ -1,37 +1,76 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads/runner"
 )
 
 // bench is one run.
 type bench struct {
 	options
-	dir string // for all data, and the refbroker binary
+	dir     string // for all data and programs
+	machine results.Environment
 }
 
 // newBench creates the directory and builds refbroker in it. Running this program as the broker would add the
 // benchmark's memory to the broker's.
 func newBench(ctx context.Context, o options) (*bench, error) {
-	o.loadBefore = loadAverage()
 	dir, err := os.MkdirTemp(o.dir, "bench-")
 	if err != nil {
 		return nil, fmt.Errorf("creating a directory for the brokers' data: %w; choose one with -dir", err)
 	}
-	if output, err := exec.CommandContext(ctx, "go", "build", "-o", dir, "rmqbench/cmd/refbroker").CombinedOutput(); err != nil {
-		return nil, errors.Join(fmt.Errorf("building refbroker: %w\n%s", err, output), os.RemoveAll(dir))
+	b := &bench{options: o, dir: dir, machine: results.Probe(dir)}
+	if err := b.build(ctx); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	return &bench{options: o, dir: dir}, nil
+	return b, nil
+}
+
+// build builds the refbroker of the working tree, and that of the commit of -old.
+func (b *bench) build(ctx context.Context) error {
+	root, err := output(ctx, "", "go", "list", "-m", "-f", "{{.Dir}}")
+	if err != nil {
+		return err
+	}
+	if _, err := output(ctx, root, "go", "build", "-o", b.program(goName), "./cmd/refbroker"); err != nil || b.old == "" {
+		return err
+	}
+	source := filepath.Join(b.dir, "source")
+	if _, err := output(ctx, root, "git", "archive", "--prefix=source/", "-o", source+".tar", b.old); err != nil {
+		return err
+	}
+	if _, err := output(ctx, b.dir, "tar", "-xf", source+".tar"); err != nil {
+		return err
+	}
+	_, err = output(ctx, source, "go", "build", "-o", b.program(oldName), "./cmd/refbroker")
+	return err
+}
+
+// program returns the path of the refbroker of a target.
+func (b *bench) program(target string) string { return filepath.Join(b.dir, "refbroker-"+target) }
+
+// output runs a command in a directory, and returns what it prints.
+func output(ctx context.Context, dir string, argv ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w\n%s", strings.Join(argv, " "), err, &stderr)
+	}
+	return strings.TrimSpace(string(out)), nil
 }
 
 // line is the result of a row: the samples of each target, by name.
@@ -40,82 +79,185 @@ type line struct {
 	samples map[string][]sample
 }
 
-// limitName is the name of the target that shows the upper limit of the machine.
-const limitName = "limit"
-
-// runStage sets up the brokers, measures all rounds of the stage's rows, and removes the brokers.
+// runStage measures all rounds of a stage's rows. With an error it returns what it has measured until then.
 func (b *bench) runStage(ctx context.Context, s *stage) (lines []line, err error) {
-	targets, err := b.prepareTargets(ctx, s)
-	defer func() {
-		for _, t := range targets {
-			t.remove()
+	for _, r := range s.rows {
+		lines = append(lines, line{r, map[string][]sample{}})
+	}
+	targets := b.brokers(s)
+	if s.limit != nil {
+		limit, err := s.limit(ctx, b)
+		if err != nil {
+			return nil, fmt.Errorf("preparing the limit: %w", err)
 		}
-	}()
-	if err != nil {
-		return nil, err
+		targets = append(targets, limit)
+		defer limit.stopLimit()
 	}
-	for i := range s.rows {
-		lines = append(lines, line{s.rows[i], map[string][]sample{}})
+	together := len(targets)
+	if s.serial {
+		together = 1
 	}
-	for round := range b.rounds {
-		for i := range lines {
-			if err := b.measureRound(ctx, &lines[i], targets, round); err != nil {
-				return lines, err
-			}
+	for group := range slices.Chunk(targets, together) {
+		if err := b.measureTogether(ctx, s, group, lines); err != nil {
+			return lines, err
 		}
 	}
 	return lines, nil
 }
 
-// prepareTargets prepares the brokers and the limit of a stage. With an error it also returns those that the
-// caller must remove.
-func (b *bench) prepareTargets(ctx context.Context, s *stage) ([]*target, error) {
-	names := []string{"go"}
-	if b.java {
-		names = append(names, "java")
+// brokers returns the targets of a stage other than the limit. They are not started.
+func (b *bench) brokers(s *stage) []*target {
+	all := []*target{{name: goName, kind: profiles.Go}}
+	if b.old != "" && !s.long {
+		all = append(all, &target{name: oldName, kind: profiles.Go})
 	}
-	var targets []*target
-	for _, name := range names {
-		t := &target{name: name, dir: filepath.Join(b.dir, s.name+"-"+name), node: filepath.Join(b.dir, "refbroker"), settings: s.settings}
-		targets = append(targets, t)
-		fmt.Fprintf(os.Stderr, "%s: preparing %s\n", s.name, name)
-		if s.prepare == nil {
-			continue
+	versions := b.java
+	if s.oneJava {
+		versions = versions[:min(1, len(versions))]
+	}
+	for _, version := range versions {
+		all = append(all, &target{name: javaPrefix + version, kind: profiles.Java, version: version})
+	}
+	for _, t := range all {
+		t.bench, t.stage, t.dir, t.peers = b, s, filepath.Join(b.dir, s.name+"-"+t.name), len(versions)
+		if s.serial {
+			t.peers = 1
 		}
-		if err := s.prepare(ctx, b, t); err != nil {
-			return targets, fmt.Errorf("preparing %s: %w", name, err)
-		}
 	}
-	if s.limit == nil {
-		return targets, nil
-	}
-	t, err := s.limit(ctx, b)
-	if err != nil {
-		return targets, fmt.Errorf("preparing the limit: %w", err)
-	}
-	return append(targets, t), nil
+	return all
 }
 
-// measureRound measures every target once at a row, in reverse order in odd rounds, so that drift of the
-// machine affects all alike.
-func (b *bench) measureRound(ctx context.Context, l *line, targets []*target, round int) error {
-	for i := range targets {
-		t := targets[i]
-		if round%2 == 1 {
-			t = targets[len(targets)-1-i]
+// measureTogether prepares some targets, measures them in interleaved rounds, and removes them.
+func (b *bench) measureTogether(ctx context.Context, s *stage, targets []*target, lines []line) error {
+	defer func() {
+		for _, t := range targets {
+			t.remove()
 		}
-		if t.name == limitName && !l.row.limited || l.row.linux && !onLinux {
-			continue
+	}()
+	for _, t := range targets {
+		if err := b.prepare(ctx, s, t); err != nil {
+			return fmt.Errorf("preparing %s: %w", t.name, err)
 		}
-		s, err := l.row.measure(ctx, b, t, round)
-		if err != nil {
-			return fmt.Errorf("%s at %s: %w", t.name, l.row.name, err)
+	}
+	order := slices.Clone(targets)
+	for round := range min(b.rounds, cmp.Or(s.rounds, b.rounds)) {
+		for i := range lines {
+			for _, t := range order {
+				if err := b.addSample(ctx, lines, &lines[i], t, round); err != nil {
+					return fmt.Errorf("%s at %s: %w", t.name, lines[i].row.name, err)
+				}
+			}
 		}
-		fmt.Fprintf(os.Stderr, "round %d  %-13s %-5s %12s %-9s  p50 %-8s p99 %-8s %s\n", round+1, l.row.name, t.name,
-			formatNumber(s.value, l.row.unit.digits), l.row.unit.name, formatLatency(s.p50), formatLatency(s.p99), s.note)
-		l.samples[t.name] = append(l.samples[t.name], s)
+		slices.Reverse(order) // so that a drift of the machine affects all alike
 	}
 	return nil
+}
+
+// prepare sets a target up, and warms it up for each row.
+func (b *bench) prepare(ctx context.Context, s *stage, t *target) error {
+	fmt.Fprintf(os.Stderr, "%s %s: preparing %s\n", time.Now().Format(time.TimeOnly), s.name, t.name)
+	if s.prepare != nil && t.name != limitName {
+		if err := s.prepare(ctx, b, t); err != nil {
+			return err
+		}
+	}
+	for _, r := range s.rows {
+		if r.warm && r.applies(t) {
+			if err := b.warmUp(ctx, &r, t); err != nil {
+				return fmt.Errorf("warming up for %s: %w", r.name, err)
+			}
+		}
+	}
+	return t.pause()
+}
+
+// applies reports whether the row takes turns on a target.
+func (r *row) applies(t *target) bool {
+	return r.measure != nil && (r.limited || t.name != limitName) && (onLinux || !r.linux)
+}
+
+// warmUp repeats a row's turn until a JVM is warm, or the time of -warm is over. Other targets need only one turn, in
+// which they create their files.
+func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
+	t.warming = true
+	defer func() { t.warming = false }()
+	var w warmth
+	for began := time.Now(); ; {
+		turn, compiled := time.Now(), runner.CompileTime(t.nodes())
+		s, err := r.measure(ctx, b, t, warmUpRound)
+		if err != nil {
+			return err
+		}
+		compiling := float64(runner.CompileTime(t.nodes())-compiled) / float64(time.Since(turn))
+		if err := t.discardLog(ctx); err != nil || !t.isJava() {
+			return err
+		}
+		warm := w.add(r.unit.advantage(s.Value, 1), compiling)
+		if warm || time.Since(began) >= b.warm {
+			fmt.Fprintf(os.Stderr, "warm-up  %-20s %-10s %s, warm: %t\n", r.name, t.name, time.Since(began).Round(time.Second), warm)
+			if !warm {
+				t.notWarm = append(t.notWarm, r.name)
+			}
+			return nil
+		}
+	}
+}
+
+// warmth follows the turns of a warm-up. Neither sign is enough alone: noise hides a slow rise of the rate, and the
+// compilers are idle while the heap and the thread pools still adapt.
+type warmth struct {
+	best   float64 // speed of the best turn
+	steady int     // consecutive turns that were no faster, with idle compilers
+}
+
+// add takes the speed of a turn, and the share of a core that the JIT compilers used in it. It reports whether the JVM is
+// warm.
+func (w *warmth) add(speed, compiling float64) bool {
+	const rise, idleShare, steadyTurns = 1.03, 0.1, 2
+	if w.steady++; speed > rise*w.best || compiling > idleShare {
+		w.steady = 0
+	}
+	w.best = max(w.best, speed)
+	return w.steady >= steadyTurns
+}
+
+// addSample measures one turn of a target, and adds the sample to l and those derived from it to their lines.
+func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target, round int) error {
+	if !l.row.applies(t) {
+		return nil
+	}
+	if err := t.resume(ctx); err != nil {
+		return err
+	}
+	s, err := l.row.measure(ctx, b, t, round)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(t.notWarm, l.row.name) {
+		s.Note = cmp.Or(s.Note, notWarmNote)
+	}
+	fmt.Fprintf(os.Stderr, "round %d  %-20s %-10s %12s %-9s  CPU %-9s p99 %-9s %s\n", round+1, l.row.name, t.name,
+		formatNumber(s.Value, l.row.unit.digits), l.row.unit.name, s.CPU, s.P99, s.Note)
+	l.samples[t.name] = append(l.samples[t.name], s)
+	for _, other := range lines {
+		if derived, ok := s.derived[other.row.name]; ok {
+			other.samples[t.name] = append(other.samples[t.name], derived)
+		}
+	}
+	if err := t.discardLog(ctx); err != nil {
+		return err
+	}
+	return t.pause()
+}
+
+const notWarmNote = "was still warming up"
+
+// advantage returns the factor by which a value is better than another.
+func (u unit) advantage(value, other float64) float64 {
+	if u.lower {
+		return other / value
+	}
+	return value / other
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -139,145 +281,6 @@ func retryUntil(ctx context.Context, timeout time.Duration, f func() (done bool,
 		}
 		if stopErr := sleep(ctx, 5*time.Millisecond); stopErr != nil {
 			return stopErr
-		}
-	}
-}
-
-// unit is the unit of a row's values.
-type unit struct {
-	name   string
-	lower  bool // lower is better
-	digits int  // after the decimal point
-}
-
-var (
-	perSecond = unit{name: "msg/s"}
-	queries   = unit{name: "queries/s"}
-	gigabytes = unit{name: "GB/s", digits: 2}
-	megabytes = unit{name: "MB", lower: true}
-	millis    = unit{name: "ms", lower: true}
-	micros    = unit{name: "µs", lower: true}
-)
-
-// sample is one measurement of one target at one row.
-type sample struct {
-	value    float64
-	p50, p99 time.Duration // of one request; 0: the row has none
-	rejected int64         // requests rejected with SYSTEM_BUSY, which are retried
-	note     string        // shown in the table
-}
-
-// row is one line of the table.
-type row struct {
-	name    string // for -rows
-	title   string
-	unit    unit
-	limited bool // the stage's limit is measured too
-	linux   bool // it can only be measured on Linux
-	measure func(ctx context.Context, b *bench, t *target, round int) (sample, error)
-}
-
-// stage is one setup of the brokers. Its rows share the broker processes, or start their own.
-type stage struct {
-	name     string
-	settings map[string]string // of both brokers, besides the defaults
-	limit    func(ctx context.Context, b *bench) (*target, error)
-	prepare  func(ctx context.Context, b *bench, t *target) error // called once for each broker, before the first round
-	rows     []row
-}
-
-// sendRow returns a row that measures sends.
-func sendRow(name, title string, l load) row {
-	return row{name: name, title: title, unit: perSecond, limited: true,
-		measure: func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-			return t.measureSends(ctx, l, b.duration)
-		}}
-}
-
-var stages = []stage{
-	{
-		name: "boot",
-		rows: []row{{name: "boot", title: "start to `boot success`, empty store", unit: millis, measure: measureBoot}},
-	},
-	{
-		name: "sync", settings: map[string]string{"flushDiskType": "SYNC_FLUSH"}, limit: bareDisk, prepare: warmUpSends,
-		rows: []row{
-			sendRow("sync-1", "SYNC_FLUSH, 1 KiB, 1 in flight", load{shape{1, 1}, 1024, 0}),
-			sendRow("sync-16", "SYNC_FLUSH, 1 KiB, 16 in flight", load{shape{16, 1}, 1024, 0}),
-			sendRow("sync-256", "SYNC_FLUSH, 1 KiB, 256 in flight", load{shape{8, 32}, 1024, 0}),
-		},
-	},
-	{
-		name: "async", settings: map[string]string{"flushDiskType": "ASYNC_FLUSH"}, limit: startLimit, prepare: warmUpSends,
-		rows: []row{
-			sendRow("async-1", "ASYNC_FLUSH, 1 KiB, 1 in flight", load{shape{1, 1}, 1024, 0}),
-			sendRow("async-16", "ASYNC_FLUSH, 1 KiB, 16 in flight", load{shape{16, 1}, 1024, 0}),
-			sendRow("async-256", "ASYNC_FLUSH, 1 KiB, 256 in flight", load{shape{8, 32}, 1024, 0}),
-			sendRow("async-128B", "ASYNC_FLUSH, 128 B, 256 in flight", load{shape{8, 32}, 128, 0}),
-			sendRow("async-16K", "ASYNC_FLUSH, 16 KiB, 256 in flight", load{shape{8, 32}, 16 << 10, 0}),
-			sendRow("batch", "ASYNC_FLUSH, batches of 32 × 128 B, 32 in flight", load{shape{8, 4}, 128, 32}),
-		},
-	},
-	{
-		// Files of 64 MiB, because recovery reads the last three at startup.
-		name: "backlog", settings: map[string]string{"mappedFileSizeCommitLog": fmt.Sprint(64 << 20)}, prepare: prepareBacklog,
-		rows: []row{
-			{name: "pull-cold", title: "pull of a cold backlog, 1 KiB, 8 queues", unit: perSecond, linux: true, measure: pullCold},
-			{name: "pull-warm", title: "pull of a warm backlog, 1 KiB, 8 queues", unit: perSecond, measure: pullWarm},
-			{name: "lookup", title: "look-up by key, 8 at once", unit: queries, measure: measureLookup},
-		},
-	},
-	{
-		name: "recovery", prepare: prepareRecovery,
-		rows: []row{
-			{name: "recovery", title: "recovery after kill -9 of 1 GiB, start to readable", unit: gigabytes, measure: measureRecovery},
-			{name: "recovery-net", title: "… minus the start time of an empty broker", unit: gigabytes, measure: measureNetRecovery},
-		},
-	},
-	{
-		name: "million",
-		rows: []row{
-			{name: "million-anon", title: "anonymous RSS at 1,000,000 messages", unit: megabytes, linux: true, measure: measureAnonRSS(fillMillion)},
-			{name: "million-file", title: "mapped files (RssFile) at 1,000,000 messages", unit: megabytes, linux: true, measure: measureFileRSS},
-		},
-	},
-	{
-		name: "queues",
-		rows: []row{
-			{name: "queues-anon", title: "anonymous RSS at 5,000 queues", unit: megabytes, linux: true, measure: measureAnonRSS(fillQueues)},
-			{name: "queues-file", title: "mapped files (RssFile) at 5,000 queues", unit: megabytes, linux: true, measure: measureFileRSS},
-		},
-	},
-}
-
-// choose returns the stages with those of their rows whose names match.
-func choose(all []stage, patterns string) ([]stage, error) {
-	var chosen []stage
-	unmatched := strings.Split(patterns, ",")
-	for _, s := range all {
-		rows := s.rows
-		s.rows = nil
-		for _, r := range rows {
-			matches := func(pattern string) bool { ok, _ := path.Match(pattern, r.name); return ok }
-			if slices.ContainsFunc(strings.Split(patterns, ","), matches) {
-				s.rows = append(s.rows, r)
-			}
-			unmatched = slices.DeleteFunc(unmatched, matches)
-		}
-		if len(s.rows) > 0 {
-			chosen = append(chosen, s)
-		}
-	}
-	if len(unmatched) > 0 {
-		return nil, fmt.Errorf("no row is called %q; -list shows them all", unmatched[0])
-	}
-	return chosen, nil
-}
-
-func listRows(w io.Writer, all []stage) {
-	for _, s := range all {
-		for _, r := range s.rows {
-			fmt.Fprintf(w, "%-13s %s\n", r.name, r.title)
 		}
 	}
 }

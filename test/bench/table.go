@@ -24,15 +24,15 @@ func each(samples []sample, f func(sample) float64) (all []float64) {
 }
 
 func (l *line) value(target string) float64 {
-	return stats.Median(each(l.samples[target], func(s sample) float64 { return s.value }))
+	return stats.Median(each(l.samples[target], func(s sample) float64 { return s.Value }))
 }
 
 func (l *line) p50(target string) time.Duration {
-	return time.Duration(stats.Median(each(l.samples[target], func(s sample) float64 { return float64(s.p50) })))
+	return time.Duration(stats.Median(each(l.samples[target], func(s sample) float64 { return float64(s.P50) })))
 }
 
 func (l *line) p99(target string) time.Duration {
-	return time.Duration(stats.Median(each(l.samples[target], func(s sample) float64 { return float64(s.p99) })))
+	return time.Duration(stats.Median(each(l.samples[target], func(s sample) float64 { return float64(s.P99) })))
 }
 
 // headings are the columns of the table.
@@ -42,8 +42,8 @@ var headings = []string{"row", "Go", "Java", "", "Go / Java", "p50", "p99", "Go 
 func (l *line) cells() []string {
 	u := l.row.unit
 	return []string{
-		l.row.title, l.cell("go"), l.cell("java"), u.name, ratio(l.value("go"), l.value("java")),
-		pair(l.p50("go"), l.p50("java")), pair(l.p99("go"), l.p99("java")), ratio(l.value("go"), l.value(limitName)), l.note(),
+		l.row.title, l.cell("go"), l.cell("java-5.3.3"), u.name, ratio(l.value("go"), l.value("java-5.3.3")),
+		pair(l.p50("go"), l.p50("java-5.3.3")), pair(l.p99("go"), l.p99("java-5.3.3")), ratio(l.value("go"), l.value(limitName)), l.note(),
 	}
 }
 
@@ -60,17 +60,17 @@ func (l *line) note() string {
 		return "not measured: needs Linux"
 	}
 	var notes []string
-	g, j := l.value("go"), l.value("java")
-	if len(l.samples["java"]) > 0 && (g == j || g < j != l.row.unit.lower) {
+	g, j := l.value("go"), l.value("java-5.3.3")
+	if len(l.samples["java-5.3.3"]) > 0 && (g == j || g < j != l.row.unit.lower) {
 		notes = append(notes, "behind")
 	}
-	for _, name := range []string{"go", "java"} {
+	for _, name := range []string{"go", "java-5.3.3"} {
 		var rejected int64
 		note, distance := "", math.Inf(1)
 		for _, s := range l.samples[name] {
-			rejected += s.rejected
-			if d := math.Abs(s.value - l.value(name)); d < distance || s.note != "" && note == "" {
-				note, distance = s.note, d // of the sample nearest to the median
+			rejected += s.Rejected
+			if d := math.Abs(s.Value - l.value(name)); d < distance || s.Note != "" && note == "" {
+				note, distance = s.Note, d // of the sample nearest to the median
 			}
 		}
 		if rejected > 0 {
@@ -150,7 +150,7 @@ func printTable(w io.Writer, o options, lines []line) {
 	if o.loadBefore > quietLoad*float64(runtime.NumCPU()) {
 		fmt.Fprintf(w, "The machine was not quiet: a load average of %.1f on %d CPUs before the first round.\n", o.loadBefore, runtime.NumCPU())
 	}
-	if o.java {
+	if len(o.java) > 0 {
 		fmt.Fprintf(w, "The Java broker (heap 2 GiB) was warmed up for %s; "+
 			"recovery, boot and memory are measured on fresh processes.\n", o.warm)
 	}

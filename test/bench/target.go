@@ -1,11 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -16,7 +17,6 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -26,41 +26,88 @@ const (
 	benchQueues = 8
 )
 
-// target is one broker, or the limit.
+// Names of targets.
+const (
+	goName     = "go"    // the refbroker of the working tree
+	oldName    = "old"   // that of the commit of -old
+	javaPrefix = "java-" // followed by the version
+	limitName  = "limit" // shows the upper limit of the machine
+)
+
+// target is one broker with the other nodes of its profile, or the limit.
 type target struct {
-	name         string
-	dir          string // its data
-	node         string // the refbroker binary
-	settings     map[string]string
-	cluster      profiles.Cluster // nil while it is stopped
-	broker       profiles.Node
-	driver       driver.Driver
-	admin        *wire.Admin
-	client       *remoting.Client // for administrative requests
+	name    string
+	kind    profiles.Kind // "" for the limit
+	version string        // of Java's RocketMQ
+	heap    string        // of each Java broker and proxy from the next start on, "2g"; "": see defaultHeap
+	peers   int           // Java targets that are alive at the same time
+	dir     string        // its data
+	bench   *bench
+	stage   *stage // nil for the limit
+
+	cluster profiles.Cluster // nil while it is stopped
+	broker  profiles.Node    // the first one
+	driver  driver.Driver
+	admin   *wire.Admin
+	client  *remoting.Client // for administrative requests
+
+	warming bool     // the turn belongs to the warm-up
+	notWarm []string // rows whose warm-up reached its time limit
+	paused  bool
+
 	measureLimit func(ctx context.Context, l load, length time.Duration) (sample, error)
 	stopLimit    func() // stops the limit
 
 	recovery recoveryState
 }
 
-// start starts the broker and its name server on the target's directory.
+func (t *target) isJava() bool { return t.kind == profiles.Java }
+
+// nodes returns the nodes that are running.
+func (t *target) nodes() []profiles.Node {
+	if t.cluster == nil {
+		return nil
+	}
+	return t.cluster.Nodes()
+}
+
+// profile returns the target's profile for its stage.
+func (t *target) profile() (*profiles.Profile, error) {
+	p, err := profiles.Load(string(t.kind) + "-" + cmp.Or(t.stage.profile, "single"))
+	if err != nil {
+		return nil, err
+	}
+	if t.stage.adjust != nil {
+		t.stage.adjust(p)
+	}
+	if !t.isJava() {
+		return p, nil
+	}
+	servers := len(p.Nodes) - 1 // all but the name server
+	p.Java.Heap = cmp.Or(t.heap, defaultHeap(t.bench.machine.MemoryBytes, t.peers*servers))
+	return p, p.Java.SetVersion(t.version)
+}
+
+// defaultHeap returns the heap for each of a number of JVMs. It is the 8 GiB of runbroker.sh, unless the heaps would take
+// more than half of the memory: they are touched at startup, and every broker depends on the page cache.
+func defaultHeap(memory int64, jvms int) string {
+	return fmt.Sprintf("%dg", max(1, min(8, memory/2/int64(jvms)>>30)))
+}
+
+// start starts the nodes on the target's directory.
 func (t *target) start(ctx context.Context) error {
-	p, err := profiles.Load(t.name + "-single")
+	p, err := t.profile()
 	if err != nil {
 		return err
 	}
 	t.cluster, err = p.Start(ctx, profiles.Options{
-		Command: []string{t.node}, Data: t.dir, Overrides: t.settings,
-		Notice: func(i18n.Message) {}, // the table mentions the warm-up
+		Command: []string{t.bench.program(t.name)}, Data: t.dir, Overrides: t.stage.settings, Notice: func(i18n.Message) {},
 	})
 	if err != nil {
 		return err
 	}
-	for _, n := range t.cluster.Nodes() {
-		if n.Role == profiles.RoleBroker {
-			t.broker = n
-		}
-	}
+	nodes := t.nodes()
+	t.broker = nodes[slices.IndexFunc(nodes, func(n profiles.Node) bool { return n.Role == profiles.RoleBroker })]
 	return t.connect(t.cluster.NameServers())
 }
 
@@ -70,6 +117,14 @@ func (t *target) startWithTopic(ctx context.Context, topic string) error {
 		return err
 	}
 	return t.createTopic(ctx, topic, benchQueues)
+}
+
+// encoding returns the header encoding of the measured requests.
+func (t *target) encoding() protocol.Encoding {
+	if t.bench.binary {
+		return protocol.Binary
+	}
+	return protocol.JSON
 }
 
 func (t *target) connect(names []string) (err error) {
@@ -86,6 +141,7 @@ const stopTimeout = 60 * time.Second
 
 // stop stops the broker gracefully, and keeps its data.
 func (t *target) stop() error {
+	thawErr := t.thaw()
 	if t.client != nil {
 		t.client.Close()
 		t.driver.Close() //nolint:errcheck // no request is outstanding
@@ -99,7 +155,7 @@ func (t *target) stop() error {
 	defer cancel()
 	err := t.cluster.Stop(ctx)
 	t.cluster = nil
-	return err
+	return errors.Join(thawErr, err)
 }
 
 // kill ends the broker with SIGKILL, and keeps its data.
@@ -113,9 +169,6 @@ func (t *target) kill() error {
 // remove stops the target and deletes its data.
 func (t *target) remove() {
 	t.stop() //nolint:errcheck // the stage is over
-	if t.stopLimit != nil {
-		t.stopLimit()
-	}
 	if t.dir != "" {
 		os.RemoveAll(t.dir) //nolint:errcheck // it is in a temporary directory
 	}
@@ -159,84 +212,4 @@ func (t *target) memory() (anon, file float64, err error) {
 	}
 	status, err := p.NewStatus()
 	return float64(status.RssAnon) / 1e6, float64(status.RssFile) / 1e6, err
-}
-
-// startLimit starts the echo server, which acknowledges without storing, as a separate process.
-func startLimit(ctx context.Context, _ *bench) (*target, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	echo, err := calibrate.StartEcho(ctx, []string{self, "limit"})
-	if err != nil {
-		return nil, err
-	}
-	t := &target{name: limitName, stopLimit: echo.Close}
-	return t, t.connect([]string{echo.Address})
-}
-
-// runLimit runs the echo server until standard input ends.
-func runLimit() int {
-	if err := calibrate.ServeEcho(os.Stdin, os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "limit:", err)
-		return 1
-	}
-	return 0
-}
-
-// diskFileSize is the size of the file that bareDisk overwrites repeatedly.
-const diskFileSize = 256 << 20
-
-// bareDisk is the upper limit for SYNC_FLUSH: a loop of pwrite and fdatasync without a broker. Each write holds
-// the records of all requests in flight, like a perfect group commit. The file is written in advance, because
-// growing a file costs more.
-func bareDisk(_ context.Context, b *bench) (*target, error) {
-	f, err := os.Create(filepath.Join(b.dir, "disk"))
-	if err != nil {
-		return nil, err
-	}
-	t := &target{name: limitName, stopLimit: func() { f.Close(); os.Remove(f.Name()) }}
-	zeros := make([]byte, 1<<20)
-	for at := int64(0); at < diskFileSize && err == nil; at += int64(len(zeros)) {
-		_, err = f.WriteAt(zeros, at)
-	}
-	if err = errors.Join(err, f.Sync()); err != nil {
-		t.stopLimit()
-		return nil, err
-	}
-	at := int64(0)
-	t.measureLimit = func(ctx context.Context, l load, length time.Duration) (sample, error) {
-		inFlight := l.conns * l.window * max(1, l.batch)
-		buf := make([]byte, inFlight*recordSize(l.size))
-		for i := range buf {
-			buf[i] = byte(i * 7)
-		}
-		hist, syncs := newHistogram(), 0
-		began := time.Now()
-		for time.Since(began) < length && ctx.Err() == nil {
-			one := time.Now()
-			if at+int64(len(buf)) > diskFileSize {
-				at = 0
-			}
-			if _, err := f.WriteAt(buf, at); err != nil {
-				return sample{}, err
-			}
-			if err := syncData(f); err != nil {
-				return sample{}, fmt.Errorf("fdatasync: %w", err)
-			}
-			at += int64(len(buf))
-			syncs++
-			hist.RecordValue(int64(time.Since(one))) //nolint:errcheck // a minute is more than a sync may take
-		}
-		s := sample{value: float64(syncs*inFlight) / time.Since(began).Seconds()}
-		s.setLatency(hist)
-		return s, ctx.Err()
-	}
-	return t, nil
-}
-
-// recordSize returns the size of a benchmark message in the commit log.
-func recordSize(body int) int {
-	m := protocol.Message{Topic: benchTopic, Body: make([]byte, body), Properties: "WAIT\x01true\x02"}
-	return m.Size()
 }

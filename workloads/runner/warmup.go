@@ -78,7 +78,7 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 func (r *run) loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Cluster) (idle bool, err error) {
 	warming, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	spent := func() time.Duration { return compileTime(cluster.Nodes()) }
+	spent := func() time.Duration { return CompileTime(cluster.Nodes()) }
 	if began := time.Now(); !measuresJIT {
 		spent = func() time.Duration { return min(time.Since(began), fixedWarmUp) }
 	}
@@ -113,8 +113,8 @@ func awaitJITIdle(ctx context.Context, spent func() time.Duration, every time.Du
 	return true
 }
 
-// compileTime returns the CPU time of the Java nodes' compiler threads.
-func compileTime(nodes []profiles.Node) (total time.Duration) {
+// CompileTime returns the CPU time that the JIT compiler threads of the Java nodes have used. It is 0 without Linux.
+func CompileTime(nodes []profiles.Node) (total time.Duration) {
 	for _, n := range nodes {
 		if n.Kind != profiles.Java || n.PID == 0 {
 			continue

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -18,6 +20,36 @@ import (
 const onLinux = true
 
 func syncData(f *os.File) error { return unix.Fdatasync(int(f.Fd())) }
+
+// processCPUTime returns the user and system time of all threads that a process has or had. The times in /proc count in
+// steps of 10 ms.
+func processCPUTime(pid int) (time.Duration, error) {
+	const schedClock = 2 // CPUCLOCK_SCHED, as in clock_getcpuclockid(3)
+	var ts unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|schedClock), &ts)
+	return time.Duration(ts.Nano()), err
+}
+
+// emptyOldLogFiles frees the blocks of the commit log below a directory, except for its last two files: Java's broker
+// creates one in advance.
+func emptyOldLogFiles(dir string) error {
+	paths, err := logFiles(dir)
+	if err != nil {
+		return err
+	}
+	for _, path := range paths[:max(0, len(paths)-2)] {
+		f, err := os.OpenFile(path, os.O_RDWR, 0)
+		if err != nil {
+			return err
+		}
+		err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, math.MaxInt32)
+		f.Close()
+		if err != nil {
+			return fmt.Errorf("emptying %s: %w", path, err)
+		}
+	}
+	return nil
+}
 
 // logFiles returns the commit log files below a directory, in order.
 func logFiles(dir string) (paths []string, err error) {

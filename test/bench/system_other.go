@@ -2,13 +2,22 @@
 
 package main
 
-import "os"
+import (
+	"os"
+	"time"
+)
 
 // onLinux says whether the rows that need Linux can be measured.
 const onLinux = false
 
 // syncData is F_FULLFSYNC on macOS.
 func syncData(f *os.File) error { return f.Sync() }
+
+// processCPUTime is not measured.
+func processCPUTime(int) (time.Duration, error) { return 0, nil }
+
+// emptyOldLogFiles leaves the log as it is.
+func emptyOldLogFiles(string) error { return nil }
 
 // Only rows that need Linux depend on the page cache.
 

@@ -1,0 +1,134 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/refbroker/admin"
+)
+
+// servers returns the nodes that handle messages: brokers, slaves and proxies.
+func (t *target) servers() []profiles.Node {
+	return slices.DeleteFunc(t.nodes(), func(n profiles.Node) bool { return n.Role == profiles.RoleNameServer })
+}
+
+// cpuTime returns the user and system time that the servers have used.
+func (t *target) cpuTime() (total time.Duration, _ error) {
+	for _, n := range t.servers() {
+		used, err := processCPUTime(n.PID)
+		if err != nil {
+			return 0, fmt.Errorf("reading the CPU time of %s: %w", n.Name, err)
+		}
+		total += used
+	}
+	return total, nil
+}
+
+// measureCPU returns the servers' CPU time for each message of work, which returns the number of all messages that it has
+// caused, those of a lead-in too. The time runs from idle to idle, so it includes what a broker defers, such as dispatch
+// and flush. Connect before the call, and disconnect after it. The result is 0 for the limit, in a warm-up, and without Linux.
+func (t *target) measureCPU(ctx context.Context, work func() (messages int64, err error)) (time.Duration, error) {
+	if t.cluster == nil || t.warming || !onLinux {
+		_, err := work()
+		return 0, err
+	}
+	before, err := t.awaitIdle(ctx)
+	if err != nil {
+		return 0, err
+	}
+	stopProfile, err := t.startProfile(ctx)
+	if err != nil {
+		return 0, err
+	}
+	messages, err := work()
+	if err = errors.Join(err, sleep(ctx, flushInterval-idleInterval)); err != nil {
+		return 0, errors.Join(err, stopProfile())
+	}
+	after, err := t.awaitIdle(ctx)
+	if err == nil && messages == 0 {
+		err = errors.New("no message was completed")
+	}
+	return (after - before) / time.Duration(max(1, messages)), errors.Join(err, stopProfile())
+}
+
+func (t *target) startProfile(context.Context) (stop func() error, _ error) {
+	return func() error { return nil }, nil
+}
+
+const (
+	flushInterval = 500 * time.Millisecond // flushIntervalCommitLog of both brokers
+	idleInterval  = 100 * time.Millisecond
+	idleShare     = 0.25             // of one core for each server; an idle Java broker polls, and uses up to a tenth
+	idleTimeout   = 10 * time.Second // a broker that stays busy for longer has periodic work, which is not deferred work
+)
+
+// awaitIdle returns the servers' CPU time as soon as they have been idle for idleInterval.
+func (t *target) awaitIdle(ctx context.Context) (time.Duration, error) {
+	idle := time.Duration(idleShare*float64(idleInterval)) * time.Duration(len(t.servers()))
+	used, err := t.cpuTime()
+	for end := time.Now().Add(idleTimeout); err == nil && time.Now().Before(end); {
+		before := used
+		if err := sleep(ctx, idleInterval); err != nil {
+			return 0, err
+		}
+		if used, err = t.cpuTime(); used-before <= idle {
+			break
+		}
+	}
+	return used, err
+}
+
+// pause keeps a target from disturbing the turns of the others: it writes the dirty pages back, and freezes the broker,
+// whose threads would poll. Several servers are left running, because they would consider each other dead.
+func (t *target) pause() error {
+	syscall.Sync() //nolint:errcheck // it cannot fail on Linux
+	if t.paused = len(t.servers()) == 1; t.paused {
+		return syscall.Kill(t.broker.PID, syscall.SIGSTOP)
+	}
+	return nil
+}
+
+func (t *target) thaw() error {
+	if !t.paused {
+		return nil
+	}
+	t.paused = false
+	return syscall.Kill(t.broker.PID, syscall.SIGCONT)
+}
+
+// resume ends a pause. After two minutes of it the name server has dropped the broker, which then registers at once.
+func (t *target) resume(ctx context.Context) error {
+	if !t.paused {
+		return nil
+	}
+	if err := t.thaw(); err != nil {
+		return err
+	}
+	return retryUntil(ctx, readyTimeout, func() (bool, error) {
+		info, err := admin.At(t.client, t.cluster.NameServers()[0]).ClusterInfo(ctx)
+		return err == nil && len(info.BrokerAddrTable) > 0, cmp.Or(err, errors.New("the broker has not registered again"))
+	})
+}
+
+// discardLog bounds the disk space of a stage that discards: it empties all but the last files of each commit log. The
+// brokers' own cleaning would run during their turns, and count as their CPU time.
+func (t *target) discardLog(ctx context.Context) error {
+	if t.cluster == nil || !t.stage.discards {
+		return nil
+	}
+	if _, err := t.awaitIdle(ctx); err != nil { // dispatch and replication have reached the last file
+		return err
+	}
+	for _, n := range t.servers() {
+		if err := emptyOldLogFiles(n.Data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
