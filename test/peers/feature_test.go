@@ -159,10 +159,11 @@ func testPriorities(f *fixture) {
 	if f.lacks(workloads.PopMode).IsZero() {
 		c.Mode = driver.Pop // RocketMQ has priorities only there
 	}
-	group, p := f.createGroup(c), f.newProducer(driver.ProducerConfig{})
+	witness, group, p := f.createGroup(c), f.createGroup(c), f.newProducer(driver.ProducerConfig{})
 	for _, priority := range []uint8{1, 8, 5} {
 		p.send(&driver.Message{Body: []byte{'0' + priority}, Queue: -1, HasPriority: true, Priority: priority})
 	}
+	f.join(witness).want("8", "5", "1") // a message may become readable some time after its acknowledgement
 	group.Threads = 1
 	m := f.join(group)
 	for body, r := range m.want("8", "5", "1") {
