@@ -52,7 +52,7 @@ type puller struct {
 	window        []*pullBatch // batches that were passed to workers and are not finished, in order
 	spare         []*pullBatch
 	position      int64         // all messages below this offset were processed
-	lastCommitted int64         // position last committed, -1 never
+	lastCommitted offsetCommit  // the last one that succeeded
 	commitDone    chan struct{} // closed when the outstanding commit ends; nil if there is none
 	active        int           // running handlers
 }
@@ -76,7 +76,7 @@ type pullBatch struct {
 func newPuller(c *consumer, t routedQueue) *puller {
 	p := &puller{
 		c: c, q: t.MessageQueue, stop: make(chan struct{}), responses: make(chan *pullBatch, 1), orderlyResult: make(chan bool, 1),
-		emptied: make(chan struct{}, 1), locked: make(chan struct{}, 1), moved: make(chan struct{}, 1), lastCommitted: -1,
+		emptied: make(chan struct{}, 1), locked: make(chan struct{}, 1), moved: make(chan struct{}, 1),
 	}
 	p.addr.Store(&t.Addr)
 	p.previous.Store(-1)

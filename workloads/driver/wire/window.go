@@ -135,45 +135,53 @@ func (p *puller) markDoneLocked(b *pullBatch, i int) {
 	p.advance()
 }
 
+// offsetCommit is an offset and the broker that it is sent to. A new master gets the offset even if it has not
+// changed, because the former one may have accepted it as a slave, or before its slaves had copied it.
+type offsetCommit struct {
+	addr   string
+	offset int64
+}
+
 // commit sends the group's offset to the broker without waiting. A broker may handle two commits out of order,
 // and the last one wins. So a queue has only one commit outstanding, and pulls do not commit.
 func (p *puller) commit() {
-	at, done := p.beginCommit()
+	next, done := p.beginCommit()
 	if done == nil {
 		return
 	}
-	cmd := commitCommand(p.c.cfg.Group, p.q, at)
-	err := p.c.client.GoTimeout(*p.addr.Load(), cmd, requestTimeout, func(resp *protocol.Command, err error) {
+	cmd := commitCommand(p.c.cfg.Group, p.q, next.offset)
+	err := p.c.client.GoTimeout(next.addr, cmd, requestTimeout, func(resp *protocol.Command, err error) {
 		if err == nil {
 			err = responseError(resp)
 		}
 		p.c.nameServers.reportError(driver.OpCommit, err)
-		p.endCommit(at, err == nil, done)
+		p.endCommit(next, err == nil, done)
 	})
 	if err != nil {
 		p.c.nameServers.reportError(driver.OpCommit, err)
-		p.endCommit(at, false, done)
+		p.endCommit(next, false, done)
 	}
 }
 
-// beginCommit starts a commit if the offset has changed and no other commit is outstanding. It returns the
-// channel that endCommit closes, or nil.
-func (p *puller) beginCommit() (at int64, done chan struct{}) {
+// beginCommit starts a commit if the offset or the master has changed and no other commit is outstanding. It returns
+// the channel that endCommit closes, or nil.
+func (p *puller) beginCommit() (next offsetCommit, done chan struct{}) {
 	located := p.isLocated()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if at = p.processedOffsetLocked(); !located || p.commitDone != nil || at == p.lastCommitted || p.c.cfg.Broadcast {
-		return 0, nil
+	next = offsetCommit{*p.addr.Load(), p.processedOffsetLocked()}
+	if !located || p.commitDone != nil || next == p.lastCommitted || p.c.cfg.Broadcast {
+		return next, nil
 	}
 	p.commitDone = make(chan struct{})
-	return at, p.commitDone
+	return next, p.commitDone
 }
 
-func (p *puller) endCommit(at int64, ok bool, done chan struct{}) {
+func (p *puller) endCommit(c offsetCommit, ok bool, done chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if ok {
-		p.lastCommitted = at
+		p.lastCommitted = c
 	}
 	p.commitDone = nil
 	close(done)

@@ -46,6 +46,24 @@ func TestCommitsAreNotReordered(t *testing.T) {
 	}
 }
 
+// An offset that has not changed is committed again only to a new master.
+func TestNewMasterGetsTheOffset(t *testing.T) {
+	t.Parallel()
+	p := newPuller(&consumer{}, routedQueue{Addr: "old"})
+	p.located, p.position = true, 45
+	for _, master := range []string{"old", "new"} {
+		p.setMaster(master)
+		next, done := p.beginCommit()
+		if done == nil || next != (offsetCommit{master, 45}) {
+			t.Fatalf("the %s master does not get offset 45: %v, begun=%t", master, next, done != nil)
+		}
+		p.endCommit(next, true, done)
+		if _, done := p.beginCommit(); done != nil {
+			t.Fatalf("the %s master gets the offset twice", master)
+		}
+	}
+}
+
 // TestIdleMeansProcessed: once the handlers of a queue are idle, a commit includes all
 // messages that they have processed.
 func TestIdleMeansProcessed(t *testing.T) {

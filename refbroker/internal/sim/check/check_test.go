@@ -339,6 +339,18 @@ func TestRules(t *testing.T) {
 	}
 }
 
+// A commit to a slave may be undone, but does not excuse the loss of an earlier commit to the master.
+func TestCommitToSlave(t *testing.T) {
+	r := newRun()
+	r.op(history.CommitOffset, 20, "a").Offset = 1
+	r.op(history.CommitOffset, 30, "b").Offset = 2
+	query := r.op(history.QueryOffset, 50, "a")
+	query.Offset = 1
+	wantKinds(t, r, nil, nil)
+	query.Offset = 0
+	wantKinds(t, r, []Kind{StaleOffset}, nil)
+}
+
 func TestLease(t *testing.T) {
 	r := newRun()
 	r.Config.AllAck = false

@@ -119,14 +119,14 @@ func (c *checker) checkOffsets() {
 	}
 }
 
-// checkOffset treats an offset as a register. The query must return the last commit that was acknowledged before it,
-// or one that may have taken effect later.
+// checkOffset treats an offset as a register. The query must return the last commit that a master acknowledged before
+// it, or one that may have taken effect later. Slaves accept commits too, but overwrite them with the master's offsets.
 func (c *checker) checkOffset(query *history.Op, commits []*history.Op) {
 	var last *history.Op
 	var highest int64
 	for _, commit := range commits {
 		highest = max(highest, commit.Offset)
-		if commit.Outcome == history.OK && commit.End < query.Start {
+		if commit.Outcome == history.OK && commit.End < query.Start && c.reachedMaster(commit) {
 			last = commit
 		}
 	}
@@ -148,8 +148,17 @@ func (c *checker) checkOffset(query *history.Op, commits []*history.Op) {
 	stuck := b.mayHaveDamage(last.Start, saved, history.CommitLog) && slices.ContainsFunc(b.group.statesDuring(last.Start, saved), func(s history.SyncState) bool {
 		return !slices.Contains(s.InSync, b.Addr)
 	})
-	excused := query.Addr != last.Addr && (query.Start <= saved || c.brokers[last.Addr].Slave || stuck) ||
+	excused := query.Addr != last.Addr && (query.Start <= saved || stuck) ||
 		c.isDisturbed(b.group, last.Start, min(saved, query.End)) || b.isDamaged(last.Start, query.End)
 	c.anomaly(StaleOffset, excused, "the %s got offset %d of %v after the %s had set %d",
 		c.describe(query), query.Offset, query.Queue, c.describe(last), last.Offset)
+}
+
+// reachedMaster reports whether the broker of an operation was the master at some time during it.
+func (c *checker) reachedMaster(op *history.Op) bool {
+	b := c.brokers[op.Addr]
+	if c.Config.Replication != history.Controller {
+		return !b.Slave
+	}
+	return slices.ContainsFunc(b.group.statesDuring(op.Start, op.End), func(s history.SyncState) bool { return s.Master == b.Addr })
 }
