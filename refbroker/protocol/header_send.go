@@ -1,8 +1,10 @@
 package protocol
 
 import (
+	"bytes"
 	"encoding/binary"
 	"net/netip"
+	"strconv"
 )
 
 // SendMessageRequestHeader is the header of a send request in both its forms: V1 with
@@ -315,9 +317,20 @@ func (s *TemplateSend) AppendTo(e *FieldEncoder) {
 // opaqueAt is the position of the opaque in a frame with the binary header.
 const opaqueAt = prefixBytes + 5
 
-// SetOpaque changes the opaque of an encoded command with the binary header.
+// WideOpaque is a bit that gives any opaque ten decimal digits.
+const WideOpaque int32 = 1 << 30
+
+// SetOpaque changes the opaque of a frame that AppendCommand has written. In a JSON header it overwrites the digits
+// in place, so the old and the new opaque must both have the bit WideOpaque.
 func SetOpaque(frame []byte, opaque int32) {
-	binary.BigEndian.PutUint32(frame[opaqueAt:], uint32(opaque))
+	word := binary.BigEndian.Uint32(frame[lengthBytes:])
+	if Encoding(word>>24) == Binary {
+		binary.BigEndian.PutUint32(frame[opaqueAt:], uint32(opaque))
+		return
+	}
+	const key = `,"opaque":` // a field of that name comes earlier, and quotes in the remark are escaped
+	at := bytes.LastIndex(frame[:prefixBytes+word&maxHeaderLen], []byte(key)) + len(key)
+	strconv.AppendInt(frame[:at], int64(opaque), 10)
 }
 
 // ReplyMessageRequestHeader is the header of PUSH_REPLY_MESSAGE_TO_CLIENT, with which a broker

@@ -285,16 +285,17 @@ func TestSendTemplate(t *testing.T) {
 			h.QueueID, h.SysFlag = number.Draw(t, "queue"), number.Draw(t, "system flag")
 			h.BornTimestamp, h.Properties = rapid.Int64().Draw(t, "born"), draw("properties")
 			for _, encoding := range []Encoding{JSON, Binary} {
-				c := Command{Code: CodeSendMessageV2, Version: Version, Opaque: opaque, Encoding: encoding, Header: &h, Body: []byte("body")}
+				c := Command{Code: CodeSendMessageV2, Version: Version, Opaque: opaque, Encoding: encoding, Header: &h}
+				c.Remark, c.Body = `,"opaque":1`, []byte(`,"opaque":2`)
+				if encoding == JSON {
+					c.Opaque = opaque&(WideOpaque-1) | WideOpaque
+				}
 				want, _ := AppendCommand(nil, &c, MaxFrame)
 				c.Header = &TemplateSend{template, h.QueueID, h.SysFlag, h.BornTimestamp, h.Properties}
-				if encoding == Binary {
-					c.Opaque = 0
-				}
+				final := c.Opaque
+				c.Opaque = WideOpaque
 				got, _ := AppendCommand(nil, &c, MaxFrame)
-				if encoding == Binary {
-					SetOpaque(got, opaque)
-				}
+				SetOpaque(got, final)
 				if !bytes.Equal(got, want) {
 					t.Fatalf("encoding %d:\n%q\nwant\n%q", encoding, got, want)
 				}

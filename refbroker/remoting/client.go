@@ -303,6 +303,8 @@ type Batch struct {
 	timeout time.Duration
 	frames  []byte
 	calls   []batchedCall
+
+	opaqueBits int32 // set in every opaque: they are assigned after encoding, and must not change a frame's length
 }
 
 type batchedCall struct {
@@ -312,15 +314,19 @@ type batchedCall struct {
 
 // Batch returns an empty Batch for requests to addr. All have the same timeout.
 func (cl *Client) Batch(addr string, timeout time.Duration) *Batch {
-	return &Batch{client: cl, addr: addr, timeout: timeout}
+	b := &Batch{client: cl, addr: addr, timeout: timeout}
+	if cl.opts.Encoding == protocol.JSON {
+		b.opaqueBits = protocol.WideOpaque
+	}
+	return b
 }
 
-// Go adds a request. It copies cmd before it returns, and always uses the binary encoding. done receives the
-// response or an error, as with Conn.Go. An error that wraps ErrConnect or ErrTooMany means that nothing was
-// sent; done receives it during Go or Release. If Go returns an error, done is never called.
+// Go adds a request. It copies cmd before it returns. done receives the response or an error, as with
+// Conn.Go. An error that wraps ErrConnect or ErrTooMany means that nothing was sent; done receives it during Go or
+// Release. If Go returns an error, done is never called.
 func (b *Batch) Go(cmd *protocol.Command, done Callback) error {
 	c := outgoingRequest(signCommand(cmd, b.client.opts.Credentials), 0)
-	c.Encoding = protocol.Binary
+	c.Encoding, c.Opaque = b.client.opts.Encoding, b.opaqueBits
 	frames, err := protocol.AppendCommand(b.frames, &c, b.client.opts.frame)
 	if err != nil {
 		return err
@@ -382,6 +388,7 @@ func (c *Conn) startBatch(b *Batch) (int, error) {
 			c.enqueueBatch(b, end)
 			return i, err
 		}
+		s.opaque |= b.opaqueBits
 		protocol.SetOpaque(b.frames[end:], s.opaque)
 		end = b.calls[i].end
 	}

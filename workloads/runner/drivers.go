@@ -50,7 +50,10 @@ func (o *driverOptions) grpcOptions() grpcapi.Options {
 // drivers has the drivers for RocketMQ by name; see also peerDrivers.
 var drivers = map[string]driverSpec{
 	wire.Name: {wire.Capabilities, profiles.Remoting, func(o driverOptions) (driver.Driver, error) {
-		return wire.New(wire.Options{NameServers: o.addresses, Log: o.log, Cluster: o.profile.Cluster, Access: o.access})
+		return wire.New(wire.Options{
+			NameServers: o.addresses, Log: o.log, Cluster: o.profile.Cluster, Access: o.access,
+			JSONHeaders: o.profile.Client[serializeTypeOption] == "JSON",
+		})
 	}},
 	grpc.Name: {grpc.Capabilities, profiles.GRPC, func(o driverOptions) (driver.Driver, error) { return grpc.New(o.grpcOptions()) }},
 	clientgrpc.Name: {clientgrpc.Capabilities, profiles.GRPC, func(o driverOptions) (driver.Driver, error) {
@@ -90,14 +93,33 @@ func driverCapabilities(name string, p *profiles.Profile) (driver.Capabilities, 
 			p.Name, p.System, name, i18n.Join(i18n.Plains(advice), " or "))
 	case p.IsPeer():
 		return peerDrivers[p.System].describe((&driverOptions{profile: p}).peerOptions())
-	case len(p.Client) > 0:
-		return driver.Capabilities{}, i18n.Errorf("client: the drivers for RocketMQ have no options; leave it out")
+	}
+	if err := checkClientOptions(name, p.Client); err != nil {
+		return driver.Capabilities{}, err
 	}
 	c := drivers[name].capabilities
 	c.CheckLimits = func(plan *workloads.Plan) error { // the rule for priorities holds with every driver for RocketMQ
 		return cmp.Or(plan.CheckPriorityQueues(), driver.CheckPlan(plan, drivers[name].capabilities))
 	}
 	return c, nil
+}
+
+// serializeTypeOption is the client option that selects the header encoding of the driver wire (Java: rocketmq.serialize.type).
+const serializeTypeOption = "serializeType"
+
+// checkClientOptions returns an error unless the driver for RocketMQ with this name has the options.
+func checkClientOptions(name string, options map[string]string) error {
+	for _, key := range slices.Sorted(maps.Keys(options)) {
+		switch value := options[key]; {
+		case key != serializeTypeOption:
+			return i18n.Errorf("client.%s: the only option of the drivers for RocketMQ is %s", key, serializeTypeOption)
+		case value != "JSON" && value != "ROCKETMQ":
+			return i18n.Errorf("client.%s: want JSON or ROCKETMQ (binary), not %q", key, value)
+		case name != wire.Name && name != "" && name != AutoDriver:
+			return i18n.Errorf("client.%s: the driver %s has no options; leave it out, or use --driver wire", key, name)
+		}
+	}
+	return nil
 }
 
 // newDriver returns the driver with a name.

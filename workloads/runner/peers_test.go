@@ -18,6 +18,10 @@ func TestValidateForPeers(t *testing.T) {
 		{"rabbitmq-single", "", "producers.producer.priority=9", ""},
 		{"go-single", "", "producers.producer.priority=9", "at least 10 queues"},
 		{"", "", "producers.producer.priority=9", "at least 10 queues"},
+		{"go-single", "wire", "client.serializeType=JSON", ""},
+		{"go-single", "wire", "client.serializeType=xml", "want JSON or ROCKETMQ"},
+		{"go-single", "wire", "client.acks=1", "the only option"},
+		{"go-single", "client-go", "client.serializeType=JSON", "--driver wire"},
 		{"external", "kafka", "", "--profile kafka-external"},
 		{"go-single", "amqp", "", "--profile artemis-single"},
 	} {

@@ -115,14 +115,14 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 		owned: map[protocol.MessageQueue]*puller{}, releasing: map[protocol.MessageQueue]bool{},
 		poppers: map[popSource]*popper{}, locating: make(chan struct{}, maxConcurrent), localOffsets: map[protocol.MessageQueue]int64{},
 	}
-	encoding := protocol.Binary
+	opts := d.opts
 	if cfg.Mode == driver.Pop {
-		encoding = protocol.JSON // POP request codes do not fit in the binary header
+		opts.JSONHeaders = true // POP request codes do not fit in the binary header
 	}
 	if cfg.Mode != driver.Pop && !cfg.Broadcast {
 		c.retryTopic = protocol.PrefixRetry + cfg.Group
 	}
-	c.client = d.opts.clientWithEncoding(encoding, 0)
+	c.client = opts.client(0)
 	c.client.Handle(protocol.CodeNotifyConsumerIDsChanged, c.onConsumersChanged, remoting.Inline())
 	c.client.Handle(protocol.CodeResetConsumerClientOffset, c.onResetOffset, remoting.Inline())
 	return c

@@ -21,6 +21,8 @@ type fakeCluster struct {
 	addr   string
 	server *remoting.Server
 
+	jsonHeaders bool // for options
+
 	mu       sync.Mutex
 	topics   map[string]*fakeTopic
 	groups   map[string]map[string]*remoting.Conn // group → client → connection
@@ -80,7 +82,9 @@ func startFakeCluster(t testing.TB, opts remoting.ServerOptions, handle func(*re
 	return f
 }
 
-func (f *fakeCluster) options() Options { return Options{NameServers: []string{f.addr}} }
+func (f *fakeCluster) options() Options {
+	return Options{NameServers: []string{f.addr}, JSONHeaders: f.jsonHeaders}
+}
 
 func (f *fakeCluster) addTopic(name string, queues int) *fakeTopic {
 	f.mu.Lock()

@@ -2,8 +2,8 @@
 // flight, so that it measures the broker and not a client library. Its Admin serves the engine with every
 // driver.
 //
-// A producer has one connection to each broker. It sends V2 requests with the binary header, does not allocate
-// for them, and never retries: each message gets exactly one result. After a failed send it refreshes the route
+// A producer has one connection to each broker. It sends V2 requests, does not allocate for them in either
+// header encoding, and never retries: each message gets exactly one result. After a failed send it refreshes the route
 // at once. Results are reported on the connection's reader, so callbacks must not block.
 //
 // A consumer is a full member of its group, and can share one with Java's consumers. It sends heartbeats,
@@ -40,6 +40,9 @@ type Options struct {
 	Cluster string
 	Access  Access
 	Network remoting.Network // nil: TCP
+	// JSONHeaders selects the header encoding that Java's client and client-go use by default. Otherwise headers are
+	// binary, which costs both sides less, except those of POP consumers.
+	JSONHeaders bool
 }
 
 // Name is what the driver is called on the command line.
@@ -93,10 +96,10 @@ func (n *nameServers) reportError(op driver.Op, err error) {
 }
 
 func (o *Options) client(inFlight int) *remoting.Client {
-	return o.clientWithEncoding(protocol.Binary, inFlight)
-}
-
-func (o *Options) clientWithEncoding(e protocol.Encoding, inFlight int) *remoting.Client {
+	e := protocol.Binary
+	if o.JSONHeaders {
+		e = protocol.JSON
+	}
 	return remoting.NewClient(remoting.ClientOptions{
 		Network: o.Network, Log: o.Log, DialTimeout: o.DialTimeout, Encoding: e, MaxInFlight: inFlight,
 		Credentials: o.Access.Credentials, TLS: o.Access.TLS,

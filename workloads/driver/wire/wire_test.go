@@ -317,9 +317,10 @@ type pipeline struct {
 	free chan *driver.Message
 }
 
-func newPipeline(t testing.TB, window int, change func(*driver.Message)) *pipeline {
+func newPipeline(t testing.TB, window int, jsonHeaders bool, change func(*driver.Message)) *pipeline {
 	t.Helper()
 	f := newFastCluster(t)
+	f.jsonHeaders = jsonHeaders
 	f.addTopic("orders", 4)
 	l := &pipeline{free: make(chan *driver.Message, window)}
 	p, err := open(t, f).NewProducer(t.Context(), driver.ProducerConfig{
@@ -350,6 +351,14 @@ func (l *pipeline) send(n int) {
 	}
 }
 
+func (l *pipeline) enqueue(n int) {
+	for p := l.p.(driver.BufferedProducer); n > 0; n -= 2 {
+		p.Enqueue(<-l.free)
+		p.Enqueue(<-l.free)
+		p.Flush()
+	}
+}
+
 func plain(*driver.Message) {}
 
 // loaded sets the optional attributes that must not cause allocations.
@@ -369,26 +378,29 @@ func batched(m *driver.Message) {
 // in the same process and is counted too.
 func TestSendAllocations(t *testing.T) {
 	for name, change := range map[string]func(*driver.Message){"plain": plain, "loaded": loaded, "batched": batched} {
-		l := newPipeline(t, 32, change)
-		l.send(10_000)
-		const n = 10_000
-		if got := testing.AllocsPerRun(1, func() { l.send(n) }) / n; got > allocsPerSend {
-			t.Errorf("%s: %.2f allocations a message, want at most %d", name, got, allocsPerSend)
+		for _, jsonHeaders := range []bool{false, true} {
+			l := newPipeline(t, 32, jsonHeaders, change)
+			const n = 2000
+			if got := testing.AllocsPerRun(1, func() { l.send(n); l.enqueue(n) }) / (2 * n); got > allocsPerSend {
+				t.Errorf("%s, JSON %t: %.2f allocations a message, want at most %d", name, jsonHeaders, got, allocsPerSend)
+			}
 		}
 	}
 }
 
 func BenchmarkSend(b *testing.B) {
 	for _, window := range []int{1, 32} {
-		b.Run(fmt.Sprintf("inflight=%d", window), func(b *testing.B) {
-			l := newPipeline(b, window, plain)
-			b.SetBytes(1024)
-			b.ReportAllocs()
-			b.ResetTimer()
-			l.send(b.N)
-			for range window {
-				<-l.free
-			}
-		})
+		for _, jsonHeaders := range []bool{false, true} {
+			b.Run(fmt.Sprintf("inflight=%d/json=%t", window, jsonHeaders), func(b *testing.B) {
+				l := newPipeline(b, window, jsonHeaders, plain)
+				b.SetBytes(1024)
+				b.ReportAllocs()
+				b.ResetTimer()
+				l.send(b.N)
+				for range window {
+					<-l.free
+				}
+			})
+		}
 	}
 }
