@@ -54,28 +54,26 @@ lint: bin/golangci-lint ## vet, format and linters, pinned in .ci/tools/go.mod
 bin/golangci-lint: .ci/tools/go.mod .ci/tools/go.sum
 	cd .ci/tools && $(GO) build -o ../../bin/golangci-lint github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
-bench: ## Go against Java, alternating, medians and ratios; needs Java, takes some minutes
-	$(GO) run ./test/bench
+bench: ## Go against Java: rates, CPU per message and targets; needs Java; ROWS='async-*' selects, BENCHFLAGS=-h lists the other flags
+	$(GO) run ./test/bench -rows '$(ROWS)' $(BENCHFLAGS)
 
 failover: build ## Go against Java, twelve faults of each kind with both drivers; needs Java, takes hours, resumes
 	bin/rmqbench run failover.yaml --profile go-controller,java-controller --driver client-go,wire --repeat 4 --out results/runs/failover --resume \
 	  --set stop=63s --set freeze=127s --set round=190s --set length=570s
 
-ONLY ?= *
-REPEAT ?= 5
-SCALE ?= 1
-FOR ?= 0s
-compare-java: build ## the page docs/java.md: workloads and bench on Go and on Java; resumes; ONLY=flashsale REPEAT=4 FOR=50m shorten it
-	$(GO) run ./test/bench page -only '$(ONLY)' -repeat $(REPEAT) -scale $(SCALE) -for $(FOR)
+compare-java: ## docs/bench.json and the pages generated from it; needs Java, takes over an hour, resumes; ROWS measures some again
+	$(GO) run ./test/bench page -rows '$(ROWS)' $(BENCHFLAGS)
 
+ONLY ?= *
 LENGTH ?= 4s
-compare-brokers: REPEAT = 4
+REPEAT ?= 4
 compare-brokers: build ## the page docs/brokers.md; needs Java and RabbitMQ; resumes; ONLY=load,kafka selects, REPEAT=8 LENGTH=30s lengthen it
 	$(GO) run ./test/bench brokers -only '$(ONLY)' -repeat $(REPEAT) -length $(LENGTH)
 
 soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH_PEERS=1 for those of the peers
 	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...
 
+FOR ?= 0s
 # SEED is a number or a scenario file. SIMFLAGS has the other flags of simrun, such as -keep-going or -logs.
 SIMGO = $(GO) run ./refbroker/internal/sim/simgo
 sim: ## the cluster in deterministic simulation; FOR=2m, SEEDS=1000, FROM=1 and TWICE=200 select seeds, SEED=7 replays one

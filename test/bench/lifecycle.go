@@ -15,12 +15,12 @@ import (
 )
 
 var bootStage = stage{
-	name: "boot", serial: true,
+	name: "boot", oneJava: true,
 	rows: []row{{name: "boot", title: "start to `boot success`, empty store", unit: millis, measure: measureBoot}},
 }
 
 var recoveryStage = stage{
-	name: "recovery", serial: true, prepare: prepareRecovery,
+	name: "recovery", oneJava: true, prepare: prepareRecovery,
 	rows: []row{
 		{name: "recovery", title: "recovery after kill -9 of 1 GiB, start to readable", unit: gigabytes, measure: measureRecovery},
 		{name: "recovery-net", title: "… minus the start time of an empty broker", unit: gigabytes, from: "recovery"},

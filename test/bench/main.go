@@ -1,17 +1,19 @@
-// Command bench compares refbroker with Java's broker on one machine, in interleaved rounds, and prints medians
-// and ratios as a table.
+// Command bench compares refbroker with Java's broker on one machine, in interleaved rounds. For each row it prints the
+// medians of the rate and of the brokers' CPU time per message, refbroker's lead, and whether that meets the target.
 //
-//	go run ./test/bench                          every row
-//	go run ./test/bench -list                    list the rows
-//	go run ./test/bench -rows 'sync*,pull-cold'  some of them
-//	go run ./test/bench -rounds 5 -turn 10s      longer
-//	go run ./test/bench page -only flashsale     run workloads too, and update docs/java.md
-//	go run ./test/bench brokers                  compare with other systems, and update docs/brokers.md
+//	go run ./test/bench                                     every row, except the long ones
+//	go run ./test/bench -list                               list the rows
+//	go run ./test/bench -rows 'async-*' -java '' -old HEAD  some rows, against the last commit instead of Java
+//	go run ./test/bench -rows async-1 -pprof bin/profiles   save CPU profiles of refbroker
+//	go run ./test/bench page                                measure what docs/bench.json lacks, and generate the pages
+//	go run ./test/bench page -rows sync-1                   measure the stage of that row again
+//	go run ./test/bench brokers                             compare with other systems, and update docs/brokers.md
 //
-// Loads are closed loops over the wire driver: every connection keeps a fixed number of requests in flight.
-// That measures the capacity of a broker, not the latency that its users would see, which rmqbench measures.
+// A stage is a setup of the brokers, a row is one measurement on it, and a turn measures one target at one row. Most loads
+// are closed loops: every connection keeps a fixed number of requests in flight. That measures the capacity of a broker,
+// not the latency that its users would see, which the rows of whole workloads measure.
 //
-// The rows for memory and for a cold page cache need Linux.
+// CPU time, memory, a cold page cache and the bound on disk space need Linux.
 package main
 
 import (
@@ -31,15 +33,13 @@ type options struct {
 	rows     string
 	list     bool
 	rounds   int
-	duration time.Duration
+	duration time.Duration // of a turn
 	warm     time.Duration
 	java     []string // versions
 	old      string   // commit
 	binary   bool
+	pprof    string // directory
 	dir      string
-	markdown bool
-
-	loadBefore float64 // load average before the run
 }
 
 func main() {
@@ -49,10 +49,13 @@ func main() {
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	var err error
-	if len(os.Args) > 1 && os.Args[1] == "brokers" {
+	switch {
+	case len(os.Args) > 1 && os.Args[1] == "brokers":
 		err = runBrokers(ctx, os.Args[2:])
-	} else {
-		err = run(ctx, parse())
+	case len(os.Args) > 1 && os.Args[1] == "page":
+		err = publish(ctx, parse(os.Args[2:]))
+	default:
+		err = run(ctx, parse(os.Args[1:]))
 	}
 	stop()
 	if err != nil {
@@ -61,31 +64,38 @@ func main() {
 	}
 }
 
-func parse() options {
+// parse returns the options, or exits with code 2.
+func parse(args []string) options {
 	var o options
-	flag.StringVar(&o.rows, "rows", "", "which rows, names or patterns separated by commas")
-	flag.BoolVar(&o.list, "list", false, "list the rows and exit")
-	flag.IntVar(&o.rounds, "rounds", 3, "how often each broker is measured at each row")
-	flag.DurationVar(&o.duration, "turn", 3*time.Second, "duration of one measurement, for rows that have no fixed amount of work")
-	flag.DurationVar(&o.warm, "warm", time.Minute, "longest warm-up of a Java broker for one row")
-	java := flag.String("java", "5.3.3,5.5.0", "versions of the Java broker, separated by commas; empty: none")
-	flag.StringVar(&o.old, "old", "", "also measure the refbroker of this commit")
-	flag.BoolVar(&o.binary, "binary", false, "send binary headers instead of JSON")
-	flag.StringVar(&o.dir, "dir", "", "directory for the brokers' data, on the disk to be measured (default: TMPDIR)")
-	flag.BoolVar(&o.markdown, "markdown", false, "print the table as Markdown")
-	flag.Parse()
+	flags := flag.NewFlagSet("bench", flag.ExitOnError)
+	flags.StringVar(&o.rows, "rows", "", "which rows, names or patterns separated by commas (default: all but the long ones)")
+	flags.BoolVar(&o.list, "list", false, "list the rows and exit")
+	flags.IntVar(&o.rounds, "rounds", 5, "how often each broker is measured at each row; an interval needs 4")
+	flags.DurationVar(&o.duration, "turn", 2*time.Second, "duration of one measurement, for rows that have no fixed amount of work")
+	flags.DurationVar(&o.warm, "warm", time.Minute, "longest warm-up of a Java broker for one row")
+	java := flags.String("java", "5.3.3,5.5.0", "versions of the Java broker, separated by commas; empty: none")
+	flags.StringVar(&o.old, "old", "", "also measure the refbroker of this `commit`")
+	flags.BoolVar(&o.binary, "binary", false, "send binary headers instead of JSON")
+	flags.StringVar(&o.pprof, "pprof", "", "save a CPU profile of each turn of refbroker in this `directory`; it costs some CPU time")
+	flags.StringVar(&o.dir, "dir", "", "directory for the brokers' data, on the disk to be measured (default: TMPDIR)")
+	_ = flags.Parse(args) // exits after an error
+	if flags.NArg() > 0 || o.rounds < 1 || o.duration <= 0 {
+		fmt.Fprintln(os.Stderr, "bench: want only flags, and positive values for -rounds and -turn; -h lists them")
+		os.Exit(2)
+	}
 	o.java = strings.FieldsFunc(*java, func(r rune) bool { return r == ',' })
 	return o
 }
 
+// run measures the chosen rows and prints them, after an error those that it has measured.
 func run(ctx context.Context, o options) error {
+	if o.list {
+		listRows(os.Stdout, stages)
+		return nil
+	}
 	chosen, err := choose(stages, o.rows)
 	if err != nil {
 		return err
-	}
-	if o.list {
-		listRows(os.Stdout, chosen)
-		return nil
 	}
 	began := time.Now()
 	b, err := newBench(ctx, o)
@@ -94,15 +104,16 @@ func run(ctx context.Context, o options) error {
 	}
 	defer os.RemoveAll(b.dir) //nolint:errcheck // temporary
 	var lines []line
-	for i := range chosen {
-		more, err := b.runStage(ctx, &chosen[i])
-		lines = append(lines, more...)
-		if err != nil {
-			printTable(os.Stdout, o, lines) // the rows measured so far
-			return fmt.Errorf("%s: %w", chosen[i].name, err)
+	for i := 0; i < len(chosen) && err == nil; i++ {
+		var more []line
+		if more, err = b.runStage(ctx, &chosen[i]); err != nil {
+			err = fmt.Errorf("%s: %w", chosen[i].name, err)
 		}
+		lines = append(lines, more...)
 	}
-	printTable(os.Stdout, o, lines)
-	fmt.Fprintf(os.Stderr, "total time: %s\n", time.Since(began).Round(time.Second))
-	return nil
+	headers := map[bool]string{false: "JSON", true: "binary"}[o.binary]
+	fmt.Printf("\nMedians of %d interleaved rounds of %s, with %s headers, after %s in all.\n%s\n%s\n%s%s",
+		o.rounds, o.duration, headers, time.Since(began).Round(time.Second), legend,
+		resultsTable(lines, cpuMetric, p99Metric).text(), growthTable(lines).text(), notesList(lines))
+	return err
 }

@@ -22,6 +22,8 @@ var stages = []stage{
 	recoveryStage,
 	millionStage,
 	queuesStage,
+	transactionWorkloadStage,
+	backlogWorkloadStage,
 }
 
 // stage is one setup of the brokers. Its rows share the broker processes, or start their own.

@@ -8,9 +8,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"rmqbench/profiles"
 	"rmqbench/results"
@@ -21,13 +24,22 @@ import (
 type bench struct {
 	options
 	dir     string // for all data and programs
+	root    string // the top of the repository
 	machine results.Environment
+	jvm     string // the name and version of the JVM, once one was started
 }
 
 // newBench creates the directory and builds refbroker in it. Running this program as the broker would add the
 // benchmark's memory to the broker's.
 func newBench(ctx context.Context, o options) (*bench, error) {
-	dir, err := os.MkdirTemp(o.dir, "bench-")
+	if load := loadAverage(); load > quietLoad*float64(runtime.NumCPU()) {
+		fmt.Fprintf(os.Stderr, "The machine is not quiet: it has a load average of %.1f on %d CPUs.\n", load, runtime.NumCPU())
+	}
+	parent, err := filepath.Abs(cmp.Or(o.dir, os.TempDir()))
+	if err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp(parent, "bench-")
 	if err != nil {
 		return nil, fmt.Errorf("creating a directory for the brokers' data: %w; choose one with -dir", err)
 	}
@@ -38,23 +50,36 @@ func newBench(ctx context.Context, o options) (*bench, error) {
 	return b, nil
 }
 
+// quietLoad is the load average per CPU up to which a machine counts as quiet.
+const quietLoad = 0.3
+
+// loadAverage returns the load average of the last minute, or 0 if it is not available.
+func loadAverage() float64 {
+	if fs, err := procfs.NewDefaultFS(); err == nil {
+		if load, err := fs.LoadAvg(); err == nil {
+			return load.Load1
+		}
+	}
+	return 0
+}
+
 // build builds the refbroker of the working tree, and that of the commit of -old.
-func (b *bench) build(ctx context.Context) error {
-	root, err := output(ctx, "", "go", "list", "-m", "-f", "{{.Dir}}")
-	if err != nil {
+func (b *bench) build(ctx context.Context) (err error) {
+	if b.root, err = output(ctx, "", "go", "list", "-m", "-f", "{{.Dir}}"); err != nil {
 		return err
 	}
-	if _, err := output(ctx, root, "go", "build", "-o", b.program(goName), "./cmd/refbroker"); err != nil || b.old == "" {
+	if _, err := output(ctx, b.root, "go", "build", "-o", b.program(goName), "./cmd/refbroker"); err != nil || b.old == "" {
 		return err
 	}
 	source := filepath.Join(b.dir, "source")
-	if _, err := output(ctx, root, "git", "archive", "--prefix=source/", "-o", source+".tar", b.old); err != nil {
+	if _, err := output(ctx, b.root, "git", "archive", "--prefix=source/", "-o", source+".tar", b.old); err != nil {
 		return err
 	}
 	if _, err := output(ctx, b.dir, "tar", "-xf", source+".tar"); err != nil {
 		return err
 	}
-	_, err = output(ctx, source, "go", "build", "-o", b.program(oldName), "./cmd/refbroker")
+	// Without -trimpath, the build cache would be of no use in a new directory.
+	_, err = output(ctx, source, "go", "build", "-trimpath", "-buildvcs=false", "-o", b.program(oldName), "./cmd/refbroker")
 	return err
 }
 
@@ -71,12 +96,6 @@ func output(ctx context.Context, dir string, argv ...string) (string, error) {
 		return "", fmt.Errorf("%s: %w\n%s", strings.Join(argv, " "), err, &stderr)
 	}
 	return strings.TrimSpace(string(out)), nil
-}
-
-// line is the result of a row: the samples of each target, by name.
-type line struct {
-	row     row
-	samples map[string][]sample
 }
 
 // runStage measures all rounds of a stage's rows. With an error it returns what it has measured until then.
@@ -120,6 +139,7 @@ func (b *bench) brokers(s *stage) []*target {
 	}
 	for _, t := range all {
 		t.bench, t.stage, t.dir, t.peers = b, s, filepath.Join(b.dir, s.name+"-"+t.name), len(versions)
+		t.settings = s.settings
 		if s.serial {
 			t.peers = 1
 		}
@@ -192,7 +212,7 @@ func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
 		if err := t.discardLog(ctx); err != nil || !t.isJava() {
 			return err
 		}
-		warm := w.add(r.unit.advantage(s.Value, 1), compiling)
+		warm := w.add(r.unit.speed(s), compiling)
 		if warm || time.Since(began) >= b.warm {
 			fmt.Fprintf(os.Stderr, "warm-up  %-20s %-10s %s, warm: %t\n", r.name, t.name, time.Since(began).Round(time.Second), warm)
 			if !warm {
@@ -229,12 +249,13 @@ func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target,
 	if err := t.resume(ctx); err != nil {
 		return err
 	}
+	t.turn = fmt.Sprintf("%s.%d", l.row.name, round+1)
 	s, err := l.row.measure(ctx, b, t, round)
 	if err != nil {
 		return err
 	}
 	if slices.Contains(t.notWarm, l.row.name) {
-		s.Note = cmp.Or(s.Note, notWarmNote)
+		s.Note = strings.TrimSuffix("was still warming up, "+s.Note, ", ")
 	}
 	fmt.Fprintf(os.Stderr, "round %d  %-20s %-10s %12s %-9s  CPU %-9s p99 %-9s %s\n", round+1, l.row.name, t.name,
 		formatNumber(s.Value, l.row.unit.digits), l.row.unit.name, s.CPU, s.P99, s.Note)
@@ -250,7 +271,13 @@ func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target,
 	return t.pause()
 }
 
-const notWarmNote = "was still warming up"
+// speed returns a number that rises as samples get better. It is 0 for an invalid one.
+func (u unit) speed(s sample) float64 {
+	if s.Invalid {
+		return 0
+	}
+	return u.advantage(s.Value, 1)
+}
 
 // advantage returns the factor by which a value is better than another.
 func (u unit) advantage(value, other float64) float64 {

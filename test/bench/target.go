@@ -36,14 +36,15 @@ const (
 
 // target is one broker with the other nodes of its profile, or the limit.
 type target struct {
-	name    string
-	kind    profiles.Kind // "" for the limit
-	version string        // of Java's RocketMQ
-	heap    string        // of each Java broker and proxy from the next start on, "2g"; "": see defaultHeap
-	peers   int           // Java targets that are alive at the same time
-	dir     string        // its data
-	bench   *bench
-	stage   *stage // nil for the limit
+	name     string
+	kind     profiles.Kind     // "" for the limit
+	version  string            // of Java's RocketMQ
+	heap     string            // of each Java broker and proxy from the next start on, "2g"; "": see defaultHeap
+	peers    int               // Java targets that are alive at the same time
+	dir      string            // its data
+	settings map[string]string // of its brokers from the next start on; at first those of the stage
+	bench    *bench
+	stage    *stage // nil for the limit
 
 	cluster profiles.Cluster // nil while it is stopped
 	broker  profiles.Node    // the first one
@@ -51,6 +52,7 @@ type target struct {
 	admin   *wire.Admin
 	client  *remoting.Client // for administrative requests
 
+	turn    string   // the row and the round that are being measured
 	warming bool     // the turn belongs to the warm-up
 	notWarm []string // rows whose warm-up reached its time limit
 	paused  bool
@@ -101,11 +103,12 @@ func (t *target) start(ctx context.Context) error {
 		return err
 	}
 	t.cluster, err = p.Start(ctx, profiles.Options{
-		Command: []string{t.bench.program(t.name)}, Data: t.dir, Overrides: t.stage.settings, Notice: func(i18n.Message) {},
+		Command: []string{t.bench.program(t.name)}, Data: t.dir, Overrides: t.settings, Notice: func(i18n.Message) {},
 	})
 	if err != nil {
 		return err
 	}
+	t.bench.jvm = cmp.Or(t.cluster.Settings()["java.machine"], t.bench.jvm)
 	nodes := t.nodes()
 	t.broker = nodes[slices.IndexFunc(nodes, func(n profiles.Node) bool { return n.Role == profiles.RoleBroker })]
 	return t.connect(t.cluster.NameServers())

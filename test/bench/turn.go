@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"syscall"
 	"time"
@@ -38,7 +39,7 @@ func (t *target) measureCPU(ctx context.Context, work func() (messages int64, er
 		_, err := work()
 		return 0, err
 	}
-	before, err := t.awaitIdle(ctx)
+	before, _, err := t.awaitIdle(ctx, 0)
 	if err != nil {
 		return 0, err
 	}
@@ -47,14 +48,14 @@ func (t *target) measureCPU(ctx context.Context, work func() (messages int64, er
 		return 0, err
 	}
 	messages, err := work()
-	if err = errors.Join(err, sleep(ctx, flushInterval-idleInterval)); err != nil {
-		return 0, errors.Join(err, stopProfile())
-	}
-	after, err := t.awaitIdle(ctx)
 	if err == nil && messages == 0 {
 		err = errors.New("no message was completed")
 	}
-	return (after - before) / time.Duration(max(1, messages)), errors.Join(err, stopProfile())
+	if err != nil {
+		return 0, errors.Join(err, stopProfile())
+	}
+	after, polling, err := t.awaitIdle(ctx, flushInterval)
+	return (after - polling - before) / time.Duration(messages), errors.Join(err, stopProfile())
 }
 
 func (t *target) startProfile(context.Context) (stop func() error, _ error) {
@@ -68,20 +69,24 @@ const (
 	idleTimeout   = 10 * time.Second // a broker that stays busy for longer has periodic work, which is not deferred work
 )
 
-// awaitIdle returns the servers' CPU time as soon as they have been idle for idleInterval.
-func (t *target) awaitIdle(ctx context.Context) (time.Duration, error) {
+// awaitIdle waits for at least some time, and until the servers have been idle for idleInterval. It returns their CPU time,
+// and how much of it they would have used during the wait without any work, going by the quietest interval.
+func (t *target) awaitIdle(ctx context.Context, atLeast time.Duration) (used, polling time.Duration, err error) {
 	idle := time.Duration(idleShare*float64(idleInterval)) * time.Duration(len(t.servers()))
-	used, err := t.cpuTime()
-	for end := time.Now().Add(idleTimeout); err == nil && time.Now().Before(end); {
+	quietest := time.Duration(math.MaxInt64)
+	used, err = t.cpuTime()
+	for waited := idleInterval; err == nil; waited += idleInterval {
 		before := used
 		if err := sleep(ctx, idleInterval); err != nil {
-			return 0, err
+			return 0, 0, err
 		}
-		if used, err = t.cpuTime(); used-before <= idle {
-			break
+		used, err = t.cpuTime()
+		quietest = min(quietest, used-before)
+		if waited >= atLeast && used-before <= idle || waited >= idleTimeout {
+			return used, quietest * (waited / idleInterval), err
 		}
 	}
-	return used, err
+	return 0, 0, err
 }
 
 // pause keeps a target from disturbing the turns of the others: it writes the dirty pages back, and freezes the broker,
@@ -122,7 +127,7 @@ func (t *target) discardLog(ctx context.Context) error {
 	if t.cluster == nil || !t.stage.discards {
 		return nil
 	}
-	if _, err := t.awaitIdle(ctx); err != nil { // dispatch and replication have reached the last file
+	if _, _, err := t.awaitIdle(ctx, 0); err != nil { // dispatch and replication have reached the last file
 		return err
 	}
 	for _, n := range t.servers() {

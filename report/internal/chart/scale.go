@@ -130,6 +130,11 @@ func LogLatencyScale(low, high float64, n int) Scale {
 	return s.withLogTicks(wide, func(v float64) string { return Tick(s.Format(v)) })
 }
 
+// LogCountScale returns a logarithmic axis for positive counts, with a label at each power of ten.
+func LogCountScale(low, high float64) Scale {
+	return Scale{Log: true, Min: low / 1.3, Max: high * 1.3, Format: locale.Whole}.withLogTicks(true, ShortCount)
+}
+
 // withLogTicks adds a tick at each multiple of a power of ten. It labels 1, and unless the axis is wide, 2 and 5.
 func (s Scale) withLogTicks(wide bool, name func(float64) string) Scale {
 	for decade := decadeOf(s.Min); decade <= s.Max; decade *= 10 {

@@ -1,0 +1,208 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmqbench/report/compare"
+	"rmqbench/report/stats"
+	"rmqbench/results"
+)
+
+// line is the result of a row: the samples of each target, by name.
+type line struct {
+	row     row
+	samples map[string][]sample
+}
+
+// targetNames returns the brokers that have samples: refbroker, its older commit, and the versions of Java.
+func targetNames(lines []line) (names []string) {
+	for _, l := range lines {
+		names = slices.AppendSeq(names, maps.Keys(l.samples))
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	return slices.Concat(
+		slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name != goName && name != oldName }),
+		slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, javaPrefix) }))
+}
+
+// metric is one of the numbers of a sample.
+type metric int
+
+const (
+	valueMetric metric = iota
+	cpuMetric
+	p99Metric
+)
+
+// result is one metric of a row, on all targets. Every table is made of results, so that they cannot disagree.
+type result struct {
+	line
+	metric metric
+}
+
+func (r result) unit() unit {
+	return [...]unit{r.row.unit, {name: "µs", lower: true, digits: 1}, micros}[r.metric]
+}
+
+// values returns what a target has measured in its valid samples.
+func (r result) values(target string) (all []float64) {
+	for _, s := range r.samples[target] {
+		v := [...]float64{s.Value, float64(s.CPU) / 1e3, float64(s.P99) / 1e3}[r.metric]
+		if v == unbounded {
+			v = math.Inf(1)
+		}
+		if !s.Invalid && (v > 0 || r.metric == valueMetric) {
+			all = append(all, v)
+		}
+	}
+	return all
+}
+
+// unbounded is the Value of a latency that errors have left without a bound. JSON has no infinity.
+const unbounded = math.MaxFloat64
+
+func (r result) median(target string) float64 { return stats.Median(r.values(target)) }
+
+// text returns a target's median with its unit, or "" if it has none.
+func (r result) text(target string) string {
+	switch v := r.median(target); {
+	case len(r.values(target)) == 0:
+		return ""
+	case math.IsInf(v, 1):
+		return "unbounded"
+	default:
+		return strings.TrimSpace(formatNumber(v, r.unit().digits) + " " + r.unit().name)
+	}
+}
+
+// bestJava returns the version of Java with the best median, or "" if none was measured.
+func (r result) bestJava() (best string) {
+	for _, name := range targetNames([]line{r.line}) {
+		measured := strings.HasPrefix(name, javaPrefix) && len(r.values(name)) > 0
+		if measured && (best == "" || r.unit().advantage(r.median(name), r.median(best)) > 1) {
+			best = name
+		}
+	}
+	return best
+}
+
+// lead is the factor by which refbroker is better than another target. Below 1 it is worse.
+type lead struct {
+	stats.Effect
+	rounds int // of the target that has fewer valid ones; 0: there is nothing to compare
+}
+
+func (r result) leadOver(target string) lead {
+	base, other := r.values(target), r.values(goName)
+	if len(base) == 0 || len(other) == 0 {
+		return lead{}
+	}
+	if r.unit().lower {
+		base, other = other, base
+	}
+	return lead{stats.Compare(base, other, stats.Options{Better: results.Higher}), min(len(base), len(other))}
+}
+
+// String returns the factor, and its 95% interval if there are enough rounds.
+func (l lead) String() string {
+	if l.rounds == 0 {
+		return ""
+	}
+	return compare.RatioText(l.Effect, l.rounds, l.rounds)
+}
+
+// verdict says whether the median meets the row's goal for this metric. It is "" if there is no goal.
+func (r result) verdict() string {
+	g, java := r.row.goal, r.leadOver(r.bestJava())
+	switch factor := [...]float64{g.value, g.cpu, 0}[r.metric]; {
+	case factor > 0 && java.rounds > 0:
+		return fmt.Sprintf("%g×: %s", factor, metOrMissed(java.Ratio >= factor))
+	case r.metric == valueMetric && g.atMost > 0 && len(r.values(goName)) > 0:
+		return fmt.Sprintf("at most %s: %s", formatNumber(g.atMost, r.unit().digits), metOrMissed(r.median(goName) <= g.atMost))
+	}
+	return ""
+}
+
+func metOrMissed(met bool) string {
+	if met {
+		return "met"
+	}
+	return "MISSED"
+}
+
+// notes returns for each broker its invalid samples, its rejected requests, and the note of its most typical sample.
+func (l line) notes() (all []string) {
+	for _, name := range targetNames([]line{l}) {
+		var rejected int64
+		median, note, distance := result{l, valueMetric}.median(name), "", math.Inf(1)
+		for _, s := range l.samples[name] {
+			rejected += s.Rejected
+			if d := math.Abs(s.Value - median); s.Invalid {
+				all = append(all, fmt.Sprintf("%s: a round is left out: %s", name, s.Note))
+			} else if s.Note != "" && d <= distance {
+				note, distance = s.Note, d
+			}
+		}
+		if rejected > 0 {
+			all = append(all, fmt.Sprintf("%s rejected %d", name, rejected))
+		}
+		if note != "" {
+			all = append(all, name+" "+note)
+		}
+	}
+	return all
+}
+
+// growth is the CPU time per message at the points of a curve.
+type growth struct {
+	*curve
+	points []result
+}
+
+// growths returns the curves of which the lines have at least two points.
+func growths(lines []line) (all []growth) {
+	for _, l := range lines {
+		point := result{l, cpuMetric}
+		if l.row.curve == nil || len(point.values(goName)) == 0 {
+			continue
+		}
+		i := slices.IndexFunc(all, func(g growth) bool { return g.name == l.row.curve.name })
+		if i < 0 {
+			i, all = len(all), append(all, growth{curve: l.row.curve})
+		}
+		all[i].points = append(all[i].points, point)
+		slices.SortFunc(all[i].points, func(a, b result) int { return cmp.Compare(a.row.x, b.row.x) })
+	}
+	return slices.DeleteFunc(all, func(g growth) bool { return len(g.points) < 2 })
+}
+
+// factor returns a target's highest CPU time per message, divided by that of the first point; 0 if a point is missing.
+func (g growth) factor(target string) (factor float64) {
+	for _, p := range g.points {
+		if len(p.values(target)) == 0 {
+			return 0
+		}
+		factor = max(factor, p.median(target)/g.points[0].median(target))
+	}
+	return factor
+}
+
+// formatNumber formats a number with thousands separators.
+func formatNumber(v float64, digits int) string {
+	s := strconv.FormatFloat(v, 'f', digits, 64)
+	whole, rest, _ := strings.Cut(s, ".")
+	for i := len(whole) - 3; i > 0; i -= 3 {
+		whole = whole[:i] + "," + whole[i:]
+	}
+	if rest != "" {
+		return whole + "." + rest
+	}
+	return whole
+}

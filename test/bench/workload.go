@@ -1,0 +1,107 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/runner"
+)
+
+// Whole workloads take one or two minutes for each turn, so there are few of them, on one version of Java.
+var (
+	transactionWorkloadStage = workloadStage("transaction",
+		workloadResult{"transaction-receive", "receive p99 in the rush", "rush.receive.p99", millis, 1e-3},
+		workloadResult{"transaction-send", "send p99 in the rush", "rush.send.p99", micros, 1})
+	backlogWorkloadStage = workloadStage("backlog",
+		workloadResult{"backlog-lag", "highest lag", "lag.max", unit{lower: true}, 1},
+		workloadResult{"backlog-send", "send p99 while catching up", "catch-up.send.p99", micros, 1})
+)
+
+// workloadResult is a metric of a run, as a row.
+type workloadResult struct {
+	row, title string
+	metric     string // its name in results.Record.Metrics
+	unit       unit
+	scale      float64 // converts the metric to the unit
+}
+
+// workloadStage runs a workload of the library as `rmqbench run` does: at full length, and as an open loop.
+func workloadStage(workload string, wanted ...workloadResult) stage {
+	s := stage{name: workload + ".yaml", long: true, oneJava: true}
+	s.prepare = func(ctx context.Context, _ *bench, t *target) error {
+		plan, err := workloads.Load(workload, workloads.Options{})
+		if err != nil {
+			return err
+		}
+		t.settings = plan.Broker
+		return t.startWithTopic(ctx, benchTopic) // a topic can be created once the broker has registered
+	}
+	for _, w := range wanted {
+		s.rows = append(s.rows, row{name: w.row, title: "`" + s.name + "`: " + w.title, unit: w.unit, from: wanted[0].row})
+	}
+	s.rows[0].from, s.rows[0].warm = "", true
+	s.rows[0].measure = func(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+		record, err := t.runWorkload(ctx, workload)
+		if err != nil {
+			return sample{}, err
+		}
+		return workloadSample(record, wanted), nil
+	}
+	return s
+}
+
+// runWorkload runs a workload until the run is valid, at most three times. A warm-up is one short run.
+func (t *target) runWorkload(ctx context.Context, workload string) (*results.Record, error) {
+	o := runner.Options{
+		Workload: workload, Profile: profiles.ExternalName, Driver: wire.Name, Out: filepath.Join(t.dir, "run"),
+		Set: []string{"namesrv=" + strings.Join(t.cluster.NameServers(), ";")},
+	}
+	if !t.bench.binary {
+		o.Set = append(o.Set, "client.serializeType=JSON")
+	}
+	if t.warming {
+		o.Set = append(o.Set, "scale=0.2")
+	}
+	for attempt := 1; ; attempt++ {
+		if err := os.RemoveAll(o.Out); err != nil {
+			return nil, err
+		}
+		job, err := runner.Prepare(o)
+		if err != nil {
+			return nil, err
+		}
+		record, err := job.Run(ctx, nil)
+		if err = cmp.Or(ctx.Err(), err); err != nil || record.Run.Verdict.Status == results.Valid || t.warming || attempt == 3 {
+			return record, err
+		}
+		fmt.Fprintf(os.Stderr, "%s on %s is repeated: %s\n", workload, t.name, record.Run.Verdict.Cause().Problem())
+	}
+}
+
+// workloadSample returns the first wanted metric of a run, and the others as derived from it.
+func workloadSample(r *results.Record, wanted []workloadResult) sample {
+	metrics, all := r.Metrics(), map[string]sample{}
+	for _, w := range wanted {
+		switch i := slices.IndexFunc(metrics, func(m results.Metric) bool { return m.Name == w.metric }); {
+		case r.Run.Verdict.Status != results.Valid:
+			all[w.row] = sample{Invalid: true, Note: r.Run.Verdict.Cause().Problem().Text}
+		case i < 0:
+			all[w.row] = sample{Invalid: true, Note: "the run has no " + w.metric}
+		default:
+			all[w.row] = sample{Value: min(metrics[i].Value*w.scale, unbounded)}
+		}
+	}
+	first := all[wanted[0].row]
+	delete(all, wanted[0].row)
+	first.derived = all
+	return first
+}
