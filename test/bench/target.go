@@ -132,7 +132,7 @@ func (t *target) encoding() protocol.Encoding {
 
 func (t *target) connect(names []string) (err error) {
 	t.client = remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary, Timeout: time.Minute})
-	if t.driver, err = wire.New(wire.Options{NameServers: names}); err != nil {
+	if t.driver, err = wire.New(wire.Options{NameServers: names, JSONHeaders: !t.bench.binary}); err != nil {
 		return err
 	}
 	t.admin, err = wire.NewAdmin(wire.Options{NameServers: names})
