@@ -129,46 +129,23 @@ const (
 
 // fillQueues makes many queues with a few messages in each.
 func fillQueues(ctx context.Context, t *target) error {
+	const messages = 4 * manyQueues
 	for i := range manyTopics {
 		topic := "many-" + strconv.Itoa(i)
 		if err := t.createTopic(ctx, topic, manyQueues); err != nil {
 			return err
 		}
-		if err := t.sendToEachQueue(ctx, topic, manyQueues, 4); err != nil {
-			return fmt.Errorf("filling %s: %w", topic, err)
+		err := t.sendEach(ctx, topic, messages, func(number int) *driver.Message {
+			return &driver.Message{Body: make([]byte, 128), Queue: int32(number % manyQueues)}
+		})
+		if err != nil {
+			return err
+		}
+		if err := t.awaitReadable(ctx, topic, manyQueues, messages); err != nil {
+			return err
 		}
 	}
 	return nil
-}
-
-// sendToEachQueue sends a number of messages to each queue of a topic.
-func (t *target) sendToEachQueue(ctx context.Context, topic string, queues, each int) error {
-	const window = 32
-	responses := make(chan driver.Result, window)
-	p, err := t.producer(ctx, "each", topic, window, func(_ *driver.Message, r driver.Result) { responses <- r })
-	if err != nil {
-		return err
-	}
-	defer p.Close(context.Background()) //nolint:errcheck // nothing is in flight, or an error is returned
-	inFlight, total := 0, queues*each
-	for sent, acked := 0, 0; acked < total; {
-		for inFlight < window && sent < total {
-			p.Send(&driver.Message{Topic: topic, Body: make([]byte, 128), Queue: int32(sent % queues), Called: time.Now()})
-			sent++
-			inFlight++
-		}
-		r := <-responses
-		inFlight--
-		switch r.Outcome {
-		case driver.Acked:
-			acked++
-		case driver.Busy:
-			sent-- // the replacement may go to another queue
-		default:
-			return fmt.Errorf("%s (code %d %s)", r.Outcome, r.Code, r.Remark)
-		}
-	}
-	return t.awaitReadable(ctx, topic, queues, int64(total))
 }
 
 // memoryStage measures the RSS of a broker that fill has filled. Each round starts a new one, because memory use varies

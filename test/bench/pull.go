@@ -124,7 +124,7 @@ const (
 	coldTopic = "cold"
 	warmTopic = "warm"
 
-	coldMessages = 2400 * benchQueues * 32 // equal in each queue, see fill
+	coldMessages = 6000 * benchQueues * 32 // equal in each queue, see fill
 	warmMessages = 1200 * benchQueues * 32
 	backlogSize  = 1024
 )
@@ -157,15 +157,16 @@ func prepareBacklog(ctx context.Context, b *bench, t *target) error {
 	return b.warmUp(ctx, &row{name: "pull-cold", unit: perSecond, measure: pullWarm}, t)
 }
 
-// pullCold pulls this round's part of the cold topic, once.
+// pullCold pulls this round's part of the cold topic, once. It is cold for this kernel; a disk or a hypervisor may still
+// have it in a cache. The log is small enough for both brokers to assume that it is in memory, and to return 32 messages
+// for each pull.
 func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, error) {
 	const perQueue = coldMessages / benchQueues
 	from, to := int64(perQueue*round/b.rounds), int64(perQueue*(round+1)/b.rounds)
 	if err := dropCache(t.dir); err != nil { // drops what earlier rounds have read ahead
 		return sample{}, err
 	}
-	part := float64(to-from) / perQueue
-	stayed, err := cachedShare(t.dir, float64(round)*part*coldShare, float64(round+1)*part*coldShare)
+	before, err := t.diskReads()
 	if err != nil {
 		return sample{}, err
 	}
@@ -174,14 +175,15 @@ func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, erro
 		loops = append(loops, pullLoop(coldTopic, q, from, to, false))
 	}
 	s, err := t.runLoops(ctx, loops, 0)
-	if stayed > 0.1 {
-		s.Note = fmt.Sprintf("not cold: %.0f %% of it could not be dropped from the page cache", 100*stayed)
+	if err != nil {
+		return s, err
+	}
+	after, err := t.diskReads()
+	if share := float64(after-before) / float64((to-from)*benchQueues*backlogSize); share < 0.9 {
+		s.Invalid, s.Note = true, fmt.Sprintf("not cold: only %.0f%% was read from a disk", 100*share)
 	}
 	return s, err
 }
-
-// coldShare is the cold topic's share of the log.
-const coldShare = float64(coldMessages) / (coldMessages + warmMessages)
 
 // pullWarm pulls the warm topic over and over.
 func pullWarm(ctx context.Context, b *bench, t *target, _ int) (sample, error) {

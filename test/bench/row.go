@@ -17,6 +17,9 @@ var stages = []stage{
 	asyncStage,
 	wideStage,
 	syncStage,
+	pathsStage,
+	proxyStage,
+	replicationStage,
 	backlogStage,
 	bootStage,
 	recoveryStage,
@@ -106,6 +109,7 @@ type sample struct {
 	Note     string        `json:"note,omitempty"`     // shown in the table
 	Invalid  bool          `json:"invalid,omitempty"`  // it counts for nothing, and Note says why
 
+	acked   int64             // of a row of sends: the messages acknowledged, those of the lead-in too
 	derived map[string]sample // by the names of the rows that are from this one
 }
 

@@ -65,6 +65,8 @@ type load struct {
 	batch  int // messages of a batch; 0: one by one
 	topics int // number of topics, to which each connection sends in turn; 0: only benchTopic
 	queues int // of each of these topics
+
+	transaction driver.TxAction // ends each message; a send lasts until the broker has responded to that
 }
 
 // messages returns the number of messages in one send.
@@ -183,6 +185,7 @@ func runPhases(ctx context.Context, phase *atomic.Int32, length time.Duration) (
 // connectWorkers creates the topics of a load, and its workers. With an error it also returns those that are connected.
 func (t *target) connectWorkers(ctx context.Context, l load, phase *atomic.Int32) (workers []*worker, _ error) {
 	cfg := driver.ProducerConfig{Group: "bench", Topic: l.topic(), TopicCount: l.topics, MaxInFlight: l.window, Timeout: sendTimeout}
+	cfg.Transaction = l.transaction != driver.TxNone
 	topics := cfg.Topics()
 	if l.topics > 0 && t.cluster != nil {
 		if _, err := t.admin.CreateTopics(ctx, topics, l.queues, ""); err != nil {
@@ -214,7 +217,7 @@ func (l load) message(body []byte) *driver.Message {
 	if l.batch > 0 {
 		return &driver.Message{Batch: batchOf(body, l.batch, nil), Queue: -1}
 	}
-	return &driver.Message{Body: body, Queue: -1}
+	return &driver.Message{Body: body, Queue: -1, Transaction: l.transaction}
 }
 
 // batchOf returns a batch of n messages with the same body, and with keys unless key is nil.
@@ -245,7 +248,7 @@ func collect(workers []*worker, l load, took time.Duration) (s sample, messages 
 		messages += w.total * l.messages()
 		s.Rejected += w.busy
 	}
-	s.Value = float64(acked*l.messages()) / took.Seconds()
+	s.Value, s.acked = float64(acked*l.messages())/took.Seconds(), messages
 	s.setLatency(total)
 	return s, messages, err
 }
@@ -310,6 +313,37 @@ func (t *target) fill(ctx context.Context, topic string, messages int64, size in
 		}
 	}
 	return t.awaitReadable(ctx, topic, benchQueues, messages)
+}
+
+// sendEach sends the messages that build returns for the numbers from 0, one by one, and waits until all are acknowledged.
+func (t *target) sendEach(ctx context.Context, topic string, messages int, build func(number int) *driver.Message) error {
+	const window = 256
+	type response struct {
+		m *driver.Message
+		driver.Result
+	}
+	responses := make(chan response, window)
+	p, err := t.producer(ctx, "each", topic, window, func(m *driver.Message, r driver.Result) { responses <- response{m, r} })
+	if err != nil {
+		return err
+	}
+	defer p.Close(context.Background()) //nolint:errcheck // nothing is in flight, or an error is returned
+	for sent, acked := 0, 0; acked < messages && ctx.Err() == nil; {
+		for ; sent < min(messages, acked+window); sent++ {
+			m := build(sent)
+			m.Topic, m.Called = topic, time.Now()
+			p.Send(m)
+		}
+		switch r := <-responses; r.Outcome {
+		case driver.Acked:
+			acked++
+		case driver.Busy:
+			p.Send(r.m)
+		default:
+			return fmt.Errorf("sending to %s: %s (code %d %s)", topic, r.Outcome, r.Code, r.Remark)
+		}
+	}
+	return ctx.Err()
 }
 
 func keyOf(i int64) string { return "k" + strconv.FormatInt(i, 36) }

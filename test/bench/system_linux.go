@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -82,55 +81,4 @@ func dropCache(dir string) error {
 		}
 	}
 	return nil
-}
-
-// cachedShare returns the share of a range of the log that is in the page cache. from and to are fractions of
-// its length.
-func cachedShare(dir string, from, to float64) (float64, error) {
-	paths, err := logFiles(dir)
-	if err != nil {
-		return 0, err
-	}
-	var pages []byte
-	for _, path := range paths {
-		more, err := residency(path)
-		if err != nil {
-			return 0, fmt.Errorf("checking which pages of %s are cached: %w", path, err)
-		}
-		pages = append(pages, more...)
-	}
-	for len(pages) > 0 && pages[len(pages)-1]&1 == 0 { // skips the unwritten end of the last file
-		pages = pages[:len(pages)-1]
-	}
-	part := pages[int(from*float64(len(pages))):int(to*float64(len(pages)))]
-	in := 0
-	for _, p := range part {
-		in += int(p & 1)
-	}
-	return float64(in) / float64(max(1, len(part))), nil
-}
-
-// residency returns a byte for each page of a file, whose lowest bit is set when
-// the page is in the page cache.
-func residency(path string) ([]byte, error) {
-	f, err := os.OpenFile(path, os.O_RDWR, 0) // mincore requires write access
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil || info.Size() == 0 {
-		return nil, err
-	}
-	m, err := unix.Mmap(int(f.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
-	if err != nil {
-		return nil, err
-	}
-	defer unix.Munmap(m) //nolint:errcheck // it was mapped
-	pages := make([]byte, (len(m)+os.Getpagesize()-1)/os.Getpagesize())
-	_, _, code := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&m[0])), uintptr(len(m)), uintptr(unsafe.Pointer(&pages[0])))
-	if code != 0 {
-		return nil, code
-	}
-	return pages, nil
 }

@@ -22,5 +22,3 @@ func emptyOldLogFiles(string) error { return nil }
 // Only rows that need Linux depend on the page cache.
 
 func dropCache(string) error { return nil }
-
-func cachedShare(string, float64, float64) (float64, error) { return 0, nil }

@@ -60,7 +60,8 @@ type target struct {
 	measureLimit func(ctx context.Context, l load, length time.Duration) (sample, error)
 	stopLimit    func() // stops the limit
 
-	recovery recoveryState
+	recovery        recoveryState
+	timerScheduling time.Duration // how long the last turn of the timer row took to schedule its messages
 }
 
 func (t *target) isJava() bool { return t.kind == profiles.Java }
@@ -188,23 +189,43 @@ func (t *target) createTopic(ctx context.Context, name string, queues int) error
 	})
 }
 
-// awaitReadable waits until the queues of a topic hold this many messages.
-func (t *target) awaitReadable(ctx context.Context, topic string, queues int, messages int64) error {
-	err := retryUntil(ctx, readyTimeout, func() (bool, error) {
-		var sum int64
-		for q := range int32(queues) {
-			end, err := admin.At(t.client, t.broker.Address).MaxOffset(ctx, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: q})
-			if err != nil {
-				return false, err
-			}
-			sum += end
+// countMessages returns how many messages a broker has ever stored in the queues of a topic.
+func (t *target) countMessages(ctx context.Context, broker profiles.Node, topic string, queues int) (sum int64, _ error) {
+	for q := range int32(queues) {
+		end, err := admin.At(t.client, broker.Address).MaxOffset(ctx, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: q})
+		if err != nil {
+			return 0, err
 		}
-		return sum == messages, fmt.Errorf("%d of %d messages", sum, messages)
-	})
-	if err != nil {
-		return fmt.Errorf("waiting until all messages of %s are readable: %w", topic, err)
+		sum += end
+	}
+	return sum, nil
+}
+
+// awaitReadable waits until the queues of a topic hold exactly this many messages, on the master and on any slave.
+func (t *target) awaitReadable(ctx context.Context, topic string, queues int, messages int64) error {
+	for _, n := range t.nodes() {
+		if n.Role != profiles.RoleBroker {
+			continue
+		}
+		err := retryUntil(ctx, readyTimeout, func() (bool, error) {
+			sum, err := t.countMessages(ctx, n, topic, queues)
+			return err == nil && sum == messages, cmp.Or(err, fmt.Errorf("%s has %d messages, not %d", n.Name, sum, messages))
+		})
+		if err != nil {
+			return fmt.Errorf("waiting until all messages of %s are readable: %w", topic, err)
+		}
 	}
 	return nil
+}
+
+// diskReads returns the bytes that the broker has read from the disk, through its mappings too.
+func (t *target) diskReads() (int64, error) {
+	p, err := procfs.NewProc(t.broker.PID)
+	if err != nil {
+		return 0, err
+	}
+	stats, err := p.IO()
+	return int64(stats.ReadBytes), err
 }
 
 // memory returns the broker's anonymous and file-backed RSS, in MB.
