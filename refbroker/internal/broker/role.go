@@ -58,7 +58,7 @@ func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 	if err := b.ha.BecomeMaster(epoch); err != nil {
 		return fmt.Errorf("become master in epoch %d: %w", epoch, err)
 	}
-	b.replica.RecreateMissingTopics()
+	b.replica.RestoreTables()
 	if !wasMaster {
 		if err := b.promote(); err != nil {
 			return err

@@ -208,8 +208,8 @@ func (p *Processor) dropTopicData(name string) error {
 
 // allTopics handles GET_ALL_TOPIC_CONFIG.
 func (p *Processor) allTopics(r *remoting.Request, h *protocol.GetAllTopicConfigRequestHeader) {
-	if p.Topics.IsLost() && p.Store.MaxPhysical() > 0 {
-		// A new master asks the old one for its topics, and deletes the queues of those that are not listed.
+	if p.Topics.IsLost() && (p.Config.Get().EnableControllerMode || p.Store.MaxPhysical() > 0) {
+		// Other replicas would delete the topics that are not listed, or take this table for a complete one.
 		r.Error(protocol.RespSystemError, "this broker has lost topics.json, and has not copied it from another replica yet")
 		return
 	}

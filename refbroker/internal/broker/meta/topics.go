@@ -356,23 +356,27 @@ func (t *Topics) NextVersion() {
 	t.change(func() ([]string, bool) { return nil, true })
 }
 
+// topicsFile is the content of topics.json.
+type topicsFile struct {
+	DataVersion protocol.DataVersion            `json:"dataVersion"`
+	Lost        bool                            `json:"lost,omitempty"` // see IsLost; Java ignores it
+	Topics      map[string]protocol.TopicConfig `json:"topicConfigTable"`
+}
+
 func (t *Topics) save() {
-	if t.IsLost() && t.cfg().EnableControllerMode {
-		return // the next start must still know that the table is incomplete, because this broker may then be elected
-	}
 	t.saveMappings()
 	all, version := t.Snapshot()
-	file := protocol.TopicConfigTable{DataVersion: version, TopicConfigTable: all}
+	file := topicsFile{DataVersion: version, Lost: t.IsLost(), Topics: all}
 	LogUnsaved(t.log, "topics", jsonfile.Save(t.fs, t.path, &file))
 }
 
 func (t *Topics) load() error {
 	intact := false // a damaged key is still valid JSON
-	err := jsonfile.Load(t.fs, t.log, t.path, func(file *protocol.TopicConfigTable) {
+	err := jsonfile.Load(t.fs, t.log, t.path, func(file *topicsFile) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		intact = len(file.TopicConfigTable) > 0
-		for name, c := range file.TopicConfigTable {
+		intact = len(file.Topics) > 0 && !file.Lost
+		for name, c := range file.Topics {
 			intact = intact && c.TopicName == name
 			c.TopicName = name
 			t.place(c)
@@ -474,12 +478,42 @@ func (t *Topics) IsOrphan(name string) bool {
 	return t.Get(name) == nil && !t.IsSystem(name) && !strings.HasPrefix(name, protocol.PrefixLMQ)
 }
 
-// IsLost reports whether topics.json was missing or damaged at startup, and no other broker's table has been copied
-// since. Its .bak is no substitute, because it lacks the last change.
+// IsLost reports whether topics.json was missing or damaged at this or an earlier start, and no complete table has been
+// copied since. Its .bak is no substitute, because it lacks the last change.
 func (t *Topics) IsLost() bool { return t.lost.Load() }
 
 // ClearLost records that the table is as complete as it will get.
-func (t *Topics) ClearLost() { t.lost.Store(false) }
+func (t *Topics) ClearLost() {
+	t.changing.Lock()
+	defer t.changing.Unlock()
+	t.lost.Store(false)
+	t.save()
+}
+
+// Restore adds the topics of another replica, and with overwrite also replaces those that exist. It returns the
+// topics whose queue type has changed.
+func (t *Topics) Restore(f *protocol.TopicConfigTable, overwrite bool) (retyped []string) {
+	t.change(func() (names []string, changed bool) {
+		for name, c := range f.TopicConfigTable {
+			old := t.table[name]
+			if old != nil && !overwrite {
+				continue
+			}
+			c.TopicName = name
+			topic := t.place(c)
+			if m, static := f.TopicQueueMappingDetailMap[name]; static {
+				topic.Mapping = &Mapping{Mapping: m}
+				t.mappings.changed()
+			}
+			if topic.BatchCQ != (old != nil && old.BatchCQ) {
+				retyped = append(retyped, name)
+			}
+			names = append(names, name)
+		}
+		return names, len(names) > 0
+	})
+	return retyped
+}
 
 // HasVersion reports whether the table, and the mappings if v names their version, are up to date.
 func (t *Topics) HasVersion(v Versions) bool {

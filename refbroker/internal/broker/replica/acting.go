@@ -24,8 +24,6 @@ type actingMaster struct {
 	*node
 	slave  *slaveSync
 	wakeup chan struct{} // signals that the member group has changed
-
-	hadEpochs bool // before the last promotion, so the group is not new
 }
 
 // watchGroup refreshes the member group, and starts and stops acting as master, until stop is closed.
@@ -105,7 +103,9 @@ func (a *actingMaster) syncFromActingMaster() {
 	if cfg := a.Config.Get(); !cfg.EnableSlaveActingMaster || cfg.SkipPreOnline {
 		return
 	}
-	a.eachSlave(func(ctx context.Context, addr string) {
+	ctx, cancel := context.WithTimeout(context.Background(), preOnlineTimeout)
+	defer cancel()
+	for _, addr := range a.registeredSlaves(ctx) {
 		err := a.checkLogRange(ctx, addr)
 		if err == nil {
 			err = a.syncProgressFrom(ctx, addr, a.Config.Get().CanEscape())
@@ -113,72 +113,41 @@ func (a *actingMaster) syncFromActingMaster() {
 		if err != nil {
 			a.Log.Warn("cannot fetch a slave's delivery progress; messages may be delivered twice", "slave", addr, "err", err)
 		}
-	})
+	}
 }
 
 // checkLogRange returns an error unless a slave's progress is valid for this master's log. A slave whose log begins
 // later has passed messages without seeing them. One whose log ends later may count deliveries that are lost here.
 func (a *actingMaster) checkLogRange(ctx context.Context, addr string) error {
-	info, err := a.Client.Admin(addr).RuntimeInfo(ctx)
-	if err != nil {
-		return err
-	}
-	begin, noBegin := strconv.ParseInt(info["commitLogMinOffset"], 10, 64)
-	end, noEnd := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
+	begin, end, err := a.fetchLogRange(ctx, addr)
 	if ownBegin, ownEnd := a.Store.MinPhysical(), a.Store.MaxPhysical(); begin > ownBegin || end > ownEnd {
 		return fmt.Errorf("its log spans %d to %d, and this master's %d to %d", begin, end, ownBegin, ownEnd)
 	}
-	return errors.Join(noBegin, noEnd)
+	return err
 }
 
-// restoreLostConfig copies the tables from the slaves if this master has lost its config directory but not its
-// log. The slaves would otherwise sync its empty tables, and delete all queues and offsets. Topics that no
-// slave has get default configs.
-func (a *actingMaster) restoreLostConfig() {
-	if !a.Topics.IsLost() || len(a.slave.orphanTopics()) == 0 {
-		return
+// fetchLogRange returns the offsets at which another broker's log begins and ends.
+func (n *node) fetchLogRange(ctx context.Context, addr string) (begin, end int64, _ error) {
+	info, err := n.Client.Admin(addr).RuntimeInfo(ctx)
+	if err != nil {
+		return 0, 0, err
 	}
-	a.Log.Warn("topics.json was missing or damaged, and queues have no topic: copying topics, groups and offsets from the reachable slaves")
-	a.eachSlave(func(ctx context.Context, addr string) {
-		var configs configTables
-		err := a.slave.fetchConfigs(ctx, addr, &configs)
-		a.slave.applyConfigs(&configs)
-		if err = errors.Join(err, a.syncProgressFrom(ctx, addr, true)); err != nil {
-			a.Log.Warn("not all tables of a slave could be copied", "slave", addr, "err", err)
-		}
-	})
-	for _, name := range a.slave.orphanTopics() {
-		a.Topics.MarkUnresolved(name)
-	}
-	a.slave.recreateMissingTopics()
+	begin, noBegin := strconv.ParseInt(info["commitLogMinOffset"], 10, 64)
+	end, noEnd := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
+	return begin, end, errors.Join(noBegin, noEnd)
 }
 
-// restoreEmptyTopics copies the slaves' configs if this master has lost its own, but has no messages that reveal it.
-func (a *actingMaster) restoreEmptyTopics() {
-	if !a.Topics.IsLost() || !a.hadEpochs {
-		return
-	}
-	a.eachSlave(func(ctx context.Context, addr string) {
-		var configs configTables
-		if err := a.slave.fetchConfigs(ctx, addr, &configs); err != nil {
-			a.Log.Warn("not all tables of a slave could be copied", "slave", addr, "err", err)
-		}
-		a.slave.applyConfigs(&configs)
-	})
-}
-
-// eachSlave calls visit with the address of each slave that the name servers know.
-func (a *actingMaster) eachSlave(visit func(ctx context.Context, addr string)) {
-	ctx, cancel := context.WithTimeout(context.Background(), preOnlineTimeout)
-	defer cancel()
+// registeredSlaves returns the addresses of the slaves that the name servers know.
+func (a *actingMaster) registeredSlaves(ctx context.Context) (addrs []string) {
 	for g := range a.Registrar.MemberGroups(ctx) {
 		for id, addr := range g.BrokerAddrs {
 			if id != protocol.MasterID && addr != a.Addr {
-				visit(ctx, addr)
+				addrs = append(addrs, addr)
 			}
 		}
-		return
+		break
 	}
+	return addrs
 }
 
 // syncProgressFrom sends a slave this master's address, and copies those of its offsets that are newer than the

@@ -114,6 +114,7 @@ func (s *Service) Start() error {
 	switch cfg := s.Config.Get(); {
 	case s.manager != nil:
 		s.manager.start()
+		s.wg.Go(s.retryRestore)
 		return nil
 	case cfg.BrokerRole == config.RoleSlave:
 		return s.Transitions.BecomeSlave(0, cfg.BrokerID, "")
@@ -150,20 +151,7 @@ func (s *Service) FollowMaster(stop <-chan struct{}) {
 }
 
 // PreparePromotion fetches the metadata that a slave may lack before it becomes master.
-func (s *Service) PreparePromotion() {
-	s.acting.hadEpochs = len(s.ha.Epochs()) > 0
-	s.slave.syncFromOldMaster()
-	s.acting.restoreLostConfig()
-}
-
-// RecreateMissingTopics gives default configs to topics that have messages but whose config could
-// not be fetched. A new master calls it when it has dispatched its log, and before it serves clients.
-func (s *Service) RecreateMissingTopics() {
-	s.acting.restoreLostConfig() // PreparePromotion has seen only the topics of the confirmed part
-	s.acting.restoreEmptyTopics()
-	s.Topics.ClearLost()
-	s.slave.recreateMissingTopics()
-}
+func (s *Service) PreparePromotion() { s.slave.syncFromOldMaster() }
 
 // HandOver has another replica elected before a master under controllers shuts down.
 func (s *Service) HandOver() {

@@ -61,12 +61,13 @@ func (s *slaveSync) fetchConfigs(ctx context.Context, addr string, t *configTabl
 // applyConfigs replaces the local tables. It deletes the topics in t.known, and the queues of the topics in t.stored,
 // that the other broker lacks.
 func (s *slaveSync) applyConfigs(t *configTables) {
+	if !t.hasTopics { // it may have lost all of its tables
+		return
+	}
 	if t.topics != nil {
 		s.applyTopics(t.topics, t.known)
 	}
-	if t.hasTopics {
-		s.deleteOrphanQueues(t.stored)
-	}
+	s.deleteOrphanQueues(t.stored)
 	if t.groups != nil {
 		s.Groups.SyncFromMaster(t.groups)
 	}
@@ -282,6 +283,11 @@ func (s *slaveSync) applyTopics(f *protocol.TopicConfigTable, known map[string]b
 			s.Log.Error("queues of a deleted topic cannot be deleted", "topic", name, "err", err)
 		}
 	}
+	s.rebuildQueues(retyped)
+}
+
+// rebuildQueues rebuilds the consume queues of topics whose queue type has changed.
+func (s *slaveSync) rebuildQueues(retyped []string) {
 	for _, name := range retyped {
 		if err := s.Store.RebuildQueues(name); err != nil {
 			s.Log.Error("cannot rebuild consume queues of the wrong type", "topic", name, "err", err)
