@@ -119,22 +119,16 @@ func (a *actingMaster) syncFromActingMaster() {
 // checkLogRange returns an error unless a slave's progress is valid for this master's log. A slave whose log begins
 // later has passed messages without seeing them. One whose log ends later may count deliveries that are lost here.
 func (a *actingMaster) checkLogRange(ctx context.Context, addr string) error {
-	begin, end, err := a.fetchLogRange(ctx, addr)
-	if ownBegin, ownEnd := a.Store.MinPhysical(), a.Store.MaxPhysical(); begin > ownBegin || end > ownEnd {
-		return fmt.Errorf("its log spans %d to %d, and this master's %d to %d", begin, end, ownBegin, ownEnd)
-	}
-	return err
-}
-
-// fetchLogRange returns the offsets at which another broker's log begins and ends.
-func (n *node) fetchLogRange(ctx context.Context, addr string) (begin, end int64, _ error) {
-	info, err := n.Client.Admin(addr).RuntimeInfo(ctx)
+	info, err := a.Client.Admin(addr).RuntimeInfo(ctx)
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
 	begin, noBegin := strconv.ParseInt(info["commitLogMinOffset"], 10, 64)
 	end, noEnd := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
-	return begin, end, errors.Join(noBegin, noEnd)
+	if ownBegin, ownEnd := a.Store.MinPhysical(), a.Store.MaxPhysical(); begin > ownBegin || end > ownEnd {
+		return fmt.Errorf("its log spans %d to %d, and this master's %d to %d", begin, end, ownBegin, ownEnd)
+	}
+	return errors.Join(noBegin, noEnd)
 }
 
 // registeredSlaves returns the addresses of the slaves that the name servers know.

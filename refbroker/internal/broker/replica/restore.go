@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/refbroker/internal/ha"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
@@ -91,12 +92,14 @@ var errNoTable = errors.New("it has no topic table")
 // restoreFrom merges a replica's tables into this broker's. The replica's entries win before this broker serves clients,
 // and from then on its own.
 func (s *Service) restoreFrom(ctx context.Context, addr string) error {
-	if err := s.slave.checkGroupOf(ctx, addr); err != nil { // another broker may have taken the address
-		return err
-	}
-	_, end, err := s.fetchLogRange(ctx, addr)
-	if err != nil {
-		return err
+	isPrefix := true // offsets are valid only for the log that they were made with
+	if s.manager != nil {
+		log, err := s.manager.fetchEpochs(ctx, addr) // fails if a broker of another name has taken the address
+		if err != nil {
+			return err
+		}
+		at := positionOf(log)
+		isPrefix = slices.ContainsFunc(s.ha.Epochs(), func(e ha.Epoch) bool { return e.Epoch == at.epoch && at.end <= e.End })
 	}
 	var t configTables
 	if err := s.slave.fetchConfigs(ctx, addr, &t); protocol.IsResponseError(err, protocol.RespSystemError) && !t.hasTopics {
@@ -118,7 +121,7 @@ func (s *Service) restoreFrom(ctx context.Context, addr string) error {
 	}
 	s.Modes.SyncFromMaster(t.modes)
 	s.Log.Warn("topics.json was missing or damaged: tables copied from another replica", "from", addr)
-	if serving || end > s.Store.MaxPhysical() { // its offsets are outdated, or count messages that this log lacks
+	if serving || !isPrefix {
 		return nil
 	}
 	if err := s.acting.syncProgressFrom(ctx, addr, true); err != nil {

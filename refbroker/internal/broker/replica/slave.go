@@ -131,23 +131,17 @@ func (s *slaveSync) verifyMaster(ctx context.Context, addr string) error {
 	if s.Role.Master().VerifiedAddr() == addr {
 		return nil
 	}
-	if err := s.checkGroupOf(ctx, addr); err != nil {
+	resp, err := s.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeGetBrokerConfig})
+	if err != nil && !protocol.IsResponseError(err) {
 		return err
+	}
+	if err == nil { // a master that does not reveal its config is trusted
+		if err := s.checkSameGroup(addr, resp.Body); err != nil {
+			return err
+		}
 	}
 	s.Role.Master().SetVerified(addr)
 	return nil
-}
-
-// checkGroupOf returns an error unless the broker at addr responds and has this broker's names.
-func (s *slaveSync) checkGroupOf(ctx context.Context, addr string) error {
-	resp, err := s.Client.Call(ctx, addr, &protocol.Command{Code: protocol.CodeGetBrokerConfig})
-	if protocol.IsResponseError(err) { // a broker that does not reveal its config is trusted
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return s.checkSameGroup(addr, resp.Body)
 }
 
 // checkSameGroup compares the names in a master's settings with the broker's own.
