@@ -274,3 +274,19 @@ func TestSendBackMalformedNumber(t *testing.T) {
 		t.Errorf("malformed offset: code %d, %s", resp.Status, resp.Remark)
 	}
 }
+
+// TestSendBackOfReplacedMessage: after a truncation, another message may be at the offset that a consumer sends back.
+func TestSendBackOfReplacedMessage(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	sent, other := p.Send("T", 0, "m", ""), p.Send("T", 0, "other", "")
+	m := p.PullAll("T", 0, 2)[0]
+	for id, want := range map[string]protocol.ResponseCode{
+		sent.MsgID: protocol.RespSuccess, sent.TransactionID: protocol.RespSuccess,
+		other.MsgID: protocol.RespSystemError, other.TransactionID: protocol.RespSystemError,
+	} {
+		if resp := p.sendBack(&m, "g", 1, "originMsgId", id); resp.Status != want {
+			t.Errorf("originMsgId %s: code %d %s, want %d", id, resp.Status, resp.Remark, want)
+		}
+	}
+}

@@ -132,10 +132,16 @@ func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, 
 	return &put, protocol.RespSuccess, ""
 }
 
-// isForeign reports whether m is one of the broker's own records, and not what the consumer has read. After the log
-// was truncated, a POP checkpoint, a timer or an uncommitted message may be at the same offset.
+// isForeign reports whether m is not what the consumer has read. After the log was truncated, another message or one of
+// the broker's own records may be at the same offset. Clients name the message by its UNIQ_KEY or its offset message id.
 func (c *sendBackCall) isForeign(m *protocol.Message) bool {
-	return protocol.IsSystemTopic(m.Topic) && c.h.OriginTopic != "" && c.h.OriginTopic != m.Topic
+	if protocol.IsSystemTopic(m.Topic) && c.h.OriginTopic != "" && c.h.OriginTopic != m.Topic {
+		return true
+	}
+	id := c.h.OriginMsgID
+	key, hasKey := protocol.Property(m.Properties, protocol.PropUniqKey)
+	isBatch := m.SysFlag&protocol.SysFlagInnerBatch != 0 // its messages have keys of their own
+	return id != "" && hasKey && !isBatch && id != key && id != protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset)
 }
 
 // isOrdered returns whether an existing retry topic is ordered.
