@@ -134,6 +134,7 @@ func (c *externalCluster) NameServers() []string                     { return c.
 func (c *externalCluster) Endpoints(Protocol) []string               { return c.profile.Endpoints }
 func (c *externalCluster) Settings() map[string]string               { return map[string]string{} }
 func (c *externalCluster) Exits() <-chan Exit                        { return c.exits }
+func (c *externalCluster) DialPprof(string) (*net.TCPConn, error)    { return nil, errors.ErrUnsupported }
 func (c *externalCluster) Roles(ctx context.Context) (*Roles, error) { return c.inspector.Roles(ctx) }
 func (c *externalCluster) FetchOffsets(ctx context.Context, r *Roles) {
 	c.inspector.FetchOffsets(ctx, r)

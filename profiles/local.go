@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -161,6 +162,11 @@ func (c *localCluster) createSlots() (err error) {
 		s := &nodeSlot{index: i, spec: spec, portOffsets: c.launcher.PortOffsets(i)}
 		s.Dir, s.ConfigFile = filepath.Join(c.opt.Data, spec.Name), filepath.Join(c.opt.Dir, spec.Name+".conf")
 		c.slots = append(c.slots, s)
+		if c.opt.Pprof && c.profile.spec().KindOf(&spec) == Go {
+			if s.PprofPort, err = reservePorts(spec.Role, []int{0}); err != nil {
+				return err
+			}
+		}
 		if s.Port, err = c.launcher.FixedPort(i); err != nil {
 			return err
 		}
@@ -438,6 +444,26 @@ func (c *localCluster) Nodes() (all []Node) {
 	return all
 }
 
+func (c *localCluster) DialPprof(node string) (conn *net.TCPConn, err error) {
+	i := slices.IndexFunc(c.slots, func(s *nodeSlot) bool { return s.spec.Name == node && s.PprofPort != 0 })
+	if i < 0 {
+		return nil, errors.ErrUnsupported
+	}
+	s := c.slots[i]
+	c.mu.Lock()
+	if isClosed(c.stopping) {
+		c.mu.Unlock()
+		return nil, errStopped
+	}
+	c.watchers.Add(1) // keeps the sandbox open
+	c.mu.Unlock()
+	defer c.watchers.Done()
+	s.sandbox.Do(func() {
+		conn, err = net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.ParseIP(target.Loopback), Port: s.PprofPort})
+	})
+	return conn, err
+}
+
 func (c *localCluster) Stop(ctx context.Context) (err error) {
 	c.stopOnce.Do(func() { err = c.shutdown(ctx) })
 	return err
@@ -466,6 +492,7 @@ func (c *localCluster) shutdown(ctx context.Context) error {
 	}
 	for _, s := range c.slots {
 		s.sandbox.Close()
+		releasePorts(s.PprofPort, []int{0})
 		if s.portReserved {
 			releasePorts(s.Port, s.portOffsets)
 		}

@@ -14,6 +14,7 @@ package profiles
 import (
 	"context"
 	"crypto/tls"
+	"net"
 	"time"
 
 	"rmqbench/profiles/faults"
@@ -79,6 +80,9 @@ type Cluster interface {
 	Exits() <-chan Exit
 	// CheckDisks returns an error if the disk of a broker is too full for the load to continue.
 	CheckDisks(ctx context.Context) error
+	// DialPprof connects to the pprof endpoint of a node (see Options.Pprof). Network faults do not affect it. The
+	// error is errors.ErrUnsupported if the node has none.
+	DialPprof(node string) (*net.TCPConn, error)
 	// Stop ends all faults, stops the nodes with SIGTERM, and removes temporary data. It sends SIGKILL
 	// after a timeout or when ctx ends. It may be called more than once.
 	Stop(ctx context.Context) error
@@ -104,6 +108,8 @@ type Options struct {
 	// Command starts a Go node, for example {"rmqbench", "node"}. It is required if the profile has any.
 	// The arguments "namesrv -c FILE", "controller -c FILE" or "broker -n ADDRESS -c FILE" are appended.
 	Command []string
+	// Pprof gives each Go node a pprof endpoint on loopback.
+	Pprof bool
 	// Env is added to the environment of every node.
 	Env []string
 	// Admin carries requests to nodes. With it, Start waits until all brokers are registered, have a master

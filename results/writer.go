@@ -25,6 +25,7 @@ const (
 	TimelineFile = "timeline.jsonl"
 	ReportFile   = "report.html"
 	LogFile      = "rmqbench.log" // the log of the generator
+	PprofDir     = "pprof"        // CPU and heap profiles, with --pprof
 )
 
 // DefaultRoot is the default parent directory of runs.

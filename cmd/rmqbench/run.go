@@ -23,7 +23,7 @@ type runFlags struct {
 	set                        []string
 	repeat                     int
 	json, quiet, dryRun        bool
-	resume                     bool
+	resume, pprof              bool
 	metrics                    string
 	page                       runPage
 	fleet                      *fleetFlags // shared by the copies of a comparison's workloads
@@ -88,6 +88,7 @@ func newRun(s *state) *cobra.Command {
 	flags.BoolVar(&f.json, "json", false, "print JSON, one object per line; the last one has the whole result")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and a one-line verdict")
 	flags.BoolVar(&f.resume, "resume", false, "continue the series in --out: keep its complete runs, and make the missing ones")
+	flags.BoolVar(&f.pprof, "pprof", false, "save CPU and heap profiles of the Go nodes and the generators in the run's directory")
 	flags.StringVar(&f.metrics, "metrics", "", "serve the live run to Prometheus at `ADDR`, for example 127.0.0.1:9464, or port 0 for a free one")
 	flags.StringVar(&f.page.address, "ui", "", "show the run live in a browser until it ends; --ui=`HOST:PORT` chooses the address")
 	flags.Lookup("ui").NoOptDefVal = defaultUIAddress
@@ -159,7 +160,7 @@ func (s *state) runOptions(workload string, f *runFlags) (runner.Options, error)
 		return o, err
 	}
 	o.Workload, o.Profile, o.Driver, o.Out, o.Data, o.Set = workload, f.profile, f.driver, f.out, f.data, f.set
-	o.Created, o.DryRun = f.page.follow, f.dryRun
+	o.Created, o.DryRun, o.Pprof = f.page.follow, f.dryRun, f.pprof
 	if err := cmp.Or(f.check(), f.fleet.configure(&o)); err != nil {
 		return o, usageError(err)
 	}

@@ -78,6 +78,7 @@ const Loopback = "127.0.0.1"
 // Placement is the port and the paths that are assigned to a local node.
 type Placement struct {
 	Port       int
+	PprofPort  int    // 0: the node has no pprof endpoint
 	Dir        string // data directory and working directory
 	ConfigFile string
 }

@@ -35,7 +35,7 @@ func brokerCommand() *cobra.Command {
   refbroker broker -n 127.0.0.1:9876 -c conf/2m-noslave/broker-a.properties
   refbroker broker -c broker.conf -m     # print the important settings`,
 		Args: nodeArgs,
-		RunE: f.withLog(f.runBroker),
+		RunE: f.withLog(f.withPprof(f.runBroker)),
 	}
 	f.register(cmd, namesrvHelp)
 	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false,

@@ -156,6 +156,7 @@ type nodeFlags struct {
 	namesrvAddr string
 	printAll    bool
 	logFlags
+	pprofAddress string
 }
 
 func (f *nodeFlags) register(cmd *cobra.Command, help string) {
@@ -164,6 +165,7 @@ func (f *nodeFlags) register(cmd *cobra.Command, help string) {
 	cmd.Flags().BoolVarP(&f.printAll, "printConfigItem", "p", false, "print all settings with their values, and exit")
 	cmd.MarkFlagFilename("configFile", "conf", "properties") //nolint:errcheck // the flag exists
 	f.registerLog(cmd)
+	f.registerPprof(cmd)
 }
 
 // loadTLS reads the TLS settings that the nodes of a machine share into targets. own are the node's

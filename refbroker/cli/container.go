@@ -61,7 +61,7 @@ own, on which mqadmin addBroker and removeBroker start and stop others.`,
 		Example: `  refbroker container -n 127.0.0.1:9876 -b broker-a.conf:broker-b-s.conf
   refbroker container -c conf/container/2container-2m-2s/broker-container1.conf`,
 		Args: nodeArgs,
-		RunE: f.withLog(f.runContainer),
+		RunE: f.withLog(f.withPprof(f.runContainer)),
 	}
 	f.register(cmd, namesrvHelp)
 	cmd.Flags().BoolVarP(&f.printImportant, "printImportantConfig", "m", false,

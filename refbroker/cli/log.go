@@ -29,13 +29,16 @@ func (f *logFlags) registerLog(cmd *cobra.Command) {
 	completeFlag(cmd, "log", "debug", "info", "warn", "error")
 }
 
+// runNode runs a node until its command's context ends.
+type runNode func(*cobra.Command, *slog.Logger) error
+
 // withLog returns a RunE that calls run with the node's logger.
-func (f *logFlags) withLog(run func(*cobra.Command, *slog.Logger) error) func(*cobra.Command, []string) error {
+func (f *logFlags) withLog(run runNode) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error { return f.runAs(cmd, cmd.Name(), run) }
 }
 
 // runAs calls run with the logger of a role. A log file also gets the error that ends the node.
-func (f *logFlags) runAs(cmd *cobra.Command, role string, run func(*cobra.Command, *slog.Logger) error) error {
+func (f *logFlags) runAs(cmd *cobra.Command, role string, run runNode) error {
 	log, err := f.newLogger(cmd, role)
 	if err != nil {
 		return err

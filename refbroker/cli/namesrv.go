@@ -25,7 +25,7 @@ func namesrvCommand() *cobra.Command {
   refbroker namesrv -c namesrv.conf -p   # print the effective settings
   refbroker namesrv -c conf/controller/quick-start/namesrv.conf   # with a controller in it`,
 		Args: nodeArgs,
-		RunE: f.withLog(f.runNamesrv),
+		RunE: f.withLog(f.withPprof(f.runNamesrv)),
 	}
 	f.register(cmd, "accepted because mqnamesrv accepts it; has no effect")
 	return cmd
@@ -79,7 +79,7 @@ brokers and for the other controllers, as Java's does.`,
   refbroker controller -c conf/controller/cluster-3n-independent/controller-n0.conf
   refbroker controller -c controller.conf -p   # print the effective settings`,
 		Args: nodeArgs,
-		RunE: f.withLog(f.runController),
+		RunE: f.withLog(f.withPprof(f.runController)),
 	}
 	f.register(cmd, "accepted because mqcontroller accepts it; has no effect")
 	return cmd

@@ -43,7 +43,7 @@ process, and every broker needs such a proxy.`,
   refbroker proxy -n 127.0.0.1:9876 -pc rmq-proxy.json       # with {"grpcServerPort": 18081} in it
   refbroker proxy -n 127.0.0.1:9876 -pm local -bc broker.conf`,
 		Args: nodeArgs,
-		RunE: f.withLog(f.runProxy),
+		RunE: f.withLog(f.withPprof(f.runProxy)),
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&f.namesrvAddr, "namesrvAddr", "n", "", namesrvHelp)
@@ -53,6 +53,7 @@ process, and every broker needs such a proxy.`,
 	flags.StringVar(&f.brokerConfigPath, "brokerConfigPath", "",
 		"settings of the broker in mode local, a `FILE` of Java properties; -bc for short")
 	f.registerLog(cmd)
+	f.registerPprof(cmd)
 	cmd.MarkFlagFilename("proxyConfigPath", "json") //nolint:errcheck // the flag exists
 	completeFlag(cmd, "proxyMode", "cluster", "local")
 	return cmd

@@ -188,6 +188,12 @@ func (e *engine) firstMeasured() int {
 
 func (e *engine) measuredFrom() time.Duration { return e.from(e.firstMeasured()) }
 
+func (e *engine) announceMeasuring() {
+	if e.awaitLayout(e.firstMeasured()) && sleep(e.measuredFrom()-e.elapsed(), e.stopLoad) {
+		e.cfg.Measuring(e.untilStop)
+	}
+}
+
 func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	defer e.tuneRuntime()()
 	if e.cfg.ShowErrors != nil {
@@ -221,6 +227,9 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 		e.followGenerators(&sending)
 	}
 	acting.Go(func() { e.runActions(ctx) })
+	if e.cfg.Measuring != nil {
+		acting.Go(e.announceMeasuring)
+	}
 	e.awaitEnd(ctx, &sending)
 	e.closeClients()
 	close(e.clientsClosed)

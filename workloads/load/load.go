@@ -75,6 +75,10 @@ type Config struct {
 	// ShowErrors is called once a second for each kind of error that clients had, failed sends included. It may be nil.
 	ShowErrors func(results.Message)
 
+	// Measuring is called when the warm-up is over, with a context that ends when the load stops. It may be nil, and
+	// must not block.
+	Measuring func(context.Context)
+
 	// NodeStates queries the state of the nodes, for the timeline. It may be nil.
 	NodeStates func(context.Context) []results.NodeState
 

@@ -145,7 +145,7 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	undo = append(undo, stopLoad)
+	undo = append(undo, stopLoad, handlePprofCalls(conn))
 	return release, nil
 }
 

@@ -65,6 +65,7 @@ type Options struct {
 	Credentials Credentials
 	Calibration string // file written by `rmqbench calibrate`; optional
 	Verbose     bool   // the observer gets the errors of clients as notes
+	Pprof       bool   // save CPU and heap profiles of the Go nodes and the generators in results.PprofDir
 
 	// Fleet, if set, generates the load in place of this process.
 	Fleet *Fleet

@@ -25,6 +25,7 @@ type packedJob struct {
 	Driver   string
 	Set      []string
 	Verbose  bool
+	Pprof    bool
 	Warnings []results.Message
 }
 
@@ -32,7 +33,7 @@ type packedJob struct {
 func (j *Job) pack(plan *workloads.Plan) (p packedJob, err error) {
 	p = packedJob{
 		Plan: plan, Notes: plan.Notes, Profile: *j.Profile, Warnings: j.Warnings,
-		Driver: j.Options.Driver, Set: RedactSets(j.Options.Set), Verbose: j.Options.Verbose,
+		Driver: j.Options.Driver, Set: RedactSets(j.Options.Set), Verbose: j.Options.Verbose, Pprof: j.Options.Pprof,
 	}
 	for _, producer := range plan.Producers {
 		p.Bodies = append(p.Bodies, producer.Content.Data)
@@ -68,7 +69,7 @@ func (p *packedJob) unpack(dir string) (j *Job, err error) {
 	}
 	j = &Job{
 		Plan: p.Plan, Profile: &p.Profile, Warnings: p.Warnings,
-		Options: Options{Driver: p.Driver, Set: p.Set, Verbose: p.Verbose, Abort: context.Background()},
+		Options: Options{Driver: p.Driver, Set: p.Set, Verbose: p.Verbose, Pprof: p.Pprof, Abort: context.Background()},
 	}
 	if j.access, err = wire.NewAccess(user.AccessKey, user.SecretKey, user.TLS, user.CA); err != nil {
 		return nil, err

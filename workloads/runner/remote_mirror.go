@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -30,7 +31,7 @@ type mirrorSource struct {
 // changes returns what has changed since the last call. run.json is read first and comes last, so a mirror whose
 // run.json says that the run has finished is complete.
 func (m *mirrorSource) changes() (all []fileChange, err error) {
-	for _, pattern := range append(slices.Clone(replacedFiles), results.TimelineFile, results.LogFile, "*.hlog") {
+	for _, pattern := range append(slices.Clone(replacedFiles), results.TimelineFile, results.LogFile, "*.hlog", results.PprofDir+"/*") {
 		names, _ := fs.Glob(os.DirFS(m.dir), pattern) // only fails on a bad pattern
 		for _, name := range names {
 			if data, err := m.readChange(name); err != nil {
@@ -73,7 +74,7 @@ func applyChanges(dir string, changes []fileChange) error {
 		case slices.Contains(replacedFiles, c.Name):
 			err = results.ReplaceFile(path, c.Data)
 		default:
-			err = appendFile(path, c.Data)
+			err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), appendFile(path, c.Data))
 		}
 		if err != nil {
 			return i18n.Errorf("copying %s from the coordinator: %w", c.Name, err)

@@ -157,6 +157,22 @@ func TestRemoteRuns(t *testing.T) {
 	}
 }
 
+// The profiles of a remote run are copied. All its processes are this one, which can record one CPU profile at a time.
+func TestRemotePprof(t *testing.T) {
+	t.Parallel()
+	o, w := newRemoteRig(t, refbroker.Config{}).options(t, "duration: 500ms"), &loadWatcher{underLoad: func() {}}
+	o.Pprof = true
+	if _, err := must(Prepare(o)).Run(t.Context(), w); err != nil {
+		t.Fatal(err)
+	}
+	notes := strings.Join(w.notes, "\n")
+	for _, want := range []string{"--pprof leaves out external", "go tool pprof -http=: " + filepath.Join(o.Out, results.PprofDir)} {
+		if !strings.Contains(notes, want) {
+			t.Errorf("no note has %q:\n%s", want, notes)
+		}
+	}
+}
+
 // Whatever ends a run early, what was measured is kept with the reason, and nothing stays on the target.
 func TestRemoteRunEndsEarly(t *testing.T) {
 	t.Parallel()

@@ -91,6 +91,9 @@ func (r *run) execute(ctx context.Context) (*results.Record, error) {
 	}
 	problem := r.withLog(ctx, measure)
 	_ = r.owner.Close() // its directory is gone
+	if r.Options.Pprof && len(r.result.Phases) > 0 {
+		r.observer.Note(describePprof(r.dir))
+	}
 	if problem != nil {
 		r.result.Verdict.Status = results.Incomplete // as the exit code says
 		r.result.Verdict.AddReasons(results.MessageOf(problem))
@@ -179,7 +182,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 	opt := profiles.Options{
 		Dir: filepath.Join(r.dir, "nodes"), Temp: r.Options.Data, Notice: r.observer.Note,
 		Command: r.Options.NodeCommand, Admin: r.adminAccess, Faults: faultActions(r.Plan), Temporary: r.claimData,
-		Operator: r.operator, TLS: r.access.TLS,
+		Operator: r.operator, TLS: r.access.TLS, Pprof: r.Options.Pprof,
 	}
 	if !external {
 		opt.Overrides = brokerOverrides(r.Plan, r.overrides)

@@ -38,7 +38,7 @@ const endTimeout = 30 * time.Second
 func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*results.Run, error) {
 	fleet := r.Options.Fleet
 	if fleet == nil {
-		return load.Run(ctx, cfg)
+		return r.runEngine(ctx, cluster, cfg)
 	}
 	job, err := r.pack(cfg.Plan)
 	if err != nil {
@@ -61,6 +61,16 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 		return nil, err
 	}
 	cfg.Generators = fleet.generators
+	return r.runEngine(ctx, cluster, cfg)
+}
+
+// runEngine is load.Run, and saves profiles if the job asks for them.
+func (r *run) runEngine(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*results.Run, error) {
+	if r.Options.Pprof {
+		p := &profiler{run: r, cluster: cluster}
+		cfg.Measuring = p.start
+		defer p.recording.Wait()
+	}
 	return load.Run(ctx, cfg)
 }
 

@@ -176,6 +176,9 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 	} else {
 		launch.Argv = append(launch.Argv, "-c", at.ConfigFile)
 	}
+	if at.PprofPort != 0 {
+		launch.Argv = append(launch.Argv, "--pprof", strconv.Itoa(at.PprofPort))
+	}
 	return launch
 }
 

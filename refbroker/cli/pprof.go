@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/net/netutil"
+)
+
+// Limits of the pprof endpoint, which is outside the node's memory budget.
+const (
+	maxPprofConns     = 16
+	pprofIdleTimeout  = 10 * time.Second
+	pprofCloseTimeout = 2 * time.Second
+)
+
+// registerPprof adds --pprof. It is a flag and not a setting, so that no request can turn the endpoint on or move it.
+func (f *nodeFlags) registerPprof(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.pprofAddress, "pprof", "",
+		"serve Go's profiles at `[HOST:]PORT`, without authentication; HOST is 127.0.0.1 by default")
+}
+
+// withPprof returns run, with the pprof endpoint around it if that was asked for. The endpoint thus also covers the
+// recovery of the store and the shutdown.
+func (f *nodeFlags) withPprof(run runNode) runNode {
+	return func(cmd *cobra.Command, log *slog.Logger) error {
+		if f.pprofAddress == "" {
+			return run(cmd, log)
+		}
+		listener, err := listenPprof(f.pprofAddress)
+		if err != nil {
+			return usagef("--pprof %s: %w; want [HOST:]PORT with a free port, such as 6060", f.pprofAddress, err)
+		}
+		defer servePprof(listener, log)()
+		return run(cmd, log)
+	}
+}
+
+func listenPprof(address string) (net.Listener, error) {
+	if !strings.Contains(address, ":") {
+		address = ":" + address
+	}
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	return net.Listen("tcp", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port))
+}
+
+// servePprof serves profiles until stop is called. stop ends a CPU profile or trace in progress, and sends it.
+func servePprof(listener net.Listener, log *slog.Logger) (stop func()) {
+	mux := http.NewServeMux() // without pprof.Cmdline, because arguments may be settings with credentials
+	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
+	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	serving, cancel := context.WithCancel(context.Background())
+	server := &http.Server{
+		Handler: mux, BaseContext: func(net.Listener) context.Context { return serving },
+		ReadHeaderTimeout: pprofIdleTimeout, IdleTimeout: pprofIdleTimeout, MaxHeaderBytes: 8 << 10,
+	}
+	server.RegisterOnShutdown(cancel)
+	go func() {
+		if err := server.Serve(netutil.LimitListener(listener, maxPprofConns)); !errors.Is(err, http.ErrServerClosed) {
+			log.Error("the pprof endpoint has failed", "err", err)
+		}
+	}()
+	log.Info("serving profiles", "url", "http://"+listener.Addr().String()+"/debug/pprof/")
+	return func() {
+		ctx, cancel := context.WithTimeout(context.Background(), pprofCloseTimeout)
+		defer cancel()
+		if server.Shutdown(ctx) != nil {
+			_ = server.Close() // a client that does not read must not keep the node alive
+		}
+	}
+}

@@ -1,0 +1,201 @@
+package runner
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/pprof"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/internal/rpc"
+)
+
+const (
+	pprofTimeout = 10 * time.Second       // for a process to deliver its profiles once the load has ended
+	pprofRedial  = 100 * time.Millisecond // while a node is down
+)
+
+// A generator profiles itself from recordPprofMethod, which returns the result, until stopPprofMethod or the end of the run.
+const (
+	recordPprofMethod rpc.Method[rpc.None, pprofData] = "generator.recordPprof"
+	stopPprofMethod   rpc.Method[rpc.None, rpc.None]  = "generator.stopPprof"
+)
+
+// pprofData has the profiles of one process.
+type pprofData struct{ CPU, Heap []byte }
+
+// profiler saves the CPU and heap profiles of a run's processes. A profile that cannot be had is a note, never an
+// error, and the load waits for none.
+type profiler struct {
+	*run
+	cluster profiles.Cluster
+
+	measuring context.Context // ends with the load
+	deadline  context.Context // ends pprofTimeout later, or with an abort
+	recording sync.WaitGroup
+}
+
+// start profiles all processes until measuring ends. It is load.Config.Measuring.
+func (p *profiler) start(measuring context.Context) {
+	deadline, cancel := context.WithCancelCause(p.Options.Abort)
+	context.AfterFunc(measuring, func() {
+		time.AfterFunc(pprofTimeout, func() { cancel(i18n.Errorf("nothing was received for %s", pprofTimeout)) })
+	})
+	p.measuring, p.deadline = measuring, deadline
+	self := "generator"
+	if fleet := p.Options.Fleet; fleet != nil {
+		self = "coordinator"
+		for i, g := range fleet.generators {
+			p.recording.Go(func() { p.profileGenerator(fmt.Sprint("generator-", i), g.Conn) })
+		}
+	}
+	p.recording.Go(func() {
+		data, err := profileSelf(measuring)
+		p.save(self, data, err)
+	})
+	var others []string
+	for _, n := range p.cluster.Nodes() {
+		if n.Kind == profiles.Go {
+			p.recording.Go(func() { p.profileNode(n.Name) })
+		} else {
+			others = append(others, n.Name)
+		}
+	}
+	if p.Profile.Kind == profiles.External {
+		others = []string{p.Profile.Name}
+	}
+	if len(others) > 0 {
+		p.note(i18n.Sprintf("--pprof leaves out %s: it covers only the Go nodes that rmqbench starts.", strings.Join(others, ", ")))
+	}
+}
+
+// profileSelf profiles this process until ctx ends.
+func profileSelf(ctx context.Context) (pprofData, error) {
+	var cpu, heap bytes.Buffer
+	if err := pprof.StartCPUProfile(&cpu); err != nil {
+		return pprofData{}, err
+	}
+	<-ctx.Done()
+	pprof.StopCPUProfile()
+	runtime.GC() // a heap profile is as old as the last collection
+	err := pprof.WriteHeapProfile(&heap)
+	return pprofData{cpu.Bytes(), heap.Bytes()}, err
+}
+
+func (p *profiler) profileGenerator(name string, conn *rpc.Conn) {
+	p.recording.Go(func() {
+		<-p.measuring.Done()
+		_, _ = stopPprofMethod.Call(p.deadline, conn, rpc.None{}) // the other call fails too
+	})
+	data, err := recordPprofMethod.Call(p.deadline, conn, rpc.None{})
+	p.save(name, data, err)
+}
+
+// handlePprofCalls serves profileGenerator for one run. stop ends a profile in progress.
+func handlePprofCalls(conn *rpc.Conn) (stop func()) {
+	ctx, stop := context.WithCancel(conn.Context())
+	recordPprofMethod.Handle(conn, func(context.Context, rpc.None) (pprofData, error) { return profileSelf(ctx) })
+	stopPprofMethod.Handle(conn, func(context.Context, rpc.None) (rpc.None, error) {
+		stop()
+		return rpc.None{}, nil
+	})
+	return stop
+}
+
+var (
+	errNodeDown   = i18n.Errorf("the node is down")
+	errNodeKilled = i18n.Errorf("its process was killed or has crashed")
+)
+
+// profileNode profiles one process of a node after the other: NAME, NAME.2 and so on.
+func (p *profiler) profileNode(node string) {
+	for process, name := 1, node; ; {
+		var data pprofData
+		var err error
+		// The length is not known in advance. The endpoint ends the profile when the request is half-closed, or the node stops.
+		data.CPU, err = p.fetch(node, "profile?seconds=1000000000")
+		last := p.measuring.Err() != nil
+		if err == nil && last {
+			data.Heap, err = p.fetch(node, "heap?gc=1")
+		}
+		if last || !errors.Is(err, errNodeDown) {
+			p.save(name, data, err)
+			process++
+			name = fmt.Sprint(node, ".", process)
+		}
+		if last || err != nil && !errors.Is(err, errNodeDown) && !errors.Is(err, errNodeKilled) {
+			return
+		}
+		time.Sleep(pprofRedial)
+	}
+}
+
+// fetch gets a profile from the endpoint of a node. It half-closes the connection when the load ends.
+func (p *profiler) fetch(node, path string) ([]byte, error) {
+	conn, err := p.cluster.DialPprof(node)
+	if err != nil {
+		return nil, errNodeDown
+	}
+	defer conn.Close()
+	defer context.AfterFunc(p.deadline, func() { _ = conn.Close() })()
+	var resp *http.Response
+	var body []byte
+	if _, err = fmt.Fprintf(conn, "GET /debug/pprof/%s HTTP/1.1\r\nHost: localhost\r\n\r\n", path); err == nil {
+		defer context.AfterFunc(p.measuring, func() { _ = conn.CloseWrite() })() // if that fails, so does the read
+		if resp, err = http.ReadResponse(bufio.NewReader(conn), nil); err == nil {
+			defer resp.Body.Close()
+			body, err = io.ReadAll(resp.Body)
+		}
+	}
+	switch {
+	case err != nil:
+		return nil, cmp.Or(context.Cause(p.deadline), errNodeKilled)
+	case resp.StatusCode != http.StatusOK:
+		return nil, i18n.Plain(string(bytes.TrimSpace(body))).Err()
+	}
+	return body, nil
+}
+
+// save writes the profiles that a process has delivered. err says why others are missing.
+func (p *profiler) save(name string, data pprofData, err error) {
+	for kind, content := range map[string][]byte{"cpu": data.CPU, "heap": data.Heap} {
+		if len(content) > 0 {
+			path := filepath.Join(p.dir, results.PprofDir, name+"."+kind+".pprof")
+			err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644), err)
+		}
+	}
+	if err != nil {
+		p.note(i18n.Sprintf("Profiles of %s are missing: %s.", name, i18n.MessageOf(err)))
+	}
+}
+
+func (p *profiler) note(text i18n.Message) {
+	p.log.Warn(text.Text)
+	p.observer.Note(text)
+}
+
+// describePprof says where the profiles of the run in dir are, and how to open one: a broker's, if there is one.
+func describePprof(dir string) i18n.Message {
+	dir = filepath.Join(dir, results.PprofDir)
+	names, _ := fs.Glob(os.DirFS(dir), "*.cpu.pprof") // only fails on a bad pattern
+	if len(names) == 0 {
+		return i18n.Sprintf("--pprof saved no profiles; they begin after the warm-up.")
+	}
+	example := max(0, slices.IndexFunc(names, func(name string) bool { return strings.HasPrefix(name, profiles.RoleBroker) }))
+	return i18n.Sprintf("CPU and heap profiles are in %s; open one with: go tool pprof -http=: %s", dir, filepath.Join(dir, names[example]))
+}
