@@ -8,7 +8,9 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"runtime"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,6 +35,7 @@ func (f *nodeFlags) registerPprof(cmd *cobra.Command) {
 func (f *nodeFlags) withPprof(run runNode) runNode {
 	return func(cmd *cobra.Command, log *slog.Logger) error {
 		if f.pprofAddress == "" {
+			stopHeapSampling()
 			return run(cmd, log)
 		}
 		listener, err := listenPprof(f.pprofAddress)
@@ -43,6 +46,9 @@ func (f *nodeFlags) withPprof(run runNode) runNode {
 		return run(cmd, log)
 	}
 }
+
+// stopHeapSampling turns off what the runtime does in every program that could write a heap profile.
+var stopHeapSampling = sync.OnceFunc(func() { runtime.MemProfileRate = 0 })
 
 func listenPprof(address string) (net.Listener, error) {
 	if !strings.Contains(address, ":") {
