@@ -30,7 +30,7 @@ var headlines = []headline{
 	{"async-16K", cpuMetric, "发送，8 × 32，16 KiB：每条消息的 CPU 时间"},
 	{"async-queues", cpuMetric, ""},
 	{"sync-256", cpuMetric, "发送，8 × 32，同步刷盘：每条消息的 CPU 时间"},
-	{"grpc", valueMetric, ""},
+	{"grpc-send", valueMetric, ""},
 	{"pop", valueMetric, ""},
 	{"transaction", valueMetric, ""},
 	{"timer", valueMetric, ""},

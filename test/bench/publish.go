@@ -75,6 +75,10 @@ func publish(ctx context.Context, o options) (failed error) {
 	if len(due) == 0 {
 		return data.save(b.root)
 	}
+	commit, err := b.commit(ctx)
+	if err != nil {
+		return err
+	}
 	for i := 0; i < len(due) && ctx.Err() == nil; i++ {
 		record, err := b.recordStage(ctx, &due[i])
 		if err != nil {
@@ -82,6 +86,7 @@ func publish(ctx context.Context, o options) (failed error) {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", due[i].name, err))
 			continue
 		}
+		record.Commit = commit
 		data[due[i].name] = record
 		if err := data.save(b.root); err != nil {
 			return errors.Join(failed, err)
@@ -93,9 +98,6 @@ func publish(ctx context.Context, o options) (failed error) {
 
 // recordStage measures a stage.
 func (b *bench) recordStage(ctx context.Context, s *stage) (r stageRecord, err error) {
-	if r.Commit, err = b.commit(ctx); err != nil {
-		return r, err
-	}
 	brokers := b.brokers(s)
 	java, err := brokers[len(brokers)-1].profile()
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmqbench/refbroker/protocol"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 )
@@ -134,6 +135,9 @@ func (w *worker) done(m *driver.Message, r driver.Result) {
 
 func (w *worker) send(m *driver.Message, topic int) {
 	m.Topic, m.TopicIndex, m.Called = w.topics[topic], int32(topic), time.Now()
+	if key, ok := m.Token.(*[protocol.UniqKeyLen]byte); ok { // the driver has copied the previous one
+		m.Properties[0].Value = protocol.UnsafeString(protocol.AppendUniqKey(key[:0]))
+	}
 	w.producer.Send(m)
 }
 
@@ -217,7 +221,12 @@ func (l load) message(body []byte) *driver.Message {
 	if l.batch > 0 {
 		return &driver.Message{Batch: batchOf(body, l.batch, nil), Queue: -1}
 	}
-	return &driver.Message{Body: body, Queue: -1, Transaction: l.transaction}
+	m := &driver.Message{Body: body, Queue: -1, Transaction: l.transaction}
+	// Real clients give each message a unique key, which brokers index. The driver does that only in transactions.
+	if l.transaction == driver.TxNone {
+		m.Properties, m.Token = []driver.Property{{Name: protocol.PropUniqKey}}, new([protocol.UniqKeyLen]byte)
+	}
+	return m
 }
 
 // batchOf returns a batch of n messages with the same body, and with keys unless key is nil.
