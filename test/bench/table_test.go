@@ -1,0 +1,86 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// samplesOf returns samples with these values, and a CPU time in microseconds.
+func samplesOf(cpu float64, values ...float64) (all []sample) {
+	for _, v := range values {
+		all = append(all, sample{Value: v, CPU: time.Duration(cpu * 1e3)})
+	}
+	return all
+}
+
+// wantInOrder checks that a text contains the parts, one after the other.
+func wantInOrder(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	rest := text
+	for _, part := range parts {
+		var found bool
+		if _, rest, found = strings.Cut(rest, part); !found {
+			t.Fatalf("%q is missing or out of place in\n%s", part, text)
+		}
+	}
+}
+
+// Leads and targets refer to the version of Java that is better at that metric, and invalid samples count for nothing.
+func TestResultsTable(t *testing.T) {
+	t.Parallel()
+	invalid := sample{Value: 1, Invalid: true, Note: "late"}
+	lines := []line{
+		{row{title: "send", unit: perSecond, goal: goal{value: 2, cpu: 5}}, map[string][]sample{
+			goName: samplesOf(2, 1200, 90_000, 3000), oldName: samplesOf(3, 2000), limitName: samplesOf(0, 6000),
+			"java-5.3.3": samplesOf(9, 1000), "java-5.5.0": samplesOf(12, 1500),
+		}},
+		{row{title: "lateness", unit: millis, goal: goal{value: 2}}, map[string][]sample{
+			goName: append(samplesOf(0, 20), invalid, invalid), "java-5.3.3": samplesOf(0, unbounded), "java-5.5.0": samplesOf(0, 10),
+		}},
+		{row{title: "memory", unit: megabytes, goal: goal{atMost: 200}}, map[string][]sample{goName: samplesOf(0, 201), "java-5.3.3": {invalid}}},
+	}
+	const want = `|  | Go | old Go | Java 5.3.3 | Java 5.5.0 | lead over Java | target | over old Go | Go / limit |
+|---|--:|--:|--:|--:|--:|--:|--:|--:|
+| send | 3,000 msg/s | 2,000 msg/s | 1,000 msg/s | 1,500 msg/s | 2× | 2×: met | 1.50× | 0.50 |
+| … CPU per message | 2.0 µs | 3.0 µs | 9.0 µs | 12.0 µs | 4.50× | 5×: MISSED | 1.50× |  |
+| lateness | 20 ms |  | unbounded | 10 ms | 0.50× | 2×: MISSED |  |  |
+| memory | 201 MB |  |  |  |  | at most 200: MISSED |  |  |
+`
+	if got := resultsTable(lines, cpuMetric, p99Metric).markdown(); got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+	wantInOrder(t, notesList(lines), "- lateness: go: a round is left out: late", "- memory: java-5.3.3: a round is left out")
+}
+
+func TestChoose(t *testing.T) {
+	t.Parallel()
+	all := []stage{
+		{rows: []row{{name: "a-1"}, {name: "a-2"}, {name: "net", from: "a-2"}}},
+		{long: true, rows: []row{{name: "b-1"}}},
+	}
+	for patterns, want := range map[string]string{"": "a-1 a-2 net", "a-2": "a-2", "*-1,a-1": "a-1 b-1", "net": "a-2 net"} {
+		chosen, err := choose(all, patterns)
+		var names []string
+		for _, l := range (dataset{}).lines(chosen) {
+			names = append(names, l.row.name)
+		}
+		if got := strings.Join(names, " "); err != nil || got != want {
+			t.Errorf("%q: %s, %v; want %s", patterns, got, err, want)
+		}
+	}
+	if _, err := choose(all, "a-1,nope"); err == nil || !strings.Contains(err.Error(), `"nope"`) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// A JVM is warm after two turns in a row that were no faster than the best before, and in which its compilers were idle.
+func TestWarmth(t *testing.T) {
+	t.Parallel()
+	turns := []struct{ speed, compiling float64 }{{10, 0}, {9, 0}, {12, 0}, {11, 0}, {12, 0.5}, {12.1, 0}, {11, 0.05}}
+	var w warmth
+	if i := slices.IndexFunc(turns, func(turn struct{ speed, compiling float64 }) bool { return w.add(turn.speed, turn.compiling) }); i != 6 {
+		t.Errorf("warm after turn %d, want 6", i)
+	}
+}
