@@ -105,6 +105,7 @@ func (t *target) start(ctx context.Context) error {
 	}
 	t.cluster, err = p.Start(ctx, profiles.Options{
 		Command: []string{t.bench.program(t.name)}, Data: t.dir, Overrides: t.settings, Notice: func(i18n.Message) {},
+		Pprof: t.isProfiled(),
 	})
 	if err != nil {
 		return err
@@ -144,7 +145,10 @@ func (t *target) connect(names []string) (err error) {
 const stopTimeout = 60 * time.Second
 
 // stop stops the broker gracefully, and keeps its data.
-func (t *target) stop() error {
+func (t *target) stop() error { return t.stopWithin(stopTimeout) }
+
+// stopWithin stops the nodes, and kills those that take longer.
+func (t *target) stopWithin(timeout time.Duration) error {
 	thawErr := t.thaw()
 	if t.client != nil {
 		t.client.Close()
@@ -155,7 +159,7 @@ func (t *target) stop() error {
 	if t.cluster == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	err := t.cluster.Stop(ctx)
 	t.cluster = nil
@@ -170,9 +174,9 @@ func (t *target) kill() error {
 	return t.stop()
 }
 
-// remove stops the target and deletes its data.
+// remove kills the target and deletes its data.
 func (t *target) remove() {
-	t.stop() //nolint:errcheck // the stage is over
+	t.stopWithin(0) //nolint:errcheck // its data is not needed
 	if t.dir != "" {
 		os.RemoveAll(t.dir) //nolint:errcheck // it is in a temporary directory
 	}

@@ -43,23 +43,16 @@ func (t *target) measureCPU(ctx context.Context, work func() (messages int64, er
 	if err != nil {
 		return 0, err
 	}
-	stopProfile, err := t.startProfile(ctx)
-	if err != nil {
-		return 0, err
-	}
+	awaitProfiles := t.startProfiles(ctx)
 	messages, err := work()
 	if err == nil && messages == 0 {
 		err = errors.New("no message was completed")
 	}
 	if err != nil {
-		return 0, errors.Join(err, stopProfile())
+		return 0, errors.Join(err, awaitProfiles())
 	}
 	after, polling, err := t.awaitIdle(ctx, flushInterval)
-	return (after - polling - before) / time.Duration(messages), errors.Join(err, stopProfile())
-}
-
-func (t *target) startProfile(context.Context) (stop func() error, _ error) {
-	return func() error { return nil }, nil
+	return (after - polling - before) / time.Duration(messages), errors.Join(err, awaitProfiles())
 }
 
 const (
