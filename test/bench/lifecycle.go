@@ -95,18 +95,24 @@ func measureRecovery(ctx context.Context, _ *bench, t *target, _ int) (sample, e
 	if err := t.restoreCheckpoint(); err != nil {
 		return sample{}, err
 	}
-	if err := t.start(ctx); err != nil {
+	took, err := t.startToReadable(ctx, benchTopic, recoveryMessages)
+	if err != nil {
 		return sample{}, err
 	}
-	ready := time.Now()
-	if err := t.awaitReadable(ctx, benchTopic, benchQueues, recoveryMessages); err != nil {
-		return sample{}, err
-	}
-	took := t.broker.Boot + time.Since(ready)
 	s := sample{Value: recoveryRate(took), Note: fmt.Sprintf("%.2f s, ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
 	net := max(time.Millisecond, took-t.recovery.emptyBoot)
 	s.derived = map[string]sample{"recovery-net": {Value: recoveryRate(net), Note: fmt.Sprintf("empty %.2f s", t.recovery.emptyBoot.Seconds())}}
 	return s, t.kill()
+}
+
+// startToReadable starts the broker, and returns the time from the start of its process until a topic's messages are readable.
+func (t *target) startToReadable(ctx context.Context, topic string, messages int64) (time.Duration, error) {
+	if err := t.start(ctx); err != nil {
+		return 0, err
+	}
+	ready := time.Now()
+	err := t.awaitReadable(ctx, topic, benchQueues, messages)
+	return t.broker.Boot + time.Since(ready), err
 }
 
 func recoveryRate(took time.Duration) float64 {

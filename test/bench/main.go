@@ -40,6 +40,7 @@ type options struct {
 	binary   bool
 	pprof    string // directory
 	dir      string
+	huge     int64 // messages
 }
 
 func main() {
@@ -78,9 +79,10 @@ func parse(args []string) options {
 	flags.BoolVar(&o.binary, "binary", false, "send binary headers instead of JSON")
 	flags.StringVar(&o.pprof, "pprof", "", "save a CPU profile of each turn of refbroker in this `directory`; it costs some CPU time")
 	flags.StringVar(&o.dir, "dir", "", "directory for the brokers' data, on the disk to be measured (default: TMPDIR)")
+	flags.Int64Var(&o.huge, "huge", hugeMessages, "number of `messages` in the huge backlog")
 	_ = flags.Parse(args) // exits after an error
-	if flags.NArg() > 0 || o.rounds < 1 || o.duration <= 0 {
-		fmt.Fprintln(os.Stderr, "bench: want only flags, and positive values for -rounds and -turn; -h lists them")
+	if flags.NArg() > 0 || o.rounds < 1 || o.duration <= 0 || o.huge < 1 {
+		fmt.Fprintln(os.Stderr, "bench: want only flags, and positive values for -rounds, -turn and -huge; -h lists them")
 		os.Exit(2)
 	}
 	o.java = strings.FieldsFunc(*java, func(r rune) bool { return r == ',' })

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,7 +68,17 @@ func (a *loopRunner) onResponse(resp *protocol.Command, err error) {
 }
 
 // runLoops measures loops for length after a lead-in or, with length 0, from the start until they end.
-func (t *target) runLoops(ctx context.Context, loops []requestLoop, length time.Duration) (sample, error) {
+func (t *target) runLoops(ctx context.Context, loops []requestLoop, length time.Duration) (s sample, _ error) {
+	cpu, err := t.measureCPU(ctx, func() (messages int64, err error) {
+		s, messages, err = t.driveLoops(ctx, loops, length)
+		return messages, err
+	})
+	s.CPU = cpu
+	return s, err
+}
+
+// driveLoops is runLoops without the CPU time. It also returns the number of messages in all phases.
+func (t *target) driveLoops(ctx context.Context, loops []requestLoop, length time.Duration) (s sample, messages int64, err error) {
 	var phase atomic.Int32
 	if length == 0 {
 		phase.Store(measuring)
@@ -79,33 +90,28 @@ func (t *target) runLoops(ctx context.Context, loops []requestLoop, length time.
 			client: remoting.NewClient(remoting.ClientOptions{Encoding: t.encoding()}),
 		})
 	}
+	defer context.AfterFunc(ctx, func() { phase.Store(ending) })()
+	began := time.Now()
+	for _, a := range runners {
+		a.step()
+	}
 	var took time.Duration
-	cpu, err := t.measureCPU(ctx, func() (messages int64, err error) {
-		began := time.Now()
-		for _, a := range runners {
-			a.step()
-		}
-		if length > 0 {
-			took, err = runPhases(ctx, &phase, length)
-		}
-		for _, a := range runners {
-			err = errors.Join(err, <-a.done)
-			messages += a.total
-		}
-		if length == 0 {
-			took = time.Since(began)
-		}
-		return messages, err
-	})
-	total, got := newHistogram(), int64(0)
+	if length > 0 {
+		took, err = runPhases(ctx, &phase, length)
+	}
+	for _, a := range runners {
+		err = errors.Join(err, <-a.done)
+	}
+	took = cmp.Or(took, time.Since(began))
+	total := newHistogram()
 	for _, a := range runners {
 		a.client.Close()
 		total.Merge(a.hist)
-		got += a.messages
+		s.Value += float64(a.messages) / took.Seconds()
+		messages += a.total
 	}
-	s := sample{Value: float64(got) / took.Seconds(), CPU: cpu}
 	s.setLatency(total)
-	return s, err
+	return s, messages, cmp.Or(ctx.Err(), err)
 }
 
 // backlogStage has files of 64 MiB, because recovery reads the last three at startup.
@@ -124,8 +130,8 @@ const (
 	coldTopic = "cold"
 	warmTopic = "warm"
 
-	coldMessages = 6000 * benchQueues * 32 // equal in each queue, see fill
-	warmMessages = 1200 * benchQueues * 32
+	coldMessages = 6000 * fillUnit
+	warmMessages = 1200 * fillUnit
 	backlogSize  = 1024
 )
 
@@ -170,11 +176,7 @@ func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, erro
 	if err != nil {
 		return sample{}, err
 	}
-	var loops []requestLoop
-	for q := range int32(benchQueues) {
-		loops = append(loops, pullLoop(coldTopic, q, from, to, false))
-	}
-	s, err := t.runLoops(ctx, loops, 0)
+	s, err := t.runLoops(ctx, pullLoops(pulls{topic: coldTopic, size: backlogSize, from: from, to: to}), 0)
 	if err != nil {
 		return s, err
 	}
@@ -187,28 +189,47 @@ func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, erro
 
 // pullWarm pulls the warm topic over and over.
 func pullWarm(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-	var loops []requestLoop
-	for q := range int32(benchQueues) {
-		loops = append(loops, pullLoop(warmTopic, q, 0, warmMessages/benchQueues, true))
-	}
-	return t.runLoops(ctx, loops, b.duration)
+	return t.runLoops(ctx, pullLoops(pulls{topic: warmTopic, size: backlogSize, to: warmMessages / benchQueues, repeat: true}), b.duration)
 }
 
-// pullLoop pulls a range of a queue, once or repeatedly.
-func pullLoop(topic string, queue int32, from, to int64, round bool) requestLoop {
+// pulls read the same range of each queue of a topic.
+type pulls struct {
+	topic    string
+	size     int // of a body
+	from, to int64
+	repeat   bool
+	// groups, if there are any, take turns. Like consumers that keep up, they get one message from a pull and commit with
+	// it. The offset that they commit is always 0, because Java's broker logs one that goes back.
+	groups []string
+}
+
+func pullLoops(p pulls) (loops []requestLoop) {
+	for queue := range int32(benchQueues) {
+		loops = append(loops, p.loop(queue))
+	}
+	return loops
+}
+
+func (p pulls) loop(queue int32) requestLoop {
 	header := protocol.PullMessageRequestHeader{
-		ConsumerGroup: "bench", Topic: topic, QueueID: queue, QueueOffset: from, MaxMsgNums: 32,
+		ConsumerGroup: "bench", Topic: p.topic, QueueID: queue, QueueOffset: p.from, MaxMsgNums: 32,
 		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
+	}
+	if p.groups != nil {
+		header.MaxMsgNums, header.SysFlag = 1, header.SysFlag|protocol.PullCommitOffset
 	}
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &header}
 	var response protocol.PullMessageResponseHeader
 	return requestLoop{
 		next: func() *protocol.Command {
-			if header.QueueOffset >= to {
-				if !round {
+			if header.QueueOffset >= p.to {
+				if !p.repeat {
 					return nil
 				}
-				header.QueueOffset = from
+				header.QueueOffset = p.from
+			}
+			if p.groups != nil {
+				header.ConsumerGroup = p.groups[header.QueueOffset%int64(len(p.groups))]
 			}
 			return &cmd
 		},
@@ -221,7 +242,7 @@ func pullLoop(topic string, queue int32, from, to int64, round bool) requestLoop
 					queue, header.QueueOffset, resp.Status, resp.Remark, response.NextBeginOffset)
 			}
 			n := response.NextBeginOffset - header.QueueOffset
-			if int64(len(resp.Body)) < n*backlogSize {
+			if int64(len(resp.Body)) < n*int64(p.size) {
 				return 0, fmt.Errorf("pull of queue %d from %d: %d bytes for %d messages", queue, header.QueueOffset, len(resp.Body), n)
 			}
 			header.QueueOffset = response.NextBeginOffset

@@ -27,6 +27,11 @@ var stages = []stage{
 	queuesStage,
 	transactionWorkloadStage,
 	backlogWorkloadStage,
+	topicsStage,
+	clientsStage,
+	groupsStage,
+	heapStage,
+	hugeStage,
 }
 
 // stage is one setup of the brokers. Its rows share the broker processes, or start their own.

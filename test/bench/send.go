@@ -66,6 +66,7 @@ type load struct {
 	batch  int // messages of a batch; 0: one by one
 	topics int // number of topics, to which each connection sends in turn; 0: only benchTopic
 	queues int // of each of these topics
+	rotate int // each of conns stands for this many connections, which take turns; it needs a window of 1
 
 	transaction driver.TxAction // ends each message; a send lasts until the broker has responded to that
 }
@@ -198,12 +199,18 @@ func (t *target) connectWorkers(ctx context.Context, l load, phase *atomic.Int32
 	}
 	for i := range l.conns {
 		w := &worker{topics: topics, hist: newHistogram(), phase: phase, finished: make(chan struct{}, l.window)}
-		cfg.Instance, cfg.Done, cfg.Stagger = fmt.Sprintf("bench-%d-%d", i, rand.Uint32()), w.done, float64(i)/float64(l.conns)
-		var err error
-		if w.producer, err = t.driver.NewProducer(ctx, cfg); err != nil {
-			return workers, err
+		r, each := &rotation{}, max(1, l.rotate)
+		w.producer, workers = r, append(workers, w)
+		for n := i * each; n < (i+1)*each; n++ {
+			cfg.Instance, cfg.Done, cfg.Stagger = fmt.Sprintf("bench-%d-%d", n, rand.Uint32()), w.done, float64(n)/float64(l.conns*each)
+			p, err := t.driver.NewProducer(ctx, cfg)
+			if err != nil {
+				return workers, err
+			}
+			if r.producers = append(r.producers, p); each == 1 {
+				w.producer = p
+			}
 		}
-		workers = append(workers, w)
 	}
 	return workers, nil
 }
@@ -267,9 +274,18 @@ func (s *sample) setLatency(h *hdrhistogram.Histogram) {
 	s.P99 = time.Duration(results.ValueAtPercentile(h, 99)).Round(time.Microsecond)
 }
 
-// fill sends messages in batches, round robin over the queues, and returns when all are readable.
+const (
+	fillBatch = 32
+	fillUnit  = fillBatch * benchQueues // fill spreads a multiple of it equally over the queues
+)
+
+// fill adds messages to a topic in batches, round robin over the queues, and returns when all are readable.
 func (t *target) fill(ctx context.Context, topic string, messages int64, size int, keys bool) error {
-	const window, batch = 16, 32
+	const window, batch = 16, fillBatch
+	stored, err := t.countMessages(ctx, t.broker, topic, benchQueues)
+	if err != nil {
+		return err
+	}
 	free := make(chan *driver.Message, window)
 	failed := make(chan driver.Result, window)
 	p, err := t.producer(ctx, "fill", topic, window, func(m *driver.Message, r driver.Result) {
@@ -316,12 +332,12 @@ func (t *target) fill(ctx context.Context, topic string, messages int64, size in
 				continue
 			}
 			n := int(min(batch, messages-at))
-			*m = driver.Message{Topic: topic, Batch: batchOf(body, n, key(at)), Queue: int32(at / batch % benchQueues),
+			*m = driver.Message{Topic: topic, Batch: batchOf(body, n, key(stored+at)), Queue: int32(at / batch % benchQueues),
 				Sequence: at, Called: time.Now()}
 			p.Send(m)
 		}
 	}
-	return t.awaitReadable(ctx, topic, benchQueues, messages)
+	return t.awaitReadable(ctx, topic, benchQueues, stored+messages)
 }
 
 // sendEach sends the messages that build returns for the numbers from 0, one by one, and waits until all are acknowledged.

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+
+	"rmqbench/refbroker/admin"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/workloads/driver"
+)
+
+// The points of a curve share a broker, because each JVM takes a minute to warm up. Idle topics and groups therefore count at
+// every point; they cost little beside a broker at full load. The topics have brokers of their own, because their files and
+// 10,000 connections together would need more file descriptors than many systems allow.
+var (
+	topicsStage = stage{
+		name: "topics", long: true, oneJava: true, discards: true, rounds: 3, prepare: startBroker,
+		rows: curveRows(&curve{name: "topics", axis: "topics", maxGrowth: 2}, topicsPoint, 1, 100, 1000, 10_000),
+	}
+	clientsStage = stage{
+		name: "clients", long: true, oneJava: true, discards: true, rounds: 3, prepare: startBroker,
+		rows: append(
+			curveRows(&curve{name: "size", axis: "bytes of a body"}, sizePoint, 64, 4<<10, 128<<10, 4<<20),
+			curveRows(&curve{name: "connections", axis: "connections", maxGrowth: 2}, connectionsPoint, 1, 100, 1000, 10_000)...),
+	}
+	groupsStage = stage{
+		name: "groups", long: true, oneJava: true, rounds: 3, prepare: prepareGroups,
+		rows: curveRows(&curve{name: "groups", axis: "consumer groups", maxGrowth: 2}, groupsPoint, 1, 10, 100, maxGroups),
+	}
+)
+
+// curveRows returns a row for each point of a curve. Warming up at both ends runs all the code that the others need.
+func curveRows(c *curve, point func(x int) row, xs ...int) (rows []row) {
+	for i, x := range xs {
+		r := point(x)
+		r.name, r.curve, r.x = fmt.Sprint(c.name, "-", x), c, float64(x)
+		r.limited, r.warm = false, i == 0 || i == len(xs)-1
+		rows = append(rows, r)
+	}
+	return rows
+}
+
+// topicsPoint spreads the same sends over topics of one queue each.
+func topicsPoint(topics int) row {
+	return sendRow("", "8 × 32, topics: "+formatNumber(float64(topics), 0), load{shape: shape{8, 32}, size: 1024, topics: topics, queues: 1}, goal{})
+}
+
+// sizePoint has few sends in flight, because more of 4 MiB would wait until Java's broker rejects them.
+func sizePoint(size int) row {
+	return sendRow("", "8 × 1, bytes: "+formatNumber(float64(size), 0), load{shape: shape{8, 1}, size: size}, goal{})
+}
+
+// connectionsPoint has one send at a time on a connection, as synchronous producers do, and at most 100 in flight. Beyond
+// that the connections take turns: more in flight would only queue, until Java's broker rejects them.
+func connectionsPoint(conns int) row {
+	const maxInFlight, otherFiles = 100, 1000
+	inFlight := min(conns, maxInFlight)
+	r := sendRow("", "at most 100 in flight, connections: "+formatNumber(float64(conns), 0),
+		load{shape: shape{inFlight, 1}, rotate: conns / inFlight, size: 1024}, goal{})
+	measure := r.measure
+	r.measure = func(ctx context.Context, b *bench, t *target, round int) (sample, error) {
+		var files syscall.Rlimit
+		if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
+			return sample{}, err
+		}
+		if needed := uint64(conns + otherFiles); files.Cur < needed {
+			return sample{}, fmt.Errorf("a process may open %d files, and needs %d: raise the limit with ulimit -n", files.Cur, needed)
+		}
+		return measure(ctx, b, t, round)
+	}
+	return r
+}
+
+// rotation is a producer that sends over several others in turn. Its sends must not overlap.
+type rotation struct {
+	producers []driver.Producer
+	next      int
+}
+
+func (r *rotation) Send(m *driver.Message) {
+	r.next = (r.next + 1) % len(r.producers)
+	r.producers[r.next].Send(m)
+}
+
+func (r *rotation) Close(ctx context.Context) (err error) {
+	for _, p := range r.producers {
+		err = errors.Join(err, p.Close(ctx))
+	}
+	return err
+}
+
+const (
+	maxGroups      = 1000
+	groupsMessages = 100 * fillUnit
+)
+
+// groupNames returns the names of the first groups.
+func groupNames(n int) (names []string) {
+	for i := range n {
+		names = append(names, fmt.Sprint("bench-", i))
+	}
+	return names
+}
+
+// prepareGroups creates all groups with one request, because a broker saves its whole table for each.
+func prepareGroups(ctx context.Context, _ *bench, t *target) error {
+	if err := t.startWithTopic(ctx, benchTopic); err != nil {
+		return err
+	}
+	var list protocol.SubscriptionGroupList
+	for _, name := range groupNames(maxGroups) {
+		list.GroupConfigList = append(list.GroupConfigList, protocol.NewSubscriptionGroupConfig(name))
+	}
+	request := protocol.NewRequest(protocol.CodeUpdateAndCreateSubscriptionGroupList, nil).WithJSON(&list)
+	if _, err := admin.At(t.client, t.broker.Address).Do(ctx, request); err != nil {
+		return fmt.Errorf("creating %d groups: %w", maxGroups, err)
+	}
+	return t.fill(ctx, benchTopic, groupsMessages, backlogSize, false)
+}
+
+// groupsPoint spreads the same pulls over groups, and counts each delivery as a message. The messages are stored in advance:
+// the cost of a send would be shared by all groups, and hide any growth. So no pull has to wait for a message.
+func groupsPoint(groups int) row {
+	p := pulls{topic: benchTopic, size: backlogSize, to: groupsMessages / benchQueues, repeat: true, groups: groupNames(groups)}
+	return row{title: "pull of one message with a commit, groups: " + formatNumber(float64(groups), 0), unit: perSecond,
+		measure: func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
+			return t.runLoops(ctx, pullLoops(p), b.duration)
+		}}
+}

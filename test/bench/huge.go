@@ -1,0 +1,199 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"rmqbench/refbroker/admin"
+)
+
+// hugeStage is one experiment on each broker: it stores a backlog whose log is larger than the machine's memory, drains
+// it while a producer goes on sending, and restarts the broker on the full store.
+var hugeStage = stage{
+	name: "huge", long: true, oneJava: true, serial: true, rounds: 1,
+	settings: map[string]string{
+		"cleanFileForciblyEnable":         "false", // else the backlog is deleted when the disk is 85% full
+		"maxTransferCountOnMessageInDisk": "32",    // as for cached messages; the default of 8 suits larger ones
+	},
+	rows: []row{
+		{name: "huge-drain", title: "huge backlog: drain, 8 queues", unit: perSecond, linux: true, measure: measureHugeBacklog},
+		{name: "huge-p99", title: "huge backlog: send p99 during the drain, 5,000 msg/s", unit: micros, from: "huge-drain"},
+		{name: "huge-p99-before", title: "huge backlog: send p99 before there is one", unit: micros, from: "huge-drain"},
+		{name: "huge-p99-growth", title: "huge backlog: send p99 during the drain / before", unit: unit{lower: true, digits: 1},
+			goal: goal{atMost: 2}, from: "huge-drain"},
+		{name: "huge-restart", title: "huge backlog: start to readable after a clean stop", unit: millis, from: "huge-drain"},
+		{name: "huge-recovery", title: "huge backlog: start to readable after kill -9", unit: millis, from: "huge-drain"},
+		{name: "huge-anon", title: "huge backlog: peak anonymous RSS", unit: megabytes, goal: goal{atMost: 200 << 20 / 1e6}, from: "huge-drain"},
+	},
+}
+
+const (
+	hugeTopic    = "huge"
+	hugeMessages = 100_000_000 // the default of -huge
+	fillStep     = 4_000_000   // messages after which dispatch may catch up; a multiple of fillUnit
+
+	// Bytes that a message of fill, with a key, takes besides its body.
+	recordOverhead = 140
+	indexOverhead  = 42 // its entries in the consume queue and in the index, and its share of the index's slots
+)
+
+// hugeBacklog is the size of the experiment.
+type hugeBacklog struct {
+	messages int64
+	size     int // of a body
+}
+
+// planBacklog returns a backlog whose log is a twentieth larger than the memory if it has hugeMessages. Fewer messages
+// are no larger, so that a trial is short.
+func planBacklog(messages, memory int64) hugeBacklog {
+	return hugeBacklog{
+		messages: (messages + fillUnit - 1) / fillUnit * fillUnit,
+		size:     max(64, int(memory*21/20/hugeMessages)-recordOverhead),
+	}
+}
+
+// checkSpace returns an error if the backlog does not fit on a disk. Both brokers reject sends when it is 90% full, and no
+// setting raises that. Like them, it leaves out the blocks that are reserved for the super user.
+func (h hugeBacklog) checkSpace(used, available int64) error {
+	const probeBytes = 1 << 30 // for the sends besides the backlog
+	needed, room := h.messages*int64(h.size+recordOverhead+indexOverhead)+probeBytes, (used+available)*9/10-used
+	if needed <= room {
+		return nil
+	}
+	return fmt.Errorf("the backlog needs %.1f GB, but after %.1f GB the disk is 90%% full, and brokers reject sends: "+
+		"free some space, choose another disk with -dir, or fewer messages with -huge", float64(needed)/1e9, float64(max(0, room))/1e9)
+}
+
+func measureHugeBacklog(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
+	h := planBacklog(b.huge, b.machine.MemoryBytes)
+	var disk unix.Statfs_t
+	if err := unix.Statfs(b.dir, &disk); err != nil {
+		return sample{}, fmt.Errorf("checking the disk of %s: %w", b.dir, err)
+	}
+	if err := h.checkSpace(int64((disk.Blocks-disk.Bfree)*uint64(disk.Bsize)), int64(disk.Bavail*uint64(disk.Bsize))); err != nil {
+		return sample{}, fmt.Errorf("%s: %w", b.dir, err)
+	}
+	if err := t.startWithTopic(ctx, hugeTopic); err != nil {
+		return sample{}, err
+	}
+	var s sample
+	anon, err := t.peakAnonRSS(func() (err error) {
+		s, err = h.fillAndDrain(ctx, b, t)
+		return err
+	})
+	if err != nil {
+		return sample{}, err
+	}
+	for _, restart := range []struct {
+		row  string
+		stop func() error
+	}{{"huge-recovery", t.kill}, {"huge-restart", t.stop}} {
+		if err := restart.stop(); err != nil {
+			return sample{}, err
+		}
+		_, abortErr := os.Stat(filepath.Join(t.store(), "abort"))
+		took, err := t.startToReadable(ctx, hugeTopic, h.messages)
+		if err != nil {
+			return sample{}, fmt.Errorf("%s: %w", restart.row, err)
+		}
+		result := sample{Value: float64(took.Microseconds()) / 1000}
+		if restart.row == "huge-restart" && !errors.Is(abortErr, fs.ErrNotExist) {
+			result.Invalid, result.Note = true, "it did not stop cleanly in time"
+		}
+		recovered, _, err := t.memory()
+		if err != nil {
+			return sample{}, err
+		}
+		s.derived[restart.row], anon = result, max(anon, recovered)
+	}
+	memory := sample{Value: anon}
+	if t.isJava() {
+		memory.Note = "includes the whole heap that it was given"
+	}
+	s.derived["huge-anon"] = memory
+	return s, t.stop()
+}
+
+// fillAndDrain returns the sample of the drain, and with it those of the sends.
+func (h hugeBacklog) fillAndDrain(ctx context.Context, b *bench, t *target) (s sample, err error) {
+	if err := h.warmUp(ctx, b, t); err != nil {
+		return s, err
+	}
+	before, err := t.probeSends(ctx, h.size, func() error { return sleep(ctx, 10*b.duration) })
+	if err != nil {
+		return s, err
+	}
+	for stored := int64(0); stored < h.messages; stored += fillStep {
+		fmt.Fprintf(os.Stderr, "%s huge: %s has %s messages\n", time.Now().Format(time.TimeOnly), t.name, formatNumber(float64(stored), 0))
+		if err := t.fill(ctx, hugeTopic, min(fillStep, h.messages-stored), h.size, true); err != nil {
+			return s, err
+		}
+	}
+	if err := h.warmUp(ctx, b, t); err != nil { // minutes of batches have changed what the JVM compiles
+		return s, err
+	}
+	s, during, err := h.drain(ctx, t)
+	growth := sample{Value: during.Value / before.Value}
+	if max(during.Value, before.Value) == unbounded {
+		growth.Value = unbounded
+	}
+	s.derived = map[string]sample{"huge-p99": during, "huge-p99-before": before, "huge-p99-growth": growth}
+	return s, err
+}
+
+// warmUp runs the sends and the pulls of the drain, on a few messages of another topic.
+func (h hugeBacklog) warmUp(ctx context.Context, b *bench, t *target) error {
+	const messages = 100 * fillUnit
+	if err := t.createTopic(ctx, warmTopic, benchQueues); err != nil {
+		return err
+	}
+	if err := t.fill(ctx, warmTopic, messages, h.size, false); err != nil {
+		return err
+	}
+	turn := func(ctx context.Context, b *bench, t *target, _ int) (s sample, err error) {
+		_, err = t.probeSends(ctx, h.size, func() (err error) {
+			s, err = t.runLoops(ctx, pullLoops(pulls{topic: warmTopic, size: h.size, to: messages / benchQueues, repeat: true}), b.duration)
+			return err
+		})
+		return s, err
+	}
+	return b.warmUp(ctx, &row{name: "huge-drain", unit: perSecond, measure: turn}, t)
+}
+
+// drain pulls the whole backlog as fast as possible. Its CPU time includes that of the sends.
+func (h hugeBacklog) drain(ctx context.Context, t *target) (s, sends sample, err error) {
+	info, err := admin.At(t.client, t.broker.Address).RuntimeInfo(ctx)
+	if err != nil {
+		return s, sends, err
+	}
+	logBytes, err := strconv.ParseFloat(info["commitLogMaxOffset"], 64)
+	if err != nil {
+		return s, sends, fmt.Errorf("reading the size of the commit log: %w", err)
+	}
+	readBefore, err := t.diskReads()
+	if err != nil {
+		return s, sends, err
+	}
+	cpu, err := t.measureCPU(ctx, func() (messages int64, err error) {
+		sends, err = t.probeSends(ctx, h.size, func() (err error) {
+			s, messages, err = t.driveLoops(ctx, pullLoops(pulls{topic: hugeTopic, size: h.size, to: h.messages / benchQueues}), 0)
+			return err
+		})
+		return messages, err
+	})
+	if err != nil {
+		return s, sends, err
+	}
+	readAfter, err := t.diskReads()
+	s.CPU, s.Note = cpu, fmt.Sprintf("had %s messages of %d B in a log of %.1f GB, and read %.1f GB from the disk",
+		formatNumber(float64(h.messages), 0), h.size, logBytes/1e9, float64(readAfter-readBefore)/1e9)
+	return s, sends, err
+}
