@@ -185,11 +185,11 @@ func (t *target) remove() {
 // readyTimeout is how long a broker may take to register with its name server, or to dispatch its messages.
 const readyTimeout = 60 * time.Second
 
-// createTopic creates a topic, retrying until the broker has registered.
+// createTopic creates a topic. It retries, because a broker that has just started may be slow, or not registered yet.
 func (t *target) createTopic(ctx context.Context, name string, queues int) error {
 	return retryUntil(ctx, readyTimeout, func() (bool, error) {
 		_, err := t.admin.CreateTopic(ctx, name, queues, "")
-		return !errors.Is(err, driver.ErrNoBroker), err
+		return err == nil, err
 	})
 }
 
