@@ -161,11 +161,16 @@ Values are medians. The lead is the factor by which Go is better than the better
 // java returns docs/java.md.
 func (p pages) java() string {
 	var images strings.Builder
+	var points []line
 	for _, g := range growths(p.lines) {
 		fmt.Fprintf(&images, "![%s](%s)\n", g.title(), g.file())
+		for _, point := range g.points {
+			points = append(points, point.line)
+		}
 	}
 	t, shown := p.headlineTable()
-	return fmt.Sprintf(strings.ReplaceAll(javaPage, "´", "`"), t.markdown(), notesList(shown), images.String(), growthTable(p.lines).markdown(),
+	return fmt.Sprintf(strings.ReplaceAll(javaPage, "´", "`"), t.markdown(), notesList(shown),
+		images.String(), growthTable(p.lines).markdown()+"\n"+notesList(points),
 		p.distinct(func(s stageRecord) string { return s.Turn.String() }), p.distinct(func(s stageRecord) string { return s.Heap }),
 		p.circumstances())
 }

@@ -96,7 +96,7 @@ func TestGenerate(t *testing.T) {
 	}
 	wantInOrder(t, files["docs/java.md"], "--:|\n| highest lag | 202 | 102 |  | 0.51× (", ") | 4 | **Java** |\n",
 		"| send | 302 msg/s | 92 msg/s | 102 msg/s | 2.96× (", ") | 5 | Go |\n", "| send: CPU per message | 2.0 µs |", "| not measured |",
-		"a round is left out: late", "(images/growth-topics.svg)", "| topics, 1 to 10,000 | 2.50× | 1.50× | at most 2×: MISSED |",
+		"a round is left out: late", "(images/growth-topics.svg)", "| topics, 1 to 10,000 | 2.50× | 1.50× | 1 | at most 2×: MISSED |",
 		"turns of 2s", "(here: 5g)", "2026-01-02 at commit 0123abcd", "Some CPU", "Some JVM")
 	wantInOrder(t, files["docs/images/growth-topics.svg"], "<svg", "CPU per message by topics", "Java 5.3.3", "10k")
 	for name := range repository {

@@ -55,7 +55,7 @@ func (d dataset) due(all []stage, patterns string) ([]stage, error) {
 // publish implements `bench page`. It saves the data and the pages after each stage, and goes on after one that fails.
 func publish(ctx context.Context, o options) (failed error) {
 	if o.binary || o.old != "" || o.pprof != "" || len(o.java) == 0 {
-		return errors.New("the pages compare refbroker with Java, with JSON headers and no profiler: leave out -binary, -old, -pprof and an empty -java")
+		return errors.New("the pages compare refbroker with Java, on JSON headers: leave out -binary, -old, -pprof and an empty -java")
 	}
 	b, err := newBench(ctx, o)
 	if err != nil {

@@ -52,7 +52,7 @@ func resultsTable(lines []line, further ...metric) table {
 // growthTable has the factor by which the CPU time per message grows along each curve.
 func growthTable(lines []line) table {
 	targets := targetNames(lines)
-	t := table{slices.Concat([]string{"growth of CPU per message"}, cells(targets, heading), []string{"target"})}
+	t := table{slices.Concat([]string{"growth of CPU per message"}, cells(targets, heading), []string{"rounds", "target"})}
 	for _, g := range growths(lines) {
 		title := fmt.Sprintf("%s, %s to %s", g.axis, locale.Whole(g.points[0].row.x), locale.Whole(g.points[len(g.points)-1].row.x))
 		factors := cells(targets, func(target string) string {
@@ -65,7 +65,7 @@ func growthTable(lines []line) table {
 		if g.maxGrowth > 0 {
 			verdict = fmt.Sprintf("at most %g×: %s", g.maxGrowth, metOrMissed(g.factor(goName) <= g.maxGrowth))
 		}
-		t = append(t, slices.Concat([]string{title}, factors, []string{verdict}))
+		t = append(t, slices.Concat([]string{title}, factors, []string{fmt.Sprint(len(g.points[0].values(goName))), verdict}))
 	}
 	return t.withoutEmptyColumns()
 }
