@@ -265,6 +265,9 @@ func collect(workers []*worker, l load, took time.Duration) (s sample, messages 
 		s.Rejected += w.busy
 	}
 	s.Value, s.acked = float64(acked*l.messages())/took.Seconds(), messages
+	if acked == 0 {
+		s.Invalid, s.Note = true, "no send was acknowledged during the turn"
+	}
 	s.setLatency(total)
 	return s, messages, err
 }
