@@ -103,11 +103,16 @@ func (t *target) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.cluster, err = p.Start(ctx, profiles.Options{
+	o := profiles.Options{
 		Command: []string{t.bench.program(t.name)}, Data: t.dir, Overrides: t.settings, Notice: func(i18n.Message) {},
 		Pprof: t.isProfiled(),
-	})
-	if err != nil {
+	}
+	if len(p.Nodes) > 2 { // with Admin, a proxy or a slave starts only after the master has registered
+		client := remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary, Timeout: time.Minute})
+		defer client.Close()
+		o.Admin = client
+	}
+	if t.cluster, err = p.Start(ctx, o); err != nil {
 		return err
 	}
 	t.bench.jvm = cmp.Or(t.cluster.Settings()["java.machine"], t.bench.jvm)
