@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/grpc"
 	"rmqbench/workloads/driver/grpcapi"
@@ -38,7 +39,8 @@ var pathsStage = stage{
 var proxyStage = stage{
 	name: "proxy", profile: "proxy", prepare: prepareProxy,
 	rows: []row{
-		pathRow("grpc-send", "gRPC send through the proxy, 8 × 32", perSecond, measureStored(load{shape: shape{8, 32}, size: 1024})),
+		pathRow("grpc-send", "gRPC send through the proxy, 8 × 32", perSecond,
+			measureStored(load{shape: shape{8, 32}, size: 1024, grpc: true})),
 		pathRow("grpc-receive", "gRPC receive with acknowledgement through the proxy, 8 consumers", perSecond, measureReceive),
 	},
 }
@@ -145,7 +147,8 @@ func (t *target) startWithOrders(ctx context.Context, messages int) error {
 	}
 	err := t.sendEach(ctx, ordersTopic, messages, func(number int) *driver.Message {
 		m := numberedMessage(number, 1024)
-		m.Properties = []driver.Property{{Name: "region", Value: "eu"}, {Name: "amount", Value: strconv.Itoa(orderAmount(number))}}
+		m.Properties = append(m.Properties,
+			driver.Property{Name: "region", Value: "eu"}, driver.Property{Name: "amount", Value: strconv.Itoa(orderAmount(number))})
 		if m.Tag = "small"; isRare(number) {
 			m.Tag = rareTag
 		}
@@ -161,7 +164,8 @@ func (t *target) startWithOrders(ctx context.Context, messages int) error {
 func numberedMessage(number, size int) *driver.Message {
 	body := make([]byte, size)
 	binary.BigEndian.PutUint32(body, uint32(number))
-	return &driver.Message{Body: body, Queue: int32(number % benchQueues)}
+	key := driver.Property{Name: protocol.PropUniqKey, Value: protocol.NewUniqKey()}
+	return &driver.Message{Body: body, Queue: int32(number % benchQueues), Properties: []driver.Property{key}}
 }
 
 // numberOf returns the number in the body of a numberedMessage, or -1.

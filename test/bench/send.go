@@ -69,6 +69,7 @@ type load struct {
 	rotate int // each of conns stands for this many connections, which take turns; it needs a window of 1
 
 	transaction driver.TxAction // ends each message; a send lasts until the broker has responded to that
+	grpc        bool            // the target has the gRPC driver, which sets the unique keys itself
 }
 
 // messages returns the number of messages in one send.
@@ -229,8 +230,8 @@ func (l load) message(body []byte) *driver.Message {
 		return &driver.Message{Batch: batchOf(body, l.batch, nil), Queue: -1}
 	}
 	m := &driver.Message{Body: body, Queue: -1, Transaction: l.transaction}
-	// Real clients give each message a unique key, which brokers index. The driver does that only in transactions.
-	if l.transaction == driver.TxNone {
+	// Real clients give each message a unique key, which brokers index. The wire driver does that only in transactions.
+	if l.transaction == driver.TxNone && !l.grpc {
 		m.Properties, m.Token = []driver.Property{{Name: protocol.PropUniqKey}}, new([protocol.UniqKeyLen]byte)
 	}
 	return m
