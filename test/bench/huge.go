@@ -41,8 +41,8 @@ const (
 	fillStep     = 4_000_000   // messages after which dispatch may catch up; a multiple of fillUnit
 
 	// Bytes that a message of fill, with a key, takes besides its body.
-	recordOverhead = 140
-	indexOverhead  = 42 // its entries in the consume queue and in the index, and its share of the index's slots
+	recordOverhead = 189 // in the log, with the properties that brokers add
+	indexOverhead  = 42  // its entries in the consume queue and in the index, and its share of the index's slots
 )
 
 // hugeBacklog is the size of the experiment.
