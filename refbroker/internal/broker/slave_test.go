@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -345,13 +346,13 @@ func TestSetShrinksDuringSend(t *testing.T) {
 	set, epoch := p.b.ha.SyncStateSet()
 	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1)
 	before := p.b.store.MaxPhysical()
-	go func() {
-		for p.b.store.MaxPhysical() == before && t.Context().Err() == nil {
-			time.Sleep(time.Millisecond)
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	sender.Go(func() {
+		if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "m"); resp.Status != protocol.RespFlushSlaveTimeout {
+			t.Errorf("only the master has the message, and the response is %s %s", resp.Status, resp.Remark)
 		}
-		p.b.ha.SetSyncStateSet(set, epoch+2)
-	}()
-	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "m"); resp.Status != protocol.RespFlushSlaveTimeout {
-		t.Errorf("only the master has the message, and the response is %s %s", resp.Status, resp.Remark)
-	}
+	})
+	brokertest.Eventually(t, "the message is appended", func() bool { return p.b.store.MaxPhysical() > before })
+	p.b.ha.SetSyncStateSet(set, epoch+2)
 }

@@ -6,7 +6,8 @@
 // advice in their errors.
 //
 // Under `make sim` a scenario always has the same history. In an ordinary build the order of goroutines varies, and
-// there are no clock jumps and no slow disks; see package process.
+// there are no clock jumps and no slow disks; see package process. There a wait for a sync.Mutex also stops the virtual
+// clock, so a contended lock must be a task.Mutex if its holder waits for time or the network.
 package sim
 
 import (

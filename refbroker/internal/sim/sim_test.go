@@ -7,49 +7,20 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"rmqbench/refbroker/internal/sim/history"
-	"rmqbench/refbroker/internal/sim/process"
-	"rmqbench/refbroker/internal/task"
 )
 
 func mustPass(t *testing.T, s Scenario) Result {
 	t.Helper()
-	var result Result
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		result = Run(t, s, nil)
-	}()
-	for task.Sleep(done, 10*time.Second) {
-		if waiter := findStall(); waiter != nil && !task.Stopped(done) {
-			t.Skipf("only `make test-sim` can finish this run, until this lock is a task.Mutex:\n%s", waiter)
-		}
-	}
+	result := Run(t, s, nil)
 	for _, v := range result.Violations {
 		t.Error(v)
 	}
 	return result
-}
-
-var (
-	activeGoroutine = regexp.MustCompile(`\[(running|runnable|preempted|GC |syscall).*synctest bubble`)
-	mutexWaiter     = regexp.MustCompile(`\[sync\.(RW)?Mutex.*synctest bubble.*(\n.+)+`)
-)
-
-// findStall returns the stack of a goroutine that keeps the virtual clock from advancing, or nil. Without the patched
-// runtime, some orders of goroutines end with one that waits for a sync.Mutex whose holder waits for time.
-func findStall() []byte {
-	stacks := make([]byte, 16<<20)
-	if stacks = stacks[:runtime.Stack(stacks, true)]; process.Deterministic() || activeGoroutine.Match(stacks) {
-		return nil
-	}
-	return mutexWaiter.Find(stacks)
 }
 
 func TestSeeds(t *testing.T) {

@@ -17,6 +17,24 @@ func (w *world) truncate(end int64) {
 	w.store.lose(end)
 }
 
+// follow gives the timer a master's checkpoint.
+func (w *world) follow(master Checkpoint) {
+	w.t.Helper()
+	if err := w.timer.SyncCheckpoint(master); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// promoteAndCheck makes the timer the master, lets it deliver everything, and checks the deliveries.
+func (w *world) promoteAndCheck() {
+	w.t.Helper()
+	if err := w.timer.BecomeMaster(); err != nil {
+		w.t.Fatal(err)
+	}
+	w.drain()
+	w.check()
+}
+
 // TestRollOnSlave has a slave take over from a master whose message is further
 // away than the window: it is delivered once, whenever the slave read it.
 func TestRollOnSlave(t *testing.T) {
@@ -78,15 +96,9 @@ func TestTruncated(t *testing.T) {
 		for i := range 8 {
 			w.putAt(start+15_000, fmt.Sprint(name, i+1), "")
 		}
-		if err := w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 9}); err != nil {
-			t.Fatal(err)
-		}
+		w.follow(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 9})
 		w.pass(w.timer)
-		if err := w.timer.BecomeMaster(); err != nil {
-			t.Fatal(err)
-		}
-		w.drain()
-		w.check()
+		w.promoteAndCheck()
 	}
 }
 
@@ -97,9 +109,7 @@ func TestBecomeMasterDuringEnqueue(t *testing.T) {
 	w := newWorld(t, 1)
 	w.timer.Pause()
 	w.putAt(start+3000, "m", "")
-	if err := w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 1}); err != nil {
-		t.Fatal(err)
-	}
+	w.follow(Checkpoint{LastReadTimeMs: start, MasterTimerQueueOffset: 1})
 	w.now = start + 10_000
 	w.store.looked = func() {
 		if err := w.timer.BecomeMaster(); err != nil {
@@ -137,9 +147,7 @@ func TestHandOver(t *testing.T) {
 		}
 		w.timer.Pause()
 		changes := w.disk.Operations()
-		if err := w.timer.SyncCheckpoint(successor); err != nil {
-			t.Fatal(err)
-		}
+		w.follow(successor)
 		if err := w.timer.BecomeMaster(); err != nil {
 			t.Fatal(err)
 		}
@@ -180,11 +188,7 @@ func TestRewind(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.truncate(before)
-	if err := w.timer.BecomeMaster(); err != nil {
-		t.Fatal(err)
-	}
-	w.drain()
-	w.check()
+	w.promoteAndCheck()
 }
 
 // TestRewindBehindInTopic: a delivery is truncated, and the successor has passed its slot without the message.
@@ -201,11 +205,7 @@ func TestRewindBehindInTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.truncate(before)
-	if err := w.timer.BecomeMaster(); err != nil {
-		t.Fatal(err)
-	}
-	w.drain()
-	w.check()
+	w.promoteAndCheck()
 }
 
 // TestLateSlave: a slave reads a message after the master has delivered it, and then follows one that has not.
@@ -216,16 +216,10 @@ func TestLateSlave(t *testing.T) {
 	w.putAt(start+1000, "m", "")
 	w.now = start + 5000
 	for _, read := range []int64{w.now, start} {
-		if err := w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: read, MasterTimerQueueOffset: 1}); err != nil {
-			t.Fatal(err)
-		}
+		w.follow(Checkpoint{LastReadTimeMs: read, MasterTimerQueueOffset: 1})
 		w.pass(w.timer)
 	}
-	if err := w.timer.BecomeMaster(); err != nil {
-		t.Fatal(err)
-	}
-	w.drain()
-	w.check()
+	w.promoteAndCheck()
 }
 
 // TestFailedRebuild: a slave cannot rebuild its slots for a master that is behind, and is then elected.
@@ -268,14 +262,8 @@ func TestSlotOfFormerTerm(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.truncate(before)
-	if err := w.timer.SyncCheckpoint(successor); err != nil {
-		t.Fatal(err)
-	}
-	if err := w.timer.BecomeMaster(); err != nil {
-		t.Fatal(err)
-	}
-	w.drain()
-	w.check()
+	w.follow(successor)
+	w.promoteAndCheck()
 }
 
 // TestRestartBeforeDispatch: under controllers, a restarted store puts the unconfirmed end of its log

@@ -112,7 +112,7 @@ type Timer struct {
 	slot            *slotWork // used by the dequeue loop only
 	lastRebuiltSlot int64
 
-	flushMu       sync.Mutex
+	flushMu       task.Mutex
 	flushed       int64 // the timer log is durable up to here
 	dirsSynced    bool  // the directories and the loaded wheel are durable
 	evictedBefore int64 // the last flush evicted earlier slots

@@ -31,7 +31,7 @@ type Offsets struct {
 
 	needsFlush atomic.Bool // see RequireLogFlush
 
-	saving sync.Mutex // serializes Save, so that an older snapshot never replaces a newer one
+	saving task.Mutex // serializes Save, so that an older snapshot never replaces a newer one
 
 	mu        sync.RWMutex
 	committed map[protocol.TopicGroup]map[int32]int64

@@ -44,7 +44,7 @@ type Registrar struct {
 	period  time.Duration
 	timeout time.Duration
 
-	refreshing sync.Mutex // before mu
+	refreshing task.Mutex // before mu
 	resolve    config.Resolver
 	resolved   map[string][]string // last addresses of each DNS name; guarded by refreshing
 
