@@ -30,12 +30,20 @@ func testExisting(f *fixture) {
 	m.leave()
 	p.sendAll("kept")
 	_, stranger := f.login(password)
-	if created, err := stranger.(driver.Provisioner).CreateTopics(f.Context(), []string{f.topic}, 1, driver.TypeNormal); len(created) > 0 || err != nil {
-		f.Errorf("created %q again: %v", created, err)
-	}
-	if exists, err := stranger.(driver.Provisioner).CreateGroup(f.Context(), groupOf(group)); !exists || err != nil {
-		f.Errorf("the group exists: %t, %v", exists, err)
-	}
+	eventually(f.T, func() error { // see createTopic
+		created, err := stranger.(driver.Provisioner).CreateTopics(f.Context(), []string{f.topic}, 1, driver.TypeNormal)
+		if len(created) > 0 {
+			f.Fatalf("created %q again: %v", created, err)
+		}
+		return err
+	})
+	eventually(f.T, func() error {
+		exists, err := stranger.(driver.Provisioner).CreateGroup(f.Context(), groupOf(group))
+		if !exists && err == nil {
+			f.Fatal("the group is said to be new")
+		}
+		return err
+	})
 	if !f.pops() { // see testCloseCommits
 		f.wantLag(group, 1)
 	}
@@ -52,8 +60,10 @@ func testDelete(f *fixture) {
 	}
 	eventually(f.T, func() error { return admin.DeleteGroup(f.Context(), group.Group) })
 	eventually(f.T, func() error { return admin.DeleteTopic(f.Context(), f.topic) })
+	recreated := false // a call may time out after it has created the topic
 	eventually(f.T, func() error {
-		if created, err := admin.CreateTopics(f.Context(), []string{f.topic}, 2, driver.TypeNormal); len(created) != 1 || err != nil {
+		created, err := admin.CreateTopics(f.Context(), []string{f.topic}, 2, driver.TypeNormal)
+		if recreated = recreated || len(created) == 1; !recreated || err != nil {
 			return fmt.Errorf("the topic is still there (%w)", err)
 		}
 		return nil
@@ -96,7 +106,9 @@ func testReadTopic(f *fixture) {
 	bodies := f.newProducer(driver.ProducerConfig{}).sendAll(numbered("m", 5)...)
 	eventually(f.T, func() error { // a message may become readable after it was acknowledged
 		in := &inbox{t: f.T}
-		check(f.T, reader.Messages(f.Context(), f.topic, in.add))
+		if err := reader.Messages(f.Context(), f.topic, in.add); err != nil {
+			return err
+		}
 		if got := firstDeliveries(in.all()); len(in.all()) != len(bodies) || !slices.Equal(slices.Sorted(slices.Values(got)), bodies) {
 			return fmt.Errorf("read %d messages: %s", len(in.all()), got)
 		}
@@ -134,19 +146,26 @@ func testRewind(byTime, online bool) func(*fixture) {
 		queue, to := driver.Queue{Broker: third.Broker, ID: third.Queue}, driver.Place{Offset: third.Offset}
 		if !online {
 			m.leave()
+			f.awaitEmpty(group)
 		}
 		f.wantLag(group, 0)
 		if byTime {
-			at, found, err := rewinder.Stored(f.Context(), f.topic, queue, third.Offset)
-			if !found || err != nil {
-				f.Fatalf("Stored: %t, %v", found, err)
-			}
-			to = driver.Place{At: at}
+			eventually(f.T, func() error { // see createTopic
+				at, found, err := rewinder.Stored(f.Context(), f.topic, queue, third.Offset)
+				if to = (driver.Place{At: at}); !found && err == nil {
+					f.Fatal("Stored does not find the message")
+				}
+				return err
+			})
 		}
 		before := len(m.all())
-		if offsets, err := rewinder.Rewind(f.Context(), group.Group, f.topic, to, online); err != nil || offsets[queue] != third.Offset {
-			f.Fatalf("rewound to %v, want %d: %v", offsets, third.Offset, err)
-		}
+		eventually(f.T, func() error {
+			offsets, err := rewinder.Rewind(f.Context(), group.Group, f.topic, to, online)
+			if err == nil && offsets[queue] != third.Offset {
+				f.Fatalf("rewound to %v, want %d", offsets, third.Offset)
+			}
+			return err
+		})
 		if !online {
 			f.join(group).want("c", "d")
 			return
@@ -159,4 +178,19 @@ func testRewind(byTime, online bool) func(*fixture) {
 			return nil
 		})
 	}
+}
+
+// awaitEmpty waits until the broker has seen the members of a group leave. client-go sends its last commit one-way,
+// which could otherwise arrive after a rewind and undo it.
+func (f *fixture) awaitEmpty(group driver.ConsumerConfig) {
+	f.Helper()
+	if f.observer == nil {
+		return
+	}
+	eventually(f.T, func() error {
+		if members, err := f.observer.Members(f.Context(), group.Group, f.topic); len(members) > 0 || err != nil {
+			return fmt.Errorf("the group still has the members %q (%w)", members, err)
+		}
+		return nil
+	})
 }

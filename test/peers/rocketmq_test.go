@@ -84,6 +84,12 @@ func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(addre
 	}
 	r, _ := network.relays.Load(sendsTo)
 	s.relay = r.(*relay)
+	if !viaProxy {
+		observer, err := wire.NewObserver(wireOptions(c.NameServer(), password))
+		check(t, err)
+		t.Cleanup(func() { check(t, observer.Close()) })
+		s.observer = observer
+	}
 	s.connect = func(password string) (driver.Driver, driver.Admin, error) {
 		d, err := newDriver(address, password)
 		if err != nil {

@@ -27,6 +27,8 @@ type subject struct {
 	capabilities driver.Capabilities
 	connect      func(password string) (driver.Driver, driver.Admin, error)
 	relay        *relay // all sends pass it
+	// observer lists the members of groups. It is nil except for the remoting drivers.
+	observer driver.GroupClient
 	// daemons are parts of the stacks of goroutines that the client library does not end with its clients.
 	daemons []string
 	// resends says that the client cannot be kept from retrying, which the driver's documentation must state.
