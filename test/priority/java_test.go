@@ -20,7 +20,8 @@ func TestPrioritiesOnJava(t *testing.T) {
 	p.Java.Version, p.Java.Heap = version, "512m"
 	p.Java.Options = []string{"-XX:TieredStopAtLevel=1", "-XX:-UseG1GC", "-XX:+UseSerialGC", "-XX:-AlwaysPreTouch"}
 	maps.Copy(p.Settings, map[string]string{ // with their defaults, the timer keeps a CPU busy and a cold broker rejects sends
-		"brokerFastFailureEnable": "false", "timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000",
+		"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "120000",
+		"timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000",
 	})
 	c, err := p.Start(t.Context(), profiles.Options{Temp: t.TempDir()})
 	must(t, err)

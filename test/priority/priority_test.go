@@ -113,15 +113,16 @@ func testFactor(b broker) {
 	}
 	must(b.t, update(map[string]string{"+priority.factor": "0"}))
 	must(b.t, update(map[string]string{})) // keeps the factor
-	const n = 64
+	const n = 128
 	for _, kind := range []string{"PRIORITY", "NORMAL"} {
 		b.createTopic(kind, kind, 4)
 		for i := range n {
 			b.send(kind, 0, "m", fmt.Sprint(i%4), "")
 		}
 	}
-	// Among random pops, about 22 have a higher priority than the one before. By priority none should have, but Java
+	// Among random pops, about 44 have a higher priority than the one before. By priority none should have, but Java
 	// skips a queue while a background thread commits its offset (PopBufferMergeService.commitOffset has the lock).
+	// The limit is so far from both that chance does not cross it.
 	wantSorted := func(group, topic string, want bool) {
 		popped, rises := b.pop(group, topic, n, 1), 0
 		for i := 1; i < n; i++ {
@@ -129,7 +130,7 @@ func testFactor(b broker) {
 				rises++
 			}
 		}
-		if got := rises <= 5; got != want {
+		if got := rises <= n/8; got != want {
 			b.t.Errorf("group %s pops from %s by priority: %t; the priority rose %d times", group, topic, got, rises)
 		}
 	}
@@ -164,15 +165,24 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	if proxy, ok := d.(driver.Preflight); ok {
 		priority := []driver.MessageType{driver.TypePriority}
 		await(t, func() error { return proxy.CheckSend(t.Context(), "", topic, priority) })
-		if err := proxy.CheckSend(t.Context(), "", topic+"-normal", priority); !errors.Is(err, driver.ErrMessageType) {
-			t.Errorf("priorities for a normal topic: %v", err)
-		}
+		await(t, func() error {
+			err := proxy.CheckSend(t.Context(), "", topic+"-normal", priority)
+			if err == nil {
+				t.Fatal("a normal topic accepts priorities")
+			} else if errors.Is(err, driver.ErrMessageType) {
+				return nil
+			}
+			return err
+		})
 	}
-	p, err := d.NewProducer(t.Context(), driver.ProducerConfig{
-		Group: "p", Instance: "p-" + topic, Topic: topic, MaxInFlight: 1, Timeout: timeout,
-		Done: func(_ *driver.Message, r driver.Result) { results <- r },
+	var p driver.Producer
+	await(t, func() (err error) { // clients have timeouts that a stall exceeds
+		p, err = d.NewProducer(t.Context(), driver.ProducerConfig{
+			Group: "p", Instance: "p-" + topic, Topic: topic, MaxInFlight: 1, Timeout: timeout,
+			Done: func(_ *driver.Message, r driver.Result) { results <- r },
+		})
+		return err
 	})
-	must(t, err)
 	defer p.Close(context.Background())
 	for _, priority := range []uint8{1, 5, 0, 7, 3} {
 		await(t, func() error { // a proxy's requests to the broker may time out on a busy machine
@@ -187,11 +197,14 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	group := protocol.NewSubscriptionGroupConfig(topic)
 	must(t, b.CreateGroup(t.Context(), &group))
 	received := make(chan uint8, 100)
-	c, err := d.NewConsumer(t.Context(), driver.ConsumerConfig{
-		Group: topic, Instance: "c-" + topic, Topic: topic, Tags: "*", Mode: driver.Pop, Threads: 1, PullBatch: 32, Invisible: time.Hour,
-		Handle: func(r *driver.Received) error { received <- r.Priority; return nil },
+	var c driver.Consumer
+	await(t, func() (err error) {
+		c, err = d.NewConsumer(t.Context(), driver.ConsumerConfig{
+			Group: topic, Instance: "c-" + topic, Topic: topic, Tags: "*", Mode: driver.Pop, Threads: 1, PullBatch: 32, Invisible: time.Hour,
+			Handle: func(r *driver.Received) error { received <- r.Priority; return nil },
+		})
+		return err
 	})
-	must(t, err)
 	defer c.Close(context.Background())
 	var got []uint8
 	await(t, func() error {

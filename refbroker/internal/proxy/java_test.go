@@ -34,7 +34,8 @@ func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker strin
 	}
 	p.Java.Options = []string{"-XX:TieredStopAtLevel=1", "-XX:-UseG1GC", "-XX:+UseSerialGC", "-Dtls.server.mode=disabled"}
 	for key, value := range map[string]string{
-		"recallMessageEnable": "true", "enableMixedMessageType": "true", "brokerFastFailureEnable": "false",
+		"recallMessageEnable": "true", "enableMixedMessageType": "true",
+		"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "120000",
 		"timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000", "transactionMetricFlushInterval": "300", // it would keep a CPU busy
 	} {
 		p.Settings[key] = value
