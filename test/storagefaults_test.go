@@ -18,14 +18,15 @@ phases:
   before: {messages: 20, duration: 5m, arrivals: {closedLoop: 1}}
   fault: {duration: 1s, arrivals: 0/s, events: [{at: 600ms, fault: %s}]}
   drain: {duration: 5m}
+producers: {shop: {timeout: 1m}}
 consumers: {}
 limits: {lateness: 1m, drops: 100%%}
 broker: {flushDiskType: %s, flushIntervalCommitLog: 600000}
 `
 
-func runStorageFault(t *testing.T, profile, fault, flushDiskType string) *results.Run {
+func runStorageFault(t *testing.T, profile, fault, flushDiskType string, args ...string) *results.Run {
 	t.Helper()
-	c := rmqbench(t, "run", "fault.yaml", "--profile", profile, "--driver", "wire", "--out", "one", "--quiet")
+	c := rmqbench(t, append([]string{"run", "fault.yaml", "--profile", profile, "--driver", "wire", "--out", "one", "--quiet"}, args...)...)
 	if err := os.WriteFile(filepath.Join(c.dir, "fault.yaml"), fmt.Appendf(nil, storageFaultWorkload, fault, flushDiskType), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +64,9 @@ func TestPowerCut(t *testing.T) {
 // TestNodeDoesNotRecover is a finding with the damage and the cause, and not a failure of the run.
 func TestNodeDoesNotRecover(t *testing.T) {
 	t.Parallel()
-	run := runStorageFault(t, "go-2m-2s-async", "{corrupt: slave of broker-a, damage: truncate}", "ASYNC_FLUSH")
+	// The cut is at a random byte of the log. A broker accepts one at byte 0, which large messages make improbable.
+	run := runStorageFault(t, "go-2m-2s-async", "{corrupt: slave of broker-a, damage: truncate}", "ASYNC_FLUSH",
+		"--set", "producers.shop.size=256KiB")
 	if !hasReason(run, "did not recover") || !hasReason(run, "refbroker: start broker") ||
 		!strings.HasPrefix(run.Faults[0].Notes[0], "truncated store/commitlog/") {
 		t.Errorf("%q; %q", run.Verdict.Reasons, run.Faults[0].Notes)
