@@ -93,6 +93,7 @@ func TestProducer(t *testing.T) {
 		send(2)
 		close((<-senders).broken)
 		expect("when the connection fails", driver.Broken)
+		synctest.Wait() // until the link has noticed it too
 		send(0)
 		expect("between connections", driver.Unsent)
 		time.Sleep(time.Second)
