@@ -37,6 +37,8 @@ type Conn struct {
 	arrived    time.Time
 	responses  []pendingResponse // read but not yet delivered; reader only
 	batch      []Finisher        // run before the reader blocks; reader only
+	extension  socketCall        // see extendBatch; reader only
+	extended   int               // bytes that it has added to the batch
 	unanswered atomic.Int64      // the peer's requests without a response yet
 	draining   atomic.Bool       // no more requests are accepted
 	active     atomic.Bool       // something was read or written since the last sweep
@@ -92,7 +94,7 @@ func newConn(log *slog.Logger, routes *routes, l connLimits) *Conn {
 	c.waiters.New = newWaiter
 	c.addrs.Store(&connAddrs{})
 	c.lastActive = clockTime(time.Now())
-	c.frames.beforeRead, c.frames.afterRead = c.beforeRead, c.afterRead
+	c.frames.beforeRead, c.frames.afterRead, c.frames.readMore = c.beforeRead, c.afterRead, c.extendBatch
 	c.mu.Lock() // an eviction must not run before c.account is set
 	defer c.mu.Unlock()
 	c.account = l.budget.Open(connCost, func() { c.closeWithError(budget.ErrEvicted) })
@@ -271,9 +273,9 @@ type Finisher interface {
 	Finish()
 }
 
-// AfterBatch calls f.Finish after all requests from the same read have been handled, and before their responses
-// are written. This lets several requests share one wait, such as a write to the commit log. Only handlers of
-// Inline routes may call it, before they return.
+// AfterBatch calls f.Finish after all requests that have arrived together have been handled, and before their
+// responses are written. This lets several requests share one wait, such as a write to the commit log. Only handlers
+// of Inline routes may call it, before they return.
 func (c *Conn) AfterBatch(f Finisher) { c.batch = append(c.batch, f) }
 
 // finishBatch delivers the collected responses and runs the work that handlers have postponed.
@@ -283,7 +285,22 @@ func (c *Conn) finishBatch() {
 		c.finish(c.batch[i])
 	}
 	clear(c.batch)
-	c.batch = c.batch[:0]
+	c.batch, c.extended = c.batch[:0], 0
+}
+
+// maxExtension is the number of bytes, after the first read, at which a batch ends. It bounds how long the first
+// request waits for the others.
+const maxExtension = 256 << 10
+
+// extendBatch reads what has already arrived, if there is postponed work that the next requests can share. Large
+// messages take one or two reads each, and would otherwise be written to the commit log one by one.
+func (c *Conn) extendBatch(p []byte) (int, error) {
+	if c.raw == nil || len(c.batch) == 0 || c.extended >= maxExtension {
+		return 0, nil
+	}
+	n, err := c.extension.read(c.raw, p)
+	c.extended += n
+	return n, err
 }
 
 func (c *Conn) finish(f Finisher) {

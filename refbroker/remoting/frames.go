@@ -71,10 +71,13 @@ type frameReader struct {
 	limit      int // maximum length of a frame
 	buf        []byte
 	start, end int
-	filled     bool // the last read filled buf
+	filled     bool // the last read into buf filled it
+	more       bool // the last read got all that it asked for, so more has probably arrived
 	// beforeRead runs whenever the reader is about to wait for the peer.
 	beforeRead func()
 	afterRead  func()
+	// readMore is tried first while more is set. It does not wait, and may read nothing.
+	readMore func([]byte) (int, error)
 	// reserve reserves the memory for a frame in account, and returns how much that is.
 	reserve func(size int) (int64, error)
 	account *budget.Account
@@ -162,7 +165,18 @@ func (f *frameReader) makeRoom() {
 	f.filled = false
 }
 
-func (f *frameReader) read(p []byte) (int, error) {
+func (f *frameReader) read(p []byte) (n int, err error) {
+	if f.more && f.readMore != nil {
+		n, err = f.readMore(p)
+	}
+	if n == 0 && err == nil {
+		n, err = f.awaitRead(p)
+	}
+	f.more = n == len(p)
+	return n, err
+}
+
+func (f *frameReader) awaitRead(p []byte) (int, error) {
 	if f.beforeRead != nil {
 		f.beforeRead()
 	}

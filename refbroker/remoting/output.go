@@ -2,10 +2,8 @@ package remoting
 
 import (
 	"net"
-	"os"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
@@ -41,7 +39,7 @@ type output struct {
 	wake        chan struct{}
 	vector      net.Buffers // the rest of the current vectored write
 	vectors     net.Buffers // the backing array of vector
-	direct      directWrite
+	direct      socketCall
 
 	// For the memory budget, in bytes; see accountOutput and canKeepBuffer.
 	partBytes int64 // the part of pending that is in parts
@@ -332,41 +330,4 @@ func (c *Conn) writeBuffer(buf []byte) error {
 		buf = buf[n:]
 	}
 	return nil
-}
-
-// directWrite writes to a socket without blocking.
-type directWrite struct {
-	buf  []byte
-	n    int
-	err  error
-	call func(fd uintptr) bool // cached, because a method value allocates
-}
-
-// write returns how many bytes the socket accepted.
-func (d *directWrite) write(raw syscall.RawConn, buf []byte) (int, error) {
-	if d.call == nil {
-		d.call = d.attempt
-	}
-	d.buf, d.n, d.err = buf, 0, nil
-	if err := raw.Write(d.call); err != nil {
-		return 0, err
-	}
-	d.buf = nil
-	return d.n, d.err
-}
-
-func (d *directWrite) attempt(fd uintptr) bool {
-	for {
-		n, err := syscall.Write(int(fd), d.buf)
-		switch err {
-		case nil:
-			d.n = n
-		case syscall.EINTR:
-			continue
-		case syscall.EAGAIN:
-		default:
-			d.err = os.NewSyscallError("write", err)
-		}
-		return true
-	}
 }
