@@ -265,6 +265,7 @@ func (b *Broker) openStore(ctx context.Context, cfg *Config) (err error) {
 		FirstCleanDelay: b.cleanAfter,
 		OnExpired:       b.onLogExpired,
 		OnArrival:       b.onArrival,
+		IsAwaited:       b.isAwaited,
 		BitMap:          b.tables.Filters.BitMap,
 		IsBatchTopic:    b.isBatchTopic,
 		CompactedTopics: b.tables.Topics.CompactedTopics,
@@ -358,6 +359,12 @@ func (b *Broker) onArrival(a store.Arrival) {
 	}
 	b.pull.OnArrival(a)
 	b.pop.OnArrival(a)
+}
+
+// isAwaited tells dispatch whether a pull or pop is held for a queue. Delay levels and the timer need not be asked,
+// because they read their queue after every arrival.
+func (b *Broker) isAwaited(topic string, queue int32) bool {
+	return b.admin != nil && (b.pull.IsAwaited(topic, queue) || b.pop.IsAwaited(topic))
 }
 
 func (b *Broker) startTasks(cfg *Config) {

@@ -38,6 +38,7 @@ type commitLog struct {
 	writeTime      atomic.Int64               // its store time; updated after writeOffset
 	flushed        atomic.Int64               // the log is durable up to here
 	writeStartedAt atomic.Int64               // start of the running write in ms, or 0
+	onStage        func(q *queue, end int64)  // see dispatcher.schedule
 	onWrite        func()                     // called after writeOffset has advanced
 	clock          func() time.Time
 	mode           atomic.Int32 // modeMaster, modeDraining or modeSlave; changed under mu
@@ -72,7 +73,7 @@ func isEndOfFile(b []byte) bool {
 func newCommitLog(cfg *Config, fsys vfs.FS, logger *slog.Logger) *commitLog {
 	l := &commitLog{
 		fs: fsys, logger: logger, paths: newLogPaths(cfg), fileSize: cfg.MappedFileSizeCommitLog,
-		onWrite: func() {}, clock: time.Now, maxFree: maxFreeBatches,
+		onStage: func(*queue, int64) {}, onWrite: func() {}, clock: time.Now, maxFree: maxFreeBatches,
 	}
 	l.writeDone.L = &l.mu
 	l.files.Store(&[]*segment{})

@@ -19,7 +19,7 @@ import (
 // A consume queue is a sequence of units, numbered from 0, one for each record. In a simple queue a unit's
 // number is its message's offset. In a batch queue a record holds one or more messages, and the unit stores
 // their offsets. Only dispatch and recovery write units. They publish min, max and end to readers after the
-// bytes are written.
+// bytes are in a file or in the tail.
 type queue struct {
 	topic string
 	id    int32
@@ -37,10 +37,13 @@ type queue struct {
 	min, max atomic.Int64 // offset of the first message, and after the last
 	readHint atomic.Int64 // batch queues: the unit at which the last reader stopped
 
+	watched     atomic.Int32 // rounds for which new records are still dispatched at once; see dispatchSchedule
+	deferredEnd atomic.Int64 // end of the last record that was deferred instead
+
 	// Used by dispatch only:
 	maxPhys    int64  // end of the last record that has a unit
-	pending    []byte // unwritten units, starting at end
-	pendingMax int64  // the value of max once they are written
+	pending    []byte // unpublished units, starting at end
+	pendingMax int64  // the value of max once they are published
 	offsetSkew int64  // the last record's queue offset minus its unit's number
 	touched    bool   // is in dispatcher.touched
 
@@ -366,8 +369,9 @@ func (q *queue) padTo(offset, file int64) error {
 	return nil
 }
 
-// flushUnits writes the pending units, extensions first. It may be retried after an error.
-func (q *queue) flushUnits() error {
+// flushUnits stores the pending units, extensions first, and publishes them. share limits the memory that the queue
+// keeps; see queueTable.tailShare. It may be retried after an error.
+func (q *queue) flushUnits(share int) error {
 	if len(q.pending) == 0 {
 		return nil
 	}
@@ -377,7 +381,7 @@ func (q *queue) flushUnits() error {
 		}
 	}
 	at := q.end.Load()
-	if err := q.write(q.pending, at); err != nil {
+	if err := q.append(q.pending, at, share); err != nil {
 		return err
 	}
 	q.end.Store(at + int64(len(q.pending))/q.unitSize)
@@ -385,7 +389,9 @@ func (q *queue) flushUnits() error {
 		q.min.Store(0) // otherwise startAt would have set it
 	}
 	q.max.Store(q.pendingMax)
-	q.pending = q.pending[:0]
+	if q.pending = q.pending[:0]; cap(q.pending) > share {
+		q.pending = nil
+	}
 	return nil
 }
 

@@ -168,7 +168,7 @@ func TestBatchQueueByTime(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := q.flushUnits(); err != nil {
+	if err := q.flushUnits(0); err != nil {
 		t.Fatal(err)
 	}
 	for _, tc := range []struct{ ms, lower, upper int64 }{

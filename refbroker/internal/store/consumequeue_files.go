@@ -136,6 +136,7 @@ type unitFiles struct {
 	files  []*cqFile    // sorted by base, without gaps
 	closed bool
 
+	tail   unitTail
 	synced atomic.Int64 // units before it are durable
 }
 
@@ -213,16 +214,15 @@ func (u *unitFiles) bounds() (first, end int64) {
 	return u.files[0].base / u.unitSize, (u.files[len(u.files)-1].base + u.fileSize) / u.unitSize
 }
 
-// read fills buf with whole units from unit n on, at most to the end of their file, and returns their number: 0
-// if no file has unit n.
-func (u *unitFiles) read(buf []byte, n int64) (int, error) {
+// readFile is read for units that are not in the tail.
+func (u *unitFiles) readFile(buf []byte, n int64) (int, error) {
 	f, err := u.rlockFile(n*u.unitSize, false)
 	if f == nil {
 		return 0, err
 	}
 	defer u.mu.RUnlock()
 	at := n*u.unitSize - f.base
-	buf = buf[:min(int64(len(buf))/u.unitSize*u.unitSize, u.fileSize-at)]
+	buf = buf[:min(int64(len(buf)), u.fileSize-at)]
 	if err := vfs.ReadFull(f.file, buf, at); err != nil {
 		return 0, fmt.Errorf("read consume queue: %w", err)
 	}
@@ -390,6 +390,7 @@ func (f *cqFile) close() {
 // truncate deletes the files after unit end (the first file only if end is 0) and zeroes the rest of the last
 // one, so that no old unit can reappear.
 func (u *unitFiles) truncate(end int64) error {
+	u.truncateTail(end)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	last := func(n int) bool { return n == 0 || u.files[n-1].base < end*u.unitSize || n == 1 && end != 0 }
@@ -457,10 +458,10 @@ func (u *unitFiles) needsSync(to int64, leastPages int) bool {
 	return from < to && (to*u.unitSize>>12)-(from*u.unitSize>>12) >= int64(leastPages)
 }
 
-// sync makes the units before unit to durable, if needsSync. It adds the directories of new files to dirs, for
-// the caller to sync.
+// sync makes the units before unit to durable, if needsSync, except those in the tail. It adds the directories of
+// new files to dirs, for the caller to sync.
 func (u *unitFiles) sync(to int64, leastPages int, dirs *dirSet) error {
-	from := u.synced.Load()
+	from, to := u.synced.Load(), min(to, u.firstUnwritten())
 	if !u.needsSync(to, leastPages) {
 		return nil
 	}

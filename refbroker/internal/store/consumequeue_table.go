@@ -95,6 +95,7 @@ func (t *queueTable) get(topic string, id int32) *queue {
 func (t *queueTable) create(kind *queueKind, topic string, id int32) *queue {
 	q := &queue{topic: topic, id: id, kind: kind, log: t.log, createdAtPhys: t.deleted[topic]}
 	q.hash = protocol.JavaHash(topic + "#")
+	q.watched.Store(1)
 	fileSize := t.cfg.MappedFileSizeConsumeQueue
 	if kind.batch {
 		fileSize = t.cfg.MapperFileSizeBatchConsumeQueue
@@ -530,11 +531,11 @@ func (s *Store) refillQueue(q *queue, records []int64) error {
 		}
 		f.release()
 		if err == nil && len(q.pending) > roundMessages*bcqUnitSize {
-			err = q.flushUnits()
+			err = q.flushUnits(s.queues.tailShare())
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return q.flushUnits()
+	return q.flushUnits(s.queues.tailShare())
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/store/index"
-	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -23,8 +22,8 @@ const (
 )
 
 // dispatcher tails the commit log into the consume queues and the index, off the append path (Java:
-// ReputMessageService). Each round parses the new records, writes each affected queue once, and then reports
-// the arrivals.
+// ReputMessageService). Each round parses the new records, appends to each affected queue once, and then
+// reports the arrivals.
 type dispatcher struct {
 	log       *commitLog
 	queues    *queueTable
@@ -32,17 +31,19 @@ type dispatcher struct {
 	levels    []time.Duration
 	logger    *slog.Logger
 	onArrival func(Arrival)                         // may be nil
+	isAwaited func(topic string, queue int32) bool  // may be nil
 	bitMap    func(topic, properties string) []byte // may be nil
 	multi     bool                                  // enableMultiDispatch
 	lmq       bool                                  // enableLmq
 
 	retryDelay     time.Duration
 	limit          func() int64 // returns the confirm offset
-	wakeup         task.Signal
 	offset         atomic.Int64 // the log is dispatched up to here
 	partialLimit   atomic.Int64 // the last limit that ended inside a record; there is no work until it moves
 	mayEndInRecord func() bool  // reports whether a limit can end inside a record
 	storeTime      atomic.Int64 // store time of the last dispatched record
+
+	dispatchSchedule
 
 	recovering bool // during Open: report no arrivals, and do not retry errors
 
@@ -104,12 +105,6 @@ func (l *roundLock) rejectFor(ctx context.Context, pause time.Duration) bool {
 	}
 }
 
-func (d *dispatcher) run(ctx context.Context) {
-	for d.wakeup.Wait(d.isBehind, ctx.Done(), nil) {
-		d.drain(ctx)
-	}
-}
-
 func (d *dispatcher) isBehind() bool {
 	limit := d.limit()
 	return d.offset.Load() < limit && limit != d.partialLimit.Load()
@@ -126,6 +121,7 @@ func (d *dispatcher) runRound(ctx context.Context) {
 		return
 	}
 	defer d.mu.Unlock()
+	defer d.releaseReaders()
 	d.next = d.offset.Load()
 	if f := d.log.find(d.next); f != nil {
 		defer f.release() // the arrivals' properties alias the mapping
@@ -146,13 +142,15 @@ func (d *dispatcher) runRound(ctx context.Context) {
 	_ = d.finishRound(ctx) // if the store stops first, recovery redoes the round
 }
 
-// finishRound writes the round's units, publishes the new offset and reports the arrivals.
+// finishRound publishes the round's units and the new offset, and reports the arrivals.
 func (d *dispatcher) finishRound(ctx context.Context) error {
+	share := d.queues.tailShare()
 	for _, q := range d.touched {
-		if err := d.retry(ctx, q.flushUnits(), q.flushUnits); err != nil {
+		if err := d.retry(ctx, q.flushUnits(share), func() error { return q.flushUnits(share) }); err != nil {
 			return err
 		}
 		q.touched = false
+		d.countWatchedRound(q)
 	}
 	clear(d.touched)
 	d.touched = d.touched[:0]
@@ -456,12 +454,6 @@ func (d *dispatcher) deleteExpired() {
 	}
 	if err := errors.Join(errs...); err != nil {
 		d.logger.Warn("cannot delete expired queue and index files", "err", err)
-	}
-}
-
-func (s *Store) wakeDispatch() {
-	if s.syncMode {
-		s.dispatcher.wakeup.Notify()
 	}
 }
 

@@ -190,10 +190,14 @@ func (s *Store) flushQueues(full bool) {
 		return
 	}
 	minPages := s.settings().FlushConsumeQueueLeastPages
+	storeTime, dispatched := s.dispatcher.storeTime.Load(), s.dispatcher.offset.Load()
 	if full {
 		minPages = 0
+		if err := s.queues.writeTails(); err != nil {
+			s.logRetryable(err)
+			return
+		}
 	}
-	storeTime, dispatched := s.dispatcher.storeTime.Load(), s.dispatcher.offset.Load()
 	if err := s.queues.sync(minPages); err != nil {
 		s.fail(err)
 		return

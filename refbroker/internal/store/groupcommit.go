@@ -104,7 +104,9 @@ func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult
 	}
 	if e.props != nil {
 		e.props.reserveOffsets(g)
+		q = nil // light queues may get the record too
 	}
+	l.onStage(q, l.stagedOffset+n)
 	l.appendToBatch(g, e, plain, res)
 	return nil
 }

@@ -22,7 +22,7 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 	*res = GetResult{Segments: res.Segments, Offsets: res.Offsets, files: res.files, units: res.units, ext: res.ext}
 	res.Status = NoMessageInQueue
 	defer s.countGet(res)
-	cq := s.queues.find(q.Topic, q.Queue)
+	cq := s.findForRead(q.Topic, q.Queue)
 	if cq == nil || s.getCompacted(&q, cq, res) {
 		return
 	}

@@ -14,7 +14,7 @@ import (
 
 // MaxOffset returns the offset after a queue's last readable message, or 0 if it has none.
 func (s *Store) MaxOffset(topic string, queue int32) int64 {
-	if q := s.queues.find(topic, queue); q != nil {
+	if q := s.findForRead(topic, queue); q != nil {
 		return q.max.Load()
 	}
 	return 0
@@ -35,7 +35,7 @@ func (s *Store) MinOffset(topic string, queue int32) int64 {
 // ConsumeQueueUnit returns the physical offset, size and tags code of the record at a queue offset. ok is false
 // if there is none or it cannot be read.
 func (s *Store) ConsumeQueueUnit(topic string, queue int32, offset int64) (phys int64, size int32, tags int64, ok bool) {
-	q := s.queues.find(topic, queue)
+	q := s.findForRead(topic, queue)
 	if q == nil || offset < q.min.Load() || offset >= q.max.Load() {
 		return 0, 0, 0, false
 	}
@@ -70,7 +70,7 @@ func (u *Unit) ExtLost() bool { return u.Ext == nil && isExtAddress(u.Tags) }
 // EachUnit calls f with a queue's units, starting with the one that contains offset, until f returns false or
 // the consume queue file ends.
 func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) bool) error {
-	q := s.queues.find(topic, queue)
+	q := s.findForRead(topic, queue)
 	if q == nil || offset < q.min.Load() || offset >= q.max.Load() {
 		return nil
 	}
@@ -130,7 +130,7 @@ func (s *Store) EarliestTime(topic string, queue int32) int64 {
 // the end of the queue; with upper, the last message that is not newer, or the start. Batch queues follow
 // Java's separate rules.
 func (s *Store) OffsetByTime(topic string, queue int32, ms int64, upper bool) int64 {
-	if q := s.queues.find(topic, queue); q != nil && q.kind.batch {
+	if q := s.findForRead(topic, queue); q != nil && q.kind.batch {
 		return q.offsetByTime(ms, upper)
 	}
 	lo, hi := s.MinOffset(topic, queue), s.MaxOffset(topic, queue)
@@ -267,6 +267,7 @@ func (s *Store) QueryKeys(topic, key string, limit int, begin, end int64, f func
 	if s.index == nil {
 		return 0, 0
 	}
+	s.dispatcher.catchUp(s.dispatcher.deferredEnd.Load())
 	limit = min(limit, s.settings().MaxMsgsNumBatch)
 	found, lastTime, lastPhys, err := s.index.Query(topic, key, limit, begin, end)
 	if err != nil {
@@ -299,6 +300,7 @@ func hasTopicAndKey(record []byte, topic, key string) bool {
 
 // Stats returns a snapshot of the store's offsets and counters.
 func (s *Store) Stats() Stats {
+	s.dispatcher.catchUp(s.dispatcher.deferredEnd.Load()) // a deferral is no lag
 	st := Stats{
 		CommitLogMin: s.log.minOffset(), CommitLogMax: s.log.writeOffset.Load(), Flushed: s.log.flushed.Load(),
 		Confirmed: s.ConfirmOffset(), Dispatched: s.dispatcher.offset.Load(), Flushes: s.flusher.count.Load(),

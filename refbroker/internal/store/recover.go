@@ -195,10 +195,13 @@ func (r *recovery) scan() error {
 			break
 		}
 	}
-	return r.flush()
+	if err := r.flush(); err != nil {
+		return err
+	}
+	return r.s.queues.writeTails()
 }
 
-// flush writes the units of the records so far.
+// flush publishes the units of the records so far.
 func (r *recovery) flush() error {
 	r.s.dispatcher.next = r.at
 	return r.s.dispatcher.finishRound(context.Background())

@@ -50,7 +50,7 @@ func (s *Store) OnGrowth(f func()) {
 // visible. The initial value is NoLimit, unless Options.RequireConfirm is set.
 func (s *Store) SetConfirmOffset(end int64) {
 	if s.confirmOffset.Swap(end) < end {
-		s.dispatcher.wakeup.Notify()
+		s.dispatcher.wakeIfDue()
 	}
 }
 

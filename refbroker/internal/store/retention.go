@@ -167,7 +167,11 @@ func (s *Store) partitionSize(log []pathUsage) int64 {
 func (c *cleaner) removeOldestSegment(reason string) error {
 	log := c.s.log
 	f := (*log.files.Load())[0]
-	c.s.logRetryable(c.s.checkpoint.setLogStart(f.end())) // a full disk must not prevent the removal
+	// A full disk must not prevent the removal.
+	if c.s.checkpoint.current().queueOffset < f.end() {
+		c.s.logRetryable(c.s.queues.writeTails()) // recovery could not rebuild them any more
+	}
+	c.s.logRetryable(c.s.checkpoint.setLogStart(f.end()))
 	if err := vfs.IgnoreNotExist(log.fs.Remove(f.path)); err != nil {
 		return err
 	}

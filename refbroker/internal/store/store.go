@@ -26,6 +26,7 @@
 //	queue.compactMu    adding to or truncating a queue's compacted log
 //	compaction.mu      the compaction positions
 //	queueTable.mu      the map of queues
+//	unitTail.mu        the unwritten units of one queue
 //	queue.mu           the files of one queue
 //	the index's own locks
 package store
@@ -173,19 +174,20 @@ func (s *Store) build(opt *Options) {
 	s.dispatcher = &dispatcher{
 		mu:  newRoundLock(),
 		log: s.log, queues: s.queues, index: s.index, levels: levels, logger: s.logger,
-		onArrival: opt.OnArrival, multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
-		limit: s.ConfirmOffset, mayEndInRecord: s.mayEndInRecord, wakeup: task.NewSignal(), retryDelay: time.Second,
+		onArrival: opt.OnArrival, isAwaited: opt.IsAwaited, multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
+		limit: s.ConfirmOffset, mayEndInRecord: s.mayEndInRecord, retryDelay: time.Second,
+		dispatchSchedule: dispatchSchedule{wakeup: task.NewSignal()},
 	}
 	if s.cfg.EnableCalcFilterBitMap {
 		s.dispatcher.bitMap = opt.BitMap
 	}
 	s.compaction = newCompaction(s, opt)
-	s.log.onWrite = s.notifyGrowth
+	s.log.onStage, s.log.onWrite = s.dispatcher.schedule, s.notifyGrowth
 	s.flusher = &flusher{
 		waiters:  Waiters{TimeoutStatus: FlushDiskTimeout},
 		settings: s.settings, log: s.log, wakeup: task.NewSignal(), flushNow: make(chan struct{}, 1),
 		hasFailed: func() bool { return s.fatalErr.Load() != nil },
-		onFlushed: s.wakeDispatch,
+		onFlushed: s.dispatcher.wakeIfDue,
 	}
 }
 
@@ -271,6 +273,7 @@ func (s *Store) Start() error {
 		s.running.Go(func() { s.commitLoop(ctx) })
 	}
 	s.log.startSpares(ctx.Done(), &s.running)
+	s.dispatcher.makeDue(s.log.writeOffset.Load()) // recovery has left out the unconfirmed records
 	s.running.Go(func() { s.dispatcher.run(ctx) })
 	s.running.Go(func() { s.runHousekeeping(ctx) })
 	s.running.Go(func() { s.cleaner.run(ctx) })
@@ -307,8 +310,10 @@ func (s *Store) ConfirmOffset() int64 {
 
 // notifyGrowth wakes everything that follows the log.
 func (s *Store) notifyGrowth() {
-	if !s.syncMode {
-		s.dispatcher.wakeup.Notify()
+	if s.log.mode.Load() == modeSlave {
+		s.dispatcher.makeDue(s.log.writeOffset.Load())
+	} else {
+		s.dispatcher.wakeIfDue()
 	}
 	s.flusher.wakeup.Notify()
 	if grown := s.onGrowth.Load(); grown != nil {

@@ -44,6 +44,10 @@ type Options struct {
 	// OnArrival is called by dispatch, in log order, once a message is in its queue and the index. It must not
 	// block.
 	OnArrival func(Arrival)
+	// IsAwaited reports whether a request is held for a queue. It is called by dispatch, and must not block. If nobody
+	// reads or awaits a queue, its arrivals are reported up to 10 ms late. Whoever begins to wait must read the queue
+	// afterwards, for example with MaxOffset.
+	IsAwaited func(topic string, queue int32) bool
 	// BitMap returns the bitmap of the filters that match a message, or nil. With enableCalcFilterBitMap,
 	// dispatch calls it once for each message and stores the result in the queue's extension.
 	BitMap func(topic, properties string) []byte

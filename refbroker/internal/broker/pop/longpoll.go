@@ -298,6 +298,13 @@ func (w *waitTable) wakeQueue(k QueueKey) {
 	}
 }
 
+// hasTopic reports whether a topic can wake any list.
+func (w *waitTable) hasTopic(topic string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.topics[topic]) > 0
+}
+
 // waiting returns how many requests wait.
 func (w *waitTable) waiting(k QueueKey) int {
 	w.mu.Lock()

@@ -146,6 +146,11 @@ func (p *Processor) wakeForArrival(a store.Arrival) {
 	p.heldNotifications.arrived(&a)
 }
 
+// IsAwaited reports whether a message of a topic may wake a held request.
+func (p *Processor) IsAwaited(topic string) bool {
+	return p.heldPops.hasTopic(topic) || p.heldNotifications.hasTopic(topic)
+}
+
 // Close responds to all held requests. Later requests are not held.
 func (p *Processor) Close() {
 	p.heldPops.close()

@@ -93,10 +93,13 @@ func (h *heldPulls) hold(c *pullCall) {
 }
 
 // isCrowded reports whether at least CrowdedQueue pulls are held for a queue.
-func (h *heldPulls) isCrowded(key queueKey) bool {
+func (h *heldPulls) isCrowded(key queueKey) bool { return h.countFor(key) >= CrowdedQueue }
+
+// countFor returns the number of pulls that are held for a queue.
+func (h *heldPulls) countFor(key queueKey) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.queues[key]) >= CrowdedQueue
+	return len(h.queues[key])
 }
 
 // wakeBefore wakes the requests for a queue whose offset is before end.

@@ -81,6 +81,11 @@ func (p *Processor) Run() {
 // OnArrival wakes the held pulls that want a dispatched message. It does not block.
 func (p *Processor) OnArrival(a store.Arrival) { p.holds.onArrival(a) }
 
+// IsAwaited reports whether a pull is held for a queue.
+func (p *Processor) IsAwaited(topic string, queue int32) bool {
+	return p.holds.countFor(queueKey{topic, queue}) > 0
+}
+
 // WakeGroup runs a group's held pulls for a queue again, after its offset was reset.
 func (p *Processor) WakeGroup(k protocol.TopicGroup, queue int32) {
 	p.holds.wakeGroup(queueKey{k.Topic, queue}, k.Group)

@@ -1,0 +1,175 @@
+package store
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/refbroker/internal/task"
+)
+
+// Deferred dispatch. Waking the dispatcher for one record costs several times as much as dispatching it, so a
+// record is dispatched at once only if its queue is watched. Other records are deferred: they wait for maxDeferral,
+// for maxDeferredBytes of log, or for a later record that is due, since dispatch follows the log's order.
+//
+// Readers do not notice. Every read makes its queue watched and waits for the queue's deferred records. A queue stays
+// watched for watchRounds rounds that add to it, and then for as long as Options.IsAwaited reports a held request. A
+// new queue is watched for one round, because a request may have been held before it existed. A slave defers nothing.
+const (
+	maxDeferral      = 10 * time.Millisecond
+	maxDeferredBytes = 256 << 10
+	watchRounds      = 128
+
+	// maxCatchUpWait limits a reader's wait. The dispatcher may be stuck in the disk, or in a callback that needs a
+	// lock of the reader.
+	maxCatchUpWait = 100 * time.Millisecond
+)
+
+// dispatchSchedule is the state that decides when the dispatcher runs. Its offsets may lie past the end of the log,
+// after a failed write or a truncation; that only causes rounds which could have been deferred.
+type dispatchSchedule struct {
+	wakeup      task.Signal
+	dueOffset   atomic.Int64 // the log before it is dispatched without delay
+	deferredEnd atomic.Int64 // end of the last deferred record
+	timer       *time.Timer  // ends a deferral; guarded by the append lock
+	timerSet    atomic.Bool
+
+	// keepsUp is set whenever run has done all that is due, and cleared when a reader has waited in vain. Readers wait
+	// only while it is set, so a stalled or overloaded dispatcher delays them once.
+	keepsUp  atomic.Bool
+	roundEnd atomic.Pointer[chan struct{}] // closed at the end of the next round; nil if no reader waits
+}
+
+func (d *dispatcher) run(ctx context.Context) {
+	defer d.keepsUp.Store(false)
+	for d.wakeup.Wait(d.checkDue, ctx.Done(), nil) {
+		for d.isDue() && ctx.Err() == nil {
+			d.runRound(ctx)
+		}
+	}
+}
+
+// checkDue is isDue for run, which is about to sleep if there is no work.
+func (d *dispatcher) checkDue() bool {
+	due := d.isDue()
+	if !due && !d.keepsUp.Load() {
+		d.keepsUp.Store(true)
+	}
+	return due
+}
+
+func (d *dispatcher) isDue() bool {
+	at := d.offset.Load()
+	return (at < d.dueOffset.Load() || d.limit()-at >= maxDeferredBytes) && d.isBehind()
+}
+
+// wakeIfDue must be called after the limit has advanced.
+func (d *dispatcher) wakeIfDue() {
+	if d.isDue() {
+		d.wakeup.Notify()
+	}
+}
+
+// makeDue has the log before end dispatched as soon as the limit allows.
+func (d *dispatcher) makeDue(end int64) {
+	for due := d.dueOffset.Load(); due < end && !d.dueOffset.CompareAndSwap(due, end); {
+		due = d.dueOffset.Load()
+	}
+	d.wakeIfDue()
+}
+
+// schedule makes q's records before end due, or defers them. The caller holds the append lock, and has not written
+// them yet. q is nil if they go to several queues.
+func (d *dispatcher) schedule(q *queue, end int64) {
+	if q != nil && q.watched.Load() == 0 {
+		q.deferredEnd.Store(end)
+		if q.watched.Load() == 0 { // otherwise a concurrent watch may have missed end
+			d.deferUntilTimer(end)
+			return
+		}
+	}
+	if d.dueOffset.Load() < end {
+		d.dueOffset.Store(end) // others store only earlier records' offsets
+	}
+}
+
+func (d *dispatcher) deferUntilTimer(end int64) {
+	d.deferredEnd.Store(end)
+	switch {
+	case d.timerSet.Load() || d.timerSet.Swap(true):
+	case d.timer == nil:
+		d.timer = time.AfterFunc(maxDeferral, func() {
+			d.timerSet.Store(false)
+			d.makeDue(d.deferredEnd.Load())
+		})
+	default:
+		d.timer.Reset(maxDeferral)
+	}
+}
+
+// watch makes q watched, and returns the end of its last deferred record, which the caller must make due.
+func (q *queue) watch() int64 {
+	if q.watched.Load() != watchRounds {
+		q.watched.Store(watchRounds)
+	}
+	return q.deferredEnd.Load()
+}
+
+// countWatchedRound counts a round that has added to q.
+func (d *dispatcher) countWatchedRound(q *queue) {
+	if d.recovering || q.watched.Load() == 0 || q.watched.Add(-1) > 0 {
+		return
+	}
+	if d.isAwaited != nil && d.isAwaited(q.topic, q.id) {
+		d.makeDue(q.watch())
+	}
+}
+
+// findForRead returns a queue, or nil, once it has its deferred records.
+func (s *Store) findForRead(topic string, id int32) *queue {
+	q := s.queues.find(topic, id)
+	if q != nil {
+		s.dispatcher.catchUp(q.watch())
+	}
+	return q
+}
+
+// catchUp makes the log before end due, and waits for the part that can be dispatched now.
+func (d *dispatcher) catchUp(end int64) {
+	if d.offset.Load() >= end {
+		return
+	}
+	d.makeDue(end)
+	end = min(end, d.limit())
+	mustWait := func() bool { return d.offset.Load() < end && d.isBehind() && d.keepsUp.Load() }
+	if !mustWait() {
+		return
+	}
+	timeout := time.NewTimer(maxCatchUpWait)
+	defer timeout.Stop()
+	for ended := d.nextRoundEnd(); mustWait(); ended = d.nextRoundEnd() {
+		select {
+		case <-ended:
+		case <-timeout.C:
+			d.keepsUp.Store(false)
+			d.wakeup.Notify() // if it has just gone to sleep, it sets keepsUp again
+			return
+		}
+	}
+}
+
+func (d *dispatcher) nextRoundEnd() <-chan struct{} {
+	for {
+		if ended := d.roundEnd.Load(); ended != nil {
+			return *ended
+		}
+		d.roundEnd.CompareAndSwap(nil, new(make(chan struct{})))
+	}
+}
+
+// releaseReaders makes the readers in catchUp check their condition again.
+func (d *dispatcher) releaseReaders() {
+	if d.roundEnd.Load() != nil {
+		close(*d.roundEnd.Swap(nil)) // only the holder of mu takes it
+	}
+}
