@@ -283,6 +283,19 @@ func TestHeldPopsEvaluateFilterOnce(t *testing.T) {
 	}
 }
 
+// TestHeldPopAwaitsItsTopics: dispatch must not defer the messages that would wake it.
+func TestHeldPopAwaitsItsTopics(t *testing.T) {
+	t.Parallel()
+	pop := startPeer(t).b.pop
+	probe := messageProbe{p: pop, k: protocol.TopicGroup{Topic: "T", Group: "G"}, queue: -1}
+	pop.heldPops.hold(countingPoller{new(int)}, probe, time.Now().Add(time.Hour), 1)
+	for topic, want := range map[string]bool{"T": true, protocol.PopTopic(protocol.PopRetryV1, "T", "G"): true, "other": false} {
+		if got := pop.IsAwaited(topic); got != want {
+			t.Errorf("IsAwaited(%s) = %v", topic, got)
+		}
+	}
+}
+
 // TestPeekAndNotification: neither request pops a message.
 func TestPeekAndNotification(t *testing.T) {
 	t.Parallel()
