@@ -221,6 +221,9 @@ func (l Language) String() string {
 
 // parseLanguage accepts a name in any case or an ordinal, as fastjson does. Anything else is LanguageUnknown.
 func parseLanguage(name string) Language {
+	if i := slices.Index(languageNames[:], name); i >= 0 {
+		return Language(i)
+	}
 	for i, n := range languageNames {
 		if strings.EqualFold(n, name) {
 			return Language(i)

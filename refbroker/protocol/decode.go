@@ -137,14 +137,7 @@ func decodeJSONFields(s *fastjson.Scanner, c *Command) {
 	if c.Fields == nil {
 		c.Fields = Fields{}
 	}
-	_ = s.Object(func(key string) { // s keeps the error
-		if v, ok := s.Value(); ok {
-			if len(c.Fields) == maxFields {
-				s.Fail()
-			}
-			c.Fields = append(c.Fields, Field{key, v})
-		}
-	})
+	c.Fields = fastjson.AppendMembers(s, c.Fields, maxFields)
 }
 
 // decodeJSONHeader reads the header leniently, as fastjson does: any order, any

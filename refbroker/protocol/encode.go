@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -75,24 +76,23 @@ func AppendHead(dst []byte, c *Command, bodyLen, limit int) ([]byte, error) {
 
 func appendJSONHeader(dst []byte, c *Command) []byte {
 	dst = append(dst, `{"code":`...)
-	dst = strconv.AppendInt(dst, int64(c.WireCode()), 10)
+	dst = appendInt(dst, c.WireCode())
 	if c.Fields != nil || c.Header != nil {
 		dst = append(dst, `,"extFields":{`...)
-		dst = appendFields(dst, c)
-		dst = append(dst, '}')
+		dst = append(bytes.TrimSuffix(appendFields(dst, c), []byte(",")), '}')
 	}
 	dst = append(dst, `,"flag":`...)
-	dst = strconv.AppendInt(dst, int64(c.Flag), 10)
+	dst = appendInt(dst, c.Flag)
 	dst = append(dst, `,"language":"`...)
 	dst = append(dst, c.Language.String()...)
 	dst = append(dst, `","opaque":`...)
-	dst = strconv.AppendInt(dst, int64(c.Opaque), 10)
+	dst = appendInt(dst, c.Opaque)
 	if c.Remark != "" {
 		dst = append(dst, `,"remark":`...)
 		dst = fastjson.AppendString(dst, c.Remark)
 	}
 	dst = append(dst, `,"serializeTypeCurrentRPC":"JSON","version":`...)
-	dst = strconv.AppendInt(dst, int64(c.Version), 10)
+	dst = appendInt(dst, c.Version)
 	return append(dst, '}')
 }
 
@@ -119,9 +119,9 @@ func appendFields(dst []byte, c *Command) []byte {
 		return dst
 	}
 	e := encoders.Get().(*FieldEncoder)
-	e.buf, e.encoding, e.more = dst, c.Encoding, false
-	for i := range c.Fields {
-		e.String(c.Fields[i].Key, c.Fields[i].Value)
+	e.buf, e.encoding = dst, c.Encoding
+	for _, f := range c.Fields {
+		e.field(f)
 	}
 	if c.Header != nil {
 		c.Header.AppendTo(e)
@@ -131,73 +131,77 @@ func appendFields(dst []byte, c *Command) []byte {
 	return dst
 }
 
-// FieldEncoder writes the fields of a command in either encoding. All values are sent as
-// text. It allocates only to grow the frame.
+// FieldEncoder writes the fields of a command in either encoding. All values are sent as text. It allocates only to
+// grow the frame.
+//
+// Its methods are for headers, whose keys are constants, and do not check them: a key must be a short name without
+// quotes, backslashes and control characters. Other keys belong in Command.Fields.
 type FieldEncoder struct {
-	buf      []byte
+	buf      []byte // in JSON, each field is followed by a comma
 	encoding Encoding
-	more     bool // a field was written already
 }
 
-// String writes a field. A key that is empty or too long for the binary
-// encoding (32767 bytes) is left out.
-func (e *FieldEncoder) String(key, value string) { appendText(e, key, value) }
-
-// Bytes is String for text in a byte slice.
-func (e *FieldEncoder) Bytes(key string, value []byte) { appendText(e, key, value) }
-
-func appendText[T string | []byte](e *FieldEncoder, key string, value T) {
-	if !e.key(key) {
-		return
-	}
+// String writes a text.
+func (e *FieldEncoder) String(key, value string) {
+	buf := e.beginField(key)
 	if e.encoding == Binary {
-		e.buf = binary.BigEndian.AppendUint32(e.buf, uint32(len(value)))
-		e.buf = append(e.buf, value...)
-		return
+		e.endField(append(buf, value...), len(buf))
+	} else {
+		e.endField(fastjson.AppendEscaped(buf, value), len(buf))
 	}
-	e.buf = fastjson.AppendString(e.buf, value)
 }
 
 // Int writes a number in decimal.
 func (e *FieldEncoder) Int(key string, value int64) {
-	if !e.key(key) {
-		return
-	}
-	if e.encoding == Binary {
-		e.binaryInt(value)
-		return
-	}
-	e.buf = append(e.buf, '"')
-	e.buf = strconv.AppendInt(e.buf, value, 10)
-	e.buf = append(e.buf, '"')
-}
-
-// binaryInt writes a value of the binary encoding.
-func (e *FieldEncoder) binaryInt(value int64) {
-	at := len(e.buf)
-	e.buf = append(e.buf, 0, 0, 0, 0)
-	e.buf = strconv.AppendInt(e.buf, value, 10)
-	binary.BigEndian.PutUint32(e.buf[at:], uint32(len(e.buf)-at-4))
+	buf := e.beginField(key)
+	e.endField(appendInt(buf, value), len(buf))
 }
 
 // Bool writes true or false.
-func (e *FieldEncoder) Bool(key string, value bool) { e.String(key, strconv.FormatBool(value)) }
+func (e *FieldEncoder) Bool(key string, value bool) {
+	buf := e.beginField(key)
+	e.endField(strconv.AppendBool(buf, value), len(buf))
+}
 
-// key writes the key and the separators before a value.
-func (e *FieldEncoder) key(key string) bool {
-	if key == "" || len(key) > maxBinaryKey {
-		return false
+// field writes a field with any key. A key that is empty or too long for the binary encoding is left out.
+func (e *FieldEncoder) field(f Field) {
+	switch {
+	case f.Key == "" || len(f.Key) > maxBinaryKey:
+	case e.encoding == Binary:
+		e.String(f.Key, f.Value)
+	default:
+		buf := append(fastjson.AppendString(e.buf, f.Key), ':')
+		e.buf = append(fastjson.AppendString(buf, f.Value), ',')
 	}
+}
+
+// beginField returns the buffer with all that precedes a value. The caller appends the value and calls endField.
+func (e *FieldEncoder) beginField(key string) []byte {
 	if e.encoding == Binary {
-		e.buf = binary.BigEndian.AppendUint16(e.buf, uint16(len(key)))
-		e.buf = append(e.buf, key...)
-		return true
+		return append(append(binary.BigEndian.AppendUint16(e.buf, uint16(len(key))), key...), 0, 0, 0, 0)
 	}
-	if e.more {
-		e.buf = append(e.buf, ',')
+	return append(append(append(e.buf, '"'), key...), `":"`...)
+}
+
+// endField completes the field whose value is buf[start:].
+func (e *FieldEncoder) endField(buf []byte, start int) {
+	if e.encoding == Binary {
+		binary.BigEndian.PutUint32(buf[start-4:], uint32(len(buf)-start))
+	} else {
+		buf = append(buf, `",`...)
 	}
-	e.more = true
-	e.buf = fastjson.AppendString(e.buf, key)
-	e.buf = append(e.buf, ':')
-	return true
+	e.buf = buf
+}
+
+// binaryInt writes a value of the binary encoding, after its key.
+func (e *FieldEncoder) binaryInt(value int64) {
+	e.endField(appendInt(append(e.buf, 0, 0, 0, 0), value), len(e.buf)+4)
+}
+
+// appendInt appends n in decimal. Most numbers in headers have one digit.
+func appendInt[T int32 | int64](dst []byte, n T) []byte {
+	if uint64(n) <= 9 {
+		return append(dst, '0'+byte(n))
+	}
+	return strconv.AppendInt(dst, int64(n), 10)
 }

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"rmqbench/refbroker/protocol/fastjson"
 )
 
 //go:generate go run ./internal/headergen
@@ -75,7 +77,7 @@ func DecodeHeader(fields Fields, header HeaderDecoder) error {
 }
 
 // isTrue is Java's Boolean.parseBoolean: anything but "true", in any case, is false.
-func isTrue(v string) bool { return v == "true" || strings.EqualFold(v, "true") }
+func isTrue(v string) bool { return len(v) == len("true") && strings.EqualFold(v, "true") }
 
 func missingField(key string) error { return fmt.Errorf("%w: %s is missing", ErrBadField, key) }
 
@@ -96,6 +98,9 @@ func (d *headerDecoder) int32(f *Field) int32 { return int32(d.parseInt(f, 32)) 
 func (d *headerDecoder) int64(f *Field) int64 { return d.parseInt(f, 64) }
 
 func (d *headerDecoder) parseInt(f *Field, size int) int64 {
+	if n, digits := fastjson.LeadingInt(f.Value, size); digits > 0 && digits == len(f.Value) {
+		return n
+	}
 	n, err := strconv.ParseInt(f.Value, 10, size)
 	if err == nil {
 		return n

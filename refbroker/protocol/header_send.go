@@ -64,22 +64,6 @@ var (
 	sendKeysV2 = sendKeys{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n"}
 )
 
-// sendField returns which field a key of either form names, -1 for none.
-func sendField(key string) int {
-	if len(key) == 1 {
-		if i := int(key[0]) - 'a'; i >= 0 && i < len(sendKeysV2) {
-			return i
-		}
-		return -1
-	}
-	for i := range sendKeysV1 {
-		if sendKeysV1[i] == key {
-			return i
-		}
-	}
-	return -1
-}
-
 // Decode implements HeaderDecoder for the V2 form.
 func (h *SendMessageRequestHeader) Decode(fields Fields) error { return h.decode(fields, true) }
 
@@ -92,48 +76,58 @@ func (h *SendMessageRequestHeader) DecodeOf(code RequestCode, fields Fields) err
 func (h *SendMessageRequestHeader) decode(fields Fields, letters bool) error {
 	*h = SendMessageRequestHeader{}
 	d := headerDecoder{missing: sendNeeded}
-	for i := range fields {
-		if at := sendField(fields[i].Key); at >= 0 && letters == (len(fields[i].Key) == 1) {
-			h.set(at, &fields[i], &d)
-			d.have(at)
-		}
-	}
+	h.set(fields, letters, &d)
 	if h.DefaultTopic == "" {
 		d.have(sendDefaultQueues)
 	}
 	return d.err(sendKeysV1[:sendRequired]...)
 }
 
-func (h *SendMessageRequestHeader) set(at int, f *Field, d *headerDecoder) {
-	switch at {
-	case sendGroup:
-		h.ProducerGroup = f.Value
-	case sendTopic:
-		h.Topic = f.Value
-	case sendDefaultTopic:
-		h.DefaultTopic = f.Value
-	case sendDefaultQueues:
-		h.DefaultTopicQueueNums = d.int32(f)
-	case sendQueue:
-		h.QueueID = d.int32(f)
-	case sendSysFlag:
-		h.SysFlag = d.int32(f)
-	case sendBorn:
-		h.BornTimestamp = d.int64(f)
-	case sendFlag:
-		h.Flag = d.int32(f)
-	case sendProperties:
-		h.Properties = f.Value
-	case sendReconsume:
-		h.ReconsumeTimes = d.int32(f)
-	case sendUnitMode:
-		h.UnitMode = isTrue(f.Value)
-	case sendMaxReconsume:
-		h.MaxReconsumeTimes, h.HasMaxReconsumeTimes = d.int32(f), true
-	case sendBatch:
-		h.Batch = isTrue(f.Value)
-	case sendBroker:
-		h.BrokerName = f.Value
+// set reads the fields of one form.
+func (h *SendMessageRequestHeader) set(fields Fields, letters bool, d *headerDecoder) {
+	for i := range fields {
+		f := &fields[i]
+		if letters != (len(f.Key) == 1) {
+			continue
+		}
+		switch f.Key {
+		case "a", "producerGroup":
+			h.ProducerGroup = f.Value
+			d.have(sendGroup)
+		case "b", "topic":
+			h.Topic = f.Value
+			d.have(sendTopic)
+		case "c", "defaultTopic":
+			h.DefaultTopic = f.Value
+			d.have(sendDefaultTopic)
+		case "d", "defaultTopicQueueNums":
+			h.DefaultTopicQueueNums = d.int32(f)
+			d.have(sendDefaultQueues)
+		case "e", "queueId":
+			h.QueueID = d.int32(f)
+			d.have(sendQueue)
+		case "f", "sysFlag":
+			h.SysFlag = d.int32(f)
+			d.have(sendSysFlag)
+		case "g", "bornTimestamp":
+			h.BornTimestamp = d.int64(f)
+			d.have(sendBorn)
+		case "h", "flag":
+			h.Flag = d.int32(f)
+			d.have(sendFlag)
+		case "i", "properties":
+			h.Properties = f.Value
+		case "j", "reconsumeTimes":
+			h.ReconsumeTimes = d.int32(f)
+		case "k", "unitMode":
+			h.UnitMode = isTrue(f.Value)
+		case "l", "maxReconsumeTimes":
+			h.MaxReconsumeTimes, h.HasMaxReconsumeTimes = d.int32(f), true
+		case "m", "batch":
+			h.Batch = isTrue(f.Value)
+		case "n", "bname":
+			h.BrokerName = f.Value
+		}
 	}
 }
 
@@ -232,8 +226,8 @@ func (h *SendMessageResponseHeader) AppendTo(e *FieldEncoder) {
 	if h.MsgID != "" {
 		e.String("msgId", h.MsgID)
 	} else {
-		var id [2 * msgIDBytesV6]byte
-		e.Bytes("msgId", AppendOffsetMsgID(id[:0], h.StoreHost, h.PhysicalOffset))
+		buf := e.beginField("msgId")
+		e.endField(AppendOffsetMsgID(buf, h.StoreHost, h.PhysicalOffset), len(buf))
 	}
 	e.Int("queueId", int64(h.QueueID))
 	e.Int("queueOffset", h.QueueOffset)
@@ -361,23 +355,12 @@ func (h *ReplyMessageRequestHeader) Decode(fields Fields) error {
 		case "storeTimestamp":
 			h.StoreTimestamp = d.int64(f)
 			d.have(sendRequired + 2)
+		case "maxReconsumeTimes", "batch", "bname": // of a send, but not of this header
 		default:
-			h.decodeSent(f, &d)
+			h.set(fields[i:i+1], false, &d)
 		}
 	}
 	return d.err(replyRequired...)
-}
-
-// decodeSent reads a field that was also in the replier's send.
-func (h *ReplyMessageRequestHeader) decodeSent(f *Field, d *headerDecoder) {
-	at := sendField(f.Key)
-	if len(f.Key) == 1 || at < 0 || at >= sendMaxReconsume { // the letters of V2 mean nothing here
-		return
-	}
-	h.set(at, f, d)
-	if at < sendRequired {
-		d.have(at)
-	}
 }
 
 // AppendTo implements Header.

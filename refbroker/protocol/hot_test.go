@@ -168,3 +168,26 @@ func BenchmarkMessage(b *testing.B) {
 		}
 	})
 }
+
+// BenchmarkDecodeCaptured decodes the JSON requests of Java's client and of client-go in turn. They differ in their
+// properties and in the order of their fields, so that fewer branches are predicted than in BenchmarkDecode.
+func BenchmarkDecodeCaptured(b *testing.B) {
+	for _, code := range []RequestCode{CodeSendMessageV2, CodeSendMessage, CodePullMessage} {
+		var frames [][]byte
+		for _, g := range goldens(b) {
+			if c := g.command(b); c.Code == code && c.Encoding == JSON {
+				frames = append(frames, g.frame[4:len(g.frame)-len(c.Body)])
+			}
+		}
+		b.Run(code.Name(), func(b *testing.B) {
+			var work []byte
+			back, headers := new(Command), new(hotHeaders)
+			for i := 0; b.Loop(); i++ {
+				work = append(work[:0], frames[i%len(frames)]...)
+				if DecodeCommand(work, back) != nil || decodeTyped(back, headers) != nil {
+					b.Fatal("not decoded")
+				}
+			}
+		})
+	}
+}

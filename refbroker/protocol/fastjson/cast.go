@@ -1,7 +1,6 @@
 package fastjson
 
 import (
-	"bytes"
 	"math"
 	"reflect"
 	"slices"
@@ -74,7 +73,7 @@ func (to target) cast(out []byte, start int) []byte {
 	case !quoted && text == "null":
 	case kind == reflect.String && to.names == nil:
 		if !quoted {
-			return AppendString(out[:start], bytes.Clone(v))
+			return AppendString(out[:start], string(v))
 		}
 	case quoted && (text == "" || strings.EqualFold(text, "null")):
 		return append(out[:start], "null"...)

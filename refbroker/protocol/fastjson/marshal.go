@@ -105,7 +105,7 @@ func (w *encoder) value(v reflect.Value) {
 
 func (w *encoder) text(v reflect.Value) {
 	text, _ := v.Interface().(encoding.TextMarshaler).MarshalText() // an enum without a name has none
-	w.out = AppendString(w.out, text)
+	w.out = AppendString(w.out, alias(text))
 }
 
 // integer writes an integer. Values of other types become null.
@@ -272,19 +272,20 @@ var mustEscape = func() (t [256]bool) {
 
 // AppendString appends s as a JSON string. Bytes that are not UTF-8 pass
 // through: readers replace them, and nothing else is lost.
-func AppendString[T string | []byte](dst []byte, s T) []byte {
-	dst = append(dst, '"')
+func AppendString(dst []byte, s string) []byte {
+	return append(AppendEscaped(append(dst, '"'), s), '"')
+}
+
+// AppendEscaped is AppendString without the quotes.
+func AppendEscaped(dst []byte, s string) []byte {
 	start := 0
-	for i := range len(s) {
-		if !mustEscape[s[i]] {
-			continue
+	for i := skipUnescaped(s, 0); i < len(s); i = skipUnescaped(s, i+1) {
+		if mustEscape[s[i]] {
+			dst = appendEscape(append(dst, s[start:i]...), s[i])
+			start = i + 1
 		}
-		dst = append(dst, s[start:i]...)
-		dst = appendEscape(dst, s[i])
-		start = i + 1
 	}
-	dst = append(dst, s[start:]...)
-	return append(dst, '"')
+	return append(dst, s[start:]...)
 }
 
 func appendEscape(dst []byte, b byte) []byte {

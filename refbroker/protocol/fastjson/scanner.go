@@ -10,6 +10,9 @@ import (
 // Scanner reads JSON without allocating. It unescapes strings in place, so it modifies its input, and the
 // strings that it returns point into it. After the first error it reads nothing more, and Object reports the
 // position.
+//
+// Every request passes through it, so the compact form in which clients write has shortcuts. A shortcut consumes
+// only what it has recognized completely, and never fails: all other input, and every error, takes the general path.
 type Scanner struct {
 	b      []byte
 	i      int
@@ -31,16 +34,15 @@ func (s *Scanner) err() error {
 
 // peek skips white space and returns the byte after it, 0 at the end.
 func (s *Scanner) peek() byte {
-	for s.i < len(s.b) {
-		switch s.b[s.i] {
-		case ' ', '\t', '\n', '\r', '\f', '\b':
-			s.i++
-		default:
-			return s.b[s.i]
+	for ; s.i < len(s.b); s.i++ {
+		if c := s.b[s.i]; !space[c] {
+			return c
 		}
 	}
 	return 0
 }
+
+var space = [256]bool{' ': true, '\t': true, '\n': true, '\r': true, '\f': true, '\b': true}
 
 // consume skips c if it comes next.
 func (s *Scanner) consume(c byte) bool {
@@ -55,14 +57,15 @@ func (s *Scanner) consume(c byte) bool {
 func (s *Scanner) Object(f func(key string)) error {
 	if !s.consume('{') {
 		s.Fail()
-		return s.err()
 	}
-	for !s.failed && !s.consume('}') {
-		key := s.key()
-		if !s.consume(':') {
+	for !s.failed {
+		b, i, key := s.b, s.i, ""
+		if end := skipPlain(b, i+1, '"'); hasAt(b, end, `":`) && b[i] == '"' { // shortcut
+			key, s.i = view(b, i+1, end), end+2
+		} else if s.consume('}') {
+			return nil
+		} else if key = s.key(); !s.consume(':') {
 			s.Fail()
-		}
-		if s.failed {
 			break
 		}
 		f(key)
@@ -71,6 +74,40 @@ func (s *Scanner) Object(f func(key string)) error {
 		}
 	}
 	return s.err()
+}
+
+// AppendMembers reads an object and appends its members that are not null to all, with their values as Text returns
+// them. It fails if all grows beyond limit.
+func AppendMembers[M ~struct{ Key, Value string }](s *Scanner, all []M, limit int) []M {
+	_ = s.Object(func(key string) { // s keeps the error
+		if v, ok := s.Value(); ok {
+			if len(all) == limit {
+				s.Fail()
+			}
+			all = append(all, M{key, v})
+		}
+		if !s.failed {
+			all, s.i = appendCompactMembers(all, limit, s.b, s.i)
+		}
+	})
+	return all
+}
+
+// appendCompactMembers is a shortcut for the members from b[i] on that have the form ,"key":"value" without white
+// space or escapes. It returns where it stopped.
+func appendCompactMembers[M ~struct{ Key, Value string }](all []M, limit int, b []byte, i int) ([]M, int) {
+	for len(all) < limit && hasAt(b, i, `,"`) {
+		k := skipPlain(b, i+2, '"')
+		if !hasAt(b, k, `":"`) {
+			break
+		}
+		v := skipPlain(b, k+3, '"')
+		if !hasAt(b, v, `"`) {
+			break
+		}
+		all, i = append(all, M{view(b, i+2, k), view(b, k+3, v)}), v+1
+	}
+	return all, i
 }
 
 // key reads a key, which fastjson may have left without quotes.
@@ -131,12 +168,17 @@ func (s *Scanner) Int32() int32 { return int32(s.integer(32)) }
 // Int64 is like Int32 for 64 bits.
 func (s *Scanner) Int64() int64 { return s.integer(64) }
 
-func (s *Scanner) integer(bits int) int64 {
+func (s *Scanner) integer(size int) int64 {
+	rest := view(s.b, s.i, len(s.b))
+	if n, digits := LeadingInt(rest, size); digits > 0 && digits < len(rest) && delimiter[rest[digits]] && !s.failed { // shortcut
+		s.i += digits
+		return n
+	}
 	v, ok := s.Value()
 	if !ok || s.failed {
 		return 0
 	}
-	n, err := strconv.ParseInt(v, 10, bits)
+	n, err := strconv.ParseInt(v, 10, size)
 	if err != nil {
 		s.Fail()
 	}
@@ -202,44 +244,33 @@ func (s *Scanner) skipQuoted() {
 	s.Fail()
 }
 
-// quoted reads a string and returns it without its escapes.
+// quoted reads a string and returns it without its escapes. It can work in place, because no escape is shorter than
+// what it stands for.
 func (s *Scanner) quoted() []byte {
-	quote := s.b[s.i]
-	s.i++
-	start := s.i
-	for ; s.i < len(s.b); s.i++ {
-		switch s.b[s.i] {
-		case quote:
-			s.i++
-			return s.b[start : s.i-1]
-		case '\\':
-			return s.unescape(quote, start)
-		}
-	}
-	s.Fail()
-	return nil
-}
-
-// unescape continues quoted from the first escape. It can work in place, because no escape is shorter than what
-// it stands for.
-func (s *Scanner) unescape(quote byte, start int) []byte {
-	w := s.i
-	for s.i < len(s.b) {
-		switch c := s.b[s.i]; c {
-		case quote:
-			s.i++
-			return s.b[start:w]
-		case '\\':
-			w += s.escape(w)
-			if s.failed {
+	b, quote, start := s.b, s.b[s.i], s.i+1
+	i := skipPlain(b, start, quote)
+	for w := i; i < len(b); { // b[start:w] is the result so far
+		switch c := b[i]; {
+		case c == quote:
+			s.i = i + 1
+			return b[start:w]
+		case c != '\\':
+			b[w] = c
+			w, i = w+1, i+1
+		case hasAt(b, i, `\u000`) && i+5 < len(b) && b[i+5]-'0' <= 9: // shortcut for the separators of properties
+			b[w] = b[i+5] - '0'
+			w, i = w+1, i+6
+		default:
+			s.i = i
+			if w += s.escape(w); s.failed {
 				return nil
 			}
-		default:
-			s.b[w] = c
-			w++
-			s.i++
+			i = s.i
 		}
+		end := skipPlain(b, i, quote)
+		w, i = w+copy(b[w:], b[i:end]), end
 	}
+	s.i = len(b)
 	s.Fail()
 	return nil
 }

@@ -253,7 +253,7 @@ func (l *converter) appendQuoted(text []byte) {
 	}
 	l.grown += escapes
 	if l.charge(int64(escapes)); l.err == nil {
-		l.out = AppendString(l.out, text)
+		l.out = AppendString(l.out, alias(text))
 	}
 }
 
