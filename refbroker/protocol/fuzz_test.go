@@ -131,6 +131,9 @@ func FuzzBatch(f *testing.F) {
 
 func FuzzProperties(f *testing.F) {
 	f.Add("KEYS\x01k\x02TAGS\x01a\x02", "TAGS")
+	f.Add("XTAGS\x01a\x02k\x01TAGS\x01b\x02TAGSX\x01c", "TAGS")
+	f.Add("TAGS\x01a\x02TAGS\x01b\x02TAGS\x01\x02TAGS", "TAGS")
+	f.Add("\x01a\x02", "")
 	f.Add("\x01\x02\x02a\x01\x01\x02a", "a")
 	for _, g := range goldens(f) {
 		if p, ok := g.command(f).Fields.Get("i"); ok {

@@ -76,31 +76,29 @@ const (
 	ReplyMessageType        = "reply"             // value of PropMessageType
 )
 
-// cutPair splits s before its last pair.
-func cutPair(s string) (rest, pair string) {
-	s = strings.TrimSuffix(s, "\x02")
-	if at := strings.LastIndexByte(s, pairEnd); at >= 0 {
-		return s[:at+1], s[at+1:]
+// cutAt is strings.Cut for a separator of one byte, without the two calls that a general search adds.
+func cutAt(s string, separator byte) (before, after string) {
+	if at := strings.IndexByte(s, separator); at >= 0 {
+		return s[:at], s[at+1:]
 	}
-	return "", s
-}
-
-// splitPair returns the name and the value of a pair. ok is false if one is missing.
-func splitPair(pair string) (name, value string, ok bool) {
-	name, value, _ = strings.Cut(pair, "\x01")
-	return name, value, name != "" && value != ""
+	return s, ""
 }
 
 // Property returns the value of a property, and whether it is present.
-func Property(properties, name string) (string, bool) {
-	for properties != "" {
-		var pair string
-		properties, pair = cutPair(properties)
-		if n, v, ok := splitPair(pair); ok && n == name {
-			return v, true
+func Property(properties, name string) (value string, ok bool) {
+	for from := 0; name != ""; from++ { // a search for the name is faster than splitting all pairs
+		at := strings.Index(properties[from:], name)
+		if at < 0 {
+			break
+		}
+		if from += at; from == 0 || properties[from-1] == pairEnd {
+			pair, _ := cutAt(properties[from:], pairEnd)
+			if n, v := cutAt(pair, nameEnd); n == name && v != "" {
+				value, ok = v, true
+			}
 		}
 	}
-	return "", false
+	return value, ok
 }
 
 // EachProperty calls f for each pair in the order of the string, until f returns false.
@@ -108,8 +106,8 @@ func Property(properties, name string) (string, bool) {
 func EachProperty(properties string, f func(name, value string) bool) {
 	for properties != "" {
 		var pair string
-		pair, properties, _ = strings.Cut(properties, "\x02")
-		if n, v, ok := splitPair(pair); ok && !f(n, v) {
+		pair, properties = cutAt(properties, pairEnd)
+		if n, v := cutAt(pair, nameEnd); n != "" && v != "" && !f(n, v) {
 			return
 		}
 	}
@@ -136,8 +134,8 @@ func RemoveProperty(properties, name string) string {
 	kept := make([]byte, 0, len(properties))
 	for properties != "" {
 		var pair string
-		pair, properties, _ = strings.Cut(properties, "\x02")
-		if n, _, _ := strings.Cut(pair, "\x01"); n == name || pair == "" {
+		pair, properties = cutAt(properties, pairEnd)
+		if n, _ := cutAt(pair, nameEnd); n == name || pair == "" {
 			continue
 		}
 		kept = append(append(kept, pair...), pairEnd)
@@ -149,8 +147,8 @@ func RemoveProperty(properties, name string) string {
 func hasPair(properties, name string) bool {
 	for properties != "" {
 		var pair string
-		pair, properties, _ = strings.Cut(properties, "\x02")
-		if n, _, _ := strings.Cut(pair, "\x01"); n == name {
+		pair, properties = cutAt(properties, pairEnd)
+		if n, _ := cutAt(pair, nameEnd); n == name {
 			return true
 		}
 	}
