@@ -59,9 +59,9 @@ func (s *Scanner) Object(f func(key string)) error {
 		s.Fail()
 	}
 	for !s.failed {
-		b, i, key := s.b, s.i, ""
-		if end := skipPlain(b, i+1, '"'); hasAt(b, end, `":`) && b[i] == '"' { // shortcut
-			key, s.i = view(b, i+1, end), end+2
+		b, key := s.b[s.i:], ""
+		if end := skipPlain(b, 1, '"'); end+1 < len(b) && b[0] == '"' && b[end] == '"' && b[end+1] == ':' { // shortcut
+			key, s.i = alias(b[1:end]), s.i+end+2
 		} else if s.consume('}') {
 			return nil
 		} else if key = s.key(); !s.consume(':') {
@@ -86,28 +86,30 @@ func AppendMembers[M ~struct{ Key, Value string }](s *Scanner, all []M, limit in
 			}
 			all = append(all, M{key, v})
 		}
-		if !s.failed {
-			all, s.i = appendCompactMembers(all, limit, s.b, s.i)
+		for !s.failed && len(all) < limit {
+			key, value, size := compactMember(s.b[s.i:])
+			if size == 0 {
+				break
+			}
+			all, s.i = append(all, M{key, value}), s.i+size
 		}
 	})
 	return all
 }
 
-// appendCompactMembers is a shortcut for the members from b[i] on that have the form ,"key":"value" without white
-// space or escapes. It returns where it stopped.
-func appendCompactMembers[M ~struct{ Key, Value string }](all []M, limit int, b []byte, i int) ([]M, int) {
-	for len(all) < limit && hasAt(b, i, `,"`) {
-		k := skipPlain(b, i+2, '"')
-		if !hasAt(b, k, `":"`) {
-			break
-		}
-		v := skipPlain(b, k+3, '"')
-		if !hasAt(b, v, `"`) {
-			break
-		}
-		all, i = append(all, M{view(b, i+2, k), view(b, k+3, v)}), v+1
+// compactMember is a shortcut for a member at the start of b that has the form ,"key":"value" without white space
+// or escapes. size is its length in bytes, and 0 for any other input.
+func compactMember(b []byte) (key, value string, size int) {
+	k := skipPlain(b, 2, '"')
+	if k+3 > len(b) || string(b[:2]) != `,"` || string(b[k:k+3]) != `":"` {
+		return "", "", 0
 	}
-	return all, i
+	v := skipPlain(b, k+3, '"')
+	if v >= len(b) || b[v] != '"' {
+		return "", "", 0
+	}
+	text := alias(b)
+	return text[2:k], text[k+3 : v], v + 1
 }
 
 // key reads a key, which fastjson may have left without quotes.
@@ -169,8 +171,9 @@ func (s *Scanner) Int32() int32 { return int32(s.integer(32)) }
 func (s *Scanner) Int64() int64 { return s.integer(64) }
 
 func (s *Scanner) integer(size int) int64 {
-	rest := view(s.b, s.i, len(s.b))
-	if n, digits := LeadingInt(rest, size); digits > 0 && digits < len(rest) && delimiter[rest[digits]] && !s.failed { // shortcut
+	rest := alias(s.b[s.i:])
+	n, digits := LeadingInt(rest, size)
+	if digits > 0 && digits < len(rest) && delimiter[rest[digits]] && !s.failed { // shortcut
 		s.i += digits
 		return n
 	}
@@ -257,7 +260,7 @@ func (s *Scanner) quoted() []byte {
 		case c != '\\':
 			b[w] = c
 			w, i = w+1, i+1
-		case hasAt(b, i, `\u000`) && i+5 < len(b) && b[i+5]-'0' <= 9: // shortcut for the separators of properties
+		case i+5 < len(b) && string(b[i+1:i+5]) == "u000" && b[i+5]-'0' <= 9: // shortcut for the separators of properties
 			b[w] = b[i+5] - '0'
 			w, i = w+1, i+6
 		default:

@@ -5,10 +5,8 @@ import (
 	"math/bits"
 )
 
-// The functions here are the inner loops of reading and writing. All are small enough to be inlined.
-
-// Two of them test the eight bytes of a word at once. Subtracting ones*n from a word sets the high bit of each byte
-// that is below n. Bytes that had this bit before are masked out, and a borrow can only mark bytes after a true
+// The searches here test the eight bytes of a word at once. Subtracting ones*n from a word sets the high bit of each
+// byte that is below n. Bytes that had this bit before are masked out, and a borrow can only mark bytes after a true
 // match, so the first mark is exact. A byte equals c if its XOR with c is below 1.
 const ones, highs = 0x0101010101010101, 0x8080808080808080
 
@@ -51,11 +49,3 @@ func LeadingInt(text string, size int) (n int64, digits int) {
 	}
 	return n, digits
 }
-
-// hasAt reports whether b has text at index i.
-func hasAt(b []byte, i int, text string) bool {
-	return i+len(text) <= len(b) && view(b, i, i+len(text)) == text
-}
-
-// view returns b[from:to] as a string, without a copy.
-func view(b []byte, from, to int) string { return alias(b)[from:to] }
