@@ -17,7 +17,10 @@ var heapStage = stage{
 }
 
 // heapTrial is what each heap is tried with.
-var heapTrial = stage{prepare: startBroker, rows: []row{sendRow("heap", "", load{shape: shape{8, 32}, size: 1024}, goal{})}}
+var heapTrial = stage{
+	name: "heap", prepare: startBroker,
+	rows: []row{sendRow("heap", "", load{shape: shape{8, 32}, size: 1024}, goal{})},
+}
 
 const (
 	minHeap       = 64 // MiB: four of the regions that runbroker.sh sets
