@@ -2,13 +2,16 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"syscall"
 
+	"golang.org/x/sync/errgroup"
+
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // The points of a curve share a broker, because each JVM takes a minute to warm up. Idle topics and groups therefore count at
@@ -73,22 +76,72 @@ func connectionsPoint(conns int) row {
 	return r
 }
 
-// rotation is a producer that sends over several others in turn. Its sends must not overlap.
+// rotation is a producer that sends over several connections in turn. Its sends must not overlap. It does without the
+// driver, whose timers for 10,000 producers would take a large part of a core.
 type rotation struct {
-	producers []driver.Producer
-	next      int
+	client     *remoting.Client
+	conns      []*remoting.Conn
+	sent       int
+	header     protocol.TemplateSend
+	command    protocol.Command
+	properties []byte
+	message    *driver.Message // in flight
+	onResponse remoting.Callback
+}
+
+// newRotation opens the connections. Each registers as a producer, so that a broker has set it up before the first send.
+func (t *target) newRotation(ctx context.Context, cfg *driver.ProducerConfig, conns int) (*rotation, error) {
+	r := &rotation{client: remoting.NewClient(remoting.ClientOptions{Encoding: t.encoding()}), conns: make([]*remoting.Conn, conns)}
+	r.header.SendTemplate = protocol.NewSendTemplate(protocol.SendMessageRequestHeader{
+		ProducerGroup: cfg.Group, Topic: cfg.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: benchQueues,
+	})
+	done := cfg.Done
+	r.onResponse = func(resp *protocol.Command, err error) {
+		if err != nil {
+			done(r.message, driver.Result{Outcome: driver.Broken, Remark: err.Error()})
+			return
+		}
+		done(r.message, driver.Result{Outcome: rocketmq.OutcomeOf(int32(resp.Status)), Code: int32(resp.Status)})
+	}
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	var connecting errgroup.Group
+	for i := range r.conns {
+		connecting.Go(func() (err error) {
+			if r.conns[i], err = r.client.Dial(ctx, t.broker.Address); err != nil {
+				return err
+			}
+			_, err = admin.New(r.conns[i].Invoke).Do(ctx, protocol.NewRequest(protocol.CodeHeartBeat, nil).WithJSON(&protocol.HeartbeatData{
+				ClientID: fmt.Sprint(cfg.Instance, "-", i), ProducerDataSet: []protocol.ProducerData{{GroupName: cfg.Group}},
+				ConsumerDataSet: []protocol.ConsumerData{},
+			}))
+			return err
+		})
+	}
+	if err := connecting.Wait(); err != nil {
+		r.client.Close()
+		return nil, fmt.Errorf("connecting producer %s: %w", cfg.Instance, err)
+	}
+	return r, nil
 }
 
 func (r *rotation) Send(m *driver.Message) {
-	r.next = (r.next + 1) % len(r.producers)
-	r.producers[r.next].Send(m)
+	r.properties = protocol.AppendProperty(r.properties[:0], protocol.PropWait, "true")
+	for _, p := range m.Properties {
+		r.properties = protocol.AppendProperty(r.properties, p.Name, p.Value)
+	}
+	r.sent, r.message = r.sent+1, m
+	r.header.QueueID, r.header.BornTimestamp = int32(r.sent%benchQueues), m.Called.UnixMilli()
+	r.header.Properties = protocol.UnsafeString(r.properties)
+	r.command = protocol.Command{Code: protocol.CodeSendMessageV2, Header: &r.header, Body: m.Body}
+	if err := r.conns[r.sent%len(r.conns)].Go(&r.command, sendTimeout, r.onResponse); err != nil {
+		r.onResponse(nil, err)
+	}
 }
 
-func (r *rotation) Close(ctx context.Context) (err error) {
-	for _, p := range r.producers {
-		err = errors.Join(err, p.Close(ctx))
-	}
-	return err
+func (r *rotation) Close(context.Context) error {
+	r.client.Close()
+	return nil
 }
 
 const (

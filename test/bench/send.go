@@ -200,18 +200,17 @@ func (t *target) connectWorkers(ctx context.Context, l load, phase *atomic.Int32
 	}
 	for i := range l.conns {
 		w := &worker{topics: topics, hist: newHistogram(), phase: phase, finished: make(chan struct{}, l.window)}
-		r, each := &rotation{}, max(1, l.rotate)
-		w.producer, workers = r, append(workers, w)
-		for n := i * each; n < (i+1)*each; n++ {
-			cfg.Instance, cfg.Done, cfg.Stagger = fmt.Sprintf("bench-%d-%d", n, rand.Uint32()), w.done, float64(n)/float64(l.conns*each)
-			p, err := t.driver.NewProducer(ctx, cfg)
-			if err != nil {
-				return workers, err
-			}
-			if r.producers = append(r.producers, p); each == 1 {
-				w.producer = p
-			}
+		cfg.Instance, cfg.Done, cfg.Stagger = fmt.Sprintf("bench-%d-%d", i, rand.Uint32()), w.done, float64(i)/float64(l.conns)
+		var err error
+		if l.rotate > 0 {
+			w.producer, err = t.newRotation(ctx, &cfg, l.rotate)
+		} else {
+			w.producer, err = t.driver.NewProducer(ctx, cfg)
 		}
+		if err != nil {
+			return workers, err
+		}
+		workers = append(workers, w)
 	}
 	return workers, nil
 }
