@@ -85,3 +85,28 @@ func TestEmptyIndexFileOfAnEmptyLog(t *testing.T) {
 	s.put(message("T", 0, "body", protocol.PropKeys, "key"))
 	equal(t, len(s.awaitDispatch().bodies("T", 0, 0)), 1)
 }
+
+// A clean shutdown must record the end of the log also if nothing was written since a crash.
+func TestLossAfterIdleRunIsNoticed(t *testing.T) {
+	t.Parallel()
+	cfg := smallConfig(t.TempDir())
+	cfg.FlushDiskType = SyncFlush
+	checkpoint := filepath.Join(cfg.StorePathRootDir, "checkpoint")
+	s := open(t, cfg, Options{})
+	s.put(message("T", 0, "first"))
+	must(t, s.Close())
+	outdated, err := os.ReadFile(checkpoint)
+	must(t, err)
+	s = open(t, cfg, Options{})
+	last := s.append(message("T", 0, "last"))
+	must(t, s.Close())
+	must(t, os.WriteFile(checkpoint, outdated, 0o600))
+	must(t, os.WriteFile(filepath.Join(cfg.StorePathRootDir, "abort"), nil, 0o600))
+	must(t, open(t, cfg, Options{}).Close())
+
+	log, err := os.OpenFile(filepath.Join(cfg.StorePathRootDir, "commitlog", fileName(0)), os.O_WRONLY, 0)
+	must(t, err)
+	_, err = log.WriteAt(make([]byte, 8), last.PhysicalOffset)
+	must(t, errors.Join(err, log.Close()))
+	equal(t, open(t, cfg, Options{}).StoppedCleanly(), false)
+}

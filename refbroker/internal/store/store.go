@@ -379,7 +379,13 @@ func (s *Store) shutDown(unwritten error) error {
 	if s.checkpoint.current().queueOffset < s.dispatcher.offset.Load() { // flushQueues has logged why
 		return errors.New("the checkpoint does not cover the consume queues")
 	}
-	s.checkpoint.update(func(t *checkpointData) { t.running = false })
+	s.checkpoint.update(func(t *checkpointData) {
+		t.running = false
+		// StoppedCleanly needs the exact end, and the flusher has not recorded it if only recovery has synced the log.
+		if end := s.log.flushed.Load(); end > s.log.minOffset() {
+			t.logOffset = end
+		}
+	})
 	if err := s.checkpoint.write(); err != nil || s.keepAbortFile {
 		return err
 	}
