@@ -117,8 +117,10 @@ func (c *cluster) repairReplication(slave *node, err error) {
 	case errors.Is(err, ha.ErrLogMismatch), errors.Is(err, store.ErrNotRecords):
 		replicas := c.replicasOf(slave)
 		wrong = filter(replicas, func(n *node) bool { return n.damaged })
-		if len(wrong) == 0 && (slave.Slave && replicas[0].lostWrites || slices.ContainsFunc(replicas, c.wasElectedEmpty)) {
-			wrong = []*node{slave} // without a common epoch, a slave cannot truncate what its master has lost
+		// Without a common epoch, a slave cannot truncate what its master has lost.
+		masterLostLog := slave.Slave && replicas[0].lostWrites || slices.ContainsFunc(replicas, c.wasElectedEmpty)
+		if len(wrong) == 0 && (masterLostLog || slices.ContainsFunc(replicas, c.ledWithFlippedBit)) {
+			wrong = []*node{slave}
 		}
 	case errors.Is(err, ha.ErrLogGap) && slices.ContainsFunc(c.replicasOf(slave), func(n *node) bool { return n.victim }):
 		wrong = []*node{slave}
@@ -150,6 +152,23 @@ func (c *cluster) wasElectedEmpty(n *node) bool {
 			before = s
 		}
 		return false
+	})
+}
+
+// ledWithFlippedBit reports whether a broker was the master while its log had a flipped bit. Its successor may have
+// copied that bit, and then differs from the intact replicas. The caller holds c.mu.
+func (c *cluster) ledWithFlippedBit(n *node) bool {
+	faults := slices.DeleteFunc(slices.Clone(c.history.Faults), func(f history.Fault) bool { return !slices.Contains(f.Nodes, n.Name) })
+	return slices.ContainsFunc(faults, func(flip history.Fault) bool {
+		if flip.Kind != history.BitFlip || flip.Part != history.CommitLog {
+			return false
+		}
+		return slices.ContainsFunc(c.history.SyncStates, func(s history.SyncState) bool {
+			emptied := func(f history.Fault) bool {
+				return f.Part == history.WholeStore && f.Start > flip.Start && f.Start < s.At
+			}
+			return s.Master == n.Addr && s.At > flip.Start && !slices.ContainsFunc(faults, emptied)
+		})
 	})
 }
 
