@@ -207,7 +207,7 @@ func (c *checker) indexOps() {
 			m = &message{Message: sent, sent: op.Start}
 			c.byID[m.ID], c.messages = m, append(c.messages, m)
 		}
-		if op.Outcome != history.Fail {
+		if op.Outcome != history.Fail || c.mayOutliveFailure(op) {
 			m.attempts++
 		}
 		if op.Outcome == history.OK && m.ack == nil {

@@ -124,6 +124,27 @@ func wantKinds(t *testing.T, r *run, violated, excused []Kind) {
 	}
 }
 
+func TestFailedWrite(t *testing.T) {
+	for _, row := range []struct {
+		writeFailed       bool
+		diskFailure, kill float64
+		want              []Kind
+	}{
+		{true, 19, 22, nil},
+		{false, 19, 22, []Kind{AbortedRead}},
+		{true, 30, 32, []Kind{AbortedRead}},
+		{true, 19, 105, []Kind{AbortedRead}}, // after the next acknowledged send
+	} {
+		r := newRun()
+		send := r.op(history.Send, 20, "a", at(3, 2))
+		send.Outcome, send.WriteFailed = history.Fail, row.writeFailed
+		r.hold("abc", 1, 2, 3)
+		r.fault(history.DiskFailure, row.diskFailure, "a")
+		r.fault(history.Kill, row.kill, "a")
+		wantKinds(t, r, row.want, nil)
+	}
+}
+
 func TestCorrectHistory(t *testing.T) {
 	r := newRun()
 	r.fault(history.PowerCut, 10.5, "abc")

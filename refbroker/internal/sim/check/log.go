@@ -93,6 +93,22 @@ func (c *checker) checkVisible(seen history.Message, b *broker, start, at histor
 	return m
 }
 
+// mayOutliveFailure reports whether recovery may find a message whose write failed. A failing disk may keep a record
+// and refuse to erase it, and the broker may stop before its next write does that.
+func (c *checker) mayOutliveFailure(send *history.Op) bool {
+	b := c.brokers[send.Addr]
+	if !send.WriteFailed || !occurs(b.faults, send.Start, send.End, history.DiskFailure) {
+		return false
+	}
+	erased := c.End
+	for _, op := range c.ops {
+		if op.Kind == history.Send && op.Outcome == history.OK && op.Addr == send.Addr && op.Start > send.End {
+			erased = min(erased, op.End)
+		}
+	}
+	return occurs(b.faults, send.Start, erased, history.Restart, history.Kill, history.PowerCut)
+}
+
 // clockError returns how far the jumps during a period can have moved any two wall clocks apart.
 func (c *checker) clockError(from, to history.Time) (sum history.Time) {
 	for _, f := range c.Faults {

@@ -115,6 +115,8 @@ type Op struct {
 	Offset     int64
 	Invisible  time.Duration
 	Messages   []Message
+
+	WriteFailed bool `json:"-"` // the response was UNKNOWN_ERROR; Hash covers that through Error
 }
 
 // Message is a message as one operation or one replica saw it.

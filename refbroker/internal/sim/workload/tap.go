@@ -204,6 +204,7 @@ func (c *tappedConn) onResponse(cmd *protocol.Command) error {
 		op.Error = cmd.Err().Error()
 	default:
 		op.Outcome, op.Error = history.Fail, cmd.Err().Error()
+		op.WriteFailed = cmd.Remark == "UNKNOWN_ERROR"
 	}
 	return nil
 }
