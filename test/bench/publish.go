@@ -140,8 +140,8 @@ func (d dataset) save(root string) error {
 
 // The lines around the generated part of a page that is otherwise written by hand.
 const (
-	beginMarker = "<!-- generated from " + dataFile + " by `make compare-java` -->\n"
-	endMarker   = "<!-- end of the generated part -->\n"
+	beginMarker = "<!-- `make compare-java` replaces this part -->\n"
+	endMarker   = "<!-- end of that part -->\n"
 )
 
 // generate returns the content of each file that shows the data, by its name in the repository.
