@@ -124,8 +124,8 @@ func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBro
 	return resp
 }
 
-func (n *NameServer) unregisterBroker(_ *remoting.Request, h *protocol.UnregisterBrokerRequestHeader) *protocol.Command {
-	if !n.queueUnregistration(unregistration{key: brokerKey{h.ClusterName, h.BrokerAddr}, name: h.BrokerName, id: h.BrokerID}) {
+func (n *NameServer) unregisterBroker(r *remoting.Request, h *protocol.UnregisterBrokerRequestHeader) *protocol.Command {
+	if !n.queueUnregistration(unregistration{key: brokerKey{h.ClusterName, h.BrokerAddr}, name: h.BrokerName, id: h.BrokerID, from: r.Conn}) {
 		return fail(protocol.RespSystemError, "")
 	}
 	return success(nil)

@@ -562,6 +562,18 @@ func TestConnectionEndUnregisters(t *testing.T) {
 	g.client = other
 }
 
+func TestLateUnregistration(t *testing.T) {
+	t.Parallel()
+	g := start(t, nil)
+	restarted := &rig{t: t, ns: g.ns, client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute})}
+	defer restarted.client.Close()
+	g.mustRegister(brokerA, brokerB)
+	restarted.mustRegister(brokerD, brokerB)
+	g.call(protocol.CodeUnregisterBroker, "", brokerB.fields()...)
+	g.call(protocol.CodeUnregisterBroker, "", brokerA.fields()...)
+	eventually(t, "A leaves, B and D stay", func() bool { return g.names() == "C D b d" })
+}
+
 func TestExpiry(t *testing.T) {
 	t.Parallel()
 	g := start(t, func(c *Config) { c.ScanInterval = 2 })

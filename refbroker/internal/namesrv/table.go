@@ -39,6 +39,7 @@ type liveBroker struct {
 	timeout time.Duration
 	version protocol.DataVersion
 	conn    *remoting.Conn // the broker is removed when it ends; only a registration sets it
+	former  *remoting.Conn // the one that conn has replaced, or nil
 	haAddr  string
 }
 
@@ -283,6 +284,7 @@ type unregistration struct {
 	name string
 	id   int64
 	conn *remoting.Conn // if set, only while the broker is registered over it
+	from *remoting.Conn // of the request, if there was one
 }
 
 // registerResult tells a slave the addresses of its master.
@@ -388,7 +390,13 @@ func (t *routeTable) applyMappings(r *registration) {
 }
 
 func (t *routeTable) setLive(r *registration) {
-	t.live[r.key] = &liveBroker{t.now(), cmp.Or(r.timeout, defaultTimeout), r.topics.DataVersion, r.conn, r.haAddr}
+	var former *remoting.Conn
+	if l := t.live[r.key]; l != nil && l.conn == r.conn {
+		former = l.former
+	} else if l != nil {
+		former = l.conn
+	}
+	t.live[r.key] = &liveBroker{t.now(), cmp.Or(r.timeout, defaultTimeout), r.topics.DataVersion, r.conn, former, r.haAddr}
 	switch {
 	case len(r.filters) > 0:
 		t.filters[r.key] = r.filters
@@ -416,8 +424,10 @@ func (t *routeTable) unregister(batch []unregistration) (changes []*minIDChange)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, u := range batch {
-		if l := t.live[u.key]; u.conn != nil && l != nil && l.conn != u.conn {
-			continue // the broker has registered again on another connection
+		// The broker may have registered again on another connection. A partition can also delay the request of a
+		// process until the next one has registered.
+		if l := t.live[u.key]; l != nil && (u.conn != nil && u.conn != l.conn || u.from != nil && u.from == l.former) {
+			continue
 		}
 		delete(t.live, u.key)
 		delete(t.filters, u.key)
@@ -484,7 +494,7 @@ func (t *routeTable) find(match func(*liveBroker) bool) []unregistration {
 		for name, g := range t.groups {
 			for id, addr := range g.BrokerAddrs {
 				if g.Cluster == key.cluster && addr == key.addr {
-					found = append(found, unregistration{key, name, id, l.conn})
+					found = append(found, unregistration{key: key, name: name, id: id, conn: l.conn})
 				}
 			}
 		}
