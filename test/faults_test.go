@@ -109,7 +109,9 @@ func TestFaultByCommands(t *testing.T) {
 	c.wait(t, 1)
 	rec := c.record(t, "one")
 	run, live := rec.Run, results.JoinPoints(rec.Points)
-	if len(live.Events) == 0 || live.Events[0].Message.Text != "fault injected: kill one (master)" || !strings.Contains(c.stdout.String(), `"kind":"fault"`) ||
+	// The outage may begin before the command returns, and is then the first event.
+	injected := func(e results.LiveEvent) bool { return e.Message.Text == "fault injected: kill one (master)" }
+	if !slices.ContainsFunc(live.Events, injected) || !strings.Contains(c.stdout.String(), `"kind":"fault"`) ||
 		len(live.Cluster) != 2 || live.Cluster[0].Name != "one" || live.Cluster[1].Up != nil {
 		t.Errorf("events %+v, nodes %+v", live.Events, live.Cluster)
 	}
