@@ -427,6 +427,9 @@ func (b *Broker) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	if complete {
+		if b.role.ControllerMode() {
+			b.role.BeginHandover() // also without a successor: the controllers may elect one as soon as it disconnects
+		}
 		b.replica.Disconnect()
 		b.registrar.Close(ctx)
 	}
