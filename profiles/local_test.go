@@ -299,7 +299,12 @@ func TestBusyPort(t *testing.T) {
 	}
 	defer ReleasePort(RoleBroker, port)
 	busy := port - 2
-	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", busy))
+	// ReservePort has just listened there. A child that another test started meanwhile has that socket until its exec.
+	var l net.Listener
+	waitUntil(func() bool {
+		l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", busy))
+		return !errors.Is(err, syscall.EADDRINUSE)
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

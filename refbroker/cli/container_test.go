@@ -51,8 +51,16 @@ func TestContainer(t *testing.T) {
 	first := protocol.Fields{{Key: "brokerClusterName", Value: "DefaultCluster"}, {Key: "brokerName", Value: "broker-a"}, {Key: "brokerId", Value: "0"}}
 	invoke(at[1], protocol.CodeRemoveBroker, protocol.RespSuccess, first...)
 	invoke(at[1], protocol.CodeRemoveBroker, protocol.RespBrokerNotExist, first...)
-	if info := invoke(ns.addr(), protocol.CodeGetBrokerClusterInfo, protocol.RespSuccess); strings.Contains(info, "broker-a") || !strings.Contains(info, "broker-b") {
-		t.Errorf("the cluster is %s", info)
+	// The name server applies an unregistration after it has responded.
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+		info := invoke(ns.addr(), protocol.CodeGetBrokerClusterInfo, protocol.RespSuccess)
+		if !strings.Contains(info, "broker-b") || time.Now().After(deadline) {
+			t.Errorf("the cluster is %s", info)
+			break
+		}
+		if !strings.Contains(info, "broker-a") {
+			break
+		}
 	}
 	if code := c.stop(); code != 0 {
 		t.Errorf("exit code %d: %s", code, c.stderr)
