@@ -52,11 +52,18 @@ func TestPowerCut(t *testing.T) {
 	for flushDiskType, loses := range map[string]bool{"SYNC_FLUSH": false, "ASYNC_FLUSH": true} {
 		t.Run(flushDiskType, func(t *testing.T) {
 			t.Parallel()
-			run := runStorageFault(t, "go-single", "{power-cut: all brokers}", flushDiskType)
-			f := run.Faults[0]
-			if f.Unread || (f.MissingCount > 0) != loses || hasReason(run, "missing after power-cut") != loses || !hasReason(run, "loop device") {
-				t.Errorf("%+v; %q", f, run.Verdict.Reasons)
-			}
+			attempt(t, func() error {
+				run := runStorageFault(t, "go-single", "{power-cut: all brokers}", flushDiskType)
+				f := run.Faults[0]
+				missing := f.MissingCount > 0
+				if f.Unread || missing && !loses || hasReason(run, "missing after power-cut") != missing || !hasReason(run, "loop device") {
+					t.Fatalf("%+v; %q", f, run.Verdict.Reasons)
+				}
+				if loses && !missing { // the kernel may write back at any time, as when other processes dirty many pages
+					return fmt.Errorf("no message is missing: %+v", f)
+				}
+				return nil
+			})
 		})
 	}
 }
