@@ -55,6 +55,22 @@ func (r *record) String() string {
 // queueName is the key of contents.Queues.
 func queueName(topic string, queue int32) string { return fmt.Sprintf("%s/%d", topic, queue) }
 
+// awaitQueues returns when everything is dispatched.
+func (n *node) awaitQueues() {
+	n.t.Helper()
+	deadline := time.Now().Add(waitTimeout)
+	for {
+		behind := query[map[string]map[string]string](n, protocol.CodeGetBrokerRuntimeInfo)["table"]["dispatchBehindBytes"]
+		if behind == "0" {
+			return
+		}
+		if time.Now().After(deadline) {
+			n.t.Fatalf("%s broker does not dispatch: %s bytes behind", n, behind)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
 // readQueue pulls all messages of a queue.
 func (n *node) readQueue(topic string, queue int32, extent protocol.TopicOffset) (all []record) {
 	n.t.Helper()

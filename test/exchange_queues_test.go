@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -201,22 +200,6 @@ func (l *queueLedger) check(t *testing.T) {
 				t.Errorf("%s: one broker stored\n%s\nanother\n%s", name, texts[0], texts[i])
 			}
 		}
-	}
-}
-
-// awaitQueues returns when everything is dispatched.
-func (n *node) awaitQueues() {
-	n.t.Helper()
-	deadline := time.Now().Add(waitTimeout)
-	for {
-		behind := query[map[string]map[string]string](n, protocol.CodeGetBrokerRuntimeInfo)["table"]["dispatchBehindBytes"]
-		if behind == "0" {
-			return
-		}
-		if time.Now().After(deadline) {
-			n.t.Fatalf("%s broker does not dispatch: %s bytes behind", n, behind)
-		}
-		time.Sleep(20 * time.Millisecond)
 	}
 }
 

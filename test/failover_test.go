@@ -258,6 +258,7 @@ func (s *producerLoad) firstAfter(addr string, moment time.Time) time.Duration {
 // check looks for every acknowledged message on a broker.
 func (s *producerLoad) check(n *node) {
 	s.t.Helper()
+	n.awaitQueues() // dispatch follows the acknowledgement
 	stored := map[string]int{}
 	for q, at := range query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", failoverTopic).OffsetTable {
 		n.pull(failoverTopic, q.QueueID, at, "*", func(m *protocol.Message, _ []byte) { stored[string(m.Body)]++ })
