@@ -139,7 +139,7 @@ func (t *target) consume(ctx context.Context, cfg driver.ConsumerConfig, members
 		running.Go(func() error {
 			c, err := t.driver.NewConsumer(ctx, cfg)
 			if r.fail(err); err != nil {
-				return nil
+				return nil //nolint:nilerr // r has it
 			}
 			r.wait(ctx)
 			return c.Close(ctx)

@@ -151,7 +151,7 @@ func (p *profiler) fetch(node, path string) ([]byte, error) {
 	if err != nil {
 		return nil, errNodeDown
 	}
-	defer conn.Close()
+	defer conn.Close() //nolint:errcheck // the response has been read
 	defer context.AfterFunc(p.deadline, func() { _ = conn.Close() })()
 	var resp *http.Response
 	var body []byte
