@@ -10,6 +10,7 @@ import (
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/report/locale"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/rocketmq"
 )
@@ -47,12 +48,12 @@ func curveRows(c *curve, point func(x int) row, xs ...int) (rows []row) {
 
 // topicsPoint spreads the same sends over topics of one queue each.
 func topicsPoint(topics int) row {
-	return sendRow("", "8 × 32, topics: "+formatNumber(float64(topics), 0), load{shape: shape{8, 32}, size: 1024, topics: topics, queues: 1}, goal{})
+	return sendRow("", "8 × 32, topics: "+locale.Whole(float64(topics)), load{shape: shape{8, 32}, size: 1024, topics: topics, queues: 1}, goal{})
 }
 
 // sizePoint has few sends in flight, because more of 4 MiB would wait until Java's broker rejects them.
 func sizePoint(size int) row {
-	return sendRow("", "8 × 1, bytes: "+formatNumber(float64(size), 0), load{shape: shape{8, 1}, size: size}, goal{})
+	return sendRow("", "8 × 1, bytes: "+locale.Whole(float64(size)), load{shape: shape{8, 1}, size: size}, goal{})
 }
 
 // connectionsPoint has one send at a time on a connection, as synchronous producers do, and at most 100 in flight. Beyond
@@ -60,7 +61,7 @@ func sizePoint(size int) row {
 func connectionsPoint(conns int) row {
 	const maxInFlight, otherFiles = 100, 1000
 	inFlight := min(conns, maxInFlight)
-	r := sendRow("", "at most 100 in flight, connections: "+formatNumber(float64(conns), 0),
+	r := sendRow("", "at most 100 in flight, connections: "+locale.Whole(float64(conns)),
 		load{shape: shape{inFlight, 1}, rotate: conns / inFlight, size: 1024}, goal{})
 	measure := r.measure
 	r.measure = func(ctx context.Context, b *bench, t *target, round int) (sample, error) {
@@ -177,7 +178,7 @@ func prepareGroups(ctx context.Context, _ *bench, t *target) error {
 // the cost of a send would be shared by all groups, and hide any growth. So no pull has to wait for a message.
 func groupsPoint(groups int) row {
 	p := pulls{topic: benchTopic, size: backlogSize, to: groupsMessages / benchQueues, repeat: true, groups: groupNames(groups)}
-	return row{title: "pull of one message with a commit, groups: " + formatNumber(float64(groups), 0), unit: perSecond,
+	return row{title: "pull of one message with a commit, groups: " + locale.Whole(float64(groups)), unit: perSecond,
 		measure: func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
 			return t.runLoops(ctx, pullLoops(p), b.duration)
 		}}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmqbench/refbroker/admin"
+	"rmqbench/report/locale"
 )
 
 // hugeStage is one experiment on each broker: it stores a backlog whose log is larger than the machine's memory, drains
@@ -132,7 +133,7 @@ func (h hugeBacklog) fillAndDrain(ctx context.Context, b *bench, t *target) (s s
 		return s, err
 	}
 	for stored := int64(0); stored < h.messages; stored += fillStep {
-		fmt.Fprintf(os.Stderr, "%s huge: %s has %s messages\n", time.Now().Format(time.TimeOnly), t.name, formatNumber(float64(stored), 0))
+		fmt.Fprintf(os.Stderr, "%s huge: %s has %s messages\n", time.Now().Format(time.TimeOnly), t.name, locale.Whole(float64(stored)))
 		if err := t.fill(ctx, hugeTopic, min(fillStep, h.messages-stored), h.size, true); err != nil {
 			return s, err
 		}
@@ -194,6 +195,6 @@ func (h hugeBacklog) drain(ctx context.Context, t *target) (s, sends sample, err
 	}
 	readAfter, err := t.diskReads()
 	s.CPU, s.Note = cpu, fmt.Sprintf("had %s messages of %d B in a log of %.1f GB, and read %.1f GB from the disk",
-		formatNumber(float64(h.messages), 0), h.size, logBytes/1e9, float64(readAfter-readBefore)/1e9)
+		locale.Whole(float64(h.messages)), h.size, logBytes/1e9, float64(readAfter-readBefore)/1e9)
 	return s, sends, err
 }
