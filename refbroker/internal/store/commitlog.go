@@ -444,7 +444,7 @@ func (l *commitLog) hasRecord(u unit) bool {
 		return false
 	}
 	// If the next record starts where the unit says, the unit is right and its record is damaged.
-	return isRecord(f.data[u.phys-f.base:u.end()-f.base], u) ||
+	return isRecord(f.data[u.phys-f.base:u.end()-f.base], &u) ||
 		f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end())
 }
 

@@ -245,7 +245,7 @@ func (c *compaction) ingestFromLog(q *queue, compacted *compact.Log, n int64) (m
 		}
 		bytes += int64(u.size)
 		err = c.s.lookup(u.phys, limit, func(record []byte) error {
-			if !isRecord(record, u) || queueID(record) != q.id || !isIntactRecordOf(record, q.topic) {
+			if !isRecord(record, &u) || queueID(record) != q.id || !isIntactRecordOf(record, q.topic) {
 				return ErrNotFound
 			}
 			return compacted.Add(record)

@@ -119,7 +119,8 @@ func (q *queue) scan(from int64) (int64, error) {
 			return n, nil
 		}
 		for i := range k {
-			u := q.kind.decode(buf[i*size:], n+int64(i))
+			var u unit
+			q.kind.decode(buf[i*size:], n+int64(i), &u)
 			if !u.valid() {
 				return n + int64(i), nil
 			}
@@ -270,16 +271,21 @@ func (q *queue) locate(offset int64) (int64, error) {
 
 var errNoUnit = errors.New("consume queue has no such unit")
 
-func (q *queue) unit(n int64) (unit, error) {
+func (q *queue) unit(n int64) (u unit, err error) {
 	var b [bcqUnitSize]byte
-	k, err := q.read(b[:q.unitSize], n)
-	if err != nil {
-		return unit{}, err
+	if _, err = q.readUnits(b[:q.unitSize], n); err == nil {
+		q.kind.decode(b[:], n, &u)
 	}
-	if k == 0 {
-		return unit{}, fmt.Errorf("%s unit %d: %w", q.dir, n, errNoUnit)
+	return u, err
+}
+
+// readUnits reads at least one unit from unit n on, and returns the part of buf that they fill.
+func (q *queue) readUnits(buf []byte, n int64) ([]byte, error) {
+	k, err := q.read(buf, n)
+	if err == nil && k == 0 {
+		err = fmt.Errorf("%s unit %d: %w", q.dir, n, errNoUnit)
 	}
-	return q.kind.decode(b[:], n), nil
+	return buf[:int64(k)*q.unitSize], err
 }
 
 // add buffers the unit of a dispatched record for flushUnits, and reports whether it was new. If ext is nil,

@@ -55,13 +55,13 @@ type unit struct {
 
 var blankUnit = unit{size: math.MaxInt32, count: 1}
 
-func (u unit) end() int64        { return u.phys + int64(u.size) }
-func (u unit) valid() bool       { return u.phys >= 0 && u.size > 0 && u.count > 0 && u.base >= 0 }
-func (u unit) blank() bool       { return u.phys == 0 && u.size == math.MaxInt32 }
-func (u unit) nextOffset() int64 { return u.base + int64(u.count) }
+func (u *unit) end() int64        { return u.phys + int64(u.size) }
+func (u *unit) valid() bool       { return u.phys >= 0 && u.size > 0 && u.count > 0 && u.base >= 0 }
+func (u *unit) blank() bool       { return u.phys == 0 && u.size == math.MaxInt32 }
+func (u *unit) nextOffset() int64 { return u.base + int64(u.count) }
 
 // endOrZero returns the end of the unit's record, or 0 for a blank unit.
-func (u unit) endOrZero() int64 {
+func (u *unit) endOrZero() int64 {
 	if u.blank() {
 		return 0
 	}
@@ -75,31 +75,17 @@ type queueKind struct {
 	size    int64 // of a unit
 	batch   bool
 	encode  func([]byte, unit) []byte
-	decode  func(b []byte, n int64) unit // n is the unit's number
 }
 
 var (
-	simpleQueue = &queueKind{name: "SimpleCQ", dirName: "consumequeue", size: cqUnitSize, encode: appendUnit, decode: unitAt}
-	batchQueue  = &queueKind{
-		name: "BatchCQ", dirName: "batchconsumequeue", size: bcqUnitSize, batch: true,
-		encode: appendBatchUnit, decode: batchUnitAt,
-	}
+	simpleQueue = &queueKind{name: "SimpleCQ", dirName: "consumequeue", size: cqUnitSize, encode: appendUnit}
+	batchQueue  = &queueKind{name: "BatchCQ", dirName: "batchconsumequeue", size: bcqUnitSize, batch: true, encode: appendBatchUnit}
 )
 
 func appendUnit(b []byte, u unit) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(u.phys))
 	b = binary.BigEndian.AppendUint32(b, uint32(u.size))
 	return binary.BigEndian.AppendUint64(b, uint64(u.tags))
-}
-
-func unitAt(b []byte, n int64) unit {
-	return unit{
-		phys:  int64(binary.BigEndian.Uint64(b)),
-		size:  int32(binary.BigEndian.Uint32(b[8:])),
-		tags:  int64(binary.BigEndian.Uint64(b[12:])),
-		count: 1,
-		base:  n,
-	}
 }
 
 func appendBatchUnit(b []byte, u unit) []byte {
@@ -111,12 +97,18 @@ func appendBatchUnit(b []byte, u unit) []byte {
 	return binary.BigEndian.AppendUint32(b, 0)
 }
 
-func batchUnitAt(b []byte, n int64) unit {
-	u := unitAt(b, n)
+// decode reads unit number n from the start of b into u.
+func (k *queueKind) decode(b []byte, n int64, u *unit) {
+	u.phys = int64(binary.BigEndian.Uint64(b))
+	u.size = int32(binary.BigEndian.Uint32(b[8:]))
+	u.tags = int64(binary.BigEndian.Uint64(b[12:]))
+	if !k.batch {
+		u.time, u.base, u.count = 0, n, 1
+		return
+	}
 	u.time = int64(binary.BigEndian.Uint64(b[20:]))
 	u.base = int64(binary.BigEndian.Uint64(b[28:]))
 	u.count = int32(int16(binary.BigEndian.Uint16(b[36:])))
-	return u
 }
 
 // unitFiles is a sequence of equal-sized files of equal-sized units (Java: MappedFileQueue). Unit n is at byte
@@ -529,30 +521,44 @@ func (u *unitFiles) close() {
 // A file is added and removed under its owner's lock, so eviction can only try that lock. If every owner is
 // busy, the limit is exceeded temporarily.
 type openFiles struct {
-	limit int
-
 	mu    sync.Mutex
+	limit int // what connections have left of the descriptors; minOpenFiles applies if it is less
 	files []*cqFile
 	hand  int
 }
 
 const minOpenFiles = 16
 
-// newOpenFiles uses half of the descriptor limit, and leaves the rest for connections.
+// newOpenFiles shares three quarters of the descriptor limit with connections, and leaves the rest for other files.
 func newOpenFiles() *openFiles {
 	limit := 512
 	var r unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &r); err == nil {
-		limit = int(min(r.Cur/2, 1<<20))
+		limit = int(min(r.Cur/4*3, 1<<20))
 	}
-	return &openFiles{limit: max(limit, minOpenFiles)}
+	return &openFiles{limit: limit}
+}
+
+// ReserveDescriptor closes a queue file if a new connection would otherwise leave the process short of file
+// descriptors. Call release when the connection has ended.
+func (s *Store) ReserveDescriptor() (release func()) {
+	o := s.queues.opened
+	o.changeLimit(-1)
+	o.evictIfFull()
+	return func() { o.changeLimit(1) }
+}
+
+func (o *openFiles) changeLimit(by int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.limit += by
 }
 
 func (o *openFiles) evictIfFull() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for range 2 * len(o.files) {
-		if len(o.files) < o.limit {
+		if len(o.files) < max(o.limit, minOpenFiles) {
 			return
 		}
 		o.hand = (o.hand + 1) % len(o.files)

@@ -51,3 +51,37 @@ func TestFewOpenFiles(t *testing.T) {
 	again := open(t, cfg, Options{})
 	equal(t, len(again.bodies("T", queues-1, 0)), messages)
 }
+
+func TestConnectionsDisplaceQueueFiles(t *testing.T) {
+	t.Parallel()
+	const descriptors, connections = 40, 20
+	s := open(t, smallConfig(storetest.TempDir(t)), Options{})
+	opened := s.queues.opened
+	opened.changeLimit(descriptors - opened.limit)
+	countFiles := func() int {
+		opened.mu.Lock()
+		defer opened.mu.Unlock()
+		return len(opened.files)
+	}
+	useQueues := func(topic string) {
+		for q := range int32(descriptors) {
+			equal(t, s.Append(message(topic, q, "m")).Status, PutOK)
+		}
+		s.awaitDispatch()
+	}
+	useQueues("before")
+	var releases []func()
+	for range connections {
+		releases = append(releases, s.ReserveDescriptor())
+	}
+	if n := countFiles(); n > descriptors-connections {
+		t.Errorf("%d files are open beside %d connections, and there are %d descriptors", n, connections, descriptors)
+	}
+	for _, release := range releases {
+		release()
+	}
+	useQueues("after")
+	if n := countFiles(); n < descriptors {
+		t.Errorf("only %d files are open after the connections have ended, want %d", n, descriptors)
+	}
+}

@@ -240,13 +240,7 @@ type dispatchProps struct{ tags, keys, uniqKey, delay, innerNum, innerBase, mult
 
 func (p *dispatchProps) parse(properties string) {
 	*p = dispatchProps{}
-	for properties != "" {
-		var pair string
-		pair, properties, _ = strings.Cut(properties, "\x02")
-		name, value, _ := strings.Cut(pair, "\x01")
-		if value == "" {
-			continue
-		}
+	protocol.EachProperty(properties, func(name, value string) bool {
 		switch name {
 		case protocol.PropTags:
 			p.tags = value
@@ -265,7 +259,8 @@ func (p *dispatchProps) parse(properties string) {
 		case protocol.PropInnerMultiQueueOff:
 			p.multiOffsets = value
 		}
-	}
+		return true
+	})
 }
 
 // dispatchRecord fails only when ctx is done, or during recovery.

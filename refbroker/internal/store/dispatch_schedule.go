@@ -10,15 +10,14 @@ import (
 
 // Deferred dispatch. Waking the dispatcher for one record costs several times as much as dispatching it, so a
 // record is dispatched at once only if its queue is watched. Other records are deferred: they wait for maxDeferral,
-// for maxDeferredBytes of log, or for a later record that is due, since dispatch follows the log's order.
+// or for a later record that is due, since dispatch follows the log's order.
 //
 // Readers do not notice. Every read makes its queue watched and waits for the queue's deferred records. A queue stays
 // watched for watchRounds rounds that add to it, and then for as long as Options.IsAwaited reports a held request. A
 // new queue is watched for one round, because a request may have been held before it existed. A slave defers nothing.
 const (
-	maxDeferral      = 10 * time.Millisecond
-	maxDeferredBytes = 256 << 10
-	watchRounds      = 128
+	maxDeferral = 10 * time.Millisecond
+	watchRounds = 128
 
 	// maxCatchUpWait limits a reader's wait. The dispatcher may be stuck in the disk, or in a callback that needs a
 	// lock of the reader.
@@ -59,8 +58,7 @@ func (d *dispatcher) checkDue() bool {
 }
 
 func (d *dispatcher) isDue() bool {
-	at := d.offset.Load()
-	return (at < d.dueOffset.Load() || d.limit()-at >= maxDeferredBytes) && d.isBehind()
+	return d.offset.Load() < d.dueOffset.Load() && d.isBehind()
 }
 
 // wakeIfDue must be called after the limit has advanced.

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -40,8 +39,6 @@ func TestDeferralEnds(t *testing.T) {
 				synctest.Wait()
 				equal(t, s.dispatcher.isBehind(), false)
 			}
-			equal(t, s.putIsDeferred(strings.Repeat("x", maxDeferredBytes/2)), true)
-			equal(t, s.putIsDeferred(strings.Repeat("x", maxDeferredBytes/2)), false)
 		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -40,7 +41,7 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 	default:
 		res.Status = NoMatchedMessage
 		// Read the queue's end before the log's, so that no unit points past g.end.
-		g := getter{s: s, query: &q, res: res, cq: cq, units: cq.end.Load()}
+		g := getter{s: s, cfg: s.settings(), query: &q, res: res, cq: cq, units: cq.end.Load()}
 		g.end = s.ConfirmOffset()
 		g.run()
 	}
@@ -59,20 +60,30 @@ func (s *Store) countGet(res *GetResult) {
 // getter is one Get in progress.
 type getter struct {
 	s        *Store
+	cfg      *Config
 	query    *GetQuery
 	res      *GetResult
 	units    int64 // end of the queue, read before end
 	end      int64 // the confirm offset
+	stop     int64 // no message from this queue offset on is examined
 	skipTo   int64 // records before this offset are in an expired segment
 	lastPhys int64
 	cq       *queue
+	segment  *segment // of the last record that was read, or nil; run releases it
+
+	rejected bool // the filter has rejected a record since the last warmRecords
+	warmSum  byte // keeps the compiler from dropping the reads of warmRecords
 
 	segmentStart, segmentEnd int64 // physical range of the last of res.Segments
 	touchedFrom, touchedTo   int64 // physical range known to be readable
+	loadedTo                 int64 // records that end before this offset need no prefetch; 0 before the first record
 }
 
-// chunkUnits is how many units are read at once when a filter may drop some.
-const chunkUnits = 128
+// When a filter may drop units, a Get first reads chunkUnits of them, and then up to maxChunkUnits at once.
+const (
+	chunkUnits    = 128
+	maxChunkUnits = 1024
+)
 
 // run scans units of one consume queue file until a limit is reached.
 func (g *getter) run() {
@@ -82,23 +93,28 @@ func (g *getter) run() {
 		return
 	}
 	fileEnd := (from/g.cq.unitsPerFile() + 1) * g.cq.unitsPerFile()
+	g.stop = min(g.res.Max, g.query.Offset+g.maxScanned())
 	g.readUnits(from, min(g.units, from+g.maxScanned(), fileEnd))
+	if g.segment != nil {
+		g.segment.release()
+	}
 	g.res.SuggestSlave = g.end-g.lastPhys > g.s.inMemoryBytes
 }
 
 // maxScanned returns the maximum number of messages that a Get examines.
 func (g *getter) maxScanned() int64 {
-	bytes := int64(g.s.settings().MaxFilterMessageSize)
+	bytes := int64(g.cfg.MaxFilterMessageSize)
 	return max((bytes+g.cq.unitSize-1)/g.cq.unitSize, int64(g.query.MaxMessages))
 }
 
 // readUnits visits the units from n up to stop.
 func (g *getter) readUnits(n, stop int64) {
-	size := g.cq.unitSize
-	for n < stop {
+	size, kind := g.cq.unitSize, g.cq.kind
+	var u unit
+	for chunk := int64(chunkUnits); n < stop; chunk = maxChunkUnits {
 		want := min(stop-n, int64(max(g.query.MaxMessages, 1)))
 		if g.query.Filter != nil {
-			want = min(stop-n, chunkUnits)
+			want = min(stop-n, chunk)
 		}
 		if need := int(want * size); cap(g.res.units) < need {
 			g.res.units = make([]byte, need)
@@ -110,7 +126,10 @@ func (g *getter) readUnits(n, stop int64) {
 			return
 		}
 		for i := range int64(k) {
-			if !g.visitUnit(g.cq.kind.decode(buf[i*size:], n+i)) {
+			if g.rejected && i%warmUnits == 0 {
+				g.warmRecords(buf[i*size : min(i+warmUnits, int64(k))*size])
+			}
+			if kind.decode(buf[i*size:], n+i, &u); !g.visitUnit(&u) {
 				g.stopAt(n + i)
 				return
 			}
@@ -118,6 +137,28 @@ func (g *getter) readUnits(n, stop int64) {
 		n += int64(k)
 	}
 	g.stopAt(n)
+}
+
+// warmUnits is how many records warmRecords handles at once.
+const warmUnits = 16
+
+// warmRecords brings the headers and properties of some units' records into the CPU's cache. A filter that reads many
+// records mostly waits for memory, and here these waits overlap.
+func (g *getter) warmRecords(units []byte) {
+	const line = 64 // of the CPU's cache
+	f := g.segment
+	g.rejected = false
+	_ = vfs.Guard(func() error { // touchRecord reports unreadable pages
+		for ; len(units) > 0; units = units[g.cq.unitSize:] {
+			var u unit
+			if g.cq.kind.decode(units, 0, &u); u.size > 3*line && u.phys >= f.base && u.phys <= min(g.loadedTo, f.end())-int64(u.size) {
+				b := f.data[u.phys-f.base:][:u.size]
+				last := len(b) - 1
+				g.warmSum += b[0] + b[line] + b[2*line] + b[last-3*line] + b[last-2*line] + b[last-line] + b[last]
+			}
+		}
+		return nil
+	})
 }
 
 // stopAt records where the next Get is likely to start, as a hint for locate.
@@ -146,7 +187,7 @@ func (g *getter) handleUnreadableQueue(n int64, err error) {
 
 // matchUnit applies the filter to a unit. A unit whose extension is missing matches, which leaves the decision
 // to the record filter or the consumer.
-func (g *getter) matchUnit(u unit) bool {
+func (g *getter) matchUnit(u *unit) bool {
 	f := g.query.Filter
 	if f == nil {
 		return true
@@ -165,9 +206,9 @@ func (g *getter) matchUnit(u unit) bool {
 }
 
 // visitUnit processes the next unit. It returns false to end the Get before that unit.
-func (g *getter) visitUnit(u unit) bool {
+func (g *getter) visitUnit(u *unit) bool {
 	res := g.res
-	if g.isBatchFull(u) || u.base >= res.Max || u.base-g.query.Offset >= g.maxScanned() {
+	if u.base >= g.stop || g.isBatchFull(u) {
 		return false
 	}
 	if u.valid() && u.end() > g.end && u.end() <= g.s.log.writeOffset.Load() {
@@ -178,28 +219,44 @@ func (g *getter) visitUnit(u unit) bool {
 	if u.phys >= 0 && u.phys < g.skipTo || !g.matchUnit(u) {
 		return true
 	}
-	f := g.s.log.find(u.phys)
+	f := g.findSegment(u.phys)
 	if f == nil && u.valid() && u.phys < g.s.log.minOffset() {
 		g.handleExpired(u)
 		return true
 	}
 	if f != nil {
 		if err := g.touchRecord(f, u); err != nil {
-			f.release()
 			g.handleReadError(u, err)
 			return false
 		}
 	}
-	if record := g.checkedRecord(f, u); record != nil && (g.query.Filter == nil || g.query.Filter.MatchRecord(record)) {
+	switch record := g.checkedRecord(f, u); {
+	case record == nil:
+	case g.query.Filter == nil || g.query.Filter.MatchRecord(record):
 		g.addRecord(f, u)
-	} else if f != nil {
-		f.release()
+	default:
+		g.rejected = true
 	}
 	return true
 }
 
+// findSegment returns the segment that contains a physical offset, or nil. The getter holds the reference.
+func (g *getter) findSegment(phys int64) *segment {
+	if f := g.segment; f != nil && phys >= f.base && phys < f.end() {
+		return f
+	}
+	f := g.s.log.find(phys)
+	if f != nil {
+		if g.segment != nil {
+			g.segment.release()
+		}
+		g.segment = f
+	}
+	return f
+}
+
 // handleExpired skips a unit whose record has expired.
-func (g *getter) handleExpired(u unit) {
+func (g *getter) handleExpired(u *unit) {
 	if g.res.Messages == 0 {
 		g.res.Status = MessageWasRemoving
 	}
@@ -207,7 +264,7 @@ func (g *getter) handleExpired(u unit) {
 }
 
 // addRecord adds a record to the result, extending the last segment if the record is adjacent to it.
-func (g *getter) addRecord(f *segment, u unit) {
+func (g *getter) addRecord(f *segment, u *unit) {
 	res := g.res
 	res.Status = Found
 	res.Messages += int(u.count)
@@ -217,13 +274,12 @@ func (g *getter) addRecord(f *segment, u unit) {
 	from, n := u.phys, len(res.files)
 	switch {
 	case n == 0 || res.files[n-1] != f:
+		f.acquire() // succeeds, because the getter has a reference
 		res.files = append(res.files, f)
 		res.Segments = append(res.Segments, nil)
 	case g.segmentEnd == u.phys:
-		f.release()
 		from = g.segmentStart
 	default:
-		f.release()
 		res.Segments = append(res.Segments, nil)
 	}
 	g.segmentStart, g.segmentEnd = from, u.end()
@@ -235,12 +291,12 @@ func (g *getter) addRecord(f *segment, u unit) {
 func (s *Store) InMemory(phys int64) bool { return s.log.writeOffset.Load()-phys <= s.inMemoryBytes }
 
 // isBatchFull is Java's isTheBatchFull. The first message is always returned.
-func (g *getter) isBatchFull(u unit) bool {
+func (g *getter) isBatchFull(u *unit) bool {
 	res := g.res
 	if res.Messages == 0 {
 		return false
 	}
-	cfg := g.s.settings()
+	cfg := g.cfg
 	allowed := int64(maxGetBytes)
 	if g.query.MaxBytes > 0 {
 		allowed = min(allowed, int64(max(g.query.MaxBytes, 100)))
@@ -258,7 +314,7 @@ func (g *getter) isBatchFull(u unit) bool {
 //
 // Units have no checksum, so the record must match in offset, size and queue. The body is verified only if it
 // may come from the disk; recent records that this process appended are trusted.
-func (g *getter) checkedRecord(f *segment, u unit) []byte {
+func (g *getter) checkedRecord(f *segment, u *unit) []byte {
 	if f == nil || u.size <= 0 || u.end() > min(g.end, f.end()) {
 		g.logDamaged(f, u, "the unit points outside the log")
 		return nil
@@ -277,7 +333,7 @@ func (g *getter) checkedRecord(f *segment, u unit) []byte {
 	return nil
 }
 
-func (g *getter) mayBeFromDisk(u unit) bool {
+func (g *getter) mayBeFromDisk(u *unit) bool {
 	return u.phys < g.s.endAtOpen || g.end-u.phys > g.s.inMemoryBytes
 }
 
@@ -297,7 +353,7 @@ func physicalOffset(b []byte) int64 {
 func queueID(b []byte) int32 { return int32(binary.BigEndian.Uint32(b[protocol.OffQueueID:])) }
 
 // logDamaged counts an unreadable message and logs it, at most once a second.
-func (g *getter) logDamaged(f *segment, u unit, why string) {
+func (g *getter) logDamaged(f *segment, u *unit, why string) {
 	s, cq := g.s, g.cq
 	s.unreadable.Add(1)
 	s.readErrorLog.Do(func() {
@@ -339,7 +395,7 @@ func recordAt(b []byte, phys int64) []byte {
 }
 
 // isRecord reports whether b is a record with the unit's physical offset and size.
-func isRecord(b []byte, u unit) bool {
+func isRecord(b []byte, u *unit) bool {
 	size, err := protocol.RecordSize(b)
 	if err != nil || size != int(u.size) || physicalOffset(b) != u.phys {
 		return false
@@ -370,26 +426,43 @@ func (s *Store) prefetch(f *segment, from, to int64) {
 // readAhead is how much is touched at once during sequential reads.
 const readAhead = 64 << 10
 
-// touchRecord touches a unit's record and some of what follows.
-func (g *getter) touchRecord(f *segment, u unit) error {
+// touchRecord touches a unit's record, unless an earlier one had the same pages.
+func (g *getter) touchRecord(f *segment, u *unit) error {
 	if u.phys >= g.touchedFrom && u.end() <= g.touchedTo {
 		return nil
 	}
-	to := min(max(u.end(), u.phys+readAhead/4), g.end, f.end())
-	g.s.prefetch(f, u.phys, to)
-	if err := f.touch(u.phys, to); err != nil {
-		if to == u.end() {
-			return err
-		}
-		return f.touch(u.phys, u.end()) // the error may belong to a later record
+	to := min(u.end(), g.end, f.end())
+	if to > g.loadedTo {
+		g.prefetchFrom(f, u)
 	}
-	g.touchedFrom, g.touchedTo = u.phys, to
+	if err := f.touch(u.phys, to); err != nil {
+		return err
+	}
+	g.touchedFrom, g.touchedTo = u.phys, min(to+(f.base-to)&(pageSize-1), f.end())
 	return nil
+}
+
+// prefetchFrom prefetches a unit's record and some of what follows. A system call for each record would double the cost
+// of a Get. So if its first record is hot and in the page cache, the younger ones are assumed to be too.
+func (g *getter) prefetchFrom(f *segment, u *unit) {
+	age := g.end - u.phys
+	if g.loadedTo == 0 && u.phys >= g.s.endAtOpen && age <= g.s.hotBytes && (age <= residentTail || isResident(f, u.phys)) {
+		g.loadedTo = g.end
+		return
+	}
+	g.loadedTo = min(max(u.end(), u.phys+readAhead/4), g.end)
+	g.s.prefetch(f, u.phys, g.loadedTo)
+}
+
+// isResident reports whether a byte of a segment is known to be in the page cache.
+func isResident(f *segment, phys int64) bool {
+	cached, err := f.mapping.Resident(phys - f.base)
+	return err == nil && cached
 }
 
 // handleReadError ends the Get at a record that the disk cannot read. The message is not damaged, so the
 // consumer retries it instead of skipping it.
-func (g *getter) handleReadError(u unit, err error) {
+func (g *getter) handleReadError(u *unit, err error) {
 	if g.res.Messages == 0 {
 		g.res.Status = OffsetFoundNull
 	}

@@ -102,6 +102,27 @@ func TestPrefetch(t *testing.T) {
 	}
 }
 
+// A record that this process has appended may have left the page cache too, once it is not among the newest.
+func TestPrefetchOfAppendedRecord(t *testing.T) {
+	t.Parallel()
+	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+	cfg.MappedFileSizeCommitLog, cfg.MaxMessageSize = 16<<20, 4<<20
+	s := openWithoutLoops(t, disk, cfg)
+	s.hotBytes = 2 * residentTail
+	s.put(message("T", 0, "x"))
+	for body := strings.Repeat("x", 1<<20); s.log.writeOffset.Load() <= residentTail; {
+		s.put(message("T", 1, body))
+	}
+	s.allDurable()
+	must(t, disk.Evict("/store/commitlog/"+fileName(0), 0, 50))
+	var res GetResult
+	defer res.Release()
+	s.Get(GetQuery{Topic: "T", MaxMessages: 1}, &res)
+	if in := isResident((*s.log.files.Load())[0], 0); !in || res.Messages != 1 {
+		t.Errorf("got %d messages; prefetched: %t", res.Messages, in)
+	}
+}
+
 // cuttingFS truncates segments once they are mapped.
 type cuttingFS struct{ vfs.FS }
 

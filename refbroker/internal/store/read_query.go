@@ -68,7 +68,7 @@ type Unit struct {
 func (u *Unit) ExtLost() bool { return u.Ext == nil && isExtAddress(u.Tags) }
 
 // EachUnit calls f with a queue's units, starting with the one that contains offset, until f returns false or
-// the consume queue file ends.
+// the consume queue file ends. The Unit is valid during the call.
 func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) bool) error {
 	q := s.findForRead(topic, queue)
 	if q == nil || offset < q.min.Load() || offset >= q.max.Load() {
@@ -78,15 +78,20 @@ func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) 
 	if err != nil {
 		return err
 	}
-	fileEnd := (n/q.unitsPerFile() + 1) * q.unitsPerFile()
-	var buf []byte
-	for ; n < min(fileEnd, q.end.Load()); n++ {
-		u, err := q.unit(n)
-		if err != nil {
-			return err
+	stop := min((n/q.unitsPerFile()+1)*q.unitsPerFile(), q.end.Load())
+	storage := make([]byte, min(max(stop-n, 0), chunkUnits)*q.unitSize)
+	var chunk, buf []byte
+	var out Unit
+	var ext ExtUnit
+	for ; n < stop; n, chunk = n+1, chunk[q.unitSize:] {
+		if len(chunk) == 0 {
+			if chunk, err = q.readUnits(storage[:min(stop-n, chunkUnits)*q.unitSize], n); err != nil {
+				return err
+			}
 		}
-		out := Unit{Phys: u.phys, Size: u.size, Tags: u.tags, Offset: u.base, Count: u.count}
-		var ext ExtUnit
+		var u unit
+		q.kind.decode(chunk, n, &u)
+		out = Unit{Phys: u.phys, Size: u.size, Tags: u.tags, Offset: u.base, Count: u.count}
 		if q.ext != nil && isExtAddress(u.tags) {
 			found, err := q.ext.get(u.tags, &ext, &buf)
 			if err != nil {

@@ -163,7 +163,7 @@ type slotWork struct {
 }
 
 // maxStaged is how many messages of a slot share one write.
-const maxStaged = 64
+const maxStaged = 256
 
 // deliverSlot delivers a slot's messages, oldest first, except those that the slot also has a deletion for.
 func (t *Timer) deliverSlot(w *slotWork) (err error) {
@@ -245,9 +245,11 @@ func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
 	if ok, err := t.loadRequest(u, &c); !ok {
 		return err
 	}
-	if d := w.deleted[deleteKey(c.realTopic, c.uniqKey)]; d != nil && c.uniqKey != "" && !u.rolls() {
-		d.matched = true
-		return nil
+	if w.deleted != nil && c.uniqKey != "" && !u.rolls() {
+		if d := w.deleted[deleteKey(c.realTopic, c.uniqKey)]; d != nil {
+			d.matched = true
+			return nil
+		}
 	}
 	// A unit has no checksum, so its message has the last word on whether it is due.
 	c.slot, c.roll, c.enqueueMs = w.ms, u.rolls() || t.floor(c.deliverAt) > w.ms, u.writeTime
@@ -316,6 +318,8 @@ type request struct {
 	deleteKey string // topic and unique key of the message that it deletes
 	rollCount int    // how often it has been rolled back into the timer topic
 
+	wasDequeued bool // it has properties that an earlier delivery or roll has set
+
 	slot      int64 // time of its current slot, ms
 	roll      bool  // it is rolled again instead of delivered
 	enqueueMs int64
@@ -338,6 +342,8 @@ func (c *request) parse() error {
 			c.uniqKey = value
 		case protocol.PropTimerDelUniqKey:
 			c.deleteKey = value
+		case protocol.PropTimerEnqueueMs, protocol.PropTimerDequeueMs:
+			c.wasDequeued = true
 		case protocol.PropTimerRollTimes:
 			c.rollCount, _ = strconv.Atoi(value) // 0 if it is not a number
 		}
@@ -381,8 +387,18 @@ func (c *request) isDeliveredCopy(m *protocol.Message) bool {
 // sets the timer's properties and, like Java, keeps all others.
 func (c *request) buildMessage(now int64) *protocol.Message {
 	m := c.m
+	if c.wasDequeued {
+		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTimerEnqueueMs)
+		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTimerDequeueMs)
+	}
+	if c.roll {
+		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTimerRollTimes)
+	}
+	const room = 112 // for three properties
+	properties := append(make([]byte, 0, len(m.Properties)+room), m.Properties...)
 	set := func(name string, value int64) {
-		m.Properties = protocol.SetProperty(m.Properties, name, strconv.FormatInt(value, 10))
+		var digits [20]byte
+		properties = protocol.AppendProperty(properties, name, protocol.UnsafeString(strconv.AppendInt(digits[:0], value, 10)))
 	}
 	set(protocol.PropTimerEnqueueMs, c.enqueueMs)
 	if c.roll {
@@ -391,7 +407,7 @@ func (c *request) buildMessage(now int64) *protocol.Message {
 		m.Topic, m.QueueID = c.realTopic, c.realQueue
 	}
 	set(protocol.PropTimerDequeueMs, now)
-	m.PreparedTransactionOffset = 0
+	m.Properties, m.PreparedTransactionOffset = protocol.UnsafeString(properties), 0
 	return &m
 }
 

@@ -1,16 +1,18 @@
 package timer
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
 
+	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
 const (
-	enqueueBatch  = 64
+	enqueueBatch  = 128
 	minRetryDelay = 50 * time.Millisecond
 	maxRetryDelay = 5 * time.Second
 )
@@ -29,7 +31,7 @@ func (t *Timer) runEnqueue() {
 			delay = pause
 			pause = min(2*pause, maxRetryDelay)
 			t.log.Warn("cannot enqueue a timer message, will retry", "offset", t.position().next, "retry", delay, "err", err)
-		case n == enqueueBatch:
+		case n > 0: // the batch may have ended with a file of the consume queue
 			delay, pause = 0, minRetryDelay
 		default:
 			wakeup, pause = t.wakeup, minRetryDelay
@@ -57,18 +59,19 @@ func (t *Timer) enqueue() (n int, err error) {
 	}
 	next, seen := p.next, int64(-1)
 	var last pendingAck // of the overdue messages
-	for ; n < enqueueBatch && err == nil && (!p.slave || next < p.masterOffset) && !task.Stopped(t.stop); n++ {
-		phys, size, _, ok := t.opt.Store.ConsumeQueueUnit(Topic, 0, next)
-		if !ok {
-			break
+	readErr := t.opt.Store.EachUnit(Topic, 0, next, func(u *store.Unit) bool {
+		if p.slave && next >= p.masterOffset || u.Phys < 0 || u.Size <= 0 || task.Stopped(t.stop) {
+			return false
 		}
-		if !t.isEnqueued(phys) {
-			if err = t.enqueueMessage(phys, size, p.generation, &last); err != nil {
-				break
+		if !t.isEnqueued(u.Phys) {
+			if err = t.enqueueMessage(u.Phys, u.Size, p.generation, &last); err != nil {
+				return false
 			}
 		}
-		next, seen = next+1, phys
-	}
+		n, next, seen = n+1, next+1, u.Phys
+		return n < enqueueBatch
+	})
+	err = cmp.Or(err, readErr)
 	if late := t.awaitAck(&last); late != nil {
 		return 0, errors.Join(err, late)
 	}

@@ -65,6 +65,15 @@ func (s *logStore) ConsumeQueueUnit(_ string, _ int32, at int64) (phys int64, si
 	return r.phys, int32(len(r.b)), 0, true
 }
 
+func (s *logStore) EachUnit(_ string, _ int32, at int64, f func(*store.Unit) bool) error {
+	for ; ; at++ {
+		phys, size, _, ok := s.ConsumeQueueUnit(Topic, 0, at)
+		if !ok || !f(&store.Unit{Phys: phys, Size: size, Offset: at, Count: 1}) {
+			return nil
+		}
+	}
+}
+
 func (s *logStore) Lookup(phys int64, f func(b []byte) error) error {
 	if then := s.looked; then != nil {
 		s.looked = nil

@@ -56,6 +56,7 @@ type Store interface {
 	MinOffset(topic string, queue int32) int64
 	MaxOffset(topic string, queue int32) int64
 	ConsumeQueueUnit(topic string, queue int32, offset int64) (phys int64, size int32, tags int64, ok bool)
+	EachUnit(topic string, queue int32, offset int64, f func(*store.Unit) bool) error
 	Lookup(phys int64, f func(record []byte) error) error
 	QueryKeys(topic, key string, limit int, begin, end int64, f func(record []byte)) (lastTime, lastPhys int64)
 	BeginAppend(m *protocol.Message) store.PutResult
