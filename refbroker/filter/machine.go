@@ -225,21 +225,24 @@ func (m *machine) loadProperties(properties string) {
 		} else {
 			properties = ""
 		}
-		n := strings.IndexByte(pair, nameEnd)
-		if n <= 0 || n == len(pair)-1 {
-			continue
-		}
-		if at := m.indexOf(pair[:n]); at >= 0 {
-			m.values[at] = value{kind: text, s: pair[n+1:]}
+		if at := m.indexOf(pair); at >= 0 {
+			m.values[at] = value{kind: text, s: pair[len(m.properties[at])+1:]}
 		}
 	}
 }
 
-func (m *machine) indexOf(name string) int {
+// indexOf returns the index of the property to which a pair gives a value, or -1.
+func (m *machine) indexOf(pair string) int {
 	if m.propertyIndex == nil {
-		return slices.Index(m.properties, name)
+		for at, name := range m.properties {
+			if n := len(name); n+1 < len(pair) && pair[n] == nameEnd && pair[:n] == name {
+				return at
+			}
+		}
+		return -1
 	}
-	if at, ok := m.propertyIndex[name]; ok {
+	name, v, _ := strings.Cut(pair, string(nameEnd))
+	if at, ok := m.propertyIndex[name]; ok && v != "" {
 		return at
 	}
 	return -1
