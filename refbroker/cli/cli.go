@@ -54,6 +54,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		signals = append(signals, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(ctx, signals...)
+	remoting.AddPollerProcs()
 	var heap sync.WaitGroup
 	heap.Go(func() { budget.ManageHeap(ctx) })
 	defer heap.Wait()

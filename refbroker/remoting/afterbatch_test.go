@@ -1,7 +1,6 @@
 package remoting
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -72,29 +71,5 @@ func TestAfterBatch(t *testing.T) {
 		if err != nil || string(resp.Body) != "alone" {
 			t.Errorf("%v, %v", resp, err)
 		}
-	}
-}
-
-// TestBatchOfLargeRequests: requests that have arrived share a batch, although each takes a read of its own.
-func TestBatchOfLargeRequests(t *testing.T) {
-	t.Parallel()
-	const requests = 3
-	arrived, handledAtFinish := make(chan struct{}), make(chan int, requests)
-	handled := 0
-	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
-		g.server.Handle(codeBatched, func(r *Request) {
-			<-arrived
-			handled++
-			r.Conn.AfterBatch(&deferredReply{r, func(string) { handledAtFinish <- handled }})
-		}, Inline())
-	})
-	request := frame(t, protocol.Command{Code: codeBatched, Body: make([]byte, minReadBuffer)})
-	_, err := g.raw().Write(bytes.Repeat(request, requests)) // one segment on loopback
-	close(arrived)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := <-handledAtFinish; n != requests {
-		t.Errorf("the first batch has %d of %d requests", n, requests)
 	}
 }

@@ -200,7 +200,8 @@ const maxResponseBatch = 16
 // queueResponse collects responses to deliver them together, because looking up their calls takes the lock that
 // senders need too.
 func (c *Conn) queueResponse(r *Request) {
-	if c.responses = append(c.responses, pendingResponse{Request: r}); len(c.responses) == maxResponseBatch || r.class < 0 {
+	c.responses = append(c.responses, pendingResponse{Request: r})
+	if len(c.responses) == maxResponseBatch || len(r.frame) > maxReadBuffer {
 		c.deliverResponses()
 	}
 }

@@ -27,18 +27,18 @@ type Conn struct {
 	encoding *Encoding // nil: responses use the encoding of their requests
 	limits   connLimits
 
-	nc     net.Conn        // set before the reader starts, under mu
-	raw    syscall.RawConn // of nc when it is plain TCP
-	addrs  atomic.Pointer[connAddrs]
-	target string                // the address that a client dialed; empty on a server
-	signer *protocol.Credentials // nil: requests are not signed
+	nc      net.Conn        // set before the reader starts, under mu
+	raw     syscall.RawConn // of nc when it is plain TCP
+	polled  polledConn      // nc, once a poller watches it
+	pollers *pollerGroup    // that may take the socket; nil: none
+	addrs   atomic.Pointer[connAddrs]
+	target  string                // the address that a client dialed; empty on a server
+	signer  *protocol.Credentials // nil: requests are not signed
 
 	frames     frameReader
 	arrived    time.Time
 	responses  []pendingResponse // read but not yet delivered; reader only
 	batch      []Finisher        // run before the reader blocks; reader only
-	extension  socketCall        // see extendBatch; reader only
-	extended   int               // bytes that it has added to the batch
 	unanswered atomic.Int64      // the peer's requests without a response yet
 	draining   atomic.Bool       // no more requests are accepted
 	active     atomic.Bool       // something was read or written since the last sweep
@@ -94,7 +94,7 @@ func newConn(log *slog.Logger, routes *routes, l connLimits) *Conn {
 	c.waiters.New = newWaiter
 	c.addrs.Store(&connAddrs{})
 	c.lastActive = clockTime(time.Now())
-	c.frames.beforeRead, c.frames.afterRead, c.frames.readMore = c.beforeRead, c.afterRead, c.extendBatch
+	c.frames.beforeRead, c.frames.afterRead = c.beforeRead, c.afterRead
 	c.mu.Lock() // an eviction must not run before c.account is set
 	defer c.mu.Unlock()
 	c.account = l.budget.Open(connCost, func() { c.closeWithError(budget.ErrEvicted) })
@@ -234,30 +234,42 @@ func addrPort(a net.Addr) netip.AddrPort {
 func (c *Conn) readLoop() error {
 	defer c.finishBatch()
 	for {
-		r, err := c.frames.next()
-		if err != nil {
+		if err := c.handleFrame(); err != nil {
 			return err
 		}
-		r.Conn, r.Arrived = c, c.arrived
-		r.Fields = r.fields
-		if err := protocol.DecodeCommand(r.frame, &r.Command); err != nil {
-			c.release(r.cost)
+		if err := c.awaitPolled(); err != nil {
 			return err
-		}
-		switch {
-		case r.IsResponse():
-			c.queueResponse(r)
-		case c.draining.Load():
-			c.release(r.cost)
-			return c.waitForClose()
-		default:
-			c.deliverResponses()
-			c.routes.dispatch(r)
-		}
-		if c.limits.pause > 0 && c.output.pending.Load() > c.limits.pause {
-			c.flush()
 		}
 	}
+}
+
+// handleFrame reads the next frame and passes it on.
+func (c *Conn) handleFrame() error {
+	r, err := c.frames.next()
+	if err != nil {
+		return err
+	}
+	r.Conn, r.Arrived = c, c.arrived
+	r.Fields = r.fields
+	if err := protocol.DecodeCommand(r.frame, &r.Command); err != nil {
+		c.release(r.cost)
+		return err
+	}
+	switch {
+	case r.IsResponse():
+		c.queueResponse(r)
+	case c.draining.Load():
+		c.release(r.cost)
+		return c.waitForClose()
+	default:
+		c.deliverResponses()
+		c.routes.dispatch(r)
+	}
+	if c.outputIsFull() {
+		c.releasePoller()
+		c.flush()
+	}
+	return nil
 }
 
 // waitForClose writes the responses that are ready and reads nothing more until the connection is closed.
@@ -273,9 +285,9 @@ type Finisher interface {
 	Finish()
 }
 
-// AfterBatch calls f.Finish after all requests that have arrived together have been handled, and before their
-// responses are written. This lets several requests share one wait, such as a write to the commit log. Only handlers
-// of Inline routes may call it, before they return.
+// AfterBatch calls f.Finish after all requests from the same read have been handled, and before their responses
+// are written. This lets several requests share one wait, such as a write to the commit log. Only handlers of
+// Inline routes may call it, before they return.
 func (c *Conn) AfterBatch(f Finisher) { c.batch = append(c.batch, f) }
 
 // finishBatch delivers the collected responses and runs the work that handlers have postponed.
@@ -285,22 +297,7 @@ func (c *Conn) finishBatch() {
 		c.finish(c.batch[i])
 	}
 	clear(c.batch)
-	c.batch, c.extended = c.batch[:0], 0
-}
-
-// maxExtension is the number of bytes, after the first read, at which a batch ends. It bounds how long the first
-// request waits for the others.
-const maxExtension = 256 << 10
-
-// extendBatch reads what has already arrived, if there is postponed work that the next requests can share. Large
-// messages take one or two reads each, and would otherwise be written to the commit log one by one.
-func (c *Conn) extendBatch(p []byte) (int, error) {
-	if c.raw == nil || len(c.batch) == 0 || c.extended >= maxExtension {
-		return 0, nil
-	}
-	n, err := c.extension.read(c.raw, p)
-	c.extended += n
-	return n, err
+	c.batch = c.batch[:0]
 }
 
 func (c *Conn) finish(f Finisher) {
@@ -315,6 +312,7 @@ func (c *Conn) finish(f Finisher) {
 // beforeRead finishes the last batch of frames and writes its responses. It blocks while too much output is
 // pending because the peer reads too slowly.
 func (c *Conn) beforeRead() {
+	c.releasePoller()
 	c.finishBatch()
 	c.mu.Lock()
 	c.output.corked = false
@@ -326,9 +324,14 @@ func (c *Conn) beforeRead() {
 	} else {
 		c.flushSoon(true)
 	}
-	if c.limits.pause > 0 && c.output.pending.Load() > c.limits.pause {
+	if c.outputIsFull() {
 		c.waitForSpace()
 	}
+}
+
+// outputIsFull reports whether so much output is pending that reading must pause.
+func (c *Conn) outputIsFull() bool {
+	return c.limits.pause > 0 && c.output.pending.Load() > c.limits.pause
 }
 
 func (c *Conn) afterRead() {

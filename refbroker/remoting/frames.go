@@ -1,6 +1,7 @@
 package remoting
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -18,8 +19,14 @@ const (
 	maxReadBuffer = 64 << 10
 )
 
-// frameClasses are the sizes of pooled frames; larger ones are not pooled.
-var frameClasses = [...]int{512, 1 << 10, 4 << 10, 16 << 10, 64 << 10}
+// frameClasses are the sizes of pooled frames; larger ones are not pooled. The large classes hold a header and a body
+// whose size is a power of two, up to the default of maxMessageSize.
+var frameClasses = [...]int{
+	512, 1 << 10, 4 << 10, 16 << 10, 64 << 10,
+	128<<10 + headerRoom, 256<<10 + headerRoom, 512<<10 + headerRoom, 1<<20 + headerRoom, 2<<20 + headerRoom, 4<<20 + headerRoom,
+}
+
+const headerRoom = 8 << 10
 
 // requestPools hold Requests with a frame buffer of their class's size.
 var requestPools [len(frameClasses)]sync.Pool
@@ -34,11 +41,11 @@ func classOf(size int) int {
 	return -1
 }
 
-// newRequest returns a Request whose frame has length min(size, largest class).
+// newRequest returns a Request whose frame has length size or, if it is not pooled, a small one that readRest grows.
 func newRequest(size int) *Request {
 	class := classOf(size)
 	if class < 0 {
-		return &Request{frame: make([]byte, frameClasses[len(frameClasses)-1]), class: -1}
+		return &Request{frame: make([]byte, maxReadBuffer), class: -1}
 	}
 	r, _ := requestPools[class].Get().(*Request)
 	if r == nil {
@@ -71,13 +78,10 @@ type frameReader struct {
 	limit      int // maximum length of a frame
 	buf        []byte
 	start, end int
-	filled     bool // the last read into buf filled it
-	more       bool // the last read got all that it asked for, so more has probably arrived
+	filled     bool // the last read filled buf
 	// beforeRead runs whenever the reader is about to wait for the peer.
 	beforeRead func()
 	afterRead  func()
-	// readMore is tried first while more is set. It does not wait, and may read nothing.
-	readMore func([]byte) (int, error)
 	// reserve reserves the memory for a frame in account, and returns how much that is.
 	reserve func(size int) (int64, error)
 	account *budget.Account
@@ -115,8 +119,8 @@ func (f *frameReader) next() (*Request, error) {
 	return r, nil
 }
 
-// readRest reads frame from byte n up to size. It allocates memory for the bytes that have arrived, not for the
-// length that the peer announced.
+// readRest reads frame from byte n up to size. Beyond the pooled sizes it allocates memory for the bytes that have
+// arrived, not for the length that the peer announced.
 func (f *frameReader) readRest(frame []byte, n, size int) ([]byte, error) {
 	for n < size {
 		if n == len(frame) {
@@ -135,11 +139,7 @@ func (f *frameReader) readRest(frame []byte, n, size int) ([]byte, error) {
 // fill reads until at least n bytes are buffered. n must not exceed minReadBuffer.
 func (f *frameReader) fill(n int) error {
 	for f.end-f.start < n {
-		f.makeRoom()
-		m, err := f.read(f.buf[f.end:])
-		f.end += m
-		f.filled = f.end == len(f.buf)
-		if err != nil && f.end-f.start < n {
+		if _, err := f.readOnce(f.read); err != nil && f.end-f.start < n {
 			if f.end > f.start {
 				err = unexpectedEOF(err)
 			}
@@ -148,6 +148,29 @@ func (f *frameReader) fill(n int) error {
 	}
 	return nil
 }
+
+// readOnce adds the result of one call of read to the buffer.
+func (f *frameReader) readOnce(read func([]byte) (int, error)) (int, error) {
+	f.makeRoom()
+	n, err := read(f.buf[f.end:])
+	f.end += n
+	f.filled = f.end == len(f.buf)
+	return n, err
+}
+
+// nextLength returns the length of the next frame with its length field, as far as the buffer tells. It may be invalid.
+func (f *frameReader) nextLength() int64 {
+	if f.end-f.start < 4 {
+		return 4
+	}
+	return 4 + int64(binary.BigEndian.Uint32(f.buf[f.start:]))
+}
+
+// hasFrame reports whether next would return without reading.
+func (f *frameReader) hasFrame() bool { return f.nextLength() <= int64(f.end-f.start) }
+
+// nextFits reports whether the buffer can hold all of the next frame.
+func (f *frameReader) nextFits() bool { return f.nextLength() <= int64(len(f.buf)) }
 
 // makeRoom moves the buffered bytes to the front of the buffer. If the last read has filled
 // the buffer, it makes a larger one.
@@ -165,18 +188,7 @@ func (f *frameReader) makeRoom() {
 	f.filled = false
 }
 
-func (f *frameReader) read(p []byte) (n int, err error) {
-	if f.more && f.readMore != nil {
-		n, err = f.readMore(p)
-	}
-	if n == 0 && err == nil {
-		n, err = f.awaitRead(p)
-	}
-	f.more = n == len(p)
-	return n, err
-}
-
-func (f *frameReader) awaitRead(p []byte) (int, error) {
+func (f *frameReader) read(p []byte) (int, error) {
 	if f.beforeRead != nil {
 		f.beforeRead()
 	}

@@ -119,7 +119,21 @@ func (g *endlessReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// The reader allocates memory for the bytes that have arrived, not for the announced length.
+func TestLargestMessageNeedsNoNewFrame(t *testing.T) {
+	t.Parallel()
+	const size = 4<<20 + 1000
+	src := &endlessReader{head: binary.BigEndian.AppendUint32(nil, size), left: size}
+	f := frameReader{src: src, limit: maxFrameLimit}
+	r, err := f.next()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(r.frame) != size || r.class < 0 || frameCost(size) < int64(cap(r.frame)) {
+		t.Errorf("a frame of %d bytes in a buffer of %d, class %d, cost %d", len(r.frame), cap(r.frame), r.class, frameCost(size))
+	}
+}
+
+// Beyond the pooled sizes, the reader allocates memory for the bytes that have arrived, not for the announced length.
 func TestLengthAllocatesNothing(t *testing.T) {
 	t.Parallel()
 	src := &endlessReader{head: []byte{12, 0xff, 0, 0}, left: 1 << 20}

@@ -2,8 +2,10 @@ package remoting
 
 import (
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
@@ -39,7 +41,7 @@ type output struct {
 	wake        chan struct{}
 	vector      net.Buffers // the rest of the current vectored write
 	vectors     net.Buffers // the backing array of vector
-	direct      socketCall
+	direct      directWrite
 
 	// For the memory budget, in bytes; see accountOutput and canKeepBuffer.
 	partBytes int64 // the part of pending that is in parts
@@ -168,7 +170,7 @@ func (c *Conn) writeDirect() {
 	buf := o.buf
 	o.buf, o.spare = o.spare[:0], nil
 	c.mu.Unlock()
-	n, err := o.direct.write(c.raw, buf)
+	n, err := c.tryWrite(buf)
 	c.active.Store(true)
 	c.mu.Lock()
 	o.writing = false
@@ -312,9 +314,13 @@ func (c *Conn) write(buf []byte, parts []bodyPart) error {
 	return c.writeBuffer(buf[from:])
 }
 
-func (c *Conn) writeVector(v net.Buffers) error {
-	c.output.vector = v
-	_, err := c.output.vector.WriteTo(c.nc)
+func (c *Conn) writeVector(v net.Buffers) (err error) {
+	if c.polled != nil {
+		err = c.polled.writeVector(v)
+	} else {
+		c.output.vector = v
+		_, err = c.output.vector.WriteTo(c.nc)
+	}
 	c.active.Store(true)
 	return err
 }
@@ -330,4 +336,49 @@ func (c *Conn) writeBuffer(buf []byte) error {
 		buf = buf[n:]
 	}
 	return nil
+}
+
+// tryWrite returns how many bytes the socket has accepted without blocking.
+func (c *Conn) tryWrite(buf []byte) (int, error) {
+	if c.polled != nil {
+		return c.polled.tryWrite(buf)
+	}
+	return c.output.direct.write(c.raw, buf)
+}
+
+// directWrite writes to a socket without blocking.
+type directWrite struct {
+	buf  []byte
+	n    int
+	err  error
+	call func(fd uintptr) bool // cached, because a method value allocates
+}
+
+// write returns how many bytes the socket accepted.
+func (d *directWrite) write(raw syscall.RawConn, buf []byte) (int, error) {
+	if d.call == nil {
+		d.call = d.attempt
+	}
+	d.buf, d.n, d.err = buf, 0, nil
+	if err := raw.Write(d.call); err != nil {
+		return 0, err
+	}
+	d.buf = nil
+	return d.n, d.err
+}
+
+func (d *directWrite) attempt(fd uintptr) bool {
+	for {
+		n, err := syscall.Write(int(fd), d.buf)
+		switch err {
+		case nil:
+			d.n = n
+		case syscall.EINTR:
+			continue
+		case syscall.EAGAIN:
+		default:
+			d.err = os.NewSyscallError("write", err)
+		}
+		return true
+	}
 }

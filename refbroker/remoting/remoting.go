@@ -10,6 +10,8 @@
 //
 // Each connection has one reader goroutine, which also runs inline handlers and response callbacks, so these must
 // not block. A writer goroutine starts when there is output that neither the reader nor the caller writes itself.
+// On Linux, event loops read for the connections of producers instead, so that these share their writes to the commit
+// log; polled.go describes them.
 package remoting
 
 import (

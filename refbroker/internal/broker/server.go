@@ -22,6 +22,9 @@ func (b *Broker) newServers() {
 		s.OnConnect(func(c *remoting.Conn) {
 			select {
 			case <-b.ready:
+				if b.store != nil { // a start that has failed closes ready too
+					c.OnClose(b.store.ReserveDescriptor())
+				}
 				c.OnClose(func() { b.checkOrphaned(c) })
 			case <-c.Done():
 			}
