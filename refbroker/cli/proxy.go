@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,7 +77,12 @@ func expandShortFlags(args []string) []string {
 	return long
 }
 
+// proxyBallast is the size of an allocation that makes the garbage collector run less often. gRPC allocates for every
+// call, and a proxy has few live objects. The memory is never touched, so it is not resident.
+const proxyBallast = 32 << 20
+
 func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
+	defer runtime.KeepAlive(make([]byte, proxyBallast))
 	cfg, err := f.config(log)
 	if err != nil {
 		return err

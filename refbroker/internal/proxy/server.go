@@ -32,6 +32,10 @@ import (
 // maxStreams is how many requests can run at once on a connection. The client has to wait with further ones.
 const maxStreams = 10_000
 
+// streamWorkers is how many goroutines are kept for calls, so that their stacks need not grow each time. Further calls
+// get new ones.
+const streamWorkers = 256
+
 // maxMetadata limits the metadata of a request, in bytes, to what Java's server accepts.
 // The proxy keeps the ids of clients for a while, and anybody may choose one.
 const maxMetadata = 8 << 10
@@ -51,7 +55,7 @@ func (p *Proxy) newServer() (*grpc.Server, error) {
 		// A registered decompressor would have the responses compressed too, which Java's are not.
 		grpc.RPCDecompressor(deferredGzip{}), //nolint:staticcheck // deprecated in favor of registration
 		grpc.MaxHeaderListSize(maxMetadata),
-		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(streamWorkers),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: ms(p.config.GrpcClientIdle)}),
 		// Clients of all languages ping, more often than gRPC allows by default.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
