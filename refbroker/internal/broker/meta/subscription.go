@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 // Subscription is a group's subscription to a topic. It is the store.Filter for its tags.
 type Subscription struct {
 	protocol.SubscriptionData
-	codes   map[int32]struct{} // hash codes of the subscribed tags; nil: all messages
+	codes   []int32 // sorted hash codes of the subscribed tags; nil: all messages
 	Created time.Time
 
 	RawExpression, RawType string      // inline subscriptions only: as the client sent them
@@ -27,13 +28,12 @@ func NewSubscription(d protocol.SubscriptionData) *Subscription {
 	if d.ClassFilterMode || d.SubString == "*" || !IsTagType(d.ExpressionType) {
 		return s
 	}
-	s.codes = make(map[int32]struct{}, len(d.TagsSet))
-	for _, code := range d.CodeSet {
-		s.codes[code] = struct{}{}
-	}
+	s.codes = append([]int32{}, d.CodeSet...)
 	for _, tag := range d.TagsSet { // not CodeSet: for tags that are not ASCII, client-go's codes differ from Java's
-		s.codes[protocol.JavaHash(tag)] = struct{}{}
+		s.codes = append(s.codes, protocol.JavaHash(tag))
 	}
+	slices.Sort(s.codes)
+	s.codes = slices.Compact(s.codes)
 	return s
 }
 
@@ -73,7 +73,7 @@ func (s *Subscription) MatchUnit(tagsCode int64, _ *store.ExtUnit) bool {
 	if s.codes == nil {
 		return true
 	}
-	_, ok := s.codes[int32(tagsCode)]
+	_, ok := slices.BinarySearch(s.codes, int32(tagsCode))
 	return ok
 }
 
