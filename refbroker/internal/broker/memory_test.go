@@ -80,12 +80,12 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
-	const n = 4 * pull.CrowdedQueue
+	const n = pull.FullQueue + pull.CrowdedQueue
 	_, codes := p.flood(n, &protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader("g", "T", 1, 0, time.Hour, "never")})
 	eventually(t, "pulls held or rejected", func() bool { return len(codes)+p.heldPolls() == n })
 	held := p.heldPolls()
-	if most := pull.CrowdedQueue + p.b.cfg.Get().PullThreads; held < pull.CrowdedQueue || held > most {
-		t.Fatalf("%d pulls are held, want %d to %d", held, pull.CrowdedQueue, most)
+	if most := pull.FullQueue + p.b.cfg.Get().PullThreads; held < pull.FullQueue || held > most {
+		t.Fatalf("%d pulls are held, want %d to %d", held, pull.FullQueue, most)
 	}
 	if code := <-codes; code != protocol.RespSystemBusy {
 		t.Errorf("the others get code %d", code)

@@ -68,8 +68,11 @@ const (
 	recheckInterval = 5 * time.Second
 	deadlineTick    = 20 * time.Millisecond // a pull times out at most this late
 	// CrowdedQueue is the number of pulls held for a queue beyond which a message wakes them regardless of
-	// their filters. A connection with more than as many pending requests may then add none.
+	// their filters.
 	CrowdedQueue = 256
+	// FullQueue bounds how many pulls one message wakes. Once a queue holds as many, a connection with more than
+	// CrowdedQueue pending requests may add none. It leaves room for a proxy or a process with thousands of groups.
+	FullQueue = 4096
 )
 
 func newHeldPulls(s *store.Store, cfg func() *config.Config) *heldPulls {
@@ -91,9 +94,6 @@ func (h *heldPulls) hold(c *pullCall) {
 		h.wakeBefore(key, end)
 	}
 }
-
-// isCrowded reports whether at least CrowdedQueue pulls are held for a queue.
-func (h *heldPulls) isCrowded(key queueKey) bool { return h.countFor(key) >= CrowdedQueue }
 
 // countFor returns the number of pulls that are held for a queue.
 func (h *heldPulls) countFor(key queueKey) int {
