@@ -8,7 +8,8 @@
 # What to look at: "visible" counts messages that were delivered although they were
 # rolled back. It has to be 0, and so has "lost". The slowest messages end to end are
 # those that the broker checked: it waits for transactionTimeOut first, and then
-# checks every transactionCheckInterval.
+# checks every transactionCheckInterval. They are about 6% of all, so p99 measures
+# these two timers. With a share near 1%, it would jump between milliseconds and seconds.
 
 description: "transactions: committed, rolled back, and those that the broker has to check"
 
@@ -25,7 +26,7 @@ producers:
     count: 2
     size: {distribution: uniform, from: 256B, to: 1KiB}
     keys: {kind: sequential, prefix: pay-}
-    transaction: {commit: 90%, rollback: 8%, unknown: 2%, check: {commit: 50%, rollback: 50%}}
+    transaction: {commit: 82%, rollback: 8%, unknown: 10%, check: {commit: 50%, rollback: 50%}}
 
 consumers:
   accounting: {members: 2}

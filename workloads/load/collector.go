@@ -187,7 +187,7 @@ func (c *collector) point(logs results.Histograms, end time.Duration) results.Po
 	p := results.Point{
 		EndMillis: end.Milliseconds(), SpanMillis: (end - c.last).Milliseconds(),
 		Phase: c.e.phases[c.e.phaseAt((c.last+end)/2)].Name,
-		Ops:   map[string]results.OpPoint{}, Lag: c.lag.values(), Nodes: c.e.usage.Sample(c.e.isMeasured((c.last + end) / 2)),
+		Ops:   map[string]results.OpPoint{}, Lag: c.lag.take(), Nodes: c.e.usage.Sample(c.e.isMeasured((c.last + end) / 2)),
 		LateMicros: all.Hist[recorder.Lateness].Max(), Rejections: c.e.rejections.Take(), Behind: c.slaves.take(),
 	}
 	planned := map[string]int64{results.OpReceive: all.Expected}

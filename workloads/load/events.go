@@ -51,6 +51,7 @@ func (e *engine) applyEvent(ctx context.Context, at time.Duration, ev *workloads
 		e.rewind(ctx, at, ev.Rewind)
 	case ev.Pause != nil:
 		e.pauseGroup(at, ev.Pause)
+		e.collector.lag.samplePeak(at+ev.Pause.For, e.groupOf(ev.Pause.Group).spec)
 	case ev.Fault != nil:
 		e.scheduleFault(ctx, at, ev.Fault)
 	}
@@ -59,6 +60,7 @@ func (e *engine) applyEvent(ctx context.Context, at time.Duration, ev *workloads
 		if at == 0 {
 			continue // the group has had these members from the start
 		}
+		e.collector.lag.samplePeak(at, g.spec)
 		e.startEvent(at, results.Event{What: "members", Group: name}, func() (results.Message, error) { return g.setMembers(ctx, n) })
 	}
 }
@@ -135,6 +137,7 @@ func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewi
 		if err != nil {
 			return results.Message{}, results.Errorf("rewind.failed", "resetting the group to %s: %w", place, err)
 		}
+		e.collector.lag.samplePeak(at, g.spec)
 		ev.Rewind.Queues = len(set)
 		e.announce(ev, setTo(place, len(set)))
 		for q, offset := range set {

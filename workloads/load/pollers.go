@@ -11,6 +11,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
@@ -124,15 +125,17 @@ const lagInterval = time.Second
 
 const unknownLag = -1
 
-// lagPoller samples the lag of each consumer group once a second, or less often if there are thousands of queues.
+// lagPoller samples the lag of each consumer group once a second, or less often if there are thousands of queues. A
+// backlog can be drained between two of these samples, so events that start a drain add one at the peak.
 type lagPoller struct {
 	e       *engine
 	mu      sync.Mutex
-	byGroup map[string]int64
+	byGroup map[string]int64 // the last periodic sample
+	peaks   map[string]int64 // the highest of samplePeak since the last take
 }
 
 func newLagPoller(e *engine) *lagPoller {
-	l := &lagPoller{e: e, byGroup: map[string]int64{}}
+	l := &lagPoller{e: e, byGroup: map[string]int64{}, peaks: map[string]int64{}}
 	for _, c := range e.plan.Consumers {
 		if !c.Broadcast {
 			l.byGroup[c.Name] = unknownLag
@@ -159,18 +162,13 @@ func (l *lagPoller) run(ctx context.Context) {
 
 // poll queries all groups concurrently, so that a slow response delays no other.
 func (l *lagPoller) poll(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, l.e.scaled(lagTimeout))
-	defer cancel()
 	var all sync.WaitGroup
 	for _, c := range l.e.plan.Consumers {
 		if c.Broadcast {
 			continue // its members keep their own offsets
 		}
 		all.Go(func() {
-			n, err := l.e.admin.lag.Lag(ctx, l.e.names.of(c.Name), l.e.topics[c.Topic].names...)
-			if err != nil {
-				n = unknownLag
-			}
+			n := l.query(ctx, &c)
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			l.byGroup[c.Name] = n
@@ -179,8 +177,38 @@ func (l *lagPoller) poll(ctx context.Context) {
 	all.Wait()
 }
 
-func (l *lagPoller) values() map[string]int64 {
+// samplePeak samples a group that may start to drain a backlog at a time of the run. It works in the background, so that
+// it delays no event: the group needs several round trips before it commits anything.
+func (l *lagPoller) samplePeak(at time.Duration, c *workloads.Consumer) {
+	if l.e.admin.lag == nil || c.Broadcast || at > l.e.loadEnd() { // after the load, a backlog no longer grows
+		return
+	}
+	l.e.events.running.Go(func() {
+		if !l.e.sleepUntil(at, l.e.stopLoad) {
+			return
+		}
+		if n := l.query(l.e.untilStop, c); n != unknownLag {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.peaks[c.Name] = max(l.peaks[c.Name], n)
+		}
+	})
+}
+
+func (l *lagPoller) query(ctx context.Context, c *workloads.Consumer) int64 {
+	ctx, cancel := context.WithTimeout(ctx, l.e.scaled(lagTimeout))
+	defer cancel()
+	n, err := l.e.admin.lag.Lag(ctx, l.e.names.of(c.Name), l.e.topics[c.Topic].names...)
+	if err != nil {
+		return unknownLag
+	}
+	return n
+}
+
+// take returns each group's last periodic sample, or its peak since the last call if that is higher.
+func (l *lagPoller) take() map[string]int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return maps.Clone(l.byGroup)
+	defer clear(l.peaks)
+	return results.MaxByKey(maps.Clone(l.byGroup), l.peaks)
 }

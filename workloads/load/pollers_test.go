@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -70,8 +71,44 @@ func TestLagOfManyGroups(t *testing.T) {
 		}
 		l := newLagPoller(e)
 		l.poll(context.Background())
-		if d := cmp.Diff(map[string]int64{"billing": unknownLag, "audit": 7}, l.values()); d != "" {
+		if d := cmp.Diff(map[string]int64{"billing": unknownLag, "audit": 7}, l.take()); d != "" {
 			t.Errorf("lag (-want +got):\n%s", d)
 		}
 	})
+}
+
+// peakingAdmin reports a lag that exists only for a moment, between two periodic samples.
+type peakingAdmin struct {
+	fakeAdmin
+	peak *atomic.Pointer[time.Time]
+}
+
+func (a peakingAdmin) Lag(context.Context, string, ...string) (int64, error) {
+	if at := a.peak.Load(); at != nil && time.Since(*at).Abs() < 10*ms {
+		return 5000, nil
+	}
+	return 0, nil
+}
+
+// The timeline has the lag at the moment when a group resumes, in one interval.
+func TestLagAtItsPeak(t *testing.T) {
+	t.Parallel()
+	for name, resume := range map[string]workloads.Event{
+		"members": {At: 2200 * ms, Members: map[string]int{"billing": 2}},
+		"pause":   {At: 200 * ms, Pause: &workloads.Pause{Group: "billing", For: 2 * time.Second}},
+	} {
+		tg, plan := newTarget(), simplePlan(10, 5*time.Second)
+		plan.Phases[0].Events = []workloads.Event{resume}
+		cfg, admin := configOf(tg, plan), peakingAdmin{fakeAdmin{t: tg}, new(atomic.Pointer[time.Time])}
+		var lags []int64
+		cfg.Admin, cfg.Progress = admin, func(s results.Snapshot) {
+			admin.peak.Store(new(time.Now().Add(2200*ms - s.Elapsed)))
+			lags = append(lags, s.Point.MaxLag())
+		}
+		run(t, cfg, tg, func(*results.Run) {
+			if d := cmp.Diff([]int64{0, 0, 5000, 0}, lags[:4]); d != "" {
+				t.Errorf("%s: lag (-want +got):\n%s", name, d)
+			}
+		})
+	}
 }
