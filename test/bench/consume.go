@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	popMessages     = 102_400 // of one turn; a multiple of 100 in each queue, for the filters
+	popMessages     = 102_400 // of one measurement; a multiple of 100 in each queue, for the filters
 	receiveMessages = 51_200
 	consumers       = 8
 
 	// invisibleTime outlasts a stage. When it ends, a broker reads the checkpoints and acknowledgements once more, which
-	// would fall into the turns of other rows. So no row includes that work.
+	// would fall into the measurements of other rows. So no row includes that work.
 	invisibleTime = 6 * time.Hour
 	// stallTimeout is how long consumers may receive nothing before the remaining messages count as lost.
 	stallTimeout = time.Minute

@@ -15,23 +15,23 @@ import (
 	"rmqbench/workloads/driver/rocketmq"
 )
 
-// The points of a curve share a broker, because each JVM takes a minute to warm up. Idle topics and groups therefore count at
-// every point; they cost little beside a broker at full load. The topics have brokers of their own, because their files and
-// 10,000 connections together would need more file descriptors than many systems allow.
+// The points of a curve share a broker, so that they can be interleaved. Idle topics and groups therefore count at every point;
+// they cost little beside a broker at full load. The topics come last, because Java's broker keeps their files open: with 10,000
+// connections it would need more file descriptors than many systems allow.
 var (
-	topicsStage = stage{
-		name: "topics", long: true, oneJava: true, discards: true, rounds: 3, prepare: startBroker,
-		rows: curveRows(&curve{name: "topics", axis: "topics", maxGrowth: 2}, topicsPoint, 1, 100, 1000, 10_000),
-	}
 	clientsStage = stage{
-		name: "clients", long: true, oneJava: true, discards: true, rounds: 3, prepare: startBroker,
+		name: "clients", long: true, discards: true, prepare: startBroker,
 		rows: append(
-			curveRows(&curve{name: "size", axis: "bytes of a body"}, sizePoint, 64, 4<<10, 128<<10, 4<<20),
+			curveRows(&curve{name: "size", axis: "body size in bytes"}, sizePoint, 64, 4<<10, 128<<10, 4<<20),
 			curveRows(&curve{name: "connections", axis: "connections", maxGrowth: 2}, connectionsPoint, 1, 100, 1000, 10_000)...),
 	}
 	groupsStage = stage{
-		name: "groups", long: true, oneJava: true, rounds: 3, prepare: prepareGroups,
+		name: "groups", follows: "clients", long: true, prepare: prepareGroups,
 		rows: curveRows(&curve{name: "groups", axis: "consumer groups", maxGrowth: 2}, groupsPoint, 1, 10, 100, maxGroups),
+	}
+	topicsStage = stage{
+		name: "topics", follows: "groups", long: true, discards: true, prepare: startBroker,
+		rows: curveRows(&curve{name: "topics", axis: "topics", maxGrowth: 2}, topicsPoint, 1, 100, 1000, 10_000),
 	}
 )
 
@@ -57,7 +57,7 @@ func sizePoint(size int) row {
 }
 
 // connectionsPoint has one send at a time on a connection, as synchronous producers do, and at most 100 in flight. Beyond
-// that the connections take turns: more in flight would only queue, until Java's broker rejects them.
+// that the connections alternate: more in flight would only queue, until Java's broker rejects them.
 func connectionsPoint(conns int) row {
 	const maxInFlight, otherFiles = 100, 1000
 	inFlight := min(conns, maxInFlight)
@@ -147,6 +147,7 @@ func (r *rotation) Close(context.Context) error {
 
 const (
 	maxGroups      = 1000
+	groupsTopic    = "groups"
 	groupsMessages = 100 * fillUnit
 )
 
@@ -160,7 +161,7 @@ func groupNames(n int) (names []string) {
 
 // prepareGroups creates all groups with one request, because a broker saves its whole table for each.
 func prepareGroups(ctx context.Context, _ *bench, t *target) error {
-	if err := t.startWithTopic(ctx, benchTopic); err != nil {
+	if err := t.startWithTopic(ctx, groupsTopic); err != nil {
 		return err
 	}
 	var list protocol.SubscriptionGroupList
@@ -171,13 +172,13 @@ func prepareGroups(ctx context.Context, _ *bench, t *target) error {
 	if _, err := admin.At(t.client, t.broker.Address).Do(ctx, request); err != nil {
 		return fmt.Errorf("creating %d groups: %w", maxGroups, err)
 	}
-	return t.fill(ctx, benchTopic, groupsMessages, backlogSize, false)
+	return t.fill(ctx, groupsTopic, groupsMessages, backlogSize, false)
 }
 
 // groupsPoint spreads the same pulls over groups, and counts each delivery as a message. The messages are stored in advance:
 // the cost of a send would be shared by all groups, and hide any growth. So no pull has to wait for a message.
 func groupsPoint(groups int) row {
-	p := pulls{topic: benchTopic, size: backlogSize, to: groupsMessages / benchQueues, repeat: true, groups: groupNames(groups)}
+	p := pulls{topic: groupsTopic, size: backlogSize, to: groupsMessages / benchQueues, repeat: true, groups: groupNames(groups)}
 	return row{title: "pull of one message with a commit, groups: " + locale.Whole(float64(groups)), unit: perSecond,
 		measure: func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
 			return t.runLoops(ctx, pullLoops(p), b.duration)

@@ -2,9 +2,9 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 )
 
@@ -12,7 +12,7 @@ import (
 // alone understates what Java needs, so the note has its RSS too.
 var heapStage = stage{
 	name: "heap", long: true, oneJava: true, serial: true, discards: true, rounds: 1,
-	rows: []row{{name: "heap", title: "memory at 8 × 32: Go's anonymous RSS, Java's smallest heap that keeps 95% of its rate",
+	rows: []row{{name: "heap", title: "memory for 8 × 32: Go's anonymous RSS, Java's smallest heap",
 		unit: megabytes, linux: true, measure: measureMemoryNeed}},
 }
 
@@ -34,11 +34,8 @@ func measureMemoryNeed(ctx context.Context, b *bench, t *target, _ int) (sample,
 	if err := startBroker(ctx, b, t); err != nil {
 		return sample{}, err
 	}
-	anon, err := t.peakAnonRSS(func() error {
-		_, err := b.compareRates(ctx, t)
-		return err
-	})
-	return sample{Value: anon}, errors.Join(err, t.stop())
+	anon, err := t.peakAnonRSS(func() error { return b.addRates(ctx, map[*target]float64{}, t) })
+	return sample{Value: anon}, err
 }
 
 // measureSmallestHeap compares smaller heaps with the default one. Each is a second JVM that alternates with the first,
@@ -66,19 +63,19 @@ func measureSmallestHeap(ctx context.Context, b *bench, t *target) (sample, erro
 		share, anon, err := b.tryHeap(ctx, reference, small)
 		if err != nil {
 			fmt.Fprintf(os.Stderr, "heap: %s failed: %v\n", small.heap, err)
-			notes = append(notes, small.heap+": failed")
+			notes = append(notes, "failed with -Xmx"+small.heap)
 			small.remove()
-			_, err = b.compareRates(ctx, reference) // if that fails too, the heap was not the cause
+			err = b.addRates(ctx, map[*target]float64{}, reference) // if that fails too, the heap was not the cause
 			return false, err
 		}
-		note := fmt.Sprintf("%s: %.0f%% of the rate with %s, anonymous RSS %.0f MB", small.heap, 100*share, full, anon)
+		note := fmt.Sprintf("kept %.0f%% of its rate with -Xmx%s (anonymous RSS %.0f MB)", 100*share, small.heap, anon)
 		if len(small.notWarm) > 0 {
-			note += ", still warming up"
+			note += " but was still warming up"
 		}
 		notes = append(notes, note)
 		return share >= minShareOfMax, nil
 	})
-	return sample{Value: float64(heap<<20) / 1e6, Note: "with " + strings.Join(notes, "; with ")}, err
+	return sample{Value: float64(heap<<20) / 1e6, Note: strings.Join(notes, ", ") + ", compared with -Xmx" + full}, err
 }
 
 // searchHeap returns the smallest heap that is enough, by bisection of the powers of two from minHeap up to full, which is
@@ -108,26 +105,33 @@ func (b *bench) tryHeap(ctx context.Context, reference, small *target) (share, a
 	if err := b.prepare(ctx, &heapTrial, small); err != nil {
 		return 0, 0, err
 	}
-	rates, err := b.compareRates(ctx, reference, small)
-	if err != nil {
-		return 0, 0, err
-	}
-	anon, _, err = small.memory()
-	return rates[1] / rates[0], anon, err
-}
-
-// compareRates returns the mean rate of each target in interleaved rounds. A median would leave out the turns with a long
-// garbage collection.
-func (b *bench) compareRates(ctx context.Context, targets ...*target) ([]float64, error) {
-	l := line{heapTrial.rows[0], map[string][]sample{}}
-	rates := make([]float64, len(targets))
-	for round := range b.rounds {
-		for i, t := range targets {
-			if err := b.addSample(ctx, nil, &l, t, round); err != nil {
-				return nil, err
-			}
-			rates[i] += l.samples[t.name][round].Value / float64(b.rounds)
+	// Noise alone can cost a few percent, and would overstate what Java needs. So a near miss gets more rounds.
+	const maxSeries, nearMiss = 3, 0.8
+	sums := map[*target]float64{}
+	for range maxSeries {
+		if err := b.addRates(ctx, sums, reference, small); err != nil {
+			return 0, 0, err
+		}
+		if share = sums[small] / sums[reference]; share >= minShareOfMax || share < nearMiss {
+			break
 		}
 	}
-	return rates, nil
+	anon, _, err := small.memory()
+	return share, anon, err
+}
+
+// addRates measures the targets in interleaved rounds, and adds their rates to sums. A median would leave out the measurements
+// with a long garbage collection.
+func (b *bench) addRates(ctx context.Context, sums map[*target]float64, targets ...*target) error {
+	l := line{heapTrial.rows[0], map[string][]sample{}}
+	for round := range b.rounds {
+		for _, t := range targets {
+			if err := b.addSample(ctx, nil, &l, t, round); err != nil {
+				return err
+			}
+			sums[t] += l.samples[t.name][round].Value
+		}
+		slices.Reverse(targets)
+	}
+	return nil
 }

@@ -25,10 +25,13 @@ var hugeStage = stage{
 		"maxTransferCountOnMessageInDisk": "32",    // as for cached messages; the default of 8 suits larger ones
 	},
 	rows: []row{
-		{name: "huge-drain", title: "huge backlog: drain, 8 queues", unit: perSecond, linux: true, measure: measureHugeBacklog},
-		{name: "huge-p99", title: "huge backlog: send p99 during the drain, 5,000 msg/s", unit: micros, from: "huge-drain"},
+		{name: "huge-drain", title: "huge backlog: drain at full speed, 8 queues", unit: perSecond, linux: true, measure: measureHugeBacklog},
+		{name: "huge-p99", title: "huge backlog: p99 of 5,000 sends/s during the drain at full speed", unit: micros, from: "huge-drain"},
 		{name: "huge-p99-before", title: "huge backlog: send p99 before there is one", unit: micros, from: "huge-drain"},
-		{name: "huge-p99-growth", title: "huge backlog: send p99 during the drain / before", unit: unit{lower: true, digits: 1},
+		{name: "huge-p99-growth", title: "huge backlog: send p99 during the drain at full speed / before", unit: unit{lower: true, digits: 1},
+			goal: goal{atMost: 2}, from: "huge-drain"},
+		{name: "huge-p99-paced", title: "huge backlog: send p99 during a drain at 50,000 msg/s", unit: micros, from: "huge-drain"},
+		{name: "huge-p99-paced-growth", title: "huge backlog: send p99 during that drain / before", unit: unit{lower: true, digits: 1},
 			goal: goal{atMost: 2}, from: "huge-drain"},
 		{name: "huge-restart", title: "huge backlog: start to readable after a clean stop", unit: millis, from: "huge-drain"},
 		{name: "huge-recovery", title: "huge backlog: start to readable after kill -9", unit: millis, from: "huge-drain"},
@@ -40,6 +43,11 @@ const (
 	hugeTopic    = "huge"
 	hugeMessages = 100_000_000 // the default of -huge
 	fillStep     = 4_000_000   // messages after which dispatch may catch up; a multiple of fillUnit
+
+	// A drain at full speed takes all CPUs of a small machine, so the sends then measure its scheduler, in the broker and
+	// in this program. The drain therefore begins at pacedRate, in messages per second, which shows the effect of the
+	// backlog itself.
+	pacedRate = 50_000
 
 	// Bytes that a message of fill, with a key, takes besides its body.
 	recordOverhead = 189 // in the log, with the properties that brokers add
@@ -141,13 +149,28 @@ func (h hugeBacklog) fillAndDrain(ctx context.Context, b *bench, t *target) (s s
 	if err := h.warmUp(ctx, b, t); err != nil { // minutes of batches have changed what the JVM compiles
 		return s, err
 	}
-	s, during, err := h.drain(ctx, t)
-	growth := sample{Value: during.Value / before.Value}
-	if max(during.Value, before.Value) == unbounded {
-		growth.Value = unbounded
+	first := min(int64(10*b.duration.Seconds()*pacedRate), h.messages/2) / fillUnit * fillBatch // of each queue
+	paced, err := t.probeSends(ctx, h.size, func() error {
+		_, _, err := t.driveLoops(ctx, pullLoops(pulls{topic: hugeTopic, size: h.size, to: first, rate: pacedRate}), 0)
+		return err
+	})
+	if err != nil {
+		return s, err
 	}
-	s.derived = map[string]sample{"huge-p99": during, "huge-p99-before": before, "huge-p99-growth": growth}
+	s, during, err := h.drain(ctx, t, first)
+	s.derived = map[string]sample{
+		"huge-p99-before": before,
+		"huge-p99":        during, "huge-p99-growth": latencyGrowth(before, during),
+		"huge-p99-paced": paced, "huge-p99-paced-growth": latencyGrowth(before, paced),
+	}
 	return s, err
+}
+
+func latencyGrowth(before, after sample) sample {
+	if max(before.Value, after.Value) == unbounded {
+		return sample{Value: unbounded}
+	}
+	return sample{Value: after.Value / before.Value}
 }
 
 // warmUp runs the sends and the pulls of the drain, on a few messages of another topic.
@@ -159,18 +182,18 @@ func (h hugeBacklog) warmUp(ctx context.Context, b *bench, t *target) error {
 	if err := t.fill(ctx, warmTopic, messages, h.size, false); err != nil {
 		return err
 	}
-	turn := func(ctx context.Context, b *bench, t *target, _ int) (s sample, err error) {
+	measure := func(ctx context.Context, b *bench, t *target, _ int) (s sample, err error) {
 		_, err = t.probeSends(ctx, h.size, func() (err error) {
 			s, err = t.runLoops(ctx, pullLoops(pulls{topic: warmTopic, size: h.size, to: messages / benchQueues, repeat: true}), b.duration)
 			return err
 		})
 		return s, err
 	}
-	return b.warmUp(ctx, &row{name: "huge-drain", unit: perSecond, measure: turn}, t)
+	return b.warmUp(ctx, &row{name: "huge-drain", unit: perSecond, measure: measure}, t)
 }
 
-// drain pulls the whole backlog as fast as possible. Its CPU time includes that of the sends.
-func (h hugeBacklog) drain(ctx context.Context, t *target) (s, sends sample, err error) {
+// drain pulls the backlog as fast as possible, from an offset of each queue. Its CPU time includes that of the sends.
+func (h hugeBacklog) drain(ctx context.Context, t *target, from int64) (s, sends sample, err error) {
 	info, err := admin.At(t.client, t.broker.Address).RuntimeInfo(ctx)
 	if err != nil {
 		return s, sends, err
@@ -185,7 +208,7 @@ func (h hugeBacklog) drain(ctx context.Context, t *target) (s, sends sample, err
 	}
 	cpu, err := t.measureCPU(ctx, func() (messages int64, err error) {
 		sends, err = t.probeSends(ctx, h.size, func() (err error) {
-			s, messages, err = t.driveLoops(ctx, pullLoops(pulls{topic: hugeTopic, size: h.size, to: h.messages / benchQueues}), 0)
+			s, messages, err = t.driveLoops(ctx, pullLoops(pulls{topic: hugeTopic, size: h.size, from: from, to: h.messages / benchQueues}), 0)
 			return err
 		})
 		return messages, err

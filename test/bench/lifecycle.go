@@ -15,15 +15,15 @@ import (
 )
 
 var bootStage = stage{
-	name: "boot", oneJava: true,
+	name: "boot",
 	rows: []row{{name: "boot", title: "start to `boot success`, empty store", unit: millis, measure: measureBoot}},
 }
 
 var recoveryStage = stage{
-	name: "recovery", oneJava: true, prepare: prepareRecovery,
+	name: "recovery", prepare: prepareRecovery,
 	rows: []row{
 		{name: "recovery", title: "recovery after kill -9 of 1 GiB, start to readable", unit: gigabytes, measure: measureRecovery},
-		{name: "recovery-net", title: "… minus the start time of an empty broker", unit: gigabytes, from: "recovery"},
+		{name: "recovery-net", title: "recovery, minus the start time of an empty broker", unit: gigabytes, from: "recovery"},
 	},
 }
 
@@ -39,12 +39,9 @@ type recoveryState struct {
 
 // measureBoot starts the broker on an empty directory.
 func measureBoot(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
-	if err := t.start(ctx); err != nil {
-		return sample{}, err
-	}
-	boot := t.broker.Boot
-	err := t.stop()
-	return sample{Value: float64(boot.Microseconds()) / 1000}, errors.Join(err, os.RemoveAll(t.dir))
+	defer t.remove()
+	err := t.start(ctx)
+	return sample{Value: float64(t.broker.Boot.Microseconds()) / 1000}, err
 }
 
 const (
@@ -99,9 +96,9 @@ func measureRecovery(ctx context.Context, _ *bench, t *target, _ int) (sample, e
 	if err != nil {
 		return sample{}, err
 	}
-	s := sample{Value: recoveryRate(took), Note: fmt.Sprintf("%.2f s, ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
+	s := sample{Value: recoveryRate(took), Note: fmt.Sprintf("took %.2f s, and was ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
 	net := max(time.Millisecond, took-t.recovery.emptyBoot)
-	s.derived = map[string]sample{"recovery-net": {Value: recoveryRate(net), Note: fmt.Sprintf("empty %.2f s", t.recovery.emptyBoot.Seconds())}}
+	s.derived = map[string]sample{"recovery-net": {Value: recoveryRate(net), Note: fmt.Sprintf("starts in %.2f s", t.recovery.emptyBoot.Seconds())}}
 	return s, t.kill()
 }
 
@@ -155,7 +152,7 @@ func fillQueues(ctx context.Context, t *target) error {
 }
 
 // memoryStage measures the RSS of a broker that fill has filled. Each round starts a new one, because memory use varies
-// between starts. A JVM's RSS is mostly the heap that it was given, so only refbroker's says what it needs.
+// between starts. Java is left out, because a JVM's RSS is mostly the heap that it was given; see heapStage.
 func memoryStage(name, content string, fill func(ctx context.Context, t *target) error) stage {
 	measure := func(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
 		defer t.remove()
@@ -168,7 +165,7 @@ func memoryStage(name, content string, fill func(ctx context.Context, t *target)
 		anon, file, err := t.memory()
 		return sample{Value: anon, derived: map[string]sample{name + "-file": {Value: file}}}, err
 	}
-	return stage{name: name, oneJava: true, rows: []row{
+	return stage{name: name, goOnly: true, rows: []row{
 		{name: name + "-anon", title: "anonymous RSS at " + content, unit: megabytes, linux: true, measure: measure},
 		{name: name + "-file", title: "mapped files (RssFile) at " + content, unit: megabytes, linux: true, from: name + "-anon"},
 	}}

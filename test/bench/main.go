@@ -9,7 +9,7 @@
 //	go run ./test/bench page -rows sync-1                   measure the stage of that row again
 //	go run ./test/bench brokers                             compare with other systems, and update docs/brokers.md
 //
-// A stage is a setup of the brokers, a row is one measurement on it, and a turn measures one target at one row. Most loads
+// A stage is a setup of the brokers, and a row is a load on it, at which each target is measured once in each round. Most loads
 // are closed loops: every connection keeps a fixed number of requests in flight. That measures the capacity of a broker,
 // not the latency that its users would see, which the rows of whole workloads measure.
 //
@@ -33,7 +33,7 @@ type options struct {
 	rows     string
 	list     bool
 	rounds   int
-	duration time.Duration // of a turn
+	duration time.Duration // of a measurement
 	warm     time.Duration
 	java     []string // versions
 	old      string   // commit
@@ -72,17 +72,17 @@ func parse(args []string) options {
 	flags.StringVar(&o.rows, "rows", "", "which rows, names or patterns separated by commas (default: all but the long ones)")
 	flags.BoolVar(&o.list, "list", false, "list the rows and exit")
 	flags.IntVar(&o.rounds, "rounds", 5, "how often each broker is measured at each row; an interval needs 4")
-	flags.DurationVar(&o.duration, "turn", 2*time.Second, "duration of one measurement, for rows that have no fixed amount of work")
+	flags.DurationVar(&o.duration, "duration", 2*time.Second, "duration of one measurement, for rows that have no fixed amount of work")
 	flags.DurationVar(&o.warm, "warm", 2*time.Minute, "longest warm-up of a Java broker for one row")
 	java := flags.String("java", "5.3.3,5.5.0", "versions of the Java broker, separated by commas; empty: none")
 	flags.StringVar(&o.old, "old", "", "also measure the refbroker of this `commit`")
 	flags.BoolVar(&o.binary, "binary", false, "send binary headers instead of JSON")
-	flags.StringVar(&o.pprof, "pprof", "", "save a CPU profile of each turn of refbroker in this `directory`; it costs some CPU time")
+	flags.StringVar(&o.pprof, "pprof", "", "save a CPU profile of each measurement of refbroker in this `directory`; it costs some CPU time")
 	flags.StringVar(&o.dir, "dir", "", "directory for the brokers' data, on the disk to be measured (default: TMPDIR)")
 	flags.Int64Var(&o.huge, "huge", hugeMessages, "number of `messages` in the huge backlog")
 	_ = flags.Parse(args) // exits after an error
 	if flags.NArg() > 0 || o.rounds < 1 || o.duration <= 0 || o.huge < 1 {
-		fmt.Fprintln(os.Stderr, "bench: want only flags, and positive values for -rounds, -turn and -huge; -h lists them")
+		fmt.Fprintln(os.Stderr, "bench: want only flags, and positive values for -rounds, -duration and -huge; -h lists them")
 		os.Exit(2)
 	}
 	o.java = strings.FieldsFunc(*java, func(r rune) bool { return r == ',' })
@@ -104,7 +104,7 @@ func run(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(b.dir) //nolint:errcheck // temporary
+	defer b.close()
 	var lines []line
 	for i := 0; i < len(chosen) && err == nil; i++ {
 		var more []line

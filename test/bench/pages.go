@@ -147,14 +147,14 @@ Values are medians. The lead is the factor by which Go is better than the better
 %s
 ## Method
 - **Load.** Workloads (´.yaml´) run at full length as open loops, and invalid runs are left out. Rates come from closed loops, in
-  turns of %s. Requests have JSON headers, as those of Java's client have by default. The client shares the CPUs with the
+  measurements of %s. Requests have JSON headers, as those of Java's client have by default. The client shares the CPUs with the
   broker, which narrows the ratios of rates, so CPU per message is the better measure of a broker.
 - **CPU per message** is the user and system time of all brokers and proxies, from idle to idle. It includes deferred work, such
   as dispatch, flush and garbage collection.
 - **Java** has the flags of ´runbroker.sh´. Its heap is that script's 8 GiB, unless the heaps of all running brokers would take more
   than half of the memory (here: %s). It is warmed up for each row until its result stops improving and its JIT compilers are idle.
 - **Rounds** are interleaved, in alternating order, unless two brokers do not fit on the machine. A single broker is frozen during the
-  turns of the others.
+  measurements of the others.
 
 %s`
 
@@ -171,7 +171,7 @@ func (p pages) java() string {
 	t, shown := p.headlineTable()
 	return fmt.Sprintf(strings.ReplaceAll(javaPage, "´", "`"), t.markdown(), notesList(shown),
 		images.String(), growthTable(p.lines).markdown()+"\n"+notesList(points),
-		p.distinct(func(s stageRecord) string { return s.Turn.String() }), p.distinct(func(s stageRecord) string { return s.Heap }),
+		p.distinct(func(s stageRecord) string { return s.Duration.String() }), p.distinct(func(s stageRecord) string { return s.Heap }),
 		p.circumstances())
 }
 

@@ -48,7 +48,7 @@ func TestGenerate(t *testing.T) {
 		{name: "few", unit: perSecond, curve: topics, x: 1},
 		{name: "many", unit: perSecond, curve: topics, x: 10_000},
 	}}}
-	record := stageRecord{Commit: "0123abcd", JVM: "Some JVM", Heap: "5g", Turn: 2 * time.Second, Samples: map[string]map[string][]sample{
+	record := stageRecord{Commit: "0123abcd", JVM: "Some JVM", Heap: "5g", Duration: 2 * time.Second, Samples: map[string]map[string][]sample{
 		"async-256": {
 			goName: samplesOf(2, 300, 301, 302, 303, 304), "java-5.3.3": samplesOf(10, 90, 91, 92, 93, 94),
 			"java-5.5.0": samplesOf(8, 100, 101, 102, 103, 104),
@@ -77,8 +77,9 @@ func TestGenerate(t *testing.T) {
 	}
 	wantInOrder(t, files["docs/java.md"], "--:|\n| highest lag | 202 | 102 |  | 0.51× (", ") | 4 | **Java** |\n",
 		"| send | 302 msg/s | 92 msg/s | 102 msg/s | 2.96× (", ") | 5 | Go |\n", "| send: CPU per message | 2.0 µs |", "| not measured |",
-		"a round is left out: late", "(images/growth-topics.svg)", "| topics, 1 to 10,000 | 2.50× | 1.50× | 1 | at most 2×: MISSED |",
-		"turns of 2s", "(here: 5g)", "2026-01-02 at commit 0123abcd", "Some CPU", "Some JVM")
+		"Go has an invalid round, which is left out (late)", "(images/growth-topics.svg)",
+		"| topics, 1 to 10,000 | 2 µs to 5 µs (2.50×) | 10 µs to 15 µs (1.50×) | 1 | at most 2×: MISSED |",
+		"measurements of 2s", "(here: 5g)", "2026-01-02 at commit 0123abcd", "Some CPU", "Some JVM")
 	wantInOrder(t, files["docs/images/growth-topics.svg"], "<svg", "CPU per message by topics", "Java 5.3.3", "10k")
 	for name := range repository {
 		wantInOrder(t, files[name], "before\n"+beginMarker, " 302 msg/s ", "| 102 msg/s | 2.96× (", endMarker+"after\n")

@@ -19,7 +19,7 @@ import (
 )
 
 // These stages measure the paths besides plain sends and pulls. The brokers keep their defaults, except for what a
-// path requires. A turn fails unless every message was stored or delivered exactly once.
+// path requires. A measurement fails unless every message was stored or delivered exactly once.
 
 var pathsStage = stage{
 	name: "paths", settings: map[string]string{"enablePropertyFilter": "true"}, prepare: preparePaths,

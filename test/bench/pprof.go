@@ -15,7 +15,7 @@ import (
 // isProfiled reports whether -pprof applies to the target. An older commit may have no pprof endpoint.
 func (t *target) isProfiled() bool { return t.name == goName && t.bench.pprof != "" }
 
-// startProfiles profiles each server for the length of a turn, if the target is profiled. await returns when all profiles
+// startProfiles profiles each server for the length of a measurement, if the target is profiled. await returns when all profiles
 // are saved, as ROW.ROUND.NODE.pprof.
 func (t *target) startProfiles(ctx context.Context) (await func() error) {
 	if !t.isProfiled() {
@@ -53,5 +53,5 @@ func (t *target) saveProfile(ctx context.Context, node string) error {
 	if err = errors.Join(err, os.MkdirAll(t.bench.pprof, 0o755)); err != nil {
 		return fmt.Errorf("profiling %s: %w", node, err)
 	}
-	return os.WriteFile(filepath.Join(t.bench.pprof, t.turn+"."+node+".pprof"), profile, 0o644)
+	return os.WriteFile(filepath.Join(t.bench.pprof, t.label+"."+node+".pprof"), profile, 0o644)
 }

@@ -24,11 +24,11 @@ type dataset map[string]stageRecord
 // stageRecord is one measurement of all rows of a stage.
 type stageRecord struct {
 	provenance
-	Commit  string                         `json:"commit"` // of refbroker and of this program
-	JVM     string                         `json:"jvm"`
-	Heap    string                         `json:"heap"` // of each Java broker and proxy, unless a row sets it
-	Turn    time.Duration                  `json:"turnNanos"`
-	Samples map[string]map[string][]sample `json:"samples"` // by row and target, in the order of the rounds
+	Commit   string                         `json:"commit"` // of refbroker and of this program
+	JVM      string                         `json:"jvm"`
+	Heap     string                         `json:"heap"`          // of each Java broker and proxy, unless a row sets it
+	Duration time.Duration                  `json:"durationNanos"` // of one measurement
+	Samples  map[string]map[string][]sample `json:"samples"`       // by row and target, in the order of the rounds
 }
 
 // lines returns a line for each row of the stages. That of a row which was not measured has no samples.
@@ -61,7 +61,7 @@ func publish(ctx context.Context, o options) (failed error) {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(b.dir) //nolint:errcheck // temporary
+	defer b.close()
 	data, err := readJSON[dataset](filepath.Join(b.root, dataFile), "remove it to measure everything again")
 	if errors.Is(err, fs.ErrNotExist) {
 		data = dataset{}
@@ -106,7 +106,7 @@ func (b *bench) recordStage(ctx context.Context, s *stage) (r stageRecord, err e
 	r.addMeasurement(time.Now().UTC().Truncate(time.Second), b.machine)
 	lines, err := b.runStage(ctx, s)
 	r.addMeasurement(time.Now().UTC().Truncate(time.Second), b.machine)
-	r.JVM, r.Heap, r.Turn, r.Samples = b.jvm, java.Java.Heap, b.duration, map[string]map[string][]sample{}
+	r.JVM, r.Heap, r.Duration, r.Samples = b.jvm, java.Java.Heap, b.duration, map[string]map[string][]sample{}
 	for _, l := range lines {
 		r.Samples[l.row.name] = l.samples
 	}

@@ -120,7 +120,7 @@ var backlogStage = stage{
 	rows: []row{
 		{name: "pull-cold", title: "pull of a cold backlog, 8 queues", unit: perSecond, goal: goal{value: 2}, linux: true, measure: pullCold},
 		{name: "pull-warm", title: "pull of a warm backlog, 8 queues", unit: perSecond, warm: true, measure: pullWarm},
-		{name: "lookup", title: "look-up by key, 8 at once", unit: queries, warm: true, measure: measureLookup},
+		{name: "lookup", title: "lookup by key, 8 at once", unit: queries, warm: true, measure: measureLookup},
 	},
 }
 
@@ -198,7 +198,8 @@ type pulls struct {
 	size     int // of a body
 	from, to int64
 	repeat   bool
-	// groups, if there are any, take turns. Like consumers that keep up, they get one message from a pull and commit with
+	rate     int // messages per second from all queues; 0: as many as possible
+	// groups, if there are any, alternate. Like consumers that keep up, they get one message from a pull and commit with
 	// it. The offset that they commit is always 0, because Java's broker logs one that goes back.
 	groups []string
 }
@@ -220,8 +221,13 @@ func (p pulls) loop(queue int32) requestLoop {
 	}
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &header}
 	var response protocol.PullMessageResponseHeader
+	began := time.Now()
 	return requestLoop{
 		next: func() *protocol.Command {
+			if p.rate > 0 { // the queues alternate
+				due := (header.QueueOffset-p.from)*benchQueues + int64(queue*header.MaxMsgNums)
+				time.Sleep(time.Until(began.Add(time.Duration(due) * time.Second / time.Duration(p.rate))))
+			}
 			if header.QueueOffset >= p.to {
 				if !p.repeat {
 					return nil
@@ -274,7 +280,7 @@ func lookupLoop() requestLoop {
 		},
 		count: func(resp *protocol.Command) (int64, error) {
 			if resp.Status != protocol.RespSuccess || len(resp.Body) < backlogSize {
-				return 0, fmt.Errorf("look-up of key %s: the broker responded with %d %s with %d bytes",
+				return 0, fmt.Errorf("lookup of key %s: the broker responded with %d %s with %d bytes",
 					header.Key, resp.Status, resp.Remark, len(resp.Body))
 			}
 			return 1, nil

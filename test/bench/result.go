@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"rmqbench/report/compare"
+	"rmqbench/report/locale"
 	"rmqbench/report/stats"
 	"rmqbench/results"
 )
@@ -145,16 +146,16 @@ func (l line) notes() (all []string) {
 		for _, s := range l.samples[name] {
 			rejected += s.Rejected
 			if d := math.Abs(s.Value - median); s.Invalid {
-				all = append(all, fmt.Sprintf("%s: a round is left out: %s", name, s.Note))
+				all = append(all, fmt.Sprintf("%s has an invalid round, which is left out (%s)", heading(name), s.Note))
 			} else if s.Note != "" && d <= distance {
 				note, distance = s.Note, d
 			}
 		}
 		if rejected > 0 {
-			all = append(all, fmt.Sprintf("%s rejected %d", name, rejected))
+			all = append(all, fmt.Sprintf("%s rejected %s requests with SYSTEM_BUSY", heading(name), locale.Count(rejected)))
 		}
 		if note != "" {
-			all = append(all, name+" "+note)
+			all = append(all, heading(name)+" "+note)
 		}
 	}
 	return all
@@ -183,13 +184,16 @@ func growths(lines []line) (all []growth) {
 	return slices.DeleteFunc(all, func(g growth) bool { return len(g.points) < 2 })
 }
 
-// factor returns a target's highest CPU time per message, divided by that of the first point; 0 if a point is missing.
+// factor returns the largest rise of a target's CPU time per message from any point to a later one, or 0 if a point is missing.
+// Comparing with the first point alone would hide a rise, because one connection has the highest cost for other reasons.
 func (g growth) factor(target string) (factor float64) {
+	lowest := math.Inf(1)
 	for _, p := range g.points {
 		if len(p.values(target)) == 0 {
 			return 0
 		}
-		factor = max(factor, p.median(target)/g.points[0].median(target))
+		lowest = min(lowest, p.median(target))
+		factor = max(factor, p.median(target)/lowest)
 	}
 	return factor
 }

@@ -27,16 +27,20 @@ var stages = []stage{
 	queuesStage,
 	transactionWorkloadStage,
 	backlogWorkloadStage,
-	topicsStage,
 	clientsStage,
 	groupsStage,
+	topicsStage,
 	heapStage,
 	hugeStage,
 }
 
 // stage is one setup of the brokers. Its rows share the broker processes, or start their own.
+//
+// A stage that follows another takes over its running brokers if it is measured right after it, which saves most of the
+// warm-up. Both must have the same profile, settings and versions of Java.
 type stage struct {
 	name     string
+	follows  string
 	profile  string                  // the profiles' name after "go-" and "java-"; "": single
 	adjust   func(*profiles.Profile) // changes the profile before each start; may be nil
 	settings map[string]string       // of all brokers, besides the profile's
@@ -44,8 +48,9 @@ type stage struct {
 	rounds   int  // at most this many; 0: as many as -rounds says
 	long     bool // without -rows, `make bench` leaves it out
 	oneJava  bool // only the first version of -java is measured
+	goOnly   bool // no version of Java is measured
 	serial   bool // each target is measured and removed before the next is prepared, because two would not fit
-	discards bool // no row reads what an earlier turn has written, so the commit log's old files are emptied after each
+	discards bool // no row reads what an earlier measurement has written, so the commit log's old files are emptied after each
 
 	limit   func(ctx context.Context, b *bench) (*target, error)
 	prepare func(ctx context.Context, b *bench, t *target) error // called once for each broker, before the first round
@@ -65,13 +70,13 @@ type row struct {
 	curve *curve  // the curve of which the row is a point; may be nil
 	x     float64 // its position on the curve
 
-	// A row has either measure or from. measure takes one turn on one target. from names an earlier row of the stage,
+	// A row has either measure or from. measure takes one measurement on one target. from names an earlier row of the stage,
 	// whose samples bring those of this row along, in sample.derived.
 	measure func(ctx context.Context, b *bench, t *target, round int) (sample, error)
 	from    string
 }
 
-// warmUpRound is the round of the turns that warm a target up.
+// warmUpRound is the round of the measurements that warm a target up.
 const warmUpRound = -1
 
 // goal is what refbroker has to reach at a row. Factors refer to the better version of Java. Zero fields set no goal.
@@ -85,7 +90,7 @@ type goal struct {
 type curve struct {
 	name      string  // of its plot's file
 	axis      string  // what row.x counts
-	maxGrowth float64 // goal for refbroker: the highest CPU time per message, divided by that of the first point; 0: none
+	maxGrowth float64 // goal for refbroker, see growth.factor; 0: growth is to be expected
 }
 
 // unit is the unit of a row's values.

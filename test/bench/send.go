@@ -27,9 +27,9 @@ var asyncStage = stage{
 	},
 }
 
-// wideStage has brokers of its own, because idle queues would add to the CPU time of other rows.
+// wideStage comes after the other rows, because idle queues would add to their CPU time.
 var wideStage = stage{
-	name: "wide", discards: true, limit: startLimit, prepare: startBroker,
+	name: "wide", follows: "async", discards: true, limit: startLimit, prepare: startBroker,
 	rows: []row{
 		sendRow("async-queues", "8 × 32, 10,000 queues", load{shape: shape{8, 32}, size: 1024, topics: 100, queues: 100}, goal{cpu: 5}),
 	},
@@ -66,7 +66,7 @@ type load struct {
 	batch  int // messages of a batch; 0: one by one
 	topics int // number of topics, to which each connection sends in turn; 0: only benchTopic
 	queues int // of each of these topics
-	rotate int // each of conns stands for this many connections, which take turns; it needs a window of 1
+	rotate int // each of conns stands for this many connections, which alternate; it needs a window of 1
 
 	transaction driver.TxAction // ends each message; a send lasts until the broker has responded to that
 	grpc        bool            // the target has the gRPC driver, which sets the unique keys itself
@@ -266,7 +266,7 @@ func collect(workers []*worker, l load, took time.Duration) (s sample, messages 
 	}
 	s.Value, s.acked = float64(acked*l.messages())/took.Seconds(), messages
 	if acked == 0 {
-		s.Invalid, s.Note = true, "no send was acknowledged during the turn"
+		s.Invalid, s.Note = true, "no send was acknowledged during the measurement"
 	}
 	s.setLatency(total)
 	return s, messages, err

@@ -27,6 +27,8 @@ type bench struct {
 	root    string // the top of the repository
 	machine results.Environment
 	jvm     string // the name and version of the JVM, once one was started
+
+	kept []*target // the brokers of the last stage, for one that follows it
 }
 
 // newBench creates the directory and builds refbroker in it. Running this program as the broker would add the
@@ -48,6 +50,18 @@ func newBench(ctx context.Context, o options) (*bench, error) {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	return b, nil
+}
+
+// close removes the brokers and all data.
+func (b *bench) close() {
+	removeTargets(b.kept)
+	os.RemoveAll(b.dir) //nolint:errcheck // temporary
+}
+
+func removeTargets(targets []*target) {
+	for _, t := range targets {
+		t.remove()
+	}
 }
 
 // quietLoad is the load average per CPU up to which a machine counts as quiet.
@@ -103,7 +117,20 @@ func (b *bench) runStage(ctx context.Context, s *stage) (lines []line, err error
 	for _, r := range s.rows {
 		lines = append(lines, line{r, map[string][]sample{}})
 	}
-	targets := b.brokers(s)
+	if len(b.kept) == 0 || b.kept[0].stage.name != s.follows {
+		removeTargets(b.kept)
+		b.kept = b.brokers(s)
+	}
+	for _, t := range b.kept {
+		t.stage = s
+	}
+	defer func() {
+		if err != nil {
+			removeTargets(b.kept)
+			b.kept = nil
+		}
+	}()
+	targets := slices.Clone(b.kept)
 	if s.limit != nil {
 		limit, err := s.limit(ctx, b)
 		if err != nil {
@@ -111,6 +138,7 @@ func (b *bench) runStage(ctx context.Context, s *stage) (lines []line, err error
 		}
 		targets = append(targets, limit)
 		defer limit.stopLimit()
+		defer limit.remove()
 	}
 	together := len(targets)
 	if s.serial {
@@ -119,6 +147,9 @@ func (b *bench) runStage(ctx context.Context, s *stage) (lines []line, err error
 	for group := range slices.Chunk(targets, together) {
 		if err := b.measureTogether(ctx, s, group, lines); err != nil {
 			return lines, err
+		}
+		if s.serial {
+			removeTargets(group)
 		}
 	}
 	return lines, nil
@@ -131,7 +162,10 @@ func (b *bench) brokers(s *stage) []*target {
 		all = append(all, &target{name: oldName, kind: profiles.Go})
 	}
 	versions := b.java
-	if s.oneJava {
+	switch {
+	case s.goOnly:
+		versions = nil
+	case s.oneJava:
 		versions = versions[:min(1, len(versions))]
 	}
 	for _, version := range versions {
@@ -147,13 +181,8 @@ func (b *bench) brokers(s *stage) []*target {
 	return all
 }
 
-// measureTogether prepares some targets, measures them in interleaved rounds, and removes them.
+// measureTogether prepares some targets, and measures them in interleaved rounds.
 func (b *bench) measureTogether(ctx context.Context, s *stage, targets []*target, lines []line) error {
-	defer func() {
-		for _, t := range targets {
-			t.remove()
-		}
-	}()
 	for _, t := range targets {
 		if err := b.prepare(ctx, s, t); err != nil {
 			return fmt.Errorf("preparing %s: %w", t.name, err)
@@ -176,6 +205,9 @@ func (b *bench) measureTogether(ctx context.Context, s *stage, targets []*target
 // prepare sets a target up, and warms it up for each row.
 func (b *bench) prepare(ctx context.Context, s *stage, t *target) error {
 	fmt.Fprintf(os.Stderr, "%s %s: preparing %s\n", time.Now().Format(time.TimeOnly), s.name, t.name)
+	if err := t.resume(ctx); err != nil {
+		return err
+	}
 	if s.prepare != nil && t.name != limitName {
 		if err := s.prepare(ctx, b, t); err != nil {
 			return err
@@ -191,24 +223,24 @@ func (b *bench) prepare(ctx context.Context, s *stage, t *target) error {
 	return t.pause()
 }
 
-// applies reports whether the row takes turns on a target.
+// applies reports whether the row is measured on a target.
 func (r *row) applies(t *target) bool {
 	return r.measure != nil && (r.limited || t.name != limitName) && (onLinux || !r.linux)
 }
 
-// warmUp repeats a row's turn until a JVM is warm, or the time of -warm is over. Other targets need only one turn, in
+// warmUp repeats a row until a JVM is warm, or the time of -warm is over. Other targets need only one measurement, in
 // which they create their files.
 func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
 	t.warming = true
 	defer func() { t.warming = false }()
 	var w warmth
 	for began := time.Now(); ; {
-		turn, compiled := time.Now(), runner.CompileTime(t.nodes())
+		started, compiled := time.Now(), runner.CompileTime(t.nodes())
 		s, err := r.measure(ctx, b, t, warmUpRound)
 		if err != nil {
 			return err
 		}
-		compiling := float64(runner.CompileTime(t.nodes())-compiled) / float64(time.Since(turn))
+		compiling := float64(runner.CompileTime(t.nodes())-compiled) / float64(time.Since(started))
 		if err := t.discardLog(ctx); err != nil || !t.isJava() {
 			return err
 		}
@@ -223,25 +255,25 @@ func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
 	}
 }
 
-// warmth follows the turns of a warm-up. Neither sign is enough alone: noise hides a slow rise of the rate, and the
+// warmth follows the measurements of a warm-up. Neither sign is enough alone: noise hides a slow rise of the rate, and the
 // compilers are idle while the heap and the thread pools still adapt.
 type warmth struct {
-	best   float64 // speed of the best turn
-	steady int     // consecutive turns that were no faster, with idle compilers
+	best   float64 // speed of the best measurement
+	steady int     // consecutive measurements that were no faster, with idle compilers
 }
 
-// add takes the speed of a turn, and the share of a core that the JIT compilers used in it. It reports whether the JVM is
+// add takes the speed of a measurement, and the share of a core that the JIT compilers used in it. It reports whether the JVM is
 // warm.
 func (w *warmth) add(speed, compiling float64) bool {
-	const rise, idleShare, steadyTurns = 1.03, 0.1, 2
+	const rise, idleShare, minSteady = 1.03, 0.1, 2
 	if w.steady++; speed > rise*w.best || compiling > idleShare {
 		w.steady = 0
 	}
 	w.best = max(w.best, speed)
-	return w.steady >= steadyTurns
+	return w.steady >= minSteady
 }
 
-// addSample measures one turn of a target, and adds the sample to l and those derived from it to their lines.
+// addSample measures a target once, and adds the sample to l and those derived from it to their lines.
 func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target, round int) error {
 	if !l.row.applies(t) {
 		return nil
@@ -249,7 +281,7 @@ func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target,
 	if err := t.resume(ctx); err != nil {
 		return err
 	}
-	t.turn = fmt.Sprintf("%s.%d", l.row.name, round+1)
+	t.label = fmt.Sprintf("%s.%d", l.row.name, round+1)
 	s, err := l.row.measure(ctx, b, t, round)
 	if err != nil {
 		return err

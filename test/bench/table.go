@@ -49,17 +49,21 @@ func resultsTable(lines []line, further ...metric) table {
 	return t.withoutEmptyColumns()
 }
 
-// growthTable has the factor by which the CPU time per message grows along each curve.
+// growthTable has the CPU time per message at both ends of each curve and, if it should be flat, the largest rise.
 func growthTable(lines []line) table {
 	targets := targetNames(lines)
-	t := table{slices.Concat([]string{"growth of CPU per message"}, cells(targets, heading), []string{"rounds", "target"})}
+	t := table{slices.Concat([]string{"CPU per message (largest rise)"}, cells(targets, heading), []string{"rounds", "target"})}
 	for _, g := range growths(lines) {
 		title := fmt.Sprintf("%s, %s to %s", g.axis, locale.Whole(g.points[0].row.x), locale.Whole(g.points[len(g.points)-1].row.x))
 		factors := cells(targets, func(target string) string {
 			if g.factor(target) == 0 {
 				return ""
 			}
-			return locale.Ratio(g.factor(target))
+			ends := locale.Micros(g.points[0].median(target)) + " to " + locale.Micros(g.points[len(g.points)-1].median(target))
+			if g.maxGrowth == 0 {
+				return ends
+			}
+			return ends + " (" + locale.Ratio(g.factor(target)) + ")"
 		})
 		verdict := ""
 		if g.maxGrowth > 0 {
@@ -131,6 +135,11 @@ func notesList(lines []line) string {
 
 // legend explains the columns of resultsTable.
 const legend = `The lead is the factor by which Go is better than the better version of Java: Go / Java for rates, and Java / Go for
-times and sizes. It has a 95% interval from four rounds on. The limit is a server that only responds or, for SYNC_FLUSH, a
-loop of pwrite and fdatasync. Messages have 1 KiB and brokers use ASYNC_FLUSH, unless a row says otherwise.
+times and sizes. With four rounds or more, it has a 95% interval. The limit is a server that only responds or, for SYNC_FLUSH,
+a loop of pwrite and fdatasync.
+` + loadLegend
+
+// loadLegend explains the titles of rows.
+const loadLegend = `"8 × 32" means 8 connections with 32 requests in flight on each. Messages have 1 KiB and brokers use ASYNC_FLUSH, unless a
+row says otherwise.
 `

@@ -51,7 +51,7 @@ func TestResultsTable(t *testing.T) {
 	if got := resultsTable(lines, cpuMetric, p99Metric).markdown(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
-	wantInOrder(t, notesList(lines), "- lateness: go: a round is left out: late", "- memory: java-5.3.3: a round is left out")
+	wantInOrder(t, notesList(lines), "- lateness: Go has an invalid round, which is left out (late)", "- memory: Java 5.3.3 has an invalid")
 }
 
 func TestChoose(t *testing.T) {
@@ -75,12 +75,12 @@ func TestChoose(t *testing.T) {
 	}
 }
 
-// A JVM is warm after two turns in a row that were no faster than the best before, and in which its compilers were idle.
+// A JVM is warm after two measurements in a row that were no faster than the best before, and in which its compilers were idle.
 func TestWarmth(t *testing.T) {
 	t.Parallel()
-	turns := []struct{ speed, compiling float64 }{{10, 0}, {9, 0}, {12, 0}, {11, 0}, {12, 0.5}, {12.1, 0}, {11, 0.05}}
+	steps := []struct{ speed, compiling float64 }{{10, 0}, {9, 0}, {12, 0}, {11, 0}, {12, 0.5}, {12.1, 0}, {11, 0.05}}
 	var w warmth
-	if i := slices.IndexFunc(turns, func(turn struct{ speed, compiling float64 }) bool { return w.add(turn.speed, turn.compiling) }); i != 6 {
-		t.Errorf("warm after turn %d, want 6", i)
+	if i := slices.IndexFunc(steps, func(s struct{ speed, compiling float64 }) bool { return w.add(s.speed, s.compiling) }); i != 6 {
+		t.Errorf("warm after measurement %d, want 6", i)
 	}
 }

@@ -52,8 +52,8 @@ type target struct {
 	admin   *wire.Admin
 	client  *remoting.Client // for administrative requests
 
-	turn    string   // the row and the round that are being measured
-	warming bool     // the turn belongs to the warm-up
+	label   string   // the row and the round that are being measured
+	warming bool     // the measurement belongs to the warm-up
 	notWarm []string // rows whose warm-up reached its time limit
 	paused  bool
 
@@ -61,7 +61,7 @@ type target struct {
 	stopLimit    func() // stops the limit
 
 	recovery        recoveryState
-	timerScheduling time.Duration // how long the last turn of the timer row took to schedule its messages
+	timerScheduling time.Duration // how long the last measurement of the timer row took to schedule its messages
 }
 
 func (t *target) isJava() bool { return t.kind == profiles.Java }
@@ -121,10 +121,12 @@ func (t *target) start(ctx context.Context) error {
 	return t.connect(t.cluster.NameServers())
 }
 
-// startWithTopic starts the broker, and returns when a topic of benchQueues queues is in its route.
+// startWithTopic starts the broker unless it is running, and returns when a topic of benchQueues queues is in its route.
 func (t *target) startWithTopic(ctx context.Context, topic string) error {
-	if err := t.start(ctx); err != nil {
-		return err
+	if t.cluster == nil {
+		if err := t.start(ctx); err != nil {
+			return err
+		}
 	}
 	return t.createTopic(ctx, topic, benchQueues)
 }

@@ -16,7 +16,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// Whole workloads take one or two minutes for each turn, so there are few of them, on one version of Java.
+// Whole workloads take one or two minutes for each measurement, so there are few of them, on one version of Java.
 var (
 	transactionWorkloadStage = workloadStage("transaction",
 		workloadResult{"transaction-receive", "receive p99 in the rush", "rush.receive.p99", millis, 1e-3},

@@ -82,7 +82,7 @@ func (t *target) awaitIdle(ctx context.Context, atLeast time.Duration) (used, po
 	return 0, 0, err
 }
 
-// pause keeps a target from disturbing the turns of the others: it writes the dirty pages back, and freezes the broker,
+// pause keeps a target from disturbing the measurements of the others: it writes the dirty pages back, and freezes the broker,
 // whose threads would poll. Several servers are left running, because they would consider each other dead.
 func (t *target) pause() error {
 	syscall.Sync() //nolint:errcheck // it cannot fail on Linux
@@ -115,7 +115,7 @@ func (t *target) resume(ctx context.Context) error {
 }
 
 // discardLog bounds the disk space of a stage that discards: it empties all but the last files of each commit log. The
-// brokers' own cleaning would run during their turns, and count as their CPU time.
+// brokers' own cleaning would run during their measurements, and count as their CPU time.
 func (t *target) discardLog(ctx context.Context) error {
 	if t.cluster == nil || !t.stage.discards {
 		return nil
