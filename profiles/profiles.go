@@ -157,6 +157,9 @@ func (p *Profile) CheckSettings(ctx context.Context, opt CheckOptions) error {
 	if p.Kind == External {
 		return nil
 	}
+	if opt.Notice == nil {
+		opt.Notice = func(i18n.Message) {}
+	}
 	return p.adapter(Options{}).CheckSettings(ctx, opt)
 }
 

@@ -277,7 +277,7 @@ type CheckOptions struct {
 	Overrides []Overrides        // later ones take precedence
 	Go        Schema             // of Go nodes
 	Download  bool               // download the jars of a Java version that is not in the cache
-	Notice    func(i18n.Message) // is told of a download
+	Notice    func(i18n.Message) // is told of a download; may be nil
 	// Ignored is told of each unknown key in the user's own configuration files. Such a key is no error, because
 	// nodes ignore it in the user's installation too. It may be nil.
 	Ignored func(*SettingError)
