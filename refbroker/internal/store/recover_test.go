@@ -172,9 +172,8 @@ func damagedStore(t *testing.T, abort bool) *tail {
 		d.ends = append(d.ends, m.PhysicalOffset+int64(m.StoreSize))
 	}
 	s.awaitDispatch()
-	if err := s.writeIndex(false); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.queues.writeTails()) // so that the files have all units
+	must(t, s.writeIndex(false))
 	if !abort {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)

@@ -427,7 +427,7 @@ func TestFullQueueDisk(t *testing.T) {
 		return nil
 	})}, func(c *Config) { c.DeleteFileBatchMax = 1 })
 	full.Store(true)
-	s.put(tailMessage(cleanedMessages))
+	s.put(message("T", 2, "the first unit of a queue is written at once"))
 	<-insists
 	s.age(8)
 	for range 8 { // the first files of the log free none of a queue
