@@ -15,7 +15,8 @@ import (
 )
 
 func TestWire(t *testing.T) {
-	runTable(t, &wireClient{}, 2*time.Second, len(kinds)*len(conditions))
+	// On a busy machine, all clusters at once would delay TLS handshakes beyond the nodes' own timeouts.
+	runTable(t, &wireClient{}, 2*time.Second, 16)
 }
 
 // wireClient is rmqbench's own client. Each producer and consumer has a driver of its own, as
