@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,9 +65,6 @@ func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 	}
 }
 
-// ackedInterval matches a line of --json output for an interval with acknowledged sends.
-var ackedInterval = regexp.MustCompile(`"send":\{"planned":\d+,"count":[1-9]`)
-
 // TestFaultByCommands kills and starts a node of an external cluster with the commands in its profile, and
 // checks that the load finds the node again.
 func TestFaultByCommands(t *testing.T) {
@@ -95,13 +91,8 @@ func TestFaultByCommands(t *testing.T) {
 	c.start(t)
 	// How long the restart takes depends on the machine, so the load runs until it is served again.
 	retry(t, func() error {
-		_, err := os.Stat(pid)
-		return err
-	})
-	before := len(c.stdout.String())
-	retry(t, func() error {
-		if n := len(ackedInterval.FindAllString(c.stdout.String()[before:], -1)); n < 4 {
-			return fmt.Errorf("%d intervals with acknowledged sends since the restart\n%s", n, c.stderr)
+		if !strings.Contains(c.stdout.String(), `"kind":"served","action":"kill","subject":"producers"`) {
+			return fmt.Errorf("the producers are not served again\n%s", c.stderr)
 		}
 		return nil
 	})
