@@ -152,7 +152,8 @@ Values are medians. The lead is the factor by which Go is better than the better
 - **CPU per message** is the user and system time of all brokers and proxies, from idle to idle. It includes deferred work, such
   as dispatch, flush and garbage collection.
 - **Java** has the flags of ´runbroker.sh´. Its heap is that script's 8 GiB, unless the heaps of all running brokers would take more
-  than half of the memory (here: %s). It is warmed up for each row until its result stops improving and its JIT compilers are idle.
+  than half of the memory (here: %s). It is warmed up for each row until its result stops improving and its JIT compilers are idle,
+  and again after it has seen the other rows.
 - **Rounds** are interleaved, in alternating order, unless two brokers do not fit on the machine. A single broker is frozen during the
   measurements of the others.
 

@@ -213,11 +213,14 @@ func (b *bench) prepare(ctx context.Context, s *stage, t *target) error {
 			return err
 		}
 	}
-	for _, r := range s.rows {
-		if r.warm && r.applies(t) {
-			if err := b.warmUp(ctx, &r, t); err != nil {
-				return fmt.Errorf("warming up for %s: %w", r.name, err)
-			}
+	rows := slices.DeleteFunc(slices.Clone(s.rows), func(r row) bool { return !r.warm || !r.applies(t) })
+	if t.isJava() && len(rows) > 1 {
+		// A new kind of load makes the JVM discard code that it has compiled for the earlier ones.
+		rows = slices.Concat(rows, rows[:len(rows)-1])
+	}
+	for _, r := range rows {
+		if err := b.warmUp(ctx, &r, t); err != nil {
+			return fmt.Errorf("warming up for %s: %w", r.name, err)
 		}
 	}
 	return t.pause()
@@ -247,6 +250,7 @@ func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
 		warm := w.add(r.unit.speed(s), compiling)
 		if warm || time.Since(began) >= b.warm {
 			fmt.Fprintf(os.Stderr, "warm-up  %-20s %-10s %s, warm: %t\n", r.name, t.name, time.Since(began).Round(time.Second), warm)
+			t.notWarm = slices.DeleteFunc(t.notWarm, func(name string) bool { return name == r.name })
 			if !warm {
 				t.notWarm = append(t.notWarm, r.name)
 			}
