@@ -61,7 +61,7 @@ failover: build ## Go against Java, twelve faults of each kind with both drivers
 	bin/rmqbench run failover.yaml --profile go-controller,java-controller --driver client-go,wire --repeat 4 --out results/runs/failover --resume \
 	  --set stop=63s --set freeze=127s --set round=190s --set length=570s
 
-compare-java: ## docs/bench.json and the pages generated from it; needs Java, takes over an hour, resumes; ROWS measures some again
+compare-java: ## docs/bench.json and the pages generated from it; needs Java, takes three hours, resumes; ROWS measures some again
 	$(GO) run ./test/bench page -rows '$(ROWS)' $(BENCHFLAGS)
 
 ONLY ?= *

@@ -73,7 +73,7 @@ func parse(args []string) options {
 	flags.BoolVar(&o.list, "list", false, "list the rows and exit")
 	flags.IntVar(&o.rounds, "rounds", 5, "how often each broker is measured at each row; an interval needs 4")
 	flags.DurationVar(&o.duration, "duration", 2*time.Second, "duration of one measurement, for rows that have no fixed amount of work")
-	flags.DurationVar(&o.warm, "warm", 2*time.Minute, "longest warm-up of a Java broker for one row")
+	flags.DurationVar(&o.warm, "warm", 10*time.Minute, "longest warm-up of a Java broker for one row")
 	java := flags.String("java", "5.3.3,5.5.0", "versions of the Java broker, separated by commas; empty: none")
 	flags.StringVar(&o.old, "old", "", "also measure the refbroker of this `commit`")
 	flags.BoolVar(&o.binary, "binary", false, "send binary headers instead of JSON")

@@ -86,27 +86,36 @@ func (t *target) awaitIdle(ctx context.Context, atLeast time.Duration) (used, po
 // whose threads would poll. Several servers are left running, because they would consider each other dead.
 func (t *target) pause() error {
 	syscall.Sync() //nolint:errcheck // it cannot fail on Linux
-	if t.paused = len(t.servers()) == 1; t.paused {
+	if len(t.servers()) == 1 {
+		t.frozen = time.Now()
 		return syscall.Kill(t.broker.PID, syscall.SIGSTOP)
 	}
 	return nil
 }
 
 func (t *target) thaw() error {
-	if !t.paused {
+	if t.frozen.IsZero() {
 		return nil
 	}
-	t.paused = false
+	t.frozen = time.Time{}
 	return syscall.Kill(t.broker.PID, syscall.SIGCONT)
 }
 
-// resume ends a pause. After two minutes of it the name server has dropped the broker, which then registers at once.
+// resume ends a pause, and waits until the broker is registered.
 func (t *target) resume(ctx context.Context) error {
-	if !t.paused {
+	if t.frozen.IsZero() {
 		return nil
 	}
+	long := time.Since(t.frozen) > time.Minute
 	if err := t.thaw(); err != nil {
 		return err
+	}
+	// A broker that has been silent for two minutes is dropped. That can happen just after it has registered again, and it
+	// then stays away until its next registration.
+	if long {
+		if err := sleep(ctx, 2*time.Second); err != nil {
+			return err
+		}
 	}
 	return retryUntil(ctx, readyTimeout, func() (bool, error) {
 		info, err := admin.At(t.client, t.cluster.NameServers()[0]).ClusterInfo(ctx)

@@ -52,10 +52,10 @@ type target struct {
 	admin   *wire.Admin
 	client  *remoting.Client // for administrative requests
 
-	label   string   // the row and the round that are being measured
-	warming bool     // the measurement belongs to the warm-up
-	notWarm []string // rows whose warm-up reached its time limit
-	paused  bool
+	label   string    // the row and the round that are being measured
+	warming bool      // the measurement belongs to the warm-up
+	notWarm []string  // rows whose warm-up reached its time limit
+	frozen  time.Time // since when; zero while the broker runs
 
 	measureLimit func(ctx context.Context, l load, length time.Duration) (sample, error)
 	stopLimit    func() // stops the limit
