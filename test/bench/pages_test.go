@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,11 +13,26 @@ import (
 	"rmqbench/results"
 )
 
-// The pages of the repository have the markers that `make compare-java` needs.
-func TestPagesHaveMarkers(t *testing.T) {
+// The published pages and plots are what the data generates. `make compare-java` generates them again.
+func TestPagesAgreeWithData(t *testing.T) {
 	t.Parallel()
-	if _, err := (dataset{}).generate(os.DirFS("../.."), stages); err != nil {
-		t.Error(err)
+	const root = "../.."
+	repository := os.DirFS(root)
+	data, err := readJSON[dataset](filepath.Join(root, dataFile), "restore it from the repository")
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := data.generate(repository, stages)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range files {
+		if got, err := fs.ReadFile(repository, name); string(got) != want {
+			t.Errorf("%s differs from what %s generates (%v): run `make compare-java`", name, dataFile, err)
+		}
+	}
+	if words := len(strings.Fields(files["docs/java.md"])); words > 1500 {
+		t.Errorf("docs/java.md has %d words", words)
 	}
 }
 
