@@ -9,6 +9,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 	"unsafe"
 
@@ -22,6 +23,9 @@ const (
 
 // polledSocket is a non-blocking TCP socket that only a poller watches. If Go's network poller watched it too, every
 // packet would wake a thread of the runtime. It allows one reader and one writer at a time; the reader closes it.
+//
+// It reads and writes with package syscall, as a net.Conn does. Only then does the race detector know that a write
+// happens before the read of a peer in the same process.
 type polledSocket struct {
 	net.Conn // closed; it provides the addresses
 
@@ -110,7 +114,7 @@ func (s *polledSocket) tryRead(p []byte) (int, error) {
 	if s.interrupted.Load() {
 		return 0, net.ErrClosed
 	}
-	n, err := unix.Read(s.fd, p)
+	n, err := syscall.Read(s.fd, p)
 	if n == 0 && err == nil {
 		return 0, io.EOF
 	}
@@ -146,7 +150,7 @@ func (s *polledSocket) tryWriteVector(v net.Buffers) (int, error) {
 		return 0, net.ErrClosed
 	}
 	if len(v) == 1 {
-		n, err := unix.Write(s.fd, v[0])
+		n, err := syscall.Write(s.fd, v[0])
 		return socketResult("write", n, err)
 	}
 	s.iovecs = s.iovecs[:0]

@@ -103,7 +103,9 @@ func TestPopInOrderElsewhere(t *testing.T) {
 		}
 	}
 	got := pop("[m0 m1 m2]")
+	p.b.pop.orders.mu.Lock()
 	old := *p.b.pop.orders.table[k]
+	p.b.pop.orders.mu.Unlock()
 	old.PopTime--
 	p.b.pop.orders.forget(k) // a new master does not know of it
 	ack(got, 2, 0)           // not before the others
