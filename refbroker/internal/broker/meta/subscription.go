@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 // Subscription is a group's subscription to a topic. It is the store.Filter for its tags.
 type Subscription struct {
 	protocol.SubscriptionData
-	codes   []int32 // sorted hash codes of the subscribed tags; nil: all messages
+	codes   map[int32]struct{} // hash codes of the subscribed tags; nil: all messages
 	Created time.Time
 
 	RawExpression, RawType string      // inline subscriptions only: as the client sent them
@@ -28,12 +27,13 @@ func NewSubscription(d protocol.SubscriptionData) *Subscription {
 	if d.ClassFilterMode || d.SubString == "*" || !IsTagType(d.ExpressionType) {
 		return s
 	}
-	s.codes = append([]int32{}, d.CodeSet...)
-	for _, tag := range d.TagsSet { // not CodeSet: for tags that are not ASCII, client-go's codes differ from Java's
-		s.codes = append(s.codes, protocol.JavaHash(tag))
+	s.codes = make(map[int32]struct{}, len(d.TagsSet))
+	for _, code := range d.CodeSet {
+		s.codes[code] = struct{}{}
 	}
-	slices.Sort(s.codes)
-	s.codes = slices.Compact(s.codes)
+	for _, tag := range d.TagsSet { // not CodeSet: for tags that are not ASCII, client-go's codes differ from Java's
+		s.codes[protocol.JavaHash(tag)] = struct{}{}
+	}
 	return s
 }
 
@@ -73,7 +73,7 @@ func (s *Subscription) MatchUnit(tagsCode int64, _ *store.ExtUnit) bool {
 	if s.codes == nil {
 		return true
 	}
-	_, ok := slices.BinarySearch(s.codes, int32(tagsCode))
+	_, ok := s.codes[int32(tagsCode)]
 	return ok
 }
 
