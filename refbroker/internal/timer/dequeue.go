@@ -318,8 +318,6 @@ type request struct {
 	deleteKey string // topic and unique key of the message that it deletes
 	rollCount int    // how often it has been rolled back into the timer topic
 
-	wasDequeued bool // it has properties that an earlier delivery or roll has set
-
 	slot      int64 // time of its current slot, ms
 	roll      bool  // it is rolled again instead of delivered
 	enqueueMs int64
@@ -342,8 +340,6 @@ func (c *request) parse() error {
 			c.uniqKey = value
 		case protocol.PropTimerDelUniqKey:
 			c.deleteKey = value
-		case protocol.PropTimerEnqueueMs, protocol.PropTimerDequeueMs:
-			c.wasDequeued = true
 		case protocol.PropTimerRollTimes:
 			c.rollCount, _ = strconv.Atoi(value) // 0 if it is not a number
 		}
@@ -387,18 +383,8 @@ func (c *request) isDeliveredCopy(m *protocol.Message) bool {
 // sets the timer's properties and, like Java, keeps all others.
 func (c *request) buildMessage(now int64) *protocol.Message {
 	m := c.m
-	if c.wasDequeued {
-		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTimerEnqueueMs)
-		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTimerDequeueMs)
-	}
-	if c.roll {
-		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTimerRollTimes)
-	}
-	const room = 112 // for three properties
-	properties := append(make([]byte, 0, len(m.Properties)+room), m.Properties...)
 	set := func(name string, value int64) {
-		var digits [20]byte
-		properties = protocol.AppendProperty(properties, name, protocol.UnsafeString(strconv.AppendInt(digits[:0], value, 10)))
+		m.Properties = protocol.SetProperty(m.Properties, name, strconv.FormatInt(value, 10))
 	}
 	set(protocol.PropTimerEnqueueMs, c.enqueueMs)
 	if c.roll {
@@ -407,7 +393,7 @@ func (c *request) buildMessage(now int64) *protocol.Message {
 		m.Topic, m.QueueID = c.realTopic, c.realQueue
 	}
 	set(protocol.PropTimerDequeueMs, now)
-	m.Properties, m.PreparedTransactionOffset = protocol.UnsafeString(properties), 0
+	m.PreparedTransactionOffset = 0
 	return &m
 }
 
