@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"syscall"
@@ -87,35 +88,41 @@ func (t *target) awaitIdle(ctx context.Context, atLeast time.Duration) (used, po
 func (t *target) pause() error {
 	syscall.Sync() //nolint:errcheck // it cannot fail on Linux
 	if len(t.servers()) == 1 {
-		t.frozen = time.Now()
+		t.frozen = true
 		return syscall.Kill(t.broker.PID, syscall.SIGSTOP)
 	}
 	return nil
 }
 
+// keepRegistered keeps a frozen Java broker registered. Otherwise its name server drops it after two minutes, and may do so
+// just after it has registered again.
+func keepRegistered(p *profiles.Profile) {
+	const seconds, millis = "86400", "86400000"
+	for i := range p.Nodes {
+		settings := map[string]string{"clientChannelMaxIdleTimeSeconds": seconds}
+		if p.Nodes[i].Role == profiles.RoleNameServer {
+			settings = map[string]string{"serverChannelMaxIdleTimeSeconds": seconds, "scanNotActiveBrokerInterval": millis}
+		}
+		maps.Copy(settings, p.Nodes[i].Settings)
+		p.Nodes[i].Settings = settings
+	}
+}
+
 func (t *target) thaw() error {
-	if t.frozen.IsZero() {
+	if !t.frozen {
 		return nil
 	}
-	t.frozen = time.Time{}
+	t.frozen = false
 	return syscall.Kill(t.broker.PID, syscall.SIGCONT)
 }
 
 // resume ends a pause, and waits until the broker is registered.
 func (t *target) resume(ctx context.Context) error {
-	if t.frozen.IsZero() {
+	if !t.frozen {
 		return nil
 	}
-	long := time.Since(t.frozen) > time.Minute
 	if err := t.thaw(); err != nil {
 		return err
-	}
-	// A broker that has been silent for two minutes is dropped. That can happen just after it has registered again, and it
-	// then stays away until its next registration.
-	if long {
-		if err := sleep(ctx, 2*time.Second); err != nil {
-			return err
-		}
 	}
 	return retryUntil(ctx, readyTimeout, func() (bool, error) {
 		info, err := admin.At(t.client, t.cluster.NameServers()[0]).ClusterInfo(ctx)

@@ -52,10 +52,10 @@ type target struct {
 	admin   *wire.Admin
 	client  *remoting.Client // for administrative requests
 
-	label   string    // the row and the round that are being measured
-	warming bool      // the measurement belongs to the warm-up
-	notWarm []string  // rows whose warm-up reached its time limit
-	frozen  time.Time // since when; zero while the broker runs
+	label   string   // the row and the round that are being measured
+	warming bool     // the measurement belongs to the warm-up
+	notWarm []string // rows whose warm-up reached its time limit
+	frozen  bool
 
 	measureLimit func(ctx context.Context, l load, length time.Duration) (sample, error)
 	stopLimit    func() // stops the limit
@@ -87,6 +87,9 @@ func (t *target) profile() (*profiles.Profile, error) {
 		return p, nil
 	}
 	servers := len(p.Nodes) - 1 // all but the name server
+	if servers == 1 {
+		keepRegistered(p)
+	}
 	p.Java.Heap = cmp.Or(t.heap, defaultHeap(t.bench.machine.MemoryBytes, t.peers*servers))
 	return p, p.Java.SetVersion(t.version)
 }
