@@ -90,7 +90,8 @@ type rotation struct {
 	onResponse remoting.Callback
 }
 
-// newRotation opens the connections. Each registers as a producer, so that a broker has set it up before the first send.
+// newRotation opens the connections. Each registers as a producer and sends one message, so that a broker has set it up
+// completely: a measurement has only a few sends for each of 10,000 connections.
 func (t *target) newRotation(ctx context.Context, cfg *driver.ProducerConfig, conns int) (*rotation, error) {
 	r := &rotation{client: remoting.NewClient(remoting.ClientOptions{Encoding: t.encoding()}), conns: make([]*remoting.Conn, conns)}
 	r.header.SendTemplate = protocol.NewSendTemplate(protocol.SendMessageRequestHeader{
@@ -112,10 +113,14 @@ func (t *target) newRotation(ctx context.Context, cfg *driver.ProducerConfig, co
 			if r.conns[i], err = r.client.Dial(ctx, t.broker.Address); err != nil {
 				return err
 			}
-			_, err = admin.New(r.conns[i].Invoke).Do(ctx, protocol.NewRequest(protocol.CodeHeartBeat, nil).WithJSON(&protocol.HeartbeatData{
+			broker, header := admin.New(r.conns[i].Invoke), r.header
+			_, err = broker.Do(ctx, protocol.NewRequest(protocol.CodeHeartBeat, nil).WithJSON(&protocol.HeartbeatData{
 				ClientID: fmt.Sprint(cfg.Instance, "-", i), ProducerDataSet: []protocol.ProducerData{{GroupName: cfg.Group}},
 				ConsumerDataSet: []protocol.ConsumerData{},
 			}))
+			if err == nil {
+				_, err = broker.Do(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: []byte("first")})
+			}
 			return err
 		})
 	}
