@@ -143,6 +143,8 @@ Values are medians. The lead is the factor by which Go is better than the better
 
 %s
 ## Growth
+The table has the first and the last point of each curve, and the largest rise from any point to a later one.
+
 %s
 %s
 ## Method
@@ -153,7 +155,8 @@ Values are medians. The lead is the factor by which Go is better than the better
   as dispatch, flush and garbage collection.
 - **Java** has the flags of ´runbroker.sh´. Its heap is that script's 8 GiB, unless the heaps of all running brokers would take more
   than half of the memory (here: %s). It is warmed up for each row until its result stops improving and its JIT compilers are idle,
-  and again after it has seen the other rows.
+  and again after it has seen the other rows. Its start times include touching the whole heap, which those flags request. The rows
+  that take longest are measured on one version only.
 - **Rounds** are interleaved, in alternating order, unless two brokers do not fit on the machine. A single broker is frozen during the
   measurements of the others.
 
