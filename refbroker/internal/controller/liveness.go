@@ -49,6 +49,7 @@ type lastHeartbeat struct {
 	last time.Time
 	candidate
 	timeout time.Duration
+	other   *lastHeartbeat // the last one on another connection that is still open, or nil
 }
 
 func newLiveness() *liveness {
@@ -66,16 +67,31 @@ func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, con
 		l.live[identity{strings.Clone(who.cluster), strings.Clone(who.name), who.id, strings.Clone(who.addr)}] = p // do not retain the header
 		delete(l.lost, who)
 	}
+	other := p.other
+	if !appeared && p.conn != conn {
+		other = &lastHeartbeat{conn: p.conn, last: p.last, candidate: p.candidate, timeout: p.timeout}
+	}
 	*p = lastHeartbeat{
-		conn: conn, last: time.Now(), timeout: protocol.Millis(h.TimeoutMillis),
+		conn: conn, last: time.Now(), timeout: protocol.Millis(h.TimeoutMillis), other: other,
 		candidate: candidate{h.BrokerID, h.Epoch, h.MaxOffset, h.ElectionPriority},
 	}
 	return appeared
 }
 
-// removeConn removes and returns the brokers whose connection has closed.
+// removeConn removes and returns the brokers whose connection has closed, unless they have a recent heartbeat on another
+// one. After a partition, the last heartbeat of a dead process and the end of its connection may arrive after the
+// first heartbeat of its successor.
 func (l *liveness) removeConn(conn *remoting.Conn) []brokerLoss {
-	return l.remove(causeDisconnected, func(p *lastHeartbeat) bool { return p.conn == conn })
+	return l.remove(causeDisconnected, func(p *lastHeartbeat) bool {
+		switch other := p.other; {
+		case other == nil:
+		case other.conn == conn:
+			p.other = nil
+		case p.conn == conn && time.Since(other.last) <= other.timeout:
+			p.conn, p.candidate, p.other = other.conn, other.candidate, nil // last stays, because a lease may depend on it
+		}
+		return p.conn == conn
+	})
 }
 
 // expire removes and returns the brokers whose heartbeat has timed out.

@@ -91,6 +91,26 @@ func TestLiveness(t *testing.T) {
 				t.Errorf("lost %v", lost)
 			}
 			dead(t, l, one, false)
+			l.removeConn(now)
+			dead(t, l, one, true)
+		},
+		"an old connection ends after a late heartbeat": func(t *testing.T, l *liveness) {
+			old, now := new(remoting.Conn), new(remoting.Conn)
+			beat(l, 1, time.Hour, now)
+			beat(l, 1, time.Hour, old)
+			beat(l, 1, time.Hour, old)
+			l.removeConn(old)
+			dead(t, l, one, false)
+			l.removeConn(now)
+			dead(t, l, one, true)
+		},
+		"a silent connection keeps nobody alive": func(t *testing.T, l *liveness) {
+			old, now := new(remoting.Conn), new(remoting.Conn)
+			beat(l, 1, time.Second, old)
+			beat(l, 1, time.Hour, now)
+			time.Sleep(time.Second + time.Millisecond)
+			l.removeConn(now)
+			dead(t, l, one, true)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
