@@ -4,6 +4,7 @@ package remoting
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -123,10 +124,10 @@ func (s *polledSocket) tryRead(p []byte) (int, error) {
 
 // socketResult converts the result of a system call on a non-blocking socket, which signals do not interrupt.
 func socketResult(call string, n int, err error) (int, error) {
-	switch err {
-	case nil:
+	switch {
+	case err == nil:
 		return n, nil
-	case unix.EAGAIN:
+	case errors.Is(err, unix.EAGAIN):
 		return 0, nil
 	}
 	return 0, os.NewSyscallError(call, err)

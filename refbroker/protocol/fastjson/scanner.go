@@ -59,7 +59,8 @@ func (s *Scanner) Object(f func(key string)) error {
 		s.Fail()
 	}
 	for !s.failed {
-		b, key := s.b[s.i:], ""
+		var key string
+		b := s.b[s.i:]
 		if end := skipPlain(b, 1, '"'); end+1 < len(b) && b[0] == '"' && b[end] == '"' && b[end+1] == ':' { // shortcut
 			key, s.i = alias(b[1:end]), s.i+end+2
 		} else if s.consume('}') {
