@@ -31,11 +31,12 @@ var hugeStage = stage{
 		{name: "huge-p99-growth", title: "huge backlog: send p99 during the drain at full speed / before", unit: unit{lower: true, digits: 1},
 			goal: goal{atMost: 2}, from: "huge-drain"},
 		{name: "huge-p99-paced", title: "huge backlog: send p99 during a drain at 50,000 msg/s", unit: micros, from: "huge-drain"},
-		{name: "huge-p99-paced-growth", title: "huge backlog: send p99 during that drain / before", unit: unit{lower: true, digits: 1},
+		{name: "huge-p99-paced-growth", title: "huge backlog: send p99 during a drain at 50,000 msg/s / before", unit: unit{lower: true, digits: 1},
 			goal: goal{atMost: 2}, from: "huge-drain"},
 		{name: "huge-restart", title: "huge backlog: start to readable after a clean stop", unit: millis, from: "huge-drain"},
 		{name: "huge-recovery", title: "huge backlog: start to readable after kill -9", unit: millis, from: "huge-drain"},
-		{name: "huge-anon", title: "huge backlog: peak anonymous RSS", unit: megabytes, goal: goal{atMost: 200 << 20 / 1e6}, from: "huge-drain"},
+		{name: "huge-anon", title: "huge backlog: peak anonymous RSS", unit: megabytes, ownHeap: true,
+			goal: goal{atMost: 200 << 20 / 1e6}, from: "huge-drain"},
 	},
 }
 

@@ -21,21 +21,12 @@ var bootStage = stage{
 
 var recoveryStage = stage{
 	name: "recovery", prepare: prepareRecovery,
-	rows: []row{
-		{name: "recovery", title: "recovery after kill -9 of 1 GiB, start to readable", unit: gigabytes, measure: measureRecovery},
-		{name: "recovery-net", title: "recovery, minus the start time of an empty broker", unit: gigabytes, from: "recovery"},
-	},
+	rows: []row{{name: "recovery", title: "recovery after kill -9 of 1 GiB, start of the process to readable", unit: gigabytes, measure: measureRecovery}},
 }
 
 var millionStage = memoryStage("million", "1,000,000 messages", fillMillion)
 
 var queuesStage = memoryStage("queues", "5,000 queues", fillQueues)
-
-// recoveryState is what the recovery stage remembers about a target.
-type recoveryState struct {
-	emptyBoot  time.Duration
-	checkpoint []byte
-}
 
 // measureBoot starts the broker on an empty directory.
 func measureBoot(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
@@ -55,7 +46,6 @@ func prepareRecovery(ctx context.Context, _ *bench, t *target) error {
 	if err := t.startWithTopic(ctx, benchTopic); err != nil {
 		return err
 	}
-	t.recovery.emptyBoot = t.broker.Boot
 	if err := t.fill(ctx, benchTopic, recoveryMessages, recoverySize, true); err != nil {
 		return err
 	}
@@ -68,7 +58,7 @@ func prepareRecovery(ctx context.Context, _ *bench, t *target) error {
 func (t *target) store() string { return filepath.Join(t.dir, "broker-a", "store") }
 
 func (t *target) saveCheckpoint() (err error) {
-	t.recovery.checkpoint, err = os.ReadFile(filepath.Join(t.store(), "checkpoint"))
+	t.checkpoint, err = os.ReadFile(filepath.Join(t.store(), "checkpoint"))
 	if errors.Is(err, fs.ErrNotExist) { // it was not written yet
 		return nil
 	}
@@ -77,13 +67,13 @@ func (t *target) saveCheckpoint() (err error) {
 
 func (t *target) restoreCheckpoint() error {
 	path := filepath.Join(t.store(), "checkpoint")
-	if t.recovery.checkpoint == nil {
+	if t.checkpoint == nil {
 		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
 	}
-	return os.WriteFile(path, t.recovery.checkpoint, 0o644)
+	return os.WriteFile(path, t.checkpoint, 0o644)
 }
 
 // measureRecovery measures the time from starting the killed broker until all messages are readable, and kills
@@ -97,8 +87,6 @@ func measureRecovery(ctx context.Context, _ *bench, t *target, _ int) (sample, e
 		return sample{}, err
 	}
 	s := sample{Value: recoveryRate(took), Note: fmt.Sprintf("took %.2f s, and was ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
-	net := max(time.Millisecond, took-t.recovery.emptyBoot)
-	s.derived = map[string]sample{"recovery-net": {Value: recoveryRate(net), Note: fmt.Sprintf("starts in %.2f s", t.recovery.emptyBoot.Seconds())}}
 	return s, t.kill()
 }
 

@@ -58,6 +58,9 @@ func main() {
 	default:
 		err = run(ctx, parse(os.Args[1:]))
 	}
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("interrupted: %w", err)
+	}
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)

@@ -30,7 +30,7 @@ var headlines = []headline{
 	{"async-16K", cpuMetric, "发送，8 × 32，16 KiB：每条消息的 CPU 时间"},
 	{"async-queues", cpuMetric, ""},
 	{"sync-256", cpuMetric, "发送，8 × 32，同步刷盘：每条消息的 CPU 时间"},
-	{"grpc-send", valueMetric, ""},
+	{"grpc-send", valueMetric, "经代理的 gRPC 发送，8 × 32"},
 	{"pop", valueMetric, ""},
 	{"transaction", valueMetric, ""},
 	{"timer", valueMetric, ""},
@@ -129,6 +129,19 @@ func (p pages) headlineTable() (t table, shown []line) {
 	return t, shown
 }
 
+// otherJavaLeads lists the rows outside the table in which Java's median is better, so that the choice of headlines hides none.
+func (p pages) otherJavaLeads(shown []line) string {
+	var b strings.Builder
+	for _, l := range p.lines {
+		r := result{l, valueMetric}
+		isShown := slices.ContainsFunc(shown, func(s line) bool { return s.row.name == l.row.name })
+		if java := r.leadOver(r.bestJava()); java.rounds > 0 && java.Ratio < 1 && !isShown {
+			fmt.Fprintf(&b, "- **Java's median is better** in a row outside the table, \"%s\": %s against Go's %s.\n", r.title(), r.text(r.bestJava()), r.text(goName))
+		}
+	}
+	return b.String()
+}
+
 // javaPage is the format of docs/java.md, with ´ for the backquote.
 const javaPage = `# Go against Java
 
@@ -139,9 +152,9 @@ everything and generates it. The results were chosen before they were measured, 
 Values are medians. The lead is the factor by which Go is better than the better version of Java, with its 95%% interval; below
 1, Java is better. A broker is ahead if the interval, a rank test and a difference of at least 5%% agree
 ([how to read it](compare.md)). Messages have 1 KiB and brokers use ´ASYNC_FLUSH´, unless a row says otherwise.
-[measurements.md](measurements.md#broker-throughput) has the other rows, and [bench.json](bench.json) every sample.
+[measurements.md](measurements.md#broker-throughput) has the other rows and the targets, and [bench.json](bench.json) every sample.
 
-%s
+%s%s
 ## Growth
 The table has the first and the last point of each curve, and the largest rise from any point to a later one.
 
@@ -158,7 +171,7 @@ The table has the first and the last point of each curve, and the largest rise f
   and again after it has seen the other rows. Its start times include touching the whole heap, which those flags request. The rows
   that take longest are measured on one version only.
 - **Rounds** are interleaved, in alternating order, unless two brokers do not fit on the machine. A single broker is frozen during the
-  measurements of the others.
+  measurements of the others. An interval covers the noise within one run; leads differ more between runs and between machines.
 
 %s`
 
@@ -173,7 +186,7 @@ func (p pages) java() string {
 		}
 	}
 	t, shown := p.headlineTable()
-	return fmt.Sprintf(strings.ReplaceAll(javaPage, "´", "`"), t.markdown(), notesList(shown),
+	return fmt.Sprintf(strings.ReplaceAll(javaPage, "´", "`"), t.markdown(), p.otherJavaLeads(shown), notesList(shown),
 		images.String(), growthTable(p.lines).markdown()+"\n"+notesList(points),
 		p.distinct(func(s stageRecord) string { return s.Duration.String() }), p.distinct(func(s stageRecord) string { return s.Heap }),
 		p.circumstances())
@@ -230,13 +243,13 @@ func (p pages) javaVersions(separator string) string {
 }
 
 func (p pages) readme() string {
-	return fmt.Sprintf("Medians of interleaved rounds on one machine, against the better of Java's brokers %s:\n\n", p.javaVersions(" and ")) +
+	return fmt.Sprintf("Medians of short interleaved rounds, with client and broker on one machine, against the better of Java's brokers %s:\n\n", p.javaVersions(" and ")) +
 		p.readmeTable([]string{"1 KiB, JSON headers", "Go", "Java", "Go's lead (95% interval)"},
 			func(h headline) string { return p.result(h).title() })
 }
 
 func (p pages) chineseReadme() string {
-	return fmt.Sprintf("下表是在同一台机器上多轮交替测量的中位数，Java 一列取 %s 中较好的结果：\n\n", p.javaVersions(" 和 ")) +
+	return fmt.Sprintf("下表是多轮短时交替测量的中位数，客户端与 Broker 在同一台机器上，Java 一列取 %s 中较好的结果：\n\n", p.javaVersions(" 和 ")) +
 		p.readmeTable([]string{"1 KiB，JSON 请求头", "Go", "Java", "Go 领先倍数（95% 置信区间）"}, func(h headline) string { return h.chinese })
 }
 

@@ -61,6 +61,8 @@ func TestGenerate(t *testing.T) {
 	all := []stage{{name: "one", rows: []row{
 		{name: "async-256", title: "send", unit: perSecond},
 		{name: "backlog-lag", title: "highest lag", unit: unit{lower: true}},
+		{name: "other", title: "no headline", unit: perSecond},
+		{name: "rss", title: "RSS", unit: megabytes, ownHeap: true},
 		{name: "few", unit: perSecond, curve: topics, x: 1},
 		{name: "many", unit: perSecond, curve: topics, x: 10_000},
 	}}}
@@ -73,8 +75,10 @@ func TestGenerate(t *testing.T) {
 			goName:       append(samplesOf(0, 200, 201, 202, 203), sample{Value: 1, Invalid: true, Note: "late"}),
 			"java-5.3.3": samplesOf(0, 100, 101, 102, 103, 104),
 		},
-		"few":  {goName: samplesOf(2, 1), "java-5.3.3": samplesOf(10, 1)},
-		"many": {goName: samplesOf(5, 1), "java-5.3.3": samplesOf(15, 1)},
+		"other": {goName: samplesOf(0, 7), "java-5.3.3": samplesOf(0, 9)},
+		"rss":   {goName: samplesOf(0, 70), "java-5.3.3": samplesOf(0, 9000)},
+		"few":   {goName: samplesOf(2, 1), "java-5.3.3": samplesOf(10, 1)},
+		"many":  {goName: samplesOf(5, 1), "java-5.3.3": samplesOf(15, 1)},
 	}}
 	record.addMeasurement(time.Date(2026, 1, 2, 3, 4, 0, 0, time.UTC), results.Environment{CPU: "Some CPU", Cores: 2})
 	stored := filepath.Join(t.TempDir(), "data.json")
@@ -93,9 +97,10 @@ func TestGenerate(t *testing.T) {
 	}
 	wantInOrder(t, files["docs/java.md"], "--:|\n| highest lag | 202 | 102 |  | 0.51× (", ") | 4 | **Java** |\n",
 		"| send | 302 msg/s | 92 msg/s | 102 msg/s | 2.96× (", ") | 5 | Go |\n", "| send: CPU per message | 2.0 µs |", "| not measured |",
-		"Go has an invalid round, which is left out (late)", "(images/growth-topics.svg)",
+		`"no headline": 9 msg/s against Go's 7 msg/s`, "Go has an invalid round, which is left out (late)", "(images/growth-topics.svg)",
 		"| topics, 1 to 10,000 | 2 µs to 5 µs (2.50×) | 10 µs to 15 µs (1.50×) | 1 | at most 2×: MISSED |",
 		"measurements of 2s", "(here: 5g)", "2026-01-02 at commit 0123abcd", "Some CPU", "Some JVM")
+	wantInOrder(t, files["docs/measurements.md"], "| RSS | 70 MB | 9,000 MB |  |  |\n")
 	wantInOrder(t, files["docs/images/growth-topics.svg"], "<svg", "CPU per message by topics", "Java 5.3.3", "10k")
 	for name := range repository {
 		wantInOrder(t, files[name], "before\n"+beginMarker, " 302 msg/s ", "| 102 msg/s | 2.96× (", endMarker+"after\n")

@@ -102,7 +102,7 @@ type lead struct {
 
 func (r result) leadOver(target string) lead {
 	base, other := r.values(target), r.values(goName)
-	if len(base) == 0 || len(other) == 0 {
+	if len(base) == 0 || len(other) == 0 || r.row.ownHeap && strings.HasPrefix(target, javaPrefix) {
 		return lead{}
 	}
 	if r.unit().lower {

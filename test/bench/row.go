@@ -65,6 +65,7 @@ type row struct {
 	goal    goal
 	limited bool // the stage's limit is measured too
 	linux   bool // it can only be measured on Linux
+	ownHeap bool // Java's value is mostly the heap that this program gives it, so there is no lead over it
 	warm    bool // before the first round, measure is repeated with warmUpRound until the target is warm
 
 	curve *curve  // the curve of which the row is a point; may be nil

@@ -293,8 +293,8 @@ func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target,
 	if slices.Contains(t.notWarm, l.row.name) {
 		s.Note = strings.TrimSuffix("was still warming up, "+s.Note, ", ")
 	}
-	fmt.Fprintf(os.Stderr, "round %d  %-20s %-10s %12s %-9s  CPU %-9s p99 %-9s %s\n", round+1, l.row.name, t.name,
-		formatNumber(s.Value, l.row.unit.digits), l.row.unit.name, s.CPU, s.P99, s.Note)
+	fmt.Fprintf(os.Stderr, "round %d  %-20s %-10s %12s %-9s  %-13s %-13s %s\n", round+1, l.row.name, t.name,
+		formatNumber(s.Value, l.row.unit.digits), l.row.unit.name, ifMeasured("CPU", s.CPU), ifMeasured("p99", s.P99), s.Note)
 	l.samples[t.name] = append(l.samples[t.name], s)
 	for _, other := range lines {
 		if derived, ok := s.derived[other.row.name]; ok {
@@ -305,6 +305,14 @@ func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target,
 		return err
 	}
 	return t.pause()
+}
+
+// ifMeasured returns a duration of a sample with its name, or "" if the row does not measure it.
+func ifMeasured(name string, d time.Duration) string {
+	if d == 0 {
+		return ""
+	}
+	return name + " " + d.String()
 }
 
 // speed returns a number that rises as samples get better. It is 0 for an invalid one.

@@ -135,8 +135,8 @@ func notesList(lines []line) string {
 
 // legend explains the columns of resultsTable.
 const legend = `The lead is the factor by which Go is better than the better version of Java: Go / Java for rates, and Java / Go for
-times and sizes. With four rounds or more, it has a 95% interval. The limit is a server that only responds or, for SYNC_FLUSH,
-a loop of pwrite and fdatasync.
+times and sizes. It has a 95% interval, unless there are too few rounds to rely on it. The limit is a server that only responds
+or, for SYNC_FLUSH, a loop of pwrite and fdatasync.
 ` + loadLegend
 
 // loadLegend explains the titles of rows.

@@ -60,7 +60,7 @@ type target struct {
 	measureLimit func(ctx context.Context, l load, length time.Duration) (sample, error)
 	stopLimit    func() // stops the limit
 
-	recovery        recoveryState
+	checkpoint      []byte        // the file from which each round of the recovery row starts; nil: there is none
 	timerScheduling time.Duration // how long the last measurement of the timer row took to schedule its messages
 }
 
