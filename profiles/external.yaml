@@ -11,7 +11,7 @@ namesrv: []                     # host:port of each name server
 # cluster: DefaultCluster       # needed when the name servers know several clusters
 # maxDisk: 83%                  # a run ends when the disk of a master is fuller, and begins only 3% below
 # provision: false              # client-only: use the workload's topics and groups as they are, and send no admin request
-# allowSharedGroups: true       # client-only: consume even in groups that have other members or a backlog
+# allowSharedGroups: bench      # client-only: the groups, with commas, in which a run may consume the messages of others
 # pods: {selector: app=rocketmq, namespace: mq}   # with --allow-pod-faults, faults delete these pods in Kubernetes
 # namespace: shop               # topics and groups are named shop%NAME
 # accessKey: bench              # the user, for a cluster with access control; set the password in RMQBENCH_SECRET_KEY, or as secretKey here

@@ -103,7 +103,7 @@ func (d *decoder) decodeProfile(root *yamlNode) {
 				"namespace": func(n *yamlNode) { p.Pods.Namespace = d.text(n) },
 			})
 		},
-		"allowSharedGroups": func(n *yamlNode) { p.AllowSharedGroups = d.choice(n, "true", "false") == "true" },
+		"allowSharedGroups": func(n *yamlNode) { d.checked(n, p.SetSharedGroups) },
 	})
 }
 
@@ -203,7 +203,7 @@ func (d *decoder) checkProfile(root *yamlNode) {
 	failIf(len(p.NameServers) > 0, "namesrv: applies only to kind external; here the name server is one of the nodes")
 	failIf(len(p.Endpoints) > 0, "endpoint: applies only to kind external; here a proxy is one of the nodes")
 	failIf(p.Cluster != "", "cluster: applies only to kind external; here all nodes form one cluster")
-	failIf(p.ClientOnly() || p.AllowSharedGroups, "provision and allowSharedGroups: apply only to kind external; a new cluster has no topics")
+	failIf(p.ClientOnly() || len(p.SharedGroups) > 0, "provision and allowSharedGroups: apply only to kind external; a new cluster has no topics")
 	failIf(p.Pods != target.Pods{}, "pods: applies only to kind external; here the nodes are local processes")
 	failIf(p.MaxDisk != 0, "maxDisk: applies only to kind external; here the nodes use the local disk")
 	runsJava := p.spec().Runs(Java)

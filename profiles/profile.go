@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -40,6 +41,27 @@ func (p *Profile) UsesProxy() bool { return p.spec().UsesProxy() }
 
 // ClientOnly reports whether runs use existing topics and groups, and send no admin request.
 func (p *Profile) ClientOnly() bool { return p.spec().ClientOnly() }
+
+// SetSharedGroups sets allowSharedGroups: the names of groups with commas between them, true for all, or false.
+func (p *Profile) SetSharedGroups(list string) error {
+	if p.SharedGroups = nil; list == "false" {
+		return nil
+	}
+	for name := range strings.SplitSeq(list, ",") {
+		if name = strings.TrimSpace(name); !groupName.MatchString(name) {
+			return i18n.Errorf("want the names of consumer groups with commas between them, such as bench,audit")
+		}
+		p.SharedGroups = append(p.SharedGroups, name)
+	}
+	return nil
+}
+
+var groupName = regexp.MustCompile(`^[\w%|-]+$`) // Java: Validators
+
+// AllowsSharing reports whether a run may consume the messages of others in an existing group.
+func (p *Profile) AllowsSharing(group string) bool {
+	return slices.Contains(p.SharedGroups, group) || slices.Contains(p.SharedGroups, "true")
+}
 
 // SetNamespace changes the namespace of topics and groups.
 func (p *Profile) SetNamespace(name string) error { return p.spec().SetNamespace(name) }

@@ -92,7 +92,7 @@ func (n *tenant) sendForeign(body string, sysFlag int32) {
 // command prepares a client-only run with further overrides.
 func (n *tenant) command(driverName string, sets ...string) *command {
 	n.t.Helper()
-	args := []string{"run", "my.yaml", "--profile", "external", "--driver", driverName, "--out", "one"}
+	args := []string{"run", "my.yaml", "--profile", "external", "--driver", driverName, "--out", "one", "--yes"}
 	common := []string{"namesrv=" + n.nameServer, "provision=false", "namespace=" + n.name, "accessKey=" + n.name, "tls=" + strconv.FormatBool(n.tls)}
 	for _, set := range append(common, sets...) {
 		args = append(args, "--set", set)
@@ -129,8 +129,9 @@ func (n *tenant) wantComplete(c *command, foreign int64) {
 func (n *tenant) checkBacklog(driverName string) {
 	n.sendForeign("x", 0)
 	n.sendForeign("not really compressed", protocol.SysFlagCompressed)
-	n.wantRefusal(n.command(driverName), n.name+"%", "a backlog of 2 messages", "allowSharedGroups=true")
-	n.wantComplete(n.command(driverName, "allowSharedGroups=true"), 2)
+	n.wantRefusal(n.command(driverName), n.name+"%", "a backlog of 2 messages", "allowSharedGroups=")
+	n.wantRefusal(n.command(driverName, "allowSharedGroups=all"), "allowSharedGroups=paid")
+	n.wantComplete(n.command(driverName, "allowSharedGroups=all,paid"), 2)
 }
 
 func securedCluster(t *testing.T, proxy bool) *refbroker.Cluster {
@@ -157,6 +158,7 @@ func TestClientOnly(t *testing.T) {
 		protocol.CodeGetRouteInfoByTopic, protocol.CodeHeartBeat, protocol.CodeUnregisterClient, protocol.CodeSendMessage,
 		protocol.CodeSendMessageV2, protocol.CodePullMessage, protocol.CodeGetConsumerListByGroup,
 		protocol.CodeQueryConsumerOffset, protocol.CodeUpdateConsumerOffset, protocol.CodeCheckClientConfig,
+		protocol.CodeQueryTopicConsumeByWho, // for the question of consent; it is denied
 	}
 	for _, driverName := range []string{"wire", "client-go"} {
 		t.Run(driverName, func(t *testing.T) {
@@ -176,7 +178,9 @@ func TestClientOnly(t *testing.T) {
 			}
 			n.checkBacklog(driverName)
 			n.wantComplete(n.command(driverName), 0)
-			n.wantComplete(n.command(driverName, "consumers={new: {topic: orders, from: last}}"), 0)
+			const skipping = "consumers={new: {topic: orders, from: last}}"
+			n.wantRefusal(n.command(driverName, skipping), "a backlog of 202 messages")
+			n.wantComplete(n.command(driverName, skipping, "allowSharedGroups=new"), 0)
 			mu.Lock()
 			defer mu.Unlock()
 			maps.DeleteFunc(seen, func(_ protocol.RequestCode, sent bool) bool { return !sent })
@@ -192,14 +196,17 @@ func TestClientOnly(t *testing.T) {
 	}
 }
 
-// TestClientOnlyLeftovers checks that the messages of an earlier run are a backlog only if the group's tags match them.
+// TestClientOnlyLeftovers checks that the messages of another command are foreign, even if the group's tags exclude them.
 func TestClientOnlyLeftovers(t *testing.T) {
 	t.Parallel()
 	c := securedCluster(t, false)
 	n := newTenant(t, "shop", c.NameServer(), c.Brokers()[0].Addr)
-	n.command("wire", "consumers={}", "producers.shop.tags=[created]").run(t, 0)
-	n.wantRefusal(n.command("wire", "consumers={paid: {topic: orders, tags: [paid, created]}}"), "a backlog of 100 messages")
-	n.wantComplete(n.command("wire", "consumers={paid: {topic: orders, tags: [paid]}}"), 0)
+	sending := n.command("wire", "consumers={}", "producers.shop.tags=[created]")
+	sending.run(t, 0)
+	sending.wantStderrLine(t, "cannot see which other consumer groups", "no permission")
+	const paid = "consumers={paid: {topic: orders, tags: [paid]}}"
+	n.wantRefusal(n.command("wire", paid), "a backlog of 100 messages")
+	n.wantComplete(n.command("wire", paid, "allowSharedGroups=paid"), 0)
 }
 
 // TestClientOnlyBareNames checks that a run says so if its topic exists only outside the namespace.
@@ -234,6 +241,7 @@ func TestClientOnlyRefusals(t *testing.T) {
 	}
 	n.wantRefusal(n.command("wire", "endpoint="+c.RemotingProxy(), "producers.shop.delay={level: 1}"), "accepts messages of type NORMAL", "message.type")
 	n.wantRefusal(n.command("wire", "phases.rush.events=[{rewind: {group: all, to: first}}]"), "rewinds, which client-only mode does not offer")
+	n.wantRefusal(n.command("wire", "consumers={all: {topic: orders, sql: TAGS = 'paid'}}"), "has an SQL filter", "allowSharedGroups=all")
 	n.wantRefusal(n.command("wire", "broker={flushDiskType: SYNC_FLUSH}"), "cannot be verified in client-only mode")
 	table, err := n.broker().TopicConfigs(t.Context())
 	if _, created := table.TopicConfigTable["typo%orders"]; err != nil || created {

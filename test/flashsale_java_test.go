@@ -30,7 +30,7 @@ func TestFlashSaleThroughJavaProxy(t *testing.T) {
 // flashSaleThroughProxy runs flashsale.yaml with each driver in turn, and requires a valid run that loses nothing.
 func flashSaleThroughProxy(t *testing.T, jvmOptions []string, heap string, drivers []string, args ...string) {
 	endpoint := startShopCluster(t, jvmOptions, heap)
-	account := []string{"--endpoint", endpoint, "--set", "accessKey=shop"}
+	account := []string{"--endpoint", endpoint, "--set", "accessKey=shop", "--yes"}
 	// The account has no other topic.
 	runOnColdJava(t, 2, "no permission", append([]string{"run", "smoke.yaml", "--set", "secretKey=shop-secret"}, account...))
 	for _, name := range drivers {

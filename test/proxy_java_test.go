@@ -27,15 +27,7 @@ limits: {lateness: 1m, drops: 100%}
 // Both remoting drivers and the driver grpc work through Java's proxy, which validates the type of messages, and its ports are recognized.
 func TestJavaProxyRemotingPort(t *testing.T) {
 	t.Parallel()
-	p, err := profiles.Load("java-proxy")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.Java.Heap, p.Java.Options = "512m", javaOptions(prepareJava(t, RequireJava(t)))
-	p.Settings["waitTimeMillsInSendQueue"] = "60000"
-	release := acquireJVMSlot(t)
-	c := startProfile(t, p)
-	release()
+	c := startJavaProxy(t)
 	file := filepath.Join(t.TempDir(), "w.yaml")
 	if err := os.WriteFile(file, []byte(javaProxyWorkload), 0o600); err != nil {
 		t.Fatal(err)
@@ -63,4 +55,24 @@ func TestJavaProxyRemotingPort(t *testing.T) {
 	} {
 		runOnColdJava(t, 2, want, expand(args))
 	}
+}
+
+func startJavaProxy(t *testing.T) profiles.Cluster {
+	t.Helper()
+	p, err := profiles.Load("java-proxy")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Java.Heap, p.Java.Options = "512m", javaOptions(prepareJava(t, RequireJava(t)))
+	p.Settings["waitTimeMillsInSendQueue"] = "60000"
+	release := acquireJVMSlot(t)
+	c := startProfile(t, p)
+	release()
+	return c
+}
+
+// TestSharedClusterOnJava is not parallel, because the requests of its runs time out while other JVMs start.
+func TestSharedClusterOnJava(t *testing.T) {
+	c := startJavaProxy(t)
+	checkSharedCluster(t, 3, c.NameServers()[0], broker(t, c), c.Endpoints(profiles.GRPC)[0], "down")
 }

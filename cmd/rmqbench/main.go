@@ -25,6 +25,7 @@ import (
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/runner"
 )
 
 func main() {
@@ -40,7 +41,7 @@ func main() {
 func processState() *state {
 	return &state{
 		args: os.Args[1:], getenv: os.Getenv,
-		stdout: os.Stdout, stderr: os.Stderr,
+		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr,
 		signals: func() (<-chan os.Signal, func()) {
 			c := make(chan os.Signal, 2)
 			signal.Notify(c, terminationSignals()...)
@@ -65,6 +66,7 @@ func terminationSignals() []os.Signal {
 type state struct {
 	args           []string
 	getenv         func(string) string
+	stdin          *os.File // may be nil
 	stdout, stderr io.Writer
 	// signals starts delivering termination signals; the returned function stops it.
 	signals func() (<-chan os.Signal, func())
@@ -77,7 +79,11 @@ type state struct {
 	summary string      // printed last, after any error
 	noColor bool        // --no-color
 	verbose bool        // --verbose
+	yes     bool        // --yes
 	lang    language
+
+	runs      runner.History
+	confirmed []string // what the user has consented to
 }
 
 // main runs the command line and returns the exit code.

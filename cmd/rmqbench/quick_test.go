@@ -82,7 +82,7 @@ func TestQuickShotOnExistingTopic(t *testing.T) {
 		return execute(t, append([]string{"run", "--rate", "100/s", "--duration", "200ms", "--out", t.TempDir(), "--quiet",
 			"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m"}, args...)...)
 	}
-	stdout, stderr, code := shot("--endpoint", cluster.Proxy(), "--topic", "orders", "--group", "bench")
+	stdout, stderr, code := shot("--endpoint", cluster.Proxy(), "--topic", "orders", "--group", "bench", "--yes")
 	if code != exitOK || !strings.Contains(stdout, "messages lost 0") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}

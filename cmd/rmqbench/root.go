@@ -81,7 +81,7 @@ func newRoot(s *state) *cobra.Command {
 	})
 	root.SetHelpCommand(newHelp())
 	root.AddCommand(newRun(s), newInit(s), newImport(s), newValidate(s), newReport(s), newCompare(s), newExport(s), newList(s),
-		newSchema(s), newCalibrate(s), newCluster(s),
+		newSchema(s), newCalibrate(s), newCluster(s), newCleanup(s),
 		newNode(s), newGenerator(s), newCoordinator(s), newEcho(s), newCapacity(s), newFeatures(s),
 		newGate(s), newHistory(s), newUI(s), newVersion(s))
 	rejectUnknownShells(root)

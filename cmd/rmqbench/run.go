@@ -150,7 +150,7 @@ func (s *state) baseOptions() (runner.Options, error) {
 	return runner.Options{
 		Credentials: runner.Credentials{SecretKey: s.getenv(runner.SecretKeyEnv)}, Calibration: calibration,
 		NodeCommand: node, NodeSchema: cli.Schema{}, Download: s.mayDownload, Notice: s.note,
-		Abort: s.stop.abort, BeforeExit: s.stop.beforeExit, Claims: new(runner.Claims), Verbose: s.verbose,
+		Abort: s.stop.abort, BeforeExit: s.stop.beforeExit, History: &s.runs, Confirm: s.confirm, Verbose: s.verbose,
 	}, err
 }
 
@@ -225,6 +225,8 @@ func describeTarget(j *runner.Job) i18n.Message {
 		what = i18n.Sprintf("%s, the cluster of %s", what, strings.Join(slices.Concat(p.NameServers, p.Endpoints), ";"))
 		if p.ClientOnly() {
 			what = i18n.Sprintf("%s, client-only (on its existing topics and groups)", what)
+		} else {
+			what = i18n.Sprintf("%s, on new topics and groups named rmqbench-NAME-…", what)
 		}
 	} else {
 		var nodes []string

@@ -81,8 +81,9 @@ type Spec struct {
 
 	// Provision says whether a run creates its own topics and groups; nil: if it can. See ClientOnly.
 	Provision *bool
-	// AllowSharedGroups lets a client-only run consume in groups that have other members or a backlog.
-	AllowSharedGroups bool
+	// SharedGroups is the setting allowSharedGroups: the existing groups in which a client-only run may consume the
+	// messages of others, without their namespace. "true" stands for all groups.
+	SharedGroups []string
 
 	// Only a driver file of the OpenMessaging Benchmark sets the following.
 

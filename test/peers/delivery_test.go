@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
@@ -21,6 +22,10 @@ var deliveryCases = []testCase{
 	{name: "Close commits", run: testCloseCommits},
 	{name: "a failed message comes again", run: testRedelivery},
 	{name: "a failed message outlasts its member", run: testHandover},
+	{name: "a declined message stays, push", run: testDeclined(driver.Push)},
+	{name: "a declined message stays, pull", run: testDeclined(driver.Pull)},
+	{name: "a declined message stays, orderly", run: testDeclined(driver.Orderly)},
+	{name: "a declined message stays, pop", needs: workloads.PopMode, run: testDeclined(driver.Pop)},
 	{name: "wrong password", run: testWrongPassword},
 }
 
@@ -161,4 +166,37 @@ func firstDeliveries(all []driver.Received) (bodies []string) {
 		}
 	}
 	return bodies
+}
+
+// testDeclined checks that the next member gets a declined message, and that the driver has not treated it as a failure.
+func testDeclined(mode driver.Mode) func(*fixture) {
+	return func(f *fixture) {
+		f.createTopic(1, driver.TypeNormal)
+		c := f.createGroup(driver.ConsumerConfig{Mode: mode, MaxReconsume: 3})
+		declining, declined := c, make(chan struct{}, 100)
+		declining.Handle = func(r *driver.Received) error {
+			if string(r.Body) != "foreign" {
+				return nil
+			}
+			declined <- struct{}{}
+			return driver.ErrDeclined
+		}
+		first := f.join(declining)
+		f.newProducer(driver.ProducerConfig{}).sendAll("before", "foreign", "after")
+		await(f.T, "the message", declined)
+		first.leave()
+		next, pops := f.join(c), f.pops() || mode == driver.Pop
+		eventually(f.T, func() error {
+			for _, r := range next.all() {
+				if string(r.Body) != "foreign" {
+					continue
+				}
+				if !pops && (r.Retry || len(declined) > 0) {
+					f.Fatalf("the message was retried: %+v", r)
+				}
+				return nil
+			}
+			return errors.New("the next member has not received the message")
+		})
+	}
 }

@@ -196,7 +196,7 @@ func (s *Search) runStep(ctx context.Context, step Step) (*results.CapacityStep,
 func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Record, *stepMonitor, error) {
 	monitor := &stepMonitor{phase: s.record.Phase}
 	o := s.config.Run
-	o.Claims = s.job.Options.Claims
+	o.History = s.job.Options.History
 	o.Set, o.Out, o.Inspect = slices.Concat(o.Set, slices.Concat(sets...)), s.nextRunDir(), monitor.recordBrokers
 	job, err := runner.Prepare(o)
 	if err != nil {

@@ -30,6 +30,21 @@ type Provisioner interface {
 	DeleteGroup(ctx context.Context, group string) error
 }
 
+// Inventory finds what runs that were killed have left on a target. A run holds a lease there for as long as its
+// process lives, so that other machines can tell it from a dead one. Without an Inventory, leftovers go unnoticed.
+type Inventory interface {
+	Provisioner
+	// Names returns the sorted names of all topics and consumer groups.
+	Names(ctx context.Context) (topics, groups []string, err error)
+	// HoldLease takes a lease, and renews it every LeaseInterval until ctx ends. The lease ends with the Admin's connections.
+	HoldLease(ctx context.Context, name string)
+	// IsLeased reports whether any process holds a lease. It returns an error if that is not certain.
+	IsLeased(ctx context.Context, name string) (bool, error)
+}
+
+// LeaseInterval is how often a lease is renewed, and so how long a broker that has restarted may not know it.
+const LeaseInterval = time.Second
+
 // BrokerLister reports where topics are. Without it, a threshold on an unknown broker fails only after the run.
 type BrokerLister interface {
 	// Brokers returns the names of the brokers that have queues of topic.

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 
@@ -287,7 +288,7 @@ type ConsumerConfig struct {
 	// period by which the driver's own periodic requests, such as offset commits, come early.
 	Stagger float64
 	// Handle is called for every message, from up to Threads goroutines. It returns when the message has been
-	// processed. After an error the message is delivered again.
+	// processed. After an error the message is delivered again; see also ErrDeclined.
 	Handle func(*Received) error
 	// Reply, when not nil, returns the body of the reply to a request. It is called after Handle. If it
 	// returns nil, no reply is sent.
@@ -296,6 +297,12 @@ type ConsumerConfig struct {
 
 // Topics returns the topics that the member subscribes to, all with the same filter; see ProducerConfig.Topics.
 func (c *ConsumerConfig) Topics() []string { return workloads.TopicNames(c.Topic, c.TopicCount) }
+
+// ErrDeclined is what ConsumerConfig.Handle returns for a message that the member must leave to others. The driver then
+// does nothing with the message: it does not acknowledge, retry or dead-letter it, and commits no offset beyond it. The
+// group gets the message again when the member has been closed or, with POP, when the invisible time is over. The
+// member may stop consuming, so the caller should close it.
+var ErrDeclined = i18n.Errorf("the message belongs to another application")
 
 // Consumer is a running group member.
 type Consumer interface {

@@ -30,8 +30,9 @@ type GroupClient interface {
 	Members(ctx context.Context, group, topic string) ([]string, error)
 	// RetryTopic returns the topic through which failed messages return to the group. It may not exist.
 	RetryTopic(group string) string
-	// Uncommitted calls f for the messages of topic that the group has not committed, in each queue in order.
-	Uncommitted(ctx context.Context, group, topic string, f func(*Received)) error
+	// Uncommitted calls f for the messages of topic that the group has not committed, in each queue in order. An
+	// offset in from, which may be nil, takes the place of the committed offset of its queue.
+	Uncommitted(ctx context.Context, group, topic string, from map[Queue]int64, f func(*Received)) error
 	// Commit sets the offsets of a group that has no members.
 	Commit(ctx context.Context, group, topic string, offsets map[Queue]int64) error
 }

@@ -68,6 +68,10 @@ type Popper interface{ AlwaysPops() }
 // DefaultInvisible is the invisible time that proxies give to push consumers.
 const DefaultInvisible = time.Minute
 
+// PollTime is how long the receive of a Popper waits for messages. It is the minimum that proxies accept by default.
+// A receive may still take messages at the broker for that long after its member has left.
+const PollTime = 5 * time.Second
+
 // Explanation describes a kind of rejection, in one line per field.
 type Explanation struct {
 	ID      string // stable; reports translate the other fields by it

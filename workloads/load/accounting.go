@@ -13,7 +13,7 @@ import (
 func (e *engine) newLedger() *ledger.Ledger {
 	return ledger.New(ledger.Config{
 		Run: e.runID, Producers: e.ledgerProducers(), Groups: ledgerGroups(&e.cfg), Ordered: checksOrder(e.plan),
-		Queues: totalQueues(e.plan), SharedTopics: e.cfg.ClientOnly != nil, OnExpected: e.countExpected, OnReplay: e.recordReplay,
+		Queues: totalQueues(e.plan), SharedTopics: e.cfg.ClientOnly, OnExpected: e.countExpected, OnReplay: e.recordReplay,
 		Generators: max(len(e.cfg.Generators), e.cfg.Shard.Of), Journal: e.serves(), Now: func() time.Time { return e.clock.Now() },
 	})
 }

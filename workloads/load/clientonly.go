@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -14,50 +15,32 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/payload"
 )
 
-// ClientOnly configures a run on topics and groups that exist already, and that others may use.
-//
-// A group gives each message to one member, so whatever the run consumes is lost to the group's other users. The run
-// therefore joins a group only if it has no members and no backlog, and ends when others join. If the Admin is no
-// driver.GroupClient, the members join, and a message that arrives before the load shows the backlog.
-type ClientOnly struct {
-	AllowMembers bool // consume beside other members; what they received is unknown, so nothing counts as lost
-	AllowBacklog bool // consume the backlog before the load, as foreign messages
-}
-
-// ErrGroupInUse is wrapped by the error of a client-only run that would take messages from others.
-var ErrGroupInUse = i18n.Errorf("rmqbench would take messages that are meant for others")
-
-// FoundGroupInUse reports whether a client-only run was stopped so as not to take messages from others.
-func FoundGroupInUse(run *results.Run) bool {
-	code := run.Verdict.Cause().Code
-	return code == "group.joined" || code == backlogCode
-}
-
 const (
-	backlogCode = "group.backlog"
-
 	// memberLinger is how long a broker may still list the members of an earlier run.
 	memberLinger   = 3 * time.Second
 	memberInterval = time.Second // between checks for other members
 	// backlogIdle is how long consumers must have received nothing for their backlog to count as consumed.
 	backlogIdle    = time.Second
 	backlogTimeout = 2 * time.Minute
-	maxLeftovers   = 10_000 // the longest backlog that is searched for the messages of earlier runs
 )
 
 // groupSharing is what a client-only run knows about the other users of a group.
 type groupSharing struct {
+	consumable bool         // the run has created the group, or the user allows it to consume the messages of others there
+	popStart   topicOffsets // where a guarded group that pops was before the run; otherwise nil
+
 	backlog  int64        // messages that its first members will get before those of the run
 	received atomic.Int64 // deliveries of messages that were stored before the run
-	refused  atomic.Bool  // a message arrived that the run must not take
 	others   []string     // the other members, when they were last listed
 	shared   atomic.Bool  // it had other members at some time
 	lists    int          // how often the members were listed while the run had some
 	ownSeen  bool         // one of these lists had a member of the run
 }
+
+// topicOffsets has an offset for each queue, by topic.
+type topicOffsets map[string]map[driver.Queue]int64
 
 // eachGroup calls f concurrently for the consumer groups, and returns the first error.
 func (e *engine) eachGroup(f func(*consumerGroup) error) error {
@@ -98,11 +81,10 @@ func (e *engine) checkMembers(ctx context.Context) error {
 				return i18n.Errorf("consumer group %s cannot use topic %s: %w", g.name(), g.topics.names[0], err)
 			case len(others) == 0:
 				return nil
-			case time.Now().Before(deadline) && sleep(setupPollInterval, ctx.Done()):
+			case !g.sharing.shared.Load() && time.Now().Before(deadline) && sleep(setupPollInterval, ctx.Done()):
 				continue
-			case !e.cfg.ClientOnly.AllowMembers:
-				return i18n.Errorf("consumer group %s has other members (%d, such as %s): %w", g.name(), len(others),
-					others[0], ErrGroupInUse)
+			case !g.sharing.consumable:
+				return g.refuse(i18n.Sprintf("consumer group %s has other members (%d, such as %s)", g.name(), len(others), others[0]))
 			}
 			g.sharing.others = others
 			g.sharing.shared.Store(true)
@@ -131,7 +113,7 @@ func (g *consumerGroup) updateMembers(ctx context.Context) {
 	g.sharing.others = others
 	g.sharing.shared.Store(true)
 	g.expectRedelivery()
-	if len(others) > 0 && !g.e.cfg.ClientOnly.AllowMembers {
+	if len(others) > 0 && !g.sharing.consumable {
 		g.e.abort(results.Msg("group.joined", "the run was stopped because %s joined consumer group %s, and would have lost "+
 			"messages to it; the results up to then are kept", others[0], g.name()))
 	}
@@ -146,19 +128,19 @@ func (g *consumerGroup) subscribedTopics() []string {
 	return append(slices.Clip(all), g.e.admin.groups.RetryTopic(g.name()))
 }
 
-// checkBacklogs refuses groups with a backlog. Only if none is refused, it moves the new groups that begin at the end
-// there, for the reason given at skipToEnd.
+// checkBacklogs refuses guarded groups with a backlog, unless an earlier run may have left it. Only if none is refused,
+// it moves the new groups that begin at the end there, for the reason given at skipToEnd.
 func (e *engine) checkBacklogs(ctx context.Context) error {
 	if e.admin.groups == nil {
 		return nil
 	}
-	ends := make([]map[string]map[driver.Queue]int64, len(e.groups))
+	ends := make([]topicOffsets, len(e.groups))
 	err := e.eachGroup(func(g *consumerGroup) (err error) {
 		if g.sharing.backlog, ends[g.index], err = g.findBacklog(ctx); err != nil {
 			return i18n.Errorf("finding the backlog of consumer group %s: %w", g.name(), err)
 		}
-		if g.sharing.backlog > 0 && !g.spec.Broadcast && !e.cfg.ClientOnly.AllowBacklog {
-			return i18n.Errorf("consumer group %s has a backlog of %d messages: %w", g.name(), g.sharing.backlog, ErrGroupInUse)
+		if g.sharing.backlog > 0 && g.isGuarded() && len(e.cfg.EarlierRuns) == 0 {
+			return g.refuse(i18n.Sprintf("consumer group %s has a backlog of %d messages", g.name(), g.sharing.backlog))
 		}
 		return nil
 	})
@@ -177,71 +159,43 @@ func (e *engine) checkBacklogs(ctx context.Context) error {
 
 // findBacklog returns how many stored messages the group will get. ends has the end of each queue of the topics in
 // which the group is new and is to begin there.
-func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends map[string]map[driver.Queue]int64, err error) {
+func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends topicOffsets, err error) {
 	if g.spec.Broadcast && g.spec.FromLast {
 		return 0, nil, nil
 	}
-	ends = map[string]map[driver.Queue]int64{}
+	ends = topicOffsets{}
+	if g.isGuarded() && g.e.cfg.pops(g.spec) {
+		g.sharing.popStart = topicOffsets{}
+	}
 	for _, topic := range g.subscribedTopics() {
 		positions, err := g.e.admin.groups.Positions(ctx, g.name(), topic)
 		if err != nil && !errors.Is(err, driver.ErrNoTopic) {
 			return 0, nil, err
 		}
-		lag, end, isNew := int64(0), map[driver.Queue]int64{}, true
+		lag, start, end, isNew := int64(0), map[driver.Queue]int64{}, map[driver.Queue]int64{}, true
 		for q, p := range positions {
 			if g.spec.Broadcast { // its members keep their own offsets
 				p.Committed = -1
 			}
-			lag, end[q], isNew = lag+p.Lag(), p.Max, isNew && p.Committed < 0
+			lag, start[q], end[q], isNew = lag+p.Lag(), p.Max-p.Lag(), p.Max, isNew && p.Committed < 0
 		}
-		if isNew && g.spec.FromLast && topic != g.e.admin.groups.RetryTopic(g.name()) {
+		if isNew && g.sharedConfig().FromLast && topic != g.e.admin.groups.RetryTopic(g.name()) {
 			ends[topic] = end
 			continue
 		}
 		backlog += lag
-		if lag == 0 || lag > maxLeftovers || g.spec.Broadcast || g.spec.Tags == "" || g.spec.Tags == "*" {
-			continue
-		}
-		// A run over gRPC cannot commit past its last messages if the group's tags exclude them. They are no backlog.
-		tags := strings.Split(g.spec.Tags, " || ")
-		if err := g.e.admin.groups.Uncommitted(ctx, g.name(), topic, func(r *driver.Received) {
-			if _, err := payload.IdentityOf(r); err == nil && !slices.Contains(tags, r.Tag) {
-				backlog--
-			}
-		}); err != nil {
-			return 0, nil, err
+		if g.sharing.popStart != nil {
+			g.sharing.popStart[topic] = start
 		}
 	}
 	return backlog, ends, nil
-}
-
-// takeForeign counts a foreign delivery, and reports whether the member may acknowledge it. A backlog that could not be
-// queried may show only during the load, for example when the first member joins then. That ends the run.
-func (g *consumerGroup) takeForeign(r *driver.Received) bool {
-	e := g.e
-	if e.cfg.ClientOnly == nil {
-		return true
-	}
-	old, loading := r.Stored.Before(e.setupBegan), e.loading.Load()
-	if old {
-		g.sharing.received.Add(1)
-	}
-	if e.seesGroups() || e.cfg.ClientOnly.AllowBacklog || g.spec.Broadcast || loading && !old {
-		return true
-	}
-	if loading {
-		e.abort(results.Msg("group.backlog", "the run was stopped because consumer group %s has a backlog from before "+
-			"the run; use another group, or insist with --set allowSharedGroups=true", g.name()))
-	}
-	g.sharing.refused.Store(true)
-	return false
 }
 
 // awaitBacklogs waits until the members have consumed the messages that were there before, so that those of the run
 // do not queue behind them. Filters and other members hide some of the backlog, and its size may be unknown, so the wait
 // also ends when no more old messages arrive.
 func (e *engine) awaitBacklogs(ctx context.Context) error {
-	if e.cfg.ClientOnly == nil {
+	if !e.cfg.ClientOnly {
 		return nil
 	}
 	return e.eachGroup(func(g *consumerGroup) error {
@@ -258,8 +212,6 @@ func (e *engine) awaitBacklogs(ctx context.Context) error {
 				seen, progress = n, time.Now()
 			}
 			switch {
-			case s.refused.Load():
-				return i18n.Errorf("consumer group %s has a backlog, or gets new messages of others: %w", g.name(), ErrGroupInUse)
 			case time.Since(progress) > backlogIdle:
 				return nil
 			case time.Since(began) > backlogTimeout:
@@ -273,19 +225,21 @@ func (e *engine) awaitBacklogs(ctx context.Context) error {
 
 // settleGroup reads what a group has left uncommitted, and reports whether no message of the run is among it. The lag
 // cannot tell, because others keep sending. Unless others consume too, it then commits past the run's own messages,
-// up to the first foreign one of each queue, so that the next run finds no backlog.
-func (g *consumerGroup) settleGroup() (consumedAll bool, err error) {
+// up to the first foreign one of each queue, so that the next run finds no backlog. If from is not nil, the reading
+// starts there instead of at the committed offsets, and the commit may move the group back.
+func (g *consumerGroup) settleGroup(from topicOffsets) (consumedAll bool, err error) {
 	e := g.e
 	ctx, cancel := context.WithTimeout(context.Background(), e.scaled(cleanupTimeout))
 	defer cancel()
 	consumedAll = true
 	for _, topic := range g.subscribedTopics() {
 		offsets, blocked := map[driver.Queue]int64{}, map[driver.Queue]bool{}
-		err := e.admin.groups.Uncommitted(ctx, g.name(), topic, func(r *driver.Received) {
+		maps.Copy(offsets, from[topic])
+		err := e.admin.groups.Uncommitted(ctx, g.name(), topic, from[topic], func(r *driver.Received) {
 			q := driver.Queue{Broker: r.Broker, ID: r.Queue}
-			_, own := payload.SentBy(e.runID, r)
+			own, foreign := e.classify(r)
 			consumedAll = consumedAll && !own
-			if blocked[q] = blocked[q] || !own; !blocked[q] {
+			if blocked[q] = blocked[q] || foreign; !blocked[q] {
 				offsets[q] = r.Offset + 1
 			}
 		})
@@ -303,11 +257,12 @@ func (g *consumerGroup) settleGroup() (consumedAll bool, err error) {
 
 // clientOnlyNotes says what a client-only run could not see.
 func (e *engine) clientOnlyNotes() []results.Message {
-	if e.cfg.ClientOnly == nil {
+	if !e.cfg.ClientOnly {
 		return nil
 	}
 	notes := []results.Message{results.Msg("clientOnly.notMeasured", "not measured in client-only mode, because it needs "+
 		"admin rights: broker settings, disk usage, replication lag, clock offsets, dead letters and disappeared messages")}
+	notes = append(e.guardNotes(), notes...)
 	if e.admin.groups == nil && len(e.groups) > 0 {
 		notes = append(notes, results.Msg("clientOnly.groupsUnseen", "not measured, because this driver's protocol does not show it: "+
 			"consumer lag, and whether the groups have other members; so a missing message counts as not consumed, not as lost"))

@@ -2,10 +2,10 @@ package load
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/payload"
 )
@@ -23,7 +23,7 @@ func (s *scriptedGroups) Members(context.Context, string, string) ([]string, err
 
 func (s *scriptedGroups) RetryTopic(string) string { return "retry" }
 
-func (s *scriptedGroups) Uncommitted(_ context.Context, _, _ string, f func(*driver.Received)) error {
+func (s *scriptedGroups) Uncommitted(_ context.Context, _, _ string, _ map[driver.Queue]int64, f func(*driver.Received)) error {
 	f(s.uncommitted)
 	return nil
 }
@@ -35,7 +35,7 @@ func (s *scriptedGroups) Commit(context.Context, string, string, map[driver.Queu
 func clientOnlyEngine(t *testing.T, workload string, groups *scriptedGroups) *engine {
 	t.Helper()
 	cfg := configOf(newTarget(), parsePlan(t, workload+"\nphases: {a: {duration: 1s, arrivals: 5/s}}"))
-	cfg.ClientOnly = new(ClientOnly)
+	cfg.ClientOnly = true
 	e, err := newEngine(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestTinyMessageIsOwn(t *testing.T) {
 	payload.NewGenerator(e.plan, 0).Fill(&m, 0, 1)
 	payload.StampMessage(&m, e.runID, nil)
 	groups.uncommitted = &driver.Received{Body: m.Body, Identity: m.Properties[0].Value}
-	if consumedAll, err := e.groups[0].settleGroup(); consumedAll || err != nil {
+	if consumedAll, err := e.groups[0].settleGroup(nil); consumedAll || err != nil {
 		t.Errorf("consumed all: %v, %v", consumedAll, err)
 	}
 	if newMember(e.groups[0], 0).reply(groups.uncommitted) == nil {
@@ -68,29 +68,27 @@ func TestOtherMemberJoinsAndLeaves(t *testing.T) {
 	for _, groups.members = range [][]string{{e.runMark(), "app"}, {e.runMark()}} {
 		e.groups[0].updateMembers(t.Context())
 	}
-	var r results.Run
-	if r.Verdict.AddReasons(e.end.abortReason); !FoundGroupInUse(&r) {
-		t.Errorf("%+v", r.Verdict)
+	if e.end.abortReason.Code != "group.joined" {
+		t.Errorf("%+v", e.end.abortReason)
 	}
 }
 
-// Without a way to query the backlog, an old message during the load stops the run; a new one of others does not.
-func TestBacklogThatShowsDuringTheLoad(t *testing.T) {
+// A guarded group accepts the messages of its own run and of the earlier ones that it was told of, and no others.
+func TestGuardDeclinesForeignMessages(t *testing.T) {
 	t.Parallel()
-	for age, stops := range map[time.Duration]bool{time.Hour: true, 0: false} {
-		tg := newTarget()
-		tg.plant = func(m *driver.Message) anomaly {
-			if m.Sequence == 2 {
-				tg.deliver(&driver.Received{Topic: m.Topic, Broker: "broker-a", Stored: time.Now().Add(-age), Body: []byte("order")}, false)
-			}
-			return noAnomaly
+	for sender, want := range map[string]error{"earlier": nil, "concurrent": driver.ErrDeclined, "application": driver.ErrDeclined} {
+		e := clientOnlyEngine(t, "consumers: {c: }", new(scriptedGroups))
+		e.guard = newGuard([]string{"earlier"})
+		m := driver.Message{Body: []byte("an order")}
+		if sender != "application" {
+			payload.NewGenerator(e.plan, 0).Fill(&m, 0, 1)
+			payload.StampMessage(&m, hashOf(sender), nil)
 		}
-		cfg := configOf(tg, simplePlan(10, time.Second))
-		cfg.ClientOnly = new(ClientOnly)
-		run(t, cfg, tg, func(r *results.Run) {
-			if FoundGroupInUse(r) != stops || r.Ledger.Foreign != 1 {
-				t.Errorf("a message of age %s: %+v, %d foreign", age, r.Verdict, r.Ledger.Foreign)
-			}
-		})
+		member := newMember(e.groups[0], 0)
+		member.cancelProcessing()
+		err := e.groups[0].config(member).Handle(&driver.Received{Body: m.Body, Stored: time.Now()})
+		if stopped := len(e.guard.tripped) > 0; !errors.Is(err, want) || stopped != (want != nil) {
+			t.Errorf("a message of %s: %v, stopped: %v", sender, err, stopped)
+		}
 	}
 }

@@ -116,8 +116,8 @@ func (e *engine) measureClock(ctx context.Context, r *remote) (best clockOffset,
 // prepareGenerators gives the generators the coordinator's clock, and what it has learned about the target.
 func (e *engine) prepareGenerators(ctx context.Context) error {
 	err := e.eachRemote(func(r *remote) (err error) {
-		abortMethod.Handle(r.Conn, func(_ context.Context, why results.Message) (rpc.None, error) {
-			e.abort(why)
+		tripGuardMethod.Handle(r.Conn, func(_ context.Context, why results.Message) (rpc.None, error) {
+			e.guard.trip(why)
 			return rpc.None{}, nil
 		})
 		r.clock, err = e.measureClock(ctx, r)
@@ -128,6 +128,7 @@ func (e *engine) prepareGenerators(ctx context.Context) error {
 	}
 	common := preparation{
 		SetupBegan: e.setupBegan, TimerSkew: e.targetClock.skew, SeesGroups: e.seesGroups(), ShowErrors: e.cfg.ShowErrors != nil,
+		EarlierRuns: e.guard.earlierRuns,
 	}
 	for _, r := range e.remotes { // the clocks of a message's sender and receiver may both be wrong
 		worst := r.clock.uncertainty + (r.clock.ahead - r.clock.correction()).Abs()
@@ -135,6 +136,7 @@ func (e *engine) prepareGenerators(ctx context.Context) error {
 	}
 	for _, g := range e.groups {
 		common.Backlogs = append(common.Backlogs, g.sharing.backlog)
+		common.Consumable = append(common.Consumable, g.sharing.consumable)
 	}
 	return e.eachRemote(func(r *remote) error {
 		own := common

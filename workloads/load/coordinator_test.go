@@ -285,14 +285,14 @@ func TestGeneratorFindsBacklog(t *testing.T) {
 	t.Parallel()
 	tg := newTarget()
 	cfg := configOf(tg, simplePlan(10, 5*time.Second))
-	cfg.ClientOnly = &ClientOnly{}
+	cfg.ClientOnly, cfg.Admin = true, nil
 	r := (&testFleet{size: 2}).run(t, cfg, func() {
 		time.Sleep(3 * time.Second)
 		tg.mu.Lock()
 		defer tg.mu.Unlock()
 		tg.deliver(&driver.Received{Topic: "orders", Body: []byte("old")}, true)
 	})
-	if !FoundGroupInUse(r) {
+	if r.Verdict.Cause().Code != "group.foreign" {
 		t.Errorf("%+v", r.Verdict)
 	}
 }

@@ -220,7 +220,7 @@ func (e *engine) fetchFinalLag() {
 			all = false
 			e.ledger.MarkShared(g)
 		case e.admin.groups != nil:
-			settled, err := group.settleGroup()
+			settled, err := group.settleGroup(nil)
 			if err != nil {
 				e.log.Warn("reading what a group has not committed", "group", c.Name, "error", err)
 			}

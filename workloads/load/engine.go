@@ -3,7 +3,6 @@ package load
 import (
 	"context"
 	"errors"
-	"hash/fnv"
 	"log/slog"
 	"runtime"
 	"slices"
@@ -42,6 +41,7 @@ type engine struct {
 	names  nameMapper
 	topics map[string]*topicSet // by their name in the plan
 	runID  uint64
+	guard  guard
 
 	remotes               []*remote // the generators, if this engine is their coordinator
 	admin                 admin
@@ -136,10 +136,8 @@ func newEngine(cfg Config) (*engine, error) {
 	if cfg.Clock == nil {
 		cfg.Clock = preciseClock{}
 	}
-	h := fnv.New64a()
-	h.Write([]byte(cfg.RunID))
 	e := &engine{
-		cfg: cfg, plan: cfg.Plan, log: cfg.Log, clock: cfg.Clock, runID: h.Sum64(),
+		cfg: cfg, plan: cfg.Plan, log: cfg.Log, clock: cfg.Clock, runID: hashOf(cfg.RunID), guard: newGuard(cfg.EarlierRuns),
 		names: nameMapper{isolate: cfg.Isolate, run: cfg.RunID, namespace: cfg.Namespace}, limits: cfg.Plan.Limits,
 		stopLoad: make(chan struct{}), producersClosed: make(chan struct{}), clientsClosed: make(chan struct{}),
 	}
@@ -209,9 +207,9 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 		}
 	}()
 	e.watchClientErrors()
-	if err := e.setupUnlessNodeDies(ctx); err != nil {
+	if err := e.setupUnlessStopped(ctx); err != nil {
 		e.closeClients()
-		return nil, err
+		return nil, errors.Join(err, e.restorePopped())
 	}
 	pacers := e.pacers()
 	e.usage = sysmon.New(e.nodes)
@@ -239,7 +237,12 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	e.readBack(ctx)
 	e.collector.end()
 	collecting.Wait()
-	return e.summary(), nil
+	if r = e.summary(); !e.end.abortReason.IsZero() || r.Ledger.Foreign > 0 {
+		if err := e.restorePopped(); err != nil {
+			r.Verdict.AddReasons(results.MessageOf(err))
+		}
+	}
+	return r, nil
 }
 
 // setStart sets when the load begins, here and in all generators.
@@ -316,6 +319,8 @@ func (e *engine) awaitEnd(ctx context.Context, pacers *sync.WaitGroup) {
 				continue
 			}
 			e.abortOnNodeExit(exit)
+		case why := <-e.guard.tripped:
+			e.abort(why)
 		case <-e.stopLoad:
 		case <-tick.C:
 			e.trackProgress()

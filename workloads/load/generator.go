@@ -28,8 +28,8 @@ const (
 	stopMethod           rpc.Method[results.Message, rpc.None] = "load.stop" // with the reason of an abort
 )
 
-// abortMethod is the coordinator's.
-const abortMethod rpc.Method[results.Message, rpc.None] = "load.abort"
+// tripGuardMethod is the coordinator's.
+const tripGuardMethod rpc.Method[results.Message, rpc.None] = "load.tripGuard"
 
 // preparation is what a generator cannot find out without an Admin.
 type preparation struct {
@@ -37,7 +37,9 @@ type preparation struct {
 	SetupBegan                time.Time
 	TimerSkew, TimerTolerance time.Duration // see targetClock
 	SeesGroups, ShowErrors    bool
-	Backlogs                  []int64 // by consumer group
+	Backlogs                  []int64  // by consumer group
+	Consumable                []bool   // likewise; see groupSharing
+	EarlierRuns               []uint64 // see guard
 }
 
 type memberID struct{ Group, Number int }
@@ -163,8 +165,16 @@ func (s *server) prepare(_ context.Context, p preparation) error {
 	e.notYetDue = newNotYetDue(e.setupBegan)
 	e.targetClock = targetClock{skew: p.TimerSkew, tolerance: p.TimerTolerance}
 	for i, g := range e.groups {
-		g.sharing.backlog = p.Backlogs[i]
+		g.sharing.backlog, g.sharing.consumable = p.Backlogs[i], p.Consumable[i]
 	}
+	e.guard.earlierRuns = p.EarlierRuns
+	go func() {
+		select {
+		case why := <-e.guard.tripped:
+			_, _ = tripGuardMethod.Call(context.Background(), s.conn, why) // without a coordinator the load stops anyway
+		case <-e.stopLoad:
+		}
+	}()
 	if p.ShowErrors {
 		e.clientErrors.feed = &errorFeed{protocol: e.protocol}
 	}
@@ -187,11 +197,6 @@ func (s *server) start(_ context.Context, at time.Time) error {
 	}
 	e.loading.Store(true)
 	e.startSending(pacers, &s.sending, &s.acting)
-	context.AfterFunc(e.untilStop, func() {
-		if why := e.end.abortReason; why.Code == backlogCode { // the only reason that a generator finds by itself
-			_, _ = abortMethod.Call(context.Background(), s.conn, why) // without a coordinator there is nobody to tell
-		}
-	})
 	return nil
 }
 

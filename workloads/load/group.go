@@ -55,6 +55,7 @@ func newGroup(e *engine, index int) *consumerGroup {
 	return &consumerGroup{
 		e: e, index: index, spec: c, topics: e.topics[c.Topic], firstPause: firstOccurrence(c.Pause, pausing),
 		firstChurn: firstOccurrence(c.Churn, churning),
+		sharing:    groupSharing{consumable: slices.Contains(e.cfg.SharedGroups, c.Name)},
 	}
 }
 
@@ -218,16 +219,23 @@ var errRunEnded = results.Errorf("member.notJoined", "the run ended before the m
 // sharedConfig returns the part of the configuration that all members share.
 func (g *consumerGroup) sharedConfig() driver.ConsumerConfig {
 	c := g.spec
-	return driver.ConsumerConfig{
+	cfg := driver.ConsumerConfig{
 		Group: g.e.names.of(c.Name), Topic: g.topics.name, TopicCount: g.topics.count, Tags: c.Tags, SQL: c.SQL,
 		Mode: modes[c.Mode], Broadcast: c.Broadcast, FromLast: c.FromLast, Threads: max(1, c.Threads),
 		PullBatch: c.PullBatch, MaxReconsume: c.MaxReconsume, Invisible: c.Invisible,
 	}
+	if g.isGuarded() {
+		cfg.Tags, cfg.FromLast = "*", false
+	}
+	return cfg
 }
 
 func (g *consumerGroup) config(m *member) driver.ConsumerConfig {
 	cfg := g.sharedConfig()
 	cfg.Instance, cfg.Handle, cfg.Stagger, cfg.Together = m.name, m.handle, m.stagger, m.together
+	if g.isGuarded() {
+		cfg.Handle = m.handleGuarded
+	}
 	if g.spec.Reply.Kind != "" {
 		cfg.Reply = m.reply
 	}

@@ -6,6 +6,7 @@
 //     intended send time. Closed-loop phases are the exception, and results mark them.
 //   - A message that is rejected, times out or finds no free slot ranks slower than all others.
 //   - Every message is accounted for in the ledger.
+//   - In a group that the run has not created, it consumes only its own messages; guard.go describes how.
 //   - Sending, recording and receiving do not allocate in the steady state.
 //
 // Concurrency: each producer group has a pacer, a goroutine locked to its thread, which sleeps until the next
@@ -45,7 +46,14 @@ type Config struct {
 	// Namespace, if not empty, is put before the names of topics and groups; see InNamespace.
 	Namespace string
 	// ClientOnly is set for a run on existing topics and groups. Admin must then send no admin request.
-	ClientOnly *ClientOnly
+	ClientOnly bool
+	// SharedGroups has the plan's names of the existing groups in which the run may consume the messages of others.
+	SharedGroups []string
+	// EarlierRuns has the RunID of each run whose unconsumed messages this one may consume in any group.
+	EarlierRuns []string
+	// Confirm is called before any client starts, if the run will send to topics that it has not created. It gets their
+	// names on the target, and its error ends the run. It may be nil if the target has no other users.
+	Confirm func(ctx context.Context, topics []string) error
 	// Preflight checks the producers and consumers before they start. It may be nil.
 	Preflight driver.Preflight
 

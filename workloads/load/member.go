@@ -20,11 +20,10 @@ func (m *member) handle(r *driver.Received) error {
 	}
 	foreign, failed := m.recordDelivery(r, m.g.e.clock.Now())
 	if foreign { // it is not processed, so that it delays no message of the run
-		if m.g.takeForeign(r) {
-			return nil
+		if r.Stored.Before(m.g.e.setupBegan) {
+			m.g.sharing.received.Add(1)
 		}
-		<-m.leaving
-		return ErrGroupInUse
+		return nil
 	}
 	w := <-m.workers
 	w.work(m.slowdown, m.leaving)
@@ -133,9 +132,10 @@ type member struct {
 	number      int // in the order in which the group started its members
 	subscriber  int // index in the ledger
 	name        string
-	slowdown    float64 // factor of its processing time
-	stagger     float64 // see driver.ConsumerConfig
-	together    int     // likewise
+	tags        []string // see consumerGroup.tags
+	slowdown    float64  // factor of its processing time
+	stagger     float64  // see driver.ConsumerConfig
+	together    int      // likewise
 	lane        recorder.Lane
 	workers     chan *worker
 	consumer    driver.Consumer
@@ -152,7 +152,7 @@ func newMember(g *consumerGroup, n int) *member {
 		g: g, number: n, subscriber: e.ledger.SubscriberOf(g.index, n),
 		name: fmt.Sprintf("%s-%d%s", c.Name, n, e.runMark()), slowdown: 1,
 		lane: e.rec.Lane(n/e.shards()+g.index, len(e.plan.Producers)+g.index), workers: make(chan *worker, threads),
-		leaving: make(chan struct{}),
+		leaving: make(chan struct{}), tags: g.tags(),
 		stagger: random.Stagger(g.index*c.Members + n),
 	}
 	m.lane.ByPriority = e.plan.HasPriorities(c.Topic)

@@ -17,7 +17,7 @@ const maxChecks = 16
 // first stands for all.
 func (e *engine) topicsToCheck(name string) []string {
 	all := e.topics[name].names
-	if e.cfg.ClientOnly == nil {
+	if !e.cfg.ClientOnly {
 		return all[:1]
 	}
 	return all
@@ -60,7 +60,7 @@ func (e *engine) preflight(ctx context.Context) error {
 
 // producerGroup returns the name of a producer group on the target.
 func (e *engine) producerGroup(p *workloads.Producer) string {
-	if e.cfg.ClientOnly != nil {
+	if e.cfg.ClientOnly {
 		return e.names.of(p.Name)
 	}
 	return e.names.of("producer-" + p.Name)

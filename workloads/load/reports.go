@@ -212,7 +212,7 @@ func (e *engine) generatorReasons(pick func(*finalReport) []results.Message) (re
 		}
 	}
 	for i, m := range reasons {
-		reasons[i] = m.WithProblem(results.Msg("generator.named", "%s, on generator %s", m.Problem(), listNames(names[i])))
+		reasons[i] = m.WithProblem(results.Msg("generator.named", "%s, on generator %s", m.Problem(), ListNames(names[i])))
 	}
 	return reasons
 }

@@ -3,9 +3,8 @@ package load
 import (
 	"context"
 	"errors"
-	"hash/fnv"
+	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -33,47 +32,11 @@ const (
 	maxFailedQueries = 3
 )
 
-// nameMapper maps topics and groups of the plan to their names on the target.
-type nameMapper struct {
-	isolate   bool
-	run       string
-	namespace string
-}
-
-// InNamespace returns the name of a topic or group as the clients of a namespace use it (Java: NamespaceUtil).
-func InNamespace(namespace, name string) string {
-	if namespace == "" {
-		return name
-	}
-	return namespace + "%" + name
-}
-
-// maxName keeps the retry and dead letter topics of a group within the limit of 127 bytes.
-const maxName = 110
-
-func (n nameMapper) of(name string) string {
-	if !n.isolate {
-		return InNamespace(n.namespace, name)
-	}
-	out := []byte("rmqbench-" + name + "-" + n.run)
-	for i, c := range out {
-		if !(c == '-' || c == '_' || c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z') {
-			out[i] = '-'
-		}
-	}
-	out = []byte(InNamespace(n.namespace, string(out)))
-	if len(out) > maxName {
-		h := fnv.New64a()
-		h.Write(out)
-		out = strconv.AppendUint(append(out[:maxName-17], '-'), h.Sum64(), 16)
-	}
-	return string(out)
-}
-
 // createdResources lists the topics and groups that this run has created on the target.
 type createdResources struct{ topics, groups []string }
 
-func (e *engine) setupUnlessNodeDies(ctx context.Context) error {
+// setupUnlessStopped is setup, which ends early if a node dies or a guarded group gets a foreign message.
+func (e *engine) setupUnlessStopped(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -82,6 +45,8 @@ func (e *engine) setupUnlessNodeDies(ctx context.Context) error {
 			if ok {
 				cancel(i18n.Errorf("%s died before the load began (%s): its log is %s", exit.Node.Name, exitCause(exit), exit.Node.Log))
 			}
+		case why := <-e.guard.tripped:
+			cancel(i18n.Errorf("%w: %s", ErrGroupInUse, why))
 		case <-ctx.Done():
 		}
 	})
@@ -106,12 +71,17 @@ func (e *engine) setup(ctx context.Context) error {
 			return err
 		}
 	}
-	for i := range e.plan.Consumers {
-		if err := e.createGroup(ctx, &e.plan.Consumers[i]); err != nil {
+	for _, g := range e.groups {
+		if err := e.createGroup(ctx, g); err != nil {
+			return err
+		}
+		if err := g.checkGuardable(); err != nil {
 			return err
 		}
 	}
-	for _, step := range []func(context.Context) error{e.checkMembers, e.preflight, e.checkBrokers, e.checkBacklogs, e.skipToEnd} {
+	for _, step := range []func(context.Context) error{
+		e.checkMembers, e.preflight, e.checkBrokers, e.confirmSending, e.checkBacklogs, e.skipToEnd,
+	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -190,22 +160,42 @@ func (e *engine) topicType(topic string) driver.MessageType {
 	return driver.TopicType(e.plan, topic)
 }
 
-func (e *engine) createGroup(ctx context.Context, c *workloads.Consumer) error {
+func (e *engine) createGroup(ctx context.Context, g *consumerGroup) error {
 	if e.admin.provisioner == nil {
 		return nil
 	}
-	name := e.names.of(c.Name)
+	c, name := g.spec, g.name()
 	exists, err := e.admin.provisioner.CreateGroup(ctx, driver.GroupConfig{
 		Name: name, RetryMax: c.MaxReconsume, Broadcast: c.Broadcast, Orderly: c.Mode == workloads.Orderly,
 		Topics: e.topics[c.Topic].names, Tags: c.Tags, SQL: c.SQL,
 	})
 	if !exists {
-		e.created.groups = append(e.created.groups, name)
+		e.created.groups, g.sharing.consumable = append(e.created.groups, name), true
 	}
 	if err != nil {
 		return i18n.Errorf("creating consumer group %s: %w", name, err)
 	}
 	return nil
+}
+
+// confirmSending calls Config.Confirm for the topics that the run sends to, and has not created.
+func (e *engine) confirmSending(ctx context.Context) error {
+	existing := map[string]bool{}
+	for i := range e.plan.Producers {
+		for _, topic := range e.topics[e.plan.Producers[i].Topic].names {
+			existing[topic] = true
+		}
+	}
+	for _, topic := range e.created.topics {
+		delete(existing, topic)
+	}
+	if len(existing) == 0 || e.cfg.Confirm == nil {
+		return nil
+	}
+	if err := e.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing))); err != nil {
+		return err
+	}
+	return e.checkMembers(ctx) // again, because the user may have taken long
 }
 
 // awaitReplicas waits until all slaves have copied the run's topics. In production, topics are older than any
@@ -288,7 +278,7 @@ func (e *engine) removeCreated() (leftovers results.Message) {
 	}
 	return results.Msg("cleanup.failed",
 		"some topics and groups of this run could not be removed from the cluster; remove them by hand: %s",
-		listNames(left))
+		ListNames(left))
 }
 
 // popRetryTopics returns the retry topics that brokers may have created for the groups that pop.

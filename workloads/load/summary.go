@@ -19,7 +19,7 @@ func (e *engine) summary() *results.Run {
 			run.Phases = append(run.Phases, p)
 		}
 	}
-	run.Profile.ClientOnly = e.cfg.ClientOnly != nil // thresholds depend on it
+	run.Profile.ClientOnly = e.cfg.ClientOnly // thresholds depend on it
 	run.Ledger = e.ledger.Finish(e.end.consumedAll)
 	e.collector.saveLedger(true)
 	e.writePhaseHistograms()

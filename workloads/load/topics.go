@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
@@ -111,6 +112,9 @@ func (e *engine) positions(ctx context.Context, c *workloads.Consumer) (map[driv
 
 // resetOffsets rewinds a group in all of its topics; see driver.Rewinder.
 func (e *engine) resetOffsets(ctx context.Context, c *workloads.Consumer, to driver.Place, online bool) (map[driver.Queue]int64, error) {
+	if g := e.groupOf(c.Name); g.isGuarded() {
+		return nil, g.refuse(i18n.Sprintf("the run has not created consumer group %s", g.name()))
+	}
 	return collectQueues(ctx, e.topics[c.Topic], func(ctx context.Context, topic string) (map[driver.Queue]int64, error) {
 		return e.admin.rewinder.Rewind(ctx, e.names.of(c.Name), topic, to, online)
 	})
@@ -130,8 +134,8 @@ func (e *engine) scaled(d time.Duration) time.Duration {
 	return d * time.Duration(max(ordinaryQueues, totalQueues(e.plan))) / ordinaryQueues
 }
 
-// listNames joins the first names, and counts the others.
-func listNames(names []string) string {
+// ListNames joins the first names, and counts the others.
+func ListNames(names []string) string {
 	if len(names) <= maxListedNames {
 		return strings.Join(names, ", ")
 	}

@@ -3,7 +3,7 @@ package runner
 import (
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"sync"
 
 	"rmqbench/profiles"
@@ -14,36 +14,29 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// Claims remembers the existing consumer groups that client-only runs have found unused and then consumed in. A later
-// run takes their backlog without asking, because an overloaded run leaves one. The zero value is ready for use.
-type Claims struct{ groups sync.Map }
+// History has the IDs of the runs of one command. An overloaded run leaves messages in existing groups, and a later run
+// of the same command may consume those. The zero value is ready for use, and it is safe for concurrent use.
+type History struct {
+	mu  sync.Mutex
+	ids []string
+}
 
-// claimKeys identifies the job's consumer groups, with their topics, among all targets.
-func (j *Job) claimKeys() (keys []string) {
+// add records a run, and returns the earlier ones.
+func (h *History) add(id string) (earlier []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	earlier, h.ids = slices.Clone(h.ids), append(h.ids, id)
+	return earlier
+}
+
+// sharedGroups returns the groups of the plan in which the user allows the run to consume the messages of others.
+func (j *Job) sharedGroups() (names []string) {
 	for _, c := range j.Plan.Consumers {
-		keys = append(keys, fmt.Sprintln(j.Profile.NameServers, j.Profile.Endpoints, j.Profile.Namespace, c.Name, c.Topic))
+		if j.Profile.AllowsSharing(c.Name) {
+			names = append(names, c.Name)
+		}
 	}
-	return keys
-}
-
-// claimGroups records whether a run has found the job's groups unused.
-func (j *Job) claimGroups(unused bool) {
-	for _, key := range j.claimKeys() {
-		j.Options.Claims.groups.Store(key, unused)
-	}
-}
-
-// clientOnlyConfig returns nil unless the job is client-only.
-func (j *Job) clientOnlyConfig() *load.ClientOnly {
-	if !j.Profile.ClientOnly() {
-		return nil
-	}
-	claimed := true
-	for _, key := range j.claimKeys() {
-		unused, _ := j.Options.Claims.groups.Load(key)
-		claimed = claimed && unused == true
-	}
-	return &load.ClientOnly{AllowMembers: j.Profile.AllowSharedGroups, AllowBacklog: j.Profile.AllowSharedGroups || claimed}
+	return names
 }
 
 // checkClientOnly returns an error if plan or p need admin requests that p rules out.
@@ -55,7 +48,7 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 	switch {
 	case !p.ClientOnly() && p.Kind == profiles.External && p.UsesProxy() && len(p.NameServers) == 0:
 		return i18n.Errorf("provision=true needs a name server, because proxies accept no admin requests: add --namesrv HOST:PORT")
-	case !p.ClientOnly() && p.AllowSharedGroups:
+	case !p.ClientOnly() && len(p.SharedGroups) > 0:
 		return i18n.Errorf("allowSharedGroups applies only with provision=false; otherwise a run has groups of its own")
 	case !p.ClientOnly():
 		return nil
@@ -121,9 +114,6 @@ func explainSetupError(err error, p *profiles.Profile) error {
 		"; client-only mode uses the workload's names as they are, with namespace%% before them if --set namespace is given")
 	var help i18n.Message
 	switch {
-	case errors.Is(err, load.ErrGroupInUse):
-		help = i18n.Sprintf("Use a group that nobody else uses (a new one skips old messages with `from: last`), leave out the " +
-			"consumers (--set 'consumers={}' --set 'thresholds=[]'), or insist with --set allowSharedGroups=true")
 	case errors.Is(err, driver.ErrMessageType):
 		help = i18n.Sprintf("Use a topic of the type that the producers send (mqadmin updateTopic -a +message.type=TYPE), " +
 			"or change their `ordered`, `delay` or `transaction`")

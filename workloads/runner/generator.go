@@ -136,10 +136,7 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 	cfg := load.Config{
 		Plan: job.Plan, Driver: client, CompileSQL: compileSQL, Log: log, Shard: load.Shard{Index: index, Of: a.Generators},
 		RunID: a.RunID, Isolate: a.Isolate, DiscardsCommits: a.DiscardsCommits, Broker: a.Broker,
-		Proxied: job.Profile.UsesProxy(), Namespace: job.Profile.Namespace,
-	}
-	if job.Profile.ClientOnly() {
-		cfg.ClientOnly = new(load.ClientOnly) // what it allows is checked by the coordinator
+		Proxied: job.Profile.UsesProxy(), Namespace: job.Profile.Namespace, ClientOnly: job.Profile.ClientOnly(),
 	}
 	stopLoad, err := load.Serve(conn, cfg)
 	if err != nil {

@@ -76,8 +76,11 @@ type Options struct {
 	KubeContext    string // the kubeconfig's context for those pods; default the current one
 	KubeNamespace  string // their namespace, unless the profile has one; default that of the context
 
-	// Claims is shared by jobs that run one after the other on the same existing groups; default: the job's own.
-	Claims *Claims
+	// History is shared by jobs that run one after the other on the same existing groups; default: the job's own.
+	History *History
+	// Confirm is called before a run sends to existing topics of an external target, with a text that says who else will
+	// get the messages. It returns nil if the user consents. Without it, such a run is refused.
+	Confirm func(ctx context.Context, consequences i18n.Message) error
 
 	// NodeCommand starts a Go node: the path of refbroker, or that of rmqbench and "node".
 	NodeCommand []string
@@ -127,7 +130,7 @@ type Job struct {
 // Errors in the input wrap ErrUsage; those in the workload file also wrap *workloads.Errors.
 func Prepare(o Options) (*Job, error) {
 	o.Profile, o.Driver = cmp.Or(o.Profile, profiles.DefaultName), cmp.Or(o.Driver, AutoDriver)
-	o.Abort, o.Claims = cmp.Or(o.Abort, context.Background()), cmp.Or(o.Claims, new(Claims))
+	o.Abort, o.History = cmp.Or(o.Abort, context.Background()), cmp.Or(o.History, new(History))
 	if o.Remote != nil {
 		o.Fleet = o.Remote.fleet
 	}

@@ -127,6 +127,9 @@ func (c *Remote) explainBroken(ctx context.Context, err error) error {
 func (r *run) measureRemotely(ctx context.Context) (err error) {
 	remote, abort, operator := r.Options.Remote, r.Options.Abort, r.operator.(*profiles.LocalOperator) // see Prepare
 	serveOperator(remote.conn, operator)
+	confirmMethod.Handle(remote.conn, func(_ context.Context, consequences i18n.Message) (rpc.None, error) {
+		return rpc.None{}, r.Options.confirm(ctx, consequences)
+	})
 	restore := sync.OnceValue(operator.Restore) // the coordinator undoes its faults only while it is connected
 	defer func() { err = errors.Join(err, restore()) }()
 	if r.Options.BeforeExit != nil {
@@ -140,7 +143,7 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 		}
 		if remote.fleet.lost = remote.explainBroken(abort, err); errors.Is(err, rpc.ErrClosed) && !r.Profile.ClientOnly() {
 			remote.fleet.lost = results.Errorf("coordinator.leftovers",
-				"%w; if the coordinator was killed, the run's topics and groups stay: docs/clusters.md shows how to delete them", remote.fleet.lost)
+				"%w; if the coordinator was killed, the run's topics and groups stay: `rmqbench cleanup` deletes them", remote.fleet.lost)
 		}
 		err = remote.fleet.lost
 	} else {

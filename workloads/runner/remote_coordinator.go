@@ -29,6 +29,9 @@ const (
 	pollMethod    rpc.Method[rpc.None, update]       = "remote.poll"
 )
 
+// confirmMethod is the call of a coordinator to its Remote, which has the user's terminal; see Options.Confirm.
+const confirmMethod rpc.Method[i18n.Message, rpc.None] = "remote.confirm"
+
 type startRequest struct {
 	Job        packedJob
 	ID         string
@@ -153,7 +156,7 @@ func awaitAttach(ctx context.Context, stream io.ReadWriteCloser) (io.ReadWriteCl
 // coordinator is the other end of a Remote.
 type coordinator struct {
 	fleet   *Fleet
-	claims  Claims
+	history History
 	dir     string     // holds the files of the latest run only
 	running sync.Mutex // held during a run
 }
@@ -169,7 +172,11 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 	}
 	events := &eventQueue{make(chan event, 1024), conn.Context()}
 	o := &job.Options
-	o.Out, o.Fleet, o.Claims, o.Abort = filepath.Join(c.dir, "run"), c.fleet, &c.claims, conn.Context()
+	o.Out, o.Fleet, o.History, o.Abort = filepath.Join(c.dir, "run"), c.fleet, &c.history, conn.Context()
+	o.Confirm = func(ctx context.Context, consequences i18n.Message) error {
+		_, err := confirmMethod.Call(ctx, conn, consequences)
+		return err
+	}
 	job.operator = forwardedOperator{conn}
 	if err := os.RemoveAll(o.Out); err != nil {
 		return err

@@ -310,6 +310,10 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	if err != nil {
 		return err
 	}
+	if r.Profile.Kind == profiles.External && !r.Profile.ClientOnly() {
+		r.claimNames(ctx, admin)
+		r.announceOwnTopics(ctx, admin)
+	}
 	if o, ok := r.observer.(LoadObserver); ok {
 		o.LoadStarting(r.result)
 	}
@@ -322,7 +326,8 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: firstBrokerSettings(r.result.Nodes),
 		RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
 		Proxied: r.Profile.UsesProxy(), DiscardsCommits: r.discardsCommits,
-		Namespace: r.Profile.Namespace, ClientOnly: r.clientOnlyConfig(), Preflight: preflight,
+		Namespace: r.Profile.Namespace, ClientOnly: r.Profile.ClientOnly(), Preflight: preflight,
+		SharedGroups: r.sharedGroups(), EarlierRuns: r.Options.History.add(r.targetRunID()), Confirm: r.confirmSending,
 		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Calibration: r.result.Calibration,
 		Out: r.writer, Ledger: filepath.Join(r.dir, results.LedgerFile), Progress: r.observer.Progress, Log: r.log,
 		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors,
@@ -334,7 +339,10 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		r.warn(results.Msg("proxy.bareNames", "the topics were not found with the prefix %s%%, so the run used its topics and groups "+
 			"without it; Apache's proxies then ignore the namespace: check its spelling", r.Profile.Namespace))
 	}
-	r.claimGroups(!load.FoundGroupInUse(measured))
+	if shared := r.sharedGroups(); len(shared) > 0 && measured.Ledger.Foreign > 0 {
+		r.found = append(r.found, results.Msg("group.consumedForeign", "%d messages that the run did not send were received; "+
+			"allowSharedGroups lets it consume them in %s", measured.Ledger.Foreign, load.ListNames(shared)))
+	}
 	if exit := exits.firstExit(0); exit != nil && len(exit.Last) > 0 {
 		r.observer.Note(i18n.Sprintf("%s printed last:", exit.Node.Name))
 		for _, line := range exit.Last {

@@ -356,10 +356,7 @@ var targetSettings = []struct {
 		p.Provision = &provision
 		return err
 	}},
-	{"allowSharedGroups", externalTarget, func(p *profiles.Profile, value string) (err error) {
-		p.AllowSharedGroups, err = parseBool(value)
-		return err
-	}},
+	{"allowSharedGroups", externalTarget, (*profiles.Profile).SetSharedGroups},
 	{"durability", anyTarget, func(p *profiles.Profile, value string) error { p.Durability = profiles.Durability(value); return nil }},
 	{"namespace", anyTarget, (*profiles.Profile).SetNamespace},
 	{"accessKey", anyTarget, func(p *profiles.Profile, value string) error { p.Access.AccessKey = value; return nil }},

@@ -90,7 +90,8 @@ func (c *consumer) serve(member context.Context, r *receiver) error {
 	return err
 }
 
-// handle calls the handler and settles the message. If ctx ends between two attempts, the message stays unsettled.
+// handle calls the handler and settles the message. The message stays unsettled if it is declined, or if ctx ends
+// between two attempts.
 func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.Message) error {
 	r := driver.Received{
 		Topic: c.cfg.Topic, Tag: property(m, peer.TagProperty), Key: property(m, peer.KeyProperty), Broker: peer.Broker,
@@ -100,8 +101,12 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 		r.Attempt, r.Priority = int(m.Header.DeliveryCount), m.Header.Priority
 	}
 	settle := context.Background() // a message that has been handled is settled, even if the member is leaving
-	for ; c.cfg.Handle(&r) != nil; r.Attempt++ {
-		switch {
+	for ; ; r.Attempt++ {
+		switch err := c.cfg.Handle(&r); {
+		case err == nil:
+			return link.AcceptMessage(settle, m)
+		case errors.Is(err, driver.ErrDeclined):
+			return nil
 		case r.Attempt >= cmp.Or(c.cfg.MaxReconsume, peer.DefaultMaxReconsume):
 			return link.RejectMessage(settle, m, nil)
 		case c.cfg.Mode != driver.Orderly:
@@ -113,7 +118,6 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 			return ctx.Err()
 		}
 	}
-	return link.AcceptMessage(settle, m)
 }
 
 func property(m *client.Message, name string) string {

@@ -3,6 +3,7 @@ package amqp091
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -99,9 +100,13 @@ func (m *member) consumeQueue(ctx context.Context, s *session) error {
 			if !peer.HandleInPlace(serving, &m.cfg, received(d)) {
 				return
 			}
-		case m.cfg.Handle(received(d)) != nil:
-			m.d.Report(driver.OpSendBack, d.Reject(true))
-			return
+		default:
+			if err := m.cfg.Handle(received(d)); errors.Is(err, driver.ErrDeclined) {
+				return
+			} else if err != nil {
+				m.d.Report(driver.OpSendBack, d.Reject(true))
+				return
+			}
 		}
 		m.d.Report(driver.OpAck, d.Ack(false))
 	})

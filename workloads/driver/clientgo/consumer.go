@@ -11,6 +11,7 @@ import (
 	"time"
 
 	client "github.com/apache/rocketmq-client-go/v2/consumer"
+	"github.com/apache/rocketmq-client-go/v2/hooks"
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 	sending "github.com/apache/rocketmq-client-go/v2/producer"
 
@@ -372,6 +373,7 @@ func (c *consumer) startPush(d *Driver) (member, error) {
 	pc, err := client.NewPushConsumer(append(c.options(d),
 		client.WithConsumeMessageBatchMaxSize(consumeBatch), client.WithConsumeGoroutineNums(cap(c.slots)),
 		client.WithConsumerOrder(c.cfg.Mode == driver.Orderly),
+		client.WithFilterMessageHook([]hooks.FilterMessageHook{c.relabelRetries}),
 	)...)
 	for _, topic := range c.cfg.Topics() {
 		if err == nil {
@@ -397,12 +399,27 @@ func (c *consumer) startPush(d *Driver) (member, error) {
 // consume is called by the client with one message. It takes a slot, because the client bounds handlers separately for
 // the topic and the retry topic, and not at all for an orderly consumer.
 func (c *consumer) consume(_ context.Context, msgs ...*primitive.MessageExt) (client.ConsumeResult, error) {
-	if !c.admit(msgs[0]) || !c.acquireSlot(c.shutDown) {
-		<-c.shutDown // after the shutdown its queue is dropped, and nothing more is committed
-		return client.ConsumeSuccess, nil
+	if c.admit(msgs[0]) && c.acquireSlot(c.shutDown) {
+		result, declined := c.handleFetch(msgs)
+		if c.releaseSlot(); !declined {
+			return result, nil
+		}
 	}
-	defer c.releaseSlot()
-	return c.handleFetch(msgs), nil
+	<-c.shutDown // after the shutdown its queue is dropped, and nothing more is committed
+	return client.ConsumeSuccess, nil
+}
+
+// relabelRetries makes the retried messages of topics that the member does not subscribe to reach its handler, which
+// may decline them. The client would find no callback for them, send them back, and commit past them.
+func (c *consumer) relabelRetries(fetch *hooks.FilterMessageContext) ([]*primitive.MessageExt, error) {
+	if strings.HasPrefix(fetch.MQ.Topic, retryPrefix) {
+		for _, m := range fetch.Msg {
+			if workloads.TopicIndex(c.cfg.Topic, c.cfg.TopicCount, m.GetProperty(primitive.PropertyRetryTopic)) < 0 {
+				m.WithProperty(primitive.PropertyRetryTopic, c.cfg.Topics()[0])
+			}
+		}
+	}
+	return fetch.Msg, nil
 }
 
 // failureResult returns what the client is told when a handler failed. A broadcast message is not tried again, so the
@@ -463,19 +480,21 @@ type poller interface {
 func (c *consumer) poll(pc poller) {
 	for c.ctx.Err() == nil && c.acquireSlot(c.ctx.Done()) {
 		if fetch, err := pc.Poll(c.ctx, pollTimeout); err == nil {
-			pc.ACK(context.Background(), fetch, c.handleFetch(fetch.GetMsgList()))
+			if result, declined := c.handleFetch(fetch.GetMsgList()); !declined {
+				pc.ACK(context.Background(), fetch, result)
+			}
 		}
 		c.releaseSlot()
 	}
 }
 
 // handleFetch handles messages until one fails. The client can only send back a whole fetch, so the messages
-// before that one are redelivered too.
-func (c *consumer) handleFetch(msgs []*primitive.MessageExt) client.ConsumeResult {
+// before that one are redelivered too. If a message is declined, the client must not be given any result.
+func (c *consumer) handleFetch(msgs []*primitive.MessageExt) (result client.ConsumeResult, declined bool) {
 	for _, m := range msgs {
 		if err := c.handle(m); err != nil {
-			return c.failureResult()
+			return c.failureResult(), errors.Is(err, driver.ErrDeclined)
 		}
 	}
-	return client.ConsumeSuccess
+	return client.ConsumeSuccess, false
 }

@@ -84,7 +84,7 @@ func (c *consumer) startPush(ctx context.Context, filters map[string]*client.Fil
 
 func (c *consumer) startSimple(ctx context.Context, filters map[string]*client.FilterExpression) error {
 	simple, err := client.NewSimpleConsumer(c.d.config(c.cfg.Group), client.WithSimpleSubscriptionExpressions(filters),
-		client.WithSimpleAwaitDuration(grpcapi.PollTime))
+		client.WithSimpleAwaitDuration(driver.PollTime))
 	if err == nil {
 		simple.SetRequestTimeout(grpcapi.RequestTimeout)
 		err = c.start(ctx, simple)
@@ -132,7 +132,8 @@ func (c *consumer) watchReceive() (ended func(failed bool)) {
 	return func(bool) {}
 }
 
-// handle reports whether a message has been processed.
+// handle reports whether the client is done with a message, and should acknowledge it. A message that is declined keeps
+// its sealed receipt handle, so that acknowledgement is never sent.
 func (c *consumer) handle(m *client.MessageView) bool {
 	if c.closed.Err() != nil {
 		return false
@@ -151,8 +152,14 @@ func (c *consumer) handle(m *client.MessageView) bool {
 		r.Stored = *stored
 	}
 	r.Key = strings.Join(m.GetKeys(), " ")
-	r.Broker, r.Queue, r.Retry = grpcapi.ParseHandle(m.ReceiptHandle) // the client does not pass them on
-	return c.cfg.Handle(&r) == nil
+	receipt := strings.TrimPrefix(m.ReceiptHandle, sealPrefix)
+	r.Broker, r.Queue, r.Retry = grpcapi.ParseHandle(receipt) // the client does not pass them on
+	err := c.cfg.Handle(&r)
+	if errors.Is(err, driver.ErrDeclined) {
+		return true
+	}
+	m.ReceiptHandle = receipt
+	return err == nil
 }
 
 func (c *consumer) Ready() <-chan struct{} { return c.ready }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -169,6 +170,9 @@ func (o *observedStream) RecvMsg(m any) error {
 	case *v2.ReceiveMessageResponse:
 		o.s.restoreName(m.GetMessage().GetTopic())
 		keepDroppedFields(m.GetMessage())
+		if system := m.GetMessage().GetSystemProperties(); system != nil {
+			system.ReceiptHandle = new(sealPrefix + system.GetReceiptHandle())
+		}
 	case *v2.TelemetryCommand:
 		o.s.restoreName(m.GetRecoverOrphanedTransactionCommand().GetMessage().GetTopic())
 		if m.GetSettings() != nil {
@@ -182,6 +186,20 @@ func (o *observedStream) RecvMsg(m any) error {
 		o.ended(o.failed)
 	}
 	return err
+}
+
+// sealPrefix marks the receipt handle of a message until the handler has accepted or failed it. Requests with such a
+// handle are not sent. The client's push consumer has no other way to leave a message alone: it acknowledges, delays or
+// dead-letters each one, even those that it does not show to the handler.
+const sealPrefix = "sealed:"
+
+// isSealed reports whether a request has a receipt handle with sealPrefix. The client names one message in each.
+func isSealed(request any) bool {
+	if ack, ok := request.(*v2.AckMessageRequest); ok && len(ack.Entries) > 0 {
+		request = ack.Entries[0]
+	}
+	r, ok := request.(interface{ GetReceiptHandle() string })
+	return ok && strings.HasPrefix(r.GetReceiptHandle(), sealPrefix)
 }
 
 // priorityProperty is the user property in which keepDroppedFields passes the priority through the client.

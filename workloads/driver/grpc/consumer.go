@@ -226,9 +226,13 @@ func (j *job) fill(r *driver.Received, m *v2.Message) {
 // returns false if the member is closed meanwhile.
 func (j *job) process(r *driver.Received, m *v2.Message) bool {
 	c, s, system := j.p.c, j.from.session, m.GetSystemProperties()
-	for ; c.cfg.Handle(r) != nil; r.Attempt++ {
-		policy := s.Settings.GetBackoffPolicy()
-		switch {
+	for ; ; r.Attempt++ {
+		switch err, policy := c.cfg.Handle(r), s.Settings.GetBackoffPolicy(); {
+		case err == nil:
+			j.p.acks <- &v2.AckMessageEntry{MessageId: system.GetMessageId(), ReceiptHandle: system.GetReceiptHandle()}
+			return true
+		case errors.Is(err, driver.ErrDeclined):
+			return true
 		case r.Attempt+1 >= int(cmp.Or(policy.GetMaxAttempts(), math.MaxInt32)):
 			ctx, cancel := c.Context(c.ctx)
 			c.failed(driver.OpSendBack, grpcapi.Err(s.ForwardMessageToDeadLetterQueue(ctx, &v2.ForwardMessageToDeadLetterQueueRequest{
@@ -244,8 +248,6 @@ func (j *job) process(r *driver.Received, m *v2.Message) bool {
 			return false
 		}
 	}
-	j.p.acks <- &v2.AckMessageEntry{MessageId: system.GetMessageId(), ReceiptHandle: system.GetReceiptHandle()}
-	return true
 }
 
 // backoff returns the delay before the retry of a message that has failed this many times before.

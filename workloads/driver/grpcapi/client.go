@@ -24,9 +24,6 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// PollTime is how long a receive waits for messages. It is the minimum that proxies accept by default.
-const PollTime = 5 * time.Second
-
 // Client is the identity of one producer or consumer.
 type Client struct {
 	Topics []*v2.Resource
@@ -240,7 +237,7 @@ func (s *Session) receive(
 	stream, err := s.ReceiveMessage(ctx, &v2.ReceiveMessageRequest{
 		Group: s.c.Group, MessageQueue: &v2.MessageQueue{Topic: q.Topic, Id: -1, Broker: q.Broker}, FilterExpression: filter,
 		BatchSize: int32(n), InvisibleDuration: s.c.invisible, AutoRenew: s.c.invisible == nil,
-		LongPollingTimeout: durationpb.New(PollTime), AttemptId: &attemptID,
+		LongPollingTimeout: durationpb.New(driver.PollTime), AttemptId: &attemptID,
 	})
 	var messages []*v2.Message
 	var part, status *v2.ReceiveMessageResponse

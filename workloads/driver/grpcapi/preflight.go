@@ -44,7 +44,7 @@ func (p *Proxies) CheckReceive(ctx context.Context, cfg driver.ConsumerConfig) e
 		began := time.Now()
 		_, err := s.receive(ctx, q, &v2.FilterExpression{Type: v2.FilterType_SQL, Expression: "(rmqbench"}, 1, "")
 		switch code := CodeOf(err); {
-		case err == nil && time.Since(began) < PollTime/2: // the proxy sends bornTime 0, and authorization caches the header
+		case err == nil && time.Since(began) < driver.PollTime/2: // the proxy sends bornTime 0, and authorization caches the header
 			return i18n.Errorf("the broker ends the proxy's polls at once, so no message would arrive. Java's brokers do that " +
 				"behind a proxy in cluster mode if they have authorizationEnabled=true: set it on the proxy instead")
 		case code == v2.Code_ILLEGAL_INVISIBLE_TIME:

@@ -3,6 +3,7 @@ package peer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 
 	"rmqbench/workloads/driver"
@@ -54,10 +55,13 @@ func (h *Handlers[M]) Stop() {
 const DefaultMaxReconsume = 16
 
 // HandleInPlace calls the handler until it succeeds or MaxReconsume is used up, for a message that the server cannot
-// deliver again. It returns false if ctx ends first.
+// deliver again. It returns false if ctx ends first. After driver.ErrDeclined it waits for that, so that the
+// member commits no later position.
 func HandleInPlace(ctx context.Context, cfg *driver.ConsumerConfig, r *driver.Received) bool {
 	for ; ctx.Err() == nil; r.Attempt++ {
-		if cfg.Handle(r) == nil || r.Attempt >= cmp.Or(cfg.MaxReconsume, DefaultMaxReconsume) {
+		if err := cfg.Handle(r); errors.Is(err, driver.ErrDeclined) {
+			<-ctx.Done()
+		} else if err == nil || r.Attempt >= cmp.Or(cfg.MaxReconsume, DefaultMaxReconsume) {
 			return true
 		}
 	}

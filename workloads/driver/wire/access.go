@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -146,6 +147,24 @@ func (i *Inspector) BrokersOfTopic(ctx context.Context, nameServers []string, to
 		}
 	}
 	return all
+}
+
+// GroupsOfTopic returns the sorted names of the consumer groups that subscribe to a topic or have offsets in it. It
+// needs the permission Get on the topic, and fails unless the master of each of its brokers responds.
+func (i *Inspector) GroupsOfTopic(ctx context.Context, nameServers []string, topic string) (groups []string, err error) {
+	brokers := i.BrokersOfTopic(ctx, nameServers, topic)
+	if len(brokers) == 0 {
+		return nil, i18n.Errorf("only the brokers know them, and no name server lists the brokers")
+	}
+	for name, replicas := range brokers {
+		more, err := admin.At(i.client, replicas[0]).GroupsOfTopic(ctx, topic)
+		if err != nil {
+			return nil, i18n.Errorf("broker %s: %w", name, err)
+		}
+		groups = append(groups, more...)
+	}
+	slices.Sort(groups)
+	return slices.Compact(groups), nil
 }
 
 // Settings returns the configuration of a node. role is "broker", "namesrv" or "controller".

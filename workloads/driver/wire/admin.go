@@ -34,7 +34,7 @@ type Admin struct {
 var _ interface {
 	driver.Admin
 	driver.Pinger
-	driver.Provisioner
+	driver.Inventory
 	driver.LagReader
 	driver.Rewinder
 	driver.TopicReader

@@ -215,9 +215,12 @@ func (o *Observer) Commit(ctx context.Context, group, topic string, offsets map[
 }
 
 // Uncommitted implements driver.GroupClient.
-func (o *Observer) Uncommitted(ctx context.Context, group, topic string, f func(*driver.Received)) error {
+func (o *Observer) Uncommitted(ctx context.Context, group, topic string, from map[driver.Queue]int64, f func(*driver.Received)) error {
 	var mu sync.Mutex
 	return o.eachPosition(ctx, group, topic, func(q routedQueue, p driver.Position) error {
+		if at, ok := from[queueOf(q.MessageQueue)]; ok {
+			p.Committed = at
+		}
 		extent := protocol.TopicOffset{MinOffset: p.Max - p.Lag(), MaxOffset: p.Max}
 		return o.admin.readQueue(ctx, group, q, extent, func(r *driver.Received) {
 			mu.Lock()

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"rmqbench/refbroker/protocol"
@@ -105,8 +106,12 @@ func (b *pullBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr s
 // be sent back, it is handled again, as in RocketMQ's client.
 func (b *pullBatch) end(i int, failed error) {
 	p := b.p
-	done := failed == nil || p.c.strategy.onFailure(p, &b.msgs[i])
-	if !done && !p.c.strategy.sequential {
+	declined := errors.Is(failed, driver.ErrDeclined)
+	if declined {
+		p.halt() // the message stays in the window, so no commit passes it
+	}
+	done := failed == nil || !declined && p.c.strategy.onFailure(p, &b.msgs[i])
+	if !done && !declined && !p.c.strategy.sequential {
 		b.msgs[i].ReconsumeTimes++
 		time.AfterFunc(localRetryDelay, func() { p.dispatch(b, i) })
 	}

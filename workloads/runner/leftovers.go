@@ -1,0 +1,179 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"regexp"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/load"
+)
+
+// A run that is killed cannot delete its topics and groups, and its machine may be gone too. So the cluster alone has
+// to tell what is left over: every name has the ID of its run, and a run holds a lease from before it creates anything
+// until after it has deleted everything. A name whose run holds no lease is a leftover.
+
+// Leftover is what one dead run has left on a cluster.
+type Leftover struct {
+	Run            string // its start in UTC and a random suffix, such as 20260102T150405-0a1b2c
+	Topics, Groups []string
+}
+
+func leaseName(runID string) string { return "rmqbench-lease-" + runID }
+
+// ownNames returns a pattern for the names that runs create in a namespace. One of its two groups is the run's ID.
+func ownNames(namespace string) *regexp.Regexp {
+	const (
+		id         = `(\d{8}T\d{6}-[0-9a-f]{6})`  // see targetRunID
+		ofWorkload = `[\w-]*-` + id + `(?:-\d+)?` // see load.OwnName and workloads.TopicNames
+		ofFeatures = id + `-\d+(?:-[a-z]+)?`      // see features.Target.Prefix
+	)
+	prefix := regexp.QuoteMeta(load.InNamespace(namespace, "rmqbench-"))
+	// Brokers name a group's retry and dead letter topics after it. For POP they append the topic.
+	return regexp.MustCompile(`^(?:%RETRY%|%DLQ%)?` + prefix + `(?:` + ofWorkload + `|` + ofFeatures + `)(?:[_+]` + prefix + `.+)?$`)
+}
+
+// findLeftovers returns what dead runs have left in the profile's namespace, oldest first. The run must hold its lease.
+func (r *run) findLeftovers(ctx context.Context, inventory driver.Inventory) (dead []Leftover, err error) {
+	topics, groups, err := inventory.Names(ctx)
+	if err != nil {
+		return nil, err
+	}
+	byRun, pattern := map[string]Leftover{}, ownNames(r.Profile.Namespace)
+	for i, name := range slices.Concat(topics, groups) {
+		match := pattern.FindStringSubmatch(name)
+		if match == nil {
+			continue
+		}
+		id := cmp.Or(match[1:]...)
+		l := byRun[id]
+		if l.Run = id; i < len(topics) {
+			l.Topics = append(l.Topics, name)
+		} else {
+			l.Groups = append(l.Groups, name)
+		}
+		byRun[id] = l
+	}
+	for _, id := range slices.Sorted(maps.Keys(byRun)) {
+		dead = append(dead, byRun[id])
+	}
+	return r.withoutLeased(ctx, inventory, dead)
+}
+
+// withoutLeased returns the candidates whose run holds no lease.
+func (r *run) withoutLeased(ctx context.Context, inventory driver.Inventory, candidates []Leftover) (dead []Leftover, err error) {
+	for _, l := range candidates {
+		if leased, err := inventory.IsLeased(ctx, leaseName(l.Run)); err != nil {
+			return nil, err
+		} else if !leased {
+			dead = append(dead, l)
+		}
+	}
+	if len(dead) == 0 {
+		return nil, nil
+	}
+	if leased, err := inventory.IsLeased(ctx, leaseName(r.targetRunID())); err != nil || !leased {
+		return nil, cmp.Or(err, i18n.Errorf("the brokers do not list their producers, so live runs would look dead: "+
+			"check enableRegisterProducer, or delete the topics and groups named rmqbench-… with mqadmin"))
+	}
+	return dead, nil
+}
+
+// claimNames holds the run's lease on an external target until ctx ends, and warns of the leftovers of other runs.
+func (r *run) claimNames(ctx context.Context, admin driver.Admin) {
+	inventory, ok := admin.(driver.Inventory)
+	if !ok || r.Profile.Kind != profiles.External {
+		return
+	}
+	inventory.HoldLease(ctx, leaseName(r.targetRunID()))
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	dead, err := r.findLeftovers(ctx, inventory)
+	if err != nil { // the run itself does not need these requests, so the user may lack the permission
+		r.log.Warn("searching for the leftovers of other runs", "error", err)
+	}
+	var names []string
+	for _, l := range dead {
+		// A group alone is no sign of a killed run: Java's broker creates it again when the last held pull expires.
+		if len(l.Topics) > 0 {
+			names = slices.Concat(names, l.Topics, l.Groups)
+		}
+	}
+	if len(names) > 0 {
+		r.warn(results.Msg("cluster.leftovers", "runs that were killed have left topics and groups on the cluster; "+
+			"`rmqbench cleanup` with the same target deletes them: %s", load.ListNames(names)))
+	}
+}
+
+// Cleanup deletes the topics and groups that dead runs have left on the external RocketMQ cluster that o.Profile and
+// o.Set describe. It leaves those of live runs alone, on whichever machine they run. With o.DryRun it deletes nothing.
+// It returns the leftovers that it has dealt with, also after an error. Errors in the input wrap ErrUsage.
+func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
+	if p, err := profiles.Load(cmp.Or(o.Profile, profiles.DefaultName)); err == nil && (p.Kind != profiles.External || p.IsPeer()) {
+		return nil, errNothingToClean
+	}
+	o.Workload, o.Driver = workloads.LibraryPrefix+"smoke", wire.Name // is not run; every target supports it
+	j, err := Prepare(o)
+	if err != nil {
+		return nil, err
+	} else if j.Profile.ClientOnly() {
+		return nil, errNothingToClean
+	}
+	r := j.newRun(nil, nil)
+	r.result = &results.Run{Started: time.Now().UTC()}
+	admin, err := wire.NewAdmin(wire.Options{
+		NameServers: j.Profile.NameServers, Cluster: j.Profile.Cluster, Access: j.adminAccess, Log: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = admin.Close() }()
+	done, err = r.deleteLeftovers(ctx, admin)
+	if err = explainAuthError(err, j.Profile); isSetupProblem(err) {
+		err = UsageError(err)
+	}
+	return done, err
+}
+
+var errNothingToClean = usagef("cleanup needs a running RocketMQ cluster and admin rights: add --namesrv HOST:PORT, and omit provision=false")
+
+func (r *run) deleteLeftovers(ctx context.Context, inventory driver.Inventory) ([]Leftover, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	inventory.HoldLease(ctx, leaseName(r.targetRunID()))
+	dead, err := r.findLeftovers(ctx, inventory)
+	if len(dead) == 0 || r.Options.DryRun {
+		return dead, err
+	}
+	time.Sleep(3 * driver.LeaseInterval) // a live run may be about to renew its lease at a broker that has just started
+	if dead, err = r.withoutLeased(ctx, inventory, dead); err != nil {
+		return nil, err
+	}
+	for i, l := range dead {
+		if err := cmp.Or(deleteAll(ctx, l.Topics, inventory.DeleteTopic), deleteAll(ctx, l.Groups, inventory.DeleteGroup)); err != nil {
+			return dead[:i], err
+		}
+	}
+	return dead, nil
+}
+
+func deleteAll(ctx context.Context, names []string, remove func(context.Context, string) error) error {
+	const inFlight = 32
+	deletions, ctx := errgroup.WithContext(ctx)
+	deletions.SetLimit(inFlight)
+	for _, name := range names {
+		deletions.Go(func() error { return remove(ctx, name) })
+	}
+	return deletions.Wait()
+}
