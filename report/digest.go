@@ -33,6 +33,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	d.Headlines(all, len(conclusions[0].Headlines))
 	thresholds, _, _ := thresholdTable(l, run)
 	d.Thresholds(thresholds)
+	d.Notes(doc.Essential, doc.Detail, l.Sentences(run.ExplainSendErrors())...)
 	d.Table(l.Sprintf("Phases"), phaseRows(l, run))
 	d.Table(l.Sprintf("Faults"), faultRows(l, run))
 	for i := range reasons { // those of a valid run need no advice here
@@ -116,13 +117,13 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 // ledgerLine returns as many counts as fit into a line. The number of lost messages always does.
 func ledgerLine(rec *results.Record, o tty.Options) string {
 	l, sum := o.Lang, &rec.Run.Ledger
-	shown := slices.DeleteFunc([]string{"sent", "acked", "failed", "unknown", "received", "left", "lost", "duplicated"},
+	shown := slices.DeleteFunc([]string{"sent", "acked", "failed", "unknown", "received", "left", "unchecked", "lost", "duplicated"},
 		func(name string) bool {
 			n, _ := sum.Value("", name)
-			return n == 0 && name != "lost" && (name != "acked" || rec.Recovered)
+			return name == "unchecked" && !rec.Run.HasConsumers() || n == 0 && name != "lost" && (name != "acked" || rec.Recovered)
 		})
 	var line string
-	for _, dropped := range []string{"", "sent", "received", "duplicated", "unknown", "failed", "left", "acked"} {
+	for _, dropped := range []string{"", "sent", "received", "duplicated", "unknown", "failed", "left", "unchecked", "acked"} {
 		shown = slices.DeleteFunc(shown, func(name string) bool { return name == dropped })
 		var parts []string
 		for _, name := range shown {
@@ -146,7 +147,7 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	runs := &doc.Table{TextColumns: 2, Head: append(l.Headings("Run", "Verdict"), lead.Headlines[0].Label, l.Sprintf("Lost"))}
 	var conclusions []Conclusion
 	var reasons []results.Message
-	passed, missed := 0, map[string]int{}
+	passed, missed, notPassed := 0, map[string]int{}, map[string]int{}
 	for _, rec := range recs {
 		value, all := locale.None, Conclusions(rec, l)
 		if i := slices.IndexFunc(all, func(a Conclusion) bool { return a.Question == lead.Question }); i >= 0 {
@@ -154,6 +155,11 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 		}
 		if rec.Run.Result() == results.ResultPass {
 			passed++
+		}
+		for _, t := range rec.Run.Thresholds {
+			if !t.Passed {
+				notPassed[t.Expression]++
+			}
 		}
 		for _, t := range rec.Run.MissedThresholds() {
 			missed[t.Expression]++
@@ -177,13 +183,20 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	d.Headlines([]Headline{median}, 1)
 	thresholds := doc.NewThresholds(l)
 	for _, t := range worst.Run.Thresholds {
-		if n := missed[t.Expression]; n > 0 {
-			thresholds.AddThreshold(l, false, t.Expression, l.Sprintf("in %d of %d runs", n, len(recs)))
-		} else if v.Result == results.ResultPass || v.Result == results.ResultFail {
-			thresholds.AddThreshold(l, true, t.Expression, "")
+		switch n := notPassed[t.Expression]; {
+		case missed[t.Expression] > 0:
+			t.Passed, t.Open = false, t.Open && !t.Default
+			thresholds.AddThreshold(l, t, l.Sprintf("in %d of %d runs", missed[t.Expression], len(recs)))
+		case v.Result != results.ResultPass && v.Result != results.ResultFail, worst.Run.AbortedByThreshold():
+		case n > 0:
+			t.Passed, t.Open = false, true
+			thresholds.AddThresholdAs(l, l.Sprintf("– not checked"), false, t, l.Sprintf("in %d of %d runs", n, len(recs)))
+		default:
+			thresholds.AddThreshold(l, t, "")
 		}
 	}
 	d.Thresholds(thresholds)
+	d.Notes(doc.Essential, doc.Detail, l.Sentences(worst.Run.ExplainSendErrors())...)
 	d.Table(l.Sprintf("Runs"), runs)
 	d.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
 	return d.End(footer...)

@@ -230,3 +230,15 @@ func TestCatchUpInALaterPhase(t *testing.T) {
 		}
 	}
 }
+
+func TestSeriesDoesNotPassWhatOneRunDidNotCheck(t *testing.T) {
+	t.Parallel()
+	var recs []*results.Record
+	for _, checked := range []bool{true, false} {
+		recs = append(recs, &results.Record{Run: results.Run{Verdict: results.Verdict{Status: results.Valid},
+			Thresholds: []results.Threshold{{Expression: "lost == 0", Default: true, Passed: checked, Open: !checked}}}})
+	}
+	if text := SeriesSummary(recs, 2, tty.Options{}); strings.Contains(text, "✓") || !strings.Contains(text, "not checked  defaults: lost") {
+		t.Error(text)
+	}
+}

@@ -91,6 +91,7 @@ func ledgerRows(l locale.Language) []ledgerRow {
 		{l.Sprintf("Dead letters"), "dead", false, false, l.Sprintf("moved to the dead letter queue after their last retry")},
 		{l.Sprintf("Rolled back"), "rolledBack", false, false, l.Sprintf("half messages that must not be delivered; phases count them as acked")},
 		{l.Sprintf("Not consumed"), "left", false, false, l.Sprintf("acknowledged, but not consumed when the run ended; may or may not be lost")},
+		{l.Sprintf("Not checked"), "unchecked", false, false, l.Sprintf("acknowledged, but no consumer group subscribes to them")},
 		{l.Sprintf("Lost"), "lost", true, true, l.Sprintf("acknowledged, never received by a group")},
 		{l.Sprintf("Duplicated"), "duplicated", true, true, l.Sprintf("received again by the same group, without a cause")},
 		{l.Sprintf("Out of order"), "outOfOrder", true, true, l.Sprintf("per key, if the workload requires order")},

@@ -98,10 +98,12 @@ var leads = map[Question]struct {
 func newDocument(g runReport) *doc.Document {
 	l, rec, run := g.Lang, g.Record, &g.Run
 	lead := leads[Conclusions(rec, l)[0].Question]
+	reasons := run.Verdict.Messages()
+	reasons = slices.Insert(reasons, min(1, len(reasons)), run.ExplainSendErrors()...) // the page folds all but the first two
 	v := &doc.Document{
 		Lang: l, Kind: l.Sprintf("rmqbench report"),
 		Title: l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name)),
-		Facts: headFacts(l, run), Reasons: l.Sentences(run.Verdict.Messages()),
+		Facts: headFacts(l, run), Reasons: l.Sentences(reasons),
 		Headlines: headlines(l, rec), Charts: lead.charts,
 		Footer: l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}

@@ -19,23 +19,27 @@ func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence
 		return nil, l.Sprintf("The workload sets no thresholds."), false
 	}
 	t = doc.NewThresholds(l)
-	bad := 0
+	bad, skipped := len(run.MissedThresholds()), 0
 	for _, th := range all {
-		word, missed := l.Sprintf("✓ passed"), !th.Passed && run.IsConclusive(th)
-		switch {
-		case missed:
-			word = l.Sprintf("✗ failed")
-			bad++
-		case !th.Passed && !early:
-			word = l.Sprintf("? missed")
-		case !th.Passed:
-			word = l.Sprintf("– failing so far")
+		switch detail := present.Measured(l, th); {
+		case th.IsSkipped():
+			t.AddThreshold(l, th, detail)
+			skipped++
+		case th.Passed && early:
+			t.AddThresholdAs(l, l.Sprintf("– passing so far"), false, th, detail)
+		case th.Passed || run.IsConclusive(th):
+			t.AddThreshold(l, th, detail)
+		case early && th.Open:
+			t.AddThresholdAs(l, l.Sprintf("– not checked"), false, th, detail)
 		case early:
-			word = l.Sprintf("– passing so far")
+			t.AddThresholdAs(l, l.Sprintf("– failing so far"), false, th, detail)
+		default:
+			t.AddThresholdAs(l, l.Sprintf("? missed"), true, th, detail)
 		}
-		t.AddIf(missed || !th.Passed && !early, word, locale.Clean(th.Expression), l.Sprintf("measured %s", l.Message(th.Message())))
 	}
 	switch {
+	case run.AbortedByThreshold():
+		return t, l.Sprintf("A threshold failed and stopped the run: these results cover what was measured until then."), true
 	case bad > 0 && len(all) == 1:
 		return t, l.Sprintf("The threshold failed."), true
 	case bad > 0:
@@ -44,6 +48,8 @@ func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence
 		return t, l.Sprintf("The thresholds were not evaluated, because the run did not finish."), false
 	case run.Verdict.Status == results.Invalid:
 		return t, l.Sprintf("An invalid run neither passes nor fails its thresholds."), false
+	case skipped > 0:
+		return t, l.Sprintf("%s passed; %d could not be checked.", l.Plural(int64(len(all)-skipped), "threshold"), skipped), false
 	case len(all) == 1:
 		return t, l.Sprintf("The threshold passed."), false
 	}
@@ -155,10 +161,12 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 		if len(rec.Run.Generators) > 0 && rec.Run.Verdict.Status == results.Incomplete { // a generator that died may have received them
 			n.Note = l.Sprintf("the outcome of %s is not known, ", locale.Count(sum.Left))
 		}
+	case rec.Run.Coverage("", "lost") == results.NotKnown:
+		n.Value = unknown
 	}
 	n.Note += l.Sprintf("of %s acknowledged", locale.Count(sum.Acked))
-	if unread := countUnsubscribed(&sum); unread > 0 {
-		n.Note += l.Sprintf(", at least %s not checked (no group subscribes to them)", locale.Count(unread))
+	if sum.Unchecked > 0 {
+		n.Note += l.Sprintf(", %s not checked (no group subscribes to them)", locale.Count(sum.Unchecked))
 	}
 	var missing int64 // also those that were consumed before they vanished, which are not "lost"
 	for _, f := range rec.Run.Faults {
@@ -173,16 +181,4 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 		}
 	}
 	return n
-}
-
-// countUnsubscribed returns a lower bound of the acknowledged messages that no group was to receive.
-func countUnsubscribed(sum *results.Ledger) int64 {
-	if len(sum.Groups) == 0 || len(sum.GroupsWithUnknownTotal()) > 0 {
-		return 0
-	}
-	n := sum.Acked
-	for _, g := range sum.Groups {
-		n -= g.Expected
-	}
-	return max(0, n)
 }

@@ -132,7 +132,8 @@ func TestThresholdsOfAnIncompleteRun(t *testing.T) {
 		{Expression: "send.p99 <= 50ms", Passed: true}, {Expression: "receive.p99 <= 50ms"}, {Expression: "lost == 0", Open: true},
 	}}
 	got, sentence, failed := thresholdTable(locale.English, run)
-	if failed || (&doc.Document{Thresholds: got}).Failures() != nil || !strings.Contains(sentence, "not evaluated") || got.Rows[0].Cells[0].Text != "– passing so far" || got.Rows[2].Cells[0].Text != "– failing so far" {
+	if failed || (&doc.Document{Thresholds: got}).Failures() != nil || !strings.Contains(sentence, "not evaluated") || got.Rows[0].Cells[0].Text != "– passing so far" || got.Rows[1].Cells[0].Text != "– failing so far" ||
+		got.Rows[2].Cells[0].Text != "– not checked" {
 		t.Errorf("%s %+v", sentence, got.Rows)
 	}
 	run.Thresholds[2].Open = false // a message is lost

@@ -23,6 +23,10 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	switch v.Result {
 	case results.ResultPass:
 		v.Style, v.Mark = results.Valid, "✓"
+		if run.HasConsumers() && run.Coverage("", results.KindLost) != results.Checked {
+			v.Style, v.Mark = doc.StatusWarning, "!"
+			v.Sentence = l.Paragraph(v.Sentence, l.Sprintf("It is not known whether messages were lost."))
+		}
 	case results.ResultFail:
 		v.Style, v.Mark = results.Invalid, "✗"
 	case results.ResultInvalid:

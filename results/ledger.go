@@ -143,7 +143,7 @@ func (l *Ledger) add(o *Ledger) {
 	l.Sent, l.Acked, l.Failed, l.Unknown = l.Sent+o.Sent, l.Acked+o.Acked, l.Failed+o.Failed, l.Unknown+o.Unknown
 	l.Received, l.Lost, l.Duplicated, l.OutOfOrder = l.Received+o.Received, l.Lost+o.Lost, l.Duplicated+o.Duplicated, l.OutOfOrder+o.OutOfOrder
 	l.Corrupt, l.Foreign, l.Left = l.Corrupt+o.Corrupt, l.Foreign+o.Foreign, l.Left+o.Left
-	l.Resent, l.Copies = l.Resent+o.Resent, l.Copies+o.Copies
+	l.Resent, l.Copies, l.Unchecked = l.Resent+o.Resent, l.Copies+o.Copies, l.Unchecked+o.Unchecked
 	l.Consistency.add(&o.Consistency)
 	l.Groups = append(l.Groups, o.Groups...) // one entry per run: Coverage needs them
 }
@@ -182,6 +182,8 @@ type Ledger struct {
 	// Left are acknowledged messages that their group had not reached when the run ended:
 	// it is unknown whether they are lost.
 	Left int64 `json:"left"`
+	// Unchecked are acknowledged messages that no consumer group subscribed to, by topic or by filter.
+	Unchecked int64 `json:"unchecked,omitempty"`
 	// NotReached are messages after the offset of a rewind that had not come again, and
 	// that their group had not reached when the run ended.
 	NotReached int64 `json:"notReached"`
@@ -248,7 +250,7 @@ func (l *Ledger) counts() map[string]int64 {
 		"retried": l.Retried, "replayed": l.Replayed, "redelivered": l.Redelivered, "notReplayed": l.NotReplayed,
 		"dead": l.Dead, "early": l.Early, "rolledBack": l.RolledBack, "visible": l.Visible,
 		"unknownReceived": l.UnknownReceived, "failedReceived": l.FailedReceived, "left": l.Left, "notReached": l.NotReached,
-		"resent": l.Resent, "copies": l.Copies,
+		"resent": l.Resent, "copies": l.Copies, "unchecked": l.Unchecked,
 	}
 }
 
@@ -301,7 +303,7 @@ func (r *Run) Coverage(group, metric string) Coverage {
 		return len(groups) > 0 && !slices.ContainsFunc(groups, func(g GroupLedger) bool { return !f(g) })
 	}
 	switch {
-	case slices.Contains([]string{"sent", "acked", "failed", "unknown", "rolledBack", "resent"}, metric):
+	case slices.Contains([]string{"sent", "acked", "failed", "unknown", "rolledBack", "resent", "unchecked"}, metric):
 		return Checked
 	case r.NeedsAdmin(metric):
 		return NotChecked
@@ -320,10 +322,14 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	case "received", "foreign", "left", "notReached":
 		applied = true
 	case "lost":
-		if count("left") > 0 || all(func(g GroupLedger) bool { return g.Expected < 0 }) {
+		if count("left") > 0 || slices.ContainsFunc(groups, func(g GroupLedger) bool { return g.Expected < 0 }) {
 			return NotKnown
 		}
-		applied = applied || count("dead") > 0
+		// A group may receive messages whose sends failed, but only acknowledged ones can be lost.
+		applied = (applied || count("dead") > 0) && !all(func(g GroupLedger) bool { return g.Expected == 0 })
+		if applied && count("unchecked") > 0 {
+			return NotKnown
+		}
 	case "notReplayed":
 		if count("notReached") > 0 {
 			return NotKnown

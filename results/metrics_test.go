@@ -69,7 +69,8 @@ func TestLossThatNobodyCouldSee(t *testing.T) {
 		"not all consumed":           {Ledger{Sent: 9, Acked: 9, Received: 5, Left: 4}, false},
 		"some of the others missing": {Ledger{Sent: 9, Acked: 9, Received: 5, Left: 3, Lost: 1}, true},
 		"only the broker knows":      {Ledger{Sent: 9, Acked: 9, Received: 5, Groups: []GroupLedger{{Expected: -1}}}, false},
-		"one group is known":         {Ledger{Sent: 9, Acked: 9, Received: 14, Groups: []GroupLedger{{Expected: -1}, {Expected: 9}}}, true},
+		"one group is known":         {Ledger{Sent: 9, Acked: 9, Received: 14, Groups: []GroupLedger{{Expected: -1}, {Expected: 9}}}, false},
+		"some without a subscriber":  {Ledger{Sent: 9, Acked: 9, Received: 5, Unchecked: 4, Groups: []GroupLedger{{Expected: 5}}}, false},
 	} {
 		rec := &Record{Run: Run{Ledger: c.ledger}}
 		if got := slices.ContainsFunc(rec.Metrics(), func(m Metric) bool { return m.Name == "lost" }); got != c.known {

@@ -1,6 +1,11 @@
 package results
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+
+	"rmqbench/results/i18n"
+)
 
 // Result is the verdict on a run in one word: that of its measurement and its thresholds together. Each has its own
 // exit code, and is the same word in every format and language.
@@ -15,9 +20,10 @@ const (
 )
 
 // Result returns the verdict on the run. Where several apply, INCOMPLETE ranks above FAIL, and FAIL above INVALID.
+// A run that a threshold stopped has the status Incomplete, but its result is FAIL.
 func (r *Run) Result() Result {
 	switch {
-	case r.Verdict.Status == Incomplete:
+	case r.Verdict.Status == Incomplete && !r.AbortedByThreshold():
 		return ResultIncomplete
 	case len(r.MissedThresholds()) > 0:
 		return ResultFail
@@ -25,6 +31,11 @@ func (r *Run) Result() Result {
 		return ResultInvalid
 	}
 	return ResultPass
+}
+
+// AbortedByThreshold reports whether the run was stopped early because a threshold had failed.
+func (r *Run) AbortedByThreshold() bool {
+	return slices.ContainsFunc(r.Thresholds, func(t Threshold) bool { return t.Aborted })
 }
 
 // MissedThresholds returns the thresholds that failed. An invalid run can miss only thresholds on ledger counts,
@@ -35,12 +46,50 @@ func (r *Run) MissedThresholds() []Threshold {
 	})
 }
 
+// ViolationCounts names the counts of the ledger that are 0 if the target makes no error.
+var ViolationCounts = append([]string{KindLost, KindCorrupt, KindOutOfOrder, KindDuplicated, KindNotReplayed, KindEarly, KindVisible},
+	ConsistencyChecks...)
+
 // Findings names the ledger's counts of violations that are not zero, as Ledger.Value does. Only a threshold turns
 // one into a FAIL, so whatever shows a PASS must show these beside it.
 func (r *Run) Findings() []string {
-	all := []string{KindLost, KindCorrupt, KindOutOfOrder, KindDuplicated, KindNotReplayed, KindEarly, KindVisible}
-	return slices.DeleteFunc(append(all, ConsistencyChecks...), func(name string) bool {
+	return slices.DeleteFunc(slices.Clone(ViolationCounts), func(name string) bool {
 		n, _ := r.Ledger.Value("", name)
 		return n == 0 || r.Coverage("", name) != Checked
 	})
+}
+
+// ExplainSendErrors returns a sentence with the most frequent reason for which sends failed, and the broker's remark
+// if there was one. It returns no sentence if no send failed, or if the reasons were not recorded.
+func (r *Run) ExplainSendErrors() []Message {
+	counts, total := map[string]int64{}, int64(0)
+	for _, o := range r.Operations {
+		for kind, n := range o.Errors {
+			if o.Name == OpSend && o.Group == "" && kind != unknownErrorKind {
+				counts[kind], total = counts[kind]+n, total+n
+			}
+		}
+	}
+	if total == 0 {
+		return nil
+	}
+	kind := slices.MaxFunc(sortedKeys(counts), func(a, b string) int { return cmp.Compare(counts[a], counts[b]) })
+	reason, also := Term(kind), Message{}
+	if i := slices.IndexFunc(r.Rejections, func(f Rejection) bool { return f.Name == kind }); i >= 0 {
+		reason = r.Rejections[i].reason()
+	} else if len(r.Rejections) > 0 { // the few responses that arrive in time often explain the timeouts
+		also = Msg("send.topRejection", "brokers rejected %s with %s", i18n.Count(r.Rejections[0].Count), r.Rejections[0].reason())
+	} else if kind == "timeout" && r.Ledger.UnknownReceived > 0 {
+		also = Msg("send.storedLate", "the brokers stored %s messages without responding in time, and a longer producer `timeout` may show why",
+			i18n.Count(r.Ledger.UnknownReceived))
+	}
+	top := Msg("send.topError", "the most frequent send error (%s of %s) was %s", i18n.Count(counts[kind]), i18n.Count(total), reason)
+	return []Message{top.And(also)}
+}
+
+func (f Rejection) reason() Message {
+	if f.Remark == "" {
+		return i18n.Plain(f.Name)
+	}
+	return i18n.Plain(f.Name + ": " + f.Remark)
 }

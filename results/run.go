@@ -169,8 +169,13 @@ type Threshold struct {
 	Actual     string   `json:"actual"`               // with its unit; "no samples" when there were none
 	ActualCode *Message `json:"actualCode,omitempty"` // if Actual is more than a number
 	Passed     bool     `json:"passed"`
-	Open       bool     `json:"open,omitempty"` // not passed, but perhaps only because something was not consumed or not known when the run ended
+	Open       bool     `json:"open,omitempty"`    // not passed, but perhaps only because something was not consumed or not known when the run ended
+	Default    bool     `json:"default,omitempty"` // a default check, which the workload did not write
+	Aborted    bool     `json:"aborted,omitempty"` // its failure stopped the run; Actual is the value at that time
 }
+
+// IsSkipped reports whether t is a default check that the run could not make in full. It neither passes nor fails.
+func (t Threshold) IsSkipped() bool { return t.Default && t.Open }
 
 // Miss returns the threshold with the value that missed it.
 func (t Threshold) Miss() Message {
@@ -195,9 +200,9 @@ func (t Threshold) IsLedgerCount() bool {
 
 // IsConclusive reports whether the result of a threshold in this run says something about the
 // target. If the run is not valid as a measurement, only final counts do, such as that of
-// lost messages.
+// lost messages, and the threshold that stopped it.
 func (r *Run) IsConclusive(t Threshold) bool {
-	return r.Verdict.Status == Valid || t.IsLedgerCount() && !t.Open
+	return t.Aborted || r.Verdict.Status == Valid && !t.IsSkipped() || t.IsLedgerCount() && !t.Open
 }
 
 // Phase is a named part of the run. Times are relative to Run.Started.

@@ -21,6 +21,7 @@ consumers:
   accounting: {topic: payments, mode: pop}
   analytics: {topic: clicks, mode: pull}
   calendar: {topic: reminders, tags: [down]}
+  archive: {topic: reminders}
   gallery: {topic: photos}
 phases:
   load: {duration: 1s, arrivals: {orders: 20/s, payments: 10/s, clicks: 20/s, reminders: 16/s, photos: 4/s}}

@@ -180,6 +180,12 @@ func (c *command) wait(t *testing.T, code int) {
 	if err != nil && !errors.As(err, &exit) {
 		t.Errorf("waiting for the program: %v", err)
 	}
+	c.wantCleanExit(t, code)
+}
+
+// wantCleanExit checks the exit code of a program that has ended, and that it left nothing behind.
+func (c *command) wantCleanExit(t *testing.T, code int) {
+	t.Helper()
 	if strings.Contains(c.stderr.String(), "DATA RACE") {
 		t.Errorf("race in the program:\n%s", c.stderr)
 	}

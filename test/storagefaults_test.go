@@ -30,11 +30,17 @@ func runStorageFault(t *testing.T, profile, fault, flushDiskType string, args ..
 	if err := os.WriteFile(filepath.Join(c.dir, "fault.yaml"), fmt.Appendf(nil, storageFaultWorkload, fault, flushDiskType), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.run(t, 0)
+	c.start(t)
+	_ = c.Wait() // the exit code depends on what the fault has destroyed
 	run := &c.record(t, "one").Run
 	if len(run.Faults) != 1 || run.Events[0].Failed || run.Ledger.Acked == 0 {
 		t.Fatalf("faults %+v, events %+v, ledger %+v", run.Faults, run.Events, run.Ledger)
 	}
+	code := 0
+	if run.Faults[0].MissingCount > 0 {
+		code = 99
+	}
+	c.wantCleanExit(t, code)
 	return run
 }
 

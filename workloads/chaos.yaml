@@ -30,6 +30,6 @@ phases:
       - {at: {distribution: uniform, from: 101s, to: 107s}, every: {distribution: uniform, from: 149s, to: 151s}, fault: {partition: master of broker-a, from: controller leader, way: out, for: 13s}}
       - {at: {distribution: uniform, from: 126s, to: 132s}, every: {distribution: uniform, from: 149s, to: 151s}, fault: {kill: controller leader, for: 5s}}
   drain: {duration: 30s}
-thresholds:
+thresholds:       # sends are expected to fail around the faults, which the default check allows
   - lost == 0
 limits: {lateness: 200ms}

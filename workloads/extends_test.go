@@ -80,7 +80,7 @@ thresholds: [duplicated == 0]
 	if base.Process != Poisson || len(base.Rate) != 2 || top.Phases[2].Duration != 6*time.Second || top.Phases[2].Arrivals[0].Rate[0].PerSecond != 5 {
 		t.Errorf("phases are %+v", top.Phases)
 	}
-	if len(top.Thresholds) != 1 || top.Description != "base" || top.Name != "top" || strings.Contains(top.Text, "extends") {
+	if len(ownThresholds(top)) != 1 || top.Description != "base" || top.Name != "top" || strings.Contains(top.Text, "extends") {
 		t.Errorf("the plan is %+v", top)
 	}
 	if names := phaseNames(loaded(t, dir, "late.yaml")); names != "warm-up calm rush late drain" {

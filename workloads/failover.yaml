@@ -47,6 +47,6 @@ phases:
       - {at: "${stop}", every: "${round}", fault: {stop: "${victim}", for: 10s}}
       - {at: "${freeze}", every: "${round}", fault: {freeze: "${victim}", for: 20s}}
   drain: {duration: 30s}
-thresholds:
+thresholds:       # sends are expected to fail around the faults, which the default check allows
   - lost == 0
 limits: {lateness: 50ms}

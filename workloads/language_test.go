@@ -186,7 +186,7 @@ func TestAdvancedFeatures(t *testing.T) {
 		{Text: "calm.send.p50 <= 5ms", Phase: "calm", Op: "send", Metric: "p50", Cmp: "<=", Value: 5000, Unit: "us"},
 		{Text: "calm.desk.receive.max <= 1s", Phase: "calm", Group: "desk", Op: "receive", Metric: "max", Cmp: "<=", Value: 1e6, Unit: "us"},
 	}
-	if diff := cmp.Diff(thresholds, got.Thresholds); diff != "" {
+	if diff := cmp.Diff(thresholds, ownThresholds(got)); diff != "" {
 		t.Errorf("thresholds (-want +got):\n%s", diff)
 	}
 }
@@ -239,6 +239,7 @@ func TestEveryField(t *testing.T) {
 	t.Parallel()
 	dir := writeFiles(t, map[string]string{"a.csv": "1\n", "b.bin": "b"})
 	files := "producers: {p: {priority: 1, content: {kind: file, path: b.bin}}}\nphases: {a: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n"
+	files += "thresholds: [{threshold: failed == 0, abortOnFail: true, delayAbortEval: 1s}]\nlimits: {abortAfter: 5s}\n"
 	seen := map[string]bool{"Plan.LeftOut": true, "Message.Args": true}
 	for _, text := range []string{full, fuller, files, disasters, storageFaults, counted, ombSample + "producerRate: 0"} {
 		p, err := Parse(filepath.Join(dir, "x.yaml"), []byte(text), []string{"seed=3"})

@@ -86,6 +86,7 @@ func load(src *source, text []byte, opt Options) (*Plan, error) {
 	if errs := d.Errors(); errs != nil {
 		return nil, errs
 	}
+	d.addDefaultThresholds()
 	d.plan.Text = string(text)
 	if d.omb {
 		d.plan.Text = d.ombHeader() + root.YAML()

@@ -50,6 +50,7 @@ func TestDefaults(t *testing.T) {
 		Phases: []Phase{{Name: "rush", Duration: 5 * time.Second, Arrivals: []Arrivals{constant("producer", 500)}}},
 		Limits: Limits{LatenessP99: 10 * time.Millisecond, DropShare: .001, Interval: time.Second},
 	}
+	got.Thresholds = ownThresholds(got)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("plan (-want +got):\n%s", diff)
 	}
@@ -179,6 +180,7 @@ func TestEverything(t *testing.T) {
 		},
 		Limits: Limits{LatenessP99: 5 * time.Millisecond, DropShare: .01, Interval: s / 4},
 	}
+	got.Thresholds = ownThresholds(got)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("plan (-want +got):\n%s", diff)
 	}
@@ -466,6 +468,12 @@ thresholds
   send.errorRate <= 0.1%
   ramp.send.count != 0
   corrupt == 0
+  send.count > 0 (default)
+  offsetMismatches == 0 (default)
+  offsetConflicts == 0 (default)
+  skippedOffsets == 0 (default)
+  backwardSteps == 0 (default)
+  disappeared == 0 (default)
 
 In total 6,144 messages, about 6.2 MiB of bodies, 1m7.5s at most; peak 2,040/s; seed 42.
 The run is invalid when the generator is more than 5ms late (p99) or drops more than 1% of the messages.
@@ -502,5 +510,25 @@ func TestTolerated(t *testing.T) {
 				t.Errorf("phases are %+v", p.Phases)
 			}
 		})
+	}
+}
+
+// ownThresholds returns the thresholds of a plan without the default checks.
+func ownThresholds(p *Plan) (own []Threshold) {
+	for _, t := range p.Thresholds {
+		if !t.Default {
+			own = append(own, t)
+		}
+	}
+	return own
+}
+
+func TestAbortOnFailNeedsAnEarlyResult(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{"acked >= 5", "send.count == 5", "receive.errorRate < 1%", "disappeared == 0"} {
+		_, err := Parse("x.yaml", []byte(tiny), []string{"consumers={c: {}}", "thresholds=[{abortOnFail: true, threshold: " + text + "}]"})
+		if err == nil || !strings.Contains(err.Error(), "only at the end") {
+			t.Errorf("%s: %v", text, err)
+		}
 	}
 }

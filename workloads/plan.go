@@ -345,6 +345,10 @@ type Threshold struct {
 	Value  float64       // microseconds for a time, per second for a rate, a share for a percentage
 	Unit   string        // "us", "/s", "B/s", "ratio" or ""
 	Window time.Duration // > 0: the condition has to hold in each window of this length
+
+	Default        bool          `json:",omitempty"` // a default check, which the workload did not write
+	AbortOnFail    bool          `json:",omitempty"` // the run stops as soon as its results so far miss the threshold
+	DelayAbortEval time.Duration `json:",omitempty"` // time of the run before which AbortOnFail does not stop it
 }
 
 // Limits say when a run is valid as a measurement, and how often it is recorded.
@@ -352,6 +356,9 @@ type Limits struct {
 	LatenessP99 time.Duration // generator lateness above which the run is invalid
 	DropShare   float64       // share of dropped arrivals above which the run is invalid
 	Interval    time.Duration // time between points of the timeline and of the histogram logs
+
+	// AbortAfter is how long most sends may fail before the run stops. 0 means for ever, and nil the target's default.
+	AbortAfter *time.Duration `json:",omitempty"`
 }
 
 // Duration returns how long the phases take at most, without those that are unbounded.

@@ -11,7 +11,8 @@
 #
 # What to look at: the group "audit" starts after the fault and reads from the first
 # message, so "lost" and "corrupt" show what the brokers still have. "disappeared"
-# counts messages that "fulfilment" had already received, and that are gone.
+# counts messages that "fulfilment" had already received, and that are gone. The run is
+# expected to FAIL wherever the brokers acknowledge messages before they sync them.
 name: power-cut
 description: "all brokers lose power at once: which acknowledged messages are gone?"
 vars: {rate: 200/s, recovery: 15s}

@@ -30,7 +30,14 @@ func (p *Plan) Summary() i18n.Message {
 	if len(p.Thresholds) > 0 {
 		b.Printf("thresholds\n")
 		for _, t := range p.Thresholds {
-			b.Printf("  %s\n", t.Text)
+			switch {
+			case t.Default:
+				b.Printf("  %s (default)\n", t.Text)
+			case t.AbortOnFail:
+				b.Printf("  %s (stops the run if it fails)\n", t.Text)
+			default:
+				b.Printf("  %s\n", t.Text)
+			}
 		}
 		b.Printf("\n")
 	}

@@ -87,6 +87,13 @@ func (d *decoder) readThresholdList(a thresholdList) {
 	}
 	for i, item := range n.Items {
 		path := fmt.Sprintf("%s.%d", a.path, i)
+		o := d.newObject(item, path, i18n.None)
+		if item.Kind == mapNode {
+			o = d.object(item, path, i18n.Sprintf("a threshold"), "abortingThreshold")
+			if item = o.required("threshold", i18n.Sprintf("for example `- {threshold: lost == 0, abortOnFail: true}`")); item == nil {
+				continue
+			}
+		}
 		if item.Kind != scalarNode {
 			d.reportWrongKind(item, path, i18n.Sprintf("a threshold"), i18n.Sprintf("a single line"),
 				i18n.Sprintf("for example `- rush.send.p99 <= 50ms`"))
@@ -96,10 +103,33 @@ func (d *decoder) readThresholdList(a thresholdList) {
 			continue // it uses an unknown variable
 		}
 		if t, ok := d.readThreshold(item, path, a.phase); ok {
+			o.readAbortOnFail(&t)
 			d.plan.Thresholds = append(d.plan.Thresholds, t)
 			d.thresholdAt = append(d.thresholdAt, position{item.At, path})
 		}
 	}
+}
+
+// readAbortOnFail reads the options of a threshold, which have the names that they have in k6.
+func (o *object) readAbortOnFail(t *Threshold) {
+	t.AbortOnFail, t.DelayAbortEval = o.flag("abortOnFail", false), o.duration("delayAbortEval", 0, 0, maxPhase)
+	if t.AbortOnFail && !t.canFailEarly() {
+		o.reject("abortOnFail", i18n.Sprintf("%s can be judged only at the end of the run", quote(t.Text)),
+			i18n.Sprintf("leave out `abortOnFail`"))
+	} else if t.DelayAbortEval > 0 && !o.has("abortOnFail") {
+		o.reject("delayAbortEval", i18n.Sprintf("`delayAbortEval` needs `abortOnFail: true`"), i18n.None)
+	}
+}
+
+// canFailEarly reports whether the results of a run in progress can miss the threshold.
+func (t Threshold) canFailEarly() bool {
+	switch {
+	case t.Fault != "", slices.Contains([]string{"catchUp", "drainRate", "dead", "notReplayed", "skippedOffsets", "disappeared"}, t.Metric):
+		return false
+	case t.Unit == "" && t.Window == 0: // a count that is too low may still grow
+		return t.Cmp == "<" || t.Cmp == "<=" || t.Cmp == "==" && t.Value == 0
+	}
+	return t.Metric != "errorRate" || t.Op == results.OpSend || t.Op == results.OpReply
 }
 
 // readThreshold reads one line, `[phase.][group.][operation[@broker].]metric <= value [per

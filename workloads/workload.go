@@ -212,4 +212,7 @@ func (d *decoder) readLimits(o *object) {
 		DropShare:   l.quantity("drops", shares, defaultDropShare, 0, 1),
 		Interval:    l.duration("interval", defaultInterval, MinInterval, time.Minute),
 	}
+	if l.has("abortAfter") {
+		d.plan.Limits.AbortAfter = new(l.duration("abortAfter", 0, 0, maxPhase))
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -153,7 +154,7 @@ func TestCapacity(t *testing.T) {
 	}
 	for _, s := range c.Steps {
 		rec, err := results.Open(filepath.Join(out, s.Dir))
-		if err != nil || len(rec.Run.Thresholds) != 2 {
+		if err != nil || slices.IndexFunc(rec.Run.Thresholds, func(t results.Threshold) bool { return t.Default }) != 2 {
 			t.Errorf("step %s is no ordinary run with the objectives as thresholds: %v", s.Dir, err)
 		}
 	}

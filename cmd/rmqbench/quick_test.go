@@ -54,7 +54,7 @@ func TestQuickShotIsReproducible(t *testing.T) {
 	if code != exitOK || err != nil {
 		t.Fatalf("exit code %d, %v: %s", code, err, stderr)
 	}
-	if th := rec.Run.Thresholds; len(th) != 1 || !th[0].Passed {
+	if th := rec.Run.Thresholds; th[0].Expression != "lost == 0" || !th[0].Passed || !th[1].Default {
 		t.Errorf("thresholds: %+v", th)
 	}
 	args := []string{rec.Run.Workload.File}

@@ -347,7 +347,7 @@ func (c *Comparison) failedThresholdTable() *doc.Table {
 				where := c.listRunsWhere(func(r *results.Run) bool {
 					return slices.ContainsFunc(r.MissedThresholds(), func(t results.Threshold) bool { return t.Expression == text })
 				})
-				t.AddThreshold(c.l, false, text, where)
+				t.AddThreshold(c.l, missed, where)
 			}
 		}
 	}

@@ -112,18 +112,21 @@ func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
 		}
 		return nil, g.l.Sprintf("The workload sets no thresholds."), false
 	}
-	t := doc.NewThresholds(g.l)
+	t, passed := doc.NewThresholds(g.l), 0
 	for _, th := range g.thresholds {
-		measured := g.l.Sprintf("measured %s", g.l.Message(th.Message()))
+		measured := present.Measured(g.l, th.Threshold)
 		if th.runs > 1 {
 			measured = g.l.Sprintf("passed in %s of %s runs", count(th.passes), count(th.runs))
 		}
-		t.AddThreshold(g.l, th.Passed, th.Expression, measured)
+		t.AddThreshold(g.l, th.Threshold, measured)
+		if th.Passed {
+			passed++
+		}
 	}
 	if failed := len(t.BadRows()); failed > 0 {
 		return t, g.l.Sprintf("%d of %s failed.", failed, g.l.Plural(int64(len(g.thresholds)), "threshold")), true
 	}
-	return t, g.l.Sprintf("%s passed.", g.l.Plural(int64(len(g.thresholds)), "threshold")), false
+	return t, g.l.Sprintf("%s passed.", g.l.Plural(int64(passed), "threshold")), false
 }
 
 // headlines are the largest change for the worse, the number of regressions, and the
@@ -360,7 +363,7 @@ func abridgedList(l locale.Language, names []string) string {
 func (g *Gate) problems(l locale.Language) []string {
 	var all []string
 	for _, t := range g.thresholds {
-		if !t.Passed {
+		if t.failed() {
 			all = append(all, t.describe(l))
 		}
 	}

@@ -51,7 +51,7 @@ type Gate struct {
 	opt         Options
 	base, now   *results.Baseline // base is nil when there are thresholds alone
 	recs        []*results.Record // that were judged
-	invalid     []*results.Record // invalid runs, whose ledger counts still apply
+	invalid     []*results.Record // invalid runs and those that a threshold stopped, whose ledger counts still apply
 	blockers    []results.Message // sentences: why these runs cannot be judged
 	skipped     []results.Message // sentences: which runs were left out, and why
 	differences []results.Message // mismatches with the baseline that Force overrides
@@ -66,6 +66,7 @@ type Gate struct {
 type threshold struct {
 	results.Threshold // with the value of a run that failed, if one did
 	passes, runs      int
+	sendErrors        []results.Message // of that run
 }
 
 // metric is a metric of the baseline with its current values.
@@ -117,7 +118,7 @@ func (g *Gate) selectRuns(recs []*results.Record) error {
 			return i18n.Errorf("%w: %s", ErrDuplicateRun, r.Source())
 		}
 		if v := r.Run.Verdict; v.Status != results.Valid {
-			if v.Status == results.Invalid {
+			if r.Run.Result() != results.ResultIncomplete {
 				g.invalid = append(g.invalid, r)
 			}
 			g.skipped = append(g.skipped, explainSkippedRun(&r.Run))
@@ -206,28 +207,33 @@ func orNone(l locale.Language, value string) string {
 
 // judgeThresholds counts the runs that passed each threshold. Thresholds on counts of
 // the ledger have to pass in every run, even if its generator was late, because a lost
-// message is not noise. All others have to pass in more than half of the valid runs,
+// message is not noise. So do default checks and a threshold that stopped a run. All
+// others have to pass in more than half of the valid runs,
 // like a median, and stay open if there are too few runs.
 func (g *Gate) judgeThresholds() {
 	blocked := len(g.blockers) > 0
 	for _, r := range slices.Concat(g.recs, g.invalid) {
 		for _, t := range r.Run.Thresholds {
-			if r.Run.IsConclusive(t) && (!blocked || t.IsLedgerCount()) {
-				g.countThreshold(t)
+			if t.IsSkipped() || r.Run.IsConclusive(t) && (!blocked || mustAlwaysPass(t)) {
+				g.countThreshold(t, &r.Run)
 			}
 		}
 	}
 	for i := range g.thresholds {
 		t := &g.thresholds[i]
-		t.Passed = t.passes == t.runs || 2*t.passes > t.runs && !t.IsLedgerCount()
+		t.Passed = t.passes == t.runs || 2*t.passes > t.runs && !mustAlwaysPass(t.Threshold)
 	}
 	if blocked {
-		g.thresholds = slices.DeleteFunc(g.thresholds, func(t threshold) bool { return t.Passed })
+		g.thresholds = slices.DeleteFunc(g.thresholds, func(t threshold) bool { return !t.failed() })
 	}
 }
 
+func mustAlwaysPass(t results.Threshold) bool { return t.IsLedgerCount() || t.Default || t.Aborted }
+
+func (t threshold) failed() bool { return !t.Passed && !t.IsSkipped() }
+
 // countThreshold adds the result of a threshold in one run.
-func (g *Gate) countThreshold(t results.Threshold) {
+func (g *Gate) countThreshold(t results.Threshold, run *results.Run) {
 	i := slices.IndexFunc(g.thresholds, func(sum threshold) bool { return sum.Expression == t.Expression })
 	if i < 0 {
 		i = len(g.thresholds)
@@ -237,8 +243,8 @@ func (g *Gate) countThreshold(t results.Threshold) {
 	sum.runs++
 	if t.Passed {
 		sum.passes++
-	} else {
-		sum.Threshold = sum.WithActual(t.Message())
+	} else if t.Aborted || !sum.Aborted && (!t.IsSkipped() || !sum.failed()) { // a later run must not hide a worse result
+		sum.Threshold, sum.sendErrors = t, run.ExplainSendErrors()
 	}
 }
 
@@ -331,7 +337,7 @@ func count(n int) string { return locale.Count(int64(n)) }
 
 func (g *Gate) decide() {
 	switch {
-	case slices.ContainsFunc(g.thresholds, func(t threshold) bool { return !t.Passed }), len(g.regressions()) > 0:
+	case slices.ContainsFunc(g.thresholds, threshold.failed), len(g.regressions()) > 0:
 		g.Status = Failed
 	case len(g.blockers) > 0:
 		g.Status = NotJudged

@@ -116,8 +116,14 @@ func (g *Gate) blockerCases() (cases []junitCase) {
 func (g *Gate) thresholdCases() (cases []junitCase) {
 	for _, t := range g.thresholds {
 		c := junitCase{Name: locale.Clean(t.Expression)}
-		if !t.Passed {
-			c.Failure = &junitOutcome{Message: t.describe(locale.English), Type: "threshold"}
+		if t.Default {
+			c.Name += " (default)"
+		}
+		if t.IsSkipped() {
+			c.Skipped = &junitOutcome{Message: locale.English.Message(t.Message())}
+		} else if !t.Passed {
+			c.Failure = &junitOutcome{Message: t.describe(locale.English), Type: "threshold",
+				Text: strings.Join(locale.English.Sentences(t.sendErrors), " ")}
 		}
 		cases = append(cases, c)
 	}

@@ -310,8 +310,8 @@ func formatErrorCounts(l locale.Language, errors map[string]int64) string {
 func ledgerLine(s results.Snapshot, o tty.Options) string {
 	l := s.Ledger
 	var wrong []string
-	names := o.Lang.Headings("duplicated", "out of order", "corrupt", "foreign", "unknown")
-	for i, n := range []int64{l.Duplicated, l.OutOfOrder, l.Corrupt, l.Foreign, l.Unknown} {
+	names := o.Lang.Headings("duplicated", "out of order", "corrupt", "foreign", "unknown", "visible", "early")
+	for i, n := range []int64{l.Duplicated, l.OutOfOrder, l.Corrupt, l.Foreign, l.Unknown, l.Visible, l.Early} {
 		if n > 0 {
 			wrong = append(wrong, names[i]+" "+locale.Count(n))
 		}
@@ -323,6 +323,9 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 	line += o.Lang.Sprintf("sent %s, acked %s", locale.Count(l.Sent), locale.Count(l.Acked))
 	if !s.HasConsumers() {
 		return line
+	}
+	if l.Unchecked > 0 {
+		line += o.Lang.Sprintf(", not checked %s", locale.Count(l.Unchecked))
 	}
 	return line + o.Lang.Sprintf(", received %s, in flight %s", locale.Count(l.Received), locale.Count(l.Lost))
 }

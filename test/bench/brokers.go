@@ -236,7 +236,7 @@ func (j *brokersJob) measureLoad(ctx context.Context, s *session, m *measurement
 
 func outcomeOf(run *results.Run) capacity.Outcome {
 	switch {
-	case run.Verdict.Status != results.Valid:
+	case run.Verdict.Status != results.Valid && !run.AbortedByThreshold():
 		return capacity.Invalid
 	case run.Result() == results.ResultPass:
 		return capacity.Met

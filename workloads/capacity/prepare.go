@@ -141,7 +141,7 @@ func (s *Search) parseObjectives() error {
 	}
 	if len(s.config.Objectives) == 0 {
 		for _, t := range plan.Thresholds {
-			if !slices.Contains(rateDependentMetrics, t.Metric) {
+			if !t.Default && !slices.Contains(rateDependentMetrics, t.Metric) {
 				s.objectives = append(s.objectives, objective{Threshold: t})
 			}
 		}

@@ -59,6 +59,11 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 	for _, group := range s.groupsWithoutErrorLimit() {
 		implied = append(implied, s.evaluateErrorRate(rec, group))
 	}
+	for _, t := range run.MissedThresholds() {
+		if t.Default && t.IsLedgerCount() { // a rate at which messages are lost is not a capacity
+			implied = append(implied, t)
+		}
+	}
 	for _, t := range append(implied, evaluateSendQueue(rec, s.record.Phase)) {
 		result.Objectives = append(result.Objectives, t)
 		if !t.Passed {
@@ -67,7 +72,7 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 	}
 	died := slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action == results.Died })
 	switch {
-	case run.Verdict.Status == results.Incomplete && died:
+	case run.Verdict.Status == results.Incomplete && died, run.AbortedByThreshold():
 		return Missed, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
 	case run.Verdict.Status == results.Incomplete: // for example a full disk, which any rate would cause eventually
 		return Invalid, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())

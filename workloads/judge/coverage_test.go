@@ -38,3 +38,13 @@ func TestUncheckedThresholdDoesNotPass(t *testing.T) {
 		}
 	}
 }
+
+// Without consumers, only the read-back after a fault shows a loss.
+func TestMissingAfterFaultIsLost(t *testing.T) {
+	t.Parallel()
+	run := results.Run{Ledger: results.Ledger{Sent: 9, Acked: 9, Unchecked: 9}, Faults: []results.Fault{{MissingCount: 3}}}
+	got := (&Case{Plan: &workloads.Plan{}, Run: &run}).Threshold(workloads.Threshold{Metric: "lost", Cmp: "==", Default: true})
+	if got.Passed || got.Open {
+		t.Errorf("%+v", got)
+	}
+}

@@ -43,6 +43,9 @@ func (c *Case) HasBroker(t workloads.Threshold) bool {
 // Threshold evaluates t over all the phases that it applies to.
 func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
 	out := NoSamples(t.Text)
+	if n := c.countMissingUnreceived(); t.Metric == results.KindLost && t.Group == "" && n > c.Run.Ledger.Lost && !t.Holds(float64(n)) {
+		return out.WithActual(results.Msg("actual.missing", "%d missing after faults", n))
+	}
 	if !c.HasBroker(t) {
 		return out.WithActual(results.Msg("actual.noBroker", "no samples of broker %s (measured: %s)", t.Broker,
 			cmp.Or(strings.Join(c.Run.BrokerNames(t.Op), ", "), "–")))
@@ -52,6 +55,16 @@ func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
 		out = out.WithActual(text)
 	}
 	return c.markUnproven(out, t)
+}
+
+// countMissingUnreceived returns a lower bound of the acknowledged messages that faults destroyed before any group
+// received them. They are lost even if no consumer was there to notice.
+func (c *Case) countMissingUnreceived() (n int64) {
+	for _, f := range c.Run.Faults {
+		n += f.MissingCount
+	}
+	received, _ := c.Run.Ledger.Value("", results.KindDisappeared)
+	return n - received
 }
 
 // value returns the value of a threshold's metric and its text. ok is false without samples.
@@ -167,48 +180,69 @@ func GroupName(plan *workloads.Plan, op, group string) string {
 	return group
 }
 
-// markUnproven marks a threshold as open if the run cannot prove it:
-//
-//   - a ledger count that had nothing to check (see results.Coverage);
-//   - lost or notReplayed, if it would fail once the unreached messages were added, or if it is unknown which
-//     messages a group should receive.
+// markUnproven marks a threshold on the ledger as open if the run cannot prove it: it had nothing to check (see
+// results.Coverage), or what was not checked could have made it fail.
 func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) results.Threshold {
-	unknown := Unknown(out.Expression)
 	l := &c.Run.Ledger
+	known, measured := l.Value(t.Group, t.Metric)
 	switch {
-	case c.Run.NeedsAdmin(t.Metric):
-		return results.Threshold{Expression: out.Expression, Open: true}.
-			WithActual(results.Msg("actual.needsAdmin", "not measured (needs admin rights)"))
-	case t.Op != "" || !out.Passed && !slices.Contains(results.ConsistencyChecks, t.Metric): // those have no value unless checked
+	case c.Run.NeedsAdmin(t.Metric), c.assumesDelayLevels(t):
+		return Unproven(t.Text, results.Msg("actual.needsAdmin", "not measured (needs admin rights)"))
+	case t.Op != "" || t.Fault != "" || t.Phase != "" || measured && !out.Passed:
 		return out
-	case t.Fault == "" && t.Phase == "" && c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
-		return results.Threshold{Expression: out.Expression, Open: true}.WithActual(results.Msg("actual.notChecked", "not checked"))
-	case t.Metric == "notReplayed":
-		return c.openIfUnreached(out, t, "notReached")
-	case t.Metric != "lost":
-		return out
+	case c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
+		return NotChecked(t.Text)
+	case !slices.Contains(results.ViolationCounts, t.Metric) || t.Metric == results.KindOffsetConflict || t.Holds(math.Inf(1)):
+		return out // acknowledgements alone show conflicts
 	}
-	if open := l.GroupsWithUnknownTotal(); t.Group != "" && slices.Contains(open, t.Group) ||
-		len(open) > 0 && len(open) == len(l.Groups) {
-		return unknown
-	}
-	return c.openIfUnreached(out, t, "left")
-}
-
-// openIfUnreached marks a threshold as open if it would fail with another ledger count added to its own.
-func (c *Case) openIfUnreached(out results.Threshold, t workloads.Threshold, other string) results.Threshold {
-	known, _ := c.Run.Ledger.Value(t.Group, t.Metric)
-	open, _ := c.Run.Ledger.Value(t.Group, other)
-	if open > 0 && !t.Holds(float64(known+open)) {
-		out.Passed, out.Open = false, true
-		if t.Metric == "notReplayed" {
-			return out.WithActual(results.Msg("actual.notReplayed", "%s, but %d had not been replayed when the run ended",
-				out.Message(), open))
+	left, _ := l.Value(t.Group, "left")
+	notReached, _ := l.Value(t.Group, "notReached")
+	switch groups := c.uncheckedGroups(t); {
+	case t.Metric == results.KindNotReplayed:
+		if !t.Holds(float64(known + notReached)) {
+			return Unproven(t.Text, results.Msg("actual.notReplayed", "%s, but %d had not been replayed when the run ended",
+				out.Message(), notReached))
 		}
-		return out.WithActual(results.Msg("actual.unconsumed", "%s, but %d had not been consumed when the run ended",
-			out.Message(), open))
+	case len(groups) > 0 && (t.Group != "" || len(groups) == len(l.Groups)):
+		return Unproven(t.Text, results.Msg("actual.unknown", "not known"))
+	case len(groups) > 0:
+		return Unproven(t.Text, results.Msg("actual.uncheckedGroups", "%s, but not checked for %s", out.Message(), strings.Join(groups, ", ")))
+	case !t.Holds(float64(known + left)):
+		return Unproven(t.Text, results.Msg("actual.unconsumed", "%s, but %d had not been consumed when the run ended", out.Message(), left))
+	case !t.Holds(float64(known+left+l.Unchecked)) && c.coversUnchecked(t):
+		return Unproven(t.Text, results.Msg("actual.unchecked", "%s, but %s not checked", out.Message(), i18n.Count(l.Unchecked)))
+	case t.Metric == results.KindOffsetMismatch && l.OffsetsCompared < l.Received: // it is a sample by design
+		return out.WithActual(results.Msg("actual.ofDeliveries", "%s in %s of %s deliveries",
+			out.Message(), i18n.Count(l.OffsetsCompared), i18n.Count(l.Received)))
 	}
 	return out
+}
+
+// assumesDelayLevels reports whether a default check would rest on delay levels that the run could not read.
+func (c *Case) assumesDelayLevels(t workloads.Threshold) bool {
+	return t.Default && t.Metric == results.KindEarly && c.Run.Profile.ClientOnly &&
+		slices.ContainsFunc(c.Plan.Producers, func(p workloads.Producer) bool { return p.Delay.Level > 0 })
+}
+
+// uncheckedGroups returns the consumer groups that t covers, and for which its count could not be checked.
+func (c *Case) uncheckedGroups(t workloads.Threshold) (names []string) {
+	l := &c.Run.Ledger
+	for _, g := range l.Groups {
+		unchecked := t.Metric == results.KindLost && g.Expected < 0 || l.ConsumerOrder.Count(t.Metric) != nil && g.Count(t.Metric) == nil
+		if unchecked && (t.Group == "" || t.Group == g.Name) {
+			names = append(names, g.Name)
+		}
+	}
+	return names
+}
+
+// coversUnchecked reports whether t applies to a producer group whose messages no consumer group receives in full.
+func (c *Case) coversUnchecked(t workloads.Threshold) bool {
+	return t.Group == "" && slices.ContainsFunc(c.Plan.Producers, func(p workloads.Producer) bool {
+		return p.CanViolate(t.Metric) && !slices.ContainsFunc(c.Plan.Consumers, func(g workloads.Consumer) bool {
+			return g.Topic == p.Topic && g.SQL == "" && cmp.Or(g.Tags, "*") == "*"
+		})
+	})
 }
 
 // NoSamples returns the result of a threshold that failed because nothing was measured.
@@ -216,9 +250,14 @@ func NoSamples(expression string) results.Threshold {
 	return results.Threshold{Expression: expression}.WithActual(results.Msg("actual.noSamples", "no samples"))
 }
 
-// Unknown returns the result of a threshold that the run can neither prove nor refute.
-func Unknown(expression string) results.Threshold {
-	return results.Threshold{Expression: expression, Open: true}.WithActual(results.Msg("actual.unknown", "not known"))
+// Unproven returns the result of a threshold that the run can neither prove nor refute.
+func Unproven(expression string, actual results.Message) results.Threshold {
+	return results.Threshold{Expression: expression, Open: true}.WithActual(actual)
+}
+
+// NotChecked returns the result of a threshold that had nothing to check.
+func NotChecked(expression string) results.Threshold {
+	return Unproven(expression, results.Msg("actual.notChecked", "not checked"))
 }
 
 // FormatValue is workloads.Threshold.FormatValue for a value that may be +Inf.

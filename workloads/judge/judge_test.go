@@ -118,13 +118,13 @@ func TestBacklog(t *testing.T) {
 // claim that nothing was lost.
 func TestUnknown(t *testing.T) {
 	t.Parallel()
-	open, known := results.GroupLedger{Name: "open", Expected: -1}, results.GroupLedger{Name: "known", Received: 1}
+	open, known := results.GroupLedger{Name: "open", Expected: -1}, results.GroupLedger{Name: "known", Expected: 1, Received: 1}
 	for _, tt := range []struct {
 		group  string
 		groups []results.GroupLedger
 		passed bool
 	}{
-		{"", []results.GroupLedger{open, known}, true},
+		{"", []results.GroupLedger{open, known}, false},
 		{"", []results.GroupLedger{open}, false},
 		{"", nil, true},
 		{"open", []results.GroupLedger{open, known}, false},
@@ -142,7 +142,7 @@ func TestUnknown(t *testing.T) {
 func TestUnreached(t *testing.T) {
 	t.Parallel()
 	c := Case{Run: &results.Run{Ledger: results.Ledger{
-		Received: 1, Lost: 1, Left: 5, Groups: []results.GroupLedger{{Name: "g", Left: 2, NotReached: 3}, {Name: "h", Received: 1, Replayed: 1}},
+		Received: 1, Lost: 1, Left: 5, Groups: []results.GroupLedger{{Name: "g", Left: 2, NotReached: 3}, {Name: "h", Expected: 1, Received: 1, Replayed: 1}},
 	}}}
 	for _, tt := range []struct {
 		threshold workloads.Threshold
@@ -152,7 +152,7 @@ func TestUnreached(t *testing.T) {
 		{workloads.Threshold{Metric: "lost", Cmp: "<=", Value: 5}, false},
 		{workloads.Threshold{Metric: "lost", Group: "g", Cmp: "=="}, false},
 		{workloads.Threshold{Metric: "lost", Group: "h", Cmp: "=="}, true},
-		{workloads.Threshold{Metric: "duplicated", Cmp: "=="}, true},
+		{workloads.Threshold{Metric: "duplicated", Cmp: "=="}, false},
 		{workloads.Threshold{Metric: "notReplayed", Group: "g", Cmp: "=="}, false},
 		{workloads.Threshold{Metric: "notReplayed", Group: "h", Cmp: "=="}, true},
 	} {

@@ -14,18 +14,18 @@ import (
 
 // The ledger's file (results.LedgerFile) is rewritten during the run, so that it survives a crash of the generator:
 //
-//	8 bytes   "RMQBLDG4"; the digit is the version
+//	8 bytes   "RMQBLDG5"; the digit is the version
 //	…         the state, in the order of the code methods below
 //	4 bytes   CRC-32C of all preceding bytes, big-endian
 //
 // Integers are zigzag varints, lists and strings are prefixed with their length (uvarint), booleans are the integer 1
-// or 0, and sets are as appendSet writes them. Version 3 lacks resends, and version 2 also the consistency checks.
-// Fields that are coded from new(...) are no longer used.
+// or 0, and sets are as appendSet writes them. Version 4 lacks the count of unchecked messages, version 3 also resends,
+// and version 2 also the consistency checks. Fields that are coded from new(...) are no longer used.
 const (
 	oldestVersion   = 2
 	fileMagicPrefix = "RMQBLDG"
-	fileVersion     = 4
-	fileMagic       = fileMagicPrefix + "4"
+	fileVersion     = 5
+	fileMagic       = fileMagicPrefix + "5"
 )
 
 const maxFileSize = 4 << 30
@@ -190,6 +190,9 @@ func (a *account) code(c coder, subscribers int) {
 		c.number(&a.resends)
 		codeList(c, (*[]SequenceSet)(&a.resent), c.set)
 	}
+	if c.has(5) {
+		c.number(&a.unchecked)
+	}
 	a.locations.code(c)
 	codeList(c, &a.subs, func(v *subscription) {
 		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, new(int64))
@@ -248,10 +251,7 @@ func codeObservation(c coder, o *results.Observation) {
 // may run at a time. The file is not synced, because that would repeatedly stall brokers on the same disk.
 func (s *state) Save(path string, now time.Time) error {
 	s.savedAt = now
-	w := &writer{b: []byte(fileMagic)}
-	s.code(w)
-	w.b = binary.BigEndian.AppendUint32(w.b, crc32.Checksum(w.b, castagnoli))
-	if err := results.ReplaceFileUnsynced(path, w.b); err != nil {
+	if err := results.ReplaceFileUnsynced(path, s.encode()); err != nil {
 		return i18n.Errorf("save the ledger: %w", err)
 	}
 	return nil
@@ -276,6 +276,12 @@ func readStateFS(files fs.FS, dir string) (*state, error) {
 		return nil, i18n.Errorf("read the ledger %s: %w", path, err)
 	}
 	return s, nil
+}
+
+func (s *state) encode() []byte {
+	w := &writer{b: []byte(fileMagic)}
+	s.code(w)
+	return binary.BigEndian.AppendUint32(w.b, crc32.Checksum(w.b, castagnoli))
 }
 
 func decodeState(b []byte) (*state, error) {

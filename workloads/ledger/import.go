@@ -260,6 +260,9 @@ func (l *Ledger) importSends(j *journalReader, a *account) {
 // recordAcks is recordAck for many messages that are neither filtered nor in the sample.
 func (a *account) recordAcks(all *SequenceSet) {
 	a.acked.Union(all)
+	if len(a.subs) == 0 {
+		a.unchecked += all.Len()
+	}
 	for k := range a.subs {
 		if v := &a.subs[k]; !v.filterUnknown {
 			v.expected += all.Len()

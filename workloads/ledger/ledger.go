@@ -374,9 +374,12 @@ func (l *Ledger) applyResult(a *account, s *sendResult, expects func(k int) bool
 }
 
 func (a *account) recordAck(s *sendResult, expects func(k int) bool) {
-	missing := false
+	missing, subscribed := false, false
 	for k := range a.subs {
-		if a.subs[k].filterUnknown || a.filtered && !expects(k) {
+		if a.filtered && !expects(k) {
+			continue
+		}
+		if subscribed = true; a.subs[k].filterUnknown {
 			continue
 		}
 		a.subs[k].expected++
@@ -385,6 +388,7 @@ func (a *account) recordAck(s *sendResult, expects func(k int) bool) {
 			missing = true
 		}
 	}
+	a.unchecked += boolToInt(!subscribed)
 	if missing && a.tracksLocation(s.sequence) {
 		a.locations.Put(s.sequence, s.at)
 	}

@@ -19,6 +19,8 @@ const maxOvertaking = 2000
 // state is the part of a ledger that is saved. mu guards brokers and the fields from foreign on;
 // subscribers, queues and accounts have their own locks.
 type state struct {
+	interim bool // a copy that Ledger.Interim has made; not saved
+
 	mu          sync.Mutex
 	run         uint64
 	savedAt     time.Time // zero if it was never saved
@@ -182,6 +184,8 @@ type account struct {
 	stored                          SequenceSet // failed, unknown or rolled back messages that some group received
 	failedReceived, unknownReceived int64
 	visible, corrupt, early         int64
+
+	unchecked int64 // acknowledged messages that no subscriber is to receive
 
 	resent  multiset // once for each time that the client sent a message again
 	resends int64

@@ -172,6 +172,7 @@ func (a *account) addOutcomes(out *results.Ledger) {
 	out.Visible += a.visible
 	out.Corrupt += a.corrupt
 	out.Early += a.early
+	out.Unchecked += a.unchecked
 	out.Resent += a.resends
 }
 
@@ -232,7 +233,7 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 		f.rest.Skipped++
 		return
 	}
-	if !f.complete || !passed && !f.consumed[v.subscriberIndex] {
+	if !f.complete && !f.s.interim || !passed && !f.consumed[v.subscriberIndex] {
 		g.Left++
 		return
 	}
@@ -387,6 +388,19 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 	out.Foreign += l.foreign
 	out.Corrupt += l.corrupt
 	return out, st
+}
+
+// Interim returns the result of a run in progress, at the cost of a Save. A message counts as lost if its group is
+// well past it. Its delivery may still be on the way into the ledger, so a caller must confirm a loss with a later call.
+func (l *Ledger) Interim() (results.Ledger, error) {
+	s, err := decodeState(l.encode())
+	if err != nil {
+		return results.Ledger{}, err
+	}
+	s.interim = true
+	out, rest := s.summarize(func(int) bool { return false })
+	out.Unknown -= rest.InFlight
+	return out, nil
 }
 
 // Finish returns the final result; see state.summarize for what counts as lost. consumedAll says for each

@@ -51,7 +51,7 @@ func TestBrokers(t *testing.T) {
 	var whole *results.Run
 	run(t, cfg, tg, func(r *results.Run) { whole = r })
 	for i, th := range whole.Thresholds {
-		if th.Passed != (i < len(pass)) {
+		if !th.Default && th.Passed != (i < len(pass)) {
 			t.Errorf("%+v", th)
 		}
 	}
@@ -71,7 +71,7 @@ func TestBrokers(t *testing.T) {
 			t.Fatal(rec, err)
 		}
 		for i, th := range plan.Thresholds {
-			if got := judge.Of(plan, rec).Threshold(th); th.Window == 0 && th.Metric != "errorRate" && got.Passed != (i < len(pass)) {
+			if got := judge.Of(plan, rec).Threshold(th); !th.Default && th.Window == 0 && th.Metric != "errorRate" && got.Passed != (i < len(pass)) {
 				t.Errorf("killed: %v: %+v", killed, got)
 			}
 		}

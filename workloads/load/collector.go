@@ -26,7 +26,9 @@ type collector struct {
 	jumps   clockJumps
 	last    time.Duration // end of the last interval
 
-	windows []*window // by threshold; nil for those of a whole phase
+	windows []*window // by threshold; nil for those that need none
+	sends   sendErrors
+	interim interimLedger
 	sinkErr error
 	total   struct{ Planned, Acked, Errors, Received int64 } // as in results.Snapshot
 
@@ -67,6 +69,7 @@ func (c *collector) run() {
 			}
 			c.collect(now, false)
 			if now >= next {
+				c.abortOnFailure(now)
 				c.flush(now)
 			}
 			for next <= now {
@@ -85,7 +88,7 @@ func (c *collector) run() {
 // nextWakeup returns at, or the end of a threshold window if that is earlier.
 func (c *collector) nextWakeup(at time.Duration) time.Duration {
 	for _, w := range c.windows {
-		if w != nil {
+		if w != nil && w.Window > 0 {
 			at = min(at, w.next)
 		}
 	}
@@ -129,6 +132,9 @@ func (c *collector) add(phase, stream int, broker string, t *recorder.Tally) {
 		if w != nil {
 			w.add(phase, stream, broker, t)
 		}
+	}
+	if stream < len(c.e.plan.Producers) {
+		c.countSends(&c.e.phases[phase].Phase, c.e.plan.Producers[stream].Name, broker, t)
 	}
 	if q := c.e.phases[phase].quota; q != nil && c.e.coordinates() { // for estimateLength
 		q.pending.Add(-countOutcomes(t))

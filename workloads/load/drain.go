@@ -226,6 +226,7 @@ func (e *engine) fetchFinalLag() {
 			}
 			all = all || settled
 		}
+		all = all && e.end.abortedBy == nil // without a drain, the last messages may not be part of the lag yet
 		e.end.consumedAll[g] = err == nil && all && !unread[g] && !e.mayHoldMessages(e.groups[g])
 	}
 }

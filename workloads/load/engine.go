@@ -105,8 +105,9 @@ type engine struct {
 
 // endState records how a run ended. Durations count from its start.
 type endState struct {
-	abortReason   results.Message // why the run is incomplete; set before stopLoad is closed
-	abortedAt     time.Duration   // valid if abortReason is set
+	abortReason   results.Message    // why the run is incomplete; set before stopLoad is closed
+	abortedAt     time.Duration      // valid if abortReason is set
+	abortedBy     *results.Threshold // the threshold that stopped the run, or nil
 	nodeDeath     *results.Fault
 	drainEnd      time.Duration
 	consumersIdle bool // no delivery in the last idleAfter of the drain
@@ -351,9 +352,12 @@ func isClosed(c <-chan struct{}) bool {
 func (e *engine) stop() { e.stopOnce.Do(e.signalStop) }
 
 // abort stops the load and records why the run is incomplete. Only the first stop or abort counts.
-func (e *engine) abort(why results.Message) {
+func (e *engine) abort(why results.Message) { e.abortWith(nil, why) }
+
+// abortWith is abort for a threshold that has failed.
+func (e *engine) abortWith(failed *results.Threshold, why results.Message) {
 	e.stopOnce.Do(func() {
-		e.end.abortReason = why
+		e.end.abortReason, e.end.abortedBy = why, failed
 		e.end.abortedAt = max(0, e.elapsed())
 		e.signalStop()
 	})
@@ -448,9 +452,10 @@ func (e *engine) closeClients() {
 	wg.Wait()
 }
 
-// closeGrace is how long to wait for outstanding results: their timeout, or only briefly after an abort.
+// closeGrace is how long to wait for outstanding results: their timeout, or only briefly after an abort. A run
+// that a threshold stopped waits in full, or the connections that it closes would hide why its sends fail.
 func (e *engine) closeGrace() time.Duration {
-	if !e.end.abortReason.IsZero() || e.start.IsZero() {
+	if why := e.end.abortReason; !why.IsZero() && !isThresholdAbort(why) || e.start.IsZero() {
 		return 500 * time.Millisecond
 	}
 	return e.maxSendTimeout() + closeTimeout

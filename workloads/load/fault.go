@@ -132,6 +132,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 	e.expectRedelivery()
 	resolved := *f
 	resolved.Target = target.Name
+	defer e.excuseSendErrors()()
 	effect, err := e.cfg.Faults.Fault(ctx, resolved)
 	if err != nil {
 		stop()

@@ -62,6 +62,9 @@ type Config struct {
 	// DiscardsCommits says that these proxies discard commits, so that each transaction ends at the broker's check.
 	DiscardsCommits bool
 
+	// AbortAfter stops the run when most sends have failed for this long outside planned faults. 0 never does.
+	AbortAfter time.Duration
+
 	// Broker has the effective broker settings, by Java's names. Missing ones have their default.
 	Broker map[string]string
 
@@ -114,8 +117,8 @@ type Clock interface {
 // profile, driver and environment. Run returns an error only if the run could not start, for example because
 // Admin lacks an interface that the plan needs.
 //
-// Run ends early when ctx ends, a node dies or the sink fails. The verdict is then "incomplete", and the result
-// has what was measured until then. All goroutines have ended when Run returns.
+// Run ends early when ctx ends, a node dies, the sink fails or a threshold stops it. The status is then "incomplete",
+// and the result has what was measured until then. All goroutines have ended when Run returns.
 func Run(ctx context.Context, cfg Config) (*results.Run, error) {
 	e, err := newEngine(cfg)
 	if err != nil {

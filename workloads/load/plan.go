@@ -27,7 +27,7 @@ func PossibleMetrics(plan *workloads.Plan, wanted string) []results.Metric {
 			Generator:   results.Generator{Lateness: all},
 		},
 	}
-	rec.Run.Ledger.Groups = []results.GroupLedger{{Received: 1, Unordered: !checksOrder(plan)}}
+	rec.Run.Ledger.Groups = []results.GroupLedger{{Expected: 1, Received: 1, Unordered: !checksOrder(plan)}}
 	producers, consumers := []string{""}, []string{""}
 	for i := range plan.Producers {
 		if len(plan.Producers) > 1 { // a single group has no metrics of its own

@@ -73,7 +73,7 @@ func (e *engine) readBack(ctx context.Context) {
 func isCorruption(f watchedFault) bool { return f.Action == string(faults.Corrupt) }
 
 func (e *engine) checksDisappeared() bool {
-	return slices.ContainsFunc(e.plan.Thresholds, func(t workloads.Threshold) bool { return t.Metric == results.KindDisappeared })
+	return slices.ContainsFunc(e.plan.Thresholds, func(t workloads.Threshold) bool { return !t.Default && t.Metric == results.KindDisappeared })
 }
 
 // readOffsetRanges tells the ledger which offsets the queues of a group still have. It returns

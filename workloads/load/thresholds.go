@@ -2,6 +2,7 @@ package load
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -17,11 +18,19 @@ import (
 func (e *engine) thresholds(run *results.Run) []results.Threshold {
 	out, whole := []results.Threshold{}, e.judgeCase(run)
 	for i, t := range e.plan.Thresholds {
-		if w := e.collector.windows[i]; w != nil && !failsOnMissing(whole, t) && whole.HasBroker(t) {
+		switch w := e.collector.windows[i]; {
+		case t.Default && t.Metric == "errorRate":
+			out = append(out, e.collector.sends.result(t))
+		case w != nil && t.Window > 0 && !failsOnMissing(whole, t) && whole.HasBroker(t):
 			out = append(out, w.result())
-			continue
+		default:
+			out = append(out, whole.Threshold(t))
 		}
-		out = append(out, whole.Threshold(t))
+		out[i].Default = t.Default
+	}
+	if failed := e.end.abortedBy; failed != nil { // it comes first, with the value that stopped the run
+		out = slices.DeleteFunc(out, func(t results.Threshold) bool { return t.Expression == failed.Expression })
+		out = slices.Insert(out, 0, *failed)
 	}
 	return out
 }
@@ -78,7 +87,7 @@ func sumOf(op string, t *recorder.Tally) *judge.Sum {
 // completed in it, even if they were due earlier. The first one begins with the threshold's phase, or else
 // after the warm-up. The last one also takes all results after the phase's end, which alone would be a window
 // of only slow and failed messages. Counts and rates include messages of earlier phases, and are evaluated only
-// in windows that end within the phase.
+// in windows that end within the phase. A threshold without `per` has a single window that never ends.
 type window struct {
 	workloads.Threshold
 	streams     []bool
@@ -93,6 +102,7 @@ type window struct {
 	worst      float64
 	worstText  results.Message
 	worstEnd   time.Duration // end of the worst window
+	unproven   int           // windows with too few samples for the percentile, of which one was beyond the limit
 
 	limit        time.Duration   // of the generator's lateness
 	targetMissed bool            // the target missed the threshold in some window
@@ -102,12 +112,12 @@ type window struct {
 // minWindow bounds how often the stripes are emptied.
 const minWindow = 10 * time.Millisecond
 
-// newWindows makes the windows of the plan's thresholds; nil for those without windows.
+// newWindows makes the windows of the plan's thresholds; nil for those that are judged only at the end, or by the ledger.
 func (e *engine) newWindows() []*window {
 	var out []*window
 	for _, t := range e.plan.Thresholds {
 		var w *window
-		if t.Window > 0 && t.Op != "" {
+		if (t.Window > 0 || t.AbortOnFail) && t.Op != "" {
 			w = e.newWindow(t)
 		}
 		out = append(out, w)
@@ -116,7 +126,9 @@ func (e *engine) newWindows() []*window {
 }
 
 func (e *engine) newWindow(t workloads.Threshold) *window {
-	t.Window = max(t.Window, minWindow)
+	if t.Window > 0 {
+		t.Window = max(t.Window, minWindow)
+	}
 	w := &window{
 		Threshold: t, streams: e.streamsOf(t.Op, t.Group), phases: make([]bool, len(e.phases)), first: -1,
 		limit: e.limits.LatenessP99,
@@ -164,10 +176,10 @@ func (w *window) add(phase, stream int, broker string, t *recorder.Tally) {
 
 // end evaluates the current window if it is over at that time of the run, or if it is the last.
 func (w *window) end(at time.Duration, last bool) {
-	if at < w.next && !last {
+	if w.Window == 0 || at < w.next && !last {
 		return
 	}
-	counted := w.Metric == "rate" || w.Metric == "byteRate" || w.Metric == "count"
+	counted := w.isCounted()
 	if !counted && !last && w.next >= w.to {
 		w.next = at + w.Window
 		return
@@ -182,13 +194,28 @@ func (w *window) end(at time.Duration, last bool) {
 	}
 }
 
-func (w *window) evaluate(at time.Duration) {
+func (w *window) isCounted() bool {
+	return w.Metric == "rate" || w.Metric == "byteRate" || w.Metric == "count"
+}
+
+// sum returns the totals of the current window until a time of the run.
+func (w *window) sum(at time.Duration) *judge.Sum {
 	s := sumOf(w.Op, &w.tally)
 	s.Planned, s.Span = countOutcomes(&w.tally), min(at, w.to)-w.began
-	if w.Metric == "count" {
+	if w.Metric == "count" && w.Window > 0 {
 		s.Count = s.Completed
 	}
+	return s
+}
+
+func (w *window) evaluate(at time.Duration) {
+	s := w.sum(at)
 	v, ok := s.Value(w.Metric)
+	if !ok {
+		if slowest, ok := s.Value("max"); ok && !w.Holds(slowest) {
+			w.unproven++
+		}
+	}
 	if ok && !w.Holds(v) && !w.targetMissed {
 		w.generatorLag = w.explainGeneratorLag()
 		w.targetMissed = w.generatorLag.IsZero()
@@ -220,12 +247,15 @@ func (w *window) explainGeneratorLag() results.Message {
 // missedByGeneratorLag lists the thresholds that failed only because of the generator. There are none if the
 // target missed one as well, which the verdict must not hide.
 func (e *engine) missedByGeneratorLag(run *results.Run) (out []results.Message) {
+	if e.end.abortedBy != nil {
+		return nil
+	}
 	for i, t := range run.Thresholds {
-		if t.Passed {
+		if t.Passed || t.IsSkipped() {
 			continue
 		}
 		w := e.collector.windows[i]
-		if w == nil { // treat all of its phases as one window
+		if w == nil || w.Window == 0 { // treat all of its phases as one window
 			w = e.newWindow(e.plan.Thresholds[i])
 			for _, broker := range e.brokerNames()[1:] {
 				e.at(broker).totals.Each(func(phase, stream int, t *recorder.Tally) { w.add(phase, stream, broker, t) })
@@ -256,5 +286,9 @@ func (w *window) result() results.Threshold {
 		return judge.NoSamples(w.Text)
 	}
 	actual := judge.InWindow(w.worstText, w.Window, roundDuration(w.worstEnd))
+	if w.unproven > 0 && w.Holds(w.worst) {
+		return judge.Unproven(w.Text, results.Msg("actual.sparseWindows", "%s; windows with slower messages, but too few samples: %d",
+			actual, w.unproven))
+	}
 	return results.Threshold{Expression: w.Text, Passed: w.Holds(w.worst)}.WithActual(actual)
 }

@@ -134,7 +134,7 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 }
 
 // A window without any success fails a latency threshold, however good the others are. A window with hardly any
-// messages does not.
+// messages leaves it unproven, unless all of them are within the limit.
 func TestWindowsWithoutSuccesses(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -144,7 +144,8 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 		{0, 100, results.Threshold{Actual: "n/a: 100% of the messages had errors in the 4s until 13s"}},
 		{9, 91, results.Threshold{Actual: "n/a: 91.0% of the messages had errors in the 4s until 13s"}},
 		{9, 1, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}}, // which p90 leaves out of account
-		{0, 9, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}},
+		{0, 9, results.Threshold{Actual: "1 ms in the 4s until 9s; windows with slower messages, but too few samples: 1"}},
+		{9, 0, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}},
 		{0, 0, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}},
 	} {
 		e := twoGroups(windowed("", "p90", "<=", 2000, "us", 4*time.Second))

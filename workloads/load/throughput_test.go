@@ -89,7 +89,7 @@ func TestThroughputByCompletionTime(t *testing.T) {
 					}
 				}
 				for i, th := range r.Thresholds {
-					if th.Passed != (i < len(c.pass)) {
+					if !th.Default && th.Passed != (i < len(c.pass)) {
 						t.Errorf("%+v", th)
 					}
 				}

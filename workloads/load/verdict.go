@@ -167,6 +167,10 @@ func (e *engine) notes(run *results.Run, rejected bool) []results.Message {
 			"%d acknowledged messages had not been consumed when the run ended; they are not counted as lost; give "+
 				"the drain phase more time to find out", l.Left))
 	}
+	if n := run.Ledger.Unchecked; n > 0 && len(e.plan.Consumers) > 0 {
+		out = append(out, results.Msg("ledger.unchecked", "%s acknowledged messages were not checked, because no consumer group "+
+			"subscribes to them; add one, or limit a threshold to a group, as in `%s.lost == 0`", i18n.Count(n), e.plan.Consumers[0].Name))
+	}
 	out = append(out, run.Ledger.FailedChecks()...)
 	if err := e.end.readBackErr; err != nil && e.checksDisappeared() {
 		out = append(out, results.Msg("readBack.failed", "the check for missing messages failed: %v", err))

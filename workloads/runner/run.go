@@ -330,7 +330,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		SharedGroups: r.sharedGroups(), EarlierRuns: r.Options.History.add(r.targetRunID()), Confirm: r.confirmSending,
 		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Calibration: r.result.Calibration,
 		Out: r.writer, Ledger: filepath.Join(r.dir, results.LedgerFile), Progress: r.observer.Progress, Log: r.log,
-		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors,
+		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors, AbortAfter: r.abortAfter(),
 	})
 	if err != nil {
 		return loadStartError(explainSetupError(explainAuthError(err, r.Profile), r.Profile), exits.firstExit(exitGrace))
@@ -352,6 +352,18 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	r.inspect(ctx, cluster)
 	r.adoptMeasured(measured)
 	return nil
+}
+
+// abortAfter returns load.Config.AbortAfter. The default for a cluster that others may depend on outlasts a failover
+// and the 30 s after which clients refresh their routes.
+func (j *Job) abortAfter() time.Duration {
+	switch {
+	case j.Plan.Limits.AbortAfter != nil:
+		return *j.Plan.Limits.AbortAfter
+	case j.Profile.Kind == profiles.External:
+		return time.Minute
+	}
+	return 0
 }
 
 // plannedRecord returns the record with the planned phases, which recovery needs if the generator is killed.

@@ -301,7 +301,7 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 		if why := SeriesDiff(own, &rec.Run); !why.IsZero() {
 			return nil, i18n.Errorf("%s holds a run of another series: it differs in %s; choose another directory with --out", dir, why)
 		}
-		if rec.Recovered || rec.Run.Verdict.Status == results.Incomplete {
+		if rec.Recovered || rec.Run.Result() == results.ResultIncomplete {
 			incomplete = append(incomplete, dir)
 			continue
 		}

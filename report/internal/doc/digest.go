@@ -1,6 +1,7 @@
 package doc
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -130,9 +131,38 @@ func (d *Digest) Table(name string, t *Table) {
 	}
 }
 
-// Thresholds is Table for the thresholds of a document. If many were missed, several share a line, by their metrics
-// alone, so that all can be named.
+// Thresholds is Table for the thresholds of a document. Default checks that did not fail share a line for each result.
 func (d *Digest) Thresholds(t *Table) {
+	if t == nil {
+		d.thresholdRows(nil)
+		return
+	}
+	l, own, folded := d.Options.Lang, *t, map[string][]string{}
+	own.Rows = nil
+	width := 0
+	for _, r := range t.Rows {
+		width = max(width, tty.Width(r.Cells[0].Text))
+	}
+	for _, r := range t.Rows {
+		r.Cells = slices.Clone(r.Cells)
+		r.Cells[0].Text += strings.Repeat(" ", width-tty.Width(r.Cells[0].Text))
+		if word := r.Cells[0].Text; r.foldsTo != "" {
+			folded[word] = append(folded[word], r.foldsTo)
+		} else {
+			own.Rows = append(own.Rows, r)
+		}
+	}
+	d.thresholdRows(&own)
+	for _, word := range slices.Backward(slices.Sorted(maps.Keys(folded))) {
+		d.Write(Detail, func(w *TextWriter) {
+			w.hangingIndent("  "+word, l.Sprintf("defaults: %s", strings.Join(folded[word], ", ")), width+4)
+		})
+	}
+}
+
+// thresholdRows adds a row for each threshold. If many were missed, several share a line, by their metrics
+// alone, so that all can be named.
+func (d *Digest) thresholdRows(t *Table) {
 	const manyMissed = 10
 	name := d.Options.Lang.Sprintf("Thresholds")
 	if t == nil || len(t.BadRows()) <= manyMissed {
@@ -145,8 +175,7 @@ func (d *Digest) Thresholds(t *Table) {
 	var packed []entry
 	for _, r := range t.BadRows() {
 		mark, _, _ := strings.Cut(r.Cells[0].Text, " ")
-		metric := r.Cells[1].Text[:strings.IndexAny(r.Cells[1].Text+" ", " <>=!")]
-		text := d.Options.Paint(tty.Bad, tty.Truncate("  "+mark+" "+metric, d.Options.Columns()))
+		text := d.Options.Paint(tty.Bad, tty.Truncate("  "+mark+" "+metricOf(r.Cells[1].Text), d.Options.Columns()))
 		if n := len(packed) - 1; n >= 0 && tty.Width(packed[n].lines[0]+text) <= d.Options.Columns() {
 			packed[n].lines[0], packed[n].items = packed[n].lines[0]+text, packed[n].items+1
 		} else {

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"rmqbench/report/locale"
 	"rmqbench/results"
@@ -213,6 +214,8 @@ type Table struct {
 type Row struct {
 	Cells []Cell
 	Bad   bool // highlighted; a word in the row says why
+
+	foldsTo string // the metric of a default check that needs no row of its own in a digest
 }
 
 // Add appends a row. Each value is a Cell, or a string, which stands for a Plain cell.
@@ -275,11 +278,33 @@ func NewThresholds(l locale.Language) *Table {
 	return &Table{Caption: l.Sprintf("Thresholds"), TextColumns: 3, HiddenHead: true, Head: l.Headings("", "Threshold", "Measured")}
 }
 
-// AddThreshold adds the row of a threshold that has passed or failed.
-func (t *Table) AddThreshold(l locale.Language, passed bool, expression, detail string) {
+// AddThreshold adds the row of a threshold whose result is final.
+func (t *Table) AddThreshold(l locale.Language, th results.Threshold, detail string) {
 	word := l.Sprintf("✗ failed")
-	if passed {
+	switch {
+	case th.Passed:
 		word = l.Sprintf("✓ passed")
+	case th.IsSkipped():
+		word = l.Sprintf("– not checked")
+	case th.Open:
+		word = l.Sprintf("✗ not proven")
 	}
-	t.AddIf(!passed, word, locale.Clean(expression), detail)
+	t.AddThresholdAs(l, word, !th.Passed && !th.IsSkipped(), th, detail)
+}
+
+// AddThresholdAs adds the row of a threshold, with a word for its result.
+func (t *Table) AddThresholdAs(l locale.Language, word string, bad bool, th results.Threshold, detail string) {
+	name := locale.Clean(th.Expression)
+	if !th.Default {
+		t.AddIf(bad, word, name, detail)
+		return
+	}
+	t.AddIf(bad, word, l.Sprintf("%s (default)", name), detail)
+	if th.IsSkipped() || th.Passed && th.ActualCode == nil { // a pass keeps its row if it has a qualification
+		t.Rows[len(t.Rows)-1].foldsTo = metricOf(name)
+	}
+}
+
+func metricOf(expression string) string {
+	return expression[:strings.IndexAny(expression+" ", " <>=!")]
 }

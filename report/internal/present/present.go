@@ -247,3 +247,11 @@ func RunsChart(l locale.Language, name, title string, m results.Metric, lines []
 	c := &chart.Chart{Name: name, Title: title, Series: lines, X: func(ticks int) chart.Scale { return chart.RunScale(int(last), ticks) }}
 	return c.Fit(l, unit)
 }
+
+// Measured describes the value of a threshold. That of an open one may be no measurement, such as "not checked".
+func Measured(l locale.Language, t results.Threshold) string {
+	if t.Open {
+		return l.Message(t.Message())
+	}
+	return l.Sprintf("measured %s", l.Message(t.Message()))
+}

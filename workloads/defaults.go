@@ -1,0 +1,65 @@
+package workloads
+
+import (
+	"slices"
+
+	"rmqbench/results"
+)
+
+// addDefaultThresholds appends the default checks, except where the workload has a threshold on the same metric.
+func (d *decoder) addDefaultThresholds() {
+	p := d.plan
+	add := func(t Threshold) {
+		t.Default = true
+		if !slices.ContainsFunc(p.Thresholds, func(own Threshold) bool { return own.Text == t.Text }) {
+			p.Thresholds = append(p.Thresholds, t)
+		}
+	}
+	// No other limit replaces this one, because a run in which nothing was acknowledged must not pass.
+	add(Threshold{Text: "send.count > 0", Op: results.OpSend, Metric: "count", Cmp: ">"})
+	for _, phase := range p.Phases {
+		if !phase.Warmup && slices.ContainsFunc(phase.Arrivals, func(a Arrivals) bool { return !p.LimitsErrors(phase.Name, a.Producer, "") }) {
+			add(Threshold{Text: "send.errorRate <= 1%", Op: results.OpSend, Metric: "errorRate", Cmp: "<=", Value: 0.01, Unit: "ratio"})
+		}
+	}
+	violations := []string{results.KindLost, results.KindCorrupt, results.KindVisible, results.KindEarly}
+	for _, metric := range append(violations, results.ConsistencyChecks...) {
+		isSet := func(group string) bool {
+			return slices.ContainsFunc(p.Thresholds, func(t Threshold) bool { return t.Metric == metric && t.Group == group })
+		}
+		switch {
+		case isSet(""), !slices.ContainsFunc(p.Producers, func(g Producer) bool { return g.CanViolate(metric) }):
+		case slices.ContainsFunc(d.consumerNames(), isSet):
+			for _, c := range p.Consumers {
+				if !isSet(c.Name) {
+					add(Threshold{Text: c.Name + "." + metric + " == 0", Group: c.Name, Metric: metric, Cmp: "=="})
+				}
+			}
+		default:
+			add(Threshold{Text: metric + " == 0", Metric: metric, Cmp: "=="})
+		}
+	}
+}
+
+// LimitsErrors reports whether one of the workload's own thresholds limits the share of failed sends of a producer
+// group in a phase, on a broker ("": on all). A request without a reply counts as a failed send.
+func (p *Plan) LimitsErrors(phase, group, broker string) bool {
+	requests := slices.ContainsFunc(p.Producers, func(g Producer) bool { return g.Name == group && g.Request })
+	return slices.ContainsFunc(p.Thresholds, func(t Threshold) bool {
+		return !t.Default && t.Metric == "errorRate" && (t.Op == results.OpSend || t.Op == results.OpReply && requests) &&
+			(t.Phase == "" || t.Phase == phase) && (t.Group == "" || t.Group == group) && (t.Broker == "" || t.Broker == broker)
+	})
+}
+
+// CanViolate reports whether a check of the ledger, named by its metric, applies to the group's messages.
+func (p *Producer) CanViolate(metric string) bool {
+	switch metric {
+	case results.KindVisible:
+		return p.Transaction.Enabled()
+	case results.KindEarly:
+		return p.Delay.enabled()
+	case results.KindOutOfOrder:
+		return p.Ordered
+	}
+	return true
+}

@@ -1,0 +1,130 @@
+package load
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+// between plants an anomaly in every n-th message of a producer that is due between two seconds of the run.
+type between struct {
+	what     anomaly
+	n        int64
+	from, to float64
+}
+
+// runPlanted runs a workload in one process and with two generators, and checks which thresholds it misses.
+func runPlanted(t *testing.T, name, text string, b between, missed string, check func(*testing.T, *results.Run, *target)) {
+	for _, generators := range []int{0, 2} {
+		t.Run(fmt.Sprint(name, "/", generators), func(t *testing.T) {
+			t.Parallel()
+			tg := newTarget()
+			cfg := configOf(tg, parsePlan(t, text))
+			var start time.Time
+			tg.plant = func(m *driver.Message) anomaly {
+				if start.IsZero() {
+					start = m.Intended
+				}
+				if at := m.Intended.Sub(start).Seconds(); at >= b.from && at < b.to && m.Sequence%b.n == 0 {
+					return b.what
+				}
+				return noAnomaly
+			}
+			cfg.Isolate, cfg.AbortAfter = true, 10*time.Second
+			cfg.Faults = &deletedPod{fakeAdmin: fakeAdmin{t: tg}, stored: make([]*driver.Received, 3)}
+			cfg.Nodes = func() []profiles.Node { return []profiles.Node{{Name: "mq-0"}} }
+			r := (&testFleet{size: generators}).run(t, cfg, nil)
+			var got []string
+			for _, th := range r.MissedThresholds() {
+				got = append(got, th.Expression)
+			}
+			want := map[bool]results.Result{true: results.ResultPass, false: results.ResultFail}[missed == ""]
+			if strings.Join(got, ", ") != missed || r.Result() != want {
+				t.Errorf("%s with %q, want %s with %q\n%+v\n%q", r.Result(), got, want, missed, r.Thresholds, r.Verdict.Reasons)
+			}
+			check(t, r, tg)
+		})
+	}
+}
+
+func TestDefaultAndPartialChecks(t *testing.T) {
+	t.Parallel()
+	const (
+		publish = "phases: {a: {duration: 1s, arrivals: 100/s}, b: {duration: 1s, arrivals: 100/s}}\n"
+		consume = publish + "consumers: {c: }\n"
+		unread  = "phases: {a: {duration: 1s, arrivals: {p: 10/s}}, b: {duration: 1s, arrivals: {q: 90/s}}}\n" +
+			"topics: {t: , u: }\nproducers: {p: {topic: t}, q: {topic: u}}\nconsumers: {c: {topic: t}}\n"
+		filtered = publish + "producers: {p: {tags: [x, y]}}\nconsumers: {c: {tags: x}, d: {tags: x}}\n"
+		fault    = "phases: {a: {duration: 55s, arrivals: 10/s, events: [{at: 2s, fault: {kill: mq-0}}]}}\n"
+		errors   = "send.errorRate <= 1%"
+	)
+	for _, c := range []struct {
+		name, text string
+		plant      between
+		missed     string
+	}{
+		{"publish only", publish, between{}, ""},
+		{"stored but rejected", consume + "thresholds: [lost == 0]", between{flushLate, 1, 0, 9}, "lost == 0, send.count > 0, " + errors},
+		{"all errors allowed", publish + "thresholds: [send.errorRate <= 100%]", between{reject, 1, 0, 9}, "send.count > 0"},
+		{"half rejected", consume, between{reject, 2, 0, 9}, errors},
+		{"allowed in the phase", consume + "thresholds: [a.send.errorRate <= 60%]", between{reject, 2, 0, 0.9}, ""},
+		{"allowed in another phase", consume + "thresholds: [b.send.errorRate <= 60%]", between{reject, 2, 0, 0.9}, errors},
+		{"lost", consume, between{lose, 10, 1, 1.5}, "lost == 0, skippedOffsets == 0"},
+		{"loss allowed in one group", publish + "consumers: {c: , d: }\nthresholds: [c.lost < 50, skippedOffsets < 50]",
+			between{lose, 10, 1, 1.5}, "d.lost == 0"},
+		{"corrupt", consume, between{corrupt, 10, 0, 9}, "corrupt == 0"},
+		{"unread topic by default", unread, between{}, ""},
+		{"unread topic", unread + "thresholds: [lost == 0, c.lost == 0, corrupt == 0]", between{}, "lost == 0, corrupt == 0"},
+		{"filters", filtered + "thresholds: [lost == 0, c.lost == 0, duplicated == 0]", between{}, "lost == 0, duplicated == 0"},
+		{"until routes are refreshed", fault, between{unsent, 1, 2.1, 36}, ""},
+		{"long after a fault", fault, between{unsent, 1, 2.1, 52}, errors},
+		{"short outage", "phases: {a: {duration: 14s, arrivals: 10/s}}", between{reject, 1, 1, 9}, errors},
+	} {
+		runPlanted(t, c.name, c.text, c.plant, c.missed, func(t *testing.T, r *results.Run, _ *target) {
+			if l := r.Ledger; len(l.Groups) > 0 && l.Unchecked != l.Acked-l.Groups[0].Expected {
+				t.Errorf("unchecked messages: %+v", l)
+			}
+		})
+	}
+}
+
+func TestStopEarly(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		threshold, options, rate string
+		plant                    between
+		seconds                  int64
+		missed                   string // if it is not the threshold
+	}{
+		{"send.errorRate <= 1% per 1s", "", "20/s", between{reject, 2, 2.1, 99}, 3, ""},
+		{"send.errorRate <= 22%", "", "20/s", between{reject, 2, 2, 99}, 4, ""},
+		{"send.max <= 1s", ", delayAbortEval: 5s", "20/s", between{reject, 2, 0, 99}, 5, ""},
+		{"send.rate >= 15/s", "", "20/s", between{reject, 1, 2, 99}, 3, ""},
+		{"corrupt == 0", "", "20/s", between{corrupt, 1, 0, 99}, 1, ""},
+		{"lost == 0", "", "1500/s", between{lose, 1, 0, 0.001}, 3, ""},
+		{"duplicated == 0", "", "20/s", between{loseAck, 1, 2, 99}, 12, "send.errorRate <= 50% per 10s"},
+	} {
+		text := fmt.Sprintf("consumers: {c: {threads: 1, processing: %s}}\nphases: {a: {duration: 30s, arrivals: %s}}\n"+
+			"thresholds: [{threshold: %s, abortOnFail: true%s}]", map[string]string{"20/s": "200ms", "1500/s": "1us"}[c.rate], c.rate, c.threshold, c.options)
+		if c.missed == "" {
+			c.missed = c.threshold
+		}
+		runPlanted(t, c.missed, text, c.plant, c.missed, func(t *testing.T, r *results.Run, tg *target) {
+			if end := r.Phases[0].EndMillis / 1000; end != c.seconds {
+				t.Errorf("stopped after %d s, want %d", end, c.seconds)
+			}
+			if !strings.Contains(r.Verdict.Cause().Text, "was stopped") || (r.Ledger.Lost > 0) != (c.plant.what == lose) {
+				t.Errorf("lost %d; %q", r.Ledger.Lost, r.Verdict.Reasons)
+			}
+			if !slices.ContainsFunc(tg.calls, func(call string) bool { return strings.Contains(call, "delete topic") }) {
+				t.Errorf("no topic was deleted: %q", tg.calls)
+			}
+		})
+	}
+}
