@@ -3,7 +3,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: broker-a}
 spec:
-  replicas: 2
+  replicas: 3 # one more than minInSyncReplicas, so that sends succeed while a pod is down
   serviceName: broker-a
   podManagementPolicy: Parallel # after a crash, a replica may wait for the others' logs
   selector: {matchLabels: {app.kubernetes.io/component: broker-a}}
@@ -13,6 +13,7 @@ spec:
       containers:
         - name: refbroker
           args: [broker, -c, /etc/refbroker/broker-a.conf]
+          resources: {limits: {memory: 2Gi}} # includes the page cache of the store
           ports: [{name: main, containerPort: 10911}, {name: ha, containerPort: 10912}]
           volumeMounts: [{name: config, mountPath: /etc/refbroker}]
       volumes: [{name: config, configMap: {name: broker-a}}]

@@ -21,6 +21,7 @@ spec:
       containers:
         - name: refbroker
           args: [controller, -c, /etc/refbroker/$(POD_NAME).conf]
+          resources: {limits: {memory: 1Gi}}
           ports: [{name: main, containerPort: 9878}]
           volumeMounts: [{name: config, mountPath: /etc/refbroker}]
       volumes: [{name: config, configMap: {name: controller}}]

@@ -1,11 +1,11 @@
-# A refbroker cluster: two name servers, three controllers, one broker with two replicas, and a proxy.
+# A refbroker cluster: two name servers, three controllers, one broker with three replicas, and a proxy.
 #   kubectl apply -k deploy/refbroker && kubectl rollout status statefulset -l app.kubernetes.io/name=refbroker
 #   kubectl delete -k deploy/refbroker && kubectl delete pvc -l app.kubernetes.io/name=refbroker    # with its data
 # The volumes come from the default StorageClass.
 # The nodes know each other by names that resolve only within their namespace, so run the generators there too.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [namesrv.yaml, controller.yaml, broker.yaml, proxy.yaml]
+resources: [namesrv.yaml, controller.yaml, broker.yaml, proxy.yaml, networkpolicy.yaml]
 images:
   - {name: rmqbench, newName: rmqbench, newTag: latest} # your build of deploy/Dockerfile
 labels:

@@ -21,5 +21,6 @@ spec:
       containers:
         - name: refbroker
           args: [namesrv]
+          resources: {limits: {memory: 1Gi}}
           ports: [{name: main, containerPort: 9876}]
       volumes: [{name: data, emptyDir: {}}]

@@ -30,7 +30,7 @@ spec:
             - {name: NAMESRV_ADDR, value: "namesrv-0.namesrv:9876;namesrv-1.namesrv:9876"}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
           volumeMounts: [{name: data, mountPath: /data}]
-          resources: {requests: {cpu: 100m, memory: 128Mi}}
+          resources: {requests: {cpu: 100m, memory: 128Mi}} # each kind of node adds its memory limit
           # A broker opens its port after it has recovered its store, which may take minutes.
           startupProbe: {tcpSocket: {port: main}, periodSeconds: 1, failureThreshold: 900}
           readinessProbe: {tcpSocket: {port: main}}

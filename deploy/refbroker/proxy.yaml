@@ -17,5 +17,6 @@ spec:
       containers:
         - name: refbroker
           args: [proxy]
+          resources: {limits: {memory: 1Gi}}
           ports: [{name: main, containerPort: 8081}, {name: remoting, containerPort: 8080}]
       volumes: [{name: data, emptyDir: {}}]

@@ -91,11 +91,11 @@ func (l *laptop) inventory() ([]string, error) {
 	return names, errors.Join(err, topicsErr)
 }
 
-// checkReplicas returns an error unless both replicas of the broker are registered.
+// checkReplicas returns an error unless all replicas of the broker are registered.
 func checkReplicas() error {
 	list, err := mqadmin("clusterList")
-	if err == nil && strings.Count(list, "broker-a") != 2 {
-		return fmt.Errorf("broker-a has not two replicas:\n%s", list)
+	if err == nil && strings.Count(list, "broker-a") != 3 {
+		return fmt.Errorf("broker-a does not have three replicas:\n%s", list)
 	}
 	return err
 }

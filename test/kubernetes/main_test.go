@@ -82,7 +82,7 @@ func runTests(m *testing.M) error {
 
 // deploy follows the instructions in deploy/, in a namespace that enforces the "restricted" Pod Security Standard.
 func deploy(c *cluster) error {
-	if err := errors.Join(c.loadImage(imageName, built), c.addVolumes(5)); err != nil {
+	if err := errors.Join(c.loadImage(imageName, built), c.addVolumes(6)); err != nil {
 		return err
 	}
 	if err := os.CopyFS(c.file("deploy"), os.DirFS(filepath.Join(repository, "deploy"))); err != nil {
