@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"net/netip"
+	"net/url"
 	"runtime"
 	"strings"
 	"sync"
@@ -42,7 +44,7 @@ func (f *nodeFlags) withPprof(run runNode) runNode {
 		if err != nil {
 			return usagef("--pprof %s: %w; want [HOST:]PORT with a free port, such as 6060", f.pprofAddress, err)
 		}
-		defer servePprof(listener, log)()
+		defer servePprof(listener, f.pprofAddress, log)()
 		return run(cmd, log)
 	}
 }
@@ -62,14 +64,14 @@ func listenPprof(address string) (net.Listener, error) {
 }
 
 // servePprof serves profiles until stop is called. stop ends a CPU profile or trace in progress, and sends it.
-func servePprof(listener net.Listener, log *slog.Logger) (stop func()) {
+func servePprof(listener net.Listener, address string, log *slog.Logger) (stop func()) {
 	mux := http.NewServeMux() // without pprof.Cmdline, because arguments may be settings with credentials
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	serving, cancel := context.WithCancel(context.Background())
 	server := &http.Server{
-		Handler: mux, BaseContext: func(net.Listener) context.Context { return serving },
+		Handler: requireOwnHost(mux, listener, address), BaseContext: func(net.Listener) context.Context { return serving },
 		ReadHeaderTimeout: pprofIdleTimeout, IdleTimeout: pprofIdleTimeout, MaxHeaderBytes: 8 << 10,
 	}
 	server.RegisterOnShutdown(cancel)
@@ -86,4 +88,21 @@ func servePprof(listener net.Listener, log *slog.Logger) (stop func()) {
 			_ = server.Close() // a client that does not read must not keep the node alive
 		}
 	}
+}
+
+// requireOwnHost rejects requests whose Host header does not name the listener, which was opened for address. A web
+// site can point its own name at this machine (DNS rebinding), but not an IP address. The port may differ, as it does
+// through an SSH tunnel.
+func requireOwnHost(next http.Handler, listener net.Listener, address string) http.Handler {
+	name, _, _ := net.SplitHostPort(address) // empty if address is only a port
+	loopback := listener.Addr().(*net.TCPAddr).IP.IsLoopback()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		host := (&url.URL{Host: r.Host}).Hostname()
+		ip, err := netip.ParseAddr(host)
+		if err == nil && (ip.IsLoopback() || !loopback) || strings.EqualFold(host, "localhost") || name != "" && strings.EqualFold(host, name) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		http.Error(w, "Request profiles by IP address, from localhost, or by the name in --pprof.", http.StatusForbidden)
+	})
 }

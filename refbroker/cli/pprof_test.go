@@ -42,6 +42,7 @@ func TestPprofEndpoint(t *testing.T) {
 	if match == nil {
 		t.Fatalf("the endpoint is not on loopback: %s", ns.stderr)
 	}
+	host := "localhost"
 	// get half-closes its request, as `rmqbench run --pprof` does to end a CPU profile.
 	get := func(path string) (status int, body []byte) {
 		conn, err := net.Dial("tcp", match[1])
@@ -50,7 +51,7 @@ func TestPprofEndpoint(t *testing.T) {
 		}
 		defer conn.Close()
 		conn.SetDeadline(time.Now().Add(time.Minute))
-		fmt.Fprintf(conn, "GET /debug/pprof/%s HTTP/1.1\r\nHost: localhost\r\n\r\n", path)
+		fmt.Fprintf(conn, "GET /debug/pprof/%s HTTP/1.1\r\nHost: %s\r\n\r\n", path, host)
 		conn.(*net.TCPConn).CloseWrite()
 		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil {
@@ -69,6 +70,12 @@ func TestPprofEndpoint(t *testing.T) {
 	}
 	if status, body := get("cmdline"); status != http.StatusNotFound {
 		t.Errorf("cmdline: status %d, %q", status, body)
+	}
+	for name, want := range map[string]int{match[1]: 200, "[::1]:1": 200, "evil.example": 403, "localhost.evil.example": 403, "10.0.0.1": 403, "": 403} {
+		host = name
+		if status, _ := get("heap"); status != want {
+			t.Errorf("Host %q: status %d, want %d", host, status, want)
+		}
 	}
 	if code := ns.stop(); code != exitOK {
 		t.Errorf("exit code %d: %s", code, ns.stderr)
