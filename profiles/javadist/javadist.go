@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"rmqbench/profiles/internal/proc"
+	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
 )
 
@@ -193,8 +194,8 @@ func (d *Distribution) ModuleFlags() []string {
 func (d *Distribution) useHome(home string) error {
 	jars, _ := filepath.Glob(filepath.Join(home, "lib", "rocketmq-broker-*.jar"))
 	if len(jars) == 0 {
-		return i18n.Errorf("%w: ROCKETMQ_HOME=%s has no lib/rocketmq-broker-*.jar; "+
-			"point it at an unpacked binary distribution, or unset it and let Maven resolve the jars", ErrNoJava, home)
+		return target.UsageError(i18n.Errorf("%w: ROCKETMQ_HOME=%s has no lib/rocketmq-broker-*.jar; "+
+			"point it at an unpacked binary distribution, or unset it and let Maven resolve the jars", ErrNoJava, home))
 	}
 	name := strings.TrimSuffix(filepath.Base(jars[0]), ".jar")
 	d.Version = strings.TrimPrefix(name, "rocketmq-broker-")
@@ -211,7 +212,7 @@ func (d *Distribution) useCache(ctx context.Context, download bool, notice func(
 	if !d.isCached() && !download {
 		return i18n.Errorf("%w: the jars of Apache RocketMQ %s are not in the cache", ErrNoJava, d.Version)
 	}
-	err := d.fillCache(ctx, func() error {
+	err := d.fillCache(ctx, "rocketmq", notice, func() error {
 		notice(i18n.Sprintf("fetching the jars of Apache RocketMQ %s by Maven, once (about 90 MB)", d.Version))
 		return d.download(ctx)
 	})
@@ -234,6 +235,9 @@ func (d *Distribution) download(ctx context.Context) error {
 	if !d.IsVersion4() {
 		parts = append(parts, "controller", "container", "proxy")
 	}
+	if pins := pinnedJars("rocketmq", d.Version); len(pins) > 0 && pins["rocketmq-namesrv-"+d.Version+".jar"] == "" {
+		parts = []string{"broker"} // another repository may have more parts, but they could not be verified
+	}
 	cause, err := fetch(parts...)
 	if err != nil && d.Version != DefaultVersion && notServed.MatchString(cause) {
 		cause, err = fetch("broker")
@@ -248,6 +252,7 @@ func (d *Distribution) download(ctx context.Context) error {
 	advice := checkNetwork
 	if notServed.MatchString(cause) && strings.Contains(cause, "org.apache.rocketmq") {
 		advice = i18n.Sprintf("the repository does not have it: choose another java.version, such as %s", DefaultVersion)
+		err = target.UsageError(err)
 	}
 	return i18n.Errorf("fetching Apache RocketMQ %s by Maven failed (%w); %s, or set ROCKETMQ_HOME\n    %s", d.Version, err, advice, cause)
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/fstest"
 
 	"rmqbench/results/i18n"
 )
@@ -35,6 +36,8 @@ func FakeMachine(t *testing.T) (bin, cache string) {
 	cache, _ = os.UserCacheDir() // below HOME on macOS
 	t.Setenv("ROCKETMQ_HOME", "")
 	t.Setenv("JAVA_HOME", "")
+	checksums = fstest.MapFS{} // its jars are fakes too
+	t.Cleanup(func() { checksums = embeddedChecksums })
 	WriteScript(t, filepath.Join(bin, "java"), `echo 'openjdk version "17.0.15" 2025-04-15' >&2`)
 	return bin, cache
 }
@@ -113,7 +116,9 @@ grep -q '<artifactId>rocketmq-namesrv</artifactId>' "$4" && grep -q '<version>5.
 func TestFetchProduct(t *testing.T) {
 	bin, cache := FakeMachine(t)
 	p, notices := Product{Name: "Kafka", Version: "4.4.0", MinJava: 21, Artifacts: []string{"g:a:1"}}, 0
-	fetch := func() (*Distribution, error) { return p.Fetch(t.Context(), func(i18n.Message) { notices++ }) }
+	fetch := func() (*Distribution, error) {
+		return p.Fetch(t.Context(), func(m i18n.Message) { notices += strings.Count(m.Text, "fetching") })
+	}
 	if _, err := fetch(); !errors.Is(err, ErrNoJava) || !strings.Contains(err.Error(), "is Java 17; install a JDK, 21 or newer") {
 		t.Errorf("an old Java: %v", err)
 	}

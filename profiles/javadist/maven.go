@@ -14,6 +14,7 @@ import (
 
 	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/internal/proc"
+	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
 )
 
@@ -35,12 +36,15 @@ func (p Product) Fetch(ctx context.Context, notice func(i18n.Message)) (*Distrib
 	if err := d.setCacheDir(fmt.Sprintf("%s-%s-%08x", strings.ToLower(p.Name), p.Version, sum)); err != nil {
 		return nil, err
 	}
-	return d, d.fillCache(ctx, func() error {
+	return d, d.fillCache(ctx, strings.ToLower(p.Name), notice, func() error {
 		notice(i18n.Sprintf("fetching the jars of %s %s by Maven, once", p.Name, p.Version))
 		cause, err := d.runMaven(ctx, p.Artifacts)
 		if errors.Is(err, exec.ErrNotFound) {
 			return i18n.Errorf("%w: found no mvn, which fetches the jars of %s; install Maven", ErrNoJava, p.Name)
 		} else if err != nil {
+			if notServed.MatchString(cause) && strings.Contains(cause, p.Version) {
+				err = target.UsageError(err)
+			}
 			return i18n.Errorf("fetching %s %s by Maven failed (%w); %s\n    %s", p.Name, p.Version, err, checkNetwork, cause)
 		}
 		return nil
@@ -64,8 +68,8 @@ func (d *Distribution) isCached() bool {
 }
 
 // fillCache calls download, which uses runMaven, unless the jars are in the cache. One process at a time does so.
-// The jars are in another directory until they are complete, so a directory named lib is always complete.
-func (d *Distribution) fillCache(ctx context.Context, download func() error) error {
+// The jars are in another directory until they are complete and verified, so a directory named lib is always both.
+func (d *Distribution) fillCache(ctx context.Context, product string, notice func(i18n.Message), download func() error) error {
 	if d.isCached() {
 		return nil
 	}
@@ -86,6 +90,9 @@ func (d *Distribution) fillCache(ctx context.Context, download func() error) err
 	}
 	defer func() { _ = os.RemoveAll(work) }()
 	if err := download(); err != nil {
+		return err
+	}
+	if err := verifyJars(filepath.Join(work, "lib"), product, d.Version, notice); err != nil {
 		return err
 	}
 	if err := os.Rename(filepath.Join(work, "lib"), filepath.Join(d.Home, "lib")); err != nil {
@@ -125,7 +132,7 @@ func (d *Distribution) runMaven(ctx context.Context, artifacts []string) (cause 
 	out, err := proc.Run(ctx, "mvn", []string{
 		"-q", "-B", "-f", filepath.Join(work, "pom.xml"),
 		// With only the prefix "dependency", Maven would not say why it cannot reach a repository.
-		"org.apache.maven.plugins:maven-dependency-plugin:copy-dependencies",
+		"org.apache.maven.plugins:maven-dependency-plugin:3.7.0:copy-dependencies",
 		"-DoutputDirectory=" + filepath.Join(work, "lib"), "-DincludeScope=runtime",
 	})
 	return mavenCause(out), err

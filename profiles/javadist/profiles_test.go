@@ -115,3 +115,12 @@ func TestCheckSettingsByRole(t *testing.T) {
 		t.Errorf("a version that would not run: %v", err)
 	}
 }
+
+func TestBuiltInVersionsArePinned(t *testing.T) {
+	t.Parallel()
+	for _, p := range profiles.Library() {
+		if p.Java.Version != "" && !javadist.IsPinned(p.System.String(), p.Java.Version) {
+			t.Errorf("%s: checksums/ has no file for %s %s", p.Name, p.System, p.Java.Version)
+		}
+	}
+}
