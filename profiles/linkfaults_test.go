@@ -309,7 +309,7 @@ func TestLostRaceOfRelay(t *testing.T) {
 				t.Error(err)
 			}
 			taken <- l
-			firstTime(o.Dir, "taken")
+			firstTime(o.Data, "taken")
 		}()
 	})
 	if err != nil {

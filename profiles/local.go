@@ -21,6 +21,7 @@ import (
 	"rmqbench/profiles/internal/proc"
 	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 )
 
 // localCluster is a cluster whose nodes are child processes of this one.
@@ -135,7 +136,7 @@ func (c *localCluster) createDirs() (err error) {
 			c.tempDir, err = os.MkdirTemp(parent, "rmqbench-"+c.profile.Name+"-")
 		}
 		if err != nil {
-			return i18n.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or --data to a writable directory", err)
+			return target.UsageError(i18n.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or --data to a writable directory", err))
 		}
 		c.opt.Data = c.tempDir
 		if c.opt.Temporary != nil {
@@ -149,7 +150,7 @@ func (c *localCluster) createDirs() (err error) {
 			err = os.MkdirAll(abs, 0o755)
 		}
 		if err != nil {
-			return i18n.Errorf("creating %s: %w; choose a writable directory", *dir, err)
+			return target.UsageError(i18n.Errorf("creating %s: %w; choose a writable directory", *dir, err))
 		}
 		*dir = abs
 	}
@@ -160,7 +161,7 @@ func (c *localCluster) createDirs() (err error) {
 func (c *localCluster) createSlots() (err error) {
 	for i, spec := range c.profile.Nodes {
 		s := &nodeSlot{index: i, spec: spec, portOffsets: c.launcher.PortOffsets(i)}
-		s.Dir, s.ConfigFile = filepath.Join(c.opt.Data, spec.Name), filepath.Join(c.opt.Dir, spec.Name+".conf")
+		s.Dir, s.ConfigFile = filepath.Join(c.opt.Data, spec.Name), filepath.Join(c.opt.Data, spec.Name+".conf")
 		c.slots = append(c.slots, s)
 		if c.opt.Pprof && c.profile.spec().KindOf(&spec) == Go {
 			if s.PprofPort, err = reservePorts(spec.Role, []int{0}); err != nil {
@@ -209,7 +210,7 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		if err := c.writeConfig(s); err != nil {
 			return err
 		}
-		if err := s.runInit(ctx); err != nil {
+		if err := s.runInit(ctx, c.secretFilter(s)); err != nil {
 			return err
 		}
 		if err := s.sandbox.SyncDisk(); err != nil { // a power cut must take only what the node has written
@@ -236,18 +237,19 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 }
 
 // runInit runs Launch.Init in the sandbox, which may have its own file system.
-func (s *nodeSlot) runInit(ctx context.Context) (err error) {
+func (s *nodeSlot) runInit(ctx context.Context, filter *strings.Replacer) (err error) {
 	if len(s.launch.Init) == 0 {
 		return nil
 	}
 	var out string
 	if s.sandbox.Do(func() { out, err = proc.Run(ctx, s.launch.Init[0], s.launch.Init[1:], s.launch.Env...) }); err != nil {
-		return i18n.Errorf("preparing the data directory of %s: %w; %s", s.spec.Name, err, proc.Cause(out))
+		return i18n.Errorf("preparing the data directory of %s: %w; %s", s.spec.Name, err, proc.Cause(filter.Replace(out)))
 	}
 	return nil
 }
 
-// writeConfig creates the data directory and the configuration file of a node.
+// writeConfig creates the data directory and the configuration file of a node. The directory of the logs, which
+// users keep and share, gets a copy without secrets.
 func (c *localCluster) writeConfig(s *nodeSlot) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -262,6 +264,10 @@ func (c *localCluster) writeConfig(s *nodeSlot) error {
 	for path, content := range s.launch.Files { // they may contain secrets
 		var err error
 		s.sandbox.Do(func() { err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o600)) })
+		if err == nil && filepath.Dir(path) == c.opt.Data && c.opt.Dir != c.opt.Data {
+			content = []byte(c.secretFilter(s).Replace(string(secret.ConcealConfig(content))))
+			err = os.WriteFile(filepath.Join(c.opt.Dir, filepath.Base(path)), content, 0o600)
+		}
 		if err != nil {
 			return i18n.Errorf("writing the config file of %s: %w", s.spec.Name, err)
 		}
@@ -270,6 +276,14 @@ func (c *localCluster) writeConfig(s *nodeSlot) error {
 		c.settings[s.spec.Name+"."+key] = value
 	}
 	return nil
+}
+
+// secretFilter returns a filter for the secrets that a node has been given.
+func (c *localCluster) secretFilter(s *nodeSlot) *strings.Replacer {
+	given := map[string]string{"secretKey": c.profile.Access.SecretKey}
+	maps.Copy(given, c.launcher.Settings())
+	maps.Copy(given, s.launch.Settings)
+	return secret.NewFilter(strings.Join(s.launch.Argv, " "), given)
 }
 
 // startProcess starts a new process in a slot, unless the cluster is stopping. Until watchForExit is
@@ -282,12 +296,13 @@ func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, er
 	}
 	node := Node{
 		Name: s.spec.Name, Role: s.spec.Role, Group: s.spec.Group(), Kind: c.profile.spec().KindOf(&s.spec),
-		Version: s.launch.Version, Address: s.Address(), Command: strings.Join(s.launch.Argv, " "),
+		Version: s.launch.Version, Address: s.Address(), Command: secret.ConcealCommand(strings.Join(s.launch.Argv, " ")),
 		Data: s.Dir, Log: filepath.Join(c.opt.Dir, s.spec.Name+".log"), Endpoints: s.launch.Endpoints,
 	}
 	process, err := proc.Start(proc.Config{
 		Name: node.Name, Argv: s.launch.Argv, Env: slices.Concat(s.launch.Env, c.opt.Env), Dir: s.Dir,
 		LogFile: node.Log, AppendLog: restart, ReadyLine: s.launch.ReadyLine, OwnLogs: s.launch.OwnLogs, OnThread: s.sandbox.Do,
+		Filter: c.secretFilter(s),
 	})
 	if err != nil {
 		return nil, err

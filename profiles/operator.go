@@ -5,8 +5,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -14,6 +17,7 @@ import (
 	"rmqbench/profiles/internal/proc"
 	"rmqbench/profiles/kubectl"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 )
 
 // Operator does the part of an external cluster's faults that needs the user's shell or kubeconfig. Its arguments
@@ -109,6 +113,29 @@ func (p *Profile) command(node string, a faults.Action) (string, error) {
 	return "", i18n.Errorf("%s has no command for it in the profile", node)
 }
 
+// FaultCommand is a shell command of a profile.
+type FaultCommand struct {
+	Node    string        `json:"node"`
+	Action  faults.Action `json:"action"`
+	Command string        `json:"command"` // with secrets concealed
+}
+
+// FaultCommands returns every command that a fault may run on this machine.
+func (p *Profile) FaultCommands() (all []FaultCommand) {
+	for _, n := range p.Nodes {
+		for _, a := range slices.Sorted(maps.Keys(n.Commands)) {
+			all = append(all, FaultCommand{n.Name, a, secret.ConcealCommand(n.Commands[a])})
+		}
+	}
+	if p.HasPods() {
+		for _, a := range []faults.Action{faults.Kill, faults.Stop} {
+			args := p.deletePodArgs(Operation{Action: a, Node: "POD", IP: "IP"})
+			all = append(all, FaultCommand{"POD", a, "kubectl " + strings.Join(args, " ")})
+		}
+	}
+	return all
+}
+
 // runCommand runs a command of a node in the shell. The command survives this process and writes
 // to a file, so it can finish undoing a fault after the user has killed us. It has no terminal, so
 // Ctrl-C does not reach it and a password prompt fails at once.
@@ -134,7 +161,9 @@ func (o *LocalOperator) runCommand(node string, a faults.Action) error {
 	}
 	if err != nil {
 		output, _ := os.ReadFile(outputPath)
-		return i18n.Errorf("the command %s of %s failed: %w: %s", a, node, err, proc.LastLines(string(output), 1))
+		filter := secret.NewFilter(command, map[string]string{"secretKey": o.Profile.Access.SecretKey})
+		last := secret.ConcealCommand(proc.LastLines(filter.Replace(string(output)), 1))
+		return i18n.Errorf("the command %s of %s failed: %w: %s", a, node, err, last)
 	}
 	return nil
 }
@@ -145,16 +174,20 @@ func (o *LocalOperator) deletePod(ctx context.Context, op Operation) error {
 	if o.kubectl == nil {
 		return ErrPodFaultsNotAllowed
 	}
+	deleted, err := o.kubectl.Run(ctx, nil, o.Profile.deletePodArgs(op)...)
+	if err == nil && !bytes.HasPrefix(deleted, []byte("pod/")) {
+		err = i18n.Errorf("no pod %s with the address %s matches %s any more", op.Node, op.IP, o.Profile.Pods.Selector)
+	}
+	return err
+}
+
+func (p *Profile) deletePodArgs(op Operation) []string {
 	args := []string{
-		"delete", "pods", "--selector=" + o.Profile.Pods.Selector,
+		"delete", "pods", "--selector=" + p.Pods.Selector,
 		"--field-selector=metadata.name=" + op.Node + ",status.podIP=" + op.IP, "--wait=false", "--output=name",
 	}
 	if op.Action == faults.Kill {
 		args = append(args, "--grace-period=1") // the shortest
 	}
-	deleted, err := o.kubectl.Run(ctx, nil, args...)
-	if err == nil && !bytes.HasPrefix(deleted, []byte("pod/")) {
-		err = i18n.Errorf("no pod %s with the address %s matches %s any more", op.Node, op.IP, o.Profile.Pods.Selector)
-	}
-	return err
+	return args
 }

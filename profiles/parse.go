@@ -14,6 +14,7 @@ import (
 	"rmqbench/profiles/strictyaml"
 	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 )
 
 // parse reads a profile. It reports every unknown key, wrong type and impossible value, not only
@@ -284,14 +285,14 @@ var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]*$`)
 
 func (d *decoder) name(n *yamlNode) string {
 	if !namePattern.MatchString(d.text(n)) {
-		d.failf(n, "%q is not a name: use letters, digits, - and _", n.Text)
+		d.failf(n, "%q is not a name: use letters, digits, - and _", secret.ConcealText(n.Text))
 	}
 	return n.Text
 }
 
 func (d *decoder) choice(n *yamlNode, allowed ...string) string {
 	if !slices.Contains(allowed, d.text(n)) {
-		d.failf(n, "%q is not one of %s%s", n.Text, strings.Join(allowed, ", "), didYouMean(n.Text, allowed))
+		d.failf(n, "%q is not one of %s%s", secret.ConcealText(n.Text), strings.Join(allowed, ", "), didYouMean(n.Text, allowed))
 	}
 	return n.Text
 }
@@ -318,7 +319,7 @@ func (d *decoder) settings(n *yamlNode, allBrokers bool) map[string]string {
 // SplitAddresses splits a list of HOST:PORT at semicolons, as RocketMQ's tools do, or at commas.
 func SplitAddresses(list string) ([]string, error) {
 	all := strings.FieldsFunc(list, func(r rune) bool { return r == ';' || r == ',' || r == ' ' })
-	if len(all) == 0 {
+	if len(all) == 0 || strings.Contains(list, "@") { // a password may contain separators
 		return nil, CheckAddress(list)
 	}
 	for _, address := range all {
@@ -331,6 +332,9 @@ func SplitAddresses(list string) ([]string, error) {
 
 // CheckAddress returns an error unless s has the form HOST:PORT.
 func CheckAddress(s string) error {
+	if strings.ContainsAny(s, "@?=") {
+		return i18n.Errorf("an address cannot have a user or a query: write HOST:PORT, and give the user with accessKey")
+	}
 	host, port, _ := net.SplitHostPort(s)
 	if n, err := strconv.Atoi(port); err != nil || host == "" || n < 1 || n > 65535 {
 		return i18n.Errorf("%q is not an address: write HOST:PORT, for example 10.0.0.1:9876 (name server) or 10.0.0.1:8081 (proxy)", s)

@@ -155,8 +155,8 @@ func TestLoadFile(t *testing.T) {
 	if p.File != file || p.NameServers[0] != "h:9876" {
 		t.Errorf("got %+v", p)
 	}
-	if p, err = Load("go-single"); err != nil || p.File != "go-single.yaml" { // the package directory has that file
-		t.Errorf("a file of the name beside is passed over for the library: %+v, %v", p, err)
+	if p, err = Load("go-single"); err != nil || p.File != "" { // the package directory has that file
+		t.Errorf("a file replaces the built-in profile: %+v, %v", p, err)
 	}
 	for _, p := range Library() {
 		if p.File != "" {

@@ -63,7 +63,7 @@ func attachPods(ctx context.Context, external *externalCluster, opt Options) (Cl
 		return nil, err
 	}
 	if !slices.ContainsFunc(nodes, func(n podNode) bool { return n.Name != n.Address }) {
-		return nil, i18n.Errorf("no pod that matches %s has the address of a node: check pods.selector and pods.namespace", c.profile.Pods.Selector)
+		return nil, target.UsageError(i18n.Errorf("no pod that matches %s has the address of a node: check pods.selector and pods.namespace", c.profile.Pods.Selector))
 	}
 	c.known.Store(&nodes)
 	return c, nil

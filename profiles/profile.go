@@ -155,8 +155,8 @@ func Library() []*Profile {
 	return all
 }
 
-// Load reads a profile from a file, or from the library by its name. If there is a file
-// NAME.yaml in the working directory, Load takes that instead of the library's. Errors in
+// Load reads a profile from a file, or from the library by its name. A name of the library never means
+// a file, because a profile can run commands; NAME.yaml means the file if there is one. Errors in
 // the file are all reported, each with its line and column.
 func Load(nameOrFile string) (*Profile, error) {
 	text, file, err := readProfile(nameOrFile)
@@ -173,6 +173,9 @@ func Load(nameOrFile string) (*Profile, error) {
 
 // readProfile returns the text of a profile, and its path if it is not from the library.
 func readProfile(nameOrFile string) (text []byte, file string, err error) {
+	if text, err = library.ReadFile(nameOrFile + ".yaml"); err == nil {
+		return text, "", nil
+	}
 	name := strings.TrimSuffix(strings.TrimSuffix(nameOrFile, ".yaml"), ".yml")
 	file = nameOrFile
 	isPath := strings.ContainsRune(file, '/')

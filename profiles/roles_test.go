@@ -280,7 +280,7 @@ func TestExitDuringStart(t *testing.T) {
 	p, _ := Load("go-single")
 	dir := t.TempDir()
 	_, err := p.Start(t.Context(), Options{
-		Dir: dir, Data: t.TempDir(), Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=short"},
+		Dir: t.TempDir(), Data: dir, Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=short"},
 		Admin: fakeAdmin(func(string, *protocol.Command) (protocol.Header, []byte, error) {
 			firstTime(dir, "polled") // the broker exits now
 			return nil, nil, errors.New("nobody there")

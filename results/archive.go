@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
@@ -16,6 +15,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 )
 
 // ArchiveSuffix is the extension of an archive: a Zstandard-compressed tar file with the directory of one run.
@@ -93,7 +93,7 @@ func archiveFile(t *tar.Writer, from, name string) error {
 		if err != nil {
 			return err
 		}
-		text = concealConfig(text)
+		text = secret.ConcealConfig(text)
 		body, size = bytes.NewReader(text), int64(len(text))
 	}
 	if err := t.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o644, ModTime: info.ModTime()}); err != nil {
@@ -101,22 +101,6 @@ func archiveFile(t *tar.Writer, from, name string) error {
 	}
 	_, err = io.CopyN(t, body, size) // a log may have grown meanwhile
 	return err
-}
-
-// concealConfig returns a node's configuration file without its secrets. It has properties or, for a proxy, JSON.
-func concealConfig(text []byte) []byte {
-	var settings map[string]string
-	if json.Unmarshal(text, &settings) == nil {
-		text, _ = json.MarshalIndent(ConcealSettings(settings), "", "  ") // cannot fail
-		return text
-	}
-	return []byte(strings.Join(mapSlice(strings.SplitAfter(string(text), "\n"), concealLine), ""))
-}
-
-// concealLine is ConcealSet for a line with its terminator.
-func concealLine(line string) string {
-	text := strings.TrimRight(line, "\r\n")
-	return ConcealSet(text) + line[len(text):]
 }
 
 // OpenArchive unpacks an archive into the empty directory into, and reads the run. It writes nothing outside

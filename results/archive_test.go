@@ -15,6 +15,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/klauspost/compress/zstd"
+
+	"rmqbench/results/secret"
 )
 
 // small is a disk with room for so many bytes.
@@ -86,7 +88,7 @@ func TestArchive(t *testing.T) {
 		t.Fatalf("tar: %v: %s", err, text)
 	}
 	conf, err := os.ReadFile(filepath.Join(out, filepath.Base(dir), "nodes", "a.conf"))
-	if string(conf) != "secretKey="+Concealed+"\nlistenPort=1\n" {
+	if string(conf) != "secretKey="+secret.Concealed+"\nlistenPort=1\n" {
 		t.Errorf("settings in the archive: %q %v", conf, err)
 	}
 	for _, name := range []string{"link", ".lock"} {

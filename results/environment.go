@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"rmqbench/results/secret"
 )
 
 // Environment describes the machine.
@@ -192,7 +194,7 @@ func diskOf(root fs.FS, on mount) Disk {
 func (m *mount) describeOptions() string {
 	var all []string
 	for o := range strings.SplitSeq(m.options+","+m.super, ",") {
-		if o != "" && !slices.Contains(all, o) && !strings.ContainsAny(o, "/\\@") && !strings.Contains(o, "user") && !secretName.MatchString(o) {
+		if o != "" && !slices.Contains(all, o) && !strings.ContainsAny(o, "/\\@") && !strings.Contains(o, "user") && !secret.IsName(o) {
 			all = append(all, o)
 		}
 	}

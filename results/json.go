@@ -18,7 +18,7 @@ var RunSchema []byte
 
 // Encode returns the text of run.json for run.
 func Encode(run *Run) ([]byte, error) {
-	body, err := json.MarshalIndent(normalize(*run), "", "  ")
+	body, err := json.MarshalIndent(WithoutSecrets(normalize(*run)), "", "  ")
 	if err != nil {
 		return nil, i18n.Errorf("encode the run: %w", err)
 	}
@@ -26,7 +26,7 @@ func Encode(run *Run) ([]byte, error) {
 }
 
 // normalize returns run in the form of the schema: with empty lists instead of null, times
-// in UTC, no number that JSON cannot hold and no secret, and incomplete until it is
+// in UTC, no number that JSON cannot hold, and incomplete until it is
 // finished.
 func normalize(run Run) Run {
 	run.Schema = Schema
@@ -39,7 +39,6 @@ func normalize(run Run) Run {
 		}
 	}
 	run.Verdict.Reasons, run.Verdict.Result = nonNilSlice(run.Verdict.Reasons), run.Result()
-	run = WithoutSecrets(run)
 	run.Workload.Set = nonNilSlice(run.Workload.Set)
 	run.Profile.Settings = nonNilMap(run.Profile.Settings)
 	run.Thresholds, run.Phases = nonNilSlice(run.Thresholds), nonNilSlice(run.Phases)
@@ -164,6 +163,7 @@ func Decode(body []byte, run *Run) error {
 	}
 	*run = normalize(*run)
 	upgrade(run, version)
+	*run = WithoutSecrets(*run)
 	if head.Shard != nil {
 		run.Verdict.Status, run.Verdict.Result, run.Thresholds = Incomplete, ResultIncomplete, nil
 		run.Verdict.AddReasons(Msg("run.oneShard", "this is one shard of a load: other generators may have received what it counts as lost"))

@@ -343,7 +343,7 @@ type Node struct {
 	Command       string  `json:"command"` // how it was started, empty for external nodes
 
 	// Settings are the effective settings at the start of the load, as the node reported them, with secrets
-	// Concealed. It is empty if the node did not respond.
+	// concealed. It is empty if the node did not respond.
 	Settings map[string]string `json:"settings,omitempty"`
 }
 

@@ -2,9 +2,10 @@ package results
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
+
+	"rmqbench/results/secret"
 )
 
 // IsTargetKey reports whether a path of --set is a key of the target's profile, rather
@@ -111,58 +112,21 @@ func diffSettings(a, b map[string]string) (all [][3]string) {
 	return all
 }
 
-// Concealed replaces secrets in a record.
-const Concealed = "(hidden)"
-
-// secretNames matches the names of secret settings: those of RocketMQ's access control (accessKey, secretKey,
-// initAuthenticationUser, innerClientAuthenticationCredentials), of exporter headers, proxies and TLS keys, the
-// logins of Kafka and RabbitMQ, and common synonyms.
-const secretNames = `secret|passw|pwd|credential|access[-_.]?key|api[-_.]?key|token|initAuthenticationUser|exporterHeader|socksProxyConfig|` +
-	`jaas\.config|default_pass`
-
-var (
-	secretName = regexp.MustCompile(`(?i)` + secretNames)
-	// secretValue finds the values in YAML and JSON. A comma or a
-	// brace ends a plain value only before a space.
-	secretValue = regexp.MustCompile(`(?i)((?:` + secretNames + `)[\w.-]*["']?\s*[:=][ \t]*)` +
-		`(?:\(hidden\)|"(?:[^"\\]|\\.)*"|'[^']*'|(?:[^\s,}"']|[,}][^\s,}])(?:[^\n,}]|[,}][^\s,}])*)`)
-)
-
-// ConcealSettings returns settings without their secrets: values whose name, or a name
-// within them as in JSON, is that of a secret. Empty values stay.
-func ConcealSettings(all map[string]string) map[string]string {
-	out := maps.Clone(all)
-	for key, value := range all {
-		if value != "" && (secretName.MatchString(key) || secretValue.MatchString(value)) {
-			out[key] = Concealed
-		}
-	}
-	return out
-}
-
-// concealText returns YAML without its secrets.
-func concealText(text string) string {
-	return secretValue.ReplaceAllString(text, "${1}"+Concealed)
-}
-
-// ConcealSet returns a path=value without its secret.
-func ConcealSet(set string) string {
-	path, value, _ := strings.Cut(set, "=")
-	if value != "" && secretName.MatchString(path) {
-		return path + "=" + Concealed
-	}
-	return set
-}
-
 // WithoutSecrets conceals the secrets in what users set and nodes reported. Every write of
 // a run calls it, so that no caller can forget it.
 func WithoutSecrets(run Run) Run {
-	run.Profile.Settings = ConcealSettings(run.Profile.Settings)
-	run.Workload.Set = mapSlice(run.Workload.Set, ConcealSet)
-	run.Workload.Text = concealText(run.Workload.Text)
+	run.Profile.Settings = secret.ConcealSettings(run.Profile.Settings)
+	run.Profile.Ignored = mapSlice(run.Profile.Ignored, func(s IgnoredSetting) IgnoredSetting {
+		if secret.IsName(s.Key) { // from schema v1; later runs conceal these values when they find them
+			s.Requested, s.Effective = secret.ConcealValue(s.Key, s.Requested), secret.ConcealValue(s.Key, s.Effective)
+		}
+		return s
+	})
+	run.Workload.Set = mapSlice(run.Workload.Set, secret.ConcealSet)
+	run.Workload.Text = secret.ConcealText(run.Workload.Text)
 	run.Nodes = mapSlice(run.Nodes, func(n Node) Node {
-		n.Settings = ConcealSettings(n.Settings)
-		n.Command = strings.Join(mapSlice(strings.Split(n.Command, " "), ConcealSet), " ")
+		n.Settings = secret.ConcealSettings(n.Settings)
+		n.Command = secret.ConcealCommand(n.Command)
 		return n
 	})
 	return run

@@ -14,11 +14,13 @@ import (
 
 // importRules are the walls of docs/design.md. A package that matches from may import, of this
 // module, only the packages that match one of the space-separated patterns in to. The first
-// matching rule applies, and a pattern that ends in /... also matches everything below it. All of the load generator may import results/i18n.
+// matching rule applies, and a pattern that ends in /... also matches everything below it. All of the load generator may import results/i18n
+// and results/secret.
 var importRules = []struct{ from, to string }{
 	{"cmd/...", "..."},
 	{"test/...", "..."},
 	{"results/i18n", ""},
+	{"results/secret", ""},
 	{"results/...", "results/..."},
 	{"report/...", "report/... results"},
 
@@ -129,7 +131,7 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 			allowed := func(pattern string) bool {
 				return matches(pattern, path) && (matches(simulator, from) || !matches(simulator, path))
 			}
-			if ours && !(path == "results/i18n" && !matches("refbroker/...", from)) && !slices.ContainsFunc(strings.Fields(rule.to), allowed) {
+			if ours && !((path == "results/i18n" || path == "results/secret") && !matches("refbroker/...", from)) && !slices.ContainsFunc(strings.Fields(rule.to), allowed) {
 				bad = append(bad, path)
 			}
 		}

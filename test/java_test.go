@@ -16,7 +16,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/profilestest"
-	"rmqbench/results"
+	"rmqbench/results/secret"
 )
 
 // RequireJava returns the Java peer. Only tests with the build tag "java" can call it.
@@ -181,7 +181,7 @@ func TestRunOnJava(t *testing.T) {
 	if l := rec.Run.Ledger; l.Acked == 0 || l.Lost != 0 || rec.Run.Profile.Kind != "java" {
 		t.Errorf("%+v on %+v", l, rec.Run.Profile)
 	}
-	if s := rec.Run.Profile.Settings; s["authenticationEnabled"] != "true" || s["initAuthenticationUser"] != results.Concealed {
+	if s := rec.Run.Profile.Settings; s["authenticationEnabled"] != "true" || s["initAuthenticationUser"] != secret.Concealed {
 		t.Errorf("settings %v", s)
 	}
 }

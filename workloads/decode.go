@@ -109,6 +109,9 @@ func (d *decoder) objectOf(n *node, path string, what i18n.Message, allowed []st
 func (o *object) reportUnknownKey(e entry, n *node, allowed []string) string {
 	meant := nearest(e.Key, allowed)
 	o.d.Report(e.At, o.pathTo(e.Key), i18n.Sprintf("unknown key %s in %s", quote(e.Key), o.label), didYouMeanKey(o.path, e.Key, allowed))
+	if e.Value.Kind == scalarNode {
+		o.d.Mute(e.Value) // further errors would quote it, and it may be a secret
+	}
 	if meant == "" || n.Index(meant) >= 0 {
 		return ""
 	}

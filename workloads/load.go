@@ -51,7 +51,7 @@ type ProducerDefaults struct {
 }
 
 // Load reads the workload file with this name, with or without ".yaml". If there is no such file, it reads the
-// workload of the library with the same base name.
+// workload of the library with the same base name. A name of the library without ".yaml" never means a file.
 //
 // A workload of the OpenMessaging Benchmark is recognised by its keys, and translated.
 //
@@ -73,7 +73,7 @@ func Parse(file string, text []byte, set []string) (*Plan, error) {
 
 func load(src *source, text []byte, opt Options) (*Plan, error) {
 	d := &decoder{
-		Reader:   strictyaml.Reader{Noun: i18n.Sprintf("workload"), Minimum: i18n.Sprintf("`phases:` with one phase"), Sets: opt.Set},
+		Reader:   strictyaml.Reader{Noun: i18n.Sprintf("workload"), Minimum: i18n.Sprintf("`phases:` with one phase"), Sets: opt.Set, ShowValues: true},
 		checkSQL: opt.CheckSQL, portable: opt.portable, defaults: opt.Producers, plan: &Plan{File: src.name, Set: opt.Set, Name: baseName(cmp.Or(src.entry, src.name))},
 	}
 	root := d.readSource(src, text)

@@ -361,7 +361,7 @@ func TestFind(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"flashsale.yaml":                       "beside",
-		"flashsale":                            "beside",
+		"flashsale":                            library["flashsale.yaml"],
 		"./flashsale.yaml":                     "beside",
 		"workloads/flashsale.yaml":             library["flashsale.yaml"],
 		"workloads/steady":                     library["steady.yaml"],
@@ -432,7 +432,7 @@ func TestErrorsAsJSON(t *testing.T) {
 		t.Fatal(jerr)
 	}
 	want := `{"file":"x.yaml","errors":[{"file":"x.yaml","line":2,"column":20,"width":1,"path":"phases.rush.duration","message":"a time needs a unit: ` + "`5`" + `","suggestion":"did you mean ` + "`5s`" + `?","excerpt":"  rush: {duration: 5, arrivals: 1/s}"},` +
-		`{"file":"x.yaml","set":"sede=3","line":0,"column":7,"width":4,"path":"sede","message":"unknown key ` + "`sede`" + ` in the workload","suggestion":"did you mean ` + "`seed`" + `?","excerpt":"--set sede=3"}]}`
+		`{"file":"x.yaml","set":"sede=…","line":0,"column":7,"width":4,"path":"sede","message":"unknown key ` + "`sede`" + ` in the workload","suggestion":"did you mean ` + "`seed`" + `?","excerpt":"--set sede=…"}]}`
 	if diff := cmp.Diff(want, string(b)); diff != "" {
 		t.Error(diff)
 	}

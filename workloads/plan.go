@@ -6,6 +6,7 @@ import (
 
 	"rmqbench/profiles/faults"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 )
 
 // A Plan is a workload file after all checks, with every default filled in. It is pure
@@ -25,6 +26,9 @@ type Plan struct {
 	Scale       float64           // as written; the times below are already multiplied by it
 	Broker      map[string]string // settings for brokers that the run starts, with Java's keys
 
+	DataFiles []string `json:",omitempty"` // the files that bodies and arrivals are read from: absolute, with links resolved
+	Shadowing []string `json:",omitempty"` // the files that are read in place of built-in workloads of the same name
+
 	Topics     []Topic
 	Producers  []Producer
 	Consumers  []Consumer
@@ -36,6 +40,16 @@ type Plan struct {
 
 	Notes      []i18n.Message `json:"-"` // where it is not followed to the letter; they are also comments in Text
 	SearchFrom string         `json:"-"` // if it has no rate: the --set that gives a capacity search its first one
+}
+
+// WithoutSecrets returns a shallow copy of the plan for printing.
+func (p *Plan) WithoutSecrets() *Plan {
+	shown := *p
+	shown.Text, shown.Broker, shown.Set = secret.ConcealText(p.Text), secret.ConcealSettings(p.Broker), nil
+	for _, set := range p.Set {
+		shown.Set = append(shown.Set, secret.ConcealSet(set))
+	}
+	return &shown
 }
 
 // Topic is created before the run. In a shared cluster its name is made unique to the run.

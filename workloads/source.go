@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"bytes"
 	"embed"
 	"errors"
 	"io"
@@ -42,6 +43,10 @@ func librarySource(name, entry, dir string) *source {
 // not be read at all.
 func (d *decoder) readSource(src *source, text []byte) *node {
 	d.files = append(d.files, src)
+	ambiguous := src.entry == "" && (len(d.files) > 1 || filepath.Base(src.name) == src.name) // the user has typed no path
+	if builtIn, err := library.ReadFile(libraryFile(src.name)); err == nil && ambiguous && !bytes.Equal(builtIn, text) {
+		d.plan.Shadowing = append(d.plan.Shadowing, src.id)
+	}
 	if keys := strictyaml.TopKeys(text); isOMB(keys) {
 		return d.readOMB(src, text)
 	} else if slices.Contains(keys, "driverClass") {
@@ -121,10 +126,10 @@ func describeCycle(chain []*source, again *source) i18n.Message {
 }
 
 // findBase finds the workload that src extends: a file relative to src or, if there is
-// none, the entry of the library. If src itself has the name, the entry of the library
-// is meant. findBase returns nil if there is neither.
+// none, the entry of the library. If src itself has the name, or the name has no ".yaml", the entry of the library
+// comes first. findBase returns nil if there is neither.
 func findBase(src *source, name string) (*source, []byte, error) {
-	if src.entry == "" {
+	if src.entry == "" && !slices.Contains(libraryNames(), name) {
 		where, label := name, name
 		if !filepath.IsAbs(name) {
 			where, label = filepath.Join(src.dir, name), filepath.Join(filepath.Dir(src.name), name)
@@ -281,19 +286,32 @@ func (d *decoder) openData(o *object, key string, n *node, hint i18n.Message) *o
 		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s is empty", quote(key)), hint)
 		return nil
 	}
-	name := d.resolvePath(n)
-	info, err := os.Stat(name)
-	var f *os.File
-	if err == nil && !info.Mode().IsRegular() {
-		err = errNotRegular
-	} else if err == nil {
-		f, err = os.Open(name)
-	}
+	f, err := openRegular(d.resolvePath(n))
 	if err != nil {
 		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s cannot be read: %s", quote(n.Text), errorWithoutPath(err)),
 			i18n.Sprintf("the name is relative to the workload file"))
+	} else if !slices.Contains(d.plan.DataFiles, f.Name()) {
+		d.plan.DataFiles = append(d.plan.DataFiles, f.Name())
 	}
 	return f
+}
+
+// openRegular opens a regular file by its real, absolute path, so that a link cannot disguise which file it is.
+func openRegular(name string) (*os.File, error) {
+	name, err := filepath.EvalSymlinks(name)
+	if err == nil && !filepath.IsAbs(name) {
+		var dir string
+		if dir, err = os.Getwd(); err == nil {
+			name, err = filepath.EvalSymlinks(dir + "/" + name) // Join would apply ".." before the links in dir
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
+		return nil, errNotRegular
+	}
+	return os.Open(name)
 }
 
 var errNotRegular = i18n.Errorf("it is not a regular file")
@@ -396,7 +414,8 @@ func (e *NotFoundError) Translatable() i18n.Message {
 // LibraryPrefix before a name selects the workload of the library, even if a file has that name.
 const LibraryPrefix = "library:"
 
-// findWorkload returns the file with that name or, if there is none, the workload of the library.
+// findWorkload returns the file with that name or, if there is none, the workload of the library. A name of the
+// library without ".yaml" never means a file.
 func findWorkload(name, dir string) (*source, []byte, error) {
 	where, builtIn := strings.CutPrefix(name, LibraryPrefix)
 	entry := libraryFile(where)
@@ -404,7 +423,7 @@ func findWorkload(name, dir string) (*source, []byte, error) {
 		where = filepath.Join(dir, name)
 	}
 	for _, candidate := range []string{where, where + ".yaml"} {
-		if builtIn {
+		if builtIn || slices.Contains(libraryNames(), name) {
 			break
 		}
 		text, err := readFile(candidate)

@@ -22,6 +22,9 @@ func (p *Plan) Summary() i18n.Message {
 	for _, note := range p.Notes {
 		b.Printf("\nNote: %s", note)
 	}
+	for _, file := range p.DescribeFiles() {
+		b.Printf("\n%s", file)
+	}
 	b.Printf("\n\n")
 	messages, bytes, peak := p.writePhaseTable(&b)
 	b.Printf("\n")
@@ -57,6 +60,17 @@ func (p *Plan) Summary() i18n.Message {
 	b.Printf("The run is invalid when the generator is more than %s late (p99) or drops more than %g%% of the messages.\n",
 		p.Limits.LatenessP99, p.Limits.DropShare*100)
 	return b.Message()
+}
+
+// DescribeFiles returns a sentence for each of Shadowing and DataFiles.
+func (p *Plan) DescribeFiles() (all []i18n.Message) {
+	for _, file := range p.Shadowing {
+		all = append(all, i18n.Sprintf("The file %s is used, not the built-in workload of that name.", printable(file)))
+	}
+	for _, file := range p.DataFiles {
+		all = append(all, i18n.Sprintf("The workload reads this file for sending: %s", printable(file)))
+	}
+	return all
 }
 
 // writePhaseTable writes one line for each phase, and returns the totals.

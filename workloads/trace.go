@@ -69,7 +69,7 @@ func newTraceClock(first string) (*traceClock, error) {
 	v, err := strconv.ParseFloat(first, 64)
 	switch {
 	case err != nil || math.IsNaN(v) || math.IsInf(v, 0):
-		return nil, i18n.Errorf("%s is not a time", quote(first))
+		return nil, i18n.Errorf("the first column is not a time") // not quoted, because a workload may name any file
 	case v >= 1e11: // as Unix seconds this would be after the year 5138
 		return &traceClock{unit: 1e-3, zero: v}, nil
 	case v >= 1e8: // as seconds from any start this would be more than three years

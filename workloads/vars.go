@@ -8,6 +8,7 @@ import (
 
 	"rmqbench/profiles/strictyaml"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 )
 
 var (
@@ -64,11 +65,16 @@ func (v *resolver) declare(n *node) {
 		v.names = append(v.names, e.Key)
 		v.at[e.Key] = e.At
 		v.values[e.Key] = e.Value
-		if e.Value.Kind == scalarNode {
+		switch {
+		case secret.IsName(e.Key):
+			v.d.Report(e.At, path, i18n.Sprintf("variable %s is named like a secret, but variables are saved with the results", quote(e.Key)),
+				i18n.Sprintf("put a secret into a profile, or rename the variable"))
+		case e.Value.Kind != scalarNode:
+			v.d.Report(e.At, path, i18n.Sprintf("variable %s must be a single value, found %s", quote(e.Key), e.Value.Describe()),
+				i18n.Sprintf("for example `peak: 2000/s`"))
+		default:
 			continue
 		}
-		v.d.Report(e.At, path, i18n.Sprintf("variable %s must be a single value, found %s", quote(e.Key), e.Value.Describe()),
-			i18n.Sprintf("for example `peak: 2000/s`"))
 		v.values[e.Key] = &node{Kind: scalarNode, At: e.At, Broken: true}
 	}
 }

@@ -150,50 +150,6 @@ func (d *decoder) readGroupTopic(o *object) string {
 	return name
 }
 
-// readBroker reads settings for brokers that the run starts.
-func (d *decoder) readBroker(o *object) {
-	n := o.fields["broker"]
-	if n == nil || n.Kind == nullNode {
-		return
-	}
-	if n.Kind != mapNode {
-		d.reportWrongKind(n, "broker", i18n.Plain("`broker`"), i18n.Sprintf("a mapping from settings to values"),
-			i18n.Sprintf("for example `broker: {flushDiskType: SYNC_FLUSH}`"))
-		return
-	}
-	for _, e := range n.Entries {
-		path := "broker." + e.Key
-		switch {
-		case !brokerKey.MatchString(e.Key):
-			d.Report(e.At, path, i18n.Sprintf("a setting of a broker cannot be called %s", quote(e.Key)),
-				i18n.Sprintf("use the key of Java's configuration, for example `flushDiskType`"))
-		case e.Value.Kind != scalarNode:
-			d.Report(e.At, path, i18n.Sprintf("%s must be a single value, found %s", quote(e.Key), e.Value.Describe()), i18n.None)
-		case strings.ContainsAny(e.Value.Text, "\n\r\x00"):
-			d.Report(e.Value.At, path, i18n.Sprintf("the value of %s must be one line", quote(e.Key)), i18n.None)
-		default:
-			d.setBroker(e.Key, e.Value.Text)
-		}
-	}
-}
-
-func (d *decoder) setBroker(key, value string) {
-	if d.plan.Broker == nil {
-		d.plan.Broker = map[string]string{}
-	}
-	d.plan.Broker[key] = value
-}
-
-// enableSQLFilters enables SQL filters in brokers that the run starts: they are off by default.
-func (d *decoder) enableSQLFilters() {
-	const key = "enablePropertyFilter"
-	for _, c := range d.plan.Consumers {
-		if _, set := d.plan.Broker[key]; c.SQL != "" && !set {
-			d.setBroker(key, "true")
-		}
-	}
-}
-
 // MinInterval is the shortest limits.interval that a workload may have.
 const MinInterval = 100 * time.Millisecond
 

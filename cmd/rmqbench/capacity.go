@@ -182,7 +182,7 @@ func (s *state) dryRunSearch(search *capacity.Search, config capacity.Config) er
 		"It makes about %d runs, which take %s, and more on an unsteady target. No run begins that would end after --max-time %s.\n"+
 		"%sNothing was started.\n",
 		describeTarget(search.Job()), strings.Join(e.Objectives, " · "), e.Phase, locale.Rate(e.FirstRate), limit,
-		e.Runs, took, config.MaxTime, unboundedNote(search.Job().Plan))
+		e.Runs, took, config.MaxTime, i18n.Sprintf("%s%s", unboundedNote(search.Job().Plan), asLines(describeFilesAndCommands(search.Job()))))
 }
 
 // stepPrinter is the capacity.Observer that prints the progress of a search.

@@ -19,6 +19,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 	"rmqbench/workloads/runner"
 )
 
@@ -331,7 +332,7 @@ func newClusterUp(s *state, dir *string) *cobra.Command {
 // in the background.
 func (s *state) clusterUp(name, dir string, f *upFlags) error {
 	for _, set := range f.set {
-		if path, _, _ := strings.Cut(set, "="); path != "accessKey" && results.ConcealSet(set) != set {
+		if path, _, _ := strings.Cut(set, "="); path != "accessKey" && secret.ConcealText(set) != set {
 			return usagef("--set %s: all users could read it in the process list while the cluster is up: "+
 				"put a secret key into %s, and other secrets into a profile file", path, runner.SecretKeyEnv)
 		}

@@ -204,7 +204,7 @@ func TestClusterUsageErrors(t *testing.T) {
 		"up":                               "want PROFILE",
 		"up nope":                          "there is no profile",
 		"up external":                      "an external cluster is up already",
-		"up go-single --set seed=1":        "--set seed=1: a cluster accepts only broker.KEY",
+		"up go-single --set seed=1":        "--set seed: a cluster accepts only broker.KEY",
 		"up go-single --set replicas=2":    "need controllers or DLedger",
 		"up go-single --set secretKey=x":   "--set secretKey: all users could read it in the process list",
 		"status x":                         `takes no argument, found "x"`,

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmqbench/profiles/daemon"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/runner"
@@ -54,7 +53,7 @@ func exitCode(err error) int {
 		return exitOK
 	case errors.As(err, &exit):
 		return exit.code
-	case errors.Is(err, runner.ErrUsage), errors.Is(err, daemon.ErrUsage):
+	case errors.Is(err, runner.ErrUsage):
 		return exitUsage
 	}
 	return exitFailed

@@ -58,6 +58,7 @@ func (s *state) features(f *runFlags) error {
 		var targets []i18n.Message
 		for _, j := range jobs {
 			targets = append(targets, i18n.Sprintf("Target: %s", describeTarget(j)))
+			targets = append(targets, describeCommands(j.Profile)...)
 		}
 		return s.printf("%sNothing was started.\n", asLines(targets))
 	}

@@ -124,6 +124,9 @@ func (t *interleavedSeries) dryRun() error {
 			variant = i18n.Sprintf("%s, with %s", variant, strings.Join(sets, " "))
 		}
 		list.Printf("  %d  %s, into %s\n", i+1, variant, filepath.Join(t.out, j.Options.Out))
+		for _, line := range describeFilesAndCommands(j) {
+			list.Printf("     %s\n", line)
+		}
 	}
 	each := repeat
 	if t.opt.NoiseFloor { // one target provides both variants

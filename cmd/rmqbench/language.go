@@ -100,7 +100,7 @@ func parserError(err error) error {
 	switch e := err.(type) {
 	case *pflag.NotExistError:
 		if e.GetSpecifiedShortnames() != "" {
-			return i18n.Errorf("unknown shorthand flag: '%s' in -%s", e.GetSpecifiedName(), e.GetSpecifiedShortnames())
+			return i18n.Errorf("unknown flag: -%s", e.GetSpecifiedName()) // the rest may be a password
 		}
 		return i18n.Errorf("unknown flag: --%s", e.GetSpecifiedName())
 	case *pflag.ValueRequiredError:

@@ -17,6 +17,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"golang.org/x/term"
@@ -25,6 +26,7 @@ import (
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 	"rmqbench/workloads/runner"
 )
 
@@ -112,7 +114,7 @@ func (s *state) main(ctx context.Context) int {
 	together := s.summary != "" && isSameFile(s.stdout, s.stderr)
 	// Where both streams are read together, the summary says why a verdict is not PASS.
 	if exit.err != nil && !isBrokenPipe(exit.err) && (!together || endsSeries(exit)) {
-		s.logf("rmqbench: %v\n", exit.err)
+		s.logf("rmqbench: %v\n", i18n.MessageOf(exit.err).Map(s.concealArguments))
 	}
 	if together {
 		s.logf("\n")
@@ -124,6 +126,14 @@ func (s *state) main(ctx context.Context) int {
 		}
 	}
 	return exit.code
+}
+
+// concealArguments conceals the secrets in a text that may repeat misplaced arguments of the command line.
+func (s *state) concealArguments(text string) string {
+	for _, arg := range s.args {
+		text = strings.ReplaceAll(text, arg, secret.ConcealSet(arg))
+	}
+	return secret.ConcealURLs(text)
 }
 
 // isSameFile reports whether two streams go to the same terminal, pipe or file.

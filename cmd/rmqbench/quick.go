@@ -91,7 +91,7 @@ func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, 
 	if all, ok := errors.AsType[*workloads.Errors](err); ok {
 		for _, e := range all.List {
 			if message, suggestion := e.Parts(); e.Set != "" {
-				return "", usagef("%s: %s", origin[e.Set], message.And(suggestion))
+				return "", usagef("%s: %s", origin[sets[e.SetIndex()]], message.And(suggestion))
 			}
 		}
 	}

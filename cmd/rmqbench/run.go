@@ -13,6 +13,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/export"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/runner"
 )
@@ -193,17 +194,19 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 	}
 	if f.json {
 		return s.printJSON(struct {
-			Plan       any    `json:"plan"`
-			Target     string `json:"target"`
-			Out        string `json:"out"`
-			Generators int    `json:"generators"`
-		}{j.Plan, describeTarget(j).Text, out.Text, f.fleet.generators})
+			Plan        any                     `json:"plan"`
+			Target      string                  `json:"target"`
+			Out         string                  `json:"out"`
+			Generators  int                     `json:"generators"`
+			Commands    []profiles.FaultCommand `json:"commands,omitempty"`
+			JavaOptions string                  `json:"javaOptions,omitempty"`
+		}{j.Plan.WithoutSecrets(), describeTarget(j).Text, out.Text, f.fleet.generators, j.Profile.FaultCommands(), javaOptions(j.Profile)})
 	}
 	lines := []i18n.Message{i18n.Sprintf("Target: %s", describeTarget(j)), i18n.Sprintf("Results: %s", out)}
 	if f.fleet.distributed() {
 		lines = append(lines, i18n.Sprintf("Generators: %d (%s)", f.fleet.generators, f.fleet.on))
 	}
-	if lines = append(lines, j.Warnings...); j.Unchecked != nil {
+	if lines = slices.Concat(lines, describeCommands(j.Profile), j.Warnings); j.Unchecked != nil {
 		lines = append(lines, i18n.MessageOf(j.Unchecked))
 	}
 	const curveHeight = 10 // lines
@@ -221,6 +224,9 @@ func asLines(all []i18n.Message) i18n.Message {
 func describeTarget(j *runner.Job) i18n.Message {
 	p := j.Profile
 	what := i18n.Plain(p.Name)
+	if p.File != "" {
+		what = i18n.Sprintf("%s (%s)", what, p.File)
+	}
 	if p.Kind == profiles.External {
 		what = i18n.Sprintf("%s, the cluster of %s", what, strings.Join(slices.Concat(p.NameServers, p.Endpoints), ";"))
 		if p.ClientOnly() {
@@ -239,4 +245,24 @@ func describeTarget(j *runner.Job) i18n.Message {
 		}
 	}
 	return i18n.Sprintf("%s, by %s", what, j.Options.Driver)
+}
+
+// describeCommands lists what a profile may run besides its nodes. The options of a JVM can load code and run commands.
+func describeCommands(p *profiles.Profile) (lines []i18n.Message) {
+	for _, c := range p.FaultCommands() {
+		lines = append(lines, i18n.Sprintf("A fault may run this command (%s %s): %s", c.Action, c.Node, c.Command))
+	}
+	if options := javaOptions(p); options != "" {
+		lines = append(lines, i18n.Sprintf("Java nodes run with these options: %s", options))
+	}
+	return lines
+}
+
+func javaOptions(p *profiles.Profile) string {
+	return secret.ConcealCommand(strings.Join(p.Java.Options, " "))
+}
+
+// describeFilesAndCommands lists, for a dry run, the files that a job reads and the commands that it may run.
+func describeFilesAndCommands(j *runner.Job) []i18n.Message {
+	return append(j.Plan.DescribeFiles(), describeCommands(j.Profile)...)
 }

@@ -34,7 +34,7 @@ func TestSettingsAreChecked(t *testing.T) {
 	}{
 		{meant, dryRun("--set", typo)},
 		{meant, []string{"validate", "smoke.yaml", "--set", typo}},
-		{meant, []string{"validate", workload("flushDiskTyp: SYNC_FLUSH")}},
+		{"did you mean `flushDiskType`?", []string{"validate", workload("flushDiskTyp: SYNC_FLUSH")}},
 		{meant, []string{"validate", "smoke.yaml", "--profile", profile("flushDiskTyp: SYNC_FLUSH", "", "")}},
 		{meant, []string{"capacity", "smoke.yaml", "--dry-run", "--set", typo}},
 		{meant, []string{"compare", "smoke.yaml", "--dry-run", "--vary", typo + ",ASYNC_FLUSH"}},
@@ -48,8 +48,8 @@ func TestSettingsAreChecked(t *testing.T) {
 		{`"4m" is not a whole number`, dryRun("--set", "broker.maxMessageSize=4m")},
 		{`would use "200" instead of "300"`, dryRun("--set", "broker.timerPrecisionMs=300")},
 		{"would not start as broker: aclEnable", dryRun("--set", "broker.aclEnable=true")},
-		{"set by rmqbench itself", []string{"validate", workload("storePathRootDir: /elsewhere")}},
-		{"add --set accessKey=NAME", []string{"run", workload("authenticationEnabled: true"), "--dry-run"}},
+		{"set by rmqbench itself", dryRun("--set", "broker.storePathRootDir=/elsewhere")},
+		{"add --set accessKey=NAME", dryRun("--set", "broker.authenticationEnabled=true")},
 		{"no effect on an external cluster", dryRun("--profile", writeYAML(t, "{name: e, kind: external, namesrv: ['h:1'], settings: {flushDiskType: SYNC_FLUSH}}"))},
 	} {
 		if _, stderr, code := execute(t, tt.args...); code != exitUsage || !strings.Contains(stderr, tt.want) {
@@ -75,7 +75,7 @@ func TestSettingsOfExternalCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = target.Stop() })
-	_, stderr, code := execute(t, "run", writeYAML(t, "extends: smoke.yaml\nbroker: {flushDiskType: SYNC_FLUSH, traceOn: false, flushDiskTyp: x}"),
+	_, stderr, code := execute(t, "run", writeYAML(t, "extends: smoke.yaml\nbroker: {flushDiskType: SYNC_FLUSH, traceOn: false, flushDiskTyp: 1}"),
 		"--profile", "external", "--set", "namesrv="+target.NameServer(), "--set", "maxDisk=99%", "--out", t.TempDir())
 	if code != exitUsage || strings.Count(stderr, "is not in force") != 2 ||
 		!strings.Contains(stderr, `uses traceOn="true" instead of "false"`) || !strings.Contains(stderr, "reports no setting flushDiskTyp") {

@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
 )
@@ -81,7 +82,7 @@ func (s *state) validate(workload string, f *runFlags) error {
 	case err != nil:
 		return s.workloadError(err, f.json)
 	case f.json:
-		return s.printJSON(validation{Valid: true, Plan: plan, File: workload})
+		return s.printJSON(validation{Valid: true, Plan: plan.WithoutSecrets(), File: workload})
 	}
 	return s.printf("%s%s", plan.Summary(), warnings)
 }
@@ -91,10 +92,14 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 	code, failed := exitOK, 0
 	for _, workload := range all {
 		plan, warnings, err := s.checkWorkload(workload, f)
-		result, text := validation{Valid: true, Plan: plan, File: workload}, i18n.Sprintf("%s: valid\n%s", workload, warnings)
-		if err != nil {
+		workload = secret.ConcealSet(workload) // a --set may have been forgotten before it
+		result := validation{Valid: err == nil, File: workload}
+		var text i18n.Message
+		if err == nil {
+			result.Plan, text = plan.WithoutSecrets(), i18n.Sprintf("%s: valid\n%s", workload, asLines(append(plan.DescribeFiles(), warnings)))
+		} else {
 			code, failed = cmp.Or(code, exitCode(err)), failed+1
-			result, text = validation{File: workload}, i18n.Sprintf("%s: not valid\n%s\n", workload, err)
+			text = i18n.Sprintf("%s: not valid\n%s\n", workload, err)
 			if problems, ok := errors.AsType[*workloads.Errors](err); ok {
 				result.Errors = problems.List
 			} else {

@@ -17,6 +17,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/faults"
+	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
 )
 
@@ -92,7 +93,7 @@ func (c Client) call(ctx context.Context, path string, in, out any) error {
 	u, err := readEndpoint(c.Dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return usageError{errNotUp}
+		return target.UsageError(errNotUp)
 	case err != nil:
 		return usagef("reading the cluster's state: %w", err)
 	case !u.reachable(ctx):
@@ -111,7 +112,7 @@ func (c Client) call(ctx context.Context, path string, in, out any) error {
 		}
 		err := m.Err()
 		if response.StatusCode == http.StatusBadRequest {
-			return usageError{err}
+			return target.UsageError(err)
 		}
 		return err
 	}

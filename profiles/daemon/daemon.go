@@ -26,6 +26,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/faults"
+	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
 )
 
@@ -104,14 +105,9 @@ type server struct {
 }
 
 // ErrUsage is wrapped by errors that the caller can fix: a bad directory or fault, or no cluster to talk to.
-var ErrUsage = i18n.Errorf("invalid usage or input")
+var ErrUsage = target.ErrUsage
 
-type usageError struct{ error }
-
-func (e usageError) Unwrap() error        { return e.error }
-func (e usageError) Is(target error) bool { return target == ErrUsage }
-
-func usagef(format string, args ...any) error { return usageError{i18n.Errorf(format, args...)} }
+func usagef(format string, args ...any) error { return target.UsageError(i18n.Errorf(format, args...)) }
 
 // Lock reserves dir for a new cluster until the result is closed. It creates dir if necessary, and removes
 // the state file of a daemon that was killed.
@@ -159,7 +155,7 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 		opt.Data = filepath.Join(dir, dataDir)
 		owner, err := resetDataDir(opt.Data)
 		if err != nil {
-			return usageError{errors.Join(err, lock.Close())}
+			return target.UsageError(errors.Join(err, lock.Close()))
 		}
 		clean = func() error { return errors.Join(os.RemoveAll(opt.Data), owner.Close(), lock.Close()) }
 	}

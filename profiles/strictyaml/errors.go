@@ -3,6 +3,7 @@ package strictyaml
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -11,12 +12,13 @@ import (
 	"golang.org/x/text/width"
 
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 )
 
 // Error is one error in a file or in a --set.
 type Error struct {
 	File       string `json:"file"`
-	Set        string `json:"set,omitempty"` // the --set with the error; Line is then 0
+	Set        string `json:"set,omitempty"` // the --set with the error, as in Excerpt; Line is then 0
 	Line       int    `json:"line"`          // from 1; 0: the file as a whole
 	Column     int    `json:"column"`        // from 1, in characters
 	Width      int    `json:"width"`         // characters under the caret
@@ -61,6 +63,9 @@ func (e *Error) Translatable() i18n.Message {
 	}
 	return b.Message()
 }
+
+// SetIndex returns the index in Reader.Sets of the --set with the error, or -1.
+func (e *Error) SetIndex() int { return e.at.Set - 1 }
 
 // Parts returns Message and Suggestion.
 func (e *Error) Parts() (message, suggestion i18n.Message) { return e.message, e.suggestion }
@@ -119,13 +124,58 @@ func (r *Reader) Errors() *Errors {
 	all := &Errors{File: r.file(0).name, List: list[:min(len(list), maxErrors)], More: max(0, len(list)-maxErrors)}
 	for _, e := range all.List {
 		if e.at.Set > 0 {
-			e.Set = r.Sets[e.at.Set-1]
-			e.Excerpt, e.caret = excerpt(SetPrefix+e.Set, e.Column, e.Width)
+			e.Set = strings.TrimPrefix(r.addExcerpt(e, SetPrefix+r.Sets[e.at.Set-1]), SetPrefix)
 		} else if lines := r.file(e.at.File).lines; e.Line > 0 && e.Line <= len(lines) {
-			e.Excerpt, e.caret = excerpt(lines[e.Line-1], e.Column, e.Width)
+			r.addExcerpt(e, lines[e.Line-1])
 		}
 	}
 	return all
+}
+
+// addExcerpt gives e the excerpt of its line, and returns as much of the line as may be shown.
+func (r *Reader) addExcerpt(e *Error, line string) string {
+	column, width := e.Column, e.Width
+	notAtValue := func(other *Error) bool {
+		return other.at.sameLine(e.at) && !slices.ContainsFunc(r.values, other.at.startsIn)
+	}
+	if !r.ShowValues || slices.ContainsFunc(r.errs, notAtValue) || secret.ConcealText(line) != line {
+		columns := func(n int) int { return len([]rune(r.elideValues(line, e.at, n))) }
+		column, width = columns(column), columns(column+width-1)-columns(column)+1
+		line = r.elideValues(line, e.at, len(line))
+	}
+	e.Excerpt, e.caret = excerpt(line, column, width)
+	return line
+}
+
+func (s Span) sameLine(o Span) bool { return s.Set == o.Set && s.File == o.File && s.Line == o.Line }
+
+func (s Span) startsIn(o Span) bool {
+	return s.sameLine(o) && o.Column <= s.Column && s.Column < o.Column+o.Width
+}
+
+var (
+	// leadingKey matches the key at the start of a line, which is also found if the line cannot be parsed.
+	leadingKey = regexp.MustCompile(`^(` + SetPrefix + `[\pL\pN_.-]*|[\s-]*[\pL\pN_.-]+[:=])`)
+	// betweenKeys matches the text between two keys, without the punctuation around it.
+	betweenKeys = regexp.MustCompile(`(?s)[^\s{}\[\],:=-](.*[^\s{}\[\],])?`)
+)
+
+// elideValues returns the first n characters of the line of a span, with "…" in place of all but keys and punctuation.
+func (r *Reader) elideValues(line string, at Span, n int) (shown string) {
+	runes, done := []rune(line), 0
+	runes = runes[:min(max(n, 0), len(runes))]
+	keep := func(from, to int) {
+		from, to = min(max(from, done), len(runes)), min(max(to, done), len(runes))
+		shown, done = shown+betweenKeys.ReplaceAllString(string(runes[done:from]), "…")+string(runes[from:to]), to
+	}
+	keep(0, len([]rune(leadingKey.FindString(line))))
+	for _, key := range r.keys {
+		if key.sameLine(at) {
+			keep(key.Column-1, key.Column-1+key.Width)
+		}
+	}
+	keep(len(runes), len(runes))
+	return shown
 }
 
 // excerptWidth is the longest part of a line that is shown. A longer line is cropped around the caret.
@@ -181,6 +231,7 @@ func Printable(s string) string {
 // Quote returns user input for an error message: in backquotes, printable, and truncated if it is long.
 func Quote(s string) string {
 	const maxRunes = 60
+	s = secret.ConcealText(s)
 	if r := []rune(s); len(r) > maxRunes {
 		s = string(r[:maxRunes]) + "…"
 	}

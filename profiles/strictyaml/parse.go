@@ -3,6 +3,7 @@ package strictyaml
 import (
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -177,8 +178,7 @@ func (p *yamlParser) checkSingleLine(tokens token.Tokens, i int) bool {
 	case missingSpace.MatchString(first):
 		p.reportMissingSpace(at, first)
 	case isKey && strings.Count(first, " ") < 2:
-		key, value, _ := strings.Cut(first, " ")
-		p.Report(at, "", i18n.Sprintf("a colon is missing"), i18n.Sprintf("write `%s`", strings.TrimSpace(key+": "+value)))
+		p.Report(at, "", i18n.Sprintf("a colon is missing"), i18n.Sprintf("write `key: value`"))
 	default:
 		p.Report(at, "", i18n.Sprintf("this value runs over several lines"),
 			i18n.Sprintf("check the indentation of the line below; a text of several lines needs quotes"))
@@ -198,7 +198,7 @@ var missingSpace = regexp.MustCompile(`^(\s*(?:- )?[A-Za-z][A-Za-z0-9_-]*:)(\S.*
 
 func (p *yamlParser) reportMissingSpace(at Span, line string) {
 	p.Report(at, "", i18n.Sprintf("a space is missing after the colon"),
-		i18n.Sprintf("write `%s`", missingSpace.ReplaceAllString(line, "$1 $2")))
+		i18n.Sprintf("write `%s`", missingSpace.ReplaceAllString(line, "$1 …")))
 }
 
 // reportSyntaxError reports an error of the YAML library at its token or, if a bracket is not closed,
@@ -206,7 +206,7 @@ func (p *yamlParser) reportMissingSpace(at Span, line string) {
 func (p *yamlParser) reportSyntaxError(err error, tokens token.Tokens) {
 	at, pos, message := p.span(1, 1, 1), &token.Position{Line: 1, Column: 1}, i18n.MessageOf(err)
 	if syntax, ok := errors.AsType[*yaml.SyntaxError](err); ok {
-		message = i18n.Plain(syntax.Message)
+		message = i18n.Plain(quotedInput.ReplaceAllString(syntax.Message, "…"))
 		if syntax.Token != nil && syntax.Token.Position != nil {
 			at, pos = p.tokenSpan(syntax.Token), syntax.Token.Position
 		}
@@ -222,6 +222,9 @@ func (p *yamlParser) reportSyntaxError(err error, tokens token.Tokens) {
 		p.Report(at, "", i18n.Sprintf("not valid YAML: %s", message), syntaxHint(message.Text))
 	}
 }
+
+// quotedInput matches the input that the YAML library repeats in its messages.
+var quotedInput = regexp.MustCompile(`"[^'].+"|option: .*`)
 
 var unclosedMessage = regexp.MustCompile(`must be specified|not found|end token`)
 
@@ -293,7 +296,13 @@ func (p *yamlParser) build(n ast.Node, at Span, depth int) *Node {
 	case *ast.LiteralNode:
 		return &Node{Kind: Scalar, At: p.tokenSpan(n.Start), Text: unmask(n.Value.Value), Quoted: true}
 	}
-	return p.buildScalar(n, at)
+	value := p.buildScalar(n, at)
+	if depth == 0 && p.origin.Set == 0 {
+		value.Text = "…" // a file without keys may be a password file
+	} else {
+		p.values = append(p.values, value.At)
+	}
+	return value
 }
 
 func (p *yamlParser) buildScalar(n ast.Node, at Span) *Node {
@@ -312,10 +321,11 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 	lineOf := map[string]int{}
 	for _, pair := range pairs {
 		key := p.buildScalar(pair.Key, at)
-		if key.Kind != Scalar {
+		if key.Kind != Scalar || !key.Quoted && p.isMisreadValue(key.Text, pair.Value.Type() == ast.NullType) {
 			p.Report(key.At, "", i18n.Sprintf("this key cannot be read"), i18n.Sprintf("write `key: value`"))
 			continue
 		}
+		p.keys = append(p.keys, key.At)
 		value := p.build(pair.Value, key.At, depth+1)
 		if line, duplicate := lineOf[key.Text]; duplicate && p.lenient {
 			m.Entries[m.Index(key.Text)] = Entry{key.Text, key.At, value}
@@ -332,4 +342,12 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 		m.Entries = append(m.Entries, Entry{key.Text, key.At, value})
 	}
 	return m
+}
+
+// isMisreadValue reports whether a key may contain a value, which errors must not quote. That happens if ": " is
+// missing after a key, or if an unquoted value has a comma or a brace. alone says that the key has no value.
+func (p *yamlParser) isMisreadValue(key string, alone bool) bool {
+	hasColon := func(line string) bool { return strings.Contains(line, key+":") || strings.Contains(line, key+" :") }
+	return strings.ContainsAny(key, ":=") || strings.Contains(key, " ") && (p.Scripts || alone) ||
+		p.Scripts && alone && !slices.ContainsFunc(p.lines, hasColon)
 }

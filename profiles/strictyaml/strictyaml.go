@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 )
 
 // MaxFileSize is the size of the largest file that is read, in bytes.
@@ -35,6 +36,11 @@ type Reader struct {
 	Minimum i18n.Message // what a file must contain, for the message about an empty one
 	Sets    []string     // the values of --set, "path=value"
 	Scripts bool         // values may be shell scripts: unquoted over several lines, or indented with tabs
+	// ShowValues lets an excerpt show the values of a line if all its errors are about values, so that its keys are
+	// known ones. Any other excerpt shows only keys, because a value may be a secret.
+	ShowValues bool
+
+	keys, values []Span // of the scalars that were parsed
 
 	lenient bool // while ParseLenient runs
 	files   []file
@@ -59,7 +65,8 @@ func (r *Reader) file(index int) file {
 // be empty.
 func (r *Reader) Report(at Span, path string, message, suggestion i18n.Message) {
 	if !r.muted[at] {
-		message, suggestion = message.Map(unmask).Map(Printable), suggestion.Map(unmask).Map(Printable)
+		clean := func(s string) string { return Printable(secret.ConcealURLs(unmask(s))) }
+		message, suggestion = message.Map(clean), suggestion.Map(clean)
 		r.errs = append(r.errs, &Error{
 			File: r.file(at.File).name, Line: at.Line, Column: at.Column, Width: at.Width, Path: path,
 			Message: message.Text, Suggestion: suggestion.Text, message: message, suggestion: suggestion, at: at,

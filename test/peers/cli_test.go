@@ -177,7 +177,7 @@ func testExternal(t *testing.T, p *peer, r *relay) {
 	t.Run("wrong password", func(t *testing.T) { external(t, "wrong", ca).run(2, "authentication failed") })
 	t.Run("unknown authority", func(t *testing.T) {
 		_, other := newCertificate(t)
-		external(t, password, other).run(1, "certificate")
+		external(t, password, other).run(2, "certificate")
 	})
 	r.tls.Store(nil)
 	f.join(foreign).want("foreign")

@@ -30,7 +30,7 @@ type peer struct {
 	badSetting string
 }
 
-const badValue = "nonsense"
+const badValue = "zqx" // a longer word could be a secret, and would be concealed
 
 var defaults = map[string]map[string]string{"driver": nil}
 

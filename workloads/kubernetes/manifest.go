@@ -14,8 +14,8 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 	"rmqbench/workloads/runner"
 )
 
@@ -57,7 +57,7 @@ func toJSON(value any) string {
 func (d *Deployment) Manifests(ctx context.Context) (string, error) {
 	d = &Deployment{o: d.o, name: d.name, env: maps.Clone(d.env), ownerUID: "UID_OF_THE_COORDINATOR_JOB"}
 	for key := range d.env {
-		d.env[key] = results.Concealed
+		d.env[key] = secret.Concealed
 	}
 	owner, err := d.coordinatorJob(ctx)
 	if err != nil {
@@ -70,11 +70,33 @@ func (d *Deployment) Manifests(ctx context.Context) (string, error) {
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
 	for _, manifest := range []object{owner, d.secret(), generators} {
+		concealPatch(manifest)
 		if err := encoder.Encode(manifest); err != nil {
 			return "", err
 		}
 	}
 	return out.String(), nil
+}
+
+// concealPatch conceals the secrets that a pod patch may have added to a manifest, such as environment variables.
+func concealPatch(node any) any {
+	switch n := node.(type) {
+	case string:
+		return secret.ConcealCommand(n)
+	case []any:
+		for i := range n {
+			n[i] = concealPatch(n[i])
+		}
+	case object:
+		for key := range n {
+			n[key] = concealPatch(n[key])
+		}
+		name, named := n["name"].(string)
+		if value, ok := n["value"].(string); ok && named {
+			n["value"] = secret.ConcealValue(name, value)
+		}
+	}
+	return node
 }
 
 func (d *Deployment) jobName(c component) string { return d.name + "-" + string(c) }

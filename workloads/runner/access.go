@@ -11,8 +11,8 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
-	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -71,7 +71,7 @@ func RedactSets(sets []string) []string {
 	redacted := []string{}
 	for _, set := range sets {
 		if !strings.HasPrefix(set, "secretKey=") {
-			redacted = append(redacted, results.ConcealSet(set))
+			redacted = append(redacted, secret.ConcealSet(set))
 		}
 	}
 	return redacted
@@ -80,7 +80,7 @@ func RedactSets(sets []string) []string {
 // recordAccess adds to the recorded settings whether clients used credentials and TLS.
 func recordAccess(all map[string]string, a *profiles.Access) {
 	if a.AccessKey != "" {
-		all["accessKey"] = results.Concealed
+		all["accessKey"] = secret.Concealed
 	}
 	if a.TLS {
 		all["tls"] = "true"

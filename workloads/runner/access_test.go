@@ -14,6 +14,7 @@ import (
 	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/results"
+	"rmqbench/results/secret"
 	"rmqbench/workloads/driver"
 )
 
@@ -95,7 +96,7 @@ func TestRecordWithoutSecrets(t *testing.T) {
 		t.Errorf("with the secret key from the environment it is another series: it differs in %s", why)
 	}
 	all := (&run{Job: j}).recordedSettings(map[string]string{"initAuthenticationUser": "hush"}, nil)
-	if all["tls"] != "true" || all["accessKey"] != results.Concealed || all["initAuthenticationUser"] != results.Concealed {
+	if all["tls"] != "true" || all["accessKey"] != secret.Concealed || all["initAuthenticationUser"] != secret.Concealed {
 		t.Errorf("the report has %v", all)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
 	"rmqbench/results"
+	"rmqbench/results/secret"
 )
 
 // applyDurability tunes p and s.broker for the durability of p. The user's own overrides take precedence.
@@ -42,7 +43,7 @@ func (r *run) recordDurability() error {
 		}
 	}
 	promise, want := r.Profile.Promise(settings), r.Profile.Durability
-	given := &results.Durability{Level: string(promise.Level), Settings: results.ConcealSettings(promise.Settings), Note: promise.Note}
+	given := &results.Durability{Level: string(promise.Level), Settings: secret.ConcealSettings(promise.Settings), Note: promise.Note}
 	r.result.Profile.Durability = given
 	if err := checkPromise(promise, want); err != nil {
 		return err
@@ -64,7 +65,7 @@ func checkPromise(promise target.Promise, want profiles.Durability) error {
 	if !weaker || want == "" || promise.Level == "" || promise.Level == want {
 		return nil
 	}
-	given := results.Durability{Settings: results.ConcealSettings(promise.Settings)}
+	given := results.Durability{Settings: secret.ConcealSettings(promise.Settings)}
 	return usagef("the target gives durability=%s (%s), which is less than %s: change these settings, or omit --set durability",
 		string(promise.Level), given.SettingsText(), string(want))
 }

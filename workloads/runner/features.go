@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -33,7 +34,8 @@ func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
 			return nil, UsageError(err)
 		}
 		if parsed, _ := parseOverrides(o.Set, p.Kind == profiles.External); len(parsed.workload) > 0 {
-			return nil, usagef("--set %s: the experiments have no workload; set only keys of the target", parsed.workload[0])
+			path, _, _ := strings.Cut(parsed.workload[0], "=")
+			return nil, usagef("--set %s: the experiments have no workload; set only keys of the target", path)
 		}
 		if o.Driver = AutoDriver; !p.IsPeer() {
 			if o.Driver = wire.Name; p.Kind != profiles.External {

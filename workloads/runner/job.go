@@ -41,17 +41,12 @@ import (
 )
 
 // ErrUsage is wrapped by errors that the input causes, so that trying again cannot succeed.
-var ErrUsage = i18n.Errorf("invalid usage or input")
+var ErrUsage = target.ErrUsage
 
 // UsageError returns an error with the text of err that wraps both err and ErrUsage.
-func UsageError(err error) error { return usageError{err} }
+func UsageError(err error) error { return target.UsageError(err) }
 
-func usagef(format string, args ...any) error { return usageError{i18n.Errorf(format, args...)} }
-
-type usageError struct{ error }
-
-func (e usageError) Unwrap() error        { return e.error }
-func (e usageError) Is(target error) bool { return target == ErrUsage }
+func usagef(format string, args ...any) error { return UsageError(i18n.Errorf(format, args...)) }
 
 // Options describe a run. Error messages name them by the flags of `rmqbench run`.
 type Options struct {
@@ -266,8 +261,9 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 		return nil, none, UsageError(err)
 	}
 	if len(sets.workload) > 0 {
+		path, _, _ := strings.Cut(sets.workload[0], "=")
 		return nil, none, usagef("--set %s: a cluster accepts only broker.KEY, proxy.KEY, replicas, maxProcs, java.heap, java.version, "+
-			"durability, accessKey and tls", sets.workload[0])
+			"durability, accessKey and tls", path)
 	}
 	p, err := sets.loadProfile(o.Profile)
 	if err != nil {

@@ -3,6 +3,8 @@ package runner
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -19,6 +21,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/load"
 )
 
@@ -161,7 +164,8 @@ func (r *run) finish(problem error) (*results.Record, error) {
 // isSetupProblem reports whether an error that has prevented a run would prevent every other one too.
 func isSetupProblem(err error) bool {
 	return driver.IsSetupError(err) || errors.Is(err, load.ErrGroupInUse) || errors.Is(err, errNotEffective) ||
-		errors.Is(err, workloads.ErrUnknownBroker)
+		errors.Is(err, workloads.ErrUnknownBroker) || errors.Is(err, wire.ErrCluster) ||
+		errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) || errors.As(err, new(tls.RecordHeaderError))
 }
 
 // measure starts the target, drives the load and stops the target. r.result is filled in as far as possible,
@@ -170,7 +174,7 @@ func (r *run) measure(ctx context.Context) error {
 	for _, note := range r.Plan.Notes {
 		r.observer.Note(i18n.Sprintf("Note: %s", note))
 	}
-	for _, warning := range r.Warnings {
+	for _, warning := range slices.Concat(r.Plan.DescribeFiles(), r.Warnings) {
 		r.observer.Note(warning)
 	}
 	return r.withTarget(ctx, r.runLoad)

@@ -12,6 +12,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 	"rmqbench/workloads"
 )
 
@@ -142,14 +143,15 @@ func userSettings(n results.Node, written map[string]string) map[string]string {
 	return all
 }
 
-// ignoredSettings returns the requested settings that a node does not use. Secrets are concealed on both
-// sides, and so are not compared.
+// ignoredSettings returns the requested settings that a node does not use. Secrets are not compared,
+// because a node may conceal them.
 func ignoredSettings(n results.Node, requested map[string]string) (ignored []results.IgnoredSetting) {
-	requested, effective := results.ConcealSettings(requested), results.ConcealSettings(n.Settings)
+	effective := n.Settings
 	for _, key := range slices.Sorted(maps.Keys(requested)) {
 		got, known := effective[key]
-		if !known || !dependsOnRole(key, effective) && !profiles.SameValue(requested[key], got) {
-			ignored = append(ignored, results.IgnoredSetting{Node: n.Name, Key: key, Requested: requested[key], Effective: got, Unknown: !known})
+		if !known || !secret.IsName(key) && !dependsOnRole(key, effective) && !profiles.SameValue(requested[key], got) {
+			ignored = append(ignored, results.IgnoredSetting{Node: n.Name, Key: key, Unknown: !known,
+				Requested: secret.ConcealValue(key, requested[key]), Effective: secret.ConcealValue(key, got)})
 		}
 	}
 	return ignored
@@ -176,7 +178,7 @@ func requiredOfExternal(plan *workloads.Plan) map[string]string {
 // recordedSettings returns the settings for the run's record. For started nodes they are the configured ones,
 // with the elected roles; for an external cluster they are reportedSettings.
 func (r *run) recordedSettings(written map[string]string, nodes []results.Node) map[string]string {
-	all := results.ConcealSettings(written)
+	all := secret.ConcealSettings(written)
 	var brokers []string
 	for _, n := range nodes {
 		name, keys := n.Name, results.Elected
@@ -297,9 +299,9 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	if err != nil {
 		return nil, err
 	}
-	for key, value := range s.broker {
+	for key := range s.broker {
 		if err := p.CheckOverride(key); err != nil {
-			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", results.ConcealSet("broker."+key+"="+value)), err)
+			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", "broker."+key), err)
 		}
 	}
 	if user, set := s.target["accessKey"]; set && p.Access.AccessKey != "" && user != p.Access.AccessKey {
@@ -307,7 +309,7 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	}
 	for key, value := range s.target {
 		if err := applyTargetSetting(p, key, value); err != nil {
-			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", results.ConcealSet(key+"="+value)), err)
+			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", key), err)
 		}
 	}
 	if p.Kind == profiles.External && len(s.broker) > 0 {

@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 	"rmqbench/workloads"
 )
 
@@ -127,11 +128,11 @@ func parseAxes(workload string, set, vary []string) ([]axis, error) {
 		key, list, found := strings.Cut(text, "=")
 		values := splitValues(list)
 		if !found || key == "" || len(values) < 2 || slices.Contains(values, "") {
-			return nil, i18n.Errorf("--vary %s: want KEY=VALUE,VALUE, for example flushDiskType=ASYNC_FLUSH,SYNC_FLUSH", text)
+			return nil, i18n.Errorf("--vary %s: want KEY=VALUE,VALUE, for example flushDiskType=ASYNC_FLUSH,SYNC_FLUSH", key)
 		}
 		for i, v := range values {
 			if slices.Contains(values[:i], v) {
-				return nil, i18n.Errorf("--vary %s: %s is listed twice", text, v)
+				return nil, i18n.Errorf("--vary %s: %s is listed twice", key, secret.ConcealValue(key, v))
 			}
 		}
 		next, err := newAxis(workload, set, key, values)

@@ -118,7 +118,7 @@ func checkKeys(settings map[string]string, log string) error {
 		return strings.Contains(log, "\t"+key+" = ") || unlistedKeys.MatchString(key)
 	})
 	if len(unknown) > 0 {
-		return i18n.Errorf("unknown settings of Kafka: %s; its log lists the known ones after \"KafkaConfig values\"", strings.Join(unknown, ", "))
+		return target.UsageError(i18n.Errorf("unknown settings of Kafka: %s; its log lists the known ones after \"KafkaConfig values\"", strings.Join(unknown, ", ")))
 	}
 	return nil
 }

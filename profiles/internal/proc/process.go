@@ -7,6 +7,7 @@ package proc
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,6 +64,8 @@ type Config struct {
 	LogFile   string   // receives standard output and standard error
 	AppendLog bool     // keep the output of an earlier process
 	ReadyLine string   // part of the line that the process prints once it serves
+	// Filter removes secrets from the output. It may be nil.
+	Filter *strings.Replacer
 	// OwnLogs is a pattern, relative to Dir, for the log files that the process writes itself. Their errors are
 	// copied to LogFile if it exits before it is ready, without having printed an exception.
 	OwnLogs string
@@ -199,6 +202,7 @@ const (
 // lines. It ignores write errors (a full disk), because a process whose output is not read blocks.
 type Log struct {
 	file      *os.File
+	filter    *strings.Replacer
 	readyLine string
 	ready     chan struct{}
 
@@ -215,14 +219,14 @@ func openLog(c Config) (*Log, error) {
 		mode = os.O_APPEND
 	}
 	file, err := os.OpenFile(c.LogFile, os.O_CREATE|os.O_WRONLY|mode, 0o644)
-	return &Log{file: file, readyLine: c.ReadyLine, ready: make(chan struct{})}, err
+	return &Log{file: file, filter: cmp.Or(c.Filter, strings.NewReplacer()), readyLine: c.ReadyLine, ready: make(chan struct{})}, err
 }
 
 // Write implements io.Writer. It never fails.
 func (l *Log) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, _ = l.file.Write(b)
+	_, _ = l.file.WriteString(l.filter.Replace(string(b)))
 	l.partial = append(l.partial, b...)
 	for {
 		line, rest, complete := bytes.Cut(l.partial, []byte("\n"))
@@ -249,6 +253,7 @@ func (l *Log) addLine(line string) {
 		close(l.ready)
 	}
 	if strings.TrimSpace(line) != "" && !noise.MatchString(line) {
+		line = l.filter.Replace(line)
 		l.addCause(line)
 		l.last = append(l.last, line)
 		l.last = l.last[max(0, len(l.last)-TailLines):]
@@ -306,7 +311,7 @@ func (l *Log) Tail() []string {
 	defer l.mu.Unlock()
 	last := slices.Clone(l.last)
 	if len(l.partial) > 0 {
-		last = append(last, string(l.partial))
+		last = append(last, l.filter.Replace(string(l.partial)))
 	}
 	return last
 }

@@ -49,8 +49,8 @@ func (a *adapter) findJava(ctx context.Context) (*javadist.Distribution, error) 
 	java, err := javadist.FindVersion(ctx, a.spec.Java.Version, a.opt.Notice)
 	for _, n := range a.spec.Nodes {
 		if err == nil && a.spec.KindOf(&n) == target.Java && java.For(n.Program()) != java.For(n.Role) {
-			return nil, i18n.Errorf("%s would not run version %s, because Maven's repository lacks its proxy: "+
-				"use a proxy in cluster mode (java-proxy), or set ROCKETMQ_HOME", n.Name, java.Version)
+			return nil, target.UsageError(i18n.Errorf("%s would not run version %s, because Maven's repository lacks its proxy: "+
+				"use a proxy in cluster mode (java-proxy), or set ROCKETMQ_HOME", n.Name, java.Version))
 		}
 	}
 	return java, err
@@ -59,7 +59,7 @@ func (a *adapter) findJava(ctx context.Context) (*javadist.Distribution, error) 
 func (a *adapter) Launcher(ctx context.Context) (target.Launcher, error) {
 	for key := range a.opt.Overrides {
 		if err := a.checkOverride(key); err != nil {
-			return nil, i18n.Errorf("--set broker.%s: %w", key, err)
+			return nil, target.UsageError(i18n.Errorf("--set broker.%s: %w", key, err))
 		}
 	}
 	if a.spec.Runs(target.Go) && len(a.opt.Command) == 0 {
@@ -119,7 +119,7 @@ func (l *launcher) FixedPort(node int) (int, error) {
 	}
 	port, err := strconv.Atoi(text)
 	if err != nil || port < 3 || port > 65534 {
-		return 0, i18n.Errorf("%s: %s %q is not a port number", l.spec.Nodes[node].Name, key, text)
+		return 0, target.UsageError(i18n.Errorf("%s: %s %q is not a port number", l.spec.Nodes[node].Name, key, text))
 	}
 	return port, nil
 }

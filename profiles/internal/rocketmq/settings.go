@@ -13,6 +13,7 @@ import (
 	"rmqbench/profiles/strictyaml"
 	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
+	"rmqbench/results/secret"
 )
 
 func (a *adapter) CheckSettings(ctx context.Context, opt target.CheckOptions) error {
@@ -140,7 +141,8 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 	for _, key := range slices.Sorted(maps.Keys(requested)) {
 		if !SameValue(requested[key], effective[key]) {
 			problems = append(problems, &target.SettingError{Source: k.source(n, key), Key: key,
-				Reason: i18n.Sprintf("%s: %s would use %q instead of %q", key, k.name, effective[key], requested[key])})
+				Reason: i18n.Sprintf("%s: %s would use %q instead of %q", key, k.name,
+					secret.ConcealValue(key, effective[key]), secret.ConcealValue(key, requested[key]))})
 		}
 	}
 	return problems

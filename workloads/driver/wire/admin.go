@@ -131,7 +131,9 @@ func (a *Admin) nodeWithin(addr string, timeout time.Duration) admin.Client {
 // cannot authenticate.
 func (a *Admin) Ping(ctx context.Context) error {
 	masters, err := a.nameServers.masters(ctx)
-	if err != nil {
+	if errors.Is(err, ErrCluster) {
+		return err
+	} else if err != nil {
 		return i18n.Errorf("the cluster does not respond: %w", err)
 	}
 	var failed error

@@ -222,6 +222,9 @@ func (n *nameServers) route(ctx context.Context, topic string) (*route, error) {
 	return r, nil
 }
 
+// ErrCluster means that the user has not named one of the clusters that the name server knows.
+var ErrCluster = i18n.Errorf("choose one with --set cluster=NAME")
+
 // brokersOfCluster returns the brokers of a cluster by name. With cluster "" it takes the only
 // cluster, and returns an error if there are several. It also returns an error if there
 // are clusters, but none with this name.
@@ -238,11 +241,11 @@ func brokersOfCluster(info *protocol.ClusterInfo, cluster string) (map[string]pr
 	case len(found) == 0:
 		return nil, nil
 	case cluster == "" && len(found) > 1:
-		return nil, i18n.Errorf("the name server knows several clusters, %s: choose one", names)
+		return nil, i18n.Errorf("the name server knows several clusters, %s: %w", names, ErrCluster)
 	case cluster == "":
 		cluster = names
 	case found[cluster] == nil:
-		return nil, i18n.Errorf("the name server knows no cluster %s, only %s", cluster, names)
+		return nil, i18n.Errorf("the name server knows no cluster %s, only %s: %w", cluster, names, ErrCluster)
 	}
 	return found[cluster], nil
 }
