@@ -128,3 +128,24 @@ func TestStopEarly(t *testing.T) {
 		})
 	}
 }
+
+// Without lag, as behind a gRPC endpoint, no message counts as lost. The run must fail all the same.
+func TestUndeliveredFailsByDefault(t *testing.T) {
+	t.Parallel()
+	for consumer, want := range map[string]results.Result{"{}": results.ResultFail, "{threads: 1, processing: 5s}": results.ResultPass} {
+		tg := newTarget()
+		tg.plant = func(m *driver.Message) anomaly {
+			if m.Sequence >= 10 {
+				return lose
+			}
+			return noAnomaly
+		}
+		cfg := configOf(tg, parsePlan(t, "phases: {a: {duration: 4s, arrivals: 5/s}}\nconsumers: {c: "+consumer+"}"))
+		cfg.Admin = nil
+		run(t, cfg, tg, func(r *results.Run) {
+			if r.Result() != want || r.Ledger.Lost != 0 {
+				t.Errorf("%s: %s, %+v", consumer, r.Result(), r.Thresholds)
+			}
+		})
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
@@ -245,4 +246,36 @@ func (e *engine) awaitCommits(c *workloads.Consumer, until time.Time) (lag int64
 		}
 		time.Sleep(commitPollInterval)
 	}
+}
+
+// failIfUndelivered fails the default check on loss, for one group or for all (""), if consumers have waited in vain for
+// acknowledged messages. Without lag, or with a broker that has stopped delivering, those never count as lost.
+func (e *engine) failIfUndelivered(open results.Threshold, group string, l *results.Ledger) results.Threshold {
+	var undelivered int64
+	for _, g := range e.groups {
+		if left, _ := l.Value(g.spec.Name, "left"); (group == "" || group == g.spec.Name) && g.waitedInVain() {
+			undelivered += left
+		}
+	}
+	if undelivered == 0 {
+		return open
+	}
+	return results.Threshold{Expression: open.Expression}.WithActual(
+		results.Msg("actual.undelivered", "%d not delivered to idle consumers", undelivered))
+}
+
+// waitedInVain reports whether the group received nothing at the end of the drain, and nothing in the plan explains that.
+func (g *consumerGroup) waitedInVain() bool {
+	e, c := g.e, g.spec
+	idleSince := e.start.Add(e.end.drainEnd - idleAfter)
+	processing := random.NewDist(c.Processing)
+	switch {
+	case !e.end.consumersIdle, g.size() == 0, g.sharing.shared.Load(), e.mayHoldMessages(g):
+		return false
+	case c.Fail.Share > 0: // the messages may be dead letters
+		return false
+	case processing.UpperBound()*max(1, c.Slow.Factor) >= float64(idleAfter.Microseconds()), g.remainingPause(idleSince) > 0:
+		return false
+	}
+	return idleSince.Sub(time.Unix(0, g.hiddenUntil.Load())) > rebalanceAfterRestart // clients may still be rebalancing
 }

@@ -26,6 +26,9 @@ func (e *engine) thresholds(run *results.Run) []results.Threshold {
 		default:
 			out = append(out, whole.Threshold(t))
 		}
+		if t.Default && t.Metric == results.KindLost && out[i].Open {
+			out[i] = e.failIfUndelivered(out[i], t.Group, &run.Ledger)
+		}
 		out[i].Default = t.Default
 	}
 	if failed := e.end.abortedBy; failed != nil { // it comes first, with the value that stopped the run
