@@ -2,7 +2,6 @@ package profiles
 
 import (
 	"cmp"
-	"embed"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/profiles/library"
 	"rmqbench/profiles/strictyaml"
 	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
@@ -21,9 +21,6 @@ const (
 	DefaultName  = "go-single" // the profile that a run uses when none is named
 	ExternalName = "external"  // a running cluster, whose addresses have to be set
 )
-
-//go:embed *.yaml
-var library embed.FS
 
 // Profile describes a cluster. It has the fields of target.Spec.
 type Profile target.Spec
@@ -145,7 +142,7 @@ func expandReplicas(n NodeSpec, count int) []NodeSpec {
 func Library() []*Profile {
 	var all []*Profile
 	for _, name := range libraryNames() {
-		text, _ := library.ReadFile(name + ".yaml")
+		text, _ := library.Files.ReadFile(name + ".yaml")
 		p, err := parse(name, text)
 		if err != nil {
 			panic(err) // cannot happen: tests parse all embedded files
@@ -173,7 +170,7 @@ func Load(nameOrFile string) (*Profile, error) {
 
 // readProfile returns the text of a profile, and its path if it is not from the library.
 func readProfile(nameOrFile string) (text []byte, file string, err error) {
-	if text, err = library.ReadFile(nameOrFile + ".yaml"); err == nil {
+	if text, err = library.Files.ReadFile(nameOrFile + ".yaml"); err == nil {
 		return text, "", nil
 	}
 	name := strings.TrimSuffix(strings.TrimSuffix(nameOrFile, ".yaml"), ".yml")
@@ -189,7 +186,7 @@ func readProfile(nameOrFile string) (text []byte, file string, err error) {
 	case isPath || !errors.Is(err, fs.ErrNotExist):
 		return nil, "", i18n.Errorf("reading profile: %w", err)
 	}
-	if text, err = library.ReadFile(name + ".yaml"); err == nil {
+	if text, err = library.Files.ReadFile(name + ".yaml"); err == nil {
 		return text, "", nil
 	}
 	return nil, "", i18n.Errorf("there is no profile %q: give the path of a profile file, or one of %s%s",
@@ -197,7 +194,7 @@ func readProfile(nameOrFile string) (text []byte, file string, err error) {
 }
 
 func libraryNames() []string {
-	names, _ := fs.Glob(library, "*.yaml") // sorted
+	names, _ := fs.Glob(library.Files, "*.yaml") // sorted
 	for i := range names {
 		names[i] = strings.TrimSuffix(names[i], ".yaml")
 	}

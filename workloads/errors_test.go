@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/profiles/strictyaml"
+	"rmqbench/workloads/library"
 )
 
 var update = flag.Bool("update", false, "regenerate the files in testdata")
@@ -260,7 +261,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add("extends: smoke\nvars: {a: 5s}\nphases: {rush: {duration: ${a}}, ramp: , late: {duration: 1m, arrivals: {sine: {low: 1/s, high: 9/s}}}}\n", "a=7s")
 	f.Add(tiny, "producers={p: {size: {mean: 1KiB}}}")
 	for _, e := range Library() {
-		text, err := library.ReadFile(e.Name)
+		text, err := library.Files.ReadFile(e.Name)
 		if err != nil {
 			f.Fatal(err)
 		}

@@ -12,6 +12,8 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/google/go-cmp/cmp"
 	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"rmqbench/workloads/library"
 )
 
 // compiled returns the published schema, compiled by an independent validator.
@@ -95,7 +97,7 @@ func TestSchemaAccepts(t *testing.T) {
 		all["example "+string(rune('a'+i))] = text
 	}
 	for _, e := range Library() {
-		text, err := library.ReadFile(e.Name)
+		text, err := library.Files.ReadFile(e.Name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -2,7 +2,6 @@ package workloads
 
 import (
 	"bytes"
-	"embed"
 	"errors"
 	"io"
 	"io/fs"
@@ -14,6 +13,7 @@ import (
 
 	"rmqbench/profiles/strictyaml"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/library"
 )
 
 // maxExtendsDepth is how many files may extend one another.
@@ -44,7 +44,7 @@ func librarySource(name, entry, dir string) *source {
 func (d *decoder) readSource(src *source, text []byte) *node {
 	d.files = append(d.files, src)
 	ambiguous := src.entry == "" && (len(d.files) > 1 || filepath.Base(src.name) == src.name) // the user has typed no path
-	if builtIn, err := library.ReadFile(libraryFile(src.name)); err == nil && ambiguous && !bytes.Equal(builtIn, text) {
+	if builtIn, err := library.Files.ReadFile(libraryFile(src.name)); err == nil && ambiguous && !bytes.Equal(builtIn, text) {
 		d.plan.Shadowing = append(d.plan.Shadowing, src.id)
 	}
 	if keys := strictyaml.TopKeys(text); isOMB(keys) {
@@ -149,7 +149,7 @@ func findBase(src *source, name string) (*source, []byte, error) {
 		}
 	}
 	if entry := libraryFile(name); entry != "" {
-		text, err := library.ReadFile(entry)
+		text, err := library.Files.ReadFile(entry)
 		return librarySource(entry+" of the library", entry, src.dir), text, err
 	}
 	return nil, nil, nil
@@ -175,7 +175,7 @@ func libraryFile(name string) string {
 }
 
 func libraryNames() []string {
-	names, _ := fs.Glob(library, "*.yaml")
+	names, _ := fs.Glob(library.Files, "*.yaml")
 	for i := range names {
 		names[i] = strings.TrimSuffix(names[i], ".yaml")
 	}
@@ -346,9 +346,6 @@ func errorWithoutPath(err error) i18n.Message {
 	return i18n.MessageOf(err)
 }
 
-//go:embed *.yaml
-var library embed.FS
-
 // Entry is one workload of the library.
 type Entry struct {
 	Name        string // "flashsale.yaml"
@@ -359,7 +356,7 @@ type Entry struct {
 func Library() (all []Entry) {
 	for _, name := range libraryNames() {
 		e := Entry{Name: name + ".yaml"}
-		text, _ := library.ReadFile(e.Name)
+		text, _ := library.Files.ReadFile(e.Name)
 		if p, err := load(librarySource(e.Name, e.Name, ""), text, Options{}); err == nil {
 			e.Description = p.Description
 		}
@@ -435,7 +432,7 @@ func findWorkload(name, dir string) (*source, []byte, error) {
 		}
 	}
 	if entry != "" {
-		text, err := library.ReadFile(entry)
+		text, err := library.Files.ReadFile(entry)
 		return librarySource(name, entry, dir), text, err
 	}
 	if info, err := os.Stat(where); name != "" && !builtIn && err == nil && info.IsDir() {

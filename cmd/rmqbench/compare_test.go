@@ -150,7 +150,7 @@ func TestCompareBadInput(t *testing.T) {
 		if err := os.MkdirAll(filepath.Join(twins, dir), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		text, err := os.ReadFile("../../profiles/go-single.yaml")
+		text, err := os.ReadFile("../../profiles/library/go-single.yaml")
 		if err == nil {
 			err = os.WriteFile(filepath.Join(twins, dir, "go-single.yaml"), text, 0o600)
 		}
