@@ -50,7 +50,7 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 	}
 	if len(p.NameServers)+len(p.Endpoints) == 0 {
 		return nil, i18n.Errorf("an external target needs the address of its name server or proxy: " +
-			"give --set namesrv=HOST:PORT or --set endpoint=HOST:PORT, or a profile file with kind external and one of them")
+			"give --namesrv HOST:PORT or --endpoint HOST:PORT, or a profile file with kind external and one of them")
 	}
 	if err := dialAny(ctx, p.NameServers...); err != nil {
 		return nil, i18n.Errorf("no name server is reachable; check the address and that it is up: %w", err)

@@ -442,7 +442,7 @@ func TestExternal(t *testing.T) {
 		t.Fatal(err)
 	}
 	p, _ := Load("external")
-	if _, err := p.Start(t.Context(), Options{}); err == nil || !strings.Contains(err.Error(), "--set namesrv=HOST:PORT") {
+	if _, err := p.Start(t.Context(), Options{}); err == nil || !strings.Contains(err.Error(), "--namesrv HOST:PORT") {
 		t.Errorf("without address: %v", err)
 	}
 	p.NameServers = []string{l.Addr().String()}

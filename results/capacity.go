@@ -22,7 +22,7 @@ const CapacityFile = "capacity.json"
 var ErrCapacity = i18n.Errorf("not a capacity search that this rmqbench can read")
 
 // Capacity is the content of capacity.json: the state of a search for the highest rate at which a target meets
-// objectives. Rates are in messages per second.
+// thresholds. Rates are in messages per second.
 type Capacity struct {
 	Schema      string       `json:"schema"`
 	Tool        Tool         `json:"tool"`
@@ -36,9 +36,9 @@ type Capacity struct {
 	Started     time.Time    `json:"started"`
 	Finished    time.Time    `json:"finished"` // zero until the search has ended
 
-	Objectives []string `json:"objectives"`
+	Thresholds []string `json:"objectives"`
 	Phase      string   `json:"phase"` // all rates of the search are those of this phase
-	// Latencies are the latencies that each step records, one for each objective on a latency.
+	// Latencies are the latencies that each step records, one for each threshold on a latency.
 	Latencies []CapacityLatency `json:"latencies"`
 	// Peak is the highest rate anywhere in the workload, such as that of a spike, as a
 	// multiple of the rate of Phase.
@@ -58,9 +58,9 @@ type Capacity struct {
 	Interrupted []InterruptedRun `json:"broken,omitempty"` // runs that did not become steps
 }
 
-// CapacityLatency is the latency that an objective is about.
+// CapacityLatency is the latency that a threshold is about.
 type CapacityLatency struct {
-	Objective string  `json:"objective"` // as in Capacity.Objectives
+	Threshold string  `json:"objective"` // as in Capacity.Thresholds
 	Operation string  `json:"operation"` // OpSend, OpReceive, OpReply or OpDelivery
 	Metric    string  `json:"metric"`    // a percentile such as "p99", "mean" or "max"
 	Bound     float64 `json:"bound"`     // the limit in µs; 0: none
@@ -68,20 +68,20 @@ type CapacityLatency struct {
 
 // Of returns the latency in a step.
 func (l CapacityLatency) Of(s *CapacityStep) *Latency {
-	if l.Objective == "" {
+	if l.Threshold == "" {
 		return &s.Latency
 	}
-	of := s.Latencies[l.Objective]
+	of := s.Latencies[l.Threshold]
 	return &of
 }
 
-// LimitingLatency returns the latency that explains the result: that of the first objective missed at the
+// LimitingLatency returns the latency that explains the result: that of the first threshold missed at the
 // lowest missed rate, or else the first of Latencies. Without any it is the p99 of the sends in Phase.
 func (c *Capacity) LimitingLatency() CapacityLatency {
 	for _, l := range c.Latencies {
-		missed := func(t Threshold) bool { return t.Expression == l.Objective && !t.Passed }
+		missed := func(t Threshold) bool { return t.Expression == l.Threshold && !t.Passed }
 		if slices.ContainsFunc(c.Steps, func(s CapacityStep) bool {
-			return s.Rate == c.Result.Missed && s.Outcome == "missed" && slices.ContainsFunc(s.Objectives, missed)
+			return s.Rate == c.Result.Missed && s.Outcome == "missed" && slices.ContainsFunc(s.Thresholds, missed)
 		}) {
 			return l
 		}
@@ -114,9 +114,9 @@ type CapacityStep struct {
 
 	Achieved   float64            `json:"achieved"`            // throughput of sends in Phase
 	Latency    Latency            `json:"latency"`             // of sends in Phase, from the intended time
-	Latencies  map[string]Latency `json:"latencies,omitempty"` // by CapacityLatency.Objective
-	Objectives []Threshold        `json:"objectives"`
-	// OnlyConsumers says that all objectives which the step missed depend on the workload's consumers.
+	Latencies  map[string]Latency `json:"latencies,omitempty"` // by CapacityLatency.Threshold
+	Thresholds []Threshold        `json:"objectives"`
+	// OnlyConsumers says that all thresholds which the step missed depend on the workload's consumers.
 	OnlyConsumers bool    `json:"onlyConsumers,omitempty"`
 	Use           StepUse `json:"use"`
 }
@@ -157,13 +157,13 @@ type StepUse struct {
 // CapacityResult is what a search found.
 type CapacityResult struct {
 	End          string  `json:"end"`          // a capacity.End
-	Rate         float64 `json:"rate"`         // highest offered rate that met the objectives; 0: none
+	Rate         float64 `json:"rate"`         // highest offered rate that met the thresholds; 0: none
 	Throughput   float64 `json:"throughput"`   // of sends at that rate, in the run of PlanStep
 	Held         bool    `json:"held"`         // confirmed by a hold run
 	Missed       float64 `json:"missed"`       // lowest above it that missed them; 0: none
 	Unmeasurable float64 `json:"unmeasurable"` // lowest above it that could not be measured; 0: none
 	// LowerBound says that the target may take more: the resource that ran out was not
-	// its own, or none ran out and only the workload's consumers missed their objectives.
+	// its own, or none ran out and only the workload's consumers missed their thresholds.
 	LowerBound bool `json:"lowerBound"`
 }
 
@@ -225,7 +225,7 @@ type CapacityPlan struct {
 }
 
 // PlanStep returns the step that the result and the plan are based on: the hold run or, without one, the last
-// that met the objectives at the resulting rate. It is nil if no rate was found.
+// that met the thresholds at the resulting rate. It is nil if no rate was found.
 func (c *Capacity) PlanStep() (found *CapacityStep) {
 	for i := range c.Steps {
 		s := &c.Steps[i]

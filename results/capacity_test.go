@@ -14,7 +14,7 @@ func TestCapacityRoundTrip(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	p99 := int64(1200)
-	want := &Capacity{Schema: CapacitySchema, Phase: "rush", Objectives: []string{"lost == 0"}, Result: CapacityResult{End: "found", Rate: 1234.5},
+	want := &Capacity{Schema: CapacitySchema, Phase: "rush", Thresholds: []string{"lost == 0"}, Result: CapacityResult{End: "found", Rate: 1234.5},
 		Steps: []CapacityStep{{Dir: "01", Rate: 1234.5, Length: 1, Outcome: "met", Latency: Latency{Count: 9, P99: &p99}}}}
 	if err := want.Save(dir); err != nil {
 		t.Fatal(err)

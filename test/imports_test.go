@@ -30,7 +30,7 @@ var importRules = []struct{ from, to string }{
 	{"profiles/...", "profiles/... refbroker/admin"},
 
 	// The engine knows no protocol: it reaches a cluster through a driver.
-	{"workloads", "profiles/faults profiles/strictyaml results"},
+	{"workloads", "workloads/library profiles/faults profiles/strictyaml results"},
 	{"workloads/driver/wire", "workloads workloads/driver workloads/driver/rocketmq " + clientPackages},
 	{"workloads/driver/...", "workloads workloads/driver workloads/driver/rocketmq workloads/driver/grpcapi workloads/driver/peer"},
 	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger profiles profiles/faults " + enginePackages},

@@ -7,4 +7,4 @@ var buildFlags = []string{"-race"}
 
 // interruptibleDriver is for runs that end with messages in flight: the official client has data races when it
 // is shut down then.
-const cutDriver = "wire"
+const interruptibleDriver = "wire"

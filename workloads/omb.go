@@ -291,7 +291,7 @@ func (t *ombTranslator) translatePhases(size int64, groups []string) {
 		}
 	case rate <= 0:
 		t.notef("`producerRate: 0` sends as fast as the brokers acknowledge; for the highest rate at which consumers keep up, " +
-			"use `rmqbench capacity` with `--slo 'lag bounded'`")
+			"use `rmqbench capacity` with `--threshold 'lag bounded'`")
 	}
 	phase("load", "testDurationMinutes", "duration", fmt.Sprintf("%dm", t.positive("testDurationMinutes")))
 }

@@ -350,6 +350,7 @@ func errorWithoutPath(err error) i18n.Message {
 type Entry struct {
 	Name        string // "flashsale.yaml"
 	Description string // one line
+	HasFaults   bool
 }
 
 // Library lists the workloads that are part of the binary, by name.
@@ -358,7 +359,7 @@ func Library() (all []Entry) {
 		e := Entry{Name: name + ".yaml"}
 		text, _ := library.Files.ReadFile(e.Name)
 		if p, err := load(librarySource(e.Name, e.Name, ""), text, Options{}); err == nil {
-			e.Description = p.Description
+			e.Description, e.HasFaults = p.Description, len(p.Faults()) > 0
 		}
 		all = append(all, e)
 	}

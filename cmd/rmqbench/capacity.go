@@ -21,7 +21,7 @@ import (
 
 type capacityFlags struct {
 	run                runFlags
-	slo                []string
+	thresholds         []string
 	maxRate, tolerance string
 	maxTime            time.Duration
 	markdown, resume   bool
@@ -35,29 +35,29 @@ func newCapacity(s *state) *cobra.Command {
 	f := &capacityFlags{run: runFlags{repeat: 1}}
 	cmd := &cobra.Command{
 		Use:   "capacity WORKLOAD",
-		Short: "Find the highest rate that meets objectives, and size a cluster for it",
-		Long: "Find the highest rate that meets objectives, and size a cluster for it.\n\n" +
+		Short: "Find the highest rate that meets thresholds, and size a cluster for it",
+		Long: "Find the highest rate that meets thresholds, and size a cluster for it.\n\n" +
 			"The search multiplies all arrival rates of the workload by one factor, which keeps its shape. It\n" +
-			"raises the rate until an objective is missed, bisects, and confirms the result with a longer run.\n" +
-			"Reported rates are those of the phase that the objectives name.\n\n" +
-			"An objective is written like a workload threshold, or is `lag bounded`: the backlog must not grow\n" +
-			"during the phase. Without --slo, the workload's thresholds are the objectives. A rate is also\n" +
+			"raises the rate until a threshold is missed, bisects, and confirms the result with a longer run.\n" +
+			"Reported rates are those of the phase that the thresholds name.\n\n" +
+			"A threshold is written as in a workload, or is `lag bounded`: the backlog must not grow\n" +
+			"during the phase. Without --threshold, the workload's own thresholds apply. A rate is also\n" +
 			"missed if the target rejects sends, or if the queue of outstanding sends grows.\n\n" +
 			"The report names the resource that was exhausted first. Its plan gives the brokers, disk and\n" +
 			"memory that a rate needs, and the time to drain a backlog. --resume continues a search, or\n" +
 			"computes a new plan from a finished one.\n\n" +
 			"Exit codes: 0 a rate was found, 1 the search did not finish, 2 invalid usage or input,\n" +
-			"98 nothing could be measured, 99 no rate meets the objectives.",
-		Example: "  rmqbench capacity flashsale.yaml --slo 'rush.send.p99<=20ms' --slo 'lost==0' --slo 'lag bounded'\n" +
-			"  rmqbench capacity steady.yaml --driver wire --slo 'steady.send.p99<=5ms' --set scale=0.5 --target 200k/s --retention 72h\n" +
-			"  rmqbench capacity my.yaml --namesrv 10.0.0.1:9876 --max-rate 50k/s --slo 'send.p99<=50ms'",
+			"98 nothing could be measured, 99 no rate meets the thresholds.",
+		Example: "  rmqbench capacity flashsale.yaml --threshold 'rush.send.p99<=20ms' --threshold 'lost==0' --threshold 'lag bounded'\n" +
+			"  rmqbench capacity steady.yaml --driver wire --threshold 'steady.send.p99<=5ms' --set scale=0.5 --target 200k/s --retention 72h\n" +
+			"  rmqbench capacity my.yaml --namesrv 10.0.0.1:9876 --max-rate 50k/s --threshold 'send.p99<=50ms'",
 		Args:              oneArgument(i18n.Sprintf("WORKLOAD, for example: rmqbench capacity flashsale.yaml")),
 		ValidArgsFunction: s.completeWorkload,
 		PreRunE:           func(cmd *cobra.Command, _ []string) error { return s.chooseTarget(cmd.Flags(), &f.run, nil) },
 		RunE:              func(cmd *cobra.Command, args []string) error { return s.capacity(args[0], f) },
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVar(&f.slo, "slo", nil, "`OBJECTIVE`, such as 'rush.send.p99<=20ms' or 'lag bounded'; may be repeated")
+	flags.StringArrayVar(&f.thresholds, "threshold", nil, "`THRESHOLD`, such as 'rush.send.p99<=20ms' or 'lag bounded'; may be repeated")
 	flags.StringVar(&f.run.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target's profile; see rmqbench list")
 	flags.StringVar(&f.run.driver, "driver", runner.AutoDriver, driverHelp)
 	flags.StringArrayVar(&f.run.set, "set", nil, "`path=value`, as for run; scale=0.2 makes each step a fifth as long")
@@ -126,7 +126,7 @@ func (f *capacityFlags) searchBounds() (maxRate, tolerance float64, err error) {
 }
 
 func (s *state) capacityConfig(workload string, f *capacityFlags) (c capacity.Config, err error) {
-	c = capacity.Config{Objectives: f.slo, MaxTime: f.maxTime, Resume: f.resume}
+	c = capacity.Config{Thresholds: f.thresholds, MaxTime: f.maxTime, Resume: f.resume}
 	if c.MaxRate, c.Tolerance, err = f.searchBounds(); err != nil {
 		return c, usageError(err)
 	}
@@ -178,10 +178,10 @@ func (s *state) dryRunSearch(search *capacity.Search, config capacity.Config) er
 	if shortest := e.Shortest.Round(time.Minute).String(); shortest != took.Text {
 		took = i18n.Sprintf("%s to %s", shortest, took)
 	}
-	return s.printf("Target: %s\nObjectives: %s\nThe search begins with %s at %s, and may go up to %s.\n"+
+	return s.printf("Target: %s\nThresholds: %s\nThe search begins with %s at %s, and may go up to %s.\n"+
 		"It makes about %d runs, which take %s, and more on an unsteady target. No run begins that would end after --max-time %s.\n"+
 		"%sNothing was started.\n",
-		describeTarget(search.Job()), strings.Join(e.Objectives, " · "), e.Phase, locale.Rate(e.FirstRate), limit,
+		describeTarget(search.Job()), strings.Join(e.Thresholds, " · "), e.Phase, locale.Rate(e.FirstRate), limit,
 		e.Runs, took, config.MaxTime, i18n.Sprintf("%s%s", unboundedNote(search.Job().Plan), asLines(describeFilesAndCommands(search.Job()))))
 }
 
@@ -208,7 +208,7 @@ func (p *stepPrinter) StepEnded(step *results.CapacityStep) {
 		return
 	}
 	var parts []i18n.Message
-	for _, o := range step.Objectives {
+	for _, o := range step.Thresholds {
 		parts = append(parts, i18n.Sprintf("%s: %s", o.Expression, o.Message()))
 	}
 	if step.Reason != "" && step.Outcome != string(capacity.Missed) || len(parts) == 0 {
@@ -244,14 +244,14 @@ func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags)
 
 // capacityError returns the exit code and the closing message for the way a search ended.
 func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime time.Duration) error {
-	soFar := i18n.Sprintf("no rate has met the objectives so far")
+	soFar := i18n.Sprintf("no rate has met the thresholds so far")
 	if c.Result.Rate > 0 {
-		soFar = i18n.Sprintf("%s at %s has met the objectives so far", c.Phase, locale.Rate(c.Result.Rate))
+		soFar = i18n.Sprintf("%s at %s has met the thresholds so far", c.Phase, locale.Rate(c.Result.Rate))
 	}
 	resume := i18n.Sprintf("continue with --resume --out %s", dir)
 	switch capacity.End(c.Result.End) {
 	case capacity.None:
-		return &exitError{exitThreshold, i18n.Errorf("no rate meets the objectives: at %s, %s", locale.Rate(c.Result.Missed),
+		return &exitError{exitThreshold, i18n.Errorf("no rate meets the thresholds: at %s, %s", locale.Rate(c.Result.Missed),
 			lastReason(c, capacity.Missed))}
 	case capacity.NoneMeasurable:
 		return &exitError{exitInvalid, i18n.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Result.Unmeasurable),

@@ -55,34 +55,34 @@ phases:
 		args       []string
 	}{
 		{"no workload", "want WORKLOAD", nil},
-		{"a phase that is not there", "there is no phase `ruhs`; did you mean `rush`?", []string{sale, "--slo", "ruhs.send.p99<=20ms"}},
-		{"a lag with a limit", "the objective for a lag is `lag bounded`", []string{sale, "--slo", "rush.lag<=1000"}},
-		{"a trend of a phase that is not there", "there is no phase `ruhs`", []string{sale, "--slo", "ruhs.lag bounded"}},
-		{"no objective", "give an objective with --slo", []string{sale}},
-		{"no open loop", "traces, closed loops and `max` have no rate to set", []string{closed, "--slo", "send.p99<=20ms"}},
-		{"no samples of replies", "`reply` needs requests, and no producer group sends any", []string{sale, "--slo", "rush.reply.p99<=20ms"}},
-		{"no samples of a silent phase", "nothing is sent in phase `drain`, so `p99` has no value there", []string{sale, "--slo", "drain.send.p99<=20ms"}},
-		{"no samples of a silent group", "no message of group `desk` is sent in phase `rush`", []string{two, "--slo", "rush.desk.send.p99<=20ms"}},
-		{"a warm-up", "`warm-up` is a warm-up phase", []string{two, "--slo", "warm-up.send.p99<=20ms"}},
-		{"the lag of a warm-up", "`warm-up` is a warm-up", []string{two, "--slo", "warm-up.lag bounded"}},
-		{"no retention", "--retention 0s: want a time above 0", []string{sale, "--slo", "lost==0", "--retention", "0s"}},
-		{"no backlog of a silent phase", "there would be no backlog: nothing is sent in phase drain", []string{sale, "--slo", "drain.lag bounded"}},
-		{"a window with too few messages", "at 300/s, the highest rate allowed, an objective `per` window has too few messages", []string{sale, "--slo", "rush.send.p99<=20ms per 100ms", "--max-rate", "300/s"}},
-		{"no consumers", "there would be no backlog: the workload has no consumers", []string{"steady", "--slo", "lag bounded"}},
-		{"a fault that nobody makes", "needs a fault `kill`, and no phase has one", []string{sale, "--slo", "kill.server<=5s"}},
-		{"a fault that nobody consumes after", "needs a consumer group, and there is none", []string{"steady", "--set", struck, "--slo", "kill.consume<=5s"}},
-		{"a fault without consumers", "one step takes up to", []string{"steady", "--set", struck, "--slo", "kill.server<=5s", "--max-time", "2s"}},
-		{"an external target without a bound", "add --max-rate", []string{sale, "--slo", "lost==0", "--profile", "external", "--set", "namesrv=127.0.0.1:1"}},
-		{"a rate that is none", "--max-rate 20: a rate needs a unit: `20`; did you mean `20/s`?", []string{sale, "--slo", "lost==0", "--max-rate", "20"}},
-		{"a target that nobody has", "--target 1e300/s: want a rate above 0 and up to a billion", []string{sale, "--slo", "lost==0", "--target", "1e300/s"}},
-		{"a tolerance that is none", "--tolerance 0%: want a share", []string{sale, "--slo", "lost==0", "--tolerance", "0%"}},
-		{"a headroom that leaves nothing", "--headroom 100%: want a share", []string{sale, "--slo", "lost==0", "--headroom", "100%"}},
-		{"a retention without a unit", "--retention 3: a time needs a unit", []string{sale, "--slo", "lost==0", "--retention", "3"}},
-		{"an outage without an end", "--outage 4000d: want a time of up to ten years", []string{sale, "--slo", "lost==0", "--outage", "4000d"}},
-		{"too little time", "one step takes up to", []string{sale, "--slo", "lost==0", "--max-time", "2s"}},
-		{"a directory of somebody else", "holds other files and no search", []string{sale, "--slo", "lost==0", "--out", other}},
-		{"a damaged search", "not a capacity search that this rmqbench can read", []string{sale, "--slo", "lost==0", "--out", damaged, "--resume"}},
-		{"nothing to resume", "add its --out", []string{sale, "--slo", "lost==0", "--resume"}},
+		{"a phase that is not there", "there is no phase `ruhs`; did you mean `rush`?", []string{sale, "--threshold", "ruhs.send.p99<=20ms"}},
+		{"a lag with a limit", "the threshold for a lag is `lag bounded`", []string{sale, "--threshold", "rush.lag<=1000"}},
+		{"a trend of a phase that is not there", "there is no phase `ruhs`", []string{sale, "--threshold", "ruhs.lag bounded"}},
+		{"no threshold", "give one with --threshold", []string{sale}},
+		{"no open loop", "traces, closed loops and `max` have no rate to set", []string{closed, "--threshold", "send.p99<=20ms"}},
+		{"no samples of replies", "`reply` needs requests, and no producer group sends any", []string{sale, "--threshold", "rush.reply.p99<=20ms"}},
+		{"no samples of a silent phase", "nothing is sent in phase `drain`, so `p99` has no value there", []string{sale, "--threshold", "drain.send.p99<=20ms"}},
+		{"no samples of a silent group", "no message of group `desk` is sent in phase `rush`", []string{two, "--threshold", "rush.desk.send.p99<=20ms"}},
+		{"a warm-up", "`warm-up` is a warm-up phase", []string{two, "--threshold", "warm-up.send.p99<=20ms"}},
+		{"the lag of a warm-up", "`warm-up` is a warm-up", []string{two, "--threshold", "warm-up.lag bounded"}},
+		{"no retention", "--retention 0s: want a time above 0", []string{sale, "--threshold", "lost==0", "--retention", "0s"}},
+		{"no backlog of a silent phase", "there would be no backlog: nothing is sent in phase drain", []string{sale, "--threshold", "drain.lag bounded"}},
+		{"a window with too few messages", "at 300/s, the highest rate allowed, a threshold `per` window has too few messages", []string{sale, "--threshold", "rush.send.p99<=20ms per 100ms", "--max-rate", "300/s"}},
+		{"no consumers", "there would be no backlog: the workload has no consumers", []string{"steady", "--threshold", "lag bounded"}},
+		{"a fault that nobody makes", "needs a fault `kill`, and no phase has one", []string{sale, "--threshold", "kill.server<=5s"}},
+		{"a fault that nobody consumes after", "needs a consumer group, and there is none", []string{"steady", "--set", struck, "--threshold", "kill.consume<=5s"}},
+		{"a fault without consumers", "one step takes up to", []string{"steady", "--set", struck, "--threshold", "kill.server<=5s", "--max-time", "2s"}},
+		{"an external target without a bound", "add --max-rate", []string{sale, "--threshold", "lost==0", "--profile", "external", "--set", "namesrv=127.0.0.1:1"}},
+		{"a rate that is none", "--max-rate 20: a rate needs a unit: `20`; did you mean `20/s`?", []string{sale, "--threshold", "lost==0", "--max-rate", "20"}},
+		{"a target that nobody has", "--target 1e300/s: want a rate above 0 and up to a billion", []string{sale, "--threshold", "lost==0", "--target", "1e300/s"}},
+		{"a tolerance that is none", "--tolerance 0%: want a share", []string{sale, "--threshold", "lost==0", "--tolerance", "0%"}},
+		{"a headroom that leaves nothing", "--headroom 100%: want a share", []string{sale, "--threshold", "lost==0", "--headroom", "100%"}},
+		{"a retention without a unit", "--retention 3: a time needs a unit", []string{sale, "--threshold", "lost==0", "--retention", "3"}},
+		{"an outage without an end", "--outage 4000d: want a time of up to ten years", []string{sale, "--threshold", "lost==0", "--outage", "4000d"}},
+		{"too little time", "one step takes up to", []string{sale, "--threshold", "lost==0", "--max-time", "2s"}},
+		{"a directory of somebody else", "holds other files and no search", []string{sale, "--threshold", "lost==0", "--out", other}},
+		{"a damaged search", "not a capacity search that this rmqbench can read", []string{sale, "--threshold", "lost==0", "--out", damaged, "--resume"}},
+		{"nothing to resume", "add its --out", []string{sale, "--threshold", "lost==0", "--resume"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -138,11 +138,11 @@ func TestCapacity(t *testing.T) {
 	dir := t.TempDir()
 	out := filepath.Join(dir, "search")
 	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--max-rate", "300/s",
-		"--slo", "rush.send.p50<=10s", "--slo", "lost==0", "--outage", "10s"}
+		"--threshold", "rush.send.p50<=10s", "--threshold", "lost==0", "--outage", "10s"}
 	var stdout, stderr string
 	var code int
 	c := undisturbedSearch(t, out, func() { stdout, stderr, code = execute(t, args...) })
-	if code != exitOK || !strings.Contains(stdout, "the objectives are met at 300/s") || !strings.Contains(stdout, "≥ 300/s") {
+	if code != exitOK || !strings.Contains(stdout, "the thresholds are met at 300/s") || !strings.Contains(stdout, "≥ 300/s") {
 		t.Fatalf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
 	}
 	last := c.Steps[len(c.Steps)-1]
@@ -155,7 +155,7 @@ func TestCapacity(t *testing.T) {
 	for _, s := range c.Steps {
 		rec, err := results.Open(filepath.Join(out, s.Dir))
 		if err != nil || slices.IndexFunc(rec.Run.Thresholds, func(t results.Threshold) bool { return t.Default }) != 2 {
-			t.Errorf("step %s is no ordinary run with the objectives as thresholds: %v", s.Dir, err)
+			t.Errorf("step %s is no ordinary run with the thresholds as thresholds: %v", s.Dir, err)
 		}
 	}
 
@@ -163,8 +163,8 @@ func TestCapacity(t *testing.T) {
 	if code != exitUsage || !strings.Contains(stderr, "continue it with --resume") {
 		t.Errorf("a second search in the same directory: exit code %d, %s", code, stderr)
 	}
-	_, stderr, code = execute(t, append(args, "--resume", "--slo", "rush.send.p50<=20s")...)
-	if code != exitUsage || !strings.Contains(stderr, "it differs in its objectives") {
+	_, stderr, code = execute(t, append(args, "--resume", "--threshold", "rush.send.p50<=20s")...)
+	if code != exitUsage || !strings.Contains(stderr, "it differs in its thresholds") {
 		t.Errorf("another search in the same directory: exit code %d, %s", code, stderr)
 	}
 	c.Environment.CPU = "another"
@@ -190,15 +190,15 @@ func TestCapacityDryRun(t *testing.T) {
 		"1k/s":  "begins with rush at 200/s, and may go up to 1,000/s at any moment",
 		"100/s": "begins with rush at 100/s, and may go up to 100/s at any moment",
 	} {
-		stdout, stderr, code := execute(t, "capacity", sale, "--slo", "lost==0", "--max-rate", most, "--out", out, "--dry-run")
-		for _, want := range []string{"go-single", "Objectives: lost == 0", begins, "runs, which take ", "Nothing was started."} {
+		stdout, stderr, code := execute(t, "capacity", sale, "--threshold", "lost==0", "--max-rate", most, "--out", out, "--dry-run")
+		for _, want := range []string{"go-single", "Thresholds: lost == 0", begins, "runs, which take ", "Nothing was started."} {
 			if code != exitOK || !strings.Contains(stdout, want) {
 				t.Errorf("exit code %d, lacks %q: %s%s", code, want, stdout, stderr)
 			}
 		}
 	}
 	// Every window needs a hundred messages, however low the rate is.
-	stdout, stderr, code := execute(t, "capacity", sale, "--slo", "rush.send.p99<=20ms per 100ms", "--out", out, "--dry-run")
+	stdout, stderr, code := execute(t, "capacity", sale, "--threshold", "rush.send.p99<=20ms per 100ms", "--out", out, "--dry-run")
 	if code != exitOK || !strings.Contains(stdout, "begins with rush at 1,010/s") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
@@ -233,7 +233,7 @@ func TestCapacityExternal(t *testing.T) {
 	var code int
 	c := undisturbedSearch(t, out, func() {
 		stdout, stderr, code = execute(t, "capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--json",
-			"--profile", profile, "--set", "namesrv="+cluster.NameServer(), "--max-rate", "300/s", "--slo", "lost==0", "--outage", "0")
+			"--profile", profile, "--set", "namesrv="+cluster.NameServer(), "--max-rate", "300/s", "--threshold", "lost==0", "--outage", "0")
 	})
 	if code != exitOK || c.Result.Rate != 300 || c.Plan.StoredBytes < 1024 || c.NodeCores != 0 || c.Profile.File != profile {
 		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr)
@@ -247,12 +247,12 @@ func TestCapacityExternal(t *testing.T) {
 	}
 }
 
-func TestCapacityNoRateMeetsObjectives(t *testing.T) {
+func TestCapacityNoRateMeetsThresholds(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	_, stderr, code := execute(t, "capacity", writeFile(t, dir, "sale.yaml", strings.Replace(tinySale, "200/s", "3/s", 1)), "--driver", "wire",
-		"--out", filepath.Join(dir, "search"), "--slo", "send.mean<=1us", "--max-rate", "3/s")
-	if code != exitThreshold || !strings.Contains(stderr, "no rate meets the objectives: at 1/s, send.mean <= 1us (it was ") {
+		"--out", filepath.Join(dir, "search"), "--threshold", "send.mean<=1us", "--max-rate", "3/s")
+	if code != exitThreshold || !strings.Contains(stderr, "no rate meets the thresholds: at 1/s, send.mean <= 1us (it was ") {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }
@@ -266,7 +266,7 @@ func TestCapacityInterrupted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	out := filepath.Join(dir, "search")
-	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--slo", "lost==0", "--max-rate", "300/s",
+	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--threshold", "lost==0", "--max-rate", "300/s",
 		"--generators", "2"}
 	var stderr bytes.Buffer
 	var code int
@@ -289,7 +289,7 @@ func TestCapacityInterrupted(t *testing.T) {
 	if code != exitFailed || c.Steps[len(c.Steps)-1].Rate != 200 || len(c.Interrupted) != 1 || c.Result.Rate != 200 || !c.Finished.IsZero() {
 		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr.String())
 	}
-	if !strings.Contains(stderr.String(), "rush at 200/s has met the objectives so far; continue with --resume") {
+	if !strings.Contains(stderr.String(), "rush at 200/s has met the thresholds so far; continue with --resume") {
 		t.Errorf("standard error: %s", stderr.String())
 	}
 	_, errs, code := execute(t, append(args, "--resume", "--generators", "1")...)

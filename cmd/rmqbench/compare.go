@@ -65,16 +65,7 @@ func newCompare(s *state) *cobra.Command {
 	return cmd
 }
 
-// acceptProfiles makes --profiles another name of --profile.
-func acceptProfiles(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-	if name == "profiles" {
-		name = "profile"
-	}
-	return pflag.NormalizedName(name)
-}
-
 func (f *compareFlags) register(flags *pflag.FlagSet) {
-	flags.SetNormalizeFunc(acceptProfiles)
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE,…` of the targets (--profiles is the same)")
 	commaVar(flags, &f.driver, "driver", runner.AutoDriver, driverHelp+"; several with commas")
 	flags.StringArrayVar(&f.set, "set", nil, "`path=value` for all variants; may be repeated")

@@ -32,7 +32,6 @@ func newFeatures(s *state) *cobra.Command {
 		RunE:    func(*cobra.Command, []string) error { return s.features(f) },
 	}
 	flags := cmd.Flags()
-	flags.SetNormalizeFunc(acceptProfiles)
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE,…` of the targets (--profiles is the same)")
 	registerAddressFlags(flags)
 	flags.StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")

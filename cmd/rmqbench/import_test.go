@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -49,7 +50,7 @@ func TestOpenMessagingFiles(t *testing.T) {
 	}
 
 	for want, args := range map[string][]string{
-		"begins with load at 10,000/s": {"capacity", workload, "--set", "producerRate=0", "--slo", "lag bounded", "--dry-run"},
+		"begins with load at 10,000/s": {"capacity", workload, "--set", "producerRate=0", "--threshold", "lag bounded", "--dry-run"},
 		"with producerRate=200":        {"compare", workload, "--vary", "producerRate=100,200", "--dry-run"},
 		"name it with --profile":       {"validate", driver},
 		"is a workload":                {"validate", "smoke", "--profile", workload},
@@ -60,6 +61,11 @@ func TestOpenMessagingFiles(t *testing.T) {
 	}
 
 	text, stderr, _ := execute(t, append([]string{"import", workload}, sets...)...)
+	translated := filepath.Join(t.TempDir(), "translated.yaml")
+	execute(t, append([]string{"init", workload, translated}, sets...)...)
+	if written, err := os.ReadFile(translated); string(written) != text {
+		t.Errorf("init wrote %q (%v), and import printed %q", written, err, text)
+	}
 	stdout, _, _ = execute(t, "validate", "--json", writeFile(t, dir, "imported.yaml", text))
 	var imported struct{ Plan struct{ SHA256 string } }
 	if err := json.Unmarshal([]byte(stdout), &imported); err != nil || imported.Plan.SHA256 != rec.Run.Workload.SHA256 {

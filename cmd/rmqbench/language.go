@@ -59,7 +59,7 @@ func (s *state) language() locale.Language {
 func (s *state) translate(text string) string { return s.language().Text(i18n.Phrase(text)) }
 
 // usageTexts are the words of cobra's usage template.
-var usageTexts = []string{"Usage:", "Aliases:", "Examples:", "Available Commands:", "Global Flags:", "Flags:",
+var usageTexts = []string{"Usage:", "Aliases:", "Examples:", "Available Commands:", "Additional Commands:", "Global Flags:", "Flags:",
 	`Use "{{.CommandPath}} [command] --help" for more information about a command.`}
 
 // translateHelp passes the help of a command and its subcommands to translate: descriptions by paragraph, the
@@ -69,6 +69,12 @@ func translateHelp(cmd *cobra.Command, translate func(string) string) {
 		var pairs []string
 		for _, text := range usageTexts {
 			pairs = append(pairs, text, translate(text))
+		}
+		for _, g := range flagGroups {
+			pairs = append(pairs, g.title, translate(g.title))
+		}
+		for _, g := range cmd.Groups() {
+			g.Title = translate(g.Title)
 		}
 		cmd.SetUsageTemplate(strings.NewReplacer(pairs...).Replace(cmd.UsageTemplate()))
 		cmd.InitDefaultHelpCmd()

@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
@@ -19,8 +20,8 @@ func newList(s *state) *cobra.Command {
 		Use:     "list",
 		Aliases: []string{"workloads"},
 		Short:   "List the built-in workloads and profiles",
-		Long: "List the built-in workloads and profiles. A file with the same name in the working directory\n" +
-			"takes precedence over a built-in one.",
+		Long: "List the built-in workloads and profiles. NAME always means the built-in one, and NAME.yaml\n" +
+			"means the file in the working directory if there is one.",
 		Example: "  rmqbench list\n  rmqbench list --json",
 		Args:    noArguments,
 		RunE: func(*cobra.Command, []string) error {
@@ -30,20 +31,43 @@ func newList(s *state) *cobra.Command {
 					Profiles  []listEntry `json:"profiles"`
 				}{libraryWorkloads(), libraryProfiles()})
 			}
-			var w i18n.Builder
-			w.Printf("WORKLOAD\t\n")
-			for _, e := range libraryWorkloads() {
-				w.Printf("%s\t%s\n", e.Name, i18n.Phrase(e.Description))
-			}
-			w.Printf("\t\nPROFILE\t\n")
-			for _, p := range libraryProfiles() {
-				w.Printf("%s\t%s\n", p.Name, i18n.Phrase(p.Description))
-			}
-			return s.printf("%s", i18n.Table(w.Message()))
+			return s.printf("%s", listGroups())
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
+}
+
+// listGroups returns a table for each kind of built-in workload and profile.
+func listGroups() i18n.Message {
+	var load, faults, running, ofGo, ofJava, others i18n.Builder
+	for _, e := range workloads.Library() {
+		group := &load
+		if e.HasFaults {
+			group = &faults
+		}
+		group.Printf("  %s\t%s\n", e.Name, i18n.Phrase(e.Description))
+	}
+	for _, p := range profiles.Library() {
+		group := &ofGo
+		switch {
+		case p.Kind == profiles.External:
+			group = &running
+		case p.System != target.RocketMQ:
+			group = &others
+		case p.Java.Version != "":
+			group = &ofJava
+		}
+		group.Printf("  %s\t%s\n", p.Name, i18n.Phrase(p.Description))
+	}
+	return i18n.Join([]i18n.Message{
+		i18n.Sprintf("Workloads:\n%s", i18n.Table(load.Message())),
+		i18n.Sprintf("Workloads with faults:\n%s", i18n.Table(faults.Message())),
+		i18n.Sprintf("Profiles of clusters that are already running:\n%s", i18n.Table(running.Message())),
+		i18n.Sprintf("Profiles that start refbroker:\n%s", i18n.Table(ofGo.Message())),
+		i18n.Sprintf("Profiles that start Apache RocketMQ:\n%s", i18n.Table(ofJava.Message())),
+		i18n.Sprintf("Profiles that start other brokers:\n%s", i18n.Table(others.Message())),
+	}, "\n")
 }
 
 func libraryWorkloads() []listEntry {
@@ -60,19 +84,4 @@ func libraryProfiles() []listEntry {
 		all = append(all, listEntry{p.Name, p.Description})
 	}
 	return all
-}
-
-func newSchema(s *state) *cobra.Command {
-	return &cobra.Command{
-		Use:   "schema",
-		Short: "Print the JSON Schema of workload files, for editors",
-		Long: "Print the JSON Schema of workload files. An editor with YAML support completes and validates a\n" +
-			"workload whose first line is\n\n" +
-			"  # yaml-language-server: $schema=workload.schema.json",
-		Example: "  rmqbench schema > workload.schema.json",
-		Args:    noArguments,
-		RunE: func(*cobra.Command, []string) error {
-			return s.printf("%s", workloads.Schema)
-		},
-	}
 }

@@ -126,12 +126,12 @@ func TestWrongPort(t *testing.T) {
 	addresses := strings.NewReplacer("NS", c.NameServer(), "BROKER", c.Brokers()[0].Addr, "GRPC", c.Proxy(), "REMOTING", c.RemotingProxy(),
 		"WEB", web.Listener.Addr().String(), "OTHER", other.Addr().String())
 	for args, want := range map[string]string{
-		"--namesrv GRPC":                    "is a gRPC proxy: use --set endpoint=GRPC in place of namesrv",
-		"--namesrv NS;REMOTING":             "namesrv REMOTING is the remoting port of a proxy: use --set endpoint=REMOTING",
-		"--namesrv BROKER":                  "is a broker: use --set namesrv=HOST:PORT",
+		"--namesrv GRPC":                    "is a gRPC proxy: use --endpoint GRPC in place of namesrv",
+		"--namesrv NS;REMOTING":             "namesrv REMOTING is the remoting port of a proxy: use --endpoint REMOTING",
+		"--namesrv BROKER":                  "is a broker: use --namesrv HOST:PORT",
 		"--namesrv WEB":                     "is an HTTP server",
 		"--endpoint OTHER":                  "neither remoting nor gRPC",
-		"--endpoint NS":                     "is a name server: use --set namesrv=NS",
+		"--endpoint NS":                     "is a name server: use --namesrv NS",
 		"--endpoint BROKER":                 "is a broker",
 		"--endpoint GRPC --driver wire":     "grpc, or give the driver wire the proxy's remoting port",
 		"--endpoint REMOTING --driver grpc": "is the remoting port of a proxy: use --driver client-go or wire",

@@ -80,10 +80,12 @@ func newRoot(s *state) *cobra.Command {
 		return usagef("%w; `%s --help` lists the flags", err, cmd.CommandPath())
 	})
 	root.SetHelpCommand(newHelp())
-	root.AddCommand(newRun(s), newInit(s), newImport(s), newValidate(s), newReport(s), newCompare(s), newExport(s), newList(s),
-		newSchema(s), newCalibrate(s), newCluster(s), newCleanup(s),
-		newNode(s), newGenerator(s), newCoordinator(s), newEcho(s), newCapacity(s), newFeatures(s),
-		newGate(s), newHistory(s), newUI(s), newVersion(s))
+	addGroup(root, "Run:", newRun(s), newCompare(s), newCapacity(s), newFeatures(s))
+	addGroup(root, "Analyse:", newReport(s), newUI(s), newGate(s), newHistory(s), newExport(s))
+	addGroup(root, "Set up:", newList(s), newInit(s), newValidate(s), newCluster(s), newCalibrate(s), newCleanup(s))
+	root.AddCommand(newVersion(s), newNode(s), newGenerator(s), newCoordinator(s), newEcho(s), newImport(s), newSchema(s))
+	root.SetGlobalNormalizationFunc(resolveFlagAlias)
+	groupFlags(root)
 	rejectUnknownShells(root)
 	return root
 }

@@ -47,7 +47,7 @@ func TestDryRunListsFilesAndCommands(t *testing.T) {
 	for _, command := range []string{"validate", "validate --json", "validate smoke"} {
 		expectOutput(t, command+" "+workload, exitOK, body, trace)
 	}
-	for _, command := range []string{"run", "run --json", "compare --driver wire,client-go", "capacity --max-rate 1000/s --slo send.p99<=1s"} {
+	for _, command := range []string{"run", "run --json", "compare --driver wire,client-go", "capacity --max-rate 1000/s --threshold send.p99<=1s"} {
 		expectOutput(t, command+" --dry-run --profile "+profile+" "+workload, exitOK, body, trace, profile, "./halt b", "./boot b")
 	}
 	expectOutput(t, "features --dry-run --profile "+profile, exitOK, "./halt b")

@@ -16,6 +16,7 @@ import (
 
 func newValidate(s *state) *cobra.Command {
 	f := &runFlags{}
+	var schema bool
 	cmd := &cobra.Command{
 		Use:   "validate WORKLOAD...",
 		Short: "Check workload files and show what a run would do",
@@ -25,19 +26,27 @@ func newValidate(s *state) *cobra.Command {
 			profiles.DefaultName + "; that may download the jars of a Java version. Nothing is started.\n\n" +
 			"Of several files, all are checked, and each gets one result instead of its plan.",
 		Example: "  rmqbench validate my.yaml\n  rmqbench validate flashsale.yaml --set phases.rush.arrivals.rate=5000/s\n" +
-			"  rmqbench validate my.yaml --profile java-single --driver wire\n  rmqbench validate workloads/*.yaml",
-		Args: someArguments(i18n.Sprintf("WORKLOAD, for example flashsale.yaml")),
+			"  rmqbench validate my.yaml --profile java-single --driver wire\n  rmqbench validate workloads/*.yaml\n" +
+			"  rmqbench validate --schema > workload.schema.json",
 		ValidArgsFunction: func(cmd *cobra.Command, _ []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			return s.completeWorkload(cmd, nil, toComplete)
 		},
 		PreRunE: func(cmd *cobra.Command, _ []string) error { return s.chooseTarget(cmd.Flags(), f, nil) },
 		RunE: func(_ *cobra.Command, args []string) error {
-			if len(args) > 1 {
+			switch {
+			case schema && len(args) > 0:
+				return usagef("--schema takes no WORKLOAD")
+			case schema:
+				return s.printf("%s", workloads.Schema)
+			case len(args) == 0:
+				return usagef("want %s", i18n.Sprintf("WORKLOAD, for example flashsale.yaml"))
+			case len(args) > 1:
 				return s.validateAll(args, f)
 			}
 			return s.validate(args[0], f)
 		},
 	}
+	cmd.Flags().BoolVar(&schema, "schema", false, "print the JSON Schema of workload files, with which editors complete and check them")
 	cmd.Flags().StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
 	cmd.Flags().StringVar(&f.profile, "profile", "", "`NAME|FILE` of a target that the workload is for")
 	cmd.Flags().StringVar(&f.driver, "driver", "", "`NAME` of the driver that the workload is for")

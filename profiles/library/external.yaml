@@ -4,7 +4,7 @@
 #   rmqbench run flashsale.yaml --namesrv 10.0.0.1:9876
 # or copy this file and write the addresses into it.
 name: external
-description: a cluster that is already running; give its name servers with --set namesrv=HOST:PORT
+description: a cluster that is already running; give its name servers with --namesrv HOST:PORT
 kind: external
 namesrv: []                     # host:port of each name server
 # endpoint: ["10.0.0.2:8081"]   # host:port of each proxy, if the load is to go through them

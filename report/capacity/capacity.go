@@ -1,4 +1,4 @@
-// Package capacity presents a capacity search: the highest rate that met the objectives, the bottleneck, and a
+// Package capacity presents a capacity search: the highest rate that met the thresholds, the bottleneck, and a
 // sizing plan in which every value shows its formula, measurement and assumptions. It only formats a
 // results.Capacity; package workloads/capacity runs the search.
 package capacity
@@ -62,7 +62,7 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 		Lang: l, Kind: l.Sprintf("rmqbench capacity"),
 		Title: l.Sprintf("Capacity of %s for %s", locale.Clean(c.Profile.Name), locale.Clean(c.Workload.Name)),
 		Facts: []doc.Fact{
-			{l.Sprintf("Objectives"), locale.Clean(strings.Join(c.Objectives, " · "))},
+			{l.Sprintf("Thresholds"), locale.Clean(strings.Join(c.Thresholds, " · "))},
 			{l.Sprintf("Driver"), locale.Clean(c.Driver)},
 			{l.Sprintf("Started"), c.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
 			{l.Sprintf("Steps"), strconv.Itoa(len(c.Steps))},
@@ -85,25 +85,25 @@ func verdict(l locale.Language, c *results.Capacity) (status results.Status, mar
 	switch a.End {
 	case "found":
 		return results.Valid, "✓", l.Sprintf("Found"),
-			l.Sprintf("In %s, the objectives are met at up to %s, and missed at %s.", phase, rate, locale.Rate(a.Missed))
+			l.Sprintf("In %s, the thresholds are met at up to %s, and missed at %s.", phase, rate, locale.Rate(a.Missed))
 	case "max":
-		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at %s, the highest rate that was allowed.", phase, rate)
+		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the thresholds are met at %s, the highest rate that was allowed.", phase, rate)
 	case "unmeasurable":
-		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the objectives are met at %s; at %s nothing could be measured.",
+		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the thresholds are met at %s; at %s nothing could be measured.",
 			phase, rate, locale.Rate(a.Unmeasurable))
 	case "none":
-		return results.Invalid, "✗", l.Sprintf("No rate"), l.Sprintf("In %s, the objectives are missed even at %s.", phase, locale.Rate(a.Missed))
+		return results.Invalid, "✗", l.Sprintf("No rate"), l.Sprintf("In %s, the thresholds are missed even at %s.", phase, locale.Rate(a.Missed))
 	case "blind":
 		return results.Invalid, "✗", l.Sprintf("Not measured"),
 			l.Sprintf("In %s, nothing could be measured even at %s.", phase, locale.Rate(a.Unmeasurable))
 	case "short":
-		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("No step can be long enough to evaluate the objectives.")
+		return results.Invalid, "✗", l.Sprintf("Not measured"), l.Sprintf("No step can be long enough to evaluate the thresholds.")
 	}
 	if a.Rate == 0 {
-		return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was aborted before any rate met the objectives.")
+		return results.Incomplete, "…", l.Sprintf("Incomplete"), l.Sprintf("The search was aborted before any rate met the thresholds.")
 	}
 	return results.Incomplete, "…", l.Sprintf("Incomplete"),
-		l.Sprintf("The search was aborted: in %s, the objectives have been met at %s so far.", phase, rate)
+		l.Sprintf("The search was aborted: in %s, the thresholds have been met at %s so far.", phase, rate)
 }
 
 func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
@@ -211,8 +211,8 @@ func machineSection(l locale.Language, c *results.Capacity) *doc.Section {
 func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 	words := []string{"rmqbench", "capacity", c.Workload.File, "--profile", present.ProfileArg(c.Profile), "--driver", c.Driver}
 	words = append(words, present.FleetArgs(c.Generators, c.Image)...)
-	for _, o := range c.Objectives {
-		words = append(words, "--slo", o)
+	for _, o := range c.Thresholds {
+		words = append(words, "--threshold", o)
 	}
 	for _, s := range c.Workload.Set {
 		words = append(words, "--set", s)
@@ -238,7 +238,7 @@ func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 // rateLatency has the latencies at one rate.
 type rateLatency struct {
 	rate    float64
-	p50, at float64 // µs, from one run; at is the percentile of the objective
+	p50, at float64 // µs, from one run; at is the percentile of the threshold
 }
 
 // latencyCurve returns the latencies of the valid steps by rate. Percentiles are never averaged: of several
@@ -287,7 +287,7 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 	for _, kind := range []struct {
 		outcome, label string
 		style          int
-	}{{stepMissed, l.Sprintf("objectives missed"), chart.Failure}, {stepInvalid, l.Sprintf("invalid"), chart.Invalid}} {
+	}{{stepMissed, l.Sprintf("thresholds missed"), chart.Failure}, {stepInvalid, l.Sprintf("invalid"), chart.Invalid}} {
 		dots := chart.Series{Label: kind.label, Style: kind.style, Dots: true}
 		for _, s := range c.Steps {
 			if v, ok := of.Of(&s).Value(of.Metric); ok && !math.IsInf(v, 1) && s.Outcome == kind.outcome {

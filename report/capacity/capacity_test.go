@@ -25,8 +25,8 @@ func sampleSearch() *results.Capacity {
 	c := &results.Capacity{
 		Schema: results.CapacitySchema, Workload: results.Workload{Name: "flashsale", File: "flashsale.yaml"}, Profile: results.Profile{Name: "go-single", File: "./prod.yaml", Kind: "go"},
 		Driver: "wire", Started: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Finished: time.Date(2026, 1, 2, 3, 24, 5, 0, time.UTC),
-		Objectives: []string{"rush.send.p99 <= 20ms", "lost == 0", "lag bounded"}, Phase: "rush",
-		Latencies: []results.CapacityLatency{{Objective: "rush.send.p99 <= 20ms", Operation: results.OpSend, Metric: "p99", Bound: 20_000}},
+		Thresholds: []string{"rush.send.p99 <= 20ms", "lost == 0", "lag bounded"}, Phase: "rush",
+		Latencies: []results.CapacityLatency{{Threshold: "rush.send.p99 <= 20ms", Operation: results.OpSend, Metric: "p99", Bound: 20_000}},
 		Peak:      1.7, Tolerance: 0.05, Brokers: 1, Replicas: 2, NodeCores: 4, Environment: results.Environment{Cores: 8, CPU: "a processor"},
 		Steps: []results.CapacityStep{
 			step("01", 1200, "met", "", 900), step("02", 4800, "met", "", 1100), step("03", 19_200, "invalid", "the clock was stepped: run again", 70_000),
@@ -128,18 +128,18 @@ func TestPageOfEveryOutcome(t *testing.T) {
 }
 
 // If the consumers are the limit, the number of brokers is an upper bound, and the plot has the
-// latency of the objective that was missed, with its limit.
+// latency of the threshold that was missed, with its limit.
 func TestLimitedByConsumers(t *testing.T) {
 	t.Parallel()
-	const objective = "rush.receive.p50 <= 200ms"
+	const threshold = "rush.receive.p50 <= 200ms"
 	c := sampleSearch()
-	c.Latencies = append(c.Latencies, results.CapacityLatency{Objective: objective, Operation: results.OpReceive, Metric: "p50", Bound: 200_000})
+	c.Latencies = append(c.Latencies, results.CapacityLatency{Threshold: threshold, Operation: results.OpReceive, Metric: "p50", Bound: 200_000})
 	c.Result.Missed, c.Result.LowerBound, c.Plan.UpperBound = 76_800, true, true
 	for i := range c.Steps {
 		s := &c.Steps[i]
 		p50 := int64(s.Rate * 5)
-		s.Latencies[objective] = results.Latency{Count: 1e5, P50: &p50}
-		s.Objectives = []results.Threshold{{Expression: objective, Passed: p50 <= 200_000}}
+		s.Latencies[threshold] = results.Latency{Count: 1e5, P50: &p50}
+		s.Thresholds = []results.Threshold{{Expression: threshold, Passed: p50 <= 200_000}}
 	}
 	text := strings.Join(strings.Fields(Summary(c, tty.Options{Width: 200})), " ")
 	for _, want := range []string{

@@ -88,7 +88,7 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 		case r.Exhausted:
 			word = l.Sprintf("exhausted")
 		case r.Limit > 0 && r.Used >= 0.9*r.Limit:
-			word = l.Sprintf("full, but the objectives were met")
+			word = l.Sprintf("full, but the thresholds were met")
 		case r.Limit == 0 && r.Unit == "bytes/s" && r.Name == "disk":
 			word = l.Sprintf("limit not known: rmqbench calibrate measures it")
 		}

@@ -45,10 +45,10 @@ const (
 	failoverRate = 200
 )
 
-// search finds the throughput at the SLO.
+// search finds the throughput at the threshold.
 var search = capacity.Options{Start: 5000, Min: 500, Max: 1e6, Grow: 2.25, Tolerance: 0.25, Hold: 2, MaxSteps: 16}
 
-// With so many sends in flight, a server that is too slow misses the SLO before the generator must drop messages.
+// With so many sends in flight, a server that is too slow misses the threshold before the generator must drop messages.
 const brokersWorkload = `topics: {orders: {queues: 8}}
 producers: {shop: {count: 2, size: 1KiB, maxInFlight: 32768}}
 consumers: {store: {members: 2}}
@@ -59,7 +59,7 @@ phases:
 `
 
 const (
-	objectives = "thresholds: [steady.send.p99 <= 50ms, steady.receive.p99 <= 50ms, send.errorRate == 0%, lost == 0]\n"
+	thresholds = "thresholds: [steady.send.p99 <= 50ms, steady.receive.p99 <= 50ms, send.errorRate == 0%, lost == 0]\n"
 	kills      = ", events: [{at: 1s, every: %s, fault: {kill: master of broker-a, for: 5s}}]"
 )
 
@@ -70,7 +70,7 @@ type measurement struct {
 	Notes    []string                `json:"notes,omitempty"`
 	Features []results.FeatureTarget `json:"features,omitempty"`
 	Samples  map[string][]float64    `json:"samples,omitempty"` // by metric; math.MaxFloat64 means unbounded
-	Met      float64                 `json:"met,omitempty"`     // the highest rate that met the objectives
+	Met      float64                 `json:"met,omitempty"`     // the highest rate that met the thresholds
 	Missed   float64                 `json:"missed,omitempty"`  // the lowest one above it that missed them; 0: none did
 }
 
@@ -206,7 +206,7 @@ func (s *session) run(ctx context.Context, workload string) (*results.Record, er
 func (j *brokersJob) measureLoad(ctx context.Context, s *session, m *measurement) error {
 	defer s.Close(ctx)
 	runAt := func(rate float64, length time.Duration) (*results.Record, error) {
-		return s.run(ctx, fmt.Sprintf(brokersWorkload, rate, length, "")+objectives)
+		return s.run(ctx, fmt.Sprintf(brokersWorkload, rate, length, "")+thresholds)
 	}
 	for done := []capacity.Result{}; ; {
 		step, state := capacity.Next(search, done)

@@ -29,7 +29,7 @@ func TestBrokersPageBeginsWithLosses(t *testing.T) {
 	}.markdown()
 	rest := page
 	for _, want := range []string{
-		"Where RocketMQ loses", "priority: fails, but works on refbroker", "misses the SLO at 4,500/s, and Kafka meets it at 7,000/s",
+		"Where RocketMQ loses", "priority: fails, but works on refbroker", "misses the threshold at 4,500/s, and Kafka meets it at 7,000/s",
 		"send p99: ", "of refbroker", "worse", "Where refbroker loses\n\n- In nothing", // a lower bound is no loss
 		"| priority | ✗ fails (guide: no) | ✓ works | not measured |", "| 3,000/s to 4,500/s | at least 4,500/s |", "to unbounded; 4)",
 	} {

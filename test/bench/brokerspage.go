@@ -88,7 +88,7 @@ func (p brokersPage) losses(s system) (all []string) {
 	}
 	fastest := slices.MaxFunc(systems, func(a, b system) int { return cmp.Compare(p[a.name+"/load"].Met, p[b.name+"/load"].Met) })
 	if own, best := p[s.name+"/load"], p[fastest.name+"/load"]; own.Missed > 0 && best.Met >= own.Missed {
-		all = append(all, fmt.Sprintf("throughput: misses the SLO at %s, and %s meets it at %s",
+		all = append(all, fmt.Sprintf("throughput: misses the threshold at %s, and %s meets it at %s",
 			locale.Rate(own.Missed), fastest.name, locale.Rate(best.Met)))
 	}
 	for _, m := range brokerMetrics {
@@ -130,7 +130,7 @@ func (p brokersPage) markdown() string {
 		fmt.Fprintf(b, "\n## Where %s loses\n\n- %s\n", s.name, cmp.Or(strings.Join(p.losses(s), "\n- "), "In nothing that was measured."))
 	}
 	p.writeFeatures(b)
-	writeSystemsHead(b, "## Load and failover\n\nMessages have 1 KiB. The SLO is a p99 of 50 ms for sends and end to end, without errors or "+
+	writeSystemsHead(b, "## Load and failover\n\nMessages have 1 KiB. The threshold is a p99 of 50 ms for sends and end to end, without errors or "+
 		"loss; the interval is from the highest rate that met it to the next that missed it. \"At least\" means that the generator, which shares the "+
 		"CPUs, could not keep a higher rate. Each send is one request, except that Kafka's client puts waiting messages into one "+
 		"batch even without linger. Latency and cost are at "+locale.Rate(latencyRate)+
@@ -139,7 +139,7 @@ func (p brokersPage) markdown() string {
 		"its next route update; both come every 30 s. Only RocketMQ's protocol is probed by a new client. "+
 		"Cells have the median, the range and the number of samples, unless there is only one. "+
 		"These share one start of the servers, so intervals omit the variation between starts. A JVM's RSS follows its heap setting.")
-	writeSystemsRow(b, "throughput at the SLO", func(s system) string {
+	writeSystemsRow(b, "throughput at the threshold", func(s system) string {
 		if m := p[s.name+"/load"]; m.Missed > 0 {
 			return locale.Rate(m.Met) + " to " + locale.Rate(m.Missed)
 		} else if m.Met > 0 {

@@ -53,7 +53,7 @@ func TestMasterDeletedAtPeak(t *testing.T) {
 // TestCapacity checks that one set of pods serves all steps of a search.
 func TestCapacity(t *testing.T) {
 	l := newLaptop(t, tester)
-	l.start("capacity", "steady.yaml", "--set", "length=3s", "--max-rate", "400/s", "--slo", "lost==0", "--outage", "0")
+	l.start("capacity", "steady.yaml", "--set", "length=3s", "--max-rate", "400/s", "--threshold", "lost==0", "--outage", "0")
 	code := l.wait()
 	search, err := results.OpenCapacity(l.file("out"))
 	must(t, err)

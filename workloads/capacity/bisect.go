@@ -14,10 +14,10 @@ func (o Outcome) Translatable() i18n.Message { return i18n.Phrase(string(o)) }
 
 // The outcomes of a step.
 const (
-	Met     Outcome = "met"     // it met every objective
-	Missed  Outcome = "missed"  // it missed at least one objective
+	Met     Outcome = "met"     // it met every threshold
+	Missed  Outcome = "missed"  // it missed at least one threshold
 	Invalid Outcome = "invalid" // not valid as a measurement: it says nothing about the target
-	Short   Outcome = "short"   // too few samples to evaluate an objective
+	Short   Outcome = "short"   // too few samples to evaluate a threshold
 )
 
 // Step is a run at one rate.
@@ -58,12 +58,12 @@ type End string
 // The ends of a search.
 const (
 	Running        End = ""             // it is not over
-	Found          End = "found"        // a hold run confirmed the rate, and the next rate misses the objectives
+	Found          End = "found"        // a hold run confirmed the rate, and the next rate misses the thresholds
 	MaxReached     End = "max"          // a hold run confirmed the highest rate allowed
 	Unmeasurable   End = "unmeasurable" // a hold run confirmed the rate, and above it nothing can be measured
-	None           End = "none"         // the lowest rate misses the objectives
+	None           End = "none"         // the lowest rate misses the thresholds
 	NoneMeasurable End = "blind"        // nothing could be measured at any rate
-	TooShort       End = "short"        // no step is long enough for an objective
+	TooShort       End = "short"        // no step is long enough for a threshold
 	OutOfSteps     End = "steps"        // the maximum number of steps was reached
 
 	// Only Search.Run ends in these ways, after which a search can be resumed.
@@ -74,7 +74,7 @@ const (
 
 // State is what a search knows after some steps.
 type State struct {
-	Rate         float64 // highest rate that met the objectives; 0: none did
+	Rate         float64 // highest rate that met the thresholds; 0: none did
 	Held         bool    // a hold run has confirmed Rate
 	Missed       float64 // lowest rate above Rate that missed them; 0: none did
 	Unmeasurable float64 // lowest rate above Rate that could not be measured; 0: none
@@ -155,7 +155,7 @@ func (s *bisection) choose(at State) (Step, End) {
 	return Step{}, Unmeasurable
 }
 
-// stepDown looks for any rate that meets the objectives, with a growing divisor.
+// stepDown looks for any rate that meets the thresholds, with a growing divisor.
 func (s *bisection) stepDown(top float64, at State) (Step, End) {
 	if top <= s.Min {
 		if at.Missed > 0 {

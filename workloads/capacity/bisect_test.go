@@ -132,7 +132,7 @@ func TestStepsGetLonger(t *testing.T) {
 }
 
 // system is a simulated target. Near its limit, chance decides whether it meets the
-// objectives. Now and then the machine spoils a step.
+// thresholds. Now and then the machine spoils a step.
 type system struct {
 	knee, softness, hiccups, invalid float64
 	*rand.Rand

@@ -20,8 +20,8 @@ type Config struct {
 	// Run describes the workload as written. Run.Out is the directory of the search, with a run for each
 	// step below it; the default is a new one below results.DefaultRoot.
 	Run runner.Options
-	// Objectives are threshold expressions, or "[PHASE.]lag bounded". The default is the workload's thresholds.
-	Objectives []string
+	// Thresholds are expressions as in a workload, or "[PHASE.]lag bounded". The default is the workload's thresholds.
+	Thresholds []string
 	MaxRate    float64       // highest rate at any moment, in messages per second; 0: no limit, not for an external target
 	Tolerance  float64       // relative precision of the result, for example 0.05
 	MaxTime    time.Duration // no step starts that could end later than this after Prepare
@@ -33,7 +33,7 @@ type Config struct {
 type Search struct {
 	config     Config
 	job        *runner.Job // the workload as written
-	objectives []objective
+	thresholds []threshold
 	baseRate   float64 // mean rate of the reference phase in that workload
 	options    Options
 	began      time.Time
@@ -42,14 +42,14 @@ type Search struct {
 	observer   Observer
 }
 
-// objective is a threshold or, with lag, the requirement that the backlog of a phase does not grow.
-type objective struct {
+// threshold is one as in a workload or, with lag, the requirement that the backlog of a phase does not grow.
+type threshold struct {
 	workloads.Threshold
 	lag bool
 }
 
-// dependsOnConsumers reports whether slow consumers alone can make a run miss the objective.
-func (o objective) dependsOnConsumers() bool {
+// dependsOnConsumers reports whether slow consumers alone can make a run miss the threshold.
+func (o threshold) dependsOnConsumers() bool {
 	return o.lag || o.Op != "" && o.Op != results.OpSend || o.Metric == "catchUp" || o.Metric == "drainRate"
 }
 
@@ -65,7 +65,7 @@ const (
 	maxRateReduction = 100  // the search goes no lower than a hundredth of the workload's rate
 )
 
-// Prepare checks the workload, the objectives and the target. It starts nothing and creates no file.
+// Prepare checks the workload, the thresholds and the target. It starts nothing and creates no file.
 // Errors in the input wrap runner.ErrUsage.
 func Prepare(c Config) (*Search, error) {
 	job, err := runner.Prepare(c.Run)
@@ -97,7 +97,7 @@ func (s *Search) prepare() error {
 	case s.job.Profile.Kind == profiles.External && c.MaxRate == 0:
 		return i18n.Errorf("an external target needs a rate limit: add --max-rate, for example --max-rate 20k/s")
 	}
-	if err := s.parseObjectives(); err != nil {
+	if err := s.parseThresholds(); err != nil {
 		return err
 	}
 	peak, err := s.chooseReferencePhase()
@@ -107,7 +107,7 @@ func (s *Search) prepare() error {
 	s.setBounds(c.MaxRate, c.Tolerance, peak)
 	if s.options.Max < s.minWindowRate() {
 		return i18n.Errorf("at %.0f/s, the highest rate allowed, "+
-			"an objective `per` window has too few messages for its percentile: use a longer window", s.options.Max)
+			"a threshold `per` window has too few messages for its percentile: use a longer window", s.options.Max)
 	}
 	base := s.job.Describe()
 	s.record.Schema, s.record.Tool, s.record.Workload = results.CapacitySchema, base.Tool, base.Workload
@@ -121,50 +121,50 @@ func (s *Search) prepare() error {
 	return nil
 }
 
-// rateDependentMetrics follow from the rate, so a workload's thresholds on them cannot be objectives at
+// rateDependentMetrics follow from the rate, so a workload's thresholds on them do not apply at
 // other rates.
 var rateDependentMetrics = []string{"rate", "byteRate", "count", "sent", "acked", "received"}
 
-// parseObjectives reads the objectives of --slo or, without any, the thresholds of the workload.
-func (s *Search) parseObjectives() error {
+// parseThresholds reads the thresholds of --threshold or, without any, those of the workload.
+func (s *Search) parseThresholds() error {
 	plan := s.job.Plan
 	s.record = &results.Capacity{}
-	for _, text := range s.config.Objectives {
-		one, err := parseObjective(plan, text)
+	for _, text := range s.config.Thresholds {
+		one, err := parseThreshold(plan, text)
 		if err != nil {
-			return i18n.Errorf("--slo %q: %w", text, err)
+			return i18n.Errorf("--threshold %q: %w", text, err)
 		}
 		if err := s.job.CheckThreshold(one.Threshold); err != nil {
 			return err
 		}
-		s.objectives = append(s.objectives, one)
+		s.thresholds = append(s.thresholds, one)
 	}
-	if len(s.config.Objectives) == 0 {
+	if len(s.config.Thresholds) == 0 {
 		for _, t := range plan.Thresholds {
 			if !t.Default && !slices.Contains(rateDependentMetrics, t.Metric) {
-				s.objectives = append(s.objectives, objective{Threshold: t})
+				s.thresholds = append(s.thresholds, threshold{Threshold: t})
 			}
 		}
 	}
-	if len(s.objectives) == 0 {
-		return i18n.Errorf("the workload has no thresholds: give an objective with --slo, for example --slo 'send.p99<=20ms'")
+	if len(s.thresholds) == 0 {
+		return i18n.Errorf("the workload has no thresholds: give one with --threshold, for example --threshold 'send.p99<=20ms'")
 	}
-	for _, one := range s.objectives {
-		s.record.Objectives = append(s.record.Objectives, one.Text)
+	for _, one := range s.thresholds {
+		s.record.Thresholds = append(s.record.Thresholds, one.Text)
 	}
 	return nil
 }
 
-func parseObjective(plan *workloads.Plan, text string) (objective, error) {
+func parseThreshold(plan *workloads.Plan, text string) (threshold, error) {
 	m := lagBounded.FindStringSubmatch(text)
 	if m == nil {
 		t, err := plan.ParseThreshold(text)
 		if err != nil && strings.Contains(strings.ToLower(text), "lag") {
-			err = i18n.Errorf("%w; the objective for a lag is `lag bounded`", err)
+			err = i18n.Errorf("%w; the threshold for a lag is `lag bounded`", err)
 		}
-		return objective{Threshold: t}, err
+		return threshold{Threshold: t}, err
 	}
-	one := objective{lag: true, Threshold: workloads.Threshold{Text: "lag bounded", Phase: m[1]}}
+	one := threshold{lag: true, Threshold: workloads.Threshold{Text: "lag bounded", Phase: m[1]}}
 	switch p := findPhase(plan, m[1]); {
 	case m[1] != "" && (p == nil || p.Warmup): // reuse the error for thresholds
 		_, err := plan.ParseThreshold(m[1] + ".send.p99 <= 1s")
@@ -187,14 +187,14 @@ func findPhase(plan *workloads.Plan, name string) *workloads.Phase {
 	return &plan.Phases[i]
 }
 
-// chooseReferencePhase chooses the phase to which all rates refer: the busiest one that an objective names, or
+// chooseReferencePhase chooses the phase to which all rates refer: the busiest one that a threshold names, or
 // else the busiest of all. It returns the workload's peak rate.
 func (s *Search) chooseReferencePhase() (peak float64, err error) {
 	var named []string
-	for _, o := range s.objectives {
+	for _, o := range s.thresholds {
 		named = append(named, o.Phase)
 	}
-	best := false // the current choice is named by an objective
+	best := false // the current choice is named by a threshold
 	for _, p := range s.job.Plan.Phases {
 		mean, top := p.ScalableRates()
 		if peak = max(peak, top); p.Warmup || mean <= 0 || p.OpenEnded() {
@@ -215,9 +215,9 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 	c := s.record
 	c.Peak, c.MaxRate, c.Tolerance = peak/s.baseRate, maxRate, tolerance
-	for _, o := range s.objectives {
+	for _, o := range s.thresholds {
 		if t, ok := s.latencyOf(o); ok {
-			c.Latencies = append(c.Latencies, results.CapacityLatency{Objective: o.Text, Operation: t.Op, Metric: t.Metric, Bound: t.Value})
+			c.Latencies = append(c.Latencies, results.CapacityLatency{Threshold: o.Text, Operation: t.Op, Metric: t.Metric, Bound: t.Value})
 		}
 	}
 	highest := maxWorkloadRate / c.Peak
@@ -234,19 +234,19 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 	}
 }
 
-// latencyOf returns the latency that shows how close a step came to an objective; ok is false
+// latencyOf returns the latency that shows how close a step came to a threshold; ok is false
 // if there is none. A growing backlog shows in the receive latency, which then has no limit.
-func (s *Search) latencyOf(o objective) (t workloads.Threshold, ok bool) {
+func (s *Search) latencyOf(o threshold) (t workloads.Threshold, ok bool) {
 	if o.lag {
-		return workloads.Threshold{Phase: s.objectivePhase(o), Op: results.OpReceive, Metric: "p99"}, true
+		return workloads.Threshold{Phase: s.thresholdPhase(o), Op: results.OpReceive, Metric: "p99"}, true
 	}
 	return o.Threshold, o.Op != "" && o.Unit == "us"
 }
 
-// minWindowRate returns the lowest rate at which each window of an objective has enough messages for its
+// minWindowRate returns the lowest rate at which each window of a threshold has enough messages for its
 // percentile, or 0 without windows. A longer step would not help: it has more windows, not larger ones.
 func (s *Search) minWindowRate() (lowest float64) {
-	for _, o := range s.objectives {
+	for _, o := range s.thresholds {
 		q, ok := results.Percentile(o.Metric)
 		if !ok || o.Window == 0 {
 			continue
@@ -268,9 +268,9 @@ func (s *Search) minWindowRate() (lowest float64) {
 func (s *Search) stepLength(rate float64) float64 {
 	shortest := (trendSamples + 1) * stepInterval(s.job.Plan.Limits.Interval, 0)
 	need := max(1, shortest.Seconds()/findPhase(s.job.Plan, s.record.Phase).Duration.Seconds())
-	for _, o := range s.objectives {
+	for _, o := range s.thresholds {
 		if o.lag {
-			p := findPhase(s.job.Plan, s.objectivePhase(o))
+			p := findPhase(s.job.Plan, s.thresholdPhase(o))
 			need = max(need, (trendSamples+1)*s.job.Plan.Limits.Interval.Seconds()/p.Duration.Seconds())
 			continue
 		}
@@ -282,8 +282,8 @@ func (s *Search) stepLength(rate float64) float64 {
 	return math.Ceil(need*100) / 100
 }
 
-// objectivePhase returns the phase that an objective names, or else the reference phase.
-func (s *Search) objectivePhase(o objective) string { return cmp.Or(o.Phase, s.record.Phase) }
+// thresholdPhase returns the phase that a threshold names, or else the reference phase.
+func (s *Search) thresholdPhase(o threshold) string { return cmp.Or(o.Phase, s.record.Phase) }
 
 // plannedMessages returns how many messages a threshold covers in the workload as written.
 func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
@@ -317,7 +317,7 @@ func (s *Search) maxStepTime(step Step) time.Duration {
 
 // Estimate describes a search before it runs.
 type Estimate struct {
-	Objectives        []string
+	Thresholds        []string
 	Phase             string  // the reference phase, to which all rates refer
 	FirstRate         float64 // messages per second
 	Runs              int     // of the longest search
@@ -333,7 +333,7 @@ func (s *Search) Estimate() Estimate {
 	}
 	slices.SortStableFunc(all, func(a, b dryRun) int { return cmp.Compare(b.took, a.took) })
 	first, _ := Next(s.options, nil)
-	return Estimate{s.record.Objectives, s.record.Phase, first.Rate, all[0].runs, all[len(all)-1].took, all[0].took}
+	return Estimate{s.record.Thresholds, s.record.Phase, first.Rate, all[0].runs, all[len(all)-1].took, all[0].took}
 }
 
 // dryRun is the cost of a simulated search.
@@ -342,7 +342,7 @@ type dryRun struct {
 	took time.Duration // at most
 }
 
-// simulate returns the cost of a search against a target that meets the objectives up to limit.
+// simulate returns the cost of a search against a target that meets the thresholds up to limit.
 func (s *Search) simulate(limit float64) dryRun {
 	var done []Result
 	var took time.Duration

@@ -81,7 +81,7 @@ func TestContainerCPUExhausted(t *testing.T) {
 	}
 }
 
-// If the highest rate allowed meets the objectives, no resource is used up.
+// If the highest rate allowed meets the thresholds, no resource is used up.
 func TestNothingExhausted(t *testing.T) {
 	t.Parallel()
 	c := &results.Capacity{NodeCores: 2, Environment: results.Environment{Cores: 2},

@@ -1,4 +1,4 @@
-// Package capacity finds the highest rate at which a target meets its objectives, names the resource that
+// Package capacity finds the highest rate at which a target meets its thresholds, names the resource that
 // is exhausted above it, and computes a capacity plan. It is the library behind `rmqbench capacity`.
 //
 // [Prepare] validates a search and [Search.Run] executes it. Each step is an ordinary run of the workload
@@ -99,7 +99,7 @@ func (s *Search) openDir() (err error) {
 	return s.record.Save(s.dir)
 }
 
-// resume continues a saved search, provided that its workload, target and objectives are the same.
+// resume continues a saved search, provided that its workload, target and thresholds are the same.
 func (s *Search) resume(saved *results.Capacity) error {
 	own := s.record
 	asRun := func(c *results.Capacity) *results.Run {
@@ -107,8 +107,8 @@ func (s *Search) resume(saved *results.Capacity) error {
 		return &results.Run{Workload: c.Workload, Profile: c.Profile, Driver: c.Driver, Generators: generators}
 	}
 	why := runner.SeriesDiff(asRun(own), asRun(saved))
-	if why.IsZero() && !slices.Equal(own.Objectives, saved.Objectives) {
-		why = i18n.Sprintf("its objectives (%s, requested %s)", strings.Join(saved.Objectives, ", "), strings.Join(own.Objectives, ", "))
+	if why.IsZero() && !slices.Equal(own.Thresholds, saved.Thresholds) {
+		why = i18n.Sprintf("its thresholds (%s, requested %s)", strings.Join(saved.Thresholds, ", "), strings.Join(own.Thresholds, ", "))
 	}
 	if !why.IsZero() {
 		return i18n.Errorf("%s holds another search: it differs in %s; choose another directory with --out", s.dir, why)
@@ -262,12 +262,12 @@ func (s *Search) intervalOverride(step Step) []string {
 	return nil
 }
 
-// inFlightOverrides raises maxInFlight so that no message is dropped before a latency objective is certainly
+// inFlightOverrides raises maxInFlight so that no message is dropped before a latency threshold is certainly
 // missed.
 func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 	const maxInFlight = 65536
 	wait := 0.1 // seconds
-	for _, o := range s.objectives {
+	for _, o := range s.thresholds {
 		if o.Op == results.OpSend && o.Unit == "us" {
 			wait = max(wait, 2*o.Value/1e6)
 		}
@@ -290,13 +290,13 @@ func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 	return sets
 }
 
-// thresholdOverride replaces the workload's thresholds with the objectives, so that the run evaluates them.
+// thresholdOverride replaces the workload's thresholds with the thresholds, so that the run evaluates them.
 func (s *Search) thresholdOverride() []string {
-	if len(s.config.Objectives) == 0 {
+	if len(s.config.Thresholds) == 0 {
 		return nil
 	}
 	all := []string{}
-	for _, o := range s.objectives {
+	for _, o := range s.thresholds {
 		if !o.lag {
 			all = append(all, o.Text)
 		}

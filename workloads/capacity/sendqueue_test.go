@@ -41,7 +41,7 @@ func queuedRun(length time.Duration, rate func(share float64) float64, limit flo
 	return rec
 }
 
-// A step is missed if outstanding sends pile up, even without a latency objective and although all of them
+// A step is missed if outstanding sends pile up, even without a latency threshold and although all of them
 // complete. Sends that are merely in flight are not a miss.
 func TestGrowingSendQueueIsAMiss(t *testing.T) {
 	t.Parallel()

@@ -21,7 +21,7 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 		}
 	}
 	result.Latencies = map[string]results.Latency{}
-	for _, o := range s.objectives {
+	for _, o := range s.thresholds {
 		if t, ok := s.latencyOf(o); ok {
 			sum := judge.Of(s.job.Plan, rec).Sum(t)
 			result.Latencies[o.Text] = results.LatencyOfDue(sum.Times, sum.Failed, t.Metric)
@@ -33,7 +33,7 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 	return result
 }
 
-// stepOutcome classifies a run and fills in result.Objectives. Every outcome but Met has a reason.
+// stepOutcome classifies a run and fills in result.Thresholds. Every outcome but Met has a reason.
 func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) (Outcome, results.Message) {
 	run := &rec.Run
 	var missed, short results.Message
@@ -43,9 +43,9 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 			missed = t.Miss()
 		}
 	}
-	for _, o := range s.objectives {
-		t, samples := s.evaluateObjective(rec, o)
-		result.Objectives = append(result.Objectives, t)
+	for _, o := range s.thresholds {
+		t, samples := s.evaluateThreshold(rec, o)
+		result.Thresholds = append(result.Thresholds, t)
 		switch {
 		case t.Passed:
 		case !samples.IsZero():
@@ -65,7 +65,7 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 		}
 	}
 	for _, t := range append(implied, evaluateSendQueue(rec, s.record.Phase)) {
-		result.Objectives = append(result.Objectives, t)
+		result.Thresholds = append(result.Thresholds, t)
 		if !t.Passed {
 			miss(t, false)
 		}
@@ -89,7 +89,7 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 	return Met, results.Message{}
 }
 
-// groupsWithoutErrorLimit returns the producer groups of the phase for which no objective limits
+// groupsWithoutErrorLimit returns the producer groups of the phase for which no threshold limits
 // failed sends; "" stands for all groups together.
 func (s *Search) groupsWithoutErrorLimit() (groups []string) {
 	excused := false
@@ -107,18 +107,18 @@ func (s *Search) groupsWithoutErrorLimit() (groups []string) {
 	return groups
 }
 
-// hasErrorLimit reports whether an objective limits the failed sends of a group. A request without a reply
+// hasErrorLimit reports whether a threshold limits the failed sends of a group. A request without a reply
 // counts as one.
 func (s *Search) hasErrorLimit(group string) bool {
 	requests := slices.ContainsFunc(s.job.Plan.Producers, func(p workloads.Producer) bool { return p.Name == group && p.Request })
-	return slices.ContainsFunc(s.objectives, func(o objective) bool {
+	return slices.ContainsFunc(s.thresholds, func(o threshold) bool {
 		return o.Metric == "errorRate" && o.Broker == "" && (o.Op == results.OpSend || o.Op == results.OpReply && requests) &&
 			(o.Group == "" || o.Group == group) && (o.Phase == "" || o.Phase == s.record.Phase)
 	})
 }
 
-// evaluateErrorRate evaluates an implicit objective: the target must not reject a group's sends. Explicit
-// objectives may overlook rejections: p99 tolerates one in a hundred, and a rejected message is never late,
+// evaluateErrorRate evaluates an implicit threshold: the target must not reject a group's sends. Explicit
+// thresholds may overlook rejections: p99 tolerates one in a hundred, and a rejected message is never late,
 // lost or in a backlog.
 func (s *Search) evaluateErrorRate(rec *results.Record, group string) results.Threshold {
 	t := workloads.Threshold{Phase: s.record.Phase, Group: group, Op: results.OpSend, Metric: "errorRate", Cmp: "<=",
@@ -132,7 +132,7 @@ func (s *Search) evaluateErrorRate(rec *results.Record, group string) results.Th
 }
 
 // targetOverloaded reports whether a run is invalid only because messages were dropped, although the generator
-// kept its schedule and had CPU to spare. The target then responded so slowly that the objectives are out of
+// kept its schedule and had CPU to spare. The target then responded so slowly that the thresholds are out of
 // reach.
 func (s *Search) targetOverloaded(run *results.Run) bool {
 	g := &run.Generator
@@ -148,8 +148,8 @@ func (s *Search) generatorLate(g *results.Generator) bool {
 		time.Duration(g.GCMaxPauseMillis*float64(time.Millisecond)) > limit
 }
 
-// evaluateObjective evaluates one objective. short is a reason if it failed only for lack of samples.
-func (s *Search) evaluateObjective(rec *results.Record, o objective) (t results.Threshold, short results.Message) {
+// evaluateThreshold evaluates one threshold. short is a reason if it failed only for lack of samples.
+func (s *Search) evaluateThreshold(rec *results.Record, o threshold) (t results.Threshold, short results.Message) {
 	if o.lag {
 		return s.evaluateLag(rec, o)
 	}
@@ -170,14 +170,14 @@ func (s *Search) evaluateObjective(rec *results.Record, o objective) (t results.
 	return t, results.Message{}
 }
 
-func (s *Search) sampleCount(rec *results.Record, o objective) int64 {
+func (s *Search) sampleCount(rec *results.Record, o threshold) int64 {
 	return judge.Of(s.job.Plan, rec).Sum(o.Threshold).Samples()
 }
 
-// evaluateLag checks that the backlog does not grow. Its results are those of evaluateObjective.
-func (s *Search) evaluateLag(rec *results.Record, o objective) (results.Threshold, results.Message) {
+// evaluateLag checks that the backlog does not grow. Its results are those of evaluateThreshold.
+func (s *Search) evaluateLag(rec *results.Record, o threshold) (results.Threshold, results.Message) {
 	t := results.Threshold{Expression: o.Text}.WithActual(results.Msg("actual.unknown", "not known"))
-	trend := backlogTrend(rec, s.objectivePhase(o))
+	trend := backlogTrend(rec, s.thresholdPhase(o))
 	if !trend.Enough {
 		return t, results.Msg("step.fewIntervals", "%s needs %d intervals of the phase", o.Text, trendSamples)
 	}
@@ -203,7 +203,7 @@ func backlogTrend(rec *results.Record, phase string) trend {
 }
 
 // requiredLength returns the length with which a Short step would have had enough samples.
-func (s *Search) requiredLength(rec *results.Record, o objective, length float64) float64 {
+func (s *Search) requiredLength(rec *results.Record, o threshold, length float64) float64 {
 	if o.lag {
 		return 2 * length
 	}

@@ -9,7 +9,7 @@ import (
 	"rmqbench/workloads/runner"
 )
 
-// The backlog is evaluated in the phase that the objective names, relative to its arrivals.
+// The backlog is evaluated in the phase that the threshold names, relative to its arrivals.
 func TestLagBounded(t *testing.T) {
 	t.Parallel()
 	rec := &results.Record{}
@@ -22,36 +22,36 @@ func TestLagBounded(t *testing.T) {
 	for phase, want := range map[string]results.Threshold{
 		"rush": {Actual: "+200 messages per second (+10.00% of arrivals)"}, "calm": {Actual: "+0 messages per second (+0.00% of arrivals)", Passed: true},
 	} {
-		got, short := (&Search{record: &results.Capacity{}}).evaluateLag(rec, objective{lag: true, Threshold: workloads.Threshold{Phase: phase}})
+		got, short := (&Search{record: &results.Capacity{}}).evaluateLag(rec, threshold{lag: true, Threshold: workloads.Threshold{Phase: phase}})
 		if got.ActualCode = nil; got != want || short.Text != "" {
 			t.Errorf("%s: %+v, %s; want %+v", phase, got, short, want)
 		}
 	}
 }
 
-// Rejected sends are a miss although no acknowledged message is late or lost, unless an objective allows them.
+// Rejected sends are a miss although no acknowledged message is late or lost, unless a threshold allows them.
 func TestRejectedSendsAreAMiss(t *testing.T) {
 	t.Parallel()
 	plan := &workloads.Plan{
 		Producers: []workloads.Producer{{Name: "shop"}, {Name: "desk", Request: true}},
 		Phases:    []workloads.Phase{{Name: "rush", Arrivals: []workloads.Arrivals{{Producer: "shop"}, {Producer: "desk"}}}},
 	}
-	lost := objective{Threshold: workloads.Threshold{Text: "lost == 0", Metric: "lost", Cmp: "=="}}
-	errors := func(group, op string) objective {
-		return objective{Threshold: workloads.Threshold{Text: "lost == 0", Group: group, Op: op, Metric: "errorRate"}}
+	lost := threshold{Threshold: workloads.Threshold{Text: "lost == 0", Metric: "lost", Cmp: "=="}}
+	errors := func(group, op string) threshold {
+		return threshold{Threshold: workloads.Threshold{Text: "lost == 0", Group: group, Op: op, Metric: "errorRate"}}
 	}
 	for _, tt := range []struct {
 		shop, desk int64 // rejected sends
-		slos       []objective
+		slos       []threshold
 		want       Outcome
 		reason     string
 	}{
-		{760, 0, []objective{lost}, Missed, "rush.send.errorRate <= 0.1% (it was 38.0%)"},
-		{1, 0, []objective{lost}, Met, ""},
-		{760, 760, []objective{lost, errors("", results.OpSend)}, Met, ""},
-		{0, 760, []objective{lost, errors("", results.OpReply)}, Met, ""},
-		{760, 0, []objective{lost, errors("", results.OpReply)}, Missed, "rush.shop.send.errorRate <= 0.1% (it was 76.0%)"},
-		{760, 0, []objective{lost, errors("shop", results.OpSend)}, Met, ""},
+		{760, 0, []threshold{lost}, Missed, "rush.send.errorRate <= 0.1% (it was 38.0%)"},
+		{1, 0, []threshold{lost}, Met, ""},
+		{760, 760, []threshold{lost, errors("", results.OpSend)}, Met, ""},
+		{0, 760, []threshold{lost, errors("", results.OpReply)}, Met, ""},
+		{760, 0, []threshold{lost, errors("", results.OpReply)}, Missed, "rush.shop.send.errorRate <= 0.1% (it was 76.0%)"},
+		{760, 0, []threshold{lost, errors("shop", results.OpSend)}, Met, ""},
 	} {
 		sends := func(group string, planned, rejected int64) results.Operation {
 			return results.Operation{Name: results.OpSend, Group: group, Planned: planned, Count: planned - rejected, Errors: map[string]int64{"SYSTEM_BUSY": rejected}}
@@ -61,7 +61,7 @@ func TestRejectedSendsAreAMiss(t *testing.T) {
 			Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{
 				sends("", 2000, tt.shop+tt.desk), sends("shop", 1000, tt.shop), sends("desk", 1000, tt.desk)}}},
 		}}
-		s := &Search{job: &runner.Job{Plan: plan}, objectives: tt.slos, record: &results.Capacity{Phase: "rush"}}
+		s := &Search{job: &runner.Job{Plan: plan}, thresholds: tt.slos, record: &results.Capacity{Phase: "rush"}}
 		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != tt.want || reason.Text != tt.reason {
 			t.Errorf("%d and %d refused, %+v: %s, %q; want %s, %q", tt.shop, tt.desk, tt.slos, got, reason, tt.want, tt.reason)
 		}
@@ -84,13 +84,13 @@ func TestIncompleteStep(t *testing.T) {
 // Failed messages count as samples: a longer run would have no p99 either.
 func TestFailedAreSamples(t *testing.T) {
 	t.Parallel()
-	p99 := objective{Threshold: workloads.Threshold{Text: "send.p99 <= 1ms", Op: results.OpSend, Metric: "p99"}}
+	p99 := threshold{Threshold: workloads.Threshold{Text: "send.p99 <= 1ms", Op: results.OpSend, Metric: "p99"}}
 	for failed, want := range map[int64]string{60: "", 10: "send.p99 <= 1ms needs 100 samples and had 20"} {
 		rec := &results.Record{Dir: t.TempDir(), Run: results.Run{Ledger: results.Ledger{Acked: 1}, Phases: []results.Phase{
 			{Name: "calm", Operations: []results.Operation{{Name: results.OpSend, Latency: results.Latency{Failed: failed}}}},
 			{Name: "rush", Operations: []results.Operation{{Name: results.OpSend, Latency: results.Latency{Failed: failed}}}},
 		}}}
-		_, short := (&Search{job: &runner.Job{Plan: &workloads.Plan{}}}).evaluateObjective(rec, p99)
+		_, short := (&Search{job: &runner.Job{Plan: &workloads.Plan{}}}).evaluateThreshold(rec, p99)
 		if short.Text != want {
 			t.Errorf("twice %d failed: %q, want %q", failed, short, want)
 		}

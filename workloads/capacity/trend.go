@@ -96,7 +96,7 @@ const queueSamples = 4 * trendSamples
 
 // stepInterval returns the limits.interval of a step whose phase lasts that long: the workload's
 // own, or the longest fraction of it that gives queueSamples. It has to be a whole fraction,
-// because the windows of objectives are multiples of the interval.
+// because the windows of thresholds are multiples of the interval.
 func stepInterval(own, phase time.Duration) time.Duration {
 	interval := own
 	for n := time.Duration(2); interval*queueSamples > phase && own/n >= workloads.MinInterval; n++ {
@@ -107,7 +107,7 @@ func stepInterval(own, phase time.Duration) time.Duration {
 	return interval
 }
 
-// evaluateSendQueue evaluates an implicit objective: the target responds to sends as fast as they are offered.
+// evaluateSendQueue evaluates an implicit threshold: the target responds to sends as fast as they are offered.
 // Otherwise their queue grows, and the step merely ended before they timed out. Comparing throughput with the
 // offered rate would not work, because in a short phase they differ by the sends in flight at its end.
 func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {

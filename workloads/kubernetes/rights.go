@@ -21,7 +21,7 @@ func checkRights(ctx context.Context, c kubectl.Client) error {
 	missing, err := c.MissingRights(ctx, requiredRights)
 	if missing != "" {
 		return runner.UsageError(i18n.Errorf("you lack these rights in namespace %s: %s; "+
-			"ask for the Role in deploy/role.yaml, or choose another --namespace", c.Namespace, missing))
+			"ask for the Role in deploy/role.yaml, or choose another --kube-namespace", c.Namespace, missing))
 	}
 	return err
 }

@@ -69,20 +69,20 @@ func (j *Job) adviseOn(p *port) (advice i18n.Message) {
 	switch {
 	case p.found == p.want, p.found == wire.ServiceSecured && p.want != wire.ServiceGRPC: // the first request reports the denial
 	case p.found == wire.ServiceGRPC && p.key == "namesrv":
-		advice = i18n.Sprintf("use --set endpoint=%s in place of namesrv, with --driver %s", p.address, driversFor(profiles.GRPC))
+		advice = i18n.Sprintf("use --endpoint %s in place of namesrv, with --driver %s", p.address, driversFor(profiles.GRPC))
 	case p.found == wire.ServiceGRPC:
 		advice = i18n.Sprintf("use --driver %s, or give the driver %s the proxy's remoting port (8080 by default)",
 			driversFor(profiles.GRPC), j.Options.Driver)
 	case p.found == wire.ServiceProxy && p.key == "namesrv":
-		advice = i18n.Sprintf("use --set endpoint=%s in place of namesrv", p.address)
+		advice = i18n.Sprintf("use --endpoint %s in place of namesrv", p.address)
 	case p.found == wire.ServiceProxy:
 		advice = i18n.Sprintf("use --driver %s, or give the driver %s the proxy's gRPC port (8081 by default)",
 			driversFor(profiles.Remoting), j.Options.Driver)
 	case p.found == wire.ServiceNameServer:
-		advice = i18n.Sprintf("use --set namesrv=%s in place of endpoint, with --driver %s, or give the address of a proxy",
+		advice = i18n.Sprintf("use --namesrv %s in place of endpoint, with --driver %s, or give the address of a proxy",
 			p.address, driversFor(profiles.Remoting))
 	default:
-		return i18n.Sprintf("use --set namesrv=HOST:PORT for a name server, or --set endpoint=HOST:PORT for a proxy; %s", defaults)
+		return i18n.Sprintf("use --namesrv HOST:PORT for a name server, or --endpoint HOST:PORT for a proxy; %s", defaults)
 	}
 	switch {
 	case p.overTLS == j.Profile.Access.TLS:
@@ -120,7 +120,7 @@ func (r *run) checkRoutes(ctx context.Context) error {
 	}
 	if name, err := findUnreachable(ctx, masters); err != nil {
 		return usagef("the name server advertises %s for %s, which cannot be reached from here (%w): start that broker, set its "+
-			"brokerIP1 to an address that clients can reach, or go through a proxy with --set endpoint=HOST:PORT and no namesrv",
+			"brokerIP1 to an address that clients can reach, or go through a proxy with --endpoint HOST:PORT and no namesrv",
 			masters[name], name, err)
 	}
 	advertised := client.Advertised
@@ -249,7 +249,7 @@ func checkProxies(plan *workloads.Plan, p *profiles.Profile, driverName string) 
 	switch protocol := drivers[driverName].protocol; {
 	case protocol == profiles.GRPC && !p.UsesProxy():
 		return i18n.Errorf("the driver %s needs a proxy, and profile %s has none: use --profile go-proxy, "+
-			"or --set endpoint=HOST:PORT for a running one", driverName, p.Name)
+			"or --endpoint HOST:PORT for a running one", driverName, p.Name)
 	case protocol != profiles.Remoting:
 		return nil
 	case p.ServesOnlyGRPC():

@@ -51,7 +51,7 @@ const (
 	Service               // the service time of sends
 	Receive               // received messages, and their end-to-end latency
 	Reference             // what is compared with: a plan, a limit, a baseline, or the remaining names
-	Failure               // errors, rejections and missed objectives
+	Failure               // errors, rejections and missed thresholds
 	Invalid               // a measurement that cannot be relied on
 	Cluster               // the cluster's share of an outage
 	Client                // the client's share

@@ -80,7 +80,7 @@ type connKey struct {
 // New returns the Proxies of a cluster, which the caller must close. Nothing is connected yet.
 func New(o Options) (*Proxies, error) {
 	if len(o.Endpoints) == 0 {
-		return nil, i18n.Errorf("no endpoint of a proxy is given: use --set endpoint=HOST:PORT")
+		return nil, i18n.Errorf("no endpoint of a proxy is given: use --endpoint HOST:PORT")
 	}
 	return &Proxies{Options: o, conns: map[connKey]*grpc.ClientConn{}}, nil
 }
