@@ -117,13 +117,13 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 // ledgerLine returns as many counts as fit into a line. The number of lost messages always does.
 func ledgerLine(rec *results.Record, o tty.Options) string {
 	l, sum := o.Lang, &rec.Run.Ledger
-	shown := slices.DeleteFunc([]string{"sent", "acked", "failed", "unknown", "received", "left", "unchecked", "lost", "duplicated"},
+	shown := slices.DeleteFunc([]string{"sent", "acked", "failed", "unknown", "received", "left", "unchecked", "lost", "duplicated", "foreign"},
 		func(name string) bool {
 			n, _ := sum.Value("", name)
 			return name == "unchecked" && !rec.Run.HasConsumers() || n == 0 && name != "lost" && (name != "acked" || rec.Recovered)
 		})
 	var line string
-	for _, dropped := range []string{"", "sent", "received", "duplicated", "unknown", "failed", "left", "unchecked", "acked"} {
+	for _, dropped := range []string{"", "sent", "received", "duplicated", "unknown", "failed", "left", "unchecked", "foreign", "acked"} {
 		shown = slices.DeleteFunc(shown, func(name string) bool { return name == dropped })
 		var parts []string
 		for _, name := range shown {

@@ -83,7 +83,7 @@ func (r *Run) ExplainSendErrors() []Message {
 		also = Msg("send.storedLate", "the brokers stored %s messages without responding in time, and a longer producer `timeout` may show why",
 			i18n.Count(r.Ledger.UnknownReceived))
 	}
-	top := Msg("send.topError", "the most frequent send error (%s of %s) was %s", i18n.Count(counts[kind]), i18n.Count(total), reason)
+	top := Msg("send.topError", "the most frequent send error (%s of %s) was: %s", i18n.Count(counts[kind]), i18n.Count(total), reason)
 	return []Message{top.And(also)}
 }
 

@@ -12,4 +12,5 @@ func TestClientOnlyOnJava(t *testing.T) {
 	n.tls = false // the JVMs of tests start without it
 	n.wantRefusal(n.command("wire", "consumers={other: {topic: orders}}"), "has no permission to access Group:shop%other")
 	n.checkBacklog("wire")
+	n.checkCleanup()
 }

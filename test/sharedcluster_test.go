@@ -46,6 +46,9 @@ func checkSharedCluster(t *testing.T, n int, nameServer, broker, endpoint string
 		}
 	}
 	checks["down-popped"] = func(s *shop) { s.checkApplication("down", neighborRun{args: remoting + " " + grpc}) }
+	for _, name := range []string{"grpc", "client-grpc"} {
+		checks["attempts-"+name] = func(s *shop) { s.checkAttempts(grpc + " --driver " + name) }
+	}
 	runConcurrently(t, n, checks, func(t *testing.T, check func(*shop)) {
 		s := &shop{T: t, nameServer: nameServer, broker: broker, endpoint: endpoint}
 		s.open()
@@ -60,7 +63,7 @@ type shop struct {
 	admin                        *wire.Admin
 	topic, group                 string
 	orders                       []string
-	billed                       sync.Map // by body
+	billed                       sync.Map // the attempts before its first delivery, by body
 }
 
 func (s *shop) must(err error) {
@@ -108,7 +111,7 @@ func (s *shop) startBilling(overGRPC bool) {
 	s.must(err)
 	member, err := client.NewConsumer(s.Context(), driver.ConsumerConfig{
 		Group: s.group, Instance: s.group, Topic: s.topic,
-		Handle: func(r *driver.Received) error { s.billed.Store(string(r.Body), true); return nil },
+		Handle: func(r *driver.Received) error { s.billed.LoadOrStore(string(r.Body), r.Attempt); return nil },
 	})
 	s.must(err)
 	s.Cleanup(func() { _, _ = member.Close(context.Background()), client.Close() })
@@ -165,6 +168,23 @@ func (s *shop) checkApplication(state string, n neighborRun) {
 	}
 }
 
+// checkAttempts checks that push consumers over gRPC use up only one delivery attempt of an order.
+func (s *shop) checkAttempts(args string) {
+	run := s.quickRun(args, "--yes", "--duration", "3m", "--set", fmt.Sprintf("consumers={%s: {members: 2}}", s.group))
+	run.start(s.T)
+	run.awaitLoad(s.T)
+	s.sendOrder()
+	run.wait(s.T, 1)
+	s.startBilling(true)
+	s.await("the order", func() bool {
+		attempts, billed := s.billed.Load(s.orders[0])
+		if billed && attempts != 1 {
+			s.Errorf("the run has used %d attempts", attempts)
+		}
+		return billed
+	})
+}
+
 func (s *shop) wantBacklog(want int64) {
 	s.Helper()
 	s.await(fmt.Sprint("a backlog of ", want), func() bool {
@@ -219,7 +239,30 @@ func (s *shop) checkLeftovers() {
 	live.awaitLoad(s.T)
 	live.wantStderrLine(s.T, append(left, "rmqbench cleanup")...)
 	want := slices.DeleteFunc(names(), func(name string) bool { return slices.Contains(left, name) })
-	if printed := cleanup(""); len(left) != 3 || len(want) != 5 || !slices.Equal(names(), want) {
+	if printed := cleanup(""); len(left) != 5 || len(want) != 7 || !slices.Equal(names(), want) {
 		s.Errorf("the killed run left %q; now the cluster has %q, want %q\n%s", left, names(), want, printed)
+	}
+}
+
+// TestCleanupWithRestrictedAccount uses the permissions that docs/security.md grants to a run.
+func TestCleanupWithRestrictedAccount(t *testing.T) {
+	t.Parallel()
+	c := securedCluster(t, false)
+	newTenant(t, "shop", c.NameServer(), c.Brokers()[0].Addr).checkCleanup()
+}
+
+func (n *tenant) checkCleanup() {
+	const group = "rmqbench-billing-20260102T150405-0a1b2c"
+	var entries []protocol.PolicyEntryInfo
+	for _, resource := range []string{"Topic:rmqbench-*", "Topic:%DLQ%rmqbench-*", "Group:rmqbench-*"} {
+		entries = append(entries, protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"All"}, Decision: "Allow"})
+	}
+	ctx, policies := n.t.Context(), []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}
+	n.must(n.broker().CreateUser(ctx, &protocol.UserInfo{Username: "bench", Password: "hush", UserType: "Normal"}))
+	n.must(n.broker().CreateACL(ctx, &protocol.ACLInfo{Subject: "User:bench", Policies: policies}))
+	n.must(n.broker().CreateGroup(ctx, new(protocol.NewSubscriptionGroupConfig(group))))
+	c := rmqbench(n.t, "cleanup", "--namesrv", n.nameServer, "--set", "accessKey=bench", "--set", "secretKey=hush")
+	if c.run(n.t, 0); !strings.Contains(c.stdout.String(), "group "+group) {
+		n.t.Errorf("the group was not deleted: %s", c.stdout)
 	}
 }

@@ -308,7 +308,8 @@ func openRegular(name string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
+	// The files in /proc look regular, and one has this process's environment with the secret key.
+	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() || strings.HasPrefix(name, "/proc/") {
 		return nil, errNotRegular
 	}
 	return os.Open(name)

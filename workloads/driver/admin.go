@@ -36,8 +36,9 @@ type Inventory interface {
 	Provisioner
 	// Names returns the sorted names of all topics and consumer groups.
 	Names(ctx context.Context) (topics, groups []string, err error)
-	// HoldLease takes a lease, and renews it every LeaseInterval until ctx ends. The lease ends with the Admin's connections.
-	HoldLease(ctx context.Context, name string)
+	// HoldLease takes a lease, and renews it every LeaseInterval until release is called or the process ends. In the
+	// latter case, a consumer group with its name stays behind.
+	HoldLease(ctx context.Context, name string) (release func(context.Context) error)
 	// IsLeased reports whether any process holds a lease. It returns an error if that is not certain.
 	IsLeased(ctx context.Context, name string) (bool, error)
 }

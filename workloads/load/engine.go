@@ -444,7 +444,7 @@ func (e *engine) closeClients() {
 	}
 	wg.Wait()
 	close(e.producersClosed)
-	ctx, cancel = context.WithTimeout(context.Background(), e.scaled(closeTimeout))
+	ctx, cancel = context.WithTimeout(context.Background(), e.scaled(closeTimeout)+e.pollLinger())
 	defer cancel()
 	for _, g := range e.groups {
 		wg.Go(func() { g.close(ctx) })

@@ -121,9 +121,12 @@ func (g *consumerGroup) awaitJoined(ctx context.Context, text results.Message, j
 func (g *consumerGroup) resize(ctx context.Context, n int) (text results.Message, joined []*member, err error) {
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
-	have := g.size()
+	have, hiddenUntil := g.size(), g.hiddenUntil.Load()
 	for range max(1, n-g.want, g.want-n) { // each join or leave is a rebalance
 		g.expectRedelivery()
+	}
+	if have == 0 { // no member holds messages or locks
+		g.hiddenUntil.Store(hiddenUntil)
 	}
 	g.want = n
 	var uncommitted results.Message
@@ -249,7 +252,7 @@ var modes = map[workloads.Mode]driver.Mode{
 // leave closes a member, which commits its offsets.
 func (g *consumerGroup) leave(m *member) error {
 	g.remove(m)
-	ctx, cancel := context.WithTimeout(context.Background(), g.e.scaled(closeTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), g.e.scaled(closeTimeout)+g.e.pollLinger())
 	defer cancel()
 	hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
 	defer hurry.Stop()

@@ -92,6 +92,9 @@ func (m *member) handleGuarded(r *driver.Received) error {
 		m.recordDelivery(r, e.clock.Now())
 		e.guard.trip(m.g.describeForeign(r))
 		<-m.leaving // a blocked handler keeps the client from fetching more
+		// A proxy releases a member's messages when it leaves. A poll that is still open would take them again, and
+		// each time costs a delivery attempt.
+		m.lingerOnce.Do(func() { time.Sleep(e.pollLinger()) })
 		return driver.ErrDeclined
 	case own && m.tags != nil && !slices.Contains(m.tags, r.Tag):
 		return nil
@@ -106,11 +109,21 @@ func (g *consumerGroup) describeForeign(r *driver.Received) results.Message {
 	if !g.e.cfg.pops(g.spec) {
 		return why
 	}
-	// A member may have popped older messages of other queues too, if the group had a backlog.
-	since := min(r.Stored.UnixMilli(), g.e.setupBegan.UnixMilli())
-	return why.And(results.Msg("group.popped", "gRPC and POP consumers get the message again after %s at the latest; if the "+
-		"application pulls instead, and has missed it, run `mqadmin resetOffsetByTime -g %s -t %s -s %s`",
-		g.e.cfg.invisibleTime(g.spec), g.name(), strings.Clone(r.Topic), strconv.FormatInt(since, 10)))
+	since := i18n.Plain(strconv.FormatInt(g.e.setupBegan.UnixMilli(), 10))
+	if !g.e.loading.Load() || r.Stored.Before(g.e.setupBegan) { // the age of the backlog in the other queues is not known
+		since = results.Msg("group.backlogTime", "a time before the application last stopped")
+	}
+	return why.And(results.Msg("group.popped", "gRPC and POP consumers get what the run has fetched again after about %s; if the "+
+		"application pulls instead, and has missed messages, run `mqadmin resetOffsetByTime -g %s -t %s -s TIME` with %s as TIME",
+		g.e.cfg.invisibleTime(g.spec), g.name(), strings.Clone(r.Topic), since))
+}
+
+// pollLinger returns how long the polls of a guarded member may still take messages after it has begun to leave.
+func (e *engine) pollLinger() time.Duration {
+	if _, proxied := e.cfg.Driver.(driver.Popper); proxied && slices.ContainsFunc(e.groups, (*consumerGroup).isGuarded) {
+		return driver.PollTime + time.Second
+	}
+	return 0
 }
 
 // restorePopped moves the guarded groups that pop back to their first foreign messages, if the run may have met any.
@@ -121,12 +134,8 @@ func (e *engine) restorePopped() error {
 		if g.sharing.popStart == nil || g.started == 0 {
 			return nil
 		}
-		_, err := g.settleGroup(g.sharing.popStart)
-		if _, proxied := e.cfg.Driver.(driver.Popper); proxied { // the proxy's last polls outlive the members
-			time.Sleep(driver.PollTime)
-			_, err = g.settleGroup(g.sharing.popStart)
-		}
-		if err != nil {
+		time.Sleep(e.pollLinger())
+		if _, err := g.settleGroup(g.sharing.popStart); err != nil {
 			return i18n.Errorf("moving consumer group %s back to the messages of others: %w", g.name(), err)
 		}
 		return nil

@@ -52,8 +52,9 @@ type Config struct {
 	// EarlierRuns has the RunID of each run whose unconsumed messages this one may consume in any group.
 	EarlierRuns []string
 	// Confirm is called before any client starts, if the run will send to topics that it has not created. It gets their
-	// names on the target, and its error ends the run. It may be nil if the target has no other users.
-	Confirm func(ctx context.Context, topics []string) error
+	// names on the target, and whether the run is unable to check its groups for members and backlogs. Its error ends
+	// the run. It may be nil if the target has no other users.
+	Confirm func(ctx context.Context, topics []string, blind bool) error
 	// Preflight checks the producers and consumers before they start. It may be nil.
 	Preflight driver.Preflight
 

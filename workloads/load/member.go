@@ -141,6 +141,7 @@ type member struct {
 	consumer    driver.Consumer
 	leaving     chan struct{} // closed when processing must end at once
 	leavingOnce sync.Once
+	lingerOnce  sync.Once // see handleGuarded
 	replies     *random.Sampler
 	replyMu     sync.Mutex
 }

@@ -192,7 +192,7 @@ func (e *engine) confirmSending(ctx context.Context) error {
 	if len(existing) == 0 || e.cfg.Confirm == nil {
 		return nil
 	}
-	if err := e.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing))); err != nil {
+	if err := e.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing)), !e.seesGroups()); err != nil {
 		return err
 	}
 	return e.checkMembers(ctx) // again, because the user may have taken long

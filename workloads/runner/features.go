@@ -92,9 +92,7 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 			return nil, i18n.Errorf("reaching the target: %w", err)
 		}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	r.claimNames(ctx, admin)
+	defer r.claimNames(ctx, admin)()
 	result := &results.FeatureTarget{Profile: r.Profile.Name, Driver: r.Options.Driver}
 	ofDriver, _ := driverCapabilities(r.Options.Driver, r.Profile) // Prepare has checked the options
 	target := &features.Target{

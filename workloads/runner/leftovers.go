@@ -13,7 +13,6 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
@@ -30,7 +29,10 @@ type Leftover struct {
 	Topics, Groups []string
 }
 
-func leaseName(runID string) string { return "rmqbench-lease-" + runID }
+// leaseName is a name like those of the run's groups, so a dead run's lease is a leftover too.
+func (j *Job) leaseName(runID string) string {
+	return load.OwnName(j.Profile.Namespace, "_lease", runID)
+}
 
 // ownNames returns a pattern for the names that runs create in a namespace. One of its two groups is the run's ID.
 func ownNames(namespace string) *regexp.Regexp {
@@ -44,13 +46,13 @@ func ownNames(namespace string) *regexp.Regexp {
 	return regexp.MustCompile(`^(?:%RETRY%|%DLQ%)?` + prefix + `(?:` + ofWorkload + `|` + ofFeatures + `)(?:[_+]` + prefix + `.+)?$`)
 }
 
-// findLeftovers returns what dead runs have left in the profile's namespace, oldest first. The run must hold its lease.
-func (r *run) findLeftovers(ctx context.Context, inventory driver.Inventory) (dead []Leftover, err error) {
+// findLeftovers returns what dead runs have left in the profile's namespace, oldest first.
+func (j *Job) findLeftovers(ctx context.Context, inventory driver.Inventory) (dead []Leftover, err error) {
 	topics, groups, err := inventory.Names(ctx)
 	if err != nil {
 		return nil, err
 	}
-	byRun, pattern := map[string]Leftover{}, ownNames(r.Profile.Namespace)
+	byRun, pattern := map[string]Leftover{}, ownNames(j.Profile.Namespace)
 	for i, name := range slices.Concat(topics, groups) {
 		match := pattern.FindStringSubmatch(name)
 		if match == nil {
@@ -68,35 +70,29 @@ func (r *run) findLeftovers(ctx context.Context, inventory driver.Inventory) (de
 	for _, id := range slices.Sorted(maps.Keys(byRun)) {
 		dead = append(dead, byRun[id])
 	}
-	return r.withoutLeased(ctx, inventory, dead)
+	return j.withoutLeased(ctx, inventory, dead)
 }
 
 // withoutLeased returns the candidates whose run holds no lease.
-func (r *run) withoutLeased(ctx context.Context, inventory driver.Inventory, candidates []Leftover) (dead []Leftover, err error) {
+func (j *Job) withoutLeased(ctx context.Context, inventory driver.Inventory, candidates []Leftover) (dead []Leftover, err error) {
 	for _, l := range candidates {
-		if leased, err := inventory.IsLeased(ctx, leaseName(l.Run)); err != nil {
+		if leased, err := inventory.IsLeased(ctx, j.leaseName(l.Run)); err != nil {
 			return nil, err
 		} else if !leased {
 			dead = append(dead, l)
 		}
 	}
-	if len(dead) == 0 {
-		return nil, nil
-	}
-	if leased, err := inventory.IsLeased(ctx, leaseName(r.targetRunID())); err != nil || !leased {
-		return nil, cmp.Or(err, i18n.Errorf("the brokers do not list their producers, so live runs would look dead: "+
-			"check enableRegisterProducer, or delete the topics and groups named rmqbench-… with mqadmin"))
-	}
 	return dead, nil
 }
 
-// claimNames holds the run's lease on an external target until ctx ends, and warns of the leftovers of other runs.
-func (r *run) claimNames(ctx context.Context, admin driver.Admin) {
+// claimNames holds the run's lease on an external target until release is called, and warns of the leftovers of
+// other runs.
+func (r *run) claimNames(ctx context.Context, admin driver.Admin) (release func()) {
 	inventory, ok := admin.(driver.Inventory)
 	if !ok || r.Profile.Kind != profiles.External {
-		return
+		return func() {}
 	}
-	inventory.HoldLease(ctx, leaseName(r.targetRunID()))
+	endLease := inventory.HoldLease(ctx, r.leaseName(r.targetRunID()))
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	dead, err := r.findLeftovers(ctx, inventory)
@@ -106,13 +102,20 @@ func (r *run) claimNames(ctx context.Context, admin driver.Admin) {
 	var names []string
 	for _, l := range dead {
 		// A group alone is no sign of a killed run: Java's broker creates it again when the last held pull expires.
-		if len(l.Topics) > 0 {
+		if len(l.Topics) > 0 && l.Run != r.targetRunID() {
 			names = slices.Concat(names, l.Topics, l.Groups)
 		}
 	}
 	if len(names) > 0 {
 		r.warn(results.Msg("cluster.leftovers", "runs that were killed have left topics and groups on the cluster; "+
 			"`rmqbench cleanup` with the same target deletes them: %s", load.ListNames(names)))
+	}
+	return func() {
+		ctx, cancel := context.WithTimeout(context.Background(), inspectTimeout)
+		defer cancel()
+		if err := endLease(ctx); err != nil {
+			r.log.Warn("deleting the group of the run's lease", "error", err)
+		}
 	}
 }
 
@@ -130,8 +133,6 @@ func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
 	} else if j.Profile.ClientOnly() {
 		return nil, errNothingToClean
 	}
-	r := j.newRun(nil, nil)
-	r.result = &results.Run{Started: time.Now().UTC()}
 	admin, err := wire.NewAdmin(wire.Options{
 		NameServers: j.Profile.NameServers, Cluster: j.Profile.Cluster, Access: j.adminAccess, Log: slog.New(slog.DiscardHandler),
 	})
@@ -139,7 +140,7 @@ func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
 		return nil, err
 	}
 	defer func() { _ = admin.Close() }()
-	done, err = r.deleteLeftovers(ctx, admin)
+	done, err = j.deleteLeftovers(ctx, admin)
 	if err = explainAuthError(err, j.Profile); isSetupProblem(err) {
 		err = UsageError(err)
 	}
@@ -148,16 +149,13 @@ func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
 
 var errNothingToClean = usagef("cleanup needs a running RocketMQ cluster and admin rights: add --namesrv HOST:PORT, and omit provision=false")
 
-func (r *run) deleteLeftovers(ctx context.Context, inventory driver.Inventory) ([]Leftover, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	inventory.HoldLease(ctx, leaseName(r.targetRunID()))
-	dead, err := r.findLeftovers(ctx, inventory)
-	if len(dead) == 0 || r.Options.DryRun {
+func (j *Job) deleteLeftovers(ctx context.Context, inventory driver.Inventory) ([]Leftover, error) {
+	dead, err := j.findLeftovers(ctx, inventory)
+	if len(dead) == 0 || j.Options.DryRun {
 		return dead, err
 	}
 	time.Sleep(3 * driver.LeaseInterval) // a live run may be about to renew its lease at a broker that has just started
-	if dead, err = r.withoutLeased(ctx, inventory, dead); err != nil {
+	if dead, err = j.withoutLeased(ctx, inventory, dead); err != nil {
 		return nil, err
 	}
 	for i, l := range dead {

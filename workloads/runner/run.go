@@ -315,7 +315,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		return err
 	}
 	if r.Profile.Kind == profiles.External && !r.Profile.ClientOnly() {
-		r.claimNames(ctx, admin)
+		defer r.claimNames(ctx, admin)()
 		r.announceOwnTopics(ctx, admin)
 	}
 	if o, ok := r.observer.(LoadObserver); ok {

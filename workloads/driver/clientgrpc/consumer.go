@@ -31,6 +31,7 @@ type consumer struct {
 	*session
 	cfg       driver.ConsumerConfig
 	receivers sync.WaitGroup // of a simple consumer
+	handling  sync.RWMutex   // shared by the running handlers
 
 	ready     chan struct{}
 	markReady func()
@@ -135,6 +136,8 @@ func (c *consumer) watchReceive() (ended func(failed bool)) {
 // handle reports whether the client is done with a message, and should acknowledge it. A message that is declined keeps
 // its sealed receipt handle, so that acknowledgement is never sent.
 func (c *consumer) handle(m *client.MessageView) bool {
+	c.handling.RLock()
+	defer c.handling.RUnlock()
 	if c.closed.Err() != nil {
 		return false
 	}
@@ -165,4 +168,10 @@ func (c *consumer) handle(m *client.MessageView) bool {
 func (c *consumer) Ready() <-chan struct{} { return c.ready }
 
 // Close lets the client handle the messages that it holds, at most until ctx ends.
-func (c *consumer) Close(ctx context.Context) error { return c.close(ctx, c.receivers.Wait) }
+func (c *consumer) Close(ctx context.Context) error {
+	return c.close(ctx, func() {
+		c.receivers.Wait()
+		c.handling.Lock()   // a push consumer would leave its group while handlers still run
+		c.handling.Unlock() //nolint:staticcheck // the lock is only a barrier
+	})
+}

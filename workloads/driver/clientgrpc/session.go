@@ -141,6 +141,9 @@ func (s *session) observeStream(
 ) (_ grpc.ClientStream, err error) {
 	o := &observedStream{s: s, op: ops[method], ended: func(bool) {}}
 	if o.op == driver.OpPop {
+		if err := s.stopping.Err(); err != nil {
+			return nil, err
+		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		forget, ended := context.AfterFunc(s.stopping, cancel), s.onReceive()

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"rmqbench/refbroker/admin"
@@ -30,13 +31,27 @@ func (a *Admin) Names(ctx context.Context) (topics, groups []string, err error) 
 	return slices.Compact(topics), slices.Compact(groups), err
 }
 
-// HoldLease implements driver.Inventory. A lease is the membership in a producer group of that name, at every master.
-// Brokers store nothing for it, and forget it when the connection closes, or two minutes after the last heartbeat.
-func (a *Admin) HoldLease(ctx context.Context, name string) {
-	heartbeat := &protocol.Command{Code: protocol.CodeHeartBeat, Body: producerHeartbeat(clientID(name), name)}
+// HoldLease implements driver.Inventory. A lease is the membership in a consumer group of that name, at every master.
+// Brokers forget a member when its connection closes, or two minutes after its last heartbeat. A producer group would
+// not have to be created, but listing its members needs a permission on the whole cluster.
+func (a *Admin) HoldLease(ctx context.Context, name string) (release func(context.Context) error) {
+	config := protocol.NewSubscriptionGroupConfig(name)
+	heartbeat := &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
+		ClientID: clientID(name), ProducerDataSet: []protocol.ProducerData{}, ConsumerDataSet: []protocol.ConsumerData{{
+			GroupName: name, ConsumeType: "CONSUME_ACTIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
+			SubscriptionDataSet: []protocol.SubscriptionData{},
+		}},
+	})}
+	var created sync.Map // has the addresses of the masters that have the group
 	renew := func() {
 		masters, err := a.nameServers.masters(ctx)
 		failed := fanOut(ctx, stragglerTimeout, maps.Values(masters), func(ctx context.Context, addr string) error {
+			if _, has := created.Load(addr); !has {
+				if err := a.node(addr).CreateGroup(ctx, &config); err != nil {
+					return err
+				}
+				created.Store(addr, true)
+			}
 			_, err := a.node(addr).Do(ctx, heartbeat)
 			return err
 		})
@@ -45,24 +60,29 @@ func (a *Admin) HoldLease(ctx context.Context, name string) {
 		}
 	}
 	renew()
+	stop := make(chan struct{})
 	go func() {
-		for tick := time.Tick(driver.LeaseInterval); ; {
+		for {
 			select {
-			case <-tick:
+			case <-time.After(driver.LeaseInterval):
 				renew()
-			case <-ctx.Done():
+			case stop <- struct{}{}:
 				return
 			}
 		}
 	}()
+	return func(ctx context.Context) error {
+		<-stop // a heartbeat in flight would create the group again
+		return a.DeleteGroup(ctx, name)
+	}
 }
 
 // IsLeased implements driver.Inventory.
 func (a *Admin) IsLeased(ctx context.Context, name string) (leased bool, err error) {
 	err = a.forMasters(ctx, func(master admin.Client) error {
-		members, err := master.ProducerConnections(ctx, name)
-		leased = leased || len(members.ConnectionSet) > 0
-		if protocol.IsResponseError(err, protocol.RespSystemError) && strings.Contains(err.Error(), "] not exist") {
+		members, err := master.ConsumerIDs(ctx, name)
+		leased = leased || len(members) > 0
+		if protocol.IsResponseError(err, protocol.RespSystemError) && strings.Contains(err.Error(), "no consumer for this group") {
 			return nil // brokers have no response code for an empty group
 		}
 		return err
