@@ -71,7 +71,7 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 	if c.operator == nil {
 		c.operator = &LocalOperator{Profile: p}
 	}
-	if p.IsPeer() { // it has no name servers to look the nodes up in
+	if !p.System.HasNameServers() { // the nodes cannot be looked up
 		for _, n := range p.Nodes {
 			c.nodes = append(c.nodes, Node{Name: n.Name, Role: n.Role, Kind: External, Address: n.Address, Group: target.PeerGroup})
 		}
@@ -143,7 +143,7 @@ func (c *externalCluster) FetchOffsets(ctx context.Context, r *Roles) {
 func (c *externalCluster) Nodes() []Node {
 	all := slices.Clone(c.nodes)
 	addresses, role, group := c.profile.NameServers, RoleNameServer, ""
-	if c.profile.IsPeer() {
+	if !c.profile.System.HasNameServers() {
 		addresses, role, group = c.profile.Endpoints, RoleBroker, target.PeerGroup
 	}
 	for _, address := range addresses {
@@ -306,7 +306,7 @@ func (c *externalCluster) awaitRecovery(n Node, interval time.Duration, check fu
 // checkServing returns an error if a node does not accept connections, or is a broker that has not
 // registered yet, which the next run would not find.
 func (c *externalCluster) checkServing(n Node) error {
-	if err := dialAny(context.Background(), n.Address); err != nil || n.Role != RoleBroker || c.profile.IsPeer() {
+	if err := dialAny(context.Background(), n.Address); err != nil || n.Role != RoleBroker || !c.profile.System.HasNameServers() {
 		return err
 	}
 	groups, err := c.inspector.Groups(context.Background())

@@ -227,7 +227,7 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		switch {
 		case !s.portReserved || !portTaken || attempt == maxPortAttempts:
 			return err
-		case s.spec.Role == RoleController || c.profile.spec().UsesDLedger(&s.spec) || c.profile.IsPeer():
+		case s.spec.Role == RoleController || c.profile.spec().UsesDLedger(&s.spec) || !c.profile.System.HasNameServers():
 			return i18n.Errorf("%w: %w", errPortTaken, err)
 		}
 		if err := c.assignPort(s); err != nil {
@@ -351,7 +351,7 @@ const (
 // awaitHealthy waits until the nodes that were started so far have joined the cluster, and tells the
 // user what it is waiting for.
 func (c *localCluster) awaitHealthy(ctx context.Context) error {
-	if c.opt.Admin == nil && !c.profile.IsPeer() {
+	if c.opt.Admin == nil && c.profile.System.HasNameServers() {
 		return nil
 	}
 	for start, reported := time.Now(), ""; ; {

@@ -43,7 +43,10 @@ func (p *Profile) adapter(opt Options) target.Adapter {
 func (p *Profile) CheckOverride(key string) error { return p.adapter(Options{}).CheckKey(key, true) }
 
 // IsPeer reports whether the system is another one than RocketMQ.
-func (p *Profile) IsPeer() bool { return p.spec().IsPeer() }
+func (p *Profile) IsPeer() bool { return p.System != target.RocketMQ }
+
+// TakesRocketMQSettings reports whether p starts brokers that are configured with the keys of RocketMQ's broker.conf.
+func (p *Profile) TakesRocketMQSettings() bool { return p.Kind != External && !p.IsPeer() }
 
 // CheckPeer returns an error if the profile of a peer has keys that only RocketMQ has, or nodes that form no cluster.
 func (p *Profile) CheckPeer() error {

@@ -66,5 +66,5 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 // lacksAddress reports whether a profile is that of a running RocketMQ cluster, and does not say where it is.
 func lacksAddress(profile string) bool {
 	p, err := profiles.Load(profile)
-	return err == nil && p.Kind == profiles.External && !p.IsPeer() && len(p.NameServers)+len(p.Endpoints) == 0
+	return err == nil && p.Kind == profiles.External && p.System.HasNameServers() && len(p.NameServers)+len(p.Endpoints) == 0
 }

@@ -26,6 +26,13 @@ const (
 // String returns the name of the system in profiles.
 func (s System) String() string { return cmp.Or(string(s), "rocketmq") }
 
+// HasNameServers reports whether clients and nodes find the brokers through name servers. Otherwise they are configured
+// with the addresses of the brokers, and Spec.Endpoints are brokers rather than proxies.
+func (s System) HasNameServers() bool { return s == RocketMQ }
+
+// ReportsSettings reports whether running nodes can be asked for their effective settings.
+func (s System) ReportsSettings() bool { return s == RocketMQ }
+
 // Kind says which implementation a node runs, or that the cluster is not started by this program.
 type Kind string
 
@@ -186,12 +193,9 @@ func (n NodeSpec) Program() string {
 	return n.Role
 }
 
-// IsPeer reports whether the system is another one than RocketMQ.
-func (s *Spec) IsPeer() bool { return s.System != RocketMQ }
-
 // UsesProxy reports whether the load goes through proxies.
 func (s *Spec) UsesProxy() bool {
-	return !s.IsPeer() && len(s.Endpoints) > 0 || s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy)
+	return s.System.HasNameServers() && len(s.Endpoints) > 0 || s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy)
 }
 
 // ClientOnly reports whether runs use existing topics and groups, and send only the requests of producers and
@@ -234,7 +238,7 @@ func (s *Spec) UsesDLedger(n *NodeSpec) bool {
 
 // Elects reports whether a node is a broker whose role is decided by elections.
 func (s *Spec) Elects(n *NodeSpec) bool {
-	return n.Role == RoleBroker && s.Controllers() > 0 || s.UsesDLedger(n) || s.IsPeer() && len(s.Nodes) > 1
+	return n.Role == RoleBroker && s.Controllers() > 0 || s.UsesDLedger(n) || s.System != RocketMQ && len(s.Nodes) > 1
 }
 
 // WithRole returns the indexes of the nodes that have a role.

@@ -4,7 +4,7 @@
 // if its client does, it reports each attempt (ProducerConfig.Resend).
 // Only Driver itself is mandatory. Everything else is an optional interface that the engine detects: Protocol and
 // ErrorReporter on the driver, BufferedProducer and Copier on a producer, and those listed at Admin. A driver's package
-// also declares its Capabilities, which CheckNeeds compares with a plan before anything starts.
+// also declares a Spec with its Capabilities, which CheckNeeds compares with a plan before anything starts.
 //
 // Drivers and producers must be safe for concurrent use.
 package driver

@@ -71,7 +71,7 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 // remoting protocol. It takes the path of the load if it can.
 func (r *run) newObserver(cluster profiles.Cluster) (*wire.Observer, error) {
 	addresses := r.entryPoints(cluster)
-	if drivers[r.Options.Driver].protocol != profiles.Remoting {
+	if r.protocol() != profiles.Remoting {
 		addresses = cluster.NameServers()
 	}
 	if len(addresses) == 0 {
@@ -87,7 +87,7 @@ func (r *run) newPreflight(cluster profiles.Cluster, client driver.Driver) (_ dr
 	switch {
 	case r.Profile.Kind != profiles.External && !r.Profile.UsesProxy():
 		return nil, func() {}, nil
-	case own != nil || drivers[r.Options.Driver].protocol != profiles.Remoting:
+	case own != nil || r.protocol() != profiles.Remoting:
 		return own, func() {}, nil
 	}
 	observer, err := r.newObserver(cluster)

@@ -40,11 +40,6 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 			return nil, UsageError(err)
 		}
 	}
-	for _, g := range plan.Producers { // with any driver, because proxies forward in frames as well
-		if err := wire.CheckSendSize(g.LargestSend()); err != nil && !p.IsPeer() {
-			return nil, usagef("producer group %s: %w", g.Name, err)
-		}
-	}
 	if err := checkFaults(plan, p); err != nil {
 		return nil, err
 	}
@@ -124,8 +119,22 @@ func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupporte
 }
 
 func targetCapabilities(p *profiles.Profile) driver.Capabilities {
-	return driver.Capabilities{Provider: i18n.Sprintf("the target %s", p.Name),
+	c := driver.Capabilities{Provider: i18n.Sprintf("the target %s", p.Name),
 		Unsupported: func(f workloads.Feature) i18n.Message { return p.Unsupported(string(f)) }}
+	if !p.IsPeer() {
+		c.CheckLimits = checkRocketMQLimits
+	}
+	return c
+}
+
+// checkRocketMQLimits checks the limits that RocketMQ has with every driver.
+func checkRocketMQLimits(plan *workloads.Plan) error {
+	for _, g := range plan.Producers { // also over gRPC, because proxies forward in frames
+		if err := wire.CheckSendSize(g.LargestSend()); err != nil {
+			return i18n.Errorf("producer group %s: %w", g.Name, err)
+		}
+	}
+	return plan.CheckPriorityQueues()
 }
 
 // checkVersions returns an error if the version of an external broker lacks a feature that the plan needs. Prepare has

@@ -1,20 +1,19 @@
 package runner
 
 import (
-	"cmp"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 
 	"rmqbench/profiles"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/amqp"
+	"rmqbench/workloads/driver/amqp091"
 	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/clientgrpc"
 	"rmqbench/workloads/driver/grpc"
-	"rmqbench/workloads/driver/grpcapi"
+	"rmqbench/workloads/driver/kafka"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -25,122 +24,84 @@ const DefaultDriver = clientgo.Name
 // gRPC, the driver grpc.
 const AutoDriver = "auto"
 
-// driverSpec describes a driver for RocketMQ. The zero value, for "any driver", supports everything.
-type driverSpec struct {
-	capabilities driver.Capabilities
-	protocol     profiles.Protocol
-	create       func(driverOptions) (driver.Driver, error)
-}
-
-// driverOptions say how a driver reaches the target.
-type driverOptions struct {
-	addresses []string          // of the proxies for the driver's protocol, or else of the name servers or a peer's brokers
-	profile   *profiles.Profile // with the credentials filled in
-	access    wire.Access       // the profile's credentials and TLS settings, ready for use
-	log       *slog.Logger
-}
-
-func (o *driverOptions) grpcOptions() grpcapi.Options {
-	user := &o.profile.Access
-	return grpcapi.Options{
-		Endpoints: o.addresses, Namespace: o.profile.Namespace, AccessKey: user.AccessKey, SecretKey: user.SecretKey, TLS: o.access.TLS,
-	}
-}
-
-// drivers has the drivers for RocketMQ by name; see also peerDrivers.
-var drivers = map[string]driverSpec{
-	wire.Name: {wire.Capabilities, profiles.Remoting, func(o driverOptions) (driver.Driver, error) {
-		return wire.New(wire.Options{
-			NameServers: o.addresses, Log: o.log, Cluster: o.profile.Cluster, Access: o.access,
-			JSONHeaders: o.profile.Client[serializeTypeOption] == "JSON",
-		})
-	}},
-	grpc.Name: {grpc.Capabilities, profiles.GRPC, func(o driverOptions) (driver.Driver, error) { return grpc.New(o.grpcOptions()) }},
-	clientgrpc.Name: {clientgrpc.Capabilities, profiles.GRPC, func(o driverOptions) (driver.Driver, error) {
-		return clientgrpc.New(o.grpcOptions())
-	}},
-	clientgo.Name: {clientgo.Capabilities, profiles.Remoting, func(o driverOptions) (driver.Driver, error) {
-		user := &o.profile.Access
-		return clientgo.New(clientgo.Options{
-			NameServers: o.addresses, Log: o.log, AccessKey: user.AccessKey, SecretKey: user.SecretKey, TLS: user.TLS,
-		})
-	}},
-}
+// drivers is the registry of all drivers. The last one for a system must support all that the others for it do.
+var drivers = []driver.Spec{clientgo.Spec, clientgrpc.Spec, grpc.Spec, wire.Spec, amqp.Spec, amqp091.Spec, kafka.Spec}
 
 // Drivers returns the names of all drivers, RocketMQ's first.
-func Drivers() []string { return append(slices.Sorted(maps.Keys(drivers)), peerDriverNames...) }
+func Drivers() []string { return driverNames(func(driver.Spec) bool { return true }) }
+
+func driverNames(keep func(driver.Spec) bool) (names []string) {
+	for _, d := range drivers {
+		if keep(d) {
+			names = append(names, d.Name)
+		}
+	}
+	return names
+}
+
+// driversOf returns the names of the drivers that reach the system of p.
+func driversOf(p *profiles.Profile) []string {
+	return driverNames(func(d driver.Spec) bool { return slices.Contains(d.Systems, p.System.String()) })
+}
+
+// mostCapableDriver returns the name of the driver that supports the most features with p.
+func mostCapableDriver(p *profiles.Profile) string {
+	names := driversOf(p)
+	return names[len(names)-1]
+}
+
+// findDriver returns the zero Spec if no driver has the name.
+func findDriver(name string) driver.Spec {
+	if i := slices.IndexFunc(drivers, func(d driver.Spec) bool { return d.Name == name }); i >= 0 {
+		return drivers[i]
+	}
+	return driver.Spec{}
+}
+
+func (j *Job) driverSpec() driver.Spec     { return findDriver(j.Options.Driver) }
+func (j *Job) protocol() profiles.Protocol { return profiles.Protocol(j.driverSpec().Protocol) }
+
+func (j *Job) driverOptions(addresses []string, log *slog.Logger) driver.Options {
+	p := j.Profile
+	return driver.Options{
+		System: p.System.String(), Addresses: addresses, User: p.Access.AccessKey, Password: p.Access.SecretKey, TLS: j.access.TLS,
+		Cluster: p.Cluster, Namespace: p.Namespace, Client: p.Client, CompileSQL: compileSQL, Log: log,
+	}
+}
 
 // driverCapabilities returns what a driver supports with the client options of p. The error says that it cannot be
-// used with p. "" and AutoDriver stand for a peer's driver, and with RocketMQ for any driver.
+// used with p. "" and AutoDriver stand for any driver of the system.
 func driverCapabilities(name string, p *profiles.Profile) (driver.Capabilities, error) {
-	fitting := slices.Sorted(maps.Keys(drivers))
-	if p.IsPeer() {
-		fitting = []string{peerDrivers[p.System].name}
+	if name == "" || name == AutoDriver {
+		name = mostCapableDriver(p)
 	}
-	switch {
-	case name != "" && name != AutoDriver && !slices.Contains(fitting, name):
-		advice, suffix := []string{"--driver " + strings.Join(fitting, "|")}, "-single"
-		if p.Kind == profiles.External {
-			suffix = "-external"
-		}
-		for system, d := range peerDrivers {
-			if d.name == name {
-				advice = append(advice, "--profile "+system.String()+suffix)
-			}
-		}
-		slices.Sort(advice)
-		return driver.Capabilities{}, i18n.Errorf("profile %s runs %s, which the driver %s cannot reach: use %s",
-			p.Name, p.System, name, i18n.Join(i18n.Plains(advice), " or "))
-	case p.IsPeer():
-		return peerDrivers[p.System].describe((&driverOptions{profile: p}).peerOptions())
+	spec, fitting := findDriver(name), driversOf(p)
+	if slices.Contains(fitting, name) {
+		return spec.Describe((&Job{Profile: p}).driverOptions(nil, nil))
 	}
-	if err := checkClientOptions(name, p.Client); err != nil {
-		return driver.Capabilities{}, err
+	advice, suffix := []string{"--driver " + strings.Join(fitting, "|")}, "-single"
+	if p.Kind == profiles.External {
+		suffix = "-external"
 	}
-	c := drivers[name].capabilities
-	c.CheckLimits = func(plan *workloads.Plan) error { // the rule for priorities holds with every driver for RocketMQ
-		return cmp.Or(plan.CheckPriorityQueues(), driver.CheckPlan(plan, drivers[name].capabilities))
-	}
-	return c, nil
-}
-
-// serializeTypeOption is the client option that selects the header encoding of the driver wire (Java: rocketmq.serialize.type).
-const serializeTypeOption = "serializeType"
-
-// checkClientOptions returns an error unless the driver for RocketMQ with this name has the options.
-func checkClientOptions(name string, options map[string]string) error {
-	for _, key := range slices.Sorted(maps.Keys(options)) {
-		switch value := options[key]; {
-		case key != serializeTypeOption:
-			return i18n.Errorf("client.%s: the only option of the drivers for RocketMQ is %s", key, serializeTypeOption)
-		case value != "JSON" && value != "ROCKETMQ":
-			return i18n.Errorf("client.%s: want JSON or ROCKETMQ (binary), not %q", key, value)
-		case name != wire.Name && name != "" && name != AutoDriver:
-			return i18n.Errorf("client.%s: the driver %s has no options; leave it out, or use --driver wire", key, name)
+	for _, system := range spec.Systems {
+		if _, err := profiles.Load(system + suffix); err == nil {
+			advice = append(advice, "--profile "+system+suffix)
 		}
 	}
-	return nil
-}
-
-// newDriver returns the driver with a name.
-func newDriver(name string, o driverOptions) (driver.Driver, error) {
-	if o.profile.IsPeer() {
-		return peerDrivers[o.profile.System].newDriver(o.peerOptions())
-	}
-	return drivers[name].create(o)
+	return driver.Capabilities{}, i18n.Errorf("profile %s runs %s, which the driver %s cannot reach: use %s",
+		p.Name, p.System, name, i18n.Join(i18n.Plains(advice), " or "))
 }
 
 // driversFor lists the drivers that speak a protocol, for a message.
 func driversFor(protocol profiles.Protocol) i18n.Message {
-	names := slices.DeleteFunc(Drivers(), func(name string) bool { return drivers[name].protocol != protocol })
-	return i18n.Join(i18n.Plains(names), " or ")
+	return i18n.Join(i18n.Plains(driverNames(func(d driver.Spec) bool { return d.Protocol == string(protocol) })), " or ")
 }
 
 // chooseDriver resolves AutoDriver. It asks the first endpoint of an external target that responds. A dry run
 // and a job for a Remote connect to nothing, and go by the default port of gRPC proxies.
 func (j *Job) chooseDriver() string {
-	if j.Profile.IsPeer() {
-		return peerDrivers[j.Profile.System].name
+	if names := driversOf(j.Profile); !slices.Contains(names, DefaultDriver) {
+		return names[0]
 	}
 	onlyGRPC := j.Profile.ServesOnlyGRPC()
 	for _, address := range j.Profile.Endpoints {
@@ -166,7 +127,7 @@ func checkDriver(name string) error {
 
 // entryPoints returns the addresses to which the run's driver connects first.
 func (r *run) entryPoints(cluster profiles.Cluster) []string {
-	if r.Profile.IsPeer() {
+	if !r.Profile.System.HasNameServers() {
 		var addresses []string
 		for _, n := range cluster.Nodes() {
 			addresses = append(addresses, n.Address)
@@ -174,7 +135,7 @@ func (r *run) entryPoints(cluster profiles.Cluster) []string {
 		return addresses
 	}
 	if r.Profile.UsesProxy() {
-		return cluster.Endpoints(drivers[r.Options.Driver].protocol)
+		return cluster.Endpoints(r.protocol())
 	}
 	return cluster.NameServers()
 }
@@ -182,9 +143,9 @@ func (r *run) entryPoints(cluster profiles.Cluster) []string {
 // newClients returns the run's driver and an admin client. For RocketMQ that is always the wire driver's, and bypasses
 // proxies. In client-only mode an observer takes its place.
 func (r *run) newClients(cluster profiles.Cluster) (client driver.Driver, admin driver.Admin, err error) {
-	admin, options := noAdmin{}, driverOptions{r.entryPoints(cluster), r.Profile, r.access, r.log}
-	if r.Profile.IsPeer() {
-		if admin, err = peerDrivers[r.Profile.System].newAdmin(options.peerOptions()); err != nil {
+	admin, options := noAdmin{}, r.driverOptions(r.entryPoints(cluster), r.log)
+	if newAdmin := r.driverSpec().NewAdmin; newAdmin != nil {
+		if admin, err = newAdmin(options); err != nil {
 			return nil, nil, explainAuthError(err, r.Profile)
 		}
 	} else if r.Profile.ClientOnly() {
@@ -199,7 +160,7 @@ func (r *run) newClients(cluster profiles.Cluster) (client driver.Driver, admin 
 			return nil, nil, err
 		}
 	}
-	client, err = newDriver(r.Options.Driver, options)
+	client, err = r.driverSpec().New(options)
 	if err != nil {
 		_ = admin.Close()
 		return nil, nil, err

@@ -23,7 +23,7 @@ func (s overrides) applyDurability(p *profiles.Profile) error {
 			p.SetClientOption(key, value)
 		}
 	}
-	if err != nil || !p.IsPeer() { // RocketMQ's promise follows from what its running brokers report
+	if err != nil || p.System.ReportsSettings() { // the promise follows from what the running brokers report
 		return err
 	}
 	return checkPromise(p.Promise(s.broker), p.Durability)
@@ -33,7 +33,7 @@ func (s overrides) applyDurability(p *profiles.Profile) error {
 // error, and any other difference a warning.
 func (r *run) recordDurability() error {
 	settings := r.overrides.broker
-	if !r.Profile.IsPeer() { // a slave's brokerRole says nothing about its master's
+	if r.Profile.System.ReportsSettings() { // a slave's brokerRole says nothing about its master's
 		isSlave := func(n results.Node) bool {
 			return n.Settings["brokerRole"] == "SLAVE" && n.Settings["enableControllerMode"] != "true"
 		}

@@ -18,7 +18,6 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
-	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/features"
 )
 
@@ -37,10 +36,8 @@ func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
 			path, _, _ := strings.Cut(parsed.workload[0], "=")
 			return nil, usagef("--set %s: the experiments have no workload; set only keys of the target", path)
 		}
-		if o.Driver = AutoDriver; !p.IsPeer() {
-			if o.Driver = wire.Name; p.Kind != profiles.External {
-				o.Set = slices.Insert(o.Set, 0, "broker.enablePropertyFilter=true")
-			}
+		if o.Driver = mostCapableDriver(p); p.TakesRocketMQSettings() {
+			o.Set = slices.Insert(o.Set, 0, "broker.enablePropertyFilter=true")
 		}
 		j, err := Prepare(o)
 		if err != nil {
@@ -109,8 +106,8 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 	if r.Profile.Kind != profiles.External {
 		target.Kill = faultInjector{Cluster: cluster}.killAll
 	}
-	if !r.Profile.IsPeer() && r.Profile.Access.CA == "" { // client-go would not verify the certificate
-		if target.Tracer, err = newDriver(clientgo.Name, driverOptions{cluster.NameServers(), r.Profile, r.access, r.log}); err != nil {
+	if slices.Contains(driversOf(r.Profile), clientgo.Name) && r.Profile.Access.CA == "" { // client-go would not verify the certificate
+		if target.Tracer, err = clientgo.Spec.New(r.driverOptions(cluster.NameServers(), r.log)); err != nil {
 			return nil, err
 		}
 		defer func() { _ = target.Tracer.Close() }()

@@ -128,7 +128,7 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 	}
 	log, closeLog := forwardLog(conn, index)
 	undo = append(undo, closeLog)
-	client, err := newDriver(job.Options.Driver, driverOptions{a.Addresses, job.Profile, job.access, log})
+	client, err := job.driverSpec().New(job.driverOptions(a.Addresses, log))
 	if err != nil {
 		return nil, err
 	}

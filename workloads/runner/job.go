@@ -35,7 +35,6 @@ import (
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/load"
 )
@@ -150,8 +149,8 @@ func Prepare(o Options) (*Job, error) {
 	if o.Driver == AutoDriver {
 		j.Options.Driver, j.guessedDriver = j.chooseDriver(), o.Remote != nil
 	}
-	if j.Profile.Access.CA != "" && j.Options.Driver == clientgo.Name {
-		return nil, usagef("tlsCA: the driver client-go does not verify certificates; omit tlsCA, or use --driver wire")
+	if j.Profile.Access.CA != "" && j.driverSpec().SkipsTLSVerification {
+		return nil, usagef("tlsCA: the driver %s does not verify certificates; omit tlsCA, or use --driver wire", j.Options.Driver)
 	}
 	// Missing jars are no error yet: starting the nodes downloads them, or fails.
 	ofFiles, err := o.checkSettings(j.Profile, plan, sets)
@@ -228,7 +227,7 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 	case o.Profile == "":
 		var capabilities driver.Capabilities
 		if capabilities, err = driverCapabilities(o.Driver, profile); err == nil {
-			err = driver.CheckPlan(plan, capabilities)
+			err = cmp.Or(driver.CheckPlan(plan, capabilities), checkRocketMQLimits(plan))
 		}
 		if err != nil {
 			err = UsageError(err)

@@ -123,7 +123,7 @@ func (r *run) claimNames(ctx context.Context, admin driver.Admin) (release func(
 // o.Set describe. It leaves those of live runs alone, on whichever machine they run. With o.DryRun it deletes nothing.
 // It returns the leftovers that it has dealt with, also after an error. Errors in the input wrap ErrUsage.
 func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
-	if p, err := profiles.Load(cmp.Or(o.Profile, profiles.DefaultName)); err == nil && (p.Kind != profiles.External || p.IsPeer()) {
+	if p, err := profiles.Load(cmp.Or(o.Profile, profiles.DefaultName)); err == nil && (p.Kind != profiles.External || !p.System.HasNameServers()) {
 		return nil, errNothingToClean
 	}
 	o.Workload, o.Driver = workloads.LibraryPrefix+"smoke", wire.Name // is not run; every target supports it

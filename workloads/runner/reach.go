@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/results"
@@ -57,7 +58,7 @@ func (r *run) checkPorts(ctx context.Context) error {
 
 // proxyService returns what the run's driver needs at an endpoint.
 func (j *Job) proxyService() wire.Service {
-	if drivers[j.Options.Driver].protocol == profiles.GRPC {
+	if j.protocol() == profiles.GRPC {
 		return wire.ServiceGRPC
 	}
 	return wire.ServiceProxy
@@ -172,7 +173,7 @@ func firstRoutes(ctx context.Context, servers, topics []string,
 }
 
 func (r *run) advertisedOverGRPC(ctx context.Context, endpoint, topic string) (map[string]string, error) {
-	proxies, err := grpcapi.New((&driverOptions{[]string{endpoint}, r.Profile, r.access, r.log}).grpcOptions())
+	proxies, err := grpcapi.New(grpcapi.OptionsOf(r.driverOptions([]string{endpoint}, r.log)))
 	if err != nil {
 		return nil, err
 	}
@@ -246,7 +247,7 @@ func remotingProxyCapabilities(proxy i18n.Message, lacks func(workloads.Feature)
 
 // checkProxies returns an error if the proxies that a profile starts cannot serve a plan through the driver.
 func checkProxies(plan *workloads.Plan, p *profiles.Profile, driverName string) error {
-	switch protocol := drivers[driverName].protocol; {
+	switch protocol := profiles.Protocol(findDriver(driverName).Protocol); {
 	case protocol == profiles.GRPC && !p.UsesProxy():
 		return i18n.Errorf("the driver %s needs a proxy, and profile %s has none: use --profile go-proxy, "+
 			"or --endpoint HOST:PORT for a running one", driverName, p.Name)
@@ -258,4 +259,27 @@ func checkProxies(plan *workloads.Plan, p *profiles.Profile, driverName string) 
 	return driver.CheckNeeds(plan.Needs(), remotingProxyCapabilities(i18n.Sprintf("of %s", p.Name), func(f workloads.Feature) bool {
 		return p.HasJavaProxy() && (f == workloads.PopMode || f == workloads.Priorities || f == workloads.Requests)
 	}))
+}
+
+// handshakeTimeout is how long each address of an external peer may take to accept a client.
+const handshakeTimeout = 10 * time.Second
+
+// checkHandshake explains why an external peer does not accept a client. At a wrong port, the clients' own errors are cryptic.
+func (r *run) checkHandshake(ctx context.Context, cluster profiles.Cluster) error {
+	d, options := r.driverSpec(), r.driverOptions(r.entryPoints(cluster), r.log)
+	admin, err := d.NewAdmin(options)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = admin.Close() }()
+	limited, cancel := context.WithTimeout(ctx, handshakeTimeout*time.Duration(len(options.Addresses)))
+	defer cancel()
+	if err = admin.(driver.Pinger).Ping(limited); err == nil || ctx.Err() != nil {
+		return err
+	} else if explained := explainAuthError(err, r.Profile); !errors.Is(err, explained) {
+		return explained
+	}
+	return i18n.Errorf("%s accepts connections, but does not respond like a broker of %s: check that this is its port for clients "+
+		"(%d by default), and whether it requires --set tls=true or --set accessKey=NAME (%w)",
+		strings.Join(options.Addresses, ", "), r.Profile.System, d.Port, err)
 }

@@ -194,7 +194,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 		if r.Profile.UsesProxy() && slices.ContainsFunc(r.Plan.Topics, isMixed) {
 			opt.Overrides["enableMixedMessageType"] = cmp.Or(opt.Overrides["enableMixedMessageType"], "true")
 		}
-	} else if !r.Profile.IsPeer() {
+	} else if r.protocol() != "" {
 		if err := r.checkPorts(ctx); err != nil {
 			return err
 		}
@@ -218,7 +218,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 			err = errors.Join(err, results.Errorf("target.stopFailed", "stopping the target: %w", serr))
 		}
 	}()
-	if external && r.Profile.IsPeer() {
+	if external && r.driverSpec().NewAdmin != nil {
 		err = r.checkHandshake(ctx, cluster)
 	} else if external {
 		err = r.checkRoutes(ctx)
@@ -227,7 +227,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 		return err
 	}
 	if r.Profile.UsesProxy() {
-		r.result.Profile.Endpoints = cluster.Endpoints(drivers[r.Options.Driver].protocol)
+		r.result.Profile.Endpoints = cluster.Endpoints(r.protocol())
 	}
 	if err := r.checkProxyFeatures(ctx, r.result.Profile.Endpoints); err != nil {
 		return err

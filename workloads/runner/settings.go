@@ -64,7 +64,7 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 		},
 	})
 	switch {
-	case err == nil && p.Kind != profiles.External && p.File == "" && !p.IsPeer(): // other targets report their limit once they run
+	case err == nil && p.TakesRocketMQSettings() && p.File == "": // other targets report their limit once they run
 		return warnings, checkMessageSize(plan, i18n.Sprintf("the brokers"), cmp.Or(brokerOverrides(plan, sets)["maxMessageSize"],
 			strconv.Itoa(workloads.DefaultMaxMessageSize)), false)
 	case err == nil:
@@ -283,7 +283,7 @@ func (s overrides) runnableProfile(name string) (*profiles.Profile, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.Kind == profiles.External && p.IsPeer() && len(p.Endpoints) == 0 {
+	if p.Kind == profiles.External && !p.System.HasNameServers() && len(p.Endpoints) == 0 {
 		return nil, i18n.Errorf("profile %s needs the address of a broker: add --endpoint HOST:PORT", p.Name)
 	}
 	if p.Kind == profiles.External && len(p.NameServers)+len(p.Endpoints) == 0 {
@@ -401,7 +401,7 @@ func TargetSets(profile string) (all []string) {
 	if err != nil {
 		return nil
 	}
-	if startedTarget.matches(p) && !p.IsPeer() {
+	if p.TakesRocketMQSettings() {
 		all = append(all, "broker.")
 		if p.UsesProxy() {
 			all = append(all, "proxy.")

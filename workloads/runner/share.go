@@ -13,7 +13,7 @@ import (
 // assignment is what a generator needs for one run: the job, and what the coordinator has found out about the target.
 type assignment struct {
 	Job        packedJob
-	Addresses  []string // see driverOptions
+	Addresses  []string // see driver.Options
 	Generators int
 
 	// These are as in load.Config.

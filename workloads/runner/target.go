@@ -212,7 +212,7 @@ func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []res
 	for _, n := range cluster.Nodes() {
 		nodes = append(nodes, results.Node{Name: n.Name, Role: n.Role, Address: n.Address, Version: n.Version, Command: n.Command})
 	}
-	if r.Profile.IsPeer() { // its nodes do not report their settings
+	if !r.Profile.System.ReportsSettings() {
 		return nodes
 	}
 	if r.Profile.Kind == profiles.External {
@@ -230,7 +230,7 @@ func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []res
 // nodeStates returns a query for the state of the nodes that describeNodes has found, or nil in client-only mode
 // and for an external peer.
 func (r *run) nodeStates(cluster profiles.Cluster) func(context.Context) []results.NodeState {
-	if r.Profile.ClientOnly() || r.Profile.IsPeer() && r.Profile.Kind == profiles.External {
+	if r.Profile.ClientOnly() || !r.Profile.System.HasNameServers() && r.Profile.Kind == profiles.External {
 		return nil
 	}
 	described := r.result.Nodes
@@ -347,7 +347,7 @@ func (r *run) inspect(ctx context.Context, cluster profiles.Cluster) {
 	if r.Options.Inspect == nil {
 		return
 	}
-	if r.Profile.IsPeer() {
+	if !r.Profile.System.HasNameServers() {
 		r.Options.Inspect(BrokerState{Masters: 1, Replicas: len(cluster.Nodes()), LogBytes: -1})
 		return
 	}

@@ -24,6 +24,9 @@ import (
 // Name is the driver's name on the command line.
 const Name = "amqp"
 
+// Spec describes the driver.
+var Spec = driver.Spec{Name: Name, Systems: []string{"activemq", "artemis"}, Describe: Describe, New: New, NewAdmin: NewAdmin, Port: 5672}
+
 // Describe returns what the driver can do with a system. It has no client options.
 func Describe(o driver.Options) (driver.Capabilities, error) {
 	c := driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), Unsupported: unsupported}

@@ -31,6 +31,9 @@ import (
 // Name is the driver's name on the command line.
 const Name = "amqp091"
 
+// Spec describes the driver.
+var Spec = driver.Spec{Name: Name, Systems: []string{"rabbitmq"}, Describe: Describe, New: New, NewAdmin: NewAdmin, Port: 5672}
+
 const (
 	// heartbeat is the lowest timeout that RabbitMQ advises. It decides when a client leaves a frozen node.
 	heartbeat    = 5 * time.Second

@@ -87,6 +87,15 @@ type Options struct {
 // Name is the driver's name on the command line.
 const Name = "client-go"
 
+// Spec describes the driver.
+var Spec = driver.Spec{
+	Name: Name, Systems: []string{"rocketmq"}, Protocol: "remoting", SkipsTLSVerification: true,
+	Describe: rocketmq.WithoutOptions(Name, Capabilities),
+	New: func(o driver.Options) (driver.Driver, error) {
+		return New(Options{NameServers: o.Addresses, Log: o.Log, AccessKey: o.User, SecretKey: o.Password, TLS: o.TLS != nil})
+	},
+}
+
 const neverCompress = math.MaxInt
 
 var noPop = i18n.Sprintf("client-go has no POP consumer; use the driver wire, or push consumers")

@@ -26,10 +26,17 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/grpcapi"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // Name is the driver's name on the command line.
 const Name = "client-grpc"
+
+// Spec describes the driver.
+var Spec = driver.Spec{
+	Name: Name, Systems: []string{"rocketmq"}, Protocol: "gRPC", Describe: rocketmq.WithoutOptions(Name, Capabilities),
+	New: func(o driver.Options) (driver.Driver, error) { return New(grpcapi.OptionsOf(o)) },
+}
 
 // Capabilities declares what the client lacks, beyond what the protocol does.
 var Capabilities = driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), CheckLimits: checkLimits,

@@ -18,10 +18,17 @@ import (
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/grpcapi"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 // Name is what the driver is called on the command line.
 const Name = "grpc"
+
+// Spec describes the driver.
+var Spec = driver.Spec{
+	Name: Name, Systems: []string{"rocketmq"}, Protocol: "gRPC", Describe: rocketmq.WithoutOptions(Name, Capabilities),
+	New: func(o driver.Options) (driver.Driver, error) { return New(grpcapi.OptionsOf(o)) },
+}
 
 // Capabilities declares that the driver supports all that the protocol does.
 var Capabilities = grpcapi.Capabilities(Name)

@@ -31,6 +31,11 @@ type Options struct {
 	TLS                  *tls.Config // nil: plain
 }
 
+// OptionsOf returns the parts of o that the gRPC drivers use.
+func OptionsOf(o driver.Options) Options {
+	return Options{Endpoints: o.Addresses, Namespace: o.Namespace, AccessKey: o.User, SecretKey: o.Password, TLS: o.TLS}
+}
+
 // Capabilities declares what a driver can do over gRPC.
 func Capabilities(name string) driver.Capabilities {
 	return driver.Capabilities{Provider: i18n.Sprintf("the driver %s", name), Unsupported: func(f workloads.Feature) i18n.Message {

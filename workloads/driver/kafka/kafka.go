@@ -31,6 +31,9 @@ import (
 // Name is the driver's name on the command line.
 const Name = "kafka"
 
+// Spec describes the driver.
+var Spec = driver.Spec{Name: Name, Systems: []string{"kafka"}, Describe: Describe, New: New, NewAdmin: NewAdmin, Port: 9092}
+
 // backoff replaces the client's pauses of up to 5 s, which would be measured as part of an outage.
 const backoff = 100 * time.Millisecond
 

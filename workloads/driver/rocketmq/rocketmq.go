@@ -4,14 +4,26 @@
 package rocketmq
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"unsafe"
 
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
+
+// WithoutOptions returns driver.Spec.Describe for a driver that has no client options.
+func WithoutOptions(name string, c driver.Capabilities) func(driver.Options) (driver.Capabilities, error) {
+	return func(o driver.Options) (driver.Capabilities, error) {
+		if keys := slices.Sorted(maps.Keys(o.Client)); len(keys) > 0 {
+			return c, i18n.Errorf("client.%s: the driver %s has no options; leave it out, or use --driver wire", keys[0], name)
+		}
+		return c, nil
+	}
+}
 
 // Protocol implements driver.Protocol. Drivers embed it.
 type Protocol struct{}

@@ -98,14 +98,19 @@ func CheckFrameLimit() error {
 // NewAccess returns an Access that signs requests unless accessKey is empty. With useTLS, the target's
 // certificate is verified against caFile, or not at all if that is empty. An error is about caFile.
 func NewAccess(accessKey, secretKey string, useTLS bool, caFile string) (a Access, err error) {
-	if accessKey != "" {
-		a.Credentials = &protocol.Credentials{AccessKey: accessKey, SecretKey: secretKey}
-	}
+	a.Credentials = newCredentials(accessKey, secretKey)
 	if useTLS {
 		settings := remoting.TLSClientSettings{Enable: "true", AuthServer: caFile != "", ClientTrustPath: caFile}
 		a.TLS, err = settings.Config(slog.New(slog.DiscardHandler), "", false)
 	}
 	return a, err
+}
+
+func newCredentials(accessKey, secretKey string) *protocol.Credentials {
+	if accessKey == "" {
+		return nil
+	}
+	return &protocol.Credentials{AccessKey: accessKey, SecretKey: secretKey}
 }
 
 // Inspector queries the nodes of a target for their topology and state. It is safe for concurrent use.

@@ -17,6 +17,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"rmqbench/refbroker/admin"
@@ -47,6 +49,32 @@ type Options struct {
 
 // Name is what the driver is called on the command line.
 const Name = "wire"
+
+// Spec describes the driver.
+var Spec = driver.Spec{
+	Name: Name, Systems: []string{"rocketmq"}, Protocol: "remoting", Describe: describe,
+	New: func(o driver.Options) (driver.Driver, error) {
+		return New(Options{
+			NameServers: o.Addresses, Log: o.Log, Cluster: o.Cluster, Access: Access{newCredentials(o.User, o.Password), o.TLS},
+			JSONHeaders: o.Client[serializeTypeOption] == "JSON",
+		})
+	},
+}
+
+// serializeTypeOption is the client option that selects the header encoding (Java: rocketmq.serialize.type).
+const serializeTypeOption = "serializeType"
+
+func describe(o driver.Options) (driver.Capabilities, error) {
+	for _, key := range slices.Sorted(maps.Keys(o.Client)) {
+		switch value := o.Client[key]; {
+		case key != serializeTypeOption:
+			return Capabilities, i18n.Errorf("client.%s: the only option of the drivers for RocketMQ is %s", key, serializeTypeOption)
+		case value != "JSON" && value != "ROCKETMQ":
+			return Capabilities, i18n.Errorf("client.%s: want JSON or ROCKETMQ (binary), not %q", key, value)
+		}
+	}
+	return Capabilities, nil
+}
 
 // Driver makes producers and consumers that use the protocol directly.
 type Driver struct {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
 )
 
@@ -43,5 +44,25 @@ func TestPeerAtWrongPort(t *testing.T) {
 	}
 	if _, err := job.Run(t.Context(), nil); err == nil || !strings.Contains(err.Error(), address+" accepts connections") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// A Spec names its systems and its protocol as strings, which the compiler does not check.
+func TestDriverSpecs(t *testing.T) {
+	t.Parallel()
+	for _, d := range drivers {
+		for _, system := range d.Systems {
+			p, err := profiles.Load(strings.TrimPrefix(system+"-external", "rocketmq-"))
+			if err != nil {
+				t.Fatalf("%s: %v", d.Name, err)
+			}
+			if _, err := driverCapabilities(d.Name, p); err != nil {
+				t.Errorf("%s: %v", d.Name, err)
+			}
+			hasProtocol := d.Protocol == string(profiles.Remoting) || d.Protocol == string(profiles.GRPC)
+			if hasAdmin := d.NewAdmin != nil && d.Port != 0; d.New == nil || hasProtocol == p.IsPeer() || hasAdmin != p.IsPeer() {
+				t.Errorf("the Spec does not fit %s: %+v", system, d)
+			}
+		}
 	}
 }

@@ -1,0 +1,42 @@
+package driver
+
+import (
+	"crypto/tls"
+	"log/slog"
+)
+
+// Spec describes a driver. The package of each driver declares one, and package runner lists them.
+type Spec struct {
+	Name    string   // the value of --driver
+	Systems []string // the systems that the driver reaches, as profiles name them
+	// Protocol is "remoting" or "gRPC", and selects the port of a RocketMQ proxy. It is empty for other systems.
+	Protocol string
+	// SkipsTLSVerification is set if the client cannot verify the certificates of servers.
+	SkipsTLSVerification bool
+
+	// Describe returns what the driver supports, or an error about Options.Client. It does no I/O, and gets no addresses.
+	Describe func(Options) (Capabilities, error)
+	// New returns a driver, which the caller must close.
+	New func(Options) (Driver, error)
+	// NewAdmin returns an admin client that is also a Provisioner and a Pinger. It is nil in the drivers for RocketMQ,
+	// which share the admin client of the driver wire.
+	NewAdmin func(Options) (Admin, error)
+	// Port is the default port of the servers. An error names it if the client from NewAdmin gets no valid response.
+	Port int
+}
+
+// Options say how a driver and its Admin reach their target.
+type Options struct {
+	System string // one of Spec.Systems
+	// Addresses has host:port of the proxies or, without them, of the name servers. For a system that has neither, it
+	// has the brokers in the order of the profile.
+	Addresses          []string
+	User, Password     string      // RocketMQ's access key and secret key; empty: no login
+	TLS                *tls.Config // nil: plain connections
+	Cluster, Namespace string      // optional, and only for RocketMQ
+	// Client has the profile's client options, with those that its durability needs. The driver defines the keys.
+	Client map[string]string
+	// CompileSQL is for drivers that apply SQL filters themselves.
+	CompileSQL func(expression string) (Selector, error)
+	Log        *slog.Logger
+}
