@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/results"
@@ -11,14 +12,8 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
-const (
-	// errorGap is the longest pause within a series of errors: the official client retries after 3 s.
-	errorGap = 4 * time.Second
-	// persistentAfter is how long a series of rejections must last to count as persistent.
-	persistentAfter = 2 * time.Second
-	// maxErrorKinds bounds the kinds of error that are kept; a broker chooses the codes.
-	maxErrorKinds = 64
-)
+// persistentAfter is how long a series of rejections must last to count as persistent.
+const persistentAfter = 2 * time.Second
 
 // Requests of the engine itself whose errors have no other place in the result.
 const (
@@ -28,79 +23,62 @@ const (
 	opDeadLetters driver.Op = "read dead letters"
 )
 
-// clientErrors collects the errors that clients retry or skip. Without it, a consumer whose every pull is rejected
-// would look like a slow one. It is safe for concurrent use, and adding to a known kind does not allocate.
+// clientErrors counts failed sends and the errors that clients retry or skip, and detects rejections that persist.
+// Without it, a consumer whose every pull is rejected would look like a slow one. It is safe for concurrent use.
 type clientErrors struct {
-	log        *slog.Logger
-	protocol   driver.Protocol
-	persistent chan struct{} // closed at the first persistent rejection of a consumer
-	feed       *errorFeed    // nil unless errors are shown
+	recorder.Errors
+	log      *slog.Logger
+	protocol driver.Protocol
+	closing  atomic.Bool // see recorder.ErrorKey.Closing
 
-	mu      sync.Mutex
-	kinds   []errorKind // in the order of their first occurrence
-	blocked error       // the first persistent rejection
-	closed  bool        // the clients are shutting down, which causes errors of its own
+	blockOnce  sync.Once
+	persistent chan struct{} // closed at the first persistent rejection of a consumer
+	blocked    error         // that rejection; it may be read once persistent is closed
 }
 
-// errorKind counts the errors with one Op and Code. Text is that of the first error in the latest series.
+// errorKind has the errors with one Op and Code, as the verdict sees them.
 type errorKind struct {
-	driver.ClientError
-	CodeName    string
-	Rejected    bool // by a broker, for a reason that is not transient
-	Count       int64
-	Since, Last time.Time // of the latest series
+	recorder.ErrorCount
+	protocol driver.Protocol
 }
 
 func newClientErrors(log *slog.Logger, protocol driver.Protocol) *clientErrors {
 	return &clientErrors{log: log, protocol: protocol, persistent: make(chan struct{})}
 }
 
+// add counts a failed request other than a send.
 func (c *clientErrors) add(err driver.ClientError, now time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	i := slices.IndexFunc(c.kinds, func(k errorKind) bool { return k.Op == err.Op && k.Code == err.Code })
-	if c.closed && err.Op != opQueryLag && err.Op != opDeadLetters || i < 0 && len(c.kinds) == maxErrorKinds {
-		return
-	}
-	if err.Op != opSend { // handleResult adds all failed sends
-		c.feed.add(err, "")
-	}
-	if i < 0 {
-		i, c.kinds = len(c.kinds), append(c.kinds, errorKind{
-			CodeName: recorder.CodeName(c.protocol, err.Code), Rejected: err.Code != 0 && !c.protocol.IsTransient(err.Code),
-		})
-	}
-	k := &c.kinds[i]
-	if now.Sub(k.Last) > errorGap {
-		k.ClientError, k.Since = driver.ClientError{Op: err.Op, Code: err.Code, Text: recorder.CleanRemark(err.Text)}, now
-		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
-	}
-	k.Count++
-	k.Last = now
-	if k.persists() && k.Rejected && c.blocked == nil {
-		c.blocked = k.failure().Err()
-		close(c.persistent)
+	if !c.closing.Load() || err.Op == opQueryLag || err.Op == opDeadLetters {
+		c.count(recorder.ErrorKey{Op: err.Op, Code: err.Code}, err.Text, 0, now)
 	}
 }
 
-// merge adds the errors that a generator has had in the whole run.
-func (c *clientErrors) merge(kinds []errorKind) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, other := range kinds {
-		i := slices.IndexFunc(c.kinds, func(k errorKind) bool { return k.Op == other.Op && k.Code == other.Code })
-		if i < 0 {
-			c.kinds = append(c.kinds, other)
-			continue
-		}
-		k := &c.kinds[i]
-		if other.Last.After(k.Last) {
-			*k, other = other, *k
-		}
-		if k.Count += other.Count; other.Since.Before(k.Since) && k.Since.Sub(other.Last) <= errorGap { // one series
-			k.Since = other.Since
-		}
+// addSend counts a failed attempt to send a number of messages.
+func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now time.Time) {
+	key, rejected := recorder.ErrorKey{Op: op, Code: r.Code, Closing: c.closing.Load()}, 0
+	if r.Code != 0 {
+		key.Kind, rejected = c.protocol.RejectionKind(r.Code, r.Remark), messages
+	} else if op == opSend {
+		key.Outcome = r.Outcome
 	}
+	c.count(key, r.Remark, rejected, now)
+}
+
+func (c *clientErrors) count(key recorder.ErrorKey, text string, rejected int, now time.Time) {
+	k := errorKind{c.Add(key, text, int64(rejected), now), c.protocol}
+	if _, judged := byRequest(k.ErrorCount); judged && k.Since.Equal(k.Last) { // the start of a series
+		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
+	}
+	if k.persists() && k.isPermanent() {
+		c.blockOnce.Do(func() { c.blocked = k.failure().Err(); close(c.persistent) })
+	}
+}
+
+// byRequest groups errors for the verdict. Of the failed sends it keeps those that say why a connection failed, because
+// the result shows the others elsewhere.
+func byRequest(c recorder.ErrorCount) (_ recorder.ErrorKey, judged bool) {
+	disconnected := (c.Outcome == driver.Broken || c.Outcome == driver.Unsent) && c.Text != ""
+	return recorder.ErrorKey{Op: c.Op, Code: c.Code}, !c.Closing && (c.Op != opSend || disconnected)
 }
 
 // watchClientErrors has the driver report the errors that its clients retry or skip.
@@ -111,27 +89,21 @@ func (e *engine) watchClientErrors() {
 	}
 }
 
-func (c *clientErrors) close() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closed = true
-}
-
-func (c *clientErrors) firstBlocking() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.blocked
-}
-
-// matching returns the kinds for which keep is true. A nil c has none.
-func (c *clientErrors) matching(keep func(*errorKind) bool) []errorKind {
+// kindsSince returns the kinds whose last error is not before t. A nil c has none.
+func (c *clientErrors) kindsSince(t time.Time) (kinds []errorKind) {
 	if c == nil {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(c.kinds), func(k errorKind) bool { return !keep(&k) })
+	for _, n := range recorder.GroupErrors(c.Totals(), byRequest) {
+		if !n.Last.Before(t) {
+			kinds = append(kinds, errorKind{n, c.protocol})
+		}
+	}
+	return kinds
 }
+
+// isPermanent reports whether a broker has rejected the requests for a reason that is not transient.
+func (k *errorKind) isPermanent() bool { return k.Code != 0 && !k.protocol.IsTransient(k.Code) }
 
 // persists reports whether a request that consumers depend on keeps failing. Rebalancing is exempt: it normally
 // fails until the broker knows the group.
@@ -145,7 +117,7 @@ func (k *errorKind) reason() results.Message {
 	if k.Code == 0 {
 		return describeError("", k.Text)
 	}
-	return describeError(k.CodeName, k.Text)
+	return describeError(recorder.CodeName(k.protocol, k.Code), k.Text)
 }
 
 func (k *errorKind) failure() results.Message {
@@ -167,14 +139,14 @@ func (e *engine) requestFailed(op driver.Op, err error) {
 func (e *engine) judgeClientErrors(run *results.Run) (incomplete results.Message, notes []results.Message) {
 	behind := run.Ledger.Lost > 0 || slices.Contains(e.end.consumedAll, false)
 	faults, end := len(e.plan.Faults()) > 0, e.start.Add(e.end.drainEnd)
-	for _, k := range e.clientErrors.matching(func(k *errorKind) bool { return !k.Last.Before(e.start) }) {
-		explains := behind && end.Sub(k.Last) <= errorGap
+	for _, k := range e.clientErrors.kindsSince(e.start) {
+		explains := behind && end.Sub(k.Last) <= recorder.ErrorGap
 		byFault := faults && k.Since.Sub(e.start) > persistentAfter
 		switch {
-		case explains && k.persists() && (k.Rejected || run.Ledger.Received == 0) && !byFault && incomplete.IsZero():
+		case explains && k.persists() && (k.isPermanent() || run.Ledger.Received == 0) && !byFault && incomplete.IsZero():
 			incomplete = k.failure()
 		case k.Op == driver.OpMembership && !explains:
-		case k.Op == opRetriedSend, explains && k.Op != opSend, !byFault && (k.Rejected || k.Op == opSend):
+		case k.Op == opRetriedSend, explains && k.Op != opSend, !byFault && (k.isPermanent() || k.Op == opSend):
 			notes = append(notes, k.note())
 		}
 	}

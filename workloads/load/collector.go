@@ -24,6 +24,7 @@ type collector struct {
 	lag     *lagPoller
 	slaves  *replicaPoller
 	jumps   clockJumps
+	errors  recorder.ErrorCursor
 	last    time.Duration // end of the last interval
 
 	windows []*window // by threshold; nil for those that need none
@@ -194,7 +195,8 @@ func (c *collector) point(logs results.Histograms, end time.Duration) results.Po
 		EndMillis: end.Milliseconds(), SpanMillis: (end - c.last).Milliseconds(),
 		Phase: c.e.phases[c.e.phaseAt((c.last+end)/2)].Name,
 		Ops:   map[string]results.OpPoint{}, Lag: c.lag.take(), Nodes: c.e.usage.Sample(c.e.isMeasured((c.last + end) / 2)),
-		LateMicros: all.Hist[recorder.Lateness].Max(), Rejections: c.e.rejections.Take(), Behind: c.slaves.take(),
+		LateMicros: all.Hist[recorder.Lateness].Max(), Behind: c.slaves.take(),
+		Rejections: recorder.RejectionsByLabel(c.errors.Next(&c.e.clientErrors.Errors)),
 	}
 	planned := map[string]int64{results.OpReceive: all.Expected}
 	for g, d := range c.planned {

@@ -127,7 +127,7 @@ func (e *engine) prepareGenerators(ctx context.Context) error {
 		return err
 	}
 	common := preparation{
-		SetupBegan: e.setupBegan, TimerSkew: e.targetClock.skew, SeesGroups: e.seesGroups(), ShowErrors: e.cfg.ShowErrors != nil,
+		SetupBegan: e.setupBegan, TimerSkew: e.targetClock.skew, SeesGroups: e.seesGroups(),
 		EarlierRuns: e.guard.earlierRuns,
 	}
 	for _, r := range e.remotes { // the clocks of a message's sender and receiver may both be wrong
@@ -199,9 +199,6 @@ func (e *engine) stopGenerators() {
 		e.abandonOnError(r, e.syncLedger(ctx, r, true))
 		r.reporting.Lock() // for good: there are no more reports
 		e.abandonOnError(r, e.fetchReport(r, reportRequest{At: e.elapsed(), EndsInterval: true, Last: true}))
-		if last := r.last.Load(); last != nil {
-			e.clientErrors.merge(last.ClientErrors)
-		}
 		if now, err := e.measureClock(ctx, r); err == nil {
 			r.drift = new(now.ahead + r.clock.correction() - r.clock.ahead)
 		}

@@ -18,6 +18,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // testFleet has generators in the test's bubble, which share the coordinator's target.
@@ -299,15 +300,16 @@ func TestGeneratorFindsBacklog(t *testing.T) {
 
 func TestMergeClientErrors(t *testing.T) {
 	t.Parallel()
-	kind := func(op driver.Op, since, last int64) errorKind {
-		return errorKind{ClientError: driver.ClientError{Op: op}, Count: 1, Since: time.Unix(since, 0), Last: time.Unix(last, 0)}
+	kind := func(op driver.Op, since, last int64) recorder.ErrorCount {
+		return recorder.ErrorCount{ErrorKey: recorder.ErrorKey{Op: op}, Count: 1, Since: time.Unix(since, 0), Last: time.Unix(last, 0)}
 	}
 	c := &clientErrors{}
-	c.merge([]errorKind{kind("a", 10, 20), kind("b", 50, 60)})
-	c.merge([]errorKind{kind("a", 21, 30), kind("b", 1, 2)})
-	want := []errorKind{kind("a", 10, 30), kind("b", 50, 60)}
+	for _, k := range []recorder.ErrorCount{kind("a", 10, 20), kind("b", 50, 60), kind("a", 21, 30), kind("b", 1, 2)} {
+		c.Merge(k)
+	}
+	want := []recorder.ErrorCount{kind("a", 10, 30), kind("b", 50, 60)}
 	want[0].Count, want[1].Count = 2, 2
-	if !slices.Equal(c.kinds, want) {
-		t.Errorf("%+v", c.kinds)
+	if !slices.Equal(c.Totals(), want) {
+		t.Errorf("%+v", c.Totals())
 	}
 }

@@ -73,7 +73,6 @@ type engine struct {
 	created          createdResources
 
 	delayLevels          []time.Duration // indexed by level
-	rejections           *recorder.Rejections
 	events               eventLog
 	live                 liveLog
 	eventsDone           atomic.Bool
@@ -151,7 +150,6 @@ func newEngine(cfg Config) (*engine, error) {
 	}
 	e.topics = newTopicSets(cfg.Plan, e.names)
 	e.admin, e.protocol = newAdmin(cfg.Admin), protocolOf(cfg.Driver)
-	e.rejections = recorder.NewRejections(e.protocol)
 	e.clientErrors = newClientErrors(e.log, e.protocol)
 	e.layOutPhases()
 	e.catchUp = newCatchUpTracker(len(e.phases))
@@ -196,8 +194,7 @@ func (e *engine) announceMeasuring() {
 func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	defer e.tuneRuntime()()
 	if e.cfg.ShowErrors != nil {
-		e.clientErrors.feed = &errorFeed{protocol: e.protocol}
-		defer e.clientErrors.feed.start(e.cfg.ShowErrors)()
+		defer e.clientErrors.startFeed(e.cfg.ShowErrors)()
 	}
 	defer func() {
 		leftovers := e.removeCreated()
@@ -433,7 +430,7 @@ func (e *engine) maxSendTimeout() time.Duration {
 // What a producer still has in flight comes back as Broken.
 func (e *engine) closeClients() {
 	e.stopGenerators()
-	e.clientErrors.close()
+	e.clientErrors.closing.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), e.closeGrace())
 	defer cancel()
 	e.sendGate.Lock()   // waits for users that are calling a producer; the others see that the run is over

@@ -2,7 +2,6 @@ package load
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,84 +12,17 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
-// maxFeedKinds bounds the lines of an errorFeed in a second. Errors of further kinds are only counted.
+// maxFeedKinds bounds the lines of the feed in a second. Errors of further kinds are only counted.
 const maxFeedKinds = 5
 
-// errorFeed implements Config.ShowErrors. Clients never wait for the output, and adding to a known kind does not
-// allocate. A nil feed does nothing.
-type errorFeed struct {
-	protocol driver.Protocol
-
-	mu        sync.Mutex
-	feedBatch // since the last output
-}
-
-type feedBatch struct {
-	Kinds  []feedKind
-	Others int64
-}
-
-// feedKind counts the errors with one Op, Code and outcome. Text is that of the first one.
-type feedKind struct {
-	driver.ClientError
-	Outcome string // of a send
-	Count   int64
-}
-
-func (f *errorFeed) add(err driver.ClientError, outcome string) {
-	if f == nil {
-		return
-	}
-	if err.Code != 0 {
-		outcome = "" // the code says more
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.count(feedKind{err, outcome, 1})
-}
-
-func (b *feedBatch) count(n feedKind) {
-	i := slices.IndexFunc(b.Kinds, func(k feedKind) bool { return k.Op == n.Op && k.Code == n.Code && k.Outcome == n.Outcome })
-	switch {
-	case i >= 0:
-		b.Kinds[i].Count += n.Count
-	case len(b.Kinds) == maxFeedKinds:
-		b.Others += n.Count
-	default:
-		text := strings.Clone(recorder.CleanRemark(n.Text)) // a remark may be part of a driver's buffer
-		b.Kinds = append(b.Kinds, feedKind{driver.ClientError{Op: n.Op, Code: n.Code, Text: text}, n.Outcome, n.Count})
-	}
-}
-
-// take returns the errors since the last call.
-func (f *errorFeed) take() (b feedBatch) {
-	if f != nil {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		b, f.feedBatch = f.feedBatch, b
-	}
-	return b
-}
-
-// merge adds the errors of a generator.
-func (f *errorFeed) merge(b feedBatch) {
-	if f == nil {
-		return
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.Others += b.Others
-	for _, k := range b.Kinds {
-		f.count(k)
-	}
-}
-
-// start shows the errors once a second. stop shows the rest.
-func (f *errorFeed) start(show func(i18n.Message)) (stop func()) {
+// startFeed implements Config.ShowErrors. It shows the new errors once a second, and stop shows the rest. Clients never
+// wait for the output.
+func (c *clientErrors) startFeed(show func(i18n.Message)) (stop func()) {
+	var shown recorder.ErrorCursor
 	var running sync.WaitGroup
 	done := make(chan struct{})
 	running.Go(func() {
-		for tick, stopped := time.Tick(time.Second), false; !stopped; f.flush(show) {
+		for tick, stopped := time.Tick(time.Second), false; !stopped; c.showErrors(shown.Next(&c.Errors), show) {
 			select {
 			case <-tick:
 			case <-done:
@@ -113,16 +45,24 @@ func describeError(outcome, remark string) i18n.Message {
 	return i18n.Sprintf("%s: %s", results.Term(outcome), results.Term(remark))
 }
 
-func (f *errorFeed) flush(show func(i18n.Message)) {
-	b := f.take()
-	now := time.Now().Format(time.TimeOnly)
-	for _, k := range b.Kinds {
-		if k.Code != 0 {
-			k.Outcome = recorder.CodeName(f.protocol, k.Code)
+func (c *clientErrors) showErrors(counts []recorder.ErrorCount, show func(i18n.Message)) {
+	now, others := time.Now().Format(time.TimeOnly), int64(0)
+	for i, k := range recorder.GroupErrors(counts, func(k recorder.ErrorCount) (recorder.ErrorKey, bool) {
+		return recorder.ErrorKey{Op: k.Op, Code: k.Code, Outcome: k.Outcome}, k.Op == opSend || !k.Closing
+	}) {
+		var outcome string
+		switch {
+		case i >= maxFeedKinds:
+			others += k.Count
+			continue
+		case k.Code != 0:
+			outcome = recorder.CodeName(c.protocol, k.Code)
+		case k.Outcome != driver.Acked:
+			outcome = k.Outcome.String()
 		}
-		show(i18n.Sprintf("%s client error (%s) ×%d: %s", now, k.Op, k.Count, describeError(k.Outcome, k.Text)))
+		show(i18n.Sprintf("%s client error (%s) ×%d: %s", now, k.Op, k.Count, describeError(outcome, k.LastText)))
 	}
-	if b.Others > 0 {
-		show(i18n.Sprintf("%s other client errors ×%d", now, b.Others))
+	if others > 0 {
+		show(i18n.Sprintf("%s other client errors ×%d", now, others))
 	}
 }

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -32,15 +33,15 @@ func TestShowErrors(t *testing.T) {
 }
 
 func TestErrorFeedIsBounded(t *testing.T) {
-	f := &errorFeed{protocol: protocolOf(newTarget())}
+	f := newClientErrors(slog.New(slog.DiscardHandler), protocolOf(newTarget()))
 	for code := range int32(100) {
-		f.add(driver.ClientError{Op: opSend, Code: code}, "timeout")
+		f.addSend(opSend, driver.Result{Outcome: driver.Timeout, Code: code}, 1, time.Unix(1, 0))
 	}
-	if n := testing.AllocsPerRun(9, func() { f.add(driver.ClientError{Op: opSend, Text: "a b"}, "timeout") }); n > 0 {
+	if n := testing.AllocsPerRun(9, func() { f.addSend(opSend, driver.Result{Outcome: driver.Timeout, Remark: "a b"}, 1, time.Unix(1, 0)) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 	var lines []string
-	f.flush(func(m results.Message) { lines = append(lines, m.Text) })
+	f.showErrors(f.Totals(), func(m results.Message) { lines = append(lines, m.Text) })
 	if len(lines) != maxFeedKinds+1 || !strings.HasSuffix(lines[0], "(send) ×11: timeout") || !strings.HasSuffix(lines[maxFeedKinds], "×95") {
 		t.Errorf("got %q", lines)
 	}
@@ -48,10 +49,10 @@ func TestErrorFeedIsBounded(t *testing.T) {
 
 func TestErrorFeedCanBeTranslated(t *testing.T) {
 	for _, remark := range []string{"the producer is closed", "not sent: the producer is closed"} {
-		f := &errorFeed{}
-		f.add(driver.ClientError{Op: opSend, Text: remark}, driver.Unsent.String())
+		f := newClientErrors(slog.New(slog.DiscardHandler), protocolOf(newTarget()))
+		f.addSend(opSend, driver.Result{Outcome: driver.Unsent, Remark: remark}, 1, time.Unix(1, 0))
 		var got []results.Message
-		f.flush(func(m results.Message) { got = m.Args[3].Args })
+		f.showErrors(f.Totals(), func(m results.Message) { got = m.Args[3].Args })
 		if d := cmp.Diff([]results.Message{results.Term("not sent"), results.Term("the producer is closed")}, got); d != "" {
 			t.Errorf("%s: %s", remark, d)
 		}

@@ -36,7 +36,7 @@ type preparation struct {
 	ClockAhead                time.Duration // of the generator
 	SetupBegan                time.Time
 	TimerSkew, TimerTolerance time.Duration // see targetClock
-	SeesGroups, ShowErrors    bool
+	SeesGroups                bool
 	Backlogs                  []int64  // by consumer group
 	Consumable                []bool   // likewise; see groupSharing
 	EarlierRuns               []uint64 // see guard
@@ -73,6 +73,7 @@ type server struct {
 	reporting        sync.Mutex // guards the rest
 	planned          []*plannedCounter
 	jumps            clockJumps
+	errors           recorder.ErrorCursor
 	lastSample       time.Duration
 	usage            *results.NodePoint // until then
 	lateness, judged recorder.Tally     // of all phases, and of those after the warm-up
@@ -175,9 +176,6 @@ func (s *server) prepare(_ context.Context, p preparation) error {
 		case <-e.stopLoad:
 		}
 	}()
-	if p.ShowErrors {
-		e.clientErrors.feed = &errorFeed{protocol: e.protocol}
-	}
 	e.watchClientErrors()
 	return nil
 }

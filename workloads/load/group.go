@@ -287,11 +287,11 @@ func awaitReady(ctx context.Context, members []*member) error {
 		case <-m.consumer.Ready():
 		case <-m.leaving:
 		case <-rejected:
-			return m.g.e.clientErrors.firstBlocking()
+			return m.g.e.clientErrors.blocked
 		case <-timeout.C:
 			err := i18n.Errorf("consumer %s was assigned no queues within %s: "+
 				"is the broker reachable under the address it registered?", m.name, limit)
-			for _, k := range m.g.e.clientErrors.matching(func(k *errorKind) bool { return m.g.e.clock.Since(k.Last) < limit }) {
+			for _, k := range m.g.e.clientErrors.kindsSince(m.g.e.clock.Now().Add(-limit)) {
 				err = i18n.Errorf("%w; %s", err, k.note())
 			}
 			return err

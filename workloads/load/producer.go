@@ -112,10 +112,8 @@ func (i *producerInstance) send(m *driver.Message) {
 func (i *producerInstance) handleResend(m *driver.Message, r driver.Result) {
 	now := i.e.now()
 	i.e.ledger.RecordResend(m)
-	i.e.clientErrors.add(driver.ClientError{Op: opRetriedSend, Code: r.Code, Text: cmp.Or(r.Remark, r.Outcome.String())}, now)
-	if r.Code != 0 {
-		i.e.rejections.Add(now.Sub(i.e.start), r.Code, r.Remark, int64(m.Messages()))
-	}
+	r.Remark = cmp.Or(r.Remark, r.Outcome.String())
+	i.e.clientErrors.addSend(opRetriedSend, r, m.Messages(), now)
 }
 
 // handleResult receives the result of a send, from any goroutine.
@@ -127,17 +125,11 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 		i.e.trackNotYetDue(m, n, now)
 	}
 	i.lane.RecordResult(m, &r, now, i.e.completionPhase(m.Phase, now))
-	if r.Code != 0 && r.Outcome != driver.Acked {
-		i.e.rejections.Add(now.Sub(i.e.start), r.Code, r.Remark, int64(m.Messages()))
-	}
 	if r.Outcome != driver.Acked {
-		i.e.clientErrors.feed.add(driver.ClientError{Op: opSend, Code: r.Code, Text: r.Remark}, r.Outcome.String())
+		i.e.clientErrors.addSend(opSend, r, m.Messages(), now)
 	}
 	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
 		i.e.lastDisconnect.Store(now.UnixNano())
-		if r.Remark != "" {
-			i.e.clientErrors.add(driver.ClientError{Op: opSend, Text: r.Remark}, now)
-		}
 	}
 	i.e.faultMonitor.RecordResult(m, &r, now)
 	if i.sequencer != nil {

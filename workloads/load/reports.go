@@ -27,14 +27,12 @@ type reportRequest struct {
 // report is what a generator has recorded since its previous report. It is sent as a line of JSON, followed by the
 // tallies.
 type report struct {
-	Scheduled    []int64                   // planned messages by producer group; see plannedCounter
-	Due          []int64                   // the cells of engine.planned, since the start
-	Usage        *results.NodePoint        `json:",omitempty"` // in the last interval; nil if it is not measured
-	Steal        float64                   `json:",omitempty"`
-	Rejections   []recorder.RejectionDelta `json:",omitempty"`
-	ClientErrors []errorKind               `json:",omitempty"` // since the start
-	Feed         feedBatch                 `json:",omitzero"`
-	Final        *finalReport              `json:",omitempty"`
+	Scheduled []int64               // planned messages by producer group; see plannedCounter
+	Due       []int64               // the cells of engine.planned, since the start
+	Usage     *results.NodePoint    `json:",omitempty"` // in the last interval; nil if it is not measured
+	Steal     float64               `json:",omitempty"`
+	Errors    []recorder.ErrorCount `json:",omitempty"`
+	Final     *finalReport          `json:",omitempty"`
 }
 
 // finalReport is a generator's part of the summary.
@@ -58,10 +56,7 @@ func (s *server) report(_ context.Context, request reportRequest) ([]byte, error
 			s.judged.Add(&own)
 		}
 	})
-	r := report{
-		Rejections: e.rejections.Export(), Feed: e.clientErrors.feed.take(),
-		ClientErrors: e.clientErrors.matching(func(*errorKind) bool { return true }),
-	}
+	r := report{Errors: s.errors.Next(&e.clientErrors.Errors)}
 	for _, c := range s.planned {
 		r.Scheduled = append(r.Scheduled, c.until(request.At))
 	}
@@ -132,8 +127,9 @@ func (e *engine) fetchReport(r *remote, request reportRequest) error {
 	for g, n := range next.Scheduled {
 		e.scheduled[g].Add(n)
 	}
-	e.rejections.Import(next.Rejections)
-	e.clientErrors.feed.merge(next.Feed)
+	for _, c := range next.Errors {
+		e.clientErrors.Merge(c)
+	}
 	return e.rec.Import(tallies)
 }
 

@@ -12,7 +12,7 @@ import (
 func (e *engine) summary() *results.Run {
 	run := &results.Run{
 		Started: e.start.UTC().Round(0), Finished: e.start.Add(e.collector.last).UTC().Round(0),
-		Phases: []results.Phase{}, Rejections: e.rejections.List(),
+		Phases: []results.Phase{}, Rejections: recorder.ListRejections(e.clientErrors.Totals(), e.protocol, e.start),
 	}
 	for i := range e.phases {
 		if p, ok := e.phaseResult(i); ok {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -14,141 +13,43 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-const (
-	maxRejectionKinds = 64  // kinds that a run counts separately; all further ones are otherKind
-	maxRemark         = 200 // bytes kept of a remark
-	otherKind         = "other"
-)
-
-type rejectionKey struct {
-	code int32
-	kind string
-}
+// maxRemark is the number of bytes kept of a remark.
+const maxRemark = 200
 
 // overflow is the key for all kinds beyond maxRejectionKinds. No rejection has code 0.
-var overflow = rejectionKey{0, otherKind}
+var overflow = ErrorKey{Kind: otherKind}
 
-// Rejections counts rejected messages by kind. It is safe for concurrent use, and adding to a known kind does
-// not allocate.
-type Rejections struct {
-	protocol driver.Protocol
-
-	mu    sync.Mutex
-	kinds map[rejectionKey]*rejection
+func byRejection(c ErrorCount) (ErrorKey, bool) {
+	return ErrorKey{Code: c.Code, Kind: c.Kind}, c.Rejected > 0
 }
 
-// NewRejections returns a counter that classifies and explains rejections with p.
-func NewRejections(p driver.Protocol) *Rejections {
-	return &Rejections{protocol: p, kinds: map[rejectionKey]*rejection{}}
-}
-
-type rejection struct {
-	label       string // in results.Point.Rejections
-	count       int64
-	interval    int64 // part of count since the last Take
-	first, last time.Duration
-	remark      string
-}
-
-// Add counts n messages that were rejected at a time of the run, with the broker's code and remark.
-func (r *Rejections) Add(at time.Duration, code int32, remark string, n int64) {
-	r.add(RejectionDelta{code, r.protocol.RejectionKind(code, remark), remark, n, at, at})
-}
-
-// RejectionDelta counts the rejections of one kind between two times of the run.
-type RejectionDelta struct {
-	Code         int32
-	Kind, Remark string
-	Count        int64
-	First, Last  time.Duration
-}
-
-func (r *Rejections) add(d RejectionDelta) {
-	key := rejectionKey{d.Code, d.Kind}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	one := r.kinds[key]
-	if one == nil {
-		one = r.addKind(key, d.First, d.Remark)
-	}
-	one.count += d.Count
-	one.interval += d.Count
-	one.first, one.last = min(one.first, d.First), max(one.last, d.Last)
-}
-
-// Export is Take for a generator, whose coordinator passes the result to Import.
-func (r *Rejections) Export() (all []RejectionDelta) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for key, one := range r.kinds {
-		if one.interval > 0 {
-			all, one.interval = append(all, RejectionDelta{key.code, key.kind, one.remark, one.interval, one.first, one.last}), 0
-		}
-	}
-	return all
-}
-
-// Import adds the rejections of a generator.
-func (r *Rejections) Import(all []RejectionDelta) {
-	for _, d := range all {
-		r.add(d)
-	}
-}
-
-// addKind adds a new kind. It copies the key, which may be part of a remark.
-func (r *Rejections) addKind(key rejectionKey, at time.Duration, remark string) *rejection {
-	if len(r.kinds) >= maxRejectionKinds {
-		key = overflow
-		if one := r.kinds[key]; one != nil {
-			return one
-		}
-	}
-	key.kind = strings.Clone(key.kind)
-	one := &rejection{label: key.label(), first: at, last: at, remark: CleanRemark(remark)}
-	r.kinds[key] = one
-	return one
-}
-
-// label returns a short name: "2 [TIMEOUT_CLEAN_QUEUE]", "17".
-func (k rejectionKey) label() string {
-	if k == overflow {
-		return otherKind
-	}
-	return strings.TrimSpace(fmt.Sprintf("%d %s", k.code, k.kind))
-}
-
-// Take returns the counts since the last call, by label, or nil if there are none.
-func (r *Rejections) Take() map[string]int64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var out map[string]int64
-	for _, one := range r.kinds {
-		if one.interval == 0 {
-			continue
-		}
+// RejectionsByLabel returns the rejected messages by a short name, such as "2 [TIMEOUT_CLEAN_QUEUE]" or "17", or nil
+// if there are none.
+func RejectionsByLabel(counts []ErrorCount) (out map[string]int64) {
+	for _, c := range GroupErrors(counts, byRejection) {
 		if out == nil {
 			out = map[string]int64{}
 		}
-		out[one.label] = one.interval
-		one.interval = 0
+		label := otherKind
+		if c.ErrorKey != overflow {
+			label = strings.TrimSpace(fmt.Sprintf("%d %s", c.Code, c.Kind))
+		}
+		out[label] = c.Rejected
 	}
 	return out
 }
 
-// List returns every kind with its explanation, the most frequent first.
-func (r *Rejections) List() []results.Rejection {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+// ListRejections returns every kind of rejection with its explanation, the most frequent first. Times count from start.
+func ListRejections(counts []ErrorCount, p driver.Protocol, start time.Time) []results.Rejection {
 	out := []results.Rejection{}
-	for key, one := range r.kinds {
-		name := CodeName(r.protocol, key.code)
-		if key == overflow {
+	for _, c := range GroupErrors(counts, byRejection) {
+		name, e := CodeName(p, c.Code), explain(p, c.ErrorKey)
+		if c.ErrorKey == overflow {
 			name = otherKind
 		}
-		e := r.explain(key)
 		out = append(out, results.Rejection{
-			Code: key.code, Name: name, Kind: key.kind, Remark: one.remark, Count: one.count,
-			First: one.first.Milliseconds(), Last: one.last.Milliseconds(),
+			Code: c.Code, Name: name, Kind: c.Kind, Remark: c.FirstText, Count: c.Rejected,
+			First: c.First.Sub(start).Milliseconds(), Last: c.Last.Sub(start).Milliseconds(),
 			Meaning: e.Meaning, Setting: e.Setting, Help: e.Help, Explanation: e.ID,
 		})
 	}
@@ -160,7 +61,7 @@ func (r *Rejections) List() []results.Rejection {
 }
 
 // explain describes a kind of rejection, including those that the protocol does not know.
-func (r *Rejections) explain(key rejectionKey) driver.Explanation {
+func explain(p driver.Protocol, key ErrorKey) driver.Explanation {
 	if key == overflow {
 		return driver.Explanation{
 			ID:      "overflow",
@@ -168,7 +69,7 @@ func (r *Rejections) explain(key rejectionKey) driver.Explanation {
 			Help:    "see broker.log",
 		}
 	}
-	if e, ok := r.protocol.Explain(key.code, key.kind); ok {
+	if e, ok := p.Explain(key.Code, key.Kind); ok {
 		return e
 	}
 	return driver.Explanation{
@@ -185,8 +86,8 @@ func CodeName(p driver.Protocol, code int32) string {
 	return fmt.Sprintf("code %d", code)
 }
 
-// CleanRemark reduces a remark to one line of bounded length.
-func CleanRemark(s string) string {
+// cleanRemark reduces a remark to one line of bounded length.
+func cleanRemark(s string) string {
 	s = s[:min(len(s), 4*maxRemark)] // a remark may be a stack trace
 	s = strings.Map(func(c rune) rune {
 		if unicode.IsControl(c) || c == utf8.RuneError {

@@ -15,9 +15,25 @@ import (
 	"rmqbench/workloads/driver/rocketmq"
 )
 
+// rejections uses an Errors as the engine does for rejected sends.
+type rejections struct {
+	errors Errors
+	cursor ErrorCursor
+	rocketmq.Protocol
+}
+
+func (r *rejections) Add(at time.Duration, code int32, remark string, n int64) {
+	r.errors.Add(ErrorKey{Op: "send", Code: code, Kind: r.RejectionKind(code, remark)}, remark, n, time.Unix(0, int64(at)))
+}
+
+func (r *rejections) Take() map[string]int64 { return RejectionsByLabel(r.cursor.Next(&r.errors)) }
+func (r *rejections) List() []results.Rejection {
+	return ListRejections(r.errors.Totals(), r, time.Unix(0, 0))
+}
+
 func TestRejections(t *testing.T) {
 	t.Parallel()
-	r := NewRejections(rocketmq.Protocol{})
+	r := new(rejections)
 	busy := func(ms int) string {
 		return fmt.Sprintf("[TIMEOUT_CLEAN_QUEUE]broker busy, period in queue: %dms", ms)
 	}
@@ -53,9 +69,12 @@ func TestRejections(t *testing.T) {
 // A broker that invents codes and words without end does not fill the memory.
 func TestRejectionsAreBounded(t *testing.T) {
 	t.Parallel()
-	r := NewRejections(rocketmq.Protocol{})
+	r := new(rejections)
 	for i := range 1000 {
 		r.Add(time.Duration(i), int32(2000+i), fmt.Sprintf("[W%d]x", i), 1)
+	}
+	if c := r.errors.Add(ErrorKey{Op: "pull", Code: 16}, "", 0, time.Unix(1, 0)); c.Code != 16 {
+		t.Errorf("rejected sends have displaced the error of a consumer: %+v", c)
 	}
 	all := r.List()
 	if len(all) != maxRejectionKinds+1 || all[0].Name != otherKind || all[0].Count != 1000-maxRejectionKinds {
@@ -79,19 +98,19 @@ func TestCleanRemark(t *testing.T) {
 		strings.Repeat("é", 150):       strings.Repeat("é", 100),
 		"x" + strings.Repeat("é", 150): "x" + strings.Repeat("é", 99),
 	} {
-		got := CleanRemark(in)
+		got := cleanRemark(in)
 		if got != want || len(got) > maxRemark || !utf8.ValidString(got) {
 			t.Errorf("%q: %q, want %q", in, got, want)
 		}
 	}
-	if got := CleanRemark(strings.Repeat("a", 1<<20)); len(got) != maxRemark {
+	if got := cleanRemark(strings.Repeat("a", 1<<20)); len(got) != maxRemark {
 		t.Errorf("%d bytes kept", len(got))
 	}
 }
 
 // A flood of rejections must not cause garbage in the generator.
 func TestRejectionsDoNotAllocate(t *testing.T) {
-	r := NewRejections(rocketmq.Protocol{})
+	r := new(rejections)
 	remarks := []string{
 		"[REJECTREQUEST]system busy, start flow control for a while", "in-sync replicas not enough", "java.lang.Exception",
 	}
