@@ -22,7 +22,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// clientLog would create a file in the user's home at its first line.
+// clientLog would create a file in the user's home at its first line. The client's ResetLogger cannot turn the log off:
+// it chooses between standard output and a file that it rotates, so it would rename /dev/null after 100 MB.
 //
 //go:linkname clientLog github.com/apache/rocketmq-clients/golang/v5.sugarBaseLogger
 var clientLog *zap.SugaredLogger
