@@ -10,7 +10,6 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
 	"rmqbench/workloads"
-	"rmqbench/workloads/runner"
 )
 
 // completeSet completes one part of the path of --set at a time, and then its value.
@@ -24,7 +23,7 @@ func completeSet(cmd *cobra.Command, args []string, toComplete string) ([]cobra.
 	if slices.ContainsFunc(addressKeys, cmd.Flags().Changed) {
 		profile = profiles.ExternalName
 	}
-	all := runner.TargetSets(cmp.Or(profile, profiles.DefaultName))
+	all := profiles.SetCompletions(cmp.Or(profile, profiles.DefaultName))
 	path, _, hasValue := strings.Cut(toComplete, "=")
 	parent, directive := path[:strings.LastIndex(path, ".")+1], cobra.ShellCompDirectiveNoSpace
 	if hasValue {

@@ -14,7 +14,7 @@ import (
 func TestDurabilityOfLibrary(t *testing.T) {
 	t.Parallel()
 	for _, p := range profiles.Library() {
-		if p.Kind == profiles.External || hasJavaNodes(p) && !p.IsPeer() { // Java's settings are checked against its jars
+		if p.Kind == profiles.External || p.HasJavaNodes() && !p.IsPeer() { // Java's settings are checked against its jars
 			continue
 		}
 		for _, level := range []profiles.Durability{"memory", "fsync", "replicated"} {

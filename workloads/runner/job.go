@@ -309,14 +309,12 @@ func (j *Job) Describe() *results.Run {
 }
 
 // WarmsUp reports whether the target gets warm-up load before the run. Only Java nodes do.
-func (j *Job) WarmsUp() bool { return hasJavaNodes(j.Profile) && !j.Profile.Java.Cold }
-
-func hasJavaNodes(p *profiles.Profile) bool { return p.Java.Version != "" }
+func (j *Job) WarmsUp() bool { return j.Profile.HasJavaNodes() && !j.Profile.Java.Cold }
 
 // Overhead estimates generously how long the target takes to start, warm up and stop. On two cores,
 // one Java broker warmed up in about a minute, and four in up to five minutes.
 func (j *Job) Overhead() time.Duration {
-	if !hasJavaNodes(j.Profile) {
+	if !j.Profile.HasJavaNodes() {
 		return 5 * time.Second
 	}
 	total := 20 * time.Second

@@ -252,7 +252,7 @@ func foldCommonSettings(all map[string]string, brokers []string) map[string]stri
 type overrides struct {
 	workload []string          // path=value of the workload
 	broker   map[string]string // settings of the brokers that are started
-	target   map[string]string // keys of the profile, see applyTargetSetting
+	target   map[string]string // keys of the profile, see profiles.Profile.Set
 	unused   map[string]string // the workload's broker settings, if the target is a peer
 }
 
@@ -308,7 +308,7 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 		p.Access.SecretKey = "" // it belongs to the profile's user
 	}
 	for key, value := range s.target {
-		if err := applyTargetSetting(p, key, value); err != nil {
+		if err := p.Set(key, value); err != nil {
 			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", key), err)
 		}
 	}
@@ -324,134 +324,4 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 		}
 	}
 	return p, nil
-}
-
-// targetKind is a class of targets to which a key applies.
-type targetKind struct {
-	name    i18n.Message
-	matches func(*profiles.Profile) bool
-}
-
-var (
-	anyTarget      = targetKind{i18n.None, func(*profiles.Profile) bool { return true }}
-	externalTarget = targetKind{i18n.Sprintf("external targets (--profile external)"),
-		func(p *profiles.Profile) bool { return p.Kind == profiles.External }}
-	startedTarget = targetKind{i18n.Sprintf("targets that rmqbench starts"),
-		func(p *profiles.Profile) bool { return p.Kind != profiles.External }}
-	javaTarget = targetKind{i18n.Sprintf("profiles with Java nodes"), hasJavaNodes}
-)
-
-// targetSettings are the keys of --set that change the profile.
-var targetSettings = []struct {
-	key string
-	of  targetKind
-	set func(p *profiles.Profile, value string) error
-}{
-	{"namesrv", externalTarget, func(p *profiles.Profile, value string) error { return setAddresses(&p.NameServers, value) }},
-	{"endpoint", externalTarget, func(p *profiles.Profile, value string) error { return setAddresses(&p.Endpoints, value) }},
-	{"cluster", externalTarget, func(p *profiles.Profile, value string) error { p.Cluster = value; return nil }},
-	{"maxDisk", externalTarget, (*profiles.Profile).SetMaxDisk},
-	{"pods.selector", externalTarget, (*profiles.Profile).SetPodSelector},
-	{"pods.namespace", externalTarget, func(p *profiles.Profile, value string) error { p.Pods.Namespace = value; return nil }},
-	{"provision", externalTarget, func(p *profiles.Profile, value string) error {
-		provision, err := parseBool(value)
-		p.Provision = &provision
-		return err
-	}},
-	{"allowSharedGroups", externalTarget, (*profiles.Profile).SetSharedGroups},
-	{"durability", anyTarget, func(p *profiles.Profile, value string) error { p.Durability = profiles.Durability(value); return nil }},
-	{"namespace", anyTarget, (*profiles.Profile).SetNamespace},
-	{"accessKey", anyTarget, func(p *profiles.Profile, value string) error { p.Access.AccessKey = value; return nil }},
-	{"secretKey", anyTarget, func(p *profiles.Profile, value string) error { p.Access.SecretKey = value; return nil }},
-	{"tls", anyTarget, func(p *profiles.Profile, value string) (err error) { p.Access.TLS, err = parseBool(value); return err }},
-	{"tlsCA", anyTarget, func(p *profiles.Profile, value string) error { p.Access.CA = value; return nil }},
-	{"maxProcs", startedTarget, func(p *profiles.Profile, value string) error {
-		n, err := strconv.Atoi(value)
-		if err != nil || n < 0 {
-			return i18n.Errorf("want a whole number, 0 or more")
-		}
-		p.MaxProcs = n
-		return nil
-	}},
-	{"replicas", startedTarget, func(p *profiles.Profile, value string) error {
-		n, err := strconv.Atoi(value)
-		if err != nil {
-			return i18n.Errorf("want a whole number")
-		}
-		return p.SetReplicas(n)
-	}},
-	{"java.heap", javaTarget, func(p *profiles.Profile, value string) error {
-		if !p.UsesHeap() {
-			return i18n.Errorf("every Java node of profile %s sets its own heap: change it in a copy of the profile", p.Name)
-		}
-		return p.Java.SetHeap(value)
-	}},
-	{"java.version", javaTarget, func(p *profiles.Profile, value string) error { return p.Java.SetVersion(value) }},
-	{"java.warmUp", javaTarget, func(p *profiles.Profile, value string) error {
-		warm, err := parseBool(value)
-		p.Java.Cold = !warm
-		return err
-	}},
-}
-
-// TargetSets returns the beginnings of the overrides that apply to a profile, for completion: "broker.", "tls=" and
-// "tls=true", for example. It returns nil if the profile cannot be loaded.
-func TargetSets(profile string) (all []string) {
-	p, err := profiles.Load(profile)
-	if err != nil {
-		return nil
-	}
-	if p.TakesRocketMQSettings() {
-		all = append(all, "broker.")
-		if p.UsesProxy() {
-			all = append(all, "proxy.")
-		}
-	}
-	for _, s := range targetSettings {
-		if !s.of.matches(p) {
-			continue
-		}
-		all = append(all, s.key+"=")
-		if errors.Is(s.set(p, "x"), errNotBool) {
-			all = append(all, s.key+"=true", s.key+"=false")
-		}
-	}
-	return all
-}
-
-func applyTargetSetting(p *profiles.Profile, key, value string) error {
-	if key, ofProxy := strings.CutPrefix(key, "proxy."); ofProxy {
-		return p.SetProxySetting(key, value)
-	}
-	if key, ofClient := strings.CutPrefix(key, "client."); ofClient {
-		p.SetClientOption(key, value)
-		return nil
-	}
-	var others []string
-	for _, s := range targetSettings {
-		switch {
-		case s.key != key:
-			others = append(others, s.key)
-		case !s.of.matches(p):
-			return i18n.Errorf("%s applies only to %s, not to profile %s", key, s.of.name, p.Name)
-		default:
-			return s.set(p, value)
-		}
-	}
-	return i18n.Errorf("unknown key %s; the settings of a target are %s, broker.KEY and proxy.KEY", key, strings.Join(others, ", "))
-}
-
-var errNotBool = i18n.Errorf("want true or false")
-
-func parseBool(value string) (bool, error) {
-	if value != "true" && value != "false" {
-		return false, errNotBool
-	}
-	return value == "true", nil
-}
-
-// setAddresses accepts addresses separated by semicolons, as RocketMQ's tools do, or by commas.
-func setAddresses(list *[]string, value string) (err error) {
-	*list, err = profiles.SplitAddresses(value)
-	return err
 }

@@ -34,7 +34,7 @@ func TestLibrarySettings(t *testing.T) {
 	for _, p := range profiles.Library() {
 		for _, entry := range workloads.Library() {
 			plan, err := workloads.Load(entry.Name, workloads.Options{})
-			if err == nil && !hasJavaNodes(p) {
+			if err == nil && !p.HasJavaNodes() {
 				_, err = o.checkSettings(p, plan, overrides{})
 			}
 			if err != nil {
@@ -134,6 +134,22 @@ func TestProfileSets(t *testing.T) {
 			t.Errorf("%s %s=%s: %v, %+v", tt.profile, tt.key, tt.value, err, p)
 		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
 			t.Errorf("%s %s=%s: %v", tt.profile, tt.key, tt.value, err)
+		}
+	}
+}
+
+// A key of a profile that is not classified as the target's would be passed to the workload instead.
+func TestKeysOfProfilesReachTheTarget(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{profiles.ExternalName, "java-single", "go-proxy"} {
+		starts := profiles.SetCompletions(name)
+		if len(starts) == 0 {
+			t.Errorf("%s has no keys", name)
+		}
+		for _, start := range starts {
+			if sets, err := parseOverrides([]string{start + "x=1"}, name == profiles.ExternalName); err != nil || len(sets.workload) > 0 {
+				t.Errorf("%s: --set %s is not a key of the target: %v", name, start, err)
+			}
 		}
 	}
 }
