@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist test test-java test-peers test-browser test-kubernetes cross portable race lint bench failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim fuzz-short images clean
+.PHONY: build dist test test-e2e test-java test-peers test-browser test-kubernetes vet cross portable race lint bench failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -16,8 +16,11 @@ dist: ## the Go programs in the layout of a RocketMQ distribution, into DIST; an
 	done
 	test -d '$(DIST)/conf' || cp -R refbroker/distribution/conf '$(DIST)/conf'
 
-test: ## all tests that need only Go
+test: ## the tests of each package
 	$(GO) test ./...
+
+test-e2e: ## the programs and drivers from outside, in real time
+	$(GO) test -tags e2e -timeout 20m ./test/e2e/... ./test/peers ./test/plant
 
 # The tests in files with the build tag "java", one package at a time: Java's clients have fixed
 # timeouts, which expire when too many JVMs start at once.
@@ -27,7 +30,7 @@ test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients
 	@$(GO) test -tags java -p 1 -timeout 20m -run '^($(JAVA_TESTS))$$' $(sort $(dir $(JAVA_FILES)))
 
 test-peers: ## the drivers and profiles of Kafka, RabbitMQ and ActiveMQ; needs Java, and rabbitmq-server on the PATH
-	RMQBENCH_PEERS=1 $(GO) test -count 1 -timeout 20m -run '^TestPeer' ./test/peers
+	RMQBENCH_PEERS=1 $(GO) test -tags e2e -count 1 -timeout 20m -run '^TestPeer' ./test/peers
 
 test-browser: ## the pages in headless Chromium, which must be on the PATH or named by CHROMIUM
 	$(GO) test -tags browser -count 1 ./test/browser
@@ -36,17 +39,21 @@ test-kubernetes: ## deploy/ and --on kubernetes with real pods; needs Linux, roo
 	@test "$$(uname)" = Linux || { echo "these tests start a kubelet, which needs Linux"; exit 1; }
 	$(GO) test -tags kubernetes -count 1 -timeout 40m -v ./test/kubernetes
 
+vet: ## vet with every build tag, so that no test stops compiling unnoticed
+	$(GO) vet -tags e2e,java,soak,browser,kubernetes ./...
+	$(GO) vet -race -tags e2e,java,soak ./...
+
 # vet needs only the types of dependencies, so they are compiled without optimization.
 cross: ## vet for the platforms that are compiled but not tested
 	for platform in darwin/arm64 darwin/amd64 linux/arm64; do \
-	  GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) vet -gcflags='all=-N -l -dwarf=false' ./... || exit; \
+	  GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) vet -tags e2e -gcflags='all=-N -l -dwarf=false' ./... || exit; \
 	done
 
 portable: ## the short tests on Linux, with the code that replaces Linux-only calls on macOS
-	$(GO) test -tags portable -short ./...
+	$(GO) test -tags portable,e2e -short ./...
 
 race: ## the short tests under the race detector
-	$(GO) test -race -short -timeout 15m ./...
+	$(GO) test -race -tags e2e -short -timeout 15m ./...
 
 lint: bin/golangci-lint ## vet, format and linters, pinned in .ci/tools/go.mod
 	bin/golangci-lint run ./...
@@ -55,20 +62,20 @@ bin/golangci-lint: .ci/tools/go.mod .ci/tools/go.sum
 	cd .ci/tools && $(GO) build -o ../../bin/golangci-lint github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
 bench: ## Go against Java: rates, CPU per message and targets; needs Java; ROWS='async-*' selects, BENCHFLAGS=-h lists the other flags
-	$(GO) run ./test/bench -rows '$(ROWS)' $(BENCHFLAGS)
+	$(GO) run ./test/tools/bench -rows '$(ROWS)' $(BENCHFLAGS)
 
 failover: build ## Go against Java, twelve faults of each kind with both drivers; needs Java, takes hours, resumes
 	bin/rmqbench run failover.yaml --profile go-controller,java-controller --driver client-go,wire --repeat 4 --out results/runs/failover --resume \
 	  --set stop=63s --set freeze=127s --set round=190s --set length=570s
 
 compare-java: ## docs/bench.json and the pages generated from it; needs Java, takes three hours, resumes; ROWS measures some again
-	$(GO) run ./test/bench page -rows '$(ROWS)' $(BENCHFLAGS)
+	$(GO) run ./test/tools/bench page -rows '$(ROWS)' $(BENCHFLAGS)
 
 ONLY ?= *
 LENGTH ?= 4s
 REPEAT ?= 4
 compare-brokers: build ## the page docs/brokers.md; needs Java and RabbitMQ; resumes; ONLY=load,kafka selects, REPEAT=8 LENGTH=30s lengthen it
-	$(GO) run ./test/bench brokers -only '$(ONLY)' -repeat $(REPEAT) -length $(LENGTH)
+	$(GO) run ./test/tools/bench brokers -only '$(ONLY)' -repeat $(REPEAT) -length $(LENGTH)
 
 soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH_PEERS=1 for those of the peers
 	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...
@@ -108,7 +115,7 @@ fuzz-short: ## every fuzz target for FUZZTIME
 
 images: build ## the pictures of the README, from a real run; on a quiet machine
 	rm -rf bin/images && mkdir -p docs/images
-	$(GO) run ./test/picture -o docs/images/live.svg -whole docs/images/report.svg -rows 12 \
+	$(GO) run ./test/tools/picture -o docs/images/live.svg -whole docs/images/report.svg -rows 12 \
 	  -at 'phase +[0-9]/[0-9] rush .* [4-9][0-9]%' -- bin/rmqbench run flashsale.yaml --out bin/images
 	cp bin/images/latency.svg bin/images/rate.svg bin/images/lag.svg bin/images/percentiles.svg docs/images/
 

@@ -1,5 +1,4 @@
-// Package test tests the program from outside: its layout, its commands, and its
-// compatibility with Apache RocketMQ in Java.
+// Package test checks the repository itself: its layout, its import rules, and the links of its documentation.
 package test
 
 import (

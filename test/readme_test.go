@@ -73,13 +73,8 @@ func TestReadmeCommands(t *testing.T) {
 	if !strings.Contains(readme, "| pass the tests | `"+tests+"` |") || !strings.HasSuffix(last, tests) {
 		t.Errorf("the README's test command and CI's last line %q differ", last)
 	}
-	c := rmqbench(t)
-	c.run(t, 0)
-	const first = "rmqbench run flashsale.yaml"
-	if !strings.Contains(readme, first) || !strings.Contains(c.stdout.String(), first) {
-		t.Errorf("the first command differs: README %v, program %v", strings.Contains(readme, first), strings.Contains(c.stdout.String(), first))
-	}
-	if strings.Index(readme, "./cmd/"+first) > 1200 {
+	// TestNoArguments in e2e checks that the program suggests the same command.
+	if at := strings.Index(readme, "./cmd/rmqbench run flashsale.yaml"); at < 0 || at > 1200 {
 		t.Error("the README does not open with the one command")
 	}
 }

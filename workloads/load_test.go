@@ -400,12 +400,13 @@ func TestNotFound(t *testing.T) {
 		if !errors.As(err, &nf) {
 			t.Fatalf("%q: %v", name, err)
 		}
+		text := err.Error() // it loads the whole library
 		for _, e := range Library() {
-			if !strings.Contains(err.Error(), e.Name) || !strings.Contains(err.Error(), e.Description) {
+			if !strings.Contains(text, e.Name) || !strings.Contains(text, e.Description) {
 				t.Errorf("%q: the error does not list %s: %v", name, e.Name, err)
 			}
 		}
-		if name != "" && !strings.Contains(err.Error(), "did you mean `flashsale.yaml`?") {
+		if name != "" && !strings.Contains(text, "did you mean `flashsale.yaml`?") {
 			t.Errorf("%q: no suggestion in: %v", name, err)
 		}
 	}

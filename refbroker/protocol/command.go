@@ -13,7 +13,7 @@
 // Functions are safe for concurrent use. Values are not, unless their documentation says so.
 //
 // Client and server share this package, so a wrong field name would pass every test between them. The tests
-// therefore compare with frames of the Java programs in testdata/golden, which test/capture records.
+// therefore compare with frames of the Java programs in testdata/golden, which test/tools/capture records.
 package protocol
 
 import (

@@ -19,7 +19,7 @@ import (
 )
 
 // golden is a frame that went over the wire between RocketMQ's own programs;
-// see test/capture, which records them, and testdata/golden/index.json.
+// see test/tools/capture, which records them, and testdata/golden/index.json.
 type golden struct {
 	File     string
 	From, To string

@@ -1,3 +1,5 @@
+//go:build e2e || java || soak
+
 package peers
 
 import (

@@ -1,3 +1,5 @@
+//go:build e2e || java || soak
+
 // Package peers has the conformance suite that every driver passes, and the tests of the systems that RocketMQ is
 // compared with. RocketMQ's drivers run on refbroker. The other tests need servers, and run with `make test-peers`.
 package peers

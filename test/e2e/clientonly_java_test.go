@@ -1,0 +1,16 @@
+//go:build java
+
+package e2e
+
+import "testing"
+
+// TestClientOnlyOnJava runs with the rights Pub and Sub against Java's ACL 2.0.
+func TestClientOnlyOnJava(t *testing.T) {
+	t.Parallel()
+	c := javaCluster(t, accessSettings)
+	n := newTenant(t, "shop", c.NameServers()[0], broker(t, c))
+	n.tls = false // the JVMs of tests start without it
+	n.wantRefusal(n.command("wire", "consumers={other: {topic: orders}}"), "has no permission to access Group:shop%other")
+	n.checkBacklog("wire")
+	n.checkCleanup()
+}

@@ -1,0 +1,134 @@
+//go:build e2e || java || soak
+
+package e2e
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver/wire"
+)
+
+// startReplicated starts a built-in profile and returns when its replicas are in sync.
+func startReplicated(t *testing.T, profile string, prepared ...faults.Action) profiles.Cluster {
+	t.Helper()
+	p, err := profiles.Load(profile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p.Java.Heap != "" {
+		if err := p.Java.SetHeap("512m"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, err := p.Start(t.Context(), profiles.Options{
+		Dir: t.TempDir(), Data: t.TempDir(), Command: []string{program, "node"}, Admin: wire.Access{}, Faults: prepared,
+		Notice: func(text i18n.Message) { t.Log(text.Text) },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := c.Stop(context.Background()); err != nil {
+			t.Error(err)
+		}
+	})
+	return c
+}
+
+// currentGroup returns the current state of the replica group broker-a.
+func currentGroup(t *testing.T, c profiles.Cluster) profiles.Group {
+	t.Helper()
+	r, err := c.Roles(t.Context())
+	if err != nil {
+		return profiles.Group{} // in the middle of an election
+	}
+	for _, g := range r.Groups {
+		if g.Name == "broker-a" {
+			return g
+		}
+	}
+	return profiles.Group{}
+}
+
+// awaitGroup waits until the state of broker-a satisfies is.
+func awaitGroup(t *testing.T, c profiles.Cluster, what string, is func(profiles.Group) bool) profiles.Group {
+	t.Helper()
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
+		g := currentGroup(t, c)
+		if is(g) {
+			return g
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("timeout while waiting for: %s; the group is %+v", what, g)
+		}
+	}
+}
+
+func allInSync(g profiles.Group) bool {
+	for _, r := range g.Replicas {
+		if !r.InSync {
+			return false
+		}
+	}
+	return len(g.Replicas) == 2
+}
+
+// injectFault injects a fault into the node with a role. It retries if the query for the roles times out.
+func injectFault(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.Effect) {
+	t.Helper()
+	retry(t, func() (err error) {
+		e, err = c.Fault(t.Context(), f)
+		return err
+	})
+	return e
+}
+
+// checkFailover injects a fault into the master, and checks that the slave takes over and that the old master
+// returns as its slave.
+func checkFailover(t *testing.T, c profiles.Cluster, f faults.Fault) {
+	t.Helper()
+	before := awaitGroup(t, c, "both in sync", func(g profiles.Group) bool { return allInSync(g) && g.Epoch > 0 })
+	e := injectFault(t, c, f)
+	if e.Nodes[0].Address != before.Master {
+		t.Errorf("%s has hit %s; the master was %s", f, e.Nodes[0].Address, before.Master)
+	}
+	after := awaitGroup(t, c, "another master", func(g profiles.Group) bool { return g.Master != "" && g.Master != before.Master })
+	t.Logf("%s: another master %s later", f, time.Since(e.At).Round(time.Millisecond))
+	if after.Epoch <= before.Epoch {
+		t.Errorf("epoch %d follows %d", after.Epoch, before.Epoch)
+	}
+	if err := e.Undo(t.Context()); err != nil {
+		t.Error(err)
+	}
+	awaitGroup(t, c, "both in sync again", allInSync)
+}
+
+func TestGoControllerFailsOver(t *testing.T) {
+	t.Parallel()
+	checkFailover(t, startReplicated(t, "go-controller"), faults.Fault{Action: faults.Kill, Target: "master of broker-a"})
+}
+
+// Without controllers, a group has no master while its master is down.
+func TestGoSlaveIsNotPromoted(t *testing.T) {
+	t.Parallel()
+	checkNoFailover(t, startReplicated(t, "go-2m-2s-sync"))
+}
+
+func checkNoFailover(t *testing.T, c profiles.Cluster) {
+	t.Helper()
+	before := awaitGroup(t, c, "a master and its slave", func(g profiles.Group) bool { return g.Master != "" && len(g.Replicas) == 2 })
+	e := injectFault(t, c, faults.Fault{Action: faults.Kill, Target: "master of broker-a"})
+	gone := awaitGroup(t, c, "the master is missed", func(g profiles.Group) bool { return g.Master == "" && len(g.Replicas) > 0 })
+	if len(gone.Replicas) != 1 || gone.Replicas[0].ID == 0 {
+		t.Errorf("without its master the group is %+v", gone)
+	}
+	if err := e.Undo(t.Context()); err != nil {
+		t.Error(err)
+	}
+	awaitGroup(t, c, "the same master again", func(g profiles.Group) bool { return g.Master == before.Master })
+}

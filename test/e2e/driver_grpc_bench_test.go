@@ -1,0 +1,142 @@
+//go:build e2e || java || soak
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/clientgrpc"
+	"rmqbench/workloads/driver/grpc"
+	"rmqbench/workloads/driver/grpcapi"
+	"rmqbench/workloads/driver/wire"
+)
+
+// BenchmarkGRPCDrivers reports how many messages of 1 KiB each gRPC driver moves per second of this process's CPU
+// time, and the ratio of the two. The drivers take turns, and the cluster runs in other processes:
+//
+//	go test -tags e2e ./test/e2e -run '^$' -bench GRPCDrivers -benchtime 5x
+func BenchmarkGRPCDrivers(b *testing.B) {
+	const round = 10_000 // messages
+	p, err := profiles.Load("go-proxy")
+	if err != nil {
+		b.Fatal(err)
+	}
+	cluster := startProfile(b, p)
+	admin, err := wire.NewAdmin(wire.Options{NameServers: cluster.NameServers()})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer admin.Close()
+	options := grpcapi.Options{Endpoints: cluster.Endpoints(profiles.GRPC)}
+	for _, work := range []string{"send", "send-and-receive"} {
+		b.Run(work, func(b *testing.B) {
+			var loads []*closedLoad
+			for _, name := range []string{grpc.Name, clientgrpc.Name} {
+				topic := fmt.Sprintf("%s-%s-%d", name, work, time.Now().UnixNano())
+				if _, err := admin.CreateTopic(b.Context(), topic, 8, driver.TypeNormal); err != nil {
+					b.Fatal(err)
+				}
+				l := startClosedLoad(b, name, options, topic, work != "send")
+				l.run(round / 5) // warms up
+				loads = append(loads, l)
+			}
+			var used [2]time.Duration
+			for b.Loop() {
+				for i, l := range loads {
+					used[i] += l.run(round)
+				}
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(float64(b.N*round)/used[0].Seconds(), grpc.Name+"-msgs/core-s")
+			b.ReportMetric(float64(b.N*round)/used[1].Seconds(), clientgrpc.Name+"-msgs/core-s")
+			b.ReportMetric(float64(used[1])/float64(used[0]), "ratio")
+		})
+	}
+}
+
+// closedLoad keeps a fixed number of sends in flight.
+type closedLoad struct {
+	producer driver.Producer
+	free     chan *driver.Message
+	events   int            // of each message: its result, and its delivery if there is a consumer
+	pending  sync.WaitGroup // counts events
+}
+
+func startClosedLoad(b *testing.B, name string, o grpcapi.Options, topic string, consume bool) *closedLoad {
+	const inFlight = 256
+	var d driver.Driver
+	var err error
+	if name == grpc.Name {
+		d, err = grpc.New(o)
+	} else {
+		d, err = clientgrpc.New(o)
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _ = d.Close() })
+	l := &closedLoad{free: make(chan *driver.Message, inFlight), events: 1}
+	for range inFlight {
+		l.free <- &driver.Message{Topic: topic, Queue: -1, Tag: "tag", Key: "key", Body: make([]byte, 1024)}
+	}
+	if consume {
+		l.events++
+		c, err := d.NewConsumer(b.Context(), driver.ConsumerConfig{
+			Group: topic, Instance: "c", Topic: topic, Threads: 20, Handle: func(r *driver.Received) error {
+				if r.Attempt == 0 {
+					l.pending.Done()
+				}
+				return nil
+			},
+		})
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { _ = c.Close(context.Background()) })
+		<-c.Ready()
+	}
+	l.producer, err = d.NewProducer(b.Context(), driver.ProducerConfig{
+		Group: topic, Instance: "p", Topic: topic, MaxInFlight: inFlight, Timeout: time.Minute,
+		Done: func(m *driver.Message, r driver.Result) {
+			if r.Outcome != driver.Acked {
+				b.Errorf("%s: %+v", name, r)
+				l.pending.Add(1 - l.events) // no delivery is expected
+			}
+			l.free <- m
+			l.pending.Done()
+		},
+	})
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _ = l.producer.Close(context.Background()) })
+	return l
+}
+
+// run moves n messages, and returns the CPU time that this process used for it, including the collection of its garbage.
+func (l *closedLoad) run(n int) time.Duration {
+	begin := processCPUTime()
+	l.pending.Add(n * l.events)
+	for range n {
+		m := <-l.free
+		m.Called = time.Now()
+		l.producer.Send(m)
+	}
+	l.pending.Wait()
+	runtime.GC()
+	return processCPUTime() - begin
+}
+
+func processCPUTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // fails only for invalid arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}

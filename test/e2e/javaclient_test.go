@@ -1,0 +1,103 @@
+//go:build java
+
+package e2e
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rmqbench/profiles/javadist"
+)
+
+// javaClient prepares a class of testdata that works on a cluster.
+func javaClient(t *testing.T, peer *javadist.Distribution, class, names string) *exec.Cmd {
+	t.Helper()
+	return javaCommand(t, peer, t.TempDir(), []string{"-Drocketmq.client.logUseSlf4j=true"}, class, names)
+}
+
+// runClient runs a client to its end, where it says "ok".
+func runClient(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	var out bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := startChild(cmd); err != nil {
+		t.Fatal(err)
+	}
+	stuck := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
+	defer stuck.Stop()
+	if err := cmd.Wait(); err != nil || !strings.HasSuffix(strings.TrimSpace(out.String()), "ok") {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}
+
+// The Java clients on the Go cluster: producers, push, pull and lite pull
+// consumers, retries and dead letters, queries and admin calls, with both
+// encodings and through TLS.
+func TestJavaClientsOnGo(t *testing.T) {
+	t.Parallel()
+	peer := RequireJava(t)
+	for _, tc := range []struct {
+		name  string
+		flags []string
+	}{
+		{"json", nil},
+		{"binary over TLS", []string{"-Drocketmq.serialize.type=ROCKETMQ", "-Dtls.enable=true"}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			c := goCluster(t)
+			cmd := javaClient(t, peer, "Clients", c.NameServers()[0])
+			cmd.Args = slices.Insert(cmd.Args, 1, tc.flags...)
+			runClient(t, cmd)
+		})
+	}
+}
+
+// Java's mqadmin makes a static topic on broker-a and moves it to broker-b, while Java's
+// clients go on sending and consuming. Then our mqadmin moves it back. Either broker may be
+// ours.
+func TestJavaStaticTopic(t *testing.T) {
+	t.Parallel()
+	peer := RequireJava(t)
+	admin, err := adminProgram()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, java := range [][]string{nil, {"broker-a"}, {"broker-b"}} {
+		t.Run(fmt.Sprint("Java ", java), func(t *testing.T) {
+			t.Parallel()
+			names := goNameServer(t)
+			for _, name := range []string{"broker-a", "broker-b"} {
+				// Consumers in a long poll at a Java broker would see the move only when the poll expires.
+				newStoreDir(t, peer, map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
+			}
+			// Java's broker reports a successful start even if its first registration has failed.
+			retry(t, func() error {
+				out, err := exec.Command(admin, "clusterList", "-n", names).CombinedOutput()
+				if !bytes.Contains(out, []byte("broker-a")) || !bytes.Contains(out, []byte("broker-b")) {
+					return errors.Join(fmt.Errorf("a broker has not registered:\n%s", out), err)
+				}
+				return nil
+			})
+			mappings := t.TempDir() // where mqadmin keeps them
+			cmd := javaClient(t, peer, "StaticTopics", names)
+			cmd.Args = slices.Insert(cmd.Args, 1, "-Djava.io.tmpdir="+mappings)
+			runClient(t, cmd)
+			for _, c := range [][2]string{{"remappingStaticTopic -b broker-a", "new mapping"}, {"topicStatus", `__syslo__global__ +1 +0 +20000 `}} {
+				cmd := exec.Command(admin, strings.Fields(c[0]+" -t JavaStatic -n "+names)...)
+				cmd.Env = append(os.Environ(), "TMPDIR="+mappings)
+				if out, err := cmd.CombinedOutput(); err != nil || !regexp.MustCompile(c[1]).Match(out) {
+					t.Errorf("%s: %v\n%s", c[0], err, out)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,261 @@
+//go:build e2e || java || soak
+
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"rmqbench/results"
+)
+
+// TestKill kills a broker under load a few times with SIGKILL. TestSoakKillBroker is the long version.
+func TestKill(t *testing.T) {
+	t.Parallel()
+	for _, flush := range []string{"SYNC_FLUSH", "ASYNC_FLUSH"} {
+		t.Run(flush, func(t *testing.T) {
+			t.Parallel()
+			killRounds(t, flush, 4)
+		})
+	}
+}
+
+// killSeed returns the seed of a kill test. RMQBENCH_SEED repeats the choices of an earlier run, although a
+// process is never killed at exactly the same instruction.
+func killSeed(t *testing.T) uint64 {
+	seed := uint64(time.Now().UnixNano())
+	if s := os.Getenv("RMQBENCH_SEED"); s != "" {
+		n, err := strconv.ParseUint(s, 10, 64)
+		if err != nil {
+			t.Fatalf("RMQBENCH_SEED: %v", err)
+		}
+		seed = n
+	}
+	return seed
+}
+
+// roundsPerStore is how often a broker is killed before it gets a new store.
+const roundsPerStore = 10
+
+// killRounds kills a broker rounds times. After each kill it checks that every acknowledged message is stored
+// once, intact, in order and at its acknowledged offset.
+func killRounds(t *testing.T, flush string, rounds int) {
+	seed := killSeed(t)
+	t.Logf("%s: RMQBENCH_SEED=%d", flush, seed)
+	sum := killStats{flush: flush}
+	defer func() { t.Log(sum.String()) }()
+	for store := uint64(0); sum.rounds < rounds; store++ {
+		random := rand.New(rand.NewPCG(seed, store))
+		if !killOnOneStore(t, random, min(roundsPerStore, rounds-sum.rounds), &sum) {
+			return
+		}
+		if rounds > roundsPerStore {
+			t.Logf("so far %s", sum.String())
+		}
+	}
+}
+
+// killOnOneStore kills the broker of one store several times, and reports whether all checks passed.
+func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats) bool {
+	v := newKilledBroker(t, sum.flush)
+	defer v.kill()
+	v.start()
+	c := newKillCheck(t, v, rounds)
+	defer c.client.Close()
+	defer func() {
+		sum.add(c.ledger.Finish([]bool{true}), v)
+		v.cleanUp()
+	}()
+	for round := range rounds {
+		c.load(random, round)
+		v.verify("after SIGKILL", true)
+		for random.IntN(3) == 0 { // once more, while it recovers or just after
+			v.startAndKill(time.Duration(random.IntN(60_000)) * time.Microsecond)
+			sum.killsDuringStart++
+		}
+		sum.recoveryTimes = append(sum.recoveryTimes, v.start())
+		sum.rounds++
+		c.readNew()
+		c.lookUpSome(random)
+		if l := c.ledger.Finish([]bool{true}); t.Failed() || c.hasViolation(&l) {
+			t.Errorf("%s, round %d on its store: %+v", sum.flush, round+1, l)
+			break
+		}
+	}
+	c.readAll()
+	v.stop()
+	v.verify("after a clean stop", false)
+	return !t.Failed()
+}
+
+// killStats holds the totals of a kill test.
+type killStats struct {
+	flush                    string
+	rounds, killsDuringStart int
+	files                    int // of commit logs
+	ledger                   results.Ledger
+	recoveryTimes            []time.Duration
+}
+
+func (s *killStats) add(l results.Ledger, v *killedBroker) {
+	s.ledger.Sent += l.Sent
+	s.ledger.Acked += l.Acked
+	s.ledger.Failed += l.Failed
+	s.ledger.Unknown += l.Unknown
+	s.ledger.Received += l.Received
+	s.ledger.Lost += l.Lost
+	s.ledger.Duplicated += l.Duplicated
+	s.ledger.OutOfOrder += l.OutOfOrder
+	s.ledger.Corrupt += l.Corrupt + l.Foreign
+	files, _ := filepath.Glob(filepath.Join(v.dir, "store", "commitlog", "*"))
+	s.files += len(files)
+}
+
+func (s *killStats) String() string {
+	slices.Sort(s.recoveryTimes)
+	if len(s.recoveryTimes) == 0 {
+		return s.flush + ": no round"
+	}
+	l := &s.ledger
+	return fmt.Sprintf("%s: %d rounds, and %d kills more while starting; sent %d: acknowledged %d, failed %d, unknown %d; "+
+		"read back %d (%d of the unknown), lost %d, duplicated %d, out of order %d, corrupt %d; %d commit log files; "+
+		"start to ready median %s, slowest %s",
+		s.flush, s.rounds, s.killsDuringStart, l.Sent, l.Acked, l.Failed, l.Unknown, l.Received, l.Received-l.Acked+l.Lost,
+		l.Lost, l.Duplicated, l.OutOfOrder, l.Corrupt, s.files,
+		s.recoveryTimes[len(s.recoveryTimes)/2].Round(time.Millisecond), s.recoveryTimes[len(s.recoveryTimes)-1].Round(time.Millisecond))
+}
+
+var brokerProgram = buildOnce("refbroker")
+
+// buildOnce returns a function that builds a program of this repository on its first call and returns its path.
+func buildOnce(name string) func() (path string, err error) {
+	return sync.OnceValues(func() (string, error) {
+		path := filepath.Join(filepath.Dir(program), name)
+		args := slices.Concat([]string{"build"}, buildFlags, []string{"-o", path, "rmqbench/cmd/" + name})
+		if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
+			return "", fmt.Errorf("building %s: %w\n%s", name, err, out)
+		}
+		return path, nil
+	})
+}
+
+// killedBroker is a broker that is killed and restarted on the same store.
+type killedBroker struct {
+	t                  *testing.T
+	nameServer, addr   string
+	dir, conf, program string
+	cmd                *exec.Cmd
+	output             bytes.Buffer
+	readers            sync.WaitGroup
+}
+
+// newKilledBroker prepares a broker with small files, so that some kills hit the creation of a file.
+func newKilledBroker(t *testing.T, flush string) *killedBroker {
+	t.Helper()
+	path, err := brokerProgram()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, port := t.TempDir(), brokerPort(t)
+	v := &killedBroker{
+		t: t, nameServer: goNameServer(t), addr: fmt.Sprintf("127.0.0.1:%d", port),
+		dir: dir, conf: filepath.Join(dir, "broker.conf"), program: path,
+	}
+	settings := fmt.Sprintf("brokerName=broker-a\nbrokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=%d\n"+
+		"storePathRootDir=%s\nflushDiskType=%s\nmappedFileSizeCommitLog=%d\nmappedFileSizeConsumeQueue=%d\n"+
+		"maxHashSlotNum=1000\nmaxIndexNum=4000\nflushIntervalConsumeQueue=50\nflushConsumeQueueThoroughInterval=100\n",
+		port, filepath.Join(dir, "store"), flush, 1<<20, 20*1000)
+	if err := os.WriteFile(v.conf, []byte(settings), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+// start starts the broker and returns how long it took until it was ready.
+func (v *killedBroker) start() time.Duration {
+	v.t.Helper()
+	began := time.Now()
+	ready := v.spawn()
+	select {
+	case ok := <-ready:
+		if ok {
+			return time.Since(began)
+		}
+	case <-time.After(waitTimeout):
+	}
+	v.kill()
+	v.t.Fatalf("the broker did not get ready on %s:\n%s", v.dir, v.output.String())
+	return 0
+}
+
+// startAndKill starts the broker and kills it after a while, ready or not.
+func (v *killedBroker) startAndKill(after time.Duration) {
+	v.spawn()
+	<-time.After(after)
+	v.kill()
+}
+
+// spawn starts the process. The channel reports whether it became ready.
+func (v *killedBroker) spawn() <-chan bool {
+	v.t.Helper()
+	v.output.Reset()
+	v.cmd = exec.Command(v.program, "broker", "-n", v.nameServer, "-c", v.conf)
+	v.cmd.Env = append(os.Environ(), "HOME="+v.dir)
+	out, in, err := os.Pipe()
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	v.cmd.Stdout, v.cmd.Stderr = in, in
+	if err := startChild(v.cmd); err != nil {
+		v.t.Fatal(err)
+	}
+	in.Close()
+	ready := make(chan bool, 2)
+	v.readers.Go(func() {
+		defer out.Close()
+		for lines := bufio.NewScanner(io.TeeReader(out, &v.output)); lines.Scan(); {
+			if strings.Contains(lines.Text(), "boot success") {
+				ready <- true
+			}
+		}
+		ready <- false
+	})
+	return ready
+}
+
+// cleanUp removes the store, or keeps it for inspection if the test has failed.
+func (v *killedBroker) cleanUp() {
+	v.kill()
+	if !v.t.Failed() {
+		_ = os.RemoveAll(filepath.Join(v.dir, "store"))
+		return
+	}
+	kept, err := os.MkdirTemp("", "rmqbench-killed-")
+	if err == nil {
+		err = os.Rename(filepath.Join(v.dir, "store"), filepath.Join(kept, "store"))
+	}
+	v.t.Logf("the store is kept in %s (%v)", kept, err)
+}
+
+// kill ends the broker with SIGKILL, if it runs, and waits until it is gone.
+func (v *killedBroker) kill() {
+	if v.cmd == nil {
+		return
+	}
+	_ = v.cmd.Process.Kill()
+	_ = v.cmd.Wait()
+	v.readers.Wait()
+	v.cmd = nil
+}

@@ -1,0 +1,117 @@
+//go:build java
+
+package e2e
+
+import (
+	"maps"
+	"testing"
+	"time"
+
+	"rmqbench/profiles/javadist"
+	"rmqbench/refbroker/protocol"
+)
+
+// TestReplicate has a slave copy a master that stores every kind of record, kills
+// it, and has it copy more. Then it has to serve all that the master serves, byte
+// for byte, with topics, groups and offsets, and its store has to be sound.
+func TestReplicate(t *testing.T) {
+	t.Parallel()
+	peer := RequireJava(t)
+	for _, row := range []struct {
+		name                  string
+		javaMaster, javaSlave bool
+	}{{name: "Go to Go"}, {name: "Java to Go", javaMaster: true}, {name: "Go to Java", javaSlave: true}} {
+		t.Run(row.name, func(t *testing.T) {
+			t.Parallel()
+			replicate(t, peer, row.javaMaster, row.javaSlave)
+		})
+	}
+}
+
+func replicate(t *testing.T, peer *javadist.Distribution, javaMaster, javaSlave bool) {
+	t.Helper()
+	master, slave := newPair(t, peer, map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2"}, nil)
+	master.noAttributes = javaSlave
+	m, s := master.start(javaMaster), slave.start(javaSlave)
+	m.awaitSlave()
+	l := newLedger()
+	l.write(m)
+	if m.awaitSlave(); !javaSlave { // a Java slave copies the tables only once a minute
+		s.awaitCopy(m)
+	}
+	m.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Body: []byte("inSyncReplicas=1\n")})
+	s.stop(true)
+	l.write(m)
+	s = slave.start(javaSlave)
+	m.awaitSlave()
+	s.awaitCopy(m)
+	s.stop(false)
+	m.stop(false)
+	s.verify()
+	m.verify()
+}
+
+// newPair creates the store directories of a master and its slave.
+func newPair(t *testing.T, peer *javadist.Distribution, both, ofMaster map[string]string) (master, slave *storeDir) {
+	t.Helper()
+	settings := map[string]string{
+		"namesrvAddr": goNameServer(t), "slaveReadEnable": "true", "bindAddress": "0.0.0.0",
+		"haSendHeartbeatInterval": "1000",
+	}
+	maps.Copy(settings, both)
+	mine := maps.Clone(settings)
+	maps.Copy(mine, ofMaster)
+	master = newStoreDir(t, peer, mine)
+	settings["brokerRole"], settings["brokerId"] = "SLAVE", "1"
+	return master, newStoreDir(t, peer, settings)
+}
+
+// awaitSlave waits until a slave is connected and has what the master has.
+func (n *node) awaitSlave() {
+	n.t.Helper()
+	n.await(func() string {
+		s := query[protocol.HARuntimeInfo](n, protocol.CodeGetBrokerHAStatus)
+		if len(s.HAConnectionInfo) == 1 && s.HAConnectionInfo[0].SlaveAckOffset == s.MasterCommitLogMaxOffset {
+			return ""
+		}
+		return "a slave that has everything"
+	})
+}
+
+// awaitCopy waits until the slave serves what its master serves. A Java slave copies the master's tables once a
+// minute.
+func (n *node) awaitCopy(master *node) {
+	n.t.Helper()
+	begin := time.Now()
+	for {
+		time.Sleep(200 * time.Millisecond)
+		var want *contents
+		d := "it lacks topics"
+		if n.hasTopicsOf(master) {
+			want = master.read()
+			got := n.read()
+			if n.java { // Java does not copy the forbidden table
+				want.Forbidden, got.Forbidden = nil, nil
+			}
+			d = differences(want, got)
+		}
+		if d == "" {
+			n.t.Logf("%s slave of a %s master: %d messages are equal after %s", n, master, want.count(), time.Since(begin).Round(time.Millisecond))
+			return
+		}
+		if time.Since(begin) > waitTimeout {
+			n.t.Fatalf("%s slave serves (+) what its %s master does not (-):\n%s\n%s", n, master, shorten(d), n.output)
+		}
+	}
+}
+
+// hasTopicsOf reports whether the broker has the topics of another.
+func (n *node) hasTopicsOf(other *node) bool {
+	mine := query[protocol.TopicConfigTable](n, protocol.CodeGetAllTopicConfig).TopicConfigTable
+	for name := range query[protocol.TopicConfigTable](other, protocol.CodeGetAllTopicConfig).TopicConfigTable {
+		if _, ok := mine[name]; !ok {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,118 @@
+//go:build java
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"rmqbench/profiles"
+	"rmqbench/workloads/driver/wire"
+)
+
+// startVersion starts a Java profile with options that make it start fast, and waits until it is healthy.
+func startVersion(t *testing.T, profile, version string) (*profiles.Profile, profiles.Cluster) {
+	t.Helper()
+	p, err := profiles.Load(profile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Java.Version, p.Java.Heap, p.Java.Options = version, "256m", javaOptions(javaCache{})
+	if version == RequireJava(t).Version {
+		p.Java.Options = javaOptions(prepareJava(t, RequireJava(t)))
+	}
+	maps.Copy(p.Settings, javaSettings)
+	p.Settings["timerWheelEnable"] = "false" // each request for a broker's state would scan the whole wheel
+	access, err := wire.NewAccess(p.Access.AccessKey, p.Access.SecretKey, false, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := p.Start(t.Context(), profiles.Options{Temp: t.TempDir(), Admin: access})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		canceled, cancel := context.WithCancel(context.Background())
+		cancel() // a clean stop takes half a minute
+		if err := c.Stop(canceled); err != nil {
+			t.Error(err)
+		}
+	})
+	return p, c
+}
+
+// runOnColdJava runs the program until it ends with an exit code and has printed a text. The first requests to a new
+// JVM may time out.
+func runOnColdJava(t *testing.T, code int, text string, args []string) (c *command) {
+	t.Helper()
+	attempt(t, func() error {
+		c = rmqbench(t, args...)
+		c.start(t)
+		if err := c.Wait(); c.ProcessState.ExitCode() != code {
+			return fmt.Errorf("%w, want exit code %d: %s", err, code, c.stderr)
+		}
+		if out := c.stdout.String() + c.stderr.String(); !strings.Contains(out, text) {
+			return fmt.Errorf("no %q in %s", text, out)
+		}
+		return nil
+	})
+	return c
+}
+
+// TestVersionsOnJava starts each tested version in another topology, and loads it as an external cluster.
+func TestVersionsOnJava(t *testing.T) { // not parallel: its JVMs would make the other tests' clients time out
+	if os.Getenv("ROCKETMQ_HOME") != "" {
+		t.Skip("ROCKETMQ_HOME has only one version")
+	}
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"mine.yaml": "{name: mine, kind: java, java: {version: 5.5.0, heap: 1g}, nodes: [{name: n, role: namesrv}, {name: b, role: broker, conf: b.conf}]}",
+		// The pool is larger than the heap, which is the limit of direct memory without runbroker.sh's flags.
+		"b.conf": "brokerIP1 = 192.0.2.1\nstorePathRootDir=" + dir + "/store\nstorePathCommitLog=" + dir + "/store/log\n" +
+			"transientStorePoolEnable=true\ntransientStorePoolSize=3\nmappedFileSizeCommitLog=104857600\n",
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for version, profile := range map[string]string{
+		"4.9.7": "java4-master-slave", "5.3.2": "java4-acl", "5.3.3": "java-dledger", "5.5.0": filepath.Join(dir, "mine.yaml"),
+	} {
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			p, cluster := startVersion(t, profile, version)
+			external := []string{"--driver", "wire", "--namesrv", cluster.NameServers()[0]}
+			if p.Access.AccessKey != "" {
+				runOnColdJava(t, 2, "", smoke(external...))
+				external = append(external, "--set", "accessKey="+p.Access.AccessKey, "--set", "secretKey="+p.Access.SecretKey)
+			}
+			if version == "4.9.7" {
+				runOnColdJava(t, 2, "4.9.7 has no pop consumers", append([]string{"run", "pop.yaml"}, external...))
+			}
+			c := runOnColdJava(t, 0, "external cluster (RocketMQ "+version+")", smoke(append(external, "--out", "one",
+				"--set", "phases.ramp={duration: 100ms, arrivals: 50/s}", "--set", "phases.rush={duration: 500ms, arrivals: 50/s}",
+				"--set", "producers.shop.timeout=1m")...))
+			run := c.record(t, "one").Run
+			if l := run.Ledger; l.Acked+l.UnknownReceived == 0 || l.Lost != 0 {
+				t.Errorf("ledger %+v", l)
+			}
+			brokers := 0
+			for _, n := range run.Nodes {
+				if n.Role == profiles.RoleBroker && n.Version == version {
+					brokers++
+				}
+			}
+			if brokers != len(p.Nodes)-1 {
+				t.Errorf("%d brokers have the version: %+v", brokers, run.Nodes)
+			}
+			if _, err := os.Stat(filepath.Join(dir, "store")); err == nil {
+				t.Error("a broker used the directory that its configuration file names")
+			}
+		})
+	}
+}

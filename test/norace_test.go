@@ -1,7 +1,0 @@
-//go:build !race
-
-package test
-
-var buildFlags []string
-
-const interruptibleDriver = "client-go"
