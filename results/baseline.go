@@ -97,7 +97,7 @@ var ErrBaseline = i18n.Errorf("not a baseline that this rmqbench can read")
 var ErrOlderBaseline = i18n.Errorf("made by an older rmqbench, which defined some metrics differently: regenerate it with --update")
 
 // NewBaseline makes a baseline from the runs of one series. It has the default metrics and the named ones, whose
-// percentiles are added to the records.
+// percentiles are added to the records. A metric without a direction is an amount of work, so less counts as worse.
 func NewBaseline(recs []*Record, named ...string) *Baseline {
 	if len(recs) == 0 {
 		return &Baseline{Schema: BaselineSchema}
@@ -107,13 +107,13 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 		b.Runs = append(b.Runs, BaselineRun{ID: r.Run.ID, Started: r.Run.Started.UTC().Truncate(time.Second), Commit: r.Run.Tool.Commit})
 		r.AddPercentiles(named...)
 		for _, m := range r.Metrics() {
-			wanted := isGated(m) && r.Run.isInformative(m) || m.Better != Neither && slices.Contains(named, m.Name)
+			wanted := isGated(m) && r.Run.isInformative(m) || slices.Contains(named, m.Name)
 			if !wanted || math.IsInf(m.Value, 1) { // JSON cannot represent infinity
 				continue
 			}
 			if b.Metric(m.Name) == nil {
 				b.Metrics = append(b.Metrics, BaselineMetric{
-					Name: m.Name, Unit: m.Unit, Better: m.Better.String(), Values: make([]*float64, len(recs)),
+					Name: m.Name, Unit: m.Unit, Better: cmp.Or(m.Better, Higher).String(), Values: make([]*float64, len(recs)),
 				})
 			}
 			b.Metric(m.Name).Values[i] = new(roundSignificant(m.Value))
@@ -166,10 +166,11 @@ func BaselineOf(run *Run) *Baseline {
 // The maximum and the far tail of a run say little about the next run. Other latencies, byte rates and the metrics
 // of brokers mostly repeat those that are kept, and each further test makes the gate less sensitive.
 func isGated(m Metric) bool {
-	if m.Operation != "" {
-		return m.Broker == "" && slices.Contains([]string{"p50", "p99", "rate", "errorRate"}, m.Suffix)
+	d := m.Def()
+	if d.IsLatency() && m.Suffix != "p50" && m.Suffix != "p99" || d.Has(ByGroup) && m.Group != "" {
+		return false
 	}
-	return m.Better != Neither && !strings.HasSuffix(m.Name, ".max") && !strings.HasPrefix(m.Name, "generator.")
+	return d.Has(Gated) && m.Broker == ""
 }
 
 // isInformative reports whether a metric of a phase adds information. The metrics of a group are covered by the

@@ -1,12 +1,11 @@
 package results
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/montanaflynn/stats"
 )
 
 // Direction says which way a metric is better.
@@ -19,8 +18,8 @@ const (
 	Higher  Direction = 1
 )
 
-// Metric is one measured value of a run. Thresholds, comparisons, gates and exports use the same name for it:
-// that in thresholds if there is one ("rush.send.p99", "lost"), and otherwise its path in run.json.
+// Metric is one measured value of a run. Thresholds, comparisons, gates and exports use the same name for it,
+// such as "rush.send.p99" or "lost".
 type Metric struct {
 	Name   string
 	Phase  string // empty for the whole run
@@ -42,32 +41,81 @@ func (r *Record) Metrics() []Metric {
 	var all []Metric
 	for i := range r.Run.Phases {
 		if p := &r.Run.Phases[i]; !p.Warmup {
-			all = append(all, p.metrics()...)
+			all = append(all, r.phaseMetrics(p)...)
 		}
 	}
 	if r.Run.RatesByDueTime {
 		all = slices.DeleteFunc(all, func(m Metric) bool { return m.Suffix == "rate" || m.Suffix == "byteRate" })
 	}
-	whole := slices.Concat(r.ledgerMetrics(), faultMetrics(r.Run.Faults), r.resourceMetrics())
-	for i := range whole {
-		whole[i].Suffix = whole[i].Name
+	all = append(all, source{Record: r}.metrics(OfLedger, "")...)
+	for _, g := range r.Run.Ledger.Groups {
+		if g.Name != "" {
+			all = append(all, source{Record: r, group: g.Name}.metrics(OfLedger, g.Name+".")...)
+		}
 	}
-	return append(all, whole...)
+	var actions []string
+	for _, f := range r.Run.Faults {
+		actions = append(actions, f.Action)
+	}
+	slices.Sort(actions)
+	for _, action := range slices.Compact(actions) {
+		all = append(all, source{Record: r, action: action}.metrics(OfFault, strings.ReplaceAll(action, " ", "-")+".")...)
+	}
+	return append(all, source{Record: r}.metrics(OfRun, "")...)
 }
 
-func (p *Phase) metrics() []Metric {
-	var all []Metric
+func (r *Record) phaseMetrics(p *Phase) (all []Metric) {
 	for o := range p.allOperations {
-		all = append(all, o.metrics(p)...)
+		others := append(sortedKeys(o.Latency.Others), sortedKeys(o.ServiceTime.Others)...)
+		all = append(all, source{Record: r, phase: p, op: o}.metrics(OfOperation, "", others...)...)
 	}
-	if c := p.CatchUp; c != nil {
-		if c.Millis >= 0 {
-			all = append(all, Metric{Name: p.Name + ".catchUp", Phase: p.Name, Value: float64(c.Millis) * 1000, Unit: "us",
-				Better: Lower, Suffix: "catchUp"})
-		}
-		all = append(all, Metric{Name: p.Name + ".drainRate", Phase: p.Name, Value: c.Rate, Unit: "/s", Better: Higher, Suffix: "drainRate"})
+	if p.CatchUp != nil {
+		all = append(all, source{Record: r, phase: p}.metrics(OfPhase, p.Name+".")...)
 	}
 	return all
+}
+
+// metrics reads all rows of a scope. prefix precedes their names, except for those of an operation.
+func (s source) metrics(scope Scope, prefix string, percentiles ...string) (all []Metric) {
+	for _, d := range MetricTable {
+		if d.Scope != scope {
+			continue
+		}
+		for _, s.name = range d.Names(percentiles...) {
+			v, ok := d.read(s)
+			if !ok {
+				continue
+			}
+			m := Metric{Name: prefix + s.name, Value: v, Unit: d.Unit, Better: d.Better, Group: s.group, Suffix: s.name}
+			switch scope {
+			case OfOperation:
+				m = s.op.Metric(s.phase, s.name, v, d.Unit, d.Better)
+			case OfPhase:
+				m.Phase = s.phase.Name
+			case OfFault: // exports have no column for the action
+				m.Suffix = m.Name
+			}
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+// RunMetric returns the value of a metric of the scope OfRun. ok is false if the run did not measure it.
+func (r *Record) RunMetric(name string) (v float64, ok bool) {
+	if d := LookupMetric(name); d.Scope == OfRun {
+		return d.read(source{Record: r, name: name})
+	}
+	return 0, false
+}
+
+// Def returns the metric's row of MetricTable, or the zero value. It needs only Name.
+func (m Metric) Def() MetricDef {
+	name := cmp.Or(m.Suffix, m.Name)
+	for name != "" && LookupMetric(name).Scope == 0 {
+		_, name, _ = strings.Cut(name, ".")
+	}
+	return LookupMetric(name)
 }
 
 // KeptUp reports whether a run lacks the named catch-up time because it had no backlog, so that a comparison
@@ -87,40 +135,6 @@ func (o *Operation) Metric(p *Phase, suffix string, v float64, unit string, bett
 	return Metric{p.Name + "." + name, p.Name, v, unit, better, o.Group, o.Name, suffix, o.Broker}
 }
 
-func (o *Operation) metrics(p *Phase) (all []Metric) {
-	add := func(suffix string, v float64, unit string, better Direction) {
-		all = append(all, o.Metric(p, suffix, v, unit, better))
-	}
-	o.Latency.metrics(func(q string, v float64) { add(q, v, "us", Lower) })
-	o.ServiceTime.metrics(func(q string, v float64) { add("serviceTime."+q, v, "us", Lower) })
-	if o.Planned > 0 || o.Count > 0 || o.Completed > 0 {
-		add("rate", o.Rate, "/s", Higher)
-		if v, ok := o.ByteRate(); ok {
-			add("byteRate", v, "B/s", Higher)
-		}
-	}
-	if o.Planned > 0 {
-		add("offeredRate", PerSecond(o.Planned, p.Length()), "/s", Neither)
-	}
-	failed, of := int64(0), o.Planned
-	if o.Broker == "" && (o.Name == OpReceive || o.Name == OpDelivery) {
-		failed, of = p.Missing(o.Name, o.Group)
-	}
-	failed += o.Failures()
-	if of > 0 {
-		add("errorRate", float64(failed)/float64(of), "ratio", Lower)
-	}
-	return all
-}
-
-func (l *Latency) metrics(add func(name string, v float64)) {
-	for _, name := range append(SortPercentiles(append(sortedKeys(l.fields()), sortedKeys(l.Others)...)), "max", "mean") {
-		if v, ok := l.Value(name); ok {
-			add(name, v)
-		}
-	}
-}
-
 // Value returns a percentile, "mean" or "max" in µs. It is +Inf if that falls among failed messages. ok is false
 // if there are too few samples.
 func (l *Latency) Value(name string) (v float64, ok bool) {
@@ -135,90 +149,6 @@ func (l *Latency) Value(name string) (v float64, ok bool) {
 		return float64(l.Max), l.Count > 0
 	}
 	return 0, false
-}
-
-// ledgerMetrics returns nothing for a recovered run, whose ledger is out of date.
-func (r *Record) ledgerMetrics() (all []Metric) {
-	l := &r.Run.Ledger
-	if r.Recovered || l.Sent == 0 {
-		return nil
-	}
-	for _, name := range []string{"lost", "duplicated", "outOfOrder", "corrupt", "failed", "unknown"} {
-		if n, _ := l.Value("", name); r.Run.Coverage("", name) == Checked {
-			all = append(all, Metric{Name: name, Value: float64(n), Better: Lower})
-		}
-	}
-	return append(all, Metric{Name: "acked", Value: float64(l.Acked)})
-}
-
-// faultMetrics returns the median of each total gap by action, such as "kill.server".
-func faultMetrics(faults []Fault) (all []Metric) {
-	gaps := map[string][]float64{}
-	for i := range faults {
-		f := &faults[i]
-		for _, part := range []string{GapServer, GapRead, GapClient, GapConsume} {
-			if us, ok := f.Length(part); ok {
-				name := strings.ReplaceAll(f.Action, " ", "-") + "." + part
-				gaps[name] = append(gaps[name], us)
-			}
-		}
-	}
-	for _, name := range sortedKeys(gaps) {
-		median, _ := stats.Median(gaps[name]) // fails only for empty input
-		all = append(all, Metric{Name: name, Value: median, Unit: "us", Better: Lower})
-	}
-	return all
-}
-
-func (r *Record) resourceMetrics() (all []Metric) {
-	var cpu, memory float64
-	for _, n := range r.Run.Nodes {
-		each, _ := r.CPUPerMessage(n.Name)
-		cpu += each
-		memory += float64(n.PeakAnonBytes)
-	}
-	if cpu > 0 {
-		all = append(all, Metric{Name: "nodes.cpuPerMessage", Value: cpu, Unit: "us", Better: Lower})
-	}
-	if memory > 0 {
-		all = append(all, Metric{Name: "nodes.peakAnonBytes", Value: memory, Unit: "bytes", Better: Lower})
-	}
-	all = append(all, replicationMetrics(r.Run.Replication)...)
-	if lag := r.highestLag(); lag >= 0 {
-		all = append(all, Metric{Name: "lag.max", Value: float64(lag), Better: Lower})
-	}
-	if p := r.Run.Generator.Lateness.P99; p != nil {
-		all = append(all, Metric{Name: "generator.lateness.p99", Value: float64(*p), Unit: "us", Better: Lower})
-	}
-	return all
-}
-
-// replicationMetrics returns the worst value of each metric over all brokers.
-func replicationMetrics(brokers []Replication) (all []Metric) {
-	worst, away := map[string]int64{}, int64(0)
-	for _, b := range brokers {
-		if b.P50 != nil {
-			worst["p50"] = max(worst["p50"], *b.P50)
-		}
-		if b.P99 != nil {
-			worst["p99"] = max(worst["p99"], *b.P99)
-		}
-		if b.Samples > 0 {
-			worst["max"] = max(worst["max"], b.Max)
-		}
-		if c := b.CaughtUp; c != nil {
-			away = max(away, c.Millis)
-		}
-	}
-	for _, suffix := range []string{"p50", "p99", "max"} {
-		if n, ok := worst[suffix]; ok {
-			all = append(all, Metric{Name: "replication." + suffix, Value: float64(n), Unit: "bytes", Better: Lower})
-		}
-	}
-	if away > 0 {
-		all = append(all, Metric{Name: "replication.catchUp", Value: float64(away) * 1000, Unit: "us", Better: Lower})
-	}
-	return all
 }
 
 // PerSecond returns n divided by the length of a window, or 0 for an empty window. With n the

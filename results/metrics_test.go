@@ -49,6 +49,9 @@ func TestMetrics(t *testing.T) {
 		"rush.delivery.rate": 1.5, "rush.delivery.errorRate": 0.25, "rush.told by the broker.receive.rate": 0, "rush.catchUp": 1.5e6, "rush.drainRate": 400,
 		"rush.send.offeredRate": 20, "rush.receive.offeredRate": 19, "rush.readers.receive.offeredRate": 19, "rush.delivery.offeredRate": 2,
 		"lost": 2, "duplicated": 0, "corrupt": 0, "failed": 5, "unknown": 7, "acked": 193,
+		"sent": 205, "received": 180, "resent": 0, "copies": 0, "retried": 0, "replayed": 0, "redelivered": 0, "dead": 0, "foreign": 0,
+		"early": 0, "rolledBack": 0, "unknownReceived": 0, "failedReceived": 0, "rush.send.count": 190, "rush.receive.count": 180,
+		"rush.readers.receive.count": 171, "rush.told by the broker.receive.count": 9, "rush.delivery.count": 15,
 		"kill.server": 70_000, "kill.client": math.Inf(1), "nodes.cpuPerMessage": 5000, "nodes.peakAnonBytes": 12, "lag.max": 12,
 		"replication.p50": 3, "replication.p99": 70, "replication.max": 900, "replication.catchUp": 2e6,
 	}

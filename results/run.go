@@ -182,9 +182,6 @@ func (t Threshold) Miss() Message {
 	return Msg("threshold.missed", "%s (it was %s)", t.Expression, t.Message())
 }
 
-// volumeCounts are the counts of the ledger that are smaller if the generator was late.
-var volumeCounts = []string{"sent", "acked", "received"}
-
 // IsLedgerCount reports whether a threshold is about a count of the ledger that stays right
 // if the generator is late, such as lost messages. Counts of how much was sent or
 // received are not.
@@ -194,8 +191,8 @@ func (t Threshold) IsLedgerCount() bool {
 		return false
 	}
 	metric := subject[0][strings.LastIndexByte(subject[0], '.')+1:]
-	_, ok := (&Ledger{}).Value("", metric)
-	return ok && !slices.Contains(volumeCounts, metric) || slices.Contains(ConsistencyChecks, metric)
+	d := LookupMetric(metric)
+	return d.Scope == OfLedger && !d.Has(Volume)
 }
 
 // IsConclusive reports whether the result of a threshold in this run says something about the

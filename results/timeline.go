@@ -82,6 +82,13 @@ func (r *Record) readTimeline() {
 	}
 }
 
+// AddPoint appends an interval to the timeline of a run in progress. It joins earlier points to stay within maxPoints.
+func (r *Record) AddPoint(p Point) {
+	if r.Points = append(r.Points, p); tooMany(r.Points) {
+		r.Points = halvePoints(r.Points)
+	}
+}
+
 // halvePoints joins pairs of adjacent points of the same phase.
 func halvePoints(points []Point) []Point {
 	out := points[:0]

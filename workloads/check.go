@@ -163,8 +163,7 @@ func (d *decoder) features() (f planFeatures) {
 // explainMissing returns an error message if the metric of t needs a feature that the plan lacks.
 func (f planFeatures) explainMissing(t Threshold) (message, hint i18n.Message) {
 	in := func(words ...string) bool { return slices.Contains(words, t.Metric) || slices.Contains(words, t.Op) }
-	needsReaders := in("receive", "delivery", "catchUp", "drainRate", "corrupt", "foreign", "early", "visible", "unknownReceived",
-		"failedReceived", "consume", "offsetMismatches", "disappeared") || slices.Contains(groupMetrics, t.Metric)
+	needsReaders := in("receive", "delivery") || t.Def().Has(results.NeedsConsumers|results.ByGroup)
 	switch {
 	case !f.consumers && needsReaders:
 		return i18n.Sprintf("%s needs a consumer group, and there is none", quote(t.Text)),
@@ -299,13 +298,13 @@ func (d *decoder) shareOf(t Threshold, producer string) float64 {
 		return 0
 	case t.Op == "delivery":
 		return d.receivedShare(t.Group, &p) * p.Delay.Share
-	case t.Op == "receive" && t.isLatency(): // the latency of delayed messages counts as delivery
+	case t.Op == "receive" && t.Def().IsLatency(): // the latency of delayed messages counts as delivery
 		return d.receivedShare(t.Group, &p) * (1 - p.Delay.Share)
 	case t.Op == "receive":
 		return d.receivedShare(t.Group, &p)
 	case t.Group != "" && t.Group != producer:
 		return 0
-	case t.Op == "send" && p.Request && t.isLatency(): // the latency of requests counts as reply
+	case t.Op == "send" && p.Request && t.Def().IsLatency(): // the latency of requests counts as reply
 		return 0
 	}
 	return 1

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/results"
 )
 
 const (
@@ -66,9 +68,9 @@ func TestDocumentation(t *testing.T) {
 			t.Errorf("%v\nin:\n%s", err, text)
 		}
 	}
-	words := slices.Concat(distNames(), kinds("content"), kinds("keys"), opMetrics, ledgerMetrics, phaseMetrics, ops, comparisons, placeholders, faultActions)
-	for _, gap := range gapMetrics { // ordinary words: they have to be there as names
-		words = append(words, "`"+gap+"`")
+	words := slices.Concat(distNames(), kinds("content"), kinds("keys"), ops, comparisons, placeholders, faultActions)
+	for _, d := range results.MetricTable { // some are ordinary words: they have to be there as names
+		words = append(words, "`"+d.Names()[0]+"`")
 	}
 	for _, name := range append([]string{""}, objects()...) {
 		words = append(words, keysOf(name)...)

@@ -354,12 +354,13 @@ type Threshold struct {
 	Op     string        // send, receive, reply, delivery; empty for a metric of the ledger or of a phase
 	Broker string        // whose part of Op is meant; empty: all together
 	Fault  string        // kill, stop, …: the threshold applies to the gaps of all faults of that kind; or empty
-	Metric string        // of an operation (p99, rate), the ledger (lost), a phase (catchUp) or a fault (server)
+	Metric string        // of an operation (p99, rate), the ledger (lost), a phase (catchUp), a fault (server) or the run (lag.max)
 	Cmp    string        // < <= > >= == !=
 	Value  float64       // microseconds for a time, per second for a rate, a share for a percentage
 	Unit   string        // "us", "/s", "B/s", "ratio" or ""
 	Window time.Duration // > 0: the condition has to hold in each window of this length
 
+	ServiceTime    bool          `json:",omitempty"` // the latency is measured from the call, not from the intended time
 	Default        bool          `json:",omitempty"` // a default check, which the workload did not write
 	AbortOnFail    bool          `json:",omitempty"` // the run stops as soon as its results so far miss the threshold
 	DelayAbortEval time.Duration `json:",omitempty"` // time of the run before which AbortOnFail does not stop it

@@ -15,26 +15,20 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// The metrics, operations and comparisons of thresholds.
+// The operations and comparisons of thresholds.
 var (
-	// opMetrics has only the common percentiles, for suggestions; see results.Percentile.
-	opMetrics    = []string{"p50", "p90", "p95", "p99", "p99.9", "p99.99", "max", "mean", "rate", "byteRate", "errorRate", "count"}
-	groupMetrics = []string{"received", "lost", "duplicated", "outOfOrder", "retried", "replayed", "redelivered", "notReplayed", "dead",
-		"copies", "skippedOffsets", "backwardSteps"}
-	// ledgerMetrics are counted over the whole run, groupMetrics also for one consumer group.
-	ledgerMetrics = slices.Concat([]string{"sent", "acked", "failed", "unknown", "resent"}, groupMetrics,
-		[]string{"corrupt", "foreign", "early", "rolledBack", "visible", "unknownReceived", "failedReceived", "offsetMismatches",
-			"offsetConflicts", "disappeared"})
-	phaseMetrics = []string{"catchUp", "drainRate"}                // for phases that begin with a backlog
-	gapMetrics   = []string{"server", "read", "client", "consume"} // of faults
-	ops          = []string{"send", "receive", "reply", "delivery"}
-	comparisons  = []string{"<=", "<", ">=", ">", "==", "!="}
+	ops         = []string{"send", "receive", "reply", "delivery"}
+	comparisons = []string{"<=", "<", ">=", ">", "==", "!="}
 )
 
-// isLatency reports whether the metric is a percentile, the mean or the maximum.
-func (t Threshold) isLatency() bool {
-	_, ok := results.Percentile(t.Metric)
-	return ok || t.Metric == "mean" || t.Metric == "max"
+// Def returns the row of results.MetricTable that the threshold limits.
+func (t Threshold) Def() results.MetricDef { return results.LookupMetric(t.metricName()) }
+
+func (t Threshold) metricName() string {
+	if t.ServiceTime {
+		return results.ServiceTimePrefix + t.Metric
+	}
+	return t.Metric
 }
 
 // lastPart matches the metric of a subject, which has a dot of its own if it is written like a percentile.
@@ -124,7 +118,7 @@ func (o *object) readAbortOnFail(t *Threshold) {
 // canFailEarly reports whether the results of a run in progress can miss the threshold.
 func (t Threshold) canFailEarly() bool {
 	switch {
-	case t.Fault != "", slices.Contains([]string{"catchUp", "drainRate", "dead", "notReplayed", "skippedOffsets", "disappeared"}, t.Metric):
+	case t.Def().Has(results.AtEnd):
 		return false
 	case t.Unit == "" && t.Window == 0: // a count that is too low may still grow
 		return t.Cmp == "<" || t.Cmp == "<=" || t.Cmp == "==" && t.Value == 0
@@ -180,8 +174,8 @@ func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
 		d.Report(at, path, message, hint)
 		return false
 	}
-	if t.Op == "" {
-		return reject(i18n.Sprintf("%s is not measured per window", quote(t.Metric)), i18n.Sprintf("leave out `per`"))
+	if t.Op == "" || t.Def().Has(results.AtEnd) {
+		return reject(i18n.Sprintf("%s is not measured per window", quote(t.metricName())), i18n.Sprintf("leave out `per`"))
 	}
 	if t.Metric == "errorRate" && (t.Op == "receive" || t.Op == "delivery") {
 		return reject(i18n.Sprintf("messages that are missing in a window may still be in flight"), i18n.Sprintf("leave out `per`"))
@@ -231,19 +225,10 @@ func (d *decoder) subSpan(n *node, from int, part string) span {
 
 // readLimitValue reads the value on the right, in a unit that fits the metric.
 func (d *decoder) readLimitValue(n *node, path, text string, t *Threshold) bool {
-	m := numbers
-	switch {
-	case t.isLatency():
-		m, t.Unit = times, "us"
+	t.Unit = t.Def().Unit
+	m := map[string]measure{"": numbers, "us": times, "/s": rates, "B/s": byteRates, "ratio": shares, "bytes": sizes}[t.Unit]
+	if t.Def().IsLatency() {
 		m.defaultUnit = "ms"
-	case t.Metric == "catchUp", t.Fault != "":
-		m, t.Unit = times, "us"
-	case t.Metric == "rate", t.Metric == "drainRate":
-		m, t.Unit = rates, "/s"
-	case t.Metric == "byteRate":
-		m, t.Unit = byteRates, "B/s"
-	case t.Metric == "errorRate":
-		m, t.Unit = shares, "ratio"
 	}
 	at := n.At
 	if text != "" {
@@ -313,6 +298,8 @@ func (t Threshold) FormatValue(v float64) string {
 		unit = "/s"
 	case "B/s":
 		unit, size = " MB/s", 1e6
+	case "bytes":
+		unit = " B"
 	case "ratio":
 		unit, size = "%", 0.01
 	}
@@ -343,7 +330,15 @@ func (s *subject) fail(part string, message, hint i18n.Message) bool {
 // split finds phase, group, operation and metric.
 func (s *subject) split() bool {
 	m := lastPart.FindStringSubmatch(s.text)
-	head, broker, named := strings.Cut(strings.TrimSuffix(s.text, m[0]), "@")
+	head := strings.TrimSuffix(s.text, m[0])
+	if s.namesRunMetric(head) {
+		s.t.Metric = s.text
+		return true
+	}
+	if results.LookupMetric(m[1]).IsLatency() {
+		head, s.t.ServiceTime = strings.CutSuffix(head, ".serviceTime")
+	}
+	head, broker, named := strings.Cut(head, "@")
 	s.t.Metric, s.t.Broker = m[1], broker
 	var before []string
 	if m[1] != s.text {
@@ -353,7 +348,7 @@ func (s *subject) split() bool {
 		return s.fail(s.text, i18n.Sprintf("a broker goes between the operation and the metric"),
 			i18n.Sprintf("for example `send@broker-a.p99`"))
 	}
-	if slices.Contains(gapMetrics, s.t.Metric) ||
+	if s.t.Def().Scope == results.OfFault ||
 		len(before) == 1 && slices.Contains(faultActions, before[0]) && !s.d.isPhase(before[0]) && !s.isGroup(before[0]) {
 		return s.splitGap(before)
 	}
@@ -380,14 +375,24 @@ func (s *subject) split() bool {
 	return true
 }
 
+// namesRunMetric reports whether the subject is a metric such as `lag.max`, or begins like one. head is the subject
+// without its last part. `replication.catchUp` belongs to the phase if there is one of that name.
+func (s *subject) namesRunMetric(head string) bool {
+	if s.d.isPhase(head) || s.isGroup(head) {
+		last := results.LookupMetric(strings.TrimPrefix(s.text, head+"."))
+		return results.LookupMetric(s.text).Scope == results.OfRun && last.Scope != results.OfPhase
+	}
+	return slices.ContainsFunc(results.MetricNames(results.OfRun), func(name string) bool { return strings.HasPrefix(name, head+".") })
+}
+
 // splitGap parses the subject of a threshold on a failover gap. The word before the metric is always a kind of
 // fault, even if a phase or group has the same name.
 func (s *subject) splitGap(before []string) bool {
 	t, d := s.t, s.d
 	example := "`" + append([]string{string(faults.Kill)}, before...)[len(before)] + "." + t.Metric + " <= 5s`"
 	switch {
-	case !slices.Contains(gapMetrics, t.Metric):
-		return s.fail(t.Metric, i18n.Sprintf("a fault has no %s", quote(t.Metric)), didYouMean(t.Metric, gapMetrics))
+	case t.Def().Scope != results.OfFault:
+		return s.fail(t.Metric, i18n.Sprintf("a fault has no %s", quote(t.Metric)), didYouMean(t.Metric, results.MetricNames(results.OfFault)))
 	case len(before) == 0:
 		return s.fail(t.Metric, i18n.Sprintf("%s needs a kind of fault", quote(t.Metric)), i18n.Sprintf("for example %s", example))
 	case len(before) > 1 || s.inPhaseSection:
@@ -423,7 +428,7 @@ func (s *subject) cutOperation(parts []string) []string {
 }
 
 func (s *subject) hasNoOperation() bool {
-	return slices.Contains(ledgerMetrics, s.t.Metric) || slices.Contains(phaseMetrics, s.t.Metric)
+	return slices.Contains([]results.Scope{results.OfLedger, results.OfPhase, results.OfRun}, s.t.Def().Scope)
 }
 
 func (d *decoder) isPhase(name string) bool {
@@ -469,7 +474,7 @@ func (s *subject) checkBroker() bool {
 	case t.Group != "" || t.Op == "":
 		return s.fail(s.text, i18n.Sprintf("a broker is measured over all groups together"),
 			i18n.Sprintf("for example `send@broker-a.p99`"))
-	case t.Metric == "errorRate" && !s.isProducerSide():
+	case (t.Metric == "errorRate" || t.Metric == "offeredRate") && !s.isProducerSide():
 		return s.fail(s.text, i18n.Sprintf("the broker of a message that was not received is not known"),
 			i18n.Sprintf("leave out `@%s`", t.Broker))
 	}
@@ -502,18 +507,21 @@ func (s *subject) suggest(part string, candidates []string) i18n.Message {
 func (s *subject) checkMetric() bool {
 	t := s.t
 	lead := strings.TrimSuffix(s.text, t.Metric)
-	switch known := t.isLatency() || slices.Contains(opMetrics, t.Metric); {
-	case slices.Contains(phaseMetrics, t.Metric) && t.Op != "":
+	scope := t.Def().Scope
+	switch known := scope == results.OfOperation; {
+	case t.ServiceTime && (!s.isProducerSide() || t.Broker != ""):
+		return s.fail(s.text, i18n.Sprintf("service time is measured for `send` and `reply` only, over all brokers together"), i18n.None)
+	case scope == results.OfPhase && t.Op != "":
 		return s.fail(t.Op, i18n.Sprintf("%s belongs to a phase, not to an operation", quote(t.Metric)),
 			i18n.Sprintf("write `%s.%s %s …`", cmp.Or(t.Phase, "drain"), t.Metric, t.Cmp))
-	case slices.Contains(phaseMetrics, t.Metric) && t.Phase == "":
+	case scope == results.OfPhase && t.Phase == "":
 		return s.fail(t.Metric, i18n.Sprintf("%s needs a phase", quote(t.Metric)),
 			i18n.Sprintf("for example `drain.%s %s …`", t.Metric, t.Cmp))
-	case slices.Contains(phaseMetrics, t.Metric) && t.Group != "":
+	case scope == results.OfPhase && t.Group != "":
 		return s.fail(t.Group, i18n.Sprintf("%s applies to all consumer groups together", quote(t.Metric)),
 			i18n.Sprintf("write `%s.%s %s …`", t.Phase, t.Metric, t.Cmp))
-	case slices.Contains(ledgerMetrics, t.Metric) && (t.Phase != "" || t.Op != ""):
-		if t.Group != "" && slices.Contains(groupMetrics, t.Metric) {
+	case (scope == results.OfLedger || scope == results.OfRun) && (t.Phase != "" || t.Op != ""):
+		if t.Group != "" && t.Def().Has(results.ByGroup) {
 			return s.fail(t.Metric, i18n.Sprintf("%s is counted over the whole run", quote(t.Metric)),
 				i18n.Sprintf("write `%s.%s %s …`", t.Group, t.Metric, t.Cmp))
 		}
@@ -528,9 +536,10 @@ func (s *subject) checkMetric() bool {
 		return s.fail(t.Metric, i18n.Sprintf("%s is not a percentile", quote(t.Metric)),
 			i18n.Sprintf("write one between 0 and 100, with up to four decimals and no trailing zero, such as `p95` or `p99.9`"))
 	case !known && !s.hasNoOperation():
-		candidates := opMetrics
+		candidates := results.MetricNames(results.OfOperation)
 		if t.Op == "" {
-			candidates = slices.Concat(ledgerMetrics, phaseMetrics, opMetrics)
+			candidates = slices.Concat(results.MetricNames(results.OfLedger), results.MetricNames(results.OfPhase), candidates,
+				results.MetricNames(results.OfRun))
 		}
 		return s.fail(t.Metric, i18n.Sprintf("there is no metric %s", quote(t.Metric)), didYouMean(t.Metric, candidates))
 	}
@@ -544,7 +553,7 @@ func (s *subject) checkGroup() bool {
 	if t.Group == "" {
 		return true
 	}
-	if t.Op == "" && !slices.Contains(groupMetrics, t.Metric) {
+	if t.Op == "" && !t.Def().Has(results.ByGroup) {
 		return s.fail(t.Group, i18n.Sprintf("%s is not counted by group", quote(t.Metric)),
 			i18n.Sprintf("write `%s %s …`", t.Metric, t.Cmp))
 	}

@@ -301,6 +301,6 @@ func (t *interleavedSeries) checkValidRuns() error {
 // isIntermittentMetric reports whether later runs may have a metric that the first ones lack, such as a
 // catch-up time or the gap of a fault.
 func isIntermittentMetric(metric string) bool {
-	some := []string{"catchUp", "drainRate", results.GapServer, results.GapRead, results.GapClient, results.GapConsume}
-	return slices.Contains(some, metric[strings.LastIndexByte(metric, '.')+1:])
+	scope := results.LookupMetric(metric[strings.LastIndexByte(metric, '.')+1:]).Scope
+	return scope == results.OfPhase || scope == results.OfFault
 }

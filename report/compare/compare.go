@@ -104,8 +104,7 @@ func (c *Comparison) collectMetrics() {
 		for _, g := range s.countedRuns() {
 			g.AddPercentiles(append([]string{c.opt.Metric}, c.opt.Percentiles...)...)
 			for _, m := range g.Metrics() {
-				if m.Broker != "" && m.Name != c.opt.Metric &&
-					(!slices.Contains(brokerMetrics, m.Suffix) || len(g.Run.BrokerNames(m.Operation)) < 2) {
+				if m.Name != c.opt.Metric && !isComparedByDefault(&g.Run, m) {
 					continue
 				}
 				s.values[m.Name] = append(s.values[m.Name], m.Value)
@@ -126,6 +125,14 @@ func (c *Comparison) collectMetrics() {
 			}
 		}
 	}
+}
+
+// isComparedByDefault reports whether a comparison has a metric of run without being asked for it.
+func isComparedByDefault(run *results.Run, m results.Metric) bool {
+	if m.Broker != "" {
+		return slices.Contains(brokerMetrics, m.Suffix) && len(run.BrokerNames(m.Operation)) > 1
+	}
+	return !m.Def().Has(results.OnRequest) && (m.Phase != "" || m.Group == "")
 }
 
 // InvalidVariants returns the names of the variants that have no valid run.

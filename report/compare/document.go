@@ -324,7 +324,7 @@ func (c *Comparison) isShown(m results.Metric) bool {
 // metricsInPhase returns the metrics of a phase ("" for the whole run) for which isShown equals wanted.
 func (c *Comparison) metricsInPhase(phase string, wanted bool) []results.Metric {
 	return slices.DeleteFunc(slices.Clone(c.metrics), func(m results.Metric) bool {
-		return m.Phase != phase || c.isShown(m) != wanted || phase == "" && m.Name != "lost" && c.isAlwaysZero(m)
+		return m.Phase != phase || c.isShown(m) != wanted || phase == "" && m.Name != "lost" && m.Name != c.opt.Metric && c.isAlwaysZero(m)
 	})
 }
 

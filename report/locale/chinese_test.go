@@ -73,6 +73,9 @@ func sourceTexts(t *testing.T) map[string]string {
 			t.Errorf("%s has text that is not translated: %q", name, strings.Join(strings.Fields(rest), " "))
 		}
 	}
+	for _, d := range results.MetricTable {
+		found.at[d.Label] = "results.MetricTable"
+	}
 	return found.at
 }
 

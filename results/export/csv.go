@@ -79,7 +79,6 @@ func operationCounts(r *results.Record) (all []results.Metric) {
 		if o.Broker == "" || o.Planned > 0 {
 			add("planned", o.Planned, "")
 		}
-		add("count", o.Count, "")
 		if !r.Run.RatesByDueTime {
 			add("completed", o.Completed, "")
 		}

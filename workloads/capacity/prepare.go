@@ -121,10 +121,6 @@ func (s *Search) prepare() error {
 	return nil
 }
 
-// rateDependentMetrics follow from the rate, so a workload's thresholds on them do not apply at
-// other rates.
-var rateDependentMetrics = []string{"rate", "byteRate", "count", "sent", "acked", "received"}
-
 // parseThresholds reads the thresholds of --threshold or, without any, those of the workload.
 func (s *Search) parseThresholds() error {
 	plan := s.job.Plan
@@ -141,7 +137,7 @@ func (s *Search) parseThresholds() error {
 	}
 	if len(s.config.Thresholds) == 0 {
 		for _, t := range plan.Thresholds {
-			if !t.Default && !slices.Contains(rateDependentMetrics, t.Metric) {
+			if !t.Default && !t.Def().Has(results.Volume) { // a limit on what follows from the rate cannot hold at other rates
 				s.thresholds = append(s.thresholds, threshold{Threshold: t})
 			}
 		}

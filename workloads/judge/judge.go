@@ -22,17 +22,19 @@ import (
 type Case struct {
 	Plan *workloads.Plan
 	Run  *results.Run
-	// Samples returns the latencies of an operation for a group and a broker ("": all), in the phases that
+	// Points is the timeline, which only metrics of the scope results.OfRun need.
+	Points []results.Point
+	// Samples returns the latencies of a log (see results.Timings) for a group and a broker ("": all), in the phases that
 	// keep accepts.
-	Samples func(op, group, broker string, keep func(phase string) bool) *hdrhistogram.Histogram
+	Samples func(log, group, broker string, keep func(phase string) bool) *hdrhistogram.Histogram
 }
 
 // Of returns the case of a stored run.
 func Of(plan *workloads.Plan, rec *results.Record) *Case {
-	samples := func(op, group, broker string, keep func(string) bool) *hdrhistogram.Histogram {
-		return rec.Samples(results.BrokerLog(op, broker), group, keep)
+	samples := func(log, group, broker string, keep func(string) bool) *hdrhistogram.Histogram {
+		return rec.Samples(results.BrokerLog(log, broker), group, keep)
 	}
-	return &Case{Plan: plan, Run: &rec.Run, Samples: samples}
+	return &Case{Plan: plan, Run: &rec.Run, Points: rec.Points, Samples: samples}
 }
 
 // HasBroker reports whether t names no broker, or one that had its operation in the run.
@@ -69,8 +71,10 @@ func (c *Case) countMissingUnreceived() (n int64) {
 
 // value returns the value of a threshold's metric and its text. ok is false without samples.
 func (c *Case) value(t workloads.Threshold) (v float64, text results.Message, ok bool) {
-	switch {
-	case t.Metric == "catchUp" || t.Metric == "drainRate":
+	switch scope := t.Def().Scope; {
+	case scope == results.OfRun:
+		v, ok = (&results.Record{Run: *c.Run, Points: c.Points}).RunMetric(t.Metric)
+	case scope == results.OfPhase:
 		v, ok = c.backlogValue(t)
 	case t.Fault != "":
 		v, ok = c.Run.LongestGap(t.Fault, t.Metric)
@@ -110,7 +114,11 @@ func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 // Sum adds up the operations that t refers to.
 func (c *Case) Sum(t workloads.Threshold) *Sum {
 	group := GroupName(c.Plan, t.Op, t.Group)
-	s := &Sum{Times: c.Samples(t.Op, group, t.Broker, func(phase string) bool { return c.appliesTo(phase, t.Phase) })}
+	log := t.Op
+	if t.ServiceTime {
+		log = map[string]string{results.OpSend: results.LogSendService, results.OpReply: results.LogReplyService}[t.Op]
+	}
+	s := &Sum{Times: c.Samples(log, group, t.Broker, func(phase string) bool { return c.appliesTo(phase, t.Phase) })}
 	for i := range c.Run.Phases {
 		p := &c.Run.Phases[i]
 		if !c.appliesTo(p.Name, t.Phase) {
@@ -121,6 +129,9 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 		}
 		for _, o := range slices.Concat(p.Operations, p.Brokers) {
 			if o.Name == t.Op && o.Group == group && o.Broker == t.Broker {
+				if t.ServiceTime {
+					o.Latency = o.ServiceTime
+				}
 				s.add(&o, t.Metric)
 			}
 		}
@@ -188,7 +199,7 @@ func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) result
 	switch {
 	case c.Run.NeedsAdmin(t.Metric), c.assumesDelayLevels(t):
 		return Unproven(t.Text, results.Msg("actual.needsAdmin", "not measured (needs admin rights)"))
-	case t.Op != "" || t.Fault != "" || t.Phase != "" || measured && !out.Passed:
+	case t.Def().Scope != results.OfLedger || measured && !out.Passed:
 		return out
 	case c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
 		return NotChecked(t.Text)
@@ -302,6 +313,8 @@ func (s *Sum) Value(metric string) (v float64, ok bool) {
 		return float64(s.Count), true
 	case "rate":
 		return results.PerSecond(s.Completed, s.Span), s.Span > 0
+	case "offeredRate":
+		return results.PerSecond(s.Offered, s.Span), s.Span > 0 && s.Offered > 0
 	case "byteRate":
 		return results.PerSecond(s.Bytes, s.Span), s.Span > 0
 	case "errorRate":

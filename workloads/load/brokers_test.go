@@ -106,3 +106,20 @@ func TestUnknownBrokerEndsSetup(t *testing.T) {
 		}
 	})
 }
+
+// The engine judges metrics that come from its timeline, its summary and its service times.
+func TestThresholdsAtEnd(t *testing.T) {
+	t.Parallel()
+	pass := []string{"lag.max <= 1000", "generator.lateness.p99 < 1s", "send.serviceTime.p99 < 1s", "send.offeredRate > 190/s"}
+	fail := []string{"lag.max > 1000", "send.serviceTime.p99 < 1us", "nodes.peakAnonBytes < 1GiB"}
+	plan := parsePlan(t, "producers: {p: }\nconsumers: {c: }\nphases: {rush: {duration: 5s, arrivals: 200/s}}\n"+
+		"thresholds: ["+strings.Join(append(pass, fail...), ", ")+"]")
+	tg := newTarget()
+	run(t, configOf(tg, plan), tg, func(r *results.Run) {
+		for i, th := range r.Thresholds {
+			if !th.Default && th.Passed != (i < len(pass)) {
+				t.Errorf("%+v", th)
+			}
+		}
+	})
+}

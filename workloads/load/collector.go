@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/recorder"
@@ -27,11 +28,12 @@ type collector struct {
 	errors  recorder.ErrorCursor
 	last    time.Duration // end of the last interval
 
-	windows []*window // by threshold; nil for those that need none
-	sends   sendErrors
-	interim interimLedger
-	sinkErr error
-	total   struct{ Planned, Acked, Errors, Received int64 } // as in results.Snapshot
+	windows  []*window // by threshold; nil for those that need none
+	sends    sendErrors
+	interim  interimLedger
+	timeline results.Record // has only points, and only if a threshold needs them
+	sinkErr  error
+	total    struct{ Planned, Acked, Errors, Received int64 } // as in results.Snapshot
 
 	nextLedgerSave time.Time
 }
@@ -232,6 +234,9 @@ func (c *collector) point(logs results.Histograms, end time.Duration) results.Po
 
 // write hands the interval to the sink. The first error ends the run.
 func (c *collector) write(p results.Point, logs results.Histograms, end time.Duration) {
+	if slices.ContainsFunc(c.e.plan.Thresholds, func(t workloads.Threshold) bool { return t.Def().Scope == results.OfRun }) {
+		c.timeline.AddPoint(p)
+	}
 	out := c.e.cfg.Out
 	if out == nil || c.sinkErr != nil {
 		return

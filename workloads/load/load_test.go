@@ -32,10 +32,8 @@ func run(t *testing.T, cfg Config, tg *target, check func(*results.Run)) {
 			t.Errorf("%d producers and consumers were not closed", tg.open)
 		}
 		check(r)
-		foretold := slices.Concat(PossibleMetrics(cfg.Plan, "send@broker-a.p99"), PossibleMetrics(cfg.Plan, "send@broker-b.p99"),
-			PossibleMetrics(cfg.Plan, "send@unattributed.rate"))
 		for _, m := range (&results.Record{Run: *r}).Metrics() {
-			if !slices.ContainsFunc(foretold, func(f results.Metric) bool { return f.Name == m.Name }) {
+			if !slices.ContainsFunc(PossibleMetrics(cfg.Plan, m.Name), func(f results.Metric) bool { return f.Name == m.Name }) {
 				t.Errorf("the run has a metric %s, and its plan cannot have one", m.Name)
 			}
 		}

@@ -6,75 +6,71 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/judge"
 )
 
 // PossibleMetrics lists the metrics that a run of the plan can have, without their values. It includes those
 // that depend on events, such as a node that died or a group that never caught up. Of all possible brokers and
 // percentiles, it includes those in the metric name wanted.
-func PossibleMetrics(plan *workloads.Plan, wanted string) []results.Metric {
-	one := int64(1)
-	all := results.Latency{Count: 1, P50: &one, P90: &one, P95: &one, P99: &one, P999: &one, P9999: &one}
-	last := wanted[strings.LastIndexByte(wanted, '.')+1:]
-	if name := results.PercentileIn(wanted); name != "" {
-		all.Others, last = map[string]*int64{name: &one}, name
+func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric) {
+	percentiles := strings.Fields(results.PercentileIn(wanted))
+	_, atBroker, _ := strings.Cut(wanted, "@")
+	for _, d := range results.MetricTable {
+		prefixes := metricPrefixes(plan, d)
+		for _, name := range d.Names(percentiles...) {
+			for _, prefix := range prefixes {
+				all = append(all, results.Metric{Name: prefix + name})
+				if strings.HasSuffix(atBroker, "."+name) && d.Scope == results.OfOperation && strings.Count(prefix, ".") == 2 { // no group
+					all = append(all, results.Metric{Name: strings.TrimSuffix(prefix, ".") + "@" + atBroker})
+				}
+			}
+		}
 	}
-	_, broker, _ := strings.Cut(strings.TrimSuffix(wanted, "."+last), "@")
-	rec := results.Record{
-		Run: results.Run{
-			Phases: Planned(plan), Ledger: results.Ledger{Sent: 1, Acked: 1, Received: 1},
-			Nodes:       []results.Node{{CPUSeconds: 1, PeakAnonBytes: 1}},
-			Replication: []results.Replication{{Samples: 1, P50: &one, P99: &one, CaughtUp: &results.CaughtUp{Millis: 1}}},
-			Generator:   results.Generator{Lateness: all},
-		},
-	}
-	rec.Run.Ledger.Groups = []results.GroupLedger{{Expected: 1, Received: 1, Unordered: !checksOrder(plan)}}
+	return slices.DeleteFunc(all, func(m results.Metric) bool { return m.Name == results.KindOutOfOrder && !checksOrder(plan) })
+}
+
+// metricPrefixes returns what can precede the name of a metric in a run of the plan, such as "rush.send.".
+func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 	producers, consumers := []string{""}, []string{""}
-	for i := range plan.Producers {
-		if len(plan.Producers) > 1 { // a single group has no metrics of its own
-			producers = append(producers, plan.Producers[i].Name)
-		}
+	for _, p := range plan.Producers {
+		producers = append(producers, p.Name+".")
 	}
-	for i := range plan.Consumers {
-		if len(plan.Consumers) > 1 {
-			consumers = append(consumers, plan.Consumers[i].Name)
-		}
+	for _, c := range plan.Consumers {
+		consumers = append(consumers, c.Name+".")
 	}
-	for i := range rec.Run.Phases {
-		p := &rec.Run.Phases[i]
-		p.CatchUp = &results.CatchUp{}
-		rec.Points = append(rec.Points, results.Point{
-			SpanMillis: 1, Phase: p.Name, Lag: map[string]int64{"": 0}, Nodes: map[string]results.NodePoint{"": {CPU: 1}},
-			Ops: map[string]results.OpPoint{results.OpSend: {Count: 1}},
-		})
-		add := func(name string, groups []string) {
-			for _, group := range groups {
-				p.Operations = append(p.Operations, results.Operation{
-					Name: name, Group: group, Planned: 1, Count: 1, Sends: 1, CompletedBytes: 1, Latency: all, ServiceTime: all,
-				})
-			}
+	switch {
+	case d.Has(results.ByGroup):
+		return consumers
+	case d.Scope == results.OfLedger, d.Scope == results.OfRun:
+		return []string{""}
+	case d.Scope == results.OfFault:
+		for _, f := range plan.Faults() {
+			all = append(all, string(f.Action)+".")
 		}
-		if len(plan.Phases[i].Arrivals) > 0 {
-			add(results.OpSend, producers)
-		} else if !plan.Phases[i].Drain { // sends of earlier phases may complete in it
-			for _, group := range producers {
-				p.Operations = append(p.Operations, results.Operation{Name: results.OpSend, Group: group, Completed: 1, CompletedBytes: 1})
-			}
-		}
-		add(results.OpReply, producers)
-		add(results.OpReceive, consumers)
-		add(results.OpDelivery, consumers)
-		for _, o := range p.Operations {
-			if o.Broker, o.ServiceTime = broker, (results.Latency{}); broker != "" && o.Group == "" {
-				p.Brokers = append(p.Brokers, o)
+		return append(all, results.Died+".")
+	}
+	add := func(phase, op string, groups []string) {
+		for _, group := range groups {
+			if judge.GroupName(plan, op, group) == group { // a single group has no metrics of its own
+				all = append(all, phase+"."+group+op+".")
 			}
 		}
 	}
-	gaps := map[string]int64{results.GapServer: 0, results.GapRead: 0, results.GapClient: 0, results.GapConsume: 0}
-	rec.Run.Faults = []results.Fault{{Action: results.Died, Gap: gaps}}
-	for _, f := range plan.Faults() {
-		rec.Run.Faults = append(rec.Run.Faults, results.Fault{Action: string(f.Action), Gap: gaps})
+	for _, p := range plan.Phases {
+		switch {
+		case p.Warmup:
+		case d.Scope == results.OfPhase:
+			all = append(all, p.Name+".")
+		default:
+			if len(p.Arrivals) > 0 || !p.Drain && d.Has(results.Volume) { // sends of earlier phases may complete in it
+				add(p.Name, results.OpSend, producers)
+			}
+			add(p.Name, results.OpReply, producers)
+			add(p.Name, results.OpReceive, consumers)
+			add(p.Name, results.OpDelivery, consumers)
+		}
 	}
-	return rec.Metrics()
+	return all
 }
 
 // Workload returns what identifies a plan in the record of its run. set has the values of --set.

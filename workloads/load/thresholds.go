@@ -49,19 +49,26 @@ func failsOnMissing(whole *judge.Case, t workloads.Threshold) bool {
 }
 
 func (e *engine) judgeCase(run *results.Run) *judge.Case {
-	return &judge.Case{Plan: e.plan, Run: run, Samples: e.samples}
+	return &judge.Case{Plan: e.plan, Run: run, Points: e.collector.timeline.Points, Samples: e.samples}
 }
 
-// samples returns the latencies of an operation in the phases that keep accepts, like results.Record.Samples.
-func (e *engine) samples(op, group, broker string, keep func(phase string) bool) *hdrhistogram.Histogram {
+// samples returns the latencies of a log in the phases that keep accepts, like results.Record.Samples.
+func (e *engine) samples(log, group, broker string, keep func(phase string) bool) *hdrhistogram.Histogram {
+	op := results.Timings[slices.IndexFunc(results.Timings, func(m results.Timing) bool { return m.Log == log })].Operation
 	streams, all := e.streamsOf(op, group), new(recorder.Tally)
 	e.at(broker).totals.Each(func(i, stream int, t *recorder.Tally) {
 		if streams[stream] && keep(e.phases[i].Name) {
 			all.Add(t)
 		}
 	})
+	if log != op {
+		return all.Hist[serviceTimes[op]].Export()
+	}
 	return sumOf(op, all).Times
 }
+
+// serviceTimes has the measure of the service time, for the operations that have one.
+var serviceTimes = map[string]recorder.Measure{results.OpSend: recorder.SendService, results.OpReply: recorder.ReplyService}
 
 // sumOf returns what was measured of an operation.
 func sumOf(op string, t *recorder.Tally) *judge.Sum {
@@ -231,7 +238,7 @@ func (w *window) evaluate(at time.Duration) {
 // explainGeneratorLag returns a reason if the current window misses a latency limit that its service times
 // meet, because the generator was late.
 func (w *window) explainGeneratorLag() results.Message {
-	service, there := map[string]recorder.Measure{results.OpSend: recorder.SendService, results.OpReply: recorder.ReplyService}[w.Op]
+	service, there := serviceTimes[w.Op]
 	if !there || w.Unit != "us" || w.limit <= 0 {
 		return results.Message{}
 	}

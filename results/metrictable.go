@@ -1,0 +1,147 @@
+package results
+
+import (
+	"slices"
+	"strings"
+)
+
+// MetricTable defines every metric, in the order in which reports list them. Thresholds, comparisons, gates and
+// exports all take their metrics from it. It must not be modified.
+var MetricTable = []MetricDef{
+	{anyStatistic, "us", Lower, "%s", Gated, ofLatency(func(o *Operation) *Latency { return &o.Latency })},
+	{ServiceTimePrefix + anyStatistic, "us", Lower, "%s (service time)", AtEnd,
+		ofLatency(func(o *Operation) *Latency { return &o.ServiceTime })},
+	{"rate", "/s", Higher, "per second, %s", Gated | Volume, accessor{OfOperation, source.rate}},
+	{"byteRate", "B/s", Higher, "bytes received", Volume, accessor{OfOperation, source.byteRate}},
+	{"offeredRate", "/s", Neither, "offered per second, %s", Volume | AtEnd, accessor{OfOperation, source.offeredRate}},
+	{"errorRate", "ratio", Lower, "error rate, %s", Gated, accessor{OfOperation, source.errorRate}},
+	{"count", "", Neither, "messages, %s", Volume | OnRequest, accessor{OfOperation, source.count}},
+
+	{"catchUp", "us", Lower, "time to catch up", Gated | NeedsConsumers | AtEnd, accessor{OfPhase, source.catchUp}},
+	{"drainRate", "/s", Higher, "drained per second", Gated | NeedsConsumers | AtEnd, accessor{OfPhase, source.drainRate}},
+
+	{"lost", "", Lower, "Messages lost", Gated | ByGroup, ofLedger},
+	{"duplicated", "", Lower, "Messages duplicated", Gated | ByGroup, ofLedger},
+	{"outOfOrder", "", Lower, "Messages out of order", Gated | ByGroup, ofLedger},
+	{"corrupt", "", Lower, "Messages corrupt", Gated | NeedsConsumers, ofLedger},
+	{"failed", "", Lower, "Sends failed", Gated, ofLedger},
+	{"unknown", "", Lower, "Sends without a response", Gated, ofLedger},
+	{"acked", "", Neither, "Sends acknowledged", Volume, ofLedger},
+	{"sent", "", Neither, "Messages sent", Volume | OnRequest, ofLedger},
+	{"received", "", Neither, "Messages received", Volume | OnRequest | ByGroup, ofLedger},
+	{"resent", "", Lower, "Sends repeated by the client", OnRequest, ofLedger},
+	{"copies", "", Lower, "Messages stored more than once", OnRequest | ByGroup, ofLedger},
+	{"retried", "", Lower, "Messages retried", OnRequest | ByGroup, ofLedger},
+	{"replayed", "", Neither, "Messages replayed", OnRequest | ByGroup, ofLedger},
+	{"redelivered", "", Lower, "Messages redelivered", OnRequest | ByGroup, ofLedger},
+	{"notReplayed", "", Lower, "Messages not replayed", ByGroup | AtEnd, ofLedger},
+	{"dead", "", Lower, "Messages in a dead letter queue", OnRequest | ByGroup | AtEnd, ofLedger},
+	{"foreign", "", Lower, "Messages not sent by this run", OnRequest | NeedsConsumers, ofLedger},
+	{"early", "", Lower, "Messages delivered early", NeedsConsumers, ofLedger},
+	{"rolledBack", "", Neither, "Messages rolled back", OnRequest, ofLedger},
+	{"visible", "", Lower, "Messages delivered after a rollback", NeedsConsumers, ofLedger},
+	{"unknownReceived", "", Lower, "Messages received after a send without a response", OnRequest | NeedsConsumers, ofLedger},
+	{"failedReceived", "", Lower, "Messages received after a failed send", OnRequest | NeedsConsumers, ofLedger},
+	{"offsetMismatches", "", Lower, "Offset mismatches", NeedsConsumers, ofLedger},
+	{"offsetConflicts", "", Lower, "Offset conflicts", 0, ofLedger},
+	{"skippedOffsets", "", Lower, "Skipped offsets", ByGroup | AtEnd, ofLedger},
+	{"backwardSteps", "", Lower, "Backward steps", ByGroup, ofLedger},
+	{"disappeared", "", Lower, "Messages that disappeared", NeedsConsumers | AtEnd, ofLedger},
+
+	{GapClient, "us", Lower, "producers wait", Gated | AtEnd, ofFaults},
+	{GapConsume, "us", Lower, "consumers wait", Gated | NeedsConsumers | AtEnd, ofFaults},
+	{GapRead, "us", Lower, "new consumers wait", Gated | AtEnd, ofFaults},
+	{GapServer, "us", Lower, "new producers wait", Gated | AtEnd, ofFaults},
+
+	{"nodes.cpuPerMessage", "us", Lower, "CPU of the nodes per message", Gated | AtEnd, accessor{OfRun, source.nodesCPU}},
+	{"nodes.peakAnonBytes", "bytes", Lower, "Peak anonymous RSS of the nodes", Gated | AtEnd, accessor{OfRun, source.nodesMemory}},
+	{"replication.p50", "bytes", Lower, "Replication lag p50", Gated | AtEnd,
+		ofWorstBroker(func(b Replication) (float64, bool) { return optional(b.P50) })},
+	{"replication.p99", "bytes", Lower, "Replication lag p99", Gated | AtEnd,
+		ofWorstBroker(func(b Replication) (float64, bool) { return optional(b.P99) })},
+	{"replication.max", "bytes", Lower, "Replication lag max", AtEnd,
+		ofWorstBroker(func(b Replication) (float64, bool) { return float64(b.Max), b.Samples > 0 })},
+	{"replication.catchUp", "us", Lower, "Slave catch-up time after an outage", Gated | AtEnd, ofWorstBroker(slaveCatchUp)},
+	{"lag.max", "", Lower, "Max consumer lag", NeedsConsumers | AtEnd, accessor{OfRun, source.maxLag}},
+	{"generator.lateness.p99", "us", Lower, "Generator lateness p99", AtEnd, accessor{OfRun, source.lateness}},
+}
+
+// MetricDef is a row of MetricTable.
+type MetricDef struct {
+	name   string // without phase, group, operation or fault
+	Unit   string // as in Metric
+	Better Direction
+	Label  string // in English; %s stands for the operation, and in a latency also for the statistic
+	Traits Trait
+	accessor
+}
+
+// Scope says what a metric describes, and so which parts its full name has.
+type Scope int
+
+// The scopes.
+const (
+	OfOperation Scope = iota + 1 // PHASE[.GROUP].OPERATION[@BROKER].NAME
+	OfPhase                      // PHASE.NAME, for a phase that begins with a backlog
+	OfLedger                     // [GROUP.]NAME, a count over the whole run
+	OfFault                      // ACTION.NAME
+	OfRun                        // NAME
+)
+
+// Trait is a set of properties of a metric.
+type Trait int
+
+// The traits.
+const (
+	Gated          Trait = 1 << iota // a baseline keeps it by default
+	OnRequest                        // a comparison has it only if it is asked for
+	ByGroup                          // the ledger also counts it for each consumer group, so it needs consumers
+	NeedsConsumers                   // a workload without consumers cannot have it
+	AtEnd                            // it is known only when the run has ended: not per window, and not for abortOnFail
+	Volume                           // it follows from the offered rate
+)
+
+// anyStatistic stands for any percentile, "max" or "mean" in the name of a latency.
+const anyStatistic = "*"
+
+// ServiceTimePrefix precedes the statistic in the name of a latency that is measured from the call.
+const ServiceTimePrefix = "serviceTime."
+
+// Has reports whether the metric has any of the traits.
+func (d MetricDef) Has(traits Trait) bool { return d.Traits&traits != 0 }
+
+// IsLatency reports whether the row stands for all statistics of a latency.
+func (d MetricDef) IsLatency() bool { return strings.HasSuffix(d.name, anyStatistic) }
+
+// Names returns the name of the row. A latency has several: the usual percentiles, the given ones, max and mean.
+func (d MetricDef) Names(percentiles ...string) []string {
+	if !d.IsLatency() {
+		return []string{d.name}
+	}
+	statistics := append(SortPercentiles(append(sortedKeys(new(Latency).fields()), percentiles...)), "max", "mean")
+	return mapSlice(statistics, func(s string) string { return strings.TrimSuffix(d.name, anyStatistic) + s })
+}
+
+// LookupMetric returns the row for a name such as "p99.9", "lost" or "lag.max", or the zero value if there is none.
+func LookupMetric(name string) MetricDef {
+	statistic := strings.TrimPrefix(name, ServiceTimePrefix)
+	if _, ok := Percentile(statistic); ok || statistic == "max" || statistic == "mean" {
+		name = strings.TrimSuffix(name, statistic) + anyStatistic
+	} else if statistic == anyStatistic {
+		return MetricDef{}
+	}
+	if i := slices.IndexFunc(MetricTable, func(d MetricDef) bool { return d.name == name }); i >= 0 {
+		return MetricTable[i]
+	}
+	return MetricDef{}
+}
+
+// MetricNames returns the names of all rows of a scope; see MetricDef.Names.
+func MetricNames(scope Scope, percentiles ...string) (names []string) {
+	for _, d := range MetricTable {
+		if d.Scope == scope {
+			names = append(names, d.Names(percentiles...)...)
+		}
+	}
+	return names
+}

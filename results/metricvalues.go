@@ -1,0 +1,120 @@
+package results
+
+import (
+	"strings"
+
+	"github.com/montanaflynn/stats"
+)
+
+// accessor reads a metric. ok is false if the run did not measure it.
+type accessor struct {
+	Scope Scope
+	read  func(source) (v float64, ok bool)
+}
+
+// source is the part of a record from which a metric is read. The metric's scope decides which fields are set.
+type source struct {
+	*Record
+	phase         *Phase
+	op            *Operation
+	group, action string
+	name          string // one of MetricDef.Names
+}
+
+func ofLatency(of func(*Operation) *Latency) accessor {
+	return accessor{OfOperation, func(s source) (float64, bool) { return of(s.op).Value(strings.TrimPrefix(s.name, ServiceTimePrefix)) }}
+}
+
+// ofLedger reads nothing from a recovered run, whose ledger is out of date.
+var ofLedger = accessor{OfLedger, func(s source) (float64, bool) {
+	n, ok := s.Run.Ledger.Value(s.group, s.name)
+	return float64(n), ok && !s.Recovered && s.Run.Ledger.Sent > 0 && s.Run.Coverage(s.group, s.name) == Checked
+}}
+
+// ofFaults reads the median of a gap over the faults with one action.
+var ofFaults = accessor{OfFault, func(s source) (float64, bool) {
+	var gaps []float64
+	for _, f := range s.Run.Faults {
+		if us, ok := f.Length(s.name); ok && f.Action == s.action {
+			gaps = append(gaps, us)
+		}
+	}
+	median, err := stats.Median(gaps) // fails only for empty input
+	return median, err == nil
+}}
+
+// ofWorstBroker reads the highest value of any broker's replication.
+func ofWorstBroker(of func(Replication) (float64, bool)) accessor {
+	return accessor{OfRun, func(s source) (worst float64, found bool) {
+		for _, b := range s.Run.Replication {
+			if v, ok := of(b); ok {
+				worst, found = max(worst, v), true
+			}
+		}
+		return worst, found
+	}}
+}
+
+func optional(n *int64) (float64, bool) {
+	if n == nil {
+		return 0, false
+	}
+	return float64(*n), true
+}
+
+func slaveCatchUp(b Replication) (float64, bool) {
+	if b.CaughtUp == nil {
+		return 0, false
+	}
+	return float64(b.CaughtUp.Millis) * 1000, b.CaughtUp.Millis > 0
+}
+
+func (o *Operation) isActive() bool { return o.Planned > 0 || o.Count > 0 || o.Completed > 0 }
+
+func (s source) count() (float64, bool)    { return float64(s.op.Count), true }
+func (s source) rate() (float64, bool)     { return s.op.Rate, s.op.isActive() }
+func (s source) lateness() (float64, bool) { return optional(s.Run.Generator.Lateness.P99) }
+
+func (s source) byteRate() (float64, bool) {
+	v, ok := s.op.ByteRate()
+	return v, ok && s.op.isActive()
+}
+
+func (s source) offeredRate() (float64, bool) {
+	return PerSecond(s.op.Planned, s.phase.Length()), s.op.Planned > 0
+}
+
+func (s source) errorRate() (float64, bool) {
+	o := s.op
+	missing, of := int64(0), o.Planned
+	if o.Broker == "" && (o.Name == OpReceive || o.Name == OpDelivery) {
+		missing, of = s.phase.Missing(o.Name, o.Group)
+	}
+	return float64(missing+o.Failures()) / float64(of), of > 0
+}
+
+func (s source) catchUp() (float64, bool) {
+	return float64(s.phase.CatchUp.Millis) * 1000, s.phase.CatchUp.Millis >= 0
+}
+
+func (s source) drainRate() (float64, bool) { return s.phase.CatchUp.Rate, true }
+
+func (s source) nodesCPU() (micros float64, ok bool) {
+	for _, n := range s.Run.Nodes {
+		each, _ := s.CPUPerMessage(n.Name)
+		micros += each
+	}
+	return micros, micros > 0
+}
+
+func (s source) nodesMemory() (bytes float64, ok bool) {
+	for _, n := range s.Run.Nodes {
+		bytes += float64(n.PeakAnonBytes)
+	}
+	return bytes, bytes > 0
+}
+
+func (s source) maxLag() (float64, bool) {
+	lag := s.highestLag()
+	return float64(lag), lag >= 0
+}
