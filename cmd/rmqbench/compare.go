@@ -29,6 +29,7 @@ type compareFlags struct {
 	coolDown          time.Duration
 	markdown, csv     bool
 	percentiles       percentiles
+	forRun            bool // the command is `run`, whose result and exit code are those of the worst run
 }
 
 // compareRepeat is the default number of runs per variant: one more than is needed to show any difference.
@@ -60,7 +61,7 @@ func newCompare(s *state) *cobra.Command {
 		RunE:              func(cmd *cobra.Command, args []string) error { return s.compare(cmd, args, f) },
 	}
 	f.register(cmd.Flags())
-	cmd.MarkFlagsMutuallyExclusive("markdown", "csv")
+	cmd.MarkFlagsMutuallyExclusive("markdown", "csv", "json")
 	s.registerRunFlags(cmd, &f.runFlags)
 	return cmd
 }
@@ -75,7 +76,7 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.out, "out", "",
 		"directory of the series (default below results/runs); for finished runs, the `PATH` of the page (default "+compareFile+")")
 	flags.BoolVar(&f.resume, "resume", false, "keep the complete runs in --out, and make the missing ones")
-	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and a one-line conclusion, or the output of --markdown or --csv")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and a one-line conclusion, or the output of --markdown, --csv or --json")
 	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown, "longest wait before a run for the machine to become idle; 0s: do not wait")
 	flags.BoolVar(&f.aa, "aa", false, "compare one target with itself, to measure the noise floor of this machine")
 	flags.StringVar(&f.minEffect, "min-effect", "5%", "smallest `CHANGE` that counts as a difference")
@@ -84,6 +85,7 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.force, "force", false, "compare runs of different workloads, seeds or machines anyway, with a warning")
 	flags.BoolVar(&f.markdown, "markdown", false, "print Markdown")
 	flags.BoolVar(&f.csv, "csv", false, "print every metric as CSV")
+	flags.BoolVar(&f.json, "json", false, "print JSON")
 }
 
 // completeCompared completes finished runs, and for the first argument also workloads.
@@ -141,14 +143,15 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 	}
 	var all []*interleavedSeries
 	for _, name := range names {
-		own := *f
+		own := f
 		if len(names) > 1 && root != "" {
+			own = new(*f)
 			own.out = filepath.Join(root, strings.TrimSuffix(filepath.Base(name), ".yaml"))
 		}
 		if slices.ContainsFunc(all, func(t *interleavedSeries) bool { return t.out == own.out }) {
 			return usagef("two workloads would be saved in one directory, %s: name each of them once, and give the files different names", own.out)
 		}
-		t, err := s.prepareComparison(name, &own, opt)
+		t, err := s.prepareComparison(name, own, opt)
 		if err != nil {
 			return err
 		}
@@ -166,7 +169,10 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 		}
 		return nil
 	}
-	if err := s.runRounds(all); endsSeries(err) {
+	if err := f.page.start(s, f.out); err != nil {
+		return err
+	}
+	if err := s.runRounds(all); f.forRun || endsSeries(err) {
 		return err
 	}
 	var worst error
@@ -188,11 +194,12 @@ func groupBySettings(all []*interleavedSeries) {
 
 // prepareComparison checks the input for one workload.
 func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.Options) (*interleavedSeries, error) {
-	t, err := s.newInterleavedSeries(workload, &f.runFlags, f.vary)
-	if err != nil {
-		return nil, explainNotFound(workload, err)
-	}
+	t, err := s.newInterleavedSeries(workload, f)
 	switch {
+	case err != nil && f.forRun:
+		return nil, err
+	case err != nil:
+		return nil, explainNotFound(workload, err)
 	case f.aa && len(t.jobs) > 1:
 		return nil, usagef("--aa compares one target with itself: name one target, and vary nothing")
 	case !f.aa && len(t.jobs) < 2:
@@ -201,11 +208,12 @@ func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.
 	if err := t.checkMetric(f.metric); err != nil {
 		return nil, usageError(err)
 	}
-	if err := t.checkComparable(); err != nil && !f.force {
+	if err := t.checkComparable(); err != nil && f.forRun { // which has no --force
+		return nil, usageError(err)
+	} else if err != nil && !f.force {
 		return nil, usageError(withForceHint(err))
 	}
-	t.opt, t.coolDown = opt, f.coolDown
-	t.print = func(c *compare.Comparison, page string) error { return s.printComparison(c, f, "", page) }
+	t.opt = opt
 	return t, nil
 }
 
@@ -257,6 +265,8 @@ func noValidRunError(variants []string) error {
 // printComparison prints a comparison as the flags select. Its summary begins with result, unless that is empty.
 func (s *state) printComparison(c *compare.Comparison, f *compareFlags, result results.Result, page string) (err error) {
 	switch {
+	case f.json:
+		err = s.printJSON(c.Data(result))
 	case f.markdown:
 		err = s.printf("%s", c.Markdown())
 	case f.csv:

@@ -62,6 +62,7 @@ func TestCompareSeries(t *testing.T) {
 		{"--metric=rush.send.p99", []string{"java-single's rush.send.p99 is 1.9", "Worse java-single's", "Worse in 2 metrics: rush.send.p50 and rush.send.p99.", "and so are excluded: 1."}},
 		{"--quiet", []string{"java-single's rush.send.p99 is 1.9"}},
 		{"--markdown", []string{"## go-single against java-single", "| Send p50 ↓ | 1.02 ms | 2.02 ms | 1.98×"}},
+		{"--json", []string{`"variants":["go-single","java-single"]`, `"metric":"rush.send.p50"`, `"median":2020,`, `"ratio":1.98`, `"result":"worse"`}},
 		{"--csv", []string{"side,Target,metric", "java-single,java-single,rush.send.p50,rush,us,lower,5,2020,1.98"}},
 	} {
 		stdout, stderr, code := execute(t, "compare", root, "--out", page, tt.flag)

@@ -28,57 +28,26 @@ const (
 // interleavedSeries is the comparison of one workload's variants. Each variant has a series of runs in a
 // directory below out. It serves both `compare`, and `run` with several targets or drivers.
 type interleavedSeries struct {
-	s        *state
-	flags    *runFlags
-	out      string
-	jobs     []*runner.Job // one per variant
-	opt      compare.Options
-	coolDown time.Duration
-	print    func(c *compare.Comparison, page string) error // the final output
+	s     *state
+	flags *compareFlags
+	out   string
+	jobs  []*runner.Job // one per variant
+	opt   compare.Options
 
 	ended       []*results.Record // the readable runs so far
 	made, noisy int               // runs made, and how many of them began on a busy machine
 }
 
-// runInterleaved is `run` with several targets or drivers. Its exit code is that of the worst run.
-func (s *state) runInterleaved(workload string, f *runFlags) error {
-	t, err := s.newInterleavedSeries(workload, f, nil)
-	if err != nil {
-		return err
-	}
-	if err := t.checkComparable(); err != nil {
-		return usageError(err)
-	}
-	if err := s.printManifests(f); err != nil {
-		return err
-	}
-	if f.dryRun {
-		return t.dryRun()
-	}
-	if err := f.page.start(s, f.out); err != nil {
-		return err
-	}
-	t.opt.Lang, t.coolDown = s.language(), defaultCoolDown
-	t.print = func(c *compare.Comparison, page string) error {
-		result := results.ResultIncomplete // unless every run left a record
-		if len(t.ended) == len(t.jobs)*f.repeat {
-			result = report.WorstRun(t.ended).Run.Result()
-		}
-		return s.printComparison(c, &compareFlags{runFlags: *f}, result, page)
-	}
-	return s.runRounds([]*interleavedSeries{t})
-}
-
 // newInterleavedSeries checks the input for all variants. It starts nothing.
-func (s *state) newInterleavedSeries(workload string, f *runFlags, vary []string) (*interleavedSeries, error) {
-	if f.metrics != "" || f.json {
-		return nil, usagef("interleaved runs do not work with --metrics or --json")
+func (s *state) newInterleavedSeries(workload string, f *compareFlags) (*interleavedSeries, error) {
+	if f.metrics != "" || f.json && f.dryRun {
+		return nil, usagef("interleaved runs do not work with --metrics, or with both --json and --dry-run")
 	}
-	base, err := s.runOptions(workload, f)
+	base, err := s.runOptions(workload, &f.runFlags)
 	if err != nil {
 		return nil, err
 	}
-	jobs, err := runner.Matrix{Profiles: commaList(f.profile), Drivers: commaList(f.driver), Vary: vary}.Prepare(base)
+	jobs, err := runner.Matrix{Profiles: commaList(f.profile), Drivers: commaList(f.driver), Vary: f.vary}.Prepare(base)
 	return &interleavedSeries{s: s, flags: f, out: f.out, jobs: jobs}, err
 }
 
@@ -170,7 +139,9 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 	f := all[0].flags
 	progress := *s // standard output is reserved for the comparison
 	progress.stdout = s.stderr
-	p := &runPrinter{s: &progress, flags: f, brief: true, silent: f.quiet}
+	asText := f.runFlags
+	asText.json = false
+	p := &runPrinter{s: &progress, flags: &asText, brief: true, silent: f.quiet}
 	ctx := s.stop.listen()
 	stop, err := s.startFleet(ctx, f.fleet)
 	if err != nil {
@@ -178,7 +149,7 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 	}
 	defer stop()
 	for round, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume,
-		CoolDown: all[0].coolDown, Observer: p}) {
+		CoolDown: f.coolDown, Observer: p}) {
 		if errors.Is(err, runner.ErrUsage) || err != nil && ctx.Err() == nil {
 			return err
 		}
@@ -242,7 +213,7 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []results.Mess
 	}
 	if t.noisy > 0 {
 		notes = append(notes, results.Msg("compare.busyBetween",
-			"Before %d of %d runs, the machine stayed busy with other work for more than %s.", t.noisy, t.made, t.coolDown))
+			"Before %d of %d runs, the machine stayed busy with other work for more than %s.", t.noisy, t.made, t.flags.coolDown))
 	}
 	return notes
 }
@@ -284,7 +255,18 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 		}
 		return nil
 	}
-	return t.print(c, page)
+	return t.s.printComparison(c, t.flags, t.result(), page)
+}
+
+// result returns the result of the worst run for `run`, and "" for `compare`, which does not judge the runs.
+func (t *interleavedSeries) result() results.Result {
+	switch {
+	case !t.flags.forRun:
+		return ""
+	case len(t.ended) < len(t.jobs)*t.flags.repeat: // a run left no record
+		return results.ResultIncomplete
+	}
+	return report.WorstRun(t.ended).Run.Result()
 }
 
 // checkValidRuns returns an error that names the variants without any valid run.

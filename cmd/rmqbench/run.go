@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
+	"rmqbench/report/compare"
 	"rmqbench/results"
 	"rmqbench/results/export"
 	"rmqbench/results/i18n"
@@ -97,10 +98,12 @@ func newRun(s *state) *cobra.Command {
 	return cmd
 }
 
-// run checks the input, and then makes the runs of one variant.
+// run checks the input, and then makes the runs of one variant. Several targets or drivers make it a comparison.
 func (s *state) run(workload string, f *runFlags) error {
 	if strings.Contains(f.profile+f.driver, ",") {
-		return s.runInterleaved(workload, f)
+		several := &compareFlags{runFlags: *f, coolDown: defaultCoolDown, forRun: true}
+		defer several.page.close()
+		return s.compareWorkloads([]string{workload}, several, compare.Options{Lang: s.language()})
 	}
 	opt, err := s.runOptions(workload, f)
 	if err != nil {

@@ -539,14 +539,8 @@ func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
 		line = append(line, "", "", "", "", "", "")
 	} else {
 		d := c.difference(s, m)
-		ratio, low, high := csvNumber(d.Ratio), csvNumber(d.Low), csvNumber(d.High)
-		switch {
-		case math.IsInf(max(d.Base, d.Other), 1): // unbounded
-			ratio, low, high = "", "", ""
-		case !d.HasInterval():
-			low, high = "", ""
-		}
-		line = append(line, ratio, low, high, csvNumber(d.P), d.Result.String(), csvNumber(d.Detectable))
+		ratio, low, high := d.exportedRatio()
+		line = append(line, csvNumber(ratio), csvNumber(low), csvNumber(high), csvNumber(d.P), d.Result.String(), csvNumber(d.Detectable))
 	}
 	var values []string
 	for _, v := range of {
