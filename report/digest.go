@@ -108,7 +108,7 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 	for i := range run.Faults {
 		f := &run.Faults[i]
 		if bad := f.MissingCount > 0 || len(f.Open) > 0 || f.Action == results.Died; bad || len(run.Faults) > 1 {
-			t.AddIf(bad, present.FaultName(l, f), doc.Millis(f.AtMillis), clientGap(f), gapCell(f, results.GapConsume), missingCell(f))
+			t.AddIf(bad, present.FaultName(l, f), doc.Millis(f.AtMillis), gapCell(f, results.GapClient), gapCell(f, results.GapConsume), missingCell(f))
 		}
 	}
 	return t

@@ -211,10 +211,10 @@ func TestManyEventsStayReadable(t *testing.T) {
 	}
 }
 
-// TestReportOfOlderRun makes the report of a run.json of the first release.
+// TestReportOfOlderRun makes the report of a run.json without the optional fields.
 func TestReportOfOlderRun(t *testing.T) {
 	t.Parallel()
-	body, err := os.ReadFile("../results/testdata/first-v1-run.json")
+	body, err := os.ReadFile("../results/testdata/minimal-run.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,7 +31,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
 		gaps.AddIf(f.MissingCount > 0, present.FaultName(l, f), cmp.Or(locale.Clean(f.Node), locale.None), doc.Millis(f.AtMillis),
-			gapCell(f, results.GapServer), gapCell(f, results.GapRead), clientGap(f), gapCell(f, results.GapConsume), missingCell(f))
+			gapCell(f, results.GapServer), gapCell(f, results.GapRead), gapCell(f, results.GapClient), gapCell(f, results.GapConsume), missingCell(f))
 		if producersWaited(f) && f.Probed() {
 			row := []any{present.FaultName(l, f)}
 			for _, part := range results.GapParts {
@@ -74,14 +74,6 @@ func gapCell(f *results.Fault, part string) doc.Cell {
 		return doc.Millis(ms).WithText("≥ " + locale.Micros(ms*1000))
 	}
 	return doc.Micros(ms * 1000)
-}
-
-// clientGap returns the gap of the workload's producers. Older runs recorded only the total.
-func clientGap(f *results.Fault) doc.Cell {
-	if _, ok := f.Gap[results.GapClient]; ok {
-		return gapCell(f, results.GapClient)
-	}
-	return gapCell(f, results.GapTotal)
 }
 
 func missingCell(f *results.Fault) doc.Cell {

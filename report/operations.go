@@ -234,11 +234,6 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 		s.Lead = append(s.Lead, l.Sprintf("Messages with an error rank as slower than all others. A percentile that falls among them is shown as n/a."))
 	}
 	s.Caveats = warnClosedLoops(l, run.Phases)
-	if run.RatesByDueTime {
-		s.Lead = s.Lead[1:]
-		s.Caveats = append(s.Caveats,
-			l.Sprintf("An older rmqbench recorded this run. Its rates count a message in the phase in which it was due, however late the response was, so they are not throughput."))
-	}
 	if negative > 0 {
 		s.Caveats = append(s.Caveats, l.Sprintf("%s excluded from all latencies: the clock was set back.", l.Plural(negative, "negative duration")))
 	}

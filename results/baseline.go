@@ -18,10 +18,6 @@ import (
 // BaselineSchema names the format of a baseline file.
 const BaselineSchema = "rmqbench.baseline/v3"
 
-// olderBaselineSchema has metrics with the same names but other definitions: rates are by due time (see
-// Run.RatesByDueTime), percentiles have another rank, and counts that were not checked are 0.
-const olderBaselineSchema = "rmqbench.baseline/v2"
-
 // Baseline holds the values of several runs, one per metric and run, that later runs are compared with. Its
 // file is meant to be read, edited and reviewed: deleting the line of a metric excludes it from the gate.
 type Baseline struct {
@@ -92,9 +88,6 @@ type BaselineMetric struct {
 
 // ErrBaseline reports a file that is not a baseline, or is damaged.
 var ErrBaseline = i18n.Errorf("not a baseline that this rmqbench can read")
-
-// ErrOlderBaseline reports a baseline of an older version, which defined some metrics differently.
-var ErrOlderBaseline = i18n.Errorf("made by an older rmqbench, which defined some metrics differently: regenerate it with --update")
 
 // NewBaseline makes a baseline from the runs of one series. It has the default metrics and the named ones, whose
 // percentiles are added to the records. A metric without a direction is an amount of work, so less counts as worse.
@@ -200,8 +193,6 @@ func (r *Run) highestOffered() (name string) {
 	return name
 }
 
-func (m BaselineMetric) isRate() bool { return strings.HasSuffix(m.Name, ".rate") }
-
 // roundSignificant rounds to five digits, which is more than any run reproduces.
 func roundSignificant(v float64) float64 {
 	short, _ := strconv.ParseFloat(strconv.FormatFloat(v, 'g', 5, 64), 64)
@@ -296,8 +287,7 @@ func (b *Baseline) Encode() ([]byte, error) {
 // maxBaseline bounds the file: a thousand metrics of a thousand runs.
 const maxBaseline = 16 << 20
 
-// ReadBaseline reads and validates a baseline file. With ErrOlderBaseline it also returns the baseline, for
-// InheritFrom.
+// ReadBaseline reads and validates a baseline file.
 func ReadBaseline(path string) (*Baseline, error) {
 	body, err := readLimited(dirFiles(""), path, maxBaseline)
 	if err != nil {
@@ -310,14 +300,11 @@ func ReadBaseline(path string) (*Baseline, error) {
 	if err := b.check(); err != nil {
 		return nil, i18n.Errorf("%s: %w: %w", path, ErrBaseline, err)
 	}
-	if b.Schema != BaselineSchema {
-		return b, i18n.Errorf("%s: %w", path, ErrOlderBaseline)
-	}
 	return b, nil
 }
 
 func (b *Baseline) check() error {
-	if b.Schema != BaselineSchema && b.Schema != olderBaselineSchema {
+	if b.Schema != BaselineSchema {
 		return i18n.Errorf("its schema is %q, wanted %q", b.Schema, BaselineSchema)
 	}
 	if len(b.Metrics) == 0 {
@@ -362,11 +349,10 @@ func (m *BaselineMetric) Numbers() []float64 {
 
 // InheritFrom makes the new baseline b a successor of old: b keeps only the metrics that old
 // has, with their MinEffect. It returns the names of the others. If the text of the workload has
-// changed, b keeps all its metrics, because they may be new. It also keeps its rates if old is
-// of an earlier schema, which had none of open loops, and the named metrics.
+// changed, b keeps all its metrics, because they may be new. It also keeps the named metrics.
 func (b *Baseline) InheritFrom(old *Baseline, named ...string) (dropped []string) {
 	b.Metrics = slices.DeleteFunc(b.Metrics, func(m BaselineMetric) bool {
-		known := b.Workload.SHA256 != old.Workload.SHA256 || m.isRate() && old.Schema != b.Schema || slices.Contains(named, m.Name) ||
+		known := b.Workload.SHA256 != old.Workload.SHA256 || slices.Contains(named, m.Name) ||
 			old.Metric(m.Name) != nil
 		if !known {
 			dropped = append(dropped, m.Name)

@@ -2,10 +2,7 @@ package results
 
 import (
 	"errors"
-	"maps"
 	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,12 +11,12 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
-// TestDecodeOlderRun reads a run.json of the first release of v1, which has none
+// TestDecodeOlderRun reads a run.json that has none
 // of the fields that came later: they are zero, its own are kept, and today's
 // schema takes it, as it was and written again.
 func TestDecodeOlderRun(t *testing.T) {
 	t.Parallel()
-	old, err := os.ReadFile("testdata/first-v1-run.json")
+	old, err := os.ReadFile("testdata/minimal-run.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +54,6 @@ func TestOpenOlderRuns(t *testing.T) {
 		phases, nodes  int
 	}{
 		"first-release":   {sent: 2210, received: 3343, phases: 4, nodes: 2},
-		"killed":          {phases: 3},
 		"before-identity": {sent: 2210, received: 3343, phases: 4, nodes: 2},
 	} {
 		r, err := Open("testdata/runs/" + name)
@@ -68,7 +64,7 @@ func TestOpenOlderRuns(t *testing.T) {
 		if len(r.Problems) > 0 || l.Sent != want.sent || l.Received != want.received || len(r.Run.Phases) != want.phases || len(r.Run.Nodes) != want.nodes {
 			t.Errorf("%s: problems %v, sent %d, received %d, %d phases, %d nodes", name, r.Problems, l.Sent, l.Received, len(r.Run.Phases), len(r.Run.Nodes))
 		}
-		if killed := strings.HasPrefix(name, "killed"); killed != r.Recovered {
+		if r.Recovered {
 			t.Errorf("%s: recovered %v", name, r.Recovered)
 		}
 		if p := r.Run.Phases; !p[0].Warmup || p[1].Warmup {
@@ -155,35 +151,7 @@ func TestLongTimeline(t *testing.T) {
 	}
 }
 
-// The rates of schema v1 are by due time. They must not be taken for throughput, even after the
-// run was written again.
-func TestRatesOfV1AreNotThroughput(t *testing.T) {
-	t.Parallel()
-	old, err := Open("testdata/runs/before-identity")
-	if err != nil {
-		t.Fatal(err)
-	}
-	body, err := Encode(&old.Run)
-	if err != nil {
-		t.Fatal(err)
-	}
-	again := &Record{}
-	if err := Decode(body, &again.Run); err != nil {
-		t.Fatal(err)
-	}
-	current := *old
-	current.Run.RatesByDueTime, current.Run.ID = false, "current"
-	for rec, want := range map[*Record]bool{old: false, again: false, &current: true} {
-		if got := slices.ContainsFunc(rec.Metrics(), func(m Metric) bool { return m.Suffix == "rate" }); got != want {
-			t.Errorf("%s has rates: %v, want %v", rec.Run.ID, got, want)
-		}
-	}
-	if _, err := Pool([]*Record{old, &current}); !errors.Is(err, ErrNoPool) {
-		t.Errorf("pooled with a current run: %v", err)
-	}
-}
-
-// A baseline has the throughput of the busiest phase. One of v2 is rejected, and its successor gains the rates.
+// A baseline has the throughput of the busiest phase.
 func TestThroughputInBaselines(t *testing.T) {
 	t.Parallel()
 	phase := func(name string, from, planned int64) Phase {
@@ -192,49 +160,7 @@ func TestThroughputInBaselines(t *testing.T) {
 		return p
 	}
 	b := NewBaseline([]*Record{{Run: Run{Phases: []Phase{phase("rush", 0, 600), phase("calm", 1000, 200)}}}})
-	for _, name := range []string{"rush.send.rate", "rush.send.errorRate"} {
-		path := filepath.Join(t.TempDir(), "old.json")
-		text := `{"schema":"rmqbench.baseline/v2","runs":[{}],"metrics":[{"name":"` + name + `","better":"higher","values":[600]}]}`
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		old, err := ReadBaseline(path)
-		if !errors.Is(err, ErrOlderBaseline) {
-			t.Fatalf("v2 with %s: %v", name, err)
-		}
-		next := *b
-		next.Metrics = slices.Clone(b.Metrics)
-		next.InheritFrom(old)
-		rates := slices.DeleteFunc(next.Metrics, func(m BaselineMetric) bool { return !m.isRate() })
-		if len(rates) != 1 || rates[0].Name != "rush.send.rate" || *rates[0].Values[0] != 400 {
-			t.Errorf("the successor of v2 with %s has the rates %+v", name, rates)
-		}
-	}
-}
-
-// Schema v1 appended a remark to the value of a setting that a broker did not take.
-func TestIgnoredSettingsOfV1(t *testing.T) {
-	t.Parallel()
-	var run Run
-	const text = `{"schema":"rmqbench.run/v1","workload":{"longWarmUp":true},
-		"profile":{"settings":{"a":"64 (asked for: much)","b":"x (not known to the broker)","c":"1"}}}`
-	if err := Decode([]byte(text), &run); err != nil {
-		t.Fatal(err)
-	}
-	want := []IgnoredSetting{{Key: "a", Requested: "much", Effective: "64"}, {Key: "b", Requested: "x", Unknown: true}}
-	if p := run.Profile; !slices.Equal(p.Ignored, want) || !maps.Equal(p.Settings, map[string]string{"a": "64", "c": "1"}) {
-		t.Errorf("%+v", p)
-	}
-}
-
-// Earlier versions saved a run for each shard, and one that merged them.
-func TestDecodeOlderShards(t *testing.T) {
-	t.Parallel()
-	const valid = `{"schema": "` + Schema + `", "finished": "2026-01-02T03:04:05Z", "verdict": {"status": "valid"}, `
-	for rest, want := range map[string]Result{`"shard": {"index": 1, "of": 2}}`: ResultIncomplete, `"merged": [{"of": 1}]}`: ResultPass} {
-		var run Run
-		if err := Decode([]byte(valid+rest), &run); err != nil || run.Result() != want {
-			t.Errorf("%s: %s, want %s; %v", rest, run.Result(), want, err)
-		}
+	if m := b.Metric("rush.send.rate"); m == nil || *m.Values[0] != 400 || b.Metric("calm.send.rate") != nil {
+		t.Errorf("%+v", b.Metrics)
 	}
 }

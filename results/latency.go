@@ -131,7 +131,7 @@ func (r *Record) AddPercentiles(names ...string) {
 		if ok {
 			r.Percentiles = SortPercentiles(append(r.Percentiles, name))
 		}
-		if !ok || always[name] != nil && name != "p95" { // older runs lack p95
+		if !ok || always[name] != nil {
 			continue
 		}
 		for _, p := range r.Run.Phases {

@@ -336,8 +336,7 @@ func (r *Run) Coverage(group, metric string) Coverage {
 		}
 		applied = count("replayed") > 0
 	case "outOfOrder":
-		// Older runs, which RatesByDueTime marks, do not say whether order was checked.
-		applied = !r.RatesByDueTime && slices.ContainsFunc(groups, func(g GroupLedger) bool { return !g.Unordered && g.Received > 0 })
+		applied = slices.ContainsFunc(groups, func(g GroupLedger) bool { return !g.Unordered && g.Received > 0 })
 	case "early":
 		applied = r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > 0 })
 	case "visible":

@@ -34,8 +34,8 @@ type Metric struct {
 
 // Metrics returns the metrics of the phases except warm-ups, followed by those of the whole run.
 //
-// It omits metrics without enough samples, ledger counts that were not checked (see Coverage), and the
-// throughput of a run with RatesByDueTime. A latency that falls among failed messages is +Inf, and so is the
+// It omits metrics without enough samples, and ledger counts that were not checked (see Coverage).
+// A latency that falls among failed messages is +Inf, and so is the
 // gap of a fault that had not ended.
 func (r *Record) Metrics() []Metric {
 	var all []Metric
@@ -43,9 +43,6 @@ func (r *Record) Metrics() []Metric {
 		if p := &r.Run.Phases[i]; !p.Warmup {
 			all = append(all, r.phaseMetrics(p)...)
 		}
-	}
-	if r.Run.RatesByDueTime {
-		all = slices.DeleteFunc(all, func(m Metric) bool { return m.Suffix == "rate" || m.Suffix == "byteRate" })
 	}
 	all = append(all, source{Record: r}.metrics(OfLedger, "")...)
 	for _, g := range r.Run.Ledger.Groups {
@@ -176,7 +173,7 @@ func (p *Phase) SetRates() {
 func (o *Operation) SendRate() float64 { return o.Rate * float64(o.Sends) / float64(max(1, o.Count)) }
 
 // ByteRate returns the throughput in bytes of uncompressed bodies per second. ok is false if those were not counted,
-// as in older runs and for replies.
+// as for replies.
 func (o *Operation) ByteRate() (v float64, ok bool) {
 	counted := o.CompletedBytes > 0 || o.Rate == 0 && (o.Name == OpSend || o.Name == OpReceive)
 	return o.Rate * float64(o.CompletedBytes) / float64(max(1, o.Completed)), counted

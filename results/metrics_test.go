@@ -81,34 +81,3 @@ func TestLossThatNobodyCouldSee(t *testing.T) {
 		}
 	}
 }
-
-// The miscounted values of runs that predate Operation.Sends are dropped.
-func TestMiscountedInOlderRuns(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		delivery       string // operation
-		sends, planned int64
-		caughtUp       CatchUp
-		kept           bool
-	}{
-		{OpDelivery, 9, 5, CatchUp{Backlog: 2000, Millis: 13_000, Received: 2000}, true},
-		{OpDelivery, 0, 0, CatchUp{Backlog: 2000, Millis: 13_000, Received: 2000}, false},
-		{OpReceive, 0, 5, CatchUp{Backlog: 2000, Millis: 900, Received: 2000}, true},
-		{OpReceive, 0, 5, CatchUp{Backlog: 2000}, false},
-	} {
-		run := Run{Phases: []Phase{
-			{Name: "rush", Operations: []Operation{{Name: OpSend, Planned: 9, Count: 9, Sends: c.sends}, {Name: c.delivery, Planned: 5, Count: 5}}},
-			{Name: "drain", CatchUp: &c.caughtUp},
-		}}
-		body, err := Encode(&run)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := Decode(body, &run); err != nil {
-			t.Fatal(err)
-		}
-		if n := run.Phases[0].Operations[1].Planned; n != c.planned || (run.Phases[1].CatchUp != nil) != c.kept {
-			t.Errorf("%+v: %d planned, %+v", c, n, run.Phases[1].CatchUp)
-		}
-	}
-}

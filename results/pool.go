@@ -95,8 +95,6 @@ func poolDiff(a, b *Run) i18n.Message {
 		return i18n.Sprintf("the settings of their target")
 	case BaselineOf(a).Machine != BaselineOf(b).Machine:
 		return i18n.Sprintf("their machine")
-	case a.RatesByDueTime != b.RatesByDueTime, (a.BrokerNames(OpSend) == nil) != (b.BrokerNames(OpSend) == nil): // and so bytes
-		return i18n.Sprintf("the version of rmqbench, and so in how they count rates")
 	}
 	return i18n.None
 }

@@ -89,7 +89,6 @@ func (r *Record) read() (_ *Record, err error) {
 		r.recoverPhases()
 	}
 	r.CheckLogs(false)
-	r.AddPercentiles("p95") // older runs have it only in their histograms
 	return r, nil
 }
 

@@ -37,8 +37,7 @@ func (r *Record) setPhases(sums []Phase) {
 	for _, p := range sums {
 		i := slices.IndexFunc(r.Run.Phases, func(q Phase) bool { return q.Name == p.Name })
 		switch {
-		case i < 0: // older versions did not record planned phases, so a warm-up is recognized by its name
-			p.Warmup = p.Name == "warm-up" || p.Name == "warmup"
+		case i < 0:
 			r.Run.Phases = append(r.Run.Phases, p)
 		case len(r.Run.Phases[i].Operations) == 0:
 			p.Warmup, p.Closed = r.Run.Phases[i].Warmup, r.Run.Phases[i].Closed

@@ -8,7 +8,7 @@ import (
 
 // Schema names the format of run.json that this package writes. Within a version, fields
 // are only added; in older runs they are zero. To remove a field or change its meaning
-// takes a new version, and Decode must still read the old one.
+// takes a new version, and Decode must still read every version that was released.
 const Schema = schemaName + "2"
 
 const (
@@ -41,10 +41,6 @@ type Run struct {
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
 	Rejections  []Rejection  `json:"refusals"`              // what brokers rejected, most frequent first
 	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, when they were measured
-
-	// RatesByDueTime marks a run of schema v1. Its Operation.Rate and Completed count a message in
-	// the phase in which it was due, however late it completed, so they are not throughput.
-	RatesByDueTime bool `json:"ratesByDueTime,omitempty"`
 }
 
 // GeneratorCount returns the number of processes that generated the load.

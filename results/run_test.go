@@ -200,7 +200,7 @@ func TestRunSurvivesEncoding(t *testing.T) {
 
 func TestDecodeRejectsOtherFiles(t *testing.T) {
 	t.Parallel()
-	for _, body := range []string{``, `[]`, `{}`, `{"schema":"rmqbench.run/v9"}`, `{"schema":"rmqbench.run/v1","phases":3}`} {
+	for _, body := range []string{``, `[]`, `{}`, `{"schema":"rmqbench.run/v9"}`, `{"schema":"rmqbench.run/v1"}`, `{"schema":"rmqbench.run/v2","phases":3}`} {
 		var run Run
 		if err := Decode([]byte(body), &run); !errors.Is(err, ErrSchema) || strings.Contains(err.Error(), "Go ") {
 			t.Errorf("%q: got %v", body, err)
@@ -296,48 +296,6 @@ func TestFailedRankLast(t *testing.T) {
 		if got := strings.Join(values, " "); got != c.values || strings.Join(missing, " ") != c.missing || l.Count != c.count || l.Failed != c.failed {
 			t.Errorf("%d succeeded, %d failed: %s and no %v, want %s and no %s", c.count, c.failed, got, missing, c.values, c.missing)
 		}
-	}
-}
-
-// An older run loses the percentiles that fall among failed messages, and its failed requests do not count
-// against its sends.
-func TestFailedInOlderRuns(t *testing.T) {
-	t.Parallel()
-	us := int64(9)
-	lucky := Latency{Count: 950, P50: &us, P90: &us, P99: &us, P999: &us, Max: 9}
-	rejected := func(n int64) map[string]int64 { return map[string]int64{"SYSTEM_BUSY": n} }
-	old := Run{Phases: []Phase{{Name: "rush", Operations: []Operation{
-		{Name: OpSend, Planned: 2000, Count: 1900, Errors: rejected(100), Latency: lucky, ServiceTime: lucky, ErrorLatency: lucky},
-		{Name: OpReply, Planned: 1000, Count: 950, Errors: rejected(50), Latency: lucky},
-		{Name: OpReceive, Planned: 1900, Count: 950, Latency: lucky},
-	}}}}
-	body, err := Encode(&old)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var run Run
-	if err := Decode(body, &run); err != nil {
-		t.Fatal(err)
-	}
-	ops := run.Phases[0].Operations
-	for name, l := range map[string]*Latency{"sends": &ops[0].Latency, "from the call": &ops[0].ServiceTime, "replies": &ops[1].Latency} {
-		if l.Failed != 50 || l.P90 == nil || l.P99 != nil || l.P999 != nil {
-			t.Errorf("%s: %+v", name, l)
-		}
-	}
-	for name, l := range map[string]*Latency{"errors": &ops[0].ErrorLatency, "received": &ops[2].Latency} {
-		if diff := cmp.Diff(lucky, *l); diff != "" {
-			t.Errorf("%s: %s", name, diff)
-		}
-	}
-	var never []string
-	for _, m := range (&Record{Run: run}).Metrics() {
-		if math.IsInf(m.Value, 1) && m.Operation == OpSend {
-			never = append(never, m.Suffix)
-		}
-	}
-	if got := strings.Join(never, " "); got != "p99 p99.9 max mean serviceTime.p99 serviceTime.p99.9 serviceTime.max serviceTime.mean" {
-		t.Errorf("without a response: %s", got)
 	}
 }
 

@@ -110,8 +110,8 @@ func TestExport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"torn.tar.zst": string(whole[:len(whole)/2]), "text": "hello", "there.csv": "mine", "newer/run.json": `{"schema":"rmqbench.run/v7"}`, "cut/run.json": `{"schema":"rmqbench.run/v1","id":`,
-		"empty/run.json": `{"schema":"rmqbench.run/v1","id":"x"}`,
+		"torn.tar.zst": string(whole[:len(whole)/2]), "text": "hello", "there.csv": "mine", "newer/run.json": `{"schema":"rmqbench.run/v7"}`, "cut/run.json": `{"schema":"rmqbench.run/v2","id":`,
+		"empty/run.json": `{"schema":"rmqbench.run/v2","id":"x"}`,
 	} {
 		if err := os.MkdirAll(filepath.Dir(at(name)), 0o755); err != nil {
 			t.Fatal(err)

@@ -169,7 +169,7 @@ func (s *state) updateBaseline(recs []*results.Record, f *gateFlags) error {
 		return usagef("--update writes a baseline: name its file with --baseline")
 	}
 	old, err := results.ReadBaseline(f.baseline)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, results.ErrOlderBaseline) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return usagef("%w; it was not changed: name another file, or remove it", err)
 	}
 	now, err := s.newBaseline(recs, old, f)

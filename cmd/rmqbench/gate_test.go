@@ -40,7 +40,6 @@ func TestGate(t *testing.T) {
 	foreign := file("mine.md", "my notes\n")
 	readme := file("README.md", "# How we use rmqbench\n")
 	orders := file("orders.json", strings.Replace(string(kept), `"name":"w"`, `"name":"orders"`, 1))
-	older := file("older.json", strings.Replace(string(kept), "baseline/v3", "baseline/v2", 1))
 	fewer := file("fewer.json", regexp.MustCompile(`(?m)^ *{"name":"rush.send.p50".*\n`).ReplaceAllString(string(kept), ""))
 	gone := file("gone.json", strings.ReplaceAll(string(kept), `"name":"rush.`, `"name":"pause.`))
 	damaged := filepath.Join(dir, "damaged")
@@ -65,9 +64,6 @@ func TestGate(t *testing.T) {
 		{[]string{before, slower, "--baseline", base, "--min-effect", "x"}, 2, "", "--min-effect x: want a change"},
 		{[]string{before, "--baseline", filepath.Join(dir, "none.json")}, 2, "", "create it from these runs with --update"},
 		{[]string{before, "--baseline", file("old.json", strings.Replace(string(kept), "baseline/v3", "baseline/v9", 1))}, 2, "", `its schema is "rmqbench.baseline/v9"`},
-		{[]string{before, "--baseline", older}, 2, "", "older.json: made by an older rmqbench"},
-		{[]string{before, "--baseline", older, "--update"}, 0, "older.json", ""},
-		{[]string{before, "--baseline", older}, 0, "No regression was found.", ""},
 		{[]string{before, "--baseline", file("torn.json", string(kept[:len(kept)/2]))}, 2, "", "torn.json: not a baseline"},
 		{[]string{before, "--baseline", file("seed.json", strings.Replace(string(kept), `"seed":1`, `"seed":2`, 1))}, 2, "", "the seed: 1 here, 2 there"},
 		{[]string{damaged, "--baseline", base}, 2, "", "damaged"},

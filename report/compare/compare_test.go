@@ -256,7 +256,6 @@ func TestCompareWarnings(t *testing.T) {
 		{"machine", "The machines differ", true, func(r *results.Run) { r.Environment.Cores = 64 }},
 		{"limit of a container", "1.5 of 2 cores", true, func(r *results.Run) { r.Environment.CPULimit = 1.5 }},
 		{"driver", "The drivers differ (client-go / wire)", false, func(r *results.Run) { r.Driver = "wire" }},
-		{"rates by due time", "counted the rates of java-5 by due time", false, func(r *results.Run) { r.RatesByDueTime = true }},
 		{"filesystem", "The filesystems", false, func(r *results.Run) { r.Environment.Filesystem = "tmpfs" }},
 		{"version", "The versions of rmqbench differ", false, func(r *results.Run) { r.Tool.Version = "v9" }},
 		{"setting", "The setting flushDiskType differs (ASYNC_FLUSH / SYNC_FLUSH)", false, func(r *results.Run) { r.Profile.Settings["flushDiskType"] = "SYNC_FLUSH" }},

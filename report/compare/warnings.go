@@ -18,24 +18,10 @@ import (
 
 func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
 	c.blockers = listBlockers(c.l, all)
-	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), warnRatesByDueTime(c.l, all), c.warnSaturatedCPU(),
+	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), c.warnSaturatedCPU(),
 		c.warnFewRuns(len(all)), c.warnDifferentSettings(all), c.warnIgnoredSettings(all))
 	whole := c.countedRuns()
 	c.remarks = slices.Concat(listReadProblems(c.l, all), listDifferences(c.l, whole), listMissingPhases(c.l, whole))
-}
-
-// warnRatesByDueTime names the runs whose rates are left out, because they are not throughput.
-func warnRatesByDueTime(l locale.Language, all []*timeline.Timeline) []string {
-	var ids []string
-	for _, g := range all {
-		if g.Run.RatesByDueTime {
-			ids = append(ids, locale.Clean(g.Run.ID))
-		}
-	}
-	if len(ids) == 0 {
-		return nil
-	}
-	return []string{l.Sprintf("An older rmqbench counted the rates of %s by due time, so they are omitted. Repeat those runs to compare throughput.", l.List(ids))}
 }
 
 // listReadProblems lists what could not be read, with the affected runs. Often all are affected, because only

@@ -79,9 +79,7 @@ func operationCounts(r *results.Record) (all []results.Metric) {
 		if o.Broker == "" || o.Planned > 0 {
 			add("planned", o.Planned, "")
 		}
-		if !r.Run.RatesByDueTime {
-			add("completed", o.Completed, "")
-		}
+		add("completed", o.Completed, "")
 		add("bytes", o.Bytes, "bytes")
 		for _, kind := range sortedKeys(o.Errors) {
 			add("errors."+kind, o.Errors[kind], "")

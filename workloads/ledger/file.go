@@ -19,12 +19,9 @@ import (
 //	4 bytes   CRC-32C of all preceding bytes, big-endian
 //
 // Integers are zigzag varints, lists and strings are prefixed with their length (uvarint), booleans are the integer 1
-// or 0, and sets are as appendSet writes them. Version 4 lacks the count of unchecked messages, version 3 also resends,
-// and version 2 also the consistency checks. Fields that are coded from new(...) are no longer used.
+// or 0, and sets are as appendSet writes them. Fields that are coded from new(...) are no longer used.
 const (
-	oldestVersion   = 2
 	fileMagicPrefix = "RMQBLDG"
-	fileVersion     = 5
 	fileMagic       = fileMagicPrefix + "5"
 )
 
@@ -43,7 +40,6 @@ type coder interface {
 	set(*SequenceSet)
 	length(n int) int // writes or reads the length of a list
 	failed() bool
-	has(version int) bool // whether the file has the fields that a version added
 }
 
 type writer struct{ b []byte }
@@ -58,7 +54,6 @@ func (w *writer) text(s *string) {
 }
 func (w *writer) set(s *SequenceSet) { w.b = appendSet(w.b, s) }
 func (w *writer) failed() bool       { return false }
-func (w *writer) has(int) bool       { return true }
 func (w *writer) length(n int) int {
 	w.b = binary.AppendUvarint(w.b, uint64(n))
 	return n
@@ -66,7 +61,6 @@ func (w *writer) length(n int) int {
 
 func (c *reader) number(v *int64) { *v = c.varint() }
 func (c *reader) failed() bool    { return c.err != nil }
-func (c *reader) has(v int) bool  { return c.version >= v }
 
 // codeList codes the items of l with f. The reader grows the list item by item, so a corrupt length allocates nothing.
 func codeList[T any](c coder, l *[]T, f func(*T)) {
@@ -124,16 +118,14 @@ func (s *state) code(c coder) {
 	codeInts(c, &s.foreign, &s.corrupt)
 	codeList(c, &s.brokers, c.text)
 	codeList(c, &s.violations, func(v *results.Violation) { codeViolation(c, v) })
-	if c.has(3) {
-		codeBool(c, &s.offsetsObserved)
-		codeBool(c, &s.readBack)
-		codePointers(c, &s.conflicts, func(q *queueConflicts) {
-			c.text(&q.Topic)
-			c.text(&q.Broker)
-			c.number(&q.Queue)
-			c.set(&q.Offsets)
-		})
-	}
+	codeBool(c, &s.offsetsObserved)
+	codeBool(c, &s.readBack)
+	codePointers(c, &s.conflicts, func(q *queueConflicts) {
+		c.text(&q.Topic)
+		c.text(&q.Broker)
+		c.number(&q.Queue)
+		c.set(&q.Offsets)
+	})
 }
 
 func (v *subscriber) code(c coder) {
@@ -143,10 +135,8 @@ func (v *subscriber) code(c coder) {
 	c.number(&v.member)
 	codeBool(c, &v.filterUnknown)
 	codeBool(c, &v.consumedAll)
-	if c.has(3) {
-		c.text(&v.topic)
-		codeBool(c, &v.contiguous)
-	}
+	c.text(&v.topic)
+	codeBool(c, &v.contiguous)
 	codeInts(c, new(int64), new(int64), new(int64), new(int64))
 	codePointers(c, &v.queues, func(q *queueState) { q.code(c) })
 }
@@ -158,11 +148,9 @@ func (q *queueState) code(c coder) {
 	codeBool(c, &q.retry)
 	codeInts(c, &q.id, &q.highest, &q.replayed, &q.redelivered, &q.duplicated, &q.notReplayed)
 	codeSets(c, &q.received, &q.skipped)
-	if c.has(3) {
-		codeSets(c, &q.foreign, &q.fetchGaps)
-		codeInts(c, &q.minOffset, &q.maxOffset, &q.backwardSteps)
-		codeBool(c, &q.fetchOrderKnown)
-	}
+	codeSets(c, &q.foreign, &q.fetchGaps)
+	codeInts(c, &q.minOffset, &q.maxOffset, &q.backwardSteps)
+	codeBool(c, &q.fetchOrderKnown)
 	codeList(c, &q.windows, func(w *redeliveryWindow) {
 		codeInts(c, &w.event, &w.lo, &w.hi, &w.growUntil)
 		codeSets(c, &w.used, new(SequenceSet))
@@ -182,24 +170,16 @@ func (a *account) code(c coder, subscribers int) {
 	codeInts(c, &a.producer, &next, &a.gaps, &a.failedReceived, &a.unknownReceived, &a.visible, &a.corrupt, &a.early)
 	a.next.CompareAndSwap(0, next) // sets it only when reading
 	codeSets(c, &a.acked, &a.failed, &a.unknown, &a.rolledBack, &a.stored)
-	if c.has(3) {
-		c.number(&a.offsetsCompared)
-		codeSets(c, &a.mismatched, &a.disappeared)
-	}
-	if c.has(4) {
-		c.number(&a.resends)
-		codeList(c, (*[]SequenceSet)(&a.resent), c.set)
-	}
-	if c.has(5) {
-		c.number(&a.unchecked)
-	}
+	c.number(&a.offsetsCompared)
+	codeSets(c, &a.mismatched, &a.disappeared)
+	c.number(&a.resends)
+	codeList(c, (*[]SequenceSet)(&a.resent), c.set)
+	c.number(&a.unchecked)
 	a.locations.code(c)
 	codeList(c, &a.subs, func(v *subscription) {
 		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, new(int64))
 		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, &v.secondRetryAllowed, &v.pendingRetries, new(SequenceSet), &v.dead)
-		if c.has(4) {
-			codeList(c, (*[]SequenceSet)(&v.copies), c.set)
-		}
+		codeList(c, (*[]SequenceSet)(&v.copies), c.set)
 		if r, ok := c.(*reader); ok && (v.subscriberIndex < 0 || v.subscriberIndex >= int64(subscribers)) {
 			r.fail(i18n.Errorf("an account refers to an unknown group"))
 			v.subscriberIndex = 0
@@ -235,9 +215,7 @@ func codeViolation(c coder, v *results.Violation) {
 	codeInts(c, &producer, &v.Sequence, &queue, &v.Offset)
 	codeBool(c, &v.Retry)
 	v.Producer, v.Queue = int(producer), int(queue)
-	if c.has(3) {
-		codeObservation(c, &v.Earlier)
-	}
+	codeObservation(c, &v.Earlier)
 }
 
 func codeObservation(c coder, o *results.Observation) {
@@ -289,15 +267,14 @@ func decodeState(b []byte) (*state, error) {
 	if end < len(fileMagic) || string(b[:len(fileMagicPrefix)]) != fileMagicPrefix {
 		return nil, i18n.Errorf("%w: it does not begin with %s", errBadFile, fileMagicPrefix)
 	}
-	version := int(b[len(fileMagicPrefix)]) - '0'
 	switch {
-	case version < oldestVersion || version > fileVersion:
-		return nil, i18n.Errorf("%w: its format is %q, and this one reads versions %d to %d; use the rmqbench that wrote it",
-			errBadFile, b[:len(fileMagic)], oldestVersion, fileVersion)
+	case string(b[:len(fileMagic)]) != fileMagic:
+		return nil, i18n.Errorf("%w: its format is %q, and this one reads %q; use the rmqbench that wrote it",
+			errBadFile, b[:len(fileMagic)], fileMagic)
 	case crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):
 		return nil, i18n.Errorf("%w: its checksum does not match", errBadFile)
 	}
-	s, r := new(state), &reader{b: b[len(fileMagic):end], version: version}
+	s, r := new(state), &reader{b: b[len(fileMagic):end]}
 	s.code(r)
 	if r.err == nil && len(r.b) > 0 {
 		r.fail(i18n.Errorf("trailing data follows the ledger"))
@@ -382,9 +359,8 @@ func (w *setWriter) head(at int64, form uint64) {
 
 // reader decodes the file. After the first error it returns zeros. Its allocations are bounded by the input size.
 type reader struct {
-	b       []byte
-	version int
-	err     error
+	b   []byte
+	err error
 }
 
 func (c *reader) fail(what error) {

@@ -97,7 +97,7 @@ func TestDamagedLedgerFiles(t *testing.T) {
 		"empty":                {nil, "does not begin"},
 		"other magic":          {[]byte("RMQBXXX2 and more"), "does not begin"},
 		"newer":                {[]byte("RMQBLDG9 and more"), "use the rmqbench that wrote it"},
-		"version 1":            {[]byte("RMQBLDG1 and more"), "use the rmqbench that wrote it"},
+		"version 4":            {[]byte("RMQBLDG4 and more"), "use the rmqbench that wrote it"},
 		"torn":                 {whole[:len(whole)-1], "checksum"},
 		"a flipped bit":        {flipped, "checksum"},
 		"cut, with a checksum": {encodedLedger(w.b[:len(w.b)/3]), "damaged"},
@@ -138,9 +138,9 @@ func FuzzReadLedger(f *testing.F) {
 	})
 }
 
-func TestReadVersion2(t *testing.T) {
+func TestReadVersion5(t *testing.T) {
 	t.Parallel()
-	s, err := readState("testdata/version2")
+	s, err := readState("testdata/version5")
 	if err != nil {
 		t.Fatal(err)
 	}

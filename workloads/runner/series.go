@@ -324,8 +324,6 @@ func SeriesDiff(own, kept *results.Run) i18n.Message {
 	switch {
 	case !own.Workload.SameLoad(&kept.Workload) || own.Workload.Seed != kept.Workload.Seed:
 		return i18n.Sprintf("its workload")
-	case own.RatesByDueTime != kept.RatesByDueTime:
-		return i18n.Sprintf("its rates, which an older rmqbench counted by due time")
 	case own.Profile.Name != kept.Profile.Name || own.Profile.Kind != kept.Profile.Kind:
 		return i18n.Sprintf("its target (%s, requested %s)", kept.Profile.Name, own.Profile.Name)
 	case own.Driver != kept.Driver:

@@ -297,7 +297,23 @@ func (k *specWriter) finish(seconds int, late *hdrhistogram.Histogram) error {
 	if k.Edit != nil {
 		k.Edit(r)
 	}
+	rankFailures(r)
 	return k.w.Save(r)
+}
+
+// rankFailures makes the latencies agree with the errors of a run: a percentile among failed messages has no value.
+func rankFailures(r *results.Run) {
+	for _, p := range r.Phases {
+		for o, m := range p.TimedOperations {
+			l := m.Of(o)
+			l.Failed = max(l.Failed, p.FailedCount(o, m.From))
+			for name, us := range map[string]**int64{"p50": &l.P50, "p90": &l.P90, "p95": &l.P95, "p99": &l.P99, "p99.9": &l.P999, "p99.99": &l.P9999} {
+				if l.AmongFailures(name) {
+					*us = nil
+				}
+			}
+		}
+	}
 }
 
 // Hostile returns a run in which every name is markup.
