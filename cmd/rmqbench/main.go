@@ -84,14 +84,14 @@ type state struct {
 	yes     bool        // --yes
 	lang    language
 
-	runs      runner.History
-	confirmed []string // what the user has consented to
+	runs      *runner.History // set by main
+	confirmed []string        // what the user has consented to
 }
 
 // main runs the command line and returns the exit code.
 func (s *state) main(ctx context.Context) int {
 	s.stdout, s.stderr = terminal.NewWriter(s.stdout), terminal.NewWriter(s.stderr)
-	s.stop = s.newInterrupts(ctx)
+	s.stop, s.runs = s.newInterrupts(ctx), new(runner.History)
 	defer s.stop.release()
 	s.lang.find(s.args)
 	root := newRoot(s)

@@ -154,7 +154,7 @@ func (s *state) baseOptions() (runner.Options, error) {
 	return runner.Options{
 		Credentials: runner.Credentials{SecretKey: s.getenv(runner.SecretKeyEnv)}, Calibration: calibration,
 		NodeCommand: node, NodeSchema: cli.Schema{}, Download: s.mayDownload, Notice: s.note,
-		Abort: s.stop.abort, BeforeExit: s.stop.beforeExit, History: &s.runs, Confirm: s.confirm, Verbose: s.verbose,
+		Abort: s.stop.abort, BeforeExit: s.stop.beforeExit, History: s.runs, Confirm: s.confirm, Verbose: s.verbose,
 	}, err
 }
 
