@@ -667,6 +667,9 @@ func TestLossesOverrideSpeed(t *testing.T) {
 			t.Errorf("no %q in %s", want, c.Markdown())
 		}
 	}
+	if summary := c.Summary(tty.Options{Width: 80}, ""); !strings.Contains(summary, "✗ failed  lost == 0") {
+		t.Errorf("the summary lacks the threshold:\n%s", summary)
+	}
 }
 
 func TestMetricFallback(t *testing.T) {

@@ -29,6 +29,7 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 	v.Facts = v.Facts[1:] // the title names the base
 	d := doc.NewDigest(v, o)
 	d.Headlines(v.Headlines, 1)
+	d.Thresholds(v.Thresholds)
 	if len(c.variants) < manyVariants { // more curves hide each other, and their table needs the lines
 		c.plotPercentiles(d)
 	}

@@ -290,6 +290,8 @@ type ConsumerConfig struct {
 	// Handle is called for every message, from up to Threads goroutines. It returns when the message has been
 	// processed. After an error the message is delivered again; see also ErrDeclined.
 	Handle func(*Received) error
+	// MayDecline says that Handle may return ErrDeclined. No poll of a Popper then lasts longer than PollTime.
+	MayDecline bool
 	// Reply, when not nil, returns the body of the reply to a request. It is called after Handle. If it
 	// returns nil, no reply is sent.
 	Reply func(*Received) []byte

@@ -237,7 +237,7 @@ func (g *consumerGroup) config(m *member) driver.ConsumerConfig {
 	cfg := g.sharedConfig()
 	cfg.Instance, cfg.Handle, cfg.Stagger, cfg.Together = m.name, m.handle, m.stagger, m.together
 	if g.isGuarded() {
-		cfg.Handle = m.handleGuarded
+		cfg.Handle, cfg.MayDecline = m.handleGuarded, true
 	}
 	if g.spec.Reply.Kind != "" {
 		cfg.Reply = m.reply

@@ -376,3 +376,24 @@ func TestMirrorSendsOnlyChanges(t *testing.T) {
 		t.Error("a file outside the directory was written")
 	}
 }
+
+// A coordinator asks for consent through its Remote, and a refusal is a usage error.
+func TestRemoteAsksForConsent(t *testing.T) {
+	t.Parallel()
+	rig := newRemoteRig(t, refbroker.Config{})
+	if err := rig.cluster.CreateTopic(t.Context(), "orders", 2); err != nil {
+		t.Fatal(err)
+	}
+	for _, refusal := range []error{errors.New("no"), nil} {
+		o, asked := rig.options(t, "duration: 100ms"), make(chan string, 1)
+		o.Set = []string{"namesrv=" + rig.cluster.NameServer(), "provision=false", "consumers={}"}
+		o.Confirm = func(_ context.Context, consequences i18n.Message) error { asked <- consequences.Text; return refusal }
+		rec, err := must(Prepare(o)).Run(t.Context(), nil)
+		if refused := refusal != nil; errors.Is(err, ErrUsage) != refused || (rec == nil) != refused {
+			t.Errorf("with the response %v: %v", refusal, err)
+		}
+		if len(asked) == 0 || !strings.Contains(<-asked, "existing topic orders") {
+			t.Error("the user was not asked about the topic")
+		}
+	}
+}

@@ -42,6 +42,7 @@ type consumer struct {
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := &consumer{session: d.newSession(), cfg: cfg, ready: make(chan struct{})}
 	c.markReady, c.onReceive = sync.OnceFunc(func() { close(c.ready) }), c.watchReceive
+	c.shortPolls = cfg.MayDecline
 	filter := client.NewFilterExpression(cmp.Or(cfg.Tags, "*"))
 	if cfg.SQL != "" {
 		filter = client.NewFilterExpressionWithType(cfg.SQL, client.SQL92)

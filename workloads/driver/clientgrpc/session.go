@@ -12,6 +12,7 @@ import (
 	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
@@ -39,6 +40,8 @@ type session struct {
 	rejected atomic.Pointer[error]       // the last rejection of the client's settings
 	// onReceive is called when a receive begins, and the function that it returns when that has ended. nil for a producer.
 	onReceive func() (ended func(failed bool))
+	// shortPolls limits receives to driver.PollTime. Proxies tell push consumers to wait for 20 s.
+	shortPolls bool
 }
 
 func (d *Driver) newSession() *session {
@@ -164,6 +167,13 @@ type observedStream struct {
 	op     driver.Op
 	failed bool
 	ended  func(failed bool)
+}
+
+func (o *observedStream) SendMsg(m any) error {
+	if receive, ok := m.(*v2.ReceiveMessageRequest); ok && o.s.shortPolls {
+		receive.LongPollingTimeout = durationpb.New(driver.PollTime)
+	}
+	return o.ClientStream.SendMsg(m)
 }
 
 func (o *observedStream) RecvMsg(m any) error {
