@@ -34,7 +34,7 @@ consumers:
 phases:
   load: {duration: 500ms, arrivals: {plain: 24/s, fifo: 24/s, tx: 24/s, mixed: 24/s}}
   drain: {duration: 5m}
-thresholds: [lost == 0]
+thresholds: [lost == 0, send.errorRate < 100%]
 limits: {lateness: 1m, drops: 100%}
 `
 
@@ -84,6 +84,7 @@ producers: {shop: {}}
 phases:
   load: {duration: 3s, arrivals: 20/s, events: [{at: 0.5s, fault: {kill: proxy, for: 1s}}]}
   drain: {duration: 5m}
+thresholds: [send.errorRate < 100%]
 limits: {lateness: 1m, drops: 100%}
 `, "--profile", "go-proxy", "--driver", "wire", "--set", "tls=true")
 	// The broker is unharmed, so only probes that go through the proxy see a gap.

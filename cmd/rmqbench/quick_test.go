@@ -49,7 +49,8 @@ func TestQuickShotIsReproducible(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "run")
 	_, stderr, code := execute(t, "run", "--rate", "100/s", "--duration", "300ms", "--driver", "wire", "--out", dir,
-		"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m")
+		"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m",
+		"--set", "broker.waitTimeMillsInSendQueue=60000", "--set", "broker.osPageCacheBusyTimeOutMills=60000")
 	rec, err := results.Open(dir)
 	if code != exitOK || err != nil {
 		t.Fatalf("exit code %d, %v: %s", code, err, stderr)
@@ -80,7 +81,7 @@ func TestQuickShotOnExistingTopic(t *testing.T) {
 	}
 	shot := func(args ...string) (stdout, stderr string, code int) {
 		return execute(t, append([]string{"run", "--rate", "100/s", "--duration", "200ms", "--out", t.TempDir(), "--quiet",
-			"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m"}, args...)...)
+			"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m", "--set", "thresholds=[lost == 0, send.errorRate < 100%]"}, args...)...)
 	}
 	stdout, stderr, code := shot("--endpoint", cluster.Proxy(), "--topic", "orders", "--group", "bench", "--yes")
 	if code != exitOK || !strings.Contains(stdout, "messages lost 0") {

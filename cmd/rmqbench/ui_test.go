@@ -29,7 +29,8 @@ func TestRunWithUI(t *testing.T) {
 	s := &state{getenv: func(string) string { return "" }, stdout: io.Discard,
 		signals: func() (<-chan os.Signal, func()) { return nil, func() {} },
 		args: []string{"run", "--ui=127.0.0.1:0", "--repeat", "2", "--rate", "100/s", "--duration", "100ms", "--group", "none", "--quiet",
-			"--out", filepath.Join(t.TempDir(), "new"), "--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m"}}
+			"--out", filepath.Join(t.TempDir(), "new"), "--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m",
+			"--set", "broker.waitTimeMillsInSendQueue=60000", "--set", "broker.osPageCacheBusyTimeOutMills=60000"}}
 	s.stderr = &pageOpener{func(url string) {
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 		req.Header.Set("Accept", "text/event-stream")

@@ -140,6 +140,7 @@ func securedCluster(t *testing.T, proxy bool) *refbroker.Cluster {
 	t.Helper()
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: proxy, Broker: map[string]string{
 		"authenticationEnabled": "true", "authorizationEnabled": "true", "initAuthenticationUser": `{"username":"root","password":"root-secret"}`,
+		"waitTimeMillsInSendQueue": "60000", "osPageCacheBusyTimeOutMills": "60000", // a busy machine must not cause rejections
 		"innerClientAuthenticationCredentials": `{"accessKey":"node","secretKey":"node-secret"}`,
 	}})
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 func TestFlashSaleThroughJavaProxy(t *testing.T) {
 	t.Parallel()
 	flashSaleThroughProxy(t, javaOptions(prepareJava(t, RequireJava(t))), "512m", []string{"grpc", "client-grpc"},
-		"--set", "scale=0.05", "--set", "intensity=0.1", "--set", "thresholds=[lost == 0]", "--set", "limits.lateness=1m",
+		"--set", "scale=0.05", "--set", "intensity=0.1", "--set", "thresholds=[lost == 0, send.errorRate < 100%]", "--set", "limits.lateness=1m",
 		"--set", "limits.drops=100%", "--set", "phases.drain.duration=2m", "--set", "phases.warm-up.duration=1s", "--set", "producers.shop.timeout=1m", "--set", "producers.shop.count=2")
 }
 

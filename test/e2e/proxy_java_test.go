@@ -20,7 +20,7 @@ consumers: {fulfilment: {}}
 phases:
   load: {duration: 1s, arrivals: 10/s}
   drain: {duration: 5m}
-thresholds: [lost == 0]
+thresholds: [lost == 0, send.errorRate < 100%]
 limits: {lateness: 1m, drops: 100%}
 `
 

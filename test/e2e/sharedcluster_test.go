@@ -25,7 +25,9 @@ import (
 // TestSharedCluster checks that runs do no harm to the other users of a cluster.
 func TestSharedCluster(t *testing.T) {
 	t.Parallel()
-	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: true})
+	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: true, Broker: map[string]string{
+		"waitTimeMillsInSendQueue": "60000", "osPageCacheBusyTimeOutMills": "60000", // a busy machine must not cause rejections
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}

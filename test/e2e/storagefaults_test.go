@@ -22,6 +22,7 @@ phases:
   drain: {duration: 5m}
 producers: {shop: {timeout: 1m}}
 consumers: {}
+thresholds: [send.errorRate < 100%%]
 limits: {lateness: 1m, drops: 100%%}
 broker: {flushDiskType: %s, flushIntervalCommitLog: 600000}
 `
