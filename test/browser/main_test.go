@@ -12,11 +12,12 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"sync"
 	"testing"
 	"time"
+
+	"rmqbench/test/internal/harness"
 
 	"github.com/chromedp/chromedp"
 )
@@ -24,10 +25,7 @@ import (
 // patience is how long a test may wait in all. It only ends a test that has failed.
 const patience = 3 * time.Minute
 
-var (
-	binary  string          // of rmqbench
-	browser context.Context // the parent of all tabs
-)
+var browser context.Context // the parent of all tabs
 
 func TestMain(m *testing.M) {
 	if err := runTests(m); err != nil {
@@ -46,10 +44,7 @@ func runTests(m *testing.M) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	binary = filepath.Join(dir, "rmqbench")
-	if out, err := exec.Command("go", "build", "-o", binary, "../../cmd/rmqbench").CombinedOutput(); err != nil {
-		return fmt.Errorf("building rmqbench: %w\n%s", err, out)
-	}
+
 	// The default options turn background networking off, and the sandbox too if this is root.
 	allocator, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(chromium), chromedp.DisableGPU, chromedp.StartTimeout(patience),
@@ -81,8 +76,8 @@ func findChromium() (string, error) {
 }
 
 // command returns rmqbench in English, with dir as its working directory.
-func command(ctx context.Context, dir string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, binary, args...)
+func command(ctx context.Context, t *testing.T, dir string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, harness.Program(t, "rmqbench"), args...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "LC_ALL=C", "NAMESRV_ADDR=", "GITHUB_ACTIONS=", "GITHUB_STEP_SUMMARY=")
 	return cmd
 }
@@ -90,7 +85,7 @@ func command(ctx context.Context, dir string, args ...string) *exec.Cmd {
 // rmqbench runs a command that has to end with the exit code.
 func rmqbench(t *testing.T, dir string, code int, args ...string) {
 	t.Helper()
-	cmd := command(t.Context(), dir, args...)
+	cmd := command(t.Context(), t, dir, args...)
 	if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != code {
 		t.Fatalf("rmqbench %v: %v, want exit code %d\n%s", args, err, code, out)
 	}
@@ -103,7 +98,7 @@ var pageAddress = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
 func serve(t *testing.T, dir string, args ...string) (address string, interrupt func()) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	cmd := command(ctx, dir, args...)
+	cmd := command(ctx, t, dir, args...)
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, patience
 	stderr, err := cmd.StderrPipe()
 	if err = errors.Join(err, cmd.Start()); err != nil {

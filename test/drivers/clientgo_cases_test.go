@@ -1,6 +1,6 @@
 //go:build (e2e || java || soak) && !race
 
-package e2e
+package drivers
 
 import (
 	"errors"
@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 )
 
@@ -57,7 +58,7 @@ func clientGoDelayLevel(t *testing.T, g *clientGoTarget) {
 	at := time.Now()
 	g.producer(t, topic).acked(&driver.Message{Body: []byte("later"), DelayLevel: 1, Queue: -1})
 	m := g.consumer(t, topic, g.group(t)).next()
-	if late := m.Stored.Sub(at); late < 900*time.Millisecond || late > waitTimeout || m.Topic != topic {
+	if late := m.Stored.Sub(at); late < 900*time.Millisecond || late > harness.Timeout || m.Topic != topic {
 		t.Errorf("delivered after %s, want 1 s; %+v", late, m)
 	}
 }
@@ -67,7 +68,7 @@ func clientGoTimer(t *testing.T, g *clientGoTarget) {
 	at := time.Now().Add(2500 * time.Millisecond)
 	g.producer(t, topic).acked(&driver.Message{Body: []byte("later"), DeliverAt: at, Queue: -1})
 	m := g.consumer(t, topic, g.group(t)).next()
-	if late := m.Stored.Sub(at); late < -1100*time.Millisecond || late > waitTimeout || m.Topic != topic {
+	if late := m.Stored.Sub(at); late < -1100*time.Millisecond || late > harness.Timeout || m.Topic != topic {
 		t.Errorf("delivered %s after its time; %+v", late, m)
 	}
 }
@@ -85,7 +86,7 @@ func clientGoTransactions(t *testing.T, g *clientGoTarget) {
 		t.Errorf("message without a transaction: %+v", r)
 	}
 	in := g.consumer(t, topic, g.group(t))
-	in.ready(waitTimeout)
+	in.ready(harness.Timeout)
 	p.acked(halfMessage("rolled back", driver.TxRollback, driver.TxCommit))
 	p.acked(halfMessage("rolled back when asked", driver.TxUnknown, driver.TxRollback))
 	p.acked(halfMessage("committed", driver.TxCommit, driver.TxRollback))
@@ -115,7 +116,7 @@ func clientGoRequests(t *testing.T, g *clientGoTarget) {
 		return &driver.Message{Body: make([]byte, n), Request: true, Queue: -1}
 	}
 	p := g.producer(t, alone, func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, time.Second })
-	attempt(t, func() error { // the timeout also applies to the broker's acknowledgement
+	harness.Attempt(t, func() error { // the timeout also applies to the broker's acknowledgement
 		begin := time.Now()
 		if r := p.send(request(3)); r.Outcome != driver.NoReply || r.Broker == "" || time.Since(begin) < time.Second {
 			return fmt.Errorf("request to nobody: %+v after %s", r, time.Since(begin))
@@ -129,7 +130,7 @@ func clientGoRequests(t *testing.T, g *clientGoTarget) {
 	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) {
 		c.Reply = func(m *driver.Received) []byte { replied <- string(m.Body); return []byte("an\x01answer\x02") }
 	})
-	in.ready(waitTimeout)
+	in.ready(harness.Timeout)
 	p = g.producer(t, topic, asking)
 	for range 3 { // the first at once, before the client's own first heartbeat
 		p.acked(request(3))
@@ -153,7 +154,7 @@ func clientGoOrderly(t *testing.T, g *clientGoTarget) error {
 	}}
 	group := g.group(t)
 	g.receiver(t, in, topic, group, orderly, func(c *driver.ConsumerConfig) { c.MaxReconsume = 2 })
-	in.ready(waitTimeout)
+	in.ready(harness.Timeout)
 	g.producer(t, topic).text(0, "one", "bad", "two", "bad for ever", "three")
 	var order []string
 	for range 9 {
@@ -185,7 +186,7 @@ func (g *clientGoTarget) deadLetters(t *testing.T, group string) (n int) {
 	g.await(t, "dead letters", func() bool {
 		resp, err := g.client.Invoke(t.Context(), g.broker, &protocol.Command{
 			Code: protocol.CodeGetMaxOffset, Language: protocol.LanguageGo, Version: protocol.Version,
-			Fields: fieldsOf("topic", "%DLQ%"+group, "queueId", "0"),
+			Fields: protocol.Fields{{Key: "topic", Value: "%DLQ%" + group}, {Key: "queueId", Value: "0"}},
 		})
 		if err != nil { // it may be busy
 			last = err.Error()
@@ -236,7 +237,7 @@ func (k *orderChecker) begin(member string, m *driver.Received) {
 // how many of them each member has.
 func (k *orderChecker) wait(offset int64) map[string]int {
 	k.t.Helper()
-	timeout := time.After(waitTimeout)
+	timeout := time.After(harness.Timeout)
 	for {
 		k.mu.Lock()
 		done, owners := 0, map[string]int{}
@@ -253,7 +254,7 @@ func (k *orderChecker) wait(offset int64) map[string]int {
 		select {
 		case <-k.moved:
 		case <-timeout:
-			k.t.Fatalf("%d queues were handled up to offset %d within %s", done, offset, waitTimeout)
+			k.t.Fatalf("%d queues were handled up to offset %d within %s", done, offset, harness.Timeout)
 		}
 	}
 }
@@ -275,13 +276,13 @@ func clientGoBroadcast(t *testing.T, g *clientGoTarget) {
 	second := g.name("second")
 	named := func(c *driver.ConsumerConfig) { c.Instance = second }
 	two := g.consumer(t, topic, group, broadcast, named)
-	one.ready(waitTimeout)
-	two.ready(waitTimeout)
+	one.ready(harness.Timeout)
+	two.ready(harness.Timeout)
 	one.wants("a", "b", "c")
 	two.wants("a", "b", "c")
 	// Not before: a message that is acknowledged need not be in its queue yet.
 	late := g.consumer(t, topic, group, broadcast, func(c *driver.ConsumerConfig) { c.FromLast = true })
-	late.ready(waitTimeout)
+	late.ready(harness.Timeout)
 	if err := two.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -306,7 +307,7 @@ func clientGoSQL(t *testing.T, g *clientGoTarget) {
 	numbered()
 	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) { c.SQL = "n BETWEEN 5 AND 9 AND TAGS = 'odd'" })
 	in.wants("5", "7", "9")
-	in.ready(waitTimeout)
+	in.ready(harness.Timeout)
 	numbered()
 	in.wants("5", "7", "9")
 }
@@ -325,7 +326,7 @@ func clientGoPull(t *testing.T, g *clientGoTarget) {
 	}}
 	g.receiver(t, in, topic, group, pull)
 	in.wants("a", "b", "c", "d", "e", "f")
-	in.ready(waitTimeout)
+	in.ready(harness.Timeout)
 	p.text(-1, "bad")
 	if m := in.next(); string(m.Body) != "bad" || m.Attempt != 0 || m.Retry || m.Topic != topic {
 		t.Errorf("at first: %+v", m)
@@ -353,7 +354,7 @@ func clientGoRetry(t *testing.T, g *clientGoTarget) error {
 		return nil
 	}}
 	g.receiver(t, in, topic, group, func(c *driver.ConsumerConfig) { c.MaxReconsume = 1 })
-	in.ready(waitTimeout)
+	in.ready(harness.Timeout)
 	p := g.producer(t, topic)
 	p.text(-1, "bad")
 	if m := in.next(); m.Attempt != 0 || m.Retry || m.Topic != topic {
@@ -376,14 +377,14 @@ func clientGoNoQueueLeft(t *testing.T, g *clientGoTarget) {
 	topic, group := g.topic(t, 1), g.group(t)
 	members := []*clientGoConsumer{g.consumer(t, topic, group), g.consumer(t, topic, group)}
 	for _, in := range members {
-		in.ready(waitTimeout)
+		in.ready(harness.Timeout)
 	}
 	g.producer(t, topic).text(-1, "a", "b", "c")
 	for got := 0; got < 3; got++ {
 		select {
 		case <-members[0].got:
 		case <-members[1].got:
-		case <-time.After(waitTimeout):
+		case <-time.After(harness.Timeout):
 			t.Fatalf("%d messages came", got)
 		}
 	}
@@ -394,7 +395,7 @@ func clientGoNoQueueLeft(t *testing.T, g *clientGoTarget) {
 func clientGoRewind(t *testing.T, g *clientGoTarget) {
 	topic, group := g.topic(t, 2), g.group(t)
 	in := g.consumer(t, topic, group)
-	in.ready(waitTimeout)
+	in.ready(harness.Timeout)
 	g.producer(t, topic).text(-1, "a", "b", "c", "d")
 	in.wants("a", "b", "c", "d")
 	g.await(t, "the commit", func() bool {
@@ -403,7 +404,7 @@ func clientGoRewind(t *testing.T, g *clientGoTarget) {
 	})
 	resp, err := g.client.Invoke(t.Context(), g.broker, &protocol.Command{
 		Code: protocol.CodeInvokeBrokerToResetOffset, Language: protocol.LanguageGo, Version: protocol.Version,
-		Fields: fieldsOf("topic", topic, "group", group, "timestamp", "0", "isForce", "true"),
+		Fields: protocol.Fields{{Key: "topic", Value: topic}, {Key: "group", Value: group}, {Key: "timestamp", Value: "0"}, {Key: "isForce", Value: "true"}},
 	})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("reset: %v, %+v", err, resp)
@@ -445,7 +446,7 @@ func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
 		one := member()
 		select {
 		case <-half:
-		case <-time.After(waitTimeout):
+		case <-time.After(harness.Timeout):
 			t.Fatal("half of the messages did not come")
 		}
 		if err := one.Close(t.Context()); err != nil {
@@ -478,6 +479,6 @@ func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
 // a duplicate is correct. Lost messages fail the test at once.
 func withoutDuplicates(scenario func(*testing.T, *clientGoTarget) error) func(*testing.T, *clientGoTarget) {
 	return func(t *testing.T, g *clientGoTarget) {
-		attempt(t, func() error { return scenario(t, g) })
+		harness.Attempt(t, func() error { return scenario(t, g) })
 	}
 }

@@ -1,6 +1,6 @@
 //go:build java && !race
 
-package e2e
+package drivers
 
 import (
 	"fmt"
@@ -10,14 +10,15 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 )
 
 // TestClientGoDriverOnJava tests each feature of the driver on Java's broker.
 func TestClientGoDriverOnJava(t *testing.T) {
 	t.Parallel()
-	c := javaCluster(t, withACL(clientGoSettings))
-	g := newClientGoTarget(t, c.NameServers()[0], broker(t, c), true)
+	c := harness.StartCluster(t, "java-single", withACL(clientGoSettings))
+	g := newClientGoTarget(t, c.NameServers()[0], harness.Broker(c), true)
 	var slow sync.WaitGroup
 	defer slow.Wait()
 	slow.Go(func() { t.Run("two orderly members", func(t *testing.T) { clientGoTwoOrderly(t, g) }) })
@@ -44,10 +45,10 @@ func clientGoTwoOrderly(t *testing.T, g *clientGoTarget) {
 		}
 	}
 	one := member("one")
-	one.ready(waitTimeout)
+	one.ready(harness.Timeout)
 	round(5, map[string]int{"one": 4})
 	begin := time.Now()
-	member("two").ready(2 * waitTimeout)
+	member("two").ready(2 * harness.Timeout)
 	t.Logf("the second member owns its queues after %s", time.Since(begin).Round(time.Second))
 	round(10, map[string]int{"one": 2, "two": 2})
 	if err := one.Close(t.Context()); err != nil {

@@ -1,6 +1,6 @@
 //go:build (e2e || java || soak) && !race
 
-package e2e
+package drivers
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
@@ -58,7 +59,7 @@ func runClientGoFeatures(t *testing.T, g *clientGoTarget) {
 		"no queue left": clientGoNoQueueLeft, "rewind": clientGoRewind,
 		"leaving push": clientGoLeaving(driver.Push), "leaving pull": clientGoLeaving(driver.Pull), "leaving orderly": clientGoLeaving(driver.Orderly),
 	}
-	runConcurrently(t, 6, features, func(t *testing.T, feature func(*testing.T, *clientGoTarget)) { feature(t, g) })
+	harness.RunConcurrently(t, 6, features, func(t *testing.T, feature func(*testing.T, *clientGoTarget)) { feature(t, g) })
 }
 
 // TestClientGoOffers checks which features the driver lacks.
@@ -105,13 +106,13 @@ func (g *clientGoTarget) name(kind string) string {
 // await polls until so returns true.
 func (g *clientGoTarget) await(t *testing.T, what string, so func() bool) {
 	t.Helper()
-	tick, timeout := time.NewTicker(20*time.Millisecond), time.After(waitTimeout)
+	tick, timeout := time.NewTicker(20*time.Millisecond), time.After(harness.Timeout)
 	defer tick.Stop()
 	for !so() {
 		select {
 		case <-tick.C:
 		case <-timeout:
-			t.Fatalf("waited %s for %s", waitTimeout, what)
+			t.Fatalf("waited %s for %s", harness.Timeout, what)
 		}
 	}
 }
@@ -125,7 +126,7 @@ func (g *clientGoTarget) topic(t *testing.T, queues int) string {
 
 func (g *clientGoTarget) create(t *testing.T, topic string, queues int) {
 	t.Helper()
-	retry(t, func() error {
+	harness.Eventually(t, func() error {
 		_, err := g.admin.CreateTopic(t.Context(), topic, queues, "")
 		return err
 	})
@@ -179,7 +180,7 @@ func (s *clientGoProducer) send(m *driver.Message) driver.Result {
 	select {
 	case r := <-s.results:
 		return r.Result
-	case <-time.After(waitTimeout):
+	case <-time.After(harness.Timeout):
 		s.t.Fatalf("the outcome of a send was not told")
 	}
 	return driver.Result{}
@@ -255,8 +256,8 @@ func (r *clientGoConsumer) next() driver.Received {
 	select {
 	case m := <-r.got:
 		return m
-	case <-time.After(waitTimeout):
-		r.t.Fatalf("no message came within %s", waitTimeout)
+	case <-time.After(harness.Timeout):
+		r.t.Fatalf("no message came within %s", harness.Timeout)
 	}
 	return driver.Received{}
 }

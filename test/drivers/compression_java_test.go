@@ -1,12 +1,13 @@
 //go:build java
 
-package e2e
+package drivers
 
 import (
 	"slices"
 	"strings"
 	"testing"
 
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
@@ -15,8 +16,7 @@ import (
 // Java's consumer reads what the wire driver compresses, and the wire driver what Java's producer does.
 func TestCompressionWithJavaClients(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
-	names := goClusterWith(t, map[string]string{"brokerFastFailureEnable": "false"}).NameServers()
+	names := harness.StartCluster(t, "go-single", map[string]string{"brokerFastFailureEnable": "false"}).NameServers()
 	w := &wireTarget{T: t, nameServers: names}
 	var err error
 	if w.admin, err = wire.NewAdmin(wire.Options{NameServers: names}); err != nil {
@@ -39,7 +39,7 @@ func TestCompressionWithJavaClients(t *testing.T) {
 			send(&driver.Message{Topic: "ToJava", Tag: string(algorithm), Body: []byte(body), Queue: -1})
 		want = append(want, body)
 	}
-	runClient(t, javaClient(t, peer, "Compressed", names[0]))
+	harness.RunJavaClient(t, "Compressed", names[0])
 	var got []string
 	err = w.admin.Messages(t.Context(), "FromJava", func(r *driver.Received) { got = append(got, string(r.Body)) })
 	slices.Sort(got)

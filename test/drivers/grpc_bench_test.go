@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package drivers
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgrpc"
 	"rmqbench/workloads/driver/grpc"
@@ -22,14 +23,10 @@ import (
 // BenchmarkGRPCDrivers reports how many messages of 1 KiB each gRPC driver moves per second of this process's CPU
 // time, and the ratio of the two. The drivers take turns, and the cluster runs in other processes:
 //
-//	go test -tags e2e ./test/e2e -run '^$' -bench GRPCDrivers -benchtime 5x
+//	go test -tags e2e ./test/drivers -run '^$' -bench GRPCDrivers -benchtime 5x
 func BenchmarkGRPCDrivers(b *testing.B) {
 	const round = 10_000 // messages
-	p, err := profiles.Load("go-proxy")
-	if err != nil {
-		b.Fatal(err)
-	}
-	cluster := startProfile(b, p)
+	cluster := harness.StartCluster(b, "go-proxy", nil)
 	admin, err := wire.NewAdmin(wire.Options{NameServers: cluster.NameServers()})
 	if err != nil {
 		b.Fatal(err)

@@ -1,13 +1,12 @@
 //go:build java
 
-package e2e
+package drivers
 
 import (
-	"bufio"
 	"strings"
 	"testing"
-	"time"
 
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -16,34 +15,17 @@ import (
 // client.
 func TestJavaRepliesOnGo(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
-	names := goCluster(t).NameServers()
+	names := harness.StartCluster(t, "go-single", nil).NameServers()
 	w := goReplies(t, names)
-	cmd := javaClient(t, peer, "Replies", names[0])
-	stuck := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
-	defer stuck.Stop()
+	cmd := harness.Java(t, t.TempDir(), "-Drocketmq.client.logUseSlf4j=true", "Replies", names[0])
 	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd.Stderr = cmd.Stdout
-	if err := startChild(cmd); err != nil {
-		t.Fatal(err)
-	}
-	output := ""
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		output += lines.Text() + "\n"
-		if lines.Text() == "ready" { // Java's requests have had their replies
-			w.request("JavaReplies", 5)
-			in.Close()
-		}
-	}
-	if err := cmd.Wait(); err != nil || !strings.HasSuffix(output, "ready\nok\n") {
-		t.Errorf("%v\n%s", err, output)
+	harness.Must(t, err)
+	java := harness.Start(t, cmd)
+	java.Await(`(?m)^ready$`) // Java's requests have had their replies
+	w.request("JavaReplies", 5)
+	in.Close()
+	if err := java.AwaitExit(); err != nil || !strings.HasSuffix(java.Output.String(), "ready\nok\n") {
+		t.Errorf("%v\n%s", err, java.Output)
 	}
 }
 

@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package drivers
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 )
 
@@ -40,7 +41,7 @@ func (w *wireTarget) consumer(topic, group string, box *wireInbox, change func(*
 	w.Cleanup(func() { w.close(c) })
 	select {
 	case <-c.Ready():
-	case <-time.After(waitTimeout):
+	case <-time.After(harness.Timeout):
 		w.Fatal("a consumer is never ready")
 	}
 	return c
@@ -140,7 +141,7 @@ func (w *wireTarget) wantDeadLetters(group, topic string, attempts int, want ...
 	w.Helper()
 	var got []string
 	w.await("the dead letters", func() bool {
-		retry(w.T, func() error {
+		harness.Eventually(w.T, func() error {
 			got = nil
 			return w.admin.DeadLetters(w.Context(), group, func(r *driver.Received) {
 				got = append(got, string(r.Body))
@@ -180,7 +181,7 @@ func (w *wireTarget) broadcast() {
 
 func (w *wireTarget) positionsOf(group, topic string) (at map[driver.Queue]driver.Position) {
 	w.Helper()
-	retry(w.T, func() (err error) {
+	harness.Eventually(w.T, func() (err error) {
 		at, err = w.admin.Positions(w.Context(), group, topic)
 		return err
 	})

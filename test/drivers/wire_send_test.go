@@ -1,12 +1,13 @@
 //go:build e2e || java || soak
 
-package e2e
+package drivers
 
 import (
 	"fmt"
 	"slices"
 	"time"
 
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 )
 
@@ -130,7 +131,7 @@ func (w *wireTarget) requests() {
 func (w *wireTarget) requestsWithoutReply() {
 	topic, _ := w.setUp(1, driver.GroupConfig{})
 	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, time.Second })
-	attempt(w.T, func() error { // the timeout also applies to the broker's acknowledgement
+	harness.Attempt(w.T, func() error { // the timeout also applies to the broker's acknowledgement
 		began := time.Now()
 		p.Send(&driver.Message{Topic: topic, Body: []byte("hello?"), Queue: -1, Request: true, Called: began})
 		if s := p.finish(); s.Outcome != driver.NoReply || s.Offset < 0 || s.at.Sub(began) < time.Second {

@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package drivers
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -35,15 +36,7 @@ var (
 
 // withACL adds to settings the access control that knows only benchUser.
 func withACL(settings map[string]string) map[string]string {
-	const provider = "org.apache.rocketmq.auth.%s.provider.Local%sMetadataProvider"
-	all := map[string]string{
-		"authenticationEnabled": "true", "authenticationMetadataProvider": fmt.Sprintf(provider, "authentication", "Authentication"),
-		"authorizationEnabled": "true", "authorizationMetadataProvider": fmt.Sprintf(provider, "authorization", "Authorization"),
-		"initAuthenticationUser":               fmt.Sprintf(`{"username":%q,"password":%q}`, benchUser.AccessKey, benchUser.SecretKey),
-		"innerClientAuthenticationCredentials": fmt.Sprintf(`{"accessKey":%q,"secretKey":%q}`, benchUser.AccessKey, benchUser.SecretKey),
-	}
-	maps.Copy(all, settings)
-	return all
+	return harness.WithACL(settings, benchUser.AccessKey, benchUser.SecretKey)
 }
 
 // wireTarget is a cluster with the wire driver on it.
@@ -73,7 +66,7 @@ func TestWireDriver(t *testing.T) {
 }
 
 func runWireFeatures(t *testing.T, java bool, names []string) {
-	runConcurrently(t, 6, wireFeatures, func(t *testing.T, feature func(*wireTarget)) {
+	harness.RunConcurrently(t, 6, wireFeatures, func(t *testing.T, feature func(*wireTarget)) {
 		w := &wireTarget{T: t, java: java, nameServers: names}
 		opts := wire.Options{NameServers: names, Access: benchAccess}
 		var err error
@@ -100,30 +93,15 @@ func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group strin
 	w.Helper()
 	topic, group = w.name("topic"), w.name("group")
 	g.Name = group
-	retry(w.T, func() error { // Java's broker may not have registered yet
+	harness.Eventually(w.T, func() error { // Java's broker may not have registered yet
 		_, err := w.admin.CreateTopic(w.Context(), topic, queues, "")
 		return err
 	})
-	retry(w.T, func() error {
+	harness.Eventually(w.T, func() error {
 		_, err := w.admin.CreateGroup(w.Context(), g)
 		return err
 	})
 	return topic, group
-}
-
-// retry calls ask until it returns nil. Admin requests time out after a few seconds, and a busy machine may
-// need longer.
-func retry(t *testing.T, ask func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; pollPause() {
-		err := ask()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
 }
 
 // pollPause sleeps between two polls.
@@ -132,11 +110,7 @@ func pollPause() { time.Sleep(20 * time.Millisecond) }
 // await polls until f returns true.
 func (w *wireTarget) await(what string, f func() bool) {
 	w.Helper()
-	for deadline := time.Now().Add(waitTimeout); !f(); pollPause() {
-		if time.Now().After(deadline) {
-			w.Fatalf("timeout while waiting for: %s", what)
-		}
-	}
+	harness.Eventually(w, func() error { return harness.Expect(f(), "waiting for: %s", what) })
 }
 
 // wireSent is a message with its result.
@@ -157,7 +131,7 @@ func (w *wireTarget) producer(topic string, change func(*driver.ProducerConfig))
 	w.Helper()
 	p := &wireProducer{wireTarget: w, done: make(chan wireSent, 1000)}
 	cfg := driver.ProducerConfig{
-		Group: w.name("producers"), Instance: w.name("producer"), Topic: topic, MaxInFlight: 100, Timeout: waitTimeout,
+		Group: w.name("producers"), Instance: w.name("producer"), Topic: topic, MaxInFlight: 100, Timeout: harness.Timeout,
 		Done: func(m *driver.Message, r driver.Result) { p.done <- wireSent{m, r, time.Now()} },
 	}
 	if change != nil {
@@ -173,7 +147,7 @@ func (w *wireTarget) producer(topic string, change func(*driver.ProducerConfig))
 
 func (w *wireTarget) close(c interface{ Close(context.Context) error }) {
 	w.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), harness.Timeout)
 	defer cancel()
 	if err := c.Close(ctx); err != nil {
 		w.Error(err)
@@ -186,7 +160,7 @@ func (p *wireProducer) finish() wireSent {
 	select {
 	case s := <-p.done:
 		return s
-	case <-time.After(waitTimeout):
+	case <-time.After(harness.Timeout):
 		p.Fatal("a send has no outcome")
 		panic("not reached")
 	}
@@ -257,15 +231,10 @@ func (w *wireTarget) positions() {
 
 func (w *wireTarget) wantPositions(group, topic string, want map[driver.Queue]driver.Position) {
 	w.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; pollPause() { // dispatch follows the acknowledgement
+	harness.Eventually(w, func() error { // dispatch follows the acknowledgement
 		got := w.positionsOf(group, topic)
-		if maps.Equal(got, want) {
-			return
-		}
-		if time.Now().After(deadline) {
-			w.Fatalf("positions %v, want %v", got, want)
-		}
-	}
+		return harness.Expect(maps.Equal(got, want), "positions %v, want %v", got, want)
+	})
 }
 
 // rewindOffline rewinds a group without members, and checks its offsets.
@@ -285,7 +254,7 @@ func (w *wireTarget) rewindOffline() {
 		{driver.Place{At: middle}, 10}, {driver.Place{At: time.UnixMilli(-5)}, 0}, {driver.Place{At: time.Now().Add(time.Hour)}, 20},
 	} {
 		var got map[driver.Queue]int64
-		retry(w.T, func() (err error) {
+		harness.Eventually(w.T, func() (err error) {
 			got, err = w.admin.Rewind(w.Context(), group, topic, c.to, false)
 			return err
 		})
@@ -300,7 +269,7 @@ func (w *wireTarget) rewindOffline() {
 func (w *wireTarget) clock() {
 	w.setUp(1, driver.GroupConfig{})
 	var ahead, uncertain time.Duration
-	retry(w.T, func() error { // the uncertainty is half a round trip, which a busy machine prolongs
+	harness.Eventually(w.T, func() error { // the uncertainty is half a round trip, which a busy machine prolongs
 		clocks, err := w.admin.Clocks(w.Context())
 		if err != nil || len(clocks) != 1 || clocks[0].Uncertain > time.Second {
 			return errors.Join(fmt.Errorf("clocks %+v", clocks), err)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -246,7 +247,7 @@ func TestThreshold(t *testing.T) {
 
 func TestKilledBroker(t *testing.T) {
 	t.Parallel()
-	c := rmqbench(t, smoke("--driver", interruptibleDriver, "--out", "one", "--set", "phases.rush.duration=60s")...)
+	c := rmqbench(t, smoke("--driver", interruptibleDriver(), "--out", "one", "--set", "phases.rush.duration=60s")...)
 	c.start(t)
 	c.awaitLoad(t)
 	signal(t, c.node(t, "broker"), syscall.SIGKILL)
@@ -263,7 +264,7 @@ func TestInterrupt(t *testing.T) {
 	for name, s := range map[string]syscall.Signal{"Ctrl-C": syscall.SIGINT, "SIGTERM": syscall.SIGTERM} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := rmqbench(t, smoke("--driver", interruptibleDriver, "--out", "one", "--set", "phases.rush.duration=60s")...)
+			c := rmqbench(t, smoke("--driver", interruptibleDriver(), "--out", "one", "--set", "phases.rush.duration=60s")...)
 			c.start(t)
 			c.awaitLoad(t)
 			signal(t, c.Process.Pid, s)
@@ -285,19 +286,13 @@ func TestInterruptTwice(t *testing.T) {
 	c.awaitLoad(t)
 	signal(t, c.node(t, "broker"), syscall.SIGSTOP)
 	signal(t, c.Process.Pid, syscall.SIGINT)
-	seen := make(chan struct{})
-	c.stderr.await <- waiter{stopping, seen}
-	<-seen
+	c.process.Await("Stopping")
 	signal(t, c.Process.Pid, syscall.SIGINT)
 	_ = c.Wait() // on a busy machine it exits without cleaning up, and leaves temporary files
 	if code := c.ProcessState.ExitCode(); code != 1 {
 		t.Errorf("exit code %d\n%s", code, c.stderr)
 	}
-	for end := time.Now().Add(waitTimeout); len(processes(t, c.dir)) > 0; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("left behind: %v", processes(t, c.dir))
-		}
-	}
+	c.awaitNoProcesses(t)
 }
 
 // If the generator is killed, no broker survives it, and what was measured can still be reported.
@@ -314,7 +309,7 @@ func TestKilledGenerator(t *testing.T) {
 	defer conn.Close()
 	signal(t, c.Process.Pid, syscall.SIGKILL)
 	_ = c.Wait()
-	_ = conn.SetReadDeadline(time.Now().Add(waitTimeout))
+	_ = conn.SetReadDeadline(time.Now().Add(harness.Timeout))
 	if _, err := conn.Read(make([]byte, 1)); os.IsTimeout(err) {
 		t.Error("the broker outlived the generator")
 	}
@@ -344,7 +339,7 @@ func nodeAddress(t *testing.T, c *command) string {
 
 func TestBusyPort(t *testing.T) {
 	t.Parallel()
-	port := strconv.Itoa(brokerPort(t)) // the broker's other two ports are free
+	port := strconv.Itoa(harness.BrokerPort(t)) // the broker's other two ports are free
 	l, err := net.Listen("tcp", "127.0.0.1:"+port)
 	if err != nil {
 		t.Fatal(err)
@@ -373,7 +368,7 @@ func TestUnreachableExternalCluster(t *testing.T) {
 // On an external cluster the run leaves everything as it was.
 func TestExternal(t *testing.T) {
 	t.Parallel()
-	cluster := goCluster(t)
+	cluster := harness.StartCluster(t, "go-single", nil)
 	admin, err := wire.NewAdmin(wire.Options{NameServers: cluster.NameServers()})
 	if err != nil {
 		t.Fatal(err)
@@ -428,7 +423,7 @@ func smallDisk(t *testing.T, kilobytes int, args ...string) *command {
 	}
 	script := "mount -t tmpfs -o size=" + strconv.Itoa(kilobytes) + "k tmpfs " + disk + ` && exec "$@"`
 	c.Path = "/usr/bin/unshare"
-	c.Args = append([]string{"unshare", "-rm", "sh", "-c", script, "sh", program}, args...)
+	c.Args = append([]string{"unshare", "-rm", "sh", "-c", script, "sh", harness.Program(t, "rmqbench")}, args...)
 	return c
 }
 
@@ -458,4 +453,13 @@ func TestFullResultsDisk(t *testing.T) {
 		"--set", "limits.interval=100ms")...)
 	c.run(t, 1)
 	c.wantStderrLine(t, "no space left on device")
+}
+
+// interruptibleDriver is for runs that end with messages in flight: the official client has data races when it
+// is shut down then.
+func interruptibleDriver() string {
+	if harness.Race() {
+		return "wire"
+	}
+	return "client-go"
 }

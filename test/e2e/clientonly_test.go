@@ -21,6 +21,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -290,7 +291,7 @@ func TestClientOnlyMembers(t *testing.T) {
 // TestClientOnlyLoss checks that a loss is found although a foreign message keeps the lag above zero.
 func TestClientOnlyLoss(t *testing.T) {
 	t.Parallel()
-	attempt(t, func() error { return findLoss(t) }) // a run whose last query of the lag times out proves no loss
+	harness.Attempt(t, func() error { return findLoss(t) }) // a run whose last query of the lag times out proves no loss
 }
 
 func findLoss(t *testing.T) error {

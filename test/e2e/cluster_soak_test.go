@@ -12,7 +12,6 @@ import (
 
 // Clusters with Java nodes take a minute and more to come up, one after the other.
 func TestSoakJavaClusters(t *testing.T) {
-	RequireJava(t)
 	kill := faults.Fault{Action: faults.Kill, Target: "master of broker-a"}
 	t.Run("java-controller", func(t *testing.T) { checkFailover(t, startReplicated(t, "java-controller"), kill) })
 	t.Run("java-2m-2s-sync", func(t *testing.T) { checkNoFailover(t, startReplicated(t, "java-2m-2s-sync")) })
@@ -58,7 +57,6 @@ func TestSoakChaos(t *testing.T) {
 
 // TestSoakWarmUp checks that Java nodes get warm-up load that is not part of the run.
 func TestSoakWarmUp(t *testing.T) {
-	RequireJava(t)
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", "java-single", "--set", "java.heap=512m")...)
 	c.run(t, 0)
 	run := c.record(t, "one").Run

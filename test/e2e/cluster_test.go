@@ -3,41 +3,19 @@
 package e2e
 
 import (
-	"context"
 	"testing"
 	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/i18n"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver/wire"
 )
 
 // startReplicated starts a built-in profile and returns when its replicas are in sync.
 func startReplicated(t *testing.T, profile string, prepared ...faults.Action) profiles.Cluster {
 	t.Helper()
-	p, err := profiles.Load(profile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if p.Java.Heap != "" {
-		if err := p.Java.SetHeap("512m"); err != nil {
-			t.Fatal(err)
-		}
-	}
-	c, err := p.Start(t.Context(), profiles.Options{
-		Dir: t.TempDir(), Data: t.TempDir(), Command: []string{program, "node"}, Admin: wire.Access{}, Faults: prepared,
-		Notice: func(text i18n.Message) { t.Log(text.Text) },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
-	return c
+	return harness.StartProfile(t, harness.Profile(t, profile, nil), profiles.Options{Admin: wire.Access{}, Faults: prepared})
 }
 
 // currentGroup returns the current state of the replica group broker-a.
@@ -56,17 +34,13 @@ func currentGroup(t *testing.T, c profiles.Cluster) profiles.Group {
 }
 
 // awaitGroup waits until the state of broker-a satisfies is.
-func awaitGroup(t *testing.T, c profiles.Cluster, what string, is func(profiles.Group) bool) profiles.Group {
+func awaitGroup(t *testing.T, c profiles.Cluster, what string, is func(profiles.Group) bool) (g profiles.Group) {
 	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
-		g := currentGroup(t, c)
-		if is(g) {
-			return g
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("timeout while waiting for: %s; the group is %+v", what, g)
-		}
-	}
+	harness.Eventually(t, func() error {
+		g = currentGroup(t, c)
+		return harness.Expect(is(g), "want %s; the group is %+v", what, g)
+	})
+	return g
 }
 
 func allInSync(g profiles.Group) bool {
@@ -81,7 +55,7 @@ func allInSync(g profiles.Group) bool {
 // injectFault injects a fault into the node with a role. It retries if the query for the roles times out.
 func injectFault(t *testing.T, c profiles.Cluster, f faults.Fault) (e *profiles.Effect) {
 	t.Helper()
-	retry(t, func() (err error) {
+	harness.Eventually(t, func() (err error) {
 		e, err = c.Fault(t.Context(), f)
 		return err
 	})

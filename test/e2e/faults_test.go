@@ -17,6 +17,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -24,7 +25,7 @@ import (
 // same address, and the cluster does not report a node that died by itself.
 func TestNodeFaults(t *testing.T) {
 	t.Parallel()
-	injectNodeFaults(t, goCluster(t), faults.Restart, faults.Kill, faults.Freeze)
+	injectNodeFaults(t, harness.StartCluster(t, "go-single", nil), faults.Restart, faults.Kill, faults.Freeze)
 }
 
 func injectNodeFaults(t *testing.T, c profiles.Cluster, actions ...faults.Action) {
@@ -41,7 +42,7 @@ func injectNodeFaults(t *testing.T, c profiles.Cluster, actions ...faults.Action
 
 func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
 	defer cancel()
 	before := c.Nodes()[1]
 	e, err := c.Fault(ctx, faults.Fault{Action: action, Target: "broker-a", For: 100 * time.Millisecond})
@@ -71,7 +72,7 @@ func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 // checks that the load finds the node again.
 func TestFaultByCommands(t *testing.T) {
 	t.Parallel()
-	cluster, dir := goCluster(t), t.TempDir()
+	cluster, dir := harness.StartCluster(t, "go-single", nil), t.TempDir()
 	node, pid := cluster.Nodes()[1], filepath.Join(dir, "pid")
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(pid)
@@ -92,7 +93,7 @@ func TestFaultByCommands(t *testing.T) {
 		"--set", "phases.rush.events=[{at: 1s, fault: {kill: master of broker-a, for: 100ms}}]")...)
 	c.start(t)
 	// How long the restart takes depends on the machine, so the load runs until it is served again.
-	retry(t, func() error {
+	harness.Eventually(t, func() error {
 		if !strings.Contains(c.stdout.String(), `"kind":"served","action":"kill","subject":"producers"`) {
 			return fmt.Errorf("the producers are not served again\n%s", c.stderr)
 		}

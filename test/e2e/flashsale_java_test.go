@@ -9,33 +9,33 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 )
 
 // TestFlashSaleThroughJavaProxy runs a short flash sale as a user of RocketMQ 5 would: with only the gRPC endpoint of
 // Java's proxy, and an account that may only publish and subscribe.
 func TestFlashSaleThroughJavaProxy(t *testing.T) {
 	t.Parallel()
-	flashSaleThroughProxy(t, javaOptions(prepareJava(t, RequireJava(t))), "512m", []string{"grpc", "client-grpc"},
+	flashSaleThroughProxy(t, harness.Profile(t, "java-proxy", nil), []string{"grpc", "client-grpc"},
 		"--set", "scale=0.05", "--set", "intensity=0.1", "--set", "thresholds=[lost == 0, send.errorRate < 100%]", "--set", "limits.lateness=1m",
 		"--set", "limits.drops=100%", "--set", "phases.drain.duration=2m", "--set", "phases.warm-up.duration=1s", "--set", "producers.shop.timeout=1m", "--set", "producers.shop.count=2")
 }
 
 // flashSaleThroughProxy runs flashsale.yaml with each driver in turn, and requires a valid run that loses nothing.
-func flashSaleThroughProxy(t *testing.T, jvmOptions []string, heap string, drivers []string, args ...string) {
-	endpoint := startShopCluster(t, jvmOptions, heap)
+func flashSaleThroughProxy(t *testing.T, p *profiles.Profile, drivers []string, args ...string) {
+	endpoint := startShopCluster(t, p)
 	account := []string{"--endpoint", endpoint, "--set", "accessKey=shop", "--yes"}
 	// The account has no other topic.
 	runOnColdJava(t, 2, "no permission", append([]string{"run", "smoke.yaml", "--set", "secretKey=shop-secret"}, account...))
 	for _, name := range drivers {
 		home := t.TempDir()
-		attempt(t, func() (err error) { // the requests of the clients and of the proxy time out after 3 s
+		harness.Attempt(t, func() (err error) { // the requests of the clients and of the proxy time out after 3 s
 			defer func() {
 				if err != nil { // the run may have left a backlog
 					args = append(slices.Clip(args), "--set", "allowSharedGroups=true")
@@ -63,28 +63,17 @@ func flashSaleThroughProxy(t *testing.T, jvmOptions []string, heap string, drive
 
 // startShopCluster does the operator's part: it starts Java's nodes with access control, creates the topic and the
 // groups of flashsale.yaml and the user shop, and returns the proxy's gRPC address.
-func startShopCluster(t *testing.T, jvmOptions []string, heap string) string {
-	RequireJava(t)
-	p, err := profiles.Load("java-proxy")
-	if err == nil {
-		err = p.Java.SetHeap(heap)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.Java.Options = append(p.Java.Options, jvmOptions...)
-	maps.Copy(p.Settings, javaSettings)
+func startShopCluster(t *testing.T, p *profiles.Profile) string {
 	// Only the proxy authorizes: a Java broker that does so too gives the proxy's pops no message.
 	maps.Copy(p.Settings, map[string]string{"authenticationEnabled": "true", "autoCreateTopicEnable": "false"})
 	p.ProxySettings = map[string]string{"authorizationEnabled": "true"}
 	p.Access.AccessKey, p.Access.SecretKey = "root", "root-secret"
-	release := acquireJVMSlot(t)
-	cluster := func() profiles.Cluster { defer release(); return startProfile(t, p) }()
+	cluster := harness.StartProfile(t, p, profiles.Options{})
 	client := remoting.NewClient(remoting.ClientOptions{
-		Timeout: waitTimeout, Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"},
+		Timeout: harness.Timeout, Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"},
 	})
 	defer client.Close()
-	ctx, operator := t.Context(), admin.At(client, broker(t, cluster))
+	ctx, operator := t.Context(), admin.At(client, harness.Broker(cluster))
 	rights := []protocol.PolicyEntryInfo{{Resource: "Topic:orders", Actions: []string{"Pub", "Sub"}, Decision: "Allow"}}
 	errs := []error{operator.CreateTopic(ctx, &protocol.CreateTopicRequestHeader{
 		Topic: "orders", DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: 8, WriteQueueNums: 8, Perm: 6,
@@ -100,11 +89,6 @@ func startShopCluster(t *testing.T, jvmOptions []string, heap string) string {
 		t.Fatal(err)
 	}
 	nameServer := admin.At(client, cluster.NameServers()[0])
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
-		if _, err := nameServer.Route(ctx, "orders"); err == nil {
-			return cluster.Endpoints(profiles.GRPC)[0]
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
+	harness.Eventually(t, func() error { _, err := nameServer.Route(ctx, "orders"); return err })
+	return cluster.Endpoints(profiles.GRPC)[0]
 }

@@ -2,10 +2,20 @@
 
 package e2e
 
-import "testing"
+import (
+	"maps"
+	"testing"
+
+	"rmqbench/profiles"
+	"rmqbench/test/internal/harness"
+)
 
 // TestSoakFlashSaleThroughJavaProxy runs flashsale.yaml at its full length and rate, on a quiet machine. Its latency
 // thresholds are left out: Java's proxy and broker need more than two cores for them.
 func TestSoakFlashSaleThroughJavaProxy(t *testing.T) {
-	flashSaleThroughProxy(t, nil, "1g", []string{"grpc"}, "--set", "thresholds=[lost == 0, duplicated == 0, send.errorRate <= 0.1%]")
+	p, err := profiles.Load("java-proxy")
+	harness.Must(t, err)
+	p.Java.Heap = "1g"
+	maps.Copy(p.Settings, harness.JavaSettings)
+	flashSaleThroughProxy(t, p, []string{"grpc"}, "--set", "thresholds=[lost == 0, duplicated == 0, send.errorRate <= 0.1%]")
 }

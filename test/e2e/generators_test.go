@@ -4,16 +4,17 @@ package e2e
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/runner"
 )
 
@@ -153,9 +154,7 @@ func distributed(t *testing.T, args ...string) *command {
 	t.Helper()
 	c := rmqbench(t, slices.Concat(args, relaxedLimits, []string{"--on", "local", "--generators", "2", "--out", "one"})...)
 	c.Path = filepath.Join(c.dir, "rmqbench")
-	if err := os.Link(program, c.Path); err != nil {
-		t.Fatal(err)
-	}
+	harness.Must(t, exec.Command("sh", "-c", `ln "$0" "$1" || cp "$0" "$1"`, harness.Program(t, "rmqbench"), c.Path).Run())
 	return c
 }
 
@@ -211,11 +210,7 @@ func TestKilledCoordinator(t *testing.T) {
 	c := startLongLoad(t, "run")
 	signal(t, c.Process.Pid, syscall.SIGKILL)
 	_ = c.Wait()
-	for end := time.Now().Add(waitTimeout); len(processes(t, c.dir)) > 0; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("left behind: %v", processes(t, c.dir))
-		}
-	}
+	c.awaitNoProcesses(t)
 	if rec := c.wantPartialRecord(t, "one"); !rec.Recovered || len(rec.Run.Generators) != 2 {
 		t.Errorf("recovered: %t, with generators %+v", rec.Recovered, rec.Run.Generators)
 	}

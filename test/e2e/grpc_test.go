@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"rmqbench/test/internal/harness"
 )
 
 const grpcWorkload = `
@@ -39,7 +41,7 @@ func runGRPCWorkload(t *testing.T, target ...string) {
 	if err := os.WriteFile(file, []byte(grpcWorkload), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	attempt(t, func() error { // a proxy's requests to the broker may time out on a busy machine
+	harness.Attempt(t, func() error { // a proxy's requests to the broker may time out on a busy machine
 		cmd := rmqbench(t, append([]string{"run", file, "--out", "out", "--driver", "grpc"}, target...)...)
 		cmd.start(t)
 		err := cmd.Wait()

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -134,13 +133,7 @@ func TestKubernetesInterruptedStart(t *testing.T) {
 	k := fakeCluster{Pods: map[string]string{"generator": unschedulable}, Fail: map[string]string{"delete": "refused"}}
 	c := k.command(t, unreachable...)
 	c.start(t)
-	seen := make(chan struct{})
-	c.stderr.await <- waiter{regexp.MustCompile("Waiting up to 5m0s: pod p is Pending"), seen}
-	select {
-	case <-seen:
-	case <-time.After(waitTimeout):
-		t.Fatalf("no note: %s", c.stderr)
-	}
+	c.process.Await("Waiting up to 5m0s: pod p is Pending")
 	if err := c.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}

@@ -23,6 +23,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"rmqbench/profiles"
+	"rmqbench/test/internal/harness"
 )
 
 // fakeCluster is the Kubernetes behind a fake kubectl, which is the test binary under that name. Pods are processes.
@@ -48,7 +49,7 @@ func (k *fakeCluster) command(t *testing.T, args ...string) *command {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { profiles.ReleasePort(profiles.RoleNameServer, port) })
-	k.Dir, k.Program, k.Port = t.TempDir(), program, strconv.Itoa(port)
+	k.Dir, k.Program, k.Port = t.TempDir(), harness.Program(t, "rmqbench"), strconv.Itoa(port)
 	if err := errors.Join(os.Symlink(self, k.path("kubectl")), k.save()); err != nil {
 		t.Fatal(err)
 	}

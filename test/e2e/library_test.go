@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 )
 
@@ -38,8 +39,8 @@ func TestLibrary(t *testing.T) {
 		name := strings.TrimSuffix(entry.Name, ".yaml")
 		all[name] = name
 	}
-	delete(all, "power-cut")               // it needs root, and loses messages on purpose
-	runConcurrently(t, 6, all, libraryRun) // the runs mostly wait
+	delete(all, "power-cut")                       // it needs root, and loses messages on purpose
+	harness.RunConcurrently(t, 6, all, libraryRun) // the runs mostly wait
 }
 
 func libraryRun(t *testing.T, name string) {

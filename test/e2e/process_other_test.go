@@ -6,10 +6,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 )
-
-func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
 // commandLines returns the command lines of all processes, by process id.
 func commandLines() (map[int]string, error) {

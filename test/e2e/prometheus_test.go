@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"rmqbench/test/internal/harness"
 )
 
 // The faults repeat until every query has data, so a stall of the machine only makes the test longer.
@@ -48,7 +50,7 @@ func TestDashboardOnPrometheus(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(t)
-	begin, api := time.Now().Unix(), startPrometheus(t, awaitMatch(t, c.stderr, `http://(\S+)/metrics`))
+	begin, api := time.Now().Unix(), startPrometheus(t, c.process.Await(`http://(\S+)/metrics`)[1])
 	variables := strings.NewReplacer("$workload", "w", "$run", ".*")
 	labelValues := regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
 	for _, m := range regexp.MustCompile(`"(?:expr|definition)": ("(?:[^"\\]|\\.)*")`).FindAllSubmatch(dashboard, -1) {
@@ -57,7 +59,7 @@ func TestDashboardOnPrometheus(t *testing.T) {
 			t.Fatal(err)
 		}
 		query = variables.Replace(query)
-		retry(t, func() error {
+		harness.Eventually(t, func() error {
 			path := "query_range?" + url.Values{
 				"query": {query}, "start": {fmt.Sprint(begin)}, "end": {fmt.Sprint(time.Now().Unix())}, "step": {"0.5"},
 			}.Encode()
@@ -73,40 +75,24 @@ func TestDashboardOnPrometheus(t *testing.T) {
 			return nil
 		})
 	}
-	awaitMatch(t, c.stderr, `» (\S+) is the new master of broker-a`)
+	c.process.Await(`» \S+ is the new master of broker-a`)
 	signal(t, c.Process.Pid, syscall.SIGINT)
 	c.wait(t, 1)
 	t.Log(c.stderr)
 }
 
-// awaitMatch waits until the output matches a pattern, and returns the first group.
-func awaitMatch(t *testing.T, o *output, pattern string) (group string) {
-	t.Helper()
-	re := regexp.MustCompile(pattern)
-	retry(t, func() error {
-		m := re.FindStringSubmatch(o.String())
-		if m == nil {
-			return fmt.Errorf("no %s in %s", pattern, o)
-		}
-		group = m[1]
-		return nil
-	})
-	return group
-}
-
 // startPrometheus starts a Prometheus that scrapes target, and returns the URL of its API.
 func startPrometheus(t *testing.T, target string) string {
 	t.Helper()
-	p := &command{Cmd: exec.Command("prometheus", "--config.file=p.yml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0")}
-	p.stderr = newOutput(t)
-	p.Dir, p.Stderr = t.TempDir(), p.stderr
+	cmd := exec.Command("prometheus", "--config.file=p.yml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0")
+	cmd.Dir = t.TempDir()
 	config := fmt.Sprintf("scrape_configs: [{job_name: rmqbench, scrape_interval: 500ms, static_configs: [{targets: [%q]}]}]", target)
-	if err := os.WriteFile(filepath.Join(p.Dir, "p.yml"), []byte(config), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(cmd.Dir, "p.yml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p.start(t)
-	awaitMatch(t, p.stderr, `(Server is ready)`)
-	return "http://" + awaitMatch(t, p.stderr, `"Listening on".* address=(\S+)`) + "/api/v1/"
+	p := harness.Start(t, cmd)
+	p.Await("Server is ready")
+	return "http://" + p.Await(`"Listening on".* address=(\S+)`)[1] + "/api/v1/"
 }
 
 // countSeries returns the number of series or label values in a response of Prometheus.

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"rmqbench/profiles"
+	"rmqbench/test/internal/harness"
 )
 
 const javaProxyWorkload = `
@@ -27,18 +28,18 @@ limits: {lateness: 1m, drops: 100%}
 // Both remoting drivers and the driver grpc work through Java's proxy, which validates the type of messages, and its ports are recognized.
 func TestJavaProxyRemotingPort(t *testing.T) {
 	t.Parallel()
-	c := startJavaProxy(t)
+	c := harness.StartCluster(t, "java-proxy", nil)
 	file := filepath.Join(t.TempDir(), "w.yaml")
 	if err := os.WriteFile(file, []byte(javaProxyWorkload), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	addresses := strings.NewReplacer("NS", c.NameServers()[0], "BROKER", broker(t, c),
+	addresses := strings.NewReplacer("NS", c.NameServers()[0], "BROKER", harness.Broker(c),
 		"GRPC", c.Endpoints(profiles.GRPC)[0], "REMOTING", c.Endpoints(profiles.Remoting)[0])
 	expand := func(args string) []string {
 		return append([]string{"run", file, "--out", "out"}, strings.Fields(addresses.Replace(args))...)
 	}
 	for _, driver := range []string{"wire", "client-go"} {
-		attempt(t, func() error { // the first requests to a cold JVM may time out
+		harness.Attempt(t, func() error { // the first requests to a cold JVM may time out
 			cmd := rmqbench(t, expand("--namesrv NS --endpoint REMOTING --driver "+driver)...)
 			cmd.start(t)
 			if err := cmd.Wait(); err != nil || cmd.record(t, "out").Run.Ledger.Received == 0 {
@@ -57,22 +58,8 @@ func TestJavaProxyRemotingPort(t *testing.T) {
 	}
 }
 
-func startJavaProxy(t *testing.T) profiles.Cluster {
-	t.Helper()
-	p, err := profiles.Load("java-proxy")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.Java.Heap, p.Java.Options = "512m", javaOptions(prepareJava(t, RequireJava(t)))
-	p.Settings["waitTimeMillsInSendQueue"] = "60000"
-	release := acquireJVMSlot(t)
-	c := startProfile(t, p)
-	release()
-	return c
-}
-
-// TestSharedClusterOnJava is not parallel, because the requests of its runs time out while other JVMs start.
 func TestSharedClusterOnJava(t *testing.T) {
-	c := startJavaProxy(t)
-	checkSharedCluster(t, 3, c.NameServers()[0], broker(t, c), c.Endpoints(profiles.GRPC)[0], "down")
+	t.Parallel()
+	c := harness.StartCluster(t, "java-proxy", nil)
+	checkSharedCluster(t, 3, c.NameServers()[0], harness.Broker(c), c.Endpoints(profiles.GRPC)[0], "down")
 }

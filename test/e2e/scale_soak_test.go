@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/test/internal/harness"
+
 	"github.com/prometheus/procfs"
 )
 
@@ -56,7 +58,7 @@ func peakRSS(t *testing.T, pid int) (peak uint64) {
 func runAtScale(t *testing.T, target, size, driver string) {
 	args := []string{"run", "scale.yaml", "--out", "one", "--driver", driver, "--profile", target}
 	if target == "external" {
-		cluster := goCluster(t)
+		cluster := harness.StartCluster(t, "go-single", nil)
 		args = append(args, "--set", "namesrv="+cluster.NameServers()[0])
 		defer func() {
 			for _, name := range storedTopics(t, cluster.Nodes()[1].Data) {

@@ -15,6 +15,7 @@ import (
 
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/clientgrpc"
@@ -53,7 +54,7 @@ func checkSharedCluster(t *testing.T, n int, nameServer, broker, endpoint string
 	for _, name := range []string{"grpc", "client-grpc"} {
 		checks["attempts-"+name] = func(s *shop) { s.checkAttempts(grpc + " --driver " + name) }
 	}
-	runConcurrently(t, n, checks, func(t *testing.T, check func(*shop)) {
+	harness.RunConcurrently(t, n, checks, func(t *testing.T, check func(*shop)) {
 		s := &shop{T: t, nameServer: nameServer, broker: broker, endpoint: endpoint}
 		s.open()
 		check(s)
@@ -125,11 +126,7 @@ func (s *shop) startBilling(overGRPC bool) {
 // await calls done until it returns true.
 func (s *shop) await(what string, done func() bool) {
 	s.Helper()
-	for tick, deadline := time.Tick(50*time.Millisecond), time.Now().Add(waitTimeout); !done(); <-tick {
-		if time.Now().After(deadline) {
-			s.Fatalf("timeout while waiting for %s", what)
-		}
-	}
+	harness.Eventually(s, func() error { return harness.Expect(done(), "waiting for %s", what) })
 }
 
 // quickRun prepares a run on the shop's topic.

@@ -12,6 +12,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 )
 
 // storageFaultWorkload has no consumers, so that its drain ends with the fault even if messages are lost.
@@ -61,7 +62,7 @@ func TestPowerCut(t *testing.T) {
 	for flushDiskType, loses := range map[string]bool{"SYNC_FLUSH": false, "ASYNC_FLUSH": true} {
 		t.Run(flushDiskType, func(t *testing.T) {
 			t.Parallel()
-			attempt(t, func() error {
+			harness.Attempt(t, func() error {
 				run := runStorageFault(t, "go-single", "{power-cut: all brokers}", flushDiskType)
 				f := run.Faults[0]
 				missing := f.MissingCount > 0

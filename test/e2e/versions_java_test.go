@@ -3,54 +3,33 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"rmqbench/profiles"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver/wire"
 )
 
 // startVersion starts a Java profile with options that make it start fast, and waits until it is healthy.
 func startVersion(t *testing.T, profile, version string) (*profiles.Profile, profiles.Cluster) {
 	t.Helper()
-	p, err := profiles.Load(profile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.Java.Version, p.Java.Heap, p.Java.Options = version, "256m", javaOptions(javaCache{})
-	if version == RequireJava(t).Version {
-		p.Java.Options = javaOptions(prepareJava(t, RequireJava(t)))
-	}
-	maps.Copy(p.Settings, javaSettings)
-	p.Settings["timerWheelEnable"] = "false" // each request for a broker's state would scan the whole wheel
+	// With the timer, each request for a broker's state would scan the whole wheel.
+	p := harness.Profile(t, profile, map[string]string{"timerWheelEnable": "false"})
+	p.Java.Version, p.Java.Heap = version, "256m"
 	access, err := wire.NewAccess(p.Access.AccessKey, p.Access.SecretKey, false, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := p.Start(t.Context(), profiles.Options{Temp: t.TempDir(), Admin: access})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		canceled, cancel := context.WithCancel(context.Background())
-		cancel() // a clean stop takes half a minute
-		if err := c.Stop(canceled); err != nil {
-			t.Error(err)
-		}
-	})
-	return p, c
+	harness.Must(t, err)
+	return p, harness.StartProfile(t, p, profiles.Options{Admin: access})
 }
 
 // runOnColdJava runs the program until it ends with an exit code and has printed a text. The first requests to a new
 // JVM may time out.
 func runOnColdJava(t *testing.T, code int, text string, args []string) (c *command) {
 	t.Helper()
-	attempt(t, func() error {
+	harness.Attempt(t, func() error {
 		c = rmqbench(t, args...)
 		c.start(t)
 		if err := c.Wait(); c.ProcessState.ExitCode() != code {
@@ -65,7 +44,8 @@ func runOnColdJava(t *testing.T, code int, text string, args []string) (c *comma
 }
 
 // TestVersionsOnJava starts each tested version in another topology, and loads it as an external cluster.
-func TestVersionsOnJava(t *testing.T) { // not parallel: its JVMs would make the other tests' clients time out
+func TestVersionsOnJava(t *testing.T) {
+	t.Parallel()
 	if os.Getenv("ROCKETMQ_HOME") != "" {
 		t.Skip("ROCKETMQ_HOME has only one version")
 	}

@@ -1,23 +1,28 @@
-import org.apache.rocketmq.broker.BrokerStartup;
-import org.apache.rocketmq.namesrv.NamesrvStartup;
-import org.apache.rocketmq.tools.command.MQAdminStartup;
+import java.io.File;
+import java.util.jar.JarFile;
 
 /**
- * Uses what the tests use of RocketMQ, so that its classes are loaded when the
- * machine ends: args are the files of a name server and of a broker, and the
- * addresses of both.
+ * Loads the classes of RocketMQ and of its main libraries, so that a class data sharing archive that
+ * is written when the JVM exits has them. It starts nothing.
  */
 public class Archive {
-    public static void main(String[] args) throws Exception {
-        NamesrvStartup.main0(new String[] {"-c", args[0]});
-        BrokerStartup.start(BrokerStartup.createBrokerController(new String[] {"-n", args[2], "-c", args[1]}));
-        String topic = "Archive";
-        for (String line : new String[] {
-            "updateTopic -n " + args[2] + " -b " + args[3] + " -t " + topic, "clusterList -n " + args[2], "topicRoute -n " + args[2] + " -t " + topic,
-            "sendMessage -n " + args[2] + " -t " + topic + " -p hello", "consumeMessage -n " + args[2] + " -t " + topic + " -c 1",
-        }) {
-            MQAdminStartup.main0(line.split(" "), null);
+    private static final String USED = "(rocketmq|fastjson|netty-(buffer|codec|common|handler|transport)|grpc|protobuf|guava|opentelemetry|commons-(cli|lang3)).*";
+
+    public static void main(String[] ignored) throws Exception {
+        for (String path : System.getProperty("java.class.path").split(File.pathSeparator)) {
+            if (new File(path).getName().matches(USED)) {
+                try (JarFile jar = new JarFile(path)) {
+                    jar.stream().map(entry -> entry.getName()).filter(name -> name.endsWith(".class")).forEach(Archive::load);
+                }
+            }
         }
-        System.exit(0);
+    }
+
+    private static void load(String file) {
+        try {
+            Class.forName(file.replace(".class", "").replace('/', '.'), false, ClassLoader.getSystemClassLoader());
+        } catch (ClassNotFoundException | LinkageError e) {
+            // The class needs an optional dependency, so RocketMQ cannot use it either.
+        }
     }
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -32,14 +33,14 @@ func testExisting(f *fixture) {
 	m.leave()
 	p.sendAll("kept")
 	_, stranger := f.login(password)
-	eventually(f.T, func() error { // see createTopic
+	harness.Eventually(f.T, func() error { // see createTopic
 		created, err := stranger.(driver.Provisioner).CreateTopics(f.Context(), []string{f.topic}, 1, driver.TypeNormal)
 		if len(created) > 0 {
 			f.Fatalf("created %q again: %v", created, err)
 		}
 		return err
 	})
-	eventually(f.T, func() error {
+	harness.Eventually(f.T, func() error {
 		exists, err := stranger.(driver.Provisioner).CreateGroup(f.Context(), groupOf(group))
 		if !exists && err == nil {
 			f.Fatal("the group is said to be new")
@@ -60,10 +61,10 @@ func testDelete(f *fixture) {
 		}
 		return
 	}
-	eventually(f.T, func() error { return admin.DeleteGroup(f.Context(), group.Group) })
-	eventually(f.T, func() error { return admin.DeleteTopic(f.Context(), f.topic) })
+	harness.Eventually(f.T, func() error { return admin.DeleteGroup(f.Context(), group.Group) })
+	harness.Eventually(f.T, func() error { return admin.DeleteTopic(f.Context(), f.topic) })
 	recreated := false // a call may time out after it has created the topic
-	eventually(f.T, func() error {
+	harness.Eventually(f.T, func() error {
 		created, err := admin.CreateTopics(f.Context(), []string{f.topic}, 2, driver.TypeNormal)
 		if recreated = recreated || len(created) == 1; !recreated || err != nil {
 			return fmt.Errorf("the topic is still there (%w)", err)
@@ -91,7 +92,7 @@ func testPositions(f *fixture) {
 	m := f.join(group)
 	got := m.want(bodies...)
 	m.leave()
-	eventually(f.T, func() error {
+	harness.Eventually(f.T, func() error {
 		positions, err := reader.Positions(f.Context(), group.Group, f.topic)
 		for _, r := range got {
 			if p := positions[driver.Queue{Broker: r.Broker, ID: r.Queue}]; r.Offset < p.Min || r.Offset >= p.Max || p.Committed != p.Max {
@@ -106,7 +107,7 @@ func testReadTopic(f *fixture) {
 	reader := optional[driver.TopicReader](f)
 	f.createTopic(2, driver.TypeNormal)
 	bodies := f.newProducer(driver.ProducerConfig{}).sendAll(numbered("m", 5)...)
-	eventually(f.T, func() error { // a message may become readable after it was acknowledged
+	harness.Eventually(f.T, func() error { // a message may become readable after it was acknowledged
 		in := &inbox{t: f.T}
 		if err := reader.Messages(f.Context(), f.topic, in.add); err != nil {
 			return err
@@ -124,7 +125,7 @@ func testDeadLetters(f *fixture) {
 	f.join(group)
 	f.newProducer(driver.ProducerConfig{}).sendAll("m")
 	dead := &inbox{t: f.T}
-	eventually(f.T, func() error {
+	harness.Eventually(f.T, func() error {
 		if err := reader.DeadLetters(f.Context(), group.Group, dead.add); err != nil || len(dead.all()) == 0 {
 			return fmt.Errorf("no dead letter (%w)", err)
 		}
@@ -152,7 +153,7 @@ func testRewind(byTime, online bool) func(*fixture) {
 		}
 		f.wantLag(group, 0)
 		if byTime {
-			eventually(f.T, func() error { // see createTopic
+			harness.Eventually(f.T, func() error { // see createTopic
 				at, found, err := rewinder.Stored(f.Context(), f.topic, queue, third.Offset)
 				if to = (driver.Place{At: at}); !found && err == nil {
 					f.Fatal("Stored does not find the message")
@@ -161,7 +162,7 @@ func testRewind(byTime, online bool) func(*fixture) {
 			})
 		}
 		before := len(m.all())
-		eventually(f.T, func() error {
+		harness.Eventually(f.T, func() error {
 			offsets, err := rewinder.Rewind(f.Context(), group.Group, f.topic, to, online)
 			if err == nil && offsets[queue] != third.Offset {
 				f.Fatalf("rewound to %v, want %d", offsets, third.Offset)
@@ -173,7 +174,7 @@ func testRewind(byTime, online bool) func(*fixture) {
 			return
 		}
 		p.sendAll("e") // ends a long poll
-		eventually(f.T, func() error {
+		harness.Eventually(f.T, func() error {
 			if got := slices.Sorted(slices.Values(firstDeliveries(m.all()[before:]))); !slices.Equal(got, []string{"c", "d", "e"}) {
 				return fmt.Errorf("after the rewind: %s", got)
 			}
@@ -189,7 +190,7 @@ func (f *fixture) awaitEmpty(group driver.ConsumerConfig) {
 	if f.observer == nil {
 		return
 	}
-	eventually(f.T, func() error {
+	harness.Eventually(f.T, func() error {
 		if members, err := f.observer.Members(f.Context(), group.Group, f.topic); len(members) > 0 || err != nil {
 			return fmt.Errorf("the group still has the members %q (%w)", members, err)
 		}

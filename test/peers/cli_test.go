@@ -16,11 +16,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/runner"
 )
@@ -39,14 +39,6 @@ thresholds: [lost == 0, corrupt == 0, send.errorRate == 0%]
 limits: {lateness: 1m, drops: 100%}
 `
 
-var buildProgram = sync.OnceValues(func() (string, error) {
-	program := filepath.Join(scratch, "rmqbench")
-	if out, err := exec.Command("go", "build", "-o", program, "rmqbench/cmd/rmqbench").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building rmqbench: %w\n%s", err, out)
-	}
-	return program, nil
-})
-
 // command is one `rmqbench run`, in a directory of its own.
 type command struct {
 	*exec.Cmd
@@ -55,12 +47,11 @@ type command struct {
 }
 
 func newRun(t *testing.T, workload, profile string, args ...string) *command {
-	program, err := buildProgram()
-	check(t, err)
+	program := harness.Program(t, "rmqbench")
 	c := &command{t: t, Cmd: exec.CommandContext(t.Context(), program, "run", "w.yaml", "--out", "out", "--profile", profile)}
 	c.Args, c.Dir, c.Stdout, c.Stderr, c.WaitDelay = append(c.Args, args...), t.TempDir(), &c.output, &c.output, 5*time.Second
 	c.Env = append(os.Environ(), "LC_MESSAGES=C", "TMPDIR="+filepath.Join(c.Dir, "tmp"), c.marker())
-	check(t, errors.Join(os.Mkdir(filepath.Join(c.Dir, "tmp"), 0o755), os.WriteFile(filepath.Join(c.Dir, "w.yaml"), []byte(workload), 0o600)))
+	harness.Must(t, errors.Join(os.Mkdir(filepath.Join(c.Dir, "tmp"), 0o755), os.WriteFile(filepath.Join(c.Dir, "w.yaml"), []byte(workload), 0o600)))
 	return c
 }
 
@@ -88,7 +79,7 @@ func (c *command) run(code int, texts ...string) {
 		c.t.Fatalf("%v, want exit code %d and %q:\n%s", err, code, texts, output)
 	}
 	c.t.Log(output)
-	eventually(c.t, c.findProcesses)
+	harness.Eventually(c.t, c.findProcesses)
 	if left, _ := os.ReadDir(filepath.Join(c.Dir, "tmp")); len(left) > 0 {
 		c.t.Errorf("temporary files were left behind: %v", left)
 	}
@@ -98,7 +89,7 @@ func (c *command) run(code int, texts ...string) {
 func (c *command) wantDelivered(groups int) *results.Run {
 	c.t.Helper()
 	record, err := runner.Open(filepath.Join(c.Dir, "out"))
-	check(c.t, err)
+	harness.Must(c.t, err)
 	all := record.Run.Ledger.Groups
 	for _, g := range all {
 		if g.Expected == 0 || g.Received < g.Expected {
@@ -160,7 +151,7 @@ func testExternal(t *testing.T, p *peer, r *relay) {
 	f.createTopic(2, driver.TypeNormal)
 	foreign := driver.ConsumerConfig{Group: "billing", Topic: f.topic, Tags: "*", Threads: 1}
 	_, err := f.admin.(driver.Provisioner).CreateGroup(t.Context(), groupOf(foreign))
-	check(t, err)
+	harness.Must(t, err)
 	f.newProducer(driver.ProducerConfig{}).sendAll("foreign")
 
 	certificate, ca := newCertificate(t)
@@ -188,11 +179,11 @@ func testExternal(t *testing.T, p *peer, r *relay) {
 // newCertificate returns a self-signed certificate for 127.0.0.1, and the name of a PEM file with it.
 func newCertificate(t *testing.T) (tls.Certificate, string) {
 	public, private, err := ed25519.GenerateKey(nil)
-	check(t, err)
+	harness.Must(t, err)
 	template := &x509.Certificate{NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	check(t, err)
+	harness.Must(t, err)
 	file := filepath.Join(t.TempDir(), "ca.pem")
-	check(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	harness.Must(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, file
 }

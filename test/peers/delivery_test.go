@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -66,7 +67,7 @@ func testConcurrentSends(f *fixture) {
 		senders.Go(func() { results[i] = p.start(message(body)) })
 	}
 	senders.Wait()
-	p.close(*waitTimeout)
+	p.close(harness.Timeout)
 	for _, result := range results {
 		if r := result(); r.Outcome != driver.Acked {
 			f.Fatalf("%s: %+v", r.Outcome, r)
@@ -136,7 +137,7 @@ func testHandover(f *fixture) {
 func testWrongPassword(f *fixture) {
 	f.createTopic(1, driver.TypeNormal)
 	f.driver, f.admin = f.login("wrong")
-	eventually(f.T, func() error {
+	harness.Eventually(f.T, func() error {
 		err := f.admin.(driver.Pinger).Ping(f.Context())
 		return errorIf(!errors.Is(err, driver.ErrUnauthenticated), fmt.Sprintf("Ping: %v, want ErrUnauthenticated", err))
 	})
@@ -151,7 +152,7 @@ func testWrongPassword(f *fixture) {
 func (f *fixture) wantLag(group driver.ConsumerConfig, want int64) {
 	f.Helper()
 	if reader, ok := f.admin.(driver.LagReader); ok {
-		eventually(f.T, func() error {
+		harness.Eventually(f.T, func() error {
 			if lag, err := reader.Lag(f.Context(), group.Group, group.Topics()...); err != nil || lag != want {
 				return errors.Join(err, fmt.Errorf("the lag is %d, want %d", lag, want))
 			}
@@ -188,7 +189,7 @@ func testDeclined(mode driver.Mode) func(*fixture) {
 		await(f.T, "the message", declined)
 		first.leave()
 		next, pops := f.join(c), f.pops() || mode == driver.Pop
-		eventually(f.T, func() error {
+		harness.Eventually(f.T, func() error {
 			for _, r := range next.all() {
 				if string(r.Body) != "foreign" {
 					continue

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 )
 
 const failoverWorkload = `
@@ -50,16 +51,16 @@ func TestSoakPeerOrphans(t *testing.T) {
 	eachPeer(t, func(t *testing.T, p *peer) {
 		c := newLightRun(t, strings.Replace(smokeWorkload, "duration: 1s", "duration: 1h", 1), p.system+"-single")
 		log, err := os.Create(filepath.Join(c.Dir, "output"))
-		check(t, err)
+		harness.Must(t, err)
 		defer log.Close()
 		c.Stdout, c.Stderr = log, log
-		check(t, c.Start())
-		eventually(t, func() error {
+		harness.Must(t, c.Start())
+		harness.Eventually(t, func() error {
 			output, _ := os.ReadFile(log.Name())
 			return errorIf(!strings.Contains(string(output), "achieved "), "no load: "+string(output))
 		})
-		check(t, c.Process.Kill())
+		harness.Must(t, c.Process.Kill())
 		_ = c.Wait()
-		eventually(t, c.findProcesses)
+		harness.Eventually(t, c.findProcesses)
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 )
 
@@ -41,7 +42,7 @@ func (f *fixture) connectedProducer(timeout time.Duration) *producer {
 // awaitAck sends until a message is acknowledged.
 func (p *producer) awaitAck() {
 	p.f.Helper()
-	eventually(p.f.T, func() error {
+	harness.Eventually(p.f.T, func() error {
 		if r := p.start(message("probe"))(); r.Outcome != driver.Acked {
 			return fmt.Errorf("%s: %+v", r.Outcome, r)
 		}
@@ -52,8 +53,8 @@ func (p *producer) awaitAck() {
 // testNoLinger needs one prompt send among many. A busy machine delays some of them, and a linger delays all.
 func testNoLinger(f *fixture) {
 	f.createTopic(1, driver.TypeNormal)
-	p := f.connectedProducer(*waitTimeout)
-	eventually(f.T, func() error {
+	p := f.connectedProducer(harness.Timeout)
+	harness.Eventually(f.T, func() error {
 		m, passed := f.watched()
 		if p.send(m); len(passed()) != 1 {
 			f.Fatalf("the body passed %d times as it was given, want once", len(passed()))
@@ -71,13 +72,13 @@ func testLostResponse(cut bool) func(*fixture) {
 	return func(f *fixture) {
 		f.createTopic(1, driver.TypeNormal)
 		p := f.connectedProducer(sendTimeout)
-		eventually(f.T, func() error {
+		harness.Eventually(f.T, func() error {
 			m, passed := f.watched()
 			p.resends.Store(0)
 			f.relay.set(mute)
 			result := p.start(m)
 			if cut {
-				eventually(f.T, func() error { return errorIf(len(passed()) == 0 && p.pending.Load() > 0, "the message has not left") })
+				harness.Eventually(f.T, func() error { return errorIf(len(passed()) == 0 && p.pending.Load() > 0, "the message has not left") })
 				f.relay.set(down)
 				f.relay.set(open)
 			}
@@ -100,7 +101,7 @@ func testLostResponse(cut bool) func(*fixture) {
 // testFrozen checks that neither Send nor Close waits for a server that does not respond.
 func testFrozen(f *fixture) {
 	f.createTopic(1, driver.TypeNormal)
-	p := f.connectedProducer(2 * *waitTimeout)
+	p := f.connectedProducer(2 * harness.Timeout)
 	f.relay.set(frozen)
 	var results []func() driver.Result
 	for range 16 {
@@ -125,7 +126,7 @@ func testUnreachable(f *fixture) {
 		f.Errorf("%s: %+v", r.Outcome, r)
 	}
 	f.relay.set(open)
-	eventually(f.T, func() error {
+	harness.Eventually(f.T, func() error {
 		p.start(message("afterwards"))()
 		return errorIf(!slices.Contains(firstDeliveries(member.all()), "afterwards"), "nothing arrives after the outage")
 	})

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"rmqbench/test/internal/harness"
 )
 
 // linkState is what a relay does with its connections.
@@ -40,7 +42,7 @@ type relay struct {
 
 func newRelay(t *testing.T) *relay {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
+	harness.Must(t, err)
 	r := &relay{Listener: l, clients: map[net.Conn]bool{}}
 	r.changed.L = &r.mu
 	go func() {

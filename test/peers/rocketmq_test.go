@@ -5,13 +5,12 @@ package peers
 import (
 	"fmt"
 	"log/slog"
-	"runtime/debug"
-	"slices"
 	"strings"
 	"testing"
 
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/clientgrpc"
@@ -52,7 +51,7 @@ func TestClientGRPC(t *testing.T) {
 }
 
 func skipUnderRaceDetector(t *testing.T) {
-	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+	if harness.Race() {
 		t.Skip("the official client has data races of its own")
 	}
 }
@@ -78,8 +77,8 @@ func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(addre
 	t.Parallel()
 	network := &relayedNetwork{t: t}
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: viaProxy, Network: network, Broker: refbrokerSettings})
-	check(t, err)
-	t.Cleanup(func() { check(t, c.Stop()) })
+	harness.Must(t, err)
+	t.Cleanup(func() { harness.Must(t, c.Stop()) })
 	address, sendsTo := c.NameServer(), c.Brokers()[0].Addr
 	if viaProxy {
 		address, sendsTo = c.Proxy(), c.Proxy()
@@ -88,8 +87,8 @@ func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(addre
 	s.relay = r.(*relay)
 	if !viaProxy {
 		observer, err := wire.NewObserver(wireOptions(c.NameServer(), password))
-		check(t, err)
-		t.Cleanup(func() { check(t, observer.Close()) })
+		harness.Must(t, err)
+		t.Cleanup(func() { harness.Must(t, observer.Close()) })
 		s.observer = observer
 	}
 	s.connect = func(password string) (driver.Driver, driver.Admin, error) {

@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/refbroker/filter"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/amqp"
 	"rmqbench/workloads/driver/amqp091"
@@ -95,18 +96,16 @@ func TestPeer(t *testing.T) {
 // start starts the single-node profile with a login, behind a relay.
 func (p *peer) start(t *testing.T) (*relay, profiles.Cluster) {
 	profile, err := profiles.Load(p.system + "-single")
-	check(t, err)
+	harness.Must(t, err)
 	profile.Access = profiles.Access{AccessKey: user, SecretKey: password}
 	if profile.Kind == profiles.Java {
-		profile.Java.Heap, profile.Java.Options = smallHeap, []string{quickJIT}
+		profile.Java.Heap, profile.Java.Options = smallHeap, harness.QuickJVM
 	}
-	r, options := newRelay(t), profiles.Options{Data: t.TempDir()}
+	r, options := newRelay(t), profiles.Options{}
 	if p.settings != nil {
 		options.Overrides = p.settings(r.address())
 	}
-	c, err := profile.Start(t.Context(), options)
-	check(t, err)
-	t.Cleanup(func() { _ = c.Stop(t.Context()) }) // the context has ended, so the server is killed
+	c := harness.StartProfile(t, profile, options)
 	r.server.Store(&c.Nodes()[0].Address)
 	return r, c
 }
@@ -117,7 +116,7 @@ const smallHeap, quickJIT = "384m", "-XX:TieredStopAtLevel=1"
 func (p *peer) subject(t *testing.T, r *relay, client map[string]string) *subject {
 	options := driver.Options{System: p.system, Addresses: []string{r.address()}, User: user, Client: client, CompileSQL: compileSQL}
 	capabilities, err := p.describe(options)
-	check(t, err)
+	harness.Must(t, err)
 	return &subject{capabilities: capabilities, relay: r, keepsTopics: p.keepsTopics, connect: func(password string) (driver.Driver, driver.Admin, error) {
 		o := options
 		o.Password = password

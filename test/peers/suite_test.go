@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rmqbench/results/i18n"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -63,7 +64,7 @@ func runSuite(t *testing.T, s *subject) {
 		}
 	})
 	t.Run("no goroutine is left", func(t *testing.T) {
-		eventually(t, func() error { return findGoroutines(label, s.daemons) })
+		harness.Eventually(t, func() error { return findGoroutines(label, s.daemons) })
 	})
 }
 
@@ -116,8 +117,8 @@ type fixture struct {
 
 func (f *fixture) login(password string) (driver.Driver, driver.Admin) {
 	d, admin, err := f.connect(password)
-	check(f.T, err)
-	f.Cleanup(func() { check(f.T, d.Close()); check(f.T, admin.Close()) })
+	harness.Must(f.T, err)
+	f.Cleanup(func() { harness.Must(f.T, d.Close()); harness.Must(f.T, admin.Close()) })
 	return d, admin
 }
 
@@ -140,7 +141,7 @@ func (f *fixture) createTopic(queues int, accepts driver.MessageType) {
 	f.Helper()
 	topics := workloads.TopicNames(f.topic, f.topicCount)
 	var created []string
-	eventually(f.T, func() error {
+	harness.Eventually(f.T, func() error {
 		more, err := f.admin.(driver.Provisioner).CreateTopics(f.Context(), topics, queues, accepts)
 		created = append(created, more...)
 		return err
@@ -160,7 +161,7 @@ func (f *fixture) createGroup(c driver.ConsumerConfig) driver.ConsumerConfig {
 	if c.Tags == "" && c.SQL == "" {
 		c.Tags = "*"
 	}
-	eventually(f.T, func() error {
+	harness.Eventually(f.T, func() error {
 		c.Group = nextName("group")
 		exists, err := f.admin.(driver.Provisioner).CreateGroup(f.Context(), groupOf(c))
 		if exists && err == nil {
@@ -202,7 +203,7 @@ type call struct {
 
 func (f *fixture) newProducer(c driver.ProducerConfig) (p *producer) {
 	f.Helper()
-	eventually(f.T, func() (err error) {
+	harness.Eventually(f.T, func() (err error) {
 		p, err = f.tryProducer(c)
 		return err
 	})
@@ -214,7 +215,7 @@ func (f *fixture) tryProducer(c driver.ProducerConfig) (_ *producer, err error) 
 	c.Group, c.Instance, c.Topic, c.TopicCount = nextName("producers"), nextName("producer"), f.topic, f.topicCount
 	c.MaxInFlight, c.MaxSend, c.DelayLevels = 64, 1<<20, []time.Duration{0, time.Second}
 	if c.Timeout == 0 {
-		c.Timeout = *waitTimeout
+		c.Timeout = harness.Timeout
 	}
 	c.Resend = func(*driver.Message, driver.Result) { p.resends.Add(1) }
 	c.Done = func(m *driver.Message, r driver.Result) {
@@ -229,7 +230,7 @@ func (f *fixture) tryProducer(c driver.ProducerConfig) (_ *producer, err error) 
 	if p.Producer, err = f.driver.NewProducer(f.Context(), c); err != nil {
 		return nil, err
 	}
-	f.Cleanup(func() { p.close(*waitTimeout) })
+	f.Cleanup(func() { p.close(harness.Timeout) })
 	return p, nil
 }
 
@@ -311,7 +312,7 @@ func (in *inbox) all() []driver.Received {
 func (in *inbox) want(bodies ...string) map[string]driver.Received {
 	in.t.Helper()
 	first := map[string]driver.Received{}
-	eventually(in.t, func() error {
+	harness.Eventually(in.t, func() error {
 		for _, r := range slices.Backward(in.all()) {
 			if first[string(r.Body)] = r; !slices.Contains(bodies, string(r.Body)) {
 				in.t.Fatalf("received %.40q, want only %.40q", r.Body, bodies)
@@ -345,12 +346,12 @@ func (f *fixture) start(c driver.ConsumerConfig) *member {
 	if f.pops() || c.Mode == driver.Pop {
 		c.Invisible = 10 * time.Second // the least that proxies accept
 	}
-	eventually(f.T, func() (err error) {
+	harness.Eventually(f.T, func() (err error) {
 		m.Consumer, err = f.driver.NewConsumer(f.Context(), c)
 		return err
 	})
 	m.leave = sync.OnceFunc(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), *waitTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), harness.Timeout)
 		defer cancel()
 		if err := m.Close(ctx); err != nil {
 			f.Errorf("Close: %v", err)

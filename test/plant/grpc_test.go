@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver/clientgrpc"
 )
 
@@ -31,7 +32,7 @@ func TestFindsWhatWasPlantedOverGRPC(t *testing.T) {
 			s.rate, s.length, s.fault.first, s.fault.last, s.fault.every = 200, time.Second, 0, 83, 7
 		}
 		for _, name := range grpcDrivers {
-			if raceEnabled && name == clientgrpc.Name {
+			if harness.Race() && name == clientgrpc.Name {
 				continue // the official client has data races of its own
 			}
 			runs.Go(func() { t.Run(s.name+"/"+name, func(t *testing.T) { s.testOverGRPC(t, name) }) })

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -21,7 +22,7 @@ func TestFindsInconsistentOffsets(t *testing.T) {
 	var runs sync.WaitGroup // all at once: they mostly wait, and no time is measured
 	for _, s := range consistencyScenarios() {
 		for _, name := range remotingDrivers {
-			if raceEnabled && name != wire.Name {
+			if harness.Race() && name != wire.Name {
 				continue // the official client has data races of its own
 			}
 			runs.Go(func() { t.Run(s.name+"/"+name, func(t *testing.T) { s.testConsistency(t, name) }) })

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/clientgrpc"
@@ -58,7 +59,7 @@ func eachOf(t *testing.T, drivers []string, f func(t *testing.T, name string)) {
 	for _, name := range drivers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if raceEnabled && (name == clientgo.Name || name == clientgrpc.Name) {
+			if harness.Race() && (name == clientgo.Name || name == clientgrpc.Name) {
 				t.Skip("the official client has data races of its own: this runs without the race detector")
 			}
 			slots <- struct{}{}

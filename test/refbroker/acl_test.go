@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"fmt"
@@ -14,24 +14,19 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/test/internal/harness"
 )
 
 // accessSettings turn access control on, with the super user "root".
-var accessSettings = map[string]string{
-	"authenticationEnabled": "true", "authorizationEnabled": "true",
-	"authenticationMetadataProvider": "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
-	"authorizationMetadataProvider":  "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider",
-	"initAuthenticationUser":         `{"username":"root","password":"root-secret"}`,
-}
+var accessSettings = harness.WithACL(nil, "root", "root-secret")
 
 // TestACLMatchesJava creates users and ACLs on a Go broker with Java's mqadmin, and copies them to a Java
 // broker. Both must accept the same requests and reject the others with the same response. Nested prefixes are
 // left out, because Java 5.3.3 lets the shorter one decide.
 func TestACLMatchesJava(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
-	ours := goClusterWith(t, accessSettings)
-	brokers := []string{broker(t, ours), broker(t, javaCluster(t, accessSettings))}
+	ours := harness.StartCluster(t, "go-single", accessSettings)
+	brokers := []string{harness.Broker(ours), harness.Broker(harness.StartCluster(t, "java-single", accessSettings))}
 	home := t.TempDir()
 	if err := os.Mkdir(filepath.Join(home, "conf"), 0o755); err != nil {
 		t.Fatal(err)
@@ -39,7 +34,7 @@ func TestACLMatchesJava(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(home, "conf", "tools.yml"), []byte("accessKey: root\nsecretKey: root-secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a := startAdmin(t, peer, "-Drocketmq.home.dir="+home)
+	a := startAdmin(t, "-Drocketmq.home.dir="+home)
 	all := func(words ...string) []string { return words }
 	for _, user := range []string{"alice", "off"} {
 		a.want(all("create user to "+brokers[0]+" success."), "createUser", "-b", brokers[0], "-u", user, "-p", user+"-secret")
@@ -110,7 +105,7 @@ func aclResponses(t *testing.T, addr string) []string {
 		if q.user != "" {
 			who = &protocol.Credentials{AccessKey: q.user, SecretKey: q.secret, Bound: q.user == "root"} // Java has to accept bound signatures
 		}
-		client := remoting.NewClient(remoting.ClientOptions{Timeout: waitTimeout, Credentials: who})
+		client := remoting.NewClient(remoting.ClientOptions{Timeout: harness.Timeout, Credentials: who})
 		resp, err := client.Invoke(t.Context(), addr, q.cmd)
 		if err != nil {
 			t.Fatal(err)

@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 )
 
 // message is what a test sends.
@@ -60,17 +61,10 @@ func queueName(topic string, queue int32) string { return fmt.Sprintf("%s/%d", t
 // awaitQueues returns when everything is dispatched.
 func (n *node) awaitQueues() {
 	n.t.Helper()
-	deadline := time.Now().Add(waitTimeout)
-	for {
+	harness.Eventually(n.t, func() error {
 		behind := query[map[string]map[string]string](n, protocol.CodeGetBrokerRuntimeInfo)["table"]["dispatchBehindBytes"]
-		if behind == "0" {
-			return
-		}
-		if time.Now().After(deadline) {
-			n.t.Fatalf("%s broker does not dispatch: %s bytes behind", n, behind)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+		return harness.Expect(behind == "0", "%s broker does not dispatch: %s bytes behind", n, behind)
+	})
 }
 
 // readQueue pulls all messages of a queue.

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 )
 
 // compactedTopic has one queue, and keeps the newest message with each of these keys.
@@ -25,8 +26,7 @@ const (
 // newest value of every key, and compact what its predecessor wrote.
 func TestCompactedExchange(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
-	f := newStoreDir(t, peer, map[string]string{ // files of 19 messages
+	f := newStoreDir(t, map[string]string{ // files of 19 messages
 		"compactionScheduleInternal": "100", "compactionMappedFileSize": "1", "compactionCqMappedFileSize": "920", "maxOffsetMapSize": "100000",
 		"flushCommitLogLeastPages": "0", // so that few bytes are flushed soon, too
 	})
@@ -50,7 +50,7 @@ func TestCompactedExchange(t *testing.T) {
 		n.checkLog()
 		n.verify()
 	}
-	f.compareDumps(startAdmin(t, peer))
+	f.compareDumps(startAdmin(t))
 }
 
 // compareDumps compares both mqadmins' dumps of the topic's files. They print properties in different orders.
@@ -60,10 +60,7 @@ func (f *storeDir) compareDumps(java *mqadmin) {
 	if err != nil || len(files) == 0 {
 		f.t.Fatalf("files %v, %v", files, err)
 	}
-	program, err := adminProgram()
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	program := harness.Program(f.t, "mqadmin")
 	words := func(text string) []string {
 		return slices.Sorted(strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(" ,{}\n", r) }))
 	}

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"encoding/json"
@@ -18,6 +18,7 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/protocol/fastjson"
+	"rmqbench/test/internal/harness"
 )
 
 var updateGolden = flag.Bool("update", false, "keep what Java writes as the golden files of other packages")
@@ -29,12 +30,11 @@ const goldenConfigs = "../../refbroker/internal/broker/testdata/java-config"
 // files, and a Java broker reads them again. Nothing may be lost.
 func TestConfigFiles(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	for _, lmq := range []bool{false, true} {
 		name := map[bool]string{false: "plain", true: "lmq"}[lmq]
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := newStoreDir(t, peer, map[string]string{"enableLmq": fmt.Sprint(lmq), "enableMultiDispatch": fmt.Sprint(lmq),
+			f := newStoreDir(t, map[string]string{"enableLmq": fmt.Sprint(lmq), "enableMultiDispatch": fmt.Sprint(lmq),
 				"timerFlushIntervalMs": "1000"}) // which writes timermetrics, too
 			n := f.start(true)
 			n.fillConfig(lmq)
@@ -312,19 +312,11 @@ func (n *node) fillOrder() {
 	pop := &protocol.Command{Code: protocol.CodePopMessage, Fields: fieldsOf("consumerGroup", retryGroup, "topic", plainTopic, "queueId", "0",
 		"maxMsgNums", "2", "invisibleTime", "3600000", "pollTime", "0", "bornTime", fmt.Sprint(time.Now().UnixMilli()), "initMode", "0",
 		"expType", "TAG", "exp", "*", "order", "true", "attemptId", "first")}
-	for deadline := time.Now().Add(waitTimeout); ; {
+	harness.Eventually(n.t, func() error { // no request reports that the messages are dispatched
 		resp, err := n.call(pop)
-		if err != nil {
-			n.t.Fatal(err)
-		}
-		if resp.Status == protocol.RespSuccess {
-			return
-		}
-		if time.Now().After(deadline) {
-			n.t.Fatalf("pop in order: code %d, %s", resp.Status, resp.Remark)
-		}
-		time.Sleep(50 * time.Millisecond) // no request reports that the messages are dispatched
-	}
+		harness.Must(n.t, err)
+		return harness.Expect(resp.Status == protocol.RespSuccess, "pop in order: code %d, %s", resp.Status, resp.Remark)
+	})
 }
 
 // changeConfig has a broker write every file that it writes, with something new.
@@ -353,18 +345,4 @@ func (n *node) changeConfig() {
 		}
 		return ""
 	})
-}
-
-// await polls until missing returns the empty string.
-func (n *node) await(missing func() string) {
-	n.t.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
-		what := missing()
-		if what == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			n.t.Fatalf("%s broker: waited in vain for %s\n%s", n, what, n.output)
-		}
-	}
 }

@@ -1,10 +1,9 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -12,15 +11,15 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/test/internal/harness"
 )
 
 // Java's mqadmin against a Go controller.
 func TestMqadminOnGoController(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	conf, addrs := controllerConf(t, 1)
-	goController(t, conf[0])
-	controllerTranscript(t, startAdmin(t, peer), addrs[0])
+	goNode(t, "controller", conf[0])
+	controllerTranscript(t, startAdmin(t), addrs[0])
 }
 
 // replica talks to a controller like a broker, but stores nothing.
@@ -76,21 +75,22 @@ func (r *replica) kill() {
 }
 
 // invoke sends a request to the controller, and retries while there is no leader.
-func (r *replica) invoke(t *testing.T, controller string, code protocol.RequestCode, header protocol.Header, body any) *protocol.Command {
+func (r *replica) invoke(t *testing.T, controller string, code protocol.RequestCode, header protocol.Header, body any) (resp *protocol.Command) {
 	t.Helper()
 	cmd := &protocol.Command{Code: code, Fields: protocol.HeaderFields(header)}
 	if body != nil {
 		cmd.Body = protocol.Marshal(body)
 	}
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
-		resp, err := r.client.Invoke(t.Context(), controller, cmd)
-		if err == nil && resp.Status == 0 {
-			return resp
+	harness.Eventually(t, func() (err error) {
+		if resp, err = r.client.Invoke(t.Context(), controller, cmd); err != nil {
+			return err
 		}
-		if time.Now().After(deadline) || err == nil && resp.Status != protocol.RespControllerNotLeader {
-			t.Fatalf("request %d: %+v, %v", code, resp, errors.Join(err))
-		}
+		return harness.Expect(resp.Status != protocol.RespControllerNotLeader, "request %d: there is no leader", code)
+	})
+	if resp.Status != protocol.RespSuccess {
+		t.Fatalf("request %d: %+v", code, resp)
 	}
+	return resp
 }
 
 // controllerTranscript has mqadmin see and change what a controller knows.

@@ -1,6 +1,6 @@
 //go:build soak && java
 
-package e2e
+package refbroker_test
 
 import (
 	"os"
@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 )
 
 // TestSoakFullDisk fills a small disk under a Java and a Go broker. Both reject messages with the same remark
 // once they have checked the disk, a minute after the start, and accept messages again when there is space.
 func TestSoakFullDisk(t *testing.T) {
-	peer := RequireJava(t)
 	const env = "RMQBENCH_SMALL_DISK"
 	if os.Getenv(env) == "" {
 		if err := exec.Command("unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", t.TempDir()).Run(); err != nil {
@@ -34,7 +34,7 @@ func TestSoakFullDisk(t *testing.T) {
 	}
 	remarks := map[bool]string{}
 	for _, java := range []bool{true, false} {
-		f := newStoreDir(t, peer, map[string]string{"cleanFileForciblyEnable": "false", "cleanResourceInterval": "500", "timerWheelEnable": "false"})
+		f := newStoreDir(t, map[string]string{"cleanFileForciblyEnable": "false", "cleanResourceInterval": "500", "timerWheelEnable": "false"})
 		if err := os.MkdirAll(f.dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -74,17 +74,13 @@ func TestSoakFullDisk(t *testing.T) {
 }
 
 // until sends until the response has the given code.
-func (n *node) until(code protocol.ResponseCode) *protocol.Command {
+func (n *node) until(code protocol.ResponseCode) (resp *protocol.Command) {
 	n.t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		resp := n.sendOnce("x")
-		if resp.Status == code {
-			return resp
-		}
-		if time.Now().After(deadline) {
-			n.t.Fatalf("%s: code %d, %s", n, resp.Status, resp.Remark)
-		}
-	}
+	harness.Eventually(n.t, func() error {
+		resp = n.sendOnce("x")
+		return harness.Expect(resp.Status == code, "%s: code %d, %s", n, resp.Status, resp.Remark)
+	})
+	return resp
 }
 
 // sendOnce sends a message and returns the response, whatever its code.

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"testing"
@@ -10,7 +10,6 @@ import (
 // same store, must deliver the timer messages when they are due and check the transactions.
 func TestExchangePendingDeliveries(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	for _, row := range []struct {
 		name       string
 		java, kill bool // of the first broker
@@ -20,7 +19,7 @@ func TestExchangePendingDeliveries(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			f := newStoreDir(t, peer, map[string]string{"transactionCheckInterval": "1000", "transactionTimeOut": "1000", "transactionCheckMax": "1000",
+			f := newStoreDir(t, map[string]string{"transactionCheckInterval": "1000", "transactionTimeOut": "1000", "transactionCheckMax": "1000",
 				"timerFlushIntervalMs": "1000"}) // a kill repeats the deliveries since the last checkpoint
 			first := f.start(row.java)
 			waiting := first.sendTimerMessages()

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 )
 
 const (
@@ -27,7 +28,6 @@ const (
 // them. The next broker must redeliver the others. Messages that were popped in order stay locked.
 func TestExchangePop(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	for _, row := range []struct {
 		name       string
 		java, kill bool // the first broker; how each ends
@@ -36,7 +36,7 @@ func TestExchangePop(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			f := newStoreDir(t, peer, map[string]string{"reviveInterval": "100"})
+			f := newStoreDir(t, map[string]string{"reviveInterval": "100"})
 			var left []string
 			for rnd := range 3 {
 				n := f.start(row.java == (rnd%2 == 0))
@@ -76,7 +76,7 @@ func (n *node) pop(topic string, kv ...string) (messages []protocol.Message, han
 	resp, err := n.call(&protocol.Command{Code: protocol.CodePopMessage, Fields: append(fieldsOf("consumerGroup", popGroup, "topic", topic,
 		"queueId", "-1", "bornTime", "0", "initMode", "0", "expType", "TAG", "exp", "*"), fieldsOf(kv...)...)})
 	if err != nil {
-		n.t.Fatalf("%v\n%s", err, n.output)
+		n.t.Fatalf("%v\n%s", err, n.process.Output)
 	}
 	if resp.Status == protocol.RespPollingTimeout {
 		return nil, nil
@@ -107,7 +107,7 @@ func (n *node) ackPopped(topic string, info *protocol.PopInfo) {
 func (n *node) popHalf(left []string, rnd int, killed bool) (kept []string) {
 	n.t.Helper()
 	seen := map[string]bool{}
-	for deadline := time.Now().Add(waitTimeout); !hasAll(slices.Collect(maps.Keys(seen)), left); {
+	for deadline := time.Now().Add(harness.Timeout); !hasAll(slices.Collect(maps.Keys(seen)), left); {
 		if time.Now().After(deadline) {
 			n.t.Fatalf("%s broker, round %d: %d of %d messages came: %q", n, rnd, len(seen), len(left), slices.Collect(maps.Keys(seen)))
 		}

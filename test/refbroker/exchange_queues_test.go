@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"fmt"
@@ -29,7 +29,6 @@ const (
 // same records.
 func TestExchangeQueues(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	settings := map[string]string{
 		"enableConsumeQueueExt": "true", "enableLmq": "true", "enableMultiDispatch": "true", "enableCalcFilterBitMap": "true",
 		"messageDelayLevel": "1s 1m",
@@ -43,7 +42,7 @@ func TestExchangeQueues(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			f := newStoreDir(t, peer, settings)
+			f := newStoreDir(t, settings)
 			l := &queueLedger{}
 			var before map[string][]string
 			for i, rnd := range row.turns {

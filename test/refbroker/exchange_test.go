@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"encoding/binary"
@@ -31,7 +31,6 @@ type round struct {
 // every earlier message by queue, key, id and time, byte for byte, and store more messages.
 func TestExchange(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	for _, row := range []struct {
 		name     string
 		settings map[string]string
@@ -53,7 +52,7 @@ func TestExchange(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			f := newStoreDir(t, peer, row.settings)
+			f := newStoreDir(t, row.settings)
 			l := newLedger()
 			var before *contents
 			for i, rnd := range row.turns {
@@ -198,7 +197,7 @@ func (n *node) checkLog() {
 
 func (n *node) storeLog() string {
 	if !n.java {
-		return n.output.String()
+		return n.process.Output.String()
 	}
 	var all strings.Builder
 	for _, name := range []string{"store.log", "storeerror.log"} {

@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
 	"encoding/binary"
@@ -14,6 +14,7 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/test/internal/harness"
 )
 
 const (
@@ -55,15 +56,11 @@ func (n *node) sendHalfMessages() {
 // checkpoint.
 func (n *node) awaitTimer(count uint64) {
 	n.t.Helper()
-	for end := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
+	harness.Eventually(n.t, func() error {
 		b, err := os.ReadFile(filepath.Join(n.dir, "config", "timercheck"))
-		if err == nil && len(b) >= 32 && binary.BigEndian.Uint64(b[24:]) >= count {
-			return
-		}
-		if time.Now().After(end) {
-			n.t.Fatalf("%s broker does not take its timer messages in (%v)\n%s", n, err, n.output)
-		}
-	}
+		enqueued := len(b) >= 32 && binary.BigEndian.Uint64(b[24:]) >= count
+		return harness.Expect(enqueued, "%s broker does not enqueue its timer messages (%v)\n%s", n, err, n.process.Output)
+	})
 }
 
 // timerRecords returns the raw entries of the timer log.
@@ -108,17 +105,16 @@ func resolutionOf(body string) int32 {
 // awaitQueue waits until a queue has n messages and returns them.
 func (n *node) awaitQueue(topic string, count int64) []record {
 	n.t.Helper()
-	for end := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
-		extent := query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", topic).OffsetTable
-		for q, at := range extent {
-			if q.QueueID == 0 && at.MaxOffset >= count {
-				return n.readQueue(topic, 0, at)
+	var first protocol.TopicOffset
+	harness.Eventually(n.t, func() error {
+		for q, at := range query[protocol.TopicStatsTable](n, protocol.CodeGetTopicStatsInfo, "topic", topic).OffsetTable {
+			if q.QueueID == 0 {
+				first = at
 			}
 		}
-		if time.Now().After(end) {
-			n.t.Fatalf("%s broker has not %d messages of %s: %v\n%s", n, count, topic, extent, n.output)
-		}
-	}
+		return harness.Expect(first.MaxOffset >= count, "%s broker has %d messages of %s, want %d\n%s", n, first.MaxOffset, topic, count, n.process.Output)
+	})
+	return n.readQueue(topic, 0, first)
 }
 
 // checkTimerDeliveries checks that each message was delivered once, not early, and soon after its due time or a
@@ -162,9 +158,9 @@ func (f *storeDir) isOnTime(due, came time.Time) bool {
 // it repeats a check that has had no response for a second, or that a kill interrupted.
 func (n *node) checkTransactions() {
 	n.t.Helper()
-	for end := time.Now().Add(waitTimeout); n.hasUncheckedHalfMessages() && time.Now().Before(end); {
-		time.Sleep(100 * time.Millisecond)
-	}
+	harness.Eventually(n.t, func() error {
+		return harness.Expect(!n.hasUncheckedHalfMessages(), "%s broker has unchecked half messages", n)
+	})
 	seen := map[string]int{}
 	for _, m := range n.awaitQueue(txnTopic, txnCount/2) {
 		seen[string(m.Body)]++

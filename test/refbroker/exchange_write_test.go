@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"bytes"

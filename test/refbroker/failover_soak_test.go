@@ -1,6 +1,6 @@
 //go:build soak && java
 
-package e2e
+package refbroker_test
 
 import (
 	"math/rand/v2"
@@ -13,25 +13,23 @@ import (
 func TestSoakFailover(t *testing.T) {
 	conf, addrs := controllerConf(t, 3)
 	for _, file := range conf {
-		goController(t, file)
+		goNode(t, "controller", file)
 	}
-	newReplicaSet(t, nil, addrs, false, false).run(someFaults(t, 40)...)
+	newReplicaSet(t, addrs, false, false).run(someFaults(t, 40)...)
 }
 
 // TestSoakFailoverUnderJava tests Go replicas under a controller in Java.
 func TestSoakFailoverUnderJava(t *testing.T) {
-	peer := RequireJava(t)
 	conf, addrs := controllerConf(t, 1)
-	javaNode(t, peer, "org.apache.rocketmq.controller.ControllerStartup", "-c", conf[0])
-	newReplicaSet(t, peer, addrs, false, false).run(syscall.SIGKILL, syscall.SIGTERM)
+	javaNode(t, "org.apache.rocketmq.controller.ControllerStartup", "-c", conf[0])
+	newReplicaSet(t, addrs, false, false).run(syscall.SIGKILL, syscall.SIGTERM)
 }
 
 // TestSoakMixedFailover tests a Go and a Java replica.
 func TestSoakMixedFailover(t *testing.T) {
-	peer := RequireJava(t)
 	conf, addrs := controllerConf(t, 1)
-	goController(t, conf[0])
-	newReplicaSet(t, peer, addrs, false, true).run(someFaults(t, 8)...)
+	goNode(t, "controller", conf[0])
+	newReplicaSet(t, addrs, false, true).run(someFaults(t, 8)...)
 }
 
 // someFaults chooses faults by a seed that it logs.

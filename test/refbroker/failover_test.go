@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
 	"context"
@@ -16,10 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles/javadist"
-	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -29,8 +28,8 @@ import (
 func TestFailover(t *testing.T) {
 	t.Parallel()
 	conf, addrs := controllerConf(t, 1)
-	goController(t, conf[0])
-	newReplicaSet(t, nil, addrs, false, false).run(syscall.SIGKILL, syscall.SIGTERM, syscall.SIGSTOP)
+	goNode(t, "controller", conf[0])
+	newReplicaSet(t, addrs, false, false).run(syscall.SIGKILL, syscall.SIGTERM, syscall.SIGSTOP)
 }
 
 // replicaSet has two brokers of one name under controllers, and the producers that send
@@ -48,13 +47,13 @@ type replicaSet struct {
 
 const failoverTopic = "Failover"
 
-func newReplicaSet(t *testing.T, peer *javadist.Distribution, controllers []string, java ...bool) *replicaSet {
+func newReplicaSet(t *testing.T, controllers []string, java ...bool) *replicaSet {
 	t.Helper()
 	s := &replicaSet{t: t, controllers: controllers, java: java, client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Second})}
 	t.Cleanup(s.client.Close)
 	s.nameServer = goNameServer(t)
 	for range java {
-		s.dirs = append(s.dirs, newStoreDir(t, peer, map[string]string{
+		s.dirs = append(s.dirs, newStoreDir(t, map[string]string{
 			"namesrvAddr": s.nameServer, "enableControllerMode": "true", "controllerAddr": strings.Join(controllers, ";"),
 			"brokerRole": "SLAVE", "brokerId": "-1", "allAckInSyncStateSet": "true", "bindAddress": "0.0.0.0",
 			"controllerHeartBeatTimeoutMills": "6000", "brokerHeartbeatInterval": "300", "haSendHeartbeatInterval": "1000",
@@ -103,15 +102,11 @@ func (s *replicaSet) checkSlaveLagVisible() {
 		s.t.Fatal(err)
 	}
 	defer admin.Close()
-	for end := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
+	harness.Eventually(s.t, func() error {
 		slaves, err := admin.Slaves(s.t.Context())
-		if slave := slaves[storeSettings["brokerName"]]; err == nil && len(slaves) == 1 && slave.Confirmed > 0 {
-			return
-		}
-		if time.Now().After(end) {
-			s.t.Fatalf("no slave with messages is seen: %+v, %v", slaves, err)
-		}
-	}
+		seen := err == nil && len(slaves) == 1 && slaves[storeSettings["brokerName"]].Confirmed > 0
+		return harness.Expect(seen, "no slave with messages is seen: %+v, %v", slaves, err)
+	})
 }
 
 // awaitInSync waits until both replicas are in sync and returns the index of the master.
@@ -128,10 +123,16 @@ func (s *replicaSet) awaitInSync() (leader int) {
 }
 
 // await polls the controllers until f accepts the state of the replicas.
-func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) *protocol.ReplicasInfo {
+func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) (accepted *protocol.ReplicasInfo) {
 	s.t.Helper()
-	var last error
-	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	defer func() {
+		for _, n := range s.nodes {
+			if accepted == nil && n != nil {
+				s.t.Logf("%s broker at %s:\n%s", n, n.addr, n.process.Output)
+			}
+		}
+	}()
+	harness.Eventually(s.t, func() (last error) {
 		for _, addr := range s.controllers {
 			resp, err := s.client.Invoke(s.t.Context(), addr, &protocol.Command{Code: protocol.CodeControllerGetSyncStateData, Body: []byte(`["broker-a"]`)})
 			var body protocol.BrokerReplicasInfo
@@ -139,18 +140,14 @@ func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) *pr
 				err = protocol.Unmarshal(resp.Body, &body)
 			}
 			if r, ok := body.ReplicasInfoTable["broker-a"]; err == nil && ok && f(&r) {
-				return &r
+				accepted = &r
+				return nil
 			}
-			last = errors.Join(err, fmt.Errorf("%s has %+v", addr, body.ReplicasInfoTable))
+			last = errors.Join(err, fmt.Errorf("want %s, but %s has %+v", what, addr, body.ReplicasInfoTable))
 		}
-	}
-	for _, n := range s.nodes {
-		if n != nil {
-			s.t.Logf("%s broker at %s:\n%s", n, n.addr, n.output)
-		}
-	}
-	s.t.Fatalf("not in time: %s: %v", what, last)
-	return nil
+		return last
+	})
+	return accepted
 }
 
 // injectFault signals the master, waits until the other broker acknowledges messages, and brings the old master
@@ -162,7 +159,7 @@ func (s *replicaSet) injectFault(old int, fault syscall.Signal) {
 	count := s.load.count(next)
 	switch fault {
 	case syscall.SIGSTOP:
-		if err := s.nodes[old].cmd.Process.Signal(fault); err != nil {
+		if err := s.nodes[old].process.Process.Signal(fault); err != nil {
 			s.t.Fatal(err)
 		}
 	default:
@@ -174,7 +171,7 @@ func (s *replicaSet) injectFault(old int, fault syscall.Signal) {
 		s.nodes[old] = s.dirs[old].start(s.java[old])
 		return
 	}
-	if err := s.nodes[old].cmd.Process.Signal(syscall.SIGCONT); err != nil {
+	if err := s.nodes[old].process.Process.Signal(syscall.SIGCONT); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -237,12 +234,9 @@ func (s *producerLoad) count(addr string) int {
 // await waits until a broker has acknowledged n messages.
 func (s *producerLoad) await(addr string, n int) {
 	s.t.Helper()
-	for end := time.Now().Add(waitTimeout); s.count(addr) < n; time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			s.t.Errorf("%s has acknowledged %d messages, want %d", addr, s.count(addr), n)
-			return
-		}
-	}
+	harness.Eventually(s.t, func() error {
+		return harness.Expect(s.count(addr) >= n, "%s has acknowledged %d messages, want %d", addr, s.count(addr), n)
+	})
 }
 
 // firstAfter returns the time from moment to a broker's first acknowledgement after it.
@@ -287,7 +281,7 @@ func controllerConf(t *testing.T, n int) (files, addrs []string) {
 	dir := t.TempDir()
 	var peers []string
 	for i := range n {
-		addrs = append(addrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(brokerPort(t))))
+		addrs = append(addrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(harness.BrokerPort(t))))
 		peers = append(peers, fmt.Sprintf("n%d-%s", i, addrs[i]))
 	}
 	for i := range n {
@@ -300,33 +294,4 @@ func controllerConf(t *testing.T, n int) (files, addrs []string) {
 		files = append(files, file)
 	}
 	return files, addrs
-}
-
-// goNode is a Go node that runs in the test's process.
-type goNode struct {
-	output *processOutput // standard output and error
-	stop   func()
-}
-
-// goController runs a Go controller until the test ends or stop is called.
-func goController(t *testing.T, conf string) *goNode {
-	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
-	n := &goNode{output: &processOutput{ready: make(chan struct{})}}
-	code := make(chan int, 1)
-	go func() { code <- cli.Run(ctx, []string{"controller", "-c", conf}, n.output, n.output) }()
-	stopped := false
-	n.stop = func() {
-		if stopped {
-			return
-		}
-		stopped = true
-		cancel()
-		if c := <-code; c != 0 {
-			t.Errorf("controller's exit code %d: %s", c, n.output)
-		}
-	}
-	t.Cleanup(n.stop)
-	n.output.await(t)
-	return n
 }

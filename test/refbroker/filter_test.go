@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"encoding/json"
@@ -11,9 +11,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 )
 
 // filterSettings have dispatch compute the bit maps, and retries filtered.
@@ -37,7 +37,6 @@ func (s *filterScript) record(format string, args ...any) {
 // responses and consumerFilter.json.
 func TestFilterTranscript(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	for name, settings := range map[string]map[string]string{
 		"on": filterSettings, "off": {"enablePropertyFilter": "false"},
 	} {
@@ -45,7 +44,7 @@ func TestFilterTranscript(t *testing.T) {
 			t.Parallel()
 			var output [2][]string
 			for i, java := range []bool{true, false} {
-				output[i] = filterTranscript(newStoreDir(t, peer, settings).start(java))
+				output[i] = filterTranscript(newStoreDir(t, settings).start(java))
 			}
 			for i, want := range output[0] {
 				if i >= len(output[1]) || output[1][i] != want {
@@ -111,7 +110,7 @@ func (s *filterScript) invoke(cmd *protocol.Command) *protocol.Command {
 	s.t.Helper()
 	resp, err := s.call(cmd)
 	if err != nil {
-		s.t.Fatalf("%v\n%s", err, s.node.output)
+		s.t.Fatalf("%v\n%s", err, s.node.process.Output)
 	}
 	return resp
 }
@@ -150,15 +149,11 @@ func (s *filterScript) heartbeats(version int64) {
 // dispatched waits until all messages can be pulled.
 func (s *filterScript) dispatched(n int64) {
 	for _, topic := range []string{filterTopic, "%RETRY%even"} {
-		for end := time.Now().Add(waitTimeout); ; time.Sleep(5 * time.Millisecond) {
+		harness.Eventually(s.t, func() error {
 			resp := s.mustCall(&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: fieldsOf("topic", topic, "queueId", "0")})
-			if at, _ := resp.Fields.Get("offset"); at == fmt.Sprint(n) {
-				break
-			}
-			if time.Now().After(end) {
-				s.t.Fatalf("%s broker does not dispatch\n%s", s.node, s.node.output)
-			}
-		}
+			at, _ := resp.Fields.Get("offset")
+			return harness.Expect(at == fmt.Sprint(n), "%s broker does not dispatch\n%s", s.node, s.process.Output)
+		})
 	}
 }
 
@@ -248,7 +243,6 @@ func (s *filterScript) file() {
 // TestJavaFiltersOnGo has the Java clients filter by SQL92 on a Go cluster.
 func TestJavaFiltersOnGo(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
-	c := goClusterWith(t, map[string]string{"enablePropertyFilter": "true"})
-	runClient(t, javaClient(t, peer, "Filters", c.NameServers()[0]))
+	c := harness.StartCluster(t, "go-single", map[string]string{"enablePropertyFilter": "true"})
+	harness.RunJavaClient(t, "Filters", c.NameServers()[0])
 }

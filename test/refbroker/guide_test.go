@@ -1,13 +1,14 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
+
+	"rmqbench/test/internal/harness"
 )
 
 // TestInstallationGuide builds the distribution and walks testdata/guide.sh. The guide has fixed addresses and ports,
@@ -27,18 +28,15 @@ func TestInstallationGuide(t *testing.T) {
 	if out, err := exec.Command("make", "-C", "../..", "dist", "DIST="+filepath.Join(dir, "dist")).CombinedOutput(); err != nil {
 		t.Fatalf("make dist: %v\n%s", err, out)
 	}
-	var out strings.Builder
 	script, err := filepath.Abs("testdata/guide.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
 	walk := isolated("sh", script)
-	walk.Dir, walk.Env, walk.Stdout, walk.Stderr = dir, []string{"PATH=" + os.Getenv("PATH")}, &out, &out
-	if err := startChild(walk); err != nil {
-		t.Fatal(err)
+	walk.Dir, walk.Env = dir, []string{"PATH=" + os.Getenv("PATH")}
+	p := harness.Start(t, walk)
+	if err := p.Wait(); err != nil {
+		t.Error(err)
 	}
-	if err := walk.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, &out)
-	}
-	t.Log(&out)
+	t.Log(p.Output)
 }

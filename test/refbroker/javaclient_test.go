@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"bytes"
@@ -12,38 +12,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"rmqbench/profiles/javadist"
+	"rmqbench/test/internal/harness"
 )
-
-// javaClient prepares a class of testdata that works on a cluster.
-func javaClient(t *testing.T, peer *javadist.Distribution, class, names string) *exec.Cmd {
-	t.Helper()
-	return javaCommand(t, peer, t.TempDir(), []string{"-Drocketmq.client.logUseSlf4j=true"}, class, names)
-}
-
-// runClient runs a client to its end, where it says "ok".
-func runClient(t *testing.T, cmd *exec.Cmd) {
-	t.Helper()
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := startChild(cmd); err != nil {
-		t.Fatal(err)
-	}
-	stuck := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
-	defer stuck.Stop()
-	if err := cmd.Wait(); err != nil || !strings.HasSuffix(strings.TrimSpace(out.String()), "ok") {
-		t.Errorf("%v\n%s", err, &out)
-	}
-}
 
 // The Java clients on the Go cluster: producers, push, pull and lite pull
 // consumers, retries and dead letters, queries and admin calls, with both
 // encodings and through TLS.
 func TestJavaClientsOnGo(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	for _, tc := range []struct {
 		name  string
 		flags []string
@@ -53,10 +30,8 @@ func TestJavaClientsOnGo(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			c := goCluster(t)
-			cmd := javaClient(t, peer, "Clients", c.NameServers()[0])
-			cmd.Args = slices.Insert(cmd.Args, 1, tc.flags...)
-			runClient(t, cmd)
+			c := harness.StartCluster(t, "go-single", nil)
+			harness.RunJavaClient(t, append(tc.flags, "Clients", c.NameServers()[0])...)
 		})
 	}
 }
@@ -66,21 +41,17 @@ func TestJavaClientsOnGo(t *testing.T) {
 // ours.
 func TestJavaStaticTopic(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
-	admin, err := adminProgram()
-	if err != nil {
-		t.Fatal(err)
-	}
+	admin := harness.Program(t, "mqadmin")
 	for _, java := range [][]string{nil, {"broker-a"}, {"broker-b"}} {
 		t.Run(fmt.Sprint("Java ", java), func(t *testing.T) {
 			t.Parallel()
 			names := goNameServer(t)
 			for _, name := range []string{"broker-a", "broker-b"} {
 				// Consumers in a long poll at a Java broker would see the move only when the poll expires.
-				newStoreDir(t, peer, map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
+				newStoreDir(t, map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
 			}
 			// Java's broker reports a successful start even if its first registration has failed.
-			retry(t, func() error {
+			harness.Eventually(t, func() error {
 				out, err := exec.Command(admin, "clusterList", "-n", names).CombinedOutput()
 				if !bytes.Contains(out, []byte("broker-a")) || !bytes.Contains(out, []byte("broker-b")) {
 					return errors.Join(fmt.Errorf("a broker has not registered:\n%s", out), err)
@@ -88,9 +59,7 @@ func TestJavaStaticTopic(t *testing.T) {
 				return nil
 			})
 			mappings := t.TempDir() // where mqadmin keeps them
-			cmd := javaClient(t, peer, "StaticTopics", names)
-			cmd.Args = slices.Insert(cmd.Args, 1, "-Djava.io.tmpdir="+mappings)
-			runClient(t, cmd)
+			harness.RunJavaClient(t, "-Djava.io.tmpdir="+mappings, "StaticTopics", names)
 			for _, c := range [][2]string{{"remappingStaticTopic -b broker-a", "new mapping"}, {"topicStatus", `__syslo__global__ +1 +0 +20000 `}} {
 				cmd := exec.Command(admin, strings.Fields(c[0]+" -t JavaStatic -n "+names)...)
 				cmd.Env = append(os.Environ(), "TMPDIR="+mappings)

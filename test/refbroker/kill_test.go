@@ -1,24 +1,20 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
-	"bufio"
-	"bytes"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 )
 
 // TestKill kills a broker under load a few times with SIGKILL. TestSoakKillBroker is the long version.
@@ -70,7 +66,6 @@ func killRounds(t *testing.T, flush string, rounds int) {
 // killOnOneStore kills the broker of one store several times, and reports whether all checks passed.
 func killOnOneStore(t *testing.T, random *rand.Rand, rounds int, sum *killStats) bool {
 	v := newKilledBroker(t, sum.flush)
-	defer v.kill()
 	v.start()
 	c := newKillCheck(t, v, rounds)
 	defer c.client.Close()
@@ -137,41 +132,22 @@ func (s *killStats) String() string {
 		s.recoveryTimes[len(s.recoveryTimes)/2].Round(time.Millisecond), s.recoveryTimes[len(s.recoveryTimes)-1].Round(time.Millisecond))
 }
 
-var brokerProgram = buildOnce("refbroker")
-
-// buildOnce returns a function that builds a program of this repository on its first call and returns its path.
-func buildOnce(name string) func() (path string, err error) {
-	return sync.OnceValues(func() (string, error) {
-		path := filepath.Join(filepath.Dir(program), name)
-		args := slices.Concat([]string{"build"}, buildFlags, []string{"-o", path, "rmqbench/cmd/" + name})
-		if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
-			return "", fmt.Errorf("building %s: %w\n%s", name, err, out)
-		}
-		return path, nil
-	})
-}
-
 // killedBroker is a broker that is killed and restarted on the same store.
 type killedBroker struct {
 	t                  *testing.T
 	nameServer, addr   string
 	dir, conf, program string
-	cmd                *exec.Cmd
-	output             bytes.Buffer
-	readers            sync.WaitGroup
+	process            *harness.Process // nil before the first start
 }
 
 // newKilledBroker prepares a broker with small files, so that some kills hit the creation of a file.
 func newKilledBroker(t *testing.T, flush string) *killedBroker {
 	t.Helper()
-	path, err := brokerProgram()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir, port := t.TempDir(), brokerPort(t)
+
+	dir, port := t.TempDir(), harness.BrokerPort(t)
 	v := &killedBroker{
 		t: t, nameServer: goNameServer(t), addr: fmt.Sprintf("127.0.0.1:%d", port),
-		dir: dir, conf: filepath.Join(dir, "broker.conf"), program: path,
+		dir: dir, conf: filepath.Join(dir, "broker.conf"), program: harness.Program(t, "refbroker"),
 	}
 	settings := fmt.Sprintf("brokerName=broker-a\nbrokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=%d\n"+
 		"storePathRootDir=%s\nflushDiskType=%s\nmappedFileSizeCommitLog=%d\nmappedFileSizeConsumeQueue=%d\n"+
@@ -187,52 +163,21 @@ func newKilledBroker(t *testing.T, flush string) *killedBroker {
 func (v *killedBroker) start() time.Duration {
 	v.t.Helper()
 	began := time.Now()
-	ready := v.spawn()
-	select {
-	case ok := <-ready:
-		if ok {
-			return time.Since(began)
-		}
-	case <-time.After(waitTimeout):
-	}
-	v.kill()
-	v.t.Fatalf("the broker did not get ready on %s:\n%s", v.dir, v.output.String())
-	return 0
+	v.process = harness.StartNode(v.t, v.command())
+	return time.Since(began)
 }
 
 // startAndKill starts the broker and kills it after a while, ready or not.
 func (v *killedBroker) startAndKill(after time.Duration) {
-	v.spawn()
+	v.process = harness.Start(v.t, v.command())
 	<-time.After(after)
 	v.kill()
 }
 
-// spawn starts the process. The channel reports whether it became ready.
-func (v *killedBroker) spawn() <-chan bool {
-	v.t.Helper()
-	v.output.Reset()
-	v.cmd = exec.Command(v.program, "broker", "-n", v.nameServer, "-c", v.conf)
-	v.cmd.Env = append(os.Environ(), "HOME="+v.dir)
-	out, in, err := os.Pipe()
-	if err != nil {
-		v.t.Fatal(err)
-	}
-	v.cmd.Stdout, v.cmd.Stderr = in, in
-	if err := startChild(v.cmd); err != nil {
-		v.t.Fatal(err)
-	}
-	in.Close()
-	ready := make(chan bool, 2)
-	v.readers.Go(func() {
-		defer out.Close()
-		for lines := bufio.NewScanner(io.TeeReader(out, &v.output)); lines.Scan(); {
-			if strings.Contains(lines.Text(), "boot success") {
-				ready <- true
-			}
-		}
-		ready <- false
-	})
-	return ready
+func (v *killedBroker) command() *exec.Cmd {
+	cmd := exec.Command(v.program, "broker", "-n", v.nameServer, "-c", v.conf)
+	cmd.Env = append(os.Environ(), "HOME="+v.dir)
+	return cmd
 }
 
 // cleanUp removes the store, or keeps it for inspection if the test has failed.
@@ -249,13 +194,4 @@ func (v *killedBroker) cleanUp() {
 	v.t.Logf("the store is kept in %s (%v)", kept, err)
 }
 
-// kill ends the broker with SIGKILL, if it runs, and waits until it is gone.
-func (v *killedBroker) kill() {
-	if v.cmd == nil {
-		return
-	}
-	_ = v.cmd.Process.Kill()
-	_ = v.cmd.Wait()
-	v.readers.Wait()
-	v.cmd = nil
-}
+func (v *killedBroker) kill() { v.process.Kill() }

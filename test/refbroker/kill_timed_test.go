@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import "testing"
 
@@ -9,7 +9,7 @@ import "testing"
 // Each message has to be there once in the end.
 func TestKillWithPendingDeliveries(t *testing.T) {
 	t.Parallel()
-	f := newStoreDir(t, nil, map[string]string{"transactionCheckInterval": "300", "transactionTimeOut": "1"})
+	f := newStoreDir(t, map[string]string{"transactionCheckInterval": "300", "transactionTimeOut": "1"})
 	n := f.start(false)
 	n.sendTimerMessages()
 	n.sendHalfMessages()

@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	msgledger "rmqbench/workloads/ledger"
@@ -73,7 +74,7 @@ func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
 // await repeats f until it succeeds, since a broker registers shortly after it is ready.
 func (c *killCheck) await(what string, f func(context.Context) error) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(c.t.Context(), harness.Timeout)
 	defer cancel()
 	for {
 		err := f(ctx)

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"fmt"
@@ -89,11 +89,10 @@ func badSends() []badSend {
 // same offsets.
 func TestLimits(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	settings := map[string]string{"maxMessageSize": fmt.Sprint(limitBody), "mappedFileSizeCommitLog": fmt.Sprint(1 << 20)}
 	var output [2][]string
 	for i, java := range []bool{true, false} {
-		output[i] = limitTranscript(newStoreDir(t, peer, settings).start(java))
+		output[i] = limitTranscript(newStoreDir(t, settings).start(java))
 	}
 	if !slices.Equal(output[0], output[1]) {
 		for i, want := range output[0] {

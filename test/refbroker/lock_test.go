@@ -1,23 +1,22 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"rmqbench/test/internal/harness"
 )
 
 // TestLock starts a second broker on a store that is in use: Go beside Java, Java beside Go, and Go beside Go.
 // The second must fail to start, and the first must keep working.
 func TestLock(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	for _, row := range []struct {
 		first, second bool // Java
 		says          string
@@ -28,7 +27,7 @@ func TestLock(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("Java %v then Java %v", row.first, row.second), func(t *testing.T) {
 			t.Parallel()
-			f := newStoreDir(t, peer, nil)
+			f := newStoreDir(t, nil)
 			n := f.start(row.first)
 			m := message{topic: plainTopic, body: "before"}
 			n.send(n.addr, m)
@@ -52,30 +51,20 @@ func TestLock(t *testing.T) {
 // exited.
 func (f *storeDir) startSecondBroker(java bool) string {
 	f.t.Helper()
-	other := node{storeDir: &storeDir{t: f.t, peer: f.peer, dir: f.dir, conf: filepath.Join(filepath.Dir(f.dir), "other.conf")}, java: java,
+	other := node{storeDir: &storeDir{t: f.t, dir: f.dir, conf: filepath.Join(filepath.Dir(f.dir), "other.conf")}, java: java,
 		home: filepath.Join(filepath.Dir(f.dir), "other")}
 	text, err := os.ReadFile(f.conf)
 	if err == nil {
-		text = bytes.Replace(text, fmt.Appendf(nil, "listenPort=%d", f.port), fmt.Appendf(nil, "listenPort=%d", brokerPort(f.t)), 1)
+		text = bytes.Replace(text, fmt.Appendf(nil, "listenPort=%d", f.port), fmt.Appendf(nil, "listenPort=%d", harness.BrokerPort(f.t)), 1)
 		err = os.WriteFile(other.conf, text, 0o644)
 	}
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	cmd := exec.Command(program, "node", "broker", "-c", other.conf)
-	if java {
-		cmd = other.javaCommand()
-	}
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := startChild(cmd); err != nil {
-		f.t.Fatal(err)
-	}
-	stuck := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
-	defer stuck.Stop()
-	_ = cmd.Wait()
+	cmd := harness.Start(f.t, other.command())
+	_ = cmd.AwaitExit()
 	if code := cmd.ProcessState.ExitCode(); code <= 0 || !java && code != 2 {
 		f.t.Errorf("%s broker was not refused: %s", &other, cmd.ProcessState)
 	}
-	return out.String()
+	return cmd.Output.String()
 }

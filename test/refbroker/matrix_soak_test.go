@@ -1,6 +1,6 @@
 //go:build soak && java
 
-package e2e
+package refbroker_test
 
 import (
 	"fmt"
@@ -16,7 +16,6 @@ import (
 // the first master is killed under load, the other one takes its place, and all
 // that either acknowledged is there.
 func TestSoakMatrix(t *testing.T) {
-	peer := RequireJava(t)
 	names := map[bool]string{false: "Go", true: "Java"}
 	pairs := [][2]bool{{false, false}, {false, true}, {true, false}, {true, true}}
 	var table strings.Builder
@@ -29,16 +28,16 @@ func TestSoakMatrix(t *testing.T) {
 		name string
 		pair func(t *testing.T, master, slave bool)
 	}{
-		{"no controller", func(t *testing.T, master, slave bool) { replicate(t, peer, master, slave) }},
+		{"no controller", func(t *testing.T, master, slave bool) { replicate(t, master, slave) }},
 		{"Go controller", func(t *testing.T, master, slave bool) {
 			conf, addrs := controllerConf(t, 1)
-			goController(t, conf[0])
-			newReplicaSet(t, peer, addrs, master, slave).run(syscall.SIGKILL)
+			goNode(t, "controller", conf[0])
+			newReplicaSet(t, addrs, master, slave).run(syscall.SIGKILL)
 		}},
 		{"Java controller", func(t *testing.T, master, slave bool) {
 			conf, addrs := controllerConf(t, 1)
-			javaNode(t, peer, "org.apache.rocketmq.controller.ControllerStartup", "-c", conf[0])
-			newReplicaSet(t, peer, addrs, master, slave).run(syscall.SIGKILL)
+			javaNode(t, "org.apache.rocketmq.controller.ControllerStartup", "-c", conf[0])
+			newReplicaSet(t, addrs, master, slave).run(syscall.SIGKILL)
 		}},
 	} {
 		fmt.Fprintf(&table, "| %s |", row.name)

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import "testing"
 
@@ -8,19 +8,18 @@ import "testing"
 // controller, one of which it makes master in place of the other.
 func TestMqadminReplication(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
-	a := startAdmin(t, peer)
+	a := startAdmin(t)
 	all := func(words ...string) []string { return words }
 
-	master, slave := newPair(t, peer, nil, nil)
+	master, slave := newPair(t, nil, nil)
 	m, s := master.start(false), slave.start(false)
 	m.awaitSlave()
 	a.want(all("#MasterAddr\t"+m.addr, "#SlaveNum\t1\n", "#InSyncSlaveNum\t1\n", " OK "), "haStatus", "-n", "127.0.0.1:1", "-b", m.addr)
 	a.want(all("#MasterAddr\t127.0.0.1:", "#CommitLogMaxOffset"), "haStatus", "-n", "127.0.0.1:1", "-b", s.addr)
 
 	conf, addrs := controllerConf(t, 1)
-	goController(t, conf[0])
-	r := newReplicaSet(t, peer, addrs, false, false)
+	goNode(t, "controller", conf[0])
+	r := newReplicaSet(t, addrs, false, false)
 	r.start()
 	leader := r.awaitInSync()
 	ns := r.nameServer

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"rmqbench/profiles"
-	"rmqbench/profiles/javadist"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -21,17 +21,15 @@ import (
 // TestMqadminOnGo runs Java's mqadmin against the Go cluster. Each command prepares the state for the next.
 func TestMqadminOnGo(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
-	mqadminTranscript(t, goCluster(t), peer)
+	mqadminTranscript(t, harness.StartCluster(t, "go-single", nil))
 }
 
 // TestMqadminOnJava checks that the same transcript holds for Apache RocketMQ, and that its nodes are gone
 // after Stop.
 func TestMqadminOnJava(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
-	c := javaCluster(t, nil)
-	mqadminTranscript(t, c, peer)
+	c := harness.StartCluster(t, "java-single", nil)
+	mqadminTranscript(t, c)
 	if got := c.Settings()["broker-a.heap"]; got != "512m" {
 		t.Errorf("heap is recorded as %q", got)
 	}
@@ -54,10 +52,10 @@ const (
 // 32 digits with an IPv4 address in it, more with IPv6.
 var uniqKeyForm = regexp.MustCompile(`\b[0-9A-F]{32,}\b`)
 
-func mqadminTranscript(t *testing.T, c profiles.Cluster, peer *javadist.Distribution) {
+func mqadminTranscript(t *testing.T, c profiles.Cluster) {
 	t.Helper()
-	ns, addr := c.NameServers()[0], broker(t, c)
-	a := startAdmin(t, peer)
+	ns, addr := c.NameServers()[0], harness.Broker(c)
+	a := startAdmin(t)
 	all := func(words ...string) []string { return words }
 
 	list := a.await(addr, "clusterList", "-n", ns)
@@ -109,18 +107,13 @@ func mqadminTranscript(t *testing.T, c profiles.Cluster, peer *javadist.Distribu
 
 // await repeats a command until it prints the word: registration with the name
 // server, dispatch and offset commits take their moment, on the Java broker too.
-func (a *mqadmin) await(word string, args ...string) string {
+func (a *mqadmin) await(word string, args ...string) (out string) {
 	a.t.Helper()
-	deadline := time.Now().Add(waitTimeout)
-	for {
-		out := a.run(args...)
-		if strings.Contains(out, word) {
-			return out
-		}
-		if time.Now().After(deadline) {
-			a.t.Fatalf("mqadmin %s: lacks %q:\n%s", strings.Join(args, " "), word, out)
-		}
-	}
+	harness.Eventually(a.t, func() error {
+		out = a.run(args...)
+		return harness.Expect(strings.Contains(out, word), "mqadmin %s: lacks %q:\n%s", strings.Join(args, " "), word, out)
+	})
+	return out
 }
 
 // consumeOne starts a member of the group, waits until it has the message, and
@@ -144,11 +137,11 @@ func consumeOne(t *testing.T, c profiles.Cluster) (end func()) {
 		if body != "hello" {
 			t.Errorf("consumed %q", body)
 		}
-	case <-time.After(waitTimeout):
+	case <-time.After(harness.Timeout):
 		t.Error("the message was not consumed")
 	}
 	return func() {
-		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), harness.Timeout)
 		defer cancel()
 		if err := member.Close(ctx); err != nil {
 			t.Error(err)

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 // Left out is what never ends (clusterRT), and what cannot be done twice: electMaster and
 // cleanBrokerMetadata.

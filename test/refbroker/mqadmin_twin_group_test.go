@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"os"
@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/test/internal/harness"
 )
 
 // Groups that were never online, that have a member, and that had one; the later ones
@@ -84,7 +85,7 @@ func groupTwins(w *twins) {
 // the same; it produces for TwinTill as well.
 func (w *twins) join(groups ...string) (leave func()) {
 	w.t.Helper()
-	member := remoting.NewClient(remoting.ClientOptions{Timeout: waitTimeout})
+	member := remoting.NewClient(remoting.ClientOptions{Timeout: harness.Timeout})
 	w.t.Cleanup(member.Close)
 	subscriptions := []protocol.SubscriptionData{{Topic: "TwinStock", SubString: "red || blue", TagsSet: []string{"red", "blue"}, ExpressionType: protocol.ExpressionTag}}
 	member.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) {

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"os"
@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/refbroker"
+	"rmqbench/test/internal/harness"
 )
 
 // twin is a command for which Java's mqadmin and ours must print the same.
@@ -53,21 +54,15 @@ type twins struct {
 	places []string // pairs of a word and its address
 }
 
-var adminProgram = buildOnce("mqadmin")
-
 func newTwins(t *testing.T) *twins {
 	t.Helper()
-	peer := RequireJava(t)
-	path, err := adminProgram()
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := harness.Program(t, "mqadmin")
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Brokers: 2, Slaves: 1, Controllers: 1, NameServer: map[string]string{"orderMessageEnable": "true"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Stop() })
-	w := &twins{t: t, java: startAdmin(t, peer), ours: path, names: c.NameServer(), places: []string{"NAMES", c.NameServer()}}
+	w := &twins{t: t, java: startAdmin(t), ours: path, names: c.NameServer(), places: []string{"NAMES", c.NameServer()}}
 	for _, n := range c.Brokers() {
 		switch {
 		case n.Name != "broker-a" && n.Master:

@@ -1,6 +1,6 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 // userTwins are about users, and what they may do.
 func userTwins(w *twins) {

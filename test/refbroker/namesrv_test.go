@@ -1,34 +1,33 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
+
+	"rmqbench/test/internal/harness"
 )
 
 // A Java broker that registers with the Go name server, seen through Java's
 // mqadmin, and what happens when that broker dies.
 func TestJavaBrokerOnGoNameServer(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	ns := goNameServer(t)
-	a := startAdmin(t, peer)
+	a := startAdmin(t)
 	for _, compressed := range []bool{false, true} {
-		n := newStoreDir(t, peer, map[string]string{"namesrvAddr": ns, "compressedRegister": fmt.Sprint(compressed)}).start(true)
+		n := newStoreDir(t, map[string]string{"namesrvAddr": ns, "compressedRegister": fmt.Sprint(compressed)}).start(true)
 		a.await(n.addr, "clusterList", "-n", ns)
 		a.want([]string{"TBW102", "broker-a"}, "topicList", "-n", ns)
 		if !compressed {
 			namesrvTranscript(a, ns, n.addr)
 		}
 		n.stop(true)
-		for deadline := time.Now().Add(waitTimeout); strings.Contains(a.run("clusterList", "-n", ns), n.addr); {
-			if time.Now().After(deadline) {
-				t.Fatalf("the dead broker is still listed (compressedRegister=%v)", compressed)
-			}
-		}
+		harness.Eventually(t, func() error {
+			listed := strings.Contains(a.run("clusterList", "-n", ns), n.addr)
+			return harness.Expect(!listed, "the dead broker is still listed (compressedRegister=%v)", compressed)
+		})
 	}
 }
 

@@ -1,39 +1,31 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
-	"rmqbench/profiles"
-	"rmqbench/profiles/javadist"
-	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/test/internal/harness"
 )
 
 // storeDir is a store directory that Go and Java brokers open one after the other, always with the same broker
 // name and address.
 type storeDir struct {
 	t            *testing.T
-	peer         *javadist.Distribution
 	dir          string // the store
 	conf         string // the file that -c names
 	addr         string // the broker's address for clients
@@ -57,19 +49,19 @@ var storeSettings = map[string]string{
 	"maxHashSlotNum":             "500", "maxIndexNum": "400", "messageIndexSafe": "true",
 	"maxMessageSize": "65536", "flushConsumerOffsetInterval": "300", "flushDelayOffsetInterval": "300",
 	"transactionCheckInterval": "3600000", "transactionOpBatchInterval": "100", "enablePropertyFilter": "true",
-	"reviveInterval": "100",
+	"reviveInterval": "100", "timerFlushIntervalMs": "5000",
 }
 
 // newStoreDir creates a store directory and its config file. In settings, {} stands for the directory's path.
-func newStoreDir(t *testing.T, peer *javadist.Distribution, settings map[string]string) *storeDir {
+func newStoreDir(t *testing.T, settings map[string]string) *storeDir {
 	t.Helper()
-	f := &storeDir{t: t, peer: peer, dir: filepath.Join(t.TempDir(), "store"), port: brokerPort(t)}
+	f := &storeDir{t: t, dir: filepath.Join(t.TempDir(), "store"), port: harness.BrokerPort(t)}
 	if l, err := net.Listen("tcp", "[::1]:0"); err == nil {
 		f.v6 = true
 		l.Close()
 	}
-	all := maps.Clone(storeSettings)
-	maps.Copy(all, javaSettings)
+	all := maps.Clone(harness.JavaSettings)
+	maps.Copy(all, storeSettings)
 	maps.Copy(all, settings)
 	if f.allFeatures = settings["enableLmq"] == "true"; f.allFeatures {
 		f.lightQueues = []string{"%LMQ%a", "%LMQ%b"}
@@ -93,67 +85,23 @@ func newStoreDir(t *testing.T, peer *javadist.Distribution, settings map[string]
 // node is a broker process that runs on a storeDir.
 type node struct {
 	*storeDir
-	java   bool
-	home   string // Java's user.home, which holds its logs
-	cmd    *exec.Cmd
-	output *processOutput
-	exited chan struct{} // closed when the process is gone; err is set then
-	err    error
-	client *remoting.Client
-}
-
-// processOutput collects a node's output, and closes ready when the node has started.
-type processOutput struct {
-	mu    sync.Mutex
-	text  bytes.Buffer
-	ready chan struct{}
-}
-
-func (o *processOutput) Write(b []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	was := bytes.Contains(o.text.Bytes(), []byte("boot success"))
-	o.text.Write(b)
-	if !was && bytes.Contains(o.text.Bytes(), []byte("boot success")) {
-		close(o.ready)
-	}
-	return len(b), nil
-}
-
-func (o *processOutput) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.String()
+	java    bool
+	home    string // Java's user.home, which holds its logs
+	process *harness.Process
+	client  *remoting.Client
 }
 
 // start starts a broker on the directory and waits until it is ready.
 func (f *storeDir) start(java bool) *node {
 	f.t.Helper()
 	f.starts++
-	n := &node{storeDir: f, java: java, output: &processOutput{ready: make(chan struct{})}}
+	n := &node{storeDir: f, java: java, home: filepath.Join(filepath.Dir(f.dir), fmt.Sprint("home", f.starts))}
 	if java {
-		defer acquireJVMSlot(f.t)()
-		n.home = filepath.Join(filepath.Dir(f.dir), fmt.Sprint("home", f.starts))
-		n.cmd = n.javaCommand()
-	} else {
-		n.cmd = exec.Command(program, "node", "broker", "-c", f.conf)
+		defer harness.AcquireJVMSlot()()
 	}
-	n.cmd.Stdout, n.cmd.Stderr = n.output, n.output
-	n.cmd.WaitDelay = 5 * time.Second
-	if err := startChild(n.cmd); err != nil {
-		f.t.Fatal(err)
-	}
-	n.exited = make(chan struct{})
-	go func() { n.err = n.cmd.Wait(); close(n.exited) }()
-	n.client = remoting.NewClient(remoting.ClientOptions{Timeout: waitTimeout})
-	f.t.Cleanup(func() { n.client.Close(); _ = n.cmd.Process.Kill(); <-n.exited })
-	select {
-	case <-n.output.ready:
-	case <-n.exited:
-		f.t.Fatalf("%s broker did not start: %v\n%s", n, n.err, n.output)
-	case <-time.After(waitTimeout):
-		f.t.Fatalf("%s broker is not ready\n%s", n, n.output)
-	}
+	n.process = harness.StartNode(f.t, n.command())
+	n.client = remoting.NewClient(remoting.ClientOptions{Timeout: harness.Timeout})
+	f.t.Cleanup(n.client.Close)
 	f.startTimes = append(f.startTimes, time.Now())
 	return n
 }
@@ -165,9 +113,20 @@ func (n *node) String() string {
 	return "Go"
 }
 
-func (n *node) javaCommand() *exec.Cmd {
+func (n *node) command() *exec.Cmd {
+	if n.java {
+		return harness.Java(n.t, n.home, "-Xms128m", "-Xmx256m", "org.apache.rocketmq.broker.BrokerStartup", "-c", n.conf)
+	}
+	return exec.Command(harness.Program(n.t, "refbroker"), "broker", "-c", n.conf)
+}
+
+// await polls until missing returns the empty string.
+func (n *node) await(missing func() string) {
 	n.t.Helper()
-	return javaCommand(n.t, n.peer, n.home, []string{"-Xms128m", "-Xmx256m"}, "org.apache.rocketmq.broker.BrokerStartup", "-c", n.conf)
+	harness.Eventually(n.t, func() error {
+		what := missing()
+		return harness.Expect(what == "", "%s broker: waited in vain for %s\n%s", n, what, n.process.Output)
+	})
 }
 
 // stop ends the broker with SIGKILL if kill is set, and otherwise with SIGTERM.
@@ -178,16 +137,9 @@ func (n *node) stop(kill bool) {
 	if kill {
 		s, n.killed = syscall.SIGKILL, true
 	}
-	if err := n.cmd.Process.Signal(s); err != nil {
-		n.t.Fatalf("%s broker is gone: %v\n%s", n, err, n.output)
-	}
-	select {
-	case <-n.exited:
-	case <-time.After(waitTimeout):
-		n.t.Fatalf("%s broker does not stop\n%s", n, n.output)
-	}
+	err := n.process.Stop(s)
 	if _, left := os.Stat(filepath.Join(n.dir, "abort")); kill != (left == nil) {
-		n.t.Errorf("%s broker stopped (%v, kill=%v): the file abort: %v\n%s", n, n.err, kill, left, n.output)
+		n.t.Errorf("%s broker stopped (%v, kill=%v): the file abort: %v\n%s", n, err, kill, left, n.process.Output)
 	}
 }
 
@@ -206,7 +158,7 @@ func (n *node) mustCall(cmd *protocol.Command) *protocol.Command {
 	n.t.Helper()
 	resp, err := n.call(cmd)
 	if err != nil {
-		n.t.Fatalf("%v\n%s", err, n.output)
+		n.t.Fatalf("%v\n%s", err, n.process.Output)
 	}
 	if resp.Status != protocol.RespSuccess {
 		n.t.Fatalf("%s broker, request %d %v: code %d, %s", n, cmd.Code, cmd.Fields, resp.Status, resp.Remark)
@@ -232,7 +184,7 @@ func fieldsOf(kv ...string) (f protocol.Fields) {
 	return f
 }
 
-// goNameServer runs a name server in the test's process and returns its address.
+// goNameServer starts a name server and returns its address.
 func goNameServer(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -241,47 +193,18 @@ func goNameServer(t *testing.T) string {
 	if err := os.WriteFile(file, []byte(settings), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	out, in := io.Pipe()
-	code := make(chan int, 1)
-	go func() {
-		code <- cli.Run(ctx, []string{"namesrv", "-c", file}, in, io.Discard)
-		in.Close()
-	}()
+	return "127.0.0.1:" + goNode(t, "namesrv", file).Await(`boot success.*:(\d+)\n`)[1]
+}
+
+// goNode starts a Go node, which has to stop cleanly when the test ends.
+func goNode(t *testing.T, role, conf string) *harness.Process {
+	t.Helper()
+	p := harness.StartNode(t, exec.Command(harness.Program(t, "refbroker"), role, "-c", conf))
 	t.Cleanup(func() {
-		cancel()
-		if c := <-code; c != 0 {
-			t.Errorf("name server's exit code %d", c)
+		_ = p.Process.Signal(syscall.SIGTERM) // the test may have stopped it
+		if err := p.AwaitExit(); err != nil {
+			t.Errorf("%s: %v\n%s", role, err, p.Output)
 		}
 	})
-	ready := regexp.MustCompile(`boot success.*:(\d+)$`)
-	for s := bufio.NewScanner(out); s.Scan(); {
-		if m := ready.FindStringSubmatch(s.Text()); m != nil {
-			go io.Copy(io.Discard, out) //nolint:errcheck // until the pipe is closed
-			return "127.0.0.1:" + m[1]
-		}
-	}
-	t.Fatal("the name server did not start")
-	return ""
-}
-
-// brokerPort reserves the ports of a broker, outside the ephemeral range.
-func brokerPort(t *testing.T) int {
-	t.Helper()
-	port, err := profiles.ReservePort(profiles.RoleBroker)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { profiles.ReleasePort(profiles.RoleBroker, port) })
-	return port
-}
-
-// await waits until the node is ready.
-func (o *processOutput) await(t *testing.T) {
-	t.Helper()
-	select {
-	case <-o.ready:
-	case <-time.After(waitTimeout):
-		t.Fatalf("the node did not start:\n%s", o)
-	}
+	return p
 }

@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
 	"fmt"
@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -21,18 +20,17 @@ const rejectionFile = "../../workloads/driver/rocketmq/testdata/rejections.tsv"
 // TestRejections provokes many kinds of rejection, and checks that rejectionFile has each response.
 func TestRejections(t *testing.T) {
 	t.Parallel()
-	checkRejections(t, nil, 13)
+	checkRejections(t, false, 13)
 }
 
-// checkRejections expects at least want different rejections from Java's broker, or from refbroker if peer is
-// nil.
-func checkRejections(t *testing.T, peer *javadist.Distribution, want int) {
+// checkRejections expects at least want different rejections from Java's broker or from refbroker.
+func checkRejections(t *testing.T, java bool, want int) {
 	settings := map[string]string{
 		"autoCreateTopicEnable": "false", "rejectTransactionMessage": "true", "timerWheelEnable": "true", "brokerFastFailureEnable": "true",
 		"sendThreadPoolQueueCapacity": "50", "enableSlaveActingMaster": "true",
 		"autoCreateSubscriptionGroup": "false",
 	}
-	r := &rejector{node: newStoreDir(t, peer, settings).start(peer != nil), known: knownRejections(t), seen: map[string]bool{}}
+	r := &rejector{node: newStoreDir(t, settings).start(java), known: knownRejections(t), seen: map[string]bool{}}
 	r.sends()
 	r.configured()
 	r.floods()

@@ -1,14 +1,14 @@
 //go:build java
 
-package e2e
+package refbroker_test
 
 import (
+	"fmt"
 	"maps"
 	"testing"
-	"time"
 
-	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 )
 
 // TestReplicate has a slave copy a master that stores every kind of record, kills
@@ -16,21 +16,20 @@ import (
 // for byte, with topics, groups and offsets, and its store has to be sound.
 func TestReplicate(t *testing.T) {
 	t.Parallel()
-	peer := RequireJava(t)
 	for _, row := range []struct {
 		name                  string
 		javaMaster, javaSlave bool
 	}{{name: "Go to Go"}, {name: "Java to Go", javaMaster: true}, {name: "Go to Java", javaSlave: true}} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			replicate(t, peer, row.javaMaster, row.javaSlave)
+			replicate(t, row.javaMaster, row.javaSlave)
 		})
 	}
 }
 
-func replicate(t *testing.T, peer *javadist.Distribution, javaMaster, javaSlave bool) {
+func replicate(t *testing.T, javaMaster, javaSlave bool) {
 	t.Helper()
-	master, slave := newPair(t, peer, map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2"}, nil)
+	master, slave := newPair(t, map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2"}, nil)
 	master.noAttributes = javaSlave
 	m, s := master.start(javaMaster), slave.start(javaSlave)
 	m.awaitSlave()
@@ -52,7 +51,7 @@ func replicate(t *testing.T, peer *javadist.Distribution, javaMaster, javaSlave 
 }
 
 // newPair creates the store directories of a master and its slave.
-func newPair(t *testing.T, peer *javadist.Distribution, both, ofMaster map[string]string) (master, slave *storeDir) {
+func newPair(t *testing.T, both, ofMaster map[string]string) (master, slave *storeDir) {
 	t.Helper()
 	settings := map[string]string{
 		"namesrvAddr": goNameServer(t), "slaveReadEnable": "true", "bindAddress": "0.0.0.0",
@@ -61,9 +60,9 @@ func newPair(t *testing.T, peer *javadist.Distribution, both, ofMaster map[strin
 	maps.Copy(settings, both)
 	mine := maps.Clone(settings)
 	maps.Copy(mine, ofMaster)
-	master = newStoreDir(t, peer, mine)
+	master = newStoreDir(t, mine)
 	settings["brokerRole"], settings["brokerId"] = "SLAVE", "1"
-	return master, newStoreDir(t, peer, settings)
+	return master, newStoreDir(t, settings)
 }
 
 // awaitSlave waits until a slave is connected and has what the master has.
@@ -82,27 +81,17 @@ func (n *node) awaitSlave() {
 // minute.
 func (n *node) awaitCopy(master *node) {
 	n.t.Helper()
-	begin := time.Now()
-	for {
-		time.Sleep(200 * time.Millisecond)
-		var want *contents
-		d := "it lacks topics"
-		if n.hasTopicsOf(master) {
-			want = master.read()
-			got := n.read()
-			if n.java { // Java does not copy the forbidden table
-				want.Forbidden, got.Forbidden = nil, nil
-			}
-			d = differences(want, got)
+	harness.Eventually(n.t, func() error {
+		if !n.hasTopicsOf(master) {
+			return fmt.Errorf("%s slave lacks topics of its %s master\n%s", n, master, n.process.Output)
 		}
-		if d == "" {
-			n.t.Logf("%s slave of a %s master: %d messages are equal after %s", n, master, want.count(), time.Since(begin).Round(time.Millisecond))
-			return
+		want, got := master.read(), n.read()
+		if n.java { // Java does not copy the forbidden table
+			want.Forbidden, got.Forbidden = nil, nil
 		}
-		if time.Since(begin) > waitTimeout {
-			n.t.Fatalf("%s slave serves (+) what its %s master does not (-):\n%s\n%s", n, master, shorten(d), n.output)
-		}
-	}
+		d := differences(want, got)
+		return harness.Expect(d == "", "%s slave serves (+) what its %s master does not (-):\n%s\n%s", n, master, shorten(d), n.process.Output)
+	})
 }
 
 // hasTopicsOf reports whether the broker has the topics of another.

@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
 	"maps"
@@ -28,7 +28,7 @@ type replier struct {
 // commit log. TestRepliesOnJava expects the same of Java's broker.
 func TestReplies(t *testing.T) {
 	t.Parallel()
-	checkReplies(newStoreDir(t, nil, nil).start(false))
+	checkReplies(newStoreDir(t, nil).start(false))
 }
 
 func checkReplies(n *node) {

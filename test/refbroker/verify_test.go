@@ -1,11 +1,13 @@
 //go:build e2e || java || soak
 
-package e2e
+package refbroker_test
 
 import (
 	"os/exec"
 	"strings"
 	"syscall"
+
+	"rmqbench/test/internal/harness"
 )
 
 // verify runs `refbroker store verify` on the stopped broker's store. It must report no errors, and after a
@@ -21,10 +23,7 @@ func (v *killedBroker) verify(when string, warnings bool) {
 // verify runs `refbroker store verify` on the stopped broker's store.
 func (n *node) verify() {
 	n.t.Helper()
-	path, err := brokerProgram()
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	path := harness.Program(n.t, "refbroker")
 	if out, err := exec.Command(path, "store", "verify", "-c", n.conf).CombinedOutput(); err != nil {
 		n.t.Errorf("what the %s broker left: %v\n%s", n, err, out)
 	} else {
@@ -35,13 +34,7 @@ func (n *node) verify() {
 // stop stops the broker cleanly.
 func (v *killedBroker) stop() {
 	v.t.Helper()
-	if err := v.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		v.t.Fatal(err)
-	}
-	err := v.cmd.Wait()
-	v.readers.Wait()
-	v.cmd = nil
-	if err != nil {
-		v.t.Fatalf("after SIGTERM: %v\n%s", err, v.output.String())
+	if err := v.process.Stop(syscall.SIGTERM); err != nil {
+		v.t.Fatalf("after SIGTERM: %v\n%s", err, v.process.Output)
 	}
 }

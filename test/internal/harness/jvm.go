@@ -1,6 +1,4 @@
-//go:build e2e || java || soak
-
-package e2e
+package harness
 
 import (
 	"context"
@@ -11,176 +9,121 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
-	"rmqbench/profiles"
 	"rmqbench/profiles/javadist"
 )
 
-// javaCache holds what makes JVMs start faster, since starts take most of the Java tests' time: the tests'
-// compiled classes, and a class data sharing archive of RocketMQ's classes, which halves a start.
-type javaCache struct {
-	classes string // directory
-	archive string // file; empty where there is none
-}
-
-// jvmSlots limits concurrent JVM starts to one per CPU. More would not finish sooner, and each start would
-// exceed its clients' timeouts.
-var jvmSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
-
-// acquireJVMSlot waits until a JVM may start. The caller calls done when it has started.
-func acquireJVMSlot(t *testing.T) (done func()) {
-	t.Helper()
-	select {
-	case jvmSlots <- struct{}{}:
-		return sync.OnceFunc(func() { <-jvmSlots })
-	case <-t.Context().Done():
-		t.Fatal("the test ended before Java could start")
-		return nil
-	}
-}
-
-// javaCommand prepares a JVM for a class of RocketMQ or of the tests, with its own home directory and
-// additional JVM options.
-func javaCommand(t *testing.T, peer *javadist.Distribution, home string, options []string, class string, args ...string) *exec.Cmd {
-	t.Helper()
-	parts := prepareJava(t, peer)
-	argv := append(javaOptions(parts), "-XX:+UseSerialGC", "-Duser.home="+home)
-	argv = append(append(argv, peer.ModuleFlags()...), options...)
-	argv = append(argv, "-cp", peer.Classpath+":"+parts.classes, class)
-	cmd := exec.Command(peer.Java, append(argv, args...)...)
-	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+peer.Home)
-	return cmd
-}
-
-// javaOptions make a JVM start fast. The optimizing compiler costs more than these tests gain from it, and TLS
-// costs each node seconds of CPU time to generate a key.
-func javaOptions(p javaCache) []string {
-	all := []string{
-		"-XX:TieredStopAtLevel=1", "-Dtls.server.mode=disabled",
-		// By default one slow request closes its connection, which fails all other requests on it.
-		"-Dcom.rocketmq.remoting.client.closeSocketIfTimeout=false", "-Dcom.rocketmq.remoting.client.connect.timeout=60000",
-	}
-	if p.archive != "" {
-		all = append(all, "-XX:SharedArchiveFile="+p.archive)
-	}
-	return all
-}
-
-// javaSettings keep an idle Java broker from using half a core: each flush of its timer wheel compares 39 MB
+// JavaSettings keep an idle Java broker from using half a core: each flush of its timer wheel compares 39 MB
 // byte by byte, its progress log scans the same bytes, and it spins until it first writes its transaction
 // metrics. They also turn off the fast failures that a busy test machine would trigger.
-var javaSettings = map[string]string{
-	"timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000", "transactionMetricFlushInterval": "300",
+var JavaSettings = map[string]string{
+	"timerFlushIntervalMs": "3600000", "timerProgressLogIntervalMs": "3600000", "transactionMetricFlushInterval": "300",
 	"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "60000",
 }
 
-var javaCacheOnce struct {
-	sync.Once
-	javaCache
-	err error
-}
+// QuickJVM has the options that make any JVM start fast. The optimizing compiler and the verification of classes cost
+// more than these tests gain from them.
+var QuickJVM = []string{"-XX:TieredStopAtLevel=1", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"}
 
-// prepareJava fills the cache on the first call.
-func prepareJava(t *testing.T, peer *javadist.Distribution) javaCache {
+// JVMOptions returns QuickJVM and the options for RocketMQ's JVMs.
+func JVMOptions(t testing.TB) []string {
 	t.Helper()
-	javaCacheOnce.Do(func() {
-		javaCacheOnce.classes = filepath.Join(filepath.Dir(program), "classes")
-		if javaCacheOnce.err = compileJava(peer, javaCacheOnce.classes); javaCacheOnce.err != nil {
-			return
-		}
-		var err error
-		if javaCacheOnce.archive, err = classArchive(peer); err != nil {
-			t.Logf("Java starts slowly, without an archive of its classes: %v", err)
-		}
-	})
-	if javaCacheOnce.err != nil {
-		t.Fatal(javaCacheOnce.err)
-	}
-	return javaCacheOnce.javaCache
+	java, err := prepareJava()
+	Must(t, err)
+	return append(slices.Clone(QuickJVM),
+		"-XX:SharedArchiveFile="+filepath.Join(java.dir, archiveName), // a JVM ignores it if it is missing, or for other jars
+		"-Dtls.server.mode=disabled",                                  // generating a key takes seconds
+		// By default one slow request closes its connection, which fails all other requests on it.
+		"-Dcom.rocketmq.remoting.client.closeSocketIfTimeout=false", "-Dcom.rocketmq.remoting.client.connect.timeout=60000")
 }
 
-// compileJava compiles testdata/*.java into a directory.
-func compileJava(peer *javadist.Distribution, into string) error {
-	jars, _ := filepath.Glob(filepath.Join(peer.Home, "lib", "*.jar"))
-	sources, _ := filepath.Glob("testdata/*.java")
-	args := append([]string{
-		"-XX:TieredStopAtLevel=1", "-m", "jdk.compiler/com.sun.tools.javac.Main", "-nowarn", "-encoding", "UTF-8", "-d", into, "-cp", strings.Join(jars, ":"),
-	}, sources...)
-	if out, err := exec.Command(peer.Java, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("compiling testdata/*.java: %w\n%s", err, out)
-	}
-	return nil
+// Java prepares a JVM with RocketMQ's jars and the classes of test/java. args are further options, the main class and
+// its arguments. RocketMQ writes its logs below home.
+func Java(t testing.TB, home string, args ...string) *exec.Cmd {
+	t.Helper()
+	java, err := prepareJava()
+	Must(t, err)
+	return java.command(home, slices.Concat(JVMOptions(t), []string{"-cp", java.Classpath + ":" + java.dir}, args)...)
 }
 
-// classArchive returns the path of the class archive in the user's cache, and creates it if necessary.
-func classArchive(peer *javadist.Distribution) (string, error) {
-	const firstThatCan = 13
-	if peer.Major < firstThatCan {
-		return "", errors.New("this version of Java cannot make one")
+// RunJavaClient runs a class of test/java to its end, where it prints "ok". args are as for Java.
+func RunJavaClient(t testing.TB, args ...string) {
+	t.Helper()
+	p := Start(t, Java(t, t.TempDir(), append([]string{"-Drocketmq.client.logUseSlf4j=true"}, args...)...))
+	if err := p.AwaitExit(); err != nil || !strings.HasSuffix(strings.TrimSpace(p.Output.String()), "ok") {
+		t.Errorf("%v\n%s", err, p.Output)
 	}
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", err
-	}
-	source, err := os.ReadFile("testdata/Archive.java")
-	if err != nil {
-		return "", err
-	}
-	jars, err := os.Stat(filepath.Join(peer.Home, "lib")) // an archive is valid only for these jars
-	if err != nil {
-		return "", err
-	}
-	sum := fnv.New64a()
-	fmt.Fprintln(sum, peer.JVM, peer.Classpath, peer.Version, jars.ModTime().UnixNano(), string(source))
-	path := filepath.Join(cache, "rmqbench", fmt.Sprintf("tests-%x.jsa", sum.Sum64()))
-	if _, err := os.Stat(path); err == nil {
-		return path, nil
-	}
-	return path, makeArchive(peer, path)
 }
 
-// makeArchive runs testdata/Archive.java, which loads all classes that the tests use, and renames the finished
-// archive to path.
-func makeArchive(peer *javadist.Distribution, path string) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	work, err := os.MkdirTemp(filepath.Dir(path), "archive-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(work)
-	var ports [2]int
-	for i, role := range []string{profiles.RoleNameServer, profiles.RoleBroker} {
-		if ports[i], err = profiles.ReservePort(role); err != nil {
+var jvmSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
+
+// AcquireJVMSlot waits until a JVM may start, and the caller calls release when it has started. More than one start for
+// each CPU would not finish sooner, and each would exceed its clients' timeouts.
+func AcquireJVMSlot() (release func()) {
+	jvmSlots <- struct{}{}
+	return func() { <-jvmSlots }
+}
+
+// javaBuild is RocketMQ's default distribution, and a directory in the user's cache with the compiled classes of
+// test/java and a class data sharing archive, which halves the start of a JVM.
+type javaBuild struct {
+	*javadist.Distribution
+	dir string
+}
+
+const archiveName = "classes.jsa"
+
+func (b *javaBuild) command(home string, args ...string) *exec.Cmd {
+	cmd := exec.Command(b.Java, slices.Concat(QuickJVM, b.ModuleFlags(), []string{"-XX:+UseSerialGC", "-Duser.home=" + home}, args)...)
+	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+b.Home)
+	return cmd
+}
+
+var prepareJava = sync.OnceValues(func() (b *javaBuild, err error) {
+	b = new(javaBuild)
+	return b, exclusively("java", func() error {
+		if b.Distribution, err = javadist.Find(context.Background()); err != nil {
 			return err
 		}
-		defer profiles.ReleasePort(role, ports[i])
-	}
-	names, broker, made := filepath.Join(work, "namesrv.conf"), filepath.Join(work, "broker.conf"), filepath.Join(work, "made.jsa")
-	err = errors.Join(
-		os.WriteFile(names, fmt.Appendf(nil, "listenPort=%d\n", ports[0]), 0o644),
-		os.WriteFile(broker, fmt.Appendf(nil, "brokerName=broker-a\nbrokerIP1=127.0.0.1\nbrokerIP2=127.0.0.1\nlistenPort=%d\nstorePathRootDir=%s\n"+
-			"mappedFileSizeCommitLog=1048576\nmappedFileSizeConsumeQueue=20000\nmaxHashSlotNum=500\nmaxIndexNum=400\n", ports[1], filepath.Join(work, "store")), 0o644),
-	)
-	if err != nil {
+		cache, cacheErr := os.UserCacheDir()
+		lib, err := os.Stat(filepath.Join(b.Home, "lib"))
+		if err = errors.Join(cacheErr, err); err != nil {
+			return err
+		}
+		sum := fnv.New64a()
+		fmt.Fprintln(sum, b.JVM, b.Classpath, lib.ModTime().UnixNano(), QuickJVM)
+		sources, _ := filepath.Glob(repository("test/java/*.java"))
+		for _, path := range sources {
+			text, _ := os.ReadFile(path) // the compiler reports a file that cannot be read
+			sum.Write(text)
+		}
+		b.dir = filepath.Join(cache, "rmqbench", fmt.Sprintf("tests-%x", sum.Sum64()))
+		if _, err := os.Stat(b.dir); err == nil {
+			return nil
+		}
+		return b.compile(sources)
+	})
+})
+
+// compile creates b.dir, which appears only when it is complete.
+func (b *javaBuild) compile(sources []string) error {
+	work := fmt.Sprint(b.dir, "-", os.Getpid())
+	defer os.RemoveAll(work)
+	made := filepath.Join(work, "made")
+	jars, _ := filepath.Glob(filepath.Join(b.Home, "lib", "*.jar"))
+	javac := []string{"-m", "jdk.compiler/com.sun.tools.javac.Main", "-nowarn", "-encoding", "UTF-8", "-d", made, "-cp", strings.Join(jars, ":")}
+	if err := run(b.command(work, append(javac, sources...)...)); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	args := append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:ArchiveClassesAtExit=" + made, "-Duser.home=" + work}, peer.ModuleFlags()...)
-	args = append(args, "-cp", peer.Classpath, "testdata/Archive.java", names, broker, fmt.Sprint("127.0.0.1:", ports[0]), fmt.Sprint("127.0.0.1:", ports[1]))
-	cmd := exec.CommandContext(ctx, peer.Java, args...) // run from source, because an archive's class path cannot contain a directory
-	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+peer.Home)
-	out, err := cmd.CombinedOutput()
-	if err == nil {
-		err = os.Rename(made, path)
+	if b.Major >= 13 { // Archive runs from source, because an archive's class path cannot contain a directory
+		archive := "-XX:ArchiveClassesAtExit=" + filepath.Join(made, archiveName)
+		if err := run(b.command(work, archive, "-cp", b.Classpath, repository("test/java/Archive.java"))); err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("%w\n%s", err, out)
-	}
-	return nil
+	return os.Rename(made, b.dir)
 }

@@ -8,14 +8,13 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"os/exec"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"rmqbench/profiles/profilestest"
 	"rmqbench/refbroker/protocol"
+	"rmqbench/test/internal/harness"
 )
 
 func TestJava(t *testing.T) {
@@ -27,7 +26,7 @@ func TestJava(t *testing.T) {
 }
 
 // javaClient is Apache RocketMQ's client. All its producers and consumers run in one JVM,
-// testdata/Agent.java, which takes commands on its standard input.
+// test/java/Agent.java, which takes commands on its standard input.
 type javaClient struct {
 	ids      atomic.Int64
 	results  sync.Map      // command id → chan agentEvent
@@ -60,12 +59,7 @@ type agentEvent struct {
 
 // startAgent starts the JVM. It exits when its input ends, even if this process is killed.
 func startAgent(t *testing.T) *javaClient {
-	peer := profilestest.JavaPeer(t)
-	args := append(peer.ModuleFlags(), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Duser.home="+t.TempDir(),
-		"-Dcom.rocketmq.remoting.client.connect.timeout="+millis(timeout), "-Dcom.rocketmq.remoting.client.closeSocketIfTimeout=false",
-		"-Drocketmq.client.rebalance.waitInterval=1000", "-Drocketmq.log.level=WARN",
-		"-cp", peer.Classpath, "testdata/Agent.java")
-	cmd := exec.Command(peer.Java, args...)
+	cmd := harness.Java(t, t.TempDir(), "-Drocketmq.client.rebalance.waitInterval=1000", "-Drocketmq.log.level=WARN", "Agent")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	in, inErr := cmd.StdinPipe()

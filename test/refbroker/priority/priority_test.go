@@ -18,6 +18,7 @@ import (
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
+	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgrpc"
 	"rmqbench/workloads/driver/grpc"
@@ -29,8 +30,8 @@ const timeout = 2 * time.Minute
 
 func TestPriorities(t *testing.T) {
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: true, Dir: t.TempDir()})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Stop()) })
+	harness.Must(t, err)
+	t.Cleanup(func() { harness.Must(t, c.Stop()) })
 	testCluster(t, c.NameServer(), c.Proxy())
 }
 
@@ -39,7 +40,7 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: timeout})
 	defer client.Close()
 	cluster, err := admin.At(client, nameServer).ClusterInfo(t.Context())
-	must(t, err)
+	harness.Must(t, err)
 	master := admin.At(client, cluster.BrokerAddrTable["broker-a"].BrokerAddrs[protocol.MasterID])
 	run := func(name string, test func(broker)) { t.Run(name, func(t *testing.T) { test(broker{master, t}) }) }
 	run("queue", testQueue)
@@ -58,9 +59,9 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 		run(name, func(b broker) {
 			b.createTopic(name, "PRIORITY", 8)
 			b.createTopic(name+"-normal", "NORMAL", 1)
-			await(b.t, func() error { _, err := admin.At(client, nameServer).Route(t.Context(), name+"-normal"); return err })
+			harness.Eventually(b.t, func() error { _, err := admin.At(client, nameServer).Route(t.Context(), name+"-normal"); return err })
 			d, err := open()
-			must(b.t, err)
+			harness.Must(b.t, err)
 			defer d.Close()
 			testDriver(b, d, name)
 		})
@@ -113,8 +114,8 @@ func testFactor(b broker) {
 			b.t.Errorf("the factor %s is accepted", value)
 		}
 	}
-	must(b.t, update(map[string]string{"+priority.factor": "0"}))
-	must(b.t, update(map[string]string{})) // keeps the factor
+	harness.Must(b.t, update(map[string]string{"+priority.factor": "0"}))
+	harness.Must(b.t, update(map[string]string{})) // keeps the factor
 	const n = 128
 	for _, kind := range []string{"PRIORITY", "NORMAL"} {
 		b.createTopic(kind, kind, 4)
@@ -139,7 +140,7 @@ func testFactor(b broker) {
 	wantSorted("fair", "PRIORITY", false)
 	wantSorted("strict", "PRIORITY", true)
 	wantSorted("strict", "NORMAL", false)
-	must(b.t, update(map[string]string{"-priority.factor": ""}))
+	harness.Must(b.t, update(map[string]string{"-priority.factor": ""}))
 	for i := range n {
 		b.send("PRIORITY", 0, "m", fmt.Sprint(i%4), "")
 	}
@@ -166,8 +167,8 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	t, results := b.t, make(chan driver.Result, 1)
 	if proxy, ok := d.(driver.Preflight); ok {
 		priority := []driver.MessageType{driver.TypePriority}
-		await(t, func() error { return proxy.CheckSend(t.Context(), "", topic, priority) })
-		await(t, func() error {
+		harness.Eventually(t, func() error { return proxy.CheckSend(t.Context(), "", topic, priority) })
+		harness.Eventually(t, func() error {
 			err := proxy.CheckSend(t.Context(), "", topic+"-normal", priority)
 			if err == nil {
 				t.Fatal("a normal topic accepts priorities")
@@ -178,7 +179,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 		})
 	}
 	var p driver.Producer
-	await(t, func() (err error) { // clients have timeouts that a stall exceeds
+	harness.Eventually(t, func() (err error) { // clients have timeouts that a stall exceeds
 		p, err = d.NewProducer(t.Context(), driver.ProducerConfig{
 			Group: "p", Instance: "p-" + topic, Topic: topic, MaxInFlight: 1, Timeout: timeout,
 			Done: func(_ *driver.Message, r driver.Result) { results <- r },
@@ -187,7 +188,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	})
 	defer p.Close(context.Background())
 	for _, priority := range []uint8{1, 5, 0, 7, 3} {
-		await(t, func() error { // a proxy's requests to the broker may time out on a busy machine
+		harness.Eventually(t, func() error { // a proxy's requests to the broker may time out on a busy machine
 			p.Send(&driver.Message{Topic: topic, Queue: -1, Body: []byte("m"), Called: time.Now(), HasPriority: true, Priority: priority})
 			if r := <-results; r.Outcome != driver.Acked {
 				return fmt.Errorf("%+v", r)
@@ -197,10 +198,10 @@ func testDriver(b broker, d driver.Driver, topic string) {
 		b.awaitOffset(topic, int32(priority), 0)
 	}
 	group := protocol.NewSubscriptionGroupConfig(topic)
-	must(t, b.CreateGroup(t.Context(), &group))
+	harness.Must(t, b.CreateGroup(t.Context(), &group))
 	received := make(chan uint8, 100)
 	var c driver.Consumer
-	await(t, func() (err error) {
+	harness.Eventually(t, func() (err error) {
 		c, err = d.NewConsumer(t.Context(), driver.ConsumerConfig{
 			Group: topic, Instance: "c-" + topic, Topic: topic, Tags: "*", Mode: driver.Pop, Threads: 1, PullBatch: 32, Invisible: time.Hour,
 			Handle: func(r *driver.Received) error { received <- r.Priority; return nil },
@@ -209,7 +210,7 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	})
 	defer c.Close(context.Background())
 	var got []uint8
-	await(t, func() error {
+	harness.Eventually(t, func() error {
 		for len(received) > 0 {
 			got = slices.Compact(append(got, <-received)) // a repeated send may have been stored twice
 		}
@@ -230,7 +231,7 @@ type broker struct {
 }
 
 func (b broker) createTopic(topic, kind string, queues int32) {
-	must(b.t, b.CreateTopic(b.t.Context(), &protocol.CreateTopicRequestHeader{
+	harness.Must(b.t, b.CreateTopic(b.t.Context(), &protocol.CreateTopicRequestHeader{
 		Topic: topic, DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: queues, WriteQueueNums: queues,
 		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag, Attributes: protocol.Some("+message.type=" + kind),
 	}))
@@ -238,8 +239,8 @@ func (b broker) createTopic(topic, kind string, queues int32) {
 
 // set changes a setting until the test ends.
 func (b broker) set(key, value, afterwards string) {
-	must(b.t, b.UpdateConfig(b.t.Context(), admin.Broker, key, value))
-	b.t.Cleanup(func() { must(b.t, b.UpdateConfig(context.Background(), admin.Broker, key, afterwards)) })
+	harness.Must(b.t, b.UpdateConfig(b.t.Context(), admin.Broker, key, value))
+	b.t.Cleanup(func() { harness.Must(b.t, b.UpdateConfig(context.Background(), admin.Broker, key, afterwards)) })
 }
 
 // send returns the queue in which a message is stored, when it can be popped. Empty properties are left out.
@@ -253,15 +254,15 @@ func (b broker) send(topic string, queue int32, body, priority, shardingKey stri
 	resp, err := b.Do(b.t.Context(), &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
 		ProducerGroup: "p", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, QueueID: queue, Properties: string(properties),
 	}})
-	must(b.t, err)
+	harness.Must(b.t, err)
 	var h protocol.SendMessageResponseHeader
-	must(b.t, h.Decode(resp.Fields))
+	harness.Must(b.t, h.Decode(resp.Fields))
 	b.awaitOffset(topic, h.QueueID, h.QueueOffset)
 	return h.QueueID
 }
 
 func (b broker) awaitOffset(topic string, queue int32, offset int64) {
-	await(b.t, func() error {
+	harness.Eventually(b.t, func() error {
 		end, err := b.MaxOffset(b.t.Context(), &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: queue})
 		if err == nil && end <= offset {
 			return fmt.Errorf("queue %d of %s ends at %d", queue, topic, end)
@@ -277,8 +278,8 @@ func (b broker) pop(group, topic string, n int, batch int32) (all []protocol.Mes
 			ConsumerGroup: group, Topic: topic, QueueID: -1, MaxMsgNums: batch, InvisibleTime: time.Hour.Milliseconds(),
 			BornTime: time.Now().UnixMilli(), PollTime: timeout.Milliseconds(), InitMode: protocol.PopFromMin,
 		}))
-		must(b.t, err)
-		must(b.t, protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error { all = append(all, *m); return nil }))
+		harness.Must(b.t, err)
+		harness.Must(b.t, protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error { all = append(all, *m); return nil }))
 	}
 	return all
 }
@@ -291,21 +292,4 @@ func (b broker) wantOrder(group, topic, want string) {
 	if strings.Join(got, " ") != want {
 		b.t.Errorf("group %s popped %v, want %s", group, got, want)
 	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// await calls try until it succeeds.
-func await(t *testing.T, try func() error) {
-	t.Helper()
-	err := try()
-	for end := time.Now().Add(timeout); err != nil && time.Now().Before(end); err = try() {
-		time.Sleep(5 * time.Millisecond)
-	}
-	must(t, err)
 }

@@ -1,0 +1,35 @@
+//go:build java
+
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"rmqbench/profiles/faults"
+	"rmqbench/results/secret"
+	"rmqbench/test/internal/harness"
+)
+
+func TestNodeFaultsOnJava(t *testing.T) {
+	t.Parallel()
+	injectNodeFaults(t, harness.StartCluster(t, "java-single", nil), faults.Kill, faults.Freeze) // a clean stop would take half a minute
+}
+
+// TestRunOnJava runs the smoke workload against Java's broker, with access control and TLS.
+func TestRunOnJava(t *testing.T) {
+	t.Parallel()
+	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", "java-single",
+		"--set", "java.heap=512m", "--set", "java.warmUp=false", "--set", "phases.warm-up.duration=1s", "--set", "phases.rush.duration=1s", "--set", "tls=true",
+		"--set", "accessKey=bench", "--set", "broker.authenticationEnabled=true", "--set", "broker.authorizationEnabled=true")...)
+	options := append(harness.JVMOptions(t), "-Dtls.server.mode=enforcing", "-Dtls.enable=true")
+	c.Env = append(c.Env, "JAVA_TOOL_OPTIONS="+strings.Join(options, " "), "RMQBENCH_SECRET_KEY=hush")
+	c.run(t, 0)
+	rec := c.record(t, "one")
+	if l := rec.Run.Ledger; l.Acked == 0 || l.Lost != 0 || rec.Run.Profile.Kind != "java" {
+		t.Errorf("%+v on %+v", l, rec.Run.Profile)
+	}
+	if s := rec.Run.Profile.Settings; s["authenticationEnabled"] != "true" || s["initAuthenticationUser"] != secret.Concealed {
+		t.Errorf("settings %v", s)
+	}
+}

@@ -1,5 +1,0 @@
-//go:build (e2e || java || soak) && race
-
-package main
-
-const raceEnabled = true
