@@ -126,9 +126,9 @@ func (a *Admin) nodeWithin(addr string, timeout time.Duration) admin.Client {
 	})
 }
 
-// Ping requests the runtime information of every master. Any response shows that it is alive, even the error
-// that Java's broker sends in its first seconds. Ping fails if a master does not respond, or if this client
-// cannot authenticate.
+// Ping requests the configuration of every master; any response shows that it is alive. It fails if a master does not
+// respond, or if this client cannot authenticate. The runtime information would be a poor probe, because Java's broker
+// scans its whole timer wheel for it, which can take seconds.
 func (a *Admin) Ping(ctx context.Context) error {
 	masters, err := a.nameServers.masters(ctx)
 	if errors.Is(err, ErrCluster) {
@@ -138,7 +138,7 @@ func (a *Admin) Ping(ctx context.Context) error {
 	}
 	var failed error
 	for name, addr := range masters {
-		_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeGetBrokerRuntimeInfo, nil))
+		_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeGetBrokerConfig, nil))
 		switch {
 		case errors.Is(err, driver.ErrUnauthenticated): // the other masters would say the same
 			return i18n.Errorf("broker %s: %w", name, err)
