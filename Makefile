@@ -19,15 +19,16 @@ dist: ## the Go programs in the layout of a RocketMQ distribution, into DIST; an
 test: ## the tests of each package
 	$(GO) test ./...
 
-test-e2e: ## the programs and drivers from outside, in real time
-	$(GO) test -tags e2e -timeout 20m ./test/e2e/... ./test/peers ./test/plant
+# $(call tagged,TAG) has the arguments of go test that select the tests in the files whose build constraint begins with TAG.
+files = $(shell grep -rlE --include='*_test.go' '^//go:build .?$(1)' .)
+tagged = -tags $(1) -run '^($(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(files) | cut -d ' ' -f 2 | paste -sd '|' -))$$' $(sort $(dir $(files)))
 
-# The tests in files with the build tag "java", one package at a time: Java's clients have fixed
-# timeouts, which expire when too many JVMs start at once.
-JAVA_FILES = $(shell grep -rlE --include='*_test.go' '^//go:build java' .)
-JAVA_TESTS = $(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(JAVA_FILES) | cut -d ' ' -f 2 | paste -sd '|' -)
+# go test cannot tell that the programs have changed, so the suites that run them must not use its cache.
+test-e2e: ## the programs and drivers from outside, and the slow tests of the packages
+	@$(GO) test -count 1 -p 3 -timeout 20m $(call tagged,e2e)
+
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools; needs Java
-	@$(GO) test -tags java -p 1 -timeout 20m -run '^($(JAVA_TESTS))$$' $(sort $(dir $(JAVA_FILES)))
+	@$(GO) test -count 1 -p 2 -timeout 20m $(call tagged,java)
 
 test-peers: ## the drivers and profiles of Kafka, RabbitMQ and ActiveMQ; needs Java, and rabbitmq-server on the PATH
 	RMQBENCH_PEERS=1 $(GO) test -tags e2e -count 1 -timeout 20m -run '^TestPeer' ./test/peers

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -30,6 +31,7 @@ const fakeModeEnv = "RMQBENCH_TEST_PLAY"
 func TestMain(m *testing.M) {
 	switch os.Getenv(fakeModeEnv) {
 	case "":
+		_ = flag.Set("test.parallel", "8") // the tests mostly wait
 		os.Exit(m.Run())
 	case "parent":
 		runFakeParent(func(Cluster) error { return nil })

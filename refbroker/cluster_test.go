@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"os"
 	"sync"
 	"testing"
@@ -17,7 +18,10 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-func TestMain(m *testing.M) { leaktest.RaiseParallelism(); os.Exit(m.Run()) }
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "16") // the tests mostly wait
+	m.Run()
+}
 
 func startCluster(t *testing.T, cfg refbroker.Config) *refbroker.Cluster {
 	t.Helper()

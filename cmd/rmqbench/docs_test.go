@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"rmqbench/workloads"
@@ -37,6 +38,8 @@ func documented(t *testing.T, page string) (all [][]string) {
 	return all
 }
 
+var builtInWorkloads = sync.OnceValue(workloads.Library)
+
 // isRunnable reports whether a command runs a built-in workload and has no placeholders.
 func isRunnable(args []string) bool {
 	if len(args) < 2 || !slices.Contains([]string{"run", "capacity", "compare"}, args[0]) {
@@ -45,7 +48,7 @@ func isRunnable(args []string) bool {
 	own := func(arg string) bool { return strings.ContainsAny(arg, "…$") || strings.HasSuffix(arg, ".yaml") }
 	name := strings.TrimSuffix(filepath.Base(args[1]), ".yaml") + ".yaml"
 	return !slices.ContainsFunc(args[2:], own) &&
-		slices.ContainsFunc(workloads.Library(), func(e workloads.Entry) bool { return e.Name == name })
+		slices.ContainsFunc(builtInWorkloads(), func(e workloads.Entry) bool { return e.Name == name })
 }
 
 // The flags of every documented command exist, and its dry run succeeds.

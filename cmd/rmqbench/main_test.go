@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"io"
 	"io/fs"
 	"net"
@@ -28,6 +29,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && slices.Contains([]string{"echo", "cluster", "generator", "report"}, os.Args[1]) {
 		os.Exit(processState().main(context.Background()))
 	}
+	_ = flag.Set("test.parallel", "12") // the tests mostly wait
 	code := m.Run()
 	removeTempFiles()
 	os.Exit(code)

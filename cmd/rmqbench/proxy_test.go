@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"rmqbench/profiles"
@@ -126,6 +127,7 @@ func TestWrongPort(t *testing.T) {
 	}()
 	addresses := strings.NewReplacer("NS", c.NameServer(), "BROKER", c.Brokers()[0].Addr, "GRPC", c.Proxy(), "REMOTING", c.RemotingProxy(),
 		"WEB", web.Listener.Addr().String(), "OTHER", other.Addr().String())
+	var runs sync.WaitGroup // some wait for a timeout
 	for args, want := range map[string]string{
 		"--namesrv GRPC":                    "is a gRPC proxy: use --endpoint GRPC in place of namesrv",
 		"--namesrv NS;REMOTING":             "namesrv REMOTING is the remoting port of a proxy: use --endpoint REMOTING",
@@ -137,9 +139,10 @@ func TestWrongPort(t *testing.T) {
 		"--endpoint GRPC --driver wire":     "grpc, or give the driver wire the proxy's remoting port",
 		"--endpoint REMOTING --driver grpc": "is the remoting port of a proxy: use --driver client-go or wire",
 	} {
-		wantUsageError(t, addresses.Replace(args), addresses.Replace(want))
-		wantUsageError(t, addresses.Replace(args)+" --set tls=true", addresses.Replace(want))
+		runs.Go(func() { wantUsageError(t, addresses.Replace(args), addresses.Replace(want)) })
+		runs.Go(func() { wantUsageError(t, addresses.Replace(args)+" --set tls=true", addresses.Replace(want)) })
 	}
+	runs.Wait()
 	for endpoint, want := range map[string]string{c.Proxy(): "grpc", c.RemotingProxy(): "client-go"} {
 		j, err := runner.Prepare(runner.Options{Workload: "smoke.yaml", Profile: "external", Set: []string{"endpoint=" + endpoint}})
 		if err != nil || j.Options.Driver != want {

@@ -193,7 +193,7 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	}
 	t.Parallel()
 	root := filepath.Join(t.TempDir(), "series")
-	args := []string{"run", "smoke.yaml", "--driver", "wire", "--quiet", "--out", root, "--repeat", "3", "--set", "scale=0.2"}
+	args := []string{"run", writeFile(t, t.TempDir(), "sale.yaml", tinySale), "--driver", "wire", "--quiet", "--out", root, "--repeat", "3", "--set", "scale=0.2"}
 	if _, stderr, code := execute(t, append(args, "--dry-run")...); code != 0 {
 		t.Fatalf("%d: %s", code, stderr)
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -20,7 +21,6 @@ import (
 	"time"
 
 	"rmqbench/refbroker/internal/conf"
-	"rmqbench/refbroker/internal/leaktest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asNode) != "" {
 		os.Exit(Run(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
 	}
-	leaktest.RaiseParallelism()
+	_ = flag.Set("test.parallel", "16") // the tests mostly wait
 	os.Exit(m.Run())
 }
 

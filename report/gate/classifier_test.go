@@ -1,3 +1,5 @@
+//go:build e2e
+
 package gate
 
 import (
@@ -156,7 +158,7 @@ func TestGateAsClassifier(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the last digit of a logarithm may differ on " + runtime.GOARCH)
 	}
-	const begin, end = "<!-- classifier: made by go test ./report/gate -run Classifier -update -->\n", "<!-- end -->"
+	const begin, end = "<!-- classifier: made by go test -tags e2e ./report/gate -run Classifier -update -->\n", "<!-- end -->"
 	path := filepath.Join("..", "..", "docs", "gate.md")
 	doc, err := os.ReadFile(path)
 	if err != nil {

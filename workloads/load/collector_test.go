@@ -1,7 +1,6 @@
 package load
 
 import (
-	"runtime"
 	"testing"
 	"time"
 
@@ -47,34 +46,6 @@ func TestTimelineHasRejections(t *testing.T) {
 		}
 		if o := operation(t, r, "rush", results.OpReply); o.Latency.Failed != failed || o.Planned != requested {
 			t.Errorf("%d of %d requests failed, on the timeline %d of %d", o.Latency.Failed, o.Planned, failed, requested)
-		}
-	})
-}
-
-// TestSoakStaysFlat: an hour of load leaves no more in memory than ten minutes.
-func TestSoakStaysFlat(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
-	tg := newTarget()
-	cfg := configOf(tg, simplePlan(50, time.Hour))
-	var early, late uint64
-	cfg.Progress = func(s results.Snapshot) {
-		for at, heap := range map[time.Duration]*uint64{10 * time.Minute: &early, 59 * time.Minute: &late} {
-			if s.Elapsed >= at && *heap == 0 {
-				var m runtime.MemStats
-				runtime.GC()
-				runtime.ReadMemStats(&m)
-				*heap = m.HeapAlloc
-			}
-		}
-	}
-	run(t, cfg, tg, func(r *results.Run) {
-		if n := operation(t, r, "rush", results.OpSend).Count; n != 180_000 {
-			t.Errorf("%d messages", n)
-		}
-		if early == 0 || late > early+256<<10 {
-			t.Errorf("%d KiB after ten minutes, %d KiB after an hour", early>>10, late>>10)
 		}
 	})
 }

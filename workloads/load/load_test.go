@@ -32,8 +32,14 @@ func run(t *testing.T, cfg Config, tg *target, check func(*results.Run)) {
 			t.Errorf("%d producers and consumers were not closed", tg.open)
 		}
 		check(r)
+		possible := map[string]bool{}
 		for _, m := range (&results.Record{Run: *r}).Metrics() {
-			if !slices.ContainsFunc(PossibleMetrics(cfg.Plan, m.Name), func(f results.Metric) bool { return f.Name == m.Name }) {
+			if !possible[m.Name] {
+				for _, p := range PossibleMetrics(cfg.Plan, m.Name) {
+					possible[p.Name] = true
+				}
+			}
+			if !possible[m.Name] {
 				t.Errorf("the run has a metric %s, and its plan cannot have one", m.Name)
 			}
 		}

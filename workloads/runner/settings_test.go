@@ -2,6 +2,7 @@ package runner
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -31,13 +32,11 @@ func TestFoldCommonSettings(t *testing.T) {
 func TestLibrarySettings(t *testing.T) {
 	t.Parallel()
 	o := Options{NodeSchema: cli.Schema{}}
-	for _, p := range profiles.Library() {
-		for _, entry := range workloads.Library() {
-			plan, err := workloads.Load(entry.Name, workloads.Options{})
-			if err == nil && !p.HasJavaNodes() {
-				_, err = o.checkSettings(p, plan, overrides{})
-			}
-			if err != nil {
+	all := slices.DeleteFunc(profiles.Library(), (*profiles.Profile).HasJavaNodes)
+	for _, entry := range workloads.Library() {
+		plan := must(workloads.Load(entry.Name, workloads.Options{}))
+		for _, p := range all {
+			if _, err := o.checkSettings(p, plan, overrides{}); err != nil {
 				t.Errorf("%s on %s: %v", entry.Name, p.Name, err)
 			}
 		}

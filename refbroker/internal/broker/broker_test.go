@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -23,7 +24,7 @@ import (
 
 // Raft leaves some requests of the controllers without a response, as in package controller.
 func TestMain(m *testing.M) {
-	leaktest.RaiseParallelism()
+	_ = flag.Set("test.parallel", "16") // the tests mostly wait
 	leaktest.Main(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }
 

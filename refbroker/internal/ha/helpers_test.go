@@ -3,21 +3,23 @@ package ha
 import (
 	"bytes"
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/internal/leaktest"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 )
 
-func TestMain(m *testing.M) { leaktest.RaiseParallelism(); os.Exit(m.Run()) }
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "16") // the tests mostly wait
+	m.Run()
+}
 
 const testFileSize = 64 << 10
 

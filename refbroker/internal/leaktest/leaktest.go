@@ -3,11 +3,8 @@
 package leaktest
 
 import (
-	"flag"
 	"fmt"
 	"os"
-	"runtime"
-	"strconv"
 	"testing"
 	"time"
 
@@ -33,13 +30,4 @@ func Main(m *testing.M, options ...goleak.Option) {
 		}
 	}
 	os.Exit(code)
-}
-
-// RaiseParallelism sets -test.parallel to four times GOMAXPROCS unless it was given. It is for packages whose
-// tests mostly wait.
-func RaiseParallelism() {
-	flag.Parse()
-	if n := flag.Lookup("test.parallel"); n.Value.String() == n.DefValue {
-		_ = n.Value.Set(strconv.Itoa(4 * runtime.GOMAXPROCS(0)))
-	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -28,6 +29,7 @@ func TestMain(m *testing.M) {
 		fmt.Println("skipped: the official client has data races of its own")
 		return
 	}
+	_ = flag.Set("test.parallel", "16") // the tests mostly wait
 	before := goleak.IgnoreCurrent()
 	code := m.Run()
 	for deadline := time.Now().Add(time.Minute); code == 0; {
@@ -180,6 +182,11 @@ func TestEachAttemptIsReported(t *testing.T) {
 
 func TestPushAndSimpleConsumersFilter(t *testing.T) {
 	r := newRig(t, "NORMAL", map[string]string{"enablePropertyFilter": "true"})
+	group := protocol.NewSubscriptionGroupConfig("push")
+	group.GroupRetryPolicy.CustomizedRetryPolicy = &protocol.CustomizedRetryPolicy{Next: []int64{1000}}
+	if err := r.cluster.CreateGroup(t.Context(), group); err != nil {
+		t.Fatal(err)
+	}
 	push := r.consumer(driver.ConsumerConfig{Group: "push", Tags: "b"})
 	simple := r.consumer(driver.ConsumerConfig{Group: "simple", Mode: driver.Pop, SQL: "n = '1'", Invisible: time.Hour})
 	_, send := r.producer(driver.ProducerConfig{})

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"flag"
 	"fmt"
 	"log/slog"
 	"strconv"
@@ -22,7 +23,7 @@ import (
 
 // Raft leaves some requests of the controllers without a response, as in package controller.
 func TestMain(m *testing.M) {
-	leaktest.RaiseParallelism()
+	_ = flag.Set("test.parallel", "16") // the tests mostly wait
 	leaktest.Main(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }
 
