@@ -16,7 +16,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/load/internal/recorder"
-	"rmqbench/workloads/load/internal/sysmon"
+	"rmqbench/workloads/load/sysmon"
 	"rmqbench/workloads/payload"
 )
 

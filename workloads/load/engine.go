@@ -18,7 +18,7 @@ import (
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/failover"
 	"rmqbench/workloads/load/internal/recorder"
-	"rmqbench/workloads/load/internal/sysmon"
+	"rmqbench/workloads/load/sysmon"
 	"rmqbench/workloads/payload"
 )
 

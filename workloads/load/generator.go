@@ -8,7 +8,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/load/internal/recorder"
-	"rmqbench/workloads/load/internal/sysmon"
+	"rmqbench/workloads/load/sysmon"
 )
 
 // The methods of a generator, in the order of a run.

@@ -13,7 +13,7 @@ import (
 	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/recorder"
-	"rmqbench/workloads/load/internal/sysmon"
+	"rmqbench/workloads/load/sysmon"
 )
 
 // verdict judges whether the run is valid as a measurement. Warm-up does not count.

@@ -14,7 +14,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/recorder"
-	"rmqbench/workloads/load/internal/sysmon"
+	"rmqbench/workloads/load/sysmon"
 )
 
 // check wants a reason with the words, or none at all.
