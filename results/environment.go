@@ -27,10 +27,10 @@ type Environment struct {
 	Governor    string `json:"governor"`    // CPU frequency governor, empty when unknown
 
 	Disk        Disk    `json:"disk"`
-	HugePages   string  `json:"hugePages"` // transparent huge pages: always, madvise or never; empty when unknown
-	SwapBytes   int64   `json:"swapBytes"` // size of the swap space, in use or not
-	CPULimit    float64 `json:"cpuLimit"`  // cores that the control group of a container or service may use; 0: no limit
-	MemoryLimit int64   `json:"memoryLimit"`
+	HugePages   string  `json:"hugePages"`   // transparent huge pages: always, madvise or never; empty when unknown
+	SwapBytes   int64   `json:"swapBytes"`   // size of the swap space, in use or not
+	CPULimit    float64 `json:"cpuLimit"`    // cores that the control group of a container or service may use; 0: no limit
+	MemoryLimit int64   `json:"memoryLimit"` // bytes that the control group may use; 0: no limit
 }
 
 // Disk describes the device that holds the nodes' data directory.

@@ -11,8 +11,9 @@ type Fault struct {
 	Action   string `json:"action"` // kill, stop, freeze, …, or Died
 	Target   string `json:"target"` // as the workload names it: a node, or a role
 	AtMillis int64  `json:"atMillis"`
-	// Gap holds how many milliseconds clients were not served, in total and in parts. Its keys are the Gap
-	// constants.
+	// Gap holds how many milliseconds clients were not served, in total and in parts. The totals are server, read, client,
+	// consume, total and again. The parts, which add up to client, are detect, elect, switch, publish, connect, learn and
+	// acknowledge.
 	Gap map[string]int64 `json:"gap"`
 	// Open names the total gaps that were still open when the observation ended. In Gap they last until then.
 	Open []string `json:"open,omitempty"`
@@ -25,11 +26,10 @@ type Fault struct {
 
 	Steps  []FaultStep `json:"steps,omitempty"`  // the steps of recovery that were observed, in order
 	Queues []QueueGap  `json:"queues,omitempty"` // what the workload's clients saw, per queue
-	// Missing names the first hundred messages that were acknowledged before the fault
-	// and in no queue at the end. MissingCount is the number of all of them.
+	// MissingCount counts the messages that were acknowledged before the fault, and in no queue at the end.
 	MissingCount int64     `json:"missingCount,omitempty"`
-	Missing      []Missing `json:"missing,omitempty"`
-	Unread       bool      `json:"unread,omitempty"` // the topics could not be read back, so missing messages are unknown
+	Missing      []Missing `json:"missing,omitempty"` // the first hundred of them
+	Unread       bool      `json:"unread,omitempty"`  // the topics could not be read back, so missing messages are unknown
 	// Notes are sentences about what was unusual.
 	Notes     []string  `json:"notes,omitempty"`
 	NoteCodes []Message `json:"noteCodes,omitempty"` // the notes that have a code
@@ -81,6 +81,7 @@ const (
 
 // FaultStep is one observed step of the recovery from a fault.
 type FaultStep struct {
+	// Name is silent, detected, elected, switched, published, served, readable, learned, acknowledged, consumed, again or led.
 	Name string `json:"name"`
 	// AfterMicros is the time from the fault until the step was seen, by the generator's
 	// clock. The step may have happened up to UncertainMicros earlier.

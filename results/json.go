@@ -1,7 +1,6 @@
 package results
 
 import (
-	_ "embed"
 	"encoding/json"
 	"errors"
 	"math"
@@ -10,11 +9,6 @@ import (
 
 	"rmqbench/results/i18n"
 )
-
-// RunSchema is the JSON Schema (draft 2020-12) of run.json, for other programs.
-//
-//go:embed run.schema.json
-var RunSchema []byte
 
 // Encode returns the text of run.json for run.
 func Encode(run *Run) ([]byte, error) {

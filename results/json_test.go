@@ -39,7 +39,7 @@ func TestDecodeOlderRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, body := range map[string][]byte{"as it was": old, "written again": again} {
-		if err := validate(compile(t, false), body); err != nil {
+		if err := validate(compile(t), body); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -72,7 +72,7 @@ func TestOpenOlderRuns(t *testing.T) {
 		}
 		body, err := Encode(&r.Run)
 		if err == nil {
-			err = validate(compile(t, false), body)
+			err = validate(compile(t), body)
 		}
 		if err != nil {
 			t.Errorf("%s, written again: %v", name, err)

@@ -26,7 +26,7 @@ type Run struct {
 	Driver      string           `json:"driver"`
 	Environment Environment      `json:"environment"`
 	Started     time.Time        `json:"started"`
-	Finished    time.Time        `json:"finished"`
+	Finished    time.Time        `json:"finished"` // 0001-01-01T00:00:00Z while the run goes on, or if the generator was killed
 	Verdict     Verdict          `json:"verdict"`
 	Thresholds  []Threshold      `json:"thresholds"`
 	Phases      []Phase          `json:"phases"`
@@ -53,7 +53,7 @@ func (r *Run) Same(other *Run) bool { return r.ID == other.ID && r.Started.Equal
 // Tool identifies the binary that made the run.
 type Tool struct {
 	Version  string `json:"version"`
-	Commit   string `json:"commit"`
+	Commit   string `json:"commit"`   // empty if it was built without version control
 	Modified bool   `json:"modified"` // its sources differed from those of the commit
 	Go       string `json:"go"`
 	// SHA256 is the hash of the binary, if Commit does not say what it was built from.
