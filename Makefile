@@ -114,7 +114,10 @@ fuzz-short: ## every fuzz target for FUZZTIME
 	  done; \
 	done
 
-images: build ## the pictures of the README, from a real run; on a quiet machine
+bin/freeze: .ci/tools/go.mod .ci/tools/go.sum
+	cd .ci/tools && $(GO) build -o ../../bin/freeze github.com/charmbracelet/freeze
+
+images: build bin/freeze ## the pictures of the README, from a real run; on a quiet machine
 	rm -rf bin/images && mkdir -p docs/images
 	$(GO) run ./test/tools/picture -o docs/images/live.svg -whole docs/images/report.svg -rows 12 \
 	  -at 'phase +[0-9]/[0-9] rush .* [4-9][0-9]%' -- bin/rmqbench run flashsale.yaml --out bin/images
