@@ -43,15 +43,13 @@ func measureDisk(ctx context.Context, dir string, size effort, c *results.Calibr
 	if c.AppendBytesSec, err = appendRate(ctx, f, size.append, min(size.bytes, usable)); err != nil {
 		return err
 	}
-	return measureSyncs(ctx, f, size.sync, c)
+	return MeasureSyncs(ctx, f, syncSize, size.sync, c)
 }
 
 // appendRate writes sequentially until a time or size limit, and returns the bytes per second that reached the
-// disk. The data is random, because some disks and file systems compress.
+// disk.
 func appendRate(ctx context.Context, f *os.File, length time.Duration, maxBytes int64) (float64, error) {
-	buf := make([]byte, appendSize)
-	random := rand.NewChaCha8([32]byte{1})
-	_, _ = random.Read(buf) // never fails
+	buf := randomBytes(appendSize)
 	began := time.Now()
 	synced, written := began, int64(0)
 	for written+appendSize <= maxBytes && time.Since(began) < length && ctx.Err() == nil {
@@ -75,15 +73,16 @@ func appendRate(ctx context.Context, f *os.File, length time.Duration, maxBytes 
 	return float64(written) / time.Since(began).Seconds(), nil
 }
 
-// measureSyncs overwrites the blocks at the start of the file, with a sync after each write.
-func measureSyncs(ctx context.Context, f *os.File, length time.Duration, c *results.Calibration) error {
+// MeasureSyncs overwrites the first 16 MiB of a file in writes of size bytes, with a sync after each. It sets
+// SyncsPerSec, SyncP50 and SyncP99 in c.
+func MeasureSyncs(ctx context.Context, f *os.File, size int64, length time.Duration, c *results.Calibration) error {
 	if err := preallocate(f); err != nil {
 		return err
 	}
-	buf := make([]byte, syncSize)
+	buf := randomBytes(size)
 	hist := results.NewHistogram()
 	began := time.Now()
-	for at := int64(0); (hist.TotalCount() == 0 || time.Since(began) < length) && ctx.Err() == nil; at = (at + syncSize) % syncFile {
+	for at := int64(0); (hist.TotalCount() == 0 || time.Since(began) < length) && ctx.Err() == nil; at = (at + size) % (syncFile / size * size) {
 		one := time.Now()
 		buf[0]++
 		if _, err := f.WriteAt(buf, at); err != nil {
@@ -101,6 +100,13 @@ func measureSyncs(ctx context.Context, f *os.File, length time.Duration, c *resu
 	c.SyncsPerSec = float64(hist.TotalCount()) / took.Seconds()
 	c.SyncP50, c.SyncP99 = results.ValueAtPercentile(hist, 50), results.ValueAtPercentile(hist, 99)
 	return nil
+}
+
+// randomBytes returns the data to write. It is random, because some disks and file systems compress.
+func randomBytes(size int64) []byte {
+	buf := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{1}).Read(buf) // never fails
+	return buf
 }
 
 // preallocate writes the first blocks of the file once. Later syncs then have no

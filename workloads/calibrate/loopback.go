@@ -3,14 +3,10 @@ package calibrate
 import (
 	"context"
 	"errors"
-	"fmt"
-	"sync/atomic"
-	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/calibrate/closedloop"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -24,9 +20,6 @@ var (
 	latencyShape     = shape{1, 1}
 	throughputShapes = []shape{{4, 16}, {8, 32}, {8, 128}}
 )
-
-// sendTimeout is far longer than any response should take.
-const sendTimeout = 30 * time.Second
 
 func measureLoopback(ctx context.Context, command []string, size effort, c *results.Calibration) error {
 	echo, err := StartEcho(ctx, command)
@@ -43,130 +36,32 @@ func measureLoopback(ctx context.Context, command []string, size effort, c *resu
 	if err != nil {
 		return err
 	}
-	c.LoopbackPerSec = one.rate
-	c.LoopbackP50, c.LoopbackP99 = results.ValueAtPercentile(one.hist, 50), results.ValueAtPercentile(one.hist, 99)
+	c.LoopbackPerSec = one.Rate
+	c.LoopbackP50, c.LoopbackP99 = one.P50.Microseconds(), one.P99.Microseconds()
 	for _, s := range throughputShapes {
 		t, err := runRound(ctx, d, s, size)
 		if err != nil {
 			return err
 		}
-		c.LoopbackPerSec = max(c.LoopbackPerSec, t.rate)
+		c.LoopbackPerSec = max(c.LoopbackPerSec, t.Rate)
 	}
 	return nil
 }
 
-// Phases of a round.
-const (
-	warmingUp int32 = iota
-	measuring
-	ending
-)
-
-type round struct {
-	rate float64 // responses per second
-	hist *hdrhistogram.Histogram
-}
-
-// looper is a producer that resends each message as soon as it is acknowledged. Until all messages are back,
-// only the connection's reader uses the fields below phase.
-type looper struct {
-	producer driver.Producer
-	phase    *atomic.Int32
-	hist     *hdrhistogram.Histogram
-	acked    int64
-	failed   *driver.Result
-	back     chan struct{}
-}
-
-func (l *looper) done(m *driver.Message, r driver.Result) {
-	phase := l.phase.Load()
-	switch {
-	case r.Outcome != driver.Acked:
-		l.failed = &r
-		phase = ending
-	case phase == measuring:
-		l.acked++
-		_ = l.hist.RecordValue(time.Since(m.Called).Microseconds()) // cannot fail: sendTimeout is in its range
-	}
-	if phase == ending {
-		l.back <- struct{}{}
-		return
-	}
-	m.Called = time.Now()
-	l.producer.Send(m)
-}
-
 // runRound measures one round.
-func runRound(ctx context.Context, d driver.Driver, s shape, size effort) (round, error) {
-	var phase atomic.Int32
-	var loopers []*looper
-	var failed error
-	for i := range s.conns {
-		l, err := newLooper(ctx, d, i, s.window, &phase)
-		if err != nil {
-			failed = err
-			break
-		}
-		loopers = append(loopers, l)
-	}
-	for _, l := range loopers {
-		for range s.window {
-			l.producer.Send(&driver.Message{Topic: "calibrate", Body: make([]byte, bodySize), Queue: -1, Called: time.Now()})
-		}
-	}
-	if failed == nil {
-		failed = pause(ctx, size.leadIn)
-	}
-	phase.Store(measuring)
-	began := time.Now()
-	if failed == nil {
-		failed = pause(ctx, size.round)
-	}
-	phase.Store(ending)
-	t, err := collect(loopers, s.window, time.Since(began))
-	return t, errors.Join(failed, err)
-}
-
-func newLooper(ctx context.Context, d driver.Driver, i, window int, phase *atomic.Int32) (*looper, error) {
-	l := &looper{phase: phase, hist: results.NewHistogram(), back: make(chan struct{}, window)}
-	p, err := d.NewProducer(ctx, driver.ProducerConfig{
-		Group: "calibrate", Instance: fmt.Sprintf("calibrate-%d-%d", window, i), Topic: "calibrate",
-		MaxInFlight: window, Timeout: sendTimeout, Done: l.done,
+func runRound(ctx context.Context, d driver.Driver, s shape, size effort) (closedloop.Result, error) {
+	body := make([]byte, bodySize)
+	cfg := driver.ProducerConfig{Group: "calibrate", Topic: "calibrate", MaxInFlight: s.window}
+	senders, err := closedloop.ConnectSenders(ctx, d, cfg, s.conns, func(m *driver.Message, _ int) bool {
+		m.Body = body
+		return true
 	})
-	l.producer = p
-	return l, err
-}
-
-// collect waits until all messages are back, and adds up the results.
-func collect(loopers []*looper, window int, took time.Duration) (round, error) {
-	t := round{hist: results.NewHistogram()}
-	var acked int64
-	var failed error
-	for _, l := range loopers {
-		for range window {
-			<-l.back
-		}
-		failed = errors.Join(failed, l.producer.Close(context.Background()))
-		if l.failed != nil {
-			failed = errors.Join(failed, i18n.Errorf("a send failed: %s, code %d %s", l.failed.Outcome, l.failed.Code, l.failed.Remark))
-		}
-		t.hist.Merge(l.hist)
-		acked += l.acked
+	if err != nil {
+		return closedloop.Result{}, err
 	}
-	t.rate = float64(acked) / took.Seconds()
-	if acked == 0 {
-		failed = errors.Join(failed, i18n.Errorf("no send was acknowledged"))
+	r, err := senders.Run(ctx, size.leadIn, size.round)
+	if err == nil && r.Rate == 0 {
+		err = i18n.Errorf("no send was acknowledged")
 	}
-	return t, failed
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return interrupted(ctx)
-	}
+	return r, errors.Join(err, senders.Close())
 }

@@ -92,7 +92,7 @@ func BenchmarkOffer(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			limit = max(limit, t.rate)
+			limit = max(limit, t.Rate)
 		}
 		half, maxBytes, over := offer(b, d, .3*limit, 2*time.Second), offer(b, d, .6*limit, 2*time.Second), offer(b, d, limit, 2*time.Second)
 		b.Logf("limit %.0f/s; offered 0.3: p99.9 %v late; offered 0.6: %.3f, %v behind, %d of %d acknowledged; offered 1: %.3f; %.3f allocations a message",

@@ -1,7 +1,6 @@
 package load
 
 import (
-	"sync"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -25,31 +24,6 @@ func SleepLateness(n int, d time.Duration) *hdrhistogram.Histogram {
 		_ = late.RecordValue(max(0, time.Since(at).Microseconds())) // cannot fail: no sleep takes an hour
 	}
 	return late
-}
-
-// Pace calls send at a fixed interval as a pacer does, with the time at which each call was due. After a delay it catches up.
-// stop returns when the last call has.
-func Pace(interval time.Duration, send func(intended time.Time)) (stop func()) {
-	done := make(chan struct{})
-	var pacer sync.WaitGroup
-	tuning.add(1, 1)
-	pacer.Go(func() {
-		var clock preciseClock
-		defer clock.pin()()
-		for at := time.Now(); !isClosed(done); {
-			if time.Now().Before(at) {
-				clock.SleepUntil(at, done) // a signal may end it early
-				continue
-			}
-			send(at)
-			at = at.Add(interval)
-		}
-	})
-	return func() {
-		close(done)
-		pacer.Wait()
-		tuning.add(-1, -1)
-	}
 }
 
 // RecordNanos returns the cost in nanoseconds of recording one message that is sent, acknowledged and received,

@@ -42,23 +42,49 @@ type pprofData struct{ CPU, Heap []byte }
 // profiler saves the CPU and heap profiles of a run's processes. A profile that cannot be had is a note, never an
 // error, and the load waits for none.
 type profiler struct {
-	*run
 	cluster profiles.Cluster
+	dir     string             // of the profiles
+	note    func(i18n.Message) // is called concurrently
 
 	measuring context.Context // ends with the load
 	deadline  context.Context // ends pprofTimeout later, or with an abort
 	recording sync.WaitGroup
 }
 
-// start profiles all processes until measuring ends. It is load.Config.Measuring.
-func (p *profiler) start(measuring context.Context) {
-	deadline, cancel := context.WithCancelCause(p.Options.Abort)
+// ProfileNodes saves the profiles of a cluster's Go nodes in dir, as `run --pprof` does. They cover the time until stop is
+// called, which returns when they are saved. note is called, concurrently, for those that are missing.
+func ProfileNodes(ctx context.Context, cluster profiles.Cluster, dir string, note func(i18n.Message)) (stop func()) {
+	p := &profiler{cluster: cluster, dir: dir, note: note}
+	measuring, cancel := context.WithCancel(ctx)
+	p.startNodes(measuring, ctx)
+	return func() {
+		cancel()
+		p.recording.Wait()
+	}
+}
+
+// startNodes profiles the Go nodes until measuring ends, and returns the names of the other nodes.
+func (p *profiler) startNodes(measuring, abort context.Context) (others []string) {
+	deadline, cancel := context.WithCancelCause(abort)
 	context.AfterFunc(measuring, func() {
 		time.AfterFunc(pprofTimeout, func() { cancel(i18n.Errorf("nothing was received for %s", pprofTimeout)) })
 	})
 	p.measuring, p.deadline = measuring, deadline
+	for _, n := range p.cluster.Nodes() {
+		if n.Kind == profiles.Go {
+			p.recording.Go(func() { p.profileNode(n.Name) })
+		} else {
+			others = append(others, n.Name)
+		}
+	}
+	return others
+}
+
+// start profiles all processes of a job until measuring ends.
+func (p *profiler) start(measuring context.Context, j *Job) {
+	others := p.startNodes(measuring, j.Options.Abort)
 	self := "generator"
-	if fleet := p.Options.Fleet; fleet != nil {
+	if fleet := j.Options.Fleet; fleet != nil {
 		self = "coordinator"
 		for i, g := range fleet.generators {
 			p.recording.Go(func() { p.profileGenerator(fmt.Sprint("generator-", i), g.Conn) })
@@ -68,16 +94,8 @@ func (p *profiler) start(measuring context.Context) {
 		data, err := profileSelf(measuring)
 		p.save(self, data, err)
 	})
-	var others []string
-	for _, n := range p.cluster.Nodes() {
-		if n.Kind == profiles.Go {
-			p.recording.Go(func() { p.profileNode(n.Name) })
-		} else {
-			others = append(others, n.Name)
-		}
-	}
-	if p.Profile.Kind == profiles.External {
-		others = []string{p.Profile.Name}
+	if j.Profile.Kind == profiles.External {
+		others = []string{j.Profile.Name}
 	}
 	if len(others) > 0 {
 		p.note(i18n.Sprintf("--pprof leaves out %s: it covers only the Go nodes that rmqbench starts.", strings.Join(others, ", ")))
@@ -175,18 +193,13 @@ func (p *profiler) fetch(node, path string) ([]byte, error) {
 func (p *profiler) save(name string, data pprofData, err error) {
 	for kind, content := range map[string][]byte{"cpu": data.CPU, "heap": data.Heap} {
 		if len(content) > 0 {
-			path := filepath.Join(p.dir, results.PprofDir, name+"."+kind+".pprof")
+			path := filepath.Join(p.dir, name+"."+kind+".pprof")
 			err = cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644), err)
 		}
 	}
 	if err != nil {
 		p.note(i18n.Sprintf("Profiles of %s are missing: %s.", name, i18n.MessageOf(err)))
 	}
-}
-
-func (p *profiler) note(text i18n.Message) {
-	p.log.Warn(text.Text)
-	p.observer.Note(text)
 }
 
 // describePprof says where the profiles of the run in dir are, and how to open one: a broker's, if there is one.

@@ -2,10 +2,12 @@ package runner
 
 import (
 	"context"
+	"path/filepath"
 	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/load"
 )
@@ -67,8 +69,11 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 // runEngine is load.Run, and saves profiles if the job asks for them.
 func (r *run) runEngine(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*results.Run, error) {
 	if r.Options.Pprof {
-		p := &profiler{run: r, cluster: cluster}
-		cfg.Measuring = p.start
+		p := &profiler{cluster: cluster, dir: filepath.Join(r.dir, results.PprofDir), note: func(text i18n.Message) {
+			r.log.Warn(text.Text)
+			r.observer.Note(text)
+		}}
+		cfg.Measuring = func(measuring context.Context) { p.start(measuring, r.Job) }
 		defer p.recording.Wait()
 	}
 	return load.Run(ctx, cfg)

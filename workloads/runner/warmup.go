@@ -78,12 +78,8 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 func (r *run) loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster profiles.Cluster) (idle bool, err error) {
 	warming, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	spent := func() time.Duration { return CompileTime(cluster.Nodes()) }
-	if began := time.Now(); !measuresJIT {
-		spent = func() time.Duration { return min(time.Since(began), fixedWarmUp) }
-	}
 	watch := func() {
-		if awaitJITIdle(warming, spent, jitSampleInterval) {
+		if AwaitWarm(warming, cluster) {
 			cancel(errWarm)
 		}
 	}
@@ -91,6 +87,16 @@ func (r *run) loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster pro
 	cfg.Progress = func(results.Snapshot) { loaded.Do(func() { go watch() }) }
 	_, err = r.generate(warming, cluster, cfg)
 	return errors.Is(context.Cause(warming), errWarm), err
+}
+
+// AwaitWarm returns true once the JIT compilers of a cluster's Java nodes are idle, or false when ctx ends. The caller
+// must keep the nodes under load meanwhile. Without Linux it waits for a fixed time.
+func AwaitWarm(ctx context.Context, cluster profiles.Cluster) bool {
+	spent := func() time.Duration { return compileTime(cluster.Nodes()) }
+	if began := time.Now(); !measuresJIT {
+		spent = func() time.Duration { return min(time.Since(began), fixedWarmUp) }
+	}
+	return awaitJITIdle(ctx, spent, jitSampleInterval)
 }
 
 // awaitJITIdle returns true once the compilers are idle, or false when ctx ends. spent returns their cumulative
@@ -113,8 +119,8 @@ func awaitJITIdle(ctx context.Context, spent func() time.Duration, every time.Du
 	return true
 }
 
-// CompileTime returns the CPU time that the JIT compiler threads of the Java nodes have used. It is 0 without Linux.
-func CompileTime(nodes []profiles.Node) (total time.Duration) {
+// compileTime returns the CPU time that the JIT compiler threads of the Java nodes have used. It is 0 without Linux.
+func compileTime(nodes []profiles.Node) (total time.Duration) {
 	for _, n := range nodes {
 		if n.Kind != profiles.Java || n.PID == 0 {
 			continue

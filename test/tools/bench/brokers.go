@@ -285,7 +285,14 @@ func (m *measurement) add(r *results.Record) bool {
 		if !slices.ContainsFunc(brokerMetrics, func(b brokerMetric) bool { return b.name == metric.Name }) {
 			continue
 		}
-		values := faultSamples(r, metric.Name)
+		var values []float64 // of each fault, where the metric is their median
+		for _, f := range run.Faults {
+			if gap, ok := strings.CutPrefix(metric.Name, f.Action+"."); ok {
+				if micros, ok := f.Length(gap); ok {
+					values = append(values, micros)
+				}
+			}
+		}
 		if values == nil {
 			values = []float64{metric.Value}
 		}
@@ -294,17 +301,4 @@ func (m *measurement) add(r *results.Record) bool {
 		}
 	}
 	return true
-}
-
-// faultSamples returns a metric for each fault of a run; none if it is not a metric of faults.
-func faultSamples(r *results.Record, name string) (all []float64) {
-	for _, f := range r.Run.Faults {
-		alone := results.Record{Run: results.Run{Faults: []results.Fault{f}}}
-		for _, m := range alone.Metrics() {
-			if m.Name == name {
-				all = append(all, m.Value)
-			}
-		}
-	}
-	return all
 }

@@ -107,19 +107,16 @@ func (p brokersPage) losses(s system) (all []string) {
 	return all
 }
 
-func writeSystemsRow(b *strings.Builder, title string, cell func(system) string) {
-	b.WriteString("| " + title)
+// systemsRow returns a row with a cell for each system.
+func systemsRow(title string, cell func(system) string) []string {
+	row := []string{title}
 	for _, s := range systems {
-		b.WriteString(" | " + cmp.Or(cell(s), "not measured"))
+		row = append(row, cmp.Or(cell(s), "not measured"))
 	}
-	b.WriteString(" |\n")
+	return row
 }
 
-func writeSystemsHead(b *strings.Builder, introduction string) {
-	b.WriteString("\n" + introduction + "\n\n")
-	writeSystemsRow(b, "", func(s system) string { return s.name })
-	writeSystemsRow(b, "---", func(system) string { return "---" })
-}
+var systemsHead = systemsRow("", func(s system) string { return s.name })
 
 func (p brokersPage) markdown() string {
 	b := new(strings.Builder)
@@ -130,34 +127,35 @@ func (p brokersPage) markdown() string {
 		fmt.Fprintf(b, "\n## Where %s loses\n\n- %s\n", s.name, cmp.Or(strings.Join(p.losses(s), "\n- "), "In nothing that was measured."))
 	}
 	p.writeFeatures(b)
-	writeSystemsHead(b, "## Load and failover\n\nMessages have 1 KiB. The threshold is a p99 of 50 ms for sends and end to end, without errors or "+
-		"loss; the interval is from the highest rate that met it to the next that missed it. \"At least\" means that the generator, which shares the "+
-		"CPUs, could not keep a higher rate. Each send is one request, except that Kafka's client puts waiting messages into one "+
-		"batch even without linger. Latency and cost are at "+locale.Rate(latencyRate)+
-		" on one node. A failover is a kill -9 of the master at 200/s. With `minInSyncReplicas=2`, a new RocketMQ master refuses "+
-		"sends until a slave has joined it. Java's slaves may learn its address only at their next registration, and client-go at "+
-		"its next route update; both come every 30 s. Only RocketMQ's protocol is probed by a new client. "+
-		"Cells have the median, the range and the number of samples, unless there is only one. "+
-		"These share one start of the servers, so intervals omit the variation between starts. A JVM's RSS follows its heap setting.")
-	writeSystemsRow(b, "throughput at the threshold", func(s system) string {
+	b.WriteString("\n## Load and failover\n\nMessages have 1 KiB. The threshold is a p99 of 50 ms for sends and end to end, without errors or " +
+		"loss; the interval is from the highest rate that met it to the next that missed it. \"At least\" means that the generator, which shares the " +
+		"CPUs, could not keep a higher rate. Each send is one request, except that Kafka's client puts waiting messages into one " +
+		"batch even without linger. Latency and cost are at " + locale.Rate(latencyRate) +
+		" on one node. A failover is a kill -9 of the master at 200/s. With `minInSyncReplicas=2`, a new RocketMQ master refuses " +
+		"sends until a slave has joined it. Java's slaves may learn its address only at their next registration, and client-go at " +
+		"its next route update; both come every 30 s. Only RocketMQ's protocol is probed by a new client. " +
+		"Cells have the median, the range and the number of samples, unless there is only one. " +
+		"These share one start of the servers, so intervals omit the variation between starts. A JVM's RSS follows its heap setting.\n\n")
+	t := compare.Table{systemsHead}
+	t = append(t, systemsRow("throughput at the threshold", func(s system) string {
 		if m := p[s.name+"/load"]; m.Missed > 0 {
 			return locale.Rate(m.Met) + " to " + locale.Rate(m.Missed)
 		} else if m.Met > 0 {
 			return "at least " + locale.Rate(m.Met)
 		}
 		return ""
-	})
+	}))
 	for _, m := range brokerMetrics {
-		writeSystemsRow(b, m.title, func(s system) string {
+		t = append(t, systemsRow(m.title, func(s system) string {
 			if v := p.samples(s, m); len(v) > 1 {
 				return fmt.Sprintf("%s (%s to %s; %d)", m.text(stats.Median(v)), m.text(slices.Min(v)), m.text(slices.Max(v)), len(v))
 			} else if len(v) == 1 {
 				return m.text(v[0])
 			}
 			return ""
-		})
+		}))
 	}
-	b.WriteString("\nLoad was requested at `durability=memory`, and failover at `replicated`. This is what each system gave:\n\n")
+	b.WriteString(t.Markdown() + "\nLoad was requested at `durability=memory`, and failover at `replicated`. This is what each system gave:\n\n")
 	for _, name := range slices.Sorted(maps.Keys(p)) {
 		if m := p[name]; m.How != "" {
 			fmt.Fprintf(b, "- %s: %s.\n", name, strings.Join(slices.Concat([]string{m.How, formatDays(m.From, m.To)}, m.Machines, m.Notes), "; "))
@@ -167,12 +165,13 @@ func (p brokersPage) markdown() string {
 }
 
 func (p brokersPage) writeFeatures(b *strings.Builder) {
-	writeSystemsHead(b, "## Features\n\n`rmqbench features` ran on one node and on the replicated form; RabbitMQ had classic queues and "+
-		"streams. \"Not offered\" refers to the driver in use, which has neither Kafka's share groups nor RabbitMQ's plugins. With "+
-		"\"here\" it says nothing about the product. [brokers.json](brokers.json) has all evidence. SDKs, protocols, configuration and tools are not measured.")
+	b.WriteString("\n## Features\n\n`rmqbench features` ran on one node and on the replicated form; RabbitMQ had classic queues and " +
+		"streams. \"Not offered\" refers to the driver in use, which has neither Kafka's share groups nor RabbitMQ's plugins. With " +
+		"\"here\" it says nothing about the product. [brokers.json](brokers.json) has all evidence. SDKs, protocols, configuration and tools are not measured.\n\n")
+	t := compare.Table{systemsHead}
 	longest := slices.MaxFunc(systems, func(a, b system) int { return len(p.experiments(a)) - len(p.experiments(b)) })
 	for i, e := range p.experiments(longest) {
-		writeSystemsRow(b, e.Feature.Text, func(s system) (cell string) {
+		t = append(t, systemsRow(e.Feature.Text, func(s system) (cell string) {
 			own := p.experiments(s)
 			if len(own) <= i {
 				return ""
@@ -181,6 +180,7 @@ func (p brokersPage) writeFeatures(b *strings.Builder) {
 				cell = map[bool]string{true: " (guide: no)", false: " (guide: yes)"}[slices.Contains(denied, e.Feature.Text)]
 			}
 			return features.Cell(locale.English, own[i]) + cell
-		})
+		}))
 	}
+	b.WriteString(t.Markdown())
 }

@@ -229,6 +229,7 @@ func (t *target) popUntilOver(group string, r *receipts) {
 	}
 }
 
+// checkSuccess is resp.Err, but its error does not refer to the memory of the response.
 func checkSuccess(resp *protocol.Command) error {
 	if resp.Status != protocol.RespSuccess {
 		return fmt.Errorf("the broker responded with %s %s", resp.Status, resp.Remark)
@@ -247,11 +248,7 @@ func measureFilter(cfg driver.ConsumerConfig) measureFunc {
 		if err != nil {
 			return sample{}, err
 		}
-		var loops []requestLoop
-		for q := range int32(benchQueues) {
-			loops = append(loops, filterLoop(&cfg, q))
-		}
-		s, err := t.runLoops(ctx, loops, b.duration)
+		s, err := t.measureLoops(ctx, benchQueues, func(queue int32) requestLoop { return filterLoop(&cfg, queue) }, b.duration)
 		return s, errors.Join(err, member.Close(ctx))
 	}
 }

@@ -4,15 +4,11 @@ import (
 	"context"
 	"fmt"
 	"syscall"
-
-	"golang.org/x/sync/errgroup"
+	"time"
 
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/remoting"
 	"rmqbench/report/locale"
-	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/rocketmq"
 )
 
 // The points of a curve share a broker, so that they can be interleaved. Idle topics and groups therefore count at every point;
@@ -61,10 +57,8 @@ func sizePoint(size int) row {
 func connectionsPoint(conns int) row {
 	const maxInFlight, otherFiles = 100, 1000
 	inFlight := min(conns, maxInFlight)
-	r := sendRow("", "at most 100 in flight, connections: "+locale.Whole(float64(conns)),
-		load{shape: shape{inFlight, 1}, rotate: conns / inFlight, size: 1024}, goal{})
-	measure := r.measure
-	r.measure = func(ctx context.Context, b *bench, t *target, round int) (sample, error) {
+	r := row{title: "send, at most 100 in flight, connections: " + locale.Whole(float64(conns)), unit: perSecond}
+	r.measure = func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
 		var files syscall.Rlimit
 		if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 			return sample{}, err
@@ -72,82 +66,43 @@ func connectionsPoint(conns int) row {
 		if needed := uint64(conns + otherFiles); files.Cur < needed {
 			return sample{}, fmt.Errorf("a process may open %d files, and needs %d: raise the limit with ulimit -n", files.Cur, needed)
 		}
-		return measure(ctx, b, t, round)
+		return t.measureLoops(ctx, int32(inFlight), func(int32) requestLoop { return rotatingSends(conns / inFlight) }, b.duration)
 	}
 	return r
 }
 
-// rotation is a producer that sends over several connections in turn. Its sends must not overlap. It does without the
-// driver, whose timers for 10,000 producers would take a large part of a core.
-type rotation struct {
-	client     *remoting.Client
-	conns      []*remoting.Conn
-	sent       int
-	header     protocol.TemplateSend
-	command    protocol.Command
-	properties []byte
-	message    *driver.Message // in flight
-	onResponse remoting.Callback
-}
-
-// newRotation opens the connections. Each registers as a producer and sends one message, so that a broker has set it up
-// completely: a measurement has only a few sends for each of 10,000 connections.
-func (t *target) newRotation(ctx context.Context, cfg *driver.ProducerConfig, conns int) (*rotation, error) {
-	r := &rotation{client: remoting.NewClient(remoting.ClientOptions{Encoding: t.encoding()}), conns: make([]*remoting.Conn, conns)}
-	r.header.SendTemplate = protocol.NewSendTemplate(protocol.SendMessageRequestHeader{
-		ProducerGroup: cfg.Group, Topic: cfg.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: benchQueues,
-	})
-	done := cfg.Done
-	r.onResponse = func(resp *protocol.Command, err error) {
-		if err != nil {
-			done(r.message, driver.Result{Outcome: driver.Broken, Remark: err.Error()})
-			return
-		}
-		done(r.message, driver.Result{Outcome: rocketmq.OutcomeOf(int32(resp.Status)), Code: int32(resp.Status)})
-	}
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
-	defer cancel()
-	var connecting errgroup.Group
-	for i := range r.conns {
-		connecting.Go(func() (err error) {
-			if r.conns[i], err = r.client.Dial(ctx, t.broker.Address); err != nil {
-				return err
-			}
-			broker, header := admin.New(r.conns[i].Invoke), r.header
-			_, err = broker.Do(ctx, protocol.NewRequest(protocol.CodeHeartBeat, nil).WithJSON(&protocol.HeartbeatData{
-				ClientID: fmt.Sprint(cfg.Instance, "-", i), ProducerDataSet: []protocol.ProducerData{{GroupName: cfg.Group}},
+// rotatingSends sends over several connections in turn. It does without the driver, whose timers for 10,000 producers
+// would take a large part of a core.
+func rotatingSends(conns int) requestLoop {
+	header := protocol.TemplateSend{SendTemplate: protocol.NewSendTemplate(protocol.SendMessageRequestHeader{
+		ProducerGroup: "bench", Topic: benchTopic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: benchQueues,
+	})}
+	cmd := protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: make([]byte, 1024)}
+	var key, properties []byte
+	return requestLoop{
+		rotate: conns,
+		// Each connection registers as a producer and sends one message, so that a broker has set it up completely: a
+		// measurement has only a few sends for each of 10,000 connections.
+		register: func(ctx context.Context, broker admin.Client) error {
+			_, err := broker.Do(ctx, protocol.NewRequest(protocol.CodeHeartBeat, nil).WithJSON(&protocol.HeartbeatData{
+				ClientID: protocol.NewUniqKey(), ProducerDataSet: []protocol.ProducerData{{GroupName: "bench"}},
 				ConsumerDataSet: []protocol.ConsumerData{},
 			}))
 			if err == nil {
-				_, err = broker.Do(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: []byte("first")})
+				_, err = broker.Do(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: new(header), Body: []byte("first")})
 			}
 			return err
-		})
+		},
+		next: func() *protocol.Command {
+			key = protocol.AppendUniqKey(key[:0])
+			properties = protocol.AppendProperty(properties[:0], protocol.PropWait, "true")
+			properties = protocol.AppendProperty(properties, protocol.PropUniqKey, protocol.UnsafeString(key))
+			header.QueueID, header.BornTimestamp = (header.QueueID+1)%benchQueues, time.Now().UnixMilli()
+			header.Properties = protocol.UnsafeString(properties)
+			return &cmd
+		},
+		count: func(resp *protocol.Command) (int64, error) { return 1, checkSuccess(resp) },
 	}
-	if err := connecting.Wait(); err != nil {
-		r.client.Close()
-		return nil, fmt.Errorf("connecting producer %s: %w", cfg.Instance, err)
-	}
-	return r, nil
-}
-
-func (r *rotation) Send(m *driver.Message) {
-	r.properties = protocol.AppendProperty(r.properties[:0], protocol.PropWait, "true")
-	for _, p := range m.Properties {
-		r.properties = protocol.AppendProperty(r.properties, p.Name, p.Value)
-	}
-	r.sent, r.message = r.sent+1, m
-	r.header.QueueID, r.header.BornTimestamp = int32(r.sent%benchQueues), m.Called.UnixMilli()
-	r.header.Properties = protocol.UnsafeString(r.properties)
-	r.command = protocol.Command{Code: protocol.CodeSendMessageV2, Header: &r.header, Body: m.Body}
-	if err := r.conns[r.sent%len(r.conns)].Go(&r.command, sendTimeout, r.onResponse); err != nil {
-		r.onResponse(nil, err)
-	}
-}
-
-func (r *rotation) Close(context.Context) error {
-	r.client.Close()
-	return nil
 }
 
 const (
@@ -186,6 +141,6 @@ func groupsPoint(groups int) row {
 	p := pulls{topic: groupsTopic, size: backlogSize, to: groupsMessages / benchQueues, repeat: true, groups: groupNames(groups)}
 	return row{title: "pull of one message with a commit, groups: " + locale.Whole(float64(groups)), unit: perSecond,
 		measure: func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-			return t.runLoops(ctx, pullLoops(p), b.duration)
+			return t.measureLoops(ctx, benchQueues, p.loop, b.duration)
 		}}
 }

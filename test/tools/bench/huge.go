@@ -14,6 +14,8 @@ import (
 
 	"rmqbench/refbroker/admin"
 	"rmqbench/report/locale"
+	"rmqbench/workloads/calibrate/closedloop"
+	"rmqbench/workloads/load/sysmon"
 )
 
 // hugeStage is one experiment on each broker: it stores a backlog whose log is larger than the machine's memory, drains
@@ -151,10 +153,7 @@ func (h hugeBacklog) fillAndDrain(ctx context.Context, b *bench, t *target) (s s
 		return s, err
 	}
 	first := min(int64(10*b.duration.Seconds()*pacedRate), h.messages/2) / fillUnit * fillBatch // of each queue
-	paced, err := t.probeSends(ctx, h.size, func() error {
-		_, _, err := t.driveLoops(ctx, pullLoops(pulls{topic: hugeTopic, size: h.size, to: first, rate: pacedRate}), 0)
-		return err
-	})
+	paced, _, err := t.probePulls(ctx, pulls{topic: hugeTopic, size: h.size, to: first, rate: pacedRate}, 0)
 	if err != nil {
 		return s, err
 	}
@@ -168,6 +167,9 @@ func (h hugeBacklog) fillAndDrain(ctx context.Context, b *bench, t *target) (s s
 }
 
 func latencyGrowth(before, after sample) sample {
+	if before.Invalid || after.Invalid {
+		return sample{Invalid: true, Note: "there were too few sends for a p99"}
+	}
 	if max(before.Value, after.Value) == unbounded {
 		return sample{Value: unbounded}
 	}
@@ -184,13 +186,10 @@ func (h hugeBacklog) warmUp(ctx context.Context, b *bench, t *target) error {
 		return err
 	}
 	measure := func(ctx context.Context, b *bench, t *target, _ int) (s sample, err error) {
-		_, err = t.probeSends(ctx, h.size, func() (err error) {
-			s, err = t.runLoops(ctx, pullLoops(pulls{topic: warmTopic, size: h.size, to: messages / benchQueues, repeat: true}), b.duration)
-			return err
-		})
+		s, _, err = t.probePulls(ctx, pulls{topic: warmTopic, size: h.size, to: messages / benchQueues, repeat: true}, b.duration)
 		return s, err
 	}
-	return b.warmUp(ctx, &row{name: "huge-drain", unit: perSecond, measure: measure}, t)
+	return b.warmUp(ctx, &row{name: "huge-drain", measure: measure}, t)
 }
 
 // drain pulls the backlog as fast as possible, from an offset of each queue. Its CPU time includes that of the sends.
@@ -203,22 +202,14 @@ func (h hugeBacklog) drain(ctx context.Context, t *target, from int64) (s, sends
 	if err != nil {
 		return s, sends, fmt.Errorf("reading the size of the commit log: %w", err)
 	}
-	readBefore, err := t.diskReads()
-	if err != nil {
-		return s, sends, err
-	}
-	cpu, err := t.measureCPU(ctx, func() (messages int64, err error) {
-		sends, err = t.probeSends(ctx, h.size, func() (err error) {
-			s, messages, err = t.driveLoops(ctx, pullLoops(pulls{topic: hugeTopic, size: h.size, from: from, to: h.messages / benchQueues}), 0)
-			return err
-		})
-		return messages, err
+	usage := sysmon.New(t.servers)
+	var pulled closedloop.Result
+	cpu, err := t.measureCPU(ctx, func() (_ int64, err error) {
+		sends, pulled, err = t.probePulls(ctx, pulls{topic: hugeTopic, size: h.size, from: from, to: h.messages / benchQueues}, 0)
+		return pulled.Messages, err
 	})
-	if err != nil {
-		return s, sends, err
-	}
-	readAfter, err := t.diskReads()
-	s.CPU, s.Note = cpu, fmt.Sprintf("had %s messages of %d B in a log of %.1f GB, and read %.1f GB from the disk",
-		locale.Whole(float64(h.messages)), h.size, logBytes/1e9, float64(readAfter-readBefore)/1e9)
+	s = loadSample(pulled, cpu)
+	s.Note = fmt.Sprintf("had %s messages of %d B in a log of %.1f GB, and read %.1f GB from the disk",
+		locale.Whole(float64(h.messages)), h.size, logBytes/1e9, float64(t.diskReads(usage))/1e9)
 	return s, sends, err
 }

@@ -2,13 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"time"
 
 	"rmqbench/refbroker/protocol"
+	"rmqbench/results"
 	"rmqbench/workloads/calibrate"
 )
 
@@ -30,18 +29,6 @@ func startLimit(ctx context.Context, b *bench) (*target, error) {
 	return t, nil
 }
 
-// runLimit runs the echo server until standard input ends.
-func runLimit() int {
-	if err := calibrate.ServeEcho(os.Stdin, os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "limit:", err)
-		return 1
-	}
-	return 0
-}
-
-// diskFileSize is the size of the file that bareDisk overwrites repeatedly.
-const diskFileSize = 256 << 20
-
 // bareDisk is the upper limit for SYNC_FLUSH: a loop of pwrite and fdatasync without a broker. Each write holds
 // the records of all requests in flight, like a perfect group commit. The file is written in advance, because
 // growing a file costs more.
@@ -50,48 +37,15 @@ func bareDisk(_ context.Context, b *bench) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &target{name: limitName, bench: b, stopLimit: func() { f.Close(); os.Remove(f.Name()) }}
-	zeros := make([]byte, 1<<20)
-	for at := int64(0); at < diskFileSize && err == nil; at += int64(len(zeros)) {
-		_, err = f.WriteAt(zeros, at)
-	}
-	if err = errors.Join(err, f.Sync()); err != nil {
-		t.stopLimit()
-		return nil, err
-	}
-	at := int64(0)
-	t.measureLimit = func(ctx context.Context, l load, length time.Duration) (sample, error) {
-		inFlight := l.conns * l.window * max(1, l.batch)
-		buf := make([]byte, inFlight*recordSize(l.size))
-		for i := range buf {
-			buf[i] = byte(i * 7)
-		}
-		hist, syncs := newHistogram(), 0
-		began := time.Now()
-		for time.Since(began) < length && ctx.Err() == nil {
-			one := time.Now()
-			if at+int64(len(buf)) > diskFileSize {
-				at = 0
-			}
-			if _, err := f.WriteAt(buf, at); err != nil {
-				return sample{}, err
-			}
-			if err := syncData(f); err != nil {
-				return sample{}, fmt.Errorf("fdatasync: %w", err)
-			}
-			at += int64(len(buf))
-			syncs++
-			hist.RecordValue(int64(time.Since(one))) //nolint:errcheck // a minute is more than a sync may take
-		}
-		s := sample{Value: float64(syncs*inFlight) / time.Since(began).Seconds()}
-		s.setLatency(hist)
-		return s, ctx.Err()
-	}
-	return t, nil
+	return &target{name: limitName, bench: b, disk: f, stopLimit: func() { f.Close() }}, nil
 }
 
-// recordSize returns the size of a benchmark message in the commit log.
-func recordSize(body int) int {
-	m := protocol.Message{Topic: benchTopic, Body: make([]byte, body), Properties: "WAIT\x01true\x02"}
-	return m.Size()
+// measureDisk measures the bare disk's equivalent of a load.
+func (t *target) measureDisk(ctx context.Context, l load, length time.Duration) (sample, error) {
+	record := protocol.Message{Topic: benchTopic, Body: make([]byte, l.size), Properties: "WAIT\x01true\x02"}
+	inFlight := l.conns * l.window * max(1, l.batch)
+	var c results.Calibration
+	err := calibrate.MeasureSyncs(ctx, t.disk, int64(inFlight*record.Size()), length, &c)
+	p50, p99 := time.Duration(c.SyncP50)*time.Microsecond, time.Duration(c.SyncP99)*time.Microsecond
+	return sample{Value: c.SyncsPerSec * float64(inFlight), P50: p50, P99: p99}, err
 }

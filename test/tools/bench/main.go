@@ -4,7 +4,7 @@
 //	go run ./test/tools/bench                                     every row, except the long ones
 //	go run ./test/tools/bench -list                               list the rows
 //	go run ./test/tools/bench -rows 'async-*' -java '' -old HEAD  some rows, against the last commit instead of Java
-//	go run ./test/tools/bench -rows async-1 -pprof bin/profiles   save CPU profiles of refbroker
+//	go run ./test/tools/bench -rows async-1 -pprof bin/profiles   save CPU and heap profiles of refbroker
 //	go run ./test/tools/bench page                                measure what docs/bench.json lacks, and generate the pages
 //	go run ./test/tools/bench page -rows sync-1                   measure the stage of that row again
 //	go run ./test/tools/bench brokers                             compare with other systems, and update docs/brokers.md
@@ -26,6 +26,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"rmqbench/workloads/calibrate"
 )
 
 // options are the flags.
@@ -44,13 +46,12 @@ type options struct {
 }
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == "limit" {
-		os.Exit(runLimit())
-	}
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	var err error
 	switch {
+	case len(os.Args) > 1 && os.Args[1] == "limit": // see startLimit
+		err = calibrate.ServeEcho(os.Stdin, os.Stdout)
 	case len(os.Args) > 1 && os.Args[1] == "brokers":
 		err = runBrokers(ctx, os.Args[2:])
 	case len(os.Args) > 1 && os.Args[1] == "page":
@@ -80,7 +81,7 @@ func parse(args []string) options {
 	java := flags.String("java", "5.3.3,5.5.0", "versions of the Java broker, separated by commas; empty: none")
 	flags.StringVar(&o.old, "old", "", "also measure the refbroker of this `commit`")
 	flags.BoolVar(&o.binary, "binary", false, "send binary headers instead of JSON")
-	flags.StringVar(&o.pprof, "pprof", "", "save a CPU profile of each measurement of refbroker in this `directory`; it costs some CPU time")
+	flags.StringVar(&o.pprof, "pprof", "", "save the profiles of each measurement of refbroker in this `directory`; it costs some CPU time")
 	flags.StringVar(&o.dir, "dir", "", "directory for the brokers' data, on the disk to be measured (default: TMPDIR)")
 	flags.Int64Var(&o.huge, "huge", hugeMessages, "number of `messages` in the huge backlog")
 	_ = flags.Parse(args) // exits after an error
@@ -119,6 +120,6 @@ func run(ctx context.Context, o options) error {
 	headers := map[bool]string{false: "JSON", true: "binary"}[o.binary]
 	fmt.Printf("\nMedians of %d interleaved rounds of %s, with %s headers, after %s in all.\n%s\n%s\n%s%s",
 		o.rounds, o.duration, headers, time.Since(began).Round(time.Second), legend,
-		resultsTable(lines, cpuMetric, p99Metric).text(), growthTable(lines).text(), notesList(lines))
+		resultsTable(lines, cpuMetric, p99Metric).Text(), growthTable(lines).Text(), notesList(lines))
 	return err
 }

@@ -1,18 +1,22 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
+	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
 
 	"rmqbench/profiles"
-	"rmqbench/refbroker/admin"
+	"rmqbench/profiles/faults"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/calibrate/closedloop"
+	"rmqbench/workloads/runner"
 )
 
 // servers returns the nodes that handle messages: brokers, slaves and proxies.
@@ -44,16 +48,42 @@ func (t *target) measureCPU(ctx context.Context, work func() (messages int64, er
 	if err != nil {
 		return 0, err
 	}
-	awaitProfiles := t.startProfiles(ctx)
+	if t.isProfiled() {
+		defer runner.ProfileNodes(ctx, t.cluster, filepath.Join(t.bench.pprof, t.label), func(m i18n.Message) { fmt.Fprintln(os.Stderr, m.Text) })()
+	}
 	messages, err := work()
 	if err == nil && messages == 0 {
 		err = errors.New("no message was completed")
 	}
 	if err != nil {
-		return 0, errors.Join(err, awaitProfiles())
+		return 0, err
 	}
 	after, polling, err := t.awaitIdle(ctx, flushInterval)
-	return (after - polling - before) / time.Duration(messages), errors.Join(err, awaitProfiles())
+	return (after - polling - before) / time.Duration(messages), err
+}
+
+// isProfiled reports whether -pprof applies to the target. An older commit may have no pprof endpoint.
+func (t *target) isProfiled() bool { return t.name == goName && t.bench.pprof != "" }
+
+// leadIn is the time for which a load runs before it is measured.
+const leadIn = 250 * time.Millisecond
+
+// measureLoad measures a load for length after a lead-in or, with length 0, from the start until it ends. It closes the load.
+func (t *target) measureLoad(ctx context.Context, l closedloop.Load, length time.Duration) (sample, error) {
+	var r closedloop.Result
+	cpu, err := t.measureCPU(ctx, func() (_ int64, err error) {
+		r, err = l.Run(ctx, leadIn, length)
+		return r.Messages, err
+	})
+	return loadSample(r, cpu), errors.Join(err, l.Close())
+}
+
+func loadSample(r closedloop.Result, cpu time.Duration) sample {
+	s := sample{Value: r.Rate, CPU: cpu, P50: r.P50, P99: r.P99, Rejected: r.Rejected, acked: r.Messages}
+	if r.Rate == 0 {
+		s.Invalid, s.Note = true, "no request succeeded during the measurement"
+	}
+	return s
 }
 
 const (
@@ -85,13 +115,12 @@ func (t *target) awaitIdle(ctx context.Context, atLeast time.Duration) (used, po
 
 // pause keeps a target from disturbing the measurements of the others: it writes the dirty pages back, and freezes the broker,
 // whose threads would poll. Several servers are left running, because they would consider each other dead.
-func (t *target) pause() error {
+func (t *target) pause(ctx context.Context) (err error) {
 	syscall.Sync() //nolint:errcheck // it cannot fail on Linux
 	if len(t.servers()) == 1 {
-		t.frozen = true
-		return syscall.Kill(t.broker.PID, syscall.SIGSTOP)
+		t.freeze, err = t.cluster.Fault(ctx, faults.Fault{Action: faults.Freeze, Target: t.broker.Name})
 	}
-	return nil
+	return err
 }
 
 // keepRegistered keeps a frozen Java broker registered. Otherwise its name server drops it after two minutes, and may do so
@@ -108,26 +137,16 @@ func keepRegistered(p *profiles.Profile) {
 	}
 }
 
-func (t *target) thaw() error {
-	if !t.frozen {
-		return nil
-	}
-	t.frozen = false
-	return syscall.Kill(t.broker.PID, syscall.SIGCONT)
-}
-
 // resume ends a pause, and waits until the broker is registered.
 func (t *target) resume(ctx context.Context) error {
-	if !t.frozen {
+	if t.freeze == nil {
 		return nil
 	}
-	if err := t.thaw(); err != nil {
+	if err := t.freeze.Undo(ctx); err != nil {
 		return err
 	}
-	return retryUntil(ctx, readyTimeout, func() (bool, error) {
-		info, err := admin.At(t.client, t.cluster.NameServers()[0]).ClusterInfo(ctx)
-		return err == nil && len(info.BrokerAddrTable) > 0, cmp.Or(err, errors.New("the broker has not registered again"))
-	})
+	t.freeze = nil
+	return retry(ctx, func() error { return t.admin.Ping(ctx) })
 }
 
 // discardLog bounds the disk space of a stage that discards: it empties all but the last files of each commit log. The

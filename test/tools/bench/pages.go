@@ -83,7 +83,7 @@ func (p pages) circumstances() string {
 	return fmt.Sprintf("Measured on %s at commit %s.\nMachine: %s.\nJVM: %s.\n", formatDays(all.From, all.To),
 		p.distinct(func(s stageRecord) string { return s.Commit }),
 		p.distinct(func(s stageRecord) string { return strings.Join(s.Machines, ", ") }),
-		p.distinct(func(s stageRecord) string { return s.JVM }))
+		p.distinct(func(s stageRecord) string { return s.JVM })) + p.distinct(func(s stageRecord) string { return s.Remark })
 }
 
 // ahead says which broker is better, and how sure that is.
@@ -102,7 +102,7 @@ func (l lead) ahead() string {
 }
 
 // headlineTable has Java's wins first, and then the results in which only its median is better.
-func (p pages) headlineTable() (t table, shown []line) {
+func (p pages) headlineTable() (t compare.Table, shown []line) {
 	var all []result
 	for _, h := range headlines {
 		all = append(all, p.result(h))
@@ -118,7 +118,7 @@ func (p pages) headlineTable() (t table, shown []line) {
 	}
 	slices.SortStableFunc(all, func(a, b result) int { return cmp.Compare(rank(a), rank(b)) })
 	targets := targetNames(p.lines)
-	t = table{slices.Concat([]string{""}, cells(targets, heading), []string{"Go's lead", "rounds", "ahead"})}
+	t = compare.Table{slices.Concat([]string{""}, cells(targets, heading), []string{"Go's lead", "rounds", "ahead"})}
 	for _, r := range all {
 		l := r.leadOver(r.bestJava())
 		t = append(t, slices.Concat([]string{r.title()}, cells(targets, r.text), []string{l.String(), fmt.Sprint(l.rounds), l.ahead()}))
@@ -167,7 +167,7 @@ The table has the first and the last point of each curve, and the largest rise f
 - **CPU per message** is the user and system time of all brokers and proxies, from idle to idle. It includes deferred work, such
   as dispatch, flush and garbage collection.
 - **Java** has the flags of ´runbroker.sh´. Its heap is that script's 8 GiB, unless the heaps of all running brokers would take more
-  than half of the memory (here: %s). It is warmed up for each row until its result stops improving and its JIT compilers are idle,
+  than half of the memory (here: %s). It is warmed up for each row until its JIT compilers are idle,
   and again after it has seen the other rows. Its start times include touching the whole heap, which those flags request. The rows
   that take longest are measured on one version only.
 - **Rounds** are interleaved, in alternating order, unless two brokers do not fit on the machine. A single broker is frozen during the
@@ -186,8 +186,8 @@ func (p pages) java() string {
 		}
 	}
 	t, shown := p.headlineTable()
-	return fmt.Sprintf(strings.ReplaceAll(javaPage, "´", "`"), t.markdown(), p.otherJavaLeads(shown), notesList(shown),
-		images.String(), growthTable(p.lines).markdown()+"\n"+notesList(points),
+	return fmt.Sprintf(strings.ReplaceAll(javaPage, "´", "`"), t.Markdown(), p.otherJavaLeads(shown), notesList(shown),
+		images.String(), growthTable(p.lines).Markdown()+"\n"+notesList(points),
 		p.distinct(func(s stageRecord) string { return s.Duration.String() }), p.distinct(func(s stageRecord) string { return s.Heap }),
 		p.circumstances())
 }
@@ -222,13 +222,13 @@ func (p pages) plots() (map[string]string, error) {
 
 // readmeTable has the headlines of the READMEs, against the better version of Java.
 func (p pages) readmeTable(headings []string, title func(headline) string) string {
-	t := table{headings}
+	t := compare.Table{headings}
 	for _, h := range headlines {
 		if r := p.result(h); h.chinese != "" {
 			t = append(t, []string{title(h), r.text(goName), r.text(r.bestJava()), r.leadOver(r.bestJava()).String()})
 		}
 	}
-	return t.markdown()
+	return t.Markdown()
 }
 
 // javaVersions lists the versions of Java that were measured.
@@ -257,5 +257,5 @@ func (p pages) chineseReadme() string {
 func (p pages) measurements() string {
 	lines := slices.DeleteFunc(slices.Clone(p.lines), func(l line) bool { return l.row.curve != nil })
 	return "`make bench` measures these rows; [java.md](java.md#method) has the method, and the growth curves.\n" + p.circumstances() + "\n" +
-		resultsTable(lines, cpuMetric).markdown() + "\n" + legend + "\n" + notesList(lines)
+		resultsTable(lines, cpuMetric).Markdown() + "\n" + legend + "\n" + notesList(lines)
 }

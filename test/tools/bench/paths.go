@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/grpc"
@@ -98,18 +98,18 @@ func prepareReplication(ctx context.Context, b *bench, t *target) error {
 	probe := func() error {
 		return t.sendEach(ctx, probeTopic, 1, func(int) *driver.Message { return &driver.Message{Body: []byte("probe")} })
 	}
-	if err := retryUntil(ctx, readyTimeout, func() (bool, error) { err := probe(); return err == nil, err }); err != nil {
+	if err := retry(ctx, probe); err != nil {
 		return fmt.Errorf("waiting for the slave: %w", err)
 	}
-	slave := t.servers()[1].PID
-	if err := syscall.Kill(slave, syscall.SIGSTOP); err != nil {
+	freeze, err := t.cluster.Fault(ctx, faults.Fault{Action: faults.Freeze, Target: t.servers()[1].Name})
+	if err != nil {
 		return err
 	}
-	err := sleep(ctx, 100*time.Millisecond) // the signal takes effect asynchronously
+	err = sleep(ctx, 100*time.Millisecond) // the signal takes effect asynchronously
 	if err == nil && probe() == nil {
 		err = errors.New("the master acknowledged a send while its slave was frozen")
 	}
-	return errors.Join(err, syscall.Kill(slave, syscall.SIGCONT))
+	return errors.Join(err, freeze.Undo(ctx))
 }
 
 // measureStored measures sends, and checks that the topic has grown by exactly the acknowledged messages on every

@@ -4,57 +4,60 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"rmqbench/workloads/driver"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/calibrate/closedloop"
 	engine "rmqbench/workloads/load"
 )
 
-const (
-	probeInterval = time.Second / 5000
-	probeWindow   = 8192 // sends in flight; further ones fail
-)
+// probeWorkload is the format of the workload that probeSends runs until its work is done.
+const probeWorkload = `topics: {%s: }
+producers: {bench: {size: %dB, maxInFlight: 8192, timeout: 30s}}
+phases: {probe: {duration: 6h, arrivals: 5000/s}}
+`
 
-// probeSends sends to benchTopic in an open loop while work runs, and returns the p99 of the latency in µs as the value.
-// Latency counts from the intended time, and failed sends rank as slowest.
+// probeSends has the engine send to benchTopic in an open loop while work runs, and returns the p99 of the latency in µs as
+// the value. Latency counts from the intended time, and failed sends rank as slowest.
 func (t *target) probeSends(ctx context.Context, size int, work func() error) (sample, error) {
-	if err := t.createTopic(ctx, benchTopic, benchQueues); err != nil {
-		return sample{}, err
-	}
-	var mu sync.Mutex
-	hist, failed, lastFailure := newHistogram(), 0, driver.Acked
-	p, err := t.producer(ctx, "probe", benchTopic, probeWindow, func(m *driver.Message, r driver.Result) {
-		took := time.Since(m.Intended)
-		mu.Lock()
-		defer mu.Unlock()
-		if r.Outcome != driver.Acked {
-			took, failed, lastFailure = sendTimeout, failed+1, r.Outcome
-		}
-		hist.RecordValue(int64(min(took, sendTimeout))) //nolint:errcheck // the timeout is within its range
-	})
+	plan, err := workloads.Parse("probe.yaml", fmt.Appendf(nil, probeWorkload, benchTopic, size), nil)
 	if err != nil {
 		return sample{}, err
 	}
-	body := make([]byte, size)
-	stop := engine.Pace(probeInterval, func(intended time.Time) {
-		p.Send(&driver.Message{Topic: benchTopic, Body: body, Queue: -1, Intended: intended, Called: time.Now()})
+	untilDone, stop := context.WithCancel(ctx)
+	defer stop()
+	var working errgroup.Group
+	run, err := engine.Run(untilDone, engine.Config{Plan: plan, Driver: t.driver, Admin: t.admin, Measuring: func(context.Context) {
+		working.Go(func() error {
+			defer stop()
+			return work()
+		})
+	}})
+	if err = errors.Join(err, working.Wait(), ctx.Err()); err != nil {
+		return sample{}, err
+	}
+	s := metricSample(&results.Record{Run: *run}, "probe.send.p99", 1)
+	for _, op := range run.Operations {
+		if op.Failures() > 0 {
+			s.Note = fmt.Sprintf("failed %d of %d sends: %v", op.Failures(), op.Planned, op.Errors)
+		}
+	}
+	return s, nil
+}
+
+// probePulls is probeSends during pulls, which last for length or, with length 0, until they end.
+func (t *target) probePulls(ctx context.Context, p pulls, length time.Duration) (sends sample, pulled closedloop.Result, err error) {
+	sends, err = t.probeSends(ctx, p.size, func() error {
+		loops, err := t.connectLoops(ctx, benchQueues, p.loop)
+		if err == nil {
+			pulled, err = loops.Run(ctx, 0, length)
+		}
+		return errors.Join(err, loops.Close())
 	})
-	err = work()
-	stop()
-	err = errors.Join(err, p.Close(ctx))
-	var latency sample
-	latency.setLatency(hist)
-	s := sample{Value: float64(latency.P99.Microseconds())}
-	if latency.P99 >= sendTimeout {
-		s.Value = unbounded
-	}
-	if failed > 0 {
-		s.Note = fmt.Sprintf("failed %d of %d sends, the last as %s", failed, hist.TotalCount(), lastFailure)
-	}
-	return s, err
+	return sends, pulled, err
 }
 
 // peakAnonRSS returns the broker's highest anonymous RSS while work runs, in MB. Linux records a peak only together with the

@@ -26,9 +26,10 @@ type stageRecord struct {
 	provenance
 	Commit   string                         `json:"commit"` // of refbroker and of this program
 	JVM      string                         `json:"jvm"`
-	Heap     string                         `json:"heap"`          // of each Java broker and proxy, unless a row sets it
-	Duration time.Duration                  `json:"durationNanos"` // of one measurement
-	Samples  map[string]map[string][]sample `json:"samples"`       // by row and target, in the order of the rounds
+	Heap     string                         `json:"heap"`             // of each Java broker and proxy, unless a row sets it
+	Duration time.Duration                  `json:"durationNanos"`    // of one measurement
+	Remark   string                         `json:"remark,omitempty"` // a line that is added by hand when the method changes after the measurement
+	Samples  map[string]map[string][]sample `json:"samples"`          // by row and target, in the order of the rounds
 }
 
 // lines returns a line for each row of the stages. That of a row which was not measured has no samples.

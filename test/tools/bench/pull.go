@@ -1,118 +1,15 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"sync/atomic"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/remoting"
+	"rmqbench/workloads/load/sysmon"
 )
-
-// requestLoop is a closed loop of requests, one at a time, on its own connection.
-type requestLoop struct {
-	next  func() *protocol.Command                          // nil ends the loop
-	count func(resp *protocol.Command) (n int64, err error) // returns the number of messages in the response
-}
-
-// loopRunner runs one requestLoop. While it runs, only the connection's reader touches its fields.
-type loopRunner struct {
-	requestLoop
-	client   *remoting.Client
-	addr     string
-	phase    *atomic.Int32
-	began    time.Time
-	hist     *hdrhistogram.Histogram
-	messages int64 // while measuring
-	total    int64 // in all phases
-	done     chan error
-}
-
-func (a *loopRunner) step() {
-	var cmd *protocol.Command
-	if a.phase.Load() != ending {
-		cmd = a.next()
-	}
-	if cmd == nil {
-		a.done <- nil
-		return
-	}
-	a.began = time.Now()
-	if err := a.client.GoTimeout(a.addr, cmd, time.Minute, a.onResponse); err != nil {
-		a.done <- err
-	}
-}
-
-func (a *loopRunner) onResponse(resp *protocol.Command, err error) {
-	var n int64
-	if err == nil {
-		n, err = a.count(resp)
-	}
-	if err != nil {
-		a.done <- err
-		return
-	}
-	a.total += n
-	if a.phase.Load() == measuring {
-		a.hist.RecordValue(int64(time.Since(a.began))) //nolint:errcheck // the timeout is within its range
-		a.messages += n
-	}
-	a.step()
-}
-
-// runLoops measures loops for length after a lead-in or, with length 0, from the start until they end.
-func (t *target) runLoops(ctx context.Context, loops []requestLoop, length time.Duration) (s sample, _ error) {
-	cpu, err := t.measureCPU(ctx, func() (messages int64, err error) {
-		s, messages, err = t.driveLoops(ctx, loops, length)
-		return messages, err
-	})
-	s.CPU = cpu
-	return s, err
-}
-
-// driveLoops is runLoops without the CPU time. It also returns the number of messages in all phases.
-func (t *target) driveLoops(ctx context.Context, loops []requestLoop, length time.Duration) (s sample, messages int64, err error) {
-	var phase atomic.Int32
-	if length == 0 {
-		phase.Store(measuring)
-	}
-	var runners []*loopRunner
-	for _, l := range loops {
-		runners = append(runners, &loopRunner{
-			requestLoop: l, addr: t.broker.Address, phase: &phase, hist: newHistogram(), done: make(chan error, 1),
-			client: remoting.NewClient(remoting.ClientOptions{Encoding: t.encoding()}),
-		})
-	}
-	defer context.AfterFunc(ctx, func() { phase.Store(ending) })()
-	began := time.Now()
-	for _, a := range runners {
-		a.step()
-	}
-	var took time.Duration
-	if length > 0 {
-		took, err = runPhases(ctx, &phase, length)
-	}
-	for _, a := range runners {
-		err = errors.Join(err, <-a.done)
-	}
-	took = cmp.Or(took, time.Since(began))
-	total := newHistogram()
-	for _, a := range runners {
-		a.client.Close()
-		total.Merge(a.hist)
-		s.Value += float64(a.messages) / took.Seconds()
-		messages += a.total
-	}
-	s.setLatency(total)
-	return s, messages, cmp.Or(ctx.Err(), err)
-}
 
 // backlogStage has files of 64 MiB, because recovery reads the last three at startup.
 var backlogStage = stage{
@@ -160,7 +57,7 @@ func prepareBacklog(ctx context.Context, b *bench, t *target) error {
 		return err
 	}
 	// A cold read cannot be repeated, so its code is warmed up on the other topic.
-	return b.warmUp(ctx, &row{name: "pull-cold", unit: perSecond, measure: pullWarm}, t)
+	return b.warmUp(ctx, &row{name: "pull-cold", measure: pullWarm}, t)
 }
 
 // pullCold pulls this round's part of the cold topic, once. It is cold for this kernel; a disk or a hypervisor may still
@@ -172,16 +69,9 @@ func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, erro
 	if err := dropCache(t.dir); err != nil { // drops what earlier rounds have read ahead
 		return sample{}, err
 	}
-	before, err := t.diskReads()
-	if err != nil {
-		return sample{}, err
-	}
-	s, err := t.runLoops(ctx, pullLoops(pulls{topic: coldTopic, size: backlogSize, from: from, to: to}), 0)
-	if err != nil {
-		return s, err
-	}
-	after, err := t.diskReads()
-	if share := float64(after-before) / float64((to-from)*benchQueues*backlogSize); share < 0.9 {
+	usage := sysmon.New(t.servers)
+	s, err := t.measureLoops(ctx, benchQueues, pulls{topic: coldTopic, size: backlogSize, from: from, to: to}.loop, 0)
+	if share := float64(t.diskReads(usage)) / float64((to-from)*benchQueues*backlogSize); share < 0.9 {
 		s.Invalid, s.Note = true, fmt.Sprintf("not cold: only %.0f%% was read from a disk", 100*share)
 	}
 	return s, err
@@ -189,7 +79,7 @@ func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, erro
 
 // pullWarm pulls the warm topic over and over.
 func pullWarm(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-	return t.runLoops(ctx, pullLoops(pulls{topic: warmTopic, size: backlogSize, to: warmMessages / benchQueues, repeat: true}), b.duration)
+	return t.measureLoops(ctx, benchQueues, pulls{topic: warmTopic, size: backlogSize, to: warmMessages / benchQueues, repeat: true}.loop, b.duration)
 }
 
 // pulls read the same range of each queue of a topic.
@@ -202,13 +92,6 @@ type pulls struct {
 	// groups, if there are any, alternate. Like consumers that keep up, they get one message from a pull and commit with
 	// it. The offset that they commit is always 0, because Java's broker logs one that goes back.
 	groups []string
-}
-
-func pullLoops(p pulls) (loops []requestLoop) {
-	for queue := range int32(benchQueues) {
-		loops = append(loops, p.loop(queue))
-	}
-	return loops
 }
 
 func (p pulls) loop(queue int32) requestLoop {
@@ -259,18 +142,10 @@ func (p pulls) loop(queue int32) requestLoop {
 
 // measureLookup queries random messages of the warm topic by key.
 func measureLookup(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-	return t.runLoops(ctx, lookupLoops(), b.duration)
+	return t.measureLoops(ctx, 8, lookupLoop, b.duration)
 }
 
-func lookupLoops() []requestLoop {
-	var loops []requestLoop
-	for range 8 {
-		loops = append(loops, lookupLoop())
-	}
-	return loops
-}
-
-func lookupLoop() requestLoop {
+func lookupLoop(int32) requestLoop {
 	header := protocol.QueryMessageRequestHeader{Topic: warmTopic, MaxNum: 32, EndTimestamp: math.MaxInt64}
 	cmd := protocol.Command{Code: protocol.CodeQueryMessage, Header: &header}
 	return requestLoop{

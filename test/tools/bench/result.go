@@ -6,8 +6,10 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
+
+	"golang.org/x/text/language"
+	"golang.org/x/text/message"
 
 	"rmqbench/report/compare"
 	"rmqbench/report/locale"
@@ -200,13 +202,5 @@ func (g growth) factor(target string) (factor float64) {
 
 // formatNumber formats a number with thousands separators.
 func formatNumber(v float64, digits int) string {
-	s := strconv.FormatFloat(v, 'f', digits, 64)
-	whole, rest, _ := strings.Cut(s, ".")
-	for i := len(whole) - 3; i > 0; i -= 3 {
-		whole = whole[:i] + "," + whole[i:]
-	}
-	if rest != "" {
-		return whole + "." + rest
-	}
-	return whole
+	return message.NewPrinter(language.English).Sprintf("%.*f", digits, v)
 }

@@ -223,7 +223,7 @@ func (b *bench) prepare(ctx context.Context, s *stage, t *target) error {
 			return fmt.Errorf("warming up for %s: %w", r.name, err)
 		}
 	}
-	return t.pause()
+	return t.pause(ctx)
 }
 
 // applies reports whether the row is measured on a target.
@@ -236,45 +236,27 @@ func (r *row) applies(t *target) bool {
 func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
 	t.warming = true
 	defer func() { t.warming = false }()
-	var w warmth
-	for began := time.Now(); ; {
-		started, compiled := time.Now(), runner.CompileTime(t.nodes())
-		s, err := r.measure(ctx, b, t, warmUpRound)
-		if err != nil {
+	warming, cancel := context.WithTimeout(ctx, b.warm)
+	defer cancel()
+	began, isWarm := time.Now(), make(chan bool, 1)
+	if cluster := t.cluster; t.isJava() {
+		go func() { isWarm <- runner.AwaitWarm(warming, cluster) }()
+	}
+	for over := false; !over; over = len(isWarm) > 0 {
+		if _, err := r.measure(ctx, b, t, warmUpRound); err != nil {
 			return err
 		}
-		compiling := float64(runner.CompileTime(t.nodes())-compiled) / float64(time.Since(started))
 		if err := t.discardLog(ctx); err != nil || !t.isJava() {
 			return err
 		}
-		warm := w.add(r.unit.speed(s), compiling)
-		if warm || time.Since(began) >= b.warm {
-			fmt.Fprintf(os.Stderr, "warm-up  %-20s %-10s %s, warm: %t\n", r.name, t.name, time.Since(began).Round(time.Second), warm)
-			t.notWarm = slices.DeleteFunc(t.notWarm, func(name string) bool { return name == r.name })
-			if !warm {
-				t.notWarm = append(t.notWarm, r.name)
-			}
-			return nil
-		}
 	}
-}
-
-// warmth follows the measurements of a warm-up. Neither sign is enough alone: noise hides a slow rise of the rate, and the
-// compilers are idle while the heap and the thread pools still adapt.
-type warmth struct {
-	best   float64 // speed of the best measurement
-	steady int     // consecutive measurements that were no faster, with idle compilers
-}
-
-// add takes the speed of a measurement, and the share of a core that the JIT compilers used in it. It reports whether the JVM is
-// warm.
-func (w *warmth) add(speed, compiling float64) bool {
-	const rise, idleShare, minSteady = 1.03, 0.1, 2
-	if w.steady++; speed > rise*w.best || compiling > idleShare {
-		w.steady = 0
+	warm := <-isWarm
+	fmt.Fprintf(os.Stderr, "warm-up  %-20s %-10s %s, warm: %t\n", r.name, t.name, time.Since(began).Round(time.Second), warm)
+	t.notWarm = slices.DeleteFunc(t.notWarm, func(name string) bool { return name == r.name })
+	if !warm {
+		t.notWarm = append(t.notWarm, r.name)
 	}
-	w.best = max(w.best, speed)
-	return w.steady >= minSteady
+	return nil
 }
 
 // addSample measures a target once, and adds the sample to l and those derived from it to their lines.
@@ -304,7 +286,7 @@ func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target,
 	if err := t.discardLog(ctx); err != nil {
 		return err
 	}
-	return t.pause()
+	return t.pause(ctx)
 }
 
 // ifMeasured returns a duration of a sample with its name, or "" if the row does not measure it.
@@ -313,14 +295,6 @@ func ifMeasured(name string, d time.Duration) string {
 		return ""
 	}
 	return name + " " + d.String()
-}
-
-// speed returns a number that rises as samples get better. It is 0 for an invalid one.
-func (u unit) speed(s sample) float64 {
-	if s.Invalid {
-		return 0
-	}
-	return u.advantage(s.Value, 1)
 }
 
 // advantage returns the factor by which a value is better than another.
@@ -340,15 +314,15 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// retryUntil repeats f until it is done, or the timeout expires.
-func retryUntil(ctx context.Context, timeout time.Duration, f func() (done bool, err error)) error {
-	for end := time.Now().Add(timeout); ; {
-		done, err := f()
-		if done {
+// retry repeats f until it succeeds, or readyTimeout expires.
+func retry(ctx context.Context, f func() error) error {
+	for end := time.Now().Add(readyTimeout); ; {
+		err := f()
+		if err == nil {
 			return nil
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("not within %s: %w", timeout, err)
+			return fmt.Errorf("not within %s: %w", readyTimeout, err)
 		}
 		if stopErr := sleep(ctx, 5*time.Millisecond); stopErr != nil {
 			return stopErr

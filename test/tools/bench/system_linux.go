@@ -18,8 +18,6 @@ import (
 
 const onLinux = true
 
-func syncData(f *os.File) error { return unix.Fdatasync(int(f.Fd())) }
-
 // processCPUTime returns the user and system time of all threads that a process has or had. The times in /proc count in
 // steps of 10 ms.
 func processCPUTime(pid int) (time.Duration, error) {

@@ -3,15 +3,11 @@
 package main
 
 import (
-	"os"
 	"time"
 )
 
 // onLinux says whether the rows that need Linux can be measured.
 const onLinux = false
-
-// syncData is F_FULLFSYNC on macOS.
-func syncData(f *os.File) error { return f.Sync() }
 
 // processCPUTime is not measured.
 func processCPUTime(int) (time.Duration, error) { return 0, nil }

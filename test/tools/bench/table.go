@@ -4,13 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
+	"rmqbench/report/compare"
 	"rmqbench/report/locale"
 )
-
-// table is rows of cells, the headings first. The first column has text, and the others are aligned to the right.
-type table [][]string
 
 // heading returns the name of a target in tables and plots.
 func heading(target string) string {
@@ -29,9 +26,9 @@ func cells(targets []string, cell func(target string) string) (all []string) {
 }
 
 // resultsTable has a row for each line, and below it one for each of the further metrics that the line has.
-func resultsTable(lines []line, further ...metric) table {
+func resultsTable(lines []line, further ...metric) compare.Table {
 	targets := targetNames(lines)
-	t := table{slices.Concat([]string{""}, cells(targets, heading), []string{"lead over Java", "target", "over old Go", "Go / limit"})}
+	t := compare.Table{slices.Concat([]string{""}, cells(targets, heading), []string{"lead over Java", "target", "over old Go", "Go / limit"})}
 	for _, l := range lines {
 		for _, m := range append([]metric{valueMetric}, further...) {
 			r := result{l, m}
@@ -46,13 +43,13 @@ func resultsTable(lines []line, further ...metric) table {
 				[]string{r.leadOver(r.bestJava()).String(), r.verdict(), r.leadOver(oldName).String(), share}))
 		}
 	}
-	return t.withoutEmptyColumns()
+	return withoutEmptyColumns(t)
 }
 
 // growthTable has the CPU time per message at both ends of each curve and, if it should be flat, the largest rise.
-func growthTable(lines []line) table {
+func growthTable(lines []line) compare.Table {
 	targets := targetNames(lines)
-	t := table{slices.Concat([]string{"CPU per message (largest rise)"}, cells(targets, heading), []string{"rounds", "target"})}
+	t := compare.Table{slices.Concat([]string{"CPU per message (largest rise)"}, cells(targets, heading), []string{"rounds", "target"})}
 	for _, g := range growths(lines) {
 		title := fmt.Sprintf("%s, %s to %s", g.axis, locale.Whole(g.points[0].row.x), locale.Whole(g.points[len(g.points)-1].row.x))
 		factors := cells(targets, func(target string) string {
@@ -71,11 +68,11 @@ func growthTable(lines []line) table {
 		}
 		t = append(t, slices.Concat([]string{title}, factors, []string{fmt.Sprint(len(g.points[0].values(goName))), verdict}))
 	}
-	return t.withoutEmptyColumns()
+	return withoutEmptyColumns(t)
 }
 
 // withoutEmptyColumns drops the columns that have only a heading. Without rows, nothing is left.
-func (t table) withoutEmptyColumns() table {
+func withoutEmptyColumns(t compare.Table) compare.Table {
 	if len(t) == 1 {
 		return nil
 	}
@@ -87,35 +84,6 @@ func (t table) withoutEmptyColumns() table {
 		}
 	}
 	return t
-}
-
-func (t table) markdown() string {
-	var b strings.Builder
-	for i, row := range t {
-		fmt.Fprintf(&b, "| %s |\n", strings.Join(row, " | "))
-		if i == 0 {
-			fmt.Fprintf(&b, "|---|%s\n", strings.Repeat("--:|", len(row)-1))
-		}
-	}
-	return b.String()
-}
-
-func (t table) text() string {
-	widths := map[int]int{}
-	for _, row := range t {
-		for i, cell := range row {
-			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
-		}
-	}
-	var b strings.Builder
-	for _, row := range t {
-		text := fmt.Sprintf("%-*s", widths[0], row[0])
-		for i, cell := range row[1:] {
-			text += fmt.Sprintf("  %*s", widths[i+1], cell)
-		}
-		b.WriteString(strings.TrimRight(text, " ") + "\n")
-	}
-	return b.String()
 }
 
 // notesList returns the notes of the lines as a list, which is also Markdown.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -42,13 +41,13 @@ func TestResultsTable(t *testing.T) {
 		{row{title: "memory", unit: megabytes, goal: goal{atMost: 200}}, map[string][]sample{goName: samplesOf(0, 201), "java-5.3.3": {invalid}}},
 	}
 	const want = `|  | Go | old Go | Java 5.3.3 | Java 5.5.0 | lead over Java | target | over old Go | Go / limit |
-|---|--:|--:|--:|--:|--:|--:|--:|--:|
+|:--|--:|--:|--:|--:|--:|--:|--:|--:|
 | send | 3,000 msg/s | 2,000 msg/s | 1,000 msg/s | 1,500 msg/s | 2× | 2×: met | 1.50× | 0.50 |
 | … CPU per message | 2.0 µs | 3.0 µs | 9.0 µs | 12.0 µs | 4.50× | 5×: MISSED | 1.50× |  |
 | lateness | 20 ms |  | unbounded | 10 ms | 0.50× | 2×: MISSED |  |  |
 | memory | 201 MB |  |  |  |  | at most 200: MISSED |  |  |
 `
-	if got := resultsTable(lines, cpuMetric, p99Metric).markdown(); got != want {
+	if got := resultsTable(lines, cpuMetric, p99Metric).Markdown(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 	wantInOrder(t, notesList(lines), "- lateness: Go has an invalid round, which is left out (late)", "- memory: Java 5.3.3 has an invalid")
@@ -72,15 +71,5 @@ func TestChoose(t *testing.T) {
 	}
 	if _, err := choose(all, "a-1,nope"); err == nil || !strings.Contains(err.Error(), `"nope"`) {
 		t.Errorf("got %v", err)
-	}
-}
-
-// A JVM is warm after two measurements in a row that were no faster than the best before, and in which its compilers were idle.
-func TestWarmth(t *testing.T) {
-	t.Parallel()
-	steps := []struct{ speed, compiling float64 }{{10, 0}, {9, 0}, {12, 0}, {11, 0}, {12, 0.5}, {12.1, 0}, {11, 0.05}}
-	var w warmth
-	if i := slices.IndexFunc(steps, func(s struct{ speed, compiling float64 }) bool { return w.add(s.speed, s.compiling) }); i != 6 {
-		t.Errorf("warm after measurement %d, want 6", i)
 	}
 }

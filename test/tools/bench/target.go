@@ -3,22 +3,19 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"syscall"
 	"time"
 
-	"github.com/prometheus/procfs"
-
 	"rmqbench/profiles"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/load/sysmon"
 )
 
 const (
@@ -52,13 +49,13 @@ type target struct {
 	admin   *wire.Admin
 	client  *remoting.Client // for administrative requests
 
-	label   string   // the row and the round that are being measured
-	warming bool     // the measurement belongs to the warm-up
-	notWarm []string // rows whose warm-up reached its time limit
-	frozen  bool
+	label   string           // the row and the round that are being measured
+	warming bool             // the measurement belongs to the warm-up
+	notWarm []string         // rows whose warm-up reached its time limit
+	freeze  *profiles.Effect // nil unless the broker is frozen
 
-	measureLimit func(ctx context.Context, l load, length time.Duration) (sample, error)
-	stopLimit    func() // stops the limit
+	disk      *os.File // of the limit that is a bare disk
+	stopLimit func()   // stops the limit
 
 	checkpoint      []byte        // the file from which each round of the recovery row starts; nil: there is none
 	timerScheduling time.Duration // how long the last measurement of the timer row took to schedule its messages
@@ -107,13 +104,10 @@ func (t *target) start(ctx context.Context) error {
 		return err
 	}
 	o := profiles.Options{
-		Command: []string{t.bench.program(t.name)}, Data: t.dir, Overrides: t.settings, Notice: func(i18n.Message) {},
-		Pprof: t.isProfiled(),
+		Command: []string{t.bench.program(t.name)}, Data: t.dir, Overrides: t.settings, Pprof: t.isProfiled(),
 	}
 	if len(p.Nodes) > 2 { // with Admin, a proxy or a slave starts only after the master has registered
-		client := remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary, Timeout: time.Minute})
-		defer client.Close()
-		o.Admin = client
+		o.Admin = wire.Access{}
 	}
 	if t.cluster, err = p.Start(ctx, o); err != nil {
 		return err
@@ -159,7 +153,6 @@ func (t *target) stop() error { return t.stopWithin(stopTimeout) }
 
 // stopWithin stops the nodes, and kills those that take longer.
 func (t *target) stopWithin(timeout time.Duration) error {
-	thawErr := t.thaw()
 	if t.client != nil {
 		t.client.Close()
 		t.driver.Close() //nolint:errcheck // no request is outstanding
@@ -172,8 +165,8 @@ func (t *target) stopWithin(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	err := t.cluster.Stop(ctx)
-	t.cluster = nil
-	return errors.Join(thawErr, err)
+	t.cluster, t.freeze = nil, nil
+	return err
 }
 
 // kill ends the broker with SIGKILL, and keeps its data.
@@ -197,9 +190,9 @@ const readyTimeout = 60 * time.Second
 
 // createTopic creates a topic. It retries, because a broker that has just started may be slow, or not registered yet.
 func (t *target) createTopic(ctx context.Context, name string, queues int) error {
-	return retryUntil(ctx, readyTimeout, func() (bool, error) {
+	return retry(ctx, func() error {
 		_, err := t.admin.CreateTopic(ctx, name, queues, "")
-		return err == nil, err
+		return err
 	})
 }
 
@@ -221,9 +214,12 @@ func (t *target) awaitReadable(ctx context.Context, topic string, queues int, me
 		if n.Role != profiles.RoleBroker {
 			continue
 		}
-		err := retryUntil(ctx, readyTimeout, func() (bool, error) {
+		err := retry(ctx, func() error {
 			sum, err := t.countMessages(ctx, n, topic, queues)
-			return err == nil && sum == messages, cmp.Or(err, fmt.Errorf("%s has %d messages, not %d", n.Name, sum, messages))
+			if err == nil && sum != messages {
+				err = fmt.Errorf("%s has %d messages, not %d", n.Name, sum, messages)
+			}
+			return err
 		})
 		if err != nil {
 			return fmt.Errorf("waiting until all messages of %s are readable: %w", topic, err)
@@ -232,22 +228,16 @@ func (t *target) awaitReadable(ctx context.Context, topic string, queues int, me
 	return nil
 }
 
-// diskReads returns the bytes that the broker has read from the disk, through its mappings too.
-func (t *target) diskReads() (int64, error) {
-	p, err := procfs.NewProc(t.broker.PID)
-	if err != nil {
-		return 0, err
-	}
-	stats, err := p.IO()
-	return int64(stats.ReadBytes), err
+// diskReads returns the bytes that the broker has read from the disk since a monitor's last sample, through its mappings too.
+func (t *target) diskReads(usage *sysmon.Monitor) int64 {
+	return usage.Sample(false)[t.broker.Name].ReadBytes
 }
 
 // memory returns the broker's anonymous and file-backed RSS, in MB.
 func (t *target) memory() (anon, file float64, err error) {
-	p, err := procfs.NewProc(t.broker.PID)
-	if err != nil {
-		return 0, 0, err
+	n := sysmon.New(t.servers).Nodes()[0]
+	if n.RSSBytes == 0 {
+		err = fmt.Errorf("the RSS of %s cannot be read", n.Name)
 	}
-	status, err := p.NewStatus()
-	return float64(status.RssAnon) / 1e6, float64(status.RssFile) / 1e6, err
+	return float64(n.AnonBytes) / 1e6, float64(n.FileBytes) / 1e6, err
 }

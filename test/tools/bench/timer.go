@@ -75,12 +75,14 @@ func (t *target) scheduleTimers(ctx context.Context, due time.Time) error {
 	if err != nil {
 		return err
 	}
-	return retryUntil(ctx, readyTimeout, func() (bool, error) {
+	return retry(ctx, func() error {
 		if err := sleep(ctx, idleInterval); err != nil { // the request is too costly to be repeated at once
-			return false, err
+			return err
 		}
 		info, err := admin.At(t.client, t.broker.Address).RuntimeInfo(ctx)
-		behind := info["timerOffsetBehind"]
-		return behind == "0", cmp.Or(err, fmt.Errorf("%s timer messages are not in the wheel", behind))
+		if behind := info["timerOffsetBehind"]; err == nil && behind != "0" {
+			err = fmt.Errorf("%s timer messages are not in the wheel", behind)
+		}
+		return err
 	})
 }

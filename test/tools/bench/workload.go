@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"rmqbench/profiles"
@@ -46,7 +45,7 @@ func workloadStage(workload string, wanted ...workloadResult) stage {
 		return t.startWithTopic(ctx, benchTopic) // a topic can be created once the broker has registered
 	}
 	for _, w := range wanted {
-		s.rows = append(s.rows, row{name: w.row, title: "`" + s.name + "`: " + w.title, unit: w.unit, from: wanted[0].row})
+		s.rows = append(s.rows, row{name: w.row, title: s.name + ": " + w.title, unit: w.unit, from: wanted[0].row})
 	}
 	s.rows[0].from, s.rows[0].warm = "", true
 	s.rows[0].measure = func(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
@@ -87,17 +86,23 @@ func (t *target) runWorkload(ctx context.Context, workload string) (*results.Rec
 	}
 }
 
+// metricSample returns a metric of a run, multiplied by scale.
+func metricSample(r *results.Record, name string, scale float64) sample {
+	for _, m := range r.Metrics() {
+		if m.Name == name {
+			return sample{Value: min(m.Value*scale, unbounded)}
+		}
+	}
+	return sample{Invalid: true, Note: "the run has no " + name}
+}
+
 // workloadSample returns the first wanted metric of a run, and the others as derived from it.
 func workloadSample(r *results.Record, wanted []workloadResult) sample {
-	metrics, all := r.Metrics(), map[string]sample{}
+	all := map[string]sample{}
 	for _, w := range wanted {
-		switch i := slices.IndexFunc(metrics, func(m results.Metric) bool { return m.Name == w.metric }); {
-		case r.Run.Verdict.Status != results.Valid:
+		all[w.row] = metricSample(r, w.metric, w.scale)
+		if r.Run.Verdict.Status != results.Valid {
 			all[w.row] = sample{Invalid: true, Note: r.Run.Verdict.Cause().Problem().Text}
-		case i < 0:
-			all[w.row] = sample{Invalid: true, Note: "the run has no " + w.metric}
-		default:
-			all[w.row] = sample{Value: min(metrics[i].Value*w.scale, unbounded)}
 		}
 	}
 	first := all[wanted[0].row]

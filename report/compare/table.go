@@ -1,0 +1,41 @@
+package compare
+
+import (
+	"math"
+	"strings"
+
+	"rmqbench/report/internal/doc"
+	"rmqbench/report/tty"
+)
+
+// Table is rows of plain text, the headings first, for comparisons that are not made of runs. It is written like the
+// tables of reports. The first column is aligned to the left, and the others to the right.
+type Table [][]string
+
+// Markdown returns the table as GitHub-flavoured Markdown, or "" if it is empty.
+func (t Table) Markdown() string {
+	var b strings.Builder
+	if len(t) > 0 {
+		doc.WriteMarkdownTable(&b, t.toDoc())
+	}
+	return strings.TrimSuffix(b.String(), "\n")
+}
+
+// Text returns the table for a wide terminal, or "" if it is empty.
+func (t Table) Text() string {
+	w := doc.TextWriter{Options: tty.Options{Width: math.MaxInt}}
+	if len(t) > 0 {
+		w.Table(t.toDoc(), true)
+	}
+	return w.String()
+}
+
+func (t Table) toDoc() doc.Table {
+	table := doc.Table{TextColumns: 1, Head: t[0], Rows: make([]doc.Row, len(t)-1)}
+	for i, texts := range t[1:] {
+		for _, text := range texts {
+			table.Rows[i].Cells = append(table.Rows[i].Cells, doc.Plain(text))
+		}
+	}
+	return table
+}
