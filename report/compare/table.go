@@ -8,17 +8,18 @@ import (
 	"rmqbench/report/tty"
 )
 
-// Table is rows of plain text, the headings first, for comparisons that are not made of runs. It is written like the
+// Table is rows of cells, the headings first, for comparisons that are not made of runs. It is written like the
 // tables of reports. The first column is aligned to the left, and the others to the right.
 type Table [][]string
 
-// Markdown returns the table as GitHub-flavoured Markdown, or "" if it is empty.
+// Markdown returns the table as GitHub-flavoured Markdown, or "" if it is empty. Cells keep their emphasis and code spans.
 func (t Table) Markdown() string {
 	var b strings.Builder
 	if len(t) > 0 {
 		doc.WriteMarkdownTable(&b, t.toDoc())
 	}
-	return strings.TrimSuffix(b.String(), "\n")
+	unescape := strings.NewReplacer(`\*`, "*", `\_`, "_", "\\`", "`")
+	return unescape.Replace(strings.TrimSuffix(b.String(), "\n"))
 }
 
 // Text returns the table for a wide terminal, or "" if it is empty.

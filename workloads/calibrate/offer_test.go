@@ -22,7 +22,7 @@ func offerPlan(rate float64, length time.Duration) *workloads.Plan {
 	return &workloads.Plan{
 		Name: "offer", Seed: 1, Topics: []workloads.Topic{{Name: "calibrate", Queues: echoQueues}},
 		Producers: []workloads.Producer{{
-			Name: "p", Topic: "calibrate", Count: 4, MaxInFlight: 4096, Timeout: sendTimeout,
+			Name: "p", Topic: "calibrate", Count: 4, MaxInFlight: 4096, Timeout: 30 * time.Second,
 			Size: workloads.Dist{Kind: workloads.DistFixed, A: bodySize}, Content: workloads.Content{Kind: workloads.ContentRandom},
 		}},
 		Phases: []workloads.Phase{{Name: "all", Duration: length, Arrivals: []workloads.Arrivals{{

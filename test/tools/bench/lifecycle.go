@@ -16,7 +16,7 @@ import (
 
 var bootStage = stage{
 	name: "boot",
-	rows: []row{{name: "boot", title: `start to "boot success", empty store`, unit: millis, measure: measureBoot}},
+	rows: []row{{name: "boot", title: "start to `boot success`, empty store", unit: millis, measure: measureBoot}},
 }
 
 var recoveryStage = stage{

@@ -117,7 +117,7 @@ func (t *target) awaitIdle(ctx context.Context, atLeast time.Duration) (used, po
 // whose threads would poll. Several servers are left running, because they would consider each other dead.
 func (t *target) pause(ctx context.Context) (err error) {
 	syscall.Sync() //nolint:errcheck // it cannot fail on Linux
-	if len(t.servers()) == 1 {
+	if len(t.servers()) == 1 && t.freeze == nil {
 		t.freeze, err = t.cluster.Fault(ctx, faults.Fault{Action: faults.Freeze, Target: t.broker.Name})
 	}
 	return err

@@ -45,7 +45,7 @@ func workloadStage(workload string, wanted ...workloadResult) stage {
 		return t.startWithTopic(ctx, benchTopic) // a topic can be created once the broker has registered
 	}
 	for _, w := range wanted {
-		s.rows = append(s.rows, row{name: w.row, title: s.name + ": " + w.title, unit: w.unit, from: wanted[0].row})
+		s.rows = append(s.rows, row{name: w.row, title: "`" + s.name + "`: " + w.title, unit: w.unit, from: wanted[0].row})
 	}
 	s.rows[0].from, s.rows[0].warm = "", true
 	s.rows[0].measure = func(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {

@@ -64,7 +64,7 @@ func (o *options) draw(command []string) error {
 	shot, whole := o.replay("$ " + strings.Join(command, " ") + "\n" + string(output))
 	_ = cmd.Wait() // a run that missed a threshold is worth a picture too
 	if shot == "" {
-		return fmt.Errorf("no screen matches %q", o.at)
+		return fmt.Errorf("no screen matches %q; the output was:\n%s", o.at, whole)
 	}
 	if o.whole != "" {
 		err = o.writeSVG(o.whole, whole)
