@@ -186,7 +186,7 @@ func throughputConclusion(l locale.Language, run *results.Run) Conclusion {
 	latency, rate := sendHeadlines(l, p, send(p))
 	rate.Label = l.Sprintf("Throughput")
 	if v, ok := send(p).ByteRate(); ok {
-		rate.Note = l.Sprintf("%s; %s", locale.ByteRate(v), rate.Note)
+		rate.Note = locale.ByteRate(v) + "; " + rate.Note
 	}
 	return Conclusion{Question: QuestionThroughput, Value: send(p).Rate, Headlines: []Headline{rate, latency}}
 }

@@ -11,6 +11,7 @@ import (
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 // Summary returns at most 30 lines about a run, for a terminal. Its first word is the results.Result. footer is the
@@ -47,20 +48,20 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 
 func newDigest(run *results.Run, v Verdict, o tty.Options) *doc.Digest {
 	l := o.Lang
-	title := l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name))
+	title := present.RunTitle(l, run)
 	facts := headFacts(l, run)
 	return doc.NewDigest(&doc.Document{Lang: l, Title: title, Facts: facts[:len(facts)-2], // without the start and the duration
 		Status: v.Style, Verdict: string(v.Result), Sentence: v.Sentence}, o)
 }
 
 // mergeReasons returns a sentence for each kind of reason: the first of that kind, and how many there are.
-func mergeReasons(l locale.Language, all []results.Message) (merged []string) {
+func mergeReasons(l locale.Language, all []i18n.Message) (merged []string) {
 	count := map[string]int{}
 	for _, m := range all {
 		count[cmp.Or(reasonKind(m), m.Text)]++
 	}
 	for _, m := range all {
-		kind, text := cmp.Or(reasonKind(m), m.Text), l.Paragraph(l.Sentences([]results.Message{m})...)
+		kind, text := cmp.Or(reasonKind(m), m.Text), l.Paragraph(l.Sentences([]i18n.Message{m})...)
 		if count[kind] > 1 {
 			text = l.Sprintf("%d like this: %s", count[kind], text)
 		}
@@ -72,7 +73,7 @@ func mergeReasons(l locale.Language, all []results.Message) (merged []string) {
 }
 
 // reasonKind joins the codes in a message. Reasons of one kind differ only in names and numbers.
-func reasonKind(m results.Message) string {
+func reasonKind(m i18n.Message) string {
 	kind := m.Code
 	for _, arg := range m.Args {
 		kind += reasonKind(arg)
@@ -146,7 +147,7 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	lead := Conclusions(worst, l)[0]
 	runs := &doc.Table{TextColumns: 2, Head: append(l.Headings("Run", "Verdict"), lead.Headlines[0].Label, l.Sprintf("Lost"))}
 	var conclusions []Conclusion
-	var reasons []results.Message
+	var reasons []i18n.Message
 	passed, missed, notPassed := 0, map[string]int{}, map[string]int{}
 	for _, rec := range recs {
 		value, all := locale.None, Conclusions(rec, l)

@@ -10,6 +10,7 @@ import (
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 // sale returns a valid run whose phases send 1,000 messages each, all of which are received.
@@ -82,9 +83,9 @@ func crowded(status results.Status, thresholds int, passed func(int) bool) *resu
 	run.Phases[47].Operations[0].Errors = map[string]int64{"timeout": 77}
 	for i := range 30 {
 		run.Faults = append(run.Faults, kill(300, 400))
-		run.Verdict.AddReasons(results.Msg("phase.fewSamples", "phase %s has only %d acknowledged messages, too few for p99 and above", fmt.Sprint(i), i))
+		run.Verdict.AddReasons(i18n.Coded("phase.fewSamples", "phase %s has only %d acknowledged messages, too few for p99 and above", fmt.Sprint(i), i))
 	}
-	run.Verdict.AddReasons(results.Message{Text: strings.Repeat("a long reason ", 200)})
+	run.Verdict.AddReasons(i18n.Message{Text: strings.Repeat("a long reason ", 200)})
 	run.Faults[28].MissingCount = 4321
 	return rec
 }

@@ -6,6 +6,7 @@ import (
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 // maxEvents bounds the table of events. A group with member churn produces thousands in a long run.
@@ -106,9 +107,11 @@ func rejectionName(l locale.Language, r results.Rejection) string {
 }
 
 func rejectionNote(l locale.Language, r results.Rejection) doc.Note {
-	r = l.Rejection(r)
+	explain := func(part, english string) string {
+		return l.Text(i18n.Message{Code: "rejection." + r.Explanation + "." + part, Text: english})
+	}
 	return doc.Note{Title: rejectionName(l, r), Facts: doc.KnownFacts([]doc.Fact{
-		{l.Sprintf("Meaning"), r.Meaning}, {l.Sprintf("Setting"), r.Setting},
-		{l.Sprintf("Remedy"), r.Help}, {l.Sprintf("Remark"), r.Remark},
+		{l.Sprintf("Meaning"), explain("meaning", r.Meaning)}, {l.Sprintf("Setting"), r.Setting},
+		{l.Sprintf("Remedy"), explain("help", r.Help)}, {l.Sprintf("Remark"), r.Remark},
 	})}
 }

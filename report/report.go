@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
@@ -102,7 +103,7 @@ func newDocument(g runReport) *doc.Document {
 	reasons = slices.Insert(reasons, min(1, len(reasons)), run.ExplainSendErrors()...) // the page folds all but the first two
 	v := &doc.Document{
 		Lang: l, Kind: l.Sprintf("rmqbench report"),
-		Title: l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name)),
+		Title: present.RunTitle(l, run),
 		Facts: headFacts(l, run), Reasons: l.Sentences(reasons),
 		Headlines: headlines(l, rec), Charts: lead.charts,
 		Footer: l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),

@@ -8,12 +8,13 @@ import (
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 // A measured value is translated by its code. Without one it stays English.
 func TestChineseMeasured(t *testing.T) {
 	t.Parallel()
-	actual := results.Msg("actual.window", "%s in the %s until %s", results.Msg("actual.noSamples", "no samples"), "10s", "40s")
+	actual := i18n.Coded("actual.window", "%s in the %s until %s", i18n.Coded("actual.noSamples", "no samples"), "10s", "40s")
 	run := &results.Run{Thresholds: []results.Threshold{results.Threshold{}.WithActual(actual), {Actual: "12ms"}, {Actual: actual.Text}}}
 	table, _, _ := thresholdTable(locale.Chinese, run)
 	for i, want := range []string{"没有样本（到 40s 为止的 10s 内）", "12ms", actual.Text} {

@@ -201,11 +201,11 @@ func roundSignificant(v float64) float64 {
 
 // Diff lists the differences that make two baselines incomparable, such as another workload or machine. Each is
 // a phrase with both values.
-func (b *Baseline) Diff(other *Baseline) []Message {
-	var all []Message
+func (b *Baseline) Diff(other *Baseline) []i18n.Message {
+	var all []i18n.Message
 	add := func(what, own, others string) {
 		if own != others {
-			all = append(all, Msg("baseline.differs", "%s: %s here, %s there", Term(what), orNone(own), orNone(others)))
+			all = append(all, i18n.Coded("baseline.differs", "%s: %s here, %s there", i18n.Term(what), orNone(own), orNone(others)))
 		}
 	}
 	add("the workload", b.Workload.Name, other.Workload.Name)
@@ -238,7 +238,7 @@ func (b *Baseline) SharesRuns(other *Baseline) bool {
 }
 
 // Subject names the workload, the target and the driver in a few words.
-func (b *Baseline) Subject() Message {
+func (b *Baseline) Subject() i18n.Message {
 	return i18n.Sprintf("%s on %s with %s", orNone(b.Workload.Name), orNone(b.Target.Profile), orNone(b.Target.Driver))
 }
 

@@ -97,7 +97,7 @@ type InterruptedRun struct {
 	Dir    string `json:"folder"`
 	Reason string `json:"reason"`
 
-	ReasonCode *Message `json:"reasonCode,omitempty"`
+	ReasonCode *i18n.Message `json:"reasonCode,omitempty"`
 }
 
 // CapacityStep is one run of a search.
@@ -110,7 +110,7 @@ type CapacityStep struct {
 	Need    float64 `json:"need,omitempty"` // the length that a short step should have had
 	Reason  string  `json:"reason"`         // a sentence for all but met
 
-	ReasonCode *Message `json:"reasonCode,omitempty"`
+	ReasonCode *i18n.Message `json:"reasonCode,omitempty"`
 
 	Achieved   float64            `json:"achieved"`            // throughput of sends in Phase
 	Latency    Latency            `json:"latency"`             // of sends in Phase, from the intended time

@@ -3,6 +3,8 @@ package results
 import (
 	"math"
 	"slices"
+
+	"rmqbench/results/i18n"
 )
 
 // Fault is a fault of the target, injected or not, with its effects as seen from
@@ -31,8 +33,8 @@ type Fault struct {
 	Missing      []Missing `json:"missing,omitempty"` // the first hundred of them
 	Unread       bool      `json:"unread,omitempty"`  // the topics could not be read back, so missing messages are unknown
 	// Notes are sentences about what was unusual.
-	Notes     []string  `json:"notes,omitempty"`
-	NoteCodes []Message `json:"noteCodes,omitempty"` // the notes that have a code
+	Notes     []string       `json:"notes,omitempty"`
+	NoteCodes []i18n.Message `json:"noteCodes,omitempty"` // the notes that have a code
 }
 
 // Died is the action of a fault that was not injected: a node exited unexpectedly.

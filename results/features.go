@@ -1,6 +1,10 @@
 package results
 
-import "time"
+import (
+	"time"
+
+	"rmqbench/results/i18n"
+)
 
 // FeaturesSchema names the format of FeaturesFile, the record of `rmqbench features`.
 const (
@@ -36,13 +40,13 @@ const (
 
 // Experiment says whether a target has a feature.
 type Experiment struct {
-	Feature Message `json:"feature"`
-	Outcome Support `json:"outcome"`
+	Feature i18n.Message `json:"feature"`
+	Outcome Support      `json:"outcome"`
 	// Untestable qualifies NotOffered: this target cannot show the feature, which says nothing about the product.
-	Untestable bool    `json:"untestable,omitempty"`
-	Acked      int64   `json:"acked"`     // messages
-	Delivered  int64   `json:"delivered"` // to all consumers, with repetitions
-	Evidence   Message `json:"evidence"`  // what was seen; for NotOffered, the declared reason
+	Untestable bool         `json:"untestable,omitempty"`
+	Acked      int64        `json:"acked"`     // messages
+	Delivered  int64        `json:"delivered"` // to all consumers, with repetitions
+	Evidence   i18n.Message `json:"evidence"`  // what was seen; for NotOffered, the declared reason
 }
 
 // Count returns how many experiments on all targets have an outcome.

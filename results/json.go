@@ -28,7 +28,7 @@ func normalize(run Run) Run {
 	if run.Finished.IsZero() {
 		run.Verdict.Status = Incomplete
 		if len(run.Verdict.Reasons) == 0 {
-			run.Verdict.AddReasons(Msg("run.unfinished", "the run did not finish: rmqbench was killed, or is still running; "+
+			run.Verdict.AddReasons(i18n.Coded("run.unfinished", "the run did not finish: rmqbench was killed, or is still running; "+
 				"the results up to then are kept; run it again for a complete result"))
 		}
 	}

@@ -1,6 +1,10 @@
 package results
 
-import "slices"
+import (
+	"slices"
+
+	"rmqbench/results/i18n"
+)
 
 // Consistency holds the results of the checks that Jepsen's queue checker
 // (jepsen.tests.kafka) makes on offsets. A nil count means "not checked": the driver, the
@@ -72,11 +76,11 @@ func (c *ConsumerOrder) Count(check string) *int64 {
 
 // FailedChecks returns one reason for the verdict for each check that found an anomaly. Like
 // a lost message, an anomaly is a finding about the target: the measurement stays valid.
-func (c *Consistency) FailedChecks() (reasons []Message) {
+func (c *Consistency) FailedChecks() (reasons []i18n.Message) {
 	for _, check := range ConsistencyChecks {
 		if n := c.Count(check); n != nil && *n > 0 {
-			reasons = append(reasons, Msg("ledger.checkFailed",
-				"consistency check failed: %s is %d; the ledger's violations have examples", Term(check), *n))
+			reasons = append(reasons, i18n.Coded("ledger.checkFailed",
+				"consistency check failed: %s is %d; the ledger's violations have examples", i18n.Term(check), *n))
 		}
 	}
 	return reasons

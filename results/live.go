@@ -4,6 +4,8 @@ import (
 	"io/fs"
 	"os"
 
+	"rmqbench/results/i18n"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -16,7 +18,7 @@ type LiveEvent struct {
 	Subject  string `json:"subject"`          // a node or a consumer group; for an outage, Producers or Consumers
 	Outage   int64  `json:"outage,omitempty"` // of LiveServed: for how many milliseconds the clients were not served
 	// Message says all of this in one line. Show it with locale.Language.Message.
-	Message Message `json:"message"`
+	Message i18n.Message `json:"message"`
 }
 
 // Kinds of a LiveEvent.

@@ -7,12 +7,14 @@ import (
 	"io/fs"
 	"reflect"
 	"testing"
+
+	"rmqbench/results/i18n"
 )
 
 func TestMessageRoundTrip(t *testing.T) {
 	t.Parallel()
 	var v Verdict
-	v.AddReasons(Msg("late", "1%% is %.1f late: %v", 1.25, Term("kill")), Message{}, Message{Text: "plain"})
+	v.AddReasons(i18n.Coded("late", "1%% is %.1f late: %v", 1.25, i18n.Term("kill")), i18n.Message{}, i18n.Message{Text: "plain"})
 	body, err := json.Marshal(v)
 	const want = `{"status":"","reasons":["1% is 1.2 late: kill","plain"],"reasonCodes":[` +
 		`{"code":"late","args":["1.2",{"code":"term","text":"kill"}],"text":"1% is 1.2 late: kill"}]}`
@@ -30,11 +32,11 @@ func TestMessageRoundTrip(t *testing.T) {
 
 func TestMessageOf(t *testing.T) {
 	t.Parallel()
-	err := Errorf("open", "opening %s: %w", "a", fs.ErrNotExist)
-	if m := MessageOf(errors.Join(err)); m.Code != "open" || len(m.Args) != 2 || !errors.Is(err, fs.ErrNotExist) {
+	err := i18n.CodedErrorf("open", "opening %s: %w", "a", fs.ErrNotExist)
+	if m := i18n.MessageOf(errors.Join(err)); m.Code != "open" || len(m.Args) != 2 || !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %#v", m)
 	}
-	if m := MessageOf(fmt.Errorf("more: %w", err)); m.Code == "open" || m.Text != "more: "+err.Error() {
+	if m := i18n.MessageOf(fmt.Errorf("more: %w", err)); m.Code == "open" || m.Text != "more: "+err.Error() {
 		t.Errorf("a code that covers only part of the text: %#v", m)
 	}
 }

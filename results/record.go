@@ -23,7 +23,7 @@ type Record struct {
 	Points []Point // the timeline, in order; see maxPoints
 	// Problems are sentences on what could not be read, such as a torn last line or a
 	// missing log.
-	Problems []Message
+	Problems []i18n.Message
 	// Recovered says that the generator died before it wrote the summary. The phases of
 	// Run are then calculated from the timeline and the logs, and the ledger is the one
 	// last saved in its file.
@@ -114,7 +114,7 @@ func ReadRun(files fs.FS, dir string) (Run, error) {
 
 // AddProblem appends a sentence to Problems, unless it is there already.
 func (r *Record) AddProblem(code, format string, args ...any) {
-	if p := Msg(code, format, args...); !slices.ContainsFunc(r.Problems, func(m Message) bool { return m.Text == p.Text }) {
+	if p := i18n.Coded(code, format, args...); !slices.ContainsFunc(r.Problems, func(m i18n.Message) bool { return m.Text == p.Text }) {
 		r.Problems = append(r.Problems, p)
 	}
 }

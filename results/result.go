@@ -61,7 +61,7 @@ func (r *Run) Findings() []string {
 
 // ExplainSendErrors returns a sentence with the most frequent reason for which sends failed, and the broker's remark
 // if there was one. It returns no sentence if no send failed, or if the reasons were not recorded.
-func (r *Run) ExplainSendErrors() []Message {
+func (r *Run) ExplainSendErrors() []i18n.Message {
 	counts, total := map[string]int64{}, int64(0)
 	for _, o := range r.Operations {
 		for kind, n := range o.Errors {
@@ -74,20 +74,20 @@ func (r *Run) ExplainSendErrors() []Message {
 		return nil
 	}
 	kind := slices.MaxFunc(sortedKeys(counts), func(a, b string) int { return cmp.Compare(counts[a], counts[b]) })
-	reason, also := Term(kind), Message{}
+	reason, also := i18n.Term(kind), i18n.Message{}
 	if i := slices.IndexFunc(r.Rejections, func(f Rejection) bool { return f.Name == kind }); i >= 0 {
 		reason = r.Rejections[i].reason()
 	} else if len(r.Rejections) > 0 { // the few responses that arrive in time often explain the timeouts
-		also = Msg("send.topRejection", "brokers rejected %s with %s", i18n.Count(r.Rejections[0].Count), r.Rejections[0].reason())
+		also = i18n.Coded("send.topRejection", "brokers rejected %s with %s", i18n.Count(r.Rejections[0].Count), r.Rejections[0].reason())
 	} else if kind == "timeout" && r.Ledger.UnknownReceived > 0 {
-		also = Msg("send.storedLate", "the brokers stored %s messages without responding in time, and a longer producer `timeout` may show why",
+		also = i18n.Coded("send.storedLate", "the brokers stored %s messages without responding in time, and a longer producer `timeout` may show why",
 			i18n.Count(r.Ledger.UnknownReceived))
 	}
-	top := Msg("send.topError", "the most frequent send error (%s of %s) was: %s", i18n.Count(counts[kind]), i18n.Count(total), reason)
-	return []Message{top.And(also)}
+	top := i18n.Coded("send.topError", "the most frequent send error (%s of %s) was: %s", i18n.Count(counts[kind]), i18n.Count(total), reason)
+	return []i18n.Message{top.And(also)}
 }
 
-func (f Rejection) reason() Message {
+func (f Rejection) reason() i18n.Message {
 	if f.Remark == "" {
 		return i18n.Plain(f.Name)
 	}

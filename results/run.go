@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"rmqbench/results/i18n"
 )
 
 // Schema names the format of run.json that this package writes. Within a version, fields
@@ -113,7 +115,7 @@ type Profile struct {
 type Durability struct {
 	Level    string            `json:"level,omitempty"`    // memory, fsync or replicated; empty if it is not known
 	Settings map[string]string `json:"settings,omitempty"` // of brokers and clients, from which it follows
-	Note     Message           `json:"note,omitzero"`      // a limit of the promise, or why it is not known
+	Note     i18n.Message      `json:"note,omitzero"`      // a limit of the promise, or why it is not known
 }
 
 // IgnoredSetting is a setting whose effective value differs from the requested one.
@@ -146,36 +148,36 @@ type Verdict struct {
 	// Result also covers the thresholds. Encode derives it for other programs; Go code should use Run.Result.
 	Result Result `json:"result,omitempty"`
 
-	Status      Status    `json:"status"`
-	Reasons     []string  `json:"reasons"`               // English sentences; see AddReasons and Messages
-	ReasonCodes []Message `json:"reasonCodes,omitempty"` // the reasons that have a code
+	Status      Status         `json:"status"`
+	Reasons     []string       `json:"reasons"`               // English sentences; see AddReasons and Messages
+	ReasonCodes []i18n.Message `json:"reasonCodes,omitempty"` // the reasons that have a code
 }
 
 // Cause returns the first reason; the others follow from it.
-func (v Verdict) Cause() Message {
+func (v Verdict) Cause() i18n.Message {
 	if len(v.Reasons) == 0 {
-		return Msg("run.noReason", "no reason is recorded")
+		return i18n.Coded("run.noReason", "no reason is recorded")
 	}
 	return v.Messages()[0]
 }
 
 // Threshold is one threshold of the workload, with its result.
 type Threshold struct {
-	Expression string   `json:"expression"`           // as written, "rush.send.p99 <= 50ms"
-	Actual     string   `json:"actual"`               // with its unit; "no samples" when there were none
-	ActualCode *Message `json:"actualCode,omitempty"` // if Actual is more than a number
-	Passed     bool     `json:"passed"`
-	Open       bool     `json:"open,omitempty"`    // not passed, but perhaps only because something was not consumed or not known when the run ended
-	Default    bool     `json:"default,omitempty"` // a default check, which the workload did not write
-	Aborted    bool     `json:"aborted,omitempty"` // its failure stopped the run; Actual is the value at that time
+	Expression string        `json:"expression"`           // as written, "rush.send.p99 <= 50ms"
+	Actual     string        `json:"actual"`               // with its unit; "no samples" when there were none
+	ActualCode *i18n.Message `json:"actualCode,omitempty"` // if Actual is more than a number
+	Passed     bool          `json:"passed"`
+	Open       bool          `json:"open,omitempty"`    // not passed, but perhaps only because something was not consumed or not known when the run ended
+	Default    bool          `json:"default,omitempty"` // a default check, which the workload did not write
+	Aborted    bool          `json:"aborted,omitempty"` // its failure stopped the run; Actual is the value at that time
 }
 
 // IsSkipped reports whether t is a default check that the run could not make in full. It neither passes nor fails.
 func (t Threshold) IsSkipped() bool { return t.Default && t.Open }
 
 // Miss returns the threshold with the value that missed it.
-func (t Threshold) Miss() Message {
-	return Msg("threshold.missed", "%s (it was %s)", t.Expression, t.Message())
+func (t Threshold) Miss() i18n.Message {
+	return i18n.Coded("threshold.missed", "%s (it was %s)", t.Expression, t.Message())
 }
 
 // IsLedgerCount reports whether a threshold is about a count of the ledger that stays right
@@ -277,9 +279,9 @@ type Event struct {
 	Target     string `json:"target"`
 	TookMillis int64  `json:"tookMillis"` // until it was done
 	// Result is a sentence: "reset to the first message in 8 queues; …".
-	Result     string   `json:"result"`
-	ResultCode *Message `json:"resultCode,omitempty"`
-	Failed     bool     `json:"failed"`
+	Result     string        `json:"result"`
+	ResultCode *i18n.Message `json:"resultCode,omitempty"`
+	Failed     bool          `json:"failed"`
 
 	Rewind *Rewind `json:"rewind,omitempty"`
 }

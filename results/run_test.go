@@ -15,6 +15,8 @@ import (
 	"testing/fstest"
 	"time"
 
+	"rmqbench/results/i18n"
+
 	"github.com/google/go-cmp/cmp"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
@@ -29,8 +31,8 @@ func filled[T any]() T {
 }
 
 func fill(v reflect.Value) {
-	if v.Type() == reflect.TypeFor[Message]() { // a recursive type
-		v.Set(reflect.ValueOf(Msg("code", "%s and %s", Term("kill"), "plain")))
+	if v.Type() == reflect.TypeFor[i18n.Message]() { // a recursive type
+		v.Set(reflect.ValueOf(i18n.Coded("code", "%s and %s", i18n.Term("kill"), "plain")))
 		return
 	}
 	switch v.Kind() {

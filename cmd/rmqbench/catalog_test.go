@@ -16,22 +16,44 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/profiles/faults"
 	"rmqbench/report/locale"
+	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/grpcapi"
 )
 
-const catalogFile = "../../report/locale/zh-cli.json"
+const catalogFile = "../../report/locale/zh.json"
 
-// sourceTexts collects the English texts that reach package i18n.
+// sourceTexts collects the entries that the catalog must have.
 type sourceTexts struct {
-	t       *testing.T
-	set     *token.FileSet
-	at      map[string]string // English text → its place
-	phrases map[string]bool   // those that are not formats
+	t        *testing.T
+	set      *token.FileSet
+	catalog  map[string]string
+	uses     []catalogUse
+	literals map[string]bool // every string of the source
+}
+
+// catalogUse is a place that looks up a key. For a phrase or a term, the English text is not a format.
+type catalogUse struct {
+	key, english, place string
+	isFormat            bool
+}
+
+func (s *sourceTexts) addFormat(key, format, place string) {
+	s.uses = append(s.uses, catalogUse{key, format, place, true})
 }
 
 func (s *sourceTexts) addPhrase(text, place string) {
-	s.at[text], s.phrases[text] = place, true
+	s.uses = append(s.uses, catalogUse{text, text, place, false})
+}
+
+func (s *sourceTexts) addTerm(word, place string) {
+	if heading := locale.Capitalize(word); s.catalog[word] == "" && s.catalog[heading] != "" {
+		word = heading
+	}
+	s.addPhrase(word, place)
 }
 
 // stringLiteral returns the value of a string, written in one piece or in several.
@@ -49,7 +71,6 @@ func stringLiteral(n ast.Node) (string, bool) {
 }
 
 // formatIndex returns the index of the parameter `format string` if only `args ...any` follows it, or else -1.
-// Functions with a parameter `code` have their translations in zh.json.
 func formatIndex(f *ast.FuncType) int {
 	var names []string
 	for _, field := range f.Params.List {
@@ -57,7 +78,7 @@ func formatIndex(f *ast.FuncType) int {
 			names = append(names, name.Name)
 		}
 	}
-	if n := len(names); n >= 2 && names[n-2] == "format" && !slices.Contains(names, "code") {
+	if n := len(names); n >= 2 && names[n-2] == "format" {
 		return n - 2
 	}
 	return -1
@@ -65,12 +86,12 @@ func formatIndex(f *ast.FuncType) int {
 
 // scanPackage finds the formats of a package: the arguments of i18n's functions, and of its own wrappers of them.
 func (s *sourceTexts) scanPackage(files []*ast.File) {
-	formatAt, translatable := map[string]int{"i18n.Sprintf": 0, "i18n.Errorf": 0, "Printf": 0}, map[string]bool{}
+	formatAt, translatable := map[string]int{"Sprintf": 0, "i18n.Errorf": 0, "Printf": 0}, map[string]bool{}
 	for _, file := range files {
 		for n := range ast.Preorder(file) {
 			switch n := n.(type) {
 			case *ast.FuncDecl:
-				if i := formatIndex(n.Type); i >= 0 && file.Name.Name != "locale" {
+				if i := formatIndex(n.Type); i >= 0 {
 					formatAt[n.Name.Name] = i
 				} else if n.Name.Name == "Translatable" {
 					translatable[types.ExprString(n.Recv.List[0].Type)] = true
@@ -85,6 +106,9 @@ func (s *sourceTexts) scanPackage(files []*ast.File) {
 	for _, file := range files {
 		for n := range ast.Preorder(file) {
 			switch n := n.(type) {
+			case *ast.BasicLit:
+				text, _ := stringLiteral(n)
+				s.literals[text] = true
 			case *ast.CallExpr:
 				s.scanCall(n, formatAt)
 			case *ast.ValueSpec: // constants that become phrases
@@ -105,34 +129,124 @@ func (s *sourceTexts) scanCall(call *ast.CallExpr, formatAt map[string]int) {
 	}
 	name, place := types.ExprString(call.Fun), s.set.Position(call.Pos()).String()
 	last, isLiteral := stringLiteral(call.Args[len(call.Args)-1])
+	method := name[strings.LastIndexByte(name, '.')+1:]
 	i, ok := formatAt[name]
 	if !ok {
-		i, ok = formatAt[name[strings.LastIndexByte(name, '.')+1:]]
+		i, ok = formatAt[method]
 	}
 	switch {
+	case slices.Contains([]string{"Coded", "CodedErrorf", "AddProblem", "Advise"}, method):
+		if code, ok := stringLiteral(call.Args[0]); ok {
+			format, _ := stringLiteral(call.Args[1])
+			s.addFormat(code, format, place)
+		}
+	case name == "fmt.Sprintf", strings.Contains(place, "i18n.go:"): // which builds formats of its own
 	case name == "fmt.Errorf", name == "errors.New" && isLiteral:
 		s.t.Errorf("%s: %s cannot be translated; use i18n.Errorf", place, name)
 	case name == "i18n.Join" && isLiteral:
-		s.at["%s"+last+"%s"] = place
+		s.addFormat("%s"+last+"%s", "%s"+last+"%s", place)
+	case method == "Plural" && isLiteral:
+		s.addFormat("%s "+last, "%s "+last, place)
+		fallthrough
 	case name == "plural" && isLiteral:
-		s.at["%s "+last+"s"] = place
+		s.addFormat("%s "+last+"s", "%s "+last+"s", place)
+	case method == "Term" && isLiteral:
+		s.addTerm(last, place)
+	case method == "Headings":
+		for _, arg := range call.Args {
+			if text, ok := stringLiteral(arg); ok {
+				s.addPhrase(text, place)
+			}
+		}
 	case ok && i < len(call.Args):
 		format, isLiteral := stringLiteral(call.Args[i])
 		if isLiteral {
-			s.at[format] = place
-		} else if arg := types.ExprString(call.Args[i]); strings.Contains(arg, `"`) && !strings.Contains(arg, "+ noun +") {
+			s.addFormat(format, format, place)
+		} else if arg := types.ExprString(call.Args[i]); strings.Contains(arg, `"`) && !strings.Contains(arg, "+ noun") {
 			s.t.Errorf("%s: the format must be a literal, so that it can be translated", place)
 		}
 	}
 }
 
-func collectTexts(t *testing.T) *sourceTexts {
-	s := &sourceTexts{t, token.NewFileSet(), map[string]string{}, map[string]bool{}}
+// scanFiles adds what the groups of an expression match in some files.
+func (s *sourceTexts) scanFiles(pattern, expression string, add func(text, place string)) {
+	names, _ := filepath.Glob(pattern) // only fails on a bad pattern
+	for _, name := range slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
+		source, err := os.ReadFile(name)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		for _, m := range regexp.MustCompile(expression).FindAllStringSubmatch(string(source), -1) {
+			add(strings.Join(m[1:], ""), name)
+		}
+	}
+}
+
+// addRejections adds the explanations of the RocketMQ drivers.
+func (s *sourceTexts) addRejections() {
+	add := func(id, place string) {
+		s.addFormat("rejection."+strings.TrimSpace(id)+".meaning", "", place)
+		s.addFormat("rejection."+strings.TrimSpace(id)+".help", "", place)
+	}
+	s.scanFiles("../../workloads/load/internal/recorder/*.go", `\bID: +"(\w+)"`, add)
+	s.scanFiles("../../workloads/driver/rocketmq/rejections.go", `\{(\d+),( )"[^"]*", "([^"]*)"`, add) // the code and the kind
+	for code := range int32(60_000) {
+		if e, ok := (grpcapi.Protocol{}).Explain(code, ""); ok {
+			add(e.ID, "grpcapi")
+		}
+	}
+}
+
+// storedTerms are the values that reach i18n.Term through variables, and that no package lists.
+var storedTerms = []string{
+	"all brokers", "all nodes", "any master", "any slave", "backwardSteps", "broker, not registered", "churn",
+	"clients", "controller", "controller follower", "controller leader", "died", "disappeared",
+	"incomplete", "members", "name server", "namesrv", "new client", "new consumer", "offsetConflicts",
+	"offsetMismatches", "others", "pause", "proxy", "rewind", "skippedOffsets", "slave", "the driver",
+	"the faults that were left out", "the files that the workload reads", "the machine", "the seed",
+	"the settings of the target", "the target", "the text of the workload", "unattributed",
+}
+
+// addTerms adds the values that runs store, and the drivers' own remarks on sends.
+func (s *sourceTexts) addTerms() {
+	words := []string{
+		results.StepSilent, results.StepDetected, results.StepElected, results.StepSwitched, results.StepPublished, results.StepServed, results.StepLearned,
+		results.StepAcknowledged, results.StepReadable, results.StepConsumed, results.StepAgain, results.StepLed, "controllers",
+		results.KindLost, results.KindDuplicated, results.KindOutOfOrder, results.KindCorrupt, results.KindForeign, results.KindUnsubscribed, results.KindVisible,
+		results.KindEarly, results.KindNotReplayed, "failed (kind not known)", faults.Master,
+	}
+	for _, a := range faults.Actions() {
+		if a.Kind() != faults.Repair {
+			words = append(words, string(a))
+		}
+	}
+	for o := range driver.NumOutcomes {
+		if name := o.String(); name == strings.ToLower(name) && o != driver.Rejected { // which has the name of its code
+			words = append(words, name)
+		}
+	}
+	for _, word := range storedTerms {
+		if !s.literals[word] {
+			s.t.Errorf("the source no longer has %q: remove it from storedTerms", word)
+		}
+	}
+	for _, word := range slices.Concat(words, storedTerms) {
+		s.addTerm(word, "a stored value")
+	}
+	for _, role := range []string{faults.Master, faults.Slave, "log"} {
+		s.addFormat("role."+role, role+" of %s", "a stored value")
+	}
+	s.scanFiles("../../workloads/driver/*/*.go",
+		`(?:\bunsent\(|\bbroken\(|Remark: |\.Remark = driver\.\w+, )"([^"]+)"|"%w: ([^"%]+)", (?:grpcapi\.)?ErrUnsent`, s.addTerm)
+}
+
+func collectTexts(t *testing.T, catalog map[string]string) []catalogUse {
+	s := &sourceTexts{t: t, set: token.NewFileSet(), catalog: catalog, literals: map[string]bool{}}
 	packages := map[string][]*ast.File{}
 	for _, dir := range []string{".", "../../workloads", "../../profiles", "../../results", "../../report"} {
 		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			name := filepath.Base(filepath.Dir(path))
-			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(name, "test") || name == "i18n" {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(name, "test") {
 				return err
 			}
 			file, err := parser.ParseFile(s.set, path, nil, parser.SkipObjectResolution)
@@ -154,7 +268,15 @@ func collectTexts(t *testing.T) *sourceTexts {
 	for _, e := range slices.Concat(libraryWorkloads(), libraryProfiles()) {
 		s.addPhrase(e.Description, e.Name)
 	}
-	return s
+	for _, d := range results.MetricTable {
+		s.addFormat(d.Label, d.Label, "results.MetricTable")
+	}
+	for _, pattern := range []string{"../../report/*/*.tmpl", "../../report/internal/*/*.tmpl"} {
+		s.scanFiles(pattern, `translate "([^"]*)"`, func(format, place string) { s.addFormat(format, format, place) })
+	}
+	s.addRejections()
+	s.addTerms()
+	return s.uses
 }
 
 // formatArguments returns the numbers of the arguments that a format uses.
@@ -178,7 +300,7 @@ var (
 	flagNames = regexp.MustCompile(`--[a-z][a-z-]*[a-z]`)
 )
 
-// Every error, note and help text has a translation with the same arguments and flags, and none is unused.
+// Every text of the commands and the reports has a translation with the same arguments and flags, and none is unused.
 func TestChineseCatalog(t *testing.T) {
 	t.Parallel()
 	var catalog map[string]string
@@ -189,51 +311,27 @@ func TestChineseCatalog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := collectTexts(t)
-	if len(found.at) < 1000 {
-		t.Fatalf("only %d texts found", len(found.at))
-	}
-	for _, english := range slices.Sorted(maps.Keys(found.at)) {
-		chinese, ok := catalog[english]
-		place, isFormat := found.at[english], !found.phrases[english]
+	unused := maps.Clone(catalog)
+	for _, use := range collectTexts(t, catalog) {
+		delete(unused, use.key)
+		chinese, ok := catalog[use.key]
+		english, place := use.english, use.place
 		switch {
-		case !ok && hasWord(i18n.Verb.ReplaceAllString(english, "")):
-			t.Errorf("%s: add this line, with the Chinese, to %s:\n%q: \"\",", place, catalogFile, english)
+		case use.isFormat && strings.Contains(english, "%["):
+			t.Errorf("%s: only a translation may have argument indexes", place)
+		case !ok && hasWord(i18n.Verb.ReplaceAllString(use.key, "")):
+			t.Errorf("%s: add this line, with the Chinese, to %s:\n%q: \"\",", place, catalogFile, use.key)
 		case !ok:
 		case chinese == "":
 			t.Errorf("%s: the translation of %q is empty", place, english)
-		case isFormat && (!slices.Equal(formatArguments(english), formatArguments(chinese)) ||
+		case use.isFormat && (!slices.Equal(formatArguments(english), formatArguments(chinese)) ||
 			strings.Contains(i18n.Verb.ReplaceAllString(chinese, ""), "%")):
 			t.Errorf("%s: %q must use each argument of %q once; reorder them with %%[2]s", place, chinese, english)
 		case slices.ContainsFunc(flagNames.FindAllString(english, -1), func(flag string) bool { return !strings.Contains(chinese, flag) }):
 			t.Errorf("%s: %q lacks a flag that %q names", place, chinese, english)
 		}
 	}
-	for english := range catalog {
-		if found.at[english] == "" {
-			t.Errorf("nothing prints %q any more: remove it from %s, or change it to the new wording", english, catalogFile)
-		}
-	}
-}
-
-// The drivers' own remarks on sends are shown as terms.
-func TestChineseRemarks(t *testing.T) {
-	t.Parallel()
-	remark := regexp.MustCompile(`(?:\bunsent\(|\bbroken\(|Remark: |\.Remark = driver\.\w+, )"([^"]+)"|"%w: ([^"%]+)", (?:grpcapi\.)?ErrUnsent`)
-	names, _ := filepath.Glob("../../workloads/driver/*/*.go") // only fails on a bad pattern
-	found := 0
-	for _, name := range slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
-		source, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range remark.FindAllStringSubmatch(string(source), -1) {
-			if found++; locale.Chinese.Term(m[1]+m[2]) == m[1]+m[2] {
-				t.Errorf("%s: add %q to the terms of zh.json", name, m[1]+m[2])
-			}
-		}
-	}
-	if found < 10 {
-		t.Errorf("only %d remarks found", found)
+	for _, key := range slices.Sorted(maps.Keys(unused)) {
+		t.Errorf("nothing prints %q any more: remove it from %s, or change it to the new wording", key, catalogFile)
 	}
 }

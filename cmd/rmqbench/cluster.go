@@ -108,7 +108,7 @@ func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 		if n.Lag != nil {
 			lag = fmt.Sprint(*n.Lag)
 		}
-		w.Printf("%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, n.Kind, results.Term(n.Role), pid, n.Address, epoch, lag)
+		w.Printf("%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, n.Kind, i18n.Term(n.Role), pid, n.Address, epoch, lag)
 	}
 	if err := s.printf("%s", i18n.Table(w.Message())); err != nil {
 		return err

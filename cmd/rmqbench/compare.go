@@ -287,9 +287,9 @@ func (s *state) printComparison(c *compare.Comparison, f *compareFlags, result r
 const compareFile = "compare.html"
 
 // supersededNotes returns the note on incomplete runs that --resume has replaced, if there are any.
-func supersededNotes(skipped int) []results.Message {
+func supersededNotes(skipped int) []i18n.Message {
 	if skipped == 0 {
 		return nil
 	}
-	return []results.Message{results.Msg("compare.superseded", "Runs that were aborted and repeated, and so are excluded: %d.", skipped)}
+	return []i18n.Message{i18n.Coded("compare.superseded", "Runs that were aborted and repeated, and so are excluded: %d.", skipped)}
 }

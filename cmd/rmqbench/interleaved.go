@@ -199,7 +199,7 @@ func (t *interleavedSeries) openRuns(j *runner.Job, rounds int) (all []*results.
 }
 
 // noiseNotes counts the runs of a round, and returns the warnings about other work on the machine.
-func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []results.Message) {
+func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []i18n.Message) {
 	for _, r := range round.Results {
 		if !r.Kept && slices.Contains(t.jobs, r.Job) {
 			if t.made++; r.Noisy {
@@ -208,11 +208,11 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []results.Mess
 		}
 	}
 	if round.BaseCPU > busyBaseCPU {
-		notes = append(notes, results.Msg("compare.busyAtStart",
+		notes = append(notes, i18n.Coded("compare.busyAtStart",
 			"The machine was not idle at the start: its CPUs were %s busy.", locale.Percent(round.BaseCPU)))
 	}
 	if t.noisy > 0 {
-		notes = append(notes, results.Msg("compare.busyBetween",
+		notes = append(notes, i18n.Coded("compare.busyBetween",
 			"Before %d of %d runs, the machine stayed busy with other work for more than %s.", t.noisy, t.made, t.flags.coolDown))
 	}
 	return notes

@@ -78,7 +78,7 @@ func isArchive(arg string) bool { return isFile(arg) && !strings.HasSuffix(arg, 
 
 // openReadable opens every readable run in and below the arguments, and returns a note for each of the others.
 // An argument that does not exist is an error.
-func openReadable(args []string) (recs []*results.Record, skipped []results.Message, err error) {
+func openReadable(args []string) (recs []*results.Record, skipped []i18n.Message, err error) {
 	for _, arg := range args {
 		dir, paths := resolveRunDir(arg), []string{arg}
 		var searches []string
@@ -94,13 +94,13 @@ func openReadable(args []string) (recs []*results.Record, skipped []results.Mess
 			paths, searches = splitCapacitySteps(filepath.Clean(dir), paths)
 		}
 		for _, search := range searches {
-			skipped = append(skipped, results.Msg("history.capacitySearch",
+			skipped = append(skipped, i18n.Coded("history.capacitySearch",
 				"Excluded: the runs of the capacity search %s, each of which has its own rate.", search))
 		}
 		for _, path := range paths {
 			rec, err := openPath(path)
 			if err != nil {
-				skipped = append(skipped, results.Msg("history.unreadable", "Excluded: %v.", err))
+				skipped = append(skipped, i18n.Coded("history.unreadable", "Excluded: %v.", err))
 				continue
 			}
 			recs = append(recs, rec)

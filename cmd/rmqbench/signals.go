@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 )
 
@@ -52,7 +51,7 @@ func (i *interrupts) listen() context.Context {
 	go func() {
 		select {
 		case sig := <-signals:
-			i.cancel(results.Errorf("signal", "interrupted by %s", signalName(sig)))
+			i.cancel(i18n.CodedErrorf("signal", "interrupted by %s", signalName(sig)))
 			i.acknowledge(i18n.Sprintf("Stopping: what was measured is kept. Ctrl-C again stops at once."))
 		case <-i.released:
 			return

@@ -25,7 +25,7 @@ func (k Kind) String() string { return k.Translatable().Text }
 
 // Translatable returns the text of String.
 func (k Kind) Translatable() i18n.Message {
-	return [...]i18n.Message{i18n.Sprintf("nothing"), i18n.Sprintf("a single value"),
+	return [...]i18n.Message{i18n.Coded("yaml.nothing", "nothing"), i18n.Sprintf("a single value"),
 		i18n.Sprintf("a mapping (`key: value`)"), i18n.Sprintf("a list")}[k]
 }
 

@@ -33,15 +33,15 @@ var ErrNotComparable = i18n.Errorf("these runs cannot be compared")
 
 // Options say how runs are compared. The zero value has usable defaults.
 type Options struct {
-	MinEffect      float64           // smallest relative change that counts as a difference; 0 means 0.05
-	Metric         string            // the headline metric; chosen by the workload if empty
-	Percentiles    []string          // shown besides the usual ones
-	MetricFallback bool              // if no run has Metric, choose another one, with a warning
-	Force          bool              // compare runs that are not comparable, with a warning
-	NoiseFloor     bool              // A/A comparison: split equal runs to measure the minimum detectable change
-	Notes          []results.Message // shown with the result
-	Lang           locale.Language   // of all texts
-	Dir            string            // directory of the page, for links to the runs' reports; no links if empty
+	MinEffect      float64         // smallest relative change that counts as a difference; 0 means 0.05
+	Metric         string          // the headline metric; chosen by the workload if empty
+	Percentiles    []string        // shown besides the usual ones
+	MetricFallback bool            // if no run has Metric, choose another one, with a warning
+	Force          bool            // compare runs that are not comparable, with a warning
+	NoiseFloor     bool            // A/A comparison: split equal runs to measure the minimum detectable change
+	Notes          []i18n.Message  // shown with the result
+	Lang           locale.Language // of all texts
+	Dir            string          // directory of the page, for links to the runs' reports; no links if empty
 
 	Link func(dir string) string // if set, it returns those links instead
 }

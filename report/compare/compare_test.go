@@ -19,6 +19,7 @@ import (
 	"rmqbench/report/stats"
 	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 // testRun is one run of a comparison: a short synthetic run, and what is different
@@ -565,9 +566,9 @@ func TestUnreadableRuns(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{testRun{"a", 1, 0, nil}.open(t), testRun{"b", 1, 1, nil}.open(t), testRun{"b", 1, 2, nil}.open(t)}
 	for i, r := range recs {
-		r.Problems = []results.Message{{Text: "The timeline is missing."}}
+		r.Problems = []i18n.Message{{Text: "The timeline is missing."}}
 		if i > 0 {
-			r.Problems = append(r.Problems, results.Message{Text: "The log send.hlog is missing."})
+			r.Problems = append(r.Problems, i18n.Message{Text: "The log send.hlog is missing."})
 		}
 	}
 	c, err := New(recs, Options{})
@@ -775,7 +776,7 @@ func TestSystems(t *testing.T) {
 		return func(r *results.Run) {
 			r.Profile.System, r.Driver = system, system+"-driver"
 			r.Profile.Durability = &results.Durability{Level: level, Settings: map[string]string{"acks": "all"}}
-			r.Verdict.AddReasons(results.Msg("driver.inClient", "%s does not offer %s in the server, so the client does that work", system, "x"))
+			r.Verdict.AddReasons(i18n.Coded("driver.inClient", "%s does not offer %s in the server, so the client does that work", system, "x"))
 		}
 	}
 	for level, unequal := range map[string]bool{"memory": false, "fsync": true, "": true} {

@@ -324,7 +324,7 @@ func (s *variant) count(is func(*results.Run) bool) (n int) {
 }
 
 // countStatus counts the runs of a status, and returns the first reason.
-func (s *variant) countStatus(status results.Status) (n int, why results.Message) {
+func (s *variant) countStatus(status results.Status) (n int, why i18n.Message) {
 	for _, g := range s.runs {
 		if v := g.Run.Verdict; v.Status == status {
 			n++

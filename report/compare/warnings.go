@@ -276,8 +276,8 @@ func listMissingPhases(l locale.Language, all []*timeline.Timeline) []string {
 }
 
 // firstSentence returns the first sentence of a reason, or "" if it is empty.
-func firstSentence(l locale.Language, reason results.Message) string {
-	return append(l.Sentences([]results.Message{reason}), "")[0]
+func firstSentence(l locale.Language, reason i18n.Message) string {
+	return append(l.Sentences([]i18n.Message{reason}), "")[0]
 }
 
 // describeViolations reports lost messages, corrupt messages and failed consistency checks in any run,
@@ -316,7 +316,7 @@ func (c *Comparison) sumByVariant(count func(*results.Ledger) int64) string {
 			}
 		}
 		if runs > 0 {
-			parts = append(parts, c.l.Sprintf("%[1]s in %[2]s", locale.Count(sum), c.formatRunCount(s, runs)))
+			parts = append(parts, c.l.Message(i18n.Coded("compare.countInRuns", "%s in %s", locale.Count(sum), c.formatRunCount(s, runs))))
 		}
 	}
 	return c.l.List(parts)

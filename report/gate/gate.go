@@ -52,9 +52,9 @@ type Gate struct {
 	base, now   *results.Baseline // base is nil when there are thresholds alone
 	recs        []*results.Record // that were judged
 	invalid     []*results.Record // invalid runs and those that a threshold stopped, whose ledger counts still apply
-	blockers    []results.Message // sentences: why these runs cannot be judged
-	skipped     []results.Message // sentences: which runs were left out, and why
-	differences []results.Message // mismatches with the baseline that Force overrides
+	blockers    []i18n.Message    // sentences: why these runs cannot be judged
+	skipped     []i18n.Message    // sentences: which runs were left out, and why
+	differences []i18n.Message    // mismatches with the baseline that Force overrides
 	notes       []string          // remarks on the baseline, such as changed settings
 	thresholds  []threshold
 	metrics     []metric
@@ -66,7 +66,7 @@ type Gate struct {
 type threshold struct {
 	results.Threshold // with the value of a run that failed, if one did
 	passes, runs      int
-	sendErrors        []results.Message // of that run
+	sendErrors        []i18n.Message // of that run
 }
 
 // metric is a metric of the baseline with its current values.
@@ -142,7 +142,7 @@ func (g *Gate) selectRuns(recs []*results.Record) error {
 }
 
 // explainSkippedRun says why a run that is not valid cannot be judged.
-func explainSkippedRun(run *results.Run) results.Message {
+func explainSkippedRun(run *results.Run) i18n.Message {
 	why := i18n.Sprintf("it did not finish")
 	if run.Verdict.Status == results.Invalid {
 		why = i18n.Sprintf("it is an invalid measurement")
@@ -180,7 +180,7 @@ func (g *Gate) checkCompatible() error {
 	}
 	g.differences = g.now.Diff(g.base)
 	if len(g.differences) > 0 && !g.opt.Force {
-		var all results.Message
+		var all i18n.Message
 		for _, d := range g.differences {
 			all = all.And(d)
 		}
@@ -326,7 +326,7 @@ func (g *Gate) checkRunCount() {
 		i18n.Sprintf("%s against %s of the baseline cannot show a regression, however large: %s.", countRuns(runs), count(base), enough))
 }
 
-func countRuns(n int) results.Message {
+func countRuns(n int) i18n.Message {
 	if n == 1 {
 		return i18n.Sprintf("%s run", count(n))
 	}

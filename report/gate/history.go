@@ -31,9 +31,9 @@ const maxRuns = 200
 
 // HistoryOptions configure a history. The zero value has usable defaults.
 type HistoryOptions struct {
-	MinEffect  float64           // smallest relative change that counts; 0 means 0.05
-	Metric     string            // only metrics whose name contains this text
-	Unreadable []results.Message // runs that could not be read, to be listed
+	MinEffect  float64        // smallest relative change that counts; 0 means 0.05
+	Metric     string         // only metrics whose name contains this text
+	Unreadable []i18n.Message // runs that could not be read, to be listed
 	Lang       locale.Language
 	Dir        string // directory of the page, for links to the runs' reports; no links if empty
 }
@@ -42,7 +42,7 @@ type HistoryOptions struct {
 // metrics.
 type History struct {
 	l       locale.Language
-	skipped []results.Message // sentences: which runs were left out, and why
+	skipped []i18n.Message // sentences: which runs were left out, and why
 	series  []*historySeries
 }
 
@@ -111,7 +111,7 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 	var of []*results.Baseline // one for each group
 	for _, r := range recs {
 		if s := r.Run.Verdict.Status; s != results.Valid {
-			h.skipped = append(h.skipped, i18n.Sprintf("%s is %s and is excluded.", r.Run.ID, results.Term(string(s))))
+			h.skipped = append(h.skipped, i18n.Sprintf("%s is %s and is excluded.", r.Run.ID, i18n.Term(string(s))))
 			continue
 		}
 		this := results.BaselineOf(&r.Run)

@@ -16,6 +16,7 @@ import (
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 func TestHistory(t *testing.T) {
@@ -32,7 +33,7 @@ func TestHistory(t *testing.T) {
 	other[1].Run.Phases[2].Operations[0].Latency.P99 = nil
 	broken := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Verdict.Status = "broken", results.Invalid })
 	slices.Reverse(recs) // directories need not be in chronological order
-	h, err := NewHistory(slices.Concat(other, recs, broken, recs[17:]), HistoryOptions{Unreadable: []results.Message{{Text: "Left out: x."}}})
+	h, err := NewHistory(slices.Concat(other, recs, broken, recs[17:]), HistoryOptions{Unreadable: []i18n.Message{{Text: "Left out: x."}}})
 	if err != nil {
 		t.Fatal(err)
 	}

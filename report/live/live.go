@@ -17,6 +17,7 @@ import (
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 // Mode selects the output format.
@@ -94,7 +95,7 @@ func (l *View) Show(s results.Snapshot) error {
 
 // Note writes a sentence above the block, or, in the other modes, as a separate line or
 // JSON object.
-func (l *View) Note(text results.Message) error {
+func (l *View) Note(text i18n.Message) error {
 	if l.o.Mode == JSON {
 		return json.NewEncoder(l.w).Encode(struct {
 			Event string `json:"event"`
@@ -192,7 +193,7 @@ const labelWidth = 9
 func label(s string) string { return tty.Pad(s, labelWidth) }
 
 func (l *View) headLine(s results.Snapshot, o tty.Options) string {
-	times := o.Lang.Sprintf("%s of %s", locale.Clock(s.Elapsed), locale.Clock(s.Duration))
+	times := o.Lang.Text(i18n.Coded("live.elapsed", "%s of %s", locale.Clock(s.Elapsed), locale.Clock(s.Duration)))
 	if left := s.Duration - s.Elapsed; left > 0 {
 		times += o.Lang.Sprintf(", about %s left", formatTimeLeft(left))
 	}
@@ -310,10 +311,10 @@ func formatErrorCounts(l locale.Language, errors map[string]int64) string {
 func ledgerLine(s results.Snapshot, o tty.Options) string {
 	l := s.Ledger
 	var wrong []string
-	names := o.Lang.Headings("duplicated", "out of order", "corrupt", "foreign", "unknown", "visible", "early")
+	names := o.Lang.Headings("Duplicated", "Out of order", "Corrupt", "Foreign", "Unknown", "Visible", "Early")
 	for i, n := range []int64{l.Duplicated, l.OutOfOrder, l.Corrupt, l.Foreign, l.Unknown, l.Visible, l.Early} {
 		if n > 0 {
-			wrong = append(wrong, names[i]+" "+locale.Count(n))
+			wrong = append(wrong, o.Lang.Lower(names[i])+" "+locale.Count(n))
 		}
 	}
 	line := label(o.Lang.Sprintf("ledger"))

@@ -152,8 +152,8 @@ func TestLiveRedrawsInPlace(t *testing.T) {
 }
 
 var someEvents = []results.LiveEvent{
-	{AtMillis: 52_100, Kind: results.LiveFault, Message: results.Msg("live.fault", "fault injected: %s %s", results.Term("kill"), "b\x1b[2J")},
-	{AtMillis: 52_900, Kind: results.LiveServed, Outage: 800, Message: results.Message{Text: "served"}},
+	{AtMillis: 52_100, Kind: results.LiveFault, Message: i18n.Coded("live.fault", "fault injected: %s %s", i18n.Term("kill"), "b\x1b[2J")},
+	{AtMillis: 52_900, Kind: results.LiveServed, Outage: 800, Message: i18n.Message{Text: "served"}},
 }
 
 // Events stay on the screen when the block is erased.

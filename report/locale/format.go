@@ -1,6 +1,6 @@
-// Package locale formats numbers and translates the texts of reports. English is the source language: code
-// passes an English format to Language.Sprintf, and the embedded zh.json maps it to Chinese. A text without a
-// translation stays English, and a test finds such texts. Everything is safe for concurrent use.
+// Package locale formats numbers and translates messages. English is the source language: the embedded zh.json
+// maps the code of each i18n.Message, which is usually its English format, to Chinese. A text without a translation
+// stays English, and TestChineseCatalog in cmd/rmqbench finds such texts. Everything is safe for concurrent use.
 package locale
 
 import (

@@ -1,6 +1,12 @@
 package locale
 
-import "testing"
+import (
+	"errors"
+	"io"
+	"testing"
+
+	"rmqbench/results/i18n"
+)
 
 func TestSprintf(t *testing.T) {
 	t.Parallel()
@@ -23,6 +29,33 @@ func TestParseLanguage(t *testing.T) {
 	for name, want := range map[string]Language{"en": English, "zh": Chinese, "zh-CN": Chinese, "zh_CN.UTF-8": Chinese, "EN_gb": English, "fr": "", "": "", "C.UTF-8": ""} {
 		if got, err := ParseLanguage(name); got != want || (err == nil) != (want != "") {
 			t.Errorf("%q: %q, %v", name, got, err)
+		}
+	}
+}
+
+func TestMessage(t *testing.T) {
+	t.Parallel()
+	back := i18n.Coded("fault.recovered", "%s is back", "broker-a-1")
+	for _, c := range []struct {
+		m    i18n.Message
+		want string
+	}{
+		{back, "broker-a-1 已恢复"},
+		{i18n.Coded("step.aborted", "reworded: %s", back), "压测中断：broker-a-1 已恢复"},
+		{i18n.Coded("rewind.done", "reset to %s in %d queues", i18n.Coded("rewind.last", "the end"), 8), "8 个队列已重置到末尾"},
+		{i18n.Coded("clock.stepped", "stepped by %s", "1s").Advise("advice.dedicated", "x"), "本机时钟跳变，最多 1s。请使用独占 CPU 的机器"},
+		{i18n.MessageOf(i18n.CodedErrorf("target.stopFailed", "stopping: %w", errors.New("exit\x1b 1"))), "停止目标时出错：exit? 1"},
+		{i18n.MessageOf(i18n.Errorf("%w | %w", i18n.Errorf("topic %s is not used", "a"), io.EOF)), "Topic a 没有被使用 | EOF"},
+		{i18n.Sprintf("%d errors in %s; nothing was started.", 2, i18n.Sprintf("the workload")), "场景中有 2 个错误；没有启动任何内容。"},
+		{i18n.Message{Code: "%[1]s%[1]s", Args: []i18n.Message{back, back}, Text: "x"}, "x"},
+		{i18n.Term("slave of broker-a"), "broker-a 从节点"},
+		{i18n.Term("log of controller-1"), "controller-1 日志"},
+		{i18n.Message{Text: back.Text}, back.Text},                  // an older run
+		{i18n.Message{Code: "newer", Text: back.Text}, back.Text},   // a newer run
+		{i18n.Message{Code: back.Code, Text: back.Text}, back.Text}, // a damaged run
+	} {
+		if got := Chinese.Message(c.m); got != c.want {
+			t.Errorf("%q: got %q, want %q", c.m, got, c.want)
 		}
 	}
 }

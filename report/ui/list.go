@@ -217,7 +217,7 @@ func (e *entry) describe(l locale.Language, run *results.Run) {
 		return
 	}
 	lead, took := report.Conclusions(&results.Record{Run: *run}, l)[0].Headlines[0], run.Finished.Sub(run.Started)
-	e.Cells[3] = doc.Plain(l.Sprintf("%[1]s: %[2]s", lead.Label, lead.Value))
+	e.Cells[3] = doc.Plain(lead.Label + ": " + lead.Value)
 	e.Cells[5] = doc.Number(locale.LongDuration(took), took.Seconds())
 	if _, send := present.BusiestPhase(run); send != nil {
 		e.Cells[6], e.Cells[7] = doc.Rate(send.Rate), present.Latency(l, &send.Latency, "p99")

@@ -13,6 +13,7 @@ import (
 	"rmqbench/report"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )
@@ -55,7 +56,7 @@ func (s *Server) runPage(q *request) (*page, error) {
 	}
 	q.ended = r.follower == nil
 	l, run := q.Lang, &r.rec.Run
-	p.Title = l.Sprintf("%[1]s against %[2]s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name))
+	p.Title = present.RunTitle(l, run)
 	v := runView{ID: id, Phases: run.Phases, Panels: []doc.Table{eventTable(l, r.rec.Points), nodeTable(l, r.rec.Points)}}
 	if r.follower != nil {
 		p.Live = true

@@ -24,6 +24,7 @@ import (
 
 	"rmqbench/report/internal/reporttest"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 func TestMain(m *testing.M) { reporttest.Main(m) }
@@ -307,7 +308,7 @@ func TestLivePageFollowsASeries(t *testing.T) {
 	first := startRun(t, filepath.Join(dir, "first"))
 	first.add(t, results.Point{Ledger: map[string]int64{"acked": 1234}, Errors: map[string]int64{"SYSTEM_BUSY": 7},
 		Cluster: []results.NodeState{{Name: "broker-a", Role: "master", Up: new(false), Fault: "kill"}},
-		Events:  []results.LiveEvent{{Kind: results.LiveFault, Message: results.Message{Text: "it was killed"}}}})
+		Events:  []results.LiveEvent{{Kind: results.LiveFault, Message: i18n.Message{Text: "it was killed"}}}})
 	s.Follow("first")
 	await(t, stream, "Running", "phase rush (1/2)", "2,000/s", "4,321", "1,234", "BUSY", "master", "down (kill)", "it was killed")
 	get(t, s, "", 200, "Running")

@@ -1,5 +1,5 @@
 // Package i18n keeps errors and notes as data, so that their language can be chosen when they are printed.
-// It knows no language: report/locale has the translations, and a test there lists the formats that lack one.
+// It knows no language: report/locale has the catalog, so that a new translation does not recompile every package.
 package i18n
 
 import (
@@ -13,7 +13,7 @@ import (
 )
 
 // Message is a text as data: a code, its arguments, and the English text. Translations go by the code, and
-// never parse the text. The code is either a stable name (see results.Msg) or the English format (see Sprintf).
+// never parse the text. The code is either a stable name (see Coded) or the English format (see Sprintf).
 //
 // A Message without a code is plain text, such as a name, a formatted number or a foreign error.
 // In JSON it is a string. The zero Message means "none".
@@ -41,13 +41,25 @@ func Plains(texts []string) (all []Message) {
 // translated if the catalog has exactly that text.
 func Phrase(text string) Message { return Message{Code: text, Text: text} }
 
+// TermCode is the code of a Term.
+const TermCode = "term"
+
+// Term is Phrase for a value that runs store, such as the action of a fault. All terms have the same code, so
+// that messages which differ only in their terms are of one kind.
+func Term(text string) Message { return Message{Code: TermCode, Text: text} }
+
 // Verb matches a verb of a format. Its group is the argument index, if there is one.
 var Verb = regexp.MustCompile(`%[-+# 0-9.]*(\[\d+\])?[a-zA-Z%]`)
 
 // Sprintf is fmt.Sprintf for a text that users read. The format must be a constant, without argument indexes
 // or "*". Arguments that are messages or errors are translated too.
-func Sprintf(format string, args ...any) Message {
-	m := Message{Code: format, Text: fmt.Sprintf(format, args...)}
+func Sprintf(format string, args ...any) Message { return Coded(format, format, args...) }
+
+// Coded is Sprintf with a stable code, for a message that runs store or that code recognises. Its wording may
+// change, and older runs are still translated; the number and order of its arguments may not. A code also gives
+// the same English words a second translation.
+func Coded(code, format string, args ...any) Message {
+	m := Message{Code: code, Text: fmt.Sprintf(format, args...)}
 	for _, verb := range Verb.FindAllString(format, -1) {
 		if verb != "%%" && len(m.Args) < len(args) {
 			m.Args = append(m.Args, formatArg(strings.Replace(verb, "w", "v", 1), args[len(m.Args)]))
@@ -125,7 +137,7 @@ var wide = regexp.MustCompile(`[\p{Han}\x{3000}-\x{30FF}\x{FF01}-\x{FF60}]`)
 // Errorf is fmt.Errorf for an error that users read, with the rules of Sprintf. MessageOf returns its message.
 func Errorf(format string, args ...any) error { return CodedErrorf(format, format, args...) }
 
-// CodedErrorf is Errorf with a stable code; see results.Msg.
+// CodedErrorf is Errorf with a stable code; see Coded.
 func CodedErrorf(code, format string, args ...any) error {
 	return &formatError{fmt.Errorf(format, args...), code, format, args}
 }
@@ -194,12 +206,6 @@ func MessageOf(err error) Message {
 // String returns the English text.
 func (m Message) String() string { return m.Text }
 
-// WithCode returns the message with a stable code.
-func (m Message) WithCode(code string) Message {
-	m.Code = code
-	return m
-}
-
 // Map returns the message with f applied to its text, and to those of its arguments.
 func (m Message) Map(f func(string) string) Message {
 	m.Text, m.Args = f(m.Text), slices.Clone(m.Args)
@@ -220,12 +226,12 @@ func (m Message) And(clause Message) Message {
 	case clause.IsZero():
 		return m
 	}
-	return Sprintf("%s; %s", m, clause).WithCode("and")
+	return Coded("and", "%s; %s", m, clause)
 }
 
 // Advise appends what to do about a problem.
 func (m Message) Advise(code, advice string) Message {
-	return Sprintf("%s: %s", m, Plain(advice).WithCode(code)).WithCode("advice")
+	return Coded("advice", "%s: %s", m, Message{Code: code, Text: advice})
 }
 
 // Problem returns the message without what Advise appended.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/judge"
 )
@@ -34,9 +35,9 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 }
 
 // stepOutcome classifies a run and fills in result.Thresholds. Every outcome but Met has a reason.
-func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) (Outcome, results.Message) {
+func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) (Outcome, i18n.Message) {
 	run := &rec.Run
-	var missed, short results.Message
+	var missed, short i18n.Message
 	miss := func(t results.Threshold, consumers bool) {
 		result.OnlyConsumers = consumers && (missed.IsZero() || result.OnlyConsumers)
 		if missed.IsZero() {
@@ -73,11 +74,11 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 	died := slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action == results.Died })
 	switch {
 	case run.Verdict.Status == results.Incomplete && died, run.AbortedByThreshold():
-		return Missed, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
+		return Missed, i18n.Coded("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
 	case run.Verdict.Status == results.Incomplete: // for example a full disk, which any rate would cause eventually
-		return Invalid, results.Msg("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
+		return Invalid, i18n.Coded("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
 	case run.Verdict.Status == results.Invalid && s.targetOverloaded(run):
-		return Missed, results.Msg("step.overloaded",
+		return Missed, i18n.Coded("step.overloaded",
 			"the target had so many sends pending that further ones were dropped: %s", run.Verdict.Cause().Problem())
 	case run.Verdict.Status == results.Invalid:
 		return Invalid, run.Verdict.Cause()
@@ -86,7 +87,7 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 	case !short.IsZero():
 		return Short, short
 	}
-	return Met, results.Message{}
+	return Met, i18n.Message{}
 }
 
 // groupsWithoutErrorLimit returns the producer groups of the phase for which no threshold limits
@@ -149,7 +150,7 @@ func (s *Search) generatorLate(g *results.Generator) bool {
 }
 
 // evaluateThreshold evaluates one threshold. short is a reason if it failed only for lack of samples.
-func (s *Search) evaluateThreshold(rec *results.Record, o threshold) (t results.Threshold, short results.Message) {
+func (s *Search) evaluateThreshold(rec *results.Record, o threshold) (t results.Threshold, short i18n.Message) {
 	if o.lag {
 		return s.evaluateLag(rec, o)
 	}
@@ -161,13 +162,13 @@ func (s *Search) evaluateThreshold(rec *results.Record, o threshold) (t results.
 	}
 	q, isPercentile := results.Percentile(o.Metric)
 	if t.Passed || !isPercentile {
-		return t, results.Message{}
+		return t, i18n.Message{}
 	}
 	n := s.sampleCount(rec, o)
 	if need := results.MinSamples(q); n > 0 && n < need && rec.Run.Ledger.Acked > 0 {
-		return t, results.Msg("step.fewSamples", "%s needs %d samples and had %d", o.Text, need, n)
+		return t, i18n.Coded("step.fewSamples", "%s needs %d samples and had %d", o.Text, need, n)
 	}
-	return t, results.Message{}
+	return t, i18n.Message{}
 }
 
 func (s *Search) sampleCount(rec *results.Record, o threshold) int64 {
@@ -175,15 +176,15 @@ func (s *Search) sampleCount(rec *results.Record, o threshold) int64 {
 }
 
 // evaluateLag checks that the backlog does not grow. Its results are those of evaluateThreshold.
-func (s *Search) evaluateLag(rec *results.Record, o threshold) (results.Threshold, results.Message) {
-	t := results.Threshold{Expression: o.Text}.WithActual(results.Msg("actual.unknown", "not known"))
+func (s *Search) evaluateLag(rec *results.Record, o threshold) (results.Threshold, i18n.Message) {
+	t := results.Threshold{Expression: o.Text}.WithActual(i18n.Coded("actual.unknown", "not known"))
 	trend := backlogTrend(rec, s.thresholdPhase(o))
 	if !trend.Enough {
-		return t, results.Msg("step.fewIntervals", "%s needs %d intervals of the phase", o.Text, trendSamples)
+		return t, i18n.Coded("step.fewIntervals", "%s needs %d intervals of the phase", o.Text, trendSamples)
 	}
 	t.Passed = !trend.Grows
-	t = t.WithActual(results.Msg("actual.lagGrowth", "%+.0f messages per second (%+.2f%% of arrivals)", trend.Slope, 100*trend.Share))
-	return t, results.Message{}
+	t = t.WithActual(i18n.Coded("actual.lagGrowth", "%+.0f messages per second (%+.2f%% of arrivals)", trend.Slope, 100*trend.Share))
+	return t, i18n.Message{}
 }
 
 // backlogTrend returns the trend of the messages that were acknowledged and not yet received.

@@ -8,6 +8,7 @@ import (
 	"github.com/montanaflynn/stats"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 
@@ -112,7 +113,7 @@ func stepInterval(own, phase time.Duration) time.Duration {
 // offered rate would not work, because in a short phase they differ by the sends in flight at its end.
 func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 	t := results.Threshold{Expression: phase + ".send queue bounded", Passed: true}.
-		WithActual(results.Msg("actual.bounded", "bounded"))
+		WithActual(i18n.Coded("actual.bounded", "bounded"))
 	fastest := minSendLatency(&rec.Run, phase)
 	var samples []sample
 	var offered, completed int64
@@ -128,7 +129,7 @@ func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 	}
 	if growth := queueGrowth(samples, offered); growth > 0 {
 		t.Passed = false
-		t = t.WithActual(results.Msg("actual.queueGrowth", "%+.1f pending sends per second", growth))
+		t = t.WithActual(i18n.Coded("actual.queueGrowth", "%+.1f pending sends per second", growth))
 	}
 	return t
 }

@@ -46,10 +46,10 @@ func (c *Case) HasBroker(t workloads.Threshold) bool {
 func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
 	out := NoSamples(t.Text)
 	if n := c.countMissingUnreceived(); t.Metric == results.KindLost && t.Group == "" && n > c.Run.Ledger.Lost && !t.Holds(float64(n)) {
-		return out.WithActual(results.Msg("actual.missing", "%d missing after faults", n))
+		return out.WithActual(i18n.Coded("actual.missing", "%d missing after faults", n))
 	}
 	if !c.HasBroker(t) {
-		return out.WithActual(results.Msg("actual.noBroker", "no samples of broker %s (measured: %s)", t.Broker,
+		return out.WithActual(i18n.Coded("actual.noBroker", "no samples of broker %s (measured: %s)", t.Broker,
 			cmp.Or(strings.Join(c.Run.BrokerNames(t.Op), ", "), "–")))
 	}
 	if v, text, ok := c.value(t); ok {
@@ -70,7 +70,7 @@ func (c *Case) countMissingUnreceived() (n int64) {
 }
 
 // value returns the value of a threshold's metric and its text. ok is false without samples.
-func (c *Case) value(t workloads.Threshold) (v float64, text results.Message, ok bool) {
+func (c *Case) value(t workloads.Threshold) (v float64, text i18n.Message, ok bool) {
 	switch scope := t.Def().Scope; {
 	case scope == results.OfRun:
 		v, ok = (&results.Record{Run: *c.Run, Points: c.Points}).RunMetric(t.Metric)
@@ -198,7 +198,7 @@ func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) result
 	known, measured := l.Value(t.Group, t.Metric)
 	switch {
 	case c.Run.NeedsAdmin(t.Metric), c.assumesDelayLevels(t):
-		return Unproven(t.Text, results.Msg("actual.needsAdmin", "not measured (needs admin rights)"))
+		return Unproven(t.Text, i18n.Coded("actual.needsAdmin", "not measured (needs admin rights)"))
 	case t.Def().Scope != results.OfLedger || measured && !out.Passed:
 		return out
 	case c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
@@ -211,19 +211,19 @@ func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) result
 	switch groups := c.uncheckedGroups(t); {
 	case t.Metric == results.KindNotReplayed:
 		if !t.Holds(float64(known + notReached)) {
-			return Unproven(t.Text, results.Msg("actual.notReplayed", "%s, but %d had not been replayed when the run ended",
+			return Unproven(t.Text, i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended",
 				out.Message(), notReached))
 		}
 	case len(groups) > 0 && (t.Group != "" || len(groups) == len(l.Groups)):
-		return Unproven(t.Text, results.Msg("actual.unknown", "not known"))
+		return Unproven(t.Text, i18n.Coded("actual.unknown", "not known"))
 	case len(groups) > 0:
-		return Unproven(t.Text, results.Msg("actual.uncheckedGroups", "%s, but not checked for %s", out.Message(), strings.Join(groups, ", ")))
+		return Unproven(t.Text, i18n.Coded("actual.uncheckedGroups", "%s, but not checked for %s", out.Message(), strings.Join(groups, ", ")))
 	case !t.Holds(float64(known + left)):
-		return Unproven(t.Text, results.Msg("actual.unconsumed", "%s, but %d had not been consumed when the run ended", out.Message(), left))
+		return Unproven(t.Text, i18n.Coded("actual.unconsumed", "%s, but %d had not been consumed when the run ended", out.Message(), left))
 	case !t.Holds(float64(known+left+l.Unchecked)) && c.coversUnchecked(t):
-		return Unproven(t.Text, results.Msg("actual.unchecked", "%s, but %s not checked", out.Message(), i18n.Count(l.Unchecked)))
+		return Unproven(t.Text, i18n.Coded("actual.unchecked", "%s, but %s not checked", out.Message(), i18n.Count(l.Unchecked)))
 	case t.Metric == results.KindOffsetMismatch && l.OffsetsCompared < l.Received: // it is a sample by design
-		return out.WithActual(results.Msg("actual.ofDeliveries", "%s in %s of %s deliveries",
+		return out.WithActual(i18n.Coded("actual.ofDeliveries", "%s in %s of %s deliveries",
 			out.Message(), i18n.Count(l.OffsetsCompared), i18n.Count(l.Received)))
 	}
 	return out
@@ -258,35 +258,35 @@ func (c *Case) coversUnchecked(t workloads.Threshold) bool {
 
 // NoSamples returns the result of a threshold that failed because nothing was measured.
 func NoSamples(expression string) results.Threshold {
-	return results.Threshold{Expression: expression}.WithActual(results.Msg("actual.noSamples", "no samples"))
+	return results.Threshold{Expression: expression}.WithActual(i18n.Coded("actual.noSamples", "no samples"))
 }
 
 // Unproven returns the result of a threshold that the run can neither prove nor refute.
-func Unproven(expression string, actual results.Message) results.Threshold {
+func Unproven(expression string, actual i18n.Message) results.Threshold {
 	return results.Threshold{Expression: expression, Open: true}.WithActual(actual)
 }
 
 // NotChecked returns the result of a threshold that had nothing to check.
 func NotChecked(expression string) results.Threshold {
-	return Unproven(expression, results.Msg("actual.notChecked", "not checked"))
+	return Unproven(expression, i18n.Coded("actual.notChecked", "not checked"))
 }
 
 // FormatValue is workloads.Threshold.FormatValue for a value that may be +Inf.
-func FormatValue(t workloads.Threshold, v float64) results.Message {
+func FormatValue(t workloads.Threshold, v float64) i18n.Message {
 	switch {
 	case !math.IsInf(v, 1):
-		return results.Message{Text: t.FormatValue(v)}
+		return i18n.Message{Text: t.FormatValue(v)}
 	case t.Fault != "":
-		return results.Msg("actual.notRecovered", "it did not end")
+		return i18n.Coded("actual.notRecovered", "it did not end")
 	case t.Unit == "us":
-		return results.Msg("actual.notCaughtUp", "not within the phase")
+		return i18n.Coded("actual.notCaughtUp", "not within the phase")
 	}
-	return results.Msg("actual.noBacklog", "no backlog")
+	return i18n.Coded("actual.noBacklog", "no backlog")
 }
 
 // InWindow attributes a value to the window of a threshold that ended at a time of the run.
-func InWindow(value results.Message, window, end time.Duration) results.Message {
-	return results.Msg("actual.window", "%s in the %s until %s", value, window, end)
+func InWindow(value i18n.Message, window, end time.Duration) i18n.Message {
+	return i18n.Coded("actual.window", "%s in the %s until %s", value, window, end)
 }
 
 // Sum has the totals of an operation over some time. All counts are messages.
@@ -325,16 +325,16 @@ func (s *Sum) Value(metric string) (v float64, ok bool) {
 }
 
 // Format formats a value in the unit of its threshold.
-func (s *Sum) Format(t workloads.Threshold, v float64) results.Message {
+func (s *Sum) Format(t workloads.Threshold, v float64) i18n.Message {
 	if math.IsInf(v, 1) {
 		share := i18n.Percent(float64(s.Failed) / float64(s.Samples()))
 		if t.Op == results.OpReceive || t.Op == results.OpDelivery {
-			return results.Msg("actual.neverReceived", "never received: %s of the messages", share)
+			return i18n.Coded("actual.neverReceived", "never received: %s of the messages", share)
 		}
-		return results.Msg("actual.errors", "n/a: %s of the messages had errors", share)
+		return i18n.Coded("actual.errors", "n/a: %s of the messages had errors", share)
 	}
 	if t.Metric == "rate" && s.Offered > 0 {
-		return results.Msg("actual.ofOffered", "%s of %s offered", t.FormatValue(v),
+		return i18n.Coded("actual.ofOffered", "%s of %s offered", t.FormatValue(v),
 			t.FormatValue(results.PerSecond(s.Offered, s.Span)))
 	}
 	return FormatValue(t, v)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/recorder"
 )
@@ -113,19 +114,19 @@ func (k *errorKind) persists() bool {
 }
 
 // reason returns the error as the broker or the client gave it.
-func (k *errorKind) reason() results.Message {
+func (k *errorKind) reason() i18n.Message {
 	if k.Code == 0 {
 		return describeError("", k.Text)
 	}
 	return describeError(recorder.CodeName(k.protocol, k.Code), k.Text)
 }
 
-func (k *errorKind) failure() results.Message {
-	return results.Msg("client.failing", "the consumers' requests (%s) keep failing: %s", k.Op, k.reason())
+func (k *errorKind) failure() i18n.Message {
+	return i18n.Coded("client.failing", "the consumers' requests (%s) keep failing: %s", k.Op, k.reason())
 }
 
-func (k *errorKind) note() results.Message {
-	return results.Msg("client.errors", "failed client requests (%s): %d; the error was: %s", k.Op, k.Count, k.reason())
+func (k *errorKind) note() i18n.Message {
+	return i18n.Coded("client.errors", "failed client requests (%s): %d; the error was: %s", k.Op, k.Count, k.reason())
 }
 
 // requestFailed records the error of one of the engine's own requests.
@@ -136,7 +137,7 @@ func (e *engine) requestFailed(op driver.Op, err error) {
 // judgeClientErrors returns why the run is incomplete, if it is, and notes on other errors. A run is incomplete
 // if consumers were rejected until its end and missed messages, or if they received nothing, whatever the
 // error. Other errors may only be signs of overload.
-func (e *engine) judgeClientErrors(run *results.Run) (incomplete results.Message, notes []results.Message) {
+func (e *engine) judgeClientErrors(run *results.Run) (incomplete i18n.Message, notes []i18n.Message) {
 	behind := run.Ledger.Lost > 0 || slices.Contains(e.end.consumedAll, false)
 	faults, end := len(e.plan.Faults()) > 0, e.start.Add(e.end.drainEnd)
 	for _, k := range e.clientErrors.kindsSince(e.start) {

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
@@ -114,7 +113,7 @@ func (g *consumerGroup) updateMembers(ctx context.Context) {
 	g.sharing.shared.Store(true)
 	g.expectRedelivery()
 	if len(others) > 0 && !g.sharing.consumable {
-		g.e.abort(results.Msg("group.joined", "the run was stopped because %s joined consumer group %s, and would have lost "+
+		g.e.abort(i18n.Coded("group.joined", "the run was stopped because %s joined consumer group %s, and would have lost "+
 			"messages to it; the results up to then are kept", others[0], g.name()))
 	}
 }
@@ -256,24 +255,24 @@ func (g *consumerGroup) settleGroup(from topicOffsets) (consumedAll bool, err er
 }
 
 // clientOnlyNotes says what a client-only run could not see.
-func (e *engine) clientOnlyNotes() []results.Message {
+func (e *engine) clientOnlyNotes() []i18n.Message {
 	if !e.cfg.ClientOnly {
 		return nil
 	}
-	notes := []results.Message{results.Msg("clientOnly.notMeasured", "not measured in client-only mode, because it needs "+
+	notes := []i18n.Message{i18n.Coded("clientOnly.notMeasured", "not measured in client-only mode, because it needs "+
 		"admin rights: broker settings, disk usage, replication lag, clock offsets, dead letters and disappeared messages")}
 	notes = append(e.guardNotes(), notes...)
 	if e.admin.groups == nil && len(e.groups) > 0 {
-		notes = append(notes, results.Msg("clientOnly.groupsUnseen", "not measured, because this driver's protocol does not show it: "+
+		notes = append(notes, i18n.Coded("clientOnly.groupsUnseen", "not measured, because this driver's protocol does not show it: "+
 			"consumer lag, and whether the groups have other members; so a missing message counts as not consumed, not as lost"))
 	}
 	if slices.ContainsFunc(e.groups, func(g *consumerGroup) bool { return g.sharing.lists > 0 && !g.sharing.ownSeen }) {
-		notes = append(notes, results.Msg("clientOnly.membersUnseen", "not measured, because the brokers do not list this "+
+		notes = append(notes, i18n.Coded("clientOnly.membersUnseen", "not measured, because the brokers do not list this "+
 			"driver's consumers: whether the groups have other members like them; what those received would count as lost"))
 	}
 	for _, g := range e.groups {
 		if g.sharing.shared.Load() && !g.spec.Broadcast {
-			notes = append(notes, results.Msg("group.shared",
+			notes = append(notes, i18n.Coded("group.shared",
 				"consumer group %s had other members; what they received counts as not consumed, and its losses are unknown", g.name()))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
@@ -255,7 +256,7 @@ func (c *collector) write(p results.Point, logs results.Histograms, end time.Dur
 
 func (c *collector) abortOnWriteError(at time.Duration, err error) {
 	c.sinkErr = err
-	c.e.abort(results.Msg("results.writeFailed",
+	c.e.abort(i18n.Coded("results.writeFailed",
 		"results could not be written %s into the run (%v): free disk space or choose another --out; what was "+
 			"written until then is kept",
 		roundDuration(at), err))

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/internal/rpc"
 )
@@ -43,8 +42,8 @@ type remote struct {
 	finalPlotted bool                   // the timeline has the usage of its last report; owned by the collector
 
 	journal   journalSync
-	following sync.WaitGroup                  // imports the journal until the load stops
-	death     atomic.Pointer[results.Message] // nil while it lives
+	following sync.WaitGroup               // imports the journal until the load stops
+	death     atomic.Pointer[i18n.Message] // nil while it lives
 }
 
 // coordinates reports whether generators make the load, so that this engine has no clients of its own.
@@ -116,7 +115,7 @@ func (e *engine) measureClock(ctx context.Context, r *remote) (best clockOffset,
 // prepareGenerators gives the generators the coordinator's clock, and what it has learned about the target.
 func (e *engine) prepareGenerators(ctx context.Context) error {
 	err := e.eachRemote(func(r *remote) (err error) {
-		tripGuardMethod.Handle(r.Conn, func(_ context.Context, why results.Message) (rpc.None, error) {
+		tripGuardMethod.Handle(r.Conn, func(_ context.Context, why i18n.Message) (rpc.None, error) {
 			e.guard.trip(why)
 			return rpc.None{}, nil
 		})
@@ -178,7 +177,7 @@ func (e *engine) abandonOnError(r *remote, err error) {
 	if err == nil {
 		return
 	}
-	why := results.Msg("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept",
+	why := i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept",
 		r.index, r.Host, roundDuration(e.elapsed()), err)
 	if r.death.CompareAndSwap(nil, &why) {
 		r.Conn.Close() // so the final syncLedger fails too, which tells the ledger

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/load/internal/recorder"
@@ -246,7 +247,7 @@ func TestErrorsOfGenerators(t *testing.T) {
 	cfg := configOf(tg, simplePlan(30, time.Second))
 	var mu sync.Mutex
 	var shown []string
-	cfg.ShowErrors = func(m results.Message) {
+	cfg.ShowErrors = func(m i18n.Message) {
 		mu.Lock()
 		defer mu.Unlock()
 		shown = append(shown, m.Text)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
@@ -261,7 +262,7 @@ func (e *engine) failIfUndelivered(open results.Threshold, group string, l *resu
 		return open
 	}
 	return results.Threshold{Expression: open.Expression}.WithActual(
-		results.Msg("actual.undelivered", "%d not delivered to idle consumers", undelivered))
+		i18n.Coded("actual.undelivered", "%d not delivered to idle consumers", undelivered))
 }
 
 // waitedInVain reports whether the group received nothing at the end of the drain, and nothing in the plan explains that.

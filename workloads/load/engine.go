@@ -104,7 +104,7 @@ type engine struct {
 
 // endState records how a run ended. Durations count from its start.
 type endState struct {
-	abortReason   results.Message    // why the run is incomplete; set before stopLoad is closed
+	abortReason   i18n.Message       // why the run is incomplete; set before stopLoad is closed
 	abortedAt     time.Duration      // valid if abortReason is set
 	abortedBy     *results.Threshold // the threshold that stopped the run, or nil
 	nodeDeath     *results.Fault
@@ -237,7 +237,7 @@ func (e *engine) run(ctx context.Context) (r *results.Run, err error) {
 	collecting.Wait()
 	if r = e.summary(); !e.end.abortReason.IsZero() || r.Ledger.Foreign > 0 {
 		if err := e.restorePopped(); err != nil {
-			r.Verdict.AddReasons(results.MessageOf(err))
+			r.Verdict.AddReasons(i18n.MessageOf(err))
 		}
 	}
 	return r, nil
@@ -349,10 +349,10 @@ func isClosed(c <-chan struct{}) bool {
 func (e *engine) stop() { e.stopOnce.Do(e.signalStop) }
 
 // abort stops the load and records why the run is incomplete. Only the first stop or abort counts.
-func (e *engine) abort(why results.Message) { e.abortWith(nil, why) }
+func (e *engine) abort(why i18n.Message) { e.abortWith(nil, why) }
 
 // abortWith is abort for a threshold that has failed.
-func (e *engine) abortWith(failed *results.Threshold, why results.Message) {
+func (e *engine) abortWith(failed *results.Threshold, why i18n.Message) {
 	e.stopOnce.Do(func() {
 		e.end.abortReason, e.end.abortedBy = why, failed
 		e.end.abortedAt = max(0, e.elapsed())
@@ -376,23 +376,23 @@ func (e *engine) abortOnNodeExit(exit profiles.Exit) {
 	e.end.nodeDeath = &results.Fault{
 		Action: results.Died, Target: exit.Node.Name, AtMillis: max(0, at.Milliseconds()), Gap: map[string]int64{},
 	}
-	e.abort(results.Msg("node.died",
+	e.abort(i18n.Coded("node.died",
 		"%s died %s into the run (%s): its log is %s; the results up to then are kept",
 		exit.Node.Name, roundDuration(at), exitCause(exit), exit.Node.Log))
 }
 
-func exitCause(exit profiles.Exit) results.Message {
+func exitCause(exit profiles.Exit) i18n.Message {
 	if exit.Err == nil {
-		return results.Msg("node.exited", "its process ended")
+		return i18n.Coded("node.exited", "its process ended")
 	}
-	return results.MessageOf(exit.Err)
+	return i18n.MessageOf(exit.Err)
 }
 
-func interrupted(ctx context.Context, at time.Duration) results.Message {
+func interrupted(ctx context.Context, at time.Duration) i18n.Message {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
-		return results.Msg("run.stopped", "the run was stopped after %s: %v; the results up to then are kept", roundDuration(at), cause)
+		return i18n.Coded("run.stopped", "the run was stopped after %s: %v; the results up to then are kept", roundDuration(at), cause)
 	}
-	return results.Msg("run.interrupted", "the run was interrupted after %s; the results up to then are kept", roundDuration(at))
+	return i18n.Coded("run.interrupted", "the run was interrupted after %s; the results up to then are kept", roundDuration(at))
 }
 
 func roundDuration(d time.Duration) time.Duration { return max(0, d).Round(100 * time.Millisecond) }

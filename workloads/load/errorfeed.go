@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/recorder"
@@ -40,9 +39,9 @@ func describeError(outcome, remark string) i18n.Message {
 		outcome, remark = cmp.Or(outcome, driver.Unsent.String()), rest
 	}
 	if outcome == "" || remark == "" {
-		return results.Term(outcome + remark)
+		return i18n.Term(outcome + remark)
 	}
-	return i18n.Sprintf("%s: %s", results.Term(outcome), results.Term(remark))
+	return i18n.Sprintf("%s: %s", i18n.Term(outcome), i18n.Term(remark))
 }
 
 func (c *clientErrors) showErrors(counts []recorder.ErrorCount, show func(i18n.Message)) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 
@@ -21,7 +21,7 @@ func TestShowErrors(t *testing.T) {
 		failure := driver.ClientError{Op: driver.OpPull, Code: 16, Text: "not\nfor you"}
 		cfg.Driver = &failingTarget{fake, failure, 7 * time.Millisecond, 1500 * time.Millisecond, t.Context()}
 		var lines []string
-		cfg.ShowErrors = func(m results.Message) { lines = append(lines, m.Text) }
+		cfg.ShowErrors = func(m i18n.Message) { lines = append(lines, m.Text) }
 		if _, err := Run(t.Context(), cfg); err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +41,7 @@ func TestErrorFeedIsBounded(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 	var lines []string
-	f.showErrors(f.Totals(), func(m results.Message) { lines = append(lines, m.Text) })
+	f.showErrors(f.Totals(), func(m i18n.Message) { lines = append(lines, m.Text) })
 	if len(lines) != maxFeedKinds+1 || !strings.HasSuffix(lines[0], "(send) ×11: timeout") || !strings.HasSuffix(lines[maxFeedKinds], "×95") {
 		t.Errorf("got %q", lines)
 	}
@@ -51,9 +51,9 @@ func TestErrorFeedCanBeTranslated(t *testing.T) {
 	for _, remark := range []string{"the producer is closed", "not sent: the producer is closed"} {
 		f := newClientErrors(slog.New(slog.DiscardHandler), protocolOf(newTarget()))
 		f.addSend(opSend, driver.Result{Outcome: driver.Unsent, Remark: remark}, 1, time.Unix(1, 0))
-		var got []results.Message
-		f.showErrors(f.Totals(), func(m results.Message) { got = m.Args[3].Args })
-		if d := cmp.Diff([]results.Message{results.Term("not sent"), results.Term("the producer is closed")}, got); d != "" {
+		var got []i18n.Message
+		f.showErrors(f.Totals(), func(m i18n.Message) { got = m.Args[3].Args })
+		if d := cmp.Diff([]i18n.Message{i18n.Term("not sent"), i18n.Term("the producer is closed")}, got); d != "" {
 			t.Errorf("%s: %s", remark, d)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -15,8 +16,8 @@ import (
 type eventLog struct {
 	mu       sync.Mutex
 	events   []results.Event
-	faults   []watchedFault    // in the order in which they ended
-	findings []results.Message // about the target, for the verdict; they leave the measurement valid
+	faults   []watchedFault // in the order in which they ended
+	findings []i18n.Message // about the target, for the verdict; they leave the measurement valid
 	running  sync.WaitGroup
 }
 
@@ -61,23 +62,23 @@ func (e *engine) applyEvent(ctx context.Context, at time.Duration, ev *workloads
 			continue // the group has had these members from the start
 		}
 		e.collector.lag.samplePeak(at, g.spec)
-		e.startEvent(at, results.Event{What: "members", Group: name}, func() (results.Message, error) { return g.setMembers(ctx, n) })
+		e.startEvent(at, results.Event{What: "members", Group: name}, func() (i18n.Message, error) { return g.setMembers(ctx, n) })
 	}
 }
 
 // startEvent runs do in the background and records its result.
-func (e *engine) startEvent(at time.Duration, ev results.Event, do func() (results.Message, error)) {
+func (e *engine) startEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
 	e.events.running.Go(func() { e.runEvent(at, ev, do) })
 }
 
 // runEvent runs do and records its result.
-func (e *engine) runEvent(at time.Duration, ev results.Event, do func() (results.Message, error)) {
+func (e *engine) runEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
 	ev.AtMillis = at.Milliseconds()
 	begin := e.clock.Now()
 	text, err := do()
 	ev.TookMillis = e.clock.Now().Sub(begin).Milliseconds()
 	if err != nil {
-		ev.Failed, text = true, results.MessageOf(err)
+		ev.Failed, text = true, i18n.MessageOf(err)
 	}
 	ev.SetResult(text)
 	e.events.add(ev)
@@ -108,9 +109,9 @@ func (e *engine) pauseGroup(at time.Duration, p *workloads.Pause) {
 	// The call fails only if the load has stopped, or if a generator has died, which stops it.
 	e.events.running.Go(func() { _, _ = broadcast(e.untilStop, e, pauseMethod, groupPause{g.index, at + p.For}) })
 	ev := results.Event{AtMillis: at.Milliseconds(), What: "pause", Group: p.Group, TookMillis: p.For.Milliseconds()}
-	ev.SetResult(results.Msg("event.paused", "consumed nothing for %s", p.For))
+	ev.SetResult(i18n.Coded("event.paused", "consumed nothing for %s", p.For))
 	e.events.add(ev)
-	e.announce(ev, results.Msg("live.paused", "consumes nothing for %s", p.For))
+	e.announce(ev, i18n.Coded("live.paused", "consumes nothing for %s", p.For))
 }
 
 func (e *engine) expectRedelivery() {
@@ -123,19 +124,19 @@ func (e *engine) expectRedelivery() {
 func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewind) {
 	g := e.groupOf(r.Group)
 	ev := results.Event{What: "rewind", Group: r.Group, Rewind: &results.Rewind{FirstMillis: -1}}
-	e.startEvent(at, ev, func() (results.Message, error) {
+	e.startEvent(at, ev, func() (i18n.Message, error) {
 		before, err := e.positions(ctx, g.spec)
 		if err != nil {
-			return results.Message{}, results.Errorf("rewind.queryFailed", "querying the group's offsets: %w", err)
+			return i18n.Message{}, i18n.CodedErrorf("rewind.queryFailed", "querying the group's offsets: %w", err)
 		}
 		if err := e.prepareReplay(ctx, g.index); err != nil {
-			return results.Message{}, err
+			return i18n.Message{}, err
 		}
 		to, place := e.rewindTarget(r, at)
 		begin := e.clock.Now()
 		set, err := g.rewind(ctx, to, before)
 		if err != nil {
-			return results.Message{}, results.Errorf("rewind.failed", "resetting the group to %s: %w", place, err)
+			return i18n.Message{}, i18n.CodedErrorf("rewind.failed", "resetting the group to %s: %w", place, err)
 		}
 		e.collector.lag.samplePeak(at, g.spec)
 		ev.Rewind.Queues = len(set)
@@ -154,11 +155,11 @@ func (e *engine) rewind(ctx context.Context, at time.Duration, r *workloads.Rewi
 	})
 }
 
-func setTo(place results.Message, queues int) results.Message {
+func setTo(place i18n.Message, queues int) i18n.Message {
 	if queues == 1 {
-		return results.Msg("rewind.doneOne", "reset to %s in 1 queue", place)
+		return i18n.Coded("rewind.doneOne", "reset to %s in 1 queue", place)
 	}
-	return results.Msg("rewind.done", "reset to %s in %d queues", place, queues)
+	return i18n.Coded("rewind.done", "reset to %s in %d queues", place, queues)
 }
 
 // rewind resets the group's offsets at the brokers. Membership must not change meanwhile, because a leaving
@@ -174,20 +175,20 @@ func (g *consumerGroup) rewind(ctx context.Context, to driver.Place, before map[
 }
 
 // rewindTarget returns the target of a rewind, in the broker's clock, and a description of it.
-func (e *engine) rewindTarget(r *workloads.Rewind, at time.Duration) (driver.Place, results.Message) {
+func (e *engine) rewindTarget(r *workloads.Rewind, at time.Duration) (driver.Place, i18n.Message) {
 	switch {
 	case r.First:
-		return driver.Place{Offset: 0}, results.Msg("rewind.first", "the first message")
+		return driver.Place{Offset: 0}, i18n.Coded("rewind.first", "the first message")
 	case r.Last:
-		return driver.Place{Offset: -1}, results.Msg("rewind.last", "the end")
+		return driver.Place{Offset: -1}, i18n.Coded("rewind.last", "the end")
 	case r.Offset != nil:
-		return driver.Place{Offset: *r.Offset}, results.Msg("rewind.offset", "offset %d", *r.Offset)
+		return driver.Place{Offset: *r.Offset}, i18n.Coded("rewind.offset", "offset %d", *r.Offset)
 	case r.Phase != "":
 		i := slices.IndexFunc(e.phases, func(p phaseSpan) bool { return p.Name == r.Phase })
 		return driver.Place{At: e.start.Add(e.from(i) + e.targetClock.ahead)},
-			results.Msg("rewind.phase", "the start of phase %s", r.Phase)
+			i18n.Coded("rewind.phase", "the start of phase %s", r.Phase)
 	}
-	return driver.Place{At: e.start.Add(at - r.Back + e.targetClock.ahead)}, results.Msg("rewind.earlier", "%s earlier", r.Back)
+	return driver.Place{At: e.start.Add(at - r.Back + e.targetClock.ahead)}, i18n.Coded("rewind.earlier", "%s earlier", r.Back)
 }
 
 // isExactRewind reports whether a queue was set to exactly the right offset. For a time, that is
@@ -253,10 +254,10 @@ func (d *eventLog) results() ([]results.Event, []results.Fault) {
 	return append([]results.Event{}, d.events...), faults
 }
 
-func rewindResult(r *results.Rewind) results.Message {
+func rewindResult(r *results.Rewind) i18n.Message {
 	if r.FirstMillis < 0 {
-		return results.Msg("rewind.replayed", "%d of %d messages were replayed", r.Replayed, r.Expected)
+		return i18n.Coded("rewind.replayed", "%d of %d messages were replayed", r.Replayed, r.Expected)
 	}
-	return results.Msg("rewind.replayedAfter", "%d of %d messages were replayed, the first after %s",
+	return i18n.Coded("rewind.replayedAfter", "%d of %d messages were replayed, the first after %s",
 		r.Replayed, r.Expected, time.Duration(r.FirstMillis)*time.Millisecond)
 }

@@ -3,13 +3,13 @@ package load
 import (
 	"testing"
 
-	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 func TestSetTo(t *testing.T) {
 	t.Parallel()
 	for queues, want := range map[int]string{0: "reset to the end in 0 queues", 1: "reset to the end in 1 queue", 8: "reset to the end in 8 queues"} {
-		if got := setTo(results.Message{Text: "the end"}, queues); got.Text != want {
+		if got := setTo(i18n.Message{Text: "the end"}, queues); got.Text != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/ledger"
@@ -33,7 +34,7 @@ type Effect struct {
 	// Over blocks until the fault has ended and the node is back.
 	Over func(context.Context) error
 	// Damage, if not nil, returns what the fault has done to the node's files.
-	Damage func() []results.Message
+	Damage func() []i18n.Message
 }
 
 // qualify records what a fault damaged, and how it differed from what the workload asked for. lasted is the time until
@@ -43,17 +44,17 @@ func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 		f.AddNotes(ef.Damage()...)
 	}
 	if ef.Uncertainty > maxUnstatedUncertainty {
-		f.AddNotes(results.Msg("fault.uncertain", "injecting the fault took %s, which the times of its steps include, but not its gaps",
+		f.AddNotes(i18n.Coded("fault.uncertain", "injecting the fault took %s, which the times of its steps include, but not its gaps",
 			ef.Uncertainty.Round(time.Millisecond)))
 	}
 	if !ef.DeletedPod {
 		return
 	}
 	if f.Action == string(faults.Kill) {
-		f.AddNotes(results.Msg("fault.podKilled", "the pod was deleted, which is no crash: Kubernetes sends SIGTERM, and SIGKILL 1 to 2 s later"))
+		f.AddNotes(i18n.Coded("fault.podKilled", "the pod was deleted, which is no crash: Kubernetes sends SIGTERM, and SIGKILL 1 to 2 s later"))
 	}
 	if f.ForMillis > 0 {
-		f.AddNotes(results.Msg("fault.podReplaced", "Kubernetes replaces a deleted pod at once, so the fault lasted %s and not %s",
+		f.AddNotes(i18n.Coded("fault.podReplaced", "Kubernetes replaces a deleted pod at once, so the fault lasted %s and not %s",
 			roundDuration(lasted), time.Duration(f.ForMillis)*time.Millisecond))
 	}
 	f.ForMillis = lasted.Milliseconds()
@@ -75,10 +76,10 @@ const (
 // scheduleFault chooses a node and injects the fault in the background. It is called faultLead before the fault is due.
 func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.Fault) {
 	ev := results.Event{What: string(f.Action), Target: f.Target}
-	e.startEvent(at, ev, func() (results.Message, error) {
+	e.startEvent(at, ev, func() (i18n.Message, error) {
 		if e.cfg.Faults == nil {
-			return results.Message{},
-				results.Errorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
+			return i18n.Message{},
+				i18n.CodedErrorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
 		}
 		target, err := e.chooseTarget(ctx, f)
 		deadline := e.elapsed() + failoverReadyTimeout
@@ -86,7 +87,7 @@ func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.
 			target, err = e.chooseTarget(ctx, f) // there may be no master at the moment
 		}
 		if err != nil {
-			return results.Message{}, err
+			return i18n.Message{}, err
 		}
 		waited := e.awaitInSyncSlave(ctx, &target)
 		err = e.injectFault(ctx, f, target, max(at, e.elapsed()+faultLead/2))
@@ -94,23 +95,23 @@ func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.
 			return e.recordFailedRecovery(ev, err), nil
 		}
 		if faults.SelectsAll(f.Target) {
-			return results.Msg("fault.allRecovered", "%s are back", results.Term(f.Target)).And(waited), err
+			return i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.Target)).And(waited), err
 		}
-		return results.Msg("fault.recovered", "%s is back", target.Name).And(waited), err
+		return i18n.Coded("fault.recovered", "%s is back", target.Name).And(waited), err
 	})
 }
 
 // recordFailedRecovery keeps for the verdict that a node did not start on its damaged data. The run goes on without it.
-func (e *engine) recordFailedRecovery(ev results.Event, err error) results.Message {
-	finding := results.Msg("fault.recoveryFailed", "a node did not recover from %v", err)
-	e.announce(ev, results.Msg("live.staysDown", "a node did not start again"))
+func (e *engine) recordFailedRecovery(ev results.Event, err error) i18n.Message {
+	finding := i18n.Coded("fault.recoveryFailed", "a node did not recover from %v", err)
+	e.announce(ev, i18n.Coded("live.staysDown", "a node did not start again"))
 	e.events.mu.Lock()
 	defer e.events.mu.Unlock()
 	e.events.findings = append(e.events.findings, finding)
 	return finding
 }
 
-var errTooLate = results.Errorf("fault.tooLate", "the run ended before the fault was injected")
+var errTooLate = i18n.CodedErrorf("fault.tooLate", "the run ended before the fault was injected")
 
 // injectFault injects f at a time of the run and returns when the fault is over. Its effects are watched
 // for longer, in the background. Consumers may receive again what they had not committed, so the ledger is
@@ -156,7 +157,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 		}
 		effect.qualify(&result, lasted)
 		if err != nil {
-			result.AddNotes(results.MessageOf(err))
+			result.AddNotes(i18n.MessageOf(err))
 		}
 		watch.Decompose(&result, effect.At)
 		e.awaitJournals()
@@ -216,15 +217,15 @@ func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
 
 // awaitInSyncSlave delays a fault of a master until an in-sync slave has the run's topics, or until a timeout.
 // It returns a remark for the event's result.
-func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) results.Message {
+func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) i18n.Message {
 	count, interval := e.faultMonitor.CountInSyncSlaves, faultPollInterval
 	switch {
 	case a.Role != faults.Master && !faults.SelectsAll(a.Name):
-		return results.Message{}
+		return i18n.Message{}
 	case e.admin.prober == nil && len(a.Replicas) > 1:
 		count, interval = e.countInSyncByRoles, rolesPollInterval
 	case a.Controller == "" || e.admin.prober == nil:
-		return results.Message{}
+		return i18n.Message{}
 	}
 	begin := e.elapsed()
 	for e.elapsed()-begin < failoverReadyTimeout && ctx.Err() == nil {
@@ -236,12 +237,12 @@ func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) resul
 	}
 	switch waited := e.elapsed() - begin; {
 	case a.InSyncSlaves == 0:
-		return results.Msg("fault.noReplica", "no replica was ready to take over, even after %s", roundDuration(waited))
+		return i18n.Coded("fault.noReplica", "no replica was ready to take over, even after %s", roundDuration(waited))
 	case waited > faultLead:
-		return results.Msg("fault.delayed",
+		return i18n.Coded("fault.delayed",
 			"the fault was injected %s late, once a replica was ready to take over", roundDuration(waited))
 	}
-	return results.Message{}
+	return i18n.Message{}
 }
 
 // countInSyncByRoles is like failover.Monitor.CountInSyncSlaves, for a target without a driver.Prober.
@@ -263,7 +264,7 @@ func (e *engine) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Ta
 	defer cancel()
 	roles, err := e.cfg.Faults.Roles(ctx)
 	if err != nil && f.ByRole() {
-		return failover.Target{}, results.Errorf("fault.noTarget", "looking for %s: %w", results.Term(f.Target), err)
+		return failover.Target{}, i18n.CodedErrorf("fault.noTarget", "looking for %s: %w", i18n.Term(f.Target), err)
 	}
 	return failover.ChooseTarget(f.Target, e.nodes(), roles, rand.New(rand.NewPCG(e.plan.Seed, uint64(e.elapsed()/faultLead))))
 }

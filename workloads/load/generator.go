@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/load/internal/recorder"
 	"rmqbench/workloads/load/sysmon"
@@ -13,23 +14,23 @@ import (
 
 // The methods of a generator, in the order of a run.
 const (
-	clockMethod          rpc.Method[rpc.None, time.Time]       = "load.clock"
-	prepareMethod        rpc.Method[preparation, rpc.None]     = "load.prepare"
-	joinMethod           rpc.Method[joinRequest, rpc.None]     = "load.join"
-	awaitReadyMethod     rpc.Method[[]memberID, rpc.None]      = "load.awaitReady"
-	startProducersMethod rpc.Method[rpc.None, rpc.None]        = "load.startProducers"
-	startMethod          rpc.Method[time.Time, rpc.None]       = "load.start"
-	reportMethod         rpc.Method[reportRequest, []byte]     = "load.report"
-	pauseMethod          rpc.Method[groupPause, rpc.None]      = "load.pause"
-	leaveMethod          rpc.Method[memberID, rpc.None]        = "load.leave"
-	awaitQuotaMethod     rpc.Method[int, rpc.None]             = "load.awaitQuota" // of the phase with this index
-	endPhaseMethod       rpc.Method[phaseEnd, rpc.None]        = "load.endPhase"
-	awaitSentMethod      rpc.Method[rpc.None, rpc.None]        = "load.awaitSent"
-	stopMethod           rpc.Method[results.Message, rpc.None] = "load.stop" // with the reason of an abort
+	clockMethod          rpc.Method[rpc.None, time.Time]    = "load.clock"
+	prepareMethod        rpc.Method[preparation, rpc.None]  = "load.prepare"
+	joinMethod           rpc.Method[joinRequest, rpc.None]  = "load.join"
+	awaitReadyMethod     rpc.Method[[]memberID, rpc.None]   = "load.awaitReady"
+	startProducersMethod rpc.Method[rpc.None, rpc.None]     = "load.startProducers"
+	startMethod          rpc.Method[time.Time, rpc.None]    = "load.start"
+	reportMethod         rpc.Method[reportRequest, []byte]  = "load.report"
+	pauseMethod          rpc.Method[groupPause, rpc.None]   = "load.pause"
+	leaveMethod          rpc.Method[memberID, rpc.None]     = "load.leave"
+	awaitQuotaMethod     rpc.Method[int, rpc.None]          = "load.awaitQuota" // of the phase with this index
+	endPhaseMethod       rpc.Method[phaseEnd, rpc.None]     = "load.endPhase"
+	awaitSentMethod      rpc.Method[rpc.None, rpc.None]     = "load.awaitSent"
+	stopMethod           rpc.Method[i18n.Message, rpc.None] = "load.stop" // with the reason of an abort
 )
 
 // tripGuardMethod is the coordinator's.
-const tripGuardMethod rpc.Method[results.Message, rpc.None] = "load.tripGuard"
+const tripGuardMethod rpc.Method[i18n.Message, rpc.None] = "load.tripGuard"
 
 // preparation is what a generator cannot find out without an Admin.
 type preparation struct {
@@ -97,7 +98,7 @@ func Serve(conn *rpc.Conn, cfg Config) (stop func(), err error) {
 	s.handleCalls()
 	undo := sync.OnceFunc(s.e.tuneRuntime())
 	return func() {
-		s.stop(results.MessageOf(rpc.ErrClosed))
+		s.stop(i18n.MessageOf(rpc.ErrClosed))
 		undo()
 	}, nil
 }
@@ -153,7 +154,7 @@ func (s *server) handleCalls() {
 		sleep(e.loadEnd()-e.elapsed(), e.stopLoad) // closed loops send until then
 		return nil
 	})
-	stopMethod.Handle(conn, func(_ context.Context, abortReason results.Message) (rpc.None, error) {
+	stopMethod.Handle(conn, func(_ context.Context, abortReason i18n.Message) (rpc.None, error) {
 		s.stop(abortReason)
 		return rpc.None{}, nil
 	})
@@ -199,7 +200,7 @@ func (s *server) start(_ context.Context, at time.Time) error {
 }
 
 // stop ends the load, and returns when all clients are closed. abortReason is zero if the run is complete.
-func (s *server) stop(abortReason results.Message) {
+func (s *server) stop(abortReason i18n.Message) {
 	s.closing.Do(func() {
 		s.e.abort(abortReason)
 		s.calls.Lock()   // waits for the calls in progress; later ones see that the load has stopped

@@ -99,26 +99,26 @@ func (g *consumerGroup) start(ctx context.Context) error {
 }
 
 // setMembers resizes the group to n members, waits until the new ones own their queues, and describes the change.
-func (g *consumerGroup) setMembers(ctx context.Context, n int) (results.Message, error) {
+func (g *consumerGroup) setMembers(ctx context.Context, n int) (i18n.Message, error) {
 	text, joined, err := g.resize(ctx, n)
 	return g.awaitJoined(ctx, text, joined, err)
 }
 
 // awaitJoined completes a membership change, whose result is text and err, by waiting until the new members own
 // their queues. It is not an error if the run ends first.
-func (g *consumerGroup) awaitJoined(ctx context.Context, text results.Message, joined []*member, err error) (results.Message, error) {
+func (g *consumerGroup) awaitJoined(ctx context.Context, text i18n.Message, joined []*member, err error) (i18n.Message, error) {
 	if err == nil {
 		err = awaitReady(ctx, joined)
 	}
 	if err != nil && isClosed(g.e.stopLoad) {
-		return text.And(results.Msg("members.unassigned", "the run ended before the new members had queues")), nil
+		return text.And(i18n.Coded("members.unassigned", "the run ended before the new members had queues")), nil
 	}
 	return text, err
 }
 
 // resize starts or closes members. It returns the new ones without waiting for their queues, because client-go
 // may take a minute to reassign a queue and the next change must not be late.
-func (g *consumerGroup) resize(ctx context.Context, n int) (text results.Message, joined []*member, err error) {
+func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, joined []*member, err error) {
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
 	have, hiddenUntil := g.size(), g.hiddenUntil.Load()
@@ -129,7 +129,7 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text results.Message
 		g.hiddenUntil.Store(hiddenUntil)
 	}
 	g.want = n
-	var uncommitted results.Message
+	var uncommitted i18n.Message
 	for g.size() > n {
 		g.mu.Lock()
 		m := g.members[len(g.members)-1]
@@ -139,19 +139,19 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text results.Message
 	for range n - g.size() {
 		m, err := g.joinWithRetry(ctx)
 		if err != nil {
-			return results.Msg("members.resized", "%d members now, %d before", g.size(), have), nil, err
+			return i18n.Coded("members.resized", "%d members now, %d before", g.size(), have), nil, err
 		}
 		joined = append(joined, m)
 	}
-	return results.Msg("members.resized", "%d members now, %d before", g.size(), have).And(uncommitted), joined, nil
+	return i18n.Coded("members.resized", "%d members now, %d before", g.size(), have).And(uncommitted), joined, nil
 }
 
-func (g *consumerGroup) describeCommitFailure(m *member, err error) results.Message {
+func (g *consumerGroup) describeCommitFailure(m *member, err error) i18n.Message {
 	if err == nil {
-		return results.Message{}
+		return i18n.Message{}
 	}
 	g.e.log.Warn("a member left without committing", "member", m.name, "error", err)
-	return results.Msg("member.uncommitted", "%s could not commit its offsets", m.name)
+	return i18n.Coded("member.uncommitted", "%s could not commit its offsets", m.name)
 }
 
 // join starts one member, without waiting until it owns queues.
@@ -217,7 +217,7 @@ func (g *consumerGroup) remove(m *member) {
 	}
 }
 
-var errRunEnded = results.Errorf("member.notJoined", "the run ended before the member had joined")
+var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the member had joined")
 
 // sharedConfig returns the part of the configuration that all members share.
 func (g *consumerGroup) sharedConfig() driver.ConsumerConfig {
@@ -319,39 +319,39 @@ func (g *consumerGroup) churn(ctx context.Context) {
 		return at < g.e.loadEnd() && g.e.waitUntil(at) && at < g.e.loadEnd()
 	}
 	g.e.awaitLayout(g.e.firstMeasured())
-	replace := func() (results.Message, error) { return g.replace(ctx, every.For) }
+	replace := func() (i18n.Message, error) { return g.replace(ctx, every.For) }
 	for at := g.e.measuredFrom() + g.firstChurn; isDue(at); at += every.Period {
 		doing.Go(func() { g.e.runEvent(at, results.Event{What: "churn", Group: g.spec.Name}, replace) })
 	}
 }
 
 // replace is replaceOldest, followed by the wait for the new member's queues.
-func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (results.Message, error) {
+func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (i18n.Message, error) {
 	text, joined, err := g.replaceOldest(ctx, d)
 	return g.awaitJoined(ctx, text, joined, err)
 }
 
 // replaceOldest closes the oldest member and starts another after d. joined is nil if the group was resized
 // meanwhile and needs no replacement.
-func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text results.Message, joined []*member, err error) {
+func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text i18n.Message, joined []*member, err error) {
 	m, left := g.removeOldest()
 	if m == nil {
-		return results.Msg("churn.empty", "there was no member to leave"), nil, nil
+		return i18n.Coded("churn.empty", "there was no member to leave"), nil, nil
 	}
 	if !g.e.waitUntil(g.e.elapsed() + d) {
-		return results.Msg("churn.runEnded", "%s left; the run ended before another member joined", m.name), nil, nil
+		return i18n.Coded("churn.runEnded", "%s left; the run ended before another member joined", m.name), nil, nil
 	}
 	g.changeMu.Lock()
 	defer g.changeMu.Unlock()
 	if g.size() >= g.want {
-		return results.Msg("churn.resized", "%s left; no replacement was needed, because the group was resized", m.name), nil, nil
+		return i18n.Coded("churn.resized", "%s left; no replacement was needed, because the group was resized", m.name), nil, nil
 	}
 	g.expectRedelivery()
 	n, err := g.joinWithRetry(ctx)
 	if err != nil {
-		return results.Msg("churn.left", "%s left", m.name), nil, err
+		return i18n.Coded("churn.left", "%s left", m.name), nil, err
 	}
-	return results.Msg("churn.replaced", "%s left, and %s joined %s later", m.name, n.name, d).
+	return i18n.Coded("churn.replaced", "%s left, and %s joined %s later", m.name, n.name, d).
 		And(g.describeCommitFailure(m, left)), []*member{n}, nil
 }
 

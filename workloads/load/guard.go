@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/payload"
@@ -28,12 +27,12 @@ var ErrGroupInUse = i18n.Errorf("rmqbench would take messages that are meant for
 
 // guard is what the guarded groups of a run have in common.
 type guard struct {
-	earlierRuns []uint64             // see Config.EarlierRuns
-	tripped     chan results.Message // why the run has to stop
+	earlierRuns []uint64          // see Config.EarlierRuns
+	tripped     chan i18n.Message // why the run has to stop
 }
 
 func newGuard(earlierRuns []string) guard {
-	g := guard{tripped: make(chan results.Message, 1)}
+	g := guard{tripped: make(chan i18n.Message, 1)}
 	for _, id := range earlierRuns {
 		g.earlierRuns = append(g.earlierRuns, hashOf(id))
 	}
@@ -41,7 +40,7 @@ func newGuard(earlierRuns []string) guard {
 }
 
 // trip stops the run, during its set-up or its load. It does not block.
-func (g *guard) trip(why results.Message) {
+func (g *guard) trip(why i18n.Message) {
 	select {
 	case g.tripped <- why:
 	default: // the first reason is enough
@@ -70,8 +69,8 @@ func (g *consumerGroup) refuse(why i18n.Message) error {
 	return i18n.Errorf("%w: %s; %s", ErrGroupInUse, why, g.advice())
 }
 
-func (g *consumerGroup) advice() results.Message {
-	return results.Msg("group.advice", "use a topic and a group that only rmqbench uses or, if no application needs the "+
+func (g *consumerGroup) advice() i18n.Message {
+	return i18n.Coded("group.advice", "use a topic and a group that only rmqbench uses or, if no application needs the "+
 		"messages of this group, allow consuming them with --set allowSharedGroups=%s", g.spec.Name)
 }
 
@@ -103,17 +102,17 @@ func (m *member) handleGuarded(r *driver.Received) error {
 }
 
 // describeForeign says why a foreign message stops the run, and what to do.
-func (g *consumerGroup) describeForeign(r *driver.Received) results.Message {
-	why := results.Msg("group.foreign", "the run was stopped because consumer group %s received a message that the run did not "+
+func (g *consumerGroup) describeForeign(r *driver.Received) i18n.Message {
+	why := i18n.Coded("group.foreign", "the run was stopped because consumer group %s received a message that the run did not "+
 		"send, which it has not acknowledged; %s", g.name(), g.advice())
 	if !g.e.cfg.pops(g.spec) {
 		return why
 	}
 	since := i18n.Plain(strconv.FormatInt(g.e.setupBegan.UnixMilli(), 10))
 	if !g.e.loading.Load() || r.Stored.Before(g.e.setupBegan) { // the age of the backlog in the other queues is not known
-		since = results.Msg("group.backlogTime", "a time before the application last stopped")
+		since = i18n.Coded("group.backlogTime", "a time before the application last stopped")
 	}
-	return why.And(results.Msg("group.popped", "gRPC and POP consumers get what the run has fetched again after about %s; if the "+
+	return why.And(i18n.Coded("group.popped", "gRPC and POP consumers get what the run has fetched again after about %s; if the "+
 		"application pulls instead, and has missed messages, run `mqadmin resetOffsetByTime -g %s -t %s -s TIME` with %s as TIME",
 		g.e.cfg.invisibleTime(g.spec), g.name(), strings.Clone(r.Topic), since))
 }
@@ -143,10 +142,10 @@ func (e *engine) restorePopped() error {
 }
 
 // guardNotes says where the guard has changed what the plan asks for.
-func (e *engine) guardNotes() (notes []results.Message) {
+func (e *engine) guardNotes() (notes []i18n.Message) {
 	for _, g := range e.groups {
 		if g.isGuarded() && g.tags() != nil {
-			notes = append(notes, results.Msg("group.unfiltered", "consumer group %s received all tags and filtered them itself, "+
+			notes = append(notes, i18n.Coded("group.unfiltered", "consumer group %s received all tags and filtered them itself, "+
 				"because the broker's filter would skip the messages of others; --set allowSharedGroups=%s allows that", g.name(), g.spec.Name))
 		}
 	}

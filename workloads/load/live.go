@@ -10,6 +10,7 @@ import (
 
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/load/internal/failover"
 )
 
@@ -35,26 +36,26 @@ func (l *liveLog) add(ev results.LiveEvent) {
 }
 
 // announce reports what an event of the workload has done.
-func (e *engine) announce(ev results.Event, text results.Message) {
+func (e *engine) announce(ev results.Event, text i18n.Message) {
 	live := results.LiveEvent{
 		AtMillis: e.elapsed().Milliseconds(), Kind: results.LiveAction, Action: ev.What, Subject: ev.Group + ev.Target,
 	}
-	subject := results.Message{Text: ev.Group}
+	subject := i18n.Message{Text: ev.Group}
 	if ev.Target != "" {
-		subject = results.Term(ev.Target)
+		subject = i18n.Term(ev.Target)
 	}
-	live.Message = results.Msg("live.action", "%s %s: %s", results.Term(ev.What), subject, text)
+	live.Message = i18n.Coded("live.action", "%s %s: %s", i18n.Term(ev.What), subject, text)
 	if ev.Failed {
-		live.Kind, live.Message = results.LiveFailed, results.Msg("live.failed", "%s %s failed: %s", results.Term(ev.What), subject, text)
+		live.Kind, live.Message = results.LiveFailed, i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
 	}
 	e.live.add(live)
 }
 
 // beginFault reports a fault, and from then on the steps of the recovery, until endFault.
 func (l *liveLog) beginFault(f *liveFault, role string, at time.Duration) {
-	text := results.Msg("live.fault", "fault injected: %s %s", results.Term(f.action), results.Term(f.node))
+	text := i18n.Coded("live.fault", "fault injected: %s %s", i18n.Term(f.action), i18n.Term(f.node))
 	if role != "" {
-		text = results.Msg("live.faultOfRole", "fault injected: %s %s (%s)", results.Term(f.action), f.node, results.Term(role))
+		text = i18n.Coded("live.faultOfRole", "fault injected: %s %s (%s)", i18n.Term(f.action), f.node, i18n.Term(role))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,9 +68,9 @@ func (l *liveLog) undoFault(f *liveFault, at time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f.undone = true
-	text := results.Msg("live.undone", "fault undone: %s is back after %s", f.node, results.Term(f.action))
+	text := i18n.Coded("live.undone", "fault undone: %s is back after %s", f.node, i18n.Term(f.action))
 	if faults.SelectsAll(f.node) {
-		text = results.Msg("fault.allRecovered", "%s are back", results.Term(f.node))
+		text = i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.node))
 	}
 	l.events = append(l.events, results.LiveEvent{
 		AtMillis: at.Milliseconds(), Kind: results.LiveUndone, Action: f.action, Subject: f.node, Message: text,

@@ -27,6 +27,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
@@ -85,7 +86,7 @@ type Config struct {
 	Clock    Clock                  // nil: the real clock
 
 	// ShowErrors is called once a second for each kind of error that clients had, failed sends included. It may be nil.
-	ShowErrors func(results.Message)
+	ShowErrors func(i18n.Message)
 
 	// Measuring is called when the warm-up is over, with a context that ends when the load stops. It may be nil, and
 	// must not block.

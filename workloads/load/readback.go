@@ -52,20 +52,20 @@ func (e *engine) readBack(ctx context.Context) {
 		f := &e.events.faults[i]
 		switch f.Unread = err != nil; {
 		case f.Unread && !errors.Is(err, errNoTopicReader):
-			f.AddNotes(results.Msg("readBack.failed", "the check for missing messages failed: %v", err))
+			f.AddNotes(i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
 		case f.Unread && i == 0:
-			f.AddNotes(results.Msg("readBack.notOffered",
+			f.AddNotes(i18n.Coded("readBack.notOffered",
 				"the topics cannot be read again, so a missing message is noticed only if it never arrives, and then counts as lost"))
 		}
 		for p := range found { // none after an error
 			e.recordMissing(ctx, f, p, &found[p])
 		}
 		if f.MissingCount > 0 {
-			e.events.findings = append(e.events.findings, results.Msg("fault.missing",
-				"%d acknowledged messages were missing after %s %s", f.MissingCount, results.Term(f.Action), results.Term(f.Target)))
+			e.events.findings = append(e.events.findings, i18n.Coded("fault.missing",
+				"%d acknowledged messages were missing after %s %s", f.MissingCount, i18n.Term(f.Action), i18n.Term(f.Target)))
 		}
 		if f.MissingCount > 0 && slices.ContainsFunc(e.events.faults[i+1:], isCorruption) {
-			f.AddNotes(results.Msg("fault.laterCorruption", "a later corruption may have destroyed them"))
+			f.AddNotes(i18n.Coded("fault.laterCorruption", "a later corruption may have destroyed them"))
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
@@ -19,7 +20,7 @@ import (
 // TestAbortSkipsReadBack: an interrupted run ends without reading its topics.
 func TestAbortSkipsReadBack(t *testing.T) {
 	t.Parallel()
-	e := &engine{end: endState{abortReason: results.Message{Text: "interrupted"}}}
+	e := &engine{end: endState{abortReason: i18n.Message{Text: "interrupted"}}}
 	if _, err := e.readStored(t.Context()); !errors.Is(err, errAborted) {
 		t.Errorf("error %v", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/recorder"
 )
@@ -40,8 +41,8 @@ type finalReport struct {
 	Usage         results.Generator
 	CPUs          int
 	Windows       []windowReport
-	Late          results.Message // see tooLate
-	Faults, Notes []results.Message
+	Late          i18n.Message // see tooLate
+	Faults, Notes []i18n.Message
 }
 
 func (s *server) report(_ context.Context, request reportRequest) ([]byte, error) {
@@ -193,14 +194,14 @@ func (e *engine) sumGenerators(run *results.Run) {
 
 // generatorReasons returns the reasons that pick finds in the final reports. Each kind appears once, with the values of
 // the first generator that has it, and names the generators.
-func (e *engine) generatorReasons(pick func(*finalReport) []results.Message) (reasons []results.Message) {
+func (e *engine) generatorReasons(pick func(*finalReport) []i18n.Message) (reasons []i18n.Message) {
 	var names [][]string
 	for _, r := range e.remotes {
 		if r.finalReport() == nil {
 			continue
 		}
-		for _, m := range slices.DeleteFunc(slices.Clone(pick(r.finalReport())), results.Message.IsZero) {
-			i := slices.IndexFunc(reasons, func(other results.Message) bool { return other.Problem().Code == m.Problem().Code })
+		for _, m := range slices.DeleteFunc(slices.Clone(pick(r.finalReport())), i18n.Message.IsZero) {
+			i := slices.IndexFunc(reasons, func(other i18n.Message) bool { return other.Problem().Code == m.Problem().Code })
 			if i < 0 {
 				i, reasons, names = len(reasons), append(reasons, m), append(names, nil)
 			}
@@ -208,7 +209,7 @@ func (e *engine) generatorReasons(pick func(*finalReport) []results.Message) (re
 		}
 	}
 	for i, m := range reasons {
-		reasons[i] = m.WithProblem(results.Msg("generator.named", "%s, on generator %s", m.Problem(), ListNames(names[i])))
+		reasons[i] = m.WithProblem(i18n.Coded("generator.named", "%s, on generator %s", m.Problem(), ListNames(names[i])))
 	}
 	return reasons
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 
@@ -186,19 +187,19 @@ func processCPU() time.Duration {
 
 // limitNote says so if something other than the target limited a group's rate in a phase. cpus are the generator's, and
 // crowding is the result of crowdsOutTarget.
-func (w *sendWindow) limitNote(phase, group string, cpus int, crowding bool) results.Message {
+func (w *sendWindow) limitNote(phase, group string, cpus int, crowding bool) i18n.Message {
 	switch {
 	case w.byGenerator > w.byTarget+w.byMax || w.cpu >= busyCPUShare*float64(cpus) || crowding:
-		return results.Msg("max.generatorLimit",
+		return i18n.Coded("max.generatorLimit",
 			"in phase %s the generator (%.1f of %d cores) limited the rate of producer group %s; the target may take more",
 			phase, w.cpu, cpus, group).
 			Advise("advice.maxGenerator", "use more producer groups, several generators (--generators), or for RocketMQ --driver wire (or grpc)")
 	case w.byMax > w.byTarget+w.byGenerator:
-		return results.Msg("max.inFlightLimit",
+		return i18n.Coded("max.inFlightLimit",
 			"in phase %s the limit of %d sends in flight limited the rate of producer group %s; the target may take more",
 			phase, w.max, group).Advise("advice.maxInFlight", "raise maxInFlight or count")
 	}
-	return results.Message{}
+	return i18n.Message{}
 }
 
 // crowdsOutTarget reports whether generator and target competed for this machine's CPUs, and the generator got more.
@@ -211,13 +212,13 @@ func (e *engine) crowdsOutTarget(run *results.Run) bool {
 }
 
 // saturationNotes describes the groups that saturated the target in phase i.
-func (e *engine) saturationNotes(i int, run *results.Run) (out []results.Message) {
+func (e *engine) saturationNotes(i int, run *results.Run) (out []i18n.Message) {
 	for g, w := range e.sendWindows.Phase(i) {
 		if w == nil {
 			continue
 		}
 		if len(out) == 0 {
-			out = append(out, results.Msg("phase.max", "phase %s sent as fast as the target acknowledged, so its result is "+
+			out = append(out, i18n.Coded("phase.max", "phase %s sent as fast as the target acknowledged, so its result is "+
 				"the throughput; its latencies are closed-loop and depend on the number of sends in flight", e.phases[i].Name))
 		}
 		if note := w.limitNote(e.phases[i].Name, e.plan.Producers[g].Name, e.cpus, e.crowdsOutTarget(run)); !note.IsZero() {

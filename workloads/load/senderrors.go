@@ -100,7 +100,7 @@ func (s *sendErrors) result(t workloads.Threshold) results.Threshold {
 	}
 	actual := judge.FormatValue(t, s.checked.errorRate())
 	if s.excluded > 0 {
-		actual = results.Msg("actual.ofSends", "%s in %s of %s sends", actual, i18n.Count(s.checked.all), i18n.Count(s.checked.all+s.excluded))
+		actual = i18n.Coded("actual.ofSends", "%s in %s of %s sends", actual, i18n.Count(s.checked.all), i18n.Count(s.checked.all+s.excluded))
 	}
 	return results.Threshold{Expression: t.Text, Passed: t.Holds(s.checked.errorRate())}.WithActual(actual)
 }

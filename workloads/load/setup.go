@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -266,17 +265,17 @@ func (e *engine) skipToEnd(ctx context.Context) error {
 // removeCreated deletes what an isolated run created, and describes what remains. It has its own timeout,
 // because the run's context may have ended. Topics go first, because brokers find POP retry topics through the
 // groups that have offsets in a topic.
-func (e *engine) removeCreated() (leftovers results.Message) {
+func (e *engine) removeCreated() (leftovers i18n.Message) {
 	if !e.names.isolate || len(e.created.topics)+len(e.created.groups) == 0 {
-		return results.Message{}
+		return i18n.Message{}
 	}
 	topics := slices.Concat(e.created.topics, e.popRetryTopics())
 	left := append(e.removeAll(topics, e.admin.provisioner.DeleteTopic),
 		e.removeAll(e.created.groups, e.admin.provisioner.DeleteGroup)...)
 	if len(left) == 0 {
-		return results.Message{}
+		return i18n.Message{}
 	}
-	return results.Msg("cleanup.failed",
+	return i18n.Coded("cleanup.failed",
 		"some topics and groups of this run could not be removed from the cluster; remove them by hand: %s",
 		ListNames(left))
 }

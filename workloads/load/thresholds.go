@@ -8,6 +8,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/judge"
@@ -110,13 +111,13 @@ type window struct {
 
 	hasSamples bool // in any window
 	worst      float64
-	worstText  results.Message
+	worstText  i18n.Message
 	worstEnd   time.Duration // end of the worst window
 	unproven   int           // windows with too few samples for the percentile, of which one was beyond the limit
 
-	limit        time.Duration   // of the generator's lateness
-	targetMissed bool            // the target missed the threshold in some window
-	generatorLag results.Message // set while only the generator's lateness has caused misses
+	limit        time.Duration // of the generator's lateness
+	targetMissed bool          // the target missed the threshold in some window
+	generatorLag i18n.Message  // set while only the generator's lateness has caused misses
 }
 
 // minWindow bounds how often the stripes are emptied.
@@ -237,18 +238,18 @@ func (w *window) evaluate(at time.Duration) {
 
 // explainGeneratorLag returns a reason if the current window misses a latency limit that its service times
 // meet, because the generator was late.
-func (w *window) explainGeneratorLag() results.Message {
+func (w *window) explainGeneratorLag() i18n.Message {
 	service, there := serviceTimes[w.Op]
 	if !there || w.Unit != "us" || w.limit <= 0 {
-		return results.Message{}
+		return i18n.Message{}
 	}
 	micros, _ := (&judge.Sum{Times: w.tally.Hist[recorder.Lateness].Export()}).Value(w.Metric)
 	late := time.Duration(micros) * time.Microsecond
 	v, ok := (&judge.Sum{Times: w.tally.Hist[service].Export(), Failed: w.tally.Errors()}).Value(w.Metric)
 	if late <= w.limit || !ok || !w.Holds(v) {
-		return results.Message{}
+		return i18n.Message{}
 	}
-	return results.Msg("threshold.generatorLate",
+	return i18n.Coded("threshold.generatorLate",
 		"threshold %s failed only because the generator was late, by %s (limit %s); the service time would have met it",
 		w.Text, formatTime(late), formatTime(w.limit)).
 		Advise("advice.generator", "lower the rate, give the generator more CPU, or for RocketMQ use --driver wire (or grpc)")
@@ -256,7 +257,7 @@ func (w *window) explainGeneratorLag() results.Message {
 
 // missedByGeneratorLag lists the thresholds that failed only because of the generator. There are none if the
 // target missed one as well, which the verdict must not hide.
-func (e *engine) missedByGeneratorLag(run *results.Run) (out []results.Message) {
+func (e *engine) missedByGeneratorLag(run *results.Run) (out []i18n.Message) {
 	if e.end.abortedBy != nil {
 		return nil
 	}
@@ -297,7 +298,7 @@ func (w *window) result() results.Threshold {
 	}
 	actual := judge.InWindow(w.worstText, w.Window, roundDuration(w.worstEnd))
 	if w.unproven > 0 && w.Holds(w.worst) {
-		return judge.Unproven(w.Text, results.Msg("actual.sparseWindows", "%s; windows with slower messages, but too few samples: %d",
+		return judge.Unproven(w.Text, i18n.Coded("actual.sparseWindows", "%s; windows with slower messages, but too few samples: %d",
 			actual, w.unproven))
 	}
 	return results.Threshold{Expression: w.Text, Passed: w.Holds(w.worst)}.WithActual(actual)

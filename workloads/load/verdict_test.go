@@ -11,6 +11,7 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/recorder"
@@ -107,7 +108,7 @@ func TestStealReason(t *testing.T) {
 	e.end.interference.CPU = *use(30, 0.4)
 	for limit, faults := range map[time.Duration]int{10 * time.Millisecond: 1, 10 * time.Second: 0} {
 		e.limits.LatenessP99 = limit
-		if got, notes := e.judgeMachine(results.Message{}); len(got) != faults || len(notes) != 1-faults {
+		if got, notes := e.judgeMachine(i18n.Message{}); len(got) != faults || len(notes) != 1-faults {
 			t.Errorf("limit %s: faults %q, notes %q", limit, got, notes)
 		}
 	}

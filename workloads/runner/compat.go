@@ -20,7 +20,7 @@ import (
 // checkCompatible returns an error if the target and the driver ("" for any) cannot run plan. It removes the
 // faults that this machine does not support from plan, and returns a warning for everything that the run will
 // not show.
-func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName string) (warnings []results.Message, err error) {
+func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName string) (warnings []i18n.Message, err error) {
 	if err := checkClientOnly(plan, p); err != nil {
 		return nil, UsageError(err)
 	}
@@ -45,12 +45,12 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 	}
 	for _, n := range plan.Needs() {
 		if capabilities.InClient != nil && capabilities.InClient(n.Feature) {
-			warnings = append(warnings, results.Msg("driver.inClient", "%s does not offer %s in the server, so the client does that work",
+			warnings = append(warnings, i18n.Coded("driver.inClient", "%s does not offer %s in the server, so the client does that work",
 				p.System.String(), n.Feature))
 		}
 	}
 	if plan.HasFault(faults.PowerCut) {
-		warnings = append(warnings, results.Msg("fault.privateDisks", "for power-cut, each node keeps its data in an 8 GiB ext4 image "+
+		warnings = append(warnings, i18n.Coded("fault.privateDisks", "for power-cut, each node keeps its data in an 8 GiB ext4 image "+
 			"on a loop device, which changes disk latencies; unlike in a real power cut, its connections are closed at once"))
 	}
 	return slices.Concat(warnings, warnNoFailover(plan, p), warnIgnored(p)), nil
@@ -65,7 +65,7 @@ func (j *Job) CheckThreshold(t workloads.Threshold) error {
 }
 
 // warnNoFailover warns if plan has faults of a master that no replica can replace. A restart needs none.
-func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []results.Message {
+func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []i18n.Message {
 	ofMaster := func(f *faults.Fault) bool {
 		role, _ := faults.ParseRole(f.Target)
 		return role.Name == faults.Master && f.Action != faults.Restart && f.Action != faults.Corrupt
@@ -73,7 +73,7 @@ func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []results.Message
 	if p.Elects() || p.Kind == profiles.External || !slices.ContainsFunc(plan.Faults(), ofMaster) {
 		return nil
 	}
-	return []results.Message{results.Msg("fault.noFailover",
+	return []i18n.Message{i18n.Coded("fault.noFailover",
 		"no replica takes over from a master on %s, so its faults only show how long it was down: to see a "+
 			"failover, choose a target that elects a new master (`rmqbench list`)", p.Name)}
 }
@@ -95,7 +95,7 @@ func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 // omitUnsupportedFaults removes the kinds of fault that this machine does not support from plan, and returns a
 // warning for each. It removes nothing if no fault would remain, because the run would be pointless. Nor does it
 // remove power cuts for lack of privileges, because the run would then suggest that the data survives them.
-func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) i18n.Message) []results.Message {
+func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) i18n.Message) []i18n.Message {
 	of, why := map[faults.Action]int{}, map[faults.Action]i18n.Message{}
 	all, omitted := plan.Faults(), 0
 	for _, f := range all {
@@ -109,11 +109,11 @@ func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupporte
 	if omitted == len(all) {
 		return nil
 	}
-	var warnings []results.Message
+	var warnings []i18n.Message
 	for _, action := range slices.Sorted(maps.Keys(of)) {
 		plan.RemoveFaults(action)
-		warnings = append(warnings, results.Msg("fault.omitted",
-			"%d of %d faults were omitted, because %s is not possible here: %s", of[action], len(all), results.Term(string(action)), why[action]))
+		warnings = append(warnings, i18n.Coded("fault.omitted",
+			"%d of %d faults were omitted, because %s is not possible here: %s", of[action], len(all), i18n.Term(string(action)), why[action]))
 	}
 	return warnings
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"rmqbench/profiles"
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -78,7 +77,7 @@ func (r *run) announceOwnTopics(ctx context.Context, admin driver.Admin) {
 	for _, t := range r.Plan.Topics {
 		name := load.OwnName(r.Profile.Namespace, t.Name, r.targetRunID())
 		if names = append(names, name); hasTopic(ctx, admin, r.existingName(t)) {
-			r.warn(results.Msg("topic.notUsed", "the existing topic %s gets no messages: the run uses its own topic %s; "+
+			r.warn(i18n.Coded("topic.notUsed", "the existing topic %s gets no messages: the run uses its own topic %s; "+
 				"to use existing topics and groups, add --set provision=false", r.existingName(t), name))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/results/secret"
 )
 
@@ -51,9 +52,9 @@ func (r *run) recordDurability() error {
 	switch {
 	case want == "" || want == promise.Level:
 	case promise.Level == "":
-		r.warn(results.Msg("durability.unknown", "it is not known whether the target gives durability=%s: %s", string(want), promise.Note))
+		r.warn(i18n.Coded("durability.unknown", "it is not known whether the target gives durability=%s: %s", string(want), promise.Note))
 	default:
-		r.warn(results.Msg("durability.differs", "the target gives durability=%s (%s) instead of %s",
+		r.warn(i18n.Coded("durability.differs", "the target gives durability=%s (%s) instead of %s",
 			given.Level, given.SettingsText(), string(want)))
 	}
 	return nil

@@ -108,7 +108,7 @@ type Job struct {
 	Options  Options // with the defaults filled in
 	Plan     *workloads.Plan
 	Profile  *profiles.Profile
-	Warnings []results.Message // what the run omits or cannot show on this machine or target
+	Warnings []i18n.Message // what the run omits or cannot show on this machine or target
 	// Unchecked is set if the settings of Java nodes were not validated, because the jars are missing.
 	Unchecked error
 
@@ -233,7 +233,7 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 			err = UsageError(err)
 		}
 	default:
-		var messages []results.Message
+		var messages []i18n.Message
 		messages, err = checkCompatible(plan, profile, o.Driver)
 		warnings = messages
 	}

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rmqbench/profiles"
-	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
@@ -107,7 +107,7 @@ func (r *run) claimNames(ctx context.Context, admin driver.Admin) (release func(
 		}
 	}
 	if len(names) > 0 {
-		r.warn(results.Msg("cluster.leftovers", "runs that were killed have left topics and groups on the cluster; "+
+		r.warn(i18n.Coded("cluster.leftovers", "runs that were killed have left topics and groups on the cluster; "+
 			"`rmqbench cleanup` with the same target deletes them: %s", load.ListNames(names)))
 	}
 	return func() {

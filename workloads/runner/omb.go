@@ -7,17 +7,16 @@ import (
 	"strings"
 
 	"rmqbench/profiles"
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 
 // warnIgnored warns about the keys of an OpenMessaging Benchmark driver file that have no effect.
-func warnIgnored(p *profiles.Profile) []results.Message {
+func warnIgnored(p *profiles.Profile) []i18n.Message {
 	if len(p.Ignored) == 0 {
 		return nil
 	}
-	return []results.Message{results.Msg("profile.ignoredKeys", "these keys of %s have no effect: %s", p.File, strings.Join(p.Ignored, ", "))}
+	return []i18n.Message{i18n.Coded("profile.ignoredKeys", "these keys of %s have no effect: %s", p.File, strings.Join(p.Ignored, ", "))}
 }
 
 // recordProducerDefaults adds what a driver file says about producers to the recorded settings.

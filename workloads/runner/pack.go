@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"rmqbench/profiles"
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
@@ -26,7 +25,7 @@ type packedJob struct {
 	Set      []string
 	Verbose  bool
 	Pprof    bool
-	Warnings []results.Message
+	Warnings []i18n.Message
 }
 
 // pack packs the job with a plan: its own, or one that was derived from it.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"rmqbench/profiles"
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -147,7 +146,7 @@ func (r *run) checkProxyFeatures(ctx context.Context, endpoints []string) error 
 	needs := r.Plan.Needs()
 	if slices.ContainsFunc(needs, func(n workloads.Need) bool { return n.Feature == workloads.Transactions }) && lacks(workloads.Requests) {
 		r.discardsCommits = true
-		r.warn(results.Msg("proxy.slowCommit", "Java's proxy discards the commits of remoting clients, so a transaction "+
+		r.warn(i18n.Coded("proxy.slowCommit", "Java's proxy discards the commits of remoting clients, so a transaction "+
 			"ends only when the broker checks it: let the drain phase outlast transactionCheckInterval, or use a gRPC driver"))
 	}
 	if err := driver.CheckNeeds(needs, remotingProxyCapabilities(i18n.Plain(strings.Join(endpoints, ", ")), lacks)); err != nil {
@@ -256,7 +255,7 @@ func checkProxies(plan *workloads.Plan, p *profiles.Profile, driverName string) 
 	case p.ServesOnlyGRPC():
 		return i18n.Errorf("profile %s cannot serve the driver %s: %s", p.Name, driverName, localModeAdvice())
 	}
-	return driver.CheckNeeds(plan.Needs(), remotingProxyCapabilities(i18n.Sprintf("of %s", p.Name), func(f workloads.Feature) bool {
+	return driver.CheckNeeds(plan.Needs(), remotingProxyCapabilities(i18n.Coded("proxy.ofProfile", "of %s", p.Name), func(f workloads.Feature) bool {
 		return p.HasJavaProxy() && (f == workloads.PopMode || f == workloads.Priorities || f == workloads.Requests)
 	}))
 }

@@ -119,7 +119,7 @@ func (c *Remote) explainBroken(ctx context.Context, err error) error {
 	if !errors.Is(err, rpc.ErrClosed) || ctx.Err() != nil {
 		return err
 	}
-	return c.explain(ctx, theCoordinator, results.Errorf("coordinator.lost", "the connection to the coordinator was lost: %w", err))
+	return c.explain(ctx, theCoordinator, i18n.CodedErrorf("coordinator.lost", "the connection to the coordinator was lost: %w", err))
 }
 
 // measureRemotely takes the place of measure. If the connection ends first, r.result is the last run.json that was
@@ -142,7 +142,7 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 			err = cmp.Or(context.Cause(ctx), err)
 		}
 		if remote.fleet.lost = remote.explainBroken(abort, err); errors.Is(err, rpc.ErrClosed) && !r.Profile.ClientOnly() {
-			remote.fleet.lost = results.Errorf("coordinator.leftovers",
+			remote.fleet.lost = i18n.CodedErrorf("coordinator.leftovers",
 				"%w; if the coordinator was killed, the run's topics and groups stay: `rmqbench cleanup` deletes them", remote.fleet.lost)
 		}
 		err = remote.fleet.lost
@@ -167,7 +167,7 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 	case v.Status == results.Incomplete:
 		reasons := v.Messages()
 		remote.fleet.lost = remote.explain(abort, *end.Lost, reasons[0].Err())
-		reasons[0] = results.MessageOf(remote.fleet.lost)
+		reasons[0] = i18n.MessageOf(remote.fleet.lost)
 		v.Reasons, v.ReasonCodes = nil, nil
 		v.AddReasons(reasons...)
 	}
@@ -189,7 +189,7 @@ func (r *run) followRemote(ctx context.Context) (outcome, error) {
 		return outcome{}, err
 	}
 	defer context.AfterFunc(ctx, func() {
-		_, _ = stopMethod.Call(abort, remote.conn, results.MessageOf(context.Cause(ctx))) // the poll fails too
+		_, _ = stopMethod.Call(abort, remote.conn, i18n.MessageOf(context.Cause(ctx))) // the poll fails too
 	})()
 	for {
 		u, err := pollMethod.Call(abort, remote.conn, rpc.None{})

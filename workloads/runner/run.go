@@ -56,14 +56,14 @@ type run struct {
 	result          *results.Run // what is known so far
 	writer          *results.Writer
 	log             *slog.Logger
-	logFile         *os.File          // of log; generators add their lines to it
-	owner           *dirlock.Lock     // held while the nodes have temporary data
-	found           []results.Message // warnings about the running target
-	discardsCommits bool              // see load.Config
+	logFile         *os.File       // of log; generators add their lines to it
+	owner           *dirlock.Lock  // held while the nodes have temporary data
+	found           []i18n.Message // warnings about the running target
+	discardsCommits bool           // see load.Config
 }
 
 // warn shows a warning about the running target, and keeps it for the verdict.
-func (r *run) warn(m results.Message) {
+func (r *run) warn(m i18n.Message) {
 	r.observer.Note(m)
 	r.found = append(r.found, m)
 }
@@ -99,7 +99,7 @@ func (r *run) execute(ctx context.Context) (*results.Record, error) {
 	}
 	if problem != nil {
 		r.result.Verdict.Status = results.Incomplete // as the exit code says
-		r.result.Verdict.AddReasons(results.MessageOf(problem))
+		r.result.Verdict.AddReasons(i18n.MessageOf(problem))
 	}
 	return r.finish(problem)
 }
@@ -153,7 +153,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 		}
 		v := &r.result.Verdict
 		v.Status, v.Result = results.Incomplete, results.ResultIncomplete
-		v.AddReasons(results.MessageOf(unsaved))
+		v.AddReasons(i18n.MessageOf(unsaved))
 		rec.Run, rec.Recovered = results.WithoutSecrets(*r.result), false
 	case err != nil:
 		return nil, errors.Join(problem, i18n.Errorf("reading the result back: %w", err))
@@ -206,7 +206,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 		cluster, err = r.startTarget(ctx, opt)
 	}
 	if err != nil {
-		return results.Errorf("target.startFailed", "the target could not be started: %w", err)
+		return i18n.CodedErrorf("target.startFailed", "the target could not be started: %w", err)
 	}
 	if external && r.Options.BeforeExit != nil { // nothing else would restart the nodes that a fault has stopped
 		r.Options.BeforeExit(func() { _ = cluster.Stop(r.Options.Abort) })
@@ -215,7 +215,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 	defer context.AfterFunc(r.Options.Abort, func() { _ = cluster.Stop(r.Options.Abort) })()
 	defer func() {
 		if serr := cluster.Stop(r.Options.Abort); serr != nil {
-			err = errors.Join(err, results.Errorf("target.stopFailed", "stopping the target: %w", serr))
+			err = errors.Join(err, i18n.CodedErrorf("target.stopFailed", "stopping the target: %w", serr))
 		}
 	}()
 	if external && r.driverSpec().NewAdmin != nil {
@@ -340,11 +340,11 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		return loadStartError(explainSetupError(explainAuthError(err, r.Profile), r.Profile), exits.firstExit(exitGrace))
 	}
 	if d, ok := client.(interface{ UsesBareNames() bool }); ok && d.UsesBareNames() {
-		r.warn(results.Msg("proxy.bareNames", "the topics were not found with the prefix %s%%, so the run used its topics and groups "+
+		r.warn(i18n.Coded("proxy.bareNames", "the topics were not found with the prefix %s%%, so the run used its topics and groups "+
 			"without it; Apache's proxies then ignore the namespace: check its spelling", r.Profile.Namespace))
 	}
 	if shared := r.sharedGroups(); len(shared) > 0 && measured.Ledger.Foreign > 0 {
-		r.found = append(r.found, results.Msg("group.consumedForeign", "%d messages that the run did not send were received; "+
+		r.found = append(r.found, i18n.Coded("group.consumedForeign", "%d messages that the run did not send were received; "+
 			"allowSharedGroups lets it consume them in %s", measured.Ledger.Foreign, load.ListNames(shared)))
 	}
 	if exit := exits.firstExit(0); exit != nil && len(exit.Last) > 0 {
@@ -384,7 +384,7 @@ func loadStartError(err error, exit *profiles.Exit) error {
 	if exit != nil {
 		return i18n.Errorf("%s died before the load began (%w): its log is %s", exit.Node.Name, exit.Err, exit.Node.Log)
 	}
-	return results.Errorf("load.startFailed", "the load could not be started: %w", err)
+	return i18n.CodedErrorf("load.startFailed", "the load could not be started: %w", err)
 }
 
 // targetRunID names the run's topics and groups on the target, and marks its messages.

@@ -36,22 +36,22 @@ func brokerOverrides(plan *workloads.Plan, sets overrides) map[string]string {
 // nodes are not available.
 //
 // The warnings say which keys of the user's own configuration files will not be in force.
-func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets overrides) (warnings []results.Message, err error) {
+func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets overrides) (warnings []i18n.Message, err error) {
 	if o.NodeSchema == nil && p.Kind != profiles.External {
 		return nil, usagef("profile %s starts nodes: set Options.NodeSchema and Options.NodeCommand", p.Name)
 	}
-	warn := func(m results.Message) {
-		if !slices.ContainsFunc(warnings, func(w results.Message) bool { return w.Text == m.Text }) { // replicas share a file
+	warn := func(m i18n.Message) {
+		if !slices.ContainsFunc(warnings, func(w i18n.Message) bool { return w.Text == m.Text }) { // replicas share a file
 			warnings = append(warnings, m)
 		}
 	}
 	if len(sets.unused) > 0 {
-		warn(results.Msg("peer.unusedSettings", "the workload's broker settings are RocketMQ's, so %s runs without them: %s",
+		warn(i18n.Coded("peer.unusedSettings", "the workload's broker settings are RocketMQ's, so %s runs without them: %s",
 			p.Name, strings.Join(slices.Sorted(maps.Keys(sets.unused)), ", ")))
 	}
 	for _, n := range p.Nodes {
 		if len(n.Replaced) > 0 {
-			warn(results.Msg("conf.replaced", "the nodes get local addresses, ports and directories, so these keys of %s are not used: %s",
+			warn(i18n.Coded("conf.replaced", "the nodes get local addresses, ports and directories, so these keys of %s are not used: %s",
 				n.Conf, strings.Join(n.Replaced, ", ")))
 		}
 	}
@@ -60,7 +60,7 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 			{Source: i18n.Sprintf("command line"), Values: sets.broker}},
 		Go: o.NodeSchema, Download: o.Download, Notice: o.notice,
 		Ignored: func(e *profiles.SettingError) {
-			warn(results.Msg("conf.unknownKey", "a key has no effect: %s", e))
+			warn(i18n.Coded("conf.unknownKey", "a key has no effect: %s", e))
 		},
 	})
 	switch {

@@ -66,7 +66,7 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 	took := time.Since(began).Round(time.Second)
 	r.result.Profile.Settings["java.warmUp"] = fmt.Sprintf("%s of load before the run", took)
 	if !idle {
-		r.warn(results.Msg("java.notWarm",
+		r.warn(i18n.Coded("java.notWarm",
 			"after %s of load the JIT compilers of the Java nodes were still busy, so the nodes may get faster", took))
 		return nil
 	}

@@ -33,5 +33,5 @@ func DurabilityReason(l locale.Language, d *results.Durability) string {
 	if settings == "" || note == "" {
 		return settings + note
 	}
-	return l.Sprintf("%s; %s", settings, note)
+	return settings + "; " + note
 }

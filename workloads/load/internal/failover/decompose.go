@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 
@@ -59,11 +60,11 @@ func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration
 		}
 	}
 	if g.sending.length() > 0 && g.sending.begin() < injectedAt-minOutage {
-		f.AddNotes(results.Msg("fault.overlap",
+		f.AddNotes(i18n.Coded("fault.overlap",
 			"clients were already not being served when the fault was injected: leave more time between faults"))
 	}
 	if g.open {
-		f.AddNotes(results.Msg("fault.notRecovered", "a new client was still not served when observation of the fault ended"))
+		f.AddNotes(i18n.Coded("fault.notRecovered", "a new client was still not served when observation of the fault ended"))
 	}
 	return g
 }

@@ -39,12 +39,12 @@ func (r *Recovery) NewEvents() (events []results.LiveEvent) {
 	g := r.watch.obs.decompose(&f, r.injectedAt, r.watch.now(), func(int) string { return "" })
 	if step := cmp.Or(f.Step(results.StepElected), f.Step(results.StepSwitched)); step != nil {
 		node := r.nodeName(step.Detail)
-		text := results.Msg("live.master", "%s is the new master of %s", node, r.watch.broker)
+		text := i18n.Coded("live.master", "%s is the new master of %s", node, r.watch.broker)
 		add(results.LiveEvent{Kind: results.LiveElected, Subject: node, Message: text}, time.Duration(step.AfterMicros)*time.Microsecond)
 	}
 	if step := f.Step(results.StepLed); step != nil {
 		node := r.nodeName(step.Detail)
-		text := results.Msg("live.leader", "%s is the new controller leader", node)
+		text := i18n.Coded("live.leader", "%s is the new controller leader", node)
 		add(results.LiveEvent{Kind: results.LiveElected, Subject: node, Message: text}, time.Duration(step.AfterMicros)*time.Microsecond)
 	}
 	for i, gap := range []interval{g.sending, g.consuming} {
@@ -52,10 +52,10 @@ func (r *Recovery) NewEvents() (events []results.LiveEvent) {
 		switch {
 		case min(length, gap.to-r.injectedAt) < minOutage: // too short, or the end of an earlier outage
 		case gap.open:
-			text := results.Msg("live.outage", "%s are not being served", results.Term(clients))
+			text := i18n.Coded("live.outage", "%s are not being served", i18n.Term(clients))
 			add(results.LiveEvent{Kind: results.LiveOutage, Subject: clients, Message: text}, gap.begin()-r.injectedAt)
 		default:
-			text := results.Msg("live.served", "%s are served again after an outage of %s", results.Term(clients),
+			text := i18n.Coded("live.served", "%s are served again after an outage of %s", i18n.Term(clients),
 				i18n.Micros(length.Microseconds()))
 			add(results.LiveEvent{Kind: results.LiveServed, Subject: clients, Outage: length.Milliseconds(), Message: text},
 				gap.to-r.injectedAt)
