@@ -78,7 +78,7 @@ REPEAT ?= 4
 compare-brokers: build ## the page docs/brokers.md; needs Java and RabbitMQ; resumes; ONLY=load,kafka selects, REPEAT=8 LENGTH=30s lengthen it
 	$(GO) run ./test/tools/bench brokers -only '$(ONLY)' -repeat $(REPEAT) -length $(LENGTH)
 
-soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH_PEERS=1 for those of the peers
+soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH_PEERS=1 for those of the other brokers
 	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...
 
 FOR ?= 0s

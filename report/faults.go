@@ -47,7 +47,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 	s.Tables = []doc.Table{gaps}
 	if len(parts.Rows) > 0 {
 		s.Tables = append(s.Tables, parts)
-		s.Lead = []string{l.Sprintf("A new client fetches the route and connects for every attempt, so its gap is due to the cluster alone. The workload's producers and consumers must also notice the change. Each part lasts from the end of the previous part until its own step was observed.")}
+		s.Lead = []string{l.Sprintf("A new client fetches the route and connects for every attempt, so its outage is due to the cluster alone. The workload's producers and consumers must also notice the change. Each part lasts from the end of the previous part until its own step was observed.")}
 	}
 	s.AddTables(missingTable(l, run.Faults))
 	if steps := stepsTable(l, run); len(steps.Rows) > 0 {

@@ -396,10 +396,10 @@ func (s *subject) splitGap(before []string) bool {
 	case len(before) == 0:
 		return s.fail(t.Metric, i18n.Sprintf("%s needs a kind of fault", quote(t.Metric)), i18n.Sprintf("for example %s", example))
 	case len(before) > 1 || s.inPhaseSection:
-		return s.fail(s.text, i18n.Sprintf("the gaps of faults are judged over the whole run"),
+		return s.fail(s.text, i18n.Sprintf("the outages of faults are judged over the whole run"),
 			i18n.Sprintf("write %s in the `thresholds` of the workload", example))
 	case t.Cmp != "<" && t.Cmp != "<=":
-		return s.fail(s.text, i18n.Sprintf("a gap can only have an upper limit"), i18n.Sprintf("write %s", example))
+		return s.fail(s.text, i18n.Sprintf("an outage can only have an upper limit"), i18n.Sprintf("write %s", example))
 	case d.incomplete || d.HasErrorIn("phases"):
 		return false
 	}

@@ -44,7 +44,7 @@ func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 		f.AddNotes(ef.Damage()...)
 	}
 	if ef.Uncertainty > maxUnstatedUncertainty {
-		f.AddNotes(i18n.Coded("fault.uncertain", "injecting the fault took %s, which the times of its steps include, but not its gaps",
+		f.AddNotes(i18n.Coded("fault.uncertain", "injecting the fault took %s, which the times of its steps include, but not its outages",
 			ef.Uncertainty.Round(time.Millisecond)))
 	}
 	if !ef.DeletedPod {

@@ -181,11 +181,11 @@ func (s *observations) addReplayNotes(f *results.Fault) {
 	defer s.mu.Unlock()
 	r := s.replayed
 	if r.resolution > probeInterval {
-		f.AddNotes(i18n.Coded("fault.sampled", "the generators sampled their messages, so the clients' gaps are exact only above %s",
+		f.AddNotes(i18n.Coded("fault.sampled", "the generators sampled their messages, so the clients' outages are exact only above %s",
 			r.resolution.Round(time.Millisecond)))
 	}
 	if r.err != nil {
-		f.AddNotes(i18n.Coded("fault.unobserved", "the clients' gaps lack the observations of %v", r.err))
+		f.AddNotes(i18n.Coded("fault.unobserved", "the clients' outages lack the observations of %v", r.err))
 	}
 }
 

@@ -119,7 +119,7 @@ func TestSampledGaps(t *testing.T) {
 func TestUnobservedGenerator(t *testing.T) {
 	t.Parallel()
 	f, _ := outageLoad{generators: 3, queues: 2, every: 5 * ms, hang: trip, dead: true}.measure(t)
-	if want := []string{"the clients' gaps lack the observations of generator 0"}; !slices.Equal(f.Notes, want) || f.Gap[results.GapClient] < 700 {
+	if want := []string{"the clients' outages lack the observations of generator 0"}; !slices.Equal(f.Notes, want) || f.Gap[results.GapClient] < 700 {
 		t.Errorf("gaps %v, notes %q", f.Gap, f.Notes)
 	}
 }
