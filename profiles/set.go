@@ -2,6 +2,7 @@ package profiles
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,12 +27,14 @@ var (
 	javaTarget = targetKind{i18n.Sprintf("profiles with Java nodes"), (*Profile).HasJavaNodes}
 )
 
-// targetSettings are the keys of --set that change the profile.
-var targetSettings = []struct {
+type targetSetting struct {
 	key string
 	of  targetKind
 	set func(p *Profile, value string) error
-}{
+}
+
+// targetSettings are the keys of --set that change the profile.
+var targetSettings = []targetSetting{
 	{"namesrv", externalTarget, func(p *Profile, value string) error { return setAddresses(&p.NameServers, value) }},
 	{"endpoint", externalTarget, func(p *Profile, value string) error { return setAddresses(&p.Endpoints, value) }},
 	{"cluster", externalTarget, func(p *Profile, value string) error { p.Cluster = value; return nil }},
@@ -77,6 +80,32 @@ var targetSettings = []struct {
 		p.Java.Cold = !warm
 		return err
 	}},
+}
+
+// IsKey reports whether a path of --set belongs to Profile.Set, rather than to the workload or the brokers. Some keys
+// are reserved only if the target is external: elsewhere the workload may have a variable of that name.
+func IsKey(path string, external bool) bool {
+	if path == "cluster" || path == "maxDisk" || path == "pods.selector" || path == "pods.namespace" {
+		return external
+	}
+	return strings.HasPrefix(path, "java.") || strings.HasPrefix(path, "proxy.") || strings.HasPrefix(path, "client.") ||
+		slices.ContainsFunc(targetSettings, func(s targetSetting) bool { return s.key == path })
+}
+
+// locatorKeys are the keys that do not affect what is measured.
+var locatorKeys = []string{"namesrv", "endpoint", "cluster", "tlsCA", "maxDisk", "namespace", "pods.selector", "pods.namespace"}
+
+// KeysIn returns the keys of p among path=value entries, and those of them that do not affect what is measured.
+func (p *Profile) KeysIn(sets []string) (keys, locators []string) {
+	for _, set := range sets {
+		if path, _, _ := strings.Cut(set, "="); IsKey(path, p.Kind == External) {
+			keys = append(keys, path)
+			if slices.Contains(locatorKeys, path) {
+				locators = append(locators, path)
+			}
+		}
+	}
+	return keys, locators
 }
 
 // SetCompletions returns the beginnings of the overrides that apply to a profile, for completion: "broker.", "tls=" and

@@ -18,7 +18,8 @@ func TestBaselineRoundTrip(t *testing.T) {
 	us := func(v int64) *int64 { return &v }
 	run := func(p99 *int64) *Record {
 		return &Record{Run: Run{
-			ID: "r", Driver: "wire", Workload: Workload{Name: "w", SHA256: "ab", Seed: 3, Set: []string{"broker.b=1", "x=y", "replicas=3", "broker.a=2", "java.heap=1g"}},
+			ID: "r", Driver: "wire", Workload: Workload{Name: "w", SHA256: "ab", Seed: 3, Set: []string{"broker.b=1", "x=y", "replicas=3", "broker.a=2", "java.heap=1g"},
+				TargetKeys: []string{"replicas", "java.heap"}},
 			Profile: Profile{Settings: map[string]string{
 				"enableControllerMode": "true", "flushDiskType": "SYNC_FLUSH", "b-1.brokerId": "2", "b-1.brokerRole": "SLAVE", "b-1.brokerName": "b", "brokerClusterName": "c", "java.machine": "21", "java.rocketmq": "5.3.3", "java.warmUp": "yes", "java.options": "-ea", "b-1.storePathRootDir": "/tmp/1",
 			}},
@@ -63,11 +64,6 @@ func TestBaselineRoundTrip(t *testing.T) {
 	}
 	if d := cmp.Diff(map[string]string{"enableControllerMode": "true", "flushDiskType": "SYNC_FLUSH", "java.options": "-ea"}, back.Target.InForce); d != "" {
 		t.Error(d)
-	}
-	set := []string{"namesrv=h:1", "cluster=c"} // the second is a variable, where the target is ours
-	there, here := &Run{Workload: Workload{Set: set}, Profile: Profile{Kind: "external"}}, &Run{Workload: Workload{Set: set}, Profile: Profile{Kind: "go"}}
-	if len(there.targetSettings())+len(there.WorkloadSets())+len(here.targetSettings()) > 0 || len(here.WorkloadSets()) != 1 {
-		t.Errorf("which cluster it is counts as a setting: %v %v, %v %v", there.targetSettings(), there.WorkloadSets(), here.targetSettings(), here.WorkloadSets())
 	}
 	if !strings.Contains(string(body), `"values":[1234600,1234600]}`) {
 		t.Errorf("values are not short in\n%s", body)

@@ -74,6 +74,11 @@ type Workload struct {
 	Set         []string `json:"set"`               // --set path=value, as given
 	LeftOut     []string `json:"leftOut,omitempty"` // fault actions that the machine did not support
 	Text        string   `json:"text"`
+
+	// TargetKeys are the paths in Set that changed the profile. Those that begin with "broker." are not listed.
+	TargetKeys []string `json:"targetKeys,omitempty"`
+	// LocatorKeys are those of TargetKeys that do not affect what is measured, such as addresses.
+	LocatorKeys []string `json:"locatorKeys,omitempty"`
 }
 
 // SameLoad reports whether two workloads are the same, apart from the seed.

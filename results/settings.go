@@ -8,30 +8,10 @@ import (
 	"rmqbench/results/secret"
 )
 
-// IsTargetKey reports whether a path of --set is a key of the target's profile, rather
-// than a value of the workload or a setting of the brokers. Some keys exist only for
-// external targets: elsewhere the workload may have a variable of that name.
-func IsTargetKey(path string, external bool) bool {
-	return slices.Contains(targetKeys, path) || external && slices.Contains(externalKeys, path) ||
-		strings.HasPrefix(path, "java.") || strings.HasPrefix(path, "proxy.") || strings.HasPrefix(path, "client.")
-}
-
-// targetKeys apply to every target, as do the keys java.*, proxy.* and client.*; externalKeys only to external ones.
-var (
-	targetKeys = []string{
-		"namesrv", "endpoint", "maxProcs", "replicas", "durability", "accessKey", "secretKey", "tls", "tlsCA", "namespace", "provision",
-		"allowSharedGroups",
-	}
-	externalKeys = []string{"cluster", "maxDisk", "pods.selector", "pods.namespace"}
-)
-
-// locatorKeys are the target keys that do not affect what is measured.
-var locatorKeys = []string{"namesrv", "endpoint", "cluster", "tlsCA", "maxDisk", "namespace", "pods.selector", "pods.namespace"}
-
 // isTargetSet reports whether a --set changed the target, not the workload.
 func (r *Run) isTargetSet(set string) bool {
 	path, _, _ := strings.Cut(set, "=")
-	return strings.HasPrefix(path, "broker.") || IsTargetKey(path, r.Profile.Kind == "external")
+	return strings.HasPrefix(path, "broker.") || slices.Contains(r.Workload.TargetKeys, path)
 }
 
 // WorkloadSets returns the --set values that changed the workload itself, in order.
@@ -43,7 +23,7 @@ func (r *Run) WorkloadSets() []string {
 // changed the workload are part of its hash.
 func (r *Run) targetSettings() (all []string) {
 	for _, set := range r.Workload.Set {
-		if path, _, _ := strings.Cut(set, "="); r.isTargetSet(set) && !slices.Contains(locatorKeys, path) {
+		if path, _, _ := strings.Cut(set, "="); r.isTargetSet(set) && !slices.Contains(r.Workload.LocatorKeys, path) {
 			all = append(all, strings.TrimPrefix(set, "broker."))
 		}
 	}

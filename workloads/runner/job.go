@@ -298,8 +298,10 @@ func (j *Job) Describe() *results.Run {
 	if j.Profile.Kind == profiles.External { // a series that ended on full disks may be resumed with another limit
 		set = slices.DeleteFunc(set, func(s string) bool { return strings.HasPrefix(s, "maxDisk=") })
 	}
+	workload := load.Workload(j.Plan, set)
+	workload.TargetKeys, workload.LocatorKeys = j.Profile.KeysIn(set)
 	return &results.Run{
-		Schema: results.Schema, Driver: j.Options.Driver, Tool: identifyTool(), Workload: load.Workload(j.Plan, set),
+		Schema: results.Schema, Driver: j.Options.Driver, Tool: identifyTool(), Workload: workload,
 		Generators: j.Options.Fleet.describe(), Image: j.Options.Remote.describe(),
 		Profile: results.Profile{
 			Name: j.Profile.Name, File: j.Profile.File, System: string(j.Profile.System), Kind: string(j.Profile.Kind),

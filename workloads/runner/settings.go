@@ -262,7 +262,7 @@ func parseOverrides(all []string, external bool) (overrides, error) {
 	for _, s := range all {
 		path, value, found := strings.Cut(s, "=")
 		key, ofBroker := strings.CutPrefix(path, "broker.")
-		ofTarget := results.IsTargetKey(path, external)
+		ofTarget := profiles.IsKey(path, external)
 		switch {
 		case (ofBroker || ofTarget) && (!found || value == ""):
 			return out, i18n.Errorf("%s: want path=value", i18n.Sprintf("--set %s", s))

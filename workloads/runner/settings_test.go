@@ -152,3 +152,20 @@ func TestKeysOfProfilesReachTheTarget(t *testing.T) {
 		}
 	}
 }
+
+// The record of a run tells apart what changed the workload, what changed the target, and what only locates it.
+func TestRecordClassifiesSets(t *testing.T) {
+	t.Parallel()
+	j, err := Prepare(Options{Workload: "smoke", Profile: "external", Driver: "wire", Set: []string{"namesrv=h:1", "cluster=c", "tls=true", "scale=2"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for kind, want := range map[profiles.Kind]string{profiles.External: "scale=2", profiles.Go: "cluster=c scale=2"} {
+		j.Profile.Kind = kind
+		run := j.Describe()
+		ofTarget := results.NewBaseline([]*results.Record{{Run: *run}}).Target.Settings
+		if strings.Join(run.WorkloadSets(), " ") != want || strings.Join(ofTarget, " ") != "tls=true" {
+			t.Errorf("%s: the workload has %v, and the target %v", kind, run.WorkloadSets(), ofTarget)
+		}
+	}
+}
