@@ -56,13 +56,13 @@ func newCompare(s *state) *cobra.Command {
 			"  rmqbench compare flashsale.yaml --aa\n" +
 			"  rmqbench compare results/runs/…-flashsale-go-single results/runs/…-flashsale-java-single\n" +
 			"  rmqbench compare monday/ tuesday/ --metric rush.send.p99 --markdown",
-		Args:              someArguments(i18n.Sprintf("a WORKLOAD to run, or the directories of at least two RUNs")),
+		Args: cobra.MatchAll(rejectUIAddress,
+			someArguments(i18n.Sprintf("a WORKLOAD to run, or the directories of at least two RUNs"))),
 		ValidArgsFunction: s.completeCompared,
 		RunE:              func(cmd *cobra.Command, args []string) error { return s.compare(cmd, args, f) },
 	}
 	f.register(cmd.Flags())
-	cmd.MarkFlagsMutuallyExclusive("markdown", "csv", "json")
-	s.registerRunFlags(cmd, &f.runFlags)
+	s.registerCompareFlags(cmd, f)
 	return cmd
 }
 
@@ -70,13 +70,22 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	commaVar(flags, &f.profile, "profile", profiles.DefaultName, "`NAME|FILE,…` of the targets (--profiles is the same)")
 	commaVar(flags, &f.driver, "driver", runner.AutoDriver, driverHelp+"; several with commas")
 	flags.StringArrayVar(&f.set, "set", nil, "`path=value` for all variants; may be repeated")
-	flags.StringArrayVar(&f.vary, "vary", nil,
-		"`KEY=VALUE,VALUE…`: a variant for each value of a broker setting or of a --set path; may be repeated")
 	flags.IntVar(&f.repeat, "repeat", compareRepeat, "run each variant `N` times")
 	flags.StringVar(&f.out, "out", "",
 		"directory of the series (default below results/runs); for finished runs, the `PATH` of the page (default "+compareFile+")")
 	flags.BoolVar(&f.resume, "resume", false, "keep the complete runs in --out, and make the missing ones")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and a one-line conclusion, or the output of --markdown, --csv or --json")
+	flags.BoolVar(&f.json, "json", false, "print JSON")
+}
+
+// comparisonFlags are the flags that only a comparison uses.
+var comparisonFlags = []string{"vary", "aa", "cool-down", "min-effect", "metric", "percentiles", "force", "markdown", "csv"}
+
+// registerCompareFlags adds the flags that mean the same in `compare` and `run`. Call it after the others.
+func (s *state) registerCompareFlags(cmd *cobra.Command, f *compareFlags) {
+	flags := cmd.Flags()
+	flags.StringArrayVar(&f.vary, "vary", nil,
+		"`KEY=VALUE,VALUE…`: a variant for each value of a broker setting or of a --set path; may be repeated")
 	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown, "longest wait before a run for the machine to become idle; 0s: do not wait")
 	flags.BoolVar(&f.aa, "aa", false, "compare one target with itself, to measure the noise floor of this machine")
 	flags.StringVar(&f.minEffect, "min-effect", "5%", "smallest `CHANGE` that counts as a difference")
@@ -85,7 +94,11 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.force, "force", false, "compare runs of different workloads, seeds or machines anyway, with a warning")
 	flags.BoolVar(&f.markdown, "markdown", false, "print Markdown")
 	flags.BoolVar(&f.csv, "csv", false, "print every metric as CSV")
-	flags.BoolVar(&f.json, "json", false, "print JSON")
+	flags.BoolVar(&f.pprof, "pprof", false, "save CPU and heap profiles of the Go nodes and the generators in the run's directory")
+	flags.StringVar(&f.page.address, "ui", "", "show the run live in a browser until it ends; --ui=`HOST:PORT` chooses the address")
+	flags.Lookup("ui").NoOptDefVal = defaultUIAddress
+	cmd.MarkFlagsMutuallyExclusive("markdown", "csv", "json")
+	s.registerRunFlags(cmd, &f.runFlags)
 }
 
 // completeCompared completes finished runs, and for the first argument also workloads.
@@ -100,16 +113,23 @@ func (s *state) completeCompared(cmd *cobra.Command, args []string, toComplete s
 // newRunFlags do not apply to a comparison of finished runs.
 var newRunFlags = []string{
 	"profile", "namesrv", "endpoint", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down", "on", "generators",
-	"allow-pod-faults",
+	"allow-pod-faults", "pprof", "ui",
+}
+
+func (s *state) compareOptions(f *compareFlags) (compare.Options, error) {
+	effect, err := parseEffect(f.minEffect)
+	if err != nil {
+		return compare.Options{}, usageError(err)
+	}
+	return compare.Options{Metric: f.metric, Percentiles: f.percentiles, Force: f.force, NoiseFloor: f.aa, MinEffect: effect,
+		Lang: s.language()}, nil
 }
 
 func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) error {
-	effect, err := parseEffect(f.minEffect)
+	opt, err := s.compareOptions(f)
 	if err != nil {
-		return usageError(err)
+		return err
 	}
-	opt := compare.Options{Metric: f.metric, Percentiles: f.percentiles, Force: f.force, NoiseFloor: f.aa, MinEffect: effect,
-		Lang: s.language()}
 	isRun := resolveRunDir(args[0]) != "" || strings.HasSuffix(args[0], results.ArchiveSuffix)
 	if !isRun && (len(args) == 1 || isWorkload(args[0])) {
 		if err := s.chooseTarget(cmd.Flags(), &f.runFlags, f.vary); err != nil {
@@ -172,6 +192,10 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 	if err := f.page.start(s, f.out); err != nil {
 		return err
 	}
+	defer f.page.close()
+	for _, t := range all { // each workload has a copy of the flags
+		t.flags.page = f.page
+	}
 	if err := s.runRounds(all); f.forRun || endsSeries(err) {
 		return err
 	}
@@ -208,9 +232,7 @@ func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.
 	if err := t.checkMetric(f.metric); err != nil {
 		return nil, usageError(err)
 	}
-	if err := t.checkComparable(); err != nil && f.forRun { // which has no --force
-		return nil, usageError(err)
-	} else if err != nil && !f.force {
+	if err := t.checkComparable(); err != nil && !f.force {
 		return nil, usageError(withForceHint(err))
 	}
 	t.opt = opt

@@ -256,3 +256,23 @@ func TestGroupBySettings(t *testing.T) {
 		t.Errorf("exit code %d, order %q, want %q\n%s%s", code, order, want, stdout, stderr)
 	}
 }
+
+// The same flags give the same comparison, or the same error, with `run` and with `compare`.
+func TestRunTakesFlagsOfCompare(t *testing.T) {
+	t.Parallel()
+	for flags, want := range map[string]int{
+		"--vary flushDiskType=ASYNC_FLUSH,SYNC_FLUSH --cool-down 0s --percentiles p75 --csv": 0,
+		"--aa --pprof --ui":       0,
+		"--vary seed=1,2 --force": 0,
+		"--vary seed=1,2":         2,
+		"--aa --min-effect much":  2,
+		"--markdown":              2,
+	} {
+		args := " smoke --dry-run --repeat 2 " + flags
+		stdout, stderr, code := execute(t, strings.Fields("run"+args)...)
+		wantOut, wantErr, _ := execute(t, strings.Fields("compare"+args)...)
+		if code != want || stdout != wantOut || stderr != wantErr {
+			t.Errorf("%s: run exits with %d and prints\n%s%s\ncompare prints\n%s%s", flags, code, stdout, stderr, wantOut, wantErr)
+		}
+	}
+}

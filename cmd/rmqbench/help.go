@@ -28,6 +28,7 @@ var flagGroups = []flagGroup{
 	{"Target Flags:", []string{"profile", "namesrv", "endpoint", "driver", "data", "yes"}},
 	{"Load Flags:", []string{"rate", "duration", "size", "topic", "group", "repeat", "resume", "generators"}},
 	{"Output Flags:", []string{"out", "json", "quiet", "verbose", "ui", "metrics", "pprof"}},
+	{"Comparison Flags:", comparisonFlags},
 	{"Kubernetes Flags:", []string{
 		"on", "context", "kube-namespace", "image", "cpu", "memory", "pod-patch", "start-timeout", "allow-pod-faults",
 	}},

@@ -10,7 +10,6 @@ import (
 
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
-	"rmqbench/report/compare"
 	"rmqbench/results"
 	"rmqbench/results/export"
 	"rmqbench/results/i18n"
@@ -32,7 +31,7 @@ type runFlags struct {
 }
 
 func newRun(s *state) *cobra.Command {
-	f := &runFlags{}
+	f := &compareFlags{forRun: true}
 	cmd := &cobra.Command{
 		Use:   "run [WORKLOAD]",
 		Short: "Run a workload against a target and report the results",
@@ -67,13 +66,12 @@ func newRun(s *state) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			workload, err := f.chooseWorkload(cmd.Flags(), args)
 			if err == nil {
-				err = s.chooseTarget(cmd.Flags(), f, nil)
+				err = s.chooseTarget(cmd.Flags(), &f.runFlags, f.vary)
 			}
 			if err != nil {
 				return err
 			}
-			defer f.page.close()
-			if err = s.run(workload, f); len(args) == 0 {
+			if err = s.runOrCompare(cmd, workload, f); len(args) == 0 {
 				return explainMissingName(err)
 			}
 			return err
@@ -90,21 +88,25 @@ func newRun(s *state) *cobra.Command {
 	flags.BoolVar(&f.json, "json", false, "print JSON, one object per line; the last one has the whole result")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and a one-line verdict")
 	flags.BoolVar(&f.resume, "resume", false, "continue the series in --out: keep its complete runs, and make the missing ones")
-	flags.BoolVar(&f.pprof, "pprof", false, "save CPU and heap profiles of the Go nodes and the generators in the run's directory")
 	flags.StringVar(&f.metrics, "metrics", "", "serve the live run to Prometheus at `ADDR`, for example 127.0.0.1:9464, or port 0 for a free one")
-	flags.StringVar(&f.page.address, "ui", "", "show the run live in a browser until it ends; --ui=`HOST:PORT` chooses the address")
-	flags.Lookup("ui").NoOptDefVal = defaultUIAddress
-	s.registerRunFlags(cmd, f)
+	s.registerCompareFlags(cmd, f)
 	return cmd
 }
 
-// run checks the input, and then makes the runs of one variant. Several targets or drivers make it a comparison.
-func (s *state) run(workload string, f *runFlags) error {
-	if strings.Contains(f.profile+f.driver, ",") {
-		several := &compareFlags{runFlags: *f, coolDown: defaultCoolDown, forRun: true}
-		defer several.page.close()
-		return s.compareWorkloads([]string{workload}, several, compare.Options{Lang: s.language()})
+// runOrCompare makes a comparison if there are several targets or drivers, or a flag that only a comparison uses.
+func (s *state) runOrCompare(cmd *cobra.Command, workload string, f *compareFlags) error {
+	if !strings.Contains(f.profile+f.driver, ",") && !slices.ContainsFunc(comparisonFlags, cmd.Flags().Changed) {
+		return s.run(workload, &f.runFlags)
 	}
+	opt, err := s.compareOptions(f)
+	if err != nil {
+		return err
+	}
+	return s.compareWorkloads([]string{workload}, f, opt)
+}
+
+// run checks the input, and then makes the runs of one variant.
+func (s *state) run(workload string, f *runFlags) error {
 	opt, err := s.runOptions(workload, f)
 	if err != nil {
 		return err
@@ -122,6 +124,7 @@ func (s *state) run(workload string, f *runFlags) error {
 	if err := f.page.start(s, f.out); err != nil {
 		return err
 	}
+	defer f.page.close()
 	p := &runPrinter{s: s, flags: f}
 	if f.metrics != "" {
 		if p.endpoint, err = export.Serve(f.metrics); err != nil {
