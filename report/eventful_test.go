@@ -245,14 +245,9 @@ func TestExternalNodes(t *testing.T) {
 // The loopback limit applies to send requests, not to messages.
 func TestSendsOfBatches(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		sends int64
-		text  string
-		want  float64
-	}{{10, "batch: 16", 400}, {160, "", 6400}, {0, "batch: 16", 0}, {0, "", 6400}} {
-		run := results.Run{Workload: results.Workload{Text: c.text}}
-		if got := sendRate(&run, &results.Operation{Count: 160, Rate: 6400, Sends: c.sends}); got != c.want {
-			t.Errorf("%d sends, %q: %v a second, want %v", c.sends, c.text, got, c.want)
+	for sends, want := range map[int64]float64{10: 400, 160: 6400, 0: 0} {
+		if got := (&results.Operation{Count: 160, Rate: 6400, Sends: sends}).SendRate(); got != want {
+			t.Errorf("%d sends: %v a second, want %v", sends, got, want)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
-	"strings"
 
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
@@ -39,7 +38,7 @@ func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 	if g.PeakBytes > 0 {
 		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Peak anonymous RSS"), locale.Bytes(g.PeakBytes)})
 	}
-	if g.MachineCPU > 0 { // older runs did not record it
+	if g.MachineCPU > 0 { // it is not measured without /proc
 		s.Facts = append(s.Facts, doc.Fact{l.Sprintf("Machine CPU"), l.Sprintf("%s busy", locale.Percent(g.MachineCPU))},
 			doc.Fact{l.Sprintf("CPU steal"), locale.Percent(g.StealShare)})
 	}
@@ -211,7 +210,7 @@ func peakPhase(run *results.Run) (results.Phase, *results.Operation) {
 
 func addRateLimits(l locale.Language, t *doc.Table, run *results.Run, p results.Phase, o *results.Operation) {
 	c, where := run.Calibration, locale.Clean(p.Name)
-	if sends := sendRate(run, o); c.LoopbackPerSec > 0 && sends > 0 {
+	if sends := o.SendRate(); c.LoopbackPerSec > 0 && sends > 0 {
 		t.Add(l.Sprintf("Sends over loopback (this run: %s)", where), doc.Rate(c.LoopbackPerSec), doc.Rate(sends), doc.Percent(sends/c.LoopbackPerSec))
 	}
 	if bytes, _ := o.ByteRate(); c.AppendBytesSec > 0 && bytes > 0 {
@@ -222,18 +221,6 @@ func addRateLimits(l locale.Language, t *doc.Table, run *results.Run, p results.
 		share := c.RecordNanos * o.Rate / 1e9
 		t.Add(l.Sprintf("Recording, share of one core (this run: %s)", where), doc.Percent(1), doc.Percent(share), doc.Percent(share))
 	}
-}
-
-// sendRate returns the acknowledged send requests per second, counting a batch once. It is 0 for an older run
-// with batches, which did not count requests.
-func sendRate(run *results.Run, o *results.Operation) float64 {
-	switch {
-	case o.Sends > 0:
-		return o.SendRate()
-	case strings.Contains(run.Workload.Text, "batch:"):
-		return 0
-	}
-	return o.Rate
 }
 
 func addLatencyLimit(t *doc.Table, name string, limit, measured int64) {

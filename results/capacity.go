@@ -210,7 +210,7 @@ type CapacityPlan struct {
 	UpperBound bool `json:"upperBound"`
 
 	StoredBytes float64 `json:"storedBytes"`          // of a message: log, queue and index
-	DiskUsable  float64 `json:"diskUsable,omitempty"` // share of a disk that may be full; 0 in older plans
+	DiskUsable  float64 `json:"diskUsable,omitempty"` // share of a disk that may be full
 	DiskBytes   float64 `json:"diskBytes"`
 	DiskTotal   float64 `json:"diskTotal"` // of the whole cluster
 

@@ -112,7 +112,7 @@ type Profile struct {
 	// Endpoints are the addresses of the proxies through which the load went; none if it went to the brokers.
 	Endpoints []string `json:"endpoints,omitempty"`
 	// Ignored lists the settings that a node did not take. A run that finds one ends before its load
-	// begins; runs of schema v1 went on.
+	// begins.
 	Ignored []IgnoredSetting `json:"ignored,omitempty"`
 }
 
@@ -125,7 +125,7 @@ type Durability struct {
 
 // IgnoredSetting is a setting whose effective value differs from the requested one.
 type IgnoredSetting struct {
-	Node      string `json:"node,omitempty"` // empty in runs of schema v1
+	Node      string `json:"node,omitempty"`
 	Key       string `json:"key"`
 	Requested string `json:"requested"`
 	Effective string `json:"effective"`

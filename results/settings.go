@@ -96,12 +96,6 @@ func diffSettings(a, b map[string]string) (all [][3]string) {
 // a run calls it, so that no caller can forget it.
 func WithoutSecrets(run Run) Run {
 	run.Profile.Settings = secret.ConcealSettings(run.Profile.Settings)
-	run.Profile.Ignored = mapSlice(run.Profile.Ignored, func(s IgnoredSetting) IgnoredSetting {
-		if secret.IsName(s.Key) { // from schema v1; later runs conceal these values when they find them
-			s.Requested, s.Effective = secret.ConcealValue(s.Key, s.Requested), secret.ConcealValue(s.Key, s.Effective)
-		}
-		return s
-	})
 	run.Workload.Set = mapSlice(run.Workload.Set, secret.ConcealSet)
 	run.Workload.Text = secret.ConcealText(run.Workload.Text)
 	run.Nodes = mapSlice(run.Nodes, func(n Node) Node {

@@ -180,9 +180,7 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	}
 	all := l.Sprintf("the rate is constant over the retention period")
 	each := l.Sprintf("%s ÷ %s × %s per message × %s", locale.Rate(p.Target), l.Plural(int64(p.Needed), "broker"), size, kept)
-	if p.DiskUsable > 0 { // plans of older versions have none
-		each = l.Sprintf("%s ÷ %s, because brokers delete messages early when their disk is fuller", each, locale.Percent(p.DiskUsable))
-	}
+	each = l.Sprintf("%s ÷ %s, because brokers delete messages early when their disk is fuller", each, locale.Percent(p.DiskUsable))
 	return []planItem{
 		{l.Sprintf("Disk of a broker"), locale.Bytes(int64(p.DiskBytes)), each, stored, all},
 		{l.Sprintf("Disks of the cluster"), locale.Bytes(int64(p.DiskTotal)),
