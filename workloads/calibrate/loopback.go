@@ -59,9 +59,16 @@ func runRound(ctx context.Context, d driver.Driver, s shape, size effort) (close
 	if err != nil {
 		return closedloop.Result{}, err
 	}
-	r, err := senders.Run(ctx, size.leadIn, size.round)
-	if err == nil && r.Rate == 0 {
-		err = i18n.Errorf("no send was acknowledged")
+	t.rate = float64(acked) / took.Seconds()
+	if acked == 0 {
+		failed = errors.Join(failed, i18n.Errorf("no send was acknowledged"))
 	}
-	return r, errors.Join(err, senders.Close())
+	return t, failed
+}
+
+func pause(ctx context.Context, d time.Duration) error {
+	if !driver.Sleep(ctx, d) {
+		return interrupted(ctx)
+	}
+	return nil
 }

@@ -69,10 +69,7 @@ func (w *sendWindow) release(o driver.Outcome, sent, now time.Time) {
 		}
 	}
 	w.mu.Unlock()
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	driver.Notify(w.wake)
 }
 
 func (w *sendWindow) endRound(now time.Time) {

@@ -8,8 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -305,17 +304,12 @@ func (e *engine) removeAll(names []string, remove func(context.Context, string) 
 	stalled := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
 	defer stalled.Stop()
 	errs := make([]error, len(names))
-	var all errgroup.Group
-	all.SetLimit(cleanupConcurrency)
-	for i, name := range names {
-		all.Go(func() error {
-			if errs[i] = remove(ctx, name); errs[i] == nil {
-				stalled.Reset(timeout)
-			}
-			return nil
-		})
-	}
-	_ = all.Wait()
+	_ = driver.ForEach(context.Background(), len(names), cleanupConcurrency, func(_ context.Context, i int) error {
+		if errs[i] = remove(ctx, names[i]); errs[i] == nil {
+			stalled.Reset(timeout)
+		}
+		return nil // a failure must not stop the other deletions
+	})
 	for i, err := range errs {
 		if err == nil {
 			continue

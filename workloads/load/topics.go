@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -71,17 +69,7 @@ func (t *topicSet) recordDelivery(l *ledger.Ledger, subscriber int, r *driver.Re
 
 // forEach calls f for the topics concurrently, until one call fails.
 func (t *topicSet) forEach(ctx context.Context, f func(ctx context.Context, index int, topic string) error) error {
-	calls, ctx := errgroup.WithContext(ctx)
-	calls.SetLimit(adminConcurrency)
-	for i, topic := range t.names {
-		calls.Go(func() error {
-			if i > 0 && ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			return f(ctx, i, topic)
-		})
-	}
-	return calls.Wait()
+	return driver.ForEach(ctx, len(t.names), adminConcurrency, func(ctx context.Context, i int) error { return f(ctx, i, t.names[i]) })
 }
 
 // collectQueues joins what query returns for each topic, under the ledger's queue IDs. After an error it returns

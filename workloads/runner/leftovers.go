@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"rmqbench/profiles"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
@@ -168,10 +166,5 @@ func (j *Job) deleteLeftovers(ctx context.Context, inventory driver.Inventory) (
 
 func deleteAll(ctx context.Context, names []string, remove func(context.Context, string) error) error {
 	const inFlight = 32
-	deletions, ctx := errgroup.WithContext(ctx)
-	deletions.SetLimit(inFlight)
-	for _, name := range names {
-		deletions.Go(func() error { return remove(ctx, name) })
-	}
-	return deletions.Wait()
+	return driver.ForEach(ctx, len(names), inFlight, func(ctx context.Context, i int) error { return remove(ctx, names[i]) })
 }

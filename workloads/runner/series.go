@@ -18,6 +18,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
 )
 
 // SeriesOptions configure Series.
@@ -235,10 +236,8 @@ func (q *idleWaiter) sampleCPU(ctx context.Context) (share float64, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	select {
-	case <-ctx.Done():
+	if !driver.Sleep(ctx, idleSampleInterval) {
 		return 0, false
-	case <-time.After(idleSampleInterval):
 	}
 	after, all, err := q.cpuTimes()
 	if err != nil || all <= total {

@@ -14,6 +14,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load"
 )
 
@@ -103,10 +104,8 @@ func AwaitWarm(ctx context.Context, cluster profiles.Cluster) bool {
 // CPU time.
 func awaitJITIdle(ctx context.Context, spent func() time.Duration, every time.Duration) bool {
 	for consecutive, before := 0, spent(); consecutive < jitIdleSamples; {
-		select {
-		case <-ctx.Done():
+		if !driver.Sleep(ctx, every) {
 			return false
-		case <-time.After(every):
 		}
 		now := spent()
 		if now-before <= time.Duration(jitIdleShare*float64(every)) {

@@ -112,9 +112,7 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 		case c.cfg.Mode != driver.Orderly:
 			return link.ModifyMessage(settle, m, &client.ModifyMessageOptions{DeliveryFailed: true})
 		}
-		select {
-		case <-time.After(orderlyPause):
-		case <-ctx.Done():
+		if !driver.Sleep(ctx, orderlyPause) {
 			return ctx.Err()
 		}
 	}

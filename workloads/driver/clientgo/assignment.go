@@ -30,7 +30,7 @@ func (c *consumer) allocate(group, me string, queues []*primitive.MessageQueue, 
 		index = workloads.TopicIndex(c.cfg.Topic, topics, queues[0].Topic)
 	}
 	if topics > maxReassignedTopics && c.assignment.isSettled(len(members), index < 0) {
-		pause(c.ctx, settledTopicPause)
+		driver.Sleep(c.ctx, settledTopicPause)
 	}
 	if topics > 1 && index >= 0 && c.ctx.Err() != nil { // the others are leaving too: do not take over their topics
 		return c.assignment.of(index)

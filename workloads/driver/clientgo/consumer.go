@@ -161,9 +161,7 @@ func (c *consumer) selector() client.MessageSelector {
 // awaitQueues closes ready once the client works on its queues.
 func (c *consumer) awaitQueues() {
 	for begin := time.Now(); !c.ownsQueues(); begin = time.Now() {
-		select {
-		case <-time.After(ownershipPollInterval + 4*time.Since(begin)): // with thousands of queues, asking takes long
-		case <-c.ctx.Done():
+		if !driver.Sleep(c.ctx, ownershipPollInterval+4*time.Since(begin)) { // with thousands of queues, asking takes long
 			return
 		}
 	}
@@ -197,9 +195,7 @@ func (c *consumer) ownsQueues() bool {
 func (c *consumer) awaitFirstPulls() {
 	begin := time.Now()
 	for wait := firstPullDelay; wait > 0; wait = min(wait, readyDelayLimit-time.Since(begin)) {
-		select {
-		case <-time.After(wait):
-		case <-c.ctx.Done():
+		if !driver.Sleep(c.ctx, wait) {
 			return
 		}
 		wait = failedPullPause - time.Since(time.Unix(0, log.pullFail.Load()))
@@ -283,10 +279,10 @@ func (c *consumer) Close(ctx context.Context) error {
 
 func (c *consumer) close(ctx context.Context) error {
 	c.cancel()
-	pause(ctx, shutdownGrace)
+	driver.Sleep(ctx, shutdownGrace)
 	err := c.awaitHandlers(ctx)
 	c.client.pause()
-	pause(ctx, shutdownGrace)
+	driver.Sleep(ctx, shutdownGrace)
 	shut := make(chan error, 1)
 	go func() {
 		shut <- errors.Join(c.client.shutdown(), c.reply.Shutdown())
@@ -297,13 +293,6 @@ func (c *consumer) close(ctx context.Context) error {
 		return errors.Join(err, e)
 	case <-ctx.Done():
 		return errors.Join(err, i18n.Errorf("the client did not shut down: %w", ctx.Err()))
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/grpcapi"
 )
 
@@ -182,7 +183,7 @@ func (c *conn) start(s *stream) bool {
 	return true
 }
 
-func (c *conn) flush() { signal(c.wake) }
+func (c *conn) flush() { driver.Notify(c.wake) }
 
 // unlock releases c.mu, and then does what was left for later: it wakes the writer and completes finished streams.
 func (c *conn) unlock() {

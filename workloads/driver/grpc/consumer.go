@@ -146,7 +146,7 @@ func (p *poller) receive() {
 	for accepted := false; c.open.Err() == nil; {
 		q := p.queue.Load()
 		if q == nil {
-			sleep(c.open, retryDelay)
+			driver.Sleep(c.open, retryDelay)
 			continue
 		}
 		var waiting *time.Timer
@@ -161,7 +161,7 @@ func (p *poller) receive() {
 			if c.open.Err() == nil {
 				c.failed(driver.OpPop, err)
 			}
-			sleep(c.open, retryDelay)
+			driver.Sleep(c.open, retryDelay)
 			continue
 		}
 		accepted, attemptID = true, rand.Text()
@@ -244,7 +244,7 @@ func (j *job) process(r *driver.Received, m *v2.Message) bool {
 		case !s.Settings.GetSubscription().GetFifo():
 			c.failed(driver.OpSendBack, s.Redeliver(c.ctx, j.from.Topic, m, backoff(policy, r.Attempt)))
 			return true
-		case !sleep(c.open, backoff(policy, r.Attempt)):
+		case !driver.Sleep(c.open, backoff(policy, r.Attempt)):
 			return false
 		}
 	}
@@ -269,7 +269,7 @@ func (p *poller) acknowledge() {
 			entries = append(entries, <-p.acks)
 		}
 		for until := time.Now().Add(driver.DefaultInvisible); ; {
-			if entries = p.sendAcks(entries); len(entries) == 0 || time.Now().After(until) || !sleep(p.c.ctx, retryDelay) {
+			if entries = p.sendAcks(entries); len(entries) == 0 || time.Now().After(until) || !driver.Sleep(p.c.ctx, retryDelay) {
 				break
 			}
 		}

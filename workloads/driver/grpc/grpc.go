@@ -99,9 +99,9 @@ func (c *client) maintain(first time.Duration) {
 		began := time.Now()
 		c.failed(driver.OpMembership, c.update(c.ctx))
 		if len(c.Topics) > 1 { // so many routes take time, and must not be queried without a break
-			sleep(c.ctx, min(time.Since(began), heartbeatInterval))
+			driver.Sleep(c.ctx, min(time.Since(began), heartbeatInterval))
 		}
-		sleep(c.ctx, retryDelay)
+		driver.Sleep(c.ctx, retryDelay)
 	}
 }
 
@@ -156,7 +156,7 @@ func (c *client) renewSession(ctx context.Context, addr string) (*grpcapi.Sessio
 }
 
 // refresh makes the client update its routes and sessions soon.
-func (c *client) refresh() { signal(c.outdated) }
+func (c *client) refresh() { driver.Notify(c.outdated) }
 
 // failed reports the error of a request that no caller waits for, and refreshes. It ignores nil.
 func (c *client) failed(op driver.Op, err error) {
@@ -177,21 +177,4 @@ func (c *client) close(ctx context.Context) (err error) {
 		}
 	}
 	return err
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// sleep waits for d, and returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

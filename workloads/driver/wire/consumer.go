@@ -156,7 +156,7 @@ func (c *consumer) checkReady() {
 func (c *consumer) onConsumersChanged(r *remoting.Request) {
 	var h protocol.NotifyConsumerIDsChangedRequestHeader
 	if h.Decode(r.Fields) == nil && h.ConsumerGroup == c.cfg.Group {
-		signal(c.needRebalance)
+		driver.Notify(c.needRebalance)
 	}
 	r.Reply(r.Response())
 }
@@ -181,14 +181,6 @@ func (c *consumer) onResetOffset(r *remoting.Request) {
 		if p != nil {
 			c.restart(p, offset)
 		}
-	}
-}
-
-// signal makes a non-blocking send on a channel with a buffer of one.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 
@@ -291,7 +283,7 @@ func (c *consumer) Close(ctx context.Context) error {
 func (c *consumer) leave(ctx context.Context) error {
 	owned := c.pullers()
 	errs := make([]error, len(owned))
-	_ = forEachIndex(context.Background(), len(owned), func(_ context.Context, i int) error {
+	_ = driver.ForEach(context.Background(), len(owned), maxConcurrent, func(_ context.Context, i int) error {
 		errs[i] = owned[i].commitNow(ctx)
 		return nil // the other queues may be on a broker that works
 	})

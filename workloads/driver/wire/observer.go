@@ -143,7 +143,7 @@ func (o *Observer) eachPosition(ctx context.Context, group, topic string, f func
 	if err != nil {
 		return err
 	}
-	return forEachIndexLimited(ctx, len(r.readable), observerWorkers, func(ctx context.Context, i int) error {
+	return driver.ForEach(ctx, len(r.readable), observerWorkers, func(ctx context.Context, i int) error {
 		p, err := o.position(ctx, group, r.readable[i])
 		if err != nil {
 			return err
@@ -168,7 +168,7 @@ func (o *Observer) Positions(ctx context.Context, group, topic string) (map[driv
 // Lag returns how many messages of the topics the group has not yet committed.
 func (o *Observer) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
 	var lag atomic.Int64
-	err := forEachIndex(ctx, len(topics), func(ctx context.Context, i int) error {
+	err := driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) error {
 		return o.eachPosition(ctx, group, topics[i], func(_ routedQueue, p driver.Position) error {
 			lag.Add(p.Lag())
 			return nil

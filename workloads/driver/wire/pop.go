@@ -64,7 +64,7 @@ func (c *consumer) updatePoppers(queues []routedQueue) {
 			c.loops.Go(p.run)
 		}
 		if *p.addr.Swap(&q.Addr) != q.Addr {
-			signal(p.moved)
+			driver.Notify(p.moved)
 		}
 	}
 	for name, p := range c.poppers {
@@ -180,9 +180,9 @@ func (p *popper) deliver(b *popBatch) bool {
 // stopped.
 func (p *popper) handleFailure(err error) bool {
 	p.c.nameServers.reportError(driver.OpPop, err)
-	signal(p.c.needHeartbeat)
+	driver.Notify(p.c.needHeartbeat)
 	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
-		signal(p.c.needRebalance)
+		driver.Notify(p.c.needRebalance)
 	}
 	return p.c.pause(p.c.backoff, p.stop)
 }

@@ -36,13 +36,13 @@ func TestPopFailover(t *testing.T) {
 	c := joinAs(t, old, driver.ConsumerConfig{Mode: driver.Pop, Threads: 1, Handle: (&transcript{}).take})
 	await(t, c.Ready())
 	masters.Store(&map[string]string{"broker-a": successor.addr})
-	signal(c.needRebalance)
+	driver.Notify(c.needRebalance)
 	waitFor(t, "the new master gets a pop", func() bool { return successor.count(protocol.CodePopMessage) > 0 })
 	if took := time.Since(begun); took >= pullTimeout {
 		t.Errorf("the new master got a pop after %s, when the first pop had ended", took)
 	}
 	masters.Store(&map[string]string{})
-	signal(c.needRebalance)
+	driver.Notify(c.needRebalance)
 	requested := old.count(protocol.CodeGetRouteInfoByTopic)
 	waitFor(t, "the route is polled", func() bool { return old.count(protocol.CodeGetRouteInfoByTopic) > requested+5 })
 }

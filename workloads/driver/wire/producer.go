@@ -122,7 +122,7 @@ func (p *producer) transmit(c *sendCall, buffer bool) error {
 }
 
 // requestRoute triggers a route lookup without waiting for it.
-func (p *producer) requestRoute() { signal(p.needRoute) }
+func (p *producer) requestRoute() { driver.Notify(p.needRoute) }
 
 // routeLoop keeps the route up to date.
 func (p *producer) routeLoop() {
@@ -137,7 +137,7 @@ func (p *producer) routeLoop() {
 		case <-p.needRoute:
 			p.runStep(p.refreshRoute) //nolint:errcheck // logged; failed sends trigger another lookup
 			if p.cfg.Transaction || p.cfg.Request {
-				signal(p.needHeartbeat)
+				driver.Notify(p.needHeartbeat)
 			}
 			select {
 			case <-time.After(routeRetry):

@@ -170,7 +170,7 @@ func (p *puller) locate() bool {
 			return true
 		}
 		p.c.nameServers.reportError(driver.OpQueryOffset, err)
-		signal(p.c.needRebalance)
+		driver.Notify(p.c.needRebalance)
 		if !p.pause(p.c.backoff) {
 			return false
 		}
@@ -351,10 +351,10 @@ func (p *puller) handleFailure(err error) {
 		return
 	}
 	if protocol.IsResponseError(err) {
-		signal(p.c.needHeartbeat) // after a restart the broker does not know this member
+		driver.Notify(p.c.needHeartbeat) // after a restart the broker does not know this member
 	} else if !errors.Is(err, remoting.ErrTimeout) {
-		signal(p.c.needHeartbeat)
-		signal(p.c.needRebalance)
+		driver.Notify(p.c.needHeartbeat)
+		driver.Notify(p.c.needRebalance)
 	}
 	p.c.nameServers.reportError(driver.OpPull, err)
 }
@@ -370,7 +370,7 @@ const (
 // for as long as the old master is frozen.
 func (p *puller) setMaster(addr string) {
 	if *p.addr.Swap(&addr) != addr {
-		signal(p.moved)
+		driver.Notify(p.moved)
 	}
 }
 

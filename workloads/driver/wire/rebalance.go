@@ -162,11 +162,11 @@ func (c *consumer) allocateQueues(ctx context.Context) (map[protocol.MessageQueu
 	if !c.cfg.Broadcast {
 		var err error
 		if members, err = c.members(ctx, c.routes[0].brokers); err != nil {
-			signal(c.needHeartbeat) // a new master does not know the group's members yet
+			driver.Notify(c.needHeartbeat) // a new master does not know the group's members yet
 			return nil, err
 		}
 		if !slices.Contains(members, c.id) {
-			signal(c.needHeartbeat)
+			driver.Notify(c.needHeartbeat)
 			return nil, i18n.Errorf("group %s does not know %s yet", c.cfg.Group, c.id)
 		}
 		if !c.assembled(len(members)) {
@@ -392,7 +392,7 @@ func (p *puller) recordLock(held bool, requested time.Time) bool {
 	}
 	if held {
 		p.lockedAt.Store(&requested)
-		signal(p.locked)
+		driver.Notify(p.locked)
 	}
 	return held
 }
@@ -404,7 +404,7 @@ func (c *consumer) dropQueue(p *puller) {
 	if c.owned[p.q] == p {
 		delete(c.owned, p.q)
 		p.halt()
-		signal(c.needRebalance)
+		driver.Notify(c.needRebalance)
 	}
 }
 

@@ -121,7 +121,7 @@ func (w *routeWatchers) observe(topic string, r *route) {
 	}
 	w.masters[topic] = now
 	for _, c := range w.channels[topic] {
-		signal(c)
+		driver.Notify(c)
 	}
 }
 

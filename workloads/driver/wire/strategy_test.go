@@ -167,7 +167,7 @@ func TestQueueReassignedDuringRelease(t *testing.T) {
 		return len(f.groups["cg"]) == 1
 	})
 	requested := f.count(protocol.CodeLockBatchMQ) // a rebalance ends with the locks
-	signal(one.needRebalance)
+	driver.Notify(one.needRebalance)
 	waitFor(t, "the member has its share again", func() bool { return f.count(protocol.CodeLockBatchMQ) > requested })
 	close(release)
 	waitFor(t, "all are handled", func() bool { return len(s.all()) >= 10 })

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"rmqbench/refbroker/protocol"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
@@ -26,25 +24,6 @@ const (
 	// bulkTimeout limits a request about many topics.
 	bulkTimeout = time.Minute
 )
-
-// forEachIndex calls f for 0 ≤ i < n concurrently, until one call fails.
-func forEachIndex(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
-	return forEachIndexLimited(ctx, n, maxConcurrent, f)
-}
-
-func forEachIndexLimited(ctx context.Context, n, limit int, f func(ctx context.Context, i int) error) error {
-	calls, ctx := errgroup.WithContext(ctx)
-	calls.SetLimit(limit)
-	for i := range n {
-		calls.Go(func() error {
-			if i > 0 && ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			return f(ctx, i)
-		})
-	}
-	return calls.Wait()
-}
 
 // routeCache has the routes of the topics of a count, for all clients of a driver.
 type routeCache struct {
@@ -75,7 +54,7 @@ func (n *nameServers) routes(ctx context.Context, topics []string) ([]*route, er
 	if !slices.Contains(c.routes, nil) {
 		return c.routes, nil
 	}
-	return c.routes, forEachIndex(ctx, len(topics), func(ctx context.Context, i int) (err error) {
+	return c.routes, driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) (err error) {
 		if c.routes[i] == nil {
 			c.routes[i], err = n.route(ctx, topics[i])
 		}
@@ -96,7 +75,7 @@ func (a *Admin) CreateTopic(ctx context.Context, topic string, queues int, accep
 // CreateTopics creates the topics that do not exist on every master, and waits until all of them are in the routes.
 func (a *Admin) CreateTopics(ctx context.Context, topics []string, queues int, accepts driver.MessageType) (created []string, err error) {
 	created = slices.Clone(topics)
-	err = forEachIndex(ctx, len(topics), func(ctx context.Context, i int) error {
+	err = driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) error {
 		_, err := a.nameServers.route(ctx, topics[i])
 		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			return nil
@@ -118,7 +97,7 @@ func (a *Admin) CreateTopics(ctx context.Context, topics []string, queues int, a
 	}
 	names := slices.Collect(maps.Keys(masters))
 	var accepted atomic.Bool
-	err = forEachIndex(ctx, len(names), func(ctx context.Context, i int) error {
+	err = driver.ForEach(ctx, len(names), maxConcurrent, func(ctx context.Context, i int) error {
 		for batch := range slices.Chunk(created, creationBatch) {
 			if err := a.createBatch(ctx, masters[names[i]], batch, config); err != nil {
 				return i18n.Errorf("broker %s: %w", names[i], err)
@@ -133,7 +112,7 @@ func (a *Admin) CreateTopics(ctx context.Context, topics []string, queues int, a
 	if err != nil {
 		return created, err
 	}
-	return created, forEachIndex(ctx, len(created), func(ctx context.Context, i int) error {
+	return created, driver.ForEach(ctx, len(created), maxConcurrent, func(ctx context.Context, i int) error {
 		return a.awaitRoute(ctx, created[i], masters)
 	})
 }
@@ -189,7 +168,7 @@ func (a *Admin) Lag(ctx context.Context, group string, topics ...string) (int64,
 		}
 	}
 	var total atomic.Int64
-	err = forEachIndex(ctx, len(topics), func(ctx context.Context, i int) (err error) {
+	err = driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) (err error) {
 		lag, listed := lags[topics[i]]
 		if !listed && len(topics) > 1 {
 			lag, err = a.Lag(ctx, group, topics[i])

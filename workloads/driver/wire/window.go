@@ -45,7 +45,7 @@ func (p *puller) advance() {
 		}
 	}
 	if len(p.window) == 0 {
-		signal(p.emptied)
+		driver.Notify(p.emptied)
 	}
 }
 
@@ -236,7 +236,7 @@ func (p *puller) release() {
 	defer p.c.mu.Unlock()
 	p.c.localOffsets[p.q] = p.processedOffset()
 	delete(p.c.releasing, p.q)
-	signal(p.c.needRebalance) // the queue may belong to this member again
+	driver.Notify(p.c.needRebalance) // the queue may belong to this member again
 }
 
 // awaitIdle waits for running handlers, for at most releaseTimeout. For an ordered queue that limit applies

@@ -174,7 +174,7 @@ func newTicker(period time.Duration, stagger float64) *ticker {
 			select {
 			case <-timer.C:
 				timer.Reset(period)
-				signal(t.C)
+				driver.Notify(t.C)
 			case <-t.stop:
 				return
 			}
