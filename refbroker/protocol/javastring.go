@@ -59,14 +59,16 @@ func CompareUTF16(a, b string) int {
 
 // SplitTags returns the tags of an expression such as "a || b" (Java's FilterAPI). The caller
 // handles "" and "*", which select all messages.
-func SplitTags(expression string) []string {
-	var tags []string
-	for tag := range strings.SplitSeq(expression, "||") {
-		if tag = Trim(tag); tag != "" {
-			tags = append(tags, tag)
+func SplitTags(expression string) []string { return SplitList(expression, "||") }
+
+// SplitList returns the trimmed items between the separators, without empty ones.
+func SplitList(list, separator string) (items []string) {
+	for item := range strings.SplitSeq(list, separator) {
+		if item = Trim(item); item != "" {
+			items = append(items, item)
 		}
 	}
-	return tags
+	return items
 }
 
 // SplitKeys returns the keys in the property KEYS. Only the ASCII space separates them.

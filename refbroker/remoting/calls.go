@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -130,10 +131,7 @@ func (c *Conn) deadline(timeout time.Duration) int64 {
 		return math.MaxInt64
 	}
 	if timeout < maxClientTick {
-		select {
-		case c.shortCall <- struct{}{}:
-		default:
-		}
+		task.Notify(c.shortCall)
 	}
 	return int64(time.Since(clockZero) + timeout)
 }

@@ -97,10 +97,8 @@ func (s *Settings) Credentials() (*protocol.Credentials, error) {
 
 func parseWhitelist(text string) map[string]bool {
 	all := map[string]bool{}
-	for name := range strings.SplitSeq(text, ",") {
-		if name = protocol.Trim(name); name != "" {
-			all[name] = true
-		}
+	for _, name := range protocol.SplitList(text, ",") {
+		all[name] = true
 	}
 	return all
 }

@@ -178,8 +178,8 @@ type logPaths struct {
 }
 
 func newLogPaths(cfg *Config) *logPaths {
-	p := &logPaths{read: splitPaths(cfg.ReadOnlyCommitLogStorePaths)}
-	for _, path := range splitPaths(cfg.StorePathCommitLog) {
+	p := &logPaths{read: protocol.SplitList(cfg.ReadOnlyCommitLogStorePaths, pathSplitter)}
+	for _, path := range protocol.SplitList(cfg.StorePathCommitLog, pathSplitter) {
 		if !slices.Contains(p.read, path) && !slices.Contains(p.write, path) {
 			p.write = append(p.write, path)
 		}
@@ -187,16 +187,6 @@ func newLogPaths(cfg *Config) *logPaths {
 	slices.Sort(p.write)
 	p.full.Store(new([]string))
 	return p
-}
-
-func splitPaths(list string) []string {
-	var paths []string
-	for path := range strings.SplitSeq(list, pathSplitter) {
-		if path = protocol.Trim(path); path != "" {
-			paths = append(paths, path)
-		}
-	}
-	return paths
 }
 
 func (p *logPaths) all() []string { return slices.Concat(p.write, p.read) }

@@ -32,11 +32,9 @@ var (
 // attributeChanges reads changes that are written "+key=value,-key".
 func attributeChanges(text string) map[string]string {
 	changes := map[string]string{}
-	for item := range strings.SplitSeq(text, ",") {
-		if item = protocol.Trim(item); item != "" {
-			key, value, _ := strings.Cut(item, "=")
-			changes[key] = strings.Clone(value)
-		}
+	for _, item := range protocol.SplitList(text, ",") {
+		key, value, _ := strings.Cut(item, "=")
+		changes[key] = strings.Clone(value)
 	}
 	return changes
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"rmqbench/refbroker/internal/conf"
+	"rmqbench/refbroker/protocol"
 )
 
 // HostPort joins a host and a port. The host may be an IPv6 address in brackets, because Java
@@ -125,7 +126,7 @@ func (s *LocateSettings) ListedAt() (server, page string) {
 // FindNameServers returns the addresses of the name servers, and an error if some could not be resolved. known
 // caches the last addresses of each name, which stand in while its lookup fails.
 func (c *Config) FindNameServers(ctx context.Context, find Resolver, known map[string][]string) ([]string, error) {
-	named := splitAddresses(c.NamesrvAddr)
+	named := protocol.SplitList(c.NamesrvAddr, ";")
 	switch {
 	case len(named) == 0 && c.ByAddressServer:
 		server, page := c.ListedAt()
@@ -194,5 +195,5 @@ func (resolve Resolver) resolve(ctx context.Context, addr string) ([]string, err
 
 // IsStandalone reports whether no name server is configured.
 func (c *Config) IsStandalone() bool {
-	return len(splitAddresses(c.NamesrvAddr)) == 0 && !c.ByAddressServer
+	return len(protocol.SplitList(c.NamesrvAddr, ";")) == 0 && !c.ByAddressServer
 }

@@ -266,7 +266,7 @@ func (c *Config) validateRunning() error {
 	case c.BrokerIP1 == "":
 		return fmt.Errorf("brokerIP1 is empty, want the address or name that clients reach this broker at")
 	}
-	for _, a := range splitAddresses(c.NamesrvAddr) {
+	for _, a := range protocol.SplitList(c.NamesrvAddr, ";") {
 		if _, _, err := net.SplitHostPort(a); err != nil {
 			return fmt.Errorf("namesrvAddr has %q, want host:port: %w", a, err)
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"net"
-	"strings"
 	"time"
 
 	"rmqbench/refbroker/internal/ha"
@@ -121,7 +120,7 @@ func (c *Config) ControllerHeartbeatInterval() time.Duration {
 	return time.Duration(max(min(c.BrokerHeartbeatInterval, c.ControllerHeartbeatTimeout/3), 1)) * time.Millisecond
 }
 
-func (c *Config) controllerAddrs() []string { return splitAddresses(c.ControllerAddr) }
+func (c *Config) controllerAddrs() []string { return protocol.SplitList(c.ControllerAddr, ";") }
 
 // StaticHAMaster returns haMasterAddress, if it is set. As in Java, a value shorter than 6 characters is ignored.
 func (c *Config) StaticHAMaster() []string {
@@ -129,17 +128,6 @@ func (c *Config) StaticHAMaster() []string {
 		return nil
 	}
 	return []string{c.HaMasterAddress}
-}
-
-// splitAddresses splits a list at its semicolons.
-func splitAddresses(list string) []string {
-	var all []string
-	for a := range strings.SplitSeq(list, ";") {
-		if a = protocol.Trim(a); a != "" {
-			all = append(all, a)
-		}
-	}
-	return all
 }
 
 // CanEscape reports whether a slave may store messages on other brokers while it acts as master.
