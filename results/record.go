@@ -88,7 +88,7 @@ func (r *Record) read() (_ *Record, err error) {
 	if r.Run.Finished.IsZero() {
 		r.recoverPhases()
 	}
-	r.CheckLogs(false)
+	r.checkLogs()
 	return r, nil
 }
 
@@ -134,17 +134,13 @@ func (r *Record) Logs() []string {
 	return names
 }
 
-// CheckLogs adds a problem for each missing log that the summary needs. whole says that LogPhases is required
-// too.
-func (r *Record) CheckLogs(whole bool) {
+// checkLogs adds a problem for each missing log that the summary needs.
+func (r *Record) checkLogs() {
 	have, want := r.Logs(), map[string]bool{}
 	for _, o := range r.Run.Operations {
 		if o.Group == "" && o.Latency.Count > 0 {
 			want[o.Name] = true
 		}
-	}
-	if whole && len(want) > 0 {
-		want[LogPhases] = true
 	}
 	for _, name := range sortedKeys(want) {
 		if !slices.Contains(have, name) {

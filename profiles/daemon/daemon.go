@@ -104,9 +104,6 @@ type server struct {
 	faults []*profiles.Effect
 }
 
-// ErrUsage is wrapped by errors that the caller can fix: a bad directory or fault, or no cluster to talk to.
-var ErrUsage = target.ErrUsage
-
 func usagef(format string, args ...any) error { return target.UsageError(i18n.Errorf(format, args...)) }
 
 // Lock reserves dir for a new cluster until the result is closed. It creates dir if necessary, and removes

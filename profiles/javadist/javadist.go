@@ -116,12 +116,6 @@ func (d *Distribution) hasJar(artifact string) bool {
 // IsVersion4 reports whether this is RocketMQ 4.x, which has no controllers and no proxy.
 func (d *Distribution) IsVersion4() bool { return strings.HasPrefix(d.Version, "4.") }
 
-// Admin runs mqadmin with arguments ("clusterList", "-n", address, …) and returns its standard output
-// and standard error. mqadmin exits with 0 even if a command failed, so check the output.
-func (d *Distribution) Admin(ctx context.Context, args ...string) (string, error) {
-	return d.Run(ctx, "org.apache.rocketmq.tools.command.MQAdminStartup", args...)
-}
-
 // Run runs the main method of a class on the class path, and returns its output.
 func (d *Distribution) Run(ctx context.Context, class string, args ...string) (string, error) {
 	argv := append(d.ModuleFlags(), "-cp", d.Classpath, class)

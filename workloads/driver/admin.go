@@ -181,7 +181,6 @@ type Clock struct{ Ahead, Uncertain time.Duration }
 // Replicas is what a controller knows about the replicas of a broker.
 type Replicas struct {
 	Master string // its address; "" if there is none
-	Epoch  int32  // of the master: each election has a higher one
 	All    []Replica
 }
 

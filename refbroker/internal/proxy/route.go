@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"rmqbench/refbroker/internal/conf"
-	"rmqbench/refbroker/internal/proxy/v2"
+	v2 "rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/refbroker/statictopic"
@@ -24,8 +24,8 @@ import (
 
 // queueTarget is a queue of a topic, with the address of its broker. Queue -1 means any queue of the broker.
 type queueTarget struct {
-	topic, broker, addr string
-	queue               int32
+	broker, addr string
+	queue        int32
 }
 
 // maxQueues limits the queues that a broker may have of a topic.
@@ -50,7 +50,7 @@ func newRoute(topic string, data *protocol.TopicRouteData, only string) *route {
 			continue
 		}
 		if addr := r.anyAddr(q.BrokerName); addr != "" && q.Perm&protocol.PermRead != 0 && q.ReadQueueNums > 0 {
-			r.readable = append(r.readable, queueTarget{topic, q.BrokerName, addr, -1})
+			r.readable = append(r.readable, queueTarget{q.BrokerName, addr, -1})
 		}
 		if data.OrderTopicConf == "" && q.Perm&protocol.PermWrite != 0 {
 			r.addWritable(q.BrokerName, q.WriteQueueNums)
@@ -94,7 +94,7 @@ func (r *route) addWritable(broker string, queues int32) {
 		return
 	}
 	for i := range min(queues, maxQueues) {
-		r.writable = append(r.writable, queueTarget{r.topic, broker, addr, i})
+		r.writable = append(r.writable, queueTarget{broker, addr, i})
 	}
 }
 

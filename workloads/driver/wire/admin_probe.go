@@ -48,7 +48,7 @@ func (a *Admin) Replicas(ctx context.Context, controller, broker string) (driver
 		return driver.Replicas{}, i18n.Errorf("replicas of %s: %w", broker, err)
 	}
 	r := sets[broker]
-	out := driver.Replicas{Master: r.MasterAddress, Epoch: r.MasterEpoch}
+	out := driver.Replicas{Master: r.MasterAddress}
 	for _, one := range r.InSyncReplicas {
 		out.All = append(out.All, driver.Replica{Address: one.BrokerAddress, Alive: one.Alive, InSync: true})
 	}

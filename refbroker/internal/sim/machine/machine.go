@@ -170,9 +170,6 @@ func (m *Machine) drawFault(op vfstest.Op) (latency time.Duration, err error) {
 	return latency, err
 }
 
-// FS returns the disk as an operator sees it, without failing operations.
-func (m *Machine) FS() vfs.FS { return m.disk }
-
 // Files returns the sorted paths of the files that are not empty or all zeros.
 func (m *Machine) Files() []string { return m.disk.WrittenFiles() }
 
