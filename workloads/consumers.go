@@ -200,6 +200,20 @@ func findUnbalanced(text string) i18n.Message {
 // Java's String.trim does. Other Unicode spaces are part of the tag.
 func TrimTag(tag string) string { return strings.TrimFunc(tag, func(r rune) bool { return r <= ' ' }) }
 
+// SelectedTags returns the tags that an expression such as "a || b" selects, or nil if it selects every message.
+func SelectedTags(expression string) []string {
+	if e := TrimTag(expression); e == "" || e == "*" {
+		return nil
+	}
+	tags := []string{}
+	for tag := range strings.SplitSeq(expression, "||") {
+		if tag = TrimTag(tag); tag != "" {
+			tags = append(tags, tag)
+		}
+	}
+	return tags
+}
+
 // readSubscription turns `"*"`, `paid`, `"paid || refunded"` or `[paid, refunded]` into an
 // expression. Producers must send each of these tags.
 func (d *decoder) readSubscription(o *object) string {

@@ -151,7 +151,7 @@ func (l *Ledger) addSubscribers(g *Group, onExpected func(int, int64, bool)) {
 			v.member = popMember
 		}
 		if g.SQL == "" {
-			v.filter = parseTagFilter(g.Tags)
+			v.filter = workloads.SelectedTags(g.Tags)
 		}
 		v.contiguous = g.SQL == "" && v.filter == nil && g.InvisibleTime == 0 && !g.MaySkip
 		v.name = v.displayName()
@@ -449,19 +449,6 @@ func (l *Ledger) addBroker(name string) int32 {
 
 // tagFilter is a TAG subscription expression; nil matches everything.
 type tagFilter []string
-
-func parseTagFilter(expression string) tagFilter {
-	if e := workloads.TrimTag(expression); e == "" || e == "*" {
-		return nil
-	}
-	f := tagFilter{}
-	for _, tag := range strings.Split(expression, "||") {
-		if tag = workloads.TrimTag(tag); tag != "" {
-			f = append(f, tag)
-		}
-	}
-	return f
-}
 
 func (f tagFilter) matches(tag string) bool {
 	return f == nil || slices.Contains(f, tag)

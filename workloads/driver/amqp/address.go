@@ -5,6 +5,7 @@ import (
 
 	client "github.com/Azure/go-amqp"
 
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/peer"
 )
@@ -37,7 +38,7 @@ func selector(tags, sql string) string {
 		return "convert_string_expressions:" + sql
 	}
 	var literals []string
-	for _, tag := range peer.Tags(tags) {
+	for _, tag := range workloads.SelectedTags(tags) {
 		literals = append(literals, "'"+strings.ReplaceAll(tag, "'", "''")+"'")
 	}
 	if literals == nil {

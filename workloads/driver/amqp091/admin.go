@@ -108,7 +108,7 @@ func (c *client) queueArguments(maxRetries int) amqp.Table {
 // declareBound declares a durable queue, and binds it to an exchange for a subscription expression.
 func (s *session) declareBound(queue string, args amqp.Table, exchange, tags string) error {
 	_, err := s.QueueDeclare(queue, true, false, false, false, args)
-	keys := peer.Tags(tags)
+	keys := workloads.SelectedTags(tags)
 	if keys == nil {
 		keys = []string{"#"}
 	}

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"rmqbench/results/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/peer"
 )
@@ -34,7 +35,7 @@ type member struct {
 
 // NewConsumer implements driver.Driver. A member is ready at once, because the server assigns no queues.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ driver.Consumer, err error) {
-	m := &member{d: d, cfg: cfg, tags: peer.Tags(cfg.Tags), prefetch: max(defaultPrefetch, cfg.Threads)}
+	m := &member{d: d, cfg: cfg, tags: workloads.SelectedTags(cfg.Tags), prefetch: max(defaultPrefetch, cfg.Threads)}
 	if cfg.SQL != "" {
 		if m.selector, err = d.CompileSQL(cfg.SQL); err != nil {
 			return nil, err

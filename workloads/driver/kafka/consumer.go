@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/peer"
 )
@@ -42,7 +43,7 @@ type consumer struct {
 
 // NewConsumer connects and begins to join the group.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ driver.Consumer, err error) {
-	c := &consumer{d: d, cfg: cfg, tags: peer.Tags(cfg.Tags), ready: make(chan struct{}), stopped: make(chan struct{})}
+	c := &consumer{d: d, cfg: cfg, tags: workloads.SelectedTags(cfg.Tags), ready: make(chan struct{}), stopped: make(chan struct{})}
 	if cfg.SQL != "" {
 		if c.selector, err = d.CompileSQL(cfg.SQL); err != nil {
 			return nil, err

@@ -3,7 +3,6 @@
 package peer
 
 import (
-	"strings"
 	"sync/atomic"
 
 	"rmqbench/workloads/driver"
@@ -18,18 +17,6 @@ const (
 	KeyProperty   = "KEYS"
 	QueueProperty = "RMQBENCH_QUEUE"
 )
-
-// Tags returns the tags that a subscription expression selects, or nil if it selects every message.
-func Tags(expression string) []string {
-	if expression = strings.TrimSpace(expression); expression == "" || expression == "*" {
-		return nil
-	}
-	tags := strings.Split(expression, "||")
-	for i := range tags {
-		tags[i] = strings.TrimSpace(tags[i])
-	}
-	return tags
-}
 
 // Errors implements driver.ErrorReporter. Drivers embed it.
 type Errors struct {

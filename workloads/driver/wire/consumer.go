@@ -12,6 +12,7 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
@@ -108,7 +109,7 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 	}
 	c := &consumer{
 		cfg: cfg, nameServers: d.nameServers, id: clientID(cfg.Instance), strategy: strategyFor(&cfg),
-		tags: parseTags(cfg.Tags), signsRequests: d.opts.Access.Credentials != nil, backoff: cmp.Or(d.opts.PullBackoff, defaultBackoff),
+		tags: workloads.SelectedTags(cfg.Tags), signsRequests: d.opts.Access.Credentials != nil, backoff: cmp.Or(d.opts.PullBackoff, defaultBackoff),
 		topics: cfg.Topics(), subVersion: time.Now().UnixMilli(), started: time.Now(),
 		ready: make(chan struct{}), stop: make(chan struct{}), needRebalance: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1),
 		work: make(chan workItem, max(1, cfg.Threads)), retryRoute: &route{}, seenBrokers: brokerLastSeen{},

@@ -16,13 +16,6 @@ import (
 	"rmqbench/workloads/driver/rocketmq"
 )
 
-func parseTags(expression string) []string {
-	if e := protocol.Trim(expression); e == "" || e == "*" {
-		return nil
-	}
-	return append([]string{}, protocol.SplitTags(expression)...)
-}
-
 // expression returns the member's subscription expression and its type.
 func (c *consumer) expression() (kind, text string) {
 	switch {
