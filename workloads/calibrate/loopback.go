@@ -59,16 +59,9 @@ func runRound(ctx context.Context, d driver.Driver, s shape, size effort) (close
 	if err != nil {
 		return closedloop.Result{}, err
 	}
-	t.rate = float64(acked) / took.Seconds()
-	if acked == 0 {
-		failed = errors.Join(failed, i18n.Errorf("no send was acknowledged"))
+	r, err := senders.Run(ctx, size.leadIn, size.round)
+	if err == nil && r.Rate == 0 {
+		err = i18n.Errorf("no send was acknowledged")
 	}
-	return t, failed
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	if !driver.Sleep(ctx, d) {
-		return interrupted(ctx)
-	}
-	return nil
+	return r, errors.Join(err, senders.Close())
 }

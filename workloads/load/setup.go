@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
