@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+	"reflect"
 	"strconv"
 	"strings"
+	"time"
 
 	"rmqbench/results/i18n"
 )
@@ -19,12 +21,10 @@ func Encode(run *Run) ([]byte, error) {
 	return append(body, '\n'), nil
 }
 
-// normalize returns run in the form of the schema: with empty lists instead of null, times
-// in UTC, no number that JSON cannot hold, and incomplete until it is
+// normalize returns run in the form of the schema: storable, with its derived fields, and incomplete until it is
 // finished.
 func normalize(run Run) Run {
 	run.Schema = Schema
-	run.Started, run.Finished = run.Started.UTC(), run.Finished.UTC()
 	if run.Finished.IsZero() {
 		run.Verdict.Status = Incomplete
 		if len(run.Verdict.Reasons) == 0 {
@@ -32,63 +32,42 @@ func normalize(run Run) Run {
 				"the results up to then are kept; run it again for a complete result"))
 		}
 	}
-	run.Verdict.Reasons, run.Verdict.Result = nonNilSlice(run.Verdict.Reasons), run.Result()
-	run.Workload.Set = nonNilSlice(run.Workload.Set)
-	run.Profile.Settings = nonNilMap(run.Profile.Settings)
-	run.Thresholds, run.Phases = nonNilSlice(run.Thresholds), nonNilSlice(run.Phases)
-	run.Faults, run.Nodes = nonNilSlice(run.Faults), nonNilSlice(run.Nodes)
-	run.Ledger.Violations = nonNilSlice(run.Ledger.Violations)
-	run.Phases = mapSlice(run.Phases, normalizePhase)
-	run.Faults = mapSlice(run.Faults, func(f Fault) Fault { f.Gap = nonNilMap(f.Gap); return f })
-	run.Nodes = mapSlice(run.Nodes, func(n Node) Node { n.CPUSeconds = finite(n.CPUSeconds); return n })
-	run.Environment.CPULimit = finite(run.Environment.CPULimit)
-	run.Generator = normalizeGenerator(run.Generator)
-	run.Events, run.Rejections = nonNilSlice(run.Events), nonNilSlice(run.Rejections)
-	run.Ledger.Groups, run.Ledger.NotChecked = nonNilSlice(run.Ledger.Groups), run.uncheckedCounts()
-	run.Generators = mapSlice(run.Generators, func(g GeneratorShare) GeneratorShare {
-		if g.Usage != nil {
-			g.Usage = new(normalizeGenerator(*g.Usage))
+	run.Verdict.Result, run.Ledger.NotChecked = run.Result(), run.uncheckedCounts()
+	return storable(run)
+}
+
+// storable returns a deep copy of v with times in UTC, empty lists and maps instead of null, and -1 for NaN and
+// infinities. JSON cannot represent those, and no metric is negative, so the value stands out instead of making the
+// whole run unsavable. Optional fields that are zero stay so.
+func storable[T any](v T) T { return storableValue(reflect.ValueOf(v)).Interface().(T) }
+
+func storableValue(v reflect.Value) reflect.Value {
+	out := reflect.New(v.Type()).Elem()
+	switch out.Set(v); {
+	case v.Type() == reflect.TypeFor[time.Time]():
+		out.Set(reflect.ValueOf(v.Interface().(time.Time).UTC()))
+	case v.CanFloat() && (math.IsNaN(v.Float()) || math.IsInf(v.Float(), 0)):
+		out.SetFloat(-1)
+	case v.Kind() == reflect.Pointer && !v.IsNil():
+		out.Set(storableValue(v.Elem()).Addr())
+	case v.Kind() == reflect.Slice:
+		out.Set(reflect.MakeSlice(v.Type(), v.Len(), v.Len()))
+		for i := range v.Len() {
+			out.Index(i).Set(storableValue(v.Index(i)))
 		}
-		return g
-	})
-	if run.Calibration != nil {
-		c := *run.Calibration
-		c.Measured = c.Measured.UTC()
-		makeFinite(&c.LoopbackPerSec, &c.AppendBytesSec, &c.SyncsPerSec, &c.RecordNanos)
-		run.Calibration = &c
+	case v.Kind() == reflect.Map:
+		out.Set(reflect.MakeMapWithSize(v.Type(), v.Len()))
+		for key, value := range v.Seq2() {
+			out.SetMapIndex(key, storableValue(value))
+		}
+	case v.Kind() == reflect.Struct:
+		for field, value := range out.Fields() {
+			if omitted := value.IsZero() && strings.Contains(string(field.Tag), ",omit"); !omitted && value.CanSet() {
+				value.Set(storableValue(value))
+			}
+		}
 	}
-	return run
-}
-
-func normalizeGenerator(g Generator) Generator {
-	makeFinite(&g.CPUSeconds, &g.GCPauseMillis, &g.GCMaxPauseMillis, &g.MachineCPU, &g.StealShare, &g.Lateness.Mean)
-	return g
-}
-
-func normalizePhase(p Phase) Phase {
-	operation := func(o Operation) Operation {
-		o.Errors = nonNilMap(o.Errors)
-		makeFinite(&o.Rate, &o.OfferedRate, &o.Latency.Mean, &o.ServiceTime.Mean, &o.ErrorLatency.Mean)
-		return o
-	}
-	p.Operations, p.Brokers = mapSlice(nonNilSlice(p.Operations), operation), mapSlice(p.Brokers, operation)
-	if p.CatchUp != nil {
-		own := *p.CatchUp
-		own.Rate = finite(own.Rate)
-		p.CatchUp = &own
-	}
-	return p
-}
-
-func finitePoint(p Point) Point {
-	nodes := make(map[string]NodePoint, len(p.Nodes))
-	for name, n := range p.Nodes {
-		n.CPU = finite(n.CPU)
-		nodes[name] = n
-	}
-	p.Steal = finite(p.Steal)
-	p.Nodes, p.Ops, p.Lag = nodes, nonNilMap(p.Ops), nonNilMap(p.Lag)
-	return p
+	return out
 }
 
 func mapSlice[T any](s []T, f func(T) T) []T {
@@ -102,27 +81,11 @@ func mapSlice[T any](s []T, f func(T) T) []T {
 	return out
 }
 
-func nonNilSlice[T any](s []T) []T {
-	if s == nil {
-		return []T{}
-	}
-	return s
-}
-
 func nonNilMap[V any](m map[string]V) map[string]V {
 	if m == nil {
 		return map[string]V{}
 	}
 	return m
-}
-
-// finite returns v, or -1 for NaN and infinities. JSON cannot represent those, and no metric is negative, so
-// the value stands out instead of making the whole run unsavable.
-func finite(v float64) float64 {
-	if math.IsNaN(v) || math.IsInf(v, 0) {
-		return -1
-	}
-	return v
 }
 
 // ErrSchema reports a run.json that this version cannot read.
@@ -165,10 +128,4 @@ func describeJSONError(err error) error {
 		return i18n.Errorf("it is damaged or truncated: %w", err)
 	}
 	return i18n.Errorf("%s must not be a JSON %s", i18n.Or(i18n.Plain(other.Field), i18n.Sprintf("the top level")), other.Value)
-}
-
-func makeFinite(values ...*float64) {
-	for _, v := range values {
-		*v = finite(*v)
-	}
 }

@@ -141,7 +141,7 @@ func (w *Writer) Dir() string { return w.dir }
 
 // Point appends one line to the timeline.
 func (w *Writer) Point(p Point) error {
-	line, err := json.Marshal(finitePoint(p))
+	line, err := json.Marshal(storable(p))
 	if err != nil {
 		return i18n.Errorf("encode a point of the timeline: %w", err)
 	}
