@@ -43,32 +43,23 @@ func Archive(w io.Writer, dir string) error {
 	t := tar.NewWriter(z)
 	root, err := filepath.Abs(dir)
 	if err == nil {
-		root, err = filepath.EvalSymlinks(root) // WalkDir does not follow a link, even at its root
+		root, err = filepath.EvalSymlinks(root) // the archive has the name of the run, not that of a link
 	}
 	if err != nil {
 		return i18n.Errorf("archive %s: %w", dir, err)
 	}
-	err = filepath.WalkDir(root, func(at string, e fs.DirEntry, err error) error {
-		if err != nil {
+	err = fs.WalkDir(dirFiles(root), ".", func(name string, e fs.DirEntry, err error) error {
+		switch hidden := name != "." && strings.HasPrefix(path.Base(name), "."); {
+		case err != nil:
 			return err
+		case hidden && e.IsDir():
+			return fs.SkipDir
+		case !hidden && e.Type().IsRegular():
+			return archiveFile(t, filepath.Join(root, name), path.Join(filepath.Base(root), name))
+		case name == RunFile: // without it there is no run in the archive
+			return i18n.Errorf("%s is a symbolic link: replace it with the file", RunFile)
 		}
-		if at != root && strings.HasPrefix(e.Name(), ".") {
-			if e.IsDir() {
-				return filepath.SkipDir
-			}
-			return nil
-		}
-		if !e.Type().IsRegular() {
-			if at == filepath.Join(root, RunFile) { // without it there is no run in the archive
-				return i18n.Errorf("%s is a symbolic link: replace it with the file", RunFile)
-			}
-			return nil
-		}
-		name, err := filepath.Rel(filepath.Dir(root), at)
-		if err != nil {
-			return err
-		}
-		return archiveFile(t, at, filepath.ToSlash(name))
+		return nil
 	})
 	if err := cmp.Or(err, t.Close(), z.Close()); err != nil { // later errors follow from the first
 		return i18n.Errorf("archive %s: %w", dir, err)
@@ -205,33 +196,12 @@ func (u *unpacker) unpackEntry(t *tar.Reader, h *tar.Header) error {
 	if err != nil {
 		return i18n.Errorf("unpack it: %w", err)
 	}
-	return u.write(f, t)
-}
-
-// write copies a file, and distinguishes errors of the archive from those of the disk.
-func (u *unpacker) write(f *os.File, t *tar.Reader) error {
-	source := &errorRecorder{Reader: t}
-	_, err := io.Copy(f, source)
-	err = errors.Join(err, f.Close())
-	switch {
-	case source.err != nil:
-		return archiveError(source.err)
-	case err != nil:
+	_, err = io.Copy(f, t)
+	err = cmp.Or(err, f.Close())
+	if disk, ok := errors.AsType[*fs.PathError](err); ok && disk.Path == f.Name() {
 		return i18n.Errorf("unpacking: %w; set TMPDIR to a directory with more space", err)
+	} else if err != nil {
+		return archiveError(err)
 	}
 	return nil
-}
-
-// errorRecorder remembers the last error of a reader, other than io.EOF.
-type errorRecorder struct {
-	io.Reader
-	err error
-}
-
-func (r *errorRecorder) Read(b []byte) (int, error) {
-	n, err := r.Reader.Read(b)
-	if err != nil && !errors.Is(err, io.EOF) {
-		r.err = err
-	}
-	return n, err
 }

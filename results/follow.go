@@ -47,10 +47,8 @@ func (f *Follower) Refresh() error {
 	for lines.Split(wholeLines); lines.Scan(); { // it stops at a line that is being written
 		var p Point
 		if f.offset += int64(len(lines.Bytes())) + 1; json.Unmarshal(lines.Bytes(), &p) == nil { // Open reports bad lines
-			f.Points, f.sums = append(f.Points, p), sumByPhase(f.sums, []Point{p})
-		}
-		if tooMany(f.Points) {
-			f.Points = halvePoints(f.Points)
+			f.AddPoint(p)
+			f.sums = sumByPhase(f.sums, []Point{p})
 		}
 	}
 	f.Run.Phases = slices.Clone(f.Planned)

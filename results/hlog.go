@@ -119,8 +119,8 @@ func (c *Cursor) scan(r io.Reader, f func(i Interval, encoded []byte) error) err
 	})
 	for ; s.Scan(); c.offset, c.lines = c.offset+int64(size), c.lines+1 {
 		line := s.Bytes()
-		if bytes.HasPrefix(line, []byte("#[BaseTime:")) {
-			c.base = headerSeconds(string(line))
+		if rest, ok := bytes.CutPrefix(line, []byte("#[BaseTime:")); ok {
+			_, _ = fmt.Sscan(string(rest), &c.base) // a header without a number is ignored
 		}
 		if len(line) == 0 || line[0] == '#' || line[0] == '"' {
 			continue
@@ -170,14 +170,6 @@ func wholeLines(data []byte, atEOF bool) (int, []byte, error) {
 		return 0, nil, ErrTorn
 	}
 	return 0, nil, nil
-}
-
-// headerSeconds returns the number of a "#[BaseTime: 1700000000.000 (…" line.
-func headerSeconds(line string) float64 {
-	_, rest, _ := strings.Cut(line, ":")
-	number, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
-	v, _ := strconv.ParseFloat(number, 64) // 0 if it is not a number
-	return v
 }
 
 func parseInterval(line string, base float64) (Interval, error) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -235,12 +236,7 @@ func (r *Record) phaseAt(ms int64) string {
 			return p.Name
 		}
 	}
-	i, _ := slices.BinarySearchFunc(r.Points, ms, func(p Point, ms int64) int {
-		if p.EndMillis > ms {
-			return 1
-		}
-		return -1
-	})
+	i := sort.Search(len(r.Points), func(i int) bool { return r.Points[i].EndMillis > ms })
 	if i < len(r.Points) {
 		return r.Points[i].Phase
 	}
