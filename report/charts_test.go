@@ -29,10 +29,7 @@ func TestPlots(t *testing.T) {
 			t.Parallel()
 			for _, f := range newRunReport(locale.English, m.Open(t, name)).charts() {
 				for kind, s := range map[string]chart.Size{"wide": chart.Wide, "narrow": chart.Narrow} {
-					b, err := f.SVG(s, "x", true)
-					if err != nil {
-						t.Fatal(err)
-					}
+					b := f.SVG(s, "x", true)
 					checkPlot(t, f, b)
 					if look != "" {
 						file := filepath.Join(look, strings.ReplaceAll(name, " ", "-")+"-"+f.Name+"-"+kind+".svg")
@@ -75,10 +72,7 @@ func TestChartsOfARun(t *testing.T) {
 	var names []string
 	for _, f := range newRunReport(locale.English, runs()["healthy"].Open(t, "healthy")).charts() {
 		names = append(names, f.Name)
-		svg, err := f.SVG(chart.Wide, f.Name, true)
-		if err != nil {
-			t.Fatal(err)
-		}
+		svg := f.SVG(chart.Wide, f.Name, true)
 		if f.Time == nil {
 			continue
 		}
@@ -111,9 +105,9 @@ func TestStallIsVisible(t *testing.T) {
 		if !f.Y.Log {
 			t.Error("a range of three decades without a logarithmic axis")
 		}
-		svg, err := f.SVG(chart.Wide, f.Name, true)
-		if err != nil || !bytes.Contains(svg, []byte(">freeze broker-a<")) {
-			t.Errorf("the fault is not marked: %v", err)
+		svg := f.SVG(chart.Wide, f.Name, true)
+		if !bytes.Contains(svg, []byte(">freeze broker-a<")) {
+			t.Errorf("the fault is not marked")
 		}
 		return
 	}

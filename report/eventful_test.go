@@ -152,9 +152,9 @@ func TestEventfulReport(t *testing.T) {
 	for _, f := range newRunReport(locale.English, rec).charts() {
 		names = append(names, f.Name)
 		if f.Name == "latency" {
-			svg, err := f.SVG(chart.Wide, f.Name, true)
-			if err != nil || !bytes.Contains(svg, []byte(">rejected<")) || !bytes.Contains(svg, []byte(">rewind audit<")) {
-				t.Errorf("the latency plot marks no refusals or no events: %v", err)
+			svg := f.SVG(chart.Wide, f.Name, true)
+			if !bytes.Contains(svg, []byte(">rejected<")) || !bytes.Contains(svg, []byte(">rewind audit<")) {
+				t.Errorf("the latency plot marks no refusals or no events")
 			}
 		}
 	}

@@ -38,10 +38,10 @@ func TestFaultReport(t *testing.T) {
 		if f.Name != "fault-1" {
 			continue
 		}
-		svg, err := f.SVG(chart.Wide, f.Name, true)
+		svg := f.SVG(chart.Wide, f.Name, true)
 		for _, w := range []string{"a new producer", "a new consumer", "cluster: detect", "client: learn", "14.5 s", "sent to 8 queues of broker-a", "orders from 8 queues of broker-a"} {
-			if err != nil || !strings.Contains(string(svg), w) {
-				t.Errorf("the plot does not show %q (%v)", w, err)
+			if !strings.Contains(string(svg), w) {
+				t.Errorf("the plot does not show %q", w)
 			}
 		}
 		return

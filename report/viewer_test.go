@@ -156,8 +156,8 @@ func TestZoomRecomputesPercentiles(t *testing.T) {
 		t.Errorf("without received messages the axis ends at %v", c.Y.Max)
 	}
 	for _, c := range v.Charts {
-		if svg, err := c.SVG(chart.Half, "x", false); err != nil || bytes.Contains(svg, []byte("NaN")) || bytes.Contains(svg, []byte("Inf")) {
-			t.Errorf("%s with hidden series: %v", c.Name, err)
+		if svg := c.SVG(chart.Half, "x", false); bytes.Contains(svg, []byte("NaN")) || bytes.Contains(svg, []byte("Inf")) {
+			t.Errorf("%s with hidden series has a coordinate that is not finite", c.Name)
 		}
 	}
 }
@@ -242,9 +242,7 @@ func TestColoursByLabel(t *testing.T) {
 func BenchmarkOneHour(b *testing.B) {
 	draw := func(b *testing.B, charts []*chart.Chart) {
 		for _, c := range charts {
-			if _, err := c.SVG(chart.Wide, c.Name, false); err != nil {
-				b.Fatal(err)
-			}
+			c.SVG(chart.Wide, c.Name, false)
 			c.Hover()
 		}
 	}

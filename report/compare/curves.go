@@ -17,7 +17,7 @@ type Curve struct {
 
 // CurvesSVG draws curves on logarithmic axes, as an SVG file. At least one must have points. The others are left out,
 // but keep their colour, so that several plots agree.
-func CurvesSVG(title string, curves []Curve) ([]byte, error) {
+func CurvesSVG(title string, curves []Curve) []byte {
 	c := chart.Chart{Name: "curves", Title: title}
 	from, to := math.Inf(1), 0.0
 	for i, curve := range curves {

@@ -72,14 +72,14 @@ func (s *Server) runPage(q *request) (*page, error) {
 		v.Report = r.docs[l]
 	}
 	if !q.brief || q.ended {
-		err = v.draw(q, r)
+		v.draw(q, r)
 	}
 	p.Content = v
-	return p, err
+	return p, nil
 }
 
 // draw adds the plots and percentiles of the query's range. A negative from counts back from the end of the run.
-func (v *runView) draw(q *request, r *openRun) error {
+func (v *runView) draw(q *request, r *openRun) {
 	opt := report.ViewOptions{Lang: q.Lang, From: q.seconds("from"), To: q.seconds("to"), Hidden: q.Values["hide"]}
 	if n := len(r.rec.Points); opt.From < 0 && n > 0 {
 		opt.From += float64(r.rec.Points[n-1].EndMillis) / 1000
@@ -100,14 +100,10 @@ func (v *runView) draw(q *request, r *openRun) error {
 		if c.NoLegend = true; len(c.Rows) > 0 { // the steps of a fault are in the full report
 			continue
 		} else if r.follower == nil || !slices.Contains(q.Values["skip"], c.Name) {
-			var err error
-			if svg, err = c.SVG(size, c.Name, false); err != nil {
-				return err
-			}
+			svg = c.SVG(size, c.Name, false)
 		}
 		v.Plots = append(v.Plots, plot{c, template.HTML(svg)}) // package chart escapes all names
 	}
-	return nil
 }
 
 // seconds returns a number of the query, or 0 if it is missing or absurd.

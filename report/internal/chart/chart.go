@@ -4,7 +4,6 @@ package chart
 
 import (
 	"html/template"
-	"math"
 	"slices"
 
 	"gonum.org/v1/plot"
@@ -14,7 +13,6 @@ import (
 	"gonum.org/v1/plot/vg/draw"
 
 	"rmqbench/report/locale"
-	"rmqbench/results/i18n"
 )
 
 // Chart is one drawing: lines over two axes. If the horizontal axis is time, the phases of
@@ -107,17 +105,14 @@ func (s Size) newCanvas() (*svgCanvas, draw.Canvas) {
 
 // SVG renders the chart, with id as the prefix of its element IDs. A standalone chart includes its title and
 // style sheet.
-func (c *Chart) SVG(s Size, id string, standalone bool) ([]byte, error) {
+func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 	if len(c.Rows) > 0 {
 		s.height = float64(len(c.Rows)*barRow + barAxis)
 	}
 	if standalone {
 		s.height += rowHeight + 8
 	}
-	p, err := c.plot(s)
-	if err != nil {
-		return nil, i18n.Errorf("plot %s: %w", c.Name, err)
-	}
+	p := c.plot(s)
 	_, sketch := s.newCanvas()
 	data := p.DataCanvas(sketch)
 	phases, markers := c.placeLabels(c.Bands, inkMuted, data), c.placeLabels(c.markerBands(), inkText, data)
@@ -137,16 +132,16 @@ func (c *Chart) SVG(s Size, id string, standalone bool) ([]byte, error) {
 	tx, ty := p.Transforms(&data)
 	for _, l := range c.Series {
 		for i, link := range l.Links {
-			if at := l.Points[i]; link.Href != "" && !math.IsNaN(at.Y) {
+			if at := l.Points[i]; link.Href != "" && !l.isGap(i) {
 				canvas.writeLink(vg.Point{X: tx(at.X), Y: ty(at.Y)}, link.Href, link.Title)
 			}
 		}
 	}
-	return c.frame(canvas.Bytes(), s, data.Rectangle, id, standalone), nil
+	return c.frame(canvas.Bytes(), s, data.Rectangle, id, standalone)
 }
 
 // plot builds the plot without its legend and phase labels.
-func (c *Chart) plot(s Size) (*plot.Plot, error) {
+func (c *Chart) plot(s Size) *plot.Plot {
 	p := plot.New()
 	p.BackgroundColor = nil
 	x := c.X(s.ticks)
@@ -157,19 +152,13 @@ func (c *Chart) plot(s Size) (*plot.Plot, error) {
 		y.ticks[i].Label = fitLabel(t.Label, textStyle(inkText, fontTick), vg.Length(s.width-120))
 	}
 	setAxis(&p.Y, y)
-	p.Add(bandPlotter(c.Bands), gridPlotter{c.Y})
-	for _, shade := range c.Shades {
-		p.Add(shade)
-	}
-	p.Add(rejectedPlotter(c.Rejected), markerPlotter(c.Markers), barPlotter{c.Bars, len(c.Rows)})
+	p.Add(backdrop{c})
 	for _, l := range c.Series {
-		if err := l.addTo(p); err != nil {
-			return nil, i18n.Errorf("line %s: %w", l.Label, err)
-		}
+		l.addTo(p)
 	}
 	// Adding a line widens the axes, so restore them.
 	p.X.Min, p.X.Max, p.Y.Min, p.Y.Max = x.Min, x.Max, c.Y.Min, c.Y.Max
-	return p, nil
+	return p
 }
 
 func setAxis(a *plot.Axis, s Scale) {

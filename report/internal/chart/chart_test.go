@@ -171,10 +171,7 @@ func TestLongLegend(t *testing.T) {
 	for i := range 24 {
 		c.Series = append(c.Series, Series{Label: fmt.Sprintf("java-single 16KiB queues=%d SYNC_FLUSH", i), Style: i, Points: plotter.XYs{{X: 0, Y: 0}, {X: 1, Y: 1}}})
 	}
-	svg, err := c.SVG(Narrow, "many", false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	svg := c.SVG(Narrow, "many", false)
 	var width, height, left, top, right, bottom float64
 	_, frame, _ := strings.Cut(string(svg), `viewBox="0 0 `)
 	if _, err := fmt.Sscanf(frame, `%f %f" data-area="%f %f %f %f"`, &width, &height, &left, &top, &right, &bottom); err != nil || bottom-top < 150 || bottom > height {
@@ -187,11 +184,11 @@ func TestLongRowNamesLeaveRoomForBars(t *testing.T) {
 	c := &Chart{X: func(int) Scale { return LinearScale(1, 5, ShortCount) }}
 	c.AddBar(strings.Repeat("long-", 20), 0, 1, 0)
 	c.Y = RowScale(c.Rows)
-	svg, err := c.SVG(Narrow, "rows", false)
+	svg := c.SVG(Narrow, "rows", false)
 	var left, top, right float64
 	_, area, _ := strings.Cut(string(svg), `data-area="`)
-	if _, _ = fmt.Sscan(area, &left, &top, &right); err != nil || !(right-left > 50) {
-		t.Errorf("the bars go from %v to %v (%v)", left, right, err)
+	if _, _ = fmt.Sscan(area, &left, &top, &right); !(right-left > 50) {
+		t.Errorf("the bars go from %v to %v", left, right)
 	}
 }
 

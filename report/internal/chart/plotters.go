@@ -14,47 +14,54 @@ import (
 	"rmqbench/report/tty"
 )
 
-// bandPlotter shades every second phase.
-type bandPlotter []Band
+// backdrop draws everything of a chart that is behind its series.
+type backdrop struct{ *Chart }
+
+// transform maps a value of an axis to its place on the canvas.
+type transform = func(float64) vg.Length
 
 // Plot implements plot.Plotter.
-func (b bandPlotter) Plot(c draw.Canvas, p *plot.Plot) {
-	tx, _ := p.Transforms(&c)
-	for i, ph := range b {
+func (d backdrop) Plot(c draw.Canvas, p *plot.Plot) {
+	tx, ty := p.Transforms(&c)
+	d.drawBands(c, &p.X, tx)
+	d.drawGrid(c, ty)
+	for _, shade := range d.Shades {
+		shade.Plot(c, p)
+	}
+	d.drawRejected(c, tx)
+	d.drawMarkers(c, tx)
+	d.drawBars(c, tx, ty)
+}
+
+// drawBands shades every second phase.
+func (d backdrop) drawBands(c draw.Canvas, x *plot.Axis, tx transform) {
+	for i, ph := range d.Bands {
 		left, right := max(c.Min.X, tx(ph.From)), min(c.Max.X, tx(ph.To))
 		if i%2 == 0 && right > left {
 			c.FillPolygon(inkBand, []vg.Point{
 				{X: left, Y: c.Min.Y}, {X: right, Y: c.Min.Y}, {X: right, Y: c.Max.Y}, {X: left, Y: c.Max.Y},
 			})
 		}
-		if ph.From > p.X.Min && ph.From < p.X.Max {
+		if ph.From > x.Min && ph.From < x.Max {
 			c.StrokeLine2(draw.LineStyle{Color: inkGrid, Width: 0.8}, left, c.Min.Y, left, c.Max.Y)
 		}
 	}
 }
 
-// gridPlotter draws a line at each labelled tick of the vertical axis.
-type gridPlotter struct{ y Scale }
-
-// Plot implements plot.Plotter.
-func (g gridPlotter) Plot(c draw.Canvas, p *plot.Plot) {
-	_, ty := p.Transforms(&c)
-	for _, t := range g.y.ticks {
+// drawGrid draws a line at each labelled tick of the vertical axis.
+func (d backdrop) drawGrid(c draw.Canvas, ty transform) {
+	for _, t := range d.Y.ticks {
 		if t.Label != "" {
 			c.StrokeLine2(draw.LineStyle{Color: inkGrid, Width: 0.6}, c.Min.X, ty(t.Value), c.Max.X, ty(t.Value))
 		}
 	}
 }
 
-// rejectedPlotter underlines the periods in which brokers rejected sends, and labels the first.
-type rejectedPlotter []Band
-
-// Plot implements plot.Plotter.
-func (r rejectedPlotter) Plot(c draw.Canvas, p *plot.Plot) {
-	tx, _ := p.Transforms(&c)
+// drawRejected underlines the periods in which brokers rejected sends, and labels the first.
+func (d backdrop) drawRejected(c draw.Canvas, tx transform) {
 	st := textStyle(inkBad, fontTick-1)
 	st.YAlign = draw.YBottom
-	for i, b := range r {
+	for i, b := range d.Rejected {
 		left, right := max(c.Min.X, tx(b.From)), min(c.Max.X, tx(b.To))
 		y := c.Min.Y + 2.5
 		c.StrokeLine2(draw.LineStyle{Color: inkBad, Width: 5}, left, y, max(right, left+2), y)
@@ -64,13 +71,9 @@ func (r rejectedPlotter) Plot(c draw.Canvas, p *plot.Plot) {
 	}
 }
 
-// markerPlotter marks events and faults by a vertical line. Their names are in a labelStrip.
-type markerPlotter []Marker
-
-// Plot implements plot.Plotter.
-func (e markerPlotter) Plot(c draw.Canvas, p *plot.Plot) {
-	tx, _ := p.Transforms(&c)
-	for _, ev := range e {
+// drawMarkers marks events and faults by a vertical line. Their names are in a labelStrip.
+func (d backdrop) drawMarkers(c draw.Canvas, tx transform) {
+	for _, ev := range d.Markers {
 		x := tx(ev.At)
 		c.StrokeLine2(draw.LineStyle{Color: inkText, Width: 1.2, Dashes: []vg.Length{3, 3}}, x, c.Min.Y, x, c.Max.Y)
 	}
@@ -80,20 +83,13 @@ const barRow = 19 // height of a row of bars
 
 const barAxis = 44 // of the axis below them
 
-// barPlotter draws the bars. The label of a bar is to its right, or to its left if
+// drawBars draws the bars. The label of a bar is to its right, or to its left if
 // there is no room.
-type barPlotter struct {
-	bars []Bar
-	rows int
-}
-
-// Plot implements plot.Plotter.
-func (b barPlotter) Plot(c draw.Canvas, p *plot.Plot) {
-	tx, ty := p.Transforms(&c)
+func (d backdrop) drawBars(c draw.Canvas, tx, ty transform) {
 	st := textStyle(inkText, fontTick-1)
 	st.YAlign = draw.YCenter
-	for _, one := range b.bars {
-		middle := ty(float64(b.rows-one.row) - 0.5)
+	for _, one := range d.Bars {
+		middle := ty(float64(len(d.Rows)-one.row) - 0.5)
 		text := middle + 1.5 // as the labels of the axis
 		left, right := tx(one.from), max(tx(one.To), tx(one.from)+1.5)
 		const half = barRow/2 - 3.5

@@ -13,7 +13,7 @@ import (
 	"rmqbench/report/locale"
 )
 
-// Series is a line or a set of dots. A point whose Y is NaN is a gap.
+// Series is a line or a set of dots. A point whose Y is NaN is a gap, and so is any other that is not finite.
 type Series struct {
 	Label  string // if empty, the series continues the legend entry of an earlier one
 	Style  int    // a meaning such as Send, or the number of a name
@@ -27,79 +27,62 @@ type Series struct {
 // Link makes a point lead to a page.
 type Link struct{ Href, Title string }
 
-func (l Series) radius() vg.Length {
+// styles returns how the line and the markers are drawn, in the plot and in the legend.
+func (l Series) styles() (draw.LineStyle, draw.GlyphStyle) {
+	st, color := appearance(l.Style)
+	mark := draw.GlyphStyle{Color: color, Radius: 3, Shape: st.glyph}
 	if l.Rings {
-		return 6
+		mark.Radius = 6
+	} else if l.Dots && len(l.Points) > 40 { // they would run together
+		mark.Radius = 1.6
 	}
-	if l.Dots && len(l.Points) > 40 { // they would run together
-		return 1.6
-	}
-	return 3
+	return draw.LineStyle{Color: color, Width: st.width, Dashes: st.dashes}, mark
 }
 
 // addTo adds the segments of the series, with occasional markers. An isolated point always gets a marker,
 // because it would not show as a line.
-func (l Series) addTo(p *plot.Plot) error {
-	st, color := appearance(l.Style)
-	var marks plotter.XYs
+func (l Series) addTo(p *plot.Plot) {
+	line, mark := l.styles()
+	for _, part := range l.segments() {
+		p.Add(&plotter.Line{XYs: part, LineStyle: line})
+	}
+	marks := &plotter.Scatter{GlyphStyle: mark}
 	every := max(1, len(l.Points)/8)
 	for i, pt := range l.Points {
-		if !math.IsNaN(pt.Y) && (l.Dots || len(l.Links) > 0 || i%every == (max(l.Style, -l.Style)*every/4)%every || l.isIsolated(i)) {
-			marks = append(marks, pt)
+		if !l.isGap(i) && (l.Dots || len(l.Links) > 0 || i%every == (max(l.Style, -l.Style)*every/4)%every || l.isIsolated(i)) {
+			marks.XYs = append(marks.XYs, pt)
 		}
 	}
-	for _, part := range l.segments() {
-		ln, err := plotter.NewLine(part)
-		if err != nil {
-			return err
-		}
-		ln.LineStyle = draw.LineStyle{Color: color, Width: st.width, Dashes: st.dashes}
-		p.Add(ln)
-	}
-	if len(marks) == 0 {
-		return nil
-	}
-	sc, err := plotter.NewScatter(marks)
-	if err != nil {
-		return err
-	}
-	sc.GlyphStyle = draw.GlyphStyle{Color: color, Radius: l.radius(), Shape: st.glyph}
-	p.Add(sc)
-	return nil
+	p.Add(marks)
+}
+
+// isGap reports whether point i cannot be drawn, or does not exist.
+func (l Series) isGap(i int) bool {
+	return i < 0 || i >= len(l.Points) || plotter.CheckFloats(l.Points[i].X, l.Points[i].Y) != nil
 }
 
 // isIsolated reports whether point i has a gap on either side.
-func (l Series) isIsolated(i int) bool {
-	gap := func(j int) bool { return j < 0 || j >= len(l.Points) || math.IsNaN(l.Points[j].Y) }
-	return gap(i-1) && gap(i+1)
-}
+func (l Series) isIsolated(i int) bool { return l.isGap(i-1) && l.isGap(i+1) }
 
 // segments returns the parts between gaps that have at least two points.
-func (l Series) segments() []plotter.XYs {
-	if l.Dots {
-		return nil
-	}
-	var parts []plotter.XYs
-	var part plotter.XYs
-	for _, pt := range append(l.Points[:len(l.Points):len(l.Points)], plotter.XY{Y: math.NaN()}) {
-		if !math.IsNaN(pt.Y) {
-			part = append(part, pt)
-			continue
+func (l Series) segments() (parts []plotter.XYs) {
+	from := 0
+	for i := range l.Points {
+		if l.isGap(i) {
+			from = i + 1
+		} else if l.isGap(i+1) && i > from && !l.Dots {
+			parts = append(parts, l.Points[from:i+1])
 		}
-		if len(part) > 1 {
-			parts = append(parts, part)
-		}
-		part = nil
 	}
 	return parts
 }
 
 func (l Series) drawSample(area draw.Canvas, x, y, width vg.Length) {
-	st, color := appearance(l.Style)
+	line, mark := l.styles()
 	if !l.Dots {
-		area.StrokeLine2(draw.LineStyle{Color: color, Width: st.width, Dashes: st.dashes}, x, y, x+width, y)
+		area.StrokeLine2(line, x, y, x+width, y)
 	}
-	area.DrawGlyph(draw.GlyphStyle{Color: color, Radius: l.radius(), Shape: st.glyph}, vg.Point{X: x + width/2, Y: y})
+	area.DrawGlyph(mark, vg.Point{X: x + width/2, Y: y})
 }
 
 // Gap interrupts a line where there is no value.
@@ -265,7 +248,7 @@ func (h *Hover) add(l Series, place func(float64) int, at, name func(float64) st
 	last := -1
 	for _, p := range l.Points {
 		i := h.nearest(place(p.X))
-		if math.IsNaN(p.Y) || i < 0 || i == last {
+		if math.IsNaN(p.Y) || i == last {
 			continue
 		}
 		last = i
@@ -280,9 +263,6 @@ func (h *Hover) add(l Series, place func(float64) int, at, name func(float64) st
 }
 
 func (h *Hover) nearest(x int) int {
-	if len(h.X) == 0 {
-		return -1
-	}
 	i, _ := slices.BinarySearch(h.X, x)
 	if i == len(h.X) || i > 0 && x-h.X[i-1] < h.X[i]-x {
 		i--

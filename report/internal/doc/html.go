@@ -189,7 +189,7 @@ func needsRow(c *chart.Chart) bool {
 
 // inlineCharts draws each chart for the first place in which the document names it. The charts of one place stand
 // in pairs, after those that need a row to themselves; the first of an odd number has one too.
-func inlineCharts(v *Document, charts []*chart.Chart) (map[string][]inlineChart, error) {
+func inlineCharts(v *Document, charts []*chart.Chart) map[string][]inlineChart {
 	out, unplaced := map[string][]inlineChart{}, map[string]*chart.Chart{}
 	for _, c := range charts {
 		unplaced[c.Name] = c
@@ -204,32 +204,21 @@ func inlineCharts(v *Document, charts []*chart.Chart) (map[string][]inlineChart,
 			if i >= len(alone) {
 				size = chart.Half
 			}
-			w, err := c.SVG(size, name+"-wide", false)
-			if err != nil {
-				return nil, err
-			}
-			n, err := c.SVG(chart.Narrow, name+"-narrow", false)
-			if err != nil {
-				return nil, err
-			}
+			w, n := c.SVG(size, name+"-wide", false), c.SVG(chart.Narrow, name+"-narrow", false)
 			// Package chart has escaped every name in the SVG.
 			out[s.ID] = append(out[s.ID], inlineChart{name, c.Title, c.Hover(), size == chart.Half, template.HTML(w), template.HTML(n)})
 			delete(unplaced, name)
 		}
 	}
-	return out, nil
+	return out
 }
 
 // WritePage writes a document and its charts as one self-contained page. Its script only adds sorting and
 // tooltips.
 func WritePage(w io.Writer, v *Document, tool results.Tool, charts []*chart.Chart) error {
-	drawn, err := inlineCharts(v, charts)
-	if err != nil {
-		return err
-	}
 	hash := sha256.Sum256([]byte(script)) // the content security policy allows this script and no other
 	p := page{
-		Document: v, Tool: strings.TrimSpace("rmqbench " + locale.Clean(tool.Version)), Figures: drawn,
+		Document: v, Tool: strings.TrimSpace("rmqbench " + locale.Clean(tool.Version)), Figures: inlineCharts(v, charts),
 		CSS:    StyleSheet(),
 		Script: Script(), ScriptHash: "sha256-" + base64.StdEncoding.EncodeToString(hash[:]),
 	}
@@ -242,10 +231,7 @@ func WritePage(w io.Writer, v *Document, tool results.Tool, charts []*chart.Char
 // SavePage writes the page, and each chart as NAME.svg, into dir. It returns the path of the page.
 func SavePage(dir string, v *Document, tool results.Tool, charts []*chart.Chart) (string, error) {
 	for _, c := range charts {
-		svg, err := c.SVG(chart.Wide, c.Name, true)
-		if err != nil {
-			return "", err
-		}
+		svg := c.SVG(chart.Wide, c.Name, true)
 		if err := results.ReplaceFile(filepath.Join(dir, c.Name+".svg"), svg); err != nil {
 			return "", i18n.Errorf("save the plot: %w", err)
 		}

@@ -211,10 +211,7 @@ func (p pages) plots() (map[string]string, error) {
 			}
 			curves = append(curves, c)
 		}
-		svg, err := compare.CurvesSVG(g.title(), curves)
-		if err != nil {
-			return nil, err
-		}
+		svg := compare.CurvesSVG(g.title(), curves)
 		files["docs/"+g.file()] = string(svg)
 	}
 	return files, nil
