@@ -30,9 +30,7 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 				if o.Broker == results.Unattributed || o.Broker == results.OtherBrokers {
 					name = l.Term(o.Broker)
 				}
-				if o.Planned == 0 { // the broker of a missing message is not known
-					errors = doc.NoValue
-				}
+				errors = errors.If(o.Planned != 0) // the broker of a missing message is not known
 				t.AddIf(o.Failures() > 0, phaseName(l, p), name, doc.Count(o.Count), errors, ratePerSecond(o.Rate), megabytes(&o))
 				if o.Latency.Count > 0 {
 					addLatency(l, rec, &times, o.Latency, phaseName(l, p), name)

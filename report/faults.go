@@ -49,10 +49,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		s.Tables = append(s.Tables, parts)
 		s.Lead = []string{l.Sprintf("A new client fetches the route and connects for every attempt, so its outage is due to the cluster alone. The workload's producers and consumers must also notice the change. Each part lasts from the end of the previous part until its own step was observed.")}
 	}
-	s.AddTables(missingTable(l, run.Faults))
-	if steps := stepsTable(l, run); len(steps.Rows) > 0 {
-		s.Tables = append(s.Tables, steps)
-	}
+	s.AddTables(missingTable(l, run.Faults), stepsTable(l, run))
 	if slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Probed() && len(f.Steps) > 0 }) {
 		s.Lead = append(s.Lead, l.Sprintf(
 			"All times are by the clock of the generator, which polls name servers, controllers and brokers. A step may have happened at any time since the previous poll. The last column says how much earlier that was."))
@@ -77,10 +74,7 @@ func gapCell(f *results.Fault, part string) doc.Cell {
 }
 
 func missingCell(f *results.Fault) doc.Cell {
-	if len(f.Steps) == 0 && f.MissingCount == 0 || f.Unread {
-		return doc.NoValue
-	}
-	return doc.Count(f.MissingCount)
+	return doc.Count(f.MissingCount).If(!f.Unread && (len(f.Steps) > 0 || f.MissingCount != 0))
 }
 
 // noticeableGap is the shortest gap, in milliseconds, that is reported as an outage.

@@ -181,10 +181,7 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	sum := &rec.Run.Ledger
 	t := doc.Table{Caption: l.Sprintf("By consumer group"), TextColumns: 1, Head: l.Headings("Group", "Expected")}
 	for _, g := range sum.Groups {
-		acked := doc.NoValue // only the broker can evaluate the group's filter
-		if g.Expected >= 0 {
-			acked = doc.Count(g.Expected)
-		}
+		acked := doc.Count(g.Expected).If(g.Expected >= 0) // otherwise only the broker can evaluate the group's filter
 		lost := g.Lost > 0 && coverage(rec, g.Name, "lost") == results.Checked
 		t.AddIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed+present.OrZero(g.SkippedOffsets)+present.OrZero(g.BackwardSteps) > 0, locale.Clean(g.Name), acked)
 	}

@@ -65,10 +65,7 @@ func groupTables(l locale.Language, rec *results.Record, op, caption, planned st
 	for _, p := range rec.Run.Phases {
 		for _, o := range groupOperations(p, op) {
 			bad := o.Failures()
-			want := doc.Count(o.Planned)
-			if o.Planned == 0 && o.Count > 0 {
-				want = doc.NoValue // only the broker can evaluate the group's filter
-			}
+			want := doc.Count(o.Planned).If(knowsPlanned(&o))
 			t.AddIf(bad > 0, phaseName(l, p), locale.Clean(o.Group), want, doc.Count(o.Count), doc.Count(bad),
 				offeredRate(p, &o), ratePerSecond(o.Rate), megabytes(&o))
 			addLatency(l, rec, &times, o.Latency, phaseName(l, p), locale.Clean(o.Group))
@@ -170,13 +167,12 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 		l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")}}.With(t)
 }
 
-// offeredRate returns the offered rate without its unit. It is unknown for a group whose filter only the broker
-// can evaluate.
+// knowsPlanned reports whether o.Planned is known. It is not for a group whose filter only the broker can evaluate.
+func knowsPlanned(o *results.Operation) bool { return o.Planned != 0 || o.Count == 0 }
+
+// offeredRate returns the offered rate without its unit.
 func offeredRate(p results.Phase, o *results.Operation) doc.Cell {
-	if o.Planned == 0 && o.Count > 0 {
-		return doc.NoValue
-	}
-	return ratePerSecond(present.OfferedRate(p, o))
+	return ratePerSecond(present.OfferedRate(p, o)).If(knowsPlanned(o))
 }
 
 func phaseName(l locale.Language, p results.Phase) string {
@@ -261,10 +257,7 @@ func addErrorKinds(l locale.Language, t *doc.Table, p results.Phase, o *results.
 // megabytes returns the byte rate of an operation for a column of MB/s.
 func megabytes(o *results.Operation) doc.Cell {
 	v, ok := o.ByteRate()
-	if !ok {
-		return doc.NoValue
-	}
-	return doc.Number(strings.TrimSuffix(locale.ByteRate(v), " MB/s"), v)
+	return doc.Number(strings.TrimSuffix(locale.ByteRate(v), " MB/s"), v).If(ok)
 }
 
 // percentileColumns returns the usual percentiles and those that were asked for. A table with more columns than
@@ -307,10 +300,7 @@ func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpReceive); o != nil {
 			n, _ := p.Missing(o.Name, "")
-			missing := doc.Count(n)
-			if n == 0 && o.Count > o.Planned { // the expected count is incomplete
-				missing = doc.NoValue
-			}
+			missing := doc.Count(n).If(n > 0 || o.Count <= o.Planned) // otherwise the expected count is incomplete
 			got.AddIf(n > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), missing, offeredRate(p, o),
 				ratePerSecond(o.Rate), megabytes(o))
 			addLatency(l, rec, &lat, o.Latency, phaseName(l, p))

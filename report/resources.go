@@ -53,12 +53,7 @@ func formatGCPauses(l locale.Language, g results.Generator) string {
 	return l.Sprintf("%s in total", total)
 }
 
-func cpuTime(s float64) doc.Cell {
-	if s < 0 {
-		return doc.NoValue
-	}
-	return doc.Micros(s * 1e6)
-}
+func cpuTime(s float64) doc.Cell { return doc.Micros(s * 1e6).If(s >= 0) }
 
 func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 	run := &rec.Run
@@ -76,10 +71,8 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 		Head: l.Headings("Node", "CPU time", "CPU per message", "Anonymous RSS", "Peak", "Mapped files")}
 	where := doc.Table{Caption: l.Sprintf("Nodes"), TextColumns: 4, Head: l.Headings("Node", "Role", "Address", "Version")}
 	for _, n := range run.Nodes {
-		each := doc.NoValue
-		if v, ok := rec.CPUPerMessage(n.Name); ok {
-			each = doc.Micros(v)
-		}
+		micros, known := rec.CPUPerMessage(n.Name)
+		each := doc.Micros(micros).If(known)
 		if isMonitored(&n) {
 			t.Add(locale.Clean(n.Name), cpuTime(n.CPUSeconds), each, doc.Bytes(n.AnonBytes), doc.Bytes(n.PeakAnonBytes), doc.Bytes(n.FileBytes))
 		} else if used {
@@ -103,22 +96,13 @@ func isMonitored(n *results.Node) bool {
 func replicationTable(l locale.Language, brokers []results.Replication) doc.Table {
 	t := doc.Table{Caption: l.Sprintf("Replication lag: commit log that a slave had not acknowledged"), TextColumns: 1,
 		Head: l.Headings("Broker", "Samples", "p50", "p99", "Max", "Catch-up after an outage")}
-	size := func(n *int64) doc.Cell {
-		if n == nil {
-			return doc.NoValue
-		}
-		return doc.Bytes(*n)
-	}
 	for _, b := range brokers {
 		back := doc.NoValue
 		if c := b.CaughtUp; c != nil {
 			back = doc.Number(l.Sprintf("%s in %s", locale.Bytes(c.Bytes), doc.Millis(c.Millis)), float64(c.Bytes))
 		}
-		peak := doc.NoValue
-		if b.Samples > 0 {
-			peak = doc.Bytes(b.Max)
-		}
-		t.Add(locale.Clean(b.Broker), doc.Count(b.Samples), size(b.P50), size(b.P99), peak, back)
+		peak := doc.Bytes(b.Max).If(b.Samples > 0)
+		t.Add(locale.Clean(b.Broker), doc.Count(b.Samples), doc.Optional(b.P50, doc.Bytes), doc.Optional(b.P99, doc.Bytes), peak, back)
 	}
 	return t
 }
@@ -131,20 +115,11 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 	t := doc.Table{Caption: l.Sprintf("Clocks and load"), TextColumns: 2,
 		Head: l.Headings("Generator", "Host", "Clock offset", "Drift", "Lateness p99", "CPU time")}
 	for _, g := range run.Generators {
-		offset, drift, late, cpu := doc.NoValue, doc.NoValue, doc.NoValue, doc.NoValue
-		if g.ClockUncertaintyMicros > 0 {
-			offset = doc.Number(locale.Micros(g.ClockOffsetMicros)+" ± "+locale.Micros(g.ClockUncertaintyMicros), float64(g.ClockOffsetMicros))
-		}
-		if g.ClockDriftMicros != nil {
-			drift = doc.Micros(*g.ClockDriftMicros)
-		}
-		if g.Usage != nil {
-			late = present.OptionalMicros(g.Usage.Lateness.P99)
-		}
-		if g.Usage != nil && g.Usage.RSSBytes > 0 { // else its system has no /proc
-			cpu = cpuTime(g.Usage.CPUSeconds)
-		}
-		t.Add(strconv.Itoa(g.Index), present.OrUnknown(l, g.Host), offset, drift, late, cpu)
+		offset := doc.Number(locale.Micros(g.ClockOffsetMicros)+" ± "+locale.Micros(g.ClockUncertaintyMicros), float64(g.ClockOffsetMicros))
+		usage := cmp.Or(g.Usage, &results.Generator{})
+		cpu := cpuTime(usage.CPUSeconds).If(usage.RSSBytes > 0) // otherwise it died, or its system has no /proc
+		t.Add(strconv.Itoa(g.Index), present.OrUnknown(l, g.Host), offset.If(g.ClockUncertaintyMicros > 0),
+			present.OptionalMicros(g.ClockDriftMicros), present.OptionalMicros(usage.Lateness.P99), cpu)
 	}
 	return &doc.Section{ID: "generators", Title: l.Sprintf("Generators"), Brief: true, Tables: []doc.Table{t}, Lead: []string{
 		l.Sprintf("These generators shared the load. Offsets are from the coordinator's clock, and the drift is their change during the run."),

@@ -379,10 +379,8 @@ func (c *Comparison) runsSection() *doc.Section {
 	for _, s := range c.variants {
 		for _, g := range s.runs {
 			word := string(g.Run.Result())
-			value := doc.NoValue
-			if v, ok := valueOf(g, m); ok {
-				value = present.MetricOrError(c.l, m, v)
-			}
+			v, ok := valueOf(g, m)
+			value := present.MetricOrError(c.l, m, v).If(ok)
 			id := doc.Cell{Text: locale.Clean(g.Run.ID), Link: reportURL(c.opt.Dir, g.Dir)}
 			if c.opt.Link != nil {
 				id.Link = c.opt.Link(g.Dir)

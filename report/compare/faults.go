@@ -84,10 +84,7 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 		for _, f := range all {
 			gone, unread = gone+f.MissingCount, unread || f.Unread
 		}
-		number, missing = append(number, doc.Int(len(all))), append(missing, doc.Count(gone))
-		if gone == 0 && (unread || len(all) == 0) {
-			missing[len(missing)-1] = locale.None
-		}
+		number, missing = append(number, doc.Int(len(all))), append(missing, doc.Count(gone).If(gone > 0 || !unread && len(all) > 0))
 		if i > 0 {
 			number, missing = append(number, ""), append(missing, "")
 		}

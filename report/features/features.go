@@ -77,10 +77,8 @@ func evidenceTable(l locale.Language, t results.FeatureTarget) doc.Table {
 	table := doc.Table{TextColumns: 2, Head: l.Headings("Feature", "Result", "Acked", "Delivered", "Evidence"),
 		Caption: locale.Clean(l.Sprintf("%s, driver %s", strings.TrimSpace(t.Profile+" "+t.Version), t.Driver))}
 	for _, e := range t.Experiments {
-		acked, delivered := doc.Count(e.Acked), doc.Count(e.Delivered)
-		if e.Outcome == results.NotOffered {
-			acked, delivered = doc.NoValue, doc.NoValue
-		}
+		tried := e.Outcome != results.NotOffered
+		acked, delivered := doc.Count(e.Acked).If(tried), doc.Count(e.Delivered).If(tried)
 		table.AddIf(e.Outcome == results.Fails, l.Message(e.Feature), Cell(l, e), acked, delivered, doc.Prose(locale.Clean(l.Message(e.Evidence))))
 	}
 	return table

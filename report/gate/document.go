@@ -274,9 +274,7 @@ func (g *Gate) table(caption string, metrics []metric) doc.Table {
 			change, word = describeChange(g.l, e), g.result(m)
 			interval = doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low)
 		}
-		if math.IsInf(e.High, 1) { // unbounded, a change from zero, or too few runs
-			interval = doc.NoValue
-		}
+		interval = interval.If(!math.IsInf(e.High, 1)) // not if unbounded, a change from zero, or too few runs
 		t.AddIf(e.Result == stats.Worse, locale.Clean(m.Name), present.Median(g.l, of, m.Numbers()), present.Median(g.l, of, m.now),
 			change, interval, doc.Spark(m.spark()), doc.Prose(word))
 	}

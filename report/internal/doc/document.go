@@ -45,6 +45,22 @@ func (c Cell) WithText(text string) Cell {
 	return c
 }
 
+// If returns the cell if its value is known, and otherwise NoValue.
+func (c Cell) If(known bool) Cell {
+	if !known {
+		return NoValue
+	}
+	return c
+}
+
+// Optional formats a number that may be missing.
+func Optional(n *int64, format func(int64) Cell) Cell {
+	if n == nil {
+		return NoValue
+	}
+	return format(*n)
+}
+
 // SortKey orders the cells of a numeric column. A missing value sorts first. Words such as "never"
 // stand for something unbounded and sort last.
 func (c Cell) SortKey() float64 {

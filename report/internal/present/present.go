@@ -35,19 +35,12 @@ func FaultName(l locale.Language, f *results.Fault) string {
 }
 
 // OptionalMicros formats a percentile that may be missing.
-func OptionalMicros(us *int64) doc.Cell {
-	if us == nil {
-		return doc.NoValue
-	}
-	return doc.Micros(*us)
-}
+func OptionalMicros(us *int64) doc.Cell { return doc.Optional(us, doc.Micros) }
 
 // Latency returns a percentile by its name, or "mean" or "max".
 func Latency(l locale.Language, of *results.Latency, name string) doc.Cell {
-	if v, ok := of.Value(name); ok {
-		return MetricOrError(l, results.Metric{Unit: "us"}, v)
-	}
-	return doc.NoValue
+	v, ok := of.Value(name)
+	return MetricOrError(l, results.Metric{Unit: "us"}, v).If(ok)
 }
 
 // Operation returns an operation of a phase for all groups together. If only one group
@@ -196,10 +189,7 @@ func MarkedResult(l locale.Language, w stats.Result) string {
 
 // Median formats the median of the runs.
 func Median(l locale.Language, m results.Metric, values []float64) doc.Cell {
-	if !AnyMeasured(values) {
-		return doc.NoValue
-	}
-	return MetricOrError(l, m, stats.Median(values))
+	return MetricOrError(l, m, stats.Median(values)).If(AnyMeasured(values))
 }
 
 // AnyMeasured reports whether any run has a value.
