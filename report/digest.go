@@ -56,18 +56,12 @@ func newDigest(run *results.Run, v Verdict, o tty.Options) *doc.Digest {
 
 // mergeReasons returns a sentence for each kind of reason: the first of that kind, and how many there are.
 func mergeReasons(l locale.Language, all []i18n.Message) (merged []string) {
-	count := map[string]int{}
-	for _, m := range all {
-		count[cmp.Or(reasonKind(m), m.Text)]++
-	}
-	for _, m := range all {
-		kind, text := cmp.Or(reasonKind(m), m.Text), l.Paragraph(l.Sentences([]i18n.Message{m})...)
-		if count[kind] > 1 {
-			text = l.Sprintf("%d like this: %s", count[kind], text)
+	for _, alike := range present.Group(all, func(m i18n.Message) string { return cmp.Or(reasonKind(m), m.Text) }) {
+		text := l.Paragraph(l.Sentences(alike[:1])...)
+		if len(alike) > 1 {
+			text = l.Sprintf("%d like this: %s", len(alike), text)
 		}
-		if count[kind] > 0 {
-			merged, count[kind] = append(merged, text), 0
-		}
+		merged = append(merged, text)
 	}
 	return merged
 }

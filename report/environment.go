@@ -58,19 +58,9 @@ func resourceLimitFacts(l locale.Language, e *results.Environment) (facts []doc.
 // effectiveSettings returns a text for each role with all settings of its nodes: first
 // the settings that all nodes share, then those of each node.
 func effectiveSettings(l locale.Language, nodes []results.Node) (all []doc.Code) {
-	var roles []string
-	byRole := map[string][]results.Node{}
-	for _, n := range nodes {
-		if len(n.Settings) == 0 {
-			continue
-		}
-		if byRole[n.Role] == nil {
-			roles = append(roles, n.Role)
-		}
-		byRole[n.Role] = append(byRole[n.Role], n)
-	}
-	for _, role := range roles {
-		all = append(all, doc.Code{Title: l.Sprintf("All effective settings: %s", locale.Clean(role)), Text: settingsText(byRole[role]), Collapsed: true})
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n results.Node) bool { return len(n.Settings) == 0 })
+	for _, alike := range present.Group(nodes, func(n results.Node) string { return n.Role }) {
+		all = append(all, doc.Code{Title: l.Sprintf("All effective settings: %s", locale.Clean(alike[0].Role)), Text: settingsText(alike), Collapsed: true})
 	}
 	return all
 }

@@ -67,10 +67,7 @@ func New(recs []*results.Record, opt Options) (*Comparison, error) {
 	if len(recs) < 2 {
 		return nil, i18n.Errorf("%w, got %d", ErrTooFewRuns, len(recs))
 	}
-	all := make([]*timeline.Timeline, len(recs))
-	for i, r := range recs {
-		all[i] = timeline.Read(opt.Lang, r)
-	}
+	all := present.Map(recs, func(r *results.Record) *timeline.Timeline { return timeline.Read(opt.Lang, r) })
 	opt.MinEffect = cmp.Or(opt.MinEffect, 0.05)
 	c := &Comparison{l: opt.Lang, opt: opt}
 	if opt.NoiseFloor {
@@ -253,10 +250,7 @@ func CheckMetric(name string, metrics []results.Metric) error {
 	distance := func(m results.Metric) int { return levenshtein.ComputeDistance(name, m.Name) }
 	all := slices.Clone(metrics)
 	slices.SortStableFunc(all, func(a, b results.Metric) int { return distance(a) - distance(b) })
-	var near []string
-	for _, m := range all[:min(3, len(all))] {
-		near = append(near, locale.Clean(m.Name))
-	}
+	near := present.Map(all[:min(3, len(all))], func(m results.Metric) string { return locale.Clean(m.Name) })
 	return i18n.Errorf("%w: %s; similar names are %s", ErrNoMetric, locale.Clean(name), strings.Join(near, ", "))
 }
 

@@ -17,10 +17,7 @@ import (
 )
 
 func (c *Comparison) document() *doc.Document {
-	var labels []string
-	for _, s := range c.variants {
-		labels = append(labels, s.label)
-	}
+	labels := present.Map(c.variants, labelOf)
 	run := c.variants[0].runs[0].Run
 	v := &doc.Document{
 		Lang: c.l, Kind: c.l.Sprintf("rmqbench comparison"), Title: titleOf(c.l, labels),
@@ -83,10 +80,7 @@ func (c *Comparison) variedSettings() string {
 }
 
 func (c *Comparison) runsFact() string {
-	var counts []string
-	for _, s := range c.variants {
-		counts = append(counts, strconv.Itoa(len(s.runs)))
-	}
+	counts := present.Map(c.variants, func(s *variant) string { return strconv.Itoa(len(s.runs)) })
 	if slices.Min(counts) == slices.Max(counts) {
 		return c.l.Sprintf("%s of each", counts[0])
 	}
@@ -540,10 +534,7 @@ func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
 		ratio, low, high := d.exportedRatio()
 		line = append(line, csvNumber(ratio), csvNumber(low), csvNumber(high), csvNumber(d.P), d.Result.String(), csvNumber(d.Detectable))
 	}
-	var values []string
-	for _, v := range of {
-		values = append(values, strconv.FormatFloat(v, 'g', 10, 64)) // may be +Inf
-	}
+	values := present.Map(of, func(v float64) string { return strconv.FormatFloat(v, 'g', 10, 64) }) // may be +Inf
 	return append(line, strings.Join(values, " "))
 }
 

@@ -20,22 +20,13 @@ func (s *variant) promised() *results.Run {
 
 // describeUnequalPromises returns a sentence if an acknowledgement does not mean the same in all variants, or else "".
 func (c *Comparison) describeUnequalPromises() string {
-	var levels []string
-	labels := map[string][]string{}
-	for _, s := range c.variants {
-		if r := s.promised(); r != nil {
-			level := present.DurabilityLevel(c.l, r.Profile.Durability)
-			if labels[level] == nil {
-				levels = append(levels, level)
-			}
-			labels[level] = append(labels[level], s.label)
-		}
-	}
+	known := slices.DeleteFunc(slices.Clone(c.variants), func(s *variant) bool { return s.promised() == nil })
+	level := func(s *variant) string { return present.DurabilityLevel(c.l, s.promised().Profile.Durability) }
+	levels := present.Map(present.Group(known, level), func(alike []*variant) string {
+		return level(alike[0]) + c.l.Sprintf(" (%s)", c.l.List(present.Map(alike, labelOf)))
+	})
 	if len(levels) < 2 {
 		return ""
-	}
-	for i, level := range levels {
-		levels[i] += c.l.Sprintf(" (%s)", c.l.List(labels[level]))
 	}
 	return c.l.Sprintf("The promises are unequal: durability is %s.", c.l.List(levels))
 }

@@ -34,15 +34,11 @@ func faultKind(l locale.Language, f *results.Fault) string {
 
 // faultKinds lists the kinds of faults in all runs, in order of appearance.
 func (c *Comparison) faultKinds() []string {
-	var kinds []string
+	var all []*results.Fault
 	for _, s := range c.variants {
-		for _, f := range s.faults("") {
-			if k := faultKind(c.l, f); !slices.Contains(kinds, k) {
-				kinds = append(kinds, k)
-			}
-		}
+		all = append(all, s.faults("")...)
 	}
-	return kinds
+	return present.Distinct(all, func(f *results.Fault) string { return faultKind(c.l, f) })
 }
 
 // observedFaults returns the faults of a kind that have observed steps. The empty kind matches all.

@@ -3,6 +3,7 @@ package compare
 import (
 	"math"
 
+	"rmqbench/report/internal/present"
 	"rmqbench/results"
 )
 
@@ -36,16 +37,15 @@ type DifferenceData struct {
 // Data returns the conclusion and all differences. result is the verdict on the runs, and may be empty.
 func (c *Comparison) Data(result results.Result) Data {
 	out := Data{Result: result, Conclusion: c.Conclusion(), Warnings: append([]string{}, c.Warnings()...), Differences: []DifferenceData{}}
-	for _, s := range c.variants {
-		out.Variants = append(out.Variants, s.label)
-	}
+	out.Variants = present.Map(c.variants, labelOf)
 	for _, d := range c.Differences() {
 		ratio, low, high := d.exportedRatio()
 		out.Differences = append(out.Differences, DifferenceData{
 			Metric: d.Metric.Name, Unit: d.Metric.Unit, Better: d.Metric.Better.String(), Variant: d.Variant,
-			BaseMedian: jsonNumber(d.Base), Median: jsonNumber(d.Other), BaseValues: jsonNumbers(d.BaseRuns), Values: jsonNumbers(d.Runs),
-			Ratio: jsonNumber(ratio), RatioLow: jsonNumber(low), RatioHigh: jsonNumber(high),
-			P: jsonNumber(d.P), Detectable: jsonNumber(d.Detectable), Result: d.Result.String(),
+			BaseMedian: present.Finite(d.Base), Median: present.Finite(d.Other),
+			BaseValues: present.Map(d.BaseRuns, present.Finite), Values: present.Map(d.Runs, present.Finite),
+			Ratio: present.Finite(ratio), RatioLow: present.Finite(low), RatioHigh: present.Finite(high),
+			P: present.Finite(d.P), Detectable: present.Finite(d.Detectable), Result: d.Result.String(),
 		})
 	}
 	return out
@@ -60,18 +60,4 @@ func (d Difference) exportedRatio() (ratio, low, high float64) {
 		return d.Ratio, unknown, unknown
 	}
 	return d.Ratio, d.Low, d.High
-}
-
-func jsonNumber(v float64) *float64 {
-	if math.IsInf(v, 0) || math.IsNaN(v) {
-		return nil
-	}
-	return &v
-}
-
-func jsonNumbers(values []float64) (all []*float64) {
-	for _, v := range values {
-		all = append(all, jsonNumber(v))
-	}
-	return all
 }

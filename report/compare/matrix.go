@@ -77,10 +77,7 @@ func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension
 	best, worst := first.values[m.Name], last.values[m.Name]
 	known := map[string]int{}
 	for _, s := range c.variants {
-		var head []any
-		for _, f := range rows {
-			head = append(head, formatValue(c.l, f.value(s)))
-		}
+		head := present.Map(rows, func(f dimension) any { return formatValue(c.l, f.value(s)) })
 		key := fmt.Sprintf("%q", head)
 		if _, ok := known[key]; !ok {
 			known[key] = len(t.Rows)
@@ -140,10 +137,7 @@ func (c *Comparison) extremesConclusion(m results.Metric) (mark, word, sentence 
 // bestAndWorst returns the best and the worst variant, and their difference corrected for multiple comparisons.
 func (c *Comparison) bestAndWorst(m results.Metric) (best, worst *variant, e stats.Effect) {
 	inOrder := c.rankVariants(m)
-	var all [][]float64
-	for _, s := range inOrder {
-		all = append(all, s.values[m.Name])
-	}
+	all := present.Map(inOrder, func(s *variant) []float64 { return s.values[m.Name] })
 	e = stats.CompareExtremes(all, 0, len(all)-1, stats.Options{Better: m.Better, MinEffect: c.opt.MinEffect})
 	if slices.ContainsFunc(inOrder, func(s *variant) bool { return s.lacks(m) }) {
 		e.Result = stats.TooFew

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
 	"rmqbench/report/tty"
 )
 
@@ -32,11 +33,6 @@ func (t Table) Text() string {
 }
 
 func (t Table) toDoc() doc.Table {
-	table := doc.Table{TextColumns: 1, Head: t[0], Rows: make([]doc.Row, len(t)-1)}
-	for i, texts := range t[1:] {
-		for _, text := range texts {
-			table.Rows[i].Cells = append(table.Rows[i].Cells, doc.Plain(text))
-		}
-	}
-	return table
+	rows := present.Map(t[1:], func(texts []string) doc.Row { return doc.Row{Cells: present.Map(texts, doc.Plain)} })
+	return doc.Table{TextColumns: 1, Head: t[0], Rows: rows}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
 	"rmqbench/report/stats"
@@ -99,15 +100,7 @@ func settingOf(r *results.Run, key string) string {
 }
 
 // values returns the distinct values of the dimension, in the order of the variants.
-func (f dimension) values(variants []*variant) []string {
-	var all []string
-	for _, s := range variants {
-		if v := f.value(s); !slices.Contains(all, v) {
-			all = append(all, v)
-		}
-	}
-	return all
-}
+func (f dimension) values(variants []*variant) []string { return present.Distinct(variants, f.value) }
 
 func (f dimension) value(s *variant) string { return locale.Clean(f.of(&s.runs[0].Run)) }
 
@@ -121,10 +114,7 @@ func formatValue(l locale.Language, value string) string {
 // nameVariants gives each variant the first label that is unique: its dimensions, its series, its start time,
 // or its run ID.
 func (c *Comparison) nameVariants() {
-	series := map[string]bool{}
-	for _, s := range c.variants {
-		series[seriesDir(s.runs[0])] = true
-	}
+	series := present.Distinct(c.variants, func(s *variant) string { return seriesDir(s.runs[0]) })
 	names := []func(*variant) string{c.shortName, c.nameByDimensions}
 	if len(series) == len(c.variants) && len(c.variants[0].runs) > 1 {
 		names = append(names, func(s *variant) string { return target(s) + " " + filepath.Base(seriesDir(s.runs[0])) })
@@ -134,12 +124,10 @@ func (c *Comparison) nameVariants() {
 	}
 	names = append(names, func(s *variant) string { return s.runs[0].Run.ID })
 	for _, name := range names {
-		seen := map[string]bool{}
 		for _, s := range c.variants {
 			s.label = locale.Clean(name(s))
-			seen[s.label] = true
 		}
-		if len(seen) == len(c.variants) {
+		if len(present.Distinct(c.variants, labelOf)) == len(c.variants) {
 			return
 		}
 	}
@@ -147,6 +135,8 @@ func (c *Comparison) nameVariants() {
 		s.label = fmt.Sprintf("%s (%d)", s.label, i+1)
 	}
 }
+
+func labelOf(s *variant) string { return s.label }
 
 func target(s *variant) string { return s.runs[0].Run.Profile.Name }
 
@@ -225,17 +215,8 @@ func versionKeys() func(*timeline.Timeline) string {
 // by series; failing that, by their effective settings, which someone may have changed in the cluster between
 // runs; failing that, each run is a variant.
 func (c *Comparison) groupRuns(all []*timeline.Timeline) {
-	by := func(key func(*timeline.Timeline) string) (variants []*variant) {
-		known := map[string]*variant{}
-		for _, g := range all {
-			k := key(g)
-			if known[k] == nil {
-				known[k] = &variant{}
-				variants = append(variants, known[k])
-			}
-			known[k].runs = append(known[k].runs, g)
-		}
-		return variants
+	by := func(key func(*timeline.Timeline) string) []*variant {
+		return present.Map(present.Group(all, key), func(runs []*timeline.Timeline) *variant { return &variant{runs: runs} })
 	}
 	version := versionKeys()
 	c.variants = by(func(g *timeline.Timeline) string { return runKey(&g.Run, version(g)) })

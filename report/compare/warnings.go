@@ -102,12 +102,7 @@ func Machine(e results.Environment) string {
 
 // warnIfDifferent returns a sentence when of is not the same for all runs.
 func warnIfDifferent(l locale.Language, all []*timeline.Timeline, what, means string, of func(*results.Run) string) []string {
-	var values []string
-	for _, g := range all {
-		if v := present.OrUnknown(l, of(&g.Run)); !slices.Contains(values, v) {
-			values = append(values, v)
-		}
-	}
+	values := present.Distinct(all, func(g *timeline.Timeline) string { return present.OrUnknown(l, of(&g.Run)) })
 	if len(values) < 2 {
 		return nil
 	}

@@ -339,10 +339,7 @@ func (g *Gate) inconclusiveReason(l locale.Language) string {
 	if g.checksNothing() {
 		return l.Sprintf("Nothing was checked: the workload sets no thresholds, and no --baseline was given.")
 	}
-	var names []string
-	for _, m := range g.inconclusiveMetrics() {
-		names = append(names, locale.Clean(m.Name))
-	}
+	names := present.Map(g.inconclusiveMetrics(), func(m metric) string { return locale.Clean(m.Name) })
 	return l.Sprintf("A regression cannot be ruled out in %s. Add runs, use a quieter machine, or raise --min-effect or the minEffect of these metrics in the baseline.",
 		abridgedList(l, names))
 }

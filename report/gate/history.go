@@ -132,15 +132,12 @@ func (h *History) disambiguateNames() {
 		func(s *historySeries) []string { return []string{fmt.Sprintf("seed=%d", s.Workload.Seed)} },
 		func(s *historySeries) []string { return []string{"sha256=" + present.ShortHash(s.Workload.SHA256)} },
 	} {
-		alike := map[string][]*historySeries{}
-		for _, s := range h.series {
-			alike[s.name()] = append(alike[s.name()], s)
-		}
-		for _, s := range h.series {
-			others := alike[s.name()]
-			for _, v := range of(s) {
-				if slices.ContainsFunc(others, func(o *historySeries) bool { return !slices.Contains(of(o), v) }) {
-					s.distinctions = append(s.distinctions, locale.Clean(strings.TrimPrefix(v, "broker.")))
+		for _, others := range present.Group(h.series, (*historySeries).name) {
+			for _, s := range others {
+				for _, v := range of(s) {
+					if slices.ContainsFunc(others, func(o *historySeries) bool { return !slices.Contains(of(o), v) }) {
+						s.distinctions = append(s.distinctions, locale.Clean(strings.TrimPrefix(v, "broker.")))
+					}
 				}
 			}
 		}
@@ -212,16 +209,10 @@ func (h *History) JSON(w io.Writer) error {
 		Series []series `json:"series"`
 		Left   []string `json:"leftOut"`
 	}{HistorySchema, []series{}, []string{}}
-	finite := func(v float64) *float64 {
-		if math.IsInf(v, 0) {
-			return nil
-		}
-		return &v
-	}
 	for _, s := range h.series {
 		one := series{s.Baseline, []change{}, append([]string{}, s.inconclusive...)}
 		for _, c := range s.changes {
-			one.Changes = append(one.Changes, change{c.metric.Name, s.Runs[c.At].ID, c.At, finite(c.Base), finite(c.Other), c.isRegression()})
+			one.Changes = append(one.Changes, change{c.metric.Name, s.Runs[c.At].ID, c.At, present.Finite(c.Base), present.Finite(c.Other), c.isRegression()})
 		}
 		out.Series = append(out.Series, one)
 	}

@@ -4,7 +4,6 @@ import (
 	"encoding/xml"
 	"fmt"
 	"io"
-	"math"
 	"strings"
 	"time"
 
@@ -153,18 +152,10 @@ func (g *Gate) metricCases() (cases []junitCase) {
 }
 
 func (m *metric) formatValues() string {
-	text := func(all []float64) string {
-		var out []string
-		for _, v := range all {
-			if math.IsNaN(v) {
-				out = append(out, locale.None)
-				continue
-			}
-			out = append(out, present.MetricOrError(locale.English, definition(&m.BaselineMetric), v).Text)
-		}
-		return strings.Join(out, ", ")
+	text := func(v float64) string {
+		return present.Median(locale.English, definition(&m.BaselineMetric), []float64{v}).Text
 	}
-	return "before: " + text(m.Numbers()) + "\nnow: " + text(m.now)
+	return "before: " + strings.Join(present.Map(m.Numbers(), text), ", ") + "\nnow: " + strings.Join(present.Map(m.now, text), ", ")
 }
 
 // maxAnnotations is how many of a kind GitHub shows for a step.

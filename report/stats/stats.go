@@ -174,12 +174,7 @@ func Median(values []float64) float64 {
 }
 
 func sorted(values []float64) []float64 {
-	out := make([]float64, 0, len(values))
-	for _, v := range values {
-		if !math.IsNaN(v) && !math.IsInf(v, -1) {
-			out = append(out, v)
-		}
-	}
+	out := slices.DeleteFunc(slices.Clone(values), func(v float64) bool { return math.IsNaN(v) || math.IsInf(v, -1) })
 	slices.Sort(out)
 	return out
 }

@@ -93,6 +93,14 @@ func OrZero(n *int64) int64 {
 	return *n
 }
 
+// Finite returns a number for JSON: nil if it is infinite or NaN.
+func Finite(v float64) *float64 {
+	if math.IsInf(v, 0) || math.IsNaN(v) {
+		return nil
+	}
+	return &v
+}
+
 // OrUnknown returns s cleaned, or "not known" if it is empty.
 func OrUnknown(l locale.Language, s string) string {
 	if s == "" {
@@ -117,11 +125,7 @@ func FleetArgs(n int, image string) (args []string) {
 
 // Command joins arguments to a command line that can be pasted into a shell.
 func Command(args []string) string {
-	words := make([]string, len(args))
-	for i, arg := range args {
-		words[i] = shellQuote(locale.Clean(arg))
-	}
-	return strings.Join(words, " ")
+	return strings.Join(Map(args, func(arg string) string { return shellQuote(locale.Clean(arg)) }), " ")
 }
 
 // shellQuote makes s one word of a shell.
