@@ -89,7 +89,7 @@ func TestPrintLimits(t *testing.T) {
 func TestWarnIfBusy(t *testing.T) {
 	t.Parallel()
 	var errs strings.Builder
-	s := &state{stderr: &errs, lang: language{locale.English}}
+	s := &state{stderr: &errs, lang: locale.English}
 	s.warnIfBusy(0.01)
 	if errs.Len() > 0 {
 		t.Errorf("a quiet machine: %s", &errs)

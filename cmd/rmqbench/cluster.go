@@ -110,26 +110,20 @@ func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 		}
 		w.Printf("%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, n.Kind, i18n.Term(n.Role), pid, n.Address, epoch, lag)
 	}
-	if err := s.printf("%s", i18n.Table(w.Message())); err != nil {
-		return err
-	}
+	lines := []i18n.Message{i18n.Table(w.Message())}
 	for _, n := range status.Nodes {
-		if n.Endpoints == nil {
-			continue
-		}
-		if err := s.printf("endpoints of %s: %s (gRPC), %s (remoting)\n", n.Name, n.Endpoints[profiles.GRPC], n.Endpoints[profiles.Remoting]); err != nil {
-			return err
+		if e := n.Endpoints; e != nil {
+			lines = append(lines, i18n.Sprintf("endpoints of %s: %s (gRPC), %s (remoting)\n", n.Name, e[profiles.GRPC], e[profiles.Remoting]))
 		}
 	}
 	for _, f := range status.Faults {
-		if err := s.printf("fault: %s\n", f); err != nil {
-			return err
-		}
+		lines = append(lines, i18n.Sprintf("fault: %s\n", f))
 	}
+	err := s.printf("%s", i18n.Join(lines, ""))
 	if !status.Problem.IsZero() {
-		s.logf("%s\n", status.Problem)
+		s.note(status.Problem)
 	}
-	return nil
+	return err
 }
 
 func newClusterDown(s *state, dir *string) *cobra.Command {

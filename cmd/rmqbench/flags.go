@@ -177,10 +177,10 @@ const driverHelp = "`NAME` of the driver: client-go (what applications see) or w
 type percentiles []string
 
 func (p *percentiles) register(flags *pflag.FlagSet) {
-	flags.Var(p, "percentiles", "`LIST` of further percentiles to show, for example p75,p99.99")
+	flags.Func("percentiles", "`LIST` of further percentiles to show, for example p75,p99.99", p.add)
 }
 
-func (p *percentiles) Set(list string) error {
+func (p *percentiles) add(list string) error {
 	for name := range strings.SplitSeq(list, ",") {
 		name = "p" + strings.TrimPrefix(strings.TrimSpace(name), "p")
 		if _, ok := results.Percentile(name); !ok {
@@ -190,9 +190,6 @@ func (p *percentiles) Set(list string) error {
 	}
 	return nil
 }
-
-func (p *percentiles) String() string { return strings.Join(*p, ",") }
-func (p *percentiles) Type() string   { return "string" }
 
 // registerRunFlags adds the flags that mean the same in every command that makes runs. Call it after the others.
 func (s *state) registerRunFlags(cmd *cobra.Command, f *runFlags) {

@@ -14,28 +14,21 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// language is the pflag.Value of --lang.
-type language struct{ locale.Language }
-
-// Set accepts both "zh" and "zh_CN.UTF-8".
-func (l *language) Set(name string) error {
+// setLanguage takes the value of --lang. It accepts both "zh" and "zh_CN.UTF-8".
+func (s *state) setLanguage(name string) error {
 	parsed, err := locale.ParseLanguage(name)
-	l.Language = cmp.Or(parsed, l.Language)
+	s.lang = cmp.Or(parsed, s.lang)
 	return err
 }
 
-func (l *language) String() string { return string(l.Language) }
-
-func (l *language) Type() string { return "language" }
-
-// find sets the language before the flags are parsed, so that it applies to help and to errors in earlier flags.
+// findLanguage sets the language before the flags are parsed, so that it applies to help and to errors in earlier flags.
 // The parser reports a wrong value later.
-func (l *language) find(args []string) {
+func (s *state) findLanguage(args []string) {
 	for i, arg := range args {
 		if name, ok := strings.CutPrefix(arg, "--lang="); ok {
-			_ = l.Set(name)
+			_ = s.setLanguage(name)
 		} else if arg == "--lang" && i+1 < len(args) {
-			_ = l.Set(args[i+1])
+			_ = s.setLanguage(args[i+1])
 		} else if arg == "--" {
 			return
 		}
@@ -45,8 +38,8 @@ func (l *language) find(args []string) {
 // language returns the user's language: that of --lang, or else of the locale. Machine-readable output does
 // not depend on it.
 func (s *state) language() locale.Language {
-	if s.lang.Language != "" || s.getenv == nil {
-		return s.lang.Language
+	if s.lang != "" || s.getenv == nil {
+		return s.lang
 	}
 	l, err := locale.ParseLanguage(cmp.Or(s.getenv("LC_ALL"), s.getenv("LC_MESSAGES"), s.getenv("LANG")))
 	if err != nil { // C, POSIX, or a language without a translation

@@ -77,12 +77,12 @@ type state struct {
 	// mayDownload allows downloading Java jars to validate settings against.
 	mayDownload bool
 
-	stop    *interrupts // set by main
-	summary string      // printed last, after any error
-	noColor bool        // --no-color
-	verbose bool        // --verbose
-	yes     bool        // --yes
-	lang    language
+	stop    *interrupts     // set by main
+	summary string          // printed last, after any error
+	noColor bool            // --no-color
+	verbose bool            // --verbose
+	yes     bool            // --yes
+	lang    locale.Language // --lang
 
 	runs      *runner.History // set by main
 	confirmed []string        // what the user has consented to
@@ -93,7 +93,7 @@ func (s *state) main(ctx context.Context) int {
 	s.stdout, s.stderr = terminal.NewWriter(s.stdout), terminal.NewWriter(s.stderr)
 	s.stop, s.runs = s.newInterrupts(ctx), new(runner.History)
 	defer s.stop.release()
-	s.lang.find(s.args)
+	s.findLanguage(s.args)
 	root := newRoot(s)
 	if s.language() != locale.English {
 		translateHelp(root, s.translate)

@@ -189,11 +189,10 @@ func createTemp(path string) (*os.File, error) {
 func publishTemp(temp, path string) error {
 	tempFiles.Lock() // makes both steps atomic with respect to a signal
 	defer tempFiles.Unlock()
-	own, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-	if err != nil {
+	if err := createFile(path, ""); err != nil {
 		return err
 	}
-	return errors.Join(own.Close(), os.Rename(temp, path))
+	return os.Rename(temp, path)
 }
 
 func removeTempFiles() {

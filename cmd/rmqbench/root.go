@@ -63,8 +63,8 @@ func newRoot(s *state) *cobra.Command {
 	root.Flags().BoolVarP(&version, "version", "v", false, "print the versions, as the command version does")
 	root.PersistentFlags().BoolVar(&s.noColor, "no-color", false,
 		"disable colors; they are also off if NO_COLOR is set or the output is not a terminal")
-	root.PersistentFlags().Var(new(language), "lang", // language.find has read it
-		"`LANGUAGE` of reports, help and messages: en or zh (default from LC_ALL or LANG)")
+	root.PersistentFlags().Func("lang",
+		"`LANGUAGE` of reports, help and messages: en or zh (default from LC_ALL or LANG)", s.setLanguage)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		e, unknown := errors.AsType[*pflag.NotExistError](err)
 		if err = parserError(err); unknown {
