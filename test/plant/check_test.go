@@ -143,21 +143,3 @@ func TestRejectionsAreCompared(t *testing.T) {
 		t.Error("no refusals were no difference")
 	}
 }
-
-func TestTable(t *testing.T) {
-	t.Parallel()
-	table := [][]string{{"planted", "", "found"}, {"lost", "ten", "10"}}
-	var md, text strings.Builder
-	if err := writeTable(&md, table, true); err != nil {
-		t.Fatal(err)
-	}
-	if err := writeTable(&text, table, false); err != nil {
-		t.Fatal(err)
-	}
-	if want := "| planted |  | found |\n|---|---|--:|\n| lost | ten | 10 |\n\n"; md.String() != want {
-		t.Errorf("Markdown:\n%s", md.String())
-	}
-	if want := "planted       found\nlost     ten  10\n\n"; text.String() != want {
-		t.Errorf("text:\n%q", text.String())
-	}
-}

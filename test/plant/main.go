@@ -13,15 +13,14 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
+
+	"rmqbench/report/compare"
 
 	"rmqbench/results"
 )
@@ -32,10 +31,10 @@ func main() {
 	flag.Parse()
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	diffs, err := compare(ctx, remotingDrivers, *short, *markdown, os.Stdout, os.Stderr)
+	diffs, err := compareDrivers(ctx, remotingDrivers, *short, *markdown)
 	if err == nil {
 		var more []string
-		more, err = compare(ctx, grpcDrivers, *short, *markdown, os.Stdout, os.Stderr)
+		more, err = compareDrivers(ctx, grpcDrivers, *short, *markdown)
 		diffs = append(diffs, more...)
 	}
 	stop()
@@ -57,16 +56,16 @@ const none = "–"
 // timeTries bounds the runs of a latency scenario on a noisy machine.
 const timeTries = 5
 
-// compare runs every scenario with two drivers, prints the tables to out, and returns the differences from what was planted.
-func compare(ctx context.Context, drivers []string, short, markdown bool, out, progress io.Writer) (diffs []string, err error) {
+// compareDrivers runs every scenario with two drivers, prints the tables, and returns the differences from what was planted.
+func compareDrivers(ctx context.Context, drivers []string, short, markdown bool) (diffs []string, err error) {
 	a, b := drivers[0], drivers[1]
-	times := [][]string{{
+	times := compare.Table{{
 		"planted", "", "calculated", a + ", from intended", a + ", from call", b + ", from intended", b + ", from call",
 		"closed loop, " + a, "closed loop, " + b,
 	}}
-	counts := [][]string{{"planted", "", a + ": planted", "reported", "named", b + ": planted", "reported", "named"}}
+	counts := compare.Table{{"planted", "", a + ": planted", "reported", "named", b + ": planted", "reported", "named"}}
 	for _, s := range slices.Concat(latencyScenarios(short), delayScenarios(), countScenarios(), consistencyScenarios()) {
-		rows, differs, err := s.rows(ctx, drivers, progress)
+		rows, differs, err := s.rows(ctx, drivers)
 		if err != nil {
 			return nil, err
 		}
@@ -77,16 +76,16 @@ func compare(ctx context.Context, drivers []string, short, markdown bool, out, p
 		}
 		diffs = append(diffs, differs...)
 	}
-	for _, table := range [][][]string{times, counts} {
-		if err := writeTable(out, table, markdown); err != nil {
-			return nil, err
-		}
+	format := compare.Table.Text
+	if markdown {
+		format = compare.Table.Markdown
 	}
-	return diffs, nil
+	_, err = fmt.Printf("%s\n%s\n", format(times), format(counts))
+	return diffs, err
 }
 
 // rows measures one fault with each driver and makes its rows of the table.
-func (s *scenario) rows(ctx context.Context, drivers []string, progress io.Writer) (rows [][]string, diffs []string, err error) {
+func (s *scenario) rows(ctx context.Context, drivers []string) (rows [][]string, diffs []string, err error) {
 	rows = s.leadingCells()
 	tries := 1
 	if s.op != "" {
@@ -97,7 +96,7 @@ func (s *scenario) rows(ctx context.Context, drivers []string, progress io.Write
 		if err != nil {
 			return nil, nil, err
 		}
-		fmt.Fprintf(progress, "%s, %s: longest stall of the machine: %s\n", s.name, name, r.stall)
+		fmt.Fprintf(os.Stderr, "%s, %s: longest stall of the machine: %s\n", s.name, name, r.stall)
 		for _, w := range s.diff(r) {
 			diffs = append(diffs, fmt.Sprintf("%s, %s: %s", s.name, name, w))
 		}
@@ -118,7 +117,7 @@ func (s *scenario) rows(ctx context.Context, drivers []string, progress io.Write
 	if s.op == "" {
 		return rows, diffs, nil
 	}
-	return rows, diffs, s.addClosed(ctx, drivers, rows, progress)
+	return rows, diffs, s.addClosed(ctx, drivers, rows)
 }
 
 // leadingCells returns the leading cells: one row, or one for each percentile.
@@ -135,11 +134,11 @@ func (s *scenario) leadingCells() [][]string {
 }
 
 // addClosed adds what a closed loop measures of the same fault.
-func (s *scenario) addClosed(ctx context.Context, drivers []string, rows [][]string, progress io.Writer) error {
+func (s *scenario) addClosed(ctx context.Context, drivers []string, rows [][]string) error {
 	for _, name := range drivers {
 		l := &results.Latency{}
 		if s.op == results.OpSend {
-			fmt.Fprintf(progress, "%s, closed loop over %s\n", s.name, name)
+			fmt.Fprintf(os.Stderr, "%s, closed loop over %s\n", s.name, name)
 			var err error
 			if l, err = s.closedLoop(ctx, name); err != nil {
 				return err
@@ -184,23 +183,3 @@ func (s *scenario) namedCell(r *report) string {
 }
 
 func millis(d time.Duration) string { return fmt.Sprintf("%.1f ms", float64(d.Microseconds())/1000) }
-
-// writeTable prints a table, its first row as heading.
-func writeTable(out io.Writer, table [][]string, markdown bool) error {
-	if !markdown {
-		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-		for _, row := range table {
-			fmt.Fprintln(w, strings.Join(row, "\t"))
-		}
-		fmt.Fprintln(w)
-		return w.Flush()
-	}
-	for i, row := range table {
-		fmt.Fprintf(out, "| %s |\n", strings.Join(row, " | "))
-		if i == 0 {
-			fmt.Fprintf(out, "|---|---|%s\n", strings.Repeat("--:|", len(row)-2))
-		}
-	}
-	_, err := fmt.Fprintln(out)
-	return err
-}
