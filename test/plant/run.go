@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
@@ -179,52 +181,41 @@ func (s *scenario) closedLoop(ctx context.Context, name string) (*results.Latenc
 }
 
 func runClosedLoop(ctx context.Context, d driver.Driver, length time.Duration) (*results.Latency, error) {
-	responses := make([]chan driver.Result, closedSenders)
-	for i := range responses {
-		responses[i] = make(chan driver.Result, 1)
-	}
 	p, err := d.NewProducer(ctx, driver.ProducerConfig{
 		Group: "closed", Instance: "closed", Topic: topicName, MaxInFlight: closedSenders, Timeout: sendTimeout,
-		Done: func(m *driver.Message, r driver.Result) { responses[m.Producer] <- r },
+		Done: func(m *driver.Message, r driver.Result) { m.Token.(chan driver.Result) <- r },
 	})
 	if err != nil {
 		return nil, err
 	}
 	end := time.Now().Add(length)
 	hists := make([]*hdrhistogram.Histogram, closedSenders)
-	errs := make([]error, closedSenders)
-	var wg sync.WaitGroup
-	for i := range closedSenders {
-		wg.Go(func() { hists[i], errs[i] = runSender(p, i, responses[i], end) })
+	var senders errgroup.Group
+	for i := range hists {
+		hists[i] = results.NewHistogram()
+		senders.Go(func() error { return runSender(p, hists[i], end) })
 	}
-	wg.Wait()
-	if err := p.Close(ctx); err != nil {
-		return nil, err
+	err = errors.Join(senders.Wait(), p.Close(ctx))
+	for _, h := range hists[1:] {
+		hists[0].Merge(h)
 	}
-	all := results.NewHistogram()
-	for i, h := range hists {
-		if errs[i] != nil {
-			return nil, errs[i]
-		}
-		all.Merge(h)
-	}
-	l := results.LatencyOf(all)
-	return &l, nil
+	return new(results.LatencyOf(hists[0])), err
 }
 
-func runSender(p driver.Producer, number int, response <-chan driver.Result, end time.Time) (*hdrhistogram.Histogram, error) {
-	h := results.NewHistogram()
-	m := &driver.Message{Topic: topicName, Body: make([]byte, 256), Queue: -1, Producer: number}
+// runSender sends one message at a time until end, and records the latencies in h.
+func runSender(p driver.Producer, h *hdrhistogram.Histogram, end time.Time) error {
+	response := make(chan driver.Result, 1)
+	m := &driver.Message{Topic: topicName, Body: make([]byte, 256), Queue: -1, Token: response}
 	for time.Now().Before(end) {
 		m.Called = time.Now()
 		p.Send(m)
 		if r := <-response; r.Outcome != driver.Acked {
-			return nil, fmt.Errorf("a send was not acknowledged: %s %s", r.Outcome, r.Remark)
+			return fmt.Errorf("a send was not acknowledged: %s %s", r.Outcome, r.Remark)
 		}
 		if err := h.RecordValue(time.Since(m.Called).Microseconds()); err != nil {
-			return nil, err
+			return err
 		}
 		time.Sleep(closedThink)
 	}
-	return h, nil
+	return nil
 }
