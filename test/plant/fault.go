@@ -24,10 +24,8 @@ type pendingSend struct {
 
 // pendingSwap is a message that waits to be swapped with the next one of its key.
 type pendingSwap struct {
-	q      *queue
 	offset int64
 	m      protocol.Message
-	id     message
 }
 
 // send processes a send at once, or queues it while the fault holds it. Sends never overtake each other.
@@ -49,42 +47,19 @@ func (t *target) send(r *remoting.Request) {
 	}
 	w.releaseAt = now.Add(hold)
 	if t.heldSends = append(t.heldSends, w); len(t.heldSends) == 1 {
-		select {
-		case t.wake <- struct{}{}:
-		default:
-		}
+		t.after(hold, t.serveHeldSends)
 	}
 }
 
-// serveHeldSends processes the held sends, each at its time.
+// serveHeldSends processes the sends that are due, and schedules itself for the next one.
 func (t *target) serveHeldSends() {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	for {
-		select {
-		case <-t.wake:
-		case <-timer.C:
-		case <-t.stop:
+	for ; len(t.heldSends) > 0; t.heldSends = t.heldSends[1:] {
+		if wait := time.Until(t.heldSends[0].releaseAt); wait > 0 {
+			t.after(wait, t.serveHeldSends)
 			return
 		}
-		if wait, more := t.serveDue(); more {
-			timer.Reset(wait)
-		}
-	}
-}
-
-// serveDue processes the sends that are due, and returns the time until the next.
-func (t *target) serveDue() (wait time.Duration, more bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for len(t.heldSends) > 0 {
-		if wait = time.Until(t.heldSends[0].releaseAt); wait > 0 {
-			return wait, true
-		}
 		t.process(t.heldSends[0])
-		t.heldSends = t.heldSends[1:]
 	}
-	return 0, false
 }
 
 // process stores and acknowledges a send, unless the fault applies to it.
@@ -106,7 +81,7 @@ func (t *target) process(w *pendingSend) {
 		w.r.Error(rejectionCode, rejectionRemark)
 		return
 	}
-	defer t.servePops()
+	defer t.servePolls()
 	m := protocol.Message{
 		Body: bytes.Clone(w.r.Body), Properties: strings.Clone(h.Properties), BornTimestamp: h.BornTimestamp,
 		SysFlag: h.SysFlag, Flag: h.Flag,
@@ -168,7 +143,7 @@ func (t *target) applyFault(w *pendingSend, q *queue, m protocol.Message, id mes
 			w.reply(q, t.store(q, m))
 			return
 		}
-		s := &pendingSwap{q: q, offset: q.reserve(), m: m, id: id}
+		s := &pendingSwap{offset: q.reserve(), m: m}
 		t.swaps[swapKey(q, &m)] = s
 		w.reply(q, s.offset)
 	case lose:
@@ -214,13 +189,13 @@ func (t *target) storeTwice(q *queue, m protocol.Message, later bool) int64 {
 	return offset
 }
 
-// after calls f with t.mu held, after d.
+// after calls f with t.mu held, after d, and then serves the held polls.
 func (t *target) after(d time.Duration, f func()) {
 	time.AfterFunc(d, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		f()
-		t.servePops()
+		t.servePolls()
 	})
 }
 

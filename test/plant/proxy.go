@@ -8,7 +8,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -57,39 +56,26 @@ func (*target) groupConfig(r *remoting.Request) {
 	r.Error(protocol.RespSubscriptionGroupNotExist, "no such group")
 }
 
-// heldPop is a pop that waits for messages.
-type heldPop struct {
-	r      *remoting.Request
-	header protocol.PopMessageRequestHeader
-	until  time.Time
-}
-
 // pop holds a pop until there are messages. Popping commits them: the target ignores acks and never redelivers.
 func (t *target) pop(r *remoting.Request, h *protocol.PopMessageRequestHeader) {
-	t.pops = append(t.pops, &heldPop{r, *h, time.Now().Add(time.Duration(h.PollTime) * time.Millisecond)})
-	t.servePops()
-}
-
-// servePops responds to the held pops for which there are messages, and to those that have timed out.
-func (t *target) servePops() {
-	t.pops = slices.DeleteFunc(t.pops, func(p *heldPop) bool {
+	t.longPoll(time.Duration(h.PollTime)*time.Millisecond, func(expired bool) bool {
 		var body []byte
 		var starts []string
-		for _, q := range t.topics[p.header.Topic] {
-			key := offsetKey(p.header.ConsumerGroup, q.topic, q.number)
+		for _, q := range t.topics[h.Topic] {
+			key := offsetKey(h.ConsumerGroup, q.topic, q.number)
 			next := t.offsets[key]
 			starts = append(starts, fmt.Sprintf("0 %d %d", q.number, next))
-			h := protocol.PullMessageRequestHeader{ConsumerGroup: p.header.ConsumerGroup, QueueOffset: next, MaxMsgNums: math.MaxInt32}
-			body = append(body, q.read(&h, &next)...)
+			pull := protocol.PullMessageRequestHeader{ConsumerGroup: h.ConsumerGroup, QueueOffset: next, MaxMsgNums: math.MaxInt32}
+			body = append(body, q.read(&pull, &next)...)
 			t.offsets[key] = next
 		}
-		switch now := time.Now(); {
+		switch {
 		case len(body) > 0:
-			p.r.Reply(&protocol.Command{Body: body, Header: &protocol.PopMessageResponseHeader{
-				PopTime: now.UnixMilli(), InvisibleTime: p.header.InvisibleTime, StartOffsetInfo: strings.Join(starts, ";"),
+			r.Reply(&protocol.Command{Body: body, Header: &protocol.PopMessageResponseHeader{
+				PopTime: time.Now().UnixMilli(), InvisibleTime: h.InvisibleTime, StartOffsetInfo: strings.Join(starts, ";"),
 			}})
-		case now.After(p.until):
-			p.r.Error(protocol.RespPollingTimeout, "no message")
+		case expired:
+			r.Error(protocol.RespPollingTimeout, "no message")
 		default:
 			return false
 		}

@@ -12,7 +12,6 @@ type queue struct {
 	topic  string
 	number int32
 	slots  []slot
-	pulls  []*heldPull // held pulls
 
 	history history
 }
@@ -23,12 +22,6 @@ type slot struct {
 	lost   bool // it has its offset and is never delivered
 	late   bool // it is delivered after the next one
 	once   bool // it is lost once it has been delivered
-}
-
-type heldPull struct {
-	r      *remoting.Request
-	header protocol.PullMessageRequestHeader
-	until  time.Time
 }
 
 func newQueues(topic string, n int) (all []*queue) {
@@ -51,17 +44,12 @@ func (q *queue) reserve() int64 {
 	return int64(len(q.slots) - 1)
 }
 
-// fill puts a message into a slot and wakes the pulls that wait.
+// fill puts a message into a slot.
 func (q *queue) fill(offset int64, m protocol.Message, lost bool) {
 	m.Topic, m.QueueID, m.QueueOffset = q.topic, q.number, offset
 	m.PhysicalOffset = offset<<16 | int64(q.number)
 	m.BornHost, m.StoreHost, m.StoreTimestamp = host, host, time.Now().UnixMilli()
 	q.slots[offset] = slot{Message: m, filled: true, lost: lost, late: q.slots[offset].late, once: q.slots[offset].once}
-	pulls := q.pulls
-	q.pulls = nil
-	for _, p := range pulls {
-		q.serve(p)
-	}
 }
 
 func (q *queue) append(m protocol.Message) int64 {
@@ -71,7 +59,6 @@ func (q *queue) append(m protocol.Message) int64 {
 }
 
 func (t *target) pull(r *remoting.Request, h *protocol.PullMessageRequestHeader) {
-	p := &heldPull{r: r, header: *h}
 	if h.SysFlag&protocol.PullCommitOffset != 0 {
 		t.offsets[offsetKey(h.ConsumerGroup, h.Topic, h.QueueID)] = h.CommitOffset
 	}
@@ -80,38 +67,36 @@ func (t *target) pull(r *remoting.Request, h *protocol.PullMessageRequestHeader)
 		r.Error(protocol.RespTopicNotExist, "no such queue")
 		return
 	}
-	p.until = time.Now()
+	var timeout time.Duration
 	if h.SysFlag&protocol.PullSuspend != 0 {
-		p.until = p.until.Add(time.Duration(h.SuspendTimeoutMillis) * time.Millisecond)
+		timeout = time.Duration(h.SuspendTimeoutMillis) * time.Millisecond
 	}
-	q.serve(p)
+	t.longPoll(timeout, func(expired bool) bool { return q.serve(r, h, expired) })
 }
 
-// serve responds to a pull, or holds it if there is no message.
-func (q *queue) serve(p *heldPull) {
-	h := &p.header
-	resp := &protocol.PullMessageResponseHeader{MaxOffset: int64(len(q.slots)), NextBeginOffset: h.QueueOffset}
-	if h.QueueOffset < 0 || h.QueueOffset > int64(len(q.slots)) {
-		resp.NextBeginOffset = min(max(0, h.QueueOffset), int64(len(q.slots)))
-		p.r.Reply(&protocol.Command{Status: protocol.RespPullOffsetMoved, Header: resp})
-		return
+// serve responds to a pull, unless that has to wait for a message.
+func (q *queue) serve(r *remoting.Request, h *protocol.PullMessageRequestHeader, expired bool) (responded bool) {
+	end := int64(len(q.slots))
+	header := &protocol.PullMessageResponseHeader{MaxOffset: end, NextBeginOffset: h.QueueOffset}
+	resp := &protocol.Command{Header: header, Body: q.read(h, &header.NextBeginOffset)}
+	switch {
+	case h.QueueOffset < 0 || h.QueueOffset > end:
+		resp.Status, header.NextBeginOffset = protocol.RespPullOffsetMoved, min(max(0, h.QueueOffset), end)
+	case len(resp.Body) > 0:
+	case h.SysFlag&protocol.PullSuspend == 0 && header.NextBeginOffset > h.QueueOffset:
+		resp.Status = protocol.RespPullRetryImmediately
+	case expired:
+		resp.Status, header.NextBeginOffset = protocol.RespPullNotFound, h.QueueOffset
+	default:
+		return false
 	}
-	body := q.read(h, &resp.NextBeginOffset)
-	if len(body) == 0 && h.SysFlag&protocol.PullSuspend == 0 && resp.NextBeginOffset > h.QueueOffset {
-		p.r.Reply(&protocol.Command{Status: protocol.RespPullRetryImmediately, Header: resp})
-		return
-	}
-	if len(body) > 0 {
-		p.r.Reply(&protocol.Command{Header: resp, Body: body})
-		return
-	}
-	q.pulls = append(q.pulls, p)
-	q.expire(time.Now())
+	r.Reply(resp)
+	return true
 }
 
 // read returns the records from an offset on and advances next. It skips lost ones and stops at an empty slot.
 func (q *queue) read(h *protocol.PullMessageRequestHeader, next *int64) (body []byte) {
-	filled := func(offset int64) bool { return offset < int64(len(q.slots)) && q.slots[offset].filled }
+	filled := func(offset int64) bool { return offset >= 0 && offset < int64(len(q.slots)) && q.slots[offset].filled }
 	consumer := h.ConsumerGroup == groupName // the other reader is the read-back
 	serve := func(s *slot) {
 		body = protocol.AppendMessage(body, &s.Message)
@@ -137,21 +122,6 @@ func (q *queue) read(h *protocol.PullMessageRequestHeader, next *int64) (body []
 		*next = offset + 1
 	}
 	return body
-}
-
-// expire responds to the held pulls that have timed out.
-func (q *queue) expire(now time.Time) {
-	left := q.pulls[:0]
-	for _, p := range q.pulls {
-		if now.Before(p.until) {
-			left = append(left, p)
-			continue
-		}
-		p.r.Reply(&protocol.Command{Status: protocol.RespPullNotFound, Header: &protocol.PullMessageResponseHeader{
-			NextBeginOffset: p.header.QueueOffset, MaxOffset: int64(len(q.slots)),
-		}})
-	}
-	q.pulls = left
 }
 
 // reordered lists the messages that come after a later one of their producer and key.

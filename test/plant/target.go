@@ -15,9 +15,8 @@ import (
 )
 
 const (
-	clusterName   = "plant-cluster"
-	brokerName    = "broker-a"
-	sweepInterval = 500 * time.Millisecond
+	clusterName = "plant-cluster"
+	brokerName  = "broker-a"
 )
 
 // target is an in-memory name server and broker on a real socket, with one planted fault. It implements what
@@ -26,9 +25,6 @@ type target struct {
 	addr   string
 	server *remoting.Server
 	fault  fault
-	stop   chan struct{}
-	loops  sync.WaitGroup
-	wake   chan struct{} // signals that a send is held
 
 	mu      sync.Mutex
 	topics  map[string][]*queue
@@ -36,7 +32,7 @@ type target struct {
 	groups  map[string]protocol.SubscriptionGroupConfig
 	offsets map[string]int64 // group|topic|queue
 
-	pops []*heldPop
+	polls []func() (responded bool) // the held pulls and pops
 
 	stopProxy func() // nil without a proxy
 
@@ -54,7 +50,7 @@ var host = netip.MustParseAddrPort("127.0.0.1:10911")
 // startTarget starts a target that plants f.
 func startTarget(f fault) (*target, error) {
 	t := &target{
-		fault: f, stop: make(chan struct{}), wake: make(chan struct{}, 1),
+		fault:  f,
 		topics: map[string][]*queue{}, members: map[string]map[string]*remoting.Conn{},
 		groups: map[string]protocol.SubscriptionGroupConfig{}, offsets: map[string]int64{},
 		swaps: map[string]*pendingSwap{}, arrived: map[message]int{},
@@ -71,8 +67,6 @@ func startTarget(f fault) (*target, error) {
 		return nil, fmt.Errorf("target: %w", err)
 	}
 	t.addr = addr.String()
-	t.loops.Go(t.serveHeldSends)
-	t.loops.Go(t.sweep)
 	return t, nil
 }
 
@@ -80,9 +74,7 @@ func (t *target) Close() {
 	if t.stopProxy != nil {
 		t.stopProxy()
 	}
-	close(t.stop)
 	t.server.Close() //nolint:errcheck // it says that it did not wait
-	t.loops.Wait()
 }
 
 func (t *target) handlers() map[protocol.RequestCode]remoting.Handler {
@@ -207,25 +199,18 @@ func (t *target) allGroups(r *remoting.Request) {
 	replyJSON(r, &protocol.SubscriptionGroupTable{SubscriptionGroupTable: t.groups})
 }
 
-// sweep times out held pulls and pops.
-func (t *target) sweep() {
-	tick := time.NewTicker(sweepInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case now := <-tick.C:
-			t.mu.Lock()
-			for _, queues := range t.topics {
-				for _, q := range queues {
-					q.expire(now)
-				}
-			}
-			t.servePops()
-			t.mu.Unlock()
-		case <-t.stop:
-			return
-		}
+// longPoll calls respond now, and again whenever messages may have been stored, until it reports that it has responded.
+// It must respond once the timeout has expired.
+func (t *target) longPoll(timeout time.Duration, respond func(expired bool) bool) {
+	expired := timeout <= 0
+	if !respond(expired) {
+		t.polls = append(t.polls, func() bool { return respond(expired) })
+		t.after(timeout, func() { expired = true })
 	}
+}
+
+func (t *target) servePolls() {
+	t.polls = slices.DeleteFunc(t.polls, func(respond func() bool) bool { return respond() })
 }
 
 func (t *target) GroundTruth() groundTruth {
