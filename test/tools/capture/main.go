@@ -55,7 +55,7 @@ func capture(ctx context.Context, logFile, out string) error {
 	}
 	defer log.Close()
 	rec := newRecorder(work)
-	sessions := []session{
+	sessions := []*session{
 		{encoding: "JSON"},
 		{encoding: "ROCKETMQ", settings: "enabledAppendPropCRC=true\nforceRegister=false\nuseServerSideResetOffset=false\n"},
 	}

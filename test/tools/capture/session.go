@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/profiles"
@@ -25,12 +28,14 @@ type session struct {
 	rec            *recorder
 
 	namesrv, broker string // the addresses of the proxies
-	nodes           []*exec.Cmd
+	nodes           sync.WaitGroup
 	listeners       []net.Listener
 }
 
 func (s *session) run(ctx context.Context) error {
-	defer s.stop()
+	ctx, stopNodes := context.WithCancel(ctx)
+	defer s.close()
+	defer stopNodes()
 	s.rec.label.Store("java broker")
 	if err := s.startNamesrv(ctx); err != nil {
 		return err
@@ -104,27 +109,32 @@ func (s *session) startProxy(name, target, addr string) (string, error) {
 	return l.Addr().String(), nil
 }
 
-// startNode starts a Java server and waits for its ready line.
+// startNode starts a Java server and waits for its ready line. The server runs until ctx ends.
 func (s *session) startNode(ctx context.Context, name, conf string) error {
 	file, err := s.writeFile(name, name+".conf", []byte(conf))
 	if err != nil {
 		return err
 	}
 	cmd := s.java(ctx, filepath.Dir(file), nil, javadist.MainClass(name), "-c", file)
-	ready := &readyWriter{to: s.log, line: "boot success", done: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr = ready, s.log
-	if err := cmd.Start(); err != nil {
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay, cmd.Stderr = 20*time.Second, s.log
+	output, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
 		return err
 	}
-	s.nodes = append(s.nodes, cmd)
-	select {
-	case <-ready.done:
-		return nil
-	case <-time.After(time.Minute):
-		return fmt.Errorf("%s did not start within a minute", name)
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	var ready atomic.Bool
+	s.nodes.Go(func() {
+		for lines := bufio.NewScanner(io.TeeReader(output, s.log)); lines.Scan(); {
+			if strings.Contains(lines.Text(), "boot success") {
+				ready.Store(true)
+			}
+		}
+		_ = cmd.Wait() // a node ends by a signal
+	})
+	return waitFor(ctx, "the start of the "+name, ready.Load)
 }
 
 // java returns a Java process that encodes headers in the encoding of the session.
@@ -156,19 +166,9 @@ func (s *session) writeFile(dir, name string, content []byte) (string, error) {
 	return path, errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644))
 }
 
-func (s *session) stop() {
-	for i := len(s.nodes) - 1; i >= 0; i-- {
-		_ = s.nodes[i].Process.Signal(os.Interrupt)
-	}
-	for _, cmd := range s.nodes {
-		stopped := make(chan struct{})
-		go func() { _ = cmd.Wait(); close(stopped) }()
-		select {
-		case <-stopped:
-		case <-time.After(20 * time.Second):
-			_ = cmd.Process.Kill()
-		}
-	}
+// close keeps the proxies open until the nodes have ended, so that their last requests are recorded.
+func (s *session) close() {
+	s.nodes.Wait()
 	for _, l := range s.listeners {
 		l.Close()
 	}
@@ -185,21 +185,4 @@ func waitFor(ctx context.Context, what string, ok func() bool) error {
 		}
 	}
 	return nil
-}
-
-// readyWriter forwards output, and closes done when it has seen line.
-type readyWriter struct {
-	to   io.Writer
-	line string
-	seen strings.Builder
-	done chan struct{}
-}
-
-func (w *readyWriter) Write(b []byte) (int, error) {
-	before := strings.Contains(w.seen.String(), w.line)
-	w.seen.Write(b)
-	if !before && strings.Contains(w.seen.String(), w.line) {
-		close(w.done)
-	}
-	return w.to.Write(b)
 }
