@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +31,8 @@ const (
 
 // receipts checks that each numbered message arrives exactly once, and records when. It is safe for concurrent use.
 type receipts struct {
-	over chan struct{} // closed when all messages have arrived, or at the first error
+	over context.Context // done when all messages have arrived, or at the first error
+	end  context.CancelFunc
 
 	mu      sync.Mutex
 	seen    []bool      // by number
@@ -39,7 +41,8 @@ type receipts struct {
 }
 
 func newReceipts(messages int) *receipts {
-	return &receipts{over: make(chan struct{}), seen: make([]bool, messages), arrived: make([]time.Time, 0, messages)}
+	over, end := context.WithCancel(context.Background())
+	return &receipts{over: over, end: end, seen: make([]bool, messages), arrived: make([]time.Time, 0, messages)}
 }
 
 // add records the arrival of a message.
@@ -69,22 +72,11 @@ func (r *receipts) fail(err error) {
 }
 
 func (r *receipts) endLocked(err error) {
-	if !r.isOver() {
-		close(r.over)
-	}
-	if r.err == nil {
-		r.err = err
-	}
+	r.err = cmp.Or(r.err, err)
+	r.end()
 }
 
-func (r *receipts) isOver() bool {
-	select {
-	case <-r.over:
-		return true
-	default:
-		return false
-	}
-}
+func (r *receipts) isOver() bool { return r.over.Err() != nil }
 
 // status returns how many messages have arrived, and the first error.
 func (r *receipts) status() (messages int64, err error) {
@@ -98,7 +90,7 @@ func (r *receipts) wait(ctx context.Context) {
 	for !r.isOver() {
 		before, _ := r.status()
 		select {
-		case <-r.over:
+		case <-r.over.Done():
 		case <-ctx.Done():
 			r.fail(ctx.Err())
 		case <-time.After(stallTimeout):

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sort"
 	"strings"
 )
 
@@ -80,24 +81,18 @@ func measureSmallestHeap(ctx context.Context, b *bench, t *target) (sample, erro
 
 // searchHeap returns the smallest heap that is enough, by bisection of the powers of two from minHeap up to full, which is
 // known to be enough. Heaps are in MiB.
-func searchHeap(full int, isEnough func(heap int) (bool, error)) (smallest int, _ error) {
+func searchHeap(full int, isEnough func(heap int) (bool, error)) (smallest int, err error) {
 	var heaps []int
 	for heap := minHeap; heap < full; heap *= 2 {
 		heaps = append(heaps, heap)
 	}
-	for smallest = full; len(heaps) > 0; {
-		middle := len(heaps) / 2
-		enough, err := isEnough(heaps[middle])
-		if err != nil {
-			return 0, err
+	i := sort.Search(len(heaps), func(i int) (enough bool) {
+		if err == nil {
+			enough, err = isEnough(heaps[i])
 		}
-		if enough {
-			smallest, heaps = heaps[middle], heaps[:middle]
-		} else {
-			heaps = heaps[middle+1:]
-		}
-	}
-	return smallest, nil
+		return enough
+	})
+	return append(heaps, full)[i], err
 }
 
 // tryHeap starts and warms up small. It returns its rate as a share of the reference's, and its anonymous RSS in MB.

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/workloads/driver"
+
 	"github.com/prometheus/procfs"
 
 	"rmqbench/profiles"
@@ -306,12 +308,8 @@ func (u unit) advantage(value, other float64) float64 {
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
+	driver.Sleep(ctx, d)
+	return ctx.Err()
 }
 
 // retry repeats f until it succeeds, or readyTimeout expires.

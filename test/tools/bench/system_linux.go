@@ -9,7 +9,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -30,52 +29,38 @@ func processCPUTime(pid int) (time.Duration, error) {
 // emptyOldLogFiles frees the blocks of the commit log below a directory, except for its last two files: Java's broker
 // creates one in advance.
 func emptyOldLogFiles(dir string) error {
-	paths, err := logFiles(dir)
-	if err != nil {
-		return err
-	}
-	for _, path := range paths[:max(0, len(paths)-2)] {
-		f, err := os.OpenFile(path, os.O_RDWR, 0)
-		if err != nil {
-			return err
-		}
-		err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, math.MaxInt32)
-		f.Close()
-		if err != nil {
-			return fmt.Errorf("emptying %s: %w", path, err)
-		}
-	}
-	return nil
-}
-
-// logFiles returns the commit log files below a directory, in order.
-func logFiles(dir string) (paths []string, err error) {
-	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() && strings.Contains(path, "/commitlog/") {
-			paths = append(paths, path)
-		}
-		return err
+	return forLogFiles(dir, "emptying", 2, func(f *os.File) error {
+		return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, math.MaxInt32)
 	})
-	slices.Sort(paths)
-	return paths, err
 }
 
 // dropCache evicts the commit log from the page cache, except for pages that a process has mapped. It needs no
 // privileges.
 func dropCache(dir string) error {
-	paths, err := logFiles(dir)
+	return forLogFiles(dir, "dropping the cached pages of", 0, func(f *os.File) error {
+		return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+	})
+}
+
+// forLogFiles calls apply for the commit log files below a directory, except for the last skipLast. action names it in errors.
+func forLogFiles(dir, action string, skipLast int, apply func(*os.File) error) error {
+	var paths []string // in lexical order, which is that of the log
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() && strings.Contains(path, "/commitlog/") {
+			paths = append(paths, path)
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	for _, path := range paths {
+	for _, path := range paths[:max(0, len(paths)-skipLast)] {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err != nil {
 			return err
 		}
-		err = errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
-		f.Close()
-		if err != nil {
-			return fmt.Errorf("dropping %s from the page cache: %w", path, err)
+		if err := errors.Join(apply(f), f.Close()); err != nil {
+			return fmt.Errorf("%s %s: %w", action, path, err)
 		}
 	}
 	return nil
