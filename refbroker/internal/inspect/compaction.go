@@ -86,11 +86,7 @@ func (v *verifier) checkCompactedFile(p seqFile, size int64, unitsPath string, l
 		v.addFinding(v.crashLevel(), p.path, -1, "its units cannot be read: %v", err)
 		return last, nil
 	}
-	r, err := openReader(p, size)
-	if err != nil {
-		return last, err
-	}
-	defer r.file.Close()
+	r := newReader(p, size)
 	for at := 0; at+batchUnit <= len(units); at += batchUnit {
 		u := decodeUnit(units[at:], 0, true)
 		if u.Size <= 0 {

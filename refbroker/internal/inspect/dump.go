@@ -33,18 +33,11 @@ type printer struct {
 }
 
 func (d *Dump) printer(to io.Writer) *printer {
-	p := &printer{to: to, json: d.JSON, left: d.Limit}
-	if d.Limit <= 0 {
-		p.left = math.MaxInt64
-	}
-	return p
+	return &printer{to: to, json: d.JSON, left: cmp.Or(d.Limit, math.MaxInt64)}
 }
 
 // line prints v as JSON or text. It returns errStop once the limit is reached.
 func (p *printer) line(v any, text func() string) error {
-	if p.left <= 0 {
-		return errStop
-	}
 	p.left--
 	var err error
 	if p.json {
@@ -155,13 +148,7 @@ func (f *Directory) startAt(at int64) (int64, error) {
 	if !ok || at < p.base {
 		return max(at, p.base), nil
 	}
-	r, err := openReader(p, f.log.size)
-	if err != nil {
-		return 0, err
-	}
-	defer r.file.Close()
-	var rec Record
-	if blank, err := r.record(at, &rec); err == nil && !blank {
+	if newReader(p, f.log.size).isRecord(at, new(Record)) {
 		return at, nil
 	}
 	return p.base, nil
@@ -194,34 +181,25 @@ func (d *Dump) Units(f *Directory, to io.Writer) error {
 		return cmp.Or(err, fmt.Errorf("topic %s has no queue %d in %s", d.Topic, d.Queue, f.Root))
 	}
 	p := d.printer(to)
-	n, end := q.bounds()
+	n, _ := q.bounds()
 	if !q.batch() {
 		n = max(n, d.From)
 	}
-	for ; n < end; n++ {
-		u, ok, err := q.nth(n)
-		if err != nil || !ok {
-			return err
-		}
+	_, err = q.eachUnit(n, func(_ int64, u Unit) error {
 		if q.batch() && u.Offset+int64(u.Count) <= d.From {
-			continue
+			return nil
 		}
-		if err := p.unit(q, u); err != nil {
-			return ignoreStop(err)
-		}
-	}
-	return nil
+		return p.unit(q, u)
+	})
+	return ignoreStop(err)
 }
 
 func (p *printer) unit(q *queueFiles, u Unit) error {
 	l := unitLine{Unit: u}
 	if u.Tags <= firstExtAddress {
-		ext, ok, err := q.extUnit(u.Tags)
-		if err != nil {
+		var err error
+		if l.Ext, err = q.extUnit(u.Tags); err != nil {
 			return err
-		}
-		if ok {
-			l.Ext = &ext
 		}
 	}
 	return p.line(&l, l.text)
@@ -240,18 +218,12 @@ func (l *entryLine) text() string {
 // Index prints index entries, oldest first, those of Key only if it is given.
 func (d *Dump) Index(f *Directory, to io.Writer) error {
 	p := d.printer(to)
-	return ignoreStop(f.eachIndex(func(x *IndexFile, _ bool) error {
-		defer x.file.Close()
-		return d.entries(f, x, p)
-	}))
+	return ignoreStop(f.eachIndex(func(x *IndexFile, _ bool) error { return d.entries(f, x, p) }))
 }
 
 func (d *Dump) entries(f *Directory, x *IndexFile, p *printer) error {
-	if info, err := x.file.Stat(); err != nil || info.Size() == 0 {
-		return err
-	} else if want := x.entryOffset(x.limit); info.Size() != want {
-		return fmt.Errorf("%s has %d bytes, but maxHashSlotNum=%d and maxIndexNum=%d require %d: "+
-			"pass the broker's config file with -c if it sets them", x.Path, info.Size(), x.slots, x.limit, want)
+	if err := x.checkLength(); err != nil && x.length > 0 { // an empty file has no entries
+		return fmt.Errorf("%s %w", x.Path, err)
 	}
 	topic, key, _ := strings.Cut(d.Key, "#")
 	hash := keyHash(topic, key)

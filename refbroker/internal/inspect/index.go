@@ -1,9 +1,7 @@
 package inspect
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"slices"
@@ -19,7 +17,7 @@ const (
 	indexUnit   = 20
 )
 
-// IndexFile is the header of an index file that is open for reading.
+// IndexFile is the header of an index file.
 type IndexFile struct {
 	Path      string `json:"file"`
 	BeginTime int64  `json:"beginTimestamp"`
@@ -29,11 +27,10 @@ type IndexFile struct {
 	SlotCount int32  `json:"hashSlotCount"` // slots in use
 	Count     int32  `json:"indexCount"`    // number of the next entry
 
-	slots int64 // in the file
-	limit int64 // of Count
-	file  *os.File
-	buf   []byte
-	first int64 // number of the entry that buf starts with
+	slots  int64 // in the file
+	limit  int64 // of Count
+	length int64 // of the file, in bytes
+	data   reader
 }
 
 // Entry is an entry of an index file.
@@ -45,7 +42,7 @@ type Entry struct {
 	Prev    int32 `json:"previous"`
 }
 
-// eachIndex calls fn with each index file, oldest first. fn must close the file.
+// eachIndex calls fn with each index file, oldest first.
 func (f *Directory) eachIndex(fn func(x *IndexFile, last bool) error) error {
 	entries, err := vfs.ListDir(vfs.OS, f.path("index"))
 	if err != nil {
@@ -68,38 +65,37 @@ func (f *Directory) eachIndex(fn func(x *IndexFile, last bool) error) error {
 }
 
 func (f *Directory) openIndex(path string) (*IndexFile, error) {
-	file, err := os.Open(path)
+	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
-	x := &IndexFile{Path: path, file: file, slots: int64(f.cfg.MaxHashSlotNum), limit: int64(f.cfg.MaxIndexNum)}
-	var b [indexHeader]byte
-	if _, err := file.ReadAt(b[:], 0); err != nil && !errors.Is(err, io.EOF) {
-		file.Close()
+	x := &IndexFile{Path: path, length: info.Size(), slots: int64(f.cfg.MaxHashSlotNum), limit: int64(f.cfg.MaxIndexNum)}
+	x.data = reader{seqFile: seqFile{path: path}, size: x.entryOffset(x.limit), ahead: 4096 * indexUnit}
+	b, err := x.data.peek(0, indexHeader)
+	if err != nil {
 		return nil, err
 	}
-	x.BeginTime, x.EndTime = int64(be.Uint64(b[:])), int64(be.Uint64(b[8:]))
+	x.BeginTime, x.EndTime = int64(be.Uint64(b)), int64(be.Uint64(b[8:]))
 	x.BeginPhys, x.EndPhys = int64(be.Uint64(b[16:])), int64(be.Uint64(b[24:]))
 	x.SlotCount, x.Count = int32(be.Uint32(b[32:])), int32(be.Uint32(b[36:]))
 	return x, nil
 }
 
-func (x *IndexFile) entry(n int64) (Entry, error) {
-	if n < x.first || n >= x.first+int64(len(x.buf)/indexUnit) {
-		if x.buf == nil {
-			x.buf = make([]byte, 4096*indexUnit)
-		}
-		x.buf, x.first = x.buf[:cap(x.buf)], n
-		k, err := x.file.ReadAt(x.buf, x.entryOffset(n))
-		x.buf = x.buf[:k/indexUnit*indexUnit]
-		if err != nil && !errors.Is(err, io.EOF) {
-			return Entry{}, fmt.Errorf("read index entry %d: %w", n, err)
-		}
-		if len(x.buf) == 0 {
-			return Entry{}, fmt.Errorf("%s ends before entry %d", x.Path, n)
-		}
+// checkLength returns an error unless the file has the length that the settings imply.
+func (x *IndexFile) checkLength() error {
+	if x.length == x.data.size {
+		return nil
 	}
-	b := x.buf[(n-x.first)*indexUnit:]
+	return fmt.Errorf("has %d bytes, but maxHashSlotNum=%d and maxIndexNum=%d require %d: "+
+		"pass the broker's config file with -c if it sets them", x.length, x.slots, x.limit, x.data.size)
+}
+
+// entry returns entry n, which must be below x.limit.
+func (x *IndexFile) entry(n int64) (Entry, error) {
+	b, err := x.data.peek(x.entryOffset(n), indexUnit)
+	if err != nil {
+		return Entry{}, err
+	}
 	return Entry{int32(n), int32(be.Uint32(b)), int64(be.Uint64(b[4:])), int32(be.Uint32(b[12:])), int32(be.Uint32(b[16:]))}, nil
 }
 
@@ -118,42 +114,27 @@ type indexCheck struct {
 
 func (v *verifier) loadIndex() error {
 	v.index = &indexCheck{next: 1, begin: -1, matched: map[int32]bool{}}
-	return v.f.eachIndex(func(x *IndexFile, last bool) error {
-		ok, err := v.checkIndexFile(x, last)
-		if !ok {
-			x.file.Close()
-			return err
-		}
-		v.index.files = append(v.index.files, x)
-		v.index.begin, v.index.end = v.index.files[0].BeginPhys, x.EndPhys
-		return err
-	})
+	return v.f.eachIndex(v.loadIndexFile)
 }
 
-// checkIndexFile checks a file's size, header and chains, and reports whether it is usable.
-func (v *verifier) checkIndexFile(x *IndexFile, last bool) (bool, error) {
-	info, err := x.file.Stat()
-	if err != nil {
-		return false, err
-	}
-	want := x.entryOffset(x.limit)
-	if info.Size() == 0 && last {
+// loadIndexFile checks a file's size, header and chains, and adds it to v.index if it is usable.
+func (v *verifier) loadIndexFile(x *IndexFile, last bool) error {
+	switch wrongLength := x.checkLength(); {
+	case x.length == 0 && last:
 		v.addFinding(Warning, x.Path, -1, "it is empty: the broker stopped right after creating it, "+
 			"and the next start will size it")
-		return false, nil
-	}
-	if info.Size() != want {
-		v.addFinding(Error, x.Path, -1, "it has %d bytes, but maxHashSlotNum=%d and maxIndexNum=%d require %d: "+
-			"pass the broker's config file with -c if it sets them", info.Size(), x.slots, x.limit, want)
-		return false, nil
-	}
-	if x.Count < 0 || int64(x.Count) > x.limit || x.EndTime < x.BeginTime || x.EndPhys < x.BeginPhys {
+	case wrongLength != nil:
+		v.addFinding(Error, x.Path, -1, "it %v", wrongLength)
+	case x.Count < 0 || int64(x.Count) > x.limit || x.EndTime < x.BeginTime || x.EndPhys < x.BeginPhys:
 		v.addFinding(v.crashLevel(), x.Path, 0, "its header (count %d, times %d to %d, offsets %d to %d) is invalid: "+
 			"delete the file while the broker is stopped, and it will continue without these keys",
 			x.Count, x.BeginTime, x.EndTime, x.BeginPhys, x.EndPhys)
-		return false, nil
+	default:
+		v.index.files = append(v.index.files, x)
+		v.index.begin, v.index.end = v.index.files[0].BeginPhys, x.EndPhys
+		return v.checkChains(x, last)
 	}
-	return true, v.checkChains(x, last)
+	return nil
 }
 
 // checkChains replays a file's entries and then compares the slots.
@@ -184,21 +165,18 @@ func (v *verifier) checkChains(x *IndexFile, last bool) error {
 func (x *IndexFile) entryOffset(n int64) int64 { return indexHeader + 4*x.slots + n*indexUnit }
 
 func (v *verifier) checkSlots(x *IndexFile, heads []int32) error {
-	b := make([]byte, 64<<10)
-	for at := int64(0); at < x.slots; at += int64(len(b) / 4) {
-		k, err := x.file.ReadAt(b, indexHeader+4*at)
-		if err != nil && !errors.Is(err, io.EOF) {
+	for slot, newest := range heads {
+		at := indexHeader + 4*int64(slot)
+		b, err := x.data.peek(at, 4)
+		if err != nil {
 			return err
 		}
-		for i := int64(0); i < int64(k/4) && at+i < x.slots; i++ {
-			n := int32(be.Uint32(b[4*i:]))
-			if n < 0 || n > x.Count {
-				n = 0
-			}
-			if n != heads[at+i] {
-				v.addFinding(Error, x.Path, indexHeader+4*(at+i),
-					"slot %d links to entry %d, but its newest is %d: queries miss keys", at+i, n, heads[at+i])
-			}
+		n := int32(be.Uint32(b))
+		if n < 0 || n > x.Count {
+			n = 0
+		}
+		if n != newest {
+			v.addFinding(Error, x.Path, at, "slot %d links to entry %d, but its newest is %d: queries miss keys", slot, n, newest)
 		}
 	}
 	return nil
@@ -304,9 +282,6 @@ func (v *verifier) checkEntryTime(file *IndexFile, e Entry, rec *Record) {
 
 func (v *verifier) finishIndex() error {
 	x := v.index
-	for _, file := range x.files {
-		defer file.file.Close()
-	}
 	if x.missing > 0 {
 		v.addFinding(Warning, v.f.path("index"), -1,
 			"%d keys of records from byte %d of the log on are not in the index: queries by key miss them", x.missing, x.lossFrom)

@@ -256,13 +256,17 @@ func (s *sequence) read(b []byte, at int64) (int, error) {
 	if !ok {
 		return 0, nil
 	}
+	return p.readAt(b[:min(int64(len(b)), p.base+s.size-at)], at)
+}
+
+// readAt fills b from an offset of the sequence. A short read at the end of the file is not an error.
+func (p seqFile) readAt(b []byte, at int64) (int, error) {
 	file, err := os.Open(p.path)
 	if err != nil {
 		return 0, err
 	}
 	defer file.Close()
-	n := min(int64(len(b)), p.base+s.size-at)
-	k, err := file.ReadAt(b[:n], at-p.base)
+	k, err := file.ReadAt(b, at-p.base)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return k, fmt.Errorf("read at byte %d: %w", at-p.base, err)
 	}

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 
 	"rmqbench/refbroker/protocol"
 )
@@ -23,21 +21,17 @@ const blankSize = 8
 // readAhead is how much of a log file is read at once.
 const readAhead = 4 << 20
 
-// reader reads one file of the log through a buffer.
+// reader reads one file through a buffer. The file is open only while the buffer is filled, so there is nothing to close.
 type reader struct {
-	file *os.File
-	base int64
-	size int64
-	buf  []byte // starts at offset at
-	at   int64
+	seqFile
+	size  int64
+	ahead int    // bytes to read at once
+	buf   []byte // starts at offset at
+	at    int64
 }
 
-func openReader(p seqFile, size int64) (*reader, error) {
-	file, err := os.Open(p.path)
-	if err != nil {
-		return nil, err
-	}
-	return &reader{file: file, base: p.base, size: size, at: p.base}, nil
+func newReader(p seqFile, size int64) *reader {
+	return &reader{seqFile: p, size: size, ahead: readAhead}
 }
 
 func (r *reader) end() int64 { return r.base + r.size }
@@ -48,17 +42,15 @@ func (r *reader) peek(at int64, want int) ([]byte, error) {
 	if at >= r.at && at+int64(want) <= r.at+int64(len(r.buf)) {
 		return r.buf[at-r.at : at-r.at+int64(want)], nil
 	}
-	n := int(min(int64(max(want, readAhead)), r.end()-at))
+	n := int(min(int64(max(want, r.ahead)), r.end()-at))
 	if cap(r.buf) < n {
 		r.buf = make([]byte, n)
 	}
 	r.buf, r.at = r.buf[:n], at
-	k, err := r.file.ReadAt(r.buf, at-r.base)
-	if k < n {
-		clear(r.buf[k:])
-	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("read at byte %d: %w", at-r.base, err)
+	k, err := r.readAt(r.buf, at)
+	clear(r.buf[k:])
+	if err != nil {
+		return nil, err
 	}
 	return r.buf[:want], nil
 }
@@ -92,6 +84,12 @@ func (r *reader) record(at int64, rec *Record) (blank bool, err error) {
 	return false, rec.check()
 }
 
+// isRecord reads the record at an offset, and reports whether there is a valid one.
+func (r *reader) isRecord(at int64, rec *Record) bool {
+	blank, err := r.record(at, rec)
+	return err == nil && !blank
+}
+
 // check verifies a record's own offset and its checksums.
 func (r *Record) check() error {
 	if r.PhysicalOffset != r.At {
@@ -119,7 +117,7 @@ func (r *reader) next(at int64, rec *Record) (int64, bool, error) {
 			continue
 		}
 		found := at + int64(i)
-		if blank, err := r.record(found, rec); err == nil && !blank {
+		if r.isRecord(found, rec) {
 			return found, true, nil
 		}
 		at = found + 1
@@ -151,16 +149,7 @@ func startIn(b []byte, at int64) int {
 // recordOf reads the record that a unit points to, and reports whether there is one.
 func (f *Directory) recordOf(u Unit, rec *Record) bool {
 	p, ok := f.log.find(u.Phys)
-	if !ok {
-		return false
-	}
-	r, err := openReader(p, min(f.log.size, u.end()-p.base)) // no read-ahead
-	if err != nil {
-		return false
-	}
-	defer r.file.Close()
-	blank, err := r.record(u.Phys, rec)
-	return err == nil && !blank
+	return ok && newReader(p, min(f.log.size, u.end()-p.base)).isRecord(u.Phys, rec) // no read-ahead
 }
 
 // errStop ends a walk early.
@@ -175,36 +164,21 @@ func (f *Directory) Records(from int64, fn func(*Record) error) (end int64, why,
 		if at < p.base {
 			return at, fmt.Errorf("no file has bytes %d to %d of the log", at, p.base), nil
 		}
-		r, err := openReader(p, f.log.size)
-		if err != nil {
-			return at, nil, err
-		}
-		at, why, err = r.walk(at, &rec, fn)
-		r.file.Close()
-		if err != nil || why != nil {
-			return at, why, err
+		for r := newReader(p, f.log.size); at < r.end(); {
+			switch blank, err := r.record(at, &rec); {
+			case errors.Is(err, protocol.ErrBadRecord):
+				return at, err, nil
+			case err != nil:
+				return at, nil, err
+			case blank:
+				at = r.end()
+			default:
+				if err := fn(&rec); err != nil {
+					return at, nil, err
+				}
+				at += int64(rec.StoreSize)
+			}
 		}
 	}
 	return at, nil, nil
-}
-
-// walk is Directory.Records within one file.
-func (r *reader) walk(at int64, rec *Record, fn func(*Record) error) (int64, error, error) {
-	for at < r.end() {
-		blank, err := r.record(at, rec)
-		if errors.Is(err, protocol.ErrBadRecord) {
-			return at, err, nil
-		}
-		if err != nil {
-			return at, nil, err
-		}
-		if blank {
-			break
-		}
-		if err := fn(rec); err != nil {
-			return at, nil, err
-		}
-		at += int64(rec.StoreSize)
-	}
-	return r.end(), nil, nil
 }

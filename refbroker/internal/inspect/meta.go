@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 
 	"rmqbench/refbroker/internal/vfs"
@@ -140,11 +141,15 @@ func (v *verifier) checkConsumerOffsets() error {
 	path, groups := v.f.groups()
 	for _, g := range groups {
 		for id, offset := range g.offsets {
-			end, ok, err := v.f.queueEnd(g.Topic, id)
+			q, err := v.f.findQueue(g.Topic, id, plainQueues, batchQueues)
+			end := int64(math.MaxInt64) // a queue without a directory is not checked
+			if q != nil {
+				end, err = q.endOffset()
+			}
 			if err != nil {
 				return err
 			}
-			if ok && offset > end {
+			if offset > end {
 				v.addFinding(v.crashLevel(), path, -1,
 					"group %s is at offset %d of queue %d of %s, which ends at %d: "+
 						"messages may be missing, or the file belongs to another store", g.Group, offset, id, g.Topic, end)
@@ -154,19 +159,9 @@ func (v *verifier) checkConsumerOffsets() error {
 	return nil
 }
 
-// queueEnd returns the offset after the last message of a queue.
-func (f *Directory) queueEnd(topic string, id int32) (int64, bool, error) {
-	q, err := f.findQueue(topic, id, plainQueues, batchQueues)
-	if q == nil {
-		return 0, false, err
-	}
-	end, err := q.endOffset()
-	return end, true, err
-}
-
 // endOffset finds the end of a queue by scanning its last three files.
 func (q *queueFiles) endOffset() (int64, error) {
-	first, end := q.bounds()
+	first, _ := q.bounds()
 	from := first
 	if n := len(q.seq.files); n > 0 {
 		from = q.seq.files[max(n-3, 0)].base / q.unit
@@ -175,12 +170,9 @@ func (q *queueFiles) endOffset() (int64, error) {
 	if q.batch() {
 		last = 0
 	}
-	for n := from; n < end; n++ {
-		u, ok, err := q.nth(n)
-		if err != nil || !ok {
-			return last, err
-		}
+	_, err := q.eachUnit(from, func(_ int64, u Unit) error {
 		last = u.Offset + int64(max(u.Count, 1))
-	}
-	return last, nil
+		return nil
+	})
+	return last, err
 }

@@ -136,6 +136,19 @@ func (q *queueFiles) nth(n int64) (Unit, bool, error) {
 	return u, u.valid(), nil
 }
 
+// eachUnit calls fn for the units from number n up to the first invalid one, whose number it returns.
+func (q *queueFiles) eachUnit(n int64, fn func(n int64, u Unit) error) (int64, error) {
+	for ; ; n++ {
+		u, ok, err := q.nth(n)
+		if ok {
+			err = fn(n, u)
+		}
+		if err != nil || !ok {
+			return n, err
+		}
+	}
+}
+
 func (q *queueFiles) fill(at int64) error {
 	if want := int(windowUnits * q.unit); cap(q.buf) < want {
 		q.buf = make([]byte, want)
@@ -169,7 +182,6 @@ func (q *queueFiles) unitPosition(n int64) (path string, at int64) {
 // queueCheck is the state of a queue during the scan of the log.
 type queueCheck struct {
 	*queueFiles
-	lastEnd int64 // end of its last unit's record
 	last    int64 // number after the last unit
 	begin   int64 // first unit that is not blank
 	cursor  int64 // first unit whose record has not been seen
@@ -196,33 +208,30 @@ func (v *verifier) loadQueues() error {
 
 // scanUnits checks a queue's units on their own, without their records.
 func (v *verifier) scanUnits(q *queueCheck) error {
-	n, end := q.bounds()
+	n, _ := q.bounds()
 	before := Unit{Phys: -1, Offset: -1}
 	q.begin, q.cursor = n, n
-	for ; n < end; n++ {
-		u, ok, err := q.nth(n)
-		if err != nil {
-			return err
-		}
-		if !ok {
-			break
-		}
+	n, err := q.eachUnit(n, func(n int64, u Unit) error {
 		if u.blank() {
 			q.begin, q.cursor = n+1, n+1
-			continue
+			return nil
 		}
 		if u.Phys < v.f.log.first() {
 			q.cursor = n + 1 // its record has expired
 		}
 		v.checkUnitOrder(q, n, before, u)
 		before = u
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	if u, ok, err := q.nth(q.begin); err == nil && ok {
 		if first, known := v.topics[q.topic]; !known || u.Phys < first {
 			v.topics[q.topic] = u.Phys
 		}
 	}
-	q.last, q.lastEnd = n, max(before.end(), 0)
+	q.last, v.knownEnd = n, max(v.knownEnd, before.end())
 	return v.checkQueueTail(q)
 }
 
@@ -373,8 +382,8 @@ func (v *verifier) checkTagsCode(q *queueCheck, n int64, u Unit, rec *Record, p 
 		want = protocol.TagsCode(p.tags)
 	}
 	if tags <= firstExtAddress {
-		ext, ok, err := q.extUnit(tags)
-		if err != nil || !ok {
+		ext, err := q.extUnit(tags)
+		if err != nil || ext == nil {
 			v.addFinding(Error, path, at, "unit points to byte %d of the extension, where there is no unit: "+
 				"tag filters will let its message through", tags-math.MinInt64)
 			return
@@ -400,20 +409,22 @@ type Ext struct {
 	Bits      []byte `json:"bitMap,omitempty"`
 }
 
-func (q *queueFiles) extUnit(address int64) (e Ext, ok bool, err error) {
+// extUnit returns the unit at an address of the extension, or nil if there is none.
+func (q *queueFiles) extUnit(address int64) (*Ext, error) {
 	at := address - math.MinInt64
 	head := make([]byte, 20)
 	if k, err := q.ext.read(head, at); err != nil || k < len(head) {
-		return e, false, err
+		return nil, err
 	}
 	size, bits := int(int16(be.Uint16(head))), int(int16(be.Uint16(head[18:])))
-	e.Tags, e.StoreTime = int64(be.Uint64(head[2:])), int64(be.Uint64(head[10:]))
 	if size < 20 || bits < 0 || size != 20+bits {
-		return e, false, nil
+		return nil, nil
 	}
-	e.Bits = make([]byte, bits)
-	k, err := q.ext.read(e.Bits, at+20)
-	return e, k == bits, err
+	e := &Ext{Tags: int64(be.Uint64(head[2:])), StoreTime: int64(be.Uint64(head[10:])), Bits: make([]byte, bits)}
+	if k, err := q.ext.read(e.Bits, at+20); err != nil || k < bits {
+		return nil, err
+	}
+	return e, nil
 }
 
 // finishQueues reports records without a unit, and units without a record.

@@ -79,7 +79,7 @@ func (f *Directory) Stats() (*Stats, error) {
 	err = f.eachIndex(func(x *IndexFile, _ bool) error {
 		x.Path = f.rel(x.Path)
 		s.Indexes = append(s.Indexes, x)
-		return x.file.Close()
+		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -92,27 +92,21 @@ func (f *Directory) Stats() (*Stats, error) {
 func (s *Stats) addQueue(f *Directory, q *queueFiles, t *TopicStats, ends map[queueKey]int64) error {
 	t.Queues++
 	var first, last Unit
-	n, end := q.bounds()
-	for ; n < end; n++ {
-		u, ok, err := q.nth(n)
-		if err != nil {
-			return err
-		}
-		if !ok {
-			break
-		}
+	n, _ := q.bounds()
+	_, err := q.eachUnit(n, func(_ int64, u Unit) error {
 		if u.blank() || u.Phys < s.Begin {
-			continue
+			return nil
 		}
 		if t.Messages += int64(max(u.Count, 1)); first.Size == 0 {
 			first = u
 		}
 		t.Bytes += int64(u.Size)
 		last = u
-	}
-	if last.Size == 0 {
-		delete(ends, q.queueKey)
 		return nil
+	})
+	if err != nil || last.Size == 0 {
+		delete(ends, q.queueKey)
+		return err
 	}
 	ends[q.queueKey] = last.Offset + int64(max(last.Count, 1))
 	s.End = max(s.End, last.end())

@@ -79,6 +79,7 @@ type verifier struct {
 
 	queues   map[queueKey]*queueCheck
 	index    *indexCheck
+	knownEnd int64              // end of the last record that any consume queue refers to
 	lastTime int64              // store time of the last record
 	orphans  map[string]int64   // number of records by topic, for topics without queues
 	lost     map[queueKey]int64 // number of records by queue, for missing queues of topics that have others
@@ -171,37 +172,18 @@ func (v *verifier) reportGap(from, to int64, why error) {
 // resync searches for the next record after a damaged range. It must lie within what the consume queues cover;
 // later records were truncated by an earlier recovery.
 func (v *verifier) resync(from int64) (int64, bool, error) {
-	known := v.knownEnd()
-	var rec Record
-	for at := from; at < min(known, v.f.log.end()); {
+	for at := from; at < v.knownEnd; {
 		p, ok := v.f.log.next(at)
 		if !ok {
-			return 0, false, nil
+			break
 		}
-		r, err := openReader(p, v.f.log.size)
-		if err != nil {
-			return 0, false, err
-		}
-		found, ok, err := r.next(max(at, from+1, p.base), &rec)
-		r.file.Close()
-		if err != nil {
-			return 0, false, err
-		}
-		if ok {
-			return found, found < known, nil
+		r := newReader(p, v.f.log.size)
+		if found, ok, err := r.next(max(at, from+1, p.base), new(Record)); err != nil || ok {
+			return found, ok && found < v.knownEnd, err
 		}
 		at = r.end()
 	}
 	return 0, false, nil
-}
-
-// knownEnd returns the end of the last record that any consume queue refers to.
-func (v *verifier) knownEnd() int64 {
-	end := int64(0)
-	for _, q := range v.queues {
-		end = max(end, q.lastEnd)
-	}
-	return end
 }
 
 // checkTail reports nonzero bytes after the end of the log.
@@ -210,11 +192,7 @@ func (v *verifier) checkTail(end int64) error {
 	if !ok {
 		return nil
 	}
-	r, err := openReader(p, v.f.log.size)
-	if err != nil {
-		return err
-	}
-	defer r.file.Close()
+	r := newReader(p, v.f.log.size)
 	for at := end; at < r.end(); {
 		b, err := r.peek(at, readAhead)
 		if err != nil {
