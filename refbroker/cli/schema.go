@@ -18,27 +18,18 @@ type Schema struct{}
 // Keys returns the sorted keys of a role, or nil if there is no such role.
 func (Schema) Keys(role string) []string {
 	cfg, _ := defaultConfig(role)
-	if cfg == nil {
-		return nil
-	}
 	return conf.Keys(cfg)
 }
 
 // Choices returns the values of a key that is a boolean or one of some words, and otherwise nil.
 func (Schema) Choices(role, key string) []string {
 	cfg, _ := defaultConfig(role)
-	if cfg == nil {
-		return nil
-	}
 	return conf.Choices(key, cfg)
 }
 
 // CheckValue returns an error if a node would ignore value because it cannot parse it.
 func (Schema) CheckValue(role, key, value string) error {
 	cfg, _ := defaultConfig(role)
-	if cfg == nil {
-		return fmt.Errorf("there is no role %q", role)
-	}
 	if problems := conf.Apply(&conf.Properties{Entries: []conf.Entry{{Key: key, Value: value}}}, cfg); len(problems) > 0 {
 		return errors.New(problems[0].Reason)
 	}
@@ -50,9 +41,6 @@ func (Schema) CheckValue(role, key, value string) error {
 // node would fail to start.
 func (Schema) Effective(role string, settings map[string]string) (map[string]string, error) {
 	cfg, check := defaultConfig(role)
-	if cfg == nil {
-		return nil, fmt.Errorf("there is no role %q", role)
-	}
 	conf.Apply(conf.FromMap("", settings), cfg) // CheckValue reports the problems
 	if err := check(); err != nil {
 		return nil, err
@@ -61,7 +49,7 @@ func (Schema) Effective(role string, settings map[string]string) (map[string]str
 }
 
 // defaultConfig returns a pointer to the default configuration of a role, and the function that
-// validates and normalizes it. cfg is nil for an unknown role.
+// validates and normalizes it. An unknown role has no settings, and its check fails.
 func defaultConfig(role string) (cfg any, check func() error) {
 	switch role {
 	case "broker":
@@ -77,5 +65,5 @@ func defaultConfig(role string) (cfg any, check func() error) {
 		c := namesrv.DefaultConfig()
 		return &c, func() error { return nil }
 	}
-	return nil, nil
+	return &struct{}{}, func() error { return fmt.Errorf("there is no role %q", role) }
 }
