@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/refbroker/internal/task"
+
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	collector "go.opentelemetry.io/proto/otlp/collector/metrics/v1"
@@ -63,7 +65,10 @@ func (p *pusher) start(every time.Duration) *Exporter {
 	closing, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
-		p.run(ctx, every, closing)
+		task.Every(closing, every, func() { p.export(ctx) })
+		if !p.failed { // do not delay the shutdown for a collector that is down
+			p.export(ctx)
+		}
 	}()
 	return &Exporter{shutdown: func() error {
 		defer cancel()
@@ -72,22 +77,6 @@ func (p *pusher) start(every time.Duration) *Exporter {
 		<-done
 		return nil
 	}}
-}
-
-func (p *pusher) run(ctx context.Context, every time.Duration, closing <-chan struct{}) {
-	t := time.NewTicker(every)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			p.export(ctx)
-		case <-closing:
-			if !p.failed { // do not delay the shutdown for a collector that is down
-				p.export(ctx)
-			}
-			return
-		}
-	}
 }
 
 // export sends the metrics once. Of several failures in a row only the first is logged.
