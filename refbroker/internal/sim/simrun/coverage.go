@@ -5,42 +5,33 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"maps"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
+
+	"golang.org/x/tools/cover"
 )
 
 // recoveryCode matches the files below refbroker/internal whose coverage is reported. The Makefile names their packages.
 var recoveryCode = regexp.MustCompile(`^(store/(recover|truncate|replica)\.go|timer/(recover|slave)\.go|` +
 	`ha/|broker/(replica|role)/|controller/(consensus|event|failover|liveness|state|storage|voteguard)\.go)`)
 
-// block is a line of a coverage profile.
-type block struct{ line, column, statements, count int }
-
 // reportCoverage prints each function and branch of the recovery code that a coverage profile does not reach, and
 // writes a table of them.
 func reportCoverage() error {
-	profile, err := os.ReadFile(*coverage)
+	profiles, err := cover.ParseProfiles(*coverage)
 	if err != nil {
-		return err
-	}
-	blocks := map[string][]block{}
-	for line := range strings.Lines(string(profile)) {
-		file, rest, _ := strings.Cut(strings.TrimPrefix(line, "rmqbench/refbroker/internal/"), ":")
-		if recoveryCode.MatchString(file) {
-			var b block
-			if _, err := fmt.Sscanf(rest, "%d.%d,%d.%d %d %d", &b.line, &b.column, new(int), new(int), &b.statements, &b.count); err != nil {
-				return fmt.Errorf("%s: %q: %w", *coverage, line, err)
-			}
-			blocks[file] = append(blocks[file], b)
-		}
+		return fmt.Errorf("%s: %w", *coverage, err)
 	}
 	table := fmt.Sprintf("| file | statements reached by %d seeds | unreached functions | functions with unreached branches | "+
 		"unreached error branches |\n|---|--:|---|---|--:|\n", *seeds)
-	for _, file := range slices.Sorted(maps.Keys(blocks)) {
-		c, err := findGaps("refbroker/internal/"+file, blocks[file])
+	for _, p := range profiles {
+		file := strings.TrimPrefix(p.FileName, "rmqbench/refbroker/internal/")
+		if !recoveryCode.MatchString(file) {
+			continue
+		}
+		c, err := findGaps("refbroker/internal/"+file, p.Blocks)
 		if err != nil {
 			return err
 		}
@@ -62,7 +53,7 @@ type fileCoverage struct {
 	errorBranches                 int      // not in branches: those whose condition tests an error
 }
 
-func findGaps(path string, blocks []block) (*fileCoverage, error) {
+func findGaps(path string, blocks []cover.ProfileBlock) (*fileCoverage, error) {
 	source, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -74,9 +65,9 @@ func findGaps(path string, blocks []block) (*fileCoverage, error) {
 	}
 	c := &fileCoverage{source: string(source), file: fset.File(syntax.Pos())}
 	for _, b := range blocks {
-		if c.statements += b.statements; b.count > 0 {
-			c.reachedStatements += b.statements
-			c.reached = append(c.reached, c.file.LineStart(b.line)+token.Pos(b.column-1))
+		if c.statements += b.NumStmt; b.Count > 0 {
+			c.reachedStatements += b.NumStmt
+			c.reached = append(c.reached, c.file.LineStart(b.StartLine)+token.Pos(b.StartCol-1))
 		}
 	}
 	for _, decl := range syntax.Decls {
