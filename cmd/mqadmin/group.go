@@ -216,15 +216,9 @@ func getConsumerConfig(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	clusters := map[string]string{} // by broker name
-	for cluster, names := range info.ClusterAddrTable {
-		for _, name := range names {
-			clusters[name] = cluster
-		}
-	}
 	found := false
-	err = forEach(slices.Sorted(maps.Keys(info.BrokerAddrTable)), func(name string) error {
-		g, err := c.node(preferredAddr(info.BrokerAddrTable[name])).GroupConfig(c.ctx, c.options["g"])
+	err = forEach(sortedBrokers(slices.Collect(maps.Values(info.BrokerAddrTable))), func(b protocol.BrokerData) error {
+		g, err := c.node(preferredAddr(b)).GroupConfig(c.ctx, c.options["g"])
 		if protocol.IsResponseError(err, protocol.RespSubscriptionGroupNotExist) { // it need not be on all brokers
 			return nil
 		}
@@ -232,7 +226,7 @@ func getConsumerConfig(c *invocation) error {
 			return err
 		}
 		found = true
-		c.printf("=============================%s:%s=============================\n", clusters[name], name)
+		c.printf("=============================%s:%s=============================\n", b.Cluster, b.BrokerName)
 		for _, m := range groupFields(&g) {
 			c.printf("%-40s=  %s\n", m.name, m.value)
 		}

@@ -441,21 +441,16 @@ func (c *invocation) putBrokerOrderConf(addr string, t *protocol.CreateTopicRequ
 	if err != nil {
 		return err
 	}
-	name := ""
-	for _, b := range info.BrokerAddrTable {
-		for _, at := range b.BrokerAddrs {
-			if at == addr {
-				name = b.BrokerName
-			}
-		}
-	}
-	if name == "" {
+	brokers := replicasOf(&info, slices.Collect(maps.Keys(info.BrokerAddrTable))...)
+	i := slices.IndexFunc(brokers, func(r replica) bool { return r.addr == addr })
+	if i < 0 {
 		return fmt.Errorf("the name servers know no broker %s; `mqadmin clusterList` shows them", addr)
 	}
 	before, err := c.namesrv().KV(c.ctx, orderTopicNamespace, t.Topic)
 	if err != nil && !protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return err
 	}
+	name := brokers[i].name
 	queues := fmt.Sprintf("%s:%d", name, t.WriteQueueNums)
 	all := slices.DeleteFunc(strings.Split(before, ";"), func(one string) bool { return one == "" || strings.HasPrefix(one, name+":") })
 	all = append(all, queues)
