@@ -30,15 +30,13 @@ func Completions(workload string, path []string) (keys, values []string) {
 	}
 	for _, form := range forms {
 		values = append(values, allowedWords(form)...)
-		if properties := form.at("properties"); properties != nil {
-			names = append(names, properties.keys...)
-		}
+		names = append(names, childOf(form, "properties").Keys()...)
 	}
 	for _, name := range without(names, "extends") { // it is resolved before --set applies
 		for _, form := range formsBelow(forms, name) {
-			if form.at("properties") != nil || form.at("additionalProperties") != nil || form.at("items") != nil {
+			if form.Get("properties") != nil || form.Get("additionalProperties") != nil || form.Get("items") != nil {
 				keys = append(keys, name+".")
-			} else if form.at("anyOf") == nil {
+			} else if form.Get("anyOf") == nil {
 				keys = append(keys, name+"=")
 			}
 		}
@@ -47,27 +45,25 @@ func Completions(workload string, path []string) (keys, values []string) {
 }
 
 // alternatives returns a schema with all of its alternatives and parts. It leaves out variables, which fit anywhere.
-func alternatives(schema *schemaNode) []*schemaNode {
-	if schema = resolveRef(schema); schema == nil || len(schema.keys) == 0 || schema == definition("variable") {
+func alternatives(schema *node) []*node {
+	if schema = resolveRef(schema); schema == nil || len(schema.Entries) == 0 || schema == definition("variable") {
 		return nil
 	}
-	forms := []*schemaNode{schema}
-	for _, list := range []*schemaNode{schema.at("anyOf"), schema.at("allOf")} {
-		for _, form := range cmp.Or(list, new(schemaNode)).items {
-			forms = append(forms, alternatives(form)...)
-		}
+	forms := []*node{schema}
+	for _, form := range slices.Concat(childOf(schema, "anyOf").Items, childOf(schema, "allOf").Items) {
+		forms = append(forms, alternatives(form)...)
 	}
 	return forms
 }
 
 // formsBelow returns the forms of the value of a key or an index.
-func formsBelow(forms []*schemaNode, key string) (below []*schemaNode) {
-	named := slices.ContainsFunc(forms, func(f *schemaNode) bool { return f.at("properties", key) != nil })
+func formsBelow(forms []*node, key string) (below []*node) {
+	named := slices.ContainsFunc(forms, func(f *node) bool { return f.Get("properties", key) != nil })
 	for _, form := range forms {
 		if named {
-			below = append(below, alternatives(form.at("properties", key))...)
+			below = append(below, alternatives(form.Get("properties", key))...)
 		} else {
-			below = append(below, alternatives(cmp.Or(form.at("additionalProperties"), form.at("items")))...)
+			below = append(below, alternatives(cmp.Or(form.Get("additionalProperties"), form.Get("items")))...)
 		}
 	}
 	return below

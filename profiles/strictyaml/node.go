@@ -47,12 +47,15 @@ type Entry struct {
 	Value *Node
 }
 
-// Get returns the value of a key, or nil.
-func (n *Node) Get(key string) *Node {
-	if i := n.Index(key); i >= 0 {
-		return n.Entries[i].Value
+// Get returns the value of a key, or that at a path of keys. It returns nil if there is none, or if n is nil.
+func (n *Node) Get(path ...string) *Node {
+	for _, key := range path {
+		if n == nil || n.Index(key) < 0 {
+			return nil
+		}
+		n = n.Entries[n.Index(key)].Value
 	}
-	return nil
+	return n
 }
 
 // Index returns the index of a key in Entries, or -1.
