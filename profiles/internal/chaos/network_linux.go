@@ -3,11 +3,12 @@
 package chaos
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
 	"net"
-	"os"
+	"net/netip"
 	"syscall"
 	"time"
 
@@ -41,52 +42,22 @@ func unshareNetwork() error {
 // dialTimeout is how long to wait if the accept queue of a node is full.
 const dialTimeout = time.Second
 
-// dial connects to a port inside the sandbox. The sandbox's thread only creates the socket, because
-// connecting to a frozen node may block.
+// dial connects to a port inside the sandbox. The sandbox's thread only creates the socket, which takes the place of
+// the dialer's own, because connecting to a frozen node may block.
 func (s *Sandbox) dial(port int) (*net.TCPConn, error) {
-	var fd int
-	var err error
-	s.Do(func() {
-		fd, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
-	})
-	if err != nil {
-		return nil, err
-	}
-	file := os.NewFile(uintptr(fd), "connection to a node")
-	defer file.Close()
-	err = unix.Connect(fd, &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}})
-	if errors.Is(err, unix.EINPROGRESS) {
-		err = awaitConnect(fd)
-	}
-	if err != nil {
-		return nil, err
-	}
-	conn, err := net.FileConn(file) // it duplicates the descriptor
-	if err != nil {
-		return nil, err
-	}
-	return conn.(*net.TCPConn), nil
-}
-
-// awaitConnect waits until a connection is established.
-func awaitConnect(fd int) error {
-	wait := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}
-	for deadline := time.Now().Add(dialTimeout); ; {
-		n, err := unix.Poll(wait, int(time.Until(deadline).Milliseconds()))
-		switch {
-		case errors.Is(err, unix.EINTR) && time.Now().Before(deadline):
-			continue
-		case err != nil:
+	dialer := net.Dialer{Timeout: dialTimeout, Control: func(_, _ string, raw syscall.RawConn) (err error) {
+		var inside int
+		s.Do(func() {
+			inside, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+		})
+		if err != nil {
 			return err
-		case n == 0:
-			return unix.ETIMEDOUT
 		}
-		failed, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR)
-		if err == nil && failed != 0 {
-			err = unix.Errno(failed)
-		}
-		return err
-	}
+		controlErr := raw.Control(func(own uintptr) { err = unix.Dup3(inside, int(own), unix.O_CLOEXEC) })
+		return errors.Join(controlErr, err, unix.Close(inside))
+	}}
+	node := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(port))
+	return dialer.DialTCP(context.Background(), "tcp4", netip.AddrPort{}, node)
 }
 
 // ListeningPorts returns the TCP ports with a listener in the network namespace of a process.
