@@ -218,13 +218,14 @@ func isDistribution(n *node) bool {
 	})
 }
 
-// largest returns the upper bound of d or, if that is lower, what one sample in a billion exceeds.
-func (d Dist) largest() float64 {
+// UpperBound returns the largest sample of d or, if that is lower, what about one sample in a billion exceeds.
+func (d Dist) UpperBound() float64 {
+	limit := cmp.Or(d.Max, math.Inf(1))
 	switch d.Kind {
 	case DistExponential:
-		return min(d.Max, d.Min+21*d.A)
+		return min(limit, d.Min+21*d.A)
 	case DistLogNormal:
-		return min(d.Max, d.A*math.Exp(6*d.B))
+		return min(limit, d.A*math.Exp(6*d.B))
 	}
 	v := max(d.A, d.B)
 	for _, one := range d.Values {
@@ -232,7 +233,7 @@ func (d Dist) largest() float64 {
 			v = max(v, one.Value)
 		}
 	}
-	return v
+	return min(limit, v)
 }
 
 // Mean returns the mean of d, in its own unit.

@@ -135,7 +135,7 @@ func (d *decoder) checkBatch(o *object, p *Producer) {
 // LargestSend estimates the bytes that the group sends at once: its largest body after compression, or the bodies
 // of an average batch. It returns 0 if the content does not tell how well it compresses.
 func (p *Producer) LargestSend() int {
-	n := max(p.Size.largest(), float64(p.Batch)*p.Size.Mean())
+	n := max(p.Size.UpperBound(), float64(p.Batch)*p.Size.Mean())
 	if p.Compression != "" && n >= CompressFrom && p.Content.Kind != ContentRandom {
 		n *= p.Content.Ratio
 	}

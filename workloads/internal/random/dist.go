@@ -39,26 +39,6 @@ func (d *Dist) Sample(s *Stream) float64 {
 	return d.Max
 }
 
-// UpperBound returns the maximum sample or, for an unbounded distribution, the value that one in 10⁹ samples exceeds.
-func (d *Dist) UpperBound() float64 {
-	const tailShare = 1e-9
-	v := max(d.A, d.B)
-	switch d.Kind {
-	case workloads.DistExponential:
-		v = d.Min - d.A*math.Log(tailShare)
-	case workloads.DistLogNormal:
-		v = math.Exp(d.mu + d.B*math.Sqrt2*math.Erfinv(1-2*tailShare))
-	case workloads.DistEmpirical:
-		for _, one := range d.Values {
-			v = max(v, one.Value)
-		}
-	}
-	if d.Max > 0 {
-		v = min(v, d.Max)
-	}
-	return v
-}
-
 func (d *Dist) sampleUnbounded(s *Stream) float64 {
 	switch d.Kind {
 	case workloads.DistUniform:
