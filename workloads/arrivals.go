@@ -2,6 +2,7 @@ package workloads
 
 import (
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"time"
@@ -258,25 +259,32 @@ func (a Arrivals) integral(length time.Duration) float64 {
 		return float64(n)
 	}
 	total := 0.
-	for i, p := range a.Rate {
-		from := p.At
-		if i == 0 {
-			total += min(p.At, length).Seconds() * p.PerSecond
-		}
-		to, end := length, p.PerSecond
-		if i+1 < len(a.Rate) {
-			to, end = a.Rate[i+1].At, a.Rate[i+1].PerSecond
-		}
-		if from >= length || to <= from {
-			continue
-		}
-		if to > length {
-			end = p.PerSecond + (end-p.PerSecond)*float64(length-from)/float64(to-from)
-			to = length
-		}
-		total += (p.PerSecond + end) / 2 * (to - from).Seconds()
+	for start, end := range a.segments(0, length) {
+		total += (start.PerSecond + end.PerSecond) / 2 * (end.At - start.At).Seconds()
 	}
 	return total
+}
+
+// segments yields the ends of each linear piece of the rate between two times of the phase. The rate is constant
+// before the first point and after the last one.
+func (a Arrivals) segments(from, to time.Duration) iter.Seq2[RatePoint, RatePoint] {
+	return func(yield func(start, end RatePoint) bool) {
+		for i := 0; len(a.Rate) > 0 && i <= len(a.Rate); i++ {
+			p, q := a.Rate[max(i-1, 0)], a.Rate[min(i, len(a.Rate)-1)]
+			switch i {
+			case 0:
+				p.At = 0
+			case len(a.Rate):
+				q.At = to
+			}
+			at := func(t time.Duration) RatePoint {
+				return RatePoint{t, p.PerSecond + (q.PerSecond-p.PerSecond)*float64(t-p.At)/float64(q.At-p.At)}
+			}
+			if lo, hi := max(p.At, from), min(q.At, to); lo < hi && !yield(at(lo), at(hi)) {
+				return
+			}
+		}
+	}
 }
 
 // Peak returns the highest rate per second; for a trace, the messages of its busiest

@@ -97,27 +97,8 @@ func (p *Plan) columnRates(width int) (mean, high []float64) {
 // maxRateBetween returns the highest rate between two times of the phase; 0 for a trace.
 func (a Arrivals) maxRateBetween(from, to time.Duration) float64 {
 	maximum := 0.
-	for i, p := range a.Rate {
-		end, after := to, p.PerSecond
-		if i+1 < len(a.Rate) {
-			end, after = a.Rate[i+1].At, a.Rate[i+1].PerSecond
-		}
-		begin := p.At
-		if i == 0 {
-			begin = 0
-		}
-		if end < from || begin >= to || end <= p.At && i > 0 {
-			continue
-		}
-		at := func(t time.Duration) float64 {
-			if end <= p.At || t <= p.At {
-				return p.PerSecond
-			}
-			return p.PerSecond + (after-p.PerSecond)*float64(t-p.At)/float64(end-p.At)
-		}
-		if lo, hi := max(begin, from), min(end, to); lo < hi {
-			maximum = max(maximum, at(lo), at(hi))
-		}
+	for start, end := range a.segments(from, to) {
+		maximum = max(maximum, start.PerSecond, end.PerSecond)
 	}
 	return maximum
 }
