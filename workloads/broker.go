@@ -74,9 +74,7 @@ func (d *decoder) setBroker(key, value string) {
 // enableSQLFilters enables SQL filters in brokers that the run starts: they are off by default.
 func (d *decoder) enableSQLFilters() {
 	const key = "enablePropertyFilter"
-	for _, c := range d.plan.Consumers {
-		if _, set := d.plan.Broker[key]; c.SQL != "" && !set {
-			d.setBroker(key, "true")
-		}
+	if _, set := d.plan.Broker[key]; !set && d.plan.Uses(SQLFilters) {
+		d.setBroker(key, "true")
 	}
 }

@@ -47,7 +47,7 @@ func (d *decoder) checkTopics(root *node) {
 	}
 	for _, e := range topics.Entries {
 		read := slices.ContainsFunc(d.plan.Consumers, func(c Consumer) bool { return c.Topic == e.Key })
-		if !d.hasProducer[e.Key] && !read {
+		if len(d.producersOf(e.Key)) == 0 && !read {
 			d.Report(e.At, "topics."+e.Key, i18n.Sprintf("topic %s is not used", quote(e.Key)),
 				i18n.Sprintf("write its name as the `topic` of a producer group, or leave it out"))
 		}
@@ -143,44 +143,27 @@ func spanOf(root *node, section, name string) span {
 	return root.At
 }
 
-// planFeatures says which of the features that some metrics depend on a plan has.
-type planFeatures struct{ consumers, ordered, delays, transactions, requests, rewinds bool }
-
-func (d *decoder) features() (f planFeatures) {
-	f.consumers = len(d.plan.Consumers) > 0
-	for _, p := range d.plan.Producers {
-		f.ordered = f.ordered || p.Ordered
-		f.delays = f.delays || p.Delay.enabled()
-		f.transactions = f.transactions || p.Transaction.Enabled()
-		f.requests = f.requests || p.Request
-	}
-	for _, p := range d.plan.Phases {
-		f.rewinds = f.rewinds || slices.ContainsFunc(p.Events, func(e Event) bool { return e.Rewind != nil })
-	}
-	return f
-}
-
 // explainMissing returns an error message if the metric of t needs a feature that the plan lacks.
-func (f planFeatures) explainMissing(t Threshold) (message, hint i18n.Message) {
+func (p *Plan) explainMissing(t Threshold) (message, hint i18n.Message) {
 	in := func(words ...string) bool { return slices.Contains(words, t.Metric) || slices.Contains(words, t.Op) }
 	needsReaders := in("receive", "delivery") || t.Def().Has(results.NeedsConsumers|results.ByGroup)
 	switch {
-	case !f.consumers && needsReaders:
+	case needsReaders && len(p.Consumers) == 0:
 		return i18n.Sprintf("%s needs a consumer group, and there is none", quote(t.Text)),
 			i18n.Sprintf("add `consumers`, or leave out the threshold")
-	case !f.ordered && in("outOfOrder"):
+	case in("outOfOrder") && !slices.ContainsFunc(p.Producers, func(g Producer) bool { return g.Ordered }):
 		return i18n.Sprintf("`outOfOrder` needs ordered messages, and no producer group sends any"),
 			i18n.Sprintf("write `ordered: true` and `keys: uniform` in a producer group, or leave out the threshold")
-	case !f.delays && in("delivery", "early"):
+	case in("delivery", "early") && !p.Uses(DelayLevels, Timers):
 		return i18n.Sprintf("%s needs delayed messages, and no producer group has a `delay`", quote(t.Text)),
 			i18n.Sprintf("write `delay: 5s` in a producer group, or leave out the threshold")
-	case !f.transactions && in("rolledBack", "visible"):
+	case in("rolledBack", "visible") && !p.Uses(Transactions):
 		return i18n.Sprintf("%s needs transactions, and no producer group has any", quote(t.Metric)),
 			i18n.Sprintf("write `transaction: {commit: 90%%, rollback: 10%%}` in a producer group, or leave out the threshold")
-	case !f.requests && in("reply"):
+	case in("reply") && !p.Uses(Requests):
 		return i18n.Sprintf("`reply` needs requests, and no producer group sends any"),
 			i18n.Sprintf("write `request: true` in a producer group, or leave out the threshold")
-	case !f.rewinds && in("replayed", "notReplayed"):
+	case in("replayed", "notReplayed") && !p.Uses(Rewinds):
 		return i18n.Sprintf("%s needs a rewind, and no phase has one", quote(t.Metric)),
 			i18n.Sprintf("add one to the `events` of a phase, or leave out the threshold")
 	}
@@ -200,7 +183,7 @@ func (d *decoder) checkThreshold(t Threshold, c position) {
 
 // explainUnmeasurable returns an error message if t could not be checked even with longer phases.
 func (d *decoder) explainUnmeasurable(t Threshold) (message, hint i18n.Message) {
-	if message, hint = d.features().explainMissing(t); !message.IsZero() {
+	if message, hint = d.plan.explainMissing(t); !message.IsZero() {
 		return message, hint
 	}
 	for _, p := range d.plan.Phases {

@@ -27,7 +27,7 @@ func (d *decoder) readConsumer(name, path string, n *node) Consumer {
 		Members:      o.integer("members", 1, 0, maxInstances),
 		Mode:         Mode(o.word("mode", string(mode), choices("consumer", "mode")...)),
 		Broadcast:    o.flag("broadcast", false),
-		Tags:         d.readSubscription(o),
+		Tags:         d.readSubscription(o, topic),
 		SQL:          d.readSQL(o),
 		FromLast:     o.word("from", "first", choices("consumer", "from")...) == "last",
 		Processing:   d.readDist(o, "processing", times, Dist{Kind: DistFixed}, 0, float64(maxProcessing)/1e3),
@@ -77,7 +77,8 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 		o.reject("fail",
 			i18n.Sprintf("`mode: pull` and `fail` exclude each other: a pull consumer does not send failed messages back for a retry"),
 			i18n.Sprintf("use `mode: push`, or leave out `fail`"))
-	case o.has("reply") && c.Topic != "" && !d.hasRequests[c.Topic] && !d.incomplete:
+	case o.has("reply") && c.Topic != "" && !d.incomplete &&
+		!slices.ContainsFunc(d.producersOf(c.Topic), func(p Producer) bool { return p.Request }):
 		o.reject("reply", i18n.Sprintf("no producer group of topic %s sends requests", quote(c.Topic)),
 			i18n.Sprintf("write `request: true` in the producer group, or leave out `reply`"))
 	}
@@ -137,7 +138,7 @@ func (d *decoder) readSlow(o *object) Slow {
 // readConsumedTopic is readGroupTopic for a consumer group, whose topic must have a producer.
 func (d *decoder) readConsumedTopic(o *object) string {
 	topic := d.readGroupTopic(o)
-	if topic != "" && !d.hasProducer[topic] && !d.incomplete && !d.hasProducer[""] {
+	if topic != "" && len(d.producersOf(topic)) == 0 && !d.incomplete && len(d.producersOf("")) == 0 {
 		at := o.at
 		if n := o.fields["topic"]; n != nil {
 			at = n.At
@@ -216,21 +217,20 @@ func SelectedTags(expression string) []string {
 
 // readSubscription turns `"*"`, `paid`, `"paid || refunded"` or `[paid, refunded]` into an
 // expression. Producers must send each of these tags.
-func (d *decoder) readSubscription(o *object) string {
+func (d *decoder) readSubscription(o *object, topic string) string {
 	n := o.value("tags")
 	if n == nil {
 		return "*"
 	}
-	var names []string
+	var names, sent []string
+	for _, p := range d.producersOf(topic) {
+		for _, tag := range p.effectiveTags() {
+			sent = append(sent, tag.Name)
+		}
+	}
+	known := topic != "" && len(d.producersOf(topic)) > 0
 	check := func(name string, at span) {
 		names = append(names, name)
-		topic := ""
-		if t := o.fields["topic"]; t != nil {
-			topic = t.Text
-		} else if len(d.topicNames) == 1 {
-			topic = d.topicNames[0]
-		}
-		sent, known := d.sentTags[topic]
 		if name != "*" && known && !d.incomplete && !slices.Contains(sent, name) {
 			d.Report(at, o.pathTo("tags"),
 				i18n.Sprintf("no producer group of topic %s sets the tag %s", quote(topic), quote(name)), tagHint(name, sent))

@@ -43,14 +43,11 @@ type decoder struct {
 	lengthDerived       bool                  // the length of the current phase follows from its messages
 	traces              map[*node]parsedTrace // only while lengthFor reads the same arrivals repeatedly
 	intensity           float64
-	globalScale         float64             // scale for all phases but warm-ups
-	topicsBroken        bool                // topics could not be read at all
-	topicNames          []string            // declared names, including those of broken sections
-	sentTags            map[string][]string // topic → tags that producers set; nil value: some set none
+	globalScale         float64  // scale for all phases but warm-ups
+	topicsBroken        bool     // topics could not be read at all
+	topicNames          []string // declared names, including those of broken sections
 	phaseAt             map[string]span
 	hasArrivals         map[string]bool // producers with arrivals
-	hasProducer         map[string]bool // topics with a producer
-	hasRequests         map[string]bool // topics with a producer of requests
 	thresholdAt         []position      // parallel to plan.Thresholds
 	phaseThresholdLists []thresholdList // read once all phases are known
 }

@@ -423,6 +423,11 @@ type Need struct {
 	Who     i18n.Message // "consumer group `fulfilment`"
 }
 
+// Uses reports whether the plan needs any of the features.
+func (p *Plan) Uses(features ...Feature) bool {
+	return slices.ContainsFunc(p.Needs(), func(n Need) bool { return slices.Contains(features, n.Feature) })
+}
+
 // Needs lists the features that the plan needs, each once, in the order of the file.
 func (p *Plan) Needs() []Need {
 	var all []Need

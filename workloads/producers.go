@@ -12,7 +12,6 @@ import (
 )
 
 func (d *decoder) readProducers(o *object) {
-	d.sentTags, d.hasProducer, d.hasRequests = map[string][]string{}, map[string]bool{}, map[string]bool{}
 	o.eachNamed("producers", i18n.Sprintf("producer groups"), func(name string, at span, n *node) {
 		path := "producers." + name
 		d.checkName(name, at, path, i18n.Sprintf("a producer group's name"), plainName)
@@ -59,20 +58,12 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 	}
 	d.checkCompatible(o, &p)
 	d.checkBatch(o, &p)
-	d.hasProducer[p.Topic] = true
-	d.hasRequests[p.Topic] = d.hasRequests[p.Topic] || p.Request
-	d.recordTags(&p)
 	return p
 }
 
-// recordTags records which tags a group sends to its topic.
-func (d *decoder) recordTags(p *Producer) {
-	if _, seen := d.sentTags[p.Topic]; !seen {
-		d.sentTags[p.Topic] = []string{}
-	}
-	for _, t := range p.effectiveTags() {
-		d.sentTags[p.Topic] = append(d.sentTags[p.Topic], t.Name)
-	}
+// producersOf returns the producer groups of a topic; for "", those whose topic could not be read.
+func (d *decoder) producersOf(topic string) []Producer {
+	return slices.DeleteFunc(slices.Clone(d.plan.Producers), func(p Producer) bool { return p.Topic != topic })
 }
 
 // effectiveTags returns the tags of a group's messages: `tags`, or else the steps of its keys.

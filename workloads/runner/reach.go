@@ -143,13 +143,12 @@ func (r *run) checkProxyFeatures(ctx context.Context, endpoints []string) error 
 	lacks := func(f workloads.Feature) bool {
 		return slices.ContainsFunc(endpoints, func(address string) bool { return client.ProxyLacks(ctx, address, f) })
 	}
-	needs := r.Plan.Needs()
-	if slices.ContainsFunc(needs, func(n workloads.Need) bool { return n.Feature == workloads.Transactions }) && lacks(workloads.Requests) {
+	if r.Plan.Uses(workloads.Transactions) && lacks(workloads.Requests) {
 		r.discardsCommits = true
 		r.warn(i18n.Coded("proxy.slowCommit", "Java's proxy discards the commits of remoting clients, so a transaction "+
 			"ends only when the broker checks it: let the drain phase outlast transactionCheckInterval, or use a gRPC driver"))
 	}
-	if err := driver.CheckNeeds(needs, remotingProxyCapabilities(i18n.Plain(strings.Join(endpoints, ", ")), lacks)); err != nil {
+	if err := driver.CheckNeeds(r.Plan.Needs(), remotingProxyCapabilities(i18n.Plain(strings.Join(endpoints, ", ")), lacks)); err != nil {
 		return UsageError(err)
 	}
 	return nil
