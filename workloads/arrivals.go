@@ -26,9 +26,6 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 	if n.Kind == listNode {
 		d.Report(n.At, path, i18n.Sprintf("`arrivals` must be a rate or a mapping, found a list"),
 			i18n.Sprintf("for example `arrivals: 500/s` or `arrivals: {rate: 500/s, process: poisson}`"))
-		for _, name := range d.producerNames() {
-			d.hasArrivals[name] = true
-		}
 		return nil
 	}
 	var all []Arrivals
@@ -37,9 +34,6 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 			if !d.incomplete {
 				d.Report(at, path+"."+name, i18n.Sprintf("there is no producer group %s", quote(name)),
 					didYouMean(name, d.producerNames()))
-			}
-			if near := nearest(name, d.producerNames()); near != "" {
-				d.hasArrivals[near] = true
 			}
 			return
 		}
@@ -85,11 +79,8 @@ func (d *decoder) producerNames() []string {
 // assignToSoleProducer gives the arrivals to the producer group. It is an error if there are several.
 func (d *decoder) assignToSoleProducer(n *node, path string, a Arrivals) []Arrivals {
 	names := d.producerNames()
-	for _, name := range names {
-		d.hasArrivals[name] = true // with several, this avoids a second error about unused groups
-	}
 	if len(names) == 1 {
-		a.Producer = names[0]
+		a.Producer, d.hasArrivals[names[0]] = names[0], true
 		return []Arrivals{a}
 	}
 	if len(names) > 1 {
