@@ -143,7 +143,7 @@ func findBase(src *source, name string) (*source, []byte, error) {
 			if err == nil {
 				return base, text, nil
 			}
-			if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errIsDirectory) {
+			if !errors.Is(err, fs.ErrNotExist) {
 				return nil, nil, i18n.Errorf("%s cannot be read: %s", quote(name), errorWithoutPath(err))
 			}
 		}
@@ -429,7 +429,7 @@ func findWorkload(name, dir string) (*source, []byte, error) {
 		if err == nil {
 			return fileSource(name, candidate), text, nil
 		}
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errIsDirectory) {
+		if !errors.Is(err, fs.ErrNotExist) {
 			return nil, nil, i18n.Errorf("reading workload: %w", err)
 		}
 	}
@@ -443,9 +443,7 @@ func findWorkload(name, dir string) (*source, []byte, error) {
 	return nil, nil, &NotFoundError{Name: name}
 }
 
-var errIsDirectory = i18n.Errorf("is a directory")
-
-// readFile reads a file, up to one byte more than a workload may have.
+// readFile reads a file, up to one byte more than a workload may have. A directory counts as a missing file.
 func readFile(name string) ([]byte, error) {
 	if name == "" || strings.ContainsRune(name, 0) {
 		return nil, fs.ErrNotExist
@@ -456,7 +454,7 @@ func readFile(name string) ([]byte, error) {
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err == nil && info.IsDir() {
-		return nil, i18n.Errorf("%s: %w", name, errIsDirectory)
+		return nil, fs.ErrNotExist
 	}
 	text, err := io.ReadAll(io.LimitReader(f, strictyaml.MaxFileSize+1))
 	if err != nil {
