@@ -5,8 +5,13 @@ import "rmqbench/results/i18n"
 // ErrUsage is wrapped by errors that the input causes, so that trying again cannot succeed.
 var ErrUsage = i18n.Errorf("invalid usage or input")
 
-// UsageError returns an error with the text of err that wraps both err and ErrUsage.
-func UsageError(err error) error { return usageError{err} }
+// UsageError returns an error with the text of err that wraps both err and ErrUsage, or nil if err is nil.
+func UsageError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return usageError{err}
+}
 
 type usageError struct{ error }
 

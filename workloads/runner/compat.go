@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -29,18 +30,11 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 		return nil, UsageError(err)
 	}
 	warnings = omitUnsupportedFaults(plan, p, p.Unsupported)
-	if err := checkProxies(plan, p, driverName); err != nil {
-		return nil, UsageError(err)
+	err = cmp.Or(checkProxies(plan, p, driverName), driver.CheckPlan(plan, capabilities, targetCapabilities(p)))
+	if err == nil && p.Kind != profiles.External {
+		err = plan.CheckBrokers(slices.Collect(maps.Keys(p.Groups())))
 	}
-	if err := driver.CheckPlan(plan, capabilities, targetCapabilities(p)); err != nil {
-		return nil, UsageError(err)
-	}
-	if p.Kind != profiles.External {
-		if err := plan.CheckBrokers(slices.Collect(maps.Keys(p.Groups()))); err != nil {
-			return nil, UsageError(err)
-		}
-	}
-	if err := checkFaults(plan, p); err != nil {
+	if err = cmp.Or(UsageError(err), checkFaults(plan, p)); err != nil {
 		return nil, err
 	}
 	for _, n := range plan.Needs() {
@@ -85,9 +79,6 @@ func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 		if err := p.CheckFault(*f); err != nil && !slices.ContainsFunc(all, func(e error) bool { return e.Error() == err.Error() }) {
 			all = append(all, err)
 		}
-	}
-	if len(all) == 0 {
-		return nil
 	}
 	return UsageError(errors.Join(all...))
 }
@@ -160,8 +151,7 @@ func CheckDefaults(plan *workloads.Plan) (warnings []i18n.Message, err error) {
 	if err != nil {
 		return nil, err
 	}
-	messages, err := checkCompatible(plan, p, DefaultDriver)
-	return messages, err
+	return checkCompatible(plan, p, DefaultDriver)
 }
 
 func compileSQL(expression string) (driver.Selector, error) {

@@ -42,7 +42,7 @@ import (
 // ErrUsage is wrapped by errors that the input causes, so that trying again cannot succeed.
 var ErrUsage = target.ErrUsage
 
-// UsageError returns an error with the text of err that wraps both err and ErrUsage.
+// UsageError returns an error with the text of err that wraps both err and ErrUsage, or nil if err is nil.
 func UsageError(err error) error { return target.UsageError(err) }
 
 func usagef(format string, args ...any) error { return UsageError(i18n.Errorf(format, args...)) }
@@ -223,22 +223,16 @@ func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err err
 	profile, err := sets.loadProfile(cmp.Or(o.Profile, profiles.DefaultName))
 	switch {
 	case err != nil:
-		err = UsageError(err)
 	case o.Profile == "":
 		var capabilities driver.Capabilities
 		if capabilities, err = driverCapabilities(o.Driver, profile); err == nil {
 			err = cmp.Or(driver.CheckPlan(plan, capabilities), checkRocketMQLimits(plan))
 		}
-		if err != nil {
-			err = UsageError(err)
-		}
 	default:
-		var messages []i18n.Message
-		messages, err = checkCompatible(plan, profile, o.Driver)
-		warnings = messages
+		warnings, err = checkCompatible(plan, profile, o.Driver)
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, UsageError(err)
 	}
 	if profile.Kind == profiles.External && len(requiredOfExternal(plan)) > 0 {
 		return plan, append(warnings, i18n.Sprintf("The broker settings were not checked: "+

@@ -148,10 +148,7 @@ func (r *run) checkProxyFeatures(ctx context.Context, endpoints []string) error 
 		r.warn(i18n.Coded("proxy.slowCommit", "Java's proxy discards the commits of remoting clients, so a transaction "+
 			"ends only when the broker checks it: let the drain phase outlast transactionCheckInterval, or use a gRPC driver"))
 	}
-	if err := driver.CheckNeeds(r.Plan.Needs(), remotingProxyCapabilities(i18n.Plain(strings.Join(endpoints, ", ")), lacks)); err != nil {
-		return UsageError(err)
-	}
-	return nil
+	return UsageError(driver.CheckNeeds(r.Plan.Needs(), remotingProxyCapabilities(i18n.Plain(strings.Join(endpoints, ", ")), lacks)))
 }
 
 // firstRoutes returns what the first server that responds advertises for the topics, by broker name.
