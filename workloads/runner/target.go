@@ -20,6 +20,8 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/load"
+
+	"rmqbench/workloads/driver"
 )
 
 // warnInMemory returns a warning if the brokers' data in dir is on an in-memory file system, and otherwise "".
@@ -43,16 +45,9 @@ func (r *run) watchDisks(ctx context.Context, cluster profiles.Cluster, cancel c
 	if r.Profile.Kind == profiles.External {
 		every = externalDiskCheckInterval
 	}
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	for {
+	for running := true; running; running = driver.Sleep(ctx, every) {
 		if err := cluster.CheckDisks(ctx); err != nil {
 			cancel(err)
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
 			return
 		}
 	}
