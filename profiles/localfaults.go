@@ -167,21 +167,14 @@ func (c *localCluster) inject(ctx context.Context, e *Effect) (finish func() err
 
 // findSlot returns the node with a name, or the first node that has a role now.
 func (c *localCluster) findSlot(ctx context.Context, nameOrRole string) (*nodeSlot, error) {
-	if i := slices.IndexFunc(c.slots, func(s *nodeSlot) bool { return s.spec.Name == nameOrRole }); i >= 0 {
-		return c.slots[i], nil
-	}
 	if err := c.profile.checkFaultTarget(nameOrRole); err != nil {
 		return nil, err
 	}
-	roles, err := c.Roles(ctx)
+	n, err := findNode(ctx, c, nameOrRole)
 	if err != nil {
 		return nil, err
 	}
-	wanted, _ := faults.ParseRole(nameOrRole)
-	if i := slices.IndexFunc(c.Nodes(), func(n Node) bool { return wanted.Includes(roles.Of(n)) }); i >= 0 {
-		return c.slots[i], nil
-	}
-	return nil, i18n.Errorf("no node has that role now")
+	return c.slots[slices.IndexFunc(c.slots, func(s *nodeSlot) bool { return s.spec.Name == n.Name })], nil
 }
 
 var errNoRelay = i18n.Errorf("the cluster was started without the relay that network faults need: request them when it starts")
