@@ -111,11 +111,11 @@ func (s *Search) groupsWithoutErrorLimit() (groups []string) {
 // hasErrorLimit reports whether a threshold limits the failed sends of a group. A request without a reply
 // counts as one.
 func (s *Search) hasErrorLimit(group string) bool {
-	requests := slices.ContainsFunc(s.job.Plan.Producers, func(p workloads.Producer) bool { return p.Name == group && p.Request })
-	return slices.ContainsFunc(s.thresholds, func(o threshold) bool {
-		return o.Metric == "errorRate" && o.Broker == "" && (o.Op == results.OpSend || o.Op == results.OpReply && requests) &&
-			(o.Group == "" || o.Group == group) && (o.Phase == "" || o.Phase == s.record.Phase)
-	})
+	plan := workloads.Plan{Producers: s.job.Plan.Producers}
+	for _, o := range s.thresholds {
+		plan.Thresholds = append(plan.Thresholds, o.Threshold)
+	}
+	return plan.LimitsErrors(s.record.Phase, group, "")
 }
 
 // evaluateErrorRate evaluates an implicit threshold: the target must not reject a group's sends. Explicit
