@@ -102,20 +102,10 @@ func (g *Generator) Fill(m *driver.Message, index int64, n int) {
 		return
 	}
 	m.Body, m.Key, m.Tag, m.Properties = m.Body[:0], "", "", m.Properties[:0]
-	m.Batch = growItems(m.Batch, n)
+	m.Batch = slices.Grow(m.Batch[:0], n)[:n] // items that it had before keep their arrays
 	for i := range m.Batch {
 		g.fillItem(&m.Batch[i], index+int64(i))
 	}
-}
-
-// growItems returns items with length n. Items that it had before keep their arrays.
-func growItems(items []driver.Item, n int) []driver.Item {
-	if cap(items) < n {
-		grown := make([]driver.Item, n)
-		copy(grown, items[:cap(items)])
-		return grown
-	}
-	return items[:n]
 }
 
 // Key returns the key of message index without making the message. It is valid until the generator is used again.
