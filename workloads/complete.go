@@ -30,13 +30,15 @@ func Completions(workload string, path []string) (keys, values []string) {
 	}
 	for _, form := range forms {
 		values = append(values, allowedWords(form)...)
-		names = append(names, childOf(form, "properties").Keys()...)
+		if properties := form.at("properties"); properties != nil {
+			names = append(names, properties.keys...)
+		}
 	}
 	for _, name := range without(names, "extends") { // it is resolved before --set applies
 		for _, form := range formsBelow(forms, name) {
-			if form.Get("properties") != nil || form.Get("additionalProperties") != nil || form.Get("items") != nil {
+			if form.at("properties") != nil || form.at("additionalProperties") != nil || form.at("items") != nil {
 				keys = append(keys, name+".")
-			} else if form.Get("anyOf") == nil {
+			} else if form.at("anyOf") == nil {
 				keys = append(keys, name+"=")
 			}
 		}
@@ -45,25 +47,27 @@ func Completions(workload string, path []string) (keys, values []string) {
 }
 
 // alternatives returns a schema with all of its alternatives and parts. It leaves out variables, which fit anywhere.
-func alternatives(schema *node) []*node {
-	if schema = resolveRef(schema); schema == nil || len(schema.Entries) == 0 || schema == definition("variable") {
+func alternatives(schema *schemaNode) []*schemaNode {
+	if schema = resolveRef(schema); schema == nil || len(schema.keys) == 0 || schema == definition("variable") {
 		return nil
 	}
-	forms := []*node{schema}
-	for _, form := range slices.Concat(childOf(schema, "anyOf").Items, childOf(schema, "allOf").Items) {
-		forms = append(forms, alternatives(form)...)
+	forms := []*schemaNode{schema}
+	for _, list := range []*schemaNode{schema.at("anyOf"), schema.at("allOf")} {
+		for _, form := range cmp.Or(list, new(schemaNode)).items {
+			forms = append(forms, alternatives(form)...)
+		}
 	}
 	return forms
 }
 
 // formsBelow returns the forms of the value of a key or an index.
-func formsBelow(forms []*node, key string) (below []*node) {
-	named := slices.ContainsFunc(forms, func(f *node) bool { return f.Get("properties", key) != nil })
+func formsBelow(forms []*schemaNode, key string) (below []*schemaNode) {
+	named := slices.ContainsFunc(forms, func(f *schemaNode) bool { return f.at("properties", key) != nil })
 	for _, form := range forms {
 		if named {
-			below = append(below, alternatives(form.Get("properties", key))...)
+			below = append(below, alternatives(form.at("properties", key))...)
 		} else {
-			below = append(below, alternatives(cmp.Or(form.Get("additionalProperties"), form.Get("items")))...)
+			below = append(below, alternatives(cmp.Or(form.at("additionalProperties"), form.at("items")))...)
 		}
 	}
 	return below

@@ -88,7 +88,7 @@ func TestDocumentation(t *testing.T) {
 // objects lists the definitions of the schema that have keys.
 func objects() []string {
 	var all []string
-	for _, name := range schemaRoot().Get("$defs").Keys() {
+	for _, name := range schemaRoot().at("$defs").keys {
 		if len(keysOf(name)) > 0 {
 			all = append(all, name)
 		}
@@ -129,11 +129,11 @@ func referenceTables() string {
 	var b strings.Builder
 	for _, name := range append([]string{""}, objects()...) {
 		def := definition(name)
-		fmt.Fprintf(&b, "## %s\n%s\n\n| key | value | default | |\n|---|---|---|---|\n", heading(stringOf(def.Get("title"))), stringOf(def.Get("description")))
+		fmt.Fprintf(&b, "## %s\n%s\n\n| key | value | default | |\n|---|---|---|---|\n", heading(def.at("title").text()), def.at("description").text())
 		for _, key := range keysOf(name) {
-			p := def.Get("properties", key)
-			text := stringOf(p.Get("description"))
-			if def.Get("required") != nil && slices.ContainsFunc(def.Get("required").Items, func(n *node) bool { return stringOf(n) == key }) {
+			p := def.at("properties", key)
+			text := p.at("description").text()
+			if def.at("required") != nil && slices.ContainsFunc(def.at("required").items, func(n *schemaNode) bool { return n.text() == key }) {
 				text = strings.TrimSpace("Required. " + text)
 			}
 			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", key, valueOf(p), defaultOf(p), cell(text))
@@ -141,9 +141,9 @@ func referenceTables() string {
 		b.WriteString("\n")
 	}
 	b.WriteString("## Values in the reference\n\n| | |\n|---|---|\n")
-	for _, name := range schemaRoot().Get("$defs").Keys() {
-		if def := definition(name); len(keysOf(name)) == 0 && def.Get("description") != nil {
-			fmt.Fprintf(&b, "| %s | %s |\n", stringOf(def.Get("title")), cell(stringOf(def.Get("description"))))
+	for _, name := range schemaRoot().at("$defs").keys {
+		if def := definition(name); len(keysOf(name)) == 0 && def.at("description") != nil {
+			fmt.Fprintf(&b, "| %s | %s |\n", def.at("title").text(), cell(def.at("description").text()))
 		}
 	}
 	return b.String()
@@ -158,53 +158,53 @@ func anchor(title string) string {
 
 func cell(text string) string { return strings.ReplaceAll(text, "|", "\\|") }
 
-func defaultOf(p *node) string {
-	if v := p.Get("default"); v != nil {
-		return fmt.Sprintf("`%v`", v.Text)
+func defaultOf(p *schemaNode) string {
+	if v := p.at("default"); v != nil {
+		return fmt.Sprintf("`%v`", v.value)
 	}
 	return ""
 }
 
 // valueOf says in a few words what a schema takes.
-func valueOf(p *node) string {
-	if name, ok := strings.CutPrefix(stringOf(p.Get("$ref")), "#/$defs/"); ok {
+func valueOf(p *schemaNode) string {
+	if name, ok := strings.CutPrefix(p.at("$ref").text(), "#/$defs/"); ok {
 		def := definition(name)
 		if len(keysOf(name)) > 0 {
-			return "[" + stringOf(def.Get("title")) + "](" + anchor(stringOf(def.Get("title"))) + ")"
+			return "[" + def.at("title").text() + "](" + anchor(def.at("title").text()) + ")"
 		}
 		return bounded(p, formsOf(def))
 	}
 	switch {
-	case p.Get("not") != nil && p.Get("type") == nil:
+	case p.at("not") != nil && p.at("type") == nil:
 		return "not yet"
-	case p.Get("anyOf") != nil:
+	case p.at("anyOf") != nil:
 		var all []string
-		for _, f := range p.Get("anyOf").Items {
-			if stringOf(f.Get("$ref")) != "#/$defs/variable" {
+		for _, f := range p.at("anyOf").items {
+			if f.at("$ref").text() != "#/$defs/variable" {
 				all = append(all, valueOf(f))
 			}
 		}
 		return strings.Join(all, " or ")
 	case len(allowedWords(p)) > 0:
 		return "`" + strings.Join(allowedWords(p), "`, `") + "`"
-	case p.Get("additionalProperties", "$ref") != nil:
-		return "name: " + valueOf(p.Get("additionalProperties"))
-	case p.Get("items") != nil:
-		return "list of " + valueOf(p.Get("items"))
-	case stringOf(p.Get("type")) == "string":
+	case p.at("additionalProperties", "$ref") != nil:
+		return "name: " + valueOf(p.at("additionalProperties"))
+	case p.at("items") != nil:
+		return "list of " + valueOf(p.at("items"))
+	case p.at("type").text() == "string":
 		return "text"
 	}
 	return "of the measure"
 }
 
 // formsOf is the title of a definition, with a link to each object that it may be.
-func formsOf(def *node) string {
-	text := stringOf(def.Get("title"))
+func formsOf(def *schemaNode) string {
+	text := def.at("title").text()
 	var links []string
-	if forms := def.Get("anyOf"); forms != nil {
-		for _, f := range forms.Items {
-			if f.Get("$ref") != nil && len(childOf(resolveRef(f), "properties").Keys()) > 0 {
-				title := stringOf(resolveRef(f).Get("title"))
+	if forms := def.at("anyOf"); forms != nil {
+		for _, f := range forms.items {
+			if f.at("$ref") != nil && len(resolveRef(f).at("properties").keysOrNone()) > 0 {
+				title := resolveRef(f).at("title").text()
 				links = append(links, "["+title+"]("+anchor(title)+")")
 			}
 		}
@@ -215,14 +215,21 @@ func formsOf(def *node) string {
 	return strings.TrimPrefix(text, ": ")
 }
 
+func (n *schemaNode) keysOrNone() []string {
+	if n == nil {
+		return nil
+	}
+	return n.keys
+}
+
 // bounded adds the bounds of a number.
-func bounded(p *node, text string) string {
-	low, high := p.Get("minimum"), p.Get("maximum")
+func bounded(p *schemaNode, text string) string {
+	low, high := p.at("minimum"), p.at("maximum")
 	switch {
 	case low != nil && high != nil:
-		return fmt.Sprintf("%s, %v to %v", text, low.Text, high.Text)
+		return fmt.Sprintf("%s, %v to %v", text, low.value, high.value)
 	case low != nil:
-		return fmt.Sprintf("%s, at least %v", text, low.Text)
+		return fmt.Sprintf("%s, at least %v", text, low.value)
 	}
 	return text
 }

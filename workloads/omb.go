@@ -287,7 +287,7 @@ func (t *ombTranslator) translatePhases(size int64, groups []string) {
 		t.notef("the phase `catch-up` is as long as `backlog`; OMB would end it when the backlog is down to `backlogDrainRatio`")
 		for _, g := range groups {
 			t.put(key, "phases.backlog.members."+g, 0)
-			t.put(key, "phases.catch-up.members."+g, t.out.Get("consumers", g, "members").Text)
+			t.put(key, "phases.catch-up.members."+g, t.out.Get("consumers").Get(g).Get("members").Text)
 		}
 	case rate <= 0:
 		t.notef("`producerRate: 0` sends as fast as the brokers acknowledge; for the highest rate at which consumers keep up, " +

@@ -1,12 +1,13 @@
 package workloads
 
 import (
+	"bytes"
 	_ "embed"
+	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
-
-	"rmqbench/profiles/strictyaml"
 )
 
 //go:generate go test -run Docs -update .
@@ -17,65 +18,129 @@ import (
 //go:embed workload.schema.json
 var Schema []byte
 
-// schemaRoot returns the parsed Schema. It is read as YAML, of which JSON is a subset, to keep the order of its keys.
-// That cannot fail: the file is embedded, and tests parse it.
-var schemaRoot = sync.OnceValue(func() *node { return new(strictyaml.Reader).ParseFile("", Schema) })
+// schemaNode is a JSON value that keeps the order of its members.
+type schemaNode struct {
+	value   any // string, json.Number, bool or nil
+	keys    []string
+	members map[string]*schemaNode
+	items   []*schemaNode
+}
 
-// stringOf returns the value of a JSON string; "" for any other value, and for nil.
-func stringOf(n *node) string {
-	if n == nil || !n.Quoted {
+// schemaRoot returns the parsed Schema.
+var schemaRoot = sync.OnceValue(func() *schemaNode {
+	dec := json.NewDecoder(bytes.NewReader(Schema))
+	dec.UseNumber()
+	root, err := readSchema(dec)
+	if err != nil {
+		// This cannot happen: the file is embedded, and tests parse it.
+		panic(fmt.Sprintf("workload.schema.json: %v", err))
+	}
+	return root
+})
+
+func readSchema(dec *json.Decoder) (*schemaNode, error) {
+	tk, err := dec.Token()
+	if err != nil {
+		return nil, err
+	}
+	if _, nested := tk.(json.Delim); !nested {
+		return &schemaNode{value: tk}, nil
+	}
+	n := &schemaNode{members: map[string]*schemaNode{}}
+	for dec.More() {
+		child, err := readSchema(dec)
+		if err == nil && tk == json.Delim('{') { // child is a key
+			n.keys = append(n.keys, child.text())
+			n.members[child.text()], err = readSchema(dec)
+		} else {
+			n.items = append(n.items, child)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	_, err = dec.Token()
+	return n, err
+}
+
+// at follows a path of members; nil if it does not exist.
+func (n *schemaNode) at(path ...string) *schemaNode {
+	for _, key := range path {
+		if n == nil {
+			return nil
+		}
+		n = n.members[key]
+	}
+	return n
+}
+
+// text returns the value of a string; "" for any other value.
+func (n *schemaNode) text() string {
+	if n == nil {
 		return ""
 	}
-	return n.Text
+	s, _ := n.value.(string)
+	return s
 }
 
 // definition returns the definition with this name. "" stands for the whole file.
-func definition(name string) *node {
+func definition(name string) *schemaNode {
 	if name == "" {
 		return schemaRoot()
 	}
-	return schemaRoot().Get("$defs", name)
+	return schemaRoot().at("$defs", name)
 }
 
 // keysOf lists the keys of an object, in the order of the schema.
 func keysOf(name string) []string {
-	return childOf(definition(name), "properties").Keys()
+	p := definition(name).at("properties")
+	if p == nil {
+		return nil
+	}
+	return p.keys
 }
 
 // choices lists the words that are allowed as the value of a key.
-func choices(name, key string) []string { return allowedWords(definition(name).Get("properties", key)) }
+func choices(name, key string) []string { return allowedWords(definition(name).at("properties", key)) }
 
 // kinds lists the values of `kind` in the forms of a definition.
 func kinds(name string) []string { return formConstants(name, "kind") }
 
 // formConstants lists the constant values that a key has in the forms of a definition.
 func formConstants(name, key string) (all []string) {
-	for _, form := range definition(name).Get("anyOf").Items {
-		if kind := resolveRef(form).Get("properties", key, "const"); kind != nil {
-			all = append(all, stringOf(kind))
+	for _, form := range definition(name).at("anyOf").items {
+		if kind := resolveRef(form).at("properties", key, "const"); kind != nil {
+			all = append(all, kind.text())
 		}
 	}
 	return all
 }
 
 // allowedWords returns the constants that a schema allows, including those of its alternatives.
-func allowedWords(n *node) []string {
+func allowedWords(n *schemaNode) []string {
+	if n == nil {
+		return nil
+	}
 	var all []string
-	if one := n.Get("const"); one != nil {
-		all = append(all, stringOf(one))
+	if one := n.at("const"); one != nil {
+		all = append(all, one.text())
 	}
-	for _, v := range childOf(n, "enum").Items {
-		all = append(all, stringOf(v))
+	if list := n.at("enum"); list != nil {
+		for _, v := range list.items {
+			all = append(all, v.text())
+		}
 	}
-	for _, form := range childOf(n, "anyOf").Items {
-		all = append(all, allowedWords(form)...)
+	if forms := n.at("anyOf"); forms != nil {
+		for _, f := range forms.items {
+			all = append(all, allowedWords(f)...)
+		}
 	}
 	return all
 }
 
 // resolveRef follows a $ref within the schema.
-func resolveRef(n *node) *node {
-	if name, ok := strings.CutPrefix(stringOf(n.Get("$ref")), "#/$defs/"); ok {
+func resolveRef(n *schemaNode) *schemaNode {
+	if name, ok := strings.CutPrefix(n.at("$ref").text(), "#/$defs/"); ok {
 		return definition(name)
 	}
 	return n

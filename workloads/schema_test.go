@@ -213,11 +213,11 @@ func TestSchemaDefaults(t *testing.T) {
 	for name, text := range around {
 		plain := parse(t, strings.Replace(strings.ReplaceAll(text, "%%", "%"), "%s", "", 1))
 		for _, key := range keysOf(name) {
-			def := definition(name).Get("properties", key, "default")
+			def := definition(name).at("properties", key, "default")
 			if def == nil || key == "invisible" || name == "transactionForm" && key == "commit" {
 				continue
 			}
-			value, err := json.Marshal(def.Text)
+			value, err := json.Marshal(def.value)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -47,15 +47,12 @@ type Entry struct {
 	Value *Node
 }
 
-// Get returns the value of a key, or that at a path of keys. It returns nil if there is none, or if n is nil.
-func (n *Node) Get(path ...string) *Node {
-	for _, key := range path {
-		if n == nil || n.Index(key) < 0 {
-			return nil
-		}
-		n = n.Entries[n.Index(key)].Value
+// Get returns the value of a key, or nil.
+func (n *Node) Get(key string) *Node {
+	if i := n.Index(key); i >= 0 {
+		return n.Entries[i].Value
 	}
-	return n
+	return nil
 }
 
 // Index returns the index of a key in Entries, or -1.
