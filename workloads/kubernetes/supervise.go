@@ -12,8 +12,6 @@ import (
 
 	"rmqbench/profiles/kubectl"
 	"rmqbench/results/i18n"
-
-	"rmqbench/workloads/driver"
 )
 
 const (
@@ -66,7 +64,14 @@ func (d *Deployment) supervise(ctx context.Context, c component, n int, done fun
 			noted = true
 			d.o.Note(i18n.Sprintf("Waiting up to %s: %s", d.o.StartTimeout, p.err))
 		}
-		driver.Sleep(ctx, pollInterval)
+		sleep(ctx, pollInterval)
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
 	}
 }
 
@@ -197,7 +202,7 @@ func (d *Deployment) explain(ctx context.Context, index int) error {
 	if index < 0 {
 		return d.explainCoordinator(ctx)
 	}
-	for ; ctx.Err() == nil; driver.Sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
 		pods, err := d.o.Pods(ctx, d.selector(generator)+","+indexLabel+"="+strconv.Itoa(index))
 		if err != nil {
 			continue
@@ -216,7 +221,7 @@ func (d *Deployment) explain(ctx context.Context, index int) error {
 func (d *Deployment) explainCoordinator(ctx context.Context) error {
 	d.stream.close()
 	cause := cmp.Or(lastText(kubectl.Message(string(d.stream.stderr))), "kubectl attach: no response")
-	for ; ctx.Err() == nil; driver.Sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; sleep(ctx, pollInterval) {
 		pods, err := d.o.Pods(ctx, d.selector(coordinator))
 		if err != nil {
 			break

@@ -485,10 +485,10 @@ func TestRoute(t *testing.T) {
 		only            string
 		readable, write string
 	}{
-		{"all", data, "", "[{T a a0 -1} {T b b1 -1} {T read r0 -1}]", "[{T a a0 0} {T a a0 1} {T a a0 2}]"},
-		{"one", data, "read", "[{T read r0 -1}]", "[]"},
-		{"ordered", &ordered, "", "[{T a a0 -1} {T b b1 -1} {T read r0 -1}]", "[{T a a0 0}]"},
-		{"static", &static, "", "[{T a a0 -1} {T b b1 -1} {T read r0 -1}]", "[{T a a0 0} {T a a0 2}]"},
+		{"all", data, "", "[{a a0 -1} {b b1 -1} {read r0 -1}]", "[{a a0 0} {a a0 1} {a a0 2}]"},
+		{"one", data, "read", "[{read r0 -1}]", "[]"},
+		{"ordered", &ordered, "", "[{a a0 -1} {b b1 -1} {read r0 -1}]", "[{a a0 0}]"},
+		{"static", &static, "", "[{a a0 -1} {b b1 -1} {read r0 -1}]", "[{a a0 0} {a a0 2}]"},
 	} {
 		r := newRoute("T", tc.data, tc.only)
 		if got := fmt.Sprint(r.readable); got != tc.readable {
