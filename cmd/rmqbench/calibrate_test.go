@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,26 +11,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/calibrate"
 )
-
-func TestCalibrate(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("it takes some seconds")
-	}
-	file, dir := filepath.Join(t.TempDir(), "c.json"), t.TempDir()
-	stdout, stderr, code := execute(t, "calibrate", "--quick", "--json", "--file", file, "--data", dir)
-	var printed results.Calibration
-	if err := json.Unmarshal([]byte(stdout), &printed); err != nil || code != 0 {
-		t.Fatalf("exit code %d, %v\n%s\n%s", code, err, stdout, stderr)
-	}
-	kept, why := calibrate.Load(file, dir, time.Now())
-	if kept == nil || *kept != printed || kept.LoopbackPerSec <= 0 {
-		t.Errorf("printed %+v, kept %+v %s", printed, kept, why)
-	}
-	if !strings.Contains(stderr, "measuring the disk …") {
-		t.Errorf("standard error: %s", stderr)
-	}
-}
 
 func TestCalibrateFails(t *testing.T) {
 	t.Parallel()

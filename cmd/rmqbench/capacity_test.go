@@ -1,16 +1,11 @@
 package main
 
 import (
-	"bytes"
-	"context"
-	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
-	"rmqbench/refbroker"
 	"rmqbench/results"
 )
 
@@ -131,56 +126,6 @@ func undisturbedSearch(t *testing.T, out string, search func()) *results.Capacit
 	}
 }
 
-// A search on a real cluster reaches a --max-rate that any machine sustains. Resuming it computes a new plan
-// without starting anything.
-func TestCapacity(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	out := filepath.Join(dir, "search")
-	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--max-rate", "300/s",
-		"--threshold", "rush.send.p50<=10s", "--threshold", "lost==0", "--outage", "10s"}
-	var stdout, stderr string
-	var code int
-	c := undisturbedSearch(t, out, func() { stdout, stderr, code = execute(t, args...) })
-	if code != exitOK || !strings.Contains(stdout, "the thresholds are met at 300/s") || !strings.Contains(stdout, "≥ 300/s") {
-		t.Fatalf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
-	}
-	last := c.Steps[len(c.Steps)-1]
-	if !c.Result.Held || c.Result.Rate != 300 || !last.Hold || last.Use.StoredBytes < 1024 || c.Plan.Brokers != 3 {
-		t.Errorf("result %+v, plan %+v, last step %+v", c.Result, c.Plan, last)
-	}
-	if d := c.Drain; d == nil || d.PerMessage != 1 || !d.Done || d.Backlog < 200 || c.Plan.DrainRate <= 0 {
-		t.Errorf("the consumers were away for a phase of 300 messages: %+v, plan %+v", d, c.Plan)
-	}
-	for _, s := range c.Steps {
-		rec, err := results.Open(filepath.Join(out, s.Dir))
-		if err != nil || slices.IndexFunc(rec.Run.Thresholds, func(t results.Threshold) bool { return t.Default }) != 2 {
-			t.Errorf("step %s is no ordinary run with the thresholds as thresholds: %v", s.Dir, err)
-		}
-	}
-
-	_, stderr, code = execute(t, args...)
-	if code != exitUsage || !strings.Contains(stderr, "continue it with --resume") {
-		t.Errorf("a second search in the same directory: exit code %d, %s", code, stderr)
-	}
-	_, stderr, code = execute(t, append(args, "--resume", "--threshold", "rush.send.p50<=20s")...)
-	if code != exitUsage || !strings.Contains(stderr, "it differs in its thresholds") {
-		t.Errorf("another search in the same directory: exit code %d, %s", code, stderr)
-	}
-	c.Environment.CPU = "another"
-	if err := c.Save(out); err != nil {
-		t.Fatal(err)
-	}
-	_, stderr, code = execute(t, append(args, "--resume", "--max-rate", "600/s")...)
-	if code != exitUsage || !strings.Contains(stderr, "was made on another machine (another, ") {
-		t.Errorf("more steps on another machine: exit code %d, %s", code, stderr)
-	}
-	stdout, stderr, code = execute(t, append(args, "--resume", "--outage", "0", "--target", "3k/s", "--retention", "6d12h", "--markdown")...)
-	if code != exitOK || !strings.Contains(stdout, "Plan for 3,000/s") || !strings.Contains(stdout, "× 6.5") || strings.Contains(stderr, "Step") {
-		t.Errorf("planning again: exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
-	}
-}
-
 // A dry run says what the search would do to the target, and for how long.
 func TestCapacityDryRun(t *testing.T) {
 	t.Parallel()
@@ -218,94 +163,6 @@ func TestCapacityUnsaved(t *testing.T) {
 	}
 }
 
-// An external cluster gets no more than --max-rate, and the record has only what can be observed of it.
-func TestCapacityExternal(t *testing.T) {
-	t.Parallel()
-	encrypted := map[string]string{"tls.server.mode": "enforcing"}
-	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Dir: t.TempDir(), Broker: encrypted, NameServer: encrypted})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cluster.Stop() //nolint:errcheck // its directory is removed
-	dir := t.TempDir()
-	out, profile := filepath.Join(dir, "search"), writeFile(t, dir, "prod.yaml", "{name: external, kind: external, tls: true}")
-	var stdout, stderr string
-	var code int
-	c := undisturbedSearch(t, out, func() {
-		stdout, stderr, code = execute(t, "capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--json",
-			"--profile", profile, "--set", "namesrv="+cluster.NameServer(), "--max-rate", "300/s", "--threshold", "lost==0", "--outage", "0")
-	})
-	if code != exitOK || c.Result.Rate != 300 || c.Plan.StoredBytes < 1024 || c.NodeCores != 0 || c.Profile.File != profile {
-		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr)
-	}
-	if e := c.Environment; e.Cores == 0 || e.Filesystem != "" || e.Disk != (results.Disk{}) {
-		t.Errorf("the disk of the generator is taken for that of the cluster: %+v", e)
-	}
-	lines := strings.Split(strings.TrimSpace(stdout), "\n")
-	if len(lines) != len(c.Steps)+1 || !strings.HasPrefix(lines[len(lines)-1], `{"event":"result"`) {
-		t.Errorf("%d lines of JSON for %d steps: %s", len(lines), len(c.Steps), stdout)
-	}
-}
-
-func TestCapacityNoRateMeetsThresholds(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	_, stderr, code := execute(t, "capacity", writeFile(t, dir, "sale.yaml", strings.Replace(tinySale, "200/s", "3/s", 1)), "--driver", "wire",
-		"--out", filepath.Join(dir, "search"), "--threshold", "send.mean<=1us", "--max-rate", "3/s")
-	if code != exitThreshold || !strings.Contains(stderr, "no rate meets the thresholds: at 1/s, send.mean <= 1us (it was ") {
-		t.Errorf("exit code %d: %s", code, stderr)
-	}
-}
-
 type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
-
-// An interrupt during a step keeps the earlier steps, and the search can be resumed with as many generators.
-func TestCapacityInterrupted(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	out := filepath.Join(dir, "search")
-	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--threshold", "lost==0", "--max-rate", "300/s",
-		"--generators", "2"}
-	var stderr bytes.Buffer
-	var code int
-	c := undisturbedSearch(t, out, func() {
-		stderr.Reset()
-		ctx, interrupt := context.WithCancel(t.Context())
-		defer interrupt()
-		watched := writerFunc(func(p []byte) (int, error) {
-			if strings.Contains(stderr.String(), "rush at 300/s") { // the second rate: its target is starting
-				interrupt()
-			}
-			return stderr.Write(p)
-		})
-		s := &state{
-			args: args, getenv: func(string) string { return "" }, stdout: io.Discard, stderr: watched,
-			signals: func() (<-chan os.Signal, func()) { return nil, func() {} },
-		}
-		code = s.main(ctx)
-	})
-	if code != exitFailed || c.Steps[len(c.Steps)-1].Rate != 200 || len(c.Interrupted) != 1 || c.Result.Rate != 200 || !c.Finished.IsZero() {
-		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr.String())
-	}
-	if !strings.Contains(stderr.String(), "rush at 200/s has met the thresholds so far; continue with --resume") {
-		t.Errorf("standard error: %s", stderr.String())
-	}
-	_, errs, code := execute(t, append(args, "--resume", "--generators", "1")...)
-	if code != exitUsage || !strings.Contains(errs, "its number of generators (2, requested 1)") {
-		t.Errorf("going on with one generator: exit code %d\n%s", code, errs)
-	}
-	text, errs, code := execute(t, append(args, "--resume", "--outage", "0")...)
-	if code != exitOK || !strings.Contains(text, "confirmed by a longer run") {
-		t.Errorf("going on: exit code %d\n%s\n%s", code, text, errs)
-	}
-	before, err := results.OpenCapacity(out)
-	if err != nil || before.Finished.IsZero() {
-		t.Fatalf("a search that is over: %+v, %v", before, err)
-	}
-	execute(t, append(args, "--resume", "--outage", "0", "--target", "1k/s")...)
-	if resume, err := results.OpenCapacity(out); err != nil || !resume.Finished.Equal(before.Finished) {
-		t.Errorf("planned with again, the search ends at %v, not at %v: %v", resume.Finished, before.Finished, err)
-	}
-}

@@ -6,12 +6,10 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 
-	"rmqbench/profiles"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -52,49 +50,6 @@ func runThroughProxy(t *testing.T, workload string, args ...string) *results.Run
 		t.Fatalf("exit code %d, %v\nstdout: %s\nstderr: %s", code, err, stdout, stderr)
 	}
 	return &rec.Run
-}
-
-// Behind a proxy all brokers have one address, so a request that does not name its broker goes to the wrong one.
-func TestRemotingDriversThroughProxy(t *testing.T) {
-	t.Parallel()
-	profile := filepath.Join(t.TempDir(), "two.yaml")
-	const two = "{name: two, kind: go, nodes: [{name: ns, role: namesrv}, {name: a, role: broker}, {name: b, role: broker}, {name: p, role: proxy}]}"
-	if err := os.WriteFile(profile, []byte(two), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for driver, args := range map[string][]string{
-		"wire":      {"--profile", profile},
-		"client-go": {"--profile", "go-proxy-local", "--set", "accessKey=bench", "--set", "broker.authenticationEnabled=true"},
-	} {
-		t.Run(driver, func(t *testing.T) {
-			t.Parallel()
-			run := runThroughProxy(t, proxyWorkload, append(args, "--driver", driver)...)
-			illegal := func(r results.Rejection) bool { return r.Code == int32(protocol.RespMessageIllegal) }
-			if run.Ledger.Received == 0 || slices.ContainsFunc(run.Rejections, illegal) {
-				t.Errorf("ledger %+v, rejections %+v", run.Ledger, run.Rejections)
-			}
-		})
-	}
-}
-
-func TestProxyFault(t *testing.T) {
-	t.Parallel()
-	run := runThroughProxy(t, `
-topics: {orders: {queues: 1}}
-producers: {shop: {}}
-phases:
-  load: {duration: 3s, arrivals: 20/s, events: [{at: 0.5s, fault: {kill: proxy, for: 1s}}]}
-  drain: {duration: 5m}
-thresholds: [send.errorRate < 100%]
-limits: {lateness: 1m, drops: 100%}
-`, "--profile", "go-proxy", "--driver", "wire", "--set", "tls=true")
-	// The broker is unharmed, so only probes that go through the proxy see a gap.
-	if len(run.Faults) != 1 || run.Faults[0].Step(results.StepSilent) == nil || run.Faults[0].Gap[results.GapServer] == 0 {
-		t.Errorf("faults %+v", run.Faults)
-	}
-	if !slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return n.Role == profiles.RoleProxy }) {
-		t.Errorf("nodes %+v", run.Nodes)
-	}
 }
 
 func wantUsageError(t *testing.T, args, want string) {

@@ -185,55 +185,6 @@ func TestMistypedMetric(t *testing.T) {
 	}
 }
 
-// TestResumedSeriesMakesTheRest goes through a whole command: one run is there,
-// the second was killed, and the third was never begun.
-func TestResumedSeriesMakesTheRest(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts clusters")
-	}
-	t.Parallel()
-	root := filepath.Join(t.TempDir(), "series")
-	args := []string{"run", writeFile(t, t.TempDir(), "sale.yaml", tinySale), "--driver", "wire", "--quiet", "--out", root, "--repeat", "3", "--set", "scale=0.2"}
-	if _, stderr, code := execute(t, append(args, "--dry-run")...); code != 0 {
-		t.Fatalf("%d: %s", code, stderr)
-	}
-	one := append(args[:len(args):len(args)], "--resume")
-	stdout, stderr, code := execute(t, one...)
-	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || listDir(t, root) != "1 2 3" {
-		t.Fatalf("exit code %d, %s: %s%s", code, listDir(t, root), stdout, stderr)
-	}
-	before, err := os.ReadFile(filepath.Join(root, "1", results.RunFile))
-	if err != nil {
-		t.Fatal(err)
-	}
-	// As after a kill: the second run is unfinished, and the third has no run.json.
-	rec, err := results.Open(filepath.Join(root, "2"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	rec.Run.Finished = time.Time{}
-	if err := rec.Save(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Remove(filepath.Join(root, "3", results.RunFile)); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Remove(filepath.Join(root, "1", results.ReportFile)); err != nil {
-		t.Fatal(err)
-	}
-	stdout, stderr, code = execute(t, one...)
-	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || listDir(t, root) != "1 2 2-incomplete 3 3-incomplete" {
-		t.Errorf("exit code %d, %s: %s%s", code, listDir(t, root), stdout, stderr)
-	}
-	after, err := os.ReadFile(filepath.Join(root, "1", results.RunFile))
-	if err != nil || string(after) != string(before) {
-		t.Errorf("the run that was complete has changed: %v", err)
-	}
-	if _, err := os.Stat(filepath.Join(root, "1", results.ReportFile)); err != nil {
-		t.Errorf("the report that a kill had prevented: %v", err)
-	}
-}
-
 // A result that could not be saved is still printed.
 func TestUnsavedResultIsPrinted(t *testing.T) {
 	t.Parallel()

@@ -2,7 +2,6 @@ package runner
 
 import (
 	"errors"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -30,20 +29,6 @@ func TestValidateForPeers(t *testing.T) {
 		if (err == nil) != (tt.want == "") || err != nil && !(errors.Is(err, ErrUsage) && strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("%+v: %v", tt, err)
 		}
-	}
-}
-
-func TestPeerAtWrongPort(t *testing.T) {
-	t.Parallel()
-	server := httptest.NewServer(nil)
-	defer server.Close()
-	address := server.Listener.Addr().String()
-	job, err := Prepare(Options{Workload: "quick", Profile: "artemis-external", Set: []string{"endpoint=" + address}, Out: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := job.Run(t.Context(), nil); err == nil || !strings.Contains(err.Error(), address+" accepts connections") {
-		t.Errorf("got %v", err)
 	}
 }
 

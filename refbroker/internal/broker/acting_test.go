@@ -1,9 +1,6 @@
 package broker
 
 import (
-	"fmt"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -13,80 +10,6 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
-
-// TestActingMaster kills a master with delayed messages and a half message. Its slave
-// delivers them to another broker. When the master is back, it does not deliver them again.
-func TestActingMaster(t *testing.T) {
-	t.Parallel()
-	names := brokertest.StartNameServer(t)
-	acting := func(c *Config) {
-		c.EnableSlaveActingMaster, c.EnableRemoteEscape = true, true
-		c.SyncBrokerMemberGroupPeriod, c.SlaveSyncInterval, c.BrokerHeartbeatInterval = 50, 20, 50
-		c.TransactionTimeOut, c.TransactionCheckInterval, c.TransactionCheckMax = 100, 100, 10_000
-		c.MessageDelayLevel, c.TimerFlushIntervalMs = "15s", 20 // the slave must have their offsets before the master dies
-	}
-	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u" }))
-	other.Send("T", 0, "first", "")
-	cfg := brokertest.Config(storetest.TempDir(t))
-	brokertest.WithNameServer(names, acting)(&cfg)
-	master := startWith(t, cfg)
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); acting(c) }))
-	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
-
-	due := time.Now().Add(15 * time.Second)
-	master.Send("Only", 0, "of a topic that no other broker has", props("DELAY", "1"))
-	master.Send("T", 0, "delayed", props("DELAY", "1"))
-	master.Send("T", 0, "timed", props("TIMER_DELIVER_MS", number(due.UnixMilli())))
-	master.Send("T", 0, "half", props("TRAN_MSG", "true", "PGROUP", "P", "UNIQ_KEY", protocol.NewUniqKey()))
-	eventually(t, "the slave has it all", func() bool {
-		return slave.b.store.MaxPhysical() == master.b.store.MaxPhysical() && slave.b.tables.Topics.Get("T") != nil && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
-	})
-	if minID, alive := slave.b.role.MemberGroup(); minID != protocol.MasterID || alive != 2 {
-		t.Errorf("the slave sees lowest id %d, %d alive", minID, alive)
-	}
-	if got := slave.Pop("G", "T"); got.Code != protocol.RespServiceNotAvailable {
-		t.Errorf("a pop from the slave of a living master: code %d %s", got.Code, got.Remark)
-	}
-	master.kill()
-
-	want := []string{"first", "delayed", "timed"}
-	var got []string
-	eventually(t, fmt.Sprint(want, " on the other broker"), func() bool {
-		got = nil
-		for q := range int32(4) {
-			for _, m := range other.Pull(brokertest.PullHeader("reader", "T", q, 0, 0, "*")).Messages {
-				got = append(got, string(m.Body))
-			}
-		}
-		return len(got) >= len(want)
-	})
-	for _, body := range want {
-		if n := strings.Count(strings.Join(got, " "), body); n != 1 {
-			t.Errorf("%q came %d times: %q", body, n, got)
-		}
-	}
-	eventually(t, "a topic that only the master had, on the other broker", func() bool {
-		return slices.ContainsFunc([]int32{0, 1, 2, 3}, func(q int32) bool { return other.b.store.MaxOffset("Only", q) == 1 })
-	})
-	eventually(t, "the half message on the other broker", func() bool { return other.b.store.MaxOffset(protocol.TopicHalf, 0) >= 1 })
-	if resp := slave.TrySend(brokertest.SendHeader("T", 0, ""), "m"); resp.Status != protocol.RespServiceNotAvailable {
-		t.Errorf("a send to the acting slave: code %d %s", resp.Status, resp.Remark)
-	}
-
-	if got := slave.Pop("G", "T"); got.Code != protocol.RespPollingTimeout {
-		t.Errorf("a pop from the acting slave: code %d %s", got.Code, got.Remark)
-	}
-
-	master = startWith(t, cfg)
-	eventually(t, "the slave follows again", func() bool {
-		minID, _ := slave.b.role.MemberGroup()
-		return master.b.ha.Status().InSync == 1 && minID == protocol.MasterID
-	})
-	master.Send("T", 0, "last", "")
-	if all := master.PullAll("T", 0, 1); string(all[0].Body) != "last" {
-		t.Errorf("the master delivers %s again", all[0].Body)
-	}
-}
 
 // TestNameServersLoseMaster: the name servers have dropped a live master, so its slave acts as master. The
 // slave holds long polls and keeps consumer offsets, although it still replicates.

@@ -143,57 +143,6 @@ func TestFullTablesRejectOnlyNewEntries(t *testing.T) {
 	wantRejection(t, "lock", p.Call(protocol.CodeLockBatchMQ, nil, &lock), clients.ErrLockLimit)
 }
 
-func TestAdminLimits(t *testing.T) {
-	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
-	p.Send("T", 0, "m", "")
-	p.b.tables.Groups.GetOrCreate("g")
-	p.b.tables.Groups.GetOrCreate("h")
-	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "g"}, 0, 1)
-	long := strings.Repeat("x", config.MaxDetailBytes+1)
-
-	topic, group := protocol.NewTopicConfig("T"), protocol.NewSubscriptionGroupConfig("g")
-	topic.Attributes = map[string]string{"+reserve.time": long}
-	group.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Expression: long}}
-	list := protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{topic}}
-	wantRejection(t, "long attribute", p.Call(protocol.CodeUpdateAndCreateTopicList, nil, &list), meta.ErrTopicTableFull)
-	wantRejection(t, "long subscription", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
-	mode := protocol.MessageRequestMode{Topic: protocol.PrefixLMQ + long, ConsumerGroup: "g", Mode: meta.ModePop}
-	wantRejection(t, "request mode", p.Call(protocol.CodeSetMessageRequestMode, nil, &mode), meta.ErrModeLimit)
-	mapping := protocol.TopicQueueMappingDetail{TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: "T", BrokerName: p.b.Name(), Scope: long}}
-	topicFields := func(name string) protocol.Fields {
-		return fields("topic", name, "readQueueNums", "4", "writeQueueNums", "4", "perm", "6")
-	}
-	wantRejection(t, "mapping", p.Call(protocol.CodeUpdateAndCreateStaticTopic, topicFields("T"), &mapping), meta.ErrTopicTableFull)
-
-	undo := p.fillOffsets()
-	wantRejection(t, "reset", p.Call(protocol.CodeInvokeBrokerToResetOffset, fields("topic", "T", "group", "h", "timestamp", "0"), nil), meta.ErrOffsetLimit)
-	wantRejection(t, "clone", p.Call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "h", "offline", "true"), nil), meta.ErrOffsetLimit)
-	wantRejection(t, "pop from further queues", p.Call(protocol.CodePopMessage, brokertest.PopFields("g", "T"), nil), meta.ErrOffsetLimit)
-	undo()
-
-	p.Pop("g", "T")
-	p.fillTopics(config.MaxTopics)
-	group = protocol.NewSubscriptionGroupConfig("new")
-	wantRejection(t, "topic", p.Call(protocol.CodeUpdateAndCreateTopic, topicFields("New"), nil), meta.ErrTopicTableFull)
-	wantRejection(t, "group without room for its retry topic", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrTopicTableFull)
-	wantRejection(t, "first pop", p.Call(protocol.CodePopMessage, brokertest.PopFields("h", "T"), nil), meta.ErrTopicTableFull)
-	if got := p.Pop("g", "T"); got.Code == protocol.RespSystemError {
-		t.Error("a group that has popped before is rejected")
-	}
-	if err := p.b.tables.Topics.Admit(nil, protocol.NewTopicConfig("T")); err != nil {
-		t.Errorf("existing topic: %v", err)
-	}
-
-	p.b.tables.Groups.SetReadable("g", long, false)
-	p.fillGroups(config.MaxTableGroups)
-	wantRejection(t, "group", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
-	wantRejection(t, "forbid", p.Call(protocol.CodeUpdateAndGetGroupForbidden, fields("group", "g", "topic", "T", "readable", "false"), nil), meta.ErrGroupTableFull)
-	if err := p.b.tables.Groups.Admit(0, protocol.NewSubscriptionGroupConfig("g")); err != nil {
-		t.Errorf("existing group: %v", err)
-	}
-}
-
 func TestQueueLimit(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)

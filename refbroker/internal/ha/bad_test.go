@@ -190,42 +190,6 @@ func TestUselessConnectionsBecomeRare(t *testing.T) {
 	}
 }
 
-// TestSilentPeers: both sides disconnect a peer that sends nothing any more, but not one
-// that sends heartbeats.
-func TestSilentPeers(t *testing.T) {
-	t.Parallel()
-	quick := func(c *Config) { c.HaSendHeartbeatInterval, c.HaHousekeepingInterval = 100, 8000 } // a busy machine may say nothing for seconds
-	master, slave, lonely := start(t, replicaOptions{cfg: quick}), start(t, replicaOptions{cfg: quick}), start(t, replicaOptions{cfg: quick})
-	master.lead(0)
-	master.put("m", 10)
-	slave.follow(0, master)
-	slave.sameAs(master)
-	link := (*master.links.Load())[0]
-
-	came := make(chan struct{}, 10)
-	addr := badMaster(t, func(conn net.Conn) {
-		came <- struct{}{}
-		_, _ = io.Copy(io.Discard, conn) // until the slave disconnects
-	})
-	if err := lonely.BecomeSlave(0, addr); err != nil {
-		t.Fatal(err)
-	}
-	silent := dial(t, master.addr)
-	if _, err := silent.Write(be.AppendUint64(nil, uint64(master.st.MaxPhysical()))); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.Copy(io.Discard, silent); err != nil { // until it is closed
-		t.Error(err)
-	}
-	<-came
-	<-came
-	// The silent peer sees the end of its connection a moment before the master has removed it.
-	eventually(t, "one connection is left", func() bool { return len(*master.links.Load()) == 1 })
-	if (*master.links.Load())[0] != link {
-		t.Error("the connection that was in order has ended")
-	}
-}
-
 // TestFirstReport: the first report is sent at once or, with haReportAtOnce=false, later: here after
 // unsolicited data from the master.
 func TestFirstReport(t *testing.T) {

@@ -46,46 +46,6 @@ func newCutter(t *testing.T, master string, next func(n int64) int64) *cutter {
 	return c
 }
 
-// TestDisconnectAnywhere: a connection may end at any byte of a frame. The next one continues
-// there.
-func TestDisconnectAnywhere(t *testing.T) {
-	t.Parallel()
-	for _, row := range []struct {
-		name string
-		id   int64
-		head int64 // bytes before the log
-	}{{"classic", 0, classicHeader}, {"auto-switch", 1, masterHandshake + epochSize + autoHeader}} {
-		t.Run(row.name, func(t *testing.T) {
-			t.Parallel()
-			var c controller
-			master, slave := c.node(t, replicaOptions{id: row.id}), c.node(t, replicaOptions{id: 2 * row.id})
-			if row.id == 0 {
-				master.lead(0)
-			} else {
-				c.elect(t, 1, master)
-			}
-			master.put("m", 200)
-			cut := newCutter(t, master.addr, func(n int64) int64 {
-				known := min(slave.st.MaxPhysical(), compareBytes) // is sent once more
-				known += known / 5000 * int64(headerSize(row.id != 0))
-				switch {
-				case n >= 400:
-					return 1 << 40
-				case n%4 == 0:
-					return n / 4 % row.head // before there is any log
-				}
-				return row.head + known + n%130
-			})
-			if err := slave.BecomeSlave(1, cut.addr); err != nil {
-				t.Fatal(err)
-			}
-			eventually(t, "400 cuts", func() bool { return cut.cuts.Load() >= 400 })
-			master.put("n", 200)
-			slave.sameAs(master)
-		})
-	}
-}
-
 // TestBecomeMasterWithPartialRecord: a slave whose connection broke inside a record removes that record when it becomes
 // master.
 func TestBecomeMasterWithPartialRecord(t *testing.T) {

@@ -34,7 +34,6 @@ func startCluster(t *testing.T) (*refbroker.Cluster, *Driver) {
 	for _, name := range []string{"plain", "ordered"} {
 		g := protocol.NewSubscriptionGroupConfig(name)
 		g.ConsumeMessageOrderly, g.RetryMaxTimes = name == "ordered", 1
-		g.GroupRetryPolicy.CustomizedRetryPolicy = &protocol.CustomizedRetryPolicy{Next: []int64{1000}}
 		err = errors.Join(err, c.CreateGroup(t.Context(), g))
 	}
 	if err != nil {

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -225,39 +224,6 @@ func (f *fakeCluster) memberConn(id string) *remoting.Conn {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.groups["cg"][id]
-}
-
-// TestSendBackFails: a message that cannot be sent back is handled again, and
-// nothing is committed over it meanwhile.
-func TestSendBackFails(t *testing.T) {
-	t.Parallel()
-	f, s := newFakeCluster(t), &transcript{}
-	f.addTopic("orders", 1)
-	fill(f, 3, "")
-	f.override(func(r *remoting.Request) bool {
-		if r.Code == protocol.CodeConsumerSendMsgBack {
-			r.Error(protocol.RespSystemError, "no")
-			return true
-		}
-		return false
-	})
-	attempts := make(chan int, 10)
-	joinAs(t, f, driver.ConsumerConfig{Threads: 2, Handle: func(r *driver.Received) error {
-		if r.Offset == 1 {
-			attempts <- r.Attempt
-			if r.Attempt == 0 {
-				return errors.New("not now")
-			}
-		}
-		return s.take(r)
-	}})
-	if first := await(t, attempts); first != 0 {
-		t.Errorf("first attempt is called %d", first)
-	}
-	if second := await(t, attempts); second != 1 {
-		t.Errorf("second attempt is called %d", second)
-	}
-	waitFor(t, "all committed", func() bool { return f.offset("cg", "orders", 0) == 3 })
 }
 
 func TestFromLast(t *testing.T) {

@@ -1,0 +1,308 @@
+//go:build e2e
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/refbroker"
+	"rmqbench/refbroker/protocol"
+	"rmqbench/results"
+	"rmqbench/workloads/calibrate"
+)
+
+// A search on a real cluster reaches a --max-rate that any machine sustains. Resuming it computes a new plan
+// without starting anything.
+func TestCapacity(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	out := filepath.Join(dir, "search")
+	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--max-rate", "300/s",
+		"--threshold", "rush.send.p50<=10s", "--threshold", "lost==0", "--outage", "10s"}
+	var stdout, stderr string
+	var code int
+	c := undisturbedSearch(t, out, func() { stdout, stderr, code = execute(t, args...) })
+	if code != exitOK || !strings.Contains(stdout, "the thresholds are met at 300/s") || !strings.Contains(stdout, "≥ 300/s") {
+		t.Fatalf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
+	}
+	last := c.Steps[len(c.Steps)-1]
+	if !c.Result.Held || c.Result.Rate != 300 || !last.Hold || last.Use.StoredBytes < 1024 || c.Plan.Brokers != 3 {
+		t.Errorf("result %+v, plan %+v, last step %+v", c.Result, c.Plan, last)
+	}
+	if d := c.Drain; d == nil || d.PerMessage != 1 || !d.Done || d.Backlog < 200 || c.Plan.DrainRate <= 0 {
+		t.Errorf("the consumers were away for a phase of 300 messages: %+v, plan %+v", d, c.Plan)
+	}
+	for _, s := range c.Steps {
+		rec, err := results.Open(filepath.Join(out, s.Dir))
+		if err != nil || slices.IndexFunc(rec.Run.Thresholds, func(t results.Threshold) bool { return t.Default }) != 2 {
+			t.Errorf("step %s is no ordinary run with the thresholds as thresholds: %v", s.Dir, err)
+		}
+	}
+
+	_, stderr, code = execute(t, args...)
+	if code != exitUsage || !strings.Contains(stderr, "continue it with --resume") {
+		t.Errorf("a second search in the same directory: exit code %d, %s", code, stderr)
+	}
+	_, stderr, code = execute(t, append(args, "--resume", "--threshold", "rush.send.p50<=20s")...)
+	if code != exitUsage || !strings.Contains(stderr, "it differs in its thresholds") {
+		t.Errorf("another search in the same directory: exit code %d, %s", code, stderr)
+	}
+	c.Environment.CPU = "another"
+	if err := c.Save(out); err != nil {
+		t.Fatal(err)
+	}
+	_, stderr, code = execute(t, append(args, "--resume", "--max-rate", "600/s")...)
+	if code != exitUsage || !strings.Contains(stderr, "was made on another machine (another, ") {
+		t.Errorf("more steps on another machine: exit code %d, %s", code, stderr)
+	}
+	stdout, stderr, code = execute(t, append(args, "--resume", "--outage", "0", "--target", "3k/s", "--retention", "6d12h", "--markdown")...)
+	if code != exitOK || !strings.Contains(stdout, "Plan for 3,000/s") || !strings.Contains(stdout, "× 6.5") || strings.Contains(stderr, "Step") {
+		t.Errorf("planning again: exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
+	}
+}
+
+// An interrupt during a step keeps the earlier steps, and the search can be resumed with as many generators.
+func TestCapacityInterrupted(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	out := filepath.Join(dir, "search")
+	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--threshold", "lost==0", "--max-rate", "300/s",
+		"--generators", "2"}
+	var stderr bytes.Buffer
+	var code int
+	c := undisturbedSearch(t, out, func() {
+		stderr.Reset()
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		watched := writerFunc(func(p []byte) (int, error) {
+			if strings.Contains(stderr.String(), "rush at 300/s") { // the second rate: its target is starting
+				interrupt()
+			}
+			return stderr.Write(p)
+		})
+		s := &state{
+			args: args, getenv: func(string) string { return "" }, stdout: io.Discard, stderr: watched,
+			signals: func() (<-chan os.Signal, func()) { return nil, func() {} },
+		}
+		code = s.main(ctx)
+	})
+	if code != exitFailed || c.Steps[len(c.Steps)-1].Rate != 200 || len(c.Interrupted) != 1 || c.Result.Rate != 200 || !c.Finished.IsZero() {
+		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr.String())
+	}
+	if !strings.Contains(stderr.String(), "rush at 200/s has met the thresholds so far; continue with --resume") {
+		t.Errorf("standard error: %s", stderr.String())
+	}
+	_, errs, code := execute(t, append(args, "--resume", "--generators", "1")...)
+	if code != exitUsage || !strings.Contains(errs, "its number of generators (2, requested 1)") {
+		t.Errorf("going on with one generator: exit code %d\n%s", code, errs)
+	}
+	text, errs, code := execute(t, append(args, "--resume", "--outage", "0")...)
+	if code != exitOK || !strings.Contains(text, "confirmed by a longer run") {
+		t.Errorf("going on: exit code %d\n%s\n%s", code, text, errs)
+	}
+	before, err := results.OpenCapacity(out)
+	if err != nil || before.Finished.IsZero() {
+		t.Fatalf("a search that is over: %+v, %v", before, err)
+	}
+	execute(t, append(args, "--resume", "--outage", "0", "--target", "1k/s")...)
+	if resume, err := results.OpenCapacity(out); err != nil || !resume.Finished.Equal(before.Finished) {
+		t.Errorf("planned with again, the search ends at %v, not at %v: %v", resume.Finished, before.Finished, err)
+	}
+}
+
+func TestCapacityNoRateMeetsThresholds(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	_, stderr, code := execute(t, "capacity", writeFile(t, dir, "sale.yaml", strings.Replace(tinySale, "200/s", "3/s", 1)), "--driver", "wire",
+		"--out", filepath.Join(dir, "search"), "--threshold", "send.mean<=1us", "--max-rate", "3/s")
+	if code != exitThreshold || !strings.Contains(stderr, "no rate meets the thresholds: at 1/s, send.mean <= 1us (it was ") {
+		t.Errorf("exit code %d: %s", code, stderr)
+	}
+}
+
+// An external cluster gets no more than --max-rate, and the record has only what can be observed of it.
+func TestCapacityExternal(t *testing.T) {
+	t.Parallel()
+	encrypted := map[string]string{"tls.server.mode": "enforcing"}
+	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Dir: t.TempDir(), Broker: encrypted, NameServer: encrypted})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Stop() //nolint:errcheck // its directory is removed
+	dir := t.TempDir()
+	out, profile := filepath.Join(dir, "search"), writeFile(t, dir, "prod.yaml", "{name: external, kind: external, tls: true}")
+	var stdout, stderr string
+	var code int
+	c := undisturbedSearch(t, out, func() {
+		stdout, stderr, code = execute(t, "capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--json",
+			"--profile", profile, "--set", "namesrv="+cluster.NameServer(), "--max-rate", "300/s", "--threshold", "lost==0", "--outage", "0")
+	})
+	if code != exitOK || c.Result.Rate != 300 || c.Plan.StoredBytes < 1024 || c.NodeCores != 0 || c.Profile.File != profile {
+		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr)
+	}
+	if e := c.Environment; e.Cores == 0 || e.Filesystem != "" || e.Disk != (results.Disk{}) {
+		t.Errorf("the disk of the generator is taken for that of the cluster: %+v", e)
+	}
+	lines := strings.Split(strings.TrimSpace(stdout), "\n")
+	if len(lines) != len(c.Steps)+1 || !strings.HasPrefix(lines[len(lines)-1], `{"event":"result"`) {
+		t.Errorf("%d lines of JSON for %d steps: %s", len(lines), len(c.Steps), stdout)
+	}
+}
+
+// TestResumedSeriesMakesTheRest goes through a whole command: one run is there,
+// the second was killed, and the third was never begun.
+func TestResumedSeriesMakesTheRest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts clusters")
+	}
+	t.Parallel()
+	root := filepath.Join(t.TempDir(), "series")
+	args := []string{"run", writeFile(t, t.TempDir(), "sale.yaml", tinySale), "--driver", "wire", "--quiet", "--out", root, "--repeat", "3", "--set", "scale=0.2"}
+	if _, stderr, code := execute(t, append(args, "--dry-run")...); code != 0 {
+		t.Fatalf("%d: %s", code, stderr)
+	}
+	one := append(args[:len(args):len(args)], "--resume")
+	stdout, stderr, code := execute(t, one...)
+	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || listDir(t, root) != "1 2 3" {
+		t.Fatalf("exit code %d, %s: %s%s", code, listDir(t, root), stdout, stderr)
+	}
+	before, err := os.ReadFile(filepath.Join(root, "1", results.RunFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	// As after a kill: the second run is unfinished, and the third has no run.json.
+	rec, err := results.Open(filepath.Join(root, "2"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	rec.Run.Finished = time.Time{}
+	if err := rec.Save(); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(filepath.Join(root, "3", results.RunFile)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(filepath.Join(root, "1", results.ReportFile)); err != nil {
+		t.Fatal(err)
+	}
+	stdout, stderr, code = execute(t, one...)
+	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || listDir(t, root) != "1 2 2-incomplete 3 3-incomplete" {
+		t.Errorf("exit code %d, %s: %s%s", code, listDir(t, root), stdout, stderr)
+	}
+	after, err := os.ReadFile(filepath.Join(root, "1", results.RunFile))
+	if err != nil || string(after) != string(before) {
+		t.Errorf("the run that was complete has changed: %v", err)
+	}
+	if _, err := os.Stat(filepath.Join(root, "1", results.ReportFile)); err != nil {
+		t.Errorf("the report that a kill had prevented: %v", err)
+	}
+}
+
+func TestProxyFault(t *testing.T) {
+	t.Parallel()
+	run := runThroughProxy(t, `
+topics: {orders: {queues: 1}}
+producers: {shop: {}}
+phases:
+  load: {duration: 3s, arrivals: 20/s, events: [{at: 0.5s, fault: {kill: proxy, for: 1s}}]}
+  drain: {duration: 5m}
+thresholds: [send.errorRate < 100%]
+limits: {lateness: 1m, drops: 100%}
+`, "--profile", "go-proxy", "--driver", "wire", "--set", "tls=true")
+	// The broker is unharmed, so only probes that go through the proxy see a gap.
+	if len(run.Faults) != 1 || run.Faults[0].Step(results.StepSilent) == nil || run.Faults[0].Gap[results.GapServer] == 0 {
+		t.Errorf("faults %+v", run.Faults)
+	}
+	if !slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return n.Role == profiles.RoleProxy }) {
+		t.Errorf("nodes %+v", run.Nodes)
+	}
+}
+
+// Behind a proxy all brokers have one address, so a request that does not name its broker goes to the wrong one.
+func TestRemotingDriversThroughProxy(t *testing.T) {
+	t.Parallel()
+	profile := filepath.Join(t.TempDir(), "two.yaml")
+	const two = "{name: two, kind: go, nodes: [{name: ns, role: namesrv}, {name: a, role: broker}, {name: b, role: broker}, {name: p, role: proxy}]}"
+	if err := os.WriteFile(profile, []byte(two), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for driver, args := range map[string][]string{
+		"wire":      {"--profile", profile},
+		"client-go": {"--profile", "go-proxy-local", "--set", "accessKey=bench", "--set", "broker.authenticationEnabled=true"},
+	} {
+		t.Run(driver, func(t *testing.T) {
+			t.Parallel()
+			run := runThroughProxy(t, proxyWorkload, append(args, "--driver", driver)...)
+			illegal := func(r results.Rejection) bool { return r.Code == int32(protocol.RespMessageIllegal) }
+			if run.Ledger.Received == 0 || slices.ContainsFunc(run.Rejections, illegal) {
+				t.Errorf("ledger %+v, rejections %+v", run.Ledger, run.Rejections)
+			}
+		})
+	}
+}
+
+func TestCalibrate(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("it takes some seconds")
+	}
+	file, dir := filepath.Join(t.TempDir(), "c.json"), t.TempDir()
+	stdout, stderr, code := execute(t, "calibrate", "--quick", "--json", "--file", file, "--data", dir)
+	var printed results.Calibration
+	if err := json.Unmarshal([]byte(stdout), &printed); err != nil || code != 0 {
+		t.Fatalf("exit code %d, %v\n%s\n%s", code, err, stdout, stderr)
+	}
+	kept, why := calibrate.Load(file, dir, time.Now())
+	if kept == nil || *kept != printed || kept.LoopbackPerSec <= 0 {
+		t.Errorf("printed %+v, kept %+v %s", printed, kept, why)
+	}
+	if !strings.Contains(stderr, "measuring the disk …") {
+		t.Errorf("standard error: %s", stderr)
+	}
+}
+
+// It mostly waits, for a delay and for a retry.
+func TestFeaturesOfExternalCluster(t *testing.T) {
+	t.Parallel()
+	data, out := t.TempDir(), t.TempDir()
+	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Dir: data})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stdout, stderr, code := execute(t, "features", "--namesrv", cluster.NameServer(), "--out", out, "--json")
+	if err := cluster.Stop(); err != nil {
+		t.Error(err)
+	}
+	var table results.Features
+	if err := json.Unmarshal([]byte(stdout), &table); err != nil || code != exitOK || table.Count(results.Works) < 9 {
+		t.Fatalf("exit code %d, %v; want all to work that the version has and that need no kill:\n%s%s", code, err, stdout, stderr)
+	}
+	if !isFile(filepath.Join(out, results.FeaturesFile)) || !isFile(filepath.Join(out, results.ReportFile)) {
+		t.Error("the record or the page is missing")
+	}
+	tables := 0
+	err = filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.Name() != "topics.json" && d.Name() != "subscriptionGroup.json" {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		if tables++; strings.Contains(string(text), "rmqbench-") {
+			t.Errorf("something is left in %s", text)
+		}
+		return err
+	})
+	if err != nil || tables != 2 {
+		t.Errorf("read %d tables: %v", tables, err)
+	}
+}

@@ -1,0 +1,176 @@
+//go:build e2e
+
+package broker
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rmqbench/refbroker/internal/broker/brokertest"
+	"rmqbench/refbroker/internal/broker/config"
+	"rmqbench/refbroker/internal/broker/meta"
+	"rmqbench/refbroker/internal/store/storetest"
+	"rmqbench/refbroker/protocol"
+)
+
+// TestActingMaster kills a master with delayed messages and a half message. Its slave
+// delivers them to another broker. When the master is back, it does not deliver them again.
+func TestActingMaster(t *testing.T) {
+	t.Parallel()
+	names := brokertest.StartNameServer(t)
+	acting := func(c *Config) {
+		c.EnableSlaveActingMaster, c.EnableRemoteEscape = true, true
+		c.SyncBrokerMemberGroupPeriod, c.SlaveSyncInterval, c.BrokerHeartbeatInterval = 50, 20, 50
+		c.TransactionTimeOut, c.TransactionCheckInterval, c.TransactionCheckMax = 100, 100, 10_000
+		c.MessageDelayLevel, c.TimerFlushIntervalMs = "15s", 20 // the slave must have their offsets before the master dies
+	}
+	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u" }))
+	other.Send("T", 0, "first", "")
+	cfg := brokertest.Config(storetest.TempDir(t))
+	brokertest.WithNameServer(names, acting)(&cfg)
+	master := startWith(t, cfg)
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); acting(c) }))
+	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
+
+	due := time.Now().Add(15 * time.Second)
+	master.Send("Only", 0, "of a topic that no other broker has", props("DELAY", "1"))
+	master.Send("T", 0, "delayed", props("DELAY", "1"))
+	master.Send("T", 0, "timed", props("TIMER_DELIVER_MS", number(due.UnixMilli())))
+	master.Send("T", 0, "half", props("TRAN_MSG", "true", "PGROUP", "P", "UNIQ_KEY", protocol.NewUniqKey()))
+	eventually(t, "the slave has it all", func() bool {
+		return slave.b.store.MaxPhysical() == master.b.store.MaxPhysical() && slave.b.tables.Topics.Get("T") != nil && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
+	})
+	if minID, alive := slave.b.role.MemberGroup(); minID != protocol.MasterID || alive != 2 {
+		t.Errorf("the slave sees lowest id %d, %d alive", minID, alive)
+	}
+	if got := slave.Pop("G", "T"); got.Code != protocol.RespServiceNotAvailable {
+		t.Errorf("a pop from the slave of a living master: code %d %s", got.Code, got.Remark)
+	}
+	master.kill()
+
+	want := []string{"first", "delayed", "timed"}
+	var got []string
+	eventually(t, fmt.Sprint(want, " on the other broker"), func() bool {
+		got = nil
+		for q := range int32(4) {
+			for _, m := range other.Pull(brokertest.PullHeader("reader", "T", q, 0, 0, "*")).Messages {
+				got = append(got, string(m.Body))
+			}
+		}
+		return len(got) >= len(want)
+	})
+	for _, body := range want {
+		if n := strings.Count(strings.Join(got, " "), body); n != 1 {
+			t.Errorf("%q came %d times: %q", body, n, got)
+		}
+	}
+	eventually(t, "a topic that only the master had, on the other broker", func() bool {
+		return slices.ContainsFunc([]int32{0, 1, 2, 3}, func(q int32) bool { return other.b.store.MaxOffset("Only", q) == 1 })
+	})
+	eventually(t, "the half message on the other broker", func() bool { return other.b.store.MaxOffset(protocol.TopicHalf, 0) >= 1 })
+	if resp := slave.TrySend(brokertest.SendHeader("T", 0, ""), "m"); resp.Status != protocol.RespServiceNotAvailable {
+		t.Errorf("a send to the acting slave: code %d %s", resp.Status, resp.Remark)
+	}
+
+	if got := slave.Pop("G", "T"); got.Code != protocol.RespPollingTimeout {
+		t.Errorf("a pop from the acting slave: code %d %s", got.Code, got.Remark)
+	}
+
+	master = startWith(t, cfg)
+	eventually(t, "the slave follows again", func() bool {
+		minID, _ := slave.b.role.MemberGroup()
+		return master.b.ha.Status().InSync == 1 && minID == protocol.MasterID
+	})
+	master.Send("T", 0, "last", "")
+	if all := master.PullAll("T", 0, 1); string(all[0].Body) != "last" {
+		t.Errorf("the master delivers %s again", all[0].Body)
+	}
+}
+
+func TestAdminLimits(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
+	p.Send("T", 0, "m", "")
+	p.b.tables.Groups.GetOrCreate("g")
+	p.b.tables.Groups.GetOrCreate("h")
+	p.b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "g"}, 0, 1)
+	long := strings.Repeat("x", config.MaxDetailBytes+1)
+
+	topic, group := protocol.NewTopicConfig("T"), protocol.NewSubscriptionGroupConfig("g")
+	topic.Attributes = map[string]string{"+reserve.time": long}
+	group.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Expression: long}}
+	list := protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{topic}}
+	wantRejection(t, "long attribute", p.Call(protocol.CodeUpdateAndCreateTopicList, nil, &list), meta.ErrTopicTableFull)
+	wantRejection(t, "long subscription", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
+	mode := protocol.MessageRequestMode{Topic: protocol.PrefixLMQ + long, ConsumerGroup: "g", Mode: meta.ModePop}
+	wantRejection(t, "request mode", p.Call(protocol.CodeSetMessageRequestMode, nil, &mode), meta.ErrModeLimit)
+	mapping := protocol.TopicQueueMappingDetail{TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: "T", BrokerName: p.b.Name(), Scope: long}}
+	topicFields := func(name string) protocol.Fields {
+		return fields("topic", name, "readQueueNums", "4", "writeQueueNums", "4", "perm", "6")
+	}
+	wantRejection(t, "mapping", p.Call(protocol.CodeUpdateAndCreateStaticTopic, topicFields("T"), &mapping), meta.ErrTopicTableFull)
+
+	undo := p.fillOffsets()
+	wantRejection(t, "reset", p.Call(protocol.CodeInvokeBrokerToResetOffset, fields("topic", "T", "group", "h", "timestamp", "0"), nil), meta.ErrOffsetLimit)
+	wantRejection(t, "clone", p.Call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "h", "offline", "true"), nil), meta.ErrOffsetLimit)
+	wantRejection(t, "pop from further queues", p.Call(protocol.CodePopMessage, brokertest.PopFields("g", "T"), nil), meta.ErrOffsetLimit)
+	undo()
+
+	p.Pop("g", "T")
+	p.fillTopics(config.MaxTopics)
+	group = protocol.NewSubscriptionGroupConfig("new")
+	wantRejection(t, "topic", p.Call(protocol.CodeUpdateAndCreateTopic, topicFields("New"), nil), meta.ErrTopicTableFull)
+	wantRejection(t, "group without room for its retry topic", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrTopicTableFull)
+	wantRejection(t, "first pop", p.Call(protocol.CodePopMessage, brokertest.PopFields("h", "T"), nil), meta.ErrTopicTableFull)
+	if got := p.Pop("g", "T"); got.Code == protocol.RespSystemError {
+		t.Error("a group that has popped before is rejected")
+	}
+	if err := p.b.tables.Topics.Admit(nil, protocol.NewTopicConfig("T")); err != nil {
+		t.Errorf("existing topic: %v", err)
+	}
+
+	p.b.tables.Groups.SetReadable("g", long, false)
+	p.fillGroups(config.MaxTableGroups)
+	wantRejection(t, "group", p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &group), meta.ErrGroupTableFull)
+	wantRejection(t, "forbid", p.Call(protocol.CodeUpdateAndGetGroupForbidden, fields("group", "g", "topic", "T", "readable", "false"), nil), meta.ErrGroupTableFull)
+	if err := p.b.tables.Groups.Admit(0, protocol.NewSubscriptionGroupConfig("g")); err != nil {
+		t.Errorf("existing group: %v", err)
+	}
+}
+
+// TestDelayedMessagesAcrossFailover: a master gets delayed messages and delivers some of them. Its successor
+// delivers the others, and none twice.
+func TestDelayedMessagesAcrossFailover(t *testing.T) {
+	t.Parallel()
+	g := brokertest.StartGroup(t)
+	soon := func(c *Config) { c.MessageDelayLevel, c.SlaveSyncInterval = "1s 8s", 20 }
+	master, slave := startWith(t, g.ReplicaConfig(soon)), startWith(t, g.ReplicaConfig(soon))
+	master.awaitInSync(2)
+	send := func(when, level string, after time.Duration) {
+		master.Send("T", 0, "delayed "+when, props("DELAY", level))
+		master.Send("T", 0, "timed "+when, props("TIMER_DELIVER_MS", number(time.Now().Add(after).UnixMilli()), "UNIQ_KEY", protocol.NewUniqKey()))
+	}
+	send("early", "1", time.Second)
+	want := []string{"delayed early", "delayed late", "timed early", "timed late"}
+	eventually(t, "the early ones", func() bool { return master.b.store.MaxOffset("T", 0) == 2 })
+	eventually(t, "the slave knows that", func() bool {
+		next, _ := slave.b.delay.Progress(0)
+		return next == 1 && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
+	})
+	send("late", "2", 8*time.Second)
+	master.kill()
+	eventually(t, "another master", slave.isMaster)
+	eventually(t, "the late ones", func() bool { return slave.b.store.MaxOffset("T", 0) >= 4 })
+	time.Sleep(100 * time.Millisecond) // time for duplicates to arrive
+	var got []string
+	for _, m := range slave.Pull(brokertest.PullHeader("reader", "T", 0, 0, 0, "*")).Messages {
+		got = append(got, string(m.Body))
+	}
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		t.Errorf("delivered %q, want %q", got, want)
+	}
+}
