@@ -123,7 +123,9 @@ public class Agent {
         client.setInstanceName(instance);
         client.setNamesrvAddr(endpoint.getString("nameServer"));
         client.setUseTLS(endpoint.getBooleanValue("tls"));
-        client.setMqClientApiTimeout(TIMEOUT_MS);
+        // A request that is in flight when the master is killed blocks one of the client's background threads until it
+        // times out, which has to be well before the test does.
+        client.setMqClientApiTimeout(TIMEOUT_MS / 4);
         client.setPollNameServerInterval(1000);
         client.setHeartbeatBrokerInterval(1000);
     }
