@@ -27,8 +27,9 @@ tagged = -tags $(1) -run '^($(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(files)
 test-e2e: ## the programs and drivers from outside, and the slow tests of the packages
 	@$(GO) test -count 1 -p 3 -timeout 20m $(call tagged,e2e)
 
+# Java's clients have fixed timeouts, which expire if more tests run at once.
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools; needs Java
-	@$(GO) test -count 1 -p 2 -timeout 20m $(call tagged,java)
+	@$(GO) test -count 1 -p 2 -parallel 5 -timeout 20m $(call tagged,java)
 
 test-peers: ## the drivers and profiles of Kafka, RabbitMQ and ActiveMQ; needs Java, and rabbitmq-server on the PATH
 	RMQBENCH_PEERS=1 $(GO) test -tags e2e -count 1 -timeout 20m -run '^TestPeer' ./test/peers
