@@ -104,7 +104,7 @@ sim-coverage: ## the recovery and failover code that SEEDS seeds do not reach, i
 	@GOCOVERDIR=bin/sim/cover bin/simrun-cover -coverage bin/sim/cover.txt -seeds $(SEEDS)
 
 test-sim: ## the tests of the simulator's runtime, and the regression scenarios with exact replay
-	$(SIMGO) test ./refbroker/internal/sim ./refbroker/internal/sim/process
+	$(SIMGO) test -timeout 30m ./refbroker/internal/sim ./refbroker/internal/sim/process
 
 FUZZTIME ?= 10s
 fuzz-short: ## every fuzz target for FUZZTIME

@@ -100,10 +100,7 @@ func (s source) metrics(scope Scope, prefix string, percentiles ...string) (all 
 
 // RunMetric returns the value of a metric of the scope OfRun. ok is false if the run did not measure it.
 func (r *Record) RunMetric(name string) (v float64, ok bool) {
-	if d := LookupMetric(name); d.Scope == OfRun {
-		return d.read(source{Record: r, name: name})
-	}
-	return 0, false
+	return source{Record: r, name: name}.read(OfRun)
 }
 
 // Def returns the metric's row of MetricTable, or the zero value. It needs only Name.

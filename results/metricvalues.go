@@ -2,6 +2,7 @@ package results
 
 import (
 	"strings"
+	"time"
 
 	"github.com/montanaflynn/stats"
 )
@@ -18,7 +19,28 @@ type source struct {
 	phase         *Phase
 	op            *Operation
 	group, action string
-	name          string // one of MetricDef.Names
+	name          string        // one of MetricDef.Names
+	span          time.Duration // of an operation without a phase
+}
+
+// read returns the metric s.name, if it has the given scope.
+func (s source) read(scope Scope) (v float64, ok bool) {
+	if d := LookupMetric(s.name); d.Scope == scope {
+		return d.read(s)
+	}
+	return 0, false
+}
+
+// OperationMetric returns a metric of the scope OfOperation, for an operation that was summed over some time: several
+// phases, or the window of a threshold. ok is false if it was not measured.
+func OperationMetric(name string, o *Operation, span time.Duration) (v float64, ok bool) {
+	return source{op: o, span: span, name: name}.read(OfOperation)
+}
+
+// Metric returns a metric of the scope OfPhase, for a phase that began with a backlog. ok is false if that was too
+// short to measure it.
+func (p *Phase) Metric(name string) (v float64, ok bool) {
+	return source{phase: p, name: name}.read(OfPhase)
 }
 
 func ofLatency(of func(*Operation) *Latency) accessor {
@@ -69,19 +91,22 @@ func slaveCatchUp(b Replication) (float64, bool) {
 	return float64(b.CaughtUp.Millis) * 1000, b.CaughtUp.Millis > 0
 }
 
-func (o *Operation) isActive() bool { return o.Planned > 0 || o.Count > 0 || o.Completed > 0 }
+// hasRates reports whether the operation has rates. A phase has none for an idle operation, but a threshold must see 0.
+func (s source) hasRates() bool {
+	return s.span > 0 || s.phase != nil && (s.op.Planned > 0 || s.op.Count > 0 || s.op.Completed > 0)
+}
 
 func (s source) count() (float64, bool)    { return float64(s.op.Count), true }
-func (s source) rate() (float64, bool)     { return s.op.Rate, s.op.isActive() }
+func (s source) rate() (float64, bool)     { return s.op.Rate, s.hasRates() }
 func (s source) lateness() (float64, bool) { return optional(s.Run.Generator.Lateness.P99) }
 
 func (s source) byteRate() (float64, bool) {
 	v, ok := s.op.ByteRate()
-	return v, ok && s.op.isActive()
+	return v, (ok || s.phase == nil) && s.hasRates()
 }
 
 func (s source) offeredRate() (float64, bool) {
-	return PerSecond(s.op.Planned, s.phase.Length()), s.op.Planned > 0
+	return s.op.OfferedRate, s.op.Planned > 0 && s.hasRates()
 }
 
 func (s source) errorRate() (float64, bool) {

@@ -99,16 +99,15 @@ func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 	if i < 0 || c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0 {
 		return 0, false
 	}
-	after := c.Run.Phases[i].CatchUp
-	switch rate := t.Metric == "drainRate"; {
-	case rate && after != nil:
-		return after.Rate, true
-	case rate || after != nil && after.Millis < 0:
-		return math.Inf(1), true
-	case after == nil:
+	switch p := &c.Run.Phases[i]; {
+	case p.CatchUp != nil:
+		if v, ok = p.Metric(t.Metric); ok {
+			return v, true
+		}
+	case t.Def().Better == results.Lower:
 		return 0, true
 	}
-	return float64(after.Millis) * 1000, true
+	return math.Inf(1), true
 }
 
 // Sum adds up the operations that t refers to.
@@ -308,20 +307,12 @@ type Sum struct {
 // Value returns a metric by its name in thresholds. A percentile that falls among failed messages is +Inf,
 // because those rank slowest. ok is false if there are too few samples.
 func (s *Sum) Value(metric string) (v float64, ok bool) {
-	switch metric {
-	case "count":
-		return float64(s.Count), true
-	case "rate":
-		return results.PerSecond(s.Completed, s.Span), s.Span > 0
-	case "offeredRate":
-		return results.PerSecond(s.Offered, s.Span), s.Span > 0 && s.Offered > 0
-	case "byteRate":
-		return results.PerSecond(s.Bytes, s.Span), s.Span > 0
-	case "errorRate":
-		return float64(s.Failed) / float64(max(1, s.Planned)), s.Planned > 0
+	o := results.Operation{
+		Planned: s.Planned, Count: s.Count, Completed: s.Completed, CompletedBytes: s.Bytes, Errors: map[string]int64{"": s.Failed},
+		Rate: results.PerSecond(s.Completed, s.Span), OfferedRate: results.PerSecond(s.Offered, s.Span),
+		Latency: results.LatencyOfDue(s.Times, s.Failed, metric),
 	}
-	l := results.LatencyOfDue(s.Times, s.Failed, metric)
-	return l.Value(metric)
+	return results.OperationMetric(metric, &o, s.Span)
 }
 
 // Format formats a value in the unit of its threshold.

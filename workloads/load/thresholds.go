@@ -205,9 +205,7 @@ func (w *window) end(at time.Duration, last bool) {
 	}
 }
 
-func (w *window) isCounted() bool {
-	return w.Metric == "rate" || w.Metric == "byteRate" || w.Metric == "count"
-}
+func (w *window) isCounted() bool { return w.Def().Has(results.Volume) }
 
 // sum returns the totals of the current window until a time of the run.
 func (w *window) sum(at time.Duration) *judge.Sum {
