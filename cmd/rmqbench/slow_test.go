@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -243,6 +244,9 @@ func TestRemotingDriversThroughProxy(t *testing.T) {
 	} {
 		t.Run(driver, func(t *testing.T) {
 			t.Parallel()
+			if build, _ := debug.ReadBuildInfo(); driver == "client-go" && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+				t.Skip("the official client has data races of its own")
+			}
 			run := runThroughProxy(t, proxyWorkload, append(args, "--driver", driver)...)
 			illegal := func(r results.Rejection) bool { return r.Code == int32(protocol.RespMessageIllegal) }
 			if run.Ledger.Received == 0 || slices.ContainsFunc(run.Rejections, illegal) {

@@ -55,6 +55,9 @@ func checkSharedCluster(t *testing.T, n int, nameServer, broker, endpoint string
 		checks["attempts-"+name] = func(s *shop) { s.checkAttempts(grpc + " --driver " + name) }
 	}
 	harness.RunConcurrently(t, n, checks, func(t *testing.T, check func(*shop)) {
+		if harness.Race() && (strings.HasSuffix(t.Name(), "grpc") || strings.HasSuffix(t.Name(), "client-go")) {
+			t.Skip("the official clients have data races of their own")
+		}
 		s := &shop{T: t, nameServer: nameServer, broker: broker, endpoint: endpoint}
 		s.open()
 		check(s)

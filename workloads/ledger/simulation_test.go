@@ -279,7 +279,11 @@ func (s *simulation) rewind(g *simGroup) {
 // groups, the ledger finds what was planted and nothing else.
 func TestSimulatedRun(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(24) {
+	seeds := uint64(24)
+	if testing.Short() { // as under the race detector, which is slow and learns nothing from one goroutine
+		seeds = 2
+	}
+	for seed := range seeds {
 		s := newSimulation(t, seed)
 		for range 400 {
 			s.second()

@@ -90,6 +90,7 @@ func wantRejection(t *testing.T, what string, resp *protocol.Command, limit erro
 
 func TestFullTablesRejectOnlyNewEntries(t *testing.T) {
 	t.Parallel()
+	skipHugeIfShort(t)
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.b.tables.Groups.GetOrCreate("g")
@@ -145,6 +146,7 @@ func TestFullTablesRejectOnlyNewEntries(t *testing.T) {
 
 func TestQueueLimit(t *testing.T) {
 	t.Parallel()
+	skipHugeIfShort(t)
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	p.Send("T", 1, "m", "DELAY\x0118\x02")
@@ -188,4 +190,11 @@ func (p *peer) fillOffsets() (undo func()) {
 	}
 	p.b.tables.Offsets.Merge(&master)
 	return func() { p.b.tables.Offsets.Drop(func(k protocol.TopicGroup) bool { return k.Topic == "X" }) }
+}
+
+// skipHugeIfShort is for tests that spend their time filling a table from one goroutine.
+func skipHugeIfShort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("huge tables take a minute under the race detector")
+	}
 }

@@ -230,6 +230,7 @@ func TestRegisteredPermission(t *testing.T) {
 // TestLongRegistration: a registration that is too long for a frame is compressed.
 func TestLongRegistration(t *testing.T) {
 	t.Parallel()
+	skipHugeIfShort(t)
 	p := startPeer(t)
 	var long []protocol.TopicConfig
 	for digit := range 9 {

@@ -92,6 +92,7 @@ func TestActingMaster(t *testing.T) {
 
 func TestAdminLimits(t *testing.T) {
 	t.Parallel()
+	skipHugeIfShort(t)
 	p := startPeer(t, func(c *Config) { c.EnableLmq = true })
 	p.Send("T", 0, "m", "")
 	p.b.tables.Groups.GetOrCreate("g")

@@ -57,6 +57,9 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 		clientgrpc.Name: func() (driver.Driver, error) { return clientgrpc.New(proxies) },
 	} {
 		run(name, func(b broker) {
+			if name == clientgrpc.Name && harness.Race() {
+				b.t.Skip("the official client has data races of its own")
+			}
 			b.createTopic(name, "PRIORITY", 8)
 			b.createTopic(name+"-normal", "NORMAL", 1)
 			harness.Eventually(b.t, func() error { _, err := admin.At(client, nameServer).Route(t.Context(), name+"-normal"); return err })
