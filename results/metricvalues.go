@@ -106,7 +106,10 @@ func (s source) byteRate() (float64, bool) {
 }
 
 func (s source) offeredRate() (float64, bool) {
-	return s.op.OfferedRate, s.op.Planned > 0 && s.hasRates()
+	if s.phase != nil {
+		s.span = s.phase.Length()
+	}
+	return PerSecond(s.op.Planned, s.span), s.op.Planned > 0 && s.hasRates()
 }
 
 func (s source) errorRate() (float64, bool) {

@@ -309,8 +309,7 @@ type Sum struct {
 func (s *Sum) Value(metric string) (v float64, ok bool) {
 	o := results.Operation{
 		Planned: s.Planned, Count: s.Count, Completed: s.Completed, CompletedBytes: s.Bytes, Errors: map[string]int64{"": s.Failed},
-		Rate: results.PerSecond(s.Completed, s.Span), OfferedRate: results.PerSecond(s.Offered, s.Span),
-		Latency: results.LatencyOfDue(s.Times, s.Failed, metric),
+		Rate: results.PerSecond(s.Completed, s.Span), Latency: results.LatencyOfDue(s.Times, s.Failed, metric),
 	}
 	return results.OperationMetric(metric, &o, s.Span)
 }
