@@ -40,6 +40,9 @@ func TestDashboardOnPrometheus(t *testing.T) {
 	if _, err := exec.LookPath("prometheus"); err != nil {
 		t.Skipf("install Prometheus to try the dashboard's queries: %v", err)
 	}
+	if harness.Race() {
+		t.Skip("a p99.9 needs 1,000 sends a second, which is too many under the race detector")
+	}
 	t.Parallel()
 	dashboard, err := os.ReadFile("../../docs/grafana.json")
 	if err != nil {
