@@ -218,6 +218,17 @@ type GroupLedger struct {
 	Left        int64  `json:"left"`
 	NotReached  int64  `json:"notReached"`
 	Unordered   bool   `json:"unordered,omitempty"` // the order of its messages was not checked
+
+	// These make the counts add up: Expected + Unacknowledged + Unretried = Received + Lost + Left + Skipped.
+
+	// Unacknowledged is the part of Received whose sends were not acknowledged, or were rolled back.
+	Unacknowledged int64 `json:"unacknowledged,omitempty"`
+	// Skipped counts expected messages that were never received and are not checked: a forward rewind passed over them,
+	// or they were found only in the dead letter queue.
+	Skipped int64 `json:"skipped,omitempty"`
+	// Unretried is the part of Lost and Left that was received, failed by the handler, and never retried.
+	Unretried int64 `json:"unretried,omitempty"`
+
 	ConsumerOrder
 }
 

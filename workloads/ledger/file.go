@@ -73,7 +73,7 @@ func codeList[T any](c coder, l *[]T, f func(*T)) {
 	}
 }
 
-// codePointers is codeList for items that contain a lock.
+// codePointers is codeList for a list of pointers.
 func codePointers[T any](c coder, l *[]*T, f func(*T)) {
 	codeList(c, l, func(p **T) {
 		if *p == nil {
@@ -86,9 +86,7 @@ func codePointers[T any](c coder, l *[]*T, f func(*T)) {
 func codeBool(c coder, b *bool) {
 	n := boolToInt(*b)
 	c.number(&n)
-	if v := n != 0; v != *b { // a writer must not store: other goroutines read the field
-		*b = v
-	}
+	*b = n != 0
 }
 
 func codeInts(c coder, all ...*int64) {
@@ -103,18 +101,14 @@ func codeSets(c coder, all ...*SequenceSet) {
 	}
 }
 
-// code visits the state. Each part is consistent under its own lock, but the whole is not an atomic snapshot.
+// code visits the state.
 func (s *state) code(c coder) {
 	run, saved := int64(s.run), s.savedAt.UnixNano()
 	codeInts(c, &run, &saved)
-	if _, ok := c.(*reader); ok { // a writer must not store: other goroutines read the field
-		s.run = uint64(run)
-	}
+	s.run = uint64(run)
 	s.savedAt = time.Unix(0, saved).UTC()
 	codePointers(c, &s.subscribers, func(v *subscriber) { v.code(c) })
 	codePointers(c, &s.accounts, func(a *account) { a.code(c, len(s.subscribers)) })
-	s.mu.Lock() // last, so that the list has every broker that the accounts refer to
-	defer s.mu.Unlock()
 	codeInts(c, &s.foreign, &s.corrupt)
 	codeList(c, &s.brokers, c.text)
 	codeList(c, &s.violations, func(v *results.Violation) { codeViolation(c, v) })
@@ -129,8 +123,6 @@ func (s *state) code(c coder) {
 }
 
 func (v *subscriber) code(c coder) {
-	v.Lock()
-	defer v.Unlock()
 	c.text(&v.groupName)
 	c.number(&v.member)
 	codeBool(c, &v.filterUnknown)
@@ -142,8 +134,6 @@ func (v *subscriber) code(c coder) {
 }
 
 func (q *queueState) code(c coder) {
-	q.Lock()
-	defer q.Unlock()
 	c.text(&q.broker)
 	codeBool(c, &q.retry)
 	codeInts(c, &q.id, &q.highest, &q.replayed, &q.redelivered, &q.duplicated, &q.notReplayed)
@@ -163,12 +153,8 @@ func (q *queueState) code(c coder) {
 }
 
 func (a *account) code(c coder, subscribers int) {
-	a.Lock()
-	defer a.Unlock()
-	codeBool(c, &a.sendsKnown)
-	next := a.next.Load()
-	codeInts(c, &a.producer, &next, &a.gaps, &a.failedReceived, &a.unknownReceived, &a.visible, &a.corrupt, &a.early)
-	a.next.CompareAndSwap(0, next) // sets it only when reading
+	codeBool(c, &a.complete)
+	codeInts(c, &a.producer, &a.next, &a.gaps, &a.failedReceived, &a.unknownReceived, &a.visible, &a.corrupt, &a.early)
 	codeSets(c, &a.acked, &a.failed, &a.unknown, &a.rolledBack, &a.stored)
 	c.number(&a.offsetsCompared)
 	codeSets(c, &a.mismatched, &a.disappeared)
@@ -177,7 +163,7 @@ func (a *account) code(c coder, subscribers int) {
 	c.number(&a.unchecked)
 	a.locations.code(c)
 	codeList(c, &a.subs, func(v *subscription) {
-		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, new(int64))
+		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, &v.unacknowledged)
 		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, &v.secondRetryAllowed, &v.pendingRetries, new(SequenceSet), &v.dead)
 		codeList(c, (*[]SequenceSet)(&v.copies), c.set)
 		if r, ok := c.(*reader); ok && (v.subscriberIndex < 0 || v.subscriberIndex >= int64(subscribers)) {
@@ -225,11 +211,14 @@ func codeObservation(c coder, o *results.Observation) {
 	o.Producer, o.Queue = int(producer), int(queue)
 }
 
-// Save atomically replaces the file at path and stamps it with now. Recording may continue meanwhile, but only one Save
+// Save atomically replaces the file at path and stamps it with now. Imports may continue meanwhile, but only one Save
 // may run at a time. The file is not synced, because that would repeatedly stall brokers on the same disk.
-func (s *state) Save(path string, now time.Time) error {
-	s.savedAt = now
-	if err := results.ReplaceFileUnsynced(path, s.encode()); err != nil {
+func (l *Ledger) Save(path string, now time.Time) error {
+	l.callMu.Lock()
+	l.savedAt = now
+	b := l.encode()
+	l.callMu.Unlock()
+	if err := results.ReplaceFileUnsynced(path, b); err != nil {
 		return i18n.Errorf("save the ledger: %w", err)
 	}
 	return nil

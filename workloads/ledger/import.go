@@ -1,344 +1,297 @@
 package ledger
 
 import (
-	"cmp"
 	"math"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/driver"
-	"rmqbench/workloads/payload"
 )
 
-// The coordinator records the entries of all journals as a single generator would have recorded them, but gets them in
-// another order: a delivery before its send, or a retry before the failure on another generator that caused it.
+// A round is imported stripe by stripe: first the sends and results of all generators, and then their receipts in order
+// of time. The checks of a queue do not depend on the order of the stripes, because they relate only deliveries of the
+// same offset to each other.
 //
-// Results, first deliveries and replays give the same counts in any order, and are applied at once. Handler failures
-// and other repeats are held until every generator has reported up to their time (a watermark, as in stream processing),
-// and are then applied in order of time. The windows of events close by the watermark too.
+// The journals of a round end at different times, and some may be missing. The watermark (as in stream processing) is
+// the time up to which all generators have reported. The windows of events close by it, and a receipt beyond it is held
+// for a later round if an earlier receipt could still change its meaning:
 //
-// Two checks are weaker than with a single generator. Order is checked among the deliveries of each generator, so not
-// across the move of a queue to another one. And at high rates only a sample of the locations is compared (maxLocationRate).
+//   - Handler failures and repeats are held, except for replays.
+//   - A first delivery is counted at once. If it is a retry or its order is checked, the checks are made later, on the
+//     delivery that turns out to be the earliest (subscription.unverified).
+//   - Any receipt is held while its send has not been reported, so that no count ever has to be taken back.
 
-// maxHeld bounds the held receipts. Beyond it they are applied without waiting for the watermark.
-const maxHeld = 1 << 19
+const (
+	// maxHeld bounds the held receipts. Beyond it they are applied without waiting for the watermark.
+	maxHeld = 1 << 19
+	// never is generatorState.reportedUntil for a generator that will report nothing more.
+	never = math.MaxInt64
+	// clockDrift is the margin by which the watermark must pass a delivery to prove that its message was never sent.
+	clockDrift = time.Second
+	// receiptsPerWorker is the amount of work that justifies a goroutine.
+	receiptsPerWorker = 1 << 14
+)
 
-// never is importer.reportedUntil for a generator that will report nothing more.
-const never = math.MaxInt64
-
-// importer is the state of a coordinator's ledger.
-type importer struct {
-	onReplay  func(group int, at int64)
-	heldCount atomic.Int64
-
-	mu            sync.Mutex
-	reportedUntil []int64 // by generator, in Unix nanoseconds
-	abandoned     bool    // the end of some journal is missing
-	held          []heldReceipt
+// generatorState is what the ledger knows about one generator's journal.
+type generatorState struct {
+	reportedUntil int64   // Unix nanoseconds
+	abandoned     bool    // the end of its journal is missing
+	brokers       []int32 // indices of state.brokers, by the journal's index
 }
 
-type heldReceipt struct {
-	receipt
-	subscriber int
-}
-
-// journalReader reads one journal.
-type journalReader struct {
-	reader
-	journalHeader
-	since   int64   // time of the generator's previous journal
-	indices []int32 // of state.brokers, by index of the journal's brokers
-	held    []heldReceipt
-
-	// These are reused for each entry.
-	coded, entry receipt // before and after translate
-	result       sendResult
-	received     driver.Received
+// translate replaces the journal's index of a broker by the ledger's, and reports whether it was valid.
+func (g *generatorState) translate(at *location) bool {
+	if uint(at.Broker) >= uint(len(g.brokers)) {
+		return false
+	}
+	at.Broker = g.brokers[at.Broker]
+	return true
 }
 
 var errJournal = i18n.Errorf("an entry refers to an unknown producer or broker")
 
-// Import adds a generator's journal, as Export returned it, to the coordinator's ledger. The journals of one generator
-// must be imported one by one and in order; those of different generators may be imported concurrently. After an error,
-// part of the journal may have been added.
-func (l *Ledger) Import(generator int, journal []byte) error {
-	im, j := l.importer, &journalReader{reader: reader{b: journal}}
-	im.mu.Lock()
-	j.since = im.reportedUntil[generator]
-	im.mu.Unlock()
-	j.journalHeader.code(&j.reader)
-	for _, name := range j.brokers {
-		j.indices = append(j.indices, l.brokerIndex(name))
-	}
-	for n := j.varint(); n >= 0 && j.err == nil; n = j.varint() {
-		if n >= int64(len(l.accounts)) {
-			j.fail(errJournal)
-			break
+// Import adds a round of entries, indexed by generator, and recycles them. An element is nil if its generator did not
+// respond in time; those of abandoned generators are ignored. Import fails if an entry does not fit the Config, but
+// still adds all others.
+func (l *Ledger) Import(round []*Entries) error {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	for i, e := range round {
+		g := &l.generators[i]
+		if e == nil || g.abandoned {
+			continue
 		}
-		for k := range l.accounts[n].subs {
-			l.importReceipts(j, l.accounts[n], k)
+		l.round[i] = e
+		for _, name := range e.newBrokers {
+			g.brokers = append(g.brokers, internBroker(&l.brokers, name))
 		}
-		l.importSends(j, l.accounts[n])
-	}
-	for _, v := range l.subscribers {
-		l.importForeign(j, v)
-	}
-	if j.err != nil {
-		return i18n.Errorf("read the ledger's journal: %w", j.err)
-	}
-	im.mu.Lock()
-	defer im.mu.Unlock()
-	im.held = append(im.held, j.held...)
-	if im.heldCount.Add(int64(len(j.held))) > maxHeld {
-		l.applyHeld(never)
-	}
-	if j.final {
-		j.at = never
-	}
-	im.reportedUntil[generator] = max(im.reportedUntil[generator], j.at)
-	if j.final && !im.abandoned && slices.Min(im.reportedUntil) == never {
-		l.applyHeld(never)
-		for _, a := range l.accounts {
-			a.Lock()
-			a.sendsKnown = true
-			a.Unlock()
+		if g.reportedUntil = max(g.reportedUntil, e.at); e.final {
+			g.reportedUntil = never
 		}
+	}
+	if l.applyRound(l.heldCount() > maxHeld); l.invalidEntry.Swap(false) {
+		return i18n.Errorf("read the ledger's journal: %w", errJournal)
 	}
 	return nil
 }
 
-// Abandon records that a generator's final journal will not come. It may have received any message that is missing,
-// so none will count as lost, skipped or not replayed. After the final journal, Abandon does nothing.
+// Abandon records that a generator's final entries will not come. It may have received any message that is missing,
+// so none will count as lost, skipped or not replayed. After the final entries, Abandon does nothing.
 func (l *Ledger) Abandon(generator int) {
-	im := l.importer
-	im.mu.Lock()
-	defer im.mu.Unlock()
-	im.abandoned = im.abandoned || im.reportedUntil[generator] != never
-	im.reportedUntil[generator] = never
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	if g := &l.generators[generator]; g.reportedUntil != never {
+		g.reportedUntil, g.abandoned, l.abandoned = never, true, true
+		l.applyRound(false)
+	}
 }
 
-// RecordedUntil reports whether the ledger has everything up to t that it will ever get. Only a coordinator's lags.
+// RecordedUntil reports whether the ledger has everything up to t that it will ever get.
 func (l *Ledger) RecordedUntil(t time.Time) bool {
-	if l.importer == nil {
-		return true
-	}
-	l.importer.mu.Lock()
-	defer l.importer.mu.Unlock()
-	return slices.Min(l.importer.reportedUntil) >= t.UnixNano()
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	return l.watermark >= t.UnixNano()
 }
 
-// translate replaces the journal's index of a broker by the ledger's.
-func (j *journalReader) translate(broker int32) int32 {
-	if uint(broker) >= uint(len(j.indices)) {
-		j.fail(errJournal)
-		return 0
+func (l *Ledger) heldCount() (n int) {
+	for i := range l.held {
+		n += len(l.held[i])
 	}
-	return j.indices[broker]
+	return n
 }
 
-// receipts yields the entries of a list.
-func (j *journalReader) receipts(yield func(*receipt) bool) {
-	j.coded = receipt{}
-	for range j.length(0) {
-		j.coded.code(&j.reader, &j.coded)
-		if j.entry = j.coded; !j.entry.flags.has(filteredOut | handlerFailed) { // they have no location
-			j.entry.place.Broker = j.translate(j.coded.place.Broker)
+// applyRound applies l.round, which may be empty, and the held receipts. With flush it does not wait for the watermark.
+func (l *Ledger) applyRound(flush bool) {
+	l.watermark = never
+	receipts := l.heldCount()
+	for g, e := range l.round {
+		l.watermark = min(l.watermark, l.generators[g].reportedUntil)
+		for i := 0; e != nil && i < stripeCount; i++ {
+			receipts += len(e.stripes[i].receipts)
 		}
-		if j.err != nil || !yield(&j.entry) {
-			return
+	}
+	if l.holdAfter = l.watermark; flush || len(l.generators) == 1 {
+		l.holdAfter = never
+	}
+	l.nextStripe.Store(0)
+	if l.concurrent = receipts >= 2*receiptsPerWorker; l.concurrent {
+		var wg sync.WaitGroup
+		for i := range min(receipts/receiptsPerWorker, runtime.GOMAXPROCS(0), len(l.workers)) {
+			wg.Go(l.workers[i].importStripes)
+		}
+		wg.Wait()
+	} else {
+		l.workers[0].importStripes()
+	}
+	for g, e := range l.round {
+		if l.round[g] = nil; e != nil {
+			e.recycle()
+		}
+	}
+	for i := 0; (l.abandoned || l.watermark == never) && i < len(l.accounts); i++ {
+		a := l.accounts[i]
+		if a.complete = !l.abandoned; l.senderOf(a).reportedUntil == never {
+			l.giveUpResults(a)
 		}
 	}
 }
 
-func (l *Ledger) importReceipts(j *journalReader, a *account, k int) {
-	sub := a.subs[k].subscriber.index
-	for e := range j.receipts {
-		e.producer = a.producer
-		if !e.flags.has(repeated | handlerFailed) {
-			e.at = j.since
+// senderOf returns the generator of a producer. Until the first send is reported it may be any, so the worst case counts.
+func (l *Ledger) senderOf(a *account) generatorState {
+	if a.sender == nil {
+		return generatorState{reportedUntil: l.watermark, abandoned: l.abandoned}
+	}
+	return *a.sender
+}
+
+// importer is the state of Import.
+type importer struct {
+	generators []generatorState
+	abandoned  bool  // some generator is
+	watermark  int64 // Unix nanoseconds
+	held       [stripeCount][]receipt
+	workers    [stripeCount]worker
+
+	// These describe the current round.
+	round        []*Entries
+	holdAfter    int64 // Unix nanoseconds
+	concurrent   bool  // several workers run, and must lock the queues
+	nextStripe   atomic.Int32
+	invalidEntry atomic.Bool
+}
+
+// worker imports one stripe at a time, and meanwhile owns its accounts. The fields are reused memory.
+type worker struct {
+	*Ledger
+	order, spare []timedReceipt
+	stillHeld    []receipt
+	first        FirstDelivery
+}
+
+type timedReceipt struct {
+	at int64
+	e  *receipt
+}
+
+func (w *worker) importStripes() {
+	for i := int(w.nextStripe.Add(1) - 1); i < stripeCount; i = int(w.nextStripe.Add(1) - 1) {
+		w.order, w.stillHeld = w.order[:0], w.stillHeld[:0]
+		for k := range w.held[i] {
+			w.order = append(w.order, timedReceipt{w.held[i][k].at, &w.held[i][k]})
 		}
-		switch {
-		case e.flags.has(filteredOut):
-			l.importFiltered(a, k, e.sequence)
-		case e.flags.has(cameEarly):
-			l.RecordEarly(sub, e.restore(&j.received, *l.brokerNames.Load()), &j.received)
-		case e.flags.has(handlerFailed|fromRetryTopic|reattempted) || !l.importDelivery(sub, e, &j.received, false):
-			j.held = append(j.held, heldReceipt{*e, sub})
+		for g, e := range w.round {
+			if e != nil {
+				w.importSends(g, i, e.stripes[i].sends)
+				w.importSends(g, i, e.stripes[i].results)
+				w.collectReceipts(g, i, e.stripes[i].receipts)
+			}
 		}
+		w.sortReceipts()
+		for _, r := range w.order {
+			if !w.applyReceipt(r.e) {
+				w.stillHeld = append(w.stillHeld, *r.e)
+			}
+		}
+		w.held[i] = append(w.held[i][:0], w.stillHeld...)
 	}
 }
 
-// importDelivery records a delivery and reports whether it did. Unless forced, it leaves out a repeat that is no replay.
-func (l *Ledger) importDelivery(sub int, e *receipt, r *driver.Received, forced bool) bool {
-	id := e.restore(r, *l.brokerNames.Load())
-	v, a := l.subscribers[sub], l.accounts[e.producer]
-	q := l.queueOf(v, e.place.Broker, r.Queue, r.Retry)
-	if q != nil {
+func (w *worker) importSends(generator, stripe int, all []sendEntry) {
+	g := &w.generators[generator]
+	var a *account
+	for i := range all {
+		e := &all[i]
+		if uint(e.producer) >= uint(len(w.accounts)) || stripeOf(e.producer) != stripe || e.count > maxEntryCount ||
+			e.at != noLocation && !g.translate(&e.at) || e.kind == kindFiltered && w.subscriptionOf(int(e.producer), int(e.subscriber)) == nil {
+			w.invalidEntry.Store(true)
+			continue
+		}
+		if a != w.accounts[e.producer] {
+			a = w.accounts[e.producer]
+			a.sender = g
+			a.locations.reserve(a.inFlight(), w.round[generator].sample)
+		}
+		w.applySendEntry(a, e)
+	}
+}
+
+func (w *worker) collectReceipts(generator, stripe int, all []receipt) {
+	g := &w.generators[generator]
+	for i := range all {
+		e := &all[i]
+		if stripeOf(e.producer) != stripe || uint(e.subscriber) >= uint(len(w.subscribers)) ||
+			e.flags != handlerFailed && !g.translate(&e.place) {
+			w.invalidEntry.Store(true)
+			continue
+		}
+		e.generator = int32(generator)
+		w.order = append(w.order, timedReceipt{e.at, e})
+	}
+}
+
+// sortReceipts sorts w.order by time, and keeps the order of equal times. It is a radix sort, because comparing would
+// take longer than the rest of the import.
+func (w *worker) sortReceipts() {
+	const digitBits, digits = 9, 1 << 9 // three digits cover a round of 100 ms
+	first, last, sorted := int64(math.MaxInt64), int64(math.MinInt64), true
+	for _, r := range w.order {
+		first, last, sorted = min(first, r.at), max(last, r.at), sorted && r.at >= last
+	}
+	for shift := uint(0); !sorted && uint64(last-first)>>shift > 0; shift += digitBits {
+		from, to := w.order, slices.Grow(w.spare[:0], len(w.order))[:len(w.order)]
+		var next [digits + 1]int32
+		for _, r := range from {
+			next[uint64(r.at-first)>>shift%digits+1]++
+		}
+		for d := range digits {
+			next[d+1] += next[d]
+		}
+		for _, r := range from {
+			d := uint64(r.at-first) >> shift % digits
+			to[next[d]] = r
+			next[d]++
+		}
+		w.order, w.spare = to, from
+	}
+}
+
+// applyReceipt applies as much of a receipt as can be decided. It returns false if the receipt must be held.
+func (w *worker) applyReceipt(e *receipt) (done bool) {
+	var q *queueState
+	if !e.flags.has(handlerFailed) {
+		q = w.queueOf(w.subscribers[e.subscriber], e.place.Broker, e.place.Queue, e.flags.has(fromRetryTopic))
+	}
+	if q != nil && w.concurrent {
 		q.Lock()
 		defer q.Unlock()
 	}
-	a.Lock()
-	defer a.Unlock()
-	k := a.subIndex[sub]
-	if !forced && !a.isMissing(k, e.sequence) && !q.awaitsReplay(r.Offset) {
-		return false
+	v := w.subscriptionOf(int(e.producer), int(e.subscriber))
+	switch {
+	case v == nil || e.flags.has(isForeign):
+		e.flags |= isForeign
+	case e.sequence >= v.account.next:
+		sender := w.senderOf(v.account)
+		if len(w.generators) > 1 && sender.reportedUntil-int64(w.config.ClockUncertainty+clockDrift) < e.at {
+			return false
+		}
+		if !sender.abandoned {
+			e.flags = e.flags&^isCorrupt | isForeign
+		}
+	case v.subscriber.match != nil && v.filtered.Has(e.sequence):
+		e.flags |= isForeign | isUnsubscribed
 	}
-	switch d := l.recordLocked(a, v, q, id, r, e.flags.has(isCorrupt)); {
-	case d == First && e.flags.has(outOfOrder):
-		l.recordOutOfOrder(&a.subs[k], id, r)
-	case d == Replayed && e.flags.has(repeated) && l.importer.onReplay != nil:
-		l.importer.onReplay(v.group, e.at)
+	switch ahead := e.at > w.holdAfter; {
+	case !e.flags.has(handlerFailed | isForeign):
+		return w.recordDelivery(v, q, e, ahead)
+	case !e.flags.has(handlerFailed):
+		w.recordForeign(q, e)
+	case ahead:
+		return false
+	case !e.flags.has(isForeign):
+		v.recordHandlerFailure(e.sequence)
 	}
 	return true
-}
-
-// awaitsReplay reports whether the last rewind of q, which may be nil, covers an offset.
-func (q *queueState) awaitsReplay(offset int64) bool {
-	if q == nil || len(q.rewinds) == 0 {
-		return false
-	}
-	r := &q.rewinds[len(q.rewinds)-1]
-	return r.from <= offset && offset < r.to && !r.replayed.Has(offset)
-}
-
-// importFiltered records that subscription k should not receive a message, which it may have received already.
-func (l *Ledger) importFiltered(a *account, k int, seq int64) {
-	a.Lock()
-	defer a.Unlock()
-	v := &a.subs[k]
-	if v.seen.Has(seq) {
-		v.received--
-		l.addViolation(v.subscriber.messageViolation(results.KindUnsubscribed, int(a.producer), seq))
-		l.mu.Lock()
-		l.foreign++
-		l.mu.Unlock()
-	}
-	a.filterOut(k, seq)
-	v.filtered.Add(seq) // for a tag filter only until the result comes, which has no tag
-}
-
-func (l *Ledger) importSends(j *journalReader, a *account) {
-	next := j.varint()
-	if next == 0 {
-		return
-	}
-	a.Lock()
-	defer a.Unlock()
-	a.next.Store(next)
-	a.gaps = j.varint()
-	for range j.length(0) {
-		a.recordResend(j.varint())
-	}
-	var plain SequenceSet
-	j.set(&plain)
-	a.recordAcks(&plain)
-	n, s := j.length(0), &j.result
-	a.setSample(j.sampleMask, n+int(plain.Len()))
-	expects := func(k int) bool { return !a.subs[k].filtered.Has(s.sequence) }
-	for *s = (sendResult{}); n > 0; n-- {
-		if s.code(&j.reader, s, j.sampleMask); s.at != noLocation {
-			s.at.Broker = j.translate(s.at.Broker)
-		}
-		if j.err != nil {
-			return
-		}
-		if a.messagesWith(s.outcome).Add(s.sequence) {
-			l.applyResult(a, s, expects)
-		}
-		for k := 0; a.filtered && k < len(a.subs); k++ {
-			if v := &a.subs[k]; v.subscriber.match == nil {
-				v.filtered.Remove(s.sequence)
-			}
-		}
-	}
-}
-
-// recordAcks is recordAck for many messages that are neither filtered nor in the sample.
-func (a *account) recordAcks(all *SequenceSet) {
-	a.acked.Union(all)
-	if len(a.subs) == 0 {
-		a.unchecked += all.Len()
-	}
-	for k := range a.subs {
-		if v := &a.subs[k]; !v.filterUnknown {
-			v.expected += all.Len()
-			for from, to := range all.Minus(&v.seen) {
-				a.outstanding += to - from
-			}
-		}
-	}
-}
-
-// setSample prepares the location tables for n results that are sampled with mask. A location waits there for up to
-// two journals, and must not stay behind when its message drops out of the sample.
-func (a *account) setSample(mask int64, n int) {
-	narrowed, limit := mask > a.sampleMask, max(a.locations.maxOverflow, 2*n/int(max(1, mask+1)))
-	a.sampleMask = mask
-	prepare := func(t *locationTable) {
-		t.maxOverflow = limit
-		if !narrowed {
-			return
-		}
-		for seq := range t.All() {
-			if !a.tracksLocation(seq) {
-				t.Take(seq)
-			}
-		}
-	}
-	prepare(&a.locations)
-	for k := range a.subs {
-		prepare(&a.subs[k].early)
-	}
-}
-
-func (l *Ledger) importForeign(j *journalReader, v *subscriber) {
-	for e := range j.receipts {
-		id := e.restore(&j.received, *l.brokerNames.Load())
-		for kind, flag := range foreignKinds {
-			if e.flags.has(flag) {
-				l.recordUnwanted(kind, v, id, &j.received)
-			}
-		}
-	}
-}
-
-// releaseHeld applies the held receipts up to the watermark, and returns it. It is at most now (Unix nanoseconds).
-func (l *Ledger) releaseHeld(now int64) (watermark int64) {
-	l.importer.mu.Lock()
-	defer l.importer.mu.Unlock()
-	watermark = slices.Min(l.importer.reportedUntil)
-	l.applyHeld(watermark)
-	return min(now, watermark)
-}
-
-// releaseAllHeld applies the held receipts without waiting for the watermark.
-func (l *Ledger) releaseAllHeld() {
-	if im := l.importer; im != nil {
-		im.mu.Lock()
-		defer im.mu.Unlock()
-		l.applyHeld(never)
-	}
-}
-
-// applyHeld applies the held receipts up to a time. The caller holds the importer's lock.
-func (l *Ledger) applyHeld(until int64) {
-	im, n := l.importer, 0
-	slices.SortStableFunc(im.held, func(a, b heldReceipt) int { return cmp.Compare(a.at, b.at) })
-	for r := new(driver.Received); n < len(im.held) && im.held[n].at <= until; n++ {
-		e := &im.held[n]
-		id := payload.Identity{Producer: int(e.producer), Sequence: e.sequence}
-		// The failure that caused a retry may be in a journal that never came.
-		if e.flags.has(handlerFailed) || im.abandoned && e.flags.has(fromRetryTopic|reattempted) {
-			l.RecordHandlerFailure(e.subscriber, id)
-		}
-		if !e.flags.has(handlerFailed) {
-			l.importDelivery(e.subscriber, &e.receipt, r, true)
-		}
-	}
-	im.held = slices.Delete(im.held, 0, n)
-	im.heldCount.Add(-int64(n))
 }

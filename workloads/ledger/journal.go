@@ -1,138 +1,268 @@
 package ledger
 
 import (
+	"errors"
+	"math/bits"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/payload"
 )
 
-// A generator of a distributed run sees only a fraction of each producer's deliveries, so it cannot tell what became of
-// a message. It writes what it saw into a journal, which it hands over to the coordinator and forgets. A journal is
-// coded like the file, with most numbers relative to those of the previous entry:
-//
-//	header    the time of the export, whether it is the last, the sample mask, and the names of the brokers
-//	accounts  for each one with news: its number; the receipts of each subscription; next, gaps and resends; the
-//	          set of acknowledged messages that need no more than their number; the other results. Then -1.
-//	foreign   the receipts of each subscriber that belong to no account
+// Journal collects what one generator sends and receives, until Take hands it over to the Ledger. A generator sees only
+// a part of each producer's deliveries, so the journal does not classify them. For each send, call RecordSend and then
+// RecordResult. A Journal is safe for concurrent use, and recording does not allocate in the steady state.
+type Journal struct {
+	config      Config
+	subscribers []*subscriber
+	byGroup     [][]int
+	producers   []journalProducer
+	stripes     [stripeCount]journalStripe
 
-type journalHeader struct {
-	at         int64 // everything before this time (Unix nanoseconds) is in this journal or an earlier one
-	final      bool
-	sampleMask int64
-	brokers    []string
+	mu           sync.Mutex // serializes Take and additions to brokers
+	brokers      atomic.Pointer[[]string]
+	brokersTaken int
+	takenAt      int64 // Unix nanoseconds
 }
 
-func (h *journalHeader) code(c coder) {
-	codeInts(c, &h.at, &h.sampleMask)
-	codeBool(c, &h.final)
-	codeList(c, &h.brokers, c.text)
+type journalProducer struct {
+	subscribers []*subscriber // of its topic
+	filtering   []*subscriber // those of them that have a filter
 }
 
-// receipt is a journal's entry about one message and one subscriber: a delivery, unless its flags say otherwise.
-type receipt struct {
-	flags    receiptFlags
-	sequence int64
-	intended int64 // some time (Unix nanoseconds) in the phase in which the message was due
-	place    location
-
-	// Only entries with one of the flags in detailed have these.
-	at            int64 // when it was recorded, in Unix nanoseconds
-	producer      int64
-	previous, gap int64 // see driver.Fetch
+type journalStripe struct {
+	sync.Mutex
+	stripe
+	// excluded has the messages in flight that an SQL filter excludes. The filter cannot be evaluated again for the
+	// result, because the memory of the properties may have been reused.
+	excluded map[exclusion]bool
+	_        [40]byte // keeps the locks in separate cache lines
 }
 
-type receiptFlags uint16
-
-const (
-	fetchKnown receiptFlags = 1 << iota
-	isDelayed
-	filteredOut // no delivery: the producer found that the subscriber should not get the message
-	repeated    // the generator knew it as a repeat
-	fromRetryTopic
-	reattempted
-	handlerFailed // no delivery: see RecordHandlerFailure
-	cameEarly     // no delivery: see RecordEarly
-	fetchIrregular
-	fetchMoved
-	outOfOrder
-	isCorrupt
-	isForeign
-	isUnsubscribed
-
-	detailed = repeated | handlerFailed | fetchIrregular | isCorrupt | isForeign | isUnsubscribed
-)
-
-// foreignKinds has the flags for the kinds of violation that a delivery without an account can be.
-var foreignKinds = map[string]receiptFlags{
-	results.KindForeign: isForeign, results.KindUnsubscribed: isUnsubscribed, results.KindCorrupt: isCorrupt,
+type exclusion struct {
+	producer, subscriber int
+	sequence             int64
 }
 
-func (f receiptFlags) has(oneOf receiptFlags) bool { return f&oneOf != 0 }
-
-func (f receiptFlags) when(set bool) receiptFlags { return f * receiptFlags(boolToInt(set)) }
-
-// codeSequence codes a sequence number that follows last, and one more bit.
-func codeSequence(c coder, sequence *int64, last int64, bit bool) bool {
-	n := c.relative((*sequence-last)<<1|boolToInt(bit), 0)
-	*sequence = last + n>>1
-	return n&1 != 0
-}
-
-// code codes e, which follows last, and omits the fields that rarely change if they have not. A reader passes e
-// itself as last.
-func (e *receipt) code(c coder, last *receipt) {
-	changed := e.flags != last.flags || e.intended != last.intended || e.place.Broker != last.place.Broker
-	if codeSequence(c, &e.sequence, last.sequence, changed) {
-		e.flags = receiptFlags(c.relative(int64(e.flags), 0))
-		e.intended = c.relative(e.intended, last.intended)
-		e.place.Broker = int32(c.relative(int64(e.place.Broker), 0))
+// NewJournal returns an empty journal. c must describe the same run as the Config of the Ledger.
+func NewJournal(c Config) *Journal {
+	j := &Journal{config: c, producers: make([]journalProducer, len(c.Producers))}
+	j.subscribers, j.byGroup = newSubscribers(c.Groups)
+	j.brokers.Store(new([]string))
+	for i := range j.stripes {
+		j.stripes[i].excluded = map[exclusion]bool{}
 	}
-	e.place.Queue = int32(c.relative(int64(e.place.Queue), int64(last.place.Queue)))
-	e.place.Offset = c.relative(e.place.Offset, last.place.Offset)
-	if e.flags.has(detailed) {
-		codeInts(c, &e.at, &e.producer, &e.previous, &e.gap)
+	for i := range j.producers {
+		p := &j.producers[i]
+		for _, v := range j.subscribers {
+			if v.topic != c.Producers[i].Topic {
+				continue
+			}
+			if p.subscribers = append(p.subscribers, v); v.hasFilter() {
+				p.filtering = append(p.filtering, v)
+			}
+		}
 	}
+	return j
 }
 
-// code codes s, which follows last, without what the coordinator does not need. A reader passes s itself as last.
-func (s *sendResult) code(c coder, last *sendResult, sampleMask int64) {
-	switch unacked := codeSequence(c, &s.sequence, last.sequence, s.outcome != outcomeAcked); {
-	case unacked:
-		s.outcome, s.at = outcome(c.relative(int64(s.outcome), 0)&3), noLocation
-		c.number(&s.intended)
-		codeBool(c, &s.delayed)
-	case inSample(s.sequence, sampleMask):
-		s.outcome, s.at.Offset = outcomeAcked, c.relative(s.at.Offset, last.at.Offset)
-		s.at.Broker, s.at.Queue = int32(c.relative(int64(s.at.Broker), 0)), int32(c.relative(int64(s.at.Queue), 0))
-	default:
-		s.outcome, s.at = outcomeAcked, noLocation
+// SubscriberOf returns the subscriber index of a group member, for RecordDelivery. All members share one,
+// unless the group broadcasts.
+func (j *Journal) SubscriberOf(group, member int) int {
+	subscribers := j.byGroup[group]
+	return subscribers[member%len(subscribers)]
+}
+
+func (j *Journal) lockStripe(producer int) *journalStripe {
+	s := &j.stripes[stripeOf(int32(producer))]
+	s.Lock()
+	return s
+}
+
+func newSendEntry(kind sendKind, m *driver.Message) sendEntry {
+	return sendEntry{kind: kind, producer: int32(m.Producer), sequence: m.Sequence, count: int32(m.Messages()), at: noLocation}
+}
+
+// RecordSend records that a message or batch is about to be passed to the driver, and which filters exclude it.
+func (j *Journal) RecordSend(m *driver.Message) {
+	e := newSendEntry(kindSent, m)
+	s := j.lockStripe(m.Producer)
+	defer s.Unlock()
+	s.sends = appendMerged(s.sends, &e)
+	for _, v := range j.producers[m.Producer].filtering {
+		for i := range m.Messages() {
+			if v.wants(m, i) {
+				continue
+			}
+			e.kind, e.subscriber, e.sequence, e.count = kindFiltered, int32(v.index), m.Sequence+int64(i), 1
+			s.sends = appendMerged(s.sends, &e)
+			if v.match != nil {
+				s.excluded[exclusion{m.Producer, v.index, e.sequence}] = true
+			}
+		}
 	}
 }
 
-// newReceipt returns the entry for a delivery.
-func (l *Ledger) newReceipt(flags receiptFlags, id payload.Identity, r *driver.Received) receipt {
-	flags |= fetchKnown.when(r.Fetch.Known) | isDelayed.when(id.Due != 0) | fromRetryTopic.when(r.Retry) | reattempted.when(r.Attempt > 0)
-	return receipt{
-		flags: flags, sequence: id.Sequence, producer: int64(id.Producer), previous: r.Fetch.Previous, gap: r.Fetch.Gap,
-		place: location{Offset: r.Offset, Broker: l.brokerIndex(r.Broker), Queue: r.Queue},
-	}
+// RecordResend records that the client is about to send m again. Call it between RecordSend and RecordResult.
+func (j *Journal) RecordResend(m *driver.Message) {
+	s := j.lockStripe(m.Producer)
+	defer s.Unlock()
+	s.sends = append(s.sends, newSendEntry(kindResent, m))
 }
 
-// restore is the inverse of newReceipt. It sets those fields of r that the ledger reads.
-func (e *receipt) restore(r *driver.Received, brokers []string) payload.Identity {
-	r.Broker, r.Queue, r.Offset = brokers[e.place.Broker], e.place.Queue, e.place.Offset
-	r.Retry, r.Attempt = e.flags.has(fromRetryTopic), int(boolToInt(e.flags.has(reattempted)))
-	r.Fetch = driver.Fetch{Known: e.flags.has(fetchKnown), Moved: e.flags.has(fetchMoved), Previous: r.Offset - 1}
-	if e.flags.has(fetchIrregular) {
-		r.Fetch.Previous, r.Fetch.Gap = e.previous, e.gap
+// RecordResult records the result of sending a message or a batch. It returns how many deliveries are expected, one for
+// each group and for each member of a broadcast group, and calls Config.OnExpected for each of them.
+func (j *Journal) RecordResult(m *driver.Message, r *driver.Result) (expected int) {
+	e := newSendEntry(kindFailed, m)
+	switch {
+	case r.Outcome == driver.Acked && m.RollsBack():
+		e.kind = kindRolledBack
+	case r.Outcome == driver.Acked:
+		e.kind, e.at = kindAcked, location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue}
+	case r.Outcome.Unknown():
+		e.kind = kindUnknown
 	}
-	return payload.Identity{Producer: int(e.producer), Sequence: e.sequence, Intended: e.intended, Due: boolToInt(e.flags.has(isDelayed))}
+	s := j.lockStripe(m.Producer)
+	defer s.Unlock()
+	s.results = append(s.results, e)
+	for _, v := range j.producers[m.Producer].subscribers {
+		for i := range m.Messages() {
+			if v.hasFilter() && s.takeExclusion(v, m, i) || e.kind != kindAcked || v.filterUnknown {
+				continue
+			}
+			if expected++; j.config.OnExpected != nil {
+				j.config.OnExpected(v.group, m.Phase, m.IsDelayed())
+			}
+		}
+	}
+	return expected
 }
 
-// fetchFlags returns the flags for what checkFetch would look at.
-func (v *subscriber) fetchFlags(r *driver.Received) receiptFlags {
+// takeExclusion reports whether v's filter excludes message i of m, and forgets what RecordSend remembered of it.
+func (s *journalStripe) takeExclusion(v *subscriber, m *driver.Message, i int) bool {
+	if v.match == nil {
+		return !v.wants(m, i)
+	}
+	before := len(s.excluded)
+	delete(s.excluded, exclusion{m.Producer, v.index, m.Sequence + int64(i)})
+	return len(s.excluded) < before
+}
+
+// RecordDelivery records that a subscriber received a message at a time (Unix nanoseconds). own is false, and id is not
+// valid, if the message is unidentifiable, not of this run, or not of the subscriber's topic and tags. The Ledger may
+// still find that an own message was never sent, or that an SQL filter excludes it.
+func (j *Journal) RecordDelivery(sub int, r *driver.Received, at int64) (id payload.Identity, own bool) {
+	id, err := payload.IdentityOf(r)
+	v, named, flags := j.subscribers[sub], &id, isForeign
+	switch {
+	case errors.Is(err, payload.ErrDamaged):
+		named, flags = &noIdentity, isForeign|isCorrupt
+	case errors.Is(err, payload.ErrNoIdentity) || id.Run != j.config.Run || id.Producer < 0 || id.Producer >= len(j.producers):
+		named = &noIdentity
+	case !v.filter.matches(r.Tag):
+		flags |= isUnsubscribed
+	case id.Sequence >= 0 && j.config.Producers[id.Producer].Topic == v.topic:
+		flags = isCorrupt.when(err != nil)
+	}
+	j.addDelivery(v, r, named, flags, at)
+	return id, !flags.has(isForeign)
+}
+
+var noIdentity = payload.Identity{Producer: -1, Sequence: -1}
+
+func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Identity, flags receiptFlags, at int64) {
+	flags |= fetchKnown.when(r.Fetch.Known) | fromRetryTopic.when(r.Retry) | reattempted.when(r.Attempt > 0)
 	if f := &r.Fetch; f.Known && (f.Gap > 0 && v.contiguous || r.Offset <= f.Previous) {
-		return fetchIrregular | fetchMoved.when(f.Moved)
+		flags |= fetchIrregular | fetchMoved.when(f.Moved)
 	}
-	return 0
+	due, key, broker := id.Intended, uint64(0), j.brokerIndex(r.Broker)
+	if id.Due != 0 {
+		due, flags = id.Due*int64(time.Millisecond), flags|isDelayed
+	}
+	if j.config.Ordered && r.Key != "" {
+		key, flags = payload.KeyHash(r.Key), flags|hasKey
+	}
+	s := j.lockStripe(id.Producer)
+	s.receipts = append(s.receipts, receipt{
+		at: at, sequence: id.Sequence, latencyMicros: time.Duration(at - due).Microseconds(),
+		place:    location{Offset: r.Offset, Broker: broker, Queue: r.Queue},
+		producer: int32(id.Producer), subscriber: int32(v.index), bytes: int32(len(r.Body)),
+		flags: flags, phase: id.Phase, priority: r.Priority, key: int64(key), previous: r.Fetch.Previous, gap: r.Fetch.Gap,
+	})
+	s.Unlock()
+}
+
+// RecordHandlerFailure records that the handler failed on an own delivery, at a time (Unix nanoseconds) not before
+// that of the delivery. The message must then be retried or become a dead letter.
+func (j *Journal) RecordHandlerFailure(sub int, id payload.Identity, at int64) {
+	s := j.lockStripe(id.Producer)
+	defer s.Unlock()
+	s.receipts = append(s.receipts, receipt{
+		flags: handlerFailed, at: at, producer: int32(id.Producer), sequence: id.Sequence, subscriber: int32(sub),
+	})
+}
+
+func (j *Journal) brokerIndex(name string) int32 {
+	if i := slices.Index(*j.brokers.Load(), name); i >= 0 {
+		return int32(i)
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	all := *j.brokers.Load()
+	i := internBroker(&all, name)
+	j.brokers.Store(&all)
+	return i
+}
+
+// Take returns what was recorded since the last call, and forgets it. now is the current time in Unix nanoseconds, and
+// final says that nothing more will be recorded. The Ledger must get all of a journal's Entries, in order.
+func (j *Journal) Take(now int64, final bool) *Entries {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	out, n := &Entries{at: now, final: final, stripes: stripePool.Get().(*stripes)}, 0
+	for i := range j.stripes { // all at once, so that no queue seems to have passed a message of another stripe
+		j.stripes[i].Lock()
+	}
+	for i := range j.stripes {
+		s := &j.stripes[i]
+		n += len(s.results)
+		s.stripe, out.stripes[i] = out.stripes[i], s.stripe
+		s.Unlock()
+	}
+	out.newBrokers = (*j.brokers.Load())[j.brokersTaken:]
+	if j.config.Generators > 1 && n > 0 {
+		out.sampleLocations(j.config.Generators, time.Duration(now-j.takenAt))
+	}
+	j.brokersTaken, j.takenAt = j.brokersTaken+len(out.newBrokers), now
+	return out
+}
+
+// maxLocationRate bounds the acknowledged locations per second that several generators together report. Remembering and
+// comparing them is the coordinator's most expensive work.
+const maxLocationRate = 1 << 18
+
+// sampleLocations keeps the results, which are those of the last d, within one generator's share of maxLocationRate.
+func (e *Entries) sampleLocations(generators int, d time.Duration) {
+	var n int64
+	for i := range e.stripes {
+		for _, r := range e.stripes[i].results {
+			n += int64(r.count)
+		}
+	}
+	d = min(max(d, time.Second/10), time.Second) // a short burst is no high rate, and a long journal needs memory
+	e.sample = sample(bits.Len(uint(results.PerSecond(n*int64(generators), d) / maxLocationRate)))
+	for i := 0; e.sample > 0 && i < stripeCount; i++ {
+		merged := e.stripes[i].results[:0]
+		for _, r := range e.stripes[i].results {
+			if r.count == 1 && !e.sample.has(r.sequence) {
+				r.at = noLocation
+			}
+			merged = appendMerged(merged, &r)
+		}
+		e.stripes[i].results = merged
+	}
 }

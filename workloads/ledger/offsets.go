@@ -5,7 +5,6 @@ import (
 	"math"
 	"math/bits"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -17,7 +16,7 @@ import (
 // The consistency checks on offsets; results.Consistency defines what they count.
 //
 //   - Mismatches: the location in an acknowledgement is compared with that of each subscriber's first delivery.
-//     Whichever comes first waits for the other in a locationTable.
+//     Whichever comes first waits for the other, in account.locations or subscription.early.
 //   - Conflicts: every acknowledgement and delivery is looked up in an offsetRing. Beyond the ring, a conflict
 //     shows as a new message at an offset that the subscriber has already received, or at the end as a missing
 //     message at such an offset.
@@ -36,9 +35,6 @@ const (
 	messageBits = 40
 	maxMessage  = 1<<messageBits - 1
 	laps        = 1 << (64 - messageBits)
-
-	// earlyLocations is the total table size of one subscriber for deliveries that precede their acknowledgement.
-	earlyLocations = 1 << 12
 )
 
 // sampleBlock is the number of consecutive messages that are sampled together. A sample of single messages would
@@ -46,10 +42,18 @@ const (
 const sampleBlock = 64
 
 // tracksLocation reports whether a message's location is remembered and compared. That holds for all messages, except
-// in a coordinator that imports more than maxLocationRate of them.
-func (a *account) tracksLocation(seq int64) bool { return inSample(seq, a.sampleMask) }
+// when several generators send more than maxLocationRate of them.
+func (a *account) tracksLocation(seq int64) bool { return a.locations.sample.has(seq) }
 
-func inSample(seq, mask int64) bool { return seq/sampleBlock&mask == 0 }
+// sample selects one in 2^n blocks of sequence numbers.
+type sample uint8
+
+func (n sample) has(seq int64) bool { return uint64(seq)/sampleBlock&(1<<(n%64)-1) == 0 }
+
+// rank numbers the selected sequence numbers consecutively.
+func (n sample) rank(seq int64) int {
+	return int(uint64(seq)/sampleBlock>>(n%64)*sampleBlock + uint64(seq)%sampleBlock)
+}
 
 // offsetRing remembers which message was first observed at each of the latest offsets of a queue. It is safe for
 // concurrent use without a lock: a slot is one word, and is only ever replaced by an offset of a later lap.
@@ -125,7 +129,7 @@ func (l *Ledger) addRing(t *topicRings, at location) *offsetRing {
 	return t.rings.getOrAdd(tableKey(at.Broker, at.Queue, false), func() *offsetRing {
 		shift := min(l.ringShift, ringShift(t.rings.used)) // existing topics may have more queues than planned
 		return &offsetRing{
-			topicQueue: topicQueue{Topic: t.name, Broker: (*l.brokerNames.Load())[at.Broker], Queue: int64(at.Queue)},
+			topicQueue: topicQueue{Topic: t.name, Broker: l.brokers[at.Broker], Queue: int64(at.Queue)},
 			slots:      make([]atomic.Uint64, 1<<shift), shift: shift, firstLap: at.Offset>>shift - laps/2,
 		}
 	})
@@ -149,7 +153,7 @@ func (l *Ledger) checkConflict(a *account, seq int64, at location, group string,
 		return
 	}
 	if other := r.observe(at.Offset, l.messageNumber(a, seq)); other != 0 || occupied {
-		l.reportConflict(r, l.observation(a.identity(seq), at), other, group)
+		l.reportConflict(r, l.observation(a.producer, seq, at), other, group)
 	}
 }
 
@@ -169,11 +173,8 @@ func (l *Ledger) reportConflict(r *offsetRing, second results.Observation, other
 	l.addViolation(v)
 }
 
-func (l *Ledger) observation(id payload.Identity, at location) results.Observation {
-	return results.Observation{
-		Producer: id.Producer, Sequence: id.Sequence, Broker: (*l.brokerNames.Load())[at.Broker], Queue: int(at.Queue),
-		Offset: at.Offset,
-	}
+func (l *Ledger) observation(producer, seq int64, at location) results.Observation {
+	return results.Observation{Producer: int(producer), Sequence: seq, Broker: l.brokers[at.Broker], Queue: int(at.Queue), Offset: at.Offset}
 }
 
 func violation(kind, group string, o results.Observation) results.Violation {
@@ -182,95 +183,120 @@ func violation(kind, group string, o results.Observation) results.Violation {
 	}
 }
 
-var noLocation = location{Offset: -1}
+var noLocation = location{Offset: -1, Broker: -1}
 
-// locationOf returns the location of r in its topic. It is noLocation for a retry, which comes from another
+// location returns the location of a delivery in its topic. It is noLocation for a retry, which comes from another
 // topic or is repeated within the client.
-func (q *queueState) locationOf(r *driver.Received) location {
-	if q == nil || r.Offset < 0 || r.Retry || r.Attempt > 0 {
+func (e *receipt) location() location {
+	if e.place.Queue < 0 || e.place.Offset < 0 || e.flags.has(isRetry) {
 		return noLocation
 	}
-	return location{Offset: r.Offset, Broker: q.brokerIndex, Queue: r.Queue}
+	return e.place
 }
 
-// compareOffsets checks that subscription k received a message from the location that was acknowledged.
-func (l *Ledger) compareOffsets(a *account, k int, seq int64, acked, received location) {
+// compareOffsets checks that a subscriber received a message from the location that was acknowledged.
+func (l *Ledger) compareOffsets(v *subscription, seq int64, acked, received location) {
 	if acked.Offset < 0 || received.Offset < 0 {
 		return
 	}
-	a.offsetsCompared++
-	if acked != received {
-		l.reportMismatch(a, k, seq, acked, received)
+	a := v.account
+	if a.offsetsCompared++; acked != received && a.mismatched.Add(seq) {
+		out := violation(results.KindOffsetMismatch, v.subscriber.name, l.observation(a.producer, seq, received))
+		out.Earlier = l.observation(a.producer, seq, acked)
+		l.addViolation(out)
 	}
 }
 
-func (l *Ledger) reportMismatch(a *account, k int, seq int64, acked, received location) {
-	if a.mismatched.Add(seq) {
-		v := violation(results.KindOffsetMismatch, a.subs[k].subscriber.name, l.observation(a.identity(seq), received))
-		v.Earlier = l.observation(a.identity(seq), acked)
-		l.addViolation(v)
+// checkFirst checks the location of a first delivery. occupied means that the subscriber has received another message
+// from there.
+func (l *Ledger) checkFirst(v *subscription, seq int64, at location, occupied bool) {
+	a := v.account
+	if !occupied && !a.tracksLocation(seq) {
+		return
 	}
-}
-
-// compareEarlyDeliveries compares the deliveries that came before the result of their send
-// with acked, which is noLocation if the result has no offset.
-func (l *Ledger) compareEarlyDeliveries(a *account, seq int64, acked location) {
-	for k := range a.subs {
-		if received, ok := a.subs[k].early.Take(seq); ok {
-			l.compareOffsets(a, k, seq, acked, received)
+	switch acked, located := a.ackedLocation(seq); {
+	case at.Offset < 0:
+	case located && acked == at && !occupied: // the acknowledgement already went through the ring
+		a.offsetsCompared++
+	default:
+		l.checkConflict(a, seq, at, v.subscriber.name, occupied)
+		if located {
+			l.compareOffsets(v, seq, acked, at)
 		}
 	}
+	if len(v.early) > 0 {
+		v.setEarlyLocation(seq, at)
+	}
+}
+
+// setEarlyLocation sets the location with which the acknowledgement of a message will be compared, if it is yet to come.
+func (v *subscription) setEarlyLocation(seq int64, at location) {
+	if v.account.acked.Has(seq) { // faster than the map
+		return
+	}
+	if d, ok := v.early[seq]; ok {
+		d.at = at
+		v.early[seq] = d
+	}
+}
+
+// ackedLocation returns the acknowledged location of a received message, if known. It forgets the location once
+// every subscriber's delivery has been checked.
+func (a *account) ackedLocation(seq int64) (at location, ok bool) {
+	for k := range a.subs {
+		if v := &a.subs[k]; len(a.subs) > 1 && !v.filterUnknown && (v.isMissing(seq) || v.unverified.Has(seq)) {
+			return a.locations.Get(seq)
+		}
+	}
+	return a.locations.Take(seq)
 }
 
 // checkRepeat checks the location of a repeated delivery. before means that this offset was received before. If it was
 // not, the message was stored twice, which is a duplicate and not a mismatch, whichever copy arrived first.
-func (l *Ledger) checkRepeat(a *account, k int, seq int64, at location, before bool) {
+func (l *Ledger) checkRepeat(v *subscription, seq int64, at location, before bool) {
 	if at.Offset < 0 {
 		return
 	}
-	l.checkConflict(a, seq, at, a.subs[k].subscriber.name, false)
+	a := v.account
+	l.checkConflict(a, seq, at, v.subscriber.name, false)
 	if before {
 		return
 	}
-	a.subs[k].early.Take(seq)
+	v.setEarlyLocation(seq, noLocation)
 	if a.mismatched.Remove(seq) {
 		l.removeViolations(results.KindOffsetMismatch, int(a.producer), seq)
 	}
 }
 
-// inOrder is the fast path of checkFetch: it reports whether r needs no further check.
-func (q *queueState) inOrder(r *driver.Received) bool {
-	return !r.Fetch.Known || q.fetchOrderKnown && r.Fetch.Gap == 0 && r.Offset > r.Fetch.Previous
+// inOrder is the fast path of checkFetch: it reports whether e needs no further check.
+func (q *queueState) inOrder(e *receipt) bool {
+	return !e.flags.has(fetchKnown) || e.flags.has(isRetry) || q.fetchOrderKnown && !e.flags.has(fetchIrregular)
 }
 
-// checkFetch checks the order in which a member fetched r. duplicate says that its offset was
-// delivered before, and that no event explains the repetition. The caller holds q's lock.
-func (l *Ledger) checkFetch(v *subscriber, q *queueState, id payload.Identity, r *driver.Received, duplicate bool) {
-	f := &r.Fetch
-	if r.Retry || r.Attempt > 0 {
+// checkFetch checks the order in which a member fetched e. duplicate says that its offset was
+// delivered before, and that no event explains the repetition.
+func (l *Ledger) checkFetch(q *queueState, e *receipt, duplicate bool) {
+	if q.fetchOrderKnown = true; !e.flags.has(fetchIrregular) {
 		return
 	}
-	q.fetchOrderKnown = true
-	if f.Gap > 0 && v.contiguous {
-		q.fetchGaps.AddRange(r.Offset-f.Gap, r.Offset)
+	if e.gap > 0 && l.subscribers[e.subscriber].contiguous {
+		q.fetchGaps.AddRange(e.place.Offset-e.gap, e.place.Offset)
 	}
 	// Every event of the group opens a window.
-	if r.Offset > f.Previous || f.Moved && len(q.windows) > 0 && !duplicate {
+	if e.place.Offset > e.previous || e.flags.has(fetchMoved) && len(q.windows) > 0 && !duplicate {
 		return
 	}
 	q.backwardSteps++
-	at := results.Observation{
-		Producer: id.Producer, Sequence: id.Sequence, Broker: strings.Clone(r.Broker), Queue: int(r.Queue),
-		Offset: r.Offset,
-	}
-	step := violation(results.KindBackwardStep, v.name, at)
-	step.Earlier = results.Observation{Producer: -1, Sequence: -1, Broker: at.Broker, Queue: at.Queue, Offset: f.Previous}
+	step := l.violationOf(results.KindBackwardStep, e)
+	step.Earlier = results.Observation{Producer: -1, Sequence: -1, Broker: step.Broker, Queue: step.Queue, Offset: e.previous}
 	l.addViolation(step)
 }
 
 // NeedsOffsetRanges reports whether a group may have skipped offsets. Only the broker can then
 // tell which of them retention had deleted.
 func (l *Ledger) NeedsOffsetRanges(group int) (needs bool) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
 		if !v.contiguous || q.retry {
 			return
@@ -291,6 +317,8 @@ func (q *queueState) lowest() int64 {
 // SetOffsetRanges records the offset range of each of a group's queues at the end of the run. It reports
 // whether retention has deleted an offset that the group received.
 func (l *Ledger) SetOffsetRanges(group int, ranges map[driver.Queue]driver.Position) (expired bool) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
 		if p, ok := ranges[driver.Queue{Broker: q.broker, ID: int32(q.id)}]; ok && !q.retry {
 			q.minOffset, q.maxOffset = p.Min, p.Max

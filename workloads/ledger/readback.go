@@ -8,12 +8,12 @@ import (
 
 // HasConflicts reports whether two messages were observed at some offset.
 func (l *Ledger) HasConflicts() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	return len(l.conflicts) > 0
 }
 
-// received returns the messages that any subscriber received. The caller holds the lock.
+// received returns the messages that any subscriber received.
 func (a *account) received() *SequenceSet {
 	if a.filtered {
 		return &a.readFiltered
@@ -31,10 +31,11 @@ func (a *account) received() *SequenceSet {
 // RecordReadBack records as disappeared the messages that were received but are not in stored, the content of
 // the topics by producer number.
 func (l *Ledger) RecordReadBack(stored []SequenceSet) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	var examples []results.Observation
 	index := map[uint64]int{} // of examples, by message number
 	for i, a := range l.accounts {
-		a.Lock()
 		for from, to := range a.received().Minus(&stored[i]) {
 			a.disappeared.AddRange(from, to)
 			for seq := from; seq < to && len(examples) < results.MaxViolations; seq++ {
@@ -42,7 +43,6 @@ func (l *Ledger) RecordReadBack(stored []SequenceSet) {
 				examples = append(examples, results.Observation{Producer: i, Sequence: seq, Queue: -1, Offset: -1})
 			}
 		}
-		a.Unlock()
 	}
 	for _, t := range l.topics {
 		for r := range t.rings.all {
@@ -56,8 +56,6 @@ func (l *Ledger) RecordReadBack(stored []SequenceSet) {
 	for _, o := range examples {
 		l.addViolation(violation(results.KindDisappeared, "", o))
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.readBack = true
 }
 
@@ -66,20 +64,20 @@ const MaxReadBack = 2_000_000
 
 // SnapshotAcked returns a copy of the acknowledged sequence numbers, by producer number.
 func (l *Ledger) SnapshotAcked() []SequenceSet {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	all := make([]SequenceSet, len(l.accounts))
 	for i, a := range l.accounts {
-		a.Lock()
 		all[i].Union(&a.acked)
-		a.Unlock()
 	}
 	return all
 }
 
 // AllStored reports whether every message that was received is in stored.
 func (l *Ledger) AllStored(stored []SequenceSet) bool {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	return !slices.ContainsFunc(l.accounts, func(a *account) bool {
-		a.Lock()
-		defer a.Unlock()
 		for range a.received().Minus(&stored[a.producer]) {
 			return true
 		}
@@ -89,9 +87,9 @@ func (l *Ledger) AllStored(stored []SequenceSet) bool {
 
 // ExceedsReadBack reports whether a sequence number beyond MaxReadBack makes RecordReadBack incomplete.
 func (l *Ledger) ExceedsReadBack() bool {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	return slices.ContainsFunc(l.accounts, func(a *account) bool {
-		a.Lock()
-		defer a.Unlock()
 		return a.filtered && slices.ContainsFunc(a.subs, func(v subscription) bool { return v.highest >= MaxReadBack })
 	})
 }
@@ -99,12 +97,12 @@ func (l *Ledger) ExceedsReadBack() bool {
 // Locate returns what the ledger knows of an acknowledged message that is in no queue any more: whether it
 // was consumed and, if it still remembers, where it was stored.
 func (l *Ledger) Locate(producer int, seq int64) results.Missing {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	a := l.accounts[producer]
-	a.Lock()
-	defer a.Unlock()
 	m := results.Missing{Producer: producer, Sequence: seq, Offset: -1, Consumed: a.received().Has(seq)}
 	if at, ok := a.locations.Get(seq); ok {
-		m.Broker, m.Offset = (*l.brokerNames.Load())[at.Broker], at.Offset
+		m.Broker, m.Offset = l.brokers[at.Broker], at.Offset
 		m.TopicIndex, m.Queue = SplitQueueID(int(at.Queue))
 	}
 	return m

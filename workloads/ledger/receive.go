@@ -1,34 +1,12 @@
 package ledger
 
 import (
-	"errors"
-	"hash/maphash"
-	"strings"
+	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads/driver"
-	"rmqbench/workloads/payload"
 )
 
-// Delivery classifies a received message.
-type Delivery uint8
-
-// The kinds of delivery.
-const (
-	Foreign     Delivery = iota // not of this run, unidentifiable, or not subscribed to
-	First                       // the first delivery
-	Retried                     // repeated because the handler failed
-	Replayed                    // repeated because the group was rewound
-	Redelivered                 // repeated because it may have been uncommitted at a rebalance or restart
-	Copied                      // repeated because the client sent it again
-	Duplicated                  // repeated without a cause
-)
-
-// queueOfDelivery returns the state of the queue that r came from, or nil if the queue number is invalid.
-func (l *Ledger) queueOfDelivery(v *subscriber, r *driver.Received) *queueState {
-	return l.queueOf(v, l.brokerIndex(r.Broker), r.Queue, r.Retry)
-}
-
+// queueOf returns a subscriber's state of a queue, or nil if the queue number is invalid.
 func (l *Ledger) queueOf(v *subscriber, broker, number int32, retry bool) *queueState {
 	if number < 0 {
 		return nil
@@ -45,10 +23,9 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queu
 	defer v.Unlock()
 	return v.queueTable.getOrAdd(tableKey(broker, number, retry), func() *queueState {
 		q := &queueState{
-			brokerIndex: broker, position: -1,
-			broker: (*l.brokerNames.Load())[broker], id: int64(number), retry: retry, highest: -1,
+			position: -1, broker: l.brokers[broker], id: int64(number), retry: retry, highest: -1,
 		}
-		if v.rebalanceUntil > l.now.Load() {
+		if v.rebalanceUntil > l.now {
 			q.openWindow(v.event, -1, v.rebalanceUntil)
 		}
 		if v.pendingRewind > 0 && !retry {
@@ -59,248 +36,153 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queu
 	})
 }
 
-// RecordDelivery records and classifies a message that a subscriber received. id is valid unless d is Foreign.
-func (l *Ledger) RecordDelivery(sub int, r *driver.Received) (id payload.Identity, d Delivery) {
-	id, err := payload.IdentityOf(r)
-	v := l.subscribers[sub]
-	kind, named := results.KindForeign, payload.Identity{Producer: -1, Sequence: -1}
-	switch {
-	case errors.Is(err, payload.ErrDamaged):
-		kind = results.KindCorrupt
-	case errors.Is(err, payload.ErrNoIdentity) || id.Run != l.run || id.Producer < 0 || id.Producer >= len(l.accounts):
-	case !v.filter.matches(r.Tag):
-		kind, named = results.KindUnsubscribed, id
-	default:
-		return id, l.recordOwn(sub, r, id, errors.Is(err, payload.ErrCorrupt))
-	}
-	l.recordUnwanted(kind, v, named, r)
-	return id, Foreign
-}
-
-// recordUnwanted is recordForeign for a caller that holds no lock.
-func (l *Ledger) recordUnwanted(kind string, v *subscriber, id payload.Identity, r *driver.Received) {
-	if l.exporter != nil {
-		l.journalForeign(kind, v, id, r)
-		return
-	}
-	q := l.queueOfDelivery(v, r)
-	if q != nil {
-		q.Lock()
-		defer q.Unlock()
-	}
-	l.recordForeign(kind, v, q, id, r)
-}
-
-// recordOwn records the delivery of a message of this run.
-func (l *Ledger) recordOwn(sub int, r *driver.Received, id payload.Identity, corrupt bool) Delivery {
-	if l.exporter != nil {
-		return l.journalDelivery(sub, r, id, corrupt)
-	}
-	v := l.subscribers[sub]
-	a := l.accounts[id.Producer]
-	q := l.queueOfDelivery(v, r)
-	if q != nil {
-		q.Lock()
-	}
-	a.Lock()
-	d := l.recordLocked(a, v, q, id, r, corrupt)
-	a.Unlock()
-	if q != nil {
-		q.Unlock()
-	}
-	return d
-}
-
-// recordLocked requires the locks of a and, unless it is nil, of q.
-func (l *Ledger) recordLocked(a *account, v *subscriber, q *queueState, id payload.Identity, r *driver.Received, corrupt bool) Delivery {
-	k, seq := a.subIndex[v.index], id.Sequence
-	switch {
-	case k < 0 || seq < 0 || a.sendsKnown && seq >= a.next.Load(): // never sent, or to another topic
-		l.recordForeign(results.KindForeign, v, q, a.identity(seq), r)
-		return Foreign
-	case v.match != nil && a.subs[k].filtered.Has(seq):
-		l.recordForeign(results.KindUnsubscribed, v, q, a.identity(seq), r)
-		return Foreign
-	}
-	if corrupt {
-		a.corrupt++
-		l.reportViolation(results.KindCorrupt, v, a.identity(seq), r)
-	}
-	before := false // whether this offset was delivered before
-	if q != nil && r.Offset >= 0 {
-		before = !q.received.Add(r.Offset)
-	}
-	first := a.subs[k].seen.Add(seq)
-	if q != nil && (first || !before) {
-		q.recordFirst(r.Offset)
-	}
-	d := First
+// recordDelivery records the delivery of a message of this run from q, which may be nil. ahead means that earlier
+// receipts may still come. It returns false if it must be called again when they have.
+func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahead bool) (done bool) {
+	seq, offset := e.sequence, e.place.Offset
+	first := v.seen.Add(seq)
 	if first {
-		l.recordFirst(a, k, &id, r, q.locationOf(r), before)
+		w.countFirst(v, e)
+	}
+	switch {
+	case !ahead:
+		first = first || v.unverified.Remove(seq)
+	case first && (v.order != nil || e.flags.has(isRetry)):
+		v.unverified.Add(seq)
+		return false
+	case !first && (e.flags.has(isRetry) || !q.awaitsReplay(offset) || v.unverified.Has(seq)):
+		return false
+	}
+	if e.flags.has(isCorrupt) {
+		v.account.corrupt++
+		w.reportViolation(results.KindCorrupt, e)
+	}
+	before := q != nil && offset >= 0 && !q.received.Add(offset) // whether this offset was delivered before
+	if q != nil && (first || !before) {
+		q.recordFirst(offset)
+	}
+	duplicate := false
+	if first {
+		w.checkFirst(v, seq, e.location(), before)
+		if v.order != nil && !v.order.check(e, w.config.ClockUncertainty) {
+			v.outOfOrder++
+			w.reportViolation(results.KindOutOfOrder, e)
+		}
 	} else {
-		l.checkRepeat(a, k, seq, q.locationOf(r), before)
-		d = l.recordRepeat(a, k, q, seq, r, before)
+		w.checkRepeat(v, seq, e.location(), before)
+		duplicate = !w.explainRepeat(v, q, e, before)
 	}
-	if q != nil && !q.inOrder(r) {
-		l.checkFetch(v, q, id, r, before && d == Duplicated)
+	if q != nil && !q.inOrder(e) {
+		w.checkFetch(q, e, before && duplicate)
 	}
-	return d
+	return true
 }
 
-// recordFirst records a first delivery. occupied means that the subscriber has received another message from
-// the same location.
-func (l *Ledger) recordFirst(a *account, k int, id *payload.Identity, r *driver.Received, at location, occupied bool) {
-	v, seq := &a.subs[k], id.Sequence
+// countFirst counts a first delivery, and reports it to Config.OnFirst.
+func (w *worker) countFirst(v *subscription, e *receipt) {
+	a, seq, d := v.account, e.sequence, &w.first
+	d.Group, d.Producer, d.Phase, d.Broker = v.subscriber.group, int(e.producer), int(e.phase), w.brokers[e.place.Broker]
+	d.At, d.Latency, d.Delayed = e.at, time.Duration(e.latencyMicros)*time.Microsecond, e.flags.has(isDelayed)
+	d.Bytes, d.Priority = int(e.bytes), e.priority
 	v.received++
 	v.highest = max(v.highest, seq)
 	if a.filtered && seq < MaxReadBack {
 		a.readFiltered.Add(seq)
 	}
-	acked, located := a.ackedLocation(seq)
 	switch {
-	case at.Offset < 0 || !occupied && !a.tracksLocation(seq):
-	case located && acked == at && !occupied: // the acknowledgement already went through the ring
-		a.offsetsCompared++
-	default:
-		l.checkConflict(a, seq, at, v.subscriber.name, occupied)
-		if located {
-			l.compareOffsets(a, k, seq, acked, at)
+	case !a.acked.Has(seq):
+		v.unacknowledged++
+		w.resolveDelivery(v, seq, earlyDelivery{at: noLocation, phase: e.phase, delayed: d.Delayed})
+		if a.rolledBack.Has(seq) {
+			w.reportViolation(results.KindVisible, e)
 		}
-	}
-	switch {
-	case !located && !a.acked.Has(seq):
-		l.recordUnacked(a, k, *id, r, at)
 	case !v.filterUnknown:
-		a.outstanding--
+		if v.outstanding--; v.subscriber.hasSkipped {
+			v.excused.Remove(seq)
+		}
 	}
-	if o := v.order; o != nil && l.importer == nil && !o.check(seq, r) { // journals have no keys
-		l.recordOutOfOrder(v, a.identity(seq), r)
+	if d.Delayed && d.Latency < -w.config.EarlyTolerance {
+		a.early++
+		w.reportViolation(results.KindEarly, e)
+	}
+	if w.config.OnFirst != nil {
+		w.config.OnFirst(d)
 	}
 }
 
-func (l *Ledger) recordOutOfOrder(v *subscription, id payload.Identity, r *driver.Received) {
-	v.outOfOrder++
-	l.reportViolation(results.KindOutOfOrder, v.subscriber, id, r)
-}
-
-func (a *account) identity(seq int64) payload.Identity {
-	return payload.Identity{Producer: int(a.producer), Sequence: seq}
-}
-
-// recordUnacked records the first delivery of a message that has no acknowledgement so far.
-func (l *Ledger) recordUnacked(a *account, k int, id payload.Identity, r *driver.Received, at location) {
-	seq := id.Sequence
-	switch {
-	case a.failed.Has(seq):
-		if a.stored.Add(seq) {
-			a.failedReceived++
-		}
-	case a.unknown.Has(seq):
-		if a.stored.Add(seq) {
-			a.unknownReceived++
-		}
-	case a.rolledBack.Has(seq):
-		if a.stored.Add(seq) {
-			a.visible++
-		}
-		l.reportViolation(results.KindVisible, a.subs[k].subscriber, a.identity(seq), r)
-	default: // its outcome is not known yet
-		if a.tracksLocation(seq) {
-			a.subs[k].early.Put(seq, at)
-			a.earlyUntil = max(a.earlyUntil, seq+1)
-		}
-		return
+// explainRepeat counts a repeated delivery by its cause, and reports whether it has one. before means that the same
+// offset was delivered before.
+func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, before bool) bool {
+	seq, retry := e.sequence, e.flags.has(isRetry)
+	if retry && l.abandoned { // the failure may be in entries that never came
+		v.recordHandlerFailure(seq)
 	}
-	a.subs[k].notifyExpected(id.Intended, id.Due != 0)
-}
-
-// ackedLocation returns the acknowledged location of a received message, if known. It forgets the location once
-// every subscriber has received the message.
-func (a *account) ackedLocation(seq int64) (at location, ok bool) {
-	if !a.tracksLocation(seq) {
-		return at, false
-	}
-	for k := range a.subs {
-		if len(a.subs) > 1 && !a.subs[k].filterUnknown && a.isMissing(k, seq) {
-			return a.locations.Get(seq)
-		}
-	}
-	return a.locations.Take(seq)
-}
-
-// recordRepeat classifies a repeated delivery. before means that the same offset was delivered before.
-func (l *Ledger) recordRepeat(a *account, k int, q *queueState, seq int64, r *driver.Received, before bool) Delivery {
-	v := &a.subs[k]
 	if v.pendingRetries.Remove(seq) && !v.dead.Has(seq) {
-		a.pendingRetries--
+		v.account.pendingRetries--
 	}
-	retry := r.Retry || r.Attempt > 0
-	if v.retryAllowed.Has(seq) && (!before || retry) {
-		return recordRetry(v, seq)
+	if before && (!retry || !v.retryAllowed.Has(seq)) && l.explainByEvent(q, e) {
+		return true
 	}
-	if before {
-		switch q.takeCause(r.Offset) {
-		case Replayed:
-			q.replayed++
-			q.recordRepeat(r.Offset)
-			q.beginReplay(l.now.Load())
-			return Replayed
-		case undecided:
-			q.recordRepeat(r.Offset)
-			return Replayed
-		case Redelivered:
-			q.redelivered++
-			q.recordRepeat(r.Offset)
-			return Redelivered
-		}
+	if v.takeRetry(seq) {
+		v.retried++
+		return true
 	}
-	if v.retryAllowed.Has(seq) {
-		return recordRetry(v, seq)
-	}
-	revived := r.Offset < 0 || retry && v.subscriber.invisibleTime > 0
-	if revived && q != nil && v.allowRevive(seq, l.now.Load()) {
+	revived := e.place.Offset < 0 || retry && v.subscriber.invisibleTime > 0
+	if revived && q != nil && v.allowRevive(seq, l.now) {
 		q.redelivered++
-		return Redelivered
+		return true
 	}
 	v.duplicated++
-	if !before && a.recordCopy(k, seq) {
-		return Copied
+	if !before && v.recordCopy(seq) {
+		return true
 	}
-	l.reportViolation(results.KindDuplicated, a.subs[k].subscriber, a.identity(seq), r)
-	return Duplicated
+	l.reportViolation(results.KindDuplicated, e)
+	return false
 }
 
-func recordRetry(v *subscription, seq int64) Delivery {
-	v.takeRetry(seq)
-	v.retried++
-	return Retried
+// explainByEvent reports whether a rewind or another event explains a repeated offset, and counts it if so.
+func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
+	c := q.takeCause(e.place.Offset)
+	if c == causeNone {
+		return false
+	}
+	if q.recordRepeat(e.place.Offset); c == causeRewind {
+		q.beginReplay(l.now)
+	}
+	if c != causeEvent && l.config.OnReplay != nil {
+		l.config.OnReplay(l.subscribers[e.subscriber].group, e.at)
+	}
+	return true
 }
 
-// recordForeign counts a message that the subscriber should not have received. q is nil or locked.
-func (l *Ledger) recordForeign(kind string, v *subscriber, q *queueState, id payload.Identity, r *driver.Received) {
-	if q != nil && v.contiguous {
-		q.foreign.Add(r.Offset)
+// recordForeign counts a message that the subscriber should not have received. q may be nil.
+func (l *Ledger) recordForeign(q *queueState, e *receipt) {
+	if q != nil && l.subscribers[e.subscriber].contiguous {
+		q.foreign.Add(e.place.Offset)
 	}
-	if q != nil && !q.inOrder(r) {
-		l.checkFetch(v, q, id, r, false)
+	if q != nil && !q.inOrder(e) {
+		l.checkFetch(q, e, false)
+	}
+	kind, count := results.KindForeign, &l.foreign
+	if e.flags.has(isUnsubscribed) {
+		kind = results.KindUnsubscribed
+	} else if e.flags.has(isCorrupt) {
+		kind, count = results.KindCorrupt, &l.corrupt
 	}
 	l.mu.Lock()
-	if kind == results.KindCorrupt {
-		l.corrupt++
-	} else {
-		l.foreign++
-	}
+	*count++
 	l.mu.Unlock()
-	if ofOthers := kind == results.KindForeign && id.Producer < 0; !ofOthers || !l.sharedTopics {
-		l.reportViolation(kind, v, id, r)
+	if ofOthers := kind == results.KindForeign && e.producer < 0; !ofOthers || !l.config.SharedTopics {
+		l.reportViolation(kind, e)
 	}
 }
 
-func (l *Ledger) reportViolation(kind string, v *subscriber, id payload.Identity, r *driver.Received) {
-	l.addViolation(results.Violation{
-		Kind: kind, Group: v.name, Producer: id.Producer, Sequence: id.Sequence,
-		Broker: strings.Clone(r.Broker), Queue: int(r.Queue), Offset: r.Offset, Retry: r.Retry, // the name may alias a frame
-	})
+func (l *Ledger) reportViolation(kind string, e *receipt) { l.addViolation(l.violationOf(kind, e)) }
+
+func (l *Ledger) violationOf(kind string, e *receipt) results.Violation {
+	v := violation(kind, l.subscribers[e.subscriber].name, l.observation(int64(e.producer), e.sequence, e.place))
+	v.Retry = e.flags.has(fromRetryTopic)
+	return v
 }
 
 // maxKeys is the minimum number of keys remembered per producer when messagesPerKey is unknown. Beyond that,
@@ -316,22 +198,22 @@ type keyOrder struct {
 	young, old     map[uint64]lastOfKey
 }
 
+// lastOfKey is the delivery with the highest sequence number of a key.
 type lastOfKey struct {
-	sequence int64
-	n        int // messages so far
+	sequence, at int64
+	generator    int32
+	n            int32 // messages so far
 }
 
 func newKeyOrder(perKey int) *keyOrder {
 	return &keyOrder{messagesPerKey: perKey, limit: maxKeys, young: map[uint64]lastOfKey{}}
 }
 
-var orderSeed = maphash.MakeSeed()
-
-// check reports whether a message comes in order.
-func (o *keyOrder) check(seq int64, r *driver.Received) bool {
-	key := maphash.String(orderSeed, r.Key)
-	if r.Key == "" {
-		key = maphash.String(orderSeed, r.Broker) + uint64(r.Queue)
+// check reports whether a message comes in order, or may have if the clocks of two generators differ by uncertainty.
+func (o *keyOrder) check(e *receipt, uncertainty time.Duration) bool {
+	key := uint64(e.key)
+	if !e.flags.has(hasKey) {
+		key = tableKey(e.place.Broker, e.place.Queue, false)
 	}
 	last, ok := o.young[key]
 	if !ok {
@@ -341,10 +223,11 @@ func (o *keyOrder) check(seq int64, r *driver.Received) bool {
 			last.sequence = -1
 		}
 	}
-	inOrder := seq > last.sequence
-	last.n++
-	last.sequence = max(last.sequence, seq)
-	if r.Key != "" && last.n == o.messagesPerKey {
+	inOrder := e.sequence > last.sequence || e.generator != last.generator && e.at-last.at <= int64(uncertainty)
+	if last.n++; e.sequence > last.sequence {
+		last.sequence, last.at, last.generator = e.sequence, e.at, e.generator
+	}
+	if e.flags.has(hasKey) && int(last.n) == o.messagesPerKey {
 		delete(o.young, key)
 	} else {
 		o.young[key] = last

@@ -5,7 +5,6 @@ import (
 	"math"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/payload"
 )
@@ -151,38 +150,32 @@ func (q *queueState) beginReplay(now int64) {
 	}
 }
 
-// forEachQueue calls f for every queue of the group, locked.
+// forEachQueue calls f for every queue of the group.
 func (l *Ledger) forEachQueue(group int, f func(v *subscriber, q *queueState)) {
 	for _, i := range l.byGroup[group] {
 		v := l.subscribers[i]
 		for q := range v.queueTable.all {
-			q.Lock()
 			f(v, q)
-			q.Unlock()
 		}
 	}
 }
 
 // Tick advances the ledger's clock. Call it about once a second.
 func (l *Ledger) Tick(now time.Time) {
-	recordedUntil := now.UnixNano()
-	if l.importer != nil {
-		recordedUntil = l.releaseHeld(recordedUntil)
-	}
-	l.now.Store(max(l.now.Load(), recordedUntil))
-	for g := range l.groups {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	recordedUntil := min(now.UnixNano(), l.watermark)
+	l.now = max(l.now, recordedUntil)
+	for g := range l.byGroup {
 		l.forEachQueue(g, func(_ *subscriber, q *queueState) { q.tick(now.UnixNano(), recordedUntil) })
 	}
 }
 
 // ExpectRedelivery records an event, such as a rebalance or a restart, after which the group may receive
-// uncommitted messages once more. In a distributed run, only the call on the coordinator has an effect.
+// uncommitted messages once more.
 func (l *Ledger) ExpectRedelivery(group int, now time.Time) {
-	if l.exporter != nil {
-		return
-	}
-	l.eventMu.Lock()
-	defer l.eventMu.Unlock()
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	l.beginEvent(group, now, now.Add(RebalanceWindow).UnixNano(), false)
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
 		q.openWindow(v.event, q.committedFloor(now.UnixNano()), now.Add(RebalanceWindow).UnixNano())
@@ -192,7 +185,7 @@ func (l *Ledger) ExpectRedelivery(group int, now time.Time) {
 // allowRevive reports whether an ack that was lost at the last event explains a repeat without an offset, a POP delivery
 // through the retry topic or, in an ordered POP group, another attempt. It allows one per message.
 func (v *subscription) allowRevive(sequence, now int64) bool {
-	until := v.subscriber.reviveUntil.Load()
+	until := v.subscriber.reviveUntil
 	if now >= until {
 		return false
 	}
@@ -204,125 +197,100 @@ func (v *subscription) allowRevive(sequence, now int64) bool {
 
 // beginEvent starts a new event. Queues that are first read before until get its window too.
 func (l *Ledger) beginEvent(group int, now time.Time, until int64, rewinding bool) {
-	l.now.Store(max(l.now.Load(), now.UnixNano()))
+	l.now = max(l.now, now.UnixNano())
 	for _, i := range l.byGroup[group] {
 		v := l.subscribers[i]
-		v.Lock()
 		v.event++
 		v.rebalanceUntil = until
 		if v.invisibleTime > 0 {
-			v.reviveUntil.Store(now.Add(v.invisibleTime + reviveDelay).UnixNano())
+			v.reviveUntil = now.Add(v.invisibleTime + reviveDelay).UnixNano()
 		} else {
-			v.reviveUntil.Store(now.Add(requeueWindow).UnixNano())
+			v.reviveUntil = now.Add(requeueWindow).UnixNano()
 		}
 		if rewinding {
 			v.pendingRewind = v.event
 		}
-		v.Unlock()
 	}
 }
 
-// RecordHandlerFailure records that the handler failed on a delivery. The message must then be retried or
-// become a dead letter.
-func (l *Ledger) RecordHandlerFailure(sub int, id payload.Identity) {
-	a, k := l.accountOf(sub, id)
-	if a == nil {
-		return
+func (v *subscription) recordHandlerFailure(seq int64) {
+	v.allowRetry(seq)
+	if v.pendingRetries.Add(seq) && !v.dead.Has(seq) {
+		v.account.pendingRetries++
 	}
-	a.Lock()
-	defer a.Unlock()
-	v := &a.subs[k]
-	if l.exporter != nil {
-		v.receipts = append(v.receipts, receipt{flags: handlerFailed, sequence: id.Sequence, at: l.exporter.now().UnixNano()})
-		return
-	}
-	v.allowRetry(id.Sequence)
-	if v.pendingRetries.Add(id.Sequence) && !v.dead.Has(id.Sequence) {
-		a.pendingRetries++
-	}
-}
-
-// accountOf returns the account of a message, or nil, and the index of the subscriber's subscription in it.
-func (l *Ledger) accountOf(sub int, id payload.Identity) (*account, int) {
-	if id.Producer < 0 || id.Producer >= len(l.accounts) || id.Sequence < 0 {
-		return nil, 0
-	}
-	a := l.accounts[id.Producer]
-	if k := a.subIndex[sub]; k >= 0 {
-		return a, k
-	}
-	return nil, 0
 }
 
 // RecordDeadLetter records a message in the group's dead letter queue, which therefore is not lost. It reports
 // whether the message belongs to this run.
 func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) bool {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	id, own := payload.SentBy(l.run, r)
 	if !own {
 		return false
 	}
 	ours := false
 	for _, sub := range l.byGroup[group] {
-		a, k := l.accountOf(sub, id)
-		if a == nil {
+		v := l.subscriptionOf(id.Producer, sub)
+		if v == nil || id.Sequence < 0 {
 			continue
 		}
 		ours = true
-		a.Lock()
-		v := &a.subs[k]
 		if v.dead.Add(id.Sequence) && v.pendingRetries.Has(id.Sequence) {
-			a.pendingRetries--
+			v.account.pendingRetries--
 		}
-		a.Unlock()
 	}
 	return ours
 }
 
-// RecordEarly records that a delayed message was delivered before it was due.
-func (l *Ledger) RecordEarly(sub int, id payload.Identity, r *driver.Received) {
-	a, k := l.accountOf(sub, id)
-	if a == nil {
-		return
+// cause is why an offset was delivered again.
+type cause uint8
+
+const (
+	causeNone cause = iota
+	causeRewind
+	causePendingRewind // a rewind whose target offset is not known yet
+	causeEvent
+)
+
+// awaitsReplay reports whether the last rewind of q, which may be nil, covers an offset.
+func (q *queueState) awaitsReplay(offset int64) bool {
+	if q == nil || len(q.rewinds) == 0 {
+		return false
 	}
-	a.Lock()
-	defer a.Unlock()
-	if l.exporter != nil {
-		a.subs[k].receipts = append(a.subs[k].receipts, l.newReceipt(cameEarly, id, r))
-		return
-	}
-	a.early++
-	l.reportViolation(results.KindEarly, l.subscribers[sub], id, r)
+	r := &q.rewinds[len(q.rewinds)-1]
+	return r.from <= offset && offset < r.to && !r.replayed.Has(offset)
 }
 
-// undecided is a repeated delivery during a rewind whose target offset is not known yet.
-const undecided = Duplicated + 1
-
-// takeCause classifies a repeated offset and uses up its cause, because each rewind or event explains only one
-// repeat. It tries the newest rewind first, then the oldest event.
-func (q *queueState) takeCause(offset int64) Delivery {
+// takeCause counts a repeated offset by its cause and uses that up, because each rewind or event explains only one
+// repeat. It tries the newest rewind first, then the oldest event. A window that still grows includes the offset,
+// whether or not the higher offsets of other producers have been applied yet.
+func (q *queueState) takeCause(offset int64) cause {
 	for i := len(q.rewinds) - 1; i >= 0; i-- {
 		r := &q.rewinds[i]
 		if r.from <= offset && offset < r.to && !r.fresh.Has(offset) && r.replayed.Add(offset) {
 			if r.pending {
-				return undecided
+				return causePendingRewind
 			}
-			return Replayed
+			q.replayed++
+			return causeRewind
 		}
 	}
 	for i := range q.windows {
-		if w := &q.windows[i]; w.lo < offset && offset <= w.hi && w.used.Add(offset) {
-			return Redelivered
+		if w := &q.windows[i]; w.lo < offset && (offset <= w.hi || w.growUntil > 0) && w.used.Add(offset) {
+			q.redelivered++
+			return causeEvent
 		}
 	}
-	return Duplicated
+	return causeNone
 }
 
 // BeginRewind records that the group's offsets are about to be reset. Call it before the request to the broker,
 // because the replay may begin before the response arrives, and call EndRewind afterwards.
 func (l *Ledger) BeginRewind(group int, now time.Time) {
-	l.releaseAllHeld() // they precede the rewind
-	l.eventMu.Lock()
-	defer l.eventMu.Unlock()
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	l.applyRound(true) // the held receipts precede the rewind
 	until := now.Add(rewindWindow).UnixNano()
 	l.beginEvent(group, now, until, true)
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
@@ -354,18 +322,16 @@ func (q *queueState) openRewindWindow(event, until int64) {
 // Received messages from the new offset on are expected again. Messages that a reset forward skips are no
 // longer expected. Queues that are not in set are unchanged.
 func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver.Queue]driver.Position) {
-	l.eventMu.Lock()
-	defer l.eventMu.Unlock()
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	for _, i := range l.byGroup[group] {
 		v := l.subscribers[i]
 		for at := range set { // messages may also be skipped in a queue that was never read
-			l.queueOf(v, l.brokerIndex(at.Broker), at.ID, false)
+			l.queueOf(v, internBroker(&l.brokers, at.Broker), at.ID, false)
 		}
-		v.Lock()
 		v.pendingRewind = 0
-		v.Unlock()
 	}
-	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
+	l.forEachQueue(group, func(v *subscriber, q *queueState) {
 		if q.retry {
 			return
 		}
@@ -376,7 +342,7 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 			return
 		}
 		q.completeRewind(to)
-		q.resetPosition(to, l.now.Load())
+		q.resetPosition(to, l.now)
 		from := q.highest + 1 // the previous position
 		if p, known := was[at]; known && p.Committed >= 0 {
 			from = p.Committed
@@ -385,7 +351,26 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 			q.skipped.Remove(offset)
 		}
 		q.skipped.AddRange(from, to)
+		v.hasSkipped = v.hasSkipped || from < to
 	})
+	l.forEachSubscription(group, func(v *subscription) {
+		if v.excused = (SequenceSet{}); v.subscriber.hasSkipped && !v.filterUnknown {
+			for seq, at := range v.account.locations.All() {
+				v.excuseIfSkipped(seq, at)
+			}
+		}
+	})
+}
+
+// excuseIfSkipped stops waiting for an acknowledged message if a rewind has skipped its location.
+func (v *subscription) excuseIfSkipped(seq int64, at location) {
+	if q := v.subscriber.queueTable.get(tableKey(at.Broker, at.Queue, false)); q != nil && v.isMissing(seq) {
+		q.Lock()
+		defer q.Unlock()
+		if q.skipped.Has(at.Offset) {
+			v.excused.Add(seq)
+		}
+	}
 }
 
 // completeRewind sets the target of the pending rewind. Lower offsets that were repeated in the meantime were
@@ -399,20 +384,9 @@ func (q *queueState) completeRewind(to int64) {
 	r.from, r.pending = to, false
 	for offset := range eachNumber(copyWithin(&r.replayed, 0, to)) {
 		r.replayed.Remove(offset)
-		q.classifyRepeat(offset)
+		q.duplicated += boolToInt(q.takeCause(offset) == causeNone)
 	}
 	q.replayed += r.replayed.Len()
-}
-
-func (q *queueState) classifyRepeat(offset int64) {
-	switch q.takeCause(offset) {
-	case Replayed:
-		q.replayed++
-	case Redelivered:
-		q.redelivered++
-	default:
-		q.duplicated++
-	}
 }
 
 // copyWithin returns the ranges of s within [from, to) from a copy, so that the caller may modify s.
@@ -438,6 +412,8 @@ func (q *queueState) resetPosition(to, now int64) {
 
 // ReplayProgress returns how many messages the group's last rewind should replay, and how many it has replayed.
 func (l *Ledger) ReplayProgress(group int) (expected, replayed int64) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
 		n := len(q.rewinds)
 		if n == 0 || q.rewinds[n-1].pending {

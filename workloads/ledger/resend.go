@@ -1,7 +1,5 @@
 package ledger
 
-import "rmqbench/workloads/driver"
-
 // A client that repeats a send on its own may store the message once for each attempt. Each resend therefore explains
 // one repeated delivery to each subscriber, if it comes from an offset of its own and has no other cause. Such repeats
 // are recorded as duplicates and reclassified when they are counted, because a coordinator may learn of the delivery
@@ -36,28 +34,9 @@ func (m multiset) common(o multiset) (n int64) {
 	return n
 }
 
-// RecordResend records that the client is about to send m again. Call it between RecordSend and RecordResult.
-func (l *Ledger) RecordResend(m *driver.Message) {
-	a := l.accounts[m.Producer]
-	a.Lock()
-	defer a.Unlock()
-	for i := range int64(m.Messages()) {
-		if l.exporter != nil {
-			a.newResends = append(a.newResends, m.Sequence+i)
-		} else {
-			a.recordResend(m.Sequence + i)
-		}
-	}
-}
-
-func (a *account) recordResend(seq int64) {
-	a.resends++
-	a.resent.add(seq)
-}
-
-// recordCopy records that subscription k received a message again from a new offset, and reports whether a resend
+// recordCopy records that the subscriber received a message again from a new offset, and reports whether a resend
 // explains that.
-func (a *account) recordCopy(k int, seq int64) bool {
-	i := a.subs[k].copies.add(seq)
+func (v *subscription) recordCopy(seq int64) bool {
+	a, i := v.account, v.copies.add(seq)
 	return i < len(a.resent) && a.resent[i].Has(seq)
 }

@@ -6,7 +6,6 @@ import (
 	"math/bits"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"rmqbench/results"
@@ -16,8 +15,7 @@ import (
 // maxOvertaking is how far a consumer may get ahead in a queue while an earlier message is still in progress.
 const maxOvertaking = 2000
 
-// state is the part of a ledger that is saved. mu guards brokers and the fields from foreign on;
-// subscribers, queues and accounts have their own locks.
+// state is the part of a ledger that is saved. During an import, mu guards the fields from foreign on.
 type state struct {
 	interim bool // a copy that Ledger.Interim has made; not saved
 
@@ -79,23 +77,7 @@ func (v *subscription) takeRetry(sequence int64) bool {
 	return v.secondRetryAllowed.Remove(sequence) || v.retryAllowed.Remove(sequence)
 }
 
-// recordSend records n messages from sequence on. It locks only if they do not follow the previous ones.
-func (a *account) recordSend(sequence, n int64) {
-	if a.next.CompareAndSwap(sequence, sequence+n) {
-		return
-	}
-	a.Lock()
-	defer a.Unlock()
-	for {
-		next := a.next.Load()
-		if a.next.CompareAndSwap(next, max(next, sequence+n)) {
-			a.gaps += max(next, sequence+n) - next - n
-			return
-		}
-	}
-}
-
-func (a *account) sent() int64 { return a.next.Load() - a.gaps }
+func (a *account) sent() int64 { return a.next - a.gaps }
 
 func (s *state) addViolation(v results.Violation) {
 	s.mu.Lock()
@@ -133,7 +115,7 @@ func (c *kindCounts) appendTo(list []results.Violation, v results.Violation) []r
 
 // subscriber is whoever should receive each message exactly once: a consumer group, or one member of a broadcast group.
 type subscriber struct {
-	sync.Mutex // guards queues and foreignReceipts
+	sync.Mutex // held while a queue is added
 	groupName  string
 	topic      string
 	member     int64 // index in a broadcast group; otherwise -1 or popMember
@@ -154,14 +136,10 @@ type subscriber struct {
 	match      func(tag string, properties []driver.Property) bool
 	queueTable queueTable[queueState]
 
-	foreignReceipts []receipt // in a generator: since the last export
-
-	onExpected func(group int, intended int64, delayed bool) // see Config
-
 	invisibleTime time.Duration // see Group
-	reviveUntil   atomic.Int64  // Unix nanoseconds until which messages popped before the last event may be revived
+	reviveUntil   int64         // Unix nanoseconds until which messages popped before the last event may be revived
 
-	// Written under both Ledger.eventMu and the subscriber's lock.
+	hasSkipped     bool  // some rewind went forward
 	event          int64 // number of the last event
 	rebalanceUntil int64 // Unix nanoseconds until which queues may still be reassigned
 	pendingRewind  int64 // event of a rewind whose target is not known yet; 0: none
@@ -170,13 +148,12 @@ type subscriber struct {
 // account is the ledger of one producer instance. A sequence number is in at most one of acked, failed, unknown
 // and rolledBack.
 type account struct {
-	sync.Mutex
 	producer int64
-	// sendsKnown means that next covers every send so far. A coordinator knows that only after the final imports.
-	sendsKnown bool
-	// next is one past the last sequence number sent, and gaps counts the unsent numbers below it. next is the
-	// only field that the lock does not guard.
-	next atomic.Int64
+	// complete means that the ledger has every generator's entries up to the same moment. With several generators that
+	// holds only after their final entries.
+	complete bool
+	// next is one past the last sequence number sent, and gaps counts the unsent numbers below it.
+	next int64
 	gaps int64
 
 	acked, failed, unknown, rolledBack SequenceSet
@@ -200,19 +177,13 @@ type account struct {
 
 	subIndex       []int // by subscriber: index of subs, or -1
 	filtered       bool  // some subscriber has a filter
-	outstanding    int64 // expected deliveries that have not arrived, over all subscribers
 	pendingRetries int64 // messages that a handler failed, and that are neither retried nor dead
 
-	topic      *topicRings
-	earlyUntil int64 // upper bound of the sequence numbers in subscription.early
+	sender *generatorState // nil until a send is reported
+	topic  *topicRings
 	// readFiltered has the received messages below MaxReadBack. It is kept only if filtered is set, because
 	// seen then includes messages that were not received.
 	readFiltered SequenceSet
-	sampleMask   int64 // see tracksLocation
-
-	// In a generator: since the last export.
-	results    []sendResult
-	newResends []int64
 }
 
 // subscription is what one subscriber received from one producer.
@@ -227,21 +198,23 @@ type subscription struct {
 	dead               SequenceSet // found in the dead letter queue
 	copies             multiset    // repeats that count as duplicates unless account.resent explains them
 
-	expected, received, duplicated, outOfOrder, retried int64
+	expected, received, unacknowledged, duplicated, outOfOrder, retried int64
 
 	// The fields above are saved in the file; those below exist only during a run.
 
+	account       *account
 	subscriber    *subscriber
 	filterUnknown bool      // copy of subscriber.filterUnknown
 	order         *keyOrder // nil: not checked
 	highest       int64     // maximum of seen
 
-	early locationTable // deliveries whose send has no result yet
+	outstanding int64                   // expected deliveries that have not arrived
+	early       map[int64]earlyDelivery // by sequence number
+	excused     SequenceSet             // outstanding, but skipped by a rewind
+	unverified  SequenceSet             // counted as received, but the checks of a first delivery wait for the watermark
 
 	allowedRedeliveries SequenceSet // POP messages revived after the event that ends at allowedUntil
 	allowedUntil        int64
-
-	receipts []receipt // in a generator: since the last export
 }
 
 // queueState is what a subscriber received from one queue.
@@ -269,7 +242,6 @@ type queueState struct {
 
 	// The fields above are saved in the file; those below exist only during a run.
 
-	brokerIndex     int32 // index of state.brokers
 	position        int64 // highest offset received since the last rewind, or -1
 	checkpoints     [maxCheckpoints]checkpoint
 	checkpointCount int // total taken so far
@@ -299,8 +271,9 @@ type location struct {
 // locationTable maps sequence numbers to locations. The latest are in a direct-mapped table. Evicted entries
 // move to a bounded map, and are forgotten when that is full. It is not safe for concurrent use.
 type locationTable struct {
-	table       []locationSlot // indexed by sequence modulo its length; allocated on first use
+	table       []locationSlot // indexed by rank in the sample, modulo its length; allocated on first use
 	slots       int
+	sample      sample
 	overflow    map[int64]location
 	maxOverflow int
 }
@@ -314,11 +287,28 @@ func newLocationTable(slots, maxOverflow int) locationTable {
 	return locationTable{slots: 1 << bits.Len(uint(max(1, slots)-1)), maxOverflow: maxOverflow}
 }
 
+// reserve makes room for the results of n messages, which wait here for the deliveries of the same round or the next.
+// It drops the locations that are not in the sample any more.
+func (p *locationTable) reserve(n int64, s sample) {
+	slots := int(min(2*n>>s, maxEntryCount))
+	if slots <= p.slots && s == p.sample {
+		return
+	}
+	old := *p
+	*p = newLocationTable(max(slots, p.slots), p.maxOverflow)
+	p.sample = s
+	for sequence, at := range old.All() {
+		if s.has(sequence) {
+			p.Put(sequence, at)
+		}
+	}
+}
+
 func (p *locationTable) Put(sequence int64, at location) {
 	if p.table == nil {
 		p.table = make([]locationSlot, max(1, p.slots))
 	}
-	s := &p.table[int(sequence)&(len(p.table)-1)]
+	s := &p.table[p.sample.rank(sequence)&(len(p.table)-1)]
 	if s.sequence > 0 && s.sequence != sequence+1 {
 		p.putOverflow(s.sequence-1, s.place)
 	}
@@ -340,7 +330,7 @@ func (p *locationTable) Take(sequence int64) (at location, ok bool) {
 	if p.table == nil {
 		return at, false
 	}
-	if s := &p.table[int(sequence)&(len(p.table)-1)]; s.sequence == sequence+1 {
+	if s := &p.table[p.sample.rank(sequence)&(len(p.table)-1)]; s.sequence == sequence+1 {
 		s.sequence = 0
 		return s.place, true
 	}
@@ -354,7 +344,7 @@ func (p *locationTable) Take(sequence int64) (at location, ok bool) {
 
 func (p *locationTable) Get(sequence int64) (at location, ok bool) {
 	if len(p.table) > 0 {
-		if s := &p.table[int(sequence)&(len(p.table)-1)]; s.sequence == sequence+1 {
+		if s := &p.table[p.sample.rank(sequence)&(len(p.table)-1)]; s.sequence == sequence+1 {
 			return s.place, true
 		}
 	}

@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"math"
 	"slices"
 
 	"rmqbench/results"
@@ -10,7 +9,6 @@ import (
 // remainder has the counts that results.Ledger has no field for.
 type remainder struct {
 	InFlight int64 // sent without a result; counted as unknown
-	Skipped  int64 // skipped by a rewind forward
 }
 
 // summarize computes the result. A message is lost if it was acknowledged and never received, or failed by the handler
@@ -19,7 +17,6 @@ type remainder struct {
 // lost if part of a journal is missing, because its generator may have received any message.
 func (s *state) summarize(consumed func(sub int) bool) (results.Ledger, remainder) {
 	f := newSummarizer(s, consumed)
-	defer f.lockQueues()()
 	f.countUnclaimed()
 	for _, a := range s.accounts {
 		f.addAccount(a)
@@ -39,8 +36,7 @@ func (s *state) summarizeAsSaved() (results.Ledger, remainder) {
 type summarizer struct {
 	s        *state
 	consumed []bool
-	group    []int           // by subscriber: index of out.Groups
-	queues   [][]*queueState // by subscriber: those that are locked
+	group    []int // by subscriber: index of out.Groups
 	queueOf  []map[queueKey]*queueState
 	// unclaimed counts, by subscriber, the offsets skipped by a rewind whose messages are unknown. Each
 	// explains one missing message without a known offset.
@@ -64,8 +60,7 @@ type queueKey struct {
 
 func newSummarizer(s *state, consumed func(sub int) bool) *summarizer {
 	f := &summarizer{s: s, conflicts: map[topicQueue]*SequenceSet{}}
-	f.complete = !slices.ContainsFunc(s.accounts, func(a *account) bool { return !a.sendsKnown })
-	s.mu.Lock()
+	f.complete = !slices.ContainsFunc(s.accounts, func(a *account) bool { return !a.complete })
 	f.out.Foreign, f.out.Corrupt = s.foreign, s.corrupt
 	f.out.Violations = append([]results.Violation{}, s.violations...)
 	f.offsetsObserved, f.readBack = s.offsetsObserved, s.readBack
@@ -73,10 +68,13 @@ func newSummarizer(s *state, consumed func(sub int) bool) *summarizer {
 		f.conflicts[c.topicQueue] = new(SequenceSet)
 		f.conflicts[c.topicQueue].Union(&c.Offsets)
 	}
-	s.mu.Unlock()
 	for i, v := range s.subscribers {
 		f.consumed = append(f.consumed, consumed(i))
 		f.group = append(f.group, f.groupOf(v))
+		f.queueOf = append(f.queueOf, map[queueKey]*queueState{})
+		for _, q := range v.queues {
+			f.queueOf[i][queueKey{q.broker, q.id, q.retry}] = q
+		}
 	}
 	return f
 }
@@ -95,25 +93,6 @@ func (f *summarizer) groupOf(v *subscriber) int {
 	return len(f.out.Groups) - 1
 }
 
-func (f *summarizer) lockQueues() (unlock func()) {
-	for _, v := range f.s.subscribers {
-		v.Lock()
-		queues := v.queues
-		v.Unlock()
-		byKey := map[queueKey]*queueState{}
-		for _, q := range queues {
-			q.Lock()
-			byKey[queueKey{q.broker, q.id, q.retry}] = q
-		}
-		f.queues, f.queueOf = append(f.queues, queues), append(f.queueOf, byKey)
-	}
-	return func() {
-		for _, q := range slices.Concat(f.queues...) {
-			q.Unlock()
-		}
-	}
-}
-
 func (f *summarizer) countUnclaimed() {
 	f.unclaimed = make([]int64, len(f.s.subscribers))
 	for sub, queues := range f.queueOf {
@@ -124,7 +103,6 @@ func (f *summarizer) countUnclaimed() {
 		}
 	}
 	for _, a := range f.s.accounts {
-		a.Lock()
 		for k := range a.subs {
 			sub := a.subs[k].subscriberIndex
 			if f.unclaimed[sub] == 0 {
@@ -136,7 +114,6 @@ func (f *summarizer) countUnclaimed() {
 				}
 			}
 		}
-		a.Unlock()
 	}
 }
 
@@ -149,8 +126,6 @@ func (f *summarizer) queueAt(sub int64, p location) *queueState {
 }
 
 func (f *summarizer) addAccount(a *account) {
-	a.Lock()
-	defer a.Unlock()
 	a.addOutcomes(&f.out)
 	f.out.OffsetsCompared += a.offsetsCompared
 	f.mismatches += a.mismatched.Len()
@@ -191,25 +166,21 @@ func (f *summarizer) addSubscription(a *account, v *subscription) {
 	g.OutOfOrder += v.outOfOrder
 	g.Retried += v.retried
 	g.Dead += v.dead.Len()
-	if a.sendsKnown { // a coordinator can recognize messages that were never sent only now
-		unsent := v.seen.CountBetween(a.next.Load(), math.MaxInt64)
-		g.Received -= unsent
-		f.out.Foreign += unsent
-	}
+	g.Unacknowledged += v.unacknowledged
 	if !f.s.subscribers[v.subscriberIndex].filterUnknown {
 		for seq := range eachNumber(a.acked.Minus(&v.seen)) {
-			if !v.dead.Has(seq) {
-				f.classify(a, v, g, seq)
+			if v.dead.Has(seq) || !f.classify(a, v, g, seq) {
+				g.Skipped++
 			}
 		}
 	}
 	for seq := range eachNumber(v.pendingRetries.Minus(&v.dead)) {
-		f.classify(a, v, g, seq)
+		g.Unretried += boolToInt(f.classify(a, v, g, seq))
 	}
 }
 
-// classify counts a missing message as skipped, not reached or lost.
-func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedger, sequence int64) {
+// classify counts a missing message as not reached or lost. It returns false instead if a rewind skipped it.
+func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedger, sequence int64) bool {
 	sub := f.s.subscribers[v.subscriberIndex]
 	out := sub.messageViolation(results.KindLost, int(a.producer), sequence)
 	passed := false
@@ -220,8 +191,7 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 				f.reportReplaced(sub, out)
 			}
 			if q.skipped.Has(p.Offset) {
-				f.rest.Skipped++
-				return
+				return false
 			}
 			// A message without an offset may not be in its queue yet, and a retry comes through another topic,
 			// so the group cannot be past either.
@@ -230,15 +200,15 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 	}
 	if out.Offset < 0 && f.unclaimed[v.subscriberIndex] > 0 && !v.pendingRetries.Has(sequence) {
 		f.unclaimed[v.subscriberIndex]--
-		f.rest.Skipped++
-		return
+		return false
 	}
 	if !f.complete && !f.s.interim || !passed && !f.consumed[v.subscriberIndex] {
 		g.Left++
-		return
+		return true
 	}
 	g.Lost++
 	f.addViolation(out)
+	return true
 }
 
 func (f *summarizer) addViolation(v results.Violation) {
@@ -247,7 +217,7 @@ func (f *summarizer) addViolation(v results.Violation) {
 
 func (f *summarizer) addQueues(sub int, v *subscriber) {
 	g := &f.out.Groups[f.group[sub]]
-	for _, q := range f.queues[sub] {
+	for _, q := range v.queues {
 		g.Replayed += q.replayed
 		g.Redelivered += q.redelivered
 		g.Duplicated += q.duplicated
@@ -338,15 +308,16 @@ func (f *summarizer) finish() {
 // Pending counts what a run is still waiting for.
 type Pending struct {
 	Sends      int64 // sends without a result
-	Deliveries int64 // expected deliveries of acknowledged messages
+	Deliveries int64 // expected deliveries of acknowledged messages, except those known to be skipped by a rewind
 	Retries    int64 // messages that a handler failed, and that are neither retried nor dead; and repeats not classified yet
 }
 
-// Counts returns the running totals. Lost has all deliveries that are still pending. A generator of a
-// distributed run counts only its sends.
+// Counts returns the running totals. Lost has all deliveries that are still pending.
 func (l *Ledger) Counts() (results.Ledger, Pending) {
 	out, st := l.Progress()
-	for g := range l.groups {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	for g := range l.byGroup {
 		l.forEachQueue(g, func(_ *subscriber, q *queueState) {
 			out.Replayed += q.replayed
 			out.Redelivered += q.redelivered
@@ -359,13 +330,11 @@ func (l *Ledger) Counts() (results.Ledger, Pending) {
 // Progress is Counts without the repeated deliveries that are counted by queue. Its cost does not depend on the number
 // of queues.
 func (l *Ledger) Progress() (results.Ledger, Pending) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
 	var out results.Ledger
-	var st Pending
-	if l.importer != nil {
-		st.Retries = l.importer.heldCount.Load()
-	}
+	st := Pending{Retries: int64(l.heldCount())}
 	for _, a := range l.accounts {
-		a.Lock()
 		a.addOutcomes(&out)
 		for k := range a.subs {
 			v := &a.subs[k]
@@ -376,24 +345,32 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 			out.OutOfOrder += v.outOfOrder
 			out.Retried += v.retried
 			out.Dead += v.dead.Len()
+			st.Deliveries += v.outstanding - v.excused.Len()
 		}
-		st.Deliveries += a.outstanding
 		st.Retries += a.pendingRetries
 		st.Sends += a.inFlight()
-		a.Unlock()
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	out.Lost = st.Deliveries
 	out.Foreign += l.foreign
 	out.Corrupt += l.corrupt
 	return out, st
 }
 
+// Outstanding returns one group's part of Pending.Deliveries. Its cost depends only on the number of producers.
+func (l *Ledger) Outstanding(group int) (n int64) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	l.forEachSubscription(group, func(v *subscription) { n += v.outstanding - v.excused.Len() })
+	return n
+}
+
 // Interim returns the result of a run in progress, at the cost of a Save. A message counts as lost if its group is
 // well past it. Its delivery may still be on the way into the ledger, so a caller must confirm a loss with a later call.
 func (l *Ledger) Interim() (results.Ledger, error) {
-	s, err := decodeState(l.encode())
+	l.callMu.Lock()
+	b := l.encode()
+	l.callMu.Unlock()
+	s, err := decodeState(b)
 	if err != nil {
 		return results.Ledger{}, err
 	}
@@ -404,7 +381,7 @@ func (l *Ledger) Interim() (results.Ledger, error) {
 }
 
 // Finish returns the final result; see state.summarize for what counts as lost. consumedAll says for each
-// group whether it had consumed everything. More messages may be recorded afterwards.
+// group whether it had consumed everything. More entries may be imported afterwards.
 func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
 	out, _ := l.finish(func(sub int) bool { return consumedAll[l.subscribers[sub].group] })
 	l.markUnordered(out.Groups)
@@ -413,12 +390,14 @@ func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
 
 // finish is Finish with consumedAll given by subscriber.
 func (l *Ledger) finish(consumedAll func(sub int) bool) (results.Ledger, remainder) {
-	l.releaseAllHeld()
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	l.applyRound(true)
+	for _, a := range l.accounts {
+		l.giveUpResults(a)
+	}
 	for i, v := range l.subscribers {
-		all := consumedAll(i)
-		v.Lock()
-		v.consumedAll = all
-		v.Unlock()
+		v.consumedAll = consumedAll(i)
 	}
 	return l.summarizeAsSaved()
 }

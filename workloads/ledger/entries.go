@@ -1,0 +1,215 @@
+package ledger
+
+import (
+	"sync"
+
+	"rmqbench/results/i18n"
+)
+
+// Entries is what a Journal recorded between two calls of Take. It can be used once: Ledger.Import and AppendBinary
+// recycle its buffers.
+type Entries struct {
+	at         int64 // everything before this time (Unix nanoseconds) is in these entries or in earlier ones
+	final      bool
+	sample     sample
+	newBrokers []string // continues the list that the journal's locations index
+	stripes    *stripes // nil once recycled
+}
+
+// stripeCount is prime, so that the busiest producers of equal generators do not fall into a few stripes.
+const stripeCount = 31
+
+// stripe has the entries about some of the producers. Stripes are locked and imported independently of each other.
+type stripe struct {
+	sends, results []sendEntry
+	receipts       []receipt
+}
+
+type stripes [stripeCount]stripe
+
+func stripeOf(producer int32) int { return int(uint32(producer) % stripeCount) }
+
+var stripePool = sync.Pool{New: func() any { return new(stripes) }}
+
+func (e *Entries) recycle() {
+	for i := range e.stripes {
+		s := &e.stripes[i]
+		s.sends, s.results, s.receipts = s.sends[:0], s.results[:0], s.receipts[:0]
+	}
+	stripePool.Put(e.stripes)
+	e.stripes = nil
+}
+
+// sendEntry says the same thing about count consecutive messages of a producer.
+type sendEntry struct {
+	sequence        int64
+	at              location // of the first message, if it was acknowledged; the others follow it
+	producer, count int32
+	subscriber      int32 // only for kindFiltered
+	kind            sendKind
+}
+
+type sendKind uint8
+
+const (
+	kindSent sendKind = iota
+	kindResent
+	kindFiltered // the subscriber should not receive the messages
+	kindAcked
+	kindRolledBack
+	kindUnknown
+	kindFailed
+)
+
+// maxEntryCount bounds sendEntry.count, and so the work that a damaged entry can cause.
+const maxEntryCount = 1 << 20
+
+// appendMerged appends e, or extends the last entry if e continues it.
+func appendMerged(all []sendEntry, e *sendEntry) []sendEntry {
+	if n := len(all); n > 0 && e.at == noLocation {
+		last := &all[n-1]
+		if last.sequence+int64(last.count) == e.sequence && last.producer == e.producer && last.kind == e.kind &&
+			last.subscriber == e.subscriber && last.at == noLocation && last.count+e.count <= maxEntryCount {
+			last.count += e.count
+			return all
+		}
+	}
+	return append(all, *e)
+}
+
+// receipt is an entry about one message and one subscriber: a delivery or, with handlerFailed, its failure.
+type receipt struct {
+	at                   int64 // Unix nanoseconds
+	sequence             int64
+	latencyMicros        int64 // see FirstDelivery.Latency
+	place                location
+	producer, subscriber int32
+	bytes                int32
+	flags                receiptFlags
+	phase, priority      uint8
+	generator            int32 // set by Import
+
+	key           int64 // hash; valid with hasKey
+	previous, gap int64 // see driver.Fetch; valid with fetchIrregular
+}
+
+type receiptFlags uint16
+
+const (
+	fetchKnown receiptFlags = 1 << iota
+	isDelayed
+	hasKey
+	fromRetryTopic
+	reattempted
+	handlerFailed
+	fetchIrregular // the fetch skipped offsets or went backwards
+	fetchMoved
+	isCorrupt
+	isForeign // it belongs to no subscription; isCorrupt or isUnsubscribed may say why
+	isUnsubscribed
+
+	isRetry = fromRetryTopic | reattempted
+)
+
+func (f receiptFlags) has(oneOf receiptFlags) bool { return f&oneOf != 0 }
+
+func (f receiptFlags) when(set bool) receiptFlags { return f * receiptFlags(boolToInt(set)) }
+
+// AppendBinary appends the encoding of e to b, and recycles e. The entries are coded like the file, with most numbers
+// relative to those of the previous entry. The error is always nil.
+func (e *Entries) AppendBinary(b []byte) ([]byte, error) {
+	w := &writer{b: b}
+	e.code(w)
+	e.recycle()
+	return w.b, nil
+}
+
+// UnmarshalBinary sets e to what AppendBinary encoded, and does not retain b. It fails if b is truncated.
+func (e *Entries) UnmarshalBinary(b []byte) error {
+	*e = Entries{stripes: stripePool.Get().(*stripes)}
+	r := &reader{b: b}
+	if e.code(r); r.err != nil {
+		return i18n.Errorf("read the ledger's journal: %w", r.err)
+	}
+	return nil
+}
+
+func (e *Entries) code(c coder) {
+	c.number(&e.at)
+	codeBool(c, &e.final)
+	e.sample = sample(c.relative(int64(e.sample), 0))
+	codeList(c, &e.newBrokers, c.text)
+	lastSend, lastReceipt := new(sendEntry), &receipt{at: e.at}
+	for i := range e.stripes {
+		s := &e.stripes[i]
+		for _, list := range []*[]sendEntry{&s.sends, &s.results} {
+			for k := range codeLength(c, list) {
+				(*list)[k].code(c, lastSend)
+				lastSend = &(*list)[k]
+			}
+		}
+		for k := range codeLength(c, &s.receipts) {
+			s.receipts[k].code(c, lastReceipt)
+			lastReceipt = &s.receipts[k]
+		}
+	}
+}
+
+// codeLength codes and returns the length of a list. A reader resizes the list, without clearing its items.
+func codeLength[T any](c coder, list *[]T) int {
+	n := c.length(len(*list))
+	if n > cap(*list) {
+		*list = make([]T, n, n+n/4)
+	}
+	*list = (*list)[:n]
+	return n
+}
+
+// codeProducer codes a producer that follows last, and whether the fields that rarely change have changed.
+func codeProducer(c coder, producer *int32, last int32, changed bool) bool {
+	n := c.relative(int64(*producer-last)<<1|boolToInt(changed), 0)
+	*producer = last + int32(n>>1)
+	return n&1 != 0
+}
+
+func (p *location) code(c coder, last *location) {
+	p.Offset = c.relative(p.Offset, last.Offset)
+	p.Broker = int32(c.relative(int64(p.Broker), 0))
+	p.Queue = int32(c.relative(int64(p.Queue), int64(last.Queue)))
+}
+
+func (e *sendEntry) code(c coder, last *sendEntry) {
+	if codeProducer(c, &e.producer, last.producer, e.kind != last.kind || e.count != last.count || e.subscriber != last.subscriber) {
+		e.kind = sendKind(c.relative(int64(e.kind), 0))
+		e.count, e.subscriber = int32(c.relative(int64(e.count), 0)), int32(c.relative(int64(e.subscriber), 0))
+	} else {
+		e.kind, e.count, e.subscriber = last.kind, last.count, last.subscriber
+	}
+	if e.sequence = c.relative(e.sequence, last.sequence); e.kind == kindAcked {
+		e.at.code(c, &last.at)
+	} else {
+		e.at = noLocation
+	}
+}
+
+func (e *receipt) code(c coder, last *receipt) {
+	changed := e.flags != last.flags || e.subscriber != last.subscriber || e.bytes != last.bytes || e.phase != last.phase ||
+		e.priority != last.priority
+	if codeProducer(c, &e.producer, last.producer, changed) {
+		e.flags = receiptFlags(c.relative(int64(e.flags), 0))
+		e.subscriber, e.bytes = int32(c.relative(int64(e.subscriber), 0)), int32(c.relative(int64(e.bytes), int64(last.bytes)))
+		e.phase, e.priority = uint8(c.relative(int64(e.phase), 0)), uint8(c.relative(int64(e.priority), 0))
+	} else {
+		e.flags, e.subscriber, e.bytes, e.phase, e.priority = last.flags, last.subscriber, last.bytes, last.phase, last.priority
+	}
+	e.sequence = c.relative(e.sequence, last.sequence)
+	e.at = c.relative(e.at, last.at)
+	e.latencyMicros = c.relative(e.latencyMicros, last.latencyMicros)
+	e.place.code(c, &last.place)
+	if e.flags.has(hasKey) {
+		c.number(&e.key)
+	}
+	if e.flags.has(fetchIrregular) {
+		codeInts(c, &e.previous, &e.gap)
+	}
+}

@@ -1,0 +1,139 @@
+package ledger
+
+import "rmqbench/results"
+
+// earlyDelivery is a first delivery whose send has no result yet.
+type earlyDelivery struct {
+	at       location
+	phase    uint8
+	delayed  bool
+	notified bool // Config.OnExpected was called
+}
+
+func (l *Ledger) applySendEntry(a *account, e *sendEntry) {
+	if e.kind == kindSent {
+		a.recordSend(e.sequence, int64(e.count))
+		return
+	}
+	at := e.at
+	for seq := e.sequence; seq < e.sequence+int64(e.count); seq++ {
+		switch e.kind {
+		case kindAcked:
+			l.recordAck(a, seq, at)
+			at.Offset += boolToInt(at.Offset >= 0)
+		case kindResent:
+			a.resends++
+			a.resent.add(seq)
+		case kindFiltered:
+			a.subs[a.subIndex[e.subscriber]].filterOut(seq)
+		case kindRolledBack:
+			l.recordUnacked(a, seq, &a.rolledBack)
+		case kindUnknown:
+			l.recordUnacked(a, seq, &a.unknown)
+		default:
+			l.recordUnacked(a, seq, &a.failed)
+		}
+	}
+}
+
+// recordSend records n messages from sequence on.
+func (a *account) recordSend(sequence, n int64) {
+	next := max(a.next, sequence+n)
+	a.next, a.gaps = next, a.gaps+next-a.next-n
+}
+
+// filterOut records that the subscriber should not receive a message. SQL exclusions go into a set of their
+// own, because the tag of a delivery does not show them.
+func (v *subscription) filterOut(seq int64) {
+	v.seen.Add(seq)
+	v.highest = max(v.highest, seq)
+	if v.subscriber.match != nil {
+		v.filtered.Add(seq)
+	}
+}
+
+func (v *subscription) isMissing(seq int64) bool { return seq > v.highest || !v.seen.Has(seq) }
+
+func (l *Ledger) recordAck(a *account, seq int64, at location) {
+	if !a.acked.Add(seq) {
+		return
+	}
+	tracked, missing, subscribed := a.tracksLocation(seq), false, false
+	if tracked && at.Offset >= 0 {
+		l.checkConflict(a, seq, at, "", false)
+	}
+	for k := range a.subs {
+		v := &a.subs[k]
+		if !v.isMissing(seq) {
+			d, received := v.early[seq]
+			if !received { // filtered out
+				continue
+			}
+			delete(v.early, seq)
+			v.unacknowledged--
+			l.compareOffsets(v, seq, at, d.at)
+			missing = missing || v.unverified.Has(seq)
+		} else if !v.filterUnknown {
+			v.outstanding++
+			if missing = true; v.subscriber.hasSkipped {
+				v.excuseIfSkipped(seq, at)
+			}
+		}
+		subscribed = true
+		v.expected += boolToInt(!v.filterUnknown)
+	}
+	a.unchecked += boolToInt(!subscribed)
+	if missing && tracked && at != noLocation {
+		a.locations.Put(seq, at)
+	}
+}
+
+// recordUnacked adds a message to the failed, unknown or rolled back ones, and accounts for its deliveries so far.
+func (l *Ledger) recordUnacked(a *account, seq int64, outcome *SequenceSet) {
+	outcome.Add(seq)
+	for k := range a.subs {
+		v := &a.subs[k]
+		if d, received := v.early[seq]; received {
+			delete(v.early, seq)
+			l.resolveDelivery(v, seq, d)
+			if outcome == &a.rolledBack {
+				l.addViolation(v.subscriber.messageViolation(results.KindVisible, int(a.producer), seq))
+			}
+		}
+	}
+}
+
+// resolveDelivery accounts for the first delivery of a message without an acknowledgement, or remembers it until the
+// send has a result.
+func (l *Ledger) resolveDelivery(v *subscription, seq int64, d earlyDelivery) {
+	switch a := v.account; {
+	case a.failed.Has(seq):
+		a.failedReceived += boolToInt(a.stored.Add(seq))
+	case a.unknown.Has(seq):
+		a.unknownReceived += boolToInt(a.stored.Add(seq))
+	case a.rolledBack.Has(seq):
+		a.visible += boolToInt(a.stored.Add(seq))
+	default:
+		v.early[seq] = d
+		return
+	}
+	l.notifyExpected(v, &d)
+}
+
+// giveUpResults calls Config.OnExpected for the deliveries that still wait for the result of their send.
+func (l *Ledger) giveUpResults(a *account) {
+	for k := range a.subs {
+		v := &a.subs[k]
+		for seq, d := range v.early {
+			l.notifyExpected(v, &d)
+			v.early[seq] = d
+		}
+	}
+}
+
+func (l *Ledger) notifyExpected(v *subscription, d *earlyDelivery) {
+	if l.config.OnExpected != nil && !v.filterUnknown && !d.notified {
+		l.config.OnExpected(v.subscriber.group, int(d.phase), d.delayed)
+	}
+	d.notified = true
+}
