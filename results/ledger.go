@@ -244,17 +244,22 @@ func (l *Ledger) Value(group, metric string) (n int64, ok bool) {
 		}
 		g := &l.Groups[i]
 		checked = g.Count(metric)
-		all = map[string]int64{
-			"received": g.Received, "lost": g.Lost, "duplicated": g.Duplicated, "outOfOrder": g.OutOfOrder, "retried": g.Retried,
-			"replayed": g.Replayed, "redelivered": g.Redelivered, "notReplayed": g.NotReplayed, "dead": g.Dead, "left": g.Left,
-			"notReached": g.NotReached, "copies": g.Copies,
-		}
+		all = g.counts()
 	}
 	if checked != nil {
 		return *checked, true
 	}
 	n, ok = all[metric]
 	return n, ok
+}
+
+// counts returns those counts of a group that the whole run has too, by their names in JSON.
+func (g *GroupLedger) counts() map[string]int64 {
+	return map[string]int64{
+		"received": g.Received, "lost": g.Lost, "duplicated": g.Duplicated, "outOfOrder": g.OutOfOrder, "retried": g.Retried,
+		"replayed": g.Replayed, "redelivered": g.Redelivered, "notReplayed": g.NotReplayed, "dead": g.Dead, "left": g.Left,
+		"notReached": g.NotReached, "copies": g.Copies,
+	}
 }
 
 // counts returns the counts of the whole run by their names in JSON.

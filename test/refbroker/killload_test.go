@@ -34,11 +34,12 @@ const (
 
 // killCheck records what was sent to a killedBroker and compares it with what the broker serves.
 type killCheck struct {
-	t      *testing.T
-	v      *killedBroker
-	run    uint64
-	ledger *msgledger.Ledger
-	client *remoting.Client
+	t       *testing.T
+	v       *killedBroker
+	run     uint64
+	ledger  *msgledger.Ledger
+	journal *msgledger.Journal
+	client  *remoting.Client
 
 	mu    sync.Mutex
 	acked []map[int64]uint64 // by queue: offset → identity of the message acknowledged there
@@ -52,10 +53,11 @@ func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
 		t: t, v: v, run: rand.Uint64(), next: make([]int64, killQueues), acked: make([]map[int64]uint64, killQueues),
 		client: remoting.NewClient(remoting.ClientOptions{Encoding: protocol.Binary, Timeout: 30 * time.Second}),
 	}
-	c.ledger = msgledger.New(msgledger.Config{
+	config := msgledger.Config{
 		Run: c.run, Ordered: true, Groups: []msgledger.Group{{Name: "reader", Topic: killTopic}},
-		Producers: slices.Repeat([]msgledger.Producer{{Topic: killTopic}}, rounds*killProducers),
-	})
+		Producers: slices.Repeat([]msgledger.Producer{{Topic: killTopic}}, rounds*killProducers), Generators: 1,
+	}
+	c.ledger, c.journal = msgledger.New(config), msgledger.NewJournal(config)
 	for q := range c.acked {
 		c.acked[q] = map[int64]uint64{}
 	}
@@ -181,7 +183,7 @@ func (s *sender) settle(m *driver.Message, r *driver.Result) {
 	for i, one := range members {
 		at := *r
 		at.Offset += int64(i)
-		s.c.ledger.RecordResult(one, &at)
+		s.c.journal.RecordResult(one, &at)
 		if r.Outcome == driver.Acked {
 			s.acks.Add(1)
 			s.c.recordOffset(messageID(one.Producer, one.Sequence), &at)
@@ -206,7 +208,7 @@ func (s *sender) send(m *driver.Message) {
 		s.fillBatch(m)
 	} else {
 		s.fill(m)
-		s.c.ledger.RecordSend(m)
+		s.c.journal.RecordSend(m)
 	}
 	s.producer.Send(m)
 }
@@ -237,7 +239,7 @@ func (s *sender) fillBatch(m *driver.Message) {
 	for range 1 + s.random.IntN(16) {
 		one := new(driver.Message)
 		s.fill(one)
-		s.c.ledger.RecordSend(one)
+		s.c.journal.RecordSend(one)
 		batch = append(batch, driver.Item{Key: one.Key, Body: one.Body})
 		members = append(members, one)
 	}
@@ -297,11 +299,14 @@ func (c *killCheck) readNew() {
 	c.t.Helper()
 	for q := range c.next {
 		c.next[q] = c.read(q, c.next[q], func(m *protocol.Message) {
-			id, delivery := c.ledger.RecordDelivery(0, &driver.Received{Topic: killTopic, Broker: "broker-a", Queue: int32(q), Offset: m.QueueOffset, Body: m.Body})
-			if delivery == msgledger.First && m.QueueOffset%64 == 0 {
+			id, own := c.journal.RecordDelivery(0, &driver.Received{Topic: killTopic, Broker: "broker-a", Queue: int32(q), Offset: m.QueueOffset, Body: m.Body}, 0)
+			if own && m.QueueOffset%64 == 0 {
 				c.keys = append(c.keys, messageID(id.Producer, id.Sequence))
 			}
 		})
+	}
+	if err := c.ledger.Import([]*msgledger.Entries{c.journal.Take(0, false)}); err != nil {
+		c.t.Fatal(err)
 	}
 }
 

@@ -26,7 +26,7 @@ func BenchmarkLedger(b *testing.B) {
 		ordered bool
 	}{{"nothing", -1, false}, {"accounts", 0, false}, {"identity", payload.IdentitySize, false}, {"1KiB", 1024, false}, {"accounts,ordered", 0, true}} {
 		b.Run(c.name, func(b *testing.B) {
-			l := New(Config{
+			l := newDirect(Config{
 				Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t"}}, Ordered: c.ordered,
 			})
 			s := newStreams(l, 0, 8)
@@ -36,6 +36,7 @@ func BenchmarkLedger(b *testing.B) {
 			for range b.N {
 				s.one()
 			}
+			l.sync(nil)
 			b.StopTimer()
 			b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N), "cpu-ns/op")
 			if got, st := l.Counts(); !s.idle && (got.Acked != int64(b.N) || st.Sends != 0 || st.Deliveries != int64(b.N)-got.Received || got.Duplicated+got.Foreign != 0) {
@@ -58,7 +59,7 @@ func cpuTime(b *testing.B) time.Duration {
 // them some thousand later, queue by queue in batches of 32, so that each queue is
 // ahead of the others at times.
 type streams struct {
-	l        *Ledger
+	l        *direct
 	producer int
 	queues   int64
 	body     []byte // empty: the identity is taken for read
@@ -75,7 +76,7 @@ type streams struct {
 	result driver.Result
 }
 
-func newStreams(l *Ledger, producer int, queues int64) *streams {
+func newStreams(l *direct, producer int, queues int64) *streams {
 	return &streams{l: l, producer: producer, queues: queues, reads: make([]int64, queues), back: 4000, m: driver.Message{Topic: "t", Producer: producer}}
 }
 
@@ -83,10 +84,12 @@ func (s *streams) one() {
 	s.m.Sequence = s.next
 	s.result = driver.Result{Broker: "broker-a", Queue: int32(s.next % s.queues), Offset: s.offset(s.next / s.queues)}
 	if !s.idle {
-		s.l.RecordSend(&s.m)
-		s.l.RecordResult(&s.m, &s.result)
+		s.l.Journal.RecordSend(&s.m)
+		s.l.Journal.RecordResult(&s.m, &s.result)
 	}
-	s.next++
+	if s.next++; s.next%2000 == 0 { // a round at 100,000 messages a second
+		s.l.sync(nil)
+	}
 	q := s.turn / 32 * 7 % s.queues
 	s.turn++
 	if index := s.reads[q]; index*s.queues+q < s.next-s.back {
@@ -112,11 +115,11 @@ func (s *streams) receive(q, index int64) {
 	case s.idle:
 		return
 	case len(s.body) == 0:
-		s.l.recordOwn(0, &s.r, id, false)
+		s.l.addDelivery(s.l.Journal.subscribers[0], &s.r, &id, 0, s.next)
 		return
 	}
 	payload.Stamp(s.body, id)
-	s.l.RecordDelivery(0, &s.r)
+	s.l.Journal.RecordDelivery(0, &s.r, s.next)
 }
 
 // drain receives what is left.
@@ -137,7 +140,7 @@ func BenchmarkLedgerParallel(b *testing.B) {
 			for range producers * runtime.GOMAXPROCS(0) {
 				c.Producers = append(c.Producers, Producer{Topic: "t"})
 			}
-			l := New(c)
+			l := newDirect(c)
 			b.SetParallelism(producers)
 			b.ReportAllocs()
 			var n atomic.Int64
@@ -200,9 +203,10 @@ func BenchmarkLedgerMemory(b *testing.B) {
 	}
 	b.StopTimer()
 	s.drain()
+	l.sync(nil)
 	b.ReportMetric(float64(heapInUse()-before)/(1<<20), "MiB")
 	path := b.TempDir() + "/ledger.bin"
 	b.ReportMetric(float64(saved(b, l, path))/(1<<20), "MiB-saved")
-	got, _ := l.finish(func(int) bool { return true })
+	got := l.finish(func(int) bool { return true })
 	b.ReportMetric(float64(got.Lost), "lost")
 }

@@ -1,8 +1,6 @@
 package ledger
 
 import (
-	"sync"
-
 	"rmqbench/results/i18n"
 )
 
@@ -12,12 +10,13 @@ type Entries struct {
 	at         int64 // everything before this time (Unix nanoseconds) is in these entries or in earlier ones
 	final      bool
 	sample     sample
-	newBrokers []string // continues the list that the journal's locations index
-	stripes    *stripes // nil once recycled
+	newBrokers []string      // continues the list that the journal's locations index
+	stripes    []stripe      // nil once recycled
+	home       chan []stripe // where recycled stripes go, if there is room
 }
 
-// stripeCount is prime, so that the busiest producers of equal generators do not fall into a few stripes.
-const stripeCount = 31
+// maxStripes is prime, so that the busiest producers of equal generators do not fall into a few stripes.
+const maxStripes = 31
 
 // stripe has the entries about some of the producers. Stripes are locked and imported independently of each other.
 type stripe struct {
@@ -25,18 +24,32 @@ type stripe struct {
 	receipts       []receipt
 }
 
-type stripes [stripeCount]stripe
+// stripesFor returns the number of stripes in a run.
+func stripesFor(c *Config) int { return min(max(1, len(c.Producers)), maxStripes) }
 
-func stripeOf(producer int32) int { return int(uint32(producer) % stripeCount) }
+func stripeOf(producer int32) int { return int(uint32(max(0, producer)) % maxStripes) }
 
-var stripePool = sync.Pool{New: func() any { return new(stripes) }}
+// decodedStripes has the recycled buffers of UnmarshalBinary, one for each generator of a round.
+var decodedStripes = make(chan []stripe, 1<<10)
+
+// reuse gives e recycled buffers from home, if there are any.
+func (e *Entries) reuse(home chan []stripe) {
+	e.home = home
+	select {
+	case e.stripes = <-home:
+	default:
+	}
+}
 
 func (e *Entries) recycle() {
 	for i := range e.stripes {
 		s := &e.stripes[i]
 		s.sends, s.results, s.receipts = s.sends[:0], s.results[:0], s.receipts[:0]
 	}
-	stripePool.Put(e.stripes)
+	select {
+	case e.home <- e.stripes:
+	default:
+	}
 	e.stripes = nil
 }
 
@@ -126,7 +139,8 @@ func (e *Entries) AppendBinary(b []byte) ([]byte, error) {
 
 // UnmarshalBinary sets e to what AppendBinary encoded, and does not retain b. It fails if b is truncated.
 func (e *Entries) UnmarshalBinary(b []byte) error {
-	*e = Entries{stripes: stripePool.Get().(*stripes)}
+	*e = Entries{}
+	e.reuse(decodedStripes)
 	r := &reader{b: b}
 	if e.code(r); r.err != nil {
 		return i18n.Errorf("read the ledger's journal: %w", r.err)
@@ -140,7 +154,7 @@ func (e *Entries) code(c coder) {
 	e.sample = sample(c.relative(int64(e.sample), 0))
 	codeList(c, &e.newBrokers, c.text)
 	lastSend, lastReceipt := new(sendEntry), &receipt{at: e.at}
-	for i := range e.stripes {
+	for i := range codeLength(c, &e.stripes) {
 		s := &e.stripes[i]
 		for _, list := range []*[]sendEntry{&s.sends, &s.results} {
 			for k := range codeLength(c, list) {

@@ -27,7 +27,7 @@ func readState(path string) (*state, error) {
 
 // sampleState has something of everything.
 func sampleState() *state {
-	a := &account{sendsKnown: true, locations: newLocationTable(8, 8), subs: []subscription{{expected: 5, received: 4}}}
+	a := &account{complete: true, locations: newLocationTable(8, 8), subs: []subscription{{expected: 5, received: 4}}}
 	a.recordSend(0, 7)
 	a.acked.AddRange(0, 5)
 	a.failed.Add(5)
@@ -50,7 +50,7 @@ func sampleState() *state {
 func TestLedgerFile(t *testing.T) {
 	t.Parallel()
 	dir, now := t.TempDir(), time.Unix(1_700_000_000, 5).UTC()
-	s := sampleState()
+	s := &Ledger{state: *sampleState()}
 	if err := s.Save(filepath.Join(dir, results.LedgerFile), now); err != nil {
 		t.Fatal(err)
 	}
@@ -64,9 +64,9 @@ func TestLedgerFile(t *testing.T) {
 	if string(w.b) != string(again.b) || got.savedAt != now || got.run != s.run {
 		t.Errorf("%d bytes became %d, saved %v, run %x", len(w.b), len(again.b), got.savedAt, got.run)
 	}
-	l, rest := got.summarizeAsSaved()
-	if l.Sent != 7 || l.Acked != 5 || l.Lost != 1 || l.Foreign != 2 || rest != (remainder{}) || l.Violations[1] != (results.Violation{Kind: results.KindLost, Group: "g", Sequence: 3, Broker: "b", Queue: 1, Offset: 33}) {
-		t.Errorf("ledger %+v, %+v", l, rest)
+	l := got.summarizeAsSaved()
+	if l.Sent != 7 || l.Acked != 5 || l.Lost != 1 || l.Foreign != 2 || l.Violations[1] != (results.Violation{Kind: results.KindLost, Group: "g", Sequence: 3, Broker: "b", Queue: 1, Offset: 33}) {
+		t.Errorf("ledger %+v", l)
 	}
 	if files, _ := os.ReadDir(dir); len(files) != 1 {
 		t.Errorf("%d files are there after one was saved", len(files))
@@ -144,13 +144,13 @@ func TestReadVersion5(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if l, _ := s.summarizeAsSaved(); l.Sent != 2210 || l.Received != 3343 {
+	if l := s.summarizeAsSaved(); l.Sent != 2210 || l.Received != 3343 {
 		t.Errorf("%+v", l)
 	}
 }
 
 // saved saves the ledger and returns how large its file is.
-func saved(t testing.TB, l *Ledger, path string) int64 {
+func saved(t testing.TB, l *direct, path string) int64 {
 	t.Helper()
 	if err := l.Save(path, time.Unix(1_800_000_000, 0)); err != nil {
 		t.Fatal(err)
@@ -162,8 +162,11 @@ func saved(t testing.TB, l *Ledger, path string) int64 {
 	return info.Size()
 }
 
-// heapInUse returns what is in use after a collection.
+// heapInUse returns what is in use after a collection, without recycled buffers.
 func heapInUse() int64 {
+	for len(decodedStripes) > 0 {
+		<-decodedStripes
+	}
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)

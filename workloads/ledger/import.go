@@ -64,6 +64,10 @@ func (l *Ledger) Import(round []*Entries) error {
 		if e == nil || g.abandoned {
 			continue
 		}
+		if len(e.stripes) != len(l.held) {
+			l.invalidEntry.Store(true)
+			continue
+		}
 		l.round[i] = e
 		for _, name := range e.newBrokers {
 			g.brokers = append(g.brokers, internBroker(&l.brokers, name))
@@ -109,7 +113,7 @@ func (l *Ledger) applyRound(flush bool) {
 	receipts := l.heldCount()
 	for g, e := range l.round {
 		l.watermark = min(l.watermark, l.generators[g].reportedUntil)
-		for i := 0; e != nil && i < stripeCount; i++ {
+		for i := 0; e != nil && i < len(e.stripes); i++ {
 			receipts += len(e.stripes[i].receipts)
 		}
 	}
@@ -117,9 +121,10 @@ func (l *Ledger) applyRound(flush bool) {
 		l.holdAfter = never
 	}
 	l.nextStripe.Store(0)
-	if l.concurrent = receipts >= 2*receiptsPerWorker; l.concurrent {
+	workers := min(receipts/receiptsPerWorker, runtime.GOMAXPROCS(0), len(l.workers))
+	if l.concurrent = workers > 1; l.concurrent {
 		var wg sync.WaitGroup
-		for i := range min(receipts/receiptsPerWorker, runtime.GOMAXPROCS(0), len(l.workers)) {
+		for i := range workers {
 			wg.Go(l.workers[i].importStripes)
 		}
 		wg.Wait()
@@ -150,10 +155,10 @@ func (l *Ledger) senderOf(a *account) generatorState {
 // importer is the state of Import.
 type importer struct {
 	generators []generatorState
-	abandoned  bool  // some generator is
-	watermark  int64 // Unix nanoseconds
-	held       [stripeCount][]receipt
-	workers    [stripeCount]worker
+	abandoned  bool        // some generator is
+	watermark  int64       // Unix nanoseconds
+	held       [][]receipt // by stripe
+	workers    []worker
 
 	// These describe the current round.
 	round        []*Entries
@@ -177,7 +182,7 @@ type timedReceipt struct {
 }
 
 func (w *worker) importStripes() {
-	for i := int(w.nextStripe.Add(1) - 1); i < stripeCount; i = int(w.nextStripe.Add(1) - 1) {
+	for i := int(w.nextStripe.Add(1) - 1); i < len(w.held); i = int(w.nextStripe.Add(1) - 1) {
 		w.order, w.stillHeld = w.order[:0], w.stillHeld[:0]
 		for k := range w.held[i] {
 			w.order = append(w.order, timedReceipt{w.held[i][k].at, &w.held[i][k]})

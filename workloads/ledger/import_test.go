@@ -17,44 +17,78 @@ import (
 // fleet is the ledgers of a distributed run, on a clock that advances with each reading.
 type fleet struct {
 	t           testing.TB
-	coordinator *Ledger
-	generators  []*Ledger
+	coordinator *direct
+	generators  []*direct
 	now         time.Time
 }
 
 func newFleet(t testing.TB, c Config, generators int) *fleet {
 	f := &fleet{t: t, now: time.Unix(1_000_000, 0)}
 	c.Generators = generators
-	f.coordinator = New(c)
-	c.Journal, c.Now = true, func() time.Time {
+	f.coordinator = &direct{Ledger: New(c)}
+	clock := func() int64 {
 		f.now = f.now.Add(time.Microsecond)
-		return f.now
+		return f.now.UnixNano()
 	}
 	for range generators {
-		f.generators = append(f.generators, New(c))
+		f.generators = append(f.generators, &direct{Ledger: f.coordinator.Ledger, Journal: NewJournal(c), clock: clock})
 	}
 	return f
 }
 
-func (f *fleet) sync(generator int, final bool) {
-	f.t.Helper()
-	if err := f.coordinator.Import(generator, f.generators[generator].Export(final)); err != nil {
+func (f *fleet) export(generator int, final bool) []byte {
+	b, _ := f.generators[generator].Take(f.now.UnixNano(), final).AppendBinary(nil)
+	return b
+}
+
+func (f *fleet) tryImport(journals ...[]byte) error {
+	round := make([]*Entries, len(journals))
+	for i, b := range journals {
+		if b != nil {
+			round[i] = new(Entries)
+			if err := round[i].UnmarshalBinary(b); err != nil {
+				return err
+			}
+		}
+	}
+	return f.coordinator.Import(round)
+}
+
+func (f *fleet) importAll(journals [][]byte) {
+	if err := f.tryImport(journals...); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-// syncAll imports all journals, that of generator 0 last.
-func (f *fleet) syncAll(final bool) {
-	f.t.Helper()
-	for i := range slices.Backward(f.generators) {
-		f.sync(i, final)
+// sync imports a round in which only one generator responds.
+func (f *fleet) sync(generator int, final bool) {
+	f.importAll(append(make([][]byte, generator), f.export(generator, final)))
+}
+
+func (f *fleet) exportAll(final bool) (journals [][]byte) {
+	for i := range f.generators {
+		journals = append(journals, f.export(i, final))
+	}
+	return journals
+}
+
+func (f *fleet) syncAll(final bool) { f.importAll(f.exportAll(final)) }
+
+// checkBalance checks the conservation laws that concern the ledger alone.
+func checkBalance(t testing.TB, l results.Ledger) {
+	t.Helper()
+	for _, m := range (&results.Run{Ledger: l}).Imbalances() {
+		if m.Code != "imbalance.received" && m.Code != "imbalance.outcomes" {
+			t.Error(m.Text)
+		}
 	}
 }
 
 func (f *fleet) finish() results.Ledger {
 	f.t.Helper()
 	f.syncAll(true)
-	got, _ := f.coordinator.finish(consumedAll)
+	got := f.coordinator.finish(consumedAll)
+	checkBalance(f.t, got)
 	return got
 }
 
@@ -68,9 +102,9 @@ const (
 type shardedRun struct {
 	*fleet
 	rnd *rand.Rand
-	all *Ledger
-	// expected counts the calls of OnExpected: in the fleet, and in the one ledger.
-	expected, expectedOfAll map[[2]int64]int
+	all *direct
+	// expected counts the calls of OnExpected and OnFirst: in the fleet, and in the one ledger.
+	expected, expectedOfAll map[call]int
 
 	next  [shardedProducers]int64
 	ends  [shardedQueues]int64
@@ -79,34 +113,42 @@ type shardedRun struct {
 	moved int                               // by how much the queues moved from member to member
 }
 
+type call struct {
+	group, phase int
+	first        bool
+}
+
 func newShardedRun(t *testing.T, seed uint64) *shardedRun {
-	f := &shardedRun{rnd: rand.New(rand.NewPCG(seed, 1)), expected: map[[2]int64]int{}, expectedOfAll: map[[2]int64]int{}}
+	f := &shardedRun{rnd: rand.New(rand.NewPCG(seed, 1)), expected: map[call]int{}, expectedOfAll: map[call]int{}}
 	c := Config{Run: 1, Producers: slices.Repeat([]Producer{{Topic: "t"}}, shardedProducers), Groups: []Group{
 		{Name: "g", Topic: "t"}, {Name: "tagged", Topic: "t", Tags: "a"}, {Name: "sql", Topic: "t", SQL: "x > 1"},
 		{Name: "fan", Topic: "t", Members: shardCount},
 		{Name: "matched", Topic: "t", SQL: "TAGS = 'b'", Match: func(tag string, _ []driver.Property) bool { return tag == "b" }},
 	}}
-	c.OnExpected = func(group int, intended int64, _ bool) { f.expected[[2]int64{int64(group), intended / phaseLength}]++ }
-	f.fleet = newFleet(t, c, shardCount)
-	c.OnExpected = func(group int, intended int64, _ bool) {
-		f.expectedOfAll[[2]int64{int64(group), intended / phaseLength}]++
+	countIn := func(calls map[call]int) {
+		c.OnExpected = func(group, phase int, _ bool) { calls[call{group, phase, false}]++ }
+		c.OnFirst = func(d *FirstDelivery) { calls[call{d.Group, d.Phase, true}]++ }
 	}
-	f.all = New(c)
+	c.Ordered = seed%2 == 1
+	countIn(f.expected)
+	f.fleet = newFleet(t, c, shardCount)
+	countIn(f.expectedOfAll)
+	f.all = newDirect(c)
 	return f
 }
 
-// phaseLength is the length of a phase, in which a message's intended time is its sequence number plus one.
+// phaseLength is the length of a phase, in sequence numbers.
 const phaseLength = 100
 
 // each calls do with the ledgers that are told of events.
-func (f *shardedRun) each(do func(l *Ledger)) {
+func (f *shardedRun) each(do func(l *direct)) {
 	do(f.coordinator)
 	do(f.all)
 }
 
 // both calls do with a generator's ledger and with the one that sees all. Journals are imported and the coordinator
 // ticks at random, and the last generator reports rarely.
-func (f *shardedRun) both(shard int, do func(l *Ledger)) {
+func (f *shardedRun) both(shard int, do func(l *direct)) {
 	do(f.generators[shard%shardCount])
 	do(f.all)
 	if i := f.rnd.IntN(100); i < shardCount-1 || i == shardCount-1 && f.rnd.IntN(20) == 0 {
@@ -120,7 +162,7 @@ func (f *shardedRun) pass(d time.Duration) {
 	for end := f.now.Add(d); f.now.Before(end); {
 		f.now = f.now.Add(time.Second)
 		f.syncAll(false)
-		f.each(func(l *Ledger) { l.Tick(f.now) })
+		f.each(func(l *direct) { l.Tick(f.now) })
 	}
 	_, want := f.all.Counts()
 	if _, got := f.coordinator.Counts(); got != want {
@@ -141,7 +183,7 @@ func (f *shardedRun) send() {
 	if m.Sequence%phaseLength > phaseLength-5 { // keeps a batch within one phase
 		m.Sequence += 5
 	}
-	m.Intended, f.next[p] = time.Unix(0, m.Sequence+1), m.Sequence+n
+	m.Phase, f.next[p] = int(m.Sequence/phaseLength), m.Sequence+n
 	stored := f.rnd.IntN(2) == 0
 	switch f.rnd.IntN(20) {
 	case 0:
@@ -156,7 +198,7 @@ func (f *shardedRun) send() {
 	default:
 		stored = true
 	}
-	f.both(p, func(l *Ledger) {
+	f.both(p, func(l *direct) {
 		l.RecordSend(m)
 		l.RecordResult(m, &r)
 	})
@@ -186,7 +228,7 @@ func (f *shardedRun) get(sub, q int, r *driver.Received) {
 	if sub >= 3 && sub <= 6 {
 		shard = sub - 3
 	}
-	f.both(shard, func(l *Ledger) { l.RecordDelivery(sub, r) })
+	f.both(shard, func(l *direct) { l.RecordDelivery(sub, r) })
 }
 
 // consume delivers each queue from an offset on to every subscriber, with some anomalies.
@@ -216,7 +258,7 @@ func (f *shardedRun) deliver(sub, q int, r *driver.Received) {
 		f.get(sub, q+f.rnd.IntN(3), r)
 	case 3: // failed, and tried again, elsewhere
 		f.get(sub, q, r)
-		f.both(f.shardOf(sub, q), func(l *Ledger) { l.RecordHandlerFailure(sub, id) })
+		f.both(f.shardOf(sub, q), func(l *direct) { l.RecordHandlerFailure(sub, id) })
 		again := *r
 		again.Retry, again.Attempt, again.Queue, again.Offset = true, 1, 0, f.retry
 		f.retry++
@@ -225,8 +267,8 @@ func (f *shardedRun) deliver(sub, q int, r *driver.Received) {
 			f.get(sub, q+1, &again)
 		case 1: // comes, is failed again and is dead; the coordinator reads the dead letters
 			f.get(sub, q+2, &again)
-			f.both(f.shardOf(sub, q+2), func(l *Ledger) { l.RecordHandlerFailure(sub, id) })
-			f.each(func(l *Ledger) { l.RecordDeadLetter(l.subscribers[sub].group, r) })
+			f.both(f.shardOf(sub, q+2), func(l *direct) { l.RecordHandlerFailure(sub, id) })
+			f.each(func(l *direct) { l.RecordDeadLetter(l.Ledger.subscribers[sub].group, r) })
 		}
 	case 4: // content is damaged
 		bad := *r
@@ -234,8 +276,10 @@ func (f *shardedRun) deliver(sub, q int, r *driver.Received) {
 		bad.Body[payload.IdentitySize] ^= 1
 		f.get(sub, q, &bad)
 	case 5: // so early, and one that is foreign
-		f.get(sub, q, r)
-		f.both(f.shardOf(sub, q), func(l *Ledger) { l.RecordEarly(sub, id, r) })
+		early := *r
+		early.Body, id.Due = slices.Clone(r.Body), f.now.Add(time.Hour).UnixMilli()
+		payload.Stamp(early.Body, id)
+		f.get(sub, q, &early)
 		f.get(sub, q, &driver.Received{Topic: "t", Tag: "a", Body: []byte("what")})
 	case 6: // one that was never sent
 		body := make([]byte, payload.IdentitySize)
@@ -266,8 +310,8 @@ func (f *shardedRun) run() {
 		f.send()
 	}
 	f.consume(from)
-	f.pass(time.Second)
-	f.each(func(l *Ledger) { l.ExpectRedelivery(0, f.now) })
+	f.pass(2 * clockDrift)
+	f.each(func(l *direct) { l.ExpectRedelivery(0, f.now) })
 	f.moved++
 	for q := range shardedQueues { // the new member gets the last ones again
 		for _, r := range f.log[q][f.ends[q]-20:] {
@@ -298,13 +342,13 @@ func (f *shardedRun) rewind(group int, back int64) {
 		set[driver.Queue{Broker: fmt.Sprintf("b%d", q/4), ID: int32(q % 4)}] = f.ends[q] - back
 	}
 	f.pass(time.Second)
-	f.each(func(l *Ledger) { l.BeginRewind(group, f.now) })
+	f.each(func(l *direct) { l.BeginRewind(group, f.now) })
 	inProgress(0)
 	f.moved++
 	for q := range shardedQueues {
 		for i, r := range f.log[q][f.ends[q]-back:] {
 			if i == 10 {
-				f.each(func(l *Ledger) { l.EndRewind(group, set, nil) })
+				f.each(func(l *direct) { l.EndRewind(group, set, nil) })
 			}
 			if i != 5 || q%2 == 0 { // what had been lost comes now; every other queue misses one
 				f.get(group, q, r)
@@ -321,7 +365,7 @@ func TestImportedJournalsAreOneLedger(t *testing.T) {
 		f := newShardedRun(t, seed)
 		f.run()
 		got := f.finish()
-		want, _ := f.all.finish(consumedAll)
+		want := f.all.finish(consumedAll)
 		for _, n := range []int64{
 			want.Lost, want.Duplicated, want.Corrupt, want.Foreign, want.Failed, want.Retried, want.Replayed, want.Redelivered, want.NotReplayed,
 			want.Dead, want.Early, want.RolledBack, want.Visible, want.UnknownReceived, want.FailedReceived,
@@ -331,9 +375,6 @@ func TestImportedJournalsAreOneLedger(t *testing.T) {
 			}
 		}
 		want.Violations, got.Violations = nil, nil
-		if extra := got.OffsetsCompared - want.OffsetsCompared; extra > 0 && extra < 10 {
-			got.OffsetsCompared -= extra // messages that the broker should have filtered out, and that were imported before that was known
-		}
 		if d := cmp.Diff(want, got) + cmp.Diff(f.expectedOfAll, f.expected); d != "" {
 			t.Errorf("seed %d: (-one +distributed):\n%s", seed, d)
 		}
@@ -373,7 +414,7 @@ func TestAbandonedGeneratorLosesNothing(t *testing.T) {
 	}
 }
 
-// A generator checks order and the order of fetching; a copy that another generator received first is not out of order.
+// Order and the order of fetching are checked; a copy that another generator received first is not out of order.
 func TestOrderInJournals(t *testing.T) {
 	t.Parallel()
 	f := twoGenerators(t)
@@ -390,25 +431,24 @@ func TestOrderInJournals(t *testing.T) {
 	}
 }
 
-// After a rewind a queue goes to a generator that has not read it, and that must not measure its latency again.
+// After a rewind a queue goes to a generator that has not read it, and the replay is no first delivery.
 func TestReplayOnAnotherGenerator(t *testing.T) {
 	t.Parallel()
 	f := twoGenerators(t)
 	var replayedAt int64
-	f.coordinator.importer.onReplay = func(_ int, at int64) { replayedAt = at }
+	f.coordinator.Ledger.config.OnReplay = func(_ int, at int64) { replayedAt = at }
 	offsetHistory{f.generators[0], 0}.ackAll(2)
 	take(f.generators[0], 0, 0, "")
 	f.syncAll(false)
-	if err := f.generators[1].AddDeliveredOffsets(f.coordinator.DeliveredOffsets(0)); err != nil {
-		t.Fatal(err)
-	}
 	f.coordinator.BeginRewind(0, f.now)
 	f.coordinator.EndRewind(0, map[driver.Queue]int64{queueB0: 0}, nil)
-	replay, at := take(f.generators[1], 0, 0, ""), f.now
-	if first := take(f.generators[1], 0, 1, ""); replay == First || first != First {
-		t.Errorf("the replay is %d, and the new message %d", replay, first)
-	}
+	take(f.generators[1], 0, 0, "")
+	at := f.now
+	take(f.generators[1], 0, 1, "")
 	f.sync(1, false)
+	if got, _ := f.coordinator.Progress(); got.Received != 2 {
+		t.Errorf("%d received", got.Received)
+	}
 	if expected, replayed := f.coordinator.ReplayProgress(0); expected != 1 || replayed != 1 || replayedAt != at.UnixNano() {
 		t.Errorf("%d of %d replayed, at %d instead of %d", replayed, expected, replayedAt, at.UnixNano())
 	}
@@ -433,6 +473,84 @@ func TestWindowWaitsForStalledGenerator(t *testing.T) {
 	if got := f.finish(); got.Redelivered != 1 || got.Duplicated != 0 {
 		t.Errorf("%+v", got)
 	}
+}
+
+// The earliest delivery of a round is the first. If its generator is behind, the retry is reported at once instead, and
+// the counts are the same.
+func TestFirstDeliveryAcrossGenerators(t *testing.T) {
+	t.Parallel()
+	for _, behind := range []bool{false, true} {
+		var got []FirstDelivery
+		f := newFleet(t, Config{
+			Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t"}},
+			OnFirst: func(d *FirstDelivery) { got = append(got, *d) },
+		}, 2)
+		offsetHistory{f.generators[0], 0}.ackAll(1)
+		id := payload.Identity{Run: 1, Phase: 2, Intended: f.now.UnixNano()}
+		f.generators[1].recordOwn(0, &driver.Received{Broker: "b", Attempt: 1, Priority: 3, Body: []byte("12345")}, id)
+		want := FirstDelivery{Phase: 2, Broker: "b", At: f.now.UnixNano(), Latency: time.Microsecond, Bytes: 5, Priority: 3}
+		f.generators[1].RecordHandlerFailure(0, id)
+		f.generators[0].recordOwn(0, &driver.Received{Broker: "c", Retry: true, Attempt: 2}, id)
+		if behind {
+			f.sync(0, false)
+			want = FirstDelivery{Phase: 2, Broker: "c", At: f.now.UnixNano(), Latency: 3 * time.Microsecond}
+		}
+		f.syncAll(false)
+		if l, pending := f.coordinator.Counts(); len(got) != 1 || got[0] != want || l.Retried != 1 || l.Duplicated != 0 || pending != (Pending{}) {
+			t.Errorf("behind %v: first %+v, pending %+v, %+v", behind, got, pending, l)
+		}
+	}
+}
+
+func TestKeyOrderAcrossGenerators(t *testing.T) {
+	t.Parallel()
+	for apart, want := range map[time.Duration]int64{time.Millisecond / 2: 0, 2 * time.Millisecond: 1} {
+		f := twoGenerators(t)
+		f.coordinator.Ledger.config.ClockUncertainty = time.Millisecond
+		a, b := offsetHistory{f.generators[0], 0}, offsetHistory{f.generators[1], 0}
+		a.ackAll(3)
+		b.receive(2, driver.Received{Key: "k", Offset: 2})
+		f.now = f.now.Add(apart)
+		a.receive(0, driver.Received{Key: "k"})
+		a.receive(1, driver.Received{Key: "other", Offset: 1})
+		f.sync(0, false)
+		if got := f.finish().OutOfOrder; got != want {
+			t.Errorf("%v apart: %d out of order, want %d", apart, got, want)
+		}
+	}
+}
+
+// Received messages of a dead generator are expected once, whether or not it had reported their sends.
+func TestDeliveriesFromDeadSender(t *testing.T) {
+	t.Parallel()
+	f, expected := twoGenerators(t), 0
+	f.coordinator.Ledger.config.OnExpected = func(int, int, bool) { expected++ }
+	offsetHistory{f.generators[1], 1}.send(0)
+	offsetHistory{f.generators[0], 1}.receiveAll(0, 1)
+	f.syncAll(false)
+	f.coordinator.Abandon(1)
+	atDeath := expected
+	if g := f.finish().Groups[0]; atDeath != 2 || expected != 2 || g.Received != 2 || g.Unacknowledged != 2 {
+		t.Errorf("expected %d and then %d: %+v", atDeath, expected, g)
+	}
+}
+
+func TestSkippedMessagesAreNotOutstanding(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, Group{})
+	check := func(want int64) {
+		t.Helper()
+		if _, pending := s.l.Progress(); pending.Deliveries != want || s.l.Outstanding(0) != want {
+			t.Errorf("%d pending and %d outstanding, want %d", pending.Deliveries, s.l.Outstanding(0), want)
+		}
+	}
+	s.send(0, 5)
+	s.rewind(7)
+	s.send(5, 10)
+	s.get(0, 1, First) // it was in progress
+	check(3)
+	s.rewind(4)
+	check(6)
 }
 
 // busyFleet spreads each producer's messages over the queues of all generators.
@@ -468,23 +586,13 @@ func (f *busyFleet) interval(n int) (journals [][]byte) {
 			if f.skip == nil || !f.skip(p, seq) {
 				*r = driver.Received{Broker: result.Broker, Queue: result.Queue, Offset: result.Offset}
 				r.Fetch = driver.Fetch{Known: true, Previous: r.Offset - 1}
-				f.generators[q/4].recordOwn(0, r, payload.Identity{Run: 1, Producer: p, Sequence: seq, Intended: 1}, false)
+				j, sent := f.generators[q/4].Journal, f.now.UnixNano()+(seq-f.next)*9e7/int64(n)
+				j.addDelivery(j.subscribers[0], r, &payload.Identity{Run: 1, Producer: p, Sequence: seq, Intended: sent}, 0, sent+seq*7919_000%5e6)
 			}
 		}
 	}
 	f.next, f.now = f.next+int64(n), f.now.Add(100*time.Millisecond)
-	for _, l := range f.generators {
-		journals = append(journals, l.Export(false))
-	}
-	return journals
-}
-
-func (f *busyFleet) importAll(journals [][]byte) {
-	for i, journal := range journals {
-		if err := f.coordinator.Import(i, journal); err != nil {
-			f.t.Fatal(err)
-		}
-	}
+	return f.exportAll(false)
 }
 
 // Above maxLocationRate only a sample of the offsets is compared, but losses are still counted one by one. Memory does
@@ -521,15 +629,15 @@ func TestDamagedJournal(t *testing.T) {
 	h.ackAll(2)
 	h.receiveAll(0, 0)
 	h.l.RecordDelivery(0, &driver.Received{Broker: "b"})
-	journal := h.l.Export(true)
+	journal := f.export(0, true)
 	for i := range journal {
-		if err := twoGenerators(t).coordinator.Import(0, journal[:i]); err == nil {
+		if err := twoGenerators(t).tryImport(journal[:i]); err == nil {
 			t.Errorf("%d of %d bytes were accepted", i, len(journal))
 		}
 		for _, b := range []byte{0x7e, 0x7f, 0xff} {
 			damaged := slices.Clone(journal)
 			damaged[i] = b
-			_ = twoGenerators(t).coordinator.Import(0, damaged)
+			_ = twoGenerators(t).tryImport(damaged)
 		}
 	}
 }

@@ -21,7 +21,8 @@ type Journal struct {
 	subscribers []*subscriber
 	byGroup     [][]int
 	producers   []journalProducer
-	stripes     [stripeCount]journalStripe
+	stripes     []journalStripe
+	recycled    chan []stripe
 
 	mu           sync.Mutex // serializes Take and additions to brokers
 	brokers      atomic.Pointer[[]string]
@@ -52,6 +53,7 @@ type exclusion struct {
 func NewJournal(c Config) *Journal {
 	j := &Journal{config: c, producers: make([]journalProducer, len(c.Producers))}
 	j.subscribers, j.byGroup = newSubscribers(c.Groups)
+	j.stripes, j.recycled = make([]journalStripe, stripesFor(&c)), make(chan []stripe, 1)
 	j.brokers.Store(new([]string))
 	for i := range j.stripes {
 		j.stripes[i].excluded = map[exclusion]bool{}
@@ -223,7 +225,10 @@ func (j *Journal) brokerIndex(name string) int32 {
 func (j *Journal) Take(now int64, final bool) *Entries {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	out, n := &Entries{at: now, final: final, stripes: stripePool.Get().(*stripes)}, 0
+	out, n := &Entries{at: now, final: final}, 0
+	if out.reuse(j.recycled); out.stripes == nil {
+		out.stripes = make([]stripe, len(j.stripes))
+	}
 	for i := range j.stripes { // all at once, so that no queue seems to have passed a message of another stripe
 		j.stripes[i].Lock()
 	}
@@ -255,7 +260,7 @@ func (e *Entries) sampleLocations(generators int, d time.Duration) {
 	}
 	d = min(max(d, time.Second/10), time.Second) // a short burst is no high rate, and a long journal needs memory
 	e.sample = sample(bits.Len(uint(results.PerSecond(n*int64(generators), d) / maxLocationRate)))
-	for i := 0; e.sample > 0 && i < stripeCount; i++ {
+	for i := 0; e.sample > 0 && i < len(e.stripes); i++ {
 		merged := e.stripes[i].results[:0]
 		for _, r := range e.stripes[i].results {
 			if r.count == 1 && !e.sample.has(r.sequence) {

@@ -133,6 +133,7 @@ type Ledger struct {
 func New(c Config) *Ledger {
 	l := &Ledger{config: c, state: state{run: c.Run}, topics: map[string]*topicRings{}, ringShift: ringShift(c.Queues)}
 	l.generators, l.round = make([]generatorState, c.Generators), make([]*Entries, c.Generators)
+	l.held, l.workers = make([][]receipt, stripesFor(&c)), make([]worker, stripesFor(&c))
 	for i := range l.workers {
 		l.workers[i].Ledger = l
 	}

@@ -16,12 +16,12 @@ import (
 
 // oneLedger is the ledger of run 1 with one producer, and a group for each
 // subscription: g, h, i …
-func oneLedger(subscriptions ...string) *Ledger {
+func oneLedger(subscriptions ...string) *direct {
 	c := Config{Run: 1, Producers: []Producer{{Topic: "t"}}}
 	for i, tags := range subscriptions {
 		c.Groups = append(c.Groups, Group{Name: string(rune('g' + i)), Topic: "t", Tags: tags})
 	}
-	return New(c)
+	return newDirect(c)
 }
 
 // TestLedgerMemory: 200,000 messages, received out of order and up to ten thousand
@@ -35,29 +35,28 @@ func TestLedgerMemory(t *testing.T) {
 			return
 		}
 		payload.Stamp(body, payload.Identity{Run: 1, Sequence: seq})
-		if _, d := l.RecordDelivery(0, &driver.Received{Body: body, Broker: "b", Offset: seq}); d != First {
-			t.Fatalf("message %d is not new", seq)
-		}
+		l.Journal.RecordDelivery(0, &driver.Received{Body: body, Broker: "b", Offset: seq}, 0)
 	}
 	rnd := rand.New(rand.NewPCG(1, 2))
 	m := &driver.Message{}
 	var late []int64
 	for seq := range int64(n) {
 		m.Sequence = seq
-		l.RecordSend(m)
-		l.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
+		l.Journal.RecordSend(m)
+		l.Journal.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
 		if late = append(late, seq); len(late) == window {
 			rnd.Shuffle(window, func(i, j int) { late[i], late[j] = late[j], late[i] })
 			for _, s := range late {
 				receive(s)
 			}
 			late = late[:0]
+			l.sync(nil)
 		}
 	}
 	if n := l.accounts[0].locations.Len(); n != 5 {
 		t.Errorf("%d places for 5 lost messages", n)
 	}
-	got, _ := l.finish(func(int) bool { return true })
+	got := l.finish(func(int) bool { return true })
 	if got.Lost != 5 || got.Received != n-5 || got.Violations[2].Sequence != 80_077 || got.Violations[2].Offset != 80_077 {
 		t.Errorf("lost %d, received %d, violations %+v", got.Lost, got.Received, got.Violations)
 	}
@@ -73,7 +72,7 @@ func TestLocationsAreBounded(t *testing.T) {
 		l.RecordSend(m)
 		l.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
 	}
-	got, _ := l.finish(func(int) bool { return true })
+	got := l.finish(func(int) bool { return true })
 	if got.Lost != 1000 || len(got.Violations) != results.MaxViolations || l.accounts[0].locations.Len() != 100 {
 		t.Errorf("lost %d, %d named, %d places", got.Lost, len(got.Violations), l.accounts[0].locations.Len())
 	}
@@ -101,7 +100,7 @@ func TestLostOrNotReached(t *testing.T) {
 			}
 		}
 		l.RecordHandlerFailure(0, payload.Identity{Run: 1, Sequence: 300})
-		got, _ := l.finish(func(int) bool { return all })
+		got := l.finish(func(int) bool { return all })
 		if want := map[bool]int64{false: 2, true: 505}[all]; got.Lost != want || got.Left != 505-want || got.Violations[0].Sequence != 100 {
 			t.Errorf("consumed all %v: lost %d, left %d, first %+v", all, got.Lost, got.Left, got.Violations[0])
 		}
@@ -112,17 +111,17 @@ func TestLostOrNotReached(t *testing.T) {
 // others are far ahead.
 func TestPoppedIsNotPassed(t *testing.T) {
 	t.Parallel()
-	l := New(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t", InvisibleTime: time.Minute}}})
+	l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t", InvisibleTime: time.Minute}}})
 	for seq := range int64(5000) {
 		put(l, &driver.Message{Sequence: seq}, driver.Result{Broker: "b", Offset: seq})
 		if seq != 100 {
 			take(l, 0, seq, "")
 		}
 	}
-	if got, _ := l.finish(func(int) bool { return false }); got.Lost != 0 || got.Left != 1 {
+	if got := l.finish(func(int) bool { return false }); got.Lost != 0 || got.Left != 1 {
 		t.Errorf("lost %d, left %d, want 0 and 1", got.Lost, got.Left)
 	}
-	if got, _ := l.finish(consumedAll); got.Lost != 1 || got.Groups[0].Name != "g" {
+	if got := l.finish(consumedAll); got.Lost != 1 || got.Groups[0].Name != "g" {
 		t.Errorf("when it had consumed everything: lost %d of %q", got.Lost, got.Groups[0].Name)
 	}
 }
@@ -151,13 +150,13 @@ func TestReceivedBeforeAcknowledged(t *testing.T) {
 func consumedAll(int) bool { return true }
 
 // put sends a message that is stored at an offset, if the outcome says so.
-func put(l *Ledger, m *driver.Message, r driver.Result) int {
-	l.RecordSend(m)
+func put(l *direct, m *driver.Message, r driver.Result) int {
+	l.Journal.RecordSend(m)
 	return l.RecordResult(m, &r)
 }
 
-func take(l *Ledger, sub int, seq int64, tag string) Delivery {
-	return l.recordOwn(sub, &driver.Received{Topic: "t", Tag: tag, Broker: "b", Offset: seq}, payload.Identity{Run: l.run, Sequence: seq}, false)
+func take(l *direct, sub int, seq int64, tag string) delivery {
+	return l.recordOwn(sub, &driver.Received{Topic: "t", Tag: tag, Broker: "b", Offset: seq}, payload.Identity{Run: l.run, Sequence: seq})
 }
 
 // TestLedgerOfBatches: a batch stands for as many messages, each with a tag and a place of its own.
@@ -176,12 +175,12 @@ func TestLedgerOfBatches(t *testing.T) {
 	}
 	take(l, 1, 10, "a")
 	take(l, 1, 20, "a")
-	got, _ := l.finish(consumedAll)
+	got := l.finish(consumedAll)
 	got = withoutConsistency(got)
 	want := results.Ledger{Sent: 12, Acked: 6, Failed: 4, Unknown: 2, UnknownReceived: 1, Received: 8, Lost: 2, Violations: []results.Violation{
 		{Kind: results.KindLost, Group: "g", Sequence: 12, Broker: "b", Queue: 2, Offset: 102},
 		{Kind: results.KindLost, Group: "h", Sequence: 12, Broker: "b", Queue: 2, Offset: 102},
-	}, Groups: []results.GroupLedger{{Name: "g", Expected: 6, Received: 6, Lost: 1}, {Name: "h", Expected: 3, Received: 2, Lost: 1}}}
+	}, Groups: []results.GroupLedger{{Name: "g", Expected: 6, Unacknowledged: 1, Received: 6, Lost: 1}, {Name: "h", Expected: 3, Received: 2, Lost: 1}}}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
@@ -193,9 +192,8 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 	t.Parallel()
 	for _, early := range []bool{false, true} {
 		l, promised := oneLedger("*", "*"), int64(0)
-		for _, v := range l.subscribers {
-			v.onExpected = func(int, int64, bool) { promised++ }
-		}
+		l.Ledger.config.OnExpected = func(int, int, bool) { promised++ }
+		l.Journal.config = l.Ledger.config
 		messages := []*driver.Message{{Sequence: 0}, {Sequence: 1}, {Sequence: 2, Transaction: driver.TxRollback}, {Sequence: 3, Transaction: driver.TxCommit},
 			{Sequence: 4, Transaction: driver.TxUnknown, Check: driver.TxCommit}, {Sequence: 5, Transaction: driver.TxUnknown, Check: driver.TxRollback}}
 		outcomes := []driver.Outcome{driver.FlushDiskTimeout, driver.NoReply, driver.Acked, driver.Acked, driver.Acked, driver.Acked}
@@ -217,7 +215,7 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 		if !early {
 			receive()
 		}
-		got, _ := l.finish(consumedAll)
+		got := l.finish(consumedAll)
 		for _, v := range got.Violations {
 			if v.Kind != results.KindVisible || v.Sequence != 2 {
 				t.Errorf("early %v: violation %+v", early, v)
@@ -240,7 +238,7 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 func TestExpressions(t *testing.T) {
 	t.Parallel()
 	match := func(_ string, p []driver.Property) bool { return p[0].Value == "eu" }
-	l := New(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{
+	l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{
 		{Name: "open", Topic: "t", SQL: "region = 'eu'"}, {Name: "known", Topic: "t", SQL: "region = 'eu'", Match: match},
 	}})
 	for seq, region := range []string{"eu", "us", "eu", "us"} {
@@ -252,7 +250,7 @@ func TestExpressions(t *testing.T) {
 	for i, c := range []struct {
 		view int
 		seq  int64
-		want Delivery
+		want delivery
 	}{{0, 0, First}, {0, 0, Duplicated}, {1, 0, First}, {1, 1, Foreign}} {
 		if d := take(l, c.view, c.seq, ""); d != c.want {
 			t.Errorf("%d: is %d, want %d", i, d, c.want)
@@ -261,7 +259,7 @@ func TestExpressions(t *testing.T) {
 	if _, st := l.Counts(); st.Deliveries != 1 {
 		t.Errorf("%d are outstanding", st.Deliveries)
 	}
-	got, _ := l.finish(consumedAll)
+	got := l.finish(consumedAll)
 	want := []results.GroupLedger{{Name: "open", Expected: -1, Received: 1, Duplicated: 1}, {Name: "known", Expected: 2, Received: 1, Lost: 1}}
 	if d := cmp.Diff(want, got.Groups); d != "" || got.Foreign != 1 {
 		t.Errorf("%d foreign, (-want +got):\n%s", got.Foreign, d)
@@ -271,7 +269,7 @@ func TestExpressions(t *testing.T) {
 // TestBroadcast: every member is to receive every message.
 func TestBroadcast(t *testing.T) {
 	t.Parallel()
-	l := New(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "one", Topic: "t"}, {Name: "fan", Topic: "t", Members: 3}}})
+	l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "one", Topic: "t"}, {Name: "fan", Topic: "t", Members: 3}}})
 	for seq := range int64(4) {
 		if n := put(l, &driver.Message{Sequence: seq}, driver.Result{Broker: "b", Offset: seq}); n != 4 {
 			t.Errorf("expected %d times, want 4", n)
@@ -284,26 +282,30 @@ func TestBroadcast(t *testing.T) {
 		}
 	}
 	take(l, l.SubscriberOf(1, 2), 3, "")
-	got, _ := l.finish(consumedAll)
+	got := l.finish(consumedAll)
 	got = withoutConsistency(got)
 	want := []results.GroupLedger{{Name: "one", Expected: 4, Received: 4}, {Name: "fan", Expected: 12, Received: 11, Lost: 1, Duplicated: 1}}
 	if d := cmp.Diff(want, got.Groups); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if len(got.Violations) != 2 || got.Violations[0].Group != "fan/2" || got.Violations[1].Group != "fan/1" || l.subscribers[l.SubscriberOf(1, 2)].group != 1 {
+	if len(got.Violations) != 2 || got.Violations[0].Group != "fan/2" || got.Violations[1].Group != "fan/1" || l.Ledger.subscribers[l.SubscriberOf(1, 2)].group != 1 {
 		t.Errorf("named are %+v", got.Violations)
 	}
 }
 
-// TestEarly: the engine knows when a message was due, the ledger counts.
+// TestEarly: only a first delivery beyond the tolerance is early.
 func TestEarly(t *testing.T) {
 	t.Parallel()
 	l := oneLedger("*")
-	put(l, &driver.Message{}, driver.Result{Broker: "b", Offset: -1})
-	r := &driver.Received{Broker: "b", Queue: 3, Offset: 9}
-	l.recordOwn(0, r, payload.Identity{Run: 1}, false)
-	l.RecordEarly(0, payload.Identity{Run: 1}, r)
-	got, _ := l.finish(consumedAll)
+	l.Ledger.config.EarlyTolerance = time.Millisecond
+	for seq := range int64(2) {
+		put(l, &driver.Message{Sequence: seq}, driver.Result{Broker: "b", Offset: -1})
+		id := payload.Identity{Run: 1, Sequence: seq, Due: seq + 1}
+		l.recordOwn(0, &driver.Received{Broker: "b", Queue: 3, Offset: seq}, id)
+		l.RecordHandlerFailure(0, id)
+		l.recordOwn(0, &driver.Received{Broker: "b", Retry: true, Offset: seq}, id)
+	}
+	got := l.finish(consumedAll)
 	if got.Early != 1 || len(got.Violations) != 1 || got.Violations[0].Kind != results.KindEarly || got.Violations[0].Queue != 3 {
 		t.Errorf("%d early, %+v", got.Early, got.Violations)
 	}
@@ -317,7 +319,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	for range producers {
 		c.Producers = append(c.Producers, Producer{Topic: "t"})
 	}
-	l := New(c)
+	l := newDirect(c)
 	path := filepath.Join(t.TempDir(), results.LedgerFile)
 	var working, watching sync.WaitGroup
 	for p := range producers {
@@ -334,10 +336,10 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 				id := payload.Identity{Run: 1, Producer: p, Sequence: seq}
 				for sub := range 2 {
 					r := &driver.Received{Broker: "b", Queue: int32(seq % 4), Offset: seq/4*producers + int64(p)}
-					l.recordOwn(sub, r, id, false)
+					l.recordOwn(sub, r, id)
 					if seq%100 == 7 {
 						l.RecordHandlerFailure(sub, id)
-						l.recordOwn(sub, &driver.Received{Broker: "b", Retry: true, Offset: int64(p)<<20 + seq}, id, false)
+						l.recordOwn(sub, &driver.Received{Broker: "b", Retry: true, Offset: int64(p)<<20 + seq}, id)
 					}
 				}
 			}
@@ -365,7 +367,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	working.Wait()
 	close(over)
 	watching.Wait()
-	got, _ := l.finish(consumedAll)
+	got := l.finish(consumedAll)
 	want := results.Ledger{Sent: producers * each, Acked: producers * each, Received: 2 * producers * each, Retried: 2 * producers * each / 100, Violations: []results.Violation{}}
 	want.OffsetMismatches, want.OffsetConflicts, want.SkippedOffsets, want.OffsetsCompared = new(int64), new(int64), new(int64), want.Received
 	got.Groups = nil
@@ -377,7 +379,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, _ := s.summarizeAsSaved()
+	again := s.summarizeAsSaved()
 	again.Groups = nil
 	if d := cmp.Diff(want, again); d != "" || !s.savedAt.Equal(time.Unix(1_800_000_000, 0)) {
 		t.Errorf("as of %v (-want +read back):\n%s", s.savedAt, d)
@@ -386,7 +388,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 
 func TestFindsPlantedAnomalies(t *testing.T) {
 	t.Parallel()
-	l := New(Config{Run: 9, Ordered: true, Groups: []Group{{Name: "reader", Topic: "orders"}}, Producers: []Producer{{Topic: "orders"}, {Topic: "orders"}}})
+	l := newDirect(Config{Run: 9, Ordered: true, Groups: []Group{{Name: "reader", Topic: "orders"}}, Producers: []Producer{{Topic: "orders"}, {Topic: "orders"}}})
 	body := func(seq int64) []byte {
 		b := make([]byte, 100)
 		payload.Stamp(b, payload.Identity{Run: 9, Producer: 1, Sequence: seq})

@@ -15,7 +15,7 @@ import (
 
 // offsetHistory tells a ledger about messages of one producer in queue 0 of broker "b".
 type offsetHistory struct {
-	l        *Ledger
+	l        *direct
 	producer int
 }
 
@@ -92,7 +92,7 @@ func withoutConsistency(l results.Ledger) results.Ledger {
 }
 
 // reloaded returns the state of a closed ledger as it is read from its file.
-func reloaded(t *testing.T, l *Ledger) *state {
+func reloaded(t *testing.T, l *direct) *state {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), results.LedgerFile)
 	if err := l.Save(path, time.Unix(1, 0)); err != nil {
@@ -125,10 +125,10 @@ func checkOffsetCases(t *testing.T, cases []offsetCase) {
 	t.Helper()
 	for _, c := range cases {
 		c.group.Name, c.group.Topic = "g", "t"
-		l := New(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{c.group}, Queues: ringBudget})
+		l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{c.group}, Queues: ringBudget})
 		c.history(offsetHistory{l: l})
-		live, _ := l.finish(func(int) bool { return !c.unfinished })
-		saved, _ := reloaded(t, l).summarizeAsSaved()
+		live := l.finish(func(int) bool { return !c.unfinished })
+		saved := reloaded(t, l).summarizeAsSaved()
 		if got, again := consistencyOf(&live), consistencyOf(&saved); got != c.want || again != c.want || !slices.Equal(live.Violations, saved.Violations) {
 			t.Errorf("%s: %q, from the file %q, want %q", c.name, got, again, c.want)
 		}
@@ -231,8 +231,8 @@ func TestRewindForwardOverMessagesWithoutOffset(t *testing.T) {
 	h.receiveAt(0, 0)
 	h.rewind(1, 4)
 	h.receiveAt(5, 4)
-	if got, rest := h.l.finish(consumedAll); got.Lost != 1 || rest.Skipped != 3 {
-		t.Errorf("%d lost and %d left out, want 1 and 3", got.Lost, rest.Skipped)
+	if got := h.l.finish(consumedAll); got.Lost != 1 || got.Groups[0].Skipped != 3 {
+		t.Errorf("%d lost and %d left out, want 1 and 3", got.Lost, got.Groups[0].Skipped)
 	}
 }
 
@@ -253,7 +253,7 @@ func TestConsistencyAcrossGenerators(t *testing.T) {
 	stored[0].AddRange(0, 5) // 5 has disappeared
 	stored[1].AddRange(0, 2)
 	f.coordinator.RecordReadBack(stored[:])
-	got, _ := f.coordinator.finish(consumedAll)
+	got := f.coordinator.finish(consumedAll)
 	if want := "1 1 1 - 1 offsetConflicts@3 offsetMismatches@6 disappeared@5 skippedOffsets@2"; consistencyOf(&got) != want {
 		t.Errorf("%q, want %q", consistencyOf(&got), want)
 	}
@@ -268,7 +268,7 @@ func TestFilteredMessagesDoNotDisappear(t *testing.T) {
 	}
 	take(l, 0, 0, "a")
 	l.RecordReadBack(make([]SequenceSet, 1))
-	if got, _ := l.finish(consumedAll); consistencyOf(&got) != "0 0 - - 1 disappeared@0" {
+	if got := l.finish(consumedAll); consistencyOf(&got) != "0 0 - - 1 disappeared@0" {
 		t.Errorf("%q, want only the first message to have disappeared", consistencyOf(&got))
 	}
 }
@@ -278,21 +278,26 @@ func TestFilteredMessagesDoNotDisappear(t *testing.T) {
 func TestOffsetChecksDoNotAllocate(t *testing.T) {
 	l := oneLedger("*")
 	var m driver.Message
-	r, result := driver.Received{Broker: "b"}, driver.Result{Broker: "b"}
+	r, result := driver.Received{Broker: "b", Body: make([]byte, payload.IdentitySize)}, driver.Result{Broker: "b"}
 	hundred := func() {
 		for range 100 {
 			r.Fetch = driver.Fetch{Known: true, Previous: m.Sequence - 1}
 			r.Offset, result.Offset = m.Sequence, m.Sequence
-			l.RecordSend(&m)
-			l.recordOwn(0, &r, payload.Identity{Run: 1, Sequence: m.Sequence}, false)
-			l.RecordResult(&m, &result)
+			l.Journal.RecordSend(&m)
+			payload.Stamp(r.Body, payload.Identity{Run: 1, Sequence: m.Sequence})
+			l.Journal.RecordDelivery(0, &r, m.Sequence^1)
+			if m.Sequence%100 == 50 {
+				l.sync(nil)
+			}
+			l.Journal.RecordResult(&m, &result)
 			m.Sequence++
 		}
+		l.sync(nil)
 	}
-	if n := testing.AllocsPerRun(1000, hundred); n != 0 {
+	if n := testing.AllocsPerRun(1000, hundred); n > 2 { // the Entries of each round
 		t.Errorf("%v allocations for 100 messages", n)
 	}
-	if a := l.accounts[0]; a.offsetsCompared != m.Sequence || a.subs[0].early.Len() != 0 {
-		t.Errorf("%d of %d compared, %d places kept", a.offsetsCompared, m.Sequence, a.subs[0].early.Len())
+	if a := l.accounts[0]; a.offsetsCompared != m.Sequence || len(a.subs[0].early) != 0 {
+		t.Errorf("%d of %d compared, %d places kept", a.offsetsCompared, m.Sequence, len(a.subs[0].early))
 	}
 }

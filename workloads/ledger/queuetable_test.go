@@ -28,7 +28,7 @@ func TestQueueTableGrows(t *testing.T) {
 func TestViolationNamesTopicOfCount(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ topic, queue int }{{0, 0}, {workloads.MaxQueues - 1, 0}, {1, workloads.MaxQueues/2 - 1}} {
-		l := New(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t"}}})
+		l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t"}}})
 		m := &driver.Message{}
 		l.RecordSend(m)
 		l.RecordResult(m, &driver.Result{Broker: "b", Queue: QueueID(c.topic, int32(c.queue)), Offset: 7})

@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -15,14 +14,14 @@ import (
 // fixture is a ledger with a clock, driven by the lines of a table.
 type fixture struct {
 	t   *testing.T
-	l   *Ledger
+	l   *direct
 	now time.Time
 	// where messages are: sequence i of producer 0 is at offset i of queue 0
 }
 
 func newFixture(t *testing.T, g Group) *fixture {
 	g.Name, g.Topic = "g", "t"
-	return &fixture{t, New(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{g}}), time.Unix(1_000_000, 0)}
+	return &fixture{t, newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{g}}), time.Unix(1_000_000, 0)}
 }
 
 func (s *fixture) send(from, to int64) {
@@ -49,7 +48,7 @@ func (s *fixture) at(seq int64) (payload.Identity, *driver.Received) {
 }
 
 // get receives from ≤ sequence < to, and expects what they are.
-func (s *fixture) get(from, to int64, want Delivery) {
+func (s *fixture) get(from, to int64, want delivery) {
 	s.t.Helper()
 	for seq := from; seq < to; seq++ {
 		_, r := s.at(seq)
@@ -60,7 +59,7 @@ func (s *fixture) get(from, to int64, want Delivery) {
 }
 
 // retry receives one from a place in the retry topic.
-func (s *fixture) retry(seq, offset int64, want Delivery) {
+func (s *fixture) retry(seq, offset int64, want delivery) {
 	s.t.Helper()
 	_, r := s.at(seq)
 	r.Retry, r.Attempt, r.Offset = true, 1, offset
@@ -145,7 +144,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.get(0, 99, First)
 			_, r := s.at(99)
 			s.l.RecordDeadLetter(0, r)
-		}, counts{Received: 99, Dead: 1}},
+		}, counts{Received: 99, Dead: 1, Skipped: 1}},
 		{"a failed message comes from its place after a restart, and then as a retry", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
@@ -346,9 +345,10 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.send(0, 100)
 			c.run(s)
 			path := t.TempDir() + "/ledger.bin"
-			got, rest := s.l.finish(func(int) bool { return true })
+			got := s.l.finish(func(int) bool { return true })
 			g := got.Groups[0]
-			f := counts{g.Received, g.Lost, g.Duplicated, g.Retried, g.Replayed, g.Redelivered, g.NotReplayed, g.Dead, g.Left, rest.Skipped}
+			f := counts{g.Received, g.Lost, g.Duplicated, g.Retried, g.Replayed, g.Redelivered, g.NotReplayed, g.Dead, g.Left, g.Skipped}
+			checkBalance(t, got)
 			if f != c.want {
 				t.Errorf("got  %+v\nwant %+v", f, c.want)
 			}
@@ -360,9 +360,9 @@ func TestRepeatedDeliveries(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			again, restAgain := state.summarizeAsSaved()
-			if d := cmp.Diff(got, again); d != "" || rest != restAgain {
-				t.Errorf("read back (-before +after):\n%s%+v, %+v", d, rest, restAgain)
+			again := state.summarizeAsSaved()
+			if d := cmp.Diff(got, again); d != "" {
+				t.Errorf("read back (-before +after):\n%s", d)
 			}
 		})
 	}
@@ -391,7 +391,7 @@ func TestRedeliveryWithoutOffsets(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, Group{})
 	s.send(0, 3)
-	get := func(seq int64, want Delivery) {
+	get := func(seq int64, want delivery) {
 		t.Helper()
 		_, r := s.at(seq)
 		r.Offset = -1
@@ -419,7 +419,7 @@ func TestMissingReplay(t *testing.T) {
 		s.get(0, 100, First)
 		s.rewind(0)
 		s.get(0, 10, Replayed)
-		got, _ := s.l.finish(func(int) bool { return all })
+		got := s.l.finish(func(int) bool { return all })
 		if got.NotReplayed != want[0] || got.NotReached != want[1] || got.Groups[0].NotReached != want[1] {
 			t.Errorf("consumed all %v: not replayed %d, not reached %d, want %v", all, got.NotReplayed, got.NotReached, want)
 		}
@@ -438,11 +438,11 @@ func TestRewindsAndEventsAreBounded(t *testing.T) {
 		s.get(i%2, 100, Replayed) // what one leaves out the next brings
 		s.pass(time.Minute)
 	}
-	got, _ := s.l.finish(func(int) bool { return true })
+	got := s.l.finish(func(int) bool { return true })
 	if got.Replayed != 50*100-25 || got.NotReplayed != 1 || got.Duplicated != 0 {
 		t.Errorf("replayed %d, not %d, duplicated %d", got.Replayed, got.NotReplayed, got.Duplicated)
 	}
-	q := s.l.subscribers[0].queues[0]
+	q := s.l.Ledger.subscribers[0].queues[0]
 	if len(q.rewinds) != maxRewinds || len(q.windows) != MaxEvents {
 		t.Errorf("%d rewinds and %d windows are kept", len(q.rewinds), len(q.windows))
 	}
@@ -482,12 +482,12 @@ func TestOrder(t *testing.T) {
 		"lives end":      {Producer{Topic: "t", MessagesPerKey: 3}, "*", 1, []got{{0, "a", 0, false}, {2, "a", 0, false}, {1, "a", 0, true}, {3, "b", 0, false}}},
 		"part of a life": {Producer{Topic: "t", MessagesPerKey: 3, Steps: []string{"x", "y", "z"}}, "x || z", 0, []got{{0, "a", 0, false}, {2, "a", 0, false}}},
 	} {
-		l := New(Config{Run: 1, Producers: []Producer{c.producer}, Groups: []Group{{Name: "g", Topic: "t", Tags: c.tags}}, Ordered: true})
+		l := newDirect(Config{Run: 1, Producers: []Producer{c.producer}, Groups: []Group{{Name: "g", Topic: "t", Tags: c.tags}}, Ordered: true})
 		l.accounts[0].recordSend(0, 10)
 		for i, m := range c.in {
 			before, _ := l.Counts()
 			r := &driver.Received{Key: m.key, Tag: "x", Broker: "b", Queue: m.queue, Offset: int64(i)}
-			l.recordOwn(0, r, payload.Identity{Run: 1, Sequence: m.seq}, false)
+			l.recordOwn(0, r, payload.Identity{Run: 1, Sequence: m.seq})
 			after, _ := l.Counts()
 			if out := after.OutOfOrder > before.OutOfOrder; out != m.outOfOrder {
 				t.Errorf("%s: message %d (%+v) is out of order: %v", name, i, m, out)
@@ -506,16 +506,13 @@ func TestKeysWithoutEndAreBounded(t *testing.T) {
 	const limit = 1000
 	o := newKeyOrder(0)
 	o.limit = limit
-	var r driver.Received
 	for seq := range int64(3 * limit) {
-		r.Key = fmt.Sprint(seq)
-		o.check(seq, &r)
+		o.check(&receipt{flags: hasKey, key: seq, sequence: seq}, 0)
 	}
 	if n := len(o.young) + len(o.old); n > 2*limit {
 		t.Errorf("%d keys are remembered", n)
 	}
-	r.Key = fmt.Sprint(3*limit - limit/2)
-	if o.check(5, &r) {
+	if o.check(&receipt{flags: hasKey, key: 3*limit - limit/2, sequence: 5}, 0) {
 		t.Error("a message out of order was not found")
 	}
 }

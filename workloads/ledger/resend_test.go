@@ -29,10 +29,6 @@ func TestResendsExplainCopies(t *testing.T) {
 		"on both, and a duplicate": {2, 1, []delivery{{0, 0}, {1, 1}, {1, 2}}, 1, 1},
 	} {
 		f := newFleet(t, Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t"}}}, c.shards)
-		if c.shards == 1 {
-			f.coordinator = oneLedger("*")
-			f.generators[0] = f.coordinator
-		}
 		shards := f.generators
 		m := &driver.Message{Topic: "t"}
 		shards[0].RecordSend(m)
@@ -40,14 +36,12 @@ func TestResendsExplainCopies(t *testing.T) {
 			shards[0].RecordResend(m)
 		}
 		for _, d := range c.deliveries { // before the result of the last attempt
-			shards[d.shard].recordOwn(0, &driver.Received{Topic: "t", Broker: "b", Offset: d.offset}, payload.Identity{Run: 1}, false)
+			shards[d.shard].recordOwn(0, &driver.Received{Topic: "t", Broker: "b", Offset: d.offset}, payload.Identity{Run: 1})
 		}
 		shards[0].RecordResult(m, &driver.Result{Offset: -1})
-		if c.shards > 1 {
-			f.syncAll(true)
-		}
+		f.syncAll(true)
 		f.coordinator.finish(consumedAll)
-		got, _ := reloaded(t, f.coordinator).summarizeAsSaved()
+		got := reloaded(t, f.coordinator).summarizeAsSaved()
 		if got.Sent != 1 || got.Received != 1 || got.Resent != int64(c.resends) || got.Copies != c.copies ||
 			got.Duplicated != c.duplicated || got.Groups[0].Copies != c.copies || (len(got.Violations) > 0) != (c.duplicated > 0) {
 			t.Errorf("%s: want %d copies and %d duplicated: %+v", name, c.copies, c.duplicated, got)

@@ -27,7 +27,7 @@ const (
 type simulation struct {
 	t      *testing.T
 	rnd    *rand.Rand
-	l      *Ledger
+	l      *direct
 	now    time.Time
 	step   int
 	next   [storyProducers]int64
@@ -75,7 +75,7 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 		c.Groups = append(c.Groups, Group{Name: fmt.Sprint("g", g), Topic: "t"})
 		s.groups[g] = &simGroup{index: g, seen: map[payload.Identity]bool{}, left: map[payload.Identity]bool{}}
 	}
-	s.l = New(c)
+	s.l = newDirect(c)
 	return s
 }
 
@@ -109,7 +109,7 @@ func (s *simulation) deliver(g *simGroup, q, offset int, planted bool) {
 		return
 	}
 	r := &driver.Received{Topic: "t", Broker: at.Broker, Queue: at.ID, Offset: int64(offset)}
-	d := s.l.recordOwn(g.index, r, m.Identity, false)
+	d := s.l.recordOwn(g.index, r, m.Identity)
 	place := payload.Identity{Run: uint64(q), Sequence: int64(offset), Hidden: true} // apart from those of messages
 	switch first := !g.seen[m.Identity]; {
 	case first:
@@ -125,7 +125,7 @@ func (s *simulation) deliver(g *simGroup, q, offset int, planted bool) {
 	g.seen[m.Identity], g.seen[place] = true, true
 }
 
-func (s *simulation) expect(g *simGroup, q, offset int, got Delivery, want ...Delivery) {
+func (s *simulation) expect(g *simGroup, q, offset int, got delivery, want ...delivery) {
 	s.t.Helper()
 	if !slices.Contains(want, got) {
 		s.t.Errorf("step %d, group %d, queue %d: message %d (%+v) is %d, want %v", s.step, g.index, q, offset, s.log[q][offset], got, want)
@@ -202,7 +202,7 @@ func (s *simulation) plant(g *simGroup, q, offset int) {
 		s.l.RecordHandlerFailure(g.index, id)
 		r := &driver.Received{Topic: "t", Broker: "b0", Retry: true, Attempt: 1, Offset: g.retry}
 		g.retry++
-		s.expect(g, q, offset, s.l.recordOwn(g.index, r, id, false), Retried)
+		s.expect(g, q, offset, s.l.recordOwn(g.index, r, id), Retried)
 		g.want.Retried++
 	}
 }
@@ -310,7 +310,7 @@ func TestSimulatedRun(t *testing.T) {
 func (s *simulation) end() {
 	for s.read() {
 	}
-	got, _ := s.l.finish(consumedAll)
+	got := s.l.finish(consumedAll)
 	for i, g := range s.groups {
 		have, want := got.Groups[i], g.want
 		want.Name, want.Expected, want.Lost = have.Name, s.acked, s.gone+int64(len(g.left))
@@ -358,7 +358,7 @@ func TestRewindDuringDeliveries(t *testing.T) {
 			for !until() {
 				if seq := next.Add(1) - 1; seq < n {
 					id, r := s.at(seq)
-					s.l.recordOwn(0, r, id, false)
+					s.l.recordOwn(0, r, id)
 				}
 			}
 		}
@@ -377,7 +377,7 @@ func TestRewindDuringDeliveries(t *testing.T) {
 			working.Go(func() { read(func() bool { return next.Load() >= n }) })
 		}
 		working.Wait()
-		got, _ := s.l.finish(consumedAll)
+		got := s.l.finish(consumedAll)
 		if got.Received != n || got.Lost+got.Duplicated+got.NotReplayed != 0 || duplicates() != 0 {
 			t.Fatalf("%+v", got)
 		}

@@ -6,16 +6,11 @@ import (
 	"rmqbench/results"
 )
 
-// remainder has the counts that results.Ledger has no field for.
-type remainder struct {
-	InFlight int64 // sent without a result; counted as unknown
-}
-
 // summarize computes the result. A message is lost if it was acknowledged and never received, or failed by the handler
 // and neither retried nor dead, provided that its subscriber had consumed everything or was well past it in its queue.
 // Otherwise it counts as not reached. consumed reports whether a subscriber had consumed everything. Nothing is
 // lost if part of a journal is missing, because its generator may have received any message.
-func (s *state) summarize(consumed func(sub int) bool) (results.Ledger, remainder) {
+func (s *state) summarize(consumed func(sub int) bool) results.Ledger {
 	f := newSummarizer(s, consumed)
 	f.countUnclaimed()
 	for _, a := range s.accounts {
@@ -25,11 +20,11 @@ func (s *state) summarize(consumed func(sub int) bool) (results.Ledger, remainde
 		f.addQueues(i, v)
 	}
 	f.finish()
-	return f.out, f.rest
+	return f.out
 }
 
 // summarizeAsSaved is summarize with each subscriber's consumedAll.
-func (s *state) summarizeAsSaved() (results.Ledger, remainder) {
+func (s *state) summarizeAsSaved() results.Ledger {
 	return s.summarize(func(sub int) bool { return s.subscribers[sub].consumedAll })
 }
 
@@ -43,7 +38,6 @@ type summarizer struct {
 	unclaimed []int64
 
 	out             results.Ledger
-	rest            remainder
 	violationCounts kindCounts
 
 	conflicts                 map[topicQueue]*SequenceSet
@@ -130,7 +124,9 @@ func (f *summarizer) addAccount(a *account) {
 	f.out.OffsetsCompared += a.offsetsCompared
 	f.mismatches += a.mismatched.Len()
 	f.disappeared += a.disappeared.Len()
-	f.rest.InFlight += a.inFlight()
+	if !f.s.interim {
+		f.out.Unknown += max(0, a.inFlight()) // more results than sends must remain visible as an imbalance
+	}
 	for k := range a.subs {
 		f.addSubscription(a, &a.subs[k])
 	}
@@ -281,7 +277,6 @@ func (r *rewind) highestReplayed() int64 {
 }
 
 func (f *summarizer) finish() {
-	f.out.Unknown += f.rest.InFlight
 	f.countConsistency()
 	splitQueueIDs(f.out.Violations)
 	for i := range f.out.Groups {
@@ -375,21 +370,19 @@ func (l *Ledger) Interim() (results.Ledger, error) {
 		return results.Ledger{}, err
 	}
 	s.interim = true
-	out, rest := s.summarize(func(int) bool { return false })
-	out.Unknown -= rest.InFlight
-	return out, nil
+	return s.summarize(func(int) bool { return false }), nil
 }
 
 // Finish returns the final result; see state.summarize for what counts as lost. consumedAll says for each
 // group whether it had consumed everything. More entries may be imported afterwards.
 func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
-	out, _ := l.finish(func(sub int) bool { return consumedAll[l.subscribers[sub].group] })
+	out := l.finish(func(sub int) bool { return consumedAll[l.subscribers[sub].group] })
 	l.markUnordered(out.Groups)
 	return out
 }
 
 // finish is Finish with consumedAll given by subscriber.
-func (l *Ledger) finish(consumedAll func(sub int) bool) (results.Ledger, remainder) {
+func (l *Ledger) finish(consumedAll func(sub int) bool) results.Ledger {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 	l.applyRound(true)

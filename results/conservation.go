@@ -1,0 +1,151 @@
+package results
+
+import (
+	"slices"
+
+	"rmqbench/results/i18n"
+)
+
+// Imbalances checks the conservation laws of docs/results.md, which hold whatever the target does. It returns one message
+// for each broken law, about the first place where it is broken. Any message means a defect in rmqbench.
+//
+// The laws apply to a run as the engine finished it, and not to one that was recovered or pooled. After a generator has
+// died, its sends in flight have no outcome and its last outcomes are only in the ledger. The outcomes in the phases are
+// then compared neither with the ledger nor with what was planned.
+func (r *Run) Imbalances() []i18n.Message {
+	b := balance{complete: !slices.ContainsFunc(r.Generators, func(g GeneratorShare) bool { return g.Usage == nil })}
+	b.checkLedger(&r.Ledger)
+	b.checkPhasesAgainstLedger(r)
+	for i := range r.Phases {
+		p := &r.Phases[i]
+		for o := range p.allOperations {
+			b.checkOperation(p, o)
+			if o.Group == "" && o.Broker == "" {
+				b.checkParts(p, o)
+			}
+		}
+	}
+	return b.broken
+}
+
+type balance struct {
+	complete bool // no generator died
+	broken   []i18n.Message
+}
+
+func (b *balance) report(m i18n.Message) {
+	if !slices.ContainsFunc(b.broken, func(o i18n.Message) bool { return o.Code == m.Code }) {
+		b.broken = append(b.broken, m)
+	}
+}
+
+func (b *balance) checkLedger(l *Ledger) {
+	if n := l.Acked + l.Failed + l.Unknown + l.RolledBack; n != l.Sent {
+		b.report(i18n.Coded("imbalance.sent", "the ledger has %d sent messages, but %d outcomes", l.Sent, n))
+	}
+	sums, totals := map[string]int64{}, l.counts()
+	for _, g := range l.Groups {
+		if in, out := g.Expected+g.Unacknowledged+g.Unretried, g.Received+g.Lost+g.Left+g.Skipped; g.Expected >= 0 && in != out {
+			b.report(i18n.Coded("imbalance.group",
+				"consumer group %s has %d messages to account for, but %d were received, lost, left or skipped", g.Name, in, out))
+		}
+		for name, n := range g.counts() {
+			sums[name] += n
+		}
+	}
+	for _, name := range sortedKeys(new(GroupLedger).counts()) {
+		if sums[name] != totals[name] {
+			b.report(i18n.Coded("imbalance.ledgerGroups", "%s is %d in the ledger, but %d over its groups", name, totals[name], sums[name]))
+		}
+	}
+}
+
+func (b *balance) checkPhasesAgainstLedger(r *Run) {
+	received, outcomes := map[string]int64{}, map[string]int64{}
+	for _, p := range r.Phases {
+		for _, o := range p.Operations {
+			if o.Name == OpReceive {
+				received[o.Group] += o.Count
+			} else if o.Name == OpSend && o.Group == "" {
+				outcomes["acked+rolledBack"] += o.Count
+				for kind, n := range o.Errors {
+					outcomes[string(OutcomeOf(kind))] += n
+				}
+			}
+		}
+	}
+	l := &r.Ledger
+	checkReceived := func(name string, inLedger, inPhases int64) {
+		if inLedger != inPhases {
+			b.report(i18n.Coded("imbalance.received", "%s is %d in the ledger, but the phases have %d first deliveries", name, inLedger, inPhases))
+		}
+	}
+	checkReceived("received", l.Received, received[""])
+	for _, g := range l.Groups {
+		if len(l.Groups) > 1 { // a single group has no operations of its own
+			checkReceived(g.Name+".received", g.Received, received[g.Name])
+		}
+	}
+	want := map[string]int64{"acked+rolledBack": l.Acked + l.RolledBack, string(OutcomeFailed): l.Failed, string(OutcomeUnknown): l.Unknown}
+	for _, name := range sortedKeys(want) {
+		if b.complete && want[name] != outcomes[name] {
+			b.report(i18n.Coded("imbalance.outcomes", "%s is %d in the ledger, but the phases have %d such sends", name, want[name], outcomes[name]))
+		}
+	}
+}
+
+func (b *balance) checkOperation(p *Phase, o *Operation) {
+	switch o.Name {
+	case OpSend:
+		if n := o.Count + o.Failures(); b.complete && n != o.Planned {
+			b.report(i18n.Coded("imbalance.planned", "%s is %d, but %d messages have an outcome", o.countName(p, "planned"), o.Planned, n))
+		}
+	case OpReceive:
+		n := o.Latency.Count + o.NegativeTime
+		for delayed := range p.allOperations {
+			if delayed.Name == OpDelivery && delayed.Group == o.Group && delayed.Broker == o.Broker {
+				n += max(delayed.Count, delayed.Latency.Count) // Count also has those that came before they were due
+			}
+		}
+		if n != o.Count {
+			b.report(i18n.Coded("imbalance.histograms", "%s is %d, but %d latencies were recorded", o.countName(p, "count"), o.Count, n))
+		}
+	}
+}
+
+// checkParts checks that the groups, and likewise the brokers, add up to an operation of the whole phase.
+func (b *balance) checkParts(p *Phase, total *Operation) {
+	groups, brokers, want := map[string]int64{}, map[string]int64{}, total.counts()
+	for o := range p.allOperations {
+		if o.Name != total.Name || o == total {
+			continue
+		}
+		sums := groups
+		if o.Broker != "" {
+			sums = brokers
+		}
+		for name, n := range o.counts() {
+			sums[name] += n
+		}
+	}
+	for _, name := range sortedKeys(want) {
+		if len(groups) > 0 && groups[name] != want[name] {
+			b.report(i18n.Coded("imbalance.groups", "%s is %d, but %d over the groups", total.countName(p, name), want[name], groups[name]))
+		}
+		if name != "planned" && brokers[name] != want[name] { // nothing is planned for a particular broker
+			b.report(i18n.Coded("imbalance.brokers", "%s is %d, but %d over the brokers", total.countName(p, name), want[name], brokers[name]))
+		}
+	}
+}
+
+// counts returns the additive values of an operation by their names in JSON.
+func (o *Operation) counts() map[string]int64 {
+	return map[string]int64{
+		"planned": o.Planned, "count": o.Count, "errors": o.Failures(), "completed": o.Completed, "bytes": o.Bytes,
+		"completedBytes": o.CompletedBytes, "sends": o.Sends, "latency.count": o.Latency.Count, "negativeTime": o.NegativeTime,
+	}
+}
+
+func (o *Operation) countName(p *Phase, count string) string {
+	return o.Metric(p, count, 0, "", Neither).Name
+}
