@@ -216,7 +216,9 @@ type Phase struct {
 	// Brokers has the operations of each broker, over all groups. Planned is what was sent to the broker, and 0
 	// (not known) for deliveries. They have no ServiceTime and ErrorLatency.
 	Brokers []Operation `json:"brokers,omitempty"`
-	CatchUp *CatchUp    `json:"catchUp,omitempty"` // when consumers began the phase with a backlog
+	// Backlog counts the deliveries that were acknowledged, due and not received when the phase began.
+	Backlog int64    `json:"backlog,omitempty"`
+	CatchUp *CatchUp `json:"catchUp,omitempty"` // when consumers began the phase with a backlog
 }
 
 // Operations yields each operation of the run with its phase.
@@ -235,7 +237,7 @@ type CatchUp struct {
 	Backlog  int64   `json:"backlog"`  // acknowledged, due and not received, at the start of the phase
 	Millis   int64   `json:"millis"`   // until consumers had caught up; -1: not within the phase
 	Received int64   `json:"received"` // first deliveries meanwhile
-	Rate     float64 `json:"rate"`     // of those, per second
+	Rate     float64 `json:"rate"`     // of those, per second in which consumers with a backlog had members and were not paused
 }
 
 // Names of operations.

@@ -32,6 +32,10 @@ var importRules = []struct{ from, to string }{
 	{"workloads", "workloads/library profiles/faults profiles/strictyaml results"},
 	{"workloads/driver/wire", "workloads workloads/driver workloads/driver/rocketmq " + clientPackages},
 	{"workloads/driver/...", "workloads workloads/driver workloads/driver/rocketmq workloads/driver/grpcapi workloads/driver/peer"},
+	{"workloads/judge", "workloads workloads/arrival workloads/driver workloads/load/sysmon results"},
+	{"workloads/load/internal/generator", "workloads/load/internal/clock workloads/load/internal/failover workloads/load/sysmon " +
+		"workloads/arrival profiles " + observationPackages + enginePackages},
+	{"workloads/load/internal/accounting", observationPackages + "workloads/judge workloads workloads/driver results"},
 	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger profiles profiles/faults " + enginePackages},
 	{"workloads/runner", "workloads/... profiles/... results/... refbroker/filter"},
 	{"workloads/capacity", "workloads/... profiles results"},
@@ -61,6 +65,8 @@ var importRules = []struct{ from, to string }{
 
 const (
 	simulator = "refbroker/internal/sim/..." // which no other package may import
+
+	observationPackages = "workloads/ledger workloads/load/internal/layout workloads/load/internal/observation workloads/load/internal/recorder "
 
 	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting"
 	enginePackages = "workloads workloads/driver workloads/payload workloads/internal/... results"

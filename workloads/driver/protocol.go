@@ -30,6 +30,14 @@ const (
 	OpEndTransaction Op = "end transaction"
 )
 
+// Requests whose errors the engine counts itself. Drivers do not report them.
+const (
+	OpSend        Op = "send"
+	OpRetriedSend Op = "send, retried by the client"
+	OpQueryLag    Op = "query lag"
+	OpDeadLetters Op = "read dead letters"
+)
+
 // ClientError is a request of a client that failed. The client retries it or goes on without it.
 type ClientError struct {
 	Op   Op

@@ -1,7 +1,8 @@
-// Package judge evaluates a run against the thresholds of its workload. It is a pure function of the plan, the
-// run's summary and its histograms, so the result is the same at the end of a run and in a capacity search.
+// Package judge evaluates a run against the thresholds of its workload, and says whether it is valid as a measurement.
+// It is a pure function of what it is given, and knows nothing of how that was measured.
 //
-// Per-window thresholds are evaluated by package load during the run, because windows are not stored.
+// A Case is a run's summary with its histograms, so a threshold has the same result at the end of a run and in a capacity
+// search. A Judge also follows the run while it is in progress.
 package judge
 
 import (
@@ -115,7 +116,7 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 	group := GroupName(c.Plan, t.Op, t.Group)
 	log := t.Op
 	if t.ServiceTime {
-		log = map[string]string{results.OpSend: results.LogSendService, results.OpReply: results.LogReplyService}[t.Op]
+		log = serviceLogs[t.Op]
 	}
 	s := &Sum{Times: c.Samples(log, group, t.Broker, func(phase string) bool { return c.appliesTo(phase, t.Phase) })}
 	for i := range c.Run.Phases {

@@ -7,19 +7,21 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/load/internal/recorder"
 )
 
 // SleepLateness sleeps n times for d as pacers do, on a thread of its own. It returns how
 // late it woke up, in microseconds.
 func SleepLateness(n int, d time.Duration) *hdrhistogram.Histogram {
-	var clock preciseClock
-	defer clock.pin()()
+	var precise clock.Precise
+	defer precise.Pin()()
 	late := results.NewHistogram()
 	for range n {
 		at := time.Now().Add(d)
 		for time.Now().Before(at) { // a signal may end a sleep early
-			clock.SleepUntil(at, nil)
+			precise.SleepUntil(at, nil)
 		}
 		_ = late.RecordValue(max(0, time.Since(at).Microseconds())) // cannot fail: no sleep takes an hour
 	}
@@ -34,13 +36,14 @@ func RecordNanos(n int) float64 {
 	pacer, sender, receiver := rec.PacerLane(0), rec.Lane(0, 0), rec.Lane(0, 1)
 	begin := time.Now()
 	m := driver.Message{Body: make([]byte, 1024), Intended: begin, Called: begin}
-	r, received := driver.Result{Broker: "broker-a"}, driver.Received{Broker: "broker-a", Body: m.Body}
+	r, received := driver.Result{Broker: "broker-a"}, ledger.FirstDelivery{Broker: "broker-a", Bytes: len(m.Body)}
 	record := func(n int) {
 		for i := range n {
 			d := time.Duration(i%spread) * 7 * time.Microsecond
 			pacer.RecordLateness(0, d, 1)
 			sender.RecordResult(&m, &r, begin.Add(d), m.Phase)
-			receiver.RecordReceive(0, 0, &received, d)
+			received.Latency = d
+			receiver.RecordDelivery(0, 0, &received)
 		}
 	}
 	record(spread) // allocates the histograms

@@ -3,7 +3,6 @@ package load
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -14,15 +13,14 @@ import (
 
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/accounting"
+	"rmqbench/workloads/load/internal/clock"
 )
 
 const (
 	// memberLinger is how long a broker may still list the members of an earlier run.
 	memberLinger   = 3 * time.Second
 	memberInterval = time.Second // between checks for other members
-	// backlogIdle is how long consumers must have received nothing for their backlog to count as consumed.
-	backlogIdle    = time.Second
-	backlogTimeout = 2 * time.Minute
 )
 
 // groupSharing is what a client-only run knows about the other users of a group.
@@ -30,57 +28,51 @@ type groupSharing struct {
 	consumable bool         // the run has created the group, or the user allows it to consume the messages of others there
 	popStart   topicOffsets // where a guarded group that pops was before the run; otherwise nil
 
-	backlog  int64        // messages that its first members will get before those of the run
-	received atomic.Int64 // deliveries of messages that were stored before the run
-	others   []string     // the other members, when they were last listed
-	shared   atomic.Bool  // it had other members at some time
-	lists    int          // how often the members were listed while the run had some
-	ownSeen  bool         // one of these lists had a member of the run
+	backlog int64       // messages that its first members will get before those of the run
+	others  []string    // the other members, when they were last listed
+	shared  atomic.Bool // it had other members at some time
+	lists   int         // how often the members were listed while the run had some
+	ownSeen bool        // one of these lists had a member of the run
 }
 
 // topicOffsets has an offset for each queue, by topic.
 type topicOffsets map[string]map[driver.Queue]int64
 
 // eachGroup calls f concurrently for the consumer groups, and returns the first error.
-func (e *engine) eachGroup(f func(*consumerGroup) error) error {
+func (co *coordinator) eachGroup(f func(*consumerGroup) error) error {
 	var all errgroup.Group
 	all.SetLimit(maxChecks)
-	for _, g := range e.groups {
+	for _, g := range co.groups {
 		all.Go(func() error { return f(g) })
 	}
 	return all.Wait()
 }
 
 // seesGroups reports whether the run has checked the members and backlogs of its groups at the brokers.
-func (e *engine) seesGroups() bool { return e.admin.groups != nil || e.coordinatorSeesGroups }
-
-func (g *consumerGroup) name() string { return g.e.names.of(g.spec.Name) }
-
-// runMark is the end of the names of all members of the run, in every generator.
-func (e *engine) runMark() string { return fmt.Sprintf("-%08x", uint32(e.runID)) }
+func (co *coordinator) seesGroups() bool { return co.admin.groups != nil }
 
 // listMembers returns the members that do not belong to the run, and whether any does.
 func (g *consumerGroup) listMembers(ctx context.Context) (others []string, ownListed bool, err error) {
-	all, err := g.e.admin.groups.Members(ctx, g.name(), g.topics.names[0])
+	all, err := g.admin.Members(ctx, g.name(), g.topics.Names[0])
 	n := len(all)
-	others = slices.DeleteFunc(all, func(id string) bool { return strings.Contains(id, g.e.runMark()) })
+	others = slices.DeleteFunc(all, func(id string) bool { return strings.Contains(id, g.layout.RunMark()) })
 	return others, len(others) < n, err
 }
 
 // checkMembers refuses groups with other members. It comes before any pull, which could disturb them.
-func (e *engine) checkMembers(ctx context.Context) error {
-	if e.admin.groups == nil {
+func (co *coordinator) checkMembers(ctx context.Context) error {
+	if co.admin.groups == nil {
 		return nil
 	}
-	return e.eachGroup(func(g *consumerGroup) error {
+	return co.eachGroup(func(g *consumerGroup) error {
 		for deadline := time.Now().Add(memberLinger); ; {
 			others, _, err := g.listMembers(ctx)
 			switch {
 			case err != nil:
-				return i18n.Errorf("consumer group %s cannot use topic %s: %w", g.name(), g.topics.names[0], err)
+				return i18n.Errorf("consumer group %s cannot use topic %s: %w", g.name(), g.topics.Names[0], err)
 			case len(others) == 0:
 				return nil
-			case !g.sharing.shared.Load() && time.Now().Before(deadline) && sleep(setupPollInterval, ctx.Done()):
+			case !g.sharing.shared.Load() && time.Now().Before(deadline) && clock.Sleep(setupPollInterval, ctx.Done()):
 				continue
 			case !g.sharing.consumable:
 				return g.refuse(i18n.Sprintf("consumer group %s has other members (%d, such as %s)", g.name(), len(others), others[0]))
@@ -94,7 +86,7 @@ func (e *engine) checkMembers(ctx context.Context) error {
 
 // watchMembers notices members that join or leave during the load, until ctx ends.
 func (g *consumerGroup) watchMembers(ctx context.Context) {
-	for sleep(memberInterval, ctx.Done()) {
+	for clock.Sleep(memberInterval, ctx.Done()) {
 		g.updateMembers(ctx)
 	}
 }
@@ -111,34 +103,34 @@ func (g *consumerGroup) updateMembers(ctx context.Context) {
 	}
 	g.sharing.others = others
 	g.sharing.shared.Store(true)
-	g.expectRedelivery()
+	g.collector.record(func(a *accounting.Aggregator) { a.ExpectRedelivery(g.index, 1) })
 	if len(others) > 0 && !g.sharing.consumable {
-		g.e.abort(i18n.Coded("group.joined", "the run was stopped because %s joined consumer group %s, and would have lost "+
+		g.end.abort(i18n.Coded("group.joined", "the run was stopped because %s joined consumer group %s, and would have lost "+
 			"messages to it; the results up to then are kept", others[0], g.name()))
 	}
 }
 
 // subscribedTopics returns the topics from which the members of a group get messages. The retry topic may not exist.
 func (g *consumerGroup) subscribedTopics() []string {
-	all := g.topics.names
-	if g.spec.Broadcast || g.e.cfg.pops(g.spec) {
+	all := g.topics.Names
+	if g.spec.Broadcast || g.layout.Pops(g.spec) {
 		return all
 	}
-	return append(slices.Clip(all), g.e.admin.groups.RetryTopic(g.name()))
+	return append(slices.Clip(all), g.admin.RetryTopic(g.name()))
 }
 
 // checkBacklogs refuses guarded groups with a backlog, unless an earlier run may have left it. Only if none is refused,
 // it moves the new groups that begin at the end there, for the reason given at skipToEnd.
-func (e *engine) checkBacklogs(ctx context.Context) error {
-	if e.admin.groups == nil {
+func (co *coordinator) checkBacklogs(ctx context.Context) error {
+	if co.admin.groups == nil {
 		return nil
 	}
-	ends := make([]topicOffsets, len(e.groups))
-	err := e.eachGroup(func(g *consumerGroup) (err error) {
+	ends := make([]topicOffsets, len(co.groups))
+	err := co.eachGroup(func(g *consumerGroup) (err error) {
 		if g.sharing.backlog, ends[g.index], err = g.findBacklog(ctx); err != nil {
 			return i18n.Errorf("finding the backlog of consumer group %s: %w", g.name(), err)
 		}
-		if g.sharing.backlog > 0 && g.isGuarded() && len(e.cfg.EarlierRuns) == 0 {
+		if g.sharing.backlog > 0 && g.isGuarded() && len(co.cfg.EarlierRuns) == 0 {
 			return g.refuse(i18n.Sprintf("consumer group %s has a backlog of %d messages", g.name(), g.sharing.backlog))
 		}
 		return nil
@@ -146,9 +138,9 @@ func (e *engine) checkBacklogs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return e.eachGroup(func(g *consumerGroup) error {
+	return co.eachGroup(func(g *consumerGroup) error {
 		for topic, offsets := range ends[g.index] {
-			if err := e.admin.groups.Commit(ctx, g.name(), topic, offsets); err != nil {
+			if err := co.admin.groups.Commit(ctx, g.name(), topic, offsets); err != nil {
 				return i18n.Errorf("setting consumer group %s to the end of its topic: %w", g.name(), err)
 			}
 		}
@@ -163,11 +155,11 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 		return 0, nil, nil
 	}
 	ends = topicOffsets{}
-	if g.isGuarded() && g.e.cfg.pops(g.spec) {
+	if g.isGuarded() && g.layout.Pops(g.spec) {
 		g.sharing.popStart = topicOffsets{}
 	}
 	for _, topic := range g.subscribedTopics() {
-		positions, err := g.e.admin.groups.Positions(ctx, g.name(), topic)
+		positions, err := g.admin.Positions(ctx, g.name(), topic)
 		if err != nil && !errors.Is(err, driver.ErrNoTopic) {
 			return 0, nil, err
 		}
@@ -178,7 +170,7 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 			}
 			lag, start[q], end[q], isNew = lag+p.Lag(), p.Max-p.Lag(), p.Max, isNew && p.Committed < 0
 		}
-		if isNew && g.sharedConfig().FromLast && topic != g.e.admin.groups.RetryTopic(g.name()) {
+		if isNew && g.config().FromLast && topic != g.admin.RetryTopic(g.name()) {
 			ends[topic] = end
 			continue
 		}
@@ -190,53 +182,20 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 	return backlog, ends, nil
 }
 
-// awaitBacklogs waits until the members have consumed the messages that were there before, so that those of the run
-// do not queue behind them. Filters and other members hide some of the backlog, and its size may be unknown, so the wait
-// also ends when no more old messages arrive.
-func (e *engine) awaitBacklogs(ctx context.Context) error {
-	if !e.cfg.ClientOnly {
-		return nil
-	}
-	return e.eachGroup(func(g *consumerGroup) error {
-		s, began := &g.sharing, time.Now()
-		want := s.backlog * int64(min(1, g.size()))
-		if g.spec.Broadcast {
-			want *= int64(g.size())
-		}
-		for seen, progress := int64(0), began; seen < want || !e.seesGroups(); {
-			if !sleep(progressInterval, ctx.Done()) {
-				return context.Cause(ctx)
-			}
-			if n := s.received.Load(); n > seen {
-				seen, progress = n, time.Now()
-			}
-			switch {
-			case time.Since(progress) > backlogIdle:
-				return nil
-			case time.Since(began) > backlogTimeout:
-				return i18n.Errorf("consumer group %s has not consumed its backlog within %s, only %d messages: "+
-					"run again, or use a new group with `from: last`", g.name(), backlogTimeout, seen)
-			}
-		}
-		return nil
-	})
-}
-
 // settleGroup reads what a group has left uncommitted, and reports whether no message of the run is among it. The lag
 // cannot tell, because others keep sending. Unless others consume too, it then commits past the run's own messages,
 // up to the first foreign one of each queue, so that the next run finds no backlog. If from is not nil, the reading
 // starts there instead of at the committed offsets, and the commit may move the group back.
-func (g *consumerGroup) settleGroup(from topicOffsets) (consumedAll bool, err error) {
-	e := g.e
-	ctx, cancel := context.WithTimeout(context.Background(), e.scaled(cleanupTimeout))
+func (co *coordinator) settleGroup(g *consumerGroup, from topicOffsets) (consumedAll bool, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), co.layout.ScaleTimeout(cleanupTimeout))
 	defer cancel()
 	consumedAll = true
 	for _, topic := range g.subscribedTopics() {
 		offsets, blocked := map[driver.Queue]int64{}, map[driver.Queue]bool{}
 		maps.Copy(offsets, from[topic])
-		err := e.admin.groups.Uncommitted(ctx, g.name(), topic, from[topic], func(r *driver.Received) {
+		err := co.admin.groups.Uncommitted(ctx, g.name(), topic, from[topic], func(r *driver.Received) {
 			q := driver.Queue{Broker: r.Broker, ID: r.Queue}
-			own, foreign := e.classify(r)
+			own, foreign := co.layout.Classify(r, co.earlierRuns)
 			consumedAll = consumedAll && !own
 			if blocked[q] = blocked[q] || foreign; !blocked[q] {
 				offsets[q] = r.Offset + 1
@@ -244,7 +203,7 @@ func (g *consumerGroup) settleGroup(from topicOffsets) (consumedAll bool, err er
 		})
 		if len(offsets) > 0 {
 			commitCtx, cancel := context.WithTimeout(context.Background(), cleanupTimeout) // also what was read before a timeout
-			err = errors.Join(err, e.admin.groups.Commit(commitCtx, g.name(), topic, offsets))
+			err = errors.Join(err, co.admin.groups.Commit(commitCtx, g.name(), topic, offsets))
 			cancel()
 		}
 		if err != nil && !errors.Is(err, driver.ErrNoTopic) {
@@ -255,22 +214,22 @@ func (g *consumerGroup) settleGroup(from topicOffsets) (consumedAll bool, err er
 }
 
 // clientOnlyNotes says what a client-only run could not see.
-func (e *engine) clientOnlyNotes() []i18n.Message {
-	if !e.cfg.ClientOnly {
+func (co *coordinator) clientOnlyNotes() []i18n.Message {
+	if !co.cfg.ClientOnly {
 		return nil
 	}
 	notes := []i18n.Message{i18n.Coded("clientOnly.notMeasured", "not measured in client-only mode, because it needs "+
 		"admin rights: broker settings, disk usage, replication lag, clock offsets, dead letters and disappeared messages")}
-	notes = append(e.guardNotes(), notes...)
-	if e.admin.groups == nil && len(e.groups) > 0 {
+	notes = append(co.guardNotes(), notes...)
+	if co.admin.groups == nil && len(co.groups) > 0 {
 		notes = append(notes, i18n.Coded("clientOnly.groupsUnseen", "not measured, because this driver's protocol does not show it: "+
 			"consumer lag, and whether the groups have other members; so a missing message counts as not consumed, not as lost"))
 	}
-	if slices.ContainsFunc(e.groups, func(g *consumerGroup) bool { return g.sharing.lists > 0 && !g.sharing.ownSeen }) {
+	if slices.ContainsFunc(co.groups, func(g *consumerGroup) bool { return g.sharing.lists > 0 && !g.sharing.ownSeen }) {
 		notes = append(notes, i18n.Coded("clientOnly.membersUnseen", "not measured, because the brokers do not list this "+
 			"driver's consumers: whether the groups have other members like them; what those received would count as lost"))
 	}
-	for _, g := range e.groups {
+	for _, g := range co.groups {
 		if g.sharing.shared.Load() && !g.spec.Broadcast {
 			notes = append(notes, i18n.Coded("group.shared",
 				"consumer group %s had other members; what they received counts as not consumed, and its losses are unknown", g.name()))

@@ -3,251 +3,239 @@ package load
 import (
 	"cmp"
 	"context"
+	"errors"
+	"log/slog"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"rmqbench/profiles"
+	"rmqbench/results"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/judge"
+	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/failover"
+	"rmqbench/workloads/load/internal/generator"
+	"rmqbench/workloads/load/internal/layout"
 )
-
-// In a distributed run the coordinator is an ordinary engine without clients. It decides everything that happens once:
-// set-up, events, the end of phases and of the drain, and the verdict. Generators run the pacers and producers of their
-// shard, and the members that the coordinator places on them. The coordinator pulls their tallies into its recorder
-// and their journals into its ledger, so the rest of the engine sees one load. All times are in its clock.
 
 const (
-	commonStartLead = 300 * time.Millisecond // for all generators to learn the start
-	phaseEndLead    = 10 * time.Millisecond  // likewise, for the end of an open-ended phase
-	clockRounds     = 8                      // round trips of a clock comparison
-	// ledgerSyncInterval is the resolution of the backlog, and of the end of the drain.
-	ledgerSyncInterval = 100 * time.Millisecond
+	startLead = 50 * time.Millisecond // pacers are in place before the first arrival
+	// longStartLead lets the members of a group rebalance, and remote generators learn the start.
+	longStartLead = 350 * time.Millisecond
+	phaseEndLead  = 10 * time.Millisecond // for remote generators to learn the end of an open-ended phase
 )
 
-// Generator is the coordinator's connection to a process that has called Serve for the run.
-type Generator struct {
-	Conn *rpc.Conn
-	Host string // the name of its pod or machine
+// coordinator directs one run.
+type coordinator struct {
+	cfg      Config
+	plan     *workloads.Plan
+	layout   *layout.Layout
+	log      *slog.Logger
+	clock    *clock.Run
+	admin    admin
+	protocol driver.Protocol
+
+	generators   fleet
+	collector    *collector
+	groups       []*consumerGroup
+	faultMonitor *failover.Monitor
+
+	setupBegan  time.Time
+	earlierRuns []uint64 // see Config.EarlierRuns
+	created     createdResources
+	targetClock targetClock
+
+	events        eventLog
+	live          *liveLog
+	deadLetters   deadLetterPoll
+	end           *ending
+	nodeDeath     *results.Fault
+	consumersIdle bool          // there was no delivery in the last idleAfter of the drain
+	clientsClosed chan struct{} // closed when the last delivery has been accounted for
 }
 
-// remote is what the coordinator knows about a generator.
-type remote struct {
-	Generator
-	index int
-	clock clockOffset    // before the load
-	drift *time.Duration // of that offset until after the load
-
-	reporting    sync.Mutex             // held during a call of reportMethod
-	last         atomic.Pointer[report] // nil before the first
-	finalPlotted bool                   // the timeline has the usage of its last report; owned by the collector
-
-	journal   journalSync
-	following sync.WaitGroup               // imports the journal until the load stops
-	death     atomic.Pointer[i18n.Message] // nil while it lives
-}
-
-// coordinates reports whether generators make the load, so that this engine has no clients of its own.
-func (e *engine) coordinates() bool { return len(e.remotes) > 0 }
-
-// serves reports whether this engine is a generator of a coordinator.
-func (e *engine) serves() bool { return e.cfg.Shard.Of > 0 }
-
-// CallAll calls f concurrently for all generators. It waits for all, and returns the error of the first that failed,
-// with its name.
-func CallAll(generators []Generator, f func(index int, conn *rpc.Conn) error) error {
-	errs := make([]error, len(generators))
-	var all sync.WaitGroup
-	for i, g := range generators {
-		all.Go(func() { errs[i] = g.blame(i, f(i, g.Conn)) })
+func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator {
+	c := clock.NewRun(cfg.Clock, cfg.Plan)
+	co := &coordinator{
+		cfg: cfg, plan: cfg.Plan, layout: l, log: cfg.Log, clock: c, admin: newAdmin(cfg.Admin), protocol: protocolOf(cfg.Driver),
+		generators: generators, setupBegan: c.Now(), live: new(liveLog), end: &ending{clock: c}, clientsClosed: make(chan struct{}),
+		deadLetters: deadLetterPoll{reading: newLock()},
 	}
-	all.Wait()
-	return cmp.Or(errs...)
-}
-
-func (e *engine) eachRemote(f func(*remote) error) error {
-	return CallAll(e.cfg.Generators, func(i int, _ *rpc.Conn) error { return f(e.remotes[i]) })
-}
-
-// broadcast calls a method of all generators, and returns their responses by index. That of a generator that failed is
-// zero. Without generators it does nothing.
-func broadcast[Request, Response any](ctx context.Context, e *engine, m rpc.Method[Request, Response], request Request) ([]Response, error) {
-	responses := make([]Response, len(e.remotes))
-	return responses, e.eachRemote(func(r *remote) (err error) {
-		responses[r.index], err = m.Call(ctx, r.Conn, request)
-		return err
-	})
-}
-
-// blame names the generator in the error of a call, which may be nil.
-func (g Generator) blame(index int, err error) error {
-	if err == nil {
-		return nil
+	for _, id := range cfg.EarlierRuns {
+		co.earlierRuns = append(co.earlierRuns, layout.Hash(id))
 	}
-	return i18n.Errorf("generator %d (%s): %w", index, g.Host, err)
-}
-
-// clockOffset is how far a generator's clock is ahead of the coordinator's, give or take uncertainty.
-type clockOffset struct{ ahead, uncertainty time.Duration }
-
-// correction returns the offset if it is measurable. So processes that share a clock keep it as it is.
-func (c clockOffset) correction() time.Duration {
-	if c.ahead.Abs() <= c.uncertainty {
-		return 0
+	out := &output{sink: cfg.Out, progress: cfg.Progress, ledgerPath: cfg.Ledger, clock: c, end: co.end}
+	samplers := &samplers{
+		lag: newLagPoller(co.admin.lag, l), slaves: newReplicaPoller(co.admin.replication, c),
+		live: co.live, nodes: cfg.Nodes, nodeStates: cfg.NodeStates,
 	}
-	return c.ahead
-}
-
-// measureClock compares clocks by Cristian's algorithm: the fastest round trip has the smallest uncertainty.
-func (e *engine) measureClock(ctx context.Context, r *remote) (best clockOffset, err error) {
-	for i := range clockRounds {
-		sent := e.clock.Now()
-		theirs, err := clockMethod.Call(ctx, r.Conn, rpc.None{})
-		if err != nil {
-			return best, err
-		}
-		if half := e.clock.Since(sent) / 2; i == 0 || half < best.uncertainty {
-			best = clockOffset{theirs.Sub(sent.Add(half)), half}
-		}
-	}
-	return best, nil
-}
-
-// prepareGenerators gives the generators the coordinator's clock, and what it has learned about the target.
-func (e *engine) prepareGenerators(ctx context.Context) error {
-	err := e.eachRemote(func(r *remote) (err error) {
-		tripGuardMethod.Handle(r.Conn, func(_ context.Context, why i18n.Message) (rpc.None, error) {
-			e.guard.trip(why)
-			return rpc.None{}, nil
+	co.collector = newCollector(generators, c, co.end, judge.New(cfg.Plan, cfg.AbortAfter), samplers, out)
+	for i := range cfg.Plan.Consumers {
+		spec := &cfg.Plan.Consumers[i]
+		co.groups = append(co.groups, &consumerGroup{
+			layout: l, clock: c, log: cfg.Log, admin: co.admin.groups, protocol: co.protocol,
+			generators: generators, collector: co.collector, end: co.end,
+			index: i, spec: spec, topics: l.Topics[spec.Topic], changing: newLock(),
+			sharing: groupSharing{consumable: slices.Contains(cfg.SharedGroups, spec.Name)},
 		})
-		r.clock, err = e.measureClock(ctx, r)
-		return err
-	})
+	}
+	co.faultMonitor = co.newFaultMonitor()
+	return co
+}
+
+func (co *coordinator) run(ctx context.Context) (r *results.Run, err error) {
+	if co.cfg.ShowErrors != nil {
+		defer startErrorFeed(&co.collector.errors, co.protocol, co.cfg.ShowErrors)()
+	}
+	defer func() {
+		leftovers := co.removeCreated()
+		if !leftovers.IsZero() && r != nil {
+			r.Verdict.AddReasons(leftovers)
+		} else if !leftovers.IsZero() {
+			err = i18n.Errorf("%w; %s", err, leftovers)
+		}
+	}()
+	if err = co.setupUnlessStopped(ctx); err == nil {
+		err = co.startLoad(ctx)
+	}
 	if err != nil {
-		return err
+		co.end.abort(i18n.MessageOf(err))
+		co.stopGenerators()
+		co.collector.close()
+		return nil, errors.Join(err, co.restorePopped())
 	}
-	common := preparation{
-		SetupBegan: e.setupBegan, TimerSkew: e.targetClock.skew, SeesGroups: e.seesGroups(),
-		EarlierRuns: e.guard.earlierRuns,
-	}
-	for _, r := range e.remotes { // the clocks of a message's sender and receiver may both be wrong
-		worst := r.clock.uncertainty + (r.clock.ahead - r.clock.correction()).Abs()
-		common.TimerTolerance = max(common.TimerTolerance, e.targetClock.tolerance+2*worst)
-	}
-	for _, g := range e.groups {
-		common.Backlogs = append(common.Backlogs, g.sharing.backlog)
-		common.Consumable = append(common.Consumable, g.sharing.consumable)
-	}
-	return e.eachRemote(func(r *remote) error {
-		own := common
-		own.ClockAhead = r.clock.correction()
-		_, err := prepareMethod.Call(ctx, r.Conn, own)
-		return err
+	var acting sync.WaitGroup
+	acting.Go(func() { co.runActions(ctx) })
+	acting.Go(co.announceMeasuring)
+	acting.Go(func() {
+		co.awaitSent()
+		co.drain()
+		co.end.stop(judge.Abort{})
 	})
-}
-
-// followGenerators keeps the ledger current until the load stops, and so notices when a generator dies. sending is done
-// when all generators have sent everything.
-func (e *engine) followGenerators(sending *sync.WaitGroup) {
-	for _, r := range e.remotes {
-		r.following.Go(func() {
-			for sleep(ledgerSyncInterval, e.stopLoad) {
-				e.abandonOnError(r, e.syncLedger(context.Background(), r, false))
-			}
-		})
-	}
-	sending.Go(func() {
-		// A call fails only if the load has stopped, or if a generator has died, which stops it.
-		ctx := e.untilStop
-		for i := range e.phases {
-			if e.phases[i].quota == nil {
-				continue
-			}
-			if _, err := broadcast(ctx, e, awaitQuotaMethod, i); err == nil {
-				end := phaseEnd{i, e.elapsed() + phaseEndLead}
-				e.endPhase(end.Phase, end.At)
-				_, _ = broadcast(ctx, e, endPhaseMethod, end)
-			}
+	co.awaitStop(ctx)
+	co.stopGenerators()
+	co.collector.awaitFinalReports()
+	close(co.clientsClosed)
+	acting.Wait()
+	if r = co.conclude(ctx); co.end.isAborted() || r.Ledger.Foreign > 0 {
+		if err := co.restorePopped(); err != nil {
+			r.Verdict.AddReasons(i18n.MessageOf(err))
 		}
-		_, _ = broadcast(ctx, e, awaitSentMethod, rpc.None{})
-	})
+	}
+	return r, nil
 }
 
-// abandonOnError considers a generator dead if a call to it has failed, and ends the run.
-func (e *engine) abandonOnError(r *remote, err error) {
+// startLoad sets when the load begins, here and in all generators.
+func (co *coordinator) startLoad(ctx context.Context) error {
+	lead := startLead
+	if co.generators.isRemote() || slices.ContainsFunc(co.plan.Consumers, func(c workloads.Consumer) bool { return c.Members > 1 }) {
+		lead = longStartLead
+	}
+	co.collector.setStart(lead)
+	err := co.generators.each(func(g *link) error { return g.Start(ctx, co.clock.Start) })
 	if err == nil {
-		return
+		co.collector.startIntervals(cmp.Or(max(0, co.plan.Limits.Interval), time.Second))
 	}
-	why := i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept",
-		r.index, r.Host, roundDuration(e.elapsed()), err)
-	if r.death.CompareAndSwap(nil, &why) {
-		r.Conn.Close() // so the final syncLedger fails too, which tells the ledger
-		e.abort(why)
+	return err
+}
+
+func (co *coordinator) announceMeasuring() {
+	if co.cfg.Measuring != nil && co.clock.AwaitLayout(co.clock.FirstMeasured()) &&
+		clock.Sleep(co.clock.MeasuredFrom()-co.clock.Elapsed(), co.clock.Stopped()) {
+		co.cfg.Measuring(co.clock.Context())
 	}
 }
 
-// stopGenerators has the generators close their clients, and fetches what they have not reported yet.
-func (e *engine) stopGenerators() {
-	ctx := context.Background()
-	_ = e.eachRemote(func(r *remote) error {
-		_, err := stopMethod.Call(ctx, r.Conn, e.end.abortReason)
-		if !e.loading.Load() {
-			return nil
+// runActions runs events and churn, and returns when they are over.
+func (co *coordinator) runActions(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(co.clock.Context(), cancel)()
+	var acting sync.WaitGroup
+	for _, g := range co.groups {
+		if co.admin.groups != nil {
+			acting.Go(func() { g.watchMembers(ctx) })
 		}
-		e.abandonOnError(r, err)
-		r.following.Wait()
-		e.abandonOnError(r, e.syncLedger(ctx, r, true))
-		r.reporting.Lock() // for good: there are no more reports
-		e.abandonOnError(r, e.fetchReport(r, reportRequest{At: e.elapsed(), EndsInterval: true, Last: true}))
-		if now, err := e.measureClock(ctx, r); err == nil {
-			r.drift = new(now.ahead + r.clock.correction() - r.clock.ahead)
-		}
-		return nil
-	})
-	for _, r := range e.remotes {
-		if why := r.death.Load(); why != nil && e.end.abortReason.IsZero() { // after the load had ended
-			e.end.abortReason, e.end.abortedAt = *why, e.end.drainEnd
+		if g.spec.Churn.Period > 0 {
+			acting.Go(func() { co.churn(ctx, g) })
 		}
 	}
+	co.runEvents(ctx)
+	co.events.running.Wait()
+	co.events.done.Store(true)
+	acting.Wait()
 }
 
-// remoteConsumer stands for a member that runs in a generator.
-type remoteConsumer struct {
-	host *remote
-	id   memberID
-}
-
-// placeMember starts a member in a generator. The members of all groups are spread round-robin.
-func (g *consumerGroup) placeMember(ctx context.Context, m *member) (*remoteConsumer, error) {
-	turn := m.number
-	for _, earlier := range g.e.plan.Consumers[:g.index] {
-		turn += earlier.Members
+// awaitSent ends each open-ended phase when all generators have used up their quotas, and returns when everything is sent.
+func (co *coordinator) awaitSent() {
+	// A command fails only if the load has stopped, or if a generator has died, which stops it.
+	ctx := co.clock.Context()
+	for i, p := range co.clock.Phases {
+		if !p.OpenEnded() || co.generators.each(func(g *link) error { return g.AwaitQuota(ctx, i) }) != nil {
+			continue
+		}
+		end := generator.PhaseEnd{Phase: i, At: co.clock.Elapsed() + 1}
+		if co.generators.isRemote() {
+			end.At += phaseEndLead
+		}
+		co.clock.EndPhase(i, end.At)
+		_ = co.generators.each(func(g *link) error { return g.EndPhase(ctx, end) })
 	}
-	c := &remoteConsumer{g.e.remotes[turn%len(g.e.remotes)], memberID{g.index, m.number}}
-	_, err := joinMethod.Call(ctx, c.host.Conn, joinRequest{c.id, m.slowdown, m.together})
-	return c, c.host.blame(c.host.index, err)
+	_ = co.generators.each(func(g *link) error { return g.AwaitSent(ctx) })
+	clock.Sleep(co.clock.LoadEnd()-co.clock.Elapsed(), ctx.Done())
 }
 
-// Ready is not used: awaitReady asks the generator, which also knows why a member is not ready.
-func (c *remoteConsumer) Ready() <-chan struct{} { return nil }
-
-func (c *remoteConsumer) Close(ctx context.Context) error {
-	_, err := leaveMethod.Call(ctx, c.host.Conn, c.id)
-	return c.host.blame(c.host.index, err)
-}
-
-// awaitRemoteMembers is awaitReady for a coordinator.
-func (e *engine) awaitRemoteMembers(ctx context.Context, members []*member) error {
-	return e.eachRemote(func(r *remote) error {
-		var own []memberID
-		for _, m := range members {
-			if c := m.consumer.(*remoteConsumer); c.host == r {
-				own = append(own, c.id)
+// awaitStop returns when the drain is over, or the run is aborted.
+func (co *coordinator) awaitStop(ctx context.Context) {
+	for exits := co.cfg.Exits; !co.clock.IsStopped(); {
+		select {
+		case <-ctx.Done():
+			co.end.abort(interrupted(ctx, co.clock.Elapsed()))
+		case exit, ok := <-exits:
+			if exits = nil; ok {
+				co.abortOnNodeExit(exit)
 			}
+		case d := <-co.collector.declined:
+			co.end.abort(co.describeDeclined(d))
+		case <-co.clock.Stopped():
 		}
-		if len(own) == 0 {
-			return nil
-		}
-		_, err := awaitReadyMethod.Call(ctx, r.Conn, own)
-		return err
-	})
+	}
+}
+
+// stopGenerators has the generators close their clients. They wait for outstanding results until those time out, or only
+// briefly after an abort. A run that a threshold stopped waits in full, or the connections that it closes would hide why
+// its sends fail.
+func (co *coordinator) stopGenerators() {
+	grace := co.layout.MaxSendTimeout() + generator.CloseTimeout
+	if co.end.isAborted() && co.end.cause().Threshold == nil {
+		grace = generator.AbortGrace
+	}
+	// Stop fails only if the connection has ended, which the collector notices as well.
+	_ = co.generators.each(func(g *link) error { return g.Stop(context.Background(), grace) })
+}
+
+// conclude asks the target what has become of the remaining messages, and returns the result.
+func (co *coordinator) conclude(ctx context.Context) *results.Run {
+	consumedAll := co.fetchFinalLag()
+	readBackErr := co.readBack(ctx)
+	measured, evidence := co.collector.finish(consumedAll)
+	run := measured.Run
+	if run.Events, run.Faults = co.events.results(); co.nodeDeath != nil {
+		run.Faults = append(run.Faults, *co.nodeDeath)
+	}
+	co.generators.describeClocks(co.clock, run.Generators)
+	for _, g := range co.groups {
+		evidence.WaitedInVain = append(evidence.WaitedInVain, co.waitedInVain(g))
+	}
+	if co.checksDisappeared() {
+		evidence.ReadBackErr = readBackErr
+	}
+	evidence.Abort, evidence.Stopped, evidence.Calibration = co.end.cause(), co.clock.StoppedAt(), co.cfg.Calibration
+	evidence.LocalTarget = slices.ContainsFunc(co.cfg.Nodes(), func(n profiles.Node) bool { return n.PID > 0 })
+	evidence.Findings, evidence.Limitations = co.events.findings, co.clientOnlyNotes()
+	co.collector.judge.Conclude(measured, evidence)
+	return run
 }

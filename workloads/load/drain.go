@@ -2,15 +2,14 @@ package load
 
 import (
 	"context"
-	"strconv"
-	"sync"
 	"time"
 
-	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/load/internal/accounting"
+	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/generator"
 	"rmqbench/workloads/payload"
 )
 
@@ -24,7 +23,7 @@ const (
 	commitPollInterval = 50 * time.Millisecond
 	delayTolerance     = 5 * time.Second // how late a delayed message may come without counting as lost
 	// maxDrainStep caps the time counted between two checks, so that a stall of the machine does not use up the drain.
-	maxDrainStep = 10 * progressInterval
+	maxDrainStep = 10 * shortRound
 )
 
 // drain is the state of the final drain.
@@ -39,31 +38,42 @@ type drain struct {
 
 // deadLetterPoll limits reads of the dead letter queues to one at a time.
 type deadLetterPoll struct {
-	reading  sync.Mutex
+	reading  lock
 	lastRead time.Time
+}
+
+// drain returns when everything has been received, the drain has timed out, or the run has stopped.
+func (co *coordinator) drain() {
+	co.collector.awaitJournals()
+	for d := new(drain); clock.Sleep(shortRound, co.clock.Stopped()); {
+		if at, over := co.checkDrain(d); over {
+			co.consumersIdle = at-d.lastDelivery >= idleAfter
+			return
+		}
+	}
 }
 
 // checkDrain reports whether the drain is over: nothing has been pending for a while, or its time is up. It is
 // called repeatedly once everything has been sent.
-func (e *engine) checkDrain(d *drain) (at time.Duration, ok bool) {
-	l, st := e.ledger.Progress()
-	d.observeDeliveries(l.Received, e.elapsed())
-	timeout := e.maxSendTimeout() + closeTimeout
-	if n := len(e.phases); n > 0 && e.phases[n-1].Drain {
-		timeout = e.phases[n-1].Duration
+func (co *coordinator) checkDrain(d *drain) (at time.Duration, ok bool) {
+	l, st := co.collector.ledger.Progress()
+	d.observeDeliveries(l.Received, co.clock.Elapsed())
+	timeout := co.layout.MaxSendTimeout() + generator.CloseTimeout
+	if n := len(co.clock.Phases); n > 0 && co.clock.Phases[n-1].Drain {
+		timeout = co.clock.Phases[n-1].Duration
 	} else if st.Sends == 0 {
-		return e.elapsed(), true
+		return co.clock.Elapsed(), true
 	}
 	if st.Deliveries == 0 && st.Retries > 0 {
-		e.pollDeadLetters()
+		co.pollDeadLetters()
 	}
-	if st.Sends > 0 || st.Deliveries > 0 || st.Retries > 0 || !e.eventsDone.Load() {
+	if st.Sends > 0 || st.Deliveries > 0 || st.Retries > 0 || !co.events.done.Load() {
 		d.settled = time.Time{}
 	} else if d.settled.IsZero() {
-		d.settled = e.clock.Now()
+		d.settled = co.clock.Timestamp()
 	}
-	now := e.elapsed()
-	if !d.settled.IsZero() && e.clock.Now().Sub(d.settled) >= drainLinger && e.ledger.RecordedUntil(d.settled) {
+	now := co.clock.Elapsed()
+	if !d.settled.IsZero() && co.clock.Now().Sub(d.settled) >= drainLinger && co.collector.ledger.RecordedUntil(d.settled) {
 		return now, true
 	}
 	d.addWaitTime(now)
@@ -85,61 +95,49 @@ func (d *drain) addWaitTime(now time.Duration) {
 
 // maxHiddenTime is how long a message can be pending without showing in the group's lag: while it is delayed, a
 // half message, or waiting for retries.
-func (e *engine) maxHiddenTime(c *workloads.Consumer) (d time.Duration) {
-	for i := range e.plan.Producers {
-		p := &e.plan.Producers[i]
+func (co *coordinator) maxHiddenTime(c *workloads.Consumer) (d time.Duration) {
+	for i := range co.plan.Producers {
+		p := &co.plan.Producers[i]
 		if p.Topic != c.Topic {
 			continue
 		}
-		d = max(d, e.maxDelay(p))
-		if p.Transaction.Unknown > 0 || p.Transaction.Enabled() && e.mayHaveLostCommits() {
-			d = max(d, transactionCheckDelay(e.cfg.Broker, 2))
+		d = max(d, co.maxDelay(p))
+		if p.Transaction.Unknown > 0 || p.Transaction.Enabled() && co.mayHaveLostCommits() {
+			d = max(d, co.layout.TransactionCheckDelay(2))
 		}
 	}
-	return d + e.totalRetryDelay(c)
+	return d + co.totalRetryDelay(c)
 }
 
 // mayHaveLostCommits reports whether transaction commits or rollbacks may have been lost. They are sent
 // one-way, and a new master may lack them; the broker then checks these transactions like undecided ones.
-func (e *engine) mayHaveLostCommits() bool {
-	e.events.mu.Lock()
-	faulted := len(e.events.faults) > 0
-	e.events.mu.Unlock()
-	l, _ := e.ledger.Progress()
-	return faulted || e.cfg.DiscardsCommits || l.Failed+l.Unknown > 0
+func (co *coordinator) mayHaveLostCommits() bool {
+	co.events.mu.Lock()
+	faulted := len(co.events.faults) > 0
+	co.events.mu.Unlock()
+	l, _ := co.collector.ledger.Progress()
+	return faulted || co.cfg.DiscardsCommits || l.Failed+l.Unknown > 0
 }
 
 // maxDelay is the longest delay that messages of a producer group can have.
-func (e *engine) maxDelay(p *workloads.Producer) (d time.Duration) {
+func (co *coordinator) maxDelay(p *workloads.Producer) (d time.Duration) {
 	if p.Delay.Level > 0 {
-		d = e.delayLevels[min(p.Delay.Level, len(e.delayLevels)-1)]
+		d = co.layout.DelayLevels[min(p.Delay.Level, len(co.layout.DelayLevels)-1)]
 	}
 	after := random.NewDist(p.Delay.After)
 	return max(d, time.Duration(after.UpperBound()*float64(time.Microsecond)))
-}
-
-// transactionCheckDelay is how long a broker may take to check a half message. It scans periodically for those
-// that are old enough; rounds is the number of scans to allow for, normally 1.
-func transactionCheckDelay(settings map[string]string, rounds int) time.Duration {
-	setting := func(key string, normal int64) time.Duration {
-		if n, err := strconv.ParseInt(settings[key], 10, 64); err == nil {
-			normal = n
-		}
-		return time.Duration(normal) * time.Millisecond
-	}
-	return setting("transactionTimeOut", 6_000) + time.Duration(rounds)*setting("transactionCheckInterval", 30_000)
 }
 
 // firstRetryLevel is the delay level of the first retry; each one after it has the next.
 const firstRetryLevel = 3
 
 // totalRetryDelay is the sum of the delays of all retries of a failing message.
-func (e *engine) totalRetryDelay(c *workloads.Consumer) (d time.Duration) {
+func (co *coordinator) totalRetryDelay(c *workloads.Consumer) (d time.Duration) {
 	if c.Fail.Share == 0 {
 		return 0
 	}
-	levels, n := e.delayLevels, c.MaxReconsume
-	if e.cfg.pops(c) {
+	levels, n := co.layout.DelayLevels, c.MaxReconsume
+	if co.layout.Pops(c) {
 		levels = payload.DelayLevels("") // POP clients use the default levels
 	}
 	if c.Fail.Attempts >= 0 {
@@ -153,46 +151,52 @@ func (e *engine) totalRetryDelay(c *workloads.Consumer) (d time.Duration) {
 
 // mayHoldMessages reports whether the broker may still hold messages for a group at the end of the
 // run: delayed ones, or messages that a member popped and did not acknowledge.
-func (e *engine) mayHoldMessages(g *consumerGroup) bool {
+func (co *coordinator) mayHoldMessages(g *consumerGroup) bool {
 	c := g.spec
-	if e.cfg.pops(c) && e.clock.Now().Add(-delayTolerance).UnixNano() < g.hiddenUntil.Load() {
+	if co.layout.Pops(c) && co.clock.Since(g.hiddenUntil()) < delayTolerance {
 		return true
 	}
-	d := e.maxHiddenTime(c) + c.Invisible
-	return d > 0 && e.elapsed() < e.loadEnd()+d+delayTolerance
+	d := co.maxHiddenTime(c) + c.Invisible
+	return d > 0 && co.clock.Elapsed() < co.clock.LoadEnd()+d+delayTolerance
+}
+
+// hiddenUntil is accounting.Aggregator.HiddenUntil.
+func (g *consumerGroup) hiddenUntil() (t time.Time) {
+	g.collector.view(func(a *accounting.Aggregator) { t = a.HiddenUntil(g.index) })
+	return t
 }
 
 // pollDeadLetters periodically reads the dead letter queues in the background, so that the drain does not wait
 // for dead messages.
-func (e *engine) pollDeadLetters() {
-	if e.clock.Now().Sub(e.deadLetters.lastRead) < deadLetterInterval || !e.deadLetters.reading.TryLock() {
+func (co *coordinator) pollDeadLetters() {
+	if co.clock.Now().Sub(co.deadLetters.lastRead) < deadLetterInterval || !co.deadLetters.reading.TryLock() {
 		return
 	}
-	e.deadLetters.lastRead = e.clock.Now()
+	co.deadLetters.lastRead = co.clock.Now()
 	go func() {
-		defer e.deadLetters.reading.Unlock()
-		e.readDeadLetters()
+		defer co.deadLetters.reading.Unlock()
+		co.readDeadLetters()
 	}()
 }
 
 // readDeadLetters reads the dead letter queues of groups whose handlers fail. It returns which ones it could
 // not read completely; their missing messages do not count as lost.
-func (e *engine) readDeadLetters() (unread []bool) {
-	unread = make([]bool, len(e.plan.Consumers))
-	for g, c := range e.plan.Consumers {
+func (co *coordinator) readDeadLetters() (unread []bool) {
+	unread = make([]bool, len(co.plan.Consumers))
+	for g, c := range co.plan.Consumers {
 		if c.Fail.Share == 0 {
 			continue
 		}
-		if e.admin.deadLetters == nil {
+		if co.admin.deadLetters == nil {
 			unread[g] = true
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), deadLetterTimeout)
-		err := e.admin.deadLetters.DeadLetters(ctx, e.names.of(c.Name), func(r *driver.Received) { e.ledger.RecordDeadLetter(g, r) })
+		err := co.admin.deadLetters.DeadLetters(ctx, co.layout.Name(c.Name), func(r *driver.Received) { co.collector.ledger.RecordDeadLetter(g, r) })
 		cancel()
 		if err != nil {
 			unread[g] = true
-			e.requestFailed(opDeadLetters, err)
+			co.requestFailed(driver.OpDeadLetters, err)
 		}
 	}
 	return unread
@@ -200,83 +204,68 @@ func (e *engine) readDeadLetters() (unread []bool) {
 
 // fetchFinalLag determines which groups consumed everything, after their members have committed. It does not query a
 // target that died. A group whose lag the target does not know, as with broadcast, counts as done if consumers were idle.
-func (e *engine) fetchFinalLag() {
-	e.deadLetters.reading.Lock()
-	defer e.deadLetters.reading.Unlock()
-	e.end.consumedAll = make([]bool, len(e.plan.Consumers))
-	if e.end.nodeDeath != nil {
-		return
+func (co *coordinator) fetchFinalLag() (consumedAll []bool) {
+	co.deadLetters.reading.Lock()
+	defer co.deadLetters.reading.Unlock()
+	consumedAll = make([]bool, len(co.plan.Consumers))
+	if co.nodeDeath != nil {
+		return consumedAll
 	}
-	unread := e.readDeadLetters()
-	timeout := e.clock.Now().Add(e.scaled(commitTimeout)) // for all groups together
-	for g, c := range e.plan.Consumers {
-		lag, err := e.awaitCommits(&c, timeout)
+	unread := co.readDeadLetters()
+	timeout := co.clock.Now().Add(co.layout.ScaleTimeout(commitTimeout)) // for all groups together
+	for g, c := range co.plan.Consumers {
+		lag, err := co.awaitCommits(&c, timeout)
 		if err != nil {
-			e.requestFailed(opQueryLag, err)
+			co.requestFailed(driver.OpQueryLag, err)
 		}
 		all := lag == 0 // delayed messages are not part of the lag
-		switch group := e.groups[g]; {
-		case c.Broadcast, lag == unknownLag && e.admin.lag != nil:
-			all = e.end.abortReason.IsZero() && e.end.consumersIdle
+		switch group := co.groups[g]; {
+		case c.Broadcast, lag == unknownLag && co.admin.lag != nil:
+			all = !co.end.isAborted() && co.consumersIdle
 		case group.sharing.shared.Load():
 			all = false
-			e.ledger.MarkShared(g)
-		case e.admin.groups != nil:
-			settled, err := group.settleGroup(nil)
+			co.collector.ledger.MarkShared(g)
+		case co.admin.groups != nil:
+			settled, err := co.settleGroup(group, nil)
 			if err != nil {
-				e.log.Warn("reading what a group has not committed", "group", c.Name, "error", err)
+				co.log.Warn("reading what a group has not committed", "group", c.Name, "error", err)
 			}
 			all = all || settled
 		}
-		all = all && e.end.abortedBy == nil // without a drain, the last messages may not be part of the lag yet
-		e.end.consumedAll[g] = err == nil && all && !unread[g] && !e.mayHoldMessages(e.groups[g])
+		all = all && co.end.cause().Threshold == nil // without a drain, the last messages may not be part of the lag yet
+		consumedAll[g] = err == nil && all && !unread[g] && !co.mayHoldMessages(co.groups[g])
 	}
+	return consumedAll
 }
 
 // awaitCommits polls the lag of a group whose members have left, until it is zero or the deadline passes.
-func (e *engine) awaitCommits(c *workloads.Consumer, until time.Time) (lag int64, err error) {
-	if e.admin.lag == nil {
+func (co *coordinator) awaitCommits(c *workloads.Consumer, until time.Time) (lag int64, err error) {
+	if co.admin.lag == nil {
 		return unknownLag, nil
 	}
 	for {
-		ctx, cancel := context.WithTimeout(context.Background(), e.scaled(lagTimeout))
-		lag, err = e.admin.lag.Lag(ctx, e.names.of(c.Name), e.topics[c.Topic].names...)
+		ctx, cancel := context.WithTimeout(context.Background(), co.layout.ScaleTimeout(lagTimeout))
+		lag, err = co.admin.lag.Lag(ctx, co.layout.Name(c.Name), co.layout.Topics[c.Topic].Names...)
 		cancel()
-		if err != nil || lag <= 0 || c.Broadcast || !e.end.abortReason.IsZero() || e.clock.Now().After(until) {
+		if err != nil || lag <= 0 || c.Broadcast || co.end.isAborted() || co.clock.Now().After(until) {
 			return lag, err
 		}
 		time.Sleep(commitPollInterval)
 	}
 }
 
-// failIfUndelivered fails the default check on loss, for one group or for all (""), if consumers have waited in vain for
-// acknowledged messages. Without lag, or with a broker that has stopped delivering, those never count as lost.
-func (e *engine) failIfUndelivered(open results.Threshold, group string, l *results.Ledger) results.Threshold {
-	var undelivered int64
-	for _, g := range e.groups {
-		if left, _ := l.Value(g.spec.Name, "left"); (group == "" || group == g.spec.Name) && g.waitedInVain() {
-			undelivered += left
-		}
-	}
-	if undelivered == 0 {
-		return open
-	}
-	return results.Threshold{Expression: open.Expression}.WithActual(
-		i18n.Coded("actual.undelivered", "%d not delivered to idle consumers", undelivered))
-}
-
 // waitedInVain reports whether the group received nothing at the end of the drain, and nothing in the plan explains that.
-func (g *consumerGroup) waitedInVain() bool {
-	e, c := g.e, g.spec
-	idleSince := e.start.Add(e.end.drainEnd - idleAfter)
+func (co *coordinator) waitedInVain(g *consumerGroup) bool {
+	c, idleSince, paused := g.spec, co.clock.StoppedAt()-idleAfter, false
+	co.collector.view(func(a *accounting.Aggregator) { paused = a.PausedUntil(g.index) > idleSince })
 	processing := random.NewDist(c.Processing)
 	switch {
-	case !e.end.consumersIdle, g.size() == 0, g.sharing.shared.Load(), e.mayHoldMessages(g):
+	case !co.consumersIdle, g.size() == 0, g.sharing.shared.Load(), co.mayHoldMessages(g):
 		return false
 	case c.Fail.Share > 0: // the messages may be dead letters
 		return false
-	case processing.UpperBound()*max(1, c.Slow.Factor) >= float64(idleAfter.Microseconds()), g.remainingPause(idleSince) > 0:
+	case processing.UpperBound()*max(1, c.Slow.Factor) >= float64(idleAfter.Microseconds()), paused:
 		return false
 	}
-	return idleSince.Sub(time.Unix(0, g.hiddenUntil.Load())) > rebalanceAfterRestart // clients may still be rebalancing
+	return co.clock.Start.Add(idleSince).Sub(g.hiddenUntil()) > accounting.RebalanceAfterRestart // clients may still be rebalancing
 }

@@ -1,7 +1,6 @@
 package load
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -12,8 +11,6 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/failover"
 )
@@ -74,25 +71,25 @@ const (
 )
 
 // scheduleFault chooses a node and injects the fault in the background. It is called faultLead before the fault is due.
-func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.Fault) {
+func (co *coordinator) scheduleFault(ctx context.Context, at time.Duration, f *faults.Fault) {
 	ev := results.Event{What: string(f.Action), Target: f.Target}
-	e.startEvent(at, ev, func() (i18n.Message, error) {
-		if e.cfg.Faults == nil {
+	co.startEvent(at, ev, func() (i18n.Message, error) {
+		if co.cfg.Faults == nil {
 			return i18n.Message{},
 				i18n.CodedErrorf("fault.foreignTarget", "the run did not start this target, so no fault was injected")
 		}
-		target, err := e.chooseTarget(ctx, f)
-		deadline := e.elapsed() + failoverReadyTimeout
-		for err != nil && f.ByRole() && e.elapsed() < deadline && e.waitUntil(e.elapsed()+faultPollInterval) {
-			target, err = e.chooseTarget(ctx, f) // there may be no master at the moment
+		target, err := co.chooseTarget(ctx, f)
+		deadline := co.clock.Elapsed() + failoverReadyTimeout
+		for err != nil && f.ByRole() && co.clock.Elapsed() < deadline && co.clock.WaitUntil(co.clock.Elapsed()+faultPollInterval) {
+			target, err = co.chooseTarget(ctx, f) // there may be no master at the moment
 		}
 		if err != nil {
 			return i18n.Message{}, err
 		}
-		waited := e.awaitInSyncSlave(ctx, &target)
-		err = e.injectFault(ctx, f, target, max(at, e.elapsed()+faultLead/2))
+		waited := co.awaitInSyncSlave(ctx, &target)
+		err = co.injectFault(ctx, f, target, max(at, co.clock.Elapsed()+faultLead/2))
 		if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
-			return e.recordFailedRecovery(ev, err), nil
+			return co.recordFailedRecovery(ev, err), nil
 		}
 		if faults.SelectsAll(f.Target) {
 			return i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.Target)).And(waited), err
@@ -102,12 +99,12 @@ func (e *engine) scheduleFault(ctx context.Context, at time.Duration, f *faults.
 }
 
 // recordFailedRecovery keeps for the verdict that a node did not start on its damaged data. The run goes on without it.
-func (e *engine) recordFailedRecovery(ev results.Event, err error) i18n.Message {
+func (co *coordinator) recordFailedRecovery(ev results.Event, err error) i18n.Message {
 	finding := i18n.Coded("fault.recoveryFailed", "a node did not recover from %v", err)
-	e.announce(ev, i18n.Coded("live.staysDown", "a node did not start again"))
-	e.events.mu.Lock()
-	defer e.events.mu.Unlock()
-	e.events.findings = append(e.events.findings, finding)
+	co.announce(ev, i18n.Coded("live.staysDown", "a node did not start again"))
+	co.events.mu.Lock()
+	defer co.events.mu.Unlock()
+	co.events.findings = append(co.events.findings, finding)
 	return finding
 }
 
@@ -116,42 +113,42 @@ var errTooLate = i18n.CodedErrorf("fault.tooLate", "the run ended before the fau
 // injectFault injects f at a time of the run and returns when the fault is over. Its effects are watched
 // for longer, in the background. Consumers may receive again what they had not committed, so the ledger is
 // told to expect that before and after the fault.
-func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failover.Target, at time.Duration) error {
-	watch := e.faultMonitor.Watch(ctx, target, e.start.Add(at))
+func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target failover.Target, at time.Duration) error {
+	watch := co.faultMonitor.Watch(ctx, target, co.clock.Start.Add(at))
 	excusing, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { e.expectRedeliveryOnFailover(excusing, watch) })
+	wg.Go(func() { co.expectRedeliveryOnFailover(excusing, watch) })
 	stop := func() {
 		cancel()
 		wg.Wait()
 		watch.Stop()
 	}
-	if !e.waitUntil(at) {
+	if !co.clock.WaitUntil(at) {
 		stop()
 		return errTooLate
 	}
-	e.expectRedelivery()
+	co.expectRedelivery(1)
 	resolved := *f
 	resolved.Target = target.Name
-	defer e.excuseSendErrors()()
-	effect, err := e.cfg.Faults.Fault(ctx, resolved)
+	defer co.collector.excuseSendErrors(co.layout.MaxSendTimeout())()
+	effect, err := co.cfg.Faults.Fault(ctx, resolved)
 	if err != nil {
 		stop()
 		return err
 	}
-	live := &liveFault{action: string(f.Action), node: target.Name, recovery: watch.Recovery(string(f.Action), e.start, effect.At)}
-	e.live.beginFault(live, target.Role, effect.At.Sub(e.start))
+	live := &liveFault{action: string(f.Action), node: target.Name, recovery: watch.Recovery(string(f.Action), co.clock.Start, effect.At)}
+	co.live.beginFault(live, target.Role, effect.At.Sub(co.clock.Start))
 	if err = effect.Over(ctx); err == nil {
-		e.live.undoFault(live, e.elapsed())
+		co.live.undoFault(live, co.clock.Elapsed())
 	}
-	lasted := e.clock.Since(effect.At)
-	e.expectRedelivery()
-	e.events.running.Go(func() {
-		e.awaitRecovery(watch)
+	lasted := co.clock.Since(effect.At)
+	co.expectRedelivery(1)
+	co.events.running.Go(func() {
+		co.awaitRecovery(watch)
 		stop()
-		e.live.endFault(live)
+		co.live.endFault(live)
 		result := results.Fault{
-			Action: string(f.Action), Target: f.Target, AtMillis: effect.At.Sub(e.start).Milliseconds(), Gap: map[string]int64{},
+			Action: string(f.Action), Target: f.Target, AtMillis: effect.At.Sub(co.clock.Start).Milliseconds(), Gap: map[string]int64{},
 			Node: target.Name, Broker: target.Broker, Role: target.Role, ForMillis: f.For.Milliseconds(),
 			Ready: target.InSyncSlaves,
 		}
@@ -160,8 +157,8 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 			result.AddNotes(i18n.MessageOf(err))
 		}
 		watch.Decompose(&result, effect.At)
-		e.awaitJournals()
-		e.events.addFault(result, e.ledger.SnapshotAcked())
+		co.collector.awaitJournals()
+		co.events.addFault(result, co.collector.ledger.SnapshotAcked())
 	})
 	return err
 }
@@ -169,7 +166,7 @@ func (e *engine) injectFault(ctx context.Context, f *faults.Fault, target failov
 // expectRedeliveryOnFailover tells the ledger to expect redeliveries whenever consumers find a new master,
 // or the old one after an outage. That master may lack some commits and does not know the members yet, so
 // queues are rebalanced until every member has registered.
-func (e *engine) expectRedeliveryOnFailover(ctx context.Context, watch *failover.Watch) {
+func (co *coordinator) expectRedeliveryOnFailover(ctx context.Context, watch *failover.Watch) {
 	tick := time.NewTicker(faultPollInterval)
 	defer tick.Stop()
 	for wasStalled, wasPublished := false, false; ; {
@@ -180,11 +177,7 @@ func (e *engine) expectRedeliveryOnFailover(ctx context.Context, watch *failover
 		}
 		stalled, published := watch.ClientsStalled(), watch.MasterPublished()
 		if wasStalled && !stalled || published && !wasPublished {
-			for _, g := range e.groups {
-				for range min(g.size(), ledger.MaxEvents/4) {
-					g.expectRedelivery()
-				}
-			}
+			co.expectRedelivery(ledger.MaxEvents / 4)
 		}
 		wasStalled, wasPublished = stalled, published
 	}
@@ -192,13 +185,13 @@ func (e *engine) expectRedeliveryOnFailover(ctx context.Context, watch *failover
 
 // awaitRecovery returns when no client has been stalled for recoveryQuietPeriod, when the next fault is due, or when
 // the run is over.
-func (e *engine) awaitRecovery(watch *failover.Watch) {
-	for quiet := e.elapsed(); e.elapsed()-quiet < recoveryQuietPeriod; {
-		if watch.Superseded() || !e.waitUntil(e.elapsed()+faultPollInterval) {
+func (co *coordinator) awaitRecovery(watch *failover.Watch) {
+	for quiet := co.clock.Elapsed(); co.clock.Elapsed()-quiet < recoveryQuietPeriod; {
+		if watch.Superseded() || !co.clock.WaitUntil(co.clock.Elapsed()+faultPollInterval) {
 			return
 		}
 		if watch.ClientsStalled() {
-			quiet = e.elapsed()
+			quiet = co.clock.Elapsed()
 		}
 	}
 }
@@ -217,25 +210,25 @@ func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
 
 // awaitInSyncSlave delays a fault of a master until an in-sync slave has the run's topics, or until a timeout.
 // It returns a remark for the event's result.
-func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) i18n.Message {
-	count, interval := e.faultMonitor.CountInSyncSlaves, faultPollInterval
+func (co *coordinator) awaitInSyncSlave(ctx context.Context, a *failover.Target) i18n.Message {
+	count, interval := co.faultMonitor.CountInSyncSlaves, faultPollInterval
 	switch {
 	case a.Role != faults.Master && !faults.SelectsAll(a.Name):
 		return i18n.Message{}
-	case e.admin.prober == nil && len(a.Replicas) > 1:
-		count, interval = e.countInSyncByRoles, rolesPollInterval
-	case a.Controller == "" || e.admin.prober == nil:
+	case co.admin.prober == nil && len(a.Replicas) > 1:
+		count, interval = co.countInSyncByRoles, rolesPollInterval
+	case a.Controller == "" || co.admin.prober == nil:
 		return i18n.Message{}
 	}
-	begin := e.elapsed()
-	for e.elapsed()-begin < failoverReadyTimeout && ctx.Err() == nil {
+	begin := co.clock.Elapsed()
+	for co.clock.Elapsed()-begin < failoverReadyTimeout && ctx.Err() == nil {
 		ready, alone := count(ctx, a)
 		a.InSyncSlaves = ready
-		if ready > 0 || alone || !e.waitUntil(e.elapsed()+interval) {
+		if ready > 0 || alone || !co.clock.WaitUntil(co.clock.Elapsed()+interval) {
 			break
 		}
 	}
-	switch waited := e.elapsed() - begin; {
+	switch waited := co.clock.Elapsed() - begin; {
 	case a.InSyncSlaves == 0:
 		return i18n.Coded("fault.noReplica", "no replica was ready to take over, even after %s", roundDuration(waited))
 	case waited > faultLead:
@@ -246,8 +239,8 @@ func (e *engine) awaitInSyncSlave(ctx context.Context, a *failover.Target) i18n.
 }
 
 // countInSyncByRoles is like failover.Monitor.CountInSyncSlaves, for a target without a driver.Prober.
-func (e *engine) countInSyncByRoles(ctx context.Context, a *failover.Target) (ready int, alone bool) {
-	roles, _ := e.cfg.Faults.Roles(ctx) // a replica of which nothing is known is not ready
+func (co *coordinator) countInSyncByRoles(ctx context.Context, a *failover.Target) (ready int, alone bool) {
+	roles, _ := co.cfg.Faults.Roles(ctx) // a replica of which nothing is known is not ready
 	for _, g := range roles.Groups {
 		for _, r := range g.Replicas {
 			if g.Name == a.Broker && r.InSync && r.Address != a.Address {
@@ -259,66 +252,29 @@ func (e *engine) countInSyncByRoles(ctx context.Context, a *failover.Target) (re
 }
 
 // chooseTarget chooses the node for a fault. Among several with the same role, the plan's seed decides.
-func (e *engine) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
+func (co *coordinator) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	roles, err := e.cfg.Faults.Roles(ctx)
+	roles, err := co.cfg.Faults.Roles(ctx)
 	if err != nil && f.ByRole() {
 		return failover.Target{}, i18n.CodedErrorf("fault.noTarget", "looking for %s: %w", i18n.Term(f.Target), err)
 	}
-	return failover.ChooseTarget(f.Target, e.nodes(), roles, rand.New(rand.NewPCG(e.plan.Seed, uint64(e.elapsed()/faultLead))))
+	return failover.ChooseTarget(f.Target, co.cfg.Nodes(), roles, rand.New(rand.NewPCG(co.plan.Seed, uint64(co.clock.Elapsed()/faultLead))))
 }
 
-func (e *engine) newFaultMonitor() *failover.Monitor {
+func (co *coordinator) newFaultMonitor() *failover.Monitor {
 	c := failover.Config{
-		Now: e.clock.Now, Nodes: e.nodes, Prober: e.admin.prober, ProbeTopic: e.names.of(probeTopic),
-		Readers: map[string][]int{}, IsEmpty: func(g int) bool { return e.groups[g].size() == 0 },
+		Now: co.clock.Now, Nodes: co.cfg.Nodes, Prober: co.admin.prober, ProbeTopic: co.layout.Name(probeTopic),
+		Readers: co.layout.Readers(), IsEmpty: func(g int) bool { return co.groups[g].size() == 0 },
 	}
-	for _, t := range e.plan.Topics {
-		c.Topics = append(c.Topics, e.topics[t.Name].names[max(1, t.Count)-1]) // created after the others of its count
+	for _, t := range co.plan.Topics {
+		c.Topics = append(c.Topics, co.layout.Topics[t.Name].Names[max(1, t.Count)-1]) // created after the others of its count
 	}
-	for g, group := range e.plan.Consumers {
+	for _, group := range co.plan.Consumers {
 		c.Groups = append(c.Groups, group.Name)
-		if group.SQL == "" && (group.Tags == "" || group.Tags == "*") && !e.cfg.pops(&group) {
-			for _, topic := range e.topics[group.Topic].names {
-				c.Readers[topic] = append(c.Readers[topic], g)
-			}
-		}
 	}
-	if e.coordinates() {
-		c.Fetch = func(more bool) ([][]byte, error) { return broadcast(context.Background(), e, observeMethod, more) }
+	c.Fetch = func(more bool) ([][]byte, error) {
+		return gather(co.generators, func(g *link) ([]byte, error) { return g.Sample(context.Background(), more) })
 	}
 	return failover.NewMonitor(c)
-}
-
-// The methods of a generator around faults.
-const (
-	observeMethod rpc.Method[bool, []byte]            = "fault.observe" // see failover.Monitor.Export
-	locateMethod  rpc.Method[messageID, *storedPlace] = "fault.locate"
-)
-
-type messageID struct {
-	Producer int
-	Sequence int64
-}
-
-type storedPlace struct {
-	Queue  driver.Queue
-	Offset int64
-}
-
-func (e *engine) handleFaultCalls(conn *rpc.Conn) {
-	observeMethod.Handle(conn, func(_ context.Context, more bool) ([]byte, error) {
-		return e.faultMonitor.Export(e.now(), e.shards(), more)
-	})
-	locateMethod.Handle(conn, func(ctx context.Context, id messageID) (*storedPlace, error) { return e.locateAck(ctx, id), nil })
-}
-
-// locateAck returns where a message was stored that was acknowledged around a fault, or nil if that is not known.
-func (e *engine) locateAck(ctx context.Context, id messageID) *storedPlace {
-	if q, offset, ok := e.faultMonitor.Locate(id.Producer, id.Sequence); ok && q.Broker != "" {
-		return &storedPlace{q, offset}
-	}
-	places, _ := broadcast(ctx, e, locateMethod, id) // a generator that fails has ended the run already
-	return cmp.Or(places...)
 }

@@ -3,78 +3,57 @@ package load
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/load/internal/accounting"
+	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/generator"
+	"rmqbench/workloads/load/internal/layout"
 )
 
-// consumerGroup runs the members of one consumer group. That of a coordinator has all members, with a remoteConsumer
-// each; that of a generator only starts and closes those that are placed there.
+// consumerGroup decides which members a consumer group has, and in which generators they run.
 type consumerGroup struct {
-	e      *engine
-	index  int // of the plan
-	spec   *workloads.Consumer
-	topics *topicSet
+	layout     *layout.Layout
+	clock      *clock.Run
+	log        *slog.Logger
+	admin      driver.GroupClient // nil unless the run is client-only
+	protocol   driver.Protocol
+	generators fleet
+	collector  *collector
+	end        *ending
 
-	firstPause, firstChurn time.Duration // after the warm-up
+	index   int // in the plan
+	spec    *workloads.Consumer
+	topics  *layout.TopicSet
+	sharing groupSharing
 
-	pausedUntil   atomic.Int64 // Unix nanoseconds
-	hiddenUntil   atomic.Int64 // Unix nanoseconds until which a pop that was lost at the last event hides its messages
-	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
-
-	initialMembers int // set only during start
-	sharing        groupSharing
-
-	changeMu sync.Mutex // serializes membership changes and rewinds
-	mu       sync.Mutex
-	members  []*member
-	started  int  // members ever started
-	slow     int  // number of slow members
-	closed   bool // the run is over: no member joins any more
+	changing lock // serializes membership changes and rewinds
 	want     int  // members that it should have
+
+	mu      sync.Mutex
+	members []*member // the oldest first
+	started int       // members ever started
+	slow    int       // number of slow members
 }
 
-func newGroup(e *engine, index int) *consumerGroup {
-	c := &e.plan.Consumers[index]
-	pausing, churning := 0, 0 // groups before this one
-	for _, other := range e.plan.Consumers[:index] {
-		if other.Pause.Period > 0 {
-			pausing++
-		}
-		if other.Churn.Period > 0 {
-			churning++
-		}
-	}
-	return &consumerGroup{
-		e: e, index: index, spec: c, topics: e.topics[c.Topic], firstPause: firstOccurrence(c.Pause, pausing),
-		firstChurn: firstOccurrence(c.Churn, churning),
-		sharing:    groupSharing{consumable: slices.Contains(e.cfg.SharedGroups, c.Name)},
-	}
+// member is a consumer that runs in a generator.
+type member struct {
+	generator.Member
+	name string
+	host *link
 }
 
-// firstOccurrence returns when the i-th group with a periodic action first takes it: after one period for group
-// 0, and staggered within that period for the others.
-func firstOccurrence(every workloads.Every, i int) time.Duration {
-	return every.Period - time.Duration(random.Stagger(i)*float64(every.Period))
-}
+func (g *consumerGroup) name() string { return g.layout.Name(g.spec.Name) }
 
-// membersAtStart returns the initial size, which an event at time 0 overrides.
-func (g *consumerGroup) membersAtStart() int {
-	if len(g.e.phases) > 0 {
-		for _, ev := range g.e.phases[0].Events {
-			if n, ok := ev.Members[g.spec.Name]; ok && ev.At == 0 {
-				return n
-			}
-		}
-	}
-	return g.spec.Members
+// config returns the part of the configuration that all members share.
+func (g *consumerGroup) config() driver.ConsumerConfig {
+	return g.layout.ConsumerConfig(g.spec, g.isGuarded())
 }
 
 func (g *consumerGroup) size() int {
@@ -86,13 +65,11 @@ func (g *consumerGroup) size() int {
 // start starts the initial members concurrently. An orderly member that came first would lock all queues, and
 // could keep them for a minute.
 func (g *consumerGroup) start(ctx context.Context) error {
-	g.initialMembers = g.membersAtStart()
-	g.want = g.initialMembers
-	defer func() { g.initialMembers = 0 }()
+	g.want = g.layout.MembersAtStart(g.spec)
 	errs := make([]error, g.want)
 	var wg sync.WaitGroup
 	for i := range errs {
-		wg.Go(func() { _, errs[i] = g.join(ctx) })
+		wg.Go(func() { _, errs[i] = g.join(ctx, g.want) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
@@ -108,9 +85,9 @@ func (g *consumerGroup) setMembers(ctx context.Context, n int) (i18n.Message, er
 // their queues. It is not an error if the run ends first.
 func (g *consumerGroup) awaitJoined(ctx context.Context, text i18n.Message, joined []*member, err error) (i18n.Message, error) {
 	if err == nil {
-		err = awaitReady(ctx, joined)
+		err = g.awaitReady(ctx, joined)
 	}
-	if err != nil && isClosed(g.e.stopLoad) {
+	if err != nil && g.clock.IsStopped() {
 		return text.And(i18n.Coded("members.unassigned", "the run ended before the new members had queues")), nil
 	}
 	return text, err
@@ -119,15 +96,10 @@ func (g *consumerGroup) awaitJoined(ctx context.Context, text i18n.Message, join
 // resize starts or closes members. It returns the new ones without waiting for their queues, because client-go
 // may take a minute to reassign a queue and the next change must not be late.
 func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, joined []*member, err error) {
-	g.changeMu.Lock()
-	defer g.changeMu.Unlock()
-	have, hiddenUntil := g.size(), g.hiddenUntil.Load()
-	for range max(1, n-g.want, g.want-n) { // each join or leave is a rebalance
-		g.expectRedelivery()
-	}
-	if have == 0 { // no member holds messages or locks
-		g.hiddenUntil.Store(hiddenUntil)
-	}
+	g.changing.Lock()
+	defer g.changing.Unlock()
+	have := g.size()
+	g.announceSize(n)
 	g.want = n
 	var uncommitted i18n.Message
 	for g.size() > n {
@@ -146,64 +118,61 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, j
 	return i18n.Coded("members.resized", "%d members now, %d before", g.size(), have).And(uncommitted), joined, nil
 }
 
+// announceSize tells the accounting that members are about to join or leave.
+func (g *consumerGroup) announceSize(n int) {
+	g.collector.record(func(a *accounting.Aggregator) { a.Resize(g.index, n) })
+}
+
 func (g *consumerGroup) describeCommitFailure(m *member, err error) i18n.Message {
 	if err == nil {
 		return i18n.Message{}
 	}
-	g.e.log.Warn("a member left without committing", "member", m.name, "error", err)
+	g.log.Warn("a member left without committing", "member", m.name, "error", err)
 	return i18n.Coded("member.uncommitted", "%s could not commit its offsets", m.name)
 }
 
-// join starts one member, without waiting until it owns queues.
-func (g *consumerGroup) join(ctx context.Context) (*member, error) {
-	m := g.newNextMember()
-	if err := g.startMember(ctx, m); err != nil {
+var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the member had joined")
+
+// join starts one member, without waiting until it owns queues. together is that of driver.ConsumerConfig.
+func (g *consumerGroup) join(ctx context.Context, together int) (*member, error) {
+	m := g.newMember(together)
+	if err := m.host.blame(m.host.Join(ctx, m.Member)); err != nil {
+		if g.remove(m); g.clock.IsStopped() {
+			err = errRunEnded
+		}
 		return nil, i18n.Errorf("starting consumer %s: %w", m.name, err)
 	}
-	return m, nil
-}
-
-func (g *consumerGroup) startMember(ctx context.Context, m *member) (err error) {
-	if g.e.coordinates() {
-		m.consumer, err = g.placeMember(ctx, m)
-	} else {
-		m.consumer, err = g.e.cfg.Driver.NewConsumer(ctx, g.config(m))
-	}
-	if err != nil {
-		g.remove(m)
-		return err
-	}
 	g.mu.Lock()
-	over := g.closed
-	if !over {
-		g.members = append(g.members, m)
-	}
-	g.mu.Unlock()
-	if over {
-		return errors.Join(errRunEnded, g.leave(m))
-	}
-	return nil
+	defer g.mu.Unlock()
+	g.members = append(g.members, m)
+	slices.SortFunc(g.members, func(a, b *member) int { return a.Number - b.Number })
+	return m, nil
 }
 
 // joinWithRetry retries join until the run ends, because a broker may be down during the load.
 func (g *consumerGroup) joinWithRetry(ctx context.Context) (*member, error) {
-	m, err := g.join(ctx)
-	for err != nil && g.e.waitUntil(g.e.elapsed()+time.Second) {
-		m, err = g.join(ctx)
+	m, err := g.join(ctx, 0)
+	for err != nil && g.clock.WaitUntil(g.clock.Elapsed()+time.Second) {
+		m, err = g.join(ctx, 0)
 	}
 	return m, err
 }
 
-// newNextMember creates the next member. The replacement of a slow member is slow too.
-func (g *consumerGroup) newNextMember() *member {
+// newMember describes the next member. The members of all groups are spread round-robin over the generators, and the
+// replacement of a slow member is slow too.
+func (g *consumerGroup) newMember(together int) *member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	m := newMember(g, g.started)
-	m.together = g.initialMembers
+	position := g.started
+	for _, earlier := range g.layout.Plan.Consumers[:g.index] {
+		position += earlier.Members
+	}
+	m := &member{name: g.layout.MemberName(g.spec, g.started), host: g.generators[position%len(g.generators)]}
+	m.Group, m.Number, m.Slowdown, m.Together = g.index, g.started, 1, together
 	g.started++
 	if g.slow < g.spec.Slow.Members {
 		g.slow++
-		m.slowdown = g.spec.Slow.Factor
+		m.Slowdown = g.spec.Slow.Factor
 	}
 	return m
 }
@@ -212,117 +181,40 @@ func (g *consumerGroup) remove(m *member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.members = slices.DeleteFunc(g.members, func(o *member) bool { return o == m })
-	if m.slowdown > 1 {
+	if m.Slowdown > 1 {
 		g.slow--
 	}
-}
-
-var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the member had joined")
-
-// sharedConfig returns the part of the configuration that all members share.
-func (g *consumerGroup) sharedConfig() driver.ConsumerConfig {
-	c := g.spec
-	cfg := driver.ConsumerConfig{
-		Group: g.e.names.of(c.Name), Topic: g.topics.name, TopicCount: g.topics.count, Tags: c.Tags, SQL: c.SQL,
-		Mode: modes[c.Mode], Broadcast: c.Broadcast, FromLast: c.FromLast, Threads: max(1, c.Threads),
-		PullBatch: c.PullBatch, MaxReconsume: c.MaxReconsume, Invisible: c.Invisible,
-	}
-	if g.isGuarded() {
-		cfg.Tags, cfg.FromLast = "*", false
-	}
-	return cfg
-}
-
-func (g *consumerGroup) config(m *member) driver.ConsumerConfig {
-	cfg := g.sharedConfig()
-	cfg.Instance, cfg.Handle, cfg.Stagger, cfg.Together = m.name, m.handle, m.stagger, m.together
-	if g.isGuarded() {
-		cfg.Handle, cfg.MayDecline = m.handleGuarded, true
-	}
-	if g.spec.Reply.Kind != "" {
-		cfg.Reply = m.reply
-	}
-	return cfg
-}
-
-var modes = map[workloads.Mode]driver.Mode{
-	workloads.Push: driver.Push, workloads.Orderly: driver.Orderly, workloads.Pull: driver.Pull, workloads.Pop: driver.Pop,
 }
 
 // leave closes a member, which commits its offsets.
 func (g *consumerGroup) leave(m *member) error {
 	g.remove(m)
-	ctx, cancel := context.WithTimeout(context.Background(), g.e.scaled(closeTimeout)+g.e.pollLinger())
-	defer cancel()
-	hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
-	defer hurry.Stop()
-	defer m.cancelProcessing() // stop waiting for its queues
-	if err := m.consumer.Close(ctx); err != nil {
-		return i18n.Errorf("closing consumer %s: %w", m.name, err)
-	}
-	return nil
+	return m.host.blame(m.host.Leave(context.Background(), m.MemberID))
 }
 
-// awaitReady waits until members own their queues. During the load a broker may be down, and clients then take
-// up to a minute to find the new master.
-func awaitReady(ctx context.Context, members []*member) error {
-	if len(members) == 0 {
-		return nil
-	}
-	g, limit := members[0].g, members[0].g.e.scaled(readyTimeout)
-	if g.e.coordinates() {
-		return g.e.awaitRemoteMembers(ctx, members)
-	}
-	if g.spec.Mode == workloads.Orderly || !g.e.start.IsZero() {
-		limit = max(limit, slowReadyTimeout)
-	}
-	var rejected <-chan struct{} // nil during the load, when a fault may cause temporary rejections
-	if g.e.start.IsZero() {
-		rejected = g.e.clientErrors.persistent
-	}
-	timeout := time.NewTimer(limit)
-	defer timeout.Stop()
-	for _, m := range members {
-		select {
-		case <-m.consumer.Ready():
-		case <-m.leaving:
-		case <-rejected:
-			return m.g.e.clientErrors.blocked
-		case <-timeout.C:
-			err := i18n.Errorf("consumer %s was assigned no queues within %s: "+
-				"is the broker reachable under the address it registered?", m.name, limit)
-			for _, k := range m.g.e.clientErrors.kindsSince(m.g.e.clock.Now().Add(-limit)) {
-				err = i18n.Errorf("%w; %s", err, k.note())
+// awaitReady waits until members own their queues. Its error includes those that clients had meanwhile.
+func (g *consumerGroup) awaitReady(ctx context.Context, members []*member) error {
+	began := g.clock.Now()
+	err := g.generators.each(func(host *link) error {
+		var own []generator.MemberID
+		for _, m := range members {
+			if m.host == host {
+				own = append(own, m.MemberID)
 			}
-			return err
-		case <-ctx.Done():
-			return i18n.Errorf("waiting for consumers: %w", context.Cause(ctx))
+		}
+		if len(own) == 0 {
+			return nil
+		}
+		return host.AwaitReady(ctx, own)
+	})
+	if err != nil && ctx.Err() == nil {
+		for _, k := range accounting.ClientErrors(&g.collector.errors, g.protocol) {
+			if k.Until.After(began) {
+				err = i18n.Errorf("%w; %s", err, k.Note())
+			}
 		}
 	}
-	return nil
-}
-
-// expectRedelivery tells the ledger about a rebalance.
-func (g *consumerGroup) expectRedelivery() {
-	now := g.e.clock.Now()
-	g.hiddenUntil.Store(now.Add(g.e.cfg.invisibleTime(g.spec)).UnixNano())
-	g.e.ledger.ExpectRedelivery(g.index, now)
-}
-
-// churn makes one member leave every Period and another join after For, until the load ends. It returns when
-// the last replacement has joined.
-func (g *consumerGroup) churn(ctx context.Context) {
-	var doing sync.WaitGroup
-	defer doing.Wait()
-	every := g.spec.Churn
-	isDue := func(at time.Duration) bool { // the load may end early
-		return at < g.e.loadEnd() && g.e.waitUntil(at) && at < g.e.loadEnd()
-	}
-	g.e.awaitLayout(g.e.firstMeasured())
-	replace := func() (i18n.Message, error) { return g.replace(ctx, every.For) }
-	for at := g.e.measuredFrom() + g.firstChurn; isDue(at); at += every.Period {
-		doing.Go(func() { g.e.runEvent(at, results.Event{What: "churn", Group: g.spec.Name}, replace) })
-	}
+	return err
 }
 
 // replace is replaceOldest, followed by the wait for the new member's queues.
@@ -338,15 +230,15 @@ func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (tex
 	if m == nil {
 		return i18n.Coded("churn.empty", "there was no member to leave"), nil, nil
 	}
-	if !g.e.waitUntil(g.e.elapsed() + d) {
+	if !g.clock.WaitUntil(g.clock.Elapsed() + d) {
 		return i18n.Coded("churn.runEnded", "%s left; the run ended before another member joined", m.name), nil, nil
 	}
-	g.changeMu.Lock()
-	defer g.changeMu.Unlock()
+	g.changing.Lock()
+	defer g.changing.Unlock()
 	if g.size() >= g.want {
 		return i18n.Coded("churn.resized", "%s left; no replacement was needed, because the group was resized", m.name), nil, nil
 	}
-	g.expectRedelivery()
+	g.announceSize(g.size() + 1)
 	n, err := g.joinWithRetry(ctx)
 	if err != nil {
 		return i18n.Coded("churn.left", "%s left", m.name), nil, err
@@ -358,8 +250,8 @@ func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (tex
 // removeOldest closes the oldest member and returns it, nil if there is none. After an error the
 // member is gone as well, but may not have committed.
 func (g *consumerGroup) removeOldest() (m *member, err error) {
-	g.changeMu.Lock()
-	defer g.changeMu.Unlock()
+	g.changing.Lock()
+	defer g.changing.Unlock()
 	g.mu.Lock()
 	if len(g.members) > 0 {
 		m = g.members[0]
@@ -368,26 +260,6 @@ func (g *consumerGroup) removeOldest() (m *member, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	g.expectRedelivery()
+	g.announceSize(g.size() - 1)
 	return m, g.leave(m)
-}
-
-// close closes all members, at most until ctx ends.
-func (g *consumerGroup) close(ctx context.Context) {
-	g.mu.Lock()
-	g.closed = true
-	members := slices.Clone(g.members)
-	g.mu.Unlock()
-	if g.e.coordinates() { // stopGenerators has closed them
-		return
-	}
-	var wg sync.WaitGroup
-	for _, m := range members {
-		wg.Go(func() {
-			hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
-			defer hurry.Stop()
-			g.e.logClose("consumer", m.name, m.consumer.Close(ctx))
-		})
-	}
-	wg.Wait()
 }

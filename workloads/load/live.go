@@ -11,6 +11,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/load/internal/failover"
 )
 
@@ -36,9 +37,9 @@ func (l *liveLog) add(ev results.LiveEvent) {
 }
 
 // announce reports what an event of the workload has done.
-func (e *engine) announce(ev results.Event, text i18n.Message) {
+func (co *coordinator) announce(ev results.Event, text i18n.Message) {
 	live := results.LiveEvent{
-		AtMillis: e.elapsed().Milliseconds(), Kind: results.LiveAction, Action: ev.What, Subject: ev.Group + ev.Target,
+		AtMillis: co.clock.Elapsed().Milliseconds(), Kind: results.LiveAction, Action: ev.What, Subject: ev.Group + ev.Target,
 	}
 	subject := i18n.Message{Text: ev.Group}
 	if ev.Target != "" {
@@ -48,7 +49,7 @@ func (e *engine) announce(ev results.Event, text i18n.Message) {
 	if ev.Failed {
 		live.Kind, live.Message = results.LiveFailed, i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
 	}
-	e.live.add(live)
+	co.live.add(live)
 }
 
 // beginFault reports a fault, and from then on the steps of the recovery, until endFault.
@@ -121,7 +122,7 @@ const (
 // pollNodes keeps the state of the nodes current until ctx ends. Nothing waits for a slow poll.
 func (l *liveLog) pollNodes(ctx context.Context, poll func(context.Context) []results.NodeState) {
 	var last time.Time
-	for pause := time.Duration(0); poll != nil && sleep(pause, ctx.Done()); pause = nodePollInterval {
+	for pause := time.Duration(0); poll != nil && clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
 		l.mu.Lock()
 		watching := len(l.faults) > 0
 		l.mu.Unlock()

@@ -1,24 +1,21 @@
 // Package load runs a plan against a running cluster and measures the result. It reaches the cluster only
-// through package driver, and knows no wire protocol or response code.
+// through package driver, and knows no wire protocol or response code. Data flows one way:
 //
-// Invariants:
-//   - There is no coordinated omission. The schedule is fixed before the run, and latency counts from the
-//     intended send time. Closed-loop phases are the exception, and results mark them.
-//   - A message that is rejected, times out or finds no free slot ranks slower than all others.
-//   - Every message is accounted for in the ledger.
-//   - In a group that the run has not created, it consumes only its own messages; guard.go describes how.
-//   - Sending, recording and receiving do not allocate in the steady state.
+//	Plan → coordinator ──commands──→ generator × N ──reports──→ accounting → Run → judge
+//	            └────────── events, faults, broker samples ──────────↗
 //
-// Concurrency: each producer group has a pacer, a goroutine locked to its thread, which sleeps until the next
-// arrival, sends what is due and records how late it was. Results and deliveries are recorded by whichever
-// goroutine the driver calls from, in the ledger and in the recorder's stripes. Once per interval the collector
-// merges the stripes and passes the result to the Sink. Events, churn and faults run in goroutines of their
-// own. The summary is computed after all of them have ended.
+// This package is the coordinator. It decides everything that happens once: the set-up, events, faults, the end of phases
+// and of the drain. It computes no number and has no clients. A local run has one generator in the same process, behind
+// the interface that remote generators have. All times are in the coordinator's clock.
 //
-// Several processes can share one load; coordinator.go describes how.
+// In a group that the run has not created, it consumes only its own messages; guard.go describes how.
+//
+// Concurrency: events, churn and faults run in goroutines of their own, and reach the accounting through the collector.
+// The summary is computed after all of them have ended.
 package load
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -30,6 +27,10 @@ import (
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/generator"
+	"rmqbench/workloads/load/internal/layout"
 )
 
 // Config configures a run. Plan and Driver are required.
@@ -108,12 +109,7 @@ type Config struct {
 type Shard struct{ Index, Of int }
 
 // Clock is a run's source of time.
-type Clock interface {
-	Now() time.Time
-	Since(t time.Time) time.Duration // takes half as long as Now
-	// SleepUntil returns at t or just after it, or soon after done is closed.
-	SleepUntil(t time.Time, done <-chan struct{})
-}
+type Clock = clock.Clock
 
 // Run executes the plan and returns what it measured. The caller fills in the run's ID, tool, workload,
 // profile, driver and environment. Run returns an error only if the run could not start, for example because
@@ -122,14 +118,66 @@ type Clock interface {
 // Run ends early when ctx ends, a node dies, the sink fails or a threshold stops it. The status is then "incomplete",
 // and the result has what was measured until then. All goroutines have ended when Run returns.
 func Run(ctx context.Context, cfg Config) (*results.Run, error) {
-	e, err := newEngine(cfg)
+	l, err := cfg.complete()
 	if err != nil {
 		return nil, err
 	}
-	return e.run(ctx)
+	if err := driver.CheckNeeds(cfg.Plan.Needs(), driver.AdminCapabilities(cfg.Admin)); err != nil {
+		return nil, err
+	}
+	generators := remoteFleet(cfg.Generators)
+	if len(generators) == 0 {
+		local := cfg.newGenerator(l)
+		defer local.Close()
+		generators = fleet{{Control: local}}
+	}
+	return newCoordinator(cfg, l, generators).run(ctx)
 }
 
-// Sink writes measurements during the run, so that they survive if the generator dies. The engine calls it from one
+// Serve makes this process one of the generators of a run. It returns at once, and from then on does what the
+// coordinator's Run asks for over conn. cfg is the coordinator's, with Shard and a Driver of its own, and without
+// Admin, Preflight, ShowErrors, and what concerns nodes, faults and results.
+//
+// The caller must call stop once Run has returned or conn has ended, before it closes the driver or serves another run.
+// stop ends the load if necessary, and returns when all clients are closed.
+func Serve(conn *rpc.Conn, cfg Config) (stop func(), err error) {
+	l, err := cfg.complete()
+	if err != nil {
+		return nil, err
+	}
+	g := cfg.newGenerator(l)
+	generator.Serve(conn, g)
+	return g.Close, nil
+}
+
+// complete checks c, fills in its defaults, and returns the layout of its run.
+func (c *Config) complete() (*layout.Layout, error) {
+	if c.Plan == nil || c.Driver == nil {
+		return nil, i18n.Errorf("load: Plan and Driver are required")
+	}
+	if c.Log = cmp.Or(c.Log, slog.Default()); c.Nodes == nil {
+		c.Nodes = func() []profiles.Node { return nil }
+	}
+	_, pops := c.Driver.(driver.Popper)
+	return layout.New(layout.Config{
+		Plan: c.Plan, RunID: c.RunID, Namespace: c.Namespace, Isolate: c.Isolate, ClientOnly: c.ClientOnly, Proxied: c.Proxied,
+		Broker: c.Broker, CompileSQL: c.CompileSQL, Generators: max(1, len(c.Generators), c.Shard.Of), AlwaysPops: pops,
+	}), nil
+}
+
+func (c *Config) newGenerator(l *layout.Layout) *generator.Generator {
+	return generator.New(generator.Config{
+		Layout: l, Index: c.Shard.Index, Driver: c.Driver, Protocol: protocolOf(c.Driver), Clock: c.Clock, Log: c.Log,
+	})
+}
+
+// InNamespace returns the name of a topic or group as the clients of a namespace use it.
+func InNamespace(namespace, name string) string { return layout.InNamespace(namespace, name) }
+
+// OwnName returns the name under which an isolated run creates a topic or group of its plan. It ends with runID.
+func OwnName(namespace, name, runID string) string { return layout.OwnName(namespace, name, runID) }
+
+// Sink writes measurements during the run, so that they survive if the generator dies. The coordinator calls it from one
 // goroutine, about once an interval. An error ends the run as incomplete.
 type Sink interface {
 	// Point appends one line to the timeline.

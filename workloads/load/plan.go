@@ -7,6 +7,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/judge"
+	"rmqbench/workloads/load/internal/layout"
 )
 
 // PossibleMetrics lists the metrics that a run of the plan can have, without their values. It includes those
@@ -26,7 +27,7 @@ func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric)
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(m results.Metric) bool { return m.Name == results.KindOutOfOrder && !checksOrder(plan) })
+	return slices.DeleteFunc(all, func(m results.Metric) bool { return m.Name == results.KindOutOfOrder && !layout.ChecksOrder(plan) })
 }
 
 // metricPrefixes returns what can precede the name of a metric in a run of the plan, such as "rush.send.".
@@ -81,19 +82,12 @@ func Workload(p *workloads.Plan, set []string) results.Workload {
 	}
 }
 
-// hasClosedLoop reports whether a phase has a closed loop for a producer group or, with "", for any.
-func hasClosedLoop(p *workloads.Phase, producer string) bool {
-	return slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool {
-		return a.Process == workloads.Closed && (producer == "" || a.Producer == producer)
-	})
-}
-
 // Planned returns the phases of a load that has not begun. They are written before the run,
 // so that the results have them even if the generator is killed.
 func Planned(plan *workloads.Plan) (all []results.Phase) {
 	for i := range plan.Phases {
 		p := &plan.Phases[i]
-		all = append(all, results.Phase{Name: p.Name, Warmup: p.Warmup, Closed: hasClosedLoop(p, "")})
+		all = append(all, results.Phase{Name: p.Name, Warmup: p.Warmup, Closed: layout.HasClosedLoop(p, "")})
 	}
 	return all
 }

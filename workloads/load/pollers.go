@@ -10,10 +10,44 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/layout"
+	"rmqbench/workloads/load/sysmon"
 )
+
+// samplers observe the target during the load, for the timeline.
+type samplers struct {
+	lag        *lagPoller
+	slaves     *replicaPoller
+	live       *liveLog
+	nodes      func() []profiles.Node
+	nodeStates func(context.Context) []results.NodeState // may be nil
+	usage      *sysmon.Monitor
+}
+
+// start takes the first sample of the nodes' resource usage.
+func (s *samplers) start() { s.usage = sysmon.New(s.nodes) }
+
+// poll queries the target in the background, until stop is called.
+func (s *samplers) poll() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var polling sync.WaitGroup
+	polling.Go(func() { s.lag.run(ctx) })
+	polling.Go(func() { s.slaves.run(ctx) })
+	polling.Go(func() { s.live.pollNodes(ctx, s.nodeStates) })
+	return func() { cancel(); polling.Wait() }
+}
+
+// take returns what was sampled since the last call. measured is that of sysmon.Monitor.Sample.
+func (s *samplers) take(measured bool) results.Point {
+	p := results.Point{Lag: s.lag.take(), Behind: s.slaves.take(), Nodes: s.usage.Sample(measured)}
+	p.Events, p.Cluster = s.live.take()
+	return p
+}
 
 const (
 	// Replication lag is sampled at irregular times, so as not to be in step with the load: most messages are
@@ -33,7 +67,8 @@ const (
 // replicaPoller samples the replication lag of each broker. A slow master yields fewer samples, so the result
 // may look better than it is.
 type replicaPoller struct {
-	e        *engine
+	reader   driver.ReplicationReader // may be nil
+	clock    *clock.Run
 	mu       sync.Mutex
 	maxLag   map[string]int64 // by broker, since the last take
 	byBroker map[string]*replication
@@ -49,15 +84,15 @@ type replication struct {
 	longest results.CaughtUp
 }
 
-func newReplicaPoller(e *engine) *replicaPoller {
-	return &replicaPoller{e: e, maxLag: map[string]int64{}, byBroker: map[string]*replication{}}
+func newReplicaPoller(reader driver.ReplicationReader, c *clock.Run) *replicaPoller {
+	return &replicaPoller{reader: reader, clock: c, maxLag: map[string]int64{}, byBroker: map[string]*replication{}}
 }
 
 func (r *replicaPoller) run(ctx context.Context) {
-	if r.e.admin.replication == nil {
+	if r.reader == nil {
 		return
 	}
-	for pause := time.Duration(0); sleep(pause, ctx.Done()); {
+	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); {
 		if pause = replicaIdleInterval; r.poll(ctx) {
 			pause = replicaPollInterval/2 + rand.N(replicaPollInterval)
 		}
@@ -68,8 +103,8 @@ func (r *replicaPoller) run(ctx context.Context) {
 func (r *replicaPoller) poll(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
-	slaves, _ := r.e.admin.replication.Slaves(ctx)
-	measured := r.e.isMeasured(r.e.elapsed())
+	slaves, _ := r.reader.Slaves(ctx)
+	measured := r.clock.IsMeasured(r.clock.Elapsed())
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for broker, s := range slaves {
@@ -77,7 +112,7 @@ func (r *replicaPoller) poll(ctx context.Context) bool {
 			r.byBroker[broker] = &replication{all: hdrhistogram.New(1, maxReplicationLag, 3)}
 		}
 		r.maxLag[broker] = max(r.maxLag[broker], s.Behind)
-		r.byBroker[broker].add(s, r.e.clock.Now(), measured)
+		r.byBroker[broker].add(s, r.clock.Now(), measured)
 	}
 	return len(slaves) > 0
 }
@@ -121,22 +156,25 @@ func (r *replicaPoller) summary() (all []results.Replication) {
 	return all
 }
 
-const lagInterval = time.Second
-
-const unknownLag = -1
+const (
+	lagInterval = time.Second
+	lagTimeout  = 2 * time.Second
+	unknownLag  = -1
+)
 
 // lagPoller samples the lag of each consumer group once a second, or less often if there are thousands of queues. A
 // backlog can be drained between two of these samples, so events that start a drain add one at the peak.
 type lagPoller struct {
-	e       *engine
+	reader  driver.LagReader // may be nil
+	layout  *layout.Layout
 	mu      sync.Mutex
 	byGroup map[string]int64 // the last periodic sample
 	peaks   map[string]int64 // the highest of samplePeak since the last take
 }
 
-func newLagPoller(e *engine) *lagPoller {
-	l := &lagPoller{e: e, byGroup: map[string]int64{}, peaks: map[string]int64{}}
-	for _, c := range e.plan.Consumers {
+func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {
+	l := &lagPoller{reader: reader, layout: of, byGroup: map[string]int64{}, peaks: map[string]int64{}}
+	for _, c := range of.Plan.Consumers {
 		if !c.Broadcast {
 			l.byGroup[c.Name] = unknownLag
 		}
@@ -145,10 +183,10 @@ func newLagPoller(e *engine) *lagPoller {
 }
 
 func (l *lagPoller) run(ctx context.Context) {
-	if l.e.admin.lag == nil {
+	if l.reader == nil {
 		return
 	}
-	tick := time.NewTicker(l.e.scaled(lagInterval))
+	tick := time.NewTicker(l.layout.ScaleTimeout(lagInterval))
 	defer tick.Stop()
 	for {
 		l.poll(ctx)
@@ -163,7 +201,7 @@ func (l *lagPoller) run(ctx context.Context) {
 // poll queries all groups concurrently, so that a slow response delays no other.
 func (l *lagPoller) poll(ctx context.Context) {
 	var all sync.WaitGroup
-	for _, c := range l.e.plan.Consumers {
+	for _, c := range l.layout.Plan.Consumers {
 		if c.Broadcast {
 			continue // its members keep their own offsets
 		}
@@ -177,28 +215,19 @@ func (l *lagPoller) poll(ctx context.Context) {
 	all.Wait()
 }
 
-// samplePeak samples a group that may start to drain a backlog at a time of the run. It works in the background, so that
-// it delays no event: the group needs several round trips before it commits anything.
-func (l *lagPoller) samplePeak(at time.Duration, c *workloads.Consumer) {
-	if l.e.admin.lag == nil || c.Broadcast || at > l.e.loadEnd() { // after the load, a backlog no longer grows
-		return
+// samplePeak takes an extra sample of a group.
+func (l *lagPoller) samplePeak(ctx context.Context, c *workloads.Consumer) {
+	if n := l.query(ctx, c); n != unknownLag {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.peaks[c.Name] = max(l.peaks[c.Name], n)
 	}
-	l.e.events.running.Go(func() {
-		if !l.e.sleepUntil(at, l.e.stopLoad) {
-			return
-		}
-		if n := l.query(l.e.untilStop, c); n != unknownLag {
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			l.peaks[c.Name] = max(l.peaks[c.Name], n)
-		}
-	})
 }
 
 func (l *lagPoller) query(ctx context.Context, c *workloads.Consumer) int64 {
-	ctx, cancel := context.WithTimeout(ctx, l.e.scaled(lagTimeout))
+	ctx, cancel := context.WithTimeout(ctx, l.layout.ScaleTimeout(lagTimeout))
 	defer cancel()
-	n, err := l.e.admin.lag.Lag(ctx, l.e.names.of(c.Name), l.e.topics[c.Topic].names...)
+	n, err := l.reader.Lag(ctx, l.layout.Name(c.Name), l.layout.Topics[c.Topic].Names...)
 	if err != nil {
 		return unknownLag
 	}

@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -15,17 +16,17 @@ const maxChecks = 16
 
 // topicsToCheck returns the names of a plan's topic on the target. Of topics that the run has created alike, the
 // first stands for all.
-func (e *engine) topicsToCheck(name string) []string {
-	all := e.topics[name].names
-	if !e.cfg.ClientOnly {
+func (co *coordinator) topicsToCheck(name string) []string {
+	all := co.layout.Topics[name].Names
+	if !co.cfg.ClientOnly {
 		return all[:1]
 	}
 	return all
 }
 
 // preflight checks that the target accepts the producers and consumers of the plan, and returns the first error.
-func (e *engine) preflight(ctx context.Context) error {
-	if e.cfg.Preflight == nil {
+func (co *coordinator) preflight(ctx context.Context) error {
+	if co.cfg.Preflight == nil {
 		return nil
 	}
 	checks, ctx := errgroup.WithContext(ctx)
@@ -38,30 +39,40 @@ func (e *engine) preflight(ctx context.Context) error {
 			return nil
 		})
 	}
-	for i := range e.plan.Producers {
-		p := &e.plan.Producers[i]
-		group := e.producerGroup(p)
-		for _, topic := range e.topicsToCheck(p.Topic) {
+	for i := range co.plan.Producers {
+		p := &co.plan.Producers[i]
+		group := co.layout.ProducerGroup(p)
+		for _, topic := range co.topicsToCheck(p.Topic) {
 			check(i18n.Sprintf("producer group"), group, topic, func() error {
-				return e.cfg.Preflight.CheckSend(ctx, group, topic, driver.MessageTypes(p))
+				return co.cfg.Preflight.CheckSend(ctx, group, topic, driver.MessageTypes(p))
 			})
 		}
 	}
-	for _, g := range e.groups {
-		for _, topic := range e.topicsToCheck(g.spec.Topic) {
-			c := g.sharedConfig()
-			c.Instance = "check" + e.runMark() // a check may have to join the group
+	for _, g := range co.groups {
+		for _, topic := range co.topicsToCheck(g.spec.Topic) {
+			c := g.config()
+			c.Instance = "check" + co.layout.RunMark() // a check may have to join the group
 			c.Topic, c.TopicCount = topic, 0
-			check(i18n.Sprintf("consumer group"), c.Group, topic, func() error { return e.cfg.Preflight.CheckReceive(ctx, c) })
+			check(i18n.Sprintf("consumer group"), c.Group, topic, func() error { return co.cfg.Preflight.CheckReceive(ctx, c) })
 		}
 	}
 	return checks.Wait()
 }
 
-// producerGroup returns the name of a producer group on the target.
-func (e *engine) producerGroup(p *workloads.Producer) string {
-	if e.cfg.ClientOnly {
-		return e.names.of(p.Name)
+// checkBrokers rejects a threshold on a broker that has none of the run's topics, if the target can tell.
+func (co *coordinator) checkBrokers(ctx context.Context) error {
+	if co.admin.brokers == nil || !slices.ContainsFunc(co.plan.Thresholds, func(t workloads.Threshold) bool { return t.Broker != "" }) {
+		return nil
 	}
-	return e.names.of("producer-" + p.Name)
+	var all []string
+	for _, t := range co.plan.Topics {
+		for _, topic := range co.topicsToCheck(t.Name) {
+			names, err := co.admin.brokers.Brokers(ctx, topic)
+			if err != nil {
+				return i18n.Errorf("looking up the brokers of topic %s: %w", topic, err)
+			}
+			all = append(all, names...)
+		}
+	}
+	return co.plan.CheckBrokers(all)
 }

@@ -13,6 +13,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/generator"
 	"rmqbench/workloads/payload"
 )
 
@@ -29,27 +30,25 @@ const (
 	offsetRangeTimeout = 5 * time.Second
 )
 
-var errAborted = i18n.Errorf("the run was cut short")
-
 var errExpired = i18n.Errorf("retention has deleted messages of this run")
 
 // readBack finds the messages that have disappeared, and those that are missing after the
-// faults, which it adds to the result of the fault that lost them. It ends when ctx does.
-func (e *engine) readBack(ctx context.Context) {
-	e.events.mu.Lock()
-	defer e.events.mu.Unlock()
-	e.readOffsetRangesForSkips(ctx)
-	if len(e.events.faults) == 0 && !e.checksDisappeared() && !e.ledger.HasConflicts() {
-		return
+// faults, which it adds to the result of the fault that lost them. It ends when ctx does, and returns why the
+// topics could not be read.
+func (co *coordinator) readBack(ctx context.Context) error {
+	co.events.mu.Lock()
+	defer co.events.mu.Unlock()
+	co.readOffsetRangesForSkips(ctx)
+	if len(co.events.faults) == 0 && !co.checksDisappeared() && !co.collector.ledger.HasConflicts() {
+		return nil
 	}
-	found, err := e.readStored(ctx)
-	e.end.readBackErr = err
-	if err == nil && len(e.plan.Consumers) > 0 {
-		e.ledger.RecordReadBack(found)
+	found, err := co.readStored(ctx)
+	if err == nil && len(co.plan.Consumers) > 0 {
+		co.collector.ledger.RecordReadBack(found)
 	}
 	// In order of their end, so that a short fault within a long one is blamed for what was missing at its end.
-	for i := range e.events.faults {
-		f := &e.events.faults[i]
+	for i := range co.events.faults {
+		f := &co.events.faults[i]
 		switch f.Unread = err != nil; {
 		case f.Unread && !errors.Is(err, errNoTopicReader):
 			f.AddNotes(i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
@@ -58,33 +57,34 @@ func (e *engine) readBack(ctx context.Context) {
 				"the topics cannot be read again, so a missing message is noticed only if it never arrives, and then counts as lost"))
 		}
 		for p := range found { // none after an error
-			e.recordMissing(ctx, f, p, &found[p])
+			co.recordMissing(ctx, f, p, &found[p])
 		}
 		if f.MissingCount > 0 {
-			e.events.findings = append(e.events.findings, i18n.Coded("fault.missing",
+			co.events.findings = append(co.events.findings, i18n.Coded("fault.missing",
 				"%d acknowledged messages were missing after %s %s", f.MissingCount, i18n.Term(f.Action), i18n.Term(f.Target)))
 		}
-		if f.MissingCount > 0 && slices.ContainsFunc(e.events.faults[i+1:], isCorruption) {
+		if f.MissingCount > 0 && slices.ContainsFunc(co.events.faults[i+1:], isCorruption) {
 			f.AddNotes(i18n.Coded("fault.laterCorruption", "a later corruption may have destroyed them"))
 		}
 	}
+	return err
 }
 
 func isCorruption(f watchedFault) bool { return f.Action == string(faults.Corrupt) }
 
-func (e *engine) checksDisappeared() bool {
-	return slices.ContainsFunc(e.plan.Thresholds, func(t workloads.Threshold) bool { return !t.Default && t.Metric == results.KindDisappeared })
+func (co *coordinator) checksDisappeared() bool {
+	return slices.ContainsFunc(co.plan.Thresholds, func(t workloads.Threshold) bool { return !t.Default && t.Metric == results.KindDisappeared })
 }
 
 // readOffsetRanges tells the ledger which offsets the queues of a group still have. It returns
 // errExpired if retention has deleted one that the group received. After a corruption it does nothing, because
 // retention would become the excuse for what that has destroyed.
-func (e *engine) readOffsetRanges(ctx context.Context, group int) error {
-	if e.plan.HasFault(faults.Corrupt) {
+func (co *coordinator) readOffsetRanges(ctx context.Context, group int) error {
+	if co.plan.HasFault(faults.Corrupt) {
 		return nil
 	}
-	extents, err := e.positions(ctx, &e.plan.Consumers[group])
-	if err == nil && e.ledger.SetOffsetRanges(group, extents) {
+	extents, err := co.positions(ctx, &co.plan.Consumers[group])
+	if err == nil && co.collector.ledger.SetOffsetRanges(group, extents) {
 		return errExpired
 	}
 	return err
@@ -92,58 +92,58 @@ func (e *engine) readOffsetRanges(ctx context.Context, group int) error {
 
 // readOffsetRangesForSkips calls readOffsetRanges for the groups that may have skipped offsets. Without
 // a response, their skips count as having no cause.
-func (e *engine) readOffsetRangesForSkips(ctx context.Context) {
-	if !e.end.abortReason.IsZero() || e.end.nodeDeath != nil || e.admin.positions == nil {
+func (co *coordinator) readOffsetRangesForSkips(ctx context.Context) {
+	if co.end.isAborted() || co.nodeDeath != nil || co.admin.positions == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, e.scaled(offsetRangeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, co.layout.ScaleTimeout(offsetRangeTimeout))
 	defer cancel()
-	for g := range e.plan.Consumers {
-		if !e.ledger.NeedsOffsetRanges(g) {
+	for g := range co.plan.Consumers {
+		if !co.collector.ledger.NeedsOffsetRanges(g) {
 			continue
 		}
-		if err := e.readOffsetRanges(ctx, g); err != nil && !errors.Is(err, errExpired) {
-			e.log.Warn("reading the offset range of queues", "group", e.plan.Consumers[g].Name, "error", err)
+		if err := co.readOffsetRanges(ctx, g); err != nil && !errors.Is(err, errExpired) {
+			co.log.Warn("reading the offset range of queues", "group", co.plan.Consumers[g].Name, "error", err)
 		}
 	}
 }
 
 // readStored returns which messages of each producer are in the topics, and intact.
-func (e *engine) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
-	if !e.end.abortReason.IsZero() || e.end.nodeDeath != nil {
-		return nil, errAborted
+func (co *coordinator) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
+	if co.end.isAborted() || co.nodeDeath != nil {
+		return nil, generator.ErrStopped
 	}
-	if e.admin.topics == nil {
+	if co.admin.topics == nil {
 		return nil, errNoTopicReader
 	}
-	total, _ := e.ledger.Progress()
-	if n := total.Acked; n > ledger.MaxReadBack || e.ledger.ExceedsReadBack() {
+	total, _ := co.collector.ledger.Progress()
+	if n := total.Acked; n > ledger.MaxReadBack || co.collector.ledger.ExceedsReadBack() {
 		return nil, i18n.Errorf("%d messages are too many to be read back", max(n, total.Sent))
 	}
 	ctx, cancel := context.WithTimeout(ctx, readBackTimeout)
 	defer cancel()
-	found := make([]ledger.SequenceSet, len(e.ledgerProducers()))
+	found := make([]ledger.SequenceSet, co.layout.Producers()*len(co.generators))
 	var mu sync.Mutex
 	record := func(r *driver.Received) {
-		if id, err := payload.IdentityOf(r); err == nil && id.Run == e.runID && id.Producer >= 0 && id.Producer < len(found) {
+		if id, err := payload.IdentityOf(r); err == nil && id.Run == co.layout.Run && id.Producer >= 0 && id.Producer < len(found) {
 			mu.Lock()
 			defer mu.Unlock()
 			found[id.Producer].Add(id.Sequence)
 		}
 	}
-	for _, t := range e.plan.Topics {
-		err := e.topics[t.Name].forEach(ctx, func(ctx context.Context, _ int, topic string) error {
-			return e.admin.topics.Messages(ctx, topic, record)
+	for _, t := range co.plan.Topics {
+		err := forEachTopic(ctx, co.layout.Topics[t.Name], func(ctx context.Context, _ int, topic string) error {
+			return co.admin.topics.Messages(ctx, topic, record)
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
-	if e.ledger.AllStored(found) {
+	if co.collector.ledger.AllStored(found) {
 		return found, nil
 	}
-	for g := range e.plan.Consumers { // afterwards, because retention may run during the read
-		if err := e.readOffsetRanges(ctx, g); err != nil {
+	for g := range co.plan.Consumers { // afterwards, because retention may run during the read
+		if err := co.readOffsetRanges(ctx, g); err != nil {
 			return nil, err
 		}
 	}
@@ -152,15 +152,15 @@ func (e *engine) readStored(ctx context.Context) ([]ledger.SequenceSet, error) {
 
 // recordMissing records the messages of a producer that were acknowledged by the end of the fault and are not in found.
 // It adds them to found, so that later faults are not blamed for them as well.
-func (e *engine) recordMissing(ctx context.Context, f *watchedFault, producer int, found *ledger.SequenceSet) {
-	if !e.storesDirectly(producer) {
+func (co *coordinator) recordMissing(ctx context.Context, f *watchedFault, producer int, found *ledger.SequenceSet) {
+	if !co.storesDirectly(producer) {
 		return
 	}
 	for from, to := range f.acked[producer].Minus(found) {
 		for seq := from; seq < to; seq++ {
 			f.MissingCount++
 			if len(f.Missing) < results.MaxViolations {
-				f.Missing = append(f.Missing, e.locateMissing(ctx, producer, seq))
+				f.Missing = append(f.Missing, co.locateMissing(ctx, producer, seq))
 			}
 		}
 	}
@@ -169,10 +169,10 @@ func (e *engine) recordMissing(ctx context.Context, f *watchedFault, producer in
 
 // storesDirectly reports whether the broker stores a producer's messages in their topic at
 // once. Delayed messages and half messages are stored elsewhere first.
-func (e *engine) storesDirectly(producer int) bool {
-	producer %= len(e.ledgerProducers()) / e.shards() // each generator has the same producers
-	for g := range e.plan.Producers {
-		p := &e.plan.Producers[g]
+func (co *coordinator) storesDirectly(producer int) bool {
+	producer %= co.layout.Producers() // each generator has the same producers
+	for g := range co.plan.Producers {
+		p := &co.plan.Producers[g]
 		if producer -= max(1, p.Count); producer < 0 {
 			return p.Delay.Level == 0 && p.Delay.After.Kind == "" && !p.Transaction.Enabled()
 		}
@@ -180,9 +180,10 @@ func (e *engine) storesDirectly(producer int) bool {
 	return false
 }
 
-func (e *engine) locateMissing(ctx context.Context, producer int, seq int64) results.Missing {
-	m := e.ledger.Locate(producer, seq)
-	if at := e.locateAck(ctx, messageID{producer, seq}); at != nil {
+func (co *coordinator) locateMissing(ctx context.Context, producer int, seq int64) results.Missing {
+	m := co.collector.ledger.Locate(producer, seq)
+	sender := co.generators[producer/co.layout.Producers()]
+	if at, _ := sender.Locate(ctx, generator.MessageID{Producer: producer, Sequence: seq}); at != nil { // else the ledger's location stays
 		m.Broker, m.Queue, m.Offset = at.Queue.Broker, int(at.Queue.ID), at.Offset
 	}
 	return m

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -8,11 +9,14 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/internal/random"
-	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/load/internal/accounting"
+	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/generator"
+	"rmqbench/workloads/load/internal/layout"
 )
 
 const (
@@ -32,44 +36,59 @@ const (
 // createdResources lists the topics and groups that this run has created on the target.
 type createdResources struct{ topics, groups []string }
 
-// setupUnlessStopped is setup, which ends early if a node dies or a guarded group gets a foreign message.
-func (e *engine) setupUnlessStopped(ctx context.Context) error {
+// setupUnlessStopped is setup, which ends early if watchSetup finds a reason.
+func (co *coordinator) setupUnlessStopped(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		select {
-		case exit, ok := <-e.cfg.Exits:
-			if ok {
-				cancel(i18n.Errorf("%s died before the load began (%s): its log is %s", exit.Node.Name, exitCause(exit), exit.Node.Log))
-			}
-		case why := <-e.guard.tripped:
-			cancel(i18n.Errorf("%w: %s", ErrGroupInUse, why))
-		case <-ctx.Done():
+	defer cancel(nil)
+	over := make(chan struct{})
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		if err := co.watchSetup(over); err != nil {
+			cancel(err)
 		}
 	})
-	err := e.setup(ctx)
-	cause := context.Cause(ctx)
-	cancel(nil)
-	wg.Wait()
-	if cause != nil {
-		return cause
+	err := co.setup(ctx)
+	close(over)
+	watching.Wait()
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+// watchSetup returns an error if a node dies, a guarded group gets a foreign message, or brokers keep rejecting the
+// consumers, before over is closed.
+func (co *coordinator) watchSetup(over <-chan struct{}) error {
+	for exits := co.cfg.Exits; !clock.IsClosed(over) || len(co.collector.declined) > 0; {
+		select {
+		case exit, ok := <-exits:
+			if exits = nil; ok {
+				return i18n.Errorf("%s died before the load began (%s): its log is %s", exit.Node.Name, exitCause(exit), exit.Node.Log)
+			}
+		case d := <-co.collector.declined:
+			return i18n.Errorf("%w: %s", ErrGroupInUse, co.describeDeclined(d))
+		case <-time.After(setupPollInterval):
+			for _, k := range accounting.ClientErrors(&co.collector.errors, co.protocol) {
+				if k.Permanent && k.Persists() {
+					return k.Failure().Err()
+				}
+			}
+		case <-over:
+		}
 	}
-	return err
+	return nil
 }
 
 // setup creates topics and groups and starts all consumers. When these own their queues, it
 // starts the producers. Nothing is sent yet.
-func (e *engine) setup(ctx context.Context) error {
-	if err := e.awaitTarget(ctx); err != nil {
+func (co *coordinator) setup(ctx context.Context) error {
+	if err := co.awaitTarget(ctx); err != nil {
 		return i18n.Errorf("reaching the target: %w", err)
 	}
-	for _, t := range e.plan.Topics {
-		if err := e.createTopic(ctx, t); err != nil {
+	for _, t := range co.plan.Topics {
+		if err := co.createTopic(ctx, t); err != nil {
 			return err
 		}
 	}
-	for _, g := range e.groups {
-		if err := e.createGroup(ctx, g); err != nil {
+	for _, g := range co.groups {
+		if err := co.createGroup(ctx, g); err != nil {
 			return err
 		}
 		if err := g.checkGuardable(); err != nil {
@@ -77,66 +96,93 @@ func (e *engine) setup(ctx context.Context) error {
 		}
 	}
 	for _, step := range []func(context.Context) error{
-		e.checkMembers, e.preflight, e.checkBrokers, e.confirmSending, e.checkBacklogs, e.skipToEnd,
+		co.checkMembers, co.preflight, co.checkBrokers, co.confirmSending, co.checkBacklogs, co.skipToEnd,
 	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-	if e.cfg.Faults != nil && len(e.plan.Faults()) > 0 && e.admin.prober != nil {
+	if co.cfg.Faults != nil && len(co.plan.Faults()) > 0 && co.admin.prober != nil {
 		// This topic is created last, so that a replica that has it has copied the groups as well.
-		if err := e.createTopic(ctx, workloads.Topic{Name: probeTopic, Queues: 1}); err != nil {
+		if err := co.createTopic(ctx, workloads.Topic{Name: probeTopic, Queues: 1}); err != nil {
 			return err
 		}
-		if err := e.awaitReplicas(ctx); err != nil {
+		if err := co.awaitReplicas(ctx); err != nil {
 			return err
 		}
 	}
-	e.targetClock = e.compareClocks(ctx)
-	if err := e.prepareGenerators(ctx); err != nil {
+	co.targetClock = co.compareClocks(ctx)
+	if err := co.prepareGenerators(ctx); err != nil {
 		return err
 	}
-	if err := e.startConsumers(ctx); err != nil {
+	if err := co.startConsumers(ctx); err != nil {
 		return err
 	}
-	return e.startProducersAfterBacklogs(ctx)
+	if err := co.generators.each(func(g *link) error { return g.StartProducers(ctx) }); err != nil {
+		return err
+	}
+	co.collector.awaitJournals() // nothing is sent if a member has just declined a message
+	return nil
 }
 
-func (e *engine) startProducersAfterBacklogs(ctx context.Context) error {
-	if e.coordinates() {
-		_, err := broadcast(ctx, e, startProducersMethod, rpc.None{})
+// prepareGenerators gives the generators the coordinator's clock and what it has learned about the target, and begins
+// to collect their reports.
+func (co *coordinator) prepareGenerators(ctx context.Context) error {
+	common := generator.Preparation{SetupBegan: co.setupBegan, TimerSkew: co.targetClock.skew, EarlierRuns: co.earlierRuns}
+	for _, g := range co.groups {
+		state := generator.Group{Guarded: g.isGuarded(), Backlog: g.sharing.backlog}
+		if co.cfg.ClientOnly && !co.seesGroups() {
+			state.Backlog = -1
+		}
+		common.Groups = append(common.Groups, state)
+	}
+	err := co.generators.each(func(g *link) (err error) {
+		if g.offset, err = g.measureClock(ctx, co.clock); err != nil {
+			return err
+		}
+		own := common
+		own.ClockAhead = g.offset.correction()
+		return g.Prepare(ctx, own)
+	})
+	if err != nil {
 		return err
 	}
-	if err := e.awaitBacklogs(ctx); err != nil {
-		return err
+	cfg := accounting.Config{
+		Layout: co.layout, Timeline: co.clock.Timeline, Protocol: co.protocol, Errors: &co.collector.errors,
+		ClockUncertainty: co.generators.clockUncertainty(),
 	}
-	return e.startProducers(ctx)
+	cfg.EarlyTolerance = co.targetClock.tolerance + cfg.ClockUncertainty
+	for _, g := range co.cfg.Generators {
+		cfg.Hosts = append(cfg.Hosts, g.Host)
+	}
+	co.collector.open(accounting.New(cfg))
+	return nil
 }
 
 // awaitTarget waits for brokers to register. Any other error is returned at once.
-func (e *engine) awaitTarget(ctx context.Context) error {
-	if e.admin.pinger == nil {
+func (co *coordinator) awaitTarget(ctx context.Context) error {
+	if co.admin.pinger == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 	for {
-		err := e.admin.pinger.Ping(ctx)
-		if !errors.Is(err, driver.ErrNoBroker) || !sleep(setupPollInterval, ctx.Done()) {
+		err := co.admin.pinger.Ping(ctx)
+		if !errors.Is(err, driver.ErrNoBroker) || !clock.Sleep(setupPollInterval, ctx.Done()) {
 			return err
 		}
 	}
 }
 
-func (e *engine) createTopic(ctx context.Context, t workloads.Topic) error {
-	if e.admin.provisioner == nil {
+func (co *coordinator) createTopic(ctx context.Context, t workloads.Topic) error {
+	if co.admin.provisioner == nil {
 		return nil
 	}
-	name := e.names.of(t.Name)
+	name := co.layout.Name(t.Name)
 	names := workloads.TopicNames(name, t.Count)
-	created, err := e.admin.provisioner.CreateTopics(ctx, names, t.Queues, e.topicType(t.Name))
-	e.created.topics = append(e.created.topics, created...)
-	if err != nil && e.topicType(t.Name) == driver.TypeMixed {
+	created, err := co.admin.provisioner.CreateTopics(ctx, names, t.Queues, co.topicType(t.Name))
+	co.created.topics = append(co.created.topics, created...)
+	if err != nil && co.topicType(t.Name) == driver.TypeMixed {
 		return i18n.Errorf("creating topic %s: %w; behind a proxy a topic has one type of message, and this one gets several: "+
 			"give each type its own topic, or set enableMixedMessageType=true on the brokers", name, err)
 	}
@@ -144,30 +190,30 @@ func (e *engine) createTopic(ctx context.Context, t workloads.Topic) error {
 		return i18n.Errorf("creating topic %s: %w", name, err)
 	}
 	if len(created) < len(names) {
-		e.log.Info("using an existing topic unchanged", "topic", name, "count", len(names)-len(created))
+		co.log.Info("using an existing topic unchanged", "topic", name, "count", len(names)-len(created))
 	}
 	return nil
 }
 
 // topicType returns the message type with which a topic of the plan is created.
-func (e *engine) topicType(topic string) driver.MessageType {
-	if !e.cfg.Proxied && !e.plan.HasPriorities(topic) {
+func (co *coordinator) topicType(topic string) driver.MessageType {
+	if !co.cfg.Proxied && !co.plan.HasPriorities(topic) {
 		return ""
 	}
-	return driver.TopicType(e.plan, topic)
+	return driver.TopicType(co.plan, topic)
 }
 
-func (e *engine) createGroup(ctx context.Context, g *consumerGroup) error {
-	if e.admin.provisioner == nil {
+func (co *coordinator) createGroup(ctx context.Context, g *consumerGroup) error {
+	if co.admin.provisioner == nil {
 		return nil
 	}
 	c, name := g.spec, g.name()
-	exists, err := e.admin.provisioner.CreateGroup(ctx, driver.GroupConfig{
+	exists, err := co.admin.provisioner.CreateGroup(ctx, driver.GroupConfig{
 		Name: name, RetryMax: c.MaxReconsume, Broadcast: c.Broadcast, Orderly: c.Mode == workloads.Orderly,
-		Topics: e.topics[c.Topic].names, Tags: c.Tags, SQL: c.SQL,
+		Topics: co.layout.Topics[c.Topic].Names, Tags: c.Tags, SQL: c.SQL,
 	})
 	if !exists {
-		e.created.groups, g.sharing.consumable = append(e.created.groups, name), true
+		co.created.groups, g.sharing.consumable = append(co.created.groups, name), true
 	}
 	if err != nil {
 		return i18n.Errorf("creating consumer group %s: %w", name, err)
@@ -176,40 +222,40 @@ func (e *engine) createGroup(ctx context.Context, g *consumerGroup) error {
 }
 
 // confirmSending calls Config.Confirm for the topics that the run sends to, and has not created.
-func (e *engine) confirmSending(ctx context.Context) error {
+func (co *coordinator) confirmSending(ctx context.Context) error {
 	existing := map[string]bool{}
-	for i := range e.plan.Producers {
-		for _, topic := range e.topics[e.plan.Producers[i].Topic].names {
+	for i := range co.plan.Producers {
+		for _, topic := range co.layout.Topics[co.plan.Producers[i].Topic].Names {
 			existing[topic] = true
 		}
 	}
-	for _, topic := range e.created.topics {
+	for _, topic := range co.created.topics {
 		delete(existing, topic)
 	}
-	if len(existing) == 0 || e.cfg.Confirm == nil {
+	if len(existing) == 0 || co.cfg.Confirm == nil {
 		return nil
 	}
-	if err := e.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing)), !e.seesGroups()); err != nil {
+	if err := co.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing)), !co.seesGroups()); err != nil {
 		return err
 	}
-	return e.checkMembers(ctx) // again, because the user may have taken long
+	return co.checkMembers(ctx) // again, because the user may have taken long
 }
 
 // awaitReplicas waits until all slaves have copied the run's topics. In production, topics are older than any
 // fault. A slave that took over without them would reject messages, or create the topics with fewer queues and
 // hide acknowledged messages, and the run would wrongly blame the target.
-func (e *engine) awaitReplicas(ctx context.Context) error {
-	roles, err := e.cfg.Faults.Roles(ctx)
+func (co *coordinator) awaitReplicas(ctx context.Context) error {
+	roles, err := co.cfg.Faults.Roles(ctx)
 	if err != nil { // controllers may be down while the name servers still list the replicas
-		e.log.Warn("listing replicas", "error", err)
+		co.log.Warn("listing replicas", "error", err)
 	}
-	deadline := e.clock.Now().Add(topicSyncTimeout)
+	deadline := co.clock.Now().Add(topicSyncTimeout)
 	for _, g := range roles.Groups {
 		for _, r := range g.Replicas {
 			if g.Master == "" || r.Address == g.Master {
 				continue
 			}
-			if err := e.awaitTopics(ctx, r.Address, deadline); err != nil {
+			if err := co.awaitTopics(ctx, r.Address, deadline); err != nil {
 				return i18n.Errorf("waiting for replica %s of %s to copy the topics of the run: %w", r.Address, g.Name, err)
 			}
 		}
@@ -218,10 +264,10 @@ func (e *engine) awaitReplicas(ctx context.Context) error {
 }
 
 // awaitTopics returns when the replica at addr has the run's topics, or turns out to be down.
-func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Time) error {
-	e.log.Info("waiting for a replica to copy the topics", "address", addr)
+func (co *coordinator) awaitTopics(ctx context.Context, addr string, deadline time.Time) error {
+	co.log.Info("waiting for a replica to copy the topics", "address", addr)
 	for failures := 0; ; {
-		has, err := e.faultMonitor.HasTopics(ctx, addr)
+		has, err := co.faultMonitor.HasTopics(ctx, addr)
 		if failures++; err == nil {
 			failures = 0
 		}
@@ -229,12 +275,12 @@ func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Tim
 		case has:
 			return nil
 		case failures == maxFailedQueries:
-			e.log.Warn("not waiting for a replica that does not respond", "address", addr, "error", err)
+			co.log.Warn("not waiting for a replica that does not respond", "address", addr, "error", err)
 			return nil
-		case e.clock.Now().After(deadline):
+		case co.clock.Now().After(deadline):
 			return i18n.Errorf("it does not have them after %s; check that it replicates from its master", topicSyncTimeout)
 		}
-		if !sleep(setupPollInterval, ctx.Done()) {
+		if !clock.Sleep(setupPollInterval, ctx.Done()) {
 			return context.Cause(ctx)
 		}
 	}
@@ -242,18 +288,17 @@ func (e *engine) awaitTopics(ctx context.Context, addr string, deadline time.Tim
 
 // skipToEnd resets groups that begin at the end of their topic. The client's own setting is not enough, because
 // its effect depends on the age of the topic.
-func (e *engine) skipToEnd(ctx context.Context) error {
-	if e.admin.rewinder == nil {
+func (co *coordinator) skipToEnd(ctx context.Context) error {
+	if co.admin.rewinder == nil {
 		return nil // rely on ConsumerConfig.FromLast
 	}
-	_, pops := e.cfg.Driver.(driver.Popper)
-	for i, c := range e.plan.Consumers {
+	for _, c := range co.plan.Consumers {
 		// A proxy starts a new group at the end of its first pop, which would skip what was sent before members joined.
-		late := pops && e.groups[i].membersAtStart() == 0 && slices.Contains(e.created.groups, e.names.of(c.Name))
+		late := co.layout.AlwaysPops && co.layout.MembersAtStart(&c) == 0 && slices.Contains(co.created.groups, co.layout.Name(c.Name))
 		if !c.FromLast && !late || c.Broadcast {
 			continue
 		}
-		if _, err := e.resetOffsets(ctx, &c, driver.Place{Offset: -1}, false); err != nil {
+		if _, err := co.resetOffsets(ctx, &c, driver.Place{Offset: -1}, false); err != nil {
 			return i18n.Errorf("setting consumer group %s to the end of its topic: %w", c.Name, err)
 		}
 	}
@@ -263,29 +308,29 @@ func (e *engine) skipToEnd(ctx context.Context) error {
 // removeCreated deletes what an isolated run created, and describes what remains. It has its own timeout,
 // because the run's context may have ended. Topics go first, because brokers find POP retry topics through the
 // groups that have offsets in a topic.
-func (e *engine) removeCreated() (leftovers i18n.Message) {
-	if !e.names.isolate || len(e.created.topics)+len(e.created.groups) == 0 {
+func (co *coordinator) removeCreated() (leftovers i18n.Message) {
+	if !co.cfg.Isolate || len(co.created.topics)+len(co.created.groups) == 0 {
 		return i18n.Message{}
 	}
-	topics := slices.Concat(e.created.topics, e.popRetryTopics())
-	left := append(e.removeAll(topics, e.admin.provisioner.DeleteTopic),
-		e.removeAll(e.created.groups, e.admin.provisioner.DeleteGroup)...)
+	topics := slices.Concat(co.created.topics, co.popRetryTopics())
+	left := append(co.removeAll(topics, co.admin.provisioner.DeleteTopic),
+		co.removeAll(co.created.groups, co.admin.provisioner.DeleteGroup)...)
 	if len(left) == 0 {
 		return i18n.Message{}
 	}
 	return i18n.Coded("cleanup.failed",
 		"some topics and groups of this run could not be removed from the cluster; remove them by hand: %s",
-		ListNames(left))
+		results.ListNames(left))
 }
 
 // popRetryTopics returns the retry topics that brokers may have created for the groups that pop.
-func (e *engine) popRetryTopics() (names []string) {
-	for _, c := range e.plan.Consumers {
-		if !e.cfg.pops(&c) {
+func (co *coordinator) popRetryTopics() (names []string) {
+	for _, c := range co.plan.Consumers {
+		if !co.layout.Pops(&c) {
 			continue
 		}
-		for _, topic := range e.topics[c.Topic].names {
-			names = append(names, e.protocol.PopRetryTopics(e.names.of(c.Name), topic)...)
+		for _, topic := range co.layout.Topics[c.Topic].Names {
+			names = append(names, co.protocol.PopRetryTopics(co.layout.Name(c.Name), topic)...)
 		}
 	}
 	return names
@@ -293,11 +338,11 @@ func (e *engine) popRetryTopics() (names []string) {
 
 // removeAll deletes topics or groups concurrently, and returns those that remain. It gives up when no deletion has
 // succeeded for a while.
-func (e *engine) removeAll(names []string, remove func(context.Context, string) error) (left []string) {
+func (co *coordinator) removeAll(names []string, remove func(context.Context, string) error) (left []string) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	timeout := cleanupTimeout + time.Duration(min(len(names), cleanupConcurrency))*cleanupStep
-	if queues := totalQueues(e.plan); queues > ordinaryQueues { // one deletion may have to remove the files of all
+	if queues := co.layout.TotalQueues(); queues > layout.OrdinaryQueues { // one deletion may have to remove the files of all
 		timeout += time.Duration(queues) * cleanupQueueStep
 	}
 	stalled := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
@@ -313,62 +358,23 @@ func (e *engine) removeAll(names []string, remove func(context.Context, string) 
 		if err == nil {
 			continue
 		}
-		if left = append(left, names[i]); len(left) <= maxListedNames {
-			e.log.Warn("removing what the run created", "name", names[i], "error", err)
+		if left = append(left, names[i]); len(left) <= results.MaxListedNames {
+			co.log.Warn("removing what the run created", "name", names[i], "error", err)
 		}
 	}
 	return left
 }
 
-func (e *engine) startConsumers(ctx context.Context) error {
-	for _, g := range e.groups {
+func (co *coordinator) startConsumers(ctx context.Context) error {
+	for _, g := range co.groups {
 		if err := g.start(ctx); err != nil {
 			return err
 		}
 	}
-	for _, g := range e.groups {
-		if err := awaitReady(ctx, g.members); err != nil {
+	for _, g := range co.groups {
+		if err := g.awaitReady(ctx, g.members); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func (e *engine) startProducers(ctx context.Context) error {
-	number := 0
-	for _, p := range e.plan.Producers {
-		number += e.cfg.Shard.Index * max(1, p.Count)
-	}
-	for g := range e.plan.Producers {
-		var group []*producerInstance
-		for n := range max(1, e.plan.Producers[g].Count) {
-			i, err := e.startProducer(ctx, g, number, n)
-			if err != nil {
-				return err
-			}
-			e.instances = append(e.instances, i)
-			group = append(group, i)
-			number++
-		}
-		e.instancesByGroup = append(e.instancesByGroup, group)
-	}
-	return nil
-}
-
-func (e *engine) startProducer(ctx context.Context, g, number, n int) (*producerInstance, error) {
-	p := &e.plan.Producers[g]
-	i := newProducerInstance(e, g, number, e.globalIndex(n))
-	producer, err := e.cfg.Driver.NewProducer(ctx, driver.ProducerConfig{
-		Group: e.producerGroup(p), Instance: i.name, Topic: i.topics.name, TopicCount: i.topics.count,
-		MaxInFlight: max(1, p.MaxInFlight) + maxUsers(e.plan, p.Name),
-		Timeout:     p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, Done: i.handleResult,
-		Stagger: random.Stagger(number), DelayLevels: e.delayLevels, Resend: i.handleResend,
-		MaxSend: p.LargestSend(), Compression: p.Compression,
-	})
-	if err != nil {
-		return nil, i18n.Errorf("starting producer %s: %w", i.name, err)
-	}
-	i.producer = producer
-	i.buffered, _ = producer.(driver.BufferedProducer)
-	return i, nil
 }

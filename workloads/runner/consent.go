@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"rmqbench/profiles"
+	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -43,7 +44,7 @@ func (r *run) confirmSending(ctx context.Context, topics []string, blind bool) e
 				"and the run's first poll already moves the group's offsets.", receivers, c.Name)
 		}
 	}
-	return r.Options.confirm(ctx, i18n.Sprintf("The run sends test messages to the existing topic %s.\n%s", load.ListNames(topics), receivers))
+	return r.Options.confirm(ctx, i18n.Sprintf("The run sends test messages to the existing topic %s.\n%s", results.ListNames(topics), receivers))
 }
 
 // otherGroups returns the sorted names of the groups that will get messages of the topics without the run consuming them.
@@ -81,7 +82,7 @@ func (r *run) announceOwnTopics(ctx context.Context, admin driver.Admin) {
 				"to use existing topics and groups, add --set provision=false", r.existingName(t), name))
 		}
 	}
-	r.observer.Note(i18n.Sprintf("The run creates its own topics and groups, and deletes them at the end: %s", load.ListNames(names)))
+	r.observer.Note(i18n.Sprintf("The run creates its own topics and groups, and deletes them at the end: %s", results.ListNames(names)))
 }
 
 // hasTopic reports whether the target is known to have a topic.

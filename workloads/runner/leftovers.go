@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmqbench/profiles"
+	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -106,7 +107,7 @@ func (r *run) claimNames(ctx context.Context, admin driver.Admin) (release func(
 	}
 	if len(names) > 0 {
 		r.warn(i18n.Coded("cluster.leftovers", "runs that were killed have left topics and groups on the cluster; "+
-			"`rmqbench cleanup` with the same target deletes them: %s", load.ListNames(names)))
+			"`rmqbench cleanup` with the same target deletes them: %s", results.ListNames(names)))
 	}
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), inspectTimeout)

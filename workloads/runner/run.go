@@ -345,7 +345,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	}
 	if shared := r.sharedGroups(); len(shared) > 0 && measured.Ledger.Foreign > 0 {
 		r.found = append(r.found, i18n.Coded("group.consumedForeign", "%d messages that the run did not send were received; "+
-			"allowSharedGroups lets it consume them in %s", measured.Ledger.Foreign, load.ListNames(shared)))
+			"allowSharedGroups lets it consume them in %s", measured.Ledger.Foreign, results.ListNames(shared)))
 	}
 	if exit := exits.firstExit(0); exit != nil && len(exit.Last) > 0 {
 		r.observer.Note(i18n.Sprintf("%s printed last:", exit.Node.Name))

@@ -138,3 +138,10 @@ func GroupErrors(counts []ErrorCount, by func(ErrorCount) (ErrorKey, bool)) []Er
 	}
 	return groups.counts
 }
+
+// ByRequest groups errors for the verdict. Of the failed sends it keeps those that say why a connection failed, because
+// the result shows the others elsewhere.
+func ByRequest(c ErrorCount) (_ ErrorKey, judged bool) {
+	disconnected := (c.Outcome == driver.Broken || c.Outcome == driver.Unsent) && c.Text != ""
+	return ErrorKey{Op: c.Op, Code: c.Code}, !c.Closing && (c.Op != driver.OpSend || disconnected)
+}

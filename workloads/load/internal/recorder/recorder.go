@@ -8,10 +8,14 @@ package recorder
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/layout"
 )
 
 // A stripe holds the measurements of a few goroutines. It is double-buffered, so that they never wait for a merge.
@@ -63,7 +67,7 @@ func (l Lane) completions(due *Tally, phase, completedIn, broker int) *Completio
 }
 
 func (l Lane) laterCompletions(phase, broker int) *Completions {
-	if phase == AfterRun {
+	if phase == layout.AfterRun {
 		return &l.stripe.afterRun
 	}
 	t := l.stripe.tally(phase, l.stream, broker)
@@ -84,12 +88,16 @@ type Recorder struct {
 	stripes []*stripe
 	pacers  []*stripe
 	staged  *stripe // see Stage
+
+	expected Grid[expectedCount] // by phase and consumer group
 }
+
+type expectedCount struct{ prompt, delayed atomic.Int64 }
 
 // New returns a recorder. The first streams are the producer groups, and the rest are the consumer groups.
 func New(stripes, phases, producers, streams int) *Recorder {
 	brokers := newBrokerTable()
-	r := &Recorder{staged: newStripe(phases, streams, brokers)}
+	r := &Recorder{staged: newStripe(phases, streams, brokers), expected: NewGrid[expectedCount](phases, streams-producers)}
 	for range stripes {
 		r.stripes = append(r.stripes, newStripe(phases, streams, brokers))
 	}
@@ -103,7 +111,7 @@ func New(stripes, phases, producers, streams int) *Recorder {
 type Lane struct {
 	stripe *stripe
 	stream int
-	// ByPriority makes RecordReceive record each latency under its priority as well.
+	// ByPriority makes RecordDelivery record each latency under its priority as well.
 	ByPriority bool
 }
 
@@ -160,7 +168,7 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	t.AckedBytes += bytes
 	t.Sends++
 	c := l.completions(t, m.Phase, completedIn, broker)
-	c.Acked, c.Sends, c.Bytes = c.Acked+n, c.Sends+1, c.Bytes+bytes
+	c.Acked, c.Bytes = c.Acked+n, c.Bytes+bytes
 	if m.Request {
 		t.Record(ReplyLatency, latency, n)
 		t.Record(ReplyService, service, n)
@@ -170,20 +178,15 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	t.Record(SendService, service, n)
 }
 
-// RecordReceive records a first delivery in phase completedIn, d after the intended time.
-func (l Lane) RecordReceive(phase, completedIn int, r *driver.Received, d time.Duration) {
-	l.recordDelivery(phase, completedIn, r, ReceiveLatency, d)
-}
-
-// RecordDelayed records the first delivery of a delayed message, d after it was due. With a
-// negative d the message came too early, which is recorded separately.
-func (l Lane) RecordDelayed(phase, completedIn int, r *driver.Received, d time.Duration) {
-	l.recordDelivery(phase, completedIn, r, DeliveryError, d)
-}
-
-func (l Lane) recordDelivery(phase, completedIn int, r *driver.Received, m Measure, d time.Duration) {
+// RecordDelivery records a first delivery in phase completedIn. A delayed message with a negative latency came too
+// early, which is recorded separately.
+func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
+	m, d := ReceiveLatency, r.Latency
+	if r.Delayed {
+		m = DeliveryError
+	}
 	l.stripe.mu.Lock()
-	broker, bytes := l.stripe.indexOf(r.Broker), int64(len(r.Body))
+	broker, bytes := l.stripe.indexOf(r.Broker), int64(r.Bytes)
 	t := l.stripe.tally(phase, l.stream, broker)
 	c := l.completions(t, phase, completedIn, broker)
 	t.Received, t.ReceivedBytes = t.Received+1, t.ReceivedBytes+bytes
@@ -200,14 +203,28 @@ func (l Lane) recordDelivery(phase, completedIn int, r *driver.Received, m Measu
 	l.stripe.mu.Unlock()
 }
 
+// RecordExpected implements ledger.Config.OnExpected.
+func (r *Recorder) RecordExpected(group, phase int, delayed bool) {
+	if n := r.expected.At(phase, group); delayed {
+		n.delayed.Add(1)
+	} else {
+		n.prompt.Add(1)
+	}
+}
+
 // Collect passes everything recorded since the last call to f. A tally is valid only during the call. Only one
-// goroutine may call Collect. Lateness and drops come under results.Unattributed.
+// goroutine may call Collect. Lateness, drops and expected deliveries come under results.Unattributed.
 func (r *Recorder) Collect(f func(phase, stream int, broker string, t *Tally)) {
 	for _, stripes := range [][]*stripe{r.stripes, r.pacers} {
 		for _, s := range stripes {
 			s.collect(f)
 		}
 	}
+	r.expected.Each(func(phase, group int, n *expectedCount) {
+		if prompt, delayed := n.prompt.Swap(0), n.delayed.Swap(0); prompt+delayed > 0 {
+			f(phase, len(r.pacers)+group, results.Unattributed, &Tally{Expected: prompt + delayed, Delayed: delayed, Used: true})
+		}
+	})
 }
 
 func (s *stripe) collect(f func(phase, stream int, broker string, t *Tally)) {
@@ -224,9 +241,6 @@ func (s *stripe) collect(f func(phase, stream int, broker string, t *Tally)) {
 		}
 	})
 }
-
-// AfterRun stands for the phase of an operation that completed when all phases were over.
-const AfterRun = -1
 
 // BufferedSend is a send that waits for a flush. Its lateness is measured when it is written.
 type BufferedSend struct {

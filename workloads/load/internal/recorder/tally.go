@@ -2,6 +2,7 @@ package recorder
 
 import (
 	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -45,7 +46,6 @@ var Latencies = map[string]Measure{
 // they were due in. All throughput is computed from it.
 type Completions struct {
 	Acked    int64 // messages
-	Sends    int64 // a batch is one send
 	Bytes    int64 // acknowledged payload
 	Received int64 // first deliveries
 	Delayed  int64 // those of delayed messages among them
@@ -55,7 +55,6 @@ type Completions struct {
 
 func (c *Completions) add(o Completions) {
 	c.Acked += o.Acked
-	c.Sends += o.Sends
 	c.Bytes += o.Bytes
 	c.Received += o.Received
 	c.Delayed += o.Delayed
@@ -141,6 +140,12 @@ func (t *Tally) AddRejections(code int32, n int64) {
 	}
 	t.codes[code] += n
 }
+
+// Log returns the histogram for one of LogNames.
+func (t *Tally) Log(name string) *Histogram { return t.Hist[slices.Index(LogNames[:], name)] }
+
+// Ended returns how many sends and requests ended, successfully or not.
+func (t *Tally) Ended() int64 { return t.Outcomes[driver.Acked] + t.Errors() }
 
 // Errors is the number of messages that were not acknowledged.
 func (t *Tally) Errors() int64 {

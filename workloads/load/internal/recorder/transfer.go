@@ -81,7 +81,7 @@ func (t *Tally) eachCounter(f func(*int64)) {
 	c := &t.Completed
 	for _, n := range []*int64{
 		&t.Expected, &t.Delayed, &t.Received, &t.AckedBytes, &t.Sends, &t.ReceivedBytes,
-		&c.Acked, &c.Sends, &c.Bytes, &c.Received, &c.Delayed, &c.ReceivedBytes,
+		&c.Acked, &c.Bytes, &c.Received, &c.Delayed, &c.ReceivedBytes,
 	} {
 		f(n)
 	}

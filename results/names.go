@@ -1,0 +1,18 @@
+package results
+
+import (
+	"fmt"
+	"strings"
+)
+
+// MaxListedNames bounds the topics, groups or generators that a message names.
+const MaxListedNames = 20
+
+// ListNames joins the first names, and counts the others.
+func ListNames(names []string) string {
+	if len(names) <= MaxListedNames {
+		return strings.Join(names, ", ")
+	}
+	first := strings.Join(names[:MaxListedNames-1], ", ")
+	return fmt.Sprintf("%s, … (+%d), %s", first, len(names)-MaxListedNames, names[len(names)-1])
+}

@@ -1,0 +1,118 @@
+package judge
+
+import (
+	"slices"
+
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
+)
+
+// notes lists remarks that leave the measurement valid. rejected means that the consumers' requests kept
+// failing, so that more time would not have helped.
+func (r *review) notes(rejected bool) (out []i18n.Message) {
+	for _, group := range r.Run.Ledger.GroupsWithUnknownTotal() {
+		out = append(out, i18n.Coded("ledger.lossUnknown",
+			"the losses of consumer group %s are unknown, because its filter uses properties that brokers or clients "+
+				"set; filter on TAGS and the producers' own properties", group))
+	}
+	for i, p := range r.Plan.Phases {
+		if k := slices.IndexFunc(r.Run.Phases, func(ran results.Phase) bool { return ran.Name == p.Name }); k >= 0 && !p.Warmup {
+			out = slices.Concat(out, r.saturationNotes(i), r.notesOnPhase(&p, &r.Run.Phases[k]))
+		}
+	}
+	for _, t := range r.Plan.Thresholds {
+		if t.Op == "" {
+			continue
+		}
+		if reason := fewSamplesNote(t.Text, t.Metric, r.Sum(t).Samples()); !reason.IsZero() {
+			out = append(out, reason)
+		}
+	}
+	if l := &r.Run.Ledger; l.Left > 0 && !rejected {
+		out = append(out, i18n.Coded("ledger.unconsumed",
+			"%d acknowledged messages had not been consumed when the run ended; they are not counted as lost; give "+
+				"the drain phase more time to find out", l.Left))
+	}
+	if n := r.Run.Ledger.Unchecked; n > 0 && len(r.Plan.Consumers) > 0 {
+		out = append(out, i18n.Coded("ledger.unchecked", "%s acknowledged messages were not checked, because no consumer group "+
+			"subscribes to them; add one, or limit a threshold to a group, as in `%s.lost == 0`", i18n.Count(n), r.Plan.Consumers[0].Name))
+	}
+	out = append(out, r.Run.Ledger.FailedChecks()...)
+	if err := r.ReadBackErr; err != nil {
+		out = append(out, i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
+	}
+	for g, p := range r.Plan.Producers {
+		if !slices.ContainsFunc(r.Plan.Phases, func(ph workloads.Phase) bool { return arrival.InPhase(r.Plan, g, &ph) != nil }) {
+			out = append(out, idleProducerNote(p.Name))
+		}
+	}
+	return out
+}
+
+// backlogNotes names the phases whose latencies include the wait for earlier messages.
+func (r *review) backlogNotes() (out []i18n.Message) {
+	for i, behind := range r.Backlogs {
+		p := &r.Run.Phases[i]
+		if p.Warmup || sendsOf(p).Planned == 0 {
+			continue
+		}
+		if behind.Sends > 0 {
+			out = append(out, i18n.Coded("phase.sendBacklog",
+				"phase %s started while %s earlier messages were still being sent, and its latencies include waiting for them",
+				p.Name, i18n.Count(behind.Sends)))
+		}
+		if behind.Deliveries > 0 {
+			out = append(out, i18n.Coded("phase.backlog",
+				"phase %s started behind a backlog of %s earlier messages, and its end-to-end latency includes waiting for them",
+				p.Name, i18n.Count(behind.Deliveries)))
+		}
+	}
+	return out
+}
+
+// notesOnPhase lists caveats on the latencies of a phase.
+func (r *review) notesOnPhase(p *workloads.Phase, ran *results.Phase) (out []i18n.Message) {
+	sends, byCount := sendsOf(ran), p.OpenEnded() && r.Abort.Reason.IsZero()
+	if n := sends.Count; n > 0 && sends.Planned < results.MinSamples(99) {
+		out = append(out, i18n.Coded("phase.fewSamples",
+			"phase %s has only %d acknowledged messages, too few for p99 and above", p.Name, n))
+	}
+	late := results.LatencyOf(r.Samples(results.LogLateness, "", "", func(phase string) bool { return phase == p.Name }))
+	if late.P99 != nil && !tooLate(late, r.Plan.Limits.LatenessP99).IsZero() {
+		out = append(out, i18n.Coded("phase.generatorLate",
+			"the latencies of phase %s include generator lateness: 1%% of its messages were sent more than %s late (limit %s)",
+			p.Name, i18n.Micros(*late.P99), formatTime(r.Plan.Limits.LatenessP99)))
+	}
+	if missed := slices.IndexFunc(p.Events, func(ev workloads.Event) bool { return ev.At > ran.Length() }); byCount && missed >= 0 {
+		out = append(out, i18n.Coded("phase.eventsSkipped", "phase %s had sent its messages after %s, so %d of its events did not happen",
+			p.Name, roundDuration(ran.Length()), len(p.Events)-missed))
+	}
+	if byCount && sends.Planned < p.Messages {
+		out = append(out, i18n.Coded("phase.countNotReached", "phase %s reached its duration after %d of %d messages",
+			p.Name, sends.Planned, p.Messages))
+	}
+	if slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool { return a.Process == workloads.Closed && !a.Max }) {
+		out = append(out, i18n.Coded("phase.closedLoop",
+			"phase %s is a closed loop: its senders wait while the target stalls, so its latencies omit queueing "+
+				"delay; use arrivals with a rate to measure it", p.Name))
+	}
+	return out
+}
+
+// fewSamplesNote explains that a threshold's percentile has too few samples, unless it has enough or none at all.
+func fewSamplesNote(text, metric string, samples int64) i18n.Message {
+	q, ok := results.Percentile(metric)
+	if !ok || samples == 0 || samples >= results.MinSamples(q) {
+		return i18n.Message{}
+	}
+	return i18n.Coded("threshold.fewSamples",
+		"threshold %s was not evaluated: %s needs %d samples and there are %d; make the phase longer, or use a "+
+			"lower percentile",
+		text, metric, results.MinSamples(q), samples)
+}
+
+func idleProducerNote(producer string) i18n.Message {
+	return i18n.Coded("producer.idle", "producer %s sent nothing: no phase has arrivals for it", producer)
+}

@@ -1,0 +1,90 @@
+package judge
+
+import (
+	"slices"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
+)
+
+// MinRateSpan is how long a rate must have been measured before it is compared with a limit.
+const MinRateSpan = time.Second
+
+// Judge follows a run in progress, because windows and intervals are not stored. It says when the run must stop, and
+// gives the verdict at its end. Times count from the start of the load. It is not safe for concurrent use.
+type Judge struct {
+	plan       *workloads.Plan
+	abortAfter time.Duration
+	windows    []windowResults // by threshold
+	sends      sendErrors
+	now        time.Duration // end of the latest interval
+
+	interim       results.Ledger
+	lossConfirmed bool // a message was also lost in the ledger before, so its delivery was not just being recorded
+}
+
+// New returns the judge of a run. It stops the run when most sends have failed for abortAfter, unless that is 0.
+func New(plan *workloads.Plan, abortAfter time.Duration) *Judge {
+	j := &Judge{plan: plan, abortAfter: abortAfter}
+	for _, t := range plan.Thresholds {
+		j.windows = append(j.windows, windowResults{Threshold: t, limit: plan.Limits.LatenessP99})
+	}
+	return j
+}
+
+// AddWindow evaluates a window that has ended, for the threshold with this index in the plan.
+func (j *Judge) AddWindow(threshold int, w *Window) { j.windows[threshold].evaluate(w) }
+
+// NeedsLedger reports whether Abort depends on AddLedger.
+func (j *Judge) NeedsLedger() bool {
+	return slices.ContainsFunc(j.plan.Thresholds, func(t workloads.Threshold) bool { return t.AbortOnFail && t.Op == "" })
+}
+
+// AddLedger takes the ledger so far, in which a message counts as lost if its group is well past it.
+func (j *Judge) AddLedger(l results.Ledger) {
+	j.lossConfirmed = slices.ContainsFunc(l.Violations, func(v results.Violation) bool {
+		return slices.ContainsFunc(j.interim.Violations, func(o results.Violation) bool {
+			return v.Kind == results.KindLost && o.Kind == v.Kind && o.Producer == v.Producer && o.Sequence == v.Sequence
+		})
+	})
+	j.interim = l
+}
+
+// Abort says why a run ends early. The zero value means that it does not.
+type Abort struct {
+	Reason    i18n.Message
+	Threshold *results.Threshold // that has failed; nil if there is another cause
+}
+
+// Abort says whether the load must stop after the latest interval, because a threshold with abortOnFail fails or most sends
+// have failed for too long. open returns the unfinished window of a threshold on an operation, or nil.
+func (j *Judge) Abort(open func(threshold int) *Window) Abort {
+	if limit := j.abortAfter; limit > 0 && j.sends.failingFor() >= limit {
+		t := results.Threshold{Expression: "send.errorRate <= 50% per " + limit.String(), Default: true, Aborted: true,
+			Actual: i18n.Percent(j.sends.outage.errorRate())}
+		return Abort{i18n.Coded("run.outage",
+			"the run was stopped after %s because most sends had failed for %s (limits.abortAfter)", roundDuration(j.now), limit), &t}
+	}
+	for i, t := range j.plan.Thresholds {
+		if !t.AbortOnFail || j.now < t.DelayAbortEval {
+			continue
+		}
+		var actual i18n.Message
+		if t.Op != "" {
+			actual = j.windows[i].failureSoFar(open(i))
+		} else if n, ok := j.interim.Value(t.Group, t.Metric); ok && !t.Holds(float64(n)) && (t.Metric != results.KindLost || j.lossConfirmed) {
+			actual = FormatValue(t, float64(n))
+		}
+		if !actual.IsZero() {
+			return Abort{
+				i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)", roundDuration(j.now), t.Text),
+				new(results.Threshold{Expression: t.Text, Aborted: true}.WithActual(actual)),
+			}
+		}
+	}
+	return Abort{}
+}
+
+func roundDuration(d time.Duration) time.Duration { return max(0, d).Round(100 * time.Millisecond) }

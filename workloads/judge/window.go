@@ -1,0 +1,96 @@
+package judge
+
+import (
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
+)
+
+// Window has the messages of a threshold that completed in one of its windows.
+type Window struct {
+	*Sum
+	Length, End time.Duration // End counts from the start of the load
+	// Log returns another histogram of these messages, such as results.LogLateness. It is nil without samples.
+	Log func(name string) *hdrhistogram.Histogram
+}
+
+// serviceLogs has the log of the service time, for the operations that have one.
+var serviceLogs = map[string]string{results.OpSend: results.LogSendService, results.OpReply: results.LogReplyService}
+
+// windowResults sums up the windows of a threshold.
+type windowResults struct {
+	workloads.Threshold
+
+	hasSamples bool // in any window
+	worst      float64
+	worstText  i18n.Message
+	unproven   int // windows with too few samples for the percentile, of which one was beyond the limit
+
+	limit        time.Duration // of the generator's lateness
+	targetMissed bool          // the target missed the threshold in some window
+	generatorLag i18n.Message  // set while only the generator's lateness has caused misses
+}
+
+func (w *windowResults) evaluate(s *Window) {
+	v, ok := s.Value(w.Metric)
+	if !ok {
+		if slowest, ok := s.Value("max"); ok && !w.Holds(slowest) {
+			w.unproven++
+		}
+	}
+	if ok && !w.Holds(v) && !w.targetMissed {
+		w.generatorLag = w.explainGeneratorLag(s)
+		w.targetMissed = w.generatorLag.IsZero()
+	}
+	if ok && (!w.hasSamples || w.IsWorse(v, w.worst)) {
+		w.hasSamples, w.worst, w.worstText = true, v, InWindow(s.Format(w.Threshold, v), s.Length, roundDuration(s.End))
+	}
+}
+
+// failureSoFar returns the value with which the target misses the threshold, or the zero message. open may be nil.
+func (w *windowResults) failureSoFar(open *Window) i18n.Message {
+	if w.targetMissed {
+		return w.result().Message()
+	}
+	if open != nil {
+		if v, ok := open.Value(w.Metric); ok && !w.Holds(v) && w.explainGeneratorLag(open).IsZero() {
+			return open.Format(w.Threshold, v)
+		}
+	}
+	return i18n.Message{}
+}
+
+// explainGeneratorLag returns a reason if a window misses a latency limit that its service times
+// meet, because the generator was late.
+func (w *windowResults) explainGeneratorLag(s *Window) i18n.Message {
+	service, there := serviceLogs[w.Op]
+	if !there || w.Unit != "us" || w.limit <= 0 {
+		return i18n.Message{}
+	}
+	micros, _ := (&Sum{Times: s.Log(results.LogLateness)}).Value(w.Metric)
+	late := time.Duration(micros) * time.Microsecond
+	v, ok := (&Sum{Times: s.Log(service), Failed: s.Failed}).Value(w.Metric)
+	if late <= w.limit || !ok || !w.Holds(v) {
+		return i18n.Message{}
+	}
+	return i18n.Coded("threshold.generatorLate",
+		"threshold %s failed only because the generator was late, by %s (limit %s); the service time would have met it",
+		w.Text, formatTime(late), formatTime(w.limit)).
+		Advise("advice.generator", "lower the rate, give the generator more CPU, or for RocketMQ use --driver wire (or grpc)")
+}
+
+// result returns the result of the worst window.
+func (w *windowResults) result() results.Threshold {
+	if !w.hasSamples {
+		return NoSamples(w.Text)
+	}
+	if w.unproven > 0 && w.Holds(w.worst) {
+		return Unproven(w.Text, i18n.Coded("actual.sparseWindows", "%s; windows with slower messages, but too few samples: %d",
+			w.worstText, w.unproven))
+	}
+	return results.Threshold{Expression: w.Text, Passed: w.Holds(w.worst)}.WithActual(w.worstText)
+}

@@ -1,0 +1,213 @@
+// Package accounting turns the reports of generators and the coordinator's events into the numbers of a run: the ledger,
+// histograms, rates, the points of the timeline and the windows of thresholds. It reads no clock and does no I/O, so its
+// results are a function of the calls that it gets.
+//
+// Invariants:
+//   - Only the ledger decides what a first delivery is, and exactly those have a latency.
+//   - Sends are tallied by the generators, because only one of them sees each send. results.Run.Imbalances reconciles
+//     those tallies with the ledger.
+//   - A message that is rejected, times out or finds no free slot ranks slower than all others.
+package accounting
+
+import (
+	"cmp"
+	"maps"
+	"runtime"
+	"slices"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/judge"
+	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/layout"
+	"rmqbench/workloads/load/internal/observation"
+	"rmqbench/workloads/load/internal/recorder"
+)
+
+// Config configures an Aggregator.
+type Config struct {
+	Layout   *layout.Layout
+	Timeline *layout.Timeline // which the coordinator keeps current
+	Protocol driver.Protocol
+	Errors   *recorder.Errors // gets the errors of all generators
+	// Hosts names the generators of a distributed run. Without it, results do not list the generators.
+	Hosts []string
+	// EarlyTolerance and ClockUncertainty are those of ledger.Config.
+	EarlyTolerance, ClockUncertainty time.Duration
+}
+
+// Aggregator adds up the reports of a run. Times count from the start of the load. Its methods must not be called
+// concurrently.
+type Aggregator struct {
+	// Ledger takes what the coordinator reads from the target itself, such as dead letters.
+	Ledger *ledger.Ledger
+
+	cfg      Config
+	plan     *workloads.Plan
+	timeline *layout.Timeline
+	start    time.Time     // zero during the set-up
+	now      time.Duration // of the latest round
+	nextTick time.Duration // of the ledger
+
+	generators        []generatorState
+	groups            []groupState
+	restartExpectedAt time.Time // see expectRestart
+
+	uncollected *recorder.Recorder   // what has been added since the last Collect
+	brokers     map[string]*tallies  // see talliesOf
+	due         recorder.Grid[int64] // messages that came due, by phase and producer group
+	interval    interval
+	windows     []*window // by threshold; nil for those that need none
+	backlogs    backlogTracker
+}
+
+// generatorState has the latest values that a generator has reported.
+type generatorState struct {
+	notYetDue, lastDisconnect int64
+	usage                     *results.NodePoint
+	steal                     float64
+	final                     *observation.Final
+}
+
+// tallies has the measurements of one broker, or of all together.
+type tallies struct {
+	totals recorder.Grid[recorder.Tally] // by phase and stream
+
+	interval       recorder.Tally  // of the current interval
+	failedRequests int64           // request-reply calls that failed in it
+	ops            map[string]bool // the operations that a broker has had
+}
+
+// New returns an aggregator without observations.
+func New(cfg Config) *Aggregator {
+	plan := cfg.Layout.Plan
+	phases, producers := len(cfg.Timeline.Phases), len(plan.Producers)
+	a := &Aggregator{
+		cfg: cfg, plan: plan, timeline: cfg.Timeline,
+		generators: make([]generatorState, cfg.Layout.Generators), groups: make([]groupState, len(plan.Consumers)),
+		uncollected: recorder.New(min(cfg.Layout.Generators, 4*runtime.NumCPU()), phases, producers, producers+len(plan.Consumers)),
+		brokers:     map[string]*tallies{}, due: recorder.NewGrid[int64](phases, producers),
+		interval: interval{planned: map[string]int64{}}, backlogs: newBacklogTracker(phases),
+	}
+	for g := range a.groups {
+		c := &plan.Consumers[g]
+		a.groups[g].members, a.groups[g].byPriority = cfg.Layout.MembersAtStart(c), plan.HasPriorities(c.Topic)
+	}
+	c := cfg.Layout.LedgerConfig()
+	c.EarlyTolerance, c.ClockUncertainty = cfg.EarlyTolerance, cfg.ClockUncertainty
+	c.OnExpected, c.OnFirst, c.OnReplay = a.uncollected.RecordExpected, a.recordFirst, a.recordReplay
+	a.Ledger, a.windows = ledger.New(c), a.newWindows()
+	a.talliesOf("")
+	return a
+}
+
+// Start sets when the load begins.
+func (a *Aggregator) Start(at time.Time) { a.start = at }
+
+// Add adds a round of reports that were requested at a time, by generator. The report of a generator that did not
+// respond in time is nil. After an error, which means that a report is malformed, the results are incomplete.
+func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err error) {
+	a.now = at
+	journals := make([]*ledger.Entries, len(round))
+	for i, r := range round {
+		if r != nil {
+			journals[i], err = r.Journal, cmp.Or(err, a.addReport(&a.generators[i], r))
+		}
+	}
+	if a.start.IsZero() || at < 0 {
+		return cmp.Or(err, a.Ledger.Import(journals))
+	}
+	a.expectRestart()
+	err = cmp.Or(err, a.Ledger.Import(journals))
+	a.sampleBacklog()
+	if at >= a.nextTick {
+		a.Ledger.Tick(a.start.Add(at))
+		a.nextTick = at + time.Second
+	}
+	return err
+}
+
+func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
+	g.notYetDue, g.lastDisconnect, g.final = r.NotYetDue, r.LastDisconnect, r.Final
+	if r.Usage != nil {
+		g.usage, g.steal = r.Usage, r.Steal
+	}
+	for _, c := range r.Errors {
+		a.cfg.Errors.Merge(c)
+	}
+	for i, n := range r.Due {
+		*a.due.At(i/len(a.plan.Producers), i%len(a.plan.Producers)) += n
+	}
+	for group, n := range r.Scheduled {
+		if a.interval.planned[results.OpSend] += n; a.plan.Producers[group].Request {
+			a.interval.planned[results.OpReply] += n
+		}
+	}
+	return a.uncollected.Import(r.Tallies)
+}
+
+// Abandon records that a generator will report nothing more.
+func (a *Aggregator) Abandon(generator int) {
+	a.Ledger.Abandon(generator)
+	a.generators[generator].usage = nil
+}
+
+// recordFirst implements ledger.Config.OnFirst. No delivery gets into a histogram in any other way.
+func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
+	g, at := &a.groups[d.Group], time.Duration(d.At-a.start.UnixNano())
+	phase, lane := min(d.Phase, len(a.timeline.Phases)-1), a.uncollected.Lane(d.Producer, len(a.plan.Producers)+d.Group)
+	lane.ByPriority = g.byPriority
+	lane.RecordDelivery(phase, a.timeline.CompletionPhase(phase, at), d)
+	a.backlogs.recordDelivery(at)
+}
+
+// Collect moves what has been added into the totals, the current interval and the windows of thresholds. It must follow
+// a round with tallies. It passes each window that is over to ended, with the index of its threshold. last says that
+// nothing more will be added.
+func (a *Aggregator) Collect(last bool, ended func(threshold int, w *judge.Window)) {
+	a.uncollected.Collect(a.addTally)
+	for i, w := range a.windows {
+		if w != nil {
+			w.align(a.timeline)
+			w.end(a.now, last, func(w *judge.Window) { ended(i, w) })
+		}
+	}
+}
+
+func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tally) {
+	isSend := stream < len(a.plan.Producers)
+	for _, to := range []*tallies{a.talliesOf(""), a.talliesOf(broker)} {
+		to.totals.At(phase, stream).Add(t)
+		to.interval.Add(t)
+		if isSend && a.plan.Producers[stream].Request {
+			to.failedRequests += t.Errors()
+		}
+	}
+	for _, w := range a.windows {
+		if w != nil {
+			w.add(phase, stream, broker, t)
+		}
+	}
+	if n := t.Ended(); isSend && n > 0 {
+		a.interval.sends = append(a.interval.sends, judge.Sends{
+			Phase: &a.timeline.Phases[phase], Group: a.plan.Producers[stream].Name, Broker: broker, All: n, Failed: t.Errors(),
+		})
+	}
+}
+
+// talliesOf returns the tallies of a broker, or for "" those of all together.
+func (a *Aggregator) talliesOf(broker string) *tallies {
+	if a.brokers[broker] == nil {
+		streams := len(a.plan.Producers) + len(a.plan.Consumers)
+		a.brokers[broker] = &tallies{totals: recorder.NewGrid[recorder.Tally](len(a.timeline.Phases), streams), ops: map[string]bool{}}
+	}
+	return a.brokers[broker]
+}
+
+// totals returns the tallies of all brokers together, by phase and stream.
+func (a *Aggregator) totals() *recorder.Grid[recorder.Tally] { return &a.talliesOf("").totals }
+
+// brokerNames returns "", for all together, followed by the sorted names of the brokers.
+func (a *Aggregator) brokerNames() []string { return slices.Sorted(maps.Keys(a.brokers)) }

@@ -1,0 +1,133 @@
+package accounting
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/judge"
+	"rmqbench/workloads/ledger"
+)
+
+const (
+	minInTransit = 100  // messages
+	minCatchUp   = 1000 // messages; a smaller backlog has no results.CatchUp
+	// A backlog that may be in transit still delays a phase if it has minSlowBacklog messages, and consumers need
+	// slowBacklogTime to receive as many.
+	minSlowBacklog  = 10
+	slowBacklogTime = 500 * time.Millisecond
+)
+
+// backlogSample is the state after one round.
+type backlogSample struct {
+	phase            int
+	at               time.Duration
+	acked, received  int64 // since the start
+	backlog, sending int64 // deliveries that are due, and sends without a result
+	// consumingSince is since when some group that had a backlog has been able to consume. It is at least `at` if none is.
+	consumingSince time.Duration
+}
+
+// inheritance is what a phase took over from earlier ones.
+type inheritance struct {
+	backlog int64
+	catchUp *results.CatchUp // nil for a small backlog
+	behind  judge.Backlog    // the parts that are more than what is normally in transit
+}
+
+// backlogTracker measures how the backlog at the start of a phase shrinks. Consumers have caught up when no more messages
+// are outstanding than may be in transit, which is what was acknowledged in the last second.
+type backlogTracker struct {
+	phases []inheritance
+	first  backlogSample   // of the current phase
+	recent []backlogSample // the latest one that is a second old, and all later ones
+
+	catchingUp   bool
+	consuming    time.Duration // the part of the catch-up in which consumers were there
+	lastDelivery *atomic.Int64 // the time of the latest first delivery in a catch-up
+}
+
+func newBacklogTracker(phases int) backlogTracker {
+	return backlogTracker{phases: make([]inheritance, phases), recent: []backlogSample{{}}, lastDelivery: new(atomic.Int64)}
+}
+
+// recordDelivery may be called concurrently, between samples.
+func (t *backlogTracker) recordDelivery(at time.Duration) {
+	if !t.catchingUp {
+		return
+	}
+	for last := t.lastDelivery.Load(); last < int64(at); last = t.lastDelivery.Load() {
+		t.lastDelivery.CompareAndSwap(last, int64(at))
+	}
+}
+
+// observe takes a sample. The first one of a phase is also the last one of the phase before.
+func (t *backlogTracker) observe(s backlogSample) {
+	previous := t.recent[len(t.recent)-1]
+	for t.recent = append(t.recent, s); t.recent[1].at <= s.at-time.Second; {
+		t.recent = t.recent[1:]
+	}
+	inTransit := max(minInTransit, s.acked-t.recent[0].acked)
+	p, received := &t.phases[t.first.phase], s.received-t.first.received
+	if p.backlog >= minSlowBacklog && received < p.backlog && s.at-t.first.at >= slowBacklogTime {
+		p.behind.Deliveries = p.backlog
+	}
+	if t.catchingUp {
+		end := s.at
+		if t.catchingUp = s.backlog > inTransit; !t.catchingUp {
+			end = max(previous.at, time.Duration(t.lastDelivery.Load()))
+			p.catchUp.Millis = (end - t.first.at).Milliseconds()
+		}
+		t.consuming += max(0, end-max(previous.at, s.consumingSince))
+		p.catchUp.Received, p.catchUp.Rate = received, results.PerSecond(received, t.consuming)
+	}
+	if s.phase != t.first.phase {
+		t.beginPhase(s, inTransit)
+	}
+}
+
+func (t *backlogTracker) beginPhase(s backlogSample, inTransit int64) {
+	p := &t.phases[s.phase]
+	t.first, t.consuming, p.backlog = s, 0, s.backlog
+	if s.backlog > inTransit {
+		p.behind.Deliveries = s.backlog
+	}
+	if s.sending > inTransit {
+		p.behind.Sends = s.sending
+	}
+	if t.catchingUp = p.behind.Deliveries >= minCatchUp; t.catchingUp {
+		p.catchUp = &results.CatchUp{Backlog: s.backlog, Millis: -1}
+	}
+}
+
+// IsCatchingUp reports whether a catch-up is being timed. Its resolution is the time between rounds.
+func (a *Aggregator) IsCatchingUp() bool { return a.backlogs.catchingUp }
+
+func (a *Aggregator) sampleBacklog() {
+	if a.now > a.timeline.StoppedAt() {
+		return
+	}
+	l, pending := a.Ledger.Progress()
+	s := backlogSample{
+		phase: a.timeline.PhaseAt(a.now), at: a.now, acked: l.Acked, received: l.Received,
+		backlog: a.backlog(pending), sending: pending.Sends, consumingSince: math.MaxInt64,
+	}
+	for i := range a.groups {
+		g := &a.groups[i]
+		if g.hadBacklog && g.members > 0 {
+			s.consumingSince = min(s.consumingSince, a.PausedUntil(i))
+		}
+		// A group that keeps up has messages in transit too, which must not count as the backlog of another.
+		g.hadBacklog = a.Ledger.Outstanding(i)*2*int64(len(a.groups)) >= pending.Deliveries
+	}
+	a.backlogs.observe(s)
+}
+
+// backlog returns the number of deliveries that are due and outstanding.
+func (a *Aggregator) backlog(pending ledger.Pending) int64 {
+	for _, g := range a.generators {
+		pending.Deliveries -= g.notYetDue
+	}
+	return max(0, pending.Deliveries)
+}

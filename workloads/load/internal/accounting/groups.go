@@ -1,0 +1,97 @@
+package accounting
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/ledger"
+)
+
+// The events in this file take effect at the time of the latest round, so the coordinator adds a round before each.
+
+// RebalanceAfterRestart is how long rebalancing may last after a broker restart: clients send a heartbeat every
+// 30 s and rebalance every 20 s.
+const RebalanceAfterRestart = time.Minute
+
+// groupState is what events have done to a consumer group.
+type groupState struct {
+	byPriority    bool // its topic has priorities
+	members       int  // including those that are starting
+	pausedUntil   time.Duration
+	hiddenUntil   time.Time    // see HiddenUntil
+	hadBacklog    bool         // in the previous round
+	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
+}
+
+// ExpectRedelivery records a number of rebalances or restarts, after each of which a group may receive its uncommitted
+// messages again.
+func (a *Aggregator) ExpectRedelivery(group, times int) {
+	now := a.start.Add(a.now)
+	for range times {
+		a.Ledger.ExpectRedelivery(group, now)
+	}
+	if g := &a.groups[group]; g.members > 0 { // otherwise no member holds messages or locks
+		g.hiddenUntil = now.Add(a.cfg.Layout.InvisibleTime(&a.plan.Consumers[group]))
+	}
+}
+
+// expectRestart allows redeliveries during and after a broken connection. The brokers of an external cluster may be
+// restarted without an event in the plan.
+func (a *Aggregator) expectRestart() {
+	now := a.start.Add(a.now)
+	disconnected := slices.ContainsFunc(a.generators, func(g generatorState) bool {
+		return now.UnixNano()-g.lastDisconnect < int64(RebalanceAfterRestart)
+	})
+	if disconnected && now.Sub(a.restartExpectedAt) >= ledger.RebalanceWindow && len(a.plan.Faults()) == 0 {
+		a.restartExpectedAt = now
+		for g := range a.groups {
+			a.ExpectRedelivery(g, 1)
+		}
+	}
+}
+
+// HiddenUntil returns until when a pop that was lost at a group's last rebalance hides its messages. For a group that
+// does not pop, it is the time of that rebalance. It is zero if there was none.
+func (a *Aggregator) HiddenUntil(group int) time.Time { return a.groups[group].hiddenUntil }
+
+// Resize records that members are about to join or leave, each of which causes a rebalance.
+func (a *Aggregator) Resize(group, members int) {
+	g := &a.groups[group]
+	a.ExpectRedelivery(group, max(1, members-g.members, g.members-members))
+	g.members = members
+}
+
+// Pause records that a group consumes nothing until a time.
+func (a *Aggregator) Pause(group int, until time.Duration) {
+	a.groups[group].pausedUntil = max(a.groups[group].pausedUntil, until)
+}
+
+// PausedUntil returns the end of the latest pause of a group, by an event or a regular one, or else 0.
+func (a *Aggregator) PausedUntil(group int) time.Duration {
+	return max(a.groups[group].pausedUntil, a.timeline.PauseEnd(group, a.now))
+}
+
+// BeginRewind is ledger.Ledger.BeginRewind. It also forgets the first replay of the previous rewind.
+func (a *Aggregator) BeginRewind(group int) {
+	a.Ledger.BeginRewind(group, a.start.Add(a.now))
+	a.groups[group].firstReplayAt.Store(0)
+}
+
+// UpdateRewind brings the progress of a group's latest rewind, which began at a time, up to date in r.
+func (a *Aggregator) UpdateRewind(group int, began time.Time, r *results.Rewind) {
+	_, r.Replayed = a.Ledger.ReplayProgress(group)
+	at := a.groups[group].firstReplayAt.Load()
+	if after := max(0, at-began.UnixNano()) / int64(time.Millisecond); at != 0 && (r.FirstMillis < 0 || after < r.FirstMillis) {
+		r.FirstMillis = after
+	}
+}
+
+// recordReplay implements ledger.Config.OnReplay.
+func (a *Aggregator) recordReplay(group int, at int64) {
+	first := &a.groups[group].firstReplayAt
+	for old := first.Load(); old == 0 || at < old; old = first.Load() {
+		first.CompareAndSwap(old, at)
+	}
+}

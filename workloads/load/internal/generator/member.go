@@ -1,0 +1,145 @@
+package generator
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/random"
+	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/observation"
+	"rmqbench/workloads/payload"
+)
+
+var errPlannedFailure = i18n.Errorf("simulated handler failure")
+
+// member is one consumer of a group.
+type member struct {
+	*group
+	subscriber  int // index in the journal
+	name        string
+	slowdown    float64 // factor of its processing time
+	workers     chan *worker
+	consumer    driver.Consumer
+	leaving     chan struct{} // closed when processing must end at once
+	leavingOnce sync.Once
+	lingerOnce  sync.Once // see handleGuarded
+	replies     *random.Sampler
+	replyMu     sync.Mutex
+}
+
+func newMember(g *group, request Member) *member {
+	c, n, threads := g.spec, request.Number, max(1, g.spec.Threads)
+	m := &member{
+		group: g, subscriber: g.observer.journal.SubscriberOf(g.index, n), name: g.layout.MemberName(c, n),
+		slowdown: request.Slowdown, workers: make(chan *worker, threads), leaving: make(chan struct{}),
+	}
+	if c.Reply.Kind != "" {
+		seed := random.NewStream(g.layout.Plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
+		m.replies = random.NewSampler(c.Reply, uint64(seed))
+	}
+	for t := range threads {
+		seed := uint64(random.NewStream(g.layout.Plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(n), uint64(t)))
+		w := &worker{sampler: random.NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
+		w.timer.Stop()
+		m.workers <- w
+	}
+	return m
+}
+
+func (m *member) cancelProcessing() { m.leavingOnce.Do(func() { close(m.leaving) }) }
+
+// handle records a delivery and simulates its processing. It returns an error if the plan makes this message fail.
+func (m *member) handle(r *driver.Received) error {
+	for d := m.remainingPause(); d > 0 && clock.Sleep(d, m.leaving); {
+		d = m.remainingPause()
+	}
+	own, failed := m.recordDelivery(r)
+	if !own { // it is not processed, so that it delays no message of the run
+		if r.Stored.Before(m.setupBegan) {
+			m.oldReceived.Add(1)
+		}
+		return nil
+	}
+	w := <-m.workers
+	w.work(m.slowdown, m.leaving)
+	m.workers <- w
+	if failed {
+		return errPlannedFailure
+	}
+	return nil
+}
+
+// recordDelivery writes a delivery to the journal. failed reports whether the plan says that the handler fails on it.
+func (m *member) recordDelivery(r *driver.Received) (own, failed bool) {
+	now, o, inJournal := m.clock.Timestamp(), m.observer, r
+	if m.topics.Count > 0 {
+		renumbered := *r
+		renumbered.Queue, inJournal = m.topics.QueueOf(r), &renumbered
+	}
+	id, own := o.journal.RecordDelivery(m.subscriber, inJournal, now.UnixNano())
+	if !own {
+		return false, false
+	}
+	o.samples.RecordDelivery(m.index, id.Intended, r, now)
+	if failed = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt); failed {
+		o.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
+	}
+	return true, failed
+}
+
+// handleGuarded is the handler of the members of a guarded group. It declines foreign messages, applies the group's
+// tags, and passes the remaining messages to handle.
+func (m *member) handleGuarded(r *driver.Received) error {
+	switch own, foreign := m.layout.Classify(r, m.earlierRuns); {
+	case foreign:
+		m.recordDelivery(r)
+		old := !m.clock.HasStart() || r.Stored.Before(m.setupBegan)
+		m.observer.declined.CompareAndSwap(nil, &observation.Declined{Group: m.index, Topic: strings.Clone(r.Topic), Old: old})
+		<-m.leaving // a blocked handler keeps the client from fetching more
+		// A proxy releases a member's messages when it leaves. A poll that is still open would take them again, and
+		// each time costs a delivery attempt.
+		m.lingerOnce.Do(func() { time.Sleep(m.layout.PollLinger()) })
+		return driver.ErrDeclined
+	case own && m.tags != nil && !slices.Contains(m.tags, r.Tag):
+		return nil
+	}
+	return m.handle(r)
+}
+
+// reply returns the body of the reply to a request, or nil for the request of somebody else.
+func (m *member) reply(r *driver.Received) []byte {
+	if _, own := payload.SentBy(m.layout.Run, r); !own {
+		return nil
+	}
+	m.replyMu.Lock()
+	defer m.replyMu.Unlock()
+	return make([]byte, int(m.replies.Next()))
+}
+
+// worker simulates processing by sleeping. Each sleep is shortened by the overshoot of the previous one, which
+// keeps the rate right.
+type worker struct {
+	sampler   *random.Sampler
+	timer     *time.Timer
+	overslept time.Duration
+}
+
+func (w *worker) work(factor float64, leave <-chan struct{}) {
+	d := time.Duration(w.sampler.Next() * factor * float64(time.Microsecond))
+	if d <= 0 || d <= w.overslept {
+		w.overslept -= max(0, d)
+		return
+	}
+	begin := time.Now()
+	w.timer.Reset(d - w.overslept)
+	select {
+	case <-w.timer.C:
+	case <-leave:
+		w.timer.Stop()
+	}
+	w.overslept += time.Since(begin) - d
+}

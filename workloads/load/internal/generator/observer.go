@@ -1,0 +1,117 @@
+package generator
+
+import (
+	"log/slog"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/failover"
+	"rmqbench/workloads/load/internal/observation"
+	"rmqbench/workloads/load/internal/recorder"
+)
+
+// observer is where clients record what they see, from any goroutine.
+type observer struct {
+	journal   *ledger.Journal
+	recorder  *recorder.Recorder
+	samples   *failover.Monitor
+	errors    *clientErrors
+	due       recorder.Grid[atomic.Int64] // messages that came due since the last report, by phase and producer group
+	notYetDue *notYetDue
+
+	lastDisconnect atomic.Int64 // see observation.Report, for both
+	declined       atomic.Pointer[observation.Declined]
+}
+
+func newObserver(cfg Config, c *clock.Run) *observer {
+	plan := cfg.Layout.Plan
+	phases, producers := len(c.Phases), len(plan.Producers)
+	o := &observer{
+		recorder: recorder.New(4*runtime.NumCPU(), phases, producers, producers+len(plan.Consumers)),
+		samples:  failover.NewMonitor(failover.Config{Readers: cfg.Layout.Readers()}),
+		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
+		due:      recorder.NewGrid[atomic.Int64](phases, producers),
+	}
+	journal := cfg.Layout.LedgerConfig()
+	journal.OnExpected = o.recorder.RecordExpected
+	o.journal = ledger.NewJournal(journal)
+	if reporter, ok := cfg.Driver.(driver.ErrorReporter); ok {
+		failures := o.errors // the driver may outlive the run, and must not retain the observer
+		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, c.Now()) })
+	}
+	return o
+}
+
+// clientErrors counts failed sends, and the errors that clients retry or skip. Without the latter, a consumer whose every
+// pull is rejected would look like a slow one.
+type clientErrors struct {
+	recorder.Errors
+	log      *slog.Logger
+	protocol driver.Protocol
+	closing  atomic.Bool // see recorder.ErrorKey.Closing
+}
+
+// add counts a failed request other than a send.
+func (c *clientErrors) add(err driver.ClientError, now time.Time) {
+	if !c.closing.Load() {
+		c.count(recorder.ErrorKey{Op: err.Op, Code: err.Code}, err.Text, 0, now)
+	}
+}
+
+// addSend counts a failed attempt to send a number of messages.
+func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now time.Time) {
+	key, rejected := recorder.ErrorKey{Op: op, Code: r.Code, Closing: c.closing.Load()}, 0
+	if r.Code != 0 {
+		key.Kind, rejected = c.protocol.RejectionKind(r.Code, r.Remark), messages
+	} else if op == driver.OpSend {
+		key.Outcome = r.Outcome
+	}
+	c.count(key, r.Remark, rejected, now)
+}
+
+func (c *clientErrors) count(key recorder.ErrorKey, text string, rejected int, now time.Time) {
+	k := c.Add(key, text, int64(rejected), now)
+	if _, notable := recorder.ByRequest(k); notable && k.Since.Equal(k.Last) { // the start of a series
+		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
+	}
+}
+
+// dueTimeStep is the resolution of notYetDue.
+const dueTimeStep = 20 * time.Millisecond
+
+// notYetDue counts expected deliveries that are not due yet, and so are not part of the backlog.
+type notYetDue struct {
+	mu           sync.Mutex
+	due          map[int64]int64 // by steps since start
+	start        time.Time
+	elapsedSteps int64
+	sum          int64 // of due
+}
+
+func newNotYetDue(start time.Time) *notYetDue {
+	return &notYetDue{due: map[int64]int64{}, start: start}
+}
+
+func (k *notYetDue) add(due time.Time, n int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if step := int64(due.Sub(k.start) / dueTimeStep); step >= k.elapsedSteps {
+		k.due[step] += int64(n)
+		k.sum += int64(n)
+	}
+}
+
+func (k *notYetDue) count(now time.Time) int64 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for end := int64(now.Sub(k.start) / dueTimeStep); k.elapsedSteps < end; k.elapsedSteps++ {
+		k.sum -= k.due[k.elapsedSteps]
+		delete(k.due, k.elapsedSteps)
+	}
+	return k.sum
+}

@@ -1,0 +1,147 @@
+package generator
+
+import (
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/layout"
+	"rmqbench/workloads/load/internal/observation"
+	"rmqbench/workloads/load/internal/recorder"
+	"rmqbench/workloads/load/sysmon"
+)
+
+// reporter empties an observer into reports, and keeps the generator's own totals.
+type reporter struct {
+	observer *observer
+	clock    *clock.Run
+	cpus     int // before the runtime was tuned
+
+	mu           sync.Mutex
+	errors       recorder.ErrorCursor
+	journalEnded bool
+
+	// These are set by start.
+	pacers  []*pacer
+	planned []*plannedCounter
+	usage   *sysmon.Monitor
+	steps   clock.Steps
+
+	lastSample         time.Duration
+	lateness, measured recorder.Tally // of all phases, and of those after the warm-up
+}
+
+func newReporter(o *observer, c *clock.Run) *reporter {
+	return &reporter{observer: o, clock: c, cpus: runtime.GOMAXPROCS(0)}
+}
+
+func (r *reporter) start(pacers []*pacer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.pacers, r.usage, r.steps = pacers, sysmon.New(func() []profiles.Node { return nil }), clock.NewSteps()
+	for _, p := range pacers {
+		r.planned = append(r.planned, newPlannedCounter(p.source))
+	}
+}
+
+// report returns the next report. closed says that nothing more will be observed.
+func (r *reporter) report(request observation.Request, closed bool) *observation.Report {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o, out := r.observer, new(observation.Report)
+	if !r.journalEnded {
+		out.Journal, r.journalEnded = o.journal.Take(r.clock.Timestamp().UnixNano(), closed), closed
+	}
+	out.Errors, out.NotYetDue = r.errors.Next(&o.errors.Errors), o.notYetDue.count(r.clock.Now())
+	out.LastDisconnect, out.Declined = o.lastDisconnect.Load(), o.declined.Load()
+	if r.usage == nil {
+		return out
+	}
+	if request.Tallies || request.EndsInterval || closed {
+		r.addTallies(out, min(request.At, r.clock.StoppedAt()))
+	}
+	if request.EndsInterval {
+		r.steps.Check()
+		measured := request.At > 0 && r.clock.IsMeasured((r.lastSample+request.At)/2)
+		if usage, ok := r.usage.Sample(measured)[results.GeneratorNode]; ok {
+			out.Usage = &usage
+		}
+		r.lastSample, out.Steal = request.At, r.usage.Steal()
+	}
+	if closed {
+		out.Final = r.final()
+	}
+	return out
+}
+
+func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
+	o := r.observer
+	o.recorder.Collect(func(phase, stream int, broker string, t *recorder.Tally) {
+		o.recorder.Stage(phase, stream, broker, t)
+		own := recorder.Tally{Used: true}
+		own.Hist[recorder.Lateness], own.Outcomes = t.Hist[recorder.Lateness], t.Outcomes
+		if r.lateness.Add(&own); !r.clock.Phases[phase].Warmup {
+			r.measured.Add(&own)
+		}
+	})
+	out.Tallies, out.Scheduled = o.recorder.Export(nil), make([]int64, len(r.planned))
+	o.due.Each(func(_, group int, due *atomic.Int64) {
+		n := due.Swap(0)
+		out.Due, out.Scheduled[group] = append(out.Due, n), out.Scheduled[group]+n
+	})
+	for group, c := range r.planned {
+		if c != nil {
+			out.Scheduled[group] = c.until(until)
+		}
+	}
+}
+
+func (r *reporter) final() *observation.Final {
+	latenessOf := func(t *recorder.Tally) results.Latency { return results.LatencyOf(t.Hist[recorder.Lateness].Export()) }
+	f := &observation.Final{Usage: r.usage.Generator(), CPUs: r.cpus, Lateness: latenessOf(&r.measured), ClockStep: r.steps.Largest}
+	f.Usage.Lateness, f.Usage.Dropped = latenessOf(&r.lateness), r.lateness.Outcomes[driver.Dropped]
+	if r.clock.IsReal() { // the machine cannot disturb a run in virtual time
+		f.Interference = r.usage.Interference()
+	}
+	for _, p := range r.pacers {
+		for _, w := range p.windows {
+			f.Windows = append(f.Windows, w.SendWindow)
+		}
+	}
+	return f
+}
+
+// plannedCounter counts a producer group's planned messages from its schedule, however late the pacer is.
+type plannedCounter struct {
+	schedule *arrival.Schedule
+	next     arrival.Arrival
+	more     bool // next is valid
+}
+
+// newPlannedCounter returns nil with a closed loop, or when shards divide the keys. The planned messages are then those
+// that came due.
+func newPlannedCounter(s *source) *plannedCounter {
+	unscheduled := func(p workloads.Phase) bool { return layout.HasClosedLoop(&p, s.spec.Name) || p.OpenEnded() }
+	if slices.ContainsFunc(s.clock.Phases, unscheduled) || s.shard.of > 1 && s.spec.Ordered {
+		return nil
+	}
+	c := &plannedCounter{schedule: s.newSchedule()}
+	c.next, c.more = c.schedule.Next()
+	return c
+}
+
+// until returns how many messages are planned before end and were not counted yet.
+func (c *plannedCounter) until(end time.Duration) (n int64) {
+	for ; c.more && c.next.At < end; c.next, c.more = c.schedule.Next() {
+		n += int64(c.next.Messages)
+	}
+	return n
+}

@@ -1,0 +1,83 @@
+// Package layout derives from a plan what all parts of a run must agree on: the names on the target, the settings of
+// consumers, the numbers of producers, and the times of phases. Each process computes it for itself.
+package layout
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
+)
+
+// OrdinaryQueues is the number of queues up to which timeouts and polling intervals apply as they are.
+const OrdinaryQueues = 2000
+
+// Config has what a Layout follows from. Fields without a comment are those of load.Config.
+type Config struct {
+	Plan                         *workloads.Plan
+	RunID, Namespace             string
+	Isolate, ClientOnly, Proxied bool
+	Broker                       map[string]string
+	CompileSQL                   func(expression string) (driver.Selector, error)
+
+	Generators int  // that share the load; at least 1
+	AlwaysPops bool // the driver is a driver.Popper
+}
+
+// Layout maps a plan to the target's topics and groups. It does not change, so it is safe for concurrent use.
+type Layout struct {
+	Config
+	Run         uint64               // the hash of RunID, which every message of the run carries
+	Topics      map[string]*TopicSet // by their names in the plan
+	DelayLevels []time.Duration      // indexed by level
+}
+
+// New returns the layout of a run.
+func New(cfg Config) *Layout {
+	l := &Layout{Config: cfg, Run: Hash(cfg.RunID), DelayLevels: payload.DelayLevels(cfg.Broker["messageDelayLevel"])}
+	l.Topics = l.newTopicSets()
+	return l
+}
+
+// TotalQueues returns how many queues the topics of the plan have on each broker.
+func (l *Layout) TotalQueues() (n int) {
+	for _, t := range l.Plan.Topics {
+		n += t.TotalQueues()
+	}
+	return n
+}
+
+// ScaleTimeout stretches a timeout or a polling interval for work that grows with the number of queues.
+func (l *Layout) ScaleTimeout(d time.Duration) time.Duration {
+	return d * time.Duration(max(OrdinaryQueues, l.TotalQueues())) / OrdinaryQueues
+}
+
+// MaxSendTimeout returns the longest timeout of all producer groups.
+func (l *Layout) MaxSendTimeout() (d time.Duration) {
+	for _, p := range l.Plan.Producers {
+		d = max(d, p.Timeout)
+	}
+	return d
+}
+
+// TransactionCheckDelay is how long a broker may take to check a half message. It scans periodically for those
+// that are old enough; rounds is the number of scans to allow for, normally 1.
+func (l *Layout) TransactionCheckDelay(rounds int) time.Duration {
+	setting := func(key string, normal int64) time.Duration {
+		if n, err := strconv.ParseInt(l.Broker[key], 10, 64); err == nil {
+			normal = n
+		}
+		return time.Duration(normal) * time.Millisecond
+	}
+	return setting("transactionTimeOut", 6_000) + time.Duration(rounds)*setting("transactionCheckInterval", 30_000)
+}
+
+// HasClosedLoop reports whether a phase has a closed loop for a producer group or, with "", for any.
+func HasClosedLoop(p *workloads.Phase, producer string) bool {
+	return slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool {
+		return a.Process == workloads.Closed && (producer == "" || a.Producer == producer)
+	})
+}

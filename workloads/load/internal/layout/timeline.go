@@ -1,0 +1,162 @@
+package layout
+
+import (
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/random"
+)
+
+const (
+	// implicitDrain is the length of the drain of a plan that has consumers and no drain phase.
+	implicitDrain = 10 * time.Second
+	// AfterRun stands for the phase of an operation that completed when all phases were over.
+	AfterRun = -1
+)
+
+// Timeline says when the phases of a run begin and end. Times count from the start of the load. It is safe for
+// concurrent use.
+//
+// Phases follow each other without a break. An open-ended phase (workloads.Phase.OpenEnded) ends when its last message
+// has a result, which moves all later phases forward. Until then it counts with its upper bound, so a time that has
+// passed never changes its phase.
+type Timeline struct {
+	Phases []workloads.Phase
+
+	consumers []workloads.Consumer
+	planned   []time.Duration                 // the edges if all phases take their whole Duration
+	edges     atomic.Pointer[[]time.Duration] // when each phase begins, and the last one ends
+	stoppedAt atomic.Int64
+}
+
+// NewTimeline lays out the phases. A plan with consumers gets a final drain phase if it has none, so that
+// messages in flight do not count as lost.
+func NewTimeline(plan *workloads.Plan) *Timeline {
+	t := &Timeline{Phases: plan.Phases, consumers: plan.Consumers, planned: []time.Duration{0}}
+	if len(plan.Consumers) > 0 && !t.HasDrain() {
+		t.Phases = append(slices.Clip(t.Phases), workloads.Phase{Name: "drain", Duration: implicitDrain, Drain: true})
+	}
+	for i, p := range t.Phases {
+		t.planned = append(t.planned, t.planned[i]+p.Duration)
+	}
+	t.edges.Store(&t.planned)
+	t.stoppedAt.Store(math.MaxInt64)
+	return t
+}
+
+// HasDrain reports whether the last phase is a drain.
+func (t *Timeline) HasDrain() bool { return len(t.Phases) > 0 && t.Phases[len(t.Phases)-1].Drain }
+
+// From returns when phase i begins, as far as that is known. i may be the number of phases.
+func (t *Timeline) From(i int) time.Duration { return (*t.edges.Load())[i] }
+
+// To returns when phase i ends, as far as that is known.
+func (t *Timeline) To(i int) time.Duration { return t.From(i + 1) }
+
+// Shift returns how much earlier than planned phase i begins.
+func (t *Timeline) Shift(i int) time.Duration { return t.planned[i] - t.From(i) }
+
+// PhaseAt returns the phase that a time belongs to.
+func (t *Timeline) PhaseAt(at time.Duration) int {
+	for i, end := range (*t.edges.Load())[1:] {
+		if at < end {
+			return i
+		}
+	}
+	return max(0, len(t.Phases)-1)
+}
+
+// CompletionPhase returns the phase that was running at a time, or AfterRun. The search begins at due, the phase in
+// which the operation was due.
+func (t *Timeline) CompletionPhase(due int, at time.Duration) int {
+	for i := due; i < len(t.Phases) && at <= t.StoppedAt(); i++ {
+		if at < t.To(i) {
+			return i
+		}
+	}
+	return AfterRun
+}
+
+// FirstMeasured returns the first phase after the warm-up.
+func (t *Timeline) FirstMeasured() int {
+	return max(0, slices.IndexFunc(t.Phases, func(p workloads.Phase) bool { return !p.Warmup }))
+}
+
+// MeasuredFrom returns when the warm-up ends.
+func (t *Timeline) MeasuredFrom() time.Duration { return t.From(t.FirstMeasured()) }
+
+// IsMeasured reports whether a time is neither in the warm-up nor in the drain.
+func (t *Timeline) IsMeasured(at time.Duration) bool {
+	p := &t.Phases[t.PhaseAt(at)]
+	return !p.Warmup && !p.Drain
+}
+
+// LoadEnd returns when the last arrival may be due, which is the start of the final drain.
+func (t *Timeline) LoadEnd() time.Duration {
+	if t.HasDrain() {
+		return t.From(len(t.Phases) - 1)
+	}
+	return t.From(len(t.Phases))
+}
+
+// Shorten ends phase i at a time, and reports false if it is over by then. Calls must not overlap.
+func (t *Timeline) Shorten(i int, end time.Duration) bool {
+	edges := slices.Clone(*t.edges.Load())
+	saved := edges[i+1] - max(end, edges[i]+time.Millisecond) // results count in milliseconds
+	if saved <= 0 {
+		return false
+	}
+	for k := i + 1; k < len(edges); k++ {
+		edges[k] -= saved
+	}
+	t.edges.Store(&edges)
+	return true
+}
+
+// Truncate records when the run stopped, at the end of its drain or earlier. Only the first call counts.
+func (t *Timeline) Truncate(at time.Duration) {
+	t.stoppedAt.CompareAndSwap(math.MaxInt64, int64(max(0, at)))
+}
+
+// StoppedAt returns the time of Truncate, and before that the highest Duration.
+func (t *Timeline) StoppedAt() time.Duration { return time.Duration(t.stoppedAt.Load()) }
+
+// Bounds returns when phase i began and ended in a run that has stopped.
+func (t *Timeline) Bounds(i int) (from, to time.Duration) {
+	return min(t.From(i), t.StoppedAt()), min(t.To(i), t.StoppedAt())
+}
+
+// FirstChurn returns when a member of a consumer group with `churn` first leaves.
+func (t *Timeline) FirstChurn(group int) time.Duration {
+	return t.firstOccurrence(group, func(c *workloads.Consumer) workloads.Every { return c.Churn })
+}
+
+// PauseEnd returns the end of the latest regular pause of a consumer group that has begun at a time, or the lowest
+// Duration. No pause lasts into the drain.
+func (t *Timeline) PauseEnd(group int, at time.Duration) time.Duration {
+	every := t.consumers[group].Pause
+	if every.Period <= 0 {
+		return math.MinInt64
+	}
+	first := t.firstOccurrence(group, func(c *workloads.Consumer) workloads.Every { return c.Pause })
+	if at = min(at, t.LoadEnd()-1); at < first {
+		return math.MinInt64
+	}
+	return min(at-(at-first)%every.Period+every.For, t.LoadEnd())
+}
+
+// firstOccurrence returns when a group first takes a periodic action: one period after the warm-up for the first group
+// that has the action, and staggered within that period for the others.
+func (t *Timeline) firstOccurrence(group int, action func(*workloads.Consumer) workloads.Every) time.Duration {
+	earlier := 0
+	for i := range group {
+		if action(&t.consumers[i]).Period > 0 {
+			earlier++
+		}
+	}
+	period := action(&t.consumers[group]).Period
+	return t.MeasuredFrom() + period - time.Duration(random.Stagger(earlier)*float64(period))
+}
