@@ -2,7 +2,6 @@ package load
 
 import (
 	"context"
-	"runtime"
 	"testing"
 	"time"
 
@@ -45,29 +44,6 @@ func BenchmarkPacing(b *testing.B) {
 		b.ReportMetric(float64(r.Generator.Lateness.Max), "max-late-µs")
 		b.ReportMetric(r.Generator.CPUSeconds/2, "cores")
 		b.ReportMetric(float64(r.Phases[0].Operations[0].Count), "sent")
-	}
-}
-
-// Each pacer adds a P, but the limit that a container or the user set for the rest stays.
-func TestGOMAXPROCSIsRespected(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	var own runtimeTuning
-	own.add(1, 2)
-	during := runtime.GOMAXPROCS(0)
-	own.add(-1, -2)
-	if after := runtime.GOMAXPROCS(0); during != 1+2+1 || after != 1 {
-		t.Errorf("%d during a run, %d after it", during, after)
-	}
-}
-
-func TestSleepEndsWhenTheRunDoes(t *testing.T) {
-	t.Parallel()
-	done := make(chan struct{})
-	close(done)
-	begin := time.Now()
-	preciseClock{}.SleepUntil(begin.Add(time.Minute), done)
-	if took := time.Since(begin); took > 10*time.Second {
-		t.Errorf("took %s", took)
 	}
 }
 

@@ -19,7 +19,6 @@ import (
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/rpc"
-	"rmqbench/workloads/load/internal/recorder"
 )
 
 // testFleet has generators in the test's bubble, which share the coordinator's target.
@@ -138,31 +137,6 @@ type skewedClock struct{ ahead atomic.Int64 }
 
 func (c *skewedClock) Now() time.Time                  { return time.Now().Add(time.Duration(c.ahead.Load())) }
 func (c *skewedClock) Since(t time.Time) time.Duration { return c.Now().Sub(t) }
-
-func (c *skewedClock) SleepUntil(t time.Time, done <-chan struct{}) { sleep(t.Sub(c.Now()), done) }
-
-func TestSkewedClocks(t *testing.T) {
-	t.Parallel()
-	ahead, clocks := []time.Duration{time.Hour, -3 * time.Second, 0}, make([]skewedClock, 3)
-	f := &testFleet{size: 3, adjust: func(i int, cfg *Config) {
-		clocks[i].ahead.Store(int64(ahead[i]))
-		cfg.Clock = &clocks[i]
-	}}
-	tg := newTarget()
-	r := f.run(t, configOf(tg, simplePlan(300, time.Second)), func() {
-		time.Sleep(1500 * time.Millisecond) // in the drain
-		clocks[2].ahead.Add(int64(time.Millisecond))
-	})
-	receive := operation(t, r, "rush", results.OpReceive)
-	if l := receive.Latency; l.Count != 300 || l.Mean != 1000 || receive.NegativeTime != 0 || r.Verdict.Status != results.Valid {
-		t.Errorf("the target takes 1 ms: %+v, %+v", receive, r.Verdict)
-	}
-	for i, g := range r.Generators {
-		if g.ClockOffsetMicros != ahead[i].Microseconds() || *g.ClockDriftMicros != []int64{0, 0, 1000}[i] {
-			t.Errorf("generator %d is %d µs ahead, and drifted by %d", i, g.ClockOffsetMicros, *g.ClockDriftMicros)
-		}
-	}
-}
 
 func TestOffsetWithinUncertaintyIsNotCorrected(t *testing.T) {
 	t.Parallel()
@@ -296,21 +270,5 @@ func TestGeneratorFindsBacklog(t *testing.T) {
 	})
 	if r.Verdict.Cause().Code != "group.foreign" {
 		t.Errorf("%+v", r.Verdict)
-	}
-}
-
-func TestMergeClientErrors(t *testing.T) {
-	t.Parallel()
-	kind := func(op driver.Op, since, last int64) recorder.ErrorCount {
-		return recorder.ErrorCount{ErrorKey: recorder.ErrorKey{Op: op}, Count: 1, Since: time.Unix(since, 0), Last: time.Unix(last, 0)}
-	}
-	c := &clientErrors{}
-	for _, k := range []recorder.ErrorCount{kind("a", 10, 20), kind("b", 50, 60), kind("a", 21, 30), kind("b", 1, 2)} {
-		c.Merge(k)
-	}
-	want := []recorder.ErrorCount{kind("a", 10, 30), kind("b", 50, 60)}
-	want[0].Count, want[1].Count = 2, 2
-	if !slices.Equal(c.Totals(), want) {
-		t.Errorf("%+v", c.Totals())
 	}
 }

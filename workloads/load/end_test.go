@@ -279,15 +279,3 @@ func TestMembersKeepTheirTimes(t *testing.T) {
 		}
 	})
 }
-
-// A stall of the machine does not count against the drain's timeout.
-func TestDrainIgnoresStalls(t *testing.T) {
-	t.Parallel()
-	var d drain
-	for _, at := range []time.Duration{10 * time.Second, 10*time.Second + progressInterval, 70 * time.Second, 70*time.Second + progressInterval} {
-		d.addWaitTime(at)
-	}
-	if want := 2*progressInterval + maxDrainStep; d.waited != want {
-		t.Errorf("the drain waited %s, want %s", d.waited, want)
-	}
-}

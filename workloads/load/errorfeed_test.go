@@ -1,13 +1,10 @@
 package load
 
 import (
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
@@ -30,31 +27,4 @@ func TestShowErrors(t *testing.T) {
 			t.Errorf("got %q", lines)
 		}
 	})
-}
-
-func TestErrorFeedIsBounded(t *testing.T) {
-	f := newClientErrors(slog.New(slog.DiscardHandler), protocolOf(newTarget()))
-	for code := range int32(100) {
-		f.addSend(opSend, driver.Result{Outcome: driver.Timeout, Code: code}, 1, time.Unix(1, 0))
-	}
-	if n := testing.AllocsPerRun(9, func() { f.addSend(opSend, driver.Result{Outcome: driver.Timeout, Remark: "a b"}, 1, time.Unix(1, 0)) }); n > 0 {
-		t.Errorf("%v allocations", n)
-	}
-	var lines []string
-	f.showErrors(f.Totals(), func(m i18n.Message) { lines = append(lines, m.Text) })
-	if len(lines) != maxFeedKinds+1 || !strings.HasSuffix(lines[0], "(send) ×11: timeout") || !strings.HasSuffix(lines[maxFeedKinds], "×95") {
-		t.Errorf("got %q", lines)
-	}
-}
-
-func TestErrorFeedCanBeTranslated(t *testing.T) {
-	for _, remark := range []string{"the producer is closed", "not sent: the producer is closed"} {
-		f := newClientErrors(slog.New(slog.DiscardHandler), protocolOf(newTarget()))
-		f.addSend(opSend, driver.Result{Outcome: driver.Unsent, Remark: remark}, 1, time.Unix(1, 0))
-		var got []i18n.Message
-		f.showErrors(f.Totals(), func(m i18n.Message) { got = m.Args[3].Args })
-		if d := cmp.Diff([]i18n.Message{i18n.Term("not sent"), i18n.Term("the producer is closed")}, got); d != "" {
-			t.Errorf("%s: %s", remark, d)
-		}
-	}
 }

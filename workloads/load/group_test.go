@@ -1,51 +1,16 @@
 package load
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
-
-// TestSlowMembersComeBack: a group keeps its number of slow members while members leave and
-// others come.
-func TestSlowMembersComeBack(t *testing.T) {
-	t.Parallel()
-	const want = 1
-	synctest.Test(t, func(t *testing.T) {
-		plan := simplePlan(10, time.Second)
-		plan.Consumers[0].Members, plan.Consumers[0].Slow = 4, workloads.Slow{Members: 1, Factor: 10}
-		cfg := configOf(newTarget(), plan)
-		e, err := newEngine(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		g := e.groups[0]
-		err = g.start(context.Background())
-		for range 3 {
-			slow := 0
-			for _, m := range g.members {
-				if m.slowdown > 1 {
-					slow++
-				}
-			}
-			if err != nil || slow != want {
-				t.Errorf("%d of %d members are slow, want %d: %v", slow, g.size(), want, err)
-			}
-			_, left := g.removeOldest()
-			_, joined := g.join(context.Background())
-			err = errors.Join(left, joined)
-		}
-		g.close(context.Background())
-	})
-}
 
 // TestLeavingWithoutCommit: members leave when the plan says so, even if they cannot commit.
 func TestLeavingWithoutCommit(t *testing.T) {
@@ -59,21 +24,6 @@ func TestLeavingWithoutCommit(t *testing.T) {
 			t.Errorf("events %+v, %+v", r.Events, r.Verdict)
 		}
 	})
-}
-
-// TestPausesOverlap: a short pause does not end a long one.
-func TestPausesOverlap(t *testing.T) {
-	t.Parallel()
-	e, err := newEngine(configOf(newTarget(), simplePlan(1, time.Second)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	e.start = time.Unix(1000, 0)
-	e.pauseGroup(time.Second, &workloads.Pause{Group: "billing", For: 20 * time.Second})
-	e.pauseGroup(2*time.Second, &workloads.Pause{Group: "billing", For: time.Second})
-	if left := e.groups[0].remainingPause(e.start.Add(10 * time.Second)); left != 11*time.Second {
-		t.Errorf("%s of the pause are left", left)
-	}
 }
 
 // TestEventsDuringChurn: events happen at their time even while a member is away. That

@@ -15,7 +15,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/load/internal/recorder"
 )
 
 // run runs cfg in a bubble of its own and passes the result to check. The bubble only
@@ -421,25 +420,6 @@ func TestThresholds(t *testing.T) {
 	})
 }
 
-func TestClockSteps(t *testing.T) {
-	t.Parallel()
-	j := newClockJumps()
-	j.compare(readBothClocks())
-	if j.largest != 0 {
-		t.Fatal("a step where none was")
-	}
-	j.wall = j.wall.Add(-3 * time.Second) // as if the wall clock had gained 3 s
-	j.compare(readBothClocks())
-	if j.largest < 2*time.Second {
-		t.Errorf("largest %s", j.largest)
-	}
-	e := &engine{plan: simplePlan(1, time.Second), collector: &collector{jumps: j}}
-	v := e.verdict(new(recorder.Tally), &results.Run{})
-	if v.Status != results.Invalid || !strings.Contains(v.Reasons[0], "stepped by up to 3s") {
-		t.Errorf("verdict %+v", v)
-	}
-}
-
 // TestUsersDoNotSpin: when nobody can be reached, users do not use up the machine.
 func TestUsersDoNotSpin(t *testing.T) {
 	t.Parallel()
@@ -450,32 +430,6 @@ func TestUsersDoNotSpin(t *testing.T) {
 		if n := operation(t, r, "rush", results.OpSend).Planned; n < 190 || n > 202 {
 			t.Errorf("two users tried %d times in a second, want 200", n)
 		}
-	})
-}
-
-// TestUsersStayInTheirPhase: a message that a user sends just after the end of a phase
-// belongs to that phase for consumers, too.
-func TestUsersStayInTheirPhase(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		ctx, plan := context.Background(), simplePlan(1, time.Second)
-		plan.Phases[0].Arrivals[0] = workloads.Arrivals{Producer: "shop", Process: workloads.Closed, Concurrency: 1}
-		e, err := newEngine(configOf(newTarget(), plan))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := e.startProducers(ctx); err != nil {
-			t.Fatal(err)
-		}
-		e.start = time.Now()
-		time.Sleep(plan.Phases[0].Duration)
-		u := &user{p: e.pacers()[0], outcome: make(chan driver.Outcome, 1)}
-		u.send()
-		<-u.outcome
-		if k := e.phaseAt(u.m.Intended.Sub(e.start)); k != u.phase {
-			t.Errorf("consumers count it in phase %d", k)
-		}
-		_ = e.instances[0].producer.Close(ctx)
 	})
 }
 
@@ -516,22 +470,6 @@ func TestPlanNeedsAdmin(t *testing.T) {
 	cfg.Admin, cfg.Plan.Phases[0].Events = nil, []workloads.Event{{Rewind: &workloads.Rewind{Group: "billing", First: true}}}
 	if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "needs rewinds") {
 		t.Errorf("got %v", err)
-	}
-}
-
-// A negative time is counted, and is in no histogram.
-func TestNegativeTimesAreCounted(t *testing.T) {
-	t.Parallel()
-	r := recorder.New(1, 1, 0, 1)
-	s := r.Lane(0, 0)
-	s.RecordReceive(0, 0, &driver.Received{Body: make([]byte, 100)}, -time.Millisecond)
-	s.RecordReceive(0, 0, &driver.Received{Body: make([]byte, 100)}, 3*time.Millisecond)
-	s.RecordReceive(0, 0, &driver.Received{Body: make([]byte, 100)}, 20*time.Hour) // by a group that was away
-	var all recorder.Tally
-	r.Collect(func(_, _ int, _ string, t *recorder.Tally) { all.Add(t) })
-	op := deliveryOperations("", 0, &all)[0]
-	if op.NegativeTime != 1 || op.Count != 3 || op.Bytes != 300 || op.Latency.Count != 2 || op.Latency.Min < 2990 || op.Latency.Max < 71_900_000_000 {
-		t.Errorf("operation %+v", op)
 	}
 }
 

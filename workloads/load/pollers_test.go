@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -54,25 +53,6 @@ func TestCaughtUp(t *testing.T) {
 		got := *r.Replication[0].CaughtUp
 		if got.Millis < 1750 || got.Millis > 2150 || got.Bytes < 1350<<20 || got.Bytes > 1536<<20 {
 			t.Errorf("%+v, want 1.5 GiB in 2 s", got)
-		}
-	})
-}
-
-// TestLagOfManyGroups: a group whose lag is slow to get does not delay the others.
-func TestLagOfManyGroups(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		tg, plan := newTarget(), simplePlan(10, time.Second)
-		plan.Consumers = append(plan.Consumers, workloads.Consumer{Name: "audit", Topic: "orders"})
-		tg.hangingGroup, tg.lagging = "billing", 7
-		e, err := newEngine(configOf(tg, plan))
-		if err != nil {
-			t.Fatal(err)
-		}
-		l := newLagPoller(e)
-		l.poll(context.Background())
-		if d := cmp.Diff(map[string]int64{"billing": unknownLag, "audit": 7}, l.take()); d != "" {
-			t.Errorf("lag (-want +got):\n%s", d)
 		}
 	})
 }

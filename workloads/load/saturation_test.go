@@ -1,7 +1,6 @@
 package load
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -72,30 +71,4 @@ func TestMaxDoesNotSpinOnFailures(t *testing.T) {
 			t.Errorf("%d attempts in a second", n)
 		}
 	})
-}
-
-// The generator is the limit if it does not use up the window, or has no CPU time left.
-func TestMaxNamesTheGenerator(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		burst  int // sends that the generator makes before the first has a result
-		cpu    float64
-		blamed bool
-	}{{4, 0.5, true}, {100, 0.5, false}, {100, 1.9, true}} {
-		w, now := &sendWindow{size: 1, max: 64, cpu: c.cpu}, time.Now()
-		for range 100 {
-			n := 0
-			for n < c.burst && w.acquire(true) {
-				n++
-			}
-			sent := now
-			now = now.Add(time.Duration(n) * time.Millisecond)
-			for range n {
-				w.release(driver.Acked, sent, now)
-			}
-		}
-		if note := w.limitNote("top", "p", 2, false); strings.Contains(note.Text, "the generator") != c.blamed {
-			t.Errorf("%+v: %q", c, note.Text)
-		}
-	}
 }

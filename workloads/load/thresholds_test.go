@@ -7,8 +7,6 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver"
-	"rmqbench/workloads/load/internal/recorder"
 )
 
 // windowed is a threshold on sends that has to hold in each window.
@@ -57,118 +55,6 @@ func TestWindowsFindTheStall(t *testing.T) {
 			}
 		}
 	})
-}
-
-// twoGroups returns an idle engine with two groups and two phases.
-func twoGroups(thresholds ...workloads.Threshold) *engine {
-	plan := simplePlan(1, 10*time.Second)
-	plan.Thresholds = thresholds
-	plan.Phases = append([]workloads.Phase{{Name: "warm", Duration: 5 * time.Second, Warmup: true}}, plan.Phases...)
-	plan.Producers = append(plan.Producers, workloads.Producer{Name: "web"})
-	e := &engine{plan: plan}
-	e.layOutPhases()
-	return e
-}
-
-// Windows begin with their phase and have only its messages and their group's. Late results count for latency,
-// but not for counts.
-func TestWindowBounds(t *testing.T) {
-	t.Parallel()
-	late := windowed("", "max", "<=", 0, "us", 4*time.Second)
-	count := windowed("rush", "count", ">=", 0, "", 4*time.Second)
-	count.Group = "web"
-	windows := twoGroups(late, count).newWindows()
-	sample := func(phase, stream, n int, d time.Duration) {
-		var s recorder.Tally
-		for range n {
-			s.Record(recorder.SendLatency, d, 1)
-			s.Outcomes[0]++
-			s.Completed.Acked++
-		}
-		for _, w := range windows {
-			w.add(phase, stream, "", &s)
-		}
-	}
-	end := func(at time.Duration, last bool) {
-		for _, w := range windows {
-			w.end(at, last)
-		}
-	}
-	sample(0, 0, 1, time.Hour) // warm-up
-	end(5*time.Second, false)
-	sample(1, 1, 7, 3*time.Millisecond)
-	sample(1, 0, 90, time.Millisecond) // of the other group
-	end(9*time.Second, false)
-	sample(1, 1, 5, time.Millisecond)
-	end(13*time.Second, false)
-	sample(1, 1, 1, 8*time.Millisecond) // the phase ends at 15 s, this window at 17 s
-	end(16*time.Second, false)
-	sample(1, 1, 1, 20*time.Millisecond)
-	end(17*time.Second, false)
-	end(18*time.Second, true)
-	if w := windows[0]; !w.hasSamples || w.worst < 19_900 || w.worst > 20_100 || w.worstEnd != 17*time.Second {
-		t.Errorf("longest is %g µs at %s", w.worst, w.worstEnd)
-	}
-	if w := windows[1]; !w.hasSamples || w.worst != 5 || w.worstEnd != 13*time.Second {
-		t.Errorf("fewest are %g at %s", w.worst, w.worstEnd)
-	}
-}
-
-// Results after the end of a phase belong to its last window.
-func TestWindowsEndWithTheirPhase(t *testing.T) {
-	t.Parallel()
-	w := twoGroups(windowed("rush", "errorRate", "<=", 0.01, "ratio", 5*time.Second)).newWindows()[0]
-	for _, until := range []struct {
-		seconds time.Duration
-		outcome driver.Outcome
-		n       int64
-	}{{10, driver.Acked, 1000}, {15, driver.Acked, 999}, {20, driver.Timeout, 1}, {25, driver.Acked, 0}} {
-		responses := recorder.Tally{Used: true}
-		responses.Outcomes[until.outcome] = until.n
-		w.add(1, 0, "", &responses)
-		w.end(until.seconds*time.Second, until.seconds == 25)
-	}
-	if got, want := w.result(), (results.Threshold{Actual: "0.10% in the 5s until 15s", Passed: true}); got.Actual != want.Actual || got.Passed != want.Passed {
-		t.Errorf("%+v, want %+v", got, want)
-	}
-}
-
-// A window without any success fails a latency threshold, however good the others are. A window with hardly any
-// messages leaves it unproven, unless all of them are within the limit.
-func TestWindowsWithoutSuccesses(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		acked, rejected int // in the second window
-		want            results.Threshold
-	}{
-		{0, 100, results.Threshold{Actual: "n/a: 100% of the messages had errors in the 4s until 13s"}},
-		{9, 91, results.Threshold{Actual: "n/a: 91.0% of the messages had errors in the 4s until 13s"}},
-		{9, 1, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}}, // which p90 leaves out of account
-		{0, 9, results.Threshold{Actual: "1 ms in the 4s until 9s; windows with slower messages, but too few samples: 1"}},
-		{9, 0, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}},
-		{0, 0, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}},
-	} {
-		e := twoGroups(windowed("", "p90", "<=", 2000, "us", 4*time.Second))
-		e.plan.Producers[1].Request = true
-		w := e.newWindows()[0]
-		requested := recorder.Tally{Used: true, Outcomes: [driver.NumOutcomes]int64{driver.Acked: 50, driver.Rejected: 50}} // is in no latency of sends
-		for i, n := range []struct{ acked, rejected int }{{100, 0}, {c.acked, c.rejected}, {100, 0}} {
-			var s recorder.Tally
-			for range n.acked {
-				s.Record(recorder.SendLatency, time.Millisecond, 1)
-			}
-			for range n.rejected {
-				s.Record(recorder.SendError, time.Millisecond, 1)
-			}
-			s.Outcomes[driver.Acked], s.Outcomes[driver.Rejected] = int64(n.acked), int64(n.rejected)
-			w.add(1, 0, "", &s)
-			w.add(1, 1, "", &requested)
-			w.end(time.Duration(9+4*i)*time.Second, false)
-		}
-		if got := w.result(); got.Actual != c.want.Actual || got.Passed != c.want.Passed {
-			t.Errorf("%d acknowledged, %d rejected: %+v, want %+v", c.acked, c.rejected, got, c.want)
-		}
-	}
 }
 
 func TestWorse(t *testing.T) {

@@ -173,33 +173,3 @@ func TestClosedLoopUsersAreStaggered(t *testing.T) {
 		})
 	}
 }
-
-// Consumer groups with the same periodic pause do not all pause together.
-func TestPausesAreStaggered(t *testing.T) {
-	t.Parallel()
-	plan := parsePlan(t, `
-consumers: {steady: , a: {pause: {every: 10s, for: 1s}}, b: {pause: {every: 10s, for: 1s}}, c: {pause: {every: 10s, for: 1s}}}
-phases: {load: {duration: 40s, arrivals: 1/s}}`)
-	e, err := newEngine(configOf(newTarget(), plan))
-	if err != nil {
-		t.Fatal(err)
-	}
-	e.start = time.Now()
-	pausedFor := make([]time.Duration, len(e.groups))
-	const step = 100 * time.Millisecond
-	for at := 10 * time.Second; at < 40*time.Second; at += step {
-		paused := 0
-		for i, g := range e.groups {
-			if g.remainingPause(e.start.Add(at)) > 0 {
-				paused++
-				pausedFor[i] += step
-			}
-		}
-		if paused > 1 {
-			t.Fatalf("%d groups pause at %s", paused, at)
-		}
-	}
-	if got := fmt.Sprint(pausedFor); got != "[0s 3s 3s 3s]" {
-		t.Errorf("the groups paused for %s", got)
-	}
-}

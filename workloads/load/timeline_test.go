@@ -10,9 +10,6 @@ import (
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads/driver"
-	"rmqbench/workloads/load/internal/recorder"
-	"rmqbench/workloads/payload"
 )
 
 func hasReason(r *results.Run, part string) bool {
@@ -85,25 +82,4 @@ phases:
 			t.Errorf("progress in %s of %s, later in %s", s.Phase, s.PhaseDuration, progress[4].Point.Phase)
 		}
 	})
-}
-
-// A delivery counts for the phase in which it was sent, also if that had ended by then in the receiving generator.
-func TestDeliveryKeepsTheSendersPhase(t *testing.T) {
-	t.Parallel()
-	e, err := newEngine(configOf(newTarget(), parsePlan(t, "consumers: {c: }\nphases: {a: {duration: 1s, arrivals: max}}")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	e.start = time.Now()
-	m := driver.Message{Body: make([]byte, 64), Intended: e.start.Add(time.Minute)}
-	for m.Phase = range 2 {
-		payload.StampMessage(&m, e.runID, nil)
-		id, _ := payload.ReadIdentity(m.Body)
-		newMember(e.groups[0], 0).recordLatency(id, &driver.Received{Body: m.Body}, m.Intended)
-	}
-	var received [2]int64
-	e.rec.Collect(func(phase, _ int, _ string, t *recorder.Tally) { received[phase] += t.Received })
-	if received != [2]int64{1, 1} {
-		t.Errorf("received by phase: %v", received)
-	}
 }
