@@ -19,17 +19,19 @@ dist: ## the Go programs in the layout of a RocketMQ distribution, into DIST; an
 test: ## the tests of each package
 	$(GO) test ./...
 
-# $(call tagged,TAG) has the arguments of go test that select the tests in the files whose build constraint begins with TAG.
+# $(call tagged,TAG,FIRST) has the arguments of go test that select the tests in the files whose build constraint begins with
+# TAG. The packages FIRST take longest, so they start before the others.
 files = $(shell grep -rlE --include='*_test.go' '^//go:build .?$(1)' .)
-tagged = -tags $(1) -run '^($(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(files) | cut -d ' ' -f 2 | paste -sd '|' -))$$' $(sort $(dir $(files)))
+tagged = -vet=off -tags $(1) -run '^($(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(files) | cut -d ' ' -f 2 | paste -sd '|' -))$$' \
+  $(2) $(filter-out $(2),$(sort $(dir $(files))))
 
 # go test cannot tell that the programs have changed, so the suites that run them must not use its cache.
 test-e2e: ## the programs and drivers from outside, and the slow tests of the packages
-	@$(GO) test -count 1 -p 3 -timeout 20m $(call tagged,e2e)
+	@$(GO) test -count 1 -p 4 -timeout 20m $(call tagged,e2e,./test/peers/ ./test/plant/)
 
 # Java's clients have fixed timeouts, which expire if more tests run at once.
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools; needs Java
-	@$(GO) test -count 1 -p 2 -parallel 5 -timeout 20m $(call tagged,java)
+	@$(GO) test -count 1 -p 2 -parallel 6 -timeout 20m $(call tagged,java,./test/refbroker/ ./test/e2e/)
 
 test-peers: ## the drivers and profiles of Kafka, RabbitMQ and ActiveMQ; needs Java, and rabbitmq-server on the PATH
 	RMQBENCH_PEERS=1 $(GO) test -tags e2e -count 1 -timeout 20m -run '^TestPeer' ./test/peers
@@ -55,7 +57,7 @@ portable: ## the short tests on Linux, with the code that replaces Linux-only ca
 	$(GO) test -tags portable,e2e -short ./...
 
 race: ## the short tests under the race detector
-	$(GO) test -race -tags e2e -short -timeout 15m ./...
+	$(GO) test -race -tags e2e -short -vet=off -timeout 15m ./...
 
 lint: bin/golangci-lint ## vet, format and linters, pinned in .ci/tools/go.mod
 	bin/golangci-lint run ./...

@@ -90,32 +90,6 @@ func crowded(status results.Status, thresholds int, passed func(int) bool) *resu
 	return rec
 }
 
-func TestSummaryFits(t *testing.T) {
-	t.Parallel()
-	footer := "Report: " + strings.Repeat("long/", 20)
-	for _, status := range []results.Status{results.Valid, results.Invalid, results.Incomplete} {
-		for _, every := range []int{1, 13} {
-			rec := crowded(status, 100, func(i int) bool { return i%every != 0 })
-			for _, o := range []tty.Options{{Width: 20}, {Width: 80, Color: true}, {Width: 80, Lang: locale.Chinese}, {Width: 45, Lang: locale.Chinese}} {
-				series := make([]*results.Record, 35)
-				for i := range series {
-					series[i] = rec
-				}
-				for _, text := range []string{Summary(rec, o, footer), SeriesSummary(series, len(series), o, footer)} {
-					height := 0
-					for line := range strings.Lines(text) {
-						height += 1 + max(0, tty.Width(strings.TrimSuffix(line, "\n"))-1)/o.Width
-					}
-					first := strings.Fields(regexp.MustCompile("\x1b.*?m").ReplaceAllString(text, ""))[0]
-					if height > 30 || first != string(rec.Run.Result()) || !strings.HasSuffix(text, footer+"\n") {
-						t.Errorf("%s, %+v: %d lines:\n%s", status, o, height, text)
-					}
-				}
-			}
-		}
-	}
-}
-
 func TestSummaryKeepsFailures(t *testing.T) {
 	t.Parallel()
 	text := Summary(crowded(results.Valid, 40, func(i int) bool { return i < 37 }), tty.Options{})

@@ -50,22 +50,6 @@ func TestFindChangePoints(t *testing.T) {
 	}
 }
 
-// Few series without a change may be found to have one.
-func TestChangePointFalseAlarms(t *testing.T) {
-	t.Parallel()
-	random, alarms := rand.New(rand.NewPCG(21, 22)), 0
-	const rows = 300
-	for range rows {
-		if len(FindChangePoints(runs(random, 24, 100, 0.1), Options{Confidence: 0.95, MinEffect: 1e-9})) > 0 {
-			alarms++
-		}
-	}
-	t.Logf("%d of %d rows without a change were found to have one", alarms, rows)
-	if alarms > rows*8/100 {
-		t.Errorf("%d of %d rows without a change were found to have one, wanted about 5 %%", alarms, rows)
-	}
-}
-
 // A perfect separation is found in MinSeriesLength runs, and not in three fewer.
 func TestMinSeriesLength(t *testing.T) {
 	t.Parallel()

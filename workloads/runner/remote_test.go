@@ -236,30 +236,6 @@ func TestRemoteFault(t *testing.T) {
 	}
 }
 
-// The coordinator takes the secret key from its environment, and resolves the driver. Its errors keep their class.
-func TestRemoteCredentialsAndDriver(t *testing.T) {
-	rig := newRemoteRig(t, refbroker.Config{Proxy: true, Broker: map[string]string{
-		"authenticationEnabled": "true", "initAuthenticationUser": `{"username":"bench","password":"hush-hush"}`,
-		"innerClientAuthenticationCredentials": `{"accessKey":"bench","secretKey":"hush-hush"}`,
-	}})
-	o := rig.options(t, "duration: 100ms")
-	o.Driver, o.Set = AutoDriver, append(o.Set, "accessKey=bench", "secretKey=hush-hush", "endpoint="+rig.cluster.Proxy())
-	job := must(Prepare(o))
-	rec, err := job.Run(t.Context(), nil)
-	if rec != nil || !errors.Is(err, ErrUsage) || !strings.HasSuffix(err.Error(), "logs are in "+o.Out) {
-		t.Errorf("without the secret: %v", err)
-	}
-	for name, value := range rig.Secrets() {
-		t.Setenv(name, value)
-	}
-	if rec, err = job.WithOut(t.TempDir()).Run(t.Context(), nil); err != nil {
-		t.Fatal(err)
-	}
-	if job.Options.Driver != DefaultDriver || rec.Run.Driver != "grpc" || rec.Run.Ledger.Acked == 0 {
-		t.Errorf("the guess was %s, the driver %s; %+v", job.Options.Driver, rec.Run.Driver, rec.Run.Ledger)
-	}
-}
-
 func TestRemoteNeedsExternalTarget(t *testing.T) {
 	t.Parallel()
 	_, err := Prepare(Options{Workload: "smoke", Remote: NewRemote(2, "rmqbench:1")})

@@ -3,9 +3,12 @@
 package runner
 
 import (
+	"errors"
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"rmqbench/refbroker"
 )
 
 func TestPeerAtWrongPort(t *testing.T) {
@@ -19,5 +22,29 @@ func TestPeerAtWrongPort(t *testing.T) {
 	}
 	if _, err := job.Run(t.Context(), nil); err == nil || !strings.Contains(err.Error(), address+" accepts connections") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// The coordinator takes the secret key from its environment, and resolves the driver. Its errors keep their class.
+func TestRemoteCredentialsAndDriver(t *testing.T) {
+	rig := newRemoteRig(t, refbroker.Config{Proxy: true, Broker: map[string]string{
+		"authenticationEnabled": "true", "initAuthenticationUser": `{"username":"bench","password":"hush-hush"}`,
+		"innerClientAuthenticationCredentials": `{"accessKey":"bench","secretKey":"hush-hush"}`,
+	}})
+	o := rig.options(t, "duration: 100ms")
+	o.Driver, o.Set = AutoDriver, append(o.Set, "accessKey=bench", "secretKey=hush-hush", "endpoint="+rig.cluster.Proxy())
+	job := must(Prepare(o))
+	rec, err := job.Run(t.Context(), nil)
+	if rec != nil || !errors.Is(err, ErrUsage) || !strings.HasSuffix(err.Error(), "logs are in "+o.Out) {
+		t.Errorf("without the secret: %v", err)
+	}
+	for name, value := range rig.Secrets() {
+		t.Setenv(name, value)
+	}
+	if rec, err = job.WithOut(t.TempDir()).Run(t.Context(), nil); err != nil {
+		t.Fatal(err)
+	}
+	if job.Options.Driver != DefaultDriver || rec.Run.Driver != "grpc" || rec.Run.Ledger.Acked == 0 {
+		t.Errorf("the guess was %s, the driver %s; %+v", job.Options.Driver, rec.Run.Driver, rec.Run.Ledger)
 	}
 }

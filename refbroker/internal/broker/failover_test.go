@@ -331,26 +331,3 @@ func TestSlaveLeaves(t *testing.T) {
 		<-gone
 	}
 }
-
-// TestDeliveryWaitsForReplicas: a delayed message counts as delivered when all in
-// sync have it under its own topic.
-func TestDeliveryWaitsForReplicas(t *testing.T) {
-	t.Parallel()
-	g := brokertest.StartGroup(t)
-	master := startWith(t, g.ReplicaConfig())
-	startWith(t, g.ReplicaConfig())
-	master.awaitInSync(2)
-	master.Send("T", 0, "later", props("DELAY", "2")) // 5 s: not before the set has changed
-	set, epoch := master.b.ha.SyncStateSet()
-	master.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // a replica that never responds
-	before := master.b.store.MaxPhysical()
-	eventually(t, "a delivery", func() bool { return master.b.store.MaxPhysical() > before })
-	for end := time.Now().Add(100 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if next, _ := master.b.delay.Progress(1); next != 0 {
-			t.Fatal("it counts as delivered before all in sync have it")
-		}
-	}
-	master.b.ha.SetSyncStateSet(set, epoch+2)
-	eventually(t, "the end of the delivery", func() bool { next, _ := master.b.delay.Progress(1); return next == 1 })
-	master.WantBodies([]string{"later"})
-}

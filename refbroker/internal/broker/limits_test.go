@@ -8,10 +8,7 @@ import (
 	"testing"
 
 	"rmqbench/refbroker/internal/broker/brokertest"
-	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/config"
-	"rmqbench/refbroker/internal/broker/meta"
-	"rmqbench/refbroker/internal/broker/send"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -86,81 +83,6 @@ func wantRejection(t *testing.T, what string, resp *protocol.Command, limit erro
 	if resp.Status == protocol.RespSuccess || !strings.Contains(resp.Remark, limit.Error()) {
 		t.Errorf("%s: code %d, remark %q, want %q", what, resp.Status, resp.Remark, limit)
 	}
-}
-
-func TestFullTablesRejectOnlyNewEntries(t *testing.T) {
-	t.Parallel()
-	skipHugeIfShort(t)
-	p := startPeer(t)
-	p.Send("T", 0, "m", "")
-	p.b.tables.Groups.GetOrCreate("g")
-	p.b.tables.Groups.GetOrCreate("h")
-	commit := func(group, queue string) *protocol.Command {
-		return p.Call(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", group, "queueId", queue, "commitOffset", "1"), nil)
-	}
-	pull := func(group string) *protocol.Command {
-		return p.Invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader(group, "T", 0, 0, 0, "*")})
-	}
-	for queue, want := range map[string]protocol.ResponseCode{"0": 0, "-1": protocol.RespInvalidParameter, "999": protocol.RespInvalidParameter} {
-		if resp := commit("g", queue); resp.Status != want {
-			t.Errorf("commit to queue %s: code %d, want %d", queue, resp.Status, want)
-		}
-	}
-
-	undo := p.fillOffsets()
-	if n := len(p.b.tables.Offsets.GroupsOf("X")); n != config.MaxOffsetPairs+1 {
-		t.Errorf("%d of another broker's offsets were copied", n)
-	}
-	wantRejection(t, "commit", commit("h", "0"), meta.ErrOffsetLimit)
-	wantRejection(t, "pull", pull("h"), meta.ErrOffsetLimit)
-	if got := p.Pop("h", "T"); got.Code != protocol.RespSystemError {
-		t.Errorf("pop: code %d", got.Code)
-	}
-	if a, b := commit("g", "0"), pull("g"); a.Status != 0 || b.Status != 0 {
-		t.Errorf("existing offset: commit %q, pull %q", a.Remark, b.Remark)
-	}
-	undo()
-
-	p.fillGroups(config.MaxAutoGroups)
-	wantRejection(t, "pull of a new group", pull("new"), meta.ErrGroupLimit)
-	beat := protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "new"}, {GroupName: "g"}}}
-	wantRejection(t, "heartbeat", p.Call(protocol.CodeHeartBeat, nil, &beat), meta.ErrGroupLimit)
-	if len(p.b.clients.Registry.ConsumerIDs("g")) != 1 {
-		t.Error("the rejected heartbeat has not joined its existing group")
-	}
-
-	p.fillTopics(config.MaxAutoTopics)
-	wantRejection(t, "send", p.TrySend(brokertest.SendHeader("New", 0, ""), "m"), meta.ErrTopicLimit)
-	wantRejection(t, "send to a retry topic", p.TrySend(brokertest.SendHeader("%RETRY%new", 0, ""), "m"), meta.ErrTopicLimit)
-	p.Send("T", 0, "m", "")
-	p.Send("%RETRY%h", 0, "m", "")
-
-	lock := protocol.LockBatchBody{ConsumerGroup: "g", ClientID: strings.Repeat("c", 1<<20)}
-	for id := range int32(config.MaxLockBytes >> 20) {
-		lock.MQSet = append(lock.MQSet, protocol.MessageQueue{Topic: "T", QueueID: id})
-	}
-	p.MustCall(protocol.CodeLockBatchMQ, nil, &lock)
-	lock.ConsumerGroup = "h"
-	wantRejection(t, "lock", p.Call(protocol.CodeLockBatchMQ, nil, &lock), clients.ErrLockLimit)
-}
-
-func TestQueueLimit(t *testing.T) {
-	t.Parallel()
-	skipHugeIfShort(t)
-	p := startPeer(t)
-	p.Send("T", 0, "m", "")
-	p.Send("T", 1, "m", "DELAY\x0118\x02")
-	for i := int32(0); p.b.store.QueueCount() < config.MaxStoreQueues; i++ {
-		p.b.store.ReserveQueue("other", i)
-	}
-	wantRejection(t, "new queue", p.TrySend(brokertest.SendHeader("T", 2, ""), "m"), send.ErrQueueLimit)
-	wantRejection(t, "delayed message for a new queue", p.TrySend(brokertest.SendHeader("T", 2, "DELAY\x0118\x02"), "m"), send.ErrQueueLimit)
-	p.Send("T", 0, "m", "")
-	p.Send("T", 1, "m", "")
-	if err := p.b.store.DeleteTopic("other"); err != nil {
-		t.Fatal(err)
-	}
-	p.Send("T", 2, "m", "")
 }
 
 // fillTopics, fillGroups and fillOffsets grow a table as a master's table would, which no limit stops.

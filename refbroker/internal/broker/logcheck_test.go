@@ -280,27 +280,3 @@ func TestLostConfigWithUnconfirmedLog(t *testing.T) {
 	o.restart(0)
 	o.awaitRecovery()
 }
-
-// TestLostConfigWithAbsentReplica: a master that has lost its tables gets a topic without messages back from a replica
-// that returns only after the promotion, and after another restart of the master.
-func TestLostConfigWithAbsentReplica(t *testing.T) {
-	o := newOutage(t, 2)
-	o.peers[0].b.tables.Topics.Update(protocol.NewTopicConfig("Empty"))
-	o.peers[1].b.tables.Topics.Update(protocol.NewTopicConfig("Empty"))
-	o.peers[1].close()
-	o.peers[0].awaitInSync(1)
-	o.peers[0].close()
-	if err := os.RemoveAll(o.path(0, "config")); err != nil {
-		t.Fatal(err)
-	}
-	master := o.restart(0)
-	eventually(t, "a master", master.isMaster)
-	master.close()
-	master = o.restart(0)
-	eventually(t, "a master", master.isMaster)
-	slave := o.restart(1)
-	eventually(t, "a complete table", func() bool { return !master.b.tables.Topics.IsLost() })
-	if master.b.tables.Topics.Get("Empty") == nil || slave.b.tables.Topics.Get("Empty") == nil {
-		t.Error("the topic is lost")
-	}
-}

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -113,48 +112,6 @@ func TestLateNameServer(t *testing.T) {
 	eventually(t, "restarted name server knows the topic", func() bool { return p.route(names, "T") != nil })
 	if d := time.Since(began); d > 25*time.Second { // the periodic registration would take 30
 		t.Errorf("registered after %s", d)
-	}
-}
-
-// TestBlackHoleNameServer: a broker starts although a name server never responds. Consumers
-// do not wait for that name server one after the other, which would take minutes.
-func TestBlackHoleNameServer(t *testing.T) {
-	t.Parallel()
-	hole, err := net.Listen("tcp", "127.0.0.1:0") // never accepts
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer hole.Close() //nolint:errcheck // of no use
-	good := brokertest.StartNameServer(t)
-	began := time.Now()
-	p := startPeer(t, func(c *Config) {
-		c.NamesrvAddr = hole.Addr().String() + ";" + good.Addr().String()
-		c.RegisterBrokerTimeoutMills = 600_000 // so that any wait for it fails the test
-	})
-	if d := time.Since(began); d > startupTimeout+time.Minute {
-		t.Errorf("started after %s", d)
-	}
-	eventually(t, "the good name server knows the broker", func() bool { return p.route(good, protocol.TopicAutoCreate) != nil })
-	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second) // a second for each group would be 100
-	defer cancel()
-	ask := func(code protocol.RequestCode, body any) string {
-		t.Helper()
-		resp, err := p.Conn.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: code, Version: protocol.Version, Body: protocol.Marshal(body)})
-		if err != nil || resp.Status != protocol.RespSuccess {
-			t.Fatal(resp, err)
-		}
-		return string(resp.Body)
-	}
-	beat := &protocol.HeartbeatData{ClientID: "a"}
-	for i := range 100 {
-		beat.ConsumerDataSet = append(beat.ConsumerDataSet, protocol.ConsumerData{GroupName: fmt.Sprint("g", i), MessageModel: "CLUSTERING"})
-	}
-	ask(protocol.CodeHeartBeat, beat)
-	if got := p.consumers("g99"); len(got) != 1 {
-		t.Errorf("members of the last group: %v", got)
-	}
-	q := &protocol.QueryAssignmentBody{Topic: "%RETRY%g0", ConsumerGroup: "g0", ClientID: "a", StrategyName: "AVG", MessageModel: "CLUSTERING"}
-	for ask(protocol.CodeQueryAssignment, q) == "{}" { // until the working name server has been queried
 	}
 }
 

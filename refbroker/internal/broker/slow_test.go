@@ -3,11 +3,17 @@
 package broker
 
 import (
+	"context"
 	"fmt"
+	"net"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"rmqbench/refbroker/internal/broker/clients"
+	"rmqbench/refbroker/internal/broker/send"
 
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
@@ -174,4 +180,168 @@ func TestDelayedMessagesAcrossFailover(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("delivered %q, want %q", got, want)
 	}
+}
+
+// TestBlackHoleNameServer: a broker starts although a name server never responds. Consumers
+// do not wait for that name server one after the other, which would take minutes.
+func TestBlackHoleNameServer(t *testing.T) {
+	t.Parallel()
+	hole, err := net.Listen("tcp", "127.0.0.1:0") // never accepts
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hole.Close() //nolint:errcheck // of no use
+	good := brokertest.StartNameServer(t)
+	began := time.Now()
+	p := startPeer(t, func(c *Config) {
+		c.NamesrvAddr = hole.Addr().String() + ";" + good.Addr().String()
+		c.RegisterBrokerTimeoutMills = 600_000 // so that any wait for it fails the test
+	})
+	if d := time.Since(began); d > startupTimeout+time.Minute {
+		t.Errorf("started after %s", d)
+	}
+	eventually(t, "the good name server knows the broker", func() bool { return p.route(good, protocol.TopicAutoCreate) != nil })
+	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second) // a second for each group would be 100
+	defer cancel()
+	ask := func(code protocol.RequestCode, body any) string {
+		t.Helper()
+		resp, err := p.Conn.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: code, Version: protocol.Version, Body: protocol.Marshal(body)})
+		if err != nil || resp.Status != protocol.RespSuccess {
+			t.Fatal(resp, err)
+		}
+		return string(resp.Body)
+	}
+	beat := &protocol.HeartbeatData{ClientID: "a"}
+	for i := range 100 {
+		beat.ConsumerDataSet = append(beat.ConsumerDataSet, protocol.ConsumerData{GroupName: fmt.Sprint("g", i), MessageModel: "CLUSTERING"})
+	}
+	ask(protocol.CodeHeartBeat, beat)
+	if got := p.consumers("g99"); len(got) != 1 {
+		t.Errorf("members of the last group: %v", got)
+	}
+	q := &protocol.QueryAssignmentBody{Topic: "%RETRY%g0", ConsumerGroup: "g0", ClientID: "a", StrategyName: "AVG", MessageModel: "CLUSTERING"}
+	for ask(protocol.CodeQueryAssignment, q) == "{}" { // until the working name server has been queried
+	}
+}
+
+// TestDeliveryWaitsForReplicas: a delayed message counts as delivered when all in
+// sync have it under its own topic.
+func TestDeliveryWaitsForReplicas(t *testing.T) {
+	t.Parallel()
+	g := brokertest.StartGroup(t)
+	master := startWith(t, g.ReplicaConfig())
+	startWith(t, g.ReplicaConfig())
+	master.awaitInSync(2)
+	master.Send("T", 0, "later", props("DELAY", "2")) // 5 s: not before the set has changed
+	set, epoch := master.b.ha.SyncStateSet()
+	master.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1) // a replica that never responds
+	before := master.b.store.MaxPhysical()
+	eventually(t, "a delivery", func() bool { return master.b.store.MaxPhysical() > before })
+	for end := time.Now().Add(100 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		if next, _ := master.b.delay.Progress(1); next != 0 {
+			t.Fatal("it counts as delivered before all in sync have it")
+		}
+	}
+	master.b.ha.SetSyncStateSet(set, epoch+2)
+	eventually(t, "the end of the delivery", func() bool { next, _ := master.b.delay.Progress(1); return next == 1 })
+	master.WantBodies([]string{"later"})
+}
+
+func TestFullTablesRejectOnlyNewEntries(t *testing.T) {
+	t.Parallel()
+	skipHugeIfShort(t)
+	p := startPeer(t)
+	p.Send("T", 0, "m", "")
+	p.b.tables.Groups.GetOrCreate("g")
+	p.b.tables.Groups.GetOrCreate("h")
+	commit := func(group, queue string) *protocol.Command {
+		return p.Call(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", group, "queueId", queue, "commitOffset", "1"), nil)
+	}
+	pull := func(group string) *protocol.Command {
+		return p.Invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader(group, "T", 0, 0, 0, "*")})
+	}
+	for queue, want := range map[string]protocol.ResponseCode{"0": 0, "-1": protocol.RespInvalidParameter, "999": protocol.RespInvalidParameter} {
+		if resp := commit("g", queue); resp.Status != want {
+			t.Errorf("commit to queue %s: code %d, want %d", queue, resp.Status, want)
+		}
+	}
+
+	undo := p.fillOffsets()
+	if n := len(p.b.tables.Offsets.GroupsOf("X")); n != config.MaxOffsetPairs+1 {
+		t.Errorf("%d of another broker's offsets were copied", n)
+	}
+	wantRejection(t, "commit", commit("h", "0"), meta.ErrOffsetLimit)
+	wantRejection(t, "pull", pull("h"), meta.ErrOffsetLimit)
+	if got := p.Pop("h", "T"); got.Code != protocol.RespSystemError {
+		t.Errorf("pop: code %d", got.Code)
+	}
+	if a, b := commit("g", "0"), pull("g"); a.Status != 0 || b.Status != 0 {
+		t.Errorf("existing offset: commit %q, pull %q", a.Remark, b.Remark)
+	}
+	undo()
+
+	p.fillGroups(config.MaxAutoGroups)
+	wantRejection(t, "pull of a new group", pull("new"), meta.ErrGroupLimit)
+	beat := protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "new"}, {GroupName: "g"}}}
+	wantRejection(t, "heartbeat", p.Call(protocol.CodeHeartBeat, nil, &beat), meta.ErrGroupLimit)
+	if len(p.b.clients.Registry.ConsumerIDs("g")) != 1 {
+		t.Error("the rejected heartbeat has not joined its existing group")
+	}
+
+	p.fillTopics(config.MaxAutoTopics)
+	wantRejection(t, "send", p.TrySend(brokertest.SendHeader("New", 0, ""), "m"), meta.ErrTopicLimit)
+	wantRejection(t, "send to a retry topic", p.TrySend(brokertest.SendHeader("%RETRY%new", 0, ""), "m"), meta.ErrTopicLimit)
+	p.Send("T", 0, "m", "")
+	p.Send("%RETRY%h", 0, "m", "")
+
+	lock := protocol.LockBatchBody{ConsumerGroup: "g", ClientID: strings.Repeat("c", 1<<20)}
+	for id := range int32(config.MaxLockBytes >> 20) {
+		lock.MQSet = append(lock.MQSet, protocol.MessageQueue{Topic: "T", QueueID: id})
+	}
+	p.MustCall(protocol.CodeLockBatchMQ, nil, &lock)
+	lock.ConsumerGroup = "h"
+	wantRejection(t, "lock", p.Call(protocol.CodeLockBatchMQ, nil, &lock), clients.ErrLockLimit)
+}
+
+// TestLostConfigWithAbsentReplica: a master that has lost its tables gets a topic without messages back from a replica
+// that returns only after the promotion, and after another restart of the master.
+func TestLostConfigWithAbsentReplica(t *testing.T) {
+	o := newOutage(t, 2)
+	o.peers[0].b.tables.Topics.Update(protocol.NewTopicConfig("Empty"))
+	o.peers[1].b.tables.Topics.Update(protocol.NewTopicConfig("Empty"))
+	o.peers[1].close()
+	o.peers[0].awaitInSync(1)
+	o.peers[0].close()
+	if err := os.RemoveAll(o.path(0, "config")); err != nil {
+		t.Fatal(err)
+	}
+	master := o.restart(0)
+	eventually(t, "a master", master.isMaster)
+	master.close()
+	master = o.restart(0)
+	eventually(t, "a master", master.isMaster)
+	slave := o.restart(1)
+	eventually(t, "a complete table", func() bool { return !master.b.tables.Topics.IsLost() })
+	if master.b.tables.Topics.Get("Empty") == nil || slave.b.tables.Topics.Get("Empty") == nil {
+		t.Error("the topic is lost")
+	}
+}
+
+func TestQueueLimit(t *testing.T) {
+	t.Parallel()
+	skipHugeIfShort(t)
+	p := startPeer(t)
+	p.Send("T", 0, "m", "")
+	p.Send("T", 1, "m", "DELAY\x0118\x02")
+	for i := int32(0); p.b.store.QueueCount() < config.MaxStoreQueues; i++ {
+		p.b.store.ReserveQueue("other", i)
+	}
+	wantRejection(t, "new queue", p.TrySend(brokertest.SendHeader("T", 2, ""), "m"), send.ErrQueueLimit)
+	wantRejection(t, "delayed message for a new queue", p.TrySend(brokertest.SendHeader("T", 2, "DELAY\x0118\x02"), "m"), send.ErrQueueLimit)
+	p.Send("T", 0, "m", "")
+	p.Send("T", 1, "m", "")
+	if err := p.b.store.DeleteTopic("other"); err != nil {
+		t.Fatal(err)
+	}
+	p.Send("T", 2, "m", "")
 }

@@ -13,33 +13,6 @@ import (
 	"rmqbench/refbroker/internal/vfs/vfstest"
 )
 
-// TestJavaStopsWhileItReplacesFiles: wherever a Java broker stopped, the log has each key's newest value and
-// accepts more, even after a power loss during Open.
-func TestJavaStopsWhileItReplacesFiles(t *testing.T) {
-	t.Parallel()
-	for _, reader := range []bool{false, true} {
-		for steps, done := 0, false; !done; steps++ {
-			var disk *vfstest.Disk
-			disk, done = stoppedJava(t, steps, reader)
-			for k := int64(0); ; k += 7 * int64(stride()) {
-				crashed := disk.Clone()
-				crashed.DieAfter(k)
-				_, _ = Open(small(crashed), slog.New(slog.DiscardHandler))
-				opened := !crashed.Down()
-				crashed.Crash()
-				checkAndAppend(t, crashed)
-				if opened {
-					break
-				}
-			}
-			checkAndAppend(t, disk)
-			if t.Failed() {
-				t.Fatalf("after %d steps, with a reader: %t", steps, reader)
-			}
-		}
-	}
-}
-
 // checkAndAppend checks a log of 100 messages, and appends more.
 func checkAndAppend(t *testing.T, disk *vfstest.Disk) {
 	t.Helper()

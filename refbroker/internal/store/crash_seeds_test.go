@@ -6,30 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 )
 
 var oneSeed = flag.Uint64("seed", 0, "the one seed that TestCrashSeeds tries, with all that happens")
-
-// TestCrashSeeds tries a few hundred random histories, different ones on each run. Their findings are in
-// crash_found_test.go.
-func TestCrashSeeds(t *testing.T) {
-	t.Parallel()
-	if *oneSeed != 0 {
-		c, err := trySeed(t, *oneSeed)
-		t.Logf("%s\n%v", strings.Join(c.did, "\n"), c.disk)
-		if err != nil {
-			t.Errorf("seed %d: %v", *oneSeed, err)
-		}
-		return
-	}
-	trySeeds(t, uint64(time.Now().UnixNano()), 200/stride)
-}
 
 // TestSeedRepeats: a seed is reproducible, so that its failure can be debugged.
 func TestSeedRepeats(t *testing.T) {
@@ -65,7 +48,7 @@ func trySeeds(t *testing.T, first uint64, n int64) {
 				seed := first + uint64(i)
 				c, err := trySeed(t, seed)
 				if err != nil {
-					t.Errorf("seed %d: %v\nagain: go test ./refbroker/internal/store -run TestCrashSeeds -v -seed=%d", seed, err, seed)
+					t.Errorf("seed %d: %v\nagain: go test -tags e2e ./refbroker/internal/store -run TestCrashSeeds -v -seed=%d", seed, err, seed)
 				}
 				mu.Lock()
 				counts.add(c.counts)

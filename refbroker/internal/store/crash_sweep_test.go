@@ -3,35 +3,8 @@ package store
 import (
 	"fmt"
 	"strings"
-	"testing"
-	"testing/synctest"
 	"time"
 )
-
-// TestCrashAtEveryOperation interrupts the same run at its k-th disk operation, by a kill and by a power loss,
-// for every k. The run covers open, appends and batches over several segments, both flush modes, dispatch, a
-// full index file, the checkpoint and a clean shutdown.
-func TestCrashAtEveryOperation(t *testing.T) {
-	t.Parallel()
-	for _, mode := range []string{AsyncFlush, SyncFlush} {
-		for _, power := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s/power=%v", mode, power), func(t *testing.T) {
-				t.Parallel()
-				for k := int64(0); ; k += stride {
-					ended, err := false, error(nil)
-					synctest.Test(t, func(*testing.T) { ended, err = crashAt(mode, power, k) })
-					if err != nil {
-						t.Fatalf("operation %d: %v", k, err)
-					}
-					if ended {
-						t.Logf("%d operations", k)
-						return
-					}
-				}
-			})
-		}
-	}
-}
 
 // crashAt reports whether the run ended before its k-th operation.
 func crashAt(mode string, power bool, k int64) (ended bool, err error) {

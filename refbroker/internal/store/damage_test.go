@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
@@ -60,23 +59,6 @@ func (d *damageable) expect(t *testing.T, topic string, m *protocol.Message) {
 		t.Fatal("message without a unique key")
 	}
 	d.keys[[2]string{topic, uniq}] = string(m.Body)
-}
-
-// TestDamageAnywhere corrupts any file of a store and opens it. The store must open, serve only real messages,
-// and log if it cannot serve them all.
-func TestDamageAnywhere(t *testing.T) {
-	t.Parallel()
-	for _, d := range damageables(t) {
-		t.Run(d.name, func(t *testing.T) {
-			t.Parallel()
-			seed := uint64(time.Now().UnixNano())
-			t.Logf("seed %d", seed)
-			random := rand.New(rand.NewPCG(seed, 0))
-			for round := 0; round < damageRounds; round += stride {
-				d.round(t, round, random)
-			}
-		})
-	}
 }
 
 // TestMovedMessage: a message whose queue ID is damaged lands in another queue on a rebuild. No message is

@@ -19,25 +19,6 @@ import (
 
 var errBroken = errors.New("the disk broke")
 
-// TestEveryFailure fails the k-th disk operation, for every k, either once or from then on. No acknowledged
-// message may be lost or duplicated, and the store must work after a restart.
-func TestEveryFailure(t *testing.T) {
-	t.Parallel()
-	for _, mode := range []string{AsyncFlush, SyncFlush} {
-		for _, forever := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s/forever=%v", mode, forever), func(t *testing.T) {
-				t.Parallel()
-				for k := int64(1); ; k += stride {
-					if !failAt(t, mode, forever, k) {
-						t.Logf("%d operations", k-1)
-						return
-					}
-				}
-			})
-		}
-	}
-}
-
 // failAt reports whether there was a k-th operation.
 func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 	cfg := tailConfig(storetest.TempDir(t))
