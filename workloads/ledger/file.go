@@ -374,15 +374,17 @@ func (c *reader) varint() int64 {
 	return int64(u>>1) ^ -int64(u&1) // zigzag
 }
 
-// relative decodes the usual one or two bytes itself, because a coordinator reads millions of them a second.
+// relative decodes the usual one to four bytes itself, because a coordinator reads millions of them a second.
 func (c *reader) relative(_, base int64) int64 {
-	b := c.b
-	if len(b) < 3 || b[0]&b[1] >= 0x80 {
+	const moreBits = 0x80808080
+	if len(c.b) <= 4 || binary.LittleEndian.Uint32(c.b)&moreBits == moreBits {
 		return base + c.varint()
 	}
-	more := int64(b[0] >> 7)
-	u := int64(b[0]&0x7f) | int64(b[1])<<7&-more
-	c.b = b[1+more:]
+	word := binary.LittleEndian.Uint32(c.b)
+	ends := ^word & moreBits
+	word &= ends ^ (ends - 1)
+	c.b = c.b[bits.TrailingZeros32(ends)>>3&3+1:]
+	u := int64(word&0x7f | word>>1&(0x7f<<7) | word>>2&(0x7f<<14) | word>>3&(0x7f<<21))
 	return base + (u>>1 ^ -(u & 1))
 }
 

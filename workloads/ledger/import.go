@@ -13,7 +13,8 @@ import (
 
 // A round is imported stripe by stripe: first the sends and results of all generators, and then their receipts in order
 // of time. The checks of a queue do not depend on the order of the stripes, because they relate only deliveries of the
-// same offset to each other.
+// same offset to each other. For the same reason the receipts need no sorting if each is about another message and no
+// order is checked. That is the usual case, and the order of the journals makes better use of the CPU caches.
 //
 // The journals of a round end at different times, and some may be missing. The watermark (as in stream processing) is
 // the time up to which all generators have reported. The windows of events close by it, and a receipt beyond it is held
@@ -174,6 +175,15 @@ type worker struct {
 	order, spare []timedReceipt
 	stillHeld    []receipt
 	first        FirstDelivery
+
+	needsSort bool
+	marks     []sequenceMarks // of the stripe's subscriptions that have receipts; see subscription.marksIndex
+}
+
+// sequenceMarks has the sequence numbers of a subscription's receipts, modulo its number of bits.
+type sequenceMarks struct {
+	of    *subscription
+	words [256]uint64
 }
 
 type timedReceipt struct {
@@ -183,9 +193,9 @@ type timedReceipt struct {
 
 func (w *worker) importStripes() {
 	for i := int(w.nextStripe.Add(1) - 1); i < len(w.held); i = int(w.nextStripe.Add(1) - 1) {
-		w.order, w.stillHeld = w.order[:0], w.stillHeld[:0]
+		w.order, w.stillHeld, w.marks, w.needsSort = w.order[:0], w.stillHeld[:0], w.marks[:0], false
 		for k := range w.held[i] {
-			w.order = append(w.order, timedReceipt{w.held[i][k].at, &w.held[i][k]})
+			w.addReceipt(&w.held[i][k])
 		}
 		for g, e := range w.round {
 			if e != nil {
@@ -194,7 +204,9 @@ func (w *worker) importStripes() {
 				w.collectReceipts(g, i, e.stripes[i].receipts)
 			}
 		}
-		w.sortReceipts()
+		if w.needsSort {
+			w.sortReceipts()
+		}
 		for _, r := range w.order {
 			if !w.applyReceipt(r.e) {
 				w.stillHeld = append(w.stillHeld, *r.e)
@@ -233,8 +245,23 @@ func (w *worker) collectReceipts(generator, stripe int, all []receipt) {
 			continue
 		}
 		e.generator = int32(generator)
-		w.order = append(w.order, timedReceipt{e.at, e})
+		w.addReceipt(e)
 	}
+}
+
+// addReceipt appends e to w.order, and sets needsSort if its position there may matter.
+func (w *worker) addReceipt(e *receipt) {
+	w.order = append(w.order, timedReceipt{e.at, e})
+	v := w.subscriptionOf(int(e.producer), int(e.subscriber))
+	if w.needsSort || v == nil {
+		return
+	}
+	if v.marksIndex >= len(w.marks) || w.marks[v.marksIndex].of != v {
+		v.marksIndex, w.marks = len(w.marks), append(w.marks, sequenceMarks{of: v})
+	}
+	word, bit := &w.marks[v.marksIndex].words[uint8(e.sequence>>6)], uint64(1)<<(e.sequence&63)
+	w.needsSort = *word&bit != 0 || v.order != nil
+	*word |= bit
 }
 
 // sortReceipts sorts w.order by time, and keeps the order of equal times. It is a radix sort, because comparing would

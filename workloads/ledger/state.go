@@ -207,6 +207,7 @@ type subscription struct {
 	filterUnknown bool      // copy of subscriber.filterUnknown
 	order         *keyOrder // nil: not checked
 	highest       int64     // maximum of seen
+	marksIndex    int       // index of worker.marks, if that element refers back to this subscription
 
 	outstanding int64                   // expected deliveries that have not arrived
 	early       map[int64]earlyDelivery // by sequence number
