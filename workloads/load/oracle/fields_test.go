@@ -1,0 +1,80 @@
+package oracle
+
+import (
+	"go/parser"
+	"go/token"
+	"maps"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"rmqbench/results"
+)
+
+const processUsage = "cpuSeconds rssBytes peakBytes maxProcs gcPauseMillis gcMaxPauseMillis gcCycles machineCPU stealShare"
+
+// exemptions has the fields of run.json that have no rule in the reference, with the reason.
+var exemptions = func() map[string]string {
+	all := map[string]string{}
+	add := func(reason, prefix, fields string) {
+		for field := range strings.FieldsSeq(fields) {
+			all[prefix+field] = reason
+		}
+	}
+	add("it describes the set-up", "", "schema id tool workload profile driver environment image calibration generators.host")
+	const ofProcess = "it measures a process, and not messages"
+	add(ofProcess, "", "nodes")
+	add(ofProcess, "generator.", processUsage)
+	add(ofProcess, "generators.usage.", processUsage)
+	add("it is prose", "", "verdict.reasons verdict.reasonCodes thresholds.actualCode events.result events.resultCode faults.notes faults.noteCodes "+
+		"refusals.kind refusals.meaning refusals.setting refusals.help refusals.explanation")
+	add("TODO", "faults.", "gap open steps queues")
+	return all
+}()
+
+// neverWritten has the ends of the fields that the engine leaves empty. rejectUnchecked enforces that.
+var neverWritten = []string{".others", "operations.broker", "brokers.group", "brokers.serviceTime", "brokers.errorLatency", "brokers.priorities"}
+
+// checkFieldCoverage fails for each field of run.json to which no seed has applied a rule.
+func checkFieldCoverage(t *testing.T, rules map[string]bool) {
+	var walk func(field string, of reflect.Type)
+	walk = func(field string, of reflect.Type) {
+		switch kind := of.Kind(); {
+		case exemptions[field] != "", some(neverWritten, func(end string) bool { return strings.HasSuffix(field, end) }):
+		case kind == reflect.Pointer, kind == reflect.Slice:
+			walk(field, of.Elem())
+		case kind == reflect.Struct && of != reflect.TypeFor[time.Time]():
+			for f := range of.Fields() {
+				if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "-" && f.IsExported() {
+					if name == "" && !f.Anonymous {
+						name = f.Name
+					}
+					walk(strings.Trim(field+"."+name, "."), f.Type)
+				}
+			}
+		case kind == reflect.Map && some(slices.Collect(maps.Keys(rules)), func(rule string) bool { return strings.HasPrefix(rule, field+".") }):
+		case !rules[field]:
+			t.Errorf("no seed checks %s in run.json: define it in docs/results.md, and give the reference a rule for it", field)
+		}
+	}
+	walk("", reflect.TypeFor[results.Run]())
+}
+
+func TestReferenceImportsNoProductCode(t *testing.T) {
+	t.Parallel()
+	files, _ := filepath.Glob("reference*_test.go") // the pattern is valid
+	for _, name := range append(files, "scenario_test.go", "workload_test.go", "log_test.go", "compare_test.go") {
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, spec := range file.Imports {
+			if path := spec.Path.Value; strings.Contains(path, "rmqbench") || strings.Contains(path, ".") {
+				t.Errorf("%s imports %s", name, path)
+			}
+		}
+	}
+}

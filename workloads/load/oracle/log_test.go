@@ -1,0 +1,114 @@
+package oracle
+
+import "time"
+
+// history is the model's log of what really happened. Its times count from epoch; what has not happened is at never.
+type history struct {
+	messages   []*message  // in the order of their calls
+	deliveries []*delivery // likewise
+	members    []*membership
+	rewinds    []*rewind
+	faults     []*fault
+	slaveLags  []slaveLag
+	fates      map[claim]string          // "destroyed" or "dead"; otherwise the target is still willing to deliver it
+	skips      map[claim][]span          // from a rewind that passed over a message to one that returned to it
+	passedOver map[string]map[place]bool // by group: the offsets that are skipped in the end
+	finalLag   map[string]int            // by subscriber
+	stall      span                      // of the pacers
+
+	stopped     time.Duration   // when the load ended, which the closing of the producers shows
+	returned    time.Duration   // when the run did
+	interrupted time.Duration   // by the user
+	died        time.Duration   // a generator
+	heard       []time.Duration // when that generator wrote to the coordinator
+}
+
+// epoch is when the virtual time of package synctest begins.
+var epoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+
+type place struct {
+	topic, broker string
+	queue, offset int
+}
+
+type message struct {
+	group                         *producerGroup
+	generator, producer, sequence int
+	tag, region, key              string
+	bytes, priority               int
+	leadsBatch                    bool // it is alone, or the first of its batch
+	rollsBack, undecided          bool
+
+	intended, called, resent, done time.Duration
+	due                            time.Duration // 0 unless it is delayed
+	outcome                        string        // "acked", or the name of the error
+	code                           int
+	broker                         string // that was tried
+	ackedAt                        *place // if the acknowledgement named an offset
+	copies                         int    // in the queues
+}
+
+// claim is a message for a subscriber, which is a consumer group or a member of a broadcast group.
+type claim struct {
+	subscriber string
+	*message
+}
+
+// delivery is one call of a handler. The message is nil if the run has not sent it.
+type delivery struct {
+	claim
+	place
+	consumers         *consumerGroup
+	receiver          int    // the generator
+	cause             string // why the target sent it, if it is not the first: the name of a count in the ledger
+	attempt           int
+	gap               int // offsets that the member reported to have passed over
+	backward, corrupt bool
+	failed            bool
+	handed, returned  time.Duration
+}
+
+// membership lasts from when a member has joined until it is told to leave.
+type membership struct {
+	group string
+	span
+	left time.Duration
+}
+
+type rewind struct {
+	group   string
+	at      time.Duration
+	offsets map[place]int // by the place of offset 0
+	exact   int
+}
+
+type fault struct {
+	span
+	failed bool // the run ended first
+}
+
+type slaveLag struct {
+	at                time.Duration
+	confirmed, behind int64
+}
+
+func (h *history) isSkipped(c claim) bool {
+	return some(h.skips[c], func(s span) bool { return s.to == never })
+}
+
+// selects reports whether the group subscribes to m.
+func (c *consumerGroup) selects(m *message) bool {
+	return c.topic == m.group.topic && (c.filter == "" || c.filter == "tags" && m.tag == "red" || c.filter != "tags" && m.region == "cn")
+}
+
+func (c *consumerGroup) subscribers() []string {
+	if !c.broadcast {
+		return []string{c.name}
+	}
+	return []string{c.name + "/0", c.name + "/1", c.name + "/2"}[:c.members]
+}
+
+func (p place) at(offset int) place {
+	p.offset = offset
+	return p
+}

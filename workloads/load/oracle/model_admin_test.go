@@ -1,0 +1,186 @@
+package oracle
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load"
+)
+
+// admin is the model's admin client and fault injector.
+type admin struct{ *model }
+
+func (admin) Close() error { return nil }
+
+func (a admin) subscriber(group string) *subscriber {
+	return where(a.subscribers, func(s *subscriber) bool { return s.group.name == group })[0]
+}
+
+func (a admin) Lag(_ context.Context, group string, _ ...string) (int64, error) {
+	defer a.lock()()
+	switch a.target.admin {
+	case "lag fails":
+		return 0, errors.New("no response")
+	case "lag unknown":
+		return -1, nil
+	}
+	return int64(len(a.subscriber(group).uncommitted())), nil
+}
+
+func (q *queue) id() driver.Queue { return driver.Queue{Broker: q.broker, ID: int32(q.queue)} }
+
+func (s *subscriber) committed(q *queue) int {
+	offset := len(q.entries)
+	for _, t := range s.uncommitted() {
+		if t.queue == q && t.attempt == 0 {
+			offset = min(offset, t.offset)
+		}
+	}
+	return offset
+}
+
+func (a admin) Positions(_ context.Context, group, topic string) (map[driver.Queue]driver.Position, error) {
+	defer a.lock()()
+	all := map[driver.Queue]driver.Position{}
+	for _, q := range a.queues[topic] {
+		all[q.id()] = driver.Position{Max: int64(len(q.entries)), Committed: int64(a.subscriber(group).committed(q))}
+	}
+	return all, nil
+}
+
+func (a admin) Rewind(_ context.Context, group, topic string, to driver.Place, _ bool) (map[driver.Queue]int64, error) {
+	defer a.lock()()
+	isThis := func(r *rewind) bool { return r.at == now() && r.group == group } // each topic of a count has a call
+	if !some(a.log.rewinds, isThis) {
+		a.log.rewinds = append(a.log.rewinds, &rewind{group: group, at: now(), offsets: map[place]int{}})
+	}
+	s, logged, set := a.subscriber(group), where(a.log.rewinds, isThis)[0], map[driver.Queue]int64{}
+	for _, q := range a.queues[topic] {
+		offset := len(q.entries)
+		if !to.At.IsZero() {
+			offset = count(q.entries, func(e *entry) bool { return e.stored < to.At.Sub(epoch).Truncate(ms) })
+		} else if to.Offset >= 0 {
+			offset = min(offset, int(to.Offset))
+		}
+		if offset > 0 && a.hash("inexact", uint64(q.index)) < 0.1 {
+			offset--
+		} else {
+			logged.exact++
+		}
+		s.reset(q, offset)
+		logged.offsets[q.place], set[q.id()] = offset, int64(offset)
+	}
+	slices.SortStableFunc(s.pending, func(a, b *transfer) int { return strings.Compare(a.queue.topic, b.queue.topic) }) // the calls are concurrent
+	return set, nil
+}
+
+// reset makes the subscriber continue at an offset.
+func (s *subscriber) reset(q *queue, offset int) {
+	for _, e := range q.entries[min(s.committed(q), offset):offset] {
+		c := claim{s.name, e.message}
+		s.log.skips[c], s.log.passedOver[s.name][q.at(e.offset)] = append(s.log.skips[c], span{now(), never}), true
+	}
+	s.pending = slices.DeleteFunc(s.pending, func(t *transfer) bool { return t.queue == q && t.attempt == 0 })
+	s.fetched[q] = len(q.entries)
+	for _, e := range q.entries[offset:] {
+		c, omitted := claim{s.name, e.message}, s.has("not replayed", e.id)
+		delete(s.log.passedOver[s.name], q.at(e.offset))
+		for i, skip := range s.log.skips[c] {
+			s.log.skips[c][i].to = min(skip.to, now())
+		}
+		if s.wants(e) && !omitted {
+			s.enqueue(&transfer{entry: e, cause: "replayed"}, s.target.transit)
+		} else if s.log.fates[c] == "" {
+			s.log.fates[c] = "destroyed"
+		}
+	}
+}
+
+func (a admin) Stored(_ context.Context, topic string, id driver.Queue, offset int64) (at time.Time, found bool, err error) {
+	defer a.lock()()
+	q := where(a.queues[topic], func(q *queue) bool { return q.id() == id })[0]
+	if int(offset) >= len(q.entries) {
+		return at, false, nil
+	}
+	return epoch.Add(q.entries[offset].stored.Truncate(ms)), true, nil
+}
+
+func (a admin) Messages(_ context.Context, topic string, f func(*driver.Received)) error {
+	defer a.lock()()
+	for _, q := range a.queues[topic] {
+		for _, e := range where(q.entries, func(e *entry) bool { return !e.gone }) {
+			f(e.received())
+		}
+	}
+	return nil
+}
+
+func (a admin) DeadLetters(_ context.Context, group string, f func(*driver.Received)) error {
+	unlock := a.lock()
+	all := a.subscriber(group).deadLetters
+	unlock()
+	for _, e := range all {
+		f(e.received())
+	}
+	return nil
+}
+
+// Slaves reports a slave that is far behind for the first second.
+func (a admin) Slaves(context.Context) (map[string]driver.Slave, error) {
+	if !a.target.hasSlaves {
+		return nil, nil
+	}
+	defer a.lock()()
+	lag := slaveLag{now(), int64(now()), int64(100_000 * a.hash("slave", uint64(now()/(200*ms))))}
+	if len(a.log.slaveLags) == 0 || now() < a.log.slaveLags[0].at+sec {
+		lag.behind += 1 << 30
+	}
+	a.log.slaveLags = append(a.log.slaveLags, lag)
+	return map[string]driver.Slave{"broker-a": {Confirmed: lag.confirmed, Behind: lag.behind}}, nil
+}
+
+func (a admin) nodes() (all []profiles.Node) {
+	for _, name := range a.target.brokers {
+		all = append(all, profiles.Node{Name: name, Role: profiles.RoleBroker, Kind: profiles.External, Group: name, Address: name})
+	}
+	return all
+}
+
+func (a admin) Roles(context.Context) (*profiles.Roles, error) {
+	roles := new(profiles.Roles)
+	for _, name := range a.target.brokers {
+		replicas := []profiles.Replica{{Address: name, InSync: true}, {Address: name + "-slave", ID: 1, InSync: true}}
+		roles.Groups = append(roles.Groups, profiles.Group{Name: name, Master: name, Replicas: replicas})
+	}
+	return roles, nil
+}
+
+func (a admin) Fault(_ context.Context, f faults.Fault) (load.Effect, error) {
+	defer a.lock()()
+	a.fail(string(f.Action), f.Target, f.For)
+	logged := &fault{span: span{now(), now() + f.For}}
+	a.log.faults = append(a.log.faults, logged)
+	return load.Effect{At: time.Now(), Over: func(ctx context.Context) error {
+		select {
+		case <-time.After(logged.to - now()):
+		case <-ctx.Done():
+			logged.to, logged.failed = now(), true
+		}
+		return ctx.Err()
+	}}, nil
+}
+
+// selector is one of the two SQL filters that scenarios have.
+type selector string
+
+func (selector) Match(_ string, all []driver.Property) bool { return property(all, "region") == "cn" }
+
+func (s selector) SystemProperties() []string {
+	return where([]string{"UNIQ_KEY"}, func(name string) bool { return strings.Contains(string(s), name) })
+}

@@ -1,0 +1,197 @@
+package oracle
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/workloads/driver"
+)
+
+// subscriber is the model's state of a consumer group, or of one member of a broadcast group.
+type subscriber struct {
+	*model
+	name            string
+	group           *consumerGroup
+	members         []*member
+	pending, active []*transfer
+	fetched         map[*queue]int // the next offset
+	retries         int            // the next offset of its retry queues
+	deadLetters     []*entry
+}
+
+// transfer is a delivery that the target intends to make.
+type transfer struct {
+	*entry
+	ready   time.Duration
+	cause   string
+	attempt int
+	fetch   driver.Fetch
+}
+
+type member struct {
+	*subscriber
+	cfg       driver.ConsumerConfig
+	generator int
+	logged    *membership
+	busy      int
+	running   sync.WaitGroup
+	last      *transfer // handled, and not committed
+}
+
+func (c client) NewConsumer(_ context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
+	time.Sleep(c.model.vary(2*ms, cfg.Instance, 0))
+	defer c.model.lock()()
+	s := where(c.model.subscribers, func(s *subscriber) bool {
+		return s.group.name == cfg.Group && (!cfg.Broadcast || strings.HasPrefix(cfg.Instance, strings.Replace(s.name, "/", "-", 1)))
+	})[0]
+	m := &member{subscriber: s, cfg: cfg, generator: c.generator, logged: &membership{cfg.Group, span{now(), never}, never}}
+	s.members, s.log.members = append(s.members, m), append(s.log.members, m.logged)
+	s.dispatch()
+	return m, nil
+}
+
+func (*member) Ready() <-chan struct{} {
+	ready := make(chan struct{})
+	close(ready)
+	return ready
+}
+
+// Close leaves the group. During the load, the member fails to commit its last message.
+func (m *member) Close(context.Context) error {
+	unlock := m.lock()
+	m.members, m.logged.to = slices.DeleteFunc(m.members, func(o *member) bool { return o == m }), now()
+	unlock()
+	m.running.Wait()
+	defer m.lock()()
+	if t := m.last; t != nil && !t.gone && min(m.log.stopped, m.log.died) == never {
+		m.enqueue(&transfer{entry: t.entry, cause: "redelivered"}, 0)
+	}
+	m.logged.left = now()
+	m.after(1, m.dispatch)
+	return nil
+}
+
+func (s *subscriber) wants(e *entry) bool {
+	if e.message == nil {
+		return !e.gone && s.group.filter == "" && strings.HasPrefix(e.queue.topic, s.group.topic)
+	}
+	return !e.gone && s.group.selects(e.message)
+}
+
+// fetch schedules the delivery of a new entry.
+func (s *subscriber) fetch(e *entry) {
+	if !s.wants(e) {
+		return
+	}
+	t, wait, next := &transfer{entry: e}, s.target.transit, min(s.fetched[e.queue], e.offset)
+	t.fetch = driver.Fetch{Previous: int64(next - 1), Gap: int64(e.offset - next)}
+	s.fetched[e.queue] = e.offset + 1
+	if s.group.mode == "pop" && s.has("unseen", e.id) { // the response to a pop is lost
+		t.attempt, wait = 1, invisibleTime
+	} else if s.has("reordered", e.id) {
+		wait += 300 * ms
+	}
+	s.enqueue(t, wait)
+}
+
+func (s *subscriber) enqueue(t *transfer, wait time.Duration) {
+	if t.cause != "" && t.cause != "duplicated" {
+		t.fetch.Previous = -1 // the member has just been assigned the queue
+	}
+	t.ready, s.pending = now()+wait+2, append(s.pending, t)
+	s.after(wait+2, s.dispatch)
+}
+
+// dispatch hands to the members what they can take. A subscriber never handles one message twice at the same time.
+func (s *subscriber) dispatch() {
+	isFree := func(m *member) bool { return m.busy < m.cfg.Threads }
+	for i := 0; i < len(s.pending) && some(s.members, isFree); i++ {
+		t := s.pending[i]
+		m := s.members[t.queue.index%len(s.members)]
+		if s.group.mode == "pop" {
+			m = s.members[slices.IndexFunc(s.members, isFree)]
+		}
+		blocks := func(o *transfer) bool {
+			return o.content == t.content || s.group.mode == "orderly" && o.queue == t.queue
+		}
+		if !isFree(m) || some(s.active, blocks) || t.ready > now() || s.remaining(t.queue.broker, "freeze", "kill", "withhold") > 0 {
+			continue
+		}
+		s.pending, s.active = slices.Delete(s.pending, i, i+1), append(s.active, t)
+		i--
+		m.busy++
+		m.running.Go(func() { m.deliver(t) })
+	}
+}
+
+func (e *entry) received() *driver.Received {
+	r := &driver.Received{
+		Topic: e.queue.topic, Broker: e.queue.broker, Queue: int32(e.queue.queue), Offset: int64(e.offset),
+		Stored: epoch.Add(e.stored), Body: e.body, Identity: e.identity,
+	}
+	if m := e.message; m != nil {
+		r.Tag, r.Key, r.Priority = m.tag, m.key, uint8(m.priority)
+	}
+	return r
+}
+
+func (m *member) deliver(t *transfer) {
+	time.Sleep(m.vary(100*us, m.name, t.id))
+	unlock := m.lock()
+	r := t.received()
+	if r.Attempt = t.attempt; t.attempt > 0 && m.group.mode != "orderly" { // an orderly consumer retries in place
+		r.Retry, r.Queue, r.Offset = true, 0, int64(m.retries)
+		m.retries++
+	}
+	d := &delivery{
+		claim: claim{m.name, t.message}, place: place{r.Topic, r.Broker, int(r.Queue), int(r.Offset)}, consumers: m.group,
+		receiver: m.generator, cause: t.cause, attempt: t.attempt, handed: now(), corrupt: t.message != nil && m.has("corrupt", t.id),
+	}
+	if m.target.reportsFetches && m.group.mode != "pop" && t.attempt == 0 {
+		r.Fetch = t.fetch
+		r.Fetch.Known, d.gap, d.backward = true, int(t.fetch.Gap), r.Offset <= t.fetch.Previous
+	}
+	if d.corrupt {
+		r.Body = bytes.Clone(r.Body)
+		r.Body[len(r.Body)-1] ^= 1
+	}
+	m.log.deliveries = append(m.log.deliveries, d)
+	unlock()
+	d.failed = m.cfg.Handle(r) != nil
+	d.returned = now()
+	time.Sleep(m.vary(100*us, "commit", t.id))
+	defer m.lock()()
+	m.settle(t, d)
+	m.busy--
+	m.active = slices.DeleteFunc(m.active, func(o *transfer) bool { return o == t })
+	m.dispatch()
+}
+
+// settle decides what follows from a delivery.
+func (m *member) settle(t *transfer, d *delivery) {
+	if t.reply != nil && m.cfg.Reply != nil {
+		t.reply()
+	}
+	switch {
+	case d.failed && t.attempt >= m.cfg.MaxReconsume:
+		m.deadLetters, m.log.fates[d.claim] = append(m.deadLetters, t.entry), "dead"
+	case d.failed && m.has("not retried", t.id):
+		m.log.fates[d.claim] = "destroyed"
+	case d.failed:
+		m.enqueue(&transfer{entry: t.entry, cause: "retried", attempt: t.attempt + 1}, levelDelay)
+	case t.cause != "" || t.attempt > 0 || t.gone:
+	case m.has("delivered twice", t.id):
+		m.enqueue(&transfer{entry: t.entry, cause: "duplicated", fetch: driver.Fetch{Previous: int64(t.offset)}}, 0)
+	default:
+		m.last = t
+	}
+}
+
+// uncommitted returns what counts as lag. Like RocketMQ's, that leaves out the retries that are still waiting.
+func (s *subscriber) uncommitted() []*transfer {
+	return where(slices.Concat(s.pending, s.active), func(t *transfer) bool { return t.attempt == 0 || t.ready <= now() })
+}

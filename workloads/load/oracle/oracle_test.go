@@ -1,0 +1,87 @@
+package oracle
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+const defaultSeeds = 200
+
+var (
+	firstSeed = flag.Uint64("from", 1, "the first seed")
+	seedCount = flag.Uint64("seeds", defaultSeeds, "the number of seeds; a single one is printed in full")
+)
+
+func TestSeeds(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	var (
+		next    atomic.Uint64
+		workers sync.WaitGroup
+		mu      sync.Mutex
+		rules   = map[string]bool{}
+	)
+	for range runtime.GOMAXPROCS(0) {
+		workers.Go(func() {
+			for i := next.Add(1) - 1; i < *seedCount; i = next.Add(1) - 1 {
+				t.Run(fmt.Sprint(*firstSeed+i), func(t *testing.T) {
+					applied := checkSeed(t, *firstSeed+i)
+					mu.Lock()
+					defer mu.Unlock()
+					maps.Copy(rules, applied)
+				})
+			}
+		})
+	}
+	workers.Wait()
+	if *firstSeed == 1 && *seedCount >= defaultSeeds && !t.Failed() {
+		checkFieldCoverage(t, rules)
+	}
+}
+
+// checkSeed returns the fields that it has checked.
+func checkSeed(t *testing.T, seed uint64) map[string]bool {
+	s := drawScenario(seed)
+	log, encoded := runScenario(t, s)
+	var run map[string]any
+	if err := json.Unmarshal(encoded, &run); err != nil {
+		t.Fatal(err)
+	}
+	c := compareWithReference(s, log, run)
+	if *seedCount == 1 {
+		t.Logf("%s\n%s", encoded, s)
+	} else {
+		c.differences = c.differences[:min(len(c.differences), 5)]
+	}
+	if len(c.differences) > 0 {
+		t.Errorf("seed %d: %s\nreplay it with: make oracle SEED=%[1]d", seed, strings.Join(c.differences, "\n"))
+	}
+	return c.rules
+}
+
+func TestSeedsReplay(t *testing.T) {
+	t.Parallel()
+	trace := func(seed uint64) (lines []string) {
+		log, _ := runScenario(t, drawScenario(seed))
+		for _, m := range log.messages {
+			lines = append(lines, fmt.Sprint(m.producer, m.sequence, m.called, m.done, m.outcome))
+		}
+		for _, d := range log.deliveries {
+			lines = append(lines, fmt.Sprint(d.subscriber, d.place, d.handed))
+		}
+		return slices.Sorted(slices.Values(lines))
+	}
+	for seed := range *seedCount / 20 {
+		if first, second := trace(seed), trace(seed); !slices.Equal(first, second) {
+			t.Errorf("two runs of seed %d have different logs", seed)
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package oracle
+
+var consistencyChecks = []string{"offsetMismatches", "offsetConflicts", "skippedOffsets", "backwardSteps", "disappeared"}
+
+func (r *reference) checkOffsets(n node) {
+	occupant, conflicts, mismatched, compared := map[place]*message{}, map[place]bool{}, map[*message]bool{}, 0
+	observe := func(p place, m *message) {
+		if occupant[p] != nil && occupant[p] != m {
+			conflicts[p] = true
+		}
+		occupant[p] = m
+	}
+	for _, m := range where(r.sent, func(m *message) bool { return r.isAcked(m) && m.ackedAt != nil }) {
+		observe(*m.ackedAt, m)
+	}
+	for _, d := range where(r.receipts, func(d receipt) bool { return d.message != nil && d.attempt == 0 }) {
+		if observe(d.place, d.message); r.isFirst(d) && r.isAcked(d.message) && d.ackedAt != nil {
+			compared++
+			if !some(r.byClaim[d.claim], func(o receipt) bool { return o.attempt == 0 && o.place == *d.ackedAt }) {
+				mismatched[d.message] = true
+			}
+		}
+	}
+	n.equal("offsetsCompared", compared)
+	n.equalIfChecked("offsetMismatches", compared > 0, len(mismatched))
+	n.equalIfChecked("offsetConflicts", len(occupant) > 0, len(conflicts))
+	asked := len(r.faults)+len(conflicts) > 0 || some(r.thresholds, func(t threshold) bool { return t.metric == "disappeared" })
+	n.equalIfChecked("disappeared", r.canReadBack() && len(r.consumers) > 0 && (asked || n.values["disappeared"] != nil),
+		count(r.messages, func(m *message) bool { return m.copies == 0 && r.wasReceived(m) }))
+}
+
+func (r *reference) canReadBack() bool { return !r.cutShort && r.target.admin != "none" }
+
+func (r *reference) checkKeyOrder(n node, c *consumerGroup, firsts []receipt) {
+	checked := c.mode == "orderly" && some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && p.kind == "ordered" })
+	n.equal("unordered", !checked)
+	n.equal("outOfOrder", count(firsts, func(d receipt) bool {
+		return checked && d.group.kind == "ordered" && some(firsts, func(o receipt) bool {
+			return o.at < d.at && o.producer == d.producer && o.sequence > d.sequence && o.key == d.key
+		})
+	}))
+}
+
+// checkFetchOrder checks the skipped offsets and backward steps of a group, given its deliveries without the retries.
+func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
+	n.equalIfChecked("backwardSteps", r.target.reportsFetches && c.mode != "pop" && own != nil, count(own, func(d receipt) bool { return d.backward }))
+	reported, holes := 0, 0 // gaps that members reported, and other offsets that are missing between two deliveries
+	for _, subscriber := range c.subscribers() {
+		passed, seen, lowest, highest := map[place]bool{}, map[place]bool{}, map[place]int{}, map[place]int{}
+		for _, d := range where(own, func(d receipt) bool { return d.subscriber == subscriber }) {
+			for i := range d.gap {
+				passed[d.place.at(d.offset-1-i)] = true
+			}
+			if seen[d.place] = true; d.message != nil {
+				q := d.place.at(0)
+				if low, ok := lowest[q]; !ok || d.offset < low {
+					lowest[q] = d.offset
+				}
+				highest[q] = max(highest[q], d.offset)
+			}
+		}
+		reported += len(passed)
+		for q := range lowest {
+			for offset := lowest[q]; offset < highest[q]; offset++ {
+				p := q.at(offset)
+				holes += oneIf(!seen[p] && !passed[p] && !r.passedOver[c.name][p])
+			}
+		}
+	}
+	if c.filter != "" || c.mode == "pop" || !some(own, r.isFirst) || r.died != never && reported == 0 {
+		n.equal("skippedOffsets", nil)
+		return
+	}
+	low, high := r.lossBounds(c, holes, holes*oneIf(!some(c.subscribers(), func(name string) bool { return r.finalLag[name] > 0 })))
+	n.within("skippedOffsets", reported+low, reported+high)
+}

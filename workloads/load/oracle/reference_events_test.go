@@ -1,0 +1,106 @@
+package oracle
+
+import (
+	"slices"
+	"time"
+)
+
+func (r *reference) checkEvents() {
+	for _, e := range r.events() {
+		n := r.run.element("events", e.what, e.group, r.millis(e.at))
+		n.require("what", n.exists(), e.what)
+		n.equal("target", e.broker)
+		n.equal("failed", e.broker != "" && r.faults[0].failed)
+		switch e.what {
+		case "pause":
+			n.equal("tookMillis", int(e.length/ms))
+		case "rewind":
+			r.checkRewind(n, e)
+		case "kill", "freeze":
+			n.equal("tookMillis", int((r.faults[0].to-e.at)/ms))
+			r.checkFault(r.run.element("faults", 0), e)
+		default: // it ends when a member has joined or left, unless there was nothing to do
+			ends := []time.Duration{e.at, r.stop}
+			for _, m := range where(r.members, func(m *membership) bool { return m.group == e.group }) {
+				ends = append(ends, m.from, m.left, m.left+e.length)
+			}
+			n.require("tookMillis", r.cutShort || some(ends, func(end time.Duration) bool { return int((end-e.at)/ms) == n.count("tookMillis") }),
+				"the time until a member joined or left")
+		}
+	}
+}
+
+// replays returns how many messages a rewind should replay, and those that it did replay before the next one.
+func (r *reference) replays(w *rewind) (expected int, replayed []receipt) {
+	until := never
+	if later := where(r.rewinds, func(o *rewind) bool { return o.group == w.group && o.at > w.at }); later != nil {
+		until = later[0].at
+	}
+	owed := map[place]bool{}
+	for _, d := range where(r.receipts, func(d receipt) bool { return d.subscriber == w.group && d.message != nil && d.attempt == 0 }) {
+		if d.at < w.at && d.offset >= w.offsets[d.place.at(0)] {
+			owed[d.place] = true
+		} else if owed[d.place] && d.at < until {
+			owed[d.place], replayed = false, append(replayed, d)
+		}
+	}
+	return len(owed), replayed
+}
+
+func (r *reference) checkRewind(event node, e event) {
+	i := slices.IndexFunc(r.rewinds, func(w *rewind) bool { return w.group == e.group && w.at >= e.at })
+	if event.require("rewind", i >= 0, "a request to the target"); i < 0 {
+		return
+	}
+	n, w := event.child("rewind"), r.rewinds[i]
+	expected, replayed := r.replays(w)
+	n.equal("queues", len(w.offsets))
+	n.equal("exact", w.exact)
+	n.equal("expected", expected)
+	n.equal("replayed", len(replayed))
+	first, last := -1, w.at
+	if replayed != nil {
+		first, last = int((replayed[0].at-e.at)/ms), replayed[len(replayed)-1].at
+	}
+	n.equal("firstMillis", first)
+	latest := last + reportInterval + 10*ms
+	if len(replayed) < expected {
+		latest = r.returned
+	}
+	event.within("tookMillis", int((last-e.at)/ms), int((latest-e.at)/ms))
+}
+
+// checkReplays checks what rewinds did not replay. What an earlier rewind owes may be cancelled by the next.
+func (r *reference) checkReplays(n node, c *consumerGroup) {
+	earlier, last := 0, 0
+	for _, w := range where(r.rewinds, func(w *rewind) bool { return w.group == c.name }) {
+		expected, replayed := r.replays(w)
+		earlier, last = earlier+last, expected-len(replayed)
+	}
+	low, high := r.lossBounds(c, last, last*oneIf(r.finalLag[c.name] == 0))
+	proven := last - n.within("notReached", last-high, last-low)
+	n.within("notReplayed", proven, proven+earlier)
+}
+
+func (r *reference) checkFault(n node, e event) {
+	n.equal("action", e.what)
+	n.equal("atMillis", r.millis(r.faults[0].from))
+	n.equal("forMillis", int(e.length/ms))
+	n.equal("role", "master")
+	n.equal("ready", 1)
+	for _, name := range []string{"target", "node", "broker"} {
+		n.equal(name, e.broker)
+	}
+	n.equal("unread", !r.canReadBack())
+	// A fault is charged with what was acknowledged while it was watched, which is for at least 5 s after its end.
+	gone := where(r.sent, func(m *message) bool {
+		return r.canReadBack() && r.isAcked(m) && m.copies == 0 && !slices.Contains([]string{"timer", "level", "transaction"}, m.group.kind)
+	})
+	missing := n.within("missingCount", count(gone, func(m *message) bool { return m.done < min(r.faults[0].to+5*sec, r.stop) }), len(gone))
+	n.require("missing", len(n.list("missing")) == min(missing, 100), "an example for each")
+	for _, v := range n.list("missing") {
+		v.requireExample(some(gone, func(m *message) bool {
+			return v.names(m) && r.wasSeenAt(v, m) && v.flag("consumed") == r.wasReceived(m)
+		}), "consumed")
+	}
+}

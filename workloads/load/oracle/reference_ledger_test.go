@@ -1,0 +1,268 @@
+package oracle
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+func (r *reference) isUnknown(m *message) bool {
+	return slices.Contains([]string{"", "timeout", "connection lost", "no reply"}, r.outcome(m))
+}
+
+func (r *reference) isFailed(m *message) bool { return !r.isUnknown(m) && m.outcome != "acked" }
+
+func (r *reference) isRolledBack(m *message) bool { return r.outcome(m) == "acked" && m.rollsBack }
+
+func (r *reference) wasReceived(m *message) bool {
+	return some(r.consumers, func(c *consumerGroup) bool {
+		return some(c.subscribers(), func(name string) bool { return r.byClaim[claim{name, m}] != nil })
+	})
+}
+
+func (r *reference) checkLedger() {
+	n, received := r.run.child("ledger"), where(r.sent, r.wasReceived)
+	n.equal("sent", len(r.sent))
+	n.equal("acked", count(r.sent, r.isAcked))
+	n.equal("failed", count(r.sent, r.isFailed))
+	n.equal("unknown", count(r.sent, r.isUnknown))
+	n.equal("rolledBack", count(r.sent, r.isRolledBack))
+	n.equal("failedReceived", count(received, r.isFailed))
+	n.equal("unknownReceived", count(received, r.isUnknown))
+	n.equal("visible", count(received, r.isRolledBack))
+	n.equal("resent", count(r.sent, func(m *message) bool { return m.resent != never && r.isKnown(m.generator, m.resent) }))
+	n.equal("unchecked", count(r.sent, func(m *message) bool {
+		return r.isAcked(m) && !some(r.consumers, func(c *consumerGroup) bool { return c.selects(m) || c.filter == "opaque" && c.topic == m.group.topic })
+	}))
+	n.equal("corrupt", count(r.receipts, func(d receipt) bool { return d.corrupt }))
+	n.equal("foreign", count(r.receipts, func(d receipt) bool { return d.message == nil }))
+	n.equal("early", count(r.receipts, func(d receipt) bool { return r.isFirst(d) && d.at < d.due }))
+	for _, c := range r.consumers {
+		g, own := n.element("groups", c.name), where(r.receipts, func(d receipt) bool { return d.consumers == c })
+		r.checkLosses(g, c, where(own, r.isFirst))
+		r.checkRepeats(g, where(own, func(d receipt) bool { return d.message != nil && !r.isFirst(d) }))
+		r.checkReplays(g, c)
+		r.checkKeyOrder(g, c, where(own, r.isFirst))
+		r.checkFetchOrder(g, c, where(own, func(d receipt) bool { return d.attempt == 0 }))
+	}
+	for name := range strings.FieldsSeq("received lost left dead duplicated retried replayed redelivered copies notReplayed notReached outOfOrder") {
+		n.equal(name, sum(n.list("groups"), func(g node) int { return g.count(name) }))
+	}
+	for _, name := range []string{"skippedOffsets", "backwardSteps"} {
+		checked := where(n.list("groups"), func(g node) bool { return g.values[name] != nil })
+		n.equalIfChecked(name, checked != nil, sum(checked, func(g node) int { return g.count(name) }))
+	}
+	r.checkOffsets(n)
+	r.checkViolations(n)
+	for _, name := range []string{"sent", "received", "lost", "corrupt", "duplicated", "early", "visible", "offsetConflicts", "disappeared"} {
+		listed, _ := n.values["notChecked"].([]any)
+		n.require("notChecked", slices.Contains(listed, any(name)) != r.isMeasured(n, name), "the opposite for "+name)
+	}
+}
+
+func (n node) equalIfChecked(name string, checked bool, want int) {
+	if checked {
+		n.equal(name, want)
+	} else {
+		n.equal(name, nil)
+	}
+}
+
+// isMeasured reports whether a count of the ledger or of one of its groups is a result: it found something, or could have.
+func (r *reference) isMeasured(n node, name string) bool {
+	switch {
+	case n.values[name] == nil:
+		return false
+	case n.count(name) > 0 || slices.Contains([]string{"sent", "failed", "unknown"}, name) || slices.Contains(consistencyChecks, name):
+		return true
+	case name == "lost":
+		return n.count("left")+n.count("unchecked") == 0 && n.count("received") > 0 && !r.hasOpaqueGroup(n) &&
+			some(append(n.list("groups"), n), func(g node) bool { return g.count("expected") > 0 })
+	case name == "early":
+		return some(r.receipts, func(d receipt) bool { return d.message != nil && d.due > 0 })
+	case name == "visible":
+		return n.count("rolledBack") > 0 && len(r.consumers) > 0
+	}
+	return n.count("received") > 0 || name == "received" && len(r.consumers) > 0
+}
+
+func (r *reference) hasOpaqueGroup(n node) bool {
+	return some(append(n.list("groups"), n), func(g node) bool { return g.count("expected") < 0 })
+}
+
+// wasIdle reports whether nobody received anything at the end of the drain, although the group was ready to.
+func (r *reference) wasIdle(c *consumerGroup, length time.Duration) bool {
+	end := span{r.stop - length, r.stop}
+	return !r.cutShort && r.consumingTime(end, c) == length && !some(r.receipts, func(d receipt) bool { return end.has(d.at) && r.isFirst(d) })
+}
+
+// hasNoLag reports whether the target says that it has no lag for the group, so that idleness must stand in for it.
+func (r *reference) hasNoLag(c *consumerGroup) bool {
+	return c.broadcast || r.target.admin == "lag unknown"
+}
+
+// hiddenUntil returns until when the target may hold messages for a group that its lag does not show.
+func (r *reference) hiddenUntil(c *consumerGroup) time.Duration {
+	var held time.Duration
+	for _, p := range where(r.producers, func(p *producerGroup) bool { return p.topic == c.topic }) {
+		held = max(held, map[string]time.Duration{"timer": 8 * sec, "level": levelDelay, "transaction": 2 * checkDelay}[p.kind])
+	}
+	if c.mode == "pop" {
+		held += invisibleTime + time.Duration(oneIf(c.fails || r.wasDisturbed(c, never)))*time.Minute
+	} else if c.fails {
+		held += 2 * levelDelay
+	}
+	last := r.load().to
+	for _, d := range where(r.receipts, func(d receipt) bool { return d.consumers == c && (d.failed || c.mode == "pop") }) {
+		last = max(last, d.at)
+	}
+	return (last + held + 5*sec) * time.Duration(oneIf(held > 0))
+}
+
+// canProveLoss reports whether the run has every means to know that nothing more will reach the group.
+func (r *reference) canProveLoss(c *consumerGroup) bool {
+	if r.cutShort || r.stop < r.hiddenUntil(c) {
+		return false
+	}
+	if r.hasNoLag(c) {
+		return r.wasIdle(c, idleTime+2*reportInterval) && r.stop > r.load().to+idleTime+2*reportInterval
+	}
+	return r.target.admin == "full" && r.finalLag[c.name] == 0
+}
+
+// lossBounds returns how many of some missing deliveries must and may be reported as lost, if the target has destroyed some.
+func (r *reference) lossBounds(c *consumerGroup, missing, destroyed int) (low, high int) {
+	if high = destroyed; r.hasNoLag(c) && r.wasIdle(c, idleTime-reportInterval) {
+		high = missing // a broker that withholds them for so long looks the same
+	}
+	return destroyed * oneIf(r.canProveLoss(c)), high
+}
+
+func (r *reference) checkLosses(n node, c *consumerGroup, firsts []receipt) {
+	expected := r.claims(c)
+	missing := where(expected, func(c claim) bool { return r.byClaim[c] == nil })
+	n.equal("expected", len(expected)-oneIf(c.filter == "opaque"))
+	n.equal("received", len(firsts))
+	n.equal("unacknowledged", count(firsts, func(d receipt) bool { return !r.isAcked(d.message) }))
+	isDead := func(c claim) bool { return r.target.admin != "none" && r.fates[c] == "dead" }
+	n.equal("dead", count(r.messages, func(m *message) bool { return isDead(claim{c.name, m}) }))
+	var unretried []claim
+	for _, d := range firsts {
+		if all := r.byClaim[d.claim]; all[len(all)-1].failed && !isDead(d.claim) {
+			unretried = append(unretried, d.claim)
+		}
+	}
+	n.equal("unretried", len(unretried))
+	n.equal("skipped", count(missing, r.isSkipped)+count(missing, isDead))
+	missing = append(slices.DeleteFunc(slices.DeleteFunc(missing, r.isSkipped), isDead), unretried...)
+	low, high := r.lossBounds(c, len(missing), count(missing, func(c claim) bool { return r.fates[c] == "destroyed" }))
+	n.equal("left", len(missing)-n.within("lost", low, high))
+}
+
+// wasDisturbed reports whether members or brokers came or went before a time, so that offsets may not have been committed.
+func (r *reference) wasDisturbed(c *consumerGroup, before time.Duration) bool {
+	return some(r.events(), func(e event) bool { return e.at <= before && e.what != "pause" && (e.group == c.name || e.group == "") }) ||
+		some(r.messages, func(m *message) bool {
+			return m.done <= before+reportInterval && (m.outcome == "connection lost" || m.outcome == "not sent")
+		})
+}
+
+// causes returns the true cause of a repeated delivery, and those that a client cannot tell from it.
+func (r *reference) causes(d receipt) []string {
+	all := r.byClaim[d.claim]
+	earlier := all[:slices.Index(all, d)]
+	sameOffset := some(earlier, func(o receipt) bool { return o.place == d.place })
+	causes := []string{d.cause}
+	also := func(cause string, possible bool) {
+		if possible && cause != causes[0] {
+			causes = append(causes, cause)
+		}
+	}
+	if d.cause != "retried" && !sameOffset { // it was stored twice
+		causes[0] = map[bool]string{true: "copies", false: "duplicated"}[d.resent != never && r.isKnown(d.generator, d.resent)]
+	}
+	rewinds := where(r.rewinds, func(w *rewind) bool { return w.group == d.subscriber && w.at < d.at })
+	wasInProgress := some(rewinds, func(w *rewind) bool {
+		return some(earlier, func(o receipt) bool { return o.handed-ms < w.at && w.at < o.at })
+	})
+	also("retried", count(all, func(o receipt) bool { return o.failed }) > count(all, func(o receipt) bool { return o.cause == "retried" }))
+	also("replayed", sameOffset && d.cause != "retried" && rewinds != nil)
+	also("redelivered", wasInProgress || (sameOffset && d.cause == "duplicated" || d.attempt > 0 && d.cause == "") && r.wasDisturbed(d.consumers, d.at))
+	return causes
+}
+
+func (r *reference) checkRepeats(n node, repeats []receipt) {
+	certain, possible, total := map[string]int{}, map[string]int{}, 0
+	for _, d := range repeats {
+		causes := r.causes(d)
+		certain[causes[0]] += oneIf(len(causes) == 1)
+		for _, cause := range causes {
+			possible[cause]++
+		}
+	}
+	for _, cause := range []string{"duplicated", "retried", "replayed", "redelivered", "copies"} {
+		total += n.within(cause, certain[cause], possible[cause])
+	}
+	n.require("duplicated", total == len(repeats), fmt.Sprint(len(repeats), " repeats of all causes together, not ", total))
+}
+
+// checkViolations checks that each example names a message to which that really happened.
+func (r *reference) checkViolations(ledger node) {
+	examples := map[string]int{}
+	for _, v := range ledger.list("violations") {
+		kind := v.text("kind")
+		examples[kind]++
+		group, _, _ := strings.Cut(strings.NewReplacer("#", "/", " ", "/", "[", "/").Replace(v.text("group")), "/")
+		named := where(r.messages, v.names)
+		deliveries := where(r.receipts, func(d receipt) bool { return slices.Contains(named, d.message) && d.consumers.name == group })
+		holds := len(named) == 1 && r.wasSeenAt(v, named[0])
+		switch kind {
+		case "foreign", "skippedOffsets", "notReplayed", "backwardSteps": // these name an offset
+			holds = holds || named == nil && (kind == "skippedOffsets") != some(r.receipts, func(d receipt) bool {
+				return d.consumers.name == group && v.locates(d.place) && d.attempt == 0 && (kind != "skippedOffsets" || !d.consumers.broadcast)
+			}) || kind == "foreign" && v.flag("retry")
+		case "lost":
+			holds = holds && (deliveries == nil || some(deliveries, func(d receipt) bool { return d.failed || d.consumers.broadcast }))
+		case "duplicated":
+			holds = holds && len(deliveries) > 1
+		case "corrupt":
+			holds = holds && some(deliveries, func(d receipt) bool { return d.corrupt })
+		case "early":
+			holds = holds && some(deliveries, func(d receipt) bool { return d.at < d.due })
+		case "visible":
+			holds = holds && named[0].rollsBack && deliveries != nil
+		case "disappeared":
+			holds = holds && named[0].copies == 0
+		}
+		v.requireExample(holds, "kind", "group", "retry")
+		if e := v.child("earlier"); e.exists() {
+			e.requireExample(e.count("producer") < 0 || some(r.messages, func(m *message) bool { return e.names(m) && r.wasSeenAt(e, m) }))
+		}
+	}
+	for _, kind := range []string{"lost", "corrupt", "early", "outOfOrder", "disappeared", "offsetConflicts"} {
+		ledger.require("violations", examples[kind] == min(100, ledger.count(kind)), "an example for each of "+kind)
+	}
+}
+
+func (n node) requireExample(holds bool, others ...string) {
+	for i, name := range append([]string{"sequence", "producer", "broker", "queue", "offset", "topicIndex"}, others...) {
+		n.require(name, holds || i > 0, []any{"a true example, not", n.values})
+	}
+}
+
+func (n node) names(m *message) bool {
+	return m.sequence == n.count("sequence") && m.producer == n.count("producer")
+}
+
+func (n node) locates(p place) bool {
+	_, index, _ := strings.Cut(p.topic, "-")
+	return p.offset == n.count("offset") && p.broker == n.text("broker") && p.queue == n.count("queue") &&
+		(index == "" || n.flag("retry") || index == fmt.Sprint(n.values["topicIndex"]))
+}
+
+// wasSeenAt reports whether m was acknowledged or received at the place that an example gives, if it gives one.
+func (r *reference) wasSeenAt(n node, m *message) bool {
+	return n.count("offset") < 0 || m.ackedAt != nil && n.locates(*m.ackedAt) ||
+		some(r.receipts, func(d receipt) bool { return d.message == m && n.locates(d.place) })
+}

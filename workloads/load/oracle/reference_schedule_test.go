@@ -1,0 +1,124 @@
+package oracle
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"sort"
+	"time"
+)
+
+// pacerSlack is how long a pacer may sleep beyond an arrival, to send several messages at once.
+const pacerSlack = 100 * us
+
+// awake returns when a pacer could send a message that was due at a time.
+func (r *reference) awake(at time.Duration) time.Duration {
+	if r.stall.has(at) {
+		return r.stall.to
+	}
+	return at
+}
+
+// expected returns the number of messages until a time of the phase: the area under the curve.
+func (a arrivals) expected(until time.Duration) (area float64) {
+	for i := 1; i < len(a.curve); i++ {
+		p, q := a.curve[i-1], a.curve[i]
+		if x := min(until.Seconds(), q.seconds) - p.seconds; x > 0 {
+			area += x * (p.rate + (q.rate-p.rate)*x/(q.seconds-p.seconds)/2)
+		}
+	}
+	return area
+}
+
+// checkSchedule compares the intended times with the workload, because a latency is only as right as the time from
+// which it counts. An arrival that the target never saw has been dropped.
+func (r *reference) checkSchedule() {
+	for _, g := range r.producers {
+		offset := 0.0 // of the first send within the even spacing, in messages; it is the engine's choice
+		for i, p := range r.phases {
+			n, a, from, batch := r.run.element("phases", p.name), p.arrivals[g.name], r.planned[i].from, float64(g.batch)
+			own := where(r.messages, func(m *message) bool { return m.group == g && r.phaseOf(m) == i })
+			sends := where(own, func(m *message) bool { return m.leadsBatch })
+			slices.SortFunc(sends, func(a, b *message) int { return int(a.intended - b.intended) })
+			switch mean := a.expected(p.duration) / batch; {
+			case a.closed:
+				n.require("schedule", p.messages == 0 || len(own) <= p.messages, "no more than its messages")
+				n.require("schedule", g.kind == "ordered" || !some(own, func(m *message) bool { return m.intended != m.called }), "times of calls")
+			case p.messages > 0 && a.yaml != "":
+				n.require("schedule", r.cutShort || len(own) == p.messages, "exactly its messages")
+			case !g.predictable:
+				n.require("schedule", r.cutShort || math.Abs(float64(len(sends))-mean) <= 6*math.Sqrt(mean)+3, fmt.Sprint("about ", mean, " sends"))
+			default:
+				times := a.trace
+				if len(sends) > 0 && a.curve != nil {
+					offset = math.Mod(a.expected(sends[0].intended-from)+1e-5, batch) - 1e-5
+				}
+				for ; a.curve != nil && offset < a.expected(p.duration)-1e-5; offset += batch {
+					times = append(times, time.Duration(sort.Search(int(p.duration), func(t int) bool { return a.expected(time.Duration(t)) >= offset })))
+				}
+				offset -= a.expected(p.duration)
+				r.matchArrivals(n, g, from, times, sends)
+			}
+		}
+	}
+}
+
+func (r *reference) matchArrivals(n node, g *producerGroup, from time.Duration, times []time.Duration, sends []*message) {
+	for _, at := range times {
+		if at += from; len(sends) > 0 && (sends[0].intended-at).Abs() <= us {
+			sends = sends[1:]
+		} else if ready := r.awake(at); ready < min(r.stop, r.lastReport) {
+			inFlight := count(r.messages, func(m *message) bool { return m.group == g && m.leadsBatch && m.intended < at && m.done >= ready })
+			n.require("schedule", inFlight >= g.maxInFlight, fmt.Sprint("a send of ", g.name, " at ", at-r.start))
+			m := &message{group: g, generator: -1, intended: at, called: ready, done: ready, outcome: "dropped"}
+			r.dropped = append(r.dropped, slices.Repeat([]*message{m}, g.batch)...)
+		}
+	}
+	if len(sends) > 0 {
+		n.require("schedule", false, fmt.Sprint("no send of ", g.name, " at ", sends[0].intended-r.start))
+	}
+}
+
+// lateness returns how late the scheduled messages were. The wait for an earlier message of a key is not lateness.
+func (r *reference) lateness(keep func(*message) bool) (all distribution) {
+	all.slack = pacerSlack
+	for _, m := range where(slices.Concat(r.sent, r.dropped), keep) {
+		switch i := r.phaseOf(m); {
+		case i < 0 || r.phases[i].arrivals[m.group.name].closed:
+		case m.group.kind == "ordered":
+			all.times = append(all.times, r.awake(m.intended)-m.intended)
+		default:
+			all.times = append(all.times, m.called-m.intended)
+		}
+	}
+	return all
+}
+
+func (r *reference) checkGenerators() {
+	all := r.run.child("generator")
+	r.lateness(func(*message) bool { return true }).check(all.child("lateness"))
+	all.equal("dropped", len(r.dropped))
+	dropped := 0
+	for i, ahead := range r.fleet.clocks {
+		n := r.run.element("generators", i)
+		n.equal("clockOffsetMicros", int(ahead/us))
+		n.equal("clockUncertaintyMicros", 0)
+		if r.died != never && i == r.fleet.victim {
+			n.equal("clockDriftMicros", nil)
+			n.equal("usage", nil)
+			continue
+		}
+		n.require("clockDriftMicros", n.values["clockDriftMicros"] == 0.0, 0)
+		usage, own := n.child("usage"), r.lateness(func(m *message) bool { return m.generator == i })
+		drops := usage.within("dropped", 0, len(r.dropped))
+		if dropped += drops; drops == 0 {
+			own.check(usage.child("lateness"))
+			continue
+		}
+		for name := range usage.child("lateness").values { // the log does not tell which generator dropped an arrival
+			usage.child("lateness").require(name, true, nil)
+		}
+		usage.child("lateness").equal("count", len(own.times)+drops)
+	}
+	all.require("dropped", len(r.fleet.clocks) == 0 || dropped == len(r.dropped), "the sum over the generators")
+}
