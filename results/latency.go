@@ -3,6 +3,7 @@ package results
 import (
 	"cmp"
 	"math"
+	"math/bits"
 	"regexp"
 	"slices"
 	"strconv"
@@ -86,26 +87,52 @@ func LatencyOf(h *hdrhistogram.Histogram) Latency { return LatencyOfDue(h, 0) }
 // ones rank slower than all in h, and a percentile that falls among them is nil. The percentiles among others
 // are computed in addition to the usual ones.
 func LatencyOfDue(h *hdrhistogram.Histogram, failed int64, others ...string) Latency {
+	return LatencyOfBuckets(bucketsOf(h), failed, others...)
+}
+
+// Bucket is the number of samples in one bucket of NewHistogram, which Micros names by any of its values.
+type Bucket struct{ Micros, Count int64 }
+
+func (b Bucket) width() int64   { return 1 << max(0, bits.Len64(uint64(b.Micros))-bucketBits-1) }
+func (b Bucket) lowest() int64  { return b.Micros &^ (b.width() - 1) }
+func (b Bucket) highest() int64 { return b.Micros | (b.width() - 1) }
+
+// bucketsOf takes one pass over h, whereas each of the library's statistics takes its own.
+func bucketsOf(h *hdrhistogram.Histogram) (all []Bucket) {
+	if h != nil {
+		for micros, n := range Counts(h.Export().Counts).Buckets {
+			all = append(all, Bucket{micros, n})
+		}
+	}
+	return all
+}
+
+// LatencyOfBuckets is LatencyOfDue for the buckets that are not empty, in ascending order.
+func LatencyOfBuckets(all []Bucket, failed int64, others ...string) Latency {
 	l := Latency{Failed: failed}
-	if h != nil && h.TotalCount() > 0 {
-		l.Count, l.Min, l.Mean, l.Max = h.TotalCount(), h.Min(), h.Mean(), h.Max()
+	for _, b := range all {
+		l.Count, l.Mean = l.Count+b.Count, l.Mean+float64(b.Count)*float64(b.lowest()+b.width()/2)
+	}
+	if len(all) > 0 {
+		l.Min, l.Mean, l.Max = all[0].lowest(), l.Mean/float64(l.Count), all[len(all)-1].highest()
 	}
 	for _, name := range append(sortedKeys(l.fields()), others...) {
-		l.compute(name, h)
+		l.compute(name, all)
 	}
 	return l
 }
 
-// compute sets a percentile from h, the histogram that l summarizes; it is nil if h is. Other names are ignored.
-func (l *Latency) compute(name string, h *hdrhistogram.Histogram) {
+// compute sets a percentile from the buckets that l summarizes; it is nil without them. Other names are ignored.
+func (l *Latency) compute(name string, all []Bucket) {
 	q, ok := Percentile(name)
 	if !ok {
 		return
 	}
 	var us *int64
-	if l.hasValue(q) && h != nil {
-		rank, _ := l.rank(q)
-		us = new(valueAtRank(h, rank))
+	for rank, enough := l.rank(q); enough && us == nil && len(all) > 0; all = all[1:] {
+		if rank -= all[0].Count; rank <= 0 {
+			us = new(all[0].highest())
+		}
 	}
 	if field := l.fields()[name]; field != nil {
 		*field = us
@@ -147,7 +174,7 @@ func (r *Record) AddPercentiles(names ...string) {
 				if h != nil && h.TotalCount() != l.Count { // a damaged log, or one of intervals
 					h = nil
 				}
-				l.compute(name, h)
+				l.compute(name, bucketsOf(h))
 			}
 		}
 	}

@@ -232,8 +232,10 @@ func (p OpPoint) Significant() OpPoint {
 }
 
 // WithLatency returns p with the statistics of h, which may be nil. Those with too few samples are 0.
-func (p OpPoint) WithLatency(h *hdrhistogram.Histogram) OpPoint {
-	l := LatencyOf(h)
+func (p OpPoint) WithLatency(h *hdrhistogram.Histogram) OpPoint { return p.WithSummary(LatencyOf(h)) }
+
+// WithSummary is WithLatency for a histogram that has been summarized.
+func (p OpPoint) WithSummary(l Latency) OpPoint {
 	value := func(us *int64) int64 { return *cmp.Or(us, new(int64)) }
 	p.P50, p.P95, p.P99, p.P999, p.Max = value(l.P50), value(l.P95), value(l.P99), value(l.P999), l.Max
 	p.Mean = int64(math.Round(l.Mean))

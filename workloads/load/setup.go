@@ -149,6 +149,7 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 	}
 	cfg := accounting.Config{
 		Layout: co.layout, Timeline: co.clock.Timeline, Protocol: co.protocol, Errors: &co.collector.errors,
+		OmitLogs:         co.cfg.Out == nil && co.cfg.Progress == nil,
 		ClockUncertainty: co.generators.clockUncertainty(),
 	}
 	cfg.EarlyTolerance = co.targetClock.tolerance + cfg.ClockUncertainty

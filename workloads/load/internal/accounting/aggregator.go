@@ -34,6 +34,8 @@ type Config struct {
 	Errors   *recorder.Errors // gets the errors of all generators
 	// Hosts names the generators of a distributed run. Without it, results do not list the generators.
 	Hosts []string
+	// OmitLogs leaves the histograms out of snapshots, for a run in which nobody reads them.
+	OmitLogs bool
 	// EarlyTolerance and ClockUncertainty are those of ledger.Config.
 	EarlyTolerance, ClockUncertainty time.Duration
 }

@@ -29,10 +29,12 @@ type interval struct {
 func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge.Interval) {
 	logs, iv := results.Histograms{}, &a.interval
 	for broker, m := range a.brokers {
-		maps.Copy(logs, exportLogs(&m.interval, broker))
+		if !a.cfg.OmitLogs {
+			maps.Copy(logs, exportLogs(&m.interval, broker))
+		}
 	}
 	ended := judge.Interval{From: iv.from, To: max(a.now, iv.from+time.Millisecond), Sends: iv.sends}
-	s := a.snapshot(a.point(sampled, logs, ended.To), logs, ended.To)
+	s := a.snapshot(a.point(sampled, ended.To), logs, ended.To)
 	if slices.ContainsFunc(a.plan.Thresholds, func(t workloads.Threshold) bool { return t.Def().Scope == results.OfRun }) {
 		iv.earlier.AddPoint(s.Point)
 	}
@@ -70,7 +72,7 @@ func (m *tallies) counts() map[string]results.OpPoint {
 	}
 }
 
-func (a *Aggregator) point(p results.Point, logs results.Histograms, end time.Duration) results.Point {
+func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
 	all, from, planned := &a.talliesOf("").interval, a.interval.from, a.interval.planned
 	p.EndMillis, p.SpanMillis, p.Ops = end.Milliseconds(), (end - from).Milliseconds(), map[string]results.OpPoint{}
 	p.Phase, p.LateMicros = a.timeline.Phases[a.timeline.PhaseAt((from+end)/2)].Name, all.Hist[recorder.Lateness].Max()
@@ -86,7 +88,7 @@ func (a *Aggregator) point(p results.Point, logs results.Histograms, end time.Du
 				op.Planned = op.Count + op.Errors
 			}
 			if m.ops[name] = m.ops[name] || op != (results.OpPoint{}); m.ops[name] {
-				p.SetOp(broker, name, op.WithLatency(logs[results.BrokerLog(name, broker)]))
+				p.SetOp(broker, name, op.WithSummary(m.interval.Log(name).Latency(0)))
 			}
 		}
 	}

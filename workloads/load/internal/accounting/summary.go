@@ -31,7 +31,7 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 			run.Phases, evidence.Backlogs = append(run.Phases, a.phaseResult(i, total)), append(evidence.Backlogs, a.backlogs.phases[i].behind)
 		}
 	}
-	run.Generator.Lateness, run.Generator.Dropped = results.LatencyOf(all.Hist[recorder.Lateness].Export()), all.Outcomes[driver.Dropped]
+	run.Generator.Lateness, run.Generator.Dropped = all.Hist[recorder.Lateness].Latency(0), all.Outcomes[driver.Dropped]
 	a.sumGenerators(run, evidence)
 	return &judge.Case{Plan: a.plan, Run: run, Points: a.interval.earlier.Points, Samples: a.samples}, evidence
 }
@@ -119,9 +119,9 @@ func (a *Aggregator) sendOperation(group string, planned int64, t *recorder.Tall
 	return results.Operation{
 		Name: results.OpSend, Group: group, Planned: planned, Count: t.Outcomes[driver.Acked], Errors: t.ErrorsByName(a.cfg.Protocol),
 		Completed: t.Completed.Acked, CompletedBytes: t.Completed.Bytes, Bytes: t.AckedBytes, Sends: t.Sends,
-		Latency:      results.LatencyOfDue(t.Hist[recorder.SendLatency].Export(), failed),
-		ServiceTime:  results.LatencyOfDue(t.Hist[recorder.SendService].Export(), failed),
-		ErrorLatency: results.LatencyOf(t.Hist[recorder.SendError].Export()),
+		Latency:      t.Hist[recorder.SendLatency].Latency(failed),
+		ServiceTime:  t.Hist[recorder.SendService].Latency(failed),
+		ErrorLatency: t.Hist[recorder.SendError].Latency(0),
 		NegativeTime: t.Negative[recorder.SendLatency] + t.Negative[recorder.SendService] + t.Negative[recorder.SendError],
 	}
 }
@@ -131,8 +131,8 @@ func (a *Aggregator) replyOperation(group string, planned int64, t *recorder.Tal
 	return results.Operation{
 		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.ErrorsByName(a.cfg.Protocol),
 		Completed:    t.Completed.Acked,
-		Latency:      results.LatencyOfDue(t.Hist[recorder.ReplyLatency].Export(), failed),
-		ServiceTime:  results.LatencyOfDue(t.Hist[recorder.ReplyService].Export(), failed),
+		Latency:      t.Hist[recorder.ReplyLatency].Latency(failed),
+		ServiceTime:  t.Hist[recorder.ReplyService].Latency(failed),
 		NegativeTime: t.Negative[recorder.ReplyLatency] + t.Negative[recorder.ReplyService],
 	}
 }
@@ -155,12 +155,12 @@ func deliveryOperations(group string, expected int64, t *recorder.Tally) []resul
 	receive := results.Operation{
 		Name: results.OpReceive, Group: group, Planned: expected, Count: t.Received, Errors: map[string]int64{},
 		Completed: t.Completed.Received, CompletedBytes: t.Completed.ReceivedBytes, Bytes: t.ReceivedBytes,
-		Latency:      results.LatencyOf(t.Hist[recorder.ReceiveLatency].Export()),
+		Latency:      t.Hist[recorder.ReceiveLatency].Latency(0),
 		NegativeTime: t.Negative[recorder.ReceiveLatency],
 	}
 	for priority, h := range t.Hist[recorder.PriorityLatency:] {
 		if h.Count() > 0 {
-			receive.Priorities = append(receive.Priorities, results.Priority{Priority: priority, Latency: results.LatencyOf(h.Export())})
+			receive.Priorities = append(receive.Priorities, results.Priority{Priority: priority, Latency: h.Latency(0)})
 		}
 	}
 	n, early := t.Hist[recorder.DeliveryError].Count(), t.Negative[recorder.DeliveryError]
@@ -169,7 +169,7 @@ func deliveryOperations(group string, expected int64, t *recorder.Tally) []resul
 	}
 	return []results.Operation{receive, {
 		Name: results.OpDelivery, Group: group, Planned: t.Delayed, Count: n + early, Errors: map[string]int64{},
-		Completed: t.Completed.Delayed, Latency: results.LatencyOf(t.Hist[recorder.DeliveryError].Export()),
+		Completed: t.Completed.Delayed, Latency: t.Hist[recorder.DeliveryError].Latency(0),
 	}}
 }
 

@@ -105,7 +105,7 @@ func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
 }
 
 func (r *reporter) final() *observation.Final {
-	latenessOf := func(t *recorder.Tally) results.Latency { return results.LatencyOf(t.Hist[recorder.Lateness].Export()) }
+	latenessOf := func(t *recorder.Tally) results.Latency { return t.Hist[recorder.Lateness].Latency(0) }
 	f := &observation.Final{Usage: r.usage.Generator(), CPUs: r.cpus, Lateness: latenessOf(&r.measured), ClockStep: r.steps.Largest}
 	f.Usage.Lateness, f.Usage.Dropped = latenessOf(&r.lateness), r.lateness.Outcomes[driver.Dropped]
 	if r.clock.IsReal() { // the machine cannot disturb a run in virtual time

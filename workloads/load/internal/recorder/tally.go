@@ -282,17 +282,28 @@ func (h *Histogram) Export() *hdrhistogram.Histogram {
 		return nil
 	}
 	out := results.NewHistogram()
-	for i, p := range h.pages {
-		if p == nil {
-			continue
-		}
-		for k, n := range p {
-			if n > 0 {
-				_ = out.RecordValues(valueOf(i, int64(k)), n) // cannot fail: within the range
+	for _, b := range h.buckets() {
+		_ = out.RecordValues(b.Micros, b.Count) // cannot fail: within the range
+	}
+	return out
+}
+
+// Latency summarizes the times together with a number of failures; see results.LatencyOfDue.
+func (h *Histogram) Latency(failed int64) results.Latency {
+	return results.LatencyOfBuckets(h.buckets(), failed)
+}
+
+func (h *Histogram) buckets() (all []results.Bucket) {
+	for i := 0; h.Count() > 0 && i < numPages; i++ {
+		if p := h.pages[i]; p != nil {
+			for k, n := range p {
+				if n > 0 {
+					all = append(all, results.Bucket{Micros: valueOf(i, int64(k)), Count: n})
+				}
 			}
 		}
 	}
-	return out
+	return all
 }
 
 // valueOf returns the lower bound of a bucket.
@@ -304,9 +315,4 @@ func valueOf(page int, slot int64) int64 {
 }
 
 // Max returns the longest time, or 0.
-func (h *Histogram) Max() int64 {
-	if h.Count() == 0 {
-		return 0
-	}
-	return h.Export().Max()
-}
+func (h *Histogram) Max() int64 { return h.Latency(0).Max }
