@@ -104,6 +104,8 @@ func (c *collector) round(request observation.Request) time.Duration {
 	if c.clock.HasStart() {
 		request.At = c.clock.Elapsed()
 	}
+	// If a generator dies, its tallies must reach as far as its journal and as the length of the phase.
+	request.Tallies = request.Tallies || c.generators.isRemote()
 	for stale := true; stale; {
 		var round []*observation.Report
 		round, stale = c.generators.pull(request, func(g *link, err error) { c.abandon(g, request.At, err) })
