@@ -125,6 +125,7 @@ func (l *Ledger) giveUpResults(a *account) {
 	for k := range a.subs {
 		v := &a.subs[k]
 		for seq, d := range v.early {
+			a.unknownReceived += boolToInt(l.abandoned && seq < a.next && a.stored.Add(seq))
 			l.notifyExpected(v, &d)
 			v.early[seq] = d
 		}
