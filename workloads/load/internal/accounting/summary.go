@@ -183,6 +183,7 @@ func (a *Aggregator) brokerOperations(i int, of []results.Operation) (out []resu
 				requests.Add(&tallies[g])
 			}
 		}
+		total.Expected, total.Delayed = 0, 0 // it is not known which broker owes a delivery
 		for _, o := range append(deliveryOperations("", 0, total),
 			a.sendOperation("", total.Ended(), total, total.Errors()-requests.Errors()),
 			a.replyOperation("", requests.Ended(), requests),
