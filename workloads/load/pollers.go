@@ -104,7 +104,8 @@ func (r *replicaPoller) poll(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 	slaves, _ := r.reader.Slaves(ctx)
-	measured := r.clock.IsMeasured(r.clock.Elapsed())
+	now := r.clock.Elapsed()
+	measured := now >= 0 && !r.clock.IsStopped() && r.clock.IsMeasured(now)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for broker, s := range slaves {
