@@ -77,9 +77,8 @@ func (co *coordinator) startEvent(at time.Duration, ev results.Event, do func() 
 // runEvent runs do and records its result.
 func (co *coordinator) runEvent(at time.Duration, ev results.Event, do func() (i18n.Message, error)) {
 	ev.AtMillis = at.Milliseconds()
-	begin := co.clock.Now()
 	text, err := do()
-	ev.TookMillis = co.clock.Now().Sub(begin).Milliseconds()
+	ev.TookMillis = max(0, co.clock.Elapsed()-at).Milliseconds() // a fault is prepared before it is due
 	if err != nil {
 		ev.Failed, text = true, i18n.MessageOf(err)
 	}
