@@ -25,7 +25,13 @@ type eventLog struct {
 }
 
 // runEvents starts each event at its time, in its own goroutine, so that a slow event does not delay the next.
+// Faults are started faultLead early, and so have a sequence of their own.
 func (co *coordinator) runEvents(ctx context.Context) {
+	co.events.running.Go(func() { co.runSequence(ctx, true, faultLead) })
+	co.runSequence(ctx, false, 0)
+}
+
+func (co *coordinator) runSequence(ctx context.Context, ofFaults bool, lead time.Duration) {
 	for i := range co.clock.Phases {
 		p := &co.clock.Phases[i]
 		if len(p.Events) > 0 && !co.clock.AwaitLayout(i) {
@@ -33,9 +39,8 @@ func (co *coordinator) runEvents(ctx context.Context) {
 		}
 		for k := range p.Events {
 			ev, at := &p.Events[k], co.clock.From(i)+p.Events[k].At
-			lead := time.Duration(0)
-			if ev.Fault != nil {
-				lead = faultLead
+			if (ev.Fault != nil) != ofFaults {
+				continue
 			}
 			co.clock.SleepUntil(at-lead, co.clock.PhaseEnded(i))
 			if co.clock.IsStopped() {
