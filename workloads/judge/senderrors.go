@@ -37,7 +37,7 @@ type Sends struct {
 }
 
 // sendErrors counts the sends that ended outside planned faults, for the default check on errors and for
-// limits.abortAfter. An interval that overlaps a fault or its recovery is left out as a whole.
+// limits.abortAfter. The interval in which the recovery from a fault ends is left out as a whole.
 type sendErrors struct {
 	faults       int           // in effect
 	excusedUntil time.Duration // end of the recovery from the faults that are over

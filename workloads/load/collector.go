@@ -233,7 +233,12 @@ func (c *collector) updateInterim() {
 
 // excuseSendErrors marks the beginning of a planned fault, and returns a function that marks its end.
 func (c *collector) excuseSendErrors(sendTimeout time.Duration) (end func()) {
-	c.view(func(*accounting.Aggregator) { c.judge.BeginFault() })
+	c.view(func(a *accounting.Aggregator) {
+		c.round(observation.Request{Tallies: true})
+		a.Collect(false, c.judge.AddWindow)
+		c.judge.AddInterval(a.TakeSends()) // the fault is no excuse for these
+		c.judge.BeginFault()
+	})
 	return func() { c.view(func(*accounting.Aggregator) { c.judge.EndFault(c.clock.Elapsed() + sendTimeout) }) }
 }
 

@@ -33,7 +33,7 @@ func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge
 			maps.Copy(logs, exportLogs(&m.interval, broker))
 		}
 	}
-	ended := judge.Interval{From: iv.from, To: max(a.now, iv.from+time.Millisecond), Sends: iv.sends}
+	ended := a.TakeSends()
 	s := a.snapshot(a.point(sampled, ended.To), logs, ended.To)
 	if slices.ContainsFunc(a.plan.Thresholds, func(t workloads.Threshold) bool { return t.Def().Scope == results.OfRun }) {
 		iv.earlier.AddPoint(s.Point)
@@ -42,9 +42,17 @@ func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge
 		m.interval.Reset()
 		m.failedRequests = 0
 	}
-	iv.from, iv.sends = ended.To, nil
+	iv.from = ended.To
 	clear(iv.planned)
 	return s, ended
+}
+
+// TakeSends returns the current interval so far, with the sends that were collected since the last call.
+func (a *Aggregator) TakeSends() judge.Interval {
+	iv := &a.interval
+	taken := judge.Interval{From: iv.from, To: max(a.now, iv.from+time.Millisecond), Sends: iv.sends}
+	iv.sends = nil
+	return taken
 }
 
 // exportLogs returns the histograms of a tally that have samples, by the names of their logs. Those of a broker are
