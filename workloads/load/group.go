@@ -32,6 +32,7 @@ type consumerGroup struct {
 	spec    *workloads.Consumer
 	topics  *layout.TopicSet
 	sharing groupSharing
+	replay  *replay // that is being followed, or nil; the collector's lock guards it
 
 	changing lock // serializes membership changes and rewinds
 	want     int  // members that it should have

@@ -24,8 +24,8 @@ func (co *coordinator) rewind(ctx context.Context, at time.Duration, r *workload
 		}
 		co.collector.awaitJournals()
 		to, place := co.rewindTarget(r, at)
-		begin := co.clock.Timestamp()
-		set, err := co.resetGroup(ctx, g, to, before)
+		own := &replay{ev.Rewind, co.clock.Timestamp()}
+		set, err := co.resetGroup(ctx, g, own, to, before)
 		if err != nil {
 			return i18n.Message{}, i18n.CodedErrorf("rewind.failed", "resetting the group to %s: %w", place, err)
 		}
@@ -40,8 +40,7 @@ func (co *coordinator) rewind(ctx context.Context, at time.Duration, r *workload
 				ev.Rewind.Exact++
 			}
 		}
-		ev.Rewind.Expected, _ = co.collector.ledger.ReplayProgress(g.index)
-		co.awaitReplay(g, ev.Rewind, begin)
+		co.awaitReplay(g, own)
 		return setTo(place, len(set)), nil
 	})
 }
@@ -55,14 +54,21 @@ func setTo(place i18n.Message, queues int) i18n.Message {
 
 // resetGroup resets the group's offsets at the brokers. Membership must not change meanwhile, because a leaving
 // member would commit its old offset.
-func (co *coordinator) resetGroup(ctx context.Context, g *consumerGroup, to driver.Place,
+func (co *coordinator) resetGroup(ctx context.Context, g *consumerGroup, own *replay, to driver.Place,
 	before map[driver.Queue]driver.Position,
 ) (map[driver.Queue]int64, error) {
 	g.changing.Lock()
 	defer g.changing.Unlock()
-	co.collector.record(func(a *accounting.Aggregator) { a.BeginRewind(g.index) })
+	co.collector.record(func(a *accounting.Aggregator) {
+		if g.replay != nil {
+			a.UpdateRewind(g.index, g.replay.began, g.replay.Rewind)
+		}
+		g.replay = own
+		a.BeginRewind(g.index)
+	})
 	set, err := co.resetOffsets(ctx, g.spec, to, g.size() > 0)
 	co.collector.record(func(a *accounting.Aggregator) { a.Ledger.EndRewind(g.index, set, before) })
+	own.Expected, _ = co.collector.ledger.ReplayProgress(g.index)
 	return set, err
 }
 
@@ -104,14 +110,27 @@ func (co *coordinator) isExactRewind(ctx context.Context, topic string, q driver
 
 const replayTimeout = 60 * time.Second // counts only while the group has members
 
-// awaitReplay waits until the rewound messages have been replayed, and records when the first one arrived.
-func (co *coordinator) awaitReplay(g *consumerGroup, r *results.Rewind, begin time.Time) {
-	for timeout, open := replayTimeout, true; ; open = clock.Sleep(shortRound, co.clientsClosed) {
-		co.collector.view(func(a *accounting.Aggregator) { a.UpdateRewind(g.index, begin, r) })
+// replay is the progress of a rewind.
+type replay struct {
+	*results.Rewind
+	began time.Time
+}
+
+// awaitReplay follows a rewind until its messages have been replayed, or until the next rewind takes its place.
+func (co *coordinator) awaitReplay(g *consumerGroup, r *replay) {
+	for timeout, open, over := replayTimeout, true, false; ; open = clock.Sleep(shortRound, co.clientsClosed) {
 		if g.size() > 0 {
 			timeout -= shortRound
 		}
-		if r.Replayed >= r.Expected || timeout <= 0 || !open {
+		co.collector.view(func(a *accounting.Aggregator) {
+			if g.replay == r {
+				if a.UpdateRewind(g.index, r.began, r.Rewind); r.Replayed >= r.Expected || timeout <= 0 || !open {
+					g.replay = nil
+				}
+			}
+			over = g.replay != r
+		})
+		if over {
 			return
 		}
 	}
