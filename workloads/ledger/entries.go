@@ -57,9 +57,11 @@ func (e *Entries) recycle() {
 type sendEntry struct {
 	sequence        int64
 	at              location // of the first message, if it was acknowledged; the others follow it
+	dueStep         int64    // see heldBack; 0 unless the broker holds the acknowledged message back
 	producer, count int32
 	subscriber      int32 // only for kindFiltered
 	kind            sendKind
+	delayed         bool
 }
 
 type sendKind uint8
@@ -77,12 +79,17 @@ const (
 // maxEntryCount bounds sendEntry.count, and so the work that a damaged entry can cause.
 const maxEntryCount = 1 << 20
 
+// resembles reports whether two entries agree in the fields that rarely change.
+func (e *sendEntry) resembles(o *sendEntry) bool {
+	return e.kind == o.kind && e.subscriber == o.subscriber && e.dueStep == o.dueStep && e.delayed == o.delayed
+}
+
 // appendMerged appends e, or extends the last entry if e continues it.
 func appendMerged(all []sendEntry, e *sendEntry) []sendEntry {
 	if n := len(all); n > 0 && e.at == noLocation {
 		last := &all[n-1]
-		if last.sequence+int64(last.count) == e.sequence && last.producer == e.producer && last.kind == e.kind &&
-			last.subscriber == e.subscriber && last.at == noLocation && last.count+e.count <= maxEntryCount {
+		if last.sequence+int64(last.count) == e.sequence && last.producer == e.producer && e.resembles(last) &&
+			last.at == noLocation && last.count+e.count <= maxEntryCount {
 			last.count += e.count
 			return all
 		}
@@ -193,11 +200,13 @@ func (p *location) code(c coder, last *location) {
 }
 
 func (e *sendEntry) code(c coder, last *sendEntry) {
-	if codeProducer(c, &e.producer, last.producer, e.kind != last.kind || e.count != last.count || e.subscriber != last.subscriber) {
+	if codeProducer(c, &e.producer, last.producer, e.count != last.count || !e.resembles(last)) {
+		e.dueStep, e.delayed = c.relative(e.dueStep, last.dueStep), c.relative(boolToInt(e.delayed), 0) != 0
 		e.kind = sendKind(c.relative(int64(e.kind), 0))
 		e.count, e.subscriber = int32(c.relative(int64(e.count), 0)), int32(c.relative(int64(e.subscriber), 0))
 	} else {
 		e.kind, e.count, e.subscriber = last.kind, last.count, last.subscriber
+		e.dueStep, e.delayed = last.dueStep, last.delayed
 	}
 	if e.sequence = c.relative(e.sequence, last.sequence); e.kind == kindAcked {
 		e.at.code(c, &last.at)

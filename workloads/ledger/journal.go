@@ -117,14 +117,16 @@ func (j *Journal) RecordResend(m *driver.Message) {
 }
 
 // RecordResult records the result of sending a message or a batch. It returns how many deliveries are expected, one for
-// each group and for each member of a broadcast group, and calls Config.OnExpected for each of them.
-func (j *Journal) RecordResult(m *driver.Message, r *driver.Result) (expected int) {
+// each group and for each member of a broadcast group, and calls Config.OnExpected for each of them. heldUntil is until
+// when the broker is meant to hold the message back, in Unix milliseconds, or 0.
+func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil int64) (expected int) {
 	e := newSendEntry(kindFailed, m)
 	switch {
 	case r.Outcome == driver.Acked && m.RollsBack():
 		e.kind = kindRolledBack
 	case r.Outcome == driver.Acked:
 		e.kind, e.at = kindAcked, location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue}
+		e.dueStep, e.delayed = heldUntil/dueStepMillis, m.IsDelayed()
 	case r.Outcome.Unknown():
 		e.kind = kindUnknown
 	}

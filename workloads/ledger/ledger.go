@@ -150,7 +150,7 @@ func newSubscribers(groups []Group) (all []*subscriber, byGroup [][]int) {
 		for m := range max(1, g.Members) {
 			v := &subscriber{
 				groupName: g.Name, topic: g.Topic, member: -1, filterUnknown: g.SQL != "" && g.Match == nil,
-				index: len(all), group: i, match: g.Match, invisibleTime: g.InvisibleTime,
+				index: len(all), group: i, match: g.Match, invisibleTime: g.InvisibleTime, heldBack: heldBack{byStep: map[int64]int64{}},
 			}
 			if g.Members > 0 {
 				v.member = int64(m)
@@ -182,7 +182,7 @@ func (l *Ledger) addAccount(p *Producer) {
 		a.subIndex = append(a.subIndex, len(a.subs))
 		a.subs = append(a.subs, subscription{
 			subscriberIndex: int64(i), account: a, subscriber: v, filterUnknown: v.filterUnknown, highest: -1,
-			early: map[int64]earlyDelivery{},
+			early: map[int64]earlyDelivery{}, undecided: map[int64]int64{},
 		})
 		a.filtered = a.filtered || v.hasFilter()
 		if perKey := v.messagesPerKey(p); l.config.Ordered && !p.Unordered && perKey != 1 {

@@ -100,6 +100,9 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 		if v.outstanding--; v.subscriber.hasSkipped {
 			v.excused.Remove(seq)
 		}
+		if d.Delayed || len(v.undecided) > 0 {
+			v.release(e)
+		}
 	}
 	if d.Delayed && d.Latency < -w.config.EarlyTolerance {
 		a.early++

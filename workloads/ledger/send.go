@@ -19,7 +19,7 @@ func (l *Ledger) applySendEntry(a *account, e *sendEntry) {
 	for seq := e.sequence; seq < e.sequence+int64(e.count); seq++ {
 		switch e.kind {
 		case kindAcked:
-			l.recordAck(a, seq, at)
+			l.recordAck(a, e, seq, at)
 			at.Offset += boolToInt(at.Offset >= 0)
 		case kindResent:
 			a.resends++
@@ -54,7 +54,7 @@ func (v *subscription) filterOut(seq int64) {
 
 func (v *subscription) isMissing(seq int64) bool { return seq > v.highest || !v.seen.Has(seq) }
 
-func (l *Ledger) recordAck(a *account, seq int64, at location) {
+func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 	if !a.acked.Add(seq) {
 		return
 	}
@@ -74,7 +74,9 @@ func (l *Ledger) recordAck(a *account, seq int64, at location) {
 			l.compareOffsets(v, seq, at, d.at)
 			missing = missing || v.unverified.Has(seq)
 		} else if !v.filterUnknown {
-			v.outstanding++
+			if v.outstanding++; e.dueStep != 0 {
+				v.holdBack(seq, e)
+			}
 			if missing = true; v.subscriber.hasSkipped {
 				v.excuseIfSkipped(seq, at)
 			}

@@ -139,6 +139,8 @@ type subscriber struct {
 	invisibleTime time.Duration // see Group
 	reviveUntil   int64         // Unix nanoseconds until which messages popped before the last event may be revived
 
+	heldBack heldBack
+
 	hasSkipped     bool  // some rewind went forward
 	event          int64 // number of the last event
 	rebalanceUntil int64 // Unix nanoseconds until which queues may still be reassigned
@@ -211,6 +213,7 @@ type subscription struct {
 
 	outstanding int64                   // expected deliveries that have not arrived
 	early       map[int64]earlyDelivery // by sequence number
+	undecided   map[int64]int64         // the due steps of the outstanding half messages, by sequence number
 	excused     SequenceSet             // outstanding, but skipped by a rewind
 	unverified  SequenceSet             // counted as received, but the checks of a first delivery wait for the watermark
 

@@ -351,14 +351,6 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 	return out, st
 }
 
-// Outstanding returns one group's part of Pending.Deliveries. Its cost depends only on the number of producers.
-func (l *Ledger) Outstanding(group int) (n int64) {
-	l.callMu.Lock()
-	defer l.callMu.Unlock()
-	l.forEachSubscription(group, func(v *subscription) { n += v.outstanding - v.excused.Len() })
-	return n
-}
-
 // Interim returns the result of a run in progress, at the cost of a Save. A message counts as lost if its group is
 // well past it. Its delivery may still be on the way into the ledger, so a caller must confirm a loss with a later call.
 func (l *Ledger) Interim() (results.Ledger, error) {

@@ -67,10 +67,10 @@ type Aggregator struct {
 
 // generatorState has the latest values that a generator has reported.
 type generatorState struct {
-	notYetDue, lastDisconnect int64
-	usage                     *results.NodePoint
-	steal                     float64
-	final                     *observation.Final
+	lastDisconnect int64
+	usage          *results.NodePoint
+	steal          float64
+	final          *observation.Final
 }
 
 // tallies has the measurements of one broker, or of all together.
@@ -132,7 +132,7 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 }
 
 func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
-	g.notYetDue, g.lastDisconnect, g.final = r.NotYetDue, r.LastDisconnect, r.Final
+	g.lastDisconnect, g.final = r.LastDisconnect, r.Final
 	if r.Usage != nil {
 		g.usage, g.steal = r.Usage, r.Steal
 	}

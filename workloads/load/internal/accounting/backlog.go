@@ -7,7 +7,6 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/judge"
-	"rmqbench/workloads/ledger"
 )
 
 const (
@@ -111,7 +110,7 @@ func (a *Aggregator) sampleBacklog() {
 	l, pending := a.Ledger.Progress()
 	s := backlogSample{
 		phase: a.timeline.PhaseAt(a.now), at: a.now, acked: l.Acked, received: l.Received,
-		backlog: a.backlog(pending), sending: pending.Sends, consumingSince: math.MaxInt64,
+		backlog: a.backlog(), sending: pending.Sends, consumingSince: math.MaxInt64,
 	}
 	for i := range a.groups {
 		g := &a.groups[i]
@@ -119,15 +118,17 @@ func (a *Aggregator) sampleBacklog() {
 			s.consumingSince = min(s.consumingSince, a.PausedUntil(i))
 		}
 		// A group that keeps up has messages in transit too, which must not count as the backlog of another.
-		g.hadBacklog = a.Ledger.Outstanding(i)*2*int64(len(a.groups)) >= pending.Deliveries
+		due, _ := a.Ledger.Backlog(i, a.start.Add(a.now))
+		g.hadBacklog = due*2*int64(len(a.groups)) >= s.backlog
 	}
 	a.backlogs.observe(s)
 }
 
 // backlog returns the number of deliveries that are due and outstanding.
-func (a *Aggregator) backlog(pending ledger.Pending) int64 {
-	for _, g := range a.generators {
-		pending.Deliveries -= g.notYetDue
+func (a *Aggregator) backlog() (sum int64) {
+	for i := range a.groups {
+		due, _ := a.Ledger.Backlog(i, a.start.Add(a.now))
+		sum += due
 	}
-	return max(0, pending.Deliveries)
+	return sum
 }

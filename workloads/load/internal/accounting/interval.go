@@ -138,8 +138,8 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 			s.Outcomes[name] += n
 		}
 	})
-	counts, pending := a.Ledger.Counts()
-	s.Ledger, s.Point.Backlog = counts, a.backlog(pending)
+	s.Ledger, _ = a.Ledger.Counts()
+	s.Point.Backlog = a.backlog()
 	s.Ordered = layout.ChecksOrder(a.plan)
 	op := p.Ops[results.OpSend]
 	a.interval.total.Planned += op.Planned

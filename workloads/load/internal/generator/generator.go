@@ -119,7 +119,7 @@ func (g *Generator) Now(context.Context) (time.Time, error) { return g.clock.Now
 func (g *Generator) Prepare(ctx context.Context, p Preparation) error {
 	return g.unlessStopped(ctx, func(context.Context) error {
 		g.clock.SetOffset(-p.ClockAhead)
-		g.timerSkew, g.observer.notYetDue = p.TimerSkew, newNotYetDue(g.clock.Now())
+		g.timerSkew = p.TimerSkew
 		for i := range p.Groups {
 			g.groups = append(g.groups, newGroup(i, p, g.cfg.Layout, g.clock, g.observer))
 		}

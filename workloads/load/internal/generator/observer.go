@@ -3,7 +3,6 @@ package generator
 import (
 	"log/slog"
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,12 +16,11 @@ import (
 
 // observer is where clients record what they see, from any goroutine.
 type observer struct {
-	journal   *ledger.Journal
-	recorder  *recorder.Recorder
-	samples   *failover.Monitor
-	errors    *clientErrors
-	due       recorder.Grid[atomic.Int64] // messages that came due since the last report, by phase and producer group
-	notYetDue *notYetDue
+	journal  *ledger.Journal
+	recorder *recorder.Recorder
+	samples  *failover.Monitor
+	errors   *clientErrors
+	due      recorder.Grid[atomic.Int64] // messages that came due since the last report, by phase and producer group
 
 	lastDisconnect atomic.Int64 // see observation.Report, for both
 	declined       atomic.Pointer[observation.Declined]
@@ -79,39 +77,4 @@ func (c *clientErrors) count(key recorder.ErrorKey, text string, rejected int, n
 	if _, notable := recorder.ByRequest(k); notable && k.Since.Equal(k.Last) { // the start of a series
 		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
 	}
-}
-
-// dueTimeStep is the resolution of notYetDue.
-const dueTimeStep = 20 * time.Millisecond
-
-// notYetDue counts expected deliveries that are not due yet, and so are not part of the backlog.
-type notYetDue struct {
-	mu           sync.Mutex
-	due          map[int64]int64 // by steps since start
-	start        time.Time
-	elapsedSteps int64
-	sum          int64 // of due
-}
-
-func newNotYetDue(start time.Time) *notYetDue {
-	return &notYetDue{due: map[int64]int64{}, start: start}
-}
-
-func (k *notYetDue) add(due time.Time, n int) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if step := int64(due.Sub(k.start) / dueTimeStep); step >= k.elapsedSteps {
-		k.due[step] += int64(n)
-		k.sum += int64(n)
-	}
-}
-
-func (k *notYetDue) count(now time.Time) int64 {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for end := int64(now.Sub(k.start) / dueTimeStep); k.elapsedSteps < end; k.elapsedSteps++ {
-		k.sum -= k.due[k.elapsedSteps]
-		delete(k.due, k.elapsedSteps)
-	}
-	return k.sum
 }

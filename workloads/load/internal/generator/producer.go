@@ -68,9 +68,7 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	at := i.clock.Elapsed()
 	now, inLedger := i.clock.Start.Add(at), r
 	inLedger.Queue = i.topics.QueueID(int(m.TopicIndex), r.Queue)
-	if n := i.observer.journal.RecordResult(m, &inLedger); n > 0 {
-		i.trackNotYetDue(m, n, now)
-	}
+	i.observer.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
 	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
 	if r.Outcome != driver.Acked {
 		i.observer.errors.addSend(driver.OpSend, r, m.Messages(), now)
@@ -93,17 +91,18 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	i.pool.put(m)
 }
 
-// trackNotYetDue counts the n deliveries of a message that the broker holds back: a delayed message until it is
-// due, and an undecided half message until the broker must have checked it.
-func (i *producerInstance) trackNotYetDue(m *driver.Message, n int, now time.Time) {
+// heldUntil returns until when the broker is meant to hold a message back, in Unix milliseconds, or 0. It holds a delayed
+// message until it is due, and an undecided half message until it must have checked it.
+func (i *producerInstance) heldUntil(m *driver.Message, now time.Time) int64 {
 	switch due := payload.DueTime(m, i.layout.DelayLevels); {
 	case m.DelayLevel > 0:
-		i.observer.notYetDue.add(due, n)
+		return due.UnixMilli()
 	case !due.IsZero(): // by the target's clock
-		i.observer.notYetDue.add(due.Add(-i.timerSkew), n)
+		return due.Add(-i.timerSkew).UnixMilli()
 	case m.Transaction == driver.TxUnknown:
-		i.observer.notYetDue.add(now.Add(i.layout.TransactionCheckDelay(1)), n)
+		return now.Add(i.layout.TransactionCheckDelay(1)).UnixMilli()
 	}
+	return 0
 }
 
 // messagePool bounds the messages in flight. It is LIFO, so that a reused message is still in the CPU cache and

@@ -60,7 +60,7 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 	if !r.journalEnded {
 		out.Journal, r.journalEnded = o.journal.Take(r.clock.Timestamp().UnixNano(), closed), closed
 	}
-	out.Errors, out.NotYetDue = r.errors.Next(&o.errors.Errors), o.notYetDue.count(r.clock.Now())
+	out.Errors = r.errors.Next(&o.errors.Errors)
 	out.LastDisconnect, out.Declined = o.lastDisconnect.Load(), o.declined.Load()
 	if r.usage == nil {
 		return out

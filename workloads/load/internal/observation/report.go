@@ -24,8 +24,6 @@ type Request struct {
 type Report struct {
 	Journal *ledger.Entries       `json:"-"` // nil after the first report with Final
 	Errors  []recorder.ErrorCount `json:",omitempty"`
-	// NotYetDue is the number of expected deliveries that brokers are meant to hold back at the moment.
-	NotYetDue int64 `json:",omitempty"`
 	// LastDisconnect is when a connection was last missing or broken, in Unix nanoseconds.
 	LastDisconnect int64 `json:",omitempty"`
 	// Declined is set once a guarded group has received a message of somebody else.

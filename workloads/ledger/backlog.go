@@ -1,0 +1,70 @@
+package ledger
+
+import (
+	"sync"
+	"time"
+)
+
+// dueStepMillis is the resolution of due times. A step is a Unix time divided by it.
+const dueStepMillis = 20
+
+// heldBack counts the outstanding deliveries of a subscriber that are not due yet. Its size depends on the number of
+// steps, and not on that of the messages.
+type heldBack struct {
+	mu           sync.Mutex // orders the workers of an Import
+	byStep       map[int64]int64
+	current, sum int64 // byStep has only the steps from current on
+}
+
+func (h *heldBack) add(step, n int64) {
+	if step >= h.current {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.byStep[step] += n
+		h.sum += n
+	}
+}
+
+// countFrom forgets the steps before step, and returns the deliveries of the others.
+func (h *heldBack) countFrom(step int64) int64 {
+	if h.current == 0 {
+		h.current = step
+		for earlier := range h.byStep {
+			h.current = min(h.current, earlier)
+		}
+	}
+	for ; h.current < step; h.current++ {
+		h.sum -= h.byStep[h.current]
+		delete(h.byStep, h.current)
+	}
+	return h.sum
+}
+
+func (v *subscription) holdBack(seq int64, e *sendEntry) {
+	if v.subscriber.heldBack.add(e.dueStep, 1); !e.delayed { // its delivery will not say when it was due
+		v.undecided[seq] = e.dueStep
+	}
+}
+
+// release undoes holdBack for a message that has arrived, which may be before it was due.
+func (v *subscription) release(e *receipt) {
+	if step, ok := v.undecided[e.sequence]; ok {
+		delete(v.undecided, e.sequence)
+		v.subscriber.heldBack.add(step, -1)
+	} else if e.flags.has(isDelayed) {
+		due := time.UnixMicro(e.at/1000 - e.latencyMicros).Round(time.Millisecond)
+		v.subscriber.heldBack.add(due.UnixMilli()/dueStepMillis, -1)
+	}
+}
+
+// Backlog returns how many of a group's Pending.Deliveries are due at a time, which must not go back, and how many
+// messages the group has received. Its cost depends only on the number of producers.
+func (l *Ledger) Backlog(group int, now time.Time) (due, received int64) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	l.forEachSubscription(group, func(v *subscription) { due, received = due+v.outstanding-v.excused.Len(), received+v.received })
+	for _, i := range l.byGroup[group] {
+		due -= l.subscribers[i].heldBack.countFrom(now.UnixMilli() / dueStepMillis)
+	}
+	return max(0, due), received
+}
