@@ -236,7 +236,7 @@ func (r *Run) Operations(yield func(*Phase, *Operation) bool) {
 type CatchUp struct {
 	Backlog  int64   `json:"backlog"`  // acknowledged, due and not received, at the start of the phase
 	Millis   int64   `json:"millis"`   // until consumers had caught up; -1: not within the phase
-	Received int64   `json:"received"` // first deliveries meanwhile
+	Received int64   `json:"received"` // first deliveries meanwhile, to the groups that were behind
 	Rate     float64 `json:"rate"`     // of those, per second in which consumers with a backlog had members and were not paused
 }
 

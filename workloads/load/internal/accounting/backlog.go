@@ -23,6 +23,7 @@ type backlogSample struct {
 	phase            int
 	at               time.Duration
 	acked, received  int64 // since the start
+	keptUp           int64 // of received: by groups that had no backlog at the time
 	backlog, sending int64 // deliveries that are due, and sends without a result
 	// consumingSince is since when some group that had a backlog has been able to consume. It is at least `at` if none is.
 	consumingSince time.Duration
@@ -79,6 +80,7 @@ func (t *backlogTracker) observe(s backlogSample) {
 			p.catchUp.Millis = (end - t.first.at).Milliseconds()
 		}
 		t.consuming += max(0, end-max(previous.at, s.consumingSince))
+		received -= s.keptUp - t.first.keptUp
 		p.catchUp.Received, p.catchUp.Rate = received, results.PerSecond(received, t.consuming)
 	}
 	if s.phase != t.first.phase {
@@ -111,6 +113,7 @@ func (a *Aggregator) sampleBacklog() {
 	s := backlogSample{
 		phase: a.timeline.PhaseAt(a.now), at: a.now, acked: l.Acked, received: l.Received,
 		backlog: a.backlog(), sending: pending.Sends, consumingSince: math.MaxInt64,
+		keptUp: a.backlogs.recent[len(a.backlogs.recent)-1].keptUp,
 	}
 	for i := range a.groups {
 		g := &a.groups[i]
@@ -118,8 +121,11 @@ func (a *Aggregator) sampleBacklog() {
 			s.consumingSince = min(s.consumingSince, a.PausedUntil(i))
 		}
 		// A group that keeps up has messages in transit too, which must not count as the backlog of another.
-		due, _ := a.Ledger.Backlog(i, a.start.Add(a.now))
-		g.hadBacklog = due*2*int64(len(a.groups)) >= s.backlog
+		due, received := a.Ledger.Backlog(i, a.start.Add(a.now))
+		if !g.hadBacklog {
+			s.keptUp += received - g.received
+		}
+		g.hadBacklog, g.received = due*2*int64(len(a.groups)) >= s.backlog, received
 	}
 	a.backlogs.observe(s)
 }

@@ -22,6 +22,7 @@ type groupState struct {
 	pausedUntil   time.Duration
 	hiddenUntil   time.Time    // see HiddenUntil
 	hadBacklog    bool         // in the previous round
+	received      int64        // until then
 	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
 }
 
