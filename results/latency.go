@@ -223,8 +223,11 @@ func (l *Latency) AmongFailures(name string) bool {
 // FailedCount returns how many messages of o are missing from one of its Timings because they failed. A failed
 // request counts under its reply, not under its send.
 func (p *Phase) FailedCount(o *Operation, from string) int64 {
-	if from == OfErrors || o.Name != OpSend && o.Name != OpReply {
+	if from == OfErrors {
 		return 0
+	}
+	if o.Name != OpSend && o.Name != OpReply {
+		return o.Latency.Failed
 	}
 	n := o.Failures()
 	for r := range p.allOperations {
@@ -269,7 +272,8 @@ type Latency struct {
 	P9999 *int64  `json:"p99.99"`
 	Max   int64   `json:"max"`
 
-	// Failed counts the errors of every Outcome: messages that were rejected, timed out or never sent.
+	// Failed counts the errors of every Outcome: messages that were rejected, timed out or never sent. For
+	// receive and delivery it counts the expected messages that never arrived, unless they were skipped.
 	Failed int64 `json:"failed,omitempty"`
 	// Others has further percentiles by name, which were asked for; see Record.AddPercentiles.
 	Others map[string]*int64 `json:"others,omitempty"`

@@ -136,33 +136,7 @@ func (c *Case) Sum(t workloads.Threshold) *Sum {
 			}
 		}
 	}
-	if t.Op == results.OpReceive || t.Op == results.OpDelivery {
-		s.Failed = c.countNeverReceived(t, group)
-	}
 	return s
-}
-
-// countNeverReceived returns how many messages have no latency because no consumer received them, except for those that
-// a rewind skipped.
-func (c *Case) countNeverReceived(t workloads.Threshold, group string) (n int64) {
-	if t.Broker != "" { // their broker is not known
-		return 0
-	}
-	for i := range c.Run.Phases {
-		p := &c.Run.Phases[i]
-		if !c.appliesTo(p.Name, t.Phase) {
-			continue
-		}
-		missing, _ := p.Missing(t.Op, group)
-		if t.Op == results.OpReceive { // delayed messages count for the delivery operation
-			delayed, _ := p.Missing(results.OpDelivery, group)
-			missing -= delayed
-		}
-		n += max(0, missing)
-	}
-	lost, _ := c.Run.Ledger.Value(t.Group, "lost")
-	left, _ := c.Run.Ledger.Value(t.Group, "left")
-	return min(n, lost+left)
 }
 
 // appliesTo reports whether a threshold applies to a phase: the one that it names, or else all but the warm-up.

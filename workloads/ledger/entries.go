@@ -62,6 +62,7 @@ type sendEntry struct {
 	subscriber      int32 // only for kindFiltered
 	kind            sendKind
 	delayed         bool
+	phase           uint8
 }
 
 type sendKind uint8
@@ -81,7 +82,7 @@ const maxEntryCount = 1 << 20
 
 // resembles reports whether two entries agree in the fields that rarely change.
 func (e *sendEntry) resembles(o *sendEntry) bool {
-	return e.kind == o.kind && e.subscriber == o.subscriber && e.dueStep == o.dueStep && e.delayed == o.delayed
+	return e.kind == o.kind && e.subscriber == o.subscriber && e.dueStep == o.dueStep && e.delayed == o.delayed && e.phase == o.phase
 }
 
 // appendMerged appends e, or extends the last entry if e continues it.
@@ -202,11 +203,11 @@ func (p *location) code(c coder, last *location) {
 func (e *sendEntry) code(c coder, last *sendEntry) {
 	if codeProducer(c, &e.producer, last.producer, e.count != last.count || !e.resembles(last)) {
 		e.dueStep, e.delayed = c.relative(e.dueStep, last.dueStep), c.relative(boolToInt(e.delayed), 0) != 0
-		e.kind = sendKind(c.relative(int64(e.kind), 0))
+		e.kind, e.phase = sendKind(c.relative(int64(e.kind), 0)), uint8(c.relative(int64(e.phase), 0))
 		e.count, e.subscriber = int32(c.relative(int64(e.count), 0)), int32(c.relative(int64(e.subscriber), 0))
 	} else {
 		e.kind, e.count, e.subscriber = last.kind, last.count, last.subscriber
-		e.dueStep, e.delayed = last.dueStep, last.delayed
+		e.dueStep, e.delayed, e.phase = last.dueStep, last.delayed, last.phase
 	}
 	if e.sequence = c.relative(e.sequence, last.sequence); e.kind == kindAcked {
 		e.at.code(c, &last.at)

@@ -86,7 +86,9 @@ func (j *Journal) lockStripe(producer int) *journalStripe {
 }
 
 func newSendEntry(kind sendKind, m *driver.Message) sendEntry {
-	return sendEntry{kind: kind, producer: int32(m.Producer), sequence: m.Sequence, count: int32(m.Messages()), at: noLocation}
+	return sendEntry{
+		kind: kind, producer: int32(m.Producer), sequence: m.Sequence, count: int32(m.Messages()), phase: uint8(m.Phase), at: noLocation,
+	}
 }
 
 // RecordSend records that a message or batch is about to be passed to the driver, and which filters exclude it.

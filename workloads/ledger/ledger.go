@@ -67,6 +67,9 @@ type Config struct {
 	// OnExpected is called for each delivery that a group should get. The sender's Journal calls it for acknowledged
 	// messages. The Ledger calls it for received messages whose send had another result, or will never have one.
 	OnExpected func(group, phase int, delayed bool)
+	// OnSkipped is called by Finish for each message that counts as skipped. A message that is located, which means that
+	// its offset is known, was not delayed.
+	OnSkipped func(group, phase int, located bool)
 }
 
 // FirstDelivery is the first delivery of a message to a subscriber: the earliest in the first round that has any.
@@ -131,7 +134,7 @@ type Ledger struct {
 
 // New returns an empty ledger.
 func New(c Config) *Ledger {
-	l := &Ledger{config: c, state: state{run: c.Run}, topics: map[string]*topicRings{}, ringShift: ringShift(c.Queues)}
+	l := &Ledger{config: c, state: state{run: c.Run, onSkipped: c.OnSkipped}, topics: map[string]*topicRings{}, ringShift: ringShift(c.Queues)}
 	l.generators, l.round = make([]generatorState, c.Generators), make([]*Entries, c.Generators)
 	l.held, l.workers = make([][]receipt, stripesFor(&c)), make([]worker, stripesFor(&c))
 	for i := range l.workers {

@@ -13,6 +13,10 @@ type earlyDelivery struct {
 func (l *Ledger) applySendEntry(a *account, e *sendEntry) {
 	if e.kind == kindSent {
 		a.recordSend(e.sequence, int64(e.count))
+		for len(a.byPhase) <= int(e.phase) {
+			a.byPhase = append(a.byPhase, SequenceSet{})
+		}
+		a.byPhase[e.phase].AddRange(e.sequence, e.sequence+int64(e.count))
 		return
 	}
 	at := e.at

@@ -17,7 +17,8 @@ const maxOvertaking = 2000
 
 // state is the part of a ledger that is saved. During an import, mu guards the fields from foreign on.
 type state struct {
-	interim bool // a copy that Ledger.Interim has made; not saved
+	interim   bool                                 // a copy that Ledger.Interim has made; not saved
+	onSkipped func(group, phase int, located bool) // see Config
 
 	mu          sync.Mutex
 	run         uint64
@@ -181,8 +182,9 @@ type account struct {
 	filtered       bool  // some subscriber has a filter
 	pendingRetries int64 // messages that a handler failed, and that are neither retried nor dead
 
-	sender *generatorState // nil until a send is reported
-	topic  *topicRings
+	byPhase []SequenceSet   // the messages that were sent
+	sender  *generatorState // nil until a send is reported
+	topic   *topicRings
 	// readFiltered has the received messages below MaxReadBack. It is kept only if filtered is set, because
 	// seen then includes messages that were not received.
 	readFiltered SequenceSet

@@ -167,11 +167,21 @@ func (f *summarizer) addSubscription(a *account, v *subscription) {
 		for seq := range eachNumber(a.acked.Minus(&v.seen)) {
 			if v.dead.Has(seq) || !f.classify(a, v, g, seq) {
 				g.Skipped++
+				f.reportSkipped(a, v, seq)
 			}
 		}
 	}
 	for seq := range eachNumber(v.pendingRetries.Minus(&v.dead)) {
 		g.Unretried += boolToInt(f.classify(a, v, g, seq))
+	}
+}
+
+func (f *summarizer) reportSkipped(a *account, v *subscription, seq int64) {
+	for phase := range a.byPhase {
+		if f.s.onSkipped != nil && a.byPhase[phase].Has(seq) {
+			at, known := a.locations.Get(seq)
+			f.s.onSkipped(v.subscriber.group, phase, known && at.Offset >= 0)
+		}
 	}
 }
 

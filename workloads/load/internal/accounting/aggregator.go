@@ -57,9 +57,10 @@ type Aggregator struct {
 	groups            []groupState
 	restartExpectedAt time.Time // see expectRestart
 
-	uncollected *recorder.Recorder   // what has been added since the last Collect
-	brokers     map[string]*tallies  // see talliesOf
-	due         recorder.Grid[int64] // messages that came due, by phase and producer group
+	uncollected *recorder.Recorder     // what has been added since the last Collect
+	brokers     map[string]*tallies    // see talliesOf
+	due         recorder.Grid[int64]   // messages that came due, by phase and producer group
+	skipped     recorder.Grid[skipped] // by phase and consumer group
 	interval    interval
 	windows     []*window // by threshold; nil for those that need none
 	backlogs    backlogTracker
@@ -100,6 +101,7 @@ func New(cfg Config) *Aggregator {
 	c := cfg.Layout.LedgerConfig()
 	c.EarlyTolerance, c.ClockUncertainty = cfg.EarlyTolerance, cfg.ClockUncertainty
 	c.OnExpected, c.OnFirst, c.OnReplay = a.uncollected.RecordExpected, a.recordFirst, a.recordReplay
+	a.skipped, c.OnSkipped = recorder.NewGrid[skipped](phases, len(plan.Consumers)), a.recordSkipped
 	a.Ledger, a.windows = ledger.New(c), a.newWindows()
 	a.talliesOf("")
 	return a

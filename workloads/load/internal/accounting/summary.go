@@ -140,22 +140,42 @@ func (a *Aggregator) replyOperation(group string, planned int64, t *recorder.Tal
 // receiveOperations returns what consumers received of the messages of a phase: in total
 // and, if there are several consumer groups, for each.
 func (a *Aggregator) receiveOperations(i int, total *recorder.Tally) []results.Operation {
-	out := deliveryOperations("", total.Expected, total)
+	var groups []results.Operation
+	var allPrompt, allDelayed int64
 	for g := range a.plan.Consumers {
 		t := a.totals().At(i, len(a.plan.Producers)+g)
+		prompt, delayed := countUndelivered(t, *a.skipped.At(i, g))
+		allPrompt, allDelayed = allPrompt+prompt, allDelayed+delayed
 		if len(a.plan.Consumers) > 1 && (t.Expected > 0 || t.Received > 0 || t.Completed.Received > 0) {
-			out = append(out, deliveryOperations(a.plan.Consumers[g].Name, t.Expected, t)...)
+			groups = append(groups, deliveryOperations(a.plan.Consumers[g].Name, t, prompt, delayed)...)
 		}
 	}
-	return out
+	return append(deliveryOperations("", total, allPrompt, allDelayed), groups...)
 }
 
-// deliveryOperations returns a receive operation and, if messages were delayed, a delivery operation.
-func deliveryOperations(group string, expected int64, t *recorder.Tally) []results.Operation {
+// skipped counts the messages that a group was not meant to receive after all; see ledger.Config.OnSkipped.
+type skipped struct{ all, located int64 }
+
+func (a *Aggregator) recordSkipped(group, phase int, located bool) {
+	n := a.skipped.At(min(phase, len(a.timeline.Phases)-1), group)
+	if n.all++; located {
+		n.located++
+	}
+}
+
+// countUndelivered returns how many messages without and with a delay a group should have received, and did not.
+func countUndelivered(t *recorder.Tally, s skipped) (prompt, delayed int64) {
+	delayed = max(0, t.Delayed-t.Hist[recorder.DeliveryError].Count()-t.Negative[recorder.DeliveryError]-(s.all-s.located))
+	return max(0, t.Expected-t.Received-s.all-delayed), delayed
+}
+
+// deliveryOperations returns a receive operation and, if messages were delayed, a delivery operation. The undelivered
+// messages, prompt and delayed, rank slowest in their latencies.
+func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) []results.Operation {
 	receive := results.Operation{
-		Name: results.OpReceive, Group: group, Planned: expected, Count: t.Received, Errors: map[string]int64{},
+		Name: results.OpReceive, Group: group, Planned: t.Expected, Count: t.Received, Errors: map[string]int64{},
 		Completed: t.Completed.Received, CompletedBytes: t.Completed.ReceivedBytes, Bytes: t.ReceivedBytes,
-		Latency:      t.Hist[recorder.ReceiveLatency].Latency(0),
+		Latency:      t.Hist[recorder.ReceiveLatency].Latency(prompt),
 		NegativeTime: t.Negative[recorder.ReceiveLatency],
 	}
 	for priority, h := range t.Hist[recorder.PriorityLatency:] {
@@ -169,7 +189,7 @@ func deliveryOperations(group string, expected int64, t *recorder.Tally) []resul
 	}
 	return []results.Operation{receive, {
 		Name: results.OpDelivery, Group: group, Planned: t.Delayed, Count: n + early, Errors: map[string]int64{},
-		Completed: t.Completed.Delayed, Latency: t.Hist[recorder.DeliveryError].Latency(0),
+		Completed: t.Completed.Delayed, Latency: t.Hist[recorder.DeliveryError].Latency(delayed),
 	}}
 }
 
@@ -184,7 +204,7 @@ func (a *Aggregator) brokerOperations(i int, of []results.Operation) (out []resu
 			}
 		}
 		total.Expected, total.Delayed = 0, 0 // it is not known which broker owes a delivery
-		for _, o := range append(deliveryOperations("", 0, total),
+		for _, o := range append(deliveryOperations("", total, 0, 0),
 			a.sendOperation("", total.Ended(), total, total.Errors()-requests.Errors()),
 			a.replyOperation("", requests.Ended(), requests),
 		) {
