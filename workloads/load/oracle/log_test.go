@@ -68,11 +68,11 @@ type delivery struct {
 	handed, returned  time.Duration
 }
 
-// membership lasts from when a member has joined until it is told to leave.
+// membership lasts from when a member is started until it is told to leave.
 type membership struct {
 	group string
 	span
-	left time.Duration
+	joined, left time.Duration
 }
 
 type rewind struct {
@@ -95,6 +95,12 @@ type slaveLag struct {
 func (h *history) isSkipped(c claim) bool {
 	return some(h.skips[c], func(s span) bool { return s.to == never })
 }
+
+// misplacement is added to the queue number of an acknowledgement that names the wrong place.
+const misplacement = 10
+
+// isLocated reports whether a client knows where m is stored. Otherwise it cannot tell whether a rewind has skipped m.
+func (m *message) isLocated() bool { return m.ackedAt != nil && m.ackedAt.queue < misplacement }
 
 // selects reports whether the group subscribes to m.
 func (c *consumerGroup) selects(m *message) bool {

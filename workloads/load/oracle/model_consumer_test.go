@@ -43,12 +43,13 @@ type member struct {
 }
 
 func (c client) NewConsumer(_ context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
+	started := now()
 	time.Sleep(c.model.vary(2*ms, cfg.Instance, 0))
 	defer c.model.lock()()
 	s := where(c.model.subscribers, func(s *subscriber) bool {
 		return s.group.name == cfg.Group && (!cfg.Broadcast || strings.HasPrefix(cfg.Instance, strings.Replace(s.name, "/", "-", 1)))
 	})[0]
-	m := &member{subscriber: s, cfg: cfg, generator: c.generator, logged: &membership{cfg.Group, span{now(), never}, never}}
+	m := &member{subscriber: s, cfg: cfg, generator: c.generator, logged: &membership{cfg.Group, span{started, never}, now(), never}}
 	s.members, s.log.members = append(s.members, m), append(s.log.members, m.logged)
 	s.dispatch()
 	return m, nil

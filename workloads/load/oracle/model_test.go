@@ -333,7 +333,7 @@ func (p *producer) accept(s *send) driver.Result {
 		store()
 	default:
 		if ack.Offset = int64(len(s.queue.entries)); copies == 1 && p.has("misplaced", s.id) {
-			ack.Queue += 10
+			ack.Queue += misplacement
 		}
 		store()
 	}

@@ -1,9 +1,11 @@
 package oracle
 
+import "time"
+
 var consistencyChecks = []string{"offsetMismatches", "offsetConflicts", "skippedOffsets", "backwardSteps", "disappeared"}
 
 func (r *reference) checkOffsets(n node) {
-	occupant, conflicts, mismatched, compared := map[place]*message{}, map[place]bool{}, map[*message]bool{}, 0
+	occupant, conflicts := map[place]*message{}, map[place]bool{}
 	observe := func(p place, m *message) {
 		if occupant[p] != nil && occupant[p] != m {
 			conflicts[p] = true
@@ -14,31 +16,50 @@ func (r *reference) checkOffsets(n node) {
 		observe(*m.ackedAt, m)
 	}
 	for _, d := range where(r.receipts, func(d receipt) bool { return d.message != nil && d.attempt == 0 }) {
-		if observe(d.place, d.message); r.isFirst(d) && r.isAcked(d.message) && d.ackedAt != nil {
-			compared++
-			if !some(r.byClaim[d.claim], func(o receipt) bool { return o.attempt == 0 && o.place == *d.ackedAt }) {
-				mismatched[d.message] = true
-			}
-		}
+		observe(d.place, d.message)
 	}
-	n.equal("offsetsCompared", compared)
-	n.equalIfChecked("offsetMismatches", compared > 0, len(mismatched))
+	r.checkMismatches(n)
 	n.equalIfChecked("offsetConflicts", len(occupant) > 0, len(conflicts))
 	asked := len(r.faults)+len(conflicts) > 0 || some(r.thresholds, func(t threshold) bool { return t.metric == "disappeared" })
 	n.equalIfChecked("disappeared", r.canReadBack() && len(r.consumers) > 0 && (asked || n.values["disappeared"] != nil),
 		count(r.messages, func(m *message) bool { return m.copies == 0 && r.wasReceived(m) }))
 }
 
+// checkMismatches compares first deliveries with acknowledgements. Nobody can wait for the deliveries of a group whose
+// filter is opaque, so those need not be compared.
+func (r *reference) checkMismatches(n node) {
+	may := where(r.receipts, func(d receipt) bool {
+		return r.isFirst(d) && d.attempt == 0 && r.isAcked(d.message) && d.ackedAt != nil
+	})
+	must := where(may, func(d receipt) bool { return d.consumers.filter != "opaque" })
+	mismatches := func(compared []receipt) int {
+		all := map[*message]bool{}
+		for _, d := range compared {
+			if !some(r.byClaim[d.claim], func(o receipt) bool { return o.attempt == 0 && o.place == *d.ackedAt }) {
+				all[d.message] = true
+			}
+		}
+		return len(all)
+	}
+	if n.within("offsetsCompared", len(must), len(may)) == 0 {
+		n.equal("offsetMismatches", nil)
+	} else {
+		n.within("offsetMismatches", mismatches(must), mismatches(may))
+	}
+}
+
 func (r *reference) canReadBack() bool { return !r.cutShort && r.target.admin != "none" }
 
 func (r *reference) checkKeyOrder(n node, c *consumerGroup, firsts []receipt) {
-	checked := c.mode == "orderly" && some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && p.kind == "ordered" })
-	n.equal("unordered", !checked)
-	n.equal("outOfOrder", count(firsts, func(d receipt) bool {
-		return checked && d.group.kind == "ordered" && some(firsts, func(o receipt) bool {
-			return o.at < d.at && o.producer == d.producer && o.sequence > d.sequence && o.key == d.key
+	n.equal("unordered", !some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && p.kind == "ordered" }))
+	overtaken := func(by time.Duration) int {
+		return count(firsts, func(d receipt) bool {
+			return d.group.kind == "ordered" && some(firsts, func(o receipt) bool {
+				return o.at+by <= d.at && o.sequence > d.sequence && o.producer == d.producer && o.key == d.key && o.subscriber == d.subscriber
+			})
 		})
-	}))
+	}
+	n.within("outOfOrder", overtaken(1), overtaken(0)) // after a pause, all handlers continue at the same time
 }
 
 // checkFetchOrder checks the skipped offsets and backward steps of a group, given its deliveries without the retries.

@@ -6,6 +6,12 @@ import (
 )
 
 func (r *reference) checkEvents() {
+	for _, n := range where(r.run.list("events"), func(n node) bool { return n.count("atMillis") >= r.millis(r.stop) && len(r.faults) == 0 }) {
+		if n.text("what") == "kill" || n.text("what") == "freeze" { // the run ended while it prepared the fault
+			r.run.element("events", n.text("what"), "", n.count("atMillis")).require("target", n.flag("failed") && r.cutShort, "no event")
+			n.equal("failed", true)
+		}
+	}
 	for _, e := range r.events() {
 		n := r.run.element("events", e.what, e.group, r.millis(e.at))
 		n.require("what", n.exists(), e.what)
@@ -22,7 +28,7 @@ func (r *reference) checkEvents() {
 		default: // it ends when a member has joined or left, unless there was nothing to do
 			ends := []time.Duration{e.at, r.stop}
 			for _, m := range where(r.members, func(m *membership) bool { return m.group == e.group }) {
-				ends = append(ends, m.from, m.left, m.left+e.length)
+				ends = append(ends, m.joined, m.left, m.left+e.length)
 			}
 			n.require("tookMillis", r.cutShort || some(ends, func(end time.Duration) bool { return int((end-e.at)/ms) == n.count("tookMillis") }),
 				"the time until a member joined or left")

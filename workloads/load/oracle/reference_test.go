@@ -162,7 +162,7 @@ func (r *reference) pauses(c *consumerGroup) (all []span) {
 		all = append(all, span{e.at, e.at + e.length})
 	}
 	for at := r.load().from + c.pause.every; c.pause.every > 0 && at < r.load().to; at += c.pause.every {
-		all = append(all, span{at, at + c.pause.length})
+		all = append(all, span{at, min(at+c.pause.length, r.load().to)})
 	}
 	slices.SortFunc(all, func(a, b span) int { return int(a.from - b.from) })
 	return all
