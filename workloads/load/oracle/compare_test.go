@@ -18,8 +18,9 @@ var listKeys = map[string][]string{
 // comparison collects the differences between run.json and the reference.
 type comparison struct {
 	differences []string
-	checked     map[string]bool // by path
-	rules       map[string]bool // the fields that a rule was applied to, which are paths without keys
+	checked     map[string]bool   // by path
+	lists       map[string][]node // a cache, by path
+	rules       map[string]bool   // the fields that a rule was applied to, which are paths without keys
 }
 
 // node is an object of run.json. It is empty if run.json lacks it; an omitted value counts as zero.
@@ -35,6 +36,10 @@ func (n node) child(name string) node {
 }
 
 func (n node) list(name string) (all []node) {
+	if known, ok := n.lists[n.path+name]; ok {
+		return known
+	}
+	defer func() { n.lists[n.path+name] = slices.Clip(all) }()
 	elements, _ := n.values[name].([]any)
 	for i, element := range elements {
 		values, _ := element.(map[string]any)

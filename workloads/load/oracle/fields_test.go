@@ -31,7 +31,6 @@ var exemptions = func() map[string]string {
 	add(ofProcess, "generators.usage.", processUsage)
 	add("it is prose", "", "verdict.reasons verdict.reasonCodes thresholds.actualCode events.result events.resultCode faults.notes faults.noteCodes "+
 		"refusals.kind refusals.meaning refusals.setting refusals.help refusals.explanation")
-	add("TODO", "faults.", "gap open steps queues")
 	return all
 }()
 

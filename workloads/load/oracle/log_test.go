@@ -14,6 +14,7 @@ type history struct {
 	skips      map[claim][]span          // from a rewind that passed over a message to one that returned to it
 	passedOver map[string]map[place]bool // by group: the offsets that are skipped in the end
 	finalLag   map[string]int            // by subscriber
+	lengths    map[place]int             // of the queues in the end, by the place of offset 0
 	stall      span                      // of the pacers
 
 	stopped     time.Duration   // when the load ended, which the closing of the producers shows
@@ -44,6 +45,7 @@ type message struct {
 	outcome                        string        // "acked", or the name of the error
 	code                           int
 	broker                         string // that was tried
+	triedQueue                     int
 	ackedAt                        *place // if the acknowledgement named an offset
 	copies                         int    // in the queues
 }

@@ -54,7 +54,7 @@ func newModel(s *scenario) *model {
 	m := &model{scenario: s, queues: map[string][]*queue{}, busyUntil: map[string]time.Duration{}}
 	m.log = history{
 		fates: map[claim]string{}, skips: map[claim][]span{}, passedOver: map[string]map[place]bool{}, finalLag: map[string]int{},
-		stopped: never, interrupted: never, died: never,
+		lengths: map[place]int{}, stopped: never, interrupted: never, died: never,
 	}
 	for _, t := range s.topics {
 		for _, name := range (&driver.ProducerConfig{Topic: t.name, TopicCount: t.count}).Topics() {
@@ -356,6 +356,7 @@ var outcomeNames = map[driver.Outcome]string{
 func (p *producer) report(s *send, r driver.Result) {
 	for i, c := range s.contents {
 		m := c.message
+		m.triedQueue = int(r.Queue)
 		if m.done, m.outcome, m.code, m.broker = now(), outcomeNames[r.Outcome], int(r.Code), r.Broker; r.Offset >= 0 {
 			m.ackedAt = &place{s.queue.topic, r.Broker, int(r.Queue), int(r.Offset) + i}
 		}

@@ -22,7 +22,7 @@ var (
 )
 
 func TestSeeds(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // little memory stays live
 	var (
 		next    atomic.Uint64
 		workers sync.WaitGroup

@@ -29,7 +29,7 @@ type bounds struct{ low, high gauge }
 // backlog counts the deliveries that are acknowledged, due, and neither received nor skipped, for a group or all.
 func (r *reference) backlog(group string) bounds {
 	waits := func(shift time.Duration) (all []span) {
-		for _, s := range where(r.operation("receive", group, ""), func(s sample) bool { return s.isPlanned && r.isAcked(s.message) }) {
+		for _, s := range where(r.operation("receive", group, ""), func(s *sample) bool { return s.isPlanned && r.isAcked(s.message) }) {
 			from := max(s.done, s.due+shift)
 			if s.undecided {
 				from += checkDelay + shift
@@ -90,7 +90,7 @@ func (r *reference) checkBacklog(phase node, s span) {
 	if earliest == never || latest == never && n.count("millis") < 0 {
 		n.equal("millis", -1)
 	} else {
-		end.from = s.from + ms*time.Duration(n.within("millis", untilLast(earliest), untilLast(latest)))
+		end.from = s.from + ms*time.Duration(n.within("millis", max(untilLast(earliest), int((earliest-backlogInterval-s.from)/ms)), int((min(latest, s.to)-s.from)/ms)))
 		end.to = end.from + ms
 	}
 	r.checkDrainRate(n, s.from, end, firsts(end.to))

@@ -26,12 +26,14 @@ func (r *reference) checkOffsets(n node) {
 }
 
 // checkMismatches compares first deliveries with acknowledgements. Nobody can wait for the deliveries of a group whose
-// filter is opaque, so those need not be compared.
+// filter is opaque, so those need not be compared. Nor need a message that was stored twice.
 func (r *reference) checkMismatches(n node) {
 	may := where(r.receipts, func(d receipt) bool {
 		return r.isFirst(d) && d.attempt == 0 && r.isAcked(d.message) && d.ackedAt != nil
 	})
-	must := where(may, func(d receipt) bool { return d.consumers.filter != "opaque" })
+	must := where(may, func(d receipt) bool {
+		return d.consumers.filter != "opaque" && !some(r.byClaim[d.claim], func(o receipt) bool { return o.attempt == 0 && o.place != d.place })
+	})
 	mismatches := func(compared []receipt) int {
 		all := map[*message]bool{}
 		for _, d := range compared {
@@ -65,6 +67,7 @@ func (r *reference) checkKeyOrder(n node, c *consumerGroup, firsts []receipt) {
 // checkFetchOrder checks the skipped offsets and backward steps of a group, given its deliveries without the retries.
 func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 	n.equalIfChecked("backwardSteps", r.target.reportsFetches && c.mode != "pop" && own != nil, count(own, func(d receipt) bool { return d.backward }))
+	truncated := 0          // skipped offsets that their queue no longer has, which need not count
 	reported, holes := 0, 0 // gaps that members reported, and other offsets that are missing between two deliveries
 	for _, subscriber := range c.subscribers() {
 		passed, seen, lowest, highest := map[place]bool{}, map[place]bool{}, map[place]int{}, map[place]int{}
@@ -83,9 +86,13 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 		reported += len(passed)
 		for q := range lowest {
 			for offset := lowest[q]; offset < highest[q]; offset++ {
-				p := q.at(offset)
-				holes += oneIf(!seen[p] && !passed[p] && !r.passedOver[c.name][p])
+				if p := q.at(offset); !seen[p] && !passed[p] && !r.passedOver[c.name][p] {
+					holes, passed[p] = holes+1, true
+				}
 			}
+		}
+		for p := range passed {
+			truncated += oneIf(p.offset >= r.lengths[p.at(0)])
 		}
 	}
 	if c.filter != "" || c.mode == "pop" || !some(own, r.isFirst) || r.died != never && reported == 0 {
@@ -93,5 +100,5 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 		return
 	}
 	low, high := r.lossBounds(c, holes, holes*oneIf(!some(c.subscribers(), func(name string) bool { return r.finalLag[name] > 0 })))
-	n.within("skippedOffsets", reported+low, reported+high)
+	n.within("skippedOffsets", reported+low-truncated, reported+high)
 }

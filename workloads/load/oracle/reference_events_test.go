@@ -69,7 +69,7 @@ func (r *reference) checkRewind(event node, e event) {
 		first, last = int((replayed[0].at-e.at)/ms), replayed[len(replayed)-1].at
 	}
 	n.equal("firstMillis", first)
-	latest := last + reportInterval + 10*ms
+	latest := last + reportInterval + backlogInterval
 	if len(replayed) < expected {
 		latest = r.returned
 	}
@@ -86,27 +86,4 @@ func (r *reference) checkReplays(n node, c *consumerGroup) {
 	low, high := r.lossBounds(c, last, last*oneIf(r.finalLag[c.name] == 0))
 	proven := last - n.within("notReached", last-high, last-low)
 	n.within("notReplayed", proven, proven+earlier)
-}
-
-func (r *reference) checkFault(n node, e event) {
-	n.equal("action", e.what)
-	n.equal("atMillis", r.millis(r.faults[0].from))
-	n.equal("forMillis", int(e.length/ms))
-	n.equal("role", "master")
-	n.equal("ready", 1)
-	for _, name := range []string{"target", "node", "broker"} {
-		n.equal(name, e.broker)
-	}
-	n.equal("unread", !r.canReadBack())
-	// A fault is charged with what was acknowledged while it was watched, which is for at least 5 s after its end.
-	gone := where(r.sent, func(m *message) bool {
-		return r.canReadBack() && r.isAcked(m) && m.copies == 0 && !slices.Contains([]string{"timer", "level", "transaction"}, m.group.kind)
-	})
-	missing := n.within("missingCount", count(gone, func(m *message) bool { return m.done < min(r.faults[0].to+5*sec, r.stop) }), len(gone))
-	n.require("missing", len(n.list("missing")) == min(missing, 100), "an example for each")
-	for _, v := range n.list("missing") {
-		v.requireExample(some(gone, func(m *message) bool {
-			return v.names(m) && r.wasSeenAt(v, m) && v.flag("consumed") == r.wasReceived(m)
-		}), "consumed")
-	}
 }

@@ -78,17 +78,17 @@ type sample struct {
 	isTimed        bool // it belongs to the operation's latencies
 }
 
-func (s sample) isOK() bool { return s.result == "ok" }
+func (s *sample) isOK() bool { return s.result == "ok" }
 
-func (s sample) isFailure() bool { return !s.isOK() && s.result != "skipped" && s.result != "" }
+func (s *sample) isFailure() bool { return !s.isOK() && s.result != "skipped" && s.result != "" }
 
 func (r *reference) collectSamples() {
 	// add adds a sample to an operation. A special message has its latency in a second operation instead.
 	add := func(s sample, op string, special bool, second string) {
 		s.phase, s.op, s.isTimed = r.phaseOf(s.message), op, !special
-		if r.samples = append(r.samples, s); special {
+		if r.samples = append(r.samples, new(s)); special {
 			s.op, s.isTimed = second, s.end >= s.due // an early message has no latency
-			r.samples = append(r.samples, s)
+			r.samples = append(r.samples, new(s))
 		}
 	}
 	for _, m := range slices.Concat(r.sent, r.dropped) {
@@ -117,13 +117,13 @@ func (r *reference) collectSamples() {
 }
 
 // operation returns the samples of an operation, for a group and a broker or, with "", for all.
-func (r *reference) operation(op, group, broker string) []sample {
-	return where(r.samples, func(s sample) bool {
+func (r *reference) operation(op, group, broker string) []*sample {
+	return where(r.samples, func(s *sample) bool {
 		return s.op == op && (group == "" || s.owner == group) && (broker == "" || s.via == broker)
 	})
 }
 
-func latencies(samples []sample, from func(sample) time.Duration) (d distribution) {
+func latencies(samples []*sample, from func(*sample) time.Duration) (d distribution) {
 	for _, s := range samples {
 		if d.failed += oneIf(s.isTimed && s.isFailure()); s.isTimed && s.isOK() {
 			d.times = append(d.times, s.end-from(s))
@@ -132,9 +132,9 @@ func latencies(samples []sample, from func(sample) time.Duration) (d distributio
 	return d
 }
 
-func fromCall(s sample) time.Duration { return s.called }
+func fromCall(s *sample) time.Duration { return s.called }
 
-func fromIntended(s sample) time.Duration {
+func fromIntended(s *sample) time.Duration {
 	if s.op == "delivery" {
 		return s.due
 	}
@@ -186,23 +186,23 @@ func (r *reference) checkPhases() {
 	}
 }
 
-func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, all []sample) {
-	ofSends, bytes := op == "send" || op == "reply", func(s sample) int { return s.bytes * oneIf(s.isOK() && (op == "send" || op == "receive")) }
-	own := where(all, func(s sample) bool { return s.phase == phase })
-	completed := where(all, func(s sample) bool { return s.isOK() && r.actual(phase).has(s.end) })
-	planned := count(own, func(s sample) bool { return s.isPlanned && (ofSends || !ofBroker) })
+func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, all []*sample) {
+	ofSends, bytes := op == "send" || op == "reply", func(s *sample) int { return s.bytes * oneIf(s.isOK() && (op == "send" || op == "receive")) }
+	own := where(all, func(s *sample) bool { return s.phase == phase })
+	completed := where(all, func(s *sample) bool { return s.isOK() && r.actual(phase).has(s.end) })
+	planned := count(own, func(s *sample) bool { return s.isPlanned && (ofSends || !ofBroker) })
 	n.equal("planned", planned)
-	n.equal("count", count(own, sample.isOK))
+	n.equal("count", count(own, (*sample).isOK))
 	n.equal("completed", len(completed))
 	n.equal("offeredRate", perSecond(planned, r.seconds(phase)))
 	n.equal("rate", perSecond(len(completed), r.seconds(phase)))
 	n.equal("bytes", sum(own, bytes))
 	n.equal("completedBytes", sum(completed, bytes))
-	n.equal("sends", count(own, func(s sample) bool { return op == "send" && s.isOK() && s.leadsBatch }))
+	n.equal("sends", count(own, func(s *sample) bool { return op == "send" && s.isOK() && s.leadsBatch }))
 	n.equal("negativeTime", 0)
 	latencies(own, fromIntended).check(n.child("latency"))
 	errors, untilError := map[string]int{}, distribution{}
-	for _, s := range where(own, func(s sample) bool { return ofSends && s.isFailure() }) {
+	for _, s := range where(own, func(s *sample) bool { return ofSends && s.isFailure() }) {
 		if errors[s.result]++; s.result != "dropped" && op == "send" {
 			untilError.times = append(untilError.times, s.end-s.intended)
 		}
@@ -215,7 +215,7 @@ func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, 
 		untilError.check(n.child("errorLatency"))
 	}
 	for priority := range 3 * oneIf(op == "receive" && !ofBroker) {
-		if with := where(own, func(s sample) bool { return s.group.kind == "priority" && s.priority == priority && s.isOK() }); with != nil {
+		if with := where(own, func(s *sample) bool { return s.group.kind == "priority" && s.priority == priority && s.isOK() }); with != nil {
 			latencies(with, fromIntended).check(n.element("priorities", priority).child("latency"))
 		}
 	}
@@ -223,7 +223,7 @@ func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, 
 
 // checkEndOfDrain checks that the drain did not end early while something was outstanding.
 func (r *reference) checkEndOfDrain() {
-	outstanding := some(r.samples, func(s sample) bool {
+	outstanding := some(r.samples, func(s *sample) bool {
 		return s.end > r.stop && s.result != "skipped" && s.isPlanned && r.isAcked(s.message)
 	})
 	r.run.require("finished", r.cutShort || !outstanding || r.stop >= r.planned[len(r.planned)-1].to, "a drain of full length")

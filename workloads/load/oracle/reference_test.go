@@ -28,7 +28,7 @@ type reference struct {
 	dropped     []*message
 	receipts    []receipt
 	byClaim     map[claim][]receipt
-	samples     []sample
+	samples     []*sample
 }
 
 // receipt is a delivery with the time at which it counts as received: a paused group receives nothing.
@@ -41,7 +41,7 @@ type receipt struct {
 func compareWithReference(s *scenario, log *history, run map[string]any) (best *comparison) {
 	candidates := where(log.heard, func(at time.Duration) bool { return span{log.died - reportInterval, log.died}.has(at) })
 	for _, lastReport := range append(slices.Compact(candidates), log.died) {
-		c := &comparison{checked: map[string]bool{}, rules: map[string]bool{}}
+		c := &comparison{checked: map[string]bool{}, rules: map[string]bool{}, lists: map[string][]node{}}
 		(&reference{scenario: s, history: log, run: node{comparison: c, values: run}, lastReport: lastReport}).check()
 		if best == nil || len(c.differences) < len(best.differences) {
 			best = c
@@ -162,7 +162,7 @@ func (r *reference) pauses(c *consumerGroup) (all []span) {
 		all = append(all, span{e.at, e.at + e.length})
 	}
 	for at := r.load().from + c.pause.every; c.pause.every > 0 && at < r.load().to; at += c.pause.every {
-		all = append(all, span{at, min(at+c.pause.length, r.load().to)})
+		all = append(all, span{at, at + c.pause.length})
 	}
 	slices.SortFunc(all, func(a, b span) int { return int(a.from - b.from) })
 	return all

@@ -97,18 +97,19 @@ func (r *reference) value(t threshold, ended span) float64 {
 	if t.broker != "" && all == nil {
 		return math.NaN()
 	}
-	own := where(all, func(s sample) bool { return scope.has(s.intended) && ended.has(s.end) })
+	own := where(all, func(s *sample) bool { return scope.has(s.intended) && ended.has(s.end) })
 	ended.to = min(ended.to, scope.to, r.stop)
-	completed := count(all, func(s sample) bool { return s.isOK() && ended.has(s.end) })
+	completed := count(all, func(s *sample) bool { return s.isOK() && ended.has(s.end) })
 	switch {
 	case t.metric == "rate":
 		return 1000 * float64(completed) / float64(max(0, r.millis(ended.to)-r.millis(ended.from)))
 	case t.metric == "count" && t.per > 0:
 		return float64(completed)
 	case t.metric == "count":
-		return float64(count(own, sample.isOK))
+		return float64(count(own, (*sample).isOK))
 	case t.metric == "errorRate":
-		return 100 * float64(count(own, sample.isFailure)) / float64(count(own, func(s sample) bool { return s.isPlanned }))
+		own = where(own, func(s *sample) bool { return s.isPlanned && s.result != "" })
+		return 100 * float64(len(own)-count(own, (*sample).isOK)) / float64(len(own))
 	}
 	return latencies(own, fromIntended).statistic(t.metric)
 }
@@ -208,6 +209,10 @@ func (r *reference) checkLedgerThreshold(n node, t threshold) {
 	switch t.metric {
 	case "failed", "unknown", "offsetConflicts": // producers see these
 		doubt = 0
+	case "early":
+		if r.target.admin == "none" && some(r.producers, func(p *producerGroup) bool { return p.kind == "level" }) { // the levels cannot be read
+			v, measured = 0, false
+		}
 	case "skippedOffsets", "backwardSteps":
 		measured = measured && !some(counts.list("groups"), func(g node) bool { return g.values[t.metric] == nil })
 	case "lost":
@@ -240,7 +245,7 @@ func (r *reference) undelivered(n node, t threshold) float64 {
 // checkDefaultErrorRate checks the sends that no threshold of the workload and no planned fault accounts for.
 func (r *reference) checkDefaultErrorRate() {
 	t := threshold{op: "send", metric: "errorRate", cmp: "<=", limit: 1, unit: "%"}
-	covered := where(r.operation("send", "", ""), func(s sample) bool {
+	covered := where(r.operation("send", "", ""), func(s *sample) bool {
 		replaces := func(t threshold) bool {
 			return t.metric == "errorRate" && (t.op == "send" || t.op == "reply" && s.group.kind == "request") && r.scope(t).has(s.intended) &&
 				(t.group == "" || t.group == s.owner) && (t.broker == "" || t.broker == s.via)
@@ -249,7 +254,7 @@ func (r *reference) checkDefaultErrorRate() {
 	})
 	if n := r.run.element("thresholds", t); n.exists() || covered != nil {
 		n.equal("default", true)
-		n.expectResult(t, 100*float64(count(covered, sample.isFailure))/float64(len(covered)), covered == nil)
+		n.expectResult(t, 100*float64(count(covered, (*sample).isFailure))/float64(len(covered)), covered == nil)
 	}
 }
 

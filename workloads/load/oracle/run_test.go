@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -92,6 +94,9 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 	m.log.returned = now()
 	for _, s := range m.subscribers {
 		m.log.finalLag[s.name] = len(s.uncommitted())
+	}
+	for _, q := range slices.Concat(slices.Collect(maps.Values(m.queues))...) {
+		m.log.lengths[q.place] = len(q.entries)
 	}
 	return run, err
 }
