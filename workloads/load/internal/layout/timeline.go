@@ -135,7 +135,7 @@ func (t *Timeline) FirstChurn(group int) time.Duration {
 }
 
 // PauseEnd returns the end of the latest regular pause of a consumer group that has begun at a time, or the lowest
-// Duration. No pause lasts into the drain.
+// Duration. No pause begins in the drain.
 func (t *Timeline) PauseEnd(group int, at time.Duration) time.Duration {
 	every := t.consumers[group].Pause
 	if every.Period <= 0 {
@@ -145,7 +145,7 @@ func (t *Timeline) PauseEnd(group int, at time.Duration) time.Duration {
 	if at = min(at, t.LoadEnd()-1); at < first {
 		return math.MinInt64
 	}
-	return min(at-(at-first)%every.Period+every.For, t.LoadEnd())
+	return at - (at-first)%every.Period + every.For
 }
 
 // firstOccurrence returns when a group first takes a periodic action: one period after the warm-up for the first group
