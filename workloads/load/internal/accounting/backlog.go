@@ -106,14 +106,15 @@ func (t *backlogTracker) beginPhase(s backlogSample, inTransit int64) {
 func (a *Aggregator) IsCatchingUp() bool { return a.backlogs.catchingUp }
 
 func (a *Aggregator) sampleBacklog() {
-	if a.now > a.timeline.StoppedAt() {
+	previous := a.backlogs.recent[len(a.backlogs.recent)-1]
+	if a.now > a.timeline.StoppedAt() || previous.at >= a.timeline.From(len(a.timeline.Phases)) {
 		return
 	}
 	l, pending := a.Ledger.Progress()
 	s := backlogSample{
 		phase: a.timeline.PhaseAt(a.now), at: a.now, acked: l.Acked, received: l.Received,
 		backlog: a.backlog(), sending: pending.Sends, consumingSince: math.MaxInt64,
-		keptUp: a.backlogs.recent[len(a.backlogs.recent)-1].keptUp,
+		keptUp: previous.keptUp,
 	}
 	for i := range a.groups {
 		g := &a.groups[i]
