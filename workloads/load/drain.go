@@ -257,7 +257,7 @@ func (co *coordinator) awaitCommits(c *workloads.Consumer, until time.Time) (lag
 // waitedInVain reports whether the group received nothing at the end of the drain, and nothing in the plan explains that.
 func (co *coordinator) waitedInVain(g *consumerGroup) bool {
 	c, idleSince, paused := g.spec, co.clock.StoppedAt()-idleAfter, false
-	co.collector.view(func(a *accounting.Aggregator) { paused = a.PausedUntil(g.index) > idleSince })
+	co.collector.view(func(a *accounting.Aggregator) { paused = a.ConsumingSince(g.index, co.clock.StoppedAt()) > idleSince })
 	processing := random.NewDist(c.Processing)
 	switch {
 	case !co.consumersIdle, g.size() == 0, g.sharing.shared.Load(), co.mayHoldMessages(g):

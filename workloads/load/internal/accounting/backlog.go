@@ -27,6 +27,7 @@ type backlogSample struct {
 	backlog, sending int64 // deliveries that are due, and sends without a result
 	// consumingSince is since when some group that had a backlog has been able to consume. It is at least `at` if none is.
 	consumingSince time.Duration
+	pausedFor      time.Duration // how long ago that ended, because regular pauses began between two rounds
 }
 
 // inheritance is what a phase took over from earlier ones.
@@ -79,7 +80,7 @@ func (t *backlogTracker) observe(s backlogSample) {
 			end = max(previous.at, time.Duration(t.lastDelivery.Load()))
 			p.catchUp.Millis = (end - t.first.at).Milliseconds()
 		}
-		t.consuming += max(0, end-max(previous.at, s.consumingSince))
+		t.consuming += max(0, min(end, s.at-s.pausedFor)-max(previous.at, s.consumingSince))
 		received -= s.keptUp - t.first.keptUp
 		p.catchUp.Received, p.catchUp.Rate = received, results.PerSecond(received, t.consuming)
 	}
@@ -114,12 +115,16 @@ func (a *Aggregator) sampleBacklog() {
 	s := backlogSample{
 		phase: a.timeline.PhaseAt(a.now), at: a.now, acked: l.Acked, received: l.Received,
 		backlog: a.backlog(), sending: pending.Sends, consumingSince: math.MaxInt64,
-		keptUp: previous.keptUp,
+		keptUp: previous.keptUp, pausedFor: a.now - previous.at,
 	}
 	for i := range a.groups {
 		g := &a.groups[i]
-		if g.hadBacklog && g.members > 0 {
-			s.consumingSince = min(s.consumingSince, a.PausedUntil(i))
+		if since := a.ConsumingSince(i, previous.at); g.hadBacklog && since < a.now {
+			until := a.now
+			if end := a.timeline.PauseEnd(i, a.now); end > a.now {
+				until = end - a.plan.Consumers[i].Pause.For
+			}
+			s.consumingSince, s.pausedFor = min(s.consumingSince, since), min(s.pausedFor, a.now-until)
 		}
 		// A group that keeps up has messages in transit too, which must not count as the backlog of another.
 		due, received := a.Ledger.Backlog(i, a.start.Add(a.now))

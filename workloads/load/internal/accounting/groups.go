@@ -1,6 +1,7 @@
 package accounting
 
 import (
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -61,6 +62,9 @@ func (a *Aggregator) HiddenUntil(group int) time.Time { return a.groups[group].h
 func (a *Aggregator) Resize(group, members int) {
 	g := &a.groups[group]
 	a.ExpectRedelivery(group, max(1, members-g.members, g.members-members))
+	if g.members == 0 {
+		a.Pause(group, a.now)
+	}
 	g.members = members
 }
 
@@ -69,9 +73,13 @@ func (a *Aggregator) Pause(group int, until time.Duration) {
 	a.groups[group].pausedUntil = max(a.groups[group].pausedUntil, until)
 }
 
-// PausedUntil returns the end of the latest pause of a group, by an event or a regular one, or else 0.
-func (a *Aggregator) PausedUntil(group int) time.Duration {
-	return max(a.groups[group].pausedUntil, a.timeline.PauseEnd(group, a.now))
+// ConsumingSince returns from when on a group has members and is not paused, given the regular pauses that have begun at
+// a time. For a group without members it is the highest Duration.
+func (a *Aggregator) ConsumingSince(group int, at time.Duration) time.Duration {
+	if a.groups[group].members == 0 {
+		return math.MaxInt64
+	}
+	return max(a.groups[group].pausedUntil, a.timeline.PauseEnd(group, at))
 }
 
 // BeginRewind is ledger.Ledger.BeginRewind. It also forgets the first replay of the previous rewind.
