@@ -221,7 +221,7 @@ func (co *coordinator) fetchFinalLag() (consumedAll []bool) {
 		all := lag == 0 // delayed messages are not part of the lag
 		switch group := co.groups[g]; {
 		case c.Broadcast, lag == unknownLag && co.admin.lag != nil:
-			all = !co.end.isAborted() && co.consumersIdle
+			all = !co.end.isAborted() && co.wasIdle(group)
 		case group.sharing.shared.Load():
 			all = false
 			co.collector.ledger.MarkShared(g)
@@ -254,18 +254,18 @@ func (co *coordinator) awaitCommits(c *workloads.Consumer, until time.Time) (lag
 	}
 }
 
+// wasIdle reports whether nothing was delivered at the end of the drain, although the group was ready for it.
+func (co *coordinator) wasIdle(g *consumerGroup) (ready bool) {
+	end, processing := co.clock.StoppedAt(), random.NewDist(g.spec.Processing)
+	co.collector.view(func(a *accounting.Aggregator) { ready = a.ConsumingSince(g.index, end) <= end-idleAfter })
+	return ready && co.consumersIdle && processing.UpperBound()*max(1, g.spec.Slow.Factor) < float64(idleAfter.Microseconds())
+}
+
 // waitedInVain reports whether the group received nothing at the end of the drain, and nothing in the plan explains that.
 func (co *coordinator) waitedInVain(g *consumerGroup) bool {
-	c, idleSince, paused := g.spec, co.clock.StoppedAt()-idleAfter, false
-	co.collector.view(func(a *accounting.Aggregator) { paused = a.ConsumingSince(g.index, co.clock.StoppedAt()) > idleSince })
-	processing := random.NewDist(c.Processing)
-	switch {
-	case !co.consumersIdle, g.size() == 0, g.sharing.shared.Load(), co.mayHoldMessages(g):
-		return false
-	case c.Fail.Share > 0: // the messages may be dead letters
-		return false
-	case processing.UpperBound()*max(1, c.Slow.Factor) >= float64(idleAfter.Microseconds()), paused:
+	if !co.wasIdle(g) || g.sharing.shared.Load() || co.mayHoldMessages(g) || g.spec.Fail.Share > 0 { // there may be dead letters
 		return false
 	}
-	return co.clock.Start.Add(idleSince).Sub(g.hiddenUntil()) > accounting.RebalanceAfterRestart // clients may still be rebalancing
+	idleSince := co.clock.Start.Add(co.clock.StoppedAt() - idleAfter)
+	return idleSince.Sub(g.hiddenUntil()) > accounting.RebalanceAfterRestart // clients may still be rebalancing
 }
