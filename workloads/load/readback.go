@@ -170,14 +170,17 @@ func (co *coordinator) recordMissing(ctx context.Context, f *watchedFault, produ
 // storesDirectly reports whether the broker stores a producer's messages in their topic at
 // once. Delayed messages and half messages are stored elsewhere first.
 func (co *coordinator) storesDirectly(producer int) bool {
+	p := co.groupOfProducer(producer)
+	return p.Delay.Level == 0 && p.Delay.After.Kind == "" && !p.Transaction.Enabled()
+}
+
+func (co *coordinator) groupOfProducer(producer int) *workloads.Producer {
 	producer %= co.layout.Producers() // each generator has the same producers
-	for g := range co.plan.Producers {
-		p := &co.plan.Producers[g]
-		if producer -= max(1, p.Count); producer < 0 {
-			return p.Delay.Level == 0 && p.Delay.After.Kind == "" && !p.Transaction.Enabled()
+	for g := 0; ; g++ {
+		if producer -= max(1, co.plan.Producers[g].Count); producer < 0 {
+			return &co.plan.Producers[g]
 		}
 	}
-	return false
 }
 
 func (co *coordinator) locateMissing(ctx context.Context, producer int, seq int64) results.Missing {
@@ -185,6 +188,9 @@ func (co *coordinator) locateMissing(ctx context.Context, producer int, seq int6
 	sender := co.generators[producer/co.layout.Producers()]
 	if at, _ := sender.Locate(ctx, generator.MessageID{Producer: producer, Sequence: seq}); at != nil { // else the ledger's location stays
 		m.Broker, m.Queue, m.Offset = at.Queue.Broker, int(at.Queue.ID), at.Offset
+		if co.layout.Topics[co.groupOfProducer(producer).Topic].Count > 0 {
+			m.TopicIndex = &at.TopicIndex
+		}
 	}
 	return m
 }

@@ -154,8 +154,8 @@ func (w *Watch) now() time.Duration {
 }
 
 // Locate returns where a message was stored, if it is among the latest that were acknowledged while a fault
-// was watched. The offset is -1 if the acknowledgement had none.
-func (w *Monitor) Locate(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
+// was watched. topic is its driver.Message.TopicIndex. The offset is -1 if the acknowledgement had none.
+func (w *Monitor) Locate(producer int, sequence int64) (topic int, q driver.Queue, offset int64, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.acks.locate(producer, sequence)
@@ -240,6 +240,7 @@ type ack struct {
 	producer int
 	sequence int64
 	messages int
+	topic    int
 	at       driver.Queue
 	offset   int64
 }
@@ -248,7 +249,7 @@ func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
 	if a.broker != r.Broker {
 		a.broker = strings.Clone(r.Broker)
 	}
-	one := ack{m.Producer, m.Sequence, m.Messages(), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset}
+	one := ack{m.Producer, m.Sequence, m.Messages(), int(m.TopicIndex), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset}
 	if len(a.ring) < maxRecentAcks {
 		a.ring = append(a.ring, one)
 		return
@@ -257,16 +258,16 @@ func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
 	a.next++
 }
 
-func (a *recentAcks) locate(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
+func (a *recentAcks) locate(producer int, sequence int64) (topic int, q driver.Queue, offset int64, ok bool) {
 	for i := range a.ring {
 		if one := &a.ring[i]; one.producer == producer && one.sequence <= sequence && sequence < one.sequence+int64(one.messages) {
 			if one.offset < 0 {
-				return one.at, -1, true
+				return one.topic, one.at, -1, true
 			}
-			return one.at, one.offset + sequence - one.sequence, true
+			return one.topic, one.at, one.offset + sequence - one.sequence, true
 		}
 	}
-	return q, -1, false
+	return 0, q, -1, false
 }
 
 // findLeader queries each controller for the leader. A controller that names itself takes precedence, because

@@ -92,6 +92,7 @@ type MessageID struct {
 
 // Location is where a message is stored. Offset is -1 if it is not known.
 type Location struct {
-	Queue  driver.Queue
-	Offset int64
+	TopicIndex int
+	Queue      driver.Queue
+	Offset     int64
 }

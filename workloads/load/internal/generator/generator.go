@@ -203,8 +203,8 @@ func (g *Generator) Sample(_ context.Context, more bool) ([]byte, error) {
 
 // Locate implements Control.
 func (g *Generator) Locate(_ context.Context, id MessageID) (*Location, error) {
-	if q, offset, ok := g.observer.samples.Locate(id.Producer, id.Sequence); ok && q.Broker != "" {
-		return &Location{q, offset}, nil
+	if topic, q, offset, ok := g.observer.samples.Locate(id.Producer, id.Sequence); ok && q.Broker != "" {
+		return &Location{topic, q, offset}, nil
 	}
 	return nil, nil
 }
