@@ -242,6 +242,7 @@ func (s *observations) recordDelivery(group int, intended int64, r *driver.Recei
 	defer s.mu.Unlock()
 	requested := time.Unix(0, intended).Sub(s.dueAt)
 	c := s.consumeTracker(groupQueue{group, driver.Queue{Broker: r.Broker, ID: r.Queue}}, requested)
+	c.recordOvertaken(requested)
 	c.recordServed(requested, requested, now.Sub(s.dueAt))
 	c.highestOffset, c.newest = max(c.highestOffset, r.Offset), max(c.newest, requested)
 }

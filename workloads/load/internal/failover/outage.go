@@ -56,9 +56,11 @@ func (s *outageTracker) recordServed(requested, called, now time.Duration) {
 // recordOvertaken records that a request was pending from requested until now, so it waited in every interval that
 // ended meanwhile. After a stall of a proxy, the first response is not that to the oldest request.
 func (s *outageTracker) recordOvertaken(requested time.Duration) {
-	for i := range s.longest {
-		if one := &s.longest[i]; requested < one.to {
-			one.requested = min(one.requested, requested)
+	for _, list := range [][]interval{s.firstRejected, s.longest} {
+		for i := range list {
+			if one := &list[i]; requested < one.to {
+				one.requested = min(one.requested, requested)
+			}
 		}
 	}
 }

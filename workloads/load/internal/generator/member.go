@@ -84,7 +84,7 @@ func (m *member) recordDelivery(r *driver.Received) (own, failed bool) {
 	if !own {
 		return false, false
 	}
-	o.samples.RecordDelivery(m.index, id.Intended, r, now)
+	o.samples.RecordDelivery(m.index, max(id.Intended, id.Due*int64(time.Millisecond)), r, now)
 	if failed = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt); failed {
 		o.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
 	}
