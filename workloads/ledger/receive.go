@@ -120,13 +120,14 @@ func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, befor
 	if retry && l.abandoned { // the failure may be in entries that never came
 		v.recordHandlerFailure(seq)
 	}
-	if v.pendingRetries.Remove(seq) && !v.dead.Has(seq) {
+	isCopy := !retry && !before && q != nil && e.place.Offset >= 0 // so a retry is still to come
+	if !isCopy && v.pendingRetries.Remove(seq) && !v.dead.Has(seq) {
 		v.account.pendingRetries--
 	}
 	if before && (!retry || !v.retryAllowed.Has(seq)) && l.explainByEvent(q, e) {
 		return true
 	}
-	if v.takeRetry(seq) {
+	if !isCopy && v.takeRetry(seq) {
 		v.retried++
 		return true
 	}

@@ -15,6 +15,7 @@ import (
 //     failure allows one retry. If the message has the same offset as before and the broker does not mark it as
 //     a retry, rewinds and events are considered first, and the retry is still expected. A failed message that
 //     is never retried is lost, unless it is in the dead letter queue or the group had not consumed everything.
+//     A message from another offset that is not marked as a retry was stored twice, and is no retry.
 //   - Replayed: the queue was rewound to this offset or below after the offset had been delivered. Each rewind
 //     allows one more delivery. An offset that is not delivered again counts as not replayed, unless the next
 //     rewind overtook it.
