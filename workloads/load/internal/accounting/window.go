@@ -78,7 +78,9 @@ func (w *window) align(t *layout.Timeline) {
 	if from := t.From(max(0, w.first)); from != w.from || w.next == 0 {
 		w.from, w.began, w.next = from, from, from+w.Window
 	}
-	w.to = t.From(w.last)
+	if w.to = t.From(w.last); w.isCounted() {
+		w.to = min(w.to, t.StoppedAt())
+	}
 }
 
 func (w *window) add(phase, stream int, broker string, t *recorder.Tally) {
