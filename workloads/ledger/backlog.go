@@ -41,6 +41,7 @@ func (h *heldBack) countFrom(step int64) int64 {
 }
 
 func (v *subscription) holdBack(seq int64, e *sendEntry) {
+	v.account.delays = v.account.delays || e.delayed
 	if v.subscriber.heldBack.add(e.dueStep, 1); !e.delayed { // its delivery will not say when it was due
 		v.undecided[seq] = e.dueStep
 	}

@@ -67,9 +67,8 @@ type Config struct {
 	// OnExpected is called for each delivery that a group should get. The sender's Journal calls it for acknowledged
 	// messages. The Ledger calls it for received messages whose send had another result, or will never have one.
 	OnExpected func(group, phase int, delayed bool)
-	// OnSkipped is called by Finish for each message that counts as skipped. A message that is located, which means that
-	// its offset is known, was not delayed.
-	OnSkipped func(group, phase int, located bool)
+	// OnSkipped is called by Finish for each message that counts as skipped.
+	OnSkipped func(group, phase int, mayBeDelayed bool)
 }
 
 // FirstDelivery is the first delivery of a message to a subscriber: the earliest in the first round that has any.

@@ -17,8 +17,8 @@ const maxOvertaking = 2000
 
 // state is the part of a ledger that is saved. During an import, mu guards the fields from foreign on.
 type state struct {
-	interim   bool                                 // a copy that Ledger.Interim has made; not saved
-	onSkipped func(group, phase int, located bool) // see Config
+	interim   bool                                      // a copy that Ledger.Interim has made; not saved
+	onSkipped func(group, phase int, mayBeDelayed bool) // see Config
 
 	mu          sync.Mutex
 	run         uint64
@@ -182,6 +182,7 @@ type account struct {
 	filtered       bool  // some subscriber has a filter
 	pendingRetries int64 // messages that a handler failed, and that are neither retried nor dead
 
+	delays  bool            // some message was delayed
 	byPhase []SequenceSet   // the messages that were sent
 	sender  *generatorState // nil until a send is reported
 	topic   *topicRings
@@ -213,11 +214,12 @@ type subscription struct {
 	highest       int64     // maximum of seen
 	marksIndex    int       // index of worker.marks, if that element refers back to this subscription
 
-	outstanding int64                   // expected deliveries that have not arrived
-	early       map[int64]earlyDelivery // by sequence number
-	undecided   map[int64]int64         // the due steps of the outstanding half messages, by sequence number
-	excused     SequenceSet             // outstanding, but skipped by a rewind
-	unverified  SequenceSet             // counted as received, but the checks of a first delivery wait for the watermark
+	outstanding  int64                   // expected deliveries that have not arrived
+	early        map[int64]earlyDelivery // by sequence number
+	undecided    map[int64]int64         // the due steps of the outstanding half messages, by sequence number
+	sentAtRewind *int64                  // account.next at the last rewind, which cannot have skipped later messages
+	excused      SequenceSet             // outstanding, but skipped by a rewind
+	unverified   SequenceSet             // counted as received, but the checks of a first delivery wait for the watermark
 
 	allowedRedeliveries SequenceSet // POP messages revived after the event that ends at allowedUntil
 	allowedUntil        int64

@@ -180,7 +180,7 @@ func (f *summarizer) reportSkipped(a *account, v *subscription, seq int64) {
 	for phase := range a.byPhase {
 		if f.s.onSkipped != nil && a.byPhase[phase].Has(seq) {
 			at, known := a.locations.Get(seq)
-			f.s.onSkipped(v.subscriber.group, phase, known && at.Offset >= 0)
+			f.s.onSkipped(v.subscriber.group, phase, a.delays && (!known || at.Offset < 0))
 		}
 	}
 }
@@ -204,7 +204,8 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 			passed = p.Offset >= 0 && !v.pendingRetries.Has(sequence) && q.highest > p.Offset+maxOvertaking && sub.member != popMember
 		}
 	}
-	if out.Offset < 0 && f.unclaimed[v.subscriberIndex] > 0 && !v.pendingRetries.Has(sequence) {
+	wasSent := v.sentAtRewind == nil || sequence < *v.sentAtRewind
+	if out.Offset < 0 && wasSent && f.unclaimed[v.subscriberIndex] > 0 && !v.pendingRetries.Has(sequence) {
 		f.unclaimed[v.subscriberIndex]--
 		return false
 	}

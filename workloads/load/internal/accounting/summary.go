@@ -154,18 +154,18 @@ func (a *Aggregator) receiveOperations(i int, total *recorder.Tally) []results.O
 }
 
 // skipped counts the messages that a group was not meant to receive after all; see ledger.Config.OnSkipped.
-type skipped struct{ all, located int64 }
+type skipped struct{ all, mayBeDelayed int64 }
 
-func (a *Aggregator) recordSkipped(group, phase int, located bool) {
+func (a *Aggregator) recordSkipped(group, phase int, mayBeDelayed bool) {
 	n := a.skipped.At(min(phase, len(a.timeline.Phases)-1), group)
-	if n.all++; located {
-		n.located++
+	if n.all++; mayBeDelayed {
+		n.mayBeDelayed++
 	}
 }
 
 // countUndelivered returns how many messages without and with a delay a group should have received, and did not.
 func countUndelivered(t *recorder.Tally, s skipped) (prompt, delayed int64) {
-	delayed = max(0, t.Delayed-t.Hist[recorder.DeliveryError].Count()-t.Negative[recorder.DeliveryError]-(s.all-s.located))
+	delayed = max(0, t.Delayed-t.Hist[recorder.DeliveryError].Count()-t.Negative[recorder.DeliveryError]-s.mayBeDelayed)
 	return max(0, t.Expected-t.Received-s.all-delayed), delayed
 }
 
