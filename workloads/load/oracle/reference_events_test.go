@@ -1,7 +1,9 @@
 package oracle
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -33,6 +35,35 @@ func (r *reference) checkEvents() {
 			n.require("tookMillis", r.cutShort || some(ends, func(end time.Duration) bool { return int((end-e.at)/ms) == n.count("tookMillis") }),
 				"the time until a member joined or left")
 		}
+	}
+}
+
+// collectSkips finds the missing messages that count as skipped. Of those that are not located, a client can tell at most
+// how many a rewind has skipped, so the run may choose which.
+func (r *reference) collectSkips() {
+	r.skipped = map[claim]bool{}
+	for _, g := range r.consumers {
+		missing, chosen := where(r.claims(g), func(c claim) bool { return r.byClaim[c] == nil }), 0
+		for _, c := range missing {
+			r.skipped[c] = c.isLocated() && r.isSkipped(c) || r.isDead(c)
+		}
+		for i, p := range r.phases {
+			for _, op := range []string{"receive", "delivery"} {
+				rest := where(missing, func(c claim) bool {
+					return !r.skipped[c] && r.phaseOf(c.message) == i && (c.due > 0) == (op == "delivery")
+				})
+				candidates := where(rest, func(c claim) bool {
+					return !c.isLocated() && some(r.rewinds, func(w *rewind) bool { return w.group == g.name && c.intended < w.at })
+				})
+				n := r.run.element("phases", p.name).element("operations", op, strings.Repeat(g.name, oneIf(len(r.consumers) > 1)))
+				for _, c := range candidates[:min(len(candidates), max(0, len(rest)-n.child("latency").count("failed")))] {
+					r.skipped[c], chosen = true, chosen+1
+				}
+			}
+		}
+		least := count(missing, func(c claim) bool { return c.ackedAt == nil && r.isSkipped(c) && c.copies > 0 && !r.isDead(c) })
+		r.run.child("ledger").element("groups", g.name).require("skipped", least <= chosen && chosen <= len(r.passedOver[g.name]),
+			fmt.Sprint("at least ", least, " without a location, and no more than the skipped offsets"))
 	}
 }
 

@@ -15,6 +15,8 @@ func (r *reference) isFailed(m *message) bool { return !r.isUnknown(m) && m.outc
 
 func (r *reference) isRolledBack(m *message) bool { return r.outcome(m) == "acked" && m.rollsBack }
 
+func (r *reference) isDead(c claim) bool { return r.target.admin != "none" && r.fates[c] == "dead" }
+
 func (r *reference) wasReceived(m *message) bool {
 	return some(r.consumers, func(c *consumerGroup) bool {
 		return some(c.subscribers(), func(name string) bool { return r.byClaim[claim{name, m}] != nil })
@@ -145,18 +147,18 @@ func (r *reference) checkLosses(n node, c *consumerGroup, firsts []receipt) {
 	n.equal("expected", len(expected)-oneIf(c.filter == "opaque"))
 	n.equal("received", len(firsts))
 	n.equal("unacknowledged", count(firsts, func(d receipt) bool { return !r.isAcked(d.message) }))
-	isDead := func(c claim) bool { return r.target.admin != "none" && r.fates[c] == "dead" }
-	n.equal("dead", count(r.messages, func(m *message) bool { return isDead(claim{c.name, m}) }))
+	n.equal("dead", count(r.messages, func(m *message) bool { return r.isDead(claim{c.name, m}) }))
 	var unretried []claim
 	for _, d := range firsts {
-		if all := r.byClaim[d.claim]; all[len(all)-1].failed && !isDead(d.claim) {
+		if all := r.byClaim[d.claim]; all[len(all)-1].failed && !r.isDead(d.claim) {
 			unretried = append(unretried, d.claim)
 		}
 	}
 	n.equal("unretried", len(unretried))
-	n.equal("skipped", count(missing, r.isSkipped)+count(missing, isDead))
-	missing = append(slices.DeleteFunc(slices.DeleteFunc(missing, r.isSkipped), isDead), unretried...)
-	low, high := r.lossBounds(c, len(missing), count(missing, func(c claim) bool { return r.fates[c] == "destroyed" }))
+	isSkipped := func(c claim) bool { return r.skipped[c] }
+	n.equal("skipped", count(missing, isSkipped))
+	missing = append(slices.DeleteFunc(missing, isSkipped), unretried...)
+	low, high := r.lossBounds(c, len(missing), count(missing, func(c claim) bool { return r.fates[c] == "destroyed" || r.isSkipped(c) && r.byClaim[c] == nil }))
 	n.equal("left", len(missing)-n.within("lost", low, high))
 }
 

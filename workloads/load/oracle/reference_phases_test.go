@@ -108,7 +108,7 @@ func (r *reference) collectSamples() {
 	for _, g := range r.consumers {
 		for _, c := range where(r.claims(g), func(c claim) bool { return r.byClaim[c] == nil }) {
 			s := sample{message: c.message, owner: g.name, end: never, result: "missing", isPlanned: true}
-			if r.isSkipped(c) {
+			if r.skipped[c] {
 				s.result = "skipped"
 			}
 			add(s, "receive", c.due > 0, "delivery")

@@ -28,6 +28,7 @@ type reference struct {
 	dropped     []*message
 	receipts    []receipt
 	byClaim     map[claim][]receipt
+	skipped     map[claim]bool
 	samples     []*sample
 }
 
@@ -55,6 +56,7 @@ func (r *reference) check() {
 	r.sent = where(r.messages, func(m *message) bool { return r.isKnown(m.generator, r.awake(m.intended)) })
 	r.checkSchedule()
 	r.collectReceipts()
+	r.collectSkips()
 	r.collectSamples()
 	r.checkLedger()
 	r.checkPhases()
@@ -106,7 +108,7 @@ func (r *reference) layOutPhases() {
 		if own := where(r.messages, func(m *message) bool { return m.intended >= from }); p.isClosed() && p.messages > 0 && len(own) >= p.messages {
 			slices.SortStableFunc(own, func(a, b *message) int { return int(a.intended - b.intended) })
 			last := slices.MaxFunc(own[:p.messages], func(a, b *message) int { return int(a.done - b.done) })
-			to = min(to, last.done+max(1, phaseEndLead*time.Duration(min(1, len(r.fleet.clocks)))))
+			to = min(to, last.done+1+phaseEndLead*time.Duration(min(1, len(r.fleet.clocks))))
 		}
 		r.planned, from = append(r.planned, span{from, to}), to
 	}
