@@ -16,7 +16,7 @@ type Question string
 
 // The questions.
 const (
-	QuestionOutage     Question = "outage"     // how long faults interrupted producers and consumers
+	QuestionOutage     Question = "outage"     // for how long producers and consumers were not served
 	QuestionRewind     Question = "rewind"     // how exact and how fast rewinds were
 	QuestionBacklog    Question = "backlog"    // how fast a backlog was drained
 	QuestionOrder      Question = "order"      // whether messages kept their order
@@ -51,27 +51,56 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 		return measured || f.Gap[results.GapConsume] > 0
 	})
 	failure := outage && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action != "restart" })
+	failure, outage = failure || run.Workload.Drill, outage || len(run.Outages) > 0
 	backlog, stopped := largestBacklog(run)
 	closed := slices.ContainsFunc(run.Phases, isMeasuredClosedLoop)
 	add(failure, outageConclusion)
 	add(slices.ContainsFunc(run.Events, func(e results.Event) bool { return e.Rewind != nil }), rewindConclusion)
 	add(stopped, backlogConclusion)
 	add(run.Coverage("", results.KindOutOfOrder) == results.Checked, orderConclusion)
-	add(outage && !failure, outageConclusion)
+	add(outage && !failure && len(run.Faults) > 0, outageConclusion)
 	add(closed, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)
 	add(!closed, latencyConclusion)
+	add(outage && !failure && len(run.Faults) == 0, outageConclusion)
 	return all
 }
 
 func outageConclusion(l locale.Language, run *results.Run) Conclusion {
-	producers, length := outageHeadline(l, run, l.Sprintf("Outage for producers"), results.GapClient)
-	consumers, _ := outageHeadline(l, run, l.Sprintf("Outage for consumers"), results.GapConsume)
+	producers, length := outageHeadline(l, run, l.Sprintf("Outage for producers"), results.Producers)
+	consumers, _ := outageHeadline(l, run, l.Sprintf("Outage for consumers"), results.Consumers)
 	return Conclusion{Question: QuestionOutage, Value: length, Headlines: []Headline{producers, consumers}}
 }
 
-// outageHeadline describes the longest gap of a kind, and returns its length as results.Fault.Length does.
-func outageHeadline(l locale.Language, run *results.Run, label, gap string) (Headline, float64) {
+// outageHeadline describes the longest outage of some clients, and returns its length in microseconds.
+func outageHeadline(l locale.Language, run *results.Run, label, clients string) (Headline, float64) {
+	all := slices.DeleteFunc(slices.Clone(run.Outages), func(o results.Outage) bool { return o.Clients != clients })
+	switch totals, measured := run.OutageTotals[clients]; {
+	case len(all) > 0:
+	case len(run.Faults) > 0:
+		return gapHeadline(l, run, label, gapOf[clients])
+	case measured:
+		return Headline{Label: label, Value: l.Sprintf("none"), Note: l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))}, 0
+	default:
+		return Headline{Label: label, Value: l.Sprintf("not measured")}, 0
+	}
+	o := slices.MaxFunc(all, func(a, b results.Outage) int { return cmp.Compare(a.Millis, b.Millis) })
+	h := Headline{Label: label, Value: o.Length(), Bad: o.Open, Note: l.Sprintf("%s, from %s on", l.Message(o.BrokerName()), doc.Millis(o.AtMillis))}
+	if f := run.FaultOf(o); f != nil {
+		h.Note = present.FaultName(l, f)
+	}
+	if len(all) > 1 {
+		h.Note = l.Sprintf("longest of %d outages: %s", max(int64(len(all)), run.OutageTotals[clients].Count), h.Note)
+	}
+	if share, ok := clusterShare(run, o); ok && !o.Open {
+		h.Note = l.Sprintf("cluster %s + client %s; %s", doc.Millis(share), doc.Millis(o.Millis-share), h.Note)
+	}
+	return h, float64(o.Millis) * 1000
+}
+
+// gapHeadline describes the longest gap of faults that caused no outage, because they were short or hit only some
+// queues. It returns its length as results.Fault.Length does.
+func gapHeadline(l locale.Language, run *results.Run, label, gap string) (Headline, float64) {
 	worst, longest := 0, -1.0
 	for i := range run.Faults {
 		if length, ok := run.Faults[i].Length(gap); ok && length > longest {

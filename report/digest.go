@@ -36,6 +36,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	d.Thresholds(thresholds)
 	d.Notes(doc.Essential, doc.Detail, l.Sentences(run.ExplainSendErrors())...)
 	d.Table(l.Sprintf("Phases"), phaseRows(l, run))
+	d.Table(l.Sprintf("Outages"), outageTable(l, run))
 	d.Table(l.Sprintf("Faults"), faultRows(l, run))
 	for i := range reasons { // those of a valid run need no advice here
 		reasons[i] = reasons[i].Problem()
@@ -97,11 +98,14 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 	return t
 }
 
-// faultRows has a row for each fault, unless the headlines say all about the only one.
+// faultRows has a row for each fault that labels no outage, unless the headlines say all about the only one.
 func faultRows(l locale.Language, run *results.Run) *doc.Table {
 	t := &doc.Table{TextColumns: 1, Head: l.Headings("Fault", "At", "Producers", "Consumers", "Missing")}
 	for i := range run.Faults {
 		f := &run.Faults[i]
+		if labelsOutage(run, f, results.Producers) {
+			continue
+		}
 		if bad := f.MissingCount > 0 || len(f.Open) > 0 || f.Action == results.Died; bad || len(run.Faults) > 1 {
 			t.AddIf(bad, present.FaultName(l, f), doc.Millis(f.AtMillis), gapCell(f, results.GapClient), gapCell(f, results.GapConsume), missingCell(f))
 		}

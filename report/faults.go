@@ -25,7 +25,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 	s := &doc.Section{ID: "faults", Title: l.Sprintf("Faults"), Brief: true}
-	gaps := doc.Table{Caption: l.Sprintf("Duration of the outage"), TextColumns: 2,
+	gaps := doc.Table{Caption: l.Sprintf("Time until every queue was served again"), TextColumns: 2,
 		Head: l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing")}
 	parts := doc.Table{Caption: l.Sprintf("What the producers waited for"), TextColumns: 1, Head: append(l.Headings("Fault"), partHeads(l)...)}
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {

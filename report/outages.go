@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"rmqbench/report/internal/chart"
+	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
@@ -23,44 +24,74 @@ type outage struct {
 
 func seconds(millis int64) float64 { return float64(millis) / 1000 }
 
-// outages returns those of results.Producers or results.Consumers that overlap the charts. An unfinished run has
-// them only in its timeline.
+// outages returns those of results.Producers or results.Consumers that overlap the charts.
 func (g runReport) outages(who string) (all []outage) {
-	for i := range g.Run.Faults {
-		f := &g.Run.Faults[i]
-		gap, end := results.GapClient, f.Step(results.StepAcknowledged)
-		if who == results.Consumers {
-			gap, end = results.GapConsume, f.Step(results.StepConsumed)
-		}
-		from, length := seconds(f.AtMillis), f.Gap[gap]
-		if end != nil {
-			from += seconds(end.AfterMicros/1000 - length)
-		}
+	for _, o := range g.Run.Outages {
 		split := math.NaN()
-		if f.Probed() {
-			split = from + seconds(clusterMillis(f, gap))
+		if share, ok := clusterShare(&g.Run, o); ok {
+			split = seconds(o.AtMillis + share)
 		}
-		if length >= noticeableGap {
-			all = append(all, outage{from, split, from + seconds(length), slices.Contains(f.Open, gap)})
-		}
-		if again := f.Step(results.StepAgain); again != nil && who == results.Producers {
-			from = seconds(f.AtMillis + again.AfterMicros/1000)
-			all = append(all, outage{from, math.NaN(), from + seconds(f.Gap[results.GapAgain]), false})
+		if o.Clients == who {
+			all = append(all, outage{seconds(o.AtMillis), split, seconds(o.EndMillis()), o.Open})
 		}
 	}
-	for e := range g.liveEvents {
-		switch {
-		case e.Subject != who:
-		case e.Kind == results.LiveOutage:
-			all = append(all, outage{seconds(e.AtMillis), math.NaN(), g.End, true})
-		case e.Kind == results.LiveServed:
-			all = slices.DeleteFunc(all, func(o outage) bool { return o.open })
-			if e.Outage >= noticeableGap {
-				all = append(all, outage{seconds(e.AtMillis - e.Outage), math.NaN(), seconds(e.AtMillis), false})
+	for i := range g.Run.Faults { // one that hits only some queues, as in Kafka, has a gap but no outage
+		if f := &g.Run.Faults[i]; f.Gap[gapOf[who]] >= noticeableGap && !labelsOutage(&g.Run, f, who) {
+			from, length := f.AtMillis, f.Gap[gapOf[who]]
+			if end := f.Step(lastStepOf[who]); end != nil {
+				from += end.AfterMicros/1000 - length
 			}
+			all = append(all, outage{seconds(from), math.NaN(), seconds(from + length), slices.Contains(f.Open, gapOf[who])})
 		}
 	}
 	return slices.DeleteFunc(all, func(o outage) bool { return o.to <= g.From || o.from >= g.End })
+}
+
+func labelsOutage(run *results.Run, f *results.Fault, clients string) bool {
+	return slices.ContainsFunc(run.Outages, func(o results.Outage) bool { return run.FaultOf(o) == f && o.Clients == clients })
+}
+
+// By clients: the gap of a fault that corresponds to their outage, and the step that ends it.
+var (
+	gapOf      = map[string]string{results.Producers: results.GapClient, results.Consumers: results.GapConsume}
+	lastStepOf = map[string]string{results.Producers: results.StepAcknowledged, results.Consumers: results.StepConsumed}
+)
+
+// clusterShare returns how many milliseconds of an outage were due to the cluster. That is known only for the first
+// outage after a fault, of the broker that was probed.
+func clusterShare(run *results.Run, o results.Outage) (millis int64, ok bool) {
+	f := run.FaultOf(o)
+	if f == nil || !f.Probed() || o.Broker != f.Broker && o.Broker != results.Unattributed {
+		return 0, false
+	}
+	return min(o.Millis, clusterMillis(f, gapOf[o.Clients])), !slices.ContainsFunc(run.Outages, func(b results.Outage) bool {
+		return b.AtMillis < o.AtMillis && b.Clients == o.Clients && b.Broker == o.Broker && run.FaultOf(b) == f
+	})
+}
+
+func outagesSection(l locale.Language, run *results.Run) *doc.Section {
+	if len(run.Outages) == 0 {
+		return nil
+	}
+	return &doc.Section{ID: "outages", Title: l.Sprintf("Outages"), Brief: true, Tables: []doc.Table{*outageTable(l, run)}, Lead: []string{
+		l.Sprintf("In an outage, a broker served none of the workload's producers or consumers. Its start and its end are each uncertain by the resolution, which a higher rate improves. Missing messages were acknowledged, and in no queue after the run.")}}
+}
+
+func outageTable(l locale.Language, run *results.Run) *doc.Table {
+	t := &doc.Table{Caption: l.Sprintf("Outages by broker"), TextColumns: 3,
+		Head: l.Headings("Outage for", "Broker", "Fault", "At", "Duration", "Resolution", "Missing")}
+	if len(run.Outages) > maxFaultRows {
+		t.Caption = l.Sprintf("Outages by broker (the first %d; run.json has more)", maxFaultRows)
+	}
+	for _, o := range run.Outages[:min(len(run.Outages), maxFaultRows)] {
+		fault := locale.None
+		if f := run.FaultOf(o); f != nil {
+			fault = l.Term(f.Action)
+		}
+		t.AddIf(o.Open || o.Missing != nil && *o.Missing > 0, l.Term(o.Clients), l.Message(o.BrokerName()), fault, doc.Millis(o.AtMillis),
+			doc.Millis(o.Millis).WithText(o.Length()), doc.Millis(o.ResolutionMillis), doc.Optional(o.Missing, doc.Count))
+	}
+	return t
 }
 
 // liveEvents yields the events of the timeline, unless the run has its final faults and events.

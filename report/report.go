@@ -83,17 +83,16 @@ func problemsSection(l locale.Language, problems []string) *doc.Section {
 	return &doc.Section{ID: "problems", Title: l.Sprintf("Unreadable files"), Lead: problems, Brief: true}
 }
 
-// leads has, for each question, the charts of the header and the section that comes first.
+// leads has, for each question, the charts of the header and the sections that come first.
 var leads = map[Question]struct {
-	charts  []string
-	section string
+	charts, sections []string
 }{
-	QuestionOutage:     {[]string{"rate"}, "faults"},
-	QuestionRewind:     {[]string{"rate"}, "events"},
-	QuestionBacklog:    {[]string{"backlog"}, "catch-up"},
-	QuestionOrder:      {[]string{"order", "rate"}, "ledger"},
-	QuestionThroughput: {[]string{"rate"}, "phases"},
-	QuestionLatency:    {[]string{"latency"}, "phases"},
+	QuestionOutage:     {[]string{"rate"}, []string{"outages", "faults"}},
+	QuestionRewind:     {[]string{"rate"}, []string{"events"}},
+	QuestionBacklog:    {[]string{"backlog"}, []string{"catch-up"}},
+	QuestionOrder:      {[]string{"order", "rate"}, []string{"ledger"}},
+	QuestionThroughput: {[]string{"rate"}, []string{"phases"}},
+	QuestionLatency:    {[]string{"latency"}, []string{"phases"}},
 }
 
 func newDocument(g runReport) *doc.Document {
@@ -117,13 +116,15 @@ func newDocument(g runReport) *doc.Document {
 	if strings.HasPrefix(v.Sentence, v.Summary) {
 		v.Summary = ""
 	}
-	v.Add(thresholdsSection(l, v.Thresholds), phasesSection(l, rec), faultsSection(l, run), eventsSection(l, run),
+	v.Add(thresholdsSection(l, v.Thresholds), phasesSection(l, rec), outagesSection(l, run), faultsSection(l, run), eventsSection(l, run),
 		rejectionsSection(l, run), catchUpSection(l, run), replySection(l, rec), deliverySection(g), endToEndSection(l, rec),
 		prioritiesSection(l, rec), percentileSection(g), brokersSection(l, rec), groupsSection(l, rec), ledgerSection(l, rec),
 		nodesSection(l, rec), generatorSection(l, run),
 		fleetSection(l, run), limitsSection(l, run), environmentSection(l, run), reproduceSection(l, run), problemsSection(l, g.Problems))
-	if i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == lead.section }); i > 0 {
-		v.Sections = slices.Concat(v.Sections[i:i+1], v.Sections[:i], v.Sections[i+1:])
+	for _, id := range slices.Backward(lead.sections) {
+		if i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == id }); i > 0 {
+			v.Sections = slices.Concat(v.Sections[i:i+1], v.Sections[:i], v.Sections[i+1:])
+		}
 	}
 	return v
 }

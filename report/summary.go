@@ -168,11 +168,7 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	if sum.Unchecked > 0 {
 		n.Note += l.Sprintf(", %s not checked (no group subscribes to them)", locale.Count(sum.Unchecked))
 	}
-	var missing int64 // also those that were consumed before they vanished, which are not "lost"
-	for _, f := range rec.Run.Faults {
-		missing += f.MissingCount
-	}
-	if missing > 0 {
+	if missing := rec.Run.CountMissing(); missing > 0 { // also those that were consumed before they vanished, which are not "lost"
 		n.Bad, n.Note = true, n.Note+" · "+l.Sprintf("%s missing after faults", locale.Count(missing))
 	}
 	for _, name := range []string{"duplicated", "resent", "outOfOrder", "corrupt", "unknown"} {

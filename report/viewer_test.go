@@ -183,10 +183,13 @@ func TestOutagesAreBands(t *testing.T) {
 	}
 
 	rec := follow(t, writeLongRun(t, 10, 10, 1))
+	o := results.Outage{Clients: results.Producers, AtMillis: 2000, Millis: 1000, Open: true}
 	rec.Points[2].Events = []results.LiveEvent{
-		{AtMillis: 2000, Kind: results.LiveFault, Action: "kill", Subject: "broker-0"}, {AtMillis: 2000, Kind: results.LiveOutage, Subject: results.Producers}}
-	rec.Points[6].Events = []results.LiveEvent{{AtMillis: 6500, Kind: results.LiveServed, Subject: results.Producers, Outage: 4500}}
+		{AtMillis: 2000, Kind: results.LiveFault, Action: "kill", Subject: "broker-0"}, o.BeginEvent()}
+	o.Millis, o.Open = 4500, false
+	rec.Points[6].Events = []results.LiveEvent{o.EndEvent()}
 	for _, want := range []string{"producer outage 4.50 s [{kill broker-0 2} {recovered 6.5}]", "producer outage ≥ 3 s [{kill broker-0 2}]"} {
+		rec.Run.Outages = results.OutagesOf(rec.Points)
 		if c := chartOf(t, new(Viewer).View(rec, ViewOptions{}), "rate"); fmt.Sprint(c.Shades[0].Label, " ", c.Markers) != want {
 			t.Errorf("in progress: %v %v, want %s", c.Shades, c.Markers, want)
 		}

@@ -53,5 +53,6 @@ func (f *Follower) Refresh() error {
 	}
 	f.Run.Phases = slices.Clone(f.Planned)
 	f.setPhases(f.sums)
+	f.Run.Outages = OutagesOf(f.Points)
 	return nil
 }

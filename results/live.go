@@ -12,11 +12,12 @@ import (
 // LiveEvent is something that happened during a run, as it was seen at the time. Run.Events and Run.Faults have the
 // final figures.
 type LiveEvent struct {
-	AtMillis int64  `json:"at"`               // since Run.Started; it may be before the interval in which it was noticed
-	Kind     string `json:"kind"`             // one of the Live constants
-	Action   string `json:"action"`           // of the fault or event that it belongs to: kill, rewind, …
-	Subject  string `json:"subject"`          // a node or a consumer group; for an outage, Producers or Consumers
-	Outage   int64  `json:"outage,omitempty"` // of LiveServed: for how many milliseconds the clients were not served
+	AtMillis int64   `json:"at"`               // since Run.Started; it may be before the interval in which it was noticed
+	Kind     string  `json:"kind"`             // one of the Live constants
+	Action   string  `json:"action"`           // of the fault or event that it belongs to: kill, rewind, …; or empty
+	Subject  string  `json:"subject"`          // a node or a consumer group; for an outage, Producers or Consumers
+	Outage   int64   `json:"outage,omitempty"` // of LiveServed: for how many milliseconds the clients were not served
+	Detail   *Outage `json:"detail,omitempty"` // of LiveOutage and LiveServed
 	// Message says all of this in one line. Show it with locale.Language.Message.
 	Message i18n.Message `json:"message"`
 }
@@ -27,7 +28,8 @@ const (
 	LiveUndone  = "undone"  // the fault is over, and the node is back
 	LiveElected = "elected" // a node is the new master or controller leader
 	LiveOutage  = "outage"  // clients are not served; a short outage has only LiveServed
-	LiveServed  = "served"  // they are served again in every queue
+	LiveServed  = "served"  // they are served again
+	LiveRoute   = "route"   // a broker has left or joined the route
 	LiveAction  = "action"  // another event of the workload, such as a rewind
 	LiveFailed  = "failed"  // an event or a fault could not be carried out
 )

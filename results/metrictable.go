@@ -53,6 +53,18 @@ var MetricTable = []MetricDef{
 	{GapRead, "us", Lower, "new consumers wait", Gated | AtEnd, ofFaults},
 	{GapServer, "us", Lower, "new producers wait", Gated | AtEnd, ofFaults},
 
+	{"outage.count", "", Lower, "Outages for producers", OnRequest | AtEnd,
+		ofOutages(Producers, OutageTotals.count)},
+	{"outage.max", "us", Lower, "Longest outage for producers", Gated | AtEnd, ofOutages(Producers, OutageTotals.longest)},
+	{"outage.total", "us", Lower, "Total outage for producers", OnRequest | AtEnd,
+		ofOutages(Producers, OutageTotals.total)},
+	{"outage.consumers.count", "", Lower, "Outages for consumers", NeedsConsumers | OnRequest | AtEnd,
+		ofOutages(Consumers, OutageTotals.count)},
+	{"outage.consumers.max", "us", Lower, "Longest outage for consumers", Gated | NeedsConsumers | AtEnd,
+		ofOutages(Consumers, OutageTotals.longest)},
+	{"outage.consumers.total", "us", Lower, "Total outage for consumers", NeedsConsumers | OnRequest | AtEnd,
+		ofOutages(Consumers, OutageTotals.total)},
+
 	{"nodes.cpuPerMessage", "us", Lower, "CPU of the nodes per message", Gated | AtEnd, accessor{OfRun, source.nodesCPU}},
 	{"nodes.peakAnonBytes", "bytes", Lower, "Peak anonymous RSS of the nodes", Gated | AtEnd, accessor{OfRun, source.nodesMemory}},
 	{"replication.p50", "bytes", Lower, "Replication lag p50", Gated | AtEnd,

@@ -1,6 +1,7 @@
 package results
 
 import (
+	"math"
 	"strings"
 	"time"
 
@@ -64,6 +65,25 @@ var ofFaults = accessor{OfFault, func(s source) (float64, bool) {
 	median, err := stats.Median(gaps) // fails only for empty input
 	return median, err == nil
 }}
+
+func ofOutages(clients string, of func(OutageTotals) float64) accessor {
+	return accessor{OfRun, func(s source) (float64, bool) {
+		t, ok := s.Run.OutageTotals[clients]
+		return of(t), ok
+	}}
+}
+
+func (t OutageTotals) count() float64   { return float64(t.Count) }
+func (t OutageTotals) longest() float64 { return t.micros(t.MaxMillis) }
+func (t OutageTotals) total() float64   { return t.micros(t.TotalMillis) }
+
+// micros returns +Inf if an outage did not end, so that it meets no limit.
+func (t OutageTotals) micros(millis int64) float64 {
+	if t.Open {
+		return math.Inf(1)
+	}
+	return float64(millis) * 1000
+}
 
 // ofWorstBroker reads the highest value of any broker's replication.
 func ofWorstBroker(of func(Replication) (float64, bool)) accessor {

@@ -56,6 +56,7 @@ func Pool(recs []*Record) (*Record, error) {
 	out.Run.ID = fmt.Sprintf("%d runs of %s on %s", len(recs), first.Workload.Name, first.Profile.Name)
 	out.Run.Phases, out.Run.Nodes, out.Run.Faults, out.Run.Ledger = nil, nil, nil, Ledger{}
 	out.Run.Replication = nil // its percentiles cannot be combined
+	out.Run.Outages, out.Run.OutageTotals = nil, map[string]OutageTotals{}
 	lateness := NewHistogram()
 	for i, r := range recs {
 		if why := poolDiff(&first, &r.Run); !why.IsZero() {
@@ -125,6 +126,9 @@ func (r *Record) pool(other *Record) error {
 	}
 	r.Run.Ledger.add(&other.Run.Ledger)
 	r.Run.Faults = append(r.Run.Faults, other.Run.Faults...)
+	for clients, t := range other.Run.OutageTotals {
+		r.Run.OutageTotals[clients] = r.Run.OutageTotals[clients].Plus(t)
+	}
 	r.Points = append(r.Points, other.Points...) // for the greatest lag
 	r.Recovered = r.Recovered || other.Recovered
 	if other.Run.Verdict.Status.WorseThan(r.Run.Verdict.Status) {

@@ -23,6 +23,7 @@ func (r *Record) recoverPhases() {
 	r.fillLatencies()
 	r.recoverRejections()
 	r.recoverNodes()
+	r.Run.Outages = OutagesOf(r.Points)
 	if r.Run.Generator.Lateness.Count == 0 {
 		r.Run.Generator.Lateness = LatencyOf(r.Histogram(LogLateness, nil))
 	}

@@ -40,6 +40,10 @@ type Run struct {
 	Generators  []GeneratorShare `json:"generators,omitempty"`  // of a distributed run, by index
 	Image       string           `json:"image,omitempty"`       // of their pods, if they ran on Kubernetes
 
+	Outages []Outage `json:"outages,omitempty"` // in the order of their starts
+	// OutageTotals has the keys producers and consumers, each only if its outages were measured.
+	OutageTotals map[string]OutageTotals `json:"outageTotals,omitempty"`
+
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
 	Rejections  []Rejection  `json:"refusals"`              // what brokers rejected, most frequent first
 	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, when they were measured
@@ -74,6 +78,7 @@ type Workload struct {
 	Set         []string `json:"set"`               // --set path=value, as given
 	LeftOut     []string `json:"leftOut,omitempty"` // fault actions that the machine did not support
 	Text        string   `json:"text"`
+	Drill       bool     `json:"drill,omitempty"` // the workload expects outages
 
 	// TargetKeys are the paths in Set that changed the profile. Those that begin with "broker." are not listed.
 	TargetKeys []string `json:"targetKeys,omitempty"`
@@ -278,10 +283,10 @@ type Priority struct {
 	Latency  Latency `json:"latency"`
 }
 
-// Event is an event of the workload, such as a change of members.
+// Event is an event of the workload, such as a change of members, or a change of the route that the run observed.
 type Event struct {
 	AtMillis   int64  `json:"atMillis"`
-	What       string `json:"what"` // members, rewind, pause, restart, kill, freeze, churn
+	What       string `json:"what"` // members, rewind, pause, restart, kill, freeze, churn; observed: master, route
 	Group      string `json:"group"`
 	Target     string `json:"target"`
 	TookMillis int64  `json:"tookMillis"` // until it was done

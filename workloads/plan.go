@@ -35,6 +35,8 @@ type Plan struct {
 	Phases     []Phase
 	Thresholds []Threshold
 	Limits     Limits
+	// Drill means that outages are expected, and that the user may end the load early without spoiling the run.
+	Drill bool `json:",omitempty"`
 
 	// Only a workload of the OpenMessaging Benchmark has the following.
 

@@ -93,6 +93,7 @@ func (d *decoder) readWorkload(root *node) {
 	d.globalScale = o.quantity("scale", numbers, 1, 1e-6, 1e6)
 	d.intensity = o.quantity("intensity", numbers, 1, 1e-6, 1e6)
 	d.plan.Scale, d.plan.Intensity = d.globalScale, d.intensity
+	d.plan.Drill = o.flag("drill", false)
 	d.readBroker(o)
 	d.readTopics(o)
 	d.readProducers(o)

@@ -22,6 +22,7 @@ type runPrinter struct {
 	flags    *runFlags
 	brief    bool             // no live view, and one line per run: the runs are part of a larger command
 	silent   bool             // do not print results
+	drill    bool             // Ctrl-C ends only the load, once that has begun
 	endpoint *export.Endpoint // nil without --metrics
 
 	view        *liveView         // of the run in progress

@@ -125,7 +125,7 @@ func (s *state) run(workload string, f *runFlags) error {
 		return err
 	}
 	defer f.page.close()
-	p := &runPrinter{s: s, flags: f}
+	p := &runPrinter{s: s, flags: f, drill: job.Plan.Drill && f.repeat == 1}
 	if f.metrics != "" {
 		if p.endpoint, err = export.Serve(f.metrics); err != nil {
 			return usagef("--metrics %s: %w; choose another address, or port 0 for a free one", f.metrics, err)
@@ -157,7 +157,7 @@ func (s *state) baseOptions() (runner.Options, error) {
 	return runner.Options{
 		Credentials: runner.Credentials{SecretKey: s.getenv(runner.SecretKeyEnv)}, Calibration: calibration,
 		NodeCommand: node, NodeSchema: cli.Schema{}, Download: s.mayDownload, Notice: s.note,
-		Abort: s.stop.abort, BeforeExit: s.stop.beforeExit, History: s.runs, Confirm: s.confirm, Verbose: s.verbose,
+		EndLoad: s.stop.loadEnded, Abort: s.stop.abort, BeforeExit: s.stop.beforeExit, History: s.runs, Confirm: s.confirm, Verbose: s.verbose,
 	}, err
 }
 

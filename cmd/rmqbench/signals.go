@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -18,6 +19,9 @@ type interrupts struct {
 	abort       context.Context // canceled by the second Ctrl-C: stop immediately
 	cancel      context.CancelCauseFunc
 	cancelAbort context.CancelFunc
+	loadEnded   context.Context // canceled by a Ctrl-C while drilling, which then does not count as the first signal
+	endLoad     context.CancelFunc
+	drilling    atomic.Bool // the load of a drill is running
 	released    chan struct{}
 	unlisten    func()
 
@@ -33,6 +37,7 @@ func (s *state) newInterrupts(parent context.Context) *interrupts {
 	i := &interrupts{s: s, note: s.note, released: make(chan struct{}), unlisten: func() {}}
 	i.ctx, i.cancel = context.WithCancelCause(parent)
 	i.abort, i.cancelAbort = context.WithCancel(context.WithoutCancel(parent))
+	i.loadEnded, i.endLoad = context.WithCancel(context.WithoutCancel(parent))
 	return i
 }
 
@@ -49,14 +54,7 @@ func (i *interrupts) listen() context.Context {
 	signals, unlisten := i.s.signals()
 	i.unlisten = unlisten
 	go func() {
-		select {
-		case sig := <-signals:
-			i.cancel(i18n.CodedErrorf("signal", "interrupted by %s", signalName(sig)))
-			i.acknowledge(i18n.Sprintf("Stopping: what was measured is kept. Ctrl-C again stops at once."))
-		case <-i.released:
-			return
-		}
-		if !awaitSecondInterrupt(signals, i.released) {
+		if !i.awaitStop(signals) || !awaitSecondInterrupt(signals, i.released) {
 			return
 		}
 		i.cancelAbort()
@@ -68,6 +66,25 @@ func (i *interrupts) listen() context.Context {
 		}
 	}()
 	return i.ctx
+}
+
+// awaitStop handles signals until one cancels i.ctx. It returns false if release is called first.
+func (i *interrupts) awaitStop(signals <-chan os.Signal) bool {
+	for {
+		select {
+		case sig := <-signals:
+			if sig == os.Interrupt && i.drilling.Load() && i.loadEnded.Err() == nil {
+				i.endLoad()
+				i.acknowledge(i18n.Sprintf("The load ends, and the consumers drain. Ctrl-C again stops the run without a verdict."))
+				continue
+			}
+			i.cancel(i18n.CodedErrorf("signal", "interrupted by %s", signalName(sig)))
+			i.acknowledge(i18n.Sprintf("Stopping: what was measured is kept. Ctrl-C again stops at once."))
+			return true
+		case <-i.released:
+			return false
+		}
+	}
 }
 
 // awaitSecondInterrupt waits for a second Ctrl-C, and returns false if done is closed first. Other signals do

@@ -288,6 +288,9 @@ func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
 		func(m results.Metric) bool { return strings.HasSuffix(m.Name, "."+results.GapServer) && m.Phase == "" },
 		func(m results.Metric) bool { return m.Name == "kill."+results.GapClient },
 		func(m results.Metric) bool { return strings.HasSuffix(m.Name, "."+results.GapClient) && m.Phase == "" },
+		func(m results.Metric) bool {
+			return m.Name == "outage.max" && c.variants[0].countedRuns()[0].Run.Workload.Drill
+		},
 		func(m results.Metric) bool { return m.Name == busy+".send.rate" && c.busiestPhase().Closed },
 		func(m results.Metric) bool { return m.Name == busy+".send.p99" },
 		func(m results.Metric) bool { return m.Name == busy+".send.p50" },

@@ -52,6 +52,12 @@ type BrokerLister interface {
 	Brokers(ctx context.Context, topic string) ([]string, error)
 }
 
+// RouteReader reads routes as any client may. Without it, changes of master and of route are not recorded.
+type RouteReader interface {
+	// Masters returns, by broker name, the address of each master that has writable queues of topic.
+	Masters(ctx context.Context, topic string) (map[string]string, error)
+}
+
 // LagReader reports consumer lag. Without it, a message that never arrives counts as lost only if its
 // group has consumed far beyond it.
 type LagReader interface {

@@ -86,6 +86,8 @@ type Options struct {
 	// Notice is called when such a download begins, and with the warnings of PrepareCluster. It may be nil.
 	Notice func(i18n.Message)
 
+	// EndLoad, if set, ends the load of a drill when it is canceled. The run then drains, and is complete.
+	EndLoad context.Context
 	// Abort, if set, stops the target at once when it is canceled. To end a run cleanly, cancel the run's own context.
 	Abort context.Context
 	// BeforeExit registers a cleanup that must finish even if the process exits right after Abort: it

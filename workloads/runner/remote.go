@@ -191,6 +191,9 @@ func (r *run) followRemote(ctx context.Context) (outcome, error) {
 	defer context.AfterFunc(ctx, func() {
 		_, _ = stopMethod.Call(abort, remote.conn, i18n.MessageOf(context.Cause(ctx))) // the poll fails too
 	})()
+	defer context.AfterFunc(cmp.Or(r.Options.EndLoad, context.Background()), func() {
+		_, _ = endLoadMethod.Call(abort, remote.conn, rpc.None{}) // likewise
+	})()
 	for {
 		u, err := pollMethod.Call(abort, remote.conn, rpc.None{})
 		if err == nil {

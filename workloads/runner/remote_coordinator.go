@@ -26,6 +26,7 @@ const (
 	awaitMethod   rpc.Method[rpc.None, outcome]      = "remote.await"
 	startMethod   rpc.Method[startRequest, rpc.None] = "remote.start"
 	stopMethod    rpc.Method[i18n.Message, rpc.None] = "remote.stop"
+	endLoadMethod rpc.Method[rpc.None, rpc.None]     = "remote.endLoad"
 	pollMethod    rpc.Method[rpc.None, update]       = "remote.poll"
 )
 
@@ -187,6 +188,12 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 	runCtx, cancel := context.WithCancelCause(ctx)
 	stopMethod.Handle(conn, func(_ context.Context, cause i18n.Message) (rpc.None, error) {
 		cancel(cause.Err())
+		return rpc.None{}, nil
+	})
+	var endLoad context.CancelFunc
+	o.EndLoad, endLoad = context.WithCancel(context.Background())
+	endLoadMethod.Handle(conn, func(context.Context, rpc.None) (rpc.None, error) {
+		endLoad()
 		return rpc.None{}, nil
 	})
 	files := &mirrorSource{dir: o.Out, sent: map[string]os.FileInfo{}}

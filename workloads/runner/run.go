@@ -364,7 +364,7 @@ func (j *Job) abortAfter() time.Duration {
 	switch {
 	case j.Plan.Limits.AbortAfter != nil:
 		return *j.Plan.Limits.AbortAfter
-	case j.Profile.Kind == profiles.External:
+	case j.Profile.Kind == profiles.External && !j.Plan.Drill:
 		return time.Minute
 	}
 	return 0

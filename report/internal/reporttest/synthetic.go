@@ -389,6 +389,10 @@ func Failover() Spec {
 			f.Queues = append(f.Queues, results.QueueGap{Group: "orders", Queue: name, FromMicros: int64(q) * 1000, ToMicros: 15_200_000 + int64(q)*1800})
 		}
 		r.Faults = []results.Fault{f}
+		r.Outages = []results.Outage{
+			{Clients: results.Producers, Broker: "broker-a", AtMillis: 24_000, Millis: 14_900, ResolutionMillis: 10, Fault: new(0), Missing: new(int64(1))},
+			{Clients: results.Consumers, Broker: "broker-a", AtMillis: 24_000, Millis: 15_213, ResolutionMillis: 10, Fault: new(0)},
+		}
 	}
 	return m
 }

@@ -13,19 +13,24 @@ const probeGroup = "rmqbench_scout"
 
 // Master returns the address of a broker name's master according to the route of topic, or "" if it has none.
 func (a *Admin) Master(ctx context.Context, topic, broker string) (string, error) {
+	masters, err := a.Masters(ctx, topic)
+	return masters[broker], err
+}
+
+// Masters implements driver.RouteReader.
+func (a *Admin) Masters(ctx context.Context, topic string) (map[string]string, error) {
+	masters := map[string]string{}
 	r, err := a.nameServers.route(ctx, topic)
 	if protocol.IsResponseError(err, protocol.RespTopicNotExist) { // no broker has it any more
-		return "", nil
+		return masters, nil
 	}
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	for _, q := range r.writable {
-		if q.BrokerName == broker {
-			return q.Addr, nil
-		}
+		masters[q.BrokerName] = q.Addr
 	}
-	return "", nil
+	return masters, nil
 }
 
 // Leader returns the address of the leading controller, as one controller sees it.

@@ -46,6 +46,11 @@ func (o *Observer) route(ctx context.Context, topic string) (*route, error) {
 	return o.admin.completeRoute(ctx, topic)
 }
 
+// Masters implements driver.RouteReader.
+func (o *Observer) Masters(ctx context.Context, topic string) (map[string]string, error) {
+	return o.admin.Masters(ctx, topic)
+}
+
 // Brokers implements driver.BrokerLister.
 func (o *Observer) Brokers(ctx context.Context, topic string) ([]string, error) {
 	return o.admin.Brokers(ctx, topic)

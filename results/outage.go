@@ -1,0 +1,117 @@
+package results
+
+import (
+	"slices"
+
+	"rmqbench/results/i18n"
+)
+
+// MaxOutages bounds Run.Outages; the longest are kept.
+const MaxOutages = 1000
+
+// Outage is a time in which a broker served none of the workload's producers, or none of its consumers. It is derived
+// from their observations, whatever caused it.
+type Outage struct {
+	Clients  string `json:"clients"` // producers or consumers
+	Broker   string `json:"broker"`  // unattributed if the driver does not name it
+	AtMillis int64  `json:"atMillis"`
+	Millis   int64  `json:"millis"`
+	// ResolutionMillis is the usual time between the broker's messages, by which start and end are each uncertain.
+	ResolutionMillis int64 `json:"resolutionMillis"`
+	Open             bool  `json:"open,omitempty"`  // its end was not observed, so Millis is a lower bound
+	Fault            *int  `json:"fault,omitempty"` // the index in Run.Faults of the fault that was in effect
+	// Missing counts the messages that were acknowledged by its end, and in no queue after the run. It is nil for
+	// consumers, and if the topics were not read back.
+	Missing *int64 `json:"missing,omitempty"`
+}
+
+// OutageTotals sums up the outages of producers or of consumers that ended after the warm-up.
+type OutageTotals struct {
+	Count       int64 `json:"count"`
+	MaxMillis   int64 `json:"maxMillis"`
+	TotalMillis int64 `json:"totalMillis"`    // over all brokers
+	Open        bool  `json:"open,omitempty"` // the end of one was not observed
+	LimitMillis int64 `json:"limitMillis"`    // at the final rate, a shorter stall of a broker was not an outage
+}
+
+// Plus returns the totals of both.
+func (t OutageTotals) Plus(o OutageTotals) OutageTotals {
+	return OutageTotals{
+		t.Count + o.Count, max(t.MaxMillis, o.MaxMillis), t.TotalMillis + o.TotalMillis, t.Open || o.Open, max(t.LimitMillis, o.LimitMillis),
+	}
+}
+
+// EndMillis returns when the outage ended or, if it is open, when it was last observed.
+func (o Outage) EndMillis() int64 { return o.AtMillis + o.Millis }
+
+// Length returns the length for display, as a lower bound if the outage is open.
+func (o Outage) Length() string {
+	if o.Open {
+		return "≥ " + i18n.Micros(o.Millis*1000)
+	}
+	return i18n.Micros(o.Millis * 1000)
+}
+
+// BrokerName returns the broker for display.
+func (o Outage) BrokerName() i18n.Message {
+	if o.Broker == Unattributed {
+		return i18n.Term("the target")
+	}
+	return i18n.Plain(o.Broker)
+}
+
+// BeginEvent announces an outage that still lasts.
+func (o Outage) BeginEvent() LiveEvent {
+	return LiveEvent{AtMillis: o.AtMillis, Kind: LiveOutage, Subject: o.Clients, Detail: &o,
+		Message: i18n.Coded("outage.begun", "%s are not being served by %s", i18n.Term(o.Clients), o.BrokerName())}
+}
+
+// EndEvent announces the end of an outage.
+func (o Outage) EndEvent() LiveEvent {
+	return LiveEvent{AtMillis: o.EndMillis(), Kind: LiveServed, Subject: o.Clients, Outage: o.Millis, Detail: &o,
+		Message: i18n.Coded("outage.ended", "%s are served again by %s after an outage of %s", i18n.Term(o.Clients), o.BrokerName(), o.Length())}
+}
+
+// FaultOf returns the fault that labels an outage, or nil.
+func (r *Run) FaultOf(o Outage) *Fault {
+	if o.Fault == nil || *o.Fault < 0 || *o.Fault >= len(r.Faults) {
+		return nil
+	}
+	return &r.Faults[*o.Fault]
+}
+
+// CountMissing returns how many acknowledged messages were missing after faults and outages.
+func (r *Run) CountMissing() (n int64) {
+	for _, f := range r.Faults {
+		n += f.MissingCount
+	}
+	for _, o := range r.Outages {
+		if o.Missing != nil && o.Fault == nil {
+			n += *o.Missing
+		}
+	}
+	return n
+}
+
+// OutagesOf returns the outages that the timeline of an unfinished run has announced.
+func OutagesOf(points []Point) (all []Outage) {
+	var open []Outage
+	for _, p := range points {
+		for _, e := range p.Events {
+			if e.Detail == nil {
+				continue
+			}
+			o := *e.Detail
+			open = slices.DeleteFunc(open, func(b Outage) bool {
+				return b.Clients == o.Clients && b.Broker == o.Broker && b.AtMillis < o.EndMillis()
+			})
+			if e.Kind == LiveServed {
+				all = append(all, o)
+			} else {
+				o.Millis = points[len(points)-1].EndMillis - o.AtMillis
+				open = append(open, o)
+			}
+		}
+	}
+	return append(all, open...)
+}

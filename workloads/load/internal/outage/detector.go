@@ -1,0 +1,209 @@
+package outage
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/results"
+)
+
+const (
+	evidenceHorizon = time.Minute // how long after a silence the sends that waited in it may end
+	handoffTime     = time.Second // how long after a change of the route clients may notice it
+)
+
+// Detector turns marks into outages. Its memory does not grow with the length of a run. The zero value is ready for use.
+type Detector struct {
+	// MeasuredFrom is the end of the warm-up. Outages that end by then are not in the totals.
+	MeasuredFrom time.Duration
+
+	pending           []Mark
+	sends, deliveries []*service
+	unrouted          []string // brokers
+	// The latest ticks so far in which a send was acknowledged and in which one ended.
+	lastAck, lastSend time.Duration
+
+	outages []results.Outage // those that are final
+	totals  map[string]results.OutageTotals
+}
+
+// Add queues marks for Advance.
+func (d *Detector) Add(marks ...Mark) {
+	for _, m := range marks {
+		m.At, m.First, m.Last = m.At/Tick*Tick, m.First/Tick*Tick, m.Last/Tick*Tick
+		d.pending = append(d.pending, m)
+	}
+}
+
+// AddRouteChange records that the master of a broker changed between two polls. An empty address stands for none.
+func (d *Detector) AddRouteChange(broker, before, after string, since, at time.Duration) {
+	kind := joinedRoute
+	if after == "" {
+		kind = leftRoute
+	}
+	d.Add(Mark{Kind: kind, Broker: broker, At: at})
+	if before != "" {
+		d.Add(Mark{Kind: lostMaster, Broker: broker, First: since, At: at + handoffTime})
+	}
+}
+
+// Advance replays the ticks that have ended by a time up to which all marks have been added. It returns an event for
+// each outage that it finds to have begun or ended.
+func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
+	d.replay(until)
+	if d.totals == nil {
+		d.totals = map[string]results.OutageTotals{}
+	}
+	sendOutages := map[*service][]span{}
+	for _, v := range slices.Concat(d.sends, d.deliveries) {
+		v.setLimit()
+		v.current().demand.to = d.lastSend
+		isFinal := func(s silence) bool { return until == never || s.to+evidenceHorizon < until }
+		sends := sendOutages[d.senderOf(v.broker)]
+		for i := range v.silences {
+			s := &v.silences[i]
+			if v.clients == results.Producers && !s.isSendOutage() ||
+				v.clients == results.Consumers && !s.isDeliveryOutage(sends) {
+				continue
+			}
+			e, open := s.extent()
+			sendOutages[v] = append(sendOutages[v], e)
+			o := results.Outage{
+				Clients: v.clients, Broker: v.broker, AtMillis: e.from.Milliseconds(), Millis: e.length().Milliseconds(),
+				ResolutionMillis: s.resolution.Milliseconds(), Open: open,
+			}
+			switch {
+			case s.to != never && s.reported < ended:
+				events, s.reported = append(events, o.EndEvent()), ended
+			case s.reported < begun:
+				events, s.reported = append(events, o.BeginEvent()), begun
+			}
+			if isFinal(*s) {
+				d.keep(o)
+			}
+		}
+		if until != never {
+			v.silences = slices.DeleteFunc(v.silences, isFinal)
+		}
+	}
+	return events
+}
+
+// Finish replays the remaining marks, and returns the last events, Run.Outages and Run.OutageTotals. It is the last call.
+func (d *Detector) Finish() ([]results.LiveEvent, []results.Outage, map[string]results.OutageTotals) {
+	events := d.Advance(never)
+	for _, v := range slices.Concat(d.sends, d.deliveries) {
+		t := d.totals[v.clients]
+		t.LimitMillis = max(t.LimitMillis, v.current().limit.Milliseconds())
+		d.totals[v.clients] = t
+	}
+	slices.SortFunc(d.outages, func(a, b results.Outage) int {
+		return cmp.Or(cmp.Compare(a.AtMillis, b.AtMillis), strings.Compare(b.Clients, a.Clients), strings.Compare(a.Broker, b.Broker))
+	})
+	return events, d.outages, d.totals
+}
+
+func (d *Detector) keep(o results.Outage) {
+	if o.EndMillis() > d.MeasuredFrom.Milliseconds() {
+		d.totals[o.Clients] = d.totals[o.Clients].Plus(results.OutageTotals{Count: 1, MaxMillis: o.Millis, TotalMillis: o.Millis, Open: o.Open})
+	}
+	if d.outages = append(d.outages, o); len(d.outages) > results.MaxOutages {
+		slices.SortStableFunc(d.outages, func(a, b results.Outage) int { return cmp.Compare(b.Millis, a.Millis) })
+		d.outages = d.outages[:results.MaxOutages]
+	}
+}
+
+func (d *Detector) replay(until time.Duration) {
+	compare := func(a, b Mark) int {
+		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Kind, b.Kind), strings.Compare(a.Broker, b.Broker))
+	}
+	slices.SortFunc(d.pending, compare)
+	rest := d.pending
+	for len(rest) > 0 && rest[0].At+Tick <= until {
+		tick, lastSend := rest[0].At, d.lastSend
+		for len(rest) > 0 && rest[0].At == tick {
+			m := rest[0]
+			for ; len(rest) > 0 && compare(m, rest[0]) == 0; rest = rest[1:] {
+				m.First, m.Last = min(m.First, rest[0].First), max(m.Last, rest[0].Last)
+			}
+			d.apply(m, lastSend)
+		}
+		if d.lastAck == tick {
+			d.noteAcks(tick)
+		}
+	}
+	d.pending = append(d.pending[:0], rest...)
+}
+
+// apply replays a mark. lastSend is the last earlier tick in which a send ended.
+func (d *Detector) apply(m Mark, lastSend time.Duration) {
+	switch m.Kind {
+	case Acked:
+		findOrAdd(&d.sends, results.Producers, m.Broker).serve(m, lastSend)
+		d.lastAck, d.lastSend = max(d.lastAck, m.At), max(d.lastSend, m.At)
+	case Delivered:
+		findOrAdd(&d.deliveries, results.Consumers, m.Broker).serve(m, lastSend)
+	case Failed, Unreachable:
+		d.lastSend = max(d.lastSend, m.At)
+		for _, v := range d.sends {
+			if s := v.current(); (v.broker == m.Broker || m.Broker == results.Unattributed) && m.At >= s.from {
+				v.addWait(m)
+				s.hasFailure = true
+				if m.Kind == Unreachable && m.Last >= s.from && (v.broker == m.Broker || d.lastAck == s.from) {
+					s.unreachable.add(m.At)
+				}
+			}
+		}
+	case Stalled:
+		for _, v := range slices.Concat(d.sends, d.deliveries) {
+			v.addStall(span{m.First, m.At})
+		}
+	case leftRoute:
+		d.unrouted = append(d.unrouted, m.Broker)
+	case joinedRoute:
+		d.unrouted = slices.DeleteFunc(d.unrouted, func(b string) bool { return b == m.Broker })
+	case lostMaster:
+		if v := d.senderOf(m.Broker); v != nil {
+			v.markHandoff(span{m.First, m.At})
+		}
+	}
+}
+
+// noteAcks passes a tick with acknowledgements to the services that were silent in it.
+func (d *Detector) noteAcks(tick time.Duration) {
+	for _, broker := range d.unrouted {
+		if v := find(d.sends, broker); v != nil && v.current().from < tick {
+			v.addWait(Mark{Kind: Failed, At: tick, First: tick, Last: tick})
+		}
+	}
+	for _, v := range d.deliveries {
+		if s := v.current(); s.from < tick {
+			if sender := d.senderOf(v.broker); sender != nil && sender.current().from == tick {
+				s.acked.add(tick)
+			}
+		}
+	}
+}
+
+// senderOf returns the service that has the sends to a broker, or nil.
+func (d *Detector) senderOf(broker string) *service {
+	return cmp.Or(find(d.sends, broker), find(d.sends, results.Unattributed))
+}
+
+func find(all []*service, broker string) *service {
+	if i := slices.IndexFunc(all, func(v *service) bool { return v.broker == broker }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+func findOrAdd(all *[]*service, clients, broker string) *service {
+	v := find(*all, broker)
+	if v == nil {
+		v = &service{clients: clients, broker: broker}
+		*all = append(*all, v)
+	}
+	return v
+}

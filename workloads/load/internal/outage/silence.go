@@ -1,0 +1,190 @@
+package outage
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+const (
+	minLimit     = time.Second
+	limitFactor  = 4  // times the resolution and the usual wait
+	historyTicks = 15 // served ticks of which those two are the medians
+	minTicks     = 5  // fewer failures in a row are scattered errors
+	// minDeliveryGap is the shortest outage for consumers.
+	minDeliveryGap = 100 * time.Millisecond
+
+	never = time.Duration(math.MaxInt64 / 2)
+)
+
+// span is the time from one tick to another.
+type span struct{ from, to time.Duration }
+
+func (s span) length() time.Duration { return max(0, s.to-s.from) }
+func (s span) within(o span) span    { return span{max(s.from, o.from), min(s.to, o.to)} }
+
+// tickCount counts distinct ticks, which are added in order, up to minTicks.
+type tickCount struct {
+	n    int
+	last time.Duration
+}
+
+func (c *tickCount) add(at time.Duration) {
+	if !c.isFull() && (c.n == 0 || at > c.last) {
+		c.n, c.last = c.n+1, at
+	}
+}
+
+func (c *tickCount) isFull() bool { return c.n == minTicks }
+
+// silence is the time between two served ticks, with the evidence that it was an outage.
+type silence struct {
+	span                            // to is never while it lasts
+	demand            span          // in which clients are known to have wanted service
+	resumed           time.Duration // the earliest call that was served at its end
+	lastTried         time.Duration // the latest call that failed or was diverted
+	resolution, limit time.Duration
+	longestWait       time.Duration
+	stalled           time.Duration // the sum of the stalls of generators
+	stalledUntil      time.Duration
+
+	failed, unreachable   tickCount
+	acked                 tickCount // in a silence of deliveries
+	hasFailure, isHandoff bool      // see rule 4
+	followsSends          bool      // rule 6 has applied; the producers' outage may have expired since
+	reported              progress
+}
+
+// progress says what has been reported of an outage.
+type progress uint8
+
+const (
+	begun progress = iota + 1
+	ended
+)
+
+// addWait records that clients waited, unless they did so outside the silence.
+func (s *silence) addWait(m Mark) {
+	if m.First >= s.to || m.Kind != Delivered && m.Last < s.from { // later sends have overtaken these
+		return
+	}
+	wait := span{m.First, m.At}.within(s.span)
+	s.demand.from = min(s.demand.from, wait.from)
+	if m.First < s.resumed {
+		s.demand.to = max(s.demand.to, wait.to)
+	}
+	if m.Kind == Delivered {
+		wait.from = max(wait.from, s.acked.last)
+	}
+	s.longestWait = max(s.longestWait, wait.length())
+	if m.Kind >= Failed && m.At < s.to {
+		s.failed.add(m.At)
+		s.lastTried = max(s.lastTried, m.Last)
+	}
+}
+
+// extent returns the start and the end that the silence has as an outage, and whether it is open.
+func (s *silence) extent() (_ span, open bool) {
+	if s.resumed-s.demand.to > s.limit {
+		return s.demand, true
+	}
+	return span{s.demand.from, s.to}, false
+}
+
+// isSendOutage applies rules 1 to 4.
+func (s *silence) isSendOutage() bool {
+	e, open := s.extent()
+	if e.length() == 0 || open && s.lastTried-s.from < limitFactor*s.resolution {
+		return false
+	}
+	return s.longestWait-s.stalled >= s.limit ||
+		s.failed.isFull() && e.length()-s.stalled >= s.limit ||
+		s.unreachable.isFull() && s.stalled == 0 && e.length() >= limitFactor*s.resolution ||
+		s.isHandoff
+}
+
+// isDeliveryOutage applies rules 5 and 6, of which the latter may move the start. sends are the producers' outages.
+func (s *silence) isDeliveryOutage(sends []span) bool {
+	e, _ := s.extent()
+	e.from = s.from
+	for _, o := range sends {
+		both := o.within(e)
+		if e.length()-s.stalled >= max(minDeliveryGap, limitFactor*s.resolution) && both.length() >= min(o.length()/2, s.limit) {
+			s.followsSends, s.demand.from = true, min(s.demand.from, both.from)
+		}
+	}
+	return s.followsSends || s.acked.isFull() && s.longestWait-s.stalled >= s.limit
+}
+
+// service follows the sends or the deliveries of one broker, from its first served tick on.
+type service struct {
+	clients, broker string
+	silences        []silence // in order: those for which evidence may still come, and then the current one
+	served          int
+	gaps, waits     [historyTicks]time.Duration // rings, indexed by served
+}
+
+func (v *service) current() *silence { return &v.silences[len(v.silences)-1] }
+
+// addWait passes a mark to the silences that it overlaps.
+func (v *service) addWait(m Mark) {
+	for i := len(v.silences) - 1; i >= 0 && v.silences[i].to > m.First; i-- {
+		if m.At-v.silences[i].to <= evidenceHorizon {
+			v.silences[i].addWait(m)
+		}
+	}
+}
+
+// serve ends the current silence, and begins the next one. lastSend is the last earlier tick in which a send ended.
+func (v *service) serve(m Mark, lastSend time.Duration) {
+	gap := max(Tick, m.At)
+	if v.served > 0 {
+		s := v.current()
+		if gap = m.At - s.from; gap <= 0 {
+			return
+		}
+		s.to, s.resumed, s.demand.to = m.At, m.First, lastSend
+		v.addWait(m)
+		if gap < minDeliveryGap && !s.hasFailure { // no rule can apply
+			v.silences = v.silences[:len(v.silences)-1]
+		} else {
+			v.setLimit()
+		}
+	}
+	v.gaps[v.served%historyTicks], v.waits[v.served%historyTicks] = gap, m.At-m.First
+	v.served++
+	v.silences = append(v.silences, silence{span: span{m.At, never}, demand: span{from: never}, resumed: never})
+}
+
+// setLimit sets the resolution and the limit of the current silence.
+func (v *service) setLimit() {
+	median := func(ring [historyTicks]time.Duration) time.Duration {
+		n := min(v.served, historyTicks)
+		slices.Sort(ring[:n])
+		return ring[n/2]
+	}
+	s := v.current()
+	s.resolution = median(v.gaps)
+	s.limit = max(minLimit, limitFactor*s.resolution, limitFactor*median(v.waits))
+}
+
+// markHandoff applies rule 4 to a time in which the broker lost its master.
+func (v *service) markHandoff(during span) {
+	longest, length := new(silence), time.Duration(-1)
+	for i := range v.silences {
+		if s := &v.silences[i]; s.hasFailure && s.to > during.from && min(s.to, during.to)-s.from > length {
+			longest, length = s, min(s.to, during.to)-s.from
+		}
+	}
+	longest.isHandoff = true
+}
+
+// addStall records a stall of a generator. Stalls that overlap, as on one machine, count once.
+func (v *service) addStall(stall span) {
+	for i := range v.silences {
+		s := &v.silences[i]
+		part := stall.within(s.span)
+		s.stalled = max(part.length(), s.stalled+part.within(span{s.stalledUntil, never}).length())
+		s.stalledUntil = stall.to
+	}
+}
