@@ -217,3 +217,13 @@ func TestSeriesDoesNotPassWhatOneRunDidNotCheck(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestOutageWithoutFault(t *testing.T) {
+	t.Parallel()
+	rec := sale(2)
+	rec.Run.Workload.Drill, rec.Run.OutageTotals = true, map[string]results.OutageTotals{results.Producers: {LimitMillis: 4000}}
+	wantAll(t, Summary(rec, tty.Options{}), "Outage for producers none a stall counts from 4 s", "Outage for consumers not measured")
+	rec.Run.Workload.Drill = false
+	rec.Run.Outages = []results.Outage{{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, ResolutionMillis: 20, Open: true}}
+	wantAll(t, Summary(rec, tty.Options{}), "≥ 5.01 s broker-b, from 300 ms on", "producers broker-b – 300 ms ≥ 5.01 s 20 ms –")
+}

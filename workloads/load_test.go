@@ -306,7 +306,7 @@ func TestLibrary(t *testing.T) {
 		}
 	}
 	want := []string{
-		"backlog.yaml", "catchup.yaml", "chaos.yaml", "delay.yaml", "failover.yaml", "fanout.yaml", "flashsale-pressure.yaml", "flashsale.yaml", "mixed.yaml", "orderstream.yaml",
+		"backlog.yaml", "catchup.yaml", "chaos.yaml", "delay.yaml", "drill.yaml", "failover.yaml", "fanout.yaml", "flashsale-pressure.yaml", "flashsale.yaml", "mixed.yaml", "orderstream.yaml",
 		"pop.yaml", "power-cut.yaml", "quick.yaml", "request.yaml", "retry.yaml", "rewind.yaml", "smoke.yaml", "soak.yaml", "steady.yaml", "transaction.yaml",
 	}
 	if diff := cmp.Diff(want, names); diff != "" {

@@ -98,6 +98,7 @@ type liveView struct {
 	mu       sync.Mutex
 	live     *live.View
 	brief    bool             // show only notes
+	loading  func()           // is called when the load has made progress
 	endpoint *export.Endpoint // nil without --metrics
 }
 
@@ -119,7 +120,11 @@ func (p *runPrinter) newView(title string) *liveView {
 		opt.ControlTag = screen.ControlTag
 		opt.Width = func() int { return s.screen().Width } // the window may be resized
 	}
-	return &liveView{live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint}
+	return &liveView{live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint, loading: func() {
+		if p.drill {
+			s.stop.drilling.Store(true)
+		}
+	}}
 }
 
 func (v *liveView) LoadStarting(run *results.Run) {
@@ -129,6 +134,7 @@ func (v *liveView) LoadStarting(run *results.Run) {
 }
 
 func (v *liveView) Progress(snap results.Snapshot) {
+	v.loading()
 	if v.endpoint != nil {
 		v.endpoint.Update(snap)
 	}

@@ -77,8 +77,10 @@ func (s *silence) addWait(m Mark) {
 		wait.from = max(wait.from, s.acked.last)
 	}
 	s.longestWait = max(s.longestWait, wait.length())
-	if m.Kind >= Failed && m.At < s.to {
+	if m.Kind >= Failed {
 		s.failed.add(m.At)
+	}
+	if m.Kind >= Failed && m.At < s.to {
 		s.lastTried = max(s.lastTried, m.Last)
 	}
 }
