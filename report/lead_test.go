@@ -27,7 +27,7 @@ func TestPageLeadsWithItsQuestion(t *testing.T) {
 		edit           func(*results.Record)
 		chart, section string
 	}{
-		{func(rec *results.Record) { reporttest.Failover().Edit(&rec.Run) }, "rate", "faults"},
+		{func(rec *results.Record) { reporttest.Failover().Edit(&rec.Run) }, "rate", "outages"},
 		{ordered, "order", "ledger"},
 		{func(rec *results.Record) { rec.Run.Phases[0].Closed = true }, "rate", "phases"},
 		{func(rec *results.Record) {

@@ -173,7 +173,7 @@ func (g runReport) markers(outages []outage) []chart.Marker {
 	}
 	for _, e := range g.Run.Events {
 		isFault := func(f results.Fault) bool { return f.Action == e.What && f.Target == e.Target }
-		if len(all) < maxEvents && !slices.ContainsFunc(g.Run.Faults, isFault) {
+		if len(all) < maxEvents && e.What != "route" && !slices.ContainsFunc(g.Run.Faults, isFault) {
 			add(e.What, eventName(g.Lang, e), seconds(e.AtMillis))
 		}
 	}

@@ -202,7 +202,7 @@ var storedTerms = []string{
 	"all brokers", "all nodes", "any master", "any slave", "backwardSteps", "broker, not registered", "churn",
 	"clients", "controller", "controller follower", "controller leader", "died", "disappeared",
 	"incomplete", "members", "name server", "namesrv", "new client", "new consumer", "offsetConflicts",
-	"offsetMismatches", "others", "pause", "proxy", "rewind", "skippedOffsets", "slave", "the driver",
+	"offsetMismatches", "others", "pause", "proxy", "rewind", "route", "skippedOffsets", "slave", "the driver",
 	"the faults that were left out", "the files that the workload reads", "the machine", "the seed",
 	"the settings of the target", "the target", "the text of the workload", "unattributed",
 }

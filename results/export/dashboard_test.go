@@ -36,7 +36,7 @@ func scrapeOfAFailover(t *testing.T) (string, map[string]*dto.MetricFamily) {
 		},
 	}}
 	for _, kind := range []string{
-		results.LiveFault, results.LiveUndone, results.LiveElected, results.LiveOutage, results.LiveServed, results.LiveAction, results.LiveFailed,
+		results.LiveFault, results.LiveUndone, results.LiveElected, results.LiveRoute, results.LiveOutage, results.LiveServed, results.LiveAction, results.LiveFailed,
 	} {
 		s.Point.Events = append(s.Point.Events, results.LiveEvent{Kind: kind, Action: "kill", Subject: results.Producers, Outage: 1500})
 	}

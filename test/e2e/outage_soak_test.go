@@ -29,7 +29,7 @@ func TestSoakOutages(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			profile := filepath.Join(t.TempDir(), "two-brokers.yaml")
 			harness.Must(t, os.WriteFile(profile, []byte("kind: "+kind+twoBrokers), 0o600))
-			cluster := harness.StartCluster(t, profile, nil)
+			cluster := startReplicated(t, profile)
 			p := startProbe(t, cluster)
 			t.Run("faults", func(t *testing.T) {
 				harness.Must(t, runDrill(t, cluster, p, []disruption{

@@ -175,7 +175,7 @@ func runDrill(t *testing.T, cluster profiles.Cluster, p *probe, all []disruption
 
 func TestDrill(t *testing.T) {
 	t.Parallel()
-	cluster := harness.StartCluster(t, "go-controller", nil)
+	cluster := startReplicated(t, "go-controller")
 	p := startProbe(t, cluster)
 	harness.Attempt(t, func() error { return runDrill(t, cluster, p, []disruption{{faults.Kill, "broker-a", time.Second}}) })
 }

@@ -46,7 +46,7 @@ func (k *ClientError) Note() i18n.Message {
 // error. Other errors may only be signs of overload.
 func (r *review) judgeClientErrors() (incomplete i18n.Message, notes []i18n.Message) {
 	behind := r.Run.Ledger.Lost > 0 || slices.Contains(r.ConsumedAll, false)
-	faults, end := len(r.Plan.Faults()) > 0, r.Run.Started.Add(r.Stopped)
+	faults, end := len(r.Plan.Faults()) > 0 || r.Plan.Drill && len(r.Run.Outages) > 0, r.Run.Started.Add(r.Stopped)
 	for _, k := range r.ClientErrors {
 		explains := behind && !end.After(k.Until)
 		byFault := faults && k.Since.Sub(r.Run.Started) > persistentAfter

@@ -62,12 +62,9 @@ func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
 
 // countMissingUnreceived returns a lower bound of the acknowledged messages that faults destroyed before any group
 // received them. They are lost even if no consumer was there to notice.
-func (c *Case) countMissingUnreceived() (n int64) {
-	for _, f := range c.Run.Faults {
-		n += f.MissingCount
-	}
+func (c *Case) countMissingUnreceived() int64 {
 	received, _ := c.Run.Ledger.Value("", results.KindDisappeared)
-	return n - received
+	return c.Run.CountMissing() - received
 }
 
 // value returns the value of a threshold's metric and its text. ok is false without samples.
@@ -276,7 +273,7 @@ func FormatValue(t workloads.Threshold, v float64) i18n.Message {
 	switch {
 	case !math.IsInf(v, 1):
 		return i18n.Message{Text: t.FormatValue(v)}
-	case t.Fault != "":
+	case t.Fault != "", t.Def().Scope == results.OfRun:
 		return i18n.Coded("actual.notRecovered", "it did not end")
 	case t.Unit == "us":
 		return i18n.Coded("actual.notCaughtUp", "not within the phase")

@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"slices"
 	"time"
 
 	"rmqbench/results"
@@ -34,6 +35,7 @@ type Sends struct {
 	Phase         *workloads.Phase
 	Group, Broker string
 	All, Failed   int64
+	Dropped       int64 // of Failed
 }
 
 // sendErrors counts the sends that ended outside planned faults, for the default check on errors and for
@@ -42,11 +44,32 @@ type sendErrors struct {
 	faults       int           // in effect
 	excusedUntil time.Duration // end of the recovery from the faults that are over
 
-	checked  sendCount // what the default check covers
-	excluded int64     // the other sends after the warm-up
+	checked  sendCount         // what the default check covers
+	excluded int64             // the other sends after the warm-up
+	failing  []failingInterval // only in a drill
 
 	outage               sendCount
 	outageFrom, outageTo time.Duration // of the intervals in which most sends failed
+}
+
+// failingInterval is an interval with failures. It is kept because an outage is recognized only some time after it began.
+type failingInterval struct {
+	from, to time.Duration
+	checked  sendCount
+	dropped  int64
+}
+
+// excuseOutages treats the outages of a drill as planned faults. It returns how many messages were dropped in them.
+func (s *sendErrors) excuseOutages(outages []results.Outage) (dropped int64) {
+	for _, in := range s.failing {
+		if slices.ContainsFunc(outages, func(o results.Outage) bool {
+			return o.Clients == results.Producers && o.AtMillis <= in.to.Milliseconds() && (in.from-faultRecoveryTime).Milliseconds() < o.EndMillis()
+		}) {
+			s.checked.add(sendCount{-in.checked.all, -in.checked.failed})
+			s.excluded, dropped = s.excluded+in.checked.all, dropped+in.dropped
+		}
+	}
+	return dropped
 }
 
 // BeginFault records that sends are expected to fail, until some time after EndFault.
@@ -62,17 +85,22 @@ func (j *Judge) EndFault(sendsEnd time.Duration) {
 // broker have none until they time out.
 func (j *Judge) AddInterval(in Interval) {
 	j.now = in.To
-	s, total := &j.sends, sendCount{}
+	s, total, own := &j.sends, sendCount{}, failingInterval{from: in.From, to: in.To}
 	excused := s.faults > 0 || in.From < s.excusedUntil
 	for _, part := range in.Sends {
 		n := sendCount{part.All, part.Failed}
 		switch total.add(n); {
 		case part.Phase.Warmup:
+			continue
 		case excused || j.plan.LimitsErrors(part.Phase.Name, part.Group, part.Broker):
 			s.excluded += n.all
 		default:
-			s.checked.add(n)
+			own.checked.add(n)
 		}
+		own.dropped += part.Dropped
+	}
+	if s.checked.add(own.checked); j.plan.Drill && total.failed > 0 {
+		s.failing = append(s.failing, own)
 	}
 	if s.outage.all == 0 {
 		s.outageFrom = in.From

@@ -50,6 +50,7 @@ type review struct {
 // measurement, for which the warm-up does not count.
 func (j *Judge) Conclude(c *Case, e *Evidence) {
 	r, v := &review{c, e}, results.Verdict{Status: results.Valid, Reasons: []string{}}
+	excusedDrops := j.sends.excuseOutages(c.Run.Outages)
 	c.Run.Thresholds = j.thresholds(r)
 	add := func(status results.Status, reasons ...i18n.Message) {
 		for _, reason := range slices.DeleteFunc(reasons, i18n.Message.IsZero) {
@@ -69,7 +70,7 @@ func (j *Judge) Conclude(c *Case, e *Evidence) {
 		add(results.Incomplete, rejected)
 	}
 	disturbances, remarks := r.judgeMachines()
-	add(results.Invalid, slices.Concat(r.imbalances(), j.judgeLateness(r), r.invalidatingReasons(), disturbances)...)
+	add(results.Invalid, slices.Concat(r.imbalances(), j.judgeLateness(r), r.invalidatingReasons(excusedDrops), disturbances)...)
 	add(results.Valid, slices.Concat(e.Findings, r.backlogNotes(), remarks, failures, e.Limitations, r.notes(!rejected.IsZero()))...)
 	c.Run.Verdict = v
 }
@@ -179,14 +180,14 @@ func (c *Case) asWindow(t workloads.Threshold) *Window {
 }
 
 // invalidatingReasons lists the ways in which the load was not the planned one.
-func (r *review) invalidatingReasons() []i18n.Message {
+func (r *review) invalidatingReasons(excusedDrops int64) []i18n.Message {
 	var dropped, planned int64
 	for i := range r.Run.Phases {
 		if p := &r.Run.Phases[i]; !p.Warmup {
 			dropped, planned = dropped+sendsOf(p).Errors[driver.Dropped.String()], planned+sendsOf(p).Planned
 		}
 	}
-	out := []i18n.Message{tooManyDrops(dropped, planned, r.Plan.Limits.DropShare)}
+	out := []i18n.Message{tooManyDrops(dropped-excusedDrops, planned, r.Plan.Limits.DropShare)}
 	for _, ev := range r.Run.Events {
 		if ev.Failed {
 			out = append(out, i18n.Coded("event.failed", "event \"%s\" on %s at %s failed: %s",

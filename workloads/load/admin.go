@@ -19,6 +19,7 @@ type admin struct {
 	prober      driver.Prober
 	groups      driver.GroupClient
 	brokers     driver.BrokerLister
+	routes      driver.RouteReader
 }
 
 func newAdmin(from driver.Admin) (a admin) {
@@ -34,6 +35,7 @@ func newAdmin(from driver.Admin) (a admin) {
 	a.prober, _ = from.(driver.Prober)
 	a.groups, _ = from.(driver.GroupClient)
 	a.brokers, _ = from.(driver.BrokerLister)
+	a.routes, _ = from.(driver.RouteReader)
 	return a
 }
 

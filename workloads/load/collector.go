@@ -205,6 +205,7 @@ func (c *collector) endInterval(from time.Duration, last bool) (results.Snapshot
 	defer c.mu.Unlock()
 	now := c.round(observation.Request{EndsInterval: true})
 	c.accounting.Collect(last, c.judge.AddWindow)
+	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
 	snapshot, ended := c.accounting.EndInterval(c.samplers.take(c.clock.IsMeasured((from + now) / 2)))
 	if c.judge.AddInterval(ended); now < c.clock.LoadEnd() && !c.clock.IsStopped() {
 		c.updateInterim()

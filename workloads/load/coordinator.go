@@ -15,6 +15,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/judge"
+	"rmqbench/workloads/load/internal/accounting"
 	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/load/internal/failover"
 	"rmqbench/workloads/load/internal/generator"
@@ -50,6 +51,7 @@ type coordinator struct {
 
 	events        eventLog
 	live          *liveLog
+	route         routeState
 	deadLetters   deadLetterPoll
 	end           *ending
 	nodeDeath     *results.Fault
@@ -110,6 +112,8 @@ func (co *coordinator) run(ctx context.Context) (r *results.Run, err error) {
 	var acting sync.WaitGroup
 	acting.Go(func() { co.runActions(ctx) })
 	acting.Go(co.announceMeasuring)
+	acting.Go(co.endLoadOnRequest)
+	acting.Go(func() { co.watchRoute(co.clock.Context()) })
 	acting.Go(func() {
 		co.awaitSent()
 		co.drain()
@@ -174,18 +178,35 @@ func (co *coordinator) awaitSent() {
 	// A command fails only if the load has stopped, or if a generator has died, which stops it.
 	ctx := co.clock.Context()
 	for i, p := range co.clock.Phases {
-		if !p.OpenEnded() || co.generators.each(func(g *link) error { return g.AwaitQuota(ctx, i) }) != nil {
-			continue
+		if p.OpenEnded() && co.generators.each(func(g *link) error { return g.AwaitQuota(ctx, i) }) == nil {
+			co.endPhase(i)
 		}
-		end := generator.PhaseEnd{Phase: i, At: co.clock.Elapsed() + 1}
-		if co.generators.isRemote() {
-			end.At += phaseEndLead
-		}
-		co.clock.EndPhase(i, end.At)
-		_ = co.generators.each(func(g *link) error { return g.EndPhase(ctx, end) })
 	}
 	_ = co.generators.each(func(g *link) error { return g.AwaitSent(ctx) })
-	clock.Sleep(co.clock.LoadEnd()-co.clock.Elapsed(), ctx.Done())
+	co.clock.AwaitLoadEnd()
+}
+
+// endPhase ends a phase now, here and in all generators.
+func (co *coordinator) endPhase(i int) {
+	end := generator.PhaseEnd{Phase: i, At: co.clock.Elapsed() + 1}
+	if co.generators.isRemote() {
+		end.At += phaseEndLead
+	}
+	co.clock.EndPhase(i, end.At)
+	_ = co.generators.each(func(g *link) error { return g.EndPhase(co.clock.Context(), end) }) // see awaitSent
+}
+
+// endLoadOnRequest implements Config.EndLoad. It begins with the last phase, so that no pacer enters a later one.
+func (co *coordinator) endLoadOnRequest() {
+	select {
+	case <-co.cfg.EndLoad.Done():
+		for i, p := range slices.Backward(co.clock.Phases) {
+			if !p.Drain {
+				co.endPhase(i)
+			}
+		}
+	case <-co.clock.Stopped():
+	}
 }
 
 // awaitStop returns when the drain is over, or the run is aborted.
@@ -220,12 +241,17 @@ func (co *coordinator) stopGenerators() {
 // conclude asks the target what has become of the remaining messages, and returns the result.
 func (co *coordinator) conclude(ctx context.Context) *results.Run {
 	consumedAll := co.fetchFinalLag()
-	readBackErr := co.readBack(ctx)
+	var outages []results.Outage
+	var totals map[string]results.OutageTotals
+	co.collector.view(func(a *accounting.Aggregator) { outages, totals = a.FinishOutages() })
+	readBackErr := co.readBack(ctx, outages)
 	measured, evidence := co.collector.finish(consumedAll)
 	run := measured.Run
 	if run.Events, run.Faults = co.events.results(); co.nodeDeath != nil {
 		run.Faults = append(run.Faults, *co.nodeDeath)
 	}
+	run.Outages, run.OutageTotals = outages, totals
+	labelOutages(run)
 	co.generators.describeClocks(co.clock, run.Generators)
 	for _, g := range co.groups {
 		evidence.WaitedInVain = append(evidence.WaitedInVain, co.waitedInVain(g))

@@ -38,7 +38,7 @@ func (co *coordinator) runEvents(ctx context.Context) {
 				lead = faultLead
 			}
 			co.clock.SleepUntil(at-lead, co.clock.PhaseEnded(i))
-			if co.clock.IsStopped() {
+			if co.clock.IsStopped() || co.cfg.EndLoad.Err() != nil {
 				return
 			}
 			if at > co.clock.To(i) { // the phase has ended by its count

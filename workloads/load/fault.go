@@ -136,7 +136,7 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		stop()
 		return err
 	}
-	live := &liveFault{action: string(f.Action), node: target.Name, recovery: watch.Recovery(string(f.Action), co.clock.Start, effect.At)}
+	live := &liveFault{action: string(f.Action), node: target.Name}
 	co.live.beginFault(live, target.Role, effect.At.Sub(co.clock.Start))
 	if err = effect.Over(ctx); err == nil {
 		co.live.undoFault(live, co.clock.Elapsed())
@@ -192,6 +192,24 @@ func (co *coordinator) awaitRecovery(watch *failover.Watch) {
 		}
 		if watch.ClientsStalled() {
 			quiet = co.clock.Elapsed()
+		}
+	}
+}
+
+// mayHaveCaused reports whether an injected fault was in effect during an outage, or shortly before it.
+func mayHaveCaused(f *results.Fault, o *results.Outage) bool {
+	return f.Action != results.Died && f.AtMillis < o.EndMillis() && o.AtMillis <= f.AtMillis+f.ForMillis+recoveryQuietPeriod.Milliseconds()
+}
+
+// labelOutages gives each outage the last fault that may have caused it.
+func labelOutages(run *results.Run) {
+	for k := range run.Outages {
+		for i := range run.Faults {
+			if f, o := &run.Faults[i], &run.Outages[k]; mayHaveCaused(f, o) {
+				if o.Fault = &i; !f.Unread && o.Clients == results.Producers {
+					o.Missing = new(f.MissingCount)
+				}
+			}
 		}
 	}
 }
@@ -272,6 +290,11 @@ func (co *coordinator) newFaultMonitor() *failover.Monitor {
 	}
 	for _, group := range co.plan.Consumers {
 		c.Groups = append(c.Groups, group.Name)
+	}
+	c.OnLeader = func(address string) {
+		node := co.nodeName(address)
+		co.live.addObserved(results.LiveEvent{AtMillis: co.clock.Elapsed().Milliseconds(), Kind: results.LiveElected, Subject: node,
+			Message: i18n.Coded("live.leader", "%s is the new controller leader", node)})
 	}
 	c.Fetch = func(more bool) ([][]byte, error) {
 		return gather(co.generators, func(g *link) ([]byte, error) { return g.Sample(context.Background(), more) })

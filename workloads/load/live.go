@@ -12,7 +12,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/load/internal/clock"
-	"rmqbench/workloads/load/internal/failover"
 )
 
 // liveLog has what the next interval reports besides its measurements: new events, and the state of the nodes.
@@ -27,13 +26,24 @@ type liveLog struct {
 type liveFault struct {
 	action, node string
 	undone       bool
-	recovery     *failover.Recovery
 }
 
 func (l *liveLog) add(ev results.LiveEvent) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.events = append(l.events, ev)
+}
+
+// addObserved adds events that the plan did not prescribe, with the action of the latest fault that is being watched.
+func (l *liveLog) addObserved(events ...results.LiveEvent) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, ev := range events {
+		if n := len(l.faults); n > 0 {
+			ev.Action = l.faults[n-1].action
+		}
+		l.events = append(l.events, ev)
+	}
 }
 
 // announce reports what an event of the workload has done.
@@ -52,7 +62,7 @@ func (co *coordinator) announce(ev results.Event, text i18n.Message) {
 	co.live.add(live)
 }
 
-// beginFault reports a fault, and from then on the steps of the recovery, until endFault.
+// beginFault reports a fault, which labels what is observed until endFault.
 func (l *liveLog) beginFault(f *liveFault, role string, at time.Duration) {
 	text := i18n.Coded("live.fault", "fault injected: %s %s", i18n.Term(f.action), i18n.Term(f.node))
 	if role != "" {
@@ -81,7 +91,6 @@ func (l *liveLog) undoFault(f *liveFault, at time.Duration) {
 func (l *liveLog) endFault(f *liveFault) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.events = append(l.events, f.recovery.NewEvents()...)
 	l.faults = slices.DeleteFunc(l.faults, func(other *liveFault) bool { return other == f })
 }
 
@@ -100,7 +109,6 @@ func (l *liveLog) take() (events []results.LiveEvent, nodes []results.NodeState)
 	defer l.mu.Unlock()
 	events, nodes, l.events = l.events, slices.Clone(l.nodes), nil
 	for _, f := range l.faults {
-		events = append(events, f.recovery.NewEvents()...)
 		if i := slices.IndexFunc(nodes, func(n results.NodeState) bool { return n.Name == f.node }); i >= 0 && !f.undone {
 			nodes[i].Fault = f.action
 		}

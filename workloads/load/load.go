@@ -68,6 +68,9 @@ type Config struct {
 	// AbortAfter stops the run when most sends have failed for this long outside planned faults. 0 never does.
 	AbortAfter time.Duration
 
+	// EndLoad, if not nil, ends all phases before the drain when it is canceled. The run is complete nevertheless.
+	EndLoad context.Context
+
 	// Broker has the effective broker settings, by Java's names. Missing ones have their default.
 	Broker map[string]string
 
@@ -158,6 +161,7 @@ func (c *Config) complete() (*layout.Layout, error) {
 	if c.Log = cmp.Or(c.Log, slog.Default()); c.Nodes == nil {
 		c.Nodes = func() []profiles.Node { return nil }
 	}
+	c.EndLoad = cmp.Or(c.EndLoad, context.Background())
 	_, pops := c.Driver.(driver.Popper)
 	return layout.New(layout.Config{
 		Plan: c.Plan, RunID: c.RunID, Namespace: c.Namespace, Isolate: c.Isolate, ClientOnly: c.ClientOnly, Proxied: c.Proxied,

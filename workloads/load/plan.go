@@ -78,7 +78,7 @@ func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 func Workload(p *workloads.Plan, set []string) results.Workload {
 	return results.Workload{
 		Name: p.Name, File: p.File, SHA256: p.SHA256, FilesSHA256: p.FilesSHA256, Seed: p.Seed,
-		Set: append([]string{}, set...), LeftOut: p.LeftOut, Text: p.Text,
+		Set: append([]string{}, set...), LeftOut: p.LeftOut, Text: p.Text, Drill: p.Drill,
 	}
 }
 

@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -13,16 +14,17 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/accounting"
 	"rmqbench/workloads/load/internal/generator"
 	"rmqbench/workloads/payload"
 )
 
-// After a run with faults its topics are read back once, from the current masters. A message that was acknowledged
+// After a run with faults, outages or changes of the route, its topics are read back once, from the current masters. A message that was acknowledged
 // before the end of a fault, and is in no queue any more, is missing, even if it was consumed: brokers that replicate
 // too late can lose messages that they have already delivered. A message that was received and is in no queue has
 // disappeared, whether or not it was acknowledged.
 //
-// Reading back loads the target and takes time, so a run without faults does it only if a
+// Reading back loads the target and takes time, so any other run does it only if a
 // threshold asks for it, or if an offset conflict shows that a log was rewritten.
 
 const (
@@ -33,22 +35,38 @@ const (
 var errExpired = i18n.Errorf("retention has deleted messages of this run")
 
 // readBack finds the messages that have disappeared, and those that are missing after the
-// faults, which it adds to the result of the fault that lost them. It ends when ctx does, and returns why the
+// faults and outages, which it adds to the one that lost them. It ends when ctx does, and returns why the
 // topics could not be read.
-func (co *coordinator) readBack(ctx context.Context) error {
+func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) error {
 	co.events.mu.Lock()
 	defer co.events.mu.Unlock()
 	co.readOffsetRangesForSkips(ctx)
-	if len(co.events.faults) == 0 && !co.checksDisappeared() && !co.collector.ledger.HasConflicts() {
+	var unplanned []*results.Outage
+	for i := range outages {
+		o := &outages[i]
+		if o.Clients == results.Producers && !slices.ContainsFunc(co.events.faults, func(f watchedFault) bool { return mayHaveCaused(&f.Fault, o) }) {
+			unplanned = append(unplanned, o)
+		}
+	}
+	if len(co.events.faults)+len(unplanned)+co.route.changes == 0 && !co.checksDisappeared() && !co.collector.ledger.HasConflicts() {
 		return nil
 	}
 	found, err := co.readStored(ctx)
 	if err == nil && len(co.plan.Consumers) > 0 {
 		co.collector.ledger.RecordReadBack(found)
 	}
+	if len(unplanned) > 0 && err != nil && !errors.Is(err, errNoTopicReader) && !co.end.isAborted() {
+		co.events.findings = append(co.events.findings, i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
+	}
+	chargeOutages := func(beforeMillis int64) {
+		for ; err == nil && len(unplanned) > 0 && unplanned[0].AtMillis < beforeMillis; unplanned = unplanned[1:] {
+			co.chargeOutage(ctx, unplanned[0], found)
+		}
+	}
 	// In order of their end, so that a short fault within a long one is blamed for what was missing at its end.
 	for i := range co.events.faults {
 		f := &co.events.faults[i]
+		chargeOutages(f.AtMillis)
 		switch f.Unread = err != nil; {
 		case f.Unread && !errors.Is(err, errNoTopicReader):
 			f.AddNotes(i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
@@ -67,7 +85,21 @@ func (co *coordinator) readBack(ctx context.Context) error {
 			f.AddNotes(i18n.Coded("fault.laterCorruption", "a later corruption may have destroyed them"))
 		}
 	}
+	chargeOutages(math.MaxInt64)
 	return err
+}
+
+// chargeOutage is recordMissing for an outage that no fault explains.
+func (co *coordinator) chargeOutage(ctx context.Context, o *results.Outage, found []ledger.SequenceSet) {
+	var f watchedFault
+	co.collector.view(func(a *accounting.Aggregator) { f.acked = a.AckedBy(o) })
+	for p := range found {
+		co.recordMissing(ctx, &f, p, &found[p])
+	}
+	if o.Missing = new(f.MissingCount); f.MissingCount > 0 {
+		co.events.findings = append(co.events.findings, i18n.Coded("outage.missing",
+			"%d acknowledged messages were missing after the outage of %s at %s", f.MissingCount, o.BrokerName(), i18n.Micros(o.AtMillis*1000)))
+	}
 }
 
 func isCorruption(f watchedFault) bool { return f.Action == string(faults.Corrupt) }
@@ -115,6 +147,9 @@ func (co *coordinator) readStored(ctx context.Context) ([]ledger.SequenceSet, er
 	}
 	if co.admin.topics == nil {
 		return nil, errNoTopicReader
+	}
+	if len(co.route.masters) < len(co.route.last) && len(co.events.faults) == 0 { // all of its messages would seem to be missing
+		return nil, i18n.Errorf("a broker has not returned to the route")
 	}
 	total, _ := co.collector.ledger.Progress()
 	if n := total.Acked; n > ledger.MaxReadBack || co.collector.ledger.ExceedsReadBack() {

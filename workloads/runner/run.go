@@ -334,7 +334,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		SharedGroups: r.sharedGroups(), EarlierRuns: r.Options.History.add(r.targetRunID()), Confirm: r.confirmSending,
 		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Calibration: r.result.Calibration,
 		Out: r.writer, Ledger: filepath.Join(r.dir, results.LedgerFile), Progress: r.observer.Progress, Log: r.log,
-		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors, AbortAfter: r.abortAfter(),
+		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors, AbortAfter: r.abortAfter(), EndLoad: r.Options.EndLoad,
 	})
 	if err != nil {
 		return loadStartError(explainSetupError(explainAuthError(err, r.Profile), r.Profile), exits.firstExit(exitGrace))

@@ -61,6 +61,7 @@ type Aggregator struct {
 	interval    interval
 	windows     []*window // by threshold; nil for those that need none
 	backlogs    backlogTracker
+	outages     outageState
 }
 
 // generatorState has the latest values that a generator has reported.
@@ -90,10 +91,12 @@ func New(cfg Config) *Aggregator {
 		uncollected: recorder.New(min(cfg.Layout.Generators, 4*runtime.NumCPU()), phases, producers, producers+len(plan.Consumers)),
 		brokers:     map[string]*tallies{}, due: recorder.NewGrid[int64](phases, producers),
 		interval: interval{planned: map[string]int64{}}, backlogs: newBacklogTracker(phases),
+		outages: outageState{acked: map[outageEnd][]ledger.SequenceSet{}},
 	}
 	for g := range a.groups {
 		c := &plan.Consumers[g]
 		a.groups[g].members, a.groups[g].byPriority = cfg.Layout.MembersAtStart(c), plan.HasPriorities(c.Topic)
+		a.groups[g].steady = isSteady(cfg.Layout, c)
 	}
 	c := cfg.Layout.LedgerConfig()
 	c.EarlyTolerance, c.ClockUncertainty = cfg.EarlyTolerance, cfg.ClockUncertainty
@@ -104,7 +107,10 @@ func New(cfg Config) *Aggregator {
 }
 
 // Start sets when the load begins.
-func (a *Aggregator) Start(at time.Time) { a.start = at }
+func (a *Aggregator) Start(at time.Time) {
+	a.start = at
+	a.uncollected.SetStart(at)
+}
 
 // Add adds a round of reports that were requested at a time, by generator. The report of a generator that did not
 // respond in time is nil. After an error, which means that a report is malformed, the results are incomplete.
@@ -122,6 +128,7 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 	a.expectRestart()
 	err = cmp.Or(err, a.Ledger.Import(journals))
 	a.sampleBacklog()
+	a.detectOutages()
 	if at >= a.nextTick {
 		a.Ledger.Tick(a.start.Add(at))
 		a.nextTick = at + time.Second
@@ -131,6 +138,7 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 
 func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
 	g.notYetDue, g.lastDisconnect, g.final = r.NotYetDue, r.LastDisconnect, r.Final
+	a.outages.detector.Add(r.Marks...)
 	if r.Usage != nil {
 		g.usage, g.steal = r.Usage, r.Steal
 	}
@@ -158,7 +166,7 @@ func (a *Aggregator) Abandon(generator int) {
 func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 	g, at := &a.groups[d.Group], time.Duration(d.At-a.start.UnixNano())
 	phase, lane := min(d.Phase, len(a.timeline.Phases)-1), a.uncollected.Lane(d.Producer, len(a.plan.Producers)+d.Group)
-	lane.ByPriority = g.byPriority
+	lane.ByPriority, lane.Steady = g.byPriority, g.steady
 	lane.RecordDelivery(phase, a.timeline.CompletionPhase(phase, at), d)
 	a.backlogs.recordDelivery(at)
 }
@@ -193,6 +201,7 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 	if n := t.Ended(); isSend && n > 0 {
 		a.interval.sends = append(a.interval.sends, judge.Sends{
 			Phase: &a.timeline.Phases[phase], Group: a.plan.Producers[stream].Name, Broker: broker, All: n, Failed: t.Errors(),
+			Dropped: t.Outcomes[driver.Dropped],
 		})
 	}
 }

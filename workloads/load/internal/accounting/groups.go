@@ -18,6 +18,7 @@ const RebalanceAfterRestart = time.Minute
 // groupState is what events have done to a consumer group.
 type groupState struct {
 	byPriority    bool // its topic has priorities
+	steady        bool // see isSteady
 	members       int  // including those that are starting
 	pausedUntil   time.Duration
 	hiddenUntil   time.Time    // see HiddenUntil
@@ -37,14 +38,16 @@ func (a *Aggregator) ExpectRedelivery(group, times int) {
 	}
 }
 
-// expectRestart allows redeliveries during and after a broken connection. The brokers of an external cluster may be
-// restarted without an event in the plan.
+// expectRestart allows redeliveries during and after a broken connection, an outage or a change of the route, because
+// brokers may fail without an event in the plan. Planned faults announce their own redeliveries, which a series of these
+// would push out of the ledger, so with them it allows only one for each disruption.
 func (a *Aggregator) expectRestart() {
 	now := a.start.Add(a.now)
 	disconnected := slices.ContainsFunc(a.generators, func(g generatorState) bool {
 		return now.UnixNano()-g.lastDisconnect < int64(RebalanceAfterRestart)
 	})
-	if disconnected && now.Sub(a.restartExpectedAt) >= ledger.RebalanceWindow && len(a.plan.Faults()) == 0 {
+	recovering := (disconnected || now.Sub(a.outages.disruptedAt) < RebalanceAfterRestart) && len(a.plan.Faults()) == 0
+	if (recovering || a.outages.disruptedAt.After(a.restartExpectedAt)) && now.Sub(a.restartExpectedAt) >= ledger.RebalanceWindow {
 		a.restartExpectedAt = now
 		for g := range a.groups {
 			a.ExpectRedelivery(g, 1)

@@ -2,6 +2,7 @@ package clock
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,7 @@ type Run struct {
 	hasStart atomic.Bool
 	whole    span
 	phases   []span
+	ending   sync.Mutex // serializes EndPhase
 }
 
 // span is a part of the run that can end early.
@@ -106,6 +108,8 @@ func (r *Run) IsStopped() bool { return IsClosed(r.whole.done) }
 
 // EndPhase ends phase i at a time of the run, unless it is over by then.
 func (r *Run) EndPhase(i int, at time.Duration) {
+	r.ending.Lock()
+	defer r.ending.Unlock()
 	if !r.IsStopped() && r.Shorten(i, at) {
 		r.phases[i].end()
 	}
@@ -123,6 +127,14 @@ func (r *Run) AwaitLayout(i int) bool {
 		}
 	}
 	return !r.IsStopped()
+}
+
+// AwaitLoadEnd returns when the phases before the drain are over, or the run has stopped.
+func (r *Run) AwaitLoadEnd() {
+	for i := range r.Phases {
+		Sleep(min(r.To(i), r.LoadEnd())-r.Elapsed(), r.PhaseEnded(i))
+	}
+	Sleep(r.LoadEnd()-r.Elapsed(), r.Stopped()) // a phase may be ended shortly before its new end
 }
 
 // WaitUntil sleeps until a time of the run. It returns false if the run has stopped.

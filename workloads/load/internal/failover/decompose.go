@@ -25,7 +25,7 @@ type gaps struct {
 }
 
 // decompose fills f from the observations until now. injectedAt is when the fault took effect.
-func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration, groupName func(int) string) gaps {
+func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration, groupName func(int) string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := gaps{publishedAt: s.nextFault}
@@ -66,7 +66,6 @@ func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration
 	if g.open {
 		f.AddNotes(i18n.Coded("fault.notRecovered", "a new client was still not served when observation of the fault ended"))
 	}
-	return g
 }
 
 // addQueueGaps lists the gap of every queue, and joins them into g.sending, g.consuming and g.later.

@@ -178,7 +178,8 @@ func TestUnprobed(t *testing.T) {
 func TestOutageOfTheNextFault(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)
-	monitor := NewMonitor(Config{Now: func() time.Time { return at }, Nodes: func() []profiles.Node { return nil }})
+	monitor := NewMonitor(Config{Now: func() time.Time { return at }, Nodes: func() []profiles.Node { return nil },
+		Fetch: func(bool) ([][]byte, error) { return nil, nil }})
 	first := monitor.Watch(t.Context(), Target{}, at)
 	defer first.Stop()
 	defer monitor.Watch(t.Context(), Target{}, at.Add(2*time.Second)).Stop()
@@ -187,7 +188,7 @@ func TestOutageOfTheNextFault(t *testing.T) {
 		if due >= 100*ms && due < 600*ms || due > 2*time.Second && due < 5*time.Second {
 			r.Outcome = driver.Broken
 		}
-		monitor.RecordResult(&driver.Message{Intended: at.Add(due), Called: at.Add(due)}, r, at.Add(due))
+		first.obs.recordResult(&driver.Message{Intended: at.Add(due), Called: at.Add(due)}, r, at.Add(due))
 	}
 	f := results.Fault{Gap: map[string]int64{}}
 	first.obs.decompose(&f, 0, 6*time.Second, nil)

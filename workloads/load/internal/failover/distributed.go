@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/gob"
 	"slices"
-	"strings"
 	"time"
 
 	"rmqbench/results"
@@ -14,10 +13,10 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// In a distributed run the coordinator probes the cluster, but only the generators see the load. Their gaps cannot be
+// The coordinator probes the cluster, but only the generators see the load. Their gaps cannot be
 // merged afterwards, because a queue is served as long as any generator is, and a message is acknowledged at one
 // generator and delivered at another. So while a fault is watched, generators sample their results and deliveries,
-// and the coordinator replays the samples of all in the order of time, as if they were its own. A generator cannot know
+// and the coordinator replays the samples of all in the order of time. A generator cannot know
 // that another has received a message before, so such a redelivery counts as service here.
 //
 // To bound the coordinator's work, a stream keeps only the first and the last of the samples within the resolution.
@@ -55,72 +54,6 @@ type export struct {
 	Streams    []*streamSamples
 	Until      int64         // later exports have only later samples
 	Resolution time.Duration // the longest within which samples were dropped; 0 if none were
-}
-
-// sampler collects the next export of a generator. Monitor.mu guards it.
-type sampler struct {
-	streams    map[stream]*streamSamples
-	rate       int           // samples per second
-	resolution time.Duration // see export
-}
-
-func (s *sampler) add(key stream, topic string, one sample) {
-	t := s.streams[key]
-	if t == nil {
-		key.Queue.Broker = strings.Clone(key.Queue.Broker) // the name may alias a frame
-		t = &streamSamples{Stream: key, Topic: topic}
-		s.streams[key] = t
-	}
-	resolution := time.Duration(2*len(s.streams)) * time.Second / time.Duration(s.rate)
-	switch n := len(t.Samples); {
-	case n == 0 || time.Duration(one.At-t.Samples[t.first].At) >= resolution:
-		t.first = n
-	case n == t.first+2:
-		dropped := t.Samples[n-1]
-		one.Called, one.Offset = min(one.Called, dropped.Called), max(one.Offset, dropped.Offset)
-		if key.Outcome != driver.Acked { // its wait counts, whenever it ended
-			one.Intended = min(one.Intended, dropped.Intended)
-		}
-		t.Samples, s.resolution = t.Samples[:n-1], resolution
-	}
-	t.Samples = append(t.Samples, one)
-}
-
-func (s *sampler) addResult(m *driver.Message, r *driver.Result, readers []int, now time.Time) {
-	key := stream{Queue: driver.Queue{Broker: r.Broker, ID: r.Queue}, Group: -1, Outcome: r.Outcome}
-	if len(readers) > 0 {
-		key.Group = readers[0]
-	}
-	s.add(key, m.Topic, sample{At: now.UnixNano(), Intended: m.Intended.UnixNano(), Called: m.Called.UnixNano(), Offset: r.Offset})
-}
-
-func (s *sampler) addDelivery(group int, intended int64, r *driver.Received, now time.Time) {
-	if !r.Retry {
-		key := stream{Queue: driver.Queue{Broker: r.Broker, ID: r.Queue}, Delivered: true, Group: group}
-		s.add(key, "", sample{At: now.UnixNano(), Intended: intended, Offset: r.Offset})
-	}
-}
-
-// Export returns what one of several generators has observed since the last call, for Config.Fetch of the
-// coordinator. The monitor observes from a call with more until one without.
-func (w *Monitor) Export(now time.Time, generators int, more bool) ([]byte, error) {
-	w.mu.Lock()
-	s := cmp.Or(w.sampler, &sampler{streams: map[stream]*streamSamples{}, rate: max(1, min(maxSampleRate, maxTotalSampleRate/generators))})
-	out := export{Until: now.UnixNano(), Resolution: s.resolution}
-	for _, t := range s.streams {
-		if len(t.Samples) > 0 {
-			out.Streams = append(out.Streams, &streamSamples{Stream: t.Stream, Topic: t.Topic, Samples: slices.Clone(t.Samples)})
-			t.Samples = t.Samples[:0]
-		}
-	}
-	if w.sampler = nil; more {
-		w.sampler = s
-	}
-	w.watching.Store(more)
-	w.mu.Unlock()
-	var encoded bytes.Buffer
-	err := gob.NewEncoder(&encoded).Encode(out)
-	return encoded.Bytes(), err
 }
 
 // fetch replays the generators' samples up to the time that all of them have reached, and keeps the later ones for the

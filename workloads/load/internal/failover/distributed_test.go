@@ -16,7 +16,7 @@ import (
 
 // outageLoad is a load on one broker that serves nobody for the first 700 ms after the fault.
 type outageLoad struct {
-	generators int // 0: one process without a coordinator
+	generators int // 0: the observations get every message directly
 	queues     int
 	every      time.Duration // between messages
 	hang       time.Duration // how long a send takes to fail
@@ -24,40 +24,43 @@ type outageLoad struct {
 }
 
 // measure gives each result and each delivery to a random generator. The generators answer a fetch at different times.
-func (l outageLoad) measure(t *testing.T) (f results.Fault, live []results.LiveEvent) {
+func (l outageLoad) measure(t *testing.T) (f results.Fault) {
 	due := time.Unix(1000, 0)
 	now := due.Add(-200 * ms)
 	cfg := Config{Now: func() time.Time { return now }, Groups: []string{"billing"}, Readers: map[string][]int{"orders": {0}}}
-	monitors := make([]*Monitor, max(1, l.generators))
-	for i := range monitors {
-		monitors[i] = NewMonitor(cfg)
+	samplers := make([]*Sampler, max(1, l.generators))
+	for i := range samplers {
+		samplers[i] = NewSampler(cfg.Readers)
 	}
-	coordinator := monitors[0]
-	if l.generators > 0 {
-		cfg.Fetch = func(more bool) (exports [][]byte, err error) {
-			exports = make([][]byte, len(monitors))
-			for i, m := range monitors {
-				if i == 0 && l.dead && now.Sub(due) > time.Second {
-					err = errors.New("generator 0")
-				} else {
-					exports[i], _ = m.Export(now.Add(-time.Duration(i%3)*7*ms), len(monitors), more)
-				}
+	cfg.Fetch = func(more bool) (exports [][]byte, err error) {
+		exports = make([][]byte, len(samplers))
+		for i, m := range samplers {
+			if i == 0 && l.dead && now.Sub(due) > time.Second {
+				err = errors.New("generator 0")
+			} else {
+				exports[i], _ = m.Export(now.Add(-time.Duration(i%3)*7*ms), len(samplers), more)
 			}
-			return exports, err
 		}
-		coordinator = NewMonitor(cfg)
+		return exports, err
 	}
+	coordinator := NewMonitor(cfg)
 	watch := &Watch{monitor: coordinator, cancel: func() {}, obs: newObservations(due, 200*ms)}
 	watch.obs.readers, coordinator.watches = cfg.Readers, []*observations{watch.obs}
-	coordinator.watching.Store(true)
+	result, deliver := (*Sampler).RecordResult, (*Sampler).RecordDelivery
+	if l.generators == 0 {
+		result = func(_ *Sampler, m *driver.Message, r *driver.Result, at time.Time) { watch.obs.recordResult(m, r, at) }
+		deliver = func(_ *Sampler, g int, due int64, r *driver.Received, at time.Time) {
+			watch.obs.recordDelivery(g, due, r, at)
+		}
+	}
 
 	type event struct {
 		at time.Duration
-		do func(*Monitor)
+		do func(*Sampler)
 	}
 	var events []event
 	for at := -200 * ms; l.generators > 0 && at < 3*time.Second; at += fetchInterval {
-		events = append(events, event{at, func(*Monitor) { coordinator.fetch(nil) }})
+		events = append(events, event{at, func(*Sampler) { coordinator.fetch(nil) }})
 	}
 	for at, n := -200*ms, 0; at < 2*time.Second; at, n = at+l.every, n+1 {
 		m := &driver.Message{Topic: "orders", Intended: due.Add(at), Called: due.Add(at)}
@@ -66,24 +69,24 @@ func (l outageLoad) measure(t *testing.T) (f results.Fault, live []results.LiveE
 			r.Outcome, took = driver.Broken, l.hang
 		} else {
 			delivery := &driver.Received{Broker: "b", Queue: r.Queue, Offset: r.Offset}
-			events = append(events, event{at + 3*ms + 1, func(g *Monitor) { g.RecordDelivery(0, m.Intended.UnixNano(), delivery, now) }})
+			events = append(events, event{at + 3*ms + 1, func(g *Sampler) { deliver(g, 0, m.Intended.UnixNano(), delivery, now) }})
 		}
-		events = append(events, event{at + took, func(g *Monitor) { g.RecordResult(m, r, now) }})
+		events = append(events, event{at + took, func(g *Sampler) { result(g, m, r, now) }})
 	}
 	slices.SortStableFunc(events, func(a, b event) int { return int(a.at - b.at) })
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, e := range events {
 		now = due.Add(e.at)
-		e.do(monitors[random.IntN(len(monitors))])
+		e.do(samplers[random.IntN(len(samplers))])
 	}
 	now = due.Add(3 * time.Second)
 	watch.Stop()
-	if m := monitors[len(monitors)-1]; m.watching.Load() || m.sampler != nil {
+	if m := samplers[len(samplers)-1]; m.active.Load() {
 		t.Error("a generator observes after the last watch")
 	}
 	f.Gap = map[string]int64{}
 	watch.Decompose(&f, due)
-	return f, watch.Recovery("kill", due, due).NewEvents()
+	return f
 }
 
 func TestGeneratorsEqualOneProcess(t *testing.T) {
@@ -92,11 +95,11 @@ func TestGeneratorsEqualOneProcess(t *testing.T) {
 		"sends fail at once": {generators: 3, queues: 8, every: 5 * ms, hang: trip},
 		"sends time out":     {generators: 7, queues: 8, every: 5 * ms, hang: 1500*ms + 2},
 	} {
-		got, gotLive := l.measure(t)
+		got := l.measure(t)
 		l.generators = 0
-		want, wantLive := l.measure(t)
-		if diff := cmp.Diff(want, got) + cmp.Diff(wantLive, gotLive); diff != "" || want.Gap[results.GapClient] < 700 || len(wantLive) != 2 {
-			t.Errorf("%s: %v and %d events (-one process +generators):\n%s", name, want.Gap, len(wantLive), diff)
+		want := l.measure(t)
+		if diff := cmp.Diff(want, got); diff != "" || want.Gap[results.GapClient] < 700 {
+			t.Errorf("%s: %v (-one process +generators):\n%s", name, want.Gap, diff)
 		}
 	}
 }
@@ -105,9 +108,9 @@ func TestGeneratorsEqualOneProcess(t *testing.T) {
 func TestSampledGaps(t *testing.T) {
 	t.Parallel()
 	l := outageLoad{generators: 50, queues: 16, every: 20 * time.Microsecond, hang: trip}
-	got, _ := l.measure(t)
+	got := l.measure(t)
 	l.generators = 0
-	want, _ := l.measure(t)
+	want := l.measure(t)
 	if diff := cmp.Diff(want.Gap, got.Gap) + cmp.Diff(want.Queues, got.Queues); diff != "" {
 		t.Errorf("(-one process +generators):\n%s", diff)
 	}
@@ -118,14 +121,14 @@ func TestSampledGaps(t *testing.T) {
 
 func TestUnobservedGenerator(t *testing.T) {
 	t.Parallel()
-	f, _ := outageLoad{generators: 3, queues: 2, every: 5 * ms, hang: trip, dead: true}.measure(t)
+	f := outageLoad{generators: 3, queues: 2, every: 5 * ms, hang: trip, dead: true}.measure(t)
 	if want := []string{"the clients' outages lack the observations of generator 0"}; !slices.Equal(f.Notes, want) || f.Gap[results.GapClient] < 700 {
 		t.Errorf("gaps %v, notes %q", f.Gap, f.Notes)
 	}
 }
 
 func TestSamplingDoesNotAllocate(t *testing.T) {
-	w, now := NewMonitor(Config{}), time.Now()
+	w, now := NewSampler(nil), time.Now()
 	if _, err := w.Export(now, 1, true); err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +143,7 @@ func BenchmarkReplay(b *testing.B) {
 	now := time.Unix(1000, 0)
 	exports := make([][]byte, 200)
 	for i := range exports {
-		g := NewMonitor(Config{})
+		g := NewSampler(nil)
 		_, _ = g.Export(now, len(exports), true)
 		for n := range 1000 {
 			at := now.Add(time.Duration(n*1000+i) * time.Microsecond)

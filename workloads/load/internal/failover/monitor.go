@@ -39,21 +39,17 @@ type Config struct {
 	Groups     []string
 	Readers    map[string][]int     // by topic: the groups that should receive all of its messages
 	IsEmpty    func(group int) bool // reports whether a group has no members at the moment
-	// Fetch calls Export of all generators, and returns nil for those that fail. It is nil unless this process is
-	// their coordinator.
-	Fetch func(more bool) ([][]byte, error)
+	// Fetch calls Sampler.Export of all generators, and returns nil for those that fail.
+	Fetch    func(more bool) ([][]byte, error)
+	OnLeader func(address string) // is called when the probes find a new controller leader
 }
 
-// Monitor passes the results of sends and deliveries to the faults that are being watched. It is safe for
-// concurrent use, and takes no lock while no fault is watched.
+// Monitor passes the generators' samples to the faults that are being watched.
 type Monitor struct {
-	cfg      Config
-	watching atomic.Bool // there are watches, or a sampler
-	mu       sync.Mutex
-	watches  []*observations
-	acks     recentAcks
-	latest   *Watch
-	sampler  *sampler // in a generator, while its coordinator watches a fault
+	cfg     Config
+	mu      sync.Mutex
+	watches []*observations
+	latest  *Watch
 
 	fetchMu sync.Mutex // is taken before mu
 	pending []sample   // of generators that are ahead of the others
@@ -90,15 +86,12 @@ func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch
 		w.latest.obs.recordNextFault(at)
 	}
 	w.latest, w.watches = watch, append(w.watches, seen)
-	w.watching.Store(true)
 	w.mu.Unlock()
 	if !seen.unprobed {
 		watch.probing.Go(func() { (&prober{cfg: &w.cfg, obs: seen, target: &target}).run(ctx) })
 	}
-	if w.cfg.Fetch != nil {
-		w.fetch(nil) // the generators must observe before the fault is injected
-		watch.probing.Go(func() { w.fetchUntilDone(ctx) })
-	}
+	w.fetch(nil) // the generators must observe before the fault is injected
+	watch.probing.Go(func() { w.fetchUntilDone(ctx) })
 	return watch
 }
 
@@ -106,11 +99,7 @@ func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch
 func (w *Watch) Stop() {
 	w.cancel()
 	w.probing.Wait()
-	if w.monitor.cfg.Fetch != nil {
-		w.monitor.fetch(w.obs)
-	} else {
-		w.monitor.endWatch(w.obs)
-	}
+	w.monitor.fetch(w.obs)
 }
 
 // endWatch returns the watches before it has removed s, and whether any remain.
@@ -119,7 +108,6 @@ func (w *Monitor) endWatch(s *observations) (before []*observations, more bool) 
 	defer w.mu.Unlock()
 	before = slices.Clone(w.watches)
 	w.watches = slices.DeleteFunc(w.watches, func(other *observations) bool { return other == s })
-	w.watching.Store(len(w.watches) > 0)
 	return before, len(w.watches) > 0
 }
 
@@ -145,53 +133,9 @@ func (w *Watch) Decompose(f *results.Fault, injectedAt time.Time) {
 
 // now returns the time up to which the load has been observed.
 func (w *Watch) now() time.Duration {
-	if w.monitor.cfg.Fetch == nil {
-		return w.monitor.cfg.Now().Sub(w.obs.dueAt)
-	}
 	w.obs.mu.Lock()
 	defer w.obs.mu.Unlock()
 	return w.obs.replayed.until
-}
-
-// Locate returns where a message was stored, if it is among the latest that were acknowledged while a fault
-// was watched. The offset is -1 if the acknowledgement had none.
-func (w *Monitor) Locate(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.acks.locate(producer, sequence)
-}
-
-// RecordResult records the result of a send.
-func (w *Monitor) RecordResult(m *driver.Message, r *driver.Result, now time.Time) {
-	if !w.watching.Load() {
-		return
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if r.Outcome == driver.Acked {
-		w.acks.add(m, r)
-	}
-	if w.sampler != nil {
-		w.sampler.addResult(m, r, w.cfg.Readers[m.Topic], now)
-	}
-	for _, s := range w.watches {
-		s.recordResult(m, r, now)
-	}
-}
-
-// RecordDelivery records a first delivery; intended is in Unix nanoseconds.
-func (w *Monitor) RecordDelivery(group int, intended int64, r *driver.Received, now time.Time) {
-	if !w.watching.Load() {
-		return
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.sampler != nil {
-		w.sampler.addDelivery(group, intended, r, now)
-	}
-	for _, s := range w.watches {
-		s.recordDelivery(group, intended, r, now)
-	}
 }
 
 // CountInSyncSlaves returns how many replicas could replace the master now. alone reports whether the
@@ -225,48 +169,6 @@ func (w *Monitor) HasTopics(ctx context.Context, addr string) (bool, error) {
 		}
 	}
 	return true, nil
-}
-
-const maxRecentAcks = 1 << 16
-
-// recentAcks remembers where the latest messages were stored.
-type recentAcks struct {
-	ring   []ack
-	next   int
-	broker string // a copy of the last name, which may alias a frame
-}
-
-type ack struct {
-	producer int
-	sequence int64
-	messages int
-	at       driver.Queue
-	offset   int64
-}
-
-func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
-	if a.broker != r.Broker {
-		a.broker = strings.Clone(r.Broker)
-	}
-	one := ack{m.Producer, m.Sequence, m.Messages(), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset}
-	if len(a.ring) < maxRecentAcks {
-		a.ring = append(a.ring, one)
-		return
-	}
-	a.ring[a.next%maxRecentAcks] = one
-	a.next++
-}
-
-func (a *recentAcks) locate(producer int, sequence int64) (q driver.Queue, offset int64, ok bool) {
-	for i := range a.ring {
-		if one := &a.ring[i]; one.producer == producer && one.sequence <= sequence && sequence < one.sequence+int64(one.messages) {
-			if one.offset < 0 {
-				return one.at, -1, true
-			}
-			return one.at, one.offset + sequence - one.sequence, true
-		}
-	}
-	return q, -1, false
 }
 
 // findLeader queries each controller for the leader. A controller that names itself takes precedence, because

@@ -37,7 +37,7 @@ type observations struct {
 	anyQueue     *outageTracker // sends of the load
 	sends        map[driver.Queue]*outageTracker
 	consumed     map[groupQueue]*consumerTracker
-	replayed     replayState // only in a coordinator
+	replayed     replayState
 	// See Config for readers and isEmpty, which may be nil.
 	readers map[string][]int
 	isEmpty func(group int) bool

@@ -98,6 +98,7 @@ func (l *prober) probeController(ctx context.Context) {
 	if leader := l.cfg.findLeader(ctx); leader != "" && leader != l.target.Controller {
 		l.target.Controller = leader
 		l.obs.recordLeader(requested, l.now(), leader)
+		l.cfg.OnLeader(leader)
 	}
 }
 

@@ -26,7 +26,7 @@ type Control interface {
 	Start(ctx context.Context, at time.Time) error
 	// Report returns what was observed since the last call. Calls must not overlap.
 	Report(ctx context.Context, r observation.Request) (*observation.Report, error)
-	// Sample is failover.Monitor.Export.
+	// Sample is failover.Sampler.Export.
 	Sample(ctx context.Context, more bool) ([]byte, error)
 	// Pause pauses the members of a group, unless a longer pause is in effect.
 	Pause(ctx context.Context, p Pause) error

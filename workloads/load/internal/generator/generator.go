@@ -70,6 +70,7 @@ type Generator struct {
 	mu       sync.Mutex     // orders the beginning of commands and Stop
 	commands sync.WaitGroup // in progress
 	sending  sync.WaitGroup // pacers
+	watching sync.WaitGroup // for stalls
 	closed   chan struct{}  // after all clients
 }
 
@@ -93,6 +94,7 @@ func New(cfg Config) *Generator {
 // Close stops the generator if necessary, and restores the settings of the Go runtime.
 func (g *Generator) Close() {
 	g.stop(AbortGrace)
+	g.watching.Wait()
 	g.untune()
 }
 
@@ -184,6 +186,8 @@ func (g *Generator) Start(ctx context.Context, at time.Time) error {
 	return g.unlessStopped(ctx, func(context.Context) error {
 		g.reporter.start(g.pacers)
 		g.clock.SetStart(at)
+		g.observer.recorder.SetStart(g.clock.Start)
+		g.watching.Go(func() { g.reporter.watchStalls(g.closed) })
 		for _, p := range g.pacers {
 			g.sending.Go(p.run)
 		}
@@ -214,6 +218,7 @@ func (g *Generator) AwaitQuota(ctx context.Context, phase int) error {
 	return g.unlessStopped(ctx, func(ctx context.Context) error {
 		select {
 		case <-g.quotas[phase].settled:
+		case <-g.clock.PhaseEnded(phase):
 		case <-time.After(g.clock.To(phase) - g.clock.Elapsed()):
 		case <-ctx.Done():
 		}
@@ -230,7 +235,7 @@ func (g *Generator) EndPhase(_ context.Context, end PhaseEnd) error {
 // AwaitSent implements Control.
 func (g *Generator) AwaitSent(context.Context) error {
 	g.sending.Wait()
-	clock.Sleep(g.clock.LoadEnd()-g.clock.Elapsed(), g.clock.Stopped()) // closed loops send until then
+	g.clock.AwaitLoadEnd() // closed loops send until then
 	return nil
 }
 

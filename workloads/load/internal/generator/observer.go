@@ -19,7 +19,7 @@ import (
 type observer struct {
 	journal   *ledger.Journal
 	recorder  *recorder.Recorder
-	samples   *failover.Monitor
+	samples   *failover.Sampler
 	errors    *clientErrors
 	due       recorder.Grid[atomic.Int64] // messages that came due since the last report, by phase and producer group
 	notYetDue *notYetDue
@@ -33,7 +33,7 @@ func newObserver(cfg Config, c *clock.Run) *observer {
 	phases, producers := len(c.Phases), len(plan.Producers)
 	o := &observer{
 		recorder: recorder.New(4*runtime.NumCPU(), phases, producers, producers+len(plan.Consumers)),
-		samples:  failover.NewMonitor(failover.Config{Readers: cfg.Layout.Readers()}),
+		samples:  failover.NewSampler(cfg.Layout.Readers()),
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
 		due:      recorder.NewGrid[atomic.Int64](phases, producers),
 	}

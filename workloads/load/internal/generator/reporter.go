@@ -15,6 +15,7 @@ import (
 	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/load/internal/layout"
 	"rmqbench/workloads/load/internal/observation"
+	"rmqbench/workloads/load/internal/outage"
 	"rmqbench/workloads/load/internal/recorder"
 	"rmqbench/workloads/load/sysmon"
 )
@@ -28,6 +29,7 @@ type reporter struct {
 	mu           sync.Mutex
 	errors       recorder.ErrorCursor
 	journalEnded bool
+	heartbeat    outage.Heartbeat
 
 	// These are set by start.
 	pacers  []*pacer
@@ -52,6 +54,15 @@ func (r *reporter) start(pacers []*pacer) {
 	}
 }
 
+// watchStalls keeps the heartbeat going until done is closed.
+func (r *reporter) watchStalls(done <-chan struct{}) {
+	for clock.Sleep(outage.BeatInterval, done) {
+		r.mu.Lock()
+		r.heartbeat.Beat(r.clock.Elapsed())
+		r.mu.Unlock()
+	}
+}
+
 // report returns the next report. closed says that nothing more will be observed.
 func (r *reporter) report(request observation.Request, closed bool) *observation.Report {
 	r.mu.Lock()
@@ -65,8 +76,13 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 	if r.usage == nil {
 		return out
 	}
+	if r.clock.HasStart() {
+		marks := o.recorder.TakeMarks()
+		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that it has delayed
+		out.Marks, r.heartbeat.Stalls = append(marks, r.heartbeat.Stalls...), nil
+	}
 	if request.Tallies || request.EndsInterval || closed {
-		r.addTallies(out, min(request.At, r.clock.StoppedAt()))
+		r.addTallies(out, min(request.At, r.clock.StoppedAt(), r.clock.LoadEnd()))
 	}
 	if request.EndsInterval {
 		r.steps.Check()

@@ -99,7 +99,7 @@ func (w *sendWindow) state(now time.Time) (latency time.Duration, failing bool) 
 // the next phase does not inherit a queue.
 func (p *pacer) saturate(k int) {
 	ended := p.clock.PhaseEnded(k)
-	if !p.clock.WaitUntil(p.clock.From(k)) {
+	if !p.clock.SleepUntil(p.clock.From(k), ended) {
 		return
 	}
 	w := &sendWindow{wake: make(chan struct{}, 1), size: len(p.instances)}

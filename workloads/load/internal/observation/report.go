@@ -9,6 +9,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/outage"
 	"rmqbench/workloads/load/internal/recorder"
 	"rmqbench/workloads/load/sysmon"
 )
@@ -24,6 +25,7 @@ type Request struct {
 type Report struct {
 	Journal *ledger.Entries       `json:"-"` // nil after the first report with Final
 	Errors  []recorder.ErrorCount `json:",omitempty"`
+	Marks   []outage.Mark         `json:",omitempty"` // of its sends and stalls
 	// NotYetDue is the number of expected deliveries that brokers are meant to hold back at the moment.
 	NotYetDue int64 `json:",omitempty"`
 	// LastDisconnect is when a connection was last missing or broken, in Unix nanoseconds.

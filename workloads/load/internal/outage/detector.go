@@ -116,19 +116,16 @@ func (d *Detector) keep(o results.Outage) {
 }
 
 func (d *Detector) replay(until time.Duration) {
-	compare := func(a, b Mark) int {
-		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Kind, b.Kind), strings.Compare(a.Broker, b.Broker))
+	rest := Merge(d.pending)
+	for _, m := range slices.Backward(rest) {
+		if m.Kind == Stalled && m.At+Tick > until { // the results that it has delayed may precede its mark
+			until = min(until, m.First)
+		}
 	}
-	slices.SortFunc(d.pending, compare)
-	rest := d.pending
 	for len(rest) > 0 && rest[0].At+Tick <= until {
 		tick, lastSend := rest[0].At, d.lastSend
-		for len(rest) > 0 && rest[0].At == tick {
-			m := rest[0]
-			for ; len(rest) > 0 && compare(m, rest[0]) == 0; rest = rest[1:] {
-				m.First, m.Last = min(m.First, rest[0].First), max(m.Last, rest[0].Last)
-			}
-			d.apply(m, lastSend)
+		for ; len(rest) > 0 && rest[0].At == tick; rest = rest[1:] {
+			d.apply(rest[0], lastSend)
 		}
 		if d.lastAck == tick {
 			d.noteAcks(tick)

@@ -18,6 +18,8 @@ const (
 	sec = time.Second
 )
 
+var brokers = []string{"a", "b", results.Unattributed}
+
 // send is a message of a scenario. It starts as a healthy one to broker a or b.
 type send struct {
 	n                        int
@@ -67,20 +69,22 @@ func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 	}
 	add := func(at time.Duration, f func(*Log)) { rounds[at/(100*ms)] = append(rounds[at/(100*ms)], f) }
 	for n, at := 0, time.Duration(0); at < length; n, at = n+1, at+cmp.Or(c.every, 5*ms) {
-		s := &send{n: n, broker: []string{"a", "b"}[n%2], called: at, ended: at + ms, delivered: at + 2*ms}
+		s := &send{n: n, broker: brokers[n%2], called: at, ended: at + ms, delivered: at + 2*ms}
 		if c.change(s); s.called == never {
 			continue
 		}
-		add(s.ended, func(l *Log) { l.AddResult(int(s.broker[0]-'a'), s.broker, s.outcome, false, s.called, s.ended) })
+		add(s.ended, func(l *Log) { l.AddResult(slices.Index(brokers, s.broker), s.outcome, false, s.called, s.ended) })
 		if s.outcome == driver.Acked {
-			add(s.delivered, func(l *Log) { l.Add(int(s.broker[0]-'a'), s.broker, Delivered, at, s.delivered) })
+			add(s.delivered, func(l *Log) { l.Add(slices.Index(brokers, s.broker), Delivered, at, s.delivered) })
 		}
 	}
 	for at := time.Duration(0); at < length+10*sec; at += 100 * ms {
 		for i, f := range slices.Backward(rounds[at/(100*ms)]) {
 			f(&logs[i%3])
 		}
-		d.Add(logs[0].Take(logs[1].Take(logs[2].Take(nil)))...)
+		for i := range logs {
+			d.Add(logs[i].Take(nil, func(b int) string { return brokers[b] })...)
+		}
 		events = append(events, d.Advance(at)...)
 	}
 	return d, events
@@ -147,8 +151,8 @@ var scenarios = map[string]scenario{
 	}},
 	"the process stalls": {change: func(s *send) { s.freeze(10*sec, 12*sec); s.skip(10005*ms, 12*sec) }, prepare: func(d *Detector) {
 		h := Heartbeat{last: 9980 * ms}
-		h.Beat(12010 * ms)
-		d.Add(h.Take(nil)...)
+		h.Beat(12110 * ms)
+		d.Add(h.Stalls...)
 	}},
 }
 
@@ -194,6 +198,6 @@ func BenchmarkAddResult(b *testing.B) {
 	var l Log
 	b.ReportAllocs()
 	for at := time.Duration(0); b.Loop(); at += time.Microsecond {
-		l.AddResult(2, "a", driver.Acked, false, at, at+ms)
+		l.AddResult(2, driver.Acked, false, at, at+ms)
 	}
 }

@@ -7,6 +7,9 @@
 package outage
 
 import (
+	"cmp"
+	"slices"
+	"strings"
 	"time"
 
 	"rmqbench/workloads/driver"
@@ -36,6 +39,8 @@ type Mark struct {
 	Broker      string
 	At          time.Duration
 	First, Last time.Duration // the earliest and the latest call of the sends; of deliveries, the intended times
+
+	index int // stands for Broker within a Log
 }
 
 // Log condenses observations into marks. Its zero value is empty. It does not allocate in the steady state.
@@ -45,7 +50,7 @@ type Log struct {
 }
 
 // AddResult records the result of a send; see Add.
-func (l *Log) AddResult(index int, broker string, o driver.Outcome, request bool, called, at time.Duration) {
+func (l *Log) AddResult(broker int, o driver.Outcome, request bool, called, at time.Duration) {
 	kind := Failed
 	switch o {
 	case driver.NoReply: // the time until a reply depends on the consumers
@@ -57,17 +62,17 @@ func (l *Log) AddResult(index int, broker string, o driver.Outcome, request bool
 	case driver.Broken, driver.Unsent:
 		kind = Unreachable
 	}
-	l.Add(index, broker, kind, called, at)
+	l.Add(broker, kind, called, at)
 }
 
-// Add records a result or a delivery. index is a small number that stands for the broker, whose name is retained.
-func (l *Log) Add(index int, broker string, kind Kind, called, at time.Duration) {
-	for len(l.latest) <= index {
+// Add records a result or a delivery. Brokers are numbered from 0.
+func (l *Log) Add(broker int, kind Kind, called, at time.Duration) {
+	for len(l.latest) <= broker {
 		l.latest = append(l.latest, [Stalled]int{})
 	}
-	latest, at := &l.latest[index][kind], at/Tick*Tick
+	latest, at := &l.latest[broker][kind], at/Tick*Tick
 	if *latest == 0 || l.marks[*latest-1].At != at {
-		l.marks = append(l.marks, Mark{kind, broker, at, called, called})
+		l.marks = append(l.marks, Mark{Kind: kind, At: at, First: called, Last: called, index: broker})
 		*latest = len(l.marks)
 	}
 	m := &l.marks[*latest-1]
@@ -75,9 +80,30 @@ func (l *Log) Add(index int, broker string, kind Kind, called, at time.Duration)
 }
 
 // Take appends the marks to out, and empties the log.
-func (l *Log) Take(out []Mark) []Mark {
-	out, l.marks = append(out, l.marks...), l.marks[:0]
+func (l *Log) Take(out []Mark, nameOf func(broker int) string) []Mark {
+	for _, m := range l.marks {
+		m.Broker = nameOf(m.index)
+		out = append(out, m)
+	}
+	l.marks = l.marks[:0]
 	clear(l.latest)
+	return out
+}
+
+// Merge sorts marks in place, and joins those of the same tick, kind and broker.
+func Merge(marks []Mark) []Mark {
+	compare := func(a, b Mark) int {
+		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Kind, b.Kind), strings.Compare(a.Broker, b.Broker))
+	}
+	slices.SortFunc(marks, compare)
+	out := marks[:0]
+	for _, m := range marks {
+		if len(out) == 0 || compare(out[len(out)-1], m) != 0 {
+			out = append(out, m)
+		}
+		sum := &out[len(out)-1]
+		sum.First, sum.Last = min(sum.First, m.First), max(sum.Last, m.Last)
+	}
 	return out
 }
 
@@ -89,14 +115,14 @@ const (
 
 // Heartbeat logs the stalls of a process, during which its sends seem to wait for the broker.
 type Heartbeat struct {
-	Log
-	last time.Duration
+	Stalls []Mark
+	last   time.Duration
 }
 
 // Beat records that the process runs.
 func (h *Heartbeat) Beat(now time.Duration) {
 	if now-h.last > maxBeatGap {
-		h.marks = append(h.marks, Mark{Kind: Stalled, First: h.last, At: now})
+		h.Stalls = append(h.Stalls, Mark{Kind: Stalled, First: h.last, At: now})
 	}
 	h.last = max(h.last, now)
 }

@@ -16,6 +16,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/layout"
+	"rmqbench/workloads/load/internal/outage"
 )
 
 // A stripe holds the measurements of a few goroutines. It is double-buffered, so that they never wait for a merge.
@@ -24,6 +25,8 @@ type stripe struct {
 	current  Grid[[]*Tally] // by broker; nil until first used
 	spare    Grid[[]*Tally]
 	afterRun Completions // never read
+	marks    outage.Log
+	start    time.Time // of the run
 	brokers  *brokerTable
 	recent   [64]broker // a cache of brokers, by the last byte of the name, in which they usually differ
 	_        [64]byte   // stripes do not share a cache line
@@ -113,6 +116,8 @@ type Lane struct {
 	stream int
 	// ByPriority makes RecordDelivery record each latency under its priority as well.
 	ByPriority bool
+	// Steady makes RecordDelivery count for the detection of outages.
+	Steady bool
 }
 
 // Lane returns the lane for the n-th client of a stream.
@@ -157,6 +162,8 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	broker := l.stripe.indexOf(r.Broker)
 	t := l.stripe.tally(m.Phase, l.stream, broker)
 	t.Outcomes[r.Outcome] += n
+	at := now.Sub(l.stripe.start)
+	l.stripe.marks.AddResult(broker, r.Outcome, m.Request, at-service, at)
 	if r.Outcome != driver.Acked {
 		t.Record(SendError, latency, n)
 		if r.Outcome == driver.Rejected {
@@ -192,6 +199,10 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 	t.Received, t.ReceivedBytes = t.Received+1, t.ReceivedBytes+bytes
 	c.Received, c.ReceivedBytes = c.Received+1, c.ReceivedBytes+bytes
 	t.Record(m, d, 1)
+	if l.Steady {
+		at := time.Duration(r.At - l.stripe.start.UnixNano())
+		l.stripe.marks.Add(broker, outage.Delivered, at-d, at)
+	}
 	if l.ByPriority {
 		t.Record(PriorityLatency+Measure(min(r.Priority, workloads.MaxPriority)), d, 1)
 	}
@@ -210,6 +221,23 @@ func (r *Recorder) RecordExpected(group, phase int, delayed bool) {
 	} else {
 		n.prompt.Add(1)
 	}
+}
+
+// SetStart sets the time from which marks count. It must precede the first result or delivery.
+func (r *Recorder) SetStart(at time.Time) {
+	for _, s := range r.stripes {
+		s.start = at
+	}
+}
+
+// TakeMarks returns the marks of the results and deliveries since the last call.
+func (r *Recorder) TakeMarks() (marks []outage.Mark) {
+	for _, s := range r.stripes {
+		s.mu.Lock()
+		marks = s.marks.Take(marks, s.brokers.nameOf)
+		s.mu.Unlock()
+	}
+	return outage.Merge(marks)
 }
 
 // Collect passes everything recorded since the last call to f. A tally is valid only during the call. Only one
