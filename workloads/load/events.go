@@ -43,7 +43,7 @@ func (co *coordinator) runSequence(ctx context.Context, ofFaults bool, lead time
 				continue
 			}
 			co.clock.SleepUntil(at-lead, co.clock.PhaseEnded(i))
-			if co.clock.IsStopped() {
+			if co.clock.IsStopped() || co.cfg.EndLoad.Err() != nil {
 				return
 			}
 			if at > co.clock.To(i) { // the phase has ended by its count

@@ -334,7 +334,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		SharedGroups: r.sharedGroups(), EarlierRuns: r.Options.History.add(r.targetRunID()), Confirm: r.confirmSending,
 		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Calibration: r.result.Calibration,
 		Out: r.writer, Ledger: filepath.Join(r.dir, results.LedgerFile), Progress: r.observer.Progress, Log: r.log,
-		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors, AbortAfter: r.abortAfter(),
+		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors, AbortAfter: r.abortAfter(), EndLoad: r.Options.EndLoad,
 	})
 	if err != nil {
 		return loadStartError(explainSetupError(explainAuthError(err, r.Profile), r.Profile), exits.firstExit(exitGrace))
@@ -364,7 +364,7 @@ func (j *Job) abortAfter() time.Duration {
 	switch {
 	case j.Plan.Limits.AbortAfter != nil:
 		return *j.Plan.Limits.AbortAfter
-	case j.Profile.Kind == profiles.External:
+	case j.Profile.Kind == profiles.External && !j.Plan.Drill:
 		return time.Minute
 	}
 	return 0

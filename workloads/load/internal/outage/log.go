@@ -1,0 +1,128 @@
+// Package outage finds the times in which a broker did not serve the load, whatever caused them. docs/results.md
+// has the definition, and the rules here carry its numbers.
+//
+// Generators condense their results into Marks, a few per broker and tick. Marks may be split, repeated and reordered
+// without changing the result, so those of all stripes and generators are simply concatenated. The Detector replays
+// them in the order of time. Nothing here reads a clock or takes a lock, and times count from the start of the run.
+package outage
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"rmqbench/workloads/driver"
+)
+
+// Tick is the unit to which all times are rounded down.
+const Tick = 10 * time.Millisecond
+
+// Kind says what a Mark has observed. The marks of a tick are replayed in this order.
+type Kind uint8
+
+// The kinds of a Mark.
+const (
+	Acked       Kind = iota
+	Delivered        // a first delivery to a steady group
+	Failed           // any other failure of a send
+	Unreachable      // a send had no connection, or lost it
+	Stalled          // a generator did not run from First until At
+	leftRoute
+	joinedRoute
+	lostMaster // between First and At
+)
+
+// Mark stands for the observations of one kind, broker and tick.
+type Mark struct {
+	Kind        Kind
+	Broker      string
+	At          time.Duration
+	First, Last time.Duration // the earliest and the latest call of the sends; of deliveries, the intended times
+
+	index int // stands for Broker within a Log
+}
+
+// Log condenses observations into marks. Its zero value is empty. It does not allocate in the steady state.
+type Log struct {
+	marks  []Mark
+	latest [][Stalled]int // by broker and kind: 1 + the index in marks, or 0
+}
+
+// AddResult records the result of a send; see Add.
+func (l *Log) AddResult(broker int, o driver.Outcome, request bool, called, at time.Duration) {
+	kind := Failed
+	switch o {
+	case driver.NoReply: // the time until a reply depends on the consumers
+		return
+	case driver.Acked:
+		if kind = Acked; request {
+			called = at
+		}
+	case driver.Broken, driver.Unsent:
+		kind = Unreachable
+	}
+	l.Add(broker, kind, called, at)
+}
+
+// Add records a result or a delivery. Brokers are numbered from 0.
+func (l *Log) Add(broker int, kind Kind, called, at time.Duration) {
+	for len(l.latest) <= broker {
+		l.latest = append(l.latest, [Stalled]int{})
+	}
+	latest, at := &l.latest[broker][kind], at/Tick*Tick
+	if *latest == 0 || l.marks[*latest-1].At != at {
+		l.marks = append(l.marks, Mark{Kind: kind, At: at, First: called, Last: called, index: broker})
+		*latest = len(l.marks)
+	}
+	m := &l.marks[*latest-1]
+	m.First, m.Last = min(m.First, called), max(m.Last, called)
+}
+
+// Take appends the marks to out, and empties the log.
+func (l *Log) Take(out []Mark, nameOf func(broker int) string) []Mark {
+	for _, m := range l.marks {
+		m.Broker = nameOf(m.index)
+		out = append(out, m)
+	}
+	l.marks = l.marks[:0]
+	clear(l.latest)
+	return out
+}
+
+// Merge sorts marks in place, and joins those of the same tick, kind and broker.
+func Merge(marks []Mark) []Mark {
+	compare := func(a, b Mark) int {
+		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Kind, b.Kind), strings.Compare(a.Broker, b.Broker))
+	}
+	slices.SortFunc(marks, compare)
+	out := marks[:0]
+	for _, m := range marks {
+		if len(out) == 0 || compare(out[len(out)-1], m) != 0 {
+			out = append(out, m)
+		}
+		sum := &out[len(out)-1]
+		sum.First, sum.Last = min(sum.First, m.First), max(sum.Last, m.Last)
+	}
+	return out
+}
+
+// A generator calls Heartbeat.Beat every BeatInterval. It has stalled if it did not for longer than maxBeatGap.
+const (
+	BeatInterval = 50 * time.Millisecond
+	maxBeatGap   = 200 * time.Millisecond
+)
+
+// Heartbeat logs the stalls of a process, during which its sends seem to wait for the broker.
+type Heartbeat struct {
+	Stalls []Mark
+	last   time.Duration
+}
+
+// Beat records that the process runs.
+func (h *Heartbeat) Beat(now time.Duration) {
+	if now-h.last > maxBeatGap {
+		h.Stalls = append(h.Stalls, Mark{Kind: Stalled, First: h.last, At: now})
+	}
+	h.last = max(h.last, now)
+}
