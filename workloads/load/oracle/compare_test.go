@@ -11,8 +11,9 @@ import (
 // listKeys names the fields that identify an element of each list in run.json. Other lists go by index.
 var listKeys = map[string][]string{
 	"phases": {"name"}, "operations": {"name", "group"}, "brokers": {"name", "broker"}, "priorities": {"priority"},
-	"groups": {"name"}, "thresholds": {"expression"}, "refusals": {"code"}, "events": {"what", "group", "atMillis"},
+	"groups": {"name"}, "thresholds": {"expression"}, "refusals": {"code"}, "events": {"what", "group", "target", "atMillis"},
 	"generators": {"index"}, "replication": {"broker"}, "queues": {"group", "queue"}, "steps": {"name"},
+	"outages": {"clients", "broker", "atMillis"},
 }
 
 // comparison collects the differences between run.json and the reference.

@@ -54,7 +54,14 @@ func checkFieldCoverage(t *testing.T, rules map[string]bool) {
 					walk(strings.Trim(field+"."+name, "."), f.Type)
 				}
 			}
-		case kind == reflect.Map && some(slices.Collect(maps.Keys(rules)), func(rule string) bool { return strings.HasPrefix(rule, field+".") }):
+		case kind == reflect.Map: // one of its keys stands for all
+			key := "*"
+			for _, rule := range slices.Sorted(maps.Keys(rules)) {
+				if rest, ok := strings.CutPrefix(rule, field+"."); ok {
+					key, _, _ = strings.Cut(rest, ".")
+				}
+			}
+			walk(field+"."+key, of.Elem())
 		case !rules[field]:
 			t.Errorf("no seed checks %s in run.json: define it in docs/results.md, and give the reference a rule for it", field)
 		}

@@ -9,6 +9,7 @@ type history struct {
 	members    []*membership
 	rewinds    []*rewind
 	faults     []*fault
+	routes     []route // as they were polled
 	slaveLags  []slaveLag
 	fates      map[claim]string          // "destroyed" or "dead"; otherwise the target is still willing to deliver it
 	skips      map[claim][]span          // from a rewind that passed over a message to one that returned to it
@@ -87,6 +88,11 @@ type rewind struct {
 type fault struct {
 	span
 	failed bool // the run ended first
+}
+
+type route struct {
+	at      time.Duration
+	masters map[string]string
 }
 
 type slaveLag struct {

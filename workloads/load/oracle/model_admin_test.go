@@ -131,6 +131,19 @@ func (a admin) DeadLetters(_ context.Context, group string, f func(*driver.Recei
 	return nil
 }
 
+func (a admin) Masters(context.Context, string) (map[string]string, error) {
+	defer a.lock()()
+	masters := map[string]string{}
+	for _, broker := range where(a.target.brokers, a.isRouted) {
+		failovers := count(a.failures, func(f failure) bool {
+			return f.broker == broker && f.kind == "kill" && f.to <= now() && a.target.truncates > 0
+		})
+		masters[broker] = broker + strings.Repeat("-slave", failovers%2)
+	}
+	a.log.routes = append(a.log.routes, route{now(), masters})
+	return masters, nil
+}
+
 // Slaves reports a slave that is far behind for the first second.
 func (a admin) Slaves(context.Context) (map[string]driver.Slave, error) {
 	if !a.target.hasSlaves {

@@ -116,6 +116,12 @@ func (m *model) remaining(broker string, kinds ...string) (d time.Duration) {
 	return d
 }
 
+func (m *model) isRouted(broker string) bool {
+	return !some(m.failures, func(f failure) bool {
+		return f.broker == broker && f.kind == "kill" && span{f.from + m.target.routeDelay, f.to}.has(now())
+	})
+}
+
 // fail begins a failure. The successor of a killed broker may lack the end of each queue.
 func (m *model) fail(kind, broker string, length time.Duration) {
 	m.failures = append(m.failures, failure{kind, broker, span{now(), now() + length}})
@@ -212,6 +218,8 @@ func (p *producer) Send(m *driver.Message) {
 	queues, turn := p.queues[m.Topic], int(m.Sequence)/p.group.batch/max(1, p.cfg.TopicCount)+m.Producer
 	if m.Queue >= 0 {
 		turn = int(m.Queue)
+	} else if routed := where(queues, func(q *queue) bool { return p.isRouted(q.broker) }); routed != nil {
+		queues = routed
 	}
 	s := &send{original: m, id: uint64(m.Producer)<<24 + uint64(m.Sequence), queue: queues[turn%len(queues)]}
 	items := m.Batch

@@ -50,7 +50,10 @@ func (r *reference) checkMismatches(n node) {
 	}
 }
 
-func (r *reference) canReadBack() bool { return !r.cutShort && r.target.admin != "none" }
+func (r *reference) canReadBack() bool {
+	brokerIsAway := len(r.routes) > 0 && len(r.routes[len(r.routes)-1].masters) < len(r.target.brokers) && len(r.faults) == 0
+	return !r.cutShort && r.target.admin != "none" && !brokerIsAway
+}
 
 func (r *reference) checkKeyOrder(n node, c *consumerGroup, firsts []receipt) {
 	n.equal("unordered", !some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && p.kind == "ordered" }))

@@ -10,14 +10,13 @@ import (
 func (r *reference) checkEvents() {
 	for _, n := range where(r.run.list("events"), func(n node) bool { return n.count("atMillis") >= r.millis(r.stop) && len(r.faults) == 0 }) {
 		if n.text("what") == "kill" || n.text("what") == "freeze" { // the run ended while it prepared the fault
-			r.run.element("events", n.text("what"), "", n.count("atMillis")).require("target", n.flag("failed") && r.cutShort, "no event")
+			r.run.element("events", n.text("what"), "", n.text("target"), n.count("atMillis")).require("target", n.flag("failed") && r.cutShort, "no event")
 			n.equal("failed", true)
 		}
 	}
 	for _, e := range r.events() {
-		n := r.run.element("events", e.what, e.group, r.millis(e.at))
+		n := r.run.element("events", e.what, e.group, e.broker, r.millis(e.at))
 		n.require("what", n.exists(), e.what)
-		n.equal("target", e.broker)
 		n.equal("failed", e.broker != "" && r.faults[0].failed)
 		switch e.what {
 		case "pause":

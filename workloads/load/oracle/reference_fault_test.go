@@ -26,8 +26,7 @@ func (r *reference) checkFault(n node, e event) {
 	}
 	n.equal("unread", !r.canReadBack())
 	gone := r.gone()
-	missing := n.within("missingCount", count(gone, func(m *message) bool { return m.done < watched.to }), len(gone))
-	n.require("missing", len(n.list("missing")) == min(missing, 100), "an example for each")
+	n.require("missing", len(n.list("missing")) == min(n.count("missingCount"), 100), "an example for each")
 	for _, v := range n.list("missing") {
 		v.requireExample(some(gone, func(m *message) bool {
 			return v.names(m) && r.wasSeenAt(v, m) && v.flag("consumed") == r.wasReceived(m)
@@ -41,7 +40,7 @@ func (r *reference) checkFault(n node, e event) {
 // not be in their topic yet.
 func (r *reference) gone() []*message {
 	return where(r.sent, func(m *message) bool {
-		return r.canReadBack() && r.isAcked(m) && m.copies == 0 && !slices.Contains([]string{"timer", "level", "transaction"}, m.group.kind)
+		return r.canReadBack() && r.isAcked(m) && m.copies == 0 && !m.group.isHeldBack()
 	})
 }
 

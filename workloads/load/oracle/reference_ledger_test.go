@@ -2,6 +2,7 @@ package oracle
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -165,6 +166,10 @@ func (r *reference) checkLosses(n node, c *consumerGroup, firsts []receipt) {
 // wasDisturbed reports whether members or brokers came or went before a time, so that offsets may not have been committed.
 func (r *reference) wasDisturbed(c *consumerGroup, before time.Duration) bool {
 	return some(r.events(), func(e event) bool { return e.at <= before && e.what != "pause" && (e.group == c.name || e.group == "") }) ||
+		some(r.outages, func(s *silence) bool { return r.start+s.start < before }) ||
+		some(r.routes, func(poll route) bool {
+			return poll.at <= before+reportInterval && !maps.Equal(poll.masters, r.routes[0].masters)
+		}) ||
 		some(r.messages, func(m *message) bool {
 			return m.done <= before+reportInterval && (m.outcome == "connection lost" || m.outcome == "not sent")
 		})

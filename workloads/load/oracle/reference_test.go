@@ -29,6 +29,8 @@ type reference struct {
 	receipts    []receipt
 	byClaim     map[claim][]receipt
 	skipped     map[claim]bool
+	outages     []*silence
+	missing     int // messages that are charged to faults and outages
 	samples     []*sample
 }
 
@@ -58,10 +60,12 @@ func (r *reference) check() {
 	r.collectReceipts()
 	r.collectSkips()
 	r.collectSamples()
+	r.checkOutages()
 	r.checkLedger()
 	r.checkPhases()
 	r.checkRejections()
 	r.checkEvents()
+	r.checkRouteEvents()
 	r.checkReplication()
 	r.checkGenerators()
 	r.checkThresholds()

@@ -56,6 +56,8 @@ func (r *reference) checkThresholds() {
 			n.expectResult(t, worst, unproven && t.holds(worst))
 		case t.op != "":
 			n.expectResult(t, r.overall(t, never), false)
+		case t.isOfOutages():
+			n.expectResult(t, r.outageValue(t.metric), false)
 		case t.phase != "":
 			n.expectResult(t, r.catchUpValue(t), false)
 		default:
@@ -217,7 +219,7 @@ func (r *reference) checkLedgerThreshold(n node, t threshold) {
 		measured = measured && !some(counts.list("groups"), func(g node) bool { return g.values[t.metric] == nil })
 	case "lost":
 		measured = (measured || counts.count("left") > 0 || doubt > 0 && counts.count("received") > 0) && !r.hasOpaqueGroup(counts)
-		gone := sum(r.run.list("faults"), func(f node) int { return f.count("missingCount") }) - counts.count("disappeared")
+		gone := r.missing - counts.count("disappeared")
 		if t.group == "" && !t.holds(max(v, float64(gone))) { // what a fault destroyed is lost even if no consumer noticed
 			v = max(v, float64(gone))
 		}
@@ -286,7 +288,9 @@ func (r *reference) checkVerdict() {
 		status, result = "invalid", "INVALID"
 	}
 	for _, t := range r.run.list("thresholds") {
-		ofLedger := some(r.allThresholds(), func(o threshold) bool { return o.op+o.phase == "" && o.String() == t.text("expression") })
+		ofLedger := some(r.allThresholds(), func(o threshold) bool {
+			return o.op+o.phase == "" && !o.isOfOutages() && o.String() == t.text("expression")
+		})
 		counts := status == "valid" && (!t.flag("open") || !t.flag("default")) || status == "invalid" && ofLedger && !t.flag("open")
 		if t.flag("aborted") || counts && !t.flag("passed") {
 			result = "FAIL"

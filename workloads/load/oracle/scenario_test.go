@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -41,6 +42,10 @@ type producerGroup struct {
 	// predictable means that the reference can compute each arrival. Only such a group has few enough slots to drop
 	// messages, because the target never sees a dropped one.
 	predictable bool
+}
+
+func (p *producerGroup) isHeldBack() bool {
+	return p.kind == "timer" || p.kind == "level" || p.kind == "transaction"
 }
 
 type consumerGroup struct {
@@ -89,6 +94,7 @@ type behaviour struct {
 	reportsFetches   bool
 	buffers          bool // its producers are driver.BufferedProducers
 	hasSlaves        bool
+	routeDelay       time.Duration // until a killed broker has left the route, and producers avoid it
 }
 
 var anomalies = []string{
@@ -338,6 +344,7 @@ func (s *scenario) drawBehaviour(d dice, length time.Duration) {
 	if d.chance(0.1) {
 		b.spacing = d.time(5*ms, 40*ms)
 	}
+	b.routeDelay = pick(d, 30*ms, 400*ms, never)
 	b.shares = map[string]float64{}
 	density := pick(d, 0, 0.1, 0.1, 0.3)
 	for _, name := range anomalies {
@@ -385,7 +392,13 @@ type threshold struct {
 
 func (s *scenario) drawThreshold(d dice) {
 	t := threshold{cmp: "<="}
-	switch kind := d.IntN(10); {
+	switch kind := d.IntN(11); {
+	case kind == 10:
+		if t.metric = "outage." + strings.Repeat("consumers.", d.IntN(1+min(1, len(s.consumers)))); d.chance(0.3) {
+			t.metric += "count"
+		} else {
+			t.metric, t.limit, t.unit = t.metric+pick(d, "max", "total"), 1_205_000, "us"
+		}
 	case kind < 6:
 		t = s.drawOperationThreshold(d)
 	case kind == 6 || len(s.consumers) == 0:
@@ -437,3 +450,5 @@ func (s *scenario) drawOperationThreshold(d dice) threshold {
 }
 
 func (t threshold) isOfSends() bool { return t.op == "send" || t.op == "reply" }
+
+func (t threshold) isOfOutages() bool { return strings.HasPrefix(t.metric, "outage") }
