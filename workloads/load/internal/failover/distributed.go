@@ -126,7 +126,9 @@ func (s *observations) replay(samples []sample) {
 	for _, one := range samples {
 		key, at := &one.stream.Stream, time.Unix(0, one.At)
 		if key.Delivered {
-			s.recordDelivery(key.Group, one.Intended, &driver.Received{Broker: key.Queue.Broker, Queue: key.Queue.ID, Offset: one.Offset}, at)
+			r := &driver.Received{Broker: key.Queue.Broker, Queue: key.Queue.ID, Offset: one.Offset}
+			s.recordDelivery(key.Group, one.Called, r, at)
+			s.recordDelivery(key.Group, one.Intended, r, at)
 			continue
 		}
 		s.recordResult(&driver.Message{Topic: one.stream.Topic, Intended: time.Unix(0, one.Intended), Called: time.Unix(0, one.Called)},

@@ -53,7 +53,7 @@ func (s *Sampler) RecordDelivery(group int, intended int64, r *driver.Received, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := stream{Queue: driver.Queue{Broker: r.Broker, ID: r.Queue}, Delivered: true, Group: group}
-	s.add(key, "", sample{At: now.UnixNano(), Intended: intended, Offset: r.Offset})
+	s.add(key, "", sample{At: now.UnixNano(), Intended: intended, Called: intended, Offset: r.Offset})
 }
 
 func (s *Sampler) add(key stream, topic string, one sample) {
@@ -72,6 +72,8 @@ func (s *Sampler) add(key stream, topic string, one sample) {
 		one.Called, one.Offset = min(one.Called, dropped.Called), max(one.Offset, dropped.Offset)
 		if key.Outcome != driver.Acked { // its wait counts, whenever it ended
 			one.Intended = min(one.Intended, dropped.Intended)
+		} else if key.Delivered { // Called has the oldest message, and Intended the newest
+			one.Intended = max(one.Intended, dropped.Intended)
 		}
 		t.Samples, s.resolution = t.Samples[:n-1], resolution
 	}
