@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -91,6 +92,7 @@ func (r *reference) checkQueueGaps(n node, watched span) {
 		gap, waits := span{at + gapOf(q).from + us, at + gapOf(q).to - us}, byQueue[[2]string{q.text("group"), q.text("queue")}]
 		q.require("fromMicros", r.died != never || !some(waits, func(w wait) bool { return w.served && gap.has(w.to) }), "a time without service")
 		q.require("toMicros", gap.to <= r.returned, "a time in the run")
+		q.require("fromMicros", r.died != never || gap.to-gap.from < shortestGap || r.wasWanted(q, gap), "a time in which a client waited")
 		q.require("open", r.died != never || q.flag("open") || some(waits, func(w wait) bool { return w.served && (w.to-gap.to).Abs() <= 2*us }), true)
 	}
 	low := longestGap(sends, span{at, watched.to})
@@ -99,6 +101,20 @@ func (r *reference) checkQueueGaps(n node, watched span) {
 		high = never
 	}
 	n.child("gap").within("total", int(low/ms)*oneIf(low >= shortestGap), int(high/ms)+1)
+}
+
+// wasWanted reports whether some message had not been sent to a queue, or consumed from it, when its gap began.
+func (r *reference) wasWanted(q node, gap span) bool {
+	return some(r.messages, func(m *message) bool {
+		if m.intended > gap.from || m.broker != "" && !strings.HasPrefix(q.text("queue"), m.broker) {
+			return false
+		}
+		return m.done > gap.from || some(r.consumers, func(c *consumerGroup) bool {
+			all := r.byClaim[claim{c.subscribers()[0], m}]
+			return c.name == q.text("group") && c.selects(m) && m.due < gap.to &&
+				(all == nil && r.isAcked(m) || all != nil && (c.broadcast || all[len(all)-1].at > gap.from))
+		})
+	})
 }
 
 func gapOf(q node) span {

@@ -152,7 +152,7 @@ func (r *reference) checkPhases() {
 	var nodes []node
 	for i, p := range r.phases {
 		n := r.run.element("phases", p.name)
-		if r.cutShort && r.planned[i].from >= r.stop && !n.exists() {
+		if r.cutShort && r.millis(r.planned[i].from) >= r.millis(r.stop) && !n.exists() {
 			break
 		}
 		nodes = append(nodes, n)

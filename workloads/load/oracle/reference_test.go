@@ -98,13 +98,15 @@ func (r *reference) timeOf(name string) time.Duration {
 
 func (r *reference) layOutPhases() {
 	r.start, r.stop = r.timeOf("started"), r.stopped // checkSchedule fails if the start is wrong
-	if r.stop == never {                             // the only generator has died
-		r.stop = r.start + time.Duration(slices.Concat([]node{{}}, r.run.list("phases"))[len(r.run.list("phases"))].number("endMillis"))*ms
-		r.stop = max(r.stop, r.died)
+	if r.stop == never {                             // the only generator has died, so the target has not seen when the coordinator noticed that
+		r.stop = r.died
+		for _, n := range r.run.list("phases") {
+			r.stop = max(r.stop, r.start+time.Duration(n.count("endMillis")+1)*ms-1)
+		}
 	}
 	finished := r.timeOf("finished")
-	r.run.require("finished", r.stop <= finished && finished <= r.returned+ms, "a time after the load")
-	r.run.require("finished", r.stop <= min(r.interrupted, r.died+reportInterval), "an end soon after an interruption or a death")
+	r.run.require("finished", r.stop-ms <= finished && finished <= r.returned+ms, "a time after the load")
+	r.run.require("finished", r.stop <= min(r.interrupted, r.died+reportInterval+ms), "an end soon after an interruption or a death")
 	r.cutShort = min(r.interrupted, r.died) != never || some(r.run.list("thresholds"), func(t node) bool { return t.flag("aborted") })
 	from := r.start
 	for _, p := range r.phases {
@@ -150,7 +152,7 @@ func (r *reference) load() span {
 func (r *reference) events() (all []event) {
 	for i, p := range r.phases {
 		for _, e := range p.events {
-			if e.at += r.planned[i].from; e.at < r.actual(i).to {
+			if e.at += r.planned[i].from; e.at <= r.actual(i).to {
 				all = append(all, e)
 			}
 		}

@@ -364,7 +364,7 @@ func (s *scenario) drawBehaviour(d dice, length time.Duration) {
 
 func (s *scenario) drawFleet(d dice, length time.Duration) {
 	f := &s.fleet
-	for range pick(d, 0, 0, 0, 0, 1, 2, 2, 3, 4) {
+	for range pick(d, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 2, 3, 4) {
 		f.clocks = append(f.clocks, pick(d, 0, 0, time.Hour, -3*sec))
 	}
 	if d.chance(0.12) {
