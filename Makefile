@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist test test-e2e test-java test-peers test-browser test-kubernetes vet cross portable race lint bench failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim fuzz-short images clean
+.PHONY: build dist test test-e2e test-java test-peers test-browser test-kubernetes vet cross portable race lint bench failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -107,6 +107,13 @@ sim-coverage: ## the recovery and failover code that SEEDS seeds do not reach, i
 
 test-sim: ## the tests of the simulator's runtime, and the regression scenarios with exact replay
 	$(SIMGO) test -timeout 30m ./refbroker/internal/sim ./refbroker/internal/sim/process
+
+ORACLE = $(GO) test -C workloads/load/oracle -timeout 0
+oracle: ## every number in run.json against ground truth, with new random seeds; SEEDS=1000 and FROM=1 select seeds, SEED=7 replays one
+	$(ORACLE) -run '^TestSeeds$$' $(if $(SEED),-v -from $(SEED) -seeds 1,-from $(or $(FROM),$(shell date +%s)000) -seeds $(or $(SEEDS),1000))
+
+oracle-defects: ## the planted measurement defects that the oracle must find; ONLY='tail-*' selects, SEEDS limits
+	@$(ORACLE) -run '^TestDefectsAreFound$$' -defects '$(ONLY)' -seeds $(or $(SEEDS),1000)
 
 FUZZTIME ?= 10s
 fuzz-short: ## every fuzz target for FUZZTIME
