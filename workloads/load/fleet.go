@@ -32,8 +32,9 @@ type link struct {
 	offset    clockOffset // before the load
 
 	// The collector's lock guards the rest.
-	owed  chan reportResult // the report that was requested and not taken yet, or nil
-	final bool              // it has reported all of its observations
+	owed  chan reportResult   // the report that was requested and not taken yet, or nil
+	next  observation.Request // includes what rounds have asked for while it owed a report
+	final bool                // it has reported all of its observations
 	dead  bool
 }
 
@@ -105,9 +106,12 @@ func (f fleet) pull(request observation.Request, died func(*link, error)) (round
 		}
 	}
 	for _, g := range f {
+		g.next = observation.Request{
+			At: request.At, Tallies: g.next.Tallies || request.Tallies, EndsInterval: g.next.EndsInterval || request.EndsInterval,
+		}
 		if g.owed == nil && !g.dead && !stale {
-			owed := make(chan reportResult, 1)
-			g.owed, asked = owed, append(asked, g)
+			owed, request := make(chan reportResult, 1), g.next
+			g.owed, g.next, asked = owed, observation.Request{}, append(asked, g)
 			go func() {
 				r, err := g.Report(context.Background(), request)
 				owed <- reportResult{r, err}
