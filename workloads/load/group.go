@@ -186,10 +186,13 @@ func (g *consumerGroup) remove(m *member) {
 	}
 }
 
-// leave closes a member, which commits its offsets.
+// leave closes a member, which commits its offsets. A generator that has stopped closes its members itself.
 func (g *consumerGroup) leave(m *member) error {
 	g.remove(m)
-	return m.host.blame(m.host.Leave(context.Background(), m.MemberID))
+	if err := m.host.Leave(context.Background(), m.MemberID); !errors.Is(err, generator.ErrStopped) {
+		return m.host.blame(err)
+	}
+	return nil
 }
 
 // awaitReady waits until members own their queues. Its error includes those that clients had meanwhile.
