@@ -104,6 +104,9 @@ func (co *coordinator) run(ctx context.Context) (r *results.Run, err error) {
 	if err != nil {
 		co.end.abort(i18n.MessageOf(err))
 		co.stopGenerators()
+		if co.collector.ledger != nil { // the rounds have begun
+			co.collector.awaitJournals() // the last errors of the clients may explain the failure
+		}
 		co.collector.close()
 		return nil, errors.Join(err, co.restorePopped())
 	}
