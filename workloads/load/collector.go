@@ -23,6 +23,9 @@ const (
 	longRound  = 100 * time.Millisecond
 	// journalTimeout bounds the wait for a stalled generator before a rewind or after a fault.
 	journalTimeout = 5 * time.Second
+	// maxReportLag bounds the journals of remote generators if the coordinator or the network cannot keep up. It is longer
+	// than rpc.IdleTimeout, which bounds them if either end is frozen.
+	maxReportLag = 45 * time.Second
 )
 
 // collector moves the data of a run. In each round it pulls a report from all generators into the accounting. It passes
@@ -136,6 +139,18 @@ func (c *collector) runRounds() {
 				pause = longRound
 			}
 		})
+		c.checkReportLag()
+	}
+}
+
+// checkReportLag stops the run if the accounting is more than maxReportLag behind a remote generator.
+func (c *collector) checkReportLag() {
+	if !c.generators.isRemote() || !c.clock.HasStart() || c.ledger.RecordedUntil(c.clock.Timestamp().Add(-maxReportLag)) {
+		return
+	}
+	if at := c.clock.Elapsed(); at > maxReportLag {
+		c.end.abort(i18n.Coded("reports.behind", "the run was stopped after %s because the coordinator was more than %s behind its "+
+			"generators; lower the rate, or give the coordinator more CPU or a faster network", roundDuration(at), maxReportLag))
 	}
 }
 
