@@ -107,3 +107,34 @@ func TestLostWithoutLag(t *testing.T) {
 		})
 	}
 }
+
+// Consumers that are rejected during setup keep the load from starting.
+func TestRejectedDuringSetup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fake := newTarget()
+		fake.unready = true
+		cfg := configOf(fake, simplePlan(50, time.Second))
+		cfg.Driver = &failingTarget{fake, driver.ClientError{Op: driver.OpPull, Code: 1, Text: "no SQL92"}, 3 * time.Second, time.Hour, t.Context()}
+		begin := time.Now()
+		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "no SQL92") || time.Since(begin) >= 30*time.Second { // the timeout for getting queues
+			t.Errorf("after %s: %v", time.Since(begin), err)
+		}
+	})
+}
+
+// A lag that remains after the drain, as it may with a tag filter, is not a failed request.
+func TestRemainingLagIsNoClientError(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cfg := configOf(newTarget(), simplePlan(50, time.Second))
+		cfg.Admin = laggingAdmin{cfg.Admin.(fakeAdmin), 1}
+		run, err := Run(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if reasons := strings.Join(run.Verdict.Reasons, "\n"); strings.Contains(reasons, string(driver.OpQueryLag)) {
+			t.Errorf("the target responded to every request, but the verdict says: %s", reasons)
+		}
+	})
+}

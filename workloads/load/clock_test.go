@@ -2,12 +2,16 @@ package load
 
 import (
 	"context"
+	"reflect"
+	"strings"
 	"testing"
 	"time"
 
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/judge"
+	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/payload"
 )
 
@@ -85,5 +89,35 @@ func TestClocksOfSeveralMasters(t *testing.T) {
 		if skew, tolerance := timerSkew(clocks); skew != c.skew || tolerance != c.blur {
 			t.Errorf("%v ahead: %v more, give or take %v", c.ahead, skew, tolerance)
 		}
+	}
+}
+
+func TestSleepEndsWhenTheRunDoes(t *testing.T) {
+	t.Parallel()
+	done := make(chan struct{})
+	close(done)
+	begin := time.Now()
+	clock.Precise{}.SleepUntil(begin.Add(time.Minute), done)
+	if took := time.Since(begin); took > 10*time.Second {
+		t.Errorf("took %s", took)
+	}
+}
+
+func TestClockSteps(t *testing.T) {
+	t.Parallel()
+	steps := clock.NewSteps()
+	if steps.Check(); steps.Largest != 0 {
+		t.Fatal("a step where none was")
+	}
+	// A test cannot set the system clock, so it changes the last reading, as if the wall clock had gained 3 s since.
+	wall := (*time.Time)(reflect.ValueOf(&steps).Elem().FieldByName("wall").Addr().UnsafePointer())
+	*wall = wall.Add(-3 * time.Second)
+	if steps.Check(); steps.Largest < 2*time.Second {
+		t.Errorf("largest %s", steps.Largest)
+	}
+	c := &judge.Case{Plan: simplePlan(1, time.Second), Run: new(results.Run)}
+	judge.New(c.Plan, 0).Conclude(c, &judge.Evidence{Generators: []judge.Generator{{ClockStep: steps.Largest}}})
+	if v := c.Run.Verdict; v.Status != results.Invalid || !strings.Contains(v.Reasons[0], "stepped by up to 3s") {
+		t.Errorf("verdict %+v", v)
 	}
 }

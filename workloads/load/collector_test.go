@@ -5,6 +5,10 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
+	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/recorder"
 )
 
 // TestLedgerSaveDelay: a ledger that takes long to write is written less often.
@@ -44,4 +48,31 @@ func TestTimelineHasRejections(t *testing.T) {
 			t.Errorf("%d of %d requests failed, on the timeline %d of %d", o.Latency.Failed, o.Planned, failed, requested)
 		}
 	})
+}
+
+// Results classify failures by name in the same way as the ledger does by outcome.
+func TestFailedSends(t *testing.T) {
+	t.Parallel()
+	for o := range driver.NumOutcomes {
+		one := new(recorder.Tally)
+		one.Outcomes[o] = 1
+		if o == driver.Rejected {
+			one.AddRejections(13, 1)
+		}
+		byOutcome := map[results.Outcome]int64{}
+		for kind, n := range one.ErrorsByName(rocketmq.Protocol{}) {
+			byOutcome[results.OutcomeOf(kind)] += n
+		}
+		failed, unknown := byOutcome[results.OutcomeFailed], byOutcome[results.OutcomeUnknown]
+		c := ledger.Config{Producers: []ledger.Producer{{Topic: "t"}}, Generators: 1}
+		l, j := ledger.New(c), ledger.NewJournal(c)
+		if m := (driver.Message{}); o != driver.Dropped { // never sent
+			j.RecordSend(&m)
+			j.RecordResult(&m, &driver.Result{Outcome: o})
+		}
+		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
+		if want := l.Finish(nil); failed != want.Failed || unknown != want.Unknown {
+			t.Errorf("%v: %d failed, %d unknown; in the ledger %d and %d", o, failed, unknown, want.Failed, want.Unknown)
+		}
+	}
 }

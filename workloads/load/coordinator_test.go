@@ -19,6 +19,7 @@ import (
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/load/internal/clock"
 )
 
 // testFleet has generators in the test's bubble, which share the coordinator's target.
@@ -70,6 +71,21 @@ func (f *testFleet) run(t *testing.T, cfg Config, meanwhile func()) (r *results.
 		t.Errorf("%d producers and consumers were not closed", open)
 	}
 	return r
+}
+
+// idleCoordinator returns a coordinator with a local generator, before the set-up.
+func idleCoordinator(t *testing.T, cfg Config) *coordinator {
+	t.Helper()
+	l, err := cfg.complete()
+	must(t, err)
+	local := cfg.newGenerator(l)
+	co := newCoordinator(cfg, l, fleet{{Control: local}})
+	t.Cleanup(func() {
+		co.clock.Stop()
+		local.Close()
+		co.collector.close()
+	})
+	return co
 }
 
 func TestGeneratorsEqualOne(t *testing.T) {
@@ -137,6 +153,33 @@ type skewedClock struct{ ahead atomic.Int64 }
 
 func (c *skewedClock) Now() time.Time                  { return time.Now().Add(time.Duration(c.ahead.Load())) }
 func (c *skewedClock) Since(t time.Time) time.Duration { return c.Now().Sub(t) }
+
+func (c *skewedClock) SleepUntil(t time.Time, done <-chan struct{}) {
+	clock.Sleep(t.Sub(c.Now()), done)
+}
+
+func TestSkewedClocks(t *testing.T) {
+	t.Parallel()
+	ahead, clocks := []time.Duration{time.Hour, -3 * time.Second, 0}, make([]skewedClock, 3)
+	f := &testFleet{size: 3, adjust: func(i int, cfg *Config) {
+		clocks[i].ahead.Store(int64(ahead[i]))
+		cfg.Clock = &clocks[i]
+	}}
+	tg := newTarget()
+	r := f.run(t, configOf(tg, simplePlan(300, time.Second)), func() {
+		time.Sleep(1500 * time.Millisecond) // in the drain
+		clocks[2].ahead.Add(int64(time.Millisecond))
+	})
+	receive := operation(t, r, "rush", results.OpReceive)
+	if l := receive.Latency; l.Count != 300 || l.Mean != 1000 || receive.NegativeTime != 0 || r.Verdict.Status != results.Valid {
+		t.Errorf("the target takes 1 ms: %+v, %+v", receive, r.Verdict)
+	}
+	for i, g := range r.Generators {
+		if g.ClockOffsetMicros != ahead[i].Microseconds() || *g.ClockDriftMicros != []int64{0, 0, 1000}[i] {
+			t.Errorf("generator %d is %d µs ahead, and drifted by %d", i, g.ClockOffsetMicros, *g.ClockDriftMicros)
+		}
+	}
+}
 
 func TestOffsetWithinUncertaintyIsNotCorrected(t *testing.T) {
 	t.Parallel()
@@ -227,7 +270,7 @@ func TestErrorsOfGenerators(t *testing.T) {
 		shown = append(shown, m.Text)
 	}
 	(&testFleet{size: 3}).run(t, cfg, nil)
-	if len(shown) != 1 || !strings.Contains(shown[0], "×30") {
+	if len(shown) != 2 || sumShown(shown) != 30 { // the load spans two seconds of the feed
 		t.Errorf("shown: %q", shown)
 	}
 }
@@ -269,6 +312,57 @@ func TestGeneratorFindsBacklog(t *testing.T) {
 		tg.deliver(&driver.Received{Topic: "orders", Body: []byte("old")}, true)
 	})
 	if r.Verdict.Cause().Code != "group.foreign" {
+		t.Errorf("%+v", r.Verdict)
+	}
+}
+
+// slowConn takes a time for every size bytes that it writes.
+type slowConn struct {
+	net.Conn
+	size   int
+	time   time.Duration
+	closed chan struct{}
+}
+
+func slowFleet(size int, d time.Duration) *testFleet {
+	return &testFleet{size: 1, wrap: func(_ int, c net.Conn) net.Conn { return slowConn{c, size, d, make(chan struct{})} }}
+}
+
+func (c slowConn) Close() error {
+	close(c.closed)
+	return c.Conn.Close()
+}
+
+func (c slowConn) Write(p []byte) (int, error) {
+	for part := range slices.Chunk(p, c.size) {
+		clock.Sleep(c.time, c.closed)
+		if _, err := c.Conn.Write(part); err != nil {
+			return 0, err
+		}
+	}
+	return len(p), nil
+}
+
+// A generator whose every report takes longer than a round waits is late in the timeline, but not missing from it.
+func TestDistantGeneratorIsInTheTimeline(t *testing.T) {
+	t.Parallel()
+	sink := &memorySink{}
+	cfg := configOf(newTarget(), simplePlan(100, 10*time.Second))
+	cfg.Out = sink
+	slowFleet(1<<20, reportTimeout+20*ms).run(t, cfg, nil)
+	var acked int64
+	for _, p := range sink.points[:10] {
+		if acked += p.Ops[results.OpSend].Count; acked < (p.EndMillis-2500)/10 {
+			t.Errorf("%d messages after %d ms", acked, p.EndMillis)
+		}
+	}
+}
+
+// A journal that is written faster than it is fetched must not grow until the generator runs out of memory.
+func TestRunStopsWhenReportsFallBehind(t *testing.T) {
+	t.Parallel()
+	r := slowFleet(10, 50*ms).run(t, configOf(newTarget(), simplePlan(30, 3*time.Minute)), nil)
+	if r.Verdict.Status != results.Incomplete || r.Verdict.Cause().Code != "reports.behind" || r.Ledger.Lost != 0 {
 		t.Errorf("%+v", r.Verdict)
 	}
 }

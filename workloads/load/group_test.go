@@ -1,10 +1,12 @@
 package load
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"rmqbench/results"
@@ -95,5 +97,46 @@ func TestBrokersRestartedByOthers(t *testing.T) {
 				t.Errorf("restarted: %v; duplicated and redelivered are %v, want %v", restarted, got, want)
 			}
 		})
+	}
+}
+
+// TestSlowMembersComeBack: a group keeps its number of slow members while members leave and
+// others come.
+func TestSlowMembersComeBack(t *testing.T) {
+	t.Parallel()
+	const want = 1
+	synctest.Test(t, func(t *testing.T) {
+		plan := simplePlan(10, time.Second)
+		plan.Consumers[0].Members, plan.Consumers[0].Slow = 4, workloads.Slow{Members: 1, Factor: 10}
+		cfg := configOf(newTarget(), plan)
+		co := idleCoordinator(t, cfg)
+		must(t, co.prepareGenerators(t.Context()))
+		g := co.groups[0]
+		err := g.start(context.Background())
+		for range 3 {
+			slow := 0
+			for _, m := range g.members {
+				if m.Slowdown > 1 {
+					slow++
+				}
+			}
+			if err != nil || slow != want {
+				t.Errorf("%d of %d members are slow, want %d: %v", slow, g.size(), want, err)
+			}
+			_, left := g.removeOldest()
+			_, joined := g.join(context.Background(), 0)
+			err = errors.Join(left, joined)
+		}
+	})
+}
+
+// A member that is due to leave while the run ends is closed by its generator, and so has committed.
+func TestLeavingAfterStopIsNoError(t *testing.T) {
+	t.Parallel()
+	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
+	must(t, co.setup(t.Context()))
+	co.stopGenerators()
+	if m, err := co.groups[0].removeOldest(); m == nil || err != nil {
+		t.Errorf("%v, %v", m, err)
 	}
 }

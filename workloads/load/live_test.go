@@ -8,9 +8,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/load/internal/failover"
 )
 
 // The timeline has each event in the interval in which it happened, and the nodes when they have changed. It does
@@ -52,4 +54,33 @@ func TestLiveTimeline(t *testing.T) {
 			t.Errorf("the last interval has %v of %+v", l, r.Ledger)
 		}
 	})
+}
+
+func TestLiveFault(t *testing.T) {
+	t.Parallel()
+	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
+	must(t, co.prepareGenerators(t.Context()))
+	l, watch := co.live, co.faultMonitor.Watch(t.Context(), failover.Target{}, time.Now())
+	defer watch.Stop()
+	want := func(kinds string, nodes ...results.NodeState) {
+		t.Helper()
+		events, changed := l.take()
+		got := ""
+		for _, ev := range events {
+			got += ev.Kind
+		}
+		if got != kinds || !cmp.Equal(changed, nodes) {
+			t.Errorf("events %q and nodes %+v, want %q and %+v", got, changed, kinds, nodes)
+		}
+	}
+	l.nodes = []results.NodeState{{Name: "a"}}
+	f := &liveFault{action: "freeze", node: "a", recovery: watch.Recovery("freeze", time.Now(), time.Now())}
+	l.beginFault(f, "", 0)
+	want(results.LiveFault, results.NodeState{Name: "a", Fault: "freeze"})
+	want("")
+	l.undoFault(f, time.Second)
+	want(results.LiveUndone, results.NodeState{Name: "a"})
+	l.endFault(f)
+	co.abortOnNodeExit(profiles.Exit{Node: profiles.Node{Name: "a"}})
+	want("", results.NodeState{Name: "a", Up: new(false)})
 }

@@ -12,16 +12,6 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// sendPlan sends at a constant rate, as one producer group of so many producers.
-func sendPlan(rate float64, producers int, d time.Duration) *workloads.Plan {
-	plan := simplePlan(rate, d)
-	plan.Consumers = nil
-	p := &plan.Producers[0]
-	p.Count, p.Size.A, p.MaxInFlight, p.Timeout = producers, 1024, 4096, 10*time.Second
-	plan.Phases[0].Arrivals[0].Process = workloads.Poisson
-	return plan
-}
-
 // copier is a target that copies what it is given before Send returns.
 type copier struct {
 	*target

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -11,6 +12,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/layout"
 )
 
 func TestReplication(t *testing.T) {
@@ -91,4 +93,19 @@ func TestLagAtItsPeak(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestLagOfManyGroups: a group whose lag is slow to get does not delay the others.
+func TestLagOfManyGroups(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		tg, plan := newTarget(), simplePlan(10, time.Second)
+		plan.Consumers = append(plan.Consumers, workloads.Consumer{Name: "audit", Topic: "orders"})
+		tg.hangingGroup, tg.lagging = "billing", 7
+		l := newLagPoller(fakeAdmin{tg}, layout.New(layout.Config{Plan: plan}))
+		l.poll(context.Background())
+		if d := cmp.Diff(map[string]int64{"billing": unknownLag, "audit": 7}, l.take()); d != "" {
+			t.Errorf("lag (-want +got):\n%s", d)
+		}
+	})
 }

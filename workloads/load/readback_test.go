@@ -2,10 +2,19 @@ package load
 
 import (
 	"context"
+	"errors"
 	"testing"
+	"time"
 
+	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/profiles/faults"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/generator"
 	"rmqbench/workloads/payload"
 )
 
@@ -42,4 +51,55 @@ func (trimmedTopic) Messages(_ context.Context, _ string, f func(*driver.Receive
 
 func (a trimmedTopic) Positions(context.Context, string, string) (map[driver.Queue]driver.Position, error) {
 	return map[driver.Queue]driver.Position{{Broker: "b"}: {Min: a.min, Max: 2}}, nil
+}
+
+// TestAbortSkipsReadBack: an interrupted run ends without reading its topics.
+func TestAbortSkipsReadBack(t *testing.T) {
+	t.Parallel()
+	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
+	co.end.abort(i18n.Message{Text: "interrupted"})
+	if _, err := co.readStored(t.Context()); !errors.Is(err, generator.ErrStopped) {
+		t.Errorf("error %v", err)
+	}
+	co = &coordinator{end: new(ending), nodeDeath: &results.Fault{}}
+	co.events.addFault(results.Fault{Action: "kill"}, nil)
+	if co.readBack(t.Context()); !co.events.faults[0].Unread {
+		t.Error("no message is missing, although nobody has looked")
+	}
+}
+
+// TestRetentionIsNoDisappearance: a message that retention has deleted has neither disappeared
+// nor been lost by a fault. After a corruption, retention is no excuse.
+func TestRetentionIsNoDisappearance(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		action             faults.Action
+		minOffset, missing int64
+		want               *int64
+	}{{faults.Kill, 0, 1, new(int64(1))}, {faults.Kill, 1, 0, nil}, {faults.Corrupt, 1, 1, new(int64(1))}} {
+		minOffset, want := c.minOffset, c.want
+		cfg := configOf(newTarget(), simplePlan(1, time.Second))
+		cfg.Admin, cfg.Plan.Phases[0].Events = trimmedTopic{min: minOffset}, []workloads.Event{{Fault: &faults.Fault{Action: c.action}}}
+		co := idleCoordinator(t, cfg)
+		co.layout.Run = 1
+		l, j := ledger.New(co.layout.LedgerConfig()), ledger.NewJournal(co.layout.LedgerConfig())
+		co.collector.ledger = l
+		for seq := range int64(2) {
+			m := &driver.Message{Sequence: seq, Body: make([]byte, payload.IdentitySize)}
+			payload.Stamp(m.Body, payload.Identity{Run: 1, Sequence: seq})
+			j.RecordSend(m)
+			j.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
+			j.RecordDelivery(0, &driver.Received{Broker: "b", Offset: seq, Body: m.Body}, 1)
+		}
+		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
+		co.events.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
+		co.readBack(t.Context())
+		got := l.Finish([]bool{true})
+		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
+			t.Errorf("queue from %d: %+v", minOffset, got)
+		}
+		if f := &co.events.faults[0]; f.MissingCount != c.missing || f.Unread != (want == nil) || len(co.events.findings) != int(c.missing) {
+			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
+		}
+	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
 )
 
 // collected is what a recorder has, all streams of each phase together.
@@ -90,9 +91,9 @@ func TestRequestsAndDelays(t *testing.T) {
 	r.Lane(0, 0).RecordResult(m, &driver.Result{}, time.UnixMilli(5), 0)
 	r.Lane(0, 0).RecordResult(m, &driver.Result{Outcome: driver.NoReply}, time.UnixMilli(900), 0)
 	in := r.Lane(0, 1)
-	in.RecordDelayed(0, 0, &driver.Received{Body: make([]byte, 10)}, 4*time.Millisecond)
-	in.RecordDelayed(0, 0, &driver.Received{Body: make([]byte, 10)}, -3*time.Millisecond)
-	in.RecordReceive(0, 0, &driver.Received{Body: make([]byte, 10)}, 7*time.Millisecond)
+	in.RecordDelivery(0, 0, &ledger.FirstDelivery{Bytes: 10, Latency: 4 * time.Millisecond, Delayed: true})
+	in.RecordDelivery(0, 0, &ledger.FirstDelivery{Bytes: 10, Latency: -3 * time.Millisecond, Delayed: true})
+	in.RecordDelivery(0, 0, &ledger.FirstDelivery{Bytes: 10, Latency: 7 * time.Millisecond})
 	f := collected(r, 1, 2)
 	sent, got := f.At(0, 0), f.At(0, 1)
 	if sent.Hist[ReplyLatency].Max() != 5003 || sent.Hist[ReplyService].Count() != 1 || sent.Hist[SendLatency] != nil || sent.Hist[SendError].Count() != 1 {
@@ -116,8 +117,8 @@ func TestRecordingAllocatesNothing(t *testing.T) {
 		r.PacerLane(0).RecordLateness(1, time.Millisecond, 1)
 		r.Lane(0, 0).RecordResult(m, acked, now, 1)
 		r.Lane(0, 0).RecordResult(m, busy, now, 1)
-		r.Lane(0, 1).RecordReceive(1, 1, &driver.Received{Body: make([]byte, 10)}, time.Millisecond)
-		r.Lane(0, 1).RecordDelayed(1, 1, &driver.Received{Body: make([]byte, 10)}, time.Millisecond)
+		r.Lane(0, 1).RecordDelivery(1, 1, &ledger.FirstDelivery{Bytes: 10, Latency: time.Millisecond})
+		r.Lane(0, 1).RecordDelivery(1, 1, &ledger.FirstDelivery{Bytes: 10, Latency: time.Millisecond, Delayed: true})
 	}
 	one()
 	if n := testing.AllocsPerRun(1000, one); n != 0 {
@@ -147,7 +148,7 @@ func TestRecorderFreesEndedPhases(t *testing.T) {
 	for phase := range phases {
 		for interval := range 4 {
 			for i := range 8 {
-				r.Lane(i, 0).RecordReceive(phase, phase, &driver.Received{Body: make([]byte, 1)}, time.Duration(interval+i)*time.Millisecond)
+				r.Lane(i, 0).RecordDelivery(phase, phase, &ledger.FirstDelivery{Bytes: 1, Latency: time.Duration(interval+i) * time.Millisecond})
 			}
 			r.Collect(take)
 			most = max(most, alive())
@@ -234,7 +235,7 @@ func BenchmarkRecord(b *testing.B) {
 	pacer, sender, receiver := r.PacerLane(0), r.Lane(0, 0), r.Lane(1, 1)
 	now := time.Now()
 	m := &driver.Message{Intended: now.Add(-3 * time.Millisecond), Called: now.Add(-2 * time.Millisecond), Body: make([]byte, 1024)}
-	got := &driver.Received{Broker: "broker-a", Body: m.Body}
+	got := &ledger.FirstDelivery{Broker: "broker-a", Bytes: len(m.Body)}
 	var spread [8]driver.Result
 	for i := range spread {
 		spread[i].Broker = fmt.Sprint("broker-", i)
@@ -251,7 +252,8 @@ func BenchmarkRecord(b *testing.B) {
 		},
 		"rejection": func(int64) { sender.RecordResult(m, rejected, now, 0) },
 		"receive": func(i int64) {
-			receiver.RecordReceive(0, 0, got, time.Duration(i%9000)*1000)
+			got.Latency = time.Duration(i%9000) * 1000
+			receiver.RecordDelivery(0, 0, got)
 		},
 	} {
 		b.Run(name, func(b *testing.B) {

@@ -9,6 +9,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/ledger"
 )
 
 func TestExportAndImport(t *testing.T) {
@@ -20,10 +21,10 @@ func TestExportAndImport(t *testing.T) {
 			lane.RecordLateness(1, d, 1+i*255)
 			lane.RecordResult(&m, &driver.Result{Broker: "broker-a"}, begin.Add(d), 1)
 			lane.RecordResult(&m, &driver.Result{Outcome: driver.Rejected, Code: int32(i - 1)}, begin.Add(d), 1)
-			r.Lane(i, 1).RecordDelayed(0, 0, &driver.Received{Broker: "broker-b", Body: m.Body}, d)
+			r.Lane(i, 1).RecordDelivery(0, 0, &ledger.FirstDelivery{Broker: "broker-b", Bytes: len(m.Body), Latency: d, Delayed: true})
 		}
 		for i := range results.MaxBrokers {
-			r.Lane(0, 1).RecordReceive(0, 0, &driver.Received{Broker: fmt.Sprint("more-", i)}, 1)
+			r.Lane(0, 1).RecordDelivery(0, 0, &ledger.FirstDelivery{Broker: fmt.Sprint("more-", i), Latency: 1})
 		}
 	}
 	collect := func(r *Recorder) map[string]*Tally {

@@ -1,0 +1,25 @@
+package accounting
+
+import (
+	"testing"
+	"time"
+
+	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/recorder"
+)
+
+// A negative time is counted, and is in no histogram.
+func TestNegativeTimesAreCounted(t *testing.T) {
+	t.Parallel()
+	r := recorder.New(1, 1, 0, 1)
+	s := r.Lane(0, 0)
+	s.RecordDelivery(0, 0, &ledger.FirstDelivery{Bytes: 100, Latency: -time.Millisecond})
+	s.RecordDelivery(0, 0, &ledger.FirstDelivery{Bytes: 100, Latency: 3 * time.Millisecond})
+	s.RecordDelivery(0, 0, &ledger.FirstDelivery{Bytes: 100, Latency: 20 * time.Hour}) // by a group that was away
+	var all recorder.Tally
+	r.Collect(func(_, _ int, _ string, t *recorder.Tally) { all.Add(t) })
+	op := deliveryOperations("", 0, &all)[0]
+	if op.NegativeTime != 1 || op.Count != 3 || op.Bytes != 300 || op.Latency.Count != 2 || op.Latency.Min < 2990 || op.Latency.Max < 71_900_000_000 {
+		t.Errorf("operation %+v", op)
+	}
+}
