@@ -260,18 +260,27 @@ func backoff(policy *v2.RetryPolicy, failures int) time.Duration {
 	return cmp.Or(time.Duration(min(d, float64(e.GetMax().AsDuration()))), time.Second)
 }
 
-// acknowledge sends the acknowledgements that have gathered during the previous request. Like the official clients
-// it repeats those that fail, because their messages would be delivered again.
+// acknowledge sends the acknowledgements that have gathered during the previous request. In an ordered group they do
+// not wait for that request, because the broker holds back a queue's next messages until it has them.
 func (p *poller) acknowledge() {
 	for first := range p.acks {
 		entries := []*v2.AckMessageEntry{first}
 		for range len(p.acks) {
 			entries = append(entries, <-p.acks)
 		}
-		for until := time.Now().Add(driver.DefaultInvisible); ; {
-			if entries = p.sendAcks(entries); len(entries) == 0 || time.Now().After(until) || !driver.Sleep(p.c.ctx, retryDelay) {
-				break
-			}
+		if p.c.cfg.Mode == driver.Orderly {
+			p.c.acks.Go(func() { p.sendAcksWithRetry(entries) })
+		} else {
+			p.sendAcksWithRetry(entries)
+		}
+	}
+}
+
+// sendAcksWithRetry repeats the entries that fail, like the official clients, because their messages would be delivered again.
+func (p *poller) sendAcksWithRetry(entries []*v2.AckMessageEntry) {
+	for until := time.Now().Add(driver.DefaultInvisible); ; {
+		if entries = p.sendAcks(entries); len(entries) == 0 || time.Now().After(until) || !driver.Sleep(p.c.ctx, retryDelay) {
+			return
 		}
 	}
 }

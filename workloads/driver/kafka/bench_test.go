@@ -45,7 +45,7 @@ func BenchmarkAgainstProducerPerformance(b *testing.B) {
 		out := must(tools.Run(b.Context(), "org.apache.kafka.tools.ProducerPerformance", "--topic", benchTopic, "--throughput", "-1",
 			"--warmup-records", strconv.Itoa(benchMessages), "--num-records", strconv.Itoa(2*benchMessages),
 			"--record-size", strconv.Itoa(benchSize), "--bootstrap-server", options.Addresses[0], "--command-property",
-			"acks=all", "linger.ms=0", "retries=0", "enable.idempotence=false", "max.in.flight.requests.per.connection=1",
+			"acks=all", "linger.ms=0", "retries=0", "enable.idempotence=false", "max.in.flight.requests.per.connection=5",
 			"batch.size="+strconv.Itoa(maxBatchBytes), "max.request.size="+strconv.Itoa(8*maxBatchBytes),
 			"partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"))(b)
 		steady := regexp.MustCompile(`steady state records sent, ([\d.]+) records/sec`).FindStringSubmatch(out)

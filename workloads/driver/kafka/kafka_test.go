@@ -54,8 +54,35 @@ func TestOutcomeOfFailedSend(t *testing.T) {
 	} {
 		p := &producer{cfg: driver.ProducerConfig{Timeout: time.Hour}, retries: c.retries}
 		p.writes.Store(c.writes)
-		if got, _ := (&send{p: p, err: c.err, stored: c.stored, began: time.Now().Add(-c.age)}).classify(); got != c.want {
+		if got, _ := (&send{p: p, err: c.err, stored: c.stored, began: time.Now().Add(-c.age)}).classify(new(pipeline)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+// A refusal also fails the sends of later requests, which may have been stored.
+func TestRefusalWithRequestsInFlight(t *testing.T) {
+	var got driver.Outcome
+	p := &producer{topics: []roundRobin{{pipelines: make([]pipeline, 1)}},
+		cfg: driver.ProducerConfig{Timeout: time.Hour, Done: func(_ *driver.Message, r driver.Result) { got = r.Outcome }}}
+	c := must(newConfig(driver.Options{Addresses: []string{"127.0.0.1:1"}}))(t)
+	p.client = must(c.newClient(c.producerOptions(&p.cfg)...))(t)
+	defer p.client.Close()
+	if n := p.client.OptValue(kgo.MaxProduceRequestsInflightPerBroker); n != 5 {
+		t.Errorf("%v requests may be in flight, and 5 in Java's client", n)
+	}
+	before, after := time.Now(), time.Now().Add(time.Hour)
+	for i, step := range []struct {
+		began time.Time
+		err   error
+		want  driver.Outcome
+	}{
+		{before, nil, driver.Acked}, {before, kerr.NotEnoughReplicas, driver.Rejected},
+		{before, kerr.NotEnoughReplicas, driver.Broken}, {after, kerr.NotEnoughReplicas, driver.Rejected},
+	} {
+		s := &send{p: p, m: new(driver.Message), records: make([]kgo.Record, 1), began: step.began}
+		if s.complete(&s.records[0], step.err); got != step.want {
+			t.Errorf("send %d: %s, want %s", i, got, step.want)
 		}
 	}
 }

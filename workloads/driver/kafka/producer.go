@@ -22,12 +22,12 @@ const (
 	minTimeout     = 100 * time.Millisecond // of the client
 	maxBatchBytes  = 1_000_000              // within the brokers' default limit
 	recordOverhead = 64 << 10               // room for the key and the headers
+	maxRequests    = 5                      // Java: max.in.flight.requests.per.connection
 )
 
 var workloadCodecs = map[workloads.Compression]string{workloads.Zlib: "gzip", workloads.LZ4: "lz4", workloads.Zstd: "zstd"}
 
-// producer has one request in flight to each broker, which handles those of a connection one at a time anyway. The next
-// request takes all messages that have arrived meanwhile. So a failure cannot affect a later request that succeeded.
+// producer has up to maxRequests in flight to each broker. The next request takes all messages that have arrived meanwhile.
 type producer struct {
 	cfg     driver.ProducerConfig
 	client  *kgo.Client
@@ -39,6 +39,24 @@ type producer struct {
 type roundRobin struct {
 	partitions uint32
 	next       atomic.Uint32
+	pipelines  []pipeline // by partition
+}
+
+// pipeline tells whether a refusal is a send's own. When a broker refuses a request, the client fails all sends of the
+// partition with that error, including those in later requests, which the broker may have stored. It then has only one
+// request of the partition in flight until one succeeds. Only send.complete uses a pipeline, so it needs no lock.
+type pipeline struct {
+	open     bool      // the last response was a success
+	closedAt time.Time // sends that began before may have been in a later request
+}
+
+// recordRefusal records that s failed with a refusal, and reports whether s is certainly not stored.
+func (l *pipeline) recordRefusal(s *send) bool {
+	if l.open {
+		l.open, l.closedAt = false, time.Now()
+		return len(s.records) == 1 // the oldest record was in the refused request
+	}
+	return s.began.After(l.closedAt)
 }
 
 // NewProducer connects and looks up the partitions of the topics.
@@ -56,6 +74,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (_ 
 	}
 	for i, topic := range topics {
 		p.topics[i].partitions = uint32(len(ends[topic]))
+		p.topics[i].pipelines = make([]pipeline, len(ends[topic]))
 		p.topics[i].next.Store(uint32(cfg.Stagger * float64(p.topics[i].partitions)))
 	}
 	return p, nil
@@ -72,13 +91,12 @@ func (c *config) producerOptions(cfg *driver.ProducerConfig) []kgo.Opt {
 		kgo.ProduceRequestTimeout(max(minTimeout, cfg.Timeout*2/3)), kgo.RequestTimeoutOverhead(max(minTimeout, cfg.Timeout/3)),
 		kgo.DialTimeout(cfg.Timeout), kgo.RecordDeliveryTimeout(max(time.Second, cfg.Timeout)),
 	}
-	switch {
-	case c.leaderAck:
-		return append(options, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck()))
-	case c.retries == 0:
-		return append(options, kgo.DisableIdempotentWrite())
+	if c.leaderAck {
+		options = append(options, kgo.RequiredAcks(kgo.LeaderAck()))
+	} else if c.retries > 0 { // brokers discard the copies that retries make; an idempotent client always allows maxRequests
+		return append(options, kgo.AllowIdempotentProduceCancellation())
 	}
-	return append(options, kgo.AllowIdempotentProduceCancellation()) // brokers discard the copies that retries make
+	return append(options, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(maxRequests))
 }
 
 // OnBrokerWrite implements kgo.HookBrokerWrite.
@@ -151,8 +169,9 @@ func (s *send) bytes(text string) []byte {
 }
 
 func (s *send) complete(last *kgo.Record, err error) {
+	line := &s.p.topics[s.m.TopicIndex].pipelines[last.Partition]
 	if err == nil {
-		s.stored++
+		s.stored, line.open = s.stored+1, true
 	} else {
 		s.failed, s.err = s.failed+1, cmp.Or(s.err, err)
 	}
@@ -162,7 +181,7 @@ func (s *send) complete(last *kgo.Record, err error) {
 	result := driver.Result{Broker: peer.Broker, Queue: last.Partition, Offset: -1}
 	if s.err != nil {
 		s.p.client.ForceMetadataRefresh() // the client looks for a new leader only if it retries
-		result.Outcome, result.Code = s.classify()
+		result.Outcome, result.Code = s.classify(line)
 		result.Remark = s.err.Error()
 	} else if first := s.records[0].Offset; last.Offset == first+int64(s.stored-1) {
 		result.Offset = first
@@ -172,13 +191,13 @@ func (s *send) complete(last *kgo.Record, err error) {
 
 // classify returns the outcome of a failed send. Most of Kafka's retriable errors leave it unknown: a leader that
 // has appended a message and is then replaced responds with NOT_LEADER_FOR_PARTITION.
-func (s *send) classify() (_ driver.Outcome, code int32) {
+func (s *send) classify(line *pipeline) (_ driver.Outcome, code int32) {
 	response, responded := errors.AsType[*kerr.Error](s.err)
 	if responded {
 		code = int32(response.Code)
 	}
 	switch {
-	case responded && isRefusal(response) && s.stored == 0 && !s.p.retries:
+	case responded && isRefusal(response) && line.recordRefusal(s) && s.stored == 0 && !s.p.retries:
 		return driver.Rejected, code
 	case errors.Is(s.err, kgo.ErrRecordRetries) && s.p.writes.Load() == s.writes: // other errors may come during a write
 		return driver.Unsent, code
