@@ -55,6 +55,7 @@ type Capacity struct {
 	Drain       *CapacityDrain   `json:"drain,omitempty"`
 	Inputs      CapacityInputs   `json:"ask"`
 	Plan        *CapacityPlan    `json:"plan,omitempty"`
+	NoPlan      i18n.Message     `json:"noPlan,omitzero"`  // why there is no Plan although a rate was found
 	Interrupted []InterruptedRun `json:"broken,omitempty"` // runs that did not become steps
 }
 
@@ -206,6 +207,9 @@ type CapacityPlan struct {
 	Needed    int     `json:"needed"`    // brokers needed for Target
 	Brokers   int     `json:"brokers"`   // Needed plus one spare
 	Nodes     int     `json:"nodes"`     // with all replicas
+	// MinBrokers and MaxBrokers are Brokers at the highest and the lowest capacity that the steps are consistent with.
+	MinBrokers int `json:"minBrokers"`
+	MaxBrokers int `json:"maxBrokers"`
 	// UpperBound says that fewer brokers may do, because the limit of the target was not found.
 	UpperBound bool `json:"upperBound"`
 

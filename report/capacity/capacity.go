@@ -131,21 +131,26 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	}
 	brokers := doc.Headline{Label: l.Sprintf("Brokers"), Value: locale.None, Note: l.Sprintf("no rate was found to plan with")}
 	if p := c.Plan; p != nil {
-		brokers.Value = formatUpperBound(l, p, strconv.Itoa(p.Brokers))
+		brokers.Value = formatNodes(l, p, 1)
 		brokers.Note = l.Sprintf("for %s: %d with %s headroom, plus one spare", locale.Rate(p.Target), p.Needed, locale.Percent(c.Inputs.Headroom))
 		if p.Needed > c.Brokers {
 			brokers.Note += l.Sprintf("; extrapolated from %s", l.Plural(int64(max(1, c.Brokers)), "broker"))
 		}
+	} else if !c.NoPlan.IsZero() {
+		brokers.Note = l.Message(c.NoPlan)
 	}
 	return []doc.Headline{top, latency, kneeHeadline(l, c), brokers}
 }
 
-// formatUpperBound qualifies an amount of a plan that is only an upper bound.
-func formatUpperBound(l locale.Language, p *results.CapacityPlan, amount string) string {
+// formatNodes returns the range of a plan's nodes, if each broker has that many replicas.
+func formatNodes(l locale.Language, p *results.CapacityPlan, replicas int) string {
+	low, high := strconv.Itoa(p.MinBrokers*replicas), strconv.Itoa(max(p.Brokers, p.MaxBrokers)*replicas)
 	if p.UpperBound {
-		return l.Sprintf("at most %s", amount)
+		return l.Sprintf("at most %s", high)
+	} else if p.MinBrokers < p.MaxBrokers {
+		return l.Sprintf("%s to %s", low, high)
 	}
-	return amount
+	return high
 }
 
 // latencyName names a latency of a search: "p99 send latency".
@@ -237,8 +242,10 @@ func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 
 // rateLatency has the latencies at one rate.
 type rateLatency struct {
-	rate    float64
-	p50, at float64 // µs, from one run; at is the percentile of the threshold
+	rate     float64
+	p50, at  float64 // µs, from one run; at is the percentile of the threshold
+	min, max float64 // of at, over all valid runs at the rate
+	planned  bool    // the plan is based on this run
 }
 
 // latencyCurve returns the latencies of the valid steps by rate. Percentiles are never averaged: of several
@@ -250,17 +257,22 @@ func latencyCurve(c *results.Capacity) []rateLatency {
 	for _, s := range c.Steps {
 		median := of.Of(&s).P50
 		top, ok := of.Of(&s).Value(of.Metric)
-		if s.Outcome == stepInvalid || median == nil || !ok || math.IsInf(top, 1) ||
-			result != nil && s.Rate == result.Rate && s.Dir != result.Dir {
+		if s.Outcome == stepInvalid || median == nil || !ok || math.IsInf(top, 1) {
 			continue
 		}
-		byRate[s.Rate] = append(byRate[s.Rate], rateLatency{s.Rate, float64(*median), top})
+		byRate[s.Rate] = append(byRate[s.Rate],
+			rateLatency{rate: s.Rate, p50: float64(*median), at: top, planned: result != nil && s.Dir == result.Dir})
 	}
 	var all []rateLatency
 	for _, rate := range slices.Sorted(maps.Keys(byRate)) {
 		runs := byRate[rate]
 		slices.SortFunc(runs, func(a, b rateLatency) int { return cmp.Compare(a.at, b.at) })
-		all = append(all, runs[len(runs)/2])
+		p := runs[len(runs)/2]
+		if i := slices.IndexFunc(runs, func(r rateLatency) bool { return r.planned }); i >= 0 {
+			p = runs[i]
+		}
+		p.min, p.max = runs[0].at, runs[len(runs)-1].at
+		all = append(all, p)
 	}
 	return all
 }
@@ -302,7 +314,7 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 		ch.Series = append(ch.Series, chart.Series{Label: l.Sprintf("limit on %s", locale.Clean(of.Metric)), Style: chart.Reference,
 			Points: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}}})
 	}
-	if knee, ok := findKnee(curve); ok {
+	if knee, _, ok := kneeRange(c); ok {
 		ch.Series = append(ch.Series,
 			chart.Series{Label: l.Sprintf("knee at %s", locale.Rate(knee.rate)), Style: chart.Reference, Dots: true, Rings: true,
 				Points: plotter.XYs{{X: knee.rate, Y: max(1, knee.at)}}})
@@ -348,7 +360,7 @@ func addCurve(d *doc.Digest, c *results.Capacity) {
 	}
 	d.Block(l.Sprintf("Rates"), true)
 	d.Lines(doc.Essential, o.Paint(tty.Bold, tty.Truncate(title, o.Columns())))
-	knee, bends := findKnee(all)
+	knee, _, bends := kneeRange(c)
 	for _, p := range all {
 		bar, rank := strings.Repeat("█", length(p.at)), doc.Detail
 		if of.Bound > 0 && p.at > of.Bound {

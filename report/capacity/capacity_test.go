@@ -40,7 +40,7 @@ func sampleSearch() *results.Capacity {
 		},
 		Drain:  &results.CapacityDrain{Dir: "09", Backlog: 768_000, Rate: 300_000, PerMessage: 1.2, Seconds: 2.5, Done: true},
 		Inputs: results.CapacityInputs{Target: 200_000, Headroom: 0.3, Retention: 72 * 3600, Backlog: 1e6, Outage: 1800},
-		Plan: &results.CapacityPlan{Target: 200_000, PerBroker: 38_400, Needed: 8, Brokers: 9, Nodes: 18, StoredBytes: 1344, DiskUsable: 0.75, DiskBytes: 8.7e12,
+		Plan: &results.CapacityPlan{Target: 200_000, PerBroker: 38_400, Needed: 8, Brokers: 9, MinBrokers: 8, MaxBrokers: 9, Nodes: 18, StoredBytes: 1344, DiskUsable: 0.75, DiskBytes: 8.7e12,
 			DiskTotal: 18 * 8.7e12, AnonBytes: 80 << 20, CacheBytes: 2e9, DrainRate: 2e6, BacklogIdle: 0.5, BacklogBusy: 0.55, OutageBacklog: 3.6e8, OutageBusy: 200},
 	}
 	c.Steps[7].Hold = true

@@ -32,11 +32,31 @@ func findKnee(curve []rateLatency) (knee rateLatency, found bool) {
 	return knee, found && last.at >= 2*max(1, knee.at)
 }
 
+// kneeRange returns the knee, and the lowest rate from which every run was at least twice as slow. Latency bends
+// somewhere between the two. There is no knee if single runs contradict the curve, or if no rate met the thresholds.
+func kneeRange(c *results.Capacity) (knee rateLatency, steep float64, found bool) {
+	curve := latencyCurve(c)
+	if knee, found = findKnee(curve); !found || c.Result.Rate == 0 {
+		return knee, 0, false
+	}
+	for _, p := range curve[1:] {
+		switch {
+		case p.rate <= knee.rate && p.max >= 2*max(knee.at, curve[0].at): // an idle target may be slower than at the knee
+			return knee, 0, false
+		case p.rate <= knee.rate || p.min < 2*knee.at:
+			steep = 0
+		case steep == 0:
+			steep = p.rate
+		}
+	}
+	return knee, steep, steep > 0
+}
+
 func kneeHeadline(l locale.Language, c *results.Capacity) doc.Headline {
-	h := doc.Headline{Label: l.Sprintf("Knee"), Value: locale.None, Note: l.Sprintf("latency does not bend upwards in the rates measured")}
-	if knee, ok := findKnee(latencyCurve(c)); ok {
-		h.Value = locale.Rate(knee.rate)
-		h.Note = l.Sprintf("latency rises steeply from %s above this rate (Kneedle method)", locale.Micros(knee.at))
+	h := doc.Headline{Label: l.Sprintf("Knee"), Value: locale.None, Note: l.Sprintf("the runs do not establish one")}
+	if knee, steep, ok := kneeRange(c); ok {
+		h.Value = "≥ " + locale.Rate(knee.rate)
+		h.Note = l.Sprintf("and below %s, where the latency of %s has at least doubled", locale.Rate(steep), locale.Micros(knee.at))
 	}
 	return h
 }

@@ -1,6 +1,10 @@
 package capacity
 
-import "testing"
+import (
+	"testing"
+
+	"rmqbench/results"
+)
 
 func TestFindKnee(t *testing.T) {
 	t.Parallel()
@@ -22,6 +26,25 @@ func TestFindKnee(t *testing.T) {
 		}
 		if knee, found := findKnee(curve); found != (c.want > 0) || found && knee.rate != c.want {
 			t.Errorf("%s: knee at %v (found: %v), want %v", name, knee.rate, found, c.want)
+		}
+	}
+}
+
+func TestKneeAgreesWithEveryRun(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		change func(*results.Capacity)
+		steep  float64
+	}{
+		"consistent":           {func(*results.Capacity) {}, 76_800},
+		"a fast run above it":  {func(c *results.Capacity) { *c.Steps[5].Latency.P99 = 7000 }, 0},
+		"a slow run at it":     {func(c *results.Capacity) { *c.Steps[6].Latency.P99 = 500_000 }, 0},
+		"no rate was accepted": {func(c *results.Capacity) { c.Result.Rate = 0 }, 0},
+	} {
+		c := sampleSearch()
+		tt.change(c)
+		if knee, steep, found := kneeRange(c); steep != tt.steep || found != (steep > 0) {
+			t.Errorf("%s: a knee from %v to %v (found: %v), want it to end at %v", name, knee.rate, steep, found, tt.steep)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -152,16 +151,19 @@ func describeMeasurement(l locale.Language, c *results.Capacity) string {
 
 func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 	p, usable := c.Plan, c.Plan.PerBroker*(1-c.Inputs.Headroom)
-	one := planItem{name: l.Sprintf("Master brokers"), value: formatUpperBound(l, p, strconv.Itoa(p.Brokers)), measured: describeMeasurement(l, c),
+	one := planItem{name: l.Sprintf("Master brokers"), value: formatNodes(l, p, 1), measured: describeMeasurement(l, c),
 		formula: l.Sprintf("%s ÷ (%s per broker × %s) = %s, rounded up to %d, plus one spare", locale.Rate(p.Target), locale.Rate(p.PerBroker),
 			locale.Percent(1-c.Inputs.Headroom), locale.Decimal(p.Target/usable), p.Needed)}
+	if p.MinBrokers < p.MaxBrokers {
+		one.value += l.Sprintf("; sizes and times are for %d", p.Brokers)
+	}
 	if p.Needed > c.Brokers {
 		one.extrapolated = l.Sprintf("each of %d brokers handles as much as each of the %d measured, with consumers and disks in proportion", p.Needed, max(1, c.Brokers))
 	}
 	if c.Replicas <= 1 {
 		return []planItem{one}
 	}
-	return []planItem{one, {name: l.Sprintf("Nodes with all replicas"), value: formatUpperBound(l, p, strconv.Itoa(p.Nodes)),
+	return []planItem{one, {name: l.Sprintf("Nodes with all replicas"), value: formatNodes(l, p, c.Replicas),
 		formula: l.Sprintf("%d brokers × %d replicas", p.Brokers, c.Replicas), measured: describeMeasurement(l, c)}}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 
@@ -23,7 +24,41 @@ const (
 	// expired files at once (diskMaxUsedSpaceRatio). Below it, expired files may stay
 	// for a day.
 	diskUsable = 0.75
+	// maxSpread is the factor by which a step may contradict the result without being an outlier.
+	maxSpread = 2
+	// maxBlindFactor is how far a plan extrapolates from a rate above which nothing could be measured.
+	maxBlindFactor = 10
 )
+
+// rateRange returns the rates between which the steps leave the capacity open: from the lowest that was missed to the
+// highest that was met, and at least the last interval of the bisection. It omits the outliers, and counts them.
+func rateRange(c *results.Capacity) (low, high float64, outliers int) {
+	rate := c.Result.Rate
+	low, high = rate, max(rate, c.Result.Missed)
+	for _, s := range c.Steps {
+		switch met, missed := s.Outcome == string(Met), s.Outcome == string(Missed); {
+		case met && s.Rate > rate*maxSpread, missed && s.Rate < rate/maxSpread:
+			outliers++
+		case met:
+			high = max(high, s.Rate)
+		case missed:
+			low = min(low, s.Rate)
+		}
+	}
+	return low, high, outliers
+}
+
+// explainNoPlan returns why the rate that was found cannot be extrapolated, or nothing if it can.
+func explainNoPlan(c *results.Capacity) i18n.Message {
+	switch low, high, outliers := rateRange(c); {
+	case c.Result.Rate == 0:
+	case outliers > 1 || high > low*maxSpread && high/low > c.Result.Missed/c.Result.Rate:
+		return i18n.Coded("plan.noisy", "no plan: the runs contradict each other; use longer steps or a quieter machine")
+	case c.Result.End == string(Unmeasurable) && c.Inputs.Target > maxBlindFactor*c.Result.Rate:
+		return i18n.Coded("plan.unmeasurable", "no plan: --target is more than %d times the rate that could be measured", maxBlindFactor)
+	}
+	return i18n.None
+}
 
 // planFor computes what a cluster needs, or nil if no rate was found. It uses the measured throughput and
 // assumes that capacity scales linearly with brokers, which reports must state.
@@ -39,8 +74,10 @@ func planFor(c *results.Capacity) *results.CapacityPlan {
 		p.Target = rate
 	}
 	usable := p.PerBroker * (1 - in.Headroom)
-	p.Needed = max(1, int(math.Ceil(p.Target/usable-1e-9)))
-	p.Brokers = p.Needed + 1
+	neededAt := func(limit float64) int { return max(1, int(math.Ceil(p.Target/usable*c.Result.Rate/limit-1e-9))) }
+	low, high, _ := rateRange(c)
+	p.Needed = neededAt(c.Result.Rate)
+	p.Brokers, p.MinBrokers, p.MaxBrokers = p.Needed+1, neededAt(high)+1, neededAt(low)+1
 	p.Nodes = p.Brokers * max(1, c.Replicas)
 
 	if s := c.PlanStep(); s != nil {
@@ -83,7 +120,7 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	c := s.record
 	found := slices.Contains([]string{string(Found), string(MaxReached), string(Unmeasurable)}, c.Result.End)
 	away, back := memberOverrides(s.job.Plan)
-	if !found || c.Drain != nil || !s.needsDrain() {
+	if !found || c.Drain != nil || !s.needsDrain() || !explainNoPlan(c).IsZero() {
 		return nil
 	}
 	step := Step{Rate: c.Result.Rate, Length: 1}

@@ -1,6 +1,7 @@
 package capacity
 
 import (
+	"fmt"
 	"math"
 	"testing"
 
@@ -43,6 +44,37 @@ func TestDrainedBySlowerGroup(t *testing.T) {
 		rec.Run.Verdict.Status = results.Incomplete
 		if d := drainOf(rec, plan); d != nil {
 			t.Errorf("it broke off, maybe before the consumers were back: %+v", d)
+		}
+	}
+}
+
+// The search found 1,000/s, and the plan is for 76,000/s.
+func TestPlanOfNoisySearch(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		steps map[float64]Outcome
+		end   End
+		want  string
+	}{
+		"quiet":         {nil, Found, "74 to 77"},
+		"some noise":    {map[float64]Outcome{800: Missed, 1520: Met}, Found, "51 to 96"},
+		"one outlier":   {map[float64]Outcome{100: Missed}, Found, "74 to 77"},
+		"two outliers":  {map[float64]Outcome{100: Missed, 4000: Met}, Found, "plan.noisy"},
+		"wide range":    {map[float64]Outcome{600: Missed, 1520: Met}, Found, "plan.noisy"},
+		"late above it": {nil, Unmeasurable, "plan.unmeasurable"},
+	} {
+		c := &results.Capacity{Inputs: results.CapacityInputs{Target: 76_000},
+			Result: results.CapacityResult{End: string(tt.end), Rate: 1000, Throughput: 1000, Missed: 1050}}
+		for rate, outcome := range tt.steps {
+			c.Steps = append(c.Steps, results.CapacityStep{Rate: rate, Outcome: string(outcome)})
+		}
+		err := (&Search{record: c, dir: t.TempDir()}).finish()
+		got := c.NoPlan.Code
+		if c.Plan != nil {
+			got += fmt.Sprintf("%d to %d", c.Plan.MinBrokers, c.Plan.MaxBrokers)
+		}
+		if got != tt.want || err != nil {
+			t.Errorf("%s: %s, %v; want %s", name, got, err, tt.want)
 		}
 	}
 }

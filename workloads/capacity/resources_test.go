@@ -103,7 +103,7 @@ func TestPlanFor(t *testing.T) {
 	c.Inputs = results.CapacityInputs{Target: 5000, Headroom: 0.5, Retention: 100, Backlog: 60_000, Outage: 60}
 	got := planFor(c)
 	want := results.CapacityPlan{
-		Target: 5000, PerBroker: 1000, Needed: 10, Brokers: 11, Nodes: 33, // 5,000 ÷ (1,000 × 50 %)
+		Target: 5000, PerBroker: 1000, Needed: 10, Brokers: 11, MinBrokers: 11, MaxBrokers: 11, Nodes: 33, // 5,000 ÷ (1,000 × 50 %)
 		StoredBytes: 1040, DiskUsable: diskUsable, DiskBytes: 500 * 1040 * 100 / diskUsable, DiskTotal: 500 * 1040 * 100 / diskUsable * 33, AnonBytes: 64 << 20, CacheBytes: 500 * 1040 * 60,
 		DrainRate: 30_000, BacklogIdle: 2, BacklogBusy: 60_000. / 25_000, OutageBacklog: 300_000, OutageBusy: 12,
 	}

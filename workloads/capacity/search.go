@@ -59,7 +59,9 @@ func (s *Search) Run(ctx context.Context, observer Observer) (*results.Capacity,
 // finish computes the plan and saves the record.
 func (s *Search) finish() error {
 	c := s.record
-	c.Plan = planFor(c)
+	if c.Plan, c.NoPlan = nil, explainNoPlan(c); c.NoPlan.IsZero() {
+		c.Plan = planFor(c)
+	}
 	resumable := slices.Contains([]End{Interrupted, OutOfTime, Failed}, End(c.Result.End))
 	if !resumable && c.Finished.IsZero() { // a new plan does not change when the search ended
 		c.Finished = time.Now().UTC()
