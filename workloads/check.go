@@ -82,6 +82,9 @@ func (d *decoder) checkLoad(root *node) {
 	case measured < 1:
 		d.Report(at, "phases", i18n.Sprintf("there is nothing to measure: no message is sent outside the warm-up"),
 			i18n.Sprintf("give a phase `arrivals`, for example `arrivals: 500/s`"))
+	case d.intensity != 1 && !slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { mean, _ := p.ScalableRates(); return mean > 0 }):
+		d.Report(at, "phases", i18n.Sprintf("`intensity` multiplies rates, and no phase has one"),
+			i18n.Sprintf("leave it out; it does not change `max`, closed loops or traces"))
 	case length > maxPhase:
 		d.Report(at, "phases", i18n.Sprintf("the phases take %s; at most %s is possible", length, maxPhase), i18n.None)
 	}
@@ -90,10 +93,13 @@ func (d *decoder) checkLoad(root *node) {
 // checkGroups reports consumer groups without members, requests to which nobody replies, and missing priorities.
 func (d *decoder) checkGroups(root *node) {
 	for _, c := range d.plan.Consumers {
-		if c.Members == 0 && !d.everJoins(c.Name) {
+		if members := d.plan.MaxMembers(&c); members == 0 {
 			d.Report(spanOf(root, "consumers", c.Name), "consumers."+c.Name,
 				i18n.Sprintf("consumer group %s never has a member", quote(c.Name)),
 				i18n.Sprintf("give it `members`, or a phase with `members: {%s: 1}`", c.Name))
+		} else if c.Slow.Members > members {
+			d.Report(spanOf(root, "consumers", c.Name), "consumers."+c.Name,
+				i18n.Sprintf("`slow` asks for %d members, and the group has at most %d", c.Slow.Members, members), i18n.None)
 		}
 	}
 	for _, p := range d.plan.Producers {
@@ -126,11 +132,15 @@ func (d *decoder) checkConcurrency(p Producer, at span, path string) {
 	}
 }
 
-// everJoins reports whether an event gives the group a member.
-func (d *decoder) everJoins(group string) bool {
-	return slices.ContainsFunc(d.plan.Phases, func(p Phase) bool {
-		return slices.ContainsFunc(p.Events, func(e Event) bool { return e.Members[group] > 0 })
-	})
+// MaxMembers returns the most members that a group has at the start or after an event.
+func (p *Plan) MaxMembers(c *Consumer) int {
+	members := c.Members
+	for _, phase := range p.Phases {
+		for _, event := range phase.Events {
+			members = max(members, event.Members[c.Name])
+		}
+	}
+	return members
 }
 
 // spanOf returns the position of a name in a section, or that of the file if it is not there.

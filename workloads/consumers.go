@@ -32,9 +32,9 @@ func (d *decoder) readConsumer(name, path string, n *node) Consumer {
 		FromLast:     o.word("from", "first", choices("consumer", "from")...) == "last",
 		Processing:   d.readDist(o, "processing", times, Dist{Kind: DistFixed}, 0, float64(maxProcessing)/1e3),
 		Threads:      o.integer("threads", defaultThreads, 1, maxThreads),
-		PullBatch:    o.integer("pullBatch", defaultPullBatch, 1, maxPullBatch),
+		PullBatch:    o.integer("pullBatch", 0, 1, maxPullBatch),
 		Fail:         d.readFail(o),
-		MaxReconsume: o.integer("maxReconsume", defaultReconsume, 1, 1000),
+		MaxReconsume: o.integer("maxReconsume", DefaultMaxReconsume, 1, 1000),
 		Pause:        d.readEvery(o, "pause"),
 		Slow:         d.readSlow(o),
 		Churn:        d.readEvery(o, "churn"),
@@ -77,6 +77,9 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 		o.reject("fail",
 			i18n.Sprintf("`mode: pull` and `fail` exclude each other: a pull consumer does not send failed messages back for a retry"),
 			i18n.Sprintf("use `mode: push`, or leave out `fail`"))
+	case c.Slow.Factor > 1 && c.Processing.UpperBound() == 0 && !d.HasErrorIn(o.path):
+		o.reject("slow", i18n.Sprintf("`slow` multiplies the processing time, and the group has none"),
+			i18n.Sprintf("write `processing`, for example `processing: 1ms`"))
 	case o.has("reply") && c.Topic != "" && !d.incomplete &&
 		!slices.ContainsFunc(d.producersOf(c.Topic), func(p Producer) bool { return p.Request }):
 		o.reject("reply", i18n.Sprintf("no producer group of topic %s sends requests", quote(c.Topic)),

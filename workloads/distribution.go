@@ -218,6 +218,17 @@ func isDistribution(n *node) bool {
 	})
 }
 
+// lowerBound returns the smallest sample of a distribution of sizes, which are above 0.
+func (d Dist) lowerBound() float64 {
+	v := cmp.Or(d.Min, d.A, d.UpperBound())
+	for _, one := range d.Values {
+		if one.Weight > 0 {
+			v = min(v, one.Value)
+		}
+	}
+	return v
+}
+
 // UpperBound returns the largest sample of d or, if that is lower, what about one sample in a billion exceeds.
 func (d Dist) UpperBound() float64 {
 	limit := cmp.Or(d.Max, math.Inf(1))

@@ -40,8 +40,8 @@ consumers:
   orderly: {topic: orders, mode: orderly, tags: [paid], fail: 1%, members: 0}
   sql: {topic: orders, sql: "region = 'cn' AND (amount > 100)", from: last, pullBatch: 8, fail: {share: 10%, attempts: always}, maxReconsume: 3}
   all: {topic: logs, broadcast: true, pause: {every: 10s, for: 2s}}
-  pop: {topic: later, mode: pop, invisible: 30s, slow: {members: 2}}
-  pull: {topic: bank, mode: pull, slow: {factor: 3}, churn: {every: 20s, for: 3s}}
+  pop: {topic: later, mode: pop, invisible: 30s, members: 2, processing: 1ms, slow: {members: 2}}
+  pull: {topic: bank, mode: pull, processing: 1ms, slow: {factor: 3}, churn: {every: 20s, for: 3s}}
   desk: {topic: quotes, reply: 128B, fail: {share: 5%, attempts: 2}}
 phases:
   warm-up: {duration: 1s, arrivals: {shop: 100/s}}
@@ -125,6 +125,9 @@ func TestAdvancedFeatures(t *testing.T) {
 	of := func(c Consumer, topic string, mode Mode) Consumer {
 		c = withConsumerDefaults(c, topic, 20)
 		c.Processing, c.Mode = none, mode
+		if c.Slow.Members > 0 {
+			c.Members, c.Processing.A = c.Slow.Members, 1000
+		}
 		if c.Tags == "" {
 			c.Tags = "*"
 		}

@@ -29,7 +29,7 @@ const tiny = "phases:\n  rush: {duration: 5s, arrivals: 500/s}\n"
 
 // withConsumerDefaults fills in the defaults of a consumer group.
 func withConsumerDefaults(c Consumer, topic string, threads int) Consumer {
-	c.Topic, c.Threads, c.Mode, c.PullBatch, c.MaxReconsume = topic, threads, Push, 32, 16
+	c.Topic, c.Threads, c.Mode, c.MaxReconsume = topic, threads, Push, 16
 	return c
 }
 
@@ -92,7 +92,7 @@ producers:
     count: 3
     maxInFlight: 77
     timeout: 1m30s
-    size: {distribution: lognormal, median: 1KiB, sigma: 0.25, min: 128B, max: 1MiB}
+    size: {distribution: lognormal, median: 1KiB, sigma: 0.25, min: 256B, max: 1MiB}
     content: {kind: json, template: '{"k":"{{key}}","s":{{sequence}},"p":{{producer}}}'}
     keys: {kind: zipf, count: 1_000, exponent: 1.5, prefix: "sku-"}
     tags: {created: 70%, paid: 0.3}
@@ -139,11 +139,11 @@ func TestEverything(t *testing.T) {
 	got := parse(t, full)
 	const s = time.Second
 	want := &Plan{
-		Name: "full", Description: "everything at once", File: "test.yaml", Text: full, SHA256: got.SHA256, Seed: 42, Intensity: 2, Scale: 1,
+		Name: "full", Description: "everything at once", File: "test.yaml", Text: full, SHA256: got.SHA256, Seed: 42, Intensity: 2, Scale: 1, SetsQueues: true,
 		Topics: []Topic{{Name: "orders", Queues: 16}, {Name: "logs", Queues: 8}},
 		Producers: []Producer{{
 			Name: "shop", Topic: "orders", Batch: 1, Count: 3, MaxInFlight: 77, Timeout: 90 * s,
-			Size:    Dist{Kind: DistLogNormal, A: 1024, B: .25, Min: 128, Max: 1 << 20},
+			Size:    Dist{Kind: DistLogNormal, A: 1024, B: .25, Min: 256, Max: 1 << 20},
 			Content: Content{Kind: ContentJSON, Template: `{"k":"{{key}}","s":{{sequence}},"p":{{producer}}}`},
 			Keys:    Keys{Kind: KeyZipf, Count: 1000, S: 1.5, Prefix: "sku-"},
 			Tags:    []Tag{{"created", .7}, {"paid", .3}},

@@ -29,6 +29,8 @@ type Plan struct {
 	DataFiles []string `json:",omitempty"` // the files that bodies and arrivals are read from: absolute, with links resolved
 	Shadowing []string `json:",omitempty"` // the files that are read in place of built-in workloads of the same name
 
+	SetsQueues bool `json:",omitempty"` // the workload gives `queues` for a topic
+
 	Topics     []Topic
 	Producers  []Producer
 	Consumers  []Consumer
@@ -105,7 +107,7 @@ const CompressFrom = 4 << 10
 // Delay says when messages should be delivered. At most one of Level and After is set.
 // With neither, they are delivered at once.
 type Delay struct {
-	Level int     // 1…18, RocketMQ's fixed levels
+	Level int     // from 1: an entry of the brokers' messageDelayLevel
 	After Dist    // for timer messages: µs after the intended time, rounded to milliseconds; Kind "" for none
 	Share float64 // share of the messages that are delayed, 0…1
 	// FromStart makes After count from the start of the load, so that all messages are due at one instant.
@@ -160,7 +162,7 @@ type Consumer struct {
 	FromLast     bool // a new group starts at the end of the queues instead of the beginning
 	Processing   Dist // processing time per message, in microseconds
 	Threads      int  // messages that one member processes at once
-	PullBatch    int  // messages per pull request, 1…32 (more if the broker allows it)
+	PullBatch    int  // messages per pull request, or the prefetch of a client that does not pull; 0: the driver's default
 	Fail         Fail
 	MaxReconsume int           // retries before a message goes to the dead letter queue, default 16
 	Invisible    time.Duration // pop: how long the broker waits for an acknowledgement before it delivers a message again
@@ -455,7 +457,8 @@ func (p *Plan) Needs() []Need {
 		add(c.Mode == Orderly, OrderlyMode, who)
 		add(c.Broadcast, Broadcasts, who)
 		add(c.Mode == Pull, PullMode, who)
-		add(c.Mode == Pop && !p.HasPriorities(c.Topic), PopMode, who) // other systems deliver priorities in their own way
+		// Other systems deliver priorities in their own way, without an invisible time.
+		add(c.Mode == Pop && (!p.HasPriorities(c.Topic) || c.Invisible != defaultInvisible), PopMode, who)
 		add(c.SQL == "" && c.Tags != "*", TagFilters, who)
 		add(c.SQL != "", SQLFilters, who)
 	}

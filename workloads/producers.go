@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -58,6 +59,7 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 	}
 	d.checkCompatible(o, &p)
 	d.checkBatch(o, &p)
+	d.fitContent(o, &p)
 	return p
 }
 
@@ -121,6 +123,37 @@ func (d *decoder) checkBatch(o *object, p *Producer) {
 		o.reject("batch", i18n.Sprintf("a batch of %d messages has about %s; at most %s is possible", p.Batch, formatSize(bytes),
 			formatSize(MaxSize)), i18n.Sprintf("make the batch or the messages smaller"))
 	}
+}
+
+// fitContent reports bodies that are too small for their content. It raises a `min` that was left to its default.
+func (d *decoder) fitContent(o *object, p *Producer) {
+	if d.HasErrorIn(o.path) {
+		return
+	}
+	switch need := p.minJSONSize(); {
+	case p.Content.Kind == ContentCompressible && p.Content.Ratio < 1 && p.Content.Ratio*p.Size.Mean() < IdentitySize:
+		o.reject("content", i18n.Sprintf("no body compresses to less than the %d bytes of its identity", IdentitySize),
+			i18n.Sprintf("raise `size` or `ratio`"))
+	case p.Content.Kind != ContentJSON || p.Size.lowerBound() >= need:
+	case p.Size.Min > 0 && p.Size.A >= need && o.fields["size"].Get("min") == nil:
+		p.Size.Min = need
+	default:
+		o.reject("content", i18n.Sprintf("the identity and the template take up to %.0f bytes, and `size` allows bodies of %.0f",
+			need, p.Size.lowerBound()), i18n.Sprintf("raise `size`, or shorten the template"))
+	}
+}
+
+// minJSONSize returns the bytes of a JSON body without padding, with the longest value of each placeholder.
+func (p *Producer) minJSONSize() float64 {
+	key, step := "", ""
+	if p.Keys.Kind != KeyNone {
+		key = p.Keys.Prefix + strconv.Itoa(cmp.Or(p.Keys.Count, MaxMessages))
+	}
+	for _, s := range p.Keys.Steps {
+		step = strings.Repeat("x", max(len(step), len(s)))
+	}
+	longest := strings.NewReplacer(FieldKey, key, FieldSequence, strconv.Itoa(MaxMessages), FieldProducer, strconv.Itoa(p.Count), FieldStep, step)
+	return float64(len(`"id":"",`) + 2*IdentitySize + len(longest.Replace(p.Content.Template)))
 }
 
 // LargestSend estimates the bytes that the group sends at once: its largest body after compression, or the bodies

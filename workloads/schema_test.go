@@ -167,7 +167,7 @@ func TestSchemaRejectsEach(t *testing.T) {
 		tiny + "producers: {p: {keys: {kind: flow}}}",
 		tiny + "producers: {p: {keys: flow}}",
 		tiny + "producers: {p: {content: {kind: zero, ratio: 1}}}",
-		tiny + "producers: {p: {delay: {level: 19}}}",
+		tiny + "producers: {p: {delay: {level: 1001}}}",
 		tiny + "producers: {p: {delay: {level: 1, after: 1s}}}",
 		tiny + "producers: {p: {transaction: {comit: 1}}}",
 		tiny + "producers: {p: {batch: 0}}",
@@ -201,7 +201,7 @@ func TestSchemaDefaults(t *testing.T) {
 		"sine":                  "phases: {rush: {duration: 5s, arrivals: {sine: {low: 1/s, high: 500/s, %s}}}}",
 		"demand":                "phases: {rush: {duration: 5s, arrivals: {rate: 500/s, %s}}}",
 		"failForm":              tiny + "consumers: {c: {fail: {share: 1%%, %s}}}",
-		"slow":                  tiny + "consumers: {c: {slow: {%s}}}",
+		"slow":                  tiny + "consumers: {c: {processing: 1ms, slow: {%s}}}",
 		"zipfKeys":              tiny + "producers: {p: {keys: {kind: zipf, %s}}}",
 		"flowKeys":              tiny + "producers: {p: {keys: {kind: flow, steps: [a, b], %s}}}",
 		"delayForm":             tiny + "producers: {p: {delay: {level: 3, %s}}}",
@@ -227,7 +227,7 @@ func TestSchemaDefaults(t *testing.T) {
 				t.Errorf("%s of %q: %v", written, name, err)
 				continue
 			}
-			p.Text, p.SHA256 = plain.Text, plain.SHA256
+			p.Text, p.SHA256, p.SetsQueues = plain.Text, plain.SHA256, plain.SetsQueues
 			if diff := cmp.Diff(plain, p); diff != "" {
 				t.Errorf("%s of %q is not the default:\n%s", written, name, diff)
 			}

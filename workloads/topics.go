@@ -96,6 +96,7 @@ func (d *decoder) readTopic(name, path string, n *node) Topic {
 		t.Count, queues = count, 1
 	}
 	t.Queues, t.Divided = o.integer("queues", queues, 1, 1e9), !o.flag("perBroker", true)
+	d.plan.SetsQueues = d.plan.SetsQueues || o.has("queues")
 	return t
 }
 

@@ -12,7 +12,7 @@ func TestWarmUp(t *testing.T) {
 topics: {shop: , payments: }
 producers: {shop: {topic: shop}, payments: {topic: payments}}
 consumers:
-  later: {topic: shop, members: 0, slow: {members: 1, factor: 5}}
+  later: {topic: shop, members: 0, processing: 1ms, slow: {members: 1, factor: 5}}
 phases:
   calm: {duration: 10s, arrivals: {shop: 100/s, payments: 300/s}}
   rush:

@@ -12,8 +12,9 @@ import (
 
 // Bounds of the language. They prevent a typing error from overloading the machine.
 const (
-	MinSize = 1 // bytes of body; brokers reject an empty one
-	MaxSize = 128 << 20
+	MinSize      = 1 // bytes of body; brokers reject an empty one
+	MaxSize      = 128 << 20
+	IdentitySize = 48 // bytes of a body that identify the message; see package payload
 
 	maxName       = 64
 	maxInstances  = 1000
@@ -26,7 +27,7 @@ const (
 	maxBatch      = 1000
 	maxTimer      = 3 * 24 * time.Hour // timerMaxDelaySec of a broker
 	minRatio      = 0.05               // of compressible content
-	maxLevel      = 18
+	maxLevel      = 1000               // the brokers' messageDelayLevel sets the real limit
 	maxReplyBytes = DefaultMaxMessageSize
 )
 
@@ -34,6 +35,8 @@ const (
 const (
 	// DefaultMaxMessageSize is the largest body that a broker accepts by default, in bytes.
 	DefaultMaxMessageSize = 4 << 20
+	// DefaultMaxReconsume is how often a message is retried by default.
+	DefaultMaxReconsume = 16
 
 	defaultMinSize   = 64      // of a distribution without `min`
 	maxInFlightBytes = 1 << 30 // lowers the default of maxInFlight for large messages
@@ -55,8 +58,6 @@ const (
 	defaultLateness  = 10 * time.Millisecond
 	defaultDropShare = 0.001
 
-	defaultPullBatch = 32
-	defaultReconsume = 16
 	defaultInvisible = 60 * time.Second
 	defaultOpen      = 1000
 	defaultSlow      = 10.0

@@ -115,7 +115,7 @@ type Message struct {
 	HasPriority bool
 	Priority    uint8
 
-	DelayLevel int32     // 1…18; 0 for none
+	DelayLevel int32     // from 1; 0 for none
 	DeliverAt  time.Time // timer message; zero for none
 
 	// Batch, when not empty, has the messages of a batch. The broker stores all of them or none. Tag, Key, Body and
@@ -281,7 +281,7 @@ type ConsumerConfig struct {
 	Broadcast    bool // this member gets every message; offsets are its own
 	FromLast     bool // a new group begins after the messages that are there
 	Threads      int  // messages processed at once
-	PullBatch    int  // messages per pull; 0: 32
+	PullBatch    int  // messages per pull, or the prefetch; 0: the client's default
 	MaxReconsume int  // retries before a message goes to the dead letter queue; 0: 16
 	Invisible    time.Duration
 	// Stagger, in [0, 1), keeps members that start together out of step. It is the share of a

@@ -107,7 +107,9 @@ type Capabilities struct {
 	Unsupported func(workloads.Feature) i18n.Message
 	// InClient reports whether the driver provides a feature itself, because the server lacks it. It may be nil.
 	InClient func(workloads.Feature) bool
-	// CheckLimits returns an error that states the limit if a plan is too large. It may be nil.
+	// SingleQueue says that a topic has one queue, whatever the plan says.
+	SingleQueue bool
+	// CheckLimits returns an error that states the limit if a value of a plan cannot be applied. It may be nil.
 	CheckLimits func(*workloads.Plan) error
 }
 

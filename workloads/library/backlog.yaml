@@ -34,7 +34,6 @@ consumers:
   indexer:
     members: ${members}
     threads: 16
-    pullBatch: 32
 
 phases:
   warm-up: {duration: 3s, arrivals: "${fresh}"}

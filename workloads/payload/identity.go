@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"rmqbench/results/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
@@ -29,7 +30,7 @@ import (
 //	    40    4  CRC-32C of the body after the identity
 //	    44    4  CRC-32C of the 44 bytes above
 const (
-	IdentitySize       = 48
+	IdentitySize       = workloads.IdentitySize
 	IdentityJSONPrefix = `{"id":"`
 
 	offRun      = 4

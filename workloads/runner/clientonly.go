@@ -54,6 +54,9 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 		return nil
 	case p.MaxDisk != 0:
 		return i18n.Errorf("maxDisk cannot be watched in client-only mode: omit it, or %s", advice)
+	case plan.Broker[delayTable] != "":
+		return i18n.Errorf("the workload's messageDelayLevel cannot be verified in client-only mode: "+
+			"declare the brokers' own with --set 'broker={}' --set 'broker.messageDelayLevel=1s 5s …', or %s", advice)
 	case len(requiredOfExternal(plan)) > 0:
 		return i18n.Errorf("the workload has broker settings, which cannot be verified in client-only mode: "+
 			"run without them (--set 'broker={}'), or %s", advice)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
@@ -31,6 +32,9 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 	}
 	warnings = omitUnsupportedFaults(plan, p, p.Unsupported)
 	err = cmp.Or(checkProxies(plan, p, driverName), driver.CheckPlan(plan, capabilities, targetCapabilities(p)))
+	if err == nil && !p.IsPeer() {
+		err = checkPopLimits(plan, p, findDriver(driverName).Protocol == string(profiles.GRPC))
+	}
 	if err == nil && p.Kind != profiles.External {
 		err = plan.CheckBrokers(slices.Collect(maps.Keys(p.Groups())))
 	}
@@ -47,7 +51,44 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 		warnings = append(warnings, i18n.Coded("fault.privateDisks", "for power-cut, each node keeps its data in an 8 GiB ext4 image "+
 			"on a loop device, which changes disk latencies; unlike in a real power cut, its connections are closed at once"))
 	}
-	return slices.Concat(warnings, warnNoFailover(plan, p), warnIgnored(p)), nil
+	return slices.Concat(warnings, warnNoEffect(plan, p, capabilities), warnNoFailover(plan, p), warnIgnored(p)), nil
+}
+
+// warnNoEffect warns of settings that this run cannot apply. They are not errors, because a workload has to run unchanged
+// on every target and at every scale.
+func warnNoEffect(plan *workloads.Plan, p *profiles.Profile, c driver.Capabilities) (warnings []i18n.Message) {
+	if plan.SetsQueues && c.SingleQueue {
+		warnings = append(warnings, i18n.Coded("queues.single", "`queues` has no effect: a topic of %s has one queue", p.System.String()))
+	} else if plan.SetsQueues && p.ClientOnly() {
+		warnings = append(warnings, i18n.Coded("queues.existing", "`queues` has no effect: client-only mode uses the queues that exist"))
+	}
+	var measured time.Duration
+	for _, phase := range plan.Phases {
+		if !phase.Warmup && !phase.Drain {
+			measured += phase.Duration
+		}
+	}
+	for _, g := range plan.Consumers {
+		if period := max(g.Pause.Period, g.Churn.Period); period >= measured && period > 0 {
+			warnings = append(warnings, i18n.Coded("every.tooRare", "`pause` or `churn` of consumer group %s may never happen: "+
+				"its period is %s, and the measured load lasts %s", g.Name, period, measured))
+		}
+	}
+	return warnings
+}
+
+// checkPopLimits returns an error for the settings that RocketMQ does not apply to consumers that pop, as all do over gRPC.
+func checkPopLimits(plan *workloads.Plan, p *profiles.Profile, overGRPC bool) error {
+	const maxPopBatch = 32
+	for _, c := range plan.Consumers {
+		switch {
+		case c.PullBatch > maxPopBatch && (overGRPC || c.Mode == workloads.Pop):
+			return i18n.Errorf("consumer group %s: POP and gRPC consumers get at most %d messages at once; lower `pullBatch`", c.Name, maxPopBatch)
+		case c.MaxReconsume != workloads.DefaultMaxReconsume && overGRPC && p.ClientOnly():
+			return i18n.Errorf("consumer group %s: over gRPC, an existing group has its own limit of retries; leave out `maxReconsume`", c.Name)
+		}
+	}
+	return nil
 }
 
 // CheckThreshold returns an error if the job's target and driver cannot measure a further threshold.
@@ -123,6 +164,10 @@ func checkRocketMQLimits(plan *workloads.Plan) error {
 	for _, g := range plan.Producers { // also over gRPC, because proxies forward in frames
 		if err := wire.CheckSendSize(g.LargestSend()); err != nil {
 			return i18n.Errorf("producer group %s: %w", g.Name, err)
+		}
+		if g.Compression != "" && g.Size.UpperBound() < workloads.CompressFrom {
+			return i18n.Errorf("producer group %s: RocketMQ's producers compress only bodies of at least %d bytes; "+
+				"raise `size`, or leave out `compression`", g.Name, workloads.CompressFrom)
 		}
 	}
 	return plan.CheckPriorityQueues()

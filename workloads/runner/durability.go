@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -30,20 +31,26 @@ func (s overrides) applyDurability(p *profiles.Profile) error {
 	return checkPromise(p.Promise(s.broker), p.Durability)
 }
 
-// recordDurability records the promise that the running target gives. One that is weaker than the requested one is an
-// error, and any other difference a warning.
+// recordDurability records the promise of the running target's weakest master. One that is weaker than the requested one
+// is an error, and any other difference a warning.
 func (r *run) recordDurability() error {
-	settings := r.overrides.broker
+	settings := []map[string]string{r.overrides.broker}
 	if r.Profile.System.ReportsSettings() { // a slave's brokerRole says nothing about its master's
 		isSlave := func(n results.Node) bool {
 			return n.Settings["brokerRole"] == "SLAVE" && n.Settings["enableControllerMode"] != "true"
 		}
 		masters := slices.DeleteFunc(slices.Clone(r.result.Nodes), isSlave)
-		if settings = firstBrokerSettings(masters); settings == nil {
-			settings = firstBrokerSettings(r.result.Nodes) // DLedger's brokers may all report SLAVE
+		if settings = brokerSettings(masters); settings == nil {
+			settings = brokerSettings(r.result.Nodes) // DLedger's brokers may all report SLAVE
 		}
 	}
-	promise, want := r.Profile.Promise(settings), r.Profile.Durability
+	promise, want := r.Profile.Promise(nil), r.Profile.Durability
+	for i, s := range settings {
+		p := r.Profile.Promise(s)
+		if i == 0 || p.Level == target.Memory || checkPromise(p, cmp.Or(want, promise.Level)) != nil {
+			promise = p
+		}
+	}
 	given := &results.Durability{Level: string(promise.Level), Settings: secret.ConcealSettings(promise.Settings), Note: promise.Note}
 	r.result.Profile.Durability = given
 	if err := checkPromise(promise, want); err != nil {

@@ -300,6 +300,10 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	if err := r.verifySettings(cluster.Settings(), r.result.Nodes); err != nil {
 		return err
 	}
+	timing, err := r.timingSettings()
+	if err != nil {
+		return err
+	}
 	r.result.Profile.Settings = r.recordedSettings(cluster.Settings(), r.result.Nodes)
 	if err := r.recordDurability(); err != nil {
 		return err
@@ -327,7 +331,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		showErrors = r.observer.Note
 	}
 	measured, err := r.generate(ctx, cluster, load.Config{
-		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: firstBrokerSettings(r.result.Nodes),
+		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: timing,
 		RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
 		Proxied: r.Profile.UsesProxy(), DiscardsCommits: r.discardsCommits,
 		Namespace: r.Profile.Namespace, ClientOnly: r.Profile.ClientOnly(), Preflight: preflight,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"rmqbench/results/i18n"
 	"rmqbench/results/secret"
 	"rmqbench/workloads"
+	"rmqbench/workloads/payload"
 )
 
 // reportedSettings are the settings of an external broker that a report shows.
@@ -91,6 +93,19 @@ func checkMessageSize(plan *workloads.Plan, node i18n.Message, limit string, ext
 	return nil
 }
 
+// checkPullBatch returns a usage error if plan asks for more messages per pull than a node returns.
+func checkPullBatch(plan *workloads.Plan, n results.Node) error {
+	const key = "maxTransferCountOnMessageInMemory"
+	limit, err := strconv.Atoi(n.Settings[key])
+	for _, c := range plan.Consumers {
+		if err == nil && c.PullBatch > limit {
+			return usagef("consumer group %s pulls %d messages at once, and %s of %s is %d: raise that, or lower `pullBatch`",
+				c.Name, c.PullBatch, key, n.Name, limit)
+		}
+	}
+	return nil
+}
+
 // errNotEffective means that a running node reports a different value than was requested.
 var errNotEffective = i18n.Errorf("a setting is not in force")
 
@@ -101,18 +116,18 @@ func (r *run) verifySettings(written map[string]string, nodes []results.Node) er
 	advice := i18n.Sprintf(
 		"rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')")
 	external, required := r.Profile.Kind == profiles.External, requiredOfExternal(r.Plan)
-	if external && len(required) > 0 && firstBrokerSettings(nodes) == nil {
+	if external && len(required) > 0 && brokerSettings(nodes) == nil {
 		return i18n.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
 	}
 	var ignored []results.IgnoredSetting
 	for _, n := range nodes {
-		if err := checkMessageSize(r.Plan, i18n.Plain(n.Name), n.Settings["maxMessageSize"], external); err != nil {
+		if err := cmp.Or(checkMessageSize(r.Plan, i18n.Plain(n.Name), n.Settings["maxMessageSize"], external), checkPullBatch(r.Plan, n)); err != nil {
 			return err
 		}
 		if !external {
 			ignored = append(ignored, ignoredSettings(n, userSettings(n, written))...)
 		} else if n.Role == profiles.RoleBroker && n.Settings != nil {
-			ignored = append(ignored, ignoredSettings(n, required)...)
+			ignored = slices.Concat(ignored, ignoredSettings(n, required), ignoredSettings(n, r.overrides.declared))
 		}
 	}
 	r.result.Profile.Ignored = ignored
@@ -210,15 +225,48 @@ func (r *run) recordedSettings(written map[string]string, nodes []results.Node) 
 	return all
 }
 
-// firstBrokerSettings returns the effective settings of the first broker that responded, or nil. All brokers
-// are assumed to be configured alike.
-func firstBrokerSettings(nodes []results.Node) map[string]string {
+// brokerSettings returns the effective settings of each broker that responded.
+func brokerSettings(nodes []results.Node) (all []map[string]string) {
 	for _, n := range nodes {
 		if n.Role == profiles.RoleBroker && n.Settings != nil {
-			return n.Settings
+			all = append(all, n.Settings)
 		}
 	}
-	return nil
+	return all
+}
+
+const delayTable = "messageDelayLevel"
+
+// timingForms has the broker settings that say when a message is due, with the form of their values. The user may
+// declare them for an external cluster.
+var timingForms = map[string]*regexp.Regexp{
+	delayTable:           regexp.MustCompile(`^(\d{1,5}[smhd]( |$))+$`),
+	"transactionTimeOut": regexp.MustCompile(`^\d{1,9}$`), "transactionCheckInterval": regexp.MustCompile(`^\d{1,9}$`),
+}
+
+// timingSettings returns load.Config.Broker: each key of timingForms as the user has declared it or as all brokers report it,
+// and otherwise "". It returns a usage error if the plan has a delay level that the table lacks.
+func (r *run) timingSettings() (map[string]string, error) {
+	all, brokers := map[string]string{}, brokerSettings(r.result.Nodes)
+	for key := range timingForms {
+		differs := func(b map[string]string) bool { return b[key] != brokers[0][key] }
+		if all[key] = r.overrides.declared[key]; len(brokers) > 0 && !slices.ContainsFunc(brokers, differs) {
+			all[key] = brokers[0][key]
+		}
+	}
+	if all[delayTable] == "" {
+		if r.protocol() == profiles.Remoting {
+			return all, nil
+		}
+		delete(all, delayTable) // the driver turns levels into times, by the default table
+	}
+	levels := len(payload.DelayLevels(all[delayTable])) - 1
+	for _, p := range r.Plan.Producers {
+		if p.Delay.Level > levels {
+			return nil, usagef("producer group %s uses delay level %d, and messageDelayLevel has only %d levels", p.Name, p.Delay.Level, levels)
+		}
+	}
+	return all, nil
 }
 
 // locationSettings are the settings that say where a node is, not how it behaves.
@@ -252,13 +300,14 @@ func foldCommonSettings(all map[string]string, brokers []string) map[string]stri
 type overrides struct {
 	workload []string          // path=value of the workload
 	broker   map[string]string // settings of the brokers that are started
+	declared map[string]string // see timingForms; loadProfile moves these here from broker
 	target   map[string]string // keys of the profile, see profiles.Profile.Set
 	unused   map[string]string // the workload's broker settings, if the target is a peer
 }
 
 // parseOverrides splits path=value entries. external says whether the keys of external targets apply.
 func parseOverrides(all []string, external bool) (overrides, error) {
-	out := overrides{broker: map[string]string{}, target: map[string]string{}}
+	out := overrides{broker: map[string]string{}, declared: map[string]string{}, target: map[string]string{}}
 	for _, s := range all {
 		path, value, found := strings.Cut(s, "=")
 		key, ofBroker := strings.CutPrefix(path, "broker.")
@@ -299,9 +348,16 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 	if err != nil {
 		return nil, err
 	}
-	for key := range s.broker {
+	for key, value := range s.broker {
 		if err := p.CheckOverride(key); err != nil {
 			return nil, i18n.Errorf("%s: %w", i18n.Sprintf("--set %s", "broker."+key), err)
+		}
+		if form := timingForms[key]; form != nil && p.Kind == profiles.External && !p.IsPeer() {
+			if !form.MatchString(value) {
+				return nil, i18n.Errorf("--set broker.%s: %q is not valid; copy the value from the brokers' configuration", key, value)
+			}
+			s.declared[key] = value
+			delete(s.broker, key)
 		}
 	}
 	if user, set := s.target["accessKey"]; set && p.Access.AccessKey != "" && user != p.Access.AccessKey {

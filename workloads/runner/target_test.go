@@ -146,7 +146,7 @@ func TestDescribeNodes(t *testing.T) {
 	if got := a.recordedSettings(cluster.Settings(), nodes)["flushDiskType"]; got != "SYNC_FLUSH" {
 		t.Errorf("the brokers' common setting is %q", got)
 	}
-	if got := firstBrokerSettings(nodes)["messageDelayLevel"]; got != "1s 2s 3s" {
+	if got := brokerSettings(nodes)[0]["messageDelayLevel"]; got != "1s 2s 3s" {
 		t.Errorf("the load is told of the delays %q", got)
 	}
 	all := mergeNodeSettings([]results.Node{{Name: "broker-a", CPUSeconds: 3}}, nodes)

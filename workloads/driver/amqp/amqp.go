@@ -29,7 +29,7 @@ var Spec = driver.Spec{Name: Name, Systems: []string{"activemq", "artemis"}, Des
 
 // Describe returns what the driver can do with a system. It has no client options.
 func Describe(o driver.Options) (driver.Capabilities, error) {
-	c := driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), Unsupported: unsupported}
+	c := driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), Unsupported: unsupported, SingleQueue: true}
 	if len(o.Client) > 0 {
 		return c, i18n.Errorf("client: the driver %s has no options; leave it out", Name)
 	}
@@ -60,13 +60,7 @@ func unsupported(f workloads.Feature) i18n.Message {
 // checkClassicLimits refuses a group that would have to share a durable subscription.
 func checkClassicLimits(plan *workloads.Plan) error {
 	for _, c := range plan.Consumers {
-		members := c.Members
-		for _, phase := range plan.Phases {
-			for _, event := range phase.Events {
-				members = max(members, event.Members[c.Name])
-			}
-		}
-		if members > 1 && !c.Broadcast && selector(c.Tags, c.SQL) != "" {
+		if members := plan.MaxMembers(&c); members > 1 && !c.Broadcast && selector(c.Tags, c.SQL) != "" {
 			return i18n.Errorf("consumer group `%s` has a filter and %d members, but ActiveMQ Classic has no shared "+
 				"subscriptions: give it one member with more threads", c.Name, members)
 		}

@@ -54,9 +54,9 @@ func (r *receiver) close(unsubscribe bool) (err error) {
 // NewConsumer connects, and attaches a link to the group's queue. The member is then ready.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := &consumer{d: d, cfg: cfg, source: sourceOf(&d.options, &cfg)}
-	c.source.options.Credit = int32(max(pushCredit, cfg.Threads))
+	c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, max(pushCredit, cfg.Threads)))
 	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop { // Pop is for priorities, which cannot overtake what is prefetched
-		c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, defaultBatch))
+		c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, max(defaultBatch, cfg.Threads)))
 	}
 	link := &peer.Link[*receiver]{
 		Addresses: d.options.Addresses, Serve: c.serve, Report: func(err error) { d.Report(driver.OpConnect, err) },

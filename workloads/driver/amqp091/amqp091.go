@@ -72,7 +72,7 @@ func Describe(o driver.Options) (driver.Capabilities, error) {
 		InClient: func(f workloads.Feature) bool {
 			return f == workloads.SQLFilters || c.usesStreams() && (f == workloads.TagFilters || f == workloads.Redelivery)
 		},
-		CheckLimits: c.checkLimits,
+		CheckLimits: c.checkLimits, SingleQueue: true,
 	}, err
 }
 

@@ -35,7 +35,7 @@ type member struct {
 
 // NewConsumer implements driver.Driver. A member is ready at once, because the server assigns no queues.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ driver.Consumer, err error) {
-	m := &member{d: d, cfg: cfg, tags: workloads.SelectedTags(cfg.Tags), prefetch: max(defaultPrefetch, cfg.Threads)}
+	m := &member{d: d, cfg: cfg, tags: workloads.SelectedTags(cfg.Tags), prefetch: cmp.Or(cfg.PullBatch, max(defaultPrefetch, cfg.Threads))}
 	if cfg.SQL != "" {
 		if m.selector, err = d.CompileSQL(cfg.SQL); err != nil {
 			return nil, err
@@ -43,7 +43,7 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 	}
 	// RabbitMQ advises against polling with basic.get. Pop is the mode for priorities, which cannot overtake what is prefetched.
 	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop {
-		m.prefetch = cmp.Or(cfg.PullBatch, defaultPullBatch)
+		m.prefetch = cmp.Or(cfg.PullBatch, max(defaultPullBatch, cfg.Threads))
 	}
 	subscribe, serve := m.subscribeToQueue, m.consumeQueue
 	if d.usesStreams() {

@@ -63,10 +63,9 @@ func checkSupported(cfg *driver.ConsumerConfig) error {
 	case cfg.Mode == driver.Pop:
 		return noPop.Err()
 	case cfg.Mode == driver.Pull && cfg.SQL != "":
-		return i18n.Errorf("client-go's pull consumer sends an SQL expression as a tag and gets nothing; use push, or the driver wire")
+		return errPullSQL
 	case cfg.Mode == driver.Orderly && cfg.Broadcast:
-		return i18n.Errorf("client-go's orderly consumers lock their queues even when broadcasting, " +
-			"so that only one member gets any; use push, or the driver wire")
+		return errOrderlyBroadcast
 	}
 	return nil
 }

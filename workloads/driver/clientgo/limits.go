@@ -18,7 +18,13 @@ const (
 	maxRoutes = 100_000
 )
 
-// checkLimits returns an error if a plan has more topics or queues than the client can handle.
+var (
+	errPullSQL          = i18n.Errorf("client-go's pull consumer sends an SQL expression as a tag and gets nothing; use push, or the driver wire")
+	errOrderlyBroadcast = i18n.Errorf("client-go's orderly consumers lock their queues even when broadcasting, " +
+		"so that only one member gets any; use push, or the driver wire")
+)
+
+// checkLimits returns an error if a plan has more topics or queues than the client can handle, or features that it cannot combine.
 func checkLimits(plan *workloads.Plan) error {
 	queues, routes := 0, 0
 	for i := range plan.Producers {
@@ -31,6 +37,10 @@ func checkLimits(plan *workloads.Plan) error {
 		routes += c.Members * t.Count
 		var why i18n.Message
 		switch {
+		case c.Mode == workloads.Pull && c.SQL != "":
+			return errPullSQL
+		case c.Mode == workloads.Orderly && c.Broadcast:
+			return errOrderlyBroadcast
 		case t.Count > 1 && c.Mode == workloads.Pull:
 			why = i18n.Sprintf("its pull consumer reads a single topic")
 		case t.Count > maxReassignedTopics && (c.Broadcast || changesMembers(plan, c)):

@@ -109,13 +109,14 @@ type task struct {
 func (c *consumer) poll(ctx context.Context) {
 	defer close(c.stopped)
 	var pending sync.WaitGroup
-	handlers := peer.StartHandlers(context.Background(), &c.cfg, maxPollRecords, func(t *task) {
+	batch := cmp.Or(c.cfg.PullBatch, max(maxPollRecords, c.cfg.Threads))
+	handlers := peer.StartHandlers(context.Background(), &c.cfg, batch, func(t *task) {
 		defer pending.Done()
 		t.done = peer.HandleInPlace(ctx, &c.cfg, &t.received)
 	})
 	defer handlers.Stop()
-	for tasks := make([]task, 0, maxPollRecords); ctx.Err() == nil; tasks = tasks[:0] {
-		fetches := c.client.PollRecords(ctx, maxPollRecords)
+	for tasks := make([]task, 0, batch); ctx.Err() == nil; tasks = tasks[:0] {
+		fetches := c.client.PollRecords(ctx, batch)
 		fetches.EachError(func(_ string, _ int32, err error) { c.report(driver.OpPull, err) })
 		for r := range fetches.RecordsAll() {
 			tasks = append(tasks, task{record: r, received: receive(r)})

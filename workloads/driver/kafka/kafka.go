@@ -40,7 +40,17 @@ const backoff = 100 * time.Millisecond
 // Describe returns what the driver supports, or an error about a client option.
 func Describe(o driver.Options) (driver.Capabilities, error) {
 	_, err := newConfig(o)
-	return driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), Unsupported: unsupported, InClient: inClient}, err
+	return driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), Unsupported: unsupported, InClient: inClient,
+		CheckLimits: checkLimits}, err
+}
+
+func checkLimits(plan *workloads.Plan) error {
+	for _, p := range plan.Producers {
+		if p.Timeout < 3*minTimeout { // see producerOptions
+			return i18n.Errorf("producer group %s: the driver %s needs a `timeout` of at least %s", p.Name, Name, 3*minTimeout)
+		}
+	}
+	return nil
 }
 
 func unsupported(f workloads.Feature) i18n.Message {

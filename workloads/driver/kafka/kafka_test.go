@@ -64,7 +64,7 @@ func TestOutcomeOfFailedSend(t *testing.T) {
 func TestRefusalWithRequestsInFlight(t *testing.T) {
 	var got driver.Outcome
 	p := &producer{topics: []roundRobin{{pipelines: make([]pipeline, 1)}},
-		cfg: driver.ProducerConfig{Timeout: time.Hour, Done: func(_ *driver.Message, r driver.Result) { got = r.Outcome }}}
+		cfg: driver.ProducerConfig{Timeout: 10 * time.Minute, Done: func(_ *driver.Message, r driver.Result) { got = r.Outcome }}}
 	c := must(newConfig(driver.Options{Addresses: []string{"127.0.0.1:1"}}))(t)
 	p.client = must(c.newClient(c.producerOptions(&p.cfg)...))(t)
 	defer p.client.Close()

@@ -1,0 +1,100 @@
+package runner
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads"
+)
+
+func brokersWith(key string, values ...string) (nodes []results.Node) {
+	for _, v := range values {
+		nodes = append(nodes, results.Node{Role: profiles.RoleBroker, Settings: map[string]string{key: v}})
+	}
+	return nodes
+}
+
+// prepareOn makes the checks before the load, against nodes that report these settings.
+func prepareOn(nodes []results.Node, workload, profile, driver string, set ...string) (*run, error) {
+	plan, planErr := workloads.Parse("x.yaml", []byte(workload+"\nphases: {a: {duration: 5s, arrivals: max}}"), nil)
+	sets, setErr := parseOverrides(set, true)
+	p, err := sets.loadProfile(profile)
+	r := (&Job{Plan: plan, Profile: p, Options: Options{Driver: driver}, overrides: sets}).newRun(nil, nil)
+	r.result = &results.Run{Nodes: nodes}
+	if err = cmp.Or(planErr, setErr, err); err != nil {
+		return r, err
+	}
+	r.Warnings, err = checkCompatible(plan, p, driver)
+	return r, cmp.Or(err, r.verifySettings(nil, nodes))
+}
+
+func TestNoSettingIsIgnoredSilently(t *testing.T) {
+	t.Parallel()
+	const fine, local, cloud = "<nil> []", "go-single wire", "external grpc endpoint=127.0.0.1:8081"
+	for _, tt := range []struct{ workload, on, want string }{
+		{"producers: {p: {size: 40B, content: json}}", local, "take up to 151 bytes"},
+		{"producers: {p: {size: {values: [1KiB, 90B]}, content: json}}", local, "bodies of 90"},
+		{"producers: {p: {size: {median: 1KiB, min: 64B}, content: json}}", local, "bodies of 64"},
+		{"producers: {p: {size: {median: 1KiB}, content: json}}", local, fine},
+		{"producers: {p: {size: 100B, content: {kind: compressible, ratio: 10%}}}", local, "no body compresses"},
+		{"producers: {p: {size: 2KiB, compression: zstd}}", local, "at least 4096 bytes"},
+		{"producers: {p: {size: 2KiB, compression: zstd}}", "kafka-single kafka", fine},
+		{"producers: {p: {timeout: 50ms}}", "kafka-single kafka", "at least 300ms"},
+		{"intensity: 0.1", local, "no phase has one"},
+		{"topics: {t: {queues: 8}}", "artemis-single amqp", "has one queue"},
+		{"topics: {t: {queues: 8}}", cloud, "the queues that exist"},
+		{"consumers: {c: {slow: {factor: 5}}}", local, "the group has none"},
+		{"consumers: {c: {processing: 1ms, slow: {members: 2}}}", local, "at most 1"},
+		{"consumers: {c: {churn: {every: 5s, for: 1s}}}", local, "may never happen"},
+		{"consumers: {c: {pullBatch: 32}}", local, fine},
+		{"consumers: {c: {pullBatch: 33}}", local, "maxTransferCountOnMessageInMemory"},
+		{"consumers: {c: {pullBatch: 33}}", cloud, "at most 32"},
+		{"consumers: {c: {pullBatch: 8}}", "go-proxy client-grpc", "the proxy sets"},
+		{"consumers: {c: {maxReconsume: 3}}", cloud, "its own limit"},
+		{"consumers: {c: {mode: orderly, broadcast: true}}", "go-single client-go", "lock their queues"},
+		{"producers: {p: {priority: 1}}\nconsumers: {c: {invisible: 5s}}", "artemis-single amqp", "no invisible time"},
+	} {
+		on := strings.Fields(tt.on)
+		r, err := prepareOn(brokersWith("maxTransferCountOnMessageInMemory", "32"), tt.workload, on[0], on[1], on[2:]...)
+		if got := fmt.Sprint(err, r.Warnings); !strings.Contains(got, tt.want) {
+			t.Errorf("%s on %s: %s, want %q", tt.workload, tt.on, got, tt.want)
+		}
+	}
+}
+
+func TestDelayTableIsNotAssumed(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("1s ", 21) + "6s"
+	for _, tt := range []struct {
+		reported       []string
+		declared, want string
+	}{
+		{nil, "", `"" <nil>`}, {nil, long, `6s" <nil>`}, {nil, "1 2", "is not valid"}, {nil, "1s", "only 1 levels"},
+		{[]string{long, long}, "", `6s" <nil>`}, {[]string{long, "1s"}, "", `"" <nil>`}, {[]string{"1s"}, long, "not in force"},
+	} {
+		set := []string{"namesrv=127.0.0.1:1"}
+		if tt.declared != "" {
+			set = append(set, "broker.messageDelayLevel="+tt.declared)
+		}
+		var timing map[string]string
+		r, err := prepareOn(brokersWith(delayTable, tt.reported...), "producers: {p: {delay: {level: 22}}}", "external", "wire", set...)
+		if err == nil {
+			timing, err = r.timingSettings()
+		}
+		if got := fmt.Sprintf("%q %v", timing[delayTable], err); !strings.Contains(got, tt.want) {
+			t.Errorf("%+v: %s", tt, got)
+		}
+	}
+}
+
+func TestDurabilityIsThatOfTheWeakestMaster(t *testing.T) {
+	t.Parallel()
+	r, err := prepareOn(brokersWith("flushDiskType", "SYNC_FLUSH", "ASYNC_FLUSH", "SYNC_FLUSH"), "", "external", "wire")
+	if err = cmp.Or(err, r.recordDurability()); err != nil || r.result.Profile.Durability.Level != "memory" {
+		t.Errorf("%+v, %v", r.result.Profile.Durability, err)
+	}
+}
