@@ -114,8 +114,9 @@ func deliverySection(g runReport) *doc.Section {
 		l.Sprintf("Lateness is the time from when a message was due until the consumer received it. Early messages are counted separately and excluded from the percentiles.")}}
 	t := doc.Table{Caption: l.Sprintf("Delayed messages"), TextColumns: 2, Head: l.Headings("Phase", "Group", "Delivered", "Early")}
 	late := latencyTable(l, g.Record, l.Sprintf("How late messages were delivered"), t.Head[1])
+	known := !run.CannotTellEarly()
 	add := func(p results.Phase, group string, o *results.Operation) {
-		t.AddIf(countEarly(o) > 0, phaseName(l, p), group, doc.Count(o.Count), doc.Count(countEarly(o)))
+		t.AddIf(known && countEarly(o) > 0, phaseName(l, p), group, doc.Count(o.Count), doc.Count(countEarly(o)).If(known))
 		addLatency(l, g.Record, &late, o.Latency, phaseName(l, p), group)
 	}
 	var early int64
@@ -132,7 +133,7 @@ func deliverySection(g runReport) *doc.Section {
 			add(p, locale.Clean(all[i].Group), &all[i])
 		}
 	}
-	if early = max(early, run.Ledger.Early); early > 0 {
+	if early = max(early, run.Ledger.Early); known && early > 0 {
 		s.Caveats = append(s.Caveats, l.Sprintf("%s arrived too early.", l.Plural(early, "message")))
 		if by := results.LatencyOf(g.Histogram(results.LogEarly, nil)); by.Count > 0 {
 			s.Caveats = append(s.Caveats, l.Sprintf("They were early by %s at most, p50 %s, p99 %s.",

@@ -358,7 +358,7 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	case "outOfOrder":
 		applied = slices.ContainsFunc(groups, func(g GroupLedger) bool { return !g.Unordered && g.Received > 0 })
 	case "early":
-		applied = r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > 0 })
+		applied = r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > 0 }) && !r.CannotTellEarly()
 	case "visible":
 		applied = l.RolledBack > 0
 	}
@@ -366,6 +366,12 @@ func (r *Run) Coverage(group, metric string) Coverage {
 		return NotChecked
 	}
 	return Checked
+}
+
+// CannotTellEarly reports whether delayed messages may have come early, and the run does not know when they were due.
+func (r *Run) CannotTellEarly() bool {
+	return r.Profile.Unknown.DelayLevels ||
+		r.Profile.Unknown.Clock && r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > o.Latency.Count })
 }
 
 // NeedsAdmin reports whether a count of the ledger was not measured because the run was client-only.

@@ -98,6 +98,13 @@ func (w *Workload) identity() BaselineWorkload {
 	return BaselineWorkload{Name: w.Name, SHA256: w.SHA256, FilesSHA256: w.FilesSHA256, Seed: w.Seed, LeftOut: w.LeftOut}
 }
 
+// UnknownTiming lists why a run cannot tell when messages are due.
+type UnknownTiming struct {
+	DelayLevels      bool `json:"delayLevels,omitempty"`      // delayed messages have no lateness, and are never early or lost
+	TransactionCheck bool `json:"transactionCheck,omitempty"` // a half message that needs a check is never lost
+	Clock            bool `json:"clock,omitempty"`            // lateness includes the offset of the brokers' clocks, and no message is early
+}
+
 // Profile identifies the target of a run and its effective settings.
 type Profile struct {
 	Name     string            `json:"name"`
@@ -109,6 +116,8 @@ type Profile struct {
 	Durability *Durability `json:"durability,omitempty"`
 	// ClientOnly means that the run used existing topics and groups, and sent no admin request; see Run.NeedsAdmin.
 	ClientOnly bool `json:"clientOnly,omitempty"`
+	// Unknown says which of the target's timers the workload depends on, and the run could not read.
+	Unknown UnknownTiming `json:"unknown,omitzero"`
 	// Endpoints are the addresses of the proxies through which the load went; none if it went to the brokers.
 	Endpoints []string `json:"endpoints,omitempty"`
 	// Ignored lists the settings that a node did not take. A run that finds one ends before its load

@@ -247,6 +247,9 @@ func CheckMetric(name string, metrics []results.Metric) error {
 	if slices.ContainsFunc(metrics, func(m results.Metric) bool { return m.Name == name }) {
 		return nil
 	}
+	if results.LookupMetric(name).Scope == results.OfLedger {
+		return i18n.Errorf("%w: %s was not checked in these runs; add a threshold on it to the workload", ErrNoMetric, name)
+	}
 	distance := func(m results.Metric) int { return levenshtein.ComputeDistance(name, m.Name) }
 	all := slices.Clone(metrics)
 	slices.SortStableFunc(all, func(a, b results.Metric) int { return distance(a) - distance(b) })

@@ -197,7 +197,9 @@ func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) result
 	l := &c.Run.Ledger
 	known, measured := l.Value(t.Group, t.Metric)
 	switch {
-	case c.Run.NeedsAdmin(t.Metric), c.assumesDelayLevels(t):
+	case c.needsDelayTable(t):
+		return Unproven(t.Text, i18n.Coded("actual.noDelayTable", "not checked: the delay table is unknown"))
+	case c.Run.NeedsAdmin(t.Metric):
 		return Unproven(t.Text, i18n.Coded("actual.needsAdmin", "not measured (needs admin rights)"))
 	case t.Def().Scope != results.OfLedger || measured && !out.Passed:
 		return out
@@ -229,10 +231,9 @@ func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) result
 	return out
 }
 
-// assumesDelayLevels reports whether a default check would rest on delay levels that the run could not read.
-func (c *Case) assumesDelayLevels(t workloads.Threshold) bool {
-	return t.Default && t.Metric == results.KindEarly && c.Run.Profile.ClientOnly &&
-		slices.ContainsFunc(c.Plan.Producers, func(p workloads.Producer) bool { return p.Delay.Level > 0 })
+// needsDelayTable reports whether t is about the time at which messages were due, by delay levels that the run could not read.
+func (c *Case) needsDelayTable(t workloads.Threshold) bool {
+	return c.Run.Profile.Unknown.DelayLevels && (t.Metric == results.KindEarly || t.Op == results.OpDelivery && t.Def().IsLatency())
 }
 
 // uncheckedGroups returns the consumer groups that t covers, and for which its count could not be checked.

@@ -23,7 +23,7 @@ func (r *review) notes(rejected bool) (out []i18n.Message) {
 		}
 	}
 	for _, t := range r.Plan.Thresholds {
-		if t.Op == "" {
+		if t.Op == "" || r.needsDelayTable(t) {
 			continue
 		}
 		if reason := fewSamplesNote(t.Text, t.Metric, r.Sum(t).Samples()); !reason.IsZero() {
@@ -47,6 +47,24 @@ func (r *review) notes(rejected bool) (out []i18n.Message) {
 		if !slices.ContainsFunc(r.Plan.Phases, func(ph workloads.Phase) bool { return arrival.InPhase(r.Plan, g, &ph) != nil }) {
 			out = append(out, idleProducerNote(p.Name))
 		}
+	}
+	return out
+}
+
+// timingNotes says what was not checked because the run could not read the target's timers.
+func (r *review) timingNotes() (out []i18n.Message) {
+	unknown := r.Run.Profile.Unknown
+	if unknown.DelayLevels {
+		out = append(out, i18n.Coded("unknown.delayLevels", "delays were not checked: the delay table is unknown, or differs between brokers; "+
+			"give it with --set 'broker.messageDelayLevel=1s 5s …'"))
+	}
+	if unknown.TransactionCheck && r.Run.Ledger.Left > 0 {
+		out = append(out, i18n.Coded("unknown.transactionCheck", "missing messages may still wait for a transaction check; "+
+			"give its times with --set broker.transactionTimeOut=MS --set broker.transactionCheckInterval=MS"))
+	}
+	if unknown.Clock {
+		out = append(out, i18n.Coded("unknown.clock", "the brokers' clocks could not be read, so the lateness of delayed messages "+
+			"includes their offset, and no message counts as early"))
 	}
 	return out
 }

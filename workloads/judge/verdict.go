@@ -70,7 +70,8 @@ func (j *Judge) Conclude(c *Case, e *Evidence) {
 	}
 	disturbances, remarks := r.judgeMachines()
 	add(results.Invalid, slices.Concat(r.imbalances(), j.judgeLateness(r), r.invalidatingReasons(), disturbances)...)
-	add(results.Valid, slices.Concat(e.Findings, r.backlogNotes(), remarks, failures, e.Limitations, r.notes(!rejected.IsZero()))...)
+	add(results.Valid, slices.Concat(e.Findings, r.backlogNotes(), remarks, failures, e.Limitations,
+		r.timingNotes(), r.notes(!rejected.IsZero()))...)
 	c.Run.Verdict = v
 }
 
@@ -81,7 +82,7 @@ func (j *Judge) thresholds(r *review) []results.Threshold {
 		switch {
 		case t.Default && t.Metric == "errorRate":
 			out = append(out, j.sends.result(t))
-		case t.Op != "" && t.Window > 0 && !failsOnMissing(r.Case, t) && r.HasBroker(t):
+		case t.Op != "" && t.Window > 0 && !failsOnMissing(r.Case, t) && r.HasBroker(t) && !r.needsDelayTable(t):
 			out = append(out, j.windows[i].result())
 		default:
 			out = append(out, r.Threshold(t))

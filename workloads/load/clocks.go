@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/clock"
 )
@@ -61,6 +62,7 @@ func (f fleet) describeClocks(c *clock.Run, shares []results.GeneratorShare) {
 
 // targetClock describes how the target's clocks differ from this machine's.
 type targetClock struct {
+	known bool          // the clocks of all masters were read
 	ahead time.Duration // of the first master
 	// skew is added to the delivery time of timer messages. A message that arrives up to tolerance early counts
 	// as on time.
@@ -79,10 +81,22 @@ func (co *coordinator) compareClocks(ctx context.Context) (c targetClock) {
 		co.log.Info("cannot read the target's clock", "error", err)
 	}
 	if len(clocks) > 0 {
-		c.ahead = clocks[0].Ahead
+		c.ahead, c.known = clocks[0].Ahead, err == nil
 		c.skew, c.tolerance = timerSkew(clocks)
 	}
 	return c
+}
+
+// unknownTiming returns what the plan depends on, and the run could not read.
+func (co *coordinator) unknownTiming() results.UnknownTiming {
+	levels := co.plan.Uses(workloads.DelayLevels)
+	_, hasLevels := co.cfg.Broker["messageDelayLevel"]
+	sendsTimes := co.plan.Uses(workloads.Timers) || levels && (co.layout.AlwaysPops || !hasLevels)
+	return results.UnknownTiming{
+		DelayLevels:      levels && co.layout.IsUnknown("messageDelayLevel"),
+		TransactionCheck: co.plan.Uses(workloads.Transactions) && co.layout.IsUnknown("transactionTimeOut", "transactionCheckInterval"),
+		Clock:            sendsTimes && co.cfg.External && !co.targetClock.known,
+	}
 }
 
 // timerSkew computes targetClock.skew and tolerance. Any master may deliver any message, so if the masters'

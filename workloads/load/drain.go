@@ -22,6 +22,8 @@ const (
 	commitTimeout      = 2 * time.Second // clients send their last commits one-way
 	commitPollInterval = 50 * time.Millisecond
 	delayTolerance     = 5 * time.Second // how late a delayed message may come without counting as lost
+	// unknownDelay stands for a delay that the run could not read. It is longer than any run.
+	unknownDelay = 365 * 24 * time.Hour
 	// maxDrainStep caps the time counted between two checks, so that a stall of the machine does not use up the drain.
 	maxDrainStep = 10 * shortRound
 )
@@ -101,8 +103,12 @@ func (co *coordinator) maxHiddenTime(c *workloads.Consumer) (d time.Duration) {
 		if p.Topic != c.Topic {
 			continue
 		}
+		checked := p.Transaction.Unknown > 0 || p.Transaction.Enabled() && co.mayHaveLostCommits()
+		if unknown := co.unknownTiming(); checked && unknown.TransactionCheck || p.Delay.Level > 0 && unknown.DelayLevels {
+			return unknownDelay
+		}
 		d = max(d, co.maxDelay(p))
-		if p.Transaction.Unknown > 0 || p.Transaction.Enabled() && co.mayHaveLostCommits() {
+		if checked {
 			d = max(d, co.layout.TransactionCheckDelay(2))
 		}
 	}
@@ -139,6 +145,8 @@ func (co *coordinator) totalRetryDelay(c *workloads.Consumer) (d time.Duration) 
 	levels, n := co.layout.DelayLevels, c.MaxReconsume
 	if co.layout.Pops(c) {
 		levels = payload.DelayLevels("") // POP clients use the default levels
+	} else if co.layout.IsUnknown("messageDelayLevel") {
+		return unknownDelay
 	}
 	if c.Fail.Attempts >= 0 {
 		n = min(n, c.Fail.Attempts)

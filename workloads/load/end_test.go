@@ -106,6 +106,8 @@ func TestNotYetDueIsNotLost(t *testing.T) {
 		"delayed by 0.1 s on average":      {delay: workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistExponential, A: 1e5, Max: 3 * 86400e6}}, lost: 1},
 		"half":                             {transaction: unknown},
 		"half, asked at once":              {transaction: unknown, broker: map[string]string{"transactionTimeOut": "500", "transactionCheckInterval": "500"}, lost: 1},
+		"level 1":                          {delay: workloads.Delay{Share: 1, Level: 1}, lost: 1},
+		"level 1 of an unknown table":      {delay: workloads.Delay{Share: 1, Level: 1}, broker: map[string]string{"messageDelayLevel": ""}},
 		"committed":                        {transaction: commit, lost: 1},
 		"committed to Java's proxy":        {transaction: commit, discarded: true},
 		"committed to a broker that fails": {transaction: commit, rejected: true},

@@ -68,8 +68,10 @@ type Config struct {
 	// AbortAfter stops the run when most sends have failed for this long outside planned faults. 0 never does.
 	AbortAfter time.Duration
 
-	// Broker has the effective broker settings, by Java's names. Missing ones have their default.
+	// Broker has the effective broker settings, by Java's names. Missing ones have their default, and empty ones are unknown.
 	Broker map[string]string
+	// External says that the target may have another clock than this machine.
+	External bool
 
 	// Generators, if there are any, make the load, and Run coordinates them. Driver then starts no clients.
 	Generators []Generator

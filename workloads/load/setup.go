@@ -149,9 +149,12 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 	}
 	cfg := accounting.Config{
 		Layout: co.layout, Timeline: co.clock.Timeline, Protocol: co.protocol, Errors: &co.collector.errors,
-		ClockUncertainty: co.generators.clockUncertainty(),
+		ClockUncertainty: co.generators.clockUncertainty(), Unknown: co.unknownTiming(),
 	}
 	cfg.EarlyTolerance = co.targetClock.tolerance + cfg.ClockUncertainty
+	if cfg.Unknown.DelayLevels || cfg.Unknown.Clock {
+		cfg.EarlyTolerance = unknownDelay
+	}
 	for _, g := range co.cfg.Generators {
 		cfg.Hosts = append(cfg.Hosts, g.Host)
 	}

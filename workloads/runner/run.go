@@ -331,7 +331,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		showErrors = r.observer.Note
 	}
 	measured, err := r.generate(ctx, cluster, load.Config{
-		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: timing,
+		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: timing, External: r.Profile.Kind == profiles.External,
 		RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
 		Proxied: r.Profile.UsesProxy(), DiscardsCommits: r.discardsCommits,
 		Namespace: r.Profile.Namespace, ClientOnly: r.Profile.ClientOnly(), Preflight: preflight,
@@ -399,6 +399,7 @@ func (r *run) targetRunID() string {
 // adoptMeasured makes the engine's record the result, and fills in what the engine does not know.
 func (r *run) adoptMeasured(measured *results.Run) {
 	known := r.result
+	known.Profile.Unknown = measured.Profile.Unknown
 	measured.Schema, measured.ID, measured.Tool, measured.Workload = known.Schema, known.ID, known.Tool, known.Workload
 	measured.Profile, measured.Driver, measured.Environment, measured.Calibration = known.Profile, known.Driver,
 		known.Environment, known.Calibration

@@ -74,6 +74,7 @@ func TestParseOverrides(t *testing.T) {
 	want := overrides{
 		workload: []string{"phases.rush.duration=1s", "seed", "cluster=c"}, // the workload parser reports the second
 		broker:   map[string]string{"flushDiskType": "SYNC_FLUSH"},
+		declared: map[string]string{},
 		target:   map[string]string{"namesrv": "h:1", "java.heap": "1g", "maxProcs": "2"},
 	}
 	if diff := cmp.Diff(want, got, cmp.AllowUnexported(overrides{})); diff != "" {

@@ -36,6 +36,7 @@ type Config struct {
 	Hosts []string
 	// EarlyTolerance and ClockUncertainty are those of ledger.Config.
 	EarlyTolerance, ClockUncertainty time.Duration
+	Unknown                          results.UnknownTiming
 }
 
 // Aggregator adds up the reports of a run. Times count from the start of the load. Its methods must not be called
@@ -158,7 +159,7 @@ func (a *Aggregator) Abandon(generator int) {
 func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 	g, at := &a.groups[d.Group], time.Duration(d.At-a.start.UnixNano())
 	phase, lane := min(d.Phase, len(a.timeline.Phases)-1), a.uncollected.Lane(d.Producer, len(a.plan.Producers)+d.Group)
-	lane.ByPriority = g.byPriority
+	lane.ByPriority, lane.DueUnknown = g.byPriority, a.cfg.Unknown.DelayLevels
 	lane.RecordDelivery(phase, a.timeline.CompletionPhase(phase, at), d)
 	a.backlogs.recordDelivery(at)
 }

@@ -21,8 +21,9 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 		Started: a.start.UTC().Round(0), Finished: a.start.Add(a.interval.from).UTC().Round(0), Phases: []results.Phase{},
 		Rejections: recorder.ListRejections(a.cfg.Errors.Totals(), a.cfg.Protocol, a.start), Ledger: a.Ledger.Finish(consumedAll),
 	}
-	a.uncollected.Collect(a.addTally)                // the ledger may have held something back until now
-	run.Profile.ClientOnly = a.cfg.Layout.ClientOnly // thresholds depend on it
+	a.uncollected.Collect(a.addTally) // the ledger may have held something back until now
+	// Thresholds depend on these.
+	run.Profile.ClientOnly, run.Profile.Unknown = a.cfg.Layout.ClientOnly, a.cfg.Unknown
 	evidence := &judge.Evidence{ConsumedAll: consumedAll, ClientErrors: ClientErrors(a.cfg.Errors, a.cfg.Protocol)}
 	all := new(recorder.Tally)
 	for i := range a.timeline.Phases {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,11 +37,15 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 		pool: &messagePool{uncreated: max(1, p.MaxInFlight)}, lane: s.observer.recorder.Lane(number, s.group),
 		nextTopic: n * s.topics.Count / (max(1, p.Count) * s.shard.of), // together, the instances cover the topics evenly
 	}
+	levels := slices.Clone(s.layout.DelayLevels) // drivers turn them into times, which have to be in the target's clock
+	for k := range levels {
+		levels[k] += i.timerSkew
+	}
 	i.producer, err = d.NewProducer(ctx, driver.ProducerConfig{
 		Group: s.layout.ProducerGroup(p), Instance: i.name, Topic: s.topics.Name, TopicCount: s.topics.Count,
 		MaxInFlight: max(1, p.MaxInFlight) + maxUsers(s.layout.Plan, p.Name),
 		Timeout:     p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, Done: i.handleResult,
-		Stagger: random.Stagger(number), DelayLevels: s.layout.DelayLevels, Resend: i.handleResend,
+		Stagger: random.Stagger(number), DelayLevels: levels, Resend: i.handleResend,
 		MaxSend: p.LargestSend(), Compression: p.Compression,
 	})
 	if err != nil {

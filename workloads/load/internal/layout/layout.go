@@ -42,6 +42,12 @@ func New(cfg Config) *Layout {
 	return l
 }
 
+// IsUnknown reports whether one of these broker settings could not be read. The layout then has its default, on which no
+// finding may rest.
+func (l *Layout) IsUnknown(keys ...string) bool {
+	return slices.ContainsFunc(keys, func(key string) bool { value, listed := l.Broker[key]; return listed && value == "" })
+}
+
 // TotalQueues returns how many queues the topics of the plan have on each broker.
 func (l *Layout) TotalQueues() (n int) {
 	for _, t := range l.Plan.Topics {

@@ -113,6 +113,8 @@ type Lane struct {
 	stream int
 	// ByPriority makes RecordDelivery record each latency under its priority as well.
 	ByPriority bool
+	// DueUnknown makes RecordDelivery count delayed messages without their lateness.
+	DueUnknown bool
 }
 
 // Lane returns the lane for the n-th client of a stream.
@@ -183,7 +185,9 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 	m, d := ReceiveLatency, r.Latency
 	if r.Delayed {
-		m = DeliveryError
+		if m = DeliveryError; l.DueUnknown {
+			d = -1 // counted, but in no histogram
+		}
 	}
 	l.stripe.mu.Lock()
 	broker, bytes := l.stripe.indexOf(r.Broker), int64(r.Bytes)
@@ -196,7 +200,7 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 		t.Record(PriorityLatency+Measure(min(r.Priority, workloads.MaxPriority)), d, 1)
 	}
 	if m == DeliveryError {
-		if c.Delayed++; d < 0 {
+		if c.Delayed++; d < 0 && !l.DueUnknown {
 			t.Record(deliveryEarly, -d, 1)
 		}
 	}
