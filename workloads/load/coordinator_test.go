@@ -28,6 +28,7 @@ type testFleet struct {
 	adjust func(index int, cfg *Config)         // may be nil
 	wrap   func(index int, c net.Conn) net.Conn // a generator's end; may be nil
 	conns  []*rpc.Conn                          // the generators' ends
+	stops  []func()                             // the results of Serve
 }
 
 // serve starts the generators, and returns the coordinator's configuration.
@@ -47,6 +48,7 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 		if err != nil {
 			t.Fatal(err)
 		}
+		f.stops = append(f.stops, stop)
 		context.AfterFunc(far.Context(), stop)
 		t.Cleanup(func() { near.Close(); stop() })
 		f.conns, cfg.Generators = append(f.conns, far), append(cfg.Generators, Generator{near, fmt.Sprint("pod-", i)})
@@ -199,6 +201,19 @@ func TestOneLateGenerator(t *testing.T) {
 	}
 	if late := []int64{r.Generators[0].Usage.Lateness.Max, r.Generators[1].Usage.Lateness.Max}; late[0] != 0 || late[1] < 5000 {
 		t.Errorf("lateness by generator: %d", late)
+	}
+}
+
+// A pod that is evicted closes its clients before its connection.
+func TestGeneratorIsShutDown(t *testing.T) {
+	t.Parallel()
+	f := &testFleet{size: 2}
+	r := f.run(t, configOf(newTarget(), simplePlan(100, 5*time.Second)), func() {
+		time.Sleep(2 * time.Second)
+		f.stops[1]()
+	})
+	if r.Verdict.Cause().Code != "generator.died" || r.Phases[0].Length() > 2*time.Second {
+		t.Errorf("after %s: %+v", r.Phases[0].Length(), r.Verdict)
 	}
 }
 

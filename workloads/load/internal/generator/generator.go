@@ -17,11 +17,13 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/load/internal/layout"
 	"rmqbench/workloads/load/internal/observation"
@@ -71,6 +73,7 @@ type Generator struct {
 	commands sync.WaitGroup // in progress
 	sending  sync.WaitGroup // pacers
 	closed   chan struct{}  // after all clients
+	shutDown atomic.Bool    // see Close
 }
 
 // New returns an idle generator, and tunes the Go runtime for it until Close.
@@ -90,8 +93,10 @@ func New(cfg Config) *Generator {
 	return g
 }
 
-// Close stops the generator if necessary, and restores the settings of the Go runtime.
+// Close stops the generator if necessary, and restores the settings of the Go runtime. Report fails from then
+// on, so that a coordinator does not take a generator that was shut down for one that has finished.
 func (g *Generator) Close() {
+	g.shutDown.Store(true)
 	g.stop(AbortGrace)
 	g.untune()
 }
@@ -193,7 +198,11 @@ func (g *Generator) Start(ctx context.Context, at time.Time) error {
 
 // Report implements Control.
 func (g *Generator) Report(_ context.Context, request observation.Request) (*observation.Report, error) {
-	return g.reporter.report(request, clock.IsClosed(g.closed)), nil
+	closed := clock.IsClosed(g.closed)
+	if g.shutDown.Load() {
+		return nil, rpc.ErrClosed
+	}
+	return g.reporter.report(request, closed), nil
 }
 
 // Sample implements Control.
