@@ -38,6 +38,7 @@ type Config struct {
 	OmitLogs bool
 	// EarlyTolerance and ClockUncertainty are those of ledger.Config.
 	EarlyTolerance, ClockUncertainty time.Duration
+	Unknown                          results.UnknownTiming
 }
 
 // Aggregator adds up the reports of a run. Times count from the start of the load. Its methods must not be called
@@ -170,7 +171,7 @@ func (a *Aggregator) Abandon(generator int) {
 func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 	g, at := &a.groups[d.Group], time.Duration(d.At-a.start.UnixNano())
 	phase, lane := min(d.Phase, len(a.timeline.Phases)-1), a.uncollected.Lane(d.Producer, len(a.plan.Producers)+d.Group)
-	lane.ByPriority, lane.Steady = g.byPriority, g.steady
+	lane.ByPriority, lane.Steady, lane.DueUnknown = g.byPriority, g.steady, a.cfg.Unknown.DelayLevels
 	lane.RecordDelivery(phase, a.timeline.CompletionPhase(phase, at), d)
 	a.backlogs.recordDelivery(at)
 }

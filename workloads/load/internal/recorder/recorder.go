@@ -118,6 +118,8 @@ type Lane struct {
 	ByPriority bool
 	// Steady makes RecordDelivery count for the detection of outages.
 	Steady bool
+	// DueUnknown makes RecordDelivery count delayed messages without their lateness.
+	DueUnknown bool
 }
 
 // Lane returns the lane for the n-th client of a stream.
@@ -190,7 +192,9 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 	m, d := ReceiveLatency, r.Latency
 	if r.Delayed {
-		m = DeliveryError
+		if m = DeliveryError; l.DueUnknown {
+			d = -1 // counted, but in no histogram
+		}
 	}
 	l.stripe.mu.Lock()
 	broker, bytes := l.stripe.indexOf(r.Broker), int64(r.Bytes)
@@ -207,7 +211,7 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 		t.Record(PriorityLatency+Measure(min(r.Priority, workloads.MaxPriority)), d, 1)
 	}
 	if m == DeliveryError {
-		if c.Delayed++; d < 0 {
+		if c.Delayed++; d < 0 && !l.DueUnknown {
 			t.Record(deliveryEarly, -d, 1)
 		}
 	}
