@@ -248,14 +248,14 @@ func (co *coordinator) fetchFinalLag() (consumedAll []bool) {
 
 // awaitCommits polls the lag of a group whose members have left, until it is zero or the deadline passes.
 func (co *coordinator) awaitCommits(c *workloads.Consumer, until time.Time) (lag int64, err error) {
-	if co.admin.lag == nil {
+	if co.admin.lag == nil || c.Broadcast {
 		return unknownLag, nil
 	}
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), co.layout.ScaleTimeout(lagTimeout))
 		lag, err = co.admin.lag.Lag(ctx, co.layout.Name(c.Name), co.layout.Topics[c.Topic].Names...)
 		cancel()
-		if err != nil || lag <= 0 || c.Broadcast || co.end.isAborted() || co.clock.Now().After(until) {
+		if err != nil || lag <= 0 || co.end.isAborted() || co.clock.Now().After(until) {
 			return lag, err
 		}
 		time.Sleep(commitPollInterval)
