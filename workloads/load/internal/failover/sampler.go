@@ -39,10 +39,14 @@ func (s *Sampler) RecordResult(m *driver.Message, r *driver.Result, now time.Tim
 		s.acks.add(m, r)
 	}
 	key := stream{Queue: driver.Queue{Broker: r.Broker, ID: r.Queue}, Group: -1, Outcome: r.Outcome}
-	if readers := s.readers[m.Topic]; len(readers) > 0 {
+	topic := m.Topic
+	if r.Outcome == driver.Acked && (m.RollsBack() || m.IsDelayed()) { // no consumer waits for it now
+		topic = ""
+	}
+	if readers := s.readers[topic]; len(readers) > 0 {
 		key.Group = readers[0]
 	}
-	s.add(key, m.Topic, sample{At: now.UnixNano(), Intended: m.Intended.UnixNano(), Called: m.Called.UnixNano(), Offset: r.Offset})
+	s.add(key, topic, sample{At: now.UnixNano(), Intended: m.Intended.UnixNano(), Called: m.Called.UnixNano(), Offset: r.Offset})
 }
 
 // RecordDelivery records a delivery; intended is in Unix nanoseconds.
