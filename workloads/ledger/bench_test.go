@@ -85,7 +85,7 @@ func (s *streams) one() {
 	s.result = driver.Result{Broker: "broker-a", Queue: int32(s.next % s.queues), Offset: s.offset(s.next / s.queues)}
 	if !s.idle {
 		s.l.Journal.RecordSend(&s.m)
-		s.l.Journal.RecordResult(&s.m, &s.result)
+		s.l.Journal.RecordResult(&s.m, &s.result, 0)
 	}
 	if s.next++; s.next%2000 == 0 { // a round at 100,000 messages a second
 		s.l.sync(nil)

@@ -82,7 +82,7 @@ func (d *direct) RecordSend(m *driver.Message) {
 
 func (d *direct) RecordResult(m *driver.Message, r *driver.Result) int {
 	defer d.sync(nil)
-	return d.Journal.RecordResult(m, r)
+	return d.Journal.RecordResult(m, r, 0)
 }
 
 func (d *direct) RecordHandlerFailure(sub int, id payload.Identity) {

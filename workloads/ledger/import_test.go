@@ -540,8 +540,9 @@ func TestSkippedMessagesAreNotOutstanding(t *testing.T) {
 	s := newFixture(t, Group{})
 	check := func(want int64) {
 		t.Helper()
-		if _, pending := s.l.Progress(); pending.Deliveries != want || s.l.Outstanding(0) != want {
-			t.Errorf("%d pending and %d outstanding, want %d", pending.Deliveries, s.l.Outstanding(0), want)
+		due, _ := s.l.Backlog(0, time.Now())
+		if _, pending := s.l.Progress(); pending.Deliveries != want || due != want {
+			t.Errorf("%d pending and %d outstanding, want %d", pending.Deliveries, due, want)
 		}
 	}
 	s.send(0, 5)

@@ -43,7 +43,7 @@ func TestLedgerMemory(t *testing.T) {
 	for seq := range int64(n) {
 		m.Sequence = seq
 		l.Journal.RecordSend(m)
-		l.Journal.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
+		l.Journal.RecordResult(m, &driver.Result{Broker: "b", Offset: seq}, 0)
 		if late = append(late, seq); len(late) == window {
 			rnd.Shuffle(window, func(i, j int) { late[i], late[j] = late[j], late[i] })
 			for _, s := range late {

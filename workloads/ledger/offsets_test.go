@@ -289,7 +289,7 @@ func TestOffsetChecksDoNotAllocate(t *testing.T) {
 			if m.Sequence%100 == 50 {
 				l.sync(nil)
 			}
-			l.Journal.RecordResult(&m, &result)
+			l.Journal.RecordResult(&m, &result, 0)
 			m.Sequence++
 		}
 		l.sync(nil)

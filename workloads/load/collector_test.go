@@ -68,7 +68,7 @@ func TestFailedSends(t *testing.T) {
 		l, j := ledger.New(c), ledger.NewJournal(c)
 		if m := (driver.Message{}); o != driver.Dropped { // never sent
 			j.RecordSend(&m)
-			j.RecordResult(&m, &driver.Result{Outcome: o})
+			j.RecordResult(&m, &driver.Result{Outcome: o}, 0)
 		}
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
 		if want := l.Finish(nil); failed != want.Failed || unknown != want.Unknown {

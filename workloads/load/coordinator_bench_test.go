@@ -135,7 +135,7 @@ func (s *simulation) fillJournals() {
 			m.Producer, m.Sequence, m.Intended = i, s.sequence, received.Add(-around(3*time.Millisecond))
 			payload.StampMessage(&m, s.layout.Run, nil)
 			sender.journal.RecordSend(&m)
-			sender.journal.RecordResult(&m, &at)
+			sender.journal.RecordResult(&m, &at, 0)
 			r := driver.Received{Topic: m.Topic, Broker: at.Broker, Queue: at.Queue, Offset: at.Offset, Body: m.Body}
 			s.prepared[q].journal.RecordDelivery(0, &r, received.UnixNano())
 		}

@@ -88,7 +88,7 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 			m := &driver.Message{Sequence: seq, Body: make([]byte, payload.IdentitySize)}
 			payload.Stamp(m.Body, payload.Identity{Run: 1, Sequence: seq})
 			j.RecordSend(m)
-			j.RecordResult(m, &driver.Result{Broker: "b", Offset: seq})
+			j.RecordResult(m, &driver.Result{Broker: "b", Offset: seq}, 0)
 			j.RecordDelivery(0, &driver.Received{Broker: "b", Offset: seq, Body: m.Body}, 1)
 		}
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
