@@ -84,6 +84,8 @@ var defects = []defect{
 		"j.now < t.DelayAbortEval", "§ && !ACTIVE"},
 	{"late-but-valid", "a late generator leaves the run valid", inJudge + "verdict.go",
 		"if len(late) > 0", "§ && !ACTIVE"},
+	{"levels-assumed", "delay levels that cannot be read are taken to be the default", inLoad + "internal/layout/layout.go",
+		"listed && value == \"\"", "§ && !ACTIVE"},
 	{"outage-needs-fault", "outages are reported only in runs with an injected fault", inAccounting + "outages.go",
 		"return all, totals", "if ACTIVE && len(a.plan.Faults()) == 0 { all = nil }; §"},
 	{"outage-from-timeout", "an outage begins when its first send ends", inLoad + "internal/outage/silence.go",

@@ -90,7 +90,8 @@ func (r *reference) checkQueueGaps(n node, watched span) {
 	for _, q := range n.list("queues") {
 		q = n.element("queues", q.text("group"), q.text("queue"))
 		gap, waits := span{at + gapOf(q).from + us, at + gapOf(q).to - us}, byQueue[[2]string{q.text("group"), q.text("queue")}]
-		q.require("fromMicros", r.died != never || !some(waits, func(w wait) bool { return w.served && gap.has(w.to) }), "a time without service")
+		isExact := r.died == never && gap.to-gap.from > tick // generators report only samples of a burst
+		q.require("fromMicros", !isExact || !some(waits, func(w wait) bool { return w.served && gap.has(w.to) }), "a time without service")
 		q.require("toMicros", gap.to <= r.returned, "a time in the run")
 		q.require("fromMicros", r.died != never || gap.to-gap.from < shortestGap || r.wasWanted(q, gap), "a time in which a client waited")
 		q.require("open", r.died != never || q.flag("open") || some(waits, func(w wait) bool { return w.served && (w.to-gap.to).Abs() <= 2*us }), true)
@@ -109,7 +110,7 @@ func (r *reference) wasWanted(q node, gap span) bool {
 		if m.intended > gap.from || m.broker != "" && !strings.HasPrefix(q.text("queue"), m.broker) {
 			return false
 		}
-		return m.done > gap.from || some(r.consumers, func(c *consumerGroup) bool {
+		return m.done > gap.from || m.triedQueue >= misplacement || some(r.consumers, func(c *consumerGroup) bool {
 			all := r.byClaim[claim{c.subscribers()[0], m}]
 			return c.name == q.text("group") && c.selects(m) && m.due < gap.to &&
 				(all == nil && r.isAcked(m) || all != nil && (c.broadcast || all[len(all)-1].at > gap.from))

@@ -40,7 +40,7 @@ func (r *reference) checkLedger() {
 	}))
 	n.equal("corrupt", count(r.receipts, func(d receipt) bool { return d.corrupt }))
 	n.equal("foreign", count(r.receipts, func(d receipt) bool { return d.message == nil }))
-	n.equal("early", count(r.receipts, func(d receipt) bool { return r.isFirst(d) && d.at < d.due }))
+	n.equal("early", count(r.receipts, func(d receipt) bool { return r.isFirst(d) && d.at < d.due && r.knowsDueTimes() }))
 	for _, c := range r.consumers {
 		g, own := n.element("groups", c.name), where(r.receipts, func(d receipt) bool { return d.consumers == c })
 		r.checkLosses(g, c, where(own, r.isFirst))
@@ -83,7 +83,7 @@ func (r *reference) isMeasured(n node, name string) bool {
 		return n.count("left")+n.count("unchecked") == 0 && n.count("received") > 0 && !r.hasOpaqueGroup(n) &&
 			some(append(n.list("groups"), n), func(g node) bool { return g.count("expected") > 0 })
 	case name == "early":
-		return some(r.receipts, func(d receipt) bool { return d.message != nil && d.due > 0 })
+		return r.knowsDueTimes() && some(r.receipts, func(d receipt) bool { return d.message != nil && d.due > 0 })
 	case name == "visible":
 		return n.count("rolledBack") > 0 && len(r.consumers) > 0
 	}
@@ -115,6 +115,9 @@ func (r *reference) hiddenUntil(c *consumerGroup) time.Duration {
 		held += invisibleTime + time.Duration(oneIf(c.fails || r.wasDisturbed(c, never)))*time.Minute
 	} else if c.fails {
 		held += 2 * levelDelay
+	}
+	if held > 0 && r.target.hidesLevels {
+		return never
 	}
 	last := r.load().to
 	for _, d := range where(r.receipts, func(d receipt) bool { return d.consumers == c && (d.failed || c.mode == "pop") }) {

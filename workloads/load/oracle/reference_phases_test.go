@@ -87,7 +87,7 @@ func (r *reference) collectSamples() {
 	add := func(s sample, op string, special bool, second string) {
 		s.phase, s.op, s.isTimed = r.phaseOf(s.message), op, !special
 		if r.samples = append(r.samples, new(s)); special {
-			s.op, s.isTimed = second, s.end >= s.due // an early message has no latency
+			s.op, s.isTimed = second, op == "send" || !s.isOK() || s.end >= s.due && r.knowsDueTimes() // an early message has no latency
 			r.samples = append(r.samples, new(s))
 		}
 	}

@@ -48,6 +48,8 @@ func (r *reference) checkThresholds() {
 		}
 		switch {
 		case n.flag("aborted"):
+		case t.op == "delivery" && t.unit == "us" && !r.knowsDueTimes():
+			n.expectResult(t, math.NaN(), true)
 		case t.per > 0:
 			worst, unproven := r.worstWindow(t, never)
 			if math.IsInf(r.overall(t, never), 1) && !t.isOfSends() { // messages that never came are in no window
@@ -211,10 +213,6 @@ func (r *reference) checkLedgerThreshold(n node, t threshold) {
 	switch t.metric {
 	case "failed", "unknown", "offsetConflicts": // producers see these
 		doubt = 0
-	case "early":
-		if r.target.admin == "none" && some(r.producers, func(p *producerGroup) bool { return p.kind == "level" }) { // the levels cannot be read
-			v, measured = 0, false
-		}
 	case "skippedOffsets", "backwardSteps":
 		measured = measured && !some(counts.list("groups"), func(g node) bool { return g.values[t.metric] == nil })
 	case "lost":

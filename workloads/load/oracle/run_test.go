@@ -65,6 +65,9 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 	for _, c := range m.consumers {
 		cfg.SharedGroups = append(cfg.SharedGroups, c.name)
 	}
+	if m.target.hidesLevels {
+		cfg.Broker["messageDelayLevel"] = ""
+	}
 	var victim net.Conn
 	for i, ahead := range m.fleet.clocks {
 		a, b := net.Pipe()

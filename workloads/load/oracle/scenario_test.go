@@ -94,6 +94,7 @@ type behaviour struct {
 	reportsFetches   bool
 	buffers          bool // its producers are driver.BufferedProducers
 	hasSlaves        bool
+	hidesLevels      bool          // its table of delay levels cannot be read
 	routeDelay       time.Duration // until a killed broker has left the route, and producers avoid it
 }
 
@@ -331,6 +332,11 @@ func (s *scenario) drawEvent(d dice, p *phase) {
 	}
 }
 
+// knowsDueTimes reports whether a run can tell when its delayed messages are due.
+func (s *scenario) knowsDueTimes() bool {
+	return !s.target.hidesLevels || !some(s.producers, func(p *producerGroup) bool { return p.kind == "level" })
+}
+
 func (s *scenario) hasEvent(kinds ...string) bool {
 	return some(s.phases, func(p *phase) bool {
 		return some(p.events, func(e event) bool { return slices.Contains(kinds, e.what) })
@@ -345,6 +351,7 @@ func (s *scenario) drawBehaviour(d dice, length time.Duration) {
 		b.spacing = d.time(5*ms, 40*ms)
 	}
 	b.routeDelay = pick(d, 30*ms, 400*ms, never)
+	b.hidesLevels = b.admin == "none" && s.seed%2 == 0
 	b.shares = map[string]float64{}
 	density := pick(d, 0, 0.1, 0.1, 0.3)
 	for _, name := range anomalies {
