@@ -25,10 +25,10 @@ nodes:
 `
 
 func TestSoakOutages(t *testing.T) {
-	for _, kind := range []string{"go", "java"} {
+	for kind, more := range map[string]string{"go": "", "java": "java: {version: 5.3.3, heap: 512m}"} {
 		t.Run(kind, func(t *testing.T) {
 			profile := filepath.Join(t.TempDir(), "two-brokers.yaml")
-			harness.Must(t, os.WriteFile(profile, []byte("kind: "+kind+twoBrokers), 0o600))
+			harness.Must(t, os.WriteFile(profile, []byte("kind: "+kind+twoBrokers+more), 0o600))
 			cluster := startReplicated(t, profile)
 			p := startProbe(t, cluster)
 			t.Run("faults", func(t *testing.T) {

@@ -87,7 +87,10 @@ func (p *probe) awaitService(t *testing.T, broker string) {
 // startDrill starts a drill that knows nothing of the cluster but its name server.
 func startDrill(t *testing.T, cluster profiles.Cluster, args ...string) *command {
 	t.Helper()
-	c := rmqbench(t, append([]string{"run", "drill.yaml", "--namesrv", cluster.NameServers()[0], "--driver", "wire", "--out", "one",
+	if !slices.Contains(args, "--driver") {
+		args = append(args, "--driver", "wire")
+	}
+	c := rmqbench(t, append([]string{"run", "drill.yaml", "--namesrv", cluster.NameServers()[0], "--out", "one",
 		"--set", "limits.lateness=1m"}, args...)...)
 	c.start(t)
 	c.awaitLoad(t)

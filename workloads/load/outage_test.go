@@ -1,0 +1,84 @@
+package load
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+// movingMaster is a broker whose master is gone from 3 s to 6 s, and whose next master lacks three messages.
+type movingMaster struct {
+	*deletedPod
+	began time.Time
+}
+
+func (m movingMaster) Masters(context.Context, string) (map[string]string, error) {
+	switch at := time.Since(m.began); {
+	case at < 3*time.Second:
+		return map[string]string{"broker-a": "old:1"}, nil
+	case at < 6*time.Second:
+		return nil, nil
+	}
+	return map[string]string{"broker-a": "new:1"}, nil
+}
+
+func (m movingMaster) plant(msg *driver.Message) anomaly {
+	switch at := time.Since(m.began); {
+	case at >= 3*time.Second && at < 6*time.Second:
+		clear(m.stored[len(m.stored)-3:])
+		return reject
+	case len(m.stored) == 350:
+		m.deletedPod.plant(msg)
+		return duplicate
+	}
+	return m.deletedPod.plant(msg)
+}
+
+func TestDrill(t *testing.T) {
+	t.Parallel()
+	const text = `
+drill: true
+consumers: {c: }
+phases: {load: {duration: 1h, arrivals: 100/s}, later: {duration: 1h, arrivals: max}}
+thresholds: [outage.max <= 2s, outage.consumers.count == 1]
+`
+	for _, generators := range []int{0, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			tg := newTarget()
+			cfg, broker := configOf(tg, parsePlan(t, text)), movingMaster{&deletedPod{fakeAdmin: fakeAdmin{t: tg}}, time.Now()}
+			ended, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			tg.plant, cfg.Admin, cfg.EndLoad = broker.plant, broker, ended
+			r, err := Run(t.Context(), (&testFleet{size: generators}).serve(t, cfg))
+			if err != nil || len(r.Outages) != 2 {
+				t.Fatalf("%v, %+v", err, r)
+			}
+			got := []string{fmt.Sprint(r.Verdict.Status, " ", r.Finished.Sub(r.Started).Round(5*time.Second)),
+				fmt.Sprint("missing ", r.CountMissing(), ", redelivered ", r.Ledger.Redelivered, ", duplicated ", r.Ledger.Duplicated)}
+			for _, o := range r.Outages {
+				got = append(got, fmt.Sprint(o.Clients, " ", o.Broker, " ", o.Millis))
+			}
+			for _, e := range r.Events {
+				got = append(got, e.What+": "+e.Result)
+			}
+			for _, missed := range r.MissedThresholds() {
+				got = append(got, missed.Expression)
+			}
+			want := []string{
+				string(results.Valid) + " 10s", "missing 3, redelivered 1, duplicated 0", "producers broker-a 3000", "consumers broker-a 3000",
+				"route: broker-a has no writable master in the route", "master: new:1 is the new master of broker-a",
+				"outage.max <= 2s", "disappeared == 0",
+			}
+			if diff := cmp.Diff(want, got); diff != "" {
+				t.Errorf("%d generators (-want +got):\n%s%q", generators, diff, r.Verdict.Reasons)
+			}
+		})
+	}
+}
