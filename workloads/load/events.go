@@ -49,7 +49,9 @@ func (co *coordinator) runSequence(ctx context.Context, ofFaults bool, lead time
 			if at > co.clock.To(i) { // the phase has ended by its count
 				break
 			}
-			co.applyEvent(ctx, at, ev)
+			if co.clock.WaitUntil(at - lead) { // the end of a phase is announced ahead of time
+				co.applyEvent(ctx, at, ev)
+			}
 		}
 	}
 }
