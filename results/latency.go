@@ -111,10 +111,13 @@ func bucketsOf(h *hdrhistogram.Histogram) (all []Bucket) {
 func LatencyOfBuckets(all []Bucket, failed int64, others ...string) Latency {
 	l := Latency{Failed: failed}
 	for _, b := range all {
-		l.Count, l.Mean = l.Count+b.Count, l.Mean+float64(b.Count)*float64(b.lowest()+b.width()/2)
+		l.Count += b.Count
+	}
+	for _, b := range all { // with the library's rounding, which stored runs have
+		l.Mean += float64(b.Count) * float64(b.lowest()+b.width()/2) / float64(l.Count)
 	}
 	if len(all) > 0 {
-		l.Min, l.Mean, l.Max = all[0].lowest(), l.Mean/float64(l.Count), all[len(all)-1].highest()
+		l.Min, l.Max = all[0].lowest(), all[len(all)-1].highest()
 	}
 	for _, name := range append(sortedKeys(l.fields()), others...) {
 		l.compute(name, all)

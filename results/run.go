@@ -267,7 +267,7 @@ const (
 type Operation struct {
 	Name         string           `json:"name"`
 	Group        string           `json:"group"`           // producer or consumer group; empty: all together
-	Planned      int64            `json:"planned"`         // arrivals of the schedule; for receive: acknowledged messages expected
+	Planned      int64            `json:"planned"`         // arrivals of the schedule; for receive: messages that were acknowledged or received
 	Count        int64            `json:"count"`           // of Planned, those that succeeded, however late
 	Errors       map[string]int64 `json:"errors"`          // outcome → count, "FLUSH_DISK_TIMEOUT", "timeout", …
 	Rate         float64          `json:"rate"`            // throughput: Completed per second of the phase
