@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 )
 
 const defaultSeeds = 200
@@ -80,8 +82,8 @@ func TestSeedsReplay(t *testing.T) {
 		return slices.Sorted(slices.Values(lines))
 	}
 	for seed := range *seedCount / 20 {
-		if first, second := trace(seed), trace(seed); !slices.Equal(first, second) {
-			t.Errorf("two runs of seed %d have different logs", seed)
+		if diff := cmp.Diff(trace(seed), trace(seed)); diff != "" {
+			t.Errorf("two runs of seed %d have different logs:\n%.1000s", seed, diff)
 		}
 	}
 }
