@@ -20,6 +20,7 @@ type subscriber struct {
 	pending, active []*transfer
 	fetched         map[*queue]int // the next offset
 	retries         int            // the next offset of its retry queues
+	dispatched      int
 	deadLetters     []*entry
 }
 
@@ -125,7 +126,10 @@ func (s *subscriber) dispatch() {
 		s.pending, s.active = slices.Delete(s.pending, i, i+1), append(s.active, t)
 		i--
 		m.busy++
-		m.running.Go(func() { m.deliver(t) })
+		s.dispatched++
+		// The handlers of a paused group return at the same time, so their commits must differ in length.
+		handOver, commit := s.reserve(s.vary(100*us, s.name, t.id)), 50*us+time.Duration(s.dispatched%500*101)
+		m.running.Go(func() { m.deliver(t, handOver, commit) })
 	}
 }
 
@@ -140,8 +144,8 @@ func (e *entry) received() *driver.Received {
 	return r
 }
 
-func (m *member) deliver(t *transfer) {
-	time.Sleep(m.vary(100*us, m.name, t.id))
+func (m *member) deliver(t *transfer, handOver, commit time.Duration) {
+	time.Sleep(handOver)
 	unlock := m.lock()
 	r := t.received()
 	if r.Attempt = t.attempt; t.attempt > 0 && m.group.mode != "orderly" { // an orderly consumer retries in place
@@ -164,7 +168,10 @@ func (m *member) deliver(t *transfer) {
 	unlock()
 	d.failed = m.cfg.Handle(r) != nil
 	d.returned = now()
-	time.Sleep(m.vary(100*us, "commit", t.id))
+	unlock = m.lock()
+	commit = m.reserve(commit)
+	unlock()
+	time.Sleep(commit)
 	defer m.lock()()
 	m.settle(t, d)
 	m.busy--

@@ -22,6 +22,7 @@ type model struct {
 	subscribers []*subscriber
 	failures    []failure
 	busyUntil   map[string]time.Duration // by broker
+	reserved    map[time.Duration]bool
 	onFirstUse  func()
 }
 
@@ -51,7 +52,7 @@ type content struct {
 func now() time.Duration { return time.Since(epoch) }
 
 func newModel(s *scenario) *model {
-	m := &model{scenario: s, queues: map[string][]*queue{}, busyUntil: map[string]time.Duration{}}
+	m := &model{scenario: s, queues: map[string][]*queue{}, busyUntil: map[string]time.Duration{}, reserved: map[time.Duration]bool{}}
 	m.log = history{
 		fates: map[claim]string{}, skips: map[claim][]span{}, passedOver: map[string]map[place]bool{}, finalLag: map[string]int{},
 		lengths: map[place]int{}, stopped: never, interrupted: never, died: never,
@@ -104,6 +105,15 @@ func (m *model) after(d time.Duration, step func()) *time.Timer {
 			step()
 		}
 	})
+}
+
+// reserve lengthens a delay until no other message has a step at the same nanosecond.
+func (m *model) reserve(d time.Duration) time.Duration {
+	for m.reserved[now()+d] {
+		d += 2
+	}
+	m.reserved[now()+d] = true
+	return d
 }
 
 // remaining returns how much longer a broker has a failure of one of the kinds.
@@ -250,8 +260,8 @@ func (p *producer) Send(m *driver.Message) {
 	p.inFlight = append(p.inFlight, s)
 	p.running.Add(1)
 	silence := map[bool]driver.Outcome{false: driver.Timeout, true: driver.NoReply}[m.Request]
-	s.timeout = p.after(p.cfg.Timeout+p.vary(100*us, "timeout", s.id), func() { p.finish(s, s.result(silence, 0)) })
-	p.after(p.vary(p.target.latency/2, "request", s.id), func() { p.arrive(s) })
+	s.timeout = p.after(p.reserve(p.cfg.Timeout+p.vary(100*us, "timeout", s.id)), func() { p.finish(s, s.result(silence, 0)) })
+	p.after(p.reserve(p.vary(p.target.latency/2, "request", s.id)), func() { p.arrive(s) })
 }
 
 func property(all []driver.Property, name string) string {
@@ -271,7 +281,7 @@ func (s *send) result(o driver.Outcome, code int32) driver.Result {
 func (p *producer) arrive(s *send) {
 	broker := s.queue.broker
 	if d := p.remaining(broker, "freeze"); d > 0 {
-		p.after(d+p.vary(ms, "thaw", s.id), func() { p.arrive(s) })
+		p.after(p.reserve(d+p.vary(ms, "thaw", s.id)), func() { p.arrive(s) })
 	} else if p.target.spacing > 0 {
 		p.busyUntil[broker] = max(p.busyUntil[broker], now()) + p.target.spacing
 		p.after(p.busyUntil[broker]-now(), func() { p.serve(s) })
@@ -286,7 +296,7 @@ func (p *producer) serve(s *send) {
 		if p.has("slow", s.id) {
 			d += 400 * ms
 		}
-		p.after(p.vary(d, "response", s.id), func() { p.finish(s, r) })
+		p.after(p.reserve(p.vary(d, "response", s.id)), func() { p.finish(s, r) })
 	}
 	switch {
 	case p.remaining(s.queue.broker, "kill") > 0:
@@ -334,9 +344,9 @@ func (p *producer) accept(s *send) driver.Result {
 	switch {
 	case first.rollsBack && !p.has("visible", s.id):
 	case first.undecided:
-		p.after(p.vary(checkDelay, "check", s.id), store)
+		p.after(p.reserve(p.vary(checkDelay, "check", s.id)), store)
 	case first.due > 0 && !p.has("early", s.id):
-		p.after(max(0, first.due-now())+p.vary(20*ms, "timer", s.id), store)
+		p.after(p.reserve(max(0, first.due-now())+p.vary(20*ms, "timer", s.id)), store)
 	case first.due > 0 || p.group.kind == "transaction":
 		store()
 	default:
