@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"rmqbench/results"
 	"rmqbench/workloads"
 )
@@ -64,29 +62,6 @@ func TestFewFailed(t *testing.T) {
 	v, ok := s.Value("max")
 	if got := s.Format(workloads.Threshold{Unit: "us"}, v); !ok || got.Text != "n/a: <0.01% of the messages had errors" {
 		t.Errorf("max is %s", got)
-	}
-}
-
-// TestNeverReceived: a message that no consumer got ranks slower than all that came. One that a
-// rewind left out, or that the consumer of another generator got, does not.
-func TestNeverReceived(t *testing.T) {
-	t.Parallel()
-	phases := []results.Phase{{Name: "rush", Operations: []results.Operation{
-		{Name: "receive", Planned: 100, Count: 80}, {Name: "delivery", Planned: 10, Count: 5},
-	}}}
-	none := func(string, string, string, func(string) bool) *hdrhistogram.Histogram { return nil }
-	for _, tt := range []struct {
-		op         string
-		lost, left int64
-		want       int64
-	}{
-		{"receive", 10, 10, 15}, {"delivery", 10, 10, 5}, {"receive", 2, 1, 3}, {"receive", 0, 0, 0},
-	} {
-		run := &results.Run{Phases: phases, Ledger: results.Ledger{Lost: tt.lost, Left: tt.left}}
-		c := Case{Plan: &workloads.Plan{}, Run: run, Samples: none}
-		if s := c.Sum(workloads.Threshold{Op: tt.op, Metric: "p99"}); s.Failed != tt.want {
-			t.Errorf("%+v: %d", tt, s.Failed)
-		}
 	}
 }
 

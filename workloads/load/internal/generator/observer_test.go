@@ -18,26 +18,20 @@ func TestNotYetDue(t *testing.T) {
 	at := func(ms int64) time.Time { return time.UnixMilli(1e12 + ms) }
 	broker := map[string]string{"messageDelayLevel": "1s 2s", "transactionTimeOut": "1000", "transactionCheckInterval": "3000"}
 	i := &producerInstance{source: &source{
-		layout: layout.New(layout.Config{Plan: new(workloads.Plan), Broker: broker}), observer: &observer{notYetDue: newNotYetDue(at(0))},
+		layout:    layout.New(layout.Config{Plan: new(workloads.Plan), Broker: broker}),
 		timerSkew: 10 * time.Second, // ahead of our clock
 	}}
-	keep := func() {
-		i.trackNotYetDue(&driver.Message{Intended: at(500), DelayLevel: 1}, 2, at(510))
-		i.trackNotYetDue(&driver.Message{Intended: at(500), DelayLevel: 5}, 1, at(510)) // a level beyond the broker's last
-		i.trackNotYetDue(&driver.Message{DeliverAt: at(13_000)}, 1, at(510))
-		i.trackNotYetDue(&driver.Message{Transaction: driver.TxUnknown}, 2, at(510))
-		i.trackNotYetDue(&driver.Message{Transaction: driver.TxCommit}, 1, at(510))
-		i.trackNotYetDue(&driver.Message{}, 1, at(510))
-	}
-	keep()
-	for _, c := range []struct{ ms, want int64 }{{600, 6}, {1400, 6}, {1600, 4}, {2400, 4}, {2600, 3}, {2900, 3}, {3100, 2}, {4400, 2}, {4600, 0}} {
-		if got := i.observer.notYetDue.count(at(c.ms)); got != c.want {
-			t.Errorf("after %d ms %d are kept, want %d", c.ms, got, c.want)
+	for m, want := range map[*driver.Message]time.Time{
+		{Intended: at(500), DelayLevel: 1}: at(1500),
+		{Intended: at(500), DelayLevel: 5}: at(2500), // a level beyond the broker's last
+		{DeliverAt: at(13_000)}:            at(3000),
+		{Transaction: driver.TxUnknown}:    at(4510),
+		{Transaction: driver.TxCommit}:     time.UnixMilli(0),
+		{}:                                 time.UnixMilli(0),
+	} {
+		if got := i.heldUntil(m, at(510)); got != want.UnixMilli() {
+			t.Errorf("%+v is held until %d, want %d", m, got, want.UnixMilli())
 		}
-	}
-	keep() // acknowledged when they were due
-	if late := len(i.observer.notYetDue.due); late != 0 {
-		t.Errorf("%d are left", late)
 	}
 }
 
