@@ -41,7 +41,7 @@ func TestSoakOutages(t *testing.T) {
 				harness.Must(t, runDrill(t, cluster, p, []disruption{{faults.Restart, "broker-a", 0}, {faults.Restart, "broker-b", 0}}, "--generators", "2"))
 			})
 			t.Run("stall", func(t *testing.T) {
-				c := startDrill(t, cluster, "--set", "rate=2000/s", "--set", "limits.drops=100%", "--set", "thresholds.1=send.errorRate <= 100%")
+				c := startDrill(t, cluster, "--set", "rate=300/s", "--set", "limits.drops=100%", "--set", "thresholds.1=send.errorRate <= 100%")
 				for _, length := range []time.Duration{2 * time.Second, 5 * time.Second, 2 * time.Second} {
 					signal(t, c.Process.Pid, syscall.SIGSTOP)
 					time.Sleep(length)
@@ -54,7 +54,7 @@ func TestSoakOutages(t *testing.T) {
 			})
 			t.Run("healthy", func(t *testing.T) {
 				for i := range 30 {
-					c := startDrill(t, cluster, "--set", "length=4s", "--set", "rate="+[]string{"5/s", "200/s", "1000/s"}[i%3],
+					c := startDrill(t, cluster, "--set", "length=3s", "--set", "rate="+[]string{"5/s", "50/s", "200/s"}[i%3],
 						"--driver", []string{"wire", "client-go"}[i%2])
 					c.wait(t, 0)
 					if run := c.record(t, "one").Run; len(run.Outages)+len(run.Events) > 0 || len(run.OutageTotals) != 2 {

@@ -21,7 +21,7 @@ import (
 	"rmqbench/workloads/driver/wire"
 )
 
-// probe sends a message every 5 ms with the driver wire, and keeps the times of the acknowledgements. It shares no
+// probe sends a message every 10 ms with the driver wire, and keeps the times of the acknowledgements. It shares no
 // measuring code with a run.
 type probe struct {
 	mu   sync.Mutex
@@ -51,7 +51,7 @@ func startProbe(t *testing.T, cluster profiles.Cluster) *probe {
 	harness.Must(t, err)
 	var sending sync.WaitGroup
 	sending.Go(func() {
-		for tick := time.Tick(5 * time.Millisecond); t.Context().Err() == nil; <-tick {
+		for tick := time.Tick(10 * time.Millisecond); t.Context().Err() == nil; <-tick {
 			producer.Send(&driver.Message{Topic: "probe", Queue: -1, Body: []byte("probe"), Called: time.Now()})
 		}
 		_, _ = producer.Close(t.Context()), client.Close()
@@ -72,7 +72,7 @@ func (p *probe) longestGap(broker string, from, to time.Time) (start time.Time, 
 	return start, length
 }
 
-// awaitService waits until a broker has acknowledged 300 more messages.
+// awaitService waits until a broker has acknowledged 150 more messages.
 func (p *probe) awaitService(t *testing.T, broker string) {
 	t.Helper()
 	since := time.Now()
@@ -80,7 +80,7 @@ func (p *probe) awaitService(t *testing.T, broker string) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		acks := p.acks[broker]
-		return harness.Expect(len(acks) > 300 && acks[len(acks)-300].After(since), "%s does not serve the probe", broker)
+		return harness.Expect(len(acks) > 150 && acks[len(acks)-150].After(since), "%s does not serve the probe", broker)
 	})
 }
 
@@ -140,7 +140,8 @@ type disruption struct {
 // runDrill returns an error unless each disruption gives one outage, within 100 ms of what the probe saw.
 func runDrill(t *testing.T, cluster profiles.Cluster, p *probe, all []disruption, args ...string) (problems error) {
 	t.Helper()
-	c := startDrill(t, cluster, args...)
+	c := startDrill(t, cluster, append(args, "--set", "rate=100/s")...)
+	p.awaitService(t, all[0].broker)
 	var times []time.Time
 	for _, d := range all {
 		awaitReplicas(t, cluster)

@@ -12,7 +12,6 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/load/internal/failover"
 )
 
 // The timeline has each event in the interval in which it happened, and the nodes when they have changed. It does
@@ -60,8 +59,7 @@ func TestLiveFault(t *testing.T) {
 	t.Parallel()
 	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
 	must(t, co.prepareGenerators(t.Context()))
-	l, watch := co.live, co.faultMonitor.Watch(t.Context(), failover.Target{}, time.Now())
-	defer watch.Stop()
+	l := co.live
 	want := func(kinds string, nodes ...results.NodeState) {
 		t.Helper()
 		events, changed := l.take()
@@ -74,7 +72,7 @@ func TestLiveFault(t *testing.T) {
 		}
 	}
 	l.nodes = []results.NodeState{{Name: "a"}}
-	f := &liveFault{action: "freeze", node: "a", recovery: watch.Recovery("freeze", time.Now(), time.Now())}
+	f := &liveFault{action: "freeze", node: "a"}
 	l.beginFault(f, "", 0)
 	want(results.LiveFault, results.NodeState{Name: "a", Fault: "freeze"})
 	want("")

@@ -63,7 +63,7 @@ func TestAbortSkipsReadBack(t *testing.T) {
 	}
 	co = &coordinator{end: new(ending), nodeDeath: &results.Fault{}}
 	co.events.addFault(results.Fault{Action: "kill"}, nil)
-	if co.readBack(t.Context()); !co.events.faults[0].Unread {
+	if co.readBack(t.Context(), nil); !co.events.faults[0].Unread {
 		t.Error("no message is missing, although nobody has looked")
 	}
 }
@@ -93,7 +93,7 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		}
 		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
 		co.events.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
-		co.readBack(t.Context())
+		co.readBack(t.Context(), nil)
 		got := l.Finish([]bool{true})
 		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
 			t.Errorf("queue from %d: %+v", minOffset, got)
