@@ -71,8 +71,10 @@ type Config struct {
 	// EndLoad, if not nil, ends all phases before the drain when it is canceled. The run is complete nevertheless.
 	EndLoad context.Context
 
-	// Broker has the effective broker settings, by Java's names. Missing ones have their default.
+	// Broker has the effective broker settings, by Java's names. Missing ones have their default, and empty ones are unknown.
 	Broker map[string]string
+	// External says that the target may have another clock than this machine.
+	External bool
 
 	// Generators, if there are any, make the load, and Run coordinates them. Driver then starts no clients.
 	Generators []Generator
