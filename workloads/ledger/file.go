@@ -164,7 +164,7 @@ func (a *account) code(c coder, subscribers int) {
 	a.locations.code(c)
 	codeList(c, &a.subs, func(v *subscription) {
 		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, &v.unacknowledged)
-		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, &v.secondRetryAllowed, &v.pendingRetries, new(SequenceSet), &v.dead)
+		codeSets(c, &v.seen, &v.filtered, &v.retryAllowed, new(SequenceSet), &v.pendingRetries, new(SequenceSet), &v.dead)
 		codeList(c, (*[]SequenceSet)(&v.copies), c.set)
 		if r, ok := c.(*reader); ok && (v.subscriberIndex < 0 || v.subscriberIndex >= int64(subscribers)) {
 			r.fail(i18n.Errorf("an account refers to an unknown group"))

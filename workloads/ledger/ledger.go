@@ -184,7 +184,7 @@ func (l *Ledger) addAccount(p *Producer) {
 		a.subIndex = append(a.subIndex, len(a.subs))
 		a.subs = append(a.subs, subscription{
 			subscriberIndex: int64(i), account: a, subscriber: v, filterUnknown: v.filterUnknown, highest: -1,
-			early: map[int64]earlyDelivery{}, undecided: map[int64]int64{},
+			early: map[int64]earlyDelivery{}, undecided: map[int64]int64{}, furtherRetries: map[int64]int{},
 		})
 		a.filtered = a.filtered || v.hasFilter()
 		if perKey := v.messagesPerKey(p); l.config.Ordered && !p.Unordered && perKey != 1 {

@@ -69,13 +69,19 @@ type rewind struct {
 
 func (v *subscription) allowRetry(sequence int64) {
 	if !v.retryAllowed.Add(sequence) {
-		v.secondRetryAllowed.Add(sequence)
+		v.furtherRetries[sequence]++
 	}
 }
 
 // takeRetry uses up an allowed retry, and reports whether there was one.
 func (v *subscription) takeRetry(sequence int64) bool {
-	return v.secondRetryAllowed.Remove(sequence) || v.retryAllowed.Remove(sequence)
+	if v.furtherRetries[sequence] == 0 {
+		return v.retryAllowed.Remove(sequence)
+	}
+	if v.furtherRetries[sequence]--; v.furtherRetries[sequence] == 0 {
+		delete(v.furtherRetries, sequence)
+	}
+	return true
 }
 
 func (a *account) sent() int64 { return a.next - a.gaps }
@@ -195,13 +201,12 @@ type account struct {
 type subscription struct {
 	subscriberIndex int64 // index of state.subscribers
 	// seen has the messages that were received or filtered out.
-	seen               SequenceSet
-	filtered           SequenceSet // subset of seen: excluded by the SQL filter
-	retryAllowed       SequenceSet // the handler failed, so one retry may arrive
-	secondRetryAllowed SequenceSet // it failed again before that retry arrived
-	pendingRetries     SequenceSet // the handler failed, and nothing has arrived since
-	dead               SequenceSet // found in the dead letter queue
-	copies             multiset    // repeats that count as duplicates unless account.resent explains them
+	seen           SequenceSet
+	filtered       SequenceSet // subset of seen: excluded by the SQL filter
+	retryAllowed   SequenceSet // the handler failed, so one retry may arrive
+	pendingRetries SequenceSet // the handler failed, and nothing has arrived since
+	dead           SequenceSet // found in the dead letter queue
+	copies         multiset    // repeats that count as duplicates unless account.resent explains them
 
 	expected, received, unacknowledged, duplicated, outOfOrder, retried int64
 
@@ -221,7 +226,8 @@ type subscription struct {
 	excused      SequenceSet             // outstanding, but skipped by a rewind
 	unverified   SequenceSet             // counted as received, but the checks of a first delivery wait for the watermark
 
-	allowedRedeliveries SequenceSet // POP messages revived after the event that ends at allowedUntil
+	furtherRetries      map[int64]int // how often the handler failed again before the first retry arrived
+	allowedRedeliveries SequenceSet   // POP messages revived after the event that ends at allowedUntil
 	allowedUntil        int64
 }
 
