@@ -323,7 +323,6 @@ func (s *Sum) add(o *results.Operation, metric string) {
 		s.Failed += o.Latency.Failed
 		return
 	}
-	for _, n := range o.Errors {
-		s.Failed += n
-	}
+	s.Failed += o.Failures()
+	s.Planned = s.Count + s.Failed // without the sends that a dead generator had in flight
 }
