@@ -24,8 +24,8 @@ func TestDrainRateCountsOnlyConsuming(t *testing.T) {
 		"no members":            {"", absent, returns, 950, 2000},
 		"paused":                {"", "events: [{at: 0s, pause: {group: c, for: 4s}}]", "", 950, 2000},
 		"another group is idle": {"d: ", absent, returns, 950, 2000},
-		// Another 150 messages arrive until then, and the rate includes the deliveries to both groups.
-		"another group keeps up": {"d: ", absent, returns + ", arrivals: 50/s", 1025, 2146},
+		// Another 150 messages arrive until then, and the rate leaves out the deliveries to the other group.
+		"another group keeps up": {"d: ", absent, returns + ", arrivals: 50/s", 1025, 2000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runLocalAndRemote(t, fmt.Sprintf(`
