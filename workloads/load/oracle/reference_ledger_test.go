@@ -219,19 +219,27 @@ func (r *reference) checkRepeats(n node, repeats []receipt) {
 
 // checkViolations checks that each example names a message to which that really happened.
 func (r *reference) checkViolations(ledger node) {
-	examples := map[string]int{}
+	examples, byGroup := map[string]int{}, map[string][]receipt{}
+	for _, d := range r.receipts {
+		byGroup[d.consumers.name] = append(byGroup[d.consumers.name], d)
+	}
 	for _, v := range ledger.list("violations") {
 		kind := v.text("kind")
 		examples[kind]++
 		group, _, _ := strings.Cut(strings.NewReplacer("#", "/", " ", "/", "[", "/").Replace(v.text("group")), "/")
 		named := where(r.messages, v.names)
-		deliveries := where(r.receipts, func(d receipt) bool { return slices.Contains(named, d.message) && d.consumers.name == group })
+		own := byGroup[group]
+		deliveries := where(own, func(d receipt) bool { return slices.Contains(named, d.message) })
 		holds := len(named) == 1 && r.wasSeenAt(v, named[0])
 		switch kind {
-		case "foreign", "skippedOffsets", "notReplayed", "backwardSteps": // these name an offset
-			holds = holds || named == nil && (kind == "skippedOffsets") != some(r.receipts, func(d receipt) bool {
-				return d.consumers.name == group && v.locates(d.place) && d.attempt == 0 && (kind != "skippedOffsets" || !d.consumers.broadcast)
-			}) || kind == "foreign" && v.flag("retry")
+		case "foreign", "notReplayed", "backwardSteps":
+			holds = some(own, func(d receipt) bool { return v.locates(d.place) && (kind != "foreign" || d.message == nil) })
+		case "skippedOffsets":
+			holds = !some(own, func(d receipt) bool { return v.locates(d.place) && d.attempt == 0 && !d.consumers.broadcast }) ||
+				some(own, func(d receipt) bool {
+					o := v.count("offset")
+					return v.locates(d.place.at(o)) && d.offset-d.gap <= o && o < d.offset
+				})
 		case "lost":
 			holds = holds && (deliveries == nil || some(deliveries, func(d receipt) bool { return d.failed || d.consumers.broadcast }))
 		case "duplicated":

@@ -19,6 +19,14 @@ func (r *reference) awake(at time.Duration) time.Duration {
 	return at
 }
 
+// ready returns when a pacer turned to m, which may then have waited for its key.
+func (r *reference) ready(m *message) time.Duration {
+	if i := r.phaseOf(m); i >= 0 && r.phases[i].arrivals[m.group.name].closed {
+		return m.intended
+	}
+	return min(r.awake(m.intended), m.called)
+}
+
 // expected returns the number of messages until a time of the phase: the area under the curve.
 func (a arrivals) expected(until time.Duration) (area float64) {
 	for i := 1; i < len(a.curve); i++ {
@@ -33,8 +41,11 @@ func (a arrivals) expected(until time.Duration) (area float64) {
 // checkSchedule compares the intended times with the workload, because a latency is only as right as the time from
 // which it counts. An arrival that the target never saw has been dropped.
 func (r *reference) checkSchedule() {
-	for _, g := range r.producers {
-		offset := 0.0 // of the first send within the even spacing, in messages; it is the engine's choice
+	for k, g := range r.producers {
+		// The engine chooses where in the even spacing the first send of a phase lies. If the target saw none, this offset
+		// is that of arrival.Schedule: it carries over from the last phase, and begins at a multiple of the golden ratio.
+		initial := math.Mod(float64(k)*math.Phi, 1) * float64(g.batch)
+		offset := initial
 		for i, p := range r.phases {
 			n, a, from, batch := r.run.element("phases", p.name), p.arrivals[g.name], r.planned[i].from, float64(g.batch)
 			own := where(r.messages, func(m *message) bool { return m.group == g && r.phaseOf(m) == i })
@@ -58,6 +69,9 @@ func (r *reference) checkSchedule() {
 				}
 				offset -= a.expected(p.duration)
 				r.matchArrivals(n, g, from, times, sends)
+			}
+			if a.trace != nil || p.messages > 0 {
+				offset = initial
 			}
 		}
 	}
@@ -86,7 +100,7 @@ func (r *reference) lateness(keep func(*message) bool) (all distribution) {
 		switch i := r.phaseOf(m); {
 		case i < 0 || r.phases[i].arrivals[m.group.name].closed:
 		case m.group.kind == "ordered":
-			all.times = append(all.times, r.awake(m.intended)-m.intended)
+			all.times = append(all.times, r.ready(m)-m.intended)
 		default:
 			all.times = append(all.times, m.called-m.intended)
 		}

@@ -55,7 +55,7 @@ func compareWithReference(s *scenario, log *history, run map[string]any) (best *
 
 func (r *reference) check() {
 	r.layOutPhases()
-	r.sent = where(r.messages, func(m *message) bool { return r.isKnown(m.generator, r.awake(m.intended)) })
+	r.sent = where(r.messages, func(m *message) bool { return r.isKnown(m.generator, r.ready(m)) })
 	r.checkSchedule()
 	r.collectReceipts()
 	r.collectSkips()
@@ -158,7 +158,7 @@ func (r *reference) events() (all []event) {
 		}
 	}
 	for _, c := range r.consumers {
-		for at := r.load().from + c.churn.every; c.churn.every > 0 && at < min(r.load().to, r.stop); at += c.churn.every {
+		for at := r.load().from + c.churn.every; c.churn.every > 0 && at <= min(r.load().to, r.stop); at += c.churn.every {
 			all = append(all, event{at: at, what: "churn", group: c.name, length: c.churn.length})
 		}
 	}
