@@ -62,6 +62,7 @@ func (o Outage) BrokerName() i18n.Message {
 
 // BeginEvent announces an outage that still lasts.
 func (o Outage) BeginEvent() LiveEvent {
+	o.Millis = 0 // it would only say when the outage was noticed
 	return LiveEvent{AtMillis: o.AtMillis, Kind: LiveOutage, Subject: o.Clients, Detail: &o,
 		Message: i18n.Coded("outage.begun", "%s are not being served by %s", i18n.Term(o.Clients), o.BrokerName())}
 }
