@@ -18,7 +18,7 @@ type history struct {
 	lengths    map[place]int             // of the queues in the end, by the place of offset 0
 	stall      span                      // of the pacers
 
-	stopped     time.Duration   // when the load ended, which the closing of the producers shows
+	stopped     time.Duration   // when the load ended
 	returned    time.Duration   // when the run did
 	interrupted time.Duration   // by the user
 	died        time.Duration   // a generator

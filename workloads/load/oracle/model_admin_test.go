@@ -30,7 +30,11 @@ func (a admin) Lag(_ context.Context, group string, _ ...string) (int64, error) 
 	case "lag unknown":
 		return -1, nil
 	}
-	return int64(len(a.subscriber(group).uncommitted())), nil
+	lag := len(a.subscriber(group).uncommitted())
+	if lag == 0 && !some(a.log.members, func(m *membership) bool { return m.left == never }) && now() >= a.log.stopped { // a frozen broker may store more later
+		a.log.finalLag[group] = 0
+	}
+	return int64(lag), nil
 }
 
 func (q *queue) id() driver.Queue { return driver.Queue{Broker: q.broker, ID: int32(q.queue)} }

@@ -199,6 +199,9 @@ func (r *reference) causes(d receipt) []string {
 	also("retried", count(all, func(o receipt) bool { return o.failed }) > count(all, func(o receipt) bool { return o.cause == "retried" }))
 	also("replayed", sameOffset && d.cause != "retried" && rewinds != nil)
 	also("redelivered", wasInProgress || (sameOffset && d.cause == "duplicated" || d.attempt > 0 && d.cause == "") && r.wasDisturbed(d.consumers, d.at))
+	if !sameOffset && some(r.receipts, func(o receipt) bool { return o.at <= d.at && o.place == d.place && o.message != d.message }) {
+		causes = append(causes, "redelivered", "duplicated") // a failover has given the offset to two messages
+	}
 	return causes
 }
 

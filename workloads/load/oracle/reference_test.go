@@ -97,8 +97,8 @@ func (r *reference) timeOf(name string) time.Duration {
 }
 
 func (r *reference) layOutPhases() {
-	r.start, r.stop = r.timeOf("started"), r.stopped // checkSchedule fails if the start is wrong
-	if r.stop == never {                             // the only generator has died, so the target has not seen when the coordinator noticed that
+	r.start, r.stop = r.timeOf("started"), min(r.stopped, r.interrupted) // checkSchedule fails if the start is wrong
+	if r.stop == never {                                                 // the only generator died in the warm-up, and the log lacks when the coordinator noticed that
 		r.stop = r.died
 		for _, n := range r.run.list("phases") {
 			r.stop = max(r.stop, r.start+time.Duration(n.count("endMillis")+1)*ms-1)
@@ -106,7 +106,7 @@ func (r *reference) layOutPhases() {
 	}
 	finished := r.timeOf("finished")
 	r.run.require("finished", r.stop-ms <= finished && finished <= r.returned+ms, "a time after the load")
-	r.run.require("finished", r.stop <= min(r.interrupted, r.died+reportInterval+ms), "an end soon after an interruption or a death")
+	r.run.require("finished", r.stop <= r.died+reportInterval+ms, "an end soon after the death")
 	r.cutShort = min(r.interrupted, r.died) != never || some(r.run.list("thresholds"), func(t node) bool { return t.flag("aborted") })
 	from := r.start
 	for _, p := range r.phases {

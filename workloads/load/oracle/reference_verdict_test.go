@@ -49,7 +49,7 @@ func (r *reference) checkThresholds() {
 		switch {
 		case n.flag("aborted"):
 		case t.op == "delivery" && t.unit == "us" && !r.knowsDueTimes():
-			n.expectResult(t, math.NaN(), true)
+			n.expectResult(t, math.NaN(), t.broker == "" || r.operation(t.op, "", t.broker) != nil)
 		case t.per > 0:
 			worst, unproven := r.worstWindow(t, never)
 			if math.IsInf(r.overall(t, never), 1) && !t.isOfSends() { // messages that never came are in no window

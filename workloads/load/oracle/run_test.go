@@ -68,6 +68,12 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 	if m.target.hidesLevels {
 		cfg.Broker["messageDelayLevel"] = ""
 	}
+	cfg.Measuring = func(ctx context.Context) { // it is exact even if a leaving member delays the closing of the producers
+		context.AfterFunc(ctx, func() {
+			defer m.lock()()
+			m.log.stopped = min(m.log.stopped, now())
+		})
+	}
 	var victim net.Conn
 	for i, ahead := range m.fleet.clocks {
 		a, b := net.Pipe()
@@ -96,7 +102,9 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 	defer m.lock()()
 	m.log.returned = now()
 	for _, s := range m.subscribers {
-		m.log.finalLag[s.name] = len(s.uncommitted())
+		if _, known := m.log.finalLag[s.name]; !known {
+			m.log.finalLag[s.name] = len(s.uncommitted())
+		}
 	}
 	for _, q := range slices.Concat(slices.Collect(maps.Values(m.queues))...) {
 		m.log.lengths[q.place] = len(q.entries)
