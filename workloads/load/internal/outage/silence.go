@@ -109,6 +109,9 @@ func (s *silence) isSendOutage() bool {
 func (s *silence) isDeliveryOutage(sends []span) bool {
 	e, _ := s.extent()
 	e.from = s.from
+	if slices.ContainsFunc(sends, func(o span) bool { return o.within(e).length() > 0 }) { // it may have grown since the last call
+		s.followsSends = false
+	}
 	for _, o := range sends {
 		both := o.within(e)
 		if e.length()-s.stalled >= max(minDeliveryGap, limitFactor*s.resolution) && both.length() >= min(o.length()/2, s.limit) {
