@@ -13,6 +13,11 @@ const pacerSlack = 100 * us
 
 // awake returns when a pacer could send a message that was due at a time.
 func (r *reference) awake(at time.Duration) time.Duration {
+	for i, p := range r.phases {
+		if p.messages > 0 && p.isClosed() && at == r.planned[i].from+p.duration { // the stall does not delay the end of such a phase
+			return at
+		}
+	}
 	if r.stall.has(at) {
 		return r.stall.to
 	}
@@ -24,7 +29,7 @@ func (r *reference) ready(m *message) time.Duration {
 	if i := r.phaseOf(m); i >= 0 && r.phases[i].arrivals[m.group.name].closed {
 		return m.intended
 	}
-	return min(r.awake(m.intended), m.called)
+	return r.awake(m.intended)
 }
 
 // expected returns the number of messages until a time of the phase: the area under the curve.
