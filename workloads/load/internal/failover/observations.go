@@ -18,6 +18,7 @@ import (
 type observations struct {
 	mu         sync.Mutex
 	dueAt      time.Time
+	began      time.Duration // when the observation did
 	targetAddr string        // "" unless the fault hits a replica
 	master     string        // address of the master before the fault; "" if unknown
 	unprobed   bool          // only the load is observed
@@ -71,7 +72,7 @@ func (p *pollState) transitionAt(now time.Duration, detail string) transition {
 
 func newObservations(at time.Time, before time.Duration) *observations {
 	return &observations{
-		dueAt: at, nextFault: never, lastRejected: map[string]time.Duration{}, newProducers: newOutageTracker(-before),
+		dueAt: at, began: -before, nextFault: never, lastRejected: map[string]time.Duration{}, newProducers: newOutageTracker(-before),
 		newConsumers: newOutageTracker(-before), anyQueue: newOutageTracker(-before),
 		sends: map[driver.Queue]*outageTracker{}, consumed: map[groupQueue]*consumerTracker{},
 	}
@@ -191,6 +192,7 @@ func (s *observations) recordResult(m *driver.Message, r *driver.Result, now tim
 		switch {
 		case !acked:
 			c.recordRejected(requested, at) // it would have consumed the message
+		case called < s.began: // it may have been delivered unobserved
 		case r.Offset > c.highestOffset, s.unprobed && r.Offset < 0 && requested > c.newest+probeInterval:
 			c.recordWaiting(at)
 		}
