@@ -138,6 +138,11 @@ func (r *reference) checkTotalGaps(n node) {
 			continue
 		}
 		longest := slices.MaxFunc(queues, func(a, b node) int { return cmp.Or(int(length(a)-length(b)), int(gapOf(a).to-gapOf(b).to)) })
+		for _, q := range queues { // whole microseconds may hide which is the longest
+			if length(q) >= length(longest)-us && q.count("toMicros") == n.element("steps", end).count("afterMicros") {
+				longest = q
+			}
+		}
 		joined, anyOpen := gapOf(longest), false
 		for _, q := range queues {
 			if gap := gapOf(q); 2*length(q) >= length(longest) && gap.from < gapOf(longest).to && gap.to > gapOf(longest).from {
