@@ -159,15 +159,17 @@ func runDrill(t *testing.T, cluster profiles.Cluster, p *probe, all []disruption
 	}
 	outages := slices.DeleteFunc(run.Outages, func(o results.Outage) bool { return o.Clients != results.Producers })
 	if len(outages) != len(all) {
-		return fmt.Errorf("%d disruptions gave the outages %+v", len(all), outages)
+		problems = fmt.Errorf("%d disruptions gave %d outages", len(all), len(outages))
 	}
-	for i, o := range outages {
-		start, length := p.longestGap(all[i].broker, times[i], times[i+1])
+	for k, o := range outages {
+		middle := run.Started.Add(time.Duration(o.AtMillis+o.Millis/2) * time.Millisecond)
+		i := max(0, slices.IndexFunc(times, middle.Before)-1)
+		start, length := p.longestGap(o.Broker, times[i], times[i+1])
 		at := start.Sub(run.Started).Milliseconds()
 		text := fmt.Sprintf("%s %s: the run saw %d ms at %d ms, and the probe %d ms at %d ms",
 			all[i].action, o.Broker, o.Millis, o.AtMillis, length.Milliseconds(), at)
 		t.Log(text)
-		if o.Broker != all[i].broker || max(o.AtMillis-at, at-o.AtMillis, o.Millis-length.Milliseconds(), length.Milliseconds()-o.Millis) > 100 {
+		if k != i || o.Broker != all[i].broker || max(o.AtMillis-at, at-o.AtMillis, o.Millis-length.Milliseconds(), length.Milliseconds()-o.Millis) > 100 {
 			problems = errors.Join(problems, errors.New(text))
 		}
 		if o.Open || o.Missing == nil || *o.Missing != 0 {
