@@ -100,10 +100,13 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, j
 	g.changing.Lock()
 	defer g.changing.Unlock()
 	have := g.size()
-	g.announceSize(n)
+	if n >= have {
+		g.announceSize(n)
+	}
 	g.want = n
 	var uncommitted i18n.Message
 	for g.size() > n {
+		g.announceSize(g.size() - 1) // the others consume until it is their turn
 		g.mu.Lock()
 		m := g.members[len(g.members)-1]
 		g.mu.Unlock()
