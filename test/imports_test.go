@@ -66,7 +66,7 @@ var importRules = []struct{ from, to string }{
 const (
 	simulator = "refbroker/internal/sim/..." // which no other package may import
 
-	observationPackages = "workloads/ledger workloads/load/internal/layout workloads/load/internal/observation workloads/load/internal/recorder "
+	observationPackages = "workloads/load/internal/outage workloads/ledger workloads/load/internal/layout workloads/load/internal/observation workloads/load/internal/recorder "
 
 	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting"
 	enginePackages = "workloads workloads/driver workloads/payload workloads/internal/... results"
