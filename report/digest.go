@@ -83,6 +83,8 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 		switch {
 		case o == nil:
 			return doc.NoValue
+		case o.Latency.AmongFailures(name) && o.Name == results.OpReceive:
+			return doc.Plain(l.Sprintf("not received"))
 		case o.Latency.AmongFailures(name):
 			return doc.Plain(l.Sprintf("errors"))
 		}

@@ -2,15 +2,11 @@ package main
 
 import (
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
-	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/results"
@@ -57,52 +53,6 @@ func wantUsageError(t *testing.T, args, want string) {
 	_, stderr, code := execute(t, append([]string{"run", "smoke.yaml", "--out", t.TempDir()}, strings.Fields(args)...)...)
 	if code != exitUsage || !strings.Contains(stderr, want) {
 		t.Errorf("%s: exit code %d, want %q in %s", args, code, want, stderr)
-	}
-}
-
-func TestWrongPort(t *testing.T) {
-	t.Parallel()
-	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Stop() //nolint:errcheck // not under test
-	web := httptest.NewServer(http.NotFoundHandler())
-	defer web.Close()
-	other, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer other.Close()
-	go func() {
-		for conn, err := other.Accept(); err == nil; conn, err = other.Accept() {
-			_, _ = conn.Write([]byte("SSH-2.0-OpenSSH\r\n"))
-			_ = conn.Close()
-		}
-	}()
-	addresses := strings.NewReplacer("NS", c.NameServer(), "BROKER", c.Brokers()[0].Addr, "GRPC", c.Proxy(), "REMOTING", c.RemotingProxy(),
-		"WEB", web.Listener.Addr().String(), "OTHER", other.Addr().String())
-	var runs sync.WaitGroup // some wait for a timeout
-	for args, want := range map[string]string{
-		"--namesrv GRPC":                    "is a gRPC proxy: use --endpoint GRPC in place of namesrv",
-		"--namesrv NS;REMOTING":             "namesrv REMOTING is the remoting port of a proxy: use --endpoint REMOTING",
-		"--namesrv BROKER":                  "is a broker: use --namesrv HOST:PORT",
-		"--namesrv WEB":                     "is an HTTP server",
-		"--endpoint OTHER":                  "neither remoting nor gRPC",
-		"--endpoint NS":                     "is a name server: use --namesrv NS",
-		"--endpoint BROKER":                 "is a broker",
-		"--endpoint GRPC --driver wire":     "grpc, or give the driver wire the proxy's remoting port",
-		"--endpoint REMOTING --driver grpc": "is the remoting port of a proxy: use --driver client-go or wire",
-	} {
-		runs.Go(func() { wantUsageError(t, addresses.Replace(args), addresses.Replace(want)) })
-		runs.Go(func() { wantUsageError(t, addresses.Replace(args)+" --set tls=true", addresses.Replace(want)) })
-	}
-	runs.Wait()
-	for endpoint, want := range map[string]string{c.Proxy(): "grpc", c.RemotingProxy(): "client-go"} {
-		j, err := runner.Prepare(runner.Options{Workload: "smoke.yaml", Profile: "external", Set: []string{"endpoint=" + endpoint}})
-		if err != nil || j.Options.Driver != want {
-			t.Errorf("%s: %v, %+v", want, err, j)
-		}
 	}
 }
 

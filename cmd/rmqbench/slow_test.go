@@ -8,13 +8,20 @@ import (
 	"encoding/json"
 	"io"
 	"io/fs"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"rmqbench/refbroker/remoting"
+	"rmqbench/workloads/runner"
 
 	"rmqbench/profiles"
 	"rmqbench/refbroker"
@@ -308,5 +315,111 @@ func TestFeaturesOfExternalCluster(t *testing.T) {
 	})
 	if err != nil || tables != 2 {
 		t.Errorf("read %d tables: %v", tables, err)
+	}
+}
+
+// The page of a series ends with the verdict of its last run, and the command does not wait for the browser to leave.
+func TestRunWithUI(t *testing.T) {
+	t.Parallel()
+	events := make(chan string, 1)
+	s := &state{getenv: func(string) string { return "" }, stdout: io.Discard,
+		signals: func() (<-chan os.Signal, func()) { return nil, func() {} },
+		args: []string{"run", "--ui=127.0.0.1:0", "--repeat", "2", "--rate", "100/s", "--duration", "100ms", "--group", "none", "--quiet",
+			"--out", filepath.Join(t.TempDir(), "new"), "--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m",
+			"--set", "broker.waitTimeMillsInSendQueue=60000", "--set", "broker.osPageCacheBusyTimeOutMills=60000"}}
+	s.stderr = &pageOpener{func(url string) {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+		req.Header.Set("Accept", "text/event-stream")
+		resp, err := http.DefaultClient.Do(req) //nolint:bodyclose // it ends with the test's context
+		if err != nil {
+			events <- err.Error()
+			return
+		}
+		go func() {
+			defer resp.Body.Close()
+			all, _ := io.ReadAll(resp.Body) // the server may close the connection within the last chunk
+			events <- string(all)
+		}()
+	}}
+	if code := s.main(t.Context()); code != exitOK {
+		t.Fatalf("exit code %d", code)
+	}
+	if got := <-events; !strings.Contains(got, "PASS") || !strings.HasSuffix(got, "event:closed\ndata:2\n\n") {
+		t.Errorf("the stream ends with %q", got[max(0, len(got)-500):])
+	}
+}
+
+// A target that rejects the user gives one error, with advice.
+func TestUnknownUser(t *testing.T) {
+	t.Parallel()
+	server := remoting.NewServer(remoting.ServerOptions{})
+	server.HandleDefault(func(r *remoting.Request) {
+		if r.Code != protocol.CodeGetBrokerClusterInfo { // name servers have no access control
+			r.Error(protocol.RespNoPermission, "check signature failed.")
+			return
+		}
+		self := protocol.BrokerData{Cluster: "c", BrokerName: "broker-a", BrokerAddrs: map[int64]string{0: r.Conn.Local().String()}}
+		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": self}})})
+	})
+	addr, err := server.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	args := []string{"run", "smoke.yaml", "--driver", "wire", "--profile", "external", "--set", "namesrv=" + addr.String(), "--out"}
+	for want, user := range map[string][]string{
+		"the target has access control: add --set accessKey=NAME":      nil,
+		"access control does not know the user: check accessKey, and ": {"--set", "accessKey=bench"},
+	} {
+		stdout, stderr, code := executeWith(t, map[string]string{runner.SecretKeyEnv: "hush"}, append(append(args, t.TempDir()), user...)...)
+		if code != exitUsage || stdout != "" || !strings.Contains(stderr, want) || strings.Count(stderr, "check signature failed") != 1 {
+			t.Errorf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
+		}
+	}
+}
+
+func TestWrongPort(t *testing.T) {
+	t.Parallel()
+	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Stop() //nolint:errcheck // not under test
+	web := httptest.NewServer(http.NotFoundHandler())
+	defer web.Close()
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	go func() {
+		for conn, err := other.Accept(); err == nil; conn, err = other.Accept() {
+			_, _ = conn.Write([]byte("SSH-2.0-OpenSSH\r\n"))
+			_ = conn.Close()
+		}
+	}()
+	addresses := strings.NewReplacer("NS", c.NameServer(), "BROKER", c.Brokers()[0].Addr, "GRPC", c.Proxy(), "REMOTING", c.RemotingProxy(),
+		"WEB", web.Listener.Addr().String(), "OTHER", other.Addr().String())
+	var runs sync.WaitGroup // some wait for a timeout
+	for args, want := range map[string]string{
+		"--namesrv GRPC":                    "is a gRPC proxy: use --endpoint GRPC in place of namesrv",
+		"--namesrv NS;REMOTING":             "namesrv REMOTING is the remoting port of a proxy: use --endpoint REMOTING",
+		"--namesrv BROKER":                  "is a broker: use --namesrv HOST:PORT",
+		"--namesrv WEB":                     "is an HTTP server",
+		"--endpoint OTHER":                  "neither remoting nor gRPC",
+		"--endpoint NS":                     "is a name server: use --namesrv NS",
+		"--endpoint BROKER":                 "is a broker",
+		"--endpoint GRPC --driver wire":     "grpc, or give the driver wire the proxy's remoting port",
+		"--endpoint REMOTING --driver grpc": "is the remoting port of a proxy: use --driver client-go or wire",
+	} {
+		runs.Go(func() { wantUsageError(t, addresses.Replace(args), addresses.Replace(want)) })
+		runs.Go(func() { wantUsageError(t, addresses.Replace(args)+" --set tls=true", addresses.Replace(want)) })
+	}
+	runs.Wait()
+	for endpoint, want := range map[string]string{c.Proxy(): "grpc", c.RemotingProxy(): "client-go"} {
+		j, err := runner.Prepare(runner.Options{Workload: "smoke.yaml", Profile: "external", Set: []string{"endpoint=" + endpoint}})
+		if err != nil || j.Options.Driver != want {
+			t.Errorf("%s: %v, %+v", want, err, j)
+		}
 	}
 }

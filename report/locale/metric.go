@@ -64,8 +64,11 @@ func latencyLabel(l Language, op, statistic string) string {
 
 // NoValueReason says why a metric is unbounded.
 func NoValueReason(l Language, m results.Metric) string {
-	if m.Def().Scope == results.OfFault {
+	switch scope := m.Def().Scope; {
+	case scope == results.OfFault, scope == results.OfRun: // of the latter, only outages can be unbounded
 		return l.Sprintf("clients were not served again")
+	case m.Operation == results.OpReceive, m.Operation == results.OpDelivery:
+		return l.Sprintf("too many messages were not received")
 	}
 	return l.Sprintf("too many messages had errors")
 }

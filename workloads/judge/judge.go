@@ -292,7 +292,7 @@ func (s *Sum) Format(t workloads.Threshold, v float64) i18n.Message {
 	if math.IsInf(v, 1) {
 		share := i18n.Percent(float64(s.Failed) / float64(s.Samples()))
 		if t.Op == results.OpReceive || t.Op == results.OpDelivery {
-			return i18n.Coded("actual.neverReceived", "never received: %s of the messages", share)
+			return i18n.Coded("actual.neverReceived", "not received: %s of the messages", share)
 		}
 		return i18n.Coded("actual.errors", "n/a: %s of the messages had errors", share)
 	}

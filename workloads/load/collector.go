@@ -128,7 +128,8 @@ func (c *collector) round(request observation.Request) time.Duration {
 func (c *collector) abandon(g *link, at time.Duration, err error) {
 	g.Conn.Close()
 	if c.accounting.Abandon(g.index); !g.final {
-		c.end.fail(i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept",
+		c.end.fail(i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept, "+
+			"except for what it had not reported yet",
 			g.index, g.Host, roundDuration(at), err))
 	}
 }

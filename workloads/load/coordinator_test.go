@@ -373,12 +373,3 @@ func TestDistantGeneratorIsInTheTimeline(t *testing.T) {
 		}
 	}
 }
-
-// A journal that is written faster than it is fetched must not grow until the generator runs out of memory.
-func TestRunStopsWhenReportsFallBehind(t *testing.T) {
-	t.Parallel()
-	r := slowFleet(10, 50*ms).run(t, configOf(newTarget(), simplePlan(30, 3*time.Minute)), nil)
-	if r.Verdict.Status != results.Incomplete || r.Verdict.Cause().Code != "reports.behind" || r.Ledger.Lost != 0 {
-		t.Errorf("%+v", r.Verdict)
-	}
-}

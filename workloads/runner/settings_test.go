@@ -2,14 +2,12 @@ package runner
 
 import (
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
 	"rmqbench/profiles"
-	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 	"rmqbench/workloads"
 )
@@ -26,20 +24,6 @@ func TestFoldCommonSettings(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
-	}
-}
-
-func TestLibrarySettings(t *testing.T) {
-	t.Parallel()
-	o := Options{NodeSchema: cli.Schema{}}
-	all := slices.DeleteFunc(profiles.Library(), (*profiles.Profile).HasJavaNodes)
-	for _, entry := range workloads.Library() {
-		plan := must(workloads.Load(entry.Name, workloads.Options{}))
-		for _, p := range all {
-			if _, err := o.checkSettings(p, plan, overrides{}); err != nil {
-				t.Errorf("%s on %s: %v", entry.Name, p.Name, err)
-			}
-		}
 	}
 }
 

@@ -5,8 +5,13 @@ package runner
 import (
 	"errors"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
+
+	"rmqbench/profiles"
+	"rmqbench/refbroker/cli"
+	"rmqbench/workloads"
 
 	"rmqbench/refbroker"
 )
@@ -46,5 +51,19 @@ func TestRemoteCredentialsAndDriver(t *testing.T) {
 	}
 	if job.Options.Driver != DefaultDriver || rec.Run.Driver != "grpc" || rec.Run.Ledger.Acked == 0 {
 		t.Errorf("the guess was %s, the driver %s; %+v", job.Options.Driver, rec.Run.Driver, rec.Run.Ledger)
+	}
+}
+
+func TestLibrarySettings(t *testing.T) {
+	t.Parallel()
+	o := Options{NodeSchema: cli.Schema{}}
+	all := slices.DeleteFunc(profiles.Library(), (*profiles.Profile).HasJavaNodes)
+	for _, entry := range workloads.Library() {
+		plan := must(workloads.Load(entry.Name, workloads.Options{}))
+		for _, p := range all {
+			if _, err := o.checkSettings(p, plan, overrides{}); err != nil {
+				t.Errorf("%s on %s: %v", entry.Name, p.Name, err)
+			}
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -344,4 +345,29 @@ func TestQueueLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.Send("T", 2, "m", "")
+}
+
+// A consumer whose offset is reset sends a smaller offset directly after the last one.
+func TestOffsetsStayInOrder(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t)
+	p.Send("T", 0, "m", "")
+	p.MustCall(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, map[string]any{"groupName": "g"})
+	commit := func(offset int) {
+		t.Helper()
+		err := p.Conn.Oneway(p.b.Addr(), &protocol.Command{Code: protocol.CodeUpdateConsumerOffset,
+			Fields: fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", strconv.Itoa(offset))})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range 200 {
+		for offset := 9; offset >= 0; offset-- {
+			commit(offset)
+		}
+		resp := p.MustCall(protocol.CodeQueryConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0"), nil)
+		if at, _ := resp.Fields.Get("offset"); at != "0" {
+			t.Fatalf("the group is at %s", at)
+		}
+	}
 }
