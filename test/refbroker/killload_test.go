@@ -183,7 +183,7 @@ func (s *sender) settle(m *driver.Message, r *driver.Result) {
 	for i, one := range members {
 		at := *r
 		at.Offset += int64(i)
-		s.c.journal.RecordResult(one, &at)
+		s.c.journal.RecordResult(one, &at, 0)
 		if r.Outcome == driver.Acked {
 			s.acks.Add(1)
 			s.c.recordOffset(messageID(one.Producer, one.Sequence), &at)

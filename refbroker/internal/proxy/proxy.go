@@ -32,7 +32,7 @@ import (
 	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
-	"rmqbench/refbroker/internal/proxy/v2"
+	v2 "rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
@@ -86,7 +86,7 @@ type Proxy struct {
 	stopPops context.CancelFunc
 	once     sync.Once
 	closeErr error
-	work     sync.WaitGroup
+	work     task.Group // relayed requests may outlive the relay, and still add to it
 }
 
 // New returns a proxy that is not started yet, or an error if cfg is invalid. In mode LOCAL it uses only the
