@@ -91,6 +91,13 @@ func (s *subscriber) reset(q *queue, offset int) {
 		s.log.skips[c], s.log.passedOver[s.name][q.at(e.offset)] = append(s.log.skips[c], span{now(), never}), true
 	}
 	s.pending = slices.DeleteFunc(s.pending, func(t *transfer) bool { return t.queue == q && t.attempt == 0 })
+	handed := slices.Clone(s.active)
+	for _, m := range s.members {
+		handed = append(handed, m.last)
+	}
+	for _, t := range where(handed, func(t *transfer) bool { return t != nil && t.queue == q }) {
+		t.passed = t.offset < offset
+	}
 	s.fetched[q] = len(q.entries)
 	for _, e := range q.entries[offset:] {
 		c, omitted := claim{s.name, e.message}, s.has("not replayed", e.id)

@@ -31,6 +31,7 @@ type transfer struct {
 	cause   string
 	attempt int
 	fetch   driver.Fetch
+	passed  bool // a rewind has committed a higher offset
 }
 
 type member struct {
@@ -69,7 +70,7 @@ func (m *member) Close(context.Context) error {
 	unlock()
 	m.running.Wait()
 	defer m.lock()()
-	if t := m.last; t != nil && !t.gone && min(m.log.stopped, m.log.died) == never {
+	if t := m.last; t != nil && !t.gone && !t.passed && min(m.log.stopped, m.log.died) == never {
 		m.enqueue(&transfer{entry: t.entry, cause: "redelivered"}, 0)
 	}
 	m.logged.left = now()
