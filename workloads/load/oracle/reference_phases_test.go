@@ -221,10 +221,11 @@ func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, 
 	}
 }
 
-// checkEndOfDrain checks that the drain did not end early while something was outstanding.
+// checkEndOfDrain checks that the drain did not end early while something was outstanding. A message that a rewind has
+// skipped is not outstanding, even if a paused member still holds it and receives it later.
 func (r *reference) checkEndOfDrain() {
 	outstanding := some(r.samples, func(s *sample) bool {
-		return s.end > r.stop && s.result != "skipped" && s.isPlanned && r.isAcked(s.message)
+		return s.end > r.stop && s.result != "skipped" && s.isPlanned && r.isAcked(s.message) && !r.isSkipped(claim{s.owner, s.message})
 	})
 	r.run.require("finished", r.cutShort || !outstanding || r.stop >= r.planned[len(r.planned)-1].to, "a drain of full length")
 }
