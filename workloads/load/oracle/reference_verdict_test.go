@@ -50,6 +50,8 @@ func (r *reference) checkThresholds() {
 		case n.flag("aborted"):
 		case t.op == "delivery" && t.unit == "us" && !r.knowsDueTimes():
 			n.expectResult(t, math.NaN(), t.broker == "" || r.operation(t.op, "", t.broker) != nil)
+		case t.broker != "" && r.operation(t.op, t.group, t.broker) == nil: // only the end of the run shows that it has no samples
+			n.expectResult(t, math.NaN(), false)
 		case t.per > 0:
 			worst, unproven := r.worstWindow(t, never)
 			if math.IsInf(r.overall(t, never), 1) && !t.isOfSends() { // messages that never came are in no window
@@ -98,9 +100,6 @@ func (r *reference) scope(t threshold) span {
 // value returns a metric over the messages that ended in a span. Throughput counts them whenever they were due.
 func (r *reference) value(t threshold, ended span) float64 {
 	all, scope := r.operation(t.op, t.group, t.broker), r.scope(t)
-	if t.broker != "" && all == nil {
-		return math.NaN()
-	}
 	own := where(all, func(s *sample) bool { return scope.has(s.intended) && ended.has(s.end) })
 	ended.to = min(ended.to, scope.to, r.stop)
 	completed := count(all, func(s *sample) bool { return s.isOK() && ended.has(s.end) })
