@@ -146,6 +146,7 @@ func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, befor
 
 // explainByEvent reports whether a rewind or another event explains a repeated offset, and counts it if so.
 func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
+	awaited := q.awaitsReplay(e.place.Offset)
 	c := q.takeCause(e.place.Offset)
 	if c == causeNone {
 		return false
@@ -153,7 +154,8 @@ func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
 	if q.recordRepeat(e.place.Offset); c == causeRewind {
 		q.beginReplay(l.now)
 	}
-	if c != causeEvent && l.config.OnReplay != nil {
+	// A message that was in progress at the last rewind may be the replay of an earlier one.
+	if ofLastRewind := awaited && !q.awaitsReplay(e.place.Offset); ofLastRewind && l.config.OnReplay != nil {
 		l.config.OnReplay(l.subscribers[e.subscriber].group, e.at)
 	}
 	return true
