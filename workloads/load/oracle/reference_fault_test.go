@@ -143,10 +143,10 @@ func (r *reference) checkTotalGaps(n node) {
 				longest = q
 			}
 		}
-		joined, anyOpen := gapOf(longest), false
-		for _, q := range queues {
-			if gap := gapOf(q); 2*length(q) >= length(longest) && gap.from < gapOf(longest).to && gap.to > gapOf(longest).from {
-				joined, anyOpen = span{min(joined.from, gap.from), max(joined.to, gap.to)}, anyOpen || q.flag("open")
+		joined, anyOpen := joinGaps(queues, gapOf(longest), 0)
+		for _, rounding := range []time.Duration{-2 * us, 2 * us} { // they may also hide whether a gap is half as long
+			if !n.reportsGap(name, end, joined) {
+				joined, anyOpen = joinGaps(queues, gapOf(longest), rounding)
 			}
 		}
 		millis := int((joined.to - joined.from) / ms)
@@ -164,4 +164,21 @@ func (r *reference) checkTotalGaps(n node) {
 			n.child("gap").within("again", int(shortestGap/ms), int((r.stop-r.faults[0].from-joined.to)/ms))
 		}
 	}
+}
+
+// joinGaps joins the longest gap with those that overlap it and are at least half as long, if rounding is added to them.
+func joinGaps(queues []node, longest span, rounding time.Duration) (joined span, anyOpen bool) {
+	joined = longest
+	for _, q := range queues {
+		if gap := gapOf(q); 2*(gap.to-gap.from+rounding) >= longest.to-longest.from && gap.from < longest.to && gap.to > longest.from {
+			joined, anyOpen = span{min(joined.from, gap.from), max(joined.to, gap.to)}, anyOpen || q.flag("open")
+		}
+	}
+	return joined, anyOpen
+}
+
+// reportsGap reports whether a fault has a gap of that name and length, and whether the step at its end, if any, agrees.
+func (n node) reportsGap(name, end string, gap span) bool {
+	excess, step := n.child("gap").count(name)-int((gap.to-gap.from)/ms), n.element("steps", end)
+	return (excess == 0 || excess == 1) && (!step.exists() || step.count("afterMicros") == int(gap.to/us))
 }
