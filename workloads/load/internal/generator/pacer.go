@@ -84,7 +84,7 @@ func (p *pacer) awaitDue(at time.Duration, over <-chan struct{}) bool {
 	if at <= p.now && p.sent < maxBuffered {
 		return true
 	}
-	if p.sent > 1 {
+	if p.sent > 1 && at > p.now { // a pacer that is behind only flushes
 		at = max(at, p.now+minSleep)
 	}
 	p.flush()
