@@ -43,7 +43,13 @@ type receipt struct {
 // compareWithReference checks run.json. If a generator died, the run must be exact up to one of its latest reports.
 func compareWithReference(s *scenario, log *history, run map[string]any) (best *comparison) {
 	candidates := where(log.heard, func(at time.Duration) bool { return span{log.died - reportInterval, log.died}.has(at) })
-	for _, lastReport := range append(slices.Compact(candidates), log.died) {
+	candidates = slices.Compact(candidates)
+	for _, at := range candidates { // a send in the same nanosecond as a report may come before it or after it
+		if some(log.messages, func(m *message) bool { return m.called == at }) {
+			candidates = append(candidates, at-1)
+		}
+	}
+	for _, lastReport := range append(candidates, log.died) {
 		c := &comparison{checked: map[string]bool{}, rules: map[string]bool{}, lists: map[string][]node{}}
 		(&reference{scenario: s, history: log, run: node{comparison: c, values: run}, lastReport: lastReport}).check()
 		if best == nil || len(c.differences) < len(best.differences) {
