@@ -182,6 +182,11 @@ func (r *reference) pauses(c *consumerGroup) (all []span) {
 	return all
 }
 
+// isMember reports whether a member counts at a time. A run cannot know when a generator died, only when it noticed that.
+func (r *reference) isMember(m *membership, at time.Duration) bool {
+	return m.has(at) || m.to >= r.died && span{m.from, r.stop}.has(at)
+}
+
 // consumingTime returns for how much of a span one of the groups had a member and was not paused.
 func (r *reference) consumingTime(s span, groups ...*consumerGroup) (total time.Duration) {
 	edges := []time.Duration{s.from}
@@ -196,7 +201,7 @@ func (r *reference) consumingTime(s span, groups ...*consumerGroup) (total time.
 	edges = append(slices.Sorted(slices.Values(where(edges, s.has))), s.to)
 	for i, at := range edges[:len(edges)-1] {
 		if some(groups, func(c *consumerGroup) bool {
-			return some(r.members, func(m *membership) bool { return m.group == c.name && m.has(at) }) &&
+			return some(r.members, func(m *membership) bool { return m.group == c.name && r.isMember(m, at) }) &&
 				!some(r.pauses(c), func(p span) bool { return p.has(at) })
 		}) {
 			total += edges[i+1] - at
