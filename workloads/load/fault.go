@@ -115,6 +115,10 @@ var errTooLate = i18n.CodedErrorf("fault.tooLate", "the run ended before the fau
 // told to expect that before and after the fault.
 func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target failover.Target, at time.Duration) error {
 	watch := co.faultMonitor.Watch(ctx, target, co.clock.Start.Add(at))
+	if !co.clock.WaitUntil(at) {
+		watch.Stop()
+		return errTooLate
+	}
 	excusing, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { co.expectRedeliveryOnFailover(excusing, watch) })
@@ -122,10 +126,6 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		cancel()
 		wg.Wait()
 		watch.Stop()
-	}
-	if !co.clock.WaitUntil(at) {
-		stop()
-		return errTooLate
 	}
 	co.expectRedelivery(1)
 	resolved := *f
