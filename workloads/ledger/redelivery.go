@@ -221,6 +221,20 @@ func (v *subscription) recordHandlerFailure(seq int64) {
 	}
 }
 
+// AwaitsRetrySince reports whether the group may still be owed a retry for a handler that failed after a time. The ledger
+// keeps only the time of the last failure on each producer's messages, so the retry may be that of an earlier one.
+func (l *Ledger) AwaitsRetrySince(group int, since time.Time) (awaits bool) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+	l.forEachSubscription(group, func(v *subscription) {
+		for range v.pendingRetries.Minus(&v.dead) {
+			awaits = awaits || v.lastFailure > since.UnixNano()
+			break
+		}
+	})
+	return awaits
+}
+
 // RecordDeadLetter records a message in the group's dead letter queue, which therefore is not lost. It reports
 // whether the message belongs to this run.
 func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) bool {

@@ -229,6 +229,7 @@ type subscription struct {
 	furtherRetries      map[int64]int // how often the handler failed again before the first retry arrived
 	allowedRedeliveries SequenceSet   // POP messages revived after the event that ends at allowedUntil
 	allowedUntil        int64
+	lastFailure         int64 // when a handler last failed (Unix nanoseconds)
 }
 
 // queueState is what a subscriber received from one queue.

@@ -112,7 +112,8 @@ func (co *coordinator) maxHiddenTime(c *workloads.Consumer) (d time.Duration) {
 			d = max(d, co.layout.TransactionCheckDelay(2))
 		}
 	}
-	return d + co.totalRetryDelay(c)
+	retries, _ := co.retryDelays(c)
+	return d + retries
 }
 
 // mayHaveLostCommits reports whether transaction commits or rollbacks may have been lost. They are sent
@@ -137,31 +138,36 @@ func (co *coordinator) maxDelay(p *workloads.Producer) (d time.Duration) {
 // firstRetryLevel is the delay level of the first retry; each one after it has the next.
 const firstRetryLevel = 3
 
-// totalRetryDelay is the sum of the delays of all retries of a failing message.
-func (co *coordinator) totalRetryDelay(c *workloads.Consumer) (d time.Duration) {
+// retryDelays returns the sum of the delays of all retries of a failing message, and the longest of them.
+func (co *coordinator) retryDelays(c *workloads.Consumer) (total, longest time.Duration) {
 	if c.Fail.Share == 0 {
-		return 0
+		return 0, 0
 	}
 	levels, n := co.layout.DelayLevels, c.MaxReconsume
 	if co.layout.Pops(c) {
 		levels = payload.DelayLevels("") // POP clients use the default levels
 	} else if co.layout.IsUnknown("messageDelayLevel") {
-		return unknownDelay
+		return unknownDelay, unknownDelay
 	}
 	if c.Fail.Attempts >= 0 {
 		n = min(n, c.Fail.Attempts)
 	}
 	for k := range n {
-		d += levels[min(firstRetryLevel+k, len(levels)-1)]
+		d := levels[min(firstRetryLevel+k, len(levels)-1)]
+		total, longest = total+d, max(longest, d)
 	}
-	return d
+	return total, longest
 }
 
 // mayHoldMessages reports whether the broker may still hold messages for a group at the end of the
-// run: delayed ones, or messages that a member popped and did not acknowledge.
+// run: delayed ones, retries, or messages that a member popped and did not acknowledge.
 func (co *coordinator) mayHoldMessages(g *consumerGroup) bool {
 	c := g.spec
 	if co.layout.Pops(c) && co.clock.Since(g.hiddenUntil()) < delayTolerance {
+		return true
+	}
+	// A group that is behind fails on messages long after the end of the load.
+	if _, d := co.retryDelays(c); d > 0 && co.collector.ledger.AwaitsRetrySince(g.index, co.clock.Timestamp().Add(-d-delayTolerance)) {
 		return true
 	}
 	d := co.maxHiddenTime(c) + c.Invisible
