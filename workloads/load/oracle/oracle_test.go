@@ -49,6 +49,15 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// TestRegressionSeeds runs seeds beyond the default ones that once had a difference. A change to how scenarios are drawn
+// makes them ordinary seeds.
+func TestRegressionSeeds(t *testing.T) {
+	t.Parallel()
+	for _, seed := range []uint64{11961, 12309, 13982, 14078, 14233, 14845, 15250, 15443, 17509, 17897, 17927, 18651} {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkSeed(t, seed) })
+	}
+}
+
 // checkSeed returns the fields that it has checked.
 func checkSeed(t *testing.T, seed uint64) map[string]bool {
 	s := drawScenario(seed)
