@@ -19,15 +19,13 @@ dist: ## the Go programs in the layout of a RocketMQ distribution, into DIST; an
 test: ## the tests of each package
 	$(GO) test ./...
 
-# $(call tagged,TAG,FIRST) has the arguments of go test that select the tests in the files whose build constraint begins with
-# TAG. The packages FIRST mostly wait, so they run beside the others.
+# $(call tagged,TAG) has the arguments of go test that select the tests in the files whose build constraint begins with TAG.
 files = $(shell grep -rlE --include='*_test.go' '^//go:build .?$(1)' .)
-tagged = -vet=off -tags $(1) -run '^($(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(files) | cut -d ' ' -f 2 | paste -sd '|' -))$$' \
-  $(2) $(filter-out $(2),$(sort $(dir $(files))))
+tagged = -vet=off -tags $(1) -run '^($(shell grep -ohE '^func Test[A-Za-z0-9_]+' $(files) | cut -d ' ' -f 2 | paste -sd '|' -))$$' $(sort $(dir $(files)))
 
 # go test cannot tell that the programs have changed, so the suites that run them must not use its cache.
 test-e2e: ## the programs and drivers from outside, and the slow tests of the packages
-	@$(GO) test -count 1 -p 3 -timeout 20m $(call tagged,e2e,./test/peers/ ./test/plant/)
+	@$(GO) test -count 1 -p 3 -timeout 20m $(call tagged,e2e)
 
 # Java's clients have fixed timeouts, which expire if more tests run at once.
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools; needs Java
