@@ -391,7 +391,7 @@ func (p *producer) Close(ctx context.Context) error {
 	p.closed = true
 	unlock()
 	defer context.AfterFunc(ctx, func() {
-		time.Sleep(1) // ctx may end together with a window
+		time.Sleep(time.Nanosecond) // ctx may end together with a window
 		defer p.lock()()
 		for _, s := range p.inFlight {
 			p.finish(s, s.result(driver.Broken, 0))
