@@ -16,7 +16,7 @@ type Outage struct {
 	Broker   string `json:"broker"`  // unattributed if the driver does not name it
 	AtMillis int64  `json:"atMillis"`
 	Millis   int64  `json:"millis"`
-	// ResolutionMillis is the usual time between the broker's messages, by which start and end are each uncertain.
+	// ResolutionMillis is the time by which start and end are each uncertain, because no client tried the broker in it.
 	ResolutionMillis int64 `json:"resolutionMillis"`
 	Open             bool  `json:"open,omitempty"`  // its end was not observed, so Millis is a lower bound
 	Fault            *int  `json:"fault,omitempty"` // the index in Run.Faults of the fault that was in effect

@@ -88,6 +88,8 @@ var defects = []defect{
 		"listed && value == \"\"", "§ && !ACTIVE"},
 	{"outage-needs-fault", "outages are reported only in runs with an injected fault", inAccounting + "outages.go",
 		"return all, totals", "if ACTIVE && len(a.plan.Faults()) == 0 { all = nil }; §"},
+	{"outage-needs-ack", "an outage before a broker's first acknowledgement is missed", inLoad + "internal/outage/silence.go",
+		"gap < minDeliveryGap && !s.hasFailure", "§ || ACTIVE && v.served == 0"},
 	{"outage-from-timeout", "an outage begins when its first send ends", inLoad + "internal/outage/silence.go",
 		"s.demand.from = min(s.demand.from, wait.from)", "if ACTIVE { s.demand.from = min(s.demand.from, wait.to) } else { § }"},
 }

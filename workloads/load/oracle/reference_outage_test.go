@@ -20,12 +20,14 @@ type observation struct {
 
 // silence is the time between two served ticks of a broker, with the values that docs/results.md defines.
 type silence struct {
-	clients, broker   string
-	a, b              time.Duration
-	resolution, limit time.Duration
-	waits             []observation // its sends or deliveries, and its diverted ticks as failures
-	start, end        time.Duration
-	open              bool
+	clients, broker string
+	a, b            time.Duration
+	spacing, limit  time.Duration
+	waits           []observation // its sends or deliveries, and its diverted ticks as failures
+	start, end      time.Duration
+	resumed         time.Duration // r
+	failures        []observation // the sends that failed in it, overtaken or not
+	isFirst, open   bool
 }
 
 func (r *reference) tick(at time.Duration) time.Duration { return (at - r.start).Truncate(tick) }
@@ -70,6 +72,8 @@ func ticks(all []observation, keep func(observation) bool) (times []time.Duratio
 	return slices.Compact(times)
 }
 
+func isAny(observation) bool { return true }
+
 func servedBy(broker string) func(observation) bool {
 	return func(o observation) bool { return o.kind == "served" && o.broker == broker }
 }
@@ -80,8 +84,11 @@ func medianOfLatest(all []time.Duration) time.Duration {
 }
 
 func (r *reference) silences(clients, broker string, own, sends []observation) (all []*silence) {
-	own = where(own, func(o observation) bool { return o.broker == broker || o.broker == "" })
-	served, ended := append(ticks(own, servedBy(broker)), never), ticks(sends, func(observation) bool { return true })
+	served, ended := append(ticks(own, servedBy(broker)), never), ticks(sends, isAny)
+	firstAck := append(ticks(sends, func(o observation) bool { return o.kind == "served" }), never)[0]
+	own = where(own, func(o observation) bool {
+		return o.broker == broker || o.broker == "" && !span{firstAck, served[0]}.has(o.at)
+	})
 	firstCall := map[time.Duration]time.Duration{never: never} // by served tick
 	for _, o := range where(own, servedBy(broker)) {
 		if earliest, ok := firstCall[o.at]; !ok || o.called < earliest {
@@ -91,16 +98,20 @@ func (r *reference) silences(clients, broker string, own, sends []observation) (
 	for _, at := range ticks(sends, func(o observation) bool {
 		return clients == "producers" && o.kind == "served" && r.isUnrouted(broker, o.at)
 	}) {
-		if !slices.Contains(served, at) {
+		if at > served[0] && !slices.Contains(served, at) {
 			own = append(own, observation{broker, "diverted", at, at, at})
 		}
 	}
-	distances, waits := []time.Duration{max(tick, served[0])}, []time.Duration{}
-	for i, a := range served[:len(served)-1] {
-		b := served[i+1]
-		s := &silence{clients: clients, broker: broker, a: a, b: b, resolution: medianOfLatest(distances), start: never}
-		distances, waits = append(distances, b-a), append(waits, a-firstCall[a])
-		s.limit = max(sec, 4*s.resolution, 4*medianOfLatest(waits))
+	var a time.Duration
+	var distances, waits []time.Duration
+	for i, b := range served {
+		s := &silence{clients: clients, broker: broker, a: a, b: b, spacing: tick, limit: 3 * sec, start: never, isFirst: i == 0}
+		if !s.isFirst {
+			s.spacing = medianOfLatest(distances)
+			s.limit = max(sec, 4*s.spacing, 4*medianOfLatest(waits))
+		}
+		distances, waits = append(distances, max(tick, b-a)), append(waits, b-firstCall[b])
+		s.resumed, s.failures = firstCall[b], where(own, func(o observation) bool { return o.kind != "served" && span{a, b}.has(o.at) })
 		s.waits = where(own, func(o observation) bool {
 			return o.called < b && o.lastCall >= a && (o.at > a || o.at == a && o.kind != "served")
 		})
@@ -115,18 +126,39 @@ func (r *reference) silences(clients, broker string, own, sends []observation) (
 		if s.open = firstCall[b]-s.end > s.limit; !s.open {
 			s.end = b
 		}
-		all = append(all, s)
+		if !s.isFirst || b != never || len(ticks(s.waits, isAny)) >= 5 && some(own, func(o observation) bool { return o.broker == broker }) {
+			all = append(all, s)
+		}
+		a = b
 	}
 	return all
 }
 
-func (s *silence) hasLongWait(from time.Duration) bool {
-	return some(s.waits, func(o observation) bool { return min(o.at, s.b)-max(o.called, from) >= s.limit })
+func (s *silence) resolution() time.Duration {
+	untried := s.start - s.a
+	if failed := ticks(s.waits, func(o observation) bool { return o.kind != "served" }); failed != nil && !s.open {
+		untried = max(untried, s.resumed-slices.Max(failed))
+	}
+	return max(s.spacing, untried)
+}
+
+// latenessIn returns the highest lateness of the sends that were called in a silence, if it exceeds 200 ms.
+func (r *reference) latenessIn(s *silence) (highest time.Duration) {
+	for _, m := range r.sent {
+		if called := r.tick(m.called); m.called-m.intended > 200*ms && r.outcome(m) != "" && s.a < called && called <= s.b {
+			highest = max(highest, called-r.tick(m.intended))
+		}
+	}
+	return highest
+}
+
+func (s *silence) hasLongWait(from, lateness time.Duration) bool {
+	return some(s.waits, func(o observation) bool { return min(o.at, s.b)-max(o.called, from)-lateness >= s.limit })
 }
 
 // isProducerOutage applies rules 1 to 3, and rule 4 if the silence is the handoff.
 func (s *silence) isProducerOutage(sends []observation, handoff bool) bool {
-	keptTrying := some(s.waits, func(o observation) bool { return o.kind != "served" && o.at < s.b && o.called >= s.a+4*s.resolution })
+	keptTrying := some(s.waits, func(o observation) bool { return o.kind != "served" && o.at < s.b && o.called >= s.a+4*s.spacing })
 	failures := ticks(s.waits, func(o observation) bool { return o.kind != "served" })
 	unreachable := ticks(s.waits, func(o observation) bool {
 		return o.kind == "unreachable" && o.at < s.b &&
@@ -134,34 +166,32 @@ func (s *silence) isProducerOutage(sends []observation, handoff bool) bool {
 	})
 	length := s.end - s.start
 	return length > 0 && (!s.open || keptTrying) &&
-		(s.hasLongWait(s.a) || len(failures) >= 5 && length >= s.limit || len(unreachable) >= 5 && length >= 4*s.resolution || handoff)
+		(s.hasLongWait(s.a, 0) || len(failures) >= 5 && length >= s.limit || len(unreachable) >= 5 && length >= 4*s.spacing || handoff)
 }
 
 // isConsumerOutage applies rules 5 and 6.
-func (s *silence) isConsumerOutage(sends []observation, ofProducers []*silence) (is bool) {
+func (r *reference) isConsumerOutage(s *silence, sends []observation, ofProducers []*silence) (is bool) {
 	if s.b-s.a < 100*ms {
 		return false
 	}
 	for _, p := range ofProducers {
-		if from := max(p.start, s.a); s.end-s.a >= max(100*ms, 4*s.resolution) && min(p.end, s.end)-from >= min((p.end-p.start)/2, s.limit) {
+		if from := max(p.start, s.a); s.end-s.a >= max(100*ms, 4*s.spacing) && min(p.end, s.end)-from >= min((p.end-p.start)/2, s.limit) {
 			is, s.start = true, min(s.start, from)
 		}
 	}
 	acked := ticks(sends, func(o observation) bool { return o.at > s.a && servedBy(s.broker)(o) })
-	return is || len(acked) >= 5 && s.hasLongWait(acked[4])
+	return is || len(acked) >= 5 && s.hasLongWait(acked[4], r.latenessIn(s))
 }
 
 // handoffs returns the silences to which rule 4 applies.
-func (r *reference) handoffs(broker string, all []*silence, sends []observation) (found []*silence) {
+func (r *reference) handoffs(broker string, all []*silence) (found []*silence) {
 	for i := 1; i < len(r.routes); i++ {
 		if before := r.routes[i-1].masters[broker]; before == "" || before == r.routes[i].masters[broker] {
 			continue
 		}
 		from, to := r.tick(r.routes[i-1].at), r.tick(r.routes[i].at+sec)
 		candidates := where(all, func(s *silence) bool {
-			return s.b > from && some(sends, func(o observation) bool {
-				return span{s.a, s.b}.has(o.at) && o.at <= to && o.kind != "served" && (o.broker == broker || o.broker == "")
-			})
+			return s.b > from && some(s.failures, func(o observation) bool { return o.at <= to && o.kind != "diverted" })
 		})
 		if candidates != nil {
 			found = append(found, slices.MaxFunc(candidates, func(x, y *silence) int { return cmp.Compare(min(x.b, to)-x.a, min(y.b, to)-y.a) }))
@@ -183,17 +213,17 @@ func (r *reference) checkOutages() {
 	sends, deliveries, limits := r.observeSends(), r.observeDeliveries(), map[string]time.Duration{}
 	for _, broker := range r.target.brokers {
 		ofSends, ofDeliveries := r.silences("producers", broker, sends, sends), r.silences("consumers", broker, deliveries, sends)
-		handoffs := r.handoffs(broker, ofSends, sends)
+		handoffs := r.handoffs(broker, ofSends)
 		found := where(ofSends, func(s *silence) bool { return s.isProducerOutage(sends, slices.Contains(handoffs, s)) })
-		r.outages = slices.Concat(r.outages, found, where(ofDeliveries, func(s *silence) bool { return s.isConsumerOutage(sends, found) }))
-		for _, s := range where(append(ofSends, ofDeliveries...), func(s *silence) bool { return s.b == never }) {
+		r.outages = slices.Concat(r.outages, found, where(ofDeliveries, func(s *silence) bool { return r.isConsumerOutage(s, sends, found) }))
+		for _, s := range where(append(ofSends, ofDeliveries...), func(s *silence) bool { return s.b == never && (!s.isFirst || slices.Contains(found, s)) }) {
 			limits[s.clients] = max(limits[s.clients], s.limit)
 		}
 	}
 	for _, s := range r.outages {
 		n := r.run.element("outages", s.clients, s.broker, int(s.start/ms))
 		n.equal("millis", int((s.end-s.start)/ms))
-		n.equal("resolutionMillis", int(s.resolution/ms))
+		n.equal("resolutionMillis", int(s.resolution()/ms))
 		n.equal("open", s.open)
 		labelled := some(r.events(), func(e event) bool {
 			return e.broker != "" && r.millis(e.at) < int(s.end/ms) && r.start+s.start <= e.at+e.length+5*sec

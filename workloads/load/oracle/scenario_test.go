@@ -364,6 +364,9 @@ func (s *scenario) drawBehaviour(d dice, length time.Duration) {
 	}
 	for range pick(d, 0, 0, 0, 1, 1, 2) {
 		from := d.time(400*ms, length+400*ms)
+		if s.seed%10 == 6 { // before the broker's first acknowledgement
+			from = 1
+		}
 		b.failures = append(b.failures,
 			failure{pick(d, "freeze", "kill", "withhold"), pick(d, b.brokers...), span{from, from + d.time(50*ms, pick(d, sec, 2*sec, 6*sec))}})
 	}

@@ -20,10 +20,11 @@ type Detector struct {
 	MeasuredFrom time.Duration
 
 	pending           []Mark
-	sends, deliveries []*service
-	unrouted          []string // brokers
+	sends, deliveries []*service // by broker, of which the first is results.Unattributed
+	unrouted          []string   // brokers
 	// The latest ticks so far in which a send was acknowledged and in which one ended.
 	lastAck, lastSend time.Duration
+	hasAck            bool
 
 	outages []results.Outage // those that are final
 	totals  map[string]results.OutageTotals
@@ -52,12 +53,16 @@ func (d *Detector) AddRouteChange(broker, before, after string, since, at time.D
 // Advance replays the ticks that have ended by a time up to which all marks have been added. It returns an event for
 // each outage that it finds to have begun or ended.
 func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
-	d.replay(until)
 	if d.totals == nil {
 		d.totals = map[string]results.OutageTotals{}
+		d.addBroker(results.Unattributed, 0)
 	}
+	d.replay(until)
 	sendOutages := map[*service][]span{}
 	for _, v := range slices.Concat(d.sends, d.deliveries) {
+		if !v.isInUse() {
+			continue
+		}
 		v.setLimit()
 		v.current().demand.to = d.lastSend
 		isFinal := func(s silence) bool { return until == never || s.to+evidenceHorizon < until }
@@ -72,7 +77,7 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 			sendOutages[v] = append(sendOutages[v], e)
 			o := results.Outage{
 				Clients: v.clients, Broker: v.broker, AtMillis: e.from.Milliseconds(), Millis: e.length().Milliseconds(),
-				ResolutionMillis: s.resolution.Milliseconds(), Open: open,
+				ResolutionMillis: s.resolution().Milliseconds(), Open: open,
 			}
 			switch {
 			case s.to != never && s.reported < ended:
@@ -95,6 +100,9 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 func (d *Detector) Finish() ([]results.LiveEvent, []results.Outage, map[string]results.OutageTotals) {
 	events := d.Advance(never)
 	for _, v := range slices.Concat(d.sends, d.deliveries) {
+		if v.served == 0 && v.current().reported == 0 {
+			continue
+		}
 		t := d.totals[v.clients]
 		t.LimitMillis = max(t.LimitMillis, v.current().limit.Milliseconds())
 		d.totals[v.clients] = t
@@ -127,7 +135,7 @@ func (d *Detector) replay(until time.Duration) {
 		for ; len(rest) > 0 && rest[0].At == tick; rest = rest[1:] {
 			d.apply(rest[0], lastSend)
 		}
-		if d.lastAck == tick {
+		if d.hasAck && d.lastAck == tick {
 			d.noteAcks(tick)
 		}
 	}
@@ -138,13 +146,20 @@ func (d *Detector) replay(until time.Duration) {
 func (d *Detector) apply(m Mark, lastSend time.Duration) {
 	switch m.Kind {
 	case Acked:
-		findOrAdd(&d.sends, results.Producers, m.Broker).serve(m, lastSend)
+		d.addBroker(m.Broker, m.At)
+		find(d.sends, m.Broker).serve(m, lastSend)
+		d.hasAck = true
 		d.lastAck, d.lastSend = max(d.lastAck, m.At), max(d.lastSend, m.At)
 	case Delivered:
-		findOrAdd(&d.deliveries, results.Consumers, m.Broker).serve(m, lastSend)
+		d.addBroker(m.Broker, m.At)
+		find(d.deliveries, m.Broker).serve(m, lastSend)
 	case Failed, Unreachable:
 		d.lastSend = max(d.lastSend, m.At)
+		d.addBroker(m.Broker, m.At)
 		for _, v := range d.sends {
+			if m.Broker == results.Unattributed && v.served == 0 && d.hasAck { // the load may not use that broker yet
+				continue
+			}
 			if s := v.current(); (v.broker == m.Broker || m.Broker == results.Unattributed) && m.At >= s.from {
 				v.addWait(m)
 				s.hasFailure = true
@@ -152,6 +167,10 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 					s.unreachable.add(m.At)
 				}
 			}
+		}
+	case Late:
+		for _, v := range d.deliveries {
+			v.addLateCall(m)
 		}
 	case Stalled:
 		for _, v := range slices.Concat(d.sends, d.deliveries) {
@@ -162,31 +181,30 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 	case joinedRoute:
 		d.unrouted = slices.DeleteFunc(d.unrouted, func(b string) bool { return b == m.Broker })
 	case lostMaster:
-		if v := d.senderOf(m.Broker); v != nil {
-			v.markHandoff(span{m.First, m.At})
-		}
+		d.senderOf(m.Broker).markHandoff(span{m.First, m.At})
 	}
 }
 
 // noteAcks passes a tick with acknowledgements to the services that were silent in it.
 func (d *Detector) noteAcks(tick time.Duration) {
 	for _, broker := range d.unrouted {
-		if v := find(d.sends, broker); v != nil && v.current().from < tick {
+		if v := find(d.sends, broker); v != nil && v.served > 0 && v.current().from < tick {
 			v.addWait(Mark{Kind: Failed, At: tick, First: tick, Last: tick})
 		}
 	}
 	for _, v := range d.deliveries {
-		if s := v.current(); s.from < tick {
-			if sender := d.senderOf(v.broker); sender != nil && sender.current().from == tick {
-				s.acked.add(tick)
-			}
+		if s := v.current(); s.from < tick && d.senderOf(v.broker).current().from == tick {
+			s.acked.add(tick)
 		}
 	}
 }
 
-// senderOf returns the service that has the sends to a broker, or nil.
+// senderOf returns the service that has the sends to a broker.
 func (d *Detector) senderOf(broker string) *service {
-	return cmp.Or(find(d.sends, broker), find(d.sends, results.Unattributed))
+	if v := find(d.sends, broker); v != nil && (v.served > 0 || d.sends[0].served == 0) {
+		return v
+	}
+	return d.sends[0]
 }
 
 func find(all []*service, broker string) *service {
@@ -196,11 +214,17 @@ func find(all []*service, broker string) *service {
 	return nil
 }
 
-func findOrAdd(all *[]*service, clients, broker string) *service {
-	v := find(*all, broker)
-	if v == nil {
-		v = &service{clients: clients, broker: broker}
-		*all = append(*all, v)
+// addBroker adds the services of a broker, if a mark at a time is the first to name it.
+func (d *Detector) addBroker(broker string, at time.Duration) {
+	if find(d.sends, broker) != nil {
+		return
 	}
-	return v
+	add := func(all []*service, clients string) []*service {
+		first := newSilence(at)
+		if len(all) > 0 && all[0].served == 0 { // what named no broker so far applies to this one
+			first = *all[0].current()
+		}
+		return append(all, &service{clients: clients, broker: broker, silences: []silence{first}})
+	}
+	d.sends, d.deliveries = add(d.sends, results.Producers), add(d.deliveries, results.Consumers)
 }

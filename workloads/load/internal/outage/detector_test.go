@@ -73,6 +73,7 @@ func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 		if c.change(s); s.called == never {
 			continue
 		}
+		add(s.ended, func(l *Log) { l.AddCall(at, s.called) })
 		add(s.ended, func(l *Log) { l.AddResult(slices.Index(brokers, s.broker), s.outcome, false, s.called, s.ended) })
 		if s.outcome == driver.Acked {
 			add(s.delivered, func(l *Log) { l.Add(slices.Index(brokers, s.broker), Delivered, at, s.delivered) })
@@ -103,6 +104,16 @@ var scenarios = map[string]scenario{
 	"killed for good": {
 		change: func(s *send) { s.fail(10*sec, never, driver.Unsent) }, want: "pa 10000+19990±10 open ca 10000+19990±10 open",
 	},
+	"frozen from the start": {change: func(s *send) { s.freeze(0, 5*sec) }, want: "pa 0+5000±10 ca 0+5000±10"},
+	"never reachable":       {change: func(s *send) { s.fail(0, never, driver.Unsent) }, want: "pa 0+29990±10 open"},
+	"no route at the start": {change: func(s *send) {
+		if s.broker = "a"; s.in(0, sec) {
+			s.broker, s.outcome = results.Unattributed, driver.Unsent
+		}
+	}, want: "pa 0+1000±10 ca 0+1000±10"},
+	"frozen between two bursts": {
+		change: func(s *send) { s.freeze(10*sec, 13*sec); s.skip(10*sec, 11*sec) }, want: "pa 11000+2000±1010 ca 11000+2000±1010",
+	},
 	"the load pauses in an outage": {
 		change: func(s *send) { s.fail(10*sec, 12*sec, driver.Rejected); s.skip(12*sec, 20*sec) },
 		want:   "pa 10000+1990±10 open ca 10000+1990±10 open",
@@ -123,13 +134,21 @@ var scenarios = map[string]scenario{
 	}, prepare: func(d *Detector) {
 		d.AddRouteChange("a", "a1", "", 9*sec, 9250*ms)
 		d.AddRouteChange("a", "", "a1", 12*sec, 12250*ms)
-	}, want: "pa 10000+4000±10 ca 10000+4000±10"},
+	}, want: "pa 10000+4000±1760 ca 10000+4000±10"},
 	"only deliveries stop": {change: func(s *send) {
 		if s.in(10*sec, 13*sec) && s.broker == "b" {
 			s.delivered = 13 * sec
 		}
 	}, want: "cb 10000+3000±10"},
 
+	"slow to connect": {change: func(s *send) { s.freeze(0, 2*sec) }},
+	"the pacer stalls after messages that are filtered out": {change: func(s *send) {
+		if s.in(9*sec, 10*sec) {
+			s.delivered = never
+		} else if s.in(10*sec, 15*sec) {
+			s.called, s.ended, s.delivered = 15*sec, 15*sec, 15020*ms
+		}
+	}},
 	"brief flow control": {change: func(s *send) { s.fail(10*sec, 10500*ms, driver.Busy) }},
 	"slow, with a pause": {change: func(s *send) { s.ended += 2 * sec; s.delivered += 3 * sec; s.skip(10*sec, 20*sec) }},
 	"scattered errors, with a pause": {change: func(s *send) {
@@ -184,7 +203,7 @@ func TestLongRunIsBounded(t *testing.T) {
 			s.fail(0, never, driver.Unsent)
 		}
 	}}.run()
-	if n := len(d.sends[0].silences); n > 600 {
+	if n := len(find(d.sends, "a").silences); n > 600 {
 		t.Errorf("%d silences are kept", n)
 	}
 	_, outages, totals := d.Finish()

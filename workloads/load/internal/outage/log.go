@@ -27,6 +27,7 @@ const (
 	Delivered        // a first delivery to a steady group
 	Failed           // any other failure of a send
 	Unreachable      // a send had no connection, or lost it
+	Late             // a send to any broker that was intended for First was called at At
 	Stalled          // a generator did not run from First until At
 	leftRoute
 	joinedRoute
@@ -63,6 +64,13 @@ func (l *Log) AddResult(broker int, o driver.Outcome, request bool, called, at t
 		kind = Unreachable
 	}
 	l.Add(broker, kind, called, at)
+}
+
+// AddCall records when a send was called. Only one that was late by more than a stall leaves a mark.
+func (l *Log) AddCall(intended, called time.Duration) {
+	if called-intended > maxBeatGap {
+		l.Add(0, Late, intended, called)
+	}
 }
 
 // Add records a result or a delivery. Brokers are numbered from 0.

@@ -4,13 +4,18 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"rmqbench/results"
 )
 
 const (
 	minLimit     = time.Second
-	limitFactor  = 4  // times the resolution and the usual wait
+	limitFactor  = 4  // times the spacing and the usual wait
 	historyTicks = 15 // served ticks of which those two are the medians
 	minTicks     = 5  // fewer failures in a row are scattered errors
+	// firstLimit applies before a broker's first served tick, while clients connect and the usual wait is unknown. It is
+	// the default send timeout of RocketMQ's clients.
+	firstLimit = 3 * time.Second
 	// minDeliveryGap is the shortest outage for consumers.
 	minDeliveryGap = 100 * time.Millisecond
 
@@ -39,20 +44,26 @@ func (c *tickCount) isFull() bool { return c.n == minTicks }
 
 // silence is the time between two served ticks, with the evidence that it was an outage.
 type silence struct {
-	span                            // to is never while it lasts
-	demand            span          // in which clients are known to have wanted service
-	resumed           time.Duration // the earliest call that was served at its end
-	lastTried         time.Duration // the latest call that failed or was diverted
-	resolution, limit time.Duration
-	longestWait       time.Duration
-	stalled           time.Duration // the sum of the stalls of generators
-	stalledUntil      time.Duration
+	span                         // to is never while it lasts
+	demand         span          // in which clients are known to have wanted service
+	resumed        time.Duration // the earliest call that was served at its end
+	lastTried      time.Duration // the latest call that failed or was diverted
+	lastFailed     time.Duration // the latest tick in which one of those ended
+	lateness       time.Duration // the highest of the sends that were called in a silence of deliveries
+	spacing, limit time.Duration
+	longestWait    time.Duration
+	stalled        time.Duration // the sum of the stalls of generators
+	stalledUntil   time.Duration
 
 	failed, unreachable   tickCount
 	acked                 tickCount // in a silence of deliveries
 	hasFailure, isHandoff bool      // see rule 4
 	followsSends          bool      // rule 6 has applied; the producers' outage may have expired since
 	reported              progress
+}
+
+func newSilence(from time.Duration) silence {
+	return silence{span: span{from, never}, demand: span{from: never}, resumed: never, spacing: Tick, limit: firstLimit}
 }
 
 // progress says what has been reported of an outage.
@@ -79,6 +90,7 @@ func (s *silence) addWait(m Mark) {
 	s.longestWait = max(s.longestWait, wait.length())
 	if m.Kind >= Failed {
 		s.failed.add(m.At)
+		s.lastFailed = m.At
 	}
 	if m.Kind >= Failed && m.At < s.to {
 		s.lastTried = max(s.lastTried, m.Last)
@@ -93,15 +105,25 @@ func (s *silence) extent() (_ span, open bool) {
 	return span{s.demand.from, s.to}, false
 }
 
+// resolution returns by how much the start and the end of the outage are each uncertain. Clients that send in bursts
+// leave a broker untried for much longer than the spacing.
+func (s *silence) resolution() time.Duration {
+	e, open := s.extent()
+	if open || s.failed.n == 0 {
+		return max(s.spacing, e.from-s.from)
+	}
+	return max(s.spacing, e.from-s.from, s.resumed-s.lastFailed)
+}
+
 // isSendOutage applies rules 1 to 4.
 func (s *silence) isSendOutage() bool {
 	e, open := s.extent()
-	if e.length() == 0 || open && s.lastTried-s.from < limitFactor*s.resolution {
+	if e.length() == 0 || open && s.lastTried-s.from < limitFactor*s.spacing {
 		return false
 	}
 	return s.longestWait-s.stalled >= s.limit ||
 		s.failed.isFull() && e.length()-s.stalled >= s.limit ||
-		s.unreachable.isFull() && s.stalled == 0 && e.length() >= limitFactor*s.resolution ||
+		s.unreachable.isFull() && s.stalled == 0 && e.length() >= limitFactor*s.spacing ||
 		s.isHandoff
 }
 
@@ -114,14 +136,14 @@ func (s *silence) isDeliveryOutage(sends []span) bool {
 	}
 	for _, o := range sends {
 		both := o.within(e)
-		if e.length()-s.stalled >= max(minDeliveryGap, limitFactor*s.resolution) && both.length() >= min(o.length()/2, s.limit) {
+		if e.length()-s.stalled >= max(minDeliveryGap, limitFactor*s.spacing) && both.length() >= min(o.length()/2, s.limit) {
 			s.followsSends, s.demand.from = true, min(s.demand.from, both.from)
 		}
 	}
-	return s.followsSends || s.acked.isFull() && s.longestWait-s.stalled >= s.limit
+	return s.followsSends || s.acked.isFull() && s.longestWait-max(s.stalled, s.lateness) >= s.limit
 }
 
-// service follows the sends or the deliveries of one broker, from its first served tick on.
+// service follows the sends or the deliveries of one broker. Its first silence begins with the run.
 type service struct {
 	clients, broker string
 	silences        []silence // in order: those for which evidence may still come, and then the current one
@@ -130,6 +152,11 @@ type service struct {
 }
 
 func (v *service) current() *silence { return &v.silences[len(v.silences)-1] }
+
+// isInUse reports whether the load is known to use the service.
+func (v *service) isInUse() bool {
+	return v.served > 0 || v.broker != results.Unattributed && v.current().failed.isFull()
+}
 
 // addWait passes a mark to the silences that it overlaps.
 func (v *service) addWait(m Mark) {
@@ -142,35 +169,36 @@ func (v *service) addWait(m Mark) {
 
 // serve ends the current silence, and begins the next one. lastSend is the last earlier tick in which a send ended.
 func (v *service) serve(m Mark, lastSend time.Duration) {
-	gap := max(Tick, m.At)
-	if v.served > 0 {
-		s := v.current()
-		if gap = m.At - s.from; gap <= 0 {
-			return
-		}
-		s.to, s.resumed, s.demand.to = m.At, m.First, lastSend
-		v.addWait(m)
-		if gap < minDeliveryGap && !s.hasFailure { // no rule can apply
-			v.silences = v.silences[:len(v.silences)-1]
-		} else {
-			v.setLimit()
-		}
+	s := v.current()
+	gap := m.At - s.from
+	if gap <= 0 && v.served > 0 {
+		return
 	}
-	v.gaps[v.served%historyTicks], v.waits[v.served%historyTicks] = gap, m.At-m.First
+	s.to, s.resumed, s.demand.to = m.At, m.First, lastSend
+	v.addWait(m)
+	if gap < minDeliveryGap && !s.hasFailure { // no rule can apply
+		v.silences = v.silences[:len(v.silences)-1]
+	} else {
+		v.setLimit()
+	}
+	v.gaps[v.served%historyTicks], v.waits[v.served%historyTicks] = max(Tick, gap), m.At-m.First
 	v.served++
-	v.silences = append(v.silences, silence{span: span{m.At, never}, demand: span{from: never}, resumed: never})
+	v.silences = append(v.silences, newSilence(m.At))
 }
 
-// setLimit sets the resolution and the limit of the current silence.
+// setLimit sets the spacing and the limit of the current silence.
 func (v *service) setLimit() {
+	if v.served == 0 {
+		return
+	}
 	median := func(ring [historyTicks]time.Duration) time.Duration {
 		n := min(v.served, historyTicks)
 		slices.Sort(ring[:n])
 		return ring[n/2]
 	}
 	s := v.current()
-	s.resolution = median(v.gaps)
-	s.limit = max(minLimit, limitFactor*s.resolution, limitFactor*median(v.waits))
+	s.spacing = median(v.gaps)
+	s.limit = max(minLimit, limitFactor*s.spacing, limitFactor*median(v.waits))
 }
 
 // markHandoff applies rule 4 to a time in which the broker lost its master.
@@ -182,6 +210,15 @@ func (v *service) markHandoff(during span) {
 		}
 	}
 	longest.isHandoff = true
+}
+
+// addLateCall passes a mark of the kind Late to the silence in which its sends were called.
+func (v *service) addLateCall(m Mark) {
+	for i := len(v.silences) - 1; i >= 0 && v.silences[i].to >= m.At; i-- {
+		if s := &v.silences[i]; s.from < m.At {
+			s.lateness = max(s.lateness, m.At-m.First)
+		}
+	}
 }
 
 // addStall records a stall of a generator. Stalls that overlap, as on one machine, count once.

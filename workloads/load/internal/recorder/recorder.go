@@ -165,6 +165,7 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	t := l.stripe.tally(m.Phase, l.stream, broker)
 	t.Outcomes[r.Outcome] += n
 	at := now.Sub(l.stripe.start)
+	l.stripe.marks.AddCall(at-latency, at-service)
 	l.stripe.marks.AddResult(broker, r.Outcome, m.Request, at-service, at)
 	if r.Outcome != driver.Acked {
 		t.Record(SendError, latency, n)
