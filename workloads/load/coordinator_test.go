@@ -84,8 +84,8 @@ func idleCoordinator(t *testing.T, cfg Config) *coordinator {
 	co := newCoordinator(cfg, l, fleet{{Control: local}})
 	t.Cleanup(func() {
 		co.clock.Stop()
+		co.collector.close() // first, as in a run: a closed generator makes no reports
 		local.Close()
-		co.collector.close()
 	})
 	return co
 }
