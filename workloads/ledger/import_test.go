@@ -378,6 +378,9 @@ func TestImportedJournalsAreOneLedger(t *testing.T) {
 		if d := cmp.Diff(want, got) + cmp.Diff(f.expectedOfAll, f.expected); d != "" {
 			t.Errorf("seed %d: (-one +distributed):\n%s", seed, d)
 		}
+		if testing.Short() {
+			break
+		}
 	}
 }
 

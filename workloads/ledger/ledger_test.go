@@ -27,6 +27,7 @@ func oneLedger(subscriptions ...string) *direct {
 // TestLedgerMemory: 200,000 messages, received out of order and up to ten thousand
 // late, with one in 40,000 lost, leave next to nothing in memory.
 func TestLedgerMemory(t *testing.T) {
+	skipMemoryTest(t)
 	const n, window = 200_000, 10_000
 	l := oneLedger("*")
 	body := make([]byte, payload.IdentitySize)
@@ -322,6 +323,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	l := newDirect(c)
 	path := filepath.Join(t.TempDir(), results.LedgerFile)
 	var working, watching sync.WaitGroup
+	progress := make(chan struct{}, 1) // a watcher that never paused would hold the ledger's locks most of the time
 	for p := range producers {
 		sent := make(chan int64, each)
 		working.Go(func() {
@@ -338,6 +340,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 					r := &driver.Received{Broker: "b", Queue: int32(seq % 4), Offset: seq/4*producers + int64(p)}
 					l.recordOwn(sub, r, id)
 					if seq%100 == 7 {
+						driver.Notify(progress)
 						l.RecordHandlerFailure(sub, id)
 						l.recordOwn(sub, &driver.Received{Broker: "b", Retry: true, Offset: int64(p)<<20 + seq}, id)
 					}
@@ -351,7 +354,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 			select {
 			case <-over:
 				return
-			default:
+			case <-progress:
 			}
 			l.Tick(now)
 			l.ExpectRedelivery(0, now)
@@ -424,4 +427,10 @@ func (p *locationTable) Len() (n int) {
 		n++
 	}
 	return n
+}
+
+func skipMemoryTest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it measures memory in one goroutine, from which the race detector learns nothing")
+	}
 }

@@ -276,6 +276,7 @@ func TestFilteredMessagesDoNotDisappear(t *testing.T) {
 // TestOffsetChecksDoNotAllocate also covers messages that are received before their
 // acknowledgement.
 func TestOffsetChecksDoNotAllocate(t *testing.T) {
+	skipMemoryTest(t)
 	l := oneLedger("*")
 	var m driver.Message
 	r, result := driver.Received{Broker: "b", Body: make([]byte, payload.IdentitySize)}, driver.Result{Broker: "b"}

@@ -281,7 +281,7 @@ func TestSimulatedRun(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(24)
 	if testing.Short() { // as under the race detector, which is slow and learns nothing from one goroutine
-		seeds = 2
+		seeds = 1
 	}
 	for seed := range seeds {
 		s := newSimulation(t, seed)
