@@ -63,7 +63,16 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 	if s == nil {
 		return nil
 	}
-	all := append(brokerResources(c, &s.Use), generatorResources(c, s)...)
+	// Where nothing is acknowledged, the search descends to a few sends, which may all time out just before their
+	// rejection. A step that failed in the same way then has the broker's reason.
+	use := s.Use
+	allFailed := func(s *results.CapacityStep) bool { return s.Latency.Count == 0 && s.Latency.Failed > 0 }
+	for i := range c.Steps {
+		if other := &c.Steps[i]; len(use.Rejected) == 0 && allFailed(s) && allFailed(other) {
+			use.Rejected, use.Planned = other.Use.Rejected, other.Use.Planned
+		}
+	}
+	all := append(brokerResources(c, &use), generatorResources(c, s)...)
 	var exhausted, others []results.ResourceUse
 	for _, r := range all {
 		if r.Exhausted = r.Exhausted && s.Outcome != string(Met); r.Exhausted {

@@ -188,3 +188,18 @@ func TestKeysOfAStep(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeoutOfTheLastSendDoesNotHideRejections(t *testing.T) {
+	t.Parallel()
+	for last, want := range map[*results.Latency]bool{{Failed: 1}: true, {Count: 1}: false} {
+		c := &results.Capacity{Steps: []results.CapacityStep{
+			{Rate: 100, Outcome: string(Missed), Latency: results.Latency{Failed: 100},
+				Use: results.StepUse{Planned: 100, Rejected: map[string]int{"FLUSH_SLAVE_TIMEOUT": 79}}},
+			{Rate: 1, Outcome: string(Missed), Latency: *last, Use: results.StepUse{Planned: 1}},
+		}}
+		setResult(c, State{Missed: 1})
+		if r := c.Resources[0]; (r.Exhausted && r.About == "FLUSH_SLAVE_TIMEOUT") != want {
+			t.Errorf("after %+v: %+v", last, r)
+		}
+	}
+}
