@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
@@ -20,6 +22,7 @@ const (
 	routePoll         = 20 * time.Millisecond
 	routeAwaitTimeout = 10 * time.Second // for a new topic to appear in the route
 	adminTimeout      = 5 * time.Second
+	frozenTimeout     = 500 * time.Millisecond // see deleteAtMasters
 )
 
 // Admin implements the administrative interfaces of package driver. It is safe for concurrent use.
@@ -29,6 +32,7 @@ type Admin struct {
 
 	mu           sync.Mutex
 	knownBrokers map[string][]string // the brokers that had queues of a topic, by topic
+	frozen       sync.Map            // has addresses; see deleteAtMasters
 }
 
 var _ interface {
@@ -90,7 +94,7 @@ func coversAll(r *route, masters map[string]string) bool {
 
 // DeleteTopic removes a topic from every master and name server.
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
-	failed := a.forMasters(ctx, func(master admin.Client) error { return master.DeleteTopic(ctx, topic) })
+	failed := a.deleteAtMasters(ctx, func(master admin.Client) error { return master.DeleteTopic(ctx, topic) })
 	for _, addr := range a.nameServers.addrs {
 		failed = errors.Join(failed, a.node(addr).DeleteRoute(ctx, topic, ""))
 	}
@@ -98,6 +102,33 @@ func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 		return i18n.Errorf("deleting topic %s: %w", topic, failed)
 	}
 	return nil
+}
+
+// deleteAtMasters is forMasters with concurrent calls, so that a frozen master does not use up the time of the others.
+// A master that has let a deletion time out gets only frozenTimeout, until one succeeds.
+func (a *Admin) deleteAtMasters(ctx context.Context, remove func(admin.Client) error) error {
+	masters, err := a.nameServers.masters(ctx)
+	if err != nil {
+		return err
+	}
+	var calls errgroup.Group
+	for name, addr := range masters {
+		calls.Go(func() error {
+			timeout := bulkTimeout
+			if _, frozen := a.frozen.Load(addr); frozen {
+				timeout = frozenTimeout
+			}
+			if err := remove(a.nodeWithin(addr, timeout)); err != nil {
+				if ctx.Err() != nil {
+					a.frozen.Store(addr, true)
+				}
+				return i18n.Errorf("broker %s: %w", name, err)
+			}
+			a.frozen.Delete(addr)
+			return nil
+		})
+	}
+	return calls.Wait()
 }
 
 // forMasters calls f for every master, even if some calls fail. A request may wait behind many others.
@@ -234,7 +265,7 @@ func groupConfig(g *driver.GroupConfig) protocol.SubscriptionGroupConfig {
 // DeleteGroup removes a consumer group with its offsets, its retry topic and
 // its dead letters.
 func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
-	if err := a.forMasters(ctx, func(master admin.Client) error { return master.DeleteGroup(ctx, group, true) }); err != nil {
+	if err := a.deleteAtMasters(ctx, func(master admin.Client) error { return master.DeleteGroup(ctx, group, true) }); err != nil {
 		return i18n.Errorf("deleting group %s: %w", group, err)
 	}
 	return errors.Join(a.DeleteTopic(ctx, protocol.PrefixRetry+group), a.DeleteTopic(ctx, protocol.PrefixDLQ+group))

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -229,5 +230,35 @@ func TestAdmin(t *testing.T) {
 	}
 	if err := a.Ping(ctx); err == nil {
 		t.Error("Ping of a stopped cluster succeeds")
+	}
+}
+
+func TestDeletionWaitsOnceForAFrozenMaster(t *testing.T) {
+	t.Parallel()
+	healthy, frozen := newFakeCluster(t), newFakeCluster(t)
+	frozen.override(func(*remoting.Request) bool { return true })
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	healthy.override(func(r *remoting.Request) bool {
+		if r.Code != protocol.CodeGetBrokerClusterInfo {
+			giveUp() // the deletion has reached this master
+			return false
+		}
+		other := frozen.brokerData()
+		other.BrokerName = "frozen"
+		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{
+			BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": healthy.brokerData(), "frozen": other},
+		})})
+		return true
+	})
+	a, err := NewAdmin(healthy.options())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = a.Close() })
+	began := time.Now()
+	first, second := a.DeleteTopic(ctx, "orders"), a.DeleteGroup(t.Context(), "g")
+	if took := time.Since(began); first == nil || second == nil || took >= bulkTimeout {
+		t.Errorf("after %s: %v; %v", took, first, second)
 	}
 }
