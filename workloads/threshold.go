@@ -331,6 +331,9 @@ func (s *subject) fail(part string, message, hint i18n.Message) bool {
 func (s *subject) split() bool {
 	m := lastPart.FindStringSubmatch(s.text)
 	head := strings.TrimSuffix(s.text, m[0])
+	if family := s.misspeltFamily(); family != nil {
+		return s.fail(s.text, i18n.Sprintf("there is no metric %s", quote(s.text)), oneOf(family))
+	}
 	if s.namesRunMetric(head) {
 		s.t.Metric = s.text
 		return true
@@ -373,6 +376,22 @@ func (s *subject) split() bool {
 		s.t.Phase = rest[0]
 	}
 	return true
+}
+
+// misspeltFamily returns the metrics of the run whose first word, such as `outage`, resembles that of a subject that
+// names nothing else. It returns nil for any other subject.
+func (s *subject) misspeltFamily() (family []string) {
+	first, rest, _ := strings.Cut(s.text, ".")
+	if results.LookupMetric(s.text).Scope != 0 || s.d.incomplete || s.d.isPhase(first) || s.isGroup(first) ||
+		slices.ContainsFunc(ops, func(op string) bool { return first == op || strings.Contains(rest, op) }) {
+		return nil
+	}
+	for _, name := range results.MetricNames(results.OfRun) {
+		if word, _, _ := strings.Cut(name, "."); nearest(first, []string{word}) != "" {
+			family = append(family, name)
+		}
+	}
+	return family
 }
 
 // namesRunMetric reports whether the subject is a metric such as `lag.max`, or begins like one. head is the subject

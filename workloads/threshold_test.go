@@ -12,6 +12,10 @@ func TestParseThreshold(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct{ text, want, wantErr string }{
+		{"outage <= 1s", "", "`outage.max`, `outage.total`"},
+		{"outages.max <= 1s", "", "`outage.max`, `outage.total`"},
+		{"outage.p99 <= 1s", "", "`outage.max`, `outage.total`"},
+		{"outage.consumer.max <= 1s", "", "`outage.max`, `outage.total`"},
 		{"rush.send.p99<=20ms", "rush.send.p99 <= 20ms", ""},
 		{"  lost==0 ", "lost == 0", ""},
 		{"rush.send.p99<=50ms per 10s", "rush.send.p99 <= 50ms per 10s", ""},
