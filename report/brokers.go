@@ -33,7 +33,7 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 				errors = errors.If(o.Planned != 0) // the broker of a missing message is not known
 				t.AddIf(o.Failures() > 0, phaseName(l, p), name, doc.Count(o.Count), errors, ratePerSecond(o.Rate), megabytes(&o))
 				if o.Latency.Count > 0 {
-					addLatency(l, rec, &times, o.Latency, phaseName(l, p), name)
+					addLatency(l, rec, &times, o.Name, o.Latency, phaseName(l, p), name)
 				}
 			}
 		}

@@ -82,7 +82,7 @@ func outageHeadline(l locale.Language, run *results.Run, label, clients string) 
 	case measured:
 		return Headline{Label: label, Value: l.Sprintf("none"), Note: l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))}, 0
 	default:
-		return Headline{Label: label, Value: l.Sprintf("not measured")}, 0
+		return Headline{Label: label, Value: l.Sprintf("not measured"), Note: explainUnmeasuredOutage(l, run, clients)}, 0
 	}
 	o := slices.MaxFunc(all, func(a, b results.Outage) int { return cmp.Compare(a.Millis, b.Millis) })
 	h := Headline{Label: label, Value: o.Length(), Bad: o.Open, Note: l.Sprintf("%s, from %s on", l.Message(o.BrokerName()), doc.Millis(o.AtMillis))}
@@ -96,6 +96,16 @@ func outageHeadline(l locale.Language, run *results.Run, label, clients string) 
 		h.Note = l.Sprintf("cluster %s + client %s; %s", doc.Millis(share), doc.Millis(o.Millis-share), h.Note)
 	}
 	return h, float64(o.Millis) * 1000
+}
+
+func explainUnmeasuredOutage(l locale.Language, run *results.Run, clients string) string {
+	switch {
+	case len(run.OutageTotals) == 0 && run.Verdict.Status == results.Incomplete:
+		return l.Sprintf("the run did not finish")
+	case clients == results.Producers, run.Ledger.Received == 0:
+		return l.Sprintf("no broker ever served any")
+	}
+	return l.Sprintf("needs a group without pauses, churn, events, slow or failing handlers, delays and transactions")
 }
 
 // gapHeadline describes the longest gap of faults that caused no outage, because they were short or hit only some

@@ -19,7 +19,7 @@ import (
 func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	l, run := o.Lang, &rec.Run
 	d := newDigest(run, VerdictOf(run, l), o)
-	reasons := run.Verdict.Messages()
+	essential, reasons := splitEssential(run.Verdict.Messages())
 	if run.Verdict.Status != results.Valid {
 		d.Notes(doc.Essential, doc.Detail, mergeReasons(l, reasons)...)
 		reasons = nil
@@ -34,7 +34,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	d.Headlines(all, len(conclusions[0].Headlines))
 	thresholds, _, _ := thresholdTable(l, run)
 	d.Thresholds(thresholds)
-	d.Notes(doc.Essential, doc.Detail, l.Sentences(run.ExplainSendErrors())...)
+	d.Notes(doc.Essential, doc.Essential, l.Sentences(append(run.ExplainSendErrors(), essential...))...)
 	d.Table(l.Sprintf("Phases"), phaseRows(l, run))
 	d.Table(l.Sprintf("Outages"), outageTable(l, run))
 	d.Table(l.Sprintf("Faults"), faultRows(l, run))
@@ -43,7 +43,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	}
 	d.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
 	d.Block(l.Sprintf("Ledger"), true)
-	d.Lines(doc.Always, ledgerLine(rec, o))
+	d.Lines(doc.Always, ledgerLines(rec, o)...)
 	return d.End(footer...)
 }
 
@@ -53,6 +53,13 @@ func newDigest(run *results.Run, v Verdict, o tty.Options) *doc.Digest {
 	facts := headFacts(l, run)
 	return doc.NewDigest(&doc.Document{Lang: l, Title: title, Facts: facts[:len(facts)-2], // without the start and the duration
 		Status: v.Style, Verdict: string(v.Result), Sentence: v.Sentence}, o)
+}
+
+// splitEssential separates the notes that a summary must show: what the verdict has ignored, and what the user has to clean up.
+func splitEssential(all []i18n.Message) (essential, others []i18n.Message) {
+	isEssential := func(m i18n.Message) bool { return m.Code == "drill.excused" || m.Code == "cleanup.failed" }
+	essential = slices.DeleteFunc(slices.Clone(all), func(m i18n.Message) bool { return !isEssential(m) })
+	return essential, slices.DeleteFunc(slices.Clone(all), isEssential)
 }
 
 // mergeReasons returns a sentence for each kind of reason: the first of that kind, and how many there are.
@@ -83,12 +90,10 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 		switch {
 		case o == nil:
 			return doc.NoValue
-		case o.Latency.AmongFailures(name) && o.Name == results.OpReceive:
-			return doc.Plain(l.Sprintf("not received"))
-		case o.Latency.AmongFailures(name):
+		case o.Latency.AmongFailures(name) && o.Name == results.OpSend:
 			return doc.Plain(l.Sprintf("errors"))
 		}
-		return present.Latency(l, &o.Latency, name)
+		return present.Latency(l, o.Name, &o.Latency, name)
 	}
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpSend); o != nil {
@@ -115,29 +120,38 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 	return t
 }
 
-// ledgerLine returns as many counts as fit into a line. The number of lost messages always does.
-func ledgerLine(rec *results.Record, o tty.Options) string {
+// ledgerLines returns the counts of the ledger. It omits only zeros, so that they add up (see docs/results.md).
+func ledgerLines(rec *results.Record, o tty.Options) []string {
 	l, sum := o.Lang, &rec.Run.Ledger
-	shown := slices.DeleteFunc([]string{"sent", "acked", "failed", "unknown", "received", "left", "unchecked", "lost", "duplicated", "foreign"},
-		func(name string) bool {
-			n, _ := sum.Value("", name)
-			return name == "unchecked" && !rec.Run.HasConsumers() || n == 0 && name != "lost" && (name != "acked" || rec.Recovered)
-		})
-	var line string
-	for _, dropped := range []string{"", "sent", "received", "duplicated", "unknown", "failed", "left", "unchecked", "foreign", "acked"} {
-		shown = slices.DeleteFunc(shown, func(name string) bool { return name == dropped })
-		var parts []string
-		for _, name := range shown {
-			parts = append(parts, ledgerCount(l, name, ledgerCell(l, rec, "", name).Text))
+	counts := func(names ...string) (parts []string) {
+		for _, name := range names {
+			if n, _ := sum.Value("", name); n > 0 || name == "lost" || name == "acked" && !rec.Recovered {
+				parts = append(parts, ledgerCount(l, name, ledgerCell(l, rec, "", name).Text))
+			}
 		}
-		if line = l.Sprintf("Ledger: %s", strings.Join(parts, " · ")); tty.Width(line) <= o.Columns() {
-			break
-		}
+		return parts
 	}
-	if len(rec.Run.Findings()) > 0 {
-		return o.Paint(tty.Bad, line)
+	expected, unchecked, known := sum.Unchecked, sum.Unchecked, len(sum.Groups) > 0 && !rec.Recovered
+	for _, g := range sum.Groups {
+		expected, unchecked, known = expected+g.Expected+g.Unacknowledged+g.Unretried, unchecked+g.Skipped, known && g.Expected >= 0
 	}
-	return line
+	parts := counts("received", "left")
+	if known && expected != sum.Acked {
+		parts = slices.Insert(parts, 0, l.Lower(l.Sprintf("Expected"))+" "+locale.Count(expected))
+	}
+	if unchecked > 0 && rec.Run.HasConsumers() {
+		parts = append(parts, ledgerCount(l, "unchecked", locale.Count(unchecked)))
+	}
+	sends := strings.Join(counts("sent", "acked", "failed", "unknown", "rolledBack"), " · ")
+	deliveries := strings.Join(append(parts, counts("lost", "duplicated", "foreign")...), " · ")
+	lines := []string{l.Sprintf("Ledger: %s", strings.TrimPrefix(sends+" · "+deliveries, " · "))}
+	if tty.Width(lines[0]) > o.Columns() {
+		lines = append(tty.Wrap(l.Sprintf("Ledger: %s", sends), o.Columns()), tty.Wrap(l.Sprintf("Deliveries: %s", deliveries), o.Columns())...)
+	}
+	for i := 0; i < len(lines) && len(rec.Run.Findings()) > 0; i++ {
+		lines[i] = o.Paint(tty.Bad, lines[i])
+	}
+	return lines
 }
 
 // SeriesSummary is Summary for the repeated runs of one workload: at least one, of the planned number. Its verdict
@@ -197,7 +211,8 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 		}
 	}
 	d.Thresholds(thresholds)
-	d.Notes(doc.Essential, doc.Detail, l.Sentences(worst.Run.ExplainSendErrors())...)
+	essential, reasons := splitEssential(reasons)
+	d.Notes(doc.Essential, doc.Essential, mergeReasons(l, append(worst.Run.ExplainSendErrors(), essential...))...)
 	d.Table(l.Sprintf("Runs"), runs)
 	d.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
 	return d.End(footer...)

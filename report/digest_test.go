@@ -222,8 +222,30 @@ func TestOutageWithoutFault(t *testing.T) {
 	t.Parallel()
 	rec := sale(2)
 	rec.Run.Workload.Drill, rec.Run.OutageTotals = true, map[string]results.OutageTotals{results.Producers: {LimitMillis: 4000}}
-	wantAll(t, Summary(rec, tty.Options{}), "Outage for producers none a stall counts from 4 s", "Outage for consumers not measured")
+	wantAll(t, Summary(rec, tty.Options{}), "Outage for producers none a stall counts from 4 s", "Outage for consumers not measured needs a group without pauses")
 	rec.Run.Workload.Drill = false
 	rec.Run.Outages = []results.Outage{{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, ResolutionMillis: 20, Open: true}}
 	wantAll(t, Summary(rec, tty.Options{}), "≥ 5.01 s broker-b, from 300 ms on", "producers broker-b – 300 ms ≥ 5.01 s 20 ms –")
+}
+
+func TestCrowdedSummaryKeepsLedgerAndEssentialNotes(t *testing.T) {
+	t.Parallel()
+	for _, status := range []results.Status{results.Valid, results.Incomplete} {
+		rec := crowded(status, 200, func(int) bool { return false })
+		rec.Run.Verdict.AddReasons(i18n.Coded("drill.excused", "errors were left out"), i18n.Coded("cleanup.failed", "use rmqbench cleanup"))
+		rec.Run.Ledger = results.Ledger{Sent: 1000, Acked: 900, Failed: 50, Unknown: 30, RolledBack: 20, Received: 800, Left: 100, Lost: 3,
+			Groups: []results.GroupLedger{{Expected: 900, Unacknowledged: 10, Received: 800, Left: 100, Lost: 3, Skipped: 7}}}
+		wantAll(t, Summary(rec, tty.Options{}), "were left out", "rmqbench cleanup",
+			"sent 1,000 · acknowledged 900 · failed 50 · unknown 30 · rolled back 20",
+			"expected 910 · received 800 · not consumed 100 · not checked 7 · lost 3")
+	}
+}
+
+func TestMissingValuesHaveTheirOwnReason(t *testing.T) {
+	t.Parallel()
+	rec := sale(1)
+	rec.Run.Phases[0].Operations[1].Latency.Failed = 500
+	rec.Run.Thresholds = []results.Threshold{{Expression: "outage.max <= 1s", Actual: "an outage that did not end"}}
+	wantAll(t, Summary(rec, tty.Options{}), "<= 1s an outage that did not end")
+	wantAll(t, fmt.Sprint(endToEndSection(locale.English, rec).Tables[1].Rows), "not received")
 }

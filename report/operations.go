@@ -68,7 +68,7 @@ func groupTables(l locale.Language, rec *results.Record, op, caption, planned st
 			want := doc.Count(o.Planned).If(knowsPlanned(&o))
 			t.AddIf(bad > 0, phaseName(l, p), locale.Clean(o.Group), want, doc.Count(o.Count), doc.Count(bad),
 				offeredRate(p, &o), ratePerSecond(o.Rate), megabytes(&o))
-			addLatency(l, rec, &times, o.Latency, phaseName(l, p), locale.Clean(o.Group))
+			addLatency(l, rec, &times, o.Name, o.Latency, phaseName(l, p), locale.Clean(o.Group))
 		}
 	}
 	if op == results.OpReceive { // deliveries have no errors
@@ -84,7 +84,7 @@ func prioritiesSection(l locale.Language, rec *results.Record) *doc.Section {
 	for _, p := range rec.Run.Phases {
 		if o := present.Operation(p, results.OpReceive); o != nil {
 			for _, one := range slices.Backward(o.Priorities) {
-				addLatency(l, rec, &t, one.Latency, phaseName(l, p), strconv.Itoa(one.Priority), doc.Count(one.Latency.Count))
+				addLatency(l, rec, &t, o.Name, one.Latency, phaseName(l, p), strconv.Itoa(one.Priority), doc.Count(one.Latency.Count))
 			}
 		}
 	}
@@ -102,7 +102,7 @@ func replySection(l locale.Language, rec *results.Record) *doc.Section {
 		if o := present.Operation(p, results.OpReply); o != nil {
 			missing := max(0, o.Planned-o.Count)
 			got.AddIf(missing > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(missing), offeredRate(p, o), ratePerSecond(o.Rate))
-			addLatency(l, rec, &lat, o.Latency, phaseName(l, p))
+			addLatency(l, rec, &lat, o.Name, o.Latency, phaseName(l, p))
 		}
 	}
 	return s.With(got, lat)
@@ -117,7 +117,7 @@ func deliverySection(g runReport) *doc.Section {
 	known := !run.CannotTellEarly()
 	add := func(p results.Phase, group string, o *results.Operation) {
 		t.AddIf(known && countEarly(o) > 0, phaseName(l, p), group, doc.Count(o.Count), doc.Count(countEarly(o)).If(known))
-		addLatency(l, g.Record, &late, o.Latency, phaseName(l, p), group)
+		addLatency(l, g.Record, &late, o.Name, o.Latency, phaseName(l, p), group)
 	}
 	var early int64
 	for _, p := range run.Phases {
@@ -209,10 +209,10 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 		bad := o.Failures()
 		sent.AddIf(bad > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(bad),
 			ratePerSecond(present.OfferedRate(p, o)), ratePerSecond(o.Rate), megabytes(o))
-		addLatency(l, rec, &intended, o.Latency, phaseName(l, p))
-		addLatency(l, rec, &service, o.ServiceTime, phaseName(l, p))
+		addLatency(l, rec, &intended, o.Name, o.Latency, phaseName(l, p))
+		addLatency(l, rec, &service, o.Name, o.ServiceTime, phaseName(l, p))
 		if o.ErrorLatency.Count > 0 {
-			addLatency(l, rec, &failed, o.ErrorLatency, phaseName(l, p))
+			addLatency(l, rec, &failed, o.Name, o.ErrorLatency, phaseName(l, p))
 		}
 		addErrorKinds(l, &kind, p, o)
 		negative += o.NegativeTime
@@ -280,10 +280,10 @@ func latencyTable(l locale.Language, rec *results.Record, caption string, furthe
 
 // addLatency adds a row to a latencyTable, after the cells that name it. Only the first value that errors have
 // taken away says so, which keeps the row narrow.
-func addLatency(l locale.Language, rec *results.Record, t *doc.Table, of results.Latency, row ...any) {
+func addLatency(l locale.Language, rec *results.Record, t *doc.Table, op string, of results.Latency, row ...any) {
 	explained := false
 	for _, name := range append(percentileColumns(rec, len(row)), "max", "mean") {
-		cell := present.Latency(l, &of, name)
+		cell := present.Latency(l, op, &of, name)
 		if explained && of.AmongFailures(name) {
 			cell = doc.Plain(l.Sprintf("n/a"))
 		}
@@ -304,7 +304,7 @@ func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 			missing := doc.Count(n).If(n > 0 || o.Count <= o.Planned) // otherwise the expected count is incomplete
 			got.AddIf(n > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), missing, offeredRate(p, o),
 				ratePerSecond(o.Rate), megabytes(o))
-			addLatency(l, rec, &lat, o.Latency, phaseName(l, p))
+			addLatency(l, rec, &lat, o.Name, o.Latency, phaseName(l, p))
 		}
 	}
 	s.Lead = []string{l.Sprintf("Expected counts the acknowledged messages, and others that turned out to be stored, once for each consumer group.")}

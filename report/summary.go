@@ -115,7 +115,7 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 		return doc.Headline{Label: l.Sprintf("p99 send latency"), Value: locale.None, Note: nothing},
 			doc.Headline{Label: l.Sprintf("Acknowledged rate"), Value: locale.None, Note: nothing}
 	}
-	latency = doc.Headline{Label: l.Sprintf("p99 send latency"), Value: present.Latency(l, &o.Latency, "p99").Text,
+	latency = doc.Headline{Label: l.Sprintf("p99 send latency"), Value: present.Latency(l, o.Name, &o.Latency, "p99").Text,
 		Note: l.Sprintf("busiest phase, %s, from the intended time", locale.Clean(p.Name))}
 	switch {
 	case o.Latency.AmongFailures("p99"):

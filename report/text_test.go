@@ -183,7 +183,7 @@ func TestBrokersSection(t *testing.T) {
 func TestMeanIsRoundedOnce(t *testing.T) {
 	t.Parallel()
 	for _, mean := range []float64{45.64, 896.7, 1234.6} {
-		if got := present.Latency(locale.English, &results.Latency{Count: 1, Mean: mean}, "mean").Text; got != locale.Micros(mean) {
+		if got := present.Latency(locale.English, results.OpSend, &results.Latency{Count: 1, Mean: mean}, "mean").Text; got != locale.Micros(mean) {
 			t.Errorf("%v µs is shown as %s", mean, got)
 		}
 	}

@@ -17,8 +17,8 @@ func TestChineseMeasured(t *testing.T) {
 	actual := i18n.Coded("actual.window", "%s in the %s until %s", i18n.Coded("actual.noSamples", "no samples"), "10s", "40s")
 	run := &results.Run{Thresholds: []results.Threshold{results.Threshold{}.WithActual(actual), {Actual: "12ms"}, {Actual: actual.Text}}}
 	table, _, _ := thresholdTable(locale.Chinese, run)
-	for i, want := range []string{"没有样本（到 40s 为止的 10s 内）", "12ms", actual.Text} {
-		if got := table.Rows[i].Cells[2].Text; got != "实测 "+want {
+	for i, want := range []string{"没有样本（到 40s 为止的 10s 内）", "实测 12ms", actual.Text} {
+		if got := table.Rows[i].Cells[2].Text; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -57,7 +57,7 @@ func (g runReport) percentileTable() doc.Table {
 	t.Head[0], t.TextColumns = "", 1
 	for _, log := range g.distributions() {
 		of := results.LatencyOfDue(g.Totals[log.name], g.FailedSends(log.name), g.Percentiles...)
-		addLatency(g.Lang, g.Record, &t, of, log.label, doc.Count(of.Count))
+		addLatency(g.Lang, g.Record, &t, log.name, of, log.label, doc.Count(of.Count))
 	}
 	return t
 }

@@ -410,7 +410,7 @@ const (
 // a recovered run, whose kinds were not recorded.
 func OutcomeOf(kind string) Outcome {
 	switch kind {
-	case "timeout", "connection lost", "no reply":
+	case "timeout", "connection lost", "no reply", "abandoned":
 		return OutcomeUnknown
 	case "dropped":
 		return OutcomeDropped

@@ -58,6 +58,7 @@ var MetricTable = []MetricDef{
 	{"outage.max", "us", Lower, "Longest outage for producers", Gated | AtEnd, ofOutages(Producers, OutageTotals.longest)},
 	{"outage.total", "us", Lower, "Total outage for producers", OnRequest | AtEnd,
 		ofOutages(Producers, OutageTotals.total)},
+	{MetricUnrecovered, "", Lower, "Brokers not serving at the end", OnRequest | AtEnd, accessor{OfRun, source.unrecovered}},
 	{"outage.consumers.count", "", Lower, "Outages for consumers", NeedsConsumers | OnRequest | AtEnd,
 		ofOutages(Consumers, OutageTotals.count)},
 	{"outage.consumers.max", "us", Lower, "Longest outage for consumers", Gated | NeedsConsumers | AtEnd,

@@ -73,6 +73,10 @@ func ofOutages(clients string, of func(OutageTotals) float64) accessor {
 	}}
 }
 
+func (s source) unrecovered() (float64, bool) {
+	return float64(len(s.Run.UnrecoveredBrokers())), len(s.Run.OutageTotals) > 0
+}
+
 func (t OutageTotals) count() float64   { return float64(t.Count) }
 func (t OutageTotals) longest() float64 { return t.micros(t.MaxMillis) }
 func (t OutageTotals) total() float64   { return t.micros(t.TotalMillis) }

@@ -20,6 +20,8 @@ type Outage struct {
 	ResolutionMillis int64 `json:"resolutionMillis"`
 	Open             bool  `json:"open,omitempty"`  // its end was not observed, so Millis is a lower bound
 	Fault            *int  `json:"fault,omitempty"` // the index in Run.Faults of the fault that was in effect
+	// Unrecovered is set if the broker never served these clients again. Other open outages ended during a pause of the load.
+	Unrecovered bool `json:"unrecovered,omitempty"`
 	// Missing counts the messages that were acknowledged by its end, and in no queue after the run. It is nil for
 	// consumers, and if the topics were not read back.
 	Missing *int64 `json:"missing,omitempty"`
@@ -79,6 +81,19 @@ func (r *Run) FaultOf(o Outage) *Fault {
 		return nil
 	}
 	return &r.Faults[*o.Fault]
+}
+
+// MetricUnrecovered is the name of the metric that counts Run.UnrecoveredBrokers.
+const MetricUnrecovered = "outage.unrecovered"
+
+// UnrecoveredBrokers names the brokers that were still not serving producers or consumers when the run ended.
+func (r *Run) UnrecoveredBrokers() (names []string) {
+	for _, o := range r.Outages {
+		if name := o.BrokerName().Text; o.Unrecovered && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // CountMissing returns how many acknowledged messages were missing after faults and outages.

@@ -23,6 +23,9 @@ func (d *decoder) addDefaultThresholds() {
 		}
 	}
 	violations := []string{results.KindLost, results.KindCorrupt, results.KindVisible, results.KindEarly}
+	if p.Drill { // it excuses the errors of an outage, so no other check would fail for a broker that never returns
+		violations = append(violations, results.MetricUnrecovered)
+	}
 	for _, metric := range append(violations, results.ConsistencyChecks...) {
 		isSet := func(group string) bool {
 			return slices.ContainsFunc(p.Thresholds, func(t Threshold) bool { return t.Metric == metric && t.Group == group })

@@ -123,7 +123,7 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	of := c.LimitingLatency()
 	latency := doc.Headline{Label: latencyName(l, of), Value: locale.None}
 	if s := c.PlanStep(); s != nil {
-		latency.Value, latency.Note = present.Latency(l, of.Of(s), of.Metric).Text, l.Sprintf("at that rate")
+		latency.Value, latency.Note = present.Latency(l, of.Operation, of.Of(s), of.Metric).Text, l.Sprintf("at that rate")
 		if of.Bound > 0 {
 			latency.Note += l.Sprintf("; limit %s", locale.Micros(of.Bound))
 		}
@@ -182,7 +182,7 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 			name = l.Sprintf("%s, hold", name)
 		}
 		t.AddIf(s.Outcome != stepMet, name, doc.Rate(s.Rate), doc.Rate(s.Achieved),
-			present.Latency(l, of.Of(&s), t.Head[3]), present.Latency(l, of.Of(&s), t.Head[4]), doc.Prose(outcomeText(l, s)))
+			present.Latency(l, of.Operation, of.Of(&s), t.Head[3]), present.Latency(l, of.Operation, of.Of(&s), t.Head[4]), doc.Prose(outcomeText(l, s)))
 	}
 	if len(t.Rows) == 0 {
 		return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Lead: []string{l.Sprintf("No run finished.")}, Brief: true}

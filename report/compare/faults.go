@@ -86,7 +86,7 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 		}
 	}
 	t.Add(number...)
-	gap := results.Metric{Unit: "us", Better: results.Lower}
+	gap := results.Metric{Name: results.GapClient, Unit: "us", Better: results.Lower} // all gaps are formatted alike
 	for _, row := range faultGaps(c.l) {
 		if !c.hasGap(kind, row.gap) { // no master is elected when a slave stops
 			continue

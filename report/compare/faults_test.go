@@ -39,7 +39,7 @@ func TestGapThatDidNotEnd(t *testing.T) {
 	text := strings.Join(strings.Fields(report.Text(open, tty.Options{Width: 200})+c.Text(tty.Options{Width: 200})), " ")
 	for _, w := range []string{
 		"the producers were still not served after 14.9 s, when they last tried.", "≥ 14.9 s",
-		"java-controller has no kill.client, because clients were not served again; that of go-single is 14.9 s.", "Producers ↓ 14.9 s n/a (errors) –",
+		"java-controller has no kill.client, because clients were not served again; that of go-single is 14.9 s.", "Producers ↓ 14.9 s not over –",
 	} {
 		if !strings.Contains(text, w) {
 			t.Errorf("no %q in\n%s", w, text)

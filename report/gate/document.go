@@ -399,7 +399,7 @@ func (m *metric) describe(l locale.Language) string {
 
 func describeChange(l locale.Language, e stats.Effect) doc.Cell {
 	if math.IsInf(e.Other, 1) {
-		return doc.Plain(l.Sprintf("n/a (errors)"))
+		return doc.Plain(l.Sprintf("n/a"))
 	}
 	return present.Change(l, e.Ratio)
 }

@@ -220,7 +220,7 @@ func (e *entry) describe(l locale.Language, run *results.Run) {
 	e.Cells[3] = doc.Plain(lead.Label + ": " + lead.Value)
 	e.Cells[5] = doc.Number(locale.LongDuration(took), took.Seconds())
 	if _, send := present.BusiestPhase(run); send != nil {
-		e.Cells[6], e.Cells[7] = doc.Rate(send.Rate), present.Latency(l, &send.Latency, "p99")
+		e.Cells[6], e.Cells[7] = doc.Rate(send.Rate), present.Latency(l, send.Name, &send.Latency, "p99")
 	}
 }
 

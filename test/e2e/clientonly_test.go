@@ -240,7 +240,7 @@ func TestClientOnlyRefusals(t *testing.T) {
 	n.wantRefusal(n.command("wire", "consumers={other: {topic: orders}}"), "has no permission to access Group:shop%other")
 	provisioning := n.command("wire", "provision=true")
 	n.wantRefusal(provisioning, "has no permission", "--set provision=false")
-	if strings.Contains(provisioning.stderr.String(), "could not be removed") {
+	if strings.Contains(provisioning.stderr.String(), "may be left on the cluster") {
 		t.Errorf("nothing was created: %s", provisioning.stderr)
 	}
 	n.wantRefusal(n.command("wire", "endpoint="+c.RemotingProxy(), "producers.shop.delay={level: 1}"), "accepts messages of type NORMAL", "message.type")

@@ -27,13 +27,14 @@ const (
 	FlushDiskTimeout                // stored, but not on disk in time
 	FlushSlaveTimeout
 	SlaveNotAvailable
-	Busy     // SYSTEM_BUSY: flow control
-	Rejected // any other error response; see Result.Code
-	Timeout  // no response in time; the message may have been stored
-	Broken   // the connection failed; the message may have been stored
-	Unsent   // failed before anything left: no route, no connection
-	Dropped  // never given to the driver: no slot was free
-	NoReply  // a request without a reply in time; it may have been stored
+	Busy      // SYSTEM_BUSY: flow control
+	Rejected  // any other error response; see Result.Code
+	Timeout   // no response in time; the message may have been stored
+	Broken    // the connection failed; the message may have been stored
+	Unsent    // failed before anything left: no route, no connection
+	Dropped   // never given to the driver: no slot was free
+	NoReply   // a request without a reply in time; it may have been stored
+	Abandoned // set by the engine: it closed the producer before the response; the message may have been stored
 	NumOutcomes
 )
 
@@ -42,11 +43,11 @@ func (o Outcome) String() string { return outcomeNames[o] }
 
 var outcomeNames = [NumOutcomes]string{
 	"acked", "FLUSH_DISK_TIMEOUT", "FLUSH_SLAVE_TIMEOUT", "SLAVE_NOT_AVAILABLE", "SYSTEM_BUSY",
-	"rejected", "timeout", "connection lost", "not sent", "dropped", "no reply",
+	"rejected", "timeout", "connection lost", "not sent", "dropped", "no reply", "abandoned",
 }
 
 // Unknown reports whether the message may or may not have been stored.
-func (o Outcome) Unknown() bool { return o == Timeout || o == Broken || o == NoReply }
+func (o Outcome) Unknown() bool { return o == Timeout || o == Broken || o == NoReply || o == Abandoned }
 
 // TxAction is what a producer does with a half message.
 type TxAction uint8

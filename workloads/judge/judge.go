@@ -72,6 +72,9 @@ func (c *Case) value(t workloads.Threshold) (v float64, text i18n.Message, ok bo
 	switch scope := t.Def().Scope; {
 	case scope == results.OfRun:
 		v, ok = (&results.Record{Run: *c.Run, Points: c.Points}).RunMetric(t.Metric)
+		if t.Metric == results.MetricUnrecovered && v > 0 {
+			return v, i18n.Coded("actual.unrecovered", "%s; not serving at the end: %s", t.FormatValue(v), results.ListNames(c.Run.UnrecoveredBrokers())), ok
+		}
 	case scope == results.OfPhase:
 		v, ok = c.backlogValue(t)
 	case t.Fault != "":
@@ -249,7 +252,7 @@ func FormatValue(t workloads.Threshold, v float64) i18n.Message {
 	case !math.IsInf(v, 1):
 		return i18n.Message{Text: t.FormatValue(v)}
 	case t.Fault != "", t.Def().Scope == results.OfRun:
-		return i18n.Coded("actual.notRecovered", "it did not end")
+		return i18n.Coded("actual.notRecovered", "an outage that did not end")
 	case t.Unit == "us":
 		return i18n.Coded("actual.notCaughtUp", "not within the phase")
 	}

@@ -59,8 +59,10 @@ type failingInterval struct {
 	dropped  int64
 }
 
-// excuseOutages treats the outages of a drill as planned faults. It returns how many messages were dropped in them.
-func (s *sendErrors) excuseOutages(outages []results.Outage) (dropped int64) {
+// excuseOutages treats the outages of a drill as planned faults. It returns how many messages were dropped in them, and
+// a note if the check on errors has left out failures.
+func (s *sendErrors) excuseOutages(outages []results.Outage) (dropped int64, note i18n.Message) {
+	before := s.checked.failed
 	for _, in := range s.failing {
 		if slices.ContainsFunc(outages, func(o results.Outage) bool {
 			return o.Clients == results.Producers && o.AtMillis <= in.to.Milliseconds() && (in.from-faultRecoveryTime).Milliseconds() < o.EndMillis()
@@ -69,7 +71,10 @@ func (s *sendErrors) excuseOutages(outages []results.Outage) (dropped int64) {
 			s.excluded, dropped = s.excluded+in.checked.all, dropped+in.dropped
 		}
 	}
-	return dropped
+	if n := before - s.checked.failed; n > 0 {
+		note = i18n.Coded("drill.excused", "the default check on errors leaves out the sends that failed around outages (%s)", i18n.Count(n))
+	}
+	return dropped, note
 }
 
 // BeginFault records that sends are expected to fail, until some time after EndFault.

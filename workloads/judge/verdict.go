@@ -50,7 +50,7 @@ type review struct {
 // measurement, for which the warm-up does not count.
 func (j *Judge) Conclude(c *Case, e *Evidence) {
 	r, v := &review{c, e}, results.Verdict{Status: results.Valid, Reasons: []string{}}
-	excusedDrops := j.sends.excuseOutages(c.Run.Outages)
+	excusedDrops, excused := j.sends.excuseOutages(c.Run.Outages)
 	c.Run.Thresholds = j.thresholds(r)
 	add := func(status results.Status, reasons ...i18n.Message) {
 		for _, reason := range slices.DeleteFunc(reasons, i18n.Message.IsZero) {
@@ -73,6 +73,7 @@ func (j *Judge) Conclude(c *Case, e *Evidence) {
 	add(results.Invalid, slices.Concat(r.imbalances(), j.judgeLateness(r), r.invalidatingReasons(excusedDrops), disturbances)...)
 	add(results.Valid, slices.Concat(e.Findings, r.backlogNotes(), remarks, failures, e.Limitations,
 		r.timingNotes(), r.notes(!rejected.IsZero()))...)
+	add(results.Valid, excused)
 	c.Run.Verdict = v
 }
 

@@ -149,3 +149,22 @@ func TestUndeliveredFailsByDefault(t *testing.T) {
 		})
 	}
 }
+
+func TestDrillNeedsEveryBrokerBack(t *testing.T) {
+	t.Parallel()
+	const text = `
+drill: true
+consumers: {c: }
+phases: {a: {duration: 4s, arrivals: 20/s}, pause: {duration: 3s, arrivals: 0/s}, b: {duration: 1s, arrivals: 20/s}}
+`
+	says := func(want string) func(*testing.T, *results.Run, *target) {
+		return func(t *testing.T, r *results.Run, _ *target) {
+			if got := fmt.Sprint(r.MissedThresholds(), r.Verdict.Reasons); !strings.Contains(got, want) || !r.Outages[0].Open {
+				t.Errorf("want %q and an open outage: %s, %+v", want, got, r.Outages)
+			}
+		}
+	}
+	runPlanted(t, "never back", text, between{reject, 1, 2, 99}, "outage.unrecovered == 0", says("not serving at the end: broker-a"))
+	runPlanted(t, "back in a pause", text, between{reject, 1, 2, 5}, "", says("failed around outages (40)"))
+	runPlanted(t, "allowed", text+"thresholds: [outage.unrecovered <= 1]", between{reject, 1, 2, 99}, "", says("failed around outages (60)"))
+}

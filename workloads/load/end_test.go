@@ -293,3 +293,20 @@ func TestDrainIgnoresStalls(t *testing.T) {
 		t.Errorf("the drain waited %s, want %s", d.waited, want)
 	}
 }
+
+func TestInterruptionAbandonsSends(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		tg := newTarget()
+		tg.service = time.Hour
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		r, err := Run(ctx, configOf(tg, simplePlan(10, time.Minute)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := operation(t, r, "rush", results.OpSend).Errors; len(got) != 1 || got["abandoned"] != r.Ledger.Sent || r.Imbalances() != nil {
+			t.Errorf("errors %v of %+v", got, r.Ledger)
+		}
+	})
+}

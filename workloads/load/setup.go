@@ -319,11 +319,14 @@ func (co *coordinator) removeCreated() (leftovers i18n.Message) {
 	topics := slices.Concat(co.created.topics, co.popRetryTopics())
 	left := append(co.removeAll(topics, co.admin.provisioner.DeleteTopic),
 		co.removeAll(co.created.groups, co.admin.provisioner.DeleteGroup)...)
+	if len(co.route.masters) < len(co.route.last) { // no deletion has reached a broker that has left the route
+		left = slices.Concat(co.created.topics, co.created.groups)
+	}
 	if len(left) == 0 {
 		return i18n.Message{}
 	}
 	return i18n.Coded("cleanup.failed",
-		"some topics and groups of this run could not be removed from the cluster; remove them by hand: %s",
+		"topics and groups of this run may be left on the cluster; when all brokers are back, use `rmqbench cleanup` (RocketMQ only) or remove them by hand: %s",
 		results.ListNames(left))
 }
 

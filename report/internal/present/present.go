@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
@@ -37,10 +38,10 @@ func FaultName(l locale.Language, f *results.Fault) string {
 // OptionalMicros formats a percentile that may be missing.
 func OptionalMicros(us *int64) doc.Cell { return doc.Optional(us, doc.Micros) }
 
-// Latency returns a percentile by its name, or "mean" or "max".
-func Latency(l locale.Language, of *results.Latency, name string) doc.Cell {
+// Latency returns a percentile of an operation by its name, or "mean" or "max".
+func Latency(l locale.Language, op string, of *results.Latency, name string) doc.Cell {
 	v, ok := of.Value(name)
-	return MetricOrError(l, results.Metric{Unit: "us"}, v).If(ok)
+	return MetricOrError(l, results.Metric{Operation: op, Unit: "us"}, v).If(ok)
 }
 
 // Operation returns an operation of a phase for all groups together. If only one group
@@ -145,12 +146,17 @@ func Memory(l locale.Language, bytes int64) string {
 	return locale.Bytes(bytes)
 }
 
-// MetricOrError is MetricValue for a value that may be +Inf because of errors.
+// MetricOrError is MetricValue for a value that may be +Inf. It then gives the short form of locale.NoValueReason.
 func MetricOrError(l locale.Language, m results.Metric, v float64) doc.Cell {
-	if math.IsInf(v, 1) {
-		return doc.Plain(l.Sprintf("n/a (errors)"))
+	switch {
+	case !math.IsInf(v, 1):
+		return MetricValue(m, v)
+	case m.Operation == results.OpReceive, m.Operation == results.OpDelivery:
+		return doc.Plain(l.Sprintf("not received"))
+	case m.Def().Scope == results.OfFault, m.Def().Scope == results.OfRun:
+		return doc.Plain(l.Sprintf("not over"))
 	}
-	return MetricValue(m, v)
+	return doc.Plain(l.Sprintf("n/a (errors)"))
 }
 
 // MetricValue formats a finite value of a metric with its unit.
@@ -248,9 +254,9 @@ func RunsChart(l locale.Language, name, title string, m results.Metric, lines []
 	return c.Fit(l, unit)
 }
 
-// Measured describes the value of a threshold. That of an open one may be no measurement, such as "not checked".
+// Measured describes the value of a threshold. That of an open one, and words such as "no samples", are no measurement.
 func Measured(l locale.Language, t results.Threshold) string {
-	if t.Open {
+	if t.Open || strings.IndexFunc(t.Actual, unicode.IsLetter) == 0 {
 		return l.Message(t.Message())
 	}
 	return l.Sprintf("measured %s", l.Message(t.Message()))

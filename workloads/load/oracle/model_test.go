@@ -216,11 +216,12 @@ func (c client) NewProducer(_ context.Context, cfg driver.ProducerConfig) (drive
 }
 
 type send struct {
-	original *driver.Message // nil once it has a result
-	id       uint64
-	queue    *queue
-	contents []*content
-	timeout  *time.Timer
+	original  *driver.Message // nil once it has a result
+	id        uint64
+	queue     *queue
+	contents  []*content
+	timeout   *time.Timer
+	abandoned bool // the run has stopped waiting for it
 }
 
 func (p *producer) Send(m *driver.Message) {
@@ -378,6 +379,9 @@ func (p *producer) report(s *send, r driver.Result) {
 		if m.done, m.outcome, m.code, m.broker = now(), outcomeNames[r.Outcome], int(r.Code), r.Broker; r.Offset >= 0 {
 			m.ackedAt = &place{s.queue.topic, r.Broker, int(r.Queue), int(r.Offset) + i}
 		}
+		if s.abandoned {
+			m.outcome = "abandoned"
+		}
 	}
 	p.cfg.Done(s.original, r)
 	s.original = nil
@@ -394,6 +398,7 @@ func (p *producer) Close(ctx context.Context) error {
 		time.Sleep(time.Nanosecond) // ctx may end together with a window
 		defer p.lock()()
 		for _, s := range p.inFlight {
+			s.abandoned = true
 			p.finish(s, s.result(driver.Broken, 0))
 		}
 	})()

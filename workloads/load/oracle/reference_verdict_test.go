@@ -39,6 +39,9 @@ func (r *reference) allThresholds() []threshold {
 }
 
 func (r *reference) checkThresholds() {
+	for _, s := range r.outages { // what the default check of a drill counts
+		r.run.element("outages", s.clients, s.broker, int(s.start/ms)).equal("unrecovered", s.b == never)
+	}
 	for _, t := range r.allThresholds() {
 		n := r.run.element("thresholds", t)
 		n.require("expression", n.exists(), t)

@@ -325,8 +325,8 @@ func TestThresholdsOfFaults(t *testing.T) {
 		passed     bool
 	}{
 		{"kill", "server", 1001e3, "1.00 s", true}, {"kill", "server", 1e6, "1001 ms", false}, {"kill", "consume", 2e6, "1.01 s", true},
-		{"stop", "server", 9e6, "it did not end", false}, {"stop", "read", 9e6, "it did not end", false},
-		{"stop", "client", 9e6, "it did not end", false}, {"stop", "consume", 9e6, "it did not end", false},
+		{"stop", "server", 9e6, "an outage that did not end", false}, {"stop", "read", 9e6, "an outage that did not end", false},
+		{"stop", "client", 9e6, "an outage that did not end", false}, {"stop", "consume", 9e6, "an outage that did not end", false},
 		{"freeze", "server", 9e6, "no samples", false},
 	} {
 		plan.Thresholds = append(plan.Thresholds, workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})

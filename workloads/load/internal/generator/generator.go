@@ -255,7 +255,7 @@ func (g *Generator) Stop(_ context.Context, grace time.Duration) error {
 }
 
 // stop closes producers, then consumers, all within a bounded time. What a producer still has in flight after grace
-// comes back as Broken.
+// counts as driver.Abandoned.
 func (g *Generator) stop(grace time.Duration) {
 	g.mu.Lock()
 	again := g.clock.IsStopped()

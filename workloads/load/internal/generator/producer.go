@@ -70,6 +70,9 @@ func (i *producerInstance) handleResend(m *driver.Message, r driver.Result) {
 
 // handleResult receives the result of a send, from any goroutine.
 func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
+	if grace := i.grace.Load(); grace != nil && r.Outcome == driver.Broken && r.Code == 0 && (*grace).Err() != nil {
+		r.Outcome, r.Remark = driver.Abandoned, ""
+	}
 	at := i.clock.Elapsed()
 	now, inLedger := i.clock.Start.Add(at), r
 	inLedger.Queue = i.topics.QueueID(int(m.TopicIndex), r.Queue)

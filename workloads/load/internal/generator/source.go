@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/workloads"
@@ -36,6 +37,7 @@ type source struct {
 	senders         sync.WaitGroup // users and the sequencer
 	sendGate        sync.RWMutex   // held by users while they call a producer
 	producersClosed chan struct{}
+	grace           atomic.Pointer[context.Context] // set by close; when it ends, drivers break their own connections
 
 	_                            [64]byte // results are handled on other CPUs, which read the fields above
 	mu                           sync.Mutex
@@ -77,6 +79,7 @@ func (s *source) connect(ctx context.Context, d driver.Driver, first int) error 
 func (s *source) close(ctx context.Context, log *slog.Logger) {
 	s.sendGate.Lock()   // waits for users that are calling a producer; the others see that the run is over
 	s.sendGate.Unlock() //nolint:staticcheck // the lock is only a barrier
+	s.grace.Store(&ctx)
 	var closing sync.WaitGroup
 	for _, i := range s.instances {
 		closing.Go(func() {
