@@ -95,7 +95,7 @@ func New(cfg Config) *Aggregator {
 		uncollected: recorder.New(min(cfg.Layout.Generators, 4*runtime.NumCPU()), phases, producers, producers+len(plan.Consumers)),
 		brokers:     map[string]*tallies{}, due: recorder.NewGrid[int64](phases, producers),
 		interval: interval{planned: map[string]int64{}}, backlogs: newBacklogTracker(phases),
-		outages: outageState{acked: map[outageEnd][]ledger.SequenceSet{}, servedAgain: map[service]int64{}},
+		outages: outageState{acked: map[outageEnd][]ledger.SequenceSet{}},
 	}
 	for g := range a.groups {
 		c := &plan.Consumers[g]

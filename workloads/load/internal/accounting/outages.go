@@ -28,18 +28,7 @@ type outageState struct {
 	finished    bool
 	events      []results.LiveEvent // since the last TakeOutageEvents
 	acked       map[outageEnd][]ledger.SequenceSet
-	servedAgain map[service]int64 // the end of the latest outage after which it was served, in milliseconds
-	disruptedAt time.Time         // when an outage last began or ended, or the route changed
-}
-
-type service struct{ clients, broker string }
-
-// addEvent takes an event of the detector.
-func (o *outageState) addEvent(e results.LiveEvent) {
-	o.events = append(o.events, e)
-	if s := (service{e.Subject, e.Detail.Broker}); e.Kind == results.LiveServed {
-		o.servedAgain[s] = max(o.servedAgain[s], e.AtMillis)
-	}
+	disruptedAt time.Time // when an outage last began or ended, or the route changed
 }
 
 type outageEnd struct {
@@ -71,8 +60,7 @@ func (a *Aggregator) detectOutages() {
 	}
 	o.until, o.detector.MeasuredFrom = until, a.timeline.MeasuredFrom()
 	for _, e := range o.detector.Advance(until) {
-		o.addEvent(e)
-		o.disruptedAt = a.start.Add(a.now)
+		o.events, o.disruptedAt = append(o.events, e), a.start.Add(a.now)
 		if e.Kind == results.LiveServed && e.Subject == results.Producers && len(o.acked) < maxAckSnapshots {
 			o.acked[outageEnd{e.Detail.Broker, e.AtMillis}] = a.Ledger.SnapshotAcked()
 		}
@@ -94,13 +82,7 @@ func (a *Aggregator) TakeOutageEvents() (events []results.LiveEvent) {
 // FinishOutages returns Run.Outages and Run.OutageTotals. It is called once, after the generators' final reports.
 func (a *Aggregator) FinishOutages() ([]results.Outage, map[string]results.OutageTotals) {
 	events, all, totals := a.outages.detector.Finish()
-	a.outages.finished = true
-	for _, e := range events {
-		a.outages.addEvent(e)
-	}
-	for i, o := range all {
-		all[i].Unrecovered = o.Open && a.outages.servedAgain[service{o.Clients, o.Broker}] <= o.AtMillis
-	}
+	a.outages.events, a.outages.finished = append(a.outages.events, events...), true
 	return all, totals
 }
 

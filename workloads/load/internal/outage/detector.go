@@ -77,7 +77,7 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 			sendOutages[v] = append(sendOutages[v], e)
 			o := results.Outage{
 				Clients: v.clients, Broker: v.broker, AtMillis: e.from.Milliseconds(), Millis: e.length().Milliseconds(),
-				ResolutionMillis: s.resolution().Milliseconds(), Open: open,
+				ResolutionMillis: s.resolution().Milliseconds(), Open: open, Unrecovered: s.to == never,
 			}
 			switch {
 			case s.to != never && s.reported < ended:
