@@ -10,8 +10,8 @@ import (
 // for each broken law, about the first place where it is broken. Any message means a defect in rmqbench.
 //
 // The laws apply to a run as the engine finished it, and not to one that was recovered or pooled. After a generator has
-// died, its sends in flight have no outcome and its last outcomes are only in the ledger. The outcomes in the phases are
-// then compared neither with the ledger nor with what was planned.
+// died, its sends in flight have no outcome in the phases, and an unknown one in the ledger. The outcomes in the phases
+// are then compared neither with the ledger nor with what was planned.
 func (r *Run) Imbalances() []i18n.Message {
 	b := balance{complete: !slices.ContainsFunc(r.Generators, func(g GeneratorShare) bool { return g.Usage == nil })}
 	b.checkLedger(&r.Ledger)

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"time"
+
 	"rmqbench/results/i18n"
 )
 
@@ -10,6 +12,8 @@ type Entries struct {
 	at         int64 // everything before this time (Unix nanoseconds) is in these entries or in earlier ones
 	final      bool
 	sample     sample
+	generators int           // of the run
+	span       time.Duration // since the previous Take
 	newBrokers []string      // continues the list that the journal's locations index
 	stripes    []stripe      // nil once recycled
 	home       chan []stripe // where recycled stripes go, if there is room
@@ -139,6 +143,9 @@ func (f receiptFlags) when(set bool) receiptFlags { return f * receiptFlags(bool
 // AppendBinary appends the encoding of e to b, and recycles e. The entries are coded like the file, with most numbers
 // relative to those of the previous entry. The error is always nil.
 func (e *Entries) AppendBinary(b []byte) ([]byte, error) {
+	if e.generators > 1 {
+		e.sampleLocations()
+	}
 	w := &writer{b: b}
 	e.code(w)
 	e.recycle()

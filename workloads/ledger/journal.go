@@ -229,7 +229,7 @@ func (j *Journal) brokerIndex(name string) int32 {
 func (j *Journal) Take(now int64, final bool) *Entries {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	out, n := &Entries{at: now, final: final}, 0
+	out := &Entries{at: now, final: final, generators: j.config.Generators, span: time.Duration(now - j.takenAt)}
 	if out.reuse(j.recycled); out.stripes == nil {
 		out.stripes = make([]stripe, len(j.stripes))
 	}
@@ -238,14 +238,10 @@ func (j *Journal) Take(now int64, final bool) *Entries {
 	}
 	for i := range j.stripes {
 		s := &j.stripes[i]
-		n += len(s.results)
 		s.stripe, out.stripes[i] = out.stripes[i], s.stripe
 		s.Unlock()
 	}
 	out.newBrokers = (*j.brokers.Load())[j.brokersTaken:]
-	if j.config.Generators > 1 && n > 0 {
-		out.sampleLocations(j.config.Generators, time.Duration(now-j.takenAt))
-	}
 	j.brokersTaken, j.takenAt = j.brokersTaken+len(out.newBrokers), now
 	return out
 }
@@ -254,16 +250,16 @@ func (j *Journal) Take(now int64, final bool) *Entries {
 // comparing them is the coordinator's most expensive work.
 const maxLocationRate = 1 << 18
 
-// sampleLocations keeps the results, which are those of the last d, within one generator's share of maxLocationRate.
-func (e *Entries) sampleLocations(generators int, d time.Duration) {
+// sampleLocations keeps the results within one generator's share of maxLocationRate.
+func (e *Entries) sampleLocations() {
 	var n int64
 	for i := range e.stripes {
 		for _, r := range e.stripes[i].results {
 			n += int64(r.count)
 		}
 	}
-	d = min(max(d, time.Second/10), time.Second) // a short burst is no high rate, and a long journal needs memory
-	e.sample = sample(bits.Len(uint(results.PerSecond(n*int64(generators), d) / maxLocationRate)))
+	d := min(max(e.span, time.Second/10), time.Second) // a short burst is no high rate, and a long journal needs memory
+	e.sample = sample(bits.Len(uint(results.PerSecond(n*int64(e.generators), d) / maxLocationRate)))
 	for i := 0; e.sample > 0 && i < len(e.stripes); i++ {
 		merged := e.stripes[i].results[:0]
 		for _, r := range e.stripes[i].results {

@@ -114,9 +114,10 @@ func simulatedReport(rate int) observation.Report {
 		rec.Lane(0, 0).RecordResult(&m, &driver.Result{Broker: broker}, now.Add(around(time.Millisecond)), 0)
 		rec.RecordExpected(0, 0, false)
 	}
-	rec.Collect(rec.Stage)
+	rec.Cut()
 	return observation.Report{
-		Tallies: rec.Export(nil), Scheduled: []int64{int64(rate)}, Due: []int64{int64(rate), 0}, Usage: &results.NodePoint{CPU: 0.5},
+		Tallies:   rec.Export(func(int, *recorder.Tally) {}),
+		Scheduled: []int64{int64(rate)}, Due: []int64{int64(rate), 0}, Usage: &results.NodePoint{CPU: 0.5},
 	}
 }
 

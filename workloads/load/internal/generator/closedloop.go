@@ -88,8 +88,9 @@ func (u *user) send() bool {
 		return false
 	}
 	a.At, a.Phase = min(p.clock.Elapsed(), p.clock.To(u.phase)-1), u.phase // the phase may just have ended
-	p.observer.due.At(u.phase, p.group).Add(int64(a.Messages))
+	p.mu.Lock()
 	i, free := p.fill(&u.m, a, u)
+	p.mu.Unlock()
 	if free {
 		i.send(&u.m)
 	}

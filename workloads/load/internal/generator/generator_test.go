@@ -12,6 +12,7 @@ import (
 	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/rocketmq"
+	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/accounting"
 	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/load/internal/layout"
@@ -171,5 +172,32 @@ func TestLatenessInTheWarmupIsNotJudged(t *testing.T) {
 	g.pacers[0].lane.RecordLateness(1, time.Millisecond, 1)
 	if f := g.reporter.report(observation.Request{}, true).Final; f.Lateness.Max != 1000 || f.Usage.Lateness.Count != 2 {
 		t.Errorf("%+v", f)
+	}
+}
+
+// Any report may be the last one of a generator, so each must agree with itself.
+func TestReportIsAConsistentCut(t *testing.T) {
+	t.Parallel()
+	g, _ := manualGenerator(t, "producers: {p: {size: 64B}}\nconsumers: {c: }"+oneSecond)
+	l, tallies, sum := ledger.New(g.cfg.Layout.LedgerConfig()), recorder.New(1, 2, 1, 2), new(recorder.Tally)
+	done := make(chan struct{})
+	defer func() { <-done }()
+	go func() {
+		defer close(done)
+		for n := range int64(50_000) {
+			g.pacers[0].send(arrival.Arrival{Number: n, Index: n, Messages: 1}, false)
+		}
+	}()
+	for due := int64(0); !clock.IsClosed(done); {
+		r := g.reporter.report(observation.Request{Tallies: true}, false)
+		must(t, l.Import([]*ledger.Entries{r.Journal}))
+		must(t, tallies.Import(r.Tallies))
+		tallies.Collect(func(_, _ int, _ string, t *recorder.Tally) { sum.Add(t) })
+		due += r.Due[0]
+		n, _ := l.Counts()
+		got := []int64{due, sum.Hist[recorder.Lateness].Count(), sum.Outcomes[driver.Acked], sum.Expected}
+		if want := []int64{n.Sent, n.Sent, n.Acked, n.Acked}; !slices.Equal(got, want) {
+			t.Fatalf("due, timed, acknowledged and expected are %v in the tallies, but %v in the journal", got, want)
+		}
 	}
 }

@@ -20,7 +20,7 @@ type observer struct {
 	recorder *recorder.Recorder
 	samples  *failover.Sampler
 	errors   *clientErrors
-	due      recorder.Grid[atomic.Int64] // messages that came due since the last report, by phase and producer group
+	due      recorder.Grid[int64] // messages that came due since the last report, by phase and producer group; guarded by source.mu
 
 	lastDisconnect atomic.Int64 // see observation.Report, for both
 	declined       atomic.Pointer[observation.Declined]
@@ -33,7 +33,7 @@ func newObserver(cfg Config, c *clock.Run) *observer {
 		recorder: recorder.New(4*runtime.NumCPU(), phases, producers, producers+len(plan.Consumers)),
 		samples:  failover.NewSampler(cfg.Layout.Readers()),
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
-		due:      recorder.NewGrid[atomic.Int64](phases, producers),
+		due:      recorder.NewGrid[int64](phases, producers),
 	}
 	journal := cfg.Layout.LedgerConfig()
 	journal.OnExpected = o.recorder.RecordExpected
@@ -57,24 +57,24 @@ type clientErrors struct {
 // add counts a failed request other than a send.
 func (c *clientErrors) add(err driver.ClientError, now time.Time) {
 	if !c.closing.Load() {
-		c.count(recorder.ErrorKey{Op: err.Op, Code: err.Code}, err.Text, 0, now)
+		c.warn(c.Add(recorder.ErrorKey{Op: err.Op, Code: err.Code}, err.Text, 0, now))
 	}
 }
 
-// addSend counts a failed attempt to send a number of messages.
-func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now time.Time) {
+// addSend counts a failed attempt to send a number of messages, and returns the total for warn.
+func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now time.Time) recorder.ErrorCount {
 	key, rejected := recorder.ErrorKey{Op: op, Code: r.Code, Closing: c.closing.Load()}, 0
 	if r.Code != 0 {
 		key.Kind, rejected = c.protocol.RejectionKind(r.Code, r.Remark), messages
 	} else if op == driver.OpSend {
 		key.Outcome = r.Outcome
 	}
-	c.count(key, r.Remark, rejected, now)
+	return c.Add(key, r.Remark, int64(rejected), now)
 }
 
-func (c *clientErrors) count(key recorder.ErrorKey, text string, rejected int, now time.Time) {
-	k := c.Add(key, text, int64(rejected), now)
-	if _, notable := recorder.ByRequest(k); notable && k.Since.Equal(k.Last) { // the start of a series
+// warn logs the first error of a series. It may block.
+func (c *clientErrors) warn(k recorder.ErrorCount) {
+	if _, notable := recorder.ByRequest(k); notable && k.Since.Equal(k.Last) {
 		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
 	}
 }

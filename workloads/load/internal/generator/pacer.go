@@ -122,11 +122,13 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 	if a.Messages = p.quotas[a.Phase].take(a.Messages); a.Messages == 0 {
 		return
 	}
-	p.observer.due.At(a.Phase, p.group).Add(int64(a.Messages))
 	m := p.poolFor(a).get()
 	if m == nil {
+		p.mu.Lock()
+		*p.observer.due.At(a.Phase, p.group) += int64(a.Messages)
 		p.lane.RecordLateness(a.Phase, p.clock.Elapsed()-a.At, a.Messages)
 		p.lane.RecordDrop(a.Phase, a.Messages)
+		p.mu.Unlock()
 		p.quotas[a.Phase].settle(a.Messages)
 		return
 	}
@@ -138,6 +140,7 @@ func (p *pacer) transmit(m *driver.Message, a arrival.Arrival, token any, more b
 	if p.sharesBody {
 		m.Body = p.body
 	}
+	p.mu.Lock()
 	i, free := p.fill(m, a, token)
 	if p.sharesBody {
 		p.body = m.Body
@@ -150,6 +153,7 @@ func (p *pacer) transmit(m *driver.Message, a arrival.Arrival, token any, more b
 	} else if token == nil {
 		p.lane.RecordLateness(a.Phase, now-a.At, a.Messages)
 	}
+	p.mu.Unlock()
 	if !free { // the sequencer has it, and may have sent it already: do not touch it
 		return
 	}

@@ -27,6 +27,9 @@ type producerInstance struct {
 	needsFlush bool                    // it is in pacer.unflushed; used only by the pacer
 	sequence   int64                   // of the next message; guarded by source.mu
 	nextTopic  int                     // index of the topic of the next send; guarded by source.mu
+
+	_        [64]byte   // results are handled on other CPUs
+	resultMu sync.Mutex // is held while a result is recorded; see reporter.cut
 }
 
 // startInstance connects the n-th instance that a producer group has over all shards.
@@ -63,9 +66,12 @@ func (i *producerInstance) send(m *driver.Message) {
 // handleResend receives the result of an attempt that the client is about to repeat, from any goroutine.
 func (i *producerInstance) handleResend(m *driver.Message, r driver.Result) {
 	now := i.clock.Timestamp()
+	i.resultMu.Lock()
 	i.observer.journal.RecordResend(m)
 	r.Remark = cmp.Or(r.Remark, r.Outcome.String())
-	i.observer.errors.addSend(driver.OpRetriedSend, r, m.Messages(), now)
+	failures := i.observer.errors.addSend(driver.OpRetriedSend, r, m.Messages(), now)
+	i.resultMu.Unlock()
+	i.observer.errors.warn(failures)
 }
 
 // handleResult receives the result of a send, from any goroutine.
@@ -76,10 +82,15 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	at := i.clock.Elapsed()
 	now, inLedger := i.clock.Start.Add(at), r
 	inLedger.Queue = i.topics.QueueID(int(m.TopicIndex), r.Queue)
+	i.resultMu.Lock()
 	i.observer.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
 	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
-	if r.Outcome != driver.Acked {
-		i.observer.errors.addSend(driver.OpSend, r, m.Messages(), now)
+	if r.Outcome == driver.Acked {
+		i.resultMu.Unlock()
+	} else {
+		failures := i.observer.errors.addSend(driver.OpSend, r, m.Messages(), now)
+		i.resultMu.Unlock()
+		i.observer.errors.warn(failures)
 	}
 	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
 		i.observer.lastDisconnect.Store(now.UnixNano())

@@ -4,7 +4,6 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"rmqbench/profiles"
@@ -32,10 +31,11 @@ type reporter struct {
 	heartbeat    outage.Heartbeat
 
 	// These are set by start.
-	pacers  []*pacer
-	planned []*plannedCounter
-	usage   *sysmon.Monitor
-	steps   clock.Steps
+	pacers    []*pacer
+	recording []*sync.Mutex // see cut; those of the pacers come last, so that they wait least
+	planned   []*plannedCounter
+	usage     *sysmon.Monitor
+	steps     clock.Steps
 
 	lastSample         time.Duration
 	lateness, measured recorder.Tally // of all phases, and of those after the warm-up
@@ -51,6 +51,12 @@ func (r *reporter) start(pacers []*pacer) {
 	r.pacers, r.usage, r.steps = pacers, sysmon.New(func() []profiles.Node { return nil }), clock.NewSteps()
 	for _, p := range pacers {
 		r.planned = append(r.planned, newPlannedCounter(p.source))
+		for _, i := range p.instances {
+			r.recording = append(r.recording, &i.resultMu)
+		}
+	}
+	for _, p := range pacers {
+		r.recording = append(r.recording, &p.mu)
 	}
 }
 
@@ -67,11 +73,8 @@ func (r *reporter) watchStalls(done <-chan struct{}) {
 func (r *reporter) report(request observation.Request, closed bool) *observation.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	o, out := r.observer, new(observation.Report)
-	if !r.journalEnded {
-		out.Journal, r.journalEnded = o.journal.Take(r.clock.Timestamp().UnixNano(), closed), closed
-	}
-	out.Errors = r.errors.Next(&o.errors.Errors)
+	o, tallies := r.observer, r.usage != nil && (request.Tallies || request.EndsInterval || closed)
+	out := r.cut(tallies, closed)
 	out.LastDisconnect, out.Declined = o.lastDisconnect.Load(), o.declined.Load()
 	if r.usage == nil {
 		return out
@@ -81,7 +84,7 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that it has delayed
 		out.Marks, r.heartbeat.Stalls = append(marks, r.heartbeat.Stalls...), nil
 	}
-	if request.Tallies || request.EndsInterval || closed {
+	if tallies {
 		r.addTallies(out, min(request.At, r.clock.StoppedAt(), r.clock.LoadEnd()))
 	}
 	if request.EndsInterval {
@@ -98,20 +101,36 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 	return out
 }
 
+// cut begins a report. With tallies it is a consistent cut: an arrival or a result is either in all of the journal, the
+// tallies and the errors, or in none, so they agree even if no further report comes. Only the lateness of a buffered send
+// follows later, when it is written. Producers wait meanwhile, so nothing here may take time for each message.
+func (r *reporter) cut(tallies, closed bool) *observation.Report {
+	o, out := r.observer, new(observation.Report)
+	if tallies {
+		for _, mu := range r.recording {
+			mu.Lock()
+			defer mu.Unlock()
+		}
+		o.recorder.Cut()
+		out.Scheduled = make([]int64, len(r.planned))
+		o.due.Each(func(_, group int, due *int64) {
+			out.Due, out.Scheduled[group], *due = append(out.Due, *due), out.Scheduled[group]+*due, 0
+		})
+	}
+	if !r.journalEnded {
+		out.Journal, r.journalEnded = o.journal.Take(r.clock.Timestamp().UnixNano(), closed), closed
+	}
+	out.Errors = r.errors.Next(&o.errors.Errors)
+	return out
+}
+
 func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
-	o := r.observer
-	o.recorder.Collect(func(phase, stream int, broker string, t *recorder.Tally) {
-		o.recorder.Stage(phase, stream, broker, t)
+	out.Tallies = r.observer.recorder.Export(func(phase int, t *recorder.Tally) {
 		own := recorder.Tally{Used: true}
 		own.Hist[recorder.Lateness], own.Outcomes = t.Hist[recorder.Lateness], t.Outcomes
 		if r.lateness.Add(&own); !r.clock.Phases[phase].Warmup {
 			r.measured.Add(&own)
 		}
-	})
-	out.Tallies, out.Scheduled = o.recorder.Export(nil), make([]int64, len(r.planned))
-	o.due.Each(func(_, group int, due *atomic.Int64) {
-		n := due.Swap(0)
-		out.Due, out.Scheduled[group] = append(out.Due, n), out.Scheduled[group]+n
 	})
 	for group, c := range r.planned {
 		if c != nil {

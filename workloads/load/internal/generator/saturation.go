@@ -133,7 +133,6 @@ func (p *pacer) saturate(k int) {
 			if a.Phase, a.Messages = k, p.quotas[k].take(a.Messages); a.Messages == 0 {
 				return
 			}
-			p.observer.due.At(k, p.group).Add(int64(a.Messages))
 			p.transmit(pool.get(), a, w, true)
 			a = p.nextClosed()
 		}

@@ -39,8 +39,8 @@ type source struct {
 	producersClosed chan struct{}
 	grace           atomic.Pointer[context.Context] // set by close; when it ends, drivers break their own connections
 
-	_                            [64]byte // results are handled on other CPUs, which read the fields above
-	mu                           sync.Mutex
+	_                            [64]byte   // results are handled on other CPUs, which read the fields above
+	mu                           sync.Mutex // is held while an arrival is recorded; see reporter.cut
 	generator                    *payload.Generator
 	firstClosed, closedLoopSends int64
 }
@@ -132,10 +132,9 @@ func (s *source) ownsMessage(index int64) bool {
 }
 
 // fill generates arrival a in m. It returns the instance that sends it, and whether it may be sent at once.
-// Sequence numbers and send order are decided under the same lock.
+// The caller holds s.mu, so that sequence numbers and send order are decided together.
 func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *producerInstance, free bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	*s.observer.due.At(a.Phase, s.group) += int64(a.Messages)
 	m.Intended = s.clock.Start.Add(a.At)
 	s.generator.Start = s.clock.Start
 	s.generator.Fill(m, a.Index, a.Messages)

@@ -78,35 +78,36 @@ func (l Lane) laterCompletions(phase, broker int) *Completions {
 	return &t.Completed
 }
 
-// swap returns the tallies since the last swap. The caller must reset them before the next one.
-func (s *stripe) swap() *Grid[[]*Tally] {
+// swap sets the current tallies aside. The caller must drain them before the next swap.
+func (s *stripe) swap() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.current, s.spare = s.spare, s.current
-	return &s.spare
 }
 
 // Recorder holds the stripes. Each pacer has one of its own.
 type Recorder struct {
 	stripes []*stripe
 	pacers  []*stripe
-	staged  *stripe // see Stage
+	all     []*stripe // both of these
+	staged  *stripe   // where Export adds them up
 
 	expected Grid[expectedCount] // by phase and consumer group
 }
 
-type expectedCount struct{ prompt, delayed atomic.Int64 }
+type expectedCount struct {
+	prompt, delayed       atomic.Int64
+	cutPrompt, cutDelayed int64 // see Cut
+}
 
 // New returns a recorder. The first streams are the producer groups, and the rest are the consumer groups.
 func New(stripes, phases, producers, streams int) *Recorder {
 	brokers := newBrokerTable()
 	r := &Recorder{staged: newStripe(phases, streams, brokers), expected: NewGrid[expectedCount](phases, streams-producers)}
-	for range stripes {
-		r.stripes = append(r.stripes, newStripe(phases, streams, brokers))
+	for range stripes + producers {
+		r.all = append(r.all, newStripe(phases, streams, brokers))
 	}
-	for range producers {
-		r.pacers = append(r.pacers, newStripe(phases, streams, brokers))
-	}
+	r.stripes, r.pacers = r.all[:stripes], r.all[stripes:]
 	return r
 }
 
@@ -248,20 +249,31 @@ func (r *Recorder) TakeMarks() (marks []outage.Mark) {
 // Collect passes everything recorded since the last call to f. A tally is valid only during the call. Only one
 // goroutine may call Collect. Lateness, drops and expected deliveries come under results.Unattributed.
 func (r *Recorder) Collect(f func(phase, stream int, broker string, t *Tally)) {
-	for _, stripes := range [][]*stripe{r.stripes, r.pacers} {
-		for _, s := range stripes {
-			s.collect(f)
-		}
+	r.Cut()
+	r.drain(f)
+}
+
+// Cut quickly sets aside everything recorded so far. The same goroutine must call Export next.
+func (r *Recorder) Cut() {
+	r.expected.Each(func(_, _ int, n *expectedCount) { n.cutPrompt, n.cutDelayed = n.prompt.Swap(0), n.delayed.Swap(0) })
+	for _, s := range r.all {
+		s.swap()
+	}
+}
+
+func (r *Recorder) drain(f func(phase, stream int, broker string, t *Tally)) {
+	for _, s := range r.all {
+		s.drain(f)
 	}
 	r.expected.Each(func(phase, group int, n *expectedCount) {
-		if prompt, delayed := n.prompt.Swap(0), n.delayed.Swap(0); prompt+delayed > 0 {
-			f(phase, len(r.pacers)+group, results.Unattributed, &Tally{Expected: prompt + delayed, Delayed: delayed, Used: true})
+		if all := n.cutPrompt + n.cutDelayed; all > 0 {
+			f(phase, len(r.pacers)+group, results.Unattributed, &Tally{Expected: all, Delayed: n.cutDelayed, Used: true})
 		}
 	})
 }
 
-func (s *stripe) collect(f func(phase, stream int, broker string, t *Tally)) {
-	s.swap().Each(func(phase, stream int, cell *[]*Tally) {
+func (s *stripe) drain(f func(phase, stream int, broker string, t *Tally)) {
+	s.spare.Each(func(phase, stream int, cell *[]*Tally) {
 		for i, t := range *cell {
 			switch {
 			case t == nil:

@@ -14,14 +14,14 @@ import (
 
 var errMalformed = i18n.Errorf("the measurements are malformed")
 
-// Stage adds a tally from Collect to those of the next Export.
-func (r *Recorder) Stage(phase, stream int, broker string, t *Tally) {
-	r.staged.tally(phase, stream, r.staged.indexOfCollected(broker)).Add(t)
-}
-
-// Export appends the staged tallies to b, and forgets them. Stage and Export are for one goroutine at a time.
-func (r *Recorder) Export(b []byte) []byte {
-	r.staged.collect(func(phase, stream int, broker string, t *Tally) {
+// Export encodes the tallies that Cut has set aside, and forgets them. It also passes each to visit.
+func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
+	r.drain(func(phase, stream int, broker string, t *Tally) {
+		r.staged.tally(phase, stream, r.staged.indexOfCollected(broker)).Add(t)
+	})
+	r.staged.swap()
+	r.staged.drain(func(phase, stream int, broker string, t *Tally) {
+		visit(phase, t)
 		b = append(appendNumbers(b, int64(phase), int64(stream), int64(len(broker))), broker...)
 		t.eachCounter(func(n *int64) { b = appendNumbers(b, *n) })
 		b = appendNumbers(b, int64(len(t.codes)))

@@ -43,8 +43,8 @@ func TestExportAndImport(t *testing.T) {
 	for range 2 {
 		record(single)
 		record(generator)
-		generator.Collect(generator.Stage)
-		exported = generator.Export(nil)
+		generator.Cut()
+		exported = generator.Export(func(int, *Tally) {})
 		if err := coordinator.Import(exported); err != nil {
 			t.Fatal(err)
 		}
