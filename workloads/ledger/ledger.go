@@ -73,9 +73,10 @@ type Config struct {
 
 // FirstDelivery is the first delivery of a message to a subscriber: the earliest in the first round that has any.
 type FirstDelivery struct {
-	Group, Producer, Phase int
-	Broker                 string
-	At                     int64 // Unix nanoseconds
+	Group, Phase int
+	Worker       int // from 0 to below GOMAXPROCS; concurrent calls of Config.OnFirst differ in it
+	Broker       string
+	At           int64 // Unix nanoseconds
 	// Latency is At minus the intended time or, if Delayed, minus the due time. It is truncated to microseconds, and
 	// may be negative.
 	Latency  time.Duration
@@ -137,7 +138,7 @@ func New(c Config) *Ledger {
 	l.generators, l.round = make([]generatorState, c.Generators), make([]*Entries, c.Generators)
 	l.held, l.workers = make([][]receipt, stripesFor(&c)), make([]worker, stripesFor(&c))
 	for i := range l.workers {
-		l.workers[i].Ledger = l
+		l.workers[i].Ledger, l.workers[i].first.Worker = l, i
 	}
 	l.subscribers, l.byGroup = newSubscribers(c.Groups)
 	for i := range c.Producers {

@@ -81,7 +81,7 @@ func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahea
 // countFirst counts a first delivery, and reports it to Config.OnFirst.
 func (w *worker) countFirst(v *subscription, e *receipt) {
 	a, seq, d := v.account, e.sequence, &w.first
-	d.Group, d.Producer, d.Phase, d.Broker = v.subscriber.group, int(e.producer), int(e.phase), w.brokers[e.place.Broker]
+	d.Group, d.Phase, d.Broker = v.subscriber.group, int(e.phase), w.brokers[e.place.Broker]
 	d.At, d.Latency, d.Delayed = e.at, time.Duration(e.latencyMicros)*time.Microsecond, e.flags.has(isDelayed)
 	d.Bytes, d.Priority = int(e.bytes), e.priority
 	v.received++

@@ -92,7 +92,7 @@ func New(cfg Config) *Aggregator {
 	a := &Aggregator{
 		cfg: cfg, plan: plan, timeline: cfg.Timeline,
 		generators: make([]generatorState, cfg.Layout.Generators), groups: make([]groupState, len(plan.Consumers)),
-		uncollected: recorder.New(min(cfg.Layout.Generators, 4*runtime.NumCPU()), phases, producers, producers+len(plan.Consumers)),
+		uncollected: recorder.New(runtime.GOMAXPROCS(0), phases, producers, producers+len(plan.Consumers)),
 		brokers:     map[string]*tallies{}, due: recorder.NewGrid[int64](phases, producers),
 		interval: interval{planned: map[string]int64{}}, backlogs: newBacklogTracker(phases),
 		outages: outageState{acked: map[outageEnd][]ledger.SequenceSet{}},
@@ -170,7 +170,7 @@ func (a *Aggregator) Abandon(generator int) {
 // recordFirst implements ledger.Config.OnFirst. No delivery gets into a histogram in any other way.
 func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 	g, at := &a.groups[d.Group], time.Duration(d.At-a.start.UnixNano())
-	phase, lane := min(d.Phase, len(a.timeline.Phases)-1), a.uncollected.Lane(d.Producer, len(a.plan.Producers)+d.Group)
+	phase, lane := min(d.Phase, len(a.timeline.Phases)-1), a.uncollected.Lane(d.Worker, len(a.plan.Producers)+d.Group)
 	lane.ByPriority, lane.Steady, lane.DueUnknown = g.byPriority, g.steady, a.cfg.Unknown.DelayLevels
 	lane.RecordDelivery(phase, a.timeline.CompletionPhase(phase, at), d)
 	a.backlogs.recordDelivery(at)

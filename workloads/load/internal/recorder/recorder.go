@@ -21,16 +21,21 @@ import (
 
 // A stripe holds the measurements of a few goroutines. It is double-buffered, so that they never wait for a merge.
 type stripe struct {
-	mu       sync.Mutex
-	current  Grid[[]*Tally] // by broker; nil until first used
-	spare    Grid[[]*Tally]
-	afterRun Completions // never read
-	marks    outage.Log
-	start    time.Time // of the run
-	brokers  *brokerTable
-	recent   [64]broker // a cache of brokers, by the last byte of the name, in which they usually differ
-	_        [64]byte   // stripes do not share a cache line
+	mu        sync.Mutex
+	current   Grid[[]*Tally] // by broker; nil until first used
+	spare     Grid[[]*Tally]
+	afterRun  Completions // never read
+	marks     outage.Log
+	delivered outage.Log // see tickSlots
+	start     time.Time  // of the run
+	brokers   *brokerTable
+	recent    [64]broker // a cache of brokers, by the last byte of the name, in which they usually differ
+	_         [64]byte   // stripes do not share a cache line
 }
+
+// Deliveries do not come in the order of time, and an outage.Log condenses only consecutive observations of a broker. Each
+// broker therefore has this many numbers in the log, which successive ticks use in turn.
+const tickSlots = 256
 
 func newStripe(phases, streams int, brokers *brokerTable) *stripe {
 	return &stripe{current: NewGrid[[]*Tally](phases, streams), spare: NewGrid[[]*Tally](phases, streams), brokers: brokers}
@@ -207,7 +212,7 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 	t.Record(m, d, 1)
 	if l.Steady {
 		at := time.Duration(r.At - l.stripe.start.UnixNano())
-		l.stripe.marks.Add(broker, outage.Delivered, at-d, at)
+		l.stripe.delivered.Add(broker*tickSlots+int(uint(at/outage.Tick)%tickSlots), outage.Delivered, at-d, at)
 	}
 	if l.ByPriority {
 		t.Record(PriorityLatency+Measure(min(r.Priority, workloads.MaxPriority)), d, 1)
@@ -241,6 +246,7 @@ func (r *Recorder) TakeMarks() (marks []outage.Mark) {
 	for _, s := range r.stripes {
 		s.mu.Lock()
 		marks = s.marks.Take(marks, s.brokers.nameOf)
+		marks = s.delivered.Take(marks, func(slot int) string { return s.brokers.nameOf(slot / tickSlots) })
 		s.mu.Unlock()
 	}
 	return outage.Merge(marks)
