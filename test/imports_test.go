@@ -34,7 +34,7 @@ var importRules = []struct{ from, to string }{
 	{"workloads/driver/...", "workloads workloads/driver workloads/driver/rocketmq workloads/driver/grpcapi workloads/driver/peer"},
 	{"workloads/judge", "workloads workloads/arrival workloads/driver workloads/load/sysmon results"},
 	{"workloads/load/internal/generator", "workloads/load/internal/clock workloads/load/internal/failover workloads/load/sysmon " +
-		"workloads/arrival profiles " + observationPackages + enginePackages},
+		"workloads/arrival " + observationPackages + enginePackages},
 	{"workloads/load/internal/accounting", observationPackages + "workloads/judge workloads workloads/driver results"},
 	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger profiles profiles/faults " + enginePackages},
 	{"workloads/runner", "workloads/... profiles/... results/... refbroker/filter"},

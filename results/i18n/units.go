@@ -46,6 +46,9 @@ func LongDuration(d time.Duration) string {
 	return fmt.Sprintf("%d s", s)
 }
 
+// Tenths rounds a duration in a message to tenths of a second. A negative one becomes 0.
+func Tenths(d time.Duration) time.Duration { return max(0, d).Round(100 * time.Millisecond) }
+
 // Count returns a whole number as text with separators: "1,234,567".
 func Count(n int64) string {
 	s := strconv.FormatInt(n, 10)

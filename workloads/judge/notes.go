@@ -105,7 +105,7 @@ func (r *review) notesOnPhase(p *workloads.Phase, ran *results.Phase) (out []i18
 	}
 	if missed := slices.IndexFunc(p.Events, func(ev workloads.Event) bool { return ev.At > ran.Length() }); byCount && missed >= 0 {
 		out = append(out, i18n.Coded("phase.eventsSkipped", "phase %s had sent its messages after %s, so %d of its events did not happen",
-			p.Name, roundDuration(ran.Length()), len(p.Events)-missed))
+			p.Name, i18n.Tenths(ran.Length()), len(p.Events)-missed))
 	}
 	if byCount && sends.Planned < p.Messages {
 		out = append(out, i18n.Coded("phase.countNotReached", "phase %s reached its duration after %d of %d messages",

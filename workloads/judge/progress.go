@@ -65,7 +65,7 @@ func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 		t := results.Threshold{Expression: "send.errorRate <= 50% per " + limit.String(), Default: true, Aborted: true,
 			Actual: i18n.Percent(j.sends.outage.errorRate())}
 		return Abort{i18n.Coded("run.outage",
-			"the run was stopped after %s because most sends had failed for %s (limits.abortAfter)", roundDuration(j.now), limit), &t}
+			"the run was stopped after %s because most sends had failed for %s (limits.abortAfter)", i18n.Tenths(j.now), limit), &t}
 	}
 	for i, t := range j.plan.Thresholds {
 		if !t.AbortOnFail || j.now < t.DelayAbortEval {
@@ -79,12 +79,10 @@ func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 		}
 		if !actual.IsZero() {
 			return Abort{
-				i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)", roundDuration(j.now), t.Text),
+				i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)", i18n.Tenths(j.now), t.Text),
 				new(results.Threshold{Expression: t.Text, Aborted: true}.WithActual(actual)),
 			}
 		}
 	}
 	return Abort{}
 }
-
-func roundDuration(d time.Duration) time.Duration { return max(0, d).Round(100 * time.Millisecond) }

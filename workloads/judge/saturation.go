@@ -2,24 +2,17 @@ package judge
 
 import (
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/arrival"
 )
 
 // busyCPUShare is the share of its CPUs from which the generator counts as the limit.
 const busyCPUShare = 0.85
 
-// SendWindow says what limited a producer group with `arrivals: max` in a phase, in one generator.
-type SendWindow struct {
-	Phase, Group                 int     // indices in the plan
-	Max                          int     // sends in flight
-	ByTarget, ByGenerator, ByMax int     // results, by what limited their round
-	CPU                          float64 // cores that the generator used
-}
-
 // saturationNotes describes the groups that saturated the target in phase i.
 func (r *review) saturationNotes(i int) (out []i18n.Message) {
 	phase := r.Plan.Phases[i].Name
 	for g, p := range r.Plan.Producers {
-		var sum SendWindow
+		var sum arrival.SendWindow
 		for _, w := range r.SendWindows {
 			if w.Phase == i && w.Group == g {
 				sum.ByTarget, sum.ByGenerator, sum.ByMax = sum.ByTarget+w.ByTarget, sum.ByGenerator+w.ByGenerator, sum.ByMax+w.ByMax
@@ -33,14 +26,14 @@ func (r *review) saturationNotes(i int) (out []i18n.Message) {
 			out = append(out, i18n.Coded("phase.max", "phase %s sent as fast as the target acknowledged, so its result is "+
 				"the throughput; its latencies are closed-loop and depend on the number of sends in flight", phase))
 		}
-		out = append(out, sum.limitNote(phase, p.Name, r.generatorCPUs(), r.crowdsOutTarget()))
+		out = append(out, limitNote(&sum, phase, p.Name, r.generatorCPUs(), r.crowdsOutTarget()))
 	}
 	return out
 }
 
 // limitNote says so if something other than the target limited a group's rate in a phase. cpus are the generator's, and
 // crowding is the result of crowdsOutTarget.
-func (w *SendWindow) limitNote(phase, group string, cpus int, crowding bool) i18n.Message {
+func limitNote(w *arrival.SendWindow, phase, group string, cpus int, crowding bool) i18n.Message {
 	switch {
 	case w.ByGenerator > w.ByTarget+w.ByMax || w.CPU >= busyCPUShare*float64(cpus) || crowding:
 		return i18n.Coded("max.generatorLimit",

@@ -11,6 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 )
 
@@ -28,7 +29,7 @@ type Evidence struct {
 	ClientErrors []ClientError
 
 	Generators  []Generator // without those that have died
-	SendWindows []SendWindow
+	SendWindows []arrival.SendWindow
 	LocalTarget bool                 // it runs on the generators' machine
 	Calibration *results.Calibration // may be nil
 
@@ -194,7 +195,7 @@ func (r *review) invalidatingReasons(excusedDrops int64) []i18n.Message {
 		if ev.Failed {
 			out = append(out, i18n.Coded("event.failed", "event \"%s\" on %s at %s failed: %s",
 				i18n.Term(ev.What), i18n.Term(ev.Group+ev.Target),
-				roundDuration(time.Duration(ev.AtMillis)*time.Millisecond), ev.Message()))
+				i18n.Tenths(time.Duration(ev.AtMillis)*time.Millisecond), ev.Message()))
 		}
 	}
 	return out

@@ -47,7 +47,7 @@ func (w *windowResults) evaluate(s *Window) {
 		w.targetMissed = w.generatorLag.IsZero()
 	}
 	if ok && (!w.hasSamples || w.IsWorse(v, w.worst)) {
-		w.hasSamples, w.worst, w.worstText = true, v, InWindow(s.Format(w.Threshold, v), s.Length, roundDuration(s.End))
+		w.hasSamples, w.worst, w.worstText = true, v, InWindow(s.Format(w.Threshold, v), s.Length, i18n.Tenths(s.End))
 	}
 }
 

@@ -515,17 +515,6 @@ func (p *piece) combine(t *SequenceSet, page int64, both bool, r *runs) (next in
 	return page + 1, eachRun(&a, page<<pageShift, r.add)
 }
 
-// CountBetween returns how many numbers from ≤ i < to are in s.
-func (s *SequenceSet) CountBetween(from, to int64) (n int64) {
-	for a, b := range s.RangesFrom(from) {
-		if a >= to {
-			break
-		}
-		n += min(b, to) - a
-	}
-	return n
-}
-
 // AddRange adds the numbers from ≤ i < to and returns how many of them were new.
 func (s *SequenceSet) AddRange(from, to int64) (added int64) {
 	before := s.n

@@ -117,7 +117,11 @@ func TestSequenceSetIsASet(t *testing.T) {
 		for i := range model {
 			n += boolToInt(from <= i && i < to)
 		}
-		if got := s.CountBetween(from, to); got != n {
+		var got int64
+		for a, b := range s.RangesFrom(from) {
+			got += max(0, min(b, to)-a)
+		}
+		if got != n {
 			t.Fatalf("%d between %d and %d, want %d", got, from, to, n)
 		}
 		b := appendSet(nil, s)

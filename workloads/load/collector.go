@@ -130,7 +130,7 @@ func (c *collector) abandon(g *link, at time.Duration, err error) {
 	if c.accounting.Abandon(g.index); !g.final {
 		c.end.fail(i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept, "+
 			"except for what it had not reported yet",
-			g.index, g.Host, roundDuration(at), err))
+			g.index, g.Host, i18n.Tenths(at), err))
 	}
 }
 
@@ -153,7 +153,7 @@ func (c *collector) checkReportLag() {
 	}
 	if at := c.clock.Elapsed(); at > maxReportLag {
 		c.end.abort(i18n.Coded("reports.behind", "the run was stopped after %s because the coordinator was more than %s behind its "+
-			"generators; lower the rate, or give the coordinator more CPU or a faster network", roundDuration(at), maxReportLag))
+			"generators; lower the rate, or give the coordinator more CPU or a faster network", i18n.Tenths(at), maxReportLag))
 	}
 }
 
@@ -196,7 +196,7 @@ func (c *collector) roundsUntil(condition func() bool) {
 // runIntervals collects the tallies at the end of each interval and of each window, until close.
 func (c *collector) runIntervals(length time.Duration) {
 	clock.Sleep(-c.clock.Elapsed()-startLead/2, c.quit)
-	c.samplers.usage.Sample(false) // discard the time before the load, here and in the generators
+	c.samplers.usage.Sample() // discard the time before the load, here and in the generators
 	c.view(func(*accounting.Aggregator) { c.round(observation.Request{EndsInterval: true}) })
 	for from, last := time.Duration(0), false; !last; {
 		var wakeup time.Duration
@@ -204,7 +204,7 @@ func (c *collector) runIntervals(length time.Duration) {
 		c.view(func(a *accounting.Aggregator) { wakeup = a.NextWindowEnd(next) })
 		switch last = !c.sleep(wakeup - c.clock.Elapsed()); {
 		case last || c.clock.Elapsed() >= next:
-			snapshot, ended := c.endInterval(from, last)
+			snapshot, ended := c.endInterval(last)
 			c.out.writeInterval(snapshot, ended.From, ended.To, c.ledger)
 			from = ended.To
 		default:
@@ -216,15 +216,15 @@ func (c *collector) runIntervals(length time.Duration) {
 	}
 }
 
-// endInterval closes the interval that began at from, and stops the run if the judge says so. It does not cut the drain
+// endInterval closes the current interval, and stops the run if the judge says so. It does not cut the drain
 // short, which puts no more load on the target.
-func (c *collector) endInterval(from time.Duration, last bool) (results.Snapshot, judge.Interval) {
+func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.round(observation.Request{EndsInterval: true})
 	c.accounting.Collect(last, c.judge.AddWindow)
 	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
-	snapshot, ended := c.accounting.EndInterval(c.samplers.take(c.clock.IsMeasured((from + now) / 2)))
+	snapshot, ended := c.accounting.EndInterval(c.samplers.take())
 	if c.judge.AddInterval(ended); now < c.clock.LoadEnd() && !c.clock.IsStopped() {
 		c.updateInterim()
 		if abort := c.judge.Abort(c.accounting.OpenWindow); !abort.Reason.IsZero() {

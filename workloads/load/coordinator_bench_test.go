@@ -18,6 +18,7 @@ import (
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/accounting"
 	"rmqbench/workloads/load/internal/observation"
+	"rmqbench/workloads/load/internal/outage"
 	"rmqbench/workloads/load/internal/recorder"
 	"rmqbench/workloads/payload"
 )
@@ -55,14 +56,13 @@ type simulation struct {
 	time     *steppingClock
 	rate     int // messages a second of each generator
 	prepared []*preparedGenerator
-	second   observation.Report // what a generator adds at the end of an interval
 	sequence int64
 }
 
 func newSimulation(b *testing.B, rate int) *simulation {
 	plan := simplePlan(float64(rate*simulatedGenerators), 24*time.Hour)
 	plan.Topics[0].Queues, plan.Consumers[0].Members = simulatedGenerators/simulatedBrokers, simulatedGenerators
-	s := &simulation{time: &steppingClock{now: time.Now()}, rate: rate, second: simulatedReport(rate)}
+	s := &simulation{time: &steppingClock{now: time.Now()}, rate: rate}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(b, err)
 	defer listener.Close()
@@ -104,10 +104,10 @@ func around(median time.Duration) time.Duration {
 	return time.Duration(float64(median) * math.Exp(0.6*rand.NormFloat64()))
 }
 
-// simulatedReport returns the tallies of a second of one generator.
-func simulatedReport(rate int) observation.Report {
+// simulatedReport returns the tallies of a number of messages of one generator.
+func simulatedReport(messages int) observation.Report {
 	rec := recorder.New(1, 2, 1, 2)
-	for i := range rate {
+	for i := range messages {
 		broker, late, now := fmt.Sprint("broker-", i%simulatedBrokers), around(50*time.Microsecond), time.Now()
 		m := driver.Message{Intended: now.Add(-late), Called: now}
 		rec.PacerLane(0).RecordLateness(0, late, 1)
@@ -117,8 +117,18 @@ func simulatedReport(rate int) observation.Report {
 	rec.Cut()
 	return observation.Report{
 		Tallies:   rec.Export(func(int, *recorder.Tally) {}),
-		Scheduled: []int64{int64(rate)}, Due: []int64{int64(rate), 0}, Usage: &results.NodePoint{CPU: 0.5},
+		Scheduled: []int64{int64(messages)}, Due: []int64{int64(messages), 0}, Usage: &results.NodePoint{CPU: 0.5},
 	}
+}
+
+// marks returns those of one generator's acknowledgements in the last round.
+func (s *simulation) marks() (all []outage.Mark) {
+	for at := s.clock.Elapsed() - longRound; at < s.clock.Elapsed(); at += outage.Tick {
+		for i := range simulatedBrokers {
+			all = append(all, outage.Mark{Kind: outage.Acked, Broker: fmt.Sprint("broker-", i), At: at, First: at, Last: at})
+		}
+	}
+	return all
 }
 
 // fillJournals sends and delivers the messages of one round in the generators' journals.
@@ -158,7 +168,7 @@ func (s *simulation) prepareReports(b *testing.B, r observation.Report) {
 func (s *simulation) round(b *testing.B, endsInterval bool) time.Duration {
 	c, before := s.collector, processCPU(b)
 	if endsInterval {
-		snapshot, ended := c.endInterval(s.clock.Elapsed()-time.Second, false)
+		snapshot, ended := c.endInterval(false)
 		c.out.writeInterval(snapshot, ended.From, ended.To, c.ledger)
 	} else {
 		c.record(func(*accounting.Aggregator) {})
@@ -191,10 +201,8 @@ func BenchmarkCoordinator(b *testing.B) {
 				for step := range time.Second / longRound {
 					s.time.now = s.time.now.Add(longRound)
 					s.fillJournals()
-					var r observation.Report
-					if step == 0 {
-						r = s.second
-					}
+					r := simulatedReport(rate / int(time.Second/longRound))
+					r.Marks = s.marks()
 					s.prepareReports(b, r)
 					runtime.GC() // the generators' garbage
 					cpu += s.round(b, step == 0)
@@ -222,11 +230,11 @@ func BenchmarkCoordinator(b *testing.B) {
 func BenchmarkMerge(b *testing.B) {
 	for _, rate := range []int{1000, 50_000} {
 		b.Run(fmt.Sprintf("200x%d", rate), func(b *testing.B) {
-			s := newSimulation(b, rate)
+			s, second := newSimulation(b, rate), simulatedReport(rate)
 			var merging time.Duration
 			for b.Loop() {
 				s.time.now = s.time.now.Add(time.Second)
-				s.prepareReports(b, s.second)
+				s.prepareReports(b, second)
 				merging += s.round(b, true)
 			}
 			s.fillJournals()

@@ -58,7 +58,7 @@ func (co *coordinator) abortOnNodeExit(exit profiles.Exit) {
 	}
 	co.end.abort(i18n.Coded("node.died",
 		"%s died %s into the run (%s): its log is %s; the results up to then are kept",
-		exit.Node.Name, roundDuration(at), exitCause(exit), exit.Node.Log))
+		exit.Node.Name, i18n.Tenths(at), exitCause(exit), exit.Node.Log))
 }
 
 func exitCause(exit profiles.Exit) i18n.Message {
@@ -70,9 +70,7 @@ func exitCause(exit profiles.Exit) i18n.Message {
 
 func interrupted(ctx context.Context, at time.Duration) i18n.Message {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
-		return i18n.Coded("run.stopped", "the run was stopped after %s: %v; the results up to then are kept", roundDuration(at), cause)
+		return i18n.Coded("run.stopped", "the run was stopped after %s: %v; the results up to then are kept", i18n.Tenths(at), cause)
 	}
-	return i18n.Coded("run.interrupted", "the run was interrupted after %s; the results up to then are kept", roundDuration(at))
+	return i18n.Coded("run.interrupted", "the run was interrupted after %s; the results up to then are kept", i18n.Tenths(at))
 }
-
-func roundDuration(d time.Duration) time.Duration { return max(0, d).Round(100 * time.Millisecond) }

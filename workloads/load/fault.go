@@ -52,7 +52,7 @@ func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 	}
 	if f.ForMillis > 0 {
 		f.AddNotes(i18n.Coded("fault.podReplaced", "Kubernetes replaces a deleted pod at once, so the fault lasted %s and not %s",
-			roundDuration(lasted), time.Duration(f.ForMillis)*time.Millisecond))
+			i18n.Tenths(lasted), time.Duration(f.ForMillis)*time.Millisecond))
 	}
 	f.ForMillis = lasted.Milliseconds()
 }
@@ -248,10 +248,10 @@ func (co *coordinator) awaitInSyncSlave(ctx context.Context, a *failover.Target)
 	}
 	switch waited := co.clock.Elapsed() - begin; {
 	case a.InSyncSlaves == 0:
-		return i18n.Coded("fault.noReplica", "no replica was ready to take over, even after %s", roundDuration(waited))
+		return i18n.Coded("fault.noReplica", "no replica was ready to take over, even after %s", i18n.Tenths(waited))
 	case waited > faultLead:
 		return i18n.Coded("fault.delayed",
-			"the fault was injected %s late, once a replica was ready to take over", roundDuration(waited))
+			"the fault was injected %s late, once a replica was ready to take over", i18n.Tenths(waited))
 	}
 	return i18n.Message{}
 }

@@ -44,7 +44,7 @@ func (o *output) writeInterval(s results.Snapshot, from, to time.Duration, l *le
 		o.end.abort(i18n.Coded("results.writeFailed",
 			"results could not be written %s into the run (%v): free disk space or choose another --out; what was "+
 				"written until then is kept",
-			roundDuration(to), o.err))
+			i18n.Tenths(to), o.err))
 	}
 	if o.progress != nil {
 		o.progress(s)

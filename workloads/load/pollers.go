@@ -42,9 +42,9 @@ func (s *samplers) poll() (stop func()) {
 	return func() { cancel(); polling.Wait() }
 }
 
-// take returns what was sampled since the last call. measured is that of sysmon.Monitor.Sample.
-func (s *samplers) take(measured bool) results.Point {
-	p := results.Point{Lag: s.lag.take(), Behind: s.slaves.take(), Nodes: s.usage.Sample(measured)}
+// take returns what was sampled since the last call.
+func (s *samplers) take() results.Point {
+	p := results.Point{Lag: s.lag.take(), Behind: s.slaves.take(), Nodes: s.usage.Sample()}
 	p.Events, p.Cluster = s.live.take()
 	return p
 }

@@ -230,7 +230,7 @@ func (t *target) awaitReadable(ctx context.Context, topic string, queues int, me
 
 // diskReads returns the bytes that the broker has read from the disk since a monitor's last sample, through its mappings too.
 func (t *target) diskReads(usage *sysmon.Monitor) int64 {
-	return usage.Sample(false)[t.broker.Name].ReadBytes
+	return usage.Sample()[t.broker.Name].ReadBytes
 }
 
 // memory returns the broker's anonymous and file-backed RSS, in MB.

@@ -2,7 +2,7 @@
 // the generator's garbage collection.
 //
 // All but garbage collection needs Linux's /proc. What cannot be read is not measured: the process has no point
-// on the timeline, and its totals have no memory size. A Monitor is for one goroutine at a time.
+// on the timeline, and its totals have no memory size. A monitor is for one goroutine at a time.
 package sysmon
 
 import (
@@ -17,12 +17,10 @@ import (
 	"rmqbench/results"
 )
 
-// Monitor samples resource use at the end of each interval. Nodes without a PID are not measured.
+// Monitor samples the resource use of nodes at the end of each interval. Nodes without a PID are not measured.
 type Monitor struct {
 	currentNodes func() []profiles.Node
-	processes    []*process // of the nodes, then our own
-	cpu          cpuMonitor
-	gc           gcMonitor
+	processes    []*process
 }
 
 // process is one monitored node. A dead node keeps its last values, and the CPU time of a restarted one accumulates.
@@ -50,28 +48,19 @@ func New(nodes func() []profiles.Node) *Monitor {
 	for _, n := range nodes() {
 		u.processes = append(u.processes, &process{node: n, pid: n.PID})
 	}
-	self := os.Getpid()
-	u.processes = append(u.processes, &process{node: profiles.Node{Name: results.GeneratorNode, PID: self}, pid: self})
-	u.cpu.begin()
-	u.gc.begin()
-	u.Sample(false)
+	u.Sample()
 	return u
 }
 
-// Sample returns what each process used since the last sample, by node name. measured says whether the interval
-// counts towards Interference.
-func (u *Monitor) Sample(measured bool) map[string]results.NodePoint {
-	u.cpu.sample(measured)
-	u.gc.sample(measured)
-	for i, n := range u.currentNodes() {
-		if i < len(u.processes)-1 {
-			u.processes[i].setNode(n)
+// Sample returns what each node used since the last sample, by name.
+func (u *Monitor) Sample() map[string]results.NodePoint {
+	nodes, out := u.currentNodes(), map[string]results.NodePoint{}
+	for i, p := range u.processes {
+		if i < len(nodes) {
+			p.setNode(nodes[i])
 		}
-	}
-	out := map[string]results.NodePoint{}
-	for _, p := range u.processes {
-		if point, ok := p.sample(time.Now()); ok {
-			out[p.node.Name] = point
+		if point := p.sample(time.Now()); point != nil {
+			out[p.node.Name] = *point
 		}
 	}
 	return out
@@ -89,10 +78,10 @@ func (p *process) setNode(n profiles.Node) {
 	p.initialCPU, p.last = 0, processStats{}
 }
 
-func (p *process) sample(now time.Time) (results.NodePoint, bool) {
+func (p *process) sample(now time.Time) *results.NodePoint {
 	s, err := readProcess(p.node.PID)
 	if err != nil {
-		return results.NodePoint{}, false
+		return nil
 	}
 	if !p.seen {
 		p.seen, p.initialCPU, p.last = true, s.cpu, s
@@ -104,7 +93,7 @@ func (p *process) sample(now time.Time) (results.NodePoint, bool) {
 		point.CPU = (s.cpu - p.last.cpu) / d
 	}
 	p.last, p.at, p.peakAnon = s, now, max(p.peakAnon, s.anon)
-	return point, true
+	return &point
 }
 
 // cpu returns the CPU seconds since the start of the run.
@@ -141,7 +130,7 @@ func readProcess(pid int) (processStats, error) {
 // Nodes returns the totals of the target's nodes.
 func (u *Monitor) Nodes() []results.Node {
 	out := []results.Node{}
-	for _, p := range u.processes[:len(u.processes)-1] {
+	for _, p := range u.processes {
 		out = append(out, results.Node{
 			Name: p.node.Name, Role: p.node.Role, Address: p.node.Address, Version: p.node.Version,
 			CPUSeconds: p.cpu(), RSSBytes: p.last.rss, AnonBytes: p.last.anon, FileBytes: p.last.file,
@@ -151,9 +140,33 @@ func (u *Monitor) Nodes() []results.Node {
 	return out
 }
 
+// SelfMonitor samples this process and its machine.
+type SelfMonitor struct {
+	process process
+	cpu     cpuMonitor
+	gc      gcMonitor
+}
+
+// NewSelf takes the first sample.
+func NewSelf() *SelfMonitor {
+	u := &SelfMonitor{process: process{node: profiles.Node{PID: os.Getpid()}}}
+	u.cpu.begin()
+	u.gc.begin()
+	u.Sample(false)
+	return u
+}
+
+// Sample returns what this process used since the last sample, or nil if that is not known. measured says whether the
+// interval counts towards Interference.
+func (u *SelfMonitor) Sample(measured bool) *results.NodePoint {
+	u.cpu.sample(measured)
+	u.gc.sample(measured)
+	return u.process.sample(time.Now())
+}
+
 // Generator returns the totals of this process, and those of the machine over the measured intervals.
-func (u *Monitor) Generator() results.Generator {
-	p := u.processes[len(u.processes)-1]
+func (u *SelfMonitor) Generator() results.Generator {
+	p := &u.process
 	return results.Generator{
 		CPUSeconds: p.cpu(), RSSBytes: p.last.rss, PeakBytes: p.peakAnon, MaxProcs: runtime.GOMAXPROCS(0),
 		GCCycles: u.gc.all.Cycles, GCPauseMillis: millis(u.gc.all.Paused), GCMaxPauseMillis: millis(u.gc.all.Longest),
@@ -164,7 +177,7 @@ func (u *Monitor) Generator() results.Generator {
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // Steal returns the share of the machine's CPU time that the hypervisor took in the last interval.
-func (u *Monitor) Steal() float64 { return u.cpu.steal() }
+func (u *SelfMonitor) Steal() float64 { return u.cpu.steal() }
 
 // Interference is what may have disturbed the measured intervals of a run.
 type Interference struct {
@@ -174,7 +187,7 @@ type Interference struct {
 }
 
 // Interference returns the sums over the intervals that were sampled as measured.
-func (u *Monitor) Interference() Interference {
+func (u *SelfMonitor) Interference() Interference {
 	return Interference{CPU: u.cpu.measured, GC: u.gc.measured, Span: u.gc.span}
 }
 

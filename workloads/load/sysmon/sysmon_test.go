@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/procfs"
 
 	"rmqbench/profiles"
-	"rmqbench/results"
 )
 
 // A node that was started again goes on where its first process ended.
@@ -23,33 +22,32 @@ func TestUsageFollowsRestarts(t *testing.T) {
 	u := New(func() []profiles.Node { return []profiles.Node{node} })
 	p := u.processes[0]
 	for p.last.cpu-p.initialCPU < 0.02 { // until the kernel has counted two ticks
-		u.Sample(true)
+		u.Sample()
 	}
 	before := p.cpu()
 	node.PID = 0 // down
-	if points := u.Sample(true); points["broker-a"].RSSBytes != 0 || p.cpu() != before {
+	if points := u.Sample(); points["broker-a"].RSSBytes != 0 || p.cpu() != before {
 		t.Errorf("a node that is down: %+v, %v CPU seconds after %v", points["broker-a"], p.cpu(), before)
 	}
 	if n := u.Nodes()[0]; n.RSSBytes == 0 || n.CPUSeconds != before {
 		t.Errorf("the metrics of a node that is down: %+v", n)
 	}
 	node.PID = os.Getppid()
-	points := u.Sample(true)
+	points := u.Sample()
 	if points["broker-a"].RSSBytes == 0 || p.earlierCPU != before || p.initialCPU != 0 || p.cpu() != before+p.last.cpu {
 		t.Errorf("process %+v, point %+v", p, points["broker-a"])
-	}
-	if points[results.GeneratorNode].RSSBytes == 0 {
-		t.Errorf("no metrics of the generator: %v", points)
 	}
 }
 
 func TestGeneratorUsage(t *testing.T) {
 	t.Parallel()
-	u := New(func() []profiles.Node { return nil })
+	u := NewSelf()
 	for range 3 {
 		runtime.GC()
 	}
-	u.Sample(true)
+	if point := u.Sample(true); hasProc && point.RSSBytes == 0 {
+		t.Errorf("no metrics of the generator: %v", point)
+	}
 	g := u.Generator()
 	if g.GCCycles < 3 || g.GCPauseMillis <= 0 || g.GCMaxPauseMillis <= 0 || g.GCMaxPauseMillis > g.GCPauseMillis {
 		t.Errorf("%d collections of %v ms, the longest %v", g.GCCycles, g.GCPauseMillis, g.GCMaxPauseMillis)

@@ -106,7 +106,6 @@ func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
 
 // addGeneratorUsage puts the generators' use of resources into p. One that has stalled keeps its last values.
 func (a *Aggregator) addGeneratorUsage(p *results.Point) {
-	delete(p.Nodes, results.GeneratorNode) // the coordinator's own
 	for _, g := range a.generators {
 		if len(a.cfg.Hosts) > 0 {
 			p.Generators = append(p.Generators, g.usage)

@@ -57,9 +57,7 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 			run.Generators[i].Usage, one.Host = u, a.cfg.Hosts[i]
 		}
 		evidence.Generators = append(evidence.Generators, one)
-		for _, w := range f.Windows {
-			evidence.SendWindows = append(evidence.SendWindows, judge.SendWindow(w))
-		}
+		evidence.SendWindows = append(evidence.SendWindows, f.Windows...)
 	}
 }
 

@@ -215,7 +215,6 @@ func (s *observations) rejectAll(topic string, requested, at time.Duration) {
 func (s *observations) sendTracker(queue driver.Queue, requested time.Duration) *outageTracker {
 	q := s.sends[queue]
 	if q == nil {
-		queue.Broker = strings.Clone(queue.Broker) // the name may alias a frame
 		q = newOutageTracker(min(0, requested))
 		s.sends[queue] = q
 	}
@@ -228,7 +227,6 @@ func (s *observations) groupIsEmpty(group int) bool { return s.isEmpty != nil &&
 func (s *observations) consumeTracker(k groupQueue, requested time.Duration) *consumerTracker {
 	c := s.consumed[k]
 	if c == nil {
-		k.queue.Broker = strings.Clone(k.queue.Broker)
 		c = &consumerTracker{newOutageTracker(min(0, requested)), -1, -never}
 		s.consumed[k] = c
 	}
@@ -237,9 +235,6 @@ func (s *observations) consumeTracker(k groupQueue, requested time.Duration) *co
 
 // recordDelivery records that a consumer group received a message of the load for the first time.
 func (s *observations) recordDelivery(group int, intended int64, r *driver.Received, now time.Time) {
-	if r.Retry {
-		return
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	requested := time.Unix(0, intended).Sub(s.dueAt)

@@ -104,12 +104,27 @@ func (s *Sampler) Export(now time.Time, generators int, more bool) ([]byte, erro
 	return encoded.Bytes(), err
 }
 
+// Location is where a message is stored. Offset is -1 if it is not known.
+type Location struct {
+	TopicIndex int
+	Queue      driver.Queue
+	Offset     int64
+}
+
 // Locate returns where a message was stored, if it is among the latest that were acknowledged while the sampler
-// was active. topic is its driver.Message.TopicIndex. The offset is -1 if the acknowledgement had none.
-func (s *Sampler) Locate(producer int, sequence int64) (topic int, q driver.Queue, offset int64, ok bool) {
+// was active, and the acknowledgement named a broker. Otherwise it returns nil.
+func (s *Sampler) Locate(producer int, sequence int64) *Location {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.acks.locate(producer, sequence)
+	for _, one := range s.acks.ring {
+		if n := sequence - one.sequence; one.producer == producer && 0 <= n && n < int64(one.messages) && one.at.Queue.Broker != "" {
+			if one.at.Offset >= 0 {
+				one.at.Offset += n
+			}
+			return new(one.at)
+		}
+	}
+	return nil
 }
 
 const maxRecentAcks = 1 << 16
@@ -125,32 +140,18 @@ type ack struct {
 	producer int
 	sequence int64
 	messages int
-	topic    int
-	at       driver.Queue
-	offset   int64
+	at       Location
 }
 
 func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
 	if a.broker != r.Broker {
 		a.broker = strings.Clone(r.Broker)
 	}
-	one := ack{m.Producer, m.Sequence, m.Messages(), int(m.TopicIndex), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset}
+	one := ack{m.Producer, m.Sequence, m.Messages(), Location{int(m.TopicIndex), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset}}
 	if len(a.ring) < maxRecentAcks {
 		a.ring = append(a.ring, one)
 		return
 	}
 	a.ring[a.next%maxRecentAcks] = one
 	a.next++
-}
-
-func (a *recentAcks) locate(producer int, sequence int64) (topic int, q driver.Queue, offset int64, ok bool) {
-	for i := range a.ring {
-		if one := &a.ring[i]; one.producer == producer && one.sequence <= sequence && sequence < one.sequence+int64(one.messages) {
-			if one.offset < 0 {
-				return one.topic, one.at, -1, true
-			}
-			return one.topic, one.at, one.offset + sequence - one.sequence, true
-		}
-	}
-	return 0, q, -1, false
 }

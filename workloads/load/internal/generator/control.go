@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/failover"
 	"rmqbench/workloads/load/internal/observation"
 )
 
@@ -41,7 +41,7 @@ type Control interface {
 	// Stop ends the load, waits at most grace for the results of sends, and returns when all clients are closed.
 	Stop(ctx context.Context, grace time.Duration) error
 	// Locate returns where a message was stored that was acknowledged while it sampled, or nil.
-	Locate(ctx context.Context, id MessageID) (*Location, error)
+	Locate(ctx context.Context, id MessageID) (*failover.Location, error)
 }
 
 // ErrStopped is the error of a command that came after Stop.
@@ -88,11 +88,4 @@ type PhaseEnd struct {
 type MessageID struct {
 	Producer int
 	Sequence int64
-}
-
-// Location is where a message is stored. Offset is -1 if it is not known.
-type Location struct {
-	TopicIndex int
-	Queue      driver.Queue
-	Offset     int64
 }

@@ -25,6 +25,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/rpc"
 	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/failover"
 	"rmqbench/workloads/load/internal/layout"
 	"rmqbench/workloads/load/internal/observation"
 )
@@ -215,11 +216,8 @@ func (g *Generator) Sample(_ context.Context, more bool) ([]byte, error) {
 }
 
 // Locate implements Control.
-func (g *Generator) Locate(_ context.Context, id MessageID) (*Location, error) {
-	if topic, q, offset, ok := g.observer.samples.Locate(id.Producer, id.Sequence); ok && q.Broker != "" {
-		return &Location{topic, q, offset}, nil
-	}
-	return nil, nil
+func (g *Generator) Locate(_ context.Context, id MessageID) (*failover.Location, error) {
+	return g.observer.samples.Locate(id.Producer, id.Sequence), nil
 }
 
 // AwaitQuota implements Control.

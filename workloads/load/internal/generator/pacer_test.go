@@ -9,10 +9,10 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads"
+	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/judge"
 	"rmqbench/workloads/ledger"
-	"rmqbench/workloads/load/internal/observation"
 )
 
 // TestKeyed: only groups that keep their keys in order send each key to one queue.
@@ -46,7 +46,7 @@ func TestMaxNamesTheGenerator(t *testing.T) {
 		cpu    float64
 		blamed bool
 	}{{4, 0.5, true}, {100, 0.5, false}, {100, 1.9, true}} {
-		w, now := &sendWindow{size: 1, SendWindow: observation.SendWindow{Max: 64, CPU: c.cpu}}, time.Now()
+		w, now := &sendWindow{size: 1, SendWindow: arrival.SendWindow{Max: 64, CPU: c.cpu}}, time.Now()
 		for range 100 {
 			n := 0
 			for n < c.burst && w.acquire(true) {
@@ -64,7 +64,7 @@ func TestMaxNamesTheGenerator(t *testing.T) {
 		}
 		ran.Plan.Thresholds = nil
 		judge.New(ran.Plan, 0).Conclude(ran, &judge.Evidence{
-			Generators: []judge.Generator{{CPUs: 2}}, SendWindows: []judge.SendWindow{judge.SendWindow(w.SendWindow)},
+			Generators: []judge.Generator{{CPUs: 2}}, SendWindows: []arrival.SendWindow{w.SendWindow},
 		})
 		if notes := strings.Join(ran.Run.Verdict.Reasons, "\n"); strings.Contains(notes, "the generator") != c.blamed {
 			t.Errorf("%+v: %q", c, notes)

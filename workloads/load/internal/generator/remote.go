@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/load/internal/failover"
 	"rmqbench/workloads/load/internal/observation"
 )
 
@@ -24,10 +25,10 @@ const (
 	awaitSentMethod      command[rpc.None]      = "load.awaitSent"
 	stopMethod           command[time.Duration] = "load.stop"
 
-	nowMethod    rpc.Method[rpc.None, time.Time]         = "load.now"
-	reportMethod rpc.Method[observation.Request, []byte] = "load.report"
-	sampleMethod rpc.Method[bool, []byte]                = "load.sample"
-	locateMethod rpc.Method[MessageID, *Location]        = "load.locate"
+	nowMethod    rpc.Method[rpc.None, time.Time]           = "load.now"
+	reportMethod rpc.Method[observation.Request, []byte]   = "load.report"
+	sampleMethod rpc.Method[bool, []byte]                  = "load.sample"
+	locateMethod rpc.Method[MessageID, *failover.Location] = "load.locate"
 )
 
 // Serve passes the commands that arrive over conn to g. It returns at once.
@@ -113,7 +114,7 @@ func (r remote) Sample(ctx context.Context, more bool) ([]byte, error) {
 	return sampleMethod.Call(ctx, r.conn, more)
 }
 
-func (r remote) Locate(ctx context.Context, id MessageID) (*Location, error) {
+func (r remote) Locate(ctx context.Context, id MessageID) (*failover.Location, error) {
 	return locateMethod.Call(ctx, r.conn, id)
 }
 

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/arrival"
@@ -34,7 +33,7 @@ type reporter struct {
 	pacers    []*pacer
 	recording []*sync.Mutex // see cut; those of the pacers come last, so that they wait least
 	planned   []*plannedCounter
-	usage     *sysmon.Monitor
+	usage     *sysmon.SelfMonitor
 	steps     clock.Steps
 
 	lastSample         time.Duration
@@ -48,7 +47,7 @@ func newReporter(o *observer, c *clock.Run) *reporter {
 func (r *reporter) start(pacers []*pacer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.pacers, r.usage, r.steps = pacers, sysmon.New(func() []profiles.Node { return nil }), clock.NewSteps()
+	r.pacers, r.usage, r.steps = pacers, sysmon.NewSelf(), clock.NewSteps()
 	for _, p := range pacers {
 		r.planned = append(r.planned, newPlannedCounter(p.source))
 		for _, i := range p.instances {
@@ -90,9 +89,7 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 	if request.EndsInterval {
 		r.steps.Check()
 		measured := request.At > 0 && r.clock.IsMeasured((r.lastSample+request.At)/2)
-		if usage, ok := r.usage.Sample(measured)[results.GeneratorNode]; ok {
-			out.Usage = &usage
-		}
+		out.Usage = r.usage.Sample(measured)
 		r.lastSample, out.Steal = request.At, r.usage.Steal()
 	}
 	if closed {

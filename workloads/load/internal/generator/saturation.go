@@ -5,9 +5,9 @@ import (
 	"syscall"
 	"time"
 
+	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/clock"
-	"rmqbench/workloads/load/internal/observation"
 )
 
 const (
@@ -33,7 +33,7 @@ type sendWindow struct {
 	sum     time.Duration // of their latencies
 	filled  bool          // the window was used up in this round
 
-	observation.SendWindow
+	arrival.SendWindow
 }
 
 // acquire counts a send if there is room for it, both in the window and in its producer instance.

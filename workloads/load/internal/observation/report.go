@@ -8,6 +8,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/outage"
 	"rmqbench/workloads/load/internal/recorder"
@@ -57,15 +58,7 @@ type Final struct {
 	Lateness     results.Latency // after the warm-up
 	Interference sysmon.Interference
 	ClockStep    time.Duration // the largest step of its wall clock; 0 if there was none
-	Windows      []SendWindow
-}
-
-// SendWindow says what limited a producer group with `arrivals: max` in a phase.
-type SendWindow struct {
-	Phase, Group                 int
-	Max                          int     // sends in flight
-	ByTarget, ByGenerator, ByMax int     // results, by what limited their round
-	CPU                          float64 // cores that the generator used
+	Windows      []arrival.SendWindow
 }
 
 // header is the first line of an encoded report. The tallies and the journal follow it.
