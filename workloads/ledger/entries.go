@@ -6,7 +6,7 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Entries is what a Journal recorded between two calls of Take. It can be used once: Ledger.Import and AppendBinary
+// Entries is what a Journal recorded between two calls of Take. It can be used once: Ledger.Import and MarshalBinary
 // recycle its buffers.
 type Entries struct {
 	at         int64 // everything before this time (Unix nanoseconds) is in these entries or in earlier ones
@@ -140,19 +140,19 @@ func (f receiptFlags) has(oneOf receiptFlags) bool { return f&oneOf != 0 }
 
 func (f receiptFlags) when(set bool) receiptFlags { return f * receiptFlags(boolToInt(set)) }
 
-// AppendBinary appends the encoding of e to b, and recycles e. The entries are coded like the file, with most numbers
+// MarshalBinary returns the encoding of e, and recycles e. The entries are coded like the file, with most numbers
 // relative to those of the previous entry. The error is always nil.
-func (e *Entries) AppendBinary(b []byte) ([]byte, error) {
+func (e *Entries) MarshalBinary() ([]byte, error) {
 	if e.generators > 1 {
 		e.sampleLocations()
 	}
-	w := &writer{b: b}
+	w := new(writer)
 	e.code(w)
 	e.recycle()
 	return w.b, nil
 }
 
-// UnmarshalBinary sets e to what AppendBinary encoded, and does not retain b. It fails if b is truncated.
+// UnmarshalBinary sets e to what MarshalBinary encoded, and does not retain b. It fails if b is truncated.
 func (e *Entries) UnmarshalBinary(b []byte) error {
 	*e = Entries{}
 	e.reuse(decodedStripes)

@@ -37,7 +37,7 @@ func newFleet(t testing.TB, c Config, generators int) *fleet {
 }
 
 func (f *fleet) export(generator int, final bool) []byte {
-	b, _ := f.generators[generator].Take(f.now.UnixNano(), final).AppendBinary(nil)
+	b, _ := f.generators[generator].Take(f.now.UnixNano(), final).MarshalBinary()
 	return b
 }
 

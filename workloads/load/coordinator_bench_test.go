@@ -1,7 +1,9 @@
 package load
 
 import (
+	"bytes"
 	"context"
+	"encoding/gob"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -46,6 +48,8 @@ func must(b testing.TB, err error) {
 // preparedGenerator responds with a report that was made beforehand.
 type preparedGenerator struct {
 	journal *ledger.Journal
+	encoded bytes.Buffer
+	reports *gob.Encoder
 	next    atomic.Pointer[[]byte]
 }
 
@@ -76,6 +80,7 @@ func newSimulation(b *testing.B, rate int) *simulation {
 		near, far := rpc.New(accepted), rpc.New(dialed)
 		b.Cleanup(near.Close)
 		g := new(preparedGenerator)
+		g.reports = gob.NewEncoder(&g.encoded)
 		rpc.Method[observation.Request, []byte]("load.report").Handle(far, func(context.Context, observation.Request) ([]byte, error) {
 			return *g.next.Load(), nil
 		})
@@ -158,9 +163,9 @@ func (s *simulation) fillJournals() {
 func (s *simulation) prepareReports(b *testing.B, r observation.Report) {
 	for _, g := range s.prepared {
 		r.Journal = g.journal.Take(s.time.now.UnixNano(), r.Final != nil)
-		encoded, err := observation.Encode(&r)
-		must(b, err)
-		g.next.Store(&encoded)
+		g.encoded.Reset()
+		must(b, g.reports.Encode(&r))
+		g.next.Store(new(g.encoded.Bytes()))
 	}
 }
 
@@ -212,7 +217,7 @@ func BenchmarkCoordinator(b *testing.B) {
 				b.Fatalf("%+v", l)
 			}
 			for _, g := range s.prepared {
-				g.journal = nil
+				g.journal, g.reports, g.encoded = nil, nil, bytes.Buffer{}
 				g.next.Store(nil)
 			}
 			var memory runtime.MemStats

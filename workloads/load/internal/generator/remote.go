@@ -1,7 +1,9 @@
 package generator
 
 import (
+	"bytes"
 	"context"
+	"encoding/gob"
 	"time"
 
 	"rmqbench/workloads/internal/rpc"
@@ -47,12 +49,15 @@ func Serve(conn *rpc.Conn, g Control) {
 	nowMethod.Handle(conn, func(ctx context.Context, _ rpc.None) (time.Time, error) { return g.Now(ctx) })
 	sampleMethod.Handle(conn, g.Sample)
 	locateMethod.Handle(conn, g.Locate)
+	// The reports of a run are one gob stream, so that their types are described once. JSON costs the coordinator too much.
+	var encoded bytes.Buffer
+	reports := gob.NewEncoder(&encoded)
 	reportMethod.Handle(conn, func(ctx context.Context, request observation.Request) ([]byte, error) {
 		r, err := g.Report(ctx, request)
-		if err != nil {
-			return nil, err
+		if encoded.Reset(); err == nil {
+			err = reports.Encode(r)
 		}
-		return observation.Encode(r)
+		return encoded.Bytes(), err
 	})
 }
 
@@ -61,9 +66,16 @@ func handle[Request any](conn *rpc.Conn, m command[Request], f func(context.Cont
 }
 
 // Remote returns the generator that is served at the other end of conn. Its errors keep only their messages.
-func Remote(conn *rpc.Conn) Control { return remote{conn} }
+func Remote(conn *rpc.Conn) Control {
+	encoded := new(bytes.Reader)
+	return remote{conn, encoded, gob.NewDecoder(encoded)}
+}
 
-type remote struct{ conn *rpc.Conn }
+type remote struct {
+	conn    *rpc.Conn
+	encoded *bytes.Reader // the latest report
+	reports *gob.Decoder  // must see every report since Serve
+}
 
 func call[Request any](ctx context.Context, r remote, m command[Request], request Request) error {
 	_, err := m.Call(ctx, r.conn, request)
@@ -123,5 +135,7 @@ func (r remote) Report(ctx context.Context, request observation.Request) (*obser
 	if err != nil {
 		return nil, err
 	}
-	return observation.Decode(b)
+	r.encoded.Reset(b)
+	report := new(observation.Report)
+	return report, r.reports.Decode(report)
 }
