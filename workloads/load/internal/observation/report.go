@@ -2,6 +2,7 @@
 package observation
 
 import (
+	"encoding/json"
 	"time"
 
 	"rmqbench/results"
@@ -57,3 +58,9 @@ type Final struct {
 	ClockStep    time.Duration // the largest step of its wall clock; 0 if there was none
 	Windows      []arrival.SendWindow
 }
+
+// GobEncode encodes f as JSON, because gob would turn a percentile of 0 into one that is not known.
+func (f *Final) GobEncode() ([]byte, error) { return json.Marshal(f) }
+
+// GobDecode is the inverse of GobEncode.
+func (f *Final) GobDecode(b []byte) error { return json.Unmarshal(b, f) }
