@@ -55,11 +55,7 @@ type queueEntry[T any] struct {
 
 // tableKey returns the key of a queue of a topic, or of the retry topic.
 func tableKey(broker, queue int32, retry bool) uint64 {
-	key := uint64(broker)<<33 | uint64(uint32(queue))
-	if retry {
-		key |= 1 << 32
-	}
-	return key
+	return uint64(broker)<<33 | uint64(boolToInt(retry))<<32 | uint64(uint32(queue))
 }
 
 // findSlot returns the slot that has key, or else the free slot for it, and its entry.

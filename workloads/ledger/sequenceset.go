@@ -568,20 +568,14 @@ func (s *SequenceSet) fillPiece(j int) {
 	p.kind, p.few = isFull, nil
 }
 
-// Union adds the numbers of t to s, and returns how many s had already.
-func (s *SequenceSet) Union(t *SequenceSet) (twice int64) {
-	for from, to := range t.Ranges() {
-		twice += to - from - s.AddRange(from, to)
-	}
-	return twice
-}
+// Union adds the numbers of t to s.
+func (s *SequenceSet) Union(t *SequenceSet) { union(s, t.Ranges()) }
 
-// union adds ranges to s and returns how many numbers were new.
-func union(s *SequenceSet, ranges iter.Seq2[int64, int64]) (added int64) {
+// union adds ranges to s.
+func union(s *SequenceSet, ranges iter.Seq2[int64, int64]) {
 	for from, to := range ranges {
-		added += s.AddRange(from, to)
+		s.AddRange(from, to)
 	}
-	return added
 }
 
 // eachNumber yields the numbers in ranges one by one.

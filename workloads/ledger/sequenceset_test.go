@@ -130,7 +130,9 @@ func TestSequenceSetIsASet(t *testing.T) {
 		if c.err != nil || len(c.b) != 0 || !slices.Equal(flat(again.Ranges()), want) {
 			t.Fatalf("read back: %d numbers, want %d, %d bytes left, %v", again.Len(), len(want), len(c.b), c.err)
 		}
-		if twice := s.Union(o); twice != int64(len(both)) {
+		sum := s.Len() + o.Len()
+		s.Union(o)
+		if twice := sum - s.Len(); twice != int64(len(both)) {
 			t.Fatalf("%d twice, want %d", twice, len(both))
 		}
 		maps.Copy(model, other)

@@ -43,10 +43,7 @@ func (t *TopicSet) QueueID(index int, queue int32) int32 {
 
 // QueueOf returns the ledger's ID for the queue of a delivery.
 func (t *TopicSet) QueueOf(r *driver.Received) int32 {
-	if t.Count == 0 {
-		return r.Queue
-	}
-	return ledger.QueueID(workloads.TopicIndex(t.Name, t.Count, r.Topic), r.Queue)
+	return t.QueueID(workloads.TopicIndex(t.Name, t.Count, r.Topic), r.Queue)
 }
 
 // Locate returns the topic and the real ID of a queue that has the ledger's ID.

@@ -19,6 +19,7 @@ type broker struct {
 const (
 	unattributed = iota
 	otherBrokers
+	firstNamed
 )
 
 // brokerTable numbers the first results.MaxBrokers brokers that drivers name. Lookups take no lock.
@@ -31,7 +32,9 @@ type brokerTable struct {
 
 func newBrokerTable() *brokerTable {
 	t := &brokerTable{names: []string{unattributed: results.Unattributed, otherBrokers: results.OtherBrokers}}
-	t.known.Store(&map[string]broker{})
+	t.known.Store(&map[string]broker{
+		results.Unattributed: {results.Unattributed, unattributed}, results.OtherBrokers: {results.OtherBrokers, otherBrokers},
+	})
 	return t
 }
 
@@ -41,11 +44,11 @@ func (t *brokerTable) find(name string) broker {
 	if b, ok := known[name]; ok {
 		return b
 	}
-	if len(known) >= results.MaxBrokers {
+	if len(known) >= firstNamed+results.MaxBrokers {
 		return broker{index: otherBrokers}
 	}
 	t.mu.Lock()
-	if known = *t.known.Load(); known[name].index == 0 && len(known) < results.MaxBrokers {
+	if known = *t.known.Load(); known[name].index == 0 && len(known) < firstNamed+results.MaxBrokers {
 		b := broker{strings.Clone(name), len(t.names)}
 		next := maps.Clone(known)
 		next[b.name], t.names = b, append(t.names, b.name)

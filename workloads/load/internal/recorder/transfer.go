@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"math"
 
-	"rmqbench/results"
 	"rmqbench/results/i18n"
 )
 
@@ -17,7 +16,7 @@ var errMalformed = i18n.Errorf("the measurements are malformed")
 // Export encodes the tallies that Cut has set aside, and forgets them. It also passes each to visit.
 func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
 	r.drain(func(phase, stream int, broker string, t *Tally) {
-		r.staged.tally(phase, stream, r.staged.indexOfCollected(broker)).Add(t)
+		r.staged.tally(phase, stream, r.staged.indexOf(broker)).Add(t)
 	})
 	r.staged.swap()
 	r.staged.drain(func(phase, stream int, broker string, t *Tally) {
@@ -47,7 +46,7 @@ func (r *Recorder) Import(b []byte) error {
 		if in.err != nil {
 			break
 		}
-		t := s.tally(phase, stream, s.indexOfCollected(broker))
+		t := s.tally(phase, stream, s.indexOf(broker))
 		t.Used = true
 		t.eachCounter(func(n *int64) { *n += in.number() })
 		for range in.index(len(in.rest)) {
@@ -58,17 +57,6 @@ func (r *Recorder) Import(b []byte) error {
 		}
 	}
 	return in.err
-}
-
-// indexOfCollected is indexOf for the names that Collect uses.
-func (s *stripe) indexOfCollected(name string) int {
-	switch name {
-	case results.Unattributed:
-		return unattributed
-	case results.OtherBrokers:
-		return otherBrokers
-	}
-	return s.indexOf(name)
 }
 
 func (t *Tally) eachCounter(f func(*int64)) {
