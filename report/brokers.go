@@ -26,10 +26,7 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 				if o.Name != kind.op {
 					continue
 				}
-				name, errors := locale.Clean(o.Broker), doc.Count(o.Failures())
-				if o.Broker == results.Unattributed || o.Broker == results.OtherBrokers {
-					name = l.Term(o.Broker)
-				}
+				name, errors := brokerName(l, o.Broker), doc.Count(o.Failures())
 				errors = errors.If(o.Planned != 0) // the broker of a missing message is not known
 				t.AddIf(o.Failures() > 0, phaseName(l, p), name, doc.Count(o.Count), errors, ratePerSecond(o.Rate), megabytes(&o))
 				if o.Latency.Count > 0 {
@@ -40,4 +37,12 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 		s.AddTables(t, times)
 	}
 	return s.With()
+}
+
+// brokerName translates the names that stand for no single broker, and cleans the others.
+func brokerName(l locale.Language, name string) string {
+	if name == results.Unattributed || name == results.OtherBrokers {
+		return l.Term(name)
+	}
+	return locale.Clean(name)
 }

@@ -87,6 +87,7 @@ func (g runReport) charts() []*chart.Chart {
 	return chart.NonNil(slices.Concat([]*chart.Chart{
 		g.latencyChart("latency", l.Sprintf("Send latency over time, from the intended time"), chart.Send, g.Send),
 		g.rateChart(),
+		breakdownChart(l, &g.Run.Diagnosis),
 		g.latencyChart("end-to-end", l.Sprintf("End-to-end latency over time, intended send to consumer"), chart.Receive, g.Receive),
 		g.lagChart(),
 		g.throughputChart(),

@@ -35,6 +35,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	thresholds, _, _ := thresholdTable(l, run)
 	d.Thresholds(thresholds)
 	d.Notes(doc.Essential, doc.Essential, l.Sentences(append(run.ExplainSendErrors(), essential...))...)
+	addFindings(d, rec)
 	d.Table(l.Sprintf("Phases"), phaseRows(l, run))
 	d.Table(l.Sprintf("Outages"), outageTable(l, run))
 	d.Table(l.Sprintf("Faults"), faultRows(l, run))
@@ -148,7 +149,7 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 	if tty.Width(lines[0]) > o.Columns() {
 		lines = append(tty.Wrap(l.Sprintf("Ledger: %s", sends), o.Columns()), tty.Wrap(l.Sprintf("Deliveries: %s", deliveries), o.Columns())...)
 	}
-	for i := 0; i < len(lines) && len(rec.Run.Findings()) > 0; i++ {
+	for i := 0; i < len(lines) && len(rec.Run.Violations()) > 0; i++ {
 		lines[i] = o.Paint(tty.Bad, lines[i])
 	}
 	return lines
@@ -213,15 +214,16 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	d.Thresholds(thresholds)
 	essential, reasons := splitEssential(reasons)
 	d.Notes(doc.Essential, doc.Essential, mergeReasons(l, append(worst.Run.ExplainSendErrors(), essential...))...)
+	addFindings(d, recs...)
 	d.Table(l.Sprintf("Runs"), runs)
 	d.Notes(doc.Detail, doc.Detail, mergeReasons(l, reasons)...)
 	return d.End(footer...)
 }
 
-// WorstRun returns the first of the runs with the worst result, or else with the most kinds of findings.
+// WorstRun returns the first of the runs with the worst result, or else with the most kinds of violations.
 func WorstRun(recs []*results.Record) *results.Record {
 	order := []results.Result{results.ResultPass, results.ResultInvalid, results.ResultFail, results.ResultIncomplete}
 	return slices.MaxFunc(recs, func(a, b *results.Record) int {
-		return cmp.Or(slices.Index(order, a.Run.Result())-slices.Index(order, b.Run.Result()), len(a.Run.Findings())-len(b.Run.Findings()))
+		return cmp.Or(slices.Index(order, a.Run.Result())-slices.Index(order, b.Run.Result()), len(a.Run.Violations())-len(b.Run.Violations()))
 	})
 }

@@ -104,7 +104,7 @@ func newDocument(g runReport) *doc.Document {
 		Lang: l, Kind: l.Sprintf("rmqbench report"),
 		Title: present.RunTitle(l, run),
 		Facts: headFacts(l, run), Reasons: l.Sentences(reasons),
-		Headlines: headlines(l, rec), Charts: lead.charts,
+		Headlines: headlines(l, rec), Findings: present.Findings(l, run.Diagnosis.Findings), Charts: lead.charts,
 		Footer: l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}
 	verdict := VerdictOf(run, l)
@@ -117,6 +117,7 @@ func newDocument(g runReport) *doc.Document {
 		v.Summary = ""
 	}
 	v.Add(thresholdsSection(l, v.Thresholds), phasesSection(l, rec), outagesSection(l, run), faultsSection(l, run), eventsSection(l, run),
+		breakdownSection(l, &run.Diagnosis),
 		rejectionsSection(l, run), catchUpSection(l, run), replySection(l, rec), deliverySection(g), endToEndSection(l, rec),
 		prioritiesSection(l, rec), percentileSection(g), brokersSection(l, rec), groupsSection(l, rec), ledgerSection(l, rec),
 		nodesSection(l, rec), generatorSection(l, run),

@@ -11,9 +11,9 @@ import (
 // Verdict is the result of a run as every format shows it.
 type Verdict struct {
 	Result   results.Result
-	Style    results.Status // colour, and class in a page: green only for a PASS without findings
+	Style    results.Status // colour, and class in a page: green only for a PASS without violations
 	Mark     string         // a symbol, so that colour is not the only cue
-	Sentence string         // why; it names the ledger's findings
+	Sentence string         // why; it names the ledger's violations
 }
 
 // VerdictOf returns the verdict on a run.
@@ -34,7 +34,7 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	default:
 		v.Sentence = l.Sprintf("The run did not finish: these results cover what was measured until it stopped.")
 	}
-	if found := findings(l, run); len(found) > 0 {
+	if found := violationCounts(l, run); len(found) > 0 {
 		v.Sentence = l.Paragraph(v.Sentence, l.Sprintf("Violations: %s.", strings.Join(found, ", ")))
 		if v.Result == results.ResultPass {
 			v.Style, v.Mark = doc.StatusWarning, "!"
@@ -43,9 +43,9 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	return v
 }
 
-// findings returns each of the run's findings with its count: "lost 12".
-func findings(l locale.Language, run *results.Run) (all []string) {
-	for _, name := range run.Findings() {
+// violationCounts returns each of the run's violations with its count: "lost 12".
+func violationCounts(l locale.Language, run *results.Run) (all []string) {
+	for _, name := range run.Violations() {
 		n, _ := run.Ledger.Value("", name)
 		all = append(all, ledgerCount(l, name, locale.Count(n)))
 	}

@@ -51,7 +51,8 @@ type Capacity struct {
 
 	Steps       []CapacityStep   `json:"steps"`
 	Result      CapacityResult   `json:"answer"`
-	Resources   []ResourceUse    `json:"resources"` // in the limiting step, exhausted ones first
+	Resources   []ResourceUse    `json:"resources"`          // in the limiting step, exhausted ones first
+	Findings    []Finding        `json:"findings,omitempty"` // of the limiting step; none if no limit was reached
 	Drain       *CapacityDrain   `json:"drain,omitempty"`
 	Inputs      CapacityInputs   `json:"ask"`
 	Plan        *CapacityPlan    `json:"plan,omitempty"`
@@ -120,6 +121,8 @@ type CapacityStep struct {
 	// OnlyConsumers says that all thresholds which the step missed depend on the workload's consumers.
 	OnlyConsumers bool    `json:"onlyConsumers,omitempty"`
 	Use           StepUse `json:"use"`
+
+	Findings []Finding `json:"findings,omitempty"` // of its run
 }
 
 // StepUse is the use of machine and target during a step, measured in Phase unless a
@@ -145,8 +148,6 @@ type StepUse struct {
 	SendsSec     float64        `json:"sendsSec"`     // requests, of one message or a batch
 	BodyBytes    float64        `json:"bodyBytes"`    // of a message, on average
 	DeliveredSec float64        `json:"deliveredSec"` // messages to consumers, all groups together
-	ConsumerBusy float64        `json:"consumerBusy"` // thread utilization of the busiest consumer group
-	Consumer     string         `json:"consumer"`     // that group
 	Rejected     map[string]int `json:"refused"`      // by kind, over the whole step
 	Planned      int64          `json:"planned"`      // sends of the whole step
 
@@ -164,9 +165,23 @@ type CapacityResult struct {
 	Missed       float64 `json:"missed"`       // lowest above it that missed them; 0: none
 	Unmeasurable float64 `json:"unmeasurable"` // lowest above it that could not be measured; 0: none
 	// LowerBound says that the target may take more: the resource that ran out was not
-	// its own, or none ran out and only the workload's consumers missed their thresholds.
+	// its own, or none ran out and only the workload's consumers missed their thresholds, or Cause lies in the load.
 	LowerBound bool `json:"lowerBound"`
+	// Cause is that of the first of Capacity.Findings, if that finding names the limit.
+	Cause       Cause       `json:"cause,omitempty"`
+	MoreBrokers MoreBrokers `json:"moreBrokers,omitempty"` // empty if no limit was reached
 }
+
+// MoreBrokers says whether more brokers would raise the limit that a search found.
+type MoreBrokers string
+
+// The values of MoreBrokers.
+const (
+	MoreBrokersYes      MoreBrokers = "yes"
+	MoreBrokersNo       MoreBrokers = "no"
+	MoreBrokersFixFirst MoreBrokers = "fixFirst" // one of several brokers holds the others back
+	MoreBrokersUnknown  MoreBrokers = "unknown"
+)
 
 // ResourceUse is the use of one resource in the limiting step of a search.
 type ResourceUse struct {
@@ -176,7 +191,7 @@ type ResourceUse struct {
 	Unit          string  `json:"unit"`  // cores, bytes/s, /s, share, us, messages
 	Exhausted     bool    `json:"out"`
 	GeneratorSide bool    `json:"ours"`  // it belongs to the generator, or is shared with it
-	About         string  `json:"about"` // the kind of rejection, or the consumer group
+	About         string  `json:"about"` // the kind of rejection
 	UsedByRun     float64 `json:"mine"`  // the part of Used that is due to the nodes and the generator
 }
 

@@ -30,6 +30,7 @@ const (
 	LiveOutage  = "outage"  // clients are not served; a short outage has only LiveServed
 	LiveServed  = "served"  // they are served again
 	LiveRoute   = "route"   // a broker has left or joined the route
+	LiveFinding = "finding" // a change of a route or a group has shown a cause of slowness
 	LiveAction  = "action"  // another event of the workload, such as a rewind
 	LiveFailed  = "failed"  // an event or a fault could not be carried out
 )

@@ -57,6 +57,7 @@ func Pool(recs []*Record) (*Record, error) {
 	out.Run.Phases, out.Run.Nodes, out.Run.Faults, out.Run.Ledger = nil, nil, nil, Ledger{}
 	out.Run.Replication = nil // its percentiles cannot be combined
 	out.Run.Outages, out.Run.OutageTotals = nil, map[string]OutageTotals{}
+	out.Run.Diagnosis = Diagnosis{} // that of the first run does not describe the others
 	lateness := NewHistogram()
 	for i, r := range recs {
 		if why := poolDiff(&first, &r.Run); !why.IsZero() {

@@ -13,7 +13,7 @@ type Result string
 
 // The results.
 const (
-	ResultPass       Result = "PASS"       // valid, and no threshold failed; see also Run.Findings
+	ResultPass       Result = "PASS"       // valid, and no threshold failed; see also Run.Violations
 	ResultFail       Result = "FAIL"       // see Run.MissedThresholds
 	ResultInvalid    Result = "INVALID"    // the measurement itself failed
 	ResultIncomplete Result = "INCOMPLETE" // the run did not finish
@@ -50,9 +50,9 @@ func (r *Run) MissedThresholds() []Threshold {
 var ViolationCounts = append([]string{KindLost, KindCorrupt, KindOutOfOrder, KindDuplicated, KindNotReplayed, KindEarly, KindVisible},
 	ConsistencyChecks...)
 
-// Findings names the ledger's counts of violations that are not zero, as Ledger.Value does. Only a threshold turns
+// Violations names the ledger's counts of violations that are not zero, as Ledger.Value does. Only a threshold turns
 // one into a FAIL, so whatever shows a PASS must show these beside it.
-func (r *Run) Findings() []string {
+func (r *Run) Violations() []string {
 	return slices.DeleteFunc(slices.Clone(ViolationCounts), func(name string) bool {
 		n, _ := r.Ledger.Value("", name)
 		return n == 0 || r.Coverage("", name) != Checked

@@ -44,6 +44,8 @@ type Run struct {
 	// OutageTotals has the keys producers and consumers, each only if its outages were measured.
 	OutageTotals map[string]OutageTotals `json:"outageTotals,omitempty"`
 
+	Diagnosis Diagnosis `json:"diagnosis,omitzero"`
+
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
 	Rejections  []Rejection  `json:"refusals"`              // what brokers rejected, most frequent first
 	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, when they were measured

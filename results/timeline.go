@@ -70,6 +70,7 @@ func (r *Record) readTimeline() {
 			r.Points = append(r.Points, JoinPoints(next))
 			next = next[:0]
 		}
+		p.Samples = Samples{}
 		next = append(next, p)
 		if tooMany(r.Points) {
 			r.Points = halvePoints(r.Points)
@@ -84,6 +85,7 @@ func (r *Record) readTimeline() {
 
 // AddPoint appends an interval to the timeline of a run in progress. It joins earlier points to stay within maxPoints.
 func (r *Record) AddPoint(p Point) {
+	p.Samples = Samples{}
 	if r.Points = append(r.Points, p); tooMany(r.Points) {
 		r.Points = halvePoints(r.Points)
 	}
@@ -297,6 +299,9 @@ type Point struct {
 
 	// Brokers has Ops for each broker, from the first interval in which it had the operation; see Phase.Brokers.
 	Brokers map[string]map[string]OpPoint `json:"brokers,omitempty"`
+
+	// Samples are only in the points of Record.EachPoint, because they would take too much memory in Record.Points.
+	Samples Samples `json:"samples,omitzero"`
 }
 
 // OpPoint is one operation within one interval. Messages count in the interval in which

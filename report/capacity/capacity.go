@@ -37,6 +37,7 @@ func Summary(c *results.Capacity, o tty.Options, footer ...string) string {
 	d.Headlines(v.Headlines, len(v.Headlines))
 	addCurve(d, c)
 	d.Notes(doc.Essential, doc.Essential, append([]string{v.Summary}, v.Reasons...)...)
+	d.Findings(v.Findings[:min(1, len(v.Findings))]) // the others would displace the plan
 	if plan := planSection(o.Lang, c); plan != nil {
 		t := &doc.Table{TextColumns: 1, Head: []string{plan.Title}}
 		for _, n := range plan.Notes {
@@ -70,7 +71,7 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 		Headlines: headlines(l, c), Charts: []string{"capacity"},
 	}
 	v.Status, v.Mark, v.Verdict, v.Sentence = verdict(l, c)
-	v.Summary = describeBottleneck(l, c)
+	v.Summary, v.Reasons, v.Findings = describeBottleneck(l, c), describeMoreBrokers(l, c), present.Findings(l, c.Findings)
 	if c.Result.LowerBound && c.Result.Rate > 0 {
 		v.Reasons = append(v.Reasons, l.Sprintf("This is a lower bound: the target may sustain more."))
 	}

@@ -11,6 +11,7 @@ import (
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 // sampleSearch is a capacity search with every kind of step.
@@ -95,6 +96,10 @@ func TestPageOfEveryOutcome(t *testing.T) {
 			c.Result = results.CapacityResult{End: "unmeasurable", Rate: 38_400, Unmeasurable: 40_000, LowerBound: true}
 			c.Resources = []results.ResourceUse{{Name: "generator", Used: 52_000, Unit: "us", Exhausted: true, GeneratorSide: true}}
 		}), []string{"The bottleneck was the generator, not the target: it was 52 ms late", "lower bound", "≥ 38,400/s"}},
+		"finding": {changed(func(c *results.Capacity) {
+			c.NodeCores, c.Result.Cause, c.Result.MoreBrokers = 0, results.CauseDisk, results.MoreBrokersFixFirst
+			c.Findings = []results.Finding{{Where: "broker-b", What: i18n.Plain("its disk is slow"), NextStep: i18n.Plain("run iostat")}}
+		}), []string{"Bottleneck (broker-b): its disk is slow.", "Fix broker-b before", "run iostat"}},
 		"never drained": {changed(func(c *results.Capacity) { c.Plan.OutageBusy = -1 }), []string{"no faster than messages arrive"}},
 		"hostile names": {changed(func(c *results.Capacity) {
 			c.Workload.Name, c.Steps[0].Reason = "<script>alert(1)</script>", "\x1b[2J<b>"

@@ -8,18 +8,23 @@ import (
 	"time"
 
 	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
 )
 
-// describeBottleneck names the resource that was exhausted first, with its usage.
+// describeBottleneck names the limit by the first finding, or else by the resource that was exhausted first. On local
+// nodes an exhausted resource was measured directly, and so precedes a finding against the cluster.
 func describeBottleneck(l locale.Language, c *results.Capacity) string {
+	exhausted := len(c.Resources) > 0 && c.Resources[0].Exhausted
 	switch {
 	case len(c.Steps) == 0:
 		return l.Sprintf("Nothing was measured.")
 	case c.Result.End == "max":
 		return l.Sprintf("No resource was exhausted: raise --max-rate to find the limit.")
-	case len(c.Resources) == 0 || !c.Resources[0].Exhausted:
+	case c.Result.Cause != "" && len(c.Findings) > 0 && (c.NodeCores == 0 || !exhausted || c.Result.Cause.IsInLoad()):
+		return l.Sprintf("Bottleneck (%s): %s.", present.FindingPlace(l, c.Findings[0]), l.Message(c.Findings[0].What))
+	case !exhausted:
 		return l.Sprintf("No monitored resource was exhausted at the limit.")
 	}
 	r := c.Resources[0]
@@ -30,9 +35,6 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 		return l.Sprintf("The bottleneck was the generator, not the target: it was %s late (p99).", locale.Micros(r.Used))
 	case "page cache":
 		return l.Sprintf("The bottleneck was the page cache: brokers read %s per second from disk to serve consumers.", locale.Bytes(int64(r.Used)))
-	case "consumers":
-		return l.Sprintf("The bottleneck was the workload's consumers: the threads of %s were busy %s of the time.",
-			locale.Clean(r.About), locale.Percent(r.Used))
 	case "disk":
 		if r.Unit == "share" {
 			return l.Sprintf("The bottleneck was the disk: processes waited for it %s of the time.", locale.Percent(r.Used))
@@ -48,11 +50,26 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 	return l.Sprintf("%s was the bottleneck: %s of %s.", resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), resourceCell(l, r.Limit, r.Unit))
 }
 
+// describeMoreBrokers says in at most one sentence whether more brokers would help.
+func describeMoreBrokers(l locale.Language, c *results.Capacity) []string {
+	switch answer := c.Result.MoreBrokers; {
+	case answer == results.MoreBrokersYes:
+		return []string{l.Sprintf("More brokers would help.")}
+	case answer == results.MoreBrokersNo:
+		return []string{l.Sprintf("More brokers would not help: remove this bottleneck before you size the cluster.")}
+	case answer == results.MoreBrokersFixFirst && len(c.Findings) > 0:
+		return []string{l.Sprintf("Fix %s before you add brokers: it holds the others back.", present.FindingPlace(l, c.Findings[0]))}
+	case answer == results.MoreBrokersUnknown && c.NodeCores == 0: // for local nodes, the resources say more
+		return []string{l.Sprintf("It is not known whether more brokers would help.")}
+	}
+	return nil
+}
+
 func resourceName(l locale.Language, name string) string {
 	names := map[string]string{
 		"refusals": l.Sprintf("Rejections by the broker"), "disk": l.Sprintf("Disk"), "page cache": l.Sprintf("Page cache, read from the disk"),
 		"broker CPU": l.Sprintf("CPU of the busiest broker"), "machine CPU": l.Sprintf("CPU of this machine"), "loopback": l.Sprintf("Loopback network"),
-		"generator": l.Sprintf("Generator, lateness (p99)"), "consumers": l.Sprintf("Threads of the workload's consumers"),
+		"generator": l.Sprintf("Generator, lateness (p99)"),
 	}
 	return cmp.Or(names[name], locale.Clean(name))
 }

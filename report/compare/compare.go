@@ -186,7 +186,7 @@ func (c *Comparison) effect(base, other []float64, better results.Direction) sta
 	return stats.Compare(base, other, stats.Options{Better: better, MinEffect: c.opt.MinEffect})
 }
 
-// Conclusion returns the headline finding, preceded by any lost or corrupt messages.
+// Conclusion returns the headline result, preceded by any lost or corrupt messages.
 func (c *Comparison) Conclusion() string {
 	_, _, sentence := c.conclusion()
 	return sentence

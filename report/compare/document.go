@@ -87,7 +87,7 @@ func (c *Comparison) runsFact() string {
 	return c.l.List(counts)
 }
 
-// conclusion returns the headline finding. Lost and corrupt messages take precedence over any metric.
+// conclusion returns the headline result. Lost and corrupt messages take precedence over any metric.
 func (c *Comparison) conclusion() (mark, word, sentence string) {
 	mark, word, sentence = c.metricConclusion()
 	if unequal := c.describeUnequalPromises(); unequal != "" {

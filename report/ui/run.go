@@ -97,7 +97,7 @@ func (v *runView) draw(q *request, r *openRun) {
 	}
 	for _, c := range v.View.Charts {
 		var svg []byte
-		if c.NoLegend = true; len(c.Rows) > 0 { // the steps of a fault are in the full report
+		if c.NoLegend = true; len(c.Rows) > 0 { // the steps of a fault and the latency breakdown are in the full report
 			continue
 		} else if r.follower == nil || !slices.Contains(q.Values["skip"], c.Name) {
 			svg = c.SVG(size, c.Name, false)

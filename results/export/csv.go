@@ -34,7 +34,7 @@ func CSV(w io.Writer, recs []*results.Record) error {
 			names[i], r.Run.Started.UTC().Format(time.RFC3339Nano), r.Run.Workload.Name, r.Run.Profile.Name, r.Run.Driver,
 			string(r.Run.Verdict.Status),
 		}
-		for _, m := range slices.Concat(operationCounts(r), finiteMetrics(r)) {
+		for _, m := range slices.Concat(operationCounts(r), finiteMetrics(r), findingRanks(r)) {
 			rows = append(rows,
 				results.Cells(append(slices.Clone(head), m.Phase, m.Group, results.AtBroker(m.Operation, m.Broker), m.Suffix,
 					formatNumber(m.Value), cmp.Or(m.Unit, "count"), m.Name, string(r.Run.Result()))...))
@@ -88,6 +88,15 @@ func operationCounts(r *results.Record) (all []results.Metric) {
 	return all
 }
 
+// findingRanks returns a row for each finding, with its place as the group, its cause as the metric and its rank as the value.
+func findingRanks(r *results.Record) (all []results.Metric) {
+	for i, f := range r.Run.Diagnosis.Findings {
+		all = append(all, results.Metric{Name: "finding." + strconv.Itoa(i+1), Phase: f.Phase, Group: f.Where, Operation: "finding",
+			Suffix: string(f.Cause), Value: float64(i + 1), Unit: "rank"})
+	}
+	return all
+}
+
 // hasBytes reports whether the bytes of an operation were counted.
 func hasBytes(name string, op results.OpPoint) bool {
 	return (name == results.OpSend || name == results.OpReceive) && op.HasBytes()
@@ -120,7 +129,7 @@ func TimelineCSV(w io.Writer, recs []*results.Record) error {
 			}
 		}
 		_ = r.EachPoint(func(p results.Point) error { // it fails only with err
-			for _, s := range readings(&p, r.Run.HasConsumers()) {
+			for _, s := range append(readings(&p, r.Run.HasConsumers()), sampleReadings(&p.Samples)...) {
 				write(time.Duration(p.EndMillis)*time.Millisecond, time.Duration(p.SpanMillis)*time.Millisecond, p.Phase, s)
 			}
 			return err

@@ -2,8 +2,10 @@ package export
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -144,7 +146,8 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 		name: "rmqbench_phase_latency_seconds", unit: "seconds", kind: dto.MetricType_HISTOGRAM,
 		help: "Latencies of a phase: from the intended time, from the call, or of failed messages.",
 	}
-	all := []*family{info, latency}
+	findings := &family{name: "rmqbench_finding_info", help: "A reason for which a run was slow; always 1.", kind: dto.MetricType_GAUGE}
+	all := []*family{info, findings, latency}
 	byUnit := map[string]*family{}
 	for _, unit := range []string{"us", "/s", "B/s", "ratio", "bytes", ""} {
 		byUnit[unit] = &family{
@@ -159,6 +162,10 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 		info.gauge(at, 1, "run", names[i], "workload", run.Workload.Name, "profile", run.Profile.Name, "driver", run.Driver,
 			"status", string(run.Verdict.Status), "result", string(run.Result()), "version", run.Tool.Version, "commit", run.Tool.Commit, "workload_sha256", run.Workload.SHA256,
 			"cpu", run.Environment.CPU, "kernel", run.Environment.Kernel)
+		for k, f := range run.Diagnosis.Findings {
+			findings.gauge(at, 1, "run", names[i], "rank", strconv.Itoa(k+1), "cause", string(f.Cause), "where", f.Where, "part", f.Part,
+				"phase", f.Phase, "what", f.What.Text, "evidence", f.Evidence.Text, "next_step", f.NextStep.Text)
+		}
 		samples := r.PhaseSamples()
 		for _, p := range run.Phases {
 			for o, m := range p.TimedOperations {
@@ -181,7 +188,7 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 }
 
 // TimelineOpenMetrics writes every interval of runs, with the time of its end. The
-// names are those of a live run at --metrics. Prometheus imports the file with
+// names are those of a live run at --metrics, which lacks only the samples. Prometheus imports the file with
 // `promtool tsdb create-blocks-from openmetrics`.
 func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 	var families []*family
@@ -194,6 +201,7 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 		}
 		families, byDesc[d] = append(families, f), f
 	}
+	bySample := map[string]*family{}
 	for i, name := range runNames(recs) {
 		run := &recs[i].Run
 		knowsBacklog := run.HasConsumers()
@@ -205,6 +213,13 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 					labels = append(labels, d.labels[k], value)
 				}
 				byDesc[d].gauge(at, v, labels...)
+			})
+			eachSample(&p.Samples, func(m sampleMetric, v float64, labels ...string) {
+				if bySample[m.name] == nil {
+					bySample[m.name] = m.newFamily()
+					families = append(families, bySample[m.name])
+				}
+				bySample[m.name].gauge(at, v*cmp.Or(resultFamilies[m.unit].each, 1), append([]string{"run", name}, labels...)...)
 			})
 			return nil
 		})

@@ -16,20 +16,18 @@ import (
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver/clientgo"
-	"rmqbench/workloads/judge"
 	"rmqbench/workloads/runner"
 )
 
 // Names of resources.
 const (
-	Rejections  = "refusals"    // the broker rejects messages
-	Disk        = "disk"        // bytes written, or the time that sends wait for the disk
-	PageCache   = "page cache"  // messages that consumers get from the disk instead of memory
-	BrokerCPU   = "broker CPU"  // of the busiest broker, as a share of what it may use
-	MachineCPU  = "machine CPU" // shared by nodes and generator
-	Loopback    = "loopback"
-	Generator   = "generator" // it cannot keep its schedule
-	ConsumerCPU = "consumers" // busy threads of a consumer group
+	Rejections = "refusals"    // the broker rejects messages
+	Disk       = "disk"        // bytes written, or the time that sends wait for the disk
+	PageCache  = "page cache"  // messages that consumers get from the disk instead of memory
+	BrokerCPU  = "broker CPU"  // of the busiest broker, as a share of what it may use
+	MachineCPU = "machine CPU" // shared by nodes and generator
+	Loopback   = "loopback"
+	Generator  = "generator" // it cannot keep its schedule
 )
 
 // maxErrorShare is the share of sends that may fail. A target that rejects more cannot sustain the rate.
@@ -116,12 +114,6 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 
 func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
 	u, cores := &s.Use, cmp.Or(float64(s.Use.GeneratorCores), coresOf(&c.Environment))
-	if u.ConsumerBusy > 0 { // listed first: the workload fixes their processing time, so no other machine would help
-		threads := results.ResourceUse{Name: ConsumerCPU, Used: min(u.ConsumerBusy, 1), Limit: 1, Unit: "share",
-			GeneratorSide: true, About: u.Consumer}
-		threads.Exhausted = nearLimit(threads)
-		all = append(all, threads)
-	}
 	busy := max(u.MachineCPU*cores, u.NodesCPU+u.GeneratorCPU)
 	machine := results.ResourceUse{Name: MachineCPU, Used: min(busy, cores), Limit: cores, Unit: "cores",
 		GeneratorSide: true, UsedByRun: min(u.NodesCPU+u.GeneratorCPU, cores)}
@@ -153,7 +145,7 @@ func coresOf(e *results.Environment) float64 {
 func nearLimit(r results.ResourceUse) bool { return r.Limit > 0 && r.Used >= fullShare*r.Limit }
 
 // setResult stores the state of a search in c, whose Steps must be up to date. The resources that they
-// exhausted decide whether the result is only a lower bound.
+// exhausted and their findings decide whether the result is only a lower bound.
 func setResult(c *results.Capacity, at State) {
 	c.Result = results.CapacityResult{
 		End: cmp.Or(string(at.End), c.Result.End), Rate: at.Rate, Held: at.Held, Missed: at.Missed, Unmeasurable: at.Unmeasurable,
@@ -162,14 +154,15 @@ func setResult(c *results.Capacity, at State) {
 		c.Result.Throughput = s.Achieved
 	}
 	c.Resources = resourcesOf(c)
+	setFindings(c)
 	bounded := at.Missed > 0 && (at.Unmeasurable == 0 || at.Missed < at.Unmeasurable)
 	ours := false
 	if len(c.Resources) > 0 && c.Resources[0].Exhausted {
 		ours = c.Resources[0].GeneratorSide
-	} else if s := limitingStep(c); s != nil { // one slow member, or too few queues, do not show as busy threads
+	} else if s := limitingStep(c); s != nil { // consumers can miss a threshold without causing a finding
 		ours = s.OnlyConsumers
 	}
-	c.Result.LowerBound = at.Rate > 0 && (!bounded || ours)
+	c.Result.LowerBound = at.Rate > 0 && (!bounded || ours || c.Result.Cause.IsInLoad())
 }
 
 func runDirName(rec *results.Record) string { return filepath.Base(rec.Dir) }
@@ -198,7 +191,6 @@ func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) result
 	}
 	s.addMessageUsage(run, monitor, &u)
 	addNodeUsage(rec, s.record.Phase, &u)
-	s.addConsumerUsage(run, &u)
 	return u
 }
 
@@ -272,22 +264,6 @@ func addNodeUsage(rec *results.Record, phase string, u *results.StepUse) {
 	}
 	for _, v := range []*float64{&u.GeneratorCPU, &u.NodesCPU, &u.WriteBytesSec, &u.ReadBytesSec} {
 		*v /= span
-	}
-}
-
-// addConsumerUsage finds the consumer group with the highest utilization: delivery rate × processing time ÷
-// threads.
-func (s *Search) addConsumerUsage(run *results.Run, u *results.StepUse) {
-	for _, c := range s.job.Plan.Consumers {
-		group, threads := judge.GroupName(s.job.Plan, results.OpReceive, c.Name), float64(c.Members*max(1, c.Threads))
-		for p, o := range run.Operations {
-			if p.Name != s.record.Phase || o.Name != results.OpReceive || o.Group != group || threads == 0 {
-				continue
-			}
-			if busy := o.Rate * c.Processing.Mean() / (threads * 1e6); busy > u.ConsumerBusy {
-				u.ConsumerBusy, u.Consumer = busy, c.Name
-			}
-		}
 	}
 }
 

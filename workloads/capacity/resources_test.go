@@ -48,8 +48,6 @@ func TestExhaustedResource(t *testing.T) {
 		{"pods with cores to spare", Missed, results.StepUse{GeneratorCPU: 20, GeneratorCores: 64}, "", false},
 		{"busy pods", Missed, results.StepUse{GeneratorCPU: 60, GeneratorCores: 64}, MachineCPU, true},
 		{"loopback", Missed, results.StepUse{SendsSec: 390_000}, Loopback, true},
-		{"consumers", Missed, results.StepUse{ConsumerBusy: 0.97, Consumer: "slow"}, ConsumerCPU, true},
-		{"consumers on a busy machine", Missed, results.StepUse{ConsumerBusy: 1.04, Consumer: "slow", MachineCPU: 1}, ConsumerCPU, true},
 		{"generator", Invalid, results.StepUse{Lateness: &late, Late: true, GeneratorCPU: 1}, Generator, true},
 		{"a clock that was stepped", Invalid, results.StepUse{GeneratorCPU: 1}, "", true},
 	}
@@ -138,10 +136,12 @@ func TestPlanClaimsNoMoreThanWasMeasured(t *testing.T) {
 	}{
 		"the target's limit":                     {func(*results.Capacity, *State) {}, 10, false},
 		"half of the sends were allowed to fail": {func(c *results.Capacity, _ *State) { c.Steps[2].Achieved = 500 }, 20, false},
-		"busy consumers":                         {func(c *results.Capacity, _ *State) { c.Steps[1].Use.ConsumerBusy = 1 }, 10, true},
-		"one slow member":                        {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers = true }, 10, true},
-		"consumers wait for the broker":          {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers, c.Steps[1].Use.BrokerCPU = true, 8 }, 10, false},
-		"interrupted":                            {func(c *results.Capacity, at *State) { c.Result.End, at.End = "interrupted", Running }, 10, true},
+		"busy consumers": {func(c *results.Capacity, _ *State) {
+			c.Steps[1].Findings = []results.Finding{{Cause: results.CauseConsumerThreads}}
+		}, 10, true},
+		"one slow member":               {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers = true }, 10, true},
+		"consumers wait for the broker": {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers, c.Steps[1].Use.BrokerCPU = true, 8 }, 10, false},
+		"interrupted":                   {func(c *results.Capacity, at *State) { c.Result.End, at.End = "interrupted", Running }, 10, true},
 	} {
 		c, at := edge(Missed, results.StepUse{}), State{Rate: 1000, Held: true, Missed: 1100, End: Found}
 		c.Inputs.Target = 10_000
@@ -150,18 +150,6 @@ func TestPlanClaimsNoMoreThanWasMeasured(t *testing.T) {
 		if p := planFor(c); p.Needed != tt.needed || p.UpperBound != tt.upperBound {
 			t.Errorf("%s: %d brokers, upper bound %v; want %d, %v", name, p.Needed, p.UpperBound, tt.needed, tt.upperBound)
 		}
-	}
-}
-
-// A single consumer group has its utilization computed too.
-func TestBusyConsumers(t *testing.T) {
-	t.Parallel()
-	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "desk", Members: 1, Threads: 4, Processing: workloads.Dist{A: 20_000}}}}
-	run := &results.Run{Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpReceive, Count: 400, Rate: 190}}}}}
-	var u results.StepUse
-	(&Search{job: &runner.Job{Plan: plan}, record: &results.Capacity{Phase: "rush"}}).addConsumerUsage(run, &u)
-	if u.Consumer != "desk" || u.ConsumerBusy != 0.95 {
-		t.Errorf("four threads had 190 messages of 20 ms in a second: %+v", u)
 	}
 }
 

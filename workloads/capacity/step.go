@@ -15,7 +15,7 @@ import (
 func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonitor) *results.CapacityStep {
 	run := &rec.Run
 	result := &results.CapacityStep{Dir: runDirName(rec), Rate: step.Rate, Length: step.Length, Hold: step.Hold}
-	result.Use = s.resourceUsage(rec, monitor)
+	result.Use, result.Findings = s.resourceUsage(rec, monitor), run.Diagnosis.Findings
 	for p, o := range run.Operations {
 		if p.Name == s.record.Phase && o.Name == results.OpSend && o.Group == "" {
 			result.Achieved, result.Latency = o.Rate, o.Latency

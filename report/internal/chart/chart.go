@@ -34,6 +34,8 @@ type Chart struct {
 
 	Rows []string // names of rows of bars, instead of a vertical axis
 	Bars []Bar
+
+	stacks [][][]Segment // by panel and row; see AddStacks
 }
 
 // SetTime makes the horizontal axis a range of a run's time.
@@ -116,7 +118,11 @@ func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 	_, sketch := s.newCanvas()
 	data := p.DataCanvas(sketch)
 	phases, markers := c.placeLabels(c.Bands, inkMuted, data), c.placeLabels(c.markerBands(), inkText, data)
-	s.height += float64(max(0, c.drawLegend(sketch)+phases.height+markers.height-headRoom))
+	room := vg.Length(headRoom)
+	if len(c.stacks) > 0 { // their rows must not shrink, but their axis has no labels
+		room = barAxis - 12
+	}
+	s.height += float64(max(0, c.drawLegend(sketch)+phases.height+markers.height-room))
 	canvas, area := s.newCanvas()
 	if standalone {
 		title := textStyle(inkText, fontTitle)

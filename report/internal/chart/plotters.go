@@ -24,6 +24,10 @@ type transform = func(float64) vg.Length
 func (d backdrop) Plot(c draw.Canvas, p *plot.Plot) {
 	tx, ty := p.Transforms(&c)
 	d.drawBands(c, &p.X, tx)
+	if len(d.stacks) > 0 {
+		d.drawStacks(c, tx, ty)
+		return
+	}
 	d.drawGrid(c, ty)
 	for _, shade := range d.Shades {
 		shade.Plot(c, p)

@@ -14,6 +14,7 @@ type Shade struct {
 	Label   string // in the legend, unless it is empty
 	Style   int
 	Opacity float64 // from 0 to 1
+	Hatched bool    // densely enough to show in a bar
 	Boxes   []Box
 }
 
@@ -45,9 +46,13 @@ func (s Shade) Plot(c draw.Canvas, p *plot.Plot) {
 // fill draws rectangles as one path. The client's share is also hatched, to differ without colour.
 func (s Shade) fill(c draw.Canvas, all ...vg.Rectangle) {
 	var area, hatch vg.Path
+	step, width := vg.Length(8), vg.Length(0.25)
+	if s.Hatched {
+		step, width = 3.3, 1.2
+	}
 	for _, r := range all {
 		area = append(area, r.Path()...)
-		for y := r.Min.Y + 2; s.Style == Client && y < r.Max.Y; y += 8 {
+		for y := r.Min.Y + 2; (s.Hatched || s.Style == Client) && y < r.Max.Y; y += step {
 			hatch.Move(vg.Point{X: r.Min.X, Y: y})
 			hatch.Line(vg.Point{X: r.Max.X, Y: y})
 		}
@@ -56,7 +61,7 @@ func (s Shade) fill(c draw.Canvas, all ...vg.Rectangle) {
 	c.SetColor(tint{ink, 1 - s.Opacity})
 	c.Fill(area)
 	if len(hatch) > 0 {
-		c.SetLineStyle(draw.LineStyle{Color: ink, Width: 0.25})
+		c.SetLineStyle(draw.LineStyle{Color: ink, Width: width})
 		c.Stroke(hatch)
 	}
 }

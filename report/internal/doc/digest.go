@@ -16,8 +16,9 @@ type Rank int
 
 // The ranks. A row or headline that is Bad has at least the rank Failure.
 const (
-	Detail  Rank = iota
-	Failure      // empty lines go before any of these does
+	Detail      Rank = iota
+	Explanation      // of a finding; empty lines go before any of these does
+	Failure
 	Essential
 	Always
 )

@@ -136,6 +136,7 @@ type Document struct {
 	Summary    string // "All 2 thresholds passed."
 	Failed     bool
 	Headlines  []Headline
+	Findings   []Note   // why the target was slow, the most important first
 	Charts     []string // names of the charts in the header, which no section then repeats
 	Footer     string   // mentions the other files in the page's directory
 	Sections   []Section

@@ -27,6 +27,7 @@ func Markdown(v *Document) string {
 		fmt.Fprintf(&b, "- %s: **%s** %s\n", EscapeMarkdown(n.Label), EscapeMarkdown(n.Value), EscapeMarkdown(n.Note))
 	}
 	b.WriteByte('\n')
+	writeMarkdownNotes(&b, v.Findings)
 	for _, s := range v.Sections {
 		if s.Brief || s.ID == "reproduce" {
 			writeMarkdownSection(&b, s)
@@ -48,10 +49,7 @@ func writeMarkdownSection(b *strings.Builder, s Section) {
 		WriteMarkdownTable(b, t)
 	}
 	writeMarkdownFacts(b, s.Facts)
-	for _, n := range s.Notes {
-		fmt.Fprintf(b, "**%s**\n\n", EscapeMarkdown(n.Title))
-		writeMarkdownFacts(b, n.Facts)
-	}
+	writeMarkdownNotes(b, s.Notes)
 	for _, c := range s.Code {
 		if !c.Collapsed {
 			fence := "```"
@@ -60,6 +58,13 @@ func writeMarkdownSection(b *strings.Builder, s Section) {
 			}
 			fmt.Fprintf(b, "%s\n%s\n%s\n\n", fence, c.Text, fence)
 		}
+	}
+}
+
+func writeMarkdownNotes(b *strings.Builder, notes []Note) {
+	for _, n := range notes {
+		fmt.Fprintf(b, "**%s**\n\n", EscapeMarkdown(n.Title))
+		writeMarkdownFacts(b, n.Facts)
 	}
 }
 

@@ -103,6 +103,7 @@ func (w *TextWriter) writeHeader(v *Document) {
 	for _, h := range v.Headlines {
 		w.writeHeadline(h, v.Headlines)
 	}
+	w.writeFindings(v.Findings)
 }
 
 func (w *TextWriter) writeFacts(facts []Fact, indent string) {
