@@ -36,10 +36,11 @@ var importRules = []struct{ from, to string }{
 	{"workloads/load/internal/generator", "workloads/load/internal/clock workloads/load/internal/failover workloads/load/sysmon " +
 		"workloads/arrival " + observationPackages + enginePackages},
 	{"workloads/load/internal/accounting", observationPackages + "workloads/judge workloads workloads/driver results"},
-	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger profiles profiles/faults " + enginePackages},
+	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger profiles profiles/faults results/diagnosis " + enginePackages},
 	{"workloads/runner", "workloads/... profiles/... results/... refbroker/filter"},
 	{"workloads/capacity", "workloads/... profiles results"},
 	{"workloads/kubernetes", "workloads/runner profiles/kubectl results"},
+	{"workloads/sampling", "workloads/driver results " + clientPackages},
 	{"workloads/calibrate", "workloads/... results " + clientPackages},
 	{"workloads/...", enginePackages},
 

@@ -65,6 +65,11 @@ type LagReader interface {
 	Lag(ctx context.Context, group string, topics ...string) (int64, error)
 }
 
+// QueueLagReader is a LagReader that also reports the lag of each queue, at no further cost.
+type QueueLagReader interface {
+	QueueLags(ctx context.Context, group, topic string) (map[Queue]int64, error)
+}
+
 // PositionReader reports offsets. Without it, offsets that retention has deleted count as skipped.
 type PositionReader interface {
 	// Positions returns the position of the group in each queue of topic.

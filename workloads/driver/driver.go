@@ -240,6 +240,8 @@ type Received struct {
 	// Retry means that the message came through the group's retry topic, to which Broker, Queue and Offset then refer.
 	Retry bool
 	Fetch Fetch
+	// Fetched is when the client got the message from the broker, or zero if the driver does not know.
+	Fetched time.Time
 
 	Buffer []byte // private to the driver: memory for a decompressed Body
 }

@@ -23,16 +23,12 @@ const (
 	stealInvalidShare = 0.25
 	// untimedLateness is a lateness limit so high that the run cannot be meant to measure latency.
 	untimedLateness = time.Second
-	// limitReached is the share of a calibrated limit that counts as reaching it, since calibrations vary by a
-	// few percent.
-	limitReached = 0.90
 )
 
 // Generator says how a generator and its machine fared after the warm-up.
 type Generator struct {
 	Index        int
 	Host         string // empty unless the run is distributed
-	CPUs         int    // that it may use
 	Lateness     results.Latency
 	Interference sysmon.Interference
 	ClockStep    time.Duration // the largest step of its wall clock; 0 if there was none
@@ -42,7 +38,7 @@ type Generator struct {
 func (r *review) judgeMachines() (invalidating, notes []i18n.Message) {
 	invalidating = r.generatorReasons(func(g *Generator) []i18n.Message { return r.disturbances(g, true) })
 	notes = r.generatorReasons(func(g *Generator) []i18n.Message { return r.disturbances(g, false) })
-	return invalidating, append(notes, r.limitsReached()...)
+	return invalidating, notes
 }
 
 // disturbances returns those of a generator that invalidate the run, or the others.
@@ -56,7 +52,7 @@ func (r *review) disturbances(g *Generator, invalidating bool) (out []i18n.Messa
 	late := !tooLate(g.Lateness, limit).IsZero()
 	add(steppedClock(g.ClockStep), true)
 	// With `arrivals: max`, pauses are to be expected. In the other phases they show as lateness.
-	add(gcPauseReason(g.Interference.GC, g.Interference.Span, limit), len(r.SendWindows) == 0)
+	add(gcPauseReason(g.Interference.GC, g.Interference.Span, limit), !slices.ContainsFunc(r.Plan.Phases, saturatesTarget))
 	add(saturationReason(cpu), late)
 	add(stealReason(cpu), late || cpu.StealShare() >= stealInvalidShare && limit < untimedLateness)
 	return out
@@ -121,56 +117,4 @@ func stealReason(u *sysmon.CPUUsage) i18n.Message {
 		"the hypervisor took %.1f%% of the CPU time, up to %.0f%% in an interval",
 		100*u.StealShare(), 100*u.MaxSteal).
 		Advise("advice.dedicated", "use a machine with dedicated CPUs")
-}
-
-// limitsReached reports the calibrated limits that the load reached. They do not apply to a remote target.
-func (r *review) limitsReached() []i18n.Message {
-	if r.Calibration == nil || !r.LocalTarget {
-		return nil
-	}
-	var sends, bytes peakRate
-	for i := range r.Run.Phases {
-		if p := &r.Run.Phases[i]; !p.Warmup && p.Length() >= MinRateSpan {
-			sends.observe(p.Name, sendsOf(p).SendRate())
-			bytes.observe(p.Name, results.PerSecond(sendsOf(p).CompletedBytes, p.Length()))
-		}
-	}
-	return atLimits(r.Calibration, sends, bytes)
-}
-
-// peakRate is the highest rate of all phases.
-type peakRate struct {
-	phase string
-	rate  float64
-}
-
-func (p *peakRate) observe(phase string, rate float64) {
-	if rate > p.rate {
-		*p = peakRate{phase, rate}
-	}
-}
-
-func atLimits(c *results.Calibration, sends, bytes peakRate) []i18n.Message {
-	var out []i18n.Message
-	if s := shareOfLimit(sends.rate, c.LoopbackPerSec); s > 0 {
-		out = append(out, i18n.Coded("machine.loopbackLimit",
-			"phase %s made %.0f sends per second, %.0f%% of this machine's loopback limit (%.0f): the machine was "+
-				"measured, not the broker; lower the rate, or use larger machines",
-			sends.phase, sends.rate, 100*s, c.LoopbackPerSec))
-	}
-	if s := shareOfLimit(bytes.rate, c.AppendBytesSec); s > 0 {
-		out = append(out, i18n.Coded("machine.diskLimit",
-			"phase %s stored %.1f MB per second, %.0f%% of this machine's disk limit (%.1f): the disk was measured, "+
-				"not the broker; lower the rate, or use a faster disk",
-			bytes.phase, bytes.rate/1e6, 100*s, c.AppendBytesSec/1e6))
-	}
-	return out
-}
-
-// shareOfLimit returns rate/limit if the limit counts as reached, and otherwise 0.
-func shareOfLimit(rate, limit float64) float64 {
-	if limit <= 0 || rate/limit < limitReached {
-		return 0
-	}
-	return rate / limit
 }

@@ -1,11 +1,9 @@
 package judge
 
 import (
-	"strings"
 	"testing"
 	"time"
 
-	"rmqbench/results"
 	"rmqbench/workloads/load/sysmon"
 )
 
@@ -50,16 +48,4 @@ func TestStealReason(t *testing.T) {
 			t.Errorf("limit %s: faults %q, notes %q", limit, got, notes)
 		}
 	}
-}
-
-func TestAtLimits(t *testing.T) {
-	t.Parallel()
-	c := &results.Calibration{LoopbackPerSec: 1000, AppendBytesSec: 2e6}
-	join := func(c *results.Calibration, sends, bytes float64) string {
-		return strings.Join(results.Texts(atLimits(c, peakRate{"rush", sends}, peakRate{"calm", bytes})), "\n")
-	}
-	check(t, "below", join(c, 899, 1.79e6))
-	check(t, "network", join(c, 900, 0), "phase rush made 900 sends per second, 90% of this machine's loopback limit (1000)")
-	check(t, "disk", join(c, 0, 1.8e6), "phase calm stored 1.8 MB per second, 90% of this machine's disk limit (2.0)")
-	check(t, "not measured", join(&results.Calibration{}, 1e9, 1e12))
 }

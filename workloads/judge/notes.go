@@ -17,9 +17,9 @@ func (r *review) notes(rejected bool) (out []i18n.Message) {
 			"the losses of consumer group %s are unknown, because its filter uses properties that brokers or clients "+
 				"set; filter on TAGS and the producers' own properties", group))
 	}
-	for i, p := range r.Plan.Phases {
+	for _, p := range r.Plan.Phases {
 		if k := slices.IndexFunc(r.Run.Phases, func(ran results.Phase) bool { return ran.Name == p.Name }); k >= 0 && !p.Warmup {
-			out = slices.Concat(out, r.saturationNotes(i), r.notesOnPhase(&p, &r.Run.Phases[k]))
+			out = append(out, r.notesOnPhase(&p, &r.Run.Phases[k])...)
 		}
 	}
 	for _, t := range r.Plan.Thresholds {
@@ -93,6 +93,10 @@ func (r *review) backlogNotes() (out []i18n.Message) {
 // notesOnPhase lists caveats on the latencies of a phase.
 func (r *review) notesOnPhase(p *workloads.Phase, ran *results.Phase) (out []i18n.Message) {
 	sends, byCount := sendsOf(ran), p.OpenEnded() && r.Abort.Reason.IsZero()
+	if saturatesTarget(*p) {
+		out = append(out, i18n.Coded("phase.max", "phase %s sent as fast as the target acknowledged, so its result is "+
+			"the throughput; its latencies are closed-loop and depend on the number of sends in flight", p.Name))
+	}
 	if n := sends.Count; n > 0 && sends.Planned < results.MinSamples(99) {
 		out = append(out, i18n.Coded("phase.fewSamples",
 			"phase %s has only %d acknowledged messages, too few for p99 and above", p.Name, n))
@@ -117,6 +121,10 @@ func (r *review) notesOnPhase(p *workloads.Phase, ran *results.Phase) (out []i18
 				"delay; use arrivals with a rate to measure it", p.Name))
 	}
 	return out
+}
+
+func saturatesTarget(p workloads.Phase) bool {
+	return slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool { return a.Max })
 }
 
 // fewSamplesNote explains that a threshold's percentile has too few samples, unless it has enough or none at all.

@@ -11,7 +11,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
 )
 
@@ -28,13 +27,10 @@ type Evidence struct {
 	Backlogs     []Backlog // by phase of the run
 	ClientErrors []ClientError
 
-	Generators  []Generator // without those that have died
-	SendWindows []arrival.SendWindow
-	LocalTarget bool                 // it runs on the generators' machine
-	Calibration *results.Calibration // may be nil
+	Generators []Generator // without those that have died
 
-	// Findings are about the target, and Limitations about what the run could not see. Both leave it valid.
-	Findings, Limitations []i18n.Message
+	// TargetNotes are about the target, and Limitations about what the run could not see. Both leave it valid.
+	TargetNotes, Limitations []i18n.Message
 }
 
 // Backlog is the work of earlier phases that a phase had to wait for. A count is 0 if it was no more than what is normally
@@ -72,7 +68,7 @@ func (j *Judge) Conclude(c *Case, e *Evidence) {
 	}
 	disturbances, remarks := r.judgeMachines()
 	add(results.Invalid, slices.Concat(r.imbalances(), j.judgeLateness(r), r.invalidatingReasons(excusedDrops), disturbances)...)
-	add(results.Valid, slices.Concat(e.Findings, r.backlogNotes(), remarks, failures, e.Limitations,
+	add(results.Valid, slices.Concat(e.TargetNotes, r.backlogNotes(), remarks, failures, e.Limitations,
 		r.timingNotes(), r.notes(!rejected.IsZero()))...)
 	add(results.Valid, excused)
 	c.Run.Verdict = v

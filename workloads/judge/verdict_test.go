@@ -125,7 +125,6 @@ func (r *judgedRun) verdict() results.Verdict {
 
 func TestVerdict(t *testing.T) {
 	t.Parallel()
-	limits := &results.Calibration{LoopbackPerSec: 1000, AppendBytesSec: 1e6}
 	for _, tt := range []struct {
 		name   string
 		change func(*judgedRun)
@@ -155,27 +154,6 @@ func TestVerdict(t *testing.T) {
 		{"some stolen", func(r *judgedRun) { r.Generators[0].Interference.CPU.Times = sysmon.CPUTimes{Steal: 10, Total: 100} }, results.Valid, "hypervisor"},
 		{"much stolen", func(r *judgedRun) { r.Generators[0].Interference.CPU.Times = sysmon.CPUTimes{Steal: 25, Total: 100} }, results.Invalid, "hypervisor"},
 		{"stepped", func(r *judgedRun) { r.Generators[0].ClockStep = time.Second }, results.Invalid, "was stepped by up to 1s"},
-		{"network limit", func(r *judgedRun) {
-			r.Calibration, r.LocalTarget = limits, true
-			r.send(1, results.Operation{Count: 1800, Sends: 1800})
-		}, results.Valid, "phase rush made 900 sends"},
-		{"below the limit", func(r *judgedRun) {
-			r.Calibration, r.LocalTarget = limits, true
-			r.send(1, results.Operation{Count: 1798, Sends: 1798})
-		}, results.Valid, ""},
-		{"batches are one send", func(r *judgedRun) {
-			r.Calibration, r.LocalTarget = limits, true
-			r.send(1, results.Operation{Count: 1800, Sends: 180})
-		}, results.Valid, ""},
-		{"warm-up at the limit", func(r *judgedRun) {
-			r.Calibration, r.LocalTarget = limits, true
-			r.send(0, results.Operation{Count: 18_000, Sends: 18_000})
-		}, results.Valid, ""},
-		{"disk limit", func(r *judgedRun) {
-			r.Calibration, r.LocalTarget = limits, true
-			r.send(1, results.Operation{Count: 200, Sends: 200, CompletedBytes: 1.8e6})
-		}, results.Valid, "the disk was measured"},
-		{"the limit of another machine", func(r *judgedRun) { r.Calibration = limits; r.send(1, results.Operation{Count: 2000, Sends: 2000}) }, results.Valid, ""},
 		{"threshold without samples for it", func(r *judgedRun) {
 			r.Plan.Thresholds = []workloads.Threshold{{Text: "rush.send.p99.9 <= 5ms", Phase: "rush", Op: "send", Metric: "p99.9"}}
 			r.send(1, results.Operation{Count: 200})

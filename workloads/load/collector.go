@@ -205,6 +205,7 @@ func (c *collector) runIntervals(length time.Duration) {
 		switch last = !c.sleep(wakeup - c.clock.Elapsed()); {
 		case last || c.clock.Elapsed() >= next:
 			snapshot, ended := c.endInterval(last)
+			c.samplers.addNodeSamples(&snapshot.Point)
 			c.out.writeInterval(snapshot, ended.From, ended.To, c.ledger)
 			from = ended.To
 		default:

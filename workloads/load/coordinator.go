@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
@@ -72,7 +71,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 	out := &output{sink: cfg.Out, progress: cfg.Progress, ledgerPath: cfg.Ledger, clock: c, end: co.end}
 	samplers := &samplers{
 		lag: newLagPoller(co.admin.lag, l), slaves: newReplicaPoller(co.admin.replication, c),
-		live: co.live, nodes: cfg.Nodes, nodeStates: cfg.NodeStates,
+		live: co.live, nodes: cfg.Nodes, nodeStates: cfg.NodeStates, target: cfg.Sampler,
 	}
 	co.collector = newCollector(generators, c, co.end, judge.New(cfg.Plan, cfg.AbortAfter), samplers, out)
 	for i := range cfg.Plan.Consumers {
@@ -84,6 +83,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 			sharing: groupSharing{consumable: slices.Contains(cfg.SharedGroups, spec.Name)},
 		})
 	}
+	samplers.groups = co.groups
 	co.faultMonitor = co.newFaultMonitor()
 	return co
 }
@@ -262,9 +262,8 @@ func (co *coordinator) conclude(ctx context.Context) *results.Run {
 	if co.checksDisappeared() {
 		evidence.ReadBackErr = readBackErr
 	}
-	evidence.Abort, evidence.Stopped, evidence.Calibration = co.end.cause(), co.clock.StoppedAt(), co.cfg.Calibration
-	evidence.LocalTarget = slices.ContainsFunc(co.cfg.Nodes(), func(n profiles.Node) bool { return n.PID > 0 })
-	evidence.Findings, evidence.Limitations = co.events.findings, co.clientOnlyNotes()
+	evidence.Abort, evidence.Stopped = co.end.cause(), co.clock.StoppedAt()
+	evidence.TargetNotes, evidence.Limitations = co.events.notes, co.clientOnlyNotes()
 	co.collector.judge.Conclude(measured, evidence)
 	return run
 }

@@ -104,7 +104,7 @@ func (co *coordinator) recordFailedRecovery(ev results.Event, err error) i18n.Me
 	co.announce(ev, i18n.Coded("live.staysDown", "a node did not start again"))
 	co.events.mu.Lock()
 	defer co.events.mu.Unlock()
-	co.events.findings = append(co.events.findings, finding)
+	co.events.notes = append(co.events.notes, finding)
 	return finding
 }
 

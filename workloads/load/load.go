@@ -98,16 +98,16 @@ type Config struct {
 	// must not block.
 	Measuring func(context.Context)
 
+	// Sampler observes the nodes for the diagnosis, and Notice gets what the routes show before the load. Both may be nil.
+	Sampler Sampler
+	Notice  func(i18n.Message)
+
 	// NodeStates queries the state of the nodes, for the timeline. It may be nil.
 	NodeStates func(context.Context) []results.NodeState
 
 	// CompileSQL compiles an SQL92 expression. Without it the run cannot tell which
 	// messages a group with an SQL filter should receive, nor which it lost.
 	CompileSQL func(expression string) (driver.Selector, error)
-
-	// Calibration has the limits of this machine. The verdict says when the run reached
-	// one of them; nil when they are not known.
-	Calibration *results.Calibration
 }
 
 // Shard identifies one of Of generators; Index counts from 0.
@@ -162,6 +162,9 @@ func (c *Config) complete() (*layout.Layout, error) {
 	}
 	if c.Log = cmp.Or(c.Log, slog.Default()); c.Nodes == nil {
 		c.Nodes = func() []profiles.Node { return nil }
+	}
+	if c.Sampler = cmp.Or[Sampler](c.Sampler, noSampler{}); c.Notice == nil {
+		c.Notice = func(i18n.Message) {}
 	}
 	c.EndLoad = cmp.Or(c.EndLoad, context.Background())
 	_, pops := c.Driver.(driver.Popper)

@@ -27,6 +27,10 @@ type samplers struct {
 	nodes      func() []profiles.Node
 	nodeStates func(context.Context) []results.NodeState // may be nil
 	usage      *sysmon.Monitor
+
+	target   Sampler
+	groups   []*consumerGroup
+	topology *results.Topology // as last recorded
 }
 
 // start takes the first sample of the nodes' resource usage.
@@ -36,6 +40,7 @@ func (s *samplers) start() { s.usage = sysmon.New(s.nodes) }
 func (s *samplers) poll() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var polling sync.WaitGroup
+	polling.Go(func() { s.target.Run(ctx) })
 	polling.Go(func() { s.lag.run(ctx) })
 	polling.Go(func() { s.slaves.run(ctx) })
 	polling.Go(func() { s.live.pollNodes(ctx, s.nodeStates) })
@@ -44,7 +49,9 @@ func (s *samplers) poll() (stop func()) {
 
 // take returns what was sampled since the last call.
 func (s *samplers) take() results.Point {
-	p := results.Point{Lag: s.lag.take(), Behind: s.slaves.take(), Nodes: s.usage.Sample()}
+	p := results.Point{Lag: s.lag.take(), Nodes: s.usage.Sample()}
+	p.Behind, p.Samples.ReplicationLag = s.slaves.take()
+	p.Samples.QueueLag = s.lag.takeQueues()
 	p.Events, p.Cluster = s.live.take()
 	return p
 }
@@ -70,7 +77,7 @@ type replicaPoller struct {
 	reader   driver.ReplicationReader // may be nil
 	clock    *clock.Run
 	mu       sync.Mutex
-	maxLag   map[string]int64 // by broker, since the last take
+	lags     map[string][]int64 // by broker, since the last take
 	byBroker map[string]*replication
 }
 
@@ -85,7 +92,7 @@ type replication struct {
 }
 
 func newReplicaPoller(reader driver.ReplicationReader, c *clock.Run) *replicaPoller {
-	return &replicaPoller{reader: reader, clock: c, maxLag: map[string]int64{}, byBroker: map[string]*replication{}}
+	return &replicaPoller{reader: reader, clock: c, lags: map[string][]int64{}, byBroker: map[string]*replication{}}
 }
 
 func (r *replicaPoller) run(ctx context.Context) {
@@ -112,7 +119,7 @@ func (r *replicaPoller) poll(ctx context.Context) bool {
 		if r.byBroker[broker] == nil {
 			r.byBroker[broker] = &replication{all: hdrhistogram.New(1, maxReplicationLag, 3)}
 		}
-		r.maxLag[broker] = max(r.maxLag[broker], s.Behind)
+		r.lags[broker] = append(r.lags[broker], max(0, s.Behind))
 		r.byBroker[broker].add(s, r.clock.Now(), measured)
 	}
 	return len(slaves) > 0
@@ -133,13 +140,19 @@ func (r *replication) add(s driver.Slave, now time.Time, measured bool) {
 	}
 }
 
-// take returns each broker's maximum lag since the last call.
-func (r *replicaPoller) take() map[string]int64 {
+// take returns each broker's maximum and mean lag since the last call.
+func (r *replicaPoller) take() (highest, mean map[string]int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := r.maxLag
-	r.maxLag = map[string]int64{}
-	return out
+	highest, mean = map[string]int64{}, map[string]int64{}
+	for broker, lags := range r.lags {
+		for _, n := range lags {
+			mean[broker] += n
+		}
+		highest[broker], mean[broker] = slices.Max(lags), mean[broker]/int64(len(lags))
+	}
+	clear(r.lags)
+	return highest, mean
 }
 
 func (r *replicaPoller) summary() (all []results.Replication) {
@@ -158,9 +171,10 @@ func (r *replicaPoller) summary() (all []results.Replication) {
 }
 
 const (
-	lagInterval = time.Second
-	lagTimeout  = 2 * time.Second
-	unknownLag  = -1
+	lagInterval  = time.Second
+	lagTimeout   = 2 * time.Second
+	unknownLag   = -1
+	maxQueueLags = 1024 // of a group, in the timeline
 )
 
 // lagPoller samples the lag of each consumer group once a second, or less often if there are thousands of queues. A
@@ -169,12 +183,13 @@ type lagPoller struct {
 	reader  driver.LagReader // may be nil
 	layout  *layout.Layout
 	mu      sync.Mutex
-	byGroup map[string]int64 // the last periodic sample
-	peaks   map[string]int64 // the highest of samplePeak since the last take
+	byGroup map[string]int64              // the last periodic sample
+	peaks   map[string]int64              // the highest of samplePeak since the last take
+	queues  map[string]map[string][]int64 // see results.Samples.QueueLag
 }
 
 func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {
-	l := &lagPoller{reader: reader, layout: of, byGroup: map[string]int64{}, peaks: map[string]int64{}}
+	l := &lagPoller{reader: reader, layout: of, byGroup: map[string]int64{}, peaks: map[string]int64{}, queues: map[string]map[string][]int64{}}
 	for _, c := range of.Plan.Consumers {
 		if !c.Broadcast {
 			l.byGroup[c.Name] = unknownLag
@@ -228,6 +243,13 @@ func (l *lagPoller) samplePeak(ctx context.Context, c *workloads.Consumer) {
 func (l *lagPoller) query(ctx context.Context, c *workloads.Consumer) int64 {
 	ctx, cancel := context.WithTimeout(ctx, l.layout.ScaleTimeout(lagTimeout))
 	defer cancel()
+	if reader, ok := l.reader.(driver.QueueLagReader); ok && l.layout.Topics[c.Topic].Count == 0 {
+		lags, err := reader.QueueLags(ctx, l.layout.Name(c.Name), l.layout.Name(c.Topic))
+		if err != nil {
+			return unknownLag
+		}
+		return l.keepQueues(c.Name, lags)
+	}
 	n, err := l.reader.Lag(ctx, l.layout.Name(c.Name), l.layout.Topics[c.Topic].Names...)
 	if err != nil {
 		return unknownLag
@@ -241,4 +263,26 @@ func (l *lagPoller) take() map[string]int64 {
 	defer l.mu.Unlock()
 	defer clear(l.peaks)
 	return results.MaxByKey(maps.Clone(l.byGroup), l.peaks)
+}
+
+// keepQueues keeps the lag of each queue for takeQueues, and returns their sum.
+func (l *lagPoller) keepQueues(group string, lags map[driver.Queue]int64) (sum int64) {
+	byBroker := map[string][]int64{}
+	for q, n := range lags {
+		if sum += n; len(lags) <= maxQueueLags && q.ID >= 0 && q.ID < maxQueueLags {
+			byBroker[q.Broker] = append(byBroker[q.Broker], make([]int64, max(0, int(q.ID)+1-len(byBroker[q.Broker])))...)
+			byBroker[q.Broker][q.ID] = n
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.queues[group] = byBroker
+	return sum
+}
+
+func (l *lagPoller) takeQueues() map[string]map[string][]int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer clear(l.queues)
+	return maps.Clone(l.queues)
 }

@@ -56,7 +56,7 @@ func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) e
 		co.collector.ledger.RecordReadBack(found)
 	}
 	if len(unplanned) > 0 && err != nil && !errors.Is(err, errNoTopicReader) && !co.end.isAborted() {
-		co.events.findings = append(co.events.findings, i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
+		co.events.notes = append(co.events.notes, i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
 	}
 	chargeOutages := func(beforeMillis int64) {
 		for ; err == nil && len(unplanned) > 0 && unplanned[0].AtMillis < beforeMillis; unplanned = unplanned[1:] {
@@ -78,7 +78,7 @@ func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) e
 			co.recordMissing(ctx, f, p, &found[p])
 		}
 		if f.MissingCount > 0 {
-			co.events.findings = append(co.events.findings, i18n.Coded("fault.missing",
+			co.events.notes = append(co.events.notes, i18n.Coded("fault.missing",
 				"%d acknowledged messages were missing after %s %s", f.MissingCount, i18n.Term(f.Action), i18n.Term(f.Target)))
 		}
 		if f.MissingCount > 0 && slices.ContainsFunc(co.events.faults[i+1:], isCorruption) {
@@ -97,7 +97,7 @@ func (co *coordinator) chargeOutage(ctx context.Context, o *results.Outage, foun
 		co.recordMissing(ctx, &f, p, &found[p])
 	}
 	if o.Missing = new(f.MissingCount); f.MissingCount > 0 {
-		co.events.findings = append(co.events.findings, i18n.Coded("outage.missing",
+		co.events.notes = append(co.events.notes, i18n.Coded("outage.missing",
 			"%d acknowledged messages were missing after the outage of %s at %s", f.MissingCount, o.BrokerName(), i18n.Micros(o.AtMillis*1000)))
 	}
 }

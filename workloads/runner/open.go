@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"rmqbench/results"
+	"rmqbench/results/diagnosis"
 	"rmqbench/workloads/ledger"
 )
 
@@ -23,6 +24,9 @@ func OpenArchive(file, into string) (*results.Record, error) {
 func withLedger(rec *results.Record, err error) (*results.Record, error) {
 	if err == nil {
 		ledger.Recover(rec)
+	}
+	if err == nil && rec.Recovered {
+		rec.Run.Diagnosis = diagnosis.Of(rec)
 	}
 	return rec, err
 }

@@ -17,12 +17,14 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/profiles/dirlock"
 	"rmqbench/results"
+	"rmqbench/results/diagnosis"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/load"
+	"rmqbench/workloads/sampling"
 )
 
 // Observer follows a run. Its methods may be called concurrently, and should return quickly.
@@ -134,6 +136,7 @@ func (r *run) createRecord() (err error) {
 
 // finish saves the result and reads it back. A result that cannot be saved is still returned.
 func (r *run) finish(problem error) (*results.Record, error) {
+	r.result.Diagnosis = diagnosis.Of(&results.Record{Dir: r.dir, Run: *r.result})
 	unsaved := errors.Join(r.writer.Save(r.result), r.writer.Close())
 	if unsaved != nil {
 		problem = errors.Join(problem, i18n.Errorf("saving the result in %s: %w; what was written earlier is still there", r.dir, unsaved))
@@ -300,6 +303,9 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	if err := r.verifySettings(cluster.Settings(), r.result.Nodes); err != nil {
 		return err
 	}
+	if m := diagnosis.DescribeSettings(r.result.Nodes); !m.IsZero() {
+		r.warn(m)
+	}
 	timing, err := r.timingSettings()
 	if err != nil {
 		return err
@@ -330,15 +336,18 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	if r.Options.Verbose {
 		showErrors = r.observer.Note
 	}
+	sampler := sampling.New(r.samplingConfig(cluster))
+	defer sampler.Close()
 	measured, err := r.generate(ctx, cluster, load.Config{
 		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: timing, External: r.Profile.Kind == profiles.External,
 		RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
 		Proxied: r.Profile.UsesProxy(), DiscardsCommits: r.discardsCommits,
 		Namespace: r.Profile.Namespace, ClientOnly: r.Profile.ClientOnly(), Preflight: preflight,
 		SharedGroups: r.sharedGroups(), EarlierRuns: r.Options.History.add(r.targetRunID()), Confirm: r.confirmSending,
-		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward, Calibration: r.result.Calibration,
+		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward,
 		Out: r.writer, Ledger: filepath.Join(r.dir, results.LedgerFile), Progress: r.observer.Progress, Log: r.log,
 		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors, AbortAfter: r.abortAfter(), EndLoad: r.Options.EndLoad,
+		Sampler: sampler, Notice: func(m i18n.Message) { r.observer.Note(i18n.Sprintf("Note: %s", m)) },
 	})
 	if err != nil {
 		return loadStartError(explainSetupError(explainAuthError(err, r.Profile), r.Profile), exits.firstExit(exitGrace))
@@ -360,6 +369,18 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	r.inspect(ctx, cluster)
 	r.adoptMeasured(measured)
 	return nil
+}
+
+// samplingConfig names no nodes if the target is not RocketMQ.
+func (r *run) samplingConfig(cluster profiles.Cluster) sampling.Config {
+	if !r.Profile.System.HasNameServers() {
+		return sampling.Config{Log: r.log}
+	}
+	return sampling.Config{
+		NameServers: cluster.NameServers(), Cluster: r.Profile.Cluster, ClientOnly: r.Profile.ClientOnly(),
+		Proxies: r.result.Profile.Endpoints, GRPC: r.protocol() != profiles.Remoting,
+		Credentials: r.adminAccess.Credentials, TLS: r.adminAccess.TLS, ProxyTLS: r.access.TLS, Log: r.log,
+	}
 }
 
 // abortAfter returns load.Config.AbortAfter. The default for a cluster that others may depend on outlasts a failover

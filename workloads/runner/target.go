@@ -196,6 +196,9 @@ func (d *exitWatcher) firstExit(grace time.Duration) *profiles.Exit {
 // inspectTimeout bounds one round of queries to all nodes.
 const inspectTimeout = 10 * time.Second
 
+// slaveTimeout applies to the slaves of an external cluster instead, so that a frozen one does not hold up the load.
+const slaveTimeout = 2 * time.Second
+
 // describeNodes returns every node of the target with the settings that it reports. In an external cluster,
 // brokers are discovered through the name servers, and controllers through the brokers.
 func (r *run) describeNodes(ctx context.Context, cluster profiles.Cluster) []results.Node {
@@ -262,7 +265,12 @@ func newNodes(known, found []results.Node) []results.Node {
 func (r *run) queryNodes(ctx context.Context, client *wire.Inspector, nodes []results.Node) {
 	var all sync.WaitGroup
 	for i := range nodes {
-		n := &nodes[i]
+		n, timeout := &nodes[i], inspectTimeout
+		if r.Profile.Kind == profiles.External && strings.Contains(n.Name, "/") {
+			timeout = slaveTimeout
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
 		if r.Profile.Kind == profiles.External && (n.Role == profiles.RoleBroker || n.Role == profiles.RoleNameServer) {
 			all.Go(func() {
 				var err error

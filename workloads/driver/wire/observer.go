@@ -182,6 +182,16 @@ func (o *Observer) Lag(ctx context.Context, group string, topics ...string) (int
 	return lag.Load(), err
 }
 
+// QueueLags implements driver.QueueLagReader.
+func (o *Observer) QueueLags(ctx context.Context, group, topic string) (map[driver.Queue]int64, error) {
+	positions, err := o.Positions(ctx, group, topic)
+	lags := map[driver.Queue]int64{}
+	for q, p := range positions {
+		lags[q] = p.Lag()
+	}
+	return lags, err
+}
+
 // Members implements driver.GroupClient.
 func (o *Observer) Members(ctx context.Context, group, topic string) (all []string, err error) {
 	r, err := o.route(ctx, topic)

@@ -197,6 +197,7 @@ func (b *popBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr st
 	m = &b.msgs[i]
 	fillReceived(r, m, b.p.broker)
 	r.Topic, r.Retry = b.p.topic, b.info[i].Retry != protocol.PopNormal
+	r.Fetched = b.expires.Add(-b.p.c.cfg.Invisible)
 	return m, *b.p.addr.Load()
 }
 

@@ -63,6 +63,7 @@ type pullBatch struct {
 	code     protocol.ResponseCode
 	err      error
 	next     int64
+	fetched  time.Time
 	buf      []byte
 	msgs     []protocol.Message // alias buf
 	fetches  []driver.Fetch     // of each message
@@ -307,7 +308,7 @@ func (b *pullBatch) read(resp *protocol.Command) {
 	if resp.Status != protocol.RespSuccess {
 		return
 	}
-	b.buf = append(b.buf, resp.Body...)
+	b.buf, b.fetched = append(b.buf, resp.Body...), time.Now()
 	for at := 0; at < len(b.buf); {
 		b.msgs = append(b.msgs, protocol.Message{})
 		n, err := protocol.DecodeMessage(b.buf[at:], &b.msgs[len(b.msgs)-1])

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -149,23 +150,10 @@ func (a *Admin) createBatch(ctx context.Context, addr string, topics []string, c
 // to each master of the first topic. Old brokers then leave out the topics in which the group has no offset; these are
 // queried one by one.
 func (a *Admin) Lag(ctx context.Context, group string, topics ...string) (int64, error) {
-	r, err := a.completeRoute(ctx, topics[0])
+	lags := map[string]int64{}
+	err := a.eachLag(ctx, group, topics, func(q protocol.MessageQueue, lag int64) { lags[q.Topic] += lag })
 	if err != nil {
 		return 0, err
-	}
-	header, timeout := &protocol.GetConsumeStatsRequestHeader{ConsumerGroup: group, Topic: topics[0]}, adminTimeout
-	if len(topics) > 1 {
-		header.Topic, header.TopicList, timeout = "", strings.Join(topics, ";"), bulkTimeout
-	}
-	lags := map[string]int64{}
-	for _, q := range firstOfEachBroker(r.readable) {
-		stats, err := a.nodeWithin(q.Addr, timeout).ConsumeStatsOf(ctx, header)
-		if err != nil {
-			return 0, i18n.Errorf("lag of group %s in topic %s: %w", group, topics[0], err)
-		}
-		for q, o := range stats.OffsetTable {
-			lags[q.Topic] += max(0, o.BrokerOffset-max(0, o.ConsumerOffset))
-		}
 	}
 	var total atomic.Int64
 	err = driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) (err error) {
@@ -177,4 +165,40 @@ func (a *Admin) Lag(ctx context.Context, group string, topics ...string) (int64,
 		return err
 	})
 	return total.Load(), err
+}
+
+// QueueLags implements driver.QueueLagReader.
+func (a *Admin) QueueLags(ctx context.Context, group, topic string) (map[driver.Queue]int64, error) {
+	lags := map[driver.Queue]int64{}
+	return lags, a.eachLag(ctx, group, []string{topic}, func(q protocol.MessageQueue, lag int64) {
+		if q.Topic == topic {
+			lags[queueOf(q)] = lag
+		}
+	})
+}
+
+// eachLag queries the masters of the first topic concurrently, and calls f for one queue at a time.
+func (a *Admin) eachLag(ctx context.Context, group string, topics []string, f func(protocol.MessageQueue, int64)) error {
+	r, err := a.completeRoute(ctx, topics[0])
+	if err != nil {
+		return err
+	}
+	header, timeout := &protocol.GetConsumeStatsRequestHeader{ConsumerGroup: group, Topic: topics[0]}, adminTimeout
+	if len(topics) > 1 {
+		header.Topic, header.TopicList, timeout = "", strings.Join(topics, ";"), bulkTimeout
+	}
+	var mu sync.Mutex
+	masters := firstOfEachBroker(r.readable)
+	return driver.ForEach(ctx, len(masters), maxConcurrent, func(ctx context.Context, i int) error {
+		stats, err := a.nodeWithin(masters[i].Addr, timeout).ConsumeStatsOf(ctx, header)
+		if err != nil {
+			return i18n.Errorf("lag of group %s in topic %s: %w", group, topics[0], err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for q, o := range stats.OffsetTable {
+			f(q, max(0, o.BrokerOffset-max(0, o.ConsumerOffset)))
+		}
+		return nil
+	})
 }

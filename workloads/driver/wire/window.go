@@ -98,7 +98,7 @@ func (b *pullBatch) begin() bool {
 func (b *pullBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
 	m = &b.msgs[i]
 	fillReceived(r, m, b.p.q.BrokerName)
-	r.Fetch = b.fetches[i]
+	r.Fetch, r.Fetched = b.fetches[i], b.fetched
 	return m, *b.p.addr.Load()
 }
 

@@ -29,6 +29,7 @@ var exemptions = func() map[string]string {
 	add(ofProcess, "", "nodes")
 	add(ofProcess, "generator.", processUsage)
 	add(ofProcess, "generators.usage.", processUsage)
+	add("the runner derives it from the record, and test/diagnosis checks it", "", "diagnosis")
 	add("it is prose", "", "verdict.reasons verdict.reasonCodes thresholds.actualCode events.result events.resultCode faults.notes faults.noteCodes "+
 		"refusals.kind refusals.meaning refusals.setting refusals.help refusals.explanation")
 	return all

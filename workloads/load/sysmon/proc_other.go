@@ -3,3 +3,5 @@
 package sysmon
 
 const hasProc = false
+
+func readSockets() map[socket]tcpCounters { return nil }

@@ -66,6 +66,7 @@ type Aggregator struct {
 	windows     []*window // by threshold; nil for those that need none
 	backlogs    backlogTracker
 	outages     outageState
+	evidence    evidence
 }
 
 // generatorState has the latest values that a generator has reported.
@@ -144,6 +145,7 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
 	g.lastDisconnect, g.final = r.LastDisconnect, r.Final
 	a.outages.detector.Add(r.Marks...)
+	a.evidence.add(r)
 	if r.Usage != nil {
 		g.usage, g.steal = r.Usage, r.Steal
 	}

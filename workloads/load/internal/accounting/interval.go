@@ -101,6 +101,7 @@ func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
 		}
 	}
 	a.addGeneratorUsage(&p)
+	a.addSamples(&p.Samples)
 	return p
 }
 

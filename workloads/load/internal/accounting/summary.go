@@ -52,12 +52,11 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 		sum.GCCycles, sum.GCPauseMillis = sum.GCCycles+u.GCCycles, sum.GCPauseMillis+u.GCPauseMillis
 		sum.GCMaxPauseMillis = max(sum.GCMaxPauseMillis, u.GCMaxPauseMillis)
 		sum.MachineCPU, sum.StealShare = max(sum.MachineCPU, u.MachineCPU), max(sum.StealShare, u.StealShare)
-		one := judge.Generator{Index: i, CPUs: f.CPUs, Lateness: f.Lateness, Interference: f.Interference, ClockStep: f.ClockStep}
+		one := judge.Generator{Index: i, Lateness: f.Lateness, Interference: f.Interference, ClockStep: f.ClockStep}
 		if len(a.cfg.Hosts) > 0 {
 			run.Generators[i].Usage, one.Host = u, a.cfg.Hosts[i]
 		}
 		evidence.Generators = append(evidence.Generators, one)
-		evidence.SendWindows = append(evidence.SendWindows, f.Windows...)
 	}
 }
 

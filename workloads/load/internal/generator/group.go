@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,6 +42,9 @@ type group struct {
 	topics *layout.TopicSet
 	tags   []string // that the plan subscribes it to; nil for all
 
+	processes         bool // its handlers take time
+	readsTransactions bool
+
 	pausedUntil atomic.Int64 // a time of the run; 0 before the first pause event
 	oldReceived atomic.Int64 // deliveries of messages that were stored before the run
 
@@ -53,6 +57,10 @@ func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, o *obser
 	return &group{
 		Group: p.Groups[index], layout: l, clock: c, observer: o, setupBegan: p.SetupBegan, earlierRuns: p.EarlierRuns,
 		index: index, spec: spec, topics: l.Topics[spec.Topic], tags: workloads.SelectedTags(spec.Tags), members: map[int]*member{},
+		processes: spec.Processing.Mean() > 0,
+		readsTransactions: slices.ContainsFunc(l.Plan.Producers, func(p workloads.Producer) bool {
+			return p.Topic == spec.Topic && p.Transaction.Enabled()
+		}),
 	}
 }
 
@@ -155,6 +163,7 @@ func (g *group) leave(number int) error {
 	if m == nil {
 		return nil
 	}
+	defer m.deliveries.close()
 	timeout := g.layout.ScaleTimeout(CloseTimeout)
 	if g.Guarded {
 		timeout += g.layout.PollLinger()

@@ -27,6 +27,7 @@ type member struct {
 	leaving     chan struct{} // closed when processing must end at once
 	leavingOnce sync.Once
 	lingerOnce  sync.Once // see handleGuarded
+	deliveries  *deliveryLog
 	replies     *random.Sampler
 	replyMu     sync.Mutex
 }
@@ -36,6 +37,7 @@ func newMember(g *group, request Member) *member {
 	m := &member{
 		group: g, subscriber: g.observer.journal.SubscriberOf(g.index, n), name: g.layout.MemberName(c, n),
 		slowdown: request.Slowdown, workers: make(chan *worker, threads), leaving: make(chan struct{}),
+		deliveries: g.observer.deliveries.open(c.Name, n),
 	}
 	if c.Reply.Kind != "" {
 		seed := random.NewStream(g.layout.Plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
@@ -57,16 +59,21 @@ func (m *member) handle(r *driver.Received) error {
 	for d := m.remainingPause(); d > 0 && clock.Sleep(d, m.leaving); {
 		d = m.remainingPause()
 	}
-	own, failed := m.recordDelivery(r)
+	now := m.clock.Timestamp()
+	id, own, failed := m.recordDelivery(r, now)
 	if !own { // it is not processed, so that it delays no message of the run
 		if r.Stored.Before(m.setupBegan) {
 			m.oldReceived.Add(1)
 		}
 		return nil
 	}
-	w := <-m.workers
-	w.work(m.slowdown, m.leaving)
-	m.workers <- w
+	var processing time.Duration
+	if m.processes {
+		w := <-m.workers
+		processing = w.work(m.slowdown, m.leaving)
+		m.workers <- w
+	}
+	m.recordTimes(r, &id, now, processing)
 	if failed {
 		return errPlannedFailure
 	}
@@ -74,21 +81,21 @@ func (m *member) handle(r *driver.Received) error {
 }
 
 // recordDelivery writes a delivery to the journal. failed reports whether the plan says that the handler fails on it.
-func (m *member) recordDelivery(r *driver.Received) (own, failed bool) {
-	now, o, inJournal := m.clock.Timestamp(), m.observer, r
+func (m *member) recordDelivery(r *driver.Received, now time.Time) (id payload.Identity, own, failed bool) {
+	o, inJournal := m.observer, r
 	if m.topics.Count > 0 {
 		renumbered := *r
 		renumbered.Queue, inJournal = m.topics.QueueOf(r), &renumbered
 	}
-	id, own := o.journal.RecordDelivery(m.subscriber, inJournal, now.UnixNano())
+	id, own = o.journal.RecordDelivery(m.subscriber, inJournal, now.UnixNano())
 	if !own {
-		return false, false
+		return id, false, false
 	}
 	o.samples.RecordDelivery(m.index, max(id.Intended, id.Due*int64(time.Millisecond)), r, now)
 	if failed = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt); failed {
 		o.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
 	}
-	return true, failed
+	return id, true, failed
 }
 
 // handleGuarded is the handler of the members of a guarded group. It declines foreign messages, applies the group's
@@ -96,7 +103,7 @@ func (m *member) recordDelivery(r *driver.Received) (own, failed bool) {
 func (m *member) handleGuarded(r *driver.Received) error {
 	switch own, foreign := m.layout.Classify(r, m.earlierRuns); {
 	case foreign:
-		m.recordDelivery(r)
+		m.recordDelivery(r, m.clock.Timestamp())
 		old := !m.clock.HasStart() || r.Stored.Before(m.setupBegan)
 		m.observer.declined.CompareAndSwap(nil, &observation.Declined{Group: m.index, Topic: strings.Clone(r.Topic), Old: old})
 		<-m.leaving // a blocked handler keeps the client from fetching more
@@ -128,11 +135,12 @@ type worker struct {
 	overslept time.Duration
 }
 
-func (w *worker) work(factor float64, leave <-chan struct{}) {
+// work returns for how long it has slept.
+func (w *worker) work(factor float64, leave <-chan struct{}) time.Duration {
 	d := time.Duration(w.sampler.Next() * factor * float64(time.Microsecond))
 	if d <= 0 || d <= w.overslept {
 		w.overslept -= max(0, d)
-		return
+		return 0
 	}
 	begin := time.Now()
 	w.timer.Reset(d - w.overslept)
@@ -141,5 +149,7 @@ func (w *worker) work(factor float64, leave <-chan struct{}) {
 	case <-leave:
 		w.timer.Stop()
 	}
-	w.overslept += time.Since(begin) - d
+	slept := time.Since(begin)
+	w.overslept += slept - d
+	return slept
 }

@@ -22,6 +22,8 @@ type observer struct {
 	errors   *clientErrors
 	due      recorder.Grid[int64] // messages that came due since the last report, by phase and producer group; guarded by source.mu
 
+	deliveries deliveryLogs
+
 	lastDisconnect atomic.Int64 // see observation.Report, for both
 	declined       atomic.Pointer[observation.Declined]
 }

@@ -1,17 +1,12 @@
 package generator
 
 import (
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/judge"
 	"rmqbench/workloads/ledger"
 )
 
@@ -38,15 +33,14 @@ func TestUsersStayInTheirPhase(t *testing.T) {
 	}
 }
 
-// The generator is the limit if it does not use up the window, or has no CPU time left.
+// The generator is the limit if it does not use up the window.
 func TestMaxNamesTheGenerator(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		burst  int // sends that the generator makes before the first has a result
-		cpu    float64
 		blamed bool
-	}{{4, 0.5, true}, {100, 0.5, false}, {100, 1.9, true}} {
-		w, now := &sendWindow{size: 1, SendWindow: arrival.SendWindow{Max: 64, CPU: c.cpu}}, time.Now()
+	}{{4, true}, {100, false}} {
+		w, now := &sendWindow{size: 1, SendWindow: results.SendWindow{Max: 64}}, time.Now()
 		for range 100 {
 			n := 0
 			for n < c.burst && w.acquire(true) {
@@ -58,16 +52,8 @@ func TestMaxNamesTheGenerator(t *testing.T) {
 				w.release(driver.Acked, sent, now)
 			}
 		}
-		ran := &judge.Case{
-			Plan: parsePlan(t, "phases: {top: {duration: 1s, arrivals: max}}"), Run: &results.Run{Phases: []results.Phase{{Name: "top"}}},
-			Samples: func(_, _, _ string, _ func(string) bool) *hdrhistogram.Histogram { return nil },
-		}
-		ran.Plan.Thresholds = nil
-		judge.New(ran.Plan, 0).Conclude(ran, &judge.Evidence{
-			Generators: []judge.Generator{{CPUs: 2}}, SendWindows: []arrival.SendWindow{w.SendWindow},
-		})
-		if notes := strings.Join(ran.Run.Verdict.Reasons, "\n"); strings.Contains(notes, "the generator") != c.blamed {
-			t.Errorf("%+v: %q", c, notes)
+		if w.ByGenerator > w.ByTarget+w.ByMax != c.blamed {
+			t.Errorf("%+v: %+v", c, w.SendWindow)
 		}
 	}
 }

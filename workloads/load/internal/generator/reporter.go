@@ -36,6 +36,8 @@ type reporter struct {
 	usage     *sysmon.SelfMonitor
 	steps     clock.Steps
 
+	tcp                sysmon.TCPMonitor
+	lastDeliveries     time.Duration
 	lastSample         time.Duration
 	lateness, measured recorder.Tally // of all phases, and of those after the warm-up
 }
@@ -91,9 +93,16 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 		measured := request.At > 0 && r.clock.IsMeasured((r.lastSample+request.At)/2)
 		out.Usage = r.usage.Sample(measured)
 		r.lastSample, out.Steal = request.At, r.usage.Steal()
+		if r.clock.IsReal() {
+			out.Connections = r.tcp.Sample()
+		}
+	}
+	if closed || request.At-r.lastDeliveries >= deliveryReportInterval {
+		phases := r.clock.Phases
+		out.Deliveries, r.lastDeliveries = o.deliveries.take(func(i int) string { return phases[min(i, len(phases)-1)].Name }), request.At
 	}
 	if closed {
-		out.Final = r.final()
+		out.Final, out.SendWindows = r.final(), r.takeSendWindows()
 	}
 	return out
 }
@@ -138,17 +147,23 @@ func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
 
 func (r *reporter) final() *observation.Final {
 	latenessOf := func(t *recorder.Tally) results.Latency { return t.Hist[recorder.Lateness].Latency(0) }
-	f := &observation.Final{Usage: r.usage.Generator(), CPUs: r.cpus, Lateness: latenessOf(&r.measured), ClockStep: r.steps.Largest}
+	f := &observation.Final{Usage: r.usage.Generator(), Lateness: latenessOf(&r.measured), ClockStep: r.steps.Largest}
 	f.Usage.Lateness, f.Usage.Dropped = latenessOf(&r.lateness), r.lateness.Outcomes[driver.Dropped]
 	if r.clock.IsReal() { // the machine cannot disturb a run in virtual time
 		f.Interference = r.usage.Interference()
 	}
+	return f
+}
+
+func (r *reporter) takeSendWindows() (all []results.SendWindow) {
 	for _, p := range r.pacers {
 		for _, w := range p.windows {
-			f.Windows = append(f.Windows, w.SendWindow)
+			all = append(all, w.SendWindow)
+			all[len(all)-1].CPUs = r.cpus
 		}
 	}
-	return f
+	r.pacers = nil
+	return all
 }
 
 // plannedCounter counts a producer group's planned messages from its schedule, however late the pacer is.

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"time"
 
-	"rmqbench/workloads/arrival"
+	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/clock"
 )
@@ -33,7 +33,7 @@ type sendWindow struct {
 	sum     time.Duration // of their latencies
 	filled  bool          // the window was used up in this round
 
-	arrival.SendWindow
+	results.SendWindow
 }
 
 // acquire counts a send if there is room for it, both in the window and in its producer instance.
@@ -104,7 +104,7 @@ func (p *pacer) saturate(k int) {
 	}
 	w := &sendWindow{wake: make(chan struct{}, 1), size: len(p.instances)}
 	w.Max = w.size * max(1, p.spec.MaxInFlight)
-	w.Phase, w.Group, p.windows = k, p.group, append(p.windows, w)
+	w.Phase, w.Group, p.windows = p.clock.Phases[k].Name, p.spec.Name, append(p.windows, w)
 	cpu, began := processCPU(), p.clock.Elapsed()
 	if p.clock.IsReal() {
 		defer func() {

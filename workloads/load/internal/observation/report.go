@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/workloads/arrival"
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/outage"
 	"rmqbench/workloads/load/internal/recorder"
@@ -39,6 +38,11 @@ type Report struct {
 	Usage *results.NodePoint // nil if it was not measured
 	Steal float64
 
+	// These are as in results.Samples.
+	Connections map[string]results.Connections
+	SendWindows []results.SendWindow
+	Deliveries  []results.DeliverySample
+
 	Final *Final // set once the generator's clients are closed
 }
 
@@ -52,11 +56,9 @@ type Declined struct {
 // Final has a generator's totals.
 type Final struct {
 	Usage        results.Generator
-	CPUs         int             // that it may use
 	Lateness     results.Latency // after the warm-up
 	Interference sysmon.Interference
 	ClockStep    time.Duration // the largest step of its wall clock; 0 if there was none
-	Windows      []arrival.SendWindow
 }
 
 // GobEncode encodes f as JSON, because gob would turn a percentile of 0 into one that is not known.

@@ -1,0 +1,41 @@
+//go:build linux && !portable
+
+package sysmon
+
+import (
+	"net/netip"
+	"os"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+// readSockets returns TCP_INFO (see tcp(7)) of each descriptor that is a connected TCP socket. Its calls change nothing, so
+// it does no harm if a descriptor is closed or reused meanwhile.
+func readSockets() map[socket]tcpCounters {
+	all := map[socket]tcpCounters{}
+	descriptors, _ := os.ReadDir("/proc/self/fd") // without /proc, connections are not measured
+	for _, d := range descriptors {
+		fd, _ := strconv.Atoi(d.Name())
+		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		if err != nil {
+			continue
+		}
+		if s := (socket{addressOf(unix.Getsockname(fd)), addressOf(unix.Getpeername(fd))}); s.remote.IsValid() {
+			// The peer reports the retransmissions that were needless with D-SACK.
+			all[s] = tcpCounters{info.Data_segs_out, info.Total_retrans - info.Dsack_dups, info.Data_segs_in, info.Rcv_ooopack, info.Min_rtt}
+		}
+	}
+	return all
+}
+
+// addressOf returns the zero value after an error.
+func addressOf(address unix.Sockaddr, _ error) netip.AddrPort {
+	switch a := address.(type) {
+	case *unix.SockaddrInet4:
+		return netip.AddrPortFrom(netip.AddrFrom4(a.Addr), uint16(a.Port))
+	case *unix.SockaddrInet6:
+		return netip.AddrPortFrom(netip.AddrFrom16(a.Addr).Unmap(), uint16(a.Port))
+	}
+	return netip.AddrPort{}
+}

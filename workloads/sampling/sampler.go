@@ -1,0 +1,133 @@
+// Package sampling observes a RocketMQ cluster during a run, for package diagnosis. All of its requests only read, and use
+// connections of their own. Nothing waits for them, so a node that does not respond delays neither the load nor the
+// samples of other nodes.
+//
+// The cost follows the need: a healthy cluster gets two trivial requests per node and second, and one that is slow gets
+// more. docs/diagnosis.md has the measurements behind these rates.
+package sampling
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/refbroker/protocol"
+	"rmqbench/refbroker/remoting"
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+const (
+	probeInterval      = 500 * time.Millisecond // on average
+	closeProbeInterval = 70 * time.Millisecond  // during closeWatch
+	probeTimeout       = 2 * time.Second
+	discoveryInterval  = time.Second
+
+	// The cluster is watched closely for closeWatch after an interval in which a send failed or sends were this slow.
+	closeWatch = 10 * time.Second
+	slowMean   = 5 * time.Millisecond
+	slowMax    = 100 * time.Millisecond
+)
+
+// Config says what to sample.
+type Config struct {
+	NameServers []string // without any, only the proxies are sampled
+	Cluster     string   // "" for all that the name servers know
+	Proxies     []string // through which the load goes
+	GRPC        bool     // the protocol of Proxies
+	ClientOnly  bool     // no admin request may be sent
+
+	Credentials *protocol.Credentials // may be nil, like TLS and ProxyTLS
+	TLS         *tls.Config
+	ProxyTLS    *tls.Config
+	Log         *slog.Logger
+}
+
+// Sampler implements load.Sampler. It is safe for concurrent use once Discover has returned.
+type Sampler struct {
+	cfg             Config
+	client, proxies *remoting.Client
+	http            *http.Transport // for gRPC proxies
+	topics          map[string]string
+
+	mu         sync.Mutex
+	nodes      map[string]*node // by address
+	topology   results.Topology
+	watchUntil time.Time
+}
+
+// node is the state of one node. Sampler.mu guards it.
+type node struct {
+	sample    results.NodeSample // since the last Take
+	connected bool               // the previous probe was answered, so the next one includes no handshake
+	fastest   time.Duration      // of the probes
+	stats     statsSchedule
+}
+
+// New returns a sampler, which the caller must close. Nothing is connected yet.
+func New(cfg Config) *Sampler {
+	newClient := func(config *tls.Config) *remoting.Client {
+		return remoting.NewClient(remoting.ClientOptions{Log: cfg.Log, Encoding: protocol.Binary, Credentials: cfg.Credentials, TLS: config})
+	}
+	return &Sampler{cfg: cfg, client: newClient(cfg.TLS), proxies: newClient(cfg.ProxyTLS), http: newGRPCTransport(cfg.ProxyTLS)}
+}
+
+// Close ends all connections.
+func (s *Sampler) Close() {
+	s.client.Close()
+	s.proxies.Close()
+	s.http.CloseIdleConnections()
+}
+
+// Run samples until ctx ends. All nodes are probed at the same random times, so that a stall of this process shows in all
+// of them, and no period of a node is in step with the probes.
+func (s *Sampler) Run(ctx context.Context) {
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	requests.Go(func() {
+		for driver.Sleep(ctx, discoveryInterval) {
+			s.refresh(ctx)
+		}
+	})
+	for pause := time.Duration(0); driver.Sleep(ctx, pause); {
+		s.mu.Lock()
+		now, mean := time.Now(), probeInterval
+		watching := now.Before(s.watchUntil)
+		if watching {
+			mean = closeProbeInterval
+		}
+		for address, n := range s.nodes {
+			role, connected := n.sample.Role, n.connected
+			requests.Go(func() { s.probe(ctx, n, role, address, connected) })
+			if n.sample.Broker != "" && !s.cfg.ClientOnly && connected && n.stats.begin(now, watching && role == results.RoleMaster) {
+				requests.Go(func() { s.fetchStats(ctx, n, address) })
+			}
+		}
+		s.mu.Unlock()
+		pause = mean/4 + rand.N(3*mean/2)
+	}
+}
+
+// Take returns the samples since the last call, by name, and the latest topology. p is the interval that has just ended.
+func (s *Sampler) Take(p *results.Point) (samples []results.NodeSample, _ results.Topology) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, ops := range p.Brokers {
+		if send := ops[results.OpSend]; send.Errors > 0 || send.Mean >= slowMean.Microseconds() || send.Max >= slowMax.Microseconds() {
+			s.watchUntil = time.Now().Add(closeWatch)
+		}
+	}
+	byName := func(a, b *node) int { return cmp.Compare(a.sample.Name, b.sample.Name) }
+	for _, n := range slices.SortedFunc(maps.Values(s.nodes), byName) {
+		samples = append(samples, n.sample)
+		n.sample.RoundTrips, n.sample.Unanswered, n.sample.Stats, n.sample.PutTimes = nil, 0, nil, nil
+	}
+	return samples, s.topology
+}

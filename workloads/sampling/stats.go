@@ -1,0 +1,102 @@
+package sampling
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmqbench/refbroker/admin"
+	"rmqbench/results"
+)
+
+// Java's broker scans its whole timer wheel for the runtime statistics, from version 5 on. So the pause between two requests
+// is a multiple of the time that the broker needs for one.
+const (
+	statsCostFactor      = 1000
+	closeStatsCostFactor = 50 // during closeWatch
+	minStatsInterval     = 900 * time.Millisecond
+	maxStatsInterval     = time.Minute
+	statsTimeout         = 5 * time.Second
+)
+
+// statsSchedule decides when a broker is asked for its runtime statistics.
+type statsSchedule struct {
+	last     time.Time
+	cost     time.Duration // the lowest so far
+	pending  bool
+	putTimes string // as last reported
+}
+
+// begin reports whether a request is due, which then counts as pending.
+func (s *statsSchedule) begin(now time.Time, watching bool) bool {
+	pause := statsCostFactor * s.cost
+	if watching {
+		pause = closeStatsCostFactor * s.cost
+	}
+	if s.pending || now.Sub(s.last) < min(max(pause, minStatsInterval), maxStatsInterval) {
+		return false
+	}
+	s.last, s.pending = now, true
+	return true
+}
+
+func (s *Sampler) fetchStats(ctx context.Context, n *node, address string) {
+	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
+	defer cancel()
+	info, err := admin.At(s.client, address).RuntimeInfo(ctx)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	cost := max(time.Microsecond, time.Since(n.stats.last)-n.fastest)
+	if n.stats.pending, n.stats.cost = false, min(cmp.Or(n.stats.cost, cost), cost); err != nil {
+		s.cfg.Log.Debug("fetching runtime statistics", "address", address, "error", err)
+		return
+	}
+	n.sample.Stats = parseStats(info)
+	// Brokers refresh the distribution once a minute, so the first one is about the time before the run.
+	text := info["putMessageDistributeTime"]
+	if n.stats.putTimes != "" && text != n.stats.putTimes {
+		n.sample.PutTimes = parsePutTimes(text)
+	}
+	n.stats.putTimes = text
+}
+
+// statNames maps Java's names to those of results.NodeSample.Stats.
+var statNames = map[string]string{
+	"sendThreadPoolQueueSize": results.StatSendQueue, "sendThreadPoolQueueHeadWaitTimeMills": results.StatSendQueueWait,
+	"pullThreadPoolQueueSize": results.StatPullQueue, "pullThreadPoolQueueHeadWaitTimeMills": results.StatPullQueueWait,
+	"pageCacheLockTimeMills": results.StatPageCacheLock, "remainHowManyDataToFlush": results.StatUnflushed,
+	"dispatchBehindBytes": results.StatUndispatched, "commitLogDiskRatio": results.StatDiskUsage, "commitLogMaxOffset": results.StatLogEnd,
+}
+
+// parseStats leaves out what is missing or malformed. Sizes may have a unit and the decimal mark of the broker's locale, as
+// in "6,4 KiB" (Java: MixAll.humanReadableByteCount).
+func parseStats(info map[string]string) map[string]float64 {
+	stats := map[string]float64{}
+	for java, name := range statNames {
+		number, unit, _ := strings.Cut(info[java], " ")
+		v, err := strconv.ParseFloat(strings.Replace(number, ",", ".", 1), 64)
+		if unit != "" {
+			v = math.Ldexp(v, 10*(1+strings.IndexByte("KMGTPE", unit[0])))
+		}
+		if err == nil && v >= 0 && !math.IsInf(v, 0) {
+			stats[name] = v
+		}
+	}
+	return stats
+}
+
+// parsePutTimes returns the buckets of "[<=0ms]:37 [0~10ms]:16 …" that are not empty.
+func parsePutTimes(text string) map[string]int64 {
+	counts := map[string]int64{}
+	for field := range strings.FieldsSeq(text) {
+		bucket, count, _ := strings.Cut(strings.TrimPrefix(field, "["), "]:")
+		if n, err := strconv.ParseInt(count, 10, 64); err == nil && n > 0 {
+			counts[bucket] = n
+		}
+	}
+	return counts
+}
