@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist test test-e2e test-java test-peers test-browser test-kubernetes vet cross portable race lint bench failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
+.PHONY: build dist test test-e2e test-java test-peers test-browser test-kubernetes test-diagnosis vet cross portable race lint bench failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -41,8 +41,13 @@ test-kubernetes: ## deploy/ and --on kubernetes with real pods; needs Linux, roo
 	@test "$$(uname)" = Linux || { echo "these tests start a kubelet, which needs Linux"; exit 1; }
 	$(GO) test -tags kubernetes -count 1 -timeout 40m -v ./test/kubernetes
 
+# In the package's directory, go test prints each line at once.
+test-diagnosis: ## the blind test of the findings; needs Linux, root and Java; TARGETS, CAUSES, FROM, SEEDS, HEALTHY and PAIRS select, KEEP=DIR keeps the runs
+	@cd test/diagnosis && $(GO) test -vet=off -tags diagnosis -timeout 0 $(if $(TARGETS),-targets '$(TARGETS)') -causes '$(CAUSES)' \
+	  -from $(or $(FROM),1) -seeds $(or $(SEEDS),-1) -healthy $(or $(HEALTHY),-1) -pairs $(or $(PAIRS),-1) -keep '$(abspath $(KEEP))'
+
 vet: ## vet with every build tag, so that no test stops compiling unnoticed
-	$(GO) vet -tags e2e,java,soak,browser,kubernetes ./...
+	$(GO) vet -tags e2e,java,soak,browser,kubernetes,diagnosis ./...
 	$(GO) vet -race -tags e2e,java,soak ./...
 
 # vet needs only the types of dependencies, so they are compiled without optimization.
