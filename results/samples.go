@@ -125,7 +125,7 @@ type DeliveryTimes struct {
 	Count      int64 `json:"count"`
 	Latency    int64 `json:"latency"` // from the intended time to the handler
 	Processing int64 `json:"processing"`
-	// Waiting is the time from the fetch to the handler, for the Fetched messages of which the driver knows that.
+	// Waiting is the time from the fetch to the handler, for a sample of Fetched messages, if the driver knows it.
 	Fetched int64 `json:"fetched,omitempty"`
 	Waiting int64 `json:"waiting,omitempty"`
 	// UntilStored is the time from the intended time to the store timestamp, for the Stored messages that have one. Like

@@ -103,7 +103,7 @@ func (s *sendPath) mayWaitForSlave() bool {
 func (s *sendPath) breakdown() results.Breakdown {
 	var anywhere []results.Stage // these stages may have a share in the time on either side of the store timestamp
 	after := []results.Stage{results.StageStore}
-	if s.phase.pacerLateness() >= minDelay { // such a generator also reads responses late
+	if s.phase.pacerLateness() >= minDelay || s.phase.isMachineBusy() && s.inside >= minDivisible { // such a generator also reads responses late
 		anywhere = append(anywhere, results.StageGenerator)
 	}
 	if s.network == 0 || s.isLossy() {
@@ -123,8 +123,12 @@ func (s *sendPath) breakdown() results.Breakdown {
 	if !s.isDivided {
 		b.Send = append(b.Send, part(s.inside, slices.Concat(before, after)...))
 	} else {
-		if len(after) > 1 && !s.settings.mayFlushSynchronously() && s.afterStore >= minDivisible { // a copy to memory takes microseconds
-			after = after[1:]
+		switch { // without a flush, storing is a copy to memory, which takes microseconds
+		case s.settings.mayFlushSynchronously() || s.afterStore < minDivisible:
+		case s.mayWaitForSlave():
+			after = []results.Stage{results.StageReplication}
+		default: // responses have waited
+			after = []results.Stage{results.StageQueue, results.StageStore}
 		}
 		b.Send = append(b.Send, part(s.beforeStore, before...), part(s.afterStore, slices.Concat(anywhere, after)...))
 	}

@@ -15,6 +15,8 @@ const (
 	deliveryReportInterval = 10 * time.Second
 	// maxQueuesApart bounds the queues of a member that have samples of their own.
 	maxQueuesApart = 64
+	// waitingStride selects the messages for which the clock is read again. It is prime, and so out of step with batches.
+	waitingStride = 7
 )
 
 // deliveryLog sums up where the messages of one member spent their time. It allocates only for a queue's first message
@@ -40,7 +42,7 @@ func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.T
 		return
 	}
 	t := results.DeliveryTimes{Count: 1, Latency: (at.UnixNano() - id.Intended) / 1000, Processing: processing.Microseconds()}
-	if !r.Fetched.IsZero() {
+	if r.Offset%waitingStride == 0 && !r.Fetched.IsZero() {
 		t.Fetched, t.Waiting = 1, max(0, time.Since(r.Fetched)-processing).Microseconds()
 	}
 	if !r.Stored.IsZero() && !m.readsTransactions { // those are stored again when they are committed
