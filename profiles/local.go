@@ -70,8 +70,8 @@ type nodeProcess struct {
 	reachable    chan struct{} // closed when the relay forwards its main port; nil without a relay
 }
 
-// maxPortAttempts bounds how often new ports are chosen because another process took the old ones.
-const maxPortAttempts = 5
+// maxStartAttempts bounds the starts of a node whose port another process has taken, or that prints its RetryLine.
+const maxStartAttempts = 5
 
 // errPortTaken means that a node lost a port that other nodes already know, so all must start again.
 var errPortTaken = i18n.Errorf("its port was taken meanwhile")
@@ -94,7 +94,7 @@ func startLocal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
 		}
 		canceled, cancel := context.WithCancel(ctx)
 		cancel() // no need for a graceful stop
-		if err = errors.Join(err, c.Stop(canceled)); !errors.Is(err, errPortTaken) || attempt == maxPortAttempts {
+		if err = errors.Join(err, c.Stop(canceled)); !errors.Is(err, errPortTaken) || attempt == maxStartAttempts {
 			return nil, err
 		}
 	}
@@ -225,7 +225,9 @@ func (c *localCluster) startNode(ctx context.Context, s *nodeSlot) error {
 		}
 		portTaken := strings.Contains(strings.ToLower(strings.Join(p.Log.Tail(), "\n")), "address already in use")
 		switch {
-		case !s.portReserved || !portTaken || attempt == maxPortAttempts:
+		case s.launch.RetryLine != "" && strings.Contains(err.Error(), s.launch.RetryLine) && attempt < maxStartAttempts:
+			continue
+		case !s.portReserved || !portTaken || attempt == maxStartAttempts:
 			return err
 		case s.spec.Role == RoleController || c.profile.spec().UsesDLedger(&s.spec) || !c.profile.System.HasNameServers():
 			return i18n.Errorf("%w: %w", errPortTaken, err)

@@ -98,6 +98,7 @@ type Launch struct {
 	CommitLog    string                 // pattern for the directory of its commit log below Placement.Dir; optional
 	ReadyLine    string                 // part of the line that the node prints once it serves
 	CheckLog     func(log string) error // may refuse a node for what it has printed up to that line; optional
+	RetryLine    string                 // part of the line with which a start fails that may succeed later; optional
 	Standby      bool                   // it listens only while it is the master, which may be long after that line
 	ReadyTimeout time.Duration          // from the start to that line
 	StopTimeout  time.Duration          // from SIGTERM to SIGKILL

@@ -13,6 +13,10 @@ import (
 
 const proxyReadyLine = "rocketmq-proxy startup successfully"
 
+// proxyRetryLine is printed by Java's proxy, which exits unless the name server shows its new topic at once. On a busy
+// machine the broker registers later than that.
+const proxyRetryLine = "create system broadcast topic"
+
 // proxyPortOffset returns the remoting port of a node's proxy, relative to the node's main port. The gRPC port
 // is the next one, as with the defaults 8080 and 8081.
 func proxyPortOffset(n *target.NodeSpec) int {
@@ -80,7 +84,7 @@ func (l *launcher) addProxy(launch *target.Launch, node int, all []target.Placem
 	}
 	if !n.WithProxy {
 		delete(launch.Files, at.ConfigFile)
-		launch.Settings = conf
+		launch.Settings, launch.RetryLine = conf, proxyRetryLine
 		return
 	}
 	launch.Argv = append(launch.Argv, "-bc", at.ConfigFile)
