@@ -28,9 +28,10 @@ type samplers struct {
 	nodeStates func(context.Context) []results.NodeState // may be nil
 	usage      *sysmon.Monitor
 
-	target   Sampler
-	groups   []*consumerGroup
-	topology *results.Topology // as last recorded
+	target           Sampler
+	groups           []*consumerGroup
+	topology         *results.Topology
+	topologyRecorded bool
 }
 
 // start takes the first sample of the nodes' resource usage.

@@ -39,6 +39,7 @@ func (co *coordinator) announceTopology(ctx context.Context) error {
 	for _, g := range co.groups {
 		t.Groups = append(t.Groups, g.describe(co.layout.MembersAtStart(g.spec)))
 	}
+	co.collector.samplers.topology = &t
 	for _, f := range diagnosis.OfTopology(nil, &t) {
 		co.cfg.Notice(f.Message())
 	}
@@ -59,13 +60,13 @@ func (s *samplers) addNodeSamples(p *results.Point) {
 	for _, g := range s.groups {
 		t.Groups = append(t.Groups, g.describe(g.size()))
 	}
-	if reflect.DeepEqual(&t, s.topology) {
-		return
-	}
-	if s.topology != nil {
+	switch {
+	case !s.topologyRecorded: // the first point has the topology from before the load, to which later ones are compared
+		p.Samples.Topology, s.topologyRecorded = s.topology, true
+	case !reflect.DeepEqual(&t, s.topology):
 		for _, f := range diagnosis.OfTopology(s.topology, &t) {
 			p.Events = append(p.Events, results.LiveEvent{AtMillis: p.EndMillis, Kind: results.LiveFinding, Subject: f.Where, Message: f.Message()})
 		}
+		s.topology, p.Samples.Topology = &t, &t
 	}
-	s.topology, p.Samples.Topology = &t, &t
 }
