@@ -48,11 +48,11 @@ test-diagnosis: ## the blind test of the findings; needs Linux, root and Java; T
 
 vet: ## vet with every build tag, so that no test stops compiling unnoticed
 	$(GO) vet -tags e2e,java,soak,browser,kubernetes,diagnosis ./...
-	$(GO) vet -race -tags e2e,java,soak ./...
+	$(GO) vet -race -tags e2e,java,soak $(sort $(dir $(shell grep -rlE --include='*.go' '^//go:build .*race' .)))
 
-# vet needs only the types of dependencies, so they are compiled without optimization.
+# vet needs only the types of dependencies, so they are compiled without optimization. darwin/amd64 has the same files as darwin/arm64.
 cross: ## vet for the platforms that are compiled but not tested
-	for platform in darwin/arm64 darwin/amd64 linux/arm64; do \
+	for platform in darwin/arm64 linux/arm64; do \
 	  GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) vet -tags e2e -gcflags='all=-N -l -dwarf=false' ./... || exit; \
 	done
 
