@@ -61,7 +61,7 @@ func groupTwins(w *twins) {
 		{line: "producer -b MASTER", hide: `lastUpdateTimestamp=\d+`, sorted: true},
 		{line: "cloneGroupOffset -s TwinShop -d TwinCopy -t TwinStock"},
 		{line: "consumerProgress -g TwinCopy -t TwinStock"},
-		{line: "statsAll -t TwinStock", hide: `\d+\.\d\d`, sorted: true},
+		{line: "statsAll -t TwinStock", sampled: true, hide: `\d+\.\d\d`, sorted: true},
 	})
 	w.run("updateBrokerConfig -c DefaultCluster -k useServerSideResetOffset -v false")
 	w.same([]twin{

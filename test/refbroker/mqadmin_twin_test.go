@@ -35,6 +35,8 @@ type twin struct {
 	before string // a command that ours runs before each of the two
 	hide   string // a regular expression
 	sorted bool   // Java prints a hash table: the lines may be in any order
+	// sampled is for statistics that the broker refreshes periodically. Java's must equal ours from before or from after.
+	sampled bool
 }
 
 func TestMqadminTwins(t *testing.T) {
@@ -96,6 +98,10 @@ func (w *twins) runJava(line string) string { return w.java.run(w.args(line)...)
 func (w *twins) same(table []twin) {
 	w.t.Helper()
 	for _, c := range table {
+		var earlier []string
+		if c.sampled {
+			earlier = c.lines(w.run(c.line))
+		}
 		var output [2][]string
 		for i, run := range []func(line string) string{w.runJava, w.run} {
 			if c.before != "" {
@@ -103,7 +109,7 @@ func (w *twins) same(table []twin) {
 			}
 			output[i] = c.lines(run(c.line))
 		}
-		if diff := cmp.Diff(output[0], output[1]); diff != "" {
+		if diff := cmp.Diff(output[0], output[1]); diff != "" && !slices.Equal(output[0], earlier) {
 			w.t.Errorf("%s (-Java +ours):\n%s", c.line, diff)
 		}
 	}
