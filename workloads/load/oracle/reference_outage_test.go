@@ -156,16 +156,19 @@ func (s *silence) hasLongWait(from, lateness time.Duration) bool {
 	return some(s.waits, func(o observation) bool { return min(o.at, s.b)-max(o.called, from)-lateness >= s.limit })
 }
 
+func (s *silence) wasTriedFrom(from time.Duration) bool {
+	return some(s.waits, func(o observation) bool { return o.kind != "served" && o.at < s.b && o.called >= from })
+}
+
 // isProducerOutage applies rules 1 to 3, and rule 4 if the silence is the handoff.
 func (s *silence) isProducerOutage(sends []observation, handoff bool) bool {
-	keptTrying := some(s.waits, func(o observation) bool { return o.kind != "served" && o.at < s.b && o.called >= s.a+4*s.spacing })
 	failures := ticks(s.waits, func(o observation) bool { return o.kind != "served" })
 	unreachable := ticks(s.waits, func(o observation) bool {
 		return o.kind == "unreachable" && o.at < s.b &&
 			(o.broker != "" || !some(sends, func(other observation) bool { return other.kind == "served" && s.a < other.at && other.at <= o.at }))
 	})
 	length := s.end - s.start
-	return length > 0 && (!s.open || keptTrying) &&
+	return length > 0 && (!s.open || s.wasTriedFrom(s.a+4*s.spacing)) &&
 		(s.hasLongWait(s.a, 0) || len(failures) >= 5 && length >= s.limit || len(unreachable) >= 5 && length >= 4*s.spacing || handoff)
 }
 
@@ -174,7 +177,7 @@ func (r *reference) isConsumerOutage(s *silence, sends []observation, ofProducer
 	if s.b-s.a < 100*ms {
 		return false
 	}
-	for _, p := range ofProducers {
+	for _, p := range where(ofProducers, func(p *silence) bool { return !s.open || p.wasTriedFrom(s.a+4*s.spacing) }) {
 		if from := max(p.start, s.a); s.end-s.a >= max(100*ms, 4*s.spacing) && min(p.end, s.end)-from >= min((p.end-p.start)/2, s.limit) {
 			is, s.start = true, min(s.start, from)
 		}

@@ -58,7 +58,7 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 		d.addBroker(results.Unattributed, 0)
 	}
 	d.replay(until)
-	sendOutages := map[*service][]span{}
+	sendOutages := map[*service][]sendOutage{}
 	for _, v := range slices.Concat(d.sends, d.deliveries) {
 		if !v.isInUse() {
 			continue
@@ -74,7 +74,7 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 				continue
 			}
 			e, open := s.extent()
-			sendOutages[v] = append(sendOutages[v], e)
+			sendOutages[v] = append(sendOutages[v], sendOutage{e, s.lastTried})
 			o := results.Outage{
 				Clients: v.clients, Broker: v.broker, AtMillis: e.from.Milliseconds(), Millis: e.length().Milliseconds(),
 				ResolutionMillis: s.resolution().Milliseconds(), Open: open, Unrecovered: s.to == never,

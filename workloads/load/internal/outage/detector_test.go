@@ -26,6 +26,7 @@ type send struct {
 	broker                   string
 	called, ended, delivered time.Duration // it is not sent if called is never
 	outcome                  driver.Outcome
+	stored                   bool // it is delivered although it has failed
 }
 
 func (s *send) in(from, to time.Duration) bool { return s.called >= from && s.called < to }
@@ -75,7 +76,7 @@ func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 		}
 		add(s.ended, func(l *Log) { l.AddCall(at, s.called) })
 		add(s.ended, func(l *Log) { l.AddResult(slices.Index(brokers, s.broker), s.outcome, false, s.called, s.ended) })
-		if s.outcome == driver.Acked {
+		if s.outcome == driver.Acked || s.stored {
 			add(s.delivered, func(l *Log) { l.Add(slices.Index(brokers, s.broker), Delivered, at, s.delivered) })
 		}
 	}
@@ -105,7 +106,10 @@ var scenarios = map[string]scenario{
 		change: func(s *send) { s.fail(10*sec, never, driver.Unsent) }, want: "pa 10000+19990±10 open ca 10000+19990±10 open",
 	},
 	"frozen from the start": {change: func(s *send) { s.freeze(0, 5*sec) }, want: "pa 0+5000±10 ca 0+5000±10"},
-	"never reachable":       {change: func(s *send) { s.fail(0, never, driver.Unsent) }, want: "pa 0+29990±10 open"},
+	"stored, but not acknowledged": {
+		length: 27 * sec, change: func(s *send) { s.stored = true; s.fail(10*sec, never, driver.Timeout) }, want: "pa 10000+19990±10 open",
+	},
+	"never reachable": {change: func(s *send) { s.fail(0, never, driver.Unsent) }, want: "pa 0+29990±10 open"},
 	"no route at the start": {change: func(s *send) {
 		if s.broker = "a"; s.in(0, sec) {
 			s.broker, s.outcome = results.Unattributed, driver.Unsent

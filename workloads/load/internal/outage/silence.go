@@ -127,14 +127,23 @@ func (s *silence) isSendOutage() bool {
 		s.isHandoff
 }
 
+// sendOutage is the extent of an outage for producers.
+type sendOutage struct {
+	span
+	lastTried time.Duration // as in silence
+}
+
 // isDeliveryOutage applies rules 5 and 6, of which the latter may move the start. sends are the producers' outages.
-func (s *silence) isDeliveryOutage(sends []span) bool {
-	e, _ := s.extent()
+func (s *silence) isDeliveryOutage(sends []sendOutage) bool {
+	e, open := s.extent()
 	e.from = s.from
-	if slices.ContainsFunc(sends, func(o span) bool { return o.within(e).length() > 0 }) { // it may have grown since the last call
+	if slices.ContainsFunc(sends, func(o sendOutage) bool { return o.within(e).length() > 0 }) { // it may have grown since the last call
 		s.followsSends = false
 	}
 	for _, o := range sends {
+		if open && o.lastTried-s.from < limitFactor*s.spacing { // the load had ended, and sends only waited for their timeouts
+			continue
+		}
 		both := o.within(e)
 		if e.length()-s.stalled >= max(minDeliveryGap, limitFactor*s.spacing) && both.length() >= min(o.length()/2, s.limit) {
 			s.followsSends, s.demand.from = true, min(s.demand.from, both.from)
