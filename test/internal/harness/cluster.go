@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"rmqbench/profiles"
+	"rmqbench/refbroker/admin"
+	"rmqbench/refbroker/remoting"
 )
 
 // Profile loads a built-in profile or a file, with additional broker settings. RocketMQ's Java nodes get the options and
@@ -28,7 +30,24 @@ func Profile(t testing.TB, name string, settings map[string]string) *profiles.Pr
 // StartCluster starts the nodes of Profile(t, name, settings).
 func StartCluster(t testing.TB, name string, settings map[string]string) profiles.Cluster {
 	t.Helper()
-	return StartProfile(t, Profile(t, name, settings), profiles.Options{})
+	p := Profile(t, name, settings)
+	c := StartProfile(t, p, profiles.Options{})
+	if p.Kind == profiles.Java && len(c.NameServers()) > 0 && settings["namesrvAddr"] == "" {
+		awaitRegistration(t, c.NameServers()[0])
+	}
+	return c
+}
+
+// awaitRegistration waits until a name server knows a broker. Java's reports its start even if its first registration has
+// timed out, as it may on a busy machine.
+func awaitRegistration(t testing.TB, nameServer string) {
+	t.Helper()
+	client := remoting.NewClient(remoting.ClientOptions{})
+	defer client.Close()
+	Eventually(t, func() error {
+		info, err := admin.At(client, nameServer).ClusterInfo(t.Context())
+		return Expect(len(info.BrokerAddrTable) > 0, "no broker has registered (%v)", err)
+	})
 }
 
 // StartProfile starts the nodes of a profile as processes. It sets the directories and the command of the options.
