@@ -52,7 +52,7 @@ var importRules = []struct{ from, to string }{
 	{"refbroker/internal/broker/...", "refbroker/internal/broker/*/... " + brokerPackages},
 	{"refbroker/internal/controller", nodePackages},
 	{"refbroker/internal/namesrv", nodePackages},
-	{"refbroker/internal/proxy/...", "refbroker/internal/proxy/v2 " + nodePackages},
+	{"refbroker/internal/proxy/...", nodePackages},
 	{"refbroker/internal/store/...", "refbroker/internal/store/... refbroker/internal/compact " + basePackages},
 	{"refbroker/internal/timer", "refbroker/internal/store " + basePackages},
 	{"refbroker/internal/sim/history", ""},

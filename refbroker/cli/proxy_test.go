@@ -7,8 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+
 	"rmqbench/refbroker/internal/proxy/proxytest"
-	"rmqbench/refbroker/internal/proxy/v2"
 )
 
 var proxyAddr = regexp.MustCompile(`^\w+ \w+ \d\d [0-9:]+ \S+ \d+ rocketmq-proxy startup successfully, address (\S+)$`)

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
 	"rmqbench/refbroker/internal/auth"
-	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -157,7 +157,7 @@ func (p *Proxy) authorizeFor(ctx context.Context, request any, required []auth.P
 	}
 	name := ""
 	if m, ok := request.(proto.Message); ok {
-		name = v2.Package + "." + string(m.ProtoReflect().Descriptor().Name())
+		name = string(proto.MessageName(m))
 	}
 	return toUnauthorized(p.gate.CheckCall(ctx, name, signature, from.Addr(), required))
 }

@@ -2,14 +2,17 @@ package proxy
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 
 	"rmqbench/refbroker/internal/proxy/proxytest"
-	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -35,6 +38,9 @@ func (f *fake) serveUser(name string, entries ...protocol.PolicyEntryInfo) {
 	})
 }
 
+// unimplementedMethods are the part of the protocol that the proxy offers to nobody.
+var unimplementedMethods = []string{"PullMessage", "UpdateOffset", "GetOffset", "QueryOffset", "SyncLiteSubscription"}
+
 // Calls are rejected if the client does not identify itself, or lacks a permission.
 func TestAccess(t *testing.T) {
 	t.Parallel()
@@ -45,7 +51,11 @@ func TestAccess(t *testing.T) {
 		t.Helper()
 		var response v2.HeartbeatResponse // all begin with the status
 		err := call("/"+v2.MessagingService_ServiceDesc.ServiceName+"/"+method, &response)
-		if s := response.GetStatus(); err != nil || s.GetCode() != v2.Code_UNAUTHORIZED || s.GetMessage() != "username cannot be null." {
+		if slices.Contains(unimplementedMethods, method) {
+			if grpcstatus.Code(err) != codes.Unimplemented {
+				t.Errorf("%s: %v, want Unimplemented", method, err)
+			}
+		} else if s := response.GetStatus(); err != nil || s.GetCode() != v2.Code_UNAUTHORIZED || s.GetMessage() != "username cannot be null." {
 			t.Errorf("%s: %v, %v", method, s, err)
 		}
 	}

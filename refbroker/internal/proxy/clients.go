@@ -8,12 +8,12 @@ import (
 	"sync"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
 	"rmqbench/refbroker/internal/budget"
-	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )

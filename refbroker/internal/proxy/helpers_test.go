@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"rmqbench/refbroker/internal/proxy/proxytest"
-	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )

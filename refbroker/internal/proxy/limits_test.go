@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 )
 

@@ -10,13 +10,12 @@ import (
 	"testing"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
-
-	"rmqbench/refbroker/internal/proxy/v2"
 )
 
 const smallBudget = 4 << 20
@@ -82,7 +81,7 @@ func dialHTTP2(t *testing.T, addr, method string, n int, data []byte) (done chan
 	for i := range uint32(n) {
 		block.Reset()
 		for _, f := range [][2]string{
-			{":method", "POST"}, {":scheme", "http"}, {":path", "/" + v2.Package + ".MessagingService/" + method},
+			{":method", "POST"}, {":scheme", "http"}, {":path", "/" + v2.MessagingService_ServiceDesc.ServiceName + "/" + method},
 			{":authority", "proxy"}, {"content-type", "application/grpc"}, {"x-mq-client-id", "abuser"},
 		} {
 			headers.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]})

@@ -25,6 +25,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
@@ -32,7 +33,6 @@ import (
 	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
-	v2 "rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/internal/vnet"
 	"rmqbench/refbroker/protocol"
@@ -144,9 +144,7 @@ func (p *Proxy) Start() error {
 	if p.transport, err = p.newTransportCredentials(); err != nil {
 		return err
 	}
-	if p.server, err = p.newServer(); err != nil {
-		return err
-	}
+	p.server = p.newServer()
 	addr := net.JoinHostPort(p.config.BindAddress, strconv.Itoa(p.config.GrpcServerPort))
 	if p.listener, err = network.Listen(addr); err != nil {
 		return fmt.Errorf("listen on %s: %w", addr, err)

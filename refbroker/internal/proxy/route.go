@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/protobuf/proto"
 
 	"rmqbench/refbroker/internal/conf"
-	v2 "rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/refbroker/statictopic"

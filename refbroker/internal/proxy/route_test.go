@@ -9,7 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"rmqbench/refbroker/internal/proxy/v2"
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )

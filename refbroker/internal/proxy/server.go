@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
 	channelz "google.golang.org/grpc/channelz/service"
 	"google.golang.org/grpc/codes"
@@ -19,12 +20,9 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
-	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
-	reflectionv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 	grpcstatus "google.golang.org/grpc/status"
 
 	"rmqbench/refbroker/internal/budget"
-	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )
@@ -42,11 +40,7 @@ const maxMetadata = 8 << 10
 
 // newServer returns the gRPC server with the messaging service, and the standard services for health, channelz
 // and reflection.
-func (p *Proxy) newServer() (*grpc.Server, error) {
-	resolver, err := v2.NewResolver()
-	if err != nil {
-		return nil, err
-	}
+func (p *Proxy) newServer() *grpc.Server {
 	server := grpc.NewServer(
 		grpc.Creds(p.transport),
 		grpc.MaxRecvMsgSize(p.maxMessage()),
@@ -62,13 +56,11 @@ func (p *Proxy) newServer() (*grpc.Server, error) {
 		grpc.ChainUnaryInterceptor(p.recoverUnary, p.authorizeUnary), grpc.ChainStreamInterceptor(p.meterStream, p.recoverStream, p.authorizeStream),
 	)
 	s := meteredServer{server, p}
-	v2.Register(s, p)
+	v2.RegisterMessagingServiceServer(s, p)
 	healthv1.RegisterHealthServer(s, health.NewServer())
 	channelz.RegisterChannelzServiceToServer(s)
-	options := reflection.ServerOptions{Services: s, DescriptorResolver: resolver}
-	reflectionv1.RegisterServerReflectionServer(s, reflection.NewServerV1(options))
-	reflectionv1alpha.RegisterServerReflectionServer(s, reflection.NewServer(options))
-	return server, nil
+	reflection.Register(s)
+	return server
 }
 
 // recoverUnary and recoverStream keep a panic in one request from ending the proxy.

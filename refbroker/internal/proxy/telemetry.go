@@ -9,12 +9,12 @@ import (
 	"strconv"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )

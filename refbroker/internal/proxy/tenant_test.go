@@ -3,8 +3,9 @@ package proxy
 import (
 	"testing"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+
 	"rmqbench/refbroker/internal/proxy/proxytest"
-	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )

@@ -10,7 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/refbroker/internal/proxy/v2"
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 )

@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
-	"rmqbench/refbroker/internal/proxy/v2"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -32,10 +32,10 @@ func Dial(t testing.TB, addr, id string, more ...grpc.DialOption) (v2.MessagingS
 	conn, err := grpc.NewClient(addr, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})),
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, r, reply any, c *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			return call(withMetadata(ctx), v2.Method(method), r, reply, c, opts...)
+			return call(withMetadata(ctx), method, r, reply, c, opts...)
 		}),
 		grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, call grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-			return call(withMetadata(ctx), d, c, v2.Method(method), opts...)
+			return call(withMetadata(ctx), d, c, method, opts...)
 		}),
 	}, more...)...)
 	if err != nil {
