@@ -29,6 +29,14 @@ type target string
 
 const refbroker target = "refbroker"
 
+// profileHeader returns the first lines of a profile whose nodes are the target's.
+func (t target) profileHeader() string {
+	if t == refbroker {
+		return "kind: go\n"
+	}
+	return fmt.Sprintf("kind: java\njava: {version: %s, heap: 512m}\n", t)
+}
+
 func (t target) supports(cause results.Cause) bool {
 	version4 := strings.HasPrefix(string(t), "4.")
 	if cause == results.CauseSendThreads { // elsewhere a send thread never waits, so that one is enough at a low rate
@@ -55,11 +63,7 @@ func slaveOf(master string) string { return master + "-s" }
 
 func loadProfile(t *testing.T, on target, l layout) *profiles.Profile {
 	settings := map[string]string{"flushDiskType": "SYNC_FLUSH", "mappedFileSizeCommitLog": "134217728"}
-	text := "kind: go\n"
-	if on != refbroker {
-		text = fmt.Sprintf("kind: java\njava: {version: %s, heap: 512m}\n", on)
-	}
-	text += "name: blind\nnodes:\n- {name: namesrv, role: namesrv}\n- {name: broker-a, role: broker}\n- {name: broker-b, role: broker}\n"
+	text := on.profileHeader() + "name: blind\nnodes:\n- {name: namesrv, role: namesrv}\n- {name: broker-a, role: broker}\n- {name: broker-b, role: broker}\n"
 	switch l {
 	case plain:
 		settings["flushDiskType"] = "ASYNC_FLUSH"
@@ -81,7 +85,7 @@ func loadProfile(t *testing.T, on target, l layout) *profiles.Profile {
 	return p
 }
 
-func writeFile(t *testing.T, dir, name, text string) (path string) {
+func writeFile(t testing.TB, dir, name, text string) (path string) {
 	path = filepath.Join(dir, name)
 	harness.Must(t, os.WriteFile(path, []byte(text), 0o600))
 	return path

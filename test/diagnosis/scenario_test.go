@@ -149,7 +149,7 @@ func (s *scenario) isFoundIn(findings []results.Finding) bool {
 	return !slices.ContainsFunc(s.Causes, func(want *truth) bool { return !slices.ContainsFunc(findings, want.matches) })
 }
 
-func startRun(t *testing.T, c *cluster, workload, out string, args ...string) *harness.Process {
+func startRun(t testing.TB, c profiles.Cluster, workload, out string, args ...string) *harness.Process {
 	dir := t.TempDir()
 	args = append([]string{"run", writeFile(t, dir, "load.yaml", workload), "--namesrv", c.NameServers()[0], "--out", out}, args...)
 	cmd := exec.Command(harness.Program(t, "rmqbench"), args...)
