@@ -5,6 +5,7 @@ import (
 	"context"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -43,13 +44,22 @@ func checkDiskUsage(dir string, total, free, usable, block uint64) error {
 		dir, share*100, usable*block>>20, maxDiskRatio*100)
 }
 
-func (c *localCluster) CheckDisks(context.Context) error {
+// Intervals between two checks of the disks. A request for its runtime statistics costs a Java broker up to 60 ms of CPU
+// time, so an external cluster is not asked again before a disk could have reached its limit at maxFillRate.
+const (
+	localDiskInterval       = 500 * time.Millisecond
+	minExternalDiskInterval = 2 * time.Second
+	maxExternalDiskInterval = time.Minute
+	maxFillRate             = 1 << 30 // bytes per second
+)
+
+func (c *localCluster) CheckDisks(context.Context) (time.Duration, error) {
 	for _, i := range c.profile.spec().WithRole(RoleBroker) {
 		if err := checkDisk(c.slots[i].Dir); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return nil
+	return localDiskInterval, nil
 }
 
 // Limits for the disks of an external cluster, in percent. Others may use it, and from 85% on
@@ -71,27 +81,33 @@ func (p *Profile) SetMaxDisk(text string) error {
 	return nil
 }
 
-func (c *externalCluster) CheckDisks(ctx context.Context) error {
+func (c *externalCluster) CheckDisks(ctx context.Context) (time.Duration, error) {
 	if c.profile.ClientOnly() { // only admins may ask
-		return nil
+		return maxExternalDiskInterval, nil
 	}
 	return c.checkDisks(ctx, c.profile.maxDisk())
 }
 
-// checkDisks returns an error if the disk usage of a master is above limit, in percent. It skips
-// masters that do not respond, because the load reports those.
-func (c *externalCluster) checkDisks(ctx context.Context, limit int) error {
+// checkDisks is CheckDisks for the masters, with a limit in percent. A master that is missing or does not respond is no
+// error, because the load reports it, but the next check follows soon.
+func (c *externalCluster) checkDisks(ctx context.Context, limit int) (time.Duration, error) {
 	groups, _ := c.inspector.Groups(ctx)
+	if len(groups) == 0 {
+		return minExternalDiskInterval, nil
+	}
+	untilLimit := maxExternalDiskInterval.Seconds()
 	for _, g := range groups {
-		if g.Master == "" {
-			continue
+		var used, capacity float64
+		if g.Master != "" {
+			used, capacity = c.inspector.DiskUsage(ctx, g.Master)
 		}
-		if used := c.inspector.DiskUsage(ctx, g.Master); used > float64(limit) {
-			return i18n.CodedErrorf("disk.aboveLimit",
+		if used > float64(limit) {
+			return 0, i18n.CodedErrorf("disk.aboveLimit",
 				"the disk of %s is %.0f%% full, and the limit is %d%%, because from 85%% on brokers "+
 					"delete messages early: free space, or allow more, for example with --set maxDisk=90%%",
 				g.Name, used, limit)
 		}
+		untilLimit = min(untilLimit, (float64(limit)-used)/100*capacity/maxFillRate)
 	}
-	return nil
+	return max(minExternalDiskInterval, time.Duration(untilLimit*float64(time.Second))), nil
 }

@@ -80,7 +80,8 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 	if opt.Admin == nil || p.ClientOnly() {
 		return c, nil
 	}
-	if err := errors.Join(c.resolveNodes(ctx), c.checkDisks(ctx, p.maxDisk()-diskReserve)); err != nil {
+	_, diskErr := c.checkDisks(ctx, p.maxDisk()-diskReserve)
+	if err := errors.Join(c.resolveNodes(ctx), diskErr); err != nil {
 		return nil, err
 	}
 	if p.HasPods() && len(opt.Faults) > 0 { // other runs need no rights in Kubernetes

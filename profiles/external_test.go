@@ -30,7 +30,8 @@ func (d *diskUse) respond(address string, request *protocol.Command) (protocol.H
 	if !known {
 		return nil, nil, fmt.Errorf("%s is no master", address)
 	}
-	return nil, fmt.Appendf(nil, `{"table":{"commitLogDiskRatio":"0.1","consumeQueueDiskRatio":"%g"}}`, share), nil
+	return nil, fmt.Appendf(nil, `{"table":{"commitLogDiskRatio":"0.1","consumeQueueDiskRatio":"%g",
+		"commitLogDirCapacity":"Total : 100,0 GiB, Free : 90,0 GiB."}}`, share), nil
 }
 
 // TestExternalDiskLimit checks that a load neither starts nor continues while the disk of a master is too full.
@@ -54,10 +55,15 @@ func TestExternalDiskLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if use.ours = 0.9; c.CheckDisks(t.Context()) != nil {
-		t.Errorf("at the limit: %v", c.CheckDisks(t.Context()))
+	// One percent is 1 GiB, which takes a second to fill.
+	for used, want := range map[float64]time.Duration{0.9: 2 * time.Second, 0.75: 15 * time.Second, 0.2: time.Minute} {
+		use.ours = used
+		if got, err := c.CheckDisks(t.Context()); err != nil || got.Round(time.Millisecond) != want {
+			t.Errorf("at %v: the next check is after %v, want %v (%v)", used, got, want, err)
+		}
 	}
-	if use.ours = 0.91; c.CheckDisks(t.Context()) == nil {
+	use.ours = 0.91
+	if _, err := c.CheckDisks(t.Context()); err == nil {
 		t.Error("a load goes on beyond the limit")
 	}
 }

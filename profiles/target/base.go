@@ -47,7 +47,7 @@ func (*Base) FixedPort(int) (int, error)                        { return 0, nil 
 func (*Base) Groups(context.Context) ([]Group, error)           { return nil, nil }  //nolint:revive // see Inspector
 func (*Base) FindControllers(context.Context, []Group) []string { return nil }       //nolint:revive // see Inspector
 func (*Base) FetchOffsets(context.Context, *Roles)              {}                   //nolint:revive // see Inspector
-func (*Base) DiskUsage(context.Context, string) float64         { return 0 }         //nolint:revive // see Inspector
+func (*Base) DiskUsage(context.Context, string) (_, _ float64)  { return 0, 0 }      //nolint:revive // see Inspector
 
 // FormatSettings returns a line key=value for each setting, sorted.
 func FormatSettings(settings map[string]string) (text []byte) {

@@ -124,8 +124,9 @@ type Inspector interface {
 	FetchOffsets(context.Context, *Roles)
 	// Pending says what is missing until the started nodes form a healthy cluster; "" if nothing is.
 	Pending(ctx context.Context, started []Node) i18n.Message
-	// DiskUsage returns how full the disks of a broker are, in percent; 0 if it does not respond.
-	DiskUsage(ctx context.Context, address string) float64
+	// DiskUsage returns how full the disks of a broker are, in percent, and the capacity of the commit log's disk, in bytes.
+	// Either is 0 if the broker does not report it.
+	DiskUsage(ctx context.Context, address string) (percent, capacity float64)
 }
 
 // Node is one process of a cluster.

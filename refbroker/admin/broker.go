@@ -2,6 +2,9 @@ package admin
 
 import (
 	"context"
+	"math"
+	"strconv"
+	"strings"
 
 	"rmqbench/refbroker/protocol"
 )
@@ -10,6 +13,18 @@ import (
 func (c Client) RuntimeInfo(ctx context.Context) (map[string]string, error) {
 	info, err := query[protocol.KVTable](ctx, c, protocol.CodeGetBrokerRuntimeInfo, nil)
 	return info.Table, err
+}
+
+// ParseRuntimeNumber parses a number of RuntimeInfo, and reports whether it is finite and not negative, as those that a
+// broker knows are. A size may have a unit and the decimal mark of the broker's locale, as in "6,4 KiB", and is returned in
+// bytes (Java: MixAll.humanReadableByteCount).
+func ParseRuntimeNumber(text string) (float64, bool) {
+	number, unit, _ := strings.Cut(text, " ")
+	v, err := strconv.ParseFloat(strings.Replace(number, ",", ".", 1), 64)
+	if unit != "" {
+		v = math.Ldexp(v, 10*(1+strings.IndexByte("KMGTPE", unit[0])))
+	}
+	return v, err == nil && v >= 0 && !math.IsInf(v, 0)
 }
 
 // Stats returns one statistic, such as TOPIC_PUT_NUMS of a topic. One without samples yields RespSystemError.

@@ -294,7 +294,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	defer closePreflight()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go r.watchDisks(ctx, cluster, cancel)
+	go watchDisks(ctx, cluster, cancel)
 	exits := watchNodes(ctx, cluster)
 	r.result.Nodes = r.describeNodes(ctx, cluster)
 	if err := r.checkVersions(r.result.Nodes); err != nil {

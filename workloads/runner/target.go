@@ -33,21 +33,15 @@ func warnInMemory(e results.Environment, dir string) i18n.Message {
 		"to measure a disk, name a directory on it with --data.", dir, e.Filesystem)
 }
 
-// Intervals of the disk check. For an external cluster each check is a request to every broker.
-const (
-	diskCheckInterval         = 500 * time.Millisecond
-	externalDiskCheckInterval = 2 * time.Second
-)
-
 // watchDisks ends the run when the disk of a broker is too full.
-func (r *run) watchDisks(ctx context.Context, cluster profiles.Cluster, cancel context.CancelCauseFunc) {
-	every := diskCheckInterval
-	if r.Profile.Kind == profiles.External {
-		every = externalDiskCheckInterval
-	}
-	for running := true; running; running = driver.Sleep(ctx, every) {
-		if err := cluster.CheckDisks(ctx); err != nil {
+func watchDisks(ctx context.Context, cluster profiles.Cluster, cancel context.CancelCauseFunc) {
+	for {
+		pause, err := cluster.CheckDisks(ctx)
+		if err != nil {
 			cancel(err)
+			return
+		}
+		if !driver.Sleep(ctx, pause) {
 			return
 		}
 	}

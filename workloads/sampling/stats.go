@@ -3,7 +3,6 @@ package sampling
 import (
 	"cmp"
 	"context"
-	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -72,17 +71,11 @@ var statNames = map[string]string{
 	"dispatchBehindBytes": results.StatUndispatched, "commitLogDiskRatio": results.StatDiskUsage, "commitLogMaxOffset": results.StatLogEnd,
 }
 
-// parseStats leaves out what is missing or malformed. Sizes may have a unit and the decimal mark of the broker's locale, as
-// in "6,4 KiB" (Java: MixAll.humanReadableByteCount).
+// parseStats leaves out what is missing or malformed.
 func parseStats(info map[string]string) map[string]float64 {
 	stats := map[string]float64{}
 	for java, name := range statNames {
-		number, unit, _ := strings.Cut(info[java], " ")
-		v, err := strconv.ParseFloat(strings.Replace(number, ",", ".", 1), 64)
-		if unit != "" {
-			v = math.Ldexp(v, 10*(1+strings.IndexByte("KMGTPE", unit[0])))
-		}
-		if err == nil && v >= 0 && !math.IsInf(v, 0) {
+		if v, ok := admin.ParseRuntimeNumber(info[java]); ok {
 			stats[name] = v
 		}
 	}

@@ -154,14 +154,18 @@ func (v *inspector) FetchOffsets(ctx context.Context, r *target.Roles) {
 	all.Wait()
 }
 
-func (v *inspector) DiskUsage(ctx context.Context, address string) (percent float64) {
+func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, capacity float64) {
 	info, _ := v.at(address).RuntimeInfo(ctx)
 	for _, key := range []string{"commitLogDiskRatio", "consumeQueueDiskRatio"} {
-		if ratio, err := strconv.ParseFloat(info[key], 64); err == nil {
+		if ratio, ok := admin.ParseRuntimeNumber(info[key]); ok {
 			percent = max(percent, 100*ratio)
 		}
 	}
-	return percent
+	total, _, _ := strings.Cut(strings.TrimPrefix(info["commitLogDirCapacity"], "Total : "), ", Free") // "Total : 1.8 TiB, Free : 1.1 TiB."
+	if size, ok := admin.ParseRuntimeNumber(total); ok {
+		capacity = size
+	}
+	return percent, capacity
 }
 
 func (v *inspector) Pending(ctx context.Context, started []target.Node) i18n.Message {
