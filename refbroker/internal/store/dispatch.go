@@ -349,10 +349,7 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 	if d.onArrival == nil || d.recovering {
 		return nil
 	}
-	a := Arrival{
-		Topic: q.topic, Queue: q.id, Offset: q.pendingMax, TagsCode: u.tags,
-		StoreTime: m.StoreTimestamp, Properties: m.Properties,
-	}
+	a := Arrival{Topic: q.topic, Queue: q.id, Offset: q.pendingMax, TagsCode: u.tags, Properties: m.Properties}
 	if ext != nil && ext.BitMap != nil {
 		a.Ext = &ExtUnit{Tags: ext.Tags, StoreTime: ext.StoreTime, BitMap: ext.BitMap}
 	}

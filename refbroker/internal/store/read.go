@@ -4,14 +4,11 @@ import (
 	"encoding/binary"
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
-
-type getCounts struct{ found, miss, messages, bytes atomic.Int64 }
 
 // maxGetBytes caps the result of one Get, whatever the caller allows.
 const maxGetBytes = 128 << 20
@@ -22,7 +19,6 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 	res.Release()
 	*res = GetResult{Segments: res.Segments, Offsets: res.Offsets, files: res.files, units: res.units, ext: res.ext}
 	res.Status = NoMessageInQueue
-	defer s.countGet(res)
 	cq := s.findForRead(q.Topic, q.Queue)
 	if cq == nil || s.getCompacted(&q, cq, res) {
 		return
@@ -45,16 +41,6 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 		g.end = s.ConfirmOffset()
 		g.run()
 	}
-}
-
-func (s *Store) countGet(res *GetResult) {
-	if res.Status != Found {
-		s.gets.miss.Add(1)
-		return
-	}
-	s.gets.found.Add(1)
-	s.gets.messages.Add(int64(res.Messages))
-	s.gets.bytes.Add(int64(res.Bytes))
 }
 
 // getter is one Get in progress.

@@ -310,8 +310,6 @@ func (s *Store) Stats() Stats {
 		CommitLogMin: s.log.minOffset(), CommitLogMax: s.log.writeOffset.Load(), Flushed: s.log.flushed.Load(),
 		Confirmed: s.ConfirmOffset(), Dispatched: s.dispatcher.offset.Load(), Flushes: s.flusher.count.Load(),
 		EarliestStoreTime: -1,
-		GetFound:          s.gets.found.Load(), GetMiss: s.gets.miss.Load(),
-		GetMessages: s.gets.messages.Load(), GetBytes: s.gets.bytes.Load(),
 	}
 	st.DispatchBehind = max(st.Confirmed-st.Dispatched, 0)
 	if since := s.log.writeStartedAt.Load(); since != 0 {

@@ -220,7 +220,7 @@ func TestArrivals(t *testing.T) {
 	<-arrivals
 	s.put(m)
 	equal(t, <-arrivals, Arrival{
-		Topic: "T", Queue: 3, Offset: 2, TagsCode: protocol.TagsCode("tag"), StoreTime: m.StoreTimestamp, Properties: m.Properties,
+		Topic: "T", Queue: 3, Offset: 2, TagsCode: protocol.TagsCode("tag"), Properties: m.Properties,
 	})
 	half := message("T", 3, "prepared")
 	half.SysFlag = protocol.SysFlagPrepared
@@ -264,12 +264,9 @@ func TestStats(t *testing.T) {
 	s.put(message("T", 0, "x"), message("T", 0, "y"))
 	s.Append(&protocol.Message{Topic: "T"})
 	s.awaitDispatch()
-	s.bodies("T", 0, 0)
 	st := s.Stats()
-	equal(t, []int64{st.PutMessages, st.PutFailed, st.GetFound, st.GetMiss, st.GetMessages, st.DispatchBehind, st.CommitLogMin},
-		[]int64{2, 1, 1, 1, 2, 0, 0})
+	equal(t, []int64{st.PutMessages, st.PutFailed, st.DispatchBehind, st.CommitLogMin}, []int64{2, 1, 0, 0})
 	equal(t, st.PutBytes, st.CommitLogMax)
-	equal(t, st.GetBytes, st.PutBytes)
 	sum := int64(0)
 	for _, n := range st.PutDistribution {
 		sum += n

@@ -90,7 +90,6 @@ type Store struct {
 	started        bool
 	stop           context.CancelFunc
 	running        sync.WaitGroup
-	gets           getCounts
 	rejected       atomic.Int64 // appends that failed validation
 
 	progress   *progress    // of Open

@@ -70,12 +70,11 @@ type Options struct {
 
 // Arrival describes a new message in a queue.
 type Arrival struct {
-	Topic     string
-	Queue     int32
-	Offset    int64 // queue offset after the message
-	TagsCode  int64
-	StoreTime int64    // ms
-	Ext       *ExtUnit // nil if there is no bitmap
+	Topic    string
+	Queue    int32
+	Offset   int64 // queue offset after the message
+	TagsCode int64
+	Ext      *ExtUnit // nil if there is no bitmap
 	// Properties of the message, valid during the call only.
 	Properties string
 }
@@ -150,12 +149,12 @@ type Filter interface {
 
 // GetQuery selects messages of one queue.
 type GetQuery struct {
-	Group, Topic string
-	Queue        int32
-	Offset       int64
-	MaxMessages  int
-	MaxBytes     int    // 0 for no limit
-	Filter       Filter // nil matches every message
+	Topic       string
+	Queue       int32
+	Offset      int64
+	MaxMessages int
+	MaxBytes    int    // 0 for no limit
+	Filter      Filter // nil matches every message
 }
 
 // GetStatus is the outcome of a Get (Java: GetMessageStatus).
@@ -223,8 +222,6 @@ type Stats struct {
 
 	PutMessages, PutBytes int64 // since start
 	PutFailed             int64
-	GetFound, GetMiss     int64 // Gets with and without messages
-	GetMessages, GetBytes int64
 	Flushes               int64                      // fdatasync calls on the log
 	PutDistribution       [len(putBuckets) + 1]int64 // appends by their duration, see putBuckets
 	PutMaxMillis          int64

@@ -81,7 +81,7 @@ func (c *peekCall) peekQueue(t *meta.Topic, id int32) {
 	}
 	res := c.body.next()
 	c.p.Store.Get(store.GetQuery{
-		Group: k.Group, Topic: k.Topic, Queue: id, Offset: at, MaxMessages: c.limit - c.body.messages, MaxBytes: maxResponseBytes,
+		Topic: k.Topic, Queue: id, Offset: at, MaxMessages: c.limit - c.body.messages, MaxBytes: maxResponseBytes,
 		Filter: new(meta.RetryFilter).Restrict(c.p.Groups, nil, k.Topic, k.Group),
 	}, res)
 	if res.Status != store.Found || !c.body.fits(res) {

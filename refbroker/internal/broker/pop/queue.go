@@ -256,7 +256,7 @@ func (c *popCall) initialOffset(k QueueKey, retry int32) int64 {
 // the nearest one, and returns that.
 func (c *popCall) read(k QueueKey, at int64, res *store.GetResult) int64 {
 	q := store.GetQuery{
-		Group: k.Group, Topic: k.Topic, Queue: k.Queue, Offset: at, MaxMessages: int(c.h.MaxMsgNums) - c.body.messages,
+		Topic: k.Topic, Queue: k.Queue, Offset: at, MaxMessages: int(c.h.MaxMsgNums) - c.body.messages,
 		MaxBytes: maxResponseBytes, Filter: c.retryFilter.Restrict(c.p.Groups, c.selected, k.Topic, k.Group),
 	}
 	c.p.Store.Get(q, res)

@@ -175,8 +175,7 @@ func (v *reviver) readNew(stop <-chan struct{}) (more bool, err error) {
 		if v.canDeferReading() || task.Stopped(stop) {
 			return true, nil
 		}
-		v.p.Store.Get(store.GetQuery{Group: ReviveGroup, Topic: topic, Queue: v.queue, Offset: v.next,
-			MaxMessages: max(1, v.maxPending/20)}, &v.res)
+		v.p.Store.Get(store.GetQuery{Topic: topic, Queue: v.queue, Offset: v.next, MaxMessages: max(1, v.maxPending/20)}, &v.res)
 		if v.res.Status != store.Found && v.res.Next <= v.next {
 			return true, fmt.Errorf("read the revive topic at %d: %s", v.next, v.res.Status)
 		}
@@ -331,7 +330,7 @@ func (v *reviver) reviveOne(ck *protocol.PopCheckpoint, offset int64) error {
 // reviveLocal is reviveOne for a message of this broker.
 func (v *reviver) reviveLocal(ck *protocol.PopCheckpoint, offset int64) error {
 	defer v.res.Release()
-	v.p.Store.Get(store.GetQuery{Group: ReviveGroup, Topic: ck.Topic, Queue: ck.QueueID, Offset: offset, MaxMessages: 1}, &v.res)
+	v.p.Store.Get(store.GetQuery{Topic: ck.Topic, Queue: ck.QueueID, Offset: offset, MaxMessages: 1}, &v.res)
 	if v.res.Status == store.OffsetFoundNull && v.res.Next == offset { // the message exists, but cannot be read
 		return fmt.Errorf("message at %d: the disk cannot read it", offset)
 	}

@@ -274,7 +274,7 @@ func (c *pullCall) read(res *store.GetResult) {
 		c.p.Offsets.Commit(c.key, h.QueueID, h.CommitOffset)
 	}
 	q := store.GetQuery{
-		Group: c.key.Group, Topic: c.key.Topic, Queue: h.QueueID, Offset: h.QueueOffset, MaxMessages: int(h.MaxMsgNums), Filter: c.filter,
+		Topic: c.key.Topic, Queue: h.QueueID, Offset: h.QueueOffset, MaxMessages: int(h.MaxMsgNums), Filter: c.filter,
 	}
 	began := time.Now()
 	c.p.Store.Get(q, res)
