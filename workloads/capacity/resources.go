@@ -186,8 +186,7 @@ func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) result
 		}
 	}
 	if monitor.span > 0 {
-		share := float64(monitor.waited) / float64(monitor.span)
-		u.IOStall = &share
+		u.IOStall = new(float64(monitor.waited) / float64(monitor.span))
 	}
 	s.addMessageUsage(run, monitor, &u)
 	addNodeUsage(rec, s.record.Phase, &u)

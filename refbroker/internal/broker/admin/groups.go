@@ -114,6 +114,5 @@ func (p *Processor) forbidGroup(r *remoting.Request, h *protocol.UpdateGroupForb
 		}
 		p.Groups.SetReadable(strings.Clone(group), strings.Clone(topic), h.Readable.Value)
 	}
-	readable := p.Groups.MayRead(group, topic)
-	r.ReplyJSON(&protocol.GroupForbidden{Topic: topic, Group: group, Readable: &readable})
+	r.ReplyJSON(&protocol.GroupForbidden{Topic: topic, Group: group, Readable: new(p.Groups.MayRead(group, topic))})
 }

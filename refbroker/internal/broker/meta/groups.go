@@ -45,8 +45,7 @@ func newGroups(fs vfs.FS, cfg func() *config.Config, log *slog.Logger, topics *T
 		version: protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}
 	for _, name := range DefaultGroups {
-		c := protocol.NewSubscriptionGroupConfig(name)
-		g.table[name] = &c
+		g.table[name] = new(protocol.NewSubscriptionGroupConfig(name))
 	}
 	return g
 }
