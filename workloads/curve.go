@@ -8,7 +8,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"rmqbench/profiles/strictyaml"
 	"rmqbench/results/i18n"
 )
 
@@ -119,7 +118,7 @@ func (p *Plan) phaseAxis(width int) string {
 		}
 		at := from
 		for _, r := range ph.Name {
-			room := max(strictyaml.Columns(r), 1)
+			room := max(i18n.RuneWidth(r), 1)
 			if at+room > to || at+room > width {
 				break
 			}

@@ -9,7 +9,6 @@ import (
 	"unicode"
 
 	"github.com/agnivade/levenshtein"
-	"golang.org/x/text/width"
 
 	"rmqbench/results/i18n"
 	"rmqbench/results/secret"
@@ -193,26 +192,15 @@ func excerpt(line string, column, width int) (text, carets string) {
 		runes, tail = runes[:excerptWidth], "…"
 	}
 	for _, r := range runes[:from] {
-		carets += [...]string{"", " ", "\u3000"}[Columns(r)]
+		carets += [...]string{"", " ", "\u3000"}[i18n.RuneWidth(r)]
 	}
 	for _, r := range runes[from:min(from+max(width, 1), len(runes))] {
-		carets += strings.Repeat("^", Columns(r))
+		carets += strings.Repeat("^", i18n.RuneWidth(r))
 	}
 	if from == len(runes) {
 		carets += "^"
 	}
 	return head + Printable(string(runes)) + tail, carets
-}
-
-// Columns returns the number of columns that r takes on a terminal.
-func Columns(r rune) int {
-	switch kind := width.LookupRune(r).Kind(); {
-	case unicode.Is(unicode.Mn, r):
-		return 0
-	case kind == width.EastAsianWide || kind == width.EastAsianFullwidth:
-		return 2
-	}
-	return 1
 }
 
 // Printable replaces each character that a terminal could interpret by one that takes one column.

@@ -5,11 +5,9 @@ package tty
 import (
 	"math"
 	"strings"
-	"unicode"
-
-	"golang.org/x/text/width"
 
 	"rmqbench/report/locale"
+	"rmqbench/results/i18n"
 )
 
 // Options describe the terminal for which a text is written.
@@ -57,18 +55,6 @@ func (o Options) Paint(style, s string) string {
 // CSI returns an ANSI control sequence.
 func (o Options) CSI(command string) string { return "\x1b" + o.ControlTag + "[" + command }
 
-// RuneWidth returns the number of columns that r takes.
-func RuneWidth(r rune) int {
-	switch width.LookupRune(r).Kind() {
-	case width.EastAsianWide, width.EastAsianFullwidth:
-		return 2
-	}
-	if unicode.Is(unicode.Mn, r) {
-		return 0
-	}
-	return 1
-}
-
 // Truncate shortens s to n columns, ending it with "…". ANSI styles take no columns.
 func Truncate(s string, n int) string {
 	if Width(s) <= n {
@@ -82,7 +68,7 @@ func Truncate(s string, n int) string {
 			escape = r != 'm'
 			continue
 		}
-		if n -= RuneWidth(r); n < 1 {
+		if n -= i18n.RuneWidth(r); n < 1 {
 			break
 		}
 		b.WriteRune(r)
@@ -116,7 +102,7 @@ func Width(s string) int {
 			escape = r != 'm'
 			continue
 		}
-		n += RuneWidth(r)
+		n += i18n.RuneWidth(r)
 	}
 	return n
 }
@@ -158,7 +144,7 @@ func SplitAtBreaks(word string) []string {
 	var parts []string
 	from, before := 0, rune(0)
 	for i, r := range word {
-		wide := RuneWidth(r) == 2 || RuneWidth(before) == 2
+		wide := i18n.RuneWidth(r) == 2 || i18n.RuneWidth(before) == 2
 		if i > from && wide && !strings.ContainsRune("，。；：！？、）”%", r) && !strings.ContainsRune("（“", before) {
 			parts, from = append(parts, word[from:i]), i
 		}

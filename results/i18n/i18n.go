@@ -10,6 +10,9 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"unicode"
+
+	"golang.org/x/text/width"
 )
 
 // Message is a text as data: a code, its arguments, and the English text. Translations go by the code, and
@@ -122,6 +125,17 @@ const TableCode = "table"
 
 // Table returns lines whose cells end with tabs as a message that is aligned in every language.
 func Table(lines Message) Message { return Message{TableCode, []Message{lines}, Align(lines.Text)} }
+
+// RuneWidth returns the number of columns that r takes on a terminal.
+func RuneWidth(r rune) int {
+	switch kind := width.LookupRune(r).Kind(); {
+	case unicode.Is(unicode.Mn, r):
+		return 0
+	case kind == width.EastAsianWide || kind == width.EastAsianFullwidth:
+		return 2
+	}
+	return 1
+}
 
 // Align aligns cells that end with tabs, for a terminal on which Chinese characters take two columns.
 func Align(lines string) string {

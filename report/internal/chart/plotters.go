@@ -11,7 +11,7 @@ import (
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
 
-	"rmqbench/report/tty"
+	"rmqbench/results/i18n"
 )
 
 // backdrop draws everything of a chart that is behind its series.
@@ -205,7 +205,7 @@ var textHandler = wideText{plot.DefaultTextHandler}
 func (h wideText) Box(txt string, f font.Font) (width, height, depth vg.Length) {
 	wide := 0
 	narrow := strings.Map(func(r rune) rune {
-		if tty.RuneWidth(r) == 2 {
+		if i18n.RuneWidth(r) == 2 {
 			wide++
 			return -1
 		}
