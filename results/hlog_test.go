@@ -45,9 +45,9 @@ func TestIntervalLogRoundTrip(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join(w.Dir(), "send.hlog")
+	file := filepath.Join(w.dir, "send.hlog")
 	n := 0
-	err = (&Record{Dir: w.Dir()}).Intervals(LogSend, func(i Interval) error {
+	err = (&Record{Dir: w.dir}).Intervals(LogSend, func(i Interval) error {
 		if tag := []string{"calm", "", "rush__hour"}[n]; i.Tag != tag || !i.Start.Equal(second(n)) || !i.End.Equal(second(n+1)) {
 			t.Errorf("interval %d: %q %v %v", n, i.Tag, i.Start, i.End)
 		}

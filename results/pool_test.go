@@ -18,7 +18,7 @@ func TestSamplesOfASilentPhase(t *testing.T) {
 		w.Interval(LogPhases, second(0), second(1), histogram(t, PhaseTag(LogSend, "", "calm"), 900)), w.Save(run), w.Close()); err != nil {
 		t.Fatal(err)
 	}
-	r, err := Open(w.Dir())
+	r, err := Open(w.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestPool(t *testing.T) {
 		if err := errors.Join(w.Interval(LogPhases, second(1), second(3), h), w.Save(run), w.Close()); err != nil {
 			t.Fatal(err)
 		}
-		r, err := Open(w.Dir())
+		r, err := Open(w.dir)
 		if err != nil {
 			t.Fatal(err)
 		}

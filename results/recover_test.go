@@ -29,7 +29,7 @@ func TestRecoverOperations(t *testing.T) {
 			}
 		}
 	}
-	r, err := Open(w.Dir())
+	r, err := Open(w.dir)
 	if err := errors.Join(err, w.Close()); err != nil {
 		t.Fatal(err)
 	}

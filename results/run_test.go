@@ -488,7 +488,7 @@ func TestPointWithoutANumber(t *testing.T) {
 	if err := w.Point(Point{Nodes: map[string]NodePoint{"a": {CPU: math.NaN()}}}); err != nil {
 		t.Fatal(err)
 	}
-	r, err := Open(w.Dir())
+	r, err := Open(w.dir)
 	if err != nil || len(r.Points) != 1 || r.Points[0].Nodes["a"].CPU != -1 || r.Points[0].Lag == nil {
 		t.Errorf("%v %s", err, fmt.Sprint(r.Points))
 	}

@@ -136,9 +136,6 @@ func createExclusive(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o644)
 }
 
-// Dir returns the run's directory.
-func (w *Writer) Dir() string { return w.dir }
-
 // Point appends one line to the timeline.
 func (w *Writer) Point(p Point) error {
 	line, err := json.Marshal(storable(p))
@@ -244,12 +241,10 @@ func replaceFile(path string, body []byte, synced bool) error {
 
 // withPath makes an error name path instead of the temporary file.
 func withPath(err error, path string) error {
-	var of *fs.PathError
-	var renamed *os.LinkError
-	switch {
-	case errors.As(err, &of):
+	if of, ok := errors.AsType[*fs.PathError](err); ok {
 		return &fs.PathError{Op: of.Op, Path: path, Err: of.Err}
-	case errors.As(err, &renamed):
+	}
+	if renamed, ok := errors.AsType[*os.LinkError](err); ok {
 		return &fs.PathError{Op: "replace", Path: path, Err: renamed.Err}
 	}
 	return err
