@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/prometheus/procfs"
 	"github.com/spf13/cobra"
 
 	"rmqbench/report/locale"
@@ -70,7 +69,7 @@ func (s *state) calibrate(f calibrateFlags) error {
 	if err != nil {
 		return err
 	}
-	load := loadAverage()
+	load := calibrate.LoadAverage()
 	began := time.Now()
 	c, err := calibrate.Measure(s.stop.listen(), calibrate.Options{
 		Dir: f.data, Quick: f.quick, Command: echo, Notice: s.note,
@@ -97,16 +96,6 @@ func (s *state) warnIfBusy(load float64) {
 		s.logf("rmqbench: the machine was busy (load average %.1f on %d cores), so these limits are too low; calibrate again when it is idle\n",
 			load, runtime.NumCPU())
 	}
-}
-
-// loadAverage returns the one-minute load average, or 0 (no warning) on a system without /proc.
-func loadAverage() float64 {
-	if fs, err := procfs.NewDefaultFS(); err == nil {
-		if avg, err := fs.LoadAvg(); err == nil {
-			return avg.Load1
-		}
-	}
-	return 0
 }
 
 // describeLimits describes a calibration. found says that file is where runs look for it.

@@ -12,6 +12,8 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/load"
@@ -100,4 +102,14 @@ func measureTimer(size effort, c *results.Calibration) {
 
 func interrupted(ctx context.Context) error {
 	return i18n.Errorf("interrupted: %w", context.Cause(ctx))
+}
+
+// LoadAverage returns the one-minute load average, or 0 on a system without /proc, which therefore counts as quiet.
+func LoadAverage() float64 {
+	if fs, err := procfs.NewDefaultFS(); err == nil {
+		if avg, err := fs.LoadAvg(); err == nil {
+			return avg.Load1
+		}
+	}
+	return 0
 }

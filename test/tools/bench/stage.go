@@ -13,12 +13,10 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/workloads/driver"
-
-	"github.com/prometheus/procfs"
-
 	"rmqbench/profiles"
 	"rmqbench/results"
+	"rmqbench/workloads/calibrate"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/runner"
 )
 
@@ -36,7 +34,7 @@ type bench struct {
 // newBench creates the directory and builds refbroker in it. Running this program as the broker would add the
 // benchmark's memory to the broker's.
 func newBench(ctx context.Context, o options) (*bench, error) {
-	if load := loadAverage(); load > quietLoad*float64(runtime.NumCPU()) {
+	if load := calibrate.LoadAverage(); load > quietLoad*float64(runtime.NumCPU()) {
 		fmt.Fprintf(os.Stderr, "The machine is not quiet: it has a load average of %.1f on %d CPUs.\n", load, runtime.NumCPU())
 	}
 	parent, err := filepath.Abs(cmp.Or(o.dir, os.TempDir()))
@@ -68,16 +66,6 @@ func removeTargets(targets []*target) {
 
 // quietLoad is the load average per CPU up to which a machine counts as quiet.
 const quietLoad = 0.3
-
-// loadAverage returns the load average of the last minute, or 0 if it is not available.
-func loadAverage() float64 {
-	if fs, err := procfs.NewDefaultFS(); err == nil {
-		if load, err := fs.LoadAvg(); err == nil {
-			return load.Load1
-		}
-	}
-	return 0
-}
 
 // build builds the refbroker of the working tree, and that of the commit of -old.
 func (b *bench) build(ctx context.Context) (err error) {
