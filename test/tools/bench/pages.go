@@ -198,7 +198,7 @@ func (g growth) title() string { return "CPU per message by " + g.axis }
 func (g growth) file() string { return "images/growth-" + g.name + ".svg" }
 
 // plots returns the plot of each curve, by its name in the repository.
-func (p pages) plots() (map[string]string, error) {
+func (p pages) plots() map[string]string {
 	files := map[string]string{}
 	for _, g := range growths(p.lines) {
 		var curves []compare.Curve
@@ -214,7 +214,7 @@ func (p pages) plots() (map[string]string, error) {
 		svg := compare.CurvesSVG(g.title(), curves)
 		files["docs/"+g.file()] = string(svg)
 	}
-	return files, nil
+	return files
 }
 
 // readmeTable has the headlines of the READMEs, against the better version of Java.

@@ -148,10 +148,7 @@ const (
 // generate returns the content of each file that shows the data, by its name in the repository.
 func (d dataset) generate(repository fs.FS, all []stage) (map[string]string, error) {
 	p := pages{d, d.lines(all)}
-	files, err := p.plots()
-	if err != nil {
-		return nil, err
-	}
+	files := p.plots()
 	files["docs/java.md"] = p.java()
 	for name, part := range map[string]string{
 		"README.md": p.readme(), "README.zh-CN.md": p.chineseReadme(), "docs/measurements.md": p.measurements(),
