@@ -52,14 +52,14 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 
 // describeMoreBrokers says in at most one sentence whether more brokers would help.
 func describeMoreBrokers(l locale.Language, c *results.Capacity) []string {
-	switch answer := c.Result.MoreBrokers; {
-	case answer == results.MoreBrokersYes:
+	switch more := c.Result.MoreBrokers; {
+	case more == results.MoreBrokersYes:
 		return []string{l.Sprintf("More brokers would help.")}
-	case answer == results.MoreBrokersNo:
+	case more == results.MoreBrokersNo:
 		return []string{l.Sprintf("More brokers would not help: remove this bottleneck before you size the cluster.")}
-	case answer == results.MoreBrokersFixFirst && len(c.Findings) > 0:
+	case more == results.MoreBrokersFixFirst && len(c.Findings) > 0:
 		return []string{l.Sprintf("Fix %s before you add brokers: it holds the others back.", present.FindingPlace(l, c.Findings[0]))}
-	case answer == results.MoreBrokersUnknown && c.NodeCores == 0: // for local nodes, the resources say more
+	case more == results.MoreBrokersUnknown && c.NodeCores == 0: // for local nodes, the resources say more
 		return []string{l.Sprintf("It is not known whether more brokers would help.")}
 	}
 	return nil
