@@ -365,8 +365,8 @@ type Node struct {
 	Settings map[string]string `json:"settings,omitempty"`
 }
 
-// Replication describes the bytes of the master's log that a slave had not confirmed, sampled about twenty
-// times per second during the load. With several slaves it is about the one furthest behind.
+// Replication describes the bytes of the master's log that a slave had not confirmed, sampled at random
+// times during the load. With several slaves it is about the one furthest behind.
 type Replication struct {
 	Broker  string `json:"broker"`
 	Samples int64  `json:"samples"`

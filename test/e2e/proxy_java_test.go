@@ -61,5 +61,7 @@ func TestJavaProxyRemotingPort(t *testing.T) {
 func TestSharedClusterOnJava(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, "java-proxy", nil)
-	checkSharedCluster(t, 3, c.NameServers()[0], harness.Broker(c), c.Endpoints(profiles.GRPC)[0], "down")
+	checkSharedCluster(t, 3, sharedCluster{
+		nameServer: c.NameServers()[0], broker: harness.Broker(c), endpoint: c.Endpoints(profiles.GRPC)[0], recreatesGroups: true,
+	}, "down")
 }

@@ -33,13 +33,20 @@ func TestSharedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Stop()
-	checkSharedCluster(t, 8, c.NameServer(), c.Brokers()[0].Addr, c.Proxy(), "up", "down", "late")
+	checkSharedCluster(t, 8, sharedCluster{nameServer: c.NameServer(), broker: c.Brokers()[0].Addr, endpoint: c.Proxy()}, "up", "down", "late")
+}
+
+// sharedCluster is the cluster that a run shares with applications.
+type sharedCluster struct {
+	nameServer, broker, endpoint string
+	// recreatesGroups is set for Java's broker, which creates a deleted group again when a held pull of the group expires.
+	recreatesGroups bool
 }
 
 // checkSharedCluster runs the checks of TestSharedCluster, n at a time, for applications in the given states.
-func checkSharedCluster(t *testing.T, n int, nameServer, broker, endpoint string, states ...string) {
+func checkSharedCluster(t *testing.T, n int, c sharedCluster, states ...string) {
 	checks := map[string]func(*shop){"consent": (*shop).checkConsent, "leftovers": (*shop).checkLeftovers}
-	remoting, grpc := "--set provision=false --namesrv "+nameServer, "--endpoint "+endpoint
+	remoting, grpc := "--set provision=false --namesrv "+c.nameServer, "--endpoint "+c.endpoint
 	for _, state := range states {
 		for name, run := range map[string]neighborRun{
 			"client-go":   {args: remoting},
@@ -58,7 +65,7 @@ func checkSharedCluster(t *testing.T, n int, nameServer, broker, endpoint string
 		if harness.Race() && (strings.HasSuffix(t.Name(), "grpc") || strings.HasSuffix(t.Name(), "client-go")) {
 			t.Skip("the official clients have data races of their own")
 		}
-		s := &shop{T: t, nameServer: nameServer, broker: broker, endpoint: endpoint}
+		s := &shop{T: t, sharedCluster: c}
 		s.open()
 		check(s)
 	})
@@ -67,11 +74,11 @@ func checkSharedCluster(t *testing.T, n int, nameServer, broker, endpoint string
 // shop is an application with a topic of orders, which its group billing consumes with an official client.
 type shop struct {
 	*testing.T
-	nameServer, broker, endpoint string
-	admin                        *wire.Admin
-	topic, group                 string
-	orders                       []string
-	billed                       sync.Map // the attempts before its first delivery, by body
+	sharedCluster
+	admin        *wire.Admin
+	topic, group string
+	orders       []string
+	billed       sync.Map // the attempts before its first delivery, by body
 }
 
 func (s *shop) must(err error) {
@@ -243,8 +250,12 @@ func (s *shop) checkLeftovers() {
 	live.awaitLoad(s.T)
 	live.wantStderrLine(s.T, append(left, "rmqbench cleanup")...)
 	want := slices.DeleteFunc(names(), func(name string) bool { return slices.Contains(left, name) })
-	if printed := cleanup(""); len(left) != 5 || len(want) != 7 || !slices.Equal(names(), want) {
-		s.Errorf("the killed run left %q; now the cluster has %q, want %q\n%s", left, names(), want, printed)
+	printed := cleanup("")
+	got := slices.DeleteFunc(names(), func(name string) bool {
+		return s.recreatesGroups && slices.Contains(left, name) && strings.Contains(printed, "group "+name)
+	})
+	if len(left) != 5 || len(want) != 7 || !slices.Equal(got, want) {
+		s.Errorf("the killed run left %q; now the cluster has %q, want %q\n%s", left, got, want, printed)
 	}
 }
 

@@ -70,7 +70,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 	}
 	out := &output{sink: cfg.Out, progress: cfg.Progress, ledgerPath: cfg.Ledger, clock: c, end: co.end}
 	samplers := &samplers{
-		lag: newLagPoller(co.admin.lag, l), slaves: newReplicaPoller(co.admin.replication, c),
+		lag: newLagPoller(co.admin.lag, l), slaves: newReplicaPoller(co.admin.replication, c, replicaInterval(cfg.Plan, cfg.External)),
 		live: co.live, nodes: cfg.Nodes, nodeStates: cfg.NodeStates, target: cfg.Sampler,
 	}
 	co.collector = newCollector(generators, c, co.end, judge.New(cfg.Plan, cfg.AbortAfter), samplers, out)

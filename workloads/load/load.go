@@ -73,7 +73,7 @@ type Config struct {
 
 	// Broker has the effective broker settings, by Java's names. Missing ones have their default, and empty ones are unknown.
 	Broker map[string]string
-	// External says that the target may have another clock than this machine.
+	// External says that the run has not started the target, which may have other users and another clock than this machine.
 	External bool
 
 	// Generators, if there are any, make the load, and Run coordinates them. Driver then starts no clients.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -59,10 +60,9 @@ func (s *samplers) take() results.Point {
 
 const (
 	// Replication lag is sampled at irregular times, so as not to be in step with the load: most messages are
-	// replicated in under a millisecond.
-	replicaPollInterval = 50 * time.Millisecond
-	// replicaIdleInterval applies while there are no slaves.
-	replicaIdleInterval = time.Second
+	// replicated in under a millisecond. These are the mean intervals; see replicaInterval.
+	fastReplicaInterval = 50 * time.Millisecond
+	slowReplicaInterval = time.Second
 	replicaTimeout      = 2 * time.Second
 
 	maxReplicationLag = 1 << 44 // bytes
@@ -77,6 +77,7 @@ const (
 type replicaPoller struct {
 	reader   driver.ReplicationReader // may be nil
 	clock    *clock.Run
+	interval time.Duration // while there are slaves
 	mu       sync.Mutex
 	lags     map[string][]int64 // by broker, since the last take
 	byBroker map[string]*replication
@@ -92,8 +93,18 @@ type replication struct {
 	longest results.CaughtUp
 }
 
-func newReplicaPoller(reader driver.ReplicationReader, c *clock.Run) *replicaPoller {
-	return &replicaPoller{reader: reader, clock: c, lags: map[string][]int64{}, byBroker: map[string]*replication{}}
+// replicaInterval returns the mean time between two samples of a run. The fast rate costs a Java master a few percent of its
+// CPU time, so an external cluster gets it only for a threshold. The rate must not depend on the lag, which would bias the percentiles.
+func replicaInterval(plan *workloads.Plan, external bool) time.Duration {
+	isReplication := func(t workloads.Threshold) bool { return strings.HasPrefix(t.Metric, "replication.") }
+	if external && !slices.ContainsFunc(plan.Thresholds, isReplication) {
+		return slowReplicaInterval
+	}
+	return fastReplicaInterval
+}
+
+func newReplicaPoller(reader driver.ReplicationReader, c *clock.Run, interval time.Duration) *replicaPoller {
+	return &replicaPoller{reader: reader, clock: c, interval: interval, lags: map[string][]int64{}, byBroker: map[string]*replication{}}
 }
 
 func (r *replicaPoller) run(ctx context.Context) {
@@ -101,8 +112,8 @@ func (r *replicaPoller) run(ctx context.Context) {
 		return
 	}
 	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); {
-		if pause = replicaIdleInterval; r.poll(ctx) {
-			pause = replicaPollInterval/2 + rand.N(replicaPollInterval)
+		if pause = slowReplicaInterval; r.poll(ctx) {
+			pause = r.interval/2 + rand.N(r.interval)
 		}
 	}
 }

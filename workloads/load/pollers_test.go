@@ -34,6 +34,22 @@ func TestReplication(t *testing.T) {
 	})
 }
 
+// An external cluster is spared the frequent samples, unless a threshold needs them.
+func TestReplicationSampleRate(t *testing.T) {
+	t.Parallel()
+	for metric, perSecond := range map[string]int64{"lag.max": 1, "replication.p99": 20} {
+		tg := newTarget()
+		tg.slaves = func() map[string]driver.Slave { return map[string]driver.Slave{"a": {}} }
+		cfg := configOf(tg, simplePlan(10, time.Minute))
+		cfg.External, cfg.Plan.Thresholds = true, []workloads.Threshold{{Metric: metric, Cmp: "<=", Value: 1e6}}
+		run(t, cfg, tg, func(r *results.Run) {
+			if got := r.Replication[0].Samples; got < 40*perSecond || got > 90*perSecond {
+				t.Errorf("with a threshold on %s: %d samples in a minute, want about %d", metric, got, 60*perSecond)
+			}
+		})
+	}
+}
+
 // A slave that was away for 1 GiB reads it back in two seconds, while half as much
 // again is written.
 func TestCaughtUp(t *testing.T) {

@@ -279,18 +279,25 @@ func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
 		return nil, i18n.Errorf("replication of the cluster: %w", err)
 	}
 	out := map[string]driver.Slave{}
+	var mu sync.Mutex
+	var requested sync.WaitGroup
 	for name, addr := range masters {
-		status, failed := a.node(addr).HAStatus(ctx)
-		if failed != nil {
-			err = i18n.Errorf("replication of broker %s: %w", name, failed)
-			continue
-		}
-		for _, s := range status.HAConnectionInfo {
-			if have, ok := out[name]; s.SlaveAckOffset >= 0 && (!ok || s.Diff > have.Behind) { // negative: the slave has not reported yet
-				out[name] = driver.Slave{Confirmed: s.SlaveAckOffset, Behind: s.Diff}
+		requested.Go(func() { // a frozen master must not use up the time of the others
+			status, failed := a.node(addr).HAStatus(ctx)
+			mu.Lock()
+			defer mu.Unlock()
+			if failed != nil {
+				err = i18n.Errorf("replication of broker %s: %w", name, failed)
+				return
 			}
-		}
+			for _, s := range status.HAConnectionInfo {
+				if have, ok := out[name]; s.SlaveAckOffset >= 0 && (!ok || s.Diff > have.Behind) { // negative: the slave has not reported yet
+					out[name] = driver.Slave{Confirmed: s.SlaveAckOffset, Behind: s.Diff}
+				}
+			}
+		})
 	}
+	requested.Wait()
 	return out, err
 }
 
