@@ -89,6 +89,8 @@ func (d *decoder) decodeProfile(root *yamlNode) {
 		"secretKey": func(n *yamlNode) { p.Access.SecretKey = d.text(n) },
 		"tls":       func(n *yamlNode) { p.Access.TLS = d.choice(n, "true", "false") == "true" },
 		"tlsCA":     func(n *yamlNode) { p.Access.CA = d.path(n) },
+		"tlsCert":   func(n *yamlNode) { p.Access.Cert = d.path(n) },
+		"tlsKey":    func(n *yamlNode) { p.Access.Key = d.path(n) },
 		"acl":       func(n *yamlNode) { p.ACL = d.path(n) },
 		"namespace": func(n *yamlNode) { d.checked(n, p.SetNamespace) },
 		"provision": func(n *yamlNode) { p.Provision = new(d.choice(n, "true", "false") == "true") },

@@ -53,6 +53,8 @@ var targetSettings = []targetSetting{
 	{"secretKey", anyTarget, func(p *Profile, value string) error { p.Access.SecretKey = value; return nil }},
 	{"tls", anyTarget, func(p *Profile, value string) (err error) { p.Access.TLS, err = parseBool(value); return err }},
 	{"tlsCA", anyTarget, func(p *Profile, value string) error { p.Access.CA = value; return nil }},
+	{"tlsCert", anyTarget, func(p *Profile, value string) error { p.Access.Cert = value; return nil }},
+	{"tlsKey", anyTarget, func(p *Profile, value string) error { p.Access.Key = value; return nil }},
 	{"maxProcs", startedTarget, func(p *Profile, value string) error {
 		n, err := strconv.Atoi(value)
 		if err != nil || n < 0 {
@@ -93,7 +95,7 @@ func IsKey(path string, external bool) bool {
 }
 
 // locatorKeys are the keys that do not affect what is measured.
-var locatorKeys = []string{"namesrv", "endpoint", "cluster", "tlsCA", "maxDisk", "namespace", "pods.selector", "pods.namespace"}
+var locatorKeys = []string{"namesrv", "endpoint", "cluster", "tlsCA", "tlsCert", "tlsKey", "maxDisk", "namespace", "pods.selector", "pods.namespace"}
 
 // KeysIn returns the keys of p among path=value entries, and those of them that do not affect what is measured.
 func (p *Profile) KeysIn(sets []string) (keys, locators []string) {

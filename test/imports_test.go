@@ -41,6 +41,7 @@ var importRules = []struct{ from, to string }{
 	{"workloads/capacity", "workloads/... profiles results"},
 	{"workloads/kubernetes", "workloads/runner profiles/kubectl results"},
 	{"workloads/sampling", "workloads/driver results " + clientPackages},
+	{"workloads/derive", "workloads workloads/driver workloads/driver/rocketmq workloads/payload " + clientPackages},
 	{"workloads/calibrate", "workloads/... results " + clientPackages},
 	{"workloads/...", enginePackages},
 

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"rmqbench/results/i18n"
@@ -17,6 +18,9 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 		return nil
 	}
 	path := o.pathTo("arrivals")
+	if d.messageSize = defaultSize; len(d.plan.Producers) > 0 {
+		d.messageSize = d.plan.Producers[0].Size.Mean()
+	}
 	if n.Kind == scalarNode {
 		return d.assignToSoleProducer(n, path, d.readRateOrMax(n, path, "arrivals"))
 	}
@@ -37,7 +41,7 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 			}
 			return
 		}
-		d.hasArrivals[name] = true
+		d.hasArrivals[name], d.messageSize = true, d.plan.Producers[slices.Index(d.producerNames(), name)].Size.Mean()
 		var a Arrivals
 		if n.Kind == scalarNode {
 			a = d.readRateOrMax(n, path+"."+name, name)
@@ -106,11 +110,10 @@ func (d *decoder) readArrivalSpec(n *node, path string, what i18n.Message, lengt
 	} else if v != nil {
 		d.readArrivalForm(o, form, v, &a, length)
 	}
-	if process := map[string]Process{"trace": Trace, "closedLoop": Closed}[form]; process != "" {
+	if a.Process == Trace || a.Process == Closed {
 		if o.has("process") {
 			o.reject("process", i18n.Sprintf("%s and `process` exclude each other", quote(form)), i18n.Sprintf("leave out `process`"))
 		}
-		a.Process = process
 		return a
 	}
 	if len(a.Rate) == 0 {
@@ -135,15 +138,22 @@ func (d *decoder) readArrivalForm(o *object, form string, n *node, a *Arrivals, 
 	case "sine":
 		a.Rate = d.readSine(n, path, length)
 	case "trace":
-		a.Times = d.readTraceSpec(n, path, length)
+		d.readTraceSpec(n, path, length, a)
 	case "closedLoop":
+		a.Process = Closed
 		d.readClosedLoop(n, path, a)
 	}
 }
 
-func (d *decoder) readRate(n *node, path, key string) float64 {
-	v := d.readQuantity(n, path, key, rates, 0, 0, maxRate) * d.intensity
-	if v > maxRate {
+// readRate returns messages per second. It divides a rate in bytes by the mean size of the group's bodies.
+func (d *decoder) readRate(n *node, path, key string) (v float64) {
+	if strings.HasSuffix(strings.ToLower(n.Text), "b/s") {
+		size := max(d.messageSize, MinSize)
+		v = d.readQuantity(n, path, key, byteRates, 0, 0, maxRate*size) / size
+	} else {
+		v = d.readQuantity(n, path, key, rates, 0, 0, maxRate)
+	}
+	if v *= d.intensity; v > maxRate {
 		d.Report(n.At, path, i18n.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.intensity, formatRate(v),
 			formatRate(maxRate)), i18n.None)
 	}
@@ -416,7 +426,7 @@ func (d *decoder) readClosedLoop(n *node, path string, a *Arrivals) {
 }
 
 // ScalableRates returns the mean and peak rate per second of those arrivals in the phase that Intensity scales,
-// which excludes traces and closed loops.
+// which excludes traces of single arrivals, and closed loops.
 func (ph Phase) ScalableRates() (mean, peak float64) {
 	for _, a := range ph.Arrivals {
 		if a.Process == Constant || a.Process == Poisson {

@@ -3,11 +3,8 @@ package workloads
 import (
 	"fmt"
 	"math"
-	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/go-cmp/cmp"
 )
 
 // TestSine checks that the linear segments have as many messages as the sine wave: over whole days, part of a
@@ -50,53 +47,6 @@ func integrate(f func(float64) float64, end float64) float64 {
 		sum += f((float64(i) + .5) * end / strips)
 	}
 	return sum * end / strips
-}
-
-func TestTrace(t *testing.T) {
-	t.Parallel()
-	const s = time.Second
-	for _, c := range []struct {
-		name, text string
-		speed      float64
-		want       []time.Duration
-	}{
-		{"seconds", "0.5\n1\n1.25\n99\n", 1, []time.Duration{s / 2, s, 5 * s / 4}},
-		{"counts", "0,2\n\n# a comment\n1;0\n3\t1\n", 1, []time.Duration{0, 0, 3 * s}},
-		{"heading", "time,count\n1,1\n", 1, []time.Duration{s}},
-		{"quoted", "\"1\",\"2\"\n", 1, []time.Duration{s, s}},
-		{"Unix seconds", "1700000000\n1700000001.5\n", 1, []time.Duration{0, 3 * s / 2}},
-		{"Unix milliseconds", "1700000000250\r\n1700000001500\r\n", 1, []time.Duration{0, 5 * s / 4}},
-		{"RFC 3339", "2026-01-02T03:04:05.5Z\n2026-01-02T04:04:07+01:00\n2026-01-02 03:04:08Z\n", 1, []time.Duration{0, 3 * s / 2, 5 * s / 2}},
-		{"ten times as fast", "0\n10\n50\n99\n100\n", 10, []time.Duration{0, s, 5 * s, 9900 * time.Millisecond}},
-		{"slower", "0\n2\n6\n", .5, []time.Duration{0, 4 * s}},
-		{"the end does not belong to it", "9.999999999\n10\n", 1, []time.Duration{10*s - 1}},
-		{"byte order mark", "\ufeff1\n", 1, []time.Duration{s}},
-	} {
-		got, err := readTrace(strings.NewReader(c.text), c.speed, 10*s)
-		if err != nil {
-			t.Errorf("%s: %v", c.name, err)
-		}
-		if diff := cmp.Diff(c.want, got); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", c.name, diff)
-		}
-	}
-	for _, c := range []struct{ text, want string }{
-		{"0\nx\n", "line 2: `x` is not a time like those above it"},
-		{"2026-01-02T03:04:05Z\n5\n", "line 2: `5` is not a time like those above it"},
-		{"1\nNaN\n", "line 2: `NaN` is not a time like those above it"},
-		{"1,-1\n", "line 1: `-1` is not a number of messages"},
-		{"0,5000000\n0,1\n", "line 2: more than 5,000,000 arrivals in one phase"},
-		{",\n", "line 1: there is no time"},
-		{strings.Repeat("x", 5000), "token too long"},
-	} {
-		if _, err := readTrace(strings.NewReader(c.text), 1, 10*s); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%.20q: got %v, want %s", c.text, err, c.want)
-		}
-	}
-	a := Arrivals{Process: Trace, Times: []time.Duration{0, 0, s, 3 * s}}
-	if n, peak := a.Planned(3*s), a.Peak(); n != 3 || peak != 2 {
-		t.Errorf("the trace plans %g arrivals, at most %g/s", n, peak)
-	}
 }
 
 // curved has every feature that a curve can show.

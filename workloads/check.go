@@ -84,7 +84,7 @@ func (d *decoder) checkLoad(root *node) {
 			i18n.Sprintf("give a phase `arrivals`, for example `arrivals: 500/s`"))
 	case d.intensity != 1 && !slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { mean, _ := p.ScalableRates(); return mean > 0 }):
 		d.Report(at, "phases", i18n.Sprintf("`intensity` multiplies rates, and no phase has one"),
-			i18n.Sprintf("leave it out; it does not change `max`, closed loops or traces"))
+			i18n.Sprintf("leave it out; it does not change `max`, closed loops or traces of single arrivals"))
 	case length > maxPhase:
 		d.Report(at, "phases", i18n.Sprintf("the phases take %s; at most %s is possible", length, maxPhase), i18n.None)
 	}

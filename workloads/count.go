@@ -6,7 +6,6 @@ import (
 	"sort"
 	"time"
 
-	"rmqbench/profiles/strictyaml"
 	"rmqbench/results/i18n"
 )
 
@@ -79,13 +78,12 @@ func (d *decoder) readCounted(o *object, p *Phase) {
 // lengthFor returns how long the arrivals of a phase take for n messages, or maxPhase if that is not known. Forms such
 // as a ramp stretch over the phase, so they are read for each length that is tried. Errors are left to the caller.
 func (d *decoder) lengthFor(o *object, n int64) time.Duration {
-	trial, phase := *d, *o
-	trial.Reader, trial.traces, phase.d = strictyaml.Reader{}, map[*node]parsedTrace{}, &trial
-	if (Phase{Arrivals: trial.readArrivals(&phase, time.Millisecond)}).hasClosedLoop() {
+	trial, phase := d.newTrial(o)
+	if (Phase{Arrivals: trial.readArrivals(phase, time.Millisecond)}).hasClosedLoop() {
 		return maxPhase
 	}
 	enough := func(t time.Duration) bool {
-		return sumPlanned(trial.readArrivals(&phase, t), t)+countSlack >= float64(n)
+		return sumPlanned(trial.readArrivals(phase, t), t)+countSlack >= float64(n)
 	}
 	length := time.Millisecond
 	for length < maxPhase && !enough(length) {

@@ -41,7 +41,9 @@ type decoder struct {
 
 	scale               float64               // for durations and times in the current phase
 	lengthDerived       bool                  // the length of the current phase follows from its messages
-	traces              map[*node]parsedTrace // only while lengthFor reads the same arrivals repeatedly
+	traces              map[*node]parsedTrace // only in a trial, which may read the same arrivals repeatedly
+	paths               map[*node]string      // the results of resolvePath
+	messageSize         float64               // the mean, in bytes, of the group whose arrivals are being read
 	intensity           float64
 	globalScale         float64  // scale for all phases but warm-ups
 	topicsBroken        bool     // topics could not be read at all

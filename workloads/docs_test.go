@@ -46,7 +46,9 @@ func examples(t *testing.T) (raw string, all []string) {
 func exampleDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	for name, text := range map[string]string{"arrivals.csv": "time,count\n0.5,2\n7\n", "payload.bin": "payload"} {
+	for name, text := range map[string]string{
+		"arrivals.csv": "0.5\n7\n", "friday.csv": "Time,orders\n0,2\n60,3\n", "payload.bin": "payload", "orders.jsonl": "{}\n",
+	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

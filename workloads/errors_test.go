@@ -150,7 +150,7 @@ func TestBeyondBounds(t *testing.T) {
 	}
 	for text, says := range map[string]string{
 		fmt.Sprintf(every, "1s"): "the event would happen more than 1,000 times in the phase",
-		long:                     "at most 168h0m0s is possible",
+		long:                     "at most 192h0m0s is possible",
 	} {
 		if _, err := Parse("x.yaml", []byte(text), nil); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v, want %s", err, says)

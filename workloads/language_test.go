@@ -240,11 +240,15 @@ func TestSummaryOfCountedPhases(t *testing.T) {
 // TestEveryField checks that YAML can set every field of a Plan, except the computed ones.
 func TestEveryField(t *testing.T) {
 	t.Parallel()
-	dir := writeFiles(t, map[string]string{"a.csv": "1\n", "b.bin": "b"})
+	dir := writeFiles(t, map[string]string{"a.csv": "1\n", "b.bin": "b", "c.csv": "time,rate\n0,1\n1,1\n",
+		"d.jsonl": `{"body": "a", "key": "b", "tag": "c", "properties": {"d": "e"}}`,
+	})
+	captured := "producers: {p: {content: {kind: messages, path: d.jsonl, order: random}, compression: zlib, compressFrom: 1B}}\n" +
+		"phases: {a: {arrivals: {trace: {file: c.csv}}}}\n"
 	files := "producers: {p: {priority: 1, content: {kind: file, path: b.bin}}}\nphases: {a: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n"
 	files += "thresholds: [{threshold: failed == 0, abortOnFail: true, delayAbortEval: 1s}, send.serviceTime.max < 1s]\nlimits: {abortAfter: 5s}\ndrill: true\n"
 	seen := map[string]bool{"Plan.LeftOut": true, "Plan.Shadowing": true, "Message.Args": true}
-	for _, text := range []string{full, fuller, files, disasters, storageFaults, counted, ombSample + "producerRate: 0"} {
+	for _, text := range []string{full, fuller, files, captured, disasters, storageFaults, counted, ombSample + "producerRate: 0"} {
 		p, err := Parse(filepath.Join(dir, "x.yaml"), []byte(text), []string{"seed=3"})
 		if err != nil {
 			t.Fatal(err)

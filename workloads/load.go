@@ -15,6 +15,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json"
 	"path/filepath"
 	"strings"
 	"time"
@@ -74,7 +75,8 @@ func Parse(file string, text []byte, set []string) (*Plan, error) {
 func load(src *source, text []byte, opt Options) (*Plan, error) {
 	d := &decoder{
 		Reader:   strictyaml.Reader{Noun: i18n.Sprintf("workload"), Minimum: i18n.Sprintf("`phases:` with one phase"), Sets: opt.Set, ShowValues: true},
-		checkSQL: opt.CheckSQL, portable: opt.portable, defaults: opt.Producers, plan: &Plan{File: src.name, Set: opt.Set, Name: baseName(cmp.Or(src.entry, src.name))},
+		checkSQL: opt.CheckSQL, portable: opt.portable, defaults: opt.Producers, paths: map[*node]string{},
+		plan: &Plan{File: src.name, Set: opt.Set, Name: baseName(cmp.Or(src.entry, src.name))},
 	}
 	root := d.readSource(src, text)
 	if root != nil {
@@ -109,10 +111,20 @@ func (p *Plan) hashFiles() string {
 			for _, t := range a.Times {
 				_, _ = w.Write(binary.LittleEndian.AppendUint64(w.AvailableBuffer(), uint64(t)))
 			}
+			if a.Recorded {
+				_ = json.NewEncoder(w).Encode(a.Rate)
+			}
 		}
 	}
 	for _, producer := range p.Producers {
-		_, _ = w.Write(producer.Content.Data)
+		c := &producer.Content
+		_, _ = w.Write(c.Data)
+		if c.Path != "" {
+			_, _ = w.WriteString(c.Template)
+		}
+		for _, r := range c.Records {
+			_ = json.NewEncoder(w).Encode(r)
+		}
 	}
 	_ = w.Flush()
 	if all := hex.EncodeToString(sum.Sum(nil)); all != none {
@@ -125,13 +137,5 @@ func (p *Plan) hashFiles() string {
 // and topics may have.
 func baseName(file string) string {
 	base := filepath.Base(filepath.ToSlash(file))
-	base = strings.TrimSuffix(strings.TrimSuffix(base, ".yaml"), ".yml")
-	name := strings.Map(func(r rune) rune {
-		if r < 128 && plainName.MatchString("x"+string(r)) {
-			return r
-		}
-		return '-'
-	}, base)
-	name = strings.Trim(name, "-_")
-	return cmp.Or(name[:min(len(name), maxName)], "workload")
+	return cmp.Or(ReduceName(strings.TrimSuffix(strings.TrimSuffix(base, ".yaml"), ".yml")), "workload")
 }

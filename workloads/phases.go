@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	maxPhase     = 7 * 24 * time.Hour
+	maxPhase     = 8 * 24 * time.Hour // a week, with room for a warm-up and a drain
 	maxRate      = 10e6
 	maxPoints    = 10_000  // points in the file
 	maxSegments  = 100_000 // linear segments that approximate an arrival rate
@@ -62,6 +62,8 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 	}
 	if p.Drain {
 		p.Duration = d.drainTime(o.duration("duration", defaultDrain, time.Millisecond, maxPhase))
+	} else if !o.has("duration") && !o.has("messages") && hasTrace(o.fields["arrivals"]) {
+		p.Duration = max(d.lengthOfTraces(o), time.Millisecond)
 	} else if (o.has("duration") || !o.has("messages")) && o.required("duration", i18n.Sprintf("for example `duration: 30s`")) != nil {
 		p.Duration = max(d.scaled(o.duration("duration", time.Second, time.Millisecond, maxPhase)), time.Millisecond)
 	}

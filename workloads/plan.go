@@ -26,7 +26,7 @@ type Plan struct {
 	Scale       float64           // as written; the times below are already multiplied by it
 	Broker      map[string]string // settings for brokers that the run starts, with Java's keys
 
-	DataFiles []string `json:",omitempty"` // the files that bodies and arrivals are read from: absolute, with links resolved
+	DataFiles []string `json:",omitempty"` // the files and directories of bodies and arrivals: absolute, with links resolved
 	Shadowing []string `json:",omitempty"` // the files that are read in place of built-in workloads of the same name
 
 	SetsQueues bool `json:",omitempty"` // the workload gives `queues` for a topic
@@ -72,27 +72,28 @@ type Topic struct {
 // i mod Count sends arrival i. With Ordered, the key decides which producer sends a
 // message.
 type Producer struct {
-	Name        string
-	Topic       string
-	Count       int // producer instances, each with its own connection
-	MaxInFlight int // maximum of outstanding sends per instance; further arrivals are dropped and counted
-	Timeout     time.Duration
-	Size        Dist // bytes of the body, including the identity
-	Content     Content
-	Compression Compression `json:",omitempty"`
-	Keys        Keys
-	Tags        []Tag // empty: no tags or, with Keys.Steps, the name of the step
-	Properties  []Property
-	Batch       int  // messages that arrive together and are sent as one; 1: no batches
-	Ordered     bool // messages with the same key go to one queue, each sent when the result of the previous one is known
-	Delay       Delay
-	Transaction Transaction
-	Request     bool // each message is a request, which waits for its reply for at most Timeout
+	Name         string
+	Topic        string
+	Count        int // producer instances, each with its own connection
+	MaxInFlight  int // maximum of outstanding sends per instance; further arrivals are dropped and counted
+	Timeout      time.Duration
+	Size         Dist // bytes of the body, including the identity
+	Content      Content
+	Compression  Compression `json:",omitempty"`
+	CompressFrom int         `json:",omitempty"` // bytes; 0 for the default. See MinCompressed
+	Keys         Keys
+	Tags         []Tag // empty: no tags or, with Keys.Steps, the name of the step
+	Properties   []Property
+	Batch        int  // messages that arrive together and are sent as one; 1: no batches
+	Ordered      bool // messages with the same key go to one queue, each sent when the result of the previous one is known
+	Delay        Delay
+	Transaction  Transaction
+	Request      bool // each message is a request, which waits for its reply for at most Timeout
 	// Priority has the weight of each priority, by which it is indexed; nil if the messages have none.
 	Priority []float64 `json:",omitempty"`
 }
 
-// Compression is the algorithm with which a producer compresses bodies of at least CompressFrom bytes; "" for none.
+// Compression is the algorithm with which a producer compresses its larger bodies; "" for none.
 // Sizes and byte counts always refer to the uncompressed body.
 type Compression string
 
@@ -103,7 +104,7 @@ const (
 	Zstd Compression = "zstd"
 )
 
-// CompressFrom is the size from which bodies are compressed (Java: compressMsgBodyOverHowmuch).
+// CompressFrom is the default size from which bodies are compressed (Java: compressMsgBodyOverHowmuch).
 const CompressFrom = 4 << 10
 
 // Delay says when messages should be delivered. At most one of Level and After is set.
@@ -224,27 +225,6 @@ type Weighted struct {
 	Value, Weight float64
 }
 
-// ContentKind names what fills a body after the identity.
-type ContentKind string
-
-// The kinds of content.
-const (
-	ContentRandom       ContentKind = "random"       // cannot be compressed
-	ContentCompressible ContentKind = "compressible" // compresses to about Ratio of its size
-	ContentZero         ContentKind = "zero"
-	ContentJSON         ContentKind = "json" // Template with {{key}}, {{sequence}}, {{producer}}, {{step}}, padded to size
-	ContentFile         ContentKind = "file" // a slice of Data from a random offset, wrapping around at the end
-)
-
-// Content says what fills a body.
-type Content struct {
-	Kind     ContentKind
-	Ratio    float64 // compressible: compressed size over size, 0.05…1
-	Template string
-	Path     string // file: its path as written
-	Data     []byte `json:"-"` // file: its content
-}
-
 // KeyKind names how message keys are chosen.
 type KeyKind string
 
@@ -259,6 +239,8 @@ const (
 	// (len(Steps)-1-s)·Open. So there are about Open·len(Steps) arrivals between two
 	// steps of a key, and the first keys of a run do not begin with their first step.
 	KeyFlow KeyKind = "flow"
+	// KeyRecorded takes the keys from Content.Records.
+	KeyRecorded KeyKind = "recorded"
 )
 
 // Keys chooses the key of each message: Prefix and a number below Count.
@@ -330,6 +312,7 @@ type Arrivals struct {
 	Producer string // Producer.Name
 	Process  Process
 	Rate     []RatePoint // constant, poisson: piecewise linear over the phase; at least one point
+	Recorded bool        `json:",omitempty"` // Rate comes from a file
 
 	Times []time.Duration `json:"-"` // trace: when each message is due within the phase, in order
 

@@ -2,10 +2,8 @@ package workloads
 
 import (
 	"cmp"
-	"encoding/json"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -43,15 +41,18 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 		Transaction: d.readTransaction(o),
 		Request:     o.flag("request", false),
 	}
+	d.readContent(o, &p)
 	inFlight := min(cmp.Or(d.defaults.MaxInFlight, defaultInFlight), int(maxInFlightBytes/p.Size.Mean()))
 	p.MaxInFlight = o.integer("maxInFlight", inFlight, 1, maxInFlight)
 	p.Priority = d.readPriority(o)
-	p.Content = d.readContent(o, p.Keys)
 	if name := o.word("compression", "none", choices("producer", "compression")...); name != "none" {
 		p.Compression = Compression(name)
 	}
 	if from := float64(d.defaults.CompressFrom); from > 0 && p.Size.Mean() >= from && !o.has("compression") && p.Batch == 1 {
 		p.Compression = Zlib
+	}
+	if p.CompressFrom = int(o.quantity("compressFrom", sizes, 0, MinSize, MaxSize)); o.has("compressFrom") && p.Compression == "" {
+		o.reject("compressFrom", i18n.Sprintf("`compressFrom` needs an algorithm"), i18n.Sprintf("write `compression: zlib`, or leave it out"))
 	}
 	if d.defaults.Delay > 0 && !o.has("delay") && p.Batch == 1 && !p.Ordered && !p.Request && !p.Transaction.Enabled() &&
 		p.Priority == nil {
@@ -68,12 +69,15 @@ func (d *decoder) producersOf(topic string) []Producer {
 	return slices.DeleteFunc(slices.Clone(d.plan.Producers), func(p Producer) bool { return p.Topic != topic })
 }
 
-// effectiveTags returns the tags of a group's messages: `tags`, or else the steps of its keys.
+// effectiveTags returns the tags of a group's messages: `tags`, those of its records, or else the steps of its keys.
 func (p *Producer) effectiveTags() []Tag {
 	if len(p.Tags) > 0 {
 		return p.Tags
 	}
-	var tags []Tag
+	tags := tagsOf(p.Content.Records)
+	if tags != nil {
+		return tags
+	}
 	for _, step := range p.Keys.Steps {
 		tags = append(tags, Tag{Name: step, Weight: 1})
 	}
@@ -82,7 +86,8 @@ func (p *Producer) effectiveTags() []Tag {
 
 // checkCompatible reports features that RocketMQ cannot combine.
 func (d *decoder) checkCompatible(o *object, p *Producer) {
-	if p.Ordered && p.Keys.Kind == KeyNone && !d.incomplete && !o.malformed && !d.HasErrorIn(o.pathTo("keys")) {
+	if p.Ordered && p.Keys.Kind == KeyNone && !d.incomplete && !o.malformed && !d.HasErrorIn(o.pathTo("keys")) &&
+		!d.HasErrorIn(o.pathTo("content")) {
 		o.reject("ordered", i18n.Sprintf("`ordered` keeps the messages of a key in order, and the group has no keys"),
 			i18n.Sprintf("write `keys`, for example `keys: uniform`"))
 	}
@@ -125,42 +130,14 @@ func (d *decoder) checkBatch(o *object, p *Producer) {
 	}
 }
 
-// fitContent reports bodies that are too small for their content. It raises a `min` that was left to its default.
-func (d *decoder) fitContent(o *object, p *Producer) {
-	if d.HasErrorIn(o.path) {
-		return
-	}
-	switch need := p.minJSONSize(); {
-	case p.Content.Kind == ContentCompressible && p.Content.Ratio < 1 && p.Content.Ratio*p.Size.Mean() < IdentitySize:
-		o.reject("content", i18n.Sprintf("no body compresses to less than the %d bytes of its identity", IdentitySize),
-			i18n.Sprintf("raise `size` or `ratio`"))
-	case p.Content.Kind != ContentJSON || p.Size.lowerBound() >= need:
-	case p.Size.Min > 0 && p.Size.A >= need && o.fields["size"].Get("min") == nil:
-		p.Size.Min = need
-	default:
-		o.reject("content", i18n.Sprintf("the identity and the template take up to %.0f bytes, and `size` allows bodies of %.0f",
-			need, p.Size.lowerBound()), i18n.Sprintf("raise `size`, or shorten the template"))
-	}
-}
-
-// minJSONSize returns the bytes of a JSON body without padding, with the longest value of each placeholder.
-func (p *Producer) minJSONSize() float64 {
-	key, step := "", ""
-	if p.Keys.Kind != KeyNone {
-		key = p.Keys.Prefix + strconv.Itoa(cmp.Or(p.Keys.Count, MaxMessages))
-	}
-	for _, s := range p.Keys.Steps {
-		step = strings.Repeat("x", max(len(step), len(s)))
-	}
-	longest := strings.NewReplacer(FieldKey, key, FieldSequence, strconv.Itoa(MaxMessages), FieldProducer, strconv.Itoa(p.Count), FieldStep, step)
-	return float64(len(`"id":"",`) + 2*IdentitySize + len(longest.Replace(p.Content.Template)))
-}
+// MinCompressed returns the size in bytes from which the group's bodies are compressed, if it has a Compression.
+func (p *Producer) MinCompressed() int { return cmp.Or(p.CompressFrom, CompressFrom) }
 
 // LargestSend estimates the bytes that the group sends at once: its largest body after compression, or the bodies
 // of an average batch. It returns 0 if the content does not tell how well it compresses.
 func (p *Producer) LargestSend() int {
 	n := max(p.Size.UpperBound(), float64(p.Batch)*p.Size.Mean())
-	if p.Compression != "" && n >= CompressFrom && p.Content.Kind != ContentRandom {
+	if p.Compression != "" && n >= float64(p.MinCompressed()) && p.Content.Kind != ContentRandom {
 		n *= p.Content.Ratio
 	}
 	return int(n)
@@ -305,7 +282,16 @@ var systemProperties = strings.Fields(`KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOP
 	TIMER_DELIVER_MS TIMER_DELAY_SEC TIMER_DELAY_MS TIMER_IN_MS TIMER_OUT_MS TIMER_ENQUEUE_MS TIMER_DEQUEUE_MS TIMER_ROLL_TIMES
 	TIMER_DEL_UNIQKEY TIMER_DELAY_LEVEL TIMER_LOG_ENABLE DLQ_ORIGIN_TOPIC DLQ_ORIGIN_MESSAGE_ID CRC32 __CRC32# _SYS_MSG_PRIORITY_`)
 
-const maxProperties = 32
+// IsSystemProperty reports whether RocketMQ or rmqbench reserves the name of a property.
+func IsSystemProperty(name string) bool {
+	return name == IdentityProperty || slices.Contains(systemProperties, name)
+}
+
+// Bounds of the properties in a workload file.
+const (
+	MaxProperties    = 32
+	MaxPropertyValue = 255 // bytes
+)
 
 // readProperties reads the user properties of a group's messages.
 func (d *decoder) readProperties(o *object) []Property {
@@ -318,8 +304,8 @@ func (d *decoder) readProperties(o *object) []Property {
 			i18n.Sprintf("for example `properties: {region: [cn, us]}`"))
 		return nil
 	}
-	if len(n.Entries) > maxProperties {
-		d.Report(n.At, o.pathTo("properties"), i18n.Sprintf("more than %d properties", maxProperties), i18n.None)
+	if len(n.Entries) > MaxProperties {
+		d.Report(n.At, o.pathTo("properties"), i18n.Sprintf("more than %d properties", MaxProperties), i18n.None)
 		return nil
 	}
 	var all []Property
@@ -330,7 +316,7 @@ func (d *decoder) readProperties(o *object) []Property {
 		if !propertyName.MatchString(e.Key) {
 			d.Report(e.At, f.pathTo(e.Key), i18n.Sprintf("a property cannot be called %s", quote(e.Key)),
 				i18n.Sprintf("use letters, digits and `._-`, a letter first, at most 64"))
-		} else if slices.Contains(systemProperties, e.Key) {
+		} else if IsSystemProperty(e.Key) {
 			d.Report(e.At, f.pathTo(e.Key), i18n.Sprintf("%s is a system property of RocketMQ", quote(e.Key)),
 				i18n.Sprintf("choose another name"))
 		}
@@ -345,11 +331,10 @@ func (d *decoder) readProperty(f *object, key string, v *node) Property {
 	if v.Kind == mapNode && isDistribution(v) {
 		return Property{Name: key, Number: d.readDist(f, key, numbers, Dist{Kind: DistFixed}, 0, 1e15)}
 	}
-	const maximum = 255
 	values := d.readWeighted(v, f.pathTo(key), i18n.Sprintf("value"), i18n.Sprintf("for example `[cn, us]`"), func(value string, at span) {
-		if value == "" || len(value) > maximum || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f }) {
+		if value == "" || len(value) > MaxPropertyValue || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 			d.Report(at, f.pathTo(key), i18n.Sprintf("a property cannot have the value %s", quote(value)),
-				i18n.Sprintf("use one line of text, at most %d bytes", maximum))
+				i18n.Sprintf("use one line of text, at most %d bytes", MaxPropertyValue))
 		}
 	})
 	if len(values) == 0 && d.ErrorCount() == 0 {
@@ -445,84 +430,4 @@ func (d *decoder) readVariant(o *object, key, def string) (string, *object) {
 		return def, f
 	}
 	return f.word("kind", def, names...), f
-}
-
-func (d *decoder) readContent(o *object, keys Keys) Content {
-	kind, f := d.readVariant(o, "content", "random")
-	c := Content{Kind: ContentKind(kind)}
-	switch c.Kind {
-	case ContentCompressible:
-		c.Ratio = f.quantity("ratio", shares, defaultRatio, minRatio, 1)
-	case ContentJSON:
-		c.Template = defaultTemplate
-		if text, n := f.text("template"); n != nil && d.checkTemplate(text, keys, n, f.pathTo("template")) {
-			c.Template = strings.TrimSpace(text)
-		}
-	case ContentFile:
-		d.readFileContent(o, f, &c)
-	}
-	return c
-}
-
-// readFileContent reads the file from which bodies are taken.
-func (d *decoder) readFileContent(o, f *object, c *Content) {
-	hint := i18n.Sprintf("for example `content: {kind: file, path: payload.bin}`")
-	if n := o.fields["content"]; n.Kind == scalarNode {
-		d.Report(n.At, f.path, i18n.Sprintf("`file` needs a `path`"), hint)
-	} else if _, n := f.requiredText("path", hint); n != nil {
-		c.Data = d.readContentFile(f, n)
-		c.Path = n.Text // as it is in the merged text
-	}
-}
-
-// Placeholders of a JSON template.
-const (
-	FieldKey      = "{{key}}"
-	FieldSequence = "{{sequence}}"
-	FieldProducer = "{{producer}}"
-	FieldStep     = "{{step}}" // the step of a key's flow
-)
-
-var (
-	placeholderPattern = regexp.MustCompile(`\{\{[^{}]*\}\}`)
-	placeholders       = []string{FieldKey, FieldSequence, FieldProducer, FieldStep}
-)
-
-// checkTemplate reports a template whose messages would not be JSON objects.
-func (d *decoder) checkTemplate(text string, keys Keys, n *node, path string) bool {
-	before := d.ErrorCount()
-	for _, field := range placeholderPattern.FindAllString(text, -1) {
-		if !slices.Contains(placeholders, field) {
-			d.Report(n.At, path, i18n.Sprintf("the template has no placeholder %s", quote(field)), oneOf(placeholders))
-		}
-	}
-	if keys.Kind == KeyNone && strings.Contains(text, FieldKey) && !d.incomplete {
-		d.Report(n.At, path, i18n.Sprintf("the template uses %s, and the group has no keys", quote(FieldKey)),
-			i18n.Sprintf("write `keys: uniform` or `keys: zipf`, or leave it out"))
-	}
-	if keys.Kind != KeyFlow && strings.Contains(text, FieldStep) && !d.incomplete {
-		d.Report(n.At, path, i18n.Sprintf("the template uses %s, and the group's keys have no steps", quote(FieldStep)),
-			i18n.Sprintf("write `keys: {kind: flow, steps: […]}`, or leave it out"))
-	}
-	if d.ErrorCount() > before {
-		return false
-	}
-	example := strings.NewReplacer(FieldKey, keys.Prefix+"1", FieldSequence, "1", FieldProducer, "1", FieldStep, "step")
-	filled := example.Replace(strings.TrimSpace(text))
-	if json.Valid([]byte(filled)) && !strings.HasPrefix(filled, "{") {
-		d.Report(n.At, path, i18n.Sprintf("the template is JSON, but not an object"), i18n.Sprintf("for example '%s'", defaultTemplate))
-		return false
-	}
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal([]byte(filled), &members); err != nil || members == nil {
-		d.Report(n.At, path, i18n.Sprintf("the template is not JSON: %v", err), i18n.Sprintf("for example '%s'", defaultTemplate))
-		return false
-	}
-	for _, name := range []string{"id", "pad"} {
-		if _, taken := members[name]; taken {
-			d.Report(n.At, path, i18n.Sprintf("the template cannot have a member %s", quote(name)),
-				i18n.Sprintf("`id` carries the identity of the message and `pad` fills it up; choose another name"))
-		}
-	}
-	return d.ErrorCount() == before
 }

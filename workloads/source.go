@@ -264,6 +264,13 @@ const maxContentSize = 64 << 20
 // resolvePath finds the file that n names, relative to the workload file that n is in. It
 // changes the name so that it is also right in the merged text.
 func (d *decoder) resolvePath(n *node) string {
+	if d.paths[n] == "" { // the name must be changed only once
+		d.paths[n] = d.relocatePath(n)
+	}
+	return d.paths[n]
+}
+
+func (d *decoder) relocatePath(n *node) string {
 	if filepath.IsAbs(n.Text) {
 		return n.Text
 	}
@@ -290,14 +297,20 @@ func (d *decoder) openData(o *object, key string, n *node, hint i18n.Message) *o
 	if err != nil {
 		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s cannot be read: %s", quote(n.Text), errorWithoutPath(err)),
 			i18n.Sprintf("the name is relative to the workload file"))
-	} else if !slices.Contains(d.plan.DataFiles, f.Name()) {
-		d.plan.DataFiles = append(d.plan.DataFiles, f.Name())
+	} else {
+		d.addDataFile(f.Name())
 	}
 	return f
 }
 
-// openRegular opens a regular file by its real, absolute path, so that a link cannot disguise which file it is.
-func openRegular(name string) (*os.File, error) {
+func (d *decoder) addDataFile(name string) {
+	if !slices.Contains(d.plan.DataFiles, name) {
+		d.plan.DataFiles = append(d.plan.DataFiles, name)
+	}
+}
+
+// realPath returns the absolute path of a file without links, which could disguise which file it is.
+func realPath(name string) (string, error) {
 	name, err := filepath.EvalSymlinks(name)
 	if err == nil && !filepath.IsAbs(name) {
 		var dir string
@@ -305,6 +318,12 @@ func openRegular(name string) (*os.File, error) {
 			name, err = filepath.EvalSymlinks(dir + "/" + name) // Join would apply ".." before the links in dir
 		}
 	}
+	return name, err
+}
+
+// openRegular opens a regular file by its real path.
+func openRegular(name string) (*os.File, error) {
+	name, err := realPath(name)
 	if err != nil {
 		return nil, err
 	}

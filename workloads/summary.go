@@ -243,7 +243,7 @@ func (g *Producer) traits() []i18n.Message {
 		add(true, "property %s", q.describe())
 	}
 	add(g.Batch > 1, "batches of %d", g.Batch)
-	add(g.Compression != "", "compressed with %s from %s", g.Compression, formatSize(CompressFrom))
+	add(g.Compression != "", "compressed with %s from %s", g.Compression, formatSize(float64(g.MinCompressed())))
 	add(g.Delay.enabled(), "%s", g.Delay.describe())
 	add(g.Transaction.Enabled(), "%s", g.Transaction.describe())
 	add(g.Priority != nil, "priorities")
@@ -252,8 +252,13 @@ func (g *Producer) traits() []i18n.Message {
 }
 
 func (c *Content) describe() i18n.Message {
-	if c.Kind == ContentFile {
+	switch {
+	case c.Kind == ContentFile:
 		return i18n.Sprintf("file %s", printable(c.Path))
+	case c.AtRandom:
+		return i18n.Sprintf("%s from %s, at random", plural(len(c.Records), "message"), printable(c.Path))
+	case c.Records != nil:
+		return i18n.Sprintf("%s from %s, in order", plural(len(c.Records), "message"), printable(c.Path))
 	}
 	return i18n.Plain(string(c.Kind))
 }

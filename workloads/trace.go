@@ -1,188 +1,201 @@
 package workloads
 
 import (
-	"bufio"
+	"cmp"
 	"io"
 	"math"
-	"strconv"
-	"strings"
+	"slices"
 	"time"
 
+	"rmqbench/profiles/strictyaml"
 	"rmqbench/results/i18n"
 )
 
-// maxTrace is the largest number of arrivals from a trace in one phase.
-const maxTrace = 5_000_000
+const (
+	maxTrace     = 5_000_000 // single arrivals in one phase
+	maxCurveRows = 200_000
+)
 
-// parsedTrace has the arrivals of a trace up to a length.
-type parsedTrace struct {
-	times  []time.Duration
-	length time.Duration
+// traceOptions are the keys of `trace` besides the file.
+type traceOptions struct {
+	speed  float64
+	values string // "counts", "rates", or "" if the file has to tell
+	column string
 }
 
-// readTraceSpec reads the arrivals of the phase from a recorded trace.
-func (d *decoder) readTraceSpec(n *node, path string, length time.Duration) []time.Duration {
-	hint := i18n.Sprintf("for example `trace: {file: arrivals.csv, speed: 10}`")
-	if t, ok := d.traces[n]; ok && t.length >= length {
-		return t.times
+// parsedTrace is a file of recorded traffic. It has either single arrivals or a rate curve, with the speed applied.
+type parsedTrace struct {
+	times  []time.Duration
+	rate   []RatePoint   // steps that end with a rate of 0
+	length time.Duration // of the phase for which it was read; times has nothing beyond it
+}
+
+// end returns the length of a phase that holds the whole trace.
+func (t parsedTrace) end() time.Duration {
+	switch {
+	case len(t.rate) > 0:
+		return t.rate[len(t.rate)-1].At
+	case len(t.times) > 0:
+		return t.times[len(t.times)-1].Truncate(time.Millisecond) + time.Millisecond
 	}
-	o := d.object(n, path, i18n.Plain("`trace`"), "trace")
-	speed := o.quantity("speed", numbers, 1, 1e-6, 1e6)
+	return 0
+}
+
+// hasTrace reports whether the arrivals of a phase, or those of one of its producer groups, come from a trace.
+func hasTrace(arrivals *node) bool {
+	return arrivals != nil &&
+		(arrivals.Get("trace") != nil || slices.ContainsFunc(arrivals.Entries, func(e entry) bool { return e.Value.Get("trace") != nil }))
+}
+
+// lengthOfTraces returns the length of the longest trace of a phase. Errors are left to the caller.
+func (d *decoder) lengthOfTraces(o *object) (length time.Duration) {
+	trial, phase := d.newTrial(o)
+	trial.readArrivals(phase, maxPhase+time.Second) // so that a trace that is too long is reported, and not truncated
+	for _, t := range trial.traces {
+		length = max(length, t.end())
+	}
+	return cmp.Or(length, maxPhase)
+}
+
+// newTrial returns copies of the decoder and a phase, for reading its arrivals without reporting errors.
+func (d *decoder) newTrial(o *object) (*decoder, *object) {
+	trial, phase := *d, *o
+	trial.Reader, trial.traces, phase.d = strictyaml.Reader{}, map[*node]parsedTrace{}, &trial
+	return &trial, &phase
+}
+
+// readTraceSpec reads the arrivals of the phase from a file of recorded traffic.
+func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *Arrivals) {
+	t, ok := d.traces[n]
+	if !ok || t.length < length {
+		t = d.readTraceFile(d.object(n, path, i18n.Plain("`trace`"), "trace"), length)
+	}
+	if d.traces != nil {
+		d.traces[n] = t
+	}
+	if t.rate == nil {
+		a.Process, a.Times = Trace, t.times
+		return
+	}
+	a.Recorded = true
+	for i, p := range t.rate {
+		if i > 0 && t.rate[i-1].At >= length {
+			break
+		}
+		a.Rate = append(a.Rate, RatePoint{p.At, p.PerSecond * d.intensity})
+	}
+	if peak := a.Peak(); peak > maxRate {
+		d.Report(n.At, path, i18n.Sprintf("the trace reaches %s; at most %s is possible", formatRate(peak), formatRate(maxRate)),
+			i18n.Sprintf("lower `speed` or `intensity`"))
+	}
+}
+
+func (d *decoder) readTraceFile(o *object, length time.Duration) parsedTrace {
+	hint := i18n.Sprintf("for example `trace: {file: arrivals.csv, speed: 10}`")
+	opt := traceOptions{speed: o.quantity("speed", numbers, 1, 1e-6, 1e6), values: o.word("values", "", choices("trace", "values")...)}
+	opt.column, _ = o.text("column")
 	_, file := o.requiredText("file", hint)
-	if file == nil {
-		return nil
+	if file == nil || d.HasErrorIn(o.path) {
+		return parsedTrace{}
 	}
 	f := d.openData(o, "file", file, hint)
 	if f == nil {
-		return nil
+		return parsedTrace{}
 	}
 	defer f.Close()
-	times, err := readTrace(f, speed, length)
-	if d.traces != nil {
-		d.traces[n] = parsedTrace{times, length}
-	}
+	t, err := readTrace(f, opt, length)
 	switch {
 	case err != nil:
 		d.Report(file.At, o.pathTo("file"), i18n.Sprintf("%s: %s", quote(file.Text), err),
-			i18n.Sprintf(
-				"write one time per line: seconds, Unix time or RFC 3339, and after a comma the number of messages if it is not 1"))
-	case len(times) == 0 && length > 0:
+			i18n.Sprintf("each line has a time, and may have a count or a rate after a comma"))
+	case t.end() == 0 && length > 0:
 		d.Report(file.At, o.pathTo("file"), i18n.Sprintf("%s has no arrivals within the phase", quote(file.Text)), i18n.None)
+	case t.rate == nil && o.has("values"):
+		o.reject("values", i18n.Sprintf("%s has only times, and each is one arrival", quote(file.Text)), i18n.Sprintf("leave out `values`"))
 	}
-	return times
+	return t
 }
 
-// traceClock converts the first column of a trace to seconds from its start. The first line
-// decides the format: RFC 3339, Unix milliseconds, Unix seconds, or seconds from any
-// start.
-type traceClock struct {
-	rfc3339 bool
-	unit    float64 // seconds
-	zero    float64 // seconds, for numbers
-	start   time.Time
-}
-
-func newTraceClock(first string) (*traceClock, error) {
-	if t, ok := parseTimestamp(first); ok {
-		return &traceClock{rfc3339: true, start: t}, nil
-	}
-	v, err := strconv.ParseFloat(first, 64)
-	switch {
-	case err != nil || math.IsNaN(v) || math.IsInf(v, 0):
-		return nil, i18n.Errorf("the first column is not a time") // not quoted, because a workload may name any file
-	case v >= 1e11: // as Unix seconds this would be after the year 5138
-		return &traceClock{unit: 1e-3, zero: v}, nil
-	case v >= 1e8: // as seconds from any start this would be more than three years
-		return &traceClock{unit: 1, zero: v}, nil
-	}
-	return &traceClock{unit: 1}, nil
-}
-
-// parseTimestamp parses a time in RFC 3339. The T may be a space.
-func parseTimestamp(text string) (time.Time, bool) {
-	for _, layout := range []string{time.RFC3339Nano, "2006-01-02 15:04:05.999999999Z07:00"} {
-		if t, err := time.Parse(layout, text); err == nil {
-			return t, true
+// readTrace reads single arrivals until the end of the phase, or a whole curve.
+func readTrace(file io.Reader, opt traceOptions, length time.Duration) (t parsedTrace, err error) {
+	var curve []traceRow
+	r := traceReader{column: opt.column, yield: func(row traceRow) (bool, error) {
+		switch at := row.seconds / opt.speed; {
+		case row.hasValue && len(curve) == maxCurveRows:
+			return false, i18n.Errorf("a curve may have %s rows; export it with a longer step", formatCount(maxCurveRows))
+		case row.hasValue:
+			curve = append(curve, row)
+		case at >= length.Seconds():
+			return false, nil
+		case len(t.times) == maxTrace:
+			return false, i18n.Errorf("more than %s arrivals in one phase", formatCount(maxTrace))
+		default:
+			t.times = append(t.times, time.Duration(math.Round(at*1e9)))
 		}
-	}
-	return time.Time{}, false
-}
-
-func (c *traceClock) seconds(text string) (float64, error) {
-	if c.rfc3339 {
-		t, ok := parseTimestamp(text)
-		if !ok {
-			return 0, i18n.Errorf("%s is not a time like those above it", quote(text))
-		}
-		return t.Sub(c.start).Seconds(), nil
-	}
-	v, err := strconv.ParseFloat(text, 64)
-	if err != nil || math.IsNaN(v) || math.IsInf(v, 0) {
-		return 0, i18n.Errorf("%s is not a time like those above it", quote(text))
-	}
-	// Subtract before multiplying: the difference is small and exact.
-	return (v - c.zero) * c.unit, nil
-}
-
-// readTrace reads arrivals until the end of the phase. The first line may be a header. Empty lines and comments
-// (#) are skipped.
-func readTrace(r io.Reader, speed float64, length time.Duration) ([]time.Duration, error) {
-	const widest = 4096
-	scan := bufio.NewScanner(r)
-	scan.Buffer(make([]byte, widest), widest)
-	var lines traceParser
-	var times []time.Duration
-	for line := 1; scan.Scan(); line++ {
-		at, count, err := lines.next(scan.Text())
-		if err != nil {
-			return nil, i18n.Errorf("line %d: %w", line, err)
-		}
-		when := at / speed
-		if when >= length.Seconds() {
-			return times, nil
-		}
-		if len(times)+count > maxTrace {
-			return nil, i18n.Errorf("line %d: more than %s arrivals in one phase", line, formatCount(maxTrace))
-		}
-		for range count {
-			times = append(times, time.Duration(math.Round(when*1e9)))
-		}
-	}
-	if err := scan.Err(); err != nil {
-		return nil, i18n.Errorf("it is not a text file with short lines: %w", err)
-	}
-	return times, nil
-}
-
-// traceParser parses the lines of a trace, in order.
-type traceParser struct {
-	clock     *traceClock // nil before the first time
-	last      float64
-	sawHeader bool
-}
-
-// next returns when the messages of a line arrive, in seconds, and how many they are.
-// That is 0 for a line without an arrival.
-func (l *traceParser) next(text string) (at float64, count int, err error) {
-	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
-	if text == "" || strings.HasPrefix(text, "#") {
-		return l.last, 0, nil
-	}
-	columns := strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ';' || r == '\t' })
-	for i := range columns {
-		columns[i] = strings.Trim(strings.TrimSpace(columns[i]), `"`)
-	}
-	if len(columns) == 0 {
-		return 0, 0, i18n.Errorf("there is no time")
-	}
-	if l.clock == nil {
-		if l.clock, err = newTraceClock(columns[0]); err != nil && !l.sawHeader {
-			l.sawHeader = true
-			return 0, 0, nil
-		}
-	}
-	if err == nil {
-		at, err = l.clock.seconds(columns[0])
-	}
-	if err == nil && at < l.last {
-		err = i18n.Errorf("%s is before the line above it", quote(columns[0]))
+		return true, nil
+	}}
+	if err = r.read(file); err == nil && curve != nil {
+		t.rate, err = compileCurve(curve, opt, r.rowError)
 	}
 	if err != nil {
-		return 0, 0, err
+		return parsedTrace{length: length}, err
 	}
-	l.last = at
-	count, err = parseCount(columns)
-	return at, count, err
+	t.length = length
+	return t, nil
 }
 
-// parseCount returns the second column: how many messages arrive at once.
-func parseCount(columns []string) (int, error) {
-	if len(columns) < 2 || columns[1] == "" {
-		return 1, nil
+// compileCurve turns rows into steps of the rate. Each value holds until the next row, and the last one for a usual step.
+// A higher speed sends the same messages in less time.
+func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err error) error) ([]RatePoint, error) {
+	step, line, err := findStep(rows)
+	if err != nil {
+		return nil, rowError(line, err)
 	}
-	n, err := strconv.Atoi(columns[1])
-	if err != nil || n < 0 || n > maxTrace {
-		return 0, i18n.Errorf("%s is not a number of messages", quote(columns[1]))
+	areCounts := opt.values == "counts" || opt.values == "" && rows[0].isCount
+	if opt.values == "" && !areCounts && !slices.ContainsFunc(rows, func(r traceRow) bool { return r.perSecond }) {
+		return nil, i18n.Errorf("its values could be the messages of each step or messages per second: " +
+			"write `values: counts` or `values: rates` beside `file`")
 	}
-	return n, nil
+	at := func(seconds float64) time.Duration { // the cap is far above any phase, and prevents an overflow
+		return time.Duration(min((seconds-rows[0].seconds)/opt.speed, 1e7) * 1e9).Round(time.Microsecond)
+	}
+	var points []RatePoint
+	for i, row := range rows {
+		end, rate := row.seconds+step, row.value*opt.speed
+		if i+1 < len(rows) {
+			end = rows[i+1].seconds
+		}
+		if areCounts {
+			rate /= end - row.seconds
+		}
+		points = append(points, RatePoint{at(row.seconds), rate}, RatePoint{at(end), rate})
+	}
+	return append(points, RatePoint{At: points[len(points)-1].At}), nil
+}
+
+// findStep returns the median time between two rows, in seconds. If most rows are that far apart, a longer time is a gap in the
+// data: replaying it would either invent traffic or thin it out. line is the position of an error.
+func findStep(rows []traceRow) (step float64, line int, err error) {
+	if len(rows) < 2 {
+		return 0, rows[0].line, i18n.Errorf("a curve needs a second row, which tells the length of a step")
+	}
+	var steps []float64
+	for i, row := range rows[1:] {
+		if row.seconds == rows[i].seconds {
+			return 0, row.line, i18n.Errorf("its time is the same as the one above it")
+		}
+		steps = append(steps, row.seconds-rows[i].seconds)
+	}
+	step = slices.Sorted(slices.Values(steps))[(len(steps)-1)/2]
+	usual := 0
+	for _, s := range steps {
+		if math.Abs(s-step) <= step/10 {
+			usual++
+		}
+	}
+	if i := slices.IndexFunc(steps, func(s float64) bool { return s > 1.5*step }); i >= 0 && 2*usual > len(steps) {
+		return 0, rows[i+1].line, i18n.Errorf("there is a gap of %s before it, and the other rows are %s apart; "+
+			"add the missing rows, with 0 if nothing was sent", formatMicros(steps[i]*1e6), formatMicros(step*1e6))
+	}
+	return step, 0, nil
 }

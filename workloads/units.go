@@ -225,6 +225,8 @@ func (m measure) format(v float64) string {
 		return formatMicros(v)
 	case rates.name.Text:
 		return formatRate(v)
+	case byteRates.name.Text:
+		return formatSize(v) + "/s"
 	case shares.name.Text:
 		return fmt.Sprintf("%g%%", v*100)
 	}

@@ -105,6 +105,28 @@ func (d *decoder) readWorkload(root *node) {
 	d.readThresholds(o)
 }
 
+// ReduceName reduces a text to the characters and the length that the names of topics, groups and tags may have. The result may be empty.
+func ReduceName(text string) string {
+	name := strings.Trim(strings.Map(func(r rune) rune {
+		if r < 128 && plainName.MatchString("x"+string(r)) {
+			return r
+		}
+		return '-'
+	}, text), "-_")
+	return name[:min(len(name), maxName)]
+}
+
+// IsSystemName reports whether RocketMQ reserves the name of a topic or group.
+func IsSystemName(name string) bool { return systemName.MatchString(name) }
+
+// IsTag reports whether a workload may have a tag.
+func IsTag(tag string) bool { return tagName.MatchString(tag) }
+
+// IsPropertyName reports whether a workload may have a property of that name.
+func IsPropertyName(name string) bool {
+	return propertyName.MatchString(name) && !IsSystemProperty(name)
+}
+
 // checkName reports a name that is not allowed in brokers, in file names or in thresholds.
 func (d *decoder) checkName(name string, at span, path string, what i18n.Message, form *regexp.Regexp) {
 	// The patterns do not bound the length, because \pL{64} takes 3 MB when compiled.

@@ -189,7 +189,7 @@ func createTemp(path string) (*os.File, error) {
 func publishTemp(temp, path string) error {
 	tempFiles.Lock() // makes both steps atomic with respect to a signal
 	defer tempFiles.Unlock()
-	if err := createFile(path, ""); err != nil {
+	if err := createFile(path, "", 0o644); err != nil {
 		return err
 	}
 	return os.Rename(temp, path)

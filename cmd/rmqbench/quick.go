@@ -23,7 +23,11 @@ var quickFlags = []struct {
 	name, usage string
 	sets        func(value string) []string
 }{
-	{"rate", "send at `RATE`, such as 5000/s, or max (default 1000/s)", setsPath("phases.load.arrivals")},
+	// It replaces the phase, so that the default duration does not end it. The flags after it still apply.
+	{"messages", "send exactly `N` messages; --duration is then an optional upper bound", func(n string) []string {
+		return []string{"phases.load={messages: " + strconv.Quote(n) + ", arrivals: 1000/s}"}
+	}},
+	{"rate", "send at `RATE`, such as 5000/s or 20MB/s, or max (default 1000/s)", setsPath("phases.load.arrivals")},
 	{"duration", "send for this `TIME` (default 10s)", setsPath("phases.load.duration")},
 	{"size", "`SIZE` of each body (default 1KiB)", setsPath("producers.producer.size")},
 	{"topic", "`NAME` of the topic; an existing one with --endpoint or --set provision=false (default rmqbench)", func(name string) []string {

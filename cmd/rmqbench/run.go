@@ -45,7 +45,8 @@ func newRun(s *state) *cobra.Command {
 			"knows several).\n\n" +
 			"A target with access control needs accessKey=NAME, and that user's secret key in the\n" +
 			"environment variable " + runner.SecretKeyEnv + ", because command lines are visible to all users.\n" +
-			"tls=true connects with TLS; tlsCA=FILE verifies the target's certificates.\n\n" +
+			"tls=true connects with TLS; tlsCA=FILE verifies the target's certificates, and\n" +
+			"tlsCert=FILE and tlsKey=FILE are the client's certificate and its key.\n\n" +
 			"--generators N shares the load among N processes, on this machine or, with --on kubernetes,\n" +
 			"in pods. --resume continues an interrupted series of --repeat.\n\n" +
 			"Several targets or drivers, separated by commas, are interleaved and compared.\n\n" +

@@ -16,3 +16,4 @@ namesrv: []                     # host:port of each name server
 # namespace: shop               # topics and groups are named shop%NAME
 # accessKey: bench              # the user, for a cluster with access control; set the password in RMQBENCH_SECRET_KEY, or as secretKey here
 # tls: true                     # for encrypted connections; tlsCA: FILE also checks the certificates
+# tlsCert: bench.pem            # with tlsKey: FILE, for a cluster that requires a client certificate

@@ -120,6 +120,7 @@ type Access struct {
 	SecretKey string // the user's password, which signs the requests
 	TLS       bool
 	CA        string // PEM file with the certificate authorities; empty: certificates are not verified
+	Cert, Key string // PEM files with the client's certificate chain and its private key; empty: none is presented
 }
 
 // JavaSettings select the version of the system and the options of its JVMs.

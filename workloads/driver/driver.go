@@ -75,8 +75,8 @@ func TxActionNamed(name string) TxAction { return TxAction(max(0, slices.Index(t
 // Property is a user property of a message.
 type Property struct{ Name, Value string }
 
-// IdentityProperty is the user property that has the identity of a message whose body is too small for it.
-const IdentityProperty = "RMQBENCH_ID"
+// IdentityProperty is the user property that has the identity of a message whose body does not.
+const IdentityProperty = workloads.IdentityProperty
 
 // Item is one message of a batch.
 type Item struct {
@@ -185,10 +185,11 @@ type ProducerConfig struct {
 	DelayLevels []time.Duration
 	// MaxSend is the size of the largest body or batch, in bytes as they are sent. NewProducer fails if it knows
 	// that the client cannot send that much.
-	MaxSend     int
-	Compression workloads.Compression // applies to single messages, not to batches
-	Transaction bool                  // messages will have a Transaction
-	Request     bool                  // messages will be requests
+	MaxSend      int
+	Compression  workloads.Compression // applies to single messages, not to batches
+	CompressFrom int                   // the smallest body that is compressed, in bytes; 0: workloads.CompressFrom
+	Transaction  bool                  // messages will have a Transaction
+	Request      bool                  // messages will be requests
 	// TraceTopic, if set, is where the client records its sends. Only the driver client-go does.
 	TraceTopic string
 	// Stagger, in [0, 1), keeps producers that start together out of step. It is the share of the topic's queues that

@@ -11,7 +11,7 @@ type Spec struct {
 	Systems []string // the systems that the driver reaches, as profiles name them
 	// Protocol is "remoting" or "gRPC", and selects the port of a RocketMQ proxy. It is empty for other systems.
 	Protocol string
-	// SkipsTLSVerification is set if the client cannot verify the certificates of servers.
+	// SkipsTLSVerification is set if the client cannot verify the certificates of servers, nor present one.
 	SkipsTLSVerification bool
 
 	// Describe returns what the driver supports, or an error about Options.Client. It does no I/O, and gets no addresses.

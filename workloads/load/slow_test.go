@@ -218,7 +218,7 @@ phases:
 func TestExactCount(t *testing.T) {
 	t.Parallel()
 	trace := filepath.Join(t.TempDir(), "trace.csv")
-	if err := os.WriteFile(trace, []byte("0,100\n1,100\n2,900\n"), 0o644); err != nil {
+	if err := os.WriteFile(trace, []byte(strings.Repeat("0\n", 100)+strings.Repeat("1\n", 100)+strings.Repeat("2\n", 900)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for name, c := range map[string]struct {

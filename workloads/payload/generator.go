@@ -1,16 +1,16 @@
 // Package payload generates the content of messages: size, body, key, tag, properties, delay and transaction,
 // and the identity by which the ledger recognizes them.
 //
-// Everything except the identity is a pure function of the plan, its seed and the message's index, so every run
+// Everything except the identity and times is a pure function of the plan, its seed and the message's index, so every run
 // and every shard generates the same messages. Generating does not allocate in the steady state. A Generator is
 // for one goroutine; the functions are safe for concurrent use.
 package payload
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 	"unsafe"
@@ -40,7 +40,12 @@ type Generator struct {
 	content          workloads.ContentKind
 	ratio            float64 // for compressible content
 	data             []byte  // for file content
-	json             template
+	json             jsonTemplate
+	template         template
+	records          []workloads.Record
+	atRandom         bool
+	draws            random.Stream // of records
+	intended         time.Time     // of the message that is being filled
 	delay            workloads.Delay
 	after            random.Dist
 	transaction      workloads.Transaction
@@ -68,6 +73,7 @@ func NewGenerator(plan *workloads.Plan, g int) *Generator {
 		data:  p.Content.Data,
 		delay: p.Delay, after: random.NewDist(p.Delay.After), transaction: p.Transaction, request: p.Request,
 		priority: random.NewPicker(p.Priority),
+		records:  p.Content.Records, atRandom: p.Content.AtRandom, draws: random.NewStream(plan.Seed, random.PurposeRecords, uint64(g)),
 	}
 	gen.tags, gen.tag = pickerOfTags(p.Tags)
 	for _, q := range p.Properties {
@@ -75,8 +81,14 @@ func NewGenerator(plan *workloads.Plan, g int) *Generator {
 		t.values, t.picker = pickerOfTags(q.Values)
 		gen.properties = append(gen.properties, t)
 	}
-	if p.Content.Kind == workloads.ContentJSON {
-		gen.json = newTemplate(p.Content.Template)
+	switch p.Content.Kind {
+	case workloads.ContentJSON:
+		gen.json = newJSONTemplate(p.Content.Template)
+	case workloads.ContentTemplate:
+		gen.template = newTemplate(p.Content.Template)
+	}
+	if p.Content.Kind.IsVerbatim() { // the content decides the size, and sampling it could take long
+		gen.size = random.NewDist(workloads.Dist{Kind: workloads.DistFixed})
 	}
 	return gen
 }
@@ -94,6 +106,7 @@ func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
 // count from it. Fill reuses the arrays of m when they are large enough. The key and numeric properties share the array
 // of the body: like the body, they are valid until m is filled again.
 func (g *Generator) Fill(m *driver.Message, index int64, n int) {
+	g.intended = m.Intended
 	g.setDelivery(m, index)
 	if n <= 1 {
 		one := driver.Item{Body: m.Body, Properties: m.Properties}
@@ -110,6 +123,9 @@ func (g *Generator) Fill(m *driver.Message, index int64, n int) {
 
 // Key returns the key of message index without making the message. It is valid until the generator is used again.
 func (g *Generator) Key(index int64) string {
+	if g.key.Kind == workloads.KeyRecorded {
+		return g.record(index).Key
+	}
 	s := g.root.Sub(uint64(index))
 	if g.key.isRandom() { // skip what is drawn before the key
 		g.size.Sample(&s)
@@ -117,6 +133,15 @@ func (g *Generator) Key(index int64) string {
 	}
 	g.scratch = g.key.append(g.scratch[:0], &s, index)
 	return aliasString(g.scratch)
+}
+
+// record returns the captured message that message index repeats.
+func (g *Generator) record(index int64) *workloads.Record {
+	if g.atRandom {
+		s := g.draws.Sub(uint64(index))
+		return &g.records[s.Uint64N(uint64(len(g.records)))]
+	}
+	return &g.records[index%int64(len(g.records))]
 }
 
 // Owner returns which producer of an ordered group sends the messages of a key.
@@ -141,18 +166,24 @@ func (g *Generator) fillItem(it *driver.Item, index int64) {
 	}
 	g.scratch = g.key.append(g.scratch[:0], &s, index)
 	b := it.Body[:0]
-	if g.content == workloads.ContentJSON {
-		v := placeholders{key: g.scratch, step: step}
-		v.producer, v.sequence = g.producerAndSequence(index)
+	it.Properties = it.Properties[:0]
+	switch {
+	case g.records != nil:
+		b = g.appendRecord(it, b, index)
+	case g.content == workloads.ContentJSON:
+		v := g.placeholders(index, step)
 		b = g.json.append(b, &v, size, &s)
-	} else {
+	case g.content == workloads.ContentTemplate:
+		v := g.placeholders(index, step)
+		b = g.template.append(b, &v, &s)
+	default:
 		b = g.appendPlain(b, size, &s)
 	}
 	end := len(b)
 	b = append(b, g.scratch...)
 	it.Key = aliasString(b[end:])
 	b = g.fillProperties(it, b, index)
-	if end < IdentitySize {
+	if end < IdentitySize || g.content.IsVerbatim() {
 		from := len(b)
 		b = slices.Grow(b, 2*IdentitySize)[:from+2*IdentitySize]
 		it.Properties = append(it.Properties, driver.Property{Name: driver.IdentityProperty, Value: aliasString(b[from:])})
@@ -160,10 +191,19 @@ func (g *Generator) fillItem(it *driver.Item, index int64) {
 	it.Body = b[:end]
 }
 
-// fillProperties makes the properties of message index. Numbers are appended to b. If an append
+// appendRecord appends the body of a captured message. It also gives the message the record's key, tag and properties.
+func (g *Generator) appendRecord(it *driver.Item, b []byte, index int64) []byte {
+	r := g.record(index)
+	g.scratch, it.Tag = append(g.scratch, r.Key...), cmp.Or(r.Tag, it.Tag)
+	for _, p := range r.Properties {
+		it.Properties = append(it.Properties, driver.Property{Name: p.Name, Value: p.Value})
+	}
+	return append(b, r.Body...)
+}
+
+// fillProperties adds the group's properties to message index. Numbers are appended to b. If an append
 // moves b to a new array, strings in the old array stay valid.
 func (g *Generator) fillProperties(it *driver.Item, b []byte, index int64) []byte {
-	it.Properties = it.Properties[:0]
 	s := g.attributes.Sub(uint64(index)).Sub(0)
 	for i := range g.properties {
 		t := &g.properties[i]
@@ -183,14 +223,16 @@ func (g *Generator) fillProperties(it *driver.Item, b []byte, index int64) []byt
 // aliasString returns b as a string that shares its memory.
 func aliasString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// producerAndSequence returns the values of {{producer}} and {{sequence}}. If keys choose the producer, the
-// sequence counts over the whole group.
-func (g *Generator) producerAndSequence(index int64) (producer, sequence int64) {
-	if g.ordered {
-		return int64(g.Owner(aliasString(g.scratch))), index
+// placeholders returns the values for the template of message index. If keys choose the producer, the sequence counts over
+// the whole group.
+func (g *Generator) placeholders(index int64, step string) placeholders {
+	v := placeholders{key: g.scratch, step: step, intended: g.intended}
+	if number := index / g.batch; g.ordered {
+		v.producer, v.sequence = int64(g.Owner(aliasString(g.scratch))), index
+	} else {
+		v.producer, v.sequence = number%g.count, number/g.count*g.batch+index%g.batch
 	}
-	number := index / g.batch
-	return number % g.count, number/g.count*g.batch + index%g.batch
+	return v
 }
 
 // setDelivery sets what decides when and whether a message is delivered.
@@ -396,99 +438,4 @@ func randomBytesFor(size int, ratio float64) int {
 	left := ratio*float64(size) - costIdentity - costWrap - costRun*float64((rest+chunk-1)/chunk)
 	n := max(left/costFixed, (left-costCodes)/costDynamic)
 	return int(min(max(n, 0), float64(rest)))
-}
-
-// template is a JSON object, split at its placeholders.
-type template struct {
-	parts   []templatePart
-	empty   bool // no members
-	padding []byte
-}
-
-type templatePart struct {
-	text  string
-	field string // the placeholder after text, or ""
-}
-
-type placeholders struct {
-	key                []byte
-	producer, sequence int64
-	step               string
-}
-
-// letters that pad a JSON body; 64 of them, none needs escaping.
-const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-
-// paddingSize is the number of letters kept to pad from.
-const paddingSize = 1 << 16
-
-// newTemplate parses text, a JSON object.
-func newTemplate(text string) template {
-	inner := strings.TrimSpace(text)
-	inner = strings.TrimSpace(strings.TrimSuffix(strings.TrimPrefix(inner, "{"), "}"))
-	t := template{empty: inner == ""}
-	fields := []string{workloads.FieldKey, workloads.FieldSequence, workloads.FieldProducer, workloads.FieldStep}
-	for inner != "" {
-		at, field := len(inner), ""
-		for _, f := range fields {
-			if i := strings.Index(inner, f); i >= 0 && i < at {
-				at, field = i, f
-			}
-		}
-		t.parts = append(t.parts, templatePart{inner[:at], field})
-		inner = inner[at+len(field):]
-	}
-	s := random.NewStream(random.PurposePadding)
-	t.padding = make([]byte, paddingSize)
-	for i := range t.padding {
-		t.padding[i] = letters[s.Uint64()%64]
-	}
-	return t
-}
-
-// append appends a body of size bytes, or of as many as template and identity
-// need: `{"id":"<identity>",` the members of the template, and `"pad":"…"}`.
-func (t *template) append(b []byte, of *placeholders, size int, s *random.Stream) []byte {
-	start := len(b)
-	b = append(b, IdentityJSONPrefix...)
-	for range 2 * IdentitySize / 8 {
-		b = append(b, "00000000"...)
-	}
-	b = append(b, '"')
-	if !t.empty {
-		b = append(b, ',')
-	}
-	for i := range t.parts {
-		b = append(b, t.parts[i].text...)
-		switch t.parts[i].field {
-		case workloads.FieldKey:
-			b = append(b, of.key...)
-		case workloads.FieldSequence:
-			b = strconv.AppendInt(b, of.sequence, 10)
-		case workloads.FieldProducer:
-			b = strconv.AppendInt(b, of.producer, 10)
-		case workloads.FieldStep:
-			b = append(b, of.step...)
-		}
-	}
-	const prefix, suffix = `,"pad":"`, `"}`
-	rest := size - (len(b) - start)
-	if rest < len(prefix)+len(suffix) {
-		for ; rest > 1; rest-- {
-			b = append(b, ' ')
-		}
-		return append(b, '}')
-	}
-	b = append(b, prefix...)
-	b = t.pad(b, rest-len(prefix)-len(suffix), s)
-	return append(b, suffix...)
-}
-
-// pad appends n random letters.
-func (t *template) pad(b []byte, n int, s *random.Stream) []byte {
-	for at := int(s.Uint64() % paddingSize); n > 0; at = 0 {
-		run := t.padding[at:min(paddingSize, at+n)]
-		b, n = append(b, run...), n-len(run)
-	}
-	return b
 }

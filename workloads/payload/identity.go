@@ -16,7 +16,7 @@ import (
 
 // The identity of a message travels in its body, because message ids made by clients collide. It is binary at the
 // body's start or, in a JSON body, in hex as the first member, `{"id":"…"`. If the body is shorter than the identity,
-// that is in hex in the message's last property, driver.IdentityProperty. Big-endian:
+// or is sent verbatim, the identity is in hex in the message's last property, driver.IdentityProperty. Big-endian:
 //
 //	offset size
 //	     0    4  magic "RMQB"

@@ -6,6 +6,8 @@ import (
 	"crypto/x509"
 	"errors"
 	"io"
+	"log/slog"
+	"net"
 	"strings"
 	"syscall"
 
@@ -13,6 +15,7 @@ import (
 	"rmqbench/profiles/target"
 	"rmqbench/results/i18n"
 	"rmqbench/results/secret"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )
@@ -43,6 +46,10 @@ func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (acc
 		return access, i18n.Errorf("there is a secretKey without an accessKey: add --set accessKey=NAME")
 	case a.CA != "" && !a.TLS:
 		return access, i18n.Errorf("tlsCA needs TLS: add --set tls=true")
+	case (a.Cert == "") != (a.Key == ""):
+		return access, i18n.Errorf("a client certificate needs both tlsCert=FILE and tlsKey=FILE")
+	case a.Cert != "" && !a.TLS:
+		return access, i18n.Errorf("tlsCert needs TLS: add --set tls=true")
 	}
 	if err := p.CheckUser(broker); errors.Is(err, target.ErrNoUser) {
 		return access, i18n.Errorf("%w: add --set accessKey=NAME, and a secret key in %s; the brokers are started with that user",
@@ -50,19 +57,52 @@ func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (acc
 	} else if err != nil {
 		return access, err
 	}
-	if access, err = wire.NewAccess(a.AccessKey, a.SecretKey, a.TLS, a.CA); err != nil {
+	return newAccess(*a)
+}
+
+// newAccess loads the files of a.
+func newAccess(a profiles.Access) (wire.Access, error) {
+	access, err := wire.NewAccess(a.AccessKey, a.SecretKey, a.TLS, a.CA)
+	if err != nil {
 		return access, i18n.Errorf("tlsCA: %w", err)
+	} else if a.Cert == "" {
+		return access, nil
 	}
+	pair, err := tls.LoadX509KeyPair(a.Cert, a.Key)
+	if err != nil {
+		return access, i18n.Errorf("tlsCert and tlsKey must be PEM files with a certificate and its unencrypted key: %w", err)
+	}
+	// Config.Certificates would withhold a certificate whose issuer the server does not list, and the server would report none.
+	access.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	return access, nil
 }
 
 // adminAccess returns how admin clients connect. The credentials of p must be resolved.
 func adminAccess(p *profiles.Profile) (wire.Access, error) {
-	user := p.AdminAccess
-	if user.AccessKey == "" || p.ClientOnly() {
-		user = p.Access
+	a := p.Access
+	if p.AdminAccess.AccessKey != "" && !p.ClientOnly() {
+		a.AccessKey, a.SecretKey = p.AdminAccess.AccessKey, p.AdminAccess.SecretKey
 	}
-	return wire.NewAccess(user.AccessKey, user.SecretKey, p.Access.TLS, p.Access.CA)
+	return newAccess(a)
+}
+
+// connectAdmin returns an admin client, which the caller must close, for the cluster that o.Profile and o.Set describe. The error is
+// unsuitable if that is not an external RocketMQ cluster with known name servers.
+func connectAdmin(o Options, unsuitable error) (*Job, *wire.Admin, error) {
+	if p, err := profiles.Load(cmp.Or(o.Profile, profiles.DefaultName)); err == nil && (p.Kind != profiles.External || !p.System.HasNameServers()) {
+		return nil, nil, unsuitable
+	}
+	o.Workload, o.Driver = workloads.LibraryPrefix+"smoke", wire.Name // is not run; every target supports it
+	j, err := Prepare(o)
+	if err != nil {
+		return nil, nil, err
+	} else if len(j.Profile.NameServers) == 0 {
+		return nil, nil, unsuitable
+	}
+	admin, err := wire.NewAdmin(wire.Options{
+		NameServers: j.Profile.NameServers, Cluster: j.Profile.Cluster, Access: j.adminAccess, Log: slog.New(slog.DiscardHandler),
+	})
+	return j, admin, err
 }
 
 // RedactSets returns path=value overrides as they are recorded. Secrets are concealed, and secretKey is
@@ -107,6 +147,10 @@ func explainAuthError(err error, p *profiles.Profile) error {
 		help = i18n.Sprintf(
 			"access control denies the request: docs/security.md lists the permissions that rmqbench needs; an account that may " +
 				"only publish and subscribe can use existing topics and groups in client-only mode, with --set provision=false")
+	case isCertificateRefused(err) && a.Cert != "":
+		help = i18n.Sprintf("the target does not accept the certificate in tlsCert: check its issuer and its validity")
+	case isCertificateRefused(err):
+		help = i18n.Sprintf("the target requires a client certificate: add --set tls=true --set tlsCert=FILE --set tlsKey=FILE")
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		help = i18n.Sprintf("no authority in tlsCA has signed the target's certificate")
 	case a.TLS && (errors.As(err, new(tls.RecordHeaderError)) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
@@ -117,4 +161,11 @@ func explainAuthError(err error, p *profiles.Profile) error {
 		return err
 	}
 	return i18n.Errorf("%s (%w)", help, err)
+}
+
+// isCertificateRefused reports whether a server has ended the handshake because of the client's certificate, or its absence.
+// Package tls has no exported type for the alerts of a peer.
+func isCertificateRefused(err error) bool {
+	alert, ok := errors.AsType[*net.OpError](err)
+	return errors.Is(err, wire.ErrClientCertificate) || ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
 }

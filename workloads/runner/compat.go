@@ -165,9 +165,9 @@ func checkRocketMQLimits(plan *workloads.Plan) error {
 		if err := wire.CheckSendSize(g.LargestSend()); err != nil {
 			return i18n.Errorf("producer group %s: %w", g.Name, err)
 		}
-		if g.Compression != "" && g.Size.UpperBound() < workloads.CompressFrom {
+		if g.Compression != "" && g.Size.UpperBound() < float64(g.MinCompressed()) {
 			return i18n.Errorf("producer group %s: RocketMQ's producers compress only bodies of at least %d bytes; "+
-				"raise `size`, or leave out `compression`", g.Name, workloads.CompressFrom)
+				"raise `size`, or leave out `compression`", g.Name, g.MinCompressed())
 		}
 	}
 	return plan.CheckPriorityQueues()

@@ -107,7 +107,7 @@ func (j *Job) chooseDriver() string {
 	for _, address := range j.Profile.Endpoints {
 		if j.Options.DryRun || j.Options.Remote != nil {
 			onlyGRPC = strings.HasSuffix(address, ":8081")
-		} else if service, _, err := new(wire.Access).Identify(j.Options.Abort, address, false); err == nil {
+		} else if service, _, err := j.access.Identify(j.Options.Abort, address, false); err == nil {
 			onlyGRPC = service == wire.ServiceGRPC
 			break
 		}

@@ -106,7 +106,7 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 	if r.Profile.Kind != profiles.External {
 		target.Kill = faultInjector{Cluster: cluster}.killAll
 	}
-	if slices.Contains(driversOf(r.Profile), clientgo.Name) && r.Profile.Access.CA == "" { // client-go would not verify the certificate
+	if slices.Contains(driversOf(r.Profile), clientgo.Name) && r.Profile.Access.CA+r.Profile.Access.Cert == "" { // client-go knows no certificates
 		if target.Tracer, err = clientgo.Spec.New(r.driverOptions(cluster.NameServers(), r.log)); err != nil {
 			return nil, err
 		}

@@ -116,7 +116,7 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 		}
 	}()
 	var dir string
-	if a.Job.CA != nil { // the only file of a job
+	if len(a.Job.TLSFiles) > 0 { // the only files of a job
 		if dir, err = os.MkdirTemp("", "rmqbench-generator-"); err != nil {
 			return nil, err
 		}

@@ -154,6 +154,9 @@ func Prepare(o Options) (*Job, error) {
 	if j.Profile.Access.CA != "" && j.driverSpec().SkipsTLSVerification {
 		return nil, usagef("tlsCA: the driver %s does not verify certificates; omit tlsCA, or use --driver wire", j.Options.Driver)
 	}
+	if j.Profile.Access.Cert != "" && j.driverSpec().SkipsTLSVerification {
+		return nil, usagef("tlsCert: the driver %s cannot present a certificate; use --driver wire", j.Options.Driver)
+	}
 	// Missing jars are no error yet: starting the nodes downloads them, or fails.
 	ofFiles, err := o.checkSettings(j.Profile, plan, sets)
 	if j.Unchecked = err; j.Unchecked != nil && !errors.Is(j.Unchecked, javadist.ErrNoJava) {

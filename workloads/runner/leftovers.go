@@ -3,7 +3,6 @@ package runner
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"maps"
 	"regexp"
 	"slices"
@@ -12,9 +11,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/load"
 )
 
@@ -122,23 +119,14 @@ func (r *run) claimNames(ctx context.Context, admin driver.Admin) (release func(
 // o.Set describe. It leaves those of live runs alone, on whichever machine they run. With o.DryRun it deletes nothing.
 // It returns the leftovers that it has dealt with, also after an error. Errors in the input wrap ErrUsage.
 func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
-	if p, err := profiles.Load(cmp.Or(o.Profile, profiles.DefaultName)); err == nil && (p.Kind != profiles.External || !p.System.HasNameServers()) {
-		return nil, errNothingToClean
-	}
-	o.Workload, o.Driver = workloads.LibraryPrefix+"smoke", wire.Name // is not run; every target supports it
-	j, err := Prepare(o)
-	if err != nil {
-		return nil, err
-	} else if j.Profile.ClientOnly() {
-		return nil, errNothingToClean
-	}
-	admin, err := wire.NewAdmin(wire.Options{
-		NameServers: j.Profile.NameServers, Cluster: j.Profile.Cluster, Access: j.adminAccess, Log: slog.New(slog.DiscardHandler),
-	})
+	j, admin, err := connectAdmin(o, errNothingToClean)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = admin.Close() }()
+	if j.Profile.ClientOnly() {
+		return nil, errNothingToClean
+	}
 	done, err = j.deleteLeftovers(ctx, admin)
 	if err = explainAuthError(err, j.Profile); isSetupProblem(err) {
 		err = UsageError(err)

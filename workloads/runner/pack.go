@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"maps"
 	"os"
 	"path/filepath"
 	"time"
@@ -9,18 +10,18 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver/wire"
 )
 
 // packedJob is a Job with the contents of its files, for another process. It includes the target's credentials.
 // The plan travels compiled, so that nothing depends on the other side's files or environment.
 type packedJob struct {
 	Plan     *workloads.Plan
-	Notes    []i18n.Message    // this and the next two are what the JSON of a plan leaves out
-	Bodies   [][]byte          // by producer group
-	Traces   [][]time.Duration // by phase, then by producer group
+	Notes    []i18n.Message       // this and the next three are what the JSON of a plan leaves out
+	Bodies   [][]byte             // by producer group
+	Records  [][]workloads.Record // by producer group
+	Traces   [][]time.Duration    // by phase, then by producer group
 	Profile  profiles.Profile
-	CA       []byte
+	TLSFiles map[string][]byte // by their names in tlsFiles
 	Driver   string
 	Set      []string
 	Verbose  bool
@@ -35,34 +36,43 @@ func (j *Job) pack(plan *workloads.Plan) (p packedJob, err error) {
 		Driver: j.Options.Driver, Set: RedactSets(j.Options.Set), Verbose: j.Options.Verbose, Pprof: j.Options.Pprof,
 	}
 	for _, producer := range plan.Producers {
-		p.Bodies = append(p.Bodies, producer.Content.Data)
+		p.Bodies, p.Records = append(p.Bodies, producer.Content.Data), append(p.Records, producer.Content.Records)
 	}
 	for _, phase := range plan.Phases {
 		for _, arrivals := range phase.Arrivals {
 			p.Traces = append(p.Traces, arrivals.Times)
 		}
 	}
-	if file := j.Profile.Access.CA; file != "" {
-		p.CA, err = os.ReadFile(file)
+	p.TLSFiles = map[string][]byte{}
+	for name, path := range tlsFiles(&p.Profile.Access) {
+		if p.TLSFiles[name], err = os.ReadFile(*path); err != nil {
+			return p, err
+		}
 	}
-	return p, err
+	return p, nil
+}
+
+// tlsFiles returns the fields of a that name a file.
+func tlsFiles(a *profiles.Access) map[string]*string {
+	files := map[string]*string{"ca.pem": &a.CA, "cert.pem": &a.Cert, "key.pem": &a.Key}
+	maps.DeleteFunc(files, func(_ string, path *string) bool { return *path == "" })
+	return files
 }
 
 // unpack returns the job, which needs dir for its files as long as it runs.
 func (p *packedJob) unpack(dir string) (j *Job, err error) {
 	p.Plan.Notes = p.Notes
 	for i, body := range p.Bodies {
-		p.Plan.Producers[i].Content.Data = body
+		p.Plan.Producers[i].Content.Data, p.Plan.Producers[i].Content.Records = body, p.Records[i]
 	}
 	for _, phase := range p.Plan.Phases {
 		for i := range phase.Arrivals {
 			phase.Arrivals[i].Times, p.Traces = p.Traces[0], p.Traces[1:]
 		}
 	}
-	user := &p.Profile.Access
-	if user.CA != "" {
-		user.CA = filepath.Join(dir, "ca.pem")
-		if err := os.WriteFile(user.CA, p.CA, 0o600); err != nil {
+	for name, path := range tlsFiles(&p.Profile.Access) {
+		*path = filepath.Join(dir, name)
+		if err := os.WriteFile(*path, p.TLSFiles[name], 0o600); err != nil {
 			return nil, err
 		}
 	}
@@ -70,7 +80,7 @@ func (p *packedJob) unpack(dir string) (j *Job, err error) {
 		Plan: p.Plan, Profile: &p.Profile, Warnings: p.Warnings,
 		Options: Options{Driver: p.Driver, Set: p.Set, Verbose: p.Verbose, Pprof: p.Pprof, Abort: context.Background()},
 	}
-	if j.access, err = wire.NewAccess(user.AccessKey, user.SecretKey, user.TLS, user.CA); err != nil {
+	if j.access, err = newAccess(p.Profile.Access); err != nil {
 		return nil, err
 	}
 	j.adminAccess, err = adminAccess(j.Profile)

@@ -44,7 +44,9 @@ func (r *run) checkPorts(ctx context.Context) error {
 	}
 	all.Wait()
 	for _, p := range ports {
-		if p.err != nil { // attaching the target or the first request reports it
+		if errors.Is(p.err, wire.ErrClientCertificate) {
+			return UsageError(explainAuthError(p.err, r.Profile))
+		} else if p.err != nil { // attaching the target or the first request reports it
 			continue
 		}
 		hasOther := slices.ContainsFunc(ports, func(other port) bool { return other.key == p.key && other.found == other.want })

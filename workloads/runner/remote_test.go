@@ -300,11 +300,11 @@ func TestPackedJob(t *testing.T) {
 	writeFile(t, dir, "arrivals.csv", "0\n0.5\n1.25\n")
 	workload := writeFile(t, dir, "files.yaml", `
 topics: {orders: {}}
-producers: {shop: {content: {kind: file, path: body.txt}}}
+producers: {shop: {content: {kind: file, path: body.txt}}, replay: {content: {kind: lines, path: body.txt}}}
 consumers: {audit: {}}
 phases:
-  steady: {duration: 1s, arrivals: 10/s, events: [{at: 0s, rewind: {group: audit, offset: 0}}]}
-  replay: {duration: 2s, arrivals: {trace: {file: arrivals.csv}}}`)
+  steady: {duration: 1s, arrivals: {shop: 10/s}, events: [{at: 0s, rewind: {group: audit, offset: 0}}]}
+  replay: {duration: 2s, arrivals: {replay: {trace: {file: arrivals.csv}}}}`)
 	job := must(Prepare(Options{Workload: workload, Profile: "external", Driver: wire.Name, Set: []string{"namesrv=h:1", "tls=true", "tlsCA=" + ca}}))
 	var packed packedJob
 	if err := errors.Join(json.Unmarshal(must(json.Marshal(must(job.pack(job.Plan)))), &packed), os.RemoveAll(dir)); err != nil {

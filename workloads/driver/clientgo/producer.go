@@ -1,6 +1,7 @@
 package clientgo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -47,7 +48,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	}
 	compressFrom := neverCompress
 	if cfg.Compression != "" {
-		compressFrom = workloads.CompressFrom
+		compressFrom = cmp.Or(cfg.CompressFrom, workloads.CompressFrom)
 	}
 	queues := newSelector(&cfg)
 	s, err := newSender(&cfg, append(d.traceOptions(cfg.TraceTopic),

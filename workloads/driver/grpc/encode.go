@@ -20,7 +20,7 @@ func (c *call) encode() {
 	m, b := c.m, append(c.request[:0], make([]byte, messagePrefix)...)
 	if len(m.Batch) == 0 {
 		body, encoding := m.Body, v2.Encoding_IDENTITY
-		if compressed, ok := rocketmq.Compress(c.compressed[:0], body, c.p.cfg.Compression); ok {
+		if compressed, ok := rocketmq.Compress(c.compressed[:0], body, c.p.cfg.Compression, c.p.cfg.CompressFrom); ok {
 			c.compressed, body, encoding = compressed, compressed, v2.Encoding_GZIP // clients recognize zlib by its header
 		}
 		b = c.p.appendMessage(b, m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: body, Properties: m.Properties}, encoding)

@@ -2,6 +2,7 @@ package rocketmq
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"sync"
 
@@ -36,9 +37,9 @@ type compressor interface {
 var codecs = sync.Pool{New: func() any { return &codec{writers: map[workloads.Compression]compressor{}} }}
 
 // Compress appends the compressed body to dst, in the format of Java's producer (CompressorFactory). If that would
-// not compress it, because it is shorter than workloads.CompressFrom or algorithm is "", it returns body and false.
-func Compress(dst, body []byte, algorithm workloads.Compression) (_ []byte, ok bool) {
-	if algorithm == "" || len(body) < workloads.CompressFrom {
+// not compress it, because it is shorter than from bytes (0: workloads.CompressFrom) or algorithm is "", it returns body and false.
+func Compress(dst, body []byte, algorithm workloads.Compression, from int) (_ []byte, ok bool) {
+	if algorithm == "" || len(body) < cmp.Or(from, workloads.CompressFrom) {
 		return body, false
 	}
 	c := codecs.Get().(*codec)

@@ -149,6 +149,9 @@ func (a *Admin) forMasters(ctx context.Context, f func(admin.Client) error) erro
 // node returns a client for one node that limits the time of each request.
 func (a *Admin) node(addr string) admin.Client { return a.nodeWithin(addr, adminTimeout) }
 
+// Node returns a client for any request to the node at addr, over the connections of a and with its timeout.
+func (a *Admin) Node(addr string) admin.Client { return a.node(addr) }
+
 func (a *Admin) nodeWithin(addr string, timeout time.Duration) admin.Client {
 	return admin.New(func(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -12,6 +12,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/refbroker/protocol"
@@ -44,8 +45,8 @@ const identifyTimeout = 5 * time.Second
 
 // Identify finds out what listens at addr, and whether it responded over TLS. It first tries the TLS setting of a
 // and then the other one. The remoting port of Java's proxy also serves gRPC; preferGRPC decides what it counts as.
-// Identify sends only requests that any client may send. An error means that there is no connection, or that the
-// certificate is not trusted.
+// Identify sends only requests that any client may send. An error means that there is no connection, or that one
+// side does not trust the other's certificate.
 func (a Access) Identify(ctx context.Context, addr string, preferGRPC bool) (_ Service, overTLS bool, _ error) {
 	other := Access{Credentials: a.Credentials}
 	if a.TLS == nil {
@@ -56,7 +57,7 @@ func (a Access) Identify(ctx context.Context, addr string, preferGRPC bool) (_ S
 		probes[0], probes[1] = probes[1], probes[0]
 	}
 	for _, access := range []Access{a, other} {
-		silent := true
+		silent, askedForCertificate := true, access.watchCertificateRequests()
 		for _, probe := range probes {
 			attempt, cancel := context.WithTimeout(ctx, identifyTimeout)
 			service, err := probe(access, attempt, addr)
@@ -69,11 +70,35 @@ func (a Access) Identify(ctx context.Context, addr string, preferGRPC bool) (_ S
 				return "", false, err
 			}
 		}
+		if !silent && askedForCertificate.Load() {
+			return "", true, i18n.Errorf("%s: %w", addr, ErrClientCertificate)
+		}
 		if silent && access.TLS == nil { // a port that requires TLS would have closed the connection
 			break
 		}
 	}
 	return ServiceUnknown, a.TLS != nil, nil
+}
+
+// ErrClientCertificate says that a server has asked for the client's certificate, and has then closed the connection.
+var ErrClientCertificate = i18n.Errorf("the server asked for a client certificate, and closed the connection")
+
+// watchCertificateRequests gives a its own TLS configuration, which records whether a server has asked for a certificate. That is
+// the only reliable sign, because with TLS 1.3 the handshake succeeds before the server refuses, and its alert may get lost.
+func (a *Access) watchCertificateRequests() *atomic.Bool {
+	asked := new(atomic.Bool)
+	if a.TLS == nil {
+		return asked
+	}
+	get := a.TLS.GetClientCertificate
+	a.TLS = a.TLS.Clone()
+	a.TLS.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		if asked.Store(true); get == nil {
+			return new(tls.Certificate), nil
+		}
+		return get(request)
+	}
+	return asked
 }
 
 func isUntrusted(err error) bool {

@@ -125,7 +125,7 @@ func (f *requestBuffer) fill(c *sendCall) error {
 	if m.Transaction != driver.TxNone {
 		f.header.SysFlag = protocol.SysFlagPrepared
 	}
-	if body, ok := rocketmq.Compress(f.batch[:0], m.Body, c.p.cfg.Compression); ok {
+	if body, ok := rocketmq.Compress(f.batch[:0], m.Body, c.p.cfg.Compression, c.p.cfg.CompressFrom); ok {
 		f.batch, f.command.Body = body, body
 		f.header.SysFlag |= protocol.SysFlagCompressed | compressionFlags[c.p.cfg.Compression]
 	}

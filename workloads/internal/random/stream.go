@@ -26,6 +26,7 @@ const (
 	PurposeThink
 	PurposeReplies
 	PurposeProcessing
+	PurposeRecords
 )
 
 // Stagger returns the phase offset of the i-th of several periodic generators, as a share of

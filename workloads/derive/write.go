@@ -1,0 +1,412 @@
+package derive
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"rmqbench/refbroker/protocol"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
+)
+
+const (
+	sizeBins     = 50
+	maxTags      = 100
+	maxConsumers = 200 // of a workload
+	maxMembers   = 1000
+	maxDelay     = 3 * 24 * time.Hour
+	lineWidth    = 110
+)
+
+// writer turns what was read into the text and the files of a Result.
+type writer struct {
+	result       *Result
+	messagesFile func(topic string) string
+	text         strings.Builder
+	taken        map[string]bool // names of topics and groups
+	longestDelay time.Duration
+	consumers    int
+}
+
+// written is how a topic appears in the workload.
+type written struct {
+	*topic
+	topicName, producer string
+	tags                map[string]string // the workload's tag for each that the sample has
+	hasPriorities       bool
+	hasProperties       bool // with their real values
+}
+
+func newWriter(r *Result, messagesFile func(topic string) string) *writer {
+	return &writer{result: r, messagesFile: messagesFile, taken: map[string]bool{}}
+}
+
+// writef appends to the workload, whose comments are in English like those of the built-in ones.
+func (w *writer) writef(yaml string, args ...any) { fmt.Fprintf(&w.text, yaml, args...) }
+
+func (w *writer) note(m i18n.Message) { w.result.Notes = append(w.result.Notes, m) }
+
+// wrap writes words after a prefix, on as many lines as they need. Further lines begin with indent.
+func (w *writer) wrap(prefix, indent string, words []string) {
+	line := prefix
+	for i, word := range words {
+		if i > 0 && len(line)+len(word) > lineWidth {
+			w.writef("%s\n", strings.TrimRight(line, " "))
+			line = indent
+		}
+		line += word + " "
+	}
+	w.writef("%s\n", strings.TrimRight(line, " "))
+}
+
+// writeList writes items in YAML's flow style, such as [a, b]. brackets has the opening and the closing one.
+func (w *writer) writeList(prefix, brackets string, items []string) {
+	for i := range items[1:] {
+		items[i] += ","
+	}
+	items[0] = brackets[:1] + items[0]
+	items[len(items)-1] += brackets[1:]
+	w.wrap(prefix, strings.Repeat(" ", len(prefix)-len(strings.TrimLeft(prefix, " "))+2), items)
+}
+
+// name returns an unused name that a workload may have, for one that a cluster has.
+func (w *writer) name(original string) string {
+	base := cmp.Or(workloads.ReduceName(original[strings.LastIndex(original, "%")+1:]), "unnamed") // without its namespace
+	if workloads.IsSystemName(base) {
+		base = "my-" + base
+	}
+	name := workloads.ReduceName(base)
+	for i := 2; w.taken[name]; i++ {
+		name = fmt.Sprintf("%.58s-%d", base, i)
+	}
+	w.taken[name] = true
+	return name
+}
+
+// quote returns a text from the cluster as a string of YAML in which the workload finds no variable. The language has no escape for one.
+func quote(text string) string { return strconv.Quote(strings.ReplaceAll(text, "${", "$ {")) }
+
+// oneLine makes a text from the cluster safe for a comment.
+func oneLine(text string) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, text)
+}
+
+func percent(share float64) string { return fmt.Sprintf("%.4g%%", 100*share) }
+
+func (w *writer) write(topics []*topic, s steps) {
+	var all []*written
+	w.writef("topics:\n")
+	for _, t := range topics {
+		one := &written{topic: t, topicName: w.name(t.name)}
+		one.producer = w.name("to-" + one.topicName)
+		all = append(all, one)
+		queues, brokers := t.queuesPerBroker()
+		w.writef("  %s: {queues: %d}   # on each broker; the source has %d queues on %d\n", one.topicName, queues, len(t.queues), brokers)
+	}
+	w.writef("\nproducers:\n")
+	for _, t := range all {
+		w.writeProducer(t)
+	}
+	if slices.ContainsFunc(topics, func(t *topic) bool { return len(t.groups) > 0 }) {
+		w.writef("\nconsumers:\n")
+	}
+	for _, t := range all {
+		for _, g := range t.groups {
+			w.writeConsumer(t, &g)
+		}
+	}
+	w.writePhases(all, s)
+	w.note(i18n.Sprintf("Brokers do not show the number of producers, their batches, the processing times and threads of consumers, " +
+		"or whether a member consumes in order. The workload has defaults for them."))
+	body := w.text.String()
+	w.text.Reset()
+	w.writeHeader(all)
+	w.result.Text = w.text.String() + body
+}
+
+func (t *topic) queuesPerBroker() (most, brokers int) {
+	counts := map[string]int{}
+	for _, q := range t.queues {
+		counts[q.BrokerName]++
+		most = max(most, counts[q.BrokerName])
+	}
+	return most, len(counts)
+}
+
+func (w *writer) writeHeader(topics []*written) {
+	r := w.result
+	var names []string
+	for _, t := range topics {
+		names = append(names, t.topicName)
+	}
+	w.writef("# The traffic of %s from %s to %s,\n# as `rmqbench init --from-topic` found it: %d messages, of which it sampled %d.\n",
+		strings.Join(names, ", "), formatTime(r.From), formatTime(r.To), r.Messages, r.Sampled)
+	w.writef("#\n# --set intensity=3 sends at three times the rate, and --set scale=0.1 plays the curve in a tenth of the time.\n#\n")
+	for _, note := range r.Notes {
+		w.wrap("# - ", "#   ", strings.Fields(oneLine(note.Text)))
+	}
+	w.writef("\ndescription: %s\n\n", quote("the traffic of "+strings.Join(names, ", ")+" from "+formatTime(r.From)))
+}
+
+func (w *writer) writeProducer(t *written) {
+	s := &t.sample
+	w.writef("  %s:\n    topic: %s\n    count: 4   # a guess\n", t.producer, t.topicName)
+	hasKeys := false
+	if len(s.messages) > 0 {
+		hasKeys = w.writeMessages(t)
+	} else {
+		w.writeSizes(s)
+		hasKeys = w.writeKeys(s)
+		w.writeTags(t)
+		w.writeProperties(s)
+	}
+	if c := s.compression; c.plain > 0 {
+		w.writef("    compression: %s\n    compressFrom: %dB\n", c.algorithm, min(max(c.smallest, workloads.MinSize), workloads.CompressFrom))
+	}
+	w.writeKind(t, hasKeys)
+}
+
+// writeMessages adds the file of the sampled messages, and reports whether each has a key.
+func (w *writer) writeMessages(t *written) (hasKeys bool) {
+	messages := t.sample.messages
+	slices.SortStableFunc(messages, func(a, b keptMessage) int {
+		return cmp.Or(cmp.Compare(a.stored, b.stored), cmp.Compare(a.offset, b.offset))
+	})
+	var file bytes.Buffer
+	t.tags, t.hasProperties, hasKeys = map[string]string{}, true, true
+	for _, m := range messages {
+		t.tags[m.Tag], hasKeys = m.Tag, hasKeys && m.Key != ""
+		file.Write(encodeLine(&m.Record))
+	}
+	name := w.messagesFile(t.topicName)
+	if w.result.Files == nil {
+		w.result.Files = map[string][]byte{}
+	}
+	w.result.Files[name] = file.Bytes()
+	w.writef("    content: {kind: messages, path: %s}   # with their keys, tags and properties\n", quote(name))
+	return hasKeys
+}
+
+// encodeLine returns a message as a workloads.RecordLine. The body is text if it is valid UTF-8 that needs few escapes.
+func encodeLine(r *workloads.Record) []byte {
+	encode := func(v any) []byte {
+		var b bytes.Buffer
+		e := json.NewEncoder(&b)
+		e.SetEscapeHTML(false)
+		_ = e.Encode(v) // strings and bytes can always be encoded
+		return b.Bytes()
+	}
+	line := workloads.RecordLine{Key: r.Key, Tag: r.Tag, Properties: map[string]string{}, Body: encode(string(r.Body))}
+	for _, p := range r.Properties {
+		line.Properties[p.Name] = p.Value
+	}
+	if !utf8.Valid(r.Body) || len(line.Body) > len(r.Body)*4/3+16 {
+		line.Body, line.BodyBase64 = nil, r.Body
+	}
+	return encode(line)
+}
+
+// writeSizes writes few sizes with their shares. Otherwise it writes the means of equally full bins, which keep the total.
+func (w *writer) writeSizes(s *sample) {
+	slices.Sort(s.sizes)
+	var values []string
+	switch distinct := slices.Compact(slices.Clone(s.sizes)); {
+	case len(distinct) == 1:
+		w.writef("    size: %dB\n", distinct[0])
+	case len(distinct) <= sizeBins:
+		for _, size := range distinct {
+			from, _ := slices.BinarySearch(s.sizes, size)
+			to, _ := slices.BinarySearch(s.sizes, size+1)
+			values = append(values, fmt.Sprintf("%dB: %s", size, percent(s.share(to-from))))
+		}
+		w.writef("    size:\n      distribution: empirical\n")
+		w.writeList("      values: ", "{}", values)
+	default:
+		for i := range sizeBins {
+			bin, sum := s.sizes[i*len(s.sizes)/sizeBins:(i+1)*len(s.sizes)/sizeBins], 0
+			for _, size := range bin {
+				sum += size
+			}
+			values = append(values, fmt.Sprintf("%dB", sum/len(bin)))
+		}
+		w.writef("    size:\n      distribution: empirical\n")
+		w.writeList("      values: ", "[]", values)
+	}
+	if c := s.compression; c.plain > 0 {
+		if ratio := max(0.05, float64(c.compressed)/float64(c.plain)); ratio < 1 && ratio*float64(s.bytes/len(s.sizes)) > 2*workloads.IdentitySize {
+			w.writef("    content: {kind: compressible, ratio: %s}\n", percent(ratio))
+		}
+	}
+}
+
+func (w *writer) writeKeys(s *sample) (hasKeys bool) {
+	var counts []int
+	keyed := 0
+	for _, use := range s.keys {
+		counts, keyed = append(counts, use.count), keyed+use.count
+	}
+	if s.share(keyed) < 0.5 {
+		return false
+	}
+	switch k := fitKeys(counts); k.Kind {
+	case workloads.KeyZipf:
+		w.writef("    keys: {kind: zipf, count: %d, exponent: %.2f}", k.Count, k.S)
+	case workloads.KeyUniform:
+		w.writef("    keys: {kind: uniform, count: %d}", k.Count)
+	default:
+		w.writef("    keys: sequential")
+	}
+	w.writef("   # fitted to %d distinct keys in %d messages\n", len(counts), keyed)
+	return true
+}
+
+// writeTags writes the most frequent tags. Those that a workload cannot have get other names.
+func (w *writer) writeTags(t *written) {
+	s := &t.sample
+	if t.tags = map[string]string{}; s.tags[""] == len(s.sizes) {
+		return
+	}
+	tags := slices.SortedFunc(maps.Keys(s.tags), func(a, b string) int { return cmp.Or(s.tags[b]-s.tags[a], cmp.Compare(a, b)) })
+	var names []string
+	counts := map[string]int{}
+	for i, tag := range tags {
+		name := tag
+		switch {
+		case i >= maxTags:
+			name = "other-tags"
+		case tag == "":
+			name = "no-tag"
+		case !workloads.IsTag(tag):
+			name = fmt.Sprint("tag-", i+1)
+		}
+		if counts[name] == 0 {
+			names = append(names, name)
+		}
+		if counts[name] += s.tags[tag]; i < maxTags {
+			t.tags[tag] = name
+		}
+	}
+	for i, name := range names {
+		names[i] = fmt.Sprintf("%q: %s", name, percent(s.share(counts[name])))
+	}
+	w.writeList("    tags: ", "{}", names)
+}
+
+// writeProperties writes the properties that most messages have, with fillers of their mean length.
+func (w *writer) writeProperties(s *sample) {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(s.properties)), func(name string) bool {
+		return !workloads.IsPropertyName(name) || s.share(s.properties[name].count) < 0.5
+	})
+	for i, name := range names[:min(len(names), workloads.MaxProperties)] {
+		if i == 0 {
+			w.writef("    properties:   # only the lengths of their values are real\n")
+		}
+		use := s.properties[name]
+		w.writef("      %q: %s\n", name, strings.Repeat("x", min(use.bytes/use.count, workloads.MaxPropertyValue)))
+	}
+}
+
+// writeKind writes the kind that most messages have. A producer group has only one, but may delay a share of plain messages.
+func (w *writer) writeKind(t *written, hasKeys bool) {
+	s := &t.sample
+	queues, _ := t.queuesPerBroker()
+	var priorities []string
+	prioritized := 0
+	for _, p := range slices.Sorted(maps.Keys(s.priorities)) {
+		if p < queues {
+			priorities, prioritized = append(priorities, fmt.Sprintf("%d: %s", p, percent(s.share(s.priorities[p])))), prioritized+s.priorities[p]
+		}
+	}
+	missed := s.transactions + s.sharded + len(s.delays) + prioritized
+	switch {
+	case s.share(s.transactions) >= 0.5:
+		w.writef("    transaction: true   # those that were rolled back never reached the topic\n")
+		missed = len(s.sizes) - s.transactions
+	case s.share(prioritized) >= 0.5:
+		w.writeList("    priority: ", "{}", priorities)
+		t.hasPriorities, missed = true, len(s.sizes)-prioritized
+	case hasKeys && s.isOrdered(len(t.queues)):
+		w.writef("    ordered: true   # the messages of a key are in one queue\n")
+		missed -= s.sharded
+	case len(s.delays) > 0:
+		slices.Sort(s.delays)
+		median := min(max(s.delays[len(s.delays)/2].Round(time.Second), time.Second), maxDelay)
+		w.writef("    delay: {after: %s, share: %s}   # the median; the curve shows when these were due\n", median, percent(s.share(len(s.delays))))
+		w.longestDelay, missed = max(w.longestDelay, median), missed-len(s.delays)
+	}
+	if s.share(missed) >= 0.01 {
+		w.note(i18n.Sprintf("In topic %s, %s of the messages are of another kind than the workload sends.", t.name, percent(s.share(missed))))
+	}
+}
+
+func (w *writer) writeConsumer(t *written, g *group) {
+	var tags []string
+	selected := workloads.SelectedTags(g.subscription.SubString)
+	isSQL := g.subscription.ExpressionType == protocol.ExpressionSQL92
+	for _, tag := range selected {
+		if name := t.tags[tag]; name != "" {
+			tags = append(tags, quote(name))
+		}
+	}
+	switch {
+	case !isSQL && selected != nil && tags == nil:
+		w.note(i18n.Sprintf("Group %s is left out, because the sample of topic %s has none of its tags.", g.name, t.name))
+		return
+	case w.consumers == maxConsumers:
+		w.note(i18n.Sprintf("Group %s is left out, because a workload may have %d groups.", g.name, maxConsumers))
+		return
+	case len(g.online.ConnectionSet) == 0:
+		w.note(i18n.Sprintf("Group %s has no member now, so its members, mode and filter are not known.", g.name))
+	}
+	w.consumers++
+	w.writef("  %s:\n    topic: %s\n    members: %d\n", w.name(g.name), t.topicName, min(max(1, len(g.online.ConnectionSet)), maxMembers))
+	if mode := g.mode(); mode != workloads.Push && !t.hasPriorities {
+		w.writef("    mode: %s\n", mode)
+	}
+	if g.online.MessageModel == "BROADCASTING" && !t.hasPriorities {
+		w.writef("    broadcast: true\n")
+	}
+	switch {
+	case isSQL && t.hasProperties:
+		w.writef("    sql: %s\n", quote(g.subscription.SubString))
+	case isSQL:
+		w.writef("    # sql: %s\n", quote(g.subscription.SubString))
+		w.note(i18n.Sprintf("The SQL filter of group %s is a comment, because it needs the values of properties: "+
+			"write those under `properties`, or use --with-messages.", g.name))
+	case tags != nil:
+		w.writeList("    tags: ", "[]", tags)
+	}
+	w.writef("    processing: 0s   # not known\n")
+}
+
+func (w *writer) writePhases(topics []*written, s steps) {
+	w.writef("\nphases:\n  replay:\n    duration: %s\n    arrivals:   # the mean rate of each %s; `process: poisson` would add random bursts\n",
+		time.Duration(s.count)*s.length, s.length)
+	for _, t := range topics {
+		var rates []string
+		for _, n := range t.counts {
+			rate := float64(n) / s.length.Seconds()
+			rounded, _ := strconv.ParseFloat(strconv.FormatFloat(rate, 'g', 6, 64), 64) // it has just been formatted
+			rates = append(rates, strconv.FormatFloat(rounded, 'f', -1, 64)+"/s")
+		}
+		w.writef("      %s:\n", t.producer)
+		w.writeList("        steps: ", "[]", rates)
+	}
+	if w.consumers > 0 {
+		w.writef("  drain: {duration: %s}   # ends as soon as the consumers have caught up\n", 2*time.Minute+w.longestDelay)
+	}
+}

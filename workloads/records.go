@@ -1,0 +1,234 @@
+package workloads
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"rmqbench/results/i18n"
+)
+
+const (
+	maxRecords = 1_000_000
+	// maxRecordProperties bounds the key, tag and properties of a message in bytes. A broker stores 32 KiB with its own.
+	maxRecordProperties = 30_000
+)
+
+// Record is a captured message.
+type Record struct {
+	Body       []byte
+	Key        string           `json:",omitempty"`
+	Tag        string           `json:",omitempty"`
+	Properties []RecordProperty `json:",omitempty"` // by name
+}
+
+// RecordProperty is a user property of a Record.
+type RecordProperty struct{ Name, Value string }
+
+// RecordLine is one line of a file for ContentMessages.
+type RecordLine struct {
+	Key        string            `json:"key,omitempty"`
+	Tag        string            `json:"tag,omitempty"`
+	Properties map[string]string `json:"properties,omitempty"`
+	// Body is a string with the text of the body. Any other JSON value is the body itself, byte for byte.
+	Body       json.RawMessage `json:"body,omitempty"`
+	BodyBase64 []byte          `json:"bodyBase64,omitempty"` // in place of Body
+}
+
+// readRecords reads captured messages, which decide the sizes of the group's messages, and may decide their keys.
+func (d *decoder) readRecords(o, f *object, p *Producer) {
+	c := &p.Content
+	c.AtRandom = f.word("order", "sequential", choices("linesContent", "order")...) == "random"
+	n := d.readContentPath(o, f, c.Kind, map[bool]string{false: "orders.jsonl", true: "orders/"}[c.Kind == ContentFiles])
+	if n == nil {
+		return
+	}
+	var err error
+	if c.Kind == ContentFiles {
+		c.Records, err = d.readDirectory(d.resolvePath(n))
+	} else if data := d.readContentFile(f, n); data != nil {
+		c.Records, err = splitRecords(data, c.Kind)
+	} else {
+		return
+	}
+	if c.Path = n.Text; err == nil && len(c.Records) == 0 {
+		err = i18n.Errorf("it has no message")
+	}
+	if err != nil {
+		d.Report(n.At, f.pathTo("path"), i18n.Sprintf("%s: %s", quote(n.Text), errorWithoutPath(err)), i18n.None)
+		return
+	}
+	p.Size = sizesOf(c.Records)
+	d.adoptAttributes(o, p)
+}
+
+// adoptAttributes lets the keys, tags and properties of the records replace those of the group.
+func (d *decoder) adoptAttributes(o *object, p *Producer) {
+	records := p.Content.Records
+	hasKey := func(r Record) bool { return r.Key != "" }
+	for _, a := range []struct {
+		key string
+		has func(Record) bool
+	}{{"keys", hasKey}, {"tags", func(r Record) bool { return r.Tag != "" }}, {"properties", func(r Record) bool { return r.Properties != nil }}} {
+		if o.has(a.key) && slices.ContainsFunc(records, a.has) {
+			o.reject(a.key, i18n.Sprintf("the messages in %s have their own %s", quote(p.Content.Path), quote(a.key)), i18n.Sprintf("leave it out"))
+		}
+	}
+	if !slices.ContainsFunc(records, hasKey) {
+		return
+	}
+	p.Keys = Keys{Kind: KeyRecorded}
+	if i := slices.IndexFunc(records, func(r Record) bool { return !hasKey(r) }); i >= 0 && p.Ordered {
+		o.reject("ordered", i18n.Sprintf("`ordered` needs a key in each message, and message %d of %s has none", i+1, quote(p.Content.Path)),
+			i18n.None)
+	}
+}
+
+// sizesOf returns the distribution of the sizes of the bodies.
+func sizesOf(records []Record) Dist {
+	counts := map[int]float64{}
+	for _, r := range records {
+		counts[len(r.Body)]++
+	}
+	if len(counts) == 1 {
+		return Dist{Kind: DistFixed, A: float64(len(records[0].Body))}
+	}
+	d := Dist{Kind: DistEmpirical}
+	for _, size := range slices.Sorted(maps.Keys(counts)) {
+		d.Values = append(d.Values, Weighted{float64(size), counts[size]})
+	}
+	return d
+}
+
+// tagsOf returns the tags of records with their counts, or nil if there is none. Records without a tag count as "".
+func tagsOf(records []Record) (tags []Tag) {
+	counts := map[string]float64{}
+	for _, r := range records {
+		counts[r.Tag]++
+	}
+	if counts[""] == float64(len(records)) {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		tags = append(tags, Tag{name, counts[name]})
+	}
+	return tags
+}
+
+var errTooManyRecords = i18n.Errorf("it has more than %s messages or %d MiB; a part of it is enough", formatCount(maxRecords), maxContentSize>>20)
+
+// readDirectory returns the files of a directory in the order of their names. It leaves out subdirectories and hidden files,
+// and refuses links, because the user is told only which directory is sent.
+func (d *decoder) readDirectory(name string) (records []Record, err error) {
+	dir, err := realPath(name)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
+		return nil, i18n.Errorf("it is not a directory; `kind: lines` sends the lines of a file")
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	d.addDataFile(dir + string(filepath.Separator))
+	left := int64(maxContentSize)
+	for _, e := range entries {
+		if e.IsDir() || strings.HasPrefix(e.Name(), ".") {
+			continue
+		}
+		body, err := []byte(nil), errNotRegular
+		if e.Type().IsRegular() {
+			body, err = readRegular(filepath.Join(dir, e.Name()), left+1)
+		}
+		switch left -= int64(len(body)); {
+		case err != nil:
+			return nil, i18n.Errorf("%s cannot be read: %s", quote(e.Name()), errorWithoutPath(err))
+		case len(body) == 0:
+			return nil, i18n.Errorf("%s is empty", quote(e.Name()))
+		case left < 0 || len(records) == maxRecords:
+			return nil, errTooManyRecords
+		}
+		records = append(records, Record{Body: body})
+	}
+	return records, nil
+}
+
+func readRegular(name string, limit int64) ([]byte, error) {
+	f, err := openRegular(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, limit))
+}
+
+// splitRecords returns a record for each line that is not empty. The line's end and a byte order mark are not part of it.
+func splitRecords(data []byte, kind ContentKind) (records []Record, err error) {
+	number := 0
+	for line := range bytes.Lines(bytes.TrimPrefix(data, []byte("\ufeff"))) {
+		number++
+		r := Record{Body: bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))}
+		if len(r.Body) == 0 {
+			continue
+		}
+		if kind == ContentMessages {
+			if r, err = parseRecord(r.Body); err != nil {
+				return nil, i18n.Errorf("line %d: %w", number, err)
+			}
+		}
+		if records = append(records, r); len(records) > maxRecords {
+			return nil, errTooManyRecords
+		}
+	}
+	return records, nil
+}
+
+// parseRecord parses a RecordLine. Its errors quote no value, because a workload may name any file.
+func parseRecord(line []byte) (Record, error) {
+	var l RecordLine
+	decoder := json.NewDecoder(bytes.NewReader(line))
+	decoder.DisallowUnknownFields()
+	if decoder.Decode(&l) != nil || !json.Valid(line) || (l.Body == nil) == (l.BodyBase64 == nil) {
+		return Record{}, i18n.Errorf("want a JSON object with `body` or `bodyBase64`, and at most `key`, `tag` and `properties`, " +
+			"whose values are strings; `kind: lines` sends each line as it is")
+	}
+	r := Record{Body: l.BodyBase64, Key: l.Key, Tag: l.Tag}
+	if text := ""; json.Unmarshal(l.Body, &text) == nil {
+		r.Body = []byte(text)
+	} else if l.Body != nil {
+		r.Body = l.Body
+	}
+	for _, name := range slices.Sorted(maps.Keys(l.Properties)) {
+		r.Properties = append(r.Properties, RecordProperty{name, l.Properties[name]})
+	}
+	return r, r.Check()
+}
+
+// Check returns an error if a producer could not send the record as it is.
+func (r *Record) Check() error {
+	// The bytes 1 and 2 separate the properties of a message, which include its key and tag.
+	isValid := func(s string) bool { return !strings.ContainsAny(s, "\x01\x02") }
+	size := len(r.Key) + len(r.Tag)
+	for _, p := range r.Properties {
+		if size += len(p.Name) + len(p.Value) + 2; IsSystemProperty(p.Name) {
+			return i18n.Errorf("%s is a system property of RocketMQ", quote(p.Name))
+		} else if p.Name == "" || p.Value == "" || !isValid(p.Name) || !isValid(p.Value) {
+			return i18n.Errorf("the name or value of a property is empty, or has the byte 1 or 2")
+		}
+	}
+	switch {
+	case len(r.Body) == 0:
+		return i18n.Errorf("the body is empty")
+	case !isValid(r.Key) || !isValid(r.Tag):
+		return i18n.Errorf("the key or tag has the byte 1 or 2")
+	case size > maxRecordProperties:
+		return i18n.Errorf("key, tag and properties have more than %s bytes", formatCount(maxRecordProperties))
+	}
+	return nil
+}

@@ -1,0 +1,30 @@
+package runner
+
+import (
+	"context"
+	"errors"
+
+	"rmqbench/workloads/derive"
+	"rmqbench/workloads/load"
+)
+
+// Derive returns a workload that resembles the stored traffic of the external RocketMQ cluster that o.Profile and o.Set describe.
+// It only reads. It fills in how cfg reaches the cluster, and puts the profile's namespace before the topics. Errors in the input
+// wrap ErrUsage.
+func Derive(ctx context.Context, o Options, cfg derive.Config) (*derive.Result, error) {
+	j, admin, err := connectAdmin(o, usagef("--from-topic needs the name servers of a running RocketMQ cluster: add --namesrv HOST:PORT"))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = admin.Close() }()
+	topics := cfg.Topics
+	cfg.NameServers, cfg.Node, cfg.Topics = j.Profile.NameServers, admin.Node, nil
+	for _, name := range topics {
+		cfg.Topics = append(cfg.Topics, load.InNamespace(j.Profile.Namespace, name))
+	}
+	r, err := derive.Workload(ctx, cfg)
+	if err = explainAuthError(err, j.Profile); isSetupProblem(err) || errors.As(err, new(derive.InputError)) {
+		err = UsageError(err)
+	}
+	return r, err
+}

@@ -1,0 +1,155 @@
+package workloads
+
+import (
+	"cmp"
+	"encoding/csv"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmqbench/results/i18n"
+)
+
+// Field is the name of a placeholder in a template.
+type Field string
+
+// The placeholders.
+const (
+	FieldKey        Field = "key"
+	FieldSequence   Field = "sequence"
+	FieldProducer   Field = "producer"
+	FieldStep       Field = "step"       // of a key's flow
+	FieldUUID       Field = "uuid"       // version 4
+	FieldTime       Field = "time"       // the intended time, in TimeLayout
+	FieldUnixMillis Field = "unixMillis" // the intended time
+	FieldRandom     Field = "random"     // {{random 1 100}}, {{random 0.01 99.99}}
+	FieldChoice     Field = "choice"     // {{choice app web "point of sale"}}
+)
+
+// TimeLayout is the format of FieldTime: RFC 3339 in UTC, with milliseconds.
+const TimeLayout = "2006-01-02T15:04:05.000Z"
+
+var (
+	placeholderPattern = regexp.MustCompile(`\{\{[^{}]*\}\}`)
+	placeholders       = []string{"{{key}}", "{{sequence}}", "{{producer}}", "{{step}}", "{{uuid}}", "{{time}}", "{{unixMillis}}",
+		"{{random LOW HIGH}}", "{{choice A B …}}"}
+	randomBound = regexp.MustCompile(`^-?[0-9]{1,15}(?:\.([0-9]{1,9}))?$`)
+)
+
+// Segment is a piece of a template: literal text, and the placeholder after it.
+type Segment struct {
+	Text  string
+	Field Field // "" at the end of the template
+
+	// FieldRandom is a whole number from Low to High, divided by 10^Decimals.
+	Low, High int64
+	Decimals  int
+	Choices   []string // of FieldChoice
+}
+
+// ParseTemplate splits a template at its placeholders. The error names the first invalid one, and says what is possible.
+func ParseTemplate(text string) ([]Segment, error) {
+	var all []Segment
+	from := 0
+	for _, at := range placeholderPattern.FindAllStringIndex(text, -1) {
+		s := Segment{Text: text[from:at[0]]}
+		if err := s.parsePlaceholder(text[at[0]:at[1]]); err != nil {
+			return nil, err
+		}
+		all, from = append(all, s), at[1]
+	}
+	return append(all, Segment{Text: text[from:]}), nil
+}
+
+func (s *Segment) parsePlaceholder(text string) error {
+	name, arguments, _ := strings.Cut(strings.TrimSpace(text[2:len(text)-2]), " ")
+	switch s.Field = Field(name); {
+	case s.Field == FieldRandom:
+		if !s.parseBounds(strings.Fields(arguments)) {
+			return i18n.Errorf("%s needs the lowest and the highest number, as in `{{random 1 100}}` or `{{random 0.01 99.99}}`", quote(text))
+		}
+	case s.Field == FieldChoice:
+		r := csv.NewReader(strings.NewReader(arguments))
+		r.Comma, r.TrimLeadingSpace = ' ', true
+		var err error
+		if s.Choices, err = r.Read(); err != nil {
+			return i18n.Errorf("%s needs words or quoted texts, as in `{{choice app web \"point of sale\"}}`", quote(text))
+		}
+	case arguments != "" || !slices.Contains(placeholders, "{{"+name+"}}"):
+		return errorWithHint(i18n.Sprintf("the template has no placeholder %s", quote(text)), oneOf(placeholders))
+	}
+	return nil
+}
+
+func (s *Segment) parseBounds(bounds []string) bool {
+	for _, text := range bounds {
+		m := randomBound.FindStringSubmatch(text)
+		if m == nil {
+			return false
+		}
+		s.Decimals = max(s.Decimals, len(m[1]))
+	}
+	if len(bounds) != 2 {
+		return false
+	}
+	var scaled [2]float64
+	for i, text := range bounds {
+		v, _ := strconv.ParseFloat(text, 64) // it matches randomBound
+		scaled[i] = math.Round(v * math.Pow10(s.Decimals))
+	}
+	s.Low, s.High = int64(scaled[0]), int64(scaled[1])
+	return -1e15 <= scaled[0] && scaled[0] <= scaled[1] && scaled[1] <= 1e15 // exact in a float64
+}
+
+// AppendNumber appends n, a value of FieldRandom from Low to High, with its decimals.
+func (s *Segment) AppendNumber(b []byte, n int64) []byte {
+	return strconv.AppendFloat(b, float64(n)/math.Pow10(s.Decimals), 'f', s.Decimals, 64)
+}
+
+// extremes returns the shortest and the longest value of the placeholder in the messages of a group.
+func (s *Segment) extremes(p *Producer) (shortest, longest string) {
+	var values []string
+	switch s.Field {
+	case FieldKey:
+		if p.Keys.Kind != KeyNone {
+			values = []string{p.Keys.Prefix + "1", p.Keys.Prefix + strconv.Itoa(cmp.Or(p.Keys.Count, MaxMessages))}
+		}
+	case FieldSequence:
+		values = []string{"1", strconv.Itoa(MaxMessages)}
+	case FieldProducer:
+		values = []string{"1", strconv.Itoa(p.Count)}
+	case FieldStep:
+		values = p.Keys.Steps
+	case FieldUUID:
+		values = []string{"f81d4fae-7dec-41d0-a765-00a0c91e6bf6"}
+	case FieldTime:
+		values = []string{TimeLayout}
+	case FieldUnixMillis:
+		values = []string{"1700000000000"}
+	case FieldRandom:
+		for _, n := range []int64{s.Low, s.High, min(max(0, s.Low), s.High)} {
+			values = append(values, string(s.AppendNumber(nil, n)))
+		}
+	case FieldChoice:
+		values = s.Choices
+	}
+	if len(values) == 0 {
+		return "", ""
+	}
+	byLength := func(a, b string) int { return len(a) - len(b) }
+	return slices.MinFunc(values, byLength), slices.MaxFunc(values, byLength)
+}
+
+// fillTemplate returns the shortest and the longest text that the group's template can give. The template must be valid.
+func (p *Producer) fillTemplate() (shortest, longest string) {
+	var short, long strings.Builder
+	segments, _ := ParseTemplate(p.Content.Template)
+	for _, s := range segments {
+		a, b := s.extremes(p)
+		short.WriteString(s.Text + a)
+		long.WriteString(s.Text + b)
+	}
+	return short.String(), long.String()
+}
