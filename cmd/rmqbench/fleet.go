@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"net"
 	"strconv"
 	"time"
 
@@ -24,6 +25,7 @@ const (
 type fleetFlags struct {
 	on             string
 	generators     int
+	listen         string
 	allowPodFaults bool
 	kubernetes     kubernetes.Options
 	given          func(flag string) bool
@@ -37,13 +39,16 @@ func registerFleetFlags(flags *pflag.FlagSet) *fleetFlags {
 	f := &fleetFlags{given: flags.Changed}
 	flags.IntVar(&f.generators, "generators", 1, "share the load among `N` generator processes")
 	flags.StringVar(&f.on, "on", onLocal, "`WHERE` the generators run: local (child processes) or kubernetes")
+	flags.StringVar(&f.listen, "listen", "", "wait at `HOST:PORT` for the generators to join from other machines; see rmqbench generator")
 	flags.BoolVar(&f.allowPodFaults, "allow-pod-faults", false, "let faults delete the pods that match the profile's pods.selector")
 	registerKubernetesFlags(flags, &f.kubernetes)
 	return f
 }
 
 // distributed reports whether the load comes from other processes than this one.
-func (f *fleetFlags) distributed() bool { return f.given("on") || f.given("generators") }
+func (f *fleetFlags) distributed() bool {
+	return f.given("on") || f.given("generators") || f.given("listen")
+}
 
 // configure checks the flags, and makes the jobs that are prepared with o use the generators. It starts nothing.
 func (f *fleetFlags) configure(o *runner.Options) error {
@@ -52,9 +57,11 @@ func (f *fleetFlags) configure(o *runner.Options) error {
 	case !f.distributed():
 	case f.generators < 1 || f.generators > runner.MaxGenerators:
 		return i18n.Errorf("--generators wants a number from 1 to %d", runner.MaxGenerators)
+	case f.given("listen") && f.given("on"):
+		return i18n.Errorf("--listen and --on exclude each other: omit one of them")
 	case f.on == onLocal:
 		f.local = cmp.Or(f.local, runner.NewFleet(f.generators))
-		o.Fleet = f.local
+		o.Fleet, f.local.Elsewhere = f.local, f.given("listen")
 	case f.on == onKubernetes:
 		f.remote = cmp.Or(f.remote, runner.NewRemote(f.generators, f.kubernetes.Image))
 		o.Remote = f.remote
@@ -73,6 +80,9 @@ func (s *state) startFleet(ctx context.Context, f *fleetFlags) (stop func(), err
 	if f.on == onKubernetes {
 		return s.startPods(ctx, f)
 	}
+	if f.given("listen") {
+		return s.awaitGenerators(ctx, f)
+	}
 	command, err := selfCommand("generator", "--wait", "0s", "--coordinator")
 	if err != nil {
 		return nil, err
@@ -84,22 +94,63 @@ func (s *state) startFleet(ctx context.Context, f *fleetFlags) (stop func(), err
 	return f.local.Close, nil
 }
 
-// newGenerator is the hidden command that runs one generator of a fleet.
+const (
+	joinTimeout = 15 * time.Minute
+	// minTokenLength is needed because whoever connects to the coordinator can test guesses of the token offline.
+	minTokenLength = 20
+)
+
+// awaitGenerators is startFleet for --listen.
+func (s *state) awaitGenerators(ctx context.Context, f *fleetFlags) (stop func(), err error) {
+	token := s.getenv(runner.TokenEnv)
+	if len(token) < minTokenLength {
+		return nil, usagef("--listen needs a secret of at least %d characters in %s, here and on each generator's machine; "+
+			"`openssl rand -hex 16` makes one", minTokenLength, runner.TokenEnv)
+	}
+	listener, err := net.Listen("tcp", f.listen)
+	if err != nil {
+		return nil, usagef("--listen: %w", err)
+	}
+	s.logf("Waiting at %s for the generators. On each of their machines, run: rmqbench generator --coordinator HOST:%s\n",
+		listener.Addr().String(), strconv.Itoa(listener.Addr().(*net.TCPAddr).Port))
+	f.local.Joined = func(index int, host string) {
+		s.logf("Generator %d has joined from %s (%d of %d).\n", index, host, index+1, f.generators)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, joinTimeout, i18n.Errorf("not all generators have joined within %s", joinTimeout))
+	defer cancel()
+	if err := f.local.Await(ctx, listener, token); err != nil {
+		f.local.Close()
+		return nil, err
+	}
+	return f.local.Close, nil
+}
+
+// newGenerator is the command that runs one generator of a fleet. Child processes and pods get their index from the environment.
 func newGenerator(s *state) *cobra.Command {
-	var o runner.GeneratorOptions
+	o := runner.GeneratorOptions{Index: runner.AnyIndex}
 	cmd := &cobra.Command{
-		Use:    "generator",
-		Hidden: true,
-		Args:   noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if o.Index, err = strconv.Atoi(s.getenv(runner.IndexEnv)); err != nil {
-				return usagef("%s is not set: this command is for the processes that `rmqbench run --generators` starts", runner.IndexEnv)
+		Use:   "generator",
+		Short: "Generate a share of the load of a run on another machine",
+		Long: "Join the coordinator of a run that was started with --listen, and generate a share of its load.\n\n" +
+			"Both need the same build of rmqbench, and the same secret in the environment variable RMQBENCH_TOKEN.\n" +
+			"The coordinator sends the workload and the target's credentials, encrypted. The generator exits\n" +
+			"when the coordinator does.",
+		Example: "  rmqbench generator --coordinator 10.0.0.5:7070",
+		Args:    noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if _, _, err := net.SplitHostPort(o.Coordinator); err != nil {
+				return usagef("want --coordinator HOST:PORT, the address at which the run listens")
+			}
+			if index, err := strconv.Atoi(s.getenv(runner.IndexEnv)); err == nil {
+				o.Index = index
+			} else {
+				s.logf("Joining the coordinator at %s, which shows the progress.\n", o.Coordinator)
 			}
 			o.Token = s.getenv(runner.TokenEnv)
 			return runner.ServeGenerator(cmd.Context(), o)
 		},
 	}
 	cmd.Flags().StringVar(&o.Coordinator, "coordinator", "", "`HOST:PORT` of the coordinator")
-	cmd.Flags().DurationVar(&o.Wait, "wait", 15*time.Minute, "how long to wait for the coordinator to start")
+	cmd.Flags().DurationVar(&o.Wait, "wait", joinTimeout, "how long to wait for the coordinator to start")
 	return cmd
 }

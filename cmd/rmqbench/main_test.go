@@ -106,7 +106,7 @@ func TestCommands(t *testing.T) {
 		{[]string{"run", "smoke.yaml", "--dry-run", "--json", "--out", "x", "--repeat", "2"}, 0, `"out":"x, one directory for each of 2 runs"`, ""},
 		{[]string{"validate", "smoke.yaml", "--profile", "external", "--driver", "wire"}, 0, "fulfilment", ""},
 		{[]string{"validate", "smoke.yaml", "--driver", "x"}, 2, "", "no driver"},
-		{[]string{"generator"}, 2, "", "JOB_COMPLETION_INDEX is not set"},
+		{[]string{"generator"}, 2, "", "want --coordinator HOST:PORT"},
 		{[]string{"__complete", "run", "fl"}, 0, "flashsale.yaml\t", "Completion ended"},
 		{[]string{"__complete", "run", "smoke.yaml", "--driver", ""}, 0, "client-go\nclient-grpc\ngrpc\nwire\n", "Completion ended"},
 		{[]string{"__complete", "compare", "fl"}, 0, "flashsale.yaml\t", "Completion ended"},

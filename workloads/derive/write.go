@@ -43,6 +43,7 @@ type written struct {
 	topicName, producer string
 	tags                map[string]string // the workload's tag for each that the sample has
 	hasPriorities       bool
+	isOrdered           bool
 	hasProperties       bool // with their real values
 }
 
@@ -341,7 +342,7 @@ func (w *writer) writeKind(t *written, hasKeys bool) {
 		t.hasPriorities, missed = true, len(s.sizes)-prioritized
 	case hasKeys && s.isOrdered(len(t.queues)):
 		w.writef("    ordered: true   # the messages of a key are in one queue\n")
-		missed -= s.sharded
+		t.isOrdered, missed = true, missed-s.sharded
 	case len(s.delays) > 0:
 		slices.Sort(s.delays)
 		median := min(max(s.delays[len(s.delays)/2].Round(time.Second), time.Second), maxDelay)
@@ -376,6 +377,8 @@ func (w *writer) writeConsumer(t *written, g *group) {
 	w.writef("  %s:\n    topic: %s\n    members: %d\n", w.name(g.name), t.topicName, min(max(1, len(g.online.ConnectionSet)), maxMembers))
 	if mode := g.mode(); mode != workloads.Push && !t.hasPriorities {
 		w.writef("    mode: %s\n", mode)
+	} else if t.isOrdered {
+		w.writef("    mode: orderly   # a guess, because the messages are ordered\n")
 	}
 	if g.online.MessageModel == "BROADCASTING" && !t.hasPriorities {
 		w.writef("    broadcast: true\n")

@@ -32,11 +32,19 @@ const (
 // MaxGenerators is the largest size of a Fleet.
 const MaxGenerators = 1000
 
+// AnyIndex is the index of a generator that lets the coordinator choose one.
+const AnyIndex = -1
+
 // Fleet is a set of generator processes that share the load of runs, one run at a time. The process that holds it is
 // their coordinator. Jobs can be prepared for a new Fleet, and run once StartLocal or Await has succeeded.
 //
 // A generator lives as long as its connection, so none outlives the coordinator. One that is lost is not replaced.
 type Fleet struct {
+	// Elsewhere says that the generators run on other machines, which cannot reach a cluster that a run starts.
+	Elsewhere bool
+	// Joined, if it is not nil, is called by Await for each generator that has connected.
+	Joined func(index int, host string)
+
 	generators []load.Generator // by index
 	children   []child
 	lost       error // for the fleet that stands for that of a Remote: why a process there is gone
@@ -154,6 +162,9 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 }
 
 func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
+	if h.Index == AnyIndex {
+		h.Index = slices.IndexFunc(f.generators, func(g load.Generator) bool { return g.Conn == nil })
+	}
 	switch own := identifyTool(); {
 	case !sameBuild(h.Tool, own):
 		return usagef("generator %d (%s) is rmqbench %s, but the coordinator is %s: use the same build for both",
@@ -162,6 +173,9 @@ func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 		return i18n.Errorf("generator %d (%s) was not expected: each index from 0 to %d may connect once", h.Index, h.Host, len(f.generators)-1)
 	}
 	f.generators[h.Index] = load.Generator{Conn: conn, Host: h.Host}
+	if f.Joined != nil {
+		f.Joined(h.Index, h.Host)
+	}
 	return nil
 }
 
@@ -169,7 +183,7 @@ func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 // trust no other, so the token is never sent, and the target's credentials are sent encrypted.
 func fleetTLS(token string) (*tls.Config, error) {
 	if token == "" {
-		return nil, usagef("%s is not set: this command is for the processes that `rmqbench run --generators` starts", TokenEnv)
+		return nil, usagef("%s is not set: give it the same value as for the coordinator", TokenEnv)
 	}
 	const name = "rmqbench"
 	seed := sha256.Sum256([]byte(token))

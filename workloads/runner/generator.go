@@ -24,7 +24,7 @@ const exitTimeout = 3 * time.Second
 type GeneratorOptions struct {
 	Coordinator string // HOST:PORT
 	Token       string
-	Index       int           // from 0
+	Index       int           // from 0, or AnyIndex
 	Wait        time.Duration // how long to redial a coordinator that is not up yet
 }
 
@@ -39,7 +39,7 @@ func ServeGenerator(ctx context.Context, o GeneratorOptions) error {
 	if err != nil {
 		return i18n.Errorf("connecting to the coordinator: %w", err)
 	}
-	g := &generator{index: o.Index}
+	g := new(generator)
 	conn := rpc.New(stream, g.handleCalls)
 	defer conn.Close()
 	host, _ := os.Hostname() // only for messages
@@ -62,8 +62,6 @@ func ServeGenerator(ctx context.Context, o GeneratorOptions) error {
 
 // generator serves one run at a time.
 type generator struct {
-	index int
-
 	mu   sync.Mutex
 	stop func() // ends the current run; nil between runs
 }
@@ -73,7 +71,7 @@ func (g *generator) handleCalls(conn *rpc.Conn) {
 		g.endRun() // the coordinator may have stopped waiting for that
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.stop, err = a.serve(conn, g.index)
+		g.stop, err = a.serve(conn)
 		return rpc.None{}, err
 	})
 	endMethod.Handle(conn, func(context.Context, rpc.None) (rpc.None, error) {
@@ -91,11 +89,14 @@ func (g *generator) endRun() {
 	}
 }
 
-// dialCoordinator retries all errors, because the name of a pod resolves only once the pod has started.
+// dialCoordinator retries all errors but a wrong token, because the name of a pod resolves only once the pod has started.
 func dialCoordinator(ctx context.Context, o GeneratorOptions, config *tls.Config) (net.Conn, error) {
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: rpc.IdleTimeout}, Config: config}
 	for deadline := time.Now().Add(o.Wait); ; time.Sleep(time.Second / 2) {
 		stream, err := dialer.DialContext(ctx, "tcp", o.Coordinator)
+		if errors.As(err, new(*tls.CertificateVerificationError)) {
+			return nil, usagef("%s has another %s, or is no coordinator", o.Coordinator, TokenEnv)
+		}
 		if err == nil || ctx.Err() != nil || !time.Now().Before(deadline) {
 			return stream, err
 		}
@@ -103,7 +104,7 @@ func dialCoordinator(ctx context.Context, o GeneratorOptions, config *tls.Config
 }
 
 // serve creates the driver and the engine for one generator's share of the load. stop releases them.
-func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
+func (a *assignment) serve(conn *rpc.Conn) (stop func(), err error) {
 	var undo []func()
 	release := func() {
 		for _, f := range slices.Backward(undo) {
@@ -126,7 +127,7 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	log, closeLog := forwardLog(conn, index)
+	log, closeLog := forwardLog(conn, a.Index)
 	undo = append(undo, closeLog)
 	client, err := job.driverSpec().New(job.driverOptions(a.Addresses, log))
 	if err != nil {
@@ -134,7 +135,7 @@ func (a *assignment) serve(conn *rpc.Conn, index int) (stop func(), err error) {
 	}
 	undo = append(undo, func() { _ = client.Close() })
 	cfg := load.Config{
-		Plan: job.Plan, Driver: client, CompileSQL: compileSQL, Log: log, Shard: load.Shard{Index: index, Of: a.Generators},
+		Plan: job.Plan, Driver: client, CompileSQL: compileSQL, Log: log, Shard: load.Shard{Index: a.Index, Of: a.Generators},
 		RunID: a.RunID, Isolate: a.Isolate, DiscardsCommits: a.DiscardsCommits, Broker: a.Broker,
 		Proxied: job.Profile.UsesProxy(), Namespace: job.Profile.Namespace, ClientOnly: job.Profile.ClientOnly(),
 	}

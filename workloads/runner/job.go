@@ -148,6 +148,10 @@ func Prepare(o Options) (*Job, error) {
 		return nil, usagef("profile %s starts its nodes on this machine, where pods cannot reach them: "+
 			"name a running cluster with --namesrv or --endpoint, or use --on local", j.Profile.Name)
 	}
+	if o.Fleet != nil && o.Fleet.Elsewhere && j.Profile.Kind != profiles.External {
+		return nil, usagef("profile %s starts its nodes on this machine, where other machines cannot reach them: "+
+			"name a running cluster with --namesrv or --endpoint, or omit --listen", j.Profile.Name)
+	}
 	if o.Driver == AutoDriver {
 		j.Options.Driver, j.guessedDriver = j.chooseDriver(), o.Remote != nil
 	}

@@ -17,6 +17,7 @@ type assignment struct {
 	Job        packedJob
 	Addresses  []string // see driver.Options
 	Generators int
+	Index      int // of this generator
 
 	// These are as in load.Config.
 	RunID           string
@@ -52,12 +53,14 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 		RunID: cfg.RunID, Isolate: cfg.Isolate, DiscardsCommits: cfg.DiscardsCommits, Broker: cfg.Broker,
 	}
 	defer r.endGenerators()
-	if err := load.CallAll(fleet.generators, func(_ int, conn *rpc.Conn) error {
+	if err := load.CallAll(fleet.generators, func(i int, conn *rpc.Conn) error {
 		logMethod.Handle(conn, func(_ context.Context, line string) (rpc.None, error) {
 			_, err := r.logFile.WriteString(line)
 			return rpc.None{}, err
 		})
-		_, err := beginMethod.Call(ctx, conn, a)
+		own := a
+		own.Index = i
+		_, err := beginMethod.Call(ctx, conn, own)
 		return err
 	}); err != nil {
 		return nil, err
