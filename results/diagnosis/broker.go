@@ -97,7 +97,11 @@ func (b *brokerReview) checkNetwork() {
 
 // checkStalls looks for times in which the broker's process did not run. Probes need neither its store nor its send threads.
 func (b *brokerReview) checkStalls() {
-	stall, notable := b.compare(func(s *sendPath) float64 { return min(s.master.stall(), 2*s.inside) })
+	wait := (*sendPath).probeWait
+	if len(b.found) > 0 { // the network explains why the fastest probes are slow
+		wait = func(s *sendPath) float64 { return s.master.stall() }
+	}
+	stall, notable := b.compare(func(s *sendPath) float64 { return min(wait(s), 2*s.inside) })
 	if !notable {
 		return
 	}
@@ -113,7 +117,18 @@ func (b *brokerReview) checkStalls() {
 			i18n.Sprintf("trivial requests wait %s, although the fastest take only %s", stall, i18n.Micros(b.master.baseRoundTrip())),
 			i18n.Sprintf("check its CPU usage, its container's throttling, and the other processes on its machine"))
 	}
-	b.explained = max(b.explained, b.master.stall(), b.beforeStore/2)
+	b.explained = max(b.explained, wait(b.sendPath), b.beforeStore/2)
+}
+
+// probeWait is the mean time for which the broker's process kept a probe waiting. A process that always waits for a CPU delays
+// even the fastest probes. Their round trips then vary by a good part of their length, unlike those over a slow link, so
+// the wait counts from the kernel's round trip.
+func (s *sendPath) probeWait() float64 {
+	stall, base, kernel := s.master.stall(), s.master.baseRoundTrip(), float64(s.link.MinRoundTrip)
+	if s.phase.run.isProxied() || kernel == 0 || stall-s.phase.noise() < base/2 {
+		return stall
+	}
+	return stall + max(0, base-kernel)
 }
 
 // storeTime is the time from the store timestamp to the response. Without timestamps, it is what the send queue does not explain.

@@ -27,7 +27,7 @@ type brokerModel struct {
 	stalls                             []int64 // of some of its 20 probes
 	clockAhead                         int64
 	headWait                           float64
-	retransmitted                      int64
+	retransmitted, kernelRoundTrip     int64
 	messages, wait, processing         int64
 	queues                             results.QueueCounts
 	slaveFrozen                        bool
@@ -60,7 +60,7 @@ func (m *model) record(t *testing.T) *results.Record {
 		}
 		s.Nodes = append(s.Nodes, slave, results.NodeSample{Name: name, Role: results.RoleMaster, Broker: name, Address: name, RoundTrips: trips,
 			Stats: map[string]float64{results.StatSendQueueWait: b.headWait, results.StatUnflushed: float64(b.flush / 10)}})
-		s.Connections[name] = results.Connections{Sent: 1000, Retransmitted: b.retransmitted}
+		s.Connections[name] = results.Connections{Sent: 1000, Retransmitted: b.retransmitted, MinRoundTrip: b.kernelRoundTrip}
 		s.ReplicationLag[name], s.Lateness[name], route.Brokers[name] = b.replication/10, m.lateness, b.queues
 		n, fastest := b.messages, b.clockAhead+b.network/2
 		s.Deliveries = append(s.Deliveries, results.DeliverySample{Phase: "load", Group: "g", Member: member, Broker: name, DeliveryTimes: results.DeliveryTimes{
@@ -106,17 +106,20 @@ func TestFindings(t *testing.T) {
 		change func(*model)
 		want   string
 	}{
-		"healthy":                {func(*model) {}, ""},
-		"noisy machine":          {func(m *model) { m.noise, m.a.stalls, m.b.stalls = 12_000, starved[:8], starved }, ""},
-		"a backlog in the plan":  {func(m *model) { m.a.wait, m.a.processing = 9e6, 1000 }, ""},
-		"disk":                   {func(m *model) { m.b.flush, m.b.clockAhead = 60_000, -3e9 }, "disk b"},
-		"all disks":              {func(m *model) { m.a.flush, m.b.flush = 50_000, 60_000 }, "disk cluster"},
-		"disk without rights":    {func(m *model) { m.b.flush, m.finish = 60_000, withoutRights }, "unexplained b"},
-		"slave's link":           {func(m *model) { m.a.replication = 60_000 }, "replication a a/1"},
-		"frozen slave":           {func(m *model) { m.a.replication, m.a.slaveFrozen = 2e6, true }, "slaveDown a a/1"},
-		"network and disk":       {func(m *model) { m.b.network, m.b.flush = 60_000, 30_000 }, "networkDelay b, disk b"},
-		"loss":                   {func(m *model) { m.a.retransmitted, m.a.queue = 40, 30_000 }, "packetLoss a"},
-		"CPU":                    {func(m *model) { m.b.stalls, m.b.flush = starved, 20_000 }, "brokerCPU b"},
+		"healthy":               {func(*model) {}, ""},
+		"noisy machine":         {func(m *model) { m.noise, m.a.stalls, m.b.stalls = 12_000, starved[:8], starved }, ""},
+		"a backlog in the plan": {func(m *model) { m.a.wait, m.a.processing = 9e6, 1000 }, ""},
+		"disk":                  {func(m *model) { m.b.flush, m.b.clockAhead = 60_000, -3e9 }, "disk b"},
+		"all disks":             {func(m *model) { m.a.flush, m.b.flush = 50_000, 60_000 }, "disk cluster"},
+		"disk without rights":   {func(m *model) { m.b.flush, m.finish = 60_000, withoutRights }, "unexplained b"},
+		"slave's link":          {func(m *model) { m.a.replication = 60_000 }, "replication a a/1"},
+		"frozen slave":          {func(m *model) { m.a.replication, m.a.slaveFrozen = 2e6, true }, "slaveDown a a/1"},
+		"network and disk":      {func(m *model) { m.b.network, m.b.flush = 60_000, 30_000 }, "networkDelay b, disk b"},
+		"loss":                  {func(m *model) { m.a.retransmitted, m.a.queue = 40, 30_000 }, "packetLoss a"},
+		"CPU":                   {func(m *model) { m.b.stalls, m.b.flush = starved, 20_000 }, "brokerCPU b"},
+		"CPU for every probe": {func(m *model) {
+			m.b.network, m.b.kernelRoundTrip, m.b.stalls, m.b.flush = 10_000, 50, slices.Repeat([]int64{12_000}, 15), 60_000
+		}, "brokerCPU b"},
 		"pauses":                 {func(m *model) { m.b.stalls = []int64{400_000, 200_000, 50_000} }, "pauses b"},
 		"send threads":           {func(m *model) { m.a.queue, m.a.headWait = 150_000, 140 }, "sendThreads a"},
 		"a queue on the way":     {func(m *model) { m.a.queue = 150_000 }, "unexplained a"},
