@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"slices"
 
 	"rmqbench/results"
@@ -30,18 +31,19 @@ func (p *phaseEvidence) clusterFindings(paths []*sendPath) []candidate {
 		}
 		all = append(all, b.findings()...)
 	}
-	return slices.Concat(proxies, p.joinCommon(all, len(paths)), p.silentNodeFindings(paths))
+	return slices.Concat(proxies, p.joinCommon(all, paths), p.silentNodeFindings(paths))
 }
 
 // joinCommon makes one finding of a cause that all brokers have. Those that a busy machine imitates are charged to it.
-func (p *phaseEvidence) joinCommon(all []candidate, brokers int) []candidate {
+func (p *phaseEvidence) joinCommon(all []candidate, paths []*sendPath) []candidate {
+	brokers := len(paths)
 	count, impact := map[results.Cause]int{}, map[results.Cause]float64{}
 	for _, c := range all {
 		count[c.Cause], impact[c.Cause] = count[c.Cause]+1, impact[c.Cause]+c.impact
 	}
 	for i := range all {
 		c := &all[i]
-		if count[c.Cause] < brokers {
+		if count[c.Cause] < brokers && (c.Cause != results.CauseUnexplained || !areEquallySlow(paths)) {
 			continue
 		}
 		switch c.impact = impact[c.Cause]; {
@@ -55,6 +57,13 @@ func (p *phaseEvidence) joinCommon(all []candidate, brokers int) []candidate {
 		}
 	}
 	return all
+}
+
+// areEquallySlow reports whether no broker takes twice as long as another. An unexplained delay is then that of all, even if only
+// one of them exceeds the limit.
+func areEquallySlow(paths []*sendPath) bool {
+	byDelay := func(a, b *sendPath) int { return cmp.Compare(a.inside, b.inside) }
+	return slices.MaxFunc(paths, byDelay).inside < 2*slices.MinFunc(paths, byDelay).inside
 }
 
 // noise returns the delay that this machine adds to any request. The name server has no load, so its probes are the control.

@@ -120,14 +120,15 @@ func TestFindings(t *testing.T) {
 		"CPU for every probe": {func(m *model) {
 			m.b.network, m.b.kernelRoundTrip, m.b.stalls, m.b.flush = 10_000, 50, slices.Repeat([]int64{12_000}, 15), 60_000
 		}, "brokerCPU b"},
-		"pauses":                 {func(m *model) { m.b.stalls = []int64{400_000, 200_000, 50_000} }, "pauses b"},
-		"send threads":           {func(m *model) { m.a.queue, m.a.headWait = 150_000, 140 }, "sendThreads a"},
-		"a queue on the way":     {func(m *model) { m.a.queue = 150_000 }, "unexplained a"},
-		"generator":              {func(m *model) { m.lateness = 50_000 }, "generator generator"},
-		"consumer threads":       {func(m *model) { m.a.wait, m.a.processing = 1e6, 25_000; m.b = m.a }, "consumerThreads g"},
-		"slow member":            {func(m *model) { m.b.wait, m.b.processing, m.a.processing = 1e6, 25_000, 2000 }, "slowMember g 1"},
-		"hot queue":              {func(m *model) { m.a.wait, m.a.processing, m.b.processing, m.b.messages = 1e6, 25_000, 25_000, 100 }, "hotQueue t a/0"},
-		"idle members rank last": {func(m *model) { m.group.Members, m.a.flush = 5, 20_000 }, "disk a, idleMembers g"},
+		"pauses":                   {func(m *model) { m.b.stalls = []int64{400_000, 200_000, 50_000} }, "pauses b"},
+		"send threads":             {func(m *model) { m.a.queue, m.a.headWait = 150_000, 140 }, "sendThreads a"},
+		"one just above the limit": {func(m *model) { m.noise, m.a.queue, m.b.queue = 30_000, 110_000, 90_000 }, "unexplained cluster"},
+		"a queue on the way":       {func(m *model) { m.a.queue = 150_000 }, "unexplained a"},
+		"generator":                {func(m *model) { m.lateness = 50_000 }, "generator generator"},
+		"consumer threads":         {func(m *model) { m.a.wait, m.a.processing = 1e6, 25_000; m.b = m.a }, "consumerThreads g"},
+		"slow member":              {func(m *model) { m.b.wait, m.b.processing, m.a.processing = 1e6, 25_000, 2000 }, "slowMember g 1"},
+		"hot queue":                {func(m *model) { m.a.wait, m.a.processing, m.b.processing, m.b.messages = 1e6, 25_000, 25_000, 100 }, "hotQueue t a/0"},
+		"idle members rank last":   {func(m *model) { m.group.Members, m.a.flush = 5, 20_000 }, "disk a, idleMembers g"},
 		"at most three": {func(m *model) { m.group.Members, m.a.flush, m.b.queues.Write = 5, 20_000, 6 },
 			"unreadableQueues t, disk a, unevenRoute t"},
 		"proxy": {func(m *model) {
