@@ -64,6 +64,7 @@ func TestVerbatimContentErrors(t *testing.T) {
 		{"content: {kind: template, path: in}", "{{random 5 1}}", "needs the lowest and the highest number"},
 		{"content: {kind: template, path: in}", "{{random 5}}", "needs the lowest and the highest number"},
 		{"content: {kind: template, path: in}", "{{choice}}", "needs words or quoted texts"},
+		{"content: {kind: template, path: in}", `{"a":"{{uuid}"}`, "begins with `{{uuid` is not closed"},
 		{"compressFrom: 1KiB", "", "needs an algorithm"},
 	} {
 		_, err := parseWithFiles(t, "producers: {p: {"+c.producer+"}}\n"+tiny, map[string]string{"in": c.file})

@@ -35,7 +35,8 @@ var (
 	placeholderPattern = regexp.MustCompile(`\{\{[^{}]*\}\}`)
 	placeholders       = []string{"{{key}}", "{{sequence}}", "{{producer}}", "{{step}}", "{{uuid}}", "{{time}}", "{{unixMillis}}",
 		"{{random LOW HIGH}}", "{{choice A B …}}"}
-	randomBound = regexp.MustCompile(`^-?[0-9]{1,15}(?:\.([0-9]{1,9}))?$`)
+	unclosedPlaceholder = regexp.MustCompile(`\{\{ *[A-Za-z]+`)
+	randomBound         = regexp.MustCompile(`^-?[0-9]{1,15}(?:\.([0-9]{1,9}))?$`)
 )
 
 // Segment is a piece of a template: literal text, and the placeholder after it.
@@ -60,7 +61,13 @@ func ParseTemplate(text string) ([]Segment, error) {
 		}
 		all, from = append(all, s), at[1]
 	}
-	return append(all, Segment{Text: text[from:]}), nil
+	all = append(all, Segment{Text: text[from:]})
+	for _, s := range all {
+		if start := unclosedPlaceholder.FindString(s.Text); start != "" {
+			return nil, i18n.Errorf("the placeholder that begins with %s is not closed by `}}`", quote(start))
+		}
+	}
+	return all, nil
 }
 
 func (s *Segment) parsePlaceholder(text string) error {
@@ -68,7 +75,7 @@ func (s *Segment) parsePlaceholder(text string) error {
 	switch s.Field = Field(name); {
 	case s.Field == FieldRandom:
 		if !s.parseBounds(strings.Fields(arguments)) {
-			return i18n.Errorf("%s needs the lowest and the highest number, as in `{{random 1 100}}` or `{{random 0.01 99.99}}`", quote(text))
+			return i18n.Errorf("%s needs the lowest and the highest number, of at most 15 digits, as in `{{random 1 100}}` or `{{random 0.01 99.99}}`", quote(text))
 		}
 	case s.Field == FieldChoice:
 		r := csv.NewReader(strings.NewReader(arguments))

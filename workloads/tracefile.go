@@ -65,12 +65,16 @@ func (t *traceReader) read(file io.Reader) error {
 // readPrometheus reads the response to a range query: https://prometheus.io/docs/prometheus/latest/querying/api/#range-queries.
 func (t *traceReader) readPrometheus(r io.Reader) error {
 	var response struct {
-		Data struct {
+		ErrorType, Error string
+		Data             struct {
 			ResultType string
 			Result     []struct{ Values [][2]json.RawMessage }
 		}
 	}
-	if json.NewDecoder(io.LimitReader(r, maxContentSize)).Decode(&response) != nil || response.Data.ResultType != "matrix" {
+	err := json.NewDecoder(io.LimitReader(r, maxContentSize)).Decode(&response)
+	if response.ErrorType != "" {
+		return i18n.Errorf("the query has failed: %s", quote(response.Error))
+	} else if err != nil || response.Data.ResultType != "matrix" {
 		return i18n.Errorf("it is not the response to a range query of Prometheus, /api/v1/query_range")
 	}
 	if n := len(response.Data.Result); n != 1 {
@@ -188,6 +192,8 @@ func (t *traceReader) addRow(line int, columns []string) (more bool, err error) 
 	row := traceRow{line: line, hasValue: t.index > 0}
 	if row.seconds, err = t.clock.seconds(columns[0]); err != nil {
 		return false, err
+	} else if row.seconds < t.last && t.clock.isTimestamp && t.clock.start.Year() == 0 {
+		return false, i18n.Errorf("%s is before the time above it; a trace that passes midnight needs dates", quote(columns[0]))
 	} else if row.seconds < t.last {
 		return false, i18n.Errorf("%s is before the time above it", quote(columns[0]))
 	}
@@ -213,6 +219,7 @@ var (
 	// traceValue is a number as Grafana formats it, such as "1.2 K req/s".
 	traceValue      = regexp.MustCompile(`^([0-9.,]+(?:[eE][-+]?[0-9]+)?) *(K|k|Mil|M)? *((?:req|ops|msg|msgs|c|wr)?/s|mps)?$`)
 	groupedByCommas = regexp.MustCompile(`^[1-9][0-9]{0,2}(,[0-9]{3})+(\.[0-9]*)?$`)
+	oneGroup        = regexp.MustCompile(`^[1-9][0-9]{0,2}[.,][0-9]{3}$`)
 	valueFactors    = map[string]float64{"": 1, "K": 1e3, "k": 1e3, "M": 1e6, "Mil": 1e6}
 )
 
@@ -224,9 +231,14 @@ func parseTraceValue(text string, decimalComma bool) (v float64, perSecond bool,
 	}
 	if m := traceValue.FindStringSubmatch(text); m != nil {
 		number := m[1]
-		if decimalComma {
-			number = strings.Replace(number, ",", ".", 1)
-		} else if groupedByCommas.MatchString(number) {
+		switch {
+		case decimalComma && oneGroup.MatchString(number):
+			return 0, false, i18n.Errorf("%s may have a decimal mark or a thousands separator; export unformatted numbers, with commas between the columns",
+				quote(text))
+		case decimalComma && strings.Contains(number, ","):
+			whole, fraction, _ := strings.Cut(number, ",")
+			number = strings.ReplaceAll(whole, ".", "") + "." + fraction
+		case groupedByCommas.MatchString(number):
 			number = strings.ReplaceAll(number, ",", "")
 		}
 		if v, err = strconv.ParseFloat(number, 64); err == nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -141,16 +142,29 @@ func newGenerator(s *state) *cobra.Command {
 			if _, _, err := net.SplitHostPort(o.Coordinator); err != nil {
 				return usagef("want --coordinator HOST:PORT, the address at which the run listens")
 			}
+			o.Token = s.getenv(runner.TokenEnv)
 			if index, err := strconv.Atoi(s.getenv(runner.IndexEnv)); err == nil {
 				o.Index = index
-			} else {
-				s.logf("Joining the coordinator at %s, which shows the progress.\n", o.Coordinator)
+				return runner.ServeGenerator(cmd.Context(), o)
 			}
-			o.Token = s.getenv(runner.TokenEnv)
-			return runner.ServeGenerator(cmd.Context(), o)
+			return s.joinCoordinator(cmd.Context(), o)
 		},
 	}
 	cmd.Flags().StringVar(&o.Coordinator, "coordinator", "", "`HOST:PORT` of the coordinator")
 	cmd.Flags().DurationVar(&o.Wait, "wait", joinTimeout, "how long to wait for the coordinator to start")
 	return cmd
+}
+
+// joinCoordinator runs a generator that the user has started, and says what becomes of it.
+func (s *state) joinCoordinator(ctx context.Context, o runner.GeneratorOptions) error {
+	s.logf("Joining the coordinator at %s, which shows the progress.\n", o.Coordinator)
+	var served atomic.Bool
+	o.RunBegins = func() {
+		served.Store(true)
+		s.logf("A run begins.\n")
+	}
+	if err := runner.ServeGenerator(ctx, o); err != nil || served.Load() || ctx.Err() != nil {
+		return err
+	}
+	return i18n.Errorf("the coordinator closed the connection before any run began; its output says why")
 }

@@ -54,38 +54,44 @@ type queue struct {
 	mayHaveExpired bool      // messages have been deleted, and the oldest one is in the time range
 }
 
-// findQueues returns the queues of a topic, in the order of their brokers.
-func (c *cluster) findQueues(ctx context.Context, topic string) (queues []*queue, err error) {
+// findQueues finds the queues of a topic that can be read, in the order of their brokers.
+func (c *cluster) findQueues(ctx context.Context, t *topic) (err error) {
 	var route protocol.TopicRouteData
 	for _, address := range c.nameServers {
-		if route, err = c.node(address).Route(ctx, topic); err == nil {
+		if route, err = c.node(address).Route(ctx, t.name); err == nil {
 			break
 		}
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, b := range route.BrokerDatas {
 		if len(b.BrokerAddrs) == 0 {
 			continue
 		}
 		address := b.BrokerAddrs[slices.Min(slices.Collect(maps.Keys(b.BrokerAddrs)))] // the master, or else a slave
-		stats, err := c.node(address).TopicStats(ctx, topic)
+		stats, err := c.node(address).TopicStats(ctx, t.name)
 		if err != nil {
-			return nil, i18n.Errorf("broker %s: %w", b.BrokerName, err)
+			return i18n.Errorf("broker %s: %w", b.BrokerName, err)
 		}
 		for q, o := range stats.OffsetTable {
+			if !slices.ContainsFunc(route.QueueDatas, func(d protocol.QueueData) bool {
+				return d.BrokerName == q.BrokerName && d.Perm&protocol.PermRead != 0 && q.QueueID < d.ReadQueueNums
+			}) {
+				t.unreadable++
+				continue
+			}
 			one := &queue{MessageQueue: q, address: address, minOffset: o.MinOffset, maxOffset: o.MaxOffset}
 			if o.MaxOffset > o.MinOffset {
 				one.newest = time.UnixMilli(o.LastUpdateTimestamp)
 			}
-			queues = append(queues, one)
+			t.queues = append(t.queues, one)
 		}
 	}
-	slices.SortFunc(queues, func(a, b *queue) int {
+	slices.SortFunc(t.queues, func(a, b *queue) int {
 		return cmp.Or(cmp.Compare(a.BrokerName, b.BrokerName), cmp.Compare(a.QueueID, b.QueueID))
 	})
-	return queues, nil
+	return nil
 }
 
 // findRanges finds the messages of each queue that were stored from one time until before another.

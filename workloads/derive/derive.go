@@ -66,17 +66,18 @@ func (e InputError) Unwrap() error { return e.error }
 
 // topic is what is known of one topic.
 type topic struct {
-	name   string
-	queues []*queue
-	counts []int64 // messages in each step
-	sample sample
-	groups []group
+	name       string
+	queues     []*queue
+	unreadable int     // further queues
+	counts     []int64 // messages in each step
+	sample     sample
+	groups     []group
 }
 
 // Workload reads the cluster and returns the workload. An error that is not an InputError comes from the cluster.
 func Workload(ctx context.Context, cfg Config) (*Result, error) {
 	if length := cfg.To.Sub(cfg.From); length <= 0 || length > MaxRange {
-		return nil, InputError{i18n.Errorf("the time range must end after it begins, and may be seven days long")}
+		return nil, InputError{i18n.Errorf("the time range must end after it begins, and be at most seven days long")}
 	}
 	c := newCluster(cfg)
 	defer c.close()
@@ -91,6 +92,9 @@ func Workload(ctx context.Context, cfg Config) (*Result, error) {
 			return nil, i18n.Errorf("topic %s: %w", t.name, err)
 		}
 		r.Messages, r.Sampled = r.Messages+t.messages(), r.Sampled+len(t.sample.sizes)
+		if t.unreadable > 0 {
+			r.Notes = append(r.Notes, i18n.Sprintf("Topic %s has %d queues that cannot be read, whose messages are left out.", t.name, t.unreadable))
+		}
 		if first := t.expiredBefore(); !first.IsZero() {
 			r.Notes = append(r.Notes, i18n.Sprintf("Topic %s may have had more messages before %s, which have expired.", t.name, formatTime(first)))
 		}
@@ -109,7 +113,7 @@ func Workload(ctx context.Context, cfg Config) (*Result, error) {
 func (c *cluster) findTopics(ctx context.Context, cfg Config) (topics []*topic, err error) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(cfg.Topics))) {
 		t := &topic{name: name}
-		if t.queues, err = c.findQueues(ctx, name); protocol.IsResponseError(err, protocol.RespTopicNotExist) {
+		if err = c.findQueues(ctx, t); protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			return nil, InputError{i18n.Errorf("the cluster has no topic %s; `mqadmin topicList` lists those that it has", name)}
 		}
 		if err == nil {
@@ -161,7 +165,9 @@ func (t *topic) expiredBefore() (at time.Time) {
 // explainEmpty says which times are available.
 func (t *topic) explainEmpty(from, to time.Time) error {
 	stored := slices.DeleteFunc(slices.Clone(t.queues), func(q *queue) bool { return q.oldest.IsZero() })
-	if len(stored) == 0 {
+	if len(stored) == 0 && t.unreadable > 0 {
+		return i18n.Errorf("topic %s has no messages in queues that can be read: check its perm and readQueueNums", t.name)
+	} else if len(stored) == 0 {
 		return i18n.Errorf("topic %s has no messages; if it had any, they have expired", t.name)
 	}
 	oldest := slices.MinFunc(stored, func(a, b *queue) int { return a.oldest.Compare(b.oldest) }).oldest

@@ -28,7 +28,7 @@ var began = time.Date(2026, 11, 11, 20, 0, 0, 0, time.UTC)
 // fakeBroker is a name server and a broker with the topic orders. It computes each message from its offset, and fails every
 // request that is not known to only read.
 type fakeBroker struct {
-	queues               int32
+	queues, unreadable   int32
 	minOffset, maxOffset int64                            // of each queue
 	storedAt             func(offset int64) time.Duration // since began
 	fill                 func(m *protocol.Message, s *random.Stream)
@@ -48,6 +48,7 @@ func (b *fakeBroker) invoke(_ context.Context, request *protocol.Command) (*prot
 		}
 		response.Body = protocol.Marshal(&protocol.TopicRouteData{
 			BrokerDatas: []protocol.BrokerData{{BrokerName: "a", BrokerAddrs: map[int64]string{0: "a:1"}}},
+			QueueDatas:  []protocol.QueueData{{BrokerName: "a", Perm: protocol.PermRead, ReadQueueNums: b.queues - b.unreadable}},
 		})
 	case protocol.CodeGetTopicStatsInfo:
 		stats := protocol.TopicStatsTable{OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{}}
@@ -71,6 +72,9 @@ func (b *fakeBroker) invoke(_ context.Context, request *protocol.Command) (*prot
 func (b *fakeBroker) pull(h *protocol.PullMessageRequestHeader) (*protocol.Command, error) {
 	if h.ConsumerGroup != "TOOLS_CONSUMER" || h.SysFlag != protocol.PullSubscription {
 		return nil, fmt.Errorf("a pull that may change something: %+v", h)
+	}
+	if h.QueueID >= b.queues-b.unreadable {
+		return nil, fmt.Errorf("queue %d cannot be read", h.QueueID)
 	}
 	response, host := &protocol.Command{}, netip.MustParseAddrPort("10.0.0.1:1")
 	for offset := h.QueueOffset; offset < min(h.QueueOffset+int64(h.MaxMsgNums), b.maxOffset); offset++ {
@@ -242,6 +246,7 @@ func TestGroupsAndMessages(t *testing.T) {
 		"cache":         online(2, "CONSUME_PASSIVELY", "BROADCASTING", "TAG", "*"),
 		"orders":        online(1, "CONSUME_ACTIVELY", "CLUSTERING", "SQL92", "region = 'cn'"),
 		"refunds":       online(1, "CONSUME_PASSIVELY", "CLUSTERING", "TAG", "never"),
+		"null":          online(1, "CONSUME_PASSIVELY", "CLUSTERING", "TAG", "*"),
 		"offline":       {}, "unrelated": {},
 	}
 	for _, sql := range []string{"", "region = 'cn'"} {
@@ -257,7 +262,7 @@ func TestGroupsAndMessages(t *testing.T) {
 		for _, c := range plan.Consumers {
 			got = append(got, fmt.Sprintln(c.Name, c.Members, c.Mode, c.Broadcast, c.Tags+c.SQL))
 		}
-		want := "cache 2 push true *\nbilling-v2 3 pop false paid\noffline 1 push false *\norders-2 1 pull false " + cmp.Or(sql, "*") + "\n"
+		want := "cache 2 push true *\nbilling-v2 3 pop false paid\nmy-null 1 push false *\noffline 1 push false *\norders-2 1 pull false " + cmp.Or(sql, "*") + "\n"
 		if strings.Join(got, "") != want {
 			t.Errorf("got the groups\n%swant\n%s", strings.Join(got, ""), want)
 		}
@@ -290,6 +295,15 @@ func TestRangesWithoutMessages(t *testing.T) {
 	}
 	if r, _, _, err := expired.derive(t, nil); err != nil || r.Messages != 1000 || !strings.Contains(r.Notes[0].Text, "which have expired") {
 		t.Errorf("a range that has expired in part gives %+v, %v", r, err)
+	}
+}
+
+func TestUnreadableQueues(t *testing.T) {
+	t.Parallel()
+	b := smallTopic()
+	b.unreadable = 1
+	if r, _, _, err := b.derive(t, nil); err != nil || r.Messages != 1500 || !strings.Contains(r.Notes[0].Text, "cannot be read") {
+		t.Errorf("got %+v, %v", r, err)
 	}
 }
 

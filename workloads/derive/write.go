@@ -82,7 +82,7 @@ func (w *writer) writeList(prefix, brackets string, items []string) {
 // name returns an unused name that a workload may have, for one that a cluster has.
 func (w *writer) name(original string) string {
 	base := cmp.Or(workloads.ReduceName(original[strings.LastIndex(original, "%")+1:]), "unnamed") // without its namespace
-	if workloads.IsSystemName(base) {
+	if workloads.IsSystemName(base) || strings.EqualFold(base, "null") {                           // which is no value in YAML
 		base = "my-" + base
 	}
 	name := workloads.ReduceName(base)
@@ -90,6 +90,15 @@ func (w *writer) name(original string) string {
 		name = fmt.Sprintf("%.58s-%d", base, i)
 	}
 	w.taken[name] = true
+	return name
+}
+
+// rename is name for a topic or group. It notes a change.
+func (w *writer) rename(original string) string {
+	name := w.name(original)
+	if name != original {
+		w.note(i18n.Sprintf("%s is called %s in the workload.", original, name))
+	}
 	return name
 }
 
@@ -112,7 +121,7 @@ func (w *writer) write(topics []*topic, s steps) {
 	var all []*written
 	w.writef("topics:\n")
 	for _, t := range topics {
-		one := &written{topic: t, topicName: w.name(t.name)}
+		one := &written{topic: t, topicName: w.rename(t.name)}
 		one.producer = w.name("to-" + one.topicName)
 		all = append(all, one)
 		queues, brokers := t.queuesPerBroker()
@@ -293,6 +302,7 @@ func (w *writer) writeTags(t *written) {
 			name = "no-tag"
 		case !workloads.IsTag(tag):
 			name = fmt.Sprint("tag-", i+1)
+			w.note(i18n.Sprintf("%s is called %s in the workload.", oneLine(tag), name))
 		}
 		if counts[name] == 0 {
 			names = append(names, name)
@@ -374,7 +384,7 @@ func (w *writer) writeConsumer(t *written, g *group) {
 		w.note(i18n.Sprintf("Group %s has no member now, so its members, mode and filter are not known.", g.name))
 	}
 	w.consumers++
-	w.writef("  %s:\n    topic: %s\n    members: %d\n", w.name(g.name), t.topicName, min(max(1, len(g.online.ConnectionSet)), maxMembers))
+	w.writef("  %s:\n    topic: %s\n    members: %d\n", w.rename(g.name), t.topicName, min(max(1, len(g.online.ConnectionSet)), maxMembers))
 	if mode := g.mode(); mode != workloads.Push && !t.hasPriorities {
 		w.writef("    mode: %s\n", mode)
 	} else if t.isOrdered {

@@ -147,7 +147,7 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 			})
 		}
 	}()
-	for range f.generators {
+	for f.freeIndex() >= 0 {
 		select {
 		case a := <-arrivals:
 			if err := f.admit(a.hello, a.conn); err != nil {
@@ -161,9 +161,18 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 	return nil
 }
 
+// freeIndex returns the first index that has no generator, or -1. A generator on another machine that has left frees its index,
+// because the user can start it again.
+func (f *Fleet) freeIndex() int {
+	return slices.IndexFunc(f.generators, func(g load.Generator) bool {
+		return g.Conn == nil || f.Elsewhere && g.Conn.Context().Err() != nil
+	})
+}
+
 func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
-	if h.Index == AnyIndex {
-		h.Index = slices.IndexFunc(f.generators, func(g load.Generator) bool { return g.Conn == nil })
+	if h.Index == AnyIndex { // Await has found a free one
+		h.Index = f.freeIndex()
+		f.generators[h.Index] = load.Generator{}
 	}
 	switch own := identifyTool(); {
 	case !sameBuild(h.Tool, own):

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"net"
@@ -75,5 +76,32 @@ func TestLocalGeneratorThatExits(t *testing.T) {
 	defer fleet.Close()
 	if err := fleet.StartLocal(t.Context(), []string{"sh", "-c", "exit 3"}); err == nil || !strings.Contains(err.Error(), "exit status 3") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// A generator that has left while others were awaited is replaced by the next one.
+func TestGeneratorJoinsAgain(t *testing.T) {
+	t.Parallel()
+	listener, joined := must(net.Listen("tcp", "127.0.0.1:0")), make(chan int)
+	fleet := NewFleet(2)
+	fleet.Elsewhere, fleet.Joined = true, func(index int, _ string) { joined <- index }
+	defer fleet.Close()
+	awaited := make(chan error)
+	go func() { awaited <- fleet.Await(t.Context(), listener, "secret") }()
+	join := func(ctx context.Context) int {
+		go func() {
+			_ = ServeGenerator(ctx, GeneratorOptions{Coordinator: listener.Addr().String(), Token: "secret", Index: AnyIndex})
+		}()
+		return <-joined
+	}
+	ctx, leave := context.WithCancel(t.Context())
+	first := join(ctx)
+	leave()
+	<-fleet.generators[first].Conn.Context().Done()
+	if again, second := join(t.Context()), join(t.Context()); first != 0 || again != 0 || second != 1 {
+		t.Fatalf("the generators got the indexes %d, %d and %d", first, again, second)
+	}
+	if err := errors.Join(<-awaited, fleet.Err()); err != nil {
+		t.Error(err)
 	}
 }

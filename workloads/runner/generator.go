@@ -26,6 +26,7 @@ type GeneratorOptions struct {
 	Token       string
 	Index       int           // from 0, or AnyIndex
 	Wait        time.Duration // how long to redial a coordinator that is not up yet
+	RunBegins   func()        // is called for each run; may be nil
 }
 
 // ServeGenerator connects to the coordinator of a Fleet, and generates its share of one run after the other. It
@@ -39,7 +40,7 @@ func ServeGenerator(ctx context.Context, o GeneratorOptions) error {
 	if err != nil {
 		return i18n.Errorf("connecting to the coordinator: %w", err)
 	}
-	g := new(generator)
+	g := &generator{runBegins: o.RunBegins}
 	conn := rpc.New(stream, g.handleCalls)
 	defer conn.Close()
 	host, _ := os.Hostname() // only for messages
@@ -62,6 +63,8 @@ func ServeGenerator(ctx context.Context, o GeneratorOptions) error {
 
 // generator serves one run at a time.
 type generator struct {
+	runBegins func() // may be nil
+
 	mu   sync.Mutex
 	stop func() // ends the current run; nil between runs
 }
@@ -71,7 +74,9 @@ func (g *generator) handleCalls(conn *rpc.Conn) {
 		g.endRun() // the coordinator may have stopped waiting for that
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.stop, err = a.serve(conn)
+		if g.stop, err = a.serve(conn); err == nil && g.runBegins != nil {
+			g.runBegins()
+		}
 		return rpc.None{}, err
 	})
 	endMethod.Handle(conn, func(context.Context, rpc.None) (rpc.None, error) {
