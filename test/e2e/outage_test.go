@@ -60,11 +60,11 @@ func startProbe(t *testing.T, cluster profiles.Cluster) *probe {
 	return p
 }
 
-// longestGap returns the longest time without an acknowledgement that overlaps a period.
+// longestGap returns the longest time without an acknowledgement that ends within a period.
 func (p *probe) longestGap(broker string, from, to time.Time) (start time.Time, length time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for acks := p.acks[broker]; len(acks) > 1 && acks[0].Before(to); acks = acks[1:] {
+	for acks := p.acks[broker]; len(acks) > 1 && acks[1].Before(to); acks = acks[1:] {
 		if gap := acks[1].Sub(acks[0]); acks[1].After(from) && gap > length {
 			start, length = acks[0], gap
 		}
@@ -140,7 +140,7 @@ type disruption struct {
 // runDrill returns an error unless each disruption gives one outage, within 100 ms of what the probe saw.
 func runDrill(t *testing.T, cluster profiles.Cluster, p *probe, all []disruption, args ...string) (problems error) {
 	t.Helper()
-	c := startDrill(t, cluster, append(args, "--set", "rate=100/s")...)
+	c := startDrill(t, cluster, args...) // at a lower rate than its own, the drill's resolution would be coarser than the limit
 	p.awaitService(t, all[0].broker)
 	var times []time.Time
 	for _, d := range all {
