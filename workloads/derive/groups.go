@@ -32,8 +32,9 @@ func (c *cluster) readGroups(ctx context.Context, topics []*topic) error {
 			asked[address], err = c.readBrokerGroups(ctx, address, withOffsets)
 		}
 		for _, name := range slices.Sorted(maps.Keys(asked[address])) {
-			g, subscribes := asked[address][name], false
-			if g.subscription, subscribes = g.online.SubscriptionTable[t.name]; subscribes || slices.Contains(withOffsets, name) {
+			g := asked[address][name]
+			subscription, subscribes := g.online.SubscriptionTable[t.name]
+			if g.subscription = subscription; subscribes || slices.Contains(withOffsets, name) {
 				t.groups = append(t.groups, g)
 			}
 		}

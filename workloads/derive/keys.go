@@ -55,9 +55,10 @@ func fitExponent(counts []int) float64 {
 // exponent of 0 is the uniform distribution. Keys whose ranks are within 1% of each other are taken together.
 func expectDistinct(count int, exponent float64, n int) (distinct float64) {
 	eachBand := func(f func(keys, weight float64)) {
-		for rank, keys := 1, 0; rank <= count; rank += keys {
-			keys = min(1+rank/100, count-rank+1)
+		for rank := 1; rank <= count; {
+			keys := min(1+rank/100, count-rank+1)
 			f(float64(keys), math.Pow(float64(rank)+float64(keys-1)/2, -exponent))
+			rank += keys
 		}
 	}
 	total := 0.

@@ -175,7 +175,7 @@ func (w *writer) writeHeader(topics []*written) {
 func (w *writer) writeProducer(t *written) {
 	s := &t.sample
 	w.writef("  %s:\n    topic: %s\n    count: 4   # a guess\n", t.producer, t.topicName)
-	hasKeys := false
+	var hasKeys bool
 	if len(s.messages) > 0 {
 		hasKeys = w.writeMessages(t)
 	} else {
