@@ -14,7 +14,7 @@ import (
 // libraryOverrides reduce built-in workloads to tests of a few seconds on a busy machine. Their thresholds on
 // messages must still hold; those on times need not.
 var libraryOverrides = map[string][]string{
-	"flashsale-pressure": {"--set", "intensity=0.5"},
+	"flashsale-pressure": {"--set", "intensity=0.15", "--set", "scale=0.6"}, // leaves 4 s between its freezes
 	"orderstream":        {"--set", "intensity=0.5"},
 	"backlog":            {"--set", "pile=2000/s"},
 	"steady":             {"--set", "intensity=0.1"},

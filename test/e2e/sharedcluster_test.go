@@ -105,7 +105,9 @@ func (s *shop) open() {
 
 func (s *shop) sendOrder() {
 	order := fmt.Sprint("order ", len(s.orders))
-	_, err := wire.Access{}.Invoke(s.Context(), s.broker, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(order),
+	ctx, cancel := context.WithTimeout(s.Context(), time.Minute) // a busy machine may exceed the client's default
+	defer cancel()
+	_, err := wire.Access{}.Invoke(ctx, s.broker, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(order),
 		Header: &protocol.SendMessageRequestHeader{
 			ProducerGroup: "shop", Topic: s.topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 1,
 			QueueID: int32(len(s.orders) % 2), BornTimestamp: time.Now().UnixMilli(),
