@@ -97,13 +97,13 @@ sim: ## the cluster in deterministic simulation; FOR=2m, SEEDS=1000, FROM=1 and 
 	@$(SIMGO) build -ldflags=-w -o bin/simrun ./refbroker/internal/sim/simrun
 	@bin/simrun -for $(FOR) -seeds $(or $(SEEDS),0) -from $(or $(FROM),1) -twice $(or $(TWICE),0) -seed '$(SEED)' $(SIMFLAGS)
 
-sim-defects: ## the planted defects that the simulator must find, into docs/simulation.md; resumes; ONLY=no-lease selects, SEEDS limits
+sim-defects: ## the planted defects that the simulator must find, into docs/internals/simulation.md; resumes; ONLY=no-lease selects, SEEDS limits
 	@$(SIMGO) -defects build -ldflags=-w -o bin/simrun-defects ./refbroker/internal/sim/simrun
 	@bin/simrun-defects -defects '$(ONLY)' -seeds $(or $(SEEDS),500) $(SIMFLAGS)
 
 COVERED = store,timer,ha,broker/replica,broker/role,controller,sim/simrun
 sim-coverage: SEEDS ?= 1000
-sim-coverage: ## the recovery and failover code that SEEDS seeds do not reach, into docs/simulation.md
+sim-coverage: ## the recovery and failover code that SEEDS seeds do not reach, into docs/internals/simulation.md
 	@$(SIMGO) build -coverpkg "$$(echo $(COVERED) | sed 's|[^,]*|./refbroker/internal/&|g')" -ldflags=-w \
 	  -o bin/simrun-cover ./refbroker/internal/sim/simrun
 	@rm -rf bin/sim/cover && mkdir -p bin/sim/cover

@@ -11,7 +11,7 @@ RUN --mount=type=bind --mount=type=cache,target=/cache \
     install -D -m 644 -t /image/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt && \
     install -d -m 1777 /image/tmp
 
-# refbroker dev, for the tests of applications: see docs/testing-applications.md. `make image-dev` builds it.
+# refbroker dev, for the tests of applications: see docs/guides/test-your-application.md. `make image-dev` builds it.
 FROM scratch AS dev
 COPY --from=build /image /
 ENV PATH=/usr/local/bin HOME=/tmp REFBROKER_HOST=0.0.0.0 REFBROKER_ADVERTISE=127.0.0.1

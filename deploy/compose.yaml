@@ -1,4 +1,4 @@
-# refbroker dev for an application on this machine: see docs/testing-applications.md.
+# refbroker dev for an application on this machine: see docs/guides/test-your-application.md.
 #   docker compose -f deploy/compose.yaml up --wait
 services:
   rocketmq:

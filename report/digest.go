@@ -124,7 +124,7 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 	return t
 }
 
-// ledgerLines returns the counts of the ledger. It omits only zeros, so that they add up (see docs/results.md).
+// ledgerLines returns the counts of the ledger. It omits only zeros, so that they add up (see docs/reference/results.md).
 func ledgerLines(rec *results.Record, o tty.Options) []string {
 	l, sum := o.Lang, &rec.Run.Ledger
 	counts := func(names ...string) (parts []string) {

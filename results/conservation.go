@@ -6,7 +6,7 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Imbalances checks the conservation laws of docs/results.md, which hold whatever the target does. It returns one message
+// Imbalances checks the conservation laws of docs/reference/results.md, which hold whatever the target does. It returns one message
 // for each broken law, about the first place where it is broken. Any message means a defect in rmqbench.
 //
 // The laws apply to a run as the engine finished it, and not to one that was recovered or pooled. After a generator has

@@ -1,6 +1,6 @@
 package results
 
-// Samples is the evidence for a Diagnosis that became available in one interval. docs/diagnosis.md says how each part is
+// Samples is the evidence for a Diagnosis that became available in one interval. docs/reference/diagnosis.md says how each part is
 // obtained. Times are in microseconds.
 type Samples struct {
 	Nodes []NodeSample `json:"nodes,omitempty"`

@@ -24,14 +24,23 @@ var (
 	notInAnchor = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
+// findPages returns the files that match the patterns, which are relative to the top of the repository.
+func findPages(t *testing.T, patterns ...string) (pages []string) {
+	t.Helper()
+	for _, pattern := range patterns {
+		matches, err := filepath.Glob(filepath.Join(root(t), pattern))
+		if err != nil || len(matches) == 0 {
+			t.Fatalf("no file matches %s: %v", pattern, err)
+		}
+		pages = append(pages, matches...)
+	}
+	return pages
+}
+
 // TestLinks checks that the files and headings exist that the README and the pages in docs link to.
 func TestLinks(t *testing.T) {
 	t.Parallel()
-	pages, err := filepath.Glob(filepath.Join(root(t), "docs", "*.md"))
-	if err != nil || len(pages) == 0 {
-		t.Fatalf("no pages in docs: %v", err)
-	}
-	for _, page := range append(pages, filepath.Join(root(t), "README.md")) {
+	for _, page := range findPages(t, "*.md", "docs/*.md", "docs/*/*.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -66,14 +75,14 @@ func hasHeading(t *testing.T, page, anchor string) bool {
 // The code on the page for applications is part of the files that test/dev runs. Each block follows a link to its file.
 func TestApplicationExamples(t *testing.T) {
 	t.Parallel()
-	page := readFile(t, "docs/testing-applications.md")
+	page := readFile(t, "docs/guides/test-your-application.md")
 	blocks := regexp.MustCompile("(?s)```(?:java|python|yaml)\n(.*?)```").FindAllStringSubmatchIndex(page, -1)
 	if len(blocks) < 4 {
 		t.Errorf("the page has %d examples, want those of JUnit, Spring Boot, pytest and Compose", len(blocks))
 	}
 	for _, at := range blocks {
 		links := linkForm.FindAllStringSubmatch(page[:at[0]], -1)
-		file := filepath.Join("docs", links[len(links)-1][1])
+		file := filepath.Join("docs/guides", links[len(links)-1][1])
 		if code := page[at[2]:at[3]]; !strings.Contains(readFile(t, file), code) {
 			t.Errorf("%s does not contain this code of the page:\n%s", file, code)
 		}

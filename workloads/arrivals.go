@@ -340,7 +340,7 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []RateP
 const (
 	hoursPerDay    = 24 * time.Hour
 	segmentsPerDay = 96     // one for each quarter of an hour
-	sineTolerance  = 0.0005 // relative error in the number of messages; half of what docs/workloads.md promises
+	sineTolerance  = 0.0005 // relative error in the number of messages; half of what docs/reference/workloads.md promises
 	defaultPeak    = 20 * time.Hour
 )
 

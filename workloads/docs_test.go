@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	reference      = "../docs/workload-keys.md"
-	manual         = "../docs/workloads.md"
-	migrationGuide = "../docs/other-benchmarks.md"
+	reference      = "../docs/reference/workload-keys.md"
+	manual         = "../docs/reference/workloads.md"
+	migrationGuide = "../docs/start/other-benchmarks.md"
 )
 
 var example = regexp.MustCompile("(?s)```yaml\n(.*?)```")
@@ -56,7 +56,7 @@ func exampleDir(t *testing.T) string {
 	return dir
 }
 
-// TestDocumentation loads every example of docs/workloads.md, and looks there
+// TestDocumentation loads every example of docs/reference/workloads.md, and looks there
 // for every word of the language.
 func TestDocumentation(t *testing.T) {
 	t.Parallel()
@@ -82,7 +82,7 @@ func TestDocumentation(t *testing.T) {
 	}
 	for _, word := range words {
 		if !strings.Contains(raw, word) {
-			t.Errorf("docs/workloads.md says nothing about %q", word)
+			t.Errorf("docs/reference/workloads.md says nothing about %q", word)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func TestDocsReference(t *testing.T) {
 	before, rest, ok := strings.Cut(string(raw), referenceBegin)
 	was, after, ok2 := strings.Cut(rest, referenceEnd)
 	if !ok || !ok2 {
-		t.Fatal("docs/workload-keys.md has lost the marks around its reference")
+		t.Fatal("docs/reference/workload-keys.md has lost the marks around its reference")
 	}
 	want := "\n" + referenceTables()
 	if *update {

@@ -1,4 +1,4 @@
-// Package workloads implements the workload language, which docs/workloads.md describes. It turns a YAML file
+// Package workloads implements the workload language, which docs/reference/workloads.md describes. It turns a YAML file
 // into a Plan, which is pure data. The binary contains a library of workloads.
 //
 // Load parses the file and those that it extends (package strictyaml), applies --set, substitutes variables,

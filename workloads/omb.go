@@ -15,7 +15,7 @@ import (
 )
 
 // ombKeys are the keys of a workload of the OpenMessaging Benchmark (OMB; Java: Workload), except the two that our
-// language has too, name and topics. docs/other-benchmarks.md says what each becomes.
+// language has too, name and topics. docs/start/other-benchmarks.md says what each becomes.
 var ombKeys = []string{
 	"partitionsPerTopic", "keyDistributor", "messageSize", "useRandomizedPayloads", "randomBytesRatio",
 	"randomizedPayloadPoolSize", "payloadFile", "subscriptionsPerTopic", "producersPerTopic", "consumerPerSubscription",

@@ -7,7 +7,7 @@ on:
 permissions:
   contents: read
 env:
-  SETTINGS: profiles/library/java-single.yaml # a profile with your settings, see docs/clusters.md
+  SETTINGS: profiles/library/java-single.yaml # a profile with your settings, see docs/reference/profiles.md
 jobs:
   gate:
     runs-on: ubuntu-latest

@@ -405,7 +405,7 @@ func TestCommandTable(t *testing.T) {
 // TestDocumentedCommands checks that the commands of the documentation can be typed.
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
-	pages, err := filepath.Glob("../../docs/*.md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -233,7 +233,7 @@ func TestClusterUsageErrors(t *testing.T) {
 // Every fault command in the help and the documentation parses as written.
 func TestFaultExamples(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/clusters.md")
+	page, err := os.ReadFile("../../docs/reference/profiles.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,7 +57,9 @@ func isRunnable(args []string) bool {
 func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	begun := 0
-	for _, pattern := range []string{"README.md", "docs/*.md", "workloads/library/*.yaml", "profiles/library/*.yaml", ".github/workflows/*.yml"} {
+	for _, pattern := range []string{
+		"README.md", "docs/*.md", "docs/*/*.md", "workloads/library/*.yaml", "profiles/library/*.yaml", ".github/workflows/*.yml",
+	} {
 		pages, err := filepath.Glob(filepath.Join("../..", pattern))
 		if err != nil || len(pages) == 0 {
 			t.Fatalf("no %s: %v", pattern, err)

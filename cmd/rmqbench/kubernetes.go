@@ -37,7 +37,7 @@ func (f *fleetFlags) checkKubernetes() error {
 			}
 		}
 	case o.Image == "":
-		return i18n.Errorf("--on kubernetes needs --image: docs/kubernetes.md shows how to build one")
+		return i18n.Errorf("--on kubernetes needs --image: docs/guides/kubernetes.md shows how to build one")
 	case !quantity.MatchString(o.CPU):
 		return flagError("cpu", o.CPU, nil, i18n.Sprintf("a quantity such as %s", "500m"))
 	case !quantity.MatchString(o.Memory) || !strings.ContainsAny(o.Memory, "MGT"): // 2 is two bytes, and 500m half of one

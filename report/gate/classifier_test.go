@@ -106,7 +106,7 @@ func (s *simulation) countFailures(trials, n int, spread, slower float64) (faile
 	return failed
 }
 
-// cells of the table in docs/gate.md: runs on either side, and how much the median
+// cells of the table in docs/reference/gate.md: runs on either side, and how much the median
 // latency differs between runs.
 var cells = []struct {
 	runs   int
@@ -159,7 +159,7 @@ func TestGateAsClassifier(t *testing.T) {
 		t.Skip("the last digit of a logarithm may differ on " + runtime.GOARCH)
 	}
 	const begin, end = "<!-- classifier: made by go test -tags e2e ./report/gate -run Classifier -update -->\n", "<!-- end -->"
-	path := filepath.Join("..", "..", "docs", "gate.md")
+	path := filepath.Join("..", "..", "docs", "reference", "gate.md")
 	doc, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

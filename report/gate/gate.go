@@ -19,7 +19,7 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Options configure a gate. docs/gate.md gives the rates of false alarms and misses for the zero value.
+// Options configure a gate. docs/reference/gate.md gives the rates of false alarms and misses for the zero value.
 type Options struct {
 	MinEffect float64 // smallest relative regression that counts; 0 means 0.1
 	Force     bool    // accept a baseline that does not match, with a warning

@@ -231,11 +231,11 @@ func checkJUnit(t *testing.T, g *Gate) {
 	}
 }
 
-// TestDocumentedDetectableChange: docs/gate.md says how large a change the committed baseline can show.
+// TestDocumentedDetectableChange: docs/reference/gate.md says how large a change the committed baseline can show.
 func TestDocumentedDetectableChange(t *testing.T) {
 	t.Parallel()
 	b, err := results.ReadBaseline("../../results/baselines/flashsale.json")
-	doc, unread := os.ReadFile("../../docs/gate.md")
+	doc, unread := os.ReadFile("../../docs/reference/gate.md")
 	if err := errors.Join(err, unread); err != nil {
 		t.Fatal(err)
 	}

@@ -1,5 +1,5 @@
 // Package diagnosis says where the messages of a run spent their time, and why. It is a pure function of the record.
-// docs/diagnosis.md describes the evidence, and how often the findings were right in a blind test.
+// docs/reference/diagnosis.md describes the evidence, and how often the findings were right in a blind test.
 //
 // It works in three steps. The timeline is summed up for each phase (evidence.go). The mean latency of each broker is
 // divided among the stages of a message's path (breakdown.go). A stage that takes notably long then becomes a finding, whose

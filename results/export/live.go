@@ -99,7 +99,7 @@ func (m *Endpoint) Update(s results.Snapshot) {
 	}
 }
 
-// The live metrics. Other programs rely on their names and labels; docs/metrics.md lists them.
+// The live metrics. Other programs rely on their names and labels; docs/reference/metrics.md lists them.
 var (
 	descInfo     = desc("run_info", "Identity of the run; always 1.", "run", "workload", "profile", "driver")
 	descPhase    = desc("phase", "The current phase; always 1.", "phase")

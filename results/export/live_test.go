@@ -108,7 +108,7 @@ func TestMetricsLeaveNothingBehind(t *testing.T) {
 // The documentation lists exactly the exported metrics.
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/metrics.md")
+	text, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 //go:build e2e || java || soak
 
-// These tests run refbroker dev as a process, and the examples of docs/testing-applications.md against it.
+// These tests run refbroker dev as a process, and the examples of docs/guides/test-your-application.md against it.
 package dev_test
 
 import (

@@ -261,7 +261,7 @@ func (s *shop) checkLeftovers() {
 	}
 }
 
-// TestCleanupWithRestrictedAccount uses the permissions that docs/security.md grants to a run.
+// TestCleanupWithRestrictedAccount uses the permissions that docs/reference/security.md grants to a run.
 func TestCleanupWithRestrictedAccount(t *testing.T) {
 	t.Parallel()
 	c := securedCluster(t, false)

@@ -3,7 +3,7 @@
 // beside what was reported.
 //
 //	go run ./test/plant              as text
-//	go run ./test/plant -markdown    as in docs/measurements.md
+//	go run ./test/plant -markdown    as in docs/internals/measurements.md
 //	go run ./test/plant -short       half as long
 //
 // It takes a few minutes and needs a quiet machine. Its exit status is 1 if a report differs from what was planted.

@@ -11,7 +11,7 @@ import (
 
 // TestSoakMatrix lets every pair of a Go and a Java broker replicate, by Java's own
 // replication without controllers and under controllers of either kind, and prints
-// the table of docs/measurements.md. Without controllers a pair passes when the
+// the table of docs/internals/measurements.md. Without controllers a pair passes when the
 // slave serves all that its master serves, also after it was killed; with them, when
 // the first master is killed under load, the other one takes its place, and all
 // that either acknowledged is there.

@@ -73,7 +73,7 @@ func TestRepairFromJavaMaster(t *testing.T) {
 }
 
 // TestJavaOpensStoreWithFiller: Java's recovery passes a filler, and the later messages keep their offsets. Java does not
-// know tombstones, and does not respond to a pull that includes one; see docs/format.md.
+// know tombstones, and does not respond to a pull that includes one; see docs/internals/format.md.
 func TestJavaOpensStoreWithFiller(t *testing.T) {
 	t.Parallel()
 	f := newStoreDir(t, nil)

@@ -22,7 +22,7 @@ func readRepositoryFile(t *testing.T, name string) string {
 func TestExampleClusterHasRecommendedSettings(t *testing.T) {
 	t.Parallel()
 	conf := strings.Split(readRepositoryFile(t, "deploy/refbroker/broker-a.conf"), "\n")
-	for setting := range strings.FieldsSeq(strings.Split(readRepositoryFile(t, "docs/guarantees.md"), "```")[1]) {
+	for setting := range strings.FieldsSeq(strings.Split(readRepositoryFile(t, "docs/reference/guarantees.md"), "```")[1]) {
 		if !slices.Contains(conf, setting) {
 			t.Errorf("broker-a.conf lacks %s", setting)
 		}

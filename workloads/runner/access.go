@@ -145,7 +145,7 @@ func explainAuthError(err error, p *profiles.Profile) error {
 			"access control denies the request: producers need Pub on their topic, and consumers Sub on their topic and group")
 	case errors.Is(err, driver.ErrForbidden):
 		help = i18n.Sprintf(
-			"access control denies the request: docs/security.md lists the permissions that rmqbench needs; an account that may " +
+			"access control denies the request: docs/reference/security.md lists the permissions that rmqbench needs; an account that may " +
 				"only publish and subscribe can use existing topics and groups in client-only mode, with --set provision=false")
 	case isCertificateRefused(err) && a.Cert != "":
 		help = i18n.Sprintf("the target does not accept the certificate in tlsCert: check its issuer and its validity")

@@ -109,7 +109,7 @@ func TestExplainAuthError(t *testing.T) {
 		access *profiles.Access
 		want   string
 	}{
-		{driver.ErrForbidden, plain, "docs/security.md lists the permissions"},
+		{driver.ErrForbidden, plain, "docs/reference/security.md lists the permissions"},
 		{remoting.ErrClosed, plain, "if it requires TLS, add --set tls=true"},
 		{fmt.Errorf("%w: %w", remoting.ErrConnect, io.EOF), encrypted, "omit tls=true"},
 		{x509.UnknownAuthorityError{}, encrypted, "no authority in tlsCA"},

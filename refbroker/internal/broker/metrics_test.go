@@ -17,7 +17,7 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// unsupportedMetrics are Java's metrics that this broker does not have, see docs/differences.md.
+// unsupportedMetrics are Java's metrics that this broker does not have, see docs/reference/differences.md.
 var unsupportedMetrics = []string{
 	"rocketmq_pop_buffer_scan_time", "rocketmq_timer_message_snapshot", "rocketmq_timer_dequeue_lag",
 	"rocketmq_topic_create_execution_time", "rocketmq_consumer_group_create_execution_time",

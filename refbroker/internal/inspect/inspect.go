@@ -5,7 +5,7 @@
 // the commit log once, with the consume queues and the index in step, so its memory depends on the number of
 // queues and not of messages. Its types are not safe for concurrent use.
 //
-// The formats are those of package store (see docs/format.md). They are deliberately decoded a second time
+// The formats are those of package store (see docs/internals/format.md). They are deliberately decoded a second time
 // here, as an independent check.
 package inspect
 

@@ -34,7 +34,7 @@ func between(r *rand.Rand, low, high time.Duration) time.Duration {
 	return time.Duration(float64(low) * math.Pow(float64(high)/float64(low), r.Float64())).Round(min(low, time.Millisecond))
 }
 
-// Draw returns the scenario of a seed. Even seeds have the settings that docs/guarantees.md recommends.
+// Draw returns the scenario of a seed. Even seeds have the settings that docs/reference/guarantees.md recommends.
 func Draw(seed uint64) Scenario {
 	r := newRand(seed, clusterStream)
 	s := Scenario{Seed: seed, Topology: drawTopology(r), Mix: workload.DrawMix(newRand(seed, mixStream))}

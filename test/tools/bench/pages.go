@@ -151,8 +151,8 @@ everything and generates it. The results were chosen before they were measured, 
 %s
 Values are medians. The lead is the factor by which Go is better than the better version of Java, with its 95%% interval; below
 1, Java is better. A broker is ahead if the interval, a rank test and a difference of at least 5%% agree
-([how to read it](compare.md)). Messages have 1 KiB and brokers use ´ASYNC_FLUSH´, unless a row says otherwise.
-[measurements.md](measurements.md#broker-throughput) has the other rows and the targets, and [bench.json](bench.json) every sample.
+([how to read it](reference/compare.md)). Messages have 1 KiB and brokers use ´ASYNC_FLUSH´, unless a row says otherwise.
+[measurements.md](internals/measurements.md#broker-throughput) has the other rows and the targets, and [bench.json](bench.json) every sample.
 
 %s%s
 ## Growth
@@ -250,9 +250,9 @@ func (p pages) chineseReadme() string {
 		p.readmeTable([]string{"1 KiB，JSON 请求头", "Go", "Java", "Go 领先倍数（95% 置信区间）"}, func(h headline) string { return h.chinese })
 }
 
-// measurements returns the part of docs/measurements.md: all rows that are not points of a curve.
+// measurements returns the part of docs/internals/measurements.md: all rows that are not points of a curve.
 func (p pages) measurements() string {
 	lines := slices.DeleteFunc(slices.Clone(p.lines), func(l line) bool { return l.row.curve != nil })
-	return "`make bench` measures these rows; [java.md](java.md#method) has the method, and the growth curves.\n" + p.circumstances() + "\n" +
+	return "`make bench` measures these rows; [java.md](../java.md#method) has the method, and the growth curves.\n" + p.circumstances() + "\n" +
 		resultsTable(lines, cpuMetric).Markdown() + "\n" + legend + "\n" + notesList(lines)
 }

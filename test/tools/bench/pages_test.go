@@ -90,7 +90,7 @@ func TestGenerate(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := &fstest.MapFile{Data: []byte("before\n" + beginMarker + "stale\n" + endMarker + "after\n")}
-	repository := fstest.MapFS{"README.md": page, "README.zh-CN.md": page, "docs/measurements.md": page}
+	repository := fstest.MapFS{"README.md": page, "README.zh-CN.md": page, "docs/internals/measurements.md": page}
 	files, err := data.generate(repository, all)
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +100,7 @@ func TestGenerate(t *testing.T) {
 		`"no headline": 9 msg/s against Go's 7 msg/s`, "Go has an invalid round, which is left out (late)", "(images/growth-topics.svg)",
 		"| topics, 1 to 10,000 | 2 µs to 5 µs (2.50×) | 10 µs to 15 µs (1.50×) | 1 | at most 2×: MISSED |",
 		"measurements of 2s", "(here: 5g)", "2026-01-02 at commit 0123abcd", "Some CPU", "Some JVM")
-	wantInOrder(t, files["docs/measurements.md"], "| RSS | 70 MB | 9,000 MB |  |  |\n")
+	wantInOrder(t, files["docs/internals/measurements.md"], "| RSS | 70 MB | 9,000 MB |  |  |\n")
 	wantInOrder(t, files["docs/images/growth-topics.svg"], "<svg", "CPU per message by topics", "Java 5.3.3", "10k")
 	for name := range repository {
 		wantInOrder(t, files[name], "before\n"+beginMarker, " 302 msg/s ", "| 102 msg/s | 2.96× (", endMarker+"after\n")

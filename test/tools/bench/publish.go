@@ -151,7 +151,7 @@ func (d dataset) generate(repository fs.FS, all []stage) (map[string]string, err
 	files := p.plots()
 	files["docs/java.md"] = p.java()
 	for name, part := range map[string]string{
-		"README.md": p.readme(), "README.zh-CN.md": p.chineseReadme(), "docs/measurements.md": p.measurements(),
+		"README.md": p.readme(), "README.zh-CN.md": p.chineseReadme(), "docs/internals/measurements.md": p.measurements(),
 	} {
 		page, err := fs.ReadFile(repository, name)
 		if err != nil {

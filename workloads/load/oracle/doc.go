@@ -1,4 +1,4 @@
-// Package oracle checks the numbers of package load against ground truth. It consists of tests; docs/oracle.md says how
+// Package oracle checks the numbers of package load against ground truth. It consists of tests; docs/internals/oracle.md says how
 // to run them.
 //
 // A seed draws a scenario: a workload, the behaviour of a target, and generators. The engine runs the workload in virtual
@@ -7,7 +7,7 @@
 //
 // Invariants:
 //   - The scenario, the log, the reference and the comparison import only the standard library.
-//   - The reference follows docs/results.md and docs/workloads.md, never the engine.
+//   - The reference follows docs/reference/results.md and docs/reference/workloads.md, never the engine.
 //   - Every decision of the model is a hash of the seed and the message, and takes effect at a nanosecond of its own, so
 //     the order of goroutines does not change a run.
 package oracle

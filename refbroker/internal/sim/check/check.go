@@ -1,4 +1,4 @@
-// Package check decides whether a history keeps the promises of docs/guarantees.md. It is written from those
+// Package check decides whether a history keeps the promises of docs/reference/guarantees.md. It is written from those
 // promises, and knows nothing of the code of brokers or clients.
 //
 // With the recommended settings, the checker knows only the promise in the first paragraph of that page, and every anomaly is
@@ -46,7 +46,7 @@ const (
 // Rule names an excuse. The empty rule excuses nothing.
 type Rule string
 
-// The rules. Each is a sentence of docs/guarantees.md.
+// The rules. Each is a sentence of docs/reference/guarantees.md.
 const (
 	copiesLost      Rule = "copies lost"      // the hazards of the configuration threaten the record
 	masterBehind    Rule = "master behind"    // the final master may lack the record

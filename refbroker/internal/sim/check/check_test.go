@@ -380,7 +380,7 @@ func TestRecommendedSettingsExcuseNothing(t *testing.T) {
 }
 
 func TestDocumentedPromises(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/guarantees.md")
+	page, err := os.ReadFile("../../../../docs/reference/guarantees.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -394,7 +394,7 @@ func TestDocumentedPromises(t *testing.T) {
 	}
 	for _, want := range []string{table + "\n", "Within " + strings.TrimSuffix(RecoveryTime.String(), "m0s") + " minutes"} {
 		if !strings.Contains(string(page), want) {
-			t.Errorf("docs/guarantees.md lacks:\n%s", want)
+			t.Errorf("docs/reference/guarantees.md lacks:\n%s", want)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"rmqbench/refbroker/internal/sim/history"
 )
 
-// promise is a row of the table in docs/guarantees.md. It lists the hazards that can lose an acknowledged message;
+// promise is a row of the table in docs/reference/guarantees.md. It lists the hazards that can lose an acknowledged message;
 // the message survives everything else.
 type promise struct {
 	config  string

@@ -16,7 +16,7 @@ import (
 // Variable is the environment variable that names the active defect.
 const Variable = "SIM_DEFECT"
 
-// Defect is a replacement in the production code that breaks a promise of docs/guarantees.md.
+// Defect is a replacement in the production code that breaks a promise of docs/reference/guarantees.md.
 type Defect struct {
 	Name   string
 	Effect string

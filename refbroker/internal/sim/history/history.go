@@ -51,7 +51,7 @@ type Config struct {
 	Subscriptions []Subscription
 }
 
-// IsRecommended reports whether the brokers have the settings that docs/guarantees.md recommends.
+// IsRecommended reports whether the brokers have the settings that docs/reference/guarantees.md recommends.
 func (c *Config) IsRecommended() bool {
 	return c.Replication == Controller && c.AllAck && c.MinInSyncReplicas >= 2 && c.SyncFlush && !c.UncleanElection
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-const page = "docs/simulation.md"
+const page = "docs/internals/simulation.md"
 
 // writeSection prints text, and puts it between the markers of a section of the page.
 func writeSection(name, text string) error {

@@ -1,4 +1,4 @@
-// Package outage finds the times in which a broker did not serve the load, whatever caused them. docs/results.md
+// Package outage finds the times in which a broker did not serve the load, whatever caused them. docs/reference/results.md
 // has the definition, and the rules here carry its numbers.
 //
 // Generators condense their results into Marks, a few per broker and tick. Marks may be split, repeated and reordered
