@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist image-dev test test-e2e test-java test-peers test-browser test-kubernetes test-diagnosis vet cross portable race lint bench failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
+.PHONY: build dist image-dev test test-e2e test-java test-peers test-browser test-kubernetes test-diagnosis vet cross portable race lint bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -78,14 +78,14 @@ failover: build ## Go against Java, twelve faults of each kind with both drivers
 	bin/rmqbench run failover.yaml --profile go-controller,java-controller --driver client-go,wire --repeat 4 --out results/runs/failover --resume \
 	  --set stop=63s --set freeze=127s --set round=190s --set length=570s
 
-compare-java: ## docs/bench.json and the pages generated from it; needs Java, takes three hours, resumes; ROWS measures some again
+bench-page: ## docs/bench.json and docs/internals/benchmarks.md; needs Java, takes three hours, resumes; ROWS measures some again
 	$(GO) run ./test/tools/bench page -rows '$(ROWS)' $(BENCHFLAGS)
 
-ONLY ?= *
-LENGTH ?= 4s
-REPEAT ?= 4
-compare-brokers: build ## the page docs/brokers.md; needs Java and RabbitMQ; resumes; ONLY=load,kafka selects, REPEAT=8 LENGTH=30s lengthen it
-	$(GO) run ./test/tools/bench brokers -only '$(ONLY)' -repeat $(REPEAT) -length $(LENGTH)
+compare-brokers: build ## the results of docs/brokers.md and docs/java.md; needs Java and RabbitMQ, takes hours, resumes; ONLY=everyday,features selects
+	$(GO) run ./test/tools/bench brokers $(if $(ONLY),-only '$(ONLY)') $(BENCHFLAGS)
+
+compare-java: build ## the results of docs/java.md alone; needs Java, resumes; ONLY=everyday,single selects
+	$(GO) run ./test/tools/bench java $(if $(ONLY),-only '$(ONLY)') $(BENCHFLAGS)
 
 soak: ## the long tests, which print what they counted; needs Java, and RMQBENCH_PEERS=1 for those of the other brokers
 	$(GO) test -tags soak,java -timeout 120m -v -run Soak ./...
@@ -99,7 +99,7 @@ sim: ## the cluster in deterministic simulation; FOR=2m, SEEDS=1000, FROM=1 and 
 
 sim-defects: ## the planted defects that the simulator must find, into docs/internals/simulation.md; resumes; ONLY=no-lease selects, SEEDS limits
 	@$(SIMGO) -defects build -ldflags=-w -o bin/simrun-defects ./refbroker/internal/sim/simrun
-	@bin/simrun-defects -defects '$(ONLY)' -seeds $(or $(SEEDS),500) $(SIMFLAGS)
+	@bin/simrun-defects -defects '$(or $(ONLY),*)' -seeds $(or $(SEEDS),500) $(SIMFLAGS)
 
 COVERED = store,timer,ha,broker/replica,broker/role,controller,sim/simrun
 sim-coverage: SEEDS ?= 1000
@@ -119,7 +119,7 @@ oracle: ## every number in run.json against ground truth, with new random seeds;
 	$(ORACLE) -run '^TestSeeds$$' $(if $(SEED),-v -from $(SEED) -seeds 1,-from $(or $(FROM),$(shell date +%s)000) -seeds $(or $(SEEDS),1000))
 
 oracle-defects: ## the planted measurement defects that the oracle must find; ONLY='tail-*' selects, SEEDS limits
-	@$(ORACLE) -run '^TestDefectsAreFound$$' -defects '$(ONLY)' -seeds $(or $(SEEDS),1000)
+	@$(ORACLE) -run '^TestDefectsAreFound$$' -defects '$(or $(ONLY),*)' -seeds $(or $(SEEDS),1000)
 
 FUZZTIME ?= 10s
 fuzz-short: ## every fuzz target for FUZZTIME

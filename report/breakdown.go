@@ -165,9 +165,9 @@ func breakdownChart(l locale.Language, d *results.Diagnosis) *chart.Chart {
 			}
 			c.Shades = append(c.Shades, shade)
 		}
-		c.AddStacks(h.title, present.Map(rows, func(b results.Breakdown) []chart.Segment {
+		c.AddStacks(h.title, locale.Micros, present.Map(rows, func(b results.Breakdown) []chart.Segment {
 			return present.Map(h.parts(b), func(p results.LatencyPart) chart.Segment {
-				return chart.Segment{Shade: first + indexOfPart(parts, p), Micros: float64(max(0, p.Micros))}
+				return chart.Segment{Shade: first + indexOfPart(parts, p), Value: float64(max(0, p.Micros))}
 			})
 		}))
 	}

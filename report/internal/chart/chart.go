@@ -35,7 +35,7 @@ type Chart struct {
 	Rows []string // names of rows of bars, instead of a vertical axis
 	Bars []Bar
 
-	stacks [][][]Segment // by panel and row; see AddStacks
+	stacks []stackPanel // see AddStacks
 }
 
 // SetTime makes the horizontal axis a range of a run's time.

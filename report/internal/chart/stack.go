@@ -5,20 +5,24 @@ import (
 
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
-
-	"rmqbench/report/locale"
 )
 
 // Segment is a part of a stacked bar.
 type Segment struct {
-	Shade  int // index in Chart.Shades
-	Micros float64
+	Shade int // index in Chart.Shades
+	Value float64
+}
+
+// stackPanel has a stacked bar for each row.
+type stackPanel struct {
+	bars   [][]Segment
+	format func(float64) string
 }
 
 // AddStacks adds a panel to the right of the others, with a stacked bar for each of the chart's Rows. Each panel has its
 // own scale, so the bars are labelled with their totals and the horizontal axis has no ticks.
-func (c *Chart) AddStacks(title string, bars [][]Segment) {
-	c.stacks = append(c.stacks, bars)
+func (c *Chart) AddStacks(title string, format func(float64) string, bars [][]Segment) {
+	c.stacks = append(c.stacks, stackPanel{bars, format})
 	panels := float64(len(c.stacks))
 	c.Bands = append(c.Bands, Band{title, panels - 1, panels})
 	c.X, c.Y = func(int) Scale { return Scale{Max: panels} }, RowScale(c.Rows)
@@ -31,25 +35,26 @@ func (d backdrop) drawStacks(c draw.Canvas, tx, ty transform) {
 	const half = barRow/2 - 2
 	st := textStyle(inkText, fontTick-1)
 	st.YAlign = draw.YCenter
-	for panel, bars := range d.stacks {
+	for panel, p := range d.stacks {
+		bars := p.bars
 		totals, longest := make([]float64, len(bars)), 1.
 		for row, bar := range bars {
 			for _, s := range bar {
-				totals[row] += s.Micros
+				totals[row] += s.Value
 			}
 			longest = max(longest, totals[row])
 		}
-		labelRoom := st.Width(locale.Micros(longest)) + 14
+		labelRoom := st.Width(p.format(longest)) + 14
 		for row, bar := range bars {
 			x, y := tx(float64(panel)), ty(float64(len(bars)-row)-0.5)
 			for _, s := range bar {
-				width := max(0, tx(1)-tx(0)-labelRoom) * vg.Length(s.Micros/longest)
+				width := max(0, tx(1)-tx(0)-labelRoom) * vg.Length(s.Value/longest)
 				gap := min(1, width/4) // separates neighbours without relying on colour
 				d.Shades[s.Shade].fill(c, vg.Rectangle{Min: vg.Point{X: x, Y: y - half}, Max: vg.Point{X: x + width - gap, Y: y + half}})
 				x += width
 			}
 			if len(bar) > 0 {
-				c.FillText(st, vg.Point{X: x + 4, Y: y + 1.5}, locale.Micros(totals[row]))
+				c.FillText(st, vg.Point{X: x + 4, Y: y + 1.5}, p.format(totals[row]))
 			}
 		}
 	}

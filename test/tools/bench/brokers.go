@@ -10,295 +10,314 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"rmqbench/refbroker/cli"
+	"rmqbench/report/locale"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/capacity"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/runner"
 )
 
-// system is a column of docs/brokers.md. The first two are the subjects, the others their yardsticks.
-type system struct {
-	name     string
-	profiles []string      // one node and, if there is one, the replicated form
-	period   time.Duration // of kills: long enough for its clients to recover and its replicas to be in sync again
-	set      []string
-}
-
-var systems = []system{
-	{"RocketMQ", []string{"java-single", "java-controller"}, 53 * time.Second, []string{"java.version=5.5.0"}},
-	{"refbroker", []string{"go-single", "go-controller"}, 38 * time.Second, nil},
-	{"Kafka", []string{"kafka-single", "kafka-3"}, 28 * time.Second, nil},
-	{"RabbitMQ", []string{"rabbitmq-single", "rabbitmq-3"}, 20 * time.Second, nil},
-	{"Artemis", []string{"artemis-single", "artemis-ha"}, 20 * time.Second, nil},
-	{"ActiveMQ", []string{"activemq-single"}, 0, nil},
-}
-
-// Rates in messages per second.
+// The names of the systems that the pages are about. The other systems are their yardsticks.
 const (
-	latencyRate  = 2000 // at which latency and cost are compared
-	failoverRate = 200
+	rocketmq  = "RocketMQ"
+	refbroker = "refbroker"
 )
 
-// search finds the throughput at the threshold.
-var search = capacity.Options{Start: 5000, Min: 500, Max: 1e6, Grow: 2.25, Tolerance: 0.25, Hold: 2, MaxSteps: 16}
+// entrant is a system in the form in which it takes part in an experiment.
+type entrant struct {
+	name    string
+	profile string
+	driver  string   // empty: the profile's default
+	set     []string // as for --set
+}
 
-// With so many sends in flight, a server that is too slow misses the threshold before the generator must drop messages.
-const brokersWorkload = `topics: {orders: {queues: 8}}
-producers: {shop: {count: 2, size: 1KiB, maxInFlight: 32768}}
-consumers: {store: {members: 2}}
-phases:
-  warm-up: {duration: 1s, arrivals: %[1]g/s}
-  steady: {duration: %[2]s, arrivals: %[1]g/s%[3]s}
-  drain: {duration: 30s}
-`
+const javaVersion = "java.version=5.5.0"
 
-const (
-	thresholds = "thresholds: [steady.send.p99 <= 50ms, steady.receive.p99 <= 50ms, send.errorRate == 0%, lost == 0]\n"
-	kills      = ", events: [{at: 1s, every: %s, fault: {kill: master of broker-a, for: 5s}}]"
+// The systems on one node. RocketMQ's protocol gets the driver wire, because client-go would be the bottleneck.
+var (
+	singleRocketMQ  = entrant{rocketmq, "java-single", wire.Name, []string{javaVersion}}
+	singleRefbroker = entrant{refbroker, "go-single", wire.Name, nil}
+	singleKafka     = entrant{name: "Kafka", profile: "kafka-single"}
+	singleRabbitMQ  = entrant{name: "RabbitMQ classic", profile: "rabbitmq-single"}
+	singleArtemis   = entrant{name: "Artemis", profile: "artemis-single"}
+	singleActiveMQ  = entrant{name: "ActiveMQ", profile: "activemq-single"}
 )
 
-// measurement is one part of one column. Only valid runs contribute to it.
-type measurement struct {
+// The replicated systems. RocketMQ has three replicas, as Kafka and RabbitMQ do, because one survivor could not store two
+// copies. Its driver is wire, which looks for the new master after a failed send, as the other systems' drivers do.
+var (
+	replicatedRocketMQ  = entrant{rocketmq, "java-controller", wire.Name, []string{javaVersion, "replicas=3"}}
+	replicatedRefbroker = entrant{refbroker, "go-controller", wire.Name, []string{"replicas=3"}}
+	replicatedKafka     = entrant{name: "Kafka", profile: "kafka-3"}
+	replicatedRabbitMQ  = entrant{name: "RabbitMQ quorum", profile: "rabbitmq-3"}
+	replicatedArtemis   = entrant{name: "Artemis", profile: "artemis-ha"}
+)
+
+// experiment is a workload in workloadDir, and the systems that can run it under equal terms.
+type experiment struct {
+	name       string // of the workload
+	title      string
+	panel      string // the title of its headline in the chart
+	situation  string // completes a sentence about a result
+	durability string
+	entrants   []entrant
+	columns    []column // the first one is the headline
+}
+
+// column is a metric that the pages show.
+type column struct {
+	metric string
+	title  string
+	better results.Direction
+	format func(float64) string
+}
+
+const workloadDir = "test/tools/bench/workloads"
+
+var (
+	cpuColumn         = column{"nodes.cpuPerMessage", "CPU time per message", results.Lower, locale.Micros[float64]}
+	throughputColumns = []column{
+		{"steady.receive.rate", "delivered rate", results.Higher, locale.Rate},
+		{"steady.send.rate", "acknowledged rate", results.Higher, locale.Rate},
+		cpuColumn,
+	}
+)
+
+var experiments = []experiment{
+	{"everyday", "2,000 messages a second", "CPU time per message at 2,000/s", "at 2,000 messages a second", "memory",
+		[]entrant{singleRocketMQ, singleRefbroker, singleKafka, singleRabbitMQ, singleArtemis, singleActiveMQ}, []column{
+			cpuColumn,
+			{"steady.send.p50", "send p50", results.Lower, locale.Micros[float64]},
+			{"steady.send.p99", "send p99", results.Lower, locale.Micros[float64]},
+			{"steady.receive.p99", "end-to-end p99", results.Lower, locale.Micros[float64]},
+		}},
+	{"single", "Single messages at full speed", "Delivered rate, single messages", "with single messages at full speed", "memory",
+		[]entrant{singleRocketMQ, singleRefbroker, singleRabbitMQ, singleArtemis, singleActiveMQ}, throughputColumns},
+	{"batches", "Batches at full speed", "Delivered rate, batches", "with batches at full speed", "memory",
+		[]entrant{singleRocketMQ, singleRefbroker, singleKafka}, throughputColumns},
+	{"failover", "A master is killed", "Outage for producers", "after a master is killed", "replicated",
+		[]entrant{replicatedRocketMQ, replicatedRefbroker, replicatedKafka, replicatedRabbitMQ, replicatedArtemis}, []column{
+			{"kill.client", "outage for producers", results.Lower, locale.Micros[float64]},
+			{"kill.consume", "outage for consumers", results.Lower, locale.Micros[float64]},
+		}},
+}
+
+// featureEntrants has the forms in which each system's features are tried. Forms with the same name share a column.
+var featureEntrants = []entrant{
+	{rocketmq, "java-single", "", []string{javaVersion}}, {rocketmq, "java-controller", "", []string{javaVersion}},
+	{name: refbroker, profile: "go-single"}, {name: refbroker, profile: "go-controller"},
+	singleKafka, replicatedKafka,
+	singleRabbitMQ, replicatedRabbitMQ, {"RabbitMQ stream", "rabbitmq-3", "", []string{"client.queueType=stream"}},
+	singleArtemis, replicatedArtemis, singleActiveMQ,
+}
+
+// comparison is the data of a page.
+type comparison struct {
+	Results  map[string]map[string]*series      `json:"results"`            // by experiment and system
+	Features map[string][]results.FeatureTarget `json:"features,omitempty"` // by system
+}
+
+// series has the runs of one system in one experiment.
+type series struct {
 	provenance
-	How      string                  `json:"how"` // the profile, driver and durability
-	Notes    []string                `json:"notes,omitempty"`
-	Features []results.FeatureTarget `json:"features,omitempty"`
-	Samples  map[string][]float64    `json:"samples,omitempty"` // by metric; math.MaxFloat64 means unbounded
-	Met      float64                 `json:"met,omitempty"`     // the highest rate that met the thresholds
-	Missed   float64                 `json:"missed,omitempty"`  // the lowest one above it that missed them; 0: none did
+	Version    string               `json:"version"`
+	Driver     string               `json:"driver"`
+	Durability string               `json:"durability"`        // the settings that decide it
+	Length     time.Duration        `json:"lengthNanos"`       // of the measured phase
+	Samples    map[string][]float64 `json:"samples"`           // by metric, in the order of the rounds; see unbounded
+	Remarks    []string             `json:"remarks,omitempty"` // about single runs
 }
 
-// brokersJob produces docs/brokers.md.
-type brokersJob struct {
+// add adds a run. As in `rmqbench compare`, an invalid run counts, because leaving it out would favour the system that caused
+// it. Only a run that could not finish gives no samples. Any run that did not pass gets a remark.
+func (s *series) add(round int, r *results.Record, columns []column) {
+	run := &r.Run
+	remark := func(text string) { s.Remarks = append(s.Remarks, fmt.Sprintf("round %d: %s", round, text)) }
+	if run.Result() == results.ResultIncomplete {
+		remark("the run did not finish, and gives no sample: " + run.Verdict.Cause().Problem().Text)
+		return
+	}
+	for _, reason := range run.Verdict.Messages() {
+		remark(reason.Problem().Text)
+	}
+	for _, t := range run.MissedThresholds() {
+		remark(fmt.Sprintf("the check `%s` failed with %s", t.Expression, t.Actual))
+	}
+	s.addMeasurement(run.Started, run.Environment)
+	s.Version, s.Driver, s.Durability = run.Nodes[len(run.Nodes)-1].Version, run.Driver, run.Profile.Durability.SettingsText()
+	for _, m := range r.Metrics() {
+		if slices.ContainsFunc(columns, func(c column) bool { return c.metric == m.Name }) {
+			s.Samples[m.Name] = append(s.Samples[m.Name], min(m.Value, math.MaxFloat64))
+		}
+	}
+}
+
+// comparisonJob makes the runs of a comparison.
+type comparisonJob struct {
 	options runner.Options
-	runsDir string
-	repeat  int
+	dir     string   // has the runs, as EXPERIMENT/SYSTEM/ROUND
+	only    []string // the experiments; featuresPart is one too
+	rounds  int
 	length  time.Duration
 }
 
-// runBrokers implements `bench brokers`. It keeps each finished part in runsDir, and skips those that are there.
-func runBrokers(ctx context.Context, args []string) (failed error) {
-	var j brokersJob
-	flags := flag.NewFlagSet("brokers", flag.ExitOnError)
-	only := flags.String("only", "*", "a system, a part (features, load, failover), or both with a comma")
-	page := flags.String("page", "docs/brokers.md", "the page")
+const featuresPart = "features"
+
+// runComparison implements `bench brokers` and `bench java`. It measures the systems of the first page, and writes all pages.
+// Runs that are already in the directory are kept, so an interrupted command can be repeated.
+func runComparison(ctx context.Context, args []string, pages ...comparisonPage) error {
+	var j comparisonJob
+	parts := append(mapSlice(experiments, func(e experiment) string { return e.name }), featuresPart)
+	flags := flag.NewFlagSet(pages[0].name, flag.ExitOnError)
+	only := flags.String("only", strings.Join(parts, ","), "the experiments to run, with commas; empty: only generate the pages")
 	program := flags.String("program", "bin/rmqbench", "the rmqbench that runs Go nodes")
-	flags.StringVar(&j.runsDir, "kept", "results/runs/brokers", "directory in which the runs are stored")
-	flags.IntVar(&j.repeat, "repeat", 4, "runs for latency and cost, and kills; fewer than 4 can show no difference")
-	flags.DurationVar(&j.length, "length", 4*time.Second, "of the measured phase of a run without faults")
+	flags.StringVar(&j.dir, "runs", "results/runs/"+pages[0].name, "`directory` in which the runs are kept")
+	flags.IntVar(&j.rounds, "rounds", minSamples, "runs of each system in each experiment")
+	flags.DurationVar(&j.length, "length", 30*time.Second, "of the measured phase of a run")
 	_ = flags.Parse(args) // exits after an error
+	j.only = strings.FieldsFunc(*only, func(r rune) bool { return r == ',' })
+	if flags.NArg() > 0 || j.rounds%2 != 1 || slices.ContainsFunc(j.only, func(p string) bool { return !slices.Contains(parts, p) }) {
+		return fmt.Errorf("want only flags, -only with names from %s, and an odd number of -rounds, so that each median is a measured value",
+			strings.Join(parts, ","))
+	}
 	node, err := filepath.Abs(*program)
 	if err != nil {
 		return err
 	}
 	j.options = runner.Options{NodeCommand: []string{node, "node"}, NodeSchema: cli.Schema{}, Download: true, Notice: func(i18n.Message) {}}
-	storedFile := strings.TrimSuffix(*page, ".md") + ".json"
-	stored, err := readJSON[brokersPage](storedFile, "restore it from the repository")
-	if errors.Is(err, fs.ErrNotExist) {
-		stored = brokersPage{}
-	} else if err != nil {
-		return err
-	}
-	for _, part := range []string{"features", "load", "failover"} {
-		for _, s := range systems {
-			other := func(name string) bool { return name != "*" && name != part && !strings.EqualFold(name, s.name) }
-			if slices.ContainsFunc(strings.Split(*only, ","), other) || part == "failover" && s.period == 0 || ctx.Err() != nil {
-				continue
-			}
-			if m, err := j.measure(ctx, s, part); err != nil {
-				failed = errors.Join(failed, fmt.Errorf("%s, %s: %w", s.name, part, err))
-			} else {
-				stored[s.name+"/"+part] = m
-			}
-		}
-	}
-	return errors.Join(failed, writeJSON(storedFile, stored), results.ReplaceFile(*page, []byte(stored.markdown())))
-}
-
-func (j *brokersJob) measure(ctx context.Context, s system, part string) (m measurement, err error) {
-	dir := filepath.Join(j.runsDir, s.name+"-"+part)
-	if m, err = readJSON[measurement](dir+".json", "remove it to measure again"); !errors.Is(err, fs.ErrNotExist) {
-		return m, err
-	}
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
-		return m, err
-	}
-	fmt.Fprintf(os.Stderr, "%s %s: %s\n", time.Now().Format(time.TimeOnly), s.name, part)
-	o := j.options
-	m.Samples = map[string][]float64{}
-	switch part {
-	case "features":
-		err = m.addFeatures(ctx, o, s, dir)
-	case "load":
-		o.Profile, o.Set = s.profiles[0], append([]string{"durability=memory"}, s.set...)
-		if o.Profile == "java-single" || o.Profile == "go-single" {
-			o.Driver = wire.Name // client-go would be the bottleneck
-		}
-		err = j.measureLoad(ctx, &session{options: o, dir: dir}, &m)
-	case "failover":
-		o.Profile, o.Set = s.profiles[1], append([]string{"durability=replicated"}, s.set...)
-		if strings.HasSuffix(o.Profile, "-controller") { // like Kafka and RabbitMQ; one survivor could not keep the promise
-			o.Set = append(o.Set, "replicas=3")
-		}
-		err = j.measureFailover(ctx, &session{options: o, dir: dir, cold: true}, s.period, &m)
-	}
-	if err != nil {
-		return m, err
-	}
-	return m, writeJSON(dir+".json", m)
-}
-
-func (m *measurement) addFeatures(ctx context.Context, o runner.Options, s system, dir string) error {
-	for i, profile := range s.profiles {
-		if o.Set = s.set; profile == "rabbitmq-3" { // rabbitmq-single has shown queues
-			o.Set = []string{"client.queueType=stream"}
-		}
-		jobs, err := runner.PrepareFeatures(o, s.profiles[i:i+1])
-		if err != nil {
-			return err
-		}
-		target, err := jobs[0].Features(ctx, filepath.Join(dir, profile))
-		if err != nil {
-			return err
-		}
-		m.Features = append(m.Features, *target)
-	}
-	return nil
-}
-
-// session runs workloads on one start of a target, with at most one warm-up of its JVMs.
-type session struct {
-	runner.SharedTarget
-	options runner.Options
-	dir     string
-	cold    bool // no warm-up is due
-	runs    int
-}
-
-func (s *session) run(ctx context.Context, workload string) (*results.Record, error) {
-	s.runs++
-	o := s.options
-	o.Out = filepath.Join(s.dir, fmt.Sprint(s.runs))
-	o.Workload = o.Out + ".yaml"
-	if err := os.WriteFile(o.Workload, []byte(workload), 0o644); err != nil {
-		return nil, err
-	}
-	job, err := runner.Prepare(o)
-	if err != nil {
-		return nil, err
-	}
-	job.Profile.Java.Cold, s.cold = s.cold, true
-	syscall.Sync() //nolint:errcheck // the run before may have left gigabytes to write back
-	record, err := s.Run(ctx, job, nil)
-	if record == nil {
-		return nil, err
-	}
-	return record, ctx.Err() // any other error is in the verdict
-}
-
-// measureLoad searches for the throughput as `rmqbench capacity` does. Latency and cost come last, when JVMs are warmest.
-func (j *brokersJob) measureLoad(ctx context.Context, s *session, m *measurement) error {
-	defer s.Close(ctx)
-	runAt := func(rate float64, length time.Duration) (*results.Record, error) {
-		return s.run(ctx, fmt.Sprintf(brokersWorkload, rate, length, "")+thresholds)
-	}
-	for done := []capacity.Result{}; ; {
-		step, state := capacity.Next(search, done)
-		if m.Met, m.Missed = state.Rate, state.Missed; state.End != capacity.Running {
-			break
-		}
-		r, err := runAt(step.Rate, time.Duration(step.Length*float64(j.length)))
-		if err != nil {
-			return err
-		}
-		done = append(done, capacity.Result{Step: step, Outcome: outcomeOf(&r.Run)})
-	}
-	for valid, tries := 0, 0; valid < j.repeat; tries++ {
-		if tries == 3*j.repeat {
-			return fmt.Errorf("only %d of %d runs are valid: %s", valid, tries, strings.Join(m.Notes, "; "))
-		}
-		r, err := runAt(latencyRate, j.length)
-		if err != nil {
-			return err
-		}
-		if m.add(r) {
-			valid++
-		}
-	}
-	return nil
-}
-
-func outcomeOf(run *results.Run) capacity.Outcome {
-	switch {
-	case run.Verdict.Status != results.Valid && !run.AbortedByThreshold():
-		return capacity.Invalid
-	case run.Result() == results.ResultPass:
-		return capacity.Met
-	}
-	return capacity.Missed
-}
-
-func (j *brokersJob) measureFailover(ctx context.Context, s *session, period time.Duration, m *measurement) error {
-	defer s.Close(ctx)
-	workload := fmt.Sprintf(brokersWorkload, float64(failoverRate), time.Duration(j.repeat)*period, fmt.Sprintf(kills, period))
-	r, err := s.run(ctx, workload+"limits: {lateness: 100ms}\n")
+	measured, err := j.measure(ctx, pages[0])
 	if err != nil {
 		return err
 	}
-	return m.addKills(r)
-}
-
-// addKills adds the samples of a run with kills. It leaves out those that hit a cluster which had not recovered from
-// the previous one, because their gaps measure a restart.
-func (m *measurement) addKills(r *results.Record) error {
-	all := r.Run.Faults
-	r.Run.Faults = slices.DeleteFunc(slices.Clone(all), func(f results.Fault) bool { return f.Ready < all[0].Ready })
-	if !m.add(r) {
-		return errors.New(m.Notes[0])
-	}
-	if early := len(all) - len(r.Run.Faults); early > 0 {
-		m.Notes = append(m.Notes, fmt.Sprintf("%d of %d kills are left out, because a replica was not in sync again", early, len(all)))
-	}
-	for _, reason := range r.Run.Verdict.Messages() { // such as saturated CPUs, on which the gaps depend
-		m.Notes = append(m.Notes, reason.Problem().Text)
+	for _, p := range pages {
+		stored, err := readJSON[comparison](p.dataFile(), "restore it from the repository")
+		if err != nil {
+			return err
+		}
+		p.update(&stored, measured)
+		files, err := p.generate(os.DirFS("."), stored)
+		if err := errors.Join(err, writeJSON(p.dataFile(), stored), replaceFiles(".", files)); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// add adds the samples of a run, and reports whether it is valid. If not, it adds only a note.
-func (m *measurement) add(r *results.Record) bool {
-	run := &r.Run
-	if run.Verdict.Status != results.Valid {
-		m.Notes = append(m.Notes, fmt.Sprintf("a run is left out: %s", run.Verdict.Cause().Problem()))
-		return false
+// measure runs the chosen experiments for the systems of a page.
+func (j *comparisonJob) measure(ctx context.Context, p comparisonPage) (c comparison, err error) {
+	c.Results = map[string]map[string]*series{}
+	for round := 1; round <= j.rounds; round++ {
+		if err := j.runRound(ctx, p, round, c); err != nil {
+			return c, fmt.Errorf("round %d: %w", round, err)
+		}
 	}
-	m.addMeasurement(run.Started, run.Environment)
-	m.How = fmt.Sprintf("`%s` %s, driver `%s`, durability %s (%s)", run.Profile.Name, run.Nodes[len(run.Nodes)-1].Version, run.Driver,
-		run.Profile.Durability.Level, run.Profile.Durability.SettingsText())
-	for _, metric := range r.Metrics() {
-		if !slices.ContainsFunc(brokerMetrics, func(b brokerMetric) bool { return b.name == metric.Name }) {
+	if slices.Contains(j.only, featuresPart) && p.hasFeatures {
+		c.Features, err = j.tryFeatures(ctx)
+	}
+	return c, err
+}
+
+// runRound runs each experiment once on each system, as a round of `rmqbench compare` does. A system is started and warmed up
+// for the round, and runs its experiments one after the other. The order of the systems is reversed in every second round.
+// Each round has its own seed, so that its faults come at other times.
+func (j *comparisonJob) runRound(ctx context.Context, p comparisonPage, round int, c comparison) error {
+	var jobs []*runner.Job
+	add := map[*runner.Job]func(*results.Record){}
+	for _, e := range experiments {
+		if !slices.Contains(j.only, e.name) {
 			continue
 		}
-		var values []float64 // of each fault, where the metric is their median
-		for _, f := range run.Faults {
-			if gap, ok := strings.CutPrefix(metric.Name, f.Action+"."); ok {
-				if micros, ok := f.Length(gap); ok {
-					values = append(values, micros)
-				}
+		entrants := p.selectEntrants(e)
+		if round%2 == 0 {
+			slices.Reverse(entrants)
+		}
+		for _, en := range entrants {
+			o := j.options
+			o.Workload, o.Profile, o.Driver = filepath.Join(workloadDir, e.name+".yaml"), en.profile, en.driver
+			o.Set = append([]string{"durability=" + e.durability, "length=" + j.length.String(), "seed=" + strconv.Itoa(round)}, en.set...)
+			o.Out = filepath.Join(j.dir, e.name, en.profile, strconv.Itoa(round))
+			job, err := runner.Prepare(o)
+			if err != nil {
+				return fmt.Errorf("%s on %s: %w", e.name, en.name, err)
 			}
-		}
-		if values == nil {
-			values = []float64{metric.Value}
-		}
-		for _, v := range values {
-			m.Samples[metric.Name] = append(m.Samples[metric.Name], min(v, math.MaxFloat64))
+			s := c.ensureSeries(e.name, en.name)
+			s.Length = j.length
+			jobs, add[job] = append(jobs, job), func(r *results.Record) { s.add(round, r, e.columns) }
 		}
 	}
-	return true
+	for done, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: 1, Resume: true, CoolDown: 30 * time.Second, Observer: progress{}}) {
+		if err := errors.Join(err, ctx.Err()); err != nil {
+			return err
+		}
+		for _, r := range done.Results {
+			if r.Record == nil {
+				return fmt.Errorf("%s: %w", r.Job.Options.Out, r.Err)
+			}
+			add[r.Job](r.Record)
+		}
+	}
+	return nil
+}
+
+func (c comparison) ensureSeries(experiment, system string) *series {
+	if c.Results[experiment] == nil {
+		c.Results[experiment] = map[string]*series{}
+	}
+	if c.Results[experiment][system] == nil {
+		c.Results[experiment][system] = &series{Samples: map[string][]float64{}}
+	}
+	return c.Results[experiment][system]
+}
+
+// tryFeatures runs `rmqbench features` on each of featureEntrants, unless the directory has its result already.
+func (j *comparisonJob) tryFeatures(ctx context.Context) (map[string][]results.FeatureTarget, error) {
+	all := map[string][]results.FeatureTarget{}
+	for _, en := range featureEntrants {
+		dir := filepath.Join(j.dir, featuresPart, strings.ReplaceAll(en.name, " ", "-")+"-"+en.profile)
+		target, err := readJSON[*results.FeatureTarget](dir+".json", "remove it to try the features again")
+		if errors.Is(err, fs.ErrNotExist) {
+			if target, err = j.tryFeaturesOf(ctx, en, dir); err == nil {
+				err = writeJSON(dir+".json", target)
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("features of %s: %w", en.profile, err)
+		}
+		all[en.name] = append(all[en.name], *target)
+	}
+	return all, nil
+}
+
+func (j *comparisonJob) tryFeaturesOf(ctx context.Context, en entrant, dir string) (*results.FeatureTarget, error) {
+	o := j.options
+	o.Set = en.set
+	jobs, err := runner.PrepareFeatures(o, []string{en.profile})
+	if err := errors.Join(err, os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
+		return nil, err
+	}
+	return jobs[0].Features(ctx, dir)
+}
+
+// progress prints a line when a run begins, and the notes of a series.
+type progress struct{}
+
+func (progress) Note(m i18n.Message)    { fmt.Fprintln(os.Stderr, time.Now().Format(time.TimeOnly), m) }
+func (progress) RunEnded(runner.Result) {}
+
+func (p progress) RunStarting(job *runner.Job) runner.Observer {
+	p.Note(i18n.Plain(job.Options.Out))
+	return nil
+}
+
+func mapSlice[T, U any](all []T, f func(T) U) []U {
+	mapped := make([]U, len(all))
+	for i, one := range all {
+		mapped[i] = f(one)
+	}
+	return mapped
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"maps"
 	"math"
 	"slices"
@@ -15,58 +16,309 @@ import (
 	"rmqbench/results"
 )
 
-// brokersPage has the measurements of docs/brokers.md by SYSTEM/PART.
-type brokersPage map[string]measurement
+// minSamples is the number of runs that a median, a ratio or a bar needs.
+const minSamples = 5
 
-// brokerMetric is a row of samples, of which lower ones are better.
-type brokerMetric struct {
-	part, name, title string
-	format            func(float64) string
+// comparisonPage is a page in docs whose results are generated. Its explanations are written by hand.
+type comparisonPage struct {
+	name        string
+	systems     []string // nil: all
+	hasFeatures bool
+	inReadme    bool // the READMEs repeat its results
 }
 
-var brokerMetrics = []brokerMetric{
-	{"load", "steady.send.p50", "send p50", locale.Micros[float64]},
-	{"load", "steady.send.p99", "send p99", locale.Micros[float64]},
-	{"load", "steady.receive.p99", "end-to-end p99", locale.Micros[float64]},
-	{"load", "nodes.cpuPerMessage", "CPU time per message", locale.Micros[float64]},
-	{"load", "nodes.peakAnonBytes", "peak anonymous RSS", locale.Size},
-	{"failover", "kill.server", "failover gap, new client", locale.Micros[float64]},
-	{"failover", "kill.client", "failover gap, running clients", locale.Micros[float64]},
-	{"failover", "lost", "messages lost in all failovers", locale.Whole},
+var (
+	brokersPage = comparisonPage{name: "brokers", hasFeatures: true}
+	javaPage    = comparisonPage{name: "java", systems: []string{rocketmq, refbroker}, inReadme: true}
+)
+
+func (p comparisonPage) dataFile() string { return "docs/" + p.name + ".json" }
+
+func (p comparisonPage) shows(system string) bool {
+	return p.systems == nil || slices.Contains(p.systems, system)
 }
 
-// guideDenies has the features that the guide's table says a system lacks. It claims all others.
-var guideDenies = map[string][]string{
-	"ActiveMQ": {"batch send", "redelivery", "message trace"},
-	"Kafka":    {"delayed delivery", "broadcast", "redelivery", "rewind by time", "priority", "message trace"},
-	"RabbitMQ": {"rewind by offset", "rewind by time", "message trace"},
-	"RocketMQ": {"priority"},
+func (p comparisonPage) selectEntrants(e experiment) []entrant {
+	return slices.DeleteFunc(slices.Clone(e.entrants), func(en entrant) bool { return !p.shows(en.name) })
 }
 
-func (m brokerMetric) text(v float64) string {
+// update replaces whole experiments of the stored data, so that the runs of an experiment are always interleaved.
+func (p comparisonPage) update(stored *comparison, measured comparison) {
+	for name, bySystem := range measured.Results {
+		stored.Results[name] = maps.Clone(bySystem)
+		maps.DeleteFunc(stored.Results[name], func(system string, _ *series) bool { return !p.shows(system) })
+	}
+	if measured.Features != nil && p.hasFeatures {
+		stored.Features = measured.Features
+	}
+}
+
+// generate returns the content of each file that shows the data, by its name in the repository.
+func (p comparisonPage) generate(repository fs.FS, c comparison) (map[string]string, error) {
+	all := c.outcomes()
+	if len(all) == 0 {
+		return nil, fmt.Errorf("%s has no results: run at least one experiment", p.dataFile())
+	}
+	parts := map[string]string{"summary": summarize(all), "circumstances": describeCircumstances(all)}
+	for _, e := range experiments {
+		parts[e.name] = "This experiment has not been measured with the present method.\n"
+	}
+	for _, o := range all {
+		parts[o.name] = o.table(p.inReadme).Markdown() + o.remarks()
+	}
+	if p.hasFeatures {
+		parts[featuresPart] = c.featureTable().Markdown()
+	}
+	files, err := replaceParts(repository, map[string]map[string]string{"docs/" + p.name + ".md": parts})
+	if err != nil {
+		return nil, err
+	}
+	files["docs/images/"+p.name+".svg"] = string(drawHeadlines(all))
+	if !p.inReadme {
+		return files, nil
+	}
+	readmes, err := replaceParts(repository, map[string]map[string]string{
+		"README.md": {p.name: readmeTable(all, englishReadme).Markdown()}, "README.zh-CN.md": {p.name: readmeTable(all, chineseReadme).Markdown()},
+	})
+	maps.Copy(files, readmes)
+	return files, err
+}
+
+// outcome is an experiment with its results.
+type outcome struct {
+	experiment
+	systems []string // those that were measured, in the order of the entrants
+	series  map[string]*series
+}
+
+// outcomes returns the experiments that were measured.
+func (c comparison) outcomes() (all []outcome) {
+	for _, e := range experiments {
+		o := outcome{experiment: e, series: c.Results[e.name]}
+		for _, en := range e.entrants {
+			if o.series[en.name] != nil {
+				o.systems = append(o.systems, en.name)
+			}
+		}
+		if len(o.systems) > 0 {
+			all = append(all, o)
+		}
+	}
+	return all
+}
+
+// values returns the samples of a system, with the infinities that JSON cannot store.
+func (o outcome) values(system string, c column) []float64 {
+	return mapSlice(o.series[system].Samples[c.metric], func(v float64) float64 {
+		if v == unbounded {
+			return math.Inf(1)
+		}
+		return v
+	})
+}
+
+func (o outcome) hasMedian(system string, c column) bool {
+	return len(o.values(system, c)) >= minSamples
+}
+
+func (o outcome) median(system string, c column) float64 { return stats.Median(o.values(system, c)) }
+
+func (c column) text(v float64) string {
 	if math.IsInf(v, 1) {
 		return "unbounded"
 	}
-	return m.format(v)
+	return c.format(v)
 }
 
-// samples returns the values of a metric, with the infinities that JSON cannot store.
-func (p brokersPage) samples(s system, m brokerMetric) (values []float64) {
-	for _, v := range p[s.name+"/"+m.part].Samples[m.name] {
-		if v == math.MaxFloat64 {
-			v = math.Inf(1)
-		}
-		values = append(values, v)
+// cell returns the median and the range of a system's runs or, if they are too few for that, their values.
+func (o outcome) cell(system string, c column) string {
+	switch values := o.values(system, c); {
+	case len(values) == 0:
+		return "not measured"
+	case len(values) < minSamples:
+		return "too few runs: " + strings.Join(mapSlice(values, c.text), ", ")
+	default:
+		return fmt.Sprintf("**%s** (%s to %s)", c.text(stats.Median(values)), c.text(slices.Min(values)), c.text(slices.Max(values)))
 	}
-	return values
 }
 
-// experiments merges the profiles of a system. A failure in any of them counts, and otherwise the best outcome.
-func (p brokersPage) experiments(s system) (merged []results.Experiment) {
+// contrast compares a system with a base. ok is false if either has too few runs.
+func (o outcome) contrast(base, system string, c column) (e stats.Effect, ok bool) {
+	if !o.hasMedian(base, c) || !o.hasMedian(system, c) {
+		return e, false
+	}
+	return stats.Compare(o.values(base, c), o.values(system, c), stats.Options{Better: c.better}), true
+}
+
+func ratioText(e stats.Effect) string { return compare.RatioText(e, minSamples, minSamples) }
+
+// ratioCell returns refbroker's median as a multiple of RocketMQ's.
+func (o outcome) ratioCell(c column) string {
+	if e, ok := o.contrast(rocketmq, refbroker, c); ok {
+		return fmt.Sprintf("%s, %s", ratioText(e), e.Result)
+	}
+	return "too few runs"
+}
+
+func (o outcome) table(withRatio bool) compare.Table {
+	t := compare.Table{append([]string{""}, mapSlice(o.columns, func(c column) string { return c.title })...)}
+	for _, system := range o.systems {
+		t = append(t, append([]string{system}, mapSlice(o.columns, func(c column) string { return o.cell(system, c) })...))
+	}
+	if withRatio {
+		t = append(t, append([]string{"refbroker / RocketMQ"}, mapSlice(o.columns, o.ratioCell)...))
+	}
+	return t
+}
+
+func (o outcome) remarks() (list string) {
+	for _, system := range o.systems {
+		for _, remark := range o.series[system].Remarks {
+			list += fmt.Sprintf("- %s, %s.\n", system, remark)
+		}
+	}
+	if list != "" {
+		return "\n" + list
+	}
+	return ""
+}
+
+// ranking returns the systems that have a median, the best one first.
+func (o outcome) ranking(c column) []string {
+	all := slices.DeleteFunc(slices.Clone(o.systems), func(system string) bool { return !o.hasMedian(system, c) })
+	slices.SortStableFunc(all, func(a, b string) int { return cmp.Compare(o.median(a, c), o.median(b, c)) })
+	if c.better == results.Higher {
+		slices.Reverse(all)
+	}
+	return all
+}
+
+// summarize returns a sentence about the headline of each experiment, and then every result in which refbroker is behind.
+func summarize(all []outcome) string {
+	var b, losses strings.Builder
+	for _, o := range all {
+		if sentence := o.describeHeadline(); sentence != "" {
+			fmt.Fprintf(&b, "- %s\n", sentence)
+		}
+		for _, c := range o.columns {
+			losses.WriteString(o.describeLoss(c))
+		}
+	}
+	if losses.Len() == 0 {
+		return b.String() + "\n**Where refbroker loses.** No system has a better median than refbroker in the results on this page.\n"
+	}
+	return b.String() + "\n**Where refbroker loses.** These are all results in which another system has a better median:\n\n" + losses.String()
+}
+
+// describeHeadline names the best system, and says whether its lead over the next one is more than noise.
+func (o outcome) describeHeadline() string {
+	c := o.columns[0]
+	ranked := o.ranking(c)
+	if len(ranked) < 2 {
+		return ""
+	}
+	first, second := ranked[0], ranked[1]
+	sentence := fmt.Sprintf("%s, %s has the %s %s: %s against %s for %s.", locale.Capitalize(o.situation), first,
+		map[results.Direction]string{results.Lower: "lowest", results.Higher: "highest"}[c.better], c.title,
+		c.text(o.median(first, c)), c.text(o.median(second, c)), second)
+	if e, _ := o.contrast(second, first, c); e.Result != stats.Better {
+		sentence += " That difference is within the noise."
+	}
+	if slices.Index(ranked, rocketmq) > 1 {
+		sentence += fmt.Sprintf(" RocketMQ has %s.", c.text(o.median(rocketmq, c)))
+	}
+	return sentence
+}
+
+// describeLoss returns an item of a list if another system has a better median than refbroker, and otherwise "".
+func (o outcome) describeLoss(c column) string {
+	ranked := o.ranking(c)
+	if slices.Index(ranked, refbroker) < 1 {
+		return ""
+	}
+	e, _ := o.contrast(ranked[0], refbroker, c)
+	noise := ", which is within the noise"
+	if e.Result == stats.Worse {
+		noise = ""
+	}
+	return fmt.Sprintf("- %s, refbroker's %s is %s against %s for %s. The ratio is %s%s.\n",
+		locale.Capitalize(o.situation), c.title, c.text(e.Other), c.text(e.Base), ranked[0], ratioText(e), noise)
+}
+
+// drawHeadlines draws the median of each experiment's headline for each system.
+func drawHeadlines(all []outcome) []byte {
+	var rows []string
+	var panels []compare.BarPanel
+	for _, o := range all {
+		c := o.columns[0]
+		panel := compare.BarPanel{Title: o.panel, Values: map[string]float64{}, Format: c.text}
+		for _, system := range o.systems {
+			if rows = appendUnique(rows, system); o.hasMedian(system, c) {
+				panel.Values[system] = o.median(system, c)
+			}
+		}
+		panels = append(panels, panel)
+	}
+	return compare.BarsSVG("Medians. Shorter is better for times, and longer for rates. A system without a bar did not take part.", rows, panels)
+}
+
+// describeCircumstances lists the versions and settings of the systems, and says when and where each experiment was measured.
+func describeCircumstances(all []outcome) string {
+	t := compare.Table{{"system", "profile", "version", "driver", "settings that decide durability"}}
+	var b strings.Builder
+	for _, o := range all {
+		var when provenance
+		for _, en := range o.entrants {
+			s := o.series[en.name]
+			if s == nil {
+				continue
+			}
+			row := []string{en.name, "`" + en.profile + "`", s.Version, "`" + s.Driver + "`", s.Durability}
+			if !slices.ContainsFunc(t, func(other []string) bool { return slices.Equal(row, other) }) {
+				t = append(t, row)
+			}
+			when.merge(s.provenance)
+		}
+		fmt.Fprintf(&b, "- \"%s\" was measured for %s in each run, on %s: %s.\n",
+			o.title, o.series[o.systems[0]].Length, formatDays(when.From, when.To), strings.Join(when.Machines, "; "))
+	}
+	return t.Markdown() + "\n" + b.String()
+}
+
+// readmeWords are the words of a README's table: its headings, and the title of each experiment's row.
+type readmeWords struct {
+	headings []string
+	titles   map[string]string
+}
+
+var (
+	englishReadme = readmeWords{[]string{"load", "RocketMQ", "refbroker", "ratio (95% confidence interval)"}, map[string]string{
+		"everyday": "2,000 messages a second: CPU time per message", "single": "single messages at full speed: delivered rate",
+		"batches": "batches of 64 at full speed: delivered rate", "failover": "a master is killed at 200 messages a second: outage for producers",
+	}}
+	chineseReadme = readmeWords{[]string{"负载", "RocketMQ", "refbroker", "比值（95% 置信区间）"}, map[string]string{
+		"everyday": "每秒 2,000 条：每条消息的 CPU 时间", "single": "单条全速发送：投递速率",
+		"batches": "每批 64 条全速发送：投递速率", "failover": "每秒 200 条时杀掉 Master：生产者的中断时间",
+	}}
+)
+
+func readmeTable(all []outcome, words readmeWords) compare.Table {
+	t := compare.Table{words.headings}
+	for _, o := range all {
+		c := o.columns[0]
+		if e, ok := o.contrast(rocketmq, refbroker, c); ok {
+			t = append(t, []string{words.titles[o.name], c.text(e.Base), c.text(e.Other), ratioText(e)})
+		}
+	}
+	return t
+}
+
+// mergeFeatures merges the profiles of a system. A failure in any of them counts, and otherwise the best outcome.
+func mergeFeatures(targets []results.FeatureTarget) (merged []results.Experiment) {
 	rank := func(e results.Experiment) int {
 		return slices.Index([]results.Support{results.NotOffered, results.Works, results.Fails}, e.Outcome)
 	}
-	for _, target := range p[s.name+"/features"].Features {
+	for _, target := range targets {
 		for i, e := range target.Experiments {
 			if i == len(merged) {
 				merged = append(merged, e)
@@ -78,109 +330,16 @@ func (p brokersPage) experiments(s system) (merged []results.Experiment) {
 	return merged
 }
 
-// losses says where another system is ahead of s. For a metric it names the best one.
-func (p brokersPage) losses(s system) (all []string) {
-	for i, e := range p.experiments(s) {
-		works := func(o system) bool { return len(p.experiments(o)) > i && p.experiments(o)[i].Outcome == results.Works }
-		if other := slices.IndexFunc(systems, works); e.Outcome != results.Works && other >= 0 {
-			all = append(all, fmt.Sprintf("%s: %s, but works on %s", e.Feature, e.Outcome, systems[other].name))
-		}
-	}
-	fastest := slices.MaxFunc(systems, func(a, b system) int { return cmp.Compare(p[a.name+"/load"].Met, p[b.name+"/load"].Met) })
-	if own, best := p[s.name+"/load"], p[fastest.name+"/load"]; own.Missed > 0 && best.Met >= own.Missed {
-		all = append(all, fmt.Sprintf("throughput: misses the threshold at %s, and %s meets it at %s",
-			locale.Rate(own.Missed), fastest.name, locale.Rate(best.Met)))
-	}
-	for _, m := range brokerMetrics {
-		own := p.samples(s, m)
-		best, name := own, ""
-		for _, o := range systems {
-			if samples := p.samples(o, m); len(samples) > 0 && stats.Median(samples) < stats.Median(best) {
-				best, name = samples, o.name
+func (c comparison) featureTable() compare.Table {
+	systems := slices.Compact(mapSlice(featureEntrants, func(en entrant) string { return en.name }))
+	t := compare.Table{append([]string{""}, systems...)}
+	for i, e := range mergeFeatures(c.Features[rocketmq]) {
+		t = append(t, append([]string{e.Feature.Text}, mapSlice(systems, func(system string) string {
+			if own := mergeFeatures(c.Features[system]); i < len(own) {
+				return features.Cell(locale.English, own[i])
 			}
-		}
-		if e := stats.Compare(best, own, stats.Options{Better: results.Lower}); name != "" && e.Result != stats.NoDifference {
-			all = append(all, fmt.Sprintf("%s: %s against %s of %s; %s, %s",
-				m.title, m.text(e.Other), m.text(e.Base), name, compare.RatioText(e, len(best), len(own)), e.Result))
-		}
+			return "not measured"
+		})...))
 	}
-	return all
-}
-
-// systemsRow returns a row with a cell for each system.
-func systemsRow(title string, cell func(system) string) []string {
-	row := []string{title}
-	for _, s := range systems {
-		row = append(row, cmp.Or(cell(s), "not measured"))
-	}
-	return row
-}
-
-var systemsHead = systemsRow("", func(s system) string { return s.name })
-
-func (p brokersPage) markdown() string {
-	b := new(strings.Builder)
-	b.WriteString("# RocketMQ against Kafka, RabbitMQ and ActiveMQ\n\n`make compare-brokers` generates this page. " +
-		"Ratios have 95% intervals ([how to read them](compare.md)). You can also [compare them on your own " +
-		"workload](clusters.md#kafka-rabbitmq-and-activemq).\n")
-	for _, s := range systems[:2] {
-		fmt.Fprintf(b, "\n## Where %s loses\n\n- %s\n", s.name, cmp.Or(strings.Join(p.losses(s), "\n- "), "In nothing that was measured."))
-	}
-	p.writeFeatures(b)
-	b.WriteString("\n## Load and failover\n\nMessages have 1 KiB. The threshold is a p99 of 50 ms for sends and end to end, without errors or " +
-		"loss; the interval is from the highest rate that met it to the next that missed it. \"At least\" means that the generator, which shares the " +
-		"CPUs, could not keep a higher rate. Each send is one request, except that Kafka's client puts waiting messages into one " +
-		"batch even without linger. Latency and cost are at " + locale.Rate(latencyRate) +
-		" on one node. A failover is a kill -9 of the master at 200/s. With `minInSyncReplicas=2`, a new RocketMQ master refuses " +
-		"sends until a slave has joined it. Java's slaves may learn its address only at their next registration, and client-go at " +
-		"its next route update; both come every 30 s. Only RocketMQ's protocol is probed by a new client. " +
-		"Cells have the median, the range and the number of samples, unless there is only one. " +
-		"These share one start of the servers, so intervals omit the variation between starts. A JVM's RSS follows its heap setting.\n\n")
-	t := compare.Table{systemsHead}
-	t = append(t, systemsRow("throughput at the threshold", func(s system) string {
-		if m := p[s.name+"/load"]; m.Missed > 0 {
-			return locale.Rate(m.Met) + " to " + locale.Rate(m.Missed)
-		} else if m.Met > 0 {
-			return "at least " + locale.Rate(m.Met)
-		}
-		return ""
-	}))
-	for _, m := range brokerMetrics {
-		t = append(t, systemsRow(m.title, func(s system) string {
-			if v := p.samples(s, m); len(v) > 1 {
-				return fmt.Sprintf("%s (%s to %s; %d)", m.text(stats.Median(v)), m.text(slices.Min(v)), m.text(slices.Max(v)), len(v))
-			} else if len(v) == 1 {
-				return m.text(v[0])
-			}
-			return ""
-		}))
-	}
-	b.WriteString(t.Markdown() + "\nLoad was requested at `durability=memory`, and failover at `replicated`. This is what each system gave:\n\n")
-	for _, name := range slices.Sorted(maps.Keys(p)) {
-		if m := p[name]; m.How != "" {
-			fmt.Fprintf(b, "- %s: %s.\n", name, strings.Join(slices.Concat([]string{m.How, formatDays(m.From, m.To)}, m.Machines, m.Notes), "; "))
-		}
-	}
-	return b.String()
-}
-
-func (p brokersPage) writeFeatures(b *strings.Builder) {
-	b.WriteString("\n## Features\n\n`rmqbench features` ran on one node and on the replicated form; RabbitMQ had classic queues and " +
-		"streams. \"Not offered\" refers to the driver in use, which has neither Kafka's share groups nor RabbitMQ's plugins. With " +
-		"\"here\" it says nothing about the product. [brokers.json](brokers.json) has all evidence. SDKs, protocols, configuration and tools are not measured.\n\n")
-	t := compare.Table{systemsHead}
-	longest := slices.MaxFunc(systems, func(a, b system) int { return len(p.experiments(a)) - len(p.experiments(b)) })
-	for i, e := range p.experiments(longest) {
-		t = append(t, systemsRow(e.Feature.Text, func(s system) (cell string) {
-			own := p.experiments(s)
-			if len(own) <= i {
-				return ""
-			}
-			if denied, inGuide := guideDenies[s.name]; inGuide {
-				cell = map[bool]string{true: " (guide: no)", false: " (guide: yes)"}[slices.Contains(denied, e.Feature.Text)]
-			}
-			return features.Cell(locale.English, own[i]) + cell
-		}))
-	}
-	b.WriteString(t.Markdown())
+	return t
 }

@@ -5,9 +5,10 @@
 //	go run ./test/tools/bench -list                               list the rows
 //	go run ./test/tools/bench -rows 'async-*' -java '' -old HEAD  some rows, against the last commit instead of Java
 //	go run ./test/tools/bench -rows async-1 -pprof bin/profiles   save CPU and heap profiles of refbroker
-//	go run ./test/tools/bench page                                measure what docs/bench.json lacks, and generate the pages
+//	go run ./test/tools/bench page                                measure what docs/bench.json lacks, and generate its page
 //	go run ./test/tools/bench page -rows sync-1                   measure the stage of that row again
-//	go run ./test/tools/bench brokers                             compare with other systems, and update docs/brokers.md
+//	go run ./test/tools/bench brokers                             compare all systems on the workloads in workloads/, for docs/brokers.md and docs/java.md
+//	go run ./test/tools/bench java                                the same for refbroker and RocketMQ only, for docs/java.md
 //
 // A stage is a setup of the brokers, and a row is a load on it, at which each target is measured once in each round. Most loads
 // are closed loops: every connection keeps a fixed number of requests in flight. That measures the capacity of a broker,
@@ -51,7 +52,9 @@ func main() {
 	case len(os.Args) > 2 && os.Args[1] == "limit":
 		err = serveLimit(os.Args[2])
 	case len(os.Args) > 1 && os.Args[1] == "brokers":
-		err = runBrokers(ctx, os.Args[2:])
+		err = runComparison(ctx, os.Args[2:], brokersPage, javaPage)
+	case len(os.Args) > 1 && os.Args[1] == "java":
+		err = runComparison(ctx, os.Args[2:], javaPage)
 	case len(os.Args) > 1 && os.Args[1] == "page":
 		err = publish(ctx, parse(os.Args[2:]))
 	default:
@@ -73,7 +76,7 @@ func parse(args []string) options {
 	flags := flag.NewFlagSet("bench", flag.ExitOnError)
 	flags.StringVar(&o.rows, "rows", "", "which rows, names or patterns separated by commas (default: all but the long ones)")
 	flags.BoolVar(&o.list, "list", false, "list the rows and exit")
-	flags.IntVar(&o.rounds, "rounds", 5, "how often each broker is measured at each row; an interval needs 4")
+	flags.IntVar(&o.rounds, "rounds", 5, "how often each broker is measured at each row; a ratio needs 5")
 	flags.DurationVar(&o.duration, "duration", 2*time.Second, "duration of one measurement, for rows that have no fixed amount of work")
 	flags.DurationVar(&o.warm, "warm", 10*time.Minute, "longest warm-up of a Java broker for one row")
 	java := flags.String("java", "5.3.3,5.5.0", "versions of the Java broker, separated by commas; empty: none")

@@ -6,17 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
-
-	"rmqbench/results"
 )
 
-// dataFile has all published samples. Like the pages, it is named relative to the top of the repository.
-const dataFile = "docs/bench.json"
+// The published samples and their page, relative to the top of the repository.
+const (
+	dataFile       = "docs/bench.json"
+	benchmarksPage = "docs/internals/benchmarks.md"
+)
 
 // dataset is the content of dataFile: the stages that were measured, by name.
 type dataset map[string]stageRecord
@@ -133,36 +134,16 @@ func (d dataset) save(root string) error {
 		return err
 	}
 	files, err := d.generate(os.DirFS(root), stages)
-	for name, content := range files {
-		err = errors.Join(err, results.ReplaceFile(filepath.Join(root, name), []byte(content)))
-	}
-	return err
+	return errors.Join(err, replaceFiles(root, files))
 }
-
-// The lines around the generated part of a page that is otherwise written by hand.
-const (
-	beginMarker = "<!-- `make compare-java` replaces this part -->\n"
-	endMarker   = "<!-- end of that part -->\n"
-)
 
 // generate returns the content of each file that shows the data, by its name in the repository.
 func (d dataset) generate(repository fs.FS, all []stage) (map[string]string, error) {
 	p := pages{d, d.lines(all)}
-	files := p.plots()
-	files["docs/java.md"] = p.java()
-	for name, part := range map[string]string{
-		"README.md": p.readme(), "README.zh-CN.md": p.chineseReadme(), "docs/internals/measurements.md": p.measurements(),
-	} {
-		page, err := fs.ReadFile(repository, name)
-		if err != nil {
-			return nil, err
-		}
-		before, rest, _ := strings.Cut(string(page), beginMarker)
-		_, after, found := strings.Cut(rest, endMarker)
-		if !found {
-			return nil, fmt.Errorf("%s lacks the lines %q and %q: put them around its table", name, beginMarker, endMarker)
-		}
-		files[name] = before + beginMarker + part + "\n" + endMarker + after
+	files, err := replaceParts(repository, map[string]map[string]string{benchmarksPage: {"rows": p.rows(), "growth": p.growth(), "circumstances": p.circumstances()}})
+	if err != nil {
+		return nil, err
 	}
+	maps.Copy(files, p.plots())
 	return files, nil
 }

@@ -34,6 +34,15 @@ func (p *provenance) addMeasurement(at time.Time, e results.Environment) {
 	}
 }
 
+// merge adds the times and machines of another measurement.
+func (p *provenance) merge(other provenance) {
+	p.addMeasurement(other.From, results.Environment{})
+	p.addMeasurement(other.To, results.Environment{})
+	for _, machine := range other.Machines {
+		p.Machines = appendUnique(p.Machines, machine)
+	}
+}
+
 // kernelRelease returns the major and minor version of a kernel: 6.18.
 func kernelRelease(kernel string) string {
 	major, rest, _ := strings.Cut(kernel, ".")

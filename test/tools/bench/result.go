@@ -113,10 +113,12 @@ func (r result) leadOver(target string) lead {
 	return lead{stats.Compare(base, other, stats.Options{Better: results.Higher}), min(len(base), len(other))}
 }
 
-// String returns the factor, and its 95% interval if there are enough rounds.
+// String returns the factor with its 95% interval, if there are enough rounds for a ratio.
 func (l lead) String() string {
 	if l.rounds == 0 {
 		return ""
+	} else if l.rounds < minSamples {
+		return fmt.Sprintf("too few rounds (%d)", l.rounds)
 	}
 	return compare.RatioText(l.Effect, l.rounds, l.rounds)
 }

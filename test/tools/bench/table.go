@@ -103,7 +103,7 @@ func notesList(lines []line) string {
 
 // legend explains the columns of resultsTable.
 const legend = `The lead is the factor by which Go is better than the better version of Java: Go / Java for rates, and Java / Go for
-times and sizes. It has a 95% interval, unless there are too few rounds to rely on it. The limit is a server that only responds
+times and sizes. It needs five rounds, and has a 95% confidence interval. The limit is a server that only responds
 or, for SYNC_FLUSH, a loop of pwrite and fdatasync.
 ` + loadLegend
 
