@@ -3,7 +3,7 @@
 // samples of other nodes.
 //
 // The cost follows the need: a healthy cluster gets two trivial requests per node and second, and one that is slow gets
-// more. docs/reference/diagnosis.md has the measurements behind these rates.
+// more. docs/internals/diagnosis-accuracy.md has the measurements behind these rates.
 package sampling
 
 import (
